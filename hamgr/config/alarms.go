@@ -64,20 +64,15 @@ func (c Config) Receivers() []Receiver {
 	return append([]Receiver{{Type: "doctor", URL: c.InspectorURL}}, c.Alarms...)
 }
 
-func checkAlarms(c Config) (errs []error) {
+func checkAlarms(c Config) (m mistakes) {
 	seen := map[Receiver]bool{}
 	for i, r := range c.Alarms {
-		err := r.check()
-		if same := (Receiver{Type: r.Type, URL: r.URL, To: r.To}); err == nil && seen[same] {
-			err = fmt.Errorf("url: %s is listed twice", r.Name())
-		} else {
-			seen[same] = true
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("alarms, receiver %d: %w", i+1, err))
-		}
+		err, same := r.check(), Receiver{Type: r.Type, URL: r.URL, To: r.To}
+		m.addIf(err != nil, "alarms, receiver %d: %w", i+1, err)
+		m.addIf(err == nil && seen[same], "alarms, receiver %d: url: %s is listed twice", i+1, r.Name())
+		seen[same] = true
 	}
-	return errs
+	return m
 }
 
 // check returns the first mistake in the receiver. It does not require the files to exist, because a missing token must
@@ -153,12 +148,10 @@ const anyType = "*"
 // For returns the policy for a type of event.
 func (h HostEvents) For(typ string) Policy { return cmp.Or(h[typ], h[anyType], Warn) }
 
-func checkHostEvents(c Config) (errs []error) {
+func checkHostEvents(c Config) (m mistakes) {
 	for _, typ := range slices.Sorted(maps.Keys(c.HostEvents)) {
-		if p := c.HostEvents[typ]; !slices.Contains(policies, p) {
-			errs = append(errs, fmt.Errorf("host_events: %s: %q is unknown; valid policies are %s",
-				typ, p, strings.Trim(fmt.Sprint(policies), "[]")))
-		}
+		m.addIf(!slices.Contains(policies, c.HostEvents[typ]), "host_events: %s: %q is unknown; valid policies are %s",
+			typ, c.HostEvents[typ], strings.Trim(fmt.Sprint(policies), "[]"))
 	}
-	return errs
+	return m
 }

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"log/slog"
 	"strings"
 )
@@ -17,9 +16,8 @@ var logLevels = map[string]slog.Level{
 // Level returns LogLevel as a level of package slog.
 func (c Config) Level() slog.Level { return logLevels[strings.ToLower(c.LogLevel)] }
 
-func checkLogLevel(c Config) []error {
-	if _, known := logLevels[strings.ToLower(c.LogLevel)]; !known {
-		return []error{fmt.Errorf("log_level: unknown level %.40q; use debug, info, warn or error", c.LogLevel)}
-	}
-	return nil
+func checkLogLevel(c Config) (m mistakes) {
+	_, known := logLevels[strings.ToLower(c.LogLevel)]
+	m.addIf(!known, "log_level: unknown level %.40q; use debug, info, warn or error", c.LogLevel)
+	return m
 }

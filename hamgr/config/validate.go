@@ -22,16 +22,25 @@ var keyOf = regexp.MustCompile(`^[a-z_.]+`)
 
 // Validate says all that is wrong, each with what to do, joined; nil if nothing is.
 func (c Config) Validate() error {
-	var errs []error
-	for _, check := range []func(Config) []error{checkNode, checkManagers, checkPaths, checkNumbers, checkSwitches, checkAlarms, checkHostEvents, checkLogLevel} {
-		for _, err := range check(c) {
-			errs = append(errs, fmt.Errorf("%s%w", c.Place(keyOf.FindString(err.Error())), err))
-		}
-	}
+	errs := slices.Concat(checkNode(c), checkManagers(c), checkPaths(c), checkNumbers(c), checkSwitches(c),
+		checkAlarms(c), checkHostEvents(c), checkLogLevel(c))
 	if len(errs) == 0 {
 		return nil
 	}
+	for i, err := range errs {
+		errs[i] = fmt.Errorf("%s%w", c.Place(keyOf.FindString(err.Error())), err)
+	}
 	return fmt.Errorf("configuration: %w", errors.Join(errs...))
+}
+
+// mistakes collects the errors in a configuration. Each begins with the key that it concerns.
+type mistakes []error
+
+// addIf records a mistake if wrong is true.
+func (m *mistakes) addIf(wrong bool, format string, args ...any) {
+	if wrong {
+		*m = append(*m, fmt.Errorf(format, args...))
+	}
 }
 
 // CheckName refuses what cannot be the name of a node.
@@ -42,26 +51,19 @@ func CheckName(node string) error {
 	return nil
 }
 
-func checkNode(c Config) (errs []error) {
-	if err := CheckName(c.Node); err != nil {
-		errs = append(errs, err)
+func checkNode(c Config) (m mistakes) {
+	nameErr, addrErr, secondErr := CheckName(c.Node), checkAddr(c.Addr), checkAddr(c.Second)
+	m.addIf(nameErr != nil, "%w", nameErr)
+	m.addIf(addrErr != nil, "addr: %w", addrErr)
+	if c.Second != "" {
+		m.addIf(secondErr != nil, "second_addr: %w", secondErr)
+		m.addIf(c.Second == c.Addr, "second_addr: %s is the same as addr; the second path needs a separate network", c.Second)
 	}
-	if err := checkAddr(c.Addr); err != nil {
-		errs = append(errs, fmt.Errorf("addr: %w", err))
-	}
-	if err := checkAddr(c.Second); c.Second != "" && err != nil {
-		errs = append(errs, fmt.Errorf("second_addr: %w", err))
-	}
-	if c.Second != "" && c.Second == c.Addr {
-		errs = append(errs, fmt.Errorf("second_addr: %s is the same as addr; the second path needs a separate network", c.Second))
-	}
-	if c.LibvirtURI == "" {
-		errs = append(errs, errors.New("libvirt_uri: empty; the default is qemu:///system"))
-	}
-	if u, err := url.Parse(c.InspectorURL); c.InspectorURL != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-		errs = append(errs, errors.New("inspector_url: must start with http:// or https:// and a host name"))
-	}
-	return errs
+	m.addIf(c.LibvirtURI == "", "libvirt_uri: empty; the default is qemu:///system")
+	u, err := url.Parse(c.InspectorURL)
+	isHTTP := err == nil && u.Host != "" && slices.Contains(httpSchemes, u.Scheme)
+	m.addIf(c.InspectorURL != "" && !isHTTP, "inspector_url: must start with http:// or https:// and a host name")
+	return m
 }
 
 // checkAddr wants addresses, not names: a name server is one more thing that can be down
@@ -81,54 +83,46 @@ func checkAddr(s string) error {
 	return nil
 }
 
-func checkManagers(c Config) (errs []error) {
-	switch n := len(c.Managers); {
-	case n == 0:
-		errs = append(errs, errors.New("managers: none, because this host is not in a cluster yet; create one with hamgr cluster init, or join one with hamgr join"))
-	case (n > 5 || n%2 == 0) && !c.told:
-		errs = append(errs, fmt.Errorf("managers: %d are listed; use 3 or 5 (or 1 for testing), because an even number tolerates no additional failure", n))
-	}
+func checkManagers(c Config) (m mistakes) {
+	n := len(c.Managers)
+	m.addIf(n == 0, "managers: none, because this host is not in a cluster yet; "+
+		"create one with hamgr cluster init, or join one with hamgr join")
+	m.addIf(n > 0 && (n > 5 || n%2 == 0) && !c.told,
+		"managers: %d are listed; use 3 or 5 (or 1 for testing), because an even number tolerates no additional failure", n)
 	owner := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(c.Managers)) {
 		addr := c.Managers[name]
-		if !names.MatchString(name) {
-			errs = append(errs, fmt.Errorf("managers: %q is not a valid name; use at most 63 letters, digits, - and _", name))
-		}
-		if err := checkAddr(addr); err != nil {
-			errs = append(errs, fmt.Errorf("managers: %s: %w", name, err))
-		}
-		if other := owner[addr]; other != "" {
-			errs = append(errs, fmt.Errorf("managers: %s and %s have the same address %s", other, name, addr))
-		}
-		if owner[addr] = name; name == c.Node && addr != c.Addr {
-			errs = append(errs, fmt.Errorf("managers: %s has the address %s, but addr is %s", name, addr, c.Addr))
-		}
-		if addr == c.Addr && name != c.Node {
-			errs = append(errs, fmt.Errorf("managers: %s has this node's address %s, but this node is %s", name, addr, c.Node))
-		}
+		m.addIf(!names.MatchString(name), "managers: %q is not a valid name; use at most 63 letters, digits, - and _", name)
+		err := checkAddr(addr)
+		m.addIf(err != nil, "managers: %s: %w", name, err)
+		m.addIf(owner[addr] != "", "managers: %s and %s have the same address %s", owner[addr], name, addr)
+		owner[addr] = name
+		m.addIf(name == c.Node && addr != c.Addr, "managers: %s has the address %s, but addr is %s", name, addr, c.Addr)
+		m.addIf(name != c.Node && addr == c.Addr,
+			"managers: %s has this node's address %s, but this node is %s", name, addr, c.Node)
 	}
-	return errs
+	return m
 }
 
-func checkPaths(c Config) (errs []error) {
-	paths := [][2]string{
-		{"data_dir", c.DataDir}, {"identity", c.Identity}, {"disk_dir", c.DiskDir}, {"socket", c.Socket}, {"memory_dir", c.MemoryDir}, {"run_dir", c.RunDir},
-	}
-	for _, path := range c.SharedStorage {
-		paths = append(paths, [2]string{"shared_storage", path})
-	}
-	if c.Trace != "" {
-		paths = append(paths, [2]string{"trace", c.Trace})
-	}
-	for _, p := range paths {
-		if !filepath.IsAbs(p[1]) {
-			errs = append(errs, fmt.Errorf("%s: %q is not an absolute path", p[0], p[1]))
+func checkPaths(c Config) (m mistakes) {
+	absolute := func(key string, paths ...string) {
+		for _, path := range paths {
+			m.addIf(!filepath.IsAbs(path), "%s: %q is not an absolute path", key, path)
 		}
 	}
-	if len(c.Socket) > 107 { // sun_path, unix(7), less its final NUL
-		errs = append(errs, fmt.Errorf("socket: the path has %d bytes, but a unix socket allows at most 107", len(c.Socket)))
+	absolute("data_dir", c.DataDir)
+	absolute("identity", c.Identity)
+	absolute("disk_dir", c.DiskDir)
+	absolute("socket", c.Socket)
+	absolute("memory_dir", c.MemoryDir)
+	absolute("run_dir", c.RunDir)
+	absolute("shared_storage", c.SharedStorage...)
+	if c.Trace != "" {
+		absolute("trace", c.Trace)
 	}
-	return errs
+	// The limit is sun_path in unix(7), less its final NUL.
+	m.addIf(len(c.Socket) > 107, "socket: the path has %d bytes, but a unix socket allows at most 107", len(c.Socket))
+	return m
 }
 
 // longestEpoch is more than anybody wants to lose of what a guest computes. The backup keeps all of the guest's input for as long.
@@ -137,29 +131,23 @@ const longestEpoch = 10 * time.Second
 // longestMinTimeout catches 500m written for 500ms, which would turn failovers off.
 const longestMinTimeout = time.Minute
 
-func checkNumbers(c Config) (errs []error) {
-	least := func(key string, got, min time.Duration) {
-		if got < min {
-			errs = append(errs, fmt.Errorf("%s: %v is less than %v", key, got, min))
-		}
+func checkNumbers(c Config) (m mistakes) {
+	least := func(key string, got, limit time.Duration) {
+		m.addIf(got < limit, "%s: %v is less than %v", key, got, limit)
 	}
-	if c.SyncMiB == 0 || c.SyncMiB > 1<<20 {
-		errs = append(errs, fmt.Errorf("sync_mib_per_s: %d MiB/s is out of range; the default is 400, and the value should be below the network's bandwidth", c.SyncMiB))
+	most := func(key string, got, limit time.Duration) {
+		m.addIf(got > limit, "%s: %v is more than %v", key, got, limit)
 	}
-	if c.VerifyMiB == 0 || c.VerifyMiB > 1<<20 {
-		errs = append(errs, fmt.Errorf("verify_mib_per_s: %d is not between 1 and %d", c.VerifyMiB, 1<<20))
-	}
-	if c.DeltaCacheMiB > 1<<20 {
-		errs = append(errs, fmt.Errorf("delta_cache_mib: %d is more than %d", c.DeltaCacheMiB, 1<<20))
-	}
+	m.addIf(c.SyncMiB == 0 || c.SyncMiB > 1<<20, "sync_mib_per_s: %d MiB/s is out of range; the default is 400, "+
+		"and the value should be below the network's bandwidth", c.SyncMiB)
+	m.addIf(c.VerifyMiB == 0 || c.VerifyMiB > 1<<20, "verify_mib_per_s: %d is not between 1 and %d", c.VerifyMiB, 1<<20)
+	m.addIf(c.DeltaCacheMiB > 1<<20, "delta_cache_mib: %d is more than %d", c.DeltaCacheMiB, 1<<20)
 	if c.VerifyInterval != 0 {
 		least("verify_interval", c.VerifyInterval, time.Second)
 	}
 	least("epoch", c.Epoch, time.Millisecond)
 	least("quiet_epoch", c.QuietEpoch, time.Millisecond)
-	if c.QuietEpoch > longestEpoch {
-		errs = append(errs, fmt.Errorf("quiet_epoch: %v is more than %v", c.QuietEpoch, longestEpoch))
-	}
+	most("quiet_epoch", c.QuietEpoch, longestEpoch)
 	least("heartbeat.interval", c.Heartbeat.Interval, time.Millisecond)
 	least("heartbeat.timeout (at least twice the interval)", c.Heartbeat.Timeout, 2*c.Heartbeat.Interval)
 	least("heartbeat.timeout", c.Heartbeat.Timeout, lease.LeastSilence)
@@ -172,22 +160,17 @@ func checkNumbers(c Config) (errs []error) {
 		least("heartbeat.restart_grace (at least the timeout)", h.RestartGrace, h.Timeout)
 	}
 	least("heartbeat.min_timeout", h.MinTimeout, 0)
-	if h.MinTimeout > longestMinTimeout {
-		errs = append(errs, fmt.Errorf("heartbeat.min_timeout: %v is more than %v", h.MinTimeout, longestMinTimeout))
-	}
+	most("heartbeat.min_timeout", h.MinTimeout, longestMinTimeout)
 	least("heartbeat.reboot_delay", h.RebootDelay, 0)
 	least("election_timeout", c.ElectionTimeout, 10*time.Millisecond)
-	if c.Port < 1 || c.Port > 65535 {
-		errs = append(errs, fmt.Errorf("port: %d is out of range; it must be between 1 and 65535", c.Port))
-	}
-	return errs
+	m.addIf(c.Port < 1 || c.Port > 65535, "port: %d is out of range; it must be between 1 and 65535", c.Port)
+	return m
 }
 
-func checkSwitches(c Config) (errs []error) {
+func checkSwitches(c Config) (m mistakes) {
 	for _, s := range c.Switches {
-		if _, err := s.Open(); err != nil {
-			errs = append(errs, fmt.Errorf("switches: %w", err))
-		}
+		_, err := s.Open()
+		m.addIf(err != nil, "switches: %w", err)
 	}
-	return errs
+	return m
 }
