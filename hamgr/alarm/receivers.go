@@ -76,30 +76,20 @@ func New(c config.Config, cluster Cluster, alive func(host string) bool, log *sl
 
 // Run delivers alarms until ctx is done.
 func (a *Alarms) Run(ctx context.Context) {
-	changed, stop := a.cluster.Watch()
-	defer stop()
-	tick := time.NewTicker(a.pollInterval)
-	defer tick.Stop()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if a.QuorumLost != nil {
 		wg.Go(func() { a.watchQuorum(ctx) })
 	}
-	for {
+	for range wait.Changes(ctx, a.cluster.Watch, a.pollInterval) {
 		if a.cluster.IsLeader() {
-			a.lead(ctx, changed, tick.C)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-tick.C:
+			a.lead(ctx)
 		}
 	}
 }
 
 // lead delivers the cluster's alarms for as long as this node is the leader.
-func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan time.Time) {
+func (a *Alarms) lead(ctx context.Context) {
 	limited, stop := context.WithTimeout(ctx, clusterTimeout)
 	s, err := a.cluster.LatestState(limited)
 	stop()
@@ -118,19 +108,16 @@ func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan 
 	wg.Go(func() { a.writeMemos(ctx, l) })
 	a.leader.Store(l)
 	defer a.leader.Store(nil)
-	for a.cluster.IsLeader() {
+	for range wait.Changes(ctx, a.cluster.Watch, a.pollInterval) {
+		if !a.cluster.IsLeader() {
+			return
+		}
 		state := a.cluster.State() // It is read first, so that no later event goes to the old receivers.
 		if group.update(l.lasting, l.markDirty) {
 			l.setSenders(group.senders)
 			group.start(ctx)
 		}
 		l.follow(state)
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-tick:
-		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // ErrChanging: the managers are changed by one at a time, and another change is under way.
@@ -133,17 +134,7 @@ func (c *Cluster) Known() map[string]string {
 // updateServers keeps Raft's list of servers in line with the registered nodes and where they are,
 // while this node leads; who of them votes is none of its business. One that could not be added is tried again a second later.
 func (c *Cluster) updateServers() {
-	changed, stop := c.machine.watch()
-	defer stop()
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-changed:
-		case <-tick.C:
-		}
+	for range wait.Changes(c.ctx, c.Watch, time.Second) {
 		switch {
 		case !c.IsLeader():
 		case c.hasVote():
