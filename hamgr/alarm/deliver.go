@@ -23,13 +23,13 @@ import (
 
 // format describes the HTTP requests for one type of receiver.
 type format struct {
-	method, path string
-	contentType  string // defaults to JSON
-	tokenHeader  string // defaults to Authorization
-	list         bool   // the request body is a list of alarms
-	conflicts    bool   // status 409 means a duplicate, or a host that the receiver has in maintenance mode
-	acts         bool   // the receiver takes a failed host out of service, so it must not get an outdated host alarm
-	perHost      bool   // the receiver keeps one alarm per type and host, not one per guest
+	method      string // defaults to POST
+	path        string
+	contentType string // defaults to JSON
+	tokenHeader string // defaults to Authorization
+	list        bool   // the request body is a list of alarms
+	acts        bool   // the receiver takes a failed host out of service, so it must not get an outdated host alarm
+	perHost     bool   // the receiver keeps one alarm per type and host, not one per guest
 
 	// body converts a notice. It returns nil if the receiver has no use for the notice.
 	body func(Notice, destination) any
@@ -44,20 +44,15 @@ type destination struct {
 
 var formats = map[string]format{
 	"doctor":            {method: http.MethodPut, path: "/events", list: true, acts: true, body: doctor},
-	"doctor-southbound": {method: http.MethodPost, path: "/events", acts: true, body: southbound},
-	"vitrage": {
-		method: http.MethodPost, path: "/v1/event", tokenHeader: "X-Auth-Token", perHost: true, body: vitrage,
-	},
-	"masakari": {
-		method: http.MethodPost, path: "/v1/notifications", tokenHeader: "X-Auth-Token",
-		conflicts: true, acts: true, body: masakari,
-	},
-	"alertmanager": {method: http.MethodPost, path: "/api/v2/alerts", list: true, body: alertmanager},
-	"cloudevents":  {method: http.MethodPost, contentType: "application/cloudevents+json", body: cloudEvent},
-	"webhook":      {method: http.MethodPost, body: webhook},
-	"chat":         {method: http.MethodPost, body: chat},
-	"discord":      {method: http.MethodPost, body: discord},
-	"teams":        {method: http.MethodPost, body: teams},
+	"doctor-southbound": {path: "/events", acts: true, body: southbound},
+	"vitrage":           {path: "/v1/event", tokenHeader: "X-Auth-Token", perHost: true, body: vitrage},
+	"masakari":          {path: "/v1/notifications", tokenHeader: "X-Auth-Token", acts: true, body: masakari},
+	"alertmanager":      {path: "/api/v2/alerts", list: true, body: alertmanager},
+	"cloudevents":       {contentType: "application/cloudevents+json", body: cloudEvent},
+	"webhook":           {body: webhook},
+	"chat":              {body: chat},
+	"discord":           {body: discord},
+	"teams":             {body: teams},
 }
 
 // Delivery errors that retrying may never resolve. Any other error means that the receiver is down or not set up yet,
@@ -84,13 +79,13 @@ func (s destination) wants(n Notice) bool {
 	return !listed || f.body(n, s) != nil
 }
 
-// deliver sends notices to the receiver, in a single request if its format allows that.
+// deliver sends one notice to the receiver. If the receiver's format is a list, it can send several in one request.
 func (s destination) deliver(ctx context.Context, list ...Notice) error {
 	switch s.Type {
 	case "syslog":
-		return sendEach(ctx, list, s.syslog)
+		return s.syslog(ctx, list[0])
 	case "mail":
-		return sendEach(ctx, list, s.mail)
+		return s.mail(ctx, list[0])
 	}
 	f := formats[s.Type]
 	var bodies []any
@@ -105,17 +100,7 @@ func (s destination) deliver(ctx context.Context, list ...Notice) error {
 	if f.list {
 		return s.send(ctx, f, bodies)
 	}
-	return sendEach(ctx, bodies, func(ctx context.Context, body any) error { return s.send(ctx, f, body) })
-}
-
-// sendEach sends the items in order, and stops at the first error.
-func sendEach[T any](ctx context.Context, items []T, send func(context.Context, T) error) error {
-	for _, item := range items {
-		if err := send(ctx, item); err != nil {
-			return err
-		}
-	}
-	return nil
+	return s.send(ctx, f, bodies[0])
 }
 
 // send makes one HTTP request.
@@ -128,7 +113,7 @@ func (s destination) send(ctx context.Context, f format, body any) error {
 	if f.path != "" {
 		at = strings.TrimSuffix(strings.TrimSuffix(at, "/"), f.path) + f.path
 	}
-	req, err := http.NewRequestWithContext(ctx, f.method, at, bytes.NewReader(text))
+	req, err := http.NewRequestWithContext(ctx, cmp.Or(f.method, http.MethodPost), at, bytes.NewReader(text))
 	if err != nil {
 		return err
 	}
@@ -148,11 +133,11 @@ func (s destination) send(ctx context.Context, f format, body any) error {
 		return err
 	}
 	defer resp.Body.Close()
-	return s.checkResponse(resp, f)
+	return s.checkResponse(resp)
 }
 
 // checkResponse converts an HTTP status to one of the delivery errors, or to nil.
-func (s destination) checkResponse(resp *http.Response, f format) error {
+func (s destination) checkResponse(resp *http.Response) error {
 	code := resp.StatusCode
 	answer := fmt.Errorf("the receiver responded with %s", resp.Status)
 	switch to, _ := resp.Location(); {
@@ -160,7 +145,7 @@ func (s destination) checkResponse(resp *http.Response, f format) error {
 		return nil
 	case code < 400 && to != nil:
 		return fmt.Errorf("%w and redirects to %s://%s", answer, to.Scheme, to.Host)
-	case code == http.StatusConflict && f.conflicts:
+	case code == http.StatusConflict && s.Type == "masakari":
 		return masakariConflict(resp.Body)
 	case code == http.StatusBadRequest && s.Type == "webhook":
 		return fmt.Errorf("%w: %s; a chat service may need type chat, discord or teams", errRefused, resp.Status)
@@ -175,17 +160,23 @@ func (s destination) checkResponse(resp *http.Response, f format) error {
 	return answer
 }
 
-// authorize adds the token to a request. It reads the file every time, because some tokens expire after an hour. If the
-// URL contains a user name, the token is that user's password.
+// token reads token_file. It does so every time, because some tokens expire after an hour.
+func (s destination) token() (string, error) {
+	text, err := os.ReadFile(s.TokenFile)
+	if err != nil {
+		return "", fmt.Errorf("token_file: %w", err)
+	}
+	return strings.TrimSpace(string(text)), nil
+}
+
+// authorize adds the token to a request. If the URL contains a user name, the token is that user's password.
 func (s destination) authorize(req *http.Request, f format) error {
 	if s.TokenFile == "" {
 		return nil
 	}
-	text, err := os.ReadFile(s.TokenFile)
-	token := strings.TrimSpace(string(text))
-	switch {
+	switch token, err := s.token(); {
 	case err != nil:
-		return fmt.Errorf("token_file: %w", err)
+		return err
 	case token == "" || strings.ContainsAny(token, "\r\n"):
 		return fmt.Errorf("token_file: %s must contain one line with the token", s.TokenFile)
 	case f.tokenHeader != "":

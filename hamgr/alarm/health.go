@@ -12,27 +12,13 @@ import (
 // testTimeout is how long a receiver may take to accept a test.
 const testTimeout = 5 * time.Second
 
-// failures remembers why the last delivery to each receiver failed. The zero value is ready to use.
-type failures struct{ byReceiver sync.Map }
-
-// note records the outcome of a delivery. A success clears an earlier failure.
-func (f *failures) note(receiver string, err error) {
+// describe sanitizes an error for display, because it may quote the receiver's response. It returns "" for nil.
+func describe(err error) string {
 	if err == nil {
-		f.byReceiver.Delete(receiver)
-		return
+		return ""
 	}
-	f.byReceiver.Store(receiver, describe(err))
+	return safetext.Line(err.Error(), 300)
 }
-
-// of returns why the last delivery to a receiver failed, or "" if it succeeded.
-func (f *failures) of(receiver string) string {
-	value, _ := f.byReceiver.Load(receiver)
-	text, _ := value.(string)
-	return text
-}
-
-// describe sanitizes an error for display, because it may quote the receiver's response.
-func describe(err error) string { return safetext.Line(err.Error(), 300) }
 
 // label names the receiver for operators. It leaves out the parts of the URL that may be secret.
 func (s destination) label() string {
@@ -54,9 +40,9 @@ func (s destination) audience() string {
 func (a *Alarms) Receivers() []apiv1.AlarmReceiver {
 	list := []apiv1.AlarmReceiver{}
 	for _, s := range a.senders() {
-		list = append(list, apiv1.AlarmReceiver{
-			Name: s.label(), Audience: s.audience(), Problem: a.failures.of(s.key()),
-		})
+		last, _ := a.failures.Load(s.key())
+		problem, _ := last.(string)
+		list = append(list, apiv1.AlarmReceiver{Name: s.label(), Audience: s.audience(), Problem: problem})
 	}
 	return list
 }
@@ -70,11 +56,8 @@ func (a *Alarms) Test(ctx context.Context, cause string) []apiv1.AlarmTest {
 	for i, s := range senders {
 		s.tryTimeout = testTimeout
 		wg.Go(func() {
-			out[i] = apiv1.AlarmTest{Node: a.config.Node, Receiver: s.label()}
 			err := s.try(ctx, n)
-			if err != nil {
-				out[i].Problem = describe(err)
-			}
+			out[i] = apiv1.AlarmTest{Node: a.config.Node, Receiver: s.label(), Problem: describe(err)}
 			if ctx.Err() == nil {
 				s.outcome(err)
 			}

@@ -34,9 +34,8 @@ func perRecipient(r config.Receiver) []config.Receiver {
 	}
 	var list []config.Receiver
 	for _, to := range addresses {
-		one := r
-		one.To = to.String()
-		list = append(list, one)
+		r.To = to.String()
+		list = append(list, r)
 	}
 	return list
 }
@@ -143,9 +142,11 @@ func (s destination) submit(ctx context.Context, m *mail.Msg, login loginMethod)
 		}
 	}
 	if u.User != nil {
-		password, err := s.password(u.User)
-		if err != nil {
-			return err
+		password, _ := u.User.Password()
+		if s.TokenFile != "" {
+			if password, err = s.token(); err != nil {
+				return err
+			}
 		}
 		options = append(options, login(u.User.Username(), password)...)
 	}
@@ -169,18 +170,6 @@ func (s destination) submit(ctx context.Context, m *mail.Msg, login loginMethod)
 		return err
 	}
 	return c.DialAndSendWithContext(ctx, m)
-}
-
-func (s destination) password(user *url.Userinfo) (string, error) {
-	if s.TokenFile == "" {
-		password, _ := user.Password()
-		return password, nil
-	}
-	text, err := os.ReadFile(s.TokenFile)
-	if err != nil {
-		return "", fmt.Errorf("token_file: %w", err)
-	}
-	return strings.TrimSpace(string(text)), nil
 }
 
 // heloName returns the name for EHLO. RFC 5321, section 4.1.4, requires a fully qualified name or an address literal,

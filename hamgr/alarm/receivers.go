@@ -61,7 +61,7 @@ type Alarms struct {
 	receivers atomic.Pointer[[]config.Receiver] // see SetReceivers
 	leader    atomic.Pointer[leader]            // nil while another node leads
 	quorum    atomic.Pointer[Notice]            // nil unless this node has raised its quorum alarm
-	failures  failures
+	failures  sync.Map                          // by receiver key: why the last delivery failed, or "" if it succeeded
 }
 
 // New returns the alarms of a node. alive reports whether the node receives the heartbeats of a host.
@@ -130,7 +130,7 @@ func (a *Alarms) sendersOf(receivers []config.Receiver) (out []*sender) {
 			s := newSender(destination{
 				Receiver: one, Cluster: a.config.Cluster, Node: a.config.Node, allRecipients: r.To,
 			}, a.log)
-			s.outcome = func(err error) { a.failures.note(s.key(), err) }
+			s.outcome = func(err error) { a.failures.Store(s.key(), describe(err)) }
 			a.tune(s)
 			out = append(out, s)
 		}

@@ -47,9 +47,7 @@ func (s *sender) add(n Notice) {
 func (s *sender) run(ctx context.Context) {
 	var repeat <-chan time.Time
 	if s.Type == "alertmanager" {
-		tick := time.NewTicker(s.repeatEvery)
-		defer tick.Stop()
-		repeat = tick.C
+		repeat = time.Tick(s.repeatEvery)
 	}
 	var ended []Notice
 	for {
