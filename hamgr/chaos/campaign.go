@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -113,25 +114,20 @@ const claimInterval = 8 * time.Second
 // and a claim that is not renewed expires.
 func (c *Campaign) claim(ctx context.Context, s apiv1.Status) (release func()) {
 	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	each := func(ctx context.Context, call func(ctx context.Context, node string)) {
-		ctx, cancel := context.WithTimeout(ctx, pace.call)
-		defer cancel()
-		var all sync.WaitGroup
-		for _, n := range s.Nodes {
-			all.Go(func() { call(ctx, n.Name) })
-		}
-		all.Wait()
-	}
 	var keeping sync.WaitGroup
 	keeping.Go(func() {
 		for wait.Sleep(detached, claimInterval) == nil {
-			each(detached, func(ctx context.Context, node string) { _, _ = c.Cluster.Host(ctx, node) })
+			ctx, cancel := context.WithTimeout(detached, pace.call)
+			hosts.Ask(nodeNames(s), func(node string) (apiv1.Chaos, error) { return c.Cluster.Host(ctx, node) })
+			cancel()
 		}
 	})
 	return func() {
 		cancel()
 		keeping.Wait()
-		each(context.WithoutCancel(ctx), func(ctx context.Context, node string) { _ = c.Cluster.Release(ctx, node) })
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pace.call)
+		defer cancel()
+		hosts.Ask(nodeNames(s), func(node string) (any, error) { return nil, c.Cluster.Release(ctx, node) })
 	}
 }
 

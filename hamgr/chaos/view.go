@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -20,9 +20,14 @@ const alive = "alive"
 // view is a snapshot of the cluster.
 type view struct {
 	apiv1.Status
-	deaths      map[string][]core.GuestDeath // by host: what its failure would do to each guest
-	hosts       map[string]apiv1.Chaos       // by host: its guests and its active fault
-	unreachable map[string]error             // by host: why it could not be queried
+	deaths map[string][]core.GuestDeath // by host: what its failure would do to each guest
+	hosts  map[string]hostView
+}
+
+// hostView contains a host's guests and its active fault, or the reason why it could not be queried.
+type hostView struct {
+	apiv1.Chaos
+	err error
 }
 
 // snapshotTimeout bounds all requests of look together.
@@ -33,7 +38,7 @@ const snapshotTimeout = 10 * time.Second
 func look(ctx context.Context, c Cluster) (v view, err error) {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	v = view{deaths: map[string][]core.GuestDeath{}, hosts: map[string]apiv1.Chaos{}, unreachable: map[string]error{}}
+	v.deaths = map[string][]core.GuestDeath{}
 	if v.Status, err = c.Status(ctx); err != nil {
 		return v, err
 	}
@@ -44,27 +49,24 @@ func look(ctx context.Context, c Cluster) (v view, err error) {
 	for _, d := range deaths {
 		v.deaths[d.Node] = d.Guests
 	}
-	var mu sync.Mutex
-	var all sync.WaitGroup
-	for _, n := range v.Nodes {
-		all.Go(func() {
-			h, err := c.Host(ctx, n.Name)
-			mu.Lock()
-			defer mu.Unlock()
-			v.hosts[n.Name] = h
-			if err != nil {
-				v.unreachable[n.Name] = err
-			}
-		})
-	}
-	all.Wait()
-	for _, err := range v.unreachable {
-		e, ok := errors.AsType[*apiv1.Error](err)
+	v.hosts = hosts.Ask(nodeNames(v.Status), func(node string) (hostView, error) {
+		h, err := c.Host(ctx, node)
+		return hostView{h, err}, nil
+	})
+	for _, h := range v.hosts {
+		e, ok := errors.AsType[*apiv1.Error](h.err)
 		if ok && (e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeConflict) {
-			return v, err
+			return v, h.err
 		}
 	}
 	return v, nil
+}
+
+func nodeNames(s apiv1.Status) (names []string) {
+	for _, n := range s.Nodes {
+		names = append(names, n.Name)
+	}
+	return names
 }
 
 // unhealthy returns why it is not safe to inject a fault now, or "" if it is.
@@ -106,11 +108,9 @@ func unhealthy(s apiv1.Status, guests []string) string {
 // unhealthy also checks that each host has responded, and has no active fault.
 func (v view) unhealthy(guests []string) string {
 	for _, n := range v.Nodes {
-		h := v.hosts[n.Name]
-		switch {
-		case v.unreachable[n.Name] != nil:
-			return fmt.Sprintf("%s did not report which guests a fault would affect: %v",
-				n.Name, v.unreachable[n.Name])
+		switch h := v.hosts[n.Name]; {
+		case h.err != nil:
+			return fmt.Sprintf("%s did not report which guests a fault would affect: %v", n.Name, h.err)
 		case h.Stuck != "":
 			return fmt.Sprintf("a fault was not reverted on %s: %s", n.Name, h.Stuck)
 		case h.Fault != "":
@@ -131,10 +131,11 @@ type refusal struct {
 func (v view) refuse(s Step, o Options) *refusal {
 	i := slices.IndexFunc(v.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == s.Host })
 	h := v.hosts[s.Host]
+	guest, _ := v.Guest(s.Guest)
 	switch {
 	case i < 0:
 		return &refusal{Why: fmt.Sprintf("%s has no %s host", s.Guest, s.On)}
-	case s.fault.Guest && s.fault.Order == "" && v.isFunction(s.Guest):
+	case s.fault.Guest && s.fault.Order == "" && guest.Function:
 		return &refusal{Why: s.Guest + " is not a virtual machine"}
 	case h.Lacks[s.Fault] != "" && !s.byCommand(o):
 		return &refusal{Why: h.Lacks[s.Fault]}
@@ -194,9 +195,4 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 		}
 	}
 	return nil
-}
-
-func (v view) isFunction(name string) bool {
-	p, err := v.Guest(name)
-	return err == nil && p.Function
 }

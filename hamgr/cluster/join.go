@@ -7,13 +7,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -139,23 +139,14 @@ func (c *Cluster) joinExisting(name, addr string) error {
 func (c *Cluster) askAll(addrs map[string]string) map[string]reply {
 	ctx, cancel := context.WithTimeout(c.ctx, askTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards out
-	out := map[string]reply{}
-	var wg sync.WaitGroup
-	for name, addr := range addrs {
-		wg.Go(func() {
-			s, err := c.cfg.Peer(addr).LogStatus(ctx)
-			r := reply{LogStatus: s, err: err}
-			if e, ok := errors.AsType[*apiv1.Error](err); ok && ctx.Err() == nil {
-				r.refused = e.Code == apiv1.CodeUnknown || e.Code == apiv1.CodeForbidden
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			out[name] = r
-		})
-	}
-	wg.Wait()
-	return out
+	return hosts.Ask(slices.Collect(maps.Keys(addrs)), func(name string) (reply, error) {
+		s, err := c.cfg.Peer(addrs[name]).LogStatus(ctx)
+		r := reply{LogStatus: s, err: err}
+		if e, ok := errors.AsType[*apiv1.Error](err); ok && ctx.Err() == nil {
+			r.refused = e.Code == apiv1.CodeUnknown || e.Code == apiv1.CodeForbidden
+		}
+		return r, nil
+	})
 }
 
 // summary says what each node has answered.

@@ -241,8 +241,8 @@ func TestDeposedLeaderCloses(t *testing.T) {
 	}
 }
 
-// hosts are possible backups that answer with an error, or hang.
-type hosts struct {
+// fakeHosts are possible backups that answer with an error, or hang.
+type fakeHosts struct {
 	mu    sync.Mutex // guards what follows
 	unfit map[string]error
 	asked map[string]int
@@ -250,11 +250,11 @@ type hosts struct {
 	needs error
 }
 
-func (h *hosts) Needs(context.Context, core.State, core.Protection) (json.RawMessage, error) {
+func (h *fakeHosts) Needs(context.Context, core.State, core.Protection) (json.RawMessage, error) {
 	return json.RawMessage("{}"), h.needs
 }
 
-func (h *hosts) CanTake(ctx context.Context, n core.Node, _ json.RawMessage) error {
+func (h *fakeHosts) CanTake(ctx context.Context, n core.Node, _ json.RawMessage) error {
 	h.mu.Lock()
 	h.asked[n.Name]++
 	err := h.unfit[n.Name]
@@ -269,13 +269,13 @@ func (h *hosts) CanTake(ctx context.Context, n core.Node, _ json.RawMessage) err
 	return err
 }
 
-func (h *hosts) repair(node string) {
+func (h *fakeHosts) repair(node string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.unfit, node)
 }
 
-func newHosts() *hosts { return &hosts{unfit: map[string]error{}, asked: map[string]int{}} }
+func newHosts() *fakeHosts { return &fakeHosts{unfit: map[string]error{}, asked: map[string]int{}} }
 
 // TestLeaderAsksBackupsFirst: a host that cannot take the guest is not tried, which costs no decision, and is
 // taken once it can.
