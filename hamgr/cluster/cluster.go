@@ -330,13 +330,6 @@ func (c Config) validate() error {
 	return nil
 }
 
-func (c Config) certificate() string {
-	if c.Endpoint.Identity == nil {
-		return ""
-	}
-	return c.Endpoint.Identity.Certificate
-}
-
 func (c Config) isManager() bool { return c.Managers[c.Node] != "" }
 
 // voters is the configuration that every manager starts the cluster with. They all

@@ -246,7 +246,7 @@ func (c *Cluster) stayRegistered(forward forwarder) {
 			c.log.Error("this host was removed from the cluster; to use it again, run hamgr join with a new token")
 			return
 		}
-		if s := c.machine.state.Load(); !c.registered(s) {
+		if s := c.machine.state.Load(); !c.isPresent(s) || s.Nodes[c.cfg.Node].Problem != c.node().Problem {
 			err := c.register(c.ctx, forward)
 			if !c.isPresent(s) {
 				c.log.Warn("the cluster has registered an earlier hamgr process of this host", "registered again", err == nil, "err", err)
@@ -269,11 +269,6 @@ func (c *Cluster) stayRegistered(forward forwarder) {
 // isPresent says whether a state's record of this node is of this process.
 func (c *Cluster) isPresent(s *core.State) bool { return s.Nodes[c.cfg.Node].RunID == c.runID }
 
-// registered says that the record is up to date, too.
-func (c *Cluster) registered(s *core.State) bool {
-	return c.isPresent(s) && s.Nodes[c.cfg.Node].Problem == c.node().Problem
-}
-
 // register is one attempt.
 func (c *Cluster) register(ctx context.Context, forward forwarder) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
@@ -290,7 +285,13 @@ func (c *Cluster) register(ctx context.Context, forward forwarder) error {
 // node is what this process tells the cluster of itself. Older nodes do not know of problems. Until this node has caught up, its log does not
 // say whether there are any, and the leader decides.
 func (c *Cluster) node() core.Node {
-	n := core.Node{Name: c.cfg.Node, ID: c.cfg.ID, Addr: c.cfg.Endpoint.Addr, Second: c.cfg.Second, RunID: c.runID, Started: c.cfg.Started, Boot: c.cfg.Boot, Version: c.cfg.Version, Certificate: c.cfg.certificate(), Witness: c.cfg.Witness}
+	n := core.Node{
+		Name: c.cfg.Node, ID: c.cfg.ID, Addr: c.cfg.Endpoint.Addr, Second: c.cfg.Second, RunID: c.runID,
+		Started: c.cfg.Started, Boot: c.cfg.Boot, Version: c.cfg.Version, Witness: c.cfg.Witness,
+	}
+	if own := c.cfg.Endpoint.Identity; own != nil {
+		n.Certificate = own.Certificate
+	}
 	if problem := c.problem.Load(); problem != nil && c.knowsProblems() {
 		n.Problem = *problem
 	}

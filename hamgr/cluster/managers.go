@@ -151,11 +151,9 @@ func (c *Cluster) alignServers() {
 		return
 	}
 	at := map[raft.ServerID]raft.ServerAddress{}
-	for _, s := range f.Configuration().Servers {
-		at[s.ID] = s.Address
-	}
 	state := c.machine.state.Load()
 	for _, s := range f.Configuration().Servers {
+		at[s.ID] = s.Address
 		name := string(s.ID)
 		certificate, noted := state.Certificates[name]
 		if _, known := state.Nodes[name]; s.Suffrage != raft.Nonvoter || known || !noted || certificate != "" {

@@ -1,9 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
@@ -77,12 +77,9 @@ func openStore(dir string, log hclog.Logger) (_ *store, err error) {
 // readable checks that every entry can be read. Raft reads them all when it starts, and panics if one is damaged
 // (NewRaft in raft's api.go).
 func readable(logs raft.LogStore) error {
-	first, err := logs.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := logs.LastIndex()
-	if err != nil {
+	first, firstErr := logs.FirstIndex()
+	last, lastErr := logs.LastIndex()
+	if err := cmp.Or(firstErr, lastErr); err != nil {
 		return err
 	}
 	for i := first; i > 0 && i <= last; i++ {
@@ -144,7 +141,7 @@ func ReadState(dir string) (core.State, error) {
 	if _, err := os.Stat(filepath.Join(dir, "wal")); err != nil { // openStore would make one
 		return core.State{}, fmt.Errorf("cluster: %w: %w", ErrNoState, err)
 	}
-	s, err := openStore(dir, hclog.New(&hclog.LoggerOptions{Level: hclog.Off, Output: io.Discard}))
+	s, err := openStore(dir, hclog.NewNullLogger())
 	if err != nil {
 		return core.State{}, err
 	}
@@ -177,12 +174,9 @@ func (s *store) readSnapshot(m *machine) (index uint64, err error) {
 }
 
 func (s *store) readLog(m *machine, after uint64) error {
-	first, err := s.wal.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := s.wal.LastIndex()
-	if err != nil {
+	first, firstErr := s.wal.FirstIndex()
+	last, lastErr := s.wal.LastIndex()
+	if err := cmp.Or(firstErr, lastErr); err != nil {
 		return err
 	}
 	if last > after && first > after+1 {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -99,15 +100,12 @@ func (d *watchedLog) SetUint64(key []byte, value uint64) error {
 // message, because the journal may be on the disk that hangs.
 func exitProcess(log hclog.Logger) func(reason string) {
 	return func(reason string) {
-		logged := make(chan struct{})
+		logging, logged := context.WithTimeout(context.Background(), time.Second)
 		go func() {
-			defer close(logged)
+			defer logged()
 			log.Error(reason)
 		}()
-		select {
-		case <-logged:
-		case <-time.After(time.Second):
-		}
+		<-logging.Done()
 		shutdownSockets()
 		os.Exit(1)
 	}
