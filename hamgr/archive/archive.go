@@ -129,13 +129,9 @@ func (b Backup) Size() (bytes uint64) {
 // Legacy reports whether the backup was written before manifests listed files and their checksums.
 func (b Backup) Legacy() bool { return b.Checksum == "" }
 
-// matching returns the disk of b that has the same target and size as d.
-func (b Backup) matching(d Disk) (Disk, bool) {
-	i := slices.IndexFunc(b.Disks, func(o Disk) bool { return o.Target == d.Target && o.Size == d.Size })
-	if i < 0 {
-		return Disk{}, false
-	}
-	return b.Disks[i], true
+// has reports whether b contains a disk with the same target and size as d.
+func (b Backup) has(d Disk) bool {
+	return slices.ContainsFunc(b.Disks, func(o Disk) bool { return o.Target == d.Target && o.Size == d.Size })
 }
 
 // Open reads the manifest of the backup in dir. The error is fs.ErrNotExist if there is no manifest.

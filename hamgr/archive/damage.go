@@ -82,11 +82,10 @@ func (c *Chain) record(result error) error {
 
 // checkBlock compares one block with the backup's own checksum, if the backup contains that disk.
 func (c *Chain) checkBlock(d Disk, block uint64) error {
-	i := slices.IndexFunc(c.Disks, func(own Disk) bool { return own.Target == d.Target && own.Size == d.Size })
-	if i < 0 {
+	if !c.has(d) {
 		return nil
 	}
-	r, err := c.openDisk(c.Disks[i])
+	r, err := c.openDisk(d)
 	if err != nil {
 		return err
 	}

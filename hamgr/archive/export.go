@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -20,7 +21,8 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 	return write(ctx, dir, from, o, func(p *partial) error {
 		p.External = true
 		var exports []nbd.Export
-		failed := make(chan error, 1)
+		reading, fail := context.WithCancelCause(context.Background())
+		defer fail(nil)
 		for i, d := range p.Disks {
 			if err := p.copySums(i); err != nil {
 				return err
@@ -37,16 +39,12 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 			defer before.close()
 			exports = append(exports, nbd.Export{
 				Name: d.Target, Size: d.Size, Block: blockSize,
-				Data: &remote{from, i, d, failed}, Contexts: contexts(before, now),
+				Data: &remote{from, i, d, fail}, Contexts: contexts(before, now),
 				NextData: func(from uint64) uint64 { return min(before.nextData(from), now.nextData(from)) },
 			})
 		}
 		err := serve(exports)
-		select {
-		case err = <-failed:
-		default:
-		}
-		return err
+		return cmp.Or(context.Cause(reading), err)
 	})
 }
 
@@ -88,10 +86,10 @@ func contexts(before, now *sums) map[string]func(uint64) (uint32, error) {
 
 // remote is a disk of a snapshot. It is safe for concurrent use.
 type remote struct {
-	from   Source
-	index  int
-	disk   Disk
-	failed chan<- error // receives the first error
+	from  Source
+	index int
+	disk  Disk
+	fail  context.CancelCauseFunc // records the first error
 }
 
 // ReadAt reads a range that lies within the disk.
@@ -112,10 +110,7 @@ func (r *remote) ReadAt(b []byte, at int64) (n int, err error) {
 		err = fmt.Errorf("disk %s: %w", r.disk.Target, io.ErrUnexpectedEOF)
 	}
 	if err != nil {
-		select {
-		case r.failed <- err:
-		default:
-		}
+		r.fail(err)
 	}
 	return n, err
 }

@@ -98,7 +98,10 @@ func describeFile(path string, isSums bool) (File, error) {
 	case isSums:
 		err = writePages(hash, f, st.Size())
 	case strings.HasSuffix(path, imageSuffix):
-		err = writeMetadata(hash, f)
+		var image *qcow2.Reader
+		if image, err = qcow2.NewReader(f); err == nil {
+			err = image.WriteMetadata(hash)
+		}
 	default:
 		_, err = io.Copy(hash, f)
 	}
@@ -106,14 +109,6 @@ func describeFile(path string, isSums bool) (File, error) {
 		return File{}, fmt.Errorf("read %s: %w", path, err)
 	}
 	return File{Name: filepath.Base(path), Size: st.Size(), SHA256: hex.EncodeToString(hash.Sum(nil))}, nil
-}
-
-func writeMetadata(w io.Writer, image io.ReaderAt) error {
-	r, err := qcow2.NewReader(image)
-	if err != nil {
-		return err
-	}
-	return r.WriteMetadata(w)
 }
 
 // writePages writes the pages of a file that are not all zeroes, each after its number. The result does not depend on

@@ -103,16 +103,12 @@ func (b Backup) readFirmware(name string, expected bool, plausible func([]byte) 
 // firmware volume header states its length.
 func checkVariables(data []byte) error {
 	const sector = 4096
-	truncated := fmt.Errorf("it is truncated to %d bytes", len(data))
-	switch {
-	case len(data) < sector:
-		return truncated
-	case string(data[:4]) == "QFI\xfb":
+	if len(data) >= sector && string(data[:4]) == "QFI\xfb" {
 		return nil
-	case len(data)%sector != 0:
-		return truncated
-	case string(data[40:44]) == "_FVH" && binary.LittleEndian.Uint64(data[32:]) > uint64(len(data)):
-		return truncated
+	}
+	whole := len(data) >= sector && len(data)%sector == 0
+	if !whole || string(data[40:44]) == "_FVH" && binary.LittleEndian.Uint64(data[32:]) > uint64(len(data)) {
+		return fmt.Errorf("it is truncated to %d bytes", len(data))
 	}
 	return nil
 }

@@ -54,24 +54,15 @@ func (c *Chain) Extract(ctx context.Context, dir string, report Progress) (map[s
 		defer os.Remove(out.file.Name()) // on success it has been renamed
 		defer out.file.Close()
 		_ = unix.Flock(int(out.file.Fd()), unix.LOCK_EX|unix.LOCK_NB) // protects it from removePartialImages
-		if err := c.extractDisk(ctx, d, out, p); err != nil {
+		if err := c.checkDisk(ctx, d, scan{read: readAll, emit: out.Write, progress: p}); err != nil {
 			return nil, c.record(err)
+		}
+		if err := out.complete(); err != nil {
+			return nil, err
 		}
 		temporary[d.Target] = out.file.Name()
 	}
 	return c.nameImages(base, temporary)
-}
-
-func (c *Chain) extractDisk(ctx context.Context, d Disk, out *image, p *progress) error {
-	r, err := c.openDisk(d)
-	if err != nil {
-		return err
-	}
-	defer r.close()
-	if err := r.scan(ctx, scan{read: readAll, emit: out.Write, progress: p}); err != nil {
-		return err
-	}
-	return out.complete()
 }
 
 // nameImages renames the temporary images. If a backup was restored before, the new names include a counter.

@@ -97,18 +97,14 @@ func Prepare(dir string) (string, error) {
 
 // parentSums opens the parent's checksums of a disk. It returns nil if the disk is new or was resized.
 func (p *partial) parentSums(d Disk) (*sums, error) {
-	if p.parent == nil {
-		return nil, nil
-	}
-	old, ok := p.parent.matching(d)
-	if !ok {
+	if p.parent == nil || !p.parent.has(d) {
 		return nil, nil
 	}
 	var err error
 	if p.Since, err = filepath.Rel(p.Dir, p.parent.Dir); err != nil {
 		return nil, err
 	}
-	return p.parent.openSums(old)
+	return p.parent.openSums(d)
 }
 
 // publish completes the backup, checks it and gives it its final name.
