@@ -27,17 +27,6 @@ func (d *Detector) appendHugePages(b []byte, released []string) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(free.Size1G))
 }
 
-// parseHugePages reads what follows the names of a heartbeat. It returns nil if the huge pages are missing.
-func parseHugePages(b []byte) *HugePages {
-	at := hugePagesOffset(b)
-	if len(b) < at+hugePagesLength {
-		return nil
-	}
-	return &HugePages{uint64(binary.BigEndian.Uint32(b[at:])), uint64(binary.BigEndian.Uint32(b[at+4:]))}
-}
-
-func hugePagesOffset(b []byte) int { return echoLength + 1 + 4*len(parseReleased(b).hashes) }
-
 func (d *Detector) noteHugePages(p packet) {
 	if p.hugePages != nil {
 		d.hugePages.Store(p.Sender, *p.hugePages)

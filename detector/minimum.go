@@ -42,11 +42,14 @@ func (d *Detector) appendExtensions(b []byte, released []string) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(min(roundedUp, math.MaxUint32)))
 }
 
-// parseMinimum reads what follows the names of a heartbeat. It returns 0 if the minimum is missing.
-func parseMinimum(b []byte) time.Duration {
-	at := hugePagesOffset(b) + hugePagesLength
-	if len(b) < at+minimumLength {
-		return 0
+// parseExtensions reads what follows the names of a heartbeat. Missing fields keep their zero value.
+func (p *packet) parseExtensions(b []byte) {
+	p.echo, p.released = parseEcho(b), parseReleased(b)
+	b = b[min(len(b), echoLength+1+4*len(p.released.hashes)):]
+	if len(b) >= hugePagesLength {
+		p.hugePages = &HugePages{uint64(binary.BigEndian.Uint32(b)), uint64(binary.BigEndian.Uint32(b[4:]))}
 	}
-	return time.Duration(binary.BigEndian.Uint32(b[at:])) * time.Millisecond
+	if len(b) >= hugePagesLength+minimumLength {
+		p.Minimum = time.Duration(binary.BigEndian.Uint32(b[hugePagesLength:])) * time.Millisecond
+	}
 }

@@ -155,7 +155,6 @@ func unmarshal(b []byte, cluster uint64) (packet, error) {
 	if p.Sender == "" {
 		return p, fmt.Errorf("%w: no sender", errForeign)
 	}
-	p.echo, p.released = parseEcho(rest), parseReleased(rest)
-	p.hugePages, p.Minimum = parseHugePages(rest), parseMinimum(rest)
+	p.parseExtensions(rest)
 	return p, nil
 }

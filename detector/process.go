@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/internal/wait"
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -109,14 +111,8 @@ func (p *Process) Killed() bool {
 		return false
 	}
 	<-p.known
-	if !p.said || !p.status.Signaled() {
-		return false
-	}
-	switch p.status.Signal() {
-	case unix.SIGTERM, unix.SIGINT, unix.SIGHUP: // somebody asked, before it could listen
-		return false
-	}
-	return true
+	asked := []unix.Signal{unix.SIGTERM, unix.SIGINT, unix.SIGHUP} // somebody asked, before it could listen
+	return p.said && p.status.Signaled() && !slices.Contains(asked, p.status.Signal())
 }
 
 // Orderly says that the process has ended by itself and called that a success. false: it
