@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 )
 
@@ -39,17 +36,12 @@ type Config struct {
 	CA string `yaml:"ca,omitempty"`
 }
 
-// drivers contains the constructor for each kind of switch.
-var drivers = map[string]func(Config) (Switch, error){"openvswitch": newOpenVSwitch}
-
 // Open validates the configuration and returns the Switch. It does not contact the switch.
 func (c Config) Open() (Switch, error) {
-	newSwitch, ok := drivers[c.Kind]
-	if !ok {
-		return nil, fmt.Errorf("unknown switch kind %q; use %s",
-			c.Kind, strings.Join(slices.Sorted(maps.Keys(drivers)), ", "))
+	if c.Kind != "openvswitch" {
+		return nil, fmt.Errorf("unknown switch kind %q; use openvswitch", c.Kind)
 	}
-	return newSwitch(c)
+	return newOpenVSwitch(c)
 }
 
 // All combines the switches between the clients and the members. Each of them receives the same rules.
@@ -76,10 +68,9 @@ func (a All) Rules(ctx context.Context, group string) (all Rules, err error) {
 }
 
 // each calls do for every switch, and joins the errors.
-func (a All) each(do func(Switch) error) error {
-	var errs []error
+func (a All) each(do func(Switch) error) (err error) {
 	for _, s := range a {
-		errs = append(errs, do(s))
+		err = errors.Join(err, do(s))
 	}
-	return errors.Join(errs...)
+	return err
 }
