@@ -99,7 +99,7 @@ func newIdentity(pair tls.Certificate, heartbeats []byte) (*Identity, error) {
 }
 
 // ClusterID identifies the node's cluster by the fingerprint of its CA. Replacing the CA creates a new cluster.
-func (i *Identity) ClusterID() string { return i.authority() }
+func (i *Identity) ClusterID() string { return hashOf(i.cert.Certificate[1]) }
 
 // CheckAddr says that others cannot reach the node at an address: its certificate is for another one.
 func (i *Identity) CheckAddr(addr string) error { return i.cert.Leaf.VerifyHostname(addr) }

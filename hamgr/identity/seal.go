@@ -49,7 +49,7 @@ func (i *Identity) HostKey() ([]byte, error) {
 	var stored storedHostKey
 	err := durable.ReadJSON(filepath.Join(i.dir, hostKeyFile), &stored)
 	switch {
-	case err == nil && stored.Authority == i.authority():
+	case err == nil && stored.Authority == i.ClusterID():
 		return stored.Key, nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("read the key for guest definitions: %w", err)
@@ -64,7 +64,7 @@ func (i *Identity) SaveHostKey(key []byte) error {
 	if len(key) != hostKeySize {
 		return fmt.Errorf("store the key for guest definitions: got %d bytes, want %d", len(key), hostKeySize)
 	}
-	if err := durable.ReplaceJSON(filepath.Join(i.dir, hostKeyFile), storedHostKey{i.authority(), key}); err != nil {
+	if err := durable.ReplaceJSON(filepath.Join(i.dir, hostKeyFile), storedHostKey{i.ClusterID(), key}); err != nil {
 		return fmt.Errorf("store the key for guest definitions: %w", err)
 	}
 	return nil
@@ -72,9 +72,6 @@ func (i *Identity) SaveHostKey(key []byte) error {
 
 // DeleteHostKey removes the stored host key, if there is one.
 func (i *Identity) DeleteHostKey() error { return remove(i.dir, hostKeyFile) }
-
-// authority returns the fingerprint of the CA's certificate.
-func (i *Identity) authority() string { return hashOf(i.cert.Certificate[1]) }
 
 // Seal encrypts the definition of a guest. Empty and already sealed text is returned unchanged. Errors: ErrNoHostKey.
 func (i *Identity) Seal(guest, definition string) (string, error) {

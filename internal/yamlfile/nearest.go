@@ -14,25 +14,17 @@ import (
 const maxKeyLength = 64
 
 // suggestion names the key that was probably meant, as the end of a message. It is empty if no key is similar.
-func suggestion(typed string, fields map[string]reflect.Type) string {
+func suggestion(typed string, fields map[string]reflect.Type) (text string) {
 	if len(typed) > maxKeyLength {
 		return ""
 	}
-	if key := nearest(typed, slices.Sorted(maps.Keys(fields))); key != "" {
-		return "; do you mean " + key + "?"
-	}
-	return ""
-}
-
-// nearest returns the key that is most similar to typed, or "" if none is similar enough.
-func nearest(typed string, keys []string) (best string) {
 	least := len(typed)/3 + 1
-	for _, key := range keys {
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		if d := typo.Distance(typed, key); d < least {
-			best, least = key, d
+			text, least = "; do you mean "+key+"?", d
 		}
 	}
-	return best
+	return text
 }
 
 // Lines returns the line number of each key in a YAML text. Nested keys are joined with dots, as in "outer.inner".

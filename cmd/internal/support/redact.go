@@ -33,43 +33,30 @@ var secretPatterns = []struct {
 // minSecretLength keeps a trivial token from garbling the whole bundle.
 const minSecretLength = 4
 
-// redactor removes secrets from text.
-type redactor struct{ literals *strings.Replacer }
-
-// newRedactor returns a redactor for secretPatterns, and for the tokens and passwords of the configured alarm
-// receivers. Those can appear in the log if a receiver has quoted them in a response.
-func newRedactor(cfg config.Config) redactor {
+// newRedactor returns a function that removes secretPatterns from text, and the tokens and passwords of the configured
+// alarm receivers. Those can appear in the log if a receiver has quoted them in a response.
+func newRedactor(cfg config.Config) func(text string) string {
 	var pairs []string
 	for _, r := range cfg.Receivers() {
-		for _, secret := range []string{readToken(r.TokenFile), passwordOf(r.URL)} {
+		token, _ := yamlfile.ReadFile(r.TokenFile) // the daemon cannot have used a file that root cannot read
+		var password string
+		if u, err := url.Parse(r.URL); err == nil {
+			password, _ = u.User.Password()
+		}
+		for _, secret := range []string{strings.TrimSpace(string(token)), password} {
 			if len(secret) >= minSecretLength {
 				pairs = append(pairs, secret, redacted)
 			}
 		}
 	}
-	return redactor{strings.NewReplacer(pairs...)}
-}
-
-func readToken(path string) string {
-	text, _ := yamlfile.ReadFile(path) // the daemon cannot have used a file that root cannot read
-	return strings.TrimSpace(string(text))
-}
-
-func passwordOf(address string) string {
-	u, err := url.Parse(address)
-	if err != nil {
-		return ""
+	literals := strings.NewReplacer(pairs...)
+	return func(text string) string {
+		text = literals.Replace(text)
+		for _, s := range secretPatterns {
+			text = s.pattern.ReplaceAllString(text, s.replacement)
+		}
+		return text
 	}
-	password, _ := u.User.Password()
-	return password
-}
-
-func (r redactor) redact(text string) string {
-	text = r.literals.Replace(text)
-	for _, s := range secretPatterns {
-		text = s.pattern.ReplaceAllString(text, s.replacement)
-	}
-	return text
 }
 
 // effectiveConfig returns the settings as YAML. The file itself is not used, because its comments may contain secrets.

@@ -137,13 +137,13 @@ func (b Bundle) Write(ctx context.Context, to io.Writer) (missing []string, err 
 		return nil, ctx.Err()
 	}
 
-	r, zipped := newRedactor(b.Config), gzip.NewWriter(to)
+	redact, zipped := newRedactor(b.Config), gzip.NewWriter(to)
 	archive := tar.NewWriter(zipped)
 	for i, s := range sources {
 		if errs[i] != nil {
-			missing = append(missing, r.redact(s.name+": "+errs[i].Error()))
+			missing = append(missing, redact(s.name+": "+errs[i].Error()))
 		}
-		if err := addFile(archive, s.name, r.redact(string(contents[i]))); err != nil {
+		if err := addFile(archive, s.name, redact(string(contents[i]))); err != nil {
 			return nil, err
 		}
 	}
