@@ -91,10 +91,7 @@ func loadConfig(path string) (*Config, error) {
 		Probe:  500 * time.Millisecond,
 	}
 	c.Lease.Value = 12 * time.Hour
-	if err := yamlfile.Load(path, c, c.prepare); err != nil {
-		return nil, err
-	}
-	return c, nil
+	return c, yamlfile.Load(path, c, c.prepare)
 }
 
 // prepare validates the configuration, and fills in each subnet's defaults, reservations and pool.
@@ -218,11 +215,9 @@ func broadcast(p netip.Prefix) netip.Addr {
 
 // mayLease reports whether the address is in the pool, or is reserved for this client.
 func (n *Subnet) mayLease(a netip.Addr, client string) bool {
-	if reserved, ok := n.reserved[client]; ok && a == reserved {
-		return true
-	}
-	_, found := slices.BinarySearchFunc(n.pool, a, netip.Addr.Compare)
-	return found
+	_, inPool := slices.BinarySearchFunc(n.pool, a, netip.Addr.Compare)
+	reserved, ok := n.reserved[client]
+	return inPool || ok && a == reserved
 }
 
 // subnetOf returns the subnet that contains a, or nil.

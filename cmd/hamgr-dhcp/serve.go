@@ -65,8 +65,7 @@ func setOption(c syscall.RawConn, option func(fd int) error) error {
 // serveDevice serves requests until ctx ends. A socket stays bound to a deleted device, so serveDevice opens a new one
 // when the device is recreated, for example by a restart of the host's network.
 func (s *Server) serveDevice(ctx context.Context, replication *vnf.Function, socket *ipv4.PacketConn) error {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	tick := time.Tick(time.Second)
 	for {
 		index, served := deviceIndex(s.config.Device), make(chan error, 1)
 		go func() { served <- s.serve(replication, socket) }()
@@ -77,7 +76,7 @@ func (s *Server) serveDevice(ctx context.Context, replication *vnf.Function, soc
 				return err
 			case <-ctx.Done():
 				return socket.Close()
-			case <-tick.C:
+			case <-tick:
 			}
 		}
 		socket.Close()
@@ -92,16 +91,11 @@ func (s *Server) serveDevice(ctx context.Context, replication *vnf.Function, soc
 
 // deviceIndex returns the interface index of a device, or 0 if it cannot be found.
 func deviceIndex(device string) int {
-	h, err := rtnl.Open()
+	link, err := rtnl.Interface(device)
 	if err != nil {
 		return 0
 	}
-	defer h.Close()
-	link, err := h.LinkByName(device)
-	if err != nil {
-		return 0
-	}
-	return link.Attrs().Index
+	return link.Index
 }
 
 // serve handles requests until the socket is closed. On the backup host, requests are ignored.

@@ -28,10 +28,7 @@ type Config struct {
 
 func loadConfig(path string) (*Config, error) {
 	c := &Config{Name: "nat", Mode: vnf.Buffer, Port: vnf.DefaultPort + 1, Hamgr: vnf.DefaultSocket, TUN: "nat0"}
-	if err := yamlfile.Load(path, c, c.check); err != nil {
-		return nil, err
-	}
-	return c, nil
+	return c, yamlfile.Load(path, c, c.check)
 }
 
 func (c *Config) check() error {

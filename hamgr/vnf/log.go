@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 	"time"
 )
 
@@ -104,10 +105,7 @@ func (r *recordReader) next() (kind byte, body []byte, err error) {
 		return 0, nil, fmt.Errorf("invalid log record size of %d bytes", size)
 	}
 	_, _ = r.from.Discard(recordHeaderSize)
-	if cap(r.body) < size {
-		r.body = make([]byte, size)
-	}
-	r.body = r.body[:size]
+	r.body = slices.Grow(r.body[:0], size)[:size]
 	_, err = io.ReadFull(r.from, r.body)
 	return kind, r.body, err
 }
