@@ -76,9 +76,8 @@ type instance struct {
 	greeted bool // it has been told that it is waiting for hamgr protect
 	peer    peerInfo
 
-	busy               bool      // a report to the managers is in progress
-	reportedKind       core.Kind // the latest Trouble report, with its generation
-	reportedGeneration uint64
+	busy      bool   // a report to the managers is in progress
+	troubleIn uint64 // the generation of the latest Trouble report
 
 	address      serviceAddress // the service address on this host, if any
 	addressSetAt time.Time      // when it was last added or renewed
@@ -103,9 +102,9 @@ func (c *conn) send(h talk.Host) {
 
 // writeOrders writes the queued orders to the program until the connection ends.
 func (c *conn) writeOrders() {
-	for out := json.NewEncoder(c); ; {
-		h, more := <-c.orders
-		if !more || out.Encode(h) != nil {
+	out := json.NewEncoder(c)
+	for h := range c.orders {
+		if out.Encode(h) != nil {
 			return
 		}
 	}
@@ -219,14 +218,12 @@ func (f *Functions) close() {
 func (f *Functions) names(s core.State) []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	names := slices.Collect(maps.Keys(f.all))
 	for name, p := range s.Protections {
-		if p.Function && f.all[name] == nil && (p.Primary == f.node.Name || p.Backup == f.node.Name) {
+		if p.Function && (p.Primary == f.node.Name || p.Backup == f.node.Name) {
 			f.instance(name)
-			names = append(names, name)
 		}
 	}
-	return names
+	return slices.Collect(maps.Keys(f.all))
 }
 
 // reconcile runs one round for a function. again asks for the next round after retryInterval.
@@ -249,7 +246,8 @@ func (f *Functions) reconcile(ctx context.Context, s core.State, name string, wo
 	if x.last.Whole {
 		x.stateGeneration = max(x.stateGeneration, x.last.Generation)
 	}
-	if c.Kind != "" && !x.busy && !x.repeats(c) {
+	repeated := c.Kind == core.Trouble && !x.lostState && x.troubleIn == c.Generation
+	if c.Kind != "" && !x.busy && !repeated {
 		x.busy = true
 		work.Go(func() { f.report(ctx, x, c) })
 	}
@@ -278,11 +276,6 @@ func (x *instance) program(now time.Time) program {
 	return p
 }
 
-// repeats reports whether c is a Trouble that has already been reported.
-func (x *instance) repeats(c core.Command) bool {
-	return c.Kind == core.Trouble && !x.lostState && x.reportedKind == c.Kind && x.reportedGeneration == c.Generation
-}
-
 // reportTimeout limits one report to the managers. The next round repeats it if it still applies.
 const reportTimeout = 5 * time.Second
 
@@ -298,7 +291,7 @@ func (f *Functions) report(ctx context.Context, x *instance, c core.Command) {
 	defer f.mu.Unlock()
 	x.busy = false
 	if err == nil && c.Kind == core.Trouble {
-		x.reportedKind, x.reportedGeneration, x.lostState = c.Kind, c.Generation, false
+		x.troubleIn, x.lostState = c.Generation, false
 	}
 	f.wake()
 }
@@ -308,7 +301,10 @@ func (f *Functions) report(ctx context.Context, x *instance, c core.Command) {
 func (f *Functions) sendOrder(
 	ctx context.Context, s core.State, name string, x *instance, h talk.Host, work *sync.WaitGroup,
 ) (again bool) {
-	met := x.peer.forGeneration(h.Generation)
+	var met peerInfo
+	if x.peer.generation == h.Generation {
+		met = x.peer
+	}
 	h.Peer = met.certificate
 	switch {
 	case h.Generation == 0: // there is no order, so the program continues as it is

@@ -25,14 +25,6 @@ type peerInfo struct {
 	busy        bool   // a request to its host is in progress
 }
 
-// forGeneration returns m if it belongs to the given generation, and an empty peerInfo otherwise.
-func (m peerInfo) forGeneration(generation uint64) peerInfo {
-	if m.generation != generation {
-		return peerInfo{}
-	}
-	return m
-}
-
 // meetTimeout limits one attempt. It leaves the other host time to learn of the new generation.
 const meetTimeout = 2 * time.Second
 
