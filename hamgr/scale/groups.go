@@ -64,11 +64,13 @@ func (s server) create(r *http.Request, q apiv1.ScaleCreateRequest) (any, error)
 	g := core.ScaleGroup{
 		Name: q.Group, ScaleOptions: core.ScaleOptions{ClientSide: q.ClientSide, Least: q.Least, Most: q.Most},
 	}
-	var err error
-	if g.Watch, err = watchTime(q.WatchSeconds); err != nil {
-		return nil, err
-	}
+	watch := *cmp.Or(q.WatchSeconds, new(apiv1.DefaultScaleWatch))
+	g.Watch = time.Duration(watch) * time.Second
 	switch {
+	case watch < 1 || watch > 86400:
+		return nil, apiv1.Failure(apiv1.CodeBadRequest,
+			"the default is 5m, because Linux tracks an idle UDP flow for 2 minutes",
+			"invalid watch time of %d s: it must be between 1 second and 1 day", watch)
 	case !groupName.MatchString(q.Group):
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use letters and digits, with . _ or - between them",
 			"%q is not a valid name for a scale group", q.Group)
@@ -102,18 +104,6 @@ func (s server) create(r *http.Request, q apiv1.ScaleCreateRequest) (any, error)
 	return s.statusUnless(g.Name, s.Agree(ctx, core.Command{
 		Kind: core.ScaleCreate, Domain: g.Name, Cause: s.ByUser(r), Scale: &core.ScaleStep{Group: &g},
 	}))
-}
-
-func watchTime(seconds *int) (time.Duration, error) {
-	if seconds == nil {
-		return apiv1.DefaultScaleWatch * time.Second, nil
-	}
-	if *seconds < 1 || *seconds > 86400 {
-		return 0, apiv1.Failure(apiv1.CodeBadRequest,
-			"the default is 5m, because Linux tracks an idle UDP flow for 2 minutes",
-			"invalid watch time of %d s: it must be between 1 second and 1 day", *seconds)
-	}
-	return time.Duration(*seconds) * time.Second, nil
 }
 
 func ownAddresses(name string, list []string) (out []string, err error) {
