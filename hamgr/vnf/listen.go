@@ -17,8 +17,8 @@ func (f *Function) ListenPacket(port int) (net.PacketConn, error) {
 	if a := f.config.Address; a.IsValid() {
 		host = a.Addr().String()
 	}
-	c := net.ListenConfig{Control: func(network, _ string, raw syscall.RawConn) (err error) {
-		controlErr := raw.Control(func(fd uintptr) { err = allowNonLocalBind(network, fd) })
+	c := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) {
+		controlErr := raw.Control(func(fd uintptr) { err = allowNonLocalBind(fd) })
 		return errors.Join(controlErr, err)
 	}}
 	conn, err := c.ListenPacket(context.Background(), "udp", net.JoinHostPort(host, strconv.Itoa(port)))
