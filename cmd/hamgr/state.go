@@ -109,10 +109,15 @@ it is running and cannot have been failed over to another host. All other guests
 			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/state/restore", q, &r); err != nil {
 				return err
 			}
-			if err := a.Print(r, func(w io.Writer) { restored(w, r) }); err != nil {
+			if err := a.Print(r, func(w io.Writer) { restored(w, r) }); err != nil || len(r.Left) == 0 {
 				return err
 			}
-			return notRestored(r)
+			var names []string
+			for _, l := range r.Left {
+				names = append(names, l.Domain)
+			}
+			return apiv1.Failure(apiv1.CodeFailed, "make sure that each guest runs on only one host, then run hamgr protect",
+				"%d of %d guests were not restored: %s", len(names), len(names)+len(r.Restored), strings.Join(names, ", "))
 		},
 	}
 	c.Flags().StringSliceVar(&q.Without, "without", nil,
@@ -152,17 +157,4 @@ func restored(w io.Writer, r apiv1.RestoreResult) {
 	for _, n := range r.Drained {
 		fmt.Fprintf(w, "%s was drained but is now in service; run hamgr drain %s to drain it again\n", n, n)
 	}
-}
-
-func notRestored(r apiv1.RestoreResult) error {
-	if len(r.Left) == 0 {
-		return nil
-	}
-	var names []string
-	for _, l := range r.Left {
-		names = append(names, l.Domain)
-	}
-	return apiv1.Failure(apiv1.CodeFailed, "make sure that each guest runs on only one host, then run hamgr protect",
-		"%d of %d guests were not restored: %s",
-		len(names), len(names)+len(r.Restored), strings.Join(names, ", "))
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -185,19 +186,15 @@ func selectTokens(tokens []identity.TokenInfo, names []string) ([]string, error)
 		if t, err := identity.ParseToken(name); err == nil {
 			name = t.PublicID()
 		}
-		found := false
-		for _, t := range tokens {
-			if name != "" && (t.ID == name || t.Node == name) {
-				selected[t.ID], found = true, true
-			}
-		}
-		if !found { // the name may be a mistyped token, so only its beginning is shown
+		named := func(t identity.TokenInfo) bool { return t.ID == name || t.Node == name }
+		if name == "" || !slices.ContainsFunc(tokens, named) { // it may be a mistyped token, so only its start is shown
 			return nil, fmt.Errorf("%w: %.16q", identity.ErrUnknownToken, name)
 		}
+		selected[name] = true
 	}
 	ids := []string{}
 	for _, t := range tokens {
-		if len(names) == 0 || selected[t.ID] {
+		if len(names) == 0 || selected[t.ID] || selected[t.Node] {
 			ids = append(ids, t.ID)
 		}
 	}
