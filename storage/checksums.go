@@ -116,8 +116,8 @@ func (d *Disks) differ(q wire.Sums) ([]bool, error) {
 	if err := d.checkRequest(q); err != nil {
 		return nil, err
 	}
-	if available, err := d.space.Load().available(); err == nil && available <= 0 {
-		return nil, errReserved(d.dir)
+	if v, err := d.files[q.Disk].capacity(); err == nil && d.space.Load().available(v) <= 0 {
+		return nil, errReserved(d.files[q.Disk])
 	}
 	r := &sumRequest{q: q, comparison: d.compare, file: d.files[q.Disk], size: d.disks[q.Disk].Size}
 	if err := d.afterInitialWrite(r.answer()); err != nil {

@@ -3,13 +3,14 @@ package storage
 import (
 	"errors"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file connects an open copy to the account of its file system (see space.go).
+// This file connects an open copy to the accounts of its file systems (see space.go).
 
 // mergeWait is how long a write waits for a merge to free space. The primary gives up after 4 s.
 const mergeWait = 2 * time.Second
@@ -25,13 +26,13 @@ func (d *Disks) Use(c *Claim) {
 }
 
 func (d *Disks) noteUsage() {
-	var used int64
+	c, used := d.space.Load(), map[FileSystem]int64{}
 	for _, f := range d.allFiles() {
 		if stat, err := f.Stat(); err == nil {
-			used += stat.Sys().(*syscall.Stat_t).Blocks * 512
+			used[f.fileSystem()] += stat.Sys().(*syscall.Stat_t).Blocks * 512
 		}
 	}
-	d.space.Load().used.Store(used)
+	c.update(func() { c.used = used })
 }
 
 // evict ends a seed or a resync, and frees its space. A stale replica under a staged resync stays intact.
@@ -60,7 +61,7 @@ func (d *Disks) withSpace(write func() error) error {
 		switch err := write(); {
 		case !isFull(err):
 			return err
-		case d.space.Load().free() || d.giveUpOlder():
+		case d.space.Load().free(err) || d.giveUpOlder():
 		case merging && time.Now().Before(deadline):
 			time.Sleep(mergeWait / 100)
 		default:
@@ -70,33 +71,53 @@ func (d *Disks) withSpace(write func() error) error {
 }
 
 // reserve makes sure that writes will fit when they are applied, together with the bytes that are already staged. It
-// allocates their blocks only if space is scarce, because that takes longer than the writes. It needs no lock. files
-// are the images, optionally followed by their staging overlays.
+// needs no lock. files are the images, optionally followed by their staging overlays.
+func (d *Disks) reserve(files []*diskFile, payload []byte, staged int, toOverlay, allocate bool) error {
+	for i, f := range files {
+		if slices.IndexFunc(files, f.isBeside) < i {
+			continue
+		}
+		if err := d.reserveBeside(f, files, payload, staged, toOverlay, allocate); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *diskFile) isBeside(other *diskFile) bool { return f.fileSystem() == other.fileSystem() }
+
+// reserveBeside is reserve for the writes to the file system of first. It allocates their blocks only if space is scarce,
+// because that takes longer than the writes.
 //
 // Overwriting a block takes space too if the block is shared with a clone, or if the write goes to a staging overlay.
 // Once the writes might not all fit, only those are accepted that provably take none.
-func (d *Disks) reserve(files []*diskFile, payload []byte, staged int, toOverlay bool) error {
-	before, err := d.space.Load().available()
+func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte, staged int, toOverlay, allocate bool) error {
+	v, err := first.capacity()
+	before := d.space.Load().available(v)
 	if err != nil || before > plenty {
 		return err
 	}
-	tight := before < int64(staged+len(payload))
-	if tight && (toOverlay || copiesOnWrite(d.dir)) {
-		return errReserved(d.dir)
-	}
+	tight, written := before < int64(staged+len(payload)), false
 	err = wire.ParseDisk(payload, func(w wire.DiskWrite) error {
-		for i := w.Disk; i < len(files); i += len(d.disks) {
+		if !first.isBeside(files[w.Disk]) {
+			return nil
+		}
+		if written = true; tight && (toOverlay || v.copiesOnWrite()) {
+			return errReserved(first)
+		}
+		for i := w.Disk; allocate && i < len(files); i += len(d.disks) {
 			if err, failed := errors.AsType[*os.PathError](files[i].reserve(w, tight)); failed { // Or it was closed.
 				return err
 			}
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil || !written {
 		return err
 	}
-	if after, err := d.space.Load().available(); err != nil || after < before && (tight || after < 0) {
-		return errors.Join(err, errReserved(d.dir))
+	v, err = first.capacity()
+	if after := d.space.Load().available(v); err == nil && after < before && (tight || after < 0) {
+		return errReserved(first)
 	}
-	return nil
+	return err
 }

@@ -61,7 +61,7 @@ func (d *Disks) checkReusable(i int, made []string, mayGrow bool) error {
 	if d.disks[i].Backing != nil || !slices.Contains(made, path) {
 		return fmt.Errorf("%s is not a raw image that hamgr created", path)
 	}
-	stat, err := os.Lstat(path)
+	stat, err := os.Lstat(DataOf(path))
 	if err != nil {
 		return err
 	}

@@ -6,10 +6,12 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/storage/wire"
-	"golang.org/x/sys/unix"
 )
 
 // diskFile is the copy of one disk: a raw image, or an overlay. Holes are zeroes, and take no room.
@@ -18,6 +20,7 @@ type diskFile struct {
 	overlay *layout     // nil: the image is raw
 	busy    atomic.Bool // with writing back
 	opened  os.FileInfo // its identity and its size
+	pool    string      // the directory with its data; empty if that is the copy's own
 
 	// The kernel reports a write-back error once to each descriptor that was open when it occurred. Polling has its
 	// own descriptor, so that it cannot consume the error that a concurrent sync must see.
@@ -27,14 +30,14 @@ type diskFile struct {
 }
 
 // newDiskFile makes an empty file. One that is there is removed, not emptied: a QEMU may have it open.
-func newDiskFile(path string, disk wire.Disk) (*diskFile, error) {
-	if err := removeIfExists(path); err != nil {
+func newDiskFile(path, pool string, disk wire.Disk) (*diskFile, error) {
+	if err := RemoveImage(path); err != nil {
 		return nil, err
 	}
 	if err := Record(filepath.Split(path)); err != nil {
 		return nil, err
 	}
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := createImage(path, pool)
 	if err != nil {
 		return nil, err
 	}
@@ -52,11 +55,11 @@ func newDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 
 // openDiskFile opens one that newDiskFile has made for the same disk.
 func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	f, err := os.OpenFile(DataOf(path), os.O_RDWR, 0) // Errors then name the file system that has failed.
 	if err != nil {
 		return nil, err
 	}
-	d := &diskFile{File: f}
+	d := &diskFile{File: f, pool: poolOf(path)}
 	if disk.Backing != nil {
 		d.overlay = new(layoutOf(disk.Size))
 	}
@@ -114,12 +117,13 @@ func (f *diskFile) reserve(w wire.DiskWrite, unshare bool) error {
 	return nil
 }
 
-// copiesOnWrite reports whether a directory is on a file system that writes all data to new blocks, and keeps the old
-// ones if a clone or a snapshot uses them.
-func copiesOnWrite(dir string) bool {
-	const zfsMagic = 0x2fc12fc1
-	var fs unix.Statfs_t
-	return unix.Statfs(dir, &fs) == nil && (uint32(fs.Type) == unix.BTRFS_SUPER_MAGIC || fs.Type == zfsMagic)
+// fileSystem identifies the file system with the data.
+func (f *diskFile) fileSystem() FileSystem { return FileSystem(f.opened.Sys().(*syscall.Stat_t).Dev) }
+
+func (f *diskFile) capacity() (v capacity, err error) {
+	v.id = f.fileSystem()
+	err = f.control("statfs", func(fd int) error { return unix.Fstatfs(fd, &v.Statfs_t) })
+	return v, err
 }
 
 // Close closes all descriptors of the file.

@@ -71,6 +71,12 @@ type diskEpoch struct {
 // CreateDisks creates dir with an empty file for each disk. For a guest without disks it creates nothing. It replaces
 // an earlier replica in dir, but refuses to touch a primary copy or a copy whose metadata cannot be read.
 func CreateDisks(dir, session string, disks []wire.Disk) (*Disks, error) {
+	return CreateDisksIn(dir, session, disks, nil)
+}
+
+// CreateDisksIn is like CreateDisks, but puts the data of some raw images into pools. The names of their directories must
+// end with PoolSuffix.
+func CreateDisksIn(dir, session string, disks []wire.Disk, pools Pools) (*Disks, error) {
 	d := newDisks(dir, session, disks)
 	if len(disks) == 0 {
 		return d, nil
@@ -83,7 +89,7 @@ func CreateDisks(dir, session string, disks []wire.Disk) (*Disks, error) {
 	if err := d.checkReplaceable(); err != nil {
 		return nil, err
 	}
-	if err := d.create(); err != nil {
+	if err := d.create(pools); err != nil {
 		return nil, errors.Join(fmt.Errorf("storage: create a replica: %w", err), d.Close())
 	}
 	return d, nil
@@ -103,7 +109,7 @@ func (d *Disks) checkReplaceable() error {
 	return nil
 }
 
-func (d *Disks) create() (err error) {
+func (d *Disks) create(pools Pools) (err error) {
 	if err := durable.MkdirAll(d.dir, 0o711); err != nil { // QEMU runs as another user, and has to pass
 		return err
 	}
@@ -120,7 +126,7 @@ func (d *Disks) create() (err error) {
 		return err
 	}
 	for i, disk := range d.disks {
-		f, err := newDiskFile(d.Path(i), disk)
+		f, err := newDiskFile(d.Path(i), pools[disk.Target], disk)
 		if err != nil {
 			return fmt.Errorf("disk %s of %d MiB: %w", disk.Target, disk.Size>>20, err)
 		}
@@ -134,7 +140,7 @@ func (d *Disks) create() (err error) {
 
 func newDisks(dir, session string, disks []wire.Disk) *Disks {
 	d := &Disks{dir: dir, session: session, disks: disks, epochs: map[uint64]*diskEpoch{}, fails: make(chan struct{})}
-	d.space.Store(unlistedClaim(dir, PriorityResync))
+	d.space.Store(unlistedClaim(PriorityResync))
 	return d
 }
 
@@ -183,7 +189,7 @@ func (d *Disks) add(epoch uint64, payload []byte) error {
 	}
 	files, staged, toOverlay := d.allFiles(), d.staged, d.staging != nil
 	d.mu.Unlock() // An allocation can wait for the device, and a failover must not.
-	err = d.reserve(files, payload, staged, toOverlay)
+	err = d.reserve(files, payload, staged, toOverlay, true)
 	d.mu.Lock()
 	if d.ended || epoch <= d.committed {
 		return fmt.Errorf("%w: a disk write of epoch %d", ErrStale, epoch)
@@ -198,11 +204,8 @@ func (d *Disks) add(epoch uint64, payload []byte) error {
 
 // applyAtOnce applies writes of the initial copy or of a resync, which need not wait for a commit.
 func (d *Disks) applyAtOnce(payload []byte) error {
-	files := d.files
-	if d.staging != nil { // The free space is enough to tell whether a write to the overlays fits.
-		files = nil
-	}
-	if err := d.reserve(files, payload, 0, d.staging != nil); err != nil {
+	// The free space is enough to tell whether a write to the overlays fits.
+	if err := d.reserve(d.files, payload, 0, d.staging != nil, d.staging == nil); err != nil {
 		return err
 	}
 	if err := d.beforeChange(); err != nil {
@@ -353,7 +356,12 @@ func (d *Disks) end() {
 // Close closes the files. It removes a replica that never had a commit, unless KeepUnfinished applies.
 func (d *Disks) Close() error {
 	defer d.lockBoth()()
-	_ = d.check() // the last chance to record a write-back error; Check reports it
+	// This is the last chance to record a write-back error. Check reports it.
+	if errors.Is(d.check(), errUnmounted) {
+		if err := syncAll(d.allFiles()); err != nil {
+			d.markFailed(err)
+		}
+	}
 	return d.close()
 }
 
@@ -372,8 +380,8 @@ func (d *Disks) lockBoth() (unlock func()) {
 
 func (d *Disks) close() error {
 	defer d.space.Load().Release()
-	d.closeFiles()
-	if d.kept || d.whole || d.worthContinuing() {
+	stays := d.kept || d.whole || d.worthContinuing()
+	if d.closeFiles(); stays {
 		return nil
 	}
 	_, err := Remove(d.dir)

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -45,12 +46,15 @@ func (d *Disks) check() error {
 	if d.broken != nil {
 		return d.broken
 	}
+	var unmounted error
 	for i, f := range d.allFiles() {
 		path, fail := d.Path(i%len(d.disks)), d.fail
 		if i >= len(d.disks) {
 			path, fail = path+stagingSuffix, d.failWrite
 		}
-		if err := errors.Join(f.writeBackError(), checkPath(path, f.opened)); err != nil {
+		if err := cmp.Or(f.writeBackError(), checkPath(path, f.opened)); errors.Is(err, errUnmounted) {
+			unmounted = err
+		} else if err != nil {
 			return fail(err)
 		}
 	}
@@ -62,7 +66,10 @@ func (d *Disks) check() error {
 			return d.fail(err)
 		}
 	}
-	return nil
+	if unmounted != nil { // No guest could be started from the images now, but they keep their data.
+		d.setBroken(&FailedError{Cause: unmounted})
+	}
+	return d.broken
 }
 
 // checkPath returns an error if path no longer leads to the whole file. Writes to a deleted file succeed, but are lost
@@ -70,9 +77,9 @@ func (d *Disks) check() error {
 func checkPath(path string, opened os.FileInfo) error {
 	switch now, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%s was deleted", path)
+		return cmp.Or(checkMounted(path), fmt.Errorf("%s was deleted", DataOf(path)))
 	case err == nil && (!os.SameFile(now, opened) || now.Size() < opened.Size()):
-		return fmt.Errorf("%s was replaced or truncated", path)
+		return fmt.Errorf("%s was replaced or truncated", DataOf(path))
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 }
 
 func (d *Disks) recordFlush(session string, until time.Time) error {
-	return flushRecordIn(d.dir).Store(flushRecord{Session: session, Until: until, Tables: true})
+	return flushRecordIn(d.dir).Store(flushRecord{Session: session, Until: until, Tables: true, Images: d.poolVersions()})
 }
 
 // Seal freezes the copy and flushes it for the last time, so that it is still Consistent after a reboot. It returns

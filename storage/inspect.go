@@ -12,6 +12,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -63,13 +65,24 @@ type Info struct {
 	// Files are the paths of the images and metadata that hamgr has created.
 	Files []string
 
-	note   note // the part of the mark that applies
-	tables bool // see flushRecord
+	note    note        // the part of the mark that applies
+	flushed flushRecord // of the session of Commit
 }
 
 // HasOverlay reports whether the copy depends on an image on shared storage.
 func (i Info) HasOverlay() bool {
 	return slices.ContainsFunc(i.Files, func(path string) bool { return filepath.Ext(path) == ".qcow2" })
+}
+
+// Usage returns the bytes that the copy's images take on a file system.
+func (i Info) Usage(on FileSystem) (bytes uint64) {
+	for _, path := range i.Files {
+		var stat unix.Stat_t
+		if !slices.Contains(metadataNames, filepath.Base(path)) && unix.Stat(path, &stat) == nil && FileSystem(stat.Dev) == on {
+			bytes += uint64(stat.Blocks) * 512
+		}
+	}
+	return bytes
 }
 
 // Inspect reads the metadata of the copy in dir. It changes nothing, and reports any error as the state Unknown.
@@ -106,9 +119,10 @@ func (i *Info) checkImages(dir string) {
 		}
 		for path, size := range sizes {
 			switch stat, err := os.Stat(path); {
-			case errors.Is(err, fs.ErrNotExist) && slices.Contains(i.Files, path): // A move or a merge has intervened.
+			case errors.Is(err, fs.ErrNotExist) && slices.Contains(i.Files, path) && poolOf(path) == "":
+				// A move or a merge has intervened.
 			case errors.Is(err, fs.ErrNotExist), err == nil && uint64(stat.Size()) < size:
-				i.State, i.Err, i.Until = Failed, fmt.Errorf("%s was deleted or truncated", path), time.Time{}
+				i.State, i.Err, i.Until = Failed, fmt.Errorf("%s was deleted or truncated", DataOf(path)), time.Time{}
 			case err != nil:
 				i.State, i.Err, i.Until = Unknown, err, time.Time{}
 				return
@@ -143,6 +157,11 @@ func (m *metadata) read(dir string) error {
 	c, err := readContents(dir)
 	if m.files = c.made; err != nil {
 		return err
+	}
+	for _, path := range m.files {
+		if err := checkMounted(path); err != nil {
+			return err
+		}
 	}
 	m.keepsMark = slices.Contains(c.entries, promotedMark)
 	if role == RoleReplica {
@@ -198,7 +217,7 @@ func (m *metadata) readMark(path string) error {
 func (m *metadata) describe(info *Info, n note) {
 	info.note, info.Commit = n, n.Moment
 	if m.flushed.Session == n.Session {
-		info.FlushedAt, info.tables = m.flushed.Until, m.flushed.Tables
+		info.FlushedAt, info.flushed = m.flushed.Until, m.flushed
 	}
 	if i := slices.IndexFunc(m.hellos, func(h wire.Hello) bool { return h.Session == n.Session }); i >= 0 {
 		info.Hello = &m.hellos[i]

@@ -179,7 +179,7 @@ func removeFiles(dir string, paths []string, keep ...string) error {
 		return err
 	}
 	for _, path := range slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(keep, path) }) {
-		if err := removeIfExists(path); err != nil {
+		if err := RemoveImage(path); err != nil {
 			return err
 		}
 	}
@@ -233,7 +233,7 @@ func (d *Disks) removeDetached() {
 		name := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(path), stagingSuffix), tableSuffix)
 		attached := func(disk wire.Disk) bool { return strings.HasPrefix(name, disk.Target+".") }
 		if !kept && legacyImageName.MatchString(name) && !slices.ContainsFunc(d.disks, attached) {
-			_ = os.Remove(path) // The next flush tries again.
+			_ = RemoveImage(path) // The next flush tries again.
 		}
 	}
 }

@@ -48,9 +48,12 @@ func (d *Disks) merging() bool {
 // merge returns true when the staging overlays are merged, or the copy has failed or was closed. It returns false if it
 // has run out of space.
 func (d *Disks) merge() (over bool) {
-	for d.mergeBatch() || d.merging() && d.space.Load().free() {
+	for d.merging() {
+		if err := d.mergeStep(); err != nil && d.merging() && !d.space.Load().free(err) {
+			return false
+		}
 	}
-	return !d.merging()
+	return true
 }
 
 func (d *Disks) mergeInBackground() {
@@ -60,13 +63,14 @@ func (d *Disks) mergeInBackground() {
 }
 
 // mergeBatch does the next step of the merge, and reports whether there may be another one.
-func (d *Disks) mergeBatch() (more bool) {
+func (d *Disks) mergeBatch() (more bool) { return d.merging() && d.mergeStep() == nil }
+
+func (d *Disks) mergeStep() (err error) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
 	if !d.merging() {
-		return false
+		return nil
 	}
-	var err error
 	switch s := d.staging; { // From now on, only a holder of d.syncing changes the phase or ends the merge.
 	case s.phase == committed:
 		err = d.recordStaging()
@@ -78,7 +82,7 @@ func (d *Disks) mergeBatch() (more bool) {
 	if err != nil && !errors.Is(err, errMergePaused) {
 		_ = d.Fail(fmt.Errorf("merge the resync: %w", err)) // Check reports it
 	}
-	return err == nil
+	return err
 }
 
 // recordStaging durably replaces the old copy by the new one, before the merge changes any of it.
@@ -102,7 +106,7 @@ func (d *Disks) recordStaging() error {
 		return err
 	}
 	if err := d.recordFlush(d.noted.Session, d.until); isFull(err) {
-		return errMergePaused
+		return errors.Join(errMergePaused, err)
 	} else if err != nil {
 		return err
 	}
@@ -134,7 +138,7 @@ func (d *Disks) moveBatch(s *staging) error {
 		}
 		s.next, count = next, count+n
 		if isFull(err) && count == 0 {
-			return errMergePaused
+			return errors.Join(errMergePaused, err)
 		}
 		if isFull(err) { // Freeing the clusters so far makes space for the next ones.
 			break

@@ -214,8 +214,8 @@ func TestResyncInMergeLeavesTheReserve(t *testing.T) {
 	for at := uint64(0); err == nil && at < 16*mib; at += Block {
 		err = d.Add(1, payload(t, data(0, at, 1, Block)))
 	}
-	if free, _, _ := freeSpace(dir); !errors.Is(err, unix.ENOSPC) || free < -Block {
-		t.Errorf("got %v with %d bytes beyond the reserve, want ENOSPC and the reserve intact", err, free)
+	if v, _ := capacityAt(dir); !errors.Is(err, unix.ENOSPC) || v.room() < -Block {
+		t.Errorf("got %v with %d bytes beyond the reserve, want ENOSPC and the reserve intact", err, v.room())
 	}
 }
 

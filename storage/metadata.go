@@ -64,6 +64,8 @@ type flushRecord struct {
 	Session string    `json:"session"`
 	Until   time.Time `json:"until"`
 	Tables  bool      `json:"tables,omitempty"` // the flushedTable of each overlay is current
+
+	Images []FileVersion `json:"images,omitempty"` // those in pools; they stay the same while the copy is sealed
 }
 
 func flushRecordIn(dir string) durable.Record[flushRecord] {

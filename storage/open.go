@@ -90,6 +90,9 @@ func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
 	if i.Role != RoleReplica || !i.note.fits() {
 		return nil, fmt.Errorf("a %s copy that is %s cannot be resumed", i.Role, i.State)
 	}
+	if i.note.Sealed && slices.ContainsFunc(i.flushed.Images, changedSince) {
+		return nil, errors.New("an image has changed in its pool since the copy was closed")
+	}
 	var since *wire.Moment
 	for _, m := range known {
 		contained := m.Session == i.Commit.Session && m.Epoch <= i.Commit.Epoch
@@ -149,7 +152,6 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		return err
 	}
 	d.dir = resume.Dir
-	d.space.Store(unlistedClaim(d.dir, PriorityResync))
 	return nil
 }
 
@@ -169,7 +171,7 @@ func (d *Disks) openReplica(info Info) (err error) {
 		if err := f.trackTable(0); err != nil {
 			return err
 		}
-		if info.State == Unclean && info.tables {
+		if info.State == Unclean && info.flushed.Tables {
 			if err := f.restoreTable(); err != nil {
 				return err
 			}

@@ -42,7 +42,7 @@ func TestOverlay(t *testing.T) {
 	const size = 300<<20 + 3*512 // more than one block of counts
 	path := filepath.Join(t.TempDir(), "vda.qcow2")
 	disk := wire.Disk{Target: "vda", Size: size, Backing: &wire.Image{File: "/srv/vda.img", Format: "raw"}}
-	f, err := newDiskFile(path, disk)
+	f, err := newDiskFile(path, "", disk)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -122,3 +122,20 @@ func (r release) testDowngrade(t *testing.T) {
 		wantReleaseContent(t, dir)
 	}
 }
+
+// A host that is downgraded opens an image in a pool through its link.
+func TestReleaseResumesPooledCopy(t *testing.T) {
+	r, dir := buildRelease(t, "1479f181"), t.TempDir()+"/1"
+	d, err := CreateDisksIn(dir, "a", releaseDisks, Pools{"vda": t.TempDir() + "/guest" + PoolSuffix})
+	check.Must(t, err)
+	check.Must(t, errors.Join(SetPoolNames(dir, []wire.Disk{{Target: "vda", Pool: "ssd"}}), d.Add(0, releasePayload(t))))
+	d.Expect(1, 0)
+	check.Must(t, errors.Join(d.Commit(1), d.Seal(), d.Close()))
+	if got := r.run(t, "classify", dir); got != "resumed" {
+		t.Fatalf("got %q, want resumed", got)
+	}
+	wantReleaseContent(t, dir+"0")
+	if name, err := PoolName(dir+"0", "vda"); name != "ssd" {
+		t.Errorf("got the pool %q (%v), want ssd", name, err)
+	}
+}

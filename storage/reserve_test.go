@@ -40,8 +40,8 @@ func TestSafetyClonedReplicaLeavesRoom(t *testing.T) {
 			for i := uint64(0); i < size/c.perEpoch && err == nil; i++ {
 				err = f.commit(2+i, i*c.perEpoch, c.perEpoch, 'b')
 			}
-			if room, _, _ := freeSpace(dir); !errors.Is(err, unix.ENOSPC) || room < -mib {
-				t.Errorf("got %v with %d KiB beyond the reserve, want ENOSPC and the reserve intact", err, room>>10)
+			if v, _ := capacityAt(dir); !errors.Is(err, unix.ENOSPC) || v.room() < -mib {
+				t.Errorf("got %v with %d KiB beyond the reserve, want ENOSPC and the reserve intact", err, v.room()>>10)
 			}
 			f.wantState(Consistent)
 		})

@@ -144,7 +144,7 @@ func (f *Follower) sendRange(disk int, at, end uint64, send func(wire.DiskWrite)
 		if err := cmp.Or(f.check(), err); err != nil {
 			return err
 		}
-		for _, w := range splitZeroes(wire.DiskWrite{Disk: disk, Offset: at, Length: length, Data: data}) {
+		for _, w := range wire.SplitZeroes(wire.DiskWrite{Disk: disk, Offset: at, Length: length, Data: data}) {
 			if err := send(w); err != nil {
 				return err
 			}
@@ -152,26 +152,6 @@ func (f *Follower) sendRange(disk int, at, end uint64, send func(wire.DiskWrite)
 		at += length
 	}
 	return nil
-}
-
-// splitZeroes divides a write into runs of data and runs of zeroes, in units of wire.SumBlock.
-func splitZeroes(w wire.DiskWrite) (parts []wire.DiskWrite) {
-	if w.Data == nil {
-		return []wire.DiskWrite{w}
-	}
-	at := w.Offset
-	for block := range slices.Chunk(w.Data, wire.SumBlock) {
-		zero := wire.IsZero(block)
-		if len(parts) == 0 || zero != (parts[len(parts)-1].Data == nil) {
-			parts = append(parts, wire.DiskWrite{Disk: w.Disk, Offset: at})
-		}
-		last := &parts[len(parts)-1]
-		at, last.Length = at+uint64(len(block)), last.Length+uint64(len(block))
-		if !zero {
-			last.Data = w.Data[last.Offset-w.Offset:][:last.Length]
-		}
-	}
-	return parts
 }
 
 // check must follow every read. A guest that runs from the files writes data that its previous primary never had. If the

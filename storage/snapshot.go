@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -69,7 +70,7 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 	if err := d.viewable(); err != nil {
 		return nil, err
 	}
-	s := &Snapshot{of: d, space: NewClaim(d.dir, PrioritySeed, nil)}
+	s := &Snapshot{of: d, space: NewClaim(PrioritySeed, nil)}
 	s.space.onEviction(func() { s.end(errEvicted); s.closeFiles() })
 	for i, disk := range d.disks {
 		live, err := openDiskFile(d.Path(i), disk)
@@ -78,16 +79,24 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 			return nil, err
 		}
 		s.live, s.has = append(s.live, live), append(s.has, map[uint64]sectors{})
-		saved, err := durable.CreateTemp(d.Path(i))
-		if err == nil {
-			s.saved, err = append(s.saved, saved), os.Remove(saved.Name())
-		}
-		if err != nil {
+		saved, err := createUnlinked(live.Name())
+		if s.saved = append(s.saved, saved); err != nil {
 			s.closeFiles()
 			return nil, err
 		}
 	}
 	return s, nil
+}
+
+// createUnlinked creates a file without a name beside path.
+func createUnlinked(path string) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Dir(path), os.O_RDWR|unix.O_TMPFILE, 0o600)
+	if errors.Is(err, errors.ErrUnsupported) {
+		if f, err = durable.CreateTemp(path); err == nil {
+			err = os.Remove(f.Name())
+		}
+	}
+	return f, err
 }
 
 // Begin fixes a prepared snapshot at the last commit.
@@ -142,10 +151,11 @@ func (s *Snapshot) saveBlock(disk int, block uint64, deadline time.Time) error {
 	defer blockPool.Put(buf)
 	data, has, err := s.readLive(buf, disk, block)
 	if err == nil && !wire.IsZero(data) {
-		if available, _ := s.space.available(); available < Block {
-			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.of.dir, unix.ENOSPC)
+		v, _ := s.live[disk].capacity()
+		if s.space.available(v) < Block {
+			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.saved[disk].Name(), unix.ENOSPC)
 		}
-		s.space.used.Add(Block)
+		s.space.update(func() { s.space.used[v.id] += Block })
 		_, err = s.saved[disk].WriteAt(data, int64(block*Block))
 	}
 	if err != nil {

@@ -21,7 +21,7 @@ type shared struct {
 
 func newShared(t *testing.T) shared {
 	dir, d := smallDisk(t, "20m", 32*mib)
-	d.Use(NewClaim(d.dir, PriorityReplica, nil))
+	d.Use(NewClaim(PriorityReplica, nil))
 	t.Cleanup(func() { d.Close() })
 	return shared{t, dir, &faulty{T: t, Disks: d, path: d.dir}}
 }
@@ -30,8 +30,8 @@ func newShared(t *testing.T) shared {
 func (s shared) join(name string, p Priority, promised uint64) (f *faulty, missing uint64) {
 	f = &faulty{T: s.t, path: filepath.Join(s.dir, name, "1")}
 	f.layout = []wire.Disk{{Target: "vda", Size: 32 * mib, Allocated: promised}}
-	claim := NewClaim(f.path, p, nil)
-	missing = claim.Promise(f.layout)
+	claim := NewClaim(p, nil)
+	missing = claim.Promise(f.path, f.layout, nil)[FileSystemOf(s.dir)]
 	var err error
 	f.Disks, err = CreateDisks(f.path, "a", f.layout)
 	check.Must(s.t, err)
@@ -49,9 +49,9 @@ func (s shared) filled(name string, p Priority, bytes uint64) *faulty {
 
 func (s shared) wantMissing(p Priority, promised, want uint64) {
 	s.t.Helper()
-	claim := NewClaim(s.dir, p, nil)
+	claim := NewClaim(p, nil)
 	defer claim.Release()
-	got := claim.Promise([]wire.Disk{{Allocated: promised / 2}, {Allocated: promised / 2}})
+	got := claim.Promise(s.dir, []wire.Disk{{Allocated: promised / 2}, {Allocated: promised / 2}}, nil)[FileSystemOf(s.dir)]
 	if got < want || got > want+min(want, Block) { // The metadata takes a few pages.
 		s.t.Errorf("got %d KiB missing of %d with priority %d, want %d", got>>10, promised>>10, p, want>>10)
 	}
@@ -155,7 +155,7 @@ func TestEvictedResyncKeepsTheStaleReplica(t *testing.T) {
 	var err error
 	f.Disks, err = resumeAfter(f.path, "a", "b", f.layout)
 	check.Must(t, err)
-	f.Use(NewClaim(f.path, PriorityResync, nil))
+	f.Use(NewClaim(PriorityResync, nil))
 	check.Must(t, errors.Join(f.KeepOlder(nil), f.send(1, 0, 14*mib, 'b'), s.replica.commit(2, 0, 4*mib, 'r')))
 	wantEvicted(t, true, f)
 	f.wantAll(f.boot()[:2*mib], 'x')
@@ -220,32 +220,30 @@ func TestWritesAreAllocatedOnlyIfSpaceIsScarce(t *testing.T) {
 }
 
 func TestUnknownFreeSpaceIsNoShortage(t *testing.T) {
-	s := newShared(t)
-	seed, gone := s.filled("seed", PrioritySeed, Block), filepath.Join(s.dir, "gone")
-	check.Must(t, os.Mkdir(gone, 0o700))
-	claim := NewClaim(gone, PriorityResync, nil)
-	defer claim.Release()
-	check.Must(t, os.Remove(gone))
-	if Short(gone, 1) || claim.Promise([]wire.Disk{{Allocated: 1 << 40}}) > 0 {
+	if Short(filepath.Join(t.TempDir(), "gone"), 1) {
 		t.Error("a failed statfs counts as a lack of space")
 	}
-	wantEvicted(t, false, seed)
 }
 
-func TestClaimOutranksLowerPrioritiesOnItsFileSystem(t *testing.T) {
-	here, there := newShared(t).dir, newShared(t).dir
-	claim := NewClaim(here+"/new/1", PriorityResync, nil)
+func TestClaimFreesSpaceOnlyWhereItIsShort(t *testing.T) {
+	home, pool := newShared(t), newShared(t)
+	atHome, inPool := home.filled("seed", PrioritySeed, 8*mib), pool.filled("seed", PrioritySeed, 8*mib)
+	claim := NewClaim(PriorityResync, nil)
 	defer claim.Release()
-	if !claim.Outranks(here, PrioritySeed) || claim.Outranks(here, PriorityResync) || claim.Outranks(there, PrioritySeed) {
-		t.Error("got another result than true for a seed here, and false for a resync here and for a seed there")
+	disks := []wire.Disk{{Target: "vda", Allocated: mib}, {Target: "vdb", Allocated: 30 * mib}}
+	missing := claim.Promise(home.dir+"/new/1", disks, Pools{"vdb": pool.dir + "/new" + PoolSuffix})
+	if len(missing) != 1 || missing[FileSystemOf(pool.dir)]/mib != 11 {
+		t.Errorf("got %v missing, want 11 MiB in the pool", missing)
 	}
+	wantEvicted(t, false, atHome)
+	wantEvicted(t, true, inPool)
 }
 
 func TestClosedCopiesAreDeletedBeforeAnEviction(t *testing.T) {
 	s := newShared(t)
 	seed, filler := s.filled("seed", PrioritySeed, Block), fillUp(t, s.dir)
 	s.replica.space.Load().Release()
-	s.replica.Use(NewClaim(s.dir, PriorityReplica, func(*Claim) bool { return os.Remove(filler) == nil }))
+	s.replica.Use(NewClaim(PriorityReplica, func(FileSystem, Priority) bool { return os.Remove(filler) == nil }))
 	check.Must(t, s.replica.commit(2, 0, Block, 'r'))
 	wantEvicted(t, false, seed)
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/storage/wire"
@@ -66,7 +67,9 @@ func (d *Disks) KeepOlder(gone func()) error {
 	if i := slices.IndexFunc(d.disks, func(disk wire.Disk) bool { return disk.Size%sector != 0 }); i >= 0 {
 		return fmt.Errorf("storage: the size of disk %s is not a multiple of %d bytes", d.disks[i].Target, sector)
 	}
-	return d.beginStaging(&staging{gone: gone, base: new(d.noted)}, newDiskFile)
+	return d.beginStaging(&staging{gone: gone, base: new(d.noted)}, func(path string, disk wire.Disk) (*diskFile, error) {
+		return newDiskFile(path, poolOf(strings.TrimSuffix(path, stagingSuffix)), disk)
+	})
 }
 
 // beginStaging creates or opens an overlay for each disk.
@@ -77,7 +80,7 @@ func (d *Disks) beginStaging(s *staging, open func(path string, disk wire.Disk) 
 		f, err := open(d.Path(i)+stagingSuffix, disk)
 		if err != nil {
 			if closeAll(d.endStaging()); d.noted.Later == "" { // A new overlay may be half created.
-				_ = os.Remove(d.Path(i) + stagingSuffix) // the next Open removes a leftover
+				_ = RemoveImage(d.Path(i) + stagingSuffix) // the next Open removes a leftover
 			}
 			return err
 		}
@@ -91,7 +94,7 @@ func (d *Disks) beginStaging(s *staging, open func(path string, disk wire.Disk) 
 func (d *Disks) endStaging() (files []*diskFile) {
 	files, d.staging = d.allFiles()[len(d.files):], nil
 	for i := 0; i < len(files) && d.noted.Later == ""; i++ {
-		_ = os.Remove(d.Path(i) + stagingSuffix) // the next Open removes a leftover
+		_ = RemoveImage(d.Path(i) + stagingSuffix) // the next Open removes a leftover
 	}
 	return files
 }
@@ -111,7 +114,7 @@ func (d *Disks) openStaging() (err error) {
 		return d.beginStaging(&staging{phase: merging}, openDiskFile)
 	}
 	for i := range d.disks {
-		err = errors.Join(err, removeIfExists(d.Path(i)+stagingSuffix))
+		err = errors.Join(err, RemoveImage(d.Path(i)+stagingSuffix))
 	}
 	return err
 }

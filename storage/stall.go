@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -22,8 +23,15 @@ func (d *Disks) awaitWritable(epoch uint64) error {
 		frames, d.markBehind = e.frames, true // Rewriting the mark probes the journal.
 	}
 	d.mu.Unlock()
+	var probed []*diskFile
 	for _, payload := range frames {
-		err := wire.ParseDisk(payload, func(w wire.DiskWrite) error { return files[w.Disk].awaitPunch(w) })
+		err := wire.ParseDisk(payload, func(w wire.DiskWrite) error {
+			if f := files[w.Disk]; f.pool != "" && !slices.Contains(probed, f) { // A pool has another journal than the mark.
+				probed = append(probed, f)
+				_ = f.control("touch", func(fd int) error { return unix.Futimes(fd, nil) }) // The commit reports errors.
+			}
+			return files[w.Disk].awaitPunch(w)
+		})
 		if _, lost := errors.AsType[*os.PathError](err); lost { // Otherwise the file was closed, and the commit fails.
 			return d.Fail(err)
 		}

@@ -30,7 +30,10 @@ func hasOverlay(disks []wire.Disk) bool {
 }
 
 func (d *Disks) worthContinuing() bool {
-	return d.keepUnfinished && d.hasData && d.broken == nil && !Short(d.dir, minRoomToKeep)
+	return d.keepUnfinished && d.hasData && d.broken == nil && !slices.ContainsFunc(d.files, func(f *diskFile) bool {
+		v, err := f.capacity()
+		return err == nil && v.room() < minRoomToKeep
+	})
 }
 
 // ContinueDisks moves the unfinished copy in old to dir, and opens it for a checksum resync in a new session. Disks may

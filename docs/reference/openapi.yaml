@@ -629,6 +629,47 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/places:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-domains-name-places
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: uuid
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              items:
+                $ref: '#/components/schemas/Disk'
+              type:
+                - array
+                - "null"
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/DiskPlace'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Says where this host would keep its copies of a guest's disks
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}/power:
     post:
       description: 'Required role: root.'
@@ -3098,6 +3139,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/Image'
             - type: "null"
+        pool:
+          type: string
         size:
           type: integer
         target:
@@ -3126,6 +3169,14 @@ components:
           type: string
         host:
           type: string
+        in_pools:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        orphaned:
+          type: boolean
         pending:
           type: boolean
         position:
@@ -3189,7 +3240,26 @@ components:
           type: string
         id:
           type: string
+        image_format:
+          type: string
+        only_disk:
+          type: string
         plan:
+          type: boolean
+      type: object
+    DiskPlace:
+      properties:
+        dir:
+          type: string
+        overlay:
+          type: boolean
+        passed_over:
+          type: string
+        pool:
+          type: string
+        target:
+          type: string
+        warning:
           type: boolean
       type: object
     DisksRequest:
@@ -3234,6 +3304,12 @@ components:
             type: string
           type:
             - array
+            - "null"
+        pools:
+          additionalProperties:
+            type: integer
+          type:
+            - object
             - "null"
         problems:
           items:
@@ -3553,6 +3629,8 @@ components:
           type: boolean
         keeper:
           type: string
+        left_shared:
+          type: boolean
         max_pause_percent:
           type: integer
         memory_bytes:
@@ -3593,6 +3671,12 @@ components:
           type: string
         pinned_backup:
           type: string
+        pools:
+          additionalProperties:
+            type: integer
+          type:
+            - object
+            - "null"
         power:
           $ref: '#/components/schemas/core.Power'
         prefer:
@@ -3707,6 +3791,12 @@ components:
           type: string
         node:
           type: string
+        origins:
+          additionalProperties:
+            $ref: '#/components/schemas/core.Origin'
+          type:
+            - object
+            - "null"
         ran_last_on:
           type: string
         replaced:
@@ -4015,6 +4105,10 @@ components:
           type: string
         from:
           type: string
+        kept:
+          type: boolean
+        pool:
+          type: string
         target:
           type: string
         to:
@@ -4062,6 +4156,12 @@ components:
           type: string
         no_seed:
           type: boolean
+        pools:
+          items:
+            $ref: '#/components/schemas/core.Pool'
+          type:
+            - array
+            - "null"
         problem:
           type: string
         qemu_version:
@@ -4336,6 +4436,8 @@ components:
           type: boolean
         keeper:
           type: string
+        left_shared:
+          type: boolean
         max_pause_percent:
           type: integer
         memory_bytes:
@@ -4374,6 +4476,12 @@ components:
           type: string
         pinned_backup:
           type: string
+        pools:
+          additionalProperties:
+            type: integer
+          type:
+            - object
+            - "null"
         power:
           $ref: '#/components/schemas/core.Power'
         prefer:
@@ -4530,6 +4638,8 @@ components:
           type: boolean
         keeper:
           type: string
+        left_shared:
+          type: boolean
         max_pause_percent:
           type: integer
         memory_bytes:
@@ -4570,6 +4680,12 @@ components:
           type: string
         pinned_backup:
           type: string
+        pools:
+          additionalProperties:
+            type: integer
+          type:
+            - object
+            - "null"
         power:
           $ref: '#/components/schemas/core.Power'
         prefer:
@@ -4751,6 +4867,12 @@ components:
           type: integer
         memory_total_bytes:
           type: integer
+        pools:
+          items:
+            $ref: '#/components/schemas/core.Pool'
+          type:
+            - array
+            - "null"
         qemu_version:
           type: string
       type: object
@@ -5751,6 +5873,19 @@ components:
         path:
           type: string
       type: object
+    core.Pool:
+      properties:
+        dir:
+          type: string
+        file_system:
+          type: integer
+        free_bytes:
+          type: integer
+        name:
+          type: string
+        total_bytes:
+          type: integer
+      type: object
     core.Position:
       properties:
         epoch:
@@ -5880,6 +6015,8 @@ components:
           type: boolean
         keeper:
           type: string
+        left_shared:
+          type: boolean
         max_pause_percent:
           type: integer
         memory_bytes:
@@ -5918,6 +6055,12 @@ components:
           type: string
         pinned_backup:
           type: string
+        pools:
+          additionalProperties:
+            type: integer
+          type:
+            - object
+            - "null"
         power:
           $ref: '#/components/schemas/core.Power'
         prefer:
@@ -6242,7 +6385,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, stale-share, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/bufferqdisc/plug"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -86,7 +86,8 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 			}
 			return d, err
 		}
-		d.Disks = len(disks) > 0
+		pools.Name(ctx, a.node.Libvirt, disks, a.node.Cluster.State().OriginsOf(name))
+		d.Disks, d.Pools = len(disks) > 0, pools.Sizes(slices.DeleteFunc(slices.Clone(disks), image.Disk.TakesOverlay))
 		for _, disk := range disks {
 			if disk.Shared != "" {
 				d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target, disk.Shared))
@@ -140,6 +141,7 @@ func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (apiv1.
 		return apiv1.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
 	}
 	n, err := preflight.NeedsOf(ctx, a.node.Libvirt, i, copyShared)
+	pools.Name(ctx, a.node.Libvirt, n.Disks, a.node.Cluster.State().OriginsOf(name))
 	n.Host = a.node.Name
 	return apiv1.GuestNeeds{Domain: i.Name, UUID: i.UUID, MemoryBytes: i.MemoryBytes, Needs: n}, err
 }
@@ -209,7 +211,7 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 	list, err := preflight.CheckHost(ctx, a.node.Libvirt, g.Needs)
 	if err == nil && len(g.Disks) > 0 {
 		var disks finding.List
-		disks, err = preflight.CheckDiskDir(ctx, a.node.DiskDir, a.node.DisksOf(g.Domain, g.UUID), g.Disks)
+		disks, err = a.checkDiskSpace(ctx, g)
 		list = append(list, disks...)
 	}
 	if err == nil && g.Boot {
@@ -419,21 +421,6 @@ func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 		}
 	}
 	return list
-}
-
-// Room is what this host has, and has left for replicas. What cannot be found out is 0.
-func (a *Agent) Room() *apiv1.Room {
-	r := &apiv1.Room{QEMUVersion: a.installedQEMU()}
-	r.MemoryTotal, _ = preflight.MemoryInfo("MemTotal")
-	r.MemoryFree, _ = node.FreeMemory()
-	var fs unix.Statfs_t
-	dir := a.node.DiskDir
-	for errors.Is(unix.Statfs(dir, &fs), unix.ENOENT) && dir != filepath.Dir(dir) { // it is made for the first replica
-		dir = filepath.Dir(dir)
-	}
-	r.DiskTotal, r.DiskFree = fs.Blocks*uint64(fs.Bsize), fs.Bavail*uint64(fs.Bsize)
-	r.Kept = a.replicas.Kept()
-	return r
 }
 
 // enoughEpochs tell how long a guest's pauses are. The first ones are longer.

@@ -12,14 +12,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // DiskCopies lists the copies of a guest's disks on this host: those in disk_dir, and the images of its definition. It
-// also lists the guest's detached disks.
+// also lists the guest's detached disks and orphaned files.
 func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, error) {
 	if err := a.up(ctx); err != nil {
 		return nil, err
@@ -33,7 +35,28 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 		return image.InUse(ctx, a.node.Libvirt, []string{path}, except)
 	}
 	detached, err := detachedDisks(a.node.Disks(), name, s, inUse)
+	for _, k := range a.orphans(ctx, pools.List(ctx, a.node)) {
+		if k.Domain == name {
+			detached = append(detached, apiv1.DiskCopy{
+				DiskCopy: detachedOn(a.node.Name), Detached: true, Orphaned: true, Files: []string{k.Dir}, Bytes: k.Bytes, Written: k.Written,
+			})
+		}
+	}
 	return append(copies, detached...), err
+}
+
+func detachedOn(host string) core.DiskCopy {
+	return core.DiskCopy{Host: host, Role: core.RolePrimary, State: core.CopyOutdated, Diverged: true}
+}
+
+// inPools returns the files in storage pools that some of the paths link to.
+func inPools(paths ...string) (files []string) {
+	for _, path := range paths {
+		if data := storage.DataOf(path); data != path {
+			files = append(files, data)
+		}
+	}
+	return files
 }
 
 // detachedDisks lists the disks that were detached from guests with this name. It omits those that are in use again.
@@ -44,9 +67,7 @@ func detachedDisks(store diskstore.Store, name string, s core.State, inUse func(
 	for _, g := range slices.DeleteFunc(guests, func(g diskstore.Guest) bool { return g.Name != name }) {
 		paths, _ := store.Detached(g) // A directory that cannot be read is listed as an unknown copy.
 		for _, path := range paths {
-			disk := apiv1.DiskCopy{Detached: true, Files: []string{path}, DiskCopy: core.DiskCopy{
-				Host: store.Host, Role: core.RolePrimary, State: core.CopyOutdated, Diverged: true,
-			}}
+			disk := apiv1.DiskCopy{DiskCopy: detachedOn(store.Host), Detached: true, Files: []string{path}, InPools: inPools(path)}
 			var stat unix.Stat_t
 			used, useErr := inUse(path, g.UUID)
 			defined, defineErr := inUse(path, "")
@@ -123,7 +144,7 @@ func (a *Agent) storedCopies(name string, s core.State) (copies []apiv1.DiskCopy
 		}
 		for _, c := range stored {
 			copies = append(copies, apiv1.DiskCopy{
-				DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir,
+				DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir, InPools: inPools(c.Info.Files...),
 			})
 		}
 	}
@@ -138,6 +159,8 @@ func describeDefined(c *apiv1.DiskCopy, images image.GuestImages) {
 			continue
 		}
 		switch stat, err := os.Stat(path); {
+		case err != nil && c.State == core.CopyUnknown: // Its pool may not be mounted.
+			c.Defined = false
 		case errors.Is(err, fs.ErrNotExist):
 			c.Defined, c.State, c.Problem = false, core.CopyFailed, path+" does not exist"
 		case err != nil:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -16,8 +17,8 @@ import (
 
 // moveTarget describes what a move of a guest's disks is meant to do. It matches a request without an ID to its job.
 type moveTarget struct {
-	dir        string // the destination
-	protection uint64 // Ended.Index of the guest's last protection; a later one can put its disks back into disk_dir
+	request    apiv1.DiskMoveRequest // without an ID
+	protection uint64                // Ended.Index of the guest's last protection; a later one can put its disks back into disk_dir
 }
 
 // move is the state of a job that moves one guest's disks out of disk_dir.
@@ -30,7 +31,7 @@ type move struct {
 
 type moveJob = jobs.Job[move]
 
-// MoveDisks starts moving the disks of an unprotected guest out of disk_dir, or returns the progress of the move with
+// MoveDisks starts moving the disks of a guest that is not being replicated, or returns the progress of the move with
 // the ID in q. A request without an ID follows a running move to the same directory, and receives its result once.
 func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequest) (m apiv1.DiskMove, err error) {
 	if err := a.up(ctx); err != nil {
@@ -40,22 +41,17 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 		return a.moveResult(job)
 	}
 	if q.ID != "" {
-		advice := fmt.Sprintf("run hamgr disks %s --move %s again", shell.Arg(name), shell.Arg(q.Dir))
+		advice := fmt.Sprintf("run hamgr disks %s %s again", shell.Arg(name), q.Flags())
 		return m, apiv1.Failure(apiv1.CodeConflict, advice,
 			"%s no longer has a record of this move of the disks of %s", a.node.Name, name)
 	}
 	s := a.node.Cluster.State()
-	target := moveTarget{dir: filepath.Clean(q.Dir), protection: s.Ended[name].Index}
-	origins := s.Ended[name].Origins
-	p, protected := s.Protections[name]
-	if protected {
-		origins = p.Origins
-	}
+	target := moveTarget{request: q, protection: s.Ended[name].Index}
+	target.request.Dir = filepath.Clean(q.Dir)
 	if !q.Plan {
-		if protected {
-			advice := fmt.Sprintf("run hamgr unprotect %s --disks %s", shell.Arg(name), shell.Arg(q.Dir))
-			return m, apiv1.Failure(apiv1.CodeConflict, advice,
-				"cannot move the disks of %s while it is protected", name)
+		if p, protected := s.Protections[name]; protected && !p.Alone.After(time.Now()) {
+			advice := fmt.Sprintf("run hamgr solo %s first, or hamgr unprotect %[1]s --disks %s", shell.Arg(name), shell.Arg(q.Dir))
+			return m, apiv1.Failure(apiv1.CodeConflict, advice, "cannot move the disks of %s while it is protected", name)
 		}
 		if job := a.openMove(name, target); job != nil {
 			return a.followMove(job, target)
@@ -65,7 +61,7 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 		}
 	}
 	m = apiv1.DiskMove{Domain: name, Node: a.node.Name}
-	m.Disks, err = image.PlanRelocation(ctx, a.node.Libvirt, name, q.Dir, origins)
+	m.Disks, err = image.PlanMove(ctx, a.node.Libvirt, name, q, s.OriginsOf(name))
 	m.Done = len(m.Disks) == 0
 	if err != nil || m.Done || q.Plan {
 		return m, hosts.Refused(err)
@@ -96,10 +92,9 @@ func (a *Agent) openMove(name string, target moveTarget) *moveJob {
 // followMove answers a request without an ID. It refuses the request if the job has another target.
 func (a *Agent) followMove(job *moveJob, target moveTarget) (apiv1.DiskMove, error) {
 	if other := job.State().target; other != target {
-		advice := fmt.Sprintf("run hamgr disks %s --move %s to wait for that move",
-			shell.Arg(job.Guest), shell.Arg(other.dir))
+		advice := fmt.Sprintf("run hamgr disks %s %s to wait for that move", shell.Arg(job.Guest), other.request.Flags())
 		return apiv1.DiskMove{}, apiv1.Failure(apiv1.CodeConflict, advice,
-			"the disks of %s are already being moved to %s", job.Guest, other.dir)
+			"the disks of %s are already being moved to %s", job.Guest, other.request.Dir)
 	}
 	return a.moveResult(job)
 }

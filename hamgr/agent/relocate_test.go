@@ -31,12 +31,12 @@ func TestMoveReportsOnlyItsOwnResult(t *testing.T) {
 		err  error
 		want string
 	}{
-		"same move, done":            {id: moveTarget{dir: dir}, done: true, want: "1 disks, <nil>"},
-		"same move, failed":          {id: moveTarget{dir: dir}, err: failure, want: failure.Error()},
-		"other directory, done":      {id: moveTarget{dir: "/A"}, done: true, want: newMove},
-		"other directory, failed":    {id: moveTarget{dir: "/A"}, err: failure, want: newMove},
-		"other directory, running":   {id: moveTarget{dir: "/A"}, want: "already being moved to /A"},
-		"before the last protection": {id: moveTarget{dir: dir, protection: 7}, done: true, want: newMove},
+		"same move, done":            {id: moveTarget{request: apiv1.DiskMoveRequest{Dir: dir}}, done: true, want: "1 disks, <nil>"},
+		"same move, failed":          {id: moveTarget{request: apiv1.DiskMoveRequest{Dir: dir}}, err: failure, want: failure.Error()},
+		"other directory, done":      {id: moveTarget{request: apiv1.DiskMoveRequest{Dir: "/A"}}, done: true, want: newMove},
+		"other directory, failed":    {id: moveTarget{request: apiv1.DiskMoveRequest{Dir: "/A"}}, err: failure, want: newMove},
+		"other directory, running":   {id: moveTarget{request: apiv1.DiskMoveRequest{Dir: "/A"}}, want: "already being moved to /A"},
+		"before the last protection": {id: moveTarget{request: apiv1.DiskMoveRequest{Dir: dir}, protection: 7}, done: true, want: newMove},
 	} {
 		a := readyAgent(t, host)
 		startMove(t, a, c.id, c.done || c.err != nil, c.err)
@@ -58,7 +58,7 @@ func readyAgent(t *testing.T, host *virt.Host) *Agent {
 
 // startMove starts a move of the guest "test" that finishes with err, or runs until the test ends.
 func startMove(t *testing.T, a *Agent, target moveTarget, finishes bool, err error) *moveJob {
-	state := move{target: target, disks: []apiv1.MovedDisk{{To: target.dir + "/vda.qcow2"}}}
+	state := move{target: target, disks: []apiv1.MovedDisk{{To: target.request.Dir + "/vda.qcow2"}}}
 	job, startErr := a.moves.Start(t.Context(), jobs.Spec{Guest: "test", Key: "test"}, state,
 		func(ctx context.Context, _ *moveJob) error {
 			if !finishes {
@@ -75,7 +75,7 @@ func startMove(t *testing.T, a *Agent, target moveTarget, finishes bool, err err
 
 // TestAnIDReturnsOnlyItsOwnJob has a failed move followed by a successful one to the same directory.
 func TestAnIDReturnsOnlyItsOwnJob(t *testing.T) {
-	a, target := readyAgent(t, nil), moveTarget{dir: "/A"}
+	a, target := readyAgent(t, nil), moveTarget{request: apiv1.DiskMoveRequest{Dir: "/A"}}
 	failed := startMove(t, a, target, true, errors.New("disk full"))
 	succeeded := startMove(t, a, target, true, nil)
 	rehearsal, err := a.rehearsals.Start(t.Context(), jobs.Spec{Guest: "test"}, apiv1.Rehearsal{},
@@ -94,7 +94,7 @@ func TestAnIDReturnsOnlyItsOwnJob(t *testing.T) {
 	} {
 		var got string
 		if c.kind == "move" {
-			m, err := a.MoveDisks(t.Context(), c.guest, apiv1.DiskMoveRequest{ID: c.id, Dir: target.dir})
+			m, err := a.MoveDisks(t.Context(), c.guest, apiv1.DiskMoveRequest{ID: c.id, Dir: target.request.Dir})
 			got = fmt.Sprintf("%t, %v", m.Done, err)
 		} else {
 			r, err := a.Rehearse(t.Context(), c.guest, apiv1.RehearsalRequest{ID: c.id})

@@ -42,7 +42,7 @@ type Notice struct {
 // severities are those of the types.
 var severities = func() map[string]string {
 	out := map[string]string{HostDown: "CRITICAL", Network: "MAJOR", Needed: "MAJOR", Room: "MINOR", Away: "MAJOR", Problem: "MINOR", Test: "INDETERMINATE"}
-	out[Quorum], out[Waiting] = "CRITICAL", "MAJOR"
+	out[Quorum], out[Waiting], out[StaleShare] = "CRITICAL", "MAJOR", "MINOR"
 	for _, f := range forms {
 		if f.severity != "CLEARED" {
 			out[f.typ] = f.severity
@@ -231,6 +231,9 @@ const (
 	// The guest is down and has been waiting for another guest to start first for more than 10 seconds.
 	// Action: Check the other guest. Run `hamgr start GUEST` to start without waiting.
 	Waiting = "hamgr.guest.waiting"
+	// The guest's images on shared storage lack its writes, and so do the backups and snapshots of the storage server.
+	// Action: Run `hamgr backup GUEST DIRECTORY --nightly` with a directory on that server.
+	StaleShare = "hamgr.guest.stale-share"
 	// An operator ran `hamgr alarm test`.
 	// Action: No action is needed.
 	Test = "hamgr.test"

@@ -30,7 +30,7 @@ var typeOf = map[problem.Kind]string{
 	problem.Lost: Lost, problem.Waiting: Waiting, problem.Solo: Solo, problem.Syncing: Solo, problem.Recovering: Solo,
 	problem.Diverged: Diverged, problem.Duplicate: Copy, problem.OlderDisks: OlderDisks, problem.Degraded: Degraded,
 	problem.ProbeFailed: Service, problem.Rehearsal: Rehearsal, problem.Mismatch: Mismatch, problem.Backup: Backup,
-	problem.Together: Together,
+	problem.Together: Together, problem.StaleShare: StaleShare,
 }
 
 // notices returns the alarms for the cluster's problems, by ID.

@@ -310,6 +310,7 @@ type fakeAgent struct {
 	probe   error
 	stats   func() map[string]apiv1.Stats
 	room    *apiv1.Room
+	places  []apiv1.DiskPlace
 	guests  []apiv1.HostGuest
 	hour    *history.Hour
 	seen    []core.GuestReport
@@ -470,6 +471,10 @@ func (a *fakeAgent) Stats() map[string]apiv1.Stats {
 }
 
 func (a *fakeAgent) Room() *apiv1.Room { return a.room }
+
+func (a *fakeAgent) Places(context.Context, string, string, []apiv1.Disk) ([]apiv1.DiskPlace, error) {
+	return a.places, a.broken
+}
 
 func (a *fakeAgent) History(domain string) apiv1.History {
 	return a.hour.Of(domain, time.Now())

@@ -197,6 +197,7 @@ func (s *Server) checkGuest(request context.Context, domain string, measure bool
 		what, do := halves(text)
 		add("protection", true, what, do)
 	}
+	info.Differences = append(info.Differences, s.diskDifferences(ctx, st, p, info)...)
 	rows = append(rows, differenceRows(p.Mode, info)...)
 	for _, d := range info.SlowDevices {
 		add(d.Name, true, d.Cost, d.Better)
@@ -275,6 +276,9 @@ func (s *Server) guestDisks(r *http.Request, q *apiv1.DisksRequest) (apiv1.Guest
 }
 
 func (s *Server) moveDisks(r *http.Request, q apiv1.DiskMoveRequest) (any, error) {
+	if q.Disk+q.Format != "" && s.Cluster.State().Level() < core.Since["Request.only_disk"] {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first", "older nodes would ignore the disk and the format")
+	}
 	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.DiskMove, error) {
 		return h.MoveDisks(ctx, name, q)
 	})

@@ -1,11 +1,13 @@
 package api
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 	"github.com/hamgr/hamgr/hamgr/internal/problem"
 )
@@ -78,6 +80,8 @@ var (
 	replicaDesc  = desc("replica_disk_bytes", "Disk space that the guest's replica uses on this host.", "domain")
 	diskFreeDesc = desc("disk_dir_free_bytes", "Free space in disk_dir, which holds the disks of replicas.")
 	diskSizeDesc = desc("disk_dir_size_bytes", "Size of the file system that contains disk_dir.")
+	poolFreeDesc = desc("pool_free_bytes", "Free space in a storage pool in which this host keeps copies of disks.", "pool")
+	poolSizeDesc = desc("pool_size_bytes", "Size of the file system of such a pool.", "pool")
 )
 
 // Describe sends nothing: which domains there are is not known beforehand.
@@ -130,6 +134,12 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if c.s.DiskDir != "" && unix.Statfs(c.s.DiskDir, &fs) == nil { // a witness has none
 		gauge(diskFreeDesc, float64(fs.Bavail)*float64(fs.Bsize))
 		gauge(diskSizeDesc, float64(fs.Blocks)*float64(fs.Bsize))
+		for _, pool := range cmp.Or(c.s.Host.Room(), new(apiv1.Room)).Pools {
+			if pool.Name != "" {
+				gauge(poolFreeDesc, float64(pool.Free), pool.Name)
+				gauge(poolSizeDesc, float64(pool.Total), pool.Name)
+			}
+		}
 	}
 	for _, n := range c.s.nodeList(st) {
 		gauge(drainedDesc, yes(n.Drained || n.Leaving), n.Name)

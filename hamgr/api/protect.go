@@ -75,7 +75,8 @@ func (s *Server) protect(r *http.Request, q apiv1.ProtectRequest) (any, error) {
 	agreed := s.Cluster.State()
 	warnings := slices.Concat(s.limitsOnce(agreed, p.Domain), shortages, inputWarnings(p, slices.Concat(info.Warnings, differs)))
 	return apiv1.Protected{
-		Protection: agreed.Protections[p.Domain], Warning: strings.Join(warnings, "; "), Differences: differencesIn(p.Mode, info),
+		Protection: agreed.Protections[p.Domain], Warning: strings.Join(warnings, "; "),
+		Differences: append(differencesIn(p.Mode, info), s.diskDifferences(ctx, st, p, info)...),
 	}, nil
 }
 
@@ -126,6 +127,9 @@ func (s *Server) place(ctx context.Context, st core.State, q apiv1.ProtectReques
 	p.HugePages = st.AsHugePages(info.HugePages)
 	if st.KnowsDisks() {
 		p.Origins = info.Origins
+	}
+	if st.KnowsPools() && len(info.Pools) > 0 {
+		p.Pools = info.Pools
 	}
 	if err := s.tryProbe(ctx, *p); err != nil {
 		return nil, err

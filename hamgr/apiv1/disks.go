@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -17,6 +18,8 @@ type GuestDisks struct {
 
 	// Copies lists the copies on all hosts. A host that could not be asked has one entry with the state unknown.
 	Copies []DiskCopy `json:"copies,omitempty"`
+	// Origins has the images that the guest ran from before hamgr gave it copies, by target.
+	Origins map[string]core.Origin `json:"origins,omitempty"`
 	// Detached lists the disks in disk_dir that were detached from the guest, and that hamgr never deletes.
 	Detached []DiskCopy `json:"detached,omitempty"`
 
@@ -109,11 +112,26 @@ func (g GuestDisks) Advice() string {
 		"or --keep-older to accept the older disks", name)
 }
 
-// DiskMoveRequest moves a running guest's disks from hamgr's disk_dir to another directory on the same host.
+// DiskMoveRequest moves a running guest's disks from hamgr's copies to other storage on the same host.
 type DiskMoveRequest struct {
-	ID   string `json:"id,omitempty"` // from an earlier response, to follow that move
-	Dir  string `json:"dir"`
+	ID   string `json:"id,omitempty"`   // from an earlier response, to follow that move
+	Dir  string `json:"dir"`            // an absolute path, or the name of a storage pool
 	Plan bool   `json:"plan,omitempty"` // only report the destinations, and move nothing
+
+	Disk   string `json:"only_disk,omitempty"`    // the target of the only disk to move, which may be the user's own image
+	Format string `json:"image_format,omitempty"` // raw or qcow2; the default is the original format
+}
+
+// Flags returns the flags of hamgr disks that repeat the request.
+func (q DiskMoveRequest) Flags() string {
+	flags := "--move " + shell.Arg(q.Dir)
+	if q.Disk != "" {
+		flags += " --disk " + shell.Arg(q.Disk)
+	}
+	if q.Format != "" {
+		flags += " --format " + shell.Arg(q.Format)
+	}
+	return flags
 }
 
 // DiskMove is the progress of a move that a DiskMoveRequest has started.
@@ -127,10 +145,13 @@ type DiskMove struct {
 
 // MovedDisk is the progress of one disk in a DiskMove.
 type MovedDisk struct {
-	Target string `json:"target"`
-	From   string `json:"from"`
-	To     string `json:"to"`
-	Format string `json:"format"`
-	Copied uint64 `json:"copied_bytes"`
-	Total  uint64 `json:"total_bytes"`
+	Target  string `json:"target"`
+	From    string `json:"from"`
+	To      string `json:"to"`
+	Format  string `json:"format"`
+	Pool    string `json:"pool,omitempty"` // the storage pool of To, if the request has named one
+	Kept    bool   `json:"kept,omitempty"` // From is the user's own image, which is not deleted
+	Started bool   `json:"-"`              // an earlier move has left the copy in progress
+	Copied  uint64 `json:"copied_bytes"`
+	Total   uint64 `json:"total_bytes"`
 }

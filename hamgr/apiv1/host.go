@@ -80,18 +80,19 @@ type Stats struct {
 
 // DomainInfo is a host's description of one of its guests, which the managers need in order to protect it.
 type DomainInfo struct {
-	Name        string   `json:"name"`
-	UUID        string   `json:"uuid"`
-	Running     bool     `json:"running"`
-	State       string   `json:"state"`
-	MemoryBytes uint64   `json:"memory_bytes"`
-	Disks       bool     `json:"disks"`                  // the guest has writable disks
-	SharedDisks []string `json:"shared_disks,omitempty"` // those on shared storage, each with its location
-	OnlyCopied  bool     `json:"only_copied,omitempty"`  // one of them cannot use an overlay, and must be copied
-	OwnNetworks []string `json:"own_networks,omitempty"` // libvirt networks that each host routes separately
-	Problems    []string `json:"problems"`               // why the guest cannot be protected
-	ForBoot     []string `json:"problems_for_restart"`   // the same for mode restart; nil from older hosts
-	Warnings    []string `json:"warnings,omitempty"`     // drawbacks that do not prevent protection
+	Name        string            `json:"name"`
+	UUID        string            `json:"uuid"`
+	Running     bool              `json:"running"`
+	State       string            `json:"state"`
+	MemoryBytes uint64            `json:"memory_bytes"`
+	Disks       bool              `json:"disks"`                  // the guest has writable disks
+	Pools       map[string]uint64 `json:"pools,omitempty"`        // see core.Order
+	SharedDisks []string          `json:"shared_disks,omitempty"` // those on shared storage, each with its location
+	OnlyCopied  bool              `json:"only_copied,omitempty"`  // one of them cannot use an overlay, and must be copied
+	OwnNetworks []string          `json:"own_networks,omitempty"` // libvirt networks that each host routes separately
+	Problems    []string          `json:"problems"`               // why the guest cannot be protected
+	ForBoot     []string          `json:"problems_for_restart"`   // the same for mode restart; nil from older hosts
+	Warnings    []string          `json:"warnings,omitempty"`     // drawbacks that do not prevent protection
 
 	Origins map[string]core.Origin `json:"origins,omitempty"` // the images that hamgr did not create, by target
 

@@ -79,6 +79,8 @@ type Disk struct {
 	File      bool   `json:"-"`                 // Image is a regular file
 	Network   bool   `json:"-"`                 // QEMU accesses Image through a network protocol
 	Backing   *Image `json:"backing,omitempty"` // the base of an overlay; only the overlay is copied
+	Pool      string `json:"pool,omitempty"`    // libvirt's storage pool in which its copies belong
+	Cluster   uint64 `json:"-"`                 // QEMU ignores the discard of a part of this many bytes; 0 for a raw image
 }
 
 // Image is a file or block device that holds a disk in one of QEMU's formats.

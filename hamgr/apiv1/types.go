@@ -133,6 +133,8 @@ type Room struct {
 	DiskTotal   uint64 `json:"disk_total_bytes"`  // of the file system that contains disk_dir
 	DiskFree    uint64 `json:"disk_free_bytes"`
 
+	Pools []core.Pool `json:"pools,omitempty"` // disk_dir, and the storage pools in which the host keeps copies
+
 	QEMUVersion string `json:"qemu_version,omitempty"` // the installed version; running guests may have an older one
 
 	Kept []KeptDisks `json:"kept_disks,omitempty"`

@@ -36,8 +36,12 @@ type Hosts interface {
 type Candidates struct {
 	hosts Hosts
 
-	mu      sync.Mutex // guards answers
+	// AskPools returns the pools of a host, or nil. It must return quickly. If it is set, that must precede any other use.
+	AskPools func(core.Node) []core.Pool
+
+	mu      sync.Mutex // guards what follows
 	answers map[candidate]answer
+	pools   map[string]poolReport // by host
 }
 
 // candidate is one host for one guest. A host whose hamgr was restarted is asked again: it may be another
@@ -61,7 +65,7 @@ type answer struct {
 
 // NewCandidates knows nothing yet.
 func NewCandidates(h Hosts) *Candidates {
-	return &Candidates{hosts: h, answers: map[candidate]answer{}}
+	return &Candidates{hosts: h, answers: map[candidate]answer{}, pools: map[string]poolReport{}}
 }
 
 // Ask asks nodes, all at once, whether they can take the guest of p, and returns when all have answered. Who has
@@ -71,6 +75,9 @@ func (c *Candidates) Ask(ctx context.Context, s core.State, p core.Protection, n
 	var wg sync.WaitGroup
 	for _, name := range nodes {
 		wg.Go(func() {
+			if len(p.Pools) > 0 {
+				c.refreshPools(s.Nodes[name])
+			}
 			err := unknown
 			if err != nil {
 				err = fmt.Errorf("cannot determine what %s needs: %w", p.Domain, err)

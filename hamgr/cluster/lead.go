@@ -69,6 +69,7 @@ func (c *Cluster) View(sight Sight, now time.Time) core.View {
 	}
 	if c.cfg.Candidates != nil {
 		v.Unfit = c.cfg.Candidates.Unfit(c.machine.state.Load().Nodes, now)
+		v.Pools = c.cfg.Candidates.lastPools(c.machine.state.Load().Nodes, now)
 	}
 	return v
 }

@@ -19,6 +19,8 @@ import (
 // A node that skipped a command or one of its fields would diverge from the others. A command is therefore proposed
 // only if all nodes understand it (State.Understood). How a command is applied never depends on levels.
 var Since = map[string]int{
+	"Protection.pools": 8, "Protection.left_shared": 8, "Request.only_disk": 8, "Request.image_format": 8,
+
 	"Command.power": 7, "Command.keeps_reboot": 7, "Protection.power": 7,
 	"Power.time": 7, "Power.reboot": 7, "Power.force": 7, "Power.done": 7, "Power.abandoned": 7, "Power.cancelled": 7,
 
@@ -197,7 +199,7 @@ func (s State) Needs() int {
 	for _, p := range s.Protections {
 		p = p.withoutProgress()
 		p.DisksSince, p.Origins, p.Home = 0, nil, ""
-		p.HugePages = HugePages{}
+		p.HugePages, p.Pools, p.LeftShared = HugePages{}, nil, false
 		level = max(level, levelOf(reflect.ValueOf(p)))
 	}
 	for _, g := range s.ScaleGroups {

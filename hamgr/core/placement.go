@@ -66,6 +66,7 @@ func (pl *placement) chooseForRestart(p Protection) (string, bool) {
 // count sets aside a place on a node for a future replica of p.
 func (pl *placement) count(p Protection, node string) {
 	pl.replicas[node]++
+	pl.promiseDisks(node, p)
 	if p.Mode != ModeRestart {
 		pl.promise(node, p)
 	}
@@ -97,11 +98,12 @@ func (pl *placement) best(p Protection, except ...string) (string, bool) {
 }
 
 // compare puts the node before to which p is to move, then one that is apart from p's group, then the one that has most of its disks,
-// then its preferred host, then the one with fewer replicas.
+// then its preferred host, then the one that has its storage pools, then the one with fewer replicas.
 func (pl *placement) compare(p Protection, a, b string) int {
 	nearA, _ := pl.groups.near(p, a)
 	nearB, _ := pl.groups.near(p, b)
-	return cmp.Or(first(p.Destination, a, b), cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Prefer, a, b), cmp.Compare(pl.replicas[a], pl.replicas[b]))
+	return cmp.Or(first(p.Destination, a, b), cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Prefer, a, b),
+		cmp.Compare(pl.fitDisks(p, a).outside, pl.fitDisks(p, b).outside), cmp.Compare(pl.replicas[a], pl.replicas[b]))
 }
 
 // first orders two nodes so that the preferred one comes before any other.

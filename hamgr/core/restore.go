@@ -79,7 +79,7 @@ func PlanRestore(saved, current State, reports []GuestReport, poweredOff ...stri
 		p.giveTo(at)                          // makes that host the primary
 		p.Mode = cmp.Or(p.WantedMode, p.Mode) // A pending change of mode takes effect.
 		p = p.withoutProgress()
-		p.DisksSince = 0
+		p.DisksSince, p.Pools, p.LeftShared = 0, nil, false // The next session reports its storage.
 		// The guest may have run from other disks since the state was saved, so all existing copies become outdated.
 		// A cluster with older nodes does not track copies, and must not receive the fields that describe them.
 		if current.KnowsDisks() {

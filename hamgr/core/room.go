@@ -7,19 +7,19 @@ import (
 	"strings"
 )
 
-// Shortage is a lack of N+1 capacity. If Node failed, Guests would keep running, but no host would have the memory for
-// their new replicas.
+// Shortage is a lack of N+1 capacity. If Node failed, Guests would keep running, but no host would have the memory or the
+// disk space for their new replicas.
 type Shortage struct {
 	Node   string   `json:"node"`
 	Guests []string `json:"guests"`
 	Memory uint64   `json:"memory_bytes"` // the total of Guests
-	// Unfit names a host that has enough memory but cannot run one of the guests, and says why.
+	// Unfit names a host that has enough memory, but lacks disk space for one of the guests or cannot run it, and says why.
 	Unfit string `json:"unfit,omitempty"`
 }
 
 // Shortages simulates the failure of each host, and places the new replicas as Decide would.
 //
-// It ignores the cases in which more memory would not help: clusters with fewer than three usable hosts, and guests
+// It ignores the cases in which more capacity would not help: clusters with fewer than three usable hosts, and guests
 // with a pinned backup host.
 func Shortages(s State, v View) []Shortage {
 	v.Unfit = nil
@@ -33,7 +33,7 @@ func shortages(s State, v View) (list []Shortage) {
 	}
 	affected := map[string][]Protection{} // by host: the guests that need a new replica if it fails
 	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
-		if p := s.Protections[name]; p.Backup != "" && p.Pinned == "" && p.Mode != ModeRestart {
+		if p := s.Protections[name]; p.Backup != "" && p.Pinned == "" && (p.Mode != ModeRestart || len(p.Pools) > 0) {
 			affected[p.Primary] = append(affected[p.Primary], p)
 			affected[p.Backup] = append(affected[p.Backup], p)
 		}
@@ -56,11 +56,15 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 	v = v.without(dead)
 	asked := v
 	v.Dead = func(n string) (bool, string) { return n == dead, "" }
+	var pl *placement
 	v.Unfit = func(p Protection, node string) (string, bool) {
+		if pl.fitDisks(p, node).short {
+			return "it lacks the disk space", true
+		}
 		why, _ := asked.unfit(p, node)
 		return why, true
 	}
-	pl := newPlacement(s, v, groupsOf(s, v.Now))
+	pl = newPlacement(s, v, groupsOf(s, v.Now))
 	for _, p := range s.Protections {
 		if p.Mode == ModeRestart && p.Primary == dead && p.Phase == Protected { // It boots on its backup host.
 			pl.promise(p.Backup, p)

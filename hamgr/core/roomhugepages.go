@@ -43,10 +43,11 @@ func (n Node) CheckSpecialMemory() error {
 // OrdinaryMemory returns the part of the guest's memory that is not in huge pages, in bytes.
 func (p Protection) OrdinaryMemory() uint64 { return p.Memory - min(p.Memory, p.HugePages.Bytes()) }
 
-// reservation is memory on one host that is promised to guests, and that its heartbeats may still report as free.
+// reservation is memory and disk space on one host that is promised to guests, and that it may still report as free.
 type reservation struct {
 	ordinary uint64 // bytes
 	huge     HugePages
+	disk     map[uint64]uint64 // bytes, by file system
 }
 
 // promise sets aside the memory of p on a node.

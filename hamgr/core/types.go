@@ -95,6 +95,9 @@ type Order struct {
 
 	HugePages HugePages `json:"huge_pages,omitzero"` // the part of Memory that is in huge pages
 
+	Pools      map[string]uint64 `json:"pools,omitempty"`       // the bytes that a replica needs in each storage pool; "" is disk_dir
+	LeftShared bool              `json:"left_shared,omitempty"` // with CopyShared: it runs from a local copy of a disk in Shared
+
 	Origins map[string]Origin `json:"origins,omitempty"` // by target; its disks get these names and formats when they leave disk_dir
 }
 
@@ -340,6 +343,7 @@ func (s State) Clone() State {
 	s.Protections = maps.Clone(s.Protections)
 	for name, p := range s.Protections {
 		p.Refused, p.Copies, p.Resets, p.Origins = maps.Clone(p.Refused), slices.Clone(p.Copies), slices.Clone(p.Resets), maps.Clone(p.Origins)
+		p.Pools = maps.Clone(p.Pools)
 		p.After, p.Diverged, p.BackupDirs = slices.Clone(p.After), slices.Clone(p.Diverged), slices.Clone(p.BackupDirs)
 		s.Protections[name] = p
 	}

@@ -39,6 +39,8 @@ type View struct {
 	MemoryFree map[string]uint64
 	// HugePagesFree is the same for huge pages. It is used only for nodes that have an entry in MemoryFree.
 	HugePagesFree func(node string) (free HugePages, known bool)
+	// Pools returns the pools that a node has last reported, including disk_dir. It returns nil if there is no report.
+	Pools func(node string) []Pool
 	// Unfit returns the node's answer to Ask: why it cannot take the guest, or "" if it can. If it is nil, every node
 	// can.
 	Unfit func(p Protection, node string) (why string, known bool)

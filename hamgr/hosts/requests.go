@@ -126,6 +126,11 @@ type Host struct {
 	// Stats returns replication statistics for the guests and replicas on this host, by guest.
 	Stats func() map[string]apiv1.Stats `route:"GET /v1/agent/stats" witness:"allowed"`
 
+	// Places says where this host would keep its copies of a guest's disks.
+	Places func(ctx context.Context, name, uuid string, disks []apiv1.Disk) (
+		[]apiv1.DiskPlace, error,
+	) `route:"POST /v1/agent/domains/{name}/places?uuid" witness:"allowed"`
+
 	// Room returns this host's total and free capacity. A witness returns null.
 	Room func() *apiv1.Room `route:"GET /v1/agent/room" witness:"allowed"`
 

@@ -3,6 +3,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/alarm"
 	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -70,6 +72,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	endpoint := &transport.Endpoint{Addr: cfg.Addr, Port: cfg.Port, Identity: who, Log: log}
 	n := &Node{Config: cfg, Endpoint: endpoint, Log: log, started: uint64(time.Now().UnixNano())}
 	n.candidates = cluster.NewCandidates(hosts.At(n.Host))
+	n.candidates.AskPools = func(host core.Node) []core.Pool { return cmp.Or(n.Host(host).Room(), new(apiv1.Room)).Pools }
 	of := cluster.Config{
 		Node: cfg.Node, Started: n.started, Boot: storage.BootID(), ID: id, Endpoint: endpoint, Second: cfg.Second, Version: version, Managers: cfg.Managers, Others: cfg.Others, Dir: RaftDir(cfg.DataDir),
 		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Logger: log, Peer: func(addr string) cluster.Peer { return client.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,

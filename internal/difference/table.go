@@ -44,7 +44,7 @@ var Table = []Difference{
 			"log settings in its live XML, and libvirt calls it tainted",
 	}, {
 		Code: "disks", Modes: allModes, Guests: "with a writable disk", applies: hasWritableDisk,
-		Effect: "after a move or a failover, the disks are raw files in disk_dir with direct I/O, and the original " +
+		Effect: "after a move or a failover, the disks are raw files with direct I/O, in their pools or in disk_dir, and the original " +
 			"images are outdated",
 		Advice: "hamgr disks shows the current files",
 	}, {

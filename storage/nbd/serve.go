@@ -26,6 +26,11 @@ type Target interface {
 	Zero(offset, length uint64) error
 }
 
+// Discarder is a Target that treats discards differently from zeroes.
+type Discarder interface {
+	Discard(offset, length uint64) error
+}
+
 const (
 	// MaxWrite is the most that Target.Write is given at once, bytes. Longer requests come in pieces.
 	MaxWrite = 1 << 20
@@ -133,7 +138,11 @@ func (s *server) do(r request) (failed syscall.Errno, err error) {
 	case cmdWrite:
 		return s.write(r.offset, r.length)
 	case cmdTrim, cmdZeroes:
-		if r.length > 0 && s.to.Zero(r.offset, r.length) != nil {
+		zero := s.to.Zero
+		if to, ok := s.to.(Discarder); ok && r.command == cmdTrim {
+			zero = to.Discard
+		}
+		if r.length > 0 && zero(r.offset, r.length) != nil {
 			failed = syscall.EIO
 		}
 	case cmdFlush: // what was acknowledged is the target's

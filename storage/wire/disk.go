@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/hamgr/hamgr/internal/sparse"
 )
@@ -20,6 +21,8 @@ type Disk struct {
 	Backing   *Image `json:"backing,omitempty"`   // has all that is not sent: both hosts reach it, and nobody writes to it
 
 	GrowsEmpty bool `json:"grows_empty,omitempty"` // space that is added to the disk reads as zeroes, unlike on a device
+
+	Pool string `json:"pool,omitempty"` // the name of libvirt's storage pool in which its copies belong
 }
 
 // Image is one that QEMU opens.
@@ -262,4 +265,24 @@ func ReadFile(disk io.ReaderAt) (data []byte, err error) {
 		return nil, fmt.Errorf("%w: no complete version of a file", ErrCorrupt)
 	}
 	return data, nil
+}
+
+// SplitZeroes divides a write into runs of data and runs of zeroes, in units of SumBlock.
+func SplitZeroes(w DiskWrite) (parts []DiskWrite) {
+	if w.Data == nil {
+		return []DiskWrite{w}
+	}
+	at := w.Offset
+	for block := range slices.Chunk(w.Data, SumBlock) {
+		zero := IsZero(block)
+		if len(parts) == 0 || zero != (parts[len(parts)-1].Data == nil) {
+			parts = append(parts, DiskWrite{Disk: w.Disk, Offset: at})
+		}
+		last := &parts[len(parts)-1]
+		at, last.Length = at+uint64(len(block)), last.Length+uint64(len(block))
+		if !zero {
+			last.Data = w.Data[last.Offset-w.Offset:][:last.Length]
+		}
+	}
+	return parts
 }

@@ -10,6 +10,7 @@ package faultfs
 import "C"
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -38,23 +39,32 @@ type Fault struct {
 	Lasting bool
 	// Kill acts as if the process were killed: from this call on, no file can be changed on any file system.
 	Kill bool
-	// Fill takes away all free space, until the next call of Resize.
+	// Fill takes away all free space of the call's file system, until the next call of Resize.
 	Fill bool
 }
 
-// FS is the file system. A process can have only one. It is safe for concurrent use.
-type FS struct{ *Tmpfs }
+// FS is the file system, and a second one that shares its faults. A process can have only one. It is safe for concurrent use.
+type FS struct {
+	*Tmpfs
+	Second *Tmpfs
+}
 
-// New mounts the file system, and starts to intercept the calls of the process.
+// New mounts the file systems, and starts to intercept the calls of the process.
 func New() (*FS, error) {
-	tmpfs, err := NewTmpfs()
-	if err != nil {
-		return nil, err
+	var mounts [C.MOUNTS]*Tmpfs
+	for i := range mounts {
+		var err error
+		if mounts[i], err = NewTmpfs(); err != nil {
+			return nil, err
+		}
+		if result, err := C.faultfs_add(C.int(i), C.int(mounts[i].mount), C.CString(mounts[i].dir+"/")); result != 0 {
+			return nil, fmt.Errorf("examine the tmpfs: %w", err)
+		}
 	}
-	if result, err := C.faultfs_start(C.int(tmpfs.mount), C.CString(tmpfs.dir+"/")); result != 0 {
+	if result, err := C.faultfs_start(); result != 0 {
 		return nil, fmt.Errorf("install the seccomp filter: %w", err)
 	}
-	return &FS{tmpfs}, nil
+	return &FS{mounts[0], mounts[1]}, nil
 }
 
 // Inject replaces the pending fault. The zero value removes it.
@@ -86,5 +96,5 @@ func (*FS) SetClock(now time.Time) {
 func (f *FS) Reset() error {
 	f.Inject(Fault{})
 	C.faultfs_forget()
-	return f.Clear()
+	return errors.Join(f.Clear(), f.Second.Clear())
 }

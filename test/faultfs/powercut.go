@@ -24,13 +24,15 @@ import (
 
 const pageSize = 4096
 
-// inode identifies a file or a directory. A tmpfs does not reuse the numbers.
+// inode identifies a file, a directory or a symbolic link. A tmpfs does not reuse the numbers.
 type inode struct {
-	number uint64
-	isDir  bool
+	device, number uint64
+	kind           byte // such as unix.DT_DIR
 }
 
-func inodeOf(stat unix.Stat_t) inode { return inode{stat.Ino, stat.Mode&unix.S_IFMT == unix.S_IFDIR} }
+func inodeOf(stat unix.Stat_t) inode {
+	return inode{stat.Dev, stat.Ino, byte(stat.Mode & unix.S_IFMT >> 12)}
+}
 
 // version is the content of an inode at some time.
 type version struct {
@@ -52,25 +54,25 @@ func (v version) page(at, size int) []byte {
 
 // flushed returns the durable version, whose data is valid until the next flush.
 func (n inode) flushed() (v version) {
-	f := C.faultfs_flushed(C.uint64_t(n.number))
+	f := C.faultfs_flushed(C.uint64_t(n.device), C.uint64_t(n.number))
 	if f == nil {
 		return v
 	}
 	v.data = unsafe.Slice((*byte)(unsafe.Pointer(f.data)), f.length)
 	v.modified = unix.Timespec{Sec: int64(f.modified.tv_sec), Nsec: int64(f.modified.tv_nsec)}
-	if n.isDir {
-		v.entries = parseEntries(v.data)
+	if n.kind == unix.DT_DIR {
+		v.entries = parseEntries(n.device, v.data)
 	}
 	return v
 }
 
 // parseEntries decodes the output of getdents64.
-func parseEntries(data []byte) map[string]inode {
+func parseEntries(device uint64, data []byte) map[string]inode {
 	var d unix.Dirent
 	entries := map[string]inode{}
 	for ; len(data) > 0; data = data[binary.NativeEndian.Uint16(data[unsafe.Offsetof(d.Reclen):]):] {
 		if name := unix.ByteSliceToString(data[unsafe.Offsetof(d.Name):]); name != "." && name != ".." {
-			entries[name] = inode{binary.NativeEndian.Uint64(data), data[unsafe.Offsetof(d.Type)] == unix.DT_DIR}
+			entries[name] = inode{device, binary.NativeEndian.Uint64(data), data[unsafe.Offsetof(d.Type)]}
 		}
 	}
 	return entries
@@ -82,7 +84,11 @@ func parseEntries(data []byte) map[string]inode {
 func (f *FS) CutPower(survival float64, seed uint64) error {
 	f.Inject(Fault{})
 	c := powerCut{cached: map[inode]version{}, survival: survival, random: rand.New(rand.NewPCG(seed, 0))}
-	root, err := c.readTree(f.dir)
+	return errors.Join(c.cut(f.Tmpfs), c.cut(f.Second))
+}
+
+func (c powerCut) cut(f *Tmpfs) error {
+	root, err := c.readTree(f.dir + "/")
 	if err != nil {
 		return err
 	}
@@ -93,7 +99,12 @@ func (f *FS) CutPower(survival float64, seed uint64) error {
 	if err := c.restoreDir(f.dir, root, c.cached[root].entries); err != nil {
 		return err
 	}
-	flush := func(path string, _ fs.DirEntry, err error) error { return errors.Join(err, durable.SyncDir(path)) }
+	flush := func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.Type() == fs.ModeSymlink {
+			return err
+		}
+		return durable.SyncDir(path)
+	}
 	return errors.Join(filepath.WalkDir(f.dir+"/", flush), f.Resize(size))
 }
 
@@ -105,12 +116,12 @@ type powerCut struct {
 
 func (c powerCut) readTree(path string) (inode, error) {
 	var stat unix.Stat_t
-	err := unix.Stat(path, &stat)
+	err := unix.Lstat(path, &stat)
 	node, now := inodeOf(stat), version{modified: stat.Mtim, entries: map[string]inode{}}
 	var entries []fs.DirEntry
-	if err == nil && node.isDir {
+	if err == nil && node.kind == unix.DT_DIR {
 		entries, err = os.ReadDir(path)
-	} else if err == nil {
+	} else if err == nil && node.kind == unix.DT_REG {
 		now.data, err = os.ReadFile(path)
 	}
 	for i := 0; i < len(entries) && err == nil; i++ {
@@ -143,10 +154,15 @@ func (c powerCut) restoreDir(path string, dir inode, present map[string]inode) (
 		if present[name] == node {
 			now = c.cached[node]
 		}
-		if node.isDir {
+		switch {
+		case node.kind == unix.DT_DIR:
 			err = errors.Join(err, os.MkdirAll(child, 0o711), c.restoreDir(child, node, now.entries))
-		} else if kept := c.mix(node); present[name] != node || !bytes.Equal(kept.data, now.data) {
-			err = errors.Join(err, WriteSparse(child, kept.data), unix.UtimesNano(child, []unix.Timespec{kept.modified, kept.modified}))
+		case node.kind == unix.DT_REG:
+			if kept := c.mix(node); present[name] != node || !bytes.Equal(kept.data, now.data) {
+				err = errors.Join(err, WriteSparse(child, kept.data), unix.UtimesNano(child, []unix.Timespec{kept.modified, kept.modified}))
+			}
+		case present[name] != node:
+			err = errors.Join(err, os.Symlink(string(node.flushed().data), child))
 		}
 	}
 	return err

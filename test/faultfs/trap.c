@@ -23,9 +23,11 @@
 // PAGE is the unit of data loss. The others are from linux/mount.h, which conflicts with some C libraries.
 enum { PAGE = 4096, PICK_EMPTY_PATH = 8, CONFIG_SET_STRING = 1, CONFIG_RECONFIGURE = 7 };
 
-static int root;
-static const char *root_path;
-static dev_t device;
+static struct mount {
+	int root;
+	const char *path;
+	dev_t device;
+} mounts[MOUNTS];
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; // guards what follows, and is held during each trapped call
 static struct fault fault;
@@ -40,10 +42,10 @@ static void require(bool ok, const char *what)
 	}
 }
 
-struct flushed *faultfs_flushed(uint64_t inode)
+struct flushed *faultfs_flushed(uint64_t device, uint64_t inode)
 {
 	struct flushed *f = flushes;
-	while (f && f->inode != inode)
+	while (f && (f->device != device || f->inode != inode))
 		f = f->next;
 	return f;
 }
@@ -109,15 +111,32 @@ static int reopen(int fd, int mode)
 	return other;
 }
 
-static void record_flush(int fd, const struct stat *st)
+static struct flushed *entry_for(const struct stat *st)
 {
-	struct flushed *f = faultfs_flushed(st->st_ino);
+	struct flushed *f = faultfs_flushed(st->st_dev, st->st_ino);
 	if (!f) {
 		require((f = calloc(1, sizeof *f)), "faultfs: allocate");
+		f->device = st->st_dev;
 		f->inode = st->st_ino;
 		f->next = flushes;
 		flushes = f;
 	}
+	return f;
+}
+
+// record_link makes the target of a new symbolic link durable, because it is a part of the inode.
+static void record_link(const char *target, const char *path)
+{
+	struct stat st;
+	require(lstat(path, &st) == 0, "faultfs: examine a link");
+	struct flushed *f = entry_for(&st);
+	require((f->data = strdup(target)), "faultfs: allocate");
+	f->length = strlen(target);
+}
+
+static void record_flush(int fd, const struct stat *st)
+{
+	struct flushed *f = entry_for(st);
 	size_t most = S_ISDIR(st->st_mode) ? PAGE + 16 * st->st_size : st->st_size; // tmpfs counts 20 bytes for each entry
 	require((f->data = realloc(f->data, most + 1)), "faultfs: allocate");
 	int readable = reopen(fd, O_RDONLY);
@@ -134,7 +153,7 @@ static void drop_dirty_pages(int fd, const struct stat *st)
 {
 	if (!S_ISREG(st->st_mode) || st->st_size <= PAGE)
 		return;
-	struct flushed *f = faultfs_flushed(st->st_ino);
+	struct flushed *f = faultfs_flushed(st->st_dev, st->st_ino);
 	int file = reopen(fd, O_RDWR);
 	char now[PAGE], old[PAGE];
 	ssize_t n;
@@ -165,18 +184,29 @@ static int kind_of(int call, const long *arg)
 	return WRITES;
 }
 
-// is_ours reports whether a call is about the file system. It fills in st if the call has a descriptor.
-static bool is_ours(int call, const long *arg, struct stat *st)
+// mount_of returns the file system that a call is about, if it is one of ours. It fills in st if the call has a descriptor.
+static const struct mount *mount_of(int call, const long *arg, struct stat *st)
 {
+	const char *path = NULL;
 	switch (call) {
 	case SYS_openat:
 	case SYS_mkdirat:
 	case SYS_unlinkat:
 	case SYS_renameat:
 	case SYS_renameat2:
-		return strncmp((const char *)arg[1], root_path, strlen(root_path)) == 0;
+		path = (const char *)arg[1];
+		break;
+	case SYS_symlinkat:
+		path = (const char *)arg[2];
+		break;
+	default:
+		if (fstat(arg[0], st) < 0)
+			return NULL;
 	}
-	return fstat(arg[0], st) == 0 && st->st_dev == device;
+	for (const struct mount *m = mounts; m < mounts + MOUNTS; m++)
+		if (path ? strncmp(path, m->path, strlen(m->path)) == 0 : st->st_dev == m->device)
+			return m;
+	return NULL;
 }
 
 static long execute(int call, const long *arg)
@@ -184,10 +214,10 @@ static long execute(int call, const long *arg)
 	struct stat st;
 	int kind = kind_of(call, arg);
 	bool counts = kind & fault.calls && (!fault.fired || fault.lasting);
-	bool ours = (counts || kind == FLUSHES) && is_ours(call, arg, &st);
+	const struct mount *ours = counts || kind == FLUSHES || call == SYS_symlinkat ? mount_of(call, arg, &st) : NULL;
 	if (counts && ours && --fault.after < 0) {
 		fault.fired = true;
-		for (int attempt = 0; fault.fill && faultfs_resize(root, 0) < 0; attempt++) // Calls of write are not locked out.
+		for (int attempt = 0; fault.fill && faultfs_resize(ours->root, 0) < 0; attempt++) // Calls of write are not locked out.
 			require(attempt < 100, "faultfs: fill the file system");
 		if (fault.error && kind & (FLUSHES | WRITE_BACKS))
 			drop_dirty_pages(arg[0], &st);
@@ -199,6 +229,8 @@ static long execute(int call, const long *arg)
 	if (ours && kind == FLUSHES)
 		record_flush(arg[0], &st);
 	long result = syscall(call, arg[0], arg[1], arg[2], arg[3], arg[4]);
+	if (call == SYS_symlinkat && ours && result == 0)
+		record_link((const char *)arg[0], (const char *)arg[2]);
 	if (call == SYS_pwrite64 && result > 0 && clock_time.tv_sec != 0)
 		futimens(arg[0], (struct timespec[]){clock_time, clock_time});
 	return result < 0 ? -errno : result;
@@ -224,21 +256,26 @@ static void handle(int signal, siginfo_t *info, void *context)
 #define LOAD(offset) BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offset)
 #define RETURN(action) BPF_STMT(BPF_RET | BPF_K, action)
 
-int faultfs_start(int mount, const char *dir)
+int faultfs_add(int index, int mount, const char *dir)
 {
 	struct stat st;
+	if (fstat(mount, &st) < 0)
+		return -1;
+	mounts[index] = (struct mount){mount, dir, st.st_dev};
+	return 0;
+}
+
+int faultfs_start(void)
+{
 	struct sigaction action = {.sa_sigaction = handle, .sa_flags = SA_SIGINFO | SA_ONSTACK};
 	sigfillset(&action.sa_mask);
-	if (fstat(mount, &st) < 0 || sigaction(SIGSYS, &action, NULL) < 0)
+	if (sigaction(SIGSYS, &action, NULL) < 0)
 		return -1;
-	root = mount;
-	root_path = dir;
-	device = st.st_dev;
 
 	// read and write are missing, because the Go runtime uses them while signals are blocked.
 	static const int trapped[] = {
 		SYS_openat, SYS_pread64, SYS_pwrite64, SYS_fallocate, SYS_ftruncate, SYS_fsync, SYS_fdatasync,
-		SYS_sync_file_range, SYS_mkdirat, SYS_unlinkat, SYS_renameat, SYS_renameat2,
+		SYS_sync_file_range, SYS_mkdirat, SYS_unlinkat, SYS_renameat, SYS_renameat2, SYS_symlinkat,
 	};
 	enum { COUNT = sizeof trapped / sizeof *trapped };
 	struct sock_filter filter[COUNT + 6] = {

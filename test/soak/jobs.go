@@ -93,6 +93,7 @@ var (
 			{"chaos", "RUNS=10", "FAILURES=1"},
 			{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
 			{"chaos", "RUNS=3", "FAILURES=1", "LARGE=1"},
+			{"chaos", "RUNS=5", "FAILURES=1", "FAULTS=pool-frozen,pool-full,pool-unmounted,power-off"},
 			{"lifecycle"},
 			{"lifecycle", "STEPS=8", "LARGE=1"},
 		},

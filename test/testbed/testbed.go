@@ -29,6 +29,7 @@ type Options struct {
 	Debian   bool     // they have virt-install, and the disk of a Debian guest
 	SPICE    bool     // their QEMU has a SPICE server
 	Cockpit  bool     // they have NetworkManager and Cockpit
+	LVM      bool     // they have LVM, which needs a kernel of their own
 	Outside  bool     // guests have a second network, with a server on it
 	Empty    bool     // they have what Ansible needs, and no hamgr
 	Out      string   // directory for binaries, logs and results
@@ -171,6 +172,8 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 		prepare = lab.PrepareSPICE
 	case o.Cockpit:
 		prepare = lab.PrepareCockpit
+	case o.LVM:
+		prepare = lab.PrepareLVM
 	case o.Empty:
 		prepare = lab.PrepareManaged
 	}

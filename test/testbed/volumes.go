@@ -1,6 +1,10 @@
 package testbed
 
-import "github.com/hamgr/hamgr/test/lab"
+import (
+	"fmt"
+
+	"github.com/hamgr/hamgr/test/lab"
+)
 
 // DiskDir is disk_dir on every host, unless Options.Config sets another one.
 const DiskDir = "/var/lib/hamgr/disks"
@@ -9,4 +13,18 @@ const DiskDir = "/var/lib/hamgr/disks"
 // an fsync of the Raft log does not commit the journal under the replicas, which would hide a missing fsync.
 func Volumes() []lab.Volume {
 	return []lab.Volume{{Dir: DiskDir, Size: 8 << 30}, {Dir: DataDir, Size: 1 << 30}}
+}
+
+// PoolDir returns the directory of a storage pool.
+func PoolDir(name string) string { return "/srv/" + name }
+
+// PoolVolume returns a volume for Options.Volumes that holds a storage pool.
+func PoolVolume(name string, size int64) lab.Volume {
+	return lab.Volume{Dir: PoolDir(name), Size: size}
+}
+
+// PoolScript returns the commands that define and start a storage pool on a host.
+func PoolScript(name string) string {
+	return fmt.Sprintf("mkdir -p %s && virsh -q 'pool-define-as %s dir --target %[1]s; pool-autostart %[2]s; pool-start %[2]s'",
+		PoolDir(name), name)
 }

@@ -13,6 +13,7 @@ if [ "$1" = purge ]; then
   sed -i '\|libvirt-qemu\.d/hamgr|d' /etc/apparmor.d/local/abstractions/libvirt-qemu 2>/dev/null
   find /var/lib/hamgr /etc/hamgr -depth -type d -empty -delete 2>/dev/null
   [ ! -d /var/lib/hamgr/disks ] || echo "Keeping /var/lib/hamgr/disks, which may hold the only copy of a guest." >&2
+  find /var/lib/hamgr/disks -type l -lname '*.hamgr/*' -printf 'Keeping %l, to which %p links.\n' >&2 2>/dev/null
 fi
 if [ "$1" = purge ] || [ "$1" = 0 ]; then # libvirt's files for trial loads; a power failure can leave the directories.
   rm -f /var/log/libvirt/qemu/hamgr-rehearsal.log* /var/log/swtpm/libvirt/qemu/hamgr-rehearsal-swtpm.log*

@@ -44,6 +44,9 @@ func showCopies(w io.Writer, copies []apiv1.DiskCopy) {
 		}
 		location := cmp.Or(c.Dir, strings.Join(c.Files, ", "), "-")
 		rows = append(rows, []string{c.Host, cmp.Or(string(c.Role), "-"), state, position, written, location})
+		for _, file := range c.InPools {
+			rows = append(rows, []string{"", "", "", "", "", "  " + file})
+		}
 	}
 	Table(w, "HOST\tROLE\tSTATE\tPOSITION\tLAST WRITE\tLOCATION", rows)
 	for _, c := range copies {
@@ -65,8 +68,15 @@ func showDetached(w io.Writer, disks []apiv1.DiskCopy) {
 			fmt.Fprintf(w, "\nThe guest's next start on %s attaches %s.\n", d.Host, path)
 			continue
 		}
-		fmt.Fprintf(w, "\n%s keeps a detached disk (%d MiB, last written %s). If you do not need its data, run on %s:\n"+
-			"  rm %s\n", d.Host, (d.Bytes+1<<20-1)>>20, d.Written.Local().Format(time.DateTime), d.Host, shell.Arg(path))
+		what := "a detached disk"
+		if d.Orphaned {
+			what = "an orphaned file that belongs to no copy"
+		}
+		fmt.Fprintf(w, "\n%s keeps %s (%d MiB, last written %s). If you do not need its data, run on %s:\n",
+			d.Host, what, (d.Bytes+1<<20-1)>>20, d.Written.Local().Format(time.DateTime), d.Host)
+		for _, file := range slices.Concat(d.InPools, d.Files) {
+			fmt.Fprintf(w, "  rm %s\n", shell.Arg(file))
+		}
 	}
 }
 

@@ -13,15 +13,15 @@ import (
 )
 
 func (a *App) unprotect() *cobra.Command {
-	force, dir := false, ""
+	force, move := false, apiv1.DiskMoveRequest{}
 	cmd := &cobra.Command{
 		Use: "unprotect <guest>", GroupID: "Guests", Short: "Stop protecting a guest", Args: cobra.ExactArgs(1),
 		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
 		Long: `Stop protecting a guest and delete its replica. The guest keeps running.
 
-After a failover or a move, a guest runs from raw images in hamgr's disk_dir. Use --disks to move these images to
-another directory while the guest is running. They get their original names and formats back. Existing files are
-never overwritten.`,
+After a failover or a move, a guest runs from raw images that it reaches through hamgr's disk_dir. Use --disks to move
+them to a storage pool or a directory while the guest is running. They get their original names and formats back.
+Existing files are never overwritten.`,
 		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, path := core.Protection{Order: core.Order{Domain: args[0]}}, protectionPath(args[0])
@@ -35,9 +35,8 @@ never overwritten.`,
 					return err
 				}
 			}
-			if dir != "" { // validate the directory while the guest is still protected
-				check := apiv1.DiskMoveRequest{Dir: dir, Plan: true}
-				if _, err := a.Client().MoveDisks(cmd.Context(), args[0], check); err != nil {
+			if move.Dir != "" {
+				if _, err := a.planMove(cmd.Context(), args[0], move); err != nil {
 					return err
 				}
 			}
@@ -45,15 +44,15 @@ never overwritten.`,
 				return err
 			}
 			var moved apiv1.DiskMove
-			if dir != "" {
+			if move.Dir != "" {
 				var err error
-				if moved, err = a.moveDisks(cmd.Context(), p.Domain, dir); err != nil {
+				if moved, err = a.moveDisks(cmd.Context(), p.Domain, move); err != nil {
 					return fmt.Errorf("%s is no longer protected, but its disks were not moved: %w", p.Domain, err)
 				}
 			}
 			return a.Print(p, func(w io.Writer) {
 				fmt.Fprintln(w, p.Domain, "is no longer protected")
-				if dir != "" {
+				if move.Dir != "" {
 					showMoved(w, moved)
 				} else if p.Disks {
 					a.showDisksInDiskDir(cmd.Context(), w, p.Domain)
@@ -69,8 +68,7 @@ never overwritten.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&dir, "disks", "",
-		"move the guest's disks from hamgr's disk_dir to this directory on its host")
+	addMoveFlags(cmd, "disks", &move)
 	cmd.Flags().BoolVar(&force, "force", false,
 		"proceed even if the host is unreachable, the copies have diverged or the replica is the only usable copy")
 	return WithYesFlag(cmd)

@@ -125,6 +125,8 @@ var kindCases = map[string]kindCase{
 		cause: func(_ *fixture, p *core.Protection) { p.Mismatch = "2 blocks differed" }},
 	"backup-failed": {text: "the last backup failed: no space", guest: "web1", alarm: "hamgr.guest.backup/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Backups.Failed = "no space" }},
+	"stale-share": {text: "images on shared storage are outdated", guest: "web1", alarm: "hamgr.guest.stale-share/web1", advisory: true,
+		cause: func(_ *fixture, p *core.Protection) { p.Shared = "vda (NFS)" }},
 	"together": {text: "web2 runs on h1 too", guest: "web1", alarm: "hamgr.protection.together/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Together = "web2 runs on h1 too" }},
 	"clock-drift": {text: "web1: its clock loses up to 2.5 s per minute", guest: "web1", advisory: true,

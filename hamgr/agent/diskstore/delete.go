@@ -44,7 +44,7 @@ func (s Store) Delete(c Copy, d Deletion) (foreign []string, err error) {
 			return err
 		}
 		for _, path := range c.Info.Files {
-			if fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0); err == nil {
+			if fd, err := unix.Open(storage.DataOf(path), unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0); err == nil {
 				open = append(open, fd)
 			}
 		}

@@ -4,7 +4,7 @@
 //
 // Each guest has a directory, with a subdirectory for each generation in which this host received a copy:
 //
-//	web1.<uuid>/7/vda.raw        a disk
+//	web1.<uuid>/7/vda.raw        a disk, or a link to its file in a storage pool
 //	web1.<uuid>/7/vdb.qcow2      an overlay of a disk on shared storage
 //	web1.<uuid>/7/replica        metadata, like flushed and hello; see storage.Inspect
 //	web1.<uuid>/7/made-by-hamgr  the files that hamgr may delete, the detached disks, and the cluster's ID

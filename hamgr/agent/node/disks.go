@@ -31,7 +31,7 @@ func (n *Node) RestoredDisks(o core.Protection) (string, error) {
 // WireDisks are a guest's disks as its backup hears of them.
 func WireDisks(disks []image.Disk) (out []wire.Disk) {
 	for _, d := range disks {
-		disk := wire.Disk{Target: d.Target, Size: d.Size, Allocated: d.Allocated, GrowsEmpty: d.File}
+		disk := wire.Disk{Target: d.Target, Size: d.Size, Allocated: d.Allocated, GrowsEmpty: d.File, Pool: d.Pool}
 		if d.Backing != nil {
 			disk.Backing = &wire.Image{File: d.Backing.Path, Format: d.Backing.Format}
 		}

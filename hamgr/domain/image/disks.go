@@ -49,6 +49,7 @@ func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err er
 		path := cmp.Or(PathOf(disk), top.File) // QEMU's name for an image is not always its path.
 		d := Disk{
 			Target: disk.Target.Dev, Size: top.Size, Node: drive.Node, Image: Image{Path: path, Format: top.Format},
+			Cluster: top.Cluster,
 		}
 		d.File = disk.Source.Network == nil && disk.Source.Block == nil && filepath.IsAbs(path) && !isDevice(path)
 		switch {
@@ -87,6 +88,7 @@ type imageInfo struct {
 	Format        string     `json:"format"`
 	Size          uint64     `json:"virtual-size"`
 	Actual        uint64     `json:"actual-size"` // the space that the file occupies
+	Cluster       uint64     `json:"cluster-size"`
 	Backing       *imageInfo `json:"backing-image"`
 	BackingFile   string     `json:"backing-filename"`
 	BackingFormat string     `json:"backing-filename-format"`

@@ -85,12 +85,19 @@ func backingChains(images []string) (paths []string, err error) {
 	return paths, err
 }
 
-// Usage returns how many bytes the files that hamgr has created below dir occupy. It skips what it cannot read.
-func Usage(dir string) (bytes uint64) {
-	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
+// Usage returns how many bytes the files that hamgr has created below dir occupy, including their data in pools. It skips
+// what it cannot read.
+func Usage(dir string) uint64 { return UsageOn(0, dir) }
+
+// UsageOn is like Usage, but counts only one file system, unless that is 0.
+func UsageOn(on storage.FileSystem, dir string) (bytes uint64) {
+	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.IsDir() {
+			return nil
+		}
 		for _, file := range storage.Made(path) {
 			var st unix.Stat_t
-			if unix.Lstat(file, &st) == nil {
+			if unix.Lstat(storage.DataOf(file), &st) == nil && (on == 0 || storage.FileSystem(st.Dev) == on) {
 				bytes += uint64(st.Blocks) * 512
 			}
 		}

@@ -44,7 +44,7 @@ func checkDiskDir(dir, oldReplicas string, needed uint64) (found finding.List, e
 			"survive a storage failure and hosts would overwrite each other's files", dir, shared).
 			Advise("set disk_dir to a local disk")}, nil
 	}
-	if free := storage.Room(dir) + image.Usage(oldReplicas); free < needed {
+	if free := storage.Room(dir) + image.UsageOn(storage.FileSystemOf(dir), oldReplicas); free < needed {
 		found = append(found, finding.Block(finding.DiskSpace,
 			"the guest's disks need %d MiB, but %s has only %d MiB free", needed>>20, dir, free>>20).
 			Advise("free some space, or set disk_dir to a larger file system"))

@@ -3,7 +3,9 @@ package problem
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -96,7 +98,22 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 	if f.ClockLoss >= minClockLoss {
 		add(ClockDrift, p.Primary, fmt.Sprintf("its clock loses up to %.1f s per minute", f.ClockLoss))
 	}
+	backedUp := p.Backups.OverdueAfter > 0 && !p.Backups.Succeeded.IsZero() && p.Backups.Problem(now) == ""
+	if p.Shared != "" && (!p.CopyShared || p.LeftShared) && !backedUp {
+		cause := "its images on shared storage are outdated, and so are the storage server's backups of them: " + p.Shared
+		list = append(list, StaleShare.about(p.Domain, "", p.Domain, cause).advising(scheduleAdvice(p)))
+	}
 	return list
+}
+
+// scheduleAdvice returns the command that schedules a guest's backups to the share with its first shared image.
+func scheduleAdvice(p core.Protection) string {
+	dir := "DIRECTORY" // QEMU reaches some images over the network.
+	target, _, _ := strings.Cut(p.Shared, " ")
+	if image := p.Origins[target].Path; filepath.IsAbs(image) && !strings.HasPrefix(image, "/dev/") {
+		dir = filepath.Join(filepath.Dir(image), "hamgr-backups")
+	}
+	return fmt.Sprintf("run hamgr backup %s %s --nightly --keep-daily 7", shell.Arg(p.Domain), shell.Arg(dir))
 }
 
 // paused says why a guest does not execute, and how to continue it. The state is empty if the guest is not paused.

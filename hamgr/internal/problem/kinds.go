@@ -50,6 +50,7 @@ const (
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
 	PortBlocked  Kind = "port-blocked"  // a spanning tree blocks its bridge port, or that of its replica
 	ClockDrift   Kind = "clock-drift"   // its clock loses time, and no guest agent corrects that
+	StaleShare   Kind = "stale-share"   // its images on shared storage lack its writes, and no scheduled backup has them
 )
 
 // The severities are those of ITU-T X.733, which alarms use too.
@@ -105,6 +106,7 @@ var kinds = map[Kind]traits{
 	Unreachable:  {major, false, true, ""},
 	PortBlocked:  {warning, false, false, "wait for the port, or see hamgr check on that host"},
 	ClockDrift:   {warning, false, false, "install and start qemu-guest-agent in the guest"},
+	StaleShare:   {minor, false, false, ""},
 }
 
 // ofFault and ofPhase translate the terms of package core.

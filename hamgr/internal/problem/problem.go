@@ -47,7 +47,7 @@ func (k Kind) about(guest, host, headline, cause string) Problem {
 	return Problem{
 		Kind: k, Severity: t.severity, Guest: guest, Host: host, Message: headline + cause, Cause: cause,
 		Advice:  strings.NewReplacer("GUEST", shell.Arg(guest), "HOST", shell.Arg(host)).Replace(t.advice),
-		Missing: t.missing, Degrades: t.degrades, Advisory: k == ClockDrift || k == PortBlocked,
+		Missing: t.missing, Degrades: t.degrades, Advisory: k == ClockDrift || k == PortBlocked || k == StaleShare,
 	}
 }
 

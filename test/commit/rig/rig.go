@@ -30,6 +30,7 @@ type Options struct {
 	Programs []string // more packages of this module to have on the hosts
 
 	Volumes []lab.Volume // of each stock host
+	Pool    string       // the name of a storage pool on each host, which has the disk of g1
 
 	Program string     // the hamgr to run, if it is not this source's
 	Large   large.Size // enlarges g1, unless it is zero
@@ -58,6 +59,9 @@ func Up(ctx context.Context, o Options) (*Rig, error) {
 	for i := range max(o.Guests, 1) {
 		r.Guests = append(r.Guests, newGuest(r, i, fmt.Sprintf("h%d", i%nodes+1), o.Disks))
 	}
+	if disks := r.Guests[0].Disks; o.Pool != "" && len(disks) > 0 {
+		disks[0].File = testbed.PoolDir(o.Pool) + "/g1.qcow2"
+	}
 	if o.Large.MemoryMiB > 0 {
 		o.Large.Enlarge(&r.Guests[0].Guest)
 	}
@@ -73,7 +77,15 @@ func Up(ctx context.Context, o Options) (*Rig, error) {
 		return nil, err
 	}
 	r.traces = newTraces(filepath.Join(r.Out, "logs"), r.Nodes())
-	if err := r.start(ctx); err != nil {
+	for _, host := range r.Nodes() {
+		if o.Pool != "" && err == nil {
+			_, err = r.Host(host).Exec(ctx, "sh", "-c", testbed.PoolScript(o.Pool))
+		}
+	}
+	if err == nil {
+		err = r.start(ctx)
+	}
+	if err != nil {
 		r.Down()
 		return nil, err
 	}

@@ -20,6 +20,12 @@
     recurse: true
   register: hamgr_disks
 
+- name: Find disks in storage pools
+  ansible.builtin.shell: test ! -d /var/lib/hamgr/disks || find /var/lib/hamgr/disks -type l -lname '*.hamgr/*' -printf '%l\n'
+  register: hamgr_pool_files
+  changed_when: false
+  check_mode: false
+
 - name: Stop hamgr
   ansible.builtin.service:
     name: hamgr
@@ -75,3 +81,8 @@
   ansible.builtin.debug:
     msg: "guest disks remain in /var/lib/hamgr/disks; to relocate them, shut down the guests, move the files and update the definitions"
   when: hamgr_disks.matched > 0
+
+- name: Report remaining disks in storage pools
+  ansible.builtin.debug:
+    msg: "guests reach these files through links in /var/lib/hamgr/disks: {{ hamgr_pool_files.stdout_lines | join(', ') }}"
+  when: hamgr_pool_files.stdout != ''

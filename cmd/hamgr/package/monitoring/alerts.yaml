@@ -165,3 +165,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has only {{ $value | humanizePercentage }} free in disk_dir"
           description: "When it is full, guests lose their replicas on this host. Free some space, or drain the host."
+
+      - alert: HamgrPoolFull
+        expr: hamgr_pool_free_bytes / hamgr_pool_size_bytes < 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has only {{ $value | humanizePercentage }} free in pool {{ $labels.pool }}"
+          description: "When it is full, the guests in this pool lose their replicas on this host. Free some space."

@@ -23,6 +23,10 @@ tests:
       - {series: 'hamgr_checkpoint_commit_p99_seconds{job="hamgr", instance="h1", domain="web1"}', values: '0.8x90'}
       - {series: 'hamgr_disk_dir_free_bytes{job="hamgr", instance="h1"}', values: '4x90'}
       - {series: 'hamgr_disk_dir_size_bytes{job="hamgr", instance="h1"}', values: '100x90'}
+      - {series: 'hamgr_pool_free_bytes{job="hamgr", instance="h1", pool="ssd"}', values: '4x90'}
+      - {series: 'hamgr_pool_size_bytes{job="hamgr", instance="h1", pool="ssd"}', values: '100x90'}
+      - {series: 'hamgr_pool_free_bytes{job="hamgr", instance="h1", pool="hdd"}', values: '6x90'}
+      - {series: 'hamgr_pool_size_bytes{job="hamgr", instance="h1", pool="hdd"}', values: '100x90'}
     promql_expr_test:
       - {expr: 'sum by (alertname) (ALERTS{alertstate="firing"})', eval_time: 1m, exp_samples: [{labels: '{alertname="HamgrGuestLost"}', value: 1}, {labels: '{alertname="HamgrHostReported"}', value: 1}]}
       - expr: 'sum by (alertname, domain, node) (ALERTS{alertstate="firing"})'
@@ -36,6 +40,7 @@ tests:
           - {labels: '{alertname="HamgrManagersShort"}', value: 1}
           - {labels: '{alertname="HamgrCheckpointsLate", domain="web1"}', value: 1}
           - {labels: '{alertname="HamgrDiskFull"}', value: 1}
+          - {labels: '{alertname="HamgrPoolFull"}', value: 1}
 
   - name: all is well
     interval: 30s

@@ -72,6 +72,7 @@ export function hostView(name) {
       !n.witness && [
         fact('Memory', room(n.memory_total_bytes, n.memory_free_bytes)),
         fact('Disk', room(n.disk_total_bytes, n.disk_free_bytes)),
+        (n.pools || []).filter(p => p.name).map(p => fact(`Pool ${p.name}`, room(p.total_bytes, p.free_bytes))),
       ],
       n.version && fact('Version', n.version),
     ),

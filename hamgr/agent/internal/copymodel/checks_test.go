@@ -17,6 +17,7 @@ func (w *world) check() {
 		for _, c := range now[g] {
 			w.log.Info("COPY " + c.String())
 			w.checkCopy(g, c)
+			w.checkPlaces(g, c)
 		}
 		w.checkOwnImages(g)
 		w.checkLoss(g, now)
@@ -182,7 +183,7 @@ func (w *world) finishFailover(g *guest) {
 		w.adopt(g, order)
 		return
 	}
-	if unreadable := !order.Bootable(); !w.struck && !w.full && !unreadable {
+	if unreadable := !order.Bootable(); !w.excuses(g) && !unreadable {
 		failf("%s could not be booted from %v: %s", g.name, order, w.managers.of(g).Reason)
 	}
 	if pending() {

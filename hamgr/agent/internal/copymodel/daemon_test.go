@@ -61,6 +61,7 @@ func (w *world) startDaemon() {
 	must(errors.Join(os.MkdirAll(d.node.RunDir, 0o700), os.MkdirAll(d.node.DataDir, 0o700)))
 	d.node.Libvirt = w.libvirt
 	d.host = replica.New(d.node, d)
+	d.host.Place = w.choosePools
 	d.host.Boot, d.host.TryBoot = bootDomain, func(context.Context, *virt.Host, standby.Spec) error { return nil }
 	for _, g := range w.guests {
 		if w.managers.of(g).Phase == core.Recovering { // The previous process has not reported its boot.
@@ -127,8 +128,8 @@ func (g *guest) id() diskstore.Guest { return diskstore.Guest{Name: g.name, UUID
 // listedCopy is a copy as the host lists it.
 type listedCopy struct {
 	diskstore.Copy
-	bytes   int64 // that its files take
-	changed int64 // the latest ctime of its files
+	bytes   [places]int64 // that its files take
+	changed int64         // the latest ctime of its files
 }
 
 func (d *daemon) copies(g *guest) (list []listedCopy) {

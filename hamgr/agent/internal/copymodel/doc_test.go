@@ -1,7 +1,7 @@
 // Package copymodel is a model test of the disk copies on one host. It contains only tests.
 //
 // The host runs the real packages replica, seed, diskstore and storage, with libvirt's test driver instead of QEMU. Its
-// disk_dir is a small faultfs, and its clock is that of testing/synctest. The test plays the managers, using core.Apply,
+// disk_dir and its storage pool (pool_test.go) are small faultfs, and its clock is that of testing/synctest. The test plays the managers, using core.Apply,
 // and the other hosts, using the wire protocol. It knows what each guest's disks contained at every commit.
 //
 // A plan (plan_test.go) is a random sequence of steps (steps_test.go). Each step may have a fault, which strikes at one

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/faultfs"
 )
 
@@ -26,7 +27,7 @@ const (
 
 // destroysData reports whether a copy may be lost to the fault.
 func (f fault) destroysData() bool {
-	return !slices.Contains([]string{"", "restart", "kill", "full"}, f.kind)
+	return !slices.Contains([]string{"", "restart", "kill", "full", "poolFull", "unmount"}, f.kind)
 }
 
 // arm starts to count the system calls that precede the step's fault, unless that has been done.
@@ -54,6 +55,15 @@ func (w *world) arm() {
 	case "flushError":
 		f.After /= 2
 		failing(faultfs.Flushes | faultfs.WriteBacks)
+	case "poolFull":
+		synctest.Wait()
+		w.poolFull = true
+		w.resize()
+		return
+	case "unmount": // A file system stays mounted while a guest runs from it.
+		synctest.Wait()
+		w.setMounted(slices.ContainsFunc(w.guests, w.runsHere))
+		return
 	default:
 		return
 	}
@@ -93,7 +103,15 @@ func (w *world) endFault(g *guest) {
 		w.boot()
 	case "full":
 		w.full = f.n%4 == 3 // The disk stays full until the next fault of this kind.
-		must(w.disk.Resize(map[bool]int64{false: w.capacity}[w.full]))
+		w.resize()
+		w.pass(reportTime)
+	case "poolFull":
+		w.poolFull = f.n%4 == 3
+		w.resize()
+		w.pass(reportTime)
+	case "unmount":
+		w.pass(reportTime)
+		w.setMounted(true)
 		w.pass(reportTime)
 	case "delete", "replace":
 		w.struck = w.damage(g)
@@ -106,10 +124,15 @@ func (w *world) endFault(g *guest) {
 	}
 	w.struck, w.harmed = true, w.harmed || f.destroysData()
 	for _, g := range w.guests {
-		if g.link != nil {
+		if g.link != nil && !f.spares(g) {
 			g.link.disturbed = true
 		}
 	}
+}
+
+// excuses reports whether a fault or another program may have made a guest's step fail.
+func (w *world) excuses(g *guest) bool {
+	return w.struck && !w.fault.spares(g) || w.full || w.poolFull && g.pooled > 0
 }
 
 // damage deletes or replaces a file in one of the guest's replicas, as a careless operator might.
@@ -124,6 +147,9 @@ func (w *world) damage(g *guest) bool {
 		return false
 	}
 	path := files[w.fault.n%len(files)]
+	if w.fault.after%4 > 0 { // Otherwise it is the link to a file in the pool.
+		path = storage.DataOf(path)
+	}
 	w.log.Info("DAMAGE " + path)
 	stat, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {

@@ -109,6 +109,7 @@ type bitmap struct {
 type guest struct {
 	name, uuid string
 	disks      content
+	pooled     int // the number of disks that belong in the pool, from vda on
 	writes     int
 	bitmaps    []bitmap
 	commits    map[string][]commit // by session; the first one is epoch 1

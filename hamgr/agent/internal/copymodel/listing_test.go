@@ -26,8 +26,10 @@ func (w *world) list() listing {
 		for i, c := range all[g] {
 			for _, path := range c.Info.Files {
 				var stat unix.Stat_t
-				must(unix.Stat(path, &stat))
-				all[g][i].bytes += stat.Blocks * 512
+				if err := unix.Stat(path, &stat); !errors.Is(err, fs.ErrNotExist) || w.placeOf(path) != pool {
+					must(err)
+				}
+				all[g][i].bytes[w.placeOf(path)] += stat.Blocks * 512
 				all[g][i].changed = max(all[g][i].changed, stat.Ctim.Nano())
 			}
 		}
@@ -45,16 +47,19 @@ func (l listing) bootable(g *guest) (listedCopy, bool) {
 	return listedCopy{}, false
 }
 
+func (c listedCopy) size() int64 { return c.bytes[diskDir] + c.bytes[pool] }
+
 func (c listedCopy) String() string {
-	text := fmt.Sprintf("%s/%d (%s %s at %v, %d KiB", c.Domain, c.DirGeneration, c.State, c.Role, c.Info.Commit, c.bytes>>10)
+	text := fmt.Sprintf("%s/%d (%s %s at %v, %d KiB", c.Domain, c.DirGeneration, c.State, c.Role, c.Info.Commit, c.size()>>10)
 	return strings.TrimSpace(text+" "+c.Problem) + ")"
 }
 
-// walk visits each file and directory in disk_dir.
-func (w *world) walk(visit func(path string, stat unix.Stat_t)) error {
-	return filepath.WalkDir(w.disk.Dir()+"/", func(path string, _ fs.DirEntry, err error) error {
+// walk visits each file and directory of a file system.
+func (w *world) walk(p place, visit func(path string, stat unix.Stat_t)) error {
+	root := w.fileSystem(p).Dir() + "/"
+	return filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 		var stat unix.Stat_t
-		if err = errors.Join(err, unix.Stat(path, &stat)); err == nil && path != w.disk.Dir()+"/" {
+		if err = errors.Join(err, unix.Lstat(path, &stat)); err == nil && path != root {
 			visit(path, stat)
 		}
 		return err
@@ -78,7 +83,9 @@ func (w *world) read(c listedCopy) (content, error) {
 	for _, entry := range entries {
 		if !entry.IsDir() {
 			data, err := os.ReadFile(filepath.Join(c.Dir, entry.Name()))
-			must(errors.Join(err, faultfs.WriteSparse(filepath.Join(dir, entry.Name()), data)))
+			if !errors.Is(err, fs.ErrNotExist) { // A link can be older than its file.
+				must(errors.Join(err, faultfs.WriteSparse(filepath.Join(dir, entry.Name()), data)))
+			}
 		}
 	}
 	if err := c.prepareBoot(dir); err != nil {

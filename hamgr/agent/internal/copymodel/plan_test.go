@@ -10,8 +10,9 @@ import (
 
 // plan is one sequence of the model test.
 type plan struct {
-	capacity int   // of disk_dir, in KiB
+	capacity int   // of disk_dir and of the pool, in KiB
 	guests   []int // the number of each guest's disks
+	pooled   []int // how many of them belong in the pool; nil if none do
 	steps    []step
 }
 
@@ -38,7 +39,8 @@ const roomy = 1 << 20
 var (
 	actionNames = strings.Fields(`commit commit write discard sync resync seed seed seed disconnect failover failover
 		move move grow attach detach snapshot wait bootStale shutDown`)
-	faultNames = strings.Fields(`restart powerCut powerCut full full readError writeError flushError delete replace`)
+	faultNames = strings.Fields(`restart powerCut powerCut full full readError writeError flushError delete replace
+		poolFull unmount`)
 	// longActions make many system calls, and so get most of the faults.
 	longActions = strings.Fields(`commit sync resync seed failover bootStale shutDown`)
 )
@@ -59,6 +61,9 @@ func drawPlan(t *rapid.T) plan {
 	p := plan{capacity: roomy, guests: rapid.SliceOfN(rapid.IntRange(1, 2), 2, 3).Draw(t, "guests")}
 	if uniform(4).Draw(t, "tight") > 0 {
 		p.capacity = 384 + 32*uniform(48).Draw(t, "capacity")
+	}
+	if rapid.Bool().Draw(t, "pool") {
+		p.pooled = rapid.SliceOfN(uniform(3), len(p.guests), len(p.guests)).Draw(t, "pooled")
 	}
 	actions, faults := append(drawSubset(t, actionNames), "sync", "resync"), append(drawSubset(t, faultNames), "kill")
 	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step { return drawStep(t, len(p.guests), actions, faults) }), 0, 7)
@@ -96,7 +101,7 @@ func drawStep(t *rapid.T, guests int, actions, faults []string) step {
 
 // String returns the plan as Go code.
 func (p plan) String() string {
-	text := fmt.Sprintf("{%d, %#v, []step{\n", p.capacity, p.guests)
+	text := fmt.Sprintf("{%d, %#v, %#v, []step{\n", p.capacity, p.guests, p.pooled)
 	for _, s := range p.steps {
 		text += fmt.Sprintf("\t%v,\n", s)
 	}

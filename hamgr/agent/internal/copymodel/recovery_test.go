@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // cleanupTime is how long the host may keep files that it does not need.
@@ -17,8 +18,8 @@ const cleanupTime = 2 * time.Minute
 // checkRecovery ends all faults. Each guest must then get a replica on the host under test, which must keep nothing else.
 // Once the guests are protected elsewhere, disk_dir must become empty.
 func (w *world) checkRecovery() {
-	w.full, w.capacity = false, roomy<<10
-	must(w.disk.Resize(w.capacity))
+	w.full, w.poolFull, w.capacity = false, false, roomy<<10
+	w.resize()
 	w.log.Info("RECOVERY")
 	w.fault, w.struck, w.failures = fault{}, false, nil
 	for _, g := range w.guests {
@@ -45,7 +46,7 @@ func (w *world) checkRecovery() {
 	w.checkLeftovers()
 }
 
-// checkLeftovers checks that disk_dir contains only the replicas, and what only an operator may delete.
+// checkLeftovers checks that disk_dir and the pool contain only the replicas, and what only an operator may delete.
 func (w *world) checkLeftovers() {
 	var replicas, kept []string
 	for g, copies := range w.list() {
@@ -53,28 +54,43 @@ func (w *world) checkLeftovers() {
 			switch {
 			case c.Diverged, g.damaged && c.State == core.CopyUnknown:
 				kept = append(kept, c.Dir)
+				replicas = append(replicas, c.Info.Files...)
 			case c.State == core.CopyUpToDate:
 				replicas = append(replicas, c.expectedFiles(g)...)
 			}
+		}
+		if g.damaged { // The file of a deleted link is an orphan.
+			kept = append(kept, filepath.Join(w.poolDir(), g.name+storage.PoolSuffix))
 		}
 		for path := range g.detached {
 			replicas = append(replicas, path, manifestIn(filepath.Dir(path)))
 		}
 	}
+	for _, path := range replicas {
+		replicas = append(replicas, storage.DataOf(path))
+	}
+	for p := range places {
+		w.checkFiles(p, replicas, kept)
+	}
+}
+
+// checkFiles checks that a file system has only the expected files, and those in the kept directories.
+func (w *world) checkFiles(p place, expected, kept []string) {
 	var visible int64
 	var leftovers []string
-	must(w.walk(func(path string, stat unix.Stat_t) {
+	must(w.walk(p, func(path string, stat unix.Stat_t) {
 		visible += stat.Blocks * 512
 		leadsTo := func(other string) bool { return strings.HasPrefix(other+"/", path+"/") }
 		isIn := func(dir string) bool { return strings.HasPrefix(path, dir+"/") }
-		if !slices.ContainsFunc(slices.Concat(replicas, kept), leadsTo) && !slices.ContainsFunc(kept, isIn) {
-			leftovers = append(leftovers, strings.TrimPrefix(path, w.disk.Dir()))
+		harmless := p == pool && stat.Mode&unix.S_IFMT == unix.S_IFDIR // A crash can leave a guest's empty directory.
+		if !harmless && !slices.ContainsFunc(slices.Concat(expected, kept), leadsTo) && !slices.ContainsFunc(kept, isIn) {
+			leftovers = append(leftovers, strings.TrimPrefix(path, w.fileSystem(p).Dir()))
 		}
 	}))
 	if len(leftovers) > 0 {
-		failf("files are left over: %v", leftovers)
+		failf("files are left over in %v: %v", p, leftovers)
 	}
-	if _, used, err := w.disk.Space(); err != nil || used != visible {
-		failf("the files take %d bytes, but %d are used: %v", visible, used, err)
+	if _, used, err := w.fileSystem(p).Space(); err != nil || used != visible {
+		failf("the files in %v take %d bytes, but %d are used: %v", p, visible, used, err)
 	}
 }

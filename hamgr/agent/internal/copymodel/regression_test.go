@@ -8,58 +8,58 @@ import (
 
 // regressions are plans that have failed. Each is named after the behaviour that it requires.
 var regressions = map[string]plan{
-	"a refusal reaches the primary": {608, []int{1, 1}, []step{
+	"a refusal reaches the primary": {608, []int{1, 1}, nil, []step{
 		{"seed", 0, 36, 34, fault{"full", 10, true, 7}},
 		{"sync", 0, 47, 27, fault{}},
 	}},
-	"the image of a detached disk is removed": {roomy, []int{2}, []step{
+	"the image of a detached disk is removed": {roomy, []int{2}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"detach", 0, 0, 0, fault{}},
 	}},
-	"the image of a detached disk is removed before a boot": {roomy, []int{2}, []step{
+	"the image of a detached disk is removed before a boot": {roomy, []int{2}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"detach", 0, 0, 1, fault{}},
 		{"failover", 0, 0, 0, fault{}},
 	}},
-	"an overlay that does not fit is removed": {384, []int{2}, []step{
+	"an overlay that does not fit is removed": {384, []int{2}, nil, []step{
 		{"resync", 0, 48, 9, fault{}},
 		{"write", 0, 44, 50, fault{}},
 		{"sync", 0, 33, 32, fault{"restart", 0, false, 0}},
 		{"sync", 0, 4, 9, fault{}},
 	}},
-	"a source of checksums that is deleted frees its space": {480, []int{1}, []step{
+	"a source of checksums that is deleted frees its space": {480, []int{1}, nil, []step{
 		{"seed", 0, 0, 0, fault{}},
 		{"attach", 0, 0, 0, fault{}},
 		{"sync", 0, 0, 0, fault{}},
 	}},
-	"a copy without its mark is superseded by the next session": {roomy, []int{1}, []step{
+	"a copy without its mark is superseded by the next session": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"shutDown", 0, 0, 0, fault{"delete", 0, false, 2}},
 	}},
-	"a replica without its hello is reported": {roomy, []int{1}, []step{
+	"a replica without its hello is reported": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{"delete", 0, false, 0}},
 	}},
-	"a stale replica without its hello can be resynced": {roomy, []int{1}, []step{
+	"a stale replica without its hello can be resynced": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"disconnect", 0, 0, 0, fault{"delete", 0, false, 1}},
 	}},
-	"a stale replica without its mark is not bootable": {roomy, []int{1}, []step{
+	"a stale replica without its mark is not bootable": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"disconnect", 0, 0, 0, fault{"delete", 0, false, 2}},
 	}},
-	"the failure of a demoted primary copy is reported": {roomy, []int{2}, []step{
+	"the failure of a demoted primary copy is reported": {roomy, []int{2}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"bootStale", 0, 0, 0, fault{}},
 		{"sync", 0, 28, 33, fault{"flushError", 8, true, 16}},
 	}},
-	"a kill in a first sync leaves no directory": {roomy, []int{1}, []step{
+	"a kill in a first sync leaves no directory": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{"kill", 6, false, 0}},
 	}},
-	"a kill in a resync leaves no temporary files and no trial disks": {roomy, []int{1}, []step{
+	"a kill in a resync leaves no temporary files and no trial disks": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"resync", 0, 0, 0, fault{"kill", 32, false, 0}},
 	}},
-	"a kill in a snapshot leaves no file": {roomy, []int{1}, []step{
+	"a kill in a snapshot leaves no file": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"snapshot", 0, 0, 0, fault{"kill", 2, false, 0}},
 	}},

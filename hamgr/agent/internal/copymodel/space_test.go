@@ -18,56 +18,75 @@ func (c listedCopy) isUseless() bool {
 	return c.State == core.CopyInconsistent && c.Role == core.RoleReplica
 }
 
-// need returns the most that a link may add to the host's files.
-func (l *link) need() int64 {
-	if l.purpose == protecting {
+// need returns the most that a link may add to the files of a file system.
+func (l *link) need(p place) int64 {
+	var bytes int64
+	used := false
+	for _, disk := range l.hello.Disks {
+		if l.guest.placeOf(disk.Target) == p {
+			bytes, used = bytes+int64(disk.Allocated), true
+		}
+	}
+	switch {
+	case !used && p == pool:
+		return 0
+	case !used:
+		return overhead
+	case l.purpose == protecting:
 		return l.written + overhead
 	}
-	var allocated int64
-	for _, disk := range l.hello.Disks {
-		allocated += int64(disk.Allocated)
-	}
-	return allocated + l.written + overhead
+	return bytes + l.written + overhead
 }
 
 // available returns the space that a link is entitled to. That excludes the host's reserve, the copies that are of use,
 // and what other links with the same or a better claim have or need.
-func (w *world) available(l *link) int64 {
+func (w *world) available(l *link, at place) int64 {
 	space := w.capacity - w.capacity/20
 	for _, g := range w.guests {
 		other := g.lastLink
 		rival := other != nil && other != l && other.purpose >= l.purpose
 		if rival {
-			space -= other.need()
+			space -= other.need(at)
 		}
-		outranked := !rival && l.purpose > seeding
+		rank := seeding
 		if p := w.managers.of(g); p.Backup == here || p.Keeper == here { // Its interrupted sync is about to continue.
-			outranked = !rival && l.purpose > syncing
+			rank = syncing
 		}
+		outranked := !rival && l.purpose > rank
 		for _, c := range w.before[g] {
-			yields := c.isUseless() && (g == l.guest || outranked)
+			// An unfinished copy is not deleted for the sake of its metadata.
+			yields := c.isUseless() && (g == l.guest || outranked) && (at == pool || c.bytes[pool] == 0)
 			if !yields {
-				space -= c.bytes
+				space -= c.bytes[at]
 			}
 		}
-		for _, sectors := range g.detached {
-			space -= int64(len(sectors)) * sectorSize
+		for path, sectors := range g.detached {
+			if w.placeOf(path) == at {
+				space -= int64(len(sectors)) * sectorSize
+			}
 		}
 	}
 	return space
 }
 
+// fits reports whether a link is entitled to all the space that it may need. That is not known once a copy is out of
+// place, or an orphan may be left.
+func (w *world) fits(l *link) bool {
+	orphans := slices.ContainsFunc(w.guests, func(g *guest) bool { return g.damaged && g.pooled > 0 })
+	fitsIn := func(p place) bool { return l.need(p) == 0 || w.available(l, p) >= l.need(p) }
+	return w.capacity == roomy<<10 || !w.displaced && !orphans && fitsIn(diskDir) && fitsIn(pool)
+}
+
 // checkFailure checks that a link has ended for a reason: a fault, its timeout, or a lack of space.
 func (w *world) checkFailure(f failure) {
-	faulty := w.struck || w.full || f.disturbed
+	faulty := w.excuses(f.guest) || f.disturbed
 	// Images whose mark was deleted cannot be told from those that a guest has run from, and must not be overwritten.
 	occupied := slices.ContainsFunc(w.before[f.guest], func(c listedCopy) bool {
 		return c.Role == core.RolePrimary && c.DirGeneration == f.hello.Generation
 	})
-	hopeless := f.silent >= time.Minute || f.guest.damaged && (f.purpose == lastWrites || occupied)
-	if !faulty && !hopeless && w.available(f.link) >= f.need() {
-		failf("the %v of %s needs at most %d of the %d KiB that it is entitled to, but failed: %w",
-			f.purpose, f.guest.name, f.need()>>10, w.available(f.link)>>10, f.err)
+	blocked := f.guest.damaged && (f.purpose == lastWrites || occupied)
+	if timedOut := f.silent >= time.Minute; !faulty && !blocked && !timedOut && w.fits(f.link) {
+		failf("the %v of %s is entitled to all the space that it needs, but failed: %w", f.purpose, f.guest.name, f.err)
 	}
 }
 
@@ -79,17 +98,18 @@ func (w *world) checkLoss(g *guest, now listing) {
 	if !had || has || destroyed || g.redundant {
 		return
 	}
-	needed := w.full || w.fault.kind == "full"
+	needed := w.full || w.fault.kind == "full" || g.pooled > 0 && (w.poolFull || w.fault.kind == "poolFull")
 	for _, other := range w.guests {
 		l := other.lastLink
-		needed = needed || l != nil && l.purpose > seeding && w.available(l) < l.need()
+		needed = needed || l != nil && l.purpose > seeding && !w.fits(l)
 	}
 	if !needed {
 		failf("there was enough space, but %v is gone; the host has %v", lost, now[g])
 	}
 	for _, c := range now[g] {
 		kept := slices.ContainsFunc(w.before[g], func(old listedCopy) bool { return old.Dir == c.Dir && old.isUseless() })
-		if kept && c.DirGeneration < w.managers.of(g).Generation && c.bytes > overhead {
+		inTheWay := c.bytes[diskDir] > overhead && lost.bytes[pool] == 0 || c.bytes[pool] > overhead && lost.bytes[diskDir] < overhead
+		if kept && c.DirGeneration < w.managers.of(g).Generation && inTheWay {
 			failf("%v was given up, while %v was kept", lost, c)
 		}
 	}
@@ -98,7 +118,7 @@ func (w *world) checkLoss(g *guest, now listing) {
 // checkReuse checks that a link does not start from nothing if an earlier one has left most of the same disks.
 func (w *world) checkReuse(l *link) {
 	g := l.guest
-	dropped := g.wasSyncing && w.capacity < roomy<<10 // An unfinished copy is not kept on a file system that is almost full.
+	dropped := g.wasSyncing && (w.capacity < roomy<<10 || w.poolFull) // An unfinished copy is not kept on a file system that is almost full.
 	if reused := l.accepted.Since != nil || l.accepted.Older; reused || dropped || w.fault.kind != "" || w.harmed {
 		return
 	}
@@ -106,7 +126,7 @@ func (w *world) checkReuse(l *link) {
 		sameDisks := slices.EqualFunc(g.offered[c.DirGeneration], l.hello.Disks, func(a, b wire.Disk) bool {
 			return a.Target == b.Target && a.Size == b.Size
 		})
-		if c.isUseless() && sameDisks && c.bytes > g.disks.allocated()/2 && !g.redundant {
+		if c.isUseless() && sameDisks && c.size() > g.disks.allocated()/2 && !g.redundant {
 			failf("the %v of %s starts from nothing, although the host had %v", l.purpose, g.name, c)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/faultfs"
 )
@@ -23,7 +24,7 @@ const here = "here"
 
 // machine is what all plans share, because it is slow to set up.
 type machine struct {
-	disk    *faultfs.FS    // disk_dir
+	disk    *faultfs.FS    // disk_dir and the pool
 	scratch *faultfs.Tmpfs // all other directories
 	libvirt *virt.Host
 	tls     certificates
@@ -59,8 +60,11 @@ type world struct {
 	boots    int
 	verified map[string]bool // the copies whose content was right, by their description and the versions of their files
 
-	full   bool // another program has taken all free space
-	harmed bool // a fault may have destroyed data in this or an earlier step
+	full      bool // another program has taken all free space
+	poolFull  bool // or only that of the pool
+	unmounted bool // the pool
+	displaced bool // a copy was created while the pool was not mounted
+	harmed    bool // a fault may have destroyed data in this or an earlier step
 
 	// These describe the current step.
 	fault    fault
@@ -109,10 +113,14 @@ func (m machine) run(t *testing.T, p plan, log slog.Handler) (err error) {
 }
 
 func (w *world) start(p plan) {
-	must(w.disk.Resize(w.capacity))
+	w.resize()
+	must(durable.MkdirAll(w.poolDir(), 0o711))
 	w.stopDomains()
 	for i, disks := range p.guests {
 		g := newGuest(i, disks)
+		if p.pooled != nil {
+			g.pooled = p.pooled[i]
+		}
 		w.guests = append(w.guests, g)
 		w.managers.protect(g)
 	}

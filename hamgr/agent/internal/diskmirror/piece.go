@@ -50,7 +50,7 @@ func (p *piece) take() wire.DiskWrite {
 			copy(there, w.Data[from-w.Offset:])
 		}
 	}
-	w := withoutZeroes(wire.DiskWrite{Disk: p.disk, Offset: p.offset, Length: length, Data: p.data})[0]
+	w := wire.SplitZeroes(wire.DiskWrite{Disk: p.disk, Offset: p.offset, Length: length, Data: p.data})[0]
 	p.offset, p.data, p.newer = p.offset+w.Length, p.data[w.Length:], nil
 	return w
 }

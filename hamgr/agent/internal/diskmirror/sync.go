@@ -120,8 +120,9 @@ func (m *Mirror) startJob(i int, disk mirror.Disk) error {
 	return mirror.Start(ctx, m.monitor(), disk, func(conn *net.UnixConn) {
 		m.conns = append(m.conns, conn)
 		m.servers.Go(func() {
-			to := lenientTarget{&target{queue: m.queue, cache: m.cache, disk: i}}
-			if err := nbd.Serve(conn, m.session.Volumes[i].Size, to); err != nil {
+			v := m.session.Volumes[i]
+			to := lenientTarget{&target{queue: m.queue, cache: m.cache, disk: i, cluster: v.Cluster, size: v.Size}}
+			if err := nbd.Serve(conn, v.Size, to); err != nil {
 				m.log.Info("a disk is no longer mirrored", "disk", disk.Name, "cause", err)
 			}
 			conn.Close()

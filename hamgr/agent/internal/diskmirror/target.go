@@ -10,6 +10,8 @@ type target struct {
 	cache *writeback
 	disk  int
 	limit writeLimit
+
+	cluster, size uint64 // of the image; see image.Disk
 }
 
 // Write queues a write. During the initial sync it omits zeroes, because QEMU sends all of a block device, however
@@ -17,7 +19,7 @@ type target struct {
 func (t *target) Write(offset uint64, data []byte) error {
 	all := []wire.DiskWrite{{Disk: t.disk, Offset: offset, Length: uint64(len(data)), Data: data}}
 	if t.queue.open().epoch == 1 {
-		all = withoutZeroes(all[0])
+		all = wire.SplitZeroes(all[0])
 	}
 	for _, w := range all {
 		if err := t.limit.put(t.queue, w); err != nil {
@@ -44,26 +46,21 @@ func (l lenientTarget) Zero(offset, length uint64) error {
 	return l.absorb(l.target.Zero(offset, length))
 }
 
+// Discard zeroes what QEMU has zeroed in the guest's image. A qcow2 image keeps the clusters that are partly discarded.
+func (l lenientTarget) Discard(offset, length uint64) error {
+	unit, end := max(l.target.cluster, 1), offset+length
+	if end != l.target.size {
+		end -= end % unit
+	}
+	if offset = (offset + unit - 1) / unit * unit; offset >= end {
+		return nil
+	}
+	return l.Zero(offset, end-offset)
+}
+
 func (l lenientTarget) absorb(err error) error {
 	if err != nil {
 		l.target.queue.fail(err)
 	}
 	return nil
-}
-
-// withoutZeroes divides a write into parts with data and parts without.
-func withoutZeroes(w wire.DiskWrite) (parts []wire.DiskWrite) {
-	for at := uint64(0); at < w.Length; {
-		end := min(at+wire.SumBlock, w.Length)
-		zero := wire.IsZero(w.Data[at:end])
-		for end < w.Length && wire.IsZero(w.Data[end:min(end+wire.SumBlock, w.Length)]) == zero {
-			end = min(end+wire.SumBlock, w.Length)
-		}
-		part := wire.DiskWrite{Disk: w.Disk, Offset: w.Offset + at, Length: end - at}
-		if !zero {
-			part.Data = w.Data[at:end]
-		}
-		parts, at = append(parts, part), end
-	}
-	return parts
 }

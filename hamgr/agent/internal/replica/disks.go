@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -69,22 +70,25 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 	if hello.Seed {
 		priority = storage.PrioritySeed
 	}
-	claim := storage.NewClaim(store.GuestDir(guest), priority, func(c *storage.Claim) bool {
-		return h.deleteUnbootable(c, guest, open)
+	claim := storage.NewClaim(priority, func(on storage.FileSystem, p storage.Priority) bool {
+		return h.deleteUnbootable(on, p, guest, open)
 	})
+	var places storage.Pools
 	if disks != nil {
-		open = dir
+		open, places = dir, disks.Pools()
 		disks.Use(claim)
+	} else {
+		places = h.Place(h.ctx, h.node, guest, hello.Disks)
 	}
 	if disks == nil || disks.Since() == nil { // The size of a bitmap resync is not known.
-		err = h.makeSpace(hello, dir, claim)
+		err = h.makeSpace(hello, dir, claim.Promise(dir, hello.Disks, places))
 	}
 	dirs := h.dirsOf(hello.UUID)
 	dirs.Lock()
 	defer dirs.Unlock()
 	if disks == nil {
 		if err == nil {
-			disks, err = storage.CreateDisks(dir, hello.Session, hello.Disks)
+			disks, err = storage.CreateDisksIn(dir, hello.Session, hello.Disks, places)
 		}
 		if err != nil {
 			claim.Release()
@@ -95,7 +99,7 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 		disks.KeepUnfinished()
 	}
 	if err == nil && len(hello.Disks) > 0 {
-		err = store.Claim(guest, hello.Generation)
+		err = cmp.Or(store.Claim(guest, hello.Generation), storage.SetPoolNames(dir, hello.Disks))
 	}
 	return disks, resync, err
 }

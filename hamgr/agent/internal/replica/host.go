@@ -14,7 +14,9 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskread"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -25,6 +27,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // Owner looks after the guests that run on this host.
@@ -43,9 +47,10 @@ type Owner interface {
 
 // Host holds the replicas of this host. It is safe for concurrent use.
 type Host struct {
-	// Boot and TryBoot are those of package standby. A test without QEMU replaces them before it calls Serve.
+	// A test without QEMU and storage pools replaces these functions before it calls Serve.
 	Boot    func(context.Context, *virt.Host, standby.Spec) ([]virt.NIC, error)
 	TryBoot func(context.Context, *virt.Host, standby.Spec) error
+	Place   func(context.Context, *node.Node, diskstore.Guest, []wire.Disk) storage.Pools
 
 	node         *node.Node
 	owner        Owner
@@ -77,7 +82,7 @@ type Host struct {
 // New returns a host without replicas.
 func New(n *node.Node, o Owner) *Host {
 	h := &Host{
-		Boot: standby.Boot, TryBoot: standby.TryBoot,
+		Boot: standby.Boot, TryBoot: standby.TryBoot, Place: pools.ForNewCopy,
 		node: n, owner: o, startStandby: startQEMU, slots: map[string]*slot{}, changed: make(chan struct{}, 1),
 		history: failoverHistory{Record: durable.Record[[]apiv1.Failover](filepath.Join(n.DataDir, "failovers.json"))},
 		trying:  semaphore.NewWeighted(1), rehearsing: semaphore.NewWeighted(1),

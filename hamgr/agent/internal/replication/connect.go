@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -89,7 +90,8 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	if err := keepDetached(l, volumes); err != nil {
 		return nil, err
 	}
-	s.reportSize(len(volumes) > 0)
+	pools.Name(l.ctx, g.Node.Libvirt, volumes, o.Origins)
+	s.reportSize(volumes)
 	if o.Mode == core.ModeRestart { // Without checkpoints, UEFI variables and TPM state are replicated as disks.
 		firmware, err := image.FirmwareDisks(l.ctx, g.Node.Libvirt, l.info)
 		if err != nil {
@@ -191,12 +193,18 @@ func keepDetached(l *link, volumes []image.Disk) error {
 	return err
 }
 
-// reportSize updates the guest's memory and disks in the cluster state, if they have changed.
-func (s *Session) reportSize(hasDisks bool) {
+// reportSize updates the guest's memory and disks in the cluster state.
+func (s *Session) reportSize(volumes []image.Disk) {
 	state, o, info := s.guest.Node.Cluster.State(), s.link.policy, s.link.info
-	now := core.Order{Memory: info.MemoryBytes, Disks: hasDisks}
+	now := core.Order{Memory: info.MemoryBytes, Disks: len(volumes) > 0}
 	now.HugePages = state.AsHugePages(preflight.HugePagesOf(info.Domain))
-	if (now.Memory != o.Memory || now.Disks != o.Disks || now.HugePages != o.HugePages) && state.Knows(core.Resized) {
+	changed := now.Memory != o.Memory || now.Disks != o.Disks || now.HugePages != o.HugePages
+	if state.KnowsPools() && now.Disks {
+		now.Pools, now.Origins = pools.Sizes(volumes), image.Origins(s.guest.Node.Libvirt, info)
+		now.Shared, now.LeftShared = pools.Shared(s.link.ctx, s.guest.Node.Libvirt, volumes, o.Shared)
+		changed = true
+	}
+	if changed && state.Knows(core.Resized) {
 		c := s.link.command(core.Resized, "")
 		c.Protection = &core.Protection{Order: now}
 		s.guest.Cluster.Report(c, nil)

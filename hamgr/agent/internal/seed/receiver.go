@@ -80,7 +80,7 @@ func AnswerSums(r *wire.Receiver, disks *storage.Disks, q wire.Sums) error {
 func Refuse(n *node.Node, conn net.Conn, r *wire.Receiver, err error) {
 	text := err.Error()
 	if errors.Is(err, unix.ENOSPC) {
-		text = n.Name + " does not have enough free space in disk_dir"
+		text = n.Name + " does not have enough free space in disk_dir or in the pools of its disks"
 	}
 	conn.SetDeadline(time.Now().Add(stallTimeout))
 	r.RefuseRest(&wire.RefusedError{Code: wire.CodeStandby, Text: text})

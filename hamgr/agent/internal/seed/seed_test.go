@@ -175,8 +175,8 @@ func (s *site) open(h wire.Hello) (*storage.Disks, error) {
 		}
 	}
 	disks.KeepUnfinished()
-	claim := storage.NewClaim(s.dir(), storage.PrioritySeed, nil)
-	if disks.Use(claim); claim.Promise(h.Disks) > 0 {
+	claim := storage.NewClaim(storage.PrioritySeed, nil)
+	if disks.Use(claim); len(claim.Promise(s.dir(), h.Disks, nil)) > 0 {
 		return nil, errors.Join(syscall.ENOSPC, disks.Close())
 	}
 	return disks, nil

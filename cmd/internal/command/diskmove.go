@@ -1,0 +1,109 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// addMoveFlags defines the flags that move a guest's disks. destination is the name of the main one.
+func addMoveFlags(c *cobra.Command, destination string, q *apiv1.DiskMoveRequest) {
+	c.Flags().StringVar(&q.Dir, destination, "", "move the guest's disks to this storage pool or `directory` on its host")
+	c.Flags().StringVar(&q.Disk, "disk", "", "move only this `disk`, such as vda")
+	c.Flags().StringVar(&q.Format, "format", "", "the `format` of the moved disks: raw or qcow2 (default: the original one)")
+	CompleteFlag(c, "format", "raw", "qcow2")
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if q.Dir == "" && q.Disk+q.Format != "" {
+			return apiv1.Failure(apiv1.CodeBadRequest, "", "--disk and --format can be used only with --%s", destination)
+		}
+		return nil
+	}
+}
+
+// planMove validates a move of disks, so that a mistake does not cost the guest its replica.
+func (a *App) planMove(ctx context.Context, guest string, q apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {
+	q.Plan = true
+	return a.Client().MoveDisks(ctx, guest, q)
+}
+
+// moveDisksSolo is moveDisks, but suspends the replication of a protected guest meanwhile.
+func (a *App) moveDisksSolo(ctx context.Context, guest string, q apiv1.DiskMoveRequest) (m apiv1.DiskMove, err error) {
+	p, err := a.guestStatus(ctx, guest)
+	if err != nil { // The guest's host refuses the move if it is protected after all.
+		return a.moveDisks(ctx, guest, q)
+	}
+	if m, err = a.planMove(ctx, guest, q); err != nil || m.Done {
+		return m, err
+	}
+	job := soloJob{App: a, guest: guest, period: 2 * time.Minute, timeout: syncTimeout}
+	err = job.during(ctx, p.Protection, func() (err error) {
+		m, err = a.moveDisks(ctx, guest, q)
+		return err
+	})
+	return m, withoutSoloStatus(err)
+}
+
+// moveDisks moves a guest's disks. It waits for as long as the copy makes progress.
+func (a *App) moveDisks(ctx context.Context, guest string, q apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {
+	m, err := a.Client().MoveDisks(ctx, guest, q)
+	if err != nil || m.Done {
+		return m, err
+	}
+	q.ID = m.ID // with the ID, the same request returns the progress of this move
+	bar := a.Progress(guest + ": moving its disks to " + q.Dir)
+	defer bar.End()
+	for lastDone, lastProgress := uint64(0), time.Now(); err == nil && !m.Done; {
+		var done, total uint64
+		for _, d := range m.Disks {
+			done, total = done+d.Copied, total+d.Total
+		}
+		bar.Set(done, total)
+		if done != lastDone {
+			lastDone, lastProgress = done, time.Now()
+		}
+		if wait.Sleep(ctx, pollInterval) != nil || time.Since(lastProgress) > syncTimeout {
+			return m, apiv1.Failure(apiv1.CodeFailed,
+				"run hamgr disks "+shell.Arg(guest)+" "+q.Flags()+" to wait for it",
+				"the move of the disks continues in the background")
+		}
+		m, err = a.Client().MoveDisks(ctx, guest, q)
+	}
+	return m, err
+}
+
+func showMoved(w io.Writer, m apiv1.DiskMove) {
+	if len(m.Disks) == 0 {
+		fmt.Fprintf(w, "%s has no disk in hamgr's disk_dir; use --disk to move one of your own images\n", m.Domain)
+	}
+	for _, d := range m.Disks {
+		fmt.Fprintf(w, "%s of %s is %s on %s (%s)\n", d.Target, m.Domain, d.To, m.Node, d.Format)
+		if d.Kept {
+			fmt.Fprintf(w, "Its previous image, %s, is outdated now, and stays until you delete it.\n", d.From)
+		}
+	}
+}
+
+// showDisksInDiskDir lists the guest's disks in disk_dir. It prints nothing if the host does not respond in time.
+func (a *App) showDisksInDiskDir(ctx context.Context, w io.Writer, guest string) {
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	g, _ := a.Client().Disks(ctx, guest, nil)
+	// Keep only the raw images that hamgr has created (Own). Its other files are overlays of images on shared storage,
+	// and are merged into those images.
+	images := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" })
+	for _, d := range images {
+		fmt.Fprintf(w, "Its disk %s is %s on %s.\n", d.Target, d.Newest, g.Node)
+	}
+	if len(images) > 0 {
+		fmt.Fprintf(w, "To move its disks elsewhere in their original format, run hamgr disks %s --move POOL.\n",
+			shell.Arg(guest))
+	}
+}

@@ -1,0 +1,143 @@
+// Package pools keeps the copies of a guest's disks in the storage that its owner has chosen. The primary names libvirt's
+// storage pool of each disk, and the backup host uses its own pool of that name. Package storage knows how a copy refers
+// to a file in a pool.
+package pools
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// checkTimeout limits the check of a pool, which may be frozen.
+const checkTimeout = 2 * time.Second
+
+// Name sets the Pool of each disk. A copy that hamgr has made keeps the pool of its original, even on a host that lacks
+// that pool. origins are the guest's original images. A disk whose pool cannot be determined now is replicated to disk_dir,
+// and gets its pool from origins later.
+func Name(ctx context.Context, h *virt.Host, disks []image.Disk, origins map[string]core.Origin) {
+	list := sync.OnceValues(func() (map[string]image.Pool, error) { return image.Pools(ctx, h) })
+	for i, d := range disks {
+		path := d.Image.Path
+		if h.Images.Owns(path) {
+			disks[i].Pool, _ = storage.PoolName(filepath.Dir(path), d.Target)
+			path = origins[d.Target].Path
+		}
+		if disks[i].Pool == "" && path != "" && d.Backing == nil {
+			all, _ := list()
+			disks[i].Pool = image.PoolOf(ctx, all, path)
+		}
+	}
+}
+
+// Sizes returns the space that a replica of the disks needs in each pool, rounded up to MiB.
+func Sizes(disks []image.Disk) map[string]uint64 {
+	sizes := map[string]uint64{}
+	for _, d := range disks {
+		sizes[d.Pool] += (d.Allocated + 1<<20 - 1) >> 20 << 20
+	}
+	return sizes
+}
+
+// Place decides where this host would keep each disk of a new copy. The space of the guest's older copies counts as free.
+func Place(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Disk) (places []apiv1.DiskPlace) {
+	list := sync.OnceValues(func() (map[string]image.Pool, error) { return image.Pools(ctx, n.Libvirt) })
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	placed := map[storage.FileSystem][]image.Disk{}
+	for _, d := range disks {
+		place := apiv1.DiskPlace{Target: d.Target, Dir: n.DiskDir, Overlay: d.Backing != nil}
+		if d.Pool != "" && !place.Overlay {
+			all, err := list()
+			name, on := substitute(all, d.Pool), storage.FileSystem(0)
+			if err == nil {
+				on, err = checkPool(ctx, n, all[name])
+			}
+			together := append(slices.Clip(placed[on]), image.Disk{Allocated: d.Allocated})
+			if err == nil {
+				err = checkSpace(ctx, all[name].Dir, n.Disks().GuestDir(g), together)
+			}
+			if place.Pool, place.Warning = name, err != nil && !errors.Is(err, errSameFileSystem); err != nil {
+				place.PassedOver = err.Error()
+			} else {
+				place.Dir, placed[on] = filepath.Join(all[name].Dir, g.Name+storage.PoolSuffix), together
+			}
+		}
+		places = append(places, place)
+	}
+	return places
+}
+
+// ForNewCopy returns the result of Place for package storage, and logs the pools that it passes over.
+func ForNewCopy(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Disk) storage.Pools {
+	dirs := storage.Pools{}
+	for _, p := range Place(ctx, n, g, disks) {
+		if p.InPool() {
+			dirs[p.Target] = p.Dir
+		} else if p.Warning {
+			n.Log.Warn("the copy of a disk goes to disk_dir instead of its pool",
+				"domain", g.Name, "disk", p.Target, "pool", p.Pool, "cause", p.PassedOver)
+		}
+	}
+	return dirs
+}
+
+// substitute returns the name of the pool that takes the copies which belong into another one.
+func substitute(all map[string]image.Pool, name string) string {
+	if _, found := all[name+core.SubstituteSuffix]; found {
+		return name + core.SubstituteSuffix
+	}
+	return name
+}
+
+var errSameFileSystem = errors.New("it is on the file system of disk_dir")
+
+// checkPool returns the file system of a pool, or the reason why no copies are kept there. It rejects the root file system,
+// because the pool's own may not be mounted.
+func checkPool(ctx context.Context, n *node.Node, p image.Pool) (storage.FileSystem, error) {
+	switch p.Type {
+	case "":
+		return 0, errors.New("no active pool has that name")
+	case "dir", "fs":
+	default:
+		return 0, fmt.Errorf("it has the type %s, and copies need a local directory", p.Type)
+	}
+	if shared, err := image.SharedOn(ctx, n.Libvirt, p.Dir); err != nil || shared != "" {
+		return 0, cmp.Or(err, fmt.Errorf("%s is on shared storage", p.Dir))
+	}
+	switch on := storage.FileSystemOf(p.Dir); on {
+	case storage.FileSystemOf(n.DiskDir):
+		return 0, errSameFileSystem
+	case storage.FileSystemOf("/"):
+		return 0, fmt.Errorf("%s is on the root file system, so its own may not be mounted", p.Dir)
+	default:
+		return on, nil
+	}
+}
+
+// checkSpace applies the checks of disk_dir to a pool.
+func checkSpace(ctx context.Context, dir, oldCopies string, disks []image.Disk) error {
+	switch found, err := preflight.CheckDiskDir(ctx, dir, oldCopies, disks); {
+	case ctx.Err() != nil && err != nil:
+		return fmt.Errorf("%s does not respond", dir)
+	case len(found) > 0:
+		return errors.New(found[0].Message) // Its advice is about disk_dir.
+	default:
+		return err
+	}
+}

@@ -1,0 +1,66 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// diskDifferences says where each disk of a guest will be after a move to its backup host. It returns nothing if the guest
+// has none, or if that host is too old to tell.
+func (s *Server) diskDifferences(ctx context.Context, st core.State, p core.Protection, info apiv1.DomainInfo) (list []apiv1.Difference) {
+	if !info.Disks || p.Backup == "" || s.host(p.Backup).Places == nil {
+		return nil
+	}
+	var places []apiv1.DiskPlace
+	needs, err := hosts.Wanted(ctx, s.host(p.Primary), st, p)
+	if err == nil {
+		places, err = s.host(p.Backup).Places(ctx, p.Domain, p.UUID, needs.Disks)
+	}
+	if err != nil && !isCode(err, apiv1.CodeNotFound) {
+		unknown := diskDifference(p)
+		unknown.Warning, unknown.Effect = true, fmt.Sprintf("cannot tell where %s keeps its disks: %v", p.Backup, err)
+		return []apiv1.Difference{unknown}
+	}
+	for _, place := range places {
+		list = append(list, describePlace(p, place, info.Origins[place.Target]))
+	}
+	return list
+}
+
+func diskDifference(p core.Protection) apiv1.Difference {
+	return apiv1.Difference{Code: "disks", Modes: []string{string(cmp.Or(p.Mode, core.Buffer))}}
+}
+
+// describePlace describes what a move does to a disk. own is its present image, unless hamgr has created that.
+func describePlace(p core.Protection, place apiv1.DiskPlace, own core.Origin) apiv1.Difference {
+	d := diskDifference(p)
+	if d.Warning = place.Warning; place.Overlay {
+		d.Effect = fmt.Sprintf("%s stays on shared storage, but its writes go to an overlay in %s", place.Target, place.Dir)
+		return d
+	}
+	d.Effect = fmt.Sprintf("after a move or a failover, %s is a raw file in %s on %s", place.Target, place.Dir, p.Backup)
+	if place.PassedOver != "" {
+		d.Effect += fmt.Sprintf(", not in pool %s (%s)", place.Pool, place.PassedOver)
+	}
+	var leaves string
+	switch {
+	case strings.HasPrefix(own.Path, "/dev/zvol/"):
+		leaves = "its ZFS volume and that volume's snapshots"
+	case strings.HasPrefix(own.Path, "/dev/"):
+		leaves = "its LVM volume or block device, and any snapshots of that"
+	case own.Path != "" && own.Format != "raw":
+		leaves = "the " + own.Format + " format, with any internal snapshots"
+	default:
+		return d
+	}
+	d.Warning, d.Effect = true, d.Effect+", so it leaves "+leaves
+	d.Advice = fmt.Sprintf("hamgr disks %s --move POOL converts it back", shell.Arg(p.Domain))
+	return d
+}
