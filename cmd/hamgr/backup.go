@@ -33,8 +33,8 @@ type backupJob struct {
 	verifyChain, escaped        bool
 
 	// The flags for scheduled backups.
-	all     bool
-	oncePer time.Duration
+	all, nightly bool
+	oncePer      time.Duration
 
 	// The flags for pruning.
 	policy archive.Policy
@@ -77,6 +77,7 @@ func (a *app) backup() *cobra.Command {
 		Long:    backupHelp,
 		Example: `  hamgr backup web1 /srv/backups
   hamgr backup web1 /srv/backups --since last --keep-daily 7 --keep-weekly 4
+  hamgr backup web1 /srv/backups --nightly --keep-daily 7
   hamgr backup --all /srv/backups --since last --once-per 24h
   hamgr backup web1 /srv/backups --nbd /run/web1.sock -- nbdcopy 'nbd+unix:///vda?socket=/run/web1.sock' web1.raw`,
 		Args:              j.checkArguments,
@@ -111,6 +112,7 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 	f.BoolVarP(&j.all, "all", "a", false, "back up all protected guests that have disks")
 	f.DurationVar(&j.oncePer, "once-per", 0,
 		"share the work with other hosts, so that a guest gets one backup in each such period, such as 24h")
+	f.BoolVar(&j.nightly, "nightly", false, "repeat this backup every night, incrementally, with a systemd timer on this host")
 	f.StringVar(&j.socket, "nbd", "", "serve the disks on this Unix socket while the program runs")
 	f.BoolVar(&j.escaped, "systemd-instance", false, `decode \xNN sequences in the guest's name`)
 
@@ -124,10 +126,10 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 	for _, name := range []string{"systemd-instance", "trust-definition", "skip-firmware"} {
 		_ = f.MarkHidden(name)
 	}
-	for _, other := range []string{"since", "freeze", "nbd", "all", "once-per"} {
+	for _, other := range []string{"since", "freeze", "nbd", "all", "once-per", "nightly"} {
 		c.MarkFlagsMutuallyExclusive("restore", other)
 	}
-	c.MarkFlagsMutuallyExclusive("all", "nbd")
+	c.MarkFlagsMutuallyExclusive("all", "nbd", "nightly")
 	command.CompleteFlag(c, "freeze", apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff)
 }
 
@@ -233,6 +235,9 @@ func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
 	}
 	if err := j.checkBackupFlags(cmd); err != nil {
 		return err
+	}
+	if j.nightly {
+		return j.runNightly(cmd)
 	}
 	if j.all || j.oncePer > 0 {
 		return j.runScheduled(cmd)
