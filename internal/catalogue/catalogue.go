@@ -83,6 +83,7 @@ type Fault struct {
 	Seen  string              `yaml:"seen"`       // script that checks that it took effect
 
 	Storage string `yaml:"storage"` // injected by the caller, like Power
+	Pool    bool   `yaml:"pool"`    // it needs a storage pool
 	Switch  bool   `yaml:"switch"`  // the caller has the switch drop the host's frames
 
 	Limit map[Role]string `yaml:"limit"` // names the availability limit for a guest, by the host's role for it

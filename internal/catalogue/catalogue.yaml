@@ -18,6 +18,7 @@
 #          repeated until it succeeds
 #   storage how the volume under disk_dir fails: power-cut, eio, thin-full or stall. If that can lose data, every guest
 #          is then moved to its replica, and its disks are checked there
+#   pool   it is done to the storage pool /srv/pool, in which only the first guest has its disk
 #   switch the lab's switch drops all of the host's frames; a script could not time this precisely enough
 #   then   what the host does by itself after `do`: it `reboots`, or `is off` in the end, and
 #          is booted when `lasts` is over
@@ -535,6 +536,40 @@
   lasts: [10s, 12s]
   storage: stall
   with: [power-off]
+
+- name: pool-frozen
+  what: the device under a storage pool completes no writes
+  hosts: [stock]
+  on: [backup]
+  limit: {primary: planned-move, backup: backup-disk-stalls}
+  lasts: [10s, 12s]
+  pool: true
+  storage: stall
+  with: [power-off]
+
+- name: pool-full
+  what: a file takes all free space in a storage pool
+  hosts: [stock]
+  on: [backup]
+  limit: {primary: unrelated, backup: backup-fails}
+  needs: [fallocate]
+  lasts: [1s, 6s]
+  pool: true
+  do: fallocate -l "$(df -B1 --output=avail /srv/pool | tail -1 | tr -d ' ')" /srv/pool/filler || test -s /srv/pool/filler
+  undo: rm /srv/pool/filler
+  seen: test -e /srv/pool/filler
+
+- name: pool-unmounted
+  what: the files of a storage pool disappear from its directory
+  hosts: [stock]
+  on: [backup]
+  limit: {primary: unrelated, backup: backup-fails}
+  lasts: [1s, 6s]
+  pool: true
+  ends: [replica]
+  do: mount -t tmpfs -o ro,size=1m unmounted /srv/pool
+  undo: umount -l /srv/pool
+  seen: grep -q "^unmounted /srv/pool " /proc/mounts
 
 - name: disk-stalled
   what: writes under the managers' log wait

@@ -81,7 +81,7 @@ func TestBadCatalogues(t *testing.T) {
 // says of one can be given back.
 func TestSchedules(t *testing.T) {
 	list := all(t)
-	const runs = 1000
+	const runs = 2000
 	doubled, stay, names, guests, meant := 0, 0, map[string]bool{}, []string{"g1", "g2", "g3"}, map[string]int{}
 	for n := range runs {
 		steps := draw(list, guests, 7, n)

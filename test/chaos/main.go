@@ -44,6 +44,7 @@ type options struct {
 	disks    bool           // the guests have one each
 	writes   int            // per second to each disk; 0 keeps the guests' default
 	small    bool           // the hosts have the disks of replicas on a file system that can be filled
+	pool     bool           // they also have a storage pool on a volume, with the disk of g1
 	volumes  bool           // stock hosts have disk_dir and the data directory on volumes whose storage can fail
 	mutants  bool           // hamgr is built so that it can be told to make mistakes: in tests of this
 	mutant   mutant.Mistake // the one it is to make; none if empty
@@ -70,6 +71,7 @@ func main() {
 	flag.IntVar(&o.writes, "writes", 0,
 		"random writes per second to each disk; the default of 200 overloads a guest with less than half a core")
 	flag.BoolVar(&o.small, "small", false, "hosts of the lab have the disks of replicas on a tmpfs, which can be full, and is lost with their power")
+	flag.BoolVar(&o.pool, "pool", false, "g1 has its disk in a storage pool, which the pool faults need; only with -volumes")
 	flag.BoolVar(&o.volumes, "volumes", true,
 		"stock hosts keep disk_dir and the data directory on volumes, which the storage faults need; not with -small")
 	flag.StringVar(&o.protect, "protect", "", `more flags for hamgr protect in the lab, as "--mode checkpoint --epoch 10ms"`)
@@ -145,7 +147,8 @@ func (o *options) prepare() (err error) {
 		o.use = slices.DeleteFunc(o.use, func(f catalogue.Fault) bool { return f.Name == diskFull })
 	}
 	o.volumes = o.volumes && o.hosts == string(lab.Stock) && !o.small
-	needsVolumes := func(f catalogue.Fault) bool { return f.Storage != "" && !o.volumes }
+	o.pool = o.volumes && (o.pool || len(o.names) > 0 && slices.ContainsFunc(o.use, func(f catalogue.Fault) bool { return f.Pool }))
+	needsVolumes := func(f catalogue.Fault) bool { return f.Storage != "" && !o.volumes || f.Pool && !o.pool }
 	if i := slices.IndexFunc(o.use, needsVolumes); i >= 0 && len(o.names) > 0 {
 		return fmt.Errorf("the fault %s needs -volumes, and does not work with -small", o.use[i].Name)
 	}

@@ -107,7 +107,11 @@ func drawStep(faults []catalogue.Fault, guests []string, random *rand.Rand) step
 		entries[last] = append(entries[last], f)
 	}
 	variants := entries[random.IntN(len(entries))]
-	return stepOf(variants[random.IntN(len(variants))], guests[random.IntN(len(guests))], random)
+	f, guest := variants[random.IntN(len(variants))], guests[random.IntN(len(guests))]
+	if f.Pool {
+		guest = guests[0]
+	}
+	return stepOf(f, guest, random)
 }
 
 func stepOf(f catalogue.Fault, guest string, random *rand.Rand) step {

@@ -10,17 +10,25 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/catalogue"
+	"github.com/hamgr/hamgr/test/testbed"
 	"github.com/hamgr/hamgr/test/volume"
 )
 
+// poolName is the storage pool that the pool faults are done to. Only the first guest uses it.
+const poolName = "pool"
+
 // failStorage first moves other guests off the host. They would get I/O errors, as they would without hamgr.
 func (w *world) failStorage(ctx context.Context, d done) (func() error, error) {
-	v, err := w.Host(d.Host).Volume(w.site.Disks)
+	dir := w.site.Disks
+	if d.fault.Pool {
+		dir = testbed.PoolDir(poolName)
+	}
+	v, err := w.Host(d.Host).Volume(dir)
 	if err != nil {
 		return nil, err
 	}
 	for _, g := range w.guests {
-		if now, _ := g.now(); now.Primary == d.Host && g.Name != d.Guest {
+		if now, _ := g.now(); now.Primary == d.Host && g.Name != d.Guest && !d.fault.Pool {
 			if err := w.switchToReplica(ctx, g); err != nil {
 				return nil, fmt.Errorf("%s: %w", g.Name, err)
 			}

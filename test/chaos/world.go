@@ -54,6 +54,10 @@ func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error
 	if o.volumes {
 		volumes = testbed.Volumes()
 	}
+	pool := ""
+	if o.pool {
+		pool, volumes = poolName, append(volumes, testbed.PoolVolume(poolName, 2<<30))
+	}
 	config := ""
 	if o.small {
 		w.site.Disks = "/tmp/disks"
@@ -65,7 +69,7 @@ func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error
 	}
 	w.Rig, err = rig.Up(ctx, rig.Options{
 		Kind: w.labKind, Out: o.out, Progress: progress, Nodes: o.nodes, Guests: len(o.guests()), Disks: o.disks, Config: config, Mutants: o.mutants, Programs: []string{"test/chaos/swapout"},
-		Volumes: volumes, Program: built.Program, Large: o.large,
+		Volumes: volumes, Pool: pool, Program: built.Program, Large: o.large,
 	})
 	if err != nil {
 		return nil, err

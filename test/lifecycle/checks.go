@@ -162,7 +162,7 @@ func (c *cluster) checkCopies(ctx context.Context, g *guest) error {
 	if err != nil {
 		return err
 	}
-	return g.copies.observe(disks.Copies, g.host, g.backup)
+	return errors.Join(g.copies.observe(disks.Copies, g.host, g.backup), c.checkPools(g, disks))
 }
 
 // copyHistory follows a guest's copies in disk_dir, which it names HOST:DIRECTORY.

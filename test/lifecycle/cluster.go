@@ -28,7 +28,8 @@ const (
 	shareDir  = testbed.SharedStorage
 	stateFile = shareDir + "/state.json"
 	backupDir = shareDir + "/backups"
-	poolDir   = "/srv/pool"
+	// The storage pools have file systems of their own.
+	volumePool, filePool = "ssd", "hdd"
 	// previousDir has the hamgr to which a host is downgraded.
 	previousDir = "/opt/hamgr/previous"
 )
@@ -36,7 +37,7 @@ const (
 // installScript installs what the package would. The timeouts are long, because the model expects no failover that the
 // test has not caused, even on a busy machine.
 const installScript = `ln -s /opt/hamgr/bin/hamgr /usr/bin/hamgr
-mkdir -p /etc/hamgr /etc/systemd/system/hamgr.service.d ` + backupDir + ` ` + poolDir + `
+mkdir -p /etc/hamgr /etc/systemd/system/hamgr.service.d ` + backupDir + `
 install -d -m 711 /var/lib/hamgr
 cp /opt/hamgr/package/hamgr.service /etc/systemd/system/
 cat > /etc/systemd/system/hamgr.service.d/log.conf <<END
@@ -47,8 +48,7 @@ cat > /etc/hamgr/hamgr.yaml <<END
 encrypt_input: false
 heartbeat: {interval: 100ms, timeout: 2s, restart_grace: 20s}
 election_timeout: 1s
-END
-virsh -q 'pool-define-as pool dir --target ` + poolDir + `; pool-autostart pool; pool-start pool'`
+END`
 
 // cluster is the lab, and the model of its guests.
 type cluster struct {
@@ -59,6 +59,7 @@ type cluster struct {
 	files  []*os.File  // open until the hosts are down
 
 	footprints testbed.Footprints // before the first protection
+	downgraded bool               // an older release may have put copies into disk_dir, or have left files in a pool
 }
 
 func startHosts(ctx context.Context, o options) (*cluster, error) {
@@ -78,6 +79,7 @@ func startHosts(ctx context.Context, o options) (*cluster, error) {
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: hostCount, Kind: lab.Stock, Debian: true, Empty: true, Out: o.out, Progress: io.Discard,
 		Binds: binds, Program: built.Program,
+		Volumes: []lab.Volume{testbed.PoolVolume(volumePool, 2<<30), testbed.PoolVolume(filePool, 2<<30)},
 	})
 	if err != nil {
 		return nil, err
@@ -103,7 +105,7 @@ func (c *cluster) close() {
 func (c *cluster) setUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, setupLimit+2*c.large.Allowance())
 	defer cancel()
-	if err := c.onAllHosts(ctx, installScript); err != nil {
+	if err := c.onAllHosts(ctx, installScript+"\n"+testbed.PoolScript(volumePool)+"\n"+testbed.PoolScript(filePool)); err != nil {
 		return err
 	}
 	for _, g := range c.guests {

@@ -17,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/internal/large"
+	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // diskMiB leaves room for 1,024 records.
@@ -94,6 +95,10 @@ func (c *cluster) create(ctx context.Context, g *guest) error {
 func (c *cluster) createDisk(ctx context.Context, g *guest, kind diskKind, disk *libvirtxml.DomainDisk) error {
 	name := g.name + "-" + disk.Target.Dev
 	path := disk.Source.File.File
+	if kind == plainFile || kind == backingChain {
+		path = filepath.Join(testbed.PoolDir(filePool), filepath.Base(path))
+		disk.Source.File.File = path
+	}
 	script := fmt.Sprintf("truncate -s %dM %s", diskMiB, path)
 	switch kind {
 	case backingChain:
@@ -106,9 +111,9 @@ func (c *cluster) createDisk(ctx context.Context, g *guest, kind diskKind, disk 
 		disk.Source.File.File = path
 		script = fmt.Sprintf("qemu-img create -q -f qcow2 %s %dM", path, kind.sizeMiB())
 	case poolVolume:
-		path, disk.Driver.Type = filepath.Join(poolDir, name), "qcow2"
-		script = fmt.Sprintf("virsh -q vol-create-as pool %s %dM --format qcow2", name, diskMiB)
-		disk.Source.File, disk.Source.Volume = nil, &libvirtxml.DomainDiskSourceVolume{Pool: "pool", Volume: name}
+		path, disk.Driver.Type = filepath.Join(testbed.PoolDir(volumePool), name), "qcow2"
+		script = fmt.Sprintf("virsh -q vol-create-as %s %s %dM --format qcow2", volumePool, name, diskMiB)
+		disk.Source.File, disk.Source.Volume = nil, &libvirtxml.DomainDiskSourceVolume{Pool: volumePool, Volume: name}
 	case blockDevice:
 		device, err := c.loopDevice(filepath.Join(c.bed.Out, name+".img"))
 		if err != nil {
@@ -120,7 +125,7 @@ func (c *cluster) createDisk(ctx context.Context, g *guest, kind diskKind, disk 
 		disk.Source.File, disk.Source.Block = nil, &libvirtxml.DomainDiskSourceBlock{Dev: path}
 	}
 	g.userImages[g.host] = append(g.userImages[g.host], path)
-	return c.sh(ctx, g.host, "%s", script)
+	return c.sh(ctx, g.host, "%s; sync -f /srv/*", script)
 }
 
 // loopDevice returns the number of an empty block device, which the kernel removes when this process exits.

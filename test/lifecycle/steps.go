@@ -53,6 +53,7 @@ var procedures = []procedure{
 	{"rollback", 1, unplanned, roles, (*cluster).rollBack},
 	{"rewire", 1, unplanned, roles, (*cluster).rewire},
 	{"reprotect", 2, unplanned, []string{"in-place", "move-disks"}, (*cluster).reprotect},
+	{"move-disk", 2, unplanned, []string{volumePool, filePool}, (*cluster).moveDisk},
 	{"rejoin", 1, planned, roles, (*cluster).rejoin},
 	{"downgrade", 1, unplanned, roles, (*cluster).downgrade},
 	{"restore-state", 1, unplanned, []string{"old", "fresh"}, (*cluster).restoreState},

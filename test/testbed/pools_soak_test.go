@@ -1,0 +1,241 @@
+//go:build soak
+
+package testbed
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+// withPools starts three hosts with the pools ssd and hdd, and g1 with a disk in each. disk_dir is too small for g1.
+func withPools(t *testing.T, kind lab.Kind) *Bed {
+	o := Options{Hosts: 3, Kind: kind, Config: slowHosts}
+	if kind == lab.Stock {
+		o.Volumes = []lab.Volume{{Dir: DiskDir, Size: 32 << 20}, PoolVolume("ssd", 1<<30), PoolVolume("hdd", 1<<30)}
+	}
+	b := own(t, o, 3)
+	for _, host := range b.hosts {
+		for _, name := range []string{"ssd", "hdd"} {
+			if kind != lab.Stock {
+				onHost(t, b, host, fmt.Sprintf("truncate -s 1G /%s && mkfs.ext4 -q /%[1]s && mkdir -p /srv/%[1]s && mount /%[1]s /srv/%[1]s", name))
+			}
+			onHost(t, b, host, PoolScript(name))
+		}
+	}
+	g := b.g1(128)
+	g.Disks = []image.Disk{{File: "/srv/ssd/a.qcow2", Format: "qcow2"}, {File: "/srv/hdd/b.raw"}}
+	must(t, b.Start(t.Context(), "h1", g))
+	onHost(t, b, "h1", "dd if=/dev/urandom of=/srv/hdd/b.raw bs=1M count=40 seek=200 conv=notrunc,fsync status=none")
+	return b
+}
+
+// wantMounts waits until g1 is protected, and checks the file systems that its disks are on.
+func wantMounts(t *testing.T, b *Bed, want string) apiv1.ProtectionStatus {
+	t.Helper()
+	p := protectedNow(t, b)
+	got := saidOn(t, b, p.Primary, `df --output=target $(virsh -q domblklist g1 | awk '{print $2}') | tail -n +2 | xargs`)
+	if strings.TrimSpace(got) != want {
+		t.Fatalf("got the disks in %q on %s, want %q:\n%s", got, p.Primary, want, tell(t, b, "h3", "disks", "g1"))
+	}
+	return p
+}
+
+const inPools = "/srv/ssd /srv/hdd"
+
+func crashGuest(t *testing.T, b *Bed, p apiv1.ProtectionStatus) {
+	t.Helper()
+	onHost(t, b, p.Primary, "kill -9 $(cat /run/libvirt/qemu/g1.pid)")
+	await(t, b, "g1 runs on "+p.Backup, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g != nil && g.Primary == p.Backup && g.Phase != core.Recovering
+	})
+}
+
+func TestDisksStayInTheirPools(t *testing.T) { testDisksStayInTheirPools(t, withPools(t, lab.Stock)) }
+
+func TestDisksStayInTheirPoolsWithAppArmor(t *testing.T) {
+	b := withPools(t, lab.KVM)
+	testDisksStayInTheirPools(t, b)
+	label := saidOn(t, b, protectedNow(t, b).Primary, "cat /proc/$(cat /run/libvirt/qemu/g1.pid)/attr/current")
+	wantText(t, "QEMU's profile", label, "(enforce)")
+}
+
+func testDisksStayInTheirPools(t *testing.T, b *Bed) {
+	wantText(t, "hamgr check", tell(t, b, "h1", "check", "g1"), "vdb is a raw file in /srv/hdd/g1.hamgr on h2")
+	said := saidOn(t, b, "h1", "hamgr protect g1 --backup h2 2>&1")
+	wantText(t, "hamgr protect", said, "vda is a raw file in /srv/ssd/g1.hamgr on h2, so it leaves the qcow2 format")
+	r := b.startRecorder(t)
+	for range 2 {
+		r.more(t, 10)
+		order(t, b, "h3", "move", "g1")
+		wantMounts(t, b, inPools)
+	}
+	crashGuest(t, b, protectedNow(t, b))
+	wantMounts(t, b, inPools)
+	r.more(t, 10)
+	r.check(t)
+	for _, host := range []string{"h1", "h2"} {
+		awaitOn(t, b, host, `[ "$(find /srv/*/g1.hamgr -type f | wc -l)" = 2 ]`)
+	}
+	onHost(t, b, "h1", "test -s /srv/ssd/a.qcow2 && test -s /srv/hdd/b.raw")
+	for _, want := range []string{"/srv/ssd/a.qcow2", "/srv/hdd/g1.hamgr/vdb."} {
+		wantText(t, "hamgr disks", tell(t, b, "h3", "disks", "g1"), want)
+	}
+}
+
+// g1 is larger than disk_dir. It is backed up, and moves to a third host that lacks one of its pools.
+func TestGuestReturnsToItsPool(t *testing.T) {
+	b := withPools(t, lab.Stock)
+	onHost(t, b, "h3", "virsh -q pool-destroy ssd")
+	tell(t, b, "h1", "protect", "g1")
+	r := b.startRecorder(t)
+	onHost(t, b, "h2", "hamgr backup g1 /srv/hdd/backups && hamgr backup verify g1 /srv/hdd/backups")
+	order(t, b, "h1", "move", "g1", "h3")
+	wantMounts(t, b, DiskDir+" /srv/hdd")
+	r.more(t, 10)
+	order(t, b, "h1", "move", "g1", "h2")
+	p := wantMounts(t, b, inPools)
+	r.check(t)
+
+	onHost(t, b, p.Primary, "head -c 1M /dev/urandom >/srv/ssd/g1.hamgr/vda.LEFTOVER.raw")
+	wantText(t, "hamgr disks", tell(t, b, "h1", "disks", "g1"), "rm /srv/ssd/g1.hamgr/vda.LEFTOVER.raw")
+	awaitOn(t, b, "h1", "hamgr status | grep -q vda.LEFTOVER.raw")
+}
+
+func TestPoolFaults(t *testing.T) {
+	b := withPools(t, lab.Stock)
+	tell(t, b, "h1", "protect", "g1", "--backup", "h2")
+	r := b.startRecorder(t)
+	r.more(t, 10)
+
+	t.Log("The replica's file is deleted.")
+	p := protectedNow(t, b)
+	onHost(t, b, "h2", "rm /srv/hdd/g1.hamgr/*")
+	began := time.Now()
+	p = protectedAfter(t, b, p.Generation)
+	t.Log("It was replaced after", time.Since(began))
+	awaitOn(t, b, "h2", `[ "$(find /srv/*/g1.hamgr -type f | wc -l)" = 2 ]`)
+
+	t.Log("The pool is unmounted.")
+	onHost(t, b, "h2", "mount -t tmpfs -o size=1m,ro none /srv/hdd")
+	awaitOn(t, b, "h3", "hamgr disks g1 | grep -q 'its pool is not mounted'")
+	onHost(t, b, "h2", "umount /srv/hdd")
+	protectedAfter(t, b, p.Generation)
+	p = wantResync(t, b, p.Generation, "h2", "bitmap")
+
+	t.Log("The pool is frozen during a failover.")
+	pool, err := b.Host("h2").Volume(PoolDir("hdd"))
+	must(t, err)
+	thaw := pool.Freeze(t)
+	crashGuest(t, b, p)
+	must(t, b.WaitPing(t.Context(), guestAddr))
+	thaw()
+	wantMounts(t, b, inPools)
+	r.more(t, 10)
+	r.check(t)
+}
+
+func TestStaleShareWarns(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+	onHost(t, b, "h1", "mkdir -p "+SharedStorage+" && chmod 777 "+SharedStorage)
+	g := b.g1(128)
+	g.Disks = []image.Disk{{File: SharedStorage + "/a.raw"}}
+	must(t, b.Start(t.Context(), "h1", g))
+	wantStale := func(stale bool) {
+		t.Helper()
+		not := map[bool]string{false: "! "}[stale]
+		awaitOn(t, b, "h3", not+"hamgr status g1 | grep -q 'shared storage are outdated'")
+		awaitOn(t, b, "h3", not+"hamgr alarm list | grep -q stale-share")
+		awaitOn(t, b, "h3", "hamgr status --check")
+	}
+	tell(t, b, "h1", "protect", "g1", "--copy-shared")
+	r := b.startRecorder(t)
+	wantStale(false)
+	order(t, b, "h3", "move", "g1")
+	wantStale(true)
+
+	t.Log("The guest returns to the share.")
+	order(t, b, "h3", "disks", "g1", "--move", SharedStorage)
+	wantStale(false)
+	tell(t, b, "h3", "unprotect", "g1")
+	r.more(t, 10)
+
+	t.Log("With an overlay, only scheduled backups help.")
+	tell(t, b, "h3", "protect", "g1")
+	wantStale(true)
+	_, advice, _ := strings.Cut(tell(t, b, "h3", "status", "g1"), "run hamgr backup")
+	advice, _, _ = strings.Cut(advice, "\n")
+	onHost(t, b, "h3", "ln -sf $(command -v hamgr) /usr/bin/hamgr || true")
+	units, _ := filepath.Glob("../../cmd/hamgr/package/hamgr-backup@.*")
+	for _, path := range units {
+		text, err := os.ReadFile(path)
+		must(t, err)
+		onHost(t, b, "h3", fmt.Sprintf("cat >/etc/systemd/system/%s <<'END'\n%s\nEND", filepath.Base(path), text))
+	}
+	onHost(t, b, "h3", "hamgr backup"+advice+" && systemctl is-active hamgr-backup@g1.timer")
+	wantStale(false)
+	onHost(t, b, "h3", "rm -r "+SharedStorage+"/hamgr-backups/* && systemctl start hamgr-backup@g1 && ls -d "+SharedStorage+"/hamgr-backups/g1-*")
+	r.check(t)
+}
+
+// The disk's size is not a multiple of LVM's extents, and the guest keeps writing.
+func TestMoveDiskToLogicalVolume(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.UML, LVM: true, Config: slowHosts}, 3)
+	onHost(t, b, "h2", `modprobe -a dm_mod loop && truncate -s 600M /var/tmp/pv && device=$(losetup -f --show /var/tmp/pv) &&
+echo 'activation { udev_sync=0 udev_rules=0 } devices { obtain_device_list_from_udev=0 }' >/etc/lvm/lvmlocal.conf &&
+vgcreate vg $device && virsh -q 'pool-define-as vg logical --source-name vg; pool-start vg' && `+PoolScript("files"))
+	g := b.g1(128)
+	g.Disks = []image.Disk{{SizeMiB: 65}}
+	must(t, b.Start(t.Context(), "h1", g))
+	tell(t, b, "h1", "protect", "g1", "--backup", "h2", "--mode", "restart")
+	r := b.startRecorder(t)
+	order(t, b, "h3", "move", "g1")
+	protectedNow(t, b)
+	for _, c := range []struct{ flags, want string }{
+		{"--move files --format qcow2", "/srv/files/g1-vda.qcow2 on h2 (qcow2)"},
+		{"--move vg --disk vda", "/dev/vg/g1-vda on h2 (raw)"},
+	} {
+		wantText(t, "hamgr disks", saidOn(t, b, "h3", "hamgr disks g1 "+c.flags), c.want)
+		wantText(t, "the disk's size", saidOn(t, b, "h2", "virsh domblkinfo g1 vda | grep Capacity"), fmt.Sprint(65<<20))
+		protectedNow(t, b)
+		r.more(t, 10)
+		r.check(t)
+	}
+	onHost(t, b, "h2", "test -s /srv/files/g1-vda.qcow2 && virsh dumpxml --inactive g1 | grep -q '<slice '")
+	wantText(t, "hamgr check", tell(t, b, "h3", "check", "g1"), "leaves its LVM volume")
+	order(t, b, "h3", "move", "g1")
+	protectedNow(t, b)
+	r.more(t, 10)
+	r.check(t)
+}
+
+// QEMU drops discards during replication, so only those under hamgr solo free space.
+func TestUnalignedDiscards(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+	const path = "/var/lib/libvirt/images/g1-vda.qcow2"
+	g := b.g1(128)
+	g.Disks = []image.Disk{{File: path, Format: "qcow2", Idle: true}}
+	must(t, b.Start(t.Context(), "h1", g))
+	request := func(text string) string {
+		return `virsh -q qemu-monitor-command g1 --hmp 'qemu-io -d virtio-disk0/virtio-backend "` + text + `"'`
+	}
+	onHost(t, b, "h1", request("write -P 65 0 32M")+" && "+request("flush"))
+	tell(t, b, "h1", "protect", "g1", "--backup", "h2")
+	for _, script := range []string{request("discard 4k 100k"), "hamgr solo g1 -- " + request("discard 1028k 30M")} {
+		onHost(t, b, "h1", script)
+		protectedNow(t, b)
+		if v := verifyGuest(t, b, "--rate", "1000"); !v.Clean() {
+			t.Fatalf("got %+v, want a clean verification", v)
+		}
+	}
+	awaitOn(t, b, "h1", `[ "$(du -m `+path+` | cut -f1)" -lt 8 ]`)
+	awaitOn(t, b, "h2", `[ "$(du -sm `+DiskDir+` | cut -f1)" -lt 8 ]`)
+}
