@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -49,15 +50,18 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 	target := moveTarget{request: q, protection: s.Ended[name].Index}
 	target.request.Dir = filepath.Clean(q.Dir)
 	if !q.Plan {
-		if p, protected := s.Protections[name]; protected && !p.Alone.After(time.Now()) {
+		p, protected := s.Protections[name]
+		if protected && (p.Phase != core.Solo || !p.Alone.After(time.Now()) || a.Stats()[name].Session) {
 			advice := fmt.Sprintf("run hamgr solo %s first, or hamgr unprotect %[1]s --disks %s", shell.Arg(name), shell.Arg(q.Dir))
 			return m, apiv1.Failure(apiv1.CodeConflict, advice, "cannot move the disks of %s while it is protected", name)
 		}
 		if job := a.openMove(name, target); job != nil {
 			return a.followMove(job, target)
 		}
-		if err := a.awaitSettled(ctx, name, s.Index); err != nil { // The protection's disk mirrors must have ended.
-			return m, err
+		if !protected { // The disk mirrors of an earlier protection must have ended.
+			if err := a.awaitSettled(ctx, name, s.Index); err != nil {
+				return m, err
+			}
 		}
 	}
 	m = apiv1.DiskMove{Domain: name, Node: a.node.Name}

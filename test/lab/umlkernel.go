@@ -8,7 +8,7 @@ import (
 // umlRecipe unpacks user-mode-linux of Debian's next release: QEMU runs ten times as quickly in it as in the one before (seccomp=auto), which few tests
 // can wait for. A mirror may be a snapshot from some time ago.
 const umlRecipe = `set -eu
-mirror=$1 out=$2 root=$3
+mirror=$1 out=$2 root=${3##*:}
 mkdir -p "$out/apt/lists/partial" "$out/usr/lib/modules"
 echo "deb [signed-by=$root/usr/share/keyrings/debian-archive-keyring.gpg check-valid-until=no] $mirror forky main" > "$out/apt/list"
 get() { apt-get -q -o Dir::Etc::SourceList="$out/apt/list" -o Dir::Etc::SourceParts=/dev/null -o Dir::State::Lists="$out/apt/lists" -o APT::Sandbox::User=root "$@"; }
