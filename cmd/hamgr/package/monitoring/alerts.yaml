@@ -150,6 +150,26 @@ groups:
           summary: "The last backup of {{ $labels.domain }} failed, or a backup is overdue"
           description: "Run hamgr alarm list for the reason."
 
+      - alert: HamgrGuestDisksAtRisk
+        expr: max by (job, kind, domain) (hamgr_problems{kind=~"diverged|older-disks"} and on (job, instance) hamgr:believed)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.domain }} has the problem {{ $labels.kind }}, and may lose writes"
+          description: "Run hamgr disks {{ $labels.domain }}."
+
+      # This rule covers every kind of problem that the rules above do not, including those of later versions.
+      - alert: HamgrProblem
+        expr: |
+          max by (job, kind, domain, node) (hamgr_problems{
+            kind!~"lost|recovering|solo|syncing|unprotected|degraded|probe-failed|duplicate|host-down|witness-down|host-reported",
+            kind!~"no-leader|last-vote|at-risk|no-capacity|rehearsal-failed|replica-mismatch|backup-failed|diverged|older-disks"
+          } and on (job, instance) hamgr:believed)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.domain }} {{ $labels.node }} has had the problem {{ $labels.kind }} for 30 minutes"
+          description: "Run hamgr status for the cause and the advice."
+
       - alert: HamgrCheckpointsLate
         expr: max by (job, domain) (hamgr_checkpoint_commit_p99_seconds) > 0.5
         for: 10m

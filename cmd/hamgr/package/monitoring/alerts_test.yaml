@@ -23,6 +23,9 @@ tests:
       - {series: 'hamgr_checkpoint_commit_p99_seconds{job="hamgr", instance="h1", domain="web1"}', values: '0.8x90'}
       - {series: 'hamgr_disk_dir_free_bytes{job="hamgr", instance="h1"}', values: '4x90'}
       - {series: 'hamgr_disk_dir_size_bytes{job="hamgr", instance="h1"}', values: '100x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", kind="lost", domain="db1"}', values: '1x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", kind="seed-failed", domain="app1"}', values: '1x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", kind="diverged", domain="app2"}', values: '_x10 1x80'}
       - {series: 'hamgr_pool_free_bytes{job="hamgr", instance="h1", pool="ssd"}', values: '4x90'}
       - {series: 'hamgr_pool_size_bytes{job="hamgr", instance="h1", pool="ssd"}', values: '100x90'}
       - {series: 'hamgr_pool_free_bytes{job="hamgr", instance="h1", pool="hdd"}', values: '6x90'}
@@ -40,6 +43,8 @@ tests:
           - {labels: '{alertname="HamgrManagersShort"}', value: 1}
           - {labels: '{alertname="HamgrCheckpointsLate", domain="web1"}', value: 1}
           - {labels: '{alertname="HamgrDiskFull"}', value: 1}
+          - {labels: '{alertname="HamgrProblem", domain="app1"}', value: 1}
+          - {labels: '{alertname="HamgrGuestDisksAtRisk", domain="app2"}', value: 1}
           - {labels: '{alertname="HamgrPoolFull"}', value: 1}
 
   - name: all is well
