@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"time"
@@ -35,6 +36,7 @@ type backupJob struct {
 	// The flags for scheduled backups.
 	all, nightly bool
 	oncePer      time.Duration
+	misplaced    error // if not nil, the backup is written, but counts as failed
 
 	// The flags for pruning.
 	policy archive.Policy
@@ -63,7 +65,7 @@ definition and the checksums.
 With --all, omit the guest: all protected guests that have disks are backed up, one after another.
 
 With --once-per, several hosts can run the same command, with the same directory path. One of them backs up each guest,
-preferably the host with its replica. The others wait, and take over if it fails. Periods start at midnight. Without
+preferably the host with its earlier backups or its replica. The others wait, and take over if it fails. Periods start at midnight. Without
 --all, the host that made the period's backup can repeat it. "hamgr status GUEST" shows where the newest backup is.
 
 A failed backup raises an alarm, which the next successful backup clears.`
@@ -164,6 +166,9 @@ func (j *backupJob) subcommand(
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if !isPlainBackup(args) {
 			j.guest, j.dir = args[0], args[1]
+			if c.Name() != "restore" { // It warns by itself.
+				j.warnIfOutdated(c.Context())
+			}
 			return run(c)
 		}
 		err := j.runBackupCommand(c, append([]string{c.Name()}, args...))
@@ -273,6 +278,19 @@ func (j *backupJob) backups() (archive.Listing, error) {
 		return l, j.noBackups()
 	}
 	return l, err
+}
+
+// warnIfOutdated warns if the directory has backups of the guest, but the cluster knows a newer one elsewhere.
+func (j *backupJob) warnIfOutdated(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	status, _ := j.Client().Status(ctx) // These commands also work without a cluster.
+	p, _ := status.Guest(j.guest)
+	newest := p.Backups.Newest
+	if last, err := archive.Last(j.dir, j.guest, false); err == nil && newest.Path != "" && last.Name() < filepath.Base(newest.Path) {
+		j.warn("%s has only older backups of %s here, which no other host prunes; the newest is %s on %s",
+			j.dir, j.guest, newest.Path, newest.Node)
+	}
 }
 
 // singleBackup opens the directory as one backup. single is false if it has no manifest.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -36,6 +39,7 @@ type backupRun struct {
 	cmd     *cobra.Command
 	cluster *client.Client
 	claim   apiv1.BackupClaimRequest // the fields that are the same for all guests
+	status  apiv1.Status             // at the start
 	slot    chan struct{}            // held while writing a backup or printing
 }
 
@@ -51,11 +55,9 @@ type backupOutcome struct {
 
 // periodStart returns the start of the period that contains now. Periods are counted from midnight in now's time zone.
 func periodStart(now time.Time, period time.Duration) time.Time {
-	midnight := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, now.Location())
-	if period == day { // The day on which summer time ends is longer.
-		return midnight
-	}
-	return midnight.Add(now.Sub(midnight).Truncate(period))
+	hour, minute, second := now.Clock() // The wall clock counts, because a day can have 23 or 25 hours.
+	start := time.Duration((hour*60+minute)*60+second) * time.Second
+	return time.Date(now.Year(), now.Month(), now.Day(), 0, 0, int(start.Truncate(period).Seconds()), 0, now.Location())
 }
 
 func (j *backupJob) runScheduled(cmd *cobra.Command) error {
@@ -69,11 +71,12 @@ func (j *backupJob) runScheduled(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	r.status = status
 	r.claim = apiv1.BackupClaimRequest{
 		Node: status.Node, Dir: dir, Run: began, Since: periodStart(began, j.oncePer), Repeat: !j.all,
 	}
 	if j.all {
-		return r.backUpAll(status)
+		return r.backUpAll()
 	}
 	o := r.backUp(j.guest)
 	if o.Backup == nil && o.err == nil {
@@ -83,7 +86,8 @@ func (j *backupJob) runScheduled(cmd *cobra.Command) error {
 }
 
 // backUpAll backs up all protected guests that have disks. A failure does not affect the other guests.
-func (r *backupRun) backUpAll(status apiv1.Status) error {
+func (r *backupRun) backUpAll() error {
+	status := r.status
 	if status.Index == 0 || status.Stale != nil {
 		return apiv1.Failure(apiv1.CodeUnreachable, "check hamgr status, and try again",
 			"%s does not have the cluster's current list of guests", status.Node)
@@ -137,20 +141,22 @@ func (o backupOutcome) describe(w io.Writer) {
 func (r *backupRun) backUp(guest string) (o backupOutcome) {
 	ctx := r.cmd.Context()
 	o.Domain = guest
-	defer func() { r.endClaim(guest, o.Backup != nil) }()
+	defer func() { r.endClaim(guest, o.Backup != nil && !errors.Is(o.err, errMisplaced)) }()
+	j := *r.job
+	j.guest = guest
 	var queued time.Time // since when the guest has waited for other guests of this host
 	for announced := ""; ; {
 		turn, err := r.ask(ctx, guest)
-		if err != nil {
-			o.err = err
+		if err == nil && !turn.Granted && !turn.Skip && time.Since(r.claim.Run) > maxTurnWait {
+			err = fmt.Errorf("%s was not backed up within %v: %s", guest, maxTurnWait, turn.Reason)
+		}
+		if o.err = err; err != nil {
+			j.report(r.cmd, "", err)
 			return o
 		}
 		if turn.Skip {
+			j.warnIfOutdated(ctx)
 			o.Skipped = turn.Reason
-			return o
-		}
-		if !turn.Granted && time.Since(r.claim.Run) > maxTurnWait {
-			o.err = fmt.Errorf("%s was not backed up within %v: %s", guest, maxTurnWait, turn.Reason)
 			return o
 		}
 		if !turn.Granted || queued.IsZero() {
@@ -168,7 +174,7 @@ func (r *backupRun) backUp(guest string) (o backupOutcome) {
 		select {
 		case slot <- struct{}{}:
 			if turn.Granted {
-				o.Backup, o.err = r.write(guest, again)
+				o.Backup, o.err = r.write(&j, again)
 				<-r.slot
 				return o
 			}
@@ -193,19 +199,31 @@ func (r *backupRun) awaitSlot(ctx context.Context) {
 }
 
 // write backs up a guest, and renews its claim meanwhile.
-func (r *backupRun) write(guest string, renewEvery time.Duration) (*backupResult, error) {
+func (r *backupRun) write(j *backupJob, renewEvery time.Duration) (*backupResult, error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(r.cmd.Context(), maxClaimHold)
 	defer cancel()
 	wg.Go(func() {
 		for wait.Sleep(ctx, renewEvery) == nil {
-			_, _ = r.ask(ctx, guest) // If the claim expires, the worst result is a second backup.
+			_, _ = r.ask(ctx, j.guest) // If the claim expires, the worst result is a second backup.
 		}
 	})
-	j := *r.job
-	j.guest = guest
+	if newest, lacks := r.newest(j.guest); lacks && newest.Node == r.claim.Node {
+		j.misplaced = fmt.Errorf("%s was backed up, but %w %s; mount its file system, or run hamgr backup %s %s if you have deleted it",
+			j.guest, errMisplaced, newest.Path, shell.Arg(j.guest), shell.Arg(r.claim.Dir))
+	}
 	return j.createAndPrune(r.cmd)
+}
+
+// errMisplaced means that a backup has probably landed beside a share that is not mounted. Another host then repeats it.
+var errMisplaced = errors.New("this host no longer finds the previous backup")
+
+// newest returns where the guest's newest backup is, and whether the directory should have it, but lacks it on this host.
+func (r *backupRun) newest(guest string) (place core.BackupPlace, lacks bool) {
+	p, _ := r.status.Guest(guest) // An unprotected guest has no known backup.
+	_, err := os.Stat(p.Backups.Newest.Path)
+	return p.Backups.Newest, filepath.Dir(p.Backups.Newest.Path) == r.claim.Dir && errors.Is(err, fs.ErrNotExist)
 }
 
 // ask requests or renews the claim to a guest's backup.
@@ -218,7 +236,11 @@ func (r *backupRun) ask(ctx context.Context, guest string) (apiv1.BackupTurn, er
 	defer cancel()
 	q := r.claim
 	q.WaitedS = int64(time.Since(q.Run).Seconds())
+	_, q.LacksNewest = r.newest(guest)
 	turn, err := r.cluster.ClaimBackup(ctx, guest, q)
+	if e, ok := errors.AsType[*apiv1.Error](err); ok && (e.Code == apiv1.CodeUnreachable || e.Code == apiv1.CodeUnknown) {
+		return apiv1.BackupTurn{Reason: e.Message, AgainMS: 2000}, nil // The cluster may be electing a leader.
+	}
 	// During an upgrade, a second backup is better than none. If it is the guest that was not found, the backup says so.
 	if err != nil && (errors.Is(err, core.ErrOlderHost) || apiv1.AsError(err).Code == apiv1.CodeNotFound) {
 		return unconditional, nil

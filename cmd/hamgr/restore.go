@@ -99,6 +99,7 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		defer stop()
 		cmd.SetContext(ctx)
 	}
+	j.warnIfOutdated(cmd.Context())
 	b, err := j.chooseBackup()
 	if err != nil {
 		return err

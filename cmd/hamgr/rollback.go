@@ -205,7 +205,7 @@ func (r *rollback) abort(ctx context.Context) {
 	}
 	cleanup, cancel := cleanupContext(ctx)
 	defer cancel()
-	_ = r.CancelStop(cleanup, r.guest) // This fails if the guest has stopped.
+	_, _ = r.Client().CancelPower(cleanup, r.guest) // This fails if the guest has stopped.
 	if p, _, err := r.locate(ctx); err == nil && p.Phase == core.Off && r.StartGuest(ctx, r.guest, r.timeout) == nil {
 		r.warn("%s was started again with its current disks", r.guest)
 		return

@@ -3,13 +3,10 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -65,21 +62,5 @@ func (a *Agent) recordOffGuests(before, now core.State) {
 		if isNew && p.Phase == core.Off && p.Primary == a.node.Name {
 			a.node.Notes.Alone(p)
 		}
-	}
-}
-
-// describeOff adds to d what the definition of a guest that is off shows. Anything that needs a running QEMU is checked
-// when the guest starts.
-func describeOff(i virt.Info, d *apiv1.DomainInfo) {
-	for _, disk := range guestxml.WritableDisks(i.Domain) {
-		d.Disks = true
-		if disk.Source != nil && disk.Source.Network != nil {
-			d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, disk.Source.Network.Protocol))
-			d.OnlyCopied = true
-		}
-	}
-	d.WhenOff = &apiv1.OffProblems{
-		Problems: guestxml.AdmissionProblems(i.XML, i.Domain),
-		ForBoot:  guestxml.BootAdmissionProblems(i.XML, i.Domain),
 	}
 }

@@ -42,7 +42,7 @@ type Notice struct {
 // severities are those of the types.
 var severities = func() map[string]string {
 	out := map[string]string{HostDown: "CRITICAL", Network: "MAJOR", Needed: "MAJOR", Room: "MINOR", Away: "MAJOR", Problem: "MINOR", Test: "INDETERMINATE"}
-	out[Quorum], out[Waiting], out[StaleShare] = "CRITICAL", "MAJOR", "MINOR"
+	out[Quorum], out[Waiting], out[StaleShare], out[Seed], out[StartFailed] = "CRITICAL", "MAJOR", "MINOR", "WARNING", "MAJOR"
 	for _, f := range forms {
 		if f.severity != "CLEARED" {
 			out[f.typ] = f.severity
@@ -234,6 +234,12 @@ const (
 	// The guest's images on shared storage lack its writes, and so do the backups and snapshots of the storage server.
 	// Action: Run `hamgr backup GUEST DIRECTORY --nightly` with a directory on that server.
 	StaleShare = "hamgr.guest.stale-share"
+	// A drain or a move waits, because the guest's disks could not be seeded for a minute. The guest is still protected.
+	// Action: Fix the cause, or repeat the command with `--no-seed`.
+	Seed = "hamgr.protection.seed"
+	// The guest is off, because it failed to start or to come back from a reboot.
+	// Action: Fix the cause, then run `hamgr start GUEST`.
+	StartFailed = "hamgr.guest.start-failed"
 	// An operator ran `hamgr alarm test`.
 	// Action: No action is needed.
 	Test = "hamgr.test"

@@ -20,6 +20,8 @@ const (
 	rebootedAfter = 15 * time.Minute
 	// waitingAfter is how long a guest may be down and wait for another guest before an alarm is raised.
 	waitingAfter = 10 * time.Second
+	// stuckAfter is how long a seed may fail, and a guest that was started may lack a backup host.
+	stuckAfter = time.Minute
 )
 
 // typeOf has the alarm type for each kind of problem that the leader raises an alarm for. The lack of a leader is
@@ -30,7 +32,7 @@ var typeOf = map[problem.Kind]string{
 	problem.Lost: Lost, problem.Waiting: Waiting, problem.Solo: Solo, problem.Syncing: Solo, problem.Recovering: Solo,
 	problem.Diverged: Diverged, problem.Duplicate: Copy, problem.OlderDisks: OlderDisks, problem.Degraded: Degraded,
 	problem.ProbeFailed: Service, problem.Rehearsal: Rehearsal, problem.Mismatch: Mismatch, problem.Backup: Backup,
-	problem.Together: Together, problem.StaleShare: StaleShare,
+	problem.Together: Together, problem.StaleShare: StaleShare, problem.SeedFailed: Seed, problem.StartFailed: StartFailed,
 }
 
 // notices returns the alarms for the cluster's problems, by ID.
@@ -42,7 +44,8 @@ func notices(s core.State, f problem.Facts) map[string]Notice {
 			Type: typeOf[p.Kind], Stage: Begins, Host: p.Host, Guest: p.Guest, Cause: p.Cause, Index: s.Index,
 			Generation: cmp.Or(guest.Generation, s.Ended[p.Guest].Generation),
 		}
-		if n.Type == "" || n.Type == Solo && !guest.OutputFenced { // the guest has never had a replica
+		stuck := guest.WasOff && (guest.Refusals > 0 || guest.Phase == core.Solo && f.Now.Sub(guest.Since) > stuckAfter)
+		if n.Type == "" || n.Type == Solo && !guest.OutputFenced && !stuck { // it has had no replica since its start
 			continue
 		}
 		switch n.Type {
@@ -137,6 +140,8 @@ func delay(n Notice, s core.State) time.Duration {
 	switch {
 	case n.Type == Needed, n.Type == Room:
 		return neededAfter
+	case n.Type == Seed:
+		return stuckAfter
 	case n.Type == Waiting:
 		return waitingAfter
 	case n.Type == Away && s.Nodes[n.Host].Leaving:

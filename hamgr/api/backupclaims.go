@@ -23,6 +23,8 @@ const (
 	// knownTimerHeadStart applies instead if that host made the previous backup. It exceeds the timer's random delay.
 	knownTimerHeadStart = 65 * time.Minute
 
+	// maxClockSkew tells a claim from another host's clock from one that was made while a clock was wrong.
+	maxClockSkew  = time.Hour
 	maxPathLength = 4096
 )
 
@@ -50,6 +52,7 @@ func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, 
 		replica = ""
 	}
 	last := p.Backups.Claim
+	q.LacksNewest = q.LacksNewest && s.stateOf(last.Node) == alive
 	next := core.BackupClaim{
 		Serial: last.Serial + 1, Node: q.Node, Dir: q.Dir, Run: q.Run.UTC(), Running: !q.End, Done: q.End && q.Written,
 	}
@@ -79,10 +82,12 @@ func backupTurn(last core.BackupClaim, q apiv1.BackupClaimRequest, replica strin
 	}
 	granted := apiv1.BackupTurn{Granted: true, AgainMS: claimRenewal.Milliseconds()}
 	own := last.Node == q.Node && last.Run.Equal(q.Run)
-	attempted := last.Dir == q.Dir && !last.Run.Before(q.Since) // in this period
+	attempted := last.Dir == q.Dir && !last.Run.Before(q.Since) && last.Run.Sub(now) < maxClockSkew // in this period
 	repeats := q.Repeat && last.Node == q.Node
-	headStart := replicaHeadStart
+	headStart, first := replicaHeadStart, replica+" has its replica"
 	switch {
+	case !attempted && q.LacksNewest && last.Done && last.Dir == q.Dir && last.Node != q.Node: // Keep the backups on one host.
+		headStart, first = knownTimerHeadStart, last.Node+" has its earlier backups"
 	case attempted || replica == "" || replica == q.Node:
 		headStart = 0
 	case last.Node == replica && last.Dir == q.Dir:
@@ -100,7 +105,7 @@ func backupTurn(last core.BackupClaim, q apiv1.BackupClaimRequest, replica strin
 			Skip: true, Reason: fmt.Sprintf("%s backed it up at %s", last.Node, last.Renewed.UTC().Format(time.RFC3339)),
 		}
 	case q.WaitedS < int64(headStart.Seconds()):
-		return wait("%s has its replica, and gets the first chance", replica)
+		return wait("%s, and gets the first chance", first)
 	}
 	return granted
 }

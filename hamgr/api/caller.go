@@ -72,7 +72,7 @@ func authorizeUser(w http.ResponseWriter, r *http.Request, rt route) error {
 		r.Header.Set(apiv1.OrderedBy, c.name)
 		r.Header.Del(apiv1.Forwarded)
 	}
-	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead || c.role == apiv1.Viewer {
 		r.Body = http.MaxBytesReader(w, r.Body, maxReadOnlyBody)
 	}
 	return nil

@@ -18,7 +18,7 @@ func (s *Server) checkCapacity(ctx context.Context, st core.State, p core.Protec
 			s.askCandidates(ctx, st, other)
 		}
 	})
-	shortages := inWordsEach(core.NewShortagesOnHosts(st, v, p))
+	shortages := texts(core.NewShortagesOnHosts(st, v, p))
 	if len(shortages) == 0 {
 		return nil
 	}

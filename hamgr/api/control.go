@@ -8,11 +8,12 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// This file passes requests to stop or reboot a guest, to grow a disk, and for the console to the guest's host.
+// This file passes requests to stop, reboot or tune a guest, and for its disks and its console, to the guest's host.
 
 // runningGuest returns the protection in the request's path, if the guest is running and its host is new enough.
 func (s *Server) runningGuest(r *http.Request) (core.Protection, error) {
@@ -109,4 +110,67 @@ func (s *Server) grow(r *http.Request, q apiv1.GrowRequest) (any, error) {
 			"QEMU cannot resize a disk of %s while it is %s", p.Domain, p.Phase)
 	}
 	return s.host(p.Primary).Grow(r.Context(), p.Domain, s.user(r), q)
+}
+
+// trialsTimeout leaves hamgr tune time to start QEMU several times. Clients wait a little longer.
+const trialsTimeout = 40 * time.Second
+
+// disks returns the files that a guest last ran from. changeDisks chooses those for its next start.
+func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
+	return s.disksWithCopies(r)
+}
+
+func (s *Server) changeDisks(r *http.Request, q apiv1.DisksRequest) (any, error) {
+	return s.guestDisks(r, &q)
+}
+
+func (s *Server) guestDisks(r *http.Request, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
+	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.GuestDisks, error) {
+		return h.Disks(ctx, name, q)
+	})
+}
+
+func (s *Server) moveDisks(r *http.Request, q apiv1.DiskMoveRequest) (any, error) {
+	if q.Disk+q.Format != "" && s.Cluster.State().Level() < core.Since["Request.only_disk"] {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first", "older nodes would ignore the disk and the format")
+	}
+	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.DiskMove, error) {
+		return h.MoveDisks(ctx, name, q)
+	})
+}
+
+// tuning lists the changes that would shorten a guest's pauses.
+func (s *Server) tuning(r *http.Request, _ json.RawMessage) (any, error) {
+	return s.guestTuning(r, nil)
+}
+
+// tune applies those changes to the guest's definition, or reverts them.
+func (s *Server) tune(r *http.Request, q apiv1.TuneRequest) (any, error) {
+	if q.CPU && s.Cluster.State().Level() < core.Since["Request.cpu"] { // An older host would tune the devices instead.
+		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first", "older nodes cannot tune the CPU")
+	}
+	return s.guestTuning(r, &q)
+}
+
+func (s *Server) guestTuning(r *http.Request, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
+	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.Tuning, error) {
+		return h.Tune(ctx, name, q)
+	})
+}
+
+// onItsHost calls ask with the host that has the guest in the request's path. With ?here, that is this host.
+func onItsHost[A any](s *Server, r *http.Request, ask func(context.Context, hosts.Host, string) (A, error)) (A, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), trialsTimeout)
+	defer cancel()
+	name, node := r.PathValue("domain"), s.Node
+	if !r.URL.Query().Has("here") {
+		st, err := s.caughtUp(ctx)
+		if err == nil {
+			node, err = s.hostOf(ctx, st, name)
+		}
+		if err != nil {
+			return *new(A), err
+		}
+	}
+	return ask(ctx, s.host(node), name)
 }

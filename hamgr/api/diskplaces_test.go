@@ -27,7 +27,7 @@ func TestDescribePlace(t *testing.T) {
 		{apiv1.DiskPlace{Pool: "ssd", PassedOver: "it is full", Warning: true}, core.Origin{}, "not in pool ssd (it is full)", true},
 		{apiv1.DiskPlace{Overlay: true, Dir: "/disks"}, core.Origin{Path: "/nas/a", Format: "qcow2"}, "overlay in /disks", false},
 	} {
-		got := differencesIn("", apiv1.DomainInfo{Differences: []apiv1.Difference{describePlace(p, c.place, c.own)}})
+		got := (&admission{info: apiv1.DomainInfo{Differences: []apiv1.Difference{describePlace(p, c.place, c.own)}}}).differences(t.Context())
 		if len(got) != 1 || !strings.HasSuffix(got[0].Effect, c.want) || got[0].Warning != c.warning {
 			t.Errorf("got %+v, want %q and the warning %t", got, c.want, c.warning)
 		}

@@ -311,6 +311,7 @@ type fakeAgent struct {
 	stats   func() map[string]apiv1.Stats
 	room    *apiv1.Room
 	places  []apiv1.DiskPlace
+	preview apiv1.MovePreview
 	guests  []apiv1.HostGuest
 	hour    *history.Hour
 	seen    []core.GuestReport
@@ -474,6 +475,10 @@ func (a *fakeAgent) Room() *apiv1.Room { return a.room }
 
 func (a *fakeAgent) Places(context.Context, string, string, []apiv1.Disk) ([]apiv1.DiskPlace, error) {
 	return a.places, a.broken
+}
+
+func (a *fakeAgent) PreviewMove(context.Context, string, string) (apiv1.MovePreview, error) {
+	return a.preview, a.broken
 }
 
 func (a *fakeAgent) History(domain string) apiv1.History {

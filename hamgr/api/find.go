@@ -2,11 +2,9 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -18,14 +16,16 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// othersTime is what the other nodes get to answer once one has said the domain runs
-// there: enough to see it running twice, without waiting for a node that hangs.
+// This file finds the host of a guest.
+
+// othersTime is how long the other hosts may take to respond once one has reported the guest as running. That is enough to
+// notice a guest that runs twice, without waiting for a host that hangs.
 const othersTime = time.Second
 
 type found = addon.Found
 
-// find says where a guest runs, and what its host knows of it. Of a protected one the managers know where. For another, all living nodes are
-// asked at once.
+// find returns the host that runs a guest, and that host's description of it. The cluster state has the host of a protected
+// guest. For any other guest, all reachable hosts are asked. The error has the code conflict if the guest is off or runs twice.
 func (s *Server) find(ctx context.Context, st core.State, name string) (string, apiv1.DomainInfo, error) {
 	if st.Index == 0 {
 		return "", apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeUnreachable, "try again in a moment",
@@ -48,7 +48,7 @@ func (s *Server) find(ctx context.Context, st core.State, name string) (string, 
 			advice = "run " + apiv1.Wake(name, f.Info.State) + " on that host"
 		case isCode(f.Err, apiv1.CodeNotFound):
 			without = append(without, f.Node)
-			if e := apiv1.AsError(f.Err); e.Advice != "" { // its host knows where else it is
+			if e := apiv1.AsError(f.Err); e.Advice != "" { // The guest is in a user's private session there.
 				elsewhere = apiv1.Failure(apiv1.CodeNotFound, e.Advice, "%s: %s", f.Node, e.Message)
 			}
 		default:
@@ -86,7 +86,7 @@ func (s *Server) find(ctx context.Context, st core.State, name string) (string, 
 		"no guest named %q on %s", name, strings.Join(without, ", "))
 }
 
-// findProtected asks the host that has a protected guest. Others may have copies of it.
+// findProtected asks only the primary, because other hosts may have replicas with the same name.
 func (s *Server) findProtected(ctx context.Context, p core.Protection, reachable bool) (info apiv1.DomainInfo, err error) {
 	advice := "run hamgr explain " + shell.Arg(p.Domain) + " for details"
 	if !reachable {
@@ -118,14 +118,15 @@ func (s *Server) hostOf(ctx context.Context, st core.State, name string) (string
 	return all[0].Node, nil
 }
 
-// ask has all hosts that can be reached say what they have of a name, in the order of their own. One that is cut short by othersTime has no answer.
+// ask asks all reachable hosts about a guest, and returns their answers sorted by host. It omits a host that exceeds
+// othersTime. skipped describes the hosts that are unreachable.
 func (s *Server) ask(ctx context.Context, st core.State, name string) (all []found, skipped []string) {
 	names, skipped := s.reachableNodes(st)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var index uint64
 	_, protected := st.Protections[name]
-	if e, ok := st.Ended[name]; ok && !protected { // hosts that had it may have copies of it to end
+	if e, ok := st.Ended[name]; ok && !protected { // Its former hosts must first stop their leftover copies.
 		index = e.Index
 	}
 	answers := hosts.Ask(names, func(n string) (found, error) {
@@ -143,179 +144,27 @@ func (s *Server) ask(ctx context.Context, st core.State, name string) (all []fou
 
 func isCode(err error, code string) bool { return err != nil && apiv1.AsError(err).Code == code }
 
-func (s *Server) checkGuest(request context.Context, domain string, measure bool) (any, error) {
-	ctx, cancel := context.WithTimeout(request, preflightTimeout)
-	defer cancel()
-	if domain == "" {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list", "check: the guest's name is empty")
+// findToProtect is like find, but also accepts a guest that is off. In that case every host must have responded,
+// because the guest could be running on one that has not.
+func (s *Server) findToProtect(ctx context.Context, st core.State, name string) (string, apiv1.DomainInfo, error) {
+	node, info, err := s.find(ctx, st, name)
+	if !isCode(err, apiv1.CodeConflict) || !st.Knows(core.ShutDown) {
+		return node, info, err
 	}
-	st, err := s.caughtUp(ctx)
-	if err != nil {
-		return nil, err
+	all, skipped := s.ask(ctx, st, name)
+	all = slices.DeleteFunc(all, func(f found) bool { return isCode(f.Err, apiv1.CodeNotFound) })
+	notKnownOff := func(f found) bool { return f.Err != nil || f.Info.WhenOff == nil }
+	if len(skipped) > 0 || slices.ContainsFunc(all, notKnownOff) {
+		return node, info, err
 	}
-	node, info, err := s.find(ctx, st, domain)
-	if err != nil {
-		return nil, err
+	if last, known := st.Ended[name]; known { // Ignore the definitions that earlier failovers left on other hosts.
+		all = slices.DeleteFunc(all, func(f found) bool { return f.Info.UUID == last.UUID && f.Node != last.Primary })
 	}
-	var rows []apiv1.CheckResult
-	add := func(name string, ok bool, detail, advice string) {
-		rows = append(rows, apiv1.CheckResult{Name: name, OK: ok, Detail: detail, Advice: advice})
+	if len(all) != 1 {
+		return node, info, err
 	}
-	runs, again := "running on "+node, ""
-	var refused error // what protect would say, beside the problems that have a row each
-	p, protected := st.Protections[domain]
-	if protected {
-		runs += ", " + string(p.Phase)
-		if !st.Knows(core.ShutDown) {
-			again = "; then run hamgr protect again, because a shutdown removes the protection"
-		}
-	} else if len(info.Problems) == 0 {
-		var differs []string
-		if p, differs, refused = s.wouldProtect(ctx, st, domain, node, info); refused == nil {
-			runs += ", can be replicated to " + p.Backup
-			info.Warnings = slices.Concat(info.Warnings, slices.DeleteFunc(differs, func(d string) bool { return !lacksESP(d) }))
-		}
+	if _, _, member := st.MemberOf(all[0].Info.UUID); member {
+		return node, info, err
 	}
-	add(apiv1.GuestRow(domain), true, runs, "")
-	if refused != nil {
-		e := apiv1.AsError(refused)
-		add("protection", false, e.Message, e.Advice)
-	}
-	for _, text := range info.Problems {
-		what, do := halves(text)
-		add("protection", false, what, do)
-	}
-	if info.OnlyCopied && refused == nil {
-		add("disks", true, "QEMU accesses these disks over the network: "+strings.Join(info.SharedDisks, ", "),
-			"use hamgr protect --copy-shared to replicate them to local storage on the backup host")
-	}
-	if len(info.OwnNetworks) > 0 {
-		add("network", true, "a failover drops connections through the libvirt network "+strings.Join(info.OwnNetworks, ", "),
-			"attach the guest to a bridge to keep them")
-	}
-	for _, text := range inputWarnings(p, info.Warnings) {
-		what, do := halves(text)
-		add("protection", true, what, do)
-	}
-	info.Differences = append(info.Differences, s.diskDifferences(ctx, st, p, info)...)
-	rows = append(rows, differenceRows(p.Mode, info)...)
-	for _, d := range info.SlowDevices {
-		add(d.Name, true, d.Cost, d.Better)
-	}
-	if len(info.SlowDevices) > 0 {
-		if t, err := s.host(node).Tune(ctx, domain, nil); err == nil && t.Gain != "" {
-			add("pauses", true, t.Gain, "run hamgr tune "+shell.Arg(domain)+" to preview the changes")
-		}
-	}
-	if info.SlowDevices == nil {
-		add("checkpoints", true, "hamgr on "+node+" is too old to detect slow devices", "upgrade hamgr on "+node)
-	}
-	if len(info.Problems)+len(info.SlowDevices) > 0 {
-		add("definition", true,
-			"changes made with virsh edit "+shell.Arg(domain)+" on "+node+" take effect at the next start",
-			"after editing, shut the guest down and start it"+again)
-	}
-	if measure && !protected && refused == nil && p.Backup != "" {
-		rows = append(rows, s.predictOverhead(request, node, p)...)
-	}
-	return rows, nil
-}
-
-// wouldProtect asks all that protect asks, and changes nothing.
-func (s *Server) wouldProtect(ctx context.Context, st core.State, domain, node string, info apiv1.DomainInfo) (
-	p core.Protection, differs []string, err error,
-) {
-	q := apiv1.ProtectRequest{Domain: domain}
-	p, err = s.order(q, st)
-	if err == nil {
-		differs, err = s.place(ctx, st, q, node, info, &p)
-	}
-	return p, differs, err
-}
-
-func lacksESP(warning string) bool { return strings.HasPrefix(warning, apiv1.NoESPWarning) }
-
-// inputWarnings keeps one warning about missing ESP support if the guest's incoming packets are copied, and none if
-// they are not. All other warnings are kept.
-func inputWarnings(p core.Protection, warnings []string) (kept []string) {
-	wanted := p.Input && p.Mode != core.ModeRestart
-	for _, w := range warnings {
-		if !lacksESP(w) || wanted && !slices.ContainsFunc(kept, lacksESP) {
-			kept = append(kept, w)
-		}
-	}
-	return kept
-}
-
-// halves are what is wrong and what to do, which a text of DomainInfo has after a semicolon, or else a colon.
-func halves(text string) (what, do string) {
-	for _, sign := range []string{"; ", ": "} {
-		if at := strings.LastIndex(text, sign); at >= 0 {
-			return text[:at], text[at+len(sign):]
-		}
-	}
-	return text, "see hamgr protect --help"
-}
-
-// trialsTimeout leaves hamgr tune time to start QEMU several times. Clients wait a little longer.
-const trialsTimeout = 40 * time.Second
-
-// disks says from which files a guest ran last, and changeDisks from which it is started next.
-func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
-	return s.disksWithCopies(r)
-}
-
-func (s *Server) changeDisks(r *http.Request, q apiv1.DisksRequest) (any, error) {
-	return s.guestDisks(r, &q)
-}
-
-func (s *Server) guestDisks(r *http.Request, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
-	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.GuestDisks, error) {
-		return h.Disks(ctx, name, q)
-	})
-}
-
-func (s *Server) moveDisks(r *http.Request, q apiv1.DiskMoveRequest) (any, error) {
-	if q.Disk+q.Format != "" && s.Cluster.State().Level() < core.Since["Request.only_disk"] {
-		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first", "older nodes would ignore the disk and the format")
-	}
-	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.DiskMove, error) {
-		return h.MoveDisks(ctx, name, q)
-	})
-}
-
-// tuning lists the changes that would shorten a guest's pauses.
-func (s *Server) tuning(r *http.Request, _ json.RawMessage) (any, error) {
-	return s.guestTuning(r, nil)
-}
-
-// tune applies those changes to the guest's definition, or reverts them.
-func (s *Server) tune(r *http.Request, q apiv1.TuneRequest) (any, error) {
-	if q.CPU && s.Cluster.State().Level() < core.Since["Request.cpu"] { // An older host would tune the devices instead.
-		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first", "older nodes cannot tune the CPU")
-	}
-	return s.guestTuning(r, &q)
-}
-
-func (s *Server) guestTuning(r *http.Request, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
-	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.Tuning, error) {
-		return h.Tune(ctx, name, q)
-	})
-}
-
-// onItsHost calls ask with the host that has the guest in the request's path. With ?here, that is this host.
-func onItsHost[A any](s *Server, r *http.Request, ask func(context.Context, hosts.Host, string) (A, error)) (A, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), trialsTimeout)
-	defer cancel()
-	name, node := r.PathValue("domain"), s.Node
-	if !r.URL.Query().Has("here") {
-		st, err := s.caughtUp(ctx)
-		if err == nil {
-			node, err = s.hostOf(ctx, st, name)
-		}
-		if err != nil {
-			return *new(A), err
-		}
-	}
-	return ask(ctx, s.host(node), name)
+	return all[0].Node, all[0].Info, nil
 }

@@ -98,6 +98,7 @@ func (s *Server) knownTo(ctx context.Context, leader string, in json.RawMessage)
 	if json.Unmarshal(options["probe"], &probe) == nil {
 		maps.Copy(options, probe)
 	}
+	delete(options, "no_seed") // An older leader never seeds.
 	needed := 1
 	for name := range options {
 		needed = max(needed, core.Since["Request."+name])

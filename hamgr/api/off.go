@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -15,31 +14,6 @@ import (
 
 // This file handles requests about guests that are shut down. Such a guest stays protected, in the phase core.Off. Its
 // spare (core.Spare) is the replica of its disks that remains on the backup host.
-
-// findToProtect is like find, but also accepts a guest that is off. In that case every host must have responded,
-// because the guest could be running on one that has not.
-func (s *Server) findToProtect(ctx context.Context, st core.State, name string) (string, apiv1.DomainInfo, error) {
-	node, info, err := s.find(ctx, st, name)
-	if !isCode(err, apiv1.CodeConflict) || !st.Knows(core.ShutDown) {
-		return node, info, err
-	}
-	all, skipped := s.ask(ctx, st, name)
-	all = slices.DeleteFunc(all, func(f found) bool { return isCode(f.Err, apiv1.CodeNotFound) })
-	notKnownOff := func(f found) bool { return f.Err != nil || f.Info.WhenOff == nil }
-	if len(skipped) > 0 || slices.ContainsFunc(all, notKnownOff) {
-		return node, info, err
-	}
-	if last, known := st.Ended[name]; known { // Ignore the definitions that earlier failovers left on other hosts.
-		all = slices.DeleteFunc(all, func(f found) bool { return f.Info.UUID == last.UUID && f.Node != last.Primary })
-	}
-	if len(all) != 1 {
-		return node, info, err
-	}
-	if _, _, member := st.MemberOf(all[0].Info.UUID); member {
-		return node, info, err
-	}
-	return all[0].Node, all[0].Info, nil
-}
 
 // assignmentTimeout limits the wait until a guest that has just started has a backup host.
 const assignmentTimeout = 8 * time.Second
@@ -53,8 +27,8 @@ func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Pr
 	otherBackup := q.Backup != "" && q.Backup != p.Pinned && (p.Pinned == "" || q.Backup != p.Primary)
 	otherCopy := q.CopyShared && !p.CopyShared
 	if otherInput || otherBackup || otherCopy || p.Phase == core.Lost {
-		// These cannot be changed in place. order returns the error for a guest that is already protected.
-		_, err := s.order(q, s.Cluster.State())
+		// These cannot be changed in place. policyOf returns the error for a guest that is already protected.
+		_, err := s.policyOf(q, s.Cluster.State())
 		return nil, err
 	}
 	if err := s.acceptOlderDisks(r, p, q.LoseNewer); err != nil {

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,39 +10,11 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/hosts"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // candidatesTimeout limits the wait for hosts to say whether they can take a guest. A libvirt daemon that has just
 // started may need a few seconds.
 const candidatesTimeout = 8 * time.Second
-
-// chooseBackup selects the backup host for a guest that is about to be protected. The warnings list configuration that
-// differs on that host.
-func (s *Server) chooseBackup(
-	ctx context.Context, st core.State, p core.Protection,
-) (backup string, warnings []string, err error) {
-	if err := checkPinned(st, p); err != nil {
-		return "", nil, err
-	}
-	backup, why := s.bestBackup(ctx, st, p)
-	if backup == "" {
-		return "", nil, apiv1.Failure(apiv1.CodeRefused,
-			"fix one of these problems, then run hamgr protect "+shell.Arg(p.Domain)+" again",
-			"no backup host for %s: %s", p.Domain, why)
-	}
-	if needs, err := hosts.Wanted(ctx, s.host(p.Primary), st, p); err == nil {
-		differs, _ := s.host(backup).Differences(ctx, needs) // The host has just accepted the guest.
-		for _, what := range differs {
-			warnings = append(warnings, fmt.Sprintf("%s %s; copy it if %s needs it", backup, what, p.Domain))
-		}
-	}
-	for _, d := range s.bridgesDiffer(ctx, st, p, backup) {
-		warnings = append(warnings, d.Node+" "+d.Why)
-	}
-	return backup, warnings, nil
-}
 
 // bestBackup asks the candidates and applies the leader's placement rules. It ignores heartbeats, because a host that
 // responds is alive and has checked its own free memory. If no host can take the replica, backup is empty.

@@ -38,17 +38,11 @@ func (s *Server) checkProtectStep(
 ) (any, error) {
 	after := q.After
 	q.After = nil // earlier steps may protect these guests; the caller has checked the names
-	p, err := s.order(q, st)
+	a, err := s.admit(ctx, st, q)
 	if err != nil {
 		return nil, err
 	}
-	node, info, err := s.findToProtect(ctx, st, q.Domain)
-	if err == nil {
-		_, err = s.place(ctx, st, q, node, info, &p)
-	}
-	if err != nil {
-		return nil, err
-	}
+	p := a.p
 	p.After = after
 	if err := st.Understood(core.Command{Kind: core.Protect, Protection: &p}); err != nil {
 		return nil, olderHost(err)

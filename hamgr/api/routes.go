@@ -46,6 +46,8 @@ func (s *Server) routes() []route {
 			"[]Alarm: List the active alarms."},
 		{"GET /v1/if-dead", apiv1.Viewer, s.orStale(s.ifDead, s.noForecast),
 			"[]core.HostDeath: Predict how the failure of each host would affect its guests."},
+		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(taking(s.plan)),
+			"Work -> []core.GuestPlan: Predict what a drain, a move or a balance would do to each guest. Nothing is changed."},
 		{"GET /v1/history", apiv1.Viewer, answer(s.history),
 			"History: Get the last hour of measurements, for all guests combined. ?domain=NAME: Return only this " +
 				"guest."},
@@ -107,6 +109,8 @@ func (s *Server) routes() []route {
 		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(onGuest(s.protection, s.failover)),
 			"FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the " +
 				"destination the guest's preferred host."},
+		{"DELETE /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(onGuest(s.protection, s.cancelMove)),
+			"core.Protection: Cancel a move that is still copying the guest to its destination."},
 		{"POST /v1/protections/{domain}/stop", apiv1.Operator, s.afterCatchUp(s.power(false)),
 			"PowerRequest -> core.Protection: Shut a guest down. The shutdown continues in the background."},
 		{"POST /v1/protections/{domain}/reboot", apiv1.Operator, s.afterCatchUp(s.power(true)),

@@ -57,8 +57,3 @@ func (s *Server) waitsForDependency(p core.Protection) bool {
 	}
 	return core.Waits(s.Cluster.State(), s.View())[p.Domain].For != ""
 }
-
-// startWaiting fails a guest over without waiting for its dependencies. Its primary is dead and cannot hand it over.
-func (s *Server) startWaiting(r *http.Request, p core.Protection) (any, error) {
-	return s.ordered(r, core.Command{Kind: core.FailOver, Domain: p.Domain, Generation: p.Generation})
-}

@@ -13,6 +13,8 @@ type BackupClaimRequest struct {
 	Since time.Time `json:"since"`
 	// Repeat asks for another backup in the same period, if Node made the previous one.
 	Repeat bool `json:"repeat,omitempty"`
+	// LacksNewest means that Dir on Node does not contain the guest's newest backup. The host that made it goes first then.
+	LacksNewest bool `json:"lacks_newest,omitempty"`
 	// WaitedS is how many seconds the command has been running.
 	WaitedS int64 `json:"waited_s,omitempty"`
 	// End gives up the claim. Written then says whether the backup exists.

@@ -18,6 +18,8 @@ type Drained struct {
 	Seeds []string `json:"seeds,omitempty"` // the progress of the seeds that the drain waits for
 	// Stopped describes the guests that are off or lost, and have disks on the host. A drain does not move those.
 	Stopped []string `json:"stopped,omitempty"`
+	// InService is set if the host is not drained, for example because the drain was cancelled.
+	InService bool `json:"in_service,omitempty"`
 	// Stuck is set if nothing has been able to move for StuckAfter. It is only set for a request that waits for a host
 	// which is shutting down.
 	Stuck bool           `json:"stuck,omitempty"`
@@ -43,8 +45,8 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 		}
 		d := Drained{Node: node, Empty: len(left) == 0, Left: append([]string{}, left...)}
 		i := slices.IndexFunc(s.Nodes, func(n NodeStatus) bool { return n.Name == node })
-		if i >= 0 && len(s.Nodes[i].Stays) > 0 {
-			d.Stays = s.Nodes[i].Stays
+		if i >= 0 {
+			d.Stays, d.InService = s.Nodes[i].Stays, s.Nodes[i].Usable()
 		}
 		d.Stopped = s.StoppedOn(node)
 		var steps []int
@@ -53,7 +55,7 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 				d.Seeds, steps = append(d.Seeds, p.Domain+": "+p.Seeding()), append(steps, p.seedStep())
 			}
 		}
-		d.AsOf = digest(left, d.Stays, d.Stopped, steps)
+		d.AsOf = digest(left, d.InService, d.Stays, d.Stopped, steps)
 		d.Stuck = blocked.atLeast(StuckAfter, stops && !d.Empty && !moves)
 		if d.Stuck {
 			d.AsOf = "stuck"

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -94,6 +95,9 @@ type DomainInfo struct {
 	ForBoot     []string          `json:"problems_for_restart"`   // the same for mode restart; nil from older hosts
 	Warnings    []string          `json:"warnings,omitempty"`     // drawbacks that do not prevent protection
 
+	// Findings has Problems, ForBoot and Warnings in structured form, or WhenOff if that is set. It is nil from older hosts.
+	Findings *GuestFindings `json:"findings,omitempty"`
+
 	Origins map[string]core.Origin `json:"origins,omitempty"` // the images that hamgr did not create, by target
 
 	HugePages core.HugePages `json:"huge_pages,omitzero"` // the part of MemoryBytes that is in huge pages
@@ -112,6 +116,13 @@ type DomainInfo struct {
 
 	Function bool `json:"function,omitempty"` // this is a network function's program, not a guest
 	Serves   bool `json:"serves,omitempty"`   // the function is active on this host
+}
+
+// GuestFindings are the results of a host's checks of one of its guests.
+type GuestFindings struct {
+	Checkpoints finding.List `json:"checkpoints,omitempty"` // what prevents the modes buffer and checkpoint
+	Restart     finding.List `json:"restart,omitempty"`     // what prevents mode restart
+	Warnings    finding.List `json:"warnings,omitempty"`
 }
 
 // NoESPWarning starts the warning of a host that cannot encrypt the copies of a guest's incoming packets.

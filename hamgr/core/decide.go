@@ -32,6 +32,7 @@ type decider struct {
 	nodes     map[string]*host // the view is asked once for each, as there are far more guests than nodes
 	groups    groups           // made on first use, see grouped
 	placement *placement       // made on first use, see maintain
+	transfers transfers        // made on first use, see busy
 	out       []Command
 
 	explained string // the guest that Explain asks about
@@ -69,7 +70,10 @@ func decide(s State, v View, explained string) *decider {
 	}
 	slices.Sort(pending) // each takes room from the next, and the result must not depend on the order of a map
 	for _, name := range pending {
-		d.record(name, d.maintain(s.Protections[name]))
+		next := d.maintain(s.Protections[name])
+		if d.record(name, next) && slices.Contains([]Kind{Move, MoveTo, GoSolo, Assign, Seed}, next.Kind) {
+			d.busy().add(name, "")
+		}
 	}
 	if d.placement != nil {
 		d.out = append(d.out, d.placement.questions...)
@@ -256,7 +260,7 @@ func (d *decider) syncing(p Protection) decision {
 }
 
 // replicaMustGo returns why the guest gives up its replica, or "". A replica leaves a drained host only if another host can take it
-// at once, and not while the guest is about to need it.
+// at once or none ever could, and not while the guest is about to need it.
 func (d *decider) replicaMustGo(p Protection) (cause string) {
 	switch backup := d.host(p.Backup); {
 	case p.soloOrdered(d.view.Now):
@@ -264,7 +268,7 @@ func (d *decider) replicaMustGo(p Protection) (cause string) {
 	case backup.Leaving:
 		return p.Backup + " is shutting down"
 	case backup.Drained && !d.host(p.Primary).Leaving:
-		if _, ok := d.placement.choose(p); ok {
+		if _, ok := d.placement.choose(p); ok || !d.state.needsNextHost(p) {
 			return p.Backup + " is drained"
 		}
 	}
@@ -280,6 +284,9 @@ func (d *decider) protected(p Protection) decision {
 		return wait("%s is handing it over to %s", p.Primary, p.Backup)
 	}
 	if next, decided := d.seedFirst(p); decided {
+		return next
+	}
+	if next, waits := d.awaitTurn(p); waits {
 		return next
 	}
 	if cause := d.replicaMustGo(p); cause != "" {

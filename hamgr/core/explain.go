@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -118,20 +117,6 @@ func but(what string) string {
 		return ""
 	}
 	return ", but " + what
-}
-
-// whyNone says of each node why it is not the backup of a guest that has none.
-func (pl *placement) whyNone(s State, p Protection) string {
-	var list []string
-	for _, n := range s.Hosts() {
-		if n != p.Primary {
-			list = append(list, n+" "+pl.explain(p, n))
-		}
-	}
-	if len(list) == 0 {
-		return "the cluster has no other host"
-	}
-	return strings.Join(list, "; ")
 }
 
 // unfit are the nodes that could not be the next backup of a guest that has one.

@@ -27,6 +27,7 @@ func (p Protection) Faults(now time.Time) []Fault {
 		Fault{ReplicaMismatch, p.Primary, p.Mismatch},
 		Fault{BackupFailed, p.Primary, p.Backups.Problem(now)},
 		Fault{Together, p.Primary, p.Together},
+		Fault{Start, p.Primary, p.startFailure()},
 		Fault{SeedFailed, p.Seed.Host, p.Seed.Failure()},
 	)
 	return slices.DeleteFunc(list, func(f Fault) bool { return f.Text == "" })

@@ -34,7 +34,7 @@ type GuestDeath struct {
 
 // without returns v as it will be once node has been down for longer than all timeouts.
 func (v View) without(node string) View {
-	out := v
+	out := v.assumingFit()
 	out.forecast = true
 	out.Dead = func(n string) (bool, string) {
 		if n == node {
@@ -48,13 +48,19 @@ func (v View) without(node string) View {
 		}
 		return v.HostSilence(n)
 	}
-	out.Unfit = func(p Protection, n string) (string, bool) { // a host that was not asked counts as fit
-		why, _ := v.unfit(p, n)
-		return why, true
-	}
 	out.LeaseExpired = func(n string) bool { return n == node || v.leaseExpired(n) }
 	out.Alive = slices.DeleteFunc(slices.Clone(v.Alive), func(n string) bool { return n == node })
 	return out
+}
+
+// assumingFit returns a view in which a host that was not asked can take every guest.
+func (v View) assumingFit() View {
+	asked := v
+	v.Unfit = func(p Protection, n string) (string, bool) {
+		why, _ := asked.unfit(p, n)
+		return why, true
+	}
+	return v
 }
 
 // forecast is the result of simulating the leader's decisions after a node's failure.
@@ -94,7 +100,7 @@ func forecastFailure(s State, v View, node string) forecast {
 // command, which would take seconds with hundreds of guests. It reports whether the command succeeded.
 func applyInPlace(s *State, c Command) bool {
 	p, known := s.Protections[c.Domain]
-	if !known || commands[c.Kind].step.change == nil {
+	if !known {
 		return Apply(s, s.Index+1, c) == nil
 	}
 	one := *s

@@ -47,6 +47,8 @@ const (
 	MoveFailed Kind = "move-failed"
 	MoveTo     Kind = "move-to" // protected -> solo, generation+1: the destination needs a replica first
 
+	MoveCancelled Kind = "move-cancelled" // an operator withdraws a move whose handover has not begun
+
 	// The backup host copies the guest's disks to Command.Backup, while the guest stays protected; see seed.go.
 	Seed          Kind = "seed"
 	SeedCancelled Kind = "seed-cancelled"

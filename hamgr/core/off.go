@@ -88,6 +88,14 @@ func (d *decider) off(p Protection) decision {
 	return propose(p, Command{Kind: Start, Cause: p.Primary + " has booted, and the guest is set to autostart"})
 }
 
+// startFailure says why a guest that should run is still off, or returns "".
+func (p Protection) startFailure() string {
+	if p.Phase != Off || p.Refused[p.Primary] == "" || !p.RefusedAt.Equal(p.Since) {
+		return ""
+	}
+	return "it is off, because it failed to start: " + p.Refused[p.Primary]
+}
+
 // OffAdvice says how a guest that is off can be started while its host is down.
 func (p Protection) OffAdvice() string {
 	switch name := shell.Arg(p.Domain); {

@@ -2,10 +2,7 @@ package core
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
 )
 
 // placement spreads replicas over the nodes; it counts what one Decide hands out.
@@ -15,6 +12,7 @@ type placement struct {
 	nodes    []string // alive and registered, by name
 	replicas map[string]int
 	promised map[string]reservation
+	seeds    map[string]string // by guest: the host of its seed, where its next replica is already counted
 
 	questions []Command // of the kind Ask: what has to be known before a guest gets a place
 }
@@ -23,7 +21,7 @@ type placement struct {
 const askedAtOnce = 4
 
 func newPlacement(s State, v View, g groups) *placement {
-	pl := &placement{view: v, groups: g, replicas: map[string]int{}, promised: map[string]reservation{}}
+	pl := &placement{view: v, groups: g, replicas: map[string]int{}, promised: map[string]reservation{}, seeds: map[string]string{}}
 	for _, n := range v.Alive {
 		if node, ok := s.Nodes[n]; ok && node.Usable() {
 			pl.nodes = append(pl.nodes, n)
@@ -38,8 +36,9 @@ func newPlacement(s State, v View, g groups) *placement {
 		if p.Phase == Syncing && p.Mode != ModeRestart {
 			pl.promise(p.Backup, p)
 		}
-		if p.Seed.Host != "" && !p.Seed.Ready { // Once the seed is ready, the guest claims the place itself.
+		if p.Seed.Host != "" {
 			pl.count(p, p.Seed.Host)
+			pl.seeds[p.Domain] = p.Seed.Host
 		}
 	}
 	return pl
@@ -65,6 +64,9 @@ func (pl *placement) chooseForRestart(p Protection) (string, bool) {
 
 // count sets aside a place on a node for a future replica of p.
 func (pl *placement) count(p Protection, node string) {
+	if pl.seeds[p.Domain] == node {
+		return
+	}
 	pl.replicas[node]++
 	pl.promiseDisks(node, p)
 	if p.Mode != ModeRestart {
@@ -102,8 +104,8 @@ func (pl *placement) best(p Protection, except ...string) (string, bool) {
 func (pl *placement) compare(p Protection, a, b string) int {
 	nearA, _ := pl.groups.near(p, a)
 	nearB, _ := pl.groups.near(p, b)
-	return cmp.Or(first(p.Destination, a, b), cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Prefer, a, b),
-		cmp.Compare(pl.fitDisks(p, a).outside, pl.fitDisks(p, b).outside), cmp.Compare(pl.replicas[a], pl.replicas[b]))
+	return cmp.Or(first(p.Destination, a, b), cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Seed.Host, a, b),
+		first(p.Prefer, a, b), cmp.Compare(pl.fitDisks(p, a).outside, pl.fitDisks(p, b).outside), cmp.Compare(pl.replicas[a], pl.replicas[b]))
 }
 
 // first orders two nodes so that the preferred one comes before any other.
@@ -134,10 +136,6 @@ func (pl *placement) resyncSourceIsBack(p Protection) bool {
 // ChooseBackup is the node for the replica of a guest that is not protected yet; without one, why no
 // node takes it.
 func ChooseBackup(s State, v View, p Protection) (node, why string) {
-	if known := s.Protections[p.Domain]; known.Seed.Host != "" { // The guest must not compete with its own seed.
-		known.Seed = SeedState{}
-		s.Protections = with(s.Protections, p.Domain, known)
-	}
 	pl := newPlacement(s, v, groupsOf(s, v.Now))
 	if node, ok := pl.best(p); ok {
 		return node, ""
@@ -178,34 +176,4 @@ func (pl *placement) explain(p Protection, node string) string {
 		return "is unsuitable: " + why
 	}
 	return "has not been checked yet"
-}
-
-// Stays says what cannot leave a host that is to be empty, as no other host can take it. One that was not asked yet may be able to.
-func Stays(s State, v View, host string) (list []string) {
-	pl := newPlacement(s, v, groupsOf(s, v.Now))
-	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
-		p := s.Protections[name]
-		if seeding := p.Seed.Host != "" && !p.Seed.Ready; seeding {
-			if p.Seed.Problem != "" && (p.Primary == host || p.Backup == host) {
-				list = append(list, name+" stays protected, but "+p.Seed.Failure())
-			}
-			continue
-		}
-		replica := p.Backup == host && (p.Phase == Syncing || p.Phase == Protected)
-		if alone := p.Primary == host && p.Phase == Solo; !replica && !alone { // a guest that has a replica goes there
-			continue
-		}
-		why, takes := []string{}, false
-		for _, other := range s.Hosts() {
-			if other != p.Primary && other != host {
-				unfit, _ := v.unfit(p, other)
-				takes = takes || unfit == "" && pl.whyNot(p, other) == ""
-				why = append(why, other+" "+pl.explain(p, other))
-			}
-		}
-		if !takes {
-			list = append(list, fmt.Sprintf("no other host can take %s: %s", map[bool]string{true: "the replica of " + name, false: name}[replica], cmp.Or(strings.Join(why, "; "), "the cluster has no other host")))
-		}
-	}
-	return list
 }

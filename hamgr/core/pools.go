@@ -31,6 +31,9 @@ type diskFit struct {
 func (pl *placement) fitDisks(p Protection, node string) diskFit {
 	fit := diskFit{needed: map[uint64]uint64{}}
 	var pools []Pool
+	if pl.seeds[p.Domain] == node { // Its seed has the space.
+		return fit
+	}
 	if pl.view.Pools != nil && len(p.Pools) > 0 {
 		pools = pl.view.Pools(node)
 	}

@@ -67,6 +67,11 @@ func (pl *placement) lacksMemory(p Protection, node string) string {
 		return ""
 	}
 	promised := pl.promised[node]
+	if pl.seeds[p.Domain] == node { // The guest must not compete with its own seed.
+		promised.ordinary -= min(promised.ordinary, p.OrdinaryMemory())
+		promised.huge.Size2M -= min(promised.huge.Size2M, p.HugePages.Size2M)
+		promised.huge.Size1G -= min(promised.huge.Size1G, p.HugePages.Size1G)
+	}
 	if left := free - min(free, promised.ordinary); left < p.OrdinaryMemory() {
 		return fmt.Sprintf("has %d MiB of memory free for replicas, but %d MiB are needed",
 			left>>20, p.OrdinaryMemory()>>20)

@@ -75,6 +75,22 @@ func noteSeed(_ *State, p *Protection, c Command) (Event, bool, error) {
 	return Event{Node: p.Backup, Target: was.Host}, p.Seed != was, nil
 }
 
+// cancelMove applies MoveCancelled. A sync to the destination continues, because the guest needs a replica.
+func cancelMove(_ *State, p *Protection, _ Command) (Event, bool, error) {
+	e := Event{Node: p.Primary, Target: p.Destination}
+	if p.Destination == "" {
+		return e, false, fmt.Errorf("%w: %q has no move that can still be cancelled", ErrWrongPhase, p.Domain)
+	}
+	if p.Home == p.Destination {
+		p.Home = p.Primary
+	}
+	if p.movesToSeed() {
+		p.dropSeed()
+	}
+	p.Destination = ""
+	return e, true, nil
+}
+
 // movesToSeed reports whether a move waits for the seed.
 func (p Protection) movesToSeed() bool { return p.Seed.Host != "" && p.Seed.Host == p.Destination }
 
@@ -120,6 +136,8 @@ func (d *decider) seedFirst(p Protection) (next decision, decided bool) {
 		return decision{}, false
 	case p.Seed.Host == "":
 		return d.chooseSeedHost(p)
+	case p.Seed.Ready && p.movesToSeed() && p.Suspended: // QEMU copies only a guest that runs.
+		return wait("it stays protected, and moves to %s when it resumes", p.Seed.Host), true
 	case p.Seed.Ready && p.movesToSeed():
 		return propose(p, Command{Kind: MoveTo, Backup: p.Seed.Host, Cause: "its disks are seeded on " + p.Seed.Host}), true
 	case p.Seed.Ready && d.view.alive(p.Seed.Host):
@@ -161,7 +179,13 @@ func (d *decider) seedMustGo(p Protection, drained, urgent bool) (cause string) 
 // chooseSeedHost is seedFirst for a drain that needs a host for its seed. Without one, the drain does not wait.
 func (d *decider) chooseSeedHost(p Protection) (next decision, decided bool) {
 	asked := len(d.placement.questions)
-	host, found := d.placement.best(p, p.Backup, p.Seed.Host)
+	tried := []string{p.Backup, p.Seed.Host}
+	for _, e := range d.state.Events { // A seed that fails everywhere must not go from host to host for ever.
+		if p.Seed.Host != "" && e.Kind == SeedFailed && e.Domain == p.Domain && e.Generation == p.Generation {
+			tried = append(tried, e.Target)
+		}
+	}
+	host, found := d.placement.best(p, tried...)
 	if !found {
 		return wait("looking for a host for its next replica"), len(d.placement.questions) > asked
 	}

@@ -43,3 +43,17 @@ const (
 	UUIDInUse          Code = "uuid-in-use"
 	MACInUse           Code = "mac-in-use"
 )
+
+// The guest itself.
+const (
+	Platform    Code = "platform" // its domain type, architecture, machine type or CPU
+	Device      Code = "device"   // a device has state or output that hamgr cannot capture
+	Disk        Code = "disk"
+	ImageFormat Code = "image-format" // QEMU cannot checkpoint a guest with an image of that format
+	Interface   Code = "interface"
+	Firmware    Code = "firmware"
+	GuestState  Code = "guest-state" // it does not run or respond, or a block job is active
+	Snapshots   Code = "snapshots"
+	NoESP       Code = "no-esp"  // the copies of its incoming packets cannot be encrypted
+	Unknown     Code = "unknown" // an older release has sent only a text
+)

@@ -1,5 +1,5 @@
-// Package finding defines the result of checking whether a host can take a guest. Checks return findings. They become
-// text only where they leave the host or are shown to a user.
+// Package finding defines the result of checking whether a guest can be protected, and whether a host can take it.
+// Checks return findings, which become text only for users and for older releases.
 package finding
 
 import (
@@ -19,10 +19,10 @@ const (
 
 // Finding is one problem that a check has found.
 type Finding struct {
-	Code     Code
-	Severity Severity
-	Message  string // what is wrong; the host is called "it" or "there", because the caller adds the host's name
-	Advice   string // what the user can do about it; may be empty
+	Code     Code     `json:"code"`
+	Severity Severity `json:"severity"`
+	Message  string   `json:"message"`          // what is wrong; the host is called "it" or "there", because the caller adds the host's name
+	Advice   string   `json:"advice,omitempty"` // what the user can do about it
 }
 
 // Block returns a Blocker with a formatted message.

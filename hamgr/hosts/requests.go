@@ -56,6 +56,14 @@ type Host struct {
 		apiv1.GuestNeeds, error,
 	) `route:"GET /v1/agent/domains/{name}/needs?copy-shared" witness:"allowed"`
 
+	// PreviewMove says what a move of a guest on this host to another one would involve.
+	PreviewMove func(ctx context.Context, name, to string) (
+		apiv1.MovePreview, error,
+	) `route:"GET /v1/agent/domains/{name}/move-preview?to" witness:"allowed"`
+
+	// CheckMigration says why a running guest could only be booted on this host, or returns "".
+	CheckMigration func(ctx context.Context, n apiv1.Needs) (string, error) `route:"POST /v1/agent/migration-check"`
+
 	// Follow applies a change of a guest to its replica on this host. It lists the differences that remain.
 	Follow func(ctx context.Context, name string, c apiv1.GuestChange) (
 		[]string, error,

@@ -18,7 +18,8 @@
 // (availability.go). This tests the real detector and decisions. Firewalls, slow links, stalled replicas and the OOM
 // killer are only modelled (degrade.go), so test/chaos has to show that real hosts behave like the model.
 //
-// A third tenth drains a host or moves a guest, and adds faults while its disks are seeded (seed.go). Every drain must end.
+// A third tenth drains a host or moves a guest, and adds faults while its disks are seeded (seed.go). Every drain must end,
+// and without such a fault it must end as the leader has predicted (plan.go).
 //
 // # What is real
 //

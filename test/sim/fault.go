@@ -339,6 +339,7 @@ func (w *World) asks(f Fault, h *host) bool {
 			c.Options.OnLoss = core.OnLossStop
 		}
 	}
+	w.predict(c)
 	p.ask(c, func(outcome) {})
 	return true
 }
@@ -356,6 +357,9 @@ func (h *host) hasSettled(vm int) bool {
 
 // undrain is the operator, at any host that runs, about all that are drained.
 func (w *World) undrain() {
+	if !w.followsPlan() {
+		return
+	}
 	for i, h := range w.hosts {
 		if n := w.ledger.newest().s.Nodes[h.name]; n.Drained && w.now >= w.undrained[i] && !w.draining(h.name) {
 			w.undrained[i] = w.now + time.Second

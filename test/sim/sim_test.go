@@ -23,8 +23,8 @@ func TestSchedules(t *testing.T) {
 	if sum.Failovers < n/10 || sum.Solos < n/10 {
 		t.Error("hardly anything happened: nothing was tested")
 	}
-	if want := int64(n / plannedEvery / 2); sum.Seeds < want {
-		t.Errorf("got %d seeds of disks, want at least %d", sum.Seeds, want)
+	if want := int64(n / plannedEvery / 2); sum.Seeds < want || sum.Plans < want/2 {
+		t.Errorf("got %d seeds of disks and %d plans, want at least %d and half as many", sum.Seeds, sum.Plans, want)
 	}
 	if want := int64(n / membershipEvery / 2); sum.Outages < want {
 		t.Errorf("got %d elections after a change of the managers, want at least %d", sum.Outages, want)

@@ -13,6 +13,7 @@ type Stats struct {
 	GivenBack int64               `json:"given_back"` // guests that could not be restored, and went on where they had been
 	Outages   int64               `json:"outages"`    // after which a bare majority of the managers had a leader
 	Solos     int64               `json:"solos"`
+	Plans     int64               `json:"plans"` // predictions for a guest that were compared with the outcome
 	Seeds     int64               `json:"seeds"` // of disks, that became ready
 	Lost      int64               `json:"lost"`  // guests whose every copy died
 	// Forsaken are those of them whose former primary still had a copy: the cluster had given
@@ -39,6 +40,7 @@ func (s *Stats) add(o Stats) {
 	s.Outages += o.Outages
 	s.Solos += o.Solos
 	s.Seeds += o.Seeds
+	s.Plans += o.Plans
 	s.Lost += o.Lost
 	s.Forsaken += o.Forsaken
 	s.Rollbacks += o.Rollbacks

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 const (
@@ -33,6 +35,7 @@ type World struct {
 	away      int                     // Schedule.Away, while it lasts
 	outage    hostSet                 // the hosts that are off for Schedule.Outage
 	look      time.Duration           // when to look again whether all is well
+	plans     []core.GuestPlan        // the predictions that are still to be compared
 	undrained [maxHosts]time.Duration // when the operator may ask for that again
 	well      int                     // looks that found it so, one after the other
 	harm      *Violation

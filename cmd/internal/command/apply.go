@@ -150,11 +150,11 @@ func (a *App) runStep(cmd *cobra.Command, step guestfile.Step, limit time.Durati
 	case guestfile.Protect:
 		return a.protectOne(cmd, step.ProtectRequest(), waitOptions{wait: true, timeout: limit})
 	case guestfile.Unprotect:
-		err = a.deleteProtection(ctx, step.Guest)
+		_, err = a.Client().Unprotect(ctx, step.Guest, false)
 	default:
 		var p core.Protection
 		q := step.ChangeRequest()
-		p, err = a.changeProtection(ctx, step.Guest, q)
+		p, err = a.Client().Change(ctx, step.Guest, q, false)
 		if err == nil && q.Mode != "" {
 			_, err = a.waitForMode(ctx, p, q.Mode, modeTimeout)
 		}

@@ -19,6 +19,7 @@ type balanceResult struct {
 	Moved  []string           `json:"moved"`
 	Failed []failedMove       `json:"failed,omitempty"`
 	DryRun bool               `json:"dry_run,omitempty"`
+	Plan   []core.GuestPlan   `json:"plan,omitempty"` // the leader's prediction for each of Moves
 }
 
 // failedMove is a move of the plan that did not complete.
@@ -51,17 +52,17 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
   hamgr balance web1`,
 		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if out.Moves, err = a.planBalance(cmd.Context(), args); err != nil {
+			if out.Moves, out.Plan, err = a.planBalance(cmd.Context(), args, options); err != nil {
 				return err
 			}
-			a.printText(func(w io.Writer) { showMoves(w, out.Moves) })
+			a.printText(func(w io.Writer) { showMoves(w, out) })
 			moves := slices.DeleteFunc(slices.Clone(out.Moves), func(m core.PlannedMove) bool {
 				return m.Obstacle != ""
 			})
 			if len(moves) == 0 || out.DryRun {
 				return a.finish(out, 0)
 			}
-			err = Confirm(cmd, "Each guest is unprotected while its memory is copied, before and after its move.")
+			err = confirmPlans(cmd, out.Plan, "Each guest is unprotected while its memory is copied, before and after its move.")
 			if err != nil {
 				return err
 			}
@@ -74,6 +75,36 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 	c.Flags().DurationVar(&options.limit, "timeout", 2*syncTimeout,
 		"how long to wait for each guest; the default restarts while a copy runs")
 	return WithYesFlag(c)
+}
+
+// planBalance returns a move for each of the named guests, or of all guests, that is not on its preferred host. An older
+// leader makes no plan, so the moves are then not checked against the hosts.
+func (a *App) planBalance(ctx context.Context, names []string, o balanceOptions) ([]core.PlannedMove, []core.GuestPlan, error) {
+	s, err := a.loadedStatus(ctx)
+	if err == nil && s.Stale != nil {
+		err = apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader", "%s", s.Stale.Reason)
+	}
+	for i := 0; i < len(names) && err == nil; i++ {
+		_, err = s.Guest(names[i])
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	plans := a.askForPlan(ctx, apiv1.Work{Balance: true, Guests: names, NoSeed: o.noSeed})
+	moves := []core.PlannedMove{}
+	for _, p := range plans {
+		moves = append(moves, core.PlannedMove{Domain: p.Domain, From: p.From, To: p.To, Reboots: p.Reboot != "", Obstacle: p.Stays})
+	}
+	if plans == nil {
+		var guests []core.Protection
+		for _, p := range s.Protections {
+			guests = append(guests, p.Protection)
+		}
+		moves = slices.DeleteFunc(core.Balance(guests, func(host string) bool {
+			return slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == host && n.State == "alive" && n.Usable() })
+		}), func(m core.PlannedMove) bool { return len(names) > 0 && !slices.Contains(names, m.Domain) })
+	}
+	return moves, plans, nil
 }
 
 // runBalance moves the guests one at a time and returns the exit status. It continues after a guest that could not
@@ -104,7 +135,7 @@ func (a *App) tryMove(ctx context.Context, move core.PlannedMove, o balanceOptio
 	defer cancel()
 	var err error
 	if recheck {
-		err = a.recheckMove(ctx, move)
+		err = a.recheckMove(ctx, move, o)
 	}
 	if err == nil {
 		err = a.moveToPreferred(ctx, move, o.noSeed)
@@ -114,30 +145,31 @@ func (a *App) tryMove(ctx context.Context, move core.PlannedMove, o balanceOptio
 
 // recheckMove checks a move again after an earlier one has failed. The plan assumed that the other guest would make
 // room, or leave the host to another member of its anti-affinity group.
-func (a *App) recheckMove(ctx context.Context, move core.PlannedMove) error {
-	moves, err := a.planBalance(ctx, []string{move.Domain})
+func (a *App) recheckMove(ctx context.Context, move core.PlannedMove, o balanceOptions) error {
+	moves, _, err := a.planBalance(ctx, []string{move.Domain}, o)
 	if err == nil && len(moves) > 0 && moves[0].Obstacle != "" {
 		return apiv1.Failure(apiv1.CodeRefused, "", "%s stays on %s: %s", move.Domain, move.From, moves[0].Obstacle)
 	}
 	return err
 }
 
-func showMoves(w io.Writer, moves []core.PlannedMove) {
-	if len(moves) == 0 {
+func showMoves(w io.Writer, r balanceResult) {
+	if len(r.Moves) == 0 {
 		fmt.Fprintln(w, "all guests are on their preferred hosts")
 		return
 	}
 	var rows [][]string
-	for _, move := range moves {
+	for _, move := range r.Moves {
 		plan := "moves"
 		if move.Obstacle != "" {
 			plan = "stays: " + move.Obstacle
 		} else if move.Reboots {
-			plan = "moves, or is rebooted there if QEMU cannot migrate it"
+			plan = "moves, and may be rebooted"
 		}
 		rows = append(rows, []string{move.Domain, move.From, move.To, plan})
 	}
 	Table(w, "GUEST\tHOST\tPREFERRED\tPLAN", rows)
+	showPlans(w, slices.DeleteFunc(slices.Clone(r.Plan), func(p core.GuestPlan) bool { return p.Stays != "" }))
 }
 
 // moveToPreferred moves a guest to its preferred host, and waits until it is protected again.
@@ -155,17 +187,11 @@ func (a *App) moveToPreferred(ctx context.Context, move core.PlannedMove, noSeed
 
 // awaitProtected waits until a guest is off, or has a replica and is not moving.
 func (a *App) awaitProtected(ctx context.Context, guest string) error {
-	for w := a.watchGuest(guest); ; {
-		now, err := w.next(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case err != nil:
-			return err
-		case now.Phase == core.Lost:
-			return apiv1.Failure(apiv1.CodeFailed, "see hamgr events", "%s was lost: %s", guest, now.Reason)
-		case now.Phase == core.Off, now.Phase == core.Protected && !now.Moving:
-			return nil
+	_, err := a.watchGuest(guest).until(ctx, func(apiv1.Guest) error { return context.Cause(ctx) }, func(p apiv1.Guest) (bool, error) {
+		if p.Phase == core.Lost {
+			return true, apiv1.Failure(apiv1.CodeFailed, "see hamgr events", "%s was lost: %s", guest, p.Reason)
 		}
-	}
+		return p.Phase == core.Off || p.Phase == core.Protected && !p.Moving, nil
+	})
+	return err
 }

@@ -23,7 +23,6 @@ func awayFromHome(t *testing.T, freeOnH3 uint64) (*commandtest.Node, *apiv1.Stat
 			Owner: core.Owner{Primary: "h1", Backup: "h2", Phase: core.Protected},
 		}
 		s.Protections = append(s.Protections, apiv1.ProtectionStatus{Protection: p})
-		n.Answers["GET "+protectionPath(name)+"/explain"] = []any{core.Explanation{}}
 		p.Primary, p.Former = "h3", "h1"
 		n.Answers["POST "+protectionPath(name)+"/failover"] = []any{p}
 		n.Answers["GET "+protectionPath(name)] = []any{apiv1.GuestOf(apiv1.ProtectionStatus{Protection: p})}
@@ -47,9 +46,13 @@ func wantMoveRequests(t *testing.T, n *commandtest.Node, want string) {
 
 func TestBalanceAsksHostsFirst(t *testing.T) {
 	n, _ := awayFromHome(t, 1<<30)
-	n.Answers["GET /v1/protections/a/explain"] = []any{core.Explanation{Unfit: []core.Unfit{{Node: "h3", Why: "no bridge br1"}}}}
+	n.Answers["POST /v1/plan"] = []any{[]core.GuestPlan{
+		{Domain: "a", From: "h1", To: "h3", Stays: "h3 cannot take it: no bridge br1"},
+		{Domain: "b", From: "h1", To: "h3", Backup: "h1"},
+		{Domain: "c", From: "h1", To: "h3", Stays: "h3 has 0 MiB of memory free"},
+	}}
 	n.Want(t, 0, "stays: h3 cannot take it: no bridge br1", "", "balance", "--dry-run")
-	n.Want(t, 0, "stays: h3 would have 0 MiB of free memory", "", "balance", "--dry-run")
+	n.Want(t, 0, "b will move to h3, and get a replica on h1", "", "balance", "--dry-run")
 	wantMoveRequests(t, n, "")
 	n.Want(t, 0, "b runs on h3", "", "balance", "--yes")
 	wantMoveRequests(t, n, "b")

@@ -65,7 +65,7 @@ func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 		}
 		return a.Printf(p, "%s", describeReplica(p))
 	}
-	p, err := a.changeProtection(cmd.Context(), q.Domain, change)
+	p, err := a.Client().Change(cmd.Context(), q.Domain, change, false)
 	if exitCode(err) == exitNotFound {
 		return alreadyProtected
 	}
@@ -106,7 +106,7 @@ func (a *App) mode() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			want := core.Mode(args[1])
-			p, err := a.changeProtection(cmd.Context(), args[0], apiv1.ChangeRequest{Mode: want})
+			p, err := a.Client().Change(cmd.Context(), args[0], apiv1.ChangeRequest{Mode: want}, false)
 			if err != nil {
 				return err
 			}
@@ -127,16 +127,14 @@ func (a *App) waitForMode(
 ) (core.Protection, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for w := a.watchGuest(p.Domain); p.Mode != want || p.WantedMode != ""; {
-		onTimeout := apiv1.Failure(apiv1.CodeFailed, "check hamgr events, and journalctl -u hamgr on "+p.Primary,
+	return a.awaitGuest(ctx, p, func(p core.Protection) error {
+		return apiv1.Failure(apiv1.CodeFailed, "check hamgr events, and journalctl -u hamgr on "+p.Primary,
 			"%s is still in %s mode: %s has not applied the change yet", p.Domain, p.Mode, p.Primary)
-		if _, err := nextProtection(ctx, w, &p, onTimeout); err != nil {
-			return p, err
-		}
+	}, func(p apiv1.ProtectionStatus) (bool, error) {
 		if p.WantedMode == "" && p.Mode != want {
-			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents,
+			return true, apiv1.Failure(apiv1.CodeRefused, seeEvents,
 				"%s remains in %s mode: %s could not apply the change", p.Domain, p.Mode, p.Primary)
 		}
-	}
-	return p, nil
+		return p.WantedMode == "", nil
+	})
 }

@@ -198,7 +198,8 @@ func TestMoveAndStart(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{protection(core.Lost, 1, nil)}
 	n.Want(t, 4, "", "cannot move web1: it is lost and not running\n  run hamgr start web1 to start it\n", "move", "web1")
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "start", "web1")
-	if want := []string{"{}", `{"lose_newer_writes":true}`, "{}"}; n.Count("POST") != 3 || !slices.Equal(bodies(n.Asked), want) {
+	if want := []string{"{}", `{"lose_newer_writes":true}`, "{}"}; n.Count("POST /v1/protections") != 3 ||
+		!slices.Equal(slices.DeleteFunc(bodies(n.Asked), func(b string) bool { return b == `{"move":"web1"}` }), want) {
 		t.Errorf("asked %q", n.Asked)
 	}
 }

@@ -35,7 +35,7 @@ func describeCheckpoints(p apiv1.ProtectionStatus) string {
 func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 	rows := [][]string{
 		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup},
-		{"phase", markedPhase(p, s) + ", for " + since(p.Since)},
+		{"phase", markedPhase(p, marks(s)[p.Domain]) + ", for " + since(p.Since)},
 		{"reason", cmp.Or(p.Waiting, p.Reason)}, {"generation", fmt.Sprint(p.Generation)},
 	}
 	if !p.Function {

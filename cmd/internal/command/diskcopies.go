@@ -135,18 +135,15 @@ func (a *App) waitForSwitch(ctx context.Context, p core.Protection, host string)
 	ctx, cancel := context.WithTimeout(ctx, switchTimeout)
 	defer cancel()
 	explain := "run " + a.name() + " explain " + shell.Arg(p.Domain)
-	for w := a.watchGuest(p.Domain); p.Chosen == host; {
-		onTimeout := apiv1.Failure(apiv1.CodeFailed, explain,
-			"%s does not run on %s yet; the switch continues in the background", p.Domain, host)
-		if _, err := nextProtection(ctx, w, &p, onTimeout); err != nil {
-			return p, err
+	return a.awaitGuest(ctx, p, func(p core.Protection) error {
+		return apiv1.Failure(apiv1.CodeFailed, explain, "%s does not run on %s yet; the switch continues in the background", p.Domain, host)
+	}, func(now apiv1.ProtectionStatus) (bool, error) {
+		switch {
+		case now.Generation != p.Generation && now.Primary == host && (now.Phase == core.Off || now.Phase == core.Lost):
+			return true, apiv1.Failure(apiv1.CodeFailed, explain, "%s did not start on %s: %s", p.Domain, host, now.Reason)
+		case now.Chosen != host && now.Primary != host:
+			return true, apiv1.Failure(apiv1.CodeConflict, explain, "another copy of %s was chosen meanwhile", p.Domain)
 		}
-		if p.Primary == host && (p.Phase == core.Off || p.Phase == core.Lost) {
-			return p, apiv1.Failure(apiv1.CodeFailed, explain, "%s did not start on %s: %s", p.Domain, host, p.Reason)
-		}
-	}
-	if p.Primary != host {
-		return p, apiv1.Failure(apiv1.CodeConflict, explain, "another copy of %s was chosen meanwhile", p.Domain)
-	}
-	return p, nil
+		return now.Chosen != host, nil
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -35,6 +34,8 @@ type drainResult struct {
 	Stopped []string `json:"stopped,omitempty"`
 	// Exposure is the estimate, made beforehand, of each guest's time without a replica.
 	Exposure map[string]int `json:"exposure_s,omitempty"`
+	// Plan is the leader's prediction for each of Guests and Replicas.
+	Plan []core.GuestPlan `json:"plan,omitempty"`
 }
 
 // backupGrace is how long the cluster may take to choose a new backup host before drain stops waiting for one.
@@ -50,14 +51,15 @@ func (a *App) drain() *cobra.Command {
 		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The
 host receives no new guests or replicas until you run hamgr undrain. Unprotected guests are listed, but not moved.
 
-Each guest stays protected while its disks are copied (seeded) to its next backup host, and is without a replica only
-while its memory and any overlays on shared storage are copied. If a seed fails, the drain waits; repeat the command
-with --no-seed to continue without it.
+The command first prints what will happen to each guest, and asks on a terminal before a guest is rebooted or left
+without a replica. Each guest stays protected while its disks are copied (seeded) to its next backup host. The guests then
+take turns, and each is without a replica only while its memory is copied.
 
-The command waits until the host is empty and the affected guests are protected again. If no other host can hold a
-guest's replica, it prints a warning instead of waiting. If you interrupt the command, the drain continues.
+The command waits until the host is empty and the affected guests are protected again. It keeps waiting while a seed
+fails, or while the other hosts are unsuitable for a guest's next replica. With only two hosts, the guests run without a
+replica. If you interrupt the command, the drain continues; hamgr undrain cancels it.
 
-With --until-restart, the host returns to service as soon as its daemon restarts, and the command does not wait for new
+With --until-restart, the host returns to service as soon as its daemon restarts, and nothing waits for new
 replicas. The hamgr service uses this when the host shuts down or reboots.`,
 		Example: `  hamgr drain h1 --dry-run
   hamgr drain h1
@@ -65,22 +67,24 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
   hamgr drain --until-restart h1`,
 		ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, err := a.planDrain(cmd.Context(), args, q)
+			r, err := a.planDrain(cmd.Context(), args, q, dryRun || interactive(cmd))
 			if err != nil {
 				return err
 			}
-			a.announceExposure(r.Exposure)
 			if dryRun {
 				r.DryRun = true
 				a.warnAboutRemaining(cmd.Context(), &r)
 				return a.Print(r, func(w io.Writer) { showDrainPlan(w, r) })
 			}
+			showPlans(a.ErrOut, r.Plan)
+			question := ""
 			if len(args) == 0 {
-				if err := Confirm(cmd, "All protected guests and replicas will be moved off %s.", r.Node); err != nil {
-					return err
-				}
+				question = "All protected guests and replicas will be moved off " + r.Node + "."
 			}
-			if err := a.setDrained(cmd.Context(), r.Node, "drain", q); err != nil {
+			if err := confirmPlans(cmd, r.Plan, question); err != nil {
+				return err
+			}
+			if err := a.Client().Drain(cmd.Context(), r.Node, q); err != nil {
 				return err
 			}
 			ctx, cancel := a.withCopyTimeout(cmd.Context(), "", limit, nil)
@@ -128,7 +132,7 @@ func (a *App) undrain() *cobra.Command {
 				}
 				args = []string{s.Node}
 			}
-			if err := a.setDrained(cmd.Context(), args[0], "undrain", nil); err != nil {
+			if err := a.Client().Undrain(cmd.Context(), args[0]); err != nil {
 				return err
 			}
 			return a.Printf(map[string]string{"node": args[0], "state": "in use"}, "%s is back in service\n", args[0])
@@ -145,8 +149,9 @@ func (a *App) statusOfThisHost(ctx context.Context) (apiv1.Status, error) {
 	return a.Client().Pinned().Status(ctx)
 }
 
-// planDrain determines the host to drain and what it holds.
-func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest) (r drainResult, err error) {
+// planDrain determines the host to drain and what it holds. A host that is shutting down waits only briefly for the
+// leader's plan, unless somebody is going to read that.
+func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest, read bool) (r drainResult, err error) {
 	status := a.Client().Status
 	if len(args) == 0 {
 		status = a.statusOfThisHost
@@ -176,7 +181,20 @@ func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest
 			r.Replicas = append(r.Replicas, p.Domain)
 		}
 	}
-	r.Exposure = drainExposure(s, r.Node, q)
+	if q.UntilRestart && !read {
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, time.Second)
+		defer cancel()
+	}
+	r.Exposure = map[string]int{}
+	if len(r.Guests)+len(r.Replicas) > 0 {
+		r.Plan = a.askForPlan(ctx, apiv1.Work{Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed})
+	}
+	for _, p := range r.Plan {
+		if p.ExposedSeconds > 0 {
+			r.Exposure[p.Domain] = p.ExposedSeconds
+		}
+	}
 	return r, nil
 }
 
@@ -186,6 +204,7 @@ func showDrainPlan(w io.Writer, r drainResult) {
 	if len(r.Stopped) > 0 {
 		fmt.Fprintf(w, "Staying, because the guest is not running: %s\n", strings.Join(r.Stopped, ", "))
 	}
+	showPlans(w, r.Plan)
 	fmt.Fprintln(w, "This was a dry run. Nothing was changed.")
 }
 
@@ -274,11 +293,6 @@ func (a *App) warnUnprotected(r *drainResult, pending []apiv1.ProtectionStatus) 
 	}
 }
 
-// setDrained sends the request for verb, which is "drain" or "undrain".
-func (a *App) setDrained(ctx context.Context, node, verb string, in any) error {
-	return a.Client().Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/"+verb, in, nil)
-}
-
 // waitUntilEmpty waits for the host to become empty, and prints what is left. If the host is shutting down, it must
 // also hand over leadership, and the wait fails if no other host takes its guests: all hosts may be shutting down.
 func (a *App) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool) error {
@@ -288,38 +302,28 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool
 	}
 	w.fromStatus = apiv1.WatchDrained(node, shuttingDown,
 		func(s apiv1.Status) []string { return a.leftoverCopies(ctx, s, node) })
-	lastShown, reported := "", map[string]bool{}
-	for {
-		d, err := w.next(ctx)
-		switch text := strings.Join(d.Left, ", "); {
-		case ctx.Err() != nil:
-			return apiv1.Failure(apiv1.CodeFailed,
-				"run hamgr explain for each guest, or cancel the drain with hamgr undrain "+shell.Arg(node),
-				"%s is not empty yet: %s", node, lastShown)
-		case err != nil:
-			return err
+	narrate, undrain, begun := a.newNarrator(), "hamgr undrain "+shell.Arg(node), false
+	_, err := w.until(ctx, func(last apiv1.Drained) error {
+		return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, or cancel the drain with "+undrain,
+			"%s is not empty yet: %s", node, strings.Join(last.Left, ", "))
+	}, func(d apiv1.Drained) (bool, error) {
+		left := strings.Join(d.Left, ", ")
+		switch begun = begun || !d.InService; { // A node may answer before it has learned of the drain.
 		case d.Empty:
-			return nil
+			return true, nil
+		case d.InService && begun:
+			return true, apiv1.Failure(apiv1.CodeFailed, seeEvents, "the drain of %s was cancelled: %s", node, left)
 		case d.Stuck:
-			return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest",
-				"cannot drain %s, because no other host is available: %s", node, text)
-		case text != lastShown:
-			lastShown = text
-			fmt.Fprintf(a.ErrOut, "%s: %s\n", node, text)
+			return true, apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest",
+				"cannot drain %s, because no other host is available: %s", node, left)
 		}
-		for _, progress := range d.Seeds {
-			if !reported[progress] {
-				reported[progress] = true
-				fmt.Fprintln(a.ErrOut, progress)
-			}
+		narrate(append([]string{node + ": " + left}, d.Seeds...)...)
+		for _, why := range d.Stays {
+			narrate(fmt.Sprintf("%s: %s; to cancel the drain, run %s", node, why, undrain))
 		}
-		for _, why := range d.Stays { // the reasons why guests or replicas cannot move
-			if !reported[why] {
-				reported[why] = true
-				fmt.Fprintf(a.ErrOut, "%s: %s; to cancel the drain, run hamgr undrain %s\n", node, why, shell.Arg(node))
-			}
-		}
-	}
+		return false, nil
+	})
+	return err
 }
 
 // leftoverCopies lists the copies that guests have left on a node after moving away. It is the fallback for older

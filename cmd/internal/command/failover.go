@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
+	"io"
 	"slices"
 	"time"
 
@@ -40,56 +40,81 @@ that host is not responding. Without --now, this is the same as hamgr move, or a
 
 func (a *App) move() *cobra.Command {
 	var q apiv1.FailoverRequest
+	var dryRun, cancel bool
 	c := a.withFailoverRequest(&q, &cobra.Command{
 		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, GroupID: "Guests", Args: cobra.RangeArgs(1, 2),
 		Short: "Live-migrate a guest to another host",
 		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or
-state are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host.
+state are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host. The command
+first prints what will happen, and asks on a terminal before the guest is rebooted or left without a replica.
 
 If you name a different host, hamgr first copies (seeds) the guest's disks there, while the guest stays protected. The
-guest is without a replica only while its memory is copied.`,
-		Example: "  hamgr move web1\n  hamgr move web1 h2",
-		PreRunE: func(cmd *cobra.Command, args []string) error {
-			s, err := a.Client().Status(cmd.Context())
-			if err != nil {
-				return err
-			}
-			p, err := s.Guest(args[0])
-			needsCopy := len(args) > 1 && args[1] != p.Backup // the target is not the backup host
-			isTarget := func(n apiv1.NodeStatus) bool { return n.Name == args[1] }
-			// An older node would ignore the target, and move the guest to its backup host.
-			ignoresTarget := func(n apiv1.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }
-			switch name := shell.Arg(args[0]); {
-			case err != nil:
-				return err
-			case needsCopy && !slices.ContainsFunc(s.Nodes, isTarget):
-				return s.NoSuchHost(args[1])
-			case p.Phase == core.Lost:
-				return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" to start it",
-					"cannot move %s: it is lost and not running", p.Domain)
-			case p.Phase == core.Off:
-				return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" to start it",
-					"cannot move %s: it is off", p.Domain)
-			case needsCopy && slices.ContainsFunc(s.Nodes, ignoresTarget):
-				return apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all hosts first",
-					"cannot move %s from %s to %s: older hosts can only move a guest to its backup host (%s)",
-					p.Domain, p.Primary, args[1], cmp.Or(p.Backup, "none"))
-			case needsCopy:
-				q.To = args[1]
-			}
-			a.warnAboutSnapshots(cmd.Context(), p.Protection)
-			a.announceExposure(map[string]int{p.Domain: int(moveExposure(s, p, q).Seconds())})
-			if p.Mode == core.ModeRestart {
-				return Confirm(cmd, "If live migration is not possible, %s will be rebooted on %s.",
-					p.Domain, cmp.Or(q.To, p.Backup))
-			}
-			return nil
-		},
+guest is without a replica only while its memory is copied. Until the handover, --cancel withdraws such a move.`,
+		Example: "  hamgr move web1\n  hamgr move web1 h2 --dry-run\n  hamgr move web1 --cancel",
 	})
+	move := c.RunE
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		p, err := a.checkMove(cmd.Context(), args, &q)
+		if err == nil && (cancel || q.To == p.Primary && p.Destination != "" && !dryRun) {
+			if p, err = a.Client().CancelMove(cmd.Context(), p.Domain); err == nil {
+				return a.Printf(p, "The move was cancelled, and %s stays on %s.\n", p.Domain, p.Primary)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		a.warnAboutSnapshots(cmd.Context(), p)
+		plans := a.askForPlan(cmd.Context(), apiv1.Work{Move: p.Domain, To: q.To, NoSeed: q.NoSeed})
+		if dryRun {
+			return a.Print(plans, func(w io.Writer) { showPlans(w, plans) })
+		}
+		question := ""
+		if len(plans) > 0 && plans[0].Stays == "" { // Otherwise the request's own error says why.
+			showPlans(a.ErrOut, plans)
+		} else if p.Mode == core.ModeRestart {
+			question = fmt.Sprintf("If live migration is not possible, %s will be rebooted on %s.", p.Domain, cmp.Or(q.To, p.Backup))
+		}
+		if err := confirmPlans(cmd, plans, question); err != nil {
+			return err
+		}
+		return move(cmd, args)
+	}
 	c.Flags().Bool("keep-home", false, "keep the guest's preferred host, so that hamgr balance moves it back")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen, without moving the guest")
+	c.Flags().BoolVar(&cancel, "cancel", false, "withdraw a move that is still copying the guest")
+	c.MarkFlagsMutuallyExclusive("dry-run", "cancel")
 	addNoSeedFlag(c, &q.NoSeed)
 	c.ValidArgsFunction = a.completeMove
 	return c
+}
+
+// checkMove returns the guest of hamgr move, and puts the destination into q unless that is its backup host.
+func (a *App) checkMove(ctx context.Context, args []string, q *apiv1.FailoverRequest) (core.Protection, error) {
+	s, err := a.Client().Status(ctx)
+	if err != nil {
+		return core.Protection{}, err
+	}
+	p, err := s.Guest(args[0])
+	if len(args) > 1 && args[1] != p.Backup {
+		q.To = args[1]
+	}
+	isTarget := func(n apiv1.NodeStatus) bool { return n.Name == q.To }
+	// An older node would ignore the target, and move the guest to its backup host.
+	ignoresTarget := func(n apiv1.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }
+	switch start := "run hamgr start " + shell.Arg(args[0]) + " to start it"; {
+	case err != nil:
+	case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, isTarget):
+		err = s.NoSuchHost(q.To)
+	case p.Phase == core.Lost:
+		err = apiv1.Failure(apiv1.CodeConflict, start, "cannot move %s: it is lost and not running", p.Domain)
+	case p.Phase == core.Off:
+		err = apiv1.Failure(apiv1.CodeConflict, start, "cannot move %s: it is off", p.Domain)
+	case q.To != "" && slices.ContainsFunc(s.Nodes, ignoresTarget):
+		err = apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all hosts first",
+			"cannot move %s from %s to %s: older hosts can only move a guest to its backup host (%s)",
+			p.Domain, p.Primary, q.To, cmp.Or(p.Backup, "none"))
+	}
+	return p.Protection, err
 }
 
 // warnAboutSnapshots prints nothing if the hosts do not respond in time.
@@ -182,12 +207,9 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 	var limit time.Duration
 	c.ValidArgsFunction = a.completeOneProtected
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		var p core.Protection
-		path := protectionPath(args[0]) + "/failover"
-		if keep, err := cmd.Flags().GetBool("keep-home"); err == nil && !keep { // only move has the flag
-			path += "?home" // the new host becomes the guest's preferred host
-		}
-		if err := a.Client().Do(cmd.Context(), http.MethodPost, path, q, &p); err != nil {
+		keep, undefined := cmd.Flags().GetBool("keep-home") // Only move has the flag, and changes the preferred host.
+		p, err := a.Client().Failover(cmd.Context(), args[0], *q, undefined == nil && !keep)
+		if err != nil {
 			return err
 		}
 		if p.Destination != "" && !cmd.Flags().Changed("timeout") { // the guest must be copied there first
@@ -198,8 +220,7 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 		}
 		ctx, cancel := a.withCopyTimeout(cmd.Context(), p.Domain, limit, nil)
 		defer cancel()
-		p, err := a.waitUntilRunning(ctx, p)
-		if err != nil {
+		if p, err = a.waitUntilRunning(ctx, p); err != nil {
 			return err
 		}
 		return a.Printf(p, "%s runs on %s (generation %d)\n", p.Domain, p.Primary, p.Generation)
@@ -211,100 +232,66 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 
 // runFailover sends a failover request, and waits until the guest is running. It keeps the guest's preferred host.
 func (a *App) runFailover(ctx context.Context, guest string, q apiv1.FailoverRequest) error {
-	var p core.Protection
-	err := a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/failover", q, &p)
+	p, err := a.Client().Failover(ctx, guest, q, false)
 	if err == nil {
 		_, err = a.waitUntilRunning(ctx, p)
 	}
 	return err
 }
 
-// waitUntilRunning waits for a failover request to complete. p is the response to that request.
+// waitUntilRunning waits until a guest runs on another host, or has been started again. p is the response to the request.
 func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Protection, error) {
-	from := p.Primary
-	p, err := a.waitForDestination(ctx, p)
-	// Nothing is left to wait for if the guest is already running on another host.
-	if err == nil && (p.Primary == from || p.Phase == core.Recovering || p.Phase == core.Lost) {
-		p, err = a.waitUntilMoved(ctx, p)
+	from, to, narrate, seedFailure := p.Primary, p.Destination, a.newNarrator(), ""
+	if p.ColdStart { // The guest may start on the host where it last ran.
+		from = ""
+	} else if to == "" && !p.Moving { // The failover is already decided, so p.Primary is the new host.
+		from = p.Former
 	}
-	return p, err
+	return a.awaitGuest(ctx, p, func(p core.Protection) error {
+		if p.Destination != "" {
+			return apiv1.Failure(apiv1.CodeFailed, "it will move when the copy completes, unless you run hamgr move --cancel "+
+				shell.Arg(p.Domain), "%s is still being copied to %s", p.Domain, p.Destination)
+		}
+		return apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
+	}, func(p apiv1.ProtectionStatus) (bool, error) {
+		switch {
+		case p.Phase == core.Lost:
+			return true, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s was lost: %s", p.Domain, p.Reason)
+		case p.Phase == core.Off:
+			return true, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s is off: %s", p.Domain, p.Reason)
+		case to != "" && p.Destination == to:
+			seedFailure = p.Seed.Failure()
+			narrate(p.Domain + ": " + cmp.Or(p.Seeding(), fmt.Sprintf("copying %s from %s to %s", p.Mode.Copies(), from, to)))
+		case to != "" && p.Primary != to && p.Backup != to:
+			return true, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
+				p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], a.whyNotMoved(ctx, p.Protection, cmp.Or(seedFailure, to+" rejected it"))))
+		case p.Primary == from && !p.Moving:
+			return true, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s stays on %s: %s", p.Domain, from,
+				a.whyNotMoved(ctx, p.Protection, "the handover failed; use hamgr failover --now to fail over without a handover"))
+		case p.Moving && blockedPort(p) != "":
+			narrate(p.Domain + ": waiting, because " + blockedPort(p))
+		}
+		return p.Primary != from && p.Phase != core.Recovering, nil
+	})
 }
 
-// waitForDestination waits until the target host of a move has a replica, and the handover has started.
-func (a *App) waitForDestination(ctx context.Context, p core.Protection) (_ core.Protection, err error) {
-	from, to := p.Primary, p.Destination
-	if to == "" {
-		return p, nil
-	}
-	onTimeout := apiv1.Failure(apiv1.CodeFailed,
-		"the guest will move when the copy completes; run hamgr status to follow it",
-		"%s is still being copied to %s", p.Domain, to)
-	now, shown, rejected := apiv1.ProtectionStatus{Protection: p}, "", to+" rejected it"
-	for w := a.watchGuest(p.Domain); p.Destination != ""; {
-		text := cmp.Or(now.Seeding(), fmt.Sprintf("copying %s from %s to %s", p.Mode.Copies(), from, to))
-		if text != shown {
-			shown = text
-			fmt.Fprintf(a.ErrOut, "%s: %s\n", p.Domain, text)
-		}
-		if p.Seed.Host != "" {
-			rejected = cmp.Or(p.Seed.Failure(), "the move was cancelled")
-		}
-		if now, err = nextProtection(ctx, w, &p, onTimeout); err != nil {
-			return p, err
-		}
-	}
-	if p.Primary != to && p.Backup != to {
-		return p, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
-			p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], rejected))
-	}
-	return p, nil
-}
-
-// whyMoveFailed explains a failed move: either a host rejected the guest, or the primary could not hand it over.
-func (a *App) whyMoveFailed(ctx context.Context, p core.Protection) string {
+// whyNotMoved explains a move that has ended without its guest: it was cancelled, failed or was rejected.
+func (a *App) whyNotMoved(ctx context.Context, p core.Protection, otherwise string) string {
 	events, _ := a.Client().Events(ctx, 0, 0) // Without them, the explanation is less precise.
-	for _, e := range events {
-		if e.Kind == core.MoveFailed && e.Domain == p.Domain && e.Time.Equal(p.MoveFailedAt) {
+	events = slices.DeleteFunc(events, func(e core.Event) bool { return e.Domain != p.Domain })
+	for _, e := range slices.Backward(events) {
+		if e.Kind == core.MoveFailed && e.Time.Equal(p.MoveFailedAt) {
 			return e.Cause
+		} else if e.Kind == core.MoveCancelled || e.Kind == core.SeedCancelled {
+			return "the move was cancelled: " + e.Cause
+		} else if e.Kind == core.Move || e.Kind == core.MoveTo || e.Kind == core.Seed {
+			break
 		}
 	}
-	for node, why := range p.Refused { // any one of the rejections will do
+	for node, why := range p.Refused { // Any one of the rejections will do.
 		return fmt.Sprintf("%s rejected it: %s", node, why)
 	}
-	return "the handover failed; use hamgr failover --now to fail over without a handover"
+	return otherwise
 }
 
 func blockedPort(p apiv1.ProtectionStatus) string { return cmp.Or(p.Stats, &apiv1.Stats{}).BlockedPort }
-
-// waitUntilMoved waits until the guest runs on another host, or has been started again.
-func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Protection, error) {
-	from := p.Primary
-	if !p.Moving { // the move is already decided, so p.Primary is the new host
-		from = p.Former
-	}
-	if p.ColdStart { // the guest may start on the host where it last ran
-		from = ""
-	}
-	for w, told := a.watchGuest(p.Domain), false; ; {
-		switch {
-		case p.Phase == core.Lost:
-			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s was lost: %s", p.Domain, p.Reason)
-		case p.Phase == core.Off:
-			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s is off: %s", p.Domain, p.Reason)
-		case p.Primary != from && p.Phase != core.Recovering:
-			return p, nil
-		case p.Primary == from && !p.Moving:
-			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents,
-				"%s stays on %s: %s", p.Domain, from, a.whyMoveFailed(ctx, p))
-		}
-		now, err := nextProtection(ctx, w, &p, apiv1.Failure(apiv1.CodeFailed, seeEvents,
-			"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary))
-		if err != nil {
-			return p, err
-		}
-		if why := blockedPort(now); why != "" && p.Moving && !told {
-			fmt.Fprintf(a.ErrOut, "%s: waiting, because %s\n", p.Domain, why)
-			told = true
-		}
-	}
-}

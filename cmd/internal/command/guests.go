@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"net/http"
 	"net/url"
 	"slices"
 
@@ -13,7 +12,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -44,17 +42,6 @@ func (a *App) guestStatus(ctx context.Context, name string) (apiv1.ProtectionSta
 // allGuests returns the guests of all reachable hosts, whether they are protected or not.
 func (a *App) allGuests(ctx context.Context) ([]apiv1.HostGuest, error) {
 	return client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
-}
-
-// changeProtection changes the options of a protected guest, and returns its updated protection.
-func (a *App) changeProtection(ctx context.Context, guest string, q apiv1.ChangeRequest) (core.Protection, error) {
-	var p core.Protection
-	err := a.Client().Do(ctx, http.MethodPatch, protectionPath(guest), q, &p)
-	return p, err
-}
-
-func (a *App) deleteProtection(ctx context.Context, guest string) error {
-	return a.Client().Do(ctx, http.MethodDelete, protectionPath(guest), nil, nil)
 }
 
 // guestNames returns the sorted names of guests, each name once.

@@ -32,22 +32,21 @@ func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
 		"the copy continues in the background; run hamgr status to follow it",
 		"%s was not protected within %s", f.guest.Domain, f.limit))
 	defer cancel()
-	for w, bar := f.watch(), f.progress(); ; {
-		progress, err := w.next(ctx)
-		if ctx.Err() == nil && err == nil && progress.State == apiv1.Copying {
-			bar.Set(uint64(progress.Percent), 100)
-			continue
-		}
-		bar.End()
-		switch {
-		case ctx.Err() != nil:
-			cause := context.Cause(ctx)
-			if errors.Is(cause, context.Canceled) {
-				cause = apiv1.Failure(apiv1.CodeFailed, "to cancel it, run hamgr unprotect "+shell.Arg(f.guest.Domain),
-					"interrupted; the copy of %s continues in the background", f.guest.Domain)
+	for {
+		bar := f.progress()
+		progress, err := f.watch().until(ctx, func(apiv1.FirstCopy) error {
+			if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
+				return cause
 			}
-			return f.guest, cause
-		case err != nil:
+			return apiv1.Failure(apiv1.CodeFailed, "to cancel it, run hamgr unprotect "+shell.Arg(f.guest.Domain),
+				"interrupted; the copy of %s continues in the background", f.guest.Domain)
+		}, func(c apiv1.FirstCopy) (bool, error) {
+			if c.State == apiv1.Copying {
+				bar.Set(uint64(c.Percent), 100)
+			}
+			return c.State != apiv1.Copying, nil
+		})
+		if bar.End(); err != nil {
 			return f.guest, f.explainRemoval(ctx, err)
 		}
 		switch progress.State {
@@ -55,7 +54,6 @@ func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
 			fmt.Fprintf(f.ErrOut, "%s: the copy to %s failed: %s\n",
 				f.guest.Domain, f.guest.Backup, localizeTimes(progress.Cause))
 			f.guest = progress.Guest.Protection
-			w, bar = f.watch(), f.progress()
 		case apiv1.CopyLost:
 			return f.guest, apiv1.Failure(apiv1.CodeFailed, seeEvents,
 				"%s was lost before it was protected: %s", f.guest.Domain, progress.Cause)
@@ -85,7 +83,7 @@ func (f *syncFollower) rollBack(ctx context.Context, cause string) error {
 	advice := "the guest is still running, unprotected"
 	if f.guest.WasOff { // the protection existed before this command, so it stays
 		advice = "the guest is still running, and hamgr will retry; " + seeExplain(f.guest.Domain)
-	} else if err := f.deleteProtection(ctx, f.guest.Domain); err != nil && exitCode(err) != exitNotFound {
+	} else if _, err := f.Client().Unprotect(ctx, f.guest.Domain, false); err != nil && exitCode(err) != exitNotFound {
 		advice = fmt.Sprintf("cleanup failed too (%v); run hamgr unprotect %s to finish it",
 			err, shell.Arg(f.guest.Domain))
 	}

@@ -90,8 +90,8 @@ func (a *App) powerCommand(o *powerOptions, c *cobra.Command) *cobra.Command {
 }
 
 func (a *App) cancelPower(ctx context.Context, guest string) error {
-	var p core.Protection
-	if err := a.Client().Do(ctx, http.MethodDelete, protectionPath(guest)+"/power", nil, &p); err != nil {
+	p, err := a.Client().CancelPower(ctx, guest)
+	if err != nil {
 		return err
 	}
 	return a.Printf(p, "The %s of %s is no longer pending. A shutdown that has already begun continues.\n",
@@ -119,27 +119,25 @@ func (a *App) requestPower(ctx context.Context, guest string, o powerOptions) (p
 	}
 	limited, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	timeout := apiv1.Failure(apiv1.CodeFailed,
-		"it may still do so; look at hamgr console, use --force, or withdraw the request with --cancel",
-		"%s did not %s within %v", guest, o.action, o.timeout)
 	fmt.Fprintf(a.ErrOut, "waiting for %s to shut down on %s\n", guest, p.Primary)
-	for w := a.watchGuest(guest); !o.done(p, request); {
+	return a.awaitGuest(limited, p, func(core.Protection) error {
+		return cmp.Or[error](ctx.Err(), apiv1.Failure(apiv1.CodeFailed,
+			"it may still do so; look at hamgr console, use --force, or withdraw the request with --cancel",
+			"%s did not %s within %v", guest, o.action, o.timeout))
+	}, func(p apiv1.ProtectionStatus) (bool, error) {
 		switch {
+		case o.done(p.Protection, request):
+			return true, nil
 		case p.Phase == core.Lost:
-			return p, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest), "%s is lost: %s", guest, p.Reason)
+			return true, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest), "%s is lost: %s", guest, p.Reason)
 		case request.Time.IsZero():
+			return false, nil
 		case !p.Power.Is(request):
-			return p, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest),
+			return true, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest),
 				"the %s of %s was replaced by a later request to %s it", o.action, guest, p.Power.Action())
 		case p.Power.Abandoned != "":
-			return p, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest),
-				"the %s of %s was abandoned: %s", o.action, guest, p.Power.Abandoned)
-		case p.Power.Done: // It has been started again since.
-			return p, nil
+			return true, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest), "the %s of %s was abandoned: %s", o.action, guest, p.Power.Abandoned)
 		}
-		if _, err := nextProtection(limited, w, &p, timeout); err != nil {
-			return p, cmp.Or(ctx.Err(), err)
-		}
-	}
-	return p, nil
+		return p.Power.Done, nil // A guest that was stopped may have been started again since.
+	})
 }

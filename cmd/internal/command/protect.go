@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"time"
 
@@ -174,13 +173,11 @@ func (a *App) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 func (a *App) requestProtection(
 	cmd *cobra.Command, q *apiv1.ProtectRequest,
 ) (response apiv1.Protected, err error) {
-	// With keep-room, the cluster rejects the request instead of giving up its N+1 capacity.
-	const path = "/v1/protections?keep-room"
-	err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &response)
+	response, err = a.Client().Protect(cmd.Context(), *q, true)
 	confirmed, err := confirmOlderDisks(cmd, err)
 	if confirmed {
 		q.LoseNewer = true
-		err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &response)
+		response, err = a.Client().Protect(cmd.Context(), *q, true)
 	}
 	noCapacity, ok := errors.AsType[*apiv1.Error](err)
 	if !ok || noCapacity.Code != apiv1.CodeNoRoom {
@@ -188,7 +185,7 @@ func (a *App) requestProtection(
 	}
 	fmt.Fprintf(a.ErrOut, "warning: once %s is protected: %s; %s\n", q.Domain, noCapacity.Message, noCapacity.Advice)
 	if err = Confirm(cmd, "Protecting %s will use up the cluster's N+1 capacity.", q.Domain); err == nil {
-		err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/protections", q, &response)
+		response, err = a.Client().Protect(cmd.Context(), *q, false)
 	}
 	// Remove the part of the warning that was printed above.
 	response.Warning = strings.Trim(strings.Replace(response.Warning, noCapacity.Message, "", 1), "; ")

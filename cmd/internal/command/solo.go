@@ -121,17 +121,11 @@ func (a *App) RunCommand(ctx context.Context, command []string, environment ...s
 func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protection, error) {
 	ctx, cancel := context.WithTimeout(ctx, soloTimeout)
 	defer cancel()
-	for w := a.watchGuest(p.Domain); ; {
-		now, err := w.next(ctx)
-		checkpointsStopped := now.Phase == core.Solo && now.Stats != nil && !now.Stats.Session
-		if err == nil && (checkpointsStopped || now.Phase == core.Off) {
-			return now.Protection, nil
-		}
-		if ctx.Err() != nil {
-			return p, apiv1.Failure(apiv1.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain),
-				"%s still has a replica, or its host is not responding", p.Domain)
-		}
-	}
+	return a.awaitGuest(ctx, p, func(core.Protection) error {
+		return apiv1.Failure(apiv1.CodeFailed, seeExplain(p.Domain), "%s still has a replica, or its host is not responding", p.Domain)
+	}, func(p apiv1.ProtectionStatus) (bool, error) {
+		return p.Phase == core.Solo && p.Stats != nil && !p.Stats.Session || p.Phase == core.Off, nil
+	})
 }
 
 // endSolo ends a guest's solo period early. With o.wait, it returns when the guest is protected again.
@@ -139,7 +133,7 @@ func (a *App) endSolo(ctx context.Context, domain string, o waitOptions) (core.P
 	// The request is sent even after an interruption, because the period would otherwise outlast the command.
 	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
 	defer cancel()
-	p, err := a.changeProtection(requestCtx, domain, apiv1.ChangeRequest{SoloSeconds: new(0)})
+	p, err := a.Client().Change(requestCtx, domain, apiv1.ChangeRequest{SoloSeconds: new(0)}, false)
 	if err != nil || !o.wait || p.Phase == core.Off {
 		return p, err
 	}

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -163,13 +162,7 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 
 // request starts a solo period of the given length, which replaces any current one.
 func (j *soloJob) request(ctx context.Context, period time.Duration) (core.Protection, error) {
-	path := protectionPath(j.guest)
-	if j.checkFirst {
-		path += "?keep-protectable"
-	}
-	var p core.Protection
-	err := j.Client().Do(ctx, http.MethodPatch, path, apiv1.ChangeRequest{SoloSeconds: new(int(period.Seconds()))}, &p)
-	return p, err
+	return j.Client().Change(ctx, j.guest, apiv1.ChangeRequest{SoloSeconds: new(int(period.Seconds()))}, j.checkFirst)
 }
 
 // finish ends the job's own period. A period that somebody else requested, before or since, continues.

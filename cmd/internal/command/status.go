@@ -159,8 +159,9 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 	}
 	var rows [][]string
 	notes := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
+	marked := marks(s.Status)
 	for _, p := range s.Protections {
-		rows = append(rows, guestRow(p, s.Status, wide))
+		rows = append(rows, guestRow(p, marked[p.Domain], wide))
 		notes = append(notes, guestNotes(p)...)
 	}
 	for _, g := range s.Guests {
@@ -214,9 +215,9 @@ func showWarnings(w io.Writer, s apiv1.Status) {
 }
 
 // guestRow returns the table row of a protected guest.
-func guestRow(p apiv1.ProtectionStatus, s apiv1.Status, wide bool) []string {
+func guestRow(p apiv1.ProtectionStatus, mark string, wide bool) []string {
 	if !wide {
-		return []string{p.Domain, p.Primary, p.Backup, markedPhase(p, s), string(p.Mode), since(p.Since)}
+		return []string{p.Domain, p.Primary, p.Backup, markedPhase(p, mark), string(p.Mode), since(p.Since)}
 	}
 	pause, dirty, held := "", "", ""
 	if stats := p.Stats; stats != nil && stats.Function != nil {
@@ -226,7 +227,7 @@ func guestRow(p apiv1.ProtectionStatus, s apiv1.Status, wide bool) []string {
 	}
 	return []string{
 		p.Domain, p.Primary, p.Backup, phaseCell(p), fmt.Sprint(p.Generation), epochCell(p),
-		pause, dirty, held, since(p.Since), string(p.Mode), strings.ReplaceAll(mark(p, s), " ", "-"),
+		pause, dirty, held, since(p.Since), string(p.Mode), strings.ReplaceAll(mark, " ", "-"),
 	}
 }
 
@@ -311,25 +312,35 @@ func phaseCell(p apiv1.ProtectionStatus) string {
 	return string(p.Phase)
 }
 
-// mark qualifies a guest's phase if the guest is down, would not survive the next failure, or has another fault.
-func mark(p apiv1.ProtectionStatus, s apiv1.Status) string {
-	problems := s.ProblemsOf(p.Domain)
-	switch {
-	case p.Waiting != "":
-		return "waiting"
-	case p.Phase != core.Protected:
-		return ""
-	case slices.ContainsFunc(problems, concernsCluster):
-		return "at risk"
-	case slices.ContainsFunc(problems, func(p apiv1.Problem) bool { return p.Degrades }):
-		return "degraded"
+// marks qualifies the phase of each guest that is down, would not survive the next failure, or has another fault.
+func marks(s apiv1.Status) map[string]string {
+	faults, marked := map[string]string{}, map[string]string{}
+	for _, p := range s.AllProblems() {
+		if p.Degrades {
+			faults[p.Guest] = "degraded"
+		}
 	}
-	return ""
+	for _, l := range s.Limits {
+		for _, guest := range l.Guests {
+			faults[guest] = "at risk"
+		}
+	}
+	for _, p := range s.Protections {
+		switch {
+		case p.Waiting != "":
+			marked[p.Domain] = "waiting"
+		case p.Phase == core.Protected && (s.Leader == "" || s.Known() != nil):
+			marked[p.Domain] = "at risk"
+		case p.Phase == core.Protected:
+			marked[p.Domain] = faults[p.Domain]
+		}
+	}
+	return marked
 }
 
 // markedPhase returns a guest's phase with its mark.
-func markedPhase(p apiv1.ProtectionStatus, s apiv1.Status) string {
-	switch m := mark(p, s); {
+func markedPhase(p apiv1.ProtectionStatus, m string) string {
+	switch {
 	case p.Waiting != "":
 		return "down (" + m + ")"
 	case m != "":

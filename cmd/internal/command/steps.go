@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // This file offers the work of hamgr move, stop and start to commands that consist of several steps.
@@ -30,11 +29,6 @@ func (a *App) StopGuest(ctx context.Context, guest string, force bool, limit tim
 	o.wait, o.timeout = true, limit
 	_, err := a.requestPower(ctx, guest, o)
 	return err
-}
-
-// CancelStop withdraws a pending stop. It fails if there is none.
-func (a *App) CancelStop(ctx context.Context, guest string) error {
-	return a.Client().Do(ctx, http.MethodDelete, protectionPath(guest)+"/power", nil, new(core.Protection))
 }
 
 // GuestDefinition returns the domain XML of a running guest, from whichever host runs it.

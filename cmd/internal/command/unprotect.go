@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
@@ -24,10 +23,6 @@ them to a storage pool or a directory while the guest is running. They get their
 Existing files are never overwritten.`,
 		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			p, path := core.Protection{Order: core.Order{Domain: args[0]}}, protectionPath(args[0])
-			if force {
-				path += "?force"
-			}
 			// The replica of a lost guest may be its last copy. The lookup is skipped if there would be no prompt.
 			if force || (interactive(cmd) && a.isLost(cmd.Context(), args[0])) {
 				err := Confirm(cmd, "The replica of %s will be deleted. It may be the only copy.", args[0])
@@ -40,12 +35,12 @@ Existing files are never overwritten.`,
 					return err
 				}
 			}
-			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, &p); err != nil {
+			p, err := a.Client().Unprotect(cmd.Context(), args[0], force)
+			if p.Domain = args[0]; err != nil {
 				return err
 			}
 			var moved apiv1.DiskMove
 			if move.Dir != "" {
-				var err error
 				if moved, err = a.moveDisks(cmd.Context(), p.Domain, move); err != nil {
 					return fmt.Errorf("%s is no longer protected, but its disks were not moved: %w", p.Domain, err)
 				}

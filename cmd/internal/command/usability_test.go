@@ -92,6 +92,7 @@ func TestDrainWaitsForReplicas(t *testing.T) {
 	before, solo := threeHosts(core.Protected, "h1", "h2"), threeHosts(core.Solo, "h2", "")
 	syncing, done := threeHosts(core.Syncing, "h2", "h3"), threeHosts(core.Protected, "h2", "h3")
 	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
+	n.Answers["POST /v1/plan"] = []any{[]core.GuestPlan{}}
 	n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}
 	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{
 		{Domain: "build", Node: "h1", Running: true}, {Domain: "off", Node: "h1"}, {Domain: "far", Node: "h2", Running: true},
@@ -99,7 +100,7 @@ func TestDrainWaitsForReplicas(t *testing.T) {
 
 	n.Answers["GET /v1/status"] = []any{before}
 	n.Want(t, 0, "Guests to move off h1: web1\n", "will stop if it shuts down: build\n", "drain", "h1", "--dry-run")
-	if got := n.Count("POST"); got != 0 {
+	if got := n.Count("POST /v1/nodes"); got != 0 {
 		t.Errorf("dry run: got %d requests that change something, want 0", got)
 	}
 

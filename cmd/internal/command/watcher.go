@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -105,19 +106,49 @@ func (a *App) watchGuest(domain string) *watcher[apiv1.Guest] {
 	return &watcher[apiv1.Guest]{app: a, path: protectionPath(domain), fromStatus: fromStatus}
 }
 
-// nextProtection waits for the next state of a watched guest, stores it in p, and returns the guest's whole status. If
-// ctx ends first, the error is onTimeout. After any error, p keeps the last known state.
-func nextProtection(
-	ctx context.Context, w *watcher[apiv1.Guest], p *core.Protection, onTimeout error,
-) (apiv1.ProtectionStatus, error) {
-	now, err := w.next(ctx)
-	if ctx.Err() != nil {
-		err = onTimeout
+// until is the wait loop of all commands. It passes each answer to done, until that returns true or an error, and returns
+// the last answer. If ctx ends first, the error is that of unfinished.
+func (w *watcher[T]) until(ctx context.Context, unfinished func(last T) error, done func(T) (bool, error)) (last T, _ error) {
+	for {
+		answer, err := w.next(ctx)
+		if ctx.Err() != nil {
+			return last, unfinished(last)
+		}
+		if err != nil {
+			return last, err
+		}
+		last = answer
+		if finished, err := done(answer); finished || err != nil {
+			return last, err
+		}
 	}
-	if err == nil {
-		*p = now.Protection
+}
+
+// awaitGuest is watcher.until for a guest. It starts with p, the response to the request that the command waits for.
+func (a *App) awaitGuest(
+	ctx context.Context, p core.Protection, unfinished func(core.Protection) error, done func(apiv1.ProtectionStatus) (bool, error),
+) (core.Protection, error) {
+	if finished, err := done(apiv1.ProtectionStatus{Protection: p}); finished || err != nil {
+		return p, err
 	}
-	return now.ProtectionStatus, err
+	_, err := a.watchGuest(p.Domain).until(ctx, func(apiv1.Guest) error { return unfinished(p) }, func(g apiv1.Guest) (bool, error) {
+		p = g.Protection
+		return done(g.ProtectionStatus)
+	})
+	return p, err
+}
+
+// newNarrator returns a function that prints a line of progress, unless that is empty or was printed recently.
+func (a *App) newNarrator() func(lines ...string) {
+	var shown []string
+	return func(lines ...string) {
+		for _, line := range lines {
+			if line != "" && !slices.Contains(shown, line) {
+				fmt.Fprintln(a.ErrOut, localizeTimes(line))
+				shown = append(shown[max(len(shown)-100, 0):], line)
+			}
+		}
+	}
 }
 
 // settledAfter is how long the cluster must stay healthy before a wait for it ends. Tests shorten it.
@@ -153,22 +184,16 @@ func (a *App) checkStatus(ctx context.Context, domain string) error {
 func (a *App) waitProtected(ctx context.Context, domain string, limit time.Duration) error {
 	ctx, cancel := a.withCopyTimeout(ctx, domain, limit+settledAfter, nil)
 	defer cancel()
-	lastShown := ""
-	for w := a.watchHealth(domain); ; {
-		h, err := w.next(ctx)
-		switch text := strings.Join(h.Missing, "; "); {
-		case errors.Is(context.Cause(ctx), context.Canceled):
+	narrate := a.newNarrator()
+	_, err := a.watchHealth(domain).until(ctx, func(last apiv1.Health) error {
+		if errors.Is(context.Cause(ctx), context.Canceled) {
 			return ctx.Err()
-		case ctx.Err() != nil:
-			return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
-				"timed out after %s: %s", limit, lastShown)
-		case err != nil:
-			return err
-		case h.Settled:
-			return nil
-		case text != "" && text != lastShown:
-			lastShown = text
-			fmt.Fprintln(a.ErrOut, localizeTimes(text))
 		}
-	}
+		return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
+			"timed out after %s: %s", limit, strings.Join(last.Missing, "; "))
+	}, func(h apiv1.Health) (bool, error) {
+		narrate(strings.Join(h.Missing, "; "))
+		return h.Settled, nil
+	})
+	return err
 }

@@ -29,6 +29,7 @@ var proxiedRoutes = []string{
 	"POST /v1/protections/{domain}/failover",
 	"POST /v1/protections/{domain}/stop",
 	"POST /v1/protections/{domain}/reboot",
+	"POST /v1/plan",
 	"POST /v1/nodes/{node}/drain",
 	"POST /v1/nodes/{node}/undrain",
 	"POST /v1/scale-groups",

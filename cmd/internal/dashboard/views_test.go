@@ -135,8 +135,12 @@ var kindCases = map[string]kindCase{
 	"port-blocked": {text: "web1: the spanning tree blocks its port", guest: "web1", advisory: true,
 		noAlarm: "every new port is blocked for a while",
 		cause:   func(s *fixture, _ *core.Protection) { s.stats.BlockedPort = "the spanning tree blocks its port" }},
-	"seed-failed": {text: "cannot be seeded on h3", guest: "web1", noAlarm: "the guest stays protected",
+	"seed-failed": {text: "cannot be seeded on h3", guest: "web1", alarm: "hamgr.protection.seed/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Seed = core.SeedState{Host: "h3", Problem: "no space"} }},
+	"start-failed": {text: "it failed to start: no bridge", guest: "web1", alarm: "hamgr.guest.start-failed/web1",
+		cause: func(_ *fixture, p *core.Protection) {
+			p.Phase, p.Backup, p.Refused, p.RefusedAt = core.Off, "", map[string]string{p.Primary: "no bridge"}, p.Since
+		}},
 	"unreachable": {text: "vnet0 is in no bridge", guest: "web1", alarm: "hamgr.protection.solo/web1",
 		cause: func(s *fixture, p *core.Protection) {
 			p.Phase, s.stats.Unreachable = core.Solo, "vnet0 is in no bridge"

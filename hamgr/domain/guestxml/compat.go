@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // TunedSpace is the XML namespace of the metadata that records how a guest was tuned.
@@ -29,3 +31,33 @@ func RemoveIncoming(d *libvirtxml.Domain) {
 		d.QEMUCommandline = nil
 	}
 }
+
+// Problems returns the result of Check for checkpoints as texts.
+func Problems(d *libvirtxml.Domain) []string { return Check(d, core.Buffer).Texts() }
+
+// BootProblems returns the result of Check for mode restart as texts.
+func BootProblems(d *libvirtxml.Domain) []string { return Check(d, core.ModeRestart).Texts() }
+
+// AdmissionProblems returns the result of CheckNew for checkpoints as texts.
+func AdmissionProblems(text string, d *libvirtxml.Domain) []string {
+	return CheckNew(text, d, core.Buffer).Texts()
+}
+
+// BootAdmissionProblems returns the result of CheckNew for mode restart as texts. It never returns nil.
+func BootAdmissionProblems(text string, d *libvirtxml.Domain) []string {
+	return append([]string{}, CheckNew(text, d, core.ModeRestart).Texts()...)
+}
+
+// DiskProblems returns the part of Problems that is about disks.
+func DiskProblems(d *libvirtxml.Domain) []string { return run(d, checkDisks).Texts() }
+
+// VSockProblems returns the part of AdmissionProblems that is about a vsock device.
+func VSockProblems(d *libvirtxml.Domain) []string { return run(d, checkVSock).Texts() }
+
+// CardProblems returns the result of CheckCards as texts.
+func CardProblems(d *libvirtxml.Domain, classOf func(address string) string) (list []string) {
+	return CheckCards(d, classOf).Texts()
+}
+
+// Unheld returns the result of UnbufferedPorts as texts.
+func Unheld(d *libvirtxml.Domain) (list []string) { return UnbufferedPorts(d).Texts() }

@@ -7,114 +7,92 @@ import (
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
-// Problems returns the reasons in a guest's definition why it cannot be checkpointed, each with a remedy. Elements that
-// this program does not know are not refused: the standby gets them unchanged, and QEMU reports what it cannot migrate.
-func Problems(d *libvirtxml.Domain) []string {
-	if d == nil {
-		return nil
+// Check returns the reasons in a guest's definition why it cannot be replicated in a mode. Elements that this program
+// does not know are not refused: the standby gets them unchanged, and QEMU reports what it cannot migrate.
+func Check(d *libvirtxml.Domain, mode core.Mode) finding.List {
+	if mode == core.ModeRestart {
+		return run(d, checkType, checkDisks, checkInterfaces, checkBootFromDisks, checkTPMLocation)
 	}
-	return slices.Concat(typeProblems(d), machineProblems(d), memoryProblems(d), cpuProblems(d),
-		DiskProblems(d), nicProblems(d), deviceProblems(d))
+	return run(d, checkType, checkMachine, checkMemory, checkCPU, checkDisks, checkInterfaces, checkDevices)
 }
 
-// BootProblems returns the reasons why a guest cannot be protected in mode restart. Either it cannot boot on another
-// host from copies of its disks, or it has output that hamgr cannot buffer.
-func BootProblems(d *libvirtxml.Domain) []string {
-	if d == nil {
-		return nil
+// checker collects the findings about a definition.
+type checker struct {
+	d     *libvirtxml.Domain
+	found finding.List
+}
+
+func run(d *libvirtxml.Domain, checks ...func(*checker)) finding.List {
+	c := checker{d: d}
+	for i := 0; d != nil && i < len(checks); i++ {
+		checks[i](&c)
 	}
-	diskless := found(problem{len(WritableDisks(d)) == 0,
-		"it has no writable disk, so there is nothing to replicate in this mode; protect it in another mode"})
-	return slices.Concat(typeProblems(d), DiskProblems(d), nicProblems(d), externalStateProblems(d),
-		customTPMProblems(d), diskless)
+	return slices.Compact(c.found)
 }
 
-// problem is a condition that prevents protection, and the message to report if it applies.
-type problem struct {
-	applies bool
-	text    string
-}
-
-// found returns the messages of the problems that apply.
-func found(all ...problem) (list []string) {
-	for _, p := range all {
-		if p.applies {
-			list = append(list, p.text)
-		}
+// refuse adds a blocker if the condition holds.
+func (c *checker) refuse(condition bool, code finding.Code, cause, advice string) {
+	if condition {
+		c.found = append(c.found, finding.Finding{Code: code, Severity: finding.Blocker, Message: cause, Advice: advice})
 	}
-	return list
 }
 
-// VSockProblems refuses a vsock device. It is not part of Problems, so that guests with a vsock that were protected by
-// an earlier release stay protected. Mode restart accepts the device: its peers are on the guest's host, and a reboot
-// ends all connections to them.
-func VSockProblems(d *libvirtxml.Domain) []string {
-	return found(problem{Devices(d).VSock != nil,
-		"it has a vsock device, whose output hamgr cannot buffer; " +
-			"remove <vsock> (hamgr tune does, unless it has a fixed address), or use --mode restart"})
-}
-
-// Unheld returns a warning for each kind of port that sends output to the network without passing a tap device. Local
-// sockets, such as the guest agent's, are harmless, because their peers fail together with the host.
-func Unheld(d *libvirtxml.Domain) (list []string) {
+// UnbufferedPorts returns a warning for each kind of port that sends output to the network without passing a tap device.
+// Local sockets, such as the guest agent's, are harmless, because their peers fail together with the host.
+func UnbufferedPorts(d *libvirtxml.Domain) (found finding.List) {
 	for _, p := range Ports(d) {
 		if p.Name != "" && (p.To.TCP != nil || p.To.UDP != nil) {
-			list = append(list, "output to its "+p.Name+" is not buffered, so a failover can roll back "+
-				"what was already sent: connect the port to a pty or a file if this matters")
+			found = append(found, finding.Warn(finding.Device,
+				"output to its %s is not buffered, so a failover can roll back what was already sent", p.Name).
+				Advise("connect the port to a pty or a file if this matters"))
 		}
 	}
-	return slices.Compact(list)
+	return slices.Compact(found)
 }
 
-func typeProblems(d *libvirtxml.Domain) []string {
-	return found(problem{!slices.Contains([]string{"kvm", "qemu", ""}, d.Type),
-		fmt.Sprintf("its domain type is %s; hamgr supports kvm and qemu", d.Type)})
+func checkType(c *checker) {
+	c.refuse(!slices.Contains([]string{"kvm", "qemu", ""}, c.d.Type), finding.Platform,
+		"its domain type is "+c.d.Type, "hamgr supports kvm and qemu")
 }
 
-func machineProblems(d *libvirtxml.Domain) []string {
-	m := Machine(d)
-	return found(
-		problem{!slices.Contains([]string{"x86_64", "i686", ""}, m.Arch),
-			fmt.Sprintf("its architecture is %s; hamgr supports x86_64", m.Arch)},
-		problem{strings.HasPrefix(m.Machine, "microvm"), "its machine type is microvm; use pc or q35"},
-		problem{d.LaunchSecurity != nil,
-			"its memory is encrypted, so it cannot be replicated; remove <launchSecurity>"},
-	)
+func checkMachine(c *checker) {
+	m := Machine(c.d)
+	c.refuse(!slices.Contains([]string{"x86_64", "i686", ""}, m.Arch), finding.Platform,
+		"its architecture is "+m.Arch, "hamgr supports x86_64")
+	c.refuse(strings.HasPrefix(m.Machine, "microvm"), finding.Platform, "its machine type is microvm", "use pc or q35")
+	c.refuse(c.d.LaunchSecurity != nil, finding.Memory,
+		"its memory is encrypted, so it cannot be replicated", "remove <launchSecurity>")
 }
 
-// memoryProblems refuses the memory devices other than DIMMs. virtio-mem needs its own migration protocol, and the
-// others keep their contents outside of QEMU.
+// checkMemory refuses the memory devices other than DIMMs. virtio-mem needs its own migration protocol, and the others
+// keep their contents outside of QEMU.
 //
 // It also refuses an emulated guest with several RAM blocks. After each checkpoint, QEMU must reset the emulated CPUs'
 // TLBs to see further writes, but physical_memory_sync_dirty_bitmap resets only the entries of the first block. The
 // replica would miss writes to the other blocks. KVM does not use these TLBs.
-func memoryProblems(d *libvirtxml.Domain) (list []string) {
-	if d.Type == "qemu" && len(Cells(d))+len(Devices(d).Memorydevs) > 1 {
-		list = append(list, "it is emulated and has several NUMA cells or DIMMs, "+
-			"in which QEMU's checkpoints miss writes; run it with KVM")
+func checkMemory(c *checker) {
+	c.refuse(c.d.Type == "qemu" && len(Cells(c.d))+len(Devices(c.d).Memorydevs) > 1, finding.Memory,
+		"it is emulated and has several NUMA cells or DIMMs, in which QEMU's checkpoints miss writes", "run it with KVM")
+	for _, m := range Devices(c.d).Memorydevs {
+		c.refuse(m.Model != "dimm", finding.Memory, "it has a memory device of model "+m.Model+", which cannot be checkpointed",
+			"replace it with <memory model='dimm'> or a disk")
 	}
-	for _, m := range Devices(d).Memorydevs {
-		if m.Model != "dimm" {
-			list = append(list, "it has a memory device of model "+m.Model+
-				", which cannot be checkpointed; replace it with <memory model='dimm'> or a disk")
-		}
-	}
-	return slices.Compact(list)
 }
 
-func cpuProblems(d *libvirtxml.Domain) []string {
-	cpu := valueOrZero(d.CPU)
+func checkCPU(c *checker) {
+	cpu := valueOrZero(c.d.CPU)
 	invariantTSC := slices.ContainsFunc(cpu.Features, func(f libvirtxml.DomainCPUFeature) bool {
 		return f.Name == "invtsc" && f.Policy != "disable" && f.Policy != "forbid"
 	})
-	return found(
-		problem{cpu.Migratable == "off", "its CPU is not migratable; remove migratable='off'"},
-		problem{invariantTSC && !hasTSCFrequency(d),
-			"its CPU has invtsc, which does not survive a move to another host; " +
-				"disable the feature, or set a frequency for the tsc timer"},
-	)
+	c.refuse(cpu.Migratable == "off", finding.Platform, "its CPU is not migratable", "remove migratable='off'")
+	c.refuse(invariantTSC && !hasTSCFrequency(c.d), finding.Platform,
+		"its CPU has invtsc, which does not survive a move to another host",
+		"disable the feature, or set a frequency for the tsc timer")
 }
 
 func hasTSCFrequency(d *libvirtxml.Domain) bool {
@@ -123,110 +101,88 @@ func hasTSCFrequency(d *libvirtxml.Domain) bool {
 	})
 }
 
-// DiskProblems returns the reasons why a guest's disks cannot be replicated. Read-only disks need no replica: they must
-// exist on the backup host, or else the standby does not start.
-func DiskProblems(d *libvirtxml.Domain) (list []string) {
-	for _, disk := range Devices(d).Disks {
-		if disk.Target != nil && isVhostDisk(valueOrZero(disk.Source)) {
-			list = append(list, "disk "+disk.Target.Dev+
-				" is served by another process (vhost-user or vDPA), whose state cannot be checkpointed; detach it")
+// checkDisks refuses each disk that cannot be replicated, with the first reason that applies. Read-only disks need no
+// replica: they must exist on the backup host, or else the standby does not start.
+func checkDisks(c *checker) {
+	writable := WritableDisks(c.d)
+	for i := range Devices(c.d).Disks {
+		disk := &c.d.Devices.Disks[i]
+		s := valueOrZero(disk.Source)
+		refuse := func(cause, advice string) {
+			c.refuse(disk.Target != nil, finding.Disk, "disk "+valueOrZero(disk.Target).Dev+" "+cause, advice)
+		}
+		switch {
+		case s.VHostUser != nil || s.VHostVDPA != nil:
+			refuse("is served by another process (vhost-user or vDPA), whose state cannot be checkpointed", "detach it")
+		case !slices.Contains(writable, disk):
+		case disk.Shareable != nil:
+			refuse("is shared with other guests (shareable), whose writes cannot be checkpointed", "detach it")
+		case disk.Device == "lun":
+			refuse("passes SCSI commands to a device (lun), which hamgr cannot replicate", "use device='disk'")
+		case disk.Device == "floppy":
+			refuse("is a writable floppy disk", "eject it or make it read-only")
+		case disk.Transient != nil:
+			refuse("is transient, but its replica would not be", "remove <transient/>")
+		case disk.Encryption != nil || s.Encryption != nil:
+			refuse("is encrypted by QEMU, but its replica would not be", "encrypt it inside the guest instead")
+		case slices.ContainsFunc(Chain(disk), func(s *libvirtxml.DomainDiskSource) bool { return s.Encryption != nil }):
+			refuse("has a backing image that is encrypted by QEMU, but its replica would not be", "encrypt it inside the guest instead")
+		case s.File == nil && s.Network == nil && s.Block == nil && s.Volume == nil:
+			refuse("is not a file, a block device or a network image", "move it to one of these")
 		}
 	}
-	for _, disk := range WritableDisks(d) {
-		if why := whyNotReplicable(disk); why != "" {
-			list = append(list, "disk "+disk.Target.Dev+" "+why)
-		}
-	}
-	return list
 }
 
-func isVhostDisk(s libvirtxml.DomainDiskSource) bool { return s.VHostUser != nil || s.VHostVDPA != nil }
-
-// whyNotReplicable returns the reason why hamgr cannot replicate a writable disk, or "" if it can.
-func whyNotReplicable(disk *libvirtxml.DomainDisk) string {
-	s := disk.Source
-	isImage := s.File != nil || s.Network != nil || s.Block != nil || s.Volume != nil
-	switch {
-	case disk.Shareable != nil:
-		return "is shared with other guests (shareable), whose writes cannot be checkpointed; detach it"
-	case disk.Device == "lun":
-		return "passes SCSI commands to a device (lun), which hamgr cannot replicate; use device='disk'"
-	case disk.Device == "floppy":
-		return "is a writable floppy disk; eject it or make it read-only"
-	case disk.Transient != nil:
-		return "is transient, but its replica would not be; remove <transient/>"
-	case disk.Encryption != nil || s.Encryption != nil:
-		return "is encrypted by QEMU, but its replica would not be; encrypt it inside the guest instead"
-	case slices.ContainsFunc(Chain(disk), func(s *libvirtxml.DomainDiskSource) bool { return s.Encryption != nil }):
-		return "has a backing image that is encrypted by QEMU, but its replica would not be; " +
-			"encrypt it inside the guest instead"
-	case !isImage && !isVhostDisk(*s): // DiskProblems has a better message for vhost.
-		return "is not a file, a block device or a network image; move it to one of these"
-	}
-	return ""
-}
-
-func nicProblems(d *libvirtxml.Domain) (list []string) {
-	for _, n := range Devices(d).Interfaces {
+// checkInterfaces refuses each interface whose output hamgr cannot buffer.
+func checkInterfaces(c *checker) {
+	for _, n := range Devices(c.d).Interfaces {
 		name := "an interface"
 		if n.MAC != nil {
 			name = "interface " + n.MAC.Address
 		}
-		if why := whyNotBufferable(n); why != "" {
-			list = append(list, name+" "+why)
+		refuse := func(cause, advice string) { c.refuse(true, finding.Interface, name+" "+cause, advice) }
+		switch source := valueOrZero(n.Source); {
+		case source.Hostdev != nil:
+			refuse("is a host device (hostdev, SR-IOV), whose packets hamgr cannot buffer", "attach it to a bridge")
+		case source.VHostUser != nil:
+			refuse("is vhost-user, so another process handles its packets and memory", "attach it to a bridge")
+		case source.Direct != nil:
+			refuse("is direct (macvtap), whose packets hamgr cannot buffer", "attach it to a bridge")
+		case !HasTap(n):
+			refuse("has no tap device of its own", "attach it to a bridge")
+		case valueOrZero(n.Bandwidth).Outbound != nil:
+			refuse("has an outbound bandwidth limit, which conflicts with hamgr's output buffer",
+				"remove the limit (virsh domiftune with --outbound 0), and shape the traffic elsewhere")
+		case valueOrZero(n.Target).Managed == "no":
+			refuse("uses a tap that libvirt does not manage (managed='no')", "let libvirt create it")
 		}
 	}
-	return list
 }
 
-// whyNotBufferable returns the reason why hamgr cannot buffer the output of an interface, or "" if it can.
-func whyNotBufferable(n libvirtxml.DomainInterface) string {
-	switch source := valueOrZero(n.Source); {
-	case source.Hostdev != nil:
-		return "is a host device (hostdev, SR-IOV), whose packets hamgr cannot buffer; attach it to a bridge"
-	case source.VHostUser != nil:
-		return "is vhost-user, so another process handles its packets and memory; attach it to a bridge"
-	case source.Direct != nil:
-		return "is direct (macvtap), whose packets hamgr cannot buffer; attach it to a bridge"
-	case !HasTap(n):
-		return "has no tap device of its own; attach it to a bridge"
-	case valueOrZero(n.Bandwidth).Outbound != nil:
-		return "has an outbound bandwidth limit, which conflicts with hamgr's output buffer; " +
-			"remove the limit (virsh domiftune with --outbound 0), and shape the traffic elsewhere"
-	case valueOrZero(n.Target).Managed == "no":
-		return "uses a tap that libvirt does not manage (managed='no'); let libvirt create it"
-	}
-	return ""
-}
-
-// CardProblems refuses the passed-through PCI devices that are network cards. classOf returns the PCI class of a device
-// of the host, such as 0x020000.
-func CardProblems(d *libvirtxml.Domain, classOf func(address string) string) (list []string) {
+// CheckCards refuses the passed-through PCI devices that are network cards. classOf returns the PCI class of a device of
+// the host, such as 0x020000.
+func CheckCards(d *libvirtxml.Domain, classOf func(address string) string) finding.List {
+	var c checker
 	for _, address := range PCIDevices(d) {
-		if strings.HasPrefix(classOf(address), "0x02") {
-			list = append(list, "host device "+address+
-				" is a network card, whose packets hamgr cannot buffer; attach the guest to a bridge")
-		}
+		c.refuse(strings.HasPrefix(classOf(address), "0x02"), finding.Interface,
+			fmt.Sprintf("host device %s is a network card, whose packets hamgr cannot buffer", address), "attach the guest to a bridge")
 	}
-	return list
+	return c.found
 }
 
-func deviceProblems(d *libvirtxml.Domain) []string {
-	v := Devices(d)
-	return found(
-		problem{len(v.Hostdevs) > 0, "it uses host devices (hostdev), whose state cannot be checkpointed; detach them"},
-		problem{len(v.Filesystems) > 0,
-			"it shares directories with the host (filesystem), which cannot be checkpointed; detach them"},
-		problem{len(v.Shmems) > 0,
-			"it shares memory with other processes (shmem), which cannot be rolled back; detach it"},
-		problem{slices.ContainsFunc(v.Videos, usesHostGPU), "its graphics card uses the host's GPU, " +
-			"whose state cannot be checkpointed; remove accel3d='yes' from <acceleration>"},
-		problem{slices.ContainsFunc(v.TPMs, isExternalTPM),
-			"its TPM is not emulated, so its state cannot be checkpointed; use <backend type='emulator'/>"},
-		problem{slices.ContainsFunc(v.Inputs, isHostInput), "it uses an input device of the host; detach it"},
-		problem{slices.ContainsFunc(v.RedirDevs, hasFixedPeer),
-			"it has a USB device redirected over the network; detach redirdev"},
-	)
+func checkDevices(c *checker) {
+	v := Devices(c.d)
+	c.refuse(len(v.Hostdevs) > 0, finding.Device, "it uses host devices (hostdev), whose state cannot be checkpointed", "detach them")
+	c.refuse(len(v.Filesystems) > 0, finding.Device,
+		"it shares directories with the host (filesystem), which cannot be checkpointed", "detach them")
+	c.refuse(len(v.Shmems) > 0, finding.Device, "it shares memory with other processes (shmem), which cannot be rolled back", "detach it")
+	c.refuse(slices.ContainsFunc(v.Videos, usesHostGPU), finding.Device,
+		"its graphics card uses the host's GPU, whose state cannot be checkpointed", "remove accel3d='yes' from <acceleration>")
+	c.refuse(slices.ContainsFunc(v.TPMs, isExternalTPM), finding.TPM,
+		"its TPM is not emulated, so its state cannot be checkpointed", "use <backend type='emulator'/>")
+	c.refuse(slices.ContainsFunc(v.Inputs, isHostInput), finding.Device, "it uses an input device of the host", "detach it")
+	c.refuse(slices.ContainsFunc(v.RedirDevs, hasFixedPeer), finding.Device,
+		"it has a USB device redirected over the network", "detach redirdev")
 }
 
 func usesHostGPU(card libvirtxml.DomainVideo) bool {
@@ -246,30 +202,21 @@ func hasFixedPeer(r libvirtxml.DomainRedirDev) bool {
 	return r.Source != nil && r.Source.SpiceVMC == nil
 }
 
-// writableFirmware finds a firmware that keeps its variables in the same flash memory as its code. No mode tracks that.
-func writableFirmware(d *libvirtxml.Domain) problem {
-	os := valueOrZero(d.OS)
-	loader := valueOrZero(os.Loader)
-	return problem{os.NVRam == nil && loader.Type == "pflash" && loader.Readonly != "yes" && loader.Stateless != "yes",
-		"its UEFI firmware writes to its own image, which hamgr cannot replicate; " +
-			"use <loader readonly='yes'> with <nvram>"}
-}
-
-// externalStateProblems finds state outside of the guest's disks that mode restart does not replicate. It replicates
-// only the UEFI variables in a file and the state of an emulated TPM.
-func externalStateProblems(d *libvirtxml.Domain) []string {
-	os, v := valueOrZero(d.OS), Devices(d)
-	return found(
-		problem{os.NVRam != nil && VariablesFile(d) == "", "its UEFI variables are not stored in a file, " +
-			"so this mode cannot replicate them; store them in a file (<nvram>)"},
-		writableFirmware(d),
-		problem{slices.ContainsFunc(v.TPMs, isExternalTPM),
-			"its TPM is not emulated, so its state cannot be replicated; use <backend type='emulator'/>"},
-		problem{len(v.Filesystems) > 0,
-			"it shares directories with the host (filesystem), which are not replicated; detach them"},
-		problem{len(v.Shmems) > 0,
-			"it shares memory with other processes (shmem), and hamgr cannot buffer what it writes there; detach it"},
-	)
+// checkBootFromDisks finds state outside of the guest's disks that mode restart does not replicate. It replicates only
+// the UEFI variables in a file and the state of an emulated TPM.
+func checkBootFromDisks(c *checker) {
+	v := Devices(c.d)
+	c.refuse(valueOrZero(c.d.OS).NVRam != nil && VariablesFile(c.d) == "", finding.Firmware,
+		"its UEFI variables are not stored in a file, so this mode cannot replicate them", "store them in a file (<nvram>)")
+	checkFirmware(c)
+	c.refuse(slices.ContainsFunc(v.TPMs, isExternalTPM), finding.TPM,
+		"its TPM is not emulated, so its state cannot be replicated", "use <backend type='emulator'/>")
+	c.refuse(len(v.Filesystems) > 0, finding.Device,
+		"it shares directories with the host (filesystem), which are not replicated", "detach them")
+	c.refuse(len(v.Shmems) > 0, finding.Device,
+		"it shares memory with other processes (shmem), and hamgr cannot buffer what it writes there", "detach it")
+	c.refuse(len(WritableDisks(c.d)) == 0, finding.Disk,
+		"it has no writable disk, so there is nothing to replicate in this mode", "protect it in another mode")
 }
 
 // TPMDir is the directory in which libvirt stores the state of emulated TPMs.

@@ -15,6 +15,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/sysfile"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -63,15 +64,21 @@ const (
 	maxForwardDelay = 5 * time.Second
 )
 
-// Filters tests a bridge, and returns which protocols the host's firewall drops on it, with advice. It returns "" if
-// nothing is dropped, or if spanning tree would block the test ports for too long.
+// Filters returns the result of CheckFilters as a text.
 func Filters(ctx context.Context, bridge string) (string, error) {
+	found, err := CheckFilters(ctx, bridge)
+	return found.String(), err
+}
+
+// CheckFilters tests a bridge, and returns which protocols the host's firewall drops on it. It finds nothing if spanning
+// tree would block the test ports for too long.
+func CheckFilters(ctx context.Context, bridge string) (finding.List, error) {
 	if link, err := netlink.LinkByName(bridge); err == nil && isOpenVSwitch(link) {
-		return "", nil // Its frames bypass the firewall.
+		return nil, nil // Its frames bypass the firewall.
 	}
 	dropped, err := testBridge(ctx, bridge)
 	if err != nil {
-		return "", fmt.Errorf("test bridge %s: %w", bridge, err)
+		return nil, fmt.Errorf("test bridge %s: %w", bridge, err)
 	}
 	var names, sysctls []string
 	for _, p := range dropped {
@@ -85,14 +92,14 @@ func Filters(ctx context.Context, bridge string) (string, error) {
 	protocols := strings.Join(names, " and ")
 	switch {
 	case protocols == "":
-		return "", nil
+		return nil, nil
 	case len(sysctls) < len(dropped): // br_netfilter cannot explain all of the losses.
-		return fmt.Sprintf("a bridge filter (nft list ruleset bridge, ebtables -L) drops %s packets that %s forwards; "+
-			"add a rule that accepts them", protocols, bridge), nil
+		return finding.List{finding.Warn(finding.BridgeFilters, "a bridge filter (nft list ruleset bridge, ebtables -L) "+
+			"drops %s packets that %s forwards", protocols, bridge).Advise("add a rule that accepts them")}, nil
 	}
-	return fmt.Sprintf("the firewall drops %s packets that %s forwards "+
-		"(br_netfilter passes them to iptables and nftables); accept them in the FORWARD chain, or run sysctl -w %s",
-		protocols, bridge, strings.Join(sysctls, " ")), nil
+	return finding.List{finding.Warn(finding.BridgeFilters, "the firewall drops %s packets that %s forwards "+
+		"(br_netfilter passes them to iptables and nftables)", protocols, bridge).
+		Advise("accept them in the FORWARD chain, or run sysctl -w %s", strings.Join(sysctls, " "))}, nil
 }
 
 // testBridge returns the test packets that do not get from one port of the bridge to another.

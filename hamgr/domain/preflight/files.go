@@ -105,14 +105,17 @@ func describeFiles(ctx context.Context, h *virt.Host, i virt.Info) ([]File, erro
 	return files, nil
 }
 
-// MissingFiles returns a warning for each file that a guest on this host uses but that has been deleted. The guest
-// could not be started again.
-func MissingFiles(ctx context.Context, i virt.Info) []string {
-	warnings, _ := virt.Bounded(ctx, "look for the files of "+i.Name, func() (warnings []string, _ error) {
+// MissingFiles returns the result of CheckOwnFiles as texts.
+func MissingFiles(ctx context.Context, i virt.Info) []string { return CheckOwnFiles(ctx, i).Texts() }
+
+// CheckOwnFiles returns a warning for each file that a guest on this host uses but that has been deleted. The guest could
+// not be started again.
+func CheckOwnFiles(ctx context.Context, i virt.Info) finding.List {
+	warnings, _ := virt.Bounded(ctx, "look for the files of "+i.Name, func() (warnings finding.List, _ error) {
 		for _, f := range requiredFiles(i.Domain, false) {
 			if filepath.IsAbs(f.Path) && !f.Optional && !f.Template && isMissing(f.Path) {
-				warnings = append(warnings, fmt.Sprintf("%s, which the guest uses, no longer exists; %s",
-					f.Path, detachAdvice(i.Domain, f.Path)))
+				warnings = append(warnings, finding.Warn(finding.FileMissing, "%s, which the guest uses, no longer exists", f.Path).
+					Advise("%s", detachAdvice(i.Domain, f.Path)))
 			}
 		}
 		return warnings, nil

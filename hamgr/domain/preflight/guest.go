@@ -3,27 +3,45 @@ package preflight
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/qmp/migration"
 )
 
-// ProtectionProblems returns the reasons why a guest on this host cannot be protected with checkpoints, each with
-// advice. Some follow from its XML. Others are known only to QEMU, such as a device that cannot be migrated.
-func ProtectionProblems(ctx context.Context, h *virt.Host, i virt.Info) []string {
-	return append(guestxml.AdmissionProblems(i.XML, i.Domain),
-		askQEMU(ctx, h, i, migrationBlockers, foreignBlockJobs, hotpluggedNVMe)...)
+// CheckGuest returns the reasons why a guest on this host cannot be protected in a mode. Some follow from its XML. Others
+// are known only to QEMU, such as a device that cannot be migrated.
+func CheckGuest(ctx context.Context, h *virt.Host, i virt.Info, mode core.Mode) finding.List {
+	found := guestxml.CheckNew(i.XML, i.Domain, mode)
+	if mode == core.ModeRestart {
+		return slices.Concat(found, guestxml.CheckCards(i.Domain, pciClass), askQEMU(ctx, h, i, foreignBlockJobs))
+	}
+	return append(found, askQEMU(ctx, h, i, migrationBlockers, foreignBlockJobs, hotpluggedNVMe)...)
 }
 
-// RestartProblems is like ProtectionProblems for restart mode, which replicates only the disks. The result is never
-// nil, because in the API an empty list means "no problems" and a missing one means "not checked".
+// ProtectionProblems returns the result of CheckGuest for checkpoints as texts.
+func ProtectionProblems(ctx context.Context, h *virt.Host, i virt.Info) []string {
+	return CheckGuest(ctx, h, i, core.Buffer).Texts()
+}
+
+// RestartProblems returns the result of CheckGuest for restart mode as texts. It never returns nil.
 func RestartProblems(ctx context.Context, h *virt.Host, i virt.Info) []string {
-	problems := append(guestxml.BootAdmissionProblems(i.XML, i.Domain), guestxml.CardProblems(i.Domain, pciClass)...)
-	return append(problems, askQEMU(ctx, h, i, foreignBlockJobs)...)
+	return append([]string{}, CheckGuest(ctx, h, i, core.ModeRestart).Texts()...)
+}
+
+// WhyNotMigratable says why a running guest cannot be migrated live to any host, or returns "".
+func WhyNotMigratable(ctx context.Context, h *virt.Host, i virt.Info) (string, error) {
+	blocked, err := migration.Blocked(ctx, h.Monitor(i.Name))
+	if why := i.Stays(); why != "" || len(blocked) == 0 {
+		return why, err
+	}
+	return "QEMU cannot migrate it live: " + strings.Join(blocked, "; "), nil
 }
 
 // pciClass returns the class code of a PCI device of this host, such as 0x020000 for an Ethernet controller.
@@ -32,12 +50,12 @@ func pciClass(address string) string {
 }
 
 // qemuCheck asks the QEMU of a running guest for one kind of problem.
-type qemuCheck func(context.Context, *virt.Host, virt.Info) ([]string, error)
+type qemuCheck func(context.Context, *virt.Host, virt.Info) (finding.List, error)
 
 // askQEMU runs the checks. A guest that is not running, or a QEMU that does not respond, is a problem too.
-func askQEMU(ctx context.Context, h *virt.Host, i virt.Info, checks ...qemuCheck) (problems []string) {
+func askQEMU(ctx context.Context, h *virt.Host, i virt.Info, checks ...qemuCheck) (problems finding.List) {
 	if !i.Running() {
-		return []string{fmt.Sprintf("%s is %s; %s", i.Name, i.State, apiv1.Wake(i.Name, i.State))}
+		return finding.List{finding.Block(finding.GuestState, "%s is %s", i.Name, i.State).Advise("%s", apiv1.Wake(i.Name, i.State))}
 	}
 	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
 	defer cancel()
@@ -45,16 +63,20 @@ func askQEMU(ctx context.Context, h *virt.Host, i virt.Info, checks ...qemuCheck
 		found, err := check(ctx, h, i)
 		problems = append(problems, found...)
 		if err != nil {
-			return append(problems, err.Error()+"; QEMU must respond before the guest can be protected")
+			return append(problems, finding.Block(finding.GuestState, "%v", err).Advise("QEMU must respond before the guest can be protected"))
 		}
 	}
 	return problems
 }
 
-func migrationBlockers(ctx context.Context, h *virt.Host, i virt.Info) (problems []string, err error) {
+func migrationBlockers(ctx context.Context, h *virt.Host, i virt.Info) (problems finding.List, err error) {
 	reasons, err := migration.Blocked(ctx, h.Monitor(i.Name))
 	for _, reason := range reasons {
-		problems = append(problems, fmt.Sprintf("QEMU cannot checkpoint it: %s; detach that device", reason))
+		f := finding.Block(finding.Device, "QEMU cannot checkpoint it: %s", reason).Advise("detach that device")
+		if strings.Contains(reason, " format used by node ") { // such as VMDK, VHD or VDI
+			f.Code, f.Advice = finding.ImageFormat, "shut the guest down, and convert the image with qemu-img convert -O qcow2"
+		}
+		problems = append(problems, f)
 	}
 	return problems, err
 }
@@ -64,13 +86,13 @@ const ownJobPrefix = "hamgr-"
 
 // foreignBlockJobs reports block jobs that hamgr did not start. QEMU allows only one job on a disk, and replication
 // needs one.
-func foreignBlockJobs(ctx context.Context, h *virt.Host, i virt.Info) (problems []string, err error) {
+func foreignBlockJobs(ctx context.Context, h *virt.Host, i virt.Info) (problems finding.List, err error) {
 	var jobs []struct{ Device string } // Device is the job's name.
 	err = h.Monitor(i.Name).Execute(ctx, "query-block-jobs", nil, &jobs)
 	for _, job := range jobs {
 		if !strings.HasPrefix(job.Device, ownJobPrefix) {
-			problems = append(problems, fmt.Sprintf("libvirt or QEMU is copying one of its disks (job %s); "+
-				"wait for the job, or cancel it: %s", job.Device, abortCommand(i.Name, job.Device)))
+			problems = append(problems, finding.Block(finding.GuestState, "libvirt or QEMU is copying one of its disks (job %s)", job.Device).
+				Advise("wait for the job, or cancel it: %s", abortCommand(i.Name, job.Device)))
 		}
 	}
 	return problems, err
@@ -89,7 +111,7 @@ func abortCommand(guest, job string) string {
 
 // hotpluggedNVMe reports NVMe controllers that were attached while the guest was running. With one of those, QEMU
 // 11.1.3 crashes at the first checkpoint.
-func hotpluggedNVMe(ctx context.Context, h *virt.Host, i virt.Info) (problems []string, err error) {
+func hotpluggedNVMe(ctx context.Context, h *virt.Host, i virt.Info) (problems finding.List, err error) {
 	const parent = "/machine/peripheral"
 	monitor := h.Monitor(i.Name)
 	var devices []struct{ Name, Type string }
@@ -106,8 +128,9 @@ func hotpluggedNVMe(ctx context.Context, h *virt.Host, i virt.Info) (problems []
 			return problems, err
 		}
 		if hotplugged {
-			problems = append(problems, fmt.Sprintf("its NVMe controller %s was hot-plugged, "+
-				"which would crash QEMU at a checkpoint; shut the guest down and start it again", d.Name))
+			problems = append(problems, finding.Block(finding.Device,
+				"its NVMe controller %s was hot-plugged, which would crash QEMU at a checkpoint", d.Name).
+				Advise("shut the guest down and start it again"))
 		}
 	}
 	return problems, nil

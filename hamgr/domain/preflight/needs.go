@@ -3,8 +3,6 @@ package preflight
 import (
 	"cmp"
 	"context"
-	"errors"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -19,7 +17,7 @@ type Needs = apiv1.Needs
 // are described as they will be with overlays. It fails while another block job, such as a backup, is running.
 func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n Needs, err error) {
 	if jobs, err := foreignBlockJobs(ctx, h, i); err != nil || len(jobs) > 0 {
-		return n, cmp.Or(err, errors.New(strings.Join(jobs, "; ")))
+		return n, cmp.Or(err, jobs.Err())
 	}
 	n = Needs{XML: i.XML, QEMUVersion: i.QEMUVersion, AwaitsTrial: true}
 	n.Disks, err = replicatedDisks(ctx, h, i, copyShared)

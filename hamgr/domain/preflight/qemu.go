@@ -40,8 +40,7 @@ func checkEmulator(c *libvirt.Connect, d *libvirtxml.Domain, guestVersion string
 			return nil, fmt.Errorf("get the QEMU version from libvirt: %w", err)
 		}
 		if err := qemuversion.Check(qemuversion.Format(installed), guestVersion); err != nil {
-			message, advice, _ := strings.Cut(err.Error(), "; ")
-			return finding.List{finding.Block(finding.QEMUVersion, "%s", message).Advise("%s", advice)}, nil
+			return finding.List{finding.Block(finding.QEMUVersion, "%v", err).Advise("update QEMU on that host")}, nil
 		}
 	}
 	_, err = virt.FindEmulator(c, cmp.Or(wanted, standard), machine.Arch, machine.Machine, d.Type)

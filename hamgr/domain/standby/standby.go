@@ -187,7 +187,7 @@ func (s *Standby) listenForRestore(
 			return err
 		}
 		if err := qemuversion.Check(s.QEMUVersion, version); err != nil {
-			return err
+			return fmt.Errorf("%w; update QEMU on that host", err)
 		}
 	}
 	s.RAMFiles, err = s.findRAMFiles(ctx, def)

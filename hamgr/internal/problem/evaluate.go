@@ -61,7 +61,7 @@ func OfCluster(s core.State, f Facts) []Problem {
 	for _, name := range slices.Sorted(maps.Keys(s.Nodes)) {
 		list = append(list, ofNode(s, name, f)...)
 	}
-	return slices.Concat(list, ofRedundancy(s, f), ofFormerGuests(s), ofScaleGroups(s))
+	return append(list, slices.Concat(ofRedundancy(s, f), ofFormerGuests(s), ofScaleGroups(s))...) // It is never nil.
 }
 
 // OfGuest returns the problems of a protected guest. Being off is not a problem.

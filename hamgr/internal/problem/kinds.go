@@ -47,6 +47,7 @@ const (
 	Backup       Kind = "backup-failed" // its last backup failed, or a backup is overdue
 	Together     Kind = "together"      // it violates its anti-affinity rule
 	SeedFailed   Kind = "seed-failed"   // a drain or a move waits, because its disks cannot be copied
+	StartFailed  Kind = "start-failed"  // it is off, because a start or a reboot has failed
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
 	PortBlocked  Kind = "port-blocked"  // a spanning tree blocks its bridge port, or that of its replica
 	ClockDrift   Kind = "clock-drift"   // its clock loses time, and no guest agent corrects that
@@ -103,6 +104,7 @@ var kinds = map[Kind]traits{
 	Backup:       {major, false, true, "check the log of the backup job, then run it again"},
 	Together:     {minor, false, true, "add a host, or move one of the guests"},
 	SeedFailed:   {warning, false, false, "fix the cause, or repeat the drain or the move with --no-seed"},
+	StartFailed:  {major, false, true, "fix the cause, then run hamgr start GUEST"},
 	Unreachable:  {major, false, true, ""},
 	PortBlocked:  {warning, false, false, "wait for the port, or see hamgr check on that host"},
 	ClockDrift:   {warning, false, false, "install and start qemu-guest-agent in the guest"},
@@ -115,6 +117,7 @@ var (
 		core.Diverged: Diverged, core.CopyFound: Duplicate, core.DisksOlder: OlderDisks, core.Degraded: Degraded,
 		core.BootSpare: StaleReplica, core.ProbeFailed: ProbeFailed, core.RehearsalFailed: Rehearsal,
 		core.ReplicaMismatch: Mismatch, core.BackupFailed: Backup, core.Together: Together, core.SeedFailed: SeedFailed,
+		core.Start: StartFailed,
 	}
 	ofPhase = map[core.Phase]Kind{core.Lost: Lost, core.Solo: Solo, core.Syncing: Syncing, core.Recovering: Recovering}
 )

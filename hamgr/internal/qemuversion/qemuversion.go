@@ -35,8 +35,7 @@ func Check(host, guest string) error {
 	if guest == "" || host == guest || Newer(host, guest) {
 		return nil
 	}
-	return fmt.Errorf("QEMU is version %s, but the guest runs on %s, and cannot move to an older version; "+
-		"update QEMU on that host", host, guest)
+	return fmt.Errorf("QEMU is version %s, but the guest runs on %s, and cannot move to an older version", host, guest)
 }
 
 // CheckPrimary returns an error if a host has a newer QEMU than a guest whose primary does not wait for the trial load.

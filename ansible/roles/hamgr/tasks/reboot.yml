@@ -53,6 +53,29 @@
         hamgr_moves: "{{ hamgr_step.detours }}"
       when: hamgr_step.detours | length > 0 and not hamgr_reboot_solo | bool
 
+    - name: Ask the leader for its plan
+      ansible.builtin.command: "hamgr drain --dry-run {{ '--until-restart' if hamgr_reboot_solo | bool else '' }} -o json"
+      register: hamgr_planned
+      changed_when: false
+
+    - name: Record the plan
+      ansible.builtin.set_fact:
+        hamgr_plan: "{{ (hamgr_planned.stdout | from_json).plan | default([]) }}"
+        hamgr_staying: "{{ (hamgr_planned.stdout | from_json).plan | default([]) | selectattr('stays', 'defined') | list }}"
+
+    - name: Show the plan
+      ansible.builtin.debug:
+        var: hamgr_plan
+
+    # A guest is expected to lose its replica if only this host has a new enough QEMU for it.
+    - name: Verify that the host can be drained
+      ansible.builtin.assert:
+        that: hamgr_reboot_solo | bool or hamgr_staying | map(attribute='domain') | difference(hamgr_step.exposed) | length == 0
+        fail_msg: >-
+          {{ hamgr_here }} was not rebooted: {{ hamgr_staying | map(attribute='stays') | join('; ') }};
+          fix that, or pass -e hamgr_reboot_solo=true
+        quiet: true
+
     # An update cannot be undone. Before this host gives up the old QEMU, the new one must have accepted the guests.
     - name: Drain and update the host
       vars:
@@ -61,7 +84,8 @@
         # Only an ordinary drain waits until the guests' disks are seeded on their next hosts.
         - name: Drain the host
           ansible.builtin.command: >-
-            hamgr drain {{ '--until-restart' if hamgr_reboot_solo | bool else '' }} --timeout {{ hamgr_patience | int }}s -o json
+            hamgr drain {{ '--until-restart' if hamgr_reboot_solo | bool else '--until-restart --wait' if hamgr_staying else '' }}
+            --timeout {{ hamgr_patience | int }}s -o json
           register: hamgr_drained
           changed_when: true
 

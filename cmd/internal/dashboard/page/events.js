@@ -51,6 +51,7 @@ const told = {
   seeded: ['', (e) => say`The disks of ${guest(e)} are seeded on ${target(e)}.`],
   'seed-failed': ['warn', (e) => say`The disks of ${guest(e)} cannot be seeded on ${target(e)}.`],
   'seed-resumed': ['', (e) => say`The seed of ${guest(e)} on ${target(e)} is catching up.`],
+  'move-cancelled': ['', (e) => say`The move of ${guest(e)} to ${target(e)} was cancelled.`],
   'seed-cancelled': ['', (e) => say`The seed of ${guest(e)} on ${target(e)} was cancelled.`],
   reset: ['warn', (e) => say`${guest(e)} was reset, because its health probe kept failing.`],
   'older-copy': ['warn', (e) => say`${guest(e)} is booting on ${target(e)} from a copy of its disks.`],

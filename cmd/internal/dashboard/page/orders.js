@@ -13,23 +13,25 @@ const patience = 30000; // ms, for which hamgr may not answer while an order is 
 const find = (name) => known.status.protections.find((p) => p.domain === name);
 const stampOf = (p) => (p ? [p.generation, p.phase, p.primary, p.backup, p.moving].join(' ') : 'none');
 
-// nextBackup is which host would probably get the replica of a guest that has moved: the one with the fewest.
-function nextBackup(p) {
-  if (p.pinned_backup) return say`A new replica will be created on ${p.primary}.`;
-  const count = (host) => known.status.protections.filter((x) => x.backup === host && x !== p).length;
-  const fit = known.status.nodes.filter(
-    (n) => n.state === 'alive' && !n.drained && !n.leaving && !n.witness && n.name !== p.backup,
-  );
-  if (fit.length === 0)
-    return say`No host is available for a new replica, so it will not survive a failure of ${p.backup}.`;
-  fit.sort((a, b) => count(a.name) - count(b.name) || (a.name < b.name ? -1 : 1));
-  return fit.length === 1
-    ? say`A new replica will be created on ${fit[0].name}.`
-    : say`A new replica will be created, probably on ${fit[0].name}.`;
+// predicted asks the leader what a drain or a move would do, and returns one line for each guest.
+async function predicted(work) {
+  try {
+    return (await order('POST', '/v1/plan', work)).map((g) => {
+      if (g.stays) return {tone: 'warn', text: say`${g.domain} stays on ${g.from}: ${ours(g.stays)}`};
+      const reboot = g.reboot ? say`${g.domain} will be rebooted: ${ours(g.reboot)}. ` : [];
+      const exposure = g.exposure_s ? ` It will have none for about ${g.exposure_s} s.` : '';
+      const replica = g.no_replica
+        ? say`${g.domain} will run without a replica: ${ours(g.no_replica)}`
+        : [...say`${g.domain} will get a new replica on ${g.backup}.`, exposure];
+      return {tone: g.reboot || g.no_replica ? 'warn' : 'good', text: [...reboot, ...replica]};
+    });
+  } catch (e) {
+    return {tone: 'warn', text: say`The effects cannot be predicted: ${e.message}`};
+  }
 }
 
 function connections(p) {
-  if (p.mode === 'restart') return 'If live migration is not possible, the guest will be rebooted.';
+  if (p.mode === 'restart') return 'No data is lost.';
   if (p.own_networks)
     return say`No data is lost, but connections through the host-local libvirt network ${p.own_networks} will be dropped.`;
   return 'No data or connections are lost.';
@@ -94,10 +96,10 @@ export function moveGuest(name) {
       title: say`Move ${name} to ${p.backup}`,
       stamp: stampOf(p),
       verb: 'Move guest',
-      what: [say`${name} will move from ${p.primary} to ${p.backup}.`, connections(p), nextBackup(p)],
+      what: [say`${name} will move from ${p.primary} to ${p.backup}.`, connections(p)],
     };
   };
-  ask(plan, async (tell, closed) => {
+  const run = async (tell, closed) => {
     const from = find(name).primary;
     tell('busy', say`Moving ${name} off ${from}…`);
     await order('POST', guestPath(name) + '/failover?home', {});
@@ -123,7 +125,8 @@ export function moveGuest(name) {
       return false;
     });
     await untilProtected(name, tell, closed);
-  });
+  };
+  ask(plan, run, () => predicted({move: name}));
 }
 
 export const canPower = (p) => ['solo', 'syncing', 'protected'].includes(p?.phase) && !p.moving && !p.function;
@@ -368,7 +371,7 @@ export function drainHost(name) {
         ],
         replicas.length > 0 && [
           many(replicas.length, 'replica'),
-          ' will be rebuilt elsewhere: ',
+          ' will leave the host: ',
           ...listed(replicas.map((p) => say`${p.domain}`)),
           '.',
         ],
@@ -382,20 +385,22 @@ export function drainHost(name) {
       ],
     };
   };
-  ask(plan, async (tell, closed) => {
+  const run = async (tell, closed) => {
     const affected = known.status.protections
       .filter((p) => p.phase !== 'lost' && [p.primary, p.backup].includes(name))
       .map((p) => p.domain);
     await order('POST', hostPath(name) + '/drain', {});
     tell('busy', say`Draining ${name}…`);
     await each(hostPath(name) + '/drain', closed, (d) => {
+      if (d.in_service && !d.empty) throw new Refusal({message: `The drain of ${name} was cancelled.`});
       if (d.empty && d.stopped) tell('good', say`${name} is drained, but still holds ${d.stopped.join(', ')}.`, true);
       else if (d.empty) tell('good', say`${name} is drained: no protected guests or replicas remain.`, true);
       else tell('busy', ['Remaining: ', ...listed(d.left.map((text) => [h('bdi', null, text)])), '.'], true);
       return d.empty;
     });
     if (affected.length > 0) await untilReplicated(affected, tell, closed);
-  });
+  };
+  ask(plan, run, () => predicted({drain: name}));
 }
 
 export function undrainHost(name) {

@@ -1,0 +1,90 @@
+package command
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// largeGuest is a cluster with a guest of 64 GiB and 1 TiB on h1, whose replica is on h2.
+func largeGuest(change func(*apiv1.ProtectionStatus)) apiv1.Status {
+	s := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) {
+		p.Primary, p.Backup, p.Memory, p.Disks = "h1", "h2", 64<<30, true
+		p.Stats = &apiv1.Stats{ReplicaDisk: 1 << 40, SyncLimit: 400 << 20}
+		change(p)
+	})
+	s.Nodes = nil
+	for _, name := range []string{"h1", "h2", "h3"} {
+		s.Nodes = append(s.Nodes, apiv1.NodeStatus{Node: core.Node{Name: name, RunID: core.NewRunID(name)}, State: "alive"})
+	}
+	return s
+}
+
+func TestCommandsRenderThePlan(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{largeGuest(func(*apiv1.ProtectionStatus) {})}
+	for want, plan := range map[string]core.GuestPlan{
+		"web1 will stay on h1, and get a replica on h3; hamgr copies 2048 MiB, and it runs without a replica for about 3 min\n": {
+			To: "h1", Backup: "h3", CopyBytes: 2 << 30, ExposedSeconds: 166,
+		},
+		"web1 will move to h2, and get a replica on h3\n":                 {To: "h2", Backup: "h3"},
+		"web1 will be rebooted on h2 (VMDK), and get a replica on h3\n":   {To: "h2", Backup: "h3", Reboot: "VMDK"},
+		"web1 will move to h2, and then run without a replica: no host\n": {To: "h2", NoReplica: "no host"},
+		"web1 stays on h1: no space\n":                                    {To: "h1", Backup: "h2", Stays: "no space"},
+	} {
+		plan.Domain, plan.From = "web1", "h1"
+		n.Answers["POST /v1/plan"] = []any{[]core.GuestPlan{plan}}
+		n.Want(t, 0, want, "", "drain", "h1", "--dry-run")
+		n.Want(t, 0, want, "", "move", "web1", "--dry-run")
+	}
+	n.Answers["POST /v1/plan"] = []any{[]core.GuestPlan{{Domain: "web1", ExposedSeconds: 7}}}
+	n.Want(t, 0, `"web1": 7`, "", "drain", "h1", "--dry-run", "-o", "json")
+	if got := n.Count("POST") - n.Count("POST /v1/plan"); got != 0 {
+		t.Errorf("got %d requests that change something, want 0", got)
+	}
+}
+
+func TestWithdrawnWorkEndsTheWait(t *testing.T) {
+	quickLooks(t)
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{largeGuest(func(*apiv1.ProtectionStatus) {})}
+	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
+	left := []string{"web1 is waiting to move"}
+	n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Left: left}, apiv1.Drained{Left: left, InService: true}}
+	n.Want(t, 1, "", "the drain of h1 was cancelled", "drain", "h1")
+
+	syncing := largeGuest(func(p *apiv1.ProtectionStatus) { p.Phase, p.Backup = core.Syncing, "h3" }).Protections[0]
+	requested := largeGuest(func(p *apiv1.ProtectionStatus) { p.Destination = "h3" })
+	n.Answers["POST /v1/protections/web1/failover"] = []any{requested.Protections[0].Protection}
+	n.Answers["GET /v1/protections/web1"] = []any{apiv1.GuestOf(syncing)}
+	n.Answers["GET /v1/events"] = []any{[]core.Event{{Kind: core.MoveCancelled, Domain: "web1", Cause: "asked by root"}}}
+	n.Want(t, 1, "", "web1 stays on h1: the move was cancelled: asked by root", "move", "web1", "h3")
+
+	n.Answers["GET /v1/status"] = []any{requested}
+	n.Answers["DELETE /v1/protections/web1/failover"] = []any{syncing.Protection}
+	n.Want(t, 0, "web1 stays on h1", "", "move", "web1", "--cancel")
+	n.Want(t, 0, "web1 stays on h1", "", "move", "web1", "h1")
+}
+
+func TestSeedIsShown(t *testing.T) {
+	seeding := largeGuest(func(p *apiv1.ProtectionStatus) {
+		p.Seed.Host, p.Destination = "h3", "h3"
+		p.Stats.Seed = &apiv1.SeedProgress{Percent: 40, RemainingSeconds: 1500}
+	})
+	const progress = "seeding its disks on h3, 40%, about 25 min left"
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{seeding}
+	n.Want(t, 0, "protected (seeding 40%)", "", "status")
+	n.Want(t, 0, progress, "", "status", "web1")
+
+	n.Answers["POST /v1/nodes/h2/drain"] = []any{map[string]any{}}
+	n.Want(t, 1, "", "web1: "+progress, "drain", "h2", "--timeout", "3s")
+
+	failing := largeGuest(func(p *apiv1.ProtectionStatus) {
+		p.Seed, p.Destination = core.SeedState{Host: "h3", Problem: "it is full"}, "h3"
+	})
+	n.Answers["POST /v1/protections/web1/failover"] = []any{seeding.Protections[0].Protection}
+	n.Answers["GET /v1/status"] = []any{seeding, seeding, failing, largeGuest(func(*apiv1.ProtectionStatus) {})}
+	n.Want(t, 1, "", "is protected on h1: its disks cannot be seeded on h3: it is full", "move", "web1", "h3")
+}

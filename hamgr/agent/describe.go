@@ -1,0 +1,186 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
+	"github.com/hamgr/hamgr/hamgr/agent/primary"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// This file answers the leader's questions about a guest on this host. None of them changes the guest.
+
+// Domain describes a guest, and lists what prevents its protection. If index is not 0, it first waits until this host has
+// acted on the cluster's decisions up to that index, because a leftover copy could otherwise be mistaken for the guest.
+func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.DomainInfo, err error) {
+	if err := a.up(ctx); err != nil {
+		return d, err
+	}
+	if index > 0 && virt.PauseReason(name) != virt.PausedBySleep { // A sleeping guest leaves its old session only when it wakes.
+		if err := a.awaitSettled(ctx, name, index); err != nil {
+			return d, err
+		}
+	}
+	i, err := a.lookup(ctx, name)
+	if err != nil {
+		return d, err
+	}
+	d = apiv1.DomainInfo{
+		Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
+		HugePages: preflight.HugePagesOf(i.Domain), Origins: image.Origins(a.node.Libvirt, i),
+		SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain),
+		WhenResynced: &apiv1.OffProblems{Problems: guestxml.Problems(i.Domain), ForBoot: guestxml.BootProblems(i.Domain)},
+		Findings: &apiv1.GuestFindings{
+			Checkpoints: preflight.CheckGuest(ctx, a.node.Libvirt, i, core.Buffer),
+			Restart:     preflight.CheckGuest(ctx, a.node.Libvirt, i, core.ModeRestart),
+		},
+	}
+	if d.Differences, err = a.differences(ctx, i); err == nil && d.Running {
+		err = a.describeRunning(ctx, i, &d)
+	}
+	if err != nil { // A block job may have just replaced an image, and deleted the old one.
+		if now, unknown := a.node.Libvirt.Inspect(ctx, name); unknown == nil && now.XML != i.XML {
+			return a.Domain(ctx, name, index)
+		}
+		return d, err
+	}
+	f := d.Findings
+	if g := (apiv1.HostGuest{Domain: name, Node: a.node.Name, Snapshots: a.node.Libvirt.CountSnapshots(ctx, name)}); g.Snapshots > 0 {
+		f.Warnings = append(f.Warnings, finding.Warn(finding.Snapshots, "%s", g.SnapshotWarning()))
+	}
+	// Older leaders read only these texts. To them, a missing ForBoot means that it was not checked.
+	d.Problems, d.ForBoot, d.Warnings = f.Checkpoints.Texts(), append([]string{}, f.Restart.Texts()...), f.Warnings.Texts()
+	if i.IsOff() {
+		describeOff(i, &d)
+	}
+	return d, nil
+}
+
+// lookup finds a guest of this host. Its error says so if a user's private session has the guest.
+func (a *Agent) lookup(ctx context.Context, name string) (virt.Info, error) {
+	if err := a.up(ctx); err != nil {
+		return virt.Info{}, err
+	}
+	i, err := a.node.Libvirt.Lookup(ctx, name)
+	if user := virt.SessionOwner(name); user != "" && errors.Is(err, virt.ErrNoDomain) {
+		advice := "hamgr protects only guests of qemu:///system, which root sees in virsh list; define the guest there. " +
+			"As " + user + ", virsh -c qemu:///session dumpxml " + shell.Arg(name) + " prints its definition"
+		err = apiv1.Failure(apiv1.CodeNotFound, advice, "%s is in the private libvirt session of the user %s", name, user)
+	}
+	return i, err
+}
+
+// atCheckpoint reports whether hamgr has paused the guest for a checkpoint. libvirt shows no reason for such a pause.
+func (a *Agent) atCheckpoint(i virt.Info) bool {
+	return i.Running() && i.Reason == "" && slices.ContainsFunc(a.jobs(), func(j *primary.Job) bool { return j.Domain() == i.Name })
+}
+
+// describeRunning adds what only a running guest shows: its images, its networks, and whether its QEMU supports checkpoints.
+func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.DomainInfo) error {
+	h, f := a.node.Libvirt, d.Findings
+	disks, err := image.Disks(ctx, h, i)
+	if err != nil {
+		return err
+	}
+	pools.Name(ctx, h, disks, a.node.Cluster.State().OriginsOf(i.Name))
+	d.Disks, d.Pools = len(disks) > 0, pools.Sizes(slices.DeleteFunc(slices.Clone(disks), image.Disk.TakesOverlay))
+	for _, disk := range disks {
+		if disk.Shared != "" {
+			d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target, disk.Shared))
+			d.OnlyCopied = d.OnlyCopied || !disk.TakesOverlay()
+		}
+	}
+	if d.OwnNetworks, err = preflight.HostLocalNetworks(ctx, h, i); err != nil {
+		return err
+	}
+	qemu, err := a.probes.probe(ctx, i.Emulator, i.KVM)
+	if !qemu.OK {
+		f.Checkpoints = append(f.Checkpoints, finding.Block(finding.QEMUVersion, "%s", qemu.Missing).Advise("%s", qemu.Advice))
+	}
+	i.Domain, _ = image.Resolved(ctx, h, i.Domain)       // After an error, only the paths are checked.
+	settings, _ := preflight.UnsuitableSettings()        // hamgr check reports the error.
+	spanning, _ := hostnet.SpanningTrees(ctx, i.NICs...) // The guest's status reports a port that cannot be read.
+	for n := range spanning {
+		spanning[n].Message = a.node.Name + " " + spanning[n].Message
+	}
+	f.Warnings = slices.Concat(guestxml.UnbufferedPorts(i.Domain), preflight.CheckOwnFiles(ctx, i), a.checkEncryption(), settings, spanning)
+	for _, text := range image.SparseVolumeWarnings(disks) {
+		f.Warnings = append(f.Warnings, finding.Warn(finding.Disk, "%s", text))
+	}
+	return err
+}
+
+// describeOff adds what the definition of a guest that is off shows. The rest is checked when the guest starts.
+func describeOff(i virt.Info, d *apiv1.DomainInfo) {
+	for _, disk := range guestxml.WritableDisks(i.Domain) {
+		d.Disks = true
+		if disk.Source != nil && disk.Source.Network != nil {
+			d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, disk.Source.Network.Protocol))
+			d.OnlyCopied = true
+		}
+	}
+	f := d.Findings
+	f.Checkpoints, f.Restart = guestxml.CheckNew(i.XML, i.Domain, core.Buffer), guestxml.CheckNew(i.XML, i.Domain, core.ModeRestart)
+	d.WhenOff = &apiv1.OffProblems{Problems: f.Checkpoints.Texts(), ForBoot: append([]string{}, f.Restart.Texts()...)}
+}
+
+// Needs returns what a running guest requires of its backup host. Without copyShared, its disks on shared storage need
+// only overlays.
+func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
+	i, err := a.lookup(ctx, name)
+	if err != nil {
+		return apiv1.GuestNeeds{}, err
+	}
+	if !i.Running() && !i.Sleeps() { // The version of its QEMU would be unknown.
+		return apiv1.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
+	}
+	n, err := preflight.NeedsOf(ctx, a.node.Libvirt, i, copyShared)
+	pools.Name(ctx, a.node.Libvirt, n.Disks, a.node.Cluster.State().OriginsOf(name))
+	n.Host = a.node.Name
+	return apiv1.GuestNeeds{Domain: i.Name, UUID: i.UUID, MemoryBytes: i.MemoryBytes, Needs: n}, err
+}
+
+// Definition returns the XML with which another host can start the guest. It includes secrets.
+func (a *Agent) Definition(ctx context.Context, name string) (string, error) {
+	i, err := a.lookup(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	return i.Definition()
+}
+
+// PreviewMove makes the checks with which a move in restart mode chooses between a live migration and a reboot.
+func (a *Agent) PreviewMove(ctx context.Context, name, to string) (m apiv1.MovePreview, err error) {
+	i, err := a.lookup(ctx, name)
+	if err != nil {
+		return m, err
+	}
+	for _, own := range image.Origins(a.node.Libvirt, i) {
+		m.OwnImages, m.FromDevice = true, m.FromDevice || strings.HasPrefix(own.Path, "/dev/")
+	}
+	s := a.node.Cluster.State()
+	if s.Protections[name].Mode != core.ModeRestart {
+		return m, nil
+	}
+	if m.Reboot, err = preflight.WhyNotMigratable(ctx, a.node.Libvirt, i); err != nil || m.Reboot != "" {
+		return m, err
+	}
+	on, err := preflight.Platform(ctx, a.node.Libvirt, i)
+	if err == nil {
+		needs := apiv1.Needs{XML: i.XML, QEMUVersion: on.QEMUVersion, HostCPU: on.HostCPU, GuestCPU: on.GuestCPU}
+		m.Reboot, err = a.node.Host(s.Nodes[to]).CheckMigration(ctx, needs)
+	}
+	return m, err
+}

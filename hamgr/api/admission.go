@@ -1,0 +1,230 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// admission decides whether a guest can be protected, and where. hamgr protect, hamgr check and hamgr apply all use it, so
+// they cannot disagree. It only asks the hosts, and changes nothing.
+type admission struct {
+	*Server
+	st   core.State
+	q    apiv1.ProtectRequest
+	info apiv1.DomainInfo // from the guest's host
+
+	p         core.Protection // the requested policy, which the checks complete
+	runsOlder bool            // the guest runs from outdated disks, and the request accepts that
+	onBackup  finding.List    // what would differ for the guest on its backup host
+}
+
+// admissionChecks run in this order, until one refuses the guest. A refusal is an *apiv1.Error with a code, a cause and advice.
+var admissionChecks = []func(*admission, context.Context) error{
+	(*admission).checkGuest,
+	(*admission).checkNetworkDisks,
+	(*admission).recordGuest,
+	func(a *admission, ctx context.Context) error { return a.tryProbe(ctx, a.p) },
+	(*admission).checkNewestDisks,
+	(*admission).chooseBackup,
+}
+
+// admit validates a request, finds its guest, and runs all checks.
+func (s *Server) admit(ctx context.Context, st core.State, q apiv1.ProtectRequest) (a *admission, err error) {
+	a = &admission{Server: s, st: st, q: q}
+	if a.p, err = s.policyOf(q, st); err == nil {
+		a.p.Primary, a.info, err = s.findToProtect(ctx, st, q.Domain)
+	}
+	if err != nil {
+		return a, err
+	}
+	return a, a.run(ctx)
+}
+
+func (a *admission) run(ctx context.Context) error {
+	for _, check := range admissionChecks {
+		if err := check(a, ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkGuest refuses a guest in which its host has found something that the requested mode cannot replicate.
+func (a *admission) checkGuest(context.Context) error {
+	found, name := findingsOf(a.info), shell.Arg(a.p.Domain)
+	blockers := found.Checkpoints
+	if a.p.Mode == core.ModeRestart {
+		blockers = found.Restart
+	}
+	if len(blockers) == 0 {
+		return nil
+	}
+	advice := "changes made with virsh edit " + name + " take effect after a full shutdown and start; " +
+		"to check the host, run hamgr check on " + a.p.Primary
+	if len(found.Restart) == 0 && a.info.ForBoot != nil { // The first release does not check mode restart.
+		advice = "run hamgr protect " + name + " --mode restart to protect it unchanged: after a failure it reboots on " +
+			"another host with all acknowledged writes. If you want to keep its memory too, " + advice
+	}
+	return apiv1.Failure(apiv1.CodeRefused, advice, "%s on %s cannot be protected: %s", a.p.Domain, a.p.Primary, blockers)
+}
+
+// checkNetworkDisks requires --copy-shared for images such as Ceph RBD, which cannot have an overlay.
+func (a *admission) checkNetworkDisks(context.Context) error {
+	if !a.info.OnlyCopied || a.q.CopyShared {
+		return nil
+	}
+	return apiv1.Failure(apiv1.CodeRefused, "pass --copy-shared to replicate them anyway",
+		"%s on %s has network disks: %s; hamgr would copy them to the backup host's local storage, and after a failover "+
+			"the guest would write only to that copy", a.p.Domain, a.p.Primary, strings.Join(a.info.SharedDisks, ", "))
+}
+
+// recordGuest copies the guest's size and storage into the protection, as far as all nodes understand these fields. The
+// add-ons may refuse the guest, for example because it is a member of a scale group.
+func (a *admission) recordGuest(context.Context) error {
+	p, info := &a.p, a.info
+	if info.WhenOff != nil {
+		p.Phase = core.Off
+	}
+	for _, x := range a.AddOns {
+		if err := x.Order(a.q, info, p); err != nil {
+			return err
+		}
+	}
+	p.Shared, p.OwnNetworks = strings.Join(info.SharedDisks, ", "), strings.Join(info.OwnNetworks, ", ")
+	p.UUID, p.Memory, p.Disks = info.UUID, info.MemoryBytes, info.Disks
+	p.Home, p.HugePages = a.st.AsHome(p.Primary), a.st.AsHugePages(info.HugePages)
+	if a.st.KnowsDisks() {
+		p.Origins = info.Origins
+	}
+	if a.st.KnowsPools() && len(info.Pools) > 0 {
+		p.Pools = info.Pools
+	}
+	return nil
+}
+
+// tryProbe runs a guest's health probe once from its host, so that a mistake in it does not become an alarm later.
+func (s *Server) tryProbe(ctx context.Context, p core.Protection) error {
+	if p.Probe.URL == "" || p.Phase == core.Off {
+		return nil
+	}
+	if err := s.Cluster.State().Understood(core.Command{Options: &core.Options{Probe: &p.Probe}}); err != nil {
+		return s.outcome(ctx, err)
+	}
+	q := p.Probe
+	if q.Agent {
+		q.URL += ":" + p.Domain
+	}
+	err := s.host(p.Primary).Probe(ctx, q)
+	if isCode(err, apiv1.CodeRefused) && q.Agent {
+		return apiv1.Failure(apiv1.CodeRefused, "install qemu-guest-agent in the guest", "the probe of %s failed: %v", p.Domain, err)
+	}
+	if isCode(err, apiv1.CodeRefused) {
+		return apiv1.Failure(apiv1.CodeRefused, "check that the service is running, and that "+p.Primary+" can reach the guest's network", "the probe of %s from %s failed: %v", p.Domain, p.Primary, err)
+	}
+	return err
+}
+
+func (a *admission) checkNewestDisks(ctx context.Context) error {
+	disks, err := a.newestDisks(ctx, a.st, a.p.Primary, a.info, a.q.LoseNewer)
+	a.p.DisksSince, a.runsOlder = a.st.DisksSince(a.p.Domain, a.p.UUID, disks.Whole()), disks.RunsOlder()
+	return err
+}
+
+// newestDisks asks a guest's host which disks it runs from. It refuses outdated ones, unless loseNewer is set.
+func (s *Server) newestDisks(
+	ctx context.Context, st core.State, node string, info apiv1.DomainInfo, loseNewer bool,
+) (g apiv1.GuestDisks, err error) {
+	if !info.Disks || info.Function || st.Nodes[node].Level() < core.Since["Protection.disks_since"] { // That host cannot tell.
+		return g, nil
+	}
+	if g, err = s.host(node).Disks(ctx, info.Name, nil); err != nil || !g.RunsOlder() {
+		return g, err
+	}
+	if !loseNewer {
+		advice := g.Advice() + ". To continue from the older disks, pass --lose-newer-writes; the newest disks are kept"
+		return g, apiv1.Failure(apiv1.CodeOlderDisks, advice, "%s on %s would use outdated disks: %s", g.Domain, g.Node, g.Problem())
+	}
+	return g, st.Understood(core.Command{LeavesNewer: true}) // An older release would delete the newest disks.
+}
+
+// chooseBackup asks the other hosts whether they can take the guest, and applies the leader's placement rules. A guest that is
+// off gets its backup host when it starts, because only its QEMU can tell what it needs.
+func (a *admission) chooseBackup(ctx context.Context) error {
+	if err := checkPinned(a.st, a.p); err != nil || a.p.Phase == core.Off {
+		return err
+	}
+	backup, why := a.bestBackup(ctx, a.st, a.p)
+	if backup == "" {
+		return apiv1.Failure(apiv1.CodeRefused, "fix one of these problems, then run hamgr protect "+shell.Arg(a.p.Domain)+" again",
+			"no backup host for %s: %s", a.p.Domain, why)
+	}
+	if needs, err := hosts.Wanted(ctx, a.host(a.p.Primary), a.st, a.p); err == nil {
+		differs, _ := a.host(backup).Differences(ctx, needs) // The host has just accepted the guest.
+		for _, text := range differs {
+			f := fromText(text)
+			if f.Code != finding.NoESP {
+				f = finding.Warn(finding.SetupDiffers, "%s %s", backup, text).Advise("copy it if %s needs it", a.p.Domain)
+			}
+			a.onBackup = append(a.onBackup, f)
+		}
+	}
+	for _, d := range a.bridgesDiffer(ctx, a.st, a.p, backup) {
+		a.onBackup = append(a.onBackup, finding.Warn(finding.SetupDiffers, "%s %s", d.Node, d.Why))
+	}
+	a.p.Backup = backup
+	return nil
+}
+
+// warnings returns the drawbacks that the guest's two hosts have found. A lack of ESP is listed once, and only if the
+// guest's incoming packets are copied.
+func (a *admission) warnings() finding.List {
+	wanted := a.p.Input && a.p.Mode != core.ModeRestart
+	return slices.DeleteFunc(slices.Concat(findingsOf(a.info).Warnings, a.onBackup), func(f finding.Finding) bool {
+		drop := f.Code == finding.NoESP && !wanted
+		wanted = wanted && f.Code != finding.NoESP
+		return drop
+	})
+}
+
+// differences returns how protection changes the guest's behaviour in its mode, and where its disks will be after a move.
+func (a *admission) differences(ctx context.Context) []apiv1.Difference {
+	inMode := slices.DeleteFunc(slices.Clone(a.info.Differences), func(d apiv1.Difference) bool {
+		return !slices.Contains(d.Modes, string(cmp.Or(a.p.Mode, core.Buffer)))
+	})
+	return append(inMode, a.diskDifferences(ctx, a.st, a.p, a.info)...)
+}
+
+// findingsOf returns the findings in a host's description of a guest. An older release sends only their texts.
+func findingsOf(info apiv1.DomainInfo) (found apiv1.GuestFindings) {
+	if info.Findings != nil {
+		return *info.Findings
+	}
+	parse := func(texts []string) (list finding.List) {
+		for _, text := range texts {
+			list = append(list, fromText(text))
+		}
+		return list
+	}
+	problems := cmp.Or(info.WhenOff, &apiv1.OffProblems{Problems: info.Problems, ForBoot: info.ForBoot})
+	return apiv1.GuestFindings{Checkpoints: parse(problems.Problems), Restart: parse(problems.ForBoot), Warnings: parse(info.Warnings)}
+}
+
+// fromText splits a finding that a host has sent in the form "cause; advice".
+func fromText(text string) finding.Finding {
+	f := finding.Finding{Code: finding.Unknown, Message: text}
+	if at := strings.LastIndex(text, "; "); at >= 0 {
+		f.Message, f.Advice = text[:at], text[at+2:]
+	}
+	if strings.HasPrefix(text, apiv1.NoESPWarning) {
+		f.Code = finding.NoESP
+	}
+	return f
+}

@@ -1,0 +1,138 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// This file handles the requests that change where a guest runs: hamgr move, failover and start.
+
+// failover handles all three commands. A move lets the primary hand the guest over at a checkpoint, so that nothing is lost.
+// With q.Now, the backup host resumes the guest from the last checkpoint instead.
+func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
+	switch {
+	case p.Phase == core.Off:
+		return s.start(r, p, q)
+	case q == (apiv1.FailoverRequest{}) && s.waitsForDependency(p): // Its primary is dead, and cannot hand it over.
+		return s.ordered(r, core.Command{Kind: core.FailOver, Domain: p.Domain, Generation: p.Generation})
+	case q.LoseNewer || p.Phase == core.Lost:
+		return s.startLost(r, p, q)
+	case q.To == p.Primary && p.Destination != "":
+		return s.cancelMove(r, p, nil)
+	case p.Phase != core.Protected:
+		return nil, apiv1.Failure(apiv1.CodeConflict, "wait until hamgr status shows it as protected",
+			"%s has no committed checkpoint to fail over to: it is %s", p.Domain, p.Phase)
+	}
+	to := cmp.Or(q.To, p.Backup)
+	if err := s.checkDestination(r.Context(), p, to, q.Now); err != nil {
+		return nil, err
+	}
+	c := s.Cluster.State().MoveCommand(p, to, q.NoSeed)
+	if r.URL.Query().Has("home") { // Temporary moves, such as those of hamgr chaos, keep the preferred host.
+		c.Home = s.Cluster.State().AsHome(to)
+	}
+	if q.Now {
+		c.Kind = core.FailOver
+	}
+	p, err := s.ordered(r, c)
+	if errors.Is(err, core.ErrUnfenced) {
+		return nil, apiv1.Failure("unfenced", "omit --now, so that the primary host hands the guest over",
+			"cannot force %s off %s: output is not buffered in checkpoint mode, so both copies would be on the network", p.Domain, p.Primary)
+	}
+	return p, err
+}
+
+// checkDestination refuses a move that cannot work. A host without the replica is asked before that replica is given up.
+func (s *Server) checkDestination(ctx context.Context, p core.Protection, to string, now bool) error {
+	switch name := shell.Arg(p.Domain); {
+	case to == p.Backup && s.stateOf(to) == alive:
+		return nil
+	case to == p.Backup:
+		return apiv1.Failure(apiv1.CodeConflict, "see hamgr node list", "%s cannot move to its backup host: %s is %s", p.Domain, to, s.stateOf(to))
+	case to == p.Primary:
+		return apiv1.Failure(apiv1.CodeConflict, "choose another host", "%s is already running on %s", p.Domain, to)
+	case now:
+		return apiv1.Failure(apiv1.CodeBadRequest, "omit the destination host", "only %s has a checkpoint of %s", p.Backup, p.Domain)
+	case p.Pinned != "":
+		return apiv1.Failure(apiv1.CodeConflict, "run hamgr unprotect "+name+", then protect it without --backup",
+			"%s cannot move to %s: its backup host is pinned to %s", p.Domain, to, p.Pinned)
+	case p.Moving || p.Suspended:
+		return apiv1.Failure(apiv1.CodeConflict, "see hamgr explain "+name, "%s is moving or suspended, and cannot get another replica now", p.Domain)
+	}
+	p.Pinned = to
+	if err := checkPinned(s.Cluster.State(), p); err != nil {
+		return err
+	}
+	if backup, why := s.bestBackup(ctx, s.Cluster.State(), p); backup == "" {
+		return apiv1.Failure(apiv1.CodeRefused, "fix the problem, or choose another host", "%s cannot move to %s: %s", p.Domain, to, why)
+	}
+	return nil
+}
+
+// cancelMove withdraws a move that still waits for a copy. A handover cannot be withdrawn.
+func (s *Server) cancelMove(r *http.Request, p core.Protection, _ json.RawMessage) (any, error) {
+	return s.ordered(r, core.Command{Kind: core.MoveCancelled, Domain: p.Domain, Generation: p.Generation})
+}
+
+// startLost boots a lost guest: from its own disks if its host is up, and otherwise from a stale replica.
+func (s *Server) startLost(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (_ any, err error) {
+	if q.LoseNewer {
+		p = s.awaitSpare(r.Context(), p)
+	}
+	c := core.Command{Kind: core.Restart, Domain: p.Domain, Generation: p.Generation, Backup: p.Primary}
+	spare := p.SpareAdvice() != "" && (q.LoseNewer || p.Spare.NotBooted != "")
+	if dead, _ := s.View().Dead(p.Primary); p.Phase != core.Lost || p.Former != "" || spare || dead {
+		c, err = s.bootSpare(p, q)
+	}
+	if err == nil && p.Power.Pending() { // An earlier stop would shut the guest down again.
+		err = s.agree(r.Context(), core.Command{
+			Kind: core.PowerAbandoned, Domain: p.Domain, Generation: p.Generation, Power: &p.Power, Cause: "it was started by " + s.user(r),
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.ordered(r, c)
+}
+
+// awaitSpare waits until a guest on a dead host counts as lost and its stale replica is known, which takes a few seconds.
+func (s *Server) awaitSpare(ctx context.Context, p core.Protection) core.Protection {
+	ctx, cancel := context.WithTimeout(ctx, core.LostAfter+5*time.Second)
+	defer cancel()
+	for {
+		dead, _ := s.View().Dead(p.Primary)
+		if !dead || p.SpareAdvice() != "" || wait.Sleep(ctx, 100*time.Millisecond) != nil {
+			return p
+		}
+		p = s.Cluster.State().Protections[p.Domain]
+	}
+}
+
+// bootSpare returns the command that boots a lost guest from a stale replica. The user must have accepted the loss of the
+// newer writes, unless there are none.
+func (s *Server) bootSpare(p core.Protection, q apiv1.FailoverRequest) (c core.Command, err error) {
+	switch advice, explain := p.SpareAdvice(), "see hamgr explain "+shell.Arg(p.Domain); {
+	case !q.LoseNewer && (advice == "" || p.Spare.NotBooted == ""):
+		return c, apiv1.Failure(apiv1.CodeConflict, cmp.Or(advice, explain), "%s is lost, and its newest copy is on %s, which is %s", p.Domain, p.Primary, stateName(s.Liveness()[p.Primary]))
+	case advice == "":
+		return c, apiv1.Failure(apiv1.CodeConflict, explain, "%s is %s, and has no stale replica to boot from", p.Domain, p.Phase)
+	}
+	if state := s.stateOf(p.Spare.Node); state != alive {
+		return c, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list", "%s has the stale replica of %s, but is %s", p.Spare.Node, p.Domain, state)
+	}
+	c = core.Command{Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node}
+	if p.Former == p.Spare.Node {
+		c.Spare = &p.Spare
+	}
+	c.LeavesNewer = p.Spare.NotBooted == "" && s.Cluster.State().KnowsDisks()
+	return c, nil
+}

@@ -1,0 +1,183 @@
+package api
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// newPlanWorld protects guests with 64 GiB of memory and 1 TiB of data on h1, with their replicas on h2.
+func newPlanWorld(t *testing.T, policy core.Order, names ...string) *world {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	w.upgrade(t)
+	stats := map[string]apiv1.Stats{}
+	for _, name := range names {
+		policy.Domain, policy.UUID, policy.Disks, policy.Memory = name, name, true, 64<<30
+		w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: policy, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
+		w.must(t, core.Command{Kind: core.Synced, Domain: name, Generation: 1})
+		w.nodes["h1"].agent.domains[name] = running(name)
+		stats[name] = apiv1.Stats{ReplicaDisk: 1 << 40, SyncLimit: 400 << 20}
+	}
+	for _, host := range []string{"h1", "h2"} {
+		w.nodes[host].agent.stats = func() map[string]apiv1.Stats { return stats }
+	}
+	return w
+}
+
+func (w *world) plan(t *testing.T, q apiv1.Work) []core.GuestPlan {
+	t.Helper()
+	plans, err := w.client("h2").Plan(t.Context(), q)
+	check.Must(t, err)
+	return plans
+}
+
+func TestPlanEstimates(t *testing.T) {
+	const memory, both = 166, 2787 // seconds
+	for _, c := range []struct {
+		work         apiv1.Work
+		preview      apiv1.MovePreview
+		seconds, gib int
+	}{
+		{apiv1.Work{Drain: "h2"}, apiv1.MovePreview{}, memory, 1088},
+		{apiv1.Work{Drain: "h2", NoSeed: true}, apiv1.MovePreview{}, both, 1088},
+		{apiv1.Work{Drain: "h1", UntilRestart: true}, apiv1.MovePreview{}, both, 1088},
+		{apiv1.Work{Move: "web1"}, apiv1.MovePreview{}, memory, 64},
+		{apiv1.Work{Move: "web1"}, apiv1.MovePreview{OwnImages: true}, both, 1088},
+		{apiv1.Work{Move: "web1", To: "h3"}, apiv1.MovePreview{}, 2 * memory, 1152},
+	} {
+		w := newPlanWorld(t, core.Order{}, "web1")
+		w.nodes["h1"].agent.preview = c.preview
+		before := w.agreed.Index
+		if got := w.plan(t, c.work)[0]; got.ExposedSeconds != c.seconds || got.CopyBytes != uint64(c.gib)<<30 || w.agreed.Index != before {
+			t.Errorf("%+v: got %+v, want %d s and %d GiB", c.work, got, c.seconds, c.gib)
+		}
+	}
+}
+
+func TestPlanAnnouncesAReboot(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
+	w.nodes["h1"].agent.preview.Reboot = "it has a VMDK image"
+	for work, want := range map[*apiv1.Work]string{{Move: "web1"}: "it has a VMDK image", {Drain: "h1"}: "it has a VMDK image", {Drain: "h2"}: ""} {
+		if got := w.plan(t, *work)[0]; got.Reboot != want || got.CopyBytes&(64<<30) != 0 {
+			t.Errorf("%+v: got %+v, want the reboot %q, and no memory to copy", work, got, want)
+		}
+	}
+}
+
+func TestPlanKnowsThatAGuestGetsANewerQEMU(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	for host, version := range map[string]string{"h1": "10.0.0", "h2": "11.1.0", "h3": "10.0.0"} {
+		w.nodes[host].agent.room = &apiv1.Room{QEMUVersion: version}
+	}
+	if got := w.plan(t, apiv1.Work{Move: "web1"})[0]; !strings.Contains(got.NoReplica, "older than that of h2") || got.ExposedSeconds != 0 {
+		t.Errorf("got %+v, want no replica on the hosts with the older QEMU", got)
+	}
+}
+
+func TestPlanOfABalance(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Prefer: "h3", AntiAffinity: "web"}, "a", "b")
+	moves := func(q apiv1.Work) (list []string) {
+		for _, p := range w.plan(t, q) {
+			list = append(list, p.Domain+">"+p.To+" "+p.Stays)
+		}
+		return list
+	}
+	if got := moves(apiv1.Work{Balance: true}); len(got) != 2 || !strings.Contains(got[0], "anti-affinity") || got[1] != "b>h3 " {
+		t.Errorf("got %q, want only one of the group to move", got)
+	}
+	if got := moves(apiv1.Work{Balance: true, Guests: []string{"a"}}); !slices.Equal(got, []string{"a>h3 "}) {
+		t.Errorf("got %q, want only the named guest", got)
+	}
+	w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: "h3"}})
+	if got := moves(apiv1.Work{Balance: true, Guests: []string{"a"}}); !strings.Contains(got[0], "h3 is drained") {
+		t.Errorf("got %q, want the guest to stay", got)
+	}
+}
+
+func TestBadPlanRequests(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	for work, want := range map[*apiv1.Work]int{
+		{}: 2, {Drain: "h1", Balance: true}: 2, {Drain: "h9"}: 3, {Move: "web9"}: 3, {Move: "web1", To: "h9"}: 3,
+		{Balance: true, Guests: []string{"web9"}}: 3,
+	} {
+		if _, err := w.client("h1").Plan(t.Context(), *work); err == nil || apiv1.AsError(err).ExitCode() != want {
+			t.Errorf("%+v: got %v, want the exit code %d", work, err, want)
+		}
+	}
+}
+
+func TestMoveIsWithdrawn(t *testing.T) {
+	c := newSeedWorld(t, true).client("h2")
+	for _, withdraw := range []func() (core.Protection, error){
+		func() (core.Protection, error) { return c.CancelMove(t.Context(), "web1") },
+		func() (core.Protection, error) {
+			return c.Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h1"}, true)
+		},
+	} {
+		_, err := c.Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h3"}, true)
+		check.Must(t, err)
+		if p, err := withdraw(); err != nil || p.Destination != "" || p.Phase != core.Protected || p.Home != "h1" {
+			t.Errorf("got %+v (%v), want a protected guest that stays", p, err)
+		}
+	}
+	if _, err := c.CancelMove(t.Context(), "web1"); !errors.Is(err, core.ErrWrongPhase) {
+		t.Errorf("got %v without a move, want ErrWrongPhase", err)
+	}
+}
+
+func TestStartReplacesAnEarlierStop(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
+	w.must(t, core.Command{Kind: core.StopRequested, Domain: "web1", Generation: 1, Power: &core.Power{Time: time.Now()}})
+	w.must(t, core.Command{Kind: core.MarkLost, Domain: "web1", Generation: 1, CannotEmit: true})
+	if p, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{}, false); err != nil || p.Power.Pending() || !p.ColdStart {
+		t.Errorf("got %+v (%v), want a guest that starts, and does not stop again", p, err)
+	}
+}
+
+func TestViewersChangeNothing(t *testing.T) {
+	for _, r := range newWorld(t, "h1", "h1").nodes["h1"].server.routes() {
+		if r.allows(apiv1.Viewer) && !strings.HasPrefix(r.pattern, http.MethodGet) && r.pattern != "POST /v1/plan" {
+			t.Errorf("a viewer may call %s", r.pattern)
+		}
+	}
+}
+
+func TestCheckRendersFindingsWithoutSplittingThem(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	info := running("web1")
+	f := finding.Block(finding.ImageFormat, "a; b").Advise("c; d")
+	info.Findings, info.ForBoot = &apiv1.GuestFindings{Checkpoints: finding.List{f}}, []string{}
+	w.nodes["h1"].agent.domains["web1"] = info
+	rows, err := w.client("h2").CheckGuest(t.Context(), "web1")
+	failed := slices.DeleteFunc(rows, func(r apiv1.CheckResult) bool { return r.OK })
+	if want := (apiv1.CheckResult{Name: "protection", Detail: "a; b", Advice: "c; d"}); len(failed) != 1 || failed[0] != want {
+		t.Errorf("got %+v (%v), want %+v", failed, err, want)
+	}
+	_, err = w.client("h2").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
+	if e := apiv1.AsError(err); !strings.HasSuffix(e.Message, "a; b; c; d") || !strings.Contains(e.Advice, "--mode restart") {
+		t.Errorf("got %+v", e)
+	}
+}
+
+func TestBackupsStayOnTheHostThatHasThem(t *testing.T) {
+	last := core.BackupClaim{Node: "h2", Dir: "/srv", Run: tonight.AddDate(0, 0, -1), Done: true}
+	q := claimOf("h1")
+	for _, c := range []struct {
+		lacks   bool
+		waited  int64
+		granted bool
+	}{{false, 0, true}, {true, 3600, false}, {true, 4000, true}} {
+		q.LacksNewest, q.WaitedS = c.lacks, c.waited
+		if got := backupTurn(last, q, "h1", tonight); got.Granted != c.granted {
+			t.Errorf("%+v: got %+v", c, got)
+		}
+	}
+}

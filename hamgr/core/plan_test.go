@@ -1,0 +1,252 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+)
+
+// addGuest protects another guest with disks and 1 GiB of memory.
+func (c *timelineCluster) addGuest(name, primary, backup string) {
+	c.Helper()
+	p := Protection{Order: Order{Domain: name, UUID: name, Disks: true, Memory: 1 << 30}, Owner: Owner{Primary: primary, Backup: backup}}
+	c.obey(Command{Kind: Protect, Protection: &p}, Command{Kind: Synced, Domain: name})
+}
+
+// obey applies commands about any guest, in its current generation.
+func (c *timelineCluster) obey(commands ...Command) {
+	c.Helper()
+	for _, cmd := range commands {
+		cmd.Generation = c.Protections[cmd.Domain].Generation
+		if err := Apply(&c.State, c.Index+1, cmd); err != nil {
+			c.Fatalf("%s of %s: %v", cmd.Kind, cmd.Domain, err)
+		}
+	}
+}
+
+// wantDecisions applies the leader's next decisions, which must be those in want.
+func (c *timelineCluster) wantDecisions(v View, want string) {
+	c.Helper()
+	var got []string
+	for _, cmd := range Decide(c.State, v) {
+		if got = append(got, string(cmd.Kind)+" "+cmd.Domain); cmd.Kind != Ask {
+			cmd.Time = v.Now
+			c.obey(cmd)
+		}
+	}
+	if strings.Join(got, ", ") != want {
+		c.Fatalf("got the decisions %q, want %q", got, want)
+	}
+}
+
+func newPairCluster(t *testing.T) *timelineCluster {
+	c := newTimelineCluster(t, Buffer)
+	delete(c.Nodes, "h3")
+	return c
+}
+
+func unfitH3(v View) View {
+	v.Unfit = func(_ Protection, node string) (string, bool) { return map[string]string{"h3": "no space"}[node], true }
+	return v
+}
+
+func TestDrainTakesGuestsInTurn(t *testing.T) {
+	c, v := newTimelineCluster(t, Buffer), allUp
+	v.Now = time.Unix(1000, 0)
+	c.addGuest("g2", "h1", "h2")
+	c.drain(Node{Name: "h1"})
+	c.wantDecisions(v, "seed g1, seed g2")
+	c.obey(Command{Kind: Seeded, Domain: "g1", Backup: "h3"})
+	c.wantDecisions(v, "") // The other seed would slow its sync down.
+	c.obey(Command{Kind: Seeded, Domain: "g2", Backup: "h3"})
+	c.wantDecisions(v, "move g1")
+	for _, kind := range []Kind{FailOver, Restored} {
+		c.wantDecisions(v, "")
+		c.obey(Command{Kind: kind, Domain: "g1", Planned: true, Time: v.Now})
+	}
+	c.wantDecisions(v, "assign-backup g1")
+	v.Now = v.Now.Add(time.Hour)
+	c.wantDecisions(v, "")
+	if got := next(c.State, v, c.Protections["g2"]); !strings.Contains(got, "until g1 is copied") {
+		t.Errorf("got %q for the guest that waits", got)
+	}
+	c.obey(Command{Kind: Synced, Domain: "g1"})
+	c.wantDecisions(v, "move g2")
+}
+
+func TestUrgentDrainTakesAllGuests(t *testing.T) {
+	for _, drain := range []Command{
+		{Kind: Drain, Node: &Node{Name: "h1", Leaving: true}},
+		{Kind: HostReported, Report: &Report{Host: "h1", Type: "fan", Drains: true}},
+	} {
+		c := newTimelineCluster(t, Buffer)
+		c.addGuest("g2", "h1", "h2")
+		c.obey(drain)
+		c.wantDecisions(unfitH3(allUp), "move g1, move g2")
+	}
+}
+
+func TestOtherTransfersDoNotBlockADrain(t *testing.T) {
+	c, v := newTimelineCluster(t, Buffer), allUp
+	c.addHost("h4")
+	c.addHost("h5")
+	v.Alive = c.Hosts()
+	c.obey(Command{Kind: Protect, Protection: &Protection{Order: Order{Domain: "far", UUID: "f"}, Owner: Owner{Primary: "h4", Backup: "h5"}}})
+	c.addGuest("failing", "h2", "h3")
+	c.obey(Command{Kind: GoSolo, Domain: "failing", Backup: "h3"}, Command{Kind: Assign, Domain: "failing", Backup: "h3"})
+	p := c.guest()
+	p.Prefer = "h3"
+	c.Protections["g1"] = p
+	c.drain(Node{Name: "h1", NoSeed: true})
+	c.wantDecisions(v, "move g1")
+}
+
+func TestDrainKeepsTheReplicaWhileTheThirdHostIsUnsuitable(t *testing.T) {
+	for _, host := range []string{"h1", "h2"} {
+		c := newTimelineCluster(t, Buffer)
+		plan := NewPlanner(c.State, unfitH3(allUp)).Drain(Node{Name: host})[0]
+		c.drain(Node{Name: host})
+		c.wantDecisions(unfitH3(allUp), "")
+		stays := Stays(c.State, unfitH3(allUp), host)
+		if len(stays) != 1 || stays[0] != plan.Stays || !strings.HasSuffix(plan.Stays, "replica of g1: h3 is unsuitable: no space") {
+			t.Errorf("drain %s: got %q and the plan %+v", host, stays, plan)
+		}
+		if got := Stays(c.State, allUp, host); got != nil {
+			t.Errorf("drain %s: got %q with enough space", host, got)
+		}
+		c.wantDecisions(allUp, "seed g1")
+	}
+}
+
+func TestEitherOfTwoHostsCanBeDrained(t *testing.T) {
+	for host, want := range map[string]string{"h1": "move g1", "h2": "solo g1"} {
+		c := newPairCluster(t)
+		plan := NewPlanner(c.State, allUp).Drain(Node{Name: host})[0]
+		if plan.To == host || plan.Stays != "" || plan.Backup != "" || !strings.Contains(plan.NoReplica, host+" is drained") {
+			t.Errorf("drain %s: got %+v, want a guest without a replica on the other host", host, plan)
+		}
+		c.drain(Node{Name: host})
+		c.wantDecisions(allUp, want)
+	}
+	c := newPairCluster(t)
+	c.drain(Node{Name: "h1"})
+	c.drain(Node{Name: "h2"})
+	c.wantDecisions(allUp, "") // The guest has nowhere to go, and keeps its replica.
+}
+
+func TestPlans(t *testing.T) {
+	seed, sync := PlannedCopy{Host: "h3", Seed: true, Disks: true}, PlannedCopy{Host: "h3"}
+	full, back := PlannedCopy{Host: "h3", Disks: true}, PlannedCopy{Host: "h1"}
+	for name, c := range map[string]struct {
+		plan       func(*Planner) GuestPlan
+		to, backup string
+		copies     []PlannedCopy
+	}{
+		"drain the primary":     {func(m *Planner) GuestPlan { return m.Drain(Node{Name: "h1"})[0] }, "h2", "h3", []PlannedCopy{seed, sync}},
+		"drain the backup host": {func(m *Planner) GuestPlan { return m.Drain(Node{Name: "h2"})[0] }, "h1", "h3", []PlannedCopy{seed, sync}},
+		"drain without a seed":  {func(m *Planner) GuestPlan { return m.Drain(Node{Name: "h1", NoSeed: true})[0] }, "h2", "h3", []PlannedCopy{full}},
+		"move":                  {func(m *Planner) GuestPlan { return m.Move("g1", "h2", false) }, "h2", "h1", []PlannedCopy{back}},
+		"move to a third host":  {func(m *Planner) GuestPlan { return m.Move("g1", "h3", false) }, "h3", "h1", []PlannedCopy{seed, sync, back}},
+		"move without a seed":   {func(m *Planner) GuestPlan { return m.Move("g1", "h3", true) }, "h3", "h1", []PlannedCopy{full, back}},
+		"move off a device": {func(m *Planner) GuestPlan {
+			m.CopiedInFull = map[string]bool{"g1": true}
+			return m.Move("g1", "h2", false)
+		}, "h2", "h1", []PlannedCopy{{Host: "h1", Disks: true}}},
+	} {
+		cluster := newTimelineCluster(t, Buffer)
+		before := cluster.Clone()
+		want := GuestPlan{Domain: "g1", From: "h1", To: c.to, Backup: c.backup, Copies: c.copies}
+		if got := c.plan(NewPlanner(cluster.State, allUp)); !reflect.DeepEqual(got, want) || !reflect.DeepEqual(before, cluster.State) {
+			t.Errorf("%s: got %+v, want %+v and an unchanged state", name, got, want)
+		}
+	}
+}
+
+func TestPlanCountsTheMemoryOfEarlierMoves(t *testing.T) {
+	c, v := newTimelineCluster(t, Buffer), allUp
+	for _, name := range []string{"a", "b", "c"} {
+		c.addGuest(name, "h1", "h2")
+	}
+	v.MemoryFree = map[string]uint64{"h3": 5 << 29}
+	m := NewPlanner(c.State, v)
+	got := fmt.Sprint(m.Move("a", "h3", false).Stays, "|", m.Move("b", "h3", false).Stays, "|", m.Move("c", "h3", false).Stays)
+	if got != "||h3 has 512 MiB of memory free for replicas, but 1024 MiB are needed" {
+		t.Errorf("got %q, want space for two guests", got)
+	}
+	if plans := NewPlanner(c.State, v).Drain(Node{Name: "h2"}); plans[1].Backup != "h3" || plans[2].Stays == "" || plans[2].Backup != "h2" {
+		t.Errorf("got %+v, want the third replica to stay", plans)
+	}
+}
+
+func TestPlanRefusesAMove(t *testing.T) {
+	for want, prepare := range map[string][]Command{
+		"it is solo":                {{Kind: GoSolo}},
+		"it is moving or suspended": {{Kind: Suspended}},
+		"h3 is drained":             {{Kind: Drain, Node: &Node{Name: "h3"}}},
+		"h3 cannot take it":         nil,
+	} {
+		c := newTimelineCluster(t, Buffer)
+		c.do(prepare...)
+		if got := NewPlanner(c.State, unfitH3(allUp)).Move("g1", "h3", false); !strings.HasPrefix(got.Stays, want) || got.To != "h3" {
+			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}
+
+func TestMoveIsCancelled(t *testing.T) {
+	for _, kind := range []Kind{Seed, MoveTo} {
+		c := newTimelineCluster(t, Buffer)
+		c.do(Command{Kind: kind, Backup: "h3", Planned: true, Home: "h3"}, Command{Kind: MoveCancelled})
+		if p := c.guest(); p.Destination != "" || p.Seed.Host != "" || p.Home != "h1" {
+			t.Errorf("%s: got %+v, want a guest that stays", kind, p)
+		}
+		if err := c.try(Command{Kind: MoveCancelled}); !errors.Is(err, ErrWrongPhase) {
+			t.Errorf("%s: got %v for a second request", kind, err)
+		}
+	}
+}
+
+func TestMoveKeepsTheReplicaIfItsDestinationIsDown(t *testing.T) {
+	c := newTimelineCluster(t, Buffer)
+	c.do(Command{Kind: Seed, Backup: "h3", Planned: true}, Command{Kind: Seeded, Backup: "h3"})
+	v := allUp
+	v.Alive = []string{"h1", "h2"}
+	c.wantDecisions(v, "seed-cancelled g1")
+}
+
+func TestSeedEndsWithADowngrade(t *testing.T) {
+	c := newTimelineCluster(t, Buffer)
+	c.do(Command{Kind: Seed, Backup: "h3", Planned: true})
+	c.do(Command{Kind: RegisterNode, Node: &Node{Name: "h3", ID: "h3", Addr: "h3", RunID: "h3/6"}})
+	c.wantDecisions(allUp, "solo g1")
+}
+
+func TestNoSeedStartsDuringAHandover(t *testing.T) {
+	c := newTimelineCluster(t, Buffer)
+	c.do(Command{Kind: Move})
+	if err := c.try(Command{Kind: Seed, Backup: "h3"}); !errors.Is(err, ErrWrongPhase) {
+		t.Errorf("got %v, want ErrWrongPhase", err)
+	}
+}
+
+func TestRebootOfALostGuestIsAbandoned(t *testing.T) {
+	c := newTimelineCluster(t, ModeRestart)
+	c.do(Command{Kind: GoSolo}, requestPowerAt(2, true), Command{Kind: MarkLost, Cause: "h1 is down"})
+	if p := c.guest(); !p.Restarts() || p.Power.Pending() {
+		t.Errorf("got %+v, want a guest that restarts without another reboot", p)
+	}
+}
+
+func TestOnlyAFailedStartIsAFault(t *testing.T) {
+	c := newTimelineCluster(t, Buffer)
+	failed := Command{Kind: ShutDown, Cause: "no bridge", Time: time.Unix(1, 0)}
+	if c.do(Command{Kind: ShutDown}, Command{Kind: Start}, failed); !strings.HasSuffix(c.guest().startFailure(), "no bridge") {
+		t.Errorf("got %q after a failed start", c.guest().startFailure())
+	}
+	if c.do(Command{Kind: Start}, Command{Kind: Restored}, Command{Kind: ShutDown, Time: time.Unix(2, 0)}); c.guest().startFailure() != "" {
+		t.Errorf("got %q after an ordinary shutdown", c.guest().startFailure())
+	}
+}
