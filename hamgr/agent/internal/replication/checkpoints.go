@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -21,7 +20,6 @@ import (
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/internal/pacing"
 	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
 const (
@@ -42,32 +40,22 @@ const (
 
 // checkpoints is the mode that replicates memory and disks. It pauses the guest at the end of each epoch.
 type checkpoints struct {
-	*link
-	cluster    Cluster
-	output     Output
-	process    *QEMU
-	events     *guestwatch.EventLog
-	stats      *Stats
-	disks      *diskmirror.Mirror
-	input      *inputCopies
-	limit      *delayLimit
-	suspension *suspension
-	throttled  *atomic.Bool // receives whether the operator should be told about flow control
+	modeBase
+	input     *inputCopies
+	throttled *atomic.Bool // receives whether the operator should be told about flow control
 
 	source   source            // nil until the memory has been copied
 	watchdog wait.Watchdog     // covers the waits for source
 	running  <-chan resumption // see expectResumption
 	timer    epochTimer
 	flow     flowControl
-	seen     *core.Protection // the policy at the end of the previous epoch
-	panicked virt.Info        // see watchPanics
+	panicked virt.Info // see watchPanics
 
-	checkpoint  *wire.Checkpoint // the latest one; its buffers are reused
-	resumed     time.Time        // when the guest started running in the latest epoch
-	stopped     time.Time        // when QEMU was asked for the latest checkpoint; zero before the first
-	staysPaused bool             // flow control keeps the guest paused until that checkpoint is committed
-	commitTime  time.Duration    // how long the latest commit took
-	keptInput   uint64           // the packets that the backup host held at that commit
+	resumed     time.Time     // when the guest started running in the latest epoch
+	stopped     time.Time     // when QEMU was asked for the latest checkpoint; zero before the first
+	staysPaused bool          // flow control keeps the guest paused until that checkpoint is committed
+	commitTime  time.Duration // how long the latest commit took
+	keptInput   uint64        // the packets that the backup host held at that commit
 }
 
 // resumption is the time at which the guest was seen running again, or the reason why it was not.

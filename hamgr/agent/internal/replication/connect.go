@@ -117,20 +117,16 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 	s.input = &inputCopies{link: l, stats: g.Stats}
 	s.priority = &syncPriority{sender: l.sender, budget: g.Node.SyncBudget}
 	seen, _ := g.Cluster.Policy()
+	base := modeBase{
+		link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,
+		disks: s.disks, limit: s.limit, suspension: s.suspension, seen: seen, checkpoint: wire.NewCheckpoint(),
+	}
 	if l.policy.Mode == core.ModeRestart {
-		s.mode = &diskWrites{
-			link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,
-			changes: g.Changes, disks: s.disks, limit: s.limit, suspension: s.suspension, unbootable: &s.degraded.unbootable,
-			seen: seen, checkpoint: wire.NewCheckpoint(), awaitPorts: g.AwaitPorts,
-		}
+		s.mode = &diskWrites{modeBase: base, changes: g.Changes, unbootable: &s.degraded.unbootable, awaitPorts: g.AwaitPorts}
 		return
 	}
 	memory = l.info.MemoryBytes
-	c := &checkpoints{
-		link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,
-		disks: s.disks, limit: s.limit, suspension: s.suspension, input: s.input, throttled: &s.degraded.throttled,
-		seen: seen, checkpoint: wire.NewCheckpoint(), timer: epochTimer{output: g.Output},
-	}
+	c := &checkpoints{modeBase: base, input: s.input, throttled: &s.degraded.throttled, timer: epochTimer{output: g.Output}}
 	s.mode = c
 	l.workers.Go(c.watchPanics)
 }

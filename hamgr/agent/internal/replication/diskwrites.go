@@ -30,27 +30,17 @@ const (
 // request while the guest is booted elsewhere. Output is therefore released only if the backup host has answered very
 // recently; otherwise it is asked again. Nothing else counts as a sign of life.
 type diskWrites struct {
-	*link
-	cluster    Cluster
-	output     Output
-	process    *QEMU
-	events     *guestwatch.EventLog
-	stats      *Stats
+	modeBase
 	changes    *Changes
-	disks      *diskmirror.Mirror
-	limit      *delayLimit
-	suspension *suspension
 	unbootable *cause // receives why the backup host could not boot the guest
 	awaitPorts func(context.Context, core.Protection) error
 
-	seen          *core.Protection // the policy at the end of the previous epoch
-	epoch         uint64           // the latest closed epoch, or 0
-	checkpoint    *wire.Checkpoint // its end marker, which has no pages
-	sent          time.Time        // when output was noticed in the current epoch; zero if there is none
-	began         time.Time        // when the current epoch started
-	moveRequested bool             // a move was requested
-	move          *move            // the last attempt to move; nil if there was none
-	switching     atomic.Bool      // the mirror jobs are being stopped to complete a move
+	epoch         uint64      // the latest closed epoch, or 0
+	sent          time.Time   // when output was noticed in the current epoch; zero if there is none
+	began         time.Time   // when the current epoch started
+	moveRequested bool        // a move was requested
+	move          *move       // the last attempt to move; nil if there was none
+	switching     atomic.Bool // the mirror jobs are being stopped to complete a move
 }
 
 // Copy only starts the watchers, because there is no memory to copy.

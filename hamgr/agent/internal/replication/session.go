@@ -8,6 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -15,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/internal/pacing"
 	"github.com/hamgr/hamgr/internal/qos"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // handOverTimeout limits how long a paused guest waits for the managers to approve its move. After a slow commit, it
@@ -34,6 +36,21 @@ type mode interface {
 	// releaseDeadline returns the time until which the backup host cannot have taken the guest over. expired means that
 	// the previous deadline passed before all output was sent.
 	releaseDeadline(ctx context.Context, expired bool) (time.Time, error)
+}
+
+// modeBase has the fields that both modes need.
+type modeBase struct {
+	*link
+	cluster    Cluster
+	output     Output
+	process    *QEMU
+	events     *guestwatch.EventLog
+	stats      *Stats
+	disks      *diskmirror.Mirror
+	limit      *delayLimit
+	suspension *suspension
+	seen       *core.Protection // the policy at the end of the previous epoch
+	checkpoint *wire.Checkpoint // the latest one; its buffers are reused, and it has no pages in restart mode
 }
 
 // Session replicates a guest to one backup host. It must not be reused after Close.
