@@ -269,10 +269,8 @@ func (a *Agent) settleLimit(name string) time.Duration {
 func (a *Agent) awaitSettled(ctx context.Context, name string, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, a.settleLimit(name))
 	defer cancel()
-	for !a.settled(name, index) {
-		if wait.Sleep(ctx, 10*time.Millisecond) != nil {
-			return fmt.Errorf("%s is still cleaning up an earlier protection of %s; try again in a moment", a.node.Name, name)
-		}
+	if wait.Until(ctx, 10*time.Millisecond, func() bool { return a.settled(name, index) }) != nil {
+		return fmt.Errorf("%s is still cleaning up an earlier protection of %s; try again in a moment", a.node.Name, name)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -39,9 +40,7 @@ type qemuProcess struct {
 
 // refreshVersion runs query in the background unless it is already running, and waits for it until the deadline.
 func (a *Agent) refreshVersion(key string, deadline time.Time, query func(context.Context)) {
-	select {
-	case <-a.ready:
-	default:
+	if !wait.IsClosed(a.ready) {
 		return // there is no connection to libvirt yet
 	}
 	done := a.qemu.queries.DoChan(key, func() (any, error) {

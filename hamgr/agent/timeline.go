@@ -200,15 +200,13 @@ func (a *Agent) mayHaveDiverged(uuid string) bool {
 
 // awaitApplied waits until this host's own state protects the diverged disks from deletion.
 func (t *timelines) awaitApplied(ctx context.Context, c core.Command) error {
-	for c.Kind != core.Released {
+	applied := func() bool {
 		s := t.node.Cluster.State()
 		p, protected := s.Protections[c.Domain]
-		if protected && p.DisksSince >= c.DisksSince || !protected && s.Ended[c.Domain].DisksSince > c.Generation {
-			break
-		}
-		if err := wait.Sleep(ctx, node.Pause); err != nil {
-			return fmt.Errorf("wait for the report on %s to be applied: %w", c.Domain, err)
-		}
+		return protected && p.DisksSince >= c.DisksSince || !protected && s.Ended[c.Domain].DisksSince > c.Generation
+	}
+	if err := wait.Until(ctx, node.Pause, func() bool { return c.Kind == core.Released || applied() }); err != nil {
+		return fmt.Errorf("wait for the report on %s to be applied: %w", c.Domain, err)
 	}
 	return nil
 }

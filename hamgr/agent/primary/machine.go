@@ -137,12 +137,10 @@ func (m *machine) Start(o core.Protection) error {
 
 // awaitOver returns when libvirt has noticed that the guest's QEMU has ended.
 func (m *machine) awaitOver(ctx context.Context) {
-	for ctx.Err() == nil {
-		if info, err := m.node.Libvirt.Inspect(ctx, m.domain); errors.Is(err, virt.ErrNoDomain) || err == nil && info.End != virt.EndNone {
-			return
-		}
-		_ = wait.Sleep(ctx, endPoll)
-	}
+	_ = wait.Until(ctx, endPoll, func() bool {
+		info, err := m.node.Libvirt.Inspect(ctx, m.domain)
+		return errors.Is(err, virt.ErrNoDomain) || err == nil && info.End != virt.EndNone
+	})
 }
 
 // start takes a guest with disks from the definition that its host has: that names the disks which it

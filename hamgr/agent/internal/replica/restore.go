@@ -295,16 +295,14 @@ func (x *restore) settle(since time.Time) {
 // makePersistent defines the guest in libvirt, which would otherwise forget it when it shuts down, or would start it from
 // outdated disks. It therefore retries until this daemon stops, and the next one continues.
 func (x *restore) makePersistent() {
-	for {
+	_ = wait.Until(x.ctx, settleInterval, func() bool {
 		err := x.guest.Settle(context.WithoutCancel(x.ctx))
 		if err == nil || errors.Is(err, virt.ErrNoDomain) {
-			return
+			return true
 		}
 		x.log.Warn("failed to make the restored guest a persistent domain; retrying", "err", err)
-		if wait.Sleep(x.ctx, settleInterval) != nil {
-			return
-		}
-	}
+		return false
+	})
 }
 
 // promote hands the frozen disks to a guest that is about to resume, without waiting for a slow device.

@@ -56,31 +56,23 @@ func (c *checkpoints) awaitCapturable() error {
 	if err != nil {
 		return err
 	}
-	for {
+	return wait.Poll(c.ctx, pausedInterval, func() (bool, error) {
 		why, moving := c.suspension.pauseReason(), c.moving()
 		switch {
 		case why == virt.PausedByDiskError:
-			return errDisk
+			return false, errDisk
 		case why == virt.PausedBySleep && moving:
-			return errAsleep
+			return false, errAsleep
 		}
-		if told := c.suspension.report(why == virt.PausedByUser); told && (why == "" || moving) {
-			return nil
-		}
-		if err := wait.Sleep(c.ctx, pausedInterval); err != nil {
-			return err
-		}
-	}
+		told := c.suspension.report(why == virt.PausedByUser)
+		return told && (why == "" || moving), nil
+	})
 }
 
 // awaitReboot gives libvirt the time to resume a guest that it is rebooting.
 func (c *checkpoints) awaitReboot() error {
-	for end := time.Now().Add(guestwatch.DestroyDelay); c.events.History().Rebooting() && time.Now().Before(end); {
-		if err := wait.Sleep(c.ctx, pausedInterval); err != nil {
-			return err
-		}
-	}
-	return nil
+	end := time.Now().Add(guestwatch.DestroyDelay)
+	return wait.Until(c.ctx, pausedInterval, func() bool { return !c.events.History().Rebooting() || time.Now().After(end) })
 }
 
 // awaitAwake waits while the guest sleeps, because QEMU would abort at a checkpoint. libvirt's event comes too late, so
