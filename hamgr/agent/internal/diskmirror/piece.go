@@ -19,13 +19,8 @@ func (p *piece) overlaps(w wire.DiskWrite) bool {
 
 // track makes the queue collect the writes that overlap a piece, until stop is called.
 func (q *queue) track(p *piece) (stop func()) {
-	set := func(p *piece) {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		q.reading = p
-	}
-	set(p)
-	return func() { set(nil) }
+	q.update(func() { q.reading = p })
+	return func() { q.update(func() { q.reading = nil }) }
 }
 
 // copy reads a piece and queues it like a write of the guest. Writes that arrive during the read are ahead of it in the

@@ -94,9 +94,7 @@ func (q *queue) put(w wire.DiskWrite) error {
 		return w
 	})
 	if err != nil {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		q.tail.broken = true
+		q.update(func() { q.tail.broken = true })
 	}
 	return err
 }
@@ -260,8 +258,4 @@ func splitWrites(writes []wire.DiskWrite, limit int) (first, rest []wire.DiskWri
 }
 
 // discard frees the writes of a queue that has failed.
-func (q *queue) discard() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.batches, q.tail = []batch{{}}, tail{}
-}
+func (q *queue) discard() { q.update(func() { q.batches, q.tail = []batch{{}}, tail{} }) }

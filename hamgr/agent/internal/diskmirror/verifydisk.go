@@ -91,9 +91,7 @@ func (d verifiedDisk) ReplicaSums(ctx context.Context, first, count uint64) (sum
 
 func (d verifiedDisk) Watch(first, count uint64) func(uint64) bool {
 	w := &writeWatch{disk: d.index, first: first, written: make([]bool, count)}
-	d.queue.mu.Lock()
-	defer d.queue.mu.Unlock()
-	d.queue.watch = w
+	d.queue.update(func() { d.queue.watch = w })
 	return func(block uint64) bool {
 		d.queue.mu.Lock()
 		defer d.queue.mu.Unlock()
