@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"os"
@@ -100,12 +101,7 @@ func pointers(first, n, flags uint64) (b []byte) {
 }
 
 // counts say that each of n clusters is referred to once.
-func counts(n uint64) (b []byte) {
-	for range n {
-		b = be.AppendUint16(b, 1)
-	}
-	return b
-}
+func counts(n uint64) []byte { return bytes.Repeat([]byte{0, 1}, int(n)) }
 
 // atOnce is how many entries of a table are changed at once.
 const atOnce = 4096

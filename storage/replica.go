@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -240,7 +239,7 @@ func (r *Replica) Discard() error {
 		f.Close()
 	}
 	for i := range r.layout.Blocks { // the last one may have been made in part
-		if err := os.Remove(r.path(i)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := removeIfExists(r.path(i)); err != nil {
 			return err
 		}
 	}

@@ -114,7 +114,7 @@ func (f *diskFile) takeDirtyTable(i uint64) ([]byte, error) {
 	if _, err := f.ReadAt(table, int64((f.overlay.l2+i)*cluster)); err != nil {
 		return nil, err
 	}
-	if bytes.Count(table, []byte{0}) == cluster {
+	if wire.IsZero(table) {
 		return nil, nil
 	}
 	return table, nil

@@ -259,9 +259,7 @@ func (a *Agent) AwaitEnded(ctx context.Context, name string) error {
 
 // settleLimit returns how long this host may need to end its copy of a guest.
 func (a *Agent) settleLimit(name string) time.Duration {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return settleTimeout + time.Duration(a.told.Protections[name].Memory>>30)*freeTimePerGiB
+	return settleTimeout + time.Duration(a.agreed().Protections[name].Memory>>30)*freeTimePerGiB
 }
 
 // awaitSettled returns when this host has acted on the state of an index, and has nothing to do any

@@ -134,10 +134,7 @@ func (a *Agent) storedCopies(name string, s core.State) (copies []apiv1.DiskCopy
 	if err != nil {
 		return nil, err
 	}
-	for _, g := range guests {
-		if g.Name != name {
-			continue
-		}
+	for _, g := range slices.DeleteFunc(guests, func(g diskstore.Guest) bool { return g.Name != name }) {
 		stored, err := store.Copies(g, s)
 		if err != nil {
 			return nil, err

@@ -63,12 +63,7 @@ func (p *Pages) Count() int { return p.count }
 func (p *Pages) Zero() int { return p.zero }
 
 // Bytes is the size before delta encoding and compression.
-func (p *Pages) Bytes() (n int) {
-	for _, s := range p.slabs[:p.used] {
-		n += len(s)
-	}
-	return n
-}
+func (p *Pages) Bytes() int { return totalSize(p.slabs[:p.used]) }
 
 // Reset forgets the records and keeps memory for about as many again.
 func (p *Pages) Reset() {

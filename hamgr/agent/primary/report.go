@@ -1,6 +1,7 @@
 package primary
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -100,9 +101,4 @@ func (r *reporter) stopReporting() {
 // answer is the managers' response to a command. It implements protocol.Answer.
 type answer struct{ refused atomic.Pointer[error] }
 
-func (a *answer) Refused() error {
-	if err := a.refused.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
+func (a *answer) Refused() error { return *cmp.Or(a.refused.Load(), new(error)) }

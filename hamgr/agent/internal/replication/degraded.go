@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"log/slog"
 	"slices"
 	"strings"
@@ -34,12 +35,7 @@ type cause struct{ text atomic.Pointer[string] }
 
 func (c *cause) set(text string) { c.text.Store(&text) }
 
-func (c *cause) get() string {
-	if text := c.text.Load(); text != nil {
-		return *text
-	}
-	return ""
-}
+func (c *cause) get() string { return *cmp.Or(c.text.Load(), new("")) }
 
 // problems is compared with the last report to detect changes. Lost input is a flag, because its description contains
 // counters that change constantly.
