@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -202,12 +201,9 @@ func (p probeTarget) reachedElsewhere(ctx context.Context, o core.Protection) bo
 	if o.Probe.Agent || o.OwnNetworks != "" || working.target.IsLoopback() {
 		return false
 	}
-	nodes := otherHosts(p.node)
 	ctx, cancel := context.WithTimeout(ctx, o.Probe.Timeout+margin)
 	defer cancel()
-	answers := hosts.Ask(slices.Collect(maps.Keys(nodes)), func(name string) (struct{}, error) {
-		return struct{}{}, p.node.Host(nodes[name]).Probe(ctx, o.Probe)
-	})
+	answers := askOtherHosts(p.node, func(h hosts.Host) (struct{}, error) { return struct{}{}, h.Probe(ctx, o.Probe) })
 	for name := range answers {
 		p.log.Warn("the guest is not reset, because its probe fails only from this host", "succeeds_from", name)
 	}

@@ -7,11 +7,12 @@
 package guestwatch
 
 import (
-	"maps"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
 // inspectTimeout limits the wait for libvirt's description of a guest.
@@ -28,9 +29,9 @@ func runsOn(host string, o core.Protection) bool {
 	return o.Primary == host && running && !o.Suspended
 }
 
-// otherHosts returns all nodes except this one and the witnesses.
-func otherHosts(self *node.Node) map[string]core.Node {
-	nodes := maps.Clone(self.Cluster.State().Nodes)
-	maps.DeleteFunc(nodes, func(name string, n core.Node) bool { return name == self.Name || n.Witness })
-	return nodes
+// askOtherHosts is hosts.Ask for all nodes except this one and the witnesses.
+func askOtherHosts[T any](self *node.Node, ask func(hosts.Host) (T, error)) map[string]T {
+	s := self.Cluster.State()
+	others := slices.DeleteFunc(s.Hosts(), func(name string) bool { return name == self.Name })
+	return hosts.Ask(others, func(name string) (T, error) { return ask(self.Host(s.Nodes[name])) })
 }

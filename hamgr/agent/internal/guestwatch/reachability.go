@@ -131,10 +131,7 @@ func (r *Reachability) testBroadcasts(ctx context.Context, nics []virt.NIC) (con
 		return false, ""
 	}
 	q := apiv1.BridgeCheck{Host: r.node.Name, Bridges: bridges, Hear: true}
-	nodes := otherHosts(r.node)
-	problems := hosts.Ask(slices.Collect(maps.Keys(nodes)), func(name string) ([]string, error) {
-		return r.node.Host(nodes[name]).CompareBridges(ctx, q)
-	})
+	problems := askOtherHosts(r.node, func(h hosts.Host) ([]string, error) { return h.CompareBridges(ctx, q) })
 	unreached := slices.Sorted(maps.Keys(problems))
 	confirmed = slices.ContainsFunc(unreached, func(name string) bool { return len(problems[name]) == 0 })
 	if confirmed || len(unreached) == 0 {
