@@ -3,8 +3,8 @@ package agent
 import (
 	"context"
 	"fmt"
-	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -25,11 +25,9 @@ const (
 
 // qemuVersions caches the versions of QEMU for hamgr status, which must respond even if libvirt or a guest hangs.
 type qemuVersions struct {
-	queries singleflight.Group // by guest; the key of the installed version is empty
-
-	mu        sync.Mutex // guards the fields below
-	installed string
-	guests    map[string]qemuProcess
+	queries   singleflight.Group // by guest; the key of the installed version is empty
+	installed atomic.Value       // a string
+	guests    sync.Map           // the qemuProcess of each guest, by name
 }
 
 // qemuProcess is the QEMU of one guest. Its version is valid for as long as the process exists.
@@ -57,17 +55,13 @@ func (a *Agent) refreshVersion(key string, deadline time.Time, query func(contex
 
 // installedQEMU returns the version of the QEMU that a new guest would get here, or "" if it is not known yet.
 func (a *Agent) installedQEMU() string {
-	v := &a.qemu
 	a.refreshVersion("", time.Now().Add(versionWait), func(ctx context.Context) {
 		if version, err := preflight.InstalledQEMU(ctx, a.node.Libvirt); err == nil {
-			v.mu.Lock()
-			defer v.mu.Unlock()
-			v.installed = version
+			a.qemu.installed.Store(version)
 		}
 	})
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.installed
+	version, _ := a.qemu.installed.Load().(string)
+	return version
 }
 
 // addQEMUVersions adds the QEMU version to the statistics of each guest that is running here.
@@ -86,30 +80,23 @@ func (a *Agent) addQEMUVersions(all map[string]apiv1.Stats) {
 		}
 		all[name] = stats
 	}
-	a.qemu.mu.Lock()
-	defer a.qemu.mu.Unlock()
-	maps.DeleteFunc(a.qemu.guests, func(name string, _ qemuProcess) bool { return !runsHere(name) })
+	for name := range a.qemu.guests.Range {
+		if !runsHere(name.(string)) {
+			a.qemu.guests.Delete(name)
+		}
+	}
 }
 
 func (a *Agent) lookUpQEMU(ctx context.Context, name string) {
-	info, err := a.node.Libvirt.Lookup(ctx, name)
-	if err != nil {
-		return
+	if info, err := a.node.Libvirt.Lookup(ctx, name); err == nil {
+		a.qemu.guests.Store(name, qemuProcess{info.PID, info.QEMUVersion})
 	}
-	v := &a.qemu
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.guests == nil {
-		v.guests = map[string]qemuProcess{}
-	}
-	v.guests[name] = qemuProcess{info.PID, info.QEMUVersion}
 }
 
 // describe fills in the guest's QEMU. It returns false if the cache has no process of the guest that still exists.
 func (v *qemuVersions) describe(name string, stats *apiv1.Stats) bool {
-	v.mu.Lock()
-	process := v.guests[name]
-	v.mu.Unlock()
+	cached, _ := v.guests.Load(name)
+	process, _ := cached.(qemuProcess)
 	replaced, err := qemuversion.Replaced(process.pid)
 	if err != nil || process.version == "" {
 		return false
