@@ -20,7 +20,7 @@ func (h *Host) PreparePorts(ctx context.Context, name string, generation uint64,
 	defer r.users.Done()
 	used = used[:min(len(used), hostnet.MaxAddresses)]
 	r.addresses.Store(&used)
-	waiting := r.waiting.Load()
+	waiting := r.standby
 	switch m := &r.arrival; {
 	case r.hello.Boot && m.mu.TryLock():
 		waiting = m.domain

@@ -41,11 +41,11 @@ func TestDetachedTapIsReattachedBeforeTheRestore(t *testing.T) {
 	host.Tap("tap0", "")
 	host.Up("tap0")
 	r := c.replicas()["g1"]
-	r.waiting.Store(&standby.Standby{NICs: []virt.NIC{{Tap: "tap0", Bridge: "br0"}}})
+	r.standby = &standby.Standby{NICs: []virt.NIC{{Tap: "tap0", Bridge: "br0"}}}
 	if why, err := c.PreparePorts(t.Context(), "g1", c.hello.Generation, nil); err != nil || !strings.Contains(why, "tap0") {
 		t.Errorf("got %q (%v), want the blocked port", why, err)
 	}
-	r.waiting.Store(nil)
+	r.standby = nil
 	if why, err := c.PreparePorts(t.Context(), "g1", c.hello.Generation, nil); err == nil {
 		t.Errorf("got %q before the standby has started, want an error", why)
 	}

@@ -50,7 +50,6 @@ type replica struct {
 	memory    atomic.Pointer[storage.Replica]       // nil until the primary has sent the memory layout
 	reserving atomic.Bool                           // that memory is still being allocated
 	arrival   arrival                               // of a live migration
-	waiting   atomic.Pointer[standby.Standby]       // standby, for readers that may come while the replica is opening
 	addresses atomic.Pointer[[]apiv1.SourceAddress] // those that the guest has used; see PreparePorts
 	committed atomic.Pointer[time.Time]             // when the memory was last committed
 	trialLoad trialLoad
@@ -214,7 +213,6 @@ func (r *replica) prepareStandby(ctx context.Context) error {
 		return err
 	}
 	r.standby, r.qemu = description, process
-	r.waiting.Store(description)
 	if err := r.planTrialLoad(); err != nil {
 		return err
 	}
