@@ -176,7 +176,11 @@ func (r *Replica) Freeze(generation uint64) error {
 	defer r.mu.Unlock()
 	r.frozen = max(r.frozen, generation)
 	r.stage.reset(0)
-	r.freezeDisks(r.frozen)
+	for _, d := range r.disks { // A failure breaks the replica, because two guests might write to one disk.
+		if err := d.Freeze(r.frozen); err != nil && r.broken == nil {
+			r.broken = err
+		}
+	}
 	return r.usable()
 }
 
@@ -291,15 +295,6 @@ func (r *Replica) commitDisks(epoch uint64) error {
 		}
 	}
 	return nil
-}
-
-// freezeDisks breaks the replica where that fails: two guests might write to one disk.
-func (r *Replica) freezeDisks(generation uint64) {
-	for _, d := range r.disks {
-		if err := d.Freeze(generation); err != nil && r.broken == nil {
-			r.broken = err
-		}
-	}
 }
 
 // stage is a checkpoint on its way in; the memory of one is used for the next.

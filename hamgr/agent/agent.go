@@ -114,14 +114,9 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	serving.Go(func() { linktest.Serve(ctx, linkTests) })
 	serving.Go(func() { a.replicas.Serve(ctx, ln) })
 	serving.Go(func() { a.replicas.ServeMoves(ctx, moves) })
-	a.work.Go(func() { a.watchDomains(ctx) })
-	a.work.Go(func() { a.extendLeases(ctx) })
-	a.work.Go(func() { a.watchCopies(ctx) })
-	a.work.Go(func() { a.reportReady(ctx) })
-	a.work.Go(func() { a.mergeOverlays(ctx) })
-	a.work.Go(func() { a.returnMemory(ctx) })
 	a.work.Go(func() { a.hour.Follow(ctx, a.measure) })
-	for _, run := range addOns {
+	loops := []func(context.Context){a.watchDomains, a.extendLeases, a.watchCopies, a.reportReady, a.mergeOverlays, a.returnMemory}
+	for _, run := range append(loops, addOns...) {
 		a.work.Go(func() { run(ctx) })
 	}
 	a.follow(ctx)

@@ -109,7 +109,13 @@ func (w *Writer) Close() error {
 	if err != nil {
 		return err
 	}
-	_, err = w.to.WriteAt(w.header(l1, counts, clusters), 0)
+	header := Header{
+		ClusterBits: clusterBits, Size: w.size,
+		L1Offset: l1, L1Entries: uint32(len(w.l1) / 8),
+		RefcountTableOffset: counts, RefcountTableClusters: uint32(clusters),
+		BackingFile: w.backing, BackingFormat: "qcow2",
+	}
+	_, err = w.to.WriteAt(header.Bytes(), 0)
 	return err
 }
 
@@ -130,15 +136,6 @@ func (w *Writer) addRefcounts() (at, clusters uint64, err error) {
 	}
 	at, err = w.add(table)
 	return at, clusters, err
-}
-
-func (w *Writer) header(l1, counts, countClusters uint64) []byte {
-	return Header{
-		ClusterBits: clusterBits, Size: w.size,
-		L1Offset: l1, L1Entries: uint32(len(w.l1) / 8),
-		RefcountTableOffset: counts, RefcountTableClusters: uint32(countClusters),
-		BackingFile: w.backing, BackingFormat: "qcow2",
-	}.Bytes()
 }
 
 func divideUp(a, b uint64) uint64 { return (a + b - 1) / b }

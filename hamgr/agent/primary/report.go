@@ -9,9 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // reporter sends a primary's commands to the cluster.
@@ -62,10 +60,6 @@ func (r *reporter) Propose(c core.Command) error {
 	}
 	return err
 }
-
-func (r *reporter) Pause() bool { return wait.Sleep(r.lifetime, node.Pause) == nil }
-
-func (r *reporter) Tell(c core.Command) protocol.Answer { return r.tellThen(c, nil) }
 
 func (r *reporter) Report(c core.Command, done func()) { r.tellThen(c, done) }
 

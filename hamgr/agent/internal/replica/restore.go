@@ -319,7 +319,9 @@ func (x *restore) promote(planned bool) error {
 			defer done()
 			_, _ = x.disks.Flush() // Keep fails if data was lost.
 		})
-		x.finishSeed()
+		seeding, cancel := context.WithTimeout(x.ctx, lastPassWait)
+		defer cancel()
+		x.seeder.Finish(seeding) // If that takes too long, the resync compares checksums.
 		<-flushing.Done()
 	}
 	if err := x.disks.Check(); err != nil {

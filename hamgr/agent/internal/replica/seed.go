@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"time"
@@ -66,11 +65,4 @@ func (s *slot) endSeed() {
 		s.seed = nil
 		s.become(empty, nil)
 	}
-}
-
-// finishSeed sends the last writes to the seed of a moving guest. If that takes too long, the resync compares checksums.
-func (x *restore) finishSeed() {
-	ctx, cancel := context.WithTimeout(x.ctx, lastPassWait)
-	defer cancel()
-	x.seeder.Finish(ctx)
 }
