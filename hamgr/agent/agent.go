@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -412,5 +414,21 @@ func (a *Agent) traceOrders(s core.State) {
 			delete(a.orders, name)
 			a.node.Trace.Write(trace.Event{Kind: trace.Order, Index: s.Index, Domain: name, Generation: o.Generation, Phase: trace.Gone})
 		}
+	}
+}
+
+// idleCheckEvery is how often the agent looks whether its last guest or replica has gone.
+const idleCheckEvery = 2 * time.Second
+
+// returnMemory frees the buffers of ended sessions when the host becomes idle. An idle Go program would keep them for
+// several minutes.
+func (a *Agent) returnMemory(ctx context.Context) {
+	for wasBusy := false; wait.Sleep(ctx, idleCheckEvery) == nil; {
+		busy := len(a.jobs()) > 0 || !a.replicas.Empty()
+		if wasBusy && !busy {
+			runtime.GC() // Pooled buffers survive one collection.
+			debug.FreeOSMemory()
+		}
+		wasBusy = busy
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -228,4 +229,39 @@ func ServeEach(ctx context.Context, ln net.Listener, serve func(net.Conn)) {
 			serve(conn)
 		})
 	}
+}
+
+// CheckGuestMemory refuses a copy of a guest for which this host lacks huge pages, memory on a NUMA node or ordinary
+// memory. total is the size of all of the guest's memory, in bytes.
+func (n *Node) CheckGuestMemory(ctx context.Context, needs apiv1.Needs, total uint64) error {
+	problems, huge, err := preflight.CheckMemoryPools(ctx, n.Libvirt, needs)
+	if err != nil {
+		return err
+	}
+	if len(problems) > 0 {
+		return &wire.RefusedError{Code: wire.CodeNoMemory, Text: problems.String()}
+	}
+	return n.CheckMemory(total - min(total, huge))
+}
+
+// Rates are the settings of Config that can change while the node runs.
+type Rates struct {
+	SyncBandwidth  uint64
+	VerifyInterval time.Duration
+	VerifyRate     uint64
+}
+
+// Rates returns the rates that are in effect. The fields of Config have only their initial values.
+func (n *Node) Rates() Rates {
+	if r := n.rates.Load(); r != nil {
+		return *r
+	}
+	return Rates{SyncBandwidth: n.SyncBandwidth, VerifyInterval: n.VerifyInterval, VerifyRate: n.VerifyRate}
+}
+
+// SetRates changes the rates, also for the syncs and verifications that are running. QEMU keeps the limit with which it
+// has started to copy a guest's memory, so a higher bandwidth applies only to the next such copy.
+func (n *Node) SetRates(r Rates) {
+	n.rates.Store(&r)
+	n.SyncBudget.SetLimit(r.SyncBandwidth)
 }

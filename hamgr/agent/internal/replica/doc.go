@@ -41,7 +41,7 @@
 // Other goroutines borrow a replica with Host.borrow, or are started in replica.users. They must return when
 // replica.ctx ends. The users are the connection, the reservation of the memory, trial loads and rehearsals
 // (rehearsal.go), changes of the definition (follow.go), the preparation of a live migration, and the requests that open
-// a snapshot for a backup or a verification (snapshots.go, verify.go). The flushes and the sender of seeds need only the
+// a snapshot for a backup or a verification (snapshots.go). The flushes and the sender of seeds need only the
 // disks, so they are in replica.flushers, for which the release waits after it has freed the memory.
 //
 // A restore waits for no user except the preparation of a migration, because one may hang on a stalled disk. It freezes
