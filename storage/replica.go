@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -177,7 +176,11 @@ func (r *Replica) Freeze(generation uint64) error {
 	defer r.mu.Unlock()
 	r.frozen = max(r.frozen, generation)
 	r.stage.reset(0)
-	r.freezeDisks(r.frozen)
+	for _, d := range r.disks { // A failure breaks the replica, because two guests might write to one disk.
+		if err := d.Freeze(r.frozen); err != nil && r.broken == nil {
+			r.broken = err
+		}
+	}
 	return r.usable()
 }
 
@@ -240,7 +243,7 @@ func (r *Replica) Discard() error {
 		f.Close()
 	}
 	for i := range r.layout.Blocks { // the last one may have been made in part
-		if err := os.Remove(r.path(i)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := removeIfExists(r.path(i)); err != nil {
 			return err
 		}
 	}
@@ -292,15 +295,6 @@ func (r *Replica) commitDisks(epoch uint64) error {
 		}
 	}
 	return nil
-}
-
-// freezeDisks breaks the replica where that fails: two guests might write to one disk.
-func (r *Replica) freezeDisks(generation uint64) {
-	for _, d := range r.disks {
-		if err := d.Freeze(generation); err != nil && r.broken == nil {
-			r.broken = err
-		}
-	}
 }
 
 // stage is a checkpoint on its way in; the memory of one is used for the next.

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -114,14 +116,9 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	serving.Go(func() { linktest.Serve(ctx, linkTests) })
 	serving.Go(func() { a.replicas.Serve(ctx, ln) })
 	serving.Go(func() { a.replicas.ServeMoves(ctx, moves) })
-	a.work.Go(func() { a.watchDomains(ctx) })
-	a.work.Go(func() { a.extendLeases(ctx) })
-	a.work.Go(func() { a.watchCopies(ctx) })
-	a.work.Go(func() { a.reportReady(ctx) })
-	a.work.Go(func() { a.mergeOverlays(ctx) })
-	a.work.Go(func() { a.returnMemory(ctx) })
 	a.work.Go(func() { a.hour.Follow(ctx, a.measure) })
-	for _, run := range addOns {
+	loops := []func(context.Context){a.watchDomains, a.extendLeases, a.watchCopies, a.reportReady, a.mergeOverlays, a.returnMemory}
+	for _, run := range append(loops, addOns...) {
 		a.work.Go(func() { run(ctx) })
 	}
 	a.follow(ctx)
@@ -259,9 +256,7 @@ func (a *Agent) AwaitEnded(ctx context.Context, name string) error {
 
 // settleLimit returns how long this host may need to end its copy of a guest.
 func (a *Agent) settleLimit(name string) time.Duration {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return settleTimeout + time.Duration(a.told.Protections[name].Memory>>30)*freeTimePerGiB
+	return settleTimeout + time.Duration(a.agreed().Protections[name].Memory>>30)*freeTimePerGiB
 }
 
 // awaitSettled returns when this host has acted on the state of an index, and has nothing to do any
@@ -269,10 +264,8 @@ func (a *Agent) settleLimit(name string) time.Duration {
 func (a *Agent) awaitSettled(ctx context.Context, name string, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, a.settleLimit(name))
 	defer cancel()
-	for !a.settled(name, index) {
-		if wait.Sleep(ctx, 10*time.Millisecond) != nil {
-			return fmt.Errorf("%s is still cleaning up an earlier protection of %s; try again in a moment", a.node.Name, name)
-		}
+	if wait.Until(ctx, 10*time.Millisecond, func() bool { return a.settled(name, index) }) != nil {
+		return fmt.Errorf("%s is still cleaning up an earlier protection of %s; try again in a moment", a.node.Name, name)
 	}
 	return nil
 }
@@ -421,5 +414,21 @@ func (a *Agent) traceOrders(s core.State) {
 			delete(a.orders, name)
 			a.node.Trace.Write(trace.Event{Kind: trace.Order, Index: s.Index, Domain: name, Generation: o.Generation, Phase: trace.Gone})
 		}
+	}
+}
+
+// idleCheckEvery is how often the agent looks whether its last guest or replica has gone.
+const idleCheckEvery = 2 * time.Second
+
+// returnMemory frees the buffers of ended sessions when the host becomes idle. An idle Go program would keep them for
+// several minutes.
+func (a *Agent) returnMemory(ctx context.Context) {
+	for wasBusy := false; wait.Sleep(ctx, idleCheckEvery) == nil; {
+		busy := len(a.jobs()) > 0 || !a.replicas.Empty()
+		if wasBusy && !busy {
+			runtime.GC() // Pooled buffers survive one collection.
+			debug.FreeOSMemory()
+		}
+		wasBusy = busy
 	}
 }

@@ -1,6 +1,7 @@
 package primary
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -8,9 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // reporter sends a primary's commands to the cluster.
@@ -62,10 +61,6 @@ func (r *reporter) Propose(c core.Command) error {
 	return err
 }
 
-func (r *reporter) Pause() bool { return wait.Sleep(r.lifetime, node.Pause) == nil }
-
-func (r *reporter) Tell(c core.Command) protocol.Answer { return r.tellThen(c, nil) }
-
 func (r *reporter) Report(c core.Command, done func()) { r.tellThen(c, done) }
 
 // tellThen proposes a command in the background until the managers respond, and then calls answered, if it is set.
@@ -100,9 +95,4 @@ func (r *reporter) stopReporting() {
 // answer is the managers' response to a command. It implements protocol.Answer.
 type answer struct{ refused atomic.Pointer[error] }
 
-func (a *answer) Refused() error {
-	if err := a.refused.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
+func (a *answer) Refused() error { return *cmp.Or(a.refused.Load(), new(error)) }
