@@ -22,15 +22,15 @@ import (
 	"fmt"
 	"reflect"
 	"sync"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/hostcall"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
 
 // QuickTimeout limits the remote calls that every status request makes, so that a hung host does not delay it.
-const QuickTimeout = 300 * time.Millisecond
+const QuickTimeout = hostcall.QuickTimeout
 
 // Local returns a Host that answers with the methods of the given services, as described for [Host.With]. A request
 // that no service implements fails.

@@ -167,7 +167,7 @@ type Host struct {
 	) `route:"POST /v1/agent/functions/{name}/meet"`
 
 	// The requests below have no route tag, because their wire format follows other rules: most share a route with
-	// users' requests. Their routes are in api/routes.go, and rpc.Over lists their remote calls.
+	// users' requests. Their routes are in api/routes.go, and hostcall.Connect lists their remote calls.
 
 	// CanTake returns nil if this host can be a guest's backup host, and otherwise a [Refused] error with the reason.
 	CanTake func(ctx context.Context, g apiv1.GuestNeeds) error

@@ -3,76 +3,48 @@
 package rpc
 
 import (
-	"context"
+	"encoding/json"
+	"net/http"
 	"reflect"
-	"regexp"
-	"slices"
-	"strings"
 
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/hosts"
-)
-
-// request is a field of hosts.Host that has a route tag.
-type request struct {
-	reflect.StructField
-	method, path string
-	args         []argument   // one for each parameter of the function
-	result       reflect.Type // nil if the function returns only an error
-	returnsError bool
-}
-
-// argument says where an argument goes in the HTTP request.
-type argument struct {
-	place place
-	name  string // of the wildcard or the query parameter
-}
-
-type place int
-
-const (
-	asContext place = iota
-	inPath
-	inQuery
-	inBody
+	"github.com/hamgr/hamgr/hamgr/internal/hostcall"
 )
 
 var (
-	wildcard = regexp.MustCompile(`\{(\w+)\}`)
-	requests = parseTable()
+	requests = hostcall.Parse[hosts.Host]()
+	// unavailable supplies the requests that can only be made on the local node.
+	unavailable = hosts.Local()
 )
 
-// parseTable reads the fields of hosts.Host. A test checks that each field's signature matches its route.
-func parseTable() (table []request) {
-	for field := range reflect.TypeFor[hosts.Host]().Fields() {
-		if route, ok := field.Tag.Lookup("route"); ok {
-			table = append(table, parseRequest(field, route))
-		}
-	}
-	return table
+// Over returns a Host that sends its requests to the node that c talks to.
+func Over(c *client.Client) hosts.Host {
+	h := unavailable
+	hostcall.Connect(&h, requests, c)
+	h.Verify = c.Verify
+	return h
 }
 
-func parseRequest(field reflect.StructField, route string) request {
-	q := request{StructField: field}
-	pattern, query, _ := strings.Cut(route, "?")
-	q.method, q.path, _ = strings.Cut(pattern, " ")
-	if slices.Contains(slices.Collect(field.Type.Ins()), reflect.TypeFor[context.Context]()) {
-		q.args = append(q.args, argument{place: asContext})
+// Route is the server side of one request.
+type Route struct {
+	// Pattern is the method and the path, in the syntax of http.ServeMux.
+	Pattern string
+	// Witnesses is true if witnesses may make the request. Hosts always may, and users never.
+	Witnesses bool
+	// Handle answers a request with the given body. The response is nil if the request has no result.
+	Handle func(r *http.Request, body json.RawMessage) (response any, err error)
+}
+
+// Routes returns the routes that answer remote calls with the functions of h.
+func Routes(h hosts.Host) (routes []Route) {
+	for _, q := range requests {
+		function := reflect.ValueOf(h).FieldByIndex(q.Index)
+		routes = append(routes, Route{
+			Pattern:   q.Method + " " + q.Path,
+			Witnesses: q.Tag.Get("witness") == "allowed",
+			Handle:    func(r *http.Request, body json.RawMessage) (any, error) { return q.Serve(function, r, body) },
+		})
 	}
-	for _, match := range wildcard.FindAllStringSubmatch(q.path, -1) {
-		q.args = append(q.args, argument{inPath, match[1]})
-	}
-	for name := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
-		q.args = append(q.args, argument{inQuery, name})
-	}
-	if len(q.args) < field.Type.NumIn() {
-		q.args = append(q.args, argument{place: inBody})
-	}
-	for t := range field.Type.Outs() {
-		if t == reflect.TypeFor[error]() {
-			q.returnsError = true
-		} else {
-			q.result = t
-		}
-	}
-	return q
+	return routes
 }

@@ -113,8 +113,8 @@ func asJSON(t *testing.T, values []reflect.Value) string {
 func TestEveryRequestSurvivesARemoteCall(t *testing.T) {
 	for _, q := range requests {
 		t.Run(q.Name, func(t *testing.T) {
-			if len(q.args) != q.Type.NumIn() {
-				t.Fatalf("got %d parameters, want %d for the route %q", q.Type.NumIn(), len(q.args), q.Tag.Get("route"))
+			if len(q.Args) != q.Type.NumIn() {
+				t.Fatalf("got %d parameters, want %d for the route %q", q.Type.NumIn(), len(q.Args), q.Tag.Get("route"))
 			}
 			if timeout, ok := q.Tag.Lookup("timeout"); ok {
 				_, err := time.ParseDuration(timeout)
@@ -124,10 +124,10 @@ func TestEveryRequestSurvivesARemoteCall(t *testing.T) {
 			for typ := range q.Type.Ins() {
 				args = append(args, sample(t, typ))
 			}
-			if q.result != nil {
-				results = append(results, sample(t, q.result))
+			if q.Result != nil {
+				results = append(results, sample(t, q.Result))
 			}
-			if q.returnsError {
+			if q.ReturnsError {
 				results = append(results, reflect.Zero(reflect.TypeFor[error]()))
 			}
 			var local hosts.Host
@@ -144,8 +144,7 @@ func TestEveryRequestSurvivesARemoteCall(t *testing.T) {
 			got, want := "", asJSON(t, results)
 			check.Until(t, "the results arrive", func() bool {
 				got = asJSON(t, call.Call(args))
-				hasContext := len(q.args) > 0 && q.args[0].place == asContext
-				return hasContext || got == want && received.Load() != nil
+				return q.TakesContext || got == want && received.Load() != nil
 			})
 			if got != want {
 				t.Errorf("got the results %s, want %s", got, want)

@@ -1,4 +1,4 @@
-package rpc
+package hostcall
 
 import (
 	"context"
@@ -11,64 +11,75 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
-// unavailable supplies the requests that can only be made on the local node.
-var unavailable = hosts.Local()
+// Client is the part of *client.Client that Connect uses.
+type Client interface {
+	DisksHere(ctx context.Context, name string, q *apiv1.DisksRequest) (apiv1.GuestDisks, error)
+	Do(ctx context.Context, method, path string, in, out any) error
+	MoveDisksHere(ctx context.Context, name string, q apiv1.DiskMoveRequest) (apiv1.DiskMove, error)
+	ReadSnapshot(ctx context.Context, node, id string, q apiv1.SnapshotRead) (apiv1.Octets, error)
+	Rehearse(ctx context.Context, name string, q apiv1.RehearsalRequest) (apiv1.Rehearsal, error)
+	SnapshotHere(ctx context.Context, name string, q apiv1.SnapshotRequest) (apiv1.Snapshot, error)
+	TuneHere(ctx context.Context, name string, q *apiv1.TuneRequest) (apiv1.Tuning, error)
+}
 
-// Over returns a Host that sends its requests to the node that c talks to.
-func Over(c *client.Client) hosts.Host {
-	h := unavailable
-	for _, q := range requests {
+// Connect makes the requests of host, a *hosts.Host, call the node that c talks to. table is the result of Parse.
+func Connect(host any, table []Request, c Client) {
+	h := reflect.ValueOf(host).Elem()
+	for _, q := range table {
 		call := func(args []reflect.Value) []reflect.Value { return q.call(c, args) }
-		reflect.ValueOf(&h).Elem().FieldByIndex(q.Index).Set(reflect.MakeFunc(q.Type, call))
+		h.FieldByIndex(q.Index).Set(reflect.MakeFunc(q.Type, call))
 	}
 
-	// The remaining requests use the routes for users, or have a wire format of their own.
-	h.Tune, h.Disks, h.MoveDisks = c.TuneHere, c.DisksHere, c.MoveDisksHere
-	h.Snapshot, h.Rehearse, h.Verify = c.SnapshotHere, c.Rehearse, c.Verify
-	h.ReadSnapshot = func(ctx context.Context, id string, q apiv1.SnapshotRead) (apiv1.Octets, error) {
-		return c.ReadSnapshot(ctx, "", id, q)
+	// These requests use the routes for users, or have a wire format of their own.
+	p := placement{c}
+	for name, call := range map[string]any{
+		"Tune": c.TuneHere, "Disks": c.DisksHere, "MoveDisks": c.MoveDisksHere,
+		"Snapshot": c.SnapshotHere, "Rehearse": c.Rehearse,
+		"Needs": p.Needs, "CanTake": p.CanTake, "Differences": p.Differences,
+		"ReadSnapshot": func(ctx context.Context, id string, q apiv1.SnapshotRead) (apiv1.Octets, error) {
+			return c.ReadSnapshot(ctx, "", id, q)
+		},
+	} {
+		h.FieldByName(name).Set(reflect.ValueOf(call))
 	}
-	return h.With(placement{c})
 }
 
 // call sends the request. args and the results are those of the function in hosts.Host.
-func (q request) call(c *client.Client, args []reflect.Value) (results []reflect.Value) {
+func (q Request) call(c Client, args []reflect.Value) (results []reflect.Value) {
 	ctx, cancel := q.context(args)
 	defer cancel()
 	var response any
-	if q.result != nil {
-		pointer := reflect.New(q.result)
+	if q.Result != nil {
+		pointer := reflect.New(q.Result)
 		response = pointer.Interface()
 		results = append(results, pointer.Elem())
 	}
 	target, body := q.encode(args)
-	err := c.Do(ctx, q.method, target, body, response)
-	if q.returnsError {
+	err := c.Do(ctx, q.Method, target, body, response)
+	if q.ReturnsError {
 		results = append(results, reflect.ValueOf(&err).Elem())
 	}
 	return results
 }
 
 // context returns the caller's context, or one with the request's timeout if the function takes none.
-func (q request) context(args []reflect.Value) (context.Context, context.CancelFunc) {
-	if len(args) > 0 && q.args[0].place == asContext {
+func (q Request) context(args []reflect.Value) (context.Context, context.CancelFunc) {
+	if q.TakesContext {
 		return context.WithCancel(args[0].Interface().(context.Context))
 	}
 	timeout, err := time.ParseDuration(q.Tag.Get("timeout"))
 	if err != nil {
-		timeout = hosts.QuickTimeout
+		timeout = QuickTimeout
 	}
 	return context.WithTimeout(context.Background(), timeout)
 }
 
 // encode returns the path with its query, and the body. Query parameters with zero values are omitted.
-func (q request) encode(args []reflect.Value) (target string, body any) {
-	target, query := q.path, url.Values{}
-	for i, arg := range q.args {
+func (q Request) encode(args []reflect.Value) (target string, body any) {
+	target, query := q.Path, url.Values{}
+	for i, arg := range q.Args {
 		switch value := args[i]; {
 		case arg.place == inPath:
 			target = strings.Replace(target, "{"+arg.name+"}", url.PathEscape(value.String()), 1)
@@ -85,7 +96,7 @@ func (q request) encode(args []reflect.Value) (target string, body any) {
 
 // placement implements the requests that find a backup host. They pass a guest's requirements on as raw JSON, so that
 // an older leader drops no fields between two newer hosts.
-type placement struct{ client *client.Client }
+type placement struct{ client Client }
 
 // Needs implements hosts.Host.Needs.
 func (p placement) Needs(ctx context.Context, name string, copyShared bool) (g apiv1.GuestNeeds, err error) {
