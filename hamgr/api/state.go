@@ -14,7 +14,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/saved"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -138,19 +137,12 @@ func (s *Server) survey(ctx context.Context, before, now core.State, without []s
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	type answer struct {
-		list []core.GuestReport
-		err  error
-	}
-	answers := hosts.Ask(names, func(name string) (a answer, _ error) {
-		a.list, a.err = s.host(name).Sightings(ctx)
-		return a, nil
-	})
+	answers, errs := wait.All(names, func(name string) ([]core.GuestReport, error) { return s.host(name).Sightings(ctx) })
 	var all []core.GuestReport
 	var failed []string
 	for _, name := range names {
-		if all = append(all, answers[name].list...); answers[name].err != nil {
-			failed = append(failed, fmt.Sprintf("%s: %v", name, answers[name].err))
+		if all = append(all, answers[name]...); errs[name] != nil {
+			failed = append(failed, fmt.Sprintf("%s: %v", name, errs[name]))
 		}
 	}
 	if len(failed) > 0 {

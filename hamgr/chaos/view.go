@@ -2,7 +2,6 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,9 +9,9 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const alive = "alive"
@@ -21,13 +20,8 @@ const alive = "alive"
 type view struct {
 	apiv1.Status
 	deaths map[string][]core.GuestDeath // by host: what its failure would do to each guest
-	hosts  map[string]hostView
-}
-
-// hostView contains a host's guests and its active fault, or the reason why it could not be queried.
-type hostView struct {
-	apiv1.Chaos
-	err error
+	hosts  map[string]apiv1.Chaos       // each host's guests and its active fault
+	errs   map[string]error             // why the other hosts could not be queried
 }
 
 // snapshotTimeout bounds all requests of look together.
@@ -49,14 +43,10 @@ func look(ctx context.Context, c Cluster) (v view, err error) {
 	for _, d := range deaths {
 		v.deaths[d.Node] = d.Guests
 	}
-	v.hosts = hosts.Ask(nodeNames(v.Status), func(node string) (hostView, error) {
-		h, err := c.Host(ctx, node)
-		return hostView{h, err}, nil
-	})
-	for _, h := range v.hosts {
-		e, ok := errors.AsType[*apiv1.Error](h.err)
-		if ok && (e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeConflict) {
-			return v, h.err
+	v.hosts, v.errs = wait.All(nodeNames(v.Status), func(node string) (apiv1.Chaos, error) { return c.Host(ctx, node) })
+	for _, err := range v.errs {
+		if code := apiv1.AsError(err).Code; code == apiv1.CodeForbidden || code == apiv1.CodeConflict {
+			return v, err
 		}
 	}
 	return v, nil
@@ -109,8 +99,8 @@ func unhealthy(s apiv1.Status, guests []string) string {
 func (v view) unhealthy(guests []string) string {
 	for _, n := range v.Nodes {
 		switch h := v.hosts[n.Name]; {
-		case h.err != nil:
-			return fmt.Sprintf("%s did not report which guests a fault would affect: %v", n.Name, h.err)
+		case v.errs[n.Name] != nil:
+			return fmt.Sprintf("%s did not report which guests a fault would affect: %v", n.Name, v.errs[n.Name])
 		case h.Stuck != "":
 			return fmt.Sprintf("a fault was not reverted on %s: %s", n.Name, h.Stuck)
 		case h.Fault != "":

@@ -21,12 +21,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
-	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/hostcall"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // QuickTimeout limits the remote calls that every status request makes, so that a hung host does not delay it.
@@ -72,19 +72,7 @@ func (h Host) With(services ...any) Host {
 // Ask calls ask for all names concurrently, and returns the answers by name. It omits the hosts for which ask fails,
 // including those that are too old to know the request.
 func Ask[T any](names []string, ask func(name string) (T, error)) map[string]T {
-	var mu sync.Mutex // guards answers
-	var all sync.WaitGroup
-	answers := map[string]T{}
-	for _, name := range names {
-		all.Go(func() {
-			if a, err := ask(name); err == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				answers[name] = a
-			}
-		})
-	}
-	all.Wait()
+	answers, _ := wait.All(names, ask)
 	return answers
 }
 

@@ -29,6 +29,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -144,26 +145,16 @@ func (n *Network) survey(ctx context.Context, about []string) survey {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	st := n.State()
-	s := survey{
-		self: n.Node, port: n.Endpoint.Port, nodes: st.Nodes, heard: n.Heard(),
-		reports: map[string]apiv1.Paths{}, outdated: map[string]bool{},
-	}
-	type answer struct {
-		paths apiv1.Paths
-		err   error
-	}
-	answers := hosts.Ask(slices.Collect(maps.Keys(st.Nodes)), func(name string) (a answer, _ error) {
+	s := survey{self: n.Node, port: n.Endpoint.Port, nodes: st.Nodes, heard: n.Heard(), outdated: map[string]bool{}}
+	var errs map[string]error
+	s.reports, errs = wait.All(slices.Collect(maps.Keys(st.Nodes)), func(name string) (apiv1.Paths, error) {
 		if name == n.Node {
-			a.paths, a.err = n.Paths(ctx, nil)
-		} else {
-			a.paths, a.err = n.Host(st.Nodes[name]).Paths(ctx, about)
+			return n.Paths(ctx, nil)
 		}
-		return a, nil
+		return n.Host(st.Nodes[name]).Paths(ctx, about)
 	})
-	for name, a := range answers {
-		if a.err == nil {
-			s.reports[name] = a.paths
-		} else if apiv1.AsError(a.err).Code == apiv1.CodeNotFound {
+	for name, err := range errs {
+		if apiv1.AsError(err).Code == apiv1.CodeNotFound {
 			s.outdated[name] = true
 		}
 	}
