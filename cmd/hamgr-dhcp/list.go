@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"text/tabwriter"
 	"time"
@@ -65,26 +64,6 @@ func (s *Server) list(tx vnf.Turn) []Row {
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return a.Address.Compare(b.Address) })
 	return rows
-}
-
-// listenUnix listens on a Unix socket that only its owner can use. It replaces the socket of a killed process.
-func listenUnix(path string) (net.Listener, error) {
-	if old, err := os.Lstat(path); err == nil {
-		if old.Mode()&os.ModeSocket == 0 {
-			return nil, fmt.Errorf("socket: %s exists and is not a socket", path)
-		}
-		if err := os.Remove(path); err != nil {
-			return nil, fmt.Errorf("socket: %w", err)
-		}
-	}
-	ln, err := net.Listen("unix", path)
-	if err == nil {
-		err = os.Chmod(path, 0o600)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("socket: %w", err)
-	}
-	return ln, nil
 }
 
 // fetchLeaseList asks the local server for its leases.

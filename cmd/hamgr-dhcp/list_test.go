@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // TestListenForLists: what a process that was killed has left is replaced, and nothing else.
@@ -11,7 +13,7 @@ func TestListenForLists(t *testing.T) {
 	dir := t.TempDir()
 	file, socket := filepath.Join(dir, "dhcpd.leases"), filepath.Join(dir, "socket")
 	must(t, os.WriteFile(file, []byte("its user's"), 0o600))
-	if ln, err := listenUnix(file); err == nil {
+	if ln, err := sockets.ListenUnix(file); err == nil {
 		ln.Close()
 		t.Error("it listens in the place of a file")
 	}
@@ -19,7 +21,7 @@ func TestListenForLists(t *testing.T) {
 		t.Errorf("the file has %q, %v", text, err)
 	}
 	for range 2 {
-		ln, err := listenUnix(socket)
+		ln, err := sockets.ListenUnix(socket)
 		must(t, err)
 		defer ln.Close()
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/program"
 	"github.com/hamgr/hamgr/hamgr/vnf"
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // release is set by the linker.
@@ -59,9 +60,9 @@ func run(ctx context.Context, c *Config, startReplication program.StartFunc) err
 		return err
 	}
 	defer dhcpSocket.Close()
-	leaseListener, err := listenUnix(c.Socket) // hamgr-dhcp leases connects to it
+	leaseListener, err := sockets.ListenUnix(c.Socket) // hamgr-dhcp leases connects to it
 	if err != nil {
-		return err
+		return fmt.Errorf("socket: %w", err)
 	}
 	defer leaseListener.Close()
 	server := &Server{config: c}

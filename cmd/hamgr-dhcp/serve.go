@@ -18,6 +18,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // maxConcurrentRequests limits the requests that are handled at a time. Clients retry if their request is dropped.
@@ -27,7 +28,7 @@ const maxConcurrentRequests = 512
 // receives broadcasts.
 func listen(device string) (*ipv4.PacketConn, error) {
 	c := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
-		return setOption(c, func(fd int) error {
+		return sockets.Control(c, func(fd int) error {
 			// IP_TRANSPARENT lets a host reply from the service address just before the address is assigned to it.
 			return errors.Join(
 				unix.BindToDevice(fd, device),
@@ -45,21 +46,11 @@ func listen(device string) (*ipv4.PacketConn, error) {
 	}
 	// libvirt's dnsmasq binds the port on all devices before it restricts itself to its own, so it needs SO_REUSEADDR
 	// here. The option is set after the bind, so that the bind still detects another server.
-	raw, err := socket.(*net.UDPConn).SyscallConn()
-	if err == nil {
-		err = setOption(raw, func(fd int) error {
-			return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
-		})
-	}
+	err = sockets.ControlConn(socket.(*net.UDPConn), func(fd int) error {
+		return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
+	})
 	p := ipv4.NewPacketConn(socket)
 	return p, errors.Join(err, p.SetControlMessage(ipv4.FlagDst, true))
-}
-
-// setOption runs option on the socket's file descriptor.
-func setOption(c syscall.RawConn, option func(fd int) error) error {
-	var optionErr error
-	err := c.Control(func(fd uintptr) { optionErr = option(int(fd)) })
-	return errors.Join(err, optionErr)
 }
 
 // serveDevice serves requests until ctx ends. A socket stays bound to a deleted device, so serveDevice opens a new one

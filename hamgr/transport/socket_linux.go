@@ -2,7 +2,6 @@ package transport
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"net"
 	"os"
@@ -12,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // readOnlyGroup is the Unix group whose members have read-only access to the API.
@@ -23,30 +24,19 @@ func ListenSocket(path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
 	}
-	if old, err := os.Lstat(path); err == nil {
-		if old.Mode()&os.ModeSocket == 0 {
-			return nil, fmt.Errorf("%s exists and is not a socket", path)
-		}
-		if err := os.Remove(path); err != nil {
-			return nil, err
-		}
-	}
-	l, err := net.Listen("unix", path)
+	l, err := sockets.ListenUnix(path)
 	if err != nil {
 		return nil, err
 	}
-	if err := restrict(path); err != nil {
+	if err := allowGroup(path); err != nil {
 		l.Close()
 		return nil, err
 	}
 	return l, nil
 }
 
-// restrict limits access to the socket to root and readOnlyGroup.
-func restrict(path string) error {
-	if err := os.Chmod(path, 0o600); err != nil {
-		return err
-	}
+// allowGroup lets readOnlyGroup use the socket.
+func allowGroup(path string) error {
 	group, err := user.LookupGroup(readOnlyGroup)
 	if err != nil {
 		return nil // the group is optional
@@ -66,13 +56,13 @@ func UserOf(conn net.Conn) (id uint32, local bool) {
 		return 0, false
 	}
 	id = math.MaxUint32 // an unprivileged ID, in case the credentials cannot be read
-	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-				id = cred.Uid
-			}
-		})
-	}
+	_ = sockets.ControlConn(c, func(fd int) error {
+		cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+		if err == nil {
+			id = cred.Uid
+		}
+		return err
+	})
 	return id, true
 }
 
@@ -83,33 +73,28 @@ func UserOf(conn net.Conn) (id uint32, local bool) {
 // for an old commit. If the state cannot be determined, the result is true: no output is released, and the managers
 // decide.
 func ClosedByPeer(conn net.Conn) bool {
-	socket, ok := innermostConn(conn).(syscall.Conn)
-	if !ok {
-		return true
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return true
-	}
 	closed := true
-	err = raw.Control(func(fd uintptr) {
+	err := sockets.ControlConn(conn, func(fd int) error {
 		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
 		n, err := unix.Poll(poll, 0)
 		for err == unix.EINTR {
 			n, err = unix.Poll(poll, 0)
 		}
-		closed = err != nil || n > 0
+		closed = n > 0
+		return err
 	})
-	return closed || err != nil // err means that the connection was closed locally
+	return closed || err != nil // for example, the connection was closed locally
 }
 
-// innermostConn unwraps conn, for example from TLS to TCP. It returns conn itself if that is not a wrapper.
-func innermostConn(conn net.Conn) net.Conn {
-	for {
-		wrapper, ok := conn.(interface{ NetConn() net.Conn }) // implemented by tls.Conn
-		if !ok {
-			return conn
-		}
-		conn = wrapper.NetConn()
-	}
+// maxSegmentSize is the TCP payload of the largest packet that every network carries: the minimum IPv6 MTU of 1280
+// bytes (RFC 8200, section 5), less the IPv6 and TCP headers.
+const maxSegmentSize = 1280 - 40 - 20
+
+// smallSegments is a net.Dialer.Control function that makes both ends of the connection send small packets (TCP_MAXSEG
+// in tcp(7)). TCP does not detect a switch that silently drops packets of the hosts' MTU. With small packets, the nodes
+// can still communicate and report that problem.
+func smallSegments(_, _ string, c syscall.RawConn) error {
+	return sockets.Control(c, func(fd int) error {
+		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_MAXSEG, maxSegmentSize)
+	})
 }

@@ -426,3 +426,11 @@ func encrypted(t *testing.T) (here, there net.Conn) {
 	t.Cleanup(func() { here.Close(); there.Close() })
 	return here, there
 }
+
+// innermostConn unwraps conn, for example from TLS to TCP.
+func innermostConn(conn net.Conn) net.Conn {
+	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		return innermostConn(wrapper.NetConn())
+	}
+	return conn
+}

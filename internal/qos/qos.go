@@ -6,9 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // Class is a traffic class.
@@ -31,20 +32,7 @@ var (
 // Set assigns a class to a TCP or UDP connection. The connection may be wrapped in layers that have a NetConn method,
 // such as TLS.
 func Set(conn net.Conn, class Class) error {
-	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
-		return Set(wrapper.NetConn(), class)
-	}
-	socket, ok := conn.(syscall.Conn)
-	if !ok {
-		return fmt.Errorf("set traffic class: %T is not a socket", conn)
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return fmt.Errorf("set traffic class: %w", err)
-	}
-	var optionErr error
-	err = raw.Control(func(fd uintptr) { optionErr = class.apply(int(fd)) })
-	if err = errors.Join(err, optionErr); err != nil {
+	if err := sockets.ControlConn(conn, class.apply); err != nil {
 		return fmt.Errorf("set traffic class: %w", err)
 	}
 	return nil
