@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
-	"gopkg.in/yaml.v3"
 
 	"github.com/hamgr/hamgr/internal/durable"
 )
@@ -40,11 +39,7 @@ const knownFile = "cluster.yaml"
 
 // WriteKnown keeps it in the directory of a node's identity, for Load.
 func WriteKnown(identity string, k Known) error {
-	text, err := yaml.Marshal(k)
-	if err == nil {
-		err = durable.Replace(filepath.Join(identity, knownFile), text)
-	}
-	if err != nil {
+	if err := durable.ReplaceYAML(filepath.Join(identity, knownFile), k); err != nil {
 		return fmt.Errorf("configuration: %w", err)
 	}
 	return nil
@@ -79,14 +74,7 @@ func Readdress(identity string, k Known, addr string) error {
 // readKnown is nothing for a host that is no node yet.
 func readKnown(identity string) (k Known, err error) {
 	path := filepath.Join(identity, knownFile)
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return k, nil
-	}
-	if err == nil {
-		err = yaml.Unmarshal(text, &k)
-	}
-	if err != nil {
+	if err := durable.ReadYAML(path, &k); err != nil {
 		return k, fmt.Errorf("configuration %s: %w", path, err)
 	}
 	return k, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/address"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -71,7 +72,7 @@ func newAddressKeeper(cfg config.Config, log *slog.Logger) *addressKeeper {
 	a := &addressKeeper{file: filepath.Join(cfg.DataDir, "address.yaml"), log: log, onLinkPeers: map[netip.Addr]bool{}}
 	a.guard = cloneGuard{node: cfg.Node, dataDir: cfg.DataDir, witness: cfg.Witness}
 	a.addr, _ = netip.ParseAddr(cfg.Addr) // the configuration has been validated
-	if err := readYAML(a.file, &a.place); err != nil {
+	if err := durable.ReadYAML(a.file, &a.place); err != nil {
 		log.Warn("failed to read the last known interface of this host's address", "err", err)
 	}
 	return a
@@ -168,7 +169,10 @@ func (a *addressKeeper) ensure(ctx context.Context, peers []netip.Addr) (problem
 		}
 		a.kept, a.renewed = false, time.Time{}
 		if place != a.place {
-			err = errors.Join(err, a.savePlace(place))
+			if saveErr := durable.ReplaceYAML(a.file, place); saveErr != nil {
+				return "", errors.Join(err, saveErr)
+			}
+			a.place = place
 		}
 		return "", err
 	case a.place.Interface == "": // no interface ever had the address, as with 127.0.0.2
@@ -195,15 +199,6 @@ func (a *addressKeeper) describeLoss() string {
 		text += ", which has " + now
 	}
 	return text
-}
-
-// savePlace records where the host has the address.
-func (a *addressKeeper) savePlace(place address.Location) error {
-	err := writeYAML(a.file, place)
-	if err == nil {
-		a.place = place
-	}
-	return err
 }
 
 // routeToPeers adds direct routes to unreachable nodes that are on the same link but in another subnet, and renews the

@@ -3,14 +3,11 @@ package serve
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"gopkg.in/yaml.v3"
 
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/rtnl"
@@ -88,7 +85,7 @@ func (g cloneGuard) file() string { return filepath.Join(g.dataDir, "machine.yam
 // recorded returns the machine on which the node last ran. That is the zero machine if there is no record, as after an
 // upgrade from an older release.
 func (g cloneGuard) recorded() (previous machine, err error) {
-	if err := readYAML(g.file(), &previous); err != nil {
+	if err := durable.ReadYAML(g.file(), &previous); err != nil {
 		return machine{}, fmt.Errorf("read %s: %w", g.file(), err)
 	}
 	return previous, nil
@@ -118,29 +115,8 @@ func (g cloneGuard) record(previous machine) error {
 		slices.Equal(g.current.MACs, previous.MACs) {
 		return nil
 	}
-	if err := writeYAML(g.file(), g.current); err != nil {
+	if err := durable.ReplaceYAML(g.file(), g.current); err != nil {
 		return fmt.Errorf("write %s: %w", g.file(), err)
 	}
 	return nil
-}
-
-// readYAML decodes a file into v. A missing file is not an error, and leaves v unchanged.
-func readYAML(path string, v any) error {
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return yaml.Unmarshal(text, v)
-}
-
-// writeYAML atomically replaces a file with the encoding of v.
-func writeYAML(path string, v any) error {
-	text, err := yaml.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return durable.Replace(path, text)
 }

@@ -4,8 +4,11 @@ package durable
 import (
 	"encoding/json"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+
+	"gopkg.in/yaml.v3"
 )
 
 // Replace puts a whole file in the place of path, or leaves what was there. Nobody but the owner may read it.
@@ -57,4 +60,25 @@ func SyncDir(dir string) error {
 	}
 	defer d.Close()
 	return d.Sync()
+}
+
+// ReadYAML decodes a file into v. A missing file is not an error, and leaves v unchanged.
+func ReadYAML(path string, v any) error {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return yaml.Unmarshal(text, v)
+}
+
+// ReplaceYAML atomically replaces a file with the encoding of v.
+func ReplaceYAML(path string, v any) error {
+	text, err := yaml.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return Replace(path, text)
 }
