@@ -10,11 +10,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/big"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -49,10 +49,8 @@ func NewAuthority(cluster string) (*Authority, error) {
 }
 
 func template(name string) *x509.Certificate {
-	var serial [16]byte
-	rand.Read(serial[:])
 	return &x509.Certificate{
-		SerialNumber: new(big.Int).SetBytes(serial[:]), Subject: pkix.Name{CommonName: name},
+		Subject:   pkix.Name{CommonName: name},      // x509 generates a random serial number
 		NotBefore: time.Unix(0, 0), NotAfter: never, // a node's clock may be far behind
 	}
 }
@@ -110,11 +108,7 @@ func Inherit(conn net.Conn, dir string) error {
 
 // Save makes the host of a directory one that can invite others.
 func (a *Authority) Save(dir string) error {
-	der, err := x509.MarshalPKCS8PrivateKey(a.key)
-	if err != nil {
-		return fmt.Errorf("identity: %w", err)
-	}
-	return write(dir, []file{{authorityKey, toPEM("PRIVATE KEY", der)}})
+	return write(dir, []file{{authorityKey, keyPEM(a.key)}})
 }
 
 // DeleteAuthority deletes the CA key and this host's tokens. It first stores the host key, which is derived from the
@@ -198,12 +192,7 @@ func (a *Authority) User(name string, lasts time.Duration) (file []byte, fingerp
 	if err != nil {
 		return nil, "", fmt.Errorf("identity: the certificate of %s: %w", name, err)
 	}
-	key, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		return nil, "", fmt.Errorf("identity: %w", err)
-	}
-	file = append(append(toPEM("CERTIFICATE", cert), toPEM("CERTIFICATE", a.cert.Raw)...), toPEM("PRIVATE KEY", key)...)
-	return file, hashOf(cert), nil
+	return slices.Concat(toPEM("CERTIFICATE", cert), toPEM("CERTIFICATE", a.cert.Raw), keyPEM(private)), hashOf(cert), nil
 }
 
 // LoadUser reads the file of a user.
@@ -225,4 +214,24 @@ func LoadUser(path string) (*Identity, error) {
 			ExpiryWarning("the client certificate "+path, i.Expires, now))
 	}
 	return i, err
+}
+
+// WarnBefore is how long before its expiry a certificate is reported.
+const WarnBefore = 30 * 24 * time.Hour
+
+// never is the expiry date of the CA's and the nodes' certificates (RFC 5280, section 4.1.2.5). A real date would
+// depend on the clock of the first host, and would stop the whole cluster at once.
+var never = time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC)
+
+// ExpiryWarning describes a certificate that has expired or expires within WarnBefore, and returns "" for any other.
+// subject names the certificate, as in "the client certificate of alice".
+func ExpiryWarning(subject string, expires, now time.Time) string {
+	date := expires.UTC().Format("2006-01-02 15:04 MST")
+	switch {
+	case now.After(expires):
+		return fmt.Sprintf("%s expired on %s", subject, date)
+	case now.Add(WarnBefore).After(expires):
+		return fmt.Sprintf("%s expires on %s", subject, date)
+	}
+	return ""
 }
