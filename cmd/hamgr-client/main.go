@@ -2,10 +2,7 @@
 package main
 
 import (
-	"context"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 )
@@ -14,9 +11,6 @@ import (
 var release = ""
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	a := &command.App{ClientOnly: true, Release: release, Out: os.Stdout, ErrOut: os.Stderr}
-	code := a.Run(ctx, a.Root(), os.Args[1:])
-	stop()
-	os.Exit(code)
+	a.Main(a.Root())
 }

@@ -3,10 +3,7 @@
 package main
 
 import (
-	"context"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -18,13 +15,10 @@ import (
 var release = ""
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	a := &command.App{Release: release, Out: os.Stdout, ErrOut: os.Stderr}
 	root := a.Root()
 	root.AddCommand(member.Join(a, true), member.Witness(a), member.SupportBundle(a))
 	config := &cobra.Command{Use: "config", GroupID: "Hosts", Short: "Reload this node's configuration"}
 	root.AddCommand(command.Group(config, member.Reload(a)))
-	code := a.Run(ctx, root, os.Args[1:])
-	stop()
-	os.Exit(code)
+	a.Main(root)
 }

@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -81,6 +83,14 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	}
 	a.onStale = nil // Requests that only explain the error must not add a warning to it.
 	return a.fail(plainUsageError(c, err), c.CommandPath())
+}
+
+// Main runs the process's command line until it ends or is interrupted, and exits with its exit code.
+func (a *App) Main(root *cobra.Command) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	code := a.Run(ctx, root, os.Args[1:])
+	stop()
+	os.Exit(code)
 }
 
 // exitStatus is an error that sets a specific exit code. If the embedded error is nil, nothing is printed.

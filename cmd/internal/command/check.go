@@ -3,11 +3,13 @@ package command
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +21,8 @@ import (
 const createClusterAdvice = "run hamgr cluster init on the first host, and hamgr join on the others"
 
 func (a *App) check() *cobra.Command {
-	return withMeasureFlag(&cobra.Command{
+	var measure bool
+	c := &cobra.Command{
 		Use: "check [guest]", GroupID: "Guests", Args: cobra.MaximumNArgs(1),
 		Short: "Check that this host or a guest meets hamgr's requirements",
 		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In
@@ -34,10 +37,13 @@ the check.`,
 		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			var results []apiv1.CheckResult
-			if len(args) > 0 {
-				results, err = a.checkGuest(cmd, args[0])
-			} else {
+			switch {
+			case len(args) == 0:
 				results, err = a.checkHost(cmd.Context())
+			case measure:
+				results, err = a.Client().MeasureGuest(cmd.Context(), args[0])
+			default:
+				results, err = a.Client().CheckGuest(cmd.Context(), args[0])
 			}
 			if err != nil {
 				return err
@@ -52,7 +58,9 @@ the check.`,
 			}
 			return nil
 		},
-	})
+	}
+	c.Flags().BoolVar(&measure, "measure", true, "measure an unprotected guest and its link, and predict the overhead")
+	return c
 }
 
 // checkHost asks the daemon to check its host. A host that is in no cluster has no daemon, so it is checked directly.
@@ -103,4 +111,36 @@ func showChecks(w io.Writer, results []apiv1.CheckResult) {
 		rows = append(rows, []string{r.Name, checkVerdict(r), r.Detail, r.Advice})
 	}
 	Table(w, "CHECK\tRESULT\tDETAIL\tDO", rows)
+}
+
+// checkVerdict returns the text for the RESULT column.
+func checkVerdict(r apiv1.CheckResult) string {
+	switch {
+	case !r.OK:
+		return "FAILED"
+	case r.Unknown:
+		return "unknown"
+	case r.Note:
+		return "note"
+	case r.Advice != "":
+		return "warning"
+	}
+	return "ok"
+}
+
+// showDifferences tells the user how protection changes a guest. Warnings come last, where the user will see them.
+func showDifferences(w io.Writer, guest string, list []apiv1.Difference) {
+	var notes, warnings strings.Builder
+	for _, d := range list {
+		text := strings.TrimSuffix(d.Effect+"; "+d.Advice, "; ")
+		if d.Warning {
+			fmt.Fprintf(&warnings, "warning: %s: %s\n", guest, text)
+		} else {
+			fmt.Fprintf(&notes, "  - %s\n", text)
+		}
+	}
+	if notes.Len() > 0 {
+		fmt.Fprintf(w, "Protection changes how %s behaves:\n%s", guest, &notes)
+	}
+	fmt.Fprint(w, &warnings)
 }

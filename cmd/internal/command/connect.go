@@ -156,14 +156,11 @@ func (a *App) rememberHosts(nodes []apiv1.NodeStatus) {
 	if err != nil {
 		return
 	}
-	port := strconv.Itoa(config.Default().Port)
-	if first, err := url.Parse(given[0]); err == nil {
-		port = first.Port() // All hosts of a cluster use the same port.
-	}
+	first, _ := url.Parse(given[0]) // parseURLs has validated it
 	var urls []string
 	for _, n := range nodes {
 		if !n.Witness && n.Addr != "" {
-			urls = append(urls, "https://"+net.JoinHostPort(n.Addr, port))
+			urls = append(urls, "https://"+net.JoinHostPort(n.Addr, first.Port())) // All hosts use the same port.
 		}
 	}
 	if len(urls) == 0 {
@@ -210,9 +207,8 @@ func invokingUser() string {
 	if name := os.Getenv("SUDO_USER"); name != "" {
 		return name
 	}
-	u, err := user.Current()
-	if err != nil {
-		return ""
+	if u, err := user.Current(); err == nil {
+		return u.Username
 	}
-	return u.Username
+	return ""
 }

@@ -69,8 +69,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			refresher.Go(func() { a.keepRefreshingHosts(ctx) })
 			defer refresher.Wait()
 			defer stop()
-			ln = dashboard.RestrictLocalUsers(ln, ownUserIDs(), a.reportRejected("dashboard"))
-			return serveHTTP(cmd.Context(), ln, dashboard.Handler(a.Client(), key))
+			return a.serveHTTP(cmd.Context(), ln, "dashboard", dashboard.Handler(a.Client(), key))
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:7401", "address and port to listen on (port 0 picks a free port)")
@@ -99,18 +98,6 @@ func listenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener
 	return ln, nil
 }
 
-// ownUserIDs returns the IDs that the command's user may have: the current one, the one before sudo, and the login ID.
-func ownUserIDs() []int {
-	login, _ := os.ReadFile("/proc/self/loginuid")
-	users := []int{os.Getuid()}
-	for _, text := range []string{os.Getenv("SUDO_UID"), strings.TrimSpace(string(login))} {
-		if id, err := strconv.Atoi(text); err == nil {
-			users = append(users, id)
-		}
-	}
-	return users
-}
-
 // reportRejected returns a callback for dashboard.RestrictLocalUsers. It prints one message for each rejected user.
 func (a *App) reportRejected(command string) func(id int) {
 	reported := map[int]bool{}
@@ -128,8 +115,17 @@ func (a *App) reportRejected(command string) func(id int) {
 	}
 }
 
-// serveHTTP serves until ctx ends, which is the normal way to stop and not an error.
-func serveHTTP(ctx context.Context, ln net.Listener, h http.Handler) error {
+// serveHTTP serves until ctx ends, which is the normal way to stop and not an error. Other local users are rejected.
+func (a *App) serveHTTP(ctx context.Context, ln net.Listener, command string, h http.Handler) error {
+	// The user may have several IDs: the current one, the one before sudo, and the login ID.
+	login, _ := os.ReadFile("/proc/self/loginuid")
+	users := []int{os.Getuid()}
+	for _, text := range []string{os.Getenv("SUDO_UID"), strings.TrimSpace(string(login))} {
+		if id, err := strconv.Atoi(text); err == nil {
+			users = append(users, id)
+		}
+	}
+	ln = dashboard.RestrictLocalUsers(ln, users, a.reportRejected(command))
 	s := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second}
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	if err := s.Serve(ln); !errors.Is(err, http.ErrServerClosed) {

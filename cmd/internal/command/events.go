@@ -3,7 +3,6 @@ package command
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -67,7 +66,7 @@ With a guest name, show only the events of that guest.`,
 			list = filter.apply(list)
 			return a.Print(list, func(w io.Writer) {
 				showEventHeader(w)
-				showEventRows(w, list)
+				showEventRows(w, list...)
 			})
 		},
 	}
@@ -122,8 +121,12 @@ func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventF
 		showEventHeader(a.Out)
 	}
 	for {
-		if err := a.streamEvents(filter.apply(list)); err != nil {
-			return err
+		for _, e := range filter.apply(list) {
+			if !a.JSON() {
+				showEventRows(safeWriter{a.Out}, e)
+			} else if err := a.printJSON(e, ""); err != nil {
+				return err
+			}
 		}
 		if len(list) > 0 {
 			lastIndex = list[len(list)-1].Index
@@ -139,24 +142,11 @@ func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventF
 	}
 }
 
-func (a *App) streamEvents(list []core.Event) error {
-	if !a.JSON() {
-		showEventRows(safeWriter{a.Out}, list)
-		return nil
-	}
-	for _, e := range list {
-		if err := json.NewEncoder(jsonWriter{a.Out}).Encode(e); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func showEventHeader(w io.Writer) {
 	fmt.Fprintf(w, eventRowFormat, "TIME", "DOMAIN", "WHAT", "GEN", "WHERE AND WHY")
 }
 
-func showEventRows(w io.Writer, list []core.Event) {
+func showEventRows(w io.Writer, list ...core.Event) {
 	for _, e := range list {
 		generation := "-"
 		if e.Generation > 0 {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/cmd/internal/dashboard"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
@@ -201,8 +200,7 @@ this command. Press Ctrl-C to stop.`,
 			relay, m := a.relay(), http.NewServeMux()
 			m.HandleFunc("PUT /events", relay)
 			m.HandleFunc("POST /events", relay)
-			ln = dashboard.RestrictLocalUsers(ln, ownUserIDs(), a.reportRejected("monitor relay"))
-			return serveHTTP(cmd.Context(), ln, http.NewCrossOriginProtection().Handler(m))
+			return a.serveHTTP(cmd.Context(), ln, "monitor relay", http.NewCrossOriginProtection().Handler(m))
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:12345",

@@ -154,7 +154,6 @@ func (a *App) managerChange(verb, short, long, example string, do managerCall, d
 
 // PrintManagers prints the message done, if there is one, followed by the table of managers and any warning.
 func (a *App) PrintManagers(m apiv1.Managers, done string) error {
-	note := ""
 	err := a.Print(m, func(w io.Writer) {
 		if done != "" {
 			fmt.Fprintln(w, done)
@@ -164,15 +163,12 @@ func (a *App) PrintManagers(m apiv1.Managers, done string) error {
 			rows = append(rows, []string{n.Name, n.Addr, n.State, heardCell(n), roleCell(n)})
 		}
 		Table(w, "MANAGER\tADDRESS\tSTATE\tHEARD\tROLE", rows)
-		switch {
-		case done != "":
-		case m.Automatic:
-			note = "Managers are selected automatically."
-		default:
-			note = "Managers are selected manually. Run hamgr manager auto to let the cluster select them."
-		}
 	})
-	if err == nil && note != "" { // not on standard output, where scripts count the rows
+	if err == nil && done == "" && !a.JSON() { // not on standard output, where scripts count the rows
+		note := "Managers are selected manually. Run hamgr manager auto to let the cluster select them."
+		if m.Automatic {
+			note = "Managers are selected automatically."
+		}
 		fmt.Fprintln(a.ErrOut, a.withProgramName(note))
 	}
 	if err == nil && m.Warning != "" {

@@ -7,11 +7,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"regexp"
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode"
+	"unicode/utf16"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -45,9 +48,7 @@ func localizeTimes(text string) string {
 // terminal, and its timestamps and command names are adapted to this machine.
 func (a *App) Print(v any, table func(io.Writer)) error {
 	if a.JSON() {
-		e := json.NewEncoder(jsonWriter{a.Out})
-		e.SetIndent("", "  ")
-		return e.Encode(v)
+		return a.printJSON(v, "  ")
 	}
 	var text strings.Builder
 	table(&text)
@@ -164,4 +165,62 @@ func isTerminal(stream any) bool {
 	}
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// safeWriter replaces control characters, so that text from guests, monitors and users cannot control the terminal.
+type safeWriter struct{ w io.Writer }
+
+func (s safeWriter) Write(p []byte) (int, error) {
+	if _, err := io.WriteString(s.w, safetext.Block(string(p))); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// unfiltered returns the writer behind a safeWriter.
+func unfiltered(w io.Writer) io.Writer {
+	if safe, ok := w.(safeWriter); ok {
+		return safe.w
+	}
+	return w
+}
+
+// printJSON prints v, on one line if indent is empty. It escapes the control and formatting characters that
+// encoding/json passes through. The decoded values stay the same.
+func (a *App) printJSON(v any, indent string) error {
+	var plain, out strings.Builder
+	e := json.NewEncoder(&plain)
+	e.SetIndent("", indent)
+	if err := e.Encode(v); err != nil {
+		return err
+	}
+	for _, r := range plain.String() {
+		if r == '\n' || unicode.IsGraphic(r) {
+			out.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&out, `\u%04x`, unit)
+		}
+	}
+	_, err := io.WriteString(a.Out, out.String())
+	return err
+}
+
+// singleLine makes text safe for one line of output, so that it cannot forge rows or columns.
+func singleLine(text string) string { return safetext.Line(text, math.MaxInt) }
+
+// overwriteLine replaces the current line of a terminal.
+func overwriteLine(w io.Writer, text string) { fmt.Fprint(unfiltered(w), "\r", singleLine(text)) }
+
+// clearScreen clears the terminal before a --watch command prints its next update.
+func (a *App) clearScreen(watch bool) {
+	if watch && !a.JSON() && canRedraw(a.Out) {
+		fmt.Fprint(a.Out, "\x1b[H\x1b[2J") // cursor home, erase display (ECMA-48 CUP and ED)
+	}
+}
+
+// warnf prints a warning on standard error.
+func (a *App) warnf(format string, args ...any) {
+	fmt.Fprintln(a.ErrOut, "warning:", singleLine(a.withProgramName(localizeTimes(fmt.Sprintf(format, args...)))))
 }

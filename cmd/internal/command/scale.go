@@ -321,12 +321,8 @@ func (a *App) followScale(ctx context.Context, g apiv1.ScaleGroup, q apiv1.Scale
 	if err := a.Client().Do(ctx, http.MethodPatch, client.ScalePath(g.Name), q, &g); err != nil {
 		return err
 	}
-	for lastShown := ""; follow; {
-		text := scaleProgress(g)
-		if text == "" {
-			break
-		}
-		if text != lastShown {
+	for lastShown := ""; follow && scaleProgress(g) != ""; {
+		if text := scaleProgress(g); text != lastShown {
 			lastShown = text
 			fmt.Fprintln(a.ErrOut, text)
 		}
