@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/netip"
 	"os/exec"
 	"strings"
@@ -110,7 +109,7 @@ func createOwnToken(ctx context.Context, cfg config.Config) (string, error) {
 		return "", apiv1.Failure(apiv1.CodeUnreachable, tokenAdvice(cfg.Node),
 			"the local daemon is not running or could not keep the old address %s: %v", cfg.Addr, err)
 	}
-	t, err := identity.Invite(cfg.Identity, net.JoinHostPort(cfg.Addr, fmt.Sprint(cfg.Port)), cfg.Node, time.Minute)
+	t, err := identity.Invite(cfg.Identity, cfg.HeartbeatAddr(cfg.Addr), cfg.Node, time.Minute)
 	if err != nil {
 		return "", apiv1.Failure(apiv1.CodeRefused, tokenAdvice(cfg.Node), "%v", err)
 	}

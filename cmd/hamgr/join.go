@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -83,7 +81,7 @@ func checkHosts(n int) error {
 func (a *app) begun(cmd *cobra.Command, l member.Local, cfg config.Config, hosts int) error {
 	result, next := map[string]string{"node": cfg.Node}, "  invite others:  hamgr token create NAME\n"
 	if hosts > 0 {
-		t, err := identity.InviteSeveral(cfg.Identity, net.JoinHostPort(cfg.Addr, strconv.Itoa(cfg.Port)), hosts, defaultTokenTTL)
+		t, err := identity.InviteSeveral(cfg.Identity, cfg.HeartbeatAddr(cfg.Addr), hosts, defaultTokenTTL)
 		if err != nil {
 			return err
 		}

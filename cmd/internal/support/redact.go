@@ -1,7 +1,6 @@
 package support
 
 import (
-	"fmt"
 	"net/url"
 	"regexp"
 	"slices"
@@ -66,11 +65,7 @@ func effectiveConfig(cfg config.Config) ([]byte, error) {
 	for i := range cfg.Alarms {
 		cfg.Alarms[i].URL = origin(cfg.Alarms[i].URL)
 	}
-	text, err := yaml.Marshal(cfg)
-	if err != nil {
-		return nil, fmt.Errorf("encode the configuration: %w", err)
-	}
-	return text, nil
+	return yaml.Marshal(cfg)
 }
 
 // origin returns the scheme and host of a URL, or a placeholder if it cannot be parsed.
