@@ -34,16 +34,11 @@ func (s *Server) managers(*http.Request, json.RawMessage) (any, error) {
 
 func (s *Server) managersOf(st core.State) apiv1.Managers {
 	out := apiv1.Managers{Managers: []apiv1.NodeStatus{}, Automatic: st.AutoManagers, Majority: core.Majority(len(st.Managers))}
-	nodes := map[string]apiv1.NodeStatus{}
-	for _, n := range s.nodeList(st) {
-		nodes[n.Name] = n
-	}
-	live := s.Liveness()
-	up := 0
+	nodes, live, up := s.nodeList(st), s.Liveness(), 0
 	for _, name := range st.Voters() {
-		n, registered := nodes[name]
-		if !registered {
-			n = apiv1.NodeStatus{Node: core.Node{Name: name, Addr: st.Managers[name]}, Manager: true, State: stateName(live[name])}
+		n := apiv1.NodeStatus{Node: core.Node{Name: name, Addr: st.Managers[name]}, Manager: true, State: stateName(live[name])}
+		if i := slices.IndexFunc(nodes, func(other apiv1.NodeStatus) bool { return other.Name == name }); i >= 0 {
+			n = nodes[i] // It has registered.
 		}
 		if n.State == alive {
 			up++
@@ -186,7 +181,8 @@ func (s *Server) removeManager(r *http.Request, in json.RawMessage) (any, error)
 	remove := s.lead(false, s.removeVote)
 	out, err := remove(r, in)
 	if isCode(err, apiv1.CodeLeads) && r.Header.Get(apiv1.Forwarded) == "" {
-		if err = s.askHandOver(r.Context(), r.PathValue("node")); err == nil {
+		leader := s.peer(s.Cluster.State().Managers[r.PathValue("node")])
+		if err = leader.Do(r.Context(), http.MethodPost, "/v1/hand-over", nil, nil); err == nil {
 			out, err = remove(r, in)
 		}
 	}
@@ -283,21 +279,14 @@ func (s *Server) waitUntilFollowed(ctx context.Context, n core.Node, index uint6
 	defer cancel()
 	for {
 		at, err := s.peer(n.Addr).LogStatus(ctx)
-		if err == nil && at.Applied >= index {
-			return nil
+		if err == nil && at.Applied < index {
+			err = apiv1.Failure(apiv1.CodeConflict, "try again; see its log if that does not help",
+				"%s has not caught up: it has applied %d of %d log entries", n.Name, at.Applied, index)
 		}
-		if wait.Sleep(ctx, leaderPoll) != nil {
-			if err != nil {
-				return err
-			}
-			return apiv1.Failure(apiv1.CodeConflict, "try again; see its log if that does not help", "%s has not caught up: it has applied %d of %d log entries", n.Name, at.Applied, index)
+		if err == nil || wait.Sleep(ctx, leaderPoll) != nil {
+			return err
 		}
 	}
-}
-
-func (s *Server) askHandOver(ctx context.Context, name string) error {
-	addr := s.Cluster.State().Managers[name]
-	return s.peer(addr).Do(ctx, http.MethodPost, "/v1/hand-over", nil, nil)
 }
 
 // handOver has another manager lead, if this one does: a living one, the first by name.
