@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"strconv"
@@ -244,3 +245,28 @@ func (c Config) HeartbeatAddr(addr string) string {
 	}
 	return net.JoinHostPort(addr, strconv.Itoa(c.Port))
 }
+
+// lowerEnumerations converts the settings that have a fixed set of values to lower case, so that any case is accepted.
+func (c *Config) lowerEnumerations() {
+	c.LogLevel = strings.ToLower(c.LogLevel)
+	for i, r := range c.Alarms {
+		c.Alarms[i].Type = strings.ToLower(r.Type)
+	}
+	for i, s := range c.Switches {
+		c.Switches[i].Kind = strings.ToLower(s.Kind)
+	}
+	for event, policy := range c.HostEvents {
+		c.HostEvents[event] = Policy(strings.ToLower(string(policy)))
+	}
+}
+
+var logLevels = map[string]slog.Level{
+	"":      slog.LevelInfo,
+	"debug": slog.LevelDebug,
+	"info":  slog.LevelInfo,
+	"warn":  slog.LevelWarn,
+	"error": slog.LevelError,
+}
+
+// Level returns LogLevel as a level of package slog.
+func (c Config) Level() slog.Level { return logLevels[strings.ToLower(c.LogLevel)] }

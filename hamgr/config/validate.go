@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/detector/lease"
@@ -172,5 +173,11 @@ func checkSwitches(c Config) (m mistakes) {
 		_, err := s.Open()
 		m.addIf(err != nil, "switches: %w", err)
 	}
+	return m
+}
+
+func checkLogLevel(c Config) (m mistakes) {
+	_, known := logLevels[strings.ToLower(c.LogLevel)]
+	m.addIf(!known, "log_level: unknown level %.40q; use debug, info, warn or error", c.LogLevel)
 	return m
 }

@@ -126,10 +126,3 @@ func (n *Node) known() config.Known {
 	})
 	return config.Known{Node: n.Config.Node, Addr: n.Config.Addr, Cluster: n.Config.Cluster, Managers: s.Managers, Others: others, Port: n.Config.Port}
 }
-
-// remember keeps who the nodes are, so that this node finds them whoever has been replaced meanwhile.
-func (n *Node) remember(k config.Known) {
-	if err := config.Remember(n.Config.Identity, k); err != nil {
-		n.Log.Warn("cannot save the list of nodes; this node may not find the cluster after a restart", "err", err)
-	}
-}

@@ -282,7 +282,10 @@ func (n *Node) followNodes(ctx context.Context) error {
 		n.Endpoint.CloseRemoved()
 		if now := n.known(); !now.Equal(known) {
 			known = now
-			n.remember(now)
+			// The node must find the cluster after a restart, whichever nodes have been replaced meanwhile.
+			if err := config.Remember(n.Config.Identity, now); err != nil {
+				n.Log.Warn("cannot save the list of nodes; this node may not find the cluster after a restart", "err", err)
+			}
 		}
 	}
 }

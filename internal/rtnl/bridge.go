@@ -57,3 +57,8 @@ func linkInfo(link netlink.Link, section, attribute uint16) ([]byte, error) {
 func ForwardingEntries(port netlink.Link) ([]netlink.Neigh, error) {
 	return retryQuery(func() ([]netlink.Neigh, error) { return netlink.NeighList(port.Attrs().Index, unix.AF_BRIDGE) })
 }
+
+// BridgeVlanList returns the VLANs of all bridges and their ports, by the index of the link.
+func BridgeVlanList() (map[int32][]*nl.BridgeVlanInfo, error) {
+	return retryQuery(netlink.BridgeVlanList)
+}
