@@ -39,7 +39,7 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 			defer before.close()
 			exports = append(exports, nbd.Export{
 				Name: d.Target, Size: d.Size, Block: blockSize,
-				Data: &remote{from, i, d, fail}, Contexts: contexts(before, now),
+				Data: &remote{from, i, fail}, Contexts: contexts(before, now),
 				NextData: func(from uint64) uint64 { return min(before.nextData(from), now.nextData(from)) },
 			})
 		}
@@ -88,7 +88,6 @@ func contexts(before, now *sums) map[string]func(uint64) (uint32, error) {
 type remote struct {
 	from  Source
 	index int
-	disk  Disk
 	fail  context.CancelCauseFunc // records the first error
 }
 
@@ -107,7 +106,7 @@ func (r *remote) ReadAt(b []byte, at int64) (n int, err error) {
 		n, skip = n+copy(b[n:], data[min(skip, len(data)):]), 0
 	}
 	if err == nil && n < len(b) {
-		err = fmt.Errorf("disk %s: %w", r.disk.Target, io.ErrUnexpectedEOF)
+		err = fmt.Errorf("disk %s: %w", r.from.Disks[r.index].Target, io.ErrUnexpectedEOF)
 	}
 	if err != nil {
 		r.fail(err)

@@ -94,7 +94,13 @@ func Plan(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) 
 		keep[b.Dir] = append(keep[b.Dir], dependents...)
 	}
 	for _, b := range l.Backups {
-		keepAncestors(b, keep, parents)
+		// The ancestors of a kept backup are kept too. The limit on the steps ends a cycle.
+		for dir, steps := b.Dir, 0; len(keep[dir]) > 0 && parents[dir].parent != "" && steps < len(parents); steps++ {
+			child := filepath.Base(dir)
+			if dir = parents[dir].parent; len(keep[dir]) == 0 {
+				keep[dir] = []string{"needed by " + child}
+			}
+		}
 	}
 	verdicts := make([]Verdict, len(l.Backups))
 	for i, b := range l.Backups {
@@ -173,24 +179,6 @@ func intact(dir string, links map[string]link) bool {
 		dir = links[dir].parent
 	}
 	return false
-}
-
-// keepAncestors adds a reason to keep each ancestor of b, if b itself is kept.
-func keepAncestors(b Backup, keep map[string][]string, links map[string]link) {
-	if len(keep[b.Dir]) == 0 {
-		return
-	}
-	dir := b.Dir
-	for range len(links) {
-		parent := links[dir].parent
-		if parent == "" {
-			return
-		}
-		if len(keep[parent]) == 0 {
-			keep[parent] = []string{"needed by " + filepath.Base(dir)}
-		}
-		dir = parent
-	}
 }
 
 // Prune removes the backups of a guest in dir that neither the policy nor a remaining backup needs. It skips

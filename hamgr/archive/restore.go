@@ -44,7 +44,6 @@ func (c *Chain) Extract(ctx context.Context, dir string, report Progress) (map[s
 	}
 	removePartialImages(dir, c.Domain)
 	base := filepath.Join(dir, baseName(c.Domain, c.Time))
-	temporary := map[string]string{}
 	p := &progress{report: report, total: c.Size()}
 	for _, d := range c.Disks {
 		out, err := createImage(base+partialInfix+d.imageName(), d.Size, "")
@@ -60,13 +59,12 @@ func (c *Chain) Extract(ctx context.Context, dir string, report Progress) (map[s
 		if err := out.complete(); err != nil {
 			return nil, err
 		}
-		temporary[d.Target] = out.file.Name()
 	}
-	return c.nameImages(base, temporary)
+	return c.nameImages(base)
 }
 
 // nameImages renames the temporary images. If a backup was restored before, the new names include a counter.
-func (c *Chain) nameImages(base string, temporary map[string]string) (map[string]string, error) {
+func (c *Chain) nameImages(base string) (map[string]string, error) {
 	prefix := base
 	taken := func(d Disk) bool { return exists(prefix + "-" + d.imageName()) }
 	for n := 2; slices.ContainsFunc(c.Disks, taken); n++ {
@@ -75,7 +73,7 @@ func (c *Chain) nameImages(base string, temporary map[string]string) (map[string
 	images := map[string]string{}
 	for _, d := range c.Disks {
 		path := prefix + "-" + d.imageName()
-		if err := renameExclusive(temporary[d.Target], path); err != nil {
+		if err := renameExclusive(base+partialInfix+d.imageName(), path); err != nil {
 			return nil, errors.Join(err, RemoveImages(images))
 		}
 		images[d.Target] = path
