@@ -19,8 +19,8 @@ var elsewhere = map[string]string{
 	"../probe": "it asks a guest's service, which is no node",
 	"../vnf":   "other programs use it, and bring their own certificates",
 
-	"../agent/internal/replica/overlays.go": "it serves a rehearsal's QEMU on a unix socket that only QEMU's user can open",
-	"../domain/hostnet/isolated.go":         "it asks a rehearsal's service, in a network without any node",
+	"../agent/internal/diskread/overlays.go": "it serves a rehearsal's QEMU on a unix socket that only QEMU's user can open",
+	"../domain/hostnet/isolated.go":          "it asks a rehearsal's service, in a network without any node",
 
 	"../../cmd/hamgr-dhcp": "it is no part of a node: it answers DHCP clients, and its own command on this host",
 
@@ -30,11 +30,13 @@ var elsewhere = map[string]string{
 	"../../cmd/internal/command/dashboard.go": "it serves browsers and monitors of this machine, which have no certificate",
 }
 
-// connects are the functions and types of the standard library that listen or dial.
+// connects are the functions and types outside this package that listen or dial.
 var connects = map[string]*regexp.Regexp{
 	"net":        regexp.MustCompile(`^(Listen($|[^e])|Dial)`),
 	"crypto/tls": regexp.MustCompile(`^(Listen|Dial)`),
 	"net/http":   regexp.MustCompile(`^(ListenAndServe|Get$|Post|Head$|DefaultClient|DefaultTransport)`),
+
+	"github.com/hamgr/hamgr/internal/sockets": regexp.MustCompile(`^Listen`),
 }
 
 // TestNobodyElseConnects: what connects past this package would be plain and open to anybody
