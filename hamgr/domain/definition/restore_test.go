@@ -232,3 +232,29 @@ func TestRestoreDistrustsTheDefinition(t *testing.T) {
 	}
 	b.wantUnchanged()
 }
+
+// After hamgr unprotect, the daemon tidies up a former definition while hamgr restore is copying the disks.
+func TestRestoreWhileTheDefinitionChanges(t *testing.T) {
+	define := func(b *restoreBed, old, changed string) error {
+		return b.host.Define(b.Context(), strings.Replace(b.from.XML, old, changed, 1))
+	}
+	for name, c := range map[string]struct {
+		change  func(*restoreBed) error
+		refused bool
+	}{
+		"its title":  {change: func(b *restoreBed) error { return define(b, "<memory>", "<title>vault</title><memory>") }},
+		"its memory": {change: func(b *restoreBed) error { return define(b, ">1024<", ">2048<") }, refused: true},
+		"it is removed": {change: func(b *restoreBed) error {
+			return b.host.WithDomain(b.Context(), b.from.Name, "undefine", func(d *libvirt.Domain) error { return d.Undefine() })
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newRestoreBed(t)
+			p := b.plan()
+			check.Must(t, c.change(b))
+			if _, err := b.install(p); (err != nil) != c.refused {
+				t.Errorf("got %v, want a refusal: %v", err, c.refused)
+			}
+		})
+	}
+}

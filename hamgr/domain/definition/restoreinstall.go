@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -63,15 +64,21 @@ func (p *RestorePlan) keepPath(suffix string) string {
 	return filepath.Join(p.from.KeepDir, "."+filepath.Base(p.from.UUID)+suffix)
 }
 
+var titleLine = regexp.MustCompile(`(?m)^  <title>.*</title>\n`)
+
 // Install defines the guest with the given images, by target. After an error the guest is unchanged, unless the error
 // is ErrOutcomeUnknown. Install is not interrupted by ctx, as it takes only a moment.
 func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r Replaced, err error) {
 	ctx = context.WithoutCancel(ctx)
-	if current, err := replaceable(ctx, p.host, p.from.Name, p.from.UUID, false); err != nil {
+	current, err := replaceable(ctx, p.host, p.from.Name, p.from.UUID, false)
+	if err != nil {
 		return r, err
-	} else if current != p.current {
+	}
+	// After hamgr unprotect, the daemon removes a definition that the guest has left behind here, or the warning in its title.
+	if current != "" && titleLine.ReplaceAllString(current, "") != titleLine.ReplaceAllString(p.current, "") {
 		return r, errors.New("the guest's definition was changed while its disks were being restored")
 	}
+	p.current = current
 	if err := p.undoTPM(); err != nil {
 		return r, fmt.Errorf("undo an interrupted restore: %w", err)
 	}
