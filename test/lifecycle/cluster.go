@@ -23,7 +23,8 @@ import (
 )
 
 const (
-	hostCount = 4 // One host is not a manager, and the cluster has a choice of backup hosts after a failure.
+	hostCount = 4    // One host is not a manager, and the cluster has a choice of backup hosts after a failure.
+	witness   = "h3" // with the option pair
 	// shareDir is visible on all hosts.
 	shareDir  = testbed.SharedStorage
 	stateFile = shareDir + "/state.json"
@@ -59,6 +60,7 @@ type cluster struct {
 	files  []*os.File  // open until the hosts are down
 
 	footprints testbed.Footprints // before the first protection
+	alone      bool               // one of two hosts is out of service
 	downgraded bool               // an older release may have put copies into disk_dir, or have left files in a pool
 }
 
@@ -77,7 +79,7 @@ func startHosts(ctx context.Context, o options) (*cluster, error) {
 	}
 	binds := []lab.Bind{{From: packageDir, To: "/opt/hamgr/package"}, {From: filepath.Dir(previous.Program), To: previousDir}}
 	bed, err := testbed.Up(ctx, testbed.Options{
-		Hosts: hostCount, Kind: lab.Stock, Debian: true, Empty: true, Out: o.out, Progress: io.Discard,
+		Hosts: o.nodeCount(), Kind: lab.Stock, Debian: true, Empty: true, Out: o.out, Progress: io.Discard,
 		Binds: binds, Program: built.Program,
 		Volumes: []lab.Volume{testbed.PoolVolume(volumePool, 2<<30), testbed.PoolVolume(filePool, 2<<30)},
 	})
@@ -207,9 +209,16 @@ func (c *cluster) onAllHosts(ctx context.Context, script string) error {
 	return inParallel(c.bed.Nodes(), func(host string) error { return c.sh(ctx, host, "%s", script) })
 }
 
+func (o options) nodeCount() int { return map[bool]int{false: hostCount, true: 3}[o.pair] }
+
+// hosts lists the nodes that can run guests.
+func (o options) hosts() []string {
+	return []string{"h1", "h2", "h3", "h4"}[:map[bool]int{false: hostCount, true: 2}[o.pair]]
+}
+
 // hostsExcept lists the running hosts, apart from the given ones.
 func (c *cluster) hostsExcept(hosts ...string) []string {
-	return slices.DeleteFunc(slices.Clone(c.bed.Nodes()), func(h string) bool {
+	return slices.DeleteFunc(c.hosts(), func(h string) bool {
 		return slices.Contains(hosts, h) || c.bed.Host(h).State() != lab.StateRunning
 	})
 }
@@ -225,6 +234,9 @@ func (c *cluster) hostOf(g *guest, role string) string {
 		return g.backup
 	}
 	others := c.hostsExcept(g.host, g.backup)
+	if len(others) == 0 {
+		return g.backup
+	}
 	return others[g.records%len(others)]
 }
 

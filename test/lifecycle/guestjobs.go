@@ -27,6 +27,9 @@ func (c *cluster) protect(ctx context.Context, g *guest) error {
 
 func (c *cluster) move(ctx context.Context, g *guest, role string) error {
 	g.host = c.hostOf(g, role)
+	if err := c.planMove(ctx, g); err != nil {
+		return err
+	}
 	return c.remotely(ctx, g, "hamgr move %s %s --timeout %s", g.name, g.host, c.patience)
 }
 

@@ -52,7 +52,7 @@ func (o options) randomGuests() (guests []*guest) {
 		}
 		guests = append(guests, &guest{
 			name: guestName(i), number: i + 1, addr: fmt.Sprint("10.78.0.", 201+i), disks: disks, uefi: i%2 == 1,
-			mode: modes[i%len(modes)], host: fmt.Sprint("h", 1+random.IntN(hostCount)),
+			mode: modes[i%len(modes)], host: fmt.Sprint("h", 1+random.IntN(len(o.hosts()))),
 			content: content{size: diskMiB, memory: 128 + i%2*64}, userImages: map[string][]string{},
 		})
 	}

@@ -39,7 +39,7 @@ func (c *cluster) withoutHost(ctx context.Context, host string, meanwhile func()
 			g.nextBackup = ""
 		}
 	}
-	return c.whileOff(ctx, host, meanwhile, func() error { return c.settle(ctx) })
+	return c.whileOff(ctx, host, meanwhile, func() error { return c.settleWithoutHost(ctx) })
 }
 
 // whileOff cuts a host's power, makes the calls, and boots the host again.
@@ -89,7 +89,10 @@ func (c *cluster) evacuate(ctx context.Context, host string) error {
 			g.host = g.backup
 		}
 	}
-	if err := errors.Join(c.sh(ctx, host, "hamgr drain %s", host), c.settle(ctx)); err != nil {
+	if err := c.planDrain(ctx, host); err != nil {
+		return err
+	}
+	if err := errors.Join(c.sh(ctx, host, "hamgr drain %s", host), c.settleWithoutHost(ctx)); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(c.guests, func(g *guest) bool { return g.backup == host }) {
@@ -147,7 +150,7 @@ func (c *cluster) awaitManagers(ctx context.Context, excluded string) (leader st
 		}
 		leader = status.Leader
 		voting := len(managers) == 3 && slices.Contains(managers, leader) && !slices.Contains(managers, excluded)
-		if err == nil && (len(alive) != hostCount || !voting) {
+		if err == nil && (len(alive) != c.nodeCount() || !voting) {
 			return fmt.Errorf("%v are alive, %v are managers, and the leader is %q", alive, managers, leader)
 		}
 		return err
@@ -176,13 +179,21 @@ func (c *cluster) rejoin(ctx context.Context, g *guest, role string) error {
 // form creates a cluster on one host, and joins the others.
 func (c *cluster) form(ctx context.Context, first string) error {
 	invited, err := query[invitation](ctx, c, first,
-		"cluster init --addr", c.bed.Host(first).IP, "--hosts", fmt.Sprint(hostCount-1))
+		"cluster init --addr", c.bed.Host(first).IP, "--hosts", fmt.Sprint(len(c.hosts())-1))
 	if err != nil {
 		return err
 	}
 	join := func(host string) error { return c.sh(ctx, host, "hamgr join %s", invited.Token) }
 	if err := inParallel(c.hostsExcept(first), join); err != nil {
 		return err
+	}
+	if c.pair {
+		if invited, err = query[invitation](ctx, c, first, "token create --witness", witness); err != nil {
+			return err
+		}
+		if err := join(witness); err != nil {
+			return err
+		}
 	}
 	_, err = c.awaitManagers(ctx, "")
 	return err

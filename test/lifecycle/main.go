@@ -37,6 +37,7 @@ type options struct {
 	steps, guests int
 	replay, out   string
 	keepGoing     bool
+	pair          bool // two hosts and a witness
 	patience      time.Duration
 	large         large.Size // of g1; zero if it is small
 	commit        string     // of the hamgr to test; empty for the current source
@@ -51,6 +52,7 @@ func main() {
 	flag.IntVar(&o.guests, "guests", 2, "number of guests, up to 9")
 	flag.StringVar(&o.replay, "replay", "", "run these steps instead of random ones, as in move:g1:other,replace-ca")
 	flag.StringVar(&o.out, "out", "out/lifecycle", "directory for the transcript, and the hosts' logs and disks")
+	flag.BoolVar(&o.pair, "pair", false, "use two hosts and a witness, instead of four hosts")
 	flag.BoolVar(&o.keepGoing, "keep-going", false, "continue after a failure, as long as all guests are protected")
 	flag.DurationVar(&o.patience, "patience", 3*time.Minute, "time limit for each command and each expected state")
 	flag.StringVar(&o.commit, "commit", "", "test the hamgr of this commit instead of the current source")
@@ -118,8 +120,11 @@ func run(ctx context.Context, o options) error {
 	return nil
 }
 
-// largeVariables returns what make needs to create the same large guest again.
+// largeVariables returns what make needs to create the same cluster and the same large guest again.
 func (o options) largeVariables() string {
+	if o.pair {
+		return "ARGS=-pair "
+	}
 	if o.large.MemoryMiB == 0 {
 		return ""
 	}

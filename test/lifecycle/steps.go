@@ -65,6 +65,9 @@ var procedures = []procedure{
 	{"during-backup", 1, unplanned, disturbances, (*cluster).disturbBackup},
 }
 
+// needThirdHost lists the procedures that keep the guests protected while one host is out of the cluster.
+var needThirdHost = []string{"rejoin", "downgrade"}
+
 type step struct {
 	procedure
 	guest   int // an index into cluster.guests
@@ -103,7 +106,9 @@ func (o options) randomSteps() (steps []step) {
 	random := rand.New(rand.NewPCG(o.seed, 0))
 	var round []procedure
 	for _, p := range procedures {
-		round = append(round, slices.Repeat([]procedure{p}, p.weight)...)
+		if !o.pair || !slices.Contains(needThirdHost, p.name) {
+			round = append(round, slices.Repeat([]procedure{p}, p.weight)...)
+		}
 	}
 	for len(steps) < o.steps {
 		for _, p := range shuffled(random, round) {

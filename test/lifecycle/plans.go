@@ -1,0 +1,47 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// expectPlans records the leader's predictions in the model. The checks after the step then compare them with the hosts,
+// and with the guests' boots.
+func (c *cluster) expectPlans(plans []core.GuestPlan) error {
+	c.log.Printf("the plan is %+v", plans)
+	for _, plan := range plans {
+		for _, g := range c.guests {
+			switch {
+			case g.name != plan.Domain:
+			case plan.Stays != "" || plan.To != g.host || plan.Reboot != "" || (plan.NoReplica != "") != (c.pair && plan.Backup == ""):
+				return fmt.Errorf("got the plan %+v, want a live move to %s", plan, g.host)
+			default:
+				g.nextBackup = plan.Backup
+			}
+		}
+	}
+	return nil
+}
+
+// planDrain checks and records the dry run of a drain. An older leader makes no plan.
+func (c *cluster) planDrain(ctx context.Context, host string) error {
+	result, err := query[struct {
+		Guests, Replicas []string
+		Plan             []core.GuestPlan
+	}](ctx, c, host, "drain --dry-run", host)
+	if err == nil && len(result.Plan) != len(result.Guests)+len(result.Replicas) && !c.downgraded {
+		return fmt.Errorf("the dry run lacks a plan for some guests: %+v", result)
+	}
+	return cmp.Or(err, c.expectPlans(result.Plan))
+}
+
+func (c *cluster) planMove(ctx context.Context, g *guest) error {
+	plans, err := query[[]core.GuestPlan](ctx, c, c.anyHost(), "move --dry-run", g.name, g.host)
+	if err == nil && len(plans) != 1 {
+		return fmt.Errorf("got the plans %+v, want one", plans)
+	}
+	return cmp.Or(err, c.expectPlans(plans))
+}
