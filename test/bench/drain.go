@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -10,13 +11,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// plannedDrains measures how long a drain leaves a guest without a replica, before and after its disk data is quadrupled.
+// plannedDrains measures how long a drain leaves a guest without a replica: with four times the disk data, against the
+// leader's estimate, and among other guests.
 var plannedDrains = section{name: "drain", limit: 30 * time.Minute, run: measureDrains}
 
 var drainGiB = flag.Int("drain-gib", 1, "section drain: the smaller amount of data on the guest's disk, at most 4")
@@ -27,6 +30,9 @@ const (
 	// drainSyncMiB is low enough that the memory copy does not depend on the speed of the machine.
 	drainSyncMiB = 150
 	drainRounds  = 2
+	drainCrowd   = 6
+	// crowdSyncMiB makes the copies of these small guests long enough to overlap, unless they take turns.
+	crowdSyncMiB = 20
 )
 
 func measureDrains(ctx context.Context, r *run) error {
@@ -38,7 +44,10 @@ func measureDrains(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	return r.Add(ratioOf("exposure, four times the data", large, small, AtMost(1.1)))
+	if err := r.Add(ratioOf("exposure, four times the data", large, small, AtMost(1.1))); err != nil {
+		return err
+	}
+	return r.measureCrowdedDrain(ctx)
 }
 
 // measureExposure drains the backup host and the primary in turn, and returns the seconds without a replica.
@@ -63,41 +72,152 @@ func (r *run) measureExposure(ctx context.Context, gib int) (seconds []float64, 
 	if text, err := bed.Protect(ctx, "h1", "g1"); err != nil {
 		return nil, fmt.Errorf("%w: %s", err, text)
 	}
+	first, err := expose(ctx, bed, "move", "g1")
+	if err != nil {
+		return nil, err
+	}
+	r.say("  first move: %.1f s without a replica, estimated %.0f s", first["g1"].measured, first["g1"].estimated)
+	var errs []float64
 	for i := range 2 * drainRounds {
-		exposed, err := drainOnce(ctx, bed, i%2 == 1)
+		exposed, err := drainOnce(ctx, bed, "g1", i%2 == 1)
 		if err != nil {
 			return nil, err
 		}
-		r.say("  %.1f s without a replica", exposed.Seconds())
-		seconds = append(seconds, exposed.Seconds())
+		g1 := exposed["g1"]
+		r.say("  %.1f s without a replica, estimated %.0f s", g1.measured, g1.estimated)
+		seconds, errs = append(seconds, g1.measured), append(errs, g1.factor())
 	}
-	return seconds, r.Add(medianOf(fmt.Sprintf("exposure_%d_gib", gib), "s", "without a replica in a drain", seconds))
+	const how = "the largest factor between an estimate and the measured time"
+	return seconds, errors.Join(
+		r.Add(medianOf(fmt.Sprintf("exposure_%d_gib", gib), "s", "without a replica in a drain", seconds)),
+		r.Add(Figure{Name: fmt.Sprintf("estimate, drain, %d GiB", gib), Value: slices.Max(errs), Target: AtMost(2), Samples: len(errs), How: how}),
+		r.Add(Figure{Name: fmt.Sprintf("estimate, first move, %d GiB", gib), Value: first["g1"].factor(), Target: AtMost(2), Samples: 1, How: how}),
+	)
 }
 
-// drainOnce drains one of the hosts of g1, and returns the time between the end of its replica and the next one.
-func drainOnce(ctx context.Context, bed *testbed.Bed, primary bool) (time.Duration, error) {
+// measureCrowdedDrain drains a host with one protected guest, and then with several.
+func (r *run) measureCrowdedDrain(ctx context.Context) error {
+	r.say("%d small guests", drainCrowd)
+	bed, err := testbed.Up(ctx, testbed.Options{
+		Hosts: 3, Kind: lab.Stock, Out: filepath.Join(r.out, "crowd"), Progress: io.Discard,
+		Config: fmt.Sprintf("sync_mib_per_s: %d\n", crowdSyncMiB),
+	})
+	if err != nil {
+		return err
+	}
+	defer bed.Down()
+	if err := bed.WaitCluster(ctx); err != nil {
+		return err
+	}
+	crowd, err := bed.StartCrowd(ctx, "h1", drainCrowd)
+	if err != nil {
+		return err
+	}
+	if text, err := bed.Protect(ctx, "h1", "c1"); err != nil {
+		return fmt.Errorf("%w: %s", err, text)
+	}
+	alone, err := drainOnce(ctx, bed, "c1", true)
+	if err != nil {
+		return err
+	}
+	if _, err := expose(ctx, bed, "move", "c1", "h1"); err != nil {
+		return err
+	}
+	if err := crowd.Protect(ctx, "h1"); err != nil {
+		return err
+	}
+	together, err := drainOnce(ctx, bed, "c1", true)
+	if err != nil {
+		return err
+	}
+	var longest float64
+	for _, e := range together {
+		longest = max(longest, e.measured)
+	}
+	r.say("  %.1f s without a replica alone, at most %.1f s among %d", alone["c1"].measured, longest, len(together))
+	return r.Add(Figure{
+		Name: "exposure, six guests", Value: longest / alone["c1"].measured, Target: AtMost(2), Samples: len(together),
+		How: "the longest time without a replica, divided by that of a guest that is drained alone",
+	})
+}
+
+// exposure is a guest's time without a replica, in seconds.
+type exposure struct{ measured, estimated float64 }
+
+func (e exposure) factor() float64 { return max(e.measured/e.estimated, e.estimated/e.measured) }
+
+// drainOnce drains and undrains one of the hosts of a guest.
+func drainOnce(ctx context.Context, bed *testbed.Bed, guest string, primary bool) (map[string]exposure, error) {
 	status, err := bed.Status(ctx, "h1")
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	before, err := status.Guest("g1")
+	p, err := status.Guest(guest)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	host := before.Backup
+	host := p.Backup
 	if primary {
-		host = before.Primary
+		host = p.Primary
 	}
-	for _, command := range []string{"drain", "undrain"} {
-		if text, err := bed.Tell(ctx, "h1", command, host); err != nil {
-			return 0, fmt.Errorf("%s %s: %w: %s", command, host, err, text)
+	exposed, err := expose(ctx, bed, "drain", host)
+	if err == nil {
+		_, err = bed.Tell(ctx, "h1", "undrain", host)
+	}
+	return exposed, err
+}
+
+// expose runs a drain or a move. For each guest in its plan, it returns the time between the end of its replica and its
+// last sync.
+func expose(ctx context.Context, bed *testbed.Bed, args ...string) (map[string]exposure, error) {
+	plans, err := dryRun(ctx, bed, args)
+	if err != nil {
+		return nil, err
+	}
+	before, err := bed.Status(ctx, "h1")
+	if err != nil {
+		return nil, err
+	}
+	if text, err := bed.Tell(ctx, "h1", args...); err != nil {
+		return nil, fmt.Errorf("%s: %w: %s", args, err, text)
+	}
+	all, err := bed.Events(ctx, "h1")
+	if err != nil {
+		return nil, err
+	}
+	exposed := map[string]exposure{}
+	for _, plan := range plans {
+		p, _ := before.Guest(plan.Domain)
+		events := slices.DeleteFunc(slices.Clone(all), func(e core.Event) bool { return e.Domain != p.Domain || e.Generation <= p.Generation })
+		for _, e := range events {
+			if e.Kind == core.Synced {
+				exposed[p.Domain] = exposure{e.Time.Sub(events[0].Time).Seconds(), float64(plan.ExposedSeconds)}
+			}
+		}
+		if exposed[p.Domain].estimated == 0 {
+			return nil, fmt.Errorf("%s has no estimate or no new replica: %+v", p.Domain, plan)
 		}
 	}
-	events, err := bed.Events(ctx, "h1")
-	events = slices.DeleteFunc(events, func(e core.Event) bool { return e.Generation <= before.Generation })
-	end := slices.IndexFunc(events, func(e core.Event) bool { return e.Kind == core.Synced })
-	if err != nil || end < 0 {
-		return 0, errors.Join(err, errors.New("the events do not show a new replica"))
+	return exposed, nil
+}
+
+// dryRun returns the plan of a drain or a move, once the hosts have reported enough for an estimate.
+func dryRun(ctx context.Context, bed *testbed.Bed, args []string) ([]core.GuestPlan, error) {
+	_, err := bed.WaitStatus(ctx, "h1", time.Minute, "the size of each replica", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+		return !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Phase != core.Protected || p.SyncTime(true) == 0 })
+	})
+	if err != nil {
+		return nil, err
 	}
-	return events[end].Time.Sub(events[0].Time), nil
+	text, err := bed.Hamgr(ctx, "h1", slices.Concat(args, []string{"--dry-run", "-o", "json"})...)
+	if err != nil {
+		return nil, fmt.Errorf("%s --dry-run: %w: %s", args, err, text)
+	}
+	var result struct{ Plan []core.GuestPlan }
+	if args[0] == "move" {
+		err = json.Unmarshal([]byte(text), &result.Plan)
+	} else {
+		err = json.Unmarshal([]byte(text), &result)
+	}
+	return result.Plan, err
 }
