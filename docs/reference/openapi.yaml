@@ -601,6 +601,34 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/move-preview:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-domains-name-move-preview
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: to
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/MovePreview'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Says what a move of a guest on this host to another one would involve
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}/needs:
     get:
       description: 'Required role: root.'
@@ -961,6 +989,28 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Get the secret key that hides guest definitions from witnesses
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/migration-check:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-migration-check
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/Needs'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: string
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Says why a running guest could only be booted on this host, or returns ""
       tags:
         - internal
       x-required-role: root
@@ -1888,6 +1938,32 @@ paths:
       tags:
         - nodes
       x-required-role: operator
+  /v1/plan:
+    post:
+      description: 'Nothing is changed. Required role: viewer.'
+      operationId: post-v1-plan
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/Work'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/core.GuestPlan'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Predict what a drain, a move or a balance would do to each guest
+      tags:
+        - cluster
+      x-required-role: viewer
   /v1/plan-check:
     post:
       description: 'Nothing is changed. Required role: operator.'
@@ -2231,6 +2307,28 @@ paths:
         - protections
       x-required-role: viewer
   /v1/protections/{domain}/failover:
+    delete:
+      description: 'Required role: operator.'
+      operationId: delete-v1-protections-domain-failover
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/core.Protection'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Cancel a move that is still copying the guest to its destination
+      tags:
+        - protections
+      x-required-role: operator
     post:
       description: 'Required role: operator.'
       operationId: post-v1-protections-domain-failover
@@ -2858,6 +2956,8 @@ components:
           type: string
         end:
           type: boolean
+        lacks_newest:
+          type: boolean
         node:
           type: string
         repeat:
@@ -3283,6 +3383,10 @@ components:
             - "null"
         disks:
           type: boolean
+        findings:
+          anyOf:
+            - $ref: '#/components/schemas/GuestFindings'
+            - type: "null"
         function:
           type: boolean
         huge_pages:
@@ -3370,6 +3474,8 @@ components:
         as_of:
           type: string
         empty:
+          type: boolean
+        in_service:
           type: boolean
         left:
           items:
@@ -3806,6 +3912,27 @@ components:
         running:
           type: boolean
       type: object
+    GuestFindings:
+      properties:
+        checkpoints:
+          items:
+            $ref: '#/components/schemas/finding.Finding'
+          type:
+            - array
+            - "null"
+        restart:
+          items:
+            $ref: '#/components/schemas/finding.Finding'
+          type:
+            - array
+            - "null"
+        warnings:
+          items:
+            $ref: '#/components/schemas/finding.Finding'
+          type:
+            - array
+            - "null"
+      type: object
     GuestNeeds:
       properties:
         around:
@@ -4097,6 +4224,15 @@ components:
         what:
           type: string
       type: object
+    MovePreview:
+      properties:
+        from_device:
+          type: boolean
+        own_images:
+          type: boolean
+        reboot:
+          type: string
+      type: object
     MovedDisk:
       properties:
         copied_bytes:
@@ -4115,6 +4251,55 @@ components:
           type: string
         total_bytes:
           type: integer
+      type: object
+    Needs:
+      properties:
+        around:
+          additionalProperties:
+            type: string
+          type:
+            - object
+            - "null"
+        awaits_trial:
+          type: boolean
+        blocks:
+          items:
+            $ref: '#/components/schemas/Block'
+          type:
+            - array
+            - "null"
+        disks:
+          items:
+            $ref: '#/components/schemas/Disk'
+          type:
+            - array
+            - "null"
+        files:
+          items:
+            $ref: '#/components/schemas/File'
+          type:
+            - array
+            - "null"
+        guest_cpu:
+          type: string
+        host:
+          type: string
+        host_cpu:
+          type: string
+        huge_page_size:
+          type: integer
+        pinned_cpus:
+          items:
+            type: integer
+          type:
+            - array
+            - "null"
+        qemu_version:
+          type: string
+        special_memory:
+          type: boolean
+        xml:
+          type: string
       type: object
     NodeStatus:
       properties:
@@ -5456,6 +5641,27 @@ components:
         stop:
           type: boolean
       type: object
+    Work:
+      properties:
+        balance:
+          type: boolean
+        drain:
+          type: string
+        guests:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        move:
+          type: string
+        no_seed:
+          type: boolean
+        to:
+          type: string
+        until_restart:
+          type: boolean
+      type: object
     api.CAKeyStatus:
       properties:
         keeps:
@@ -5557,7 +5763,7 @@ components:
         keeps_reboot:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -5646,7 +5852,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -5721,6 +5927,33 @@ components:
           type: string
         survives:
           type: boolean
+      type: object
+    core.GuestPlan:
+      properties:
+        backup:
+          type: string
+        copies:
+          items:
+            $ref: '#/components/schemas/core.PlannedCopy'
+          type:
+            - array
+            - "null"
+        copy_bytes:
+          type: integer
+        domain:
+          type: string
+        exposure_s:
+          type: integer
+        from:
+          type: string
+        no_replica:
+          type: string
+        reboot:
+          type: string
+        stays:
+          type: string
+        to:
+          type: string
       type: object
     core.GuestReport:
       properties:
@@ -5872,6 +6105,15 @@ components:
           type: string
         path:
           type: string
+      type: object
+    core.PlannedCopy:
+      properties:
+        disks:
+          type: boolean
+        host:
+          type: string
+        seed:
+          type: boolean
       type: object
     core.Pool:
       properties:
@@ -6370,6 +6612,19 @@ components:
           format: date-time
           type: string
       type: object
+    finding.Finding:
+      properties:
+        advice:
+          type: string
+        code:
+          description: 'Known values: bridge-filters, bridge-mtu, bridge-spanning-tree, bridge-unreachable, cpu-model, device, device-in-use, device-missing, disk, disk-dir, disk-space, file-differs, file-missing, firmware, guest-state, host-setting, huge-pages, image-format, interface, kvm-missing, mac-in-use, machine-type, memory, network-missing, no-esp, pinning, platform, qemu-missing, qemu-version, setup-differs, shared-storage, snapshots, tpm, unknown, uuid-in-use.'
+          type: string
+        message:
+          type: string
+        severity:
+          description: 'Known values: blocker, warning.'
+          type: string
+      type: object
     problem.Problem:
       properties:
         advice:
@@ -6385,7 +6640,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, stale-share, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, stale-share, start-failed, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string

@@ -81,11 +81,15 @@ func (a *Agent) checkBootCapacity(ctx context.Context, g apiv1.GuestNeeds) (find
 
 // checkMemory checks that a replica of the guest's memory fits, unless it would replace a complete one.
 func (a *Agent) checkMemory(ctx context.Context, g apiv1.GuestNeeds) error {
-	p := a.agreed().Protections[g.Domain]
-	if p.UUID == g.UUID && p.Backup == a.node.Name && p.Phase == core.Protected && p.Mode != core.ModeRestart {
+	if a.holdsMemoryOf(g) {
 		return nil
 	}
 	return a.node.CheckGuestMemory(ctx, g.Needs, g.MemoryBytes)
+}
+
+func (a *Agent) holdsMemoryOf(g apiv1.GuestNeeds) bool {
+	p := a.agreed().Protections[g.Domain]
+	return p.UUID == g.UUID && p.Backup == a.node.Name && p.Phase == core.Protected && p.Mode != core.ModeRestart
 }
 
 // Differences returns the error of CanTake, or else the configuration that would differ for the guest on this host.

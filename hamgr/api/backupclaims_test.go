@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	midnight = time.Date(2030, 1, 2, 0, 0, 0, 0, time.UTC)
+	midnight = time.Date(2020, 1, 2, 0, 0, 0, 0, time.UTC)
 	tonight  = midnight.Add(2 * time.Hour)
 )
 

@@ -30,7 +30,7 @@ func TestCheckGuest(t *testing.T) {
 			"guest slow, true: running on h2, can be replicated to h1 | ",
 			"network, true: a failover drops connections through the libvirt network default | attach the guest to a bridge to keep them",
 			"protection, true: lock_manager = sanlock: nothing refuses a second start | take it out",
-			"protection, true: output to its console goes to the network at once | attach that to a pty",
+			"protection, true: output to its console goes to the network at once: attach that to a pty | see hamgr protect --help",
 			"graphics card, true: a fifth | vga",
 			"pauses, true: hamgr tune slow would shorten its pauses from 10.0 to about 8 ms | run hamgr tune slow to preview the changes",
 			"definition, true: changes made with virsh edit slow on h2 take effect at the next start | after editing, shut the guest down and start it",

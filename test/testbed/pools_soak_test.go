@@ -182,7 +182,7 @@ func TestStaleShareWarns(t *testing.T) {
 	}
 	onHost(t, b, "h3", "hamgr backup"+advice+" && systemctl is-active hamgr-backup@g1.timer")
 	wantStale(false)
-	onHost(t, b, "h3", "rm -r "+SharedStorage+"/hamgr-backups/* && systemctl start hamgr-backup@g1 && ls -d "+SharedStorage+"/hamgr-backups/g1-*")
+	onHost(t, b, "h3", "sleep 1 && systemctl start hamgr-backup@g1 && test $(ls -d "+SharedStorage+"/hamgr-backups/g1-* | wc -l) = 2")
 	r.check(t)
 }
 

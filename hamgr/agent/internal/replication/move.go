@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -87,16 +86,10 @@ func (w *diskWrites) migrate(m *move) error {
 	if why := virt.PauseReason(name); why != "" && why != virt.PausedByUser {
 		return fmt.Errorf("it is not running (%s); move it when it resumes", why)
 	}
-	if why := w.info.Stays(); why != "" {
+	if why, err := preflight.WhyNotMigratable(w.ctx, w.node.Libvirt, w.info); why != "" {
 		return needsRebootError{why}
-	}
-	client := w.node.Libvirt.Monitor(name)
-	blocked, err := migration.Blocked(w.ctx, client)
-	if err != nil {
+	} else if err != nil {
 		return err
-	}
-	if len(blocked) > 0 {
-		return needsRebootError{"QEMU cannot migrate it live: " + strings.Join(blocked, "; ")}
 	}
 	conn, err := w.dialDestination()
 	if err != nil {
@@ -108,7 +101,7 @@ func (w *diskWrites) migrate(m *move) error {
 	}
 	m.begun = true
 	options := migration.Options{Bandwidth: w.node.Rates().SyncBandwidth, Downtime: downtime}
-	source, ours, err := migration.Start(w.ctx, client, options)
+	source, ours, err := migration.Start(w.ctx, w.node.Libvirt.Monitor(name), options)
 	if err != nil {
 		conn.Close()
 		refused, ok := errors.AsType[*qmp.CommandError](err)
