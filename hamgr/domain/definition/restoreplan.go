@@ -97,7 +97,7 @@ func planRestore(
 		p.nvramDir = filepath.Dir(currentVariables)
 	}
 	// The path in the backup is never used. Without a path, libvirt creates new variables in its own directory.
-	setNVRAMPath(p.tree, currentVariables)
+	p.tree.SetNVRAMPath(currentVariables)
 	p.detachAbsent(ctx)
 	return p, p.review(ctx, granted)
 }

@@ -36,16 +36,7 @@ func WithImages(xml string, files map[string]string) (string, error) {
 		}
 	}
 	if path := files[image.NVRAMTarget]; path != "" {
-		setNVRAMPath(t, path)
+		t.SetNVRAMPath(path)
 	}
 	return t.String(), nil
-}
-
-// setNVRAMPath makes a definition's <nvram> element, if it has one, refer to a plain file.
-func setNVRAMPath(t guestxml.Tree, path string) {
-	if nvram := t.FindElement("os/nvram"); nvram != nil {
-		nvram.RemoveAttr("type")
-		nvram.Child = nil
-		nvram.SetText(path)
-	}
 }

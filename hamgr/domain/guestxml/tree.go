@@ -39,6 +39,15 @@ func (t Tree) Devices(kind string) []*etree.Element {
 	return t.SelectElement("devices").NotNil().SelectElements(kind)
 }
 
+// SetNVRAMPath makes a definition's <nvram> element, if it has one, refer to a plain file.
+func (t Tree) SetNVRAMPath(path string) {
+	if nvram := t.FindElement("os/nvram"); nvram != nil {
+		nvram.RemoveAttr("type")
+		nvram.Child = nil
+		nvram.SetText(path)
+	}
+}
+
 // Own returns the metadata element of an XML namespace, or nil.
 func (t Tree) Own(space string) *etree.Element {
 	for e := range t.SelectElement("metadata").NotNil().ChildElementsSeq() {

@@ -74,10 +74,8 @@ func referencedPaths(domains ...*libvirtxml.Domain) (paths []string) {
 // SetSource changes a <disk> element to use the given file, without changing what the guest sees. If the file is an
 // overlay, backing is its backing image.
 func SetSource(disk *etree.Element, file, backing Image) {
-	disk.CreateAttr("type", "file")
-	source := etree.NewElement("source")
-	source.CreateAttr("file", file.Path)
-	guestxml.Put(disk, "source", source)
+	guestxml.Put(disk, "source", etree.NewElement("source"))
+	setPath(disk.SelectElement("source"), file.Path, false)
 	guestxml.Put(disk, "backingStore", backingStore(backing))
 	driver := disk.SelectElement("driver")
 	if driver == nil {
@@ -103,15 +101,10 @@ func backingStore(backing Image) *etree.Element {
 	if backing.Format != "raw" || !filepath.IsAbs(backing.Path) {
 		return nil
 	}
-	kind, attribute := "file", "file"
-	if backing.Inode == 0 { // FillInode sets it only for regular files.
-		kind, attribute = "block", "dev"
-	}
 	e := etree.NewElement("backingStore")
-	e.CreateAttr("type", kind)
 	e.CreateElement("format").CreateAttr("type", backing.Format)
-	e.CreateElement("source").CreateAttr(attribute, backing.Path)
-	e.CreateElement("backingStore") // An empty element ends the chain.
+	setPath(e.CreateElement("source"), backing.Path, backing.Inode == 0) // FillInode sets it only for regular files.
+	e.CreateElement("backingStore")                                      // An empty element ends the chain.
 	return e
 }
 

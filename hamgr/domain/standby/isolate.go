@@ -100,11 +100,11 @@ func isolateInterface(e *etree.Element) error {
 // create a new pty or a new socket for the guest agent.
 func isolatePort(e *etree.Element) error {
 	kind := typeOf(e)
-	removeChildren(e, "log")
+	removeAll(e, "log")
 	if slices.Contains([]string{"spicevmc", "spiceport", "qemu-vdagent"}, kind) {
 		return nil
 	}
-	removeChildren(e, "source", "protocol")
+	removeAll(e, "source", "protocol")
 	isAgent := kind == "unix" && e.FindElement("target[@name='org.qemu.guest_agent.0']") != nil
 	if !isAgent && kind != "pty" && kind != "" { // The default is pty.
 		e.CreateAttr("type", "null")
@@ -128,7 +128,7 @@ func isolateDisplay(e *etree.Element) error {
 		for _, name := range []string{"port", "tlsPort", "websocket", "autoport", "listen", "socket"} {
 			e.RemoveAttr(name)
 		}
-		removeChildren(e, "listen")
+		removeAll(e, "listen")
 		e.CreateElement("listen").CreateAttr("type", "none")
 	default:
 		e.Remove()
@@ -155,7 +155,7 @@ func isolateInput(e *etree.Element) error {
 
 // isolateRNG replaces the source of random numbers, which may be a server.
 func isolateRNG(e *etree.Element) error {
-	removeChildren(e, "backend")
+	removeAll(e, "backend")
 	backend := e.CreateElement("backend")
 	backend.CreateAttr("model", "random")
 	backend.SetText("/dev/urandom")
@@ -168,12 +168,12 @@ func isolateTPM(e *etree.Element) error {
 	if typeOf(backend) != "emulator" {
 		return removeDevice(e)
 	}
-	removeChildren(backend, "source")
+	removeAll(backend, "source")
 	return nil
 }
 
 func isolateVSock(e *etree.Element) error {
-	removeChildren(e, "cid")
+	removeAll(e, "cid")
 	e.CreateElement("cid").CreateAttr("auto", "yes")
 	return nil
 }
@@ -194,10 +194,10 @@ func isolateCrypto(e *etree.Element) error {
 
 func typeOf(e *etree.Element) string { return e.SelectAttrValue("type", "") }
 
-// removeChildren removes the children with the given names.
-func removeChildren(parent *etree.Element, names ...string) {
-	for _, e := range parent.ChildElements() {
-		if slices.Contains(names, e.Tag) {
+// removeAll removes the elements at the given paths below parent.
+func removeAll(parent *etree.Element, paths ...string) {
+	for _, path := range paths {
+		for _, e := range parent.FindElements(path) {
 			e.Remove()
 		}
 	}

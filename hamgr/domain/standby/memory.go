@@ -42,20 +42,8 @@ func useSharedMemory(t guestxml.Tree) {
 // useOnDemandMemory is useSharedMemory for a temporary copy. It allocates a page only when it is used, and takes no
 // huge pages away from replicas.
 func useOnDemandMemory(t guestxml.Tree) {
-	removeAll(t, "memoryBacking", "devices/memory/source/pagesize")
+	removeAll(t.Element, "memoryBacking", "devices/memory/source/pagesize")
 	useSharedMemory(t)
-}
-
-// unbindMemory lets a temporary copy allocate memory on any NUMA node. The free memory that hamgr checks is that of the
-// whole host, and a copy that exhausts one node could make the kernel kill another guest there.
-func unbindMemory(t guestxml.Tree) { removeAll(t, "numatune", "devices/memory/source/nodemask") }
-
-func removeAll(t guestxml.Tree, paths ...string) {
-	for _, path := range paths {
-		for _, e := range t.FindElements(path) {
-			e.Remove()
-		}
-	}
 }
 
 // memfdPrefix starts the name that /proc shows for the file of a memory backend (backends/hostmem-memfd.c in QEMU).

@@ -94,7 +94,9 @@ func makeRehearsal(t guestxml.Tree, token, name, uuid string) {
 	mark.Rehearsal = true
 	t.SetOwn(virt.MarkNamespace, mark.Element())
 	useOnDemandMemory(t)
-	unbindMemory(t)
+	// The copy may allocate memory on any NUMA node. The free memory that hamgr checks is that of the whole host, and a
+	// copy that exhausts one node could make the kernel kill another guest there.
+	removeAll(t.Element, "numatune", "devices/memory/source/nodemask")
 	titleAsTest(t)
 	t.FindElement("name").NotNil().SetText(name)
 	t.FindElement("uuid").NotNil().SetText(uuid)
@@ -115,11 +117,7 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 	if t.FindElement("hwuuid") == nil { // libvirt requires this entry to match <hwuuid>, or else <uuid>.
 		t.FindElement("sysinfo/system/entry[@name='uuid']").NotNil().SetText(rehearsalUUID)
 	}
-	if nvram := t.FindElement("os/nvram"); nvram != nil {
-		nvram.Child = nil
-		nvram.RemoveAttr("type")
-		nvram.SetText(filepath.Join(spec.Dir, "variables"))
-	}
+	t.SetNVRAMPath(filepath.Join(spec.Dir, "variables"))
 	t.FindElement("os/varstore").NotNil().CreateAttr("path", filepath.Join(spec.Dir, "variables.json"))
 	for _, disk := range t.Devices("disk") {
 		if target := virt.TargetDev(disk); spec.Disks[target].Path != "" {

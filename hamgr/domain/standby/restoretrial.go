@@ -46,7 +46,7 @@ func restoreTrialTree(xml string, images map[string]string) (guestxml.Tree, erro
 	id := uuid.NewSHA1(uuid.NameSpaceOID, []byte(t.FindElement("uuid").NotNil().Text())).String()
 	makeRehearsal(t, rand.Text(), "hamgr-rollback-"+id[:8], id)
 	t.SelectElement("os").NotNil().RemoveAttr("firmware")
-	removeAll(t, "os/firmware", "os/loader", "os/nvram", "os/varstore", "sysinfo/system/entry[@name='uuid']",
+	removeAll(t.Element, "os/firmware", "os/loader", "os/nvram", "os/varstore", "sysinfo/system/entry[@name='uuid']",
 		"devices/tpm", "devices/interface")
 	for _, disk := range t.Devices("disk") {
 		if images[virt.TargetDev(disk)] == "" && disk.SelectElement("readonly") == nil { // The guest may be using it.

@@ -75,7 +75,7 @@ func bootTrial(ctx context.Context, h *virt.Host, spec Spec, token string) (*lib
 	titleAsTest(t)
 	useOnDemandMemory(t)
 	nameTaps(t, nil)
-	removeChildren(t.SelectElement("devices").NotNil(), "tpm")
+	removeAll(t.Element, "devices/tpm")
 	for i, e := range t.Devices("hostdev") {
 		if dev := d.Devices.Hostdevs[i]; dev.SubsysPCI != nil || dev.SubsysUSB != nil || dev.SubsysMDev != nil {
 			e.Remove()

@@ -54,7 +54,7 @@ func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error
 		return nil, "", err
 	}
 	titleAsTest(t)
-	removeChildren(t.Element,
+	removeAll(t.Element,
 		"name", "uuid", "memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo")
 	id := uuid.NewString()
 	t.CreateElement("name").SetText("hamgr-trial-" + id[:8])
