@@ -236,11 +236,10 @@ func (p *RestorePlan) rollBack(r Replaced, variables string) error {
 	if err := p.undoTPM(); err != nil {
 		return err
 	}
-	for _, path := range []string{variables, r.TPM, r.Definition} {
-		_ = os.Remove(path) // nothing refers to it
-	}
+	_ = os.Remove(variables) // Nothing refers to this file or to the copies.
 	for _, path := range []string{r.TPM, r.Definition} {
 		if path != "" {
+			_ = os.Remove(path)
 			_ = os.Remove(filepath.Dir(path))
 		}
 	}

@@ -225,15 +225,11 @@ func (p *RestorePlan) detachAbsent(ctx context.Context) {
 		p.warn("%s (%s) is neither in the backup nor on this host, so %s", target, path, action)
 	}
 	for _, name := range []string{"os/loader", "os/kernel", "os/initrd", "os/dtb", "devices/emulator"} {
-		if path := p.tree.FindElement(name).NotNil().Text(); isAbsent(path) {
+		path := p.tree.FindElement(name).NotNil().Text()
+		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
 			p.warn("the guest needs %s to start, which is neither in the backup nor on this host", path)
 		}
 	}
-}
-
-func isAbsent(path string) bool {
-	_, err := os.Stat(path)
-	return path != "" && errors.Is(err, fs.ErrNotExist)
 }
 
 func (p *RestorePlan) warn(format string, args ...any) {
@@ -251,7 +247,7 @@ func (p *RestorePlan) review(ctx context.Context, granted []guestxml.Access) err
 	if p.from.Firmware.Variables != nil {
 		files[image.NVRAMTarget] = placeholder
 	}
-	text, err := WithImages(p.tree.String(), files)
+	text, err := p.Definition(files)
 	if err != nil {
 		return err
 	}

@@ -63,8 +63,7 @@ func withoutMissingMedia(ctx context.Context, h *virt.Host, name string, start f
 	if err != nil {
 		return err
 	}
-	ejected := image.EjectAbsent(ctx, h, t)
-	if !ejected {
+	if !image.EjectAbsent(ctx, h, t) {
 		return start()
 	}
 	h.Log.Warn("the image in the guest's CD drive is missing on this host; starting the guest without it",

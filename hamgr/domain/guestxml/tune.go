@@ -159,15 +159,12 @@ func comparableXML(e *etree.Element) string {
 		parent = t.CreateElement("devices")
 	}
 	parent.AddChild(e.Copy())
-	d, err := t.Domain()
-	if err != nil {
-		return Text(e)
+	if d, err := t.Domain(); err == nil {
+		if text, err := d.Marshal(); err == nil {
+			return text
+		}
 	}
-	text, err := d.Marshal()
-	if err != nil {
-		return Text(e)
-	}
-	return text
+	return Text(e)
 }
 
 // recordedChanges reads the changes of earlier tunings from the metadata.

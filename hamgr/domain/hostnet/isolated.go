@@ -64,8 +64,7 @@ func runOnOwnThread(f func() error) error {
 		}
 		defer original.Close()
 		err = f()
-		restoreErr := netns.Set(original)
-		if restoreErr == nil {
+		if netns.Set(original) == nil {
 			runtime.UnlockOSThread()
 		}
 		done <- err
@@ -149,8 +148,4 @@ func neighbourAddress(guest netip.Addr) netip.Addr {
 }
 
 // Close releases the namespace.
-func (n *Isolated) Close() {
-	if n.namespace.IsOpen() {
-		_ = n.namespace.Close()
-	}
-}
+func (n *Isolated) Close() { _ = n.namespace.Close() } // That fails harmlessly if it is not open.

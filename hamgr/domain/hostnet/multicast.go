@@ -40,9 +40,7 @@ func groupQueries() ([][]byte, error) {
 	}
 	hopByHop := gopacket.Payload{byte(layers.IPProtocolICMPv6), 0, 5, 2, 0, 0, 1, 0} // a router alert, and padding
 	icmp := &layers.ICMPv6{TypeCode: layers.ICMPv6TypeMLDv1MulticastListenerQueryMessage << 8}
-	if err := icmp.SetNetworkLayerForChecksum(ip); err != nil {
-		return nil, err
-	}
+	_ = icmp.SetNetworkLayerForChecksum(ip) // fails only for layers other than IPv4 and IPv6
 	allNodes := []byte{0x33, 0x33, 0, 0, 0, 1}
 	mld, err := ethernet.Frame(
 		layers.Ethernet{SrcMAC: querierMAC, DstMAC: allNodes, EthernetType: layers.EthernetTypeIPv6},

@@ -60,15 +60,14 @@ func findDestination(ctx context.Context, h *virt.Host, guest string, q apiv1.Di
 }
 
 func withPool(ctx context.Context, h *virt.Host, name string, f func(*libvirt.StoragePool) error) error {
-	_, err := virt.Query(ctx, h, "use the storage pool "+name, func(c *libvirt.Connect) (any, error) {
+	return h.WithConnection(ctx, "use the storage pool "+name, func(c *libvirt.Connect) error {
 		pool, err := c.LookupStoragePoolByName(name)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer pool.Free()
-		return nil, f(pool)
+		return f(pool)
 	})
-	return err
 }
 
 // createVolume creates the block device that a disk is moved to. The source ends with the disk, because LVM rounds the

@@ -21,14 +21,9 @@ func CloseDetached(ctx context.Context, h *virt.Host, before virt.Info, mirrored
 	if err != nil || now.PID != before.PID {
 		return err
 	}
-	return deleteNodes(ctx, h.Monitor(before.Name), detachedNodes(before.Domain, now.Domain, mirrored))
-}
-
-// deleteNodes ignores refusals: the node does not exist, or something still uses it.
-func deleteNodes(ctx context.Context, c *qmp.Client, nodes []string) error {
-	for _, node := range nodes {
-		err := c.Execute(ctx, "blockdev-del", map[string]any{"node-name": node}, nil)
-		if qmp.UnlessRefused(err) != nil {
+	for _, node := range detachedNodes(before.Domain, now.Domain, mirrored) {
+		err := h.Monitor(before.Name).Execute(ctx, "blockdev-del", map[string]any{"node-name": node}, nil)
+		if qmp.UnlessRefused(err) != nil { // After a refusal, the node does not exist, or something still uses it.
 			return fmt.Errorf("close block node %s: %w", node, err)
 		}
 	}

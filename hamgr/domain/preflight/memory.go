@@ -49,14 +49,6 @@ func FreeHugePages() core.HugePages {
 	}
 }
 
-// describeMemory adds to n what other hosts cannot tell from the definition of a guest of this host.
-func describeMemory(n *Needs, d *libvirtxml.Domain) {
-	n.PinnedCPUs = pinnedCPUs(virt.Sysfs, d)
-	if !guestxml.HasPlainMemory(d) {
-		n.SpecialMemory, n.HugePageSize = true, DefaultHugePageSize()
-	}
-}
-
 // CheckMemoryPools returns the reasons why this host lacks the huge pages, or the memory on specific NUMA nodes, for a
 // second copy of a guest. It also returns how many bytes of the guest are in huge pages; the caller checks the rest
 // against the host's ordinary memory.

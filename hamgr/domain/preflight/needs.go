@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -31,7 +32,10 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 		return n, err
 	}
 	n.Blocks = RAMBlocks(ctx, h, i.Name)
-	describeMemory(&n, i.Domain)
+	n.PinnedCPUs = pinnedCPUs(virt.Sysfs, i.Domain)
+	if !guestxml.HasPlainMemory(i.Domain) { // Other hosts cannot tell the page size from the definition.
+		n.SpecialMemory, n.HugePageSize = true, DefaultHugePageSize()
+	}
 	n.Around, err = hostSetup(ctx, h, i.Domain)
 	if err != nil {
 		return n, err

@@ -2,14 +2,13 @@ package preflight
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
@@ -41,10 +40,7 @@ func pinningProblems(sys string, d *libvirtxml.Domain, cpus []uint) (list findin
 }
 
 // readSet reads a list of CPUs or nodes from sysfs. It returns nil if the file cannot be read.
-func readSet(sys, file string) []uint {
-	text, _ := os.ReadFile(filepath.Join(sys, file))
-	return guestxml.ParseSet(string(text))
-}
+func readSet(sys, file string) []uint { return guestxml.ParseSet(virt.ReadSysFile(sys, file)) }
 
 // missingFrom returns the members of wanted that are not in set.
 func missingFrom(set, wanted []uint) []uint {
