@@ -315,7 +315,7 @@ func (b *buffer) breakLocked(reason error) error {
 
 func (b *buffer) finishLocked(s state) {
 	b.state = s
-	b.output.close()
+	b.output.epoll.Close()
 	b.kernel.Close()
 }
 

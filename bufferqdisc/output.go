@@ -57,12 +57,6 @@ func (o *output) await(ctx context.Context, until time.Time) (there bool, err er
 	return there, errors.Join(err, failed)
 }
 
-func (o *output) close() {
-	if o != nil {
-		o.epoll.Close()
-	}
-}
-
 // Packets returns a counter that grows with each packet that a buffer from Setup holds. Unlike Stats, it is cheap
 // enough to be polled. It returns 0 while the buffer is not holding.
 func Packets(of Buffer) (n uint64) {

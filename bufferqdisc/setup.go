@@ -1,6 +1,7 @@
 package bufferqdisc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,9 +90,6 @@ func Setup(c Config) (Buffer, error) {
 }
 
 func setup(c Config) (*buffer, error) {
-	if c.LimitBytes <= 0 {
-		c.LimitBytes = defaultLimit
-	}
 	if c.dial == nil {
 		c.dial = rtnl.Open
 	}
@@ -107,7 +105,7 @@ func setup(c Config) (*buffer, error) {
 		return nil, err
 	}
 	return newBuffer(h, backend, c.Taps, func(tap string) (port, error) {
-		limit := c.LimitBytes / len(c.Taps)
+		limit := cmp.Or(max(c.LimitBytes, 0), defaultLimit) / len(c.Taps)
 		if backend == "plug" {
 			return plug.New(h, tap, limit)
 		}

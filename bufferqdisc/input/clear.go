@@ -36,10 +36,7 @@ func replaceByPass(t *hook.Tap) error {
 		return err
 	}
 	defer pass.Close()
-	if err := t.AttachInput(pass); err != nil && !hook.IsGone(err) {
-		return err
-	}
-	return nil
+	return hook.IgnoreGone(t.AttachInput(pass))
 }
 
 // Cut lets nothing reach the guests of these taps until Clear. A tap that is gone is no error. It is for

@@ -38,14 +38,10 @@ func tunFiles(pid int) (files []int, err error) {
 		return nil, err
 	}
 	for _, f := range all {
-		if to, _ := os.Readlink(filepath.Join(proc, f.Name())); to != "/dev/net/tun" {
-			continue
+		to, _ := os.Readlink(filepath.Join(proc, f.Name()))
+		if n, err := strconv.Atoi(f.Name()); err == nil && to == "/dev/net/tun" {
+			files = append(files, n)
 		}
-		n, err := strconv.Atoi(f.Name())
-		if err != nil {
-			return nil, err
-		}
-		files = append(files, n)
 	}
 	return files, nil
 }

@@ -1,6 +1,7 @@
 package input
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,12 +64,8 @@ type RecorderStats struct {
 
 // NewRecorder opens the ports and records what comes. After an error nothing is left behind.
 func NewRecorder(c RecorderConfig) (*Recorder, error) {
-	if c.LimitPackets <= 0 {
-		c.LimitPackets = defaultPackets
-	}
-	if c.LimitBytes <= 0 {
-		c.LimitBytes = defaultBytes
-	}
+	c.LimitPackets = cmp.Or(max(c.LimitPackets, 0), defaultPackets)
+	c.LimitBytes = cmp.Or(max(c.LimitBytes, 0), defaultBytes)
 	c.Listen, c.From = c.Listen.Unmap(), c.From.Unmap()
 	h, err := open(c.dial)
 	if err != nil {
@@ -120,10 +117,8 @@ func (r *Recorder) Secret() []byte { return r.esp.Secret }
 // Forget drops the copies of each NIC up to a number. A committed checkpoint contains these packets,
 // and what the guest answered has left its host.
 func (r *Recorder) Forget(taken []uint64) {
-	for i, n := range r.nics {
-		if i < len(taken) {
-			n.forget(taken[i])
-		}
+	for i := range min(len(r.nics), len(taken)) {
+		r.nics[i].forget(taken[i])
 	}
 }
 

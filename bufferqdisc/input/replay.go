@@ -1,6 +1,7 @@
 package input
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,10 +93,8 @@ func (n *recording) replayLate(ctx context.Context) (s RecorderStats, err error)
 	for err == nil && wait.Sleep(ctx, retryInterval) == nil {
 		err = n.giveLate(ctx, &s)
 	}
-	if last := n.giveLate(ctx, &s); err == nil {
-		err = last
-	}
-	return s, err
+	last := n.giveLate(ctx, &s)
+	return s, cmp.Or(err, last)
 }
 
 // giveLate leaves out multicast, which the guest gets live.

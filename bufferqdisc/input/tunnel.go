@@ -90,9 +90,6 @@ func checkMTU(h *rtnl.Handle, tap int, to netip.Addr, encrypted bool) error {
 // removeDevice removes a device of ours; one that is not there is no error.
 func removeDevice(h *rtnl.Handle, name string) error {
 	l, err := h.LinkByName(name)
-	if errors.As(err, &netlink.LinkNotFoundError{}) {
-		return nil
-	}
 	if err == nil {
 		err = h.LinkDel(l)
 	}

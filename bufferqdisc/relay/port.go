@@ -221,10 +221,7 @@ func (p *Port) Remove() error {
 func (p *Port) Cut() error {
 	err := p.tap.Attach(hook.Buffer, p.drop)
 	p.close()
-	if hook.IsGone(err) {
-		return nil
-	}
-	return err
+	return hook.IgnoreGone(err)
 }
 
 // Leave is Cut: what this process holds ends with it.

@@ -139,12 +139,11 @@ func mapsOf(id ebpf.ProgramID) (m *bpfMaps, err error) {
 }
 
 // close releases this process's references to the maps. The programs keep theirs.
-func (m *bpfMaps) close() error {
-	var errs []error
+func (m *bpfMaps) close() (err error) {
 	for _, one := range m.byName() {
-		errs = append(errs, (*one).Close()) // Close accepts a nil map
+		err = errors.Join(err, (*one).Close()) // Close accepts a nil map
 	}
-	return errors.Join(errs...)
+	return err
 }
 
 func (m *bpfMaps) read() (s state, err error) {

@@ -60,7 +60,7 @@ func (t *Tap) AttachInput(prog *ebpf.Program) error {
 		if kindOf(f) != Input || f.Attrs().Priority == places[Input].Priority {
 			continue
 		}
-		if err := t.h.FilterDel(f); ignoreGone(err) != nil { // an older hamgr's
+		if err := t.h.FilterDel(f); IgnoreGone(err) != nil { // an older hamgr's
 			return fmt.Errorf("remove the old filter from %s: %w", t.Name, err)
 		}
 	}
@@ -183,14 +183,14 @@ func (t *Tap) ensureClsact() (fresh bool, err error) {
 func (t *Tap) Detach(kinds ...Kind) error {
 	all, err := t.filters()
 	if err != nil {
-		return ignoreGone(err)
+		return IgnoreGone(err)
 	}
 	doomed := slices.DeleteFunc(slices.Clone(all), func(f netlink.Filter) bool { return !slices.Contains(kinds, kindOf(f)) })
 	if len(doomed) == len(all) && (t.made || slices.ContainsFunc(doomed, onOurQdisc)) {
 		return t.removeClsact()
 	}
 	for _, f := range doomed {
-		if err := t.h.FilterDel(f); ignoreGone(err) != nil {
+		if err := t.h.FilterDel(f); IgnoreGone(err) != nil {
 			return fmt.Errorf("remove the filter from %s: %w", t.Name, err)
 		}
 	}
@@ -203,7 +203,7 @@ func (t *Tap) removeClsact() error {
 	if err == nil && kind == "clsact" {
 		err = t.h.QdiscDel(t.clsact())
 	}
-	if ignoreGone(err) != nil {
+	if IgnoreGone(err) != nil {
 		return fmt.Errorf("remove clsact from %s: %w", t.Name, err)
 	}
 	t.made = false

@@ -49,7 +49,8 @@ func IsGone(err error) bool {
 	return errors.Is(err, unix.ENODEV) || errors.As(err, &netlink.LinkNotFoundError{})
 }
 
-func ignoreGone(err error) error {
+// IgnoreGone returns err, unless it only means that the device does not exist.
+func IgnoreGone(err error) error {
 	if IsGone(err) {
 		return nil
 	}

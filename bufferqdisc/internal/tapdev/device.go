@@ -76,7 +76,12 @@ func (d *Device) configure(h *rtnl.Handle) error {
 	if err := d.setUp(h); err != nil {
 		return err
 	}
-	return direct(h, link)
+	// Without a qdisc, a packet is in the TAP's own queue when the guest's send returns, and not on its way there by another CPU.
+	root := netlink.QdiscAttrs{LinkIndex: d.Index, Parent: netlink.HANDLE_ROOT}
+	if err := h.QdiscReplace(&netlink.GenericQdisc{QdiscType: "noqueue", QdiscAttrs: root}); err != nil {
+		return fmt.Errorf("noqueue: %w", err)
+	}
+	return nil
 }
 
 // Repair gives the device its queue and sets it up, if somebody else has changed that.
@@ -151,16 +156,4 @@ func (d *Device) Close() {
 	if d != nil {
 		unix.Close(d.fd)
 	}
-}
-
-// direct gives the device no qdisc. So a packet is in the TAP's own queue when the guest's send
-// returns, and not on its way there by another CPU.
-func direct(h *rtnl.Handle, link netlink.Link) error {
-	q := &netlink.GenericQdisc{QdiscType: "noqueue", QdiscAttrs: netlink.QdiscAttrs{
-		LinkIndex: link.Attrs().Index, Parent: netlink.HANDLE_ROOT,
-	}}
-	if err := h.QdiscReplace(q); err != nil {
-		return fmt.Errorf("noqueue: %w", err)
-	}
-	return nil
 }
