@@ -184,12 +184,9 @@ func parseThread(stat []byte) (t thread, ok bool) {
 	if !ok || len(fields) <= statStatus-statState {
 		return t, false
 	}
-	flags, err := strconv.ParseUint(string(fields[statFlags-statState]), 10, 64)
-	if err != nil {
-		return t, false
-	}
+	flags, flagsErr := strconv.ParseUint(string(fields[statFlags-statState]), 10, 64)
 	status, err := strconv.Atoi(string(fields[statStatus-statState]))
-	return thread{fields[0][0], flags, unix.WaitStatus(status)}, err == nil
+	return thread{fields[0][0], flags, unix.WaitStatus(status)}, flagsErr == nil && err == nil
 }
 
 // thread reads a file below the process's directory. A thread that is gone is in its exit.

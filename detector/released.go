@@ -84,13 +84,11 @@ func (d *Detector) noteReleasedLocked(p packet) {
 	last, known := d.released[p.Sender]
 	switch {
 	case !known && !p.released.all && len(p.released.hashes) == 0:
-		return
 	case p.Incarnation == last.incarnation && p.Sequence <= last.sequence:
-		return
 	case p.Incarnation < last.incarnation && d.table.Echo(p.Sender).Incarnation != p.Incarnation:
-		return
+	default:
+		d.released[p.Sender] = releasedReport{p.released, p.Incarnation, p.Sequence}
 	}
-	d.released[p.Sender] = releasedReport{p.released, p.Incarnation, p.Sequence}
 }
 
 // Released reports whether the newest heartbeat of peer said that it runs the guest outside the cluster's control. The
