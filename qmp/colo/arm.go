@@ -133,12 +133,11 @@ func forgetSnapshot(ctx context.Context, c *qmp.Client) error {
 	if err != nil || before.Status == "" || before.Status == "none" {
 		return err
 	}
-	conn, theirs, err := socketPair()
+	ours, theirs, err := socketPair()
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	ours := conn.(*net.UnixConn)
+	defer ours.Close()
 	err = errors.Join(ours.CloseRead(), migrate.Into(ctx, c, fdName, theirs))
 	theirs.Close()
 	if err != nil {
@@ -169,7 +168,7 @@ func awaitHangup(ctx context.Context, c *net.UnixConn) error {
 // sendBuffer lets QEMU write most checkpoints without waiting for this side to wake up.
 const sendBuffer = 4 << 20
 
-func socketPair() (net.Conn, *os.File, error) {
+func socketPair() (*net.UnixConn, *os.File, error) {
 	conn, theirs, err := qmp.SocketPair()
 	if err != nil {
 		return nil, nil, err

@@ -97,10 +97,9 @@ func (r *reader) fill(b []byte, what string) {
 	if r.err != nil {
 		return
 	}
-	if n, err := io.ReadFull(r.in, b); err != nil {
-		r.off += uint64(n)
+	n, err := io.ReadFull(r.in, b)
+	r.off += uint64(n)
+	if err != nil {
 		r.short(err, uint64(len(b)-n), what)
-		return
 	}
-	r.off += uint64(len(b))
 }

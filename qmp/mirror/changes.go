@@ -110,14 +110,12 @@ func Marks(ctx context.Context, c *qmp.Client, disks []Disk) (names []string, er
 	if err != nil {
 		return nil, err
 	}
-	wanted, found := map[string]bool{}, map[string]int{}
-	for _, d := range disks {
-		wanted[d.Node] = true
-	}
+	found := map[string]int{}
 	for _, n := range list {
+		wanted := slices.ContainsFunc(disks, func(d Disk) bool { return d.Node == n.Name })
 		for _, b := range n.Bitmaps {
 			name, ours := strings.CutPrefix(b.Name, jobs)
-			if !wanted[n.Name] || !ours || !b.Recording || b.Persistent || b.Inconsistent {
+			if !wanted || !ours || !b.Recording || b.Persistent || b.Inconsistent {
 				continue
 			}
 			if found[name]++; found[name] == len(disks) {
@@ -209,17 +207,12 @@ func stopReading(ctx context.Context, c *qmp.Client) error {
 	if err != nil || !begun { // the bitmaps come first, and go last
 		return err
 	}
-	var exports []struct {
-		ID string `json:"id"`
-	}
+	type export struct{ ID string }
+	var exports []export
 	if err := c.Execute(ctx, "query-block-exports", nil, &exports); err != nil {
 		return err
 	}
-	own := true
-	for _, e := range exports {
-		own = own && strings.HasPrefix(e.ID, jobs)
-	}
-	if own {
+	if !slices.ContainsFunc(exports, func(e export) bool { return !strings.HasPrefix(e.ID, jobs) }) {
 		if err := qmp.UnlessRefused(c.Execute(ctx, "nbd-server-stop", nil, nil)); err != nil { // It may not be running.
 			return err
 		}
