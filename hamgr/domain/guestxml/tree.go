@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/beevik/etree"
+	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 )
 
@@ -181,4 +182,13 @@ func withoutIncoming(args []string) []string {
 		return args[:n]
 	}
 	return args
+}
+
+// RenewGenerationID gives a guest that has a VM generation ID a new one, and reports whether it has one. Call it
+// whenever a guest goes back in time. A domain controller would otherwise reuse update numbers that its peers have
+// seen, and a random number generator could repeat its output.
+func (t Tree) RenewGenerationID() bool {
+	id := t.SelectElement("genid")
+	id.NotNil().SetText(uuid.NewString())
+	return id != nil
 }
