@@ -303,3 +303,32 @@ func explain(ctx context.Context, q *qmp.Process, err error) error {
 	}
 	return errors.New(q.Says(context.Cause(q.Ctx)))
 }
+
+// IsExported reports whether a mark, that is a dirty bitmap, is the one that ReadChanges serves. QEMU refuses to remove
+// a bitmap while it is exported.
+func IsExported(mark string) bool { return mark == changes }
+
+// MarkAll adds a dirty bitmap (a mark) to every writable drive, including the flash device with the UEFI variables. It
+// also works in a QEMU that waits for an incoming migration, and then tracks the guest's writes from its first
+// instruction there.
+func MarkAll(ctx context.Context, c *qmp.Client, name string) error {
+	var drives []struct {
+		Inserted *struct {
+			Node     string `json:"node-name"`
+			ReadOnly bool   `json:"ro"`
+			Image    struct {
+				Size uint64 `json:"virtual-size"`
+			} `json:"image"`
+		} `json:"inserted"`
+	}
+	if err := c.Execute(ctx, "query-block", nil, &drives); err != nil {
+		return err
+	}
+	var actions []action
+	for _, drive := range drives {
+		if medium := drive.Inserted; medium != nil && !medium.ReadOnly {
+			actions = append(actions, newBitmap(Disk{Node: medium.Node, Size: medium.Image.Size}, name))
+		}
+	}
+	return transaction(ctx, c, actions)
+}

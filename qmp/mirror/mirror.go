@@ -98,3 +98,26 @@ func query(ctx context.Context, c *qmp.Client) (list []job, err error) {
 	err = c.Execute(ctx, "query-block-jobs", nil, &list)
 	return slices.DeleteFunc(list, func(j job) bool { return !strings.HasPrefix(j.ID, jobs) }), err
 }
+
+// SetSpeed divides a bandwidth, in bytes per second, among the mirrors that are still copying their disks. The limit
+// does not apply to the guest's own writes.
+func SetSpeed(ctx context.Context, c *qmp.Client, bandwidth uint64) error {
+	list, err := query(ctx, c)
+	if err != nil {
+		return err
+	}
+	copying := slices.DeleteFunc(list, func(j job) bool { return j.Ready })
+	for _, j := range copying {
+		speed := max(bandwidth/uint64(len(copying)), 1) // To QEMU, 0 means unlimited.
+		if err := c.Execute(ctx, "block-job-set-speed", map[string]any{"device": j.ID, "speed": speed}, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Drain returns when every disk request that the guest has started is complete, including its mirrored write. QEMU
+// waits for that at the start of any transaction, even an empty one.
+func Drain(ctx context.Context, c *qmp.Client) error {
+	return c.Execute(ctx, "transaction", map[string]any{"actions": []action{}}, nil)
+}
