@@ -110,14 +110,12 @@ func Marks(ctx context.Context, c *qmp.Client, disks []Disk) (names []string, er
 	if err != nil {
 		return nil, err
 	}
-	wanted, found := map[string]bool{}, map[string]int{}
-	for _, d := range disks {
-		wanted[d.Node] = true
-	}
+	found := map[string]int{}
 	for _, n := range list {
+		wanted := slices.ContainsFunc(disks, func(d Disk) bool { return d.Node == n.Name })
 		for _, b := range n.Bitmaps {
 			name, ours := strings.CutPrefix(b.Name, jobs)
-			if !wanted[n.Name] || !ours || !b.Recording || b.Persistent || b.Inconsistent {
+			if !wanted || !ours || !b.Recording || b.Persistent || b.Inconsistent {
 				continue
 			}
 			if found[name]++; found[name] == len(disks) {
@@ -209,17 +207,12 @@ func stopReading(ctx context.Context, c *qmp.Client) error {
 	if err != nil || !begun { // the bitmaps come first, and go last
 		return err
 	}
-	var exports []struct {
-		ID string `json:"id"`
-	}
+	type export struct{ ID string }
+	var exports []export
 	if err := c.Execute(ctx, "query-block-exports", nil, &exports); err != nil {
 		return err
 	}
-	own := true
-	for _, e := range exports {
-		own = own && strings.HasPrefix(e.ID, jobs)
-	}
-	if own {
+	if !slices.ContainsFunc(exports, func(e export) bool { return !strings.HasPrefix(e.ID, jobs) }) {
 		if err := qmp.UnlessRefused(c.Execute(ctx, "nbd-server-stop", nil, nil)); err != nil { // It may not be running.
 			return err
 		}
@@ -309,4 +302,33 @@ func explain(ctx context.Context, q *qmp.Process, err error) error {
 		return err
 	}
 	return errors.New(q.Says(context.Cause(q.Ctx)))
+}
+
+// IsExported reports whether a mark, that is a dirty bitmap, is the one that ReadChanges serves. QEMU refuses to remove
+// a bitmap while it is exported.
+func IsExported(mark string) bool { return mark == changes }
+
+// MarkAll adds a dirty bitmap (a mark) to every writable drive, including the flash device with the UEFI variables. It
+// also works in a QEMU that waits for an incoming migration, and then tracks the guest's writes from its first
+// instruction there.
+func MarkAll(ctx context.Context, c *qmp.Client, name string) error {
+	var drives []struct {
+		Inserted *struct {
+			Node     string `json:"node-name"`
+			ReadOnly bool   `json:"ro"`
+			Image    struct {
+				Size uint64 `json:"virtual-size"`
+			} `json:"image"`
+		} `json:"inserted"`
+	}
+	if err := c.Execute(ctx, "query-block", nil, &drives); err != nil {
+		return err
+	}
+	var actions []action
+	for _, drive := range drives {
+		if medium := drive.Inserted; medium != nil && !medium.ReadOnly {
+			actions = append(actions, newBitmap(Disk{Node: medium.Node, Size: medium.Image.Size}, name))
+		}
+	}
+	return transaction(ctx, c, actions)
 }

@@ -97,7 +97,7 @@ func planRestore(
 		p.nvramDir = filepath.Dir(currentVariables)
 	}
 	// The path in the backup is never used. Without a path, libvirt creates new variables in its own directory.
-	setNVRAMPath(p.tree, currentVariables)
+	p.tree.SetNVRAMPath(currentVariables)
 	p.detachAbsent(ctx)
 	return p, p.review(ctx, granted)
 }
@@ -225,15 +225,11 @@ func (p *RestorePlan) detachAbsent(ctx context.Context) {
 		p.warn("%s (%s) is neither in the backup nor on this host, so %s", target, path, action)
 	}
 	for _, name := range []string{"os/loader", "os/kernel", "os/initrd", "os/dtb", "devices/emulator"} {
-		if path := p.tree.FindElement(name).NotNil().Text(); isAbsent(path) {
+		path := p.tree.FindElement(name).NotNil().Text()
+		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
 			p.warn("the guest needs %s to start, which is neither in the backup nor on this host", path)
 		}
 	}
-}
-
-func isAbsent(path string) bool {
-	_, err := os.Stat(path)
-	return path != "" && errors.Is(err, fs.ErrNotExist)
 }
 
 func (p *RestorePlan) warn(format string, args ...any) {
@@ -251,7 +247,7 @@ func (p *RestorePlan) review(ctx context.Context, granted []guestxml.Access) err
 	if p.from.Firmware.Variables != nil {
 		files[image.NVRAMTarget] = placeholder
 	}
-	text, err := WithImages(p.tree.String(), files)
+	text, err := p.Definition(files)
 	if err != nil {
 		return err
 	}
@@ -305,4 +301,39 @@ func ClosedDir(path string) (closed string, err error) {
 			return closed, nil
 		}
 	}
+}
+
+// WithImages returns a guest's definition with other qcow2 files as its disks. files maps targets to paths. An entry
+// for image.NVRAMTarget replaces the path of the UEFI variables. The cache and discard settings of the disks are
+// preserved. The files come from a backup, so the guest gets a new VM generation ID.
+func WithImages(xml string, files map[string]string) (string, error) {
+	text, err := virt.UserXML(xml)
+	if err != nil {
+		return "", err
+	}
+	t, err := guestxml.ReadTree(text)
+	if err != nil {
+		return "", err
+	}
+	t.RemoveAttr("id")
+	t.RenewGenerationID()
+	for _, disk := range t.Devices("disk") {
+		path := files[virt.TargetDev(disk)]
+		if path == "" {
+			continue
+		}
+		oldDriver := disk.SelectElement("driver").NotNil().Copy()
+		image.SetSource(disk, image.Image{Path: path, Format: "qcow2"}, image.Image{})
+		for _, setting := range []string{"cache", "discard"} {
+			if value := oldDriver.SelectAttrValue(setting, ""); value != "" {
+				disk.SelectElement("driver").CreateAttr(setting, value)
+			} else {
+				disk.SelectElement("driver").RemoveAttr(setting)
+			}
+		}
+	}
+	if path := files[image.NVRAMTarget]; path != "" {
+		t.SetNVRAMPath(path)
+	}
+	return t.String(), nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/beevik/etree"
+	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 )
 
@@ -37,6 +38,15 @@ func (t Tree) Domain() (*libvirtxml.Domain, error) { return Parse(t.String()) }
 // Devices returns the devices with the given element name, in the same order as libvirtxml.
 func (t Tree) Devices(kind string) []*etree.Element {
 	return t.SelectElement("devices").NotNil().SelectElements(kind)
+}
+
+// SetNVRAMPath makes a definition's <nvram> element, if it has one, refer to a plain file.
+func (t Tree) SetNVRAMPath(path string) {
+	if nvram := t.FindElement("os/nvram"); nvram != nil {
+		nvram.RemoveAttr("type")
+		nvram.Child = nil
+		nvram.SetText(path)
+	}
 }
 
 // Own returns the metadata element of an XML namespace, or nil.
@@ -172,4 +182,13 @@ func withoutIncoming(args []string) []string {
 		return args[:n]
 	}
 	return args
+}
+
+// RenewGenerationID gives a guest that has a VM generation ID a new one, and reports whether it has one. Call it
+// whenever a guest goes back in time. A domain controller would otherwise reuse update numbers that its peers have
+// seen, and a random number generator could repeat its output.
+func (t Tree) RenewGenerationID() bool {
+	id := t.SelectElement("genid")
+	id.NotNil().SetText(uuid.NewString())
+	return id != nil
 }

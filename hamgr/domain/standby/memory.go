@@ -2,18 +2,22 @@ package standby
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // useSharedMemory puts each NUMA cell and DIMM into a memfd, which hamgr can open through /proc. It keeps huge pages
@@ -42,20 +46,8 @@ func useSharedMemory(t guestxml.Tree) {
 // useOnDemandMemory is useSharedMemory for a temporary copy. It allocates a page only when it is used, and takes no
 // huge pages away from replicas.
 func useOnDemandMemory(t guestxml.Tree) {
-	removeAll(t, "memoryBacking", "devices/memory/source/pagesize")
+	removeAll(t.Element, "memoryBacking", "devices/memory/source/pagesize")
 	useSharedMemory(t)
-}
-
-// unbindMemory lets a temporary copy allocate memory on any NUMA node. The free memory that hamgr checks is that of the
-// whole host, and a copy that exhausts one node could make the kernel kill another guest there.
-func unbindMemory(t guestxml.Tree) { removeAll(t, "numatune", "devices/memory/source/nodemask") }
-
-func removeAll(t guestxml.Tree, paths ...string) {
-	for _, path := range paths {
-		for _, e := range t.FindElements(path) {
-			e.Remove()
-		}
-	}
 }
 
 // memfdPrefix starts the name that /proc shows for the file of a memory backend (backends/hostmem-memfd.c in QEMU).
@@ -148,4 +140,36 @@ func mappedFiles(maps string) map[fileID]uint64 {
 		}
 	}
 	return addresses
+}
+
+const (
+	// balloonStepKiB is the smallest change that every balloon driver follows.
+	balloonStepKiB = 2 << 10
+	// balloonTimeout is how long the guest's driver has to follow that change.
+	balloonTimeout = 3 * time.Second
+)
+
+// refreshBalloon corrects libvirt's idea of a restored guest's current memory. libvirt asked for the size of the balloon
+// while the standby was empty, and afterwards only listens to QEMU's events. The guest therefore gets a little more
+// memory for a moment, which causes such an event.
+func refreshBalloon(ctx context.Context, d *libvirt.Domain) error {
+	stats, err := d.MemoryStats(uint32(libvirt.DOMAIN_MEMORY_STAT_NR), 0)
+	before, infoErr := d.GetInfo()
+	if err := errors.Join(err, infoErr); err != nil {
+		return err
+	}
+	for _, stat := range stats {
+		if stat.Tag != int32(libvirt.DOMAIN_MEMORY_STAT_ACTUAL_BALLOON) || stat.Val+balloonStepKiB >= before.Memory {
+			continue
+		}
+		if err := d.SetMemoryFlags(stat.Val+balloonStepKiB, libvirt.DOMAIN_MEM_LIVE); err != nil {
+			return err
+		}
+		wait.Within(ctx, balloonTimeout, virt.PollInterval, func() bool {
+			now, err := d.GetInfo()
+			return err != nil || now.Memory != before.Memory
+		})
+		return d.SetMemoryFlags(stat.Val, libvirt.DOMAIN_MEM_LIVE)
+	}
+	return nil
 }
