@@ -23,7 +23,7 @@ func TestProcess(t *testing.T) {
 	}{
 		"killed":             {"echo; read x", unix.SIGKILL, true},
 		"aborted":            {"echo; read x", unix.SIGABRT, true},
-		"asked":              {"trap 'exit 0' TERM; echo; read x", unix.SIGTERM, false},
+		"asked":              {"trap 'exit 0' TERM; echo; while :; do sleep 0.01; done", unix.SIGTERM, false}, // read could miss the signal
 		"asked before ready": {"echo; read x", unix.SIGTERM, false},
 		"exits":              {"echo; exit 3", 0, false},
 	} {

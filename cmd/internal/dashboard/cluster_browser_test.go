@@ -226,6 +226,7 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		"GET /v1/protections/{domain}/explain":   func(r *http.Request) (any, error) { return core.Explain(c.state, c.view(), r.PathValue("domain")) },
 		"GET /v1/protections/{domain}/failovers": c.failovers,
 		"GET /v1/nodes/{node}/drain":             c.drained,
+		"POST /v1/plan":                          c.plan,
 		"POST /v1/protections":                   c.order(c.protectOrder),
 		"DELETE /v1/protections/{domain}":        c.order(c.unprotectOrder),
 		"POST /v1/protections/{domain}/failover": c.order(c.moveOrder),
@@ -243,6 +244,18 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	m.HandleFunc("GET /v1/events", c.events)
 	m.ServeHTTP(w, r)
+}
+
+func (c *cluster) plan(r *http.Request) (any, error) {
+	var w apiv1.Work
+	if err := json.NewDecoder(r.Body).Decode(&w); err != nil {
+		return nil, err
+	}
+	planner := core.NewPlanner(c.state, c.view())
+	if w.Move != "" {
+		return []core.GuestPlan{planner.Move(w.Move, c.state.Protections[w.Move].Backup, false)}, nil
+	}
+	return append([]core.GuestPlan{}, planner.Drain(core.Node{Name: w.Drain})...), nil
 }
 
 func tuning(name string) apiv1.Tuning {
