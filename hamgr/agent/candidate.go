@@ -22,7 +22,7 @@ import (
 // CanTake returns nil if this host can be the guest's backup host, and otherwise the first reason why it cannot.
 func (a *Agent) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 	checks := []func(context.Context, apiv1.GuestNeeds) error{a.checkName, a.checkRequirements}
-	if !g.Boot { // The replica includes the guest's memory.
+	if !g.Boot { // Except in restart mode, the replica includes the guest's memory.
 		checks = append(checks, a.checkMemory, a.checkNewerQEMU)
 	}
 	if g.Try {
@@ -35,7 +35,8 @@ func (a *Agent) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 	return hosts.Refused(err)
 }
 
-// checkName checks that nothing on this host stands in the way of a replica with the guest's name.
+// checkName checks that nothing on this host stands in the way of a replica with the guest's name. It tidies up
+// definitions that hamgr itself has left behind.
 func (a *Agent) checkName(ctx context.Context, g apiv1.GuestNeeds) error {
 	if err := a.node.Releases.CheckReplica(g.UUID); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 )
 
 // admission decides whether a guest can be protected, and where. hamgr protect, hamgr check and hamgr apply all use it, so
-// they cannot disagree. It only asks the hosts, and changes nothing.
+// they cannot disagree. It only asks the hosts, and commits nothing.
 type admission struct {
 	*Server
 	st   core.State
@@ -28,7 +28,7 @@ type admission struct {
 
 // admissionChecks run in this order, until one refuses the guest. A refusal is an *apiv1.Error with a code, a cause and advice.
 var admissionChecks = []func(*admission, context.Context) error{
-	(*admission).checkGuest,
+	(*admission).checkBlockers,
 	(*admission).checkNetworkDisks,
 	(*admission).recordGuest,
 	func(a *admission, ctx context.Context) error { return a.tryProbe(ctx, a.p) },
@@ -57,8 +57,8 @@ func (a *admission) run(ctx context.Context) error {
 	return nil
 }
 
-// checkGuest refuses a guest in which its host has found something that the requested mode cannot replicate.
-func (a *admission) checkGuest(context.Context) error {
+// checkBlockers refuses a guest in which its host has found something that the requested mode cannot replicate.
+func (a *admission) checkBlockers(context.Context) error {
 	found, name := findingsOf(a.info), shell.Arg(a.p.Domain)
 	blockers := found.Checkpoints
 	if a.p.Mode == core.ModeRestart {
@@ -155,8 +155,8 @@ func (s *Server) newestDisks(
 	return g, st.Understood(core.Command{LeavesNewer: true}) // An older release would delete the newest disks.
 }
 
-// chooseBackup asks the other hosts whether they can take the guest, and applies the leader's placement rules. A guest that is
-// off gets its backup host when it starts, because only its QEMU can tell what it needs.
+// chooseBackup asks the other hosts whether they can take the guest (Agent.CanTake), and applies the placement rules. A guest
+// that is off gets its backup host when it starts, because only its QEMU can tell what it needs.
 func (a *admission) chooseBackup(ctx context.Context) error {
 	if err := checkPinned(a.st, a.p); err != nil || a.p.Phase == core.Off {
 		return err
@@ -183,8 +183,8 @@ func (a *admission) chooseBackup(ctx context.Context) error {
 	return nil
 }
 
-// warnings returns the drawbacks that the guest's two hosts have found. A lack of ESP is listed once, and only if the
-// guest's incoming packets are copied.
+// warnings returns the drawbacks that the guest's two hosts have found. A lack of IPsec (ESP) is listed once, and only
+// if the guest's incoming packets are copied, which it would encrypt.
 func (a *admission) warnings() finding.List {
 	wanted := a.p.Input && a.p.Mode != core.ModeRestart
 	return slices.DeleteFunc(slices.Concat(findingsOf(a.info).Warnings, a.onBackup), func(f finding.Finding) bool {

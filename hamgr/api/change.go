@@ -62,7 +62,7 @@ func (s *Server) mayChangeMode(ctx context.Context, p core.Protection, mode core
 		return err
 	}
 	p.Mode = mode
-	return (&admission{p: p, info: info}).checkGuest(ctx)
+	return (&admission{p: p, info: info}).checkBlockers(ctx)
 }
 
 // options returns the options of a request, after validating them together with those that stay.

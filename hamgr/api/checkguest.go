@@ -10,7 +10,8 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// checkGuest handles hamgr check GUEST. It runs admission with the default options, unless the guest is protected already.
+// checkGuest handles hamgr check GUEST for a running guest. It runs admission with the default options, unless the guest
+// is protected already.
 func (s *Server) checkGuest(request context.Context, domain string, measure bool) (any, error) {
 	ctx, cancel := context.WithTimeout(request, preflightTimeout)
 	defer cancel()
@@ -57,10 +58,11 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 		e := apiv1.AsError(refusal)
 		add("protection", false, e.Message, e.Advice)
 	}
+	harmless := a.p.Mode == core.ModeRestart && len(findingsOf(info).Restart) == 0 // They only rule out the other modes.
 	for _, f := range blockers {
-		add("protection", false, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
+		add("protection", harmless, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
 	}
-	if info.OnlyCopied && (refusal == nil || len(blockers) > 0) {
+	if info.OnlyCopied && !a.p.CopyShared && (refusal == nil || len(blockers) > 0) {
 		add("disks", true, "QEMU accesses these disks over the network: "+strings.Join(info.SharedDisks, ", "),
 			"use hamgr protect --copy-shared to replicate them to local storage on the backup host")
 	}

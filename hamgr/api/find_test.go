@@ -176,3 +176,24 @@ func TestMissingESPIsReportedBeforeProtection(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckKnowsTheGuestsPolicy(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	w.upgrade(t)
+	g := running("g")
+	g.SlowDevices, g.Problems, g.ForBoot, g.OnlyCopied = []core.SlowDevice{}, []string{"it has a vsock; take it out"}, []string{}, true
+	w.nodes["h2"].agent.domains = map[string]apiv1.DomainInfo{"g": g}
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
+		Order: core.Order{Domain: "g", UUID: g.UUID, Mode: core.ModeRestart, CopyShared: true}, Owner: core.Owner{Primary: "h2", Backup: "h3"},
+	}})
+	rows, err := w.client("h3").CheckGuest(t.Context(), "g")
+	if err != nil || len(rows) < 2 || slices.ContainsFunc(rows, func(r apiv1.CheckResult) bool { return !r.OK || r.Name == "disks" }) {
+		t.Errorf("got %+v, %v, want the vsock as a remark, and no advice about --copy-shared", rows, err)
+	}
+}
+
+func TestNegativeDurationsDoNotWrap(t *testing.T) {
+	if got := milliseconds(-18446744073684); got >= 0 {
+		t.Errorf("got %v, want a negative duration", got)
+	}
+}

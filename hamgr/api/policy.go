@@ -53,7 +53,7 @@ func (s *Server) policyOf(q apiv1.ProtectRequest, st core.State) (core.Protectio
 	return p, err
 }
 
-// epochs returns the requested epoch and pause limit, with the defaults for those that are 0.
+// epochs returns the epoch and the pause limit. An explicit epoch is fixed, so it gets no default pause limit.
 func (s *Server) epochs(ms, pause int) (epoch time.Duration, maxPause int) {
 	if ms != 0 {
 		return milliseconds(ms), pause
@@ -127,5 +127,5 @@ func checkProbe(p core.Probe, epoch time.Duration) error {
 
 // milliseconds converts a number without overflowing, so that a value that is too large is still rejected.
 func milliseconds(n int) time.Duration {
-	return time.Duration(min(n, math.MaxInt32)) * time.Millisecond
+	return time.Duration(max(min(n, math.MaxInt32), math.MinInt32)) * time.Millisecond
 }

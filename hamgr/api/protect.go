@@ -25,7 +25,7 @@ func (s *Server) protect(r *http.Request, q apiv1.ProtectRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if old := st.Protections[q.Domain]; old.WasOff {
+	if old := st.Protections[q.Domain]; old.WasOff { // It is still protected from before a shutdown.
 		return s.protectAgain(r, q, old)
 	}
 	a, err := s.admit(ctx, st, q)
