@@ -41,7 +41,9 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 		Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
 		HugePages: preflight.HugePagesOf(i.Domain), Origins: image.Origins(a.node.Libvirt, i),
 		SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain),
-		WhenResynced: &apiv1.OffProblems{Problems: guestxml.Problems(i.Domain), ForBoot: guestxml.BootProblems(i.Domain)},
+		WhenResynced: &apiv1.OffProblems{
+			Problems: guestxml.Check(i.Domain, core.Buffer).Texts(), ForBoot: guestxml.Check(i.Domain, core.ModeRestart).Texts(),
+		},
 		Findings: &apiv1.GuestFindings{
 			Checkpoints: preflight.CheckGuest(ctx, a.node.Libvirt, i, core.Buffer),
 			Restart:     preflight.CheckGuest(ctx, a.node.Libvirt, i, core.ModeRestart),

@@ -184,7 +184,7 @@ func TestCheckKnowsTheGuestsPolicy(t *testing.T) {
 	g.SlowDevices, g.Problems, g.ForBoot, g.OnlyCopied = []core.SlowDevice{}, []string{"it has a vsock; take it out"}, []string{}, true
 	w.nodes["h2"].agent.domains = map[string]apiv1.DomainInfo{"g": g}
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
-		Order: core.Order{Domain: "g", UUID: g.UUID, Mode: core.ModeRestart, CopyShared: true}, Owner: core.Owner{Primary: "h2", Backup: "h3"},
+		Order: core.Order{Domain: "g", UUID: g.UUID, Mode: core.ModeRestart, CopyShared: true, Disks: true}, Owner: core.Owner{Primary: "h2", Backup: "h3"},
 	}})
 	rows, err := w.client("h3").CheckGuest(t.Context(), "g")
 	if err != nil || len(rows) < 2 || slices.ContainsFunc(rows, func(r apiv1.CheckResult) bool { return !r.OK || r.Name == "disks" }) {

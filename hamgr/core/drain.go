@@ -14,9 +14,10 @@ import (
 // awaitTurn returns why a protected guest on a drained host waits. It returns false if the drain may continue.
 func (d *decider) awaitTurn(p Protection) (decision, bool) {
 	primary, backup := d.host(p.Primary), d.host(p.Backup)
-	urgent := primary.Leaving || primary.Reported || backup.Leaving || backup.Reported || p.soloOrdered(d.view.Now)
-	requested := p.Destination != "" && !backup.Drained
-	if !primary.Drained && !backup.Drained || urgent || requested || p.Function || !d.state.needsNextHost(p) {
+	drained := primary.Drained || backup.Drained
+	urgent := primary.urgent() || backup.urgent() || p.soloOrdered(d.view.Now)
+	exempt := p.Function || p.Destination != "" && !backup.Drained
+	if !drained || urgent || exempt || !d.state.needsNextHost(p) {
 		return decision{}, false
 	}
 	other := d.busy().other(p, p.Primary, p.Backup, p.Seed.Host) // This comes first, so that no host is asked in vain.
@@ -44,8 +45,13 @@ func (s State) needsNextHost(p Protection) bool {
 	if backup.Drained {
 		return third || !primary.Usable() || backup.Reported
 	}
-	return third && primary.Drained && !primary.Leaving && !primary.Reported && !p.Function
+	return third && primary.Drained && !primary.urgent() && !p.Function
 }
+
+// urgent reports whether a host is shutting down or failing.
+func (n Node) urgent() bool { return n.Leaving || n.Reported }
+
+func (s SeedState) copying() bool { return s.Host != "" && !s.Ready && s.Problem == "" }
 
 // transfers lists the guests that are being copied to or from each host. Those under "" are about to get a backup host.
 type transfers map[string][]string
@@ -62,7 +68,7 @@ func (d *decider) busy() transfers {
 			d.transfers.add(p.Domain, "")
 		case p.Phase == Syncing:
 			d.transfers.add(p.Domain, p.Primary, p.Backup)
-		case p.Seed.Host != "" && !p.Seed.Ready && p.Seed.Problem == "" && d.view.alive(p.Seed.Host):
+		case p.Seed.copying() && d.view.alive(p.Seed.Host):
 			d.transfers.add(p.Domain, p.Backup, p.Seed.Host)
 		}
 	}
@@ -102,7 +108,7 @@ func Stays(s State, v View, host string) (list []string) {
 func (pl *placement) whyStays(s State, p Protection, host string) string {
 	var what string
 	switch {
-	case p.Primary != host && p.Backup != host, p.Seed.Host != "" && !p.Seed.Ready && p.Seed.Problem == "":
+	case p.Primary != host && p.Backup != host, p.Seed.copying():
 		return ""
 	case p.Seed.Problem != "":
 		return p.Domain + " stays protected, but " + p.Seed.Failure()

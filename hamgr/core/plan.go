@@ -189,7 +189,7 @@ func (m *Planner) reply(p Protection) (c Command) {
 		c.Kind = Synced
 	case p.Moving:
 		c = Command{Kind: FailOver, Planned: true, CannotEmit: true, KeepsDisks: p.Seedable() && !m.CopiedInFull[p.Domain]}
-	case p.Seed.Host != "" && !p.Seed.Ready && p.Seed.Problem == "" && m.view.alive(p.Seed.Host):
+	case p.Seed.copying() && m.view.alive(p.Seed.Host):
 		c = Command{Kind: Seeded, Backup: p.Seed.Host}
 	}
 	return propose(p, c).Command

@@ -200,7 +200,8 @@ var ErrNoCopy = errors.New("this host has no bootable copy of the guest's disks"
 func NewestBootable(copies []Copy) (Copy, error) {
 	var best Copy
 	for _, c := range copies {
-		if c.Bootable() && (best.Dir == "" || best.Diverged || !c.Diverged && c.Compare(best.DiskCopy) > 0) {
+		newer := !c.Diverged && c.Compare(best.DiskCopy) > 0
+		if c.Bootable() && (best.Dir == "" || best.Diverged || newer) {
 			best = c
 		}
 	}

@@ -244,7 +244,7 @@ func (h *Host) makeSpace(hello wire.Hello, dir string, missing map[storage.FileS
 		fits = fits && bytes == 0
 	}
 	for i, c := range copies {
-		if (c.Dir == dir || fits && wanted[c.Dir]) && h.deleteCopy(h.ctx, c, c.UUID) && i == len(copies)-1 {
+		if inTheWay := c.Dir == dir || fits && wanted[c.Dir]; inTheWay && h.deleteCopy(h.ctx, c, c.UUID) && i == len(copies)-1 {
 			h.reportStaleLost(g, "its stale replica was deleted to make space for a new copy")
 		}
 	}

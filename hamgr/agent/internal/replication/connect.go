@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
@@ -136,12 +135,9 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 // checkGuest returns an error if the guest cannot be replicated as it is now. It may have changed since it was
 // protected.
 func checkGuest(l *link) error {
-	o, find := l.policy, guestxml.Problems
-	if o.Mode == core.ModeRestart {
-		find = guestxml.BootProblems
-	}
-	if problems := find(l.info.Domain); len(problems) > 0 {
-		return fmt.Errorf("%s cannot be protected in its current state: %s", o.Domain, strings.Join(problems, "; "))
+	o := l.policy
+	if problems := guestxml.Check(l.info.Domain, o.Mode); len(problems) > 0 {
+		return fmt.Errorf("%s cannot be protected in its current state: %s", o.Domain, problems)
 	}
 	if o.Mode != core.ModeRestart && !guestxml.HasPlainMemory(l.info.Domain) {
 		if err := l.node.Cluster.State().Nodes[o.Backup].CheckSpecialMemory(); err != nil {
