@@ -134,10 +134,10 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		HostBooted:        {apply: ofGuest(noteBooted)},
 		CopyFound:         {apply: noteCopy},
 		CopyGone:          {apply: noteCopy},
-		AutostartNoted:    {apply: silently(noteAutostart)},
-		AutostartRestored: {apply: silently(noteAutostart)},
-		RunsAgain:         {apply: silently(noteAgain)},
-		EndedAgain:        {apply: silently(noteAgain)},
+		AutostartNoted:    {apply: ofGuest(noteAutostart)},
+		AutostartRestored: {apply: noteEnded},
+		RunsAgain:         {apply: noteEnded},
+		EndedAgain:        {apply: noteEnded},
 
 		// Scale groups.
 		ScaleCreate:    {apply: always(scale), since: 2},
@@ -193,9 +193,4 @@ func ofGuest(change func(s *State, p *Protection, c Command) (e Event, changed b
 		e.Domain, e.Generation = p.Domain, p.Generation
 		return e, changed, err
 	}
-}
-
-// silently adapts a handler whose command never records an event.
-func silently(apply func(*State, Command) error) handler {
-	return func(s *State, c Command) (Event, bool, error) { return Event{}, false, apply(s, c) }
 }

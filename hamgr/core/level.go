@@ -180,7 +180,7 @@ func (s State) mayRegister(n *Node) error {
 	if s.AutoManagers {
 		needs = max(needs, Since["Kind=managers-auto"])
 	}
-	if len(s.Hosts()) < len(s.Nodes) {
+	if s.HasWitness() {
 		needs = max(needs, Since["Node.witness"])
 	}
 	if len(s.Inherited) > 0 { // The log may contain assignments that skip their generations.
@@ -222,11 +222,7 @@ func levelOf(v reflect.Value) (level int) {
 		}
 	case reflect.Pointer:
 		return levelOf(v.Elem())
-	case reflect.Slice:
-		for i := range v.Len() {
-			level = max(level, levelOf(v.Index(i)))
-		}
-	case reflect.Map:
+	case reflect.Slice, reflect.Map:
 		for _, x := range v.Seq2() {
 			level = max(level, levelOf(x))
 		}

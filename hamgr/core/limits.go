@@ -101,17 +101,16 @@ func (l Limit) String() string {
 		l.Why += "; " + l.Do
 	}
 	failure := "the failure of " + strings.Join(l.Nodes, " or ")
+	guests := strings.Join(l.Guests, " and ")
 	switch more := len(l.Guests) - namesMost; {
 	case len(l.Guests) == 0:
 		return fmt.Sprintf("%s would make failover impossible: %s", failure, l.Why)
 	case more == 1:
-		return fmt.Sprintf("%s and 1 more guest would not survive %s: %s",
-			strings.Join(l.Guests[:namesMost], ", "), failure, l.Why)
+		guests = strings.Join(l.Guests[:namesMost], ", ") + " and 1 more guest"
 	case more > 0:
-		return fmt.Sprintf("%s and %d more guests would not survive %s: %s",
-			strings.Join(l.Guests[:namesMost], ", "), more, failure, l.Why)
+		guests = fmt.Sprintf("%s and %d more guests", strings.Join(l.Guests[:namesMost], ", "), more)
 	}
-	return fmt.Sprintf("%s would not survive %s: %s", strings.Join(l.Guests, " and "), failure, l.Why)
+	return fmt.Sprintf("%s would not survive %s: %s", guests, failure, l.Why)
 }
 
 // About returns the limit restricted to one guest, and whether it affects that guest.

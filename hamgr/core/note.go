@@ -114,28 +114,23 @@ func noteCopy(s *State, c Command) (Event, bool, error) {
 // noteAutostart remembers that libvirt was to start a guest with its host. The guest's host switches
 // that off only when it is remembered here. It forgets it when it has switched it on again. So the
 // setting survives the death of either at any moment.
-func noteAutostart(s *State, c Command) error {
-	if c.Kind == AutostartNoted {
-		p, err := current(*s, c)
-		if p.Autostart = true; err == nil {
-			s.Protections = with(s.Protections, p.Domain, p)
-		}
-		return err
-	}
-	if e, ok := s.Ended[c.Domain]; ok && e.Generation == c.Generation {
-		e.Autostart = false
-		s.Ended = with(s.Ended, c.Domain, e)
-	}
-	return nil
+func noteAutostart(_ *State, p *Protection, _ Command) (Event, bool, error) {
+	p.Autostart = true
+	return Event{}, false, nil
 }
 
-// noteAgain remembers whether a guest runs again that was shut down while it was protected: people may take it for protected.
-func noteAgain(s *State, c Command) error {
+// noteEnded updates a protection that has ended. It records that autostart was restored, or whether a guest that was
+// shut down runs again, because its user may assume that it is still protected.
+func noteEnded(s *State, c Command) (Event, bool, error) {
 	if e, ok := s.Ended[c.Domain]; ok && e.Generation == c.Generation {
-		e.Again = c.Kind == RunsAgain
+		if c.Kind == AutostartRestored {
+			e.Autostart = false
+		} else {
+			e.Again = c.Kind == RunsAgain
+		}
 		s.Ended = with(s.Ended, c.Domain, e)
 	}
-	return nil
+	return Event{}, false, nil
 }
 
 // noteWitness keeps that people were told. What they know already is no event.

@@ -28,27 +28,15 @@ func (p Protection) With(o Options) Protection {
 	if o.Epoch != 0 {
 		p.Epoch, p.MaxPause = o.Epoch, o.MaxPause
 	}
-	if o.OnLoss != "" {
-		p.OnLoss = o.OnLoss
-	}
-	if o.Probe != nil {
-		p.Probe = *o.Probe
-	}
-	if o.AntiAffinity != nil {
-		p.AntiAffinity = *o.AntiAffinity
-	}
-	if o.Alone != nil {
-		p.Alone = *o.Alone
-	}
 	if o.After != nil {
 		p.After = append([]string(nil), *o.After...)
 	}
-	if o.AfterLimit != 0 {
-		p.AfterLimit = o.AfterLimit
-	}
-	if o.Prefer != nil {
-		p.Prefer = *o.Prefer
-	}
+	p.AfterLimit = cmp.Or(o.AfterLimit, p.AfterLimit)
+	p.OnLoss = cmp.Or(o.OnLoss, p.OnLoss)
+	p.Probe = *cmp.Or(o.Probe, &p.Probe)
+	p.AntiAffinity = *cmp.Or(o.AntiAffinity, &p.AntiAffinity)
+	p.Alone = *cmp.Or(o.Alone, &p.Alone)
+	p.Prefer = *cmp.Or(o.Prefer, &p.Prefer)
 	return p
 }
 

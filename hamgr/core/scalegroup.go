@@ -260,9 +260,8 @@ func (g ScaleGroup) Waits(now time.Time) string {
 	if why := g.whyNotSplit(); why != "" {
 		return why
 	}
-	if left := g.Watched().Sub(now); left > 0 {
-		return fmt.Sprintf("tracking flows until %s, to learn about idle ones",
-			g.Watched().UTC().Format("15:04:05 UTC"))
+	if until := g.Watched(); until.After(now) {
+		return fmt.Sprintf("tracking flows until %s, to learn about idle ones", until.UTC().Format("15:04:05 UTC"))
 	}
 	return "the managers"
 }

@@ -68,7 +68,7 @@ func (p *Protection) leaveSpare(host string, c Command) {
 }
 
 // LacksWrites reports whether a guest that is booted from the replica may go back in time.
-func (r Spare) LacksWrites() bool { return r.NotBooted == "" && !r.Complete }
+func (r Spare) LacksWrites() bool { return r.stale() }
 
 // BootsSpare reports whether node must boot the guest from its stale replica.
 func (p Protection) BootsSpare(node string) bool {

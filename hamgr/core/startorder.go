@@ -131,7 +131,8 @@ func (d *decider) awaited(p Protection, next decision) (name string, left time.D
 		return "", 0
 	}
 	limit, delays := d.state.afterLimit(p, map[string]time.Duration{}), d.notReady
-	waited := d.sinceStartable(p)
+	// The wait starts when the guest was lost, or when its host came back. Other hosts' clocks may be ahead.
+	waited := min(d.view.Now.Sub(p.Since).Abs(), d.sinceStarted(p.Primary))
 	if next.Kind == FailOver {
 		waited = d.view.HostSilence(p.Primary)
 		if waited == 0 { // the host is up, and only its daemon has failed
@@ -147,12 +148,6 @@ func (d *decider) awaited(p Protection, next decision) (name string, left time.D
 		}
 	}
 	return "", 0
-}
-
-// sinceStartable returns the time since the guest was lost or since its host came back, whichever is shorter. It uses
-// absolute differences, because other hosts' clocks may be ahead.
-func (d *decider) sinceStartable(p Protection) time.Duration {
-	return min(d.view.Now.Sub(p.Since).Abs(), d.sinceStarted(p.Primary))
 }
 
 func (d *decider) sinceStarted(host string) time.Duration {
