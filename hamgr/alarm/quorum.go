@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -60,9 +61,7 @@ func (w *quorumWatch) step(node, reason string, now time.Time, after time.Durati
 		n.Stage, n.Time, n.Cause = Ends, now.UTC(), ""
 		return n, true
 	}
-	if w.lostAt.IsZero() {
-		w.lostAt = now
-	}
+	w.lostAt = cmp.Or(w.lostAt, now)
 	if w.active != nil || now.Sub(w.lostAt) < after {
 		return Notice{}, false
 	}

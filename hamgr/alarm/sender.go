@@ -31,7 +31,7 @@ type sender struct {
 
 func newSender(s destination, log *slog.Logger) *sender {
 	return &sender{
-		destination: s, log: log.With("receiver", s.label()), queue: newQueue(),
+		destination: s, log: log.With("receiver", s.label()), queue: &queue{wake: make(chan struct{}, 1), limit: queueLength},
 		lasting: func() []Notice { return nil }, delivered: func() {}, outcome: func(error) {},
 		tryTimeout: 10 * time.Second, firstWait: 50 * time.Millisecond, maxWait: 2 * time.Second, patience: 30 * time.Second, repeatEvery: repeatEvery,
 	}
@@ -153,8 +153,6 @@ type queue struct {
 	list  []Notice
 	limit int
 }
-
-func newQueue() *queue { return &queue{wake: make(chan struct{}, 1), limit: queueLength} }
 
 // add returns how many others had to go. What is left says all that lasts, and what is over.
 func (q *queue) add(n Notice) (dropped int) {

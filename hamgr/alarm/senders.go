@@ -82,7 +82,8 @@ func (g *senderGroup) update(active func() []Notice, delivered func()) bool {
 		s.lasting, s.delivered = active, delivered
 		notices, known := queued[s.key()]
 		if !known {
-			notices = backlog(active(), orphans)
+			notices = slices.DeleteFunc(active(), func(n Notice) bool { return slices.ContainsFunc(orphans, n.same) })
+			notices = append(notices, orphans...)
 		}
 		for _, n := range notices {
 			s.add(n)
@@ -90,10 +91,4 @@ func (g *senderGroup) update(active func() []Notice, delivered func()) bool {
 	}
 	g.configured, g.senders = list, wanted
 	return true
-}
-
-// backlog returns the undelivered notices, preceded by the active alarms that are not among them.
-func backlog(active, undelivered []Notice) []Notice {
-	active = slices.DeleteFunc(active, func(n Notice) bool { return slices.ContainsFunc(undelivered, n.same) })
-	return append(active, undelivered...)
 }

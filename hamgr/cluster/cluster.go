@@ -305,12 +305,8 @@ func (c *Config) setDefaults() {
 	c.ReadyWithin = cmp.Or(c.ReadyWithin, 30*time.Second)
 	c.SnapshotEvery = cmp.Or(c.SnapshotEvery, 1024)
 	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, 30*time.Second)
-	if c.Log == nil {
-		c.Log = os.Stderr
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.NewTextHandler(c.Log, nil))
-	}
+	c.Log = cmp.Or[io.Writer](c.Log, os.Stderr)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.NewTextHandler(c.Log, nil)))
 }
 
 func (c Config) validate() error {
