@@ -32,7 +32,7 @@ const (
 )
 
 func (d Disk) blocks() uint64               { return (d.Size + blockSize - 1) / blockSize }
-func (d Disk) lengthOf(block uint64) uint64 { return min(blockSize, d.Size-block*blockSize) }
+func (d Disk) lengthOf(block uint64) uint64 { return d.bytesIn(block, 1) }
 
 // bytesIn returns the length of n blocks that start at first.
 func (d Disk) bytesIn(first uint64, n int) uint64 {

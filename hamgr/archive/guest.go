@@ -21,7 +21,11 @@ func (b Backup) Guest(withFirmware bool) (xml string, f wire.Firmware, err error
 	if err != nil {
 		return "", f, err
 	}
-	d, err := b.parseDefinition(string(text))
+	d, err := guestxml.Parse(string(text))
+	if err == nil && (d.Name != b.Domain || d.UUID != b.UUID || uuid.Validate(d.UUID) != nil) {
+		err = fmt.Errorf("it defines the guest %.80q with UUID %.40q, "+
+			"but the manifest names %.80q with UUID %.40q", d.Name, d.UUID, b.Domain, b.UUID)
+	}
 	if err != nil {
 		return "", f, damage(fmt.Errorf("%s: %w", b.path(originalFile), err))
 	}
@@ -41,18 +45,6 @@ func (b Backup) read(name string) ([]byte, error) {
 		return nil, b.mismatch(name)
 	}
 	return data, nil
-}
-
-func (b Backup) parseDefinition(xml string) (*libvirtxml.Domain, error) {
-	d, err := guestxml.Parse(xml)
-	if err != nil {
-		return nil, err
-	}
-	if d.Name != b.Domain || d.UUID != b.UUID || uuid.Validate(d.UUID) != nil {
-		return nil, fmt.Errorf("it defines the guest %.80q with UUID %.40q, "+
-			"but the manifest names %.80q with UUID %.40q", d.Name, d.UUID, b.Domain, b.UUID)
-	}
-	return d, nil
 }
 
 // ErrFirmware matches the errors that concern only the UEFI variables or the TPM state.

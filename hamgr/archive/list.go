@@ -71,14 +71,11 @@ func List(dir, domain string) (Listing, error) {
 // mayBeBackupOf decides by the directory's name. A directory with an unusual name may be a renamed backup if it
 // contains a manifest or a definition, or cannot be searched. One that no longer exists was pruned a moment ago.
 func mayBeBackupOf(dir, domain string) bool {
-	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+	if !mayExist(dir) || filepath.Base(dir) == "lost+found" { // Only the file server's root may search the latter.
 		return false
 	}
 	if parts := backupName.FindStringSubmatch(filepath.Base(dir)); parts != nil {
 		return safeName(parts[1]) == safeName(domain)
-	}
-	if filepath.Base(dir) == "lost+found" { // Only the file server's root may search it.
-		return false
 	}
 	return mayExist(filepath.Join(dir, manifestFile)) || mayExist(filepath.Join(dir, originalFile))
 }

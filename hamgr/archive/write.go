@@ -172,10 +172,6 @@ func (p *partial) writeSmallFiles(final string) error {
 		names = append(names, name)
 	}
 	slices.Sort(names)
-	return p.writeManifest(names)
-}
-
-func (p *partial) writeManifest(names []string) error {
 	for _, name := range names {
 		f, err := describeFile(p.path(name), false)
 		if err != nil {
