@@ -61,9 +61,7 @@ func Failovers(events []core.Event, domain string) []Failover {
 			if ordered.Generation > 0 && ordered.Generation+1 == e.Generation {
 				f.Add(Ordered, ordered.Time)
 			}
-			if heard := lastHeartbeat(e); !heard.IsZero() {
-				f.Add(LastHeartbeat, heard)
-			}
+			f.Add(LastHeartbeat, lastHeartbeat(e))
 			f.Add(Decided, e.Time)
 			out = append(out, f)
 		case e.Kind == core.Restored && last >= 0 && out[last].Generation == e.Generation:

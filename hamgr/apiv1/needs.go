@@ -99,8 +99,7 @@ func (d Disk) Overlaid() Disk {
 	if !d.TakesOverlay() {
 		return d
 	}
-	image := d.Image
-	d.Backing, d.Allocated = &image, 0
+	d.Backing, d.Allocated = new(d.Image), 0
 	return d
 }
 

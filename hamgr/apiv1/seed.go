@@ -3,6 +3,7 @@ package apiv1
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -78,10 +79,5 @@ func (p ProtectionStatus) SyncTime(withDisks bool) time.Duration {
 
 // Seeds reports whether all nodes are new enough to seed disks.
 func (s Status) Seeds() bool {
-	for _, n := range s.Nodes {
-		if n.Level() < core.Since["Protection.seed"] {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.Level() < core.Since["Protection.seed"] })
 }

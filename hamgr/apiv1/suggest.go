@@ -1,6 +1,7 @@
 package apiv1
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/hamgr/hamgr/internal/typo"
@@ -39,9 +40,6 @@ func (s Status) NoSuchHost(name string) error {
 	for _, n := range s.Nodes {
 		names = append(names, n.Name)
 	}
-	advice := DidYouMean(name, names)
-	if advice == "" {
-		advice = "run hamgr node list to see the hosts"
-	}
+	advice := cmp.Or(DidYouMean(name, names), "run hamgr node list to see the hosts")
 	return Failure(CodeNotFound, advice, "no host named %q", name)
 }

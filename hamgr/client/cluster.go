@@ -77,10 +77,9 @@ var ErrCannotCheckPlan = errors.New("the cluster cannot check the plan")
 func (c *Client) CheckPlanStep(ctx context.Context, step apiv1.PlanStep) (result apiv1.PlanStepResult, err error) {
 	const path = "/v1/plan-check"
 	err = c.Do(ctx, http.MethodPost, path, step, &result)
-	if e, ok := errors.AsType[*apiv1.Error](err); ok {
-		if e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeNotFound && strings.Contains(e.Message, "POST "+path) {
-			return result, ErrCannotCheckPlan
-		}
+	e, ok := errors.AsType[*apiv1.Error](err)
+	if ok && (e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeNotFound && strings.Contains(e.Message, "POST "+path)) {
+		return result, ErrCannotCheckPlan
 	}
 	return result, err
 }

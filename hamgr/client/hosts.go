@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -61,7 +62,9 @@ func (h *Hosts) Add(urls ...string) {
 // Client returns a client that switches between the hosts. Requests that are about the responding host itself, such as
 // its own check, always go to the first URL.
 func (h *Hosts) Client() *Client {
-	c := NewClient(h.candidates(true)[0], h.load)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := NewClient(h.urls[0], h.load)
 	c.hosts = h
 	return c
 }
@@ -73,14 +76,11 @@ func (c *Client) Pinned() *Client {
 	return &pinned
 }
 
-// candidates returns the URLs in their original order, or starting with the current host.
-func (h *Hosts) candidates(original bool) []string {
+// candidates returns the URLs, starting with the current host.
+func (h *Hosts) candidates() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	first := 0
-	if !original {
-		first = slices.Index(h.urls, h.current)
-	}
+	first := slices.Index(h.urls, h.current)
 	return slices.Concat(h.urls[first:], h.urls[:first])
 }
 
@@ -109,7 +109,7 @@ func (h *Hosts) responded(host string) {
 // do sends a request on behalf of c to the first host that responds.
 func (h *Hosts) do(ctx context.Context, c *Client, method, path string, in, out any) error {
 	var first error
-	hosts := h.candidates(false)
+	hosts := h.candidates()
 	for _, host := range hosts {
 		one, via := c.Pinned(), NewClient(host, h.load)
 		one.base, one.plain, one.http = via.base, via.plain, via.http
@@ -131,9 +131,7 @@ func (h *Hosts) do(ctx context.Context, c *Client, method, path string, in, out 
 		if ctx.Err() != nil || e.Code == apiv1.CodeUnknown && method != http.MethodGet {
 			return err
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
 	if len(hosts) == 1 {
 		return first
@@ -161,13 +159,12 @@ func (h *Hosts) getWhileAlive(ctx context.Context, c *Client, path string, out a
 
 // probeUntilDead returns when ctx ends or the host has stopped responding. An error response is a sign of life.
 func (h *Hosts) probeUntilDead(ctx context.Context, c *Client) {
-	tick := time.NewTicker(h.probeInterval)
-	defer tick.Stop()
+	tick := time.Tick(h.probeInterval)
 	for failures := 0; failures < probeFailures; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		probe, cancel := context.WithTimeout(ctx, h.probeInterval)
 		e, ok := errors.AsType[*apiv1.Error](c.Do(probe, http.MethodGet, "/healthz", nil, nil))
