@@ -80,8 +80,11 @@ func (c *reconciler) perform(ctx context.Context, x *member, d duty) (err error)
 	case d.stop:
 		x.shutdownAt = time.Now()
 		return c.guests.Shutdown(ctx, c.self().Domain)
-	case d.learn:
-		c.importFlowsBestEffort(ctx)
+	case d.learn: // An unreachable host must not keep the member from becoming visible.
+		if err := c.inform(ctx, c.number); err != nil {
+			c.node.Log.Warn("datagrams of old flows may reach the wrong member of a scale group",
+				"group", c.g.Name, "domain", c.self().Domain, "err", err)
+		}
 	}
 	if d.apply {
 		err = c.apply(ctx)

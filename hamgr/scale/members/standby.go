@@ -81,13 +81,10 @@ func (c *reconciler) effectiveGroup() core.ScaleGroup {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x := c.byUUID[c.self().UUID]
-	if x == nil || x.restoredSlots == nil {
-		return c.g
-	}
-	if !slices.Equal(x.restoredSlots, c.g.Slots) {
+	if x != nil && !slices.Equal(x.restoredSlots, c.g.Slots) {
 		x.restoredSlots = nil
 	}
-	if x.restoredSlots == nil || c.g.Heard != c.number {
+	if x == nil || x.restoredSlots == nil || c.g.Heard != c.number {
 		return c.g
 	}
 	return c.g.Settled()

@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,9 +106,7 @@ func (c *reconciler) awaitSwitches(ctx context.Context, x *member) error {
 		x.stopping = time.Time{}
 		return nil
 	}
-	if x.stopping.IsZero() {
-		x.stopping = time.Now()
-	}
+	x.stopping = cmp.Or(x.stopping, time.Now())
 	if time.Since(x.stopping) > switches.Lifetime {
 		return nil
 	}
@@ -202,17 +201,6 @@ func (c *reconciler) importFlows(ctx context.Context) error {
 		return nil
 	}
 	return err
-}
-
-// importFlowsBestEffort is importFlows for a member that is about to become visible, and so to receive the packets of
-// all flows. An unreachable host must not prevent that, so errors are only logged.
-func (c *reconciler) importFlowsBestEffort(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	if err := c.importFlows(ctx); err != nil {
-		c.node.Log.Warn("datagrams of old flows may reach the wrong member of a scale group",
-			"group", c.g.Name, "domain", c.self().Domain, "err", err)
-	}
 }
 
 // forget deletes the flows of members that no longer serve any. Otherwise a long-idle flow would still be sent there.
