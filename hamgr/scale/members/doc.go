@@ -1,9 +1,13 @@
 // Package members applies the cluster's decisions about scale groups to this host. It starts members hidden, maintains
 // the BPF programs on their taps (package steer), counts their remaining old flows, announces the visible member, and
-// shuts members down. The visible member is the one that answers ARP for the group's addresses (core.ScaleGroup.Heard).
+// shuts members down. A member's "tables" are the maps of those programs.
+//
+// A group's members share the same IP addresses. The visible one answers ARP for them (core.ScaleGroup.Heard). The others
+// are hidden, but their hosts record which addresses they claim. Flows are hashed into slots, each of which has an owner.
+// A member's "old flows" are those in slots that it no longer owns, and it is drained when none are left.
 //
 //	members.go    the reconcile loop, which runs at most one goroutine per member
-//	duty.go       decides what to do for a member, and what to report to the managers
+//	duty.go       decides without side effects what to do for a member, and what to report to the managers
 //	reconcile.go  carries out those decisions
 //	switches.go   programs switches to send new flows directly to their member, and exchanges flows between hosts
 //	handover.go   the order of those steps when slots move

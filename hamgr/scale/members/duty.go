@@ -10,12 +10,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// This file decides, without side effects, what a host does for a member of a scale group.
-//
-// A group's members share the same IP addresses. One is visible to the network (ScaleGroup.Heard), and the others are
-// hidden. Flows are hashed into slots, each of which has an owner. A member's "old flows" are those in slots that it no
-// longer owns.
-
 // role is this host's relation to a member.
 type role string
 

@@ -19,12 +19,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// This file measures a running member's flows and load.
-//
-// A group's members share the same IP addresses. One is visible to the network (ScaleGroup.Heard), and the others are
-// hidden. Flows are hashed into slots, each of which has an owner. A member's "old flows" are those in slots that it no
-// longer owns, and it is drained when none are left.
-
 // maxTCPIdle is how long a TCP connection can be idle and still be in use. Linux sends keepalives after two hours.
 const maxTCPIdle = 2*time.Hour + 15*time.Minute
 

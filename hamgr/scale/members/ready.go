@@ -13,10 +13,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// This file checks that a newly started member has booted. All members share the IP addresses of the visible member,
-// the only one whose ARP replies reach the network. The others are hidden, but their host records which addresses they
-// claim.
-
 // probeAfter is how long after its start a guest may be sent ARP probes. Before that, it may be probing for its own
 // addresses; see steer.Ask.
 const probeAfter = time.Minute

@@ -14,10 +14,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
-// This file brings one member of a scale group in line with the cluster state. Its "programs" are the BPF programs on
-// its taps, and its "tables" are their maps (package steer). Of the members, which share their IP addresses, one is
-// visible to the network and the others are hidden.
-
 // reconciler runs one round of work for one member, based on one version of the cluster state.
 type reconciler struct {
 	*Members
