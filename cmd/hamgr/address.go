@@ -103,9 +103,19 @@ func newAddress(cfg config.Config, args []string) (addr netip.Addr, err error) {
 	return addr, nil
 }
 
+// oldAddressTimeout is how long the local daemon may take to add back an address that the host has just lost.
+const oldAddressTimeout = 20 * time.Second
+
 // createOwnToken creates a token that a manager can redeem at its own daemon, at its old address.
 func createOwnToken(ctx context.Context, cfg config.Config) (string, error) {
-	if err := awaitOldAddress(ctx, cfg.Addr); err != nil {
+	old, err := netip.ParseAddr(cfg.Addr)
+	if err == nil {
+		wait.Within(ctx, oldAddressTimeout, 200*time.Millisecond, func() bool {
+			err = transport.Usable(old)
+			return err == nil
+		})
+	}
+	if err != nil {
 		return "", apiv1.Failure(apiv1.CodeUnreachable, tokenAdvice(cfg.Node),
 			"the local daemon is not running or could not keep the old address %s: %v", cfg.Addr, err)
 	}
@@ -144,20 +154,4 @@ func readdress(ctx context.Context, cfg config.Config, token string, addr netip.
 // tokenAdvice is the advice for a host that cannot create its own token.
 func tokenAdvice(node string) string {
 	return "run hamgr token create " + node + " on another manager, and pass the token with --token"
-}
-
-// oldAddressTimeout is how long the local daemon may take to add back an address that the host has just lost.
-const oldAddressTimeout = 20 * time.Second
-
-// awaitOldAddress waits until the old address is usable on this host, so that the local daemon can be reached there.
-func awaitOldAddress(ctx context.Context, old string) error {
-	addr, err := netip.ParseAddr(old)
-	if err != nil {
-		return err
-	}
-	wait.Within(ctx, oldAddressTimeout, 200*time.Millisecond, func() bool {
-		err = transport.Usable(addr)
-		return err == nil
-	})
-	return err
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"slices"
 	"time"
 
@@ -175,7 +173,7 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 			err = apiv1.Failure(apiv1.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it",
 				"%s is not running", name)
 		default:
-			err = r.app.Client().Do(ctx, http.MethodDelete, "/v1/protections/"+url.PathEscape(name), nil, nil)
+			_, err = r.app.Client().Unprotect(ctx, name, false)
 		}
 		if err == nil {
 			err = r.awaitNetwork(ctx, name)
@@ -230,10 +228,9 @@ func (r *releaser) leave(ctx context.Context, s apiv1.Status) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	c := r.app.Client()
-	path := "/v1/nodes/" + url.PathEscape(s.Node) + "/drain"
-	err := c.Do(ctx, http.MethodPost, path, apiv1.DrainRequest{UntilRestart: true}, nil)
+	err := c.Drain(ctx, s.Node, apiv1.DrainRequest{UntilRestart: true})
 	if err == nil {
-		err = c.Do(ctx, http.MethodDelete, "/v1/managers/"+url.PathEscape(s.Node), nil, nil)
+		_, err = c.RemoveManager(ctx, s.Node)
 	}
 	if err == nil {
 		fmt.Fprintf(r.app.ErrOut, "%s no longer votes in the cluster. If it does not come back, run on another host: "+
