@@ -195,7 +195,6 @@ func (s *Server) lease(tx vnf.Turn, r *request) verdict {
 	return verdict{reply: dhcpv4.MessageTypeNak, reason: reason}
 }
 
-// buildReply returns the DHCP message for a verdict.
 func (s *Server) buildReply(r *request, v verdict) (*dhcpv4.DHCPv4, error) {
 	m, err := dhcpv4.NewReplyFromRequest(r.DHCPv4, dhcpv4.WithMessageType(v.reply),
 		dhcpv4.WithOption(dhcpv4.OptServerIdentifier(s.config.Address.Value.Addr().AsSlice())))

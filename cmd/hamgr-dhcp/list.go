@@ -66,7 +66,6 @@ func (s *Server) list(tx vnf.Turn) []Row {
 	return rows
 }
 
-// fetchLeaseList asks the local server for its leases.
 func fetchLeaseList(path string) ([]Row, error) {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {

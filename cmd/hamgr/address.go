@@ -25,7 +25,6 @@ import (
 // certificate, which it obtains with a join token. A manager can create that token itself and redeem it at its own
 // daemon. The daemon is still reachable at the old address, because it adds a lost address back for cluster traffic.
 
-// setAddress returns the command hamgr node set-address.
 func (a *app) setAddress() *cobra.Command {
 	var l member.Local
 	var token string

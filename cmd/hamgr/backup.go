@@ -181,7 +181,6 @@ func (j *backupJob) subcommand(
 	return c
 }
 
-// argsBeforeDash returns the arguments before "--".
 func argsBeforeDash(cmd *cobra.Command, args []string) []string {
 	if n := cmd.ArgsLenAtDash(); n >= 0 {
 		return args[:n]

@@ -136,7 +136,6 @@ func (j *backupJob) nodeName(ctx context.Context) string {
 	return status.Node
 }
 
-// create writes one backup.
 func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 	began := time.Now()
 	_, err = os.Stat(j.dir)

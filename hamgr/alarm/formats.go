@@ -131,7 +131,6 @@ func vitrage(n Notice, _ destination) any {
 	return a
 }
 
-// clusterNotice is a notice with the name of its cluster.
 type clusterNotice struct {
 	Cluster string `json:"cluster"`
 	Notice

@@ -169,7 +169,6 @@ func (a *Alarms) Active() (list []apiv1.Alarm, ok bool) {
 	return list, true
 }
 
-// listed converts a notice for the API.
 func (n Notice) listed() apiv1.Alarm {
 	if n.Type == HostDown { // the notice comes from the failover of one of the host's guests
 		n.Guest = ""

@@ -38,7 +38,6 @@ func (g *senderGroup) start(ctx context.Context) {
 	}
 }
 
-// stop stops all senders.
 func (g *senderGroup) stop() {
 	for _, stop := range g.stops {
 		stop()

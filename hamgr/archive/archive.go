@@ -167,7 +167,6 @@ func checksum(data []byte) string {
 	return hex.EncodeToString(digest[:])
 }
 
-// manifest returns the content of the manifest file.
 func (b Backup) manifest() ([]byte, error) {
 	b.Dir, b.Checksum = "", zeroChecksum
 	text, err := json.MarshalIndent(b, "", "  ")

@@ -39,7 +39,6 @@ type batch struct {
 	err  error
 }
 
-// copier copies one disk.
 type copier struct {
 	from   Source
 	index  int

@@ -51,7 +51,6 @@ func (p Protection) copyFaults() (list []Fault) {
 // CopyProblem says that other copies of the guest run or have diverged. It is empty if there are none.
 func (p Protection) CopyProblem() string { return describeFaults(p.copyFaults()) }
 
-// describeFaults joins the texts of faults.
 func describeFaults(list []Fault) (text string) {
 	for i, f := range list {
 		if i > 0 {

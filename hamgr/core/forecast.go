@@ -112,7 +112,6 @@ func applyInPlace(s *State, c Command) bool {
 	return true
 }
 
-// forGuest returns the outcome for one guest.
 func (f forecast) forGuest(domain string) Death {
 	before, after := f.before.Protections[domain], f.after.Protections[domain]
 	if before.Phase == Off {

@@ -63,7 +63,6 @@ func start(_ State, p *Protection, _ Command) (Event, error) {
 	return Event{Node: p.Primary}, nil
 }
 
-// started applies Started.
 func started(_ State, p *Protection, _ Command) (Event, error) {
 	p.forgetRefusals()
 	return Event{Node: p.Primary}, nil

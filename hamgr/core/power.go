@@ -56,7 +56,6 @@ func (r Power) describe() string {
 	return fmt.Sprintf("a %s has been pending since %s", r.Action(), moment(r.Time))
 }
 
-// abandon ends the request if it is pending.
 func (r *Power) abandon(why string) {
 	if r.Pending() {
 		r.Abandoned = why

@@ -272,7 +272,6 @@ func (s server) remove(r *http.Request, _ json.RawMessage) (any, error) {
 	})
 }
 
-// groupOf returns the group that a request's path names.
 func (s server) groupOf(r *http.Request) (core.ScaleGroup, error) {
 	name := r.PathValue("group")
 	g, ok := s.State().ScaleGroups[name]
@@ -292,7 +291,6 @@ func (s server) get(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.statusUnless(g.Name, err)
 }
 
-// statusUnless returns a group's status, unless err is set.
 func (s server) statusUnless(name string, err error) (apiv1.ScaleGroup, error) {
 	if err != nil {
 		return apiv1.ScaleGroup{}, err

@@ -19,7 +19,6 @@ const (
 	standby role = "standby" // this host is the guest's backup host
 )
 
-// roleOf returns a host's role for a member.
 func roleOf(host string, s core.State, m core.ScaleMember) role {
 	if s.MemberNode(m) == host {
 		return active
@@ -92,7 +91,6 @@ func dutyOf(g core.ScaleGroup, number int, running bool) duty {
 	return duty{apply: true, measure: true}
 }
 
-// measured is the result of measuring a running member.
 type measured struct {
 	drained     bool // it has had no old flows for several rounds
 	notHandling bool // it has dropped all the new flows that it has recently received

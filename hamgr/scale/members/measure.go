@@ -124,7 +124,6 @@ const (
 	busyFor, idleFor     = 30 * time.Second, 5 * time.Minute
 )
 
-// loadMeter tracks a guest's load.
 type loadMeter struct {
 	at   time.Time     // the time of the previous sample
 	used time.Duration // QEMU's total CPU time at that sample

@@ -24,10 +24,8 @@ type reconciler struct {
 	info   virt.Info // the local libvirt domain with the member's name
 }
 
-// self returns the member's entry in the group.
 func (c *reconciler) self() core.ScaleMember { return c.g.Members[c.number] }
 
-// hostOf returns the host that a member is on.
 func (c *reconciler) hostOf(m core.ScaleMember) hosts.Host {
 	return c.node.Host(c.s.Nodes[c.s.MemberNode(m)])
 }
@@ -64,7 +62,6 @@ func (c *reconciler) reconcile(ctx context.Context, x *member) (err error) {
 	return c.perform(ctx, x, dutyOf(c.g, c.number, running))
 }
 
-// perform carries out a duty.
 func (c *reconciler) perform(ctx context.Context, x *member, d duty) (err error) {
 	if d.stop && time.Since(x.shutdownAt) < shutdownInterval {
 		return nil

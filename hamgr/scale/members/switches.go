@@ -65,7 +65,6 @@ func (c *reconciler) inform(ctx context.Context, member int) error {
 // switchGroupName returns a name for the group that is unique even if several clusters share a switch.
 func switchGroupName(g core.ScaleGroup) string { return g.Name + " of " + g.Members[0].UUID }
 
-// hiddenOwners returns the hidden members that own slots.
 func hiddenOwners(g core.ScaleGroup) (list []int) {
 	for _, owner := range g.Slots {
 		if owner != g.Heard && !slices.Contains(list, owner) {
