@@ -1,8 +1,6 @@
 package core
 
-import (
-	"time"
-)
+import "time"
 
 // Kind is the type of a command, and of the event that the command records.
 type Kind string
@@ -160,6 +158,13 @@ const (
 	ScaleGrow      Kind = "scale-grown"     // activates one more member
 	ScaleShrink    Kind = "scale-shrunk"    // deactivates one member
 	ScaleRemove    Kind = "scale-removed"
+
+	// These commands record in the event log that an operator is about to act on a guest. A stop or a reboot is also kept in
+	// the state; see power.go.
+	StopRequested   Kind = "stop-requested"
+	RebootRequested Kind = "reboot-requested"
+	GrowRequested   Kind = "grow-requested"
+	ConsoleOpened   Kind = "console-opened"
 
 	AlarmsTold Kind = "alarms-told" // records which alarms the leader has delivered
 )
