@@ -8,7 +8,7 @@
 // is a new one some seconds after alarms were delivered. What was told since the last one is told again.
 //
 // A node that has no leader for some time sends the quorum alarm itself (quorum.go). Each node also remembers which of
-// its receivers have failed, for hamgr status (health.go).
+// its receivers have failed, for hamgr status (receivers.go).
 //
 // Doctor's sample inspector (opnfv/doctor, doctor_tests/inspector/sample.py) acts on one type, compute.host.down, and never reads the
 // status; so that type is sent there for a host that is down, for nothing else, and never to say that one is back. All of its events are in

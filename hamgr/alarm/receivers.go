@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -176,4 +178,146 @@ func (n Notice) listed() apiv1.Alarm {
 	return apiv1.Alarm{
 		ID: n.ID, Type: n.Type, Severity: n.Severity, Since: n.Time, Host: n.Host, Guest: n.Guest, Cause: n.Cause,
 	}
+}
+
+// SetReceivers replaces the receivers. Alarms that are raised after it has returned go to the new ones.
+func (a *Alarms) SetReceivers(list []config.Receiver) { a.receivers.Store(&list) }
+
+// senderGroup runs one sender for each configured receiver, and follows changes to the configuration. Only one
+// goroutine may use it.
+type senderGroup struct {
+	alarms     *Alarms
+	configured *[]config.Receiver // the list from which senders was made
+	senders    []*sender
+	stops      map[*sender]func() // for each running sender; returns when the sender has exited
+}
+
+// newSenderGroup returns the senders of the current receivers. They are not running yet.
+func (a *Alarms) newSenderGroup() *senderGroup {
+	list := a.receivers.Load()
+	return &senderGroup{alarms: a, configured: list, senders: a.sendersOf(*list), stops: map[*sender]func(){}}
+}
+
+// start starts the senders that are not running yet.
+func (g *senderGroup) start(ctx context.Context) {
+	for _, s := range g.senders {
+		if g.stops[s] == nil {
+			ctx, cancel := context.WithCancel(ctx)
+			var wg sync.WaitGroup
+			wg.Go(func() { s.run(ctx) })
+			g.stops[s] = func() { cancel(); wg.Wait() }
+		}
+	}
+}
+
+func (g *senderGroup) stop() {
+	for _, stop := range g.stops {
+		stop()
+	}
+}
+
+// update replaces the senders if the receivers have changed, and reports whether they have. The caller must then call
+// start. No alarm is lost:
+//
+//   - An unchanged receiver keeps its sender.
+//   - A receiver with new credentials keeps its queue.
+//   - A new receiver gets the active alarms, and whatever was still queued for the removed receivers.
+func (g *senderGroup) update(active func() []Notice, delivered func()) bool {
+	list := g.alarms.receivers.Load()
+	if list == g.configured {
+		return false
+	}
+	wanted := g.alarms.sendersOf(*list)
+	queued := map[string][]Notice{} // by the key of each stopped sender
+	var orphans []Notice
+	for _, old := range g.senders {
+		i := slices.IndexFunc(wanted, func(s *sender) bool { return s.key() == old.key() })
+		if i >= 0 && wanted[i].destination == old.destination {
+			wanted[i] = old
+			continue
+		}
+		g.stops[old]()
+		delete(g.stops, old)
+		old.outcome(nil) // Its failures no longer matter.
+		waiting := old.queue.waiting()
+		if i >= 0 {
+			queued[old.key()] = waiting
+		} else if len(waiting) > len(orphans) { // All queues get the same notices, so the longest contains the others.
+			orphans = waiting
+		}
+	}
+	for _, s := range wanted {
+		if g.stops[s] != nil {
+			continue
+		}
+		s.lasting, s.delivered = active, delivered
+		notices, known := queued[s.key()]
+		if !known {
+			notices = slices.DeleteFunc(active(), func(n Notice) bool { return slices.ContainsFunc(orphans, n.same) })
+			notices = append(notices, orphans...)
+		}
+		for _, n := range notices {
+			s.add(n)
+		}
+	}
+	g.configured, g.senders = list, wanted
+	return true
+}
+
+// testTimeout is how long a receiver may take to accept a test.
+const testTimeout = 5 * time.Second
+
+// describe sanitizes an error for display, because it may quote the receiver's response. It returns "" for nil.
+func describe(err error) string {
+	if err == nil {
+		return ""
+	}
+	return safetext.Line(err.Error(), 300)
+}
+
+// label names the receiver for operators. It leaves out the parts of the URL that may be secret.
+func (s destination) label() string {
+	if s.allRecipients != s.To && s.allRecipients != "" {
+		return s.Name() + " to " + firstAddress(s.To)
+	}
+	return s.Name()
+}
+
+// audience describes whom the receiver notifies. It omits the server, because hosts may use different relays.
+func (s destination) audience() string {
+	if s.Type == "mail" {
+		return "mail to " + firstAddress(s.To)
+	}
+	return s.Type
+}
+
+// Receivers lists the receivers in this node's configuration, and whether the last delivery to each one failed.
+func (a *Alarms) Receivers() []apiv1.AlarmReceiver {
+	list := []apiv1.AlarmReceiver{}
+	for _, s := range a.senders() {
+		last, _ := a.failures.Load(s.key())
+		problem, _ := last.(string)
+		list = append(list, apiv1.AlarmReceiver{Name: s.label(), Audience: s.audience(), Problem: problem})
+	}
+	return list
+}
+
+// Test sends a harmless alarm from this node to all of its receivers in parallel, and reports which ones accepted it.
+func (a *Alarms) Test(ctx context.Context, cause string) []apiv1.AlarmTest {
+	n := Notice{Type: Test, Stage: Message, Time: time.Now().UTC(), Host: a.config.Node, Cause: cause}.identified()
+	senders := a.senders()
+	out := make([]apiv1.AlarmTest, len(senders))
+	var wg sync.WaitGroup
+	for i, s := range senders {
+		s.tryTimeout = testTimeout
+		wg.Go(func() {
+			err := s.try(ctx, n)
+			out[i] = apiv1.AlarmTest{Node: a.config.Node, Receiver: s.label(), Problem: describe(err)}
+			if ctx.Err() == nil {
+				s.outcome(err)
+			}
+		})
+	}
+	wg.Wait()
+	return out
 }
