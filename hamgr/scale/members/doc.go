@@ -8,10 +8,8 @@
 //
 //	members.go    the reconcile loop, which runs at most one goroutine per member
 //	duty.go       decides without side effects what to do for a member, and what to report to the managers
-//	reconcile.go  carries out those decisions
+//	reconcile.go  carries out those decisions, and checks that a started member responds before it receives flows
 //	switches.go   programs switches to send new flows directly to their member, and exchanges flows between hosts
-//	handover.go   the order of those steps when slots move
-//	ready.go      checks that a started member responds, before it receives flows
 //	measure.go    measures a member's flows and load
 //	standby.go    prepares the standby of a protected member, so that its flows are known before a failover
 //
