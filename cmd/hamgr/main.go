@@ -49,13 +49,3 @@ func (a *app) root() *cobra.Command {
 	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), member.SupportBundle(a.App), a.user(), a.state(), a.config(), a.release(), a.backup(), a.restore(), a.rollback(), a.chaos(), a.manual())
 	return c
 }
-
-// manual is for those who make packages.
-func (a *app) manual() *cobra.Command {
-	return &cobra.Command{
-		Use: "manual <directory>", Short: "Write the manual pages into a directory", Args: cobra.ExactArgs(1), Hidden: true, Example: "  hamgr manual /tmp/man",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return writeManPages(cmd.Root(), a.Version(), args[0])
-		},
-	}
-}

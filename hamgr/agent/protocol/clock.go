@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -55,7 +56,7 @@ func (c *Clock) Output(now time.Time) {
 		c.end = now.Add(time.Duration(float64(lacking) / c.Budget))
 	}
 	if c.end.After(c.due) {
-		c.end = later(now, c.due)
+		c.end = slices.MaxFunc([]time.Time{c.due, now}, time.Time.Compare)
 	}
 }
 
@@ -72,13 +73,6 @@ func (c *Clock) cost(pause time.Duration) time.Duration {
 	}
 	allowed := c.Budget + max(mostPaused-c.Budget, 0)*min(2*c.IdleShare, 1)
 	return time.Duration(float64(pause) * c.Budget / allowed)
-}
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }
 
 // savedAt is for how long the guest may stand still at a time.
