@@ -10,12 +10,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// This file decides, without side effects, what a host does for a member of a scale group.
-//
-// A group's members share the same IP addresses. One is visible to the network (ScaleGroup.Heard), and the others are
-// hidden. Flows are hashed into slots, each of which has an owner. A member's "old flows" are those in slots that it no
-// longer owns.
-
 // role is this host's relation to a member.
 type role string
 
@@ -25,7 +19,6 @@ const (
 	standby role = "standby" // this host is the guest's backup host
 )
 
-// roleOf returns a host's role for a member.
 func roleOf(host string, s core.State, m core.ScaleMember) role {
 	if s.MemberNode(m) == host {
 		return active
@@ -98,7 +91,6 @@ func dutyOf(g core.ScaleGroup, number int, running bool) duty {
 	return duty{apply: true, measure: true}
 }
 
-// measured is the result of measuring a running member.
 type measured struct {
 	drained     bool // it has had no old flows for several rounds
 	notHandling bool // it has dropped all the new flows that it has recently received
