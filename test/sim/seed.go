@@ -82,7 +82,7 @@ func (w *World) drains(p core.Protection) bool {
 }
 
 // checkSeed checks that a drain gives up a replica only after a seed, and that the host of that replica keeps it until the
-// guest has another one.
+// guest has another one. A guest with a pinned backup host has no host to seed.
 func (w *World) checkSeed(g *vm, was, is *core.Protection, now *state) {
 	if !w.schedule.Planned || was == nil || is == nil {
 		return
@@ -91,7 +91,7 @@ func (w *World) checkSeed(g *vm, was, is *core.Protection, now *state) {
 		g.seededIn = is.Generation
 		w.stats.Seeds++
 	}
-	drains := now.order.Kind == core.GoSolo && strings.HasSuffix(now.order.Cause, "is drained")
+	drains := now.order.Kind == core.GoSolo && strings.HasSuffix(now.order.Cause, "is drained") && was.Pinned == ""
 	if was.Phase == core.Protected && was.Disks && (drains || now.order.Kind == core.MoveTo) {
 		if g.seededIn != was.Generation {
 			w.harmed("harm", "%s gives up its replica on %s before its disks are seeded", is.Domain, was.Backup)

@@ -282,9 +282,11 @@ func (a *App) whyNotMoved(ctx context.Context, p core.Protection, otherwise stri
 	for _, e := range slices.Backward(events) {
 		if e.Kind == core.MoveFailed && e.Time.Equal(p.MoveFailedAt) {
 			return e.Cause
-		} else if e.Kind == core.MoveCancelled || e.Kind == core.SeedCancelled {
+		}
+		if e.Kind == core.MoveCancelled || e.Kind == core.SeedCancelled {
 			return "the move was cancelled: " + e.Cause
-		} else if e.Kind == core.Move || e.Kind == core.MoveTo || e.Kind == core.Seed {
+		}
+		if e.Kind == core.Move || e.Kind == core.MoveTo || e.Kind == core.Seed {
 			break
 		}
 	}
