@@ -90,7 +90,7 @@ func (f *diskFile) isBeside(other *diskFile) bool { return f.fileSystem() == oth
 // because that takes longer than the writes.
 //
 // Overwriting a block takes space too if the block is shared with a clone, or if the write goes to a staging overlay.
-// Once the writes might not all fit, only those are accepted that provably take none.
+// Once the writes might not all fit, only those are accepted whose blocks could be allocated beforehand.
 func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte, staged int, toOverlay, allocate bool) error {
 	v, err := first.capacity()
 	before := d.space.Load().available(v)
@@ -116,7 +116,8 @@ func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte
 		return err
 	}
 	v, err = first.capacity()
-	if after := d.space.Load().available(v); err == nil && after < before && (tight || after < 0) {
+	after := d.space.Load().available(v)
+	if short := after < 0 || tight && after < int64(staged); err == nil && after < before && short {
 		return errReserved(first)
 	}
 	return err

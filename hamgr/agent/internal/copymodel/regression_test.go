@@ -52,6 +52,18 @@ var regressions = map[string]plan{
 		{"bootStale", 0, 0, 0, fault{}},
 		{"sync", 0, 28, 33, fault{"flushError", 8, true, 16}},
 	}},
+	"the deletion of a failed primary copy is reported": {roomy, []int{1}, nil, []step{
+		{"resync", 0, 38, 55, fault{"full", 6, true, 7}},
+		{"failover", 0, 15, 15, fault{"flushError", 15, false, 38}},
+		{"resync", 0, 16, 38, fault{}},
+	}},
+	"a continued copy needs no space for the blocks that it has": {608, []int{2, 1, 2}, nil, []step{
+		{"sync", 1, 52, 46, fault{"kill", 9, true, 2}},
+		{"resync", 0, 4, 34, fault{"writeError", 17, true, 36}},
+		{"resync", 1, 63, 0, fault{"writeError", 43, false, 5}},
+		{"seed", 2, 9, 56, fault{"powerCut", 27, true, 59}},
+		{"resync", 1, 26, 60, fault{}},
+	}},
 	"a kill in a first sync leaves no directory": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{"kill", 6, false, 0}},
 	}},

@@ -203,6 +203,9 @@ func (h *Host) deleteUnbootable(on storage.FileSystem, claim storage.Priority, o
 				useless := c.Unfinished() || p.UUID == g.UUID && !protocol.Usable(c.State)
 				closed := c.Dir != open && (g == own || h.idle(g.Name))
 				if useless && closed && c.Info.Usage(on) > 0 && h.deleteCopy(h.ctx, c, c.UUID) {
+					if c.Role == core.RolePrimary && !slices.ContainsFunc(copies, diskstore.Copy.Bootable) {
+						h.reportStaleLost(g, "the failed disks that it has run from were deleted to make space")
+					}
 					return true
 				}
 			}
