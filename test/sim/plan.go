@@ -39,7 +39,10 @@ func (w *World) followsPlan() bool {
 		}
 	}
 	for _, plan := range w.plans {
-		if p := s.Protections[plan.Domain]; p.Primary != plan.To || p.Backup != plan.Backup || plan.Stays != "" {
+		if plan.Stays != "" {
+			plan.To = plan.From
+		}
+		if p := s.Protections[plan.Domain]; p.Primary != plan.To || p.Backup != plan.Backup {
 			w.harmed("harm", "%s runs on %s with its replica on %q, but the plan was %+v", p.Domain, p.Primary, p.Backup, plan)
 		}
 		w.stats.Plans++

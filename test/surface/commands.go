@@ -172,7 +172,7 @@ func prints(s *source, call *ast.CallExpr) bool {
 		return false
 	}
 	m, ok := call.Fun.(*ast.SelectorExpr)
-	if ok && (m.Sel.Name == "finish" || m.Sel.Name == "Printf") { // These pass their argument to App.Print.
+	if ok && slices.Contains([]string{"finish", "Printf", "printJSON"}, m.Sel.Name) { // These methods of App encode their argument.
 		return true
 	}
 	return f.Params().Len() == 2 && f.Params().At(1).Type().String() == "func(io.Writer)" ||
