@@ -203,8 +203,8 @@ func RemoveEmpty(dir string) {
 
 // Move durably renames a directory. Files that hamgr did not create stay at their old paths.
 func Move(dir, to string) error {
-	if dir == to {
-		return nil
+	if dir == to { // An earlier process may have been killed right after its rename.
+		return durable.SyncDir(filepath.Dir(to))
 	}
 	c, err := readContents(dir)
 	if err != nil {

@@ -64,6 +64,11 @@ var regressions = map[string]plan{
 		{"seed", 2, 9, 56, fault{"powerCut", 27, true, 59}},
 		{"resync", 1, 26, 60, fault{}},
 	}},
+	"a stale replica is booted only from a durable path": {roomy, []int{1}, nil, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"bootStale", 0, 0, 0, fault{"kill", 16, false, 0}},
+		{"wait", 0, 0, 0, fault{"powerCut", 0, false, 0}},
+	}},
 	"a kill in a first sync leaves no directory": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{"kill", 6, false, 0}},
 	}},
@@ -84,7 +89,11 @@ func TestRegressions(t *testing.T) {
 	for name, p := range regressions {
 		t.Run(name, func(t *testing.T) {
 			p.steps = slices.Clone(p.steps)
-			for f := &p.steps[len(p.steps)-1].fault; f.after >= 0; f.after-- {
+			varied := len(p.steps) - 1
+			if p.steps[varied].action == "wait" { // It only shows what the previous step has left.
+				varied--
+			}
+			for f := &p.steps[varied].fault; f.after >= 0; f.after-- {
 				if err := m.run(t, p, slog.DiscardHandler); err != nil {
 					_ = m.run(t, p, slog.NewTextHandler(t.Output(), nil)) // This run is only for the log.
 					t.Fatalf("%v\n%v", err, p)

@@ -58,7 +58,7 @@ func (h *Host) loadCopy(o core.Protection) (*replica, error) {
 		return nil, nil
 	}
 	dir, stale := h.node.Disks().CopyDir(guestOf(o), o.Generation-1), o.BootsSpare(h.node.Name)
-	if _, err := os.Lstat(dir); err != nil && stale {
+	if stale {
 		if err := h.moveStale(o, dir); err != nil {
 			return nil, err
 		}
@@ -83,6 +83,9 @@ func (h *Host) loadCopy(o core.Protection) (*replica, error) {
 
 // moveStale moves the newest bootable copy to the directory of the guest's previous generation.
 func (h *Host) moveStale(o core.Protection, to string) error {
+	if _, err := os.Lstat(to); err == nil {
+		return storage.Move(to, to) // This makes an earlier move durable.
+	}
 	dirs := h.dirsOf(o.UUID)
 	dirs.Lock()
 	defer dirs.Unlock()
