@@ -37,6 +37,7 @@ type link struct {
 	states    []content     // after each write in that epoch
 	written   int64         // bytes that the guest has written since the link's last commit, rounded up to pages
 	silent    time.Duration // since the last step of a seed
+	listed    bool          // its complete copy was listed before this step
 	disturbed bool          // a fault has happened since it was opened
 }
 

@@ -32,7 +32,7 @@ func (l *link) need(p place) int64 {
 		return 0
 	case !used:
 		return overhead
-	case l.purpose == protecting:
+	case l.purpose == protecting && l.listed:
 		return l.written + overhead
 	}
 	return bytes + l.written + overhead

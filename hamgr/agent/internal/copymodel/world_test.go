@@ -141,6 +141,9 @@ func (w *world) take(s step) {
 	for _, g := range w.guests {
 		p := w.managers.of(g)
 		g.lastLink, g.wasSyncing = g.link, g.has(syncing, seeding)
+		if g.has(protecting) {
+			g.link.listed = true
+		}
 		g.redundant = p.Primary == here || p.Phase == core.Protected && p.Backup != here
 	}
 	w.sleep(time.Millisecond)
