@@ -1,0 +1,99 @@
+package diskstore
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestRestored(t *testing.T) {
+	primary := files{"replica.promoted": mark}
+	for name, c := range map[string]struct {
+		files        files
+		ended        core.Ended
+		disksSince   uint64
+		found, fails bool
+	}{
+		"no copy":                  {},
+		"a primary copy":           {files: primary, found: true},
+		"a replica":                {files: files{"replica": mark}},
+		"older than the disks":     {files: primary, disksSince: 6},
+		"of an ended protection":   {files: primary, ended: core.Ended{UUID: "u", Generation: 5}},
+		"after that protection":    {files: primary, ended: core.Ended{UUID: "u", Generation: 4}, found: true},
+		"another guest has ended":  {files: primary, ended: core.Ended{UUID: "v", Generation: 5}, found: true},
+		"its directory is unknown": {files: files{}, fails: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, state := Store{Host: "h2", Dir: t.TempDir()}, protectedOn("h2", "h1", 9)
+			p := state.Protections["g1"]
+			p.DisksSince, state.Ended = c.disksSince, map[string]core.Ended{"g1": c.ended}
+			if c.files != nil {
+				s.put(t, 5, c.files)
+			}
+			if c.fails {
+				check.Must(t, os.Mkdir(s.CopyDir(guest, 5)+"/made-by-hamgr", 0o700))
+			}
+			if dir, err := s.Restored(p, state); (dir != "") != c.found || (err != nil) != c.fails {
+				t.Errorf("got %q and %v", dir, err)
+			}
+		})
+	}
+}
+
+func TestNewestBootablePrefersTheCurrentTimeline(t *testing.T) {
+	s := Store{Host: "h2", Dir: t.TempDir()}
+	s.put(t, 3, files{"replica": mark, "hello": hello})
+	template := s.list(t, protectedOn("h1", "h3", 9))[0]
+	at := func(dir string, generation uint64, diverged bool) Copy {
+		c := template
+		c.Dir, c.Position.Generation, c.Diverged = dir, generation, diverged
+		return c
+	}
+	for _, copies := range [][]Copy{
+		{at("best", 3, true)},
+		{at("a", 3, false), at("best", 4, false)},
+		{at("best", 4, false), at("a", 3, false)},
+		{at("best", 3, false), at("a", 4, true)},
+		{at("a", 4, true), at("best", 3, false)},
+		{at("a", 4, true), at("best", 3, true)},
+	} {
+		if got, err := NewestBootable(copies); got.Dir != "best" {
+			t.Errorf("got %q and %v from %+v", got.Dir, err, copies)
+		}
+	}
+	if _, err := NewestBootable(nil); !errors.Is(err, ErrNoCopy) {
+		t.Errorf("got %v without copies, want ErrNoCopy", err)
+	}
+}
+
+func TestForeignCopiesAreListedFirst(t *testing.T) {
+	s := Store{Host: "h2", Dir: t.TempDir(), Cluster: "new"}
+	s.put(t, 3, files{"replica": mark})
+	check.Must(t, errors.Join(storage.SetCluster(s.put(t, 7, files{"replica": mark}), "old"), os.Mkdir(s.CopyDir(guest, 8), 0o700)))
+	if got := s.list(t, protectedOn("h1", "h3", 9)); len(got) != 2 || got[0].DirGeneration != 7 || got[1].DirGeneration != 3 {
+		t.Errorf("got %+v, want the generations 7 and 3", got)
+	}
+	if highest, err := s.HighestGeneration(); highest < 7 {
+		t.Errorf("got the highest generation %d (%v), want at least 7", highest, err)
+	}
+}
+
+func TestRemoveEmpty(t *testing.T) {
+	s := Store{Host: "h2", Dir: t.TempDir()}
+	kept := s.put(t, 3, files{"replica": mark})
+	for _, dir := range []string{kept, s.CopyDir(guest, 4)} {
+		check.Must(t, os.MkdirAll(filepath.Join(dir, TrialDir), 0o700))
+	}
+	if s.RemoveEmpty(guest); isGone(filepath.Join(kept, TrialDir)) || !isGone(s.CopyDir(guest, 4)) {
+		t.Error("want only the directory without a copy removed")
+	}
+	check.Must(t, os.RemoveAll(kept))
+	if s.RemoveEmpty(guest); !isGone(s.GuestDir(guest)) {
+		t.Error("the guest's empty directory is left")
+	}
+}
