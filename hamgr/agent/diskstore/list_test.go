@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -95,5 +96,30 @@ func TestRemoveEmpty(t *testing.T) {
 	check.Must(t, os.RemoveAll(kept))
 	if s.RemoveEmpty(guest); !isGone(s.GuestDir(guest)) {
 		t.Error("the guest's empty directory is left")
+	}
+}
+
+func TestUnreadableDirectoryIsNotEmpty(t *testing.T) {
+	s, state := Store{Host: "h2", Dir: t.TempDir()}, protectedOn("h2", "h1", 9)
+	dir := s.CopyDir(guest, 5)
+	check.Must(t, errors.Join(os.MkdirAll(filepath.Join(dir, TrialDir), 0o700), os.Mkdir(dir+"/made-by-hamgr", 0o700)))
+	if got := s.list(t, state); len(got) != 1 || got[0].State != core.CopyUnknown {
+		t.Errorf("got %+v, want an unknown copy", got)
+	}
+	if s.RemoveEmpty(guest); isGone(filepath.Join(dir, TrialDir)) {
+		t.Error("a part of the unreadable directory was removed")
+	}
+}
+
+func TestPromotionInMemoryPreventsADeletion(t *testing.T) {
+	s, state := Store{Host: "h3", Dir: t.TempDir(), RunDir: t.TempDir()}, protectedOn("h1", "h2", 9)
+	s.put(t, 5, files{"replica": mark, "hello": hello})
+	_, err := s.Delete(s.list(t, state)[0], Deletion{
+		State: func() core.State { return state },
+		InUse: func([]string) (bool, error) { return false, s.PromotionOf("a").Store(true) },
+		Lock:  new(sync.Mutex),
+	})
+	if !errors.Is(err, ErrNeeded) {
+		t.Errorf("got %v, want ErrNeeded", err)
 	}
 }
