@@ -122,6 +122,7 @@ type guest struct {
 
 	offered    map[uint64][]wire.Disk // in the HELLO of each generation
 	order      *listedCopy            // the copy that the guest is to be booted from in this step, or nil
+	bootsStale bool                   // that order is for a stale replica
 	redundant  bool                   // the guest has had two newer copies in this step, or has run on that host
 	lastLink   *link                  // the latest link in this step, even if it has ended
 	wasSyncing bool                   // when this step began

@@ -249,7 +249,7 @@ func (w *world) orderBoot(g *guest, c core.Command) bool {
 	if !found { // An open replica can be booted even if its metadata is damaged.
 		from.Info.Commit = wire.Moment{Session: g.session, Epoch: g.acknowledged(g.session)}
 	}
-	g.order, g.redundant = &from, true
+	g.order, g.bootsStale, g.redundant = &from, c.Kind == core.BootSpare, true
 	return true
 }
 
