@@ -42,6 +42,9 @@ func (l *link) need(p place) int64 {
 // and what other links with the same or a better claim have or need.
 func (w *world) available(l *link, at place) int64 {
 	space := w.capacity - w.capacity/20
+	if l.purpose == seeding { // A seed leaves as much again for the replicas' next checkpoints.
+		space -= w.capacity / 20
+	}
 	for _, g := range w.guests {
 		other := g.lastLink
 		rival := other != nil && other != l && other.purpose >= l.purpose
@@ -118,7 +121,8 @@ func (w *world) checkLoss(g *guest, now listing) {
 // checkReuse checks that a link does not start from nothing if an earlier one has left most of the same disks.
 func (w *world) checkReuse(l *link) {
 	g := l.guest
-	dropped := g.wasSyncing && (w.capacity < roomy<<10 || w.poolFull) // An unfinished copy is not kept on a file system that is almost full.
+	// An unfinished copy is not kept on a file system that is almost full.
+	dropped := g.wasSyncing && (w.capacity < roomy<<10 || w.full || w.poolFull)
 	if reused := l.accepted.Since != nil || l.accepted.Older; reused || dropped || w.fault.kind != "" || w.harmed {
 		return
 	}
