@@ -87,7 +87,9 @@ func run(ctx context.Context, o options) error {
 		return err
 	}
 	defer c.close()
-	if err := c.setUp(ctx); err != nil {
+	// A first step that starts a new timeline needs to know which copies it abandons.
+	listCopies := func() error { return c.eventually(ctx, func() error { return c.eachGuest(ctx, c.checkCopies) }) }
+	if err := inOrder(func() error { return c.setUp(ctx) }, listCopies); err != nil {
 		return fmt.Errorf("set up the cluster: %w", err)
 	}
 	var done []string

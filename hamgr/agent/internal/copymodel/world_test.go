@@ -130,6 +130,7 @@ func (w *world) start(p plan) {
 func (w *world) close() error {
 	w.disk.Kill()
 	w.stopDaemon()
+	time.Sleep(reportTime) // A paused merge ends when it next wakes up.
 	return errors.Join(w.disk.Reset(), w.scratch.Clear())
 }
 
