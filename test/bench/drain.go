@@ -181,6 +181,9 @@ func expose(ctx context.Context, bed *testbed.Bed, args ...string) (map[string]e
 	if text, err := bed.Tell(ctx, "h1", args...); err != nil {
 		return nil, fmt.Errorf("%s: %w: %s", args, err, text)
 	}
+	if err := awaitReplicas(ctx, bed); err != nil { // A move does not wait for the next replica.
+		return nil, err
+	}
 	all, err := bed.Events(ctx, "h1")
 	if err != nil {
 		return nil, err
@@ -201,12 +204,17 @@ func expose(ctx context.Context, bed *testbed.Bed, args ...string) (map[string]e
 	return exposed, nil
 }
 
-// dryRun returns the plan of a drain or a move, once the hosts have reported enough for an estimate.
-func dryRun(ctx context.Context, bed *testbed.Bed, args []string) ([]core.GuestPlan, error) {
-	_, err := bed.WaitStatus(ctx, "h1", time.Minute, "the size of each replica", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+// awaitReplicas waits until all guests are protected, and their hosts have reported enough for an estimate.
+func awaitReplicas(ctx context.Context, bed *testbed.Bed) error {
+	_, err := bed.WaitStatus(ctx, "h1", 5*time.Minute, "the size of each replica", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		return !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Phase != core.Protected || p.SyncTime(true) == 0 })
 	})
-	if err != nil {
+	return err
+}
+
+// dryRun returns the plan of a drain or a move.
+func dryRun(ctx context.Context, bed *testbed.Bed, args []string) ([]core.GuestPlan, error) {
+	if err := awaitReplicas(ctx, bed); err != nil {
 		return nil, err
 	}
 	text, err := bed.Hamgr(ctx, "h1", slices.Concat(args, []string{"--dry-run", "-o", "json"})...)
