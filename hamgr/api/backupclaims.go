@@ -84,9 +84,10 @@ func backupTurn(last core.BackupClaim, q apiv1.BackupClaimRequest, replica strin
 	own := last.Node == q.Node && last.Run.Equal(q.Run)
 	attempted := last.Dir == q.Dir && !last.Run.Before(q.Since) && last.Run.Sub(now) < maxClockSkew // in this period
 	repeats := q.Repeat && last.Node == q.Node
+	writtenElsewhere := last.Done && last.Dir == q.Dir && last.Node != q.Node
 	headStart, first := replicaHeadStart, replica+" has its replica"
 	switch {
-	case !attempted && q.LacksNewest && last.Done && last.Dir == q.Dir && last.Node != q.Node: // Keep the backups on one host.
+	case !attempted && q.LacksNewest && writtenElsewhere: // Keep the backups on one host.
 		headStart, first = knownTimerHeadStart, last.Node+" has its earlier backups"
 	case attempted || replica == "" || replica == q.Node:
 		headStart = 0

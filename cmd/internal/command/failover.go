@@ -55,7 +55,8 @@ guest is without a replica only while its memory is copied. Until the handover, 
 	move := c.RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		p, err := a.checkMove(cmd.Context(), args, &q)
-		if err == nil && (cancel || q.To == p.Primary && p.Destination != "" && !dryRun) {
+		withdraws := q.To == p.Primary && p.Destination != "" && !dryRun
+		if err == nil && (cancel || withdraws) {
 			if p, err = a.Client().CancelMove(cmd.Context(), p.Domain); err == nil {
 				return a.Printf(p, "The move was cancelled, and %s stays on %s.\n", p.Domain, p.Primary)
 			}
