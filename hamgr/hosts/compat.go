@@ -55,7 +55,10 @@ type Network interface {
 }
 
 // apiClient is the part of *client.Client that Over uses. This package must not import package client.
-type apiClient interface{ hostcall.Client }
+type apiClient interface {
+	hostcall.Client
+	Domain(ctx context.Context, name string, index uint64) (apiv1.DomainInfo, error)
+}
 
 // Over returns a Host that sends its requests to another node through c, which is a *client.Client. Verify fails.
 //
