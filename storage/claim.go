@@ -117,7 +117,8 @@ func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte
 	}
 	v, err = first.capacity()
 	after := d.space.Load().available(v)
-	if short := after < 0 || tight && after < int64(staged); err == nil && after < before && short {
+	short := after < 0 || tight && after < int64(staged)
+	if err == nil && after < before && short {
 		return errReserved(first)
 	}
 	return err

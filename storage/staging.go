@@ -53,6 +53,10 @@ func (d *Disks) KeepOlder(gone func()) error {
 	deadline := time.Now().Add(mergeLimit)
 	for d.mergeBatch() && time.Now().Before(deadline) {
 	}
+	return d.withSpace(func() error { return d.createStaging(gone) })
+}
+
+func (d *Disks) createStaging(gone func()) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.broken != nil || d.noted.Partial { // A partial copy cannot be booted, so there is nothing to keep.
@@ -68,7 +72,14 @@ func (d *Disks) KeepOlder(gone func()) error {
 		return fmt.Errorf("storage: the size of disk %s is not a multiple of %d bytes", d.disks[i].Target, sector)
 	}
 	return d.beginStaging(&staging{gone: gone, base: new(d.noted)}, func(path string, disk wire.Disk) (*diskFile, error) {
-		return newDiskFile(path, poolOf(strings.TrimSuffix(path, stagingSuffix)), disk)
+		f, err := newDiskFile(path, poolOf(strings.TrimSuffix(path, stagingSuffix)), disk)
+		if err != nil {
+			return nil, err
+		}
+		if v, err := f.capacity(); err == nil && v.room() < 0 { // The merge, and so a failover, depends on the reserve.
+			return nil, errors.Join(errReserved(f), f.Close())
+		}
+		return f, nil
 	})
 }
 
