@@ -197,15 +197,6 @@ func (w *world) finishFailover(g *guest) {
 // adopt continues the model of a guest with the disks that it was booted from.
 func (w *world) adopt(g *guest, from *listedCopy) {
 	g.dir = w.bootedFrom(g)
-	if g.bootsStale && w.struck && w.fault.destroysData() { // If a stale replica fails now, the host falls back to an older one, and says so.
-		now := w.list()[g]
-		i := slices.IndexFunc(now, func(c listedCopy) bool { return c.Dir == g.dir })
-		for _, c := range w.before[g] {
-			if i >= 0 && c.Bootable() && c.Info.Commit.Session == now[i].Info.Commit.Session {
-				from = &c
-			}
-		}
-	}
 	commits := g.commits[from.Info.Commit.Session]
 	got, err := readImages(g.dir, commits[0].result().targets())
 	must(err)

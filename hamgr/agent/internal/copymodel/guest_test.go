@@ -120,13 +120,13 @@ type guest struct {
 	left     content           // in dir
 	detached map[string][]byte // the images that were detached there, by path
 
-	offered    map[uint64][]wire.Disk // in the HELLO of each generation
-	order      *listedCopy            // the copy that the guest is to be booted from in this step, or nil
-	bootsStale bool                   // that order is for a stale replica
-	redundant  bool                   // the guest has had two newer copies in this step, or has run on that host
-	lastLink   *link                  // the latest link in this step, even if it has ended
-	wasSyncing bool                   // when this step began
-	damaged    bool                   // a file of one of its copies was deleted or replaced
+	offered map[uint64][]wire.Disk // in the HELLO of each generation
+	order   *listedCopy            // the copy that the guest is to be booted from in this step, or nil
+
+	redundant  bool  // the guest has had two newer copies in this step, or has run on that host
+	lastLink   *link // the latest link in this step, even if it has ended
+	wasSyncing bool  // when this step began
+	damaged    bool  // a file of one of its copies was deleted or replaced
 
 	snapshot   string // the ID of an open snapshot, or empty
 	snapshotOf content

@@ -249,7 +249,13 @@ func (w *world) orderBoot(g *guest, c core.Command) bool {
 	if !found { // An open replica can be booted even if its metadata is damaged.
 		from.Info.Commit = wire.Moment{Session: g.session, Epoch: g.acknowledged(g.session)}
 	}
-	g.order, g.bootsStale, g.redundant = &from, c.Kind == core.BootSpare, true
+	offer := w.managers.of(g).Spare
+	for _, older := range w.before[g] { // If the newest copy has just failed, the host has offered another one.
+		if c.Kind == core.BootSpare && older.Bootable() && older.Info.Until.Equal(offer.Of) {
+			from = older
+		}
+	}
+	g.order, g.redundant = &from, true
 	return true
 }
 

@@ -81,7 +81,8 @@ func (h *Host) loadCopy(o core.Protection) (*replica, error) {
 	return r, nil
 }
 
-// moveStale moves the newest bootable copy to the directory of the guest's previous generation.
+// moveStale moves the copy that the cluster counts on to the directory of the guest's previous generation. If only a
+// worse one is left, it withdraws the offer, and offerStale makes a new one for the operator to accept.
 func (h *Host) moveStale(o core.Protection, to string) error {
 	if _, err := os.Lstat(to); err == nil {
 		return storage.Move(to, to) // This makes an earlier move durable.
@@ -90,12 +91,23 @@ func (h *Host) moveStale(o core.Protection, to string) error {
 	dirs.Lock()
 	defer dirs.Unlock()
 	h.endSnapshotsOf(o.Domain)
-	c, err := h.newestBootable(o)
-	if err != nil || o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) { // A primary copy is started from its definition.
-		return err
+	copies, listErr := h.copiesOf(guestOf(o))
+	c, err := diskstore.NewestBootable(copies)
+	if err := cmp.Or(listErr, err); err != nil || o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) {
+		return err // A primary copy is started from its definition.
+	}
+	newerFailed := slices.ContainsFunc(copies, func(newer diskstore.Copy) bool {
+		return newer.State == core.CopyFailed && newer.DirGeneration > c.DirGeneration
+	})
+	unclean := c.State == core.CopyUnclean && h.node.Cluster.State().Level() >= core.Since["Spare.unclean"]
+	if unclean && !o.Spare.Unclean || newerFailed && c.Info.Until.Before(o.Spare.Of) {
+		h.reportStaleLost(guestOf(o), errWorseCopy.Error())
+		return errWorseCopy
 	}
 	return storage.Move(c.Dir, to)
 }
+
+var errWorseCopy = errors.New("the only copy that is left is older than expected, or is not crash-consistent")
 
 // replacesPrimaryCopy reports whether c is a replica that was made from the disks that the guest ran from on this host.
 func replacesPrimaryCopy(c diskstore.Copy, ran core.Spare) bool {

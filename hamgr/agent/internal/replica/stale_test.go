@@ -200,3 +200,27 @@ func TestStaleReplicaHasTheLatestFirmwareState(t *testing.T) {
 		t.Errorf("got %q, want the state that the primary has sent", got)
 	}
 }
+
+func TestOlderCopyIsBootedOnlyIfItWasOffered(t *testing.T) {
+	h := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, &managers{}), nil)
+	var newest *replica
+	for i, letter := range []string{"a", "b"} {
+		newest = session(t, h, uint64(1+2*i), letter)
+		newest.disks.Expect(1, 1)
+		must(t, errors.Join(newest.disks.Commit(1), newest.disks.Close()))
+	}
+	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}, Owner: core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 6}}
+	p.Spare = h.findStale(t.Context(), core.State{}, p)
+	must(t, os.Remove(newest.disks.Path(0)))
+	if _, err := h.loadCopy(p); !errors.Is(err, errWorseCopy) {
+		t.Fatalf("got %v after the offered copy was damaged, want %v", err, errWorseCopy)
+	}
+
+	p.Spare = h.findStale(t.Context(), core.State{}, p)
+	r, err := h.loadCopy(p)
+	must(t, err)
+	defer r.disks.Close()
+	if r.hello.Session != "a" {
+		t.Errorf("got the copy of session %q after a new offer, want that of a", r.hello.Session)
+	}
+}
