@@ -73,6 +73,9 @@ func NewCandidates(h Hosts) *Candidates {
 func (c *Candidates) Ask(ctx context.Context, s core.State, p core.Protection, nodes []string) {
 	needs, unknown := c.hosts.Needs(ctx, s, p)
 	var wg sync.WaitGroup
+	if len(p.Pools) > 0 && p.Phase == core.Protected { // After a planned move, the guest's present host is a candidate too.
+		wg.Go(func() { c.refreshPools(s.Nodes[p.Primary]) })
+	}
 	for _, name := range nodes {
 		wg.Go(func() {
 			if len(p.Pools) > 0 {
