@@ -153,6 +153,8 @@ func (w *world) awaitReports() listing {
 	}
 }
 
+func (c listedCopy) hasNoMark() bool { return c.Role == core.RolePrimary && c.Info.Commit.Session == "" }
+
 func (w *world) isMisinformed(g *guest, now listing) bool {
 	c, found := now.bootable(g)
 	switch spare := w.managers.of(g).Spare; {
@@ -160,6 +162,8 @@ func (w *world) isMisinformed(g *guest, now listing) bool {
 		return false // The host lists the problem, and must not assume that the copy is lost.
 	case w.managers.countsOnReplica(g):
 		return !found || c.Info.Commit.Session != g.session
+	case spare.Ran && g.damaged && slices.ContainsFunc(now[g], listedCopy.hasNoMark):
+		return false // Such images cannot be told from those that the guest has run from.
 	case spare.Node == here:
 		return !found && (!spare.Ran || !g.hasLeftImages())
 	}
