@@ -6,6 +6,7 @@ import "time"
 // have been read before numbered.
 type counters struct {
 	numbered uint64 // packets that the filter has seen; each enters the tap's queue, or is held
+	skipped  uint64 // of numbered: not copied
 	held     uint64 // nearly the newest of them, which are held by a pause
 	large    uint64 // of numbered: larger than the network takes (GSO)
 	read     uint64 // packets read from the queue: the tap's tx_packets (drivers/net/tun.c, tun_do_read)
@@ -37,13 +38,15 @@ type account struct {
 	points     []point   // not taken yet, oldest first
 	queued     uint64    // the packets up to this number have entered the queue, or are about to
 	taken      uint64
+	takenCopy  uint64 // taken, without the packets that were not copied
 	large      uint64 // counters.large at the last update
 }
 
 // point is a moment at which the packets up to a number had entered the queue, or been dropped.
 type point struct {
 	number  uint64
-	entered int64 // packets that had entered the queue, at most
+	skipped uint64 // at least those up to number that were not copied
+	entered int64  // packets that had entered the queue, at most
 	at      time.Time
 }
 
@@ -69,7 +72,7 @@ func (a *account) update(now time.Time, c counters) uint64 {
 			a.points = a.points[:i]
 		}
 	}
-	a.points = append(a.points, point{a.queued, entered, now})
+	a.points = append(a.points, point{a.queued, c.skipped, entered, now})
 	for len(a.points) > 0 {
 		p := a.points[0]
 		if p.at.Equal(now) && now.Before(a.largeUntil) {
@@ -80,6 +83,7 @@ func (a *account) update(now time.Time, c counters) uint64 {
 			break
 		}
 		a.skew -= max(late, 0)
+		a.takenCopy = max(a.takenCopy, p.number-min(p.number, p.skipped))
 		a.taken, a.points = max(a.taken, p.number), a.points[1:]
 	}
 	return a.taken

@@ -61,6 +61,8 @@
 //
 // # What is not promised
 //
+// Large TCP segments are not copied if the caller asks for that; see Mirror.OmitBulk.
+//
 // An answer over UDP is lost if the guest took longer than an epoch for it, and the host dies after the
 // commit and before the release. Over TCP the guest sends it again.
 //

@@ -148,6 +148,20 @@ func (m *Mirror) Start() error {
 	return nil
 }
 
+// OmitBulk sets whether TCP segments of 8 KiB or more are left out of the copies. Copying them limits the speed of an
+// upload. While the guest's acknowledgements wait for a commit, their sender repeats them after a failover.
+func (m *Mirror) OmitBulk(omit bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var value uint64
+	if omit {
+		value = 1
+	}
+	for _, s := range m.sources {
+		s.memory.Get().omitBulk.Store(value)
+	}
+}
+
 // KeepTaps keeps the taps until Close, even if the guest's process dies: what comes for the guest is
 // copied until then, and not dropped. After an error this is not so for some taps; everything else
 // works. It has no effect with Open vSwitch: there libvirt removes the tap's port.

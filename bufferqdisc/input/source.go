@@ -56,13 +56,14 @@ type copier struct {
 type shared struct {
 	// Written by the programs.
 	numbered atomic.Uint64 // packets that were copied; the last one's number
-	skipped  atomic.Uint64 // packets before copying began; they have no number
+	skipped  atomic.Uint64 // packets that were not to be copied; they have no number
 	failed   atomic.Uint64 // packets that could not be copied
 	large    atomic.Uint64 // large (GSO) ones of numbered and skipped
 	held     atomic.Uint64 // packets that were redirected to the hold TAP, or will be in a moment
 	// Written by this process.
 	pauseUntil atomic.Uint64 // until then packets are held, see bpf.Deadline
 	copying    atomic.Uint64 // 1: packets are copied; 0: skipped
+	omitBulk   atomic.Uint64 // 1: see Mirror.OmitBulk
 }
 
 // load has packets copied to a tunnel device and on to the backup. During a pause they are redirected to the hold TAP.
@@ -122,7 +123,9 @@ func (s *source) updateAccount(h *rtnl.Handle) error {
 	}
 	c.held = s.held()
 	m := s.memory.Get()
-	c.numbered = m.numbered.Load() + m.skipped.Load()
+	numbered := m.numbered.Load() // A skipped packet that precedes the last numbered one must be counted.
+	c.skipped = m.skipped.Load()
+	c.numbered = numbered + c.skipped
 	c.large = m.large.Load()
 	if s.account == nil {
 		s.account = newAccount(c, s.several)
@@ -137,7 +140,7 @@ func (s *source) taken() uint64 {
 	if s.account == nil {
 		return 0
 	}
-	return s.account.taken - min(s.account.taken, s.memory.Get().skipped.Load())
+	return s.account.takenCopy
 }
 
 // held is how many packets are held now.

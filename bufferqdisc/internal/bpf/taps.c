@@ -4,6 +4,8 @@
 
 #include <stddef.h>
 #include <linux/bpf.h>
+#include <linux/if_ether.h>
+#include <linux/in.h>
 #include <linux/pkt_cls.h>
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
@@ -44,7 +46,7 @@ SHARED(relay);
 
 struct input {
 	__u64 numbered, skipped, failed, large, held;
-	__u64 pause_until, copying; // the process writes these
+	__u64 pause_until, copying, omit_bulk; // the process writes these
 };
 SHARED(input);
 
@@ -92,8 +94,24 @@ SEC("tc") int relay_release(struct __sk_buff *skb)
 	return bpf_redirect(config.target, BPF_F_INGRESS);
 }
 
+// BULK is the size from which a TCP segment counts as part of a bulk transfer, in bytes.
+#define BULK 8192
+
+static __always_inline int is_bulk(struct __sk_buff *skb)
+{
+	__u8 protocol = 0;
+
+	if (!skb->gso_size || skb->len < BULK)
+		return 0;
+	if (skb->protocol == bpf_htons(ETH_P_IP))
+		bpf_skb_load_bytes(skb, ETH_HLEN + 9, &protocol, 1);
+	else if (skb->protocol == bpf_htons(ETH_P_IPV6))
+		bpf_skb_load_bytes(skb, ETH_HLEN + 6, &protocol, 1);
+	return protocol == IPPROTO_TCP;
+}
+
 // input_copy is for the egress of the guest's tap. It clones each packet to the tunnel device, and the packet goes on to the guest.
-// Before copying begins, or where nothing is copied, it only counts the packet. During a pause it redirects the packet to the hold TAP,
+// It only counts a packet that is not to be copied. During a pause it redirects the packet to the hold TAP,
 // and counts it before. When that device is gone, and with it the process that would send the packet on, the packet passes, so that no
 // guest loses its network (I6).
 //
@@ -105,7 +123,7 @@ SEC("tc") int input_copy(struct __sk_buff *skb)
 
 	if (skb->mark == config.mark)
 		return PASS;
-	if (!input.copying) {
+	if (!input.copying || input.omit_bulk && is_bulk(skb)) {
 		ADD(input.skipped, 1);
 		if (skb->gso_size)
 			ADD(input.large, 1);

@@ -191,6 +191,7 @@ func (i *inputCopies) committed(e *protocol.Epoch) error {
 	if !i.copies {
 		return nil
 	}
+	i.mirror.OmitBulk(e.Order.Mode == core.Buffer && !e.Order.Moving)
 	copied := i.mirror.Stats()
 	i.answer = e.Answer
 	i.loss.observe(time.Now(), copied.Copied+copied.Failed, copied.Failed+i.answer.Missing+i.answer.Dropped)
