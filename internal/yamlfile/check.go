@@ -15,6 +15,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/hamgr/hamgr/internal/days"
 	"github.com/hamgr/hamgr/internal/typo"
 )
 
@@ -160,10 +161,10 @@ func (c *checker) checkScalar(n *yaml.Node, t reflect.Type, key string) {
 	text, zero := strings.TrimSpace(n.Value), reflect.Zero(t)
 	switch {
 	case t == reflect.TypeFor[time.Duration]():
-		if _, err := time.ParseDuration(text); err != nil {
+		if _, err := days.ParseDuration(text); err != nil {
 			c.problemf(n, "`%.40s` is not a time such as 30s or 12h", n.Value)
 		}
-		retag(n, "!!str", text)
+		retag(n, "!!str", days.Expand(text))
 	case t.Kind() == reflect.Bool:
 		value, known := booleans[strings.ToLower(text)]
 		if !known {

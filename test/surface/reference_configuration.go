@@ -18,7 +18,7 @@ type setting struct{ path, kind, standard, meaning string }
 // configurationIntro is the introduction of both the page and the man page.
 var configurationIntro = []string{
 	"hamgr reads its settings from `" + config.DefaultPath + "`. Every key is optional, and a host that has joined a " +
-		"cluster needs none. Unknown keys are errors. Write durations with a unit, as in `25ms` or `8s`. Values " +
+		"cluster needs none. Unknown keys are errors. Write durations with a unit, as in `25ms`, `8s` or `30d`. Values " +
 		"from a fixed list, such as log levels, can be in upper or lower case.",
 	"A dot in a name on this page stands for nesting, and `[]` for an item of a list.",
 	"Run `hamgr serve --check` to validate the file. Each key below says how a change is applied. For a reload, run " +

@@ -16,7 +16,7 @@ options:
 
 KINDS = {
     "number": ("a number", lambda v: not isinstance(v, bool) and re.fullmatch(r"[0-9]+", str(v))),
-    "time": ("a time such as 30s or 12h", lambda v: re.fullmatch(r"([0-9.]+(ns|us|µs|ms|s|m|h))+|0", str(v))),
+    "time": ("a time such as 30s or 12h", lambda v: re.fullmatch(r"(?=.)([0-9]{1,5}d)?([0-9.]+(ns|us|µs|ms|s|m|h))*|0", str(v))),
     "switch": ("true or false", lambda v: isinstance(v, bool) or str(v).lower() in ("true", "false")),
     "text": ("a string", lambda v: not isinstance(v, (dict, list))),
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/internal/days"
 )
 
 // App holds the state that the commands of a program share.
@@ -68,7 +69,7 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 		end = i
 	}
 	for i := end - 1; i > 0; i-- {
-		if _, err := parseDuration(args[i]); err == nil && args[i-1] == "--wait" {
+		if _, err := days.ParseDuration(args[i]); err == nil && args[i-1] == "--wait" {
 			args = slices.Concat(args[:i-1], []string{"--wait=" + args[i]}, args[i+1:])
 		}
 	}

@@ -1,33 +1,16 @@
 package command
 
 import (
-	"regexp"
-	"strconv"
-	"time"
-
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/hamgr/hamgr/internal/days"
 )
-
-var leadingDays = regexp.MustCompile(`^(\d{1,5})d(.*)$`)
-
-// withoutDays rewrites a duration such as 1d12h in the units that time.ParseDuration knows.
-func withoutDays(text string) string {
-	match := leadingDays.FindStringSubmatch(text)
-	if match == nil {
-		return text
-	}
-	days, _ := strconv.Atoi(match[1]) // The pattern allows only a few digits.
-	return strconv.Itoa(24*days) + "h" + match[2]
-}
-
-// parseDuration is time.ParseDuration with the additional unit d, for days.
-func parseDuration(text string) (time.Duration, error) { return time.ParseDuration(withoutDays(text)) }
 
 // durationWithDays is a duration flag that also accepts days.
 type durationWithDays struct{ pflag.Value }
 
-func (d durationWithDays) Set(text string) error { return d.Value.Set(withoutDays(text)) }
+func (d durationWithDays) Set(text string) error { return d.Value.Set(days.Expand(text)) }
 
 // acceptDays makes the duration flags of c and its subcommands accept days.
 func acceptDays(c *cobra.Command) {

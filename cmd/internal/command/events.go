@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/days"
 )
 
 const (
@@ -38,7 +39,7 @@ func (a *App) events() *cobra.Command {
 	var follow bool
 	var since string
 	c := &cobra.Command{
-		Use: "events [guest]", GroupID: "When something is wrong", Args: cobra.MaximumNArgs(1),
+		Use: "events [guest]", Args: cobra.MaximumNArgs(1),
 		Short: "Show the cluster's event log",
 		Long: `Show the cluster's event log: failovers, moves, configuration changes and problems, each with its cause.
 With a guest name, show only the events of that guest.`,
@@ -81,7 +82,7 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	if d, err := parseDuration(text); err == nil && d >= 0 {
+	if d, err := days.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
 	for _, layout := range []string{time.RFC3339, timeLayout, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
