@@ -164,6 +164,9 @@ func (c *cluster) status() apiv1.Status {
 		used[p.Primary] += p.Memory
 		used[p.Backup] += p.Memory
 		x := apiv1.Stats{Epochs: 900, PauseP50: 2.6, PauseP99: 8, OutputP50: 6 + float64(len(p.Domain)), OutputP99: 24, Stood: 4.3, Rate: 3 << 20, SyncPercent: 55, Session: true}
+		if p.Mode == core.ModeRestart { // It is never paused, and its output waits only for disk writes.
+			x.PauseP50, x.PauseP99, x.Stood, x.OutputP50 = 0, 0, 0, 0.4
+		}
 		status := apiv1.ProtectionStatus{Protection: p}
 		if !c.dead[p.Primary] && p.Phase != core.Lost {
 			status.Stats = &x

@@ -87,6 +87,7 @@ func seesCluster(_ *testing.T, open opener) {
 	x.untilText(".events", "web1 is protected, with its replica on h2.")
 	x.untilText(".rows li", "web1 protected")
 	x.untilText(".chart", "Added latency")
+	x.untilText(".chart .scale", "100 ms")
 	c.do(func() { c.dead["h1"] = true; c.settle() })
 	x.untilText("h1", "h1 is unreachable.")
 	x.click(`nav a[href="#events"]`)

@@ -25,6 +25,7 @@ const measures = [
     name: 'Replication traffic',
     unit: rate,
     least: 1 << 20,
+    step: 1 << 20,
     about: 'Network bandwidth used by checkpoints',
   },
 ];
@@ -62,7 +63,8 @@ function chart(m, history) {
       h('figcaption', null, h('span', {title: m.about}, m.name), h('b', null, 'no data')),
     );
   const most = Math.max(...there);
-  const top = nice(Math.max(most, m.least));
+  const step = m.step ?? 1;
+  const top = nice(Math.max(most, m.least) / step) * step;
   const moment = Date.parse(history.end) - (values.length - 1 - values.indexOf(most)) * history.step_s * 1000;
   const now = values.at(-1) ?? values.at(-2);
   const text = `peak ${m.unit(most)} at ${hourOf(moment)}`;
@@ -74,6 +76,11 @@ function chart(m, history) {
       null,
       h('span', {title: m.about}, m.name),
       h('b', null, now === null || now === undefined ? '–' : m.unit(now)),
+    ),
+    h(
+      'div',
+      {class: 'scale', 'aria-hidden': 'true'},
+      [m.unit(top), m.unit(top / 2), '0'].map((label) => h('span', null, label)),
     ),
     h(
       'svg',
