@@ -18,7 +18,7 @@ func main() {
 	a := &command.App{Release: release, Out: os.Stdout, ErrOut: os.Stderr}
 	root := a.Root()
 	root.AddCommand(member.Join(a, true), member.Witness(a), member.SupportBundle(a))
-	config := &cobra.Command{Use: "config", GroupID: "Hosts", Short: "Reload this node's configuration"}
+	config := &cobra.Command{Use: "config", Short: "Reload this node's configuration"}
 	root.AddCommand(command.Group(config, member.Reload(a)))
 	a.Main(root)
 }

@@ -73,10 +73,9 @@ A failed backup raises an alarm, which the next successful backup clears.`
 func (a *app) backup() *cobra.Command {
 	j := &backupJob{app: a}
 	c := &cobra.Command{
-		Use:     "backup <guest> <directory> [-- <program> ...]",
-		GroupID: "Guests",
-		Short:   "Back up a protected guest, and list, verify, prune or restore backups",
-		Long:    backupHelp,
+		Use:   "backup <guest> <directory> [-- <program> ...]",
+		Short: "Back up a protected guest, and list, verify, prune or restore backups",
+		Long:  backupHelp,
 		Example: `  hamgr backup web1 /srv/backups
   hamgr backup web1 /srv/backups --since last --keep-daily 7 --keep-weekly 4
   hamgr backup web1 /srv/backups --nightly --keep-daily 7

@@ -26,7 +26,7 @@ func (a *app) chaos() *cobra.Command {
 	var yes bool
 	var reportPath string
 	c := &cobra.Command{
-		Use: "chaos <guest>...", GroupID: "Cluster", Short: "Test failover by injecting host failures",
+		Use: "chaos <guest>...", Short: "Test failover by injecting host failures",
 		Args: cobra.MinimumNArgs(1),
 		Long: `Inject failures into the hosts of protected guests, one at a time, while a client continuously sends
 requests to the guests and records lost requests and connections. Without --yes, the command only shows its plan.

@@ -71,7 +71,7 @@ a join command to run on the other hosts. With -o json, no token is created unle
 	l.AddNoStartFlag(begin)
 	begin.Flags().IntVar(&hosts, "hosts", 2, "number of hosts that can join with the printed token")
 	begin.Flags().StringVar(&l.Node, "node", "", "name of this node (default: the hostname)")
-	return command.Group(&cobra.Command{Use: "cluster", GroupID: "Cluster", Short: "Create a cluster, or recover it after losing its quorum"}, begin, a.recoverCluster())
+	return command.Group(&cobra.Command{Use: "cluster", Short: "Create a cluster, or recover it after losing its quorum"}, begin, a.recoverCluster())
 }
 
 func checkHosts(n int) error {
@@ -143,7 +143,7 @@ const (
 
 func (a *app) token() *cobra.Command {
 	return command.Group(&cobra.Command{
-		Use: "token", GroupID: "Hosts", Short: "Manage the tokens with which nodes join the cluster",
+		Use: "token", Short: "Manage the tokens with which nodes join the cluster",
 		Long: `Manage join tokens. A host that joins has full control of the cluster, so treat a token like a root
 password.
 

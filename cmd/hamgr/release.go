@@ -47,7 +47,7 @@ func (a *app) release() *cobra.Command {
 	var l member.Local
 	var all, leave bool
 	c := &cobra.Command{
-		Use: "release [guest...]", GroupID: "Guests",
+		Use:   "release [guest...]",
 		Short: "Release this host's guests from hamgr, even if the daemon or the cluster is down",
 		Long: `Undo hamgr's changes to guests on this host. Their network access and autostart setting are restored.
 If the cluster has no leader, protection resumes when this host reaches the cluster again. Otherwise it ends.

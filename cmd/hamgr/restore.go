@@ -59,7 +59,7 @@ func (a *app) restore() *cobra.Command {
 
 // withRestore adds the arguments, the flags and the action that hamgr restore and hamgr rollback share.
 func (j *backupJob) withRestore(c *cobra.Command) *cobra.Command {
-	c.GroupID, c.ValidArgsFunction = "Guests", j.complete
+	c.ValidArgsFunction = j.complete
 	c.Args = func(_ *cobra.Command, args []string) error { return checkGuestAndDirectory(args) }
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		j.guest, j.dir = args[0], args[1]

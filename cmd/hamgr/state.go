@@ -20,7 +20,7 @@ import (
 )
 
 func (a *app) state() *cobra.Command {
-	return command.Group(&cobra.Command{Use: "state", GroupID: "Cluster", Short: "Save and restore the cluster state"},
+	return command.Group(&cobra.Command{Use: "state", Short: "Save and restore the cluster state"},
 		a.saveState(), a.restoreState())
 }
 

@@ -23,7 +23,7 @@ import (
 
 func (a *app) user() *cobra.Command {
 	return command.Group(&cobra.Command{
-		Use: "user", GroupID: "Cluster", Short: "Manage remote users and their client certificates",
+		Use: "user", Short: "Manage remote users and their client certificates",
 		Long: `Manage the people and programs that use hamgr from machines outside the cluster. Each has a client certificate.
 On the nodes themselves, root has full access, and members of the group hamgr have read-only access.`,
 	}, a.createUser(), a.listUsers(), a.removeUser())

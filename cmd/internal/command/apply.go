@@ -27,7 +27,7 @@ func (a *App) apply() *cobra.Command {
 	var prune bool
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "apply <file>", GroupID: "Guests", Short: "Protect guests as described in a YAML file",
+		Use: "apply <file>", Short: "Protect guests as described in a YAML file",
 		Args: cobra.ExactArgs(1),
 		Long: `Compare a YAML file with the current protection policies, show the differences and apply them. The keys
 are the flags of hamgr protect, and an omitted option gets its default. hamgr status -o yaml writes such a file. Pass -

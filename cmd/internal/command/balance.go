@@ -38,7 +38,7 @@ func (a *App) balance() *cobra.Command {
 	out := balanceResult{Moved: []string{}}
 	var options balanceOptions
 	c := &cobra.Command{
-		Use: "balance [<guest> ...]", GroupID: "Guests", Short: "Move guests back to their preferred hosts",
+		Use: "balance [<guest> ...]", Short: "Move guests back to their preferred hosts",
 		Long: `Move guests back to their preferred hosts, one at a time.
 
 The whole plan is checked against the hosts first. A guest stays where it is if its preferred host cannot run it or

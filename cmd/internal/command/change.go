@@ -94,7 +94,7 @@ var modes = []string{string(core.Buffer), string(core.Checkpoint), string(core.M
 func (a *App) mode() *cobra.Command {
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "mode <guest> <buffer|checkpoint|restart>", GroupID: "Guests", Args: cobra.ExactArgs(2),
+		Use: "mode <guest> <buffer|checkpoint|restart>", Args: cobra.ExactArgs(2),
 		Short:   "Change the protection mode of a running guest",
 		Long:    aboutModes,
 		Example: "  hamgr mode web1 checkpoint\n  hamgr mode web1 buffer",

@@ -23,7 +23,7 @@ const createClusterAdvice = "run hamgr cluster init on the first host, and hamgr
 func (a *App) check() *cobra.Command {
 	var measure bool
 	c := &cobra.Command{
-		Use: "check [guest]", GroupID: "Guests", Args: cobra.MaximumNArgs(1),
+		Use: "check [guest]", Args: cobra.MaximumNArgs(1),
 		Short: "Check that this host or a guest meets hamgr's requirements",
 		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In
 a cluster, it also checks the managers and the network between the hosts.

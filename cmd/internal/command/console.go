@@ -32,7 +32,7 @@ func (a *App) console() *cobra.Command {
 	var vnc bool
 	var listen string
 	c := &cobra.Command{
-		Use: "console <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeOneProtected,
+		Use: "console <guest>", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeOneProtected,
 		Short: "Connect to a protected guest's serial console or display",
 		Long: `Connect to the serial console of a protected guest, wherever it runs. Press Ctrl-] to leave. The console
 reconnects after a move or a failover. Its output does not wait for checkpoints, so a failover can undo its last lines.

@@ -26,7 +26,7 @@ func (a *App) dashboard() *cobra.Command {
 	var listen string
 	var onNetwork, noBrowser bool
 	c := &cobra.Command{
-		Use: "dashboard", GroupID: "Cluster", Short: "Open the web dashboard", Args: cobra.NoArgs,
+		Use: "dashboard", Short: "Open the web dashboard", Args: cobra.NoArgs,
 		Long: `Serve the web dashboard and open it in a browser. Press Ctrl-C to stop.
 
 By default the dashboard accepts connections from this machine only. To use it from another machine, forward the port

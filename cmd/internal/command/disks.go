@@ -17,7 +17,7 @@ func (a *App) disks() *cobra.Command {
 	var keepHost string
 	var move apiv1.DiskMoveRequest
 	c := &cobra.Command{
-		Use: "disks <guest>", GroupID: "Guests", Short: "List the copies of a guest's disks, or choose one",
+		Use: "disks <guest>", Short: "List the copies of a guest's disks, or choose one",
 		Long: `List every copy of a guest's disks with its host, state and position, and the files that the guest last
 ran from, and its original images. A host that cannot be asked is listed as unknown. Disks that were detached from the
 guest, and orphaned files in storage pools, are listed with their size. They stay until you delete them.

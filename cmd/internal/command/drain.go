@@ -46,10 +46,11 @@ func (a *App) drain() *cobra.Command {
 	var q apiv1.DrainRequest
 	var dryRun, await bool
 	c := &cobra.Command{
-		Use: "drain [<node>]", GroupID: "Hosts", Args: cobra.MaximumNArgs(1),
+		Use: "drain [<node>]", Args: cobra.MaximumNArgs(1),
 		Short: "Move all guests and replicas off a host for maintenance",
-		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The
-host receives no new guests or replicas until you run hamgr undrain. Unprotected guests are listed, but not moved.
+		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running,
+except for those in restart mode that cannot be migrated. The host receives no new guests or replicas until you run
+hamgr undrain. Unprotected guests are listed, but not moved.
 
 The command first prints what will happen to each guest, and asks on a terminal before a guest is rebooted or left
 without a replica. Each guest stays protected while its disks are copied (seeded) to its next backup host. The guests then
@@ -121,7 +122,7 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 
 func (a *App) undrain() *cobra.Command {
 	return &cobra.Command{
-		Use: "undrain [node]", GroupID: "Hosts", Short: "Return a drained host to service", Args: cobra.MaximumNArgs(1),
+		Use: "undrain [node]", Short: "Return a drained host to service", Args: cobra.MaximumNArgs(1),
 		Long:    "Return a drained host (by default, this one) to service.",
 		Example: "  hamgr undrain\n  hamgr undrain h1", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {

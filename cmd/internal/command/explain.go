@@ -13,7 +13,7 @@ import (
 
 func (a *App) explain() *cobra.Command {
 	return &cobra.Command{
-		Use: "explain [<guest>]", GroupID: "When something is wrong", Args: cobra.MaximumNArgs(1),
+		Use: "explain [<guest>]", Args: cobra.MaximumNArgs(1),
 		Short: "Explain a guest's state and what a host failure would do",
 		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest
 if each host failed.

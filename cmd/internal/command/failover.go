@@ -22,7 +22,7 @@ import (
 func (a *App) failover() *cobra.Command {
 	var q apiv1.FailoverRequest
 	c := a.withFailoverRequest(&q, &cobra.Command{
-		Use: "failover <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1),
+		Use: "failover <guest>", Args: cobra.ExactArgs(1),
 		Short: "Fail a guest over to its backup host",
 		Long: `Fail a guest over to its backup host. hamgr does this automatically when a host fails, so you rarely need
 this command.
@@ -42,7 +42,7 @@ func (a *App) move() *cobra.Command {
 	var q apiv1.FailoverRequest
 	var dryRun, cancel bool
 	c := a.withFailoverRequest(&q, &cobra.Command{
-		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, GroupID: "Guests", Args: cobra.RangeArgs(1, 2),
+		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, Args: cobra.RangeArgs(1, 2),
 		Short: "Live-migrate a guest to another host",
 		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or
 state are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host. The command
@@ -133,7 +133,7 @@ func (a *App) warnAboutSnapshots(ctx context.Context, p core.Protection) {
 func (a *App) start() *cobra.Command {
 	var q apiv1.FailoverRequest
 	c := a.withFailoverRequest(&q, &cobra.Command{
-		Use: "start <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1),
+		Use: "start <guest>", Args: cobra.ExactArgs(1),
 		Short: "Start a protected guest that is off or lost",
 		Long: `Start a protected guest that is off or lost, using its most recent disks.
 

@@ -17,7 +17,7 @@ import (
 func (a *App) grow() *cobra.Command {
 	job := soloJob{App: a, period: 2 * time.Minute}
 	c := &cobra.Command{
-		Use: "grow <guest> <disk> <size>", GroupID: "Guests", Args: cobra.ExactArgs(3),
+		Use: "grow <guest> <disk> <size>", Args: cobra.ExactArgs(3),
 		Short: "Enlarge a disk of a running guest, wherever it runs",
 		Long: `Enlarge a disk of a running, protected guest. The size is the new total, or with + the space to add. It needs
 one of the units M, G or T, which are powers of 1024. A disk is never made smaller.

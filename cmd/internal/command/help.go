@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -28,12 +29,38 @@ func Group(c *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// setUpHelp defines the command groups, and wraps help text to the terminal's width. Indented lines are not wrapped.
-func setUpHelp(root *cobra.Command, out io.Writer) {
-	for _, name := range []string{"Guests", "Hosts", "Cluster", "When something is wrong", "Network functions"} {
-		title := strings.Replace(name, "When something is wrong", "Troubleshooting", 1)
-		root.AddGroup(&cobra.Group{ID: name, Title: title + ":"})
+// tasks lists the commands of all programs, in the order of the help text.
+var tasks = []struct{ title, commands string }{
+	{"Getting started", "check cluster join tune protect status"},
+	{"Guests", "start stop reboot console move grow solo mode apply unprotect"},
+	{"Backups", "backup restore rollback"},
+	{"Maintenance", "drain undrain balance node config"},
+	{"Diagnosis", "explain events alarm trace dashboard support-bundle"},
+	{"Testing", "rehearse verify chaos"},
+	{"Recovery", "disks failover release state"},
+	{"Advanced", "manager token user monitor scale serve witness"},
+}
+
+// groupByTask sorts root's commands into the tasks. Adding a command restores the alphabetical order.
+func groupByTask(root *cobra.Command) {
+	rank := map[*cobra.Command]int{}
+	for _, task := range tasks {
+		for i, name := range strings.Fields(task.commands) {
+			for _, c := range root.Commands() {
+				if c.Name() == name {
+					c.GroupID, rank[c] = task.title, i
+				}
+				if c.GroupID != "" && !root.ContainsGroup(c.GroupID) {
+					root.AddGroup(&cobra.Group{ID: task.title, Title: task.title + ":"})
+				}
+			}
+		}
 	}
+	slices.SortStableFunc(root.Commands(), func(a, b *cobra.Command) int { return rank[a] - rank[b] })
+}
+
+// setUpHelp wraps help text to the terminal's width. Indented lines are not wrapped.
+func setUpHelp(root *cobra.Command, out io.Writer) {
 	columns := 80 // if the output is not a terminal
 	if f, ok := out.(*os.File); ok {
 		if n, _, err := term.GetSize(int(f.Fd())); err == nil && n > 0 {
@@ -44,6 +71,7 @@ func setUpHelp(root *cobra.Command, out io.Writer) {
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), "FlagUsages", wrapped))
 	show := root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+		groupByTask(root)
 		// The printer for Go doc comments does the wrapping, because it treats indented lines as code.
 		text := comment.Printer{TextWidth: columns, TextCodePrefix: "  "}
 		c.Long = string(text.Text(new(comment.Parser).Parse(c.Long)))

@@ -18,8 +18,9 @@ import (
 // TestHelp: commands are in groups, and no line is wider than the screen.
 func TestHelp(t *testing.T) {
 	root := (&App{}).Root()
+	groupByTask(root)
 	for _, c := range root.Commands() {
-		if c.GroupID == "" && c.Name() != "version" {
+		if c.GroupID == "" && c.Name() != "version" && !c.Hidden {
 			t.Errorf("%s is in no group", c.Name())
 		}
 		var out bytes.Buffer

@@ -18,7 +18,7 @@ import (
 
 func (a *App) alarm() *cobra.Command {
 	return Group(&cobra.Command{
-		Use: "alarm", GroupID: "When something is wrong", Short: "List active alarms and test their receivers",
+		Use: "alarm", Short: "List active alarms and test their receivers",
 	}, &cobra.Command{
 		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs,
 		Example: "  hamgr alarm list\n  hamgr alarm list -o json",
@@ -82,7 +82,7 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 
 func (a *App) monitor() *cobra.Command {
 	return Group(&cobra.Command{
-		Use: "monitor", GroupID: "Hosts", Short: "Receive reports about failing hosts from external monitors",
+		Use: "monitor", Short: "Receive reports about failing hosts from external monitors",
 	}, a.relayEvents())
 }
 

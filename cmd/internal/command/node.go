@@ -15,7 +15,7 @@ import (
 )
 
 func (a *App) node() *cobra.Command {
-	return Group(&cobra.Command{Use: "node", GroupID: "Hosts", Short: "List and manage nodes"}, &cobra.Command{
+	return Group(&cobra.Command{Use: "node", Short: "List and manage nodes"}, &cobra.Command{
 		Use: "list", Short: "List the hosts and witnesses", Args: cobra.NoArgs, Example: "  hamgr node list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return Show(cmd.Context(), a, "/v1/nodes", func(w io.Writer, nodes []apiv1.NodeStatus) {
@@ -91,7 +91,7 @@ func versionCell(n apiv1.NodeStatus, all []apiv1.NodeStatus) string {
 
 func (a *App) manager() *cobra.Command {
 	return Group(&cobra.Command{
-		Use: "manager", GroupID: "Cluster", Short: "List and change the cluster's voting members",
+		Use: "manager", Short: "List and change the cluster's voting members",
 		Long: `Managers are the nodes that vote on which host runs each guest. A majority of them (a quorum) must be
 available. Three managers tolerate one failure, and five tolerate two.
 

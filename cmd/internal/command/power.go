@@ -55,7 +55,7 @@ reset the guest.`,
 
 // powerCommand adds what hamgr stop and hamgr reboot have in common.
 func (a *App) powerCommand(o *powerOptions, c *cobra.Command) *cobra.Command {
-	c.GroupID, c.Args, c.ValidArgsFunction = "Guests", cobra.ExactArgs(1), a.completeOneProtected
+	c.Args, c.ValidArgsFunction = cobra.ExactArgs(1), a.completeOneProtected
 	c.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long to wait")
 	c.Flags().BoolVar(&o.cancel, "cancel", false, "withdraw a pending stop or reboot")
 	c.RunE = func(cmd *cobra.Command, args []string) error {

@@ -28,7 +28,7 @@ func (a *App) protect() *cobra.Command {
 	var epoch, afterLimit time.Duration
 	var mode, input, loss string
 	c := &cobra.Command{
-		Use: "protect <guest> ...", GroupID: "Guests", Args: cobra.MinimumNArgs(1),
+		Use: "protect <guest> ...", Args: cobra.MinimumNArgs(1),
 		Short: "Protect guests against host failure",
 		Long: `Replicate a guest to a backup host, so that it keeps running if its host fails. Use the guest's libvirt
 name.

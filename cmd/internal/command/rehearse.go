@@ -17,7 +17,7 @@ func (a *App) rehearse() *cobra.Command {
 	var all bool
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "rehearse <guest> ...", GroupID: "Guests", Short: "Test a guest's replica without failing over",
+		Use: "rehearse <guest> ...", Short: "Test a guest's replica without failing over",
 		Long: `Test whether a guest would work after a failover. hamgr starts a temporary copy of the replica on the
 backup host, in an isolated network, and runs the guest's health probe against it. In restart mode, the copy boots from
 the replicated disks. The guest and its replica are not affected.

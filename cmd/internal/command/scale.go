@@ -24,7 +24,7 @@ import (
 
 func (a *App) scale() *cobra.Command {
 	c := &cobra.Command{
-		Use: "scale", GroupID: "Network functions",
+		Use:   "scale",
 		Short: "Replace or scale out a firewall without dropping connections",
 		Long: `Replace a virtual firewall, router or server, or spread its load over several copies, without dropping
 connections.

@@ -27,9 +27,8 @@ func (a *App) solo() *cobra.Command {
 	job := soloJob{App: a}
 	var force bool
 	c := &cobra.Command{
-		Use:     "solo <guest> [-- <command> ...]",
-		GroupID: "Guests",
-		Short:   "Run a guest without its replica for a while, to work with virsh",
+		Use:   "solo <guest> [-- <command> ...]",
+		Short: "Run a guest without its replica for a while, to work with virsh",
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch n := cmd.ArgsLenAtDash(); {
 			case n < 0 && len(args) > 1:

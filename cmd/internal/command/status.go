@@ -22,7 +22,7 @@ func (a *App) status() *cobra.Command {
 	var watch, check, all bool
 	var limit, timeout time.Duration
 	c := &cobra.Command{
-		Use: "status [guest]", Aliases: []string{"list"}, GroupID: "Guests", Args: cobra.MaximumNArgs(1),
+		Use: "status [guest]", Aliases: []string{"list"}, Args: cobra.MaximumNArgs(1),
 		Short: "List protected guests, or show one in detail",
 		Long: `List the protected guests and any warnings. With a guest name, show that guest in detail.
 

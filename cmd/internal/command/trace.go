@@ -18,7 +18,7 @@ import (
 func (a *App) trace() *cobra.Command {
 	var svg string
 	c := &cobra.Command{
-		Use: "trace <guest> [number]", GroupID: "When something is wrong",
+		Use:   "trace <guest> [number]",
 		Short: "Show how long each step of a failover took", Args: cobra.RangeArgs(1, 2),
 		Long: `Show a timeline of a guest's most recent failover. To see an earlier one, pass its number from the GEN
 column of hamgr events.`,

@@ -17,7 +17,7 @@ import (
 func (a *App) tune() *cobra.Command {
 	var yes, undo, diff, cpu bool
 	c := &cobra.Command{
-		Use: "tune <guest>", GroupID: "Guests", Short: "Optimize a guest for shorter checkpoint pauses",
+		Use: "tune <guest>", Short: "Optimize a guest for shorter checkpoint pauses",
 		Args: cobra.ExactArgs(1),
 		Long: `Suggest changes to a guest's libvirt definition that shorten its checkpoint pauses. Use --yes to apply
 them. They take effect after a full shutdown and start.

@@ -14,7 +14,7 @@ import (
 func (a *App) unprotect() *cobra.Command {
 	force, move := false, apiv1.DiskMoveRequest{}
 	cmd := &cobra.Command{
-		Use: "unprotect <guest>", GroupID: "Guests", Short: "Stop protecting a guest", Args: cobra.ExactArgs(1),
+		Use: "unprotect <guest>", Short: "Stop protecting a guest", Args: cobra.ExactArgs(1),
 		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
 		Long: `Stop protecting a guest and delete its replica. The guest keeps running.
 

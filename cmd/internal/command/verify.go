@@ -15,7 +15,7 @@ import (
 func (a *App) verify() *cobra.Command {
 	var q apiv1.VerifyRequest
 	c := &cobra.Command{
-		Use: "verify <guest>", GroupID: "Guests",
+		Use:   "verify <guest>",
 		Short: "Compare a replica's disks with the guest's, and repair differences",
 		Long: `Compare a guest's disks with its replica while the guest runs. The backup host reads from
 its device and bypasses the page cache. If a block does not match, hamgr raises an alarm and repairs the replica.

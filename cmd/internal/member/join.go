@@ -101,7 +101,7 @@ func Join(a *command.App, onlyWitness bool) *cobra.Command {
 	var l Local
 	witness := onlyWitness
 	c := &cobra.Command{
-		Use: "join <token>", GroupID: "Hosts", Short: "Join this machine to a cluster", Args: cobra.ExactArgs(1),
+		Use: "join <token>", Short: "Join this machine to a cluster", Args: cobra.ExactArgs(1),
 		Long: `Join a cluster with a token from hamgr cluster init or hamgr token create, and start the service. Pass -
 to read the token from standard input, which keeps it out of the process list and the shell's history.
 
@@ -233,7 +233,7 @@ func Witness(a *command.App) *cobra.Command {
 	var l Local
 	var level string
 	c := &cobra.Command{
-		Use: "witness", GroupID: "Hosts", Short: "Run this node as a witness, which votes but runs no guests",
+		Use: "witness", Short: "Run this node as a witness, which votes but runs no guests",
 		Args: cobra.NoArgs,
 		Long: `Run this node as a witness, which provides the third vote in a cluster of two hosts. Without a third
 vote, guests cannot fail over when one of the two hosts fails. A witness runs no guests or replicas, and does not need

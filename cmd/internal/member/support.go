@@ -19,7 +19,7 @@ func SupportBundle(a *command.App) *cobra.Command {
 	var l Local
 	var since time.Duration
 	c := &cobra.Command{
-		Use: "support-bundle [<file>]", GroupID: "Cluster", Short: "Collect diagnostic data for a bug report",
+		Use: "support-bundle [<file>]", Short: "Collect diagnostic data for a bug report",
 		Args: cobra.MaximumNArgs(1),
 		Long: `Write an archive with this node's version, configuration, log, metrics and stack traces, and with the
 cluster's status and events. It also works while the daemon is down. Run it as root on each node that is involved.
