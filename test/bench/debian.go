@@ -12,6 +12,9 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
+// debianBooted polls the database, which slows the boot less than SSH logins do.
+const debianBooted = "until pg_isready -q -t 30 -U postgres -h " + lab.DebianIP + "; do sleep 2; done"
+
 // startWorkload starts test/bench/workload in the Debian guest, and returns a client for it on the client host.
 func startWorkload(ctx context.Context, bed *testbed.Bed, each time.Duration) (load.Client, error) {
 	host := bed.Host("client")

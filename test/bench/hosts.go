@@ -109,11 +109,13 @@ func (r *run) idle(ctx context.Context, b *testbed.Bed) error {
 }
 
 // share is what programs take to run guests on a host, in percent of one core.
-func share(ctx context.Context, h *lab.Host) (percent float64, err error) {
+func share(ctx context.Context, hosts ...*lab.Host) (percent float64, err error) {
 	used := func() (all float64) {
 		for _, program := range programs {
-			ms, e := processorTime(ctx, h, program)
-			all, err = all+ms, errors.Join(err, e)
+			for _, h := range hosts {
+				ms, e := processorTime(ctx, h, program)
+				all, err = all+ms, errors.Join(err, e)
+			}
 		}
 		return all
 	}

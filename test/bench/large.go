@@ -24,9 +24,6 @@ var (
 	largeWithRelease = flag.Bool("large-release", true, "section large: also measure the release")
 )
 
-// The guest's disks are idle at first, because the release may be unable to protect it while it writes to them.
-const idleDisks, busyDisks = "idle_disks", "busy_disks"
-
 var largeSteps = []struct {
 	name string
 	run  func(*testbed.LargeGuest, context.Context) (testbed.Step, error)
@@ -36,7 +33,7 @@ var largeSteps = []struct {
 	{"failover", (*testbed.LargeGuest).Crash},
 }
 
-// largeResults are the measurements of one version with one load, in the order of largeSteps.
+// largeResults are the measurements of one version, in the order of largeSteps.
 type largeResults struct{ seconds, waitsMS []float64 }
 
 func measureLarge(ctx context.Context, r *run) error {
@@ -52,78 +49,53 @@ func measureLarge(ctx context.Context, r *run) error {
 	if buildErr != nil {
 		return errors.Join(err, buildErr)
 	}
-	size.ThinDisks = 0 // A release that reads unused disk space needs many minutes for each sync.
 	before, releaseErr := r.measureLargeVersion(ctx, released, release.Program, size)
-	return errors.Join(err, releaseErr,
-		r.compareLarge(idleDisks, now[idleDisks], before[idleDisks]),
-		r.compareLarge(busyDisks, now[busyDisks], before[busyDisks]))
+	if err := errors.Join(err, releaseErr); err != nil {
+		return err
+	}
+	return r.compareLarge(now, before)
 }
 
-// measureLargeVersion returns the results by load. After an error, it returns those that are complete.
-func (r *run) measureLargeVersion(
-	ctx context.Context, v variant, program string, size large.Size,
-) (map[string]largeResults, error) {
+func (r *run) measureLargeVersion(ctx context.Context, v variant, program string, size large.Size) (results largeResults, err error) {
 	r.say("%s: %v", v.name, size)
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: 3, Kind: lab.Stock, Out: filepath.Join(r.out, v.name), Program: program, Progress: io.Discard,
 	})
 	if err != nil {
-		return nil, err
+		return results, err
 	}
 	defer bed.Down()
 	if err := bed.WaitCluster(ctx); err != nil {
-		return nil, err
+		return results, err
 	}
 	guest, err := bed.StartLarge(ctx, size)
 	if err != nil {
-		return nil, err
+		return results, err
 	}
-	all := map[string]largeResults{}
-	for i, load := range []string{idleDisks, busyDisks} {
-		if err := guest.SetDiskWrites(ctx, i*size.DiskWrites); err != nil {
-			return all, err
-		}
-		results, err := r.measureLargeSteps(ctx, guest, size, load, v)
-		if v == released && load == busyDisks && errors.Is(err, testbed.ErrReplicaLost) {
-			return all, nil // This is a result. A retry could fill the machine with leaked replicas.
-		}
-		if err != nil {
-			return all, fmt.Errorf("%s, %s: %w", v.name, load, err)
-		}
-		all[load] = results
-		if err := guest.Unprotect(ctx); err != nil {
-			return all, err
-		}
+	if err := guest.SetDiskWrites(ctx, size.DiskWrites); err != nil {
+		return results, err
 	}
-	return all, guest.Finish(ctx)
+	if results, err = r.measureLargeSteps(ctx, guest, size, v); err != nil {
+		return results, fmt.Errorf("%s: %w", v.name, err)
+	}
+	return results, errors.Join(guest.Unprotect(ctx), guest.Finish(ctx))
 }
 
 // measureLargeSteps starts each step immediately after the previous one, before a trial load is due.
-func (r *run) measureLargeSteps(
-	ctx context.Context, guest *testbed.LargeGuest, size large.Size, load string, v variant,
-) (results largeResults, err error) {
-	var target *Target
-	if v == current {
-		target = AtMost(1.5)
-	}
+func (r *run) measureLargeSteps(ctx context.Context, guest *testbed.LargeGuest, size large.Size, v variant) (results largeResults, err error) {
 	copyTime := size.CopyTime(config.Default().SyncMiB).Seconds()
 	for _, step := range largeSteps {
-		name := func(figure string) string { return load + "." + step.name + "." + figure + "." + v.name }
+		name := func(figure string) string { return step.name + "." + figure + "." + v.name }
 		s, err := step.run(guest, ctx)
-		if errors.Is(err, testbed.ErrReplicaLost) {
-			r.say("  %s, %s: %v", load, step.name, err)
-			_ = r.Add(Figure{Name: name("time"), Outcome: "never protected", Samples: 1,
-				How: "the benchmark stops at the first failed sync: " + err.Error()})
-		}
 		if err != nil {
 			return results, fmt.Errorf("%s: %w", step.name, err)
 		}
 		seconds, longest := s.Took.Seconds(), ms(s.LongestWait)
-		r.say("  %s, %s: protected after %.1f s, longest wait %.0f ms", load, step.name, seconds, longest)
+		r.say("  %s: protected after %.1f s, longest wait %.0f ms", step.name, seconds, longest)
 		results.seconds, results.waitsMS = append(results.seconds, seconds), append(results.waitsMS, longest)
 		err = errors.Join(
 			r.Add(Figure{Name: name("time"), Value: seconds, Unit: "s", Samples: 1, How: "until protected; " + size.String()}),
-			r.Add(Figure{Name: name("time_per_copy"), Value: seconds / copyTime, Target: target, Samples: 1,
+			r.Add(Figure{Name: name("time_per_copy"), Value: seconds / copyTime, Samples: 1,
 				How: fmt.Sprintf("divided by the %.1f s that the used memory takes at sync_mib_per_s", copyTime)}),
 			r.Add(Figure{Name: name("longest_wait"), Value: longest, Unit: "ms", Samples: 1,
 				How: "of a client that sends 20 requests/s on one connection"}))
@@ -134,17 +106,11 @@ func (r *run) measureLargeSteps(
 	return results, nil
 }
 
-// compareLarge adds the ratios for a load that both versions have completed.
-func (r *run) compareLarge(load string, now, before largeResults) (err error) {
-	if now.seconds == nil || before.seconds == nil {
-		return nil
-	}
+func (r *run) compareLarge(now, before largeResults) (err error) {
 	for i, step := range largeSteps {
-		name := load + "." + step.name + ".time.current / release"
-		err = errors.Join(err, r.Add(notClearlyWorse(name, now.seconds[i:i+1], before.seconds[i:i+1], true)))
+		name := step.name + ".time.current / release"
+		err = errors.Join(err, r.Add(ratioOf(name, now.seconds[i:i+1], before.seconds[i:i+1], AtMost(0.67))))
 	}
-	return errors.Join(err, r.Add(Figure{
-		Name: load + ".longest_wait.current / release", Value: slices.Max(now.waitsMS) / slices.Max(before.waitsMS),
-		Target: AtMost(0.5), Samples: len(largeSteps), How: "the longest wait in all steps",
-	}))
+	longest := func(of largeResults) []float64 { return []float64{slices.Max(of.waitsMS)} }
+	return errors.Join(err, r.Add(notClearlyWorse("longest_wait.current / release", longest(now), longest(before), true)))
 }

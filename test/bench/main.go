@@ -28,7 +28,10 @@ type section struct {
 }
 
 // sections are all there are, in the order in which they run.
-var sections = []section{overhead, largeGuest, failover, decision, hosts, idleGuests, scale, annexes, backups, reprotect, plannedDrains}
+var sections = []section{
+	overhead, sustained, largeGuest, failover, decision, uploadRecovery, hosts, idleGuests, density, scale, annexes, backups,
+	reprotect, plannedDrains,
+}
 
 // run is what a section works with.
 type run struct {

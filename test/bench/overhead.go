@@ -19,8 +19,7 @@ var (
 	overheadSeconds = flag.Int("seconds", 3, "section overhead: duration of each workload")
 	overheadWithin  = flag.Duration("within", 15*time.Minute,
 		"section overhead: omit the extra workloads from later rounds, if that is necessary to finish in this time")
-	baselineCommit = flag.String("baseline", "4bbc3f4f",
-		"section overhead: the commit to compare the latency beside one busy vCPU with")
+	baselineCommit = flag.String("baseline", "87524ade", "section overhead: the commit to compare the throughput of nginx with")
 )
 
 // turnLimit bounds one turn, including its initial sync.
@@ -86,7 +85,7 @@ func (l *overheadLab) round(ctx context.Context, round int, extra bool) {
 		}
 		l.say("round %d of %d: %s", round, *overheadRounds, v.name)
 		began := time.Now()
-		l.fail(v.name, l.turn(ctx, v, round, extra))
+		l.fail(v.name, l.turn(ctx, v, extra))
 		if v.extra {
 			l.extraTime += time.Since(began)
 		}
@@ -95,35 +94,20 @@ func (l *overheadLab) round(ctx context.Context, round int, extra bool) {
 	}
 }
 
-// turn measures one variant. Each protection has only one trial load, so further trial rows need a protection each. To
-// save that time, the release measures one of them per round.
-func (l *overheadLab) turn(ctx context.Context, v variant, round int, extra bool) error {
-	trials := l.chosen.trials(v)
-	if v == released && len(trials) > 1 {
-		trials = trials[(round-1)%len(trials):][:1]
-	}
-	err := l.inNewCluster(ctx, v, func(ctx context.Context, trial trialLoad) error {
-		if len(trials) > 0 {
-			l.measureTrial(ctx, v, trials[0], trial)
-		}
-		if v.hasTrialLoad() {
+// turn measures one variant. A backup host runs a routine trial load soon after the initial sync.
+func (l *overheadLab) turn(ctx context.Context, v variant, extra bool) error {
+	return l.inNewCluster(ctx, v, func(ctx context.Context, trial trialLoad) error {
+		if v.mode == buffer {
+			for _, w := range l.chosen.filter(v, []workload{trialWorkload}) {
+				l.measureTrial(ctx, v, w, trial)
+			}
 			if err := trial.awaitPass(ctx); err != nil {
 				return err
 			}
 		}
 		return l.measureSteadyState(ctx, v, extra)
 	})
-	for _, w := range trials[min(1, len(trials)):] {
-		err = errors.Join(err, l.inNewCluster(ctx, v, func(ctx context.Context, trial trialLoad) error {
-			l.measureTrial(ctx, v, w, trial)
-			return nil
-		}))
-	}
-	return err
 }
-
-// hasTrialLoad reports whether the backup host runs a routine trial load after the initial sync.
-func (v variant) hasTrialLoad() bool { return v.mode == buffer && v != baseline }
 
 // inNewCluster calls measure while the guest runs as the variant requires.
 func (l *overheadLab) inNewCluster(ctx context.Context, v variant, measure func(context.Context, trialLoad) error) error {

@@ -13,7 +13,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/bench/internal/load"
-	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -75,9 +74,7 @@ func (l *overheadLab) guest() subject { return subject{l.Bed, "h1", "debian"} }
 
 func (l *overheadLab) prepare(ctx context.Context) (err error) {
 	l.say("booting a tuned Debian guest")
-	// Polling the database slows the boot less than polling with SSH logins.
-	const booted = "until pg_isready -q -t 30 -U postgres -h " + lab.DebianIP + "; do sleep 2; done"
-	if err := l.StartDebian(ctx, func(string) {}, append(testbed.Tune, booted)...); err != nil {
+	if err := l.StartDebian(ctx, func(string) {}, append(testbed.Tune, debianBooted)...); err != nil {
 		return err
 	}
 	l.say("installing the workloads")
@@ -90,12 +87,14 @@ func (l *overheadLab) prepare(ctx context.Context) (err error) {
 	return err
 }
 
+const warmUpTime = time.Second
+
 // warmUp runs the workloads briefly, because the emulator translates code on its first use.
 func (l *overheadLab) warmUp(ctx context.Context) {
 	l.say("warming up")
 	brief := l.client
-	brief.Duration = time.Second
-	cold := slices.Concat(ioWorkloads[:1], mainWorkloads) // The transfers warm up by themselves.
+	brief.Duration = warmUpTime
+	cold := slices.Concat(ioWorkloads[:1], mainWorkloads)
 	for _, w := range l.chosen.filter(current, cold) {
 		_, err := w.run(ctx, l.Bed, brief)
 		l.fail("warm up "+w.name, err)

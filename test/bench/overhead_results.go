@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -76,18 +77,18 @@ func relativeTo(v variant, workload string, m metric, target *Target) comparison
 	return comparison{series{workload, m, current.name}, series{workload, m, v.name}, target}
 }
 
-// trialEffect compares a workload during a trial load with its steady state.
-func trialEffect(v variant, w workload, m metric, target *Target) comparison {
-	return comparison{series{w.duringTrial().name, m, v.name}, series{w.name, m, v.name}, target}
+// trialEffect compares the latency during a trial load with that in the steady state.
+func trialEffect(v variant, target *Target) comparison {
+	return comparison{series{trialWorkload.name, latency, v.name}, series{steadyWorkload.name, latency, v.name}, target}
 }
 
 var comparisons = []comparison{
-	trialEffect(current, steadyWorkload, latency, AtMost(1.25)),
-	trialEffect(released, steadyWorkload, latency, nil),
-	trialEffect(current, nginxWorkload, throughput, AtLeast(0.85)),
-	trialEffect(released, nginxWorkload, throughput, nil),
-	relativeTo(baseline, busyWorkload.name, latency, AtMost(1)),
-	relativeTo(baseline, busyWorkload.name, loopSpeed, nil),
+	relativeTo(released, "upload", bandwidth, AtLeast(2)),
+	relativeTo(released, "download", bandwidth, AtLeast(1.3)),
+	trialEffect(current, AtMost(1.25)),
+	trialEffect(released, nil),
+	relativeTo(baseline, "nginx_8", throughput, AtLeast(0.95)),
+	relativeTo(baseline, "nginx_64", throughput, AtLeast(0.95)),
 }
 
 // worseIfHigher lists the metrics that are compared with the release's.
@@ -110,7 +111,9 @@ func (r results) summarize(report *Report, chosen selection) error {
 				}
 			}
 			c := relativeTo(released, w.name, m, nil)
-			if higher, compared := worseIfHigher[m]; compared && len(r[c.of]) > 0 && len(r[c.to]) > 0 {
+			higher, compared := worseIfHigher[m]
+			hasTarget := slices.ContainsFunc(comparisons, func(other comparison) bool { return other.of == c.of && other.to == c.to })
+			if compared && !hasTarget && len(r[c.of]) > 0 && len(r[c.to]) > 0 {
 				againstRelease = append(againstRelease, notClearlyWorse(c.String(), r[c.of], r[c.to], higher))
 			}
 		}

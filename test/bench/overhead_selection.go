@@ -21,10 +21,8 @@ func parseSelection(rows, variants string) (s selection, err error) {
 	if s.rows, err = parseNames("row", rows, rowNames(allWorkloads())); err != nil {
 		return s, err
 	}
-	for _, w := range trialWorkloads {
-		if slices.Contains(s.rows, w.duringTrial().name) { // A trial row is compared with its steady state.
-			s.rows = append(s.rows, w.name)
-		}
+	if slices.Contains(s.rows, trialWorkload.name) { // It is compared with the steady state.
+		s.rows = append(s.rows, steadyWorkload.name)
 	}
 	s.variants, err = parseNames("variant", variants, variantNames())
 	return s, err
@@ -63,9 +61,9 @@ func (s selection) hasVariant(name string) bool {
 	return s.variants == nil || slices.Contains(s.variants, name)
 }
 
-// hasSeries reports whether a series is measured. The baseline has only one target, and therefore only one row.
+// hasSeries reports whether a series is measured. The baseline runs only the rows that it has a target for.
 func (s selection) hasSeries(key series) bool {
-	if key.variant == baseline.name && key.workload != busyWorkload.name {
+	if key.variant == baseline.name && key.workload != "nginx_8" && key.workload != "nginx_64" {
 		return false
 	}
 	return s.hasRow(key.workload) && s.hasVariant(key.variant)
@@ -76,15 +74,4 @@ func (s selection) filter(v variant, workloads []workload) []workload {
 	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool {
 		return !s.hasSeries(series{workload: w.name, variant: v.name})
 	})
-}
-
-// trials returns the rows that a variant measures during a trial load.
-func (s selection) trials(v variant) (rows []workload) {
-	if !v.hasTrialLoad() {
-		return nil
-	}
-	for _, w := range trialWorkloads {
-		rows = append(rows, w.duringTrial())
-	}
-	return s.filter(v, rows)
 }

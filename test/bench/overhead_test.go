@@ -18,7 +18,7 @@ func TestSummarizeIncompleteRun(t *testing.T) {
 		t.Errorf("got %v, want no error for rows that were not chosen", err)
 	}
 	err := all.summarize(report, selection{})
-	if want := "one_busy.latency.baseline: not measured"; err == nil || !strings.Contains(err.Error(), want) {
+	if want := "nginx_8.throughput.baseline: not measured"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
 	var table strings.Builder
@@ -63,11 +63,11 @@ func TestNotClearlyWorse(t *testing.T) {
 }
 
 func TestSelection(t *testing.T) {
-	chosen, err := parseSelection("trial_nginx_8,one_busy", "current,baseline")
+	chosen, err := parseSelection("trial_rate_150,nginx_8", "current,baseline")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for v, want := range map[variant]string{current: "one_busy nginx_8 trial_nginx_8", baseline: "one_busy", released: ""} {
+	for v, want := range map[variant]string{current: "rate_150 nginx_8 trial_rate_150", baseline: "nginx_8", released: ""} {
 		if got := strings.Join(rowNames(chosen.filter(v, allWorkloads())), " "); got != want {
 			t.Errorf("%s: got the rows %q, want %q", v.name, got, want)
 		}

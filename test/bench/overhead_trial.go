@@ -12,6 +12,7 @@ import (
 
 	poll "github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/bench/internal/load"
+	"github.com/hamgr/hamgr/test/testbed"
 )
 
 var trialSample = flag.Duration("trial-sample", 20*time.Second,
@@ -29,12 +30,16 @@ type trialLoad struct {
 	passedBefore int
 }
 
+func trialLoadsOn(bed *testbed.Bed, host string) trialLoad {
+	return trialLoad{
+		pidFile: fmt.Sprintf("/proc/%d/root/run/libvirt/qemu/hamgr-rehearsal.pid", bed.Host(host).Pid()),
+		log:     filepath.Join(bed.Out, "logs", host, "hamgr.log"),
+	}
+}
+
 // nextTrialLoad returns an observer that ignores the trial loads that have already passed.
 func (l *overheadLab) nextTrialLoad() trialLoad {
-	t := trialLoad{
-		pidFile: fmt.Sprintf("/proc/%d/root/run/libvirt/qemu/hamgr-rehearsal.pid", l.Host("h2").Pid()),
-		log:     filepath.Join(l.Out, "logs", "h2", "hamgr.log"),
-	}
+	t := trialLoadsOn(l.Bed, "h2")
 	t.passedBefore = t.passes()
 	return t
 }

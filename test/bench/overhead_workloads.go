@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -32,18 +31,18 @@ var (
 		"one_busy", "nginx, 20 requests/s over one connection, one busy vCPU", busy(1, requests(1, sparseRate)),
 	}
 	steadyWorkload = workload{"rate_150", "nginx, 150 requests/s over 64 connections", requests(64, 150)}
-	nginxWorkload  = workload{"nginx_8", "wrk, 8 clients", wrk(8)}
+	trialWorkload  = workload{"trial_rate_150", steadyWorkload.how + ", during a trial load", steadyWorkload.run}
 
-	// trialWorkloads are also measured during a trial load.
-	trialWorkloads = []workload{steadyWorkload, nginxWorkload}
 	// mainWorkloads run in every round. The database comes last, because it leaves background work behind.
 	mainWorkloads = []workload{
 		busyWorkload,
 		idleWorkload,
 		{"all_busy", "nginx, 20 requests/s over 4 connections, two busy vCPUs", busy(2, requests(4, sparseRate))},
 		steadyWorkload,
-		nginxWorkload,
-		{"nginx_64", "wrk, 64 clients", wrk(64)},
+		{"nginx_8", "wrk, 8 clients", lasting(10*time.Second, wrk(8))},
+		{"nginx_64", "wrk, 64 clients", lasting(10*time.Second, wrk(64))},
+		{"download", "one connection, default TCP buffers", transfer(load.Client.Download, 0)},
+		{"upload", "one connection, default TCP buffers", transfer(load.Client.Upload, 0)},
 		{"pgbench", "pgbench, 8 clients, 20,000 accounts", pgbench},
 	}
 	// linkWorkloads and ioWorkloads are the extra workloads.
@@ -55,23 +54,22 @@ var (
 		{"random_writes", "4 KiB each, 16 at a time, without the guest's page cache", randomWrites},
 		{"download_large", "one connection, TCP buffers of up to 32 MiB", transfer(load.Client.Download, 32<<20)},
 		{"upload_large", "one connection, TCP buffers of up to 32 MiB", transfer(load.Client.Upload, 32<<20)},
-		{"download", "one connection, default TCP buffers", transfer(load.Client.Download, 0)},
-		{"upload", "one connection, default TCP buffers", transfer(load.Client.Upload, 0)},
 	}
 )
 
-// duringTrial returns the row for a workload that runs during a trial load.
-func (w workload) duringTrial() workload {
-	return workload{"trial_" + w.name, w.how + ", during a trial load", w.run}
-}
-
 // allWorkloads returns the rows of the section.
 func allWorkloads() []workload {
-	all := slices.Clone(mainWorkloads)
-	for _, w := range trialWorkloads {
-		all = append(all, w.duringTrial())
+	return slices.Concat(mainWorkloads, []workload{trialWorkload}, linkWorkloads, ioWorkloads)
+}
+
+// lasting gives a measurement a minimum duration, unless it is only a warm-up.
+func lasting(least time.Duration, m measurement) measurement {
+	return func(ctx context.Context, bed *testbed.Bed, c load.Client) (sample, error) {
+		if c.Duration > warmUpTime {
+			c.Duration = max(c.Duration, least)
+		}
+		return m(ctx, bed, c)
 	}
-	return slices.Concat(all, linkWorkloads, ioWorkloads)
 }
 
 func requests(connections, perSecond int) measurement {
@@ -147,34 +145,11 @@ func steadyTransactions(text string) (sample, error) {
 	return sample{throughput: transactions / seconds}, nil
 }
 
-// onClient runs a load generator on the client host. If the client has a period, the generator starts with that period,
-// and receives SIGINT at its end.
+// onClient runs a load generator on the client host.
 func onClient(ctx context.Context, bed *testbed.Bed, c load.Client, command string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Duration+time.Minute)
 	defer cancel()
-	if c.Period == nil {
-		return bed.Host("client").Exec(ctx, "sh", "-c", "exec "+command)
-	}
-	select {
-	case <-c.Period.Started:
-	case <-ctx.Done():
-		return "", ctx.Err()
-	}
-	cmd := bed.Host("client").Command(ctx, "sh", "-c", command+" & read -r _; kill -INT $!; wait $!")
-	cmd.Stdin, cmd.WaitDelay = emptyUntil(c.Period.Ended), time.Second
-	text, err := cmd.CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("%s: %w: %s", command, err, text)
-	}
-	return string(text), nil
-}
-
-// emptyUntil is an input without data, which ends when the channel is closed.
-type emptyUntil <-chan struct{}
-
-func (end emptyUntil) Read([]byte) (int, error) {
-	<-end
-	return 0, io.EOF
+	return bed.Host("client").Exec(ctx, "sh", "-c", "exec "+command)
 }
 
 func overGigabit(m measurement) measurement {
@@ -199,7 +174,6 @@ func transfer(direction func(load.Client, context.Context) (float64, error), buf
 		if err := errors.Join(err, c.LimitBuffers(ctx, buffers)); err != nil {
 			return nil, err
 		}
-		c.Duration /= 2
 		perSecond, err := direction(c, ctx)
 		return sample{bandwidth: perSecond / 1e6}, err
 	}

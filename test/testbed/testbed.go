@@ -69,6 +69,9 @@ func (b *Bed) slow() int {
 
 const guestAddr = "10.78.0.201"
 
+// LedgerHTTP is the address of the HTTP server in the guest g1.
+const LedgerHTTP = guestAddr + ":7080"
+
 // Up builds what is needed and starts the lab.
 func Up(ctx context.Context, o Options) (*Bed, error) {
 	devKVM, err := wantsKVM(o.Kind)
@@ -470,7 +473,7 @@ func (b *Bed) Check(ctx context.Context) error {
 
 // Get asks the guest's web server, from the client host.
 func (b *Bed) Get(ctx context.Context, path string) (string, error) {
-	return b.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", "http://"+guestAddr+":7080"+path)
+	return b.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", "http://"+LedgerHTTP+path)
 }
 
 // Alarm is one event as the inspector got it.

@@ -3,6 +3,7 @@ package server
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"log"
 	"net/http"
 	"net/url"
@@ -29,6 +30,7 @@ type State struct {
 //	/state                          where the chain is, what memory is held
 //	/dirty?pages_per_s=&mb=         rewrite pages at a rate; 0 stops
 //	/alloc?mb=                      hold memory; 0 frees
+//	/sink                           read and discard the request's body
 //	/panic                          have the guest's kernel panic
 //	/sleep                          suspend the guest to its memory, after the answer
 //	/checksum                       verify every page held; 500 if one is wrong
@@ -52,6 +54,10 @@ func (s *Server) routes() http.Handler {
 	}))
 	mux.HandleFunc("/dirty", s.handle(s.dirty))
 	mux.HandleFunc("/alloc", s.handle(s.alloc))
+	mux.HandleFunc("/sink", func(w http.ResponseWriter, r *http.Request) {
+		bytes, err := io.Copy(io.Discard, r.Body)
+		answer(w, bytes, err, http.StatusBadRequest)
+	})
 	mux.HandleFunc("/panic", s.handle(func(url.Values) (any, error) {
 		return nil, os.WriteFile("/proc/sysrq-trigger", []byte("c"), 0)
 	}))

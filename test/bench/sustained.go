@@ -1,0 +1,203 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/testbed"
+)
+
+// sustained runs a database for minutes in each mode, and then cuts the power under it. Stock hosts keep the guest's
+// disk and its replica on this machine's file system.
+var sustained = section{name: "sustained", limit: 2 * time.Hour, run: measureSustained}
+
+var (
+	sustainedFor       = flag.Duration("sustained-for", 5*time.Minute, "section sustained: duration of each mode")
+	sustainedFailovers = flag.Int("sustained-failovers", 10, "section sustained: number of power failures")
+)
+
+const (
+	// Around each power failure, the load runs for loadBefore and loadAfter.
+	loadBefore, loadAfter = 6 * time.Second, 5 * time.Second
+	// databaseDefaults turns PostgreSQL's own checkpoints and its autovacuum on again.
+	databaseDefaults = `-c 'alter system reset autovacuum' -c 'alter system reset checkpoint_timeout' -c 'select pg_reload_conf()'`
+)
+
+// database is the Debian guest with the tables of createDatabase.
+type database struct {
+	*run
+	*testbed.Bed
+	acknowledged int // transactions so far
+}
+
+func measureSustained(ctx context.Context, r *run) error {
+	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Progress: io.Discard})
+	if err != nil {
+		return err
+	}
+	defer bed.Down()
+	d := &database{run: r, Bed: bed}
+	if err := d.prepare(ctx); err != nil {
+		return err
+	}
+	// The last two modes share a replica, which the failovers then use.
+	for _, mode := range []way{unprotected, restart, way(core.Checkpoint), buffer} {
+		if err := d.measureMode(ctx, mode); err != nil {
+			return fmt.Errorf("%s: %w", mode, err)
+		}
+	}
+	var waits, syncs []float64
+	for i := range *sustainedFailovers {
+		longest, sync, err := d.failOver(ctx)
+		if err != nil {
+			return fmt.Errorf("failover %d: %w", i+1, err)
+		}
+		r.say("failover %d: longest wait %.0f ms, protected again after %.0f s", i+1, longest, sync.Seconds())
+		waits, syncs = append(waits, longest), append(syncs, sync.Seconds())
+	}
+	return errors.Join(d.checkJournal(ctx),
+		r.Add(medianOf("failover.longest_wait", "ms", "the slowest transaction around a power failure", waits)),
+		r.Add(medianOf("failover.time_until_protected", "s", "from the power failure to the next replica", syncs)))
+}
+
+func (d *database) prepare(ctx context.Context) error {
+	d.say("booting a tuned Debian guest")
+	if err := d.StartDebian(ctx, func(string) {}, append(testbed.Tune, debianBooted)...); err != nil {
+		return err
+	}
+	if _, err := d.Host("client").Exec(ctx, "sh", "-c", createDatabase); err != nil {
+		return err
+	}
+	if _, err := d.psql(ctx, databaseDefaults); err != nil {
+		return err
+	}
+	_, err := d.pgbench(ctx, 10*time.Second) // The emulator translates code on its first use.
+	return err
+}
+
+func (d *database) psql(ctx context.Context, arguments string) (string, error) {
+	return d.Host("client").Exec(ctx, "sh", "-c", "psql -qAt -v ON_ERROR_STOP=1 -U postgres -h "+lab.DebianIP+" "+arguments)
+}
+
+// pgbench returns the latency of each transaction in milliseconds. A broken connection is an error.
+func (d *database) pgbench(ctx context.Context, duration time.Duration) ([]float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, duration+3*time.Minute)
+	defer cancel()
+	log, err := d.Host("client").Exec(ctx, "sh", "-c", fmt.Sprintf(`cd $(mktemp -d) && PGSSLMODE=disable /opt/debian/pgbench `+
+		`-n -f /tmp/transfer.sql -h %s -U postgres -c 8 -l -T %.0f postgres >/dev/null && cat pgbench_log.*`,
+		lab.DebianIP, duration.Seconds()))
+	if err != nil {
+		return nil, err
+	}
+	latencies, err := parseTransactionLog(log)
+	d.acknowledged += len(latencies)
+	return latencies, err
+}
+
+// parseTransactionLog reads the output of pgbench's --log, whose third column is the latency in microseconds.
+func parseTransactionLog(log string) (latencies []float64, err error) {
+	for line := range strings.Lines(log) {
+		var client, number, microseconds int
+		if _, err := fmt.Sscan(line, &client, &number, &microseconds); err != nil {
+			return nil, fmt.Errorf("pgbench has logged %q: %w", line, err)
+		}
+		latencies = append(latencies, float64(microseconds)/1000)
+	}
+	if len(latencies) == 0 {
+		return nil, errors.New("pgbench has completed no transaction")
+	}
+	return latencies, nil
+}
+
+// protected returns the guest's state once it has a replica in a generation after the given one.
+func (d *database) protected(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {
+	s, err := d.WaitStatus(ctx, ask, 10*time.Minute, "the guest is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g != nil && g.Phase == core.Protected && g.WantedMode == "" && g.Generation > after
+	})
+	if err != nil {
+		return apiv1.ProtectionStatus{}, err
+	}
+	return s.Protections[0], nil
+}
+
+func (d *database) measureMode(ctx context.Context, mode way) error {
+	var before apiv1.ProtectionStatus
+	if mode != unprotected {
+		text, err := d.Protect(ctx, "h1", "debian", "--mode", string(mode))
+		if err == nil {
+			before, err = d.protected(ctx, "h1", 0)
+		}
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, text)
+		}
+	}
+	all, err := d.pgbench(ctx, *sustainedFor)
+	if err != nil {
+		return err
+	}
+	if mode != unprotected {
+		if after, err := d.protected(ctx, "h1", 0); err != nil || after.Generation != before.Generation || way(after.Mode) != mode {
+			return errors.Join(errors.New("the guest was not protected in this mode throughout"), err)
+		}
+	}
+	perSecond := float64(len(all)) / sustainedFor.Seconds()
+	d.say("%s: %.1f transactions/s, median %.0f ms, longest %.0f ms", mode, perSecond, median(all), slices.Max(all))
+	add := func(name, unit string, value float64) error {
+		how := fmt.Sprintf("pgbench, 8 clients, for %v", *sustainedFor)
+		return d.Add(Figure{Name: string(mode) + "." + name, Unit: unit, Value: value, Samples: len(all), How: how})
+	}
+	return errors.Join(add("throughput", "/s", perSecond), add("median", "ms", median(all)),
+		add("p99", "ms", quantile(all, 0.99)), add("longest_wait", "ms", slices.Max(all)))
+}
+
+// failOver cuts the power of the guest's host under load, and starts that host again when the load has ended.
+func (d *database) failOver(ctx context.Context) (longestMS float64, untilProtected time.Duration, err error) {
+	p, err := d.protected(ctx, "h1", 0)
+	if err != nil {
+		return 0, 0, err
+	}
+	var off time.Time
+	cut := make(chan error, 1)
+	time.AfterFunc(loadBefore, func() {
+		var err error
+		off, err = d.Host(p.Primary).LosePower()
+		cut <- err
+	})
+	all, err := d.pgbench(ctx, loadBefore+loadAfter)
+	if err := errors.Join(err, <-cut); err != nil {
+		return 0, 0, err
+	}
+	if _, err := d.Host(p.Primary).PowerOff(); err != nil {
+		return 0, 0, err
+	}
+	if _, err := d.protected(ctx, p.Backup, p.Generation); err != nil {
+		return 0, 0, err
+	}
+	return slices.Max(all), time.Since(off), (&guestLab{d.run, d.Bed}).startAgain(ctx, p.Primary)
+}
+
+// checkJournal verifies that the database has each acknowledged transaction.
+func (d *database) checkJournal(ctx context.Context) error {
+	text, err := d.psql(ctx, "-c 'select count(*) from journal'")
+	if err != nil {
+		return err
+	}
+	rows, err := strconv.Atoi(strings.TrimSpace(text))
+	if err != nil {
+		return err
+	}
+	return d.Add(Figure{
+		Name: "lost_transactions", Value: float64(d.acknowledged - rows), Target: AtMost(0), Samples: d.acknowledged,
+		How: "transactions that pgbench has logged, minus the rows that they have left",
+	})
+}
