@@ -48,6 +48,7 @@ func (w *world) checkRecovery() {
 
 // checkLeftovers checks that disk_dir and the pool contain only the replicas, and what only an operator may delete.
 func (w *world) checkLeftovers() {
+	w.pass(time.Second) // A deletion that has just begun may be waiting for libvirt.
 	var replicas, kept []string
 	for g, copies := range w.list() {
 		for _, c := range copies {
