@@ -54,10 +54,11 @@ type Disks struct {
 	follower  *Follower
 	late      [][]byte // of the mistake LoseCommittedWrites
 
-	described      bool // WriteHello has succeeded
-	markBehind     bool // see catchUpMark
-	hasData        bool // a part of the initial copy is in the files
-	keepUnfinished bool // see KeepUnfinished
+	described      bool       // WriteHello has succeeded
+	hello          wire.Hello // its argument
+	markBehind     bool       // see catchUpMark
+	hasData        bool       // a part of the initial copy is in the files
+	keepUnfinished bool       // see KeepUnfinished
 }
 
 // diskEpoch is what the guest has written in one epoch.

@@ -206,7 +206,7 @@ func (d *Disks) WriteHello(h wire.Hello) (err error) {
 		}
 		d.mu.Lock()
 	}
-	d.described = d.described || err == nil
+	d.described, d.hello = d.described || err == nil, h
 	return err
 }
 
@@ -215,8 +215,13 @@ func (d *Disks) RemoveHello() error {
 	return errors.Join(helloIn(d.dir, stagingSuffix).Remove(), helloIn(d.dir, "").Remove())
 }
 
-// adoptHello replaces the description of the old copy by that of the resync.
-func (d *Disks) adoptHello() error { return renameIfExists(d.dir, helloName+stagingSuffix, helloName) }
+// adoptHello replaces the description of the old copy by that of the resync, even if somebody has deleted the latter.
+func (d *Disks) adoptHello() error {
+	if _, err := os.Stat(string(helloIn(d.dir, stagingSuffix))); d.described && errors.Is(err, fs.ErrNotExist) {
+		return helloIn(d.dir, "").Store(d.hello)
+	}
+	return renameIfExists(d.dir, helloName+stagingSuffix, helloName)
+}
 
 func renameIfExists(dir, from, to string) error {
 	if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil && !errors.Is(err, fs.ErrNotExist) {

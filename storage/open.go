@@ -180,21 +180,13 @@ func (d *Disks) openReplica(info Info) (err error) {
 	if err := d.openStaging(); err != nil {
 		return err
 	}
+	later, found, err := helloIn(d.dir, stagingSuffix).Load()
 	if d.baseUnchanged() { // record the previous session's resync before a new session can interfere
 		d.mergeBatch()
-	} else if info.Hello != nil {
-		err = d.settleHello(info.Hello.Session)
+	} else if found && info.Hello != nil && later.Session == info.Hello.Session { // a crash has interrupted the switch
+		err = d.adoptHello()
 	}
 	return errors.Join(err, d.Check())
-}
-
-// settleHello completes a switch to a staged resync that was interrupted before its hello was renamed.
-func (d *Disks) settleHello(session string) error {
-	h, found, err := helloIn(d.dir, stagingSuffix).Load()
-	if err != nil || !found || h.Session != session {
-		return err
-	}
-	return d.adoptHello()
 }
 
 // QEMU's dirty bitmaps grow with their disk, so a replica can be resumed after the guest's disk has grown. Its raw image

@@ -77,10 +77,7 @@ func (v *View) Sums(disk int, first, count uint64, backing io.ReaderAt) (sums []
 		sums = append(sums, sum)
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return sums, nil
+	return sums, err
 }
 
 // Blocks is like Sums, but passes each block to visit, which must not keep it. A block that the device cannot read is

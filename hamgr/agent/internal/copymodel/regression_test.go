@@ -87,6 +87,13 @@ var regressions = map[string]plan{
 		{"resync", 0, 33, 24, fault{}},
 		{"bootStale", 0, 46, 58, fault{"flushError", 8, false, 52}},
 	}},
+	"a resync whose hello is deleted becomes bootable": {roomy, []int{2}, nil, []step{
+		{"sync", 0, 3, 0, fault{}},
+		{"resync", 0, 41, 27, fault{}},
+		{"sync", 0, 52, 58, fault{}},
+		{"resync", 0, 56, 7, fault{"delete", 38, true, 2}},
+		{"sync", 0, 29, 16, fault{}},
+	}},
 	"a kill in a first sync leaves no directory": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{"kill", 6, false, 0}},
 	}},
