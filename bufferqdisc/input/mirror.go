@@ -153,12 +153,8 @@ func (m *Mirror) Start() error {
 func (m *Mirror) OmitBulk(omit bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var value uint64
-	if omit {
-		value = 1
-	}
 	for _, s := range m.sources {
-		s.memory.Get().omitBulk.Store(value)
+		s.memory.Get().omitBulk.Store(omit)
 	}
 }
 

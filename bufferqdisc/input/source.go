@@ -63,7 +63,7 @@ type shared struct {
 	// Written by this process.
 	pauseUntil atomic.Uint64 // until then packets are held, see bpf.Deadline
 	copying    atomic.Uint64 // 1: packets are copied; 0: skipped
-	omitBulk   atomic.Uint64 // 1: see Mirror.OmitBulk
+	omitBulk   atomic.Bool   // see Mirror.OmitBulk
 }
 
 // load has packets copied to a tunnel device and on to the backup. During a pause they are redirected to the hold TAP.

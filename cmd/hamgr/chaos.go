@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	cryptorand "crypto/rand"
 	"errors"
@@ -54,9 +55,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 			if o.Probes, err = selectProbes(s, o.Guests, probes); err != nil {
 				return err
 			}
-			if o.Seed == 0 {
-				o.Seed = uint64(rand.Uint32())
-			}
+			o.Seed = cmp.Or(o.Seed, uint64(rand.Uint32()))
 			cluster := chaos.API{Client: a.Client()}
 			if yes {
 				cluster.Campaign = cryptorand.Text() // a random ID for this run

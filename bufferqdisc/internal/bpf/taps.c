@@ -46,7 +46,8 @@ SHARED(relay);
 
 struct input {
 	__u64 numbered, skipped, failed, large, held;
-	__u64 pause_until, copying, omit_bulk; // the process writes these
+	__u64 pause_until, copying; // the process writes these, and the next
+	__u32 omit_bulk;
 };
 SHARED(input);
 

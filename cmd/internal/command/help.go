@@ -45,14 +45,12 @@ var tasks = []struct{ title, commands string }{
 func groupByTask(root *cobra.Command) {
 	rank := map[*cobra.Command]int{}
 	for _, task := range tasks {
-		for i, name := range strings.Fields(task.commands) {
-			for _, c := range root.Commands() {
-				if c.Name() == name {
-					c.GroupID, rank[c] = task.title, i
-				}
-				if c.GroupID != "" && !root.ContainsGroup(c.GroupID) {
-					root.AddGroup(&cobra.Group{ID: task.title, Title: task.title + ":"})
-				}
+		for _, c := range root.Commands() {
+			if i := slices.Index(strings.Fields(task.commands), c.Name()); i >= 0 {
+				c.GroupID, rank[c] = task.title, i
+			}
+			if c.GroupID == task.title && !root.ContainsGroup(task.title) {
+				root.AddGroup(&cobra.Group{ID: task.title, Title: task.title + ":"})
 			}
 		}
 	}

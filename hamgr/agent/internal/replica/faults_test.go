@@ -296,7 +296,7 @@ func TestCopyOfAFailedBootSurvivesUnprotect(t *testing.T) {
 	must(t, s.release(nil))
 	must(t, c.volume.Heal())
 	c.apply(core.Command{Kind: core.MarkLost})
-	if _, err := c.newestBootable(c.guest()); err != nil {
+	if _, _, err := c.newestBootable(c.guest()); err != nil {
 		t.Errorf("got %v, want a bootable copy", err)
 	}
 	c.apply(core.Command{Kind: core.Unprotect})
@@ -317,7 +317,7 @@ func TestResizeKeepsTheStaleReplica(t *testing.T) {
 	must(t, s.release(nil))
 	c.connect("b", 2<<20, wire.Moment{Session: "a", Epoch: 1})
 	c.wantStates(core.CopyOutdated, core.CopyInconsistent)
-	if old, err := c.newestBootable(c.guest()); err != nil || old.Dir != s.diskDir() {
+	if old, _, err := c.newestBootable(c.guest()); err != nil || old.Dir != s.diskDir() {
 		t.Errorf("got %q and %v, want the copy in %s", old.Dir, err, s.diskDir())
 	}
 }

@@ -71,8 +71,8 @@ func (r *replica) announceFailure() {
 
 // startFailureReport starts to tell the managers that the replica has failed, once. It returns false if it has not.
 func (r *replica) startFailureReport() bool {
-	var failed *storage.FailedError
-	if !errors.As(r.disks.Check(), &failed) {
+	failed, ok := errors.AsType[*storage.FailedError](r.disks.Check())
+	if !ok {
 		return false
 	}
 	r.reported.Do(func() {

@@ -65,7 +65,7 @@ func (h *Host) takeSnapshot(p core.Protection, s *diskread.Reader) error {
 	if p.Phase != core.Off || !h.idle(p.Domain) {
 		return fmt.Errorf("%s has no complete replica of %s now", h.node.Name, p.Domain)
 	}
-	c, err := h.newestBootable(p)
+	c, _, err := h.newestBootable(p)
 	if err != nil || c.Position.Generation != p.Generation {
 		return errors.Join(fmt.Errorf("%s does not have the disks of %s as of its shutdown", h.node.Name, p.Domain), err)
 	}

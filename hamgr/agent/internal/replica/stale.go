@@ -24,12 +24,11 @@ import (
 
 func guestOf(p core.Protection) diskstore.Guest { return diskstore.Guest{Name: p.Domain, UUID: p.UUID} }
 
-func (h *Host) newestBootable(p core.Protection) (diskstore.Copy, error) {
-	copies, err := h.copiesOf(guestOf(p))
-	if err != nil {
-		return diskstore.Copy{}, err
-	}
-	return diskstore.NewestBootable(copies)
+// newestBootable also returns all of the guest's copies.
+func (h *Host) newestBootable(p core.Protection) (diskstore.Copy, []diskstore.Copy, error) {
+	copies, listErr := h.copiesOf(guestOf(p))
+	c, err := diskstore.NewestBootable(copies)
+	return c, copies, cmp.Or(listErr, err)
 }
 
 // reportStaleLost calls withdrawStale in the background.
@@ -91,9 +90,8 @@ func (h *Host) moveStale(o core.Protection, to string) error {
 	dirs.Lock()
 	defer dirs.Unlock()
 	h.endSnapshotsOf(o.Domain)
-	copies, listErr := h.copiesOf(guestOf(o))
-	c, err := diskstore.NewestBootable(copies)
-	if err := cmp.Or(listErr, err); err != nil || o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) {
+	c, copies, err := h.newestBootable(o)
+	if err != nil || o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) {
 		return err // A primary copy is started from its definition.
 	}
 	newerFailed := slices.ContainsFunc(copies, func(newer diskstore.Copy) bool {
@@ -168,9 +166,9 @@ func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdr
 	}
 	dirs := h.dirsOf(p.UUID)
 	dirs.Lock() // A listing can miss a copy that is being moved.
-	copies, err := h.copiesOf(guestOf(p))
+	_, copies, err := h.newestBootable(p)
 	dirs.Unlock()
-	if _, missing := diskstore.NewestBootable(copies); err != nil || !errors.Is(missing, diskstore.ErrNoCopy) {
+	if !errors.Is(err, diskstore.ErrNoCopy) {
 		return false
 	}
 	cause := "its stale replica on " + h.node.Name + " no longer exists"
@@ -200,7 +198,7 @@ func (h *Host) hasLostOwnDisks(ctx context.Context, p core.Protection, copies []
 
 // findStale returns the best disks on this host for a lost guest: those that it last ran from here, or a replica.
 func (h *Host) findStale(ctx context.Context, known core.State, p core.Protection) (found core.Spare) {
-	if c, err := h.newestBootable(p); err == nil {
+	if c, _, err := h.newestBootable(p); err == nil {
 		found = core.Spare{Node: h.node.Name, Of: c.Info.Until, Unclean: c.State == core.CopyUnclean}
 	}
 	left := known.Left(p, h.node.Name)
@@ -234,7 +232,7 @@ func (h *Host) hasDefinedDisks(ctx context.Context, p core.Protection) (bool, er
 
 // tryStale does a trial start, and returns the reason if the guest still cannot be booted on this host.
 func (h *Host) tryStale(ctx context.Context, p core.Protection) error {
-	c, err := h.newestBootable(p)
+	c, _, err := h.newestBootable(p)
 	if err != nil {
 		return err
 	}

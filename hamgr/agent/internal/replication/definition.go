@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -136,15 +137,12 @@ func checkDevices(l *link) error {
 	if err != nil {
 		return err
 	}
-	was, err := l.info.Devices()
-	if err != nil {
+	was, wasErr := l.info.Devices()
+	is, err := now.Devices()
+	if err := cmp.Or(wasErr, err); err != nil || slices.Equal(was, is) {
 		return err
 	}
-	is, err := now.Devices()
-	if err == nil && !slices.Equal(was, is) {
-		err = errDevices
-	}
-	return err
+	return errDevices
 }
 
 // flushChangesLimit is how long a planned move waits for the guest's last changes. The move then continues without them,
