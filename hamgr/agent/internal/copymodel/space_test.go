@@ -51,6 +51,10 @@ func (w *world) available(l *link, at place) int64 {
 		if rival {
 			space -= other.need(at)
 		}
+		if p := w.managers.of(g); other == nil && p.Phase == core.Syncing && l.purpose <= syncing {
+			// A failed sync keeps its promise until the cluster has learned of the failure.
+			space -= (&link{guest: g, hello: wire.Hello{Disks: g.offered[p.Generation]}}).need(at)
+		}
 		rank := seeding
 		if p := w.managers.of(g); p.Backup == here || p.Keeper == here { // Its interrupted sync is about to continue.
 			rank = syncing
