@@ -1,8 +1,11 @@
 package copymodel
 
 import (
+	"errors"
 	"slices"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -43,7 +46,7 @@ func (l *link) need(p place) int64 {
 func (w *world) available(l *link, at place) int64 {
 	space := w.capacity - w.capacity/20
 	if l.purpose == seeding { // A seed leaves as much again for the replicas' next checkpoints.
-		space -= w.capacity / 20
+		space -= w.capacity/20 + w.unnamed(at)
 	}
 	for _, g := range w.guests {
 		other := g.lastLink
@@ -74,6 +77,13 @@ func (w *world) available(l *link, at place) int64 {
 		}
 	}
 	return space
+}
+
+// unnamed returns the bytes in files without a name. Snapshots keep their blocks there, and do not yield to a seed.
+func (w *world) unnamed(at place) int64 {
+	_, bytes, err := w.fileSystem(at).Space()
+	must(errors.Join(err, w.walk(at, func(_ string, stat unix.Stat_t) { bytes -= stat.Blocks * 512 })))
+	return bytes
 }
 
 // fits reports whether a link is entitled to all the space that it may need. That is not known once a copy is out of
