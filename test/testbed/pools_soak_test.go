@@ -189,7 +189,8 @@ func TestStaleShareWarns(t *testing.T) {
 // The disk's size is not a multiple of LVM's extents, and the guest keeps writing.
 func TestMoveDiskToLogicalVolume(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.UML, LVM: true}, 3)
-	onHost(t, b, "h2", `modprobe -a dm_mod loop && truncate -s 600M /var/tmp/pv && device=$(losetup -f --show /var/tmp/pv) &&
+	onHost(t, b, "h2", `modprobe -a dm_mod loop && truncate -s 600M /var/tmp/pv &&
+device=/dev/loop7 && mknod $device b 7 7 && losetup $device /var/tmp/pv &&
 echo 'activation { udev_sync=0 udev_rules=0 } devices { obtain_device_list_from_udev=0 }' >/etc/lvm/lvmlocal.conf &&
 vgcreate vg $device && virsh -q 'pool-define-as vg logical --source-name vg; pool-start vg' && `+PoolScript("files"))
 	g := b.g1(128)
