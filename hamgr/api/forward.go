@@ -75,7 +75,7 @@ func (s *Server) lead(twice bool, h handler) handler {
 				if err := s.knownTo(r.Context(), name, in); err != nil {
 					return nil, err
 				}
-				out, err := s.forward(r, in, name, addr)
+				out, err := s.forward(r, in, name, addr, !twice && r.URL.Path != "/v1/propose")
 				if !replaced(err) && !isCode(err, apiv1.CodeUnreachable) {
 					return out, err
 				}
@@ -147,7 +147,7 @@ func (s *Server) asManagersSee(r *http.Request, own func() (any, error)) (any, e
 	if !manager && addr != "" && r.Header.Get(apiv1.Forwarded) == "" {
 		ctx, cancel := context.WithTimeout(r.Context(), lookTimeout)
 		defer cancel()
-		if out, err := s.forward(r.WithContext(ctx), nil, name, addr); err == nil {
+		if out, err := s.forward(r.WithContext(ctx), nil, name, addr, false); err == nil {
 			return out, nil
 		}
 	}
@@ -156,12 +156,12 @@ func (s *Server) asManagersSee(r *http.Request, own func() (any, error)) (any, e
 
 // forward sends the request to the leader and waits until its effect is seen here too, so
 // that who asks this node next is not told of the past.
-func (s *Server) forward(r *http.Request, in json.RawMessage, name, addr string) (out json.RawMessage, err error) {
+func (s *Server) forward(r *http.Request, in json.RawMessage, name, addr string, patient bool) (out json.RawMessage, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), forwardTimeout)
 	defer cancel()
 	ctx, deposed := context.WithCancelCause(ctx)
 	defer deposed(nil)
-	go s.watchLeader(ctx, name, deposed) // it ends with ctx
+	go s.watchLeader(ctx, name, patient, deposed) // it ends with ctx
 	leader := s.peer(addr)
 	leader.User = s.user(r)
 	index, err := leader.SendOn(ctx, r.Method, r.URL.RequestURI(), in, &out)
@@ -196,10 +196,11 @@ const userMost = 128
 func (s *Server) byUser(r *http.Request) string { return "asked by " + s.user(r) }
 
 // watchLeader ends the wait for a leader that has been replaced: a host that lost its
-// power in the middle of a request does not even refuse it.
-func (s *Server) watchLeader(ctx context.Context, name string, deposed context.CancelCauseFunc) {
+// power in the middle of a request does not even refuse it. A patient request waits while that host is alive, because
+// it may merely have handed the leadership over, as it does when guests are protected or unprotected.
+func (s *Server) watchLeader(ctx context.Context, name string, patient bool, deposed context.CancelCauseFunc) {
 	for wait.Sleep(ctx, leaderPoll) == nil {
-		if now, _ := s.Cluster.Leader(); now != "" && now != name {
+		if now, _ := s.Cluster.Leader(); now != "" && now != name && (!patient || s.stateOf(name) != alive) {
 			deposed(apiv1.Failure(apiv1.CodeUnknown, "run hamgr status to see whether it took effect", "%s accepted the request, but %s became the leader before it answered", name, now))
 			return
 		}

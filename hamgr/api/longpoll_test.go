@@ -206,7 +206,7 @@ func TestLeaderDiesInTheMiddle(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- post(t, w.client("h2"), path, apiv1.ProtectRequest{Domain: "x"}, nil) }()
 		check.Receive(t, took, "the leader gets the request")
-		w.set(func() { w.leader = "h3" })
+		w.set(func() { w.leader, w.live["h1"] = "h3", "dead" })
 		if err := check.Receive(t, done, "an answer from the new leader"); want == "" && err != nil {
 			t.Errorf("%s: %v", path, err)
 		} else if want != "" {
@@ -215,6 +215,18 @@ func TestLeaderDiesInTheMiddle(t *testing.T) {
 		close(hang)
 		silent.Close()
 	}
+}
+
+func TestFormerLeaderStillAnswers(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	former := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
+		w.set(func() { w.leader = "h3" })
+		time.Sleep(10 * leaderPoll) // The forwarding node notices the new leader meanwhile.
+		reply(out, struct{}{}, nil)
+	}))
+	defer former.Close()
+	w.nodes["h1"].http.URL = former.URL
+	check.Must(t, w.client("h2").Do(t.Context(), http.MethodDelete, "/v1/protections/x", nil, nil))
 }
 
 // TestReadYourWrites: a node that forwarded a change answers only when it has seen it.
