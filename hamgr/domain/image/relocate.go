@@ -99,7 +99,9 @@ func PlanMove(ctx context.Context, h *virt.Host, name string, q apiv1.DiskMoveRe
 func Relocate(ctx context.Context, h *virt.Host, name string, m apiv1.MovedDisk, progress func(done, total uint64)) error {
 	disk := libvirtxml.DomainDisk{Driver: &libvirtxml.DomainDiskDriver{Type: m.Format}, Source: fileSource(m.To)}
 	isVolume := m.Pool != "" && isDevice(m.To)
+	flags := libvirt.DOMAIN_BLOCK_COPY_TRANSIENT_JOB
 	if isVolume && !m.Started {
+		flags |= libvirt.DOMAIN_BLOCK_COPY_REUSE_EXT // libvirt refuses to create an image that is a slice of a volume.
 		var err error
 		if disk.Source, err = createVolume(ctx, h, m); err != nil {
 			return err
@@ -115,8 +117,7 @@ func Relocate(ctx context.Context, h *virt.Host, name string, m apiv1.MovedDisk,
 		kind:      libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY,
 		progress:  progress,
 		start: func(d *libvirt.Domain) error {
-			return d.BlockCopy(m.Target, dest, &libvirt.DomainBlockCopyParameters{},
-				libvirt.DOMAIN_BLOCK_COPY_TRANSIENT_JOB)
+			return d.BlockCopy(m.Target, dest, &libvirt.DomainBlockCopyParameters{}, flags)
 		},
 	})
 	if err != nil && ctx.Err() == nil {
