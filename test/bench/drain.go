@@ -18,9 +18,12 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// plannedDrains measures how long a drain leaves a guest without a replica: with four times the disk data, against the
-// leader's estimate, and among other guests.
+// plannedDrains measures how long a drain leaves a guest without a replica, with four times the disk data and against
+// the leader's estimate.
 var plannedDrains = section{name: "drain", limit: 30 * time.Minute, run: measureDrains}
+
+// crowdedDrain compares that time for one guest and for several.
+var crowdedDrain = section{name: "drain-many", limit: 15 * time.Minute, run: measureCrowdedDrain}
 
 var drainGiB = flag.Int("drain-gib", 1, "section drain: the smaller amount of data on the guest's disk, at most 4")
 
@@ -44,10 +47,7 @@ func measureDrains(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	if err := r.Add(ratioOf("exposure, four times the data", large, small, AtMost(1.1))); err != nil {
-		return err
-	}
-	return r.measureCrowdedDrain(ctx)
+	return r.Add(ratioOf("exposure, four times the data", large, small, AtMost(1.1)))
 }
 
 // measureExposure drains the backup host and the primary in turn, and returns the seconds without a replica.
@@ -96,7 +96,7 @@ func (r *run) measureExposure(ctx context.Context, gib int) (seconds []float64, 
 }
 
 // measureCrowdedDrain drains a host with one protected guest, and then with several.
-func (r *run) measureCrowdedDrain(ctx context.Context) error {
+func measureCrowdedDrain(ctx context.Context, r *run) error {
 	r.say("%d small guests", drainCrowd)
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: 3, Kind: lab.Stock, Out: filepath.Join(r.out, "crowd"), Progress: io.Discard,
