@@ -25,6 +25,11 @@ func (w *world) check() {
 	for _, f := range w.failures {
 		w.checkFailure(f)
 	}
+	for _, g := range w.guests {
+		if l := g.link; g.has(seeding, syncing) && !w.fits(l) { // It may have been evicted, and notices that only later.
+			l.disturbed = true
+		}
+	}
 	w.before = now
 }
 
