@@ -68,10 +68,8 @@ func Orphans(n *node.Node, pools []core.Pool) (orphans []apiv1.KeptDisks) {
 
 func linkedFiles(diskDir string) (map[string]bool, error) {
 	linked := map[string]bool{}
-	return linked, filepath.WalkDir(diskDir+"/", func(path string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.Type() == fs.ModeSymlink {
-			linked[storage.DataOf(path)] = true
-		}
+	return linked, filepath.WalkDir(diskDir+"/", func(path string, _ fs.DirEntry, err error) error {
+		linked[storage.DataOf(path)] = true
 		return err
 	})
 }

@@ -76,11 +76,12 @@ func TestPlace(t *testing.T) {
 	h := newHost(t)
 	ssd, other := h.mount("ssd"), h.mount("other")
 	h.Libvirt.Images.Shared = []string{other + "/shared"}
-	check.Must(t, errors.Join(os.Mkdir(ssd+"/more", 0o755), os.Mkdir(other+"/shared", 0o755), os.Mkdir(h.DiskDir, 0o755)))
+	check.Must(t, errors.Join(os.Mkdir(ssd+"/more", 0o755), os.Mkdir(other+"/shared", 0o755),
+		os.Mkdir(other+"/out", 0o755), os.Mkdir(h.DiskDir, 0o755)))
 	for _, p := range [][3]string{
 		{"ssd", "dir", ssd}, {"more", "dir", ssd + "/more"}, {"vg-hamgr", "dir", other}, {"nas", "netfs", "/nas"},
 		{"beside", "dir", h.dir + "/home"}, {"root", "dir", "/etc"}, {"listed", "dir", other + "/shared"},
-		{"out", "dir", other + "/out"}, {"out-hamgr", "dir", h.DiskDir},
+		{"out", "dir", other + "/out"}, {"out-hamgr", "dir", h.DiskDir}, {"gone", "dir", other + "/gone"},
 	} {
 		h.addPool(p[0], p[1], p[2])
 	}
@@ -98,6 +99,7 @@ func TestPlace(t *testing.T) {
 		{disk: wire.Disk{Pool: "beside"}, passedOver: "file system of disk_dir"},
 		{disk: wire.Disk{Pool: "out"}, passedOver: "file system of disk_dir"},
 		{disk: wire.Disk{Pool: "missing"}, passedOver: "no active pool", warning: true},
+		{disk: wire.Disk{Pool: "gone"}, passedOver: "no such file", warning: true},
 		{disk: wire.Disk{Pool: "nas"}, passedOver: "type netfs", warning: true},
 		{disk: wire.Disk{Pool: "listed"}, passedOver: "shared storage", warning: true},
 		{disk: wire.Disk{Pool: "root"}, passedOver: "root file system", warning: true},
@@ -108,7 +110,11 @@ func TestPlace(t *testing.T) {
 		disks = append(disks, c.disk)
 	}
 	dirs := ForNewCopy(t.Context(), h.Node, guest, disks)
-	for i, got := range Place(t.Context(), h.Node, guest, disks) {
+	places := Place(t.Context(), h.Node, guest, disks)
+	if len(places) != len(disks) || len(dirs) != 3 {
+		t.Fatalf("got %d places and the pools %v, want %d places and three pools", len(places), dirs, len(disks))
+	}
+	for i, got := range places {
 		c, want := cases[i], h.DiskDir
 		if c.dir != "" {
 			want = c.dir + "/g1.hamgr"
@@ -126,6 +132,31 @@ func TestPlace(t *testing.T) {
 	}
 	if want := []string{"more", "ssd", "vg-hamgr"}; !slices.Equal(listed, want) {
 		t.Errorf("got the pools %v, want %v", listed, want)
+	}
+}
+
+func TestPlaceNamesTheFailureOfLibvirt(t *testing.T) {
+	h := newHost(t)
+	h.Libvirt.Close()
+	got := Place(t.Context(), h.Node, guest, []wire.Disk{{Target: "vda", Pool: "ssd"}})[0]
+	if got.Dir != h.DiskDir || !got.Warning || strings.Contains(got.PassedOver, "no active pool") {
+		t.Errorf("got %+v, want disk_dir and libvirt's error", got)
+	}
+}
+
+func TestDescribeMissingDirectory(t *testing.T) {
+	h := newHost(t)
+	if got := Describe("", h.DiskDir+"/not/yet", 7); got.Total < 30*mib || got.Total > 64*mib || got.FileSystem != 7 {
+		t.Errorf("got %+v, want the file system that will contain the directory", got)
+	}
+}
+
+func TestForNewCopyWarnsOnlyOfUnexpectedPlaces(t *testing.T) {
+	h, log := newHost(t), &strings.Builder{}
+	h.Log = slog.New(slog.NewTextHandler(log, nil))
+	ForNewCopy(t.Context(), h.Node, guest, []wire.Disk{{Target: "vda"}, {Target: "vdb", Pool: "missing"}})
+	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "disk=vdb pool=missing") {
+		t.Errorf("got the log %q, want one warning about vdb", got)
 	}
 }
 
@@ -162,7 +193,7 @@ func TestOrphans(t *testing.T) {
 	ssd, dir := h.mount("ssd"), h.Disks().CopyDir(guest, 1)
 	list := []core.Pool{{Name: "ssd", Dir: ssd}}
 	disks, err := storage.CreateDisksIn(dir, "a", []wire.Disk{{Target: "vda"}}, storage.Pools{"vda": ssd + "/g1.hamgr"})
-	check.Must(t, errors.Join(err, os.WriteFile(ssd+"/own.raw", nil, 0o600)))
+	check.Must(t, errors.Join(err, os.WriteFile(ssd+"/own.raw", nil, 0o600), os.Symlink("gone", ssd+"/g1.hamgr/gone.raw")))
 	defer disks.Close()
 	if got := Orphans(h.Node, list); len(got) > 0 {
 		t.Errorf("got the orphans %v, want none", got)
