@@ -256,3 +256,47 @@ func TestFirstCommitRaisesThePriority(t *testing.T) {
 	check.Must(t, f.send(2, 0, Block, 'r'))
 	wantEvicted(t, true, other)
 }
+
+// resumed returns the replica in a new session, before KeepOlder.
+func (s shared) resumed() *faulty {
+	f := s.replica
+	check.Must(s.t, errors.Join(f.WriteHello(wire.Hello{Session: "s1"}), f.Close()))
+	var err error
+	f.Disks, err = resumeAfter(f.path, "s1", "s2", f.disks)
+	check.Must(s.t, err)
+	f.Use(NewClaim(PriorityResync, nil))
+	s.t.Cleanup(func() { f.Close() })
+	return f
+}
+
+func TestOverlaysDoNotTakeTheReserve(t *testing.T) {
+	s := newShared(t)
+	f, seed := s.resumed(), s.filled("seed", PrioritySeed, mib/4)
+	check.Must(t, os.WriteFile(s.dir+"/other", make([]byte, Room(s.dir)+mib/2), 0o600))
+	if err := f.KeepOlder(nil); !isFull(err) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+	wantEvicted(t, true, seed)
+	check.Must(t, errors.Join(os.Remove(s.dir+"/other"), f.KeepOlder(nil)))
+}
+
+func TestDeletedHelloOfAResyncIsRestored(t *testing.T) {
+	f := newShared(t).resumed()
+	check.Must(t, errors.Join(f.KeepOlder(nil), f.WriteHello(wire.Hello{Session: "s2"}), helloIn(f.path, stagingSuffix).Remove()))
+	check.Must(t, errors.Join(f.commit(1, 0, Block, 'b'), f.Freeze(2)))
+	if got := Inspect(f.path); got.State != Consistent || got.Hello == nil || got.Hello.Session != "s2" {
+		t.Errorf("got %+v, want a bootable copy of session s2", got)
+	}
+}
+
+func TestUnfinishedCopyIsKeptIfItsSpaceIsUnknown(t *testing.T) {
+	f := newShared(t).filled("first", PriorityResync, 4*mib)
+	f.KeepUnfinished()
+	if f.worthContinuing() {
+		t.Error("the copy is kept, although its file system is almost full")
+	}
+	check.Must(t, f.files[0].File.Close())
+	if !f.worthContinuing() {
+		t.Error("a failed statfs counts as a full file system")
+	}
+}
