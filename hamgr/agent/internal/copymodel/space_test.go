@@ -16,9 +16,9 @@ import (
 // overhead is the most that a copy takes apart from the guest's data, in bytes.
 const overhead = 48 << 10
 
-// isUseless reports whether a copy can at most shorten a sync.
+// isUseless reports whether a copy can at most shorten a sync. Only an operator may judge a diverged one.
 func (c listedCopy) isUseless() bool {
-	return c.State == core.CopyInconsistent && c.Role == core.RoleReplica
+	return c.State == core.CopyInconsistent && c.Role == core.RoleReplica && (!c.Diverged || c.Unfinished())
 }
 
 // need returns the most that a link may add to the files of a file system.
