@@ -134,7 +134,7 @@ func checkPool(ctx context.Context, n *node.Node, p image.Pool) (storage.FileSys
 // checkSpace applies the checks of disk_dir to a pool.
 func checkSpace(ctx context.Context, dir, oldCopies string, disks []image.Disk) error {
 	switch found, err := preflight.CheckDiskDir(ctx, dir, oldCopies, disks); {
-	case ctx.Err() != nil && err != nil:
+	case ctx.Err() != nil:
 		return fmt.Errorf("%s does not respond", dir)
 	case len(found) > 0:
 		return errors.New(found[0].Message) // Its advice is about disk_dir.

@@ -2,6 +2,7 @@ package pools
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -228,5 +229,25 @@ func TestShared(t *testing.T) {
 		if got, left := Shared(t.Context(), h, []image.Disk{c.disk}, c.previous); got != c.want || left != c.left {
 			t.Errorf("%s: got %q and %t, want %q and %t", name, got, left, c.want, c.left)
 		}
+	}
+}
+
+func TestOneCopiedDiskHasLeftTheShare(t *testing.T) {
+	h, copied := &virt.Host{Images: virt.Images{Own: "/disks"}}, image.Image{Path: "/disks/g1.u/1/vda.raw"}
+	disks := []image.Disk{{Target: "vda", Image: copied}, {Target: "vdb", Image: copied, Backing: &image.Image{}}}
+	if _, left := Shared(t.Context(), h, disks, "vda (NFS), vdb (NFS)"); !left {
+		t.Error("an overlay hides that another disk has left its share")
+	}
+}
+
+func TestPoolThatDoesNotRespond(t *testing.T) {
+	dir, disks := newHost(t).mount("ssd"), []image.Disk{{Allocated: 1}}
+	ctx, cancel := context.WithCancel(t.Context())
+	if err := checkSpace(ctx, dir, "", disks); err != nil {
+		t.Errorf("got %v, want no error", err)
+	}
+	cancel()
+	if err := checkSpace(ctx, dir, "", disks); err == nil || err.Error() != dir+" does not respond" {
+		t.Errorf("got %v after the time limit", err)
 	}
 }
