@@ -94,6 +94,16 @@ var regressions = map[string]plan{
 		{"resync", 0, 56, 7, fault{"delete", 38, true, 2}},
 		{"sync", 0, 29, 16, fault{}},
 	}},
+	"a deletion is reported after a power cut": {1056, []int{2, 2}, []int{1, 0}, []step{
+		{"sync", 0, 5, 50, fault{"powerCut", 12, false, 20}},
+		{"shutDown", 0, 9, 55, fault{}},
+		{"seed", 0, 8, 51, fault{"replace", 14, true, 45}},
+		{"detach", 0, 13, 40, fault{}},
+		{"sync", 0, 16, 31, fault{"readError", 24, true, 53}},
+		{"failover", 0, 30, 36, fault{"full", 36, false, 43}},
+		{"attach", 0, 2, 32, fault{}},
+		{"sync", 0, 33, 52, fault{"powerCut", 61, false, 35}},
+	}},
 	"a kill in a first sync leaves no directory": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{"kill", 6, false, 0}},
 	}},

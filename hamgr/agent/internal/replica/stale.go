@@ -184,11 +184,10 @@ func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdr
 	return true
 }
 
-// hasLostOwnDisks reports whether the disks that a guest ran from on this host are known to have been overwritten or to
-// have failed. They may also be the user's own images, which are not among the copies.
+// hasLostOwnDisks reports whether the disks that a guest ran from on this host are known to have been deleted, overwritten
+// or damaged. They may also be the user's own images, which are not among the copies.
 func (h *Host) hasLostOwnDisks(ctx context.Context, p core.Protection, copies []diskstore.Copy) bool {
-	written := slices.DeleteFunc(copies, func(c diskstore.Copy) bool { return c.Unfinished() })
-	if len(written) == 0 || slices.ContainsFunc(written, func(c diskstore.Copy) bool { return protocol.Usable(c.State) }) {
+	if slices.ContainsFunc(copies, func(c diskstore.Copy) bool { return protocol.Usable(c.State) }) {
 		return false
 	}
 	_, recorded, recordErr := h.node.HandoverOf(p.UUID).Load()
@@ -215,7 +214,10 @@ func (h *Host) findStale(ctx context.Context, known core.State, p core.Protectio
 // definition can outlive the copy that it refers to.
 func (h *Host) hasDefinedDisks(ctx context.Context, p core.Protection) (bool, error) {
 	i, err := h.node.Libvirt.Inspect(ctx, p.Domain)
-	exist := err == nil && i.UUID == p.UUID && !i.Running() && !i.Sleeps()
+	exist := err == nil && i.UUID == p.UUID
+	if exist && (i.Running() || i.Sleeps()) {
+		return false, virt.ErrBusy // Its disks are known only when it has stopped.
+	}
 	if exist {
 		var images map[string]image.Image
 		images, err = image.Defined(ctx, h.node.Libvirt, p.Domain, p.UUID)
