@@ -300,3 +300,26 @@ func TestUnfinishedCopyIsKeptIfItsSpaceIsUnknown(t *testing.T) {
 		t.Error("a failed statfs counts as a full file system")
 	}
 }
+
+func TestClaimFreesOnlyWhatItCan(t *testing.T) {
+	s := newShared(t)
+	seed, own := s.filled("seed", PrioritySeed, mib), s.replica.space.Load()
+	if own.free(unix.ENOSPC) {
+		t.Error("space was freed for an error that names no file")
+	}
+	opening := NewClaim(PrioritySeed, nil) // It cannot be evicted yet.
+	defer opening.Release()
+	opening.update(func() { opening.used[FileSystemOf(s.dir)] = mib })
+	if !own.freeOn(FileSystemOf(s.dir)) {
+		t.Error("no space was freed")
+	}
+	wantEvicted(t, true, seed)
+}
+
+func TestWhereOverwritingTakesSpace(t *testing.T) {
+	for kind, want := range map[int64]bool{unix.BTRFS_SUPER_MAGIC: true, 0x2fc12fc1: true, unix.EXT4_SUPER_MAGIC: false} {
+		if got := (capacity{Statfs_t: unix.Statfs_t{Type: kind}}).copiesOnWrite(); got != want {
+			t.Errorf("got %t for the file system type %#x, want %t", got, kind, want)
+		}
+	}
+}

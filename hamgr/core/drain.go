@@ -14,10 +14,9 @@ import (
 // awaitTurn returns why a protected guest on a drained host waits. It returns false if the drain may continue.
 func (d *decider) awaitTurn(p Protection) (decision, bool) {
 	primary, backup := d.host(p.Primary), d.host(p.Backup)
-	drained := primary.Drained || backup.Drained
 	urgent := primary.urgent() || backup.urgent() || p.soloOrdered(d.view.Now)
 	exempt := p.Function || p.Destination != "" && !backup.Drained
-	if !drained || urgent || exempt || !d.state.needsNextHost(p) {
+	if urgent || exempt || !d.state.needsNextHost(p) {
 		return decision{}, false
 	}
 	other := d.busy().other(p, p.Primary, p.Backup, p.Seed.Host) // This comes first, so that no host is asked in vain.

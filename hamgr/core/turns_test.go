@@ -250,3 +250,29 @@ func TestPlanOfAGuestWithoutDisksCopiesNone(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanOfAGuestThatCannotBeSeeded(t *testing.T) {
+	overlay := editG1(func(p *Protection) { p.Shared = "vda (NFS)" })
+	s := situationAfter(t, overlay)
+	if got := fmt.Sprint(NewPlanner(s.State, s.View).Move("g1", "h3", false).Copies); got != "[{h3 false true} {h1 false true}]" {
+		t.Errorf("got the copies %s of a move, want two syncs with disks", got)
+	}
+	s = situationAfter(t, overlay, editG1(func(p *Protection) { p.Phase, p.Backup, p.Keeper = Solo, "", "h2" }))
+	if got := NewPlanner(s.State, s.View).Drain(Node{Name: "h1"})[0].Copies; len(got) == 0 || got[0] != (PlannedCopy{Host: "h2", Disks: true}) {
+		t.Errorf("got the copies %v of a drain, want the overlay to be copied to h2 again", got)
+	}
+}
+
+func TestPlannedReplies(t *testing.T) {
+	s := situationAfter(t)
+	for want, p := range map[Kind]Protection{
+		Restored: {Owner: Owner{Phase: Recovering}},
+		Synced:   {Owner: Owner{Phase: Syncing}},
+		Seeded:   {Remarks: Remarks{Seed: SeedState{Host: "h3"}}},
+		"":       {Remarks: Remarks{Seed: SeedState{Host: "down"}}},
+	} {
+		if got := NewPlanner(s.State, s.View).reply(p).Kind; got != want {
+			t.Errorf("got the reply %q, want %q", got, want)
+		}
+	}
+}
