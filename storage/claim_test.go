@@ -1,0 +1,108 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// leave fills the file system until some bytes are left beyond the host's reserve.
+func (s shared) leave(bytes uint64) {
+	check.Must(s.t, os.WriteFile(s.dir+"/other", make([]byte, Room(s.dir)-bytes), 0o600))
+}
+
+// scattered returns writes of one sector, each to its own page from the offset on.
+func scattered(t *testing.T, offset, count uint64) []byte {
+	var writes []wire.DiskWrite
+	for i := range count {
+		writes = append(writes, data(0, offset+i*wire.PageSize, 's', sector))
+	}
+	return payload(t, writes...)
+}
+
+func TestSmallWritesThatTakeMuchSpaceAreRefused(t *testing.T) {
+	s := newShared(t)
+	s.leave(64 << 10)
+	if err := s.replica.Add(2, scattered(t, 0, 40)); !isFull(err) {
+		t.Errorf("got %v for 20 KiB in 40 pages, want ENOSPC", err)
+	}
+}
+
+func TestOverwritingNeedsNoSpace(t *testing.T) {
+	s := newShared(t)
+	check.Must(t, s.replica.commit(2, 0, 4*Block, 'a'))
+	fillUp(t, s.dir)
+	check.Must(t, s.replica.commit(3, 0, Block, 'b'))
+}
+
+func TestStagedWritesKeepTheirSpace(t *testing.T) {
+	s := newShared(t)
+	s.leave(64 << 10)
+	for staged, fits := range map[int]bool{0: true, 62 << 10: false} {
+		err := s.replica.reserve(s.replica.files, scattered(t, uint64(staged)<<4, 5), staged, false, true)
+		if isFull(err) == fits {
+			t.Errorf("got %v with %d bytes staged, want the write to fit: %t", err, staged, fits)
+		}
+	}
+}
+
+func TestOverlayTakesNoWriteWithoutSpace(t *testing.T) {
+	s := newShared(t)
+	check.Must(t, s.replica.commit(2, 0, Block, 'a'))
+	s.leave(4 << 10)
+	if err := s.replica.reserve(s.replica.files, scattered(t, 0, 9), 0, true, false); !isFull(err) {
+		t.Errorf("got %v, want ENOSPC although the image has these blocks", err)
+	}
+	check.Must(t, s.replica.reserve(s.replica.files, scattered(t, 0, 1), 0, true, false))
+}
+
+func TestWriteWaitsForSpaceOnlyDuringAMerge(t *testing.T) {
+	f := newShared(t).resumed()
+	wantWait := func(want time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			if err := f.withSpace(func() error { return unix.ENOSPC }); !isFull(err) || time.Since(began) != want {
+				t.Errorf("got %v after %v, want ENOSPC after %v", err, time.Since(began), want)
+			}
+		})
+	}
+	wantWait(0)
+	check.Must(t, errors.Join(f.KeepOlder(nil), f.send(1, 0, Block, 'b')))
+	f.commitWithoutMerge()
+	wantWait(mergeWait)
+}
+
+func TestUnreadableFileUsesNoSpace(t *testing.T) {
+	f := newShared(t).filled("seed", PrioritySeed, mib)
+	check.Must(t, f.files[0].File.Close())
+	if f.noteUsage(); len(f.space.Load().used) > 0 {
+		t.Errorf("got the usage %v, want none", f.space.Load().used)
+	}
+}
+
+func TestUnfinishedCopyIsKeptOnlyOnRequestAndWithData(t *testing.T) {
+	for _, c := range []struct{ keep, write, want bool }{{true, true, true}, {true, false, false}, {false, true, false}} {
+		f := &faulty{T: t, path: filepath.Join(t.TempDir(), "1")}
+		var err error
+		f.Disks, err = CreateDisks(f.path, "a", []wire.Disk{{Target: "vda", Size: mib}})
+		check.Must(t, err)
+		if c.keep {
+			f.KeepUnfinished()
+		}
+		if c.write {
+			check.Must(t, f.send(1, 0, Block, 'a'))
+		}
+		check.Must(t, f.Close())
+		if _, err := os.Stat(f.path); (err == nil) != c.want {
+			t.Errorf("%+v: got %v for its directory", c, err)
+		}
+	}
+}
