@@ -141,7 +141,12 @@ func (d *Disks) promote() error {
 }
 
 // Promote completes an interrupted Keep for the copy in dir, which must not be open. It leaves the images as they are.
-func Promote(dir string) error { return renameIfExists(dir, replicaMark, promotedMark) }
+func Promote(dir string) error {
+	if Inspect(dir).note.Later != "" { // No guest runs before a merge has ended, and a primary copy would lose its overlays.
+		return nil
+	}
+	return renameIfExists(dir, replicaMark, promotedMark)
+}
 
 // Sync flushes the images and durably promotes the replica. After Keep, the guest may already be running.
 func (d *Disks) Sync() error {

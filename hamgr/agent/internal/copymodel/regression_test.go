@@ -104,6 +104,17 @@ var regressions = map[string]plan{
 		{"attach", 0, 2, 32, fault{}},
 		{"sync", 0, 33, 52, fault{"powerCut", 61, false, 35}},
 	}},
+	"a copy is not promoted before its merge has ended": {992, []int{2, 1}, []int{1, 0}, []step{
+		{"sync", 1, 31, 8, fault{}},
+		{"resync", 1, 49, 32, fault{"powerCut", 10, false, 33}},
+		{"seed", 0, 63, 34, fault{}},
+		{"detach", 1, 15, 7, fault{}},
+		{"sync", 0, 14, 42, fault{}},
+		{"resync", 1, 27, 19, fault{}},
+		{"sync", 0, 15, 17, fault{}},
+		{"resync", 0, 25, 12, fault{"kill", 32, true, 40}},
+		{"failover", 0, 20, 17, fault{"powerCut", 0, true, 36}},
+	}},
 	"a kill in a first sync leaves no directory": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{"kill", 6, false, 0}},
 	}},
