@@ -151,6 +151,12 @@ func TestAccessRules(t *testing.T) {
 	}
 	addOns := []addon.AddOn{scale.AddOn{}, function.AddOn{}}
 	m.routes = (&api.Server{Registry: prometheus.NewRegistry(), AddOns: addOns}).Routes()
+	for route, role := range m.routes { // The table trusts each route's role.
+		readOnly := strings.HasPrefix(route, "GET ") || route == "POST /v1/plan"
+		if role == apiv1.Viewer && !readOnly {
+			t.Errorf("a viewer may call %s", route)
+		}
+	}
 
 	t.Run("with a leader", func(t *testing.T) { m.compare(t, h1, true) })
 	h2.stop()
