@@ -158,7 +158,9 @@ func (w *world) awaitReports() listing {
 	}
 }
 
-func (c listedCopy) hasNoMark() bool { return c.Role == core.RolePrimary && c.Info.Commit.Session == "" }
+func (c listedCopy) hasNoMark() bool {
+	return c.Role == core.RolePrimary && c.Info.Commit.Session == ""
+}
 
 func (w *world) isMisinformed(g *guest, now listing) bool {
 	c, found := now.bootable(g)
