@@ -9,6 +9,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -123,8 +124,10 @@ func measureCrowdedDrain(ctx context.Context, r *run) error {
 	if _, err := expose(ctx, bed, "move", "c1", "h1"); err != nil {
 		return err
 	}
-	if err := crowd.Protect(ctx, "h1"); err != nil {
-		return err
+	for _, g := range crowd.Guests[1:] {
+		if text, err := bed.Protect(ctx, "h1", g.Name); err != nil {
+			return fmt.Errorf("%w: %s", err, text)
+		}
 	}
 	together, err := drainOnce(ctx, bed, "c1", true)
 	if err != nil {
@@ -221,11 +224,17 @@ func dryRun(ctx context.Context, bed *testbed.Bed, args []string) ([]core.GuestP
 	if err != nil {
 		return nil, fmt.Errorf("%s --dry-run: %w: %s", args, err, text)
 	}
+	for strings.HasPrefix(text, "warning:") { // A drain warns about unprotected guests.
+		_, text, _ = strings.Cut(text, "\n")
+	}
 	var result struct{ Plan []core.GuestPlan }
 	if args[0] == "move" {
 		err = json.Unmarshal([]byte(text), &result.Plan)
 	} else {
 		err = json.Unmarshal([]byte(text), &result)
 	}
-	return result.Plan, err
+	if err != nil {
+		return nil, fmt.Errorf("%s --dry-run: %w: %s", args, err, text)
+	}
+	return result.Plan, nil
 }
