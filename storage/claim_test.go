@@ -106,3 +106,23 @@ func TestUnfinishedCopyIsKeptOnlyOnRequestAndWithData(t *testing.T) {
 		}
 	}
 }
+
+func TestEachFileSystemIsChargedForItsOwnWrites(t *testing.T) {
+	roomy, full := newShared(t), newShared(t)
+	fillUp(t, full.dir)
+	for _, c := range []struct {
+		files []*diskFile
+		disk  int
+		fits  bool
+	}{
+		{[]*diskFile{roomy.replica.files[0], full.replica.files[0]}, 0, true},
+		{[]*diskFile{roomy.replica.files[0], full.replica.files[0]}, 1, false},
+		{[]*diskFile{full.replica.files[0], roomy.replica.files[0]}, 0, false},
+		{[]*diskFile{full.replica.files[0], roomy.replica.files[0]}, 1, true},
+	} {
+		err := roomy.replica.reserve(c.files, payload(t, data(c.disk, Block, 's', sector)), 0, true, false)
+		if isFull(err) == c.fits {
+			t.Errorf("got %v for a write to %s, want it to fit: %t", err, c.files[c.disk].Name(), c.fits)
+		}
+	}
+}

@@ -1,0 +1,207 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// offerSite is a site with closed copies of g1, from old to new.
+type offerSite struct {
+	*site
+	copies []*replica
+}
+
+func newOfferSite(t *testing.T, sessions ...string) offerSite {
+	c := offerSite{site: emptySite(t, core.ModeRestart, t.TempDir())}
+	for i, letter := range sessions {
+		r := session(t, c.Host, uint64(1+2*i), letter)
+		r.disks.Expect(1, 1)
+		must(t, errors.Join(r.disks.Commit(1), r.disks.Close()))
+		c.copies = append(c.copies, r)
+	}
+	return c
+}
+
+// until returns the time up to which a copy has the guest's writes.
+func (c offerSite) until(i int) time.Time { return storage.Inspect(c.copies[i].diskDir()).Until }
+
+func (c offerSite) damage(i int) { must(c.t, os.Remove(c.copies[i].disks.Path(0))) }
+
+// cutPower leaves the newest copy unclean, as a power cut does while it is written to.
+func (c offerSite) cutPower() {
+	r := session(c.t, c.Host, 5, "c")
+	r.disks.Expect(1, 1)
+	must(c.t, r.disks.Commit(1))
+	_, err := r.disks.Flush()
+	must(c.t, err)
+	mark := filepath.Join(r.diskDir(), "replica")
+	whileOpen, err := os.ReadFile(mark)
+	must(c.t, errors.Join(err, r.disks.Close(), os.WriteFile(mark, whileOpen, 0o600)))
+	before := storage.BootID
+	storage.BootID = func() string { return before() + "+" }
+	c.t.Cleanup(func() { storage.BootID = before })
+}
+
+// wantBoot accepts an offer, and checks which session's copy is moved into place. An empty session means none.
+func (c offerSite) wantBoot(offer core.Spare, session string, wantErr error) {
+	c.t.Helper()
+	offer.Node = "h2"
+	p := c.guest()
+	p.Owner, p.Spare = core.Owner{Primary: "h1", Phase: core.Lost, Generation: 9}, offer
+	c.state.Protections["g1"] = p
+	to := c.node.Disks().CopyDir(guestOf(p), 8)
+	err := c.moveStale(p, to)
+	c.work.Wait()
+	if got := storage.Inspect(to).Commit.Session; got != session || !errors.Is(err, wantErr) {
+		c.t.Errorf("got the copy of session %q and error %v, want %q and %v", got, err, session, wantErr)
+	}
+	if got, want := c.guest().Spare.Node == "", errors.Is(wantErr, errWorseCopy); got != want {
+		c.t.Errorf("got offer withdrawn = %t, want %t", got, want)
+	}
+}
+
+func TestOfferOfACopyThatIsGone(t *testing.T) {
+	newOfferSite(t).wantBoot(core.Spare{}, "", diskstore.ErrNoCopy)
+}
+
+func TestOfferIsWithdrawnIfItsCopyHasFailed(t *testing.T) {
+	c := newOfferSite(t, "a", "b")
+	offer := core.Spare{Of: c.until(1)}
+	c.damage(1)
+	c.wantBoot(offer, "", errWorseCopy)
+}
+
+// The cluster dates a replica by the moment at which it was given up, which is after its last commit.
+func TestOfferOutlivesTheFailureOfAnOlderCopy(t *testing.T) {
+	c := newOfferSite(t, "a", "b")
+	c.damage(0)
+	c.wantBoot(core.Spare{Of: c.until(1).Add(time.Second)}, "b", nil)
+}
+
+func TestOfferOutlivesAnUnfinishedCopy(t *testing.T) {
+	c := newOfferSite(t, "a")
+	unfinished := session(t, c.Host, 3, "b")
+	defer unfinished.disks.Close()
+	c.wantBoot(core.Spare{Of: c.until(0).Add(time.Second)}, "a", nil)
+}
+
+func TestOfferOfAnUncleanCopy(t *testing.T) {
+	for name, test := range map[string]struct {
+		accepted bool
+		level    int
+		session  string
+		err      error
+	}{
+		"accepted as unclean":          {true, core.Level(), "c", nil},
+		"accepted as clean":            {false, core.Level(), "", errWorseCopy},
+		"first level that can tell":    {false, core.Since["Spare.unclean"], "", errWorseCopy},
+		"the cluster cannot record it": {false, core.Since["Spare.unclean"] - 1, "c", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newOfferSite(t)
+			c.cutPower()
+			c.wantStates(core.CopyUnclean)
+			c.state.Nodes["h3"] = core.Node{Name: "h3", RunID: fmt.Sprint("h3/", test.level)}
+			c.wantBoot(core.Spare{Unclean: test.accepted}, test.session, test.err)
+		})
+	}
+}
+
+func TestOfferOfTheDisksThatTheGuestRanFrom(t *testing.T) {
+	c := newOfferSite(t, "a")
+	c.wantBoot(core.Spare{Ran: true, Of: c.until(0).Add(time.Second)}, "", nil)
+	c.wantBoot(core.Spare{Ran: true, Of: c.until(0).Add(-time.Second)}, "a", nil)
+}
+
+// defineGuest defines a guest with one image in libvirt's test driver.
+func (c *site) defineGuest() (p core.Protection, image string, domain *libvirt.Domain) {
+	p.Domain, p.UUID = "owner-of-disks", "699f9ef2-133d-48f6-abb1-be1f57c88a77"
+	image = filepath.Join(c.t.TempDir(), "vda.raw")
+	must(c.t, os.WriteFile(image, nil, 0o600))
+	conn, err := libvirt.NewConnect("test:///default")
+	must(c.t, err)
+	domain, err = conn.DomainDefineXML(fmt.Sprintf(`<domain type="test"><name>%s</name><uuid>%s</uuid><memory>1024</memory>
+		<os><type>hvm</type></os><devices><disk type="file"><driver type="raw"/><source file="%s"/><target dev="vda"/></disk>
+		</devices></domain>`, p.Domain, p.UUID, image))
+	must(c.t, err)
+	c.t.Cleanup(func() {
+		_ = domain.Destroy() // It may be stopped.
+		err := errors.Join(domain.Undefine(), domain.Free())
+		_, closeErr := conn.Close()
+		must(c.t, errors.Join(err, closeErr))
+	})
+	return p, image, domain
+}
+
+func TestOwnDisksAreLostOnlyIfThatIsKnown(t *testing.T) {
+	c := newOfferSite(t)
+	p, image, domain := c.defineGuest()
+	wantLost := func(want bool, when string, states ...core.CopyState) {
+		t.Helper()
+		var copies []diskstore.Copy
+		for _, state := range states {
+			copies = append(copies, diskstore.Copy{Copy: protocol.Copy{DiskCopy: core.DiskCopy{State: state}}})
+		}
+		if got := c.hasLostOwnDisks(t.Context(), p, copies); got != want {
+			t.Errorf("%s: got lost = %t, want %t", when, got, want)
+		}
+	}
+	wantLost(false, "while its image exists")
+	must(t, os.Remove(image))
+	wantLost(true, "without its image")
+	wantLost(true, "with a failed copy", core.CopyFailed)
+	wantLost(false, "with a usable copy", core.CopyFailed, core.CopyOutdated)
+
+	must(t, domain.Create())
+	wantLost(false, "while it runs")
+	must(t, domain.Destroy())
+
+	must(t, c.node.HandoverOf(p.UUID).Store(node.Handover{}))
+	wantLost(false, "with the record of a move")
+}
+
+func TestOwnDisksBelongToAStoppedGuestWithTheSameUUID(t *testing.T) {
+	c := newOfferSite(t)
+	p, _, domain := c.defineGuest()
+	namesake, undefined := p, p
+	namesake.UUID, undefined.Domain = "another", "undefined"
+	wantDefined := func(p core.Protection, want bool, wantErr error) {
+		t.Helper()
+		if got, err := c.hasDefinedDisks(t.Context(), p); got != want || !errors.Is(err, wantErr) {
+			t.Errorf("%s with UUID %s: got %t and error %v, want %t and %v", p.Domain, p.UUID, got, err, want, wantErr)
+		}
+	}
+	wantDefined(p, true, nil)
+	wantDefined(namesake, false, nil)
+	wantDefined(undefined, false, nil)
+	must(t, domain.Create())
+	wantDefined(p, false, virt.ErrBusy)
+	wantDefined(namesake, false, nil)
+}
+
+func TestOfferIsWithdrawnOnlyWhenNoCopyIsLeft(t *testing.T) {
+	c := newOfferSite(t, "a")
+	p := c.guest()
+	p.Phase, p.Spare = core.Lost, core.Spare{Node: "h2", Of: c.until(0)}
+	c.state.Protections["g1"] = p
+	if c.withdrawLostStale(t.Context(), p) {
+		t.Error("got the offer of an intact copy withdrawn, want it kept")
+	}
+	c.damage(0)
+	if !c.withdrawLostStale(t.Context(), p) || c.guest().Spare.Node != "" {
+		t.Errorf("got the offer %+v of a damaged copy, want it withdrawn", c.guest().Spare)
+	}
+}
