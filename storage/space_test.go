@@ -323,3 +323,17 @@ func TestWhereOverwritingTakesSpace(t *testing.T) {
 		}
 	}
 }
+
+func TestCopyIsPromotedOnlyAfterItsMerge(t *testing.T) {
+	f := newShared(t).resumed()
+	check.Must(t, errors.Join(f.KeepOlder(nil), f.send(1, 0, Block, 'b')))
+	f.commitWithoutMerge()
+	check.Must(t, Promote(f.path))
+	if got := Inspect(f.path).Role; got != RoleReplica {
+		t.Errorf("got role %s while the overlays hold writes, want %s", got, RoleReplica)
+	}
+	check.Must(t, errors.Join(f.Freeze(2), Promote(f.path)))
+	if got := Inspect(f.path).Role; got != RolePrimary {
+		t.Errorf("got role %s after the merge, want %s", got, RolePrimary)
+	}
+}
