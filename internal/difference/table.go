@@ -29,7 +29,7 @@ var Table = []Difference{
 		Advice: "repeat the command, or run it with hamgr solo",
 	}, {
 		Code: "commands", Modes: allModes,
-		Effect: "virsh cannot migrate, save or snapshot the guest, and may refuse to resize disks or attach devices",
+		Effect: "virsh cannot migrate, save or snapshot the guest, and must not resize its disks or attach devices",
 		Advice: "use hamgr move, hamgr backup, hamgr grow or hamgr solo",
 	}, {
 		Code: "list", Modes: allModes,
