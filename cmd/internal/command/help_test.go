@@ -92,3 +92,20 @@ func TestWhomToAsk(t *testing.T) {
 		}
 	}
 }
+
+func TestHelpListsTasksInOrderAndOnlyWithCommands(t *testing.T) {
+	var out bytes.Buffer
+	root := &cobra.Command{Use: "hamgr"}
+	for _, name := range []string{"verify", "status", "rehearse", "tune", "protect"} {
+		root.AddCommand(&cobra.Command{Use: name, Run: func(*cobra.Command, []string) {}})
+	}
+	root.SetOut(&out)
+	setUpHelp(root, &out)
+	if err := root.Help(); err != nil {
+		t.Fatal(err)
+	}
+	const want = "hamgr [command] Getting started: tune protect status Testing: rehearse verify Use "
+	if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
