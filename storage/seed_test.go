@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -211,5 +213,17 @@ func TestSeedIsContinuedWithOtherDisks(t *testing.T) {
 	}
 	if got := Inspect(dir).Commit; got.Epoch > 0 {
 		t.Errorf("got a copy at %v, which a bitmap resync would trust", got)
+	}
+}
+
+func TestCopyIsNotContinuedWithTheImageOfADetachedDisk(t *testing.T) {
+	dir := filepath.Join(newShared(t).dir, "seed", "1")
+	d := makeDisks(t, dir)
+	check.Must(t, errors.Join(d.Add(0, payload(t, data(0, 0, 1, Block))), d.Reached(wire.HandoverOf("a")), d.Close()))
+	detached := d.Path(1)
+	check.Must(t, unix.Mount(detached, detached, "", unix.MS_BIND, "")) // A mount point cannot be deleted.
+	defer func() { check.Must(t, unix.Unmount(detached, 0)) }()
+	if next, err := ContinueDisks(dir, dir, "b", twoDisks[:1]); !errors.Is(err, unix.EBUSY) {
+		t.Errorf("got %v and error %v, want EBUSY", next, err)
 	}
 }
