@@ -47,16 +47,16 @@
   ends: [guest, replica]
 
 - name: boots-fail
-  what: no guest can be booted on the host, as a file that all need is not there
+  what: no guest can be booted on the host, as a file that all need is empty
   hosts: [stock, container]
   on: [backup]
   limit: {primary: unrelated, backup: unrelated}
   needs: [mount]
   lasts: [2s, 10s]
   with: [power-off, qemu-killed]
-  do: mount --bind /dev/null /opt/hamgr/guest/vmlinuz
+  do: touch $dir/empty && mount --bind $dir/empty /opt/hamgr/guest/vmlinuz
   undo: umount /opt/hamgr/guest/vmlinuz
-  seen: test -c /opt/hamgr/guest/vmlinuz
+  seen: test ! -s /opt/hamgr/guest/vmlinuz
 
 - name: power-off-{when}-autostart
   what: "a guest's user has it start with its host, which loses power {when}; what has started there is ended"
