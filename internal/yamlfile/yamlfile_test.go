@@ -152,7 +152,9 @@ func FuzzDecode(f *testing.F) {
 func TestDurationsInDays(t *testing.T) {
 	for text, want := range map[string]time.Duration{"30d": 720 * time.Hour, `" 1d12h"`: 36 * time.Hour, "1.5d": 0, "d": 0, "999999d": 0} {
 		var got struct{ Every time.Duration }
-		if err := Decode([]byte("every: "+text), &got); got.Every != want || (err != nil) != (want == 0) {
+		err := Decode([]byte("every: "+text), &got)
+		explained := err != nil && strings.Contains(err.Error(), "`"+text+"` is not a time")
+		if got.Every != want || explained != (want == 0) {
 			t.Errorf("%s: got %v and error %v, want %v", text, got.Every, err, want)
 		}
 	}
