@@ -17,7 +17,9 @@ const (
 	spareKiB          = 64 << 10 // The Go runtime keeps free memory.
 	spareMappings     = 32       // It never unmaps its heap.
 	mappingsPerThread = 4        // It keeps its threads, and each has a stack, a malloc arena and their guards.
-	spareSockets      = 12       // Connections are pooled, and the Raft leader has more of them.
+	// Raft pools three connections in each direction with each of two peers, and a leader adds a pipeline to each. Two
+	// more local sockets are opened on first use.
+	spareSockets = 3*2*2 + 2 + 2
 )
 
 // spareDescriptors lists the kinds of descriptors whose number also varies in a daemon that never had a guest.
