@@ -105,6 +105,8 @@ func TestStatusWait(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{syncing, done}
 	n.Want(t, 0, "guest       web1", "", "status", "web1", "--wait", "1h")
 	n.Want(t, 3, "", "web2 is not protected", "status", "web2", "--wait", "1h")
+	n.Want(t, 3, "", "web2 is not protected", "status", "--wait", "web2")
+	n.Want(t, 3, "", "2d is not protected", "status", "2d", "--wait", "1d")
 	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 1, nil)}
 	n.Want(t, 1, "", "timed out after 3s: web1 is solo\n  run hamgr explain", "status", "--wait", "3s")
 }
