@@ -37,3 +37,13 @@ func TestFailedSeedKeepsItsConnectionForTheRefusal(t *testing.T) {
 		t.Errorf("got %v, want an open connection", err)
 	}
 }
+
+func TestOnlyThePrimaryReportsAboutARestoredGuest(t *testing.T) {
+	c, s := newSite(t)
+	before := len(c.State().Events)
+	s.reportAsPrimary("a write was lost", core.Trouble)
+	c.work.Wait()
+	if events := c.State().Events[before:]; len(events) > 0 {
+		t.Errorf("got events %+v from the backup host, want none", events)
+	}
+}

@@ -68,3 +68,18 @@ func TestGuestsOwnDisksReplaceAnOlderReplica(t *testing.T) {
 		}
 	}
 }
+
+// The guest's host cannot be asked here. An unfinished copy is of no use whatever it would answer.
+func TestOnlyAnUnfinishedReplicaIsSupersededWithoutAsking(t *testing.T) {
+	for _, unfinished := range []bool{true, false} {
+		c := emptySite(t, core.ModeRestart, t.TempDir())
+		s := c.connect("a", 1<<20)
+		if !unfinished {
+			c.commit(s)
+		}
+		c.apply(core.Command{Kind: core.Unprotect})
+		if got := s.superseded(); got != unfinished {
+			t.Errorf("got superseded = %t for a replica with unfinished = %t", got, unfinished)
+		}
+	}
+}
