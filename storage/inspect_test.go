@@ -63,3 +63,11 @@ func TestTruncatedImageIsNotTakenForADiskThatHasGrown(t *testing.T) {
 		}
 	}
 }
+
+func TestUnfinishedCopyWithoutAnImageStaysUnfinished(t *testing.T) {
+	f := described(t)
+	check.Must(t, errors.Join(f.Reached(wire.Moment{Session: "s1", Epoch: 1}), os.Remove(f.Path(0))))
+	if got := Inspect(f.path); got.State != Inconsistent {
+		t.Errorf("got state %s and error %v, want %s", got.State, got.Err, Inconsistent)
+	}
+}
