@@ -79,7 +79,7 @@ func TestOfferOfACopyThatIsGone(t *testing.T) {
 
 func TestOfferIsWithdrawnIfItsCopyHasFailed(t *testing.T) {
 	c := newOfferSite(t, "a", "b")
-	offer := core.Spare{Of: c.until(1)}
+	offer := core.Spare{Of: c.until(1).Add(time.Second)} // Both copies may have been written within one clock tick.
 	c.damage(1)
 	c.wantBoot(offer, "", errWorseCopy)
 }
