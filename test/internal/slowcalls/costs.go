@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/intercept"
 )
 
 // The time that each kind of work takes for one GiB. The figures for memory are those of a slow machine, and the others
@@ -35,28 +37,28 @@ func delayFor(work string, bytes int64, scale float64, perGiB time.Duration) del
 }
 
 // of returns the delay for a system call.
-func (c costs) of(n notification) delay {
+func (c costs) of(n intercept.Notification) delay {
 	f, ok := fileOf(n)
 	if !ok || !c.isMemory(f) && f.Size < minDisk {
 		return delay{}
 	}
-	switch n.call {
+	switch n.Call {
 	case unix.SYS_FALLOCATE:
-		if n.args[1]&unix.FALLOC_FL_PUNCH_HOLE != 0 {
-			return c.free(f, int64(n.args[3]))
+		if n.Args[1]&unix.FALLOC_FL_PUNCH_HOLE != 0 {
+			return c.free(f, int64(n.Args[3]))
 		}
-		return c.allocate(f, int64(n.args[3]))
+		return c.allocate(f, int64(n.Args[3]))
 	case unix.SYS_MADVISE:
-		switch n.args[2] {
+		switch n.Args[2] {
 		case unix.MADV_POPULATE_READ, unix.MADV_POPULATE_WRITE:
-			return c.allocate(f, int64(n.args[1]))
+			return c.allocate(f, int64(n.Args[1]))
 		case unix.MADV_REMOVE:
-			return c.free(f, int64(n.args[1]))
+			return c.free(f, int64(n.Args[1]))
 		}
 	case unix.SYS_FTRUNCATE:
-		return c.remove(f, max(0, f.Size-int64(n.args[1])))
+		return c.remove(f, max(0, f.Size-int64(n.Args[1])))
 	case unix.SYS_UNLINKAT, unix.SYS_CLOSE, unix.SYS_MUNMAP:
-		if (f.Nlink == 0 || n.call == unix.SYS_UNLINKAT) && f.references() == 1 {
+		if (f.Nlink == 0 || n.Call == unix.SYS_UNLINKAT) && f.references() == 1 {
 			return c.remove(f, f.Size)
 		}
 	case unix.SYS_FSYNC, unix.SYS_FDATASYNC:

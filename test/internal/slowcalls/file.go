@@ -1,13 +1,14 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/intercept"
 )
 
 // file is a regular file that another process uses.
@@ -17,17 +18,17 @@ type file struct {
 }
 
 // fileOf returns the file that a system call concerns.
-func fileOf(n notification) (f file, ok bool) {
-	process, stat := fmt.Sprint("/proc/", n.thread), unix.Stat
-	f.path = fmt.Sprint(process, "/fd/", int32(n.args[0]))
-	switch n.call {
+func fileOf(n intercept.Notification) (f file, ok bool) {
+	process, stat := fmt.Sprint("/proc/", n.Thread), unix.Stat
+	f.path = fmt.Sprint(process, "/fd/", int32(n.Args[0]))
+	switch n.Call {
 	case unix.SYS_MADVISE, unix.SYS_MUNMAP:
-		f.path = mappingAt(process, n.args[0])
+		f.path = mappingAt(process, n.Args[0])
 	case unix.SYS_UNLINKAT:
-		name := stringAt(process, n.args[1])
+		name := n.StringAt(n.Args[1])
 		if filepath.IsAbs(name) {
 			f.path = process + "/root"
-		} else if int32(n.args[0]) == unix.AT_FDCWD {
+		} else if int32(n.Args[0]) == unix.AT_FDCWD {
 			f.path = process + "/cwd"
 		}
 		f.path, stat = f.path+"/"+name, unix.Lstat
@@ -46,18 +47,6 @@ func mappingAt(process string, address uint64) string {
 		}
 	}
 	return ""
-}
-
-func stringAt(process string, address uint64) string {
-	memory, err := os.Open(process + "/mem")
-	if err != nil {
-		return ""
-	}
-	defer memory.Close()
-	text := make([]byte, unix.PathMax)
-	n, _ := memory.ReadAt(text, int64(address)) // The read is short if the string is near the end of its mapping.
-	text, _, _ = bytes.Cut(text[:n], []byte{0})
-	return string(text)
 }
 
 func (f file) allocated() int64 { return f.Blocks * 512 }

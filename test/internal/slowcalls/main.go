@@ -15,8 +15,11 @@ import (
 	"os/signal"
 	"runtime"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/intercept"
 )
 
 // supervisorSocket is the descriptor on which the child process receives the seccomp listener.
@@ -60,11 +63,11 @@ func execSupervised(flags, command []string) error {
 		return err
 	}
 	runtime.LockOSThread() // The filter belongs to this thread, which is the only one that survives exec.
-	listener, err := installFilter()
+	listener, err := intercept.Install(filter())
 	if err != nil {
 		return fmt.Errorf("install the seccomp filter: %w", err)
 	}
-	if err := unix.Sendmsg(pair[0], []byte{0}, unix.UnixRights(listener), nil, 0); err != nil {
+	if err := unix.Sendmsg(pair[0], []byte{0}, unix.UnixRights(int(listener)), nil, 0); err != nil {
 		return err
 	}
 	return syscall.Exec(program, command, os.Environ())
@@ -78,16 +81,20 @@ func supervise(c costs, logFile string) error {
 		return err
 	}
 	defer delays.Close()
-	listener, err := receiveDescriptor(supervisorSocket)
+	fd, err := receiveDescriptor(supervisorSocket)
 	if err != nil {
 		return fmt.Errorf("receive the seccomp listener: %w", err)
 	}
-	return serve(listener, func(n notification) delay {
-		d := c.of(n)
-		if d.duration > 0 {
-			fmt.Fprintf(delays, "%s %.6f\n", d.work, d.duration.Seconds())
-		}
-		return d
+	listener := intercept.Listener(fd)
+	return listener.Serve(func(n intercept.Notification) {
+		go func() {
+			d := c.of(n)
+			if d.duration > 0 {
+				fmt.Fprintf(delays, "%s %.6f\n", d.work, d.duration.Seconds())
+			}
+			time.Sleep(d.duration)
+			listener.Answer(n, 0)
+		}()
 	})
 }
 

@@ -1,0 +1,107 @@
+package intercept
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Call is a system call on a file or a directory.
+type Call struct {
+	Name string // see fileCalls
+	Path string // relative to the directory that is watched; for a rename, the new name
+}
+
+func (c Call) String() string { return c.Name + " " + c.Path }
+
+// fileCalls has a name for each call that is intercepted, and the index of the argument with its path. The first argument
+// is a descriptor if that index is 0. The list lacks read and write, because Go's runtime calls them at moments when it
+// cannot run the goroutine that would answer.
+var fileCalls = map[int32]struct {
+	name string
+	path int
+}{
+	unix.SYS_OPENAT: {"open", 1}, unix.SYS_NEWFSTATAT: {"stat", 1}, unix.SYS_FSTAT: {"stat", 0},
+	unix.SYS_FSTATFS: {"statfs", 0}, unix.SYS_GETDENTS64: {"list", 0},
+	unix.SYS_PREAD64: {"read", 0}, unix.SYS_PWRITE64: {"write", 0},
+	unix.SYS_FALLOCATE: {"allocate", 0}, unix.SYS_FTRUNCATE: {"truncate", 0},
+	unix.SYS_FSYNC: {"flush", 0}, unix.SYS_FDATASYNC: {"flush", 0}, unix.SYS_SYNC_FILE_RANGE: {"poll", 0},
+	unix.SYS_MKDIRAT: {"mkdir", 1}, unix.SYS_UNLINKAT: {"remove", 1}, unix.SYS_SYMLINKAT: {"link", 2},
+	unix.SYS_RENAMEAT: {"rename", 3}, unix.SYS_RENAMEAT2: {"rename", 3},
+}
+
+// Files runs do, and asks decide about each of its calls on dir or below it. The call fails unless the answer is 0. The
+// calls of other goroutines are not intercepted, and do must not start a process.
+func Files(dir string, decide func(Call) unix.Errno, do func()) error {
+	listeners, failed := make(chan Listener), make(chan error)
+	go onOwnThread(func() {
+		l, err := Install(fileFilter())
+		if err != nil {
+			failed <- fmt.Errorf("install the seccomp filter: %w", err)
+			return
+		}
+		listeners <- l
+		do()
+	})
+	select {
+	case err := <-failed:
+		return err
+	case l := <-listeners:
+		defer unix.Close(int(l))
+		return l.Serve(func(n Notification) {
+			var errno unix.Errno
+			if rest, ok := strings.CutPrefix(pathOf(n)+"/", dir+"/"); ok {
+				errno = decide(Call{fileCalls[n.Call].name, filepath.Clean(rest)})
+			}
+			l.Answer(n, errno)
+		})
+	}
+}
+
+// onOwnThread runs do on a thread that ends with the goroutine, so that no other code inherits its filter.
+func onOwnThread(do func()) {
+	runtime.LockOSThread()
+	if unix.Gettid() != os.Getpid() {
+		do()
+		return
+	}
+	defer runtime.UnlockOSThread() // The main thread never ends. While it is locked, the next goroutine gets another.
+	started := make(chan struct{})
+	go onOwnThread(func() { close(started); do() })
+	<-started
+}
+
+func fileFilter() []unix.SockFilter {
+	program := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // This loads the number of the call.
+	for call := range fileCalls {
+		program = append(program,
+			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(call), Jf: 1},
+			unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_USER_NOTIF})
+	}
+	return append(program, unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW})
+}
+
+// pathOf returns the file of a call, or "" if its descriptor is not open.
+func pathOf(n Notification) string {
+	if i := fileCalls[n.Call].path; i > 0 {
+		return n.StringAt(n.Args[i])
+	}
+	path, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", int32(n.Args[0])))
+	return path
+}
+
+// StringAt returns a path in the caller's memory, or "" if that cannot be read.
+func (n Notification) StringAt(address uint64) string {
+	text := make([]byte, unix.PathMax)
+	local := unix.Iovec{Base: &text[0]}
+	local.SetLen(len(text))
+	// The read is short if the string is near the end of its mapping.
+	length, _ := unix.ProcessVMReadv(int(n.Thread), []unix.Iovec{local}, []unix.RemoteIovec{{Base: uintptr(address), Len: len(text)}}, 0)
+	text, _, _ = bytes.Cut(text[:max(length, 0)], []byte{0})
+	return string(text)
+}
