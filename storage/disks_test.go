@@ -8,10 +8,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/hamgr/hamgr/storage/wire"
-	"github.com/hamgr/hamgr/test/check"
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 const diskSize = 1 << 20
@@ -230,13 +231,18 @@ func TestDisksOfAGuest(t *testing.T) {
 	}
 }
 
-// smallDisk is a disk with one commit, on a file system that has less room.
-func smallDisk(t *testing.T, room string, size uint64) (dir string, d *Disks) {
+func smallFileSystem(t *testing.T, size string) (dir string) {
 	dir = t.TempDir()
-	if err := unix.Mount("none", dir, "tmpfs", 0, "size="+room); err != nil {
+	if err := unix.Mount("none", dir, "tmpfs", 0, "size="+size); err != nil {
 		t.Skip("cannot mount a small file system: ", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir
+}
+
+// smallDisk is a disk with one commit, on a file system that has less room.
+func smallDisk(t *testing.T, room string, size uint64) (dir string, d *Disks) {
+	dir = smallFileSystem(t, room)
 	d, err := CreateDisks(filepath.Join(dir, "g1"), "s1", []wire.Disk{{Target: "vda", Size: size}})
 	if err != nil {
 		t.Fatal(err)

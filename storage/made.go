@@ -72,8 +72,7 @@ func readContents(dir string) (c contents, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
-	}
-	if err != nil {
+	} else if err != nil {
 		return c, err
 	}
 	if c.entries, c.listed, err = readManifest(dir); err != nil {

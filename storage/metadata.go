@@ -185,8 +185,7 @@ func withdrawClaims(dir string) error {
 	mark, err := os.OpenFile(filepath.Join(dir, replicaMark), os.O_WRONLY|os.O_TRUNC, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	}
-	if err != nil {
+	} else if err != nil {
 		return err
 	}
 	return errors.Join(mark.Sync(), mark.Close())
