@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/intercept"
 )
 
 // leave fills the file system until some bytes are left beyond the host's reserve.
@@ -125,4 +126,37 @@ func TestEachFileSystemIsChargedForItsOwnWrites(t *testing.T) {
 			t.Errorf("got %v for a write to %s, want it to fit: %t", err, c.files[c.disk].Name(), c.fits)
 		}
 	}
+}
+
+// The staged writes have their blocks already, unless space was tight when they arrived.
+func TestWriteThatLeavesEnoughForTheStagedOnesFits(t *testing.T) {
+	for name, c := range map[string]struct {
+		staged int
+		writes []byte
+	}{
+		"not tight":           {50 << 10, scattered(t, 0, 5)},
+		"mostly an overwrite": {1 << 10, payload(t, data(0, mib, 'b', 2*Block+sector))},
+	} {
+		s := newShared(t)
+		check.Must(t, s.replica.commit(2, mib, 2*Block, 'a'))
+		s.leave(64 << 10)
+		if err := s.replica.reserve(s.replica.files, c.writes, c.staged, false, true); err != nil {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+// The space in a pool shrinks because of another writer, while this one only writes elsewhere.
+func TestFileSystemWithoutWritesIsNotCharged(t *testing.T) {
+	busy, own := newShared(t), newShared(t)
+	files, calls := []*diskFile{busy.replica.files[0], own.replica.files[0]}, 0
+	write := payload(t, data(1, 0, 'a', sector))
+	var err, fillErr error
+	check.Must(t, intercept.Files(busy.dir, func(intercept.Call) unix.Errno {
+		if calls++; calls == 2 {
+			fillErr = os.WriteFile(busy.dir+"/other", make([]byte, Room(busy.dir)+Block), 0o600)
+		}
+		return 0
+	}, func() { err = own.replica.reserve(files, write, 0, false, false) }))
+	check.Must(t, errors.Join(err, fillErr))
 }

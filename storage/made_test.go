@@ -1,12 +1,16 @@
 package storage
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // somebodys are files as people keep them beside disks: copies, the disk of a clone, one that was detached, and a disk in another format.
@@ -118,4 +122,39 @@ func TestFormerVersion(t *testing.T) {
 func inDir(dir string) []string {
 	paths, _ := filepath.Glob(filepath.Join(dir, "*"))
 	return paths
+}
+
+func TestRemoveEmpty(t *testing.T) {
+	for file, stays := range map[string]bool{"": false, "vda.raw": true, "notes": true, "unreadable": true} {
+		l := &life{t: t, root: t.TempDir()}
+		dir := l.at("1")
+		check.Must(t, errors.Join(os.MkdirAll(dir, 0o700), Record(dir, "vda.raw")))
+		failing := "nothing"
+		if file == "unreadable" {
+			failing = "list guest/1"
+		} else if file != "" {
+			put(t, dir, file)
+		}
+		check.Must(t, l.failing(failing, unix.EIO, func() error { RemoveEmpty(dir); return nil }))
+		if _, found, err := readManifest(dir); found != stays {
+			t.Errorf("with %q: got a list = %t (%v), want %t", file, found, err, stays)
+		}
+	}
+}
+
+// Without the list, the user's overlay would count as hamgr's once the raw image has gone.
+func TestLegacyCopyIsNotRemovedUntilItIsListed(t *testing.T) {
+	l := &life{t: t, root: t.TempDir()}
+	check.Must(t, os.MkdirAll(l.at("1"), 0o700))
+	put(t, l.at("1"), "vda.raw", "vda.qcow2")
+	if l.failing("rename "+manifestName, unix.EIO, func() error { _, err := Remove(l.at("1")); return err }) == nil {
+		t.Error("got no error")
+	}
+	hasOnly(t, "the copy", l.at("1"), "vda.qcow2", "vda.raw")
+}
+
+func TestLabelThatIsSetIsNotWrittenAgain(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	check.Must(t, errors.Join(SetCluster(l.dir, "c"), Record(l.dir, "vdc.raw")))
+	check.Must(t, l.failing("rename .*", unix.EIO, func() error { return SetCluster(l.dir, "c") }))
 }

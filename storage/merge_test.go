@@ -256,3 +256,18 @@ func TestPausedMergeRetriesOnceASecond(t *testing.T) {
 		}
 	})
 }
+
+func TestMergeStepIsShortAndKeepsZeroesSparse(t *testing.T) {
+	f := newShared(t).resumed()
+	check.Must(t, errors.Join(f.KeepOlder(nil), f.send(1, 0, 2*mergeStepSize*cluster, 'b')))
+	staged := f.staging.files[0]
+	_, err := staged.WriteAt(make([]byte, cluster), staged.place(0))
+	check.Must(t, err)
+	next, copied, err := staged.copyTo(f.files[0], f.disks[0].Size, 0)
+	if next != mergeStepSize || copied != mergeStepSize || err != nil {
+		t.Errorf("got %d clusters up to %d (%v), want %d", copied, next, err, mergeStepSize)
+	}
+	if got := room(t, f.Path(0)); got != (mergeStepSize-1)*cluster {
+		t.Errorf("got %d bytes allocated, want none for the first cluster", got)
+	}
+}

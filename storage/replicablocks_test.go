@@ -2,11 +2,14 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -82,4 +85,30 @@ func TestMappedFile(t *testing.T) {
 	if _, err := m.ReadAt(page, 0); err == nil {
 		t.Error("got no error from reading a missing page, want one")
 	}
+}
+
+func TestClosedMappingHoldsNothing(t *testing.T) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "ram"))
+	check.Must(t, err)
+	check.Must(t, f.Truncate(wire.PageSize))
+	m, err := mapFile(f, wire.PageSize)
+	check.Must(t, err)
+	check.Must(t, m.Close())
+	if maps := content(t, "/proc/self/maps"); bytes.Contains(maps, []byte(f.Name())) || len(openBelow(filepath.Dir(f.Name()))) > 0 {
+		t.Error("the file is still mapped or open")
+	}
+	if _, err := mapFile(f, wire.PageSize); err == nil {
+		t.Error("got a mapping of a closed file")
+	}
+}
+
+func TestDiscardRemovesItsOwnBlocks(t *testing.T) {
+	l := &life{t: t, root: t.TempDir()}
+	r, err := OpenReplica(l.at("1"), Identity{Domain: "g1"}, wire.Layout{Blocks: []wire.Block{{Name: "rom", Size: wire.PageSize}}}, nil)
+	check.Must(t, err)
+	if err := l.failing("remove block-0", unix.EIO, r.Discard); !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+	check.Must(t, r.Discard())
+	hasOnly(t, "the memory directory", l.at(""))
 }

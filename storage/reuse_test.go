@@ -257,3 +257,11 @@ func TestCommittedCopyIsNotContinued(t *testing.T) {
 	}
 	f.wantState(Consistent)
 }
+
+func TestSmallerImageIsNotDemoted(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Sync, (*life).Close)
+	l.layout[1].Size += Block
+	if err := Demote(l.dir, wire.Hello{Session: "x", Disks: l.layout}, time.Now()); err == nil {
+		t.Error("got no error")
+	}
+}

@@ -4,8 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
+	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
 	"github.com/hamgr/hamgr/storage/wire"
@@ -96,5 +100,53 @@ func TestSealedDisksOutliveABoot(t *testing.T) {
 		if dir = next; d != nil {
 			check.Must(t, errors.Join(d.Add(0, payload(t, data(0, 0, 2, 512))), d.Close()))
 		}
+	}
+}
+
+func TestSnapshotWithoutSupportForUnnamedFiles(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	const unnamed = "open (guest/1|pool/guest.hamgr)"
+	for _, also := range []string{"open .vdb.raw.new", "remove .vdb.raw.new"} {
+		if l.failing(unnamed+"|"+also, unix.EOPNOTSUPP, l.takeSnapshot) == nil {
+			t.Errorf("got no error after a failure of %q", also)
+		}
+	}
+	before := Made(l.dir)
+	check.Must(t, errors.Join(l.failing(unnamed, unix.EOPNOTSUPP, l.takeSnapshot), l.fill(2, 'b'), l.commit(2), l.readSnapshot()))
+	if got := Made(l.dir); !slices.Equal(got, before) {
+		t.Errorf("got the files %q, want %q", got, before)
+	}
+	l.wantBootable()
+}
+
+func TestSnapshotThatCannotSaveBlocksIsRefused(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	if err := l.failing("open guest/1", unix.EIO, l.takeSnapshot); !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+}
+
+func TestSnapshotLimits(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).takeSnapshot)
+	s, late := l.snapshot, time.Now().Add(-time.Second)
+	if _, err := s.Read(new([Block]byte), 1, 2, nil); err == nil {
+		t.Error("got a block beyond the end of the disk")
+	}
+	check.Must(t, s.save(wire.DiskWrite{Offset: 1, Data: []byte{}}, late))
+	if err := s.save(data(0, 0, 'b', sector), late); err == nil || !strings.Contains(err.Error(), "faster") {
+		t.Errorf("got %v after the deadline, want an error that blames the speed", err)
+	}
+	leaveRoom(t, l.root, mib) // This is less than the second reserve.
+	if err := s.save(data(0, 0, 'b', sector), time.Now().Add(time.Hour)); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+}
+
+func TestEvictedSnapshotHasFreedItsSpace(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).takeSnapshot)
+	check.Must(t, errors.Join(l.fill(2, 'b'), l.commit(2)))
+	before, on := Room(l.root), FileSystemOf(l.root)
+	if !l.space.Load().freeOn(on) || Room(l.root) <= before || l.space.Load().freeOn(on) {
+		t.Errorf("got %d free bytes after %d, want one eviction that frees the saved blocks", Room(l.root), before)
 	}
 }

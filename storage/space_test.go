@@ -337,3 +337,59 @@ func TestCopyIsPromotedOnlyAfterItsMerge(t *testing.T) {
 		t.Errorf("got role %s after the merge, want %s", got, RolePrimary)
 	}
 }
+
+func TestShort(t *testing.T) {
+	dir := smallFileSystem(t, "20m")
+	if Short(dir, 19*mib) || !Short(dir, 19*mib+1) {
+		t.Errorf("got a limit other than %d bytes, which is all but the reserve", 19*mib)
+	}
+}
+
+func TestSeedIsEvictedIfNoClosedCopyIsLeft(t *testing.T) {
+	s := newShared(t)
+	seed := s.filled("seed", PrioritySeed, Block)
+	claim := NewClaim(PriorityResync, func(FileSystem, Priority) bool { return false })
+	defer claim.Release()
+	claim.freeOn(FileSystemOf(s.dir))
+	wantEvicted(t, true, seed)
+}
+
+func TestContinuedSeedCanBeEvictedBeforeItsFirstWrite(t *testing.T) {
+	s := newShared(t)
+	f := s.filled("seed", PrioritySeed, mib)
+	check.Must(t, errors.Join(f.Reached(wire.Moment{Session: "a", Epoch: 1}), f.Close()))
+	var err error
+	f.Disks, err = ContinueDisks(f.path, f.path, "a", f.layout)
+	check.Must(t, err)
+	f.Use(NewClaim(PrioritySeed, nil))
+	s.wantMissing(PriorityResync, 19*mib-Block, 0)
+	wantEvicted(t, true, f)
+}
+
+func TestFailedSeedIsEvictedWithItsOwnCause(t *testing.T) {
+	f := newShared(t).filled("seed", PrioritySeed, mib)
+	_ = f.Fail(unix.EIO) // It returns the failure.
+	if f.evict(); !errors.Is(f.Check(), unix.EIO) || len(Made(f.path)) > 0 {
+		t.Errorf("got %v and the files %q, want EIO and none", f.Check(), Made(f.path))
+	}
+}
+
+func TestUnknownFreeSpaceEvictsNothing(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).takeSnapshot)
+	check.Must(t, errors.Join(l.fill(2, 'b'), l.commit(2)))
+	claim := NewClaim(PriorityResync, func(FileSystem, Priority) bool { t.Error("a copy was deleted"); return false })
+	defer claim.Release()
+	check.Must(t, l.failing("stat .*", unix.EIO, func() error {
+		if missing := claim.Promise(l.root, []wire.Disk{{Allocated: 100 * mib}}, nil); len(missing) > 0 {
+			t.Errorf("got %v missing", missing)
+		}
+		return l.readSnapshot()
+	}))
+}
+
+func TestUsageIsThatOfTheImages(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	if got := Inspect(l.dir).Usage(FileSystemOf(l.root)); got != 3*Block {
+		t.Errorf("got %d bytes, want %d", got, 3*Block)
+	}
+}

@@ -6,9 +6,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // resync is a session that goes on with the copies of two disks.
@@ -132,4 +136,80 @@ func TestNoRoomForOlderCopy(t *testing.T) {
 	if said != 1 {
 		t.Errorf("that there is no room was said %d times", said)
 	}
+}
+
+func TestDiskOfPartialSectorsIsNotStaged(t *testing.T) {
+	dir, disks := filepath.Join(t.TempDir(), "1"), []wire.Disk{{Target: "vda", Size: sector + 1}}
+	d, err := CreateDisks(dir, "a", disks)
+	check.Must(t, err)
+	d.Expect(1, 0)
+	check.Must(t, errors.Join(d.Commit(1), d.Close()))
+	d, err = resumeAfter(dir, "a", "b", disks)
+	check.Must(t, err)
+	defer d.Close()
+	if err := d.KeepOlder(nil); err == nil || !strings.Contains(err.Error(), "not a multiple") {
+		t.Errorf("got %v, want an error about the size", err)
+	}
+}
+
+func TestFailedStagingLeavesNoOverlays(t *testing.T) {
+	for name, stage := range map[string]func(*life) error{
+		"I/O error": func(l *life) error {
+			return l.failing("truncate vdb.raw.later", unix.EIO, func() error { return l.KeepOlder(nil) })
+		},
+		"reserve in use": func(l *life) error {
+			check.Must(t, os.WriteFile(l.root+"/other", make([]byte, Room(l.root)+mib), 0o600))
+			return l.KeepOlder(nil)
+		},
+	} {
+		l := newLife(t, (*life).protect, (*life).Close, (*life).resume)
+		if stage(l) == nil {
+			t.Errorf("%s: got no error", name)
+		}
+		l.wantExists(false, "vda.raw.later", "vdb.raw.later")
+		l.wantBootable()
+	}
+}
+
+func TestOldCopyIsWithdrawnBeforeItIsOverwritten(t *testing.T) {
+	l := newLife(t, (*life).begin)
+	l.syncing.Lock() // The merge has not begun.
+	defer l.syncing.Unlock()
+	l.giveUpOlder()
+	if info := l.wantState(Inconsistent); !info.note.Partial {
+		t.Errorf("got the mark %+v, want one of a partial copy", info.note)
+	}
+	l.wantExists(false, helloName+stagingSuffix)
+}
+
+func TestOldCopyThatCannotBeWithdrawnIsNotOverwritten(t *testing.T) {
+	l := newLife(t, (*life).begin)
+	err := l.failing("rename hello", unix.EIO, func() error { l.giveUpOlder(); return l.fill(1, 'b') })
+	if !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+}
+
+// The source may have been deleted for its space, which only closing it frees.
+func TestChecksumResyncWithoutSpaceClosesItsSource(t *testing.T) {
+	l, source := newLife(t), &bytesDisk{}
+	check.Must(t, l.create(nil))
+	l.TakeFrom([]Older{source, source})
+	attempts := 0
+	check.Must(t, l.withSpace(func() error {
+		if attempts++; !source.closed {
+			return unix.ENOSPC
+		}
+		return nil
+	}))
+	if attempts != 2 {
+		t.Errorf("got %d attempts, want 2", attempts)
+	}
+}
+
+// The process ends during the merge. The next one must not take the half-merged images for the old copy.
+func TestMergeIsContinuedWithoutBeingRecordedAgain(t *testing.T) {
+	l := newLife(t, (*life).stage, (*life).mergeOnce, (*life).mergeOnce, (*life).Close)
+	check.Must(t, l.failing("flush .*", unix.EIO, l.reopen))
+	l.wantBootable()
 }

@@ -75,3 +75,25 @@ func TestViewErrors(t *testing.T) {
 		t.Errorf("after a failover: got %v, want ErrReplicaEnded", err)
 	}
 }
+
+func TestViewNeedsAMergedReplica(t *testing.T) {
+	for want, steps := range map[error][]func(*life) error{
+		ErrEmpty:   {(*life).begin},
+		ErrMerging: {(*life).stage},
+		ErrBroken:  {(*life).protect, func(l *life) error { return os.Remove(l.Path(1)) }},
+	} {
+		if _, err := newLife(t, steps...).View(); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+}
+
+func TestViewReadsZeroesBeyondTheEndOfAFile(t *testing.T) {
+	v, err := newLife(t, (*life).protect).View()
+	check.Must(t, err)
+	defer v.Close()
+	got := make([]byte, sector)
+	if err := errors.Join(v.readAt(0, got, 0), v.readAt(0, got, 2*Block)); err != nil || !wire.IsZero(got) {
+		t.Errorf("got %.8q (%v), want zeroes", got, err)
+	}
+}

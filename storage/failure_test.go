@@ -1,0 +1,137 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestReplicaWithoutItsHelloHasFailed(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	if err := l.failing("rename hello", unix.EIO, l.describe); err == nil {
+		t.Error("got no error from a failed update of the hello")
+	}
+	check.Must(t, l.RemoveHello())
+	if err := l.Check(); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+}
+
+func TestStagedResyncNeedsNoHelloOfTheOldCopy(t *testing.T) {
+	l := newLife(t, (*life).begin)
+	check.Must(t, errors.Join(helloIn(l.dir, "").Remove(), l.fill(1, 'b'), l.commit(1), l.Freeze(2)))
+	l.wantBootable()
+}
+
+func TestOnlyAFullDiskSparesAnInitialCopy(t *testing.T) {
+	for errno, fails := range map[unix.Errno]bool{unix.ENOSPC: false, unix.EIO: true} {
+		l := newLife(t)
+		check.Must(t, l.create(nil))
+		err := l.failing("write vdb.raw", errno, func() error { return l.fill(1, 'a') })
+		if !errors.Is(err, errno) || isFull(err) == fails || errors.Is(l.Check(), ErrBroken) != fails {
+			t.Errorf("got %v and then %v, want %v and failed = %t", err, l.Check(), errno, fails)
+		}
+	}
+}
+
+// The kernel has dropped the data, so freeing space would not help.
+func TestFlushWithoutSpaceIsAFailure(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	if err := l.failing("flush vdb.raw", unix.ENOSPC, l.flush); !errors.Is(err, ErrBroken) || isFull(err) {
+		t.Errorf("got %v, want a failure that is final", err)
+	}
+}
+
+func TestUnmountedPoolThatLosesWritesFailsTheCopy(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	pool := l.Pools()["vda"]
+	check.Must(t, os.Rename(pool, pool+".away"))
+	check.Must(t, errors.Join(l.failing("flush .*vda.raw", unix.EIO, l.Close), os.Rename(pool+".away", pool)))
+	l.wantState(Failed)
+}
+
+// A flush can take long, and a replica that was not sealed needs none.
+func TestCloseDoesNotFlush(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	check.Must(t, l.failing("flush .*raw", unix.EIO, l.Close))
+	l.wantBootable()
+}
+
+func TestMissingImageIsNamed(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	check.Must(t, os.Remove(l.Path(1)))
+	if err := l.wantState(Failed).Err; err == nil || !strings.Contains(err.Error(), l.Path(1)) {
+		t.Errorf("got the cause %v, want one that names the image", err)
+	}
+}
+
+// Releases up to f9987990 remove the mark at a promotion, and later ones remove the hello once the guest is defined.
+func TestPrimaryCopyWithoutAMarkKeepsItsSession(t *testing.T) {
+	for name, prepare := range map[string]func(*life) error{
+		"an older release": func(l *life) error { return writeManifest(l.dir, []string{"vda.raw", "vdb.raw"}) },
+		"defined":          (*life).RemoveHello,
+	} {
+		l := newLife(t, (*life).protect, (*life).Close, prepare)
+		check.Must(t, os.Remove(l.at("1/"+replicaMark)))
+		if info := Inspect(l.dir); info.Role != RolePrimary || info.Commit.Session != "a" {
+			t.Errorf("%s: got a %s copy of session %q, want a primary copy of a", name, info.Role, info.Commit.Session)
+		}
+	}
+}
+
+func TestFailedMergeIsOver(t *testing.T) {
+	l := newLife(t, (*life).stage, (*life).mergeOnce, (*life).mergeOnce, (*life).mergeOnce)
+	check.Must(t, os.Remove(l.Path(1)))
+	if !l.merge() || l.merging() {
+		t.Error("the merge of a failed copy continues")
+	}
+	l.wantExists(true, "vdb.raw"+stagingSuffix)
+}
+
+func TestFollowerReportsAFailedRead(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	f, err := l.Follow()
+	check.Must(t, err)
+	defer f.Close()
+	err = l.failing("read vda.raw", unix.EIO, func() error {
+		_, err := f.Pass(func(w wire.DiskWrite) error { return errors.New("data was sent") })
+		return err
+	})
+	if !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+}
+
+func TestFollowerSendsNothingThatItReadAfterAPromotion(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	f, err := l.Follow()
+	check.Must(t, err)
+	defer f.Close()
+	_, err = f.Pass(func(w wire.DiskWrite) error {
+		if w.Disk > 0 {
+			t.Error("the second disk was sent")
+		}
+		return l.Sync()
+	})
+	if !errors.Is(err, ErrReplicaEnded) {
+		t.Errorf("got %v, want ErrReplicaEnded", err)
+	}
+}
+
+// Close waits for a flush, which would otherwise fail on a closed file and mark an intact copy as failed.
+func TestCopyIsNotClosedDuringAFlush(t *testing.T) {
+	for _, end := range []func(*Disks) error{(*Disks).Close, (*Disks).Discard, func(d *Disks) error { d.evict(); return nil }} {
+		l := newLife(t, (*life).begin)
+		l.syncing.Lock()
+		ended := inBackground(func() error { return end(l.Disks) })
+		awaitCall(t, "lockBoth")
+		l.syncing.Unlock()
+		check.Must(t, check.Receive(t, ended, "the copy is closed"))
+	}
+}
