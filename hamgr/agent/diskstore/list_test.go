@@ -7,9 +7,12 @@ import (
 	"sync"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/intercept"
 )
 
 func TestRestored(t *testing.T) {
@@ -121,5 +124,34 @@ func TestPromotionInMemoryPreventsADeletion(t *testing.T) {
 	})
 	if !errors.Is(err, ErrNeeded) {
 		t.Errorf("got %v, want ErrNeeded", err)
+	}
+}
+
+// The copy is moved between the listing of its guest's directory and the reading of its metadata.
+func TestCopyThatVanishesIsNotListed(t *testing.T) {
+	s := Store{Host: "h2", Dir: t.TempDir()}
+	dir := s.put(t, 5, files{"replica": mark})
+	var copies []Copy
+	var err error
+	check.Must(t, intercept.Files(dir, func(intercept.Call) unix.Errno {
+		_ = os.RemoveAll(dir) // The listing shows whether that has worked.
+		return 0
+	}, func() { copies, err = s.Copies(guest, protectedOn("h1", "h3", 9)) }))
+	if len(copies) > 0 || err != nil {
+		t.Errorf("got %+v and %v, want no copy", copies, err)
+	}
+}
+
+func TestRestoredDisksAreUnknownAfterAFailedRead(t *testing.T) {
+	s, state := Store{Host: "h2", Dir: t.TempDir()}, protectedOn("h2", "h1", 9)
+	s.put(t, 5, files{"replica.promoted": mark})
+	for _, failing := range []intercept.Call{{Name: "list", Path: "."}, {Name: "stat", Path: "5/replica"}} {
+		check.Must(t, intercept.Files(s.GuestDir(guest), func(c intercept.Call) unix.Errno {
+			return map[intercept.Call]unix.Errno{failing: unix.EIO}[c]
+		}, func() {
+			if dir, err := s.Restored(state.Protections["g1"], state); !errors.Is(err, unix.EIO) {
+				t.Errorf("got %q and %v after a failure of %s, want EIO", dir, err, failing)
+			}
+		}))
 	}
 }

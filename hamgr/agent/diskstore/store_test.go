@@ -143,6 +143,9 @@ func TestDelete(t *testing.T) {
 		"failed meanwhile": {func(dir string, _ *core.State) (bool, error) {
 			return false, os.WriteFile(dir+"/replica", []byte(`{"session":"","epoch":12,"boot":""}`), 0o600)
 		}, false},
+		"staged meanwhile": {func(dir string, _ *core.State) (bool, error) {
+			return false, os.WriteFile(dir+"/vda.raw.later", nil, 0o600)
+		}, false},
 		"failover meanwhile": {func(_ string, state *core.State) (bool, error) {
 			return false, core.Apply(state, 1, core.Command{Kind: core.FailOver, Domain: "g1", Generation: 9, CannotEmit: true})
 		}, false},

@@ -22,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
@@ -200,6 +201,7 @@ type fakeQEMU struct {
 	exited  chan struct{}
 	ended   chan struct{}
 	end     func()
+	settled chan struct{}
 }
 
 func (c *cluster) startQEMU(context.Context, *virt.Host, standby.Spec) (*standby.Standby, qemu, error) {
@@ -223,6 +225,7 @@ func (c *cluster) startQEMU(context.Context, *virt.Host, standby.Spec) (*standby
 		return nil, nil, err
 	}
 	q := &fakeQEMU{cluster: c, process: command.Process, exited: make(chan struct{}), ended: make(chan struct{})}
+	q.settled = make(chan struct{}, 1)
 	q.end = sync.OnceFunc(func() { close(q.ended) })
 	s.RAMFiles = map[string]string{"pc.ram": q.ramFile()}
 	go func() {
@@ -254,7 +257,7 @@ func (q *fakeQEMU) Takes(context.Context, []apiv1.Block) error { return nil }
 func (q *fakeQEMU) Ended() <-chan struct{}                     { return q.ended }
 func (q *fakeQEMU) MakeEssential()                             {}
 func (q *fakeQEMU) StaySuspended(context.Context) error        { return nil }
-func (q *fakeQEMU) Settle(context.Context) error               { return nil }
+func (q *fakeQEMU) Settle(context.Context) error               { wait.Notify(q.settled); return nil }
 func (q *fakeQEMU) Discard() error                             { q.kill(); return nil }
 
 func (q *fakeQEMU) Follow(context.Context, string, string, string) ([]string, error) { return nil, nil }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -32,6 +33,7 @@ type site struct {
 
 	lock  sync.Mutex
 	state core.State
+	told  []core.Command // all proposals, including those that were refused
 }
 
 func (c *site) Watch() (<-chan struct{}, func()) { return nil, func() {} }
@@ -46,10 +48,43 @@ func (c *site) Propose(_ context.Context, command core.Command) error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	command.Time = time.Now()
+	c.told = append(c.told, command)
 	return core.Apply(&c.state, c.state.Index+1, command)
 }
 
 func (c *site) guest() core.Protection { return c.State().Protections["g1"] }
+
+// edit changes the cluster's record of g1 without a command, and returns the result.
+func (c *site) edit(change func(*core.Protection)) core.Protection {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	p := c.state.Protections["g1"]
+	change(&p)
+	c.state.Protections["g1"] = p
+	return p
+}
+
+// runRelease makes h3 run a release with the given state level.
+func (c *site) runRelease(level int) {
+	c.state.Nodes["h3"] = core.Node{Name: "h3", RunID: fmt.Sprint("h3/", level)}
+}
+
+// toldDuring returns what the host proposes because of do.
+func (c *site) toldDuring(do func()) []core.Command {
+	c.told = nil
+	do()
+	c.work.Wait()
+	return c.told
+}
+
+// wantTold checks the kinds of the commands that the host proposes because of do.
+func (c *site) wantTold(do func(), want ...core.Kind) {
+	c.t.Helper()
+	told := c.toldDuring(do)
+	if !slices.EqualFunc(told, want, func(command core.Command, kind core.Kind) bool { return command.Kind == kind }) {
+		c.t.Errorf("got the commands %+v, want %v", told, want)
+	}
+}
 
 func (c *site) apply(commands ...core.Command) {
 	c.t.Helper()

@@ -114,7 +114,7 @@ func TestOfferOfAnUncleanCopy(t *testing.T) {
 			c := newOfferSite(t)
 			c.cutPower()
 			c.wantStates(core.CopyUnclean)
-			c.state.Nodes["h3"] = core.Node{Name: "h3", RunID: fmt.Sprint("h3/", test.level)}
+			c.runRelease(test.level)
 			c.wantBoot(core.Spare{Unclean: test.accepted}, test.session, test.err)
 		})
 	}
@@ -128,9 +128,14 @@ func TestOfferOfTheDisksThatTheGuestRanFrom(t *testing.T) {
 
 // defineGuest defines a guest with one image in libvirt's test driver.
 func (c *site) defineGuest() (p core.Protection, image string, domain *libvirt.Domain) {
-	p.Domain, p.UUID = "owner-of-disks", "699f9ef2-133d-48f6-abb1-be1f57c88a77"
 	image = filepath.Join(c.t.TempDir(), "vda.raw")
 	must(c.t, os.WriteFile(image, nil, 0o600))
+	p, domain = c.defineGuestOn(image)
+	return p, image, domain
+}
+
+func (c *site) defineGuestOn(image string) (p core.Protection, domain *libvirt.Domain) {
+	p.Domain, p.UUID = "owner-of-disks", "699f9ef2-133d-48f6-abb1-be1f57c88a77"
 	conn, err := libvirt.NewConnect("test:///default")
 	must(c.t, err)
 	domain, err = conn.DomainDefineXML(fmt.Sprintf(`<domain type="test"><name>%s</name><uuid>%s</uuid><memory>1024</memory>
@@ -143,7 +148,7 @@ func (c *site) defineGuest() (p core.Protection, image string, domain *libvirt.D
 		_, closeErr := conn.Close()
 		must(c.t, errors.Join(err, closeErr))
 	})
-	return p, image, domain
+	return p, domain
 }
 
 func TestOwnDisksAreLostOnlyIfThatIsKnown(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -161,5 +162,17 @@ func TestPrimaryLearnsWhyItsReplicaCannotBeOpened(t *testing.T) {
 	c.dial()
 	if refused, ok := errors.AsType[*wire.RefusedError](c.sendHello()); !ok || !strings.Contains(refused.Text, "last writes") {
 		t.Errorf("got the refusal %v, want one that names the cause", refused)
+	}
+}
+
+func TestPrimaryIsToldWhichBlocksAreMissing(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect()
+	c.decide(core.GoSolo)
+	c.awaitState(empty)
+	c.dial()
+	must(t, errors.Join(c.sendHello(), c.primary.Sums(t.Context(), wire.Sums{Sums: []wire.Sum{{}, {1}}})))
+	if got, err := c.primary.Differ(t.Context()); !slices.Equal(got, []bool{false, true}) {
+		t.Errorf("got %v (%v), want only the block with other data", got, err)
 	}
 }

@@ -284,4 +284,6 @@ func TestSessionEndsTheSeed(t *testing.T) {
 	c.protect()
 	check.Within(t, check.Patience/4, ended, "the seed has ended") // Its own timeout is longer.
 	c.checkpoint()
+	c.decide(core.GoSolo)
+	check.Until(t, "all copies are closed", func() bool { return c.openFiles() == 0 })
 }

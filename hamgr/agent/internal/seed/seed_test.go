@@ -19,9 +19,11 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -387,5 +389,74 @@ func TestPace(t *testing.T) {
 		if got != c.want {
 			t.Errorf("passes of %d s: got %+v, want %+v", c.seconds, got, c.want)
 		}
+	}
+}
+
+func TestFinishSkipsASeedThatIsNotReady(t *testing.T) {
+	s := new(Sender)
+	s.Finish(t.Context())
+	s.Committed(time.Second, mib) // Without a seed, the node is not needed.
+	for _, state := range []*core.SeedState{nil, {Problem: tooSlow}} {
+		j := &job{finish: make(chan struct{}), done: make(chan struct{})}
+		close(j.done)
+		j.state.Store(state)
+		s.job.Store(j)
+		if s.Finish(t.Context()); wait.IsClosed(j.finish) {
+			t.Errorf("the guest is kept paused for a seed in the state %+v", state)
+		}
+	}
+}
+
+func TestCommitsAreMeasuredDuringASeed(t *testing.T) {
+	s := &Sender{node: &node.Node{}}
+	s.node.SyncBudget = syncbudget.New(mib)
+	s.job.Store(new(job))
+	if s.Committed(time.Second, mib); s.baseline == (syncbudget.Baseline{}) {
+		t.Error("the budget was not told")
+	}
+}
+
+func TestKnownStateIsNotReportedAgain(t *testing.T) {
+	managers := &countingManagers{}
+	s, j := &Sender{node: node.New(node.Config{RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, managers)}, new(job)
+	s.job.Store(j)
+	j.state.Store(&core.SeedState{Ready: true})
+	s.report(t.Context(), core.SeedState{Host: "h3", Ready: true})
+	if s.report(t.Context(), core.SeedState{Host: "h3"}); managers.proposals != 1 {
+		t.Errorf("got %d proposals, want 1", managers.proposals)
+	}
+}
+
+type countingManagers struct {
+	site
+	proposals int
+}
+
+func (m *countingManagers) Propose(context.Context, core.Command) error { m.proposals++; return nil }
+
+func TestAnswerSums(t *testing.T) {
+	disks, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: mib}})
+	check.Must(t, err)
+	defer disks.Close()
+	closed, _ := check.Pipe()
+	check.Must(t, closed.Close())
+	for _, q := range []wire.Sums{{}, {Sums: []wire.Sum{{}}}} {
+		if err := AnswerSums(wire.NewReceiver(closed), disks, q); !errors.Is(err, wire.ErrCorrupt) {
+			t.Errorf("got %v without a checksum resync, want %v", err, wire.ErrCorrupt)
+		}
+	}
+
+	disks.TakeFrom(nil)
+	near, far := check.Pipe()
+	defer near.Close()
+	r, primary := wire.NewReceiver(far), wire.NewSender(near)
+	go func() {
+		defer far.Close()
+		if f, err := r.Next(); err == nil {
+			_ = AnswerSums(r, disks, f.Sums) // The primary gets no answer after an error.
+		}
+	}()
+	if start, _, err := primary.NextLeftover(t.Context(), 0, 0); start != mib || err != nil {
+		t.Errorf("got leftovers at %d (%v), want none in a new copy", start, err)
 	}
 }

@@ -1,0 +1,182 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/intercept"
+)
+
+// restartedSite returns a site whose daemon has restarted since the last commit, and has to take the guest over.
+func restartedSite(t *testing.T) (c *site, dir string) {
+	c, r := protectedSite(t)
+	must(t, r.release(nil))
+	delete(c.slots, "g1")
+	c.apply(core.Command{Kind: core.FailOver})
+	return c, r.diskDir()
+}
+
+func TestOnlyAnOrderBootsFromACopy(t *testing.T) {
+	for name, change := range map[string]func(*core.Protection){
+		"":                   func(*core.Protection) {},
+		"another host":       func(p *core.Protection) { p.Primary = "h3" },
+		"it runs":            func(p *core.Protection) { p.Phase = core.Solo },
+		"a cold start":       func(p *core.Protection) { p.ColdStart = true },
+		"no generation":      func(p *core.Protection) { p.Generation = 0 },
+		"it has lost memory": func(p *core.Protection) { p.Mode = core.Buffer },
+	} {
+		c, _ := restartedSite(t)
+		order := c.edit(change)
+		r, err := c.loadCopy(order)
+		if (r != nil) != (name == "") || err != nil || bootsFromCopy(order, "h2") != (name == "") {
+			t.Errorf("%q: got the replica %v and %v", name, r, err)
+		}
+		if r != nil {
+			must(t, r.disks.Close())
+		}
+	}
+}
+
+func (c *site) rewriteHello(dir string, change func(*wire.Hello)) {
+	record := durable.Record[wire.Hello](filepath.Join(dir, "hello"))
+	h, _, err := record.Load()
+	change(&h)
+	must(c.t, errors.Join(err, record.Store(h)))
+}
+
+// Only a failed read is worth another attempt. The guest's job reports the loss as soon as the order is finished.
+func TestCopyThatCannotBeBootedEndsTheFailover(t *testing.T) {
+	for name, damage := range map[string]func(c *site, dir string){
+		"gone":     func(_ *site, dir string) { must(t, os.RemoveAll(dir)) },
+		"no hello": func(_ *site, dir string) { must(t, os.Remove(dir+"/hello")) },
+		"failed":   func(_ *site, dir string) { failCopy(t, dir) },
+		// Its commits have not waited for the disks, so they may lack acknowledged writes.
+		"of buffer mode": func(c *site, dir string) { c.rewriteHello(dir, func(h *wire.Hello) { h.Boot = false }) },
+	} {
+		c, dir := restartedSite(t)
+		damage(c, dir)
+		s := &slot{host: c.Host, name: "g1"}
+		if s.load(c.guest()); s.finished.Load() != c.guest().Generation || s.state != empty {
+			t.Errorf("%s: got the state %d, and generation %d finished", name, s.state, s.finished.Load())
+		}
+	}
+}
+
+func TestStaleReplicaOfBufferModeIsBooted(t *testing.T) {
+	c, dirs := staleSite(t, "a")
+	c.rewriteHello(dirs[0], func(h *wire.Hello) { h.Boot = false })
+	order := c.edit(func(p *core.Protection) { p.Primary, p.Phase, p.Generation = "h2", core.Recovering, 9 })
+	for range 2 { // The first process is killed after it has moved the copy, perhaps before that was durable.
+		flushes := 0
+		must(t, intercept.Files(c.node.Disks().GuestDir(g1), func(call intercept.Call) unix.Errno {
+			if call == (intercept.Call{Name: "flush", Path: "."}) {
+				flushes++
+			}
+			return 0
+		}, func() {
+			r, err := c.loadCopy(order)
+			if err != nil || !r.hello.Boot || r.hello.Generation != 8 || r.disks.Close() != nil || flushes != 1 {
+				t.Errorf("got %+v and %v after %d flushes, want a replica to boot in generation 8", r, err, flushes)
+			}
+		}))
+	}
+}
+
+// A guest that has not run can be booted later, from disks that have every acknowledged write.
+func TestFailedBootKeepsItsDisksOnOffer(t *testing.T) {
+	for name, test := range map[string]struct {
+		prepare func(c *site, image string)
+		offered bool
+	}{
+		"its bridge is missing": {func(*site, string) {}, true},
+		"its disk is lost":      {func(_ *site, image string) { must(t, os.Remove(image)) }, false},
+		"an old release runs":   {func(c *site, _ string) { c.runRelease(core.Since["Kind="+string(core.SpareFound)] - 1) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, dir := restartedSite(t)
+			c.Boot = func(context.Context, *virt.Host, standby.Spec) ([]virt.NIC, error) {
+				test.prepare(c, dir+"/vda.raw")
+				return nil, errors.New("br0 is missing")
+			}
+			c.told = nil
+			order := c.guest()
+			c.Update(c.State())
+			check.Until(t, "the failover has ended", func() bool { return !c.TakeOver(order) })
+			c.close()
+			i := slices.IndexFunc(c.told, func(command core.Command) bool { return strings.Contains(command.Cause, "br0") })
+			if i < 0 || (c.told[i].Spare != nil) != test.offered {
+				t.Errorf("got the commands %+v, want the cause, and an offer = %t", c.told, test.offered)
+			}
+		})
+	}
+}
+
+func TestTrialBootsShareTheirDirectory(t *testing.T) {
+	c, _ := staleSite(t)
+	t.Cleanup(c.close)
+	needs, refused := apiv1.GuestNeeds{Domain: "g2", Boot: true}, errors.New("refused")
+	c.TryBoot = func(context.Context, *virt.Host, standby.Spec) error {
+		if c.trying.TryAcquire(1) {
+			t.Error("another trial could use the directory")
+		}
+		return refused
+	}
+	for range 2 {
+		if err := c.Try(t.Context(), needs); !errors.Is(err, refused) {
+			t.Errorf("got %v, want the result of the boot", err)
+		}
+	}
+}
+
+func TestRestoredGuestBecomesPersistent(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect()
+	c.decide(core.FailOver)
+	check.Receive(t, c.processes()[0].settled, "the guest is defined")
+}
+
+// Only an operator may accept the loss of writes. The older copy stays where an offer will find it.
+func TestFailoverLeavesAnOlderCopyAlone(t *testing.T) {
+	c, dirs := staleSite(t, "a")
+	order := c.edit(func(p *core.Protection) {
+		p.Primary, p.Phase, p.Generation, p.Spare = "h2", core.Recovering, 9, core.Spare{}
+	})
+	if r, _ := c.loadCopy(order); r != nil {
+		t.Error("got a boot from the older copy")
+	}
+	wantExists(t, true, dirs[0])
+}
+
+func TestUnreadableCopyIsRereadForAMinute(t *testing.T) {
+	c, dir := restartedSite(t)
+	must(t, errors.Join(os.Remove(dir+"/hello"), os.Mkdir(dir+"/hello", 0o700)))
+	synctest.Test(t, func(t *testing.T) {
+		s := &slot{host: New(c.node, nil), name: "g1"}
+		for range 2 { // A later failover has as long as the first.
+			s.finished.Store(0)
+			began := time.Now()
+			for s.finished.Load() == 0 {
+				s.load(c.guest())
+			}
+			if got := time.Since(began); got != time.Minute {
+				t.Errorf("got attempts for %v, want a minute", got)
+			}
+		}
+	})
+}

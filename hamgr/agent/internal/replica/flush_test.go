@@ -1,0 +1,51 @@
+package replica
+
+import (
+	"log/slog"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
+)
+
+func TestReplicaIsFlushedRarelyButCheckedOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
+		r := session(t, New(node.New(config, &managers{}), nil), 1, "a")
+		defer r.disks.Close()
+		defer r.disconnect()
+		go r.flushDisks()
+		time.Sleep(checkEvery * 5 / 2) // The initial copy is not flushed.
+		r.disks.Expect(1, 1)
+		wantFlushAfter := func(d time.Duration, want bool) {
+			t.Helper()
+			must(t, r.disks.Commit(1))
+			committed := time.Now()
+			time.Sleep(d)
+			if got := storage.Inspect(r.diskDir()).FlushedAt.Equal(committed); got != want {
+				t.Errorf("got flushed = %t after %v, want %t", got, d, want)
+			}
+		}
+		wantFlushAfter(checkEvery, true)
+		wantFlushAfter(flushEvery/2, false)
+		wantFlushAfter(flushEvery/2+checkEvery, true)
+
+		must(t, os.Remove(r.disks.Path(0)))
+		if time.Sleep(checkEvery); !wait.IsClosed(r.disks.Failed()) {
+			t.Error("the deletion of an idle guest's image was not noticed")
+		}
+		time.Sleep(reportTimeout)
+	})
+}
+
+func TestOldReleaseIsNotToldWhatItDoesNotKnow(t *testing.T) {
+	c, r := protectedSite(t)
+	c.apply(core.Command{Kind: core.FailOver}, core.Command{Kind: core.Restored})
+	c.runRelease(core.Since["Kind="+string(core.DisksNewest)] - 1)
+	c.wantTold(func() { r.reportAsPrimary("a write was lost", core.DisksNewest) })
+}
