@@ -34,11 +34,14 @@ func (c content) with(target string, sectors []byte) content {
 }
 
 // allocated returns the space that a copy takes, in bytes.
-func (c content) allocated() (total int64) {
+func (c content) allocated() int64 { return c.allocatedIn(pageSectors) }
+
+// allocatedIn returns the size of the data if holes of fewer sectors than unit are filled.
+func (c content) allocatedIn(unit int) (total int64) {
 	for _, sectors := range c {
-		for page := range slices.Chunk(sectors, pageSectors) {
-			if !wire.IsZero(page) {
-				total += pageSectors * sectorSize
+		for part := range slices.Chunk(sectors, unit) {
+			if !wire.IsZero(part) {
+				total += int64(unit) * sectorSize
 			}
 		}
 	}

@@ -26,8 +26,12 @@ func (l *link) need(p place) int64 {
 	var bytes int64
 	used := false
 	for _, disk := range l.hello.Disks {
+		size := int64(disk.Allocated)
+		if l.accepted.Older { // A checksum resync copies whole blocks.
+			size = max(size, content{disk.Target: l.guest.disks[disk.Target]}.allocatedIn(blockSectors))
+		}
 		if l.guest.placeOf(disk.Target) == p {
-			bytes, used = bytes+int64(disk.Allocated), true
+			bytes, used = bytes+size, true
 		}
 	}
 	switch {
