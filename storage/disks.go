@@ -120,9 +120,6 @@ func (d *Disks) create(pools Pools) (err error) {
 	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return err
 	}
-	if err := durable.SyncDir(d.dir); err != nil { // images without a mark would pass for a primary copy
-		return err
-	}
 	if err := errors.Join(Record(d.dir, newerMetadata...), durable.Remove(filepath.Join(d.dir, failedName))); err != nil {
 		return err
 	}

@@ -135,3 +135,27 @@ func TestCopyIsNotClosedDuringAFlush(t *testing.T) {
 		check.Must(t, check.Receive(t, ended, "the copy is closed"))
 	}
 }
+
+// Half of a primary copy must not pass for the disks that the guest has run from.
+func TestInterruptedRemovalLeavesAnUnfinishedReplica(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Sync, (*life).Close, (*life).RemoveHello)
+	if l.failing("remove vdb.raw", unix.EIO, l.remove) == nil {
+		t.Error("got no error")
+	}
+	if info := l.wantState(Inconsistent); info.Role != RoleReplica || info.Commit.Epoch != 0 {
+		t.Errorf("got a %s copy of %v, want a replica without a commit", info.Role, info.Commit)
+	}
+}
+
+func TestFullDiskPreventsARemovalOnlyIfItKeepsTheMarkValid(t *testing.T) {
+	for role, steps := range map[Role][]func(*life) error{
+		RolePrimary: {(*life).protect, (*life).Sync, (*life).Close},
+		RoleReplica: {(*life).protect, (*life).Close},
+	} {
+		l := newLife(t, steps...)
+		if err := l.failing("open "+replicaMark, unix.ENOSPC, l.remove); (err == nil) != (role == RolePrimary) {
+			t.Errorf("got %v for a %s copy", err, role)
+		}
+		l.wantExists(role == RoleReplica, "vdb.raw")
+	}
+}

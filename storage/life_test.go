@@ -220,6 +220,8 @@ func (l *life) stage() error {
 
 func (l *life) mergeOnce() error { l.mergeBatch(); return l.Check() }
 
+func (l *life) remove() error { _, err := Remove(l.dir); return err }
+
 func (l *life) reopen() error {
 	return l.adopt(Open(l.dir, OpenOptions{Session: l.session, Disks: l.layout}))
 }

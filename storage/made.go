@@ -143,7 +143,7 @@ func Dependent(dir string) (string, error) {
 }
 
 // Remove removes the files that hamgr created in a directory, and the directory too if it is empty then. It returns the
-// other files. If it is interrupted, the rest of a replica is an unfinished replica.
+// other files. If it is interrupted, the rest is an unfinished replica.
 func Remove(dir string) (stays []string, err error) {
 	c, err := readContents(dir)
 	if err != nil {

@@ -175,20 +175,20 @@ func (d *Disks) beforeChange() error {
 	return nil
 }
 
-// withdrawClaims turns a replica into an unfinished one, before its images are replaced or removed.
+// withdrawClaims turns a copy into an unfinished replica, before its images are replaced or removed.
 func withdrawClaims(dir string) error {
 	for _, name := range []string{helloName + stagingSuffix, helloName, flushedName} {
 		if err := durable.Remove(filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
-	mark, err := os.OpenFile(filepath.Join(dir, replicaMark), os.O_WRONLY|os.O_TRUNC, 0)
-	if errors.Is(err, fs.ErrNotExist) {
+	mark, err := os.OpenFile(filepath.Join(dir, replicaMark), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if isFull(err) && Inspect(dir).Role == RolePrimary { // A full disk must not prevent a deletion.
 		return nil
 	} else if err != nil {
 		return err
 	}
-	return errors.Join(mark.Sync(), mark.Close())
+	return errors.Join(mark.Sync(), mark.Close(), durable.SyncDir(dir)) // Images without a mark pass for a primary copy.
 }
 
 // WriteHello stores the description of the guest, so that another process can boot it from this copy. While a resync is

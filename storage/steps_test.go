@@ -20,7 +20,7 @@ const (
 		flush vda.raw, flush vdb.raw, flush vda.raw.later, flush vdb.raw.later, flush replica,
 		rename flushed, flush guest/3, flush replica, rename hello, flush guest/3`
 	// The claims go first, the data in the pool before its link, and the mark last.
-	removed = `remove flushed, flush guest/1, flush replica,
+	removed = `remove flushed, flush guest/1, flush replica, flush guest/1,
 		remove vda.raw, flush pool/guest.hamgr, remove vda.raw, flush guest/1, remove pool/guest.hamgr,
 		remove vdb.raw, flush guest/1, remove replica, flush guest/1, remove made-by-hamgr, remove guest/1`
 	emptyDirectories = "remove (pool/guest.hamgr|guest/1)"
@@ -38,7 +38,7 @@ func TestFailedCallsOfANewReplica(t *testing.T) {
 	sweep(t, nil,
 		step{
 			name: "create", run: func(l *life) error { return l.create(nil) }, optional: "stat guest/1",
-			changes: "flush guest, flush guest/1, " + listed + listed +
+			changes: "flush guest, flush replica, flush guest/1, " + listed + listed +
 				"flush pool, link vda.raw, flush guest/1, flush pool/guest.hamgr, truncate vda.raw, " + listed + "truncate vdb.raw",
 		},
 		describing, copying, firstCommit,
@@ -61,7 +61,7 @@ func TestFailedCallsOfAnOverlay(t *testing.T) {
 	sweep(t, nil,
 		step{
 			name: "create", run: func(l *life) error { return l.create(&wire.Image{File: "base", Format: "raw"}) },
-			changes:  "flush guest, flush guest/1, " + listed + listed + "truncate vda.qcow2, " + listed + listed + "truncate vdb.raw",
+			changes:  "flush guest, flush replica, flush guest/1, " + listed + listed + "truncate vda.qcow2, " + listed + listed + "truncate vdb.raw",
 			optional: "stat guest/1",
 		},
 		describing, copying, firstCommit,
@@ -136,7 +136,7 @@ func TestFailedCallsOfAClosedCopy(t *testing.T) {
 		step{name: "label", run: func(l *life) error { return SetCluster(l.dir, "c") }, changes: "rename made-by-hamgr, flush guest/1"},
 		step{name: "move in place", run: func(l *life) error { return Move(l.dir, l.dir) }, changes: "flush guest"},
 		step{
-			name: "remove", run: func(l *life) error { _, err := Remove(l.dir); return err },
+			name: "remove", run: (*life).remove,
 			changes: "remove hello, flush guest/1, " + removed, optional: emptyDirectories,
 		},
 	)
@@ -152,7 +152,7 @@ func TestFailedCallsOfASeed(t *testing.T) {
 	sweep(t, prepare,
 		step{
 			name: "continue", run: func(l *life) error { return l.adopt(ContinueDisks(l.dir, l.at("3"), "b", l.layout)) },
-			changes: "flush replica, remove vdb.raw, flush guest/1, rename guest/3, flush guest",
+			changes: "flush replica, flush guest/1, remove vdb.raw, flush guest/1, rename guest/3, flush guest",
 		},
 		step{name: "compare", run: func(l *life) error { _, err := l.Differ(sumsOf(filledBlocks('a', 0))); return err }},
 		step{name: "reach", run: func(l *life) error { return l.Reached(wire.Moment{Session: "b", Epoch: 1}) }},

@@ -122,6 +122,14 @@ var regressions = map[string]plan{
 		{"sync", 0, 0, 0, fault{}},
 		{"resync", 0, 0, 0, fault{"kill", 32, false, 0}},
 	}},
+	"a kill in the deletion of a primary copy is reported": {384, []int{2, 1}, []int{2, 1}, []step{
+		{"seed", 0, 41, 51, fault{}},
+		{"resync", 0, 37, 50, fault{}},
+		{"commit", 0, 38, 6, fault{}},
+		{"failover", 0, 19, 55, fault{}},
+		{"sync", 0, 31, 50, fault{"powerCut", 10, false, 27}},
+		{"sync", 0, 54, 4, fault{"kill", 30, false, 11}},
+	}},
 	"a kill in a snapshot leaves no file": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"snapshot", 0, 0, 0, fault{"kill", 2, false, 0}},
