@@ -179,6 +179,28 @@ func TestServe(t *testing.T) {
 	}
 }
 
+// discarding is a disk that refuses all discards and all zeroes, and records which of them it was asked for.
+type discarding struct {
+	disk
+	asked string
+}
+
+func (d *discarding) Zero(uint64, uint64) error    { d.asked += "zero "; return unix.EIO }
+func (d *discarding) Discard(uint64, uint64) error { d.asked += "discard "; return unix.EIO }
+
+func TestDiscardsAreToldFromZeroes(t *testing.T) {
+	target := &discarding{}
+	s := &server{to: target}
+	for _, r := range []request{{command: cmdTrim, length: 1}, {command: cmdZeroes, length: 1}, {command: cmdTrim}} {
+		if failed, err := s.do(r); (failed != 0) != (r.length > 0) || err != nil {
+			t.Errorf("got %v and %v for %+v", failed, err, r)
+		}
+	}
+	if want := "discard zero "; target.asked != want {
+		t.Errorf("got the calls %q, want %q", target.asked, want)
+	}
+}
+
 // TestEnds: a client that goes in the middle of something was not done, nor is one that writes nonsense.
 func TestEnds(t *testing.T) {
 	for name, c := range map[string]struct {

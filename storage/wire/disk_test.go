@@ -200,3 +200,25 @@ func TestFileAsDisk(t *testing.T) {
 		t.Error("a file that has no room was taken")
 	}
 }
+
+func TestSplitZeroes(t *testing.T) {
+	ones, zeroes := bytes.Repeat([]byte{1}, 2*SumBlock), make([]byte, 2*SumBlock)
+	data := slices.Concat(ones, zeroes, []byte{0, 1})
+	want := []DiskWrite{
+		{Disk: 1, Offset: 512, Length: 2 * SumBlock, Data: ones},
+		{Disk: 1, Offset: 512 + 2*SumBlock, Length: 2 * SumBlock},
+		{Disk: 1, Offset: 512 + 4*SumBlock, Length: 2, Data: []byte{0, 1}},
+	}
+	if got := SplitZeroes(DiskWrite{Disk: 1, Offset: 512, Length: uint64(len(data)), Data: data}); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %d parts, want data, a hole and data", len(got))
+	}
+	if got := SplitZeroes(want[1]); !reflect.DeepEqual(got, want[1:2]) {
+		t.Errorf("got %+v, want the hole unchanged", got)
+	}
+}
+
+func TestHandoverIsNotACommit(t *testing.T) {
+	if !HandoverOf("a").IsHandover() || (Moment{Session: "a", Epoch: 1}).IsHandover() {
+		t.Error("a handover cannot be told from the first commit")
+	}
+}
