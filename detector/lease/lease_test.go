@@ -132,7 +132,7 @@ func (m *model) step() error {
 }
 
 func (m *model) arrive() {
-	var later []message
+	later := m.flying[:0]
 	for _, x := range m.flying {
 		switch c := m.m[x.to]; {
 		case x.at > m.now || c != nil && c.still:
