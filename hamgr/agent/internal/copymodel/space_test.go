@@ -68,9 +68,9 @@ func (w *world) available(l *link, at place) int64 {
 		}
 		outranked := !rival && l.purpose > rank
 		for _, c := range w.before[g] {
-			// An unfinished copy is not deleted for the sake of its metadata.
-			yields := c.isUseless() && (g == l.guest || outranked) && (at == pool || c.bytes[pool] == 0)
-			if !yields {
+			// Metadata belongs in the reserve, so no copy is deleted for its own metadata or for that of the link.
+			forData := at == pool || c.bytes[pool] == 0 && l.need(at) > overhead
+			if yields := c.isUseless() && (g == l.guest || outranked) && forData; !yields {
 				space -= c.bytes[at]
 			}
 		}
