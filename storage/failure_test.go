@@ -100,7 +100,7 @@ func TestFollowerReportsAFailedRead(t *testing.T) {
 	check.Must(t, err)
 	defer f.Close()
 	err = l.failing("read vda.raw", unix.EIO, func() error {
-		_, err := f.Pass(func(w wire.DiskWrite) error { return errors.New("data was sent") })
+		_, err := f.Pass(func(wire.DiskWrite) error { return errors.New("data was sent") })
 		return err
 	})
 	if !errors.Is(err, unix.EIO) {

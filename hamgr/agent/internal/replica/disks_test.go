@@ -103,18 +103,18 @@ func TestGuestWithoutDisksGetsNoDirectory(t *testing.T) {
 }
 
 func TestSessionIsRefusedWhileItsCopiesAreInDoubt(t *testing.T) {
-	for name, prepare := range map[string]func(c *site, dir string) error{
-		"another cluster's copy is in the way": func(c *site, dir string) error {
+	for name, prepare := range map[string]func(dir string) error{
+		"another cluster's copy is in the way": func(dir string) error {
 			return errors.Join(os.MkdirAll(dir, 0o700), storage.SetCluster(dir, "theirs"))
 		},
-		"the copies cannot be listed": func(c *site, dir string) error {
+		"the copies cannot be listed": func(dir string) error {
 			return os.Symlink(filepath.Base(filepath.Dir(dir)), filepath.Dir(dir))
 		},
 	} {
 		c, _ := staleSite(t)
 		c.node.ClusterID = "ours"
 		hello := c.nextHello()
-		must(t, prepare(c, c.node.Disks().CopyDir(g1, hello.Generation)))
+		must(t, prepare(c.node.Disks().CopyDir(g1, hello.Generation)))
 		if d, _, err := c.openCopy(hello); err == nil {
 			t.Errorf("%s: got a new copy (%v)", name, d.Close())
 		}
