@@ -11,7 +11,7 @@ import (
 // TestNoMistakesInAnOrdinaryBinary: what chooses them is in binaries with the tag only.
 func TestNoMistakesInAnOrdinaryBinary(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "hamgr")
-	out, err := exec.Command("go", "build", "-tags", "libvirt_dlopen", "-o", file, "github.com/hamgr/hamgr/cmd/hamgr").CombinedOutput()
+	out, err := exec.Command("go", "build", "-tags", "libvirt_dlopen", "-buildvcs=false", "-ldflags=-w", "-o", file, "github.com/hamgr/hamgr/cmd/hamgr").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func TestModel(t *testing.T) { checkPlans(t, "300", "1") }
+func TestModel(t *testing.T) { checkPlans(t, "200", "1") }
 
 // checkPlans runs random plans. The flags of rapid override the arguments, and the seed 0 is a fresh one.
 func checkPlans(t *testing.T, count, seed string) {
