@@ -130,6 +130,12 @@ var regressions = map[string]plan{
 		{"sync", 0, 31, 50, fault{"powerCut", 10, false, 27}},
 		{"sync", 0, 54, 4, fault{"kill", 30, false, 11}},
 	}},
+	"a seed's predecessor is deleted for a sync": {800, []int{2, 1, 2}, []int{2, 1, 2}, []step{
+		{"seed", 1, 33, 49, fault{}},
+		{"attach", 1, 3, 15, fault{}},
+		{"resync", 2, 42, 33, fault{}},
+		{"resync", 0, 39, 33, fault{}},
+	}},
 	"a kill in a snapshot leaves no file": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"snapshot", 0, 0, 0, fault{"kill", 2, false, 0}},

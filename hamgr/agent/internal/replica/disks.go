@@ -199,9 +199,9 @@ func (h *Host) deleteUnbootable(on storage.FileSystem, claim storage.Priority, o
 				continue
 			}
 			copies, _ := h.copiesOf(g)
-			for _, c := range copies {
+			for i, c := range copies {
 				useless := c.Unfinished() || p.UUID == g.UUID && !protocol.Usable(c.State)
-				closed := c.Dir != open && (g == own || h.idle(g.Name))
+				closed := c.Dir != open && (g == own || i < len(copies)-1 || h.idle(g.Name)) // Only the latest can be open.
 				if useless && closed && c.Info.Usage(on) > 0 && h.deleteCopy(h.ctx, c, c.UUID) {
 					if c.Role == core.RolePrimary && !slices.ContainsFunc(copies, diskstore.Copy.Bootable) {
 						h.reportStaleLost(g, "the failed disks that it has run from were deleted to make space")
