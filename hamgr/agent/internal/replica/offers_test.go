@@ -154,11 +154,12 @@ func (c *site) defineGuestOn(image string) (p core.Protection, domain *libvirt.D
 func TestOwnDisksAreLostOnlyIfThatIsKnown(t *testing.T) {
 	c := newOfferSite(t)
 	p, image, domain := c.defineGuest()
+	role := core.RolePrimary
 	wantLost := func(want bool, when string, states ...core.CopyState) {
 		t.Helper()
 		var copies []diskstore.Copy
 		for _, state := range states {
-			copies = append(copies, diskstore.Copy{Copy: protocol.Copy{DiskCopy: core.DiskCopy{State: state}}})
+			copies = append(copies, diskstore.Copy{Copy: protocol.Copy{DiskCopy: core.DiskCopy{Role: role, State: state}}})
 		}
 		if got := c.hasLostOwnDisks(t.Context(), p, copies); got != want {
 			t.Errorf("%s: got lost = %t, want %t", when, got, want)
@@ -169,6 +170,8 @@ func TestOwnDisksAreLostOnlyIfThatIsKnown(t *testing.T) {
 	wantLost(true, "without its image")
 	wantLost(true, "with a failed copy", core.CopyFailed)
 	wantLost(false, "with a usable copy", core.CopyFailed, core.CopyOutdated)
+	role = core.RoleReplica
+	wantLost(true, "with a replica that lacks its hello", core.CopyOutdated)
 
 	must(t, domain.Create())
 	wantLost(false, "while it runs")

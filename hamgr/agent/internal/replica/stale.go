@@ -187,7 +187,7 @@ func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdr
 // hasLostOwnDisks reports whether the disks that a guest ran from on this host are known to have been deleted, overwritten
 // or damaged. They may also be the user's own images, which are not among the copies.
 func (h *Host) hasLostOwnDisks(ctx context.Context, p core.Protection, copies []diskstore.Copy) bool {
-	if slices.ContainsFunc(copies, func(c diskstore.Copy) bool { return protocol.Usable(c.State) }) {
+	if slices.ContainsFunc(copies, func(c diskstore.Copy) bool { return c.Role == core.RolePrimary && protocol.Usable(c.State) }) {
 		return false
 	}
 	_, recorded, recordErr := h.node.HandoverOf(p.UUID).Load()
