@@ -116,7 +116,7 @@ test: deps ## run all deterministic tests, including failovers on test hosts
 	  { echo "installing chromium"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends chromium-headless-shell; }
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab && $(OUT)/bin/lab prepare
 	@PATH="$$PATH:$(CURDIR)/$(OUT)/bin" $(GO) run $(GOTESTSUM) --format pkgname --hide-summary skipped --jsonfile $(OUT)/test.json \
-	  --raw-command -- $(GO) test -json -vet=off -count=1 -p 3 -timeout $(LIMIT) ./test/testbed ./test/surface ./...; status=$$?; \
+	  --raw-command -- $(GO) test -json -vet=off -count=1 -p 3 -timeout $(LIMIT) ./test/testbed ./test/surface ./test/scale ./...; status=$$?; \
 	echo "slowest:"; $(GO) run $(GOTESTSUM) tool slowest --num 10 --jsonfile $(OUT)/test.json; \
 	test $$status = 0 || $(GO) run ./test/hung $(OUT)/test.json; exit $$status
 	@$(GO) run ./test/skips < $(OUT)/test.json
