@@ -12,7 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // leave fills the file system until some bytes are left beyond the host's reserve.
@@ -152,7 +152,7 @@ func TestFileSystemWithoutWritesIsNotCharged(t *testing.T) {
 	files, calls := []*diskFile{busy.replica.files[0], own.replica.files[0]}, 0
 	write := payload(t, data(1, 0, 'a', sector))
 	var err, fillErr error
-	check.Must(t, intercept.Files(busy.dir, func(intercept.Call) unix.Errno {
+	check.Must(t, inject.Files(busy.dir, func(inject.Call) unix.Errno {
 		if calls++; calls == 2 {
 			fillErr = os.WriteFile(busy.dir+"/other", make([]byte, Room(busy.dir)+Block), 0o600)
 		}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // life is a copy of two disks, and what it should contain. Its methods are the steps that a copy goes through.
@@ -54,7 +54,7 @@ func newLife(t *testing.T, steps ...func(*life) error) *life {
 func (l *life) failing(pattern string, errno unix.Errno, do func() error) (err error) {
 	l.t.Helper()
 	matches := regexp.MustCompile("^(" + pattern + ")$").MatchString
-	check.Must(l.t, intercept.Files(l.root, func(c intercept.Call) unix.Errno {
+	check.Must(l.t, inject.Files(l.root, func(c inject.Call) unix.Errno {
 		if matches(noise.ReplaceAllString(c.String(), "")) {
 			return errno
 		}

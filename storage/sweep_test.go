@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // This file takes a copy through the steps of its life, and makes each system call of each step fail in turn. The steps
@@ -54,7 +54,7 @@ func play(t *testing.T, root string, steps []step, failing int) (o outcome) {
 		check.Must(t, s.run(l))
 	}
 	calls := 0
-	check.Must(t, intercept.Files(root, func(c intercept.Call) unix.Errno {
+	check.Must(t, inject.Files(root, func(c inject.Call) unix.Errno {
 		if _, err := os.Lstat(filepath.Join(root, c.Path)); c.Name == "remove" && err != nil {
 			return 0 // os.Remove would report that the file is missing.
 		}

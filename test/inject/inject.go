@@ -1,5 +1,5 @@
 // Package inject breaks one call to the kernel after another, for tests of what becomes of a guest's
-// network when any of them fails.
+// network or disks when any of them fails.
 package inject
 
 import (

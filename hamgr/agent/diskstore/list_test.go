@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestRestored(t *testing.T) {
@@ -133,7 +133,7 @@ func TestCopyThatVanishesIsNotListed(t *testing.T) {
 	dir := s.put(t, 5, files{"replica": mark})
 	var copies []Copy
 	var err error
-	check.Must(t, intercept.Files(dir, func(intercept.Call) unix.Errno {
+	check.Must(t, inject.Files(dir, func(inject.Call) unix.Errno {
 		_ = os.RemoveAll(dir) // The listing shows whether that has worked.
 		return 0
 	}, func() { copies, err = s.Copies(guest, protectedOn("h1", "h3", 9)) }))
@@ -145,9 +145,9 @@ func TestCopyThatVanishesIsNotListed(t *testing.T) {
 func TestRestoredDisksAreUnknownAfterAFailedRead(t *testing.T) {
 	s, state := Store{Host: "h2", Dir: t.TempDir()}, protectedOn("h2", "h1", 9)
 	s.put(t, 5, files{"replica.promoted": mark})
-	for _, failing := range []intercept.Call{{Name: "list", Path: "."}, {Name: "stat", Path: "5/replica"}} {
-		check.Must(t, intercept.Files(s.GuestDir(guest), func(c intercept.Call) unix.Errno {
-			return map[intercept.Call]unix.Errno{failing: unix.EIO}[c]
+	for _, failing := range []inject.Call{{Name: "list", Path: "."}, {Name: "stat", Path: "5/replica"}} {
+		check.Must(t, inject.Files(s.GuestDir(guest), func(c inject.Call) unix.Errno {
+			return map[inject.Call]unix.Errno{failing: unix.EIO}[c]
 		}, func() {
 			if dir, err := s.Restored(state.Protections["g1"], state); !errors.Is(err, unix.EIO) {
 				t.Errorf("got %q and %v after a failure of %s, want EIO", dir, err, failing)

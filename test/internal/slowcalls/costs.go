@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // The time that each kind of work takes for one GiB. The figures for memory are those of a slow machine, and the others
@@ -37,7 +37,7 @@ func delayFor(work string, bytes int64, scale float64, perGiB time.Duration) del
 }
 
 // of returns the delay for a system call.
-func (c costs) of(n intercept.Notification) delay {
+func (c costs) of(n inject.Notification) delay {
 	f, ok := fileOf(n)
 	if !ok || !c.isMemory(f) && f.Size < minDisk {
 		return delay{}

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // file is a regular file that another process uses.
@@ -18,7 +18,7 @@ type file struct {
 }
 
 // fileOf returns the file that a system call concerns.
-func fileOf(n intercept.Notification) (f file, ok bool) {
+func fileOf(n inject.Notification) (f file, ok bool) {
 	process, stat := fmt.Sprint("/proc/", n.Thread), unix.Stat
 	f.path = fmt.Sprint(process, "/fd/", int32(n.Args[0]))
 	switch n.Call {

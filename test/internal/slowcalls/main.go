@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // supervisorSocket is the descriptor on which the child process receives the seccomp listener.
@@ -63,7 +63,7 @@ func execSupervised(flags, command []string) error {
 		return err
 	}
 	runtime.LockOSThread() // The filter belongs to this thread, which is the only one that survives exec.
-	listener, err := intercept.Install(filter())
+	listener, err := inject.Install(filter())
 	if err != nil {
 		return fmt.Errorf("install the seccomp filter: %w", err)
 	}
@@ -85,8 +85,8 @@ func supervise(c costs, logFile string) error {
 	if err != nil {
 		return fmt.Errorf("receive the seccomp listener: %w", err)
 	}
-	listener := intercept.Listener(fd)
-	return listener.Serve(func(n intercept.Notification) {
+	listener := inject.Listener(fd)
+	return listener.Serve(func(n inject.Notification) {
 		go func() {
 			d := c.of(n)
 			if d.duration > 0 {

@@ -20,7 +20,7 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // restartedSite returns a site whose daemon has restarted since the last commit, and has to take the guest over.
@@ -84,8 +84,8 @@ func TestStaleReplicaOfBufferModeIsBooted(t *testing.T) {
 	order := c.edit(func(p *core.Protection) { p.Primary, p.Phase, p.Generation = "h2", core.Recovering, 9 })
 	for range 2 { // The first process is killed after it has moved the copy, perhaps before that was durable.
 		flushes := 0
-		must(t, intercept.Files(c.node.Disks().GuestDir(g1), func(call intercept.Call) unix.Errno {
-			if call == (intercept.Call{Name: "flush", Path: "."}) {
+		must(t, inject.Files(c.node.Disks().GuestDir(g1), func(call inject.Call) unix.Errno {
+			if call == (inject.Call{Name: "flush", Path: "."}) {
 				flushes++
 			}
 			return 0

@@ -18,7 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
-	"github.com/hamgr/hamgr/test/intercept"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // TestResyncWaitsForThePreviousMerge checks that an unfinished merge never leads to a resync in place.
@@ -153,7 +153,7 @@ func TestStaleReplicaThatWaitsForSpaceIsNotReplaced(t *testing.T) {
 	c, dirs := staleSite(t, "a")
 	hello := c.nextHello()
 	var err error
-	must(t, intercept.Files(dirs[0], func(call intercept.Call) unix.Errno {
+	must(t, inject.Files(dirs[0], func(call inject.Call) unix.Errno {
 		return map[string]unix.Errno{"truncate": unix.ENOSPC}[call.Name]
 	}, func() {
 		hello.Disks[0].Size, hello.Disks[0].GrowsEmpty = 2<<20, true

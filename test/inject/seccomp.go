@@ -1,6 +1,4 @@
-// Package intercept lets a test see the system calls of a thread, and delay them or make them fail. It uses seccomp's
-// notifications, so the code under test needs no hooks.
-package intercept
+package inject
 
 import (
 	"errors"
@@ -8,6 +6,9 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+// This file lets a test see the system calls of a thread, and delay them or make them fail. It uses seccomp's
+// notifications, so the code under test needs no hooks.
 
 // Notification is a system call that waits for its answer. It has the layout of struct seccomp_notif.
 type Notification struct {
