@@ -110,7 +110,8 @@ func sweepLast(t *testing.T, root string, steps []step, wasBootable bool) bool {
 		if o.err == nil && !unaffected && !optional.MatchString(o.failed) {
 			t.Errorf("%s: got no error after a failure of call %d, %q", s.name, failing, o.failed)
 		}
-		if wasBootable && usual.bootable && !o.bootable && !o.broken && !errors.Is(o.err, ErrBroken) {
+		lost, reported := wasBootable && usual.bootable && !o.bootable, o.broken || errors.Is(o.err, ErrBroken)
+		if lost && !reported {
 			t.Errorf("%s: the copy is lost without a failure after call %d, %q, gave %v", s.name, failing, o.failed, o.err)
 		}
 	}

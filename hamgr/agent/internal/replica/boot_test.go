@@ -91,7 +91,8 @@ func TestStaleReplicaOfBufferModeIsBooted(t *testing.T) {
 			return 0
 		}, func() {
 			r, err := c.loadCopy(order)
-			if err != nil || !r.hello.Boot || r.hello.Generation != 8 || r.disks.Close() != nil || flushes != 1 {
+			opened := err == nil && r.disks.Close() == nil
+			if !opened || !r.hello.Boot || r.hello.Generation != 8 || flushes != 1 {
 				t.Errorf("got %+v and %v after %d flushes, want a replica to boot in generation 8", r, err, flushes)
 			}
 		}))
@@ -171,7 +172,7 @@ func TestUnreadableCopyIsRereadForAMinute(t *testing.T) {
 		for range 2 { // A later failover has as long as the first.
 			s.finished.Store(0)
 			began := time.Now()
-			for s.finished.Load() == 0 {
+			for attempts := 0; s.finished.Load() == 0 && attempts < 2*maxRereads; attempts++ {
 				s.load(c.guest())
 			}
 			if got := time.Since(began); got != time.Minute {

@@ -91,7 +91,7 @@ func TestSnapshotOfAGuestThatIsOffEndsBeforeItsDisksChange(t *testing.T) {
 func TestRefusedSnapshotLeavesNothingOpen(t *testing.T) {
 	for name, refuse := range map[string]func(*site){
 		"the daemon stops": func(c *site) { c.snapshots.Close() },
-		"the disk has grown": func(c *site) {
+		"its image is truncated": func(c *site) {
 			must(t, os.Truncate(c.node.Disks().CopyDir(g1, c.guest().Generation)+"/vda.raw", 1))
 		},
 		"the guest has run from it": func(c *site) {
