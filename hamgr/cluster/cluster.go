@@ -287,6 +287,9 @@ type Config struct {
 	// RebootDelay is how long a host must have been suspected before its guests are booted on other hosts.
 	RebootDelay time.Duration
 
+	// StayOnFailedParts keeps this node, while it leads, from moving guests away from failed disks and networks.
+	StayOnFailedParts bool
+
 	// ReadyWithin is for how long a hamgr that was started again may take to register, which it does when libvirt answers; 30 s if 0.
 	ReadyWithin time.Duration
 

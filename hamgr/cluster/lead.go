@@ -60,6 +60,7 @@ func (c *Cluster) Voter() detector.Voter { return c.manager.Voter() }
 // View is what this node would decide by at this moment if it leads.
 func (c *Cluster) View(sight Sight, now time.Time) core.View {
 	v := c.manager.View(sight, now)
+	v.StayOnFailedParts = c.cfg.StayOnFailedParts
 	if d, ok := sight.(*detector.Detector); ok {
 		v.Released = d.Released
 		v.HugePagesFree = func(node string) (core.HugePages, bool) {

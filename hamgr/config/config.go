@@ -104,6 +104,11 @@ type Config struct {
 	// copies. Disable this only on a trusted network. Use the same value on every node.
 	EncryptInput bool `yaml:"encrypt_input"`
 
+	// LeaveFailedParts moves guests and replicas away from a failed disk or guest network, if another host is known to
+	// be better. If it is false, hamgr still reports these faults, but guests see their effects until you move them. Use
+	// the same value on all nodes.
+	LeaveFailedParts bool `yaml:"leave_failed_parts"`
+
 	// How long a manager waits for the leader before it starts an election. A higher value tolerates slower disks.
 	// Managers do not wait when heartbeats show that the leader's host is down. Use the same value on every node.
 	ElectionTimeout time.Duration `yaml:"election_timeout"`
@@ -162,13 +167,14 @@ func Default() Config {
 			RestartGrace: 8 * time.Second, RebootDelay: 5 * time.Second,
 		},
 		// Nobody waits for it when the leader's host has died: see package cluster.
-		ElectionTimeout: 500 * time.Millisecond,
-		Port:            7400,
-		LogLevel:        "info",
-		EncryptInput:    true,
-		VerifyInterval:  30 * 24 * time.Hour,
-		VerifyMiB:       50,
-		DeltaCacheMiB:   256,
+		ElectionTimeout:  500 * time.Millisecond,
+		Port:             7400,
+		LogLevel:         "info",
+		EncryptInput:     true,
+		LeaveFailedParts: true,
+		VerifyInterval:   30 * 24 * time.Hour,
+		VerifyMiB:        50,
+		DeltaCacheMiB:    256,
 	}
 }
 

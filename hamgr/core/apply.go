@@ -90,6 +90,9 @@ func register(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, nil
 	}
 	s.Nodes = with(s.Nodes, n.Name, n)
+	if n.Level() < commands[PartFaulty].since { // No host can update its reports while an older node is a member.
+		s.Parts = nil
+	}
 	if old.Boot != n.Boot {
 		forgetResyncSource(s, n.Name)
 	}

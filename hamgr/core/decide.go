@@ -103,6 +103,8 @@ type host struct {
 	Node
 	dead  bool   // its hamgr was declared dead; the host and its guests may still run
 	cause string // of its death
+
+	damaged bool // one of its parts has failed
 }
 
 func (d *decider) host(name string) *host {
@@ -111,6 +113,7 @@ func (d *decider) host(name string) *host {
 		h = &host{Node: d.state.Nodes[name]}
 		if name != "" {
 			h.dead, h.cause = d.view.Dead(name)
+			h.damaged = slices.ContainsFunc(d.state.Parts[name], func(r PartRecord) bool { return r.Health == HealthFailed })
 		}
 		d.nodes[name] = h
 	}
@@ -199,7 +202,7 @@ func (d *decider) needsMaintenance(p *Protection) bool {
 	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
 	mayLoseReplica := p.soloOrdered(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
 	startsWithHost := p.Phase == Off && (p.Booted || p.Power.Pending())
-	mustLeave = mustLeave || p.Destination != "" || p.Seed.Host != ""
+	mustLeave = mustLeave || p.Destination != "" || p.Seed.Host != "" || d.onFailedPart(p)
 	if needsHost || mustLeave || mayLoseReplica || startsWithHost {
 		return true
 	}
@@ -234,7 +237,9 @@ func (d *decider) maintain(p Protection) (next decision) {
 
 // solo finds a backup.
 func (d *decider) solo(p Protection) decision {
-	switch {
+	switch fault, diskless := d.state.FailedStorage(p, p.Primary); {
+	case diskless:
+		return wait("its disks cannot be copied, because %s", fault.Describe(p.Primary))
 	case p.soloOrdered(d.view.Now):
 		return wait("nothing to do until %s: replication is paused on request; run hamgr protect %s to resume it", moment(p.Alone), shell.Arg(p.Domain))
 	case p.Suspended: // QEMU copies only a guest that runs
@@ -249,6 +254,9 @@ func (d *decider) solo(p Protection) decision {
 
 // syncing abandons a full copy when the resync source is back, which needs only the changed blocks.
 func (d *decider) syncing(p Protection) decision {
+	if next, decided := d.rescue(p); decided {
+		return next
+	}
 	if !p.soloOrdered(d.view.Now) && p.Destination == "" && d.placement.resyncSourceIsBack(p) {
 		d.placement.reserve(p, p.Keeper)
 		return propose(p, Command{Kind: GoSolo, Cause: p.Keeper + " is back and has the guest's disks, so only the changes need to be copied"})
@@ -280,6 +288,10 @@ func (d *decider) protected(p Protection) decision {
 	if d.host(p.Primary).dead { // The failover is pending, and needs the replica.
 		return decision{}
 	}
+	stays, decided := d.rescue(p)
+	if decided {
+		return stays
+	}
 	if p.Moving {
 		return wait("%s is handing it over to %s", p.Primary, p.Backup)
 	}
@@ -298,12 +310,17 @@ func (d *decider) protected(p Protection) decision {
 	case primary.Leaving && canMove: // there is no time for a better replica
 		return d.evacuate(p, p.Primary+" is shutting down")
 	case primary.Leaving, d.host(p.Backup).Drained: // it has nowhere to go
+	case (p.Destination != "" || primary.Drained) && d.state.WhyWorse(p, p.Backup) != "":
+		return wait("it stays on %s, because %s", p.Primary, d.state.WhyWorse(p, p.Backup))
 	case p.Destination != "" && d.view.alive(p.Backup):
 		return propose(p, Command{Kind: Move, Cause: "move requested to " + p.Destination})
-	case d.shouldSeparate(p):
+	case !d.onFailedPart(&p) && d.shouldSeparate(p):
 		return d.separate(p)
 	case !primary.Usable() && canMove:
 		return d.evacuate(p, p.Primary+" is drained")
+	}
+	if stays.why != nil {
+		return stays
 	}
 	return decision{why: d.protectedReason(p)}
 }
@@ -311,6 +328,9 @@ func (d *decider) protected(p Protection) decision {
 func (d *decider) protectedReason(p Protection) reason {
 	if p.WantedMode != "" {
 		return wait("%s is changing the mode to %s", p.Primary, p.WantedMode).why
+	}
+	if fault, failed := d.state.FailedPart(p, p.Backup); failed {
+		return wait("its replica stays on %s for now, although %s", p.Backup, fault.Describe(p.Backup)).why
 	}
 	return func() string {
 		text := "nothing to do: it is protected"

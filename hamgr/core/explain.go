@@ -124,7 +124,11 @@ func but(what string) string {
 // unfit are the nodes that could not be the next backup of a guest that has one.
 func unfit(s State, v View, p Protection) (list []Unfit) {
 	for _, n := range slices.Sorted(maps.Keys(s.Nodes)) {
-		if why, _ := v.unfit(p, n); why != "" && n != p.Primary && n != p.Backup {
+		why, _ := v.unfit(p, n)
+		if fault, failed := s.FailedPart(p, n); failed {
+			why = fault.Describe(n)
+		}
+		if why != "" && n != p.Primary && n != p.Backup {
 			list = append(list, Unfit{n, why})
 		}
 	}

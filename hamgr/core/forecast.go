@@ -135,6 +135,10 @@ func (f forecast) forGuest(domain string) Death {
 		d.Outcome = fmt.Sprintf("its memory is lost; restarted on %s%s", after.Primary, newReplicaClause(after))
 		d.Survives = false
 	}
+	if fault, failed := f.before.FailedPart(before, after.Primary); failed && after.Primary != before.Primary {
+		d.Outcome += "; however, " + fault.Describe(after.Primary)
+		d.Survives = d.Survives && fault.harm() == endangered
+	}
 	if after.Backup != before.Backup {
 		d.Backup = after.Backup
 	}
@@ -164,7 +168,7 @@ func IfHostsDie(s State, v View) []HostDeath {
 func whyNoDecisions(s State, v View, node string) string {
 	alive := 0
 	for _, m := range s.Voters() {
-		if slices.Contains(v.Alive, m) {
+		if slices.Contains(v.Alive, m) && s.StoresLog(m) {
 			alive++
 		}
 	}

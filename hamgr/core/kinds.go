@@ -110,6 +110,11 @@ const (
 	HostReported Kind = "host-reported" // the host is failing
 	ReportOver   Kind = "report-over"   // it has recovered
 
+	// A host's reports about its own parts; see parts.go.
+	PartFaulty  Kind = "part-faulty"  // the part is full, stalled or failed
+	PartHealthy Kind = "part-healthy" // it works, or its condition is unknown
+	PartRemoved Kind = "part-removed" // the host no longer uses it
+
 	// Remote users of the API. Command.Node holds the user's "role/name", which is never a valid node name.
 	AddUser    Kind = "user-added" // also replaces an existing user's certificate
 	RemoveUser Kind = "user-removed"
@@ -207,6 +212,8 @@ type Command struct {
 	Alarms string `json:"alarms,omitempty"` // AlarmsTold: stored in State.Alarms
 
 	Report *Report `json:"report,omitempty"` // HostReported, ReportOver
+
+	Part *Part `json:"part,omitempty"` // PartFaulty, PartHealthy, PartRemoved
 
 	Verification *Verification `json:"verification,omitempty"` // Verified, ReplicaMismatch
 

@@ -19,6 +19,11 @@ import (
 // A node that skipped a command or one of its fields would diverge from the others. A command is therefore proposed
 // only if all nodes understand it (State.Understood). How a command is applied never depends on levels.
 var Since = map[string]int{
+	"Command.part": 9, "Part.kind": 9, "Part.name": 9, "Part.device": 9, "Part.health": 9, "Part.cause": 9,
+	"Part.shared": 9, "Part.pools": 9, "Part.guests": 9, "Part.replicas": 9,
+	"PartKind=storage": 9, "PartKind=state": 9, "PartKind=network": 9,
+	"Health=unknown": 9, "Health=healthy": 9, "Health=full": 9, "Health=stalled": 9, "Health=failed": 9,
+
 	"Protection.pools": 8, "Protection.left_shared": 8, "Request.only_disk": 8, "Request.image_format": 8,
 
 	"Command.power": 7, "Command.keeps_reboot": 7, "Protection.power": 7,

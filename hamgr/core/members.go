@@ -54,6 +54,7 @@ func removeNode(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, fmt.Errorf("%w: %s has guests or replicas; run hamgr drain first, and hamgr unprotect for guests that are off or were lost there", ErrNodeBusy, name)
 	}
 	s.clearReportDrains(name)
+	s.forgetParts(name)
 	revoke(s, c)
 	s.Certificates = with(s.Certificates, name, "")
 	s.Nodes = maps.Clone(s.Nodes)

@@ -7,6 +7,7 @@ import (
 
 // placement spreads replicas over the nodes; it counts what one Decide hands out.
 type placement struct {
+	state    State
 	view     View
 	groups   groups
 	nodes    []string // alive and registered, by name
@@ -21,7 +22,7 @@ type placement struct {
 const askedAtOnce = 4
 
 func newPlacement(s State, v View, g groups) *placement {
-	pl := &placement{view: v, groups: g, replicas: map[string]int{}, promised: map[string]reservation{}, seeds: map[string]string{}}
+	pl := &placement{state: s, view: v, groups: g, replicas: map[string]int{}, promised: map[string]reservation{}, seeds: map[string]string{}}
 	for _, n := range v.Alive {
 		if node, ok := s.Nodes[n]; ok && node.Usable() {
 			pl.nodes = append(pl.nodes, n)
@@ -99,12 +100,13 @@ func (pl *placement) best(p Protection, except ...string) (string, bool) {
 	return "", false
 }
 
-// compare puts the node before to which p is to move, then one that is apart from p's group, then the one that has most of its disks,
+// compare puts the node before to which p is to move, then the one with healthier parts, then one that is apart from p's group, then the one that has most of its disks,
 // then its preferred host, then the one that has its storage pools, then the one with fewer replicas.
 func (pl *placement) compare(p Protection, a, b string) int {
 	nearA, _ := pl.groups.near(p, a)
 	nearB, _ := pl.groups.near(p, b)
-	return cmp.Or(first(p.Destination, a, b), cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Seed.Host, a, b),
+	healthier := cmp.Compare(pl.state.handicap(p, a, pl.view.Now), pl.state.handicap(p, b, pl.view.Now))
+	return cmp.Or(first(p.Destination, a, b), healthier, cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Seed.Host, a, b),
 		first(p.Prefer, a, b), cmp.Compare(pl.fitDisks(p, a).outside, pl.fitDisks(p, b).outside), cmp.Compare(pl.replicas[a], pl.replicas[b]))
 }
 
@@ -163,6 +165,9 @@ func (pl *placement) whyNot(p Protection, node string) string {
 		return "is drained or shutting down"
 	case p.refusedBy(node, pl.view.Now):
 		return "refused: " + p.Refused[node]
+	}
+	if fault, failed := pl.state.FailedStorage(p, node); failed {
+		return "is unsuitable: " + fault.Describe(node)
 	}
 	return pl.lacksMemory(p, node)
 }

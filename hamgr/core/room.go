@@ -58,6 +58,9 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 	v.Dead = func(n string) (bool, string) { return n == dead, "" }
 	var pl *placement
 	v.Unfit = func(p Protection, node string) (string, bool) {
+		if fault, failed := s.FailedPart(p, node); failed {
+			return fault.Describe(node), true
+		}
 		if pl.fitDisks(p, node).short {
 			return "it lacks the disk space", true
 		}
@@ -80,7 +83,8 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 		}
 		short.Guests, short.Memory = append(short.Guests, p.Domain), short.Memory+p.Memory
 		for _, node := range pl.nodes {
-			if why, _ := v.unfit(p, node); why != "" && pl.whyNot(p, node) == "" {
+			_, diskless := s.FailedStorage(p, node)
+			if why, _ := v.unfit(p, node); why != "" && (diskless || pl.whyNot(p, node) == "") {
 				short.Unfit = fmt.Sprintf("%s cannot run %s: %s", node, p.Domain, why)
 			}
 		}

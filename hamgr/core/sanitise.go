@@ -30,6 +30,11 @@ func (c Command) Sanitised() Command {
 		spare.NotBooted = CleanText(spare.NotBooted)
 		c.Spare = &spare
 	}
+	if c.Part != nil {
+		part := *c.Part
+		part.Name, part.Device, part.Cause = CleanText(part.Name), CleanText(part.Device), CleanText(part.Cause)
+		c.Part = &part
+	}
 	return c
 }
 

@@ -291,6 +291,9 @@ type State struct {
 	// Reports are what monitors have said of hosts, the newest reportsKept.
 	Reports []Report `json:"reports,omitempty"`
 
+	// Parts holds what each node has reported about its disks and networks, sorted by kind and name.
+	Parts map[string][]PartRecord `json:"parts,omitempty"`
+
 	// RestoredIndex is the index of the newest RestoreState: the hosts look then for what is left
 	// of the time before it.
 	RestoredIndex uint64 `json:"restored_index,omitempty"`
@@ -363,6 +366,7 @@ func (s State) Clone() State {
 		}
 	}
 	s.Managers = maps.Clone(s.Managers)
+	s.Parts = cloneParts(s.Parts)
 	s.ScaleGroups = maps.Clone(s.ScaleGroups)
 	for name, g := range s.ScaleGroups {
 		g = g.clone()

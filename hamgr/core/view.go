@@ -44,6 +44,8 @@ type View struct {
 	// Unfit returns the node's answer to Ask: why it cannot take the guest, or "" if it can. If it is nil, every node
 	// can.
 	Unfit func(p Protection, node string) (why string, known bool)
+	// StayOnFailedParts means that the setting leave_failed_parts is off.
+	StayOnFailedParts bool
 
 	forecast bool // only the final outcome matters, so guests wait for no dependency or reboot delay
 }

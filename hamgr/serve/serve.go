@@ -32,6 +32,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts/rpc"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
+	"github.com/hamgr/hamgr/hamgr/internal/health"
 	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/hamgr/scale"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -76,8 +77,9 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	of := cluster.Config{
 		Node: cfg.Node, Started: n.started, Boot: storage.BootID(), ID: id, Endpoint: endpoint, Second: cfg.Second, Version: version, Managers: cfg.Managers, Others: cfg.Others, Dir: RaftDir(cfg.DataDir),
 		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Logger: log, Peer: func(addr string) cluster.Peer { return client.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,
-		RebootDelay:   cfg.Heartbeat.RebootDelay,
-		Indispensable: func(s core.State) bool { return holdsLastCopy(cfg.Node, s, n.Host) },
+		StayOnFailedParts: !cfg.LeaveFailedParts,
+		RebootDelay:       cfg.Heartbeat.RebootDelay,
+		Indispensable:     func(s core.State) bool { return holdsLastCopy(cfg.Node, s, n.Host) },
 	}
 	role.Register(&of)
 	if n.cluster, err = cluster.Open(of); err != nil {
@@ -120,6 +122,10 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	if !n.witness {
 		part("join", n.welcome)
 	}
+	part("health", func(ctx context.Context) error {
+		n.Health.Report(ctx, cfg.Node, n, log)
+		return nil
+	})
 	part("keys", n.manageKeys)
 	part("certificates", n.watchExpiry)
 	a, err := role.Start(n, part)
@@ -161,6 +167,7 @@ type Node struct {
 	Endpoint *transport.Endpoint // the way to the others
 	Log      *slog.Logger
 	Network  *netcheck.Network
+	Health   health.Table // the condition of this node's disks and guest networks
 
 	started  uint64 // tells this process from earlier ones
 	witness  bool

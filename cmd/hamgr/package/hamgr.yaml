@@ -66,6 +66,9 @@
 # copies are sent unencrypted to an arbitrary UDP port. Disable this only on a private or IPsec-protected network.
 #encrypt_input: true
 
+# Move guests and replicas away from a failed disk or guest network. Use the same value on all nodes.
+#leave_failed_parts: true
+
 # Failure detection.
 #   "interval" is the time between heartbeats.
 #   "timeout" is how long a host may be unreachable. hamgr adapts it to each host, up to four times this value.

@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/internal/health"
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -58,6 +59,9 @@ type Config struct {
 	VerifyInterval time.Duration // between automatic verifications of a replica; 0: there are none
 	VerifyRate     uint64        // of a verification, in bytes per second
 	DeltaCache     uint64        // the most that each guest's cache of sent pages may take, in bytes
+
+	Health            *health.Table // the last known condition of this host's parts
+	StayOnFailedParts bool          // the setting leave_failed_parts is off
 
 	// Lease is until when this host may emit what nothing holds, by a state that it has acted on
 	// and no newer one. nil: it never may.
@@ -109,6 +113,9 @@ const copiesAtOnce = 4
 // New reads what an earlier process has noted.
 func New(c Config, cluster Cluster) *Node {
 	c.Log = c.Log.With("part", "agent")
+	if c.Health == nil {
+		c.Health = new(health.Table)
+	}
 	return &Node{
 		Config: c, Cluster: cluster, Notes: OpenNotes(c.RunDir, c.Log), Changes: openChanges(c.DataDir),
 		Copies: make(chan struct{}, copiesAtOnce), SyncBudget: syncbudget.New(c.SyncBandwidth),

@@ -16,6 +16,7 @@ hamgr_kinds:
   disk_dir: text
   election_timeout: time
   encrypt_input: switch
+  leave_failed_parts: switch
   epoch: time
   heartbeat:
     detour: time
