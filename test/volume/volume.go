@@ -1,5 +1,5 @@
 // Package volume provides a real file system whose storage can be made to fail: ext4 on a loop device that is backed by
-// memory. A volume can lose power, fail write-back with EIO, and run out of space as a thin-provisioned device does.
+// memory. A volume can lose power, fail write-back with EIO, die, and run out of space as a thin volume does.
 //
 // The file system is never attached to the caller's mount namespace. It exists only as long as a file descriptor refers
 // to it, so the kernel releases the mount, the loop device and the memory when the process exits or is killed.
@@ -44,6 +44,7 @@ type Volume struct {
 	pool   *os.File // mount of the tmpfs that holds the image
 	device *device
 	root   *os.File // mount of the file system; its descriptor number is part of dir
+	died   bool     // the file system must be checked before it is mounted again
 }
 
 // New creates and mounts an empty volume of the given size in bytes. It uses memory only for the blocks that are
@@ -179,6 +180,9 @@ func (v *Volume) PowerOn() error {
 		return err
 	}
 	if err := v.device.waitUnused(releaseTimeout); err != nil {
+		return err
+	}
+	if err := v.checkAfterDeath(); err != nil {
 		return err
 	}
 	root, err := v.mountDevice()
