@@ -67,6 +67,9 @@ func (s *Server) authorizePeer(w http.ResponseWriter, r *http.Request, rt route)
 	if err != nil {
 		return err
 	}
+	if c.Kind == core.PartFaulty || c.Kind == core.PartHealthy || c.Kind == core.PartRemoved {
+		return checkPartReport(c, who, standing, r.Header.Get(apiv1.Forwarded) != "")
+	}
 	forwardsLostLog := standing == identity.Witness && rt.pattern == lostLogRoute
 	if standing != identity.Member && !forwardsLostLog && !registersItself(c, who) {
 		return apiv1.Failure(apiv1.CodeForbidden, "", "%s may only register itself", who.Name)
@@ -75,6 +78,20 @@ func (s *Server) authorizePeer(w http.ResponseWriter, r *http.Request, rt route)
 		return nil
 	}
 	return s.checkRegistration(*c.Node, who.Witness && registersItself(c, who))
+}
+
+// checkPartReport lets a node report only its own parts, because a report can move guests. A host may also forward a
+// report that it has checked in the same way.
+func checkPartReport(c core.Command, who identity.Credential, standing identity.Standing, forwarded bool) error {
+	own := c.Node != nil && c.Node.Name == who.Name
+	ofState := c.Part != nil && c.Part.Kind == core.StatePart
+	switch {
+	case standing == identity.Member && (own || forwarded):
+		return nil
+	case standing == identity.Witness && own && ofState:
+		return nil
+	}
+	return apiv1.Failure(apiv1.CodeForbidden, "", "%s may only report the health of its own parts", who.Name)
 }
 
 // checkRoute returns an error if a peer with the given standing may not use a route at all.
