@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/hamgr/internal/health"
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/hamgr/trace"
@@ -81,6 +82,9 @@ type Node struct {
 	Changes *Changes
 	Libvirt *virt.Host // set once, before any guest is touched
 
+	// Storage knows the health of the file systems and volumes with guests' disks.
+	Storage *diskhealth.Monitor
+
 	// Copies holds an entry for each guest whose first copy is under way from this host.
 	Copies chan struct{}
 	// SyncBudget limits the bandwidth of those copies together.
@@ -119,6 +123,7 @@ func New(c Config, cluster Cluster) *Node {
 	return &Node{
 		Config: c, Cluster: cluster, Notes: OpenNotes(c.RunDir, c.Log), Changes: openChanges(c.DataDir),
 		Copies: make(chan struct{}, copiesAtOnce), SyncBudget: syncbudget.New(c.SyncBandwidth),
+		Storage: diskhealth.NewMonitor(c.Name, c.Health),
 	}
 }
 

@@ -1,0 +1,90 @@
+package diskhealth
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/moby/sys/mountinfo"
+)
+
+// mounts is the kernel's mount table. Reading it touches no file system.
+type mounts []*mountinfo.Info
+
+func readMounts() (mounts, error) {
+	table, err := mountinfo.GetMounts(nil)
+	if err != nil {
+		return nil, fmt.Errorf("read the mount table: %w", err)
+	}
+	return table, nil
+}
+
+// of returns the mount that contains a path without links, or nil.
+func (t mounts) of(path string) (found *mountinfo.Info) {
+	for _, m := range t {
+		if within(path, m.Mountpoint) && (found == nil || len(m.Mountpoint) >= len(found.Mountpoint)) {
+			found = m
+		}
+	}
+	return found
+}
+
+func within(path, dir string) bool {
+	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
+}
+
+// place identifies a part. The zero value means that a path is on no known part.
+type place struct {
+	name   string // a mount point, or the path of a volume
+	device string
+	number string // of a file system's device, as major:minor
+	volume bool
+	shared bool
+}
+
+// sharedTypes are the file systems that several hosts mount at once.
+var sharedTypes = []string{
+	"nfs", "nfs4", "cifs", "smb3", "ceph", "gfs2", "ocfs2", "lustre", "gpfs", "beegfs", "9p", "virtiofs",
+	"fuse.glusterfs", "fuse.ceph-fuse", "fuse.sshfs", "fuse.mfs",
+}
+
+// locate returns the part with a path. target is that path without links. declared are the paths that the operator has
+// configured as shared storage.
+func (t mounts) locate(path, target string, declared []string) place {
+	m := t.of(target)
+	if m == nil {
+		return place{}
+	}
+	entry := slices.IndexFunc(declared, func(dir string) bool { return within(path, dir) || within(target, dir) })
+	if m.Mountpoint == "/dev" { // The name in the guest's definition is the one that survives a reboot.
+		return place{name: path, device: target, volume: true, shared: entry >= 0}
+	}
+
+	p := place{name: m.Mountpoint, device: m.Source, number: numberOf(m), shared: slices.Contains(sharedTypes, m.FSType)}
+	switch {
+	case p.shared:
+	case entry >= 0:
+		p.name, p.shared = declared[entry], true
+	default:
+		p.name = t.mainMountPoint(m)
+	}
+	return p
+}
+
+// mainMountPoint returns one name for all bind mounts of a file system, so that its fault is reported once.
+func (t mounts) mainMountPoint(of *mountinfo.Info) string {
+	var main *mountinfo.Info
+	for _, m := range t {
+		visible := m.Major == of.Major && m.Minor == of.Minor && t.of(m.Mountpoint) == m
+		if visible && (main == nil || len(m.Root) < len(main.Root)) {
+			main = m
+		}
+	}
+	return main.Mountpoint
+}
+
+func numberOf(m *mountinfo.Info) string { return fmt.Sprintf("%d:%d", m.Major, m.Minor) }
+
+func hasOption(options, option string) bool {
+	return slices.Contains(strings.Split(options, ","), option)
+}

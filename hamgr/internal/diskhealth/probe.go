@@ -1,0 +1,200 @@
+package diskhealth
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"unsafe"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// blockSize is the size and the alignment of a probe's requests.
+	blockSize = 4096
+	// minVolumeSize is below the size of any real volume. The kernel takes away the capacity of a device that has died.
+	minVolumeSize = 64 << 10
+)
+
+var (
+	errNotMounted = errors.New("it is no longer mounted")
+	errNoCapacity = failure("the device has lost its capacity, so all I/O fails")
+)
+
+// device is the access to a part. Tests replace it. Only completed is certain to return.
+type device interface {
+	// probe sends a request to the part. paths are files and directories on it, without links. With flush, the request
+	// also passes the journal and the device's cache.
+	probe(paths []string, flush bool) error
+	// read reads a piece of a file past the page cache. It returns the offset of the next one, or io.EOF.
+	read(path string, offset int64) (next int64, err error)
+	// completed returns a value that changes whenever the part completes anybody's request. It is "" if that is not known.
+	completed() string
+}
+
+func (p place) probe(paths []string, flush bool) error {
+	if p.volume {
+		return probeVolume(p.device)
+	}
+	table, err := readMounts()
+	if err != nil {
+		return err
+	}
+
+	for i, path := range paths {
+		if m := table.of(path); m != nil && numberOf(m) == p.number {
+			return p.probeFileSystem(m, paths[i:], flush)
+		}
+	}
+	return errNotMounted
+}
+
+// probeFileSystem writes a block if it may, and otherwise reads one. m is the mount of the first path.
+func (p place) probeFileSystem(m *mountinfo.Info, paths []string, flush bool) error {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(m.Mountpoint, &stat); err != nil { // A share asks its server, and needs no permission.
+		return fmt.Errorf("statfs %s: %w", m.Mountpoint, err)
+	}
+
+	written := writeBlock(paths[0], m.Mountpoint, flush || m.FSType == "zfs") // ZFS may ignore O_DIRECT.
+	readOnly := errors.Is(written, unix.EROFS) && (p.shared || readOnlyOnPurpose(m, "/sys/fs/ext4/"+p.kernelName()))
+	if written == nil || breaksProbe(written) && !readOnly {
+		return written
+	}
+
+	if err := readAny(paths); err != nil {
+		return err
+	}
+	if isFull(written) || !readOnly && stat.Blocks > 0 && stat.Bavail == 0 {
+		return unix.ENOSPC
+	}
+	return nil
+}
+
+// readOnlyOnPurpose reports whether an operator has made a mount read-only. After an error, the kernel changes only the
+// file system, and not its mounts. A remount in another namespace looks the same, so the file system has the last word.
+func readOnlyOnPurpose(m *mountinfo.Info, ext4Dir string) bool {
+	if hasOption(m.Options, "ro") || m.FSType == "xfs" || m.FSType == "tmpfs" {
+		return true
+	}
+	count, _ := os.ReadFile(filepath.Join(ext4Dir, "errors_count")) // Other file systems have no such file.
+	return hasOption(m.VFSOptions, "ro") && string(count) == "0\n"
+}
+
+// writeBlock writes a block to a file without a name, and reads it back. It uses the nearest directory between path and
+// top. The kernel deletes the file even after a crash.
+func writeBlock(path, top string, flush bool) error {
+	file, direct, err := openDirect(path, unix.O_TMPFILE|os.O_RDWR)
+	if isAny(err, unix.ENOENT, unix.ENOTDIR) && path != top {
+		return writeBlock(filepath.Dir(path), top, flush)
+	}
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+
+	block := alignedBuffer(blockSize)
+	_, _ = rand.Read(block) // It never fails. Zeros might not be stored.
+	if _, err := file.WriteAt(block, 0); err != nil {
+		return err
+	}
+	if flush || !direct {
+		if err := file.Sync(); err != nil {
+			return err
+		}
+	}
+	_, err = file.ReadAt(block, 0)
+	return err
+}
+
+// readAny reads a block of the first file that has one. Directories, and files that root may not open, are skipped.
+func readAny(paths []string) error {
+	for _, path := range paths {
+		if _, err := readData(path, 0, blockSize); err == nil || breaksProbe(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// probeVolume only reads, because all of a volume belongs to its guest.
+func probeVolume(path string) error {
+	_, err := readData(path, minVolumeSize-blockSize, blockSize)
+	if errors.Is(err, io.EOF) {
+		return errNoCapacity
+	}
+	return err
+}
+
+func (place) read(path string, offset int64) (next int64, err error) {
+	return readData(path, offset, 1<<20)
+}
+
+// readData reads the first data at or after offset. It skips holes, for which the device is not asked.
+func readData(path string, offset int64, size int) (next int64, err error) {
+	file, _, err := openDirect(path, os.O_RDONLY|unix.O_NONBLOCK) // A FIFO in place of an image must not block.
+	if err != nil {
+		return 0, err
+	}
+	defer file.Close()
+
+	switch data, err := file.Seek(offset, unix.SEEK_DATA); {
+	case errors.Is(err, unix.ENXIO):
+		return 0, io.EOF
+	case err == nil: // Volumes do not support it.
+		offset = data &^ (blockSize - 1)
+	}
+	if n, err := file.ReadAt(alignedBuffer(size), offset); n == 0 || breaksProbe(err) {
+		return 0, err
+	}
+	return offset + int64(size), nil
+}
+
+// openDirect opens a file past the page cache, if its file system can do that.
+func openDirect(path string, flags int) (file *os.File, direct bool, err error) {
+	file, err = os.OpenFile(path, flags|unix.O_DIRECT, 0o600)
+	if !errors.Is(err, unix.EINVAL) {
+		return file, true, err
+	}
+	file, err = os.OpenFile(path, flags, 0o600)
+	return file, false, err
+}
+
+func alignedBuffer(size int) []byte {
+	buffer := make([]byte, size+blockSize)
+	skip := -uintptr(unsafe.Pointer(&buffer[0])) % blockSize
+	return buffer[skip:][:size]
+}
+
+// kernelName returns the name of the part's block device in sysfs, or "".
+func (p place) kernelName() string {
+	number := p.number
+	var stat unix.Stat_t
+	if within(p.device, "/dev") && unix.Stat(p.device, &stat) == nil { // Btrfs mounts have a number of their own.
+		number = fmt.Sprintf("%d:%d", unix.Major(stat.Rdev), unix.Minor(stat.Rdev))
+	}
+	link, _ := os.Readlink("/sys/dev/block/" + number) // Not every file system has a device.
+	_, name := filepath.Split(link)
+	return name
+}
+
+func (p place) completed() string {
+	stat, _ := os.ReadFile("/sys/class/block/" + p.kernelName() + "/stat") // Without it, only the probe counts.
+	return completedIn(string(stat))
+}
+
+// completedIn returns the numbers of completed reads, writes and discards in a block device's statistics. The other
+// fields also change while the device hangs.
+func completedIn(stat string) string {
+	const reads, writes, discards = 0, 4, 11
+	fields := strings.Fields(stat)
+	if len(fields) <= discards {
+		return ""
+	}
+	return fields[reads] + " " + fields[writes] + " " + fields[discards]
+}

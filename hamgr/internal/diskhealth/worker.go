@@ -1,0 +1,223 @@
+package diskhealth
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/health"
+)
+
+const (
+	// probeInterval is the time between two probes of a part.
+	probeInterval = 2 * time.Second
+	// stallTime is how long a probe may take before its part is stalled.
+	stallTime = 10 * time.Second
+	// deadTime is how long a local disk may complete no request before it has failed.
+	deadTime = time.Minute
+	// recoveryProbes is how many probes in a row must succeed before a failed part works again.
+	recoveryProbes = 3
+)
+
+// Worker watches one part. Its methods never wait for the part, and do nothing on a nil pointer.
+type Worker struct {
+	device device
+	wake   chan struct{}
+
+	mu        sync.Mutex
+	table     *health.Table // nil once the worker has been retired
+	part      core.Part
+	paths     []string            // what the probe may use
+	suspects  map[string]*suspect // by path
+	successes int                 // probes in a row since the last failure
+	nextProbe chan struct{}       // closed when a probe that has not begun yet is over
+}
+
+func newWorker(table *health.Table, part core.Part, d device) *Worker {
+	part.Health = core.HealthUnknown
+	return &Worker{
+		device: d, wake: make(chan struct{}, 1),
+		table: table, part: part, suspects: map[string]*suspect{}, nextProbe: make(chan struct{}),
+	}
+}
+
+// Part returns the last known condition of the part.
+func (w *Worker) Part() core.Part {
+	if w == nil {
+		return core.Part{Health: core.HealthUnknown}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.part
+}
+
+// NoteError marks the part as failed if IsDeviceError(err).
+func (w *Worker) NoteError(err error) {
+	if IsDeviceError(err) {
+		w.noteFailure(pathIn(err, w.Part().Name), causeOf(err))
+	}
+}
+
+func (w *Worker) noteFailure(path, cause string) {
+	if w == nil {
+		return
+	}
+	w.update(func() {
+		if len(w.suspects) == 0 {
+			w.part.Health, w.part.Cause = core.HealthFailed, suspectCause(path, cause)
+		}
+		if len(w.suspects) < maxSuspects {
+			w.suspects[path] = &suspect{path: path, noted: time.Now()}
+		}
+		w.successes = 0
+	})
+}
+
+// inherit continues a failure that an earlier worker or process has reported. It must precede run.
+func (w *Worker) inherit(before core.Part) {
+	if before.Health != core.HealthFailed {
+		return
+	}
+	w.part.Health, w.part.Cause = before.Health, before.Cause
+	if path, ok := suspectIn(before.Cause); ok {
+		w.suspects[path] = &suspect{path: path}
+	}
+}
+
+// update makes a change under the lock, and publishes the result.
+func (w *Worker) update(change func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	change()
+	if w.table != nil {
+		w.table.Set(w.part)
+	}
+}
+
+// probeNow returns when a new probe is over, or when ctx ends.
+func (w *Worker) probeNow(ctx context.Context) {
+	w.mu.Lock()
+	over := w.nextProbe
+	w.mu.Unlock()
+
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+	select {
+	case <-over:
+	case <-ctx.Done():
+	}
+}
+
+// run probes the part until ctx ends.
+func (w *Worker) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		w.mu.Lock()
+		over := w.nextProbe
+		w.nextProbe = make(chan struct{})
+		w.mu.Unlock()
+
+		result := make(chan error, 1)
+		go func() { result <- w.probe(ctx) }()
+		w.await(ctx, result)
+		close(over)
+
+		select {
+		case <-ctx.Done():
+		case <-w.wake:
+		case <-time.After(probeInterval):
+		}
+	}
+}
+
+// probe examines the part and its suspects. It may never return.
+func (w *Worker) probe(ctx context.Context) error {
+	w.mu.Lock()
+	paths, failed, suspects := w.paths, w.part.Health == core.HealthFailed, slices.Collect(maps.Values(w.suspects))
+	w.mu.Unlock()
+
+	err := w.device.probe(paths, failed)
+	if err != nil && !isFull(err) {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, rereadTime)
+	defer cancel()
+	for _, s := range suspects {
+		if s.reread(ctx, w.device) { // A newer error on the same file is another suspect, and stays.
+			w.update(func() { maps.DeleteFunc(w.suspects, func(_ string, other *suspect) bool { return other == s }) })
+		}
+	}
+	return err
+}
+
+// await records the result of a probe, and the lack of one. It counts seconds instead of reading the clock, so that the
+// time for which this process was stopped is not blamed on the disk.
+func (w *Worker) await(ctx context.Context, result <-chan error) {
+	var waited, idle time.Duration
+	var completed string
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case err := <-result:
+			w.update(func() { w.record(err) })
+			return
+		case <-time.After(time.Second):
+		}
+
+		waited += time.Second
+		idle += time.Second
+		if now := w.device.completed(); now != completed {
+			completed, idle = now, 0
+		}
+		w.update(func() { w.recordDelay(waited, idle) })
+	}
+}
+
+// record applies the result of a probe. The caller holds w.mu.
+func (w *Worker) record(err error) {
+	switch {
+	case breaksProbe(err):
+		w.worsen(core.HealthFailed, causeOf(err))
+		return
+	case err != nil && !isFull(err):
+		if !w.part.Health.Faulty() {
+			w.part.Health, w.part.Cause = core.HealthUnknown, causeOf(err)
+		}
+		return
+	}
+
+	w.successes++
+	switch {
+	case w.part.Health == core.HealthFailed && (w.successes < recoveryProbes || len(w.suspects) > 0):
+	case err != nil:
+		w.part.Health, w.part.Cause = core.HealthFull, causeOf(err)
+	default:
+		w.part.Health, w.part.Cause = core.HealthOK, ""
+	}
+}
+
+// recordDelay applies the time for which a probe has waited, and the time for which the part has completed no request.
+// The caller holds w.mu.
+func (w *Worker) recordDelay(waited, idle time.Duration) {
+	switch {
+	case idle >= deadTime && !w.part.Shared:
+		w.worsen(core.HealthFailed, "it has completed no I/O request for a minute")
+	case waited >= stallTime:
+		w.worsen(core.HealthStalled, "an I/O request has been waiting for more than "+stallTime.String())
+	}
+}
+
+// worsen records a fault. A failed part keeps its first cause, because later errors are its consequences.
+func (w *Worker) worsen(to core.Health, cause string) {
+	w.successes = 0
+	if w.part.Health != core.HealthFailed {
+		w.part.Health, w.part.Cause = to, cause
+	}
+}
