@@ -53,6 +53,10 @@ func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRe
 
 // checkDestination refuses a move that cannot work. A host without the replica is asked before that replica is given up.
 func (s *Server) checkDestination(ctx context.Context, p core.Protection, to string, now bool) error {
+	if why := s.Cluster.State().WhyNotMoveTo(p, to); why != "" {
+		return apiv1.Failure(apiv1.CodeRefused, "repair it, or choose another host", "%s cannot move to %s: %s", p.Domain, to, why)
+	}
+
 	switch name := shell.Arg(p.Domain); {
 	case to == p.Backup && s.stateOf(to) == alive:
 		return nil

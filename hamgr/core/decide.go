@@ -310,8 +310,8 @@ func (d *decider) protected(p Protection) decision {
 	case primary.Leaving && canMove: // there is no time for a better replica
 		return d.evacuate(p, p.Primary+" is shutting down")
 	case primary.Leaving, d.host(p.Backup).Drained: // it has nowhere to go
-	case (p.Destination != "" || primary.Drained) && d.state.WhyWorse(p, p.Backup) != "":
-		return wait("it stays on %s, because %s", p.Primary, d.state.WhyWorse(p, p.Backup))
+	case (p.Destination != "" || primary.Drained) && d.state.WhyNotMoveTo(p, p.Backup) != "":
+		return wait("it stays on %s, because %s", p.Primary, d.state.WhyNotMoveTo(p, p.Backup))
 	case p.Destination != "" && d.view.alive(p.Backup):
 		return propose(p, Command{Kind: Move, Cause: "move requested to " + p.Destination})
 	case !d.onFailedPart(&p) && d.shouldSeparate(p):

@@ -71,10 +71,12 @@ func (s State) needsPart(p Protection, host string, part Part) bool {
 		return slices.Contains(part.Guests, p.Domain)
 	case host == p.Backup && slices.Contains(part.Replicas, p.Domain):
 		return true
-	case part.Kind == NetworkPart, part.Shared && !p.CopyShared && s.usedBy(p.Domain, part):
-		return s.usedBy(p.Domain, part)
+	case slices.Contains(part.Pools, ""): // Every copy has at least its metadata in disk_dir.
+		return p.Disks
+	case part.Shared && p.CopyShared: // The guest leaves the share behind.
+		return false
 	}
-	return p.Disks && slices.Contains(part.Pools, "") // Every copy has at least its metadata in disk_dir.
+	return part.common() && s.usedBy(p.Domain, part)
 }
 
 // usedBy reports whether any host knows that the guest uses a network or a share. Just after a move, only the previous

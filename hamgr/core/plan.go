@@ -105,6 +105,8 @@ func (m *Planner) whyNotMove(p Protection, to string) string {
 	switch why := pl.whyNot(running, to); {
 	case p.Phase != Protected:
 		return "it is " + string(p.Phase)
+	case m.state.WhyNotMoveTo(p, to) != "":
+		return m.state.WhyNotMoveTo(p, to)
 	case to == p.Backup && p.Mode != ModeRestart && m.view.alive(to): // The replica becomes the guest.
 	case why != "":
 		return to + " " + why

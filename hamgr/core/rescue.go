@@ -147,11 +147,16 @@ func (d *decider) rescueReplica(p Protection) (next decision, leaves bool) {
 	return propose(p, c), true
 }
 
-// WhyWorse says why a guest would be worse off on another host because of a failed part there, or returns "".
-func (s State) WhyWorse(p Protection, host string) string {
+// WhyNotMoveTo names the failed part that rules out a planned move to a host, or returns "". Either the guest would be
+// worse off there, or the move would replace its replica by a copy of a failed disk.
+func (s State) WhyNotMoveTo(p Protection, host string) string {
+	here, _ := s.FailedPart(p, p.Primary)
 	there, _ := s.FailedPart(p, host)
-	if here, _ := s.FailedPart(p, p.Primary); there.harm() <= here.harm() {
-		return ""
+	switch {
+	case there.harm() > here.harm():
+		return there.Describe(host)
+	case here.harm() == withoutDisk && host != p.Backup:
+		return here.Describe(p.Primary)
 	}
-	return there.Describe(host)
+	return ""
 }

@@ -1,0 +1,146 @@
+package core
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// healthySituation is situationAfter for hosts whose parts were all healthy at first.
+func healthySituation(t *testing.T, edits ...edit) situation {
+	all := []string{"h1", "h2", "h3"}
+	healthy := []edit{works(cable, all...), works(ssd, all...), works(nas, all...), works(stateDisk, all...)}
+	return situationAfter(t, slices.Concat(healthy, edits)...)
+}
+
+// wantNext checks what the leader does next about g1, or why it waits.
+func wantNext(t *testing.T, name, want string, edits ...edit) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) {
+		s := healthySituation(t, edits...)
+		if got := next(s.State, s.View, s.Protections["g1"]); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
+		}
+		// An explanation examines its guest even if Decide would skip it.
+		if got, all := Decide(s.State, s.View), decide(s.State, s.View, "g1").out; len(got) != len(all) {
+			t.Errorf("got the decisions %+v, want %+v", got, all)
+		}
+	})
+}
+
+const (
+	movesToH2   = "move it from h1 to h2"
+	failsOverH2 = "fail over from h1 to h2"
+	dropsH2     = "continue without h2"
+	keepsH2     = "its replica stays on h2"
+)
+
+var (
+	confirmed     = passes(commonFaultDelay)
+	moveRequested = applies(Command{Kind: Move})
+	losesReplica  = applies(Command{Kind: GoSolo})
+	userSuspends  = applies(Command{Kind: Suspended})
+)
+
+func inMode(m Mode) edit      { return editG1(func(p *Protection) { p.Mode = m }) }
+func rescuesOff(s *situation) { s.StayOnFailedParts = true }
+func unreachable(host string) edit {
+	return func(s *situation) { s.Alive = withoutHost(s.Alive, host) }
+}
+
+func TestGuestLeavesAFailedPart(t *testing.T) {
+	wantNext(t, "disk", movesToH2+": the storage /srv on h1 (/dev/sda1) has failed", fails(ssd, "h1"))
+	wantNext(t, "state disk", movesToH2, fails(stateDisk, "h1"))
+	wantNext(t, "cable", movesToH2, fails(cable, "h1"), confirmed)
+	wantNext(t, "share", movesToH2, fails(nas, "h1"), confirmed)
+	wantNext(t, "copied share", movesToH2, editG1(func(p *Protection) { p.CopyShared = true }), fails(nas, "h1", "h2"), confirmed)
+	wantNext(t, "two hosts", movesToH2, withoutH3, fails(cable, "h1"), confirmed)
+	wantNext(t, "data before network", movesToH2, fails(cable, "h1", "h2"), fails(ssd, "h1"))
+	wantNext(t, "to a disk on probation", movesToH2, fails(ssd, "h2"), works(ssd, "h2"), fails(ssd, "h1"))
+	wantNext(t, "to a drained host", movesToH2, isDrained("h2"), fails(ssd, "h1"))
+	wantNext(t, "suspended on a dead disk", movesToH2, userSuspends, fails(ssd, "h1"))
+	wantNext(t, "drained by hand", movesToH2, rescuesOff, isDrained("h1"), fails(ssd, "h1"))
+	wantNext(t, "port stays down", movesToH2, fails(cable, "h1", "h2"), works(cable, "h2"), passes(probation))
+}
+
+func TestGuestStaysUnlessAnotherHostIsBetter(t *testing.T) {
+	other := Part{Kind: NetworkPart, Name: "br1", Health: HealthFailed}
+	wantNext(t, "another guest's part", "nothing to do", applies(other.Report("h1")), applies(other.Report("h2")), confirmed)
+	wantNext(t, "full or stalled", "nothing to do", reports(ssd, HealthFull, "h1"), reports(nas, HealthStalled, "h1"), confirmed)
+	wantNext(t, "network function", "nothing to do", editG1(func(p *Protection) { p.Function = true }), fails(stateDisk, "h1"))
+	wantNext(t, "too early", "about to report the same fault", fails(cable, "h1"))
+	wantNext(t, "switch down", "; the network br0 on h2", fails(cable, "h1", "h2", "h3"), confirmed)
+	wantNext(t, "switch returns", "not trusted until", fails(cable, "h1", "h2", "h3"), works(cable, "h3", "h2"), confirmed)
+	wantNext(t, "server returns", "not trusted until", fails(nas, "h1", "h2"), works(nas, "h2"), confirmed)
+	wantNext(t, "both disks", "; the storage /srv on h2", fails(ssd, "h1", "h2"), isDrained("h2"))
+	wantNext(t, "stalled replica", "is stalled", fails(ssd, "h1"), reports(ssd, HealthStalled, "h2"))
+	wantNext(t, "unknown", "not known to work on h2", fails(cable, "h1"), reports(cable, HealthUnknown, "h2"), confirmed)
+	wantNext(t, "unreported", "not known to work on h2", fails(cable, "h1"), removes(cable, "h2"), confirmed)
+	wantNext(t, "setting", "leave_failed_parts is off", rescuesOff, fails(ssd, "h1"))
+	wantNext(t, "backup host unreachable", "h2 is unreachable", unreachable("h2"), fails(ssd, "h1"))
+	wantNext(t, "backup host stops", "; h2 is shutting down", isLeaving("h2"), fails(ssd, "h1"))
+	wantNext(t, "backup host drained", dropsH2, withoutH3, isDrained("h2"), fails(stateDisk, "h1"))
+	wantNext(t, "suspended", "; it is suspended", userSuspends, fails(cable, "h1"), confirmed)
+	wantNext(t, "drain", "it stays on h1, because the network", withoutH3, isDrained("h1"), fails(cable, "h2"))
+	wantNext(t, "requested move", "it stays on h1, because the network",
+		editG1(func(p *Protection) { p.Destination = "h2" }), fails(cable, "h2"))
+}
+
+func TestGuestDoesNotMoveBackAndForth(t *testing.T) {
+	flap := []edit{
+		withoutH3, fails(cable, "h1"), applies(Command{Kind: FailOver}), applies(Command{Kind: Restored}),
+		applies(Command{Kind: Assign, Backup: "h1"}), applies(Command{Kind: Synced}), works(cable, "h1"), fails(cable, "h2"),
+	}
+	wantNext(t, "soon", "not trusted until", append(flap, passes(returnProbation-time.Second))...)
+	wantNext(t, "later", "move it from h2 to h1", append(flap, passes(returnProbation))...)
+}
+
+func TestFailoverReplacesAMoveThatCannotFinish(t *testing.T) {
+	const waits = "is handing it over"
+	dies, moveFails := fails(ssd, "h1"), applies(Command{Kind: MoveFailed})
+	wantNext(t, "recent move", waits, dies, passes(time.Hour), moveRequested)
+	wantNext(t, "recent fault", waits, moveRequested, passes(time.Hour), dies)
+	wantNext(t, "overdue", failsOverH2, dies, moveRequested, passes(handoverPatience))
+	wantNext(t, "failed", failsOverH2, dies, moveRequested, moveFails)
+	wantNext(t, "unfenced", waits, inMode(Checkpoint), dies, moveRequested, passes(time.Hour))
+	wantNext(t, "unfenced and failed", "will retry shortly", inMode(Checkpoint), dies, moveRequested, moveFails)
+	wantNext(t, "migrating", waits, inMode(ModeRestart), dies, moveRequested, passes(handoverPatience))
+	wantNext(t, "migrating without disks", failsOverH2, inMode(ModeRestart), dies, moveRequested, passes(migrationPatience))
+	wantNext(t, "migrating with disks", waits, inMode(ModeRestart), fails(cable, "h1"), moveRequested, passes(time.Hour))
+}
+
+func TestReplicaLeavesAFailedPart(t *testing.T) {
+	breaks, busy := fails(cable, "h2"), otherGuest("g2", "h1", "h3", Syncing)
+	pool := Part{Kind: StoragePart, Name: "/pool", Replicas: []string{"g1"}}
+	wantNext(t, "disk, with two hosts", dropsH2, withoutH3, fails(ssd, "h2"))
+	wantNext(t, "pool", dropsH2, fails(pool, "h2"))
+	wantNext(t, "cable", dropsH2, breaks, confirmed)
+	wantNext(t, "state disk", dropsH2, fails(stateDisk, "h2"))
+	wantNext(t, "both cables", dropsH2, busy, fails(cable, "h1", "h2"), confirmed)
+	wantNext(t, "cable, with two hosts", keepsH2, withoutH3, breaks, confirmed)
+	wantNext(t, "share, with two hosts", keepsH2, withoutH3, fails(nas, "h2"), confirmed)
+	wantNext(t, "too early", keepsH2, breaks)
+	wantNext(t, "no better host", keepsH2, fails(cable, "h2", "h3"), confirmed)
+	wantNext(t, "unsuitable host", keepsH2, withUnfitH3, breaks, confirmed)
+	wantNext(t, "another sync", keepsH2, busy, breaks, confirmed)
+	wantNext(t, "setting", keepsH2, rescuesOff, breaks, confirmed)
+	wantNext(t, "suspended", keepsH2, userSuspends, breaks, confirmed)
+	wantNext(t, "primary unreachable", keepsH2, unreachable("h1"), breaks, confirmed)
+	wantNext(t, "primary stops", movesToH2, isLeaving("h1"), breaks, confirmed)
+	wantNext(t, "moving", "is handing it over", moveRequested, breaks, confirmed)
+}
+
+func TestReplicaOnAFailedDiskIsBlamed(t *testing.T) {
+	s := healthySituation(t, fails(ssd, "h2"))
+	if got := Decide(s.State, s.View); len(got) != 1 || got[0].Backup != "h2" {
+		t.Errorf("got the decisions %+v, want one that blames h2", got)
+	}
+}
+
+func TestFailedDiskIsNotCopied(t *testing.T) {
+	syncs := applies(Command{Kind: Assign, Backup: "h2"})
+	wantNext(t, "solo", "its disks cannot be copied", losesReplica, fails(ssd, "h1"))
+	wantNext(t, "syncing", dropsH2, losesReplica, syncs, fails(ssd, "h1"))
+	wantNext(t, "syncing behind a broken cable", "is copying", losesReplica, syncs, fails(cable, "h1"), confirmed)
+}

@@ -1,0 +1,98 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// testCluster applies the reports of h1 to a real state.
+type testCluster struct {
+	Table
+	state     core.State
+	proposals int
+	before    func(context.Context, core.Command) error
+}
+
+func newTestCluster(runID string) *testCluster {
+	return &testCluster{state: core.State{Nodes: map[string]core.Node{"h1": {Name: "h1", RunID: runID}}}}
+}
+
+func (c *testCluster) State() core.State { return c.state }
+
+func (c *testCluster) Propose(ctx context.Context, cmd core.Command) error {
+	c.proposals++
+	if before := c.before; before != nil {
+		c.before = nil
+		if err := before(ctx, cmd); err != nil {
+			return err
+		}
+	}
+	return core.Apply(&c.state, c.state.Index+1, cmd)
+}
+
+// want runs the reporter for d, and checks the number of its proposals and the cluster's records.
+func (c *testCluster) want(t *testing.T, d time.Duration, proposals int, records string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	defer cancel()
+	c.proposals = 0
+	c.Report(ctx, "h1", c, slog.New(slog.DiscardHandler))
+
+	var got []string
+	for _, r := range c.state.Parts["h1"] {
+		got = append(got, fmt.Sprint(r.Name, " ", r.Health))
+	}
+	if c.proposals != proposals || strings.Join(got, ", ") != records {
+		t.Fatalf("got %d proposals and the records %q, want %d and %q", c.proposals, got, proposals, records)
+	}
+}
+
+func TestEachChangeIsReportedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(core.NewRunID("1"))
+		c.Set(cable)
+		c.Set(withHealth(disk, core.HealthFailed))
+		c.want(t, time.Minute, 2, "br0 healthy, /srv failed")
+
+		c.Set(withHealth(disk, core.HealthUnknown))
+		c.want(t, time.Minute, 1, "br0 healthy, /srv failed")
+
+		c.Remove(disk.Kind, disk.Name)
+		c.want(t, time.Minute, 1, "br0 healthy")
+	})
+}
+
+func TestReportsSurviveTrouble(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster("older/8")
+		c.Set(cable)
+		c.Set(disk)
+		c.want(t, time.Minute, 0, "")
+
+		// The leader hangs, so the second part is not tried.
+		c.state.Nodes["h1"] = core.Node{Name: "h1", RunID: core.NewRunID("2")}
+		c.before = func(ctx context.Context, _ core.Command) error { <-ctx.Done(); return ctx.Err() }
+		c.want(t, proposeTimeout+time.Millisecond, 1, "")
+
+		// A refusal does not hold up the second part.
+		c.before = func(context.Context, core.Command) error { return core.ErrBadCommand }
+		c.want(t, time.Millisecond, 2, "/srv healthy")
+
+		// The part changes during its report.
+		c.before = func(context.Context, core.Command) error { c.Set(withHealth(cable, core.HealthFailed)); return nil }
+		c.want(t, time.Millisecond, 2, "br0 failed, /srv healthy")
+
+		// The report that timed out is applied after all.
+		if err := c.Propose(t.Context(), cable.Report("h1")); err != nil {
+			t.Fatal(err)
+		}
+		c.want(t, time.Minute, 1, "br0 failed, /srv healthy")
+	})
+}
