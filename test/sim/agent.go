@@ -101,6 +101,7 @@ func (a *agent) poke() {
 func (a *agent) look() {
 	a.p.timer(reconcileEvery, a.look)
 	a.tellBooted()
+	a.p.reportParts()
 	for _, b := range a.backups {
 		if b != nil && !b.settled {
 			b.sendSeed()

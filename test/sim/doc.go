@@ -21,6 +21,9 @@
 // A third tenth drains a host or moves a guest, and adds faults while its disks are seeded (seed.go). Every drain must end,
 // and without such a fault it must end as the leader has predicted (plan.go).
 //
+// One seed in fifty breaks disks and cables, makes cables flap, or reboots the switch (parts.go). A guest must leave a
+// failed part for a healthy host, and must not move otherwise (rescue.go).
+//
 // # What is real
 //
 //	hamgr/core            Apply, Decide

@@ -19,6 +19,9 @@ func Draw(seed uint64) Schedule {
 	if seed%plannedEvery == 2 {
 		return drawPlanned(seed)
 	}
+	if seed%partsEvery == 7 {
+		return drawParts(seed)
+	}
 	r := rand.New(rand.NewPCG(seed, 0x68616d6772))
 	s := Schedule{Seed: seed}
 	shape := [][2]int{{3, 3}, {3, 3}, {3, 3}, {4, 3}, {4, 3}, {5, 5}, {5, 3}}[r.IntN(7)]

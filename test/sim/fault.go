@@ -51,6 +51,8 @@ var faults = []struct {
 	{LossyLink, 0, 4 * time.Second, "HOST loses 5% of its packets"},
 	{ReplicaStall, 0, 10 * time.Second, "the disk under the replicas of HOST stalls"},
 	{OutOfMemory, 0, 0, "HOST runs out of memory"},
+	{DeadDisk, 0, 0, "the guests' disk on HOST is dead"},
+	{BrokenCable, 0, 0, "the guests' cable of HOST is broken"},
 }
 
 // told is a kind in words.
@@ -197,6 +199,8 @@ func (w *World) inflict(f Fault, a *active) bool {
 		h.unfit++
 	case Firewall, LinksDown, SlowLink, LossyLink, ReplicaStall:
 		w.degrade(a, f.Kind, 1)
+	case DeadDisk, BrokenCable:
+		h.breakPart(f.Kind, 1)
 	case OutOfMemory:
 		return h.outOfMemory()
 	default:
@@ -259,6 +263,8 @@ func (w *World) ends(i int) {
 		h.unfit--
 	case Firewall, LinksDown, SlowLink, LossyLink, ReplicaStall:
 		w.degrade(a, f.Kind, -1)
+	case DeadDisk, BrokenCable:
+		h.breakPart(f.Kind, -1)
 	case AskDrain:
 		w.undrain()
 	}

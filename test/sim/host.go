@@ -31,6 +31,9 @@ type host struct {
 
 	degraded degradation
 
+	guestDisk, cable condition
+	left             [maxVMs]time.Duration // when each guest last left because of one of them
+
 	panicked [maxVMs]bool // the guest has ended here so
 
 	proc   *process

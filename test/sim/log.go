@@ -100,7 +100,7 @@ func (w *World) firstLog() []entry {
 		add(&order{Command: core.Command{Kind: core.ManagersAuto}})
 	}
 	for i, g := range w.schedule.VMs {
-		p := core.Protection{Order: core.Order{Domain: domains[i], UUID: domains[i], Mode: g.Mode, Disks: g.Mode == core.ModeRestart || w.schedule.Planned, Epoch: g.Epoch, MaxPause: g.MaxPause, Autostart: g.Auto}, Owner: core.Owner{Primary: names[g.Primary]}}
+		p := core.Protection{Order: core.Order{Domain: domains[i], UUID: domains[i], Mode: g.Mode, Disks: g.Mode == core.ModeRestart || w.schedule.Planned || w.schedule.Parts, Epoch: g.Epoch, MaxPause: g.MaxPause, Autostart: g.Auto}, Owner: core.Owner{Primary: names[g.Primary]}}
 		if g.Pinned >= 0 {
 			p.Pinned = names[g.Pinned]
 		}

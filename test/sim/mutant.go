@@ -35,9 +35,12 @@ const (
 	CommitWithoutLimit Mutant = "commit-without-limit" // output is held for as long as a slow link needs
 	RestoreSyncsDisk   Mutant = "restore-syncs-disk"   // a failover waits for the backup host's disk
 	GuestKilledFirst   Mutant = "guest-killed-first"   // the OOM killer prefers a guest to a standby
+
+	PartsUnreported     Mutant = "parts-unreported"      // a host reports its failed parts as healthy
+	IdlePartsUnreported Mutant = "idle-parts-unreported" // only a host without guests does so
 )
 
 // Mutants are all of them.
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
-	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst}
+	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported}

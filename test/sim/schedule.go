@@ -31,6 +31,8 @@ type Schedule struct {
 	Timed bool `json:"timed,omitempty"`
 	// Planned gives all guests disks and enables seeds. A drain then lasts until its host is empty.
 	Planned bool `json:"planned,omitempty"`
+	// Parts gives all guests disks, and makes the hosts report the health of their disks and cables.
+	Parts bool `json:"parts,omitempty"`
 }
 
 // Check says what is wrong with a schedule that was not drawn.
@@ -142,6 +144,9 @@ const (
 	LossyLink    FaultKind = "lossy-link"    // the target loses 5% of its packets on the management network
 	ReplicaStall FaultKind = "replica-stall" // the disk under the target's replicas stalls
 	OutOfMemory  FaultKind = "out-of-memory" // the kernel of a target with a standby kills one QEMU
+
+	DeadDisk    FaultKind = "dead-disk"    // under the target's guests and replicas
+	BrokenCable FaultKind = "broken-cable" // like GuestNet, but the target reports it
 )
 
 const (

@@ -37,9 +37,9 @@ func drawPlanned(seed uint64) Schedule {
 	return s
 }
 
-// runID is the ID of a process. Only schedules with planned work use the current level of the state.
+// runID is the ID of a process. Only schedules with planned work or failing parts use the current level of the state.
 func (w *World) runID(id string) string {
-	if w.schedule.Planned {
+	if w.schedule.Planned || w.schedule.Parts {
 		return core.NewRunID(id)
 	}
 	return id

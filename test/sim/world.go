@@ -69,6 +69,7 @@ func (w *World) Run(s Schedule, m Mutant) (*Violation, Stats) {
 		w.happen(&e)
 		w.checkEmitters()
 		w.checkAvailability()
+		w.checkStranded()
 		if w.stable && w.settled() {
 			break
 		}
