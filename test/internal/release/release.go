@@ -2,4 +2,4 @@
 package release
 
 // Newest is the commit of the newest release. "Making a release" in CONTRIBUTING.md describes how to advance it.
-const Newest = "1479f181c5740319e23a40492afaec755807a006"
+const Newest = "4e522b4d65ae47f8100c7a3715298a30d686d8be"
