@@ -30,6 +30,8 @@ type blockJob struct {
 	kind      libvirt.DomainBlockJobType
 	start     func(*libvirt.Domain) error
 	progress  func(done, total uint64) // may be nil
+
+	beforePivot func() error // may be nil; an error prevents the pivot
 }
 
 // runBlockJob starts the job, unless an earlier call has left it running, and returns after the pivot. If ctx ends, the
@@ -68,6 +70,11 @@ func (job blockJob) pivot(d blockDevices) (pivoted bool, err error) {
 	}
 	if info.Cur < info.End {
 		return false, nil
+	}
+	if job.beforePivot != nil {
+		if err := job.beforePivot(); err != nil {
+			return false, err
+		}
 	}
 	err = d.BlockJobAbort(job.disk, libvirt.DOMAIN_BLOCK_JOB_ABORT_PIVOT)
 	if virt.HasCode(err, libvirt.ERR_BLOCK_COPY_ACTIVE) { // the guest has just written more
