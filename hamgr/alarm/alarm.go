@@ -43,6 +43,7 @@ type Notice struct {
 var severities = func() map[string]string {
 	out := map[string]string{HostDown: "CRITICAL", Network: "MAJOR", Needed: "MAJOR", Room: "MINOR", Away: "MAJOR", Problem: "MINOR", Test: "INDETERMINATE"}
 	out[Quorum], out[Waiting], out[StaleShare], out[Seed], out[StartFailed] = "CRITICAL", "MAJOR", "MINOR", "WARNING", "MAJOR"
+	out[Storage], out[StateDisk], out[GuestNetwork] = "MAJOR", "MAJOR", "MAJOR"
 	for _, f := range forms {
 		if f.severity != "CLEARED" {
 			out[f.typ] = f.severity
@@ -87,6 +88,8 @@ func (n Notice) same(o Notice) bool { return n.ID == o.ID }
 func (n Notice) subject() [][2]string {
 	host, guest := [2]string{"host", n.Host}, [2]string{"guest", n.Guest}
 	switch {
+	case n.aboutDevice():
+		return [][2]string{host, {"device", n.Target}}
 	case n.Type == HostDown || n.Guest == "":
 		return [][2]string{host}
 	case n.Type == Copy:
@@ -198,6 +201,17 @@ const (
 	// address is temporary.
 	// Action: Run `hamgr check` on the host for the likely cause and a fix.
 	Network = "hamgr.host.network"
+	// A file system or volume with guests' disks is full, does not complete requests, or has failed. Guests and replicas
+	// leave failed storage if another host is better.
+	// Action: Free some space, or repair or replace the device that the alarm names.
+	Storage = "hamgr.host.storage"
+	// The disk with hamgr's own state is full, does not complete requests, or has failed. The node does not count towards
+	// the quorum.
+	// Action: Free some space, or drain the host and replace the disk.
+	StateDisk = "hamgr.host.state-disk"
+	// The host is cut off from a network of the guests. Guests and replicas leave it if another host is connected.
+	// Action: Check the cable, the interface that the alarm names, and its port on the switch.
+	GuestNetwork = "hamgr.host.guest-network"
 	// A host that ran no protected guest has been unreachable for 2 minutes, or for 15 minutes after a shutdown.
 	// Action: Repair and start the host. Run `hamgr drain HOST` before planned downtime.
 	Away = "hamgr.host.away"

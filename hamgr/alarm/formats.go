@@ -74,7 +74,7 @@ func doctor(n Notice, _ destination) any {
 		a, _ := From(n.event)
 		return a
 	}
-	if n.repeated || n.Type == Test {
+	if n.repeated || n.Type == Test || n.aboutDevice() {
 		return n.plain()
 	}
 	return nil // Doctor receives only cluster events, and never the recovery of a host

@@ -115,7 +115,7 @@ func (l *leader) follow(s core.State) {
 		}
 	}
 	for _, n := range sorted(now) {
-		if old, known := l.active[n.ID]; !known || n.Type == Network && n.Cause != old.Cause {
+		if old, known := l.active[n.ID]; !known || n.supersedes(old) {
 			if n.Time.IsZero() {
 				n.Time = time.Now().UTC()
 			}
@@ -292,6 +292,7 @@ var typeOf = map[problem.Kind]string{
 	problem.Diverged: Diverged, problem.Duplicate: Copy, problem.OlderDisks: OlderDisks, problem.Degraded: Degraded,
 	problem.ProbeFailed: Service, problem.Rehearsal: Rehearsal, problem.Mismatch: Mismatch, problem.Backup: Backup,
 	problem.Together: Together, problem.StaleShare: StaleShare, problem.SeedFailed: Seed, problem.StartFailed: StartFailed,
+	problem.Storage: Storage, problem.StateDisk: StateDisk, problem.GuestNetwork: GuestNetwork,
 }
 
 // notices returns the alarms for the cluster's problems, by ID.
@@ -301,7 +302,7 @@ func notices(s core.State, f problem.Facts) map[string]Notice {
 		guest := s.Protections[p.Guest]
 		n := Notice{
 			Type: typeOf[p.Kind], Stage: Begins, Host: p.Host, Guest: p.Guest, Cause: p.Cause, Index: s.Index,
-			Generation: cmp.Or(guest.Generation, s.Ended[p.Guest].Generation),
+			Generation: cmp.Or(guest.Generation, s.Ended[p.Guest].Generation), Target: p.Device,
 		}
 		stuck := guest.WasOff && (guest.Refusals > 0 || guest.Phase == core.Solo && f.Now.Sub(guest.Since) > stuckAfter)
 		if n.Type == "" || n.Type == Solo && !guest.OutputFenced && !stuck { // it has had no replica since its start

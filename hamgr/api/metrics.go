@@ -49,6 +49,10 @@ var (
 
 	problemDesc = desc("problems", "Number of problems of one kind, as hamgr status lists them. Absent if there are none. Only the leader exports all of them.", "kind", "severity", "domain", "node")
 
+	partDesc = desc("part_info", "Always 1. The labels describe a disk or guest network of a node. The kind is storage, "+
+		"state or network, and the health is healthy, full, stalled, failed or unknown.",
+		"node", "kind", "part", "device", "health")
+
 	mismatchDesc   = desc("protection_replica_mismatch", "1 if a verification found that the replica's disks differed, until a later one finds no difference.", "domain")
 	verifiedDesc   = desc("protection_verified_timestamp_seconds", "Unix time at which the last verification of the replica's disks ended.", "domain")
 	verifiedOKDesc = desc("protection_verification_clean", "1 if the last verification compared everything and found no difference.", "domain")
@@ -116,6 +120,11 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(problemDesc, n, string(of.kind), of.kind.Severity(), of.guest, of.host)
 		if of.kind == problem.Unprotected && st.Index > 0 {
 			gauge(endedDesc, 1, of.guest, of.host)
+		}
+	}
+	for node, parts := range status.Parts {
+		for _, p := range parts {
+			gauge(partDesc, 1, node, string(p.Kind), p.Name, cmp.Or(p.Device, p.Name), string(p.Health))
 		}
 	}
 	unplaced := map[string]int{}

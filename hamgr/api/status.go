@@ -36,7 +36,7 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	index, stale := s.Cluster.State().Index, s.stale()
 	st := s.lastKnown()
 	out := apiv1.Status{
-		Node: s.Node, Stale: stale, EventsSince: st.EventsSince(),
+		Node: s.Node, Stale: stale, EventsSince: st.EventsSince(), Parts: st.Parts,
 		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []apiv1.ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
 		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(),
 	}

@@ -259,10 +259,14 @@ func (s Status) AllProblems() []Problem {
 	return s.Evaluate(state, time.Now())
 }
 
-// ProblemsOf returns the problems that affect one guest: its own, the lack of a leader, and the failures that it would
-// not survive.
+// ProblemsOf returns the problems that affect one guest: its own, those of the devices that it uses, the lack of a
+// leader, and the failures that it would not survive.
 func (s Status) ProblemsOf(domain string) []Problem {
+	guest, _ := s.Guest(domain) // An unknown guest uses no device.
 	own := slices.DeleteFunc(slices.Clone(s.AllProblems()), func(p Problem) bool {
+		if problem.Affects(p, guest.Protection, s.Parts[p.Host]) {
+			return false
+		}
 		affectsAll := p.Kind == problem.NoLeader || p.Kind == problem.Starting
 		return !affectsAll && (p.Guest != domain || p.Kind == problem.MemberDown)
 	})

@@ -182,6 +182,8 @@ type Status struct {
 	AlarmProblems []string `json:"alarm_problems,omitempty"`
 	// Problems lists everything that needs an operator's attention. Older nodes omit it, so use AllProblems.
 	Problems []Problem `json:"problems,omitzero"`
+	// Parts has the health of the disks and guest networks of each node, with the guests that use them.
+	Parts map[string][]core.PartRecord `json:"parts,omitempty"`
 	// EventsSince is the time before which routine events have been discarded. Failovers are kept longer.
 	EventsSince time.Time `json:"events_since,omitzero"`
 }

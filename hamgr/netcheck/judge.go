@@ -28,6 +28,7 @@ type survey struct {
 	heard    map[string]detector.PeerStatus // according to this node's heartbeats
 	reports  map[string]apiv1.Paths         // by node, for those that responded
 	outdated map[string]bool                // nodes that are too old to send or answer probes
+	parts    map[string][]core.PartRecord   // by node
 }
 
 // fault is a network problem, attributed to the node where it most likely lies.
@@ -77,7 +78,7 @@ func (s survey) judge(from string, p apiv1.Path) (f fault, wrong bool) {
 	case p.Identity != "":
 		return fault{p.To, "the certificate of " + p.To + " is rejected (" + p.Identity + ") by ",
 			"rejoin " + p.To + " with hamgr join"}, true
-	case p.Second && !udpWorks && s.alive(p.To):
+	case p.Second && !udpWorks && s.alive(p.To) && !s.secondPathExplained(from, p.To):
 		return fault{p.To, "no packets reach the second_addr of " + p.To + " from ",
 			"check that network, and the firewall of " + p.To + ", " + s.firewallAdvice("UDP")}, true
 	case p.Second && !udpWorks:
@@ -95,6 +96,26 @@ func (s survey) judge(from string, p apiv1.Path) (f fault, wrong bool) {
 		return s.mtuMismatch(from, p), true
 	}
 	return f, false
+}
+
+// secondPathExplained reports whether another fault accounts for a broken second path, which usually runs over the
+// guests' network.
+func (s survey) secondPathExplained(from, to string) bool {
+	cutOff := func(r core.PartRecord) bool { return r.Kind == core.NetworkPart && r.Health.Faulty() }
+	if slices.ContainsFunc(s.parts[from], cutOff) || slices.ContainsFunc(s.parts[to], cutOff) {
+		return true
+	}
+	return s.reachedOnSecondPath(to) && !s.reachedOnSecondPath(from) // The sender is reported instead.
+}
+
+// reachedOnSecondPath reports whether a node has answered any probe at its second address.
+func (s survey) reachedOnSecondPath(node string) bool {
+	for _, report := range s.reports {
+		if slices.ContainsFunc(report.To, func(p apiv1.Path) bool { return p.Second && p.To == node && p.Most > 0 }) {
+			return true
+		}
+	}
+	return false
 }
 
 // blockedPort returns the fault of a node whose port is unreachable with the given protocols.

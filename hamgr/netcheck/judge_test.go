@@ -1,6 +1,7 @@
 package netcheck
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -152,6 +153,36 @@ func TestLossGivesNoMTUAdvice(t *testing.T) {
 		rows := fine(func(_ string, p *apiv1.Path) { p.Most, p.Lossy = most, lossy }).rows()
 		if r := rows[0]; r.OK || !strings.Contains(r.Detail, "packets are lost") || strings.Contains(r.Advice, "mtu") {
 			t.Errorf("largest answered probe %d: got %+v, want packet loss", most, r)
+		}
+	}
+}
+
+func TestBrokenCableIsReportedOnce(t *testing.T) {
+	names := []string{"h1", "h2", "h3"}
+	for name, c := range map[string]struct {
+		part core.Part // of h1
+		cut  []string
+		want int
+	}{
+		"a separate network":  {core.Part{Kind: core.NetworkPart, Health: core.HealthOK}, names[:1], 1},
+		"and a failed disk":   {core.Part{Kind: core.StoragePart, Health: core.HealthFailed}, names[:1], 1},
+		"the guests' network": {core.Part{Kind: core.NetworkPart, Health: core.HealthFailed}, names[:1], 0},
+		"all cables":          {core.Part{}, names, 3},
+	} {
+		s := survey{reports: map[string]apiv1.Paths{}, parts: map[string][]core.PartRecord{"h1": {{Part: c.part}}}}
+		for i, from := range names {
+			var report apiv1.Paths
+			for _, to := range slices.Concat(names[:i], names[i+1:]) {
+				second := apiv1.Path{To: to, Second: true, MTU: 1500, Most: 1500}
+				if slices.Contains(c.cut, from) || slices.Contains(c.cut, to) {
+					second.Most = 0
+				}
+				report.To = append(report.To, apiv1.Path{To: to, MTU: 1500, Most: 1500}, second)
+			}
+			s.reports[from] = report
+		}
+		if got := s.sorted(); len(got) != c.want || c.want > 0 && got[0].node != "h1" {
+			t.Errorf("%s: got %v, want %d faults, starting with h1", name, got, c.want)
 		}
 	}
 }

@@ -140,6 +140,7 @@ func (n *Network) survey(ctx context.Context, about []string) survey {
 	defer cancel()
 	st := n.State()
 	s := survey{self: n.Node, port: n.Endpoint.Port, nodes: st.Nodes, heard: n.Heard(), outdated: map[string]bool{}}
+	s.parts = st.Parts
 	var errs map[string]error
 	s.reports, errs = wait.All(slices.Collect(maps.Keys(st.Nodes)), func(name string) (apiv1.Paths, error) {
 		if name == n.Node {

@@ -85,6 +85,12 @@ var kindCases = map[string]kindCase{
 			s.state.Events = append(s.state.Events, core.Event{Index: s.state.Index, Time: time.Now(),
 				Kind: core.ScaleLost, Domain: "fw", Node: "h4", Target: "fw1"})
 		}},
+	"storage": {text: "on h1 (sdb) has failed: it broke; it affects web1", guest: "web1",
+		alarm: "hamgr.host.storage/h1/sdb", cause: failedPart(core.StoragePart, "/srv", "sdb")},
+	"state-disk": {text: "on h1 (sda) has failed: it broke; it affects web1", guest: "web1",
+		alarm: "hamgr.host.state-disk/h1/sda", cause: failedPart(core.StatePart, "/var/lib/hamgr", "sda")},
+	"guest-network": {text: "on h1 (eth1) has failed: it broke; it affects web1", guest: "web1",
+		alarm: "hamgr.host.guest-network/h1/eth1", cause: failedPart(core.NetworkPart, "br0", "eth1")},
 
 	"lost": {text: "web1 is lost", guest: "web1", alarm: "hamgr.protection.lost/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Phase = core.Lost }},
@@ -145,6 +151,22 @@ var kindCases = map[string]kindCase{
 		cause: func(s *fixture, p *core.Protection) {
 			p.Phase, s.stats.Unreachable = core.Solo, "vnet0 is in no bridge"
 		}},
+}
+
+// failedPart breaks a part that web1 uses on its host.
+func failedPart(kind core.PartKind, name, device string) func(*fixture, *core.Protection) {
+	return func(s *fixture, p *core.Protection) {
+		s.state.Parts = map[string][]core.PartRecord{p.Primary: {{Part: core.Part{
+			Kind: kind, Name: name, Device: device, Health: core.HealthFailed, Cause: "it broke", Guests: []string{p.Domain},
+		}}}}
+	}
+}
+
+func TestMetricsListParts(t *testing.T) {
+	const want = `hamgr_part_info{device="eth1",health="failed",kind="network",node="h1",part="br0"} 1`
+	if got := fetch(newFixture(kindCases["guest-network"].cause).api(), "/metrics"); !strings.Contains(got, want) {
+		t.Errorf("got the metrics\n%s\nwant %s", got, want)
+	}
 }
 
 func TestEveryViewReportsEveryKind(t *testing.T) {

@@ -60,6 +60,7 @@ func OfCluster(s core.State, f Facts) []Problem {
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Nodes)) {
 		list = append(list, ofNode(s, name, f)...)
+		list = append(list, ofParts(s, name)...)
 	}
 	return append(list, slices.Concat(ofRedundancy(s, f), ofFormerGuests(s), ofScaleGroups(s))...) // It is never nil.
 }

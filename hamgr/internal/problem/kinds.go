@@ -25,6 +25,9 @@ const (
 	Network      Kind = "network"       // nodes cannot reach each other properly
 	Receiver     Kind = "receiver"      // alarms might not be delivered
 	MemberDown   Kind = "member-down"   // an active member of a scale group is off
+	Storage      Kind = "storage"       // storage for guests' disks is full, stalled or failed
+	StateDisk    Kind = "state-disk"    // the disk with hamgr's own state is full, stalled or failed
+	GuestNetwork Kind = "guest-network" // a host is cut off from a network of the guests
 )
 
 // The problems of a guest.
@@ -85,6 +88,9 @@ var kinds = map[Kind]traits{
 	Network:      {major, false, false, ""},
 	Receiver:     {major, false, false, ""},
 	MemberDown:   {major, false, false, "run hamgr scale status GUEST for details"},
+	Storage:      {major, false, false, "check the kernel log of HOST, and repair or replace the disk"},
+	StateDisk:    {major, false, false, "run hamgr drain HOST, then repair or replace the disk"},
+	GuestNetwork: {major, false, false, "check the cable, the interface and its port on the switch"},
 
 	Lost:         {critical, true, false, "run hamgr explain GUEST to see how to recover it"},
 	Waiting:      {major, true, false, "run hamgr explain GUEST for details"},

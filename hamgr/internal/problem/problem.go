@@ -22,6 +22,9 @@ type Problem struct {
 	Cause    string `json:"cause,omitempty"`  // the part of the message that follows that name
 	Advice   string `json:"advice,omitempty"` // what to do; empty if the message already contains the remedy
 
+	// Device is the faulty disk, server or network interface, if the problem is about a part of a host.
+	Device string `json:"device,omitempty"`
+
 	// Missing is set if a guest lacks its replica or a host is out of service, so that no other host may be stopped.
 	Missing bool `json:"missing,omitempty"`
 	// Degrades is set for a fault of a guest that its phase does not show.

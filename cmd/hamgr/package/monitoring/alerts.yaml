@@ -157,12 +157,21 @@ groups:
           summary: "{{ $labels.domain }} has the problem {{ $labels.kind }}, and may lose writes"
           description: "Run hamgr disks {{ $labels.domain }}."
 
+      - alert: HamgrDeviceFault
+        expr: max by (job, node, kind, device) (hamgr_part_info{health=~"full|stalled|failed"} and on (job, instance) hamgr:believed)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.kind }} device {{ $labels.device }} of {{ $labels.node }} is not working"
+          description: "Run hamgr status for the cause, the affected guests and the advice."
+
       # This rule covers every kind of problem that the rules above do not, including those of later versions.
       - alert: HamgrProblem
         expr: |
           max by (job, kind, domain, node) (hamgr_problems{
             kind!~"lost|recovering|solo|syncing|unprotected|degraded|probe-failed|duplicate|host-down|witness-down|host-reported",
-            kind!~"no-leader|last-vote|at-risk|no-capacity|rehearsal-failed|replica-mismatch|backup-failed|diverged|older-disks"
+            kind!~"no-leader|last-vote|at-risk|no-capacity|rehearsal-failed|replica-mismatch|backup-failed|diverged|older-disks",
+            kind!~"storage|state-disk|guest-network"
           } and on (job, instance) hamgr:believed)
         for: 30m
         labels: {severity: warning}

@@ -130,6 +130,28 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{alertname="HamgrBackupProblem", domain="web1"}', value: 1}]
 
+  - name: each faulty device has one alert, until it works again
+    interval: 30s
+    input_series:
+      - {series: 'hamgr_leader{job="hamgr", instance="h1"}', values: '1x90'}
+      - {series: 'hamgr_part_info{job="hamgr", instance="h1", node="h2", kind="network", part="br0", device="eth1", health="failed"}', values: '1x90'}
+      - {series: 'hamgr_part_info{job="hamgr", instance="h1", node="h2", kind="network", part="br0 VLAN 20", device="eth1", health="failed"}', values: '1x90'}
+      - {series: 'hamgr_part_info{job="hamgr", instance="h1", node="h2", kind="network", part="br1", device="eth2", health="unknown"}', values: '1x90'}
+      - {series: 'hamgr_part_info{job="hamgr", instance="h1", node="h2", kind="network", part="br2", device="eth3", health="failed"}', values: '1x10 stale'}
+      - {series: 'hamgr_part_info{job="hamgr", instance="h1", node="h2", kind="network", part="br2", device="eth3", health="healthy"}', values: '_x11 1x80'}
+      - {series: 'hamgr_part_info{job="hamgr", instance="h1", node="h2", kind="state", part="/var", device="sda", health="full"}', values: '1x90'}
+      - {series: 'hamgr_part_info{job="hamgr", instance="h1", node="h2", kind="storage", part="/srv", device="sdb", health="stalled"}', values: '1x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", node="h2", kind="storage"}', values: '1x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", node="h2", kind="state-disk"}', values: '1x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", node="h2", kind="guest-network"}', values: '1x90'}
+    promql_expr_test:
+      - expr: 'sum by (alertname, device) (ALERTS{alertstate="firing"})'
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HamgrDeviceFault", device="eth1"}', value: 1}
+          - {labels: '{alertname="HamgrDeviceFault", device="sda"}', value: 1}
+          - {labels: '{alertname="HamgrDeviceFault", device="sdb"}', value: 1}
+
   - name: nobody leads
     interval: 30s
     input_series: [{series: 'hamgr_leader{job="hamgr", instance="h1"}', values: '0x20'}, {series: 'hamgr_leader_known{job="hamgr", instance="h1"}', values: '0x20'}]

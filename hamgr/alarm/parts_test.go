@@ -1,0 +1,53 @@
+package alarm
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func TestAlarmsOfDevices(t *testing.T) {
+	for kind, typ := range map[core.PartKind]string{
+		core.StoragePart: Storage, core.StatePart: StateDisk, core.NetworkPart: GuestNetwork,
+	} {
+		t.Run(typ, func(t *testing.T) {
+			s := newAgreed(t).State().Clone()
+			host := s.Protections["web1"].Primary
+			parts := []core.PartRecord{
+				{Part: core.Part{Kind: kind, Name: "a", Device: "one", Health: core.HealthStalled, Guests: []string{"web1"}}},
+				{Part: core.Part{Kind: kind, Name: "b", Device: "two", Health: core.HealthFailed}},
+			}
+			s.Parts = map[string][]core.PartRecord{host: parts}
+			l := newLeader(s, nil, func(string) bool { return true }, nil, slog.New(slog.DiscardHandler))
+			id := typ + "/" + host + "/one"
+			wantCause := func(want string) {
+				t.Helper()
+				l.follow(s)
+				if got := l.active[id].Cause; !strings.Contains(got, want) {
+					t.Fatalf("got the alarms %v, want %s with %q", l.lasting(), id, want)
+				}
+			}
+			wantCause("is stalled; it affects web1")
+			parts[0].Health = core.HealthFailed
+			wantCause("has failed; it affects web1")
+			delete(s.Protections, "web1") // That is no reason to notify anybody again.
+			wantCause("has failed; it affects web1")
+
+			n := l.active[id]
+			for stage, want := range map[Stage]string{Begins: "down", Ends: "up"} {
+				n.Stage = stage
+				if got, _ := doctor(n, destination{}).(Alarm); got.Details["status"] != want || got.Details["target"] != "one" {
+					t.Errorf("Doctor got %+v, want the status %s for the device", got, want)
+				}
+			}
+
+			parts[0].Health = core.HealthOK
+			l.follow(s)
+			if got := l.lasting(); len(got) != 1 || got[0].Target != "two" {
+				t.Errorf("got the alarms %v, want only that of the other device", got)
+			}
+		})
+	}
+}

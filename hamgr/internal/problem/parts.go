@@ -1,0 +1,123 @@
+package problem
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// maxNames limits each list of guests or parts in a message. The status has the complete lists.
+const maxNames = 10
+
+// usersPrefix separates the description of a fault from the guests that it affects.
+const usersPrefix = "; it affects "
+
+var ofPartKind = map[core.PartKind]Kind{
+	core.StoragePart: Storage, core.StatePart: StateDisk, core.NetworkPart: GuestNetwork,
+}
+
+// ofParts returns one problem for each faulty device of a host, however many networks or volumes it carries.
+func ofParts(s core.State, host string) (list []Problem) {
+	var devices [][]core.Part
+	for _, r := range s.Parts[host] {
+		if !r.Health.Faulty() {
+			continue
+		}
+		sameDevice := func(parts []core.Part) bool { return parts[0].Kind == r.Kind && device(parts[0]) == device(r.Part) }
+		if i := slices.IndexFunc(devices, sameDevice); i >= 0 {
+			devices[i] = append(devices[i], r.Part)
+		} else {
+			devices = append(devices, []core.Part{r.Part})
+		}
+	}
+
+	for _, parts := range devices {
+		list = append(list, ofDevice(s, host, parts))
+	}
+	return list
+}
+
+func device(part core.Part) string { return cmp.Or(part.Device, part.Name) }
+
+// ofDevice returns the problem of the faulty parts that share a device.
+func ofDevice(s core.State, host string, parts []core.Part) Problem {
+	worst := parts[0]
+	if i := slices.IndexFunc(parts, func(p core.Part) bool { return p.Health == core.HealthFailed }); i >= 0 {
+		worst = parts[i]
+	}
+
+	var others, guests, replicas []string
+	for _, part := range parts {
+		if part.Name != worst.Name {
+			others = append(others, part.Name)
+		}
+	}
+	for name, p := range s.Protections {
+		switch {
+		case !slices.ContainsFunc(parts, func(part core.Part) bool { return uses(p, host, part) }):
+		case p.Primary == host:
+			guests = append(guests, name)
+		default:
+			replicas = append(replicas, name)
+		}
+	}
+
+	text := worst.Describe(host) + usersPrefix + describeUsers(guests, replicas)
+	if len(others) > 0 {
+		text += "; the device also carries " + joinNames(others)
+	}
+	p := ofPartKind[worst.Kind].about("", host, "", text)
+	p.Device = device(worst)
+	switch {
+	case worst.Health == core.HealthFull:
+		return p.advising("free some space on it, or enlarge it")
+	case worst.Shared:
+		return p.advising("check the storage server, and the host's connection to it")
+	}
+	return p
+}
+
+// uses reports whether a guest or its replica is on a part of a host now.
+func uses(p core.Protection, host string, part core.Part) bool {
+	listed := slices.Contains(part.Guests, p.Domain) || slices.Contains(part.Replicas, p.Domain)
+	return (p.Primary == host || p.Backup == host) && (listed || part.Kind == core.StatePart)
+}
+
+// Affects reports whether the problem is about a device that a guest or its replica uses. parts are those of the
+// problem's host.
+func Affects(p Problem, guest core.Protection, parts []core.PartRecord) bool {
+	return slices.ContainsFunc(parts, func(r core.PartRecord) bool {
+		return r.Health.Faulty() && ofPartKind[r.Kind] == p.Kind && device(r.Part) == p.Device && uses(guest, p.Host, r.Part)
+	})
+}
+
+// WithoutUsers returns the cause of a device's problem without the affected guests, which change as they leave it.
+func WithoutUsers(cause string) string {
+	fault, _, _ := strings.Cut(cause, usersPrefix)
+	return fault
+}
+
+func describeUsers(guests, replicas []string) string {
+	var users []string
+	if len(guests) > 0 {
+		users = append(users, joinNames(guests))
+	}
+	if len(replicas) == 1 {
+		users = append(users, "the replica of "+replicas[0])
+	} else if len(replicas) > 1 {
+		users = append(users, "the replicas of "+joinNames(replicas))
+	}
+	return cmp.Or(strings.Join(users, " and "), "no protected guest now")
+}
+
+// joinNames sorts names, and lists the first few.
+func joinNames(names []string) string {
+	slices.Sort(names)
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
+	}
+	return strings.Join(names, ", ")
+}

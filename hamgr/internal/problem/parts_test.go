@@ -1,0 +1,76 @@
+package problem
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// withParts returns a cluster in which h1 has the parts, runs web1, and has the replicas of db1 and db2.
+func withParts(parts ...core.Part) core.State {
+	s := core.State{
+		Nodes: map[string]core.Node{"h1": {}}, Protections: map[string]core.Protection{},
+		Parts: map[string][]core.PartRecord{},
+	}
+	for _, row := range [][3]string{{"web1", "h1", "h2"}, {"db1", "h2", "h1"}, {"db2", "h3", "h1"}, {"moved", "h2", "h3"}} {
+		var p core.Protection
+		p.Domain, p.Primary, p.Backup, p.Phase = row[0], row[1], row[2], core.Protected
+		s.Protections[p.Domain] = p
+	}
+	for _, part := range parts {
+		s.Parts["h1"] = append(s.Parts["h1"], core.PartRecord{Part: part})
+	}
+	return s
+}
+
+func TestEachFaultyDeviceIsOneProblem(t *testing.T) {
+	s := withParts(
+		core.Part{Kind: core.NetworkPart, Name: "br0", Device: "eth1", Health: core.HealthFailed, Cause: "no link",
+			Guests: []string{"moved"}},
+		core.Part{Kind: core.NetworkPart, Name: "br1", Device: "eth1", Health: core.HealthOK, Guests: []string{"web1"}},
+		core.Part{Kind: core.NetworkPart, Name: "br2", Health: core.HealthUnknown},
+		core.Part{Kind: core.StatePart, Name: "/var", Device: "sda", Health: core.HealthFull},
+		core.Part{Kind: core.StoragePart, Name: "/a", Device: "sda", Health: core.HealthStalled, Guests: []string{"web1"}},
+		core.Part{Kind: core.StoragePart, Name: "/b", Device: "sda", Health: core.HealthFailed},
+		core.Part{Kind: core.StoragePart, Name: "/nas", Shared: true, Health: core.HealthStalled, Replicas: []string{"db1"}},
+	)
+	want := []struct {
+		kind                 Kind
+		device, text, guests string
+	}{
+		{GuestNetwork, "eth1", "br0 on h1 (eth1) has failed: no link; it affects no protected guest now; check the cable", ""},
+		{StateDisk, "sda", "is full; it affects web1 and the replicas of db1, db2; free some space", "db1 db2 web1"},
+		{Storage, "sda", "/b on h1 (sda) has failed; it affects web1; the device also carries /a; check the kernel", "web1"},
+		{Storage, "/nas", "is stalled; it affects the replica of db1; check the storage server", "db1"},
+	}
+
+	got := OfCluster(s, Facts{})
+	if len(got) != len(want) {
+		t.Fatalf("got %v, want %d problems", got, len(want))
+	}
+	for i, w := range want {
+		p := got[i]
+		if p.Kind != w.kind || p.Host != "h1" || p.Device != w.device || !strings.Contains(p.String(), w.text) {
+			t.Errorf("got %#v, want %+v", p, w)
+		}
+		affected := slices.DeleteFunc([]string{"db1", "db2", "moved", "web1"}, func(guest string) bool {
+			return !Affects(p, s.Protections[guest], s.Parts["h1"])
+		})
+		if strings.Join(affected, " ") != w.guests {
+			t.Errorf("%s: got the guests %v, want %q", p.Message, affected, w.guests)
+		}
+	}
+	if got, want := WithoutUsers(got[0].Cause), s.Parts["h1"][0].Describe("h1"); got != want {
+		t.Errorf("got the fault %q, want %q", got, want)
+	}
+}
+
+func TestLongListsAreShortened(t *testing.T) {
+	for names, want := range map[string]string{"jihgfedcba": "i, j", "lkjihgfedcba": "i, j and 2 more"} {
+		if got := joinNames(strings.Split(names, "")); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want it to end with %q", got, want)
+		}
+	}
+}
