@@ -60,6 +60,7 @@ func (w *world) startDaemon() {
 	}, d)
 	must(errors.Join(os.MkdirAll(d.node.RunDir, 0o700), os.MkdirAll(d.node.DataDir, 0o700)))
 	d.node.Libvirt = w.libvirt
+	d.node.Storage = nil // No worker would notice the end of a fault.
 	d.host = replica.New(d.node, d)
 	d.host.Place = w.choosePools
 	d.host.Boot, d.host.TryBoot = bootDomain, func(context.Context, *virt.Host, standby.Spec) error { return nil }

@@ -118,6 +118,9 @@ func checkPool(ctx context.Context, n *node.Node, p image.Pool) (storage.FileSys
 	default:
 		return 0, fmt.Errorf("it has the type %s, and copies need a local directory", p.Type)
 	}
+	if err := CheckHealth(n, p.Dir); err != nil {
+		return 0, err
+	}
 	if shared, err := image.SharedOn(ctx, n.Libvirt, p.Dir); err != nil || shared != "" {
 		return 0, cmp.Or(err, fmt.Errorf("%s is on shared storage", p.Dir))
 	}

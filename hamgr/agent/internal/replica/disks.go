@@ -60,6 +60,11 @@ func (r *replica) openDisks() (err error) {
 func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol.Resync, err error) {
 	store, guest := h.node.Disks(), guestIn(hello)
 	dir := store.CopyDir(guest, hello.Generation)
+	if err := h.node.Storage.Failed(h.node.DiskDir); err != nil && len(hello.Disks) > 0 {
+		return nil, "", err
+	}
+	defer func() { h.node.Storage.NoteError("", err) }() // Only the error knows which file system has failed.
+
 	if err := store.CheckFree(guest, hello.Generation, h.node.Cluster.State()); err != nil {
 		return nil, "", err
 	}
@@ -149,7 +154,7 @@ func (h *Host) reuseCopy(hello wire.Hello, dir string) (*storage.Disks, protocol
 	dirs.Lock()
 	defer dirs.Unlock()
 	h.endSnapshotsOf(hello.Domain)
-	copies, err := h.copiesOf(guestIn(hello))
+	copies, err := h.reusableCopies(hello, dir)
 	if err != nil {
 		return nil, "", err
 	}
@@ -202,7 +207,8 @@ func (h *Host) deleteUnbootable(on storage.FileSystem, claim storage.Priority, o
 			for i, c := range copies {
 				useless := c.Unfinished() || p.UUID == g.UUID && !protocol.Usable(c.State)
 				closed := c.Dir != open && (g == own || i < len(copies)-1 || h.idle(g.Name)) // Only the latest can be open.
-				if useless && closed && c.Info.Usage(on) > 0 && h.deleteCopy(h.ctx, c, c.UUID) {
+				frees := h.checkPools(c) == nil && c.Info.Usage(on) > 0
+				if useless && closed && frees && h.deleteCopy(h.ctx, c, c.UUID) {
 					if c.Role == core.RolePrimary && !slices.ContainsFunc(copies, diskstore.Copy.Bootable) {
 						h.reportStaleLost(g, "the failed disks that it has run from were deleted to make space")
 					}
@@ -236,7 +242,9 @@ func (h *Host) makeSpace(hello wire.Hello, dir string, missing map[storage.FileS
 	g := guestIn(hello)
 	known := h.node.Cluster.State().DiskCopies(g.Name, g.UUID)
 	copies, err := h.copiesOf(g)
-	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool { return c.Diverged || !protocol.Usable(c.State) })
+	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool {
+		return c.Diverged || !protocol.Usable(c.State) || h.checkPools(c) != nil
+	})
 	fits, wanted := true, map[string]bool{}
 	for on, bytes := range missing {
 		for _, c := range copies {

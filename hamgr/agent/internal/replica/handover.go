@@ -81,8 +81,12 @@ func (r *replica) demotePrevious(h *node.Handover) error {
 	if i < 0 || !slices.EqualFunc(h.Hello.Disks, r.hello.Disks, sameDisk) {
 		return err
 	}
+	if err := cmp.Or(r.node.Storage.Failed(copies[i].Dir), r.host.checkPools(copies[i])); err != nil {
+		return err
+	}
 	return r.node.Disks().Release(copies[i], r.host.deletion(r.ctx, copies[i], r.hello.UUID), func() error {
-		if err := cmp.Or(storage.CheckVersions(h.Files), r.node.HandoverOf(r.hello.UUID).Remove()); err != nil {
+		changed := storage.CheckVersions(h.Files) // The record is removed in either case.
+		if err := errors.Join(changed, r.node.HandoverOf(r.hello.UUID).Remove()); err != nil {
 			return err
 		}
 		return storage.Demote(copies[i].Dir, h.Hello, h.Time)
@@ -97,6 +101,12 @@ const readLimit = 2 * time.Second
 func (r *replica) takeFromOlder() {
 	h := r.usableHandover()
 	images, unlisted := r.olderImages(h)
+	for _, older := range images {
+		if err := r.host.checkSource(older.Path); err != nil {
+			r.log.Info("the older disks on this host cannot be read", "cause", err)
+			return
+		}
+	}
 	switch older, err := r.openImages(images); {
 	case err != nil:
 		r.log.Info("no older copy can be used for a checksum resync", "cause", cmp.Or(unlisted, err))

@@ -1,0 +1,77 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+var firstCommit = wire.Moment{Session: "a", Epoch: 1}
+
+// pooledSite has a roomy disk_dir. Like pools.Place, it chooses a small pool unless that is full or has failed.
+func pooledSite(t *testing.T) (c *site, pool string) {
+	pool = smallSite(t).node.DiskDir
+	c = emptySite(t, core.ModeRestart, t.TempDir())
+	c.Place = func(context.Context, *node.Node, diskstore.Guest, []wire.Disk) storage.Pools {
+		if storage.Room(pool) == 0 || pools.CheckHealth(c.node, pool) != nil {
+			return nil
+		}
+		return storage.Pools{"vda": pool + "/g1" + storage.PoolSuffix}
+	}
+	return c, pool
+}
+
+func TestCopyInAFailedPoolIsNeitherReusedNorRead(t *testing.T) {
+	c, pool := pooledSite(t)
+	old := c.protectWith(4)
+	c.endSession(old)
+	c.node.Storage.NoteFailure(pool, "worn out")
+
+	if _, _, err := c.openCopy(old.hello); err == nil || !strings.Contains(err.Error(), "worn out") {
+		t.Errorf("got %v for the same generation, want the failure of the pool", err)
+	}
+	r := c.openSession("b", vda(64, 4), firstCommit)
+	if got := r.disks.Pools()["vda"]; got != "" || r.resync != protocol.ResyncFull {
+		t.Errorf("got a %s resync in the pool %q, want a full one in disk_dir", r.resync, got)
+	}
+	wantExists(t, true, old.disks.Path(0))
+}
+
+func TestEmptiedPoolTakesANewCopy(t *testing.T) {
+	c, pool := pooledSite(t)
+	c.endSession(c.protectWith(4))
+	must(t, os.RemoveAll(pool+"/g1"+storage.PoolSuffix))
+
+	r := c.openSession("b", vda(64, 4), firstCommit)
+	if got := r.disks.Pools()["vda"]; got == "" || r.resync != protocol.ResyncFull {
+		t.Errorf("got a %s resync in the pool %q, want a full one in %s", r.resync, got, pool)
+	}
+	c.wantStates(core.CopyFailed, core.CopyInconsistent)
+}
+
+func TestFailedDiskDirTakesOnlyGuestsWithoutDisks(t *testing.T) {
+	c := smallSite(t)
+	must(t, unix.Mount("", c.node.DiskDir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
+	if _, err := c.openSeed("g2", vda(4, 4)); !errors.Is(err, unix.EROFS) {
+		t.Fatalf("got %v, want EROFS", err)
+	}
+
+	must(t, unix.Mount("", c.node.DiskDir, "", unix.MS_REMOUNT, ""))
+	if _, err := c.openSeed("g2", vda(4, 4)); err == nil {
+		t.Error("got a copy, want the failure to be remembered")
+	}
+	_, err := c.openSeed("g3", nil)
+	must(t, err)
+}
