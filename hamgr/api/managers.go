@@ -40,7 +40,7 @@ func (s *Server) managersOf(st core.State) apiv1.Managers {
 		if i := slices.IndexFunc(nodes, func(other apiv1.NodeStatus) bool { return other.Name == name }); i >= 0 {
 			n = nodes[i] // It has registered.
 		}
-		if n.State == alive {
+		if n.State == alive && st.StoresLog(name) {
 			up++
 		}
 		out.Managers = append(out.Managers, n)
@@ -59,7 +59,19 @@ func (s *Server) managersOf(st core.State) apiv1.Managers {
 	case total > 0 && total%2 == 0:
 		out.Warning = fmt.Sprintf("%d managers survive no more failures than %d: add one more", total, total-1)
 	}
+	if faulty := slices.DeleteFunc(st.Voters(), st.StoresLog); len(faulty) > 0 && out.Warning != "" {
+		out.Warning += "; " + strings.Join(faulty, " and ") + " cannot store the Raft log"
+	}
 	return out
+}
+
+// voterState is like stateOf, but a node counts as alive only if it can also store its log.
+func (s *Server) voterState(name string) string {
+	state := s.stateOf(name)
+	if state == alive && !s.Cluster.State().StoresLog(name) {
+		return "unable to store the Raft log"
+	}
+	return state
 }
 
 // chooseManagers has the cluster choose its managers by itself.
@@ -92,7 +104,7 @@ func (s *Server) addManager(r *http.Request, _ json.RawMessage) (any, error) {
 	} else if manager {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr manager list", "%s is a manager already", name)
 	}
-	if state := s.stateOf(name); state != alive {
+	if state := s.voterState(name); state != alive {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "a manager must be running; see hamgr node list", "%s is %s", name, state)
 	}
 	after := append(st.Voters(), name)
@@ -105,7 +117,9 @@ func (s *Server) addManager(r *http.Request, _ json.RawMessage) (any, error) {
 	if err := s.waitUntilFollowed(r.Context(), n, st.Index); err != nil {
 		return nil, err
 	}
-	stay := slices.DeleteFunc(slices.Clone(after), func(n string) bool { return st.Nodes[n].Drained || s.isDown(n) })
+	stay := slices.DeleteFunc(slices.Clone(after), func(n string) bool {
+		return st.Nodes[n].Drained || s.isDown(n) || !st.StoresLog(n)
+	})
 	if len(stay) > st.ManagersWanted() && !r.URL.Query().Has("unasked") {
 		if err := s.chosenByHand(r); err != nil {
 			return nil, err
@@ -122,7 +136,7 @@ func (s *Server) addManager(r *http.Request, _ json.RawMessage) (any, error) {
 func (s *Server) removeVote(r *http.Request, _ json.RawMessage) (any, error) {
 	name, st := r.PathValue("node"), s.Cluster.State()
 	n, known := st.Nodes[name]
-	unavailable := n.Drained || n.Leaving || known && s.isDown(name)
+	unavailable := n.Drained || n.Leaving || known && s.isDown(name) || !st.StoresLog(name)
 	staysAutomatic := st.AutoManagers && unavailable
 	if _, manager := st.Managers[name]; !manager && staysAutomatic {
 		return s.managersOf(st), nil // it was faster
@@ -222,7 +236,7 @@ func (s *Server) recover(r *http.Request, q apiv1.RecoverRequest) (any, error) {
 func (s *Server) canDecide(managers []string, how string) error {
 	var down []string
 	for _, m := range managers {
-		if state := s.stateOf(m); state != alive {
+		if state := s.voterState(m); state != alive {
 			down = append(down, m+" is "+state)
 		}
 	}
@@ -295,7 +309,7 @@ func (s *Server) handOver(r *http.Request, _ json.RawMessage) (any, error) {
 	defer cancel()
 	var last error
 	for _, heir := range s.Cluster.State().Voters() {
-		if heir == s.Node || s.stateOf(heir) != alive {
+		if heir == s.Node || s.voterState(heir) != alive {
 			continue
 		}
 		if !s.Cluster.IsLeader() {

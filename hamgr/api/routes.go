@@ -187,6 +187,9 @@ func (s *Server) routes() []route {
 			"core.Command -> nothing: Commit a command to the Raft log (internal)."},
 		{"POST /v1/hand-over", anyNode, answer(s.handOver),
 			"nothing: Transfer leadership to another manager (internal)."},
+		{"GET /v1/log-state", anyNode, answer(s.logState),
+			"object: Get the committed state, for a node that cannot store its Raft log (internal). " +
+				"?after=INDEX: Wait briefly for a state with a higher index."},
 		{"GET /v1/log-status", anyNode, answer(s.logStatus),
 			"LogStatus: Get the state of this node's Raft log (internal). Also works while the node is waiting to " +
 				"join."},

@@ -79,6 +79,9 @@ func Open(cfg Config) (_ *Cluster, err error) {
 	c.manager = c.newManager()
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.wg.Go(c.watchDisk)
+	c.wg.Go(func() { c.store.wal.watchStalls(c.down, time.Tick(hangTick)) })
+	c.wg.Go(c.resumeLog)
+	c.wg.Go(c.borrowStates)
 	c.watchRaft()
 	c.wg.Go(c.keepRoster)
 	c.wg.Go(func() { c.events.run(c.ctx) })
@@ -114,8 +117,7 @@ func (c *Cluster) startRaft() (*raft.Raft, error) {
 	c.transport = newPeers(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: stream, MaxPool: 3, Timeout: c.cfg.RPC, Logger: log,
 		MaxRPCsInFlight: 1, // with more, a leader that is deposed may wait for itself for ever, and so would Close
-	}), floor, stream.open.Done())
-	c.transport.log = c.store.wal
+	}), c.store.wal, floor, stream.open.Done())
 	votes := voteStore{c.store.wal, c.transport}
 	r, err := raft.NewRaft(c.cfg.raft(log), c.machine, c.store.logs, votes, c.store.snapshots, c.transport)
 	if err != nil {
@@ -266,6 +268,10 @@ type Config struct {
 
 	// Peer is how to ask the node at a management address; needed if there are others.
 	Peer func(addr string) Peer
+
+	// StateAfter returns the committed state of the node at addr. It waits briefly for one that is newer than index, and
+	// may otherwise return an empty state. If it is nil, this node learns nothing while it cannot store its log.
+	StateAfter func(ctx context.Context, addr string, index uint64) (core.State, error)
 
 	// Timeouts of Raft. Longer ones survive a slower disk or network, shorter ones
 	// find a new leader sooner.

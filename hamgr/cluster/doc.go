@@ -16,12 +16,16 @@
 // records how far their log reached (floor.go).
 //
 // Goroutines, all ended by Close: those of hashicorp/raft; updateServers (Raft's servers and their
-// addresses), watchDisk, watchRaft, watchOutage, the relay of incoming RPCs, join, the event queue,
+// addresses), watchDisk, watchStalls, resumeLog, borrowStates, watchRaft, watchOutage,
+// the relay of incoming RPCs, join, the event queue,
 // and one for each Propose, change of the managers or
 // question to possible backups under way.
 //
 // On disk, under Config.Dir: lock (one process per directory), wal/ (raft-wal: log, term
 // and vote, synced at each append), snapshots/.
+//
+// A node that cannot write there keeps running without a vote (walfault.go), and follows the leader's state in memory
+// (borrow.go).
 //
 // # Membership
 //

@@ -50,7 +50,7 @@ func blocksElection(self string, replies map[string]reply) bool {
 // resign passes the leadership to a voter. Raft steps down automatically when it commits its own demotion, but not if
 // that was committed just before its election.
 func (c *Cluster) resign() {
-	if err := c.wait(c.raft.LeadershipTransfer()); err != nil && c.IsLeader() {
+	if err := c.transferLeadership(c.raft.LeadershipTransfer); err != nil && c.IsLeader() {
 		c.log.Warn("failed to transfer the leadership to a manager, will retry", "err", err)
 	}
 }

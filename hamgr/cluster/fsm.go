@@ -21,19 +21,22 @@ import (
 // a published State is never written again (see core.Apply).
 type machine struct {
 	state atomic.Pointer[core.State]
+	// logged is what the log has produced. It is the same as state, unless that is borrowed (borrow.go).
+	logged atomic.Pointer[core.State]
 	// applied hears of each event, on Raft's goroutine; it must not block.
 	applied func(index uint64, e core.Event)
 
 	log   hclog.Logger
 	newer map[core.Kind]bool // the commands that this hamgr has not understood, and said so; for Raft's goroutine alone
 
-	mu       sync.Mutex // guards watchers
+	mu       sync.Mutex // guards the fields below, and changes of state
+	borrowed uint64     // the index of the last borrowed state
 	watchers map[chan struct{}]struct{}
 }
 
 func newMachine(applied func(uint64, core.Event)) *machine {
 	m := &machine{applied: applied, log: hclog.NewNullLogger(), newer: map[core.Kind]bool{}, watchers: map[chan struct{}]struct{}{}}
-	m.state.Store(&core.State{})
+	m.publish(&core.State{})
 	return m
 }
 
@@ -43,7 +46,7 @@ func (m *machine) Apply(l *raft.Log) any {
 	if err := json.Unmarshal(l.Data, &c); err != nil {
 		return fmt.Errorf("%w: log entry %d: %w", core.ErrBadCommand, l.Index, err)
 	}
-	old := m.state.Load()
+	old := m.logged.Load()
 	next := *old
 	err := core.Apply(&next, l.Index, c)
 	m.publish(&next)
@@ -78,10 +81,18 @@ func unknownField(data []byte, out any) error {
 	return d.Decode(out)
 }
 
+// publish records a state that the log has produced. Readers see it unless they have seen a newer, borrowed one.
 func (m *machine) publish(s *core.State) {
-	m.state.Store(s)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.logged.Store(s)
+	if s.Index >= m.borrowed {
+		m.announceLocked(s)
+	}
+}
+
+func (m *machine) announceLocked(s *core.State) {
+	m.state.Store(s)
 	for ch := range m.watchers {
 		wait.Notify(ch)
 	}
@@ -99,7 +110,7 @@ func (m *machine) watch() (<-chan struct{}, func()) {
 	}
 }
 
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m.state.Load()}, nil }
+func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m.logged.Load()}, nil }
 
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()

@@ -107,6 +107,13 @@ func (l *lab) config(name string) Config {
 		cfg.Managers[m] = address(m)
 	}
 	cfg.Peer = func(addr string) Peer { return peer{l, addr} }
+	cfg.StateAfter = func(_ context.Context, addr string, _ uint64) (core.State, error) {
+		c, err := l.at(addr)
+		if err != nil {
+			return core.State{}, err
+		}
+		return c.State(), nil
+	}
 	if l.tune != nil {
 		l.tune(&cfg)
 	}

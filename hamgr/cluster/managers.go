@@ -42,7 +42,9 @@ func (c *Cluster) RemoveManager(ctx context.Context, name, cause string) error {
 func (c *Cluster) HandOver(ctx context.Context, to string) error {
 	addr := c.machine.state.Load().Managers[to]
 	err := c.await(ctx, func() error {
-		return c.outcome(c.wait(c.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr))))
+		return c.outcome(c.transferLeadership(func() raft.Future {
+			return c.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr))
+		}))
 	})
 	if err != nil {
 		return fmt.Errorf("hand over to %s: %w", to, err)
@@ -103,7 +105,7 @@ func (c *Cluster) await(ctx context.Context, f func() error) error {
 // StoreConfiguration is raft.ConfigurationStore's: what Raft has agreed on about itself is
 // part of the state, in the order of the log.
 func (m *machine) StoreConfiguration(index uint64, conf raft.Configuration) {
-	next := *m.state.Load()
+	next := *m.logged.Load()
 	core.SetManagers(&next, index, voters(conf))
 	m.publish(&next)
 }
@@ -254,6 +256,8 @@ type peers struct {
 	raft     atomic.Pointer[raft.Raft] // nil until Raft has started
 	floor    atomic.Pointer[position]  // see floor.go
 	log      *watchedLog
+
+	transfers atomic.Int32 // leadership transfers in progress; see resend.go
 }
 
 // absent are hosts that are gone for good. They seem to vote for this node if all that live do: one of these may
@@ -272,6 +276,9 @@ func (p *peers) absentee(id raft.ServerID) *absent {
 }
 
 func (p *peers) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, answer *raft.RequestPreVoteResponse) error {
+	if err := p.log.unusable(); err != nil { // This node could not lead, and would only disturb the election.
+		return err
+	}
 	if p.absentee(id) == nil {
 		return p.NetworkTransport.RequestPreVote(id, to, q, answer)
 	}
@@ -297,17 +304,6 @@ func (p *peers) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.Req
 		}
 	}
 	answer.Term, answer.Granted = q.Term, true
-	return nil
-}
-
-func (p *peers) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
-	if p.log.hangs() {
-		return errLogHangs
-	}
-	if p.absentee(id) == nil {
-		return p.NetworkTransport.AppendEntries(id, to, q, answer)
-	}
-	answer.Term, answer.Success = q.Term, true
 	return nil
 }
 

@@ -59,7 +59,7 @@ func openStore(dir string, log hclog.Logger) (_ *store, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster: log in %s: %w", logDir, err)
 	}
-	s.wal = &watchedLog{WAL: w, dir: logDir, exit: exitProcess(log)}
+	s.wal = &watchedLog{WAL: w, dir: logDir, exit: exitProcess(log), failed: make(chan struct{}, 1)}
 	if err := readable(s.wal); err != nil {
 		return nil, fmt.Errorf("cluster: the log in %s is damaged, %w; move %s away and start hamgr again: the node "+
 			"then fetches the log from the others; if the managers are chosen manually, restore its vote with "+

@@ -297,6 +297,7 @@ func TestFullDisk(t *testing.T) {
 	if last, err = fillSegment(t, d, dir, last+2); err == nil {
 		err = d.StoreLogs([]*raft.Log{{Index: last + 1, Term: 1}})
 	}
+	d.tryResume()
 	if err == nil || len(ended) != 1 {
 		t.Errorf("entry %d: %v, %q", last+1, err, ended)
 	}

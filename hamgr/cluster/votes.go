@@ -16,8 +16,8 @@ import (
 // that has the entry.
 
 // newPeers wraps a transport. Its goroutine stops when closed is closed.
-func newPeers(t *raft.NetworkTransport, floor position, closed <-chan struct{}) *peers {
-	p := &peers{NetworkTransport: t, incoming: make(chan raft.RPC)}
+func newPeers(t *raft.NetworkTransport, log *watchedLog, floor position, closed <-chan struct{}) *peers {
+	p := &peers{NetworkTransport: t, log: log, incoming: make(chan raft.RPC)}
 	p.floor.Store(&floor)
 	go p.relay(closed)
 	return p
@@ -34,7 +34,7 @@ func (p *peers) relay(closed <-chan struct{}) {
 		case <-closed:
 			return
 		}
-		if p.refuseBelowFloor(rpc) {
+		if p.abstain(rpc) || p.refuseBelowFloor(rpc) {
 			continue
 		}
 		switch q := rpc.Command.(type) {

@@ -2,10 +2,10 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,9 +22,11 @@ import (
 const (
 	hangTick  = time.Second
 	hangTicks = 30
+	// After stallTicks, the node stops taking part in Raft, so that it can report the disk through another leader.
+	stallTicks = 15
 )
 
-// watchedLog wraps raft-wal's log, and terminates the process when the log becomes unusable.
+// watchedLog wraps raft-wal's log, and terminates the process when the log hangs. walfault.go handles errors.
 //
 // Raft writes to the log in its main loop, but sends heartbeats from other goroutines (hashicorp/raft, issue 503). If
 // a write hangs on the leader, the other managers keep a leader that decides nothing. If it hangs on a follower, that
@@ -34,10 +36,14 @@ type watchedLog struct {
 	dir    string
 	exit   func(reason string) // terminates the process
 	writes wait.Watchdog
-	hung   atomic.Uint64 // the number of the last write that hung while the process had to stay
+	hung   atomic.Uint64 // the number of the last write that has stalled
+
+	writing sync.Mutex // one write at a time, so that a later one cannot hide a hung one from the watchdog
+	faults  logFaults
+	failed  chan struct{} // notified when a write fails or stalls
 }
 
-var errLogHangs = errors.New("the disk of the Raft log hangs")
+var errLogHangs = fmt.Errorf("the disk of the Raft log hangs: %w", os.ErrDeadlineExceeded)
 
 // hangs reports whether the process is still waiting for such a write. A leader must not contact its followers then,
 // so that they elect another one.
@@ -60,6 +66,15 @@ func (d *watchedLog) watch(stop <-chan struct{}, tick <-chan time.Time, mustStay
 	}
 }
 
+// watchStalls makes the log unusable for as long as a write stalls. It returns when stop is closed.
+func (d *watchedLog) watchStalls(stop <-chan struct{}, tick <-chan time.Time) {
+	for d.writes.Hangs(stop, tick, stallTicks) {
+		write, _ := d.writes.Calls()
+		d.hung.Store(write)
+		wait.Notify(d.failed)
+	}
+}
+
 func (c *Cluster) watchDisk() {
 	c.store.wal.watch(c.down, time.Tick(hangTick), func() bool {
 		stay := c.cfg.Indispensable != nil && c.cfg.Indispensable(c.State())
@@ -70,30 +85,33 @@ func (c *Cluster) watchDisk() {
 	})
 }
 
-// StoreLogs implements raft.LogStore. If raft-wal has failed to start a new segment, it rejects all entries until it is
-// opened again, so the process exits.
+// StoreLogs implements raft.LogStore.
 func (d *watchedLog) StoreLogs(logs []*raft.Log) error {
-	err := d.writes.During(func() error { return d.WAL.StoreLogs(logs) })
-	if errors.Is(err, wal.ErrSealed) {
-		d.exit(fmt.Sprintf("the log in %s could not be continued in a new file, see the error before this one; "+
-			"hamgr exits, and continues with its log when it is started again", d.dir))
-	}
-	return err
+	return d.write(func() error {
+		err := d.WAL.StoreLogs(logs)
+		d.noteAppend(err)
+		return err
+	})
 }
 
 // DeleteRange implements raft.LogStore.
 func (d *watchedLog) DeleteRange(first, last uint64) error {
-	return d.writes.During(func() error { return d.WAL.DeleteRange(first, last) })
+	return d.write(func() error { return d.WAL.DeleteRange(first, last) })
 }
 
 // Set implements raft.StableStore.
 func (d *watchedLog) Set(key, value []byte) error {
-	return d.writes.During(func() error { return d.WAL.Set(key, value) })
+	return d.write(func() error { return d.WAL.Set(key, value) })
 }
 
 // SetUint64 implements raft.StableStore.
 func (d *watchedLog) SetUint64(key []byte, value uint64) error {
-	return d.writes.During(func() error { return d.WAL.SetUint64(key, value) })
+	err := d.write(func() error { return d.WAL.SetUint64(key, value) })
+	if err != nil && string(key) == termKey {
+		d.postponeTerm(value)
+		return nil
+	}
+	return err
 }
 
 // exitProcess returns a function that logs its reason and terminates the process. It waits at most a second for the

@@ -307,6 +307,9 @@ func quorumAdvice(s State, v View) string {
 	case len(away) > 0:
 		return "start " + strings.Join(away, " and ")
 	}
+	if faulty := slices.DeleteFunc(s.Voters(), s.StoresLog); len(faulty) > 0 {
+		return "repair the disk with hamgr's state on " + strings.Join(faulty, " and ")
+	}
 	return ""
 }
 

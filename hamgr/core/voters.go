@@ -4,16 +4,20 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 )
 
 // The cluster chooses its managers automatically until an operator takes over (State.AutoManagers). It replaces a
-// manager that is gone or drained. Only one vote changes at a time, and only if a majority of the resulting managers is
-// alive.
+// manager that is gone, drained or unable to store its log. Only one vote changes at a time, and only if a majority of
+// the resulting managers is alive.
 const (
 	defaultManagers      = 3
 	largeClusterManagers = 5 // for a cluster with at least largeClusterHosts hosts
 	largeClusterHosts    = 7
 )
+
+// stateDiskPatience is how long a manager keeps its vote while its state disk is full or stalled.
+const stateDiskPatience = time.Minute
 
 // managers adds the next membership change, if any. It turns on automatic choice in a cluster with a single host, where
 // no operator can have chosen the managers.
@@ -45,7 +49,8 @@ func (s State) ManagersWanted() int {
 // electorate summarizes the current managers, and the hosts that could become managers.
 type electorate struct {
 	voters, candidates []string
-	alive              int    // the number of live voters
+	alive              int    // the number of live voters that can store their logs
+	diskless           string // a voter that should be replaced because of its state disk, if any
 	gone, drained      string // a voter that is gone, and one that is drained, if any
 }
 
@@ -53,7 +58,9 @@ func (d *decider) electorate() (e electorate) {
 	e.voters = d.state.Voters()
 	for _, name := range e.voters {
 		switch {
-		case slices.Contains(d.view.Alive, name):
+		case d.lostStateDisk(name):
+			e.diskless = name
+		case slices.Contains(d.view.Alive, name) && d.state.StoresLog(name):
 			e.alive++
 			if d.state.Nodes[name].Drained {
 				e.drained = name
@@ -63,12 +70,20 @@ func (d *decider) electorate() (e electorate) {
 		}
 	}
 	for _, name := range d.state.Hosts() {
-		lives := d.view.alive(name) && !d.view.processGone(name)
+		lives := d.view.alive(name) && !d.view.processGone(name) && d.state.StoresLog(name)
 		if lives && d.state.Nodes[name].Usable() && !slices.Contains(e.voters, name) {
 			e.candidates = append(e.candidates, name)
 		}
 	}
 	return e
+}
+
+// lostStateDisk reports whether a node's state disk has a fault that is unlikely to end soon.
+func (d *decider) lostStateDisk(node string) bool {
+	return slices.ContainsFunc(d.state.Parts[node], func(r PartRecord) bool {
+		lasting := r.Health == HealthFailed || !within(stateDiskPatience, r.Since, d.view.Now)
+		return r.Kind == StatePart && r.Health.Faulty() && lasting
+	})
 }
 
 // nextVote returns the next membership change, or a zero Command. It follows these rules:
@@ -94,6 +109,8 @@ func (d *decider) nextVote() (c Command) {
 	switch spare := len(e.candidates) > 0; {
 	case e.gone != "" && (spare || even):
 		return remove(e.gone, e.alive, e.gone+" does not answer, and another host can vote")
+	case e.diskless != "" && (spare || even):
+		return remove(e.diskless, e.alive, e.diskless+" cannot store the Raft log, and another host can vote")
 	case e.alive < total:
 	case total < want && (spare && even || len(e.candidates) > 1):
 		return add(fmt.Sprintf("the cluster has %d hosts, and %d managers are enough", len(d.state.Hosts()), want))

@@ -78,6 +78,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		Node: cfg.Node, Started: n.started, Boot: storage.BootID(), ID: id, Endpoint: endpoint, Second: cfg.Second, Version: version, Managers: cfg.Managers, Others: cfg.Others, Dir: RaftDir(cfg.DataDir),
 		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Logger: log, Peer: func(addr string) cluster.Peer { return client.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,
 		StayOnFailedParts: !cfg.LeaveFailedParts,
+		StateAfter:        n.stateAfter,
 		RebootDelay:       cfg.Heartbeat.RebootDelay,
 		Indispensable:     func(s core.State) bool { return holdsLastCopy(cfg.Node, s, n.Host) },
 	}
@@ -126,6 +127,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		n.Health.Report(ctx, cfg.Node, n, log)
 		return nil
 	})
+	part("state disk", n.watchStateDisk)
 	part("keys", n.manageKeys)
 	part("certificates", n.watchExpiry)
 	a, err := role.Start(n, part)

@@ -39,7 +39,7 @@ func (m *Manager) shouldStand(sight Sight, status map[string]detector.PeerStatus
 	}
 	before := 0 // the live managers that start an election before this one
 	for _, v := range voters {
-		if v < m.Node && v != e.leader && status[v].State == detector.Alive {
+		if v < m.Node && v != e.leader && status[v].State == detector.Alive && m.raft.State().StoresLog(v) {
 			before++
 		}
 	}
@@ -100,7 +100,7 @@ const (
 
 // betterLeader returns the healthy manager that is best suited to lead, or "" if none is better than this node. Any
 // healthy manager is better if this host is shutting down. The same holds while this daemon has not registered: it may
-// be waiting for libvirt, and its API does not know any guest yet.
+// be waiting for libvirt, and its API does not know any guest yet. A manager with a faulty state disk is not healthy.
 func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatus) (best string) {
 	s := m.raft.State()
 	voters, dead := s.Voters(), map[string]bool{} // dead has an entry for each host with guests
@@ -126,7 +126,7 @@ func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatu
 		return n
 	}
 	least := rank(m.Node)
-	if m.leaving() || !m.raft.CaughtUp(s) {
+	if m.leaving() || !m.raft.CaughtUp(s) || !s.StoresLog(m.Node) {
 		least = math.MaxInt
 	} else if least >= misjudgesHost { // Two managers with incomplete views must not pass the leadership back and forth.
 		least -= least % misjudgesHost
@@ -134,7 +134,7 @@ func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatu
 	for _, v := range voters {
 		seen := status[v]
 		healthy := seen.State == detector.Alive && seen.Started != 0 && !seen.Suspect && !seen.Suspects[m.Node]
-		if v == m.Node || !healthy || rank(v) >= least {
+		if v == m.Node || !healthy || !s.StoresLog(v) || rank(v) >= least {
 			continue
 		}
 		if n, registered := s.Nodes[v]; registered && !n.Drained && !n.Leaving && !processGone(n, seen) {

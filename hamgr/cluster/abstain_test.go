@@ -1,0 +1,24 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestSuspendedNodeAbstains(t *testing.T) {
+	p := &peers{log: &watchedLog{}}
+	p.log.setSuspension(unix.EIO)
+	snapshot, response := strings.NewReader("state"), make(chan raft.RPCResponse, 1)
+
+	if got := p.abstain(raft.RPC{Reader: snapshot, RespChan: response}); !got || snapshot.Len() > 0 {
+		t.Fatalf("got abstained=%v and %d unread bytes, want true and 0", got, snapshot.Len())
+	}
+	wantError(t, "the response", check.Receive(t, response, "the response").Error, unix.EIO)
+	wantError(t, "a candidacy", p.RequestPreVote("h2", "", nil, nil), unix.EIO)
+	wantError(t, "a heartbeat", p.AppendEntries("h2", "", nil, nil), unix.EIO)
+}

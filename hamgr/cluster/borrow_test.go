@@ -1,0 +1,73 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func othersThan(name string) []string {
+	return slices.DeleteFunc([]string{"h1", "h2", "h3"}, func(other string) bool { return other == name })
+}
+
+func TestLeaderOutlivesItsDisk(t *testing.T) {
+	l := newLab(t, nil)
+	l.start("h1", "h2", "h3")
+	l.register("h1", "h2", "h3")
+	l.settled()
+	name, broken := l.leader()
+	repair := breakLog(t, broken.store.wal)
+
+	l.protect("g1", "h1", "h2")
+	l.sees(name, "a decision of the next leader", has("g1", core.Syncing, 1))
+	if stored, known := broken.raft.LastIndex(), broken.State().Index; stored >= known || broken.LogFault() == nil {
+		t.Fatalf("got %d of %d entries and the fault %v, want fewer and a fault", stored, known, broken.LogFault())
+	}
+
+	next, leader := l.leader()
+	l.stop(slices.DeleteFunc(othersThan(name), func(other string) bool { return other == next })[0])
+	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	defer cancel()
+	if _, err := leader.LatestState(ctx); err == nil {
+		t.Fatal("got a commit with the help of a node without a disk, want none")
+	}
+
+	repair()
+	l.protect("g2", "h1", "h2")
+	l.until("the fault ends", func() bool { return broken.LogFault() == nil && !broken.machine.isAheadOfLog() })
+	l.stop(name)
+	stored, err := ReadState(broken.cfg.Dir)
+	if len(stored.Protections) != 2 {
+		t.Errorf("got %s (%v) from the repaired log, want both guests", describe(stored), err)
+	}
+}
+
+func TestBorrowedStateNeverGoesBackwards(t *testing.T) {
+	m := newMachine(nil)
+	want := func(published, logged uint64) {
+		t.Helper()
+		saved, err := m.Snapshot()
+		check.Must(t, err)
+		got := [...]any{m.state.Load().Index, saved.(snapshot).state.Index, m.isAheadOfLog()}
+		if want := [...]any{published, logged, published > logged}; got != want {
+			t.Errorf("got %v as the state, the snapshot and whether it is ahead, want %v", got, want)
+		}
+	}
+
+	m.borrow(&core.State{Index: 5, GenerationFloor: 9})
+	m.borrow(&core.State{Index: 4})
+	want(5, 0)
+	m.StoreConfiguration(3, raft.Configuration{})
+	want(5, 3)
+	m.Apply(&raft.Log{Index: 5, Data: []byte("{}")})
+	want(5, 5)
+	if got := m.state.Load().GenerationFloor; got != 0 {
+		t.Errorf("got the borrowed floor %d, want the state that the log has produced", got)
+	}
+}

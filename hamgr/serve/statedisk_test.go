@@ -1,0 +1,51 @@
+package serve
+
+import (
+	"errors"
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestWithLogFault(t *testing.T) {
+	const unwritable = "the Raft log cannot be written"
+	for name, c := range map[string]struct {
+		probed core.Health
+		fault  error
+		want   core.Health
+		cause  string
+	}{
+		"only the probe": {core.HealthFull, nil, core.HealthFull, "probe"},
+		"a failed probe": {core.HealthFailed, syscall.ENOSPC, core.HealthFailed, "probe"},
+		"no space":       {core.HealthOK, &os.PathError{Err: syscall.ENOSPC}, core.HealthFull, unwritable},
+		"a quota":        {core.HealthOK, syscall.EDQUOT, core.HealthFull, unwritable},
+		"a stall":        {core.HealthOK, os.ErrDeadlineExceeded, core.HealthStalled, unwritable},
+		"an I/O error":   {core.HealthFull, syscall.EIO, core.HealthFailed, unwritable + " (input/output error)"},
+		"another error":  {core.HealthOK, errors.New("entry 7"), core.HealthFailed, unwritable},
+		"a consequence":  {core.HealthFull, errors.New("sealed"), core.HealthFull, "probe"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := withLogFault(core.Part{Health: c.probed, Cause: "probe"}, c.fault)
+			if got.Health != c.want || got.Cause != c.cause {
+				t.Errorf("got %s (%s), want %s (%s)", got.Health, got.Cause, c.want, c.cause)
+			}
+		})
+	}
+}
+
+func TestEveryNodeReportsItsStateDisk(t *testing.T) {
+	s, h1 := newSite(t)
+	h2, w1 := s.join(h1, "h2").start(), s.join(h1, "w1").start()
+	for _, m := range []*testNode{h1, h2, w1} {
+		earlier := core.Part{Kind: core.StatePart, Name: "/earlier", Health: core.HealthOK}.Report(m.cfg.Node)
+		check.Until(t, "the report of an earlier data_dir", func() bool { return m.Propose(t.Context(), earlier) == nil })
+		check.Until(t, m.cfg.Node+" has only its present data_dir", func() bool {
+			state, _ := w1.stateAfter(t.Context(), h1.cfg.Addr, 0)
+			parts := state.Parts[m.cfg.Node]
+			return len(parts) == 1 && parts[0].Name == m.cfg.DataDir && parts[0].Health == core.HealthOK
+		})
+	}
+}
