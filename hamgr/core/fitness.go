@@ -158,8 +158,8 @@ func (s State) whyNoBetter(p Protection, host string, fault Part, now time.Time)
 			return r.Describe(host)
 		case fault.harm() == withoutDisk && !fault.Shared: // Any working disk is better than a dead one.
 		case r.onProbation(p.Domain, now):
-			return fmt.Sprintf("the %s %s on %s has failed recently, and is not trusted until %s",
-				r.Kind, r.Name, host, moment(r.ProbationEnds(p.Domain)))
+			return fmt.Sprintf("the %s %s on %s has failed recently, and is not trusted until %s, unless you run hamgr undrain %s",
+				r.Kind, r.Name, host, moment(r.ProbationEnds(p.Domain)), host)
 		}
 	}
 	return ""

@@ -158,6 +158,20 @@ func (r *PartRecord) update(report Part, now time.Time) {
 	}
 }
 
+// endProbation makes the cluster trust a host's recovered parts, because an operator has returned the host to service.
+func (s *State) endProbation(host string) {
+	parts := slices.Clone(s.Parts[host])
+	if len(parts) == 0 {
+		return
+	}
+	for i, r := range parts {
+		if r.Health != HealthFailed {
+			parts[i] = PartRecord{Part: r.Part, Since: r.Since}
+		}
+	}
+	s.Parts = with(s.Parts, host, parts)
+}
+
 // forgetParts drops the reports of a host that will send no more of them.
 func (s *State) forgetParts(host string) {
 	if _, known := s.Parts[host]; known {

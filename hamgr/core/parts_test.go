@@ -48,6 +48,15 @@ func removes(part Part, host string) edit {
 	return applies(Command{Kind: PartRemoved, Node: &Node{Name: host}, Part: &part})
 }
 
+func undrains(host string) edit { return applies(Command{Kind: Undrain, Node: &Node{Name: host}}) }
+
+func TestUndrainKeepsTheRecordOfAFailedPart(t *testing.T) {
+	s := situationAfter(t, fails(cable, "h1"), undrains("h1"), undrains("h2"))
+	if got := s.Parts; len(got) != 1 || len(got["h1"][0].Disrupted) != 1 {
+		t.Errorf("got %+v, want only the cable of h1, with its disrupted guest", got)
+	}
+}
+
 func TestOnlyFaultsOfPartsAreEvents(t *testing.T) {
 	s := situationAfter(t, func(s *situation) { s.Events = nil },
 		reports(ssd, HealthUnknown, "h1"), works(ssd, "h1"), works(cable, "h1"), removes(cable, "h1"), removes(nas, "h1"),

@@ -93,6 +93,7 @@ func TestGuestDoesNotMoveBackAndForth(t *testing.T) {
 		applies(Command{Kind: Assign, Backup: "h1"}), applies(Command{Kind: Synced}), works(cable, "h1"), fails(cable, "h2"),
 	}
 	wantNext(t, "soon", "not trusted until", append(flap, passes(returnProbation-time.Second))...)
+	wantNext(t, "undrained", "move it from h2 to h1", append(flap, confirmed, undrains("h1"))...)
 	wantNext(t, "later", "move it from h2 to h1", append(flap, passes(returnProbation))...)
 }
 
