@@ -78,9 +78,9 @@ soak: deps ## run the slow and randomized tests; results go to out/soak (FOR=30m
 	@$(GO) build -o $(OUT)/bin/soak ./test/soak
 	@$(OUT)/bin/soak -for $(FOR) -only "$(ONLY)" $(if $(filter 1,$(ONCE)),-once) $(ARGS)
 
-mutate: deps ## break changed lines, and list what the tests miss (SINCE=commit ONLY=paths FOR=30m RUN=tests MATCH=regexp SEED=n)
+mutate: deps ## break changed lines, and list what the tests miss (SINCE=commit ONLY=paths FOR=30m RUN=tests MATCH=regexp SEED=n COUNT=30)
 	@$(GO) build -o $(OUT)/bin/mutate ./test/mutate
-	@$(OUT)/bin/mutate -for $(FOR) $(if $(SINCE),-since $(SINCE)) $(if $(SEED),-seed $(SEED)) -run '$(value RUN)' -match '$(value MATCH)' $(ONLY)
+	@$(OUT)/bin/mutate -for $(FOR) $(if $(SINCE),-since $(SINCE)) $(if $(SEED),-seed $(SEED)) $(if $(COUNT),-count $(COUNT)) -run '$(value RUN)' -match '$(value MATCH)' $(ONLY)
 
 test-install: deps ## test installation, upgrade and removal with Ansible; results go to out/install (FROM=commit to upgrade from)
 	@command -v ansible-playbook ssh-keygen >/dev/null || { echo "installing ansible-core"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends ansible-core openssh-client; }

@@ -27,6 +27,7 @@ type options struct {
 	match regexp.Regexp
 	tests string
 	seed  uint64
+	count int
 }
 
 func main() {
@@ -36,6 +37,7 @@ func main() {
 	flag.TextVar(&o.match, "match", regexp.MustCompile(""), "try only the mutations whose description matches")
 	flag.StringVar(&o.tests, "run", "", "run only the tests that match")
 	flag.Uint64Var(&o.seed, "seed", 1, "determines the order of the mutations")
+	flag.IntVar(&o.count, "count", 0, "stop after this many mutations that compile; 0 tries all")
 	flag.Parse()
 	o.paths = flag.Args()
 
@@ -80,6 +82,9 @@ func run(ctx context.Context, o *options, out io.Writer) error {
 		}
 		count[v]++
 		left--
+		if v != invalid && count[caught]+count[survived]+count[timedOut] == o.count {
+			break
+		}
 	}
 	fmt.Fprintf(out, "%d mutations: %d caught, %d survived, %d timed out, %d did not compile, %d not tried\n",
 		len(all), count[caught], count[survived], count[timedOut], count[invalid], left)
