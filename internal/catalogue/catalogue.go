@@ -47,6 +47,23 @@ const (
 	StorageEIO      = "eio"       // reads and write-back fail
 	StorageThinFull = "thin-full" // write-back fails for blocks that were never written
 	StorageStall    = "stall"     // writes to the device block
+	StorageRepaired = "repaired"  // all I/O fails, and the disk then returns with its data
+	StorageReplaced = "replaced"  // all I/O fails, and an empty disk then takes its place
+)
+
+// Values of Fault.Port, the ways in which a host's port on the guests' switch can fail.
+const (
+	PortDown     = "down"     // it loses its link
+	PortSilent   = "silent"   // it keeps its link, but forwards nothing
+	PortFlapping = "flapping" // its link comes and goes
+	PortsAllDown = "all-down" // the ports of all hosts lose their links
+)
+
+// Values of Fault.Part.
+const (
+	PartDisks   = "disks"   // the storage with guests' disks
+	PartState   = "state"   // the disk with hamgr's state
+	PartNetwork = "network" // the guests' network
 )
 
 // Values of Fault.Users. A fault without one is used only by the tests.
@@ -85,6 +102,11 @@ type Fault struct {
 	Storage string `yaml:"storage"` // injected by the caller, like Power
 	Pool    bool   `yaml:"pool"`    // it needs a storage pool
 	Switch  bool   `yaml:"switch"`  // the caller has the switch drop the host's frames
+	Port    string `yaml:"port"`    // the caller makes the port on the guests' switch fail
+
+	Part  string        `yaml:"part"`  // the part that fails while the host keeps running
+	Leave time.Duration `yaml:"leave"` // how soon guests must have left that part; zero if they may stay
+	Alone bool          `yaml:"alone"` // a random schedule combines it with no other fault
 
 	Limit map[Role]string `yaml:"limit"` // names the availability limit for a guest, by the host's role for it
 
@@ -148,8 +170,13 @@ func (f Fault) expand(vars map[string]string) (_ Fault, err error) {
 	if e := vars["ends"]; e != "" {
 		f.Ends = append(slices.Clone(f.Ends), e)
 	}
+	f.Part = cmp.Or(vars["part"], f.Part)
 	f.Users = cmp.Or(vars["users"], f.Users)
 	return f, err
+}
+
+var storageFaults = []string{
+	"", StoragePowerCut, StorageEIO, StorageThinFull, StorageStall, StorageRepaired, StorageReplaced,
 }
 
 func (f Fault) check() error {
@@ -173,8 +200,14 @@ func (f Fault) check() error {
 		return fmt.Errorf("a host cannot inject and revert it on its own")
 	case f.Order != "" && (f.Order != Move && f.Order != MoveNow || f.Users != UsersOnly || !f.Guest):
 		return fmt.Errorf("order %q", f.Order)
-	case !slices.Contains([]string{"", StoragePowerCut, StorageEIO, StorageThinFull, StorageStall}, f.Storage):
+	case !slices.Contains(storageFaults, f.Storage):
 		return fmt.Errorf("unknown storage fault %q", f.Storage)
+	case !slices.Contains([]string{"", PortDown, PortSilent, PortFlapping, PortsAllDown}, f.Port):
+		return fmt.Errorf("unknown port fault %q", f.Port)
+	case !slices.Contains([]string{"", PartDisks, PartState, PartNetwork}, f.Part):
+		return fmt.Errorf("unknown part %q", f.Part)
+	case f.Leave > 0 && (f.Part == "" || !f.External()):
+		return fmt.Errorf("leave needs a part that fails from outside the host")
 	case lasting != (f.External() || f.Then == IsOff || f.Undo != ""):
 		return fmt.Errorf("a fault must have a way to end if and only if it has a duration")
 	case f.External() || f.Order != "":
@@ -186,7 +219,7 @@ func (f Fault) check() error {
 }
 
 // External reports whether the fault is injected from outside the host: into its power, storage or switch ports.
-func (f Fault) External() bool { return f.Power || f.Storage != "" || f.Switch }
+func (f Fault) External() bool { return f.Power || f.Storage != "" || f.Switch || f.Port != "" }
 
 // SupportsHost reports whether the fault can be injected into the given kind of host.
 func (f Fault) SupportsHost(kind string) bool {

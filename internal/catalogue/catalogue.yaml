@@ -16,8 +16,13 @@
 #          fault is over at once.
 #   power  the host loses its power after `do`, and gets it back before `undo`, which is
 #          repeated until it succeeds
-#   storage how the volume under disk_dir fails: power-cut, eio, thin-full or stall. If that can lose data, every guest
-#          is then moved to its replica, and its disks are checked there
+#   storage how the volumes with guests' disks or with hamgr's state fail: power-cut, eio, thin-full or stall; or they die,
+#          and are then repaired or replaced. If that can lose data silently, every guest is then moved to its replica,
+#          and its disks are checked there
+#   port   how the host's port on the guests' switch fails: down, silent, flapping or all-down
+#   part   what fails while the host keeps running: disks, state or network
+#   leave  how soon the guests must have left that part. The fault continues until then, and `lasts` begins afterwards
+#   alone  a random schedule combines it with no other fault
 #   pool   it is done to the storage pool /srv/pool, in which only the first guest has its disk
 #   switch the lab's switch drops all of the host's frames; a script could not time this precisely enough
 #   then   what the host does by itself after `do`: it `reboots`, or `is off` in the end, and
@@ -372,9 +377,9 @@
     - {network: management, way: in, dev: $mgmt, hooks: ingress, primary: primary-cut-off}
     - {network: management, way: out, dev: $mgmt, hooks: egress, primary: primary-cut-off}
     - {network: management, way: both, dev: $mgmt, hooks: ingress egress, primary: primary-cut-off}
-    - {network: guest, way: in, dev: $guest, hooks: ingress, primary: guest-network-fails}
-    - {network: guest, way: out, dev: $guest, hooks: egress, primary: guest-network-fails}
-    - {network: guest, way: both, dev: $guest, hooks: ingress egress, primary: guest-network-fails}
+    - {network: guest, way: in, dev: $guest, hooks: ingress, primary: guest-network-fails, part: network}
+    - {network: guest, way: out, dev: $guest, hooks: egress, primary: guest-network-fails, part: network}
+    - {network: guest, way: both, dev: $guest, hooks: ingress egress, primary: guest-network-fails, part: network}
   on: [primary, backup, other]
   limit: {primary: "{primary}", backup: backup-fails}
   needs: [tc, iptables, ip6tables, ebtables]
@@ -388,8 +393,8 @@
   each:
     - {network: management, trouble: delayed, dev: $mgmt, netem: delay 60ms 40ms, primary: primary-cut-off}
     - {network: management, trouble: lossy, dev: $mgmt, netem: loss 20%, primary: primary-cut-off}
-    - {network: guest, trouble: delayed, dev: $guest, netem: delay 60ms 40ms, primary: guest-network-fails}
-    - {network: guest, trouble: lossy, dev: $guest, netem: loss 20%, primary: guest-network-fails}
+    - {network: guest, trouble: delayed, dev: $guest, netem: delay 60ms 40ms, primary: guest-network-fails, part: network}
+    - {network: guest, trouble: lossy, dev: $guest, netem: loss 20%, primary: guest-network-fails, part: network}
   hosts: [uml]
   on: [primary, backup, other]
   limit: {primary: "{primary}", backup: backup-fails}
@@ -511,28 +516,31 @@
   ends: [guest, replica]
 
 - name: storage-eio
-  what: the device under disk_dir fails reads and write-back with EIO
+  what: the device under the guests' disks fails reads and write-back with EIO
   hosts: [stock]
-  on: [backup]
-  limit: {primary: planned-move, backup: backup-fails}
+  on: [primary, backup]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-fails}
   lasts: [1s, 6s]
   storage: eio
   ends: [guest, replica]
 
 - name: storage-thin-full
-  what: the thin pool under disk_dir is full, so write-back fails with ENOSPC although the file system has free space
+  what: the thin pool under the guests' disks is full, so write-back fails with ENOSPC although the file system has free space
   hosts: [stock]
-  on: [backup]
-  limit: {primary: planned-move, backup: backup-fails}
+  on: [primary, backup]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-fails}
   lasts: [1s, 6s]
   storage: thin-full
   ends: [guest, replica]
 
 - name: storage-stalled
-  what: the device under disk_dir completes no writes
+  what: the device under the guests' disks completes no writes
   hosts: [stock]
-  on: [backup]
-  limit: {primary: planned-move, backup: backup-disk-stalls}
+  on: [primary, backup]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-disk-stalls}
   lasts: [10s, 12s]
   storage: stall
   with: [power-off]
@@ -540,8 +548,9 @@
 - name: pool-frozen
   what: the device under a storage pool completes no writes
   hosts: [stock]
-  on: [backup]
-  limit: {primary: planned-move, backup: backup-disk-stalls}
+  on: [primary, backup]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-disk-stalls}
   lasts: [10s, 12s]
   pool: true
   storage: stall
@@ -550,8 +559,9 @@
 - name: pool-full
   what: a file takes all free space in a storage pool
   hosts: [stock]
-  on: [backup]
-  limit: {primary: unrelated, backup: backup-fails}
+  on: [primary, backup]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-fails}
   needs: [fallocate]
   lasts: [1s, 6s]
   pool: true
@@ -562,14 +572,104 @@
 - name: pool-unmounted
   what: the files of a storage pool disappear from its directory
   hosts: [stock]
-  on: [backup]
-  limit: {primary: unrelated, backup: backup-fails}
+  on: [primary, backup]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-fails}
   lasts: [1s, 6s]
   pool: true
   ends: [replica]
   do: mount -t tmpfs -o ro,size=1m unmounted /srv/pool
   undo: umount -l /srv/pool
   seen: grep -q "^unmounted /srv/pool " /proc/mounts
+
+- name: disk-dies-repaired
+  what: the device under the guests' disks fails all I/O, and then returns with its data
+  hosts: [stock]
+  on: [primary, backup]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-fails}
+  lasts: [1s, 3s]
+  storage: repaired
+  leave: 1m
+  alone: true
+  ends: [guest, replica]
+
+- name: disk-dies-replaced
+  what: the device under the guests' disks fails all I/O, and is then replaced by an empty one
+  hosts: [stock]
+  on: [primary, backup]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-fails}
+  lasts: [1s, 3s]
+  storage: replaced
+  leave: 1m
+  alone: true
+  ends: [guest, replica]
+
+- name: disk-hangs
+  what: the device under the guests' disks completes no writes until it counts as failed
+  hosts: [stock]
+  on: [primary]
+  part: disks
+  limit: {primary: primary-disk-fails, backup: backup-fails}
+  lasts: [1s, 3s]
+  storage: stall
+  leave: 85s
+  alone: true
+  ends: [guest, replica]
+
+- name: state-disk-dies
+  what: the device under hamgr's state fails all I/O, and the daemon is restarted for its repair
+  hosts: [stock]
+  on: [primary, backup]
+  part: state
+  limit: {primary: state-disk-fails, backup: backup-fails}
+  lasts: [1s, 3s]
+  storage: repaired
+  leave: 1m
+  alone: true
+  ends: [replica]
+
+- name: cable-breaks
+  what: the host loses its link to the guests' switch
+  hosts: [stock, container]
+  on: [primary, backup]
+  part: network
+  limit: {primary: guest-network-fails, backup: backup-fails}
+  lasts: [1s, 3s]
+  port: down
+  leave: 15s
+  alone: true
+
+- name: port-silent
+  what: the host's port on the guests' switch keeps its link, but forwards nothing
+  hosts: [stock, container]
+  on: [primary, backup]
+  part: network
+  limit: {primary: guest-network-fails, backup: backup-fails}
+  lasts: [1s, 3s]
+  port: silent
+  leave: 30s
+  alone: true
+
+- name: cable-flaps
+  what: the host's link to the guests' switch comes and goes
+  hosts: [stock, container]
+  on: [primary, backup]
+  part: network
+  limit: {primary: guest-network-fails, backup: backup-fails}
+  lasts: [18s, 24s]
+  port: flapping
+
+- name: switch-reboots
+  what: all hosts lose their links to the guests' switch within a second, and get them back in turn
+  hosts: [stock, container]
+  on: [primary]
+  part: network
+  limit: {primary: switch-reboots, backup: switch-reboots, other: switch-reboots}
+  lasts: [8s, 12s]
+  port: all-down
+  alone: true
 
 - name: disk-stalled
   what: writes under the managers' log wait

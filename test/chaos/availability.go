@@ -54,19 +54,13 @@ func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, 
 	}
 	f.SilenceMS = ms(outcome.Silence)
 	if err := limit.Check(outcome); err != nil && !f.Lost {
-		f.overLimit = true
-		f.broken("%v", err)
+		f.disturbed("%v", err)
 	}
 }
 
 // kindFor returns the limit that the fault declares for the role that its host had in a guest's story.
 func (d done) kindFor(story []standing) availability.Kind {
-	var then standing
-	for _, s := range story {
-		if !s.Time.After(d.From) {
-			then = s
-		}
-	}
+	then := standingAt(story, d.From)
 	return cmp.Or(availability.Kind(d.fault.Limit[then.roleOf(d.Host)]), availability.Unrelated)
 }
 

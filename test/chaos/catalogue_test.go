@@ -98,6 +98,9 @@ func TestSchedules(t *testing.T) {
 			if i == 0 && len(s.fault.With) > 0 && (len(steps) != 2 || steps[1].On != primary) {
 				t.Errorf("%v shows nothing", steps)
 			}
+			if s.fault.Alone && len(steps) > 1 {
+				t.Errorf("got %v, want %s alone", steps, s.Fault)
+			}
 			names[s.Fault] = true
 			meant[s.Guest]++
 			if l := s.Lasts.Duration; l < s.fault.Lasts[0] || l > s.fault.Lasts[1] {

@@ -25,5 +25,8 @@ func (w *world) failDevice(ctx context.Context, d done) (func() error, error) {
 	if d.fault.Switch {
 		return w.Host(d.Host).Isolate()
 	}
+	if d.fault.Port != "" {
+		return w.failPort(ctx, d)
+	}
 	return w.failStorage(ctx, d)
 }

@@ -27,6 +27,7 @@ func (i *injector) end(ctx context.Context, d *done, id string) error {
 			return err
 		}
 	}
+	i.awaitDepartures(ctx, *d)
 	if err := sleep(ctx, d.Lasts.Duration); err != nil {
 		return err
 	}

@@ -52,6 +52,8 @@ type injector struct {
 
 	allowance time.Duration // extends the limits of steps that copy or dump the memory of a large guest
 
+	departures []departure // the fault of the run lasts until these have happened, or are overdue
+
 	asking sync.Mutex // one question to now at a time: faults end while others begin
 	off    sync.Map   // hosts that went down in this run: what was there to be undone went with them
 }
@@ -95,7 +97,7 @@ func (i *injector) inject(ctx context.Context, schedule []step) ([]done, error) 
 			ends.Go(func() {
 				err := i.end(ctx, &out[n], id)
 				out[n].Until = time.Now()
-				if err != nil && s.fault.Then != "" && ctx.Err() == nil {
+				if err != nil && (s.fault.Then != "" || s.fault.Leave > 0) && ctx.Err() == nil {
 					out[n].Stuck = err.Error()
 					return
 				}

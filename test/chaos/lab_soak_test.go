@@ -73,7 +73,7 @@ func eachFault(t *testing.T, kind lab.Kind) {
 	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Storage != "" })                                         // see TestVolumes in test/lab
 	// TestIsolate in test/lab covers the switch. The memory faults would kill the only guest, as there is no standby.
 	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool {
-		return f.Switch || f.Name == "memory-short" || f.Name == "memory-exhausted"
+		return f.Switch || f.Port != "" || f.Name == "memory-short" || f.Name == "memory-exhausted"
 	})
 	// These need a protected guest with a disk, so only the campaigns can inject them.
 	needsProtection := regexp.MustCompile(`guest-off|guest-backed-up|guest-rehearsed|guest-balanced|defined-anew|disk-full|replica-directory|host-drained`)

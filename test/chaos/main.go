@@ -4,7 +4,8 @@
 // emit (test/commit), that all answers are those of one ledger (porcupine), that the guest's disk has all that
 // it has called written and is what its memory knows, and that the guest answers and is protected again once the
 // faults are over. It also compares each replica's disks with the guest's, and checks that no outage, failover or
-// reboot exceeded the limits of package availability.
+// reboot exceeded the limits of package availability. A guest must leave a failed part of its host, and must not move
+// without a reason.
 //
 // hamgr chaos does so to a real cluster.
 package main
@@ -41,6 +42,7 @@ type options struct {
 	bound    time.Duration
 	failures int
 	protect  string
+	config   string
 	disks    bool           // the guests have one each
 	writes   int            // per second to each disk; 0 keeps the guests' default
 	small    bool           // the hosts have the disks of replicas on a file system that can be filled
@@ -75,6 +77,7 @@ func main() {
 	flag.BoolVar(&o.volumes, "volumes", true,
 		"stock hosts keep disk_dir and the data directory on volumes, which the storage faults need; not with -small")
 	flag.StringVar(&o.protect, "protect", "", `more flags for hamgr protect in the lab, as "--mode checkpoint --epoch 10ms"`)
+	flag.StringVar(&o.config, "config", "", "more lines for the hosts' hamgr.yaml")
 	flag.StringVar(&o.out, "out", "out/chaos", "directory for the report, and what is kept of failed runs")
 	flag.StringVar(&o.faults, "faults", "", "names of the faults to choose from, with commas; all that fit by default")
 	flag.StringVar(&o.schedule, "schedule", "",

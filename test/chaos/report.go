@@ -29,6 +29,7 @@ type report struct {
 	Unjudged   int               `json:"unjudged"`             // runs of which not everything could be checked
 	NoVerdict  int               `json:"no_verdict,omitempty"` // runs of which nothing could
 	Failovers  int               `json:"failovers"`
+	MustMove   int               `json:"must_move"` // runs in which a guest had to leave a failed part
 	Requests   int               `json:"requests"`
 	Compared   uint64            `json:"compared_bytes"` // between guests' disks and their replicas
 	Faults     map[string]*tally `json:"faults"`
@@ -56,6 +57,9 @@ func newReport(o options, kind string, nodes int) *report {
 
 func (r *report) add(v verdict) {
 	r.Runs++
+	if slices.ContainsFunc(v.Departures, func(d departure) bool { return d.Role == primary }) {
+		r.MustMove++
+	}
 	outages := map[string]float64{}
 	for _, f := range v.Guests {
 		r.Violations += f.Count
@@ -136,4 +140,5 @@ func (r *report) table(w io.Writer) {
 	fmt.Fprintf(t, "\n%d runs with %d guests on %d %s hosts, seed %d: %d violations, %d unserved, %d lost with both copies, %d not wholly judged\n",
 		r.Runs, r.Guests, r.Nodes, r.Hosts, r.Seed, r.Violations, r.Unserved, r.Lost, r.Unjudged)
 	fmt.Fprintf(t, "no answer for %.0f ms in the median, %.0f ms p99; %d failovers, %d requests\n", r.OutageMS.P50, r.OutageMS.P99, r.Failovers, r.Requests)
+	fmt.Fprintf(t, "%d runs required a guest to leave a failed part\n", r.MustMove)
 }

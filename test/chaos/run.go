@@ -58,8 +58,12 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 			return v, nil
 		}
 	}
+	if v.Departures, err = w.expectDepartures(ctx, steps); err != nil {
+		return v, err
+	}
 	v.injected = time.Now()
 	in := injector{executor: w, site: w.site, now: w.now, id: fmt.Sprintf("run%d", n), allowance: w.large.Allowance()}
+	in.departures = v.Departures
 	endWatch := w.watchPlannedWork(ctx, steps)
 	v.Faults, err = in.inject(ctx, steps)
 	if exposed := endWatch(); exposed != nil {
@@ -69,9 +73,10 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 		return v, err
 	}
 	w.undrain(ctx, v.Faults)
-	if v.stuck() {
-		return v, nil
+	if stranded, err := w.stranded(&v); v.stuck() || stranded || err != nil {
+		return v, err
 	}
+	w.awaitRepair(ctx, &v)
 	v.requireFault()
 	stopped := time.Now()
 	if err := sleep(ctx, settle); err != nil {
@@ -107,7 +112,9 @@ func (w *world) again(ctx context.Context, v *verdict, stopped time.Time, seed u
 		why[i] = w.well(ctx, g)
 		f.RecoveryMS = ms(time.Since(stopped))
 		w.evictDisks()
-		if why[i] == nil {
+		if g.checkIOErrors(ctx, f, v.Faults, why[i]); f.Lost {
+			why[i] = errLost
+		} else if why[i] == nil {
 			g.checkDisk(ctx, f)
 		} else if v.hitStorage() && !errors.Is(why[i], errLost) { // damaged disks can be why it gets no replica
 			limited, cancel := context.WithTimeout(ctx, extra)
@@ -301,6 +308,8 @@ func (w *world) judge(v *verdict, why []error) error {
 		}
 		v.deaf = g.judge(f, v.from, events, flows[i], why[i]) || v.deaf
 		f.checkAvailability(g.mode(), v.Faults, v.injected, w.slowdown())
+		f.checkMoves(v.Faults, v.injected)
+		f.checkReachable(v.Departures, v.Faults)
 	}
 	w.Forget(v.from)
 	return nil

@@ -84,8 +84,11 @@ func draw(faults []catalogue.Fault, guests []string, seed uint64, run int) []ste
 			return append(steps, s)
 		}
 	}
-	if random.IntN(doubles) == 0 {
+	if random.IntN(doubles) == 0 && !steps[0].fault.Alone {
 		s := drawStep(faults, guests, random)
+		if s.fault.Alone {
+			return steps
+		}
 		s.After.Duration = time.Duration(random.Int64N(int64(within))).Round(time.Millisecond)
 		if len(steps[0].fault.Ends) > 0 && random.IntN(copies) == 0 {
 			s.Phase = core.Syncing

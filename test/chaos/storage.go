@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -17,28 +18,55 @@ import (
 // poolName is the storage pool that the pool faults are done to. Only the first guest uses it.
 const poolName = "pool"
 
-// failStorage first moves other guests off the host. They would get I/O errors, as they would without hamgr.
-func (w *world) failStorage(ctx context.Context, d done) (func() error, error) {
-	dir := w.site.Disks
-	if d.fault.Pool {
-		dir = testbed.PoolDir(poolName)
+// imageDir holds the disks with which the guests first start. It fails together with disk_dir.
+const imageDir = "/var/lib/libvirt/images"
+
+// failingDirs returns the mount points of the volumes that a storage fault hits.
+func (w *world) failingDirs(f catalogue.Fault) []string {
+	switch {
+	case f.Part == catalogue.PartState:
+		return []string{w.site.Data}
+	case f.Pool:
+		return []string{testbed.PoolDir(poolName)}
+	case w.large.MemoryMiB > 0: // Volumes take memory, so the large guest's first disks are not on one.
+		return []string{w.site.Disks}
 	}
+	return []string{imageDir, w.site.Disks}
+}
+
+func (w *world) failStorage(ctx context.Context, d done) (func() error, error) {
+	var heals []func() error
+	healAll := func() (err error) {
+		for _, heal := range heals {
+			err = errors.Join(err, heal())
+		}
+		return err
+	}
+	for _, dir := range w.failingDirs(d.fault) {
+		heal, err := w.failVolume(ctx, d, dir)
+		if err != nil {
+			return nil, errors.Join(err, healAll())
+		}
+		heals = append(heals, heal)
+	}
+	return healAll, nil
+}
+
+func (w *world) failVolume(ctx context.Context, d done, dir string) (func() error, error) {
 	v, err := w.Host(d.Host).Volume(dir)
 	if err != nil {
 		return nil, err
 	}
-	for _, g := range w.guests {
-		if now, _ := g.now(); now.Primary == d.Host && g.Name != d.Guest && !d.fault.Pool {
-			if err := w.switchToReplica(ctx, g); err != nil {
-				return nil, fmt.Errorf("%s: %w", g.Name, err)
-			}
-		}
-	}
-	switch d.fault.Storage {
+
+	switch disk := w.HostDisk(d.Host, dir); d.fault.Storage {
 	case catalogue.StorageEIO:
 		return v.Heal, v.FailIO()
 	case catalogue.StorageStall:
 		return v.Stall()
+	case catalogue.StorageRepaired:
+		return func() error { return disk.Repair(ctx) }, v.Die()
+	case catalogue.StorageReplaced:
+		return func() error { return disk.Replace(ctx) }, v.Die()
 	}
 	return v.Heal, v.FillPool()
 }
@@ -48,9 +76,11 @@ func (d done) damagesStorage() bool {
 	return d.fault.Storage != "" && d.fault.Storage != catalogue.StorageStall
 }
 
-// hitStorage reports whether a storage fault that can lose data was injected in the run.
+// hitStorage reports whether a storage fault that can lose data silently was injected in the run.
 func (v *verdict) hitStorage() bool {
-	return slices.ContainsFunc(v.Faults, func(d done) bool { return d.Missed == "" && d.damagesStorage() })
+	return slices.ContainsFunc(v.Faults, func(d done) bool {
+		return d.Missed == "" && d.damagesStorage() && d.fault.Leave == 0
+	})
 }
 
 // switchToReplicas moves every guest to its backup host. A replica that has silently lost writes is noticed only when

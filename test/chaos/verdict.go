@@ -21,6 +21,8 @@ type verdict struct {
 	Guests   []*fate `json:"guests"`
 	Evidence string  `json:"evidence,omitempty"`
 
+	Departures []departure `json:"departures,omitempty"` // what the fault requires
+
 	from     time.Time
 	injected time.Time // when the guests were ready for the first fault
 	deaf     bool      // frames were not recorded: nor will the next run's be judged
@@ -46,7 +48,7 @@ type fate struct {
 	Compared uint64 `json:"compared_bytes,omitempty"` // of its disks, with the replica
 
 	SilenceMS     float64   `json:"silence_ms"` // the part of the longest outage that counts against the limit
-	overLimit     bool      // one of the violations is that of the availability check
+	harmless      int       // how many of the violations have left the guest undamaged
 	watchedUntil  time.Time // the end of the availability check
 	bootedByFault bool      // Booted at that time
 
@@ -69,11 +71,17 @@ func (f *fate) broken(format string, args ...any) {
 	}
 }
 
+// disturbed records a violation after which the next run can still use the guest.
+func (f *fate) disturbed(format string, args ...any) {
+	f.harmless++
+	f.broken(format, args...)
+}
+
 // excused decides what it means that the guest is not well. A loss that the faults do not
 // explain is a broken promise.
 func (f *fate) excused(why error) {
 	switch {
-	case why == nil:
+	case why == nil || f.Lost:
 	case why != errLost:
 		f.Unserved = why.Error()
 	case lossAllowed(f.faults, f.story):
@@ -180,7 +188,7 @@ func (v *verdict) over() bool { return v.bad() || v.lost() }
 // needsNewLab reports whether the next run cannot use these guests. An outage that was merely too long does them no harm.
 func (v *verdict) needsNewLab() bool {
 	return v.deaf || v.any(func(f *fate) bool {
-		damaged := f.Count > 1 || f.Count == 1 && !f.overLimit
+		damaged := f.Count > f.harmless
 		return damaged || f.Lost || f.Unserved != "" || f.unexpectedGap() != ""
 	})
 }
@@ -222,6 +230,9 @@ func (v *verdict) line() string {
 	if ends == nil {
 		ends = []string{fmt.Sprintf("no answer for %.0f ms (%.0f ms count), %d failovers, well %.1f s after",
 			v.outage(), v.worst(func(f *fate) float64 { return f.SilenceMS }), moved, v.recovery()/1000)}
+	}
+	for _, d := range v.Departures {
+		faults = append(faults, d.String())
 	}
 	return strings.Join(faults, "; ") + ": " + strings.Join(ends, "; ")
 }

@@ -54,14 +54,17 @@ func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error
 	if o.volumes {
 		volumes = testbed.Volumes()
 	}
+	if o.volumes && o.large.MemoryMiB == 0 {
+		volumes = append(volumes, lab.Volume{Dir: imageDir, Size: 4 << 30})
+	}
 	pool := ""
 	if o.pool {
 		pool, volumes = poolName, append(volumes, testbed.PoolVolume(poolName, 2<<30))
 	}
-	config := ""
+	config := o.config + "\n"
 	if o.small {
 		w.site.Disks = "/tmp/disks"
-		config = "disk_dir: " + w.site.Disks + "\n"
+		config += "disk_dir: " + w.site.Disks + "\n"
 	}
 	built, err := testbed.BuildCommit(ctx, o.commit)
 	if err != nil {

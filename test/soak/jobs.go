@@ -84,6 +84,10 @@ type size struct {
 	flags     map[string][]string // by the name of a test
 }
 
+// partFaults are the faults in which one part of a host fails.
+const partFaults = "disk-dies-repaired,disk-dies-replaced,state-disk-dies,cable-breaks,port-silent,cable-flaps," +
+	"switch-reboots"
+
 // A timed soak searches for rare faults, whereas a single pass only shows that each job works.
 var (
 	thorough = size{
@@ -94,6 +98,7 @@ var (
 			{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
 			{"chaos", "RUNS=3", "FAILURES=1", "LARGE=1"},
 			{"chaos", "RUNS=5", "FAILURES=1", "FAULTS=pool-frozen,pool-full,pool-unmounted,power-off"},
+			{"chaos", "RUNS=10", "FAILURES=1", "FAULTS=" + partFaults},
 			{"lifecycle"},
 			{"lifecycle", "STEPS=8", "LARGE=1"},
 		},

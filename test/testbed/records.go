@@ -105,6 +105,18 @@ func (r *Records) disk(ctx context.Context, path string) (s server.DiskState, er
 	return s, err
 }
 
+// IOErrors returns how many of the guest's requests have failed since it booted, or since Adopt.
+func (r *Records) IOErrors(ctx context.Context) (int, error) {
+	s, err := r.disk(ctx, "/disk")
+	return s.IOErrors, err
+}
+
+// Adopt makes a guest that has seen I/O errors accept its disks as they are. Its records must still be complete.
+func (r *Records) Adopt(ctx context.Context) error {
+	_, err := r.disk(ctx, "/disk/adopt")
+	return err
+}
+
 // More waits for some more records.
 func (r *Records) More(ctx context.Context, n int64) error {
 	ctx, cancel := context.WithTimeout(ctx, r.bed.patience*time.Minute)

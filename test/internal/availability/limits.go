@@ -21,6 +21,8 @@ const (
 	Unrelated         Kind = "unrelated"
 	Routine           Kind = "routine"
 	GuestNetworkFails Kind = "guest-network-fails"
+	SwitchReboots     Kind = "switch-reboots"
+	StateDiskFails    Kind = "state-disk-fails"
 	GuestStops        Kind = "guest-stops"
 	Several           Kind = "several"
 )
@@ -58,7 +60,7 @@ var limits = map[Kind]Limit{
 		Silence:  5 * time.Second, Recovery: FailOver,
 	},
 	PrimaryDiskFails: {
-		Fault:    "The primary's disk is full or stalls",
+		Fault:    "The primary's disk is full, stalls or fails",
 		Response: "Waits for the disk, or fails over",
 		Silence:  15 * time.Second, PlusDuration: true, Recovery: FailOver,
 	},
@@ -99,6 +101,16 @@ var limits = map[Kind]Limit{
 	},
 	GuestNetworkFails: {
 		Fault:    "The primary loses only the guests' network",
+		Response: "Moves the guest unless the network returns in time",
+		Silence:  5 * time.Second, PlusDuration: true, Recovery: FailOver,
+	},
+	StateDiskFails: {
+		Fault:    "The primary's disk with hamgr's state fails",
+		Response: "Moves the guest",
+		Silence:  15 * time.Second, Recovery: FailOver,
+	},
+	SwitchReboots: {
+		Fault:    "All hosts lose the guests' network",
 		Response: "Leaves the guest where it is",
 		Silence:  3 * time.Second, PlusDuration: true, Recovery: Stay,
 	},

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -38,6 +39,7 @@ type DiskState struct {
 	Synced    int     `json:"synced"`            // fdatasync calls
 	Checked   int     `json:"checked"`           // comparisons of a block with the memory
 	Bad       int     `json:"bad"`               // requests that failed, and blocks that were not what they should be
+	IOErrors  int     `json:"io_errors"`         // requests that failed with EIO, including those for records
 	Example   string  `json:"example,omitempty"` // the first bad one
 	Write     Latency `json:"write"`
 	Sync      Latency `json:"sync"`
@@ -142,6 +144,9 @@ func (d *disks) note(one *disk, err error, count func(*DiskState)) {
 	if err == nil {
 		return
 	}
+	if errors.Is(err, syscall.EIO) {
+		d.seen.IOErrors++
+	}
 	if d.seen.Bad++; d.seen.Bad == 1 {
 		d.seen.Example = fmt.Sprintf("disk %s: %v", one.name, err)
 	}
@@ -197,6 +202,23 @@ func (d *disks) verify(url.Values) (any, error) {
 	return d.state(), nil
 }
 
+// adopt accepts the disks as they are and forgets all errors, as a boot would.
+func (d *disks) adopt(url.Values) (any, error) {
+	for _, one := range d.list {
+		one.mu.Lock()
+		err := one.each(0, diskBlocks, one.adopt)
+		one.mu.Unlock()
+		if err != nil {
+			return nil, fmt.Errorf("disk %s: %w", one.name, err)
+		}
+	}
+
+	d.mu.Lock()
+	d.seen.Bad, d.seen.IOErrors, d.seen.Example = 0, 0, ""
+	d.mu.Unlock()
+	return d.state(), nil
+}
+
 // record writes a record to each disk.
 func (d *disks) record(q url.Values) (any, error) {
 	n, err := count(q, "n", 0)
@@ -208,6 +230,9 @@ func (d *disks) record(q url.Values) (any, error) {
 	}
 	for _, one := range d.list {
 		if err := one.record(n); err != nil {
+			if errors.Is(err, syscall.EIO) {
+				d.note(one, err, func(*DiskState) {})
+			}
 			return nil, err
 		}
 	}

@@ -36,6 +36,7 @@ type State struct {
 //	/checksum                       verify every page held; 500 if one is wrong
 //	/disk?writes_per_s=             what the disks were found to be; each is written at a rate, 0 stops
 //	/disk/check                     the same, after a comparison of all that was written
+//	/disk/adopt                     accept the disks as they are, and forget all errors
 //	/disk/record?n=                 write record n (1, 2, ...) to each disk; the answer comes when it is there
 //	/variable?name=&value=          a variable of the firmware (UEFI), in hex: attributes and data. With a value it gets that
 //	/tpm?command=                   what the guest's TPM answers, both in hex
@@ -75,6 +76,7 @@ func (s *Server) routes() http.Handler {
 	})
 	mux.HandleFunc("/disk", s.handle(s.disks.asked))
 	mux.HandleFunc("/disk/check", s.handle(s.disks.verify))
+	mux.HandleFunc("/disk/adopt", s.handle(s.disks.adopt))
 	mux.HandleFunc("/disk/record", s.handle(s.disks.record))
 	mux.HandleFunc("/disk/records", s.handle(s.disks.records))
 	mux.HandleFunc("/disk/labels", s.handle(labelledDisks{sysfs: "/sys/block", devices: "/dev"}.labels))

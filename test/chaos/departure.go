@@ -1,0 +1,205 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/catalogue"
+	"github.com/hamgr/hamgr/test/commit/load"
+)
+
+// This file checks that guests and replicas leave a failed part. It does so only in runs with a single fault, in which
+// all other hosts are known to work.
+
+const (
+	// slowDeparture is the least time that a replica or a guest in restart mode has to leave.
+	slowDeparture = time.Minute
+	// migrationAttempt is the time that a guest in restart mode may spend trying to leave a hung disk with its memory.
+	migrationAttempt = 30 * time.Second
+)
+
+// departure requires a host to give up its role for a guest.
+type departure struct {
+	Guest  string         `json:"guest"`
+	Host   string         `json:"host"`
+	Role   catalogue.Role `json:"role"`
+	Within span           `json:"within"` // from the start of the fault
+}
+
+func (d departure) String() string {
+	if d.Role == backup {
+		return "the replica of " + d.Guest + " must leave"
+	}
+	return d.Guest + " must leave"
+}
+
+// doneIn reports whether the departure has happened. A guest must be running on its new host.
+func (d departure) doneIn(s standing) bool {
+	running := s.Phase == core.Solo || s.Phase == core.Syncing || s.Phase == core.Protected
+	return running && s.roleOf(d.Host) != d.Role
+}
+
+// resident is a guest just before a fault.
+type resident struct {
+	standing
+	name    string
+	mode    core.Mode
+	trusted []string // the hosts that are not on probation for it
+}
+
+// mustLeave returns the departure that a fault on a host requires, if any. Replicas take turns, so only that of the
+// step's guest has a deadline.
+func (r resident) mustLeave(s step, host string) (d departure, required bool) {
+	d = departure{Guest: r.name, Host: host, Role: r.roleOf(host), Within: span{s.fault.Leave}}
+	if d.Role == backup || r.mode == core.ModeRestart {
+		d.Within.Duration = max(s.fault.Leave, slowDeparture)
+	}
+	if r.mode == core.ModeRestart && s.fault.Storage == catalogue.StorageStall {
+		d.Within.Duration += migrationAttempt
+	}
+
+	switch {
+	case r.Phase != core.Protected, d.Role == other, d.Role == backup && r.name != s.Guest:
+		return d, false
+	case s.fault.Part == catalogue.PartDisks: // Even a host on probation is better than a dead disk.
+		return d, true
+	case d.Role == primary:
+		return d, slices.Contains(r.trusted, r.Backup)
+	}
+	return d, slices.ContainsFunc(r.trusted, func(h string) bool { return r.roleOf(h) == other })
+}
+
+// expectDepartures prepares the cluster for the failure of a part, and returns what the steps then require.
+func (w *world) expectDepartures(ctx context.Context, steps []step) (list []departure, err error) {
+	if !slices.ContainsFunc(steps, func(s step) bool { return s.fault.Part != "" }) {
+		return nil, nil
+	}
+	parts, err := w.endProbations(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("before the run: %w", err)
+	}
+	s := steps[0]
+	if len(steps) > 1 || s.fault.Leave == 0 {
+		return nil, nil
+	}
+
+	target, err := w.now(s.Guest)
+	if err != nil {
+		return nil, err
+	}
+	host, err := s.in(w.hosts(), target)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, g := range w.guests {
+		r := resident{name: g.Name, mode: g.mode()}
+		if r.standing, err = g.now(); err != nil {
+			return nil, err
+		}
+		r.trusted = slices.DeleteFunc(slices.Clone(w.hosts()), func(h string) bool {
+			return parts.onProbation(h, g.Name, time.Now())
+		})
+		if d, required := r.mustLeave(s, host); required && w.uses(ctx, d, s.fault) {
+			d.Within.Duration += w.large.Allowance()
+			list = append(list, d)
+		}
+	}
+	return list, nil
+}
+
+// uses reports whether the guest or its replica depends on the part that the fault will hit.
+func (w *world) uses(ctx context.Context, d departure, f catalogue.Fault) bool {
+	if f.Part != catalogue.PartDisks {
+		return true
+	}
+	if d.Role == backup {
+		return w.guests[0].records != nil
+	}
+	files, err := w.run(ctx, d.Host, "virsh -q domblklist "+d.Guest+" | awk '{print $2}' | xargs -r realpath")
+	return err != nil || slices.ContainsFunc(w.failingDirs(f), func(dir string) bool {
+		return strings.Contains(files, dir+"/")
+	})
+}
+
+// awaitDepartures returns when each departure has happened or is overdue.
+func (i *injector) awaitDepartures(ctx context.Context, fault done) {
+	for _, d := range i.departures {
+		_ = i.await(ctx, time.Until(fault.From.Add(d.Within.Duration)), "", func(context.Context) bool {
+			now, err := i.standing(d.Guest)
+			return err == nil && d.doneIn(now)
+		})
+	}
+}
+
+// stranded judges the departures of a run. It reports whether a guest was left on a dead disk, which ends the run.
+func (w *world) stranded(v *verdict) (bool, error) {
+	events, err := w.Traces()
+	if err != nil || len(v.Departures) == 0 {
+		return false, err
+	}
+	for _, f := range v.Guests {
+		f.story = story(events, f.Guest)
+		f.checkDeparture(v.Departures, v.Faults)
+	}
+	return v.needsNewLab(), nil
+}
+
+// departure returns what the run's only fault has required of the guest, and when that happened in time, or zero.
+func (f *fate) departure(list []departure, faults []done) (d departure, left time.Time, required bool) {
+	i := slices.IndexFunc(list, func(d departure) bool { return d.Guest == f.Guest })
+	if i < 0 || faults[0].Missed != "" || faults[0].Host != list[i].Host {
+		return d, left, false
+	}
+	d, from := list[i], faults[0].From
+	if standingAt(f.story, from).Phase != core.Protected { // A busy machine can cost it its replica at any moment.
+		return d, left, false
+	}
+
+	for _, s := range f.story {
+		if s.Time.After(from) && s.Time.Sub(from) <= d.Within.Duration && d.doneIn(s) {
+			return d, s.Time, true
+		}
+	}
+	return d, left, true
+}
+
+// checkDeparture records a violation if the guest or its replica has stayed on a failed part for too long.
+func (f *fate) checkDeparture(list []departure, faults []done) {
+	d, left, required := f.departure(list, faults)
+	if !required || !left.IsZero() {
+		return
+	}
+	record := f.disturbed
+	if d.Role == primary && faults[0].fault.Part == catalogue.PartDisks {
+		record = f.broken
+	}
+	record("%s stayed its %s for %v after %s, although a healthy host was ready", d.Host, d.Role, d.Within, faults[0].Fault)
+}
+
+// checkReachable records a violation if a guest has left in time, but has not responded by the same deadline.
+func (f *fate) checkReachable(list []departure, faults []done) {
+	d, left, _ := f.departure(list, faults)
+	if left.IsZero() || d.Role != primary || f.Booted {
+		return
+	}
+	deadline := faults[0].From.Add(d.Within.Duration)
+	inTime := func(x load.Exchange) bool { return x.Err == nil && x.Got.After(left) && !x.Got.After(deadline) }
+	if !slices.ContainsFunc(f.asks, inTime) {
+		f.disturbed("it left %s, but did not respond within %v of %s", d.Host, d.Within, faults[0].Fault)
+	}
+}
+
+// standingAt returns the entry of a story that was in effect at a time.
+func standingAt(story []standing, at time.Time) (then standing) {
+	for _, s := range story {
+		if !s.Time.After(at) {
+			then = s
+		}
+	}
+	return then
+}
