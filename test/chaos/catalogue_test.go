@@ -70,6 +70,7 @@ func TestBadCatalogues(t *testing.T) {
 	}
 	for from, to := range map[string]string{
 		"on: [primary]": "on: [nobody]", "lasts: [1s, 2s], ": "", "undo: y, ": "", "seen: z": "sean: z", "[1s, 2s]": "[2s, 1s]", "what: b": "what: '{c}'", "do: x, ": "",
+		"name: a": "name: a, port: loose", "do: x": "do: x, part: fan", "undo: y": "undo: y, part: network, leave: 1s",
 	} {
 		if _, err := catalogue.Parse([]byte("- " + strings.Replace(good, from, to, 1))); err == nil {
 			t.Errorf("%s instead of %s is accepted", to, from)

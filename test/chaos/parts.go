@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -15,14 +14,7 @@ import (
 type partRecords map[string][]core.PartRecord
 
 func (w *world) parts(ctx context.Context) (partRecords, error) {
-	var s struct {
-		Index uint64
-		Parts partRecords
-	}
-	text, err := w.run(ctx, w.awake(), "hamgr status -o json")
-	if err == nil {
-		err = json.Unmarshal([]byte(text), &s)
-	}
+	s, err := w.Status(ctx, w.awake())
 	if err != nil {
 		return nil, err
 	}
