@@ -155,6 +155,10 @@ func (c *Campaign) injectAll(ctx context.Context, r *Report) {
 			return
 		}
 		s, ok := c.next(v, r)
+		if !ok && len(r.Failures) > 0 && v.distrustedNetwork(c.Guests) != "" { // The next cut has to wait.
+			_ = wait.Sleep(ctx, pace.settle)
+			continue
+		}
 		if !ok {
 			r.Problem = "no fault can be injected safely"
 			return

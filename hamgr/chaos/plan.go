@@ -41,7 +41,9 @@ type Step struct {
 }
 
 // disconnects reports whether the host is unreachable during the fault.
-func (s Step) disconnects() bool { return s.fault.Then != "" || s.fault.Vars["at"] != "" }
+func (s Step) disconnects() bool {
+	return s.fault.Then != "" || s.fault.Vars["at"] != "" || s.cutsGuestNetwork()
+}
 
 // byCommand reports whether the user's power command injects the fault, rather than the host.
 func (s Step) byCommand(o Options) bool { return s.Fault == powerCut && o.Power != Sysrq }
@@ -162,6 +164,7 @@ func (v view) plan(steps []Step, o Options) Plan {
 			p.Left = append(p.Left, Skipped{s, *why})
 		}
 	}
+	p.Risks = append(p.Risks, v.networkRisks(p.Steps)...)
 	return p
 }
 

@@ -91,6 +91,11 @@ func unhealthy(s apiv1.Status, guests []string) string {
 		case p.Stats == nil || !p.Function && !p.Stats.Session:
 			return name + " is not taking checkpoints"
 		}
+		for _, host := range []string{p.Primary, p.Backup} {
+			if part, failed := (core.State{Parts: s.Parts}).FailedPart(p.Protection, host); failed {
+				return part.Describe(host)
+			}
+		}
 	}
 	return ""
 }
@@ -173,7 +178,7 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 	for _, m := range v.Nodes {
 		if m.Manager {
 			managers++
-			if m.State == alive && m.Name != n.Name {
+			if m.State == alive && m.Name != n.Name && (core.State{Parts: v.Parts}).StoresLog(m.Name) {
 				left++
 			}
 		}
@@ -183,6 +188,9 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 			Why:  fmt.Sprintf("the managers would lose quorum: %d of %d would be left", left, managers),
 			Help: "hamgr manager add",
 		}
+	}
+	if s.cutsGuestNetwork() {
+		return v.refuseNetworkCut(s, o)
 	}
 	return nil
 }

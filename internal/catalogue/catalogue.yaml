@@ -730,6 +730,18 @@
   undo: all_rules remove $at
   seen: all_rules has $at
 
+# uplinks.go chooses $uplinks. The fault is long enough for a guest to move, and short enough for TCP if it does not.
+- name: guest-network-cut
+  what: the uplinks of the guests' bridges go down, as if their cables were pulled
+  users: only
+  on: [primary]
+  part: network
+  needs: [ip]
+  lasts: [14s, 14s]
+  do: set_uplinks down
+  undo: set_uplinks up
+  seen: test -z "$(ip link show dev "${uplinks%% *}" up)"
+
 - name: libvirt-restarted
   what: libvirt is restarted, as during an upgrade
   users: only

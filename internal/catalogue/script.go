@@ -17,6 +17,8 @@ type Site struct {
 	Mgmt, Guest         string // the management and guest network interfaces
 	Addr, Second        string // the host's addresses on the management network and on its second network
 	Port                int    // hamgr's port
+
+	uplinks []string // the links that connect the guests of a user's host
 }
 
 // tools defines the shell functions that the catalogue's scripts call.
@@ -37,6 +39,7 @@ func (f Fault) Prelude(s Site, id string) string {
 		{"memory", s.Memory}, {"data", s.Data}, {"disks", s.Disks},
 		{"mgmt", s.Mgmt}, {"guest", s.Guest}, {"dir", StateDir + "/" + id},
 		{"address", s.Addr}, {"second", s.Second}, {"port", strconv.Itoa(s.Port)},
+		{"uplinks", strings.Join(s.uplinks, " ")},
 	} {
 		fmt.Fprintf(&b, "%s=%s\n", v[0], Quote(v[1]))
 	}

@@ -71,6 +71,14 @@ add() { $tool -w -I "$@"; }
 has() { $tool -w -C "$@"; }
 remove() { ! $tool -w -C "$@" 2>/dev/null || $tool -w -D "$@"; }
 
+# set_uplinks STATE sets all of $uplinks up or down, even if that fails for one of them.
+set_uplinks() (
+	set -f
+	status=0
+	for uplink in $uplinks; do ip link set dev $uplink $1 || status=1; done
+	exit $status
+)
+
 # chain COMMAND RULE edits the fault's own iptables chain. chain_add creates it and sends all IPv4 traffic of the host
 # through it, except on loopback.
 chain() { verb=$1; shift; iptables -w $verb ${dir##*/} "$@"; }

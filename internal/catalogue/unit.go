@@ -35,6 +35,10 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if err := f.CheckHost(s); err != nil {
 		return err
 	}
+	s, err := f.withUplinks(s, hostDevices)
+	if err != nil {
+		return err
+	}
 	beginMu.Lock()
 	defer beginMu.Unlock()
 	if now, err := CurrentState(ctx); err != nil {
@@ -47,7 +51,7 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 		return err
 	}
 	do, undo := filepath.Join(dir, "do"), filepath.Join(dir, "undo")
-	err := errors.Join(
+	err = errors.Join(
 		os.WriteFile(do, []byte(f.doScript(s, lasts)), 0o600),
 		os.WriteFile(undo, []byte(f.undoScript(s)), 0o600),
 		os.WriteFile(filepath.Join(dir, "fault"), []byte(f.Name), 0o600),
@@ -93,7 +97,8 @@ func (f Fault) CheckHost(s Site) error {
 			return fmt.Errorf("this host has no %s", program)
 		}
 	}
-	return nil
+	_, err := f.withUplinks(s, hostDevices)
+	return err
 }
 
 // doScript returns the script that the unit runs. It writes its output to $dir/says, followed by a line that is either
