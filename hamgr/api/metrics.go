@@ -37,7 +37,7 @@ var (
 	reportedDesc   = desc("node_reported", "1 if the node is drained because an external monitor reported it as failing.", "node")
 	versionDesc    = desc("node_info", "Always 1. The version label is the node's hamgr version.", "node", "version")
 	managersDesc   = desc("managers", "Number of managers. Quorum requires more than half of them.")
-	managersUpDesc = desc("managers_alive", "Number of managers whose heartbeats reach this node, including itself.")
+	managersUpDesc = desc("managers_alive", "Number of managers that can store their logs and whose heartbeats reach this node, including itself.")
 	protectionDesc = desc("protection_info", "Always 1. The labels are the guest's primary host, backup host and phase.", "domain", "primary", "backup", "phase")
 	generationDesc = desc("protection_generation", "The guest's generation, which increases whenever its primary or backup host changes.", "domain")
 	degradedDesc   = desc("protection_degraded", "1 if the guest's protection is degraded. hamgr status shows the reason.", "domain")
@@ -133,7 +133,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	managersUp := 0
 	for _, n := range c.s.managersOf(st).Managers {
-		if n.State == alive {
+		if n.State == alive && st.StoresLog(n.Name) {
 			managersUp++
 		}
 	}

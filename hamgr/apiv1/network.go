@@ -36,3 +36,23 @@ type SourceAddress struct {
 	MAC  string `json:"mac"`
 	VLAN int    `json:"vlan,omitempty"` // the tag that the guest gave the frames
 }
+
+// ProbeAddress is where a host receives probes in one guest network. It is empty while the host cannot receive any.
+type ProbeAddress struct {
+	MAC   string `json:"mac,omitempty"`
+	Token uint32 `json:"token,omitempty"` // identifies the host's socket in the probes
+}
+
+// NetworkProbe asks a host to count another host's probes in a guest network, and to send some back.
+type NetworkProbe struct {
+	Network string       `json:"network"` // the name of the part
+	From    ProbeAddress `json:"from"`
+	Frames  int          `json:"frames"` // how many to send; the host sends at most three
+}
+
+// NetworkProbeReply is the answer to a NetworkProbe. Only the changes of its counters have a meaning.
+type NetworkProbeReply struct {
+	Address   ProbeAddress `json:"address"`
+	Received  uint64       `json:"received"`  // the probes that have arrived from the host that asks
+	Successes uint64       `json:"successes"` // how often the answering host has exchanged probes with any other
+}

@@ -119,6 +119,11 @@ type Host struct {
 		[]string, error,
 	) `route:"POST /v1/agent/bridges" witness:"allowed"`
 
+	// ProbeNetwork counts the probes that this host has received from another in a guest network, and sends some back.
+	ProbeNetwork func(ctx context.Context, q apiv1.NetworkProbe) (
+		apiv1.NetworkProbeReply, error,
+	) `route:"POST /v1/agent/network-probes"`
+
 	// CPUModel returns a <cpu> element with all that this host offers to guests of a libvirt domain type, such as kvm.
 	CPUModel func(ctx context.Context, domainType string) (string, error) `route:"GET /v1/agent/cpu?type"`
 

@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/function/programs"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/internal/guestnet"
 	"github.com/hamgr/hamgr/hamgr/scale/members"
 	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/hamgr/switches"
@@ -106,6 +107,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 	hostAgent, scaleMembers := agent.New(localNode), members.New(localNode)
 	functions := programs.New(localNode, hosts.Local(hostAgent))
 	hostAgent.Restores = scaleMembers.Restoring
+	networks := guestnet.New(guestnet.Config{Node: h.cfg.Node, State: n.State, Host: n.Host, Health: &n.Health, Log: h.log})
 	runTask("agent", func(ctx context.Context) error {
 		connectCtx, cancel := context.WithTimeout(ctx, libvirtTimeout)
 		defer cancel()
@@ -124,12 +126,16 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		if err := h.join(ctx, n, libvirt); err != nil {
 			return err
 		}
+		runTask("guest networks", func(ctx context.Context) error {
+			networks.Run(ctx, libvirtNetworks{libvirt})
+			return nil
+		})
 		scaleMembers.Begin(libvirt)
 		return hostAgent.Run(ctx, libvirt, scaleMembers.Run, functions.Run)
 	})
 	n.Check(hostAgent.Responds) // systemd's watchdog restarts the daemon if this call hangs
 	// Network functions come first, and pass requests about other names on to the agent.
-	return hosts.Local(functions, hostAgent, scaleMembers, n.Network), nil
+	return hosts.Local(functions, hostAgent, scaleMembers, n.Network, networks), nil
 }
 
 // join waits until this host has registered with the cluster. After joinTimeout, it releases the guests that cannot be

@@ -8,13 +8,14 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent"
 	"github.com/hamgr/hamgr/hamgr/function/programs"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/internal/guestnet"
 	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/hamgr/scale/members"
 )
 
 // TestHostImplementsEveryRequest does the compiler's job for hosts.Local, which finds methods by name.
 func TestHostImplementsEveryRequest(t *testing.T) {
-	services := []any{&programs.Functions{}, &agent.Agent{}, &members.Members{}, &netcheck.Network{}}
+	services := []any{&programs.Functions{}, &agent.Agent{}, &members.Members{}, &netcheck.Network{}, &guestnet.Monitor{}}
 	hosts.Local(services...) // This panics if a method has the wrong signature.
 	for request := range reflect.TypeFor[hosts.Host]().Fields() {
 		implements := func(service any) bool { return reflect.ValueOf(service).MethodByName(request.Name).IsValid() }

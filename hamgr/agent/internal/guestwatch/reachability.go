@@ -1,6 +1,7 @@
 package guestwatch
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -57,9 +58,10 @@ func (r *Reachability) Run(ctx context.Context) {
 	defer w.close()
 	for last := ""; wait.Sleep(ctx, reachInterval) == nil; {
 		o, runs := runsHere(r.node, r.domain)
-		if !runs {
+		if !runs || r.hostFault(r.node.Name) != "" {
 			w.close()
 			r.problem.Store("")
+			last = ""
 			continue
 		}
 		now, err := r.checkReach(ctx, &w, o.Generation)
@@ -142,20 +144,32 @@ func (r *Reachability) testBroadcasts(ctx context.Context, nics []virt.NIC) (con
 	return false, hostnet.Unheard(bridges, unreached)
 }
 
-// Problem returns the reported reason why the guest is unreachable, or "" if there is none.
+// hostFault describes a failed network that the guest or its replica uses on a host, or returns "". The cluster reports
+// such a fault once for all guests.
+func (r *Reachability) hostFault(host string) string {
+	for _, part := range r.node.Cluster.State().Parts[host] {
+		used := slices.Contains(part.Guests, r.domain) || slices.Contains(part.Replicas, r.domain)
+		if part.Kind == core.NetworkPart && part.Health.Faulty() && used {
+			return part.Describe(host)
+		}
+	}
+	return ""
+}
+
+// Problem returns the reported reason why the guest is unreachable, or "" if there is none or it is a hostFault.
 func (r *Reachability) Problem() string {
-	if why, _ := r.problem.Load().(string); why != "" {
+	if why, _ := r.problem.Load().(string); why != "" && r.hostFault(r.node.Name) == "" {
 		return "on " + r.node.Name + ", " + why
 	}
 	return ""
 }
 
-// Doubt is like Problem, but also reports a check that failed, as it does while Open vSwitch is down.
+// Doubt is like Problem, but also reports a hostFault, and a check that failed, as it does while Open vSwitch is down.
 func (r *Reachability) Doubt() string {
 	if r.unknown.Load() {
 		return "its network could not be checked"
 	}
-	return r.Problem()
+	return cmp.Or(r.hostFault(r.node.Name), r.Problem())
 }
 
 // Reachability also finds out before a failover whether the backup host is connected to the guest's networks. A VLAN
@@ -180,7 +194,7 @@ type backupFinding struct{ host, problem string }
 
 // BackupProblem returns why the guest would be unreachable after a failover to a host, or "" if no reason is known.
 func (r *Reachability) BackupProblem(host string) string {
-	if f := r.backup.reported.Load(); f != nil && f.host == host {
+	if f := r.backup.reported.Load(); f != nil && f.host == host && r.hostFault(host) == "" {
 		return "a failover to " + host + " " + f.problem
 	}
 	return ""
@@ -190,6 +204,11 @@ func (r *Reachability) BackupProblem(host string) string {
 // without a result changes nothing.
 func (r *Reachability) checkBackupHost(ctx context.Context, o core.Protection, connected []virt.NIC, now time.Time) {
 	b := &r.backup
+	if r.hostFault(o.Backup) != "" { // No finding may outlive the repair.
+		b.last = backupFinding{}
+		b.reported.Store(nil)
+		return
+	}
 	if o.Phase != core.Protected || o.Backup == b.last.host && now.Before(b.next) {
 		return
 	}

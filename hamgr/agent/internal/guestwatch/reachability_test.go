@@ -132,3 +132,38 @@ func TestFailedCheckRaisesDoubtButNoAlarm(t *testing.T) {
 		t.Errorf("got the doubts %q and %q, and the problem %q, after: %v", before, r.Doubt(), r.Problem(), err)
 	}
 }
+
+func TestFaultOfAHostIsNotRepeatedForItsGuests(t *testing.T) {
+	g1 := []string{"g1"}
+	for name, c := range map[string]struct {
+		part   core.Part
+		hidden bool
+	}{
+		"its network":           {core.Part{Kind: core.NetworkPart, Health: core.HealthFailed, Guests: g1}, true},
+		"its replica's network": {core.Part{Kind: core.NetworkPart, Health: core.HealthFailed, Replicas: g1}, true},
+		"another network":       {core.Part{Kind: core.NetworkPart, Health: core.HealthFailed}, false},
+		"a doubtful network":    {core.Part{Kind: core.NetworkPart, Health: core.HealthUnknown, Guests: g1}, false},
+		"its disk":              {core.Part{Kind: core.StoragePart, Health: core.HealthFailed, Guests: g1}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			parts := map[string][]core.PartRecord{"h1": {{Part: c.part}}, "h2": {{Part: c.part}}}
+			r := NewReachability(newNode(core.State{Parts: parts}), "g1", slog.New(slog.DiscardHandler))
+			r.problem.Store("no carrier")
+			r.backup.reported.Store(&backupFinding{"h2", "no carrier"})
+			if own, backup := r.Problem(), r.BackupProblem("h2"); (own == "") != c.hidden || (backup == "") != c.hidden {
+				t.Errorf("got the problems %q and %q, want them hidden: %t", own, backup, c.hidden)
+			}
+			if r.Doubt() == "" {
+				t.Error("got no doubt, want one so that a failing probe does not reset the guest")
+			}
+
+			var o core.Protection
+			o.Backup = "h2"
+			r.checkBackupHost(t.Context(), o, nil, time.Now())
+			clear(parts)
+			if got := r.BackupProblem("h2"); (got == "") != c.hidden {
+				t.Errorf("after the repair: got %q, want it forgotten: %t", got, c.hidden)
+			}
+		})
+	}
+}

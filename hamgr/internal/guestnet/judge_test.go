@@ -1,0 +1,60 @@
+package guestnet
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// TestJudge replays histories. A dot is a good sample, and a capital letter is a sample with that problem. A lowercase
+// letter is the initial of a round's outcome.
+func TestJudge(t *testing.T) {
+	rounds := map[rune]outcome{'u': untested, 'p': pending, 'l': lost, 'i': isolated, 'c': connected}
+	times := strings.Repeat
+	for name, c := range map[string]struct {
+		history string
+		health  core.Health
+		cause   string
+	}{
+		"no link yet":                   {"A", core.HealthUnknown, "A"},
+		"a glitch":                      {".AA", core.HealthOK, ""},
+		"rare glitches":                 {".AA......A", core.HealthOK, ""},
+		"frequent glitches":             {".A.A.A", core.HealthFailed, "A"},
+		"not stable yet":                {"AAA...", core.HealthFailed, "A"},
+		"stable":                        {"AAA....", core.HealthOK, ""},
+		"a relapse":                     {"AAA....AAA" + times(".", 29), core.HealthFailed, "A"},
+		"stable after a relapse":        {"AAA....AAA" + times(".", 30), core.HealthOK, ""},
+		"a much later failure":          {"AAA" + times(".", 119) + "AAA....", core.HealthOK, ""},
+		"a passing second problem":      {"AAA" + times("B", 20), core.HealthFailed, "A"},
+		"a lasting second problem":      {"AAA" + times("B", 21), core.HealthFailed, "B"},
+		"probes are awaited":            {".cAAAp....", core.HealthFailed, "A"},
+		"no other host has a link":      {".cAAAu....", core.HealthOK, ""},
+		"only the link is back":         {".cAAA.llllll", core.HealthFailed, silentCause},
+		"too little evidence":           {".ciiciiuiiA.ii", core.HealthOK, ""},
+		"enough evidence":               {".cllliii", core.HealthFailed, silentCause},
+		"the other hosts have gone":     {".ciiiu......", core.HealthFailed, silentCause},
+		"probes have only just passed":  {".ciii....lc...", core.HealthFailed, silentCause},
+		"a port falls silent again":     {".ciiic....iiic....", core.HealthFailed, silentCause},
+		"a few losses":                  {".clllll", core.HealthOK, ""},
+		"many losses":                   {".cllllll", core.HealthUnknown, silentCause},
+		"late after an outage":          {".cllllll" + times("i", 14), core.HealthUnknown, silentCause},
+		"left behind after an outage":   {".cllllll" + times("i", 15), core.HealthFailed, silentCause},
+		"a new failure after an outage": {".cllllllciii", core.HealthFailed, silentCause},
+	} {
+		var j judge
+		now := time.Unix(1e9, 0)
+		for _, step := range c.history {
+			if o, isRound := rounds[step]; isRound {
+				j.round(o, now)
+				continue
+			}
+			now = now.Add(sampleInterval)
+			j.sample(strings.Trim(string(step), "."), now)
+		}
+		if health, cause := j.verdict(); health != c.health || cause != c.cause {
+			t.Errorf("%s: got %s (%q), want %s (%q)", name, health, cause, c.health, c.cause)
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package guestnet
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+)
+
+// sampleInterval is how often a link is read.
+const sampleInterval = 500 * time.Millisecond
+
+// worker follows one network on this host.
+type worker struct {
+	*Config
+	devices
+	name string
+	stop func() // ends the goroutines, and waits for them
+
+	mu         sync.Mutex // guards what follows
+	bridge     string     // empty until libvirt has named it
+	users      users
+	device     string // the last known uplink; empty if the host is not connected to the network by design
+	sampled    bool
+	unreadable bool // the last sample has failed
+	published  bool
+	judge      judge
+	access     hostnet.Access
+	wire       wire // nil unless the link forwards
+
+	partner     apiv1.ProbeAddress  // the host with which probes passed in the last round
+	echoes      uint64              // the wire's count before the last echo request
+	exchanges   map[string]exchange // by host, if the last round was a survey
+	unconnected int                 // rounds since probes last passed, or since the link came back
+	successes   uint64              // rounds in which probes have passed
+}
+
+// devices is a worker's access to the kernel.
+type devices struct {
+	readUplink func(ctx context.Context, bridge string, vlan int) (hostnet.Uplink, error)
+	openWire   func(hostnet.Access) (wire, error)
+}
+
+func kernelDevices() devices { return devices{new(hostnet.UplinkReader).Read, openSocket} }
+
+// startWorker starts following a network, beginning with what this host has last reported about it.
+func startWorker(ctx context.Context, c *Config, d devices, libvirt Libvirt, name string, u users) *worker {
+	earlier := reported(c.State(), c.Node, name)
+	w := &worker{
+		Config: c, devices: d, name: name, users: u,
+		device: earlier.Device, published: earlier.Name != "", judge: resumeJudge(earlier, time.Now()),
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	if n := parseNetwork(name); n.libvirt {
+		running.Go(func() { every(ctx, refreshInterval, func() { w.findBridge(ctx, libvirt, n.name) }) })
+	} else {
+		w.bridge = n.name
+	}
+	running.Go(func() { every(ctx, sampleInterval, func() { w.sample(ctx) }) })
+	running.Go(func() { every(ctx, roundInterval, func() { w.probe(ctx) }) })
+
+	w.stop = func() {
+		cancel()
+		running.Wait()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.connect(hostnet.Access{})
+	}
+	return w
+}
+
+// findBridge asks libvirt for the bridge of a network. Guests stay on their bridge if the network is undefined.
+func (w *worker) findBridge(ctx context.Context, libvirt Libvirt, network string) {
+	ctx, cancel := context.WithTimeout(ctx, libvirtTimeout)
+	defer cancel()
+	bridge, err := libvirt.Bridge(ctx, network)
+	if err != nil {
+		w.Log.Debug("cannot find the bridge of a network", "network", network, "err", err)
+		return
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.bridge = cmp.Or(bridge, w.bridge, noBridge)
+}
+
+// noBridge stands for the bridge of a libvirt network that this host lacks. No device can have this name.
+const noBridge = "/"
+
+// sample reads the link, and publishes the network's health.
+func (w *worker) sample(ctx context.Context) {
+	w.mu.Lock()
+	bridge := w.bridge
+	w.mu.Unlock()
+	if bridge == "" {
+		return
+	}
+	uplink, err := w.readUplink(ctx, bridge, parseNetwork(w.name).vlan)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	defer w.publish()
+	w.sampled, w.unreadable = true, err != nil
+	if err != nil {
+		w.Log.Debug("cannot read the link of a network", "network", w.name, "err", err)
+		return
+	}
+
+	w.connect(uplink.Access)
+	if w.wire != nil {
+		w.wire.echoes() // Other hosts expect their replies within a round.
+	}
+
+	w.device = cmp.Or(uplink.Device, w.device)
+	dismantled := !uplink.Bridge && w.users.none()
+	if w.device == "" || dismantled {
+		w.device, w.judge = "", judge{}
+		return
+	}
+	w.judge.sample(uplink.Problem, time.Now())
+}
+
+// connect moves the wire to another device, or closes it. The caller holds the lock.
+func (w *worker) connect(access hostnet.Access) {
+	if w.wire != nil && access != w.access {
+		w.wire.close()
+		w.wire = nil
+	}
+	if w.wire != nil || access == (hostnet.Access{}) {
+		return
+	}
+
+	opened, err := w.openWire(access)
+	if err != nil {
+		w.Log.Debug("cannot send probes in a network", "network", w.name, "err", err)
+		return
+	}
+	w.wire, w.access = opened, access
+	w.partner, w.unconnected = apiv1.ProbeAddress{}, 0
+}
+
+// publish stores the network's health in the table. The caller holds the lock.
+func (w *worker) publish() {
+	if !w.sampled {
+		return
+	}
+	if w.device == "" {
+		w.withdraw()
+		return
+	}
+
+	part := core.Part{
+		Kind: core.NetworkPart, Name: w.name, Device: w.device, Guests: w.users.guests, Replicas: w.users.replicas,
+	}
+	part.Health, part.Cause = w.judge.verdict()
+	if w.unreadable && part.Health == core.HealthOK {
+		part.Health, part.Cause = core.HealthUnknown, "its bridge cannot be read"
+	}
+	w.Health.Set(part)
+	w.published = true
+}
+
+// withdraw removes the network from the table. The caller holds the lock, or has stopped the worker.
+func (w *worker) withdraw() {
+	if w.published {
+		w.Health.Remove(core.NetworkPart, w.name)
+		w.published = false
+	}
+}
+
+func (w *worker) setUsers(u users) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.users = u
+	w.publish()
+}
+
+// every calls f immediately and then periodically, until ctx ends. It does not catch up after a delay, because calls in
+// quick succession would observe the same moment.
+func every(ctx context.Context, interval time.Duration, f func()) {
+	for ctx.Err() == nil {
+		next := time.After(interval)
+		f()
+		select {
+		case <-ctx.Done():
+		case <-next:
+		}
+	}
+}

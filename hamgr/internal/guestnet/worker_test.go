@@ -1,0 +1,113 @@
+package guestnet
+
+import (
+	"errors"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+)
+
+const (
+	allHealthy  = "healthy healthy healthy"
+	firstFailed = "failed healthy healthy"
+)
+
+func TestBrokenCable(t *testing.T) {
+	simulate(t, 3, func(s *site) {
+		h1 := s.hosts[0]
+		h1.setUplink(unplugged)
+		s.after(1500*time.Millisecond, firstFailed)
+		want := []core.Part{{
+			Kind: core.NetworkPart, Name: "br0", Device: "eth1", Health: core.HealthFailed, Cause: unplugged.Problem,
+			Guests: []string{"g1"},
+		}}
+		if got := h1.table.Parts(); !reflect.DeepEqual(got, want) {
+			s.t.Errorf("got %+v, want %+v", got, want)
+		}
+		s.stays(2*time.Minute, firstFailed)
+
+		h1.setUplink(plugged)
+		s.stays(time.Second, firstFailed)
+		s.after(2500*time.Millisecond, allHealthy)
+	})
+}
+
+func TestFlappingCableIsReportedOnce(t *testing.T) {
+	simulate(t, 3, func(s *site) {
+		h1 := s.hosts[0]
+		var changed <-chan struct{}
+		for i := range 20 {
+			h1.setUplink(unplugged)
+			time.Sleep(2 * time.Second)
+			if i == 1 {
+				changed = h1.table.Changed()
+			}
+			h1.setUplink(plugged)
+			time.Sleep(6 * time.Second)
+		}
+		select {
+		case <-changed:
+			s.t.Error("got further reports, want the cable to stay failed")
+		default:
+		}
+		s.after(0, firstFailed)
+		s.after(10*time.Second, allHealthy)
+	})
+}
+
+func TestOnlyAnUplinkThatExistedCanFail(t *testing.T) {
+	detached := hostnet.Uplink{Bridge: true, Problem: "no uplink"}
+	simulate(t, 3, func(s *site) {
+		s.stays(time.Minute, "healthy healthy -")
+		s.hosts[2].setUplink(plugged)
+		s.after(time.Second, allHealthy)
+		s.hosts[2].setUplink(detached)
+		s.after(2*time.Second, "healthy healthy failed")
+
+		s.hosts[2].stop()
+		s.hosts[2].start()
+		s.stays(time.Minute, "healthy healthy failed")
+
+		for _, h := range s.hosts { // Only h3 can do without the bridge.
+			h.setUplink(hostnet.Uplink{Problem: "no bridge"})
+		}
+		s.after(2*time.Second, "failed failed -")
+	}, func(s *site) { s.hosts[2].uplink = detached })
+}
+
+func TestUnreadableBridgeNeitherFailsNorRecovers(t *testing.T) {
+	simulate(t, 2, func(s *site) {
+		s.hosts[0].setUplink(unplugged)
+		s.after(2*time.Second, "failed healthy")
+		for _, h := range s.hosts {
+			s.do(func() { h.uplink, h.readErr = hostnet.Uplink{}, errors.New("ovs-vsctl has failed") })
+		}
+		s.after(time.Minute, "failed unknown")
+	})
+}
+
+func TestLinkIsEnoughForAHostThatCannotProbe(t *testing.T) {
+	simulate(t, 3, func(s *site) {
+		s.hosts[0].setUplink(unplugged)
+		s.after(2*time.Second, firstFailed)
+		s.hosts[0].setUplink(hostnet.Uplink{Bridge: true, Device: "eth1", Access: hostnet.Access{Index: -1}})
+		s.after(4*time.Second, allHealthy)
+	})
+}
+
+func TestLibvirtNetworkOutlivesLibvirt(t *testing.T) {
+	simulate(t, 3, func(s *site) {
+		h1 := s.hosts[0]
+		s.do(func() { h1.libvirtErr = errors.New("libvirt is down") })
+		s.stays(2*time.Minute, "healthy healthy -")
+		h1.setUplink(unplugged)
+		s.after(2*time.Second, "failed healthy -")
+
+		h1.stop()
+		h1.start()
+		s.stays(time.Minute, "failed healthy -")
+	}, func(s *site) { s.nics = []hostnet.NIC{{Bridge: "br7", LibvirtNetwork: "lan"}} })
+}
