@@ -31,6 +31,9 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 	if err != nil {
 		return nil, err
 	}
+	for i := range copies {
+		a.markFailed(&copies[i])
+	}
 	inUse := func(path, except string) (bool, error) {
 		return image.InUse(ctx, a.node.Libvirt, []string{path}, except)
 	}
@@ -43,6 +46,13 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 		}
 	}
 	return append(copies, detached...), err
+}
+
+// markFailed corrects the state of a copy on failed storage, whose metadata may still look intact.
+func (a *Agent) markFailed(c *apiv1.DiskCopy) {
+	if err := a.node.Storage.Failed(slices.Concat(c.Files, c.InPools, []string{c.Dir})...); err != nil {
+		c.State, c.Problem = core.CopyFailed, err.Error()
+	}
 }
 
 func detachedOn(host string) core.DiskCopy {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -120,11 +121,7 @@ func (s *Server) start(r *http.Request, p core.Protection, q apiv1.FailoverReque
 	dead, why := view.Dead(p.Primary)
 	switch {
 	case !dead:
-		// The host may have just failed. The guest would then be considered lost instead of off.
-		if _, err := s.host(p.Primary).Domain(r.Context(), p.Domain, 0); err != nil {
-			return nil, fmt.Errorf("%s is off on %s: %w", p.Domain, p.Primary, err)
-		}
-		return s.ordered(r, core.Command{Kind: core.Start, Domain: p.Domain, Generation: p.Generation})
+		return s.startOnPrimary(r, s.awaitFinalWrites(r.Context(), p), q)
 	case view.HostSilence(p.Primary) == 0: // Only the daemon is down, so the guest may have been started there.
 		return nil, apiv1.Failure(apiv1.CodeConflict,
 			"start hamgr on "+p.Primary+", or run virsh start "+shell.Arg(p.Domain)+" there",
@@ -132,7 +129,54 @@ func (s *Server) start(r *http.Request, p core.Protection, q apiv1.FailoverReque
 	case p.Spare.Node == "" || !p.Spare.Complete && !q.LoseNewer:
 		return nil, apiv1.Failure(apiv1.CodeConflict, p.OffAdvice(),
 			"%s is off, and its newest disks are on %s: %s", p.Domain, p.Primary, why)
-	case s.stateOf(p.Spare.Node) != alive:
+	}
+	return s.startFromReplica(r, p)
+}
+
+// awaitFinalWrites returns the guest's protection once its replica is as complete as it will get.
+func (s *Server) awaitFinalWrites(ctx context.Context, p core.Protection) core.Protection {
+	_ = wait.Until(ctx, leaderPoll, func() bool { // The next step fails if ctx has ended.
+		st := s.Cluster.State()
+		if now := st.Protections[p.Domain]; now.Generation == p.Generation {
+			p = now
+		}
+		return !st.AwaitsFinalWrites(p, time.Now())
+	})
+	return p
+}
+
+// startOnPrimary starts a guest whose host is up. If that host has lost the guest's disks, it passes the start on to a
+// complete replica. Using a stale one instead is the user's decision.
+func (s *Server) startOnPrimary(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
+	st := s.Cluster.State()
+	fault, failed := st.FailedStorage(p, p.Primary)
+	stale := p.Spare.Node != "" && !p.Spare.Complete
+	switch {
+	case failed && stale && !q.LoseNewer:
+		return nil, apiv1.Failure(apiv1.CodeConflict, p.LostDisksAdvice(),
+			"the replica of %s lacks its last writes, and %s", p.Domain, fault.Describe(p.Primary))
+	case stale && q.LoseNewer && (failed || s.lacksImages(r.Context(), p)):
+		return s.startFromReplica(r, p)
+	case failed && s.stateOf(p.Primary) == alive: // Describing the guest would touch its disks.
+	default: // The host may have just failed. The guest would then be considered lost instead of off.
+		if _, err := s.host(p.Primary).Domain(r.Context(), p.Domain, 0); err != nil {
+			return nil, fmt.Errorf("%s is off on %s: %w", p.Domain, p.Primary, err)
+		}
+	}
+	return s.ordered(r, st.StartCommand(p, ""))
+}
+
+// lacksImages reports whether the guest's host is known to miss a file of its definition, as after a disk was replaced.
+func (s *Server) lacksImages(ctx context.Context, p core.Protection) bool {
+	copies, err := s.host(p.Primary).DiskCopies(ctx, p.Domain)
+	return err == nil && slices.ContainsFunc(copies, func(c apiv1.DiskCopy) bool {
+		return len(c.Files) > 0 && !c.Defined && !c.Detached && !c.Running
+	})
+}
+
+// startFromReplica boots a guest that is off on the host with its replica.
+func (s *Server) startFromReplica(r *http.Request, p core.Protection) (any, error) {
+	if s.stateOf(p.Spare.Node) != alive {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list",
 			"%s has the replica of %s, but is %s", p.Spare.Node, p.Domain, s.stateOf(p.Spare.Node))
 	}

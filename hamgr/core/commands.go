@@ -87,7 +87,7 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 			from: []Phase{Lost}, to: Recovering, raises: true, change: restart,
 		}},
 		BootSpare: {newOwner: true, since: 2, step: step{
-			from: []Phase{Lost, Off}, to: Recovering, raises: true, change: bootSpare,
+			from: []Phase{Lost, Off, Recovering}, to: Recovering, raises: true, change: bootSpare,
 		}},
 		ShutDown: {since: 4, step: step{
 			from: []Phase{Solo, Syncing, Protected, Recovering}, to: Off, raises: true, change: shutDown,

@@ -77,7 +77,8 @@ var Since = map[string]int{
 	"BackupClaim.dir": 7, "BackupClaim.run": 7, "BackupClaim.renewed": 7, "BackupClaim.running": 7, "BackupClaim.done": 7,
 	"Protection.backup_dirs": 7,
 	"Command.renews":         4, "Node.problem": 4,
-	"Command.revokes": 5, "Command.expires": 5,
+	"Spare.complete_at": 9,
+	"Command.revokes":   5, "Command.expires": 5,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }
 

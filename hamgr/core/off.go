@@ -36,7 +36,8 @@ func shutDown(s State, p *Protection, c Command) (Event, error) {
 	switch was := s.Protections[p.Domain]; {
 	case was.Phase == Recovering && !was.Starting:
 		return Event{}, fmt.Errorf("%w: %q is being restored", ErrWrongPhase, p.Domain)
-	case was.Phase == Recovering:
+	case was.Phase == Recovering: // The start has failed, so the guest has written nothing.
+		p.Spare.Complete = was.StartsBesideCompleteReplica()
 		p.refuse(p.Primary, c)
 	case was.Phase == Protected && p.Disks && !s.replicaGone(was):
 		p.Keeper, p.Spare = was.Backup, Spare{Node: was.Backup, Of: c.Time}
@@ -58,7 +59,10 @@ func (p *Protection) noteFinalWrites(r Spare) (Event, bool, error) {
 }
 
 // start applies Start, which tells the primary to boot the guest.
-func start(_ State, p *Protection, _ Command) (Event, error) {
+func start(_ State, p *Protection, c Command) (Event, error) {
+	if c.Spare != nil && p.Spare.Complete {
+		p.Spare.CompleteAt = c.Spare.CompleteAt
+	}
 	p.ColdStart, p.Starting = true, true
 	return Event{Node: p.Primary}, nil
 }
@@ -74,8 +78,10 @@ func (d *decider) off(p Protection) decision {
 	switch primary := d.host(p.Primary); {
 	case primary.dead:
 		return wait("waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
+	case d.state.AwaitsFinalWrites(p, d.view.Now):
+		return wait("waiting for %s to receive its last writes, because its storage has failed", p.Spare.Node)
 	case p.Power.Pending() && d.view.alive(p.Primary):
-		return propose(p, Command{Kind: Start, Cause: "it powered off during a requested reboot"})
+		return propose(p, d.state.StartCommand(p, "it powered off during a requested reboot"))
 	case p.Power.Pending():
 		return wait("waiting for %s to start it", p.Primary)
 	case !p.Booted:
@@ -84,7 +90,7 @@ func (d *decider) off(p Protection) decision {
 	case p.refusedBy(p.Primary, d.view.Now) || !d.view.alive(p.Primary):
 		return wait("it is set to autostart; hamgr will retry shortly")
 	}
-	return propose(p, Command{Kind: Start, Cause: p.Primary + " has booted, and the guest is set to autostart"})
+	return propose(p, d.state.StartCommand(p, p.Primary+" has booted, and the guest is set to autostart"))
 }
 
 // startFailure says why a guest that should run is still off, or returns "".

@@ -22,6 +22,10 @@ type Spare struct {
 	NotBooted string `json:"not_booted,omitempty"` // why the boot after a failover failed, if it did
 	Complete  bool   `json:"complete,omitempty"`   // the guest is off, and the replica has all its writes, flushed
 	Unclean   bool   `json:"unclean,omitempty"`    // it is not crash-consistent; see CopyUnclean
+
+	// CompleteAt is the generation of a start that began while the replica was complete. It has no meaning in any other
+	// generation. Command.Spare of Start sets it to ask for that record.
+	CompleteAt uint64 `json:"complete_at,omitempty"`
 }
 
 // stale reports whether the replica may lack acknowledged writes.
@@ -39,7 +43,17 @@ func (p *Protection) keepSpare(s State, c Command) {
 
 // bootSpare applies BootSpare, which boots a guest from its stale replica. The operator has confirmed that the guest's
 // last host is powered off. The newer disks there are kept, and the guest is returned to that host if the boot fails.
+//
+// A primary that has lost the guest's disks also passes a start on in this way; see healthycopy.go.
 func bootSpare(s State, p *Protection, c Command) (Event, error) {
+	switch was := s.Protections[p.Domain]; {
+	case was.StartsBesideCompleteReplica():
+		p.ColdStart, p.Starting, p.Spare.Complete = false, false, true
+		p.Since, p.Reason = c.Time, c.Cause
+	case was.Phase == Recovering:
+		return Event{}, fmt.Errorf("%w: %q is being restored", ErrWrongPhase, p.Domain)
+	}
+
 	former := p.Former
 	if c.Spare != nil && former == c.Backup { // the previous primary has only the disks left, not a running copy
 		former = ""
@@ -143,7 +157,7 @@ func (s State) Left(p Protection, host string) time.Time {
 // NotBooted returns the Spare that remains on the primary after the guest has failed to boot there. It returns nil
 // unless the boot was from a replica with all acknowledged writes.
 func (p Protection) NotBooted(why string) *Spare {
-	fromReplica := p.Mode == ModeRestart && p.Phase == Recovering && !p.ColdStart
+	fromReplica := p.Mode == ModeRestart && p.Phase == Recovering && !p.ColdStart || p.BootsSpare(p.Primary)
 	if stale := p.BootsSpare(p.Primary) && p.Spare.stale(); !fromReplica || stale {
 		return nil
 	}

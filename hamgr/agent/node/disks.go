@@ -61,3 +61,11 @@ func (h Handover) Moment() wire.Moment { return wire.Moment{Session: h.Hello.Ses
 func (n *Node) HandoverOf(uuid string) durable.Record[Handover] {
 	return durable.Record[Handover](n.NoteOf("handovers", uuid))
 }
+
+// ImagesOf returns the files with the data of an open copy, which hello describes.
+func ImagesOf(disks *storage.Disks, hello wire.Hello) (paths []string) {
+	for i := range hello.Disks {
+		paths = append(paths, storage.DataOf(disks.Path(i)))
+	}
+	return paths
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/bootcheck"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
@@ -122,7 +123,8 @@ func (m *machine) Start(o core.Protection) error {
 		m.awaitOver(ctx)
 	}
 	m.node.Notes.Alone(o)
-	if err := m.start(ctx, o); err != nil && (o.Mode != core.ModeRestart || m.State(false) != protocol.Running) { // libvirt may have been about to start it for an earlier hamgr
+	err := bootcheck.Start(ctx, m.node, o, func() error { return m.start(ctx, o) })
+	if err != nil && (o.Mode != core.ModeRestart || m.State(false) != protocol.Running) { // libvirt may have been about to start it for an earlier hamgr
 		m.log.Warn("the guest failed to start", "err", err)
 		return err
 	}

@@ -2,6 +2,7 @@ package diskmirror
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -75,8 +77,29 @@ func (note imagesNote) save(n *node.Node, uuid string) error {
 
 // ImagesChanged reports whether somebody may have written to the images of a guest that is off.
 func ImagesChanged(n *node.Node, o core.Protection) bool {
-	note, found, _ := imagesRecord(n, o.UUID).Load() // an unreadable note proves nothing
-	return !found || slices.ContainsFunc(note.Images, func(i imageStat) bool { return imageAt(i.Target, i.Path) != i })
+	note, found, err := imagesRecord(n, o.UUID).Load()
+	if !found {
+		return !lostWithImages(n, o, err)
+	}
+	return slices.ContainsFunc(note.Images, func(i imageStat) bool {
+		return imageAt(i.Target, i.Path) != i && !isLost(i.Path)
+	})
+}
+
+// isLost reports whether an image is missing or unreadable. It then has no writes that its replica lacks.
+func isLost(path string) bool {
+	err := unix.Stat(path, new(unix.Stat_t))
+	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESTALE) || diskhealth.IsDeviceError(err)
+}
+
+// lostWithImages reports whether a note is unreadable because the disk with the guest's images has failed. Otherwise a
+// missing note means that the images may have changed.
+func lostWithImages(n *node.Node, o core.Protection, loadErr error) bool {
+	if loadErr == nil {
+		return false
+	}
+	part := n.Storage.Check(context.Background(), n.DataDir)
+	return part.Health == core.HealthFailed && slices.Contains(part.Guests, o.Domain)
 }
 
 // WatchImages notices when an image of a guest that is off was changed and its modification time restored, as rsync and
@@ -117,7 +140,10 @@ func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
 // DisksRedefined reports whether the definition of a guest that is off has a writable disk that the guest did not
 // have at its shutdown, and that its replica therefore lacks.
 func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
-	note, _, _ := imagesRecord(n, o.UUID).Load() // without a note, every disk counts as new
+	note, _, err := imagesRecord(n, o.UUID).Load() // without a note, every disk counts as new
+	if lostWithImages(n, o, err) {
+		return false
+	}
 	// After an error, volumes are compared at the next call.
 	defined, _ := image.Resolved(context.Background(), n.Libvirt, info.Domain)
 	return slices.ContainsFunc(guestxml.WritableDisks(defined), func(d *libvirtxml.DomainDisk) bool {
@@ -126,6 +152,9 @@ func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
 			return i < 0
 		}
 		now, was := imageAt(d.Target.Dev, image.PathOf(d)), note.Images[i]
+		if now.Path == was.Path && isLost(now.Path) {
+			return false
+		}
 		return now.Inode != was.Inode || now.Inode == 0 && now.Path != was.Path
 	})
 }

@@ -32,6 +32,7 @@ type Reader struct {
 	Snapshot *storage.Snapshot
 	View     *storage.View
 	Own      *storage.Disks // opened for this reader because the guest is off; otherwise nil
+	Images   []string       // the files under Snapshot, which is not read once their storage has failed
 
 	mu     sync.Mutex            // held during a request; guards what follows
 	under  map[int]*image.Reader // the backing images of overlays, by disk
@@ -92,6 +93,9 @@ func (r *Reader) Read(ctx context.Context, q apiv1.SnapshotRead) (data apiv1.Oct
 	if err != nil {
 		return nil, err
 	}
+	if err := r.Node.Storage.Failed(r.Images...); err != nil {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot has ended, because %v", err)
+	}
 	s := r.Snapshot
 	var allocated []byte
 	switch {
@@ -120,6 +124,7 @@ func (r *Reader) Read(ctx context.Context, q apiv1.SnapshotRead) (data apiv1.Oct
 		data = append(data, block...)
 	}
 	if err != nil {
+		r.Node.Storage.NoteError("", err)
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot on %s has ended: %v", r.Node.Name, err)
 	}
 	return data, nil

@@ -247,6 +247,7 @@ func TestFailedReplicaIsGivenUpAndReplaced(t *testing.T) {
 // TestFailureSurvivesARemount has a file system that stops and is mounted again, without a reboot of the host.
 func TestFailureSurvivesARemount(t *testing.T) {
 	c, s := newSite(t)
+	c.node.Storage = nil // No worker runs here that would see the disk recover.
 	must(t, c.volume.CutPower())
 	s.flushDisks()
 	must(t, s.release(nil))

@@ -77,6 +77,7 @@ func (r *replica) startFailureReport() bool {
 	}
 	r.reported.Do(func() {
 		r.log.Error("the replica has failed", "dir", r.diskDir(), "err", failed.Cause)
+		r.node.Storage.NoteError(r.onlyPlace(), failed.Cause)
 		if failed.Unrecorded {
 			if err := r.node.Disks().RememberFailure(r.hello.Session, failed.Cause); err != nil {
 				r.log.Error("failed to record the replica's failure; delete its directory",
@@ -86,6 +87,17 @@ func (r *replica) startFailureReport() bool {
 		r.host.work.Go(func() { r.reportFailure(failureCause(r.node.Name, failed.Cause)) })
 	})
 	return true
+}
+
+// onlyPlace returns the directory to blame for an error that names no file. It is "" if the replica has files in pools,
+// because any of their disks could have failed.
+func (r *replica) onlyPlace() string {
+	for _, dir := range r.disks.Pools() {
+		if dir != "" {
+			return ""
+		}
+	}
+	return r.diskDir()
 }
 
 func failureCause(host string, err error) string {

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskread"
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -31,6 +33,9 @@ func (h *Host) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	defer dirs.Unlock()
 	var job *jobs.Job[*diskread.Reader]
 	err := h.takeSnapshot(p, s)
+	if err == nil {
+		err = h.node.Storage.Failed(s.Images...)
+	}
 	if err == nil {
 		job, err = h.snapshots.Start(h.ctx, jobs.Spec{Guest: anyGuest, Lease: apiv1.SnapshotLease}, s, keepOpen)
 	}
@@ -59,21 +64,30 @@ func (h *Host) takeSnapshot(p core.Protection, s *diskread.Reader) error {
 		}
 		defer r.users.Done()
 		s.Hello = r.current()
+		s.Images = node.ImagesOf(r.disks, s.Hello)
 		s.Snapshot, err = r.disks.Snapshot()
 		return err
 	}
 	if p.Phase != core.Off || !h.idle(p.Domain) {
 		return fmt.Errorf("%s has no complete replica of %s now", h.node.Name, p.Domain)
 	}
-	c, _, err := h.newestBootable(p)
-	if err != nil || c.Position.Generation != p.Generation {
+	c, copies, err := h.newestBootable(p)
+	if err != nil || !hasLastWrites(p, c, copies) {
 		return errors.Join(fmt.Errorf("%s does not have the disks of %s as of its shutdown", h.node.Name, p.Domain), err)
 	}
 	s.Hello = *c.Info.Hello
 	if s.Own, err = storage.Open(c.Dir, storage.OpenOptions{Session: s.Hello.Session, Disks: s.Hello.Disks}); err == nil {
+		s.Images = node.ImagesOf(s.Own, s.Hello)
 		s.Snapshot, err = s.Own.Snapshot()
 	}
 	return err
+}
+
+// hasLastWrites reports whether c, one of the copies, is the guest's disks as of its shutdown. A start that has failed
+// since then has raised the generation without changing them.
+func hasLastWrites(p core.Protection, c diskstore.Copy, copies []diskstore.Copy) bool {
+	afterFailedStart := p.Spare.Complete && p.Spare.CompleteAt != 0
+	return c.Position.Generation == p.Generation || afterFailedStart && c.Dir == copies[len(copies)-1].Dir
 }
 
 // anyGuest is the guest of every snapshot's job, because a request to read a snapshot has only its ID.

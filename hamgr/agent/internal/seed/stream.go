@@ -67,6 +67,10 @@ func (j *job) send(ctx context.Context) error {
 	if err := wait.Poll(ctx, passInterval, j.disks.Merged); err != nil {
 		return err
 	}
+	images := node.ImagesOf(j.disks, j.hello)
+	if err := j.node.Storage.Failed(images...); err != nil {
+		return err
+	}
 	follower, err := j.disks.Follow()
 	if err != nil {
 		return err
@@ -87,7 +91,7 @@ func (j *job) send(ctx context.Context) error {
 		return err
 	}
 	defer func() { j.setbacks.ended(s.read) }()
-	return s.sendPasses(follower)
+	return s.sendPasses(follower, images)
 }
 
 // greet describes the disks, with the space that they take now.
@@ -115,11 +119,15 @@ func (s *stream) greet() error {
 	return s.wire.Compact(accepted, 0)
 }
 
-func (s *stream) sendPasses(follower *storage.Follower) error {
+func (s *stream) sendPasses(follower *storage.Follower, images []string) error {
 	for {
 		began, last := time.Now(), wait.IsClosed(s.finish)
 		epoch, err := follower.Pass(s.write)
 		if err != nil {
+			s.node.Storage.NoteError("", err)
+			return err
+		}
+		if err := s.node.Storage.Failed(images...); err != nil { // What this pass has read cannot be trusted.
 			return err
 		}
 		if last {

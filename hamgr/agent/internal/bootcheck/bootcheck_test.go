@@ -1,0 +1,178 @@
+package bootcheck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
+)
+
+const uuid = "699f9ef2-133d-48f6-abb1-be1f57c88a77"
+
+// site is h1, which is about to start g1. h2 has a complete replica.
+type site struct {
+	*testing.T
+	node   *node.Node
+	domain *libvirt.Domain
+	image  string
+	guest  core.Protection
+
+	replica          core.DiskCopy
+	listErr, refusal error
+	booted           bool
+}
+
+func (s *site) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+
+func (s *site) State() core.State {
+	return core.State{
+		Nodes:       map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}},
+		Protections: map[string]core.Protection{"g1": s.guest},
+	}
+}
+
+func (s *site) Propose(_ context.Context, c core.Command) error {
+	if s.refusal != nil {
+		return s.refusal
+	}
+	state := s.State()
+	err := core.Apply(&state, 1, c)
+	s.guest = state.Protections["g1"]
+	return err
+}
+
+func newSite(t *testing.T, dir string) *site {
+	s := &site{T: t, image: filepath.Join(dir, "vda.raw")}
+	s.replica = core.DiskCopy{Role: core.RoleReplica, State: core.CopyOutdated}
+	s.guest.Order = core.Order{Domain: "g1", UUID: uuid, Disks: true}
+	s.guest.Primary, s.guest.Phase, s.guest.Generation = "h1", core.Recovering, 3
+	s.guest.ColdStart, s.guest.Starting, s.guest.Spare = true, true, core.Spare{Node: "h2", CompleteAt: 3}
+	h2 := hosts.Host{DiskCopies: func(context.Context, string) ([]apiv1.DiskCopy, error) {
+		return []apiv1.DiskCopy{{DiskCopy: s.replica}}, s.listErr
+	}}
+	s.node = node.New(node.Config{
+		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
+		Host: func(core.Node) hosts.Host { return h2 },
+	}, s)
+
+	var stat unix.Stat_t
+	check.Must(t, os.WriteFile(s.image, []byte("data"), 0o600))
+	check.Must(t, unix.Stat(s.image, &stat))
+	check.Must(t, durable.Record[any](s.node.NoteOf("images", uuid)).Store(map[string][]map[string]any{"images": {{
+		"target": "vda", "path": s.image, "inode": stat.Ino, "size": stat.Size, "written_ns": stat.Mtim.Nano(),
+	}}}))
+
+	conn, err := libvirt.NewConnect("test:///default")
+	check.Must(t, err)
+	s.node.Libvirt, err = virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	s.domain, err = conn.DomainDefineXML(fmt.Sprintf(`<domain type="test"><name>g1</name><uuid>%s</uuid>
+		<memory>1024</memory><os><type>hvm</type></os><devices>
+		<disk type="file"><source file="%s"/><target dev="vda"/></disk></devices></domain>`, uuid, s.image))
+	check.Must(t, err)
+	t.Cleanup(func() {
+		s.domain.Destroy()
+		s.domain.Undefine()
+		s.domain.Free()
+		conn.Close()
+		s.node.Libvirt.Close()
+	})
+	return s
+}
+
+func (s *site) start(bootErr error) error {
+	return Start(s.Context(), s.node, s.guest, func() error {
+		s.booted = true
+		return bootErr
+	})
+}
+
+func (s *site) failStorage() { s.node.Storage.NoteFailure(s.image, "bad sector") }
+
+func TestStartOnFailedStorage(t *testing.T) {
+	const boots, refused, passedOn = "it boots here", "it stays off", "it boots on h2"
+	for name, test := range map[string]struct {
+		change     func(*site)
+		want, text string
+	}{
+		"a complete replica": {func(*site) {}, passedOn, "bad sector; it starts on h2"},
+		"a stale replica":    {func(s *site) { s.guest.Spare.CompleteAt = 0 }, boots, "--lose-newer-writes"},
+		"no replica":         {func(s *site) { s.guest.Spare = core.Spare{} }, boots, "restore a backup"},
+		"a changed image":    {func(s *site) { os.Truncate(s.image, 1) }, boots, "--lose-newer-writes"},
+		"a running guest":    {func(s *site) { check.Must(s, s.domain.Create()) }, boots, "QEMU"},
+		"another guest":      {func(s *site) { s.guest.UUID = "other" }, boots, "QEMU"},
+		"h2 is down":         {func(s *site) { s.listErr = errors.New("no route") }, refused, "no route"},
+		"a failed replica":   {func(s *site) { s.replica.State = core.CopyFailed }, refused, "h2 cannot read"},
+		"a diverged replica": {func(s *site) { s.replica.Diverged = true }, refused, "h2 cannot read"},
+		"only old images":    {func(s *site) { s.replica.Role = core.RolePrimary }, refused, "h2 cannot read"},
+		"a newer decision":   {func(s *site) { s.refusal = core.ErrStaleGeneration }, refused, "pass the start on"},
+		"a restart after a crash": {func(s *site) {
+			s.guest.Phase, s.guest.Starting, s.guest.Backup = core.Protected, false, "h2"
+		}, refused, "h2 has a healthy copy"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, t.TempDir())
+			s.failStorage()
+			test.change(s)
+			err := s.start(errors.New("QEMU has exited"))
+
+			got := refused
+			if s.booted {
+				got = boots
+			} else if s.guest.BootsSpare("h2") {
+				got = passedOn
+			}
+			if got != test.want || !strings.Contains(fmt.Sprint(err), test.text) {
+				t.Errorf("got %q and %v, want %q and %q", got, err, test.want, test.text)
+			}
+		})
+	}
+}
+
+func TestGuestBootsOnItsBestDisks(t *testing.T) {
+	s := newSite(t, t.TempDir())
+	if err := s.start(nil); err != nil || !s.booted {
+		t.Errorf("on healthy storage: got %v and booted = %t, want a boot", err, s.booted)
+	}
+	s.failStorage()
+	s.guest.Spare, s.booted = core.Spare{}, false
+	if err := s.start(nil); err != nil || !s.booted {
+		t.Errorf("from its only copy: got %v and booted = %t, want a boot", err, s.booted)
+	}
+}
+
+func TestMissingImageIsKeptInCaseItReturns(t *testing.T) {
+	s := newSite(t, t.TempDir())
+	check.Must(t, os.Remove(s.image))
+	err := s.start(nil)
+	if !s.guest.BootsSpare("h2") || s.guest.DisksSince != 3 {
+		t.Errorf("got %+v and %v, want a boot on h2 that begins a new timeline", s.guest.Owner, err)
+	}
+}
+
+func TestStartFindsAnUnreadableImage(t *testing.T) {
+	v := volume.ForTest(t, volume.MinSize)
+	s := newSite(t, v.Dir())
+	check.Must(t, v.Sync())
+	check.Must(t, volume.Evict(s.image))
+	check.Must(t, v.Die())
+	if err := s.start(nil); !s.guest.BootsSpare("h2") {
+		t.Errorf("got %+v and %v, want a boot on h2", s.guest.Owner, err)
+	}
+}

@@ -1,0 +1,67 @@
+package core
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// A guest whose disks have failed is started from its replica, if that loses nothing. The start always goes to the primary
+// first, because only that host knows that the guest is still off (invariant I2), and whether its images are usable and
+// unchanged. If they are lost, it passes the start on with BootSpare.
+
+// finalWritesPatience is how long a start on failed storage waits for the replica to receive the guest's final writes.
+const finalWritesPatience = 10 * time.Second
+
+// StartCommand returns the command that starts a guest that is off.
+func (s State) StartCommand(p Protection, cause string) Command {
+	c := Command{Kind: Start, Domain: p.Domain, Generation: p.Generation, Cause: cause}
+	if s.Level() >= Since["Spare.complete_at"] {
+		c.Spare = &Spare{CompleteAt: p.Generation + 1}
+	}
+	return c
+}
+
+// StartsBesideCompleteReplica reports whether the guest is being started, and its replica lacks nothing until it runs.
+func (p Protection) StartsBesideCompleteReplica() bool {
+	return p.Starting && p.Spare.CompleteAt == p.Generation
+}
+
+// HealthyCopy returns another host that has all of the guest's writes, on storage that is not known to have failed. It
+// returns "" if there is none.
+func (s State) HealthyCopy(p Protection) (host string) {
+	if s.HasSoundReplica(p) {
+		return p.Backup
+	}
+	complete := !p.Spare.stale() || p.StartsBesideCompleteReplica()
+	if !complete || p.Spare.Node == p.Primary {
+		return ""
+	}
+	p.Backup = p.Spare.Node
+	if _, failed := s.FailedStorage(p, p.Backup); failed {
+		return ""
+	}
+	return p.Backup
+}
+
+// AwaitsFinalWrites reports whether a guest has just shut down on failed storage. A start would keep its replica from
+// becoming complete.
+func (s State) AwaitsFinalWrites(p Protection, now time.Time) bool {
+	_, failed := s.FailedStorage(p, p.Primary)
+	incomplete := p.Phase == Off && p.Spare.Node != "" && !p.Spare.Complete
+	return failed && incomplete && within(finalWritesPatience, p.Spare.Of, now)
+}
+
+// LostDisksAdvice says what to do about a guest whose disks on its primary cannot be used.
+func (p Protection) LostDisksAdvice() string {
+	switch repair := "repair or mount the storage on " + p.Primary; {
+	case p.Spare.Node == "" || p.Spare.Node == p.Primary:
+		return repair + ", or restore a backup; no other host has its disks"
+	case !p.Spare.stale() || p.StartsBesideCompleteReplica():
+		return fmt.Sprintf("%s, or run hamgr start %s when the replica on %s is available",
+			repair, shell.Arg(p.Domain), p.Spare.Node)
+	default:
+		return repair + ", or " + p.OffAdvice()
+	}
+}

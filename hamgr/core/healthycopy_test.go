@@ -1,0 +1,138 @@
+package core
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+func offWithCompleteReplica(t *testing.T) *timelineCluster {
+	c := newTimelineCluster(t, Buffer)
+	c.do(Command{Kind: ShutDown}, Command{Kind: SpareFound, Spare: &Spare{Node: "h2", Complete: true}})
+	return c
+}
+
+func (c *timelineCluster) requestStart() { c.do(c.StartCommand(c.guest(), "")) }
+
+func (c *timelineCluster) loseStorageOfG1(host string) {
+	g1 := []string{"g1"}
+	c.do(Part{Kind: StoragePart, Name: "/ssd", Health: HealthFailed, Guests: g1, Replicas: g1}.Report(host))
+}
+
+func (c *timelineCluster) wantHealthyCopy(when, want string) {
+	c.Helper()
+	if got := c.HealthyCopy(c.guest()); got != want {
+		c.Errorf("%s: got a healthy copy on %q, want %q", when, got, want)
+	}
+}
+
+func TestOnlyAStartThatRunsTheGuestOutdatesItsReplica(t *testing.T) {
+	c := offWithCompleteReplica(t)
+	for range 2 {
+		c.requestStart()
+		c.wantHealthyCopy("during the start", "h2")
+		c.do(Command{Kind: ShutDown})
+		c.wantHealthyCopy("after the failed start", "h2")
+	}
+
+	c.requestStart()
+	c.do(Command{Kind: Restored})
+	c.wantHealthyCopy("while the guest runs", "")
+	c.do(Command{Kind: ShutDown})
+	c.requestStart()
+	c.do(Command{Kind: ShutDown})
+	c.wantHealthyCopy("after a run and a failed start", "")
+}
+
+func TestStartIsUnchangedDuringAnUpgrade(t *testing.T) {
+	c := offWithCompleteReplica(t)
+	c.downgrade("h3")
+	if err := c.Understood(c.StartCommand(c.guest(), "")); err != nil {
+		t.Fatalf("got %v, want a start that the older node understands", err)
+	}
+	c.requestStart()
+	if err := c.try(Command{Kind: BootSpare, Backup: "h2"}); !errors.Is(err, ErrWrongPhase) {
+		t.Errorf("passing the start on: got %v, want %v", err, ErrWrongPhase)
+	}
+}
+
+func TestAutomaticStartsRememberTheCompleteReplica(t *testing.T) {
+	for name, change := range map[string]func(*Protection){
+		"autostart": func(p *Protection) { p.Booted = true },
+		"reboot":    func(p *Protection) { p.Power = Power{Time: time.Unix(1, 0), Reboot: true} },
+	} {
+		c := offWithCompleteReplica(t)
+		p := c.guest()
+		change(&p)
+		c.Protections["g1"] = p
+		c.expect(timelineView("", 0), Start)
+		c.wantHealthyCopy(name, "h2")
+	}
+}
+
+func TestStartIsPassedOnWithoutLoss(t *testing.T) {
+	c := offWithCompleteReplica(t)
+	c.requestStart()
+	c.do(Command{Kind: BootSpare, Backup: "h2", Cause: "a dead disk"})
+	p := c.guest()
+	if !p.BootsSpare("h2") || p.Spare.LacksWrites() || p.Starting || p.Reason != "a dead disk" {
+		t.Fatalf("got %+v, want h2 to boot its complete replica", p)
+	}
+	c.wantHealthyCopy("while h2 boots it", "")
+
+	c.do(Command{Kind: GiveBack, Stopped: true, Spare: p.NotBooted("no memory")})
+	c.wantHealthyCopy("after that boot has failed", "h2")
+}
+
+func TestCopyOnFailedStorageIsNotHealthy(t *testing.T) {
+	for _, c := range []*timelineCluster{newTimelineCluster(t, ModeRestart), offWithCompleteReplica(t)} {
+		c.loseStorageOfG1("h1")
+		c.wantHealthyCopy("with a failed primary", "h2")
+		c.loseStorageOfG1("h2")
+		c.wantHealthyCopy("with both disks failed", "")
+	}
+}
+
+func TestRebootOnFailedStorageWaitsForTheFinalWrites(t *testing.T) {
+	off := time.Unix(1000, 0)
+	for name, test := range map[string]struct {
+		failed, complete bool
+		after            time.Duration
+		want             Kind
+	}{
+		"they are on their way": {failed: true, after: time.Second},
+		"they have arrived":     {failed: true, complete: true, want: Start},
+		"they never arrive":     {failed: true, after: time.Minute, want: Start},
+		"the storage works":     {want: Start},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, v := newTimelineCluster(t, Buffer), timelineView("", 0)
+			c.do(requestPowerAt(999, true), Command{Kind: ShutDown, KeepsReboot: true, Time: off})
+			c.do(Command{Kind: SpareFound, Spare: &Spare{Node: "h2", Complete: test.complete}})
+			if test.failed {
+				c.loseStorageOfG1("h1")
+			}
+			v.Now = off.Add(test.after)
+			c.expect(v, test.want)
+		})
+	}
+}
+
+func TestLostDisksAdvice(t *testing.T) {
+	c := offWithCompleteReplica(t)
+	c.requestStart()
+	p := c.guest()
+	for spare, want := range map[Spare]string{
+		{}:                                "restore a backup",
+		{Node: "h1"}:                      "restore a backup",
+		{Node: "h2"}:                      "hamgr start --lose-newer-writes g1",
+		{Node: "h2", NotBooted: "no RAM"}: "when the replica on h2 is available",
+		p.Spare:                           "when the replica on h2 is available",
+	} {
+		p.Spare = spare
+		if got := p.LostDisksAdvice(); !strings.Contains(got, want) {
+			t.Errorf("%+v: got %q, want %q", spare, got, want)
+		}
+	}
+}
