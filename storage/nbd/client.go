@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"syscall"
 
 	"github.com/hamgr/hamgr/internal/sparse"
 )
@@ -159,7 +160,7 @@ func (c *Client) ask(r request, take func(kind uint16, data []byte) error) error
 			return err
 		}
 		if kind&chunkError != 0 {
-			return fmt.Errorf("the server reported error %x", data)
+			return serverError(data)
 		}
 		if err := take(kind, data); err != nil {
 			return err
@@ -205,6 +206,14 @@ func (c *Client) status(offset, length uint64, flags uint16) (dirty, allocated [
 		return nil, nil, fmt.Errorf("nbd: read the block status at offset %d: %w", offset, err)
 	}
 	return dirty, allocated, nil
+}
+
+// serverError decodes an error chunk. The protocol numbers its errors like Linux.
+func serverError(chunk []byte) error {
+	if len(chunk) >= 4 && be.Uint32(chunk) == uint32(syscall.EIO) {
+		return fmt.Errorf("the server reported an error: %w", syscall.EIO)
+	}
+	return fmt.Errorf("the server reported error %x", chunk)
 }
 
 var errNoBitmap = errors.New("nbd: the export was opened without a bitmap")

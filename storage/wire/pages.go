@@ -153,3 +153,6 @@ func (c *Checkpoint) Ending() time.Time { return c.ending }
 
 // SetDeviceState adds the device state, which is not copied.
 func (c *Checkpoint) SetDeviceState(s []byte) { c.state = s }
+
+// DeviceState returns what SetDeviceState was given.
+func (c *Checkpoint) DeviceState() []byte { return c.state }

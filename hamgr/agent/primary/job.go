@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskfault"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
@@ -19,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -143,7 +145,7 @@ func (j *Job) Start(ctx context.Context) {
 		var observers sync.WaitGroup
 		for _, run := range []func(context.Context){
 			j.freezer.Run, j.verifier.Run, j.connections.Run, j.prober.Run, j.clock.Run, j.reach.Run, j.power.Run,
-			j.ports.Run, j.approveMoves,
+			j.ports.Run, j.approveMoves, j.noteDiskErrors,
 		} {
 			observers.Go(func() { run(j.lifetime) })
 		}
@@ -246,6 +248,19 @@ func (j *Job) approveMoves(ctx context.Context) {
 		<-pending.Done()
 		cancel()
 	}
+}
+
+// noteDiskErrors records the I/O errors that the guest meets between sessions.
+func (j *Job) noteDiskErrors(ctx context.Context) {
+	host := j.node.Libvirt
+	diskfault.GuestOn(j.node, j.domain).NoteErrors(ctx, host, func(ctx context.Context) ([]diskfault.Drive, error) {
+		info, err := host.Inspect(ctx, j.domain)
+		if err != nil {
+			return nil, err
+		}
+		volumes, err := image.Disks(ctx, host, info)
+		return diskfault.Drives(info, volumes), err
+	})
 }
 
 func (j *Job) mayBeUnreachable() string { return cmp.Or(j.reach.Doubt(), j.ports.OwnProblem()) }

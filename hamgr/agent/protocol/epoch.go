@@ -40,6 +40,10 @@ var (
 	ErrHung = errors.New("QEMU hangs")
 )
 
+// ErrDiskFailed accompanies ErrHung if the guest's storage has failed a request since the last commit. Only the replica
+// may continue then, even if this copy still runs.
+var ErrDiskFailed = errors.New("a disk has failed")
+
 var (
 	errMoved = errors.New("the guest was handed over to its backup")
 	errOver  = errors.New("the protection has ended")

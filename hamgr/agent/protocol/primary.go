@@ -199,6 +199,9 @@ func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command,
 		if g == Running && p.leftPaused { // it has not come back
 			g = Hung
 		}
+		if errors.Is(cause, ErrDiskFailed) && o.Phase == core.Protected && g != Ended {
+			g = Hung // A crash or a panic is the result of the error, which the replica has not seen.
+		}
 		why := cause.Error()
 		if StartsHere(o, g) && errors.Is(cause, errRestarted) && len(o.After) > 0 { // its host may have booted: the leader starts it in its turn
 			return core.Command{Kind: core.GoSolo, Domain: o.Domain, Generation: o.Generation, Cause: "it stopped on " + o.Primary + ", and is waiting for other guests to start first"}, true

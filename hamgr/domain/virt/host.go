@@ -40,9 +40,13 @@ type Host struct {
 	pool        pool
 	subscribers sync.Map // maps each channel that Events has returned to the []EventKind that it receives
 
-	mu          sync.Mutex       // guards eventConn and callbackIDs
+	diskWatchers sync.Map // maps each *func(DiskError) of OnDiskError to its guest's name
+
+	mu          sync.Mutex       // guards eventConn and the IDs of its callbacks
 	eventConn   *libvirt.Connect // nil while disconnected
 	callbackIDs []int            // the event callbacks that are registered on eventConn
+
+	diskCallbackID *int // nil unless the callback for disk errors is registered
 
 	disconnected chan struct{} // notified when eventConn is lost
 	stop         context.CancelFunc
@@ -105,9 +109,12 @@ func (h *Host) closeEventConnLocked() error {
 	for _, id := range h.callbackIDs {
 		_ = h.eventConn.DomainEventDeregister(id)
 	}
+	if h.diskCallbackID != nil {
+		_ = h.eventConn.DomainQemuEventDeregister(*h.diskCallbackID)
+	}
 	_ = h.eventConn.UnregisterCloseCallback()
 	_, err := h.eventConn.Close()
-	h.eventConn, h.callbackIDs = nil, nil
+	h.eventConn, h.callbackIDs, h.diskCallbackID = nil, nil, nil
 	return err
 }
 
@@ -164,6 +171,10 @@ func (h *Host) ensureEventConn() error {
 			return fmt.Errorf("subscribe to domain events: %w", err)
 		}
 		h.callbackIDs = append(h.callbackIDs, id)
+	}
+	if err := h.subscribeToDiskErrorsLocked(); err != nil {
+		_ = h.closeEventConnLocked()
+		return err
 	}
 	return nil
 }

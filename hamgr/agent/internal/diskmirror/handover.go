@@ -159,7 +159,7 @@ func (t *Tracker) recordHandover(ctx context.Context) {
 	w := t.last.handover
 	t.last.handover = handoverWatch{}
 	p := t.node.Cluster.State().Protections[t.domain]
-	moved := w.paused != nil && p.UUID == t.last.session.Info.UUID
+	moved := w.paused != nil && t.last.CheckStorage() == nil && p.UUID == t.last.session.Info.UUID
 	if !moved || protocol.DutyOf(t.node.Name, p, false, protocol.Unknown) != protocol.Fence {
 		w.close()
 		return

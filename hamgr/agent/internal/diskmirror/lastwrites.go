@@ -3,12 +3,14 @@ package diskmirror
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"net"
 	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -69,7 +71,7 @@ func (m *Mirror) watchExit() <-chan []imageStat {
 // keepLastWrites saves the uncommitted writes. It must be called after the mirrors have stopped.
 func (m *Mirror) keepLastWrites() {
 	epoch, writes, ok := m.queue.uncommitted()
-	if !ok {
+	if !ok || errors.Is(context.Cause(m.ctx), protocol.ErrDiskFailed) { // The writes that failed would be missing.
 		return
 	}
 	m.lastWrites = &lastWrites{of: m.session, since: wire.Moment{Session: m.session.ID, Epoch: epoch}, writes: writes}

@@ -51,6 +51,7 @@ type Mirror struct {
 	session   Session
 	libvirt   *virt.Host
 	log       *slog.Logger
+	health    storageHealth
 	budget    budgetShare
 	synced    *atomic.Pointer[Mirror] // the Tracker's
 	exporting *sync.Mutex             // the Tracker's
@@ -132,7 +133,7 @@ func (m *Mirror) Committed(epoch uint64, final bool) {
 	}
 	m.queue.committed(epoch)
 	m.bitmaps.committed(epoch)
-	if final {
+	if final && m.CheckStorage() == nil { // A failed disk is no copy of anything.
 		m.handover.pause()
 	}
 }

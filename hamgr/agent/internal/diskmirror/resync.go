@@ -281,7 +281,7 @@ func (r *reader) sendSparse(offset, length uint64) error {
 
 func (r *reader) Read(b []byte, offset uint64) error {
 	r.stall.Reset(stallTimeout)
-	return r.export.Read(b, offset)
+	return r.mirror.checkRead(r.disk, r.export.Read(b, offset))
 }
 
 var errCopyStall = errors.New("the disk sync has stalled; " +

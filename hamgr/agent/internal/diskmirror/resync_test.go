@@ -27,7 +27,7 @@ func (filledExport) Read(b []byte, offset uint64) error {
 
 func TestOnlyCleanBlocksAreReportedAsUnchanged(t *testing.T) {
 	dirty, clean := nbd.Block{HasData: true, Dirty: true}, nbd.Block{HasData: true}
-	r := reader{export: filledExport{blocks: []nbd.Block{dirty, clean, {Dirty: true}, dirty, dirty}}}
+	r := reader{export: filledExport{blocks: []nbd.Block{dirty, clean, {Dirty: true}, dirty, dirty}}, mirror: &Mirror{}}
 	r.stall = time.NewTimer(time.Hour)
 	sum := func(value byte) wire.Sum { return wire.SumOf(bytes.Repeat([]byte{value}, wire.SumBlock)) }
 	for onlyDirty, want := range map[bool][]wire.Sum{

@@ -45,7 +45,7 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 		go m.cache.run(m.ctx, s.Volumes, startWriteback)
 	}
 	err = m.copy()
-	if err != nil && m.ctx.Err() == nil && !errors.Is(err, errExportStays) {
+	if err != nil && m.mayStartOver(err) {
 		m.log.Warn("could not read the disks from QEMU's NBD server; QEMU sends the whole disks instead", "err", err)
 		err = m.startOver()
 	}

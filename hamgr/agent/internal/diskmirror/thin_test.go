@@ -88,7 +88,7 @@ func (e *thinExport) Read(b []byte, offset uint64) error {
 
 func newThinReader(t *testing.T, size uint64, content blocks) (*reader, *thinExport) {
 	t.Helper()
-	m := &Mirror{ctx: t.Context(), queue: newQueue(t.Context(), func(error) {})}
+	m := &Mirror{ctx: t.Context(), queue: newQueue(t.Context(), func(error) {}), health: fakeHealth{}}
 	m.session = Session{Volumes: []image.Disk{{Size: size}}, Progress: func(_, _ uint64) {}}
 	e := &thinExport{content: content}
 	return &reader{export: e, stall: time.NewTimer(time.Hour), mirror: m, size: size}, e

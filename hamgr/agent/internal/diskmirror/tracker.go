@@ -52,7 +52,7 @@ func (t *Tracker) NewMirror(ctx context.Context, s Session) *Mirror {
 	t.last = &Mirror{
 		ctx: ctx, session: s, libvirt: t.node.Libvirt, log: t.log, synced: &t.synced, exporting: &t.exporting,
 		budget: budgetShare{t.node.SyncBudget, t.node.Rates().SyncBandwidth, t.node.Copies},
-		queue:  newQueue(ctx, s.Abort),
+		queue:  newQueue(ctx, s.Abort), health: t.node.Storage,
 	}
 	return t.last
 }

@@ -102,6 +102,10 @@ func (v *Verifier) start(rate uint64) (*verifyJob, error) {
 	if o == nil || o.Phase != core.Protected || o.Moving || m == nil {
 		return nil, notReady
 	}
+	if err := m.CheckStorage(); err != nil {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "move the guest to its replica",
+			"%s cannot be verified: %v", v.domain, err)
+	}
 	progress := apiv1.Verification{Domain: v.domain, Node: v.node.Name}
 	progress.Backup = o.Backup
 	for i := range mirrored(m.session.Volumes, 0) {
@@ -178,7 +182,9 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 			if err != nil {
 				return err
 			}
-			disks = append(disks, verifiedDisk{v.node, run.policy, volumes, run.mirror.queue, i, read, stall})
+			disks = append(disks, verifiedDisk{
+				v.node, run.policy, volumes, run.mirror.queue, run.mirror.checkRead, i, read, stall,
+			})
 		}
 		for i, disk := range disks {
 			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, i))

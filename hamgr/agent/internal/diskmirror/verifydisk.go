@@ -29,6 +29,7 @@ type verifiedDisk struct {
 	policy  core.Protection
 	volumes []image.Disk // all of the session
 	queue   *queue
+	check   func(disk int, err error) error // see Mirror.checkRead
 	index   int
 	read    *nbd.Client
 	stall   *time.Timer // ends the verification when a read hangs
@@ -39,7 +40,7 @@ var _ verify.SparseDisk = verifiedDisk{}
 func (d verifiedDisk) Read(data []byte, offset uint64) error {
 	d.stall.Reset(verifyStepTimeout)
 	defer d.stall.Stop()
-	return d.read.Read(data, offset)
+	return d.check(d.index, d.read.Read(data, offset))
 }
 
 // ask sends a request about this disk to the backup host.

@@ -178,6 +178,7 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 		boundary.Time = time.Now()
 		err := stopped()
 		c.checkpoint.DiskWrites = e.DiskWrites
+		c.faults.Stopped(e.DiskWrites > 0)
 		return err
 	}
 	onSaved := func() error {
@@ -212,6 +213,9 @@ func (c *checkpoints) ran() time.Duration { return c.stopped.Sub(c.resumed) }
 func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 	began := time.Now()
 	if err := c.disks.AwaitSent(e.Number); err != nil {
+		return err
+	}
+	if err := c.faults.Approve(c.checkpoint.DeviceState()); err != nil {
 		return err
 	}
 	if err := c.sender.Ship(c.ctx, c.checkpoint); err != nil {

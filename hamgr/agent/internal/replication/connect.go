@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskfault"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
@@ -81,13 +82,19 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	l.workers.Go(func() { watchProcess(l, g.Events) })
 	pid, displays := l.info.PID, guestxml.Devices(l.info.Domain).Graphics
 	l.workers.Go(func() { console.WatchSPICE(l.ctx, l.log, pid, displays) })
-	l.workers.Go(func() { watchFullDisk(l, &s.degraded.diskFull) })
+	l.workers.Go(func() { s.diskPauses().watch() })
 	if err := l.awaitTurn(); err != nil {
 		return nil, err
 	}
 	if volumes, err = findDisks(l); err != nil {
 		return nil, err
 	}
+	for _, v := range volumes { // The backup host must not give up an older copy for these.
+		if err := g.Node.Storage.Failed(v.Image.Path); err != nil {
+			return nil, fmt.Errorf("disk %s: %w", v.Target, err)
+		}
+	}
+	s.faults.Start(&l.workers, g.Node.Libvirt, diskfault.Drives(l.info, volumes))
 	if err := keepDetached(l, volumes); err != nil {
 		return nil, err
 	}
@@ -120,7 +127,8 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 	seen, _ := g.Cluster.Policy()
 	base := modeBase{
 		link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,
-		disks: s.disks, limit: s.limit, suspension: s.suspension, seen: seen, checkpoint: wire.NewCheckpoint(),
+		faults: s.faults,
+		disks:  s.disks, limit: s.limit, suspension: s.suspension, seen: seen, checkpoint: wire.NewCheckpoint(),
 	}
 	if l.policy.Mode == core.ModeRestart {
 		s.mode = &diskWrites{modeBase: base, changes: g.Changes, unbootable: &s.degraded.unbootable, awaitPorts: g.AwaitPorts}

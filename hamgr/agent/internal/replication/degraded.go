@@ -25,7 +25,7 @@ type degradation struct {
 	network     func(backup string) string
 
 	// The session's watchers set these.
-	diskFull   atomic.Bool // see watchFullDisk
+	diskPause  cause       // see diskPauses
 	throttled  atomic.Bool // see flowControl
 	unbootable cause       // see watchBootable
 	outdated   cause       // see definitionWatcher
@@ -44,18 +44,15 @@ func (c *cause) get() string { return *cmp.Or(c.text.Load(), new("")) }
 // problems is compared with the last report to detect changes. Lost input is a flag, because its description contains
 // counters that change constantly.
 type problems struct {
-	diskFull, unreachable, unbootable, network, outdated, throttled string
-	losesInput                                                      bool
+	diskPause, unreachable, unbootable, network, outdated, throttled string
+	losesInput                                                       bool
 }
 
 // report sends any change to the cluster. loss describes lost copies of incoming packets, if there are any.
 func (d *degradation) report(o core.Protection, loss string) {
 	now := problems{
 		unreachable: d.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(),
-		network: d.network(o.Backup), losesInput: loss != "",
-	}
-	if d.diskFull.Load() {
-		now.diskFull = diskFullCause
+		network: d.network(o.Backup), losesInput: loss != "", diskPause: d.diskPause.get(),
 	}
 	if d.throttled.Load() {
 		now.throttled = throttledCause
@@ -68,7 +65,7 @@ func (d *degradation) report(o core.Protection, loss string) {
 	}
 	d.reported = now
 	if now != (problems{}) {
-		all := []string{now.diskFull, now.unreachable, now.unbootable, now.network, now.outdated, now.throttled, loss}
+		all := []string{now.diskPause, now.unreachable, now.unbootable, now.network, now.outdated, now.throttled, loss}
 		all = slices.DeleteFunc(all, func(text string) bool { return text == "" })
 		c.Kind, c.Cause = core.Degraded, strings.Join(all, "; ")
 		d.log.Warn("the guest's protection is degraded", "cause", c.Cause)
@@ -79,8 +76,8 @@ func (d *degradation) report(o core.Protection, loss string) {
 // resolved returns the message that announces the end of the most serious problem.
 func (s problems) resolved(backup string) string {
 	switch {
-	case s.diskFull != "":
-		return "the guest's disk has free space again"
+	case s.diskPause != "":
+		return "the guest's disks accept its requests again"
 	case s.unreachable != "":
 		return "the guest is reachable again"
 	case s.unbootable != "":

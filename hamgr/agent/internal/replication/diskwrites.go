@@ -136,6 +136,9 @@ func (w *diskWrites) Capture(e *protocol.Epoch, stopped func() error) error {
 
 // Commit returns when the backup host has committed the epoch's writes.
 func (w *diskWrites) Commit(e *protocol.Epoch) error {
+	if err := w.faults.Err(); err != nil {
+		return err
+	}
 	if e.Number > 1 && !e.Order.Moving && e.DiskWrites == 0 && w.recentlyConfirmed() {
 		return nil
 	}

@@ -1,11 +1,8 @@
 package replication
 
 import (
-	"fmt"
-	"sync/atomic"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -14,10 +11,16 @@ import (
 // QEMU pauses a guest whose disk image cannot grow, before the guest sees an error. The backup host has its own disks,
 // so the guest can fail over and continue there. In restart mode, a failover would lose the guest's memory, so the
 // guest first waits on this host, and resumes as soon as there is free space.
+//
+// With error_policy "stop", QEMU also pauses a guest after an I/O error. If package diskfault does not fail it over, it
+// stays paused and keeps its replica.
 
-// errDisk ends a session. QEMU would abort if it took a checkpoint of such a guest (migration/colo.c,
+// diskPauseError ends the session of such a guest. QEMU would abort if it took a checkpoint (migration/colo.c,
 // system/runstate.c).
-var errDisk = fmt.Errorf("%w: the storage of one of its disks on this host is full", protocol.ErrHung)
+func (c *checkpoints) diskPauseError() error {
+	why, _ := c.faults.ExplainPause()
+	return failoverError(why)
+}
 
 const (
 	// diskCheckInterval is how often the guest's state is checked. A check at the end of each epoch is not enough,
@@ -30,10 +33,6 @@ const (
 	// lets the guest run briefly, even if the disk is still full.
 	diskFullClearedAfter = 5 * time.Second
 )
-
-// diskFullCause is the text for the status and the alarm.
-const diskFullCause = "it is paused because the storage of one of its disks on this host is full; " +
-	"it resumes when you free some space"
 
 // fullDisk records when a guest's disk was first and last seen full.
 type fullDisk struct{ first, last time.Time }
@@ -52,18 +51,52 @@ func (f *fullDisk) waits(now time.Time, full bool) (waits, tooLong bool) {
 	return !f.first.IsZero(), full && now.Sub(f.first) > diskFullTimeout
 }
 
-// watchFullDisk ends the session when the guest's disk is full. In restart mode, it does so only if the disk stays full.
-func watchFullDisk(l *link, waiting *atomic.Bool) {
-	for f := (fullDisk{}); wait.Sleep(l.ctx, diskCheckInterval) == nil; {
-		full := virt.PauseReason(l.policy.Domain) == virt.PausedByDiskError
-		waits, tooLong := f.waits(time.Now(), full)
-		if tooLong || full && l.policy.Mode != core.ModeRestart {
-			l.abort(errDisk)
-			return
-		}
-		waiting.Store(waits)
-		if full {
-			_ = l.node.Libvirt.Resume(l.ctx, l.policy.Domain) // QEMU pauses it again if the disk is still full.
-		}
+// diskPauses looks after a guest that QEMU pauses because of its disks.
+type diskPauses struct {
+	link    *link
+	cluster Cluster
+	explain func() (why string, mayBeFull bool)
+	resume  func()
+	problem *cause // receives the text for the status and the alarm
+	history fullDisk
+}
+
+func (s *Session) diskPauses() *diskPauses {
+	l := s.link
+	return &diskPauses{
+		link: l, cluster: s.guest.Cluster, explain: s.faults.ExplainPause, problem: &s.degraded.diskPause,
+		resume: func() { _ = l.node.Libvirt.Resume(l.ctx, l.policy.Domain) }, // The next check tries again.
+	}
+}
+
+func (d *diskPauses) watch() {
+	for wait.Sleep(d.link.ctx, diskCheckInterval) == nil {
+		d.observe(time.Now(), virt.PauseReason(d.link.policy.Domain) == virt.PausedByDiskError)
+	}
+}
+
+// observe ends the session when the guest's disk is full. In restart mode, it does so only if the disk stays full.
+func (d *diskPauses) observe(now time.Time, paused bool) {
+	waits, tooLong := d.history.waits(now, paused)
+	if !waits {
+		d.problem.set("")
+	}
+	if !paused {
+		return
+	}
+
+	why, full := d.explain()
+	text := "it is paused because " + why
+	policy, _ := d.cluster.Policy()
+	switch restart := d.link.policy.Mode == core.ModeRestart; {
+	case policy == nil || d.link.ctx.Err() != nil:
+	case restart && (!full || !tooLong):
+		d.problem.set(text + "; it resumes when you free some space or repair the storage")
+		d.resume() // QEMU pauses it again if the request still fails.
+	case full || policy.Phase != core.Protected:
+		d.link.abort(failoverError(why))
+	case d.problem.get() == "": // Problems are otherwise reported at commits, and none will follow.
+		d.problem.set(text)
+		d.cluster.Report(d.link.command(core.Trouble, text+"; repair the storage, and run virsh resume"), nil)
 	}
 }

@@ -1,8 +1,13 @@
 package replication
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // TestWaitsForRoom: a guest waits as long as its disk is full, also between two attempts to let it run, and not for ever.
@@ -26,5 +31,47 @@ func TestWaitsForRoom(t *testing.T) {
 		if waits, tooLong := f.waits(start.Add(c.after), c.full); waits != c.waits || tooLong != c.tooLong {
 			t.Errorf("after %s: waits %v, too long %v", c.after, waits, tooLong)
 		}
+	}
+}
+
+func TestDiskPauses(t *testing.T) {
+	type outcome struct {
+		ended, degraded  bool
+		resumes, reports int
+	}
+	for name, c := range map[string]struct {
+		mode  core.Mode
+		phase core.Phase
+		full  bool
+		want  outcome
+	}{
+		"full":                   {core.Buffer, core.Protected, true, outcome{ended: true}},
+		"broken":                 {core.Buffer, core.Protected, false, outcome{degraded: true, reports: 1}},
+		"broken during the sync": {core.Buffer, core.Syncing, false, outcome{ended: true}},
+		"full in restart mode":   {core.ModeRestart, core.Protected, true, outcome{true, true, 1, 0}},
+		"broken in restart mode": {core.ModeRestart, core.Protected, false, outcome{false, true, 2, 0}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var got outcome
+			f, now := newFixture(t, c.mode), time.Now()
+			f.cluster.policy.Phase = c.phase
+			d := f.diskPauses()
+			d.explain = func() (string, bool) { return "the reason", c.full }
+			d.resume = func() { got.resumes++ }
+
+			d.observe(now, false)
+			d.observe(now, true)
+			d.observe(now.Add(2*diskFullTimeout), true)
+			got.ended = errors.Is(context.Cause(f.link.ctx), protocol.ErrHung)
+			got.degraded, got.reports = d.problem.get() != "", len(f.cluster.reported)
+			if got != c.want {
+				t.Errorf("got %+v, want %+v", got, c.want)
+			}
+
+			d.observe(now.Add(time.Hour), false)
+			if got := d.problem.get(); got != "" {
+				t.Errorf("got the problem %q for a running guest, want none", got)
+			}
+		})
 	}
 }

@@ -214,6 +214,9 @@ func (m *move) shutdownCause() error {
 
 func (w *diskWrites) shutDown() error {
 	name := w.policy.Domain
+	if err := w.disks.CheckStorage(); err != nil { // The managers answer the failed move with a failover.
+		return fmt.Errorf("it cannot shut down cleanly: %w", err)
+	}
 	if w.qemu == nil {
 		return errors.New("cannot find the guest's QEMU process")
 	}

@@ -59,8 +59,8 @@ func (c *checkpoints) awaitCapturable() error {
 	return wait.Poll(c.ctx, pausedInterval, func() (bool, error) {
 		why, moving := c.suspension.pauseReason(), c.moving()
 		switch {
-		case why == virt.PausedByDiskError:
-			return false, errDisk
+		case why == virt.PausedByDiskError && moving:
+			return false, c.diskPauseError()
 		case why == virt.PausedBySleep && moving:
 			return false, errAsleep
 		}
@@ -123,8 +123,12 @@ func judgeRunState(state string, moving bool) (sleeps bool, err error) {
 // checkResumable returns an error if the guest must not be resumed after the initial copy.
 func (c *checkpoints) checkResumable() error {
 	// libvirt learns of a disk error a little later than QEMU.
-	if state, err := c.node.Libvirt.RunState(c.ctx, c.policy.Domain); err != nil || state == "io-error" {
-		return errors.Join(err, errDisk)
+	state, err := c.node.Libvirt.RunState(c.ctx, c.policy.Domain)
+	if err != nil {
+		return err
+	}
+	if state == "io-error" {
+		return c.diskPauseError()
 	}
 	if !c.suspension.byUser() {
 		return nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskfault"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -47,6 +48,7 @@ type modeBase struct {
 	events     *guestwatch.EventLog
 	stats      *Stats
 	disks      *diskmirror.Mirror
+	faults     *diskfault.Watch
 	limit      *delayLimit
 	suspension *suspension
 	seen       *core.Protection // the policy at the end of the previous epoch
@@ -60,6 +62,7 @@ type Session struct {
 	limit      *delayLimit
 	suspension *suspension
 	degraded   *degradation
+	faults     *diskfault.Watch
 
 	// These are nil unless Connect has succeeded.
 	mode
@@ -75,6 +78,7 @@ func NewSession(ctx context.Context, g Guest, o core.Protection) *Session {
 	g.Stats.session(true)
 	return &Session{
 		guest: g, link: l, limit: &delayLimit{link: l, stats: g.Stats},
+		faults:     diskfault.NewWatch(l.ctx, l.abort, diskfault.GuestOn(g.Node, o.Domain)),
 		suspension: &suspension{link: l, cluster: g.Cluster, reported: o.Suspended},
 		degraded:   &degradation{cluster: g.Cluster, log: g.Log, unreachable: g.Unreachable, network: g.BackupNetwork},
 	}

@@ -1,0 +1,86 @@
+package diskfault
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// Drive is a replicated disk, and the device through which the guest uses it.
+type Drive struct {
+	image.Disk
+	alias   string
+	bus     string
+	section string // see sectionOf
+}
+
+// Drives returns the drives of a running guest's volumes. Its firmware's volumes have none.
+func Drives(info virt.Info, volumes []image.Disk) (drives []Drive) {
+	for _, disk := range guestxml.WritableDisks(info.Domain) {
+		i := slices.IndexFunc(volumes, func(v image.Disk) bool { return v.Target == disk.Target.Dev })
+		if i >= 0 && disk.Alias != nil {
+			drives = append(drives, Drive{volumes[i], disk.Alias.Name, disk.Target.Bus, sectionOf(info.Domain, disk)})
+		}
+	}
+	return drives
+}
+
+// lacksCounters reports whether only events reveal some of the drive's errors; see virt.Host.FailedRequests.
+func (d Drive) lacksCounters() bool { return d.bus != "virtio" && d.bus != "scsi" }
+
+// fault is a failed request.
+type fault struct {
+	drive    Drive          // zero if it is unknown or not replicated
+	event    virt.DiskError // zero if only a counter has shown the fault
+	readOnly bool           // the drive is not replicated, like a CD
+}
+
+// faultOf finds the drive of an event.
+func faultOf(drives []Drive, e virt.DiskError) fault {
+	i := slices.IndexFunc(drives, func(d Drive) bool { return d.alias == e.Alias || d.Node == e.Node })
+	// An old QEMU names only the node that a mirror job has inserted, under a generated name.
+	mirrored := e.Alias == "" && strings.HasPrefix(e.Node, "#")
+	switch {
+	case i >= 0:
+		return fault{drive: drives[i], event: e}
+	case mirrored && len(drives) == 1:
+		return fault{drive: drives[0], event: e}
+	}
+	return fault{event: e, readOnly: !mirrored}
+}
+
+// ioErrorText is part of the cause of every failover after an I/O error. It identifies them in the cluster's history.
+const ioErrorText = "had an I/O error"
+
+// describe returns a clause about the guest's fault on a host.
+func (f fault) describe(host string) string {
+	disk := fmt.Sprintf("its disk %s (%s)", f.drive.Target, f.drive.Image.Path)
+	if f.readOnly {
+		disk = "one of its read-only drives"
+	} else if f.drive.Target == "" {
+		disk = "one of its disks"
+	}
+
+	if f.event.NoSpace {
+		return fmt.Sprintf("the storage of %s on %s is full", disk, host)
+	}
+	text := fmt.Sprintf("%s %s on %s", disk, ioErrorText, host)
+	if f.event.Reason != "" {
+		text += fmt.Sprintf(" (%s: %s)", f.event.Operation, f.event.Reason)
+	}
+	return text
+}
+
+// failover ends a session so that the guest continues from its last commit on the backup host.
+type failover string
+
+func (e failover) Error() string { return string(e) }
+
+func (e failover) Is(target error) bool {
+	return target == protocol.ErrHung || target == protocol.ErrDiskFailed
+}

@@ -1,0 +1,55 @@
+package diskfault
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestFaultOf(t *testing.T) {
+	both := []Drive{vda, sda}
+	for _, c := range []struct {
+		drives            []Drive
+		alias, node, want string
+	}{
+		{both, "sata0", "#block1", "its disk sda"},
+		{both, "", "n2", "its disk sda"},
+		{both, "", "#block1", "one of its disks"},
+		{both[:1], "", "#block1", "its disk vda"},
+		{both[:1], "", "n9", "one of its read-only"},
+		{both[:1], "cd", "#block1", "one of its read-only"},
+	} {
+		got := faultOf(c.drives, virt.DiskError{Alias: c.alias, Node: c.node}).describe("h1")
+		if !strings.HasPrefix(got, c.want) {
+			t.Errorf("alias %q, node %q: got %q, want %q", c.alias, c.node, got, c.want)
+		}
+	}
+}
+
+func TestDrives(t *testing.T) {
+	const xml = `<domain><devices><controller type='usb'/><controller type='scsi' model='%s'><driver packed='%s'/>
+</controller><disk type='file' device='disk'><driver packed='%[2]s'/><source file='/ssd/a'/>
+<target dev='vda' bus='%s'/><alias name='disk0'/></disk></devices></domain>`
+	for _, c := range []struct{ model, packed, bus, section string }{
+		{"lsilogic", "off", "virtio", blockSection},
+		{"virtio-scsi", "on", "virtio", ""},
+		{"virtio-scsi", "off", "scsi", scsiSection},
+		{"virtio-scsi", "on", "scsi", ""},
+		{"lsilogic", "off", "scsi", ""},
+		{"virtio-scsi", "off", "sata", ""},
+	} {
+		var domain libvirtxml.Domain
+		check.Must(t, domain.Unmarshal(fmt.Sprintf(xml, c.model, c.packed, c.bus)))
+		got := Drives(virt.Info{Domain: &domain}, []image.Disk{vda.Disk, {Target: image.TPMTarget}})
+		want := Drive{vda.Disk, "disk0", c.bus, c.section}
+		if len(got) != 1 || got[0] != want || got[0].lacksCounters() != (c.bus == "sata") {
+			t.Errorf("%+v: got %+v, want %+v", c, got, want)
+		}
+	}
+}

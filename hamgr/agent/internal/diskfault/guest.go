@@ -1,0 +1,112 @@
+package diskfault
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// suspicionPeriod is how long after a failover for an I/O error the guest's next error may be the same one.
+const suspicionPeriod = 24 * time.Hour
+
+// Storage is the part of diskhealth.Monitor that judges and records errors.
+type Storage interface {
+	Check(ctx context.Context, path string) core.Part
+	NoteFailure(path, cause string)
+}
+
+// Guest decides what the disk errors of one guest mean.
+type Guest struct {
+	Name, Host string
+	State      func() core.State
+	Storage    Storage
+	Stays      bool // the setting leave_failed_parts is off
+}
+
+// GuestOn returns the Guest with the given name on this host.
+func GuestOn(n *node.Node, name string) Guest {
+	state := func() core.State { return n.Cluster.State() }
+	return Guest{Name: name, Host: n.Name, State: state, Storage: n.Storage, Stays: n.StayOnFailedParts}
+}
+
+// blameHost reports whether a fault lies with this host, so that another one may be better. If the fault proves that
+// the storage has failed, it records that.
+func (g Guest) blameHost(ctx context.Context, f fault) bool {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout) // A commit may be waiting.
+	defer cancel()
+
+	path := f.drive.Image.Path
+	switch {
+	case f.event.NoSpace:
+		return true
+	case g.fledHere(): // An error that follows the guest would otherwise condemn one host after another.
+		return g.health(ctx, path) == core.HealthFailed
+	case f.drive.Backing != nil: // The backup host reads the same shared image.
+		return g.health(ctx, path) == core.HealthFailed || !g.health(ctx, f.drive.Backing.Path).Faulty()
+	case filepath.IsAbs(path):
+		g.Storage.NoteFailure(path, "disk "+f.drive.Target+" of "+g.Name+" "+ioErrorText)
+	}
+	return true
+}
+
+// health probes the storage of a file or device.
+func (g Guest) health(ctx context.Context, path string) core.Health {
+	if !filepath.IsAbs(path) {
+		return core.HealthUnknown
+	}
+	return g.Storage.Check(ctx, path).Health
+}
+
+// fledHere reports whether the guest has recently come to this host because of an I/O error.
+func (g Guest) fledHere() bool {
+	for _, e := range slices.Backward(g.State().History()) {
+		if e.Domain == g.Name && (e.Kind == core.FailOver || e.Kind == core.Protect) {
+			return e.Target == g.Host && strings.Contains(e.Cause, ioErrorText) && time.Since(e.Time) < suspicionPeriod
+		}
+	}
+	return false
+}
+
+// mayFailOver reports whether the guest is better off on its replica. In restart mode a failover costs the guest its
+// memory, so it first waits for free space.
+func (g Guest) mayFailOver(f fault) bool {
+	state := g.State()
+	p := state.Protections[g.Name]
+	if g.Stays || f.event.NoSpace && p.Mode == core.ModeRestart {
+		return false
+	}
+	return state.HasSoundReplica(p)
+}
+
+// NoteErrors records the errors of a guest that has no backup host in the health of its storage, until ctx ends.
+func (g Guest) NoteErrors(ctx context.Context, libvirt Libvirt, drives func(context.Context) ([]Drive, error)) {
+	events := make(chan virt.DiskError, 1)
+	libvirt.OnDiskError(ctx, g.Name, func(e virt.DiskError) {
+		select {
+		case events <- e:
+		default:
+		}
+	})
+
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case e := <-events:
+			if g.State().Protections[g.Name].Phase != core.Solo {
+				continue
+			}
+			if list, err := drives(ctx); err == nil { // Otherwise the next error or a probe finds the fault.
+				g.blameHost(ctx, faultOf(list, e))
+			}
+			_ = wait.Sleep(ctx, pollInterval)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package diskfault
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+)
+
+func TestBlameHost(t *testing.T) {
+	plain, overlay := fault{drive: vda}, fault{drive: vda}
+	overlay.drive.Backing = &image.Image{Path: "/nfs/a"}
+	fled := func(guest, to, cause string, ago time.Duration) []core.Event {
+		return []core.Event{{Kind: core.FailOver, Domain: guest, Target: to, Cause: cause, Time: time.Now().Add(-ago)}}
+	}
+	cause := plain.describe("h3")
+	protect := core.Event{Index: 1, Kind: core.Protect, Domain: "g1"}
+
+	for name, c := range map[string]struct {
+		fault         fault
+		history       []core.Event
+		broken        string // the path whose probe fails
+		blamed, noted bool
+	}{
+		"a first error":           {plain, nil, "", true, true},
+		"an unknown disk":         {fault{}, nil, "", true, false},
+		"a full disk":             {fault{drive: vda, event: noSpace}, nil, "", true, false},
+		"it follows the guest":    {plain, fled("g1", "h1", cause, time.Hour), "", false, false},
+		"a second dead disk":      {plain, fled("g1", "h1", cause, time.Hour), "/ssd/a", true, false},
+		"long after":              {plain, fled("g1", "h1", cause, 2*suspicionPeriod), "", true, true},
+		"another guest fled":      {plain, fled("g2", "h1", cause, 0), "", true, true},
+		"it fled to another host": {plain, fled("g1", "h2", cause, 0), "", true, true},
+		"it fled a power cut":     {plain, fled("g1", "h1", "h3 is down", 0), "", true, true},
+		"a new protection":        {plain, append(fled("g1", "h1", cause, 0), protect), "", true, true},
+		"an overlay":              {overlay, nil, "", true, false},
+		"the shared image":        {overlay, nil, "/nfs/a", false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHost()
+			h.state.Failures, h.health = c.history, map[string]core.Health{c.broken: core.HealthFailed}
+			if got := h.guest().blameHost(t.Context(), c.fault); got != c.blamed || (h.noted != nil) != c.noted {
+				t.Errorf("got blamed %v and noted %v, want %v and %v", got, h.noted, c.blamed, c.noted)
+			}
+		})
+	}
+}
+
+func TestMayFailOverInRestartMode(t *testing.T) {
+	h := newHost()
+	h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+	g := h.guest()
+	if broken, full := g.mayFailOver(fault{}), g.mayFailOver(fault{event: noSpace}); !broken || full {
+		t.Errorf("got %v for a broken disk and %v for a full one, want true and false", broken, full)
+	}
+	g.Stays = true
+	if g.mayFailOver(fault{}) {
+		t.Error("got a failover with leave_failed_parts off, want none")
+	}
+}
+
+func TestNoteErrors(t *testing.T) {
+	for phase, want := range map[core.Phase]int{core.Solo: 1, core.Protected: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			h.change(func(p *core.Protection) { p.Phase = phase })
+			go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, nil })
+			synctest.Wait()
+			for range 3 {
+				h.report(writeError)
+			}
+			synctest.Wait()
+			if len(h.noted) != want {
+				t.Errorf("%s: got the failures %v, want %d", phase, h.noted, want)
+			}
+		})
+	}
+}

@@ -1,0 +1,236 @@
+// Package diskfault keeps the I/O errors of this host's storage from a protected guest.
+//
+// QEMU's error policy cannot be changed while a guest runs, so the copy on this host may well see an error. However, a
+// checkpoint that follows the error is never committed. The guest fails over to the one before, and repeats its request
+// on the backup host's disk. Its output since then is still buffered, so no client can tell.
+//
+// QEMU's events arrive through libvirt, and a checkpoint can overtake them. So before a checkpoint is committed, a Watch
+// asks QEMU for its counters of failed requests, unless the checkpoint shows that the guest has not used its disks.
+//
+// A Watch has one goroutine that asks QEMU, and one that reacts to events even while QEMU does not respond.
+package diskfault
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+const (
+	// pollInterval is how often the counters are read in case an event was lost.
+	pollInterval = 5 * time.Second
+	// answerTimeout is how long a commit waits for the counters. Replication must continue while libvirtd is down.
+	answerTimeout = time.Second
+)
+
+// Libvirt is the part of virt.Host that reports disk errors.
+type Libvirt interface {
+	OnDiskError(ctx context.Context, name string, report func(virt.DiskError))
+	FailedRequests(ctx context.Context, name string) (map[string]uint64, error)
+	FlushEvents(ctx context.Context) error
+}
+
+// Watch follows the disk errors of a guest during one replication session. Only one goroutine may call Stopped and
+// Approve.
+type Watch struct {
+	ctx   context.Context // ends with the session
+	abort func(cause error)
+	guest Guest
+
+	questions chan question
+	reported  chan struct{} // signals a new entry in pending
+	judging   sync.Mutex    // held until the faults taken from pending have had their effect
+
+	mu      sync.Mutex // guards the next three fields
+	drives  []Drive
+	pending map[string]fault // by target
+	last    *fault           // of the latest event; nil if there was none
+
+	activity activity
+	asked    bool            // the current checkpoint has a question
+	answered <-chan struct{} // of the latest question; nil before the first
+}
+
+// question asks for all errors up to now.
+type question struct {
+	events   bool // the counters are not enough
+	answered chan struct{}
+}
+
+// NewWatch returns a Watch that calls abort, which must end ctx, when the guest has to fail over.
+func NewWatch(ctx context.Context, abort func(cause error), g Guest) *Watch {
+	return &Watch{
+		ctx: ctx, abort: abort, guest: g, pending: map[string]fault{},
+		questions: make(chan question, 1), reported: make(chan struct{}, 1),
+	}
+}
+
+// Start begins to watch the drives. It must precede the first checkpoint.
+func (w *Watch) Start(workers *sync.WaitGroup, libvirt Libvirt, drives []Drive) {
+	w.mu.Lock()
+	w.drives = drives
+	w.mu.Unlock()
+
+	libvirt.OnDiskError(w.ctx, w.guest.Name, w.onEvent)
+	workers.Go(func() { w.answerQuestions(libvirt) })
+	workers.Go(func() {
+		for {
+			select {
+			case <-w.ctx.Done():
+				return
+			case <-w.reported:
+				w.judge()
+			}
+		}
+	})
+}
+
+func (w *Watch) onEvent(e virt.DiskError) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	f := faultOf(w.drives, e)
+	w.last = &f
+	if !f.readOnly {
+		w.pending[f.drive.Target] = f
+		wait.Notify(w.reported)
+	}
+}
+
+// answerQuestions reads the counters on request, and from time to time. The first reading has the errors from before the
+// session, which no failover could hide any more.
+func (w *Watch) answerQuestions(libvirt Libvirt) {
+	var before map[string]uint64
+	for q := (question{}); w.ctx.Err() == nil; q = w.nextQuestion() {
+		if now, err := libvirt.FailedRequests(w.ctx, w.guest.Name); err == nil {
+			failed := slices.DeleteFunc(slices.Clone(w.drives), func(d Drive) bool {
+				return before == nil || now[d.alias] <= before[d.alias]
+			})
+			if q.events || len(failed) > 0 {
+				_ = libvirt.FlushEvents(w.ctx) // Without its event, an error only lacks a reason.
+			}
+			w.addCounted(failed)
+			before = now
+		}
+		if q.answered != nil {
+			close(q.answered)
+		}
+	}
+}
+
+func (w *Watch) nextQuestion() (q question) {
+	var poll <-chan time.Time
+	if len(w.drives) > 0 {
+		poll = time.After(pollInterval)
+	}
+	select {
+	case q = <-w.questions:
+	case <-poll:
+	case <-w.ctx.Done():
+	}
+	return q
+}
+
+// addCounted adds a fault for each drive whose counter has grown. The latest event tells a full disk from a broken one.
+func (w *Watch) addCounted(failed []Drive) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	for _, d := range failed {
+		f := fault{drive: d}
+		if w.last != nil && !w.last.readOnly {
+			f.event = w.last.event
+		}
+		w.pending[d.Target] = f
+		wait.Notify(w.reported)
+	}
+}
+
+// judge acts on the pending faults. When it returns, the session has ended if any earlier fault calls for that.
+func (w *Watch) judge() {
+	w.judging.Lock()
+	defer w.judging.Unlock()
+
+	w.mu.Lock()
+	faults := slices.Collect(maps.Values(w.pending))
+	clear(w.pending)
+	w.mu.Unlock()
+
+	for _, f := range faults {
+		if w.guest.blameHost(w.ctx, f) && w.guest.mayFailOver(f) {
+			w.abort(failover(f.describe(w.guest.Host)))
+		}
+	}
+}
+
+// Stopped is called when the guest is paused for a checkpoint. If it has written to its disks, QEMU is asked now, and
+// answers while the checkpoint is read.
+func (w *Watch) Stopped(wrote bool) {
+	w.asked = false
+	if wrote || w.activity.busy {
+		w.ask()
+	}
+}
+
+// ask puts the question for the current checkpoint, unless QEMU has yet to answer an earlier one.
+func (w *Watch) ask() {
+	overdue := w.answered != nil && !wait.IsClosed(w.answered)
+	if w.asked || overdue || w.guest.Stays {
+		return
+	}
+	q := question{events: slices.ContainsFunc(w.drives, Drive.lacksCounters), answered: make(chan struct{})}
+	select {
+	case w.questions <- q:
+		w.asked, w.answered = true, q.answered
+	default:
+	}
+}
+
+// Approve returns an error if the checkpoint with this device state must not be committed.
+func (w *Watch) Approve(deviceState []byte) error {
+	if w.activity.update(w.drives, deviceState) {
+		w.ask()
+	}
+	if w.asked {
+		w.await(w.answered)
+	}
+	return w.Err()
+}
+
+// Err acts on the errors that have been reported so far, and returns why the session has ended, if it has.
+func (w *Watch) Err() error {
+	w.judge()
+	return context.Cause(w.ctx)
+}
+
+func (w *Watch) await(answered <-chan struct{}) {
+	select {
+	case <-answered:
+	case <-time.After(answerTimeout):
+	case <-w.ctx.Done():
+	}
+}
+
+// ExplainPause says why QEMU has paused the guest after a disk error. mayBeFull is false if the cause is known to be
+// another one; the Watch has then already decided about a failover.
+func (w *Watch) ExplainPause() (cause string, mayBeFull bool) {
+	q := question{events: true, answered: make(chan struct{})}
+	select {
+	case w.questions <- q:
+		w.await(q.answered)
+	default:
+	}
+	w.judge()
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.last == nil {
+		return "the storage of one of its disks on " + w.guest.Host + " is full, or has returned an I/O error", true
+	}
+	return w.last.describe(w.guest.Host), w.last.event.NoSpace
+}

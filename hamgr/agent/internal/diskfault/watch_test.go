@@ -1,0 +1,217 @@
+package diskfault
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+var (
+	vda = Drive{image.Disk{Target: "vda", Node: "n1", Image: image.Image{Path: "/ssd/a"}}, "disk0", "virtio", blockSection}
+	sda = Drive{image.Disk{Target: "sda", Node: "n2", Image: image.Image{Path: "/ssd/b"}}, "sata0", "sata", ""}
+
+	writeError = virt.DiskError{Alias: "disk0", Operation: "write", Reason: "Input/output error"}
+	noSpace    = virt.DiskError{Alias: "disk0", NoSpace: true}
+)
+
+// host is the libvirt, the storage and the cluster of a protected guest. Its events arrive only when they are flushed.
+type host struct {
+	mu        sync.Mutex
+	state     core.State
+	health    map[string]core.Health
+	noted     []string
+	failed    map[string]uint64
+	events    []virt.DiskError
+	report    func(virt.DiskError)
+	questions int
+	hangs     bool
+}
+
+func newHost() *host {
+	p := core.Protection{
+		Order: core.Order{Domain: "g1", Mode: core.Buffer},
+		Owner: core.Owner{Primary: "h1", Backup: "h2", Phase: core.Protected},
+	}
+	return &host{
+		state:  core.State{Protections: map[string]core.Protection{"g1": p}},
+		failed: map[string]uint64{"disk0": 7}, // from before the session
+	}
+}
+
+func (h *host) guest() Guest {
+	return Guest{Name: "g1", Host: "h1", Storage: h, State: func() core.State { return h.state }}
+}
+
+func (h *host) change(f func(*core.Protection)) {
+	p := h.state.Protections["g1"]
+	f(&p)
+	h.state.Protections["g1"] = p
+}
+
+func (h *host) Check(_ context.Context, path string) core.Part {
+	return core.Part{Health: h.health[path]}
+}
+
+func (h *host) NoteFailure(path, _ string) { h.noted = append(h.noted, path) }
+
+func (h *host) OnDiskError(_ context.Context, _ string, report func(virt.DiskError)) {
+	h.report = report
+}
+
+func (h *host) FailedRequests(ctx context.Context, _ string) (map[string]uint64, error) {
+	if h.hangs {
+		<-ctx.Done()
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.questions++
+	return maps.Clone(h.failed), ctx.Err()
+}
+
+func (h *host) FlushEvents(context.Context) error {
+	for _, e := range h.events {
+		h.report(e)
+	}
+	return nil
+}
+
+func (h *host) watch(t *testing.T, drives ...Drive) *Watch {
+	ctx, abort := context.WithCancelCause(t.Context())
+	var workers sync.WaitGroup
+	t.Cleanup(workers.Wait)
+	w := NewWatch(ctx, abort, h.guest())
+	w.Start(&workers, h, drives)
+	synctest.Wait()
+	return w
+}
+
+// checkpoint submits a checkpoint of a guest that has made so many requests.
+func checkpoint(w *Watch, requests byte) error {
+	w.Stopped(false)
+	return w.Approve(section(1, "0000:00:04.0/virtio-blk", requests))
+}
+
+func TestCheckpointAfterAnError(t *testing.T) {
+	for name, c := range map[string]struct {
+		drive   Drive
+		counter string
+		events  []virt.DiskError
+		want    string // the cause of the failover, if there is one
+	}{
+		"no error":     {drive: vda},
+		"a late event": {vda, "disk0", []virt.DiskError{writeError}, "on h1 (write: Input/output error)"},
+		"a lost event": {vda, "disk0", nil, "its disk vda (/ssd/a) had an I/O error on h1"},
+		"a full disk":  {vda, "disk0", []virt.DiskError{noSpace}, "of its disk vda (/ssd/a) on h1 is full"},
+		"SATA":         {sda, "", []virt.DiskError{{Alias: "sata0"}}, "its disk sda"},
+		"a CD":         {sda, "cd", []virt.DiskError{{Alias: "cd"}}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHost()
+				w := h.watch(t, c.drive)
+				check.Must(t, errors.Join(checkpoint(w, 1), checkpoint(w, 1)))
+				h.failed[c.counter]++
+				h.events = c.events
+
+				err := checkpoint(w, 2)
+				failsOver := errors.Is(err, protocol.ErrDiskFailed) && errors.Is(err, protocol.ErrHung)
+				if failsOver != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
+					t.Errorf("got %v, want %q", err, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestErrorWithoutACheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		w := h.watch(t, vda)
+		h.report(writeError)
+		check.Within(t, time.Millisecond, w.ctx.Done(), "the failover after an event")
+
+		h = newHost()
+		w = h.watch(t, vda)
+		h.mu.Lock()
+		h.failed["disk0"]++
+		h.mu.Unlock()
+		check.Within(t, 2*pollInterval, w.ctx.Done(), "the failover after a lost event")
+	})
+}
+
+func TestErrorWithoutAReplicaIsCommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.change(func(p *core.Protection) { p.Phase = core.Syncing })
+		w := h.watch(t, vda)
+		h.report(writeError)
+		check.Must(t, errors.Join(checkpoint(w, 1), checkpoint(w, 2)))
+		if len(h.noted) != 1 {
+			t.Errorf("got the failures %v, want one", h.noted)
+		}
+	})
+}
+
+func TestIdleDisksCostNoQuestion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		w := h.watch(t, vda)
+		for range 10 {
+			check.Must(t, checkpoint(w, 1))
+		}
+		if h.questions != 3 {
+			t.Errorf("got %d questions, want one at the start and one for each of the first two checkpoints", h.questions)
+		}
+
+		w.Stopped(true)
+		synctest.Wait()
+		if h.questions != 4 {
+			t.Errorf("got %d questions, want a fourth as soon as a guest that has written is paused", h.questions)
+		}
+	})
+}
+
+func TestHungLibvirtDelaysOneCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.hangs = true
+		w, began := h.watch(t, vda), time.Now()
+		for i := range byte(5) {
+			check.Must(t, checkpoint(w, i))
+		}
+		if got := time.Since(began); got != answerTimeout {
+			t.Errorf("got a delay of %v, want %v", got, answerTimeout)
+		}
+	})
+}
+
+func TestExplainPause(t *testing.T) {
+	for want, c := range map[string]struct {
+		events    []virt.DiskError
+		mayBeFull bool
+	}{
+		"is full, or":                       {nil, true},
+		"(/ssd/a) on h1 is full":            {[]virt.DiskError{noSpace}, true},
+		"(/ssd/a) had an I/O error":         {[]virt.DiskError{writeError}, false},
+		"read-only drives had an I/O error": {[]virt.DiskError{{Alias: "cd"}}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			h.events = c.events
+			if got, full := h.watch(t, vda).ExplainPause(); !strings.Contains(got, want) || full != c.mayBeFull {
+				t.Errorf("got %q and %v, want %q and %v", got, full, want, c.mayBeFull)
+			}
+		})
+	}
+}
