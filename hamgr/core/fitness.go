@@ -48,16 +48,21 @@ const (
 	withoutDisk      // its data is at risk
 )
 
-func (p Part) harm() harm {
-	switch {
-	case p.Health != HealthFailed:
-		return unharmed
-	case p.Kind == StoragePart:
+func (k PartKind) harm() harm {
+	switch k {
+	case StoragePart:
 		return withoutDisk
-	case p.Kind == NetworkPart:
+	case NetworkPart:
 		return cutOff
 	}
 	return endangered
+}
+
+func (p Part) harm() harm {
+	if p.Health != HealthFailed {
+		return unharmed
+	}
+	return p.Kind.harm()
 }
 
 // needsPart reports whether the guest or its replica depends on a part of a host, or would do so if it were placed there.
@@ -71,6 +76,8 @@ func (s State) needsPart(p Protection, host string, part Part) bool {
 		return slices.Contains(part.Guests, p.Domain)
 	case host == p.Backup && slices.Contains(part.Replicas, p.Domain):
 		return true
+	case part.Confined:
+		return false
 	case slices.Contains(part.Pools, ""): // Every copy has at least its metadata in disk_dir.
 		return p.Disks
 	case part.Shared && p.CopyShared: // The guest leaves the share behind.
@@ -130,36 +137,44 @@ func (s State) StoresLog(node string) bool {
 	return !slices.ContainsFunc(s.Parts[node], func(r PartRecord) bool { return r.Kind == StatePart && r.Health.Faulty() })
 }
 
-// failedPool returns a failed part with one of the guest's storage pools. The host can still take a replica in disk_dir.
-func (s State) failedPool(p Protection, host string) (PartRecord, bool) {
-	for _, r := range s.Parts[host] {
-		wanted := func(pool string) bool { _, ok := p.Pools[pool]; return ok }
-		if r.Health == HealthFailed && slices.ContainsFunc(r.Pools, wanted) {
-			return r, true
+// storageStalls reports whether requests to the guest's own disks are waiting, as they do before a disk counts as failed.
+func (s State) storageStalls(p Protection) bool {
+	return slices.ContainsFunc(s.Parts[p.Primary], func(r PartRecord) bool {
+		return r.Health == HealthStalled && slices.Contains(r.Guests, p.Domain)
+	})
+}
+
+// unprovenPart returns a network or share of the guest whose condition is known on its primary, but not on another host.
+// It ignores parts whose failure would do less harm than atLeast.
+func (s State) unprovenPart(p Protection, host string, atLeast harm) (Part, bool) {
+	for _, here := range s.Parts[p.Primary] {
+		matters := here.common() && here.Health.known() && here.Kind.harm() >= atLeast
+		if !matters || !s.needsPart(p, host, here.Part) {
+			continue
+		}
+		if there, _ := s.record(host, here.Part); !there.Health.known() {
+			return here.Part, true
 		}
 	}
-	return PartRecord{}, false
+	return Part{}, false
 }
 
 // whyNoBetter says why a host is not known to be a better place for the guest than one with the given fault. It returns
 // "" if the host is better.
 func (s State) whyNoBetter(p Protection, host string, fault Part, now time.Time) string {
-	if fault.common() && s.needsPart(p, host, fault) {
-		if r, _ := s.record(host, fault); r.Health != HealthOK && !r.Health.Faulty() {
-			return fmt.Sprintf("the %s %s is not known to work on %s", fault.Kind, fault.Name, host)
-		}
+	deadDisk := fault.harm() == withoutDisk && !fault.Shared // Any disk that is not known to be faulty is better.
+	if part, unproven := s.unprovenPart(p, host, fault.harm()); unproven && !deadDisk {
+		return fmt.Sprintf("the %s %s is not known to work on %s", part.Kind, part.Name, host)
 	}
 
 	for _, r := range s.Parts[host] {
-		ifFailed := Part{Kind: r.Kind, Health: HealthFailed}.harm()
 		switch {
-		case ifFailed < fault.harm() || !s.needsPart(p, host, r.Part):
+		case r.Kind.harm() < fault.harm() || !s.needsPart(p, host, r.Part):
 		case r.Health == HealthFailed || r.Health == HealthStalled:
 			return r.Describe(host)
-		case fault.harm() == withoutDisk && !fault.Shared: // Any working disk is better than a dead one.
-		case r.onProbation(p.Domain, now):
-			return fmt.Sprintf("the %s %s on %s has failed recently, and is not trusted until %s, unless you run hamgr undrain %s",
-				r.Kind, r.Name, host, moment(r.ProbationEnds(p.Domain)), host)
+		case r.onProbation(p.Domain, now) && !deadDisk:
+			return fmt.Sprintf("the %s %s on %s has failed recently, and is not trusted until %s, "+
+				"unless you run hamgr undrain %[3]s", r.Kind, r.Name, host, moment(r.ProbationEnds(p.Domain)))
 		}
 	}
 	return ""
@@ -168,14 +183,22 @@ func (s State) whyNoBetter(p Protection, host string, fault Part, now time.Time)
 // handicap ranks the hosts that could take a guest's replica by the health of their parts. The lowest is the best.
 func (s State) handicap(p Protection, host string, now time.Time) int {
 	if worst, failed := s.FailedPart(p, host); failed {
-		return 1 + int(worst.harm())
+		return 2 + int(worst.harm())
 	}
-	_, lacksPool := s.failedPool(p, host)
-	doubtful := func(r PartRecord) bool {
-		return (r.Health.Faulty() || r.onProbation(p.Domain, now)) && s.needsPart(p, host, r.Part)
+	// A guest on a failed part needs its replica where it could go.
+	if fault, failed := s.FailedPart(p, p.Primary); failed && s.whyNoBetter(p, host, fault.Part, now) != "" {
+		return 2
 	}
-	if lacksPool || slices.ContainsFunc(s.Parts[host], doubtful) {
-		return 1
+
+	wanted := func(pool string) bool {
+		_, inPool := p.Pools[pool]
+		return inPool || pool == "" && p.Disks
+	}
+	for _, r := range s.Parts[host] {
+		doubtful := r.Health.Faulty() || r.onProbation(p.Domain, now)
+		if doubtful && (slices.ContainsFunc(r.Pools, wanted) || s.needsPart(p, host, r.Part)) {
+			return 1
+		}
 	}
 	return 0
 }

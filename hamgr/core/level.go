@@ -20,7 +20,7 @@ import (
 // only if all nodes understand it (State.Understood). How a command is applied never depends on levels.
 var Since = map[string]int{
 	"Command.part": 9, "Part.kind": 9, "Part.name": 9, "Part.device": 9, "Part.health": 9, "Part.cause": 9,
-	"Part.shared": 9, "Part.pools": 9, "Part.guests": 9, "Part.replicas": 9,
+	"Part.shared": 9, "Part.pools": 9, "Part.guests": 9, "Part.replicas": 9, "Part.confined": 9, "Spare.complete_at": 9,
 	"PartKind=storage": 9, "PartKind=state": 9, "PartKind=network": 9,
 	"Health=unknown": 9, "Health=healthy": 9, "Health=full": 9, "Health=stalled": 9, "Health=failed": 9,
 
@@ -77,8 +77,7 @@ var Since = map[string]int{
 	"BackupClaim.dir": 7, "BackupClaim.run": 7, "BackupClaim.renewed": 7, "BackupClaim.running": 7, "BackupClaim.done": 7,
 	"Protection.backup_dirs": 7,
 	"Command.renews":         4, "Node.problem": 4,
-	"Spare.complete_at": 9,
-	"Command.revokes":   5, "Command.expires": 5,
+	"Command.revokes": 5, "Command.expires": 5,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }
 

@@ -36,6 +36,8 @@ const (
 // Faulty reports whether a part in this condition is known to need attention.
 func (h Health) Faulty() bool { return h == HealthFull || h == HealthStalled || h == HealthFailed }
 
+func (h Health) known() bool { return h == HealthOK || h.Faulty() }
+
 // Part is a host's report about one of its parts. Kind and Name identify the part on that host.
 type Part struct {
 	Kind PartKind `json:"kind"`
@@ -49,6 +51,10 @@ type Part struct {
 	Pools    []string `json:"pools,omitempty"`    // the storage pools on it; "" is disk_dir
 	Guests   []string `json:"guests,omitempty"`   // the protected guests of this host that use it
 	Replicas []string `json:"replicas,omitempty"` // the guests whose replicas on this host use it
+
+	// Confined means that the part still works, and only some files have had errors. Guests and Replicas then list only
+	// the owners of those files.
+	Confined bool `json:"confined,omitempty"`
 }
 
 // Compare orders parts by their identity. It returns zero for two reports about the same part.
@@ -135,7 +141,10 @@ func notePart(s *State, c Command) (Event, bool, error) {
 // update applies a report. A fault lasts until the part is seen to work, so an unknown condition does not end it.
 func (r *PartRecord) update(report Part, now time.Time) {
 	if report.Health == HealthUnknown && r.Health.Faulty() {
-		report.Health, report.Cause = r.Health, r.Cause
+		report.Health, report.Cause, report.Confined = r.Health, r.Cause, r.Confined
+		if r.Confined {
+			report.Guests, report.Replicas = r.Guests, r.Replicas
+		}
 	}
 	before := r.Health
 	r.Part = report

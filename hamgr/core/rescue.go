@@ -15,6 +15,8 @@ const (
 	// handoverPatience is how long a host with a failed part has to hand a guest over. A handover is one checkpoint, so
 	// it does not take longer for a large guest.
 	handoverPatience = 5 * time.Second
+	// statePatience replaces it for a guest that still serves its clients. It outlasts the wait for a spanning tree.
+	statePatience = 2 * time.Minute
 	// migrationPatience is how long a guest in restart mode may try to leave failed storage with its memory. It is a
 	// limit on the guest's time without disks, after which a reboot is the lesser harm.
 	migrationPatience = 20 * time.Second
@@ -92,7 +94,7 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 	mayFailOver := p.buffersOutput() && (p.Mode != ModeRestart || fault.harm() == withoutDisk)
 
 	switch {
-	case mayFailOver && (justFailed || d.moveIsOverdue(p, fault)):
+	case mayFailOver && (justFailed && fault.harm() > endangered || d.moveIsOverdue(p, fault)):
 		return propose(p, Command{Kind: FailOver, Cause: cause})
 	case p.Moving:
 		return wait("%s is handing it over to %s, because %s", p.Primary, p.Backup, cause)
@@ -107,6 +109,8 @@ func (d *decider) moveIsOverdue(p Protection, fault PartRecord) bool {
 	patience := handoverPatience
 	if p.Mode == ModeRestart {
 		patience = migrationPatience
+	} else if fault.harm() == endangered {
+		patience = statePatience
 	}
 	recent := func(e Event) bool {
 		return e.Kind == Move && e.Domain == p.Domain && within(patience, e.Time, d.view.Now)
@@ -114,37 +118,46 @@ func (d *decider) moveIsOverdue(p Protection, fault PartRecord) bool {
 	return p.Moving && !within(patience, fault.Since, d.view.Now) && !slices.ContainsFunc(d.state.Events, recent)
 }
 
-// rescueReplica gives up a replica that depends on a failed part. Unless its own disks are gone, such a replica is better
-// than none, so it stays until a better host can take the next one.
+// rescueReplica gives up a replica that depends on a failed part, or that offers its guest no way off one. Unless its own
+// disks are gone, such a replica is better than none, so it stays until a better host can take the next one.
 func (d *decider) rescueReplica(p Protection) (next decision, leaves bool) {
-	fault, failed := d.state.FailedPart(p, p.Backup)
-	if !failed || p.Moving {
+	primary := d.host(p.Primary)
+	mayBeNeeded := p.Moving || primary.Leaving || !d.view.alive(p.Primary) || d.state.storageStalls(p)
+	if mayBeNeeded || d.view.StayOnFailedParts && !primary.Drained {
 		return decision{}, false
-	}
-	c := Command{Kind: GoSolo, Cause: fault.Describe(p.Backup)}
-	if fault.harm() == withoutDisk && !fault.Shared {
-		c.Backup = p.Backup
-		return propose(p, c), true
 	}
 
-	needsReplicaNow := d.host(p.Primary).Leaving || !d.view.alive(p.Primary) || p.Suspended
-	if d.view.StayOnFailedParts || needsReplicaNow || d.mayBeEverywhere(fault) {
+	fault, failed := d.state.FailedPart(p, p.Backup)
+	cause := fault.Describe(p.Backup)
+	if fault.harm() == withoutDisk && !fault.Shared {
+		return propose(p, Command{Kind: GoSolo, Backup: p.Backup, Cause: cause}), true
+	}
+	own, urgent := d.state.FailedPart(p, p.Primary)
+	if urgent && !failed && p.Phase == Protected {
+		// A probation that is about to end is quicker than a sync.
+		fault, cause = own, d.state.whyNoBetter(p, p.Backup, own.Part, d.view.Now.Add(probation))
+		failed = cause != ""
+	}
+	// After a failed sync to a better host, trying again immediately would leave the guest without any replica.
+	triedInVain := p.Refusals > 0 || p.turnedDown(d.view.Now) && fault.Since.Before(p.TurnedDownAt)
+	if !failed || triedInVain || p.Suspended || d.mayBeEverywhere(fault) {
 		return decision{}, false
 	}
+
 	noBetter := slices.DeleteFunc(slices.Clone(d.placement.nodes), func(host string) bool {
 		return d.state.whyNoBetter(p, host, fault.Part, d.view.Now) == ""
 	})
 	host, found := d.placement.best(p, noBetter...)
-	if !found {
+	if !found || d.placement.compare(p, host, p.Backup) > 0 { // The replica would come straight back.
 		return decision{}, false
 	}
 
 	// Replicas take turns, as in a drain, unless the guest itself is waiting for a way out.
-	if _, urgent := d.state.FailedPart(p, p.Primary); !urgent && d.busy().other(p, p.Primary, host) != "" {
+	if !urgent && d.busy().other(p, p.Primary, host) != "" {
 		return decision{}, false
 	}
 	d.placement.reserve(p, host)
-	return propose(p, c), true
+	return propose(p, Command{Kind: GoSolo, Cause: cause}), true
 }
 
 // WhyNotMoveTo names the failed part that rules out a planned move to a host, or returns "". Either the guest would be

@@ -55,6 +55,7 @@ func TestGuestLeavesAFailedPart(t *testing.T) {
 	wantNext(t, "cable", movesToH2, fails(cable, "h1"), confirmed)
 	wantNext(t, "share", movesToH2, fails(nas, "h1"), confirmed)
 	wantNext(t, "copied share", movesToH2, editG1(func(p *Protection) { p.CopyShared = true }), fails(nas, "h1", "h2"), confirmed)
+	wantNext(t, "unknown share", movesToH2, removes(nas, "h2"), fails(ssd, "h1"))
 	wantNext(t, "two hosts", movesToH2, withoutH3, fails(cable, "h1"), confirmed)
 	wantNext(t, "data before network", movesToH2, fails(cable, "h1", "h2"), fails(ssd, "h1"))
 	wantNext(t, "to a disk on probation", movesToH2, fails(ssd, "h2"), works(ssd, "h2"), fails(ssd, "h1"))
@@ -75,8 +76,9 @@ func TestGuestStaysUnlessAnotherHostIsBetter(t *testing.T) {
 	wantNext(t, "server returns", "not trusted until", fails(nas, "h1", "h2"), works(nas, "h2"), confirmed)
 	wantNext(t, "both disks", "; the storage /srv on h2", fails(ssd, "h1", "h2"), isDrained("h2"))
 	wantNext(t, "stalled replica", "is stalled", fails(ssd, "h1"), reports(ssd, HealthStalled, "h2"))
-	wantNext(t, "unknown", "not known to work on h2", fails(cable, "h1"), reports(cable, HealthUnknown, "h2"), confirmed)
-	wantNext(t, "unreported", "not known to work on h2", fails(cable, "h1"), removes(cable, "h2"), confirmed)
+	wantNext(t, "unknown", "not known to work on h2", fails(cable, "h1"), reports(cable, HealthUnknown, "h2", "h3"), confirmed)
+	wantNext(t, "state disk", "; the network br0 is not known", withoutH3, fails(stateDisk, "h1"), removes(cable, "h2"))
+	wantNext(t, "unreported", "not known to work on h2", withoutH3, fails(cable, "h1"), removes(cable, "h2"), confirmed)
 	wantNext(t, "setting", "leave_failed_parts is off", rescuesOff, fails(ssd, "h1"))
 	wantNext(t, "backup host unreachable", "h2 is unreachable", unreachable("h2"), fails(ssd, "h1"))
 	wantNext(t, "backup host stops", "; h2 is shutting down", isLeaving("h2"), fails(ssd, "h1"))
@@ -104,6 +106,9 @@ func TestFailoverReplacesAMoveThatCannotFinish(t *testing.T) {
 	wantNext(t, "recent fault", waits, moveRequested, passes(time.Hour), dies)
 	wantNext(t, "overdue", failsOverH2, dies, moveRequested, passes(handoverPatience))
 	wantNext(t, "failed", failsOverH2, dies, moveRequested, moveFails)
+	wantNext(t, "still serving", waits, fails(stateDisk, "h1"), moveRequested, passes(time.Minute))
+	wantNext(t, "still serving, and failed", "will retry shortly", fails(stateDisk, "h1"), moveRequested, moveFails)
+	wantNext(t, "still serving, and overdue", failsOverH2, fails(stateDisk, "h1"), moveRequested, passes(statePatience))
 	wantNext(t, "unfenced", waits, inMode(Checkpoint), dies, moveRequested, passes(time.Hour))
 	wantNext(t, "unfenced and failed", "will retry shortly", inMode(Checkpoint), dies, moveRequested, moveFails)
 	wantNext(t, "migrating", waits, inMode(ModeRestart), dies, moveRequested, passes(handoverPatience))
@@ -128,8 +133,40 @@ func TestReplicaLeavesAFailedPart(t *testing.T) {
 	wantNext(t, "setting", keepsH2, rescuesOff, breaks, confirmed)
 	wantNext(t, "suspended", keepsH2, userSuspends, breaks, confirmed)
 	wantNext(t, "primary unreachable", keepsH2, unreachable("h1"), breaks, confirmed)
+	wantNext(t, "primary stalls", keepsH2, reports(ssd, HealthStalled, "h1"), breaks, confirmed)
+	wantNext(t, "disk, with the primary unreachable", keepsH2, unreachable("h1"), fails(ssd, "h2"))
+	wantNext(t, "setting, with a drain", dropsH2, rescuesOff, isDrained("h1"), breaks, confirmed)
 	wantNext(t, "primary stops", movesToH2, isLeaving("h1"), breaks, confirmed)
 	wantNext(t, "moving", "is handing it over", moveRequested, breaks, confirmed)
+}
+
+func TestReplicaMakesWayForItsGuest(t *testing.T) {
+	breaks, blips := fails(cable, "h1"), []edit{fails(cable, "h2"), works(cable, "h2")}
+	wantNext(t, "unknown", dropsH2, breaks, removes(cable, "h2"), confirmed)
+	wantNext(t, "next replica", " to h3", breaks, removes(cable, "h2"), losesReplica)
+	wantNext(t, "short probation", "; the network br0 on h2 has failed recently", append(blips, breaks, confirmed)...)
+	wantNext(t, "long probation", dropsH2, slices.Concat(blips, blips, []edit{breaks, confirmed})...)
+}
+
+func TestReplicaStaysAfterTheBetterHostHasFailed(t *testing.T) {
+	returns := []edit{
+		losesReplica, applies(Command{Kind: Assign, Backup: "h3"}), applies(Command{Kind: GoSolo, Backup: "h3"}),
+		applies(Command{Kind: Assign, Backup: "h2"}), passes(time.Minute),
+	}
+	breaks, synced := []edit{fails(cable, "h2"), confirmed}, []edit{applies(Command{Kind: Synced})}
+	wantNext(t, "syncing", "is copying", slices.Concat(breaks, returns)...)
+	wantNext(t, "protected", keepsH2, slices.Concat(breaks, returns, synced)...)
+	wantNext(t, "later", dropsH2, slices.Concat(breaks, returns, synced, []edit{passes(time.Hour)})...)
+	wantNext(t, "new fault", dropsH2, slices.Concat(returns, synced, breaks)...)
+}
+
+func TestErrorsInOneFileSpareItsNeighbours(t *testing.T) {
+	sector := ssd
+	sector.Health, sector.Confined, sector.Guests = HealthFailed, true, []string{"g2"}
+	wantNext(t, "replica", "nothing to do", applies(sector.Report("h2")))
+	wantNext(t, "unknown since", "nothing to do", applies(sector.Report("h1")), reports(ssd, HealthUnknown, "h1"))
+	wantNext(t, "next replica", " to h3", losesReplica, applies(sector.Report("h2")))
+	wantNext(t, "two hosts", " to h2", withoutH3, losesReplica, applies(sector.Report("h2")))
 }
 
 func TestReplicaOnAFailedDiskIsBlamed(t *testing.T) {

@@ -37,7 +37,7 @@ var limits = map[FaultKind]struct{ primary, backup availability.Kind }{
 	Mute:         {availability.PrimaryCutOff, availability.BackupFails},
 	CutPair:      {availability.BackupFails, availability.BackupFails},
 	DeafTo:       {availability.BackupFails, availability.BackupFails},
-	GuestNet:     {availability.GuestNetworkFails, availability.Unrelated},
+	GuestNet:     {availability.SwitchReboots, availability.Unrelated}, // No host reports it, so nothing moves.
 	ClockJump:    {availability.Unrelated, availability.Unrelated},
 	DiskStall:    {availability.PrimaryDiskFails, availability.BackupFails},
 	NoMemory:     {availability.MemoryShort, availability.MemoryShort},

@@ -65,9 +65,9 @@ func (t *Table) reportChanges(ctx context.Context, node string, cluster Cluster)
 }
 
 func (e entry) agreesWith(r core.PartRecord) bool {
-	sameHealth := e.Health == r.Health || e.Health == core.HealthUnknown && r.Health.Faulty()
-	sameUsers := slices.Equal(e.Guests, r.Guests) && slices.Equal(e.Replicas, r.Replicas)
-	return e.Kind == r.Kind && core.CleanText(e.Name) == r.Name && sameHealth && sameUsers
+	faultRemains := e.Health == core.HealthUnknown && r.Health.Faulty()
+	same := e.Health == r.Health && slices.Equal(e.Guests, r.Guests) && slices.Equal(e.Replicas, r.Replicas)
+	return e.Kind == r.Kind && core.CleanText(e.Name) == r.Name && (same || faultRemains)
 }
 
 func (e entry) report(ctx context.Context, node string, cluster Cluster) error {
