@@ -23,6 +23,7 @@ type image struct {
 	file
 	backing *os.File // file owns it
 	written bits     // pages
+	changed bits     // the pages written since Replica.TrackOtherPages; nil before
 }
 
 // openImage opens or creates the file of an image. It allocates no memory.

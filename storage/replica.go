@@ -154,6 +154,9 @@ func (r *Replica) apply(payload []byte) error {
 		} else {
 			i.written.set(p.Offset / wire.PageSize)
 		}
+		if i.changed != nil {
+			i.changed.set(p.Offset / wire.PageSize)
+		}
 		return w.add(i, p.Offset, data)
 	})
 	if err != nil {

@@ -21,7 +21,12 @@ type RestoreImage struct {
 	// Run has the guest run, even if it was paused when the first copy ended, and QEMU say so (Runs). The stream
 	// has to be a socket.
 	Run bool
+	// Preloaded means that WritePreload has begun the stream. Pages then needs to yield only what has changed since.
+	Preloaded bool
 }
+
+// restoreBuffer is the size of the writes of a restore stream.
+const restoreBuffer = 256 << 10
 
 // commandAnswer has QEMU open the return path (migration/savevm.c, MIG_CMD_OPEN_RETURN_PATH).
 const commandAnswer = 1
@@ -39,12 +44,13 @@ func WriteRestore(w io.Writer, r RestoreImage) error {
 	if err := r.check(); err != nil {
 		return err
 	}
-	out := restoreWriter{bufio.NewWriterSize(w, 256<<10), r, -1}
-	out.start()
-	if err := r.Pages(out.page); err != nil {
+	out := restoreWriter{bufio.NewWriterSize(w, restoreBuffer), r, -1}
+	if !r.Preloaded {
+		out.start()
+	}
+	if err := out.ramSection(secEnd); err != nil {
 		return fmt.Errorf("colo: restore: pages: %w", err)
 	}
-	out.endRAM()
 	if r.Run {
 		out.Write(running(r.DeviceState))
 	} else {
@@ -142,8 +148,17 @@ func (o *restoreWriter) start() {
 		o.u64(b.Size)
 	}
 	o.endRAM()
-	o.WriteByte(secEnd)
+}
+
+// ramSection writes the image's pages in a section of the given kind.
+func (o *restoreWriter) ramSection(kind byte) error {
+	o.WriteByte(kind)
 	o.u32(ramSectionID)
+	if err := o.image.Pages(o.page); err != nil {
+		return err
+	}
+	o.endRAM()
+	return nil
 }
 
 func (o *restoreWriter) endRAM() {

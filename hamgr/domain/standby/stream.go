@@ -56,6 +56,16 @@ func listen(ctx context.Context, monitor *qmp.Client) (*stream, error) {
 	return s, nil
 }
 
+// Preload writes the beginning of the stream that Activate completes. Discard interrupts it, and so does the end of
+// Activate's context. After an error the standby exits, because nothing can continue a partial stream.
+func (s *Standby) Preload(write func(io.Writer) error) error {
+	if err := write(s.stream.conn); err != nil {
+		s.stream.conn.Close()
+		return fmt.Errorf("preload the standby %s: %w", s.Name, err)
+	}
+	return nil
+}
+
 // write sends the guest's state, and waits until QEMU has closed the socket.
 func (s *stream) write(ctx context.Context, state func(io.Writer) error) error {
 	defer context.AfterFunc(ctx, func() { s.conn.Close() })()

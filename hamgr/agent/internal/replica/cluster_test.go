@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -202,6 +203,8 @@ type fakeQEMU struct {
 	ended   chan struct{}
 	end     func()
 	settled chan struct{}
+
+	preloaded, activated bytes.Buffer // the two parts of its stream
 }
 
 func (c *cluster) startQEMU(context.Context, *virt.Host, standby.Spec) (*standby.Standby, qemu, error) {
@@ -264,5 +267,5 @@ func (q *fakeQEMU) Follow(context.Context, string, string, string) ([]string, er
 
 func (q *fakeQEMU) Activate(ctx context.Context, write func(io.Writer) error) error {
 	defer q.end()
-	return errors.Join(write(io.Discard), q.cluster.activate(ctx))
+	return errors.Join(write(&q.activated), q.cluster.activate(ctx))
 }

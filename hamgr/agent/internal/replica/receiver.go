@@ -262,6 +262,7 @@ func (c *receiver) Commit(epoch uint64) (err error) {
 	default:
 		if err = memory.Commit(c.hello.Generation, epoch, c.records); err == nil {
 			r.committed.Store(new(time.Now()))
+			r.startPreload(memory)
 			err = c.advanceTrialLoad()
 		}
 	}

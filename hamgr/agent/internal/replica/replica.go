@@ -53,6 +53,7 @@ type replica struct {
 	addresses atomic.Pointer[[]apiv1.SourceAddress] // those that the guest has used; see PreparePorts
 	committed atomic.Pointer[time.Time]             // when the memory was last committed
 	trialLoad trialLoad
+	preload   preload
 
 	following sync.Mutex                        // held by Follow
 	change    atomic.Pointer[apiv1.GuestChange] // the latest change of the definition, or nil
@@ -72,6 +73,7 @@ type qemu interface {
 	Ended() <-chan struct{}
 	MakeEssential()
 	StaySuspended(ctx context.Context) error
+	Preload(write func(io.Writer) error) error
 	Activate(ctx context.Context, write func(io.Writer) error) error
 	Settle(ctx context.Context) error
 	Discard() error
@@ -128,6 +130,7 @@ func (r *replica) release(notStopped error) error {
 	if !r.restored && r.qemu != nil {
 		err = errors.Join(err, r.qemu.Discard())
 	}
+	r.preload.finish()
 	if memory := r.memory.Swap(nil); memory != nil {
 		_ = memory.Discard() // It frees the memory in any case, and the next replica replaces leftover files.
 	}

@@ -161,7 +161,6 @@ func (x *restore) resume() (from string, err error) {
 		return "", err
 	}
 	epoch, _ := memory.Committed()
-	image := restoreImage(memory)
 	if err := x.promote(x.moving.Load()); err != nil {
 		return "", err
 	}
@@ -173,7 +172,7 @@ func (x *restore) resume() (from string, err error) {
 		}
 	}
 	activated := time.Now()
-	if err := x.qemu.Activate(ctx, func(w io.Writer) error { return colo.WriteRestore(w, image) }); err != nil {
+	if err := x.qemu.Activate(ctx, func(w io.Writer) error { return x.preload.writeRest(w, memory) }); err != nil {
 		return "", err
 	}
 	x.guest, x.loaded = x.qemu, activated.Add(x.standby.Timing.Taps+x.standby.Timing.Stream)
