@@ -48,6 +48,11 @@ func TunedXML(text string, takes func(what string) bool) (string, []apiv1.Change
 			list = append(list, t.apply(c, devices[c.kind]))
 		}
 	}
+	if takes(fewerRootPorts) { // This comes last, because the other changes free some ports.
+		if c, changed := t.removeRootPorts(); changed {
+			list = append(list, c)
+		}
+	}
 	if len(list) == 0 {
 		return text, list, nil
 	}
@@ -97,6 +102,10 @@ func UntunedXML(text string) (out string, undone []apiv1.Change, kept []string, 
 
 // undo reverts one change. It returns false if the definition no longer contains the change's result.
 func (t Tree) undo(c apiv1.Change) bool {
+	if c.What == fewerRootPorts {
+		t.restoreRootPorts(c.Was)
+		return true
+	}
 	original, tuned := parseElement(c.Was), parseElement(c.Is)
 	either := cmp.Or(original, tuned)
 	if either == nil {

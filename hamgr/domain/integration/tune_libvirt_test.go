@@ -52,10 +52,10 @@ func TestLibvirtTune(t *testing.T) {
 	const name = "debian"
 	defined := b.defineFor(t, name, ofDebian(name))
 	before := defined()
-	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TunePreview, standby.TryTuned); err != nil || len(got.Changes) != 5 || got.Done || defined() != before {
+	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TunePreview, standby.TryTuned); err != nil || len(got.Changes) != 6 || got.Done || defined() != before {
 		t.Fatalf("only looked at: %+v, %v", got, err)
 	}
-	if got, percent, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil || len(got.Changes) != 5 || len(got.LeftOut) > 0 || !got.Done || percent != 50 {
+	if got, percent, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil || len(got.Changes) != 6 || len(got.LeftOut) > 0 || !got.Done || percent != 50 {
 		t.Fatalf("tuned: %+v, %d, %v", got, percent, err)
 	}
 	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil || len(got.Changes) > 0 || got.Done {
@@ -66,7 +66,7 @@ func TestLibvirtTune(t *testing.T) {
 		t.Errorf("it runs with %+v", slow)
 	}
 	b.must(b.h.Destroy(b.ctx, name))
-	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneUndo, standby.TryTuned); err != nil || len(got.Changes) != 5 || len(got.Left) > 0 || !got.Done {
+	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneUndo, standby.TryTuned); err != nil || len(got.Changes) != 6 || len(got.Left) > 0 || !got.Done {
 		t.Errorf("taken back: %+v, %v", got, err)
 	}
 	if after := defined(); after != before {
@@ -87,7 +87,7 @@ exec /usr/bin/qemu-system-x86_64 "$@"
 	defined := b.defineFor(t, name, strings.Replace(ofDebian(name), "<devices>", "<devices><emulator>"+emulator+"</emulator>", 1))
 	b.must(b.h.StartDomain(b.ctx, name, libvirt.DOMAIN_NONE, nil))
 	got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned)
-	if err != nil || !got.Done || len(got.Changes) != 3 || len(got.LeftOut) != 2 || !strings.Contains(got.LeftOut[0].Why, "max_ports' not found") || !strings.Contains(got.LeftOut[1].Why, "disable-modern' not found") {
+	if err != nil || !got.Done || len(got.Changes) != 4 || len(got.LeftOut) != 2 || !strings.Contains(got.LeftOut[0].Why, "max_ports' not found") || !strings.Contains(got.LeftOut[1].Why, "disable-modern' not found") {
 		t.Errorf("tuned: %+v, %v", got, err)
 	}
 	if strings.Contains(defined(), "disable-modern") {
