@@ -38,6 +38,9 @@ const (
 	// failoverCorrectionWindow is how soon after a failover the agent must respond for the downtime to be corrected.
 	// After that, something else may have corrected it already.
 	failoverCorrectionWindow = 20 * time.Second
+	// catchUpTime is how long a guest is left alone after a failover. A step runs programs in the guest, which would
+	// compete with the requests that have been waiting.
+	catchUpTime = 5 * time.Second
 	// lossWindow is the time over which the loss of an uncorrected clock is measured. It lets a guest boot.
 	lossWindow = 30 * time.Second
 )
@@ -65,7 +68,8 @@ type Clock struct {
 	pending  time.Duration // total pauses since the last comparison
 	slack    time.Duration // additional tolerance for the next comparison
 	compared time.Time
-	problem  string // why the last correction failed, if it did
+	resumed  time.Time // when the guest resumed after a failover or a move
+	problem  string    // why the last correction failed, if it did
 
 	keepsTime    bool          // the guest was last seen to make up for its pauses without hamgr
 	window       time.Time     // the start of the current lossWindow; zero while the clock is corrected
@@ -89,8 +93,16 @@ func NewClock(n *node.Node, guest string, log *slog.Logger, paused func() (time.
 	}
 }
 
-// AddPause records time that the guest's clock has missed, such as the downtime of a failover.
+// AddPause records the downtime of a failover or a move, which is corrected after catchUpTime.
 func (c *Clock) AddPause(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending += d
+	c.resumed = time.Now()
+}
+
+// keepPending records a lag that could not be corrected.
+func (c *Clock) keepPending(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pending += d
@@ -116,7 +128,7 @@ func (c *Clock) round(ctx context.Context) {
 	if err == nil {
 		if behind, ahead := c.compare(measured); behind >= minClockStep/2 {
 			if err = c.set(ctx, ahead); err != nil {
-				c.AddPause(behind)
+				c.keepPending(behind)
 			}
 		}
 	}
@@ -147,6 +159,9 @@ func (c *Clock) due(now time.Time) bool {
 	}
 	c.counted, c.sessions = paused, sessions
 	c.measureLoss(now)
+	if now.Sub(c.resumed) < catchUpTime {
+		return false
+	}
 	elapsed := now.Sub(c.compared)
 	lagsSoon := c.pending.Seconds()*(1+stepDelay.Seconds()/elapsed.Seconds()) >= 1 // by a second, at the current rate
 	worthAStep := c.pending >= minClockStep && (lagsSoon || elapsed >= minStepInterval)

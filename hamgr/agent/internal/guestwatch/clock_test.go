@@ -183,3 +183,18 @@ func TestClockNeverLagsBySecond(t *testing.T) {
 		})
 	}
 }
+
+func TestClockStepWaitsAfterAFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &fakeClock{ahead: -time.Second}
+		c := d.corrector()
+		c.AddPause(time.Second)
+
+		for want := range 2 {
+			c.runFor(t, d, 4*time.Second)
+			if got := len(d.sets); got != want {
+				t.Errorf("got %d steps after %v, want %d", got, time.Since(c.began), want)
+			}
+		}
+	})
+}
