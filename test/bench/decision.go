@@ -50,8 +50,8 @@ func (r *run) decisions(ctx context.Context, name, program string) (times []floa
 	if _, err := p.Protect(ctx, "h1", "g1"); err != nil {
 		return nil, err
 	}
-	for i := range *powerOffs {
-		o, err := p.outage(ctx, uint64(i), known)
+	for range *powerOffs {
+		o, err := p.minimal().losePower(ctx, known)
 		if err != nil {
 			return times, fmt.Errorf("%s: %w", name, err)
 		}

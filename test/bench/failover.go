@@ -49,7 +49,7 @@ func (p *guestLab) hostDeaths(ctx context.Context) error {
 	var detect, restore, rest, first []float64
 	leaders := 0.0
 	for i := range hostDeaths {
-		o, err := p.outage(ctx, uint64(200+i), known)
+		o, err := p.minimal().losePower(ctx, known)
 		if err != nil {
 			return err
 		}

@@ -35,7 +35,9 @@ func (r *run) lab(ctx context.Context, memoryMiB uint) (*guestLab, error) {
 // labOf starts a lab with the given hamgr. An empty program is the current source.
 func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint) (*guestLab, error) {
 	r.say("a lab of three hosts, a guest of %d MiB", memoryMiB)
-	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Out: out, Program: program, Progress: io.Discard})
+	bed, err := testbed.Up(ctx, testbed.Options{
+		Hosts: 3, Out: out, Program: program, Programs: []string{outageTool}, Progress: io.Discard,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -69,55 +71,6 @@ func (p *guestLab) stop(c *testbed.Client) ([]client.Sample, error) {
 	return c.Samples(), nil
 }
 
-// outage is what one power-off cost, in ms.
-type outage struct {
-	detect, restore float64
-	first           float64 // from the power-off to an answer of the restored guest
-	leader          bool    // the host was the managers' leader's, too
-}
-
-// outage powers off the host that g1 runs on, which need not be the managers' leader, a
-// time after g1 was protected.
-func (p *guestLab) outage(ctx context.Context, seed uint64, before time.Duration) (o outage, err error) {
-	g, err := p.protectedAgain(ctx, "h1", 0)
-	if err != nil {
-		return o, err
-	}
-	c := p.StartClient(ctx, askEvery, seed)
-	if err := wait(ctx, before); err != nil {
-		return o, err
-	}
-	s, err := p.Status(ctx, "h1")
-	if err != nil {
-		return o, err
-	}
-	// Its memory is given back when the measurement is over: hosts that are machines of their
-	// own do not share the work of that with the host that restores.
-	at, err := p.Host(g.Primary).LosePower()
-	if err != nil {
-		return o, err
-	}
-	if _, err := p.protectedAgain(ctx, g.Backup, g.Generation); err != nil {
-		return o, err
-	}
-	decided, running, err := p.LastFailover(ctx, g.Backup)
-	if err != nil {
-		return o, err
-	}
-	samples, err := p.stop(c)
-	if err != nil {
-		return o, err
-	}
-	o = outage{detect: ms(decided.Sub(at)), restore: ms(running.Sub(decided)), first: ms(firstAfter(samples, running).Sub(at)), leader: s.Leader == g.Primary}
-	if o.detect <= 0 || o.restore <= 0 || o.first <= 0 {
-		return o, fmt.Errorf("an outage of %+v", o)
-	}
-	if _, err := p.Host(g.Primary).PowerOff(); err != nil {
-		return o, err
-	}
-	return o, p.startAgain(ctx, g.Primary)
-}
-
 // firstAfter is when the first answer came after at; zero if none did.
 func firstAfter(samples []client.Sample, at time.Time) (first time.Time) {
 	for _, x := range samples {
@@ -134,6 +87,11 @@ func (p *guestLab) startAgain(ctx context.Context, host string) error {
 	if err := p.Host(host).Start(); err != nil {
 		return err
 	}
+	return p.awaitAllAlive(ctx, host)
+}
+
+// awaitAllAlive waits until a host knows a leader and hears all nodes.
+func (p *guestLab) awaitAllAlive(ctx context.Context, host string) error {
 	_, err := p.WaitStatus(ctx, host, time.Minute, "all nodes alive", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		alive := 0
 		for _, n := range s.Nodes {

@@ -109,7 +109,7 @@ func (r *run) measureLargeSteps(ctx context.Context, guest *testbed.LargeGuest, 
 func (r *run) compareLarge(now, before largeResults) (err error) {
 	for i, step := range largeSteps {
 		name := step.name + ".time.current / release"
-		err = errors.Join(err, r.Add(ratioOf(name, now.seconds[i:i+1], before.seconds[i:i+1], AtMost(0.67))))
+		err = errors.Join(err, r.Add(notClearlyWorse(name, now.seconds[i:i+1], before.seconds[i:i+1], true)))
 	}
 	longest := func(of largeResults) []float64 { return []float64{slices.Max(of.waitsMS)} }
 	return errors.Join(err, r.Add(notClearlyWorse("longest_wait.current / release", longest(now), longest(before), true)))

@@ -30,7 +30,7 @@ type section struct {
 // sections are all there are, in the order in which they run.
 var sections = []section{
 	overhead, sustained, largeGuest, failover, decision, uploadRecovery, hosts, idleGuests, density, scale, annexes, backups,
-	reprotect, plannedDrains, crowdedDrain,
+	reprotect, plannedDrains, crowdedDrain, outages,
 }
 
 // run is what a section works with.

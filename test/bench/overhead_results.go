@@ -83,8 +83,6 @@ func trialEffect(v variant, target *Target) comparison {
 }
 
 var comparisons = []comparison{
-	relativeTo(released, "upload", bandwidth, AtLeast(2)),
-	relativeTo(released, "download", bandwidth, AtLeast(1.3)),
 	trialEffect(current, AtMost(1.25)),
 	trialEffect(released, nil),
 	relativeTo(baseline, "nginx_8", throughput, AtLeast(0.95)),

@@ -25,6 +25,7 @@ type Host struct {
 	dead chan struct{} // closed when the init has ended
 
 	volumes volumes
+	stopped time.Time // see StoppedAt; guarded by mu
 }
 
 // Port is the host's link to a network ("mgmt", "guest"), at the switch's end.
@@ -120,6 +121,14 @@ func (h *Host) LosePower() (time.Time, error) {
 	}
 	at := time.Now()
 	return at, errors.Join(h.unplug(), h.volumes.cutPower(), h.CutAll())
+}
+
+// StoppedAt returns when the host's processes were last stopped while it was running. LosePower returns an earlier time,
+// because it first prepares the switches.
+func (h *Host) StoppedAt() time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.stopped
 }
 
 // kill ends the init and with it all of the host.

@@ -36,11 +36,16 @@ func (h *Host) Pause() error {
 
 // stop stops all processes, of which some may be stopped.
 func (h *Host) stop() error {
-	stopped := map[int]bool{}
+	stopped, running := map[int]bool{}, h.State() == StateRunning
 	for range 100 {
 		pids, err := h.processes()
 		if err != nil {
 			return err
+		}
+		if running && len(stopped) == 0 {
+			h.mu.Lock()
+			h.stopped = time.Now()
+			h.mu.Unlock()
 		}
 		again := false
 		for _, pid := range pids {

@@ -114,6 +114,12 @@ static void start_timer(void) {
 	__asm__ volatile("lidt %0" ::"m"(interrupts));
 	static const u8 setup[][2] = {{0x20, 0x11}, {0x21, 0x20}, {0x21, 4}, {0x21, 1}, {0x21, 0xFE}, {0xA1, 0xFF}};
 	for (u32 i = 0; i < sizeof setup / 2; i++) outb(setup[i][0], setup[i][1]);
+#if HZ
+	enum { Divisor = 1193182 / HZ };
+	outb(0x43, 0x34); // channel 0, both bytes, rate generator
+	outb(0x40, Divisor & 0xFF);
+	outb(0x40, Divisor >> 8);
+#endif
 }
 
 __attribute__((used, noreturn)) static void run(void) {

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/test/guest/client"
+)
+
+// timing is a duration that the section outage measures.
+type timing struct{ name, how string }
+
+var (
+	untilDecision      = timing{"decision", "from the stop of the host to the managers' decision"}
+	untilInformed      = timing{"backup_knows", "from the stop of the host until the backup host has the decision"}
+	untilResume        = timing{"resume", "from the stop of the host until the guest runs"}
+	firstResponse      = timing{"first_response", "from the stop of the host to the first response of the new copy"}
+	slowestTransaction = timing{"slowest_transaction", "pgbench with 8 clients, around a power failure"}
+	resumeAfterReturn  = timing{"resume_after_return", "like resume, 1.5 s after the third manager has returned"}
+	moveGap            = timing{"move", "the longest time without a response during hamgr move"}
+	migrationGap       = timing{"live_migration", "the same during virsh migrate of the unprotected guest"}
+
+	allTimings = []timing{
+		untilDecision, untilInformed, untilResume, firstResponse, slowestTransaction, resumeAfterReturn, moveGap,
+		migrationGap,
+	}
+)
+
+// outageTargets are the upper bounds for ratios of two medians, by guest.
+var outageTargets = map[string][]struct {
+	of, to timing
+	limit  float64
+}{
+	"echo":    {{resumeAfterReturn, untilResume, 3}, {firstResponse, untilDecision, 1.35}, {moveGap, migrationGap, 0.7}},
+	"minimal": {{firstResponse, migrationGap, 1.4}},
+	"debian":  {{untilResume, untilDecision, 1.5}},
+}
+
+// timings holds the samples of one guest, in milliseconds.
+type timings map[timing][]float64
+
+func (t timings) add(what timing, value float64) { t[what] = append(t[what], value) }
+
+func (t timings) addSteps(o outage) {
+	t.add(untilDecision, o.detect)
+	t.add(untilInformed, o.informed)
+	t.add(untilResume, o.detect+o.restore)
+}
+
+// summarize adds a guest's figures to a report. It returns an error for each target that lacks samples.
+func (t timings) summarize(report *Report, guest string) error {
+	var errs []error
+	for _, what := range allTimings {
+		if len(t[what]) > 0 {
+			errs = append(errs, report.Add(medianOf(guest+"."+what.name, "ms", what.how, t[what])))
+		}
+	}
+	for _, target := range outageTargets[guest] {
+		name := fmt.Sprintf("%s.%s / %[1]s.%[3]s", guest, target.of.name, target.to.name)
+		errs = append(errs, report.Add(ratioOf(name, t[target.of], t[target.to], AtMost(target.limit))))
+	}
+	return errors.Join(errs...)
+}
+
+// outageOf relates a trace and a client's responses to the moment at which the host stopped.
+func outageOf(trace apiv1.Failover, stopped time.Time, samples []client.Sample) (outage, error) {
+	at := map[string]time.Time{}
+	for _, m := range trace.Moments {
+		at[m.What] = m.Time
+	}
+	for _, step := range []string{apiv1.Decided, apiv1.Received, apiv1.Running} {
+		if !at[step].After(stopped) {
+			return outage{}, fmt.Errorf("the trace has no step %q after the power failure: %+v", step, trace)
+		}
+	}
+
+	return outage{
+		detect:   ms(at[apiv1.Decided].Sub(stopped)),
+		informed: ms(at[apiv1.Received].Sub(stopped)),
+		restore:  ms(at[apiv1.Running].Sub(at[apiv1.Decided])),
+		// The guest can respond before its host has recorded that it runs.
+		first: ms(firstAfter(samples, at[apiv1.Received]).Sub(stopped)),
+	}, nil
+}
