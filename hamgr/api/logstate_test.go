@@ -14,9 +14,11 @@ import (
 // unchanging is a cluster that stays in one state.
 type unchanging struct {
 	ledByAnother
-	state core.State
+	state     core.State
+	abstainer string
 }
 
+func (c unchanging) Abstains(node string) bool      { return node == c.abstainer }
 func (c unchanging) State() core.State              { return c.state }
 func (unchanging) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
@@ -55,5 +57,11 @@ func TestManagerWithoutItsLogIsNotCounted(t *testing.T) {
 	want = "h2 is unable to store the Raft log"
 	if err := s.canDecide([]string{"h1", "h2"}, "without h3"); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got the error %v, want %q", err, want)
+	}
+
+	s.Cluster = unchanging{state: st, abstainer: "h3"}
+	want = "1 of 3 managers alive (quorum 2): nothing can be decided; h2 and h3 cannot store the Raft log"
+	if got := s.managersOf(st).Warning; got != want {
+		t.Errorf("got the warning %q, want %q", got, want)
 	}
 }

@@ -35,12 +35,13 @@ func (s *Server) managers(*http.Request, json.RawMessage) (any, error) {
 func (s *Server) managersOf(st core.State) apiv1.Managers {
 	out := apiv1.Managers{Managers: []apiv1.NodeStatus{}, Automatic: st.AutoManagers, Majority: core.Majority(len(st.Managers))}
 	nodes, live, up := s.nodeList(st), s.Liveness(), 0
+	storesLog := func(name string) bool { return s.storesLog(st, name) }
 	for _, name := range st.Voters() {
 		n := apiv1.NodeStatus{Node: core.Node{Name: name, Addr: st.Managers[name]}, Manager: true, State: stateName(live[name])}
 		if i := slices.IndexFunc(nodes, func(other apiv1.NodeStatus) bool { return other.Name == name }); i >= 0 {
 			n = nodes[i] // It has registered.
 		}
-		if n.State == alive && st.StoresLog(name) {
+		if n.State == alive && storesLog(name) {
 			up++
 		}
 		out.Managers = append(out.Managers, n)
@@ -59,16 +60,24 @@ func (s *Server) managersOf(st core.State) apiv1.Managers {
 	case total > 0 && total%2 == 0:
 		out.Warning = fmt.Sprintf("%d managers survive no more failures than %d: add one more", total, total-1)
 	}
-	if faulty := slices.DeleteFunc(st.Voters(), st.StoresLog); len(faulty) > 0 && out.Warning != "" {
+	if faulty := slices.DeleteFunc(st.Voters(), storesLog); len(faulty) > 0 && out.Warning != "" {
 		out.Warning += "; " + strings.Join(faulty, " and ") + " cannot store the Raft log"
 	}
 	return out
 }
 
+// storesLog is like core.State.StoresLog, but also knows of a fault whose report could not be committed.
+func (s *Server) storesLog(st core.State, name string) bool {
+	if c, ok := s.Cluster.(interface{ Abstains(node string) bool }); ok && c.Abstains(name) {
+		return false
+	}
+	return st.StoresLog(name)
+}
+
 // voterState is like stateOf, but a node counts as alive only if it can also store its log.
 func (s *Server) voterState(name string) string {
 	state := s.stateOf(name)
-	if state == alive && !s.Cluster.State().StoresLog(name) {
+	if state == alive && !s.storesLog(s.Cluster.State(), name) {
 		return "unable to store the Raft log"
 	}
 	return state

@@ -188,6 +188,8 @@ type LogStatus struct {
 	LastTerm uint64            `json:"last_term,omitempty"` // of the last log entry
 	Voters   map[string]string `json:"voters,omitempty"`    // the managers at the end of its log, with their addresses
 	Leader   string            `json:"leader,omitempty"`    // the leader that it follows
+
+	Unwritable bool `json:"unwritable,omitempty"` // it cannot store its log
 }
 
 // History contains the measurements of the last hour, one per step and oldest first. A step without a measurement is

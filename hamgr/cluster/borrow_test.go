@@ -31,16 +31,25 @@ func TestLeaderOutlivesItsDisk(t *testing.T) {
 	}
 
 	next, leader := l.leader()
-	l.stop(slices.DeleteFunc(othersThan(name), func(other string) bool { return other == next })[0])
+	l.until("the fault is known", func() bool {
+		return leader.Abstains(name) && broken.Abstains(name) && broken.LogStatus().Unwritable
+	})
+	third := slices.DeleteFunc(othersThan(name), func(other string) bool { return other == next })[0]
+	l.stop(third)
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if _, err := leader.LatestState(ctx); err == nil {
 		t.Fatal("got a commit with the help of a node without a disk, want none")
 	}
 
+	if leader.Abstains(third) || leader.Abstains(next) {
+		t.Error("got an abstention of a node whose disk works, want none")
+	}
+
 	repair()
 	l.protect("g2", "h1", "h2")
 	l.until("the fault ends", func() bool { return broken.LogFault() == nil && !broken.machine.isAheadOfLog() })
+	l.until("the leader knows", func() bool { return !leader.Abstains(name) })
 	l.stop(name)
 	stored, err := ReadState(broken.cfg.Dir)
 	if len(stored.Protections) != 2 {

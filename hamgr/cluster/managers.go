@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -257,7 +258,8 @@ type peers struct {
 	floor    atomic.Pointer[position]  // see floor.go
 	log      *watchedLog
 
-	transfers atomic.Int32 // leadership transfers in progress; see resend.go
+	transfers  atomic.Int32 // leadership transfers in progress; see resend.go
+	abstaining sync.Map     // a bool for each raft.ServerID; see abstain.go
 }
 
 // absent are hosts that are gone for good. They seem to vote for this node if all that live do: one of these may

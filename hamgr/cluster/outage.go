@@ -35,7 +35,7 @@ func (c *Cluster) LogStatus() apiv1.LogStatus {
 	last := lastEntry(c.raft)
 	return apiv1.LogStatus{
 		Last: last.Index, LastTerm: last.Term, Applied: c.raft.AppliedIndex(), Managers: c.cfg.Managers,
-		Voters: voters(c.raft.GetConfiguration().Configuration()), Leader: leader,
+		Voters: voters(c.raft.GetConfiguration().Configuration()), Leader: leader, Unwritable: c.LogFault() != nil,
 	}
 }
 
@@ -132,13 +132,15 @@ func newestVoters(self string, replies map[string]reply) map[string]string {
 // diagnose explains from the replies of a survey why self has no leader.
 func diagnose(self string, managers map[string]string, replies map[string]reply) *apiv1.Stale {
 	s := &apiv1.Stale{Managers: slices.Sorted(maps.Keys(managers))}
-	var refusing []string
+	var refusing, unwritable []string
 	for _, name := range s.Managers {
 		switch r, asked := replies[name]; {
 		case r.refused:
 			refusing = append(refusing, name)
 		case !asked || r.err != nil:
 			s.Down = append(s.Down, name)
+		case r.Unwritable:
+			unwritable = append(unwritable, name)
 		}
 	}
 	if len(refusing) > 0 {
@@ -155,6 +157,11 @@ func diagnose(self string, managers map[string]string, replies map[string]reply)
 	}
 	majority, list := core.Majority(len(s.Managers)), strings.Join(s.Managers, ", ")
 	s.Needed = max(0, majority-(len(s.Managers)-len(s.Down)))
+	if s.Needed == 0 && len(s.Managers)-len(s.Down)-len(unwritable) < majority {
+		s.Reason = fmt.Sprintf("no leader: %d of the managers (%s) must be able to store the Raft log; "+
+			"repair the disk with hamgr's state on %s", majority, list, strings.Join(unwritable, " and "))
+		return s
+	}
 	if s.Needed == 0 {
 		s.Reason = fmt.Sprintf("no leader: a majority of the managers (%s) is running but has not elected one yet; "+
 			"if this lasts, see journalctl -u hamgr on them", list)

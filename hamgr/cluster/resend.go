@@ -28,6 +28,9 @@ func (p *peers) AppendEntries(
 		}
 
 		err := p.NetworkTransport.AppendEntries(id, to, q, answer)
+		if !isHeartbeat(q) {
+			p.noteAbstention(id, err)
+		}
 		if err == nil || !p.shouldResend(id, to, q) {
 			return err
 		}
@@ -35,11 +38,14 @@ func (p *peers) AppendEntries(
 	}
 }
 
+func isHeartbeat(q *raft.AppendEntriesRequest) bool {
+	return q.PrevLogEntry == 0 && len(q.Entries) == 0
+}
+
 // shouldResend reports whether Raft would itself send a failed request again, to the same address.
 func (p *peers) shouldResend(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest) bool {
-	heartbeat := q.PrevLogEntry == 0 && len(q.Entries) == 0 // It has a short backoff, and Raft logs its failure.
 	r := p.raft.Load()
-	if heartbeat || r == nil || p.transfers.Load() > 0 {
+	if isHeartbeat(q) || r == nil || p.transfers.Load() > 0 { // Heartbeats have a short backoff of their own.
 		return false
 	}
 
