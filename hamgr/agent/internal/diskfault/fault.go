@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -42,6 +43,7 @@ type fault struct {
 
 // faultOf finds the drive of an event.
 func faultOf(drives []Drive, e virt.DiskError) fault {
+	e.NoSpace = e.NoSpace || hasReason(e, syscall.EDQUOT, syscall.EFBIG)
 	i := slices.IndexFunc(drives, func(d Drive) bool { return d.alias == e.Alias || d.Node == e.Node })
 	// An old QEMU names only the node that a mirror job has inserted, under a generated name.
 	mirrored := e.Alias == "" && strings.HasPrefix(e.Node, "#")
@@ -52,6 +54,18 @@ func faultOf(drives []Drive, e virt.DiskError) fault {
 		return fault{drive: drives[0], event: e}
 	}
 	return fault{event: e, readOnly: !mirrored}
+}
+
+// hasReason reports whether an event is about one of the errors. libvirt runs QEMU in the C locale.
+func hasReason(e virt.DiskError, list ...syscall.Errno) bool {
+	return slices.ContainsFunc(list, func(errno syscall.Errno) bool { return strings.EqualFold(e.Reason, errno.Error()) })
+}
+
+// provesFailure reports whether only the storage can have caused the fault. QEMU also reports EIO for a queued SATA
+// command beyond the end of the disk.
+func (f fault) provesFailure() bool {
+	ambiguous := f.drive.lacksCounters() && hasReason(f.event, syscall.EIO)
+	return !ambiguous && !hasReason(f.event, syscall.ENOMEM)
 }
 
 // ioErrorText is part of the cause of every failover after an I/O error. It identifies them in the cluster's history.

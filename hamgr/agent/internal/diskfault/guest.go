@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -46,11 +47,13 @@ func (g Guest) blameHost(ctx context.Context, f fault) bool {
 	switch {
 	case f.event.NoSpace:
 		return true
+	case hasReason(f.event, syscall.EINVAL, syscall.ENOTSUP): // QEMU's rate limit may hide a real error behind it.
+		return g.health(ctx, path) == core.HealthFailed
 	case g.fledHere(): // An error that follows the guest would otherwise condemn one host after another.
 		return g.health(ctx, path) == core.HealthFailed
 	case f.drive.Backing != nil: // The backup host reads the same shared image.
 		return g.health(ctx, path) == core.HealthFailed || !g.health(ctx, f.drive.Backing.Path).Faulty()
-	case filepath.IsAbs(path):
+	case filepath.IsAbs(path) && f.provesFailure():
 		g.Storage.NoteFailure(path, "disk "+f.drive.Target+" of "+g.Name+" "+ioErrorText)
 	}
 	return true
@@ -82,7 +85,10 @@ func (g Guest) mayFailOver(f fault) bool {
 	if g.Stays || f.event.NoSpace && p.Mode == core.ModeRestart {
 		return false
 	}
-	return state.HasSoundReplica(p)
+	stalled := slices.ContainsFunc(state.Parts[p.Backup], func(r core.PartRecord) bool {
+		return r.Health == core.HealthStalled && slices.Contains(r.Replicas, g.Name)
+	})
+	return state.HasSoundReplica(p) && !stalled && !state.Nodes[p.Backup].Leaving
 }
 
 // NoteErrors records the errors of a guest that has no backup host in the health of its storage, until ctx ends.

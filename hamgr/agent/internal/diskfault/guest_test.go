@@ -8,6 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 func TestBlameHost(t *testing.T) {
@@ -76,5 +77,46 @@ func TestNoteErrors(t *testing.T) {
 				t.Errorf("%s: got the failures %v, want %d", phase, h.noted, want)
 			}
 		})
+	}
+}
+
+func TestOnlyDeviceErrorsCondemnStorage(t *testing.T) {
+	for _, c := range []struct {
+		alias, reason string
+		blamed, noted bool
+	}{
+		{"disk0", "Input/output error", true, true},
+		{"disk0", "Invalid argument", false, false},
+		{"disk0", "Operation not supported", false, false},
+		{"disk0", "Disk quota exceeded", true, false},
+		{"disk0", "File too large", true, false},
+		{"disk0", "Cannot allocate memory", true, false},
+		{"sata0", "Input/output error", true, false},
+		{"sata0", "Read-only file system", true, true},
+	} {
+		h, f := newHost(), faultOf([]Drive{vda, sda}, virt.DiskError{Alias: c.alias, Reason: c.reason})
+		if got := h.guest().blameHost(t.Context(), f); got != c.blamed || (h.noted != nil) != c.noted {
+			t.Errorf("got blamed %v and noted %v, want %+v", got, h.noted, c)
+		}
+	}
+}
+
+func TestNoFailoverToAnUnfitBackup(t *testing.T) {
+	for name, c := range map[string]struct {
+		health        core.Health
+		replica       string
+		leaving, want bool
+	}{
+		"healthy":           {core.HealthOK, "g1", false, true},
+		"shutting down":     {core.HealthOK, "g1", true, false},
+		"stalled":           {core.HealthStalled, "g1", false, false},
+		"stalled elsewhere": {core.HealthStalled, "g2", false, true},
+	} {
+		h, part := newHost(), core.Part{Kind: core.StoragePart, Health: c.health, Replicas: []string{c.replica}}
+		h.state.Nodes = map[string]core.Node{"h2": {Leaving: c.leaving}}
+		h.state.Parts = map[string][]core.PartRecord{"h2": {{Part: part}}}
+		if got := h.guest().mayFailOver(fault{}); got != c.want {
+			t.Errorf("%s: got a failover: %v, want %v", name, got, c.want)
+		}
 	}
 }

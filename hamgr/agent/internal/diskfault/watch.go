@@ -12,11 +12,14 @@ package diskfault
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -26,6 +29,8 @@ const (
 	pollInterval = 5 * time.Second
 	// answerTimeout is how long a commit waits for the counters. Replication must continue while libvirtd is down.
 	answerTimeout = time.Second
+	// startTimeout limits the wait for the first reading of the counters.
+	startTimeout = 30 * time.Second
 )
 
 // Libvirt is the part of virt.Host that reports disk errors.
@@ -45,6 +50,7 @@ type Watch struct {
 	questions chan question
 	reported  chan struct{} // signals a new entry in pending
 	judging   sync.Mutex    // held until the faults taken from pending have had their effect
+	unknown   atomic.Bool   // the latest attempt to read the counters has failed
 
 	mu      sync.Mutex // guards the next three fields
 	drives  []Drive
@@ -71,13 +77,20 @@ func NewWatch(ctx context.Context, abort func(cause error), g Guest) *Watch {
 }
 
 // Start begins to watch the drives. It must precede the first checkpoint.
-func (w *Watch) Start(workers *sync.WaitGroup, libvirt Libvirt, drives []Drive) {
+func (w *Watch) Start(workers *sync.WaitGroup, libvirt Libvirt, drives []Drive) error {
 	w.mu.Lock()
 	w.drives = drives
 	w.mu.Unlock()
 
 	libvirt.OnDiskError(w.ctx, w.guest.Name, w.onEvent)
-	workers.Go(func() { w.answerQuestions(libvirt) })
+	ctx, cancel := context.WithTimeout(w.ctx, startTimeout)
+	defer cancel()
+	before, err := libvirt.FailedRequests(ctx, w.guest.Name)
+	if err != nil {
+		return fmt.Errorf("read the error counters of the disks: %w", err)
+	}
+
+	workers.Go(func() { w.answerQuestions(libvirt, before) })
 	workers.Go(func() {
 		for {
 			select {
@@ -88,6 +101,7 @@ func (w *Watch) Start(workers *sync.WaitGroup, libvirt Libvirt, drives []Drive) 
 			}
 		}
 	})
+	return nil
 }
 
 func (w *Watch) onEvent(e virt.DiskError) {
@@ -102,14 +116,15 @@ func (w *Watch) onEvent(e virt.DiskError) {
 	}
 }
 
-// answerQuestions reads the counters on request, and from time to time. The first reading has the errors from before the
+// answerQuestions reads the counters on request, and from time to time. before has the errors that precede the
 // session, which no failover could hide any more.
-func (w *Watch) answerQuestions(libvirt Libvirt) {
-	var before map[string]uint64
-	for q := (question{}); w.ctx.Err() == nil; q = w.nextQuestion() {
-		if now, err := libvirt.FailedRequests(w.ctx, w.guest.Name); err == nil {
+func (w *Watch) answerQuestions(libvirt Libvirt, before map[string]uint64) {
+	for q := w.nextQuestion(); w.ctx.Err() == nil; q = w.nextQuestion() {
+		now, err := libvirt.FailedRequests(w.ctx, w.guest.Name)
+		w.unknown.Store(err != nil)
+		if err == nil {
 			failed := slices.DeleteFunc(slices.Clone(w.drives), func(d Drive) bool {
-				return before == nil || now[d.alias] <= before[d.alias]
+				return now[d.alias] <= before[d.alias]
 			})
 			if q.events || len(failed) > 0 {
 				_ = libvirt.FlushEvents(w.ctx) // Without its event, an error only lacks a reason.
@@ -193,13 +208,28 @@ func (w *Watch) ask() {
 
 // Approve returns an error if the checkpoint with this device state must not be committed.
 func (w *Watch) Approve(deviceState []byte) error {
-	if w.activity.update(w.drives, deviceState) {
+	busy := w.activity.update(w.drives, deviceState)
+	if busy {
 		w.ask()
 	}
 	if w.asked {
 		w.await(w.answered)
 	}
+
+	answered := w.asked && wait.IsClosed(w.answered) && !w.unknown.Load()
+	if busy && !answered && !w.guest.Stays {
+		w.probe()
+	}
 	return w.Err()
+}
+
+// probe stands in for the counters while libvirt does not respond. It finds a dead disk, but not a bad sector.
+func (w *Watch) probe() {
+	ctx, cancel := context.WithTimeout(w.ctx, answerTimeout/2)
+	defer cancel()
+	w.addCounted(slices.DeleteFunc(slices.Clone(w.drives), func(d Drive) bool {
+		return w.guest.health(ctx, d.Image.Path) != core.HealthFailed
+	}))
 }
 
 // Err acts on the errors that have been reported so far, and returns why the session has ended, if it has.

@@ -36,6 +36,7 @@ type host struct {
 	report    func(virt.DiskError)
 	questions int
 	hangs     bool
+	err       error
 }
 
 func newHost() *host {
@@ -76,7 +77,7 @@ func (h *host) FailedRequests(ctx context.Context, _ string) (map[string]uint64,
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.questions++
-	return maps.Clone(h.failed), ctx.Err()
+	return maps.Clone(h.failed), errors.Join(h.err, ctx.Err())
 }
 
 func (h *host) FlushEvents(context.Context) error {
@@ -91,7 +92,7 @@ func (h *host) watch(t *testing.T, drives ...Drive) *Watch {
 	var workers sync.WaitGroup
 	t.Cleanup(workers.Wait)
 	w := NewWatch(ctx, abort, h.guest())
-	w.Start(&workers, h, drives)
+	check.Must(t, w.Start(&workers, h, drives))
 	synctest.Wait()
 	return w
 }
@@ -185,8 +186,8 @@ func TestIdleDisksCostNoQuestion(t *testing.T) {
 func TestHungLibvirtDelaysOneCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost()
-		h.hangs = true
 		w, began := h.watch(t, vda), time.Now()
+		h.hangs = true
 		for i := range byte(5) {
 			check.Must(t, checkpoint(w, i))
 		}
@@ -214,4 +215,36 @@ func TestExplainPause(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestDeadDiskIsFoundWithoutLibvirt(t *testing.T) {
+	for name, breakLibvirt := range map[string]func(*host){
+		"it hangs": func(h *host) { h.hangs = true },
+		"it fails": func(h *host) { h.err = virt.ErrClosed },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			w := h.watch(t, vda)
+			breakLibvirt(h)
+			check.Must(t, checkpoint(w, 1))
+			h.health = map[string]core.Health{"/ssd/a": core.HealthFailed}
+			if err := checkpoint(w, 2); !errors.Is(err, protocol.ErrDiskFailed) {
+				t.Errorf("%s: got %v, want a failover", name, err)
+			}
+			if NewWatch(t.Context(), nil, h.guest()).Start(new(sync.WaitGroup), h, []Drive{vda}) == nil {
+				t.Errorf("%s: got a new watch without the earlier counters, want an error", name)
+			}
+		})
+	}
+}
+
+func TestStorageIsNotProbedWhileQEMUAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.health = map[string]core.Health{"/ssd/a": core.HealthFailed}
+		w := h.watch(t, vda)
+		for range 3 { // The guest has met no error, so it can still leave by a planned move.
+			check.Must(t, checkpoint(w, 1))
+		}
+	})
 }

@@ -94,7 +94,9 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 			return nil, fmt.Errorf("disk %s: %w", v.Target, err)
 		}
 	}
-	s.faults.Start(&l.workers, g.Node.Libvirt, diskfault.Drives(l.info, volumes))
+	if err := s.faults.Start(&l.workers, g.Node.Libvirt, diskfault.Drives(l.info, volumes)); err != nil {
+		return nil, err
+	}
 	if err := keepDetached(l, volumes); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,54 @@
+package diskfault
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func TestKeepReplica(t *testing.T) {
+	part := func(kind core.PartKind, health core.Health, guest string) core.Part {
+		return core.Part{Kind: kind, Name: "/ssd", Health: health, Guests: []string{guest}}
+	}
+	dead, solo := part(core.StoragePart, core.HealthFailed, "g1"), core.Command{Kind: core.GoSolo}
+	for name, c := range map[string]struct {
+		command         core.Command
+		local, reported core.Part
+		moveAfter       time.Duration
+		stays, leaves   bool
+		took            time.Duration
+	}{
+		"during the move":         {command: solo, reported: dead, leaves: true},
+		"before the leader knows": {command: solo, local: dead, moveAfter: time.Second, leaves: true, took: time.Second},
+		"the backup host is down": {command: solo, local: dead, moveAfter: time.Hour, took: verdictTimeout},
+		"the setting is off":      {command: solo, local: dead, stays: true},
+		"a healthy disk":          {command: solo, local: part(core.StoragePart, core.HealthOK, "g1")},
+		"another guest's disk":    {command: solo, local: part(core.StoragePart, core.HealthFailed, "g2")},
+		"a broken cable":          {command: solo, local: part(core.NetworkPart, core.HealthFailed, "g1")},
+		"a shutdown":              {command: core.Command{Kind: core.ShutDown}, local: dead},
+		"another generation":      {command: core.Command{Kind: core.GoSolo, Generation: 9}, local: dead},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h, began := newHost(), time.Now()
+				h.state.Parts = map[string][]core.PartRecord{"h1": {{Part: c.reported}}}
+				g := h.guest()
+				g.Stays = c.stays
+				g.State = func() core.State {
+					h.change(func(p *core.Protection) { p.Moving = time.Since(began) >= c.moveAfter })
+					return h.state
+				}
+
+				got, want := g.KeepReplica(t.Context(), c.command, []core.Part{c.local}), c.command.Kind
+				if c.leaves {
+					want = core.FailOver
+				}
+				if took := time.Since(began); got.Kind != want || got.CannotEmit != c.leaves || took != c.took {
+					t.Errorf("got %s (fenced: %v) after %v, want %s after %v", got.Kind, got.CannotEmit, took, want, c.took)
+				}
+			})
+		})
+	}
+}
