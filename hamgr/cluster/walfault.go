@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"sync"
+	"syscall"
 	"time"
 
 	wal "github.com/hashicorp/raft-wal"
@@ -88,7 +89,7 @@ func recoverPageFault(err *error) {
 	switch p := recover().(type) {
 	case nil:
 	case interface{ Addr() uintptr }:
-		*err = errors.New("a page of the Raft log cannot be read")
+		*err = fmt.Errorf("read a page of the Raft log: %w", syscall.EIO)
 	default:
 		panic(p)
 	}

@@ -116,9 +116,8 @@ func TestUnreadablePageSuspendsTheLog(t *testing.T) {
 		t.Log(page[0])
 		return nil
 	})
-	if err == nil || log.fault() == nil {
-		t.Errorf("got the error %v and the fault %v, want both", err, log.fault())
-	}
+	wantError(t, "the write", err, unix.EIO)
+	wantError(t, "the fault", log.fault(), unix.EIO)
 }
 
 func TestStalledWriteIsAFault(t *testing.T) {

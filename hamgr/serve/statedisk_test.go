@@ -20,11 +20,12 @@ func TestWithLogFault(t *testing.T) {
 	}{
 		"only the probe": {core.HealthFull, nil, core.HealthFull, "probe"},
 		"a failed probe": {core.HealthFailed, syscall.ENOSPC, core.HealthFailed, "probe"},
-		"no space":       {core.HealthOK, &os.PathError{Err: syscall.ENOSPC}, core.HealthFull, unwritable},
-		"a quota":        {core.HealthOK, syscall.EDQUOT, core.HealthFull, unwritable},
+		"no space":       {core.HealthOK, syscall.ENOSPC, core.HealthFull, unwritable + " (no space left on device)"},
+		"a quota":        {core.HealthOK, syscall.EDQUOT, core.HealthFull, unwritable + " (disk quota exceeded)"},
+		"no descriptors": {core.HealthOK, syscall.EMFILE, core.HealthStalled, unwritable + " (too many open files)"},
 		"a stall":        {core.HealthOK, os.ErrDeadlineExceeded, core.HealthStalled, unwritable},
 		"an I/O error":   {core.HealthFull, syscall.EIO, core.HealthFailed, unwritable + " (input/output error)"},
-		"another error":  {core.HealthOK, errors.New("entry 7"), core.HealthFailed, unwritable},
+		"another error":  {core.HealthOK, errors.New("entry 7"), core.HealthStalled, unwritable},
 		"a consequence":  {core.HealthFull, errors.New("sealed"), core.HealthFull, "probe"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -33,6 +34,24 @@ func TestWithLogFault(t *testing.T) {
 				t.Errorf("got %s (%s), want %s (%s)", got.Health, got.Cause, c.want, c.cause)
 			}
 		})
+	}
+}
+
+func TestOnlyALastingFailureIsReported(t *testing.T) {
+	var streak failureStreak
+	look := func(seen, want core.Health) {
+		t.Helper()
+		if got := streak.confirm(seen); got != want {
+			t.Errorf("after %d failures: got %s, want %s", streak, got, want)
+		}
+	}
+
+	for range 2 {
+		for range looksUntilFailed - 1 {
+			look(core.HealthFailed, core.HealthStalled)
+		}
+		look(core.HealthFailed, core.HealthFailed)
+		look(core.HealthOK, core.HealthOK)
 	}
 }
 

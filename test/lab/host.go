@@ -123,8 +123,8 @@ func (h *Host) LosePower() (time.Time, error) {
 	return at, errors.Join(h.unplug(), h.volumes.cutPower(), h.CutAll())
 }
 
-// StoppedAt returns when the host's processes were last stopped while it was running. LosePower returns an earlier time,
-// because it first prepares the switches.
+// StoppedAt returns when the host's processes were last stopped while it was running. LosePower returns an earlier
+// time, because it first prepares the switches.
 func (h *Host) StoppedAt() time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()

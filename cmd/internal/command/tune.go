@@ -59,7 +59,7 @@ can change. --cpu gives it a named model that all hosts support, and changes not
 
 // tuningCosts says what a guest loses with a change. The other changes remove only what the guest does not use.
 var tuningCosts = map[string]string{
-	"fewer unused PCIe root ports": "Fewer root ports shorten a failover, but may leave only one for hot-plugging a device.",
+	"fewer unused PCIe root ports": "Fewer root ports shorten a failover, but may leave only one for hot-plugging.",
 	"no memory balloon":            "Without the balloon, virsh setmem cannot resize the running guest.",
 	"no random number device":      "Without the random number device, an old guest system may boot more slowly.",
 	"no vsock device":              "Without vsock, programs on the host can reach the guest only through its network.",

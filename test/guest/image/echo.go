@@ -28,7 +28,8 @@ func buildEcho(ctx context.Context, dir string, hz int) error {
 		return fmt.Errorf("guest image: echo: %w", err)
 	}
 	cmd := exec.CommandContext(ctx, "gcc", "-m32", "-march=i386", "-O2", "-ffreestanding", "-fno-pic", "-fno-stack-protector",
-		"-fno-asynchronous-unwind-tables", "-fno-tree-loop-distribute-patterns", "-nostdlib", "-static", fmt.Sprint("-DHZ=", hz),
+		"-fno-asynchronous-unwind-tables", "-fno-tree-loop-distribute-patterns", "-nostdlib", "-static",
+		fmt.Sprint("-DHZ=", hz),
 		"-Wl,--build-id=none,-N,-Ttext=0x100000,--no-warn-rwx-segments", "-o", filepath.Join(dir, "echo"), source)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("guest image: echo: %w: %s", err, out)
