@@ -22,6 +22,9 @@ func (a *Agent) inspectOffGuest(ctx context.Context, p core.Protection, here *pr
 	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		return false, err
 	}
+	if info.Reason == "starting up" { // If this start fails, the guest has not run, and its replica is still complete.
+		return true, nil
+	}
 	here.UUID, here.Stray = info.UUID, info.Lives()
 	// Notes do not survive a reboot of the host, so a guest without one has not been seen since the host booted.
 	booted := a.node.Notes.List()[p.Domain].UUID != p.UUID && (info.NeverRan() || info.Reason == "saved")

@@ -2,6 +2,7 @@ package diskhealth
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -42,7 +43,10 @@ func (d *directory) probe(_ []string, flush bool) error {
 	at := table.locate(path, target, nil)
 	d.at.Store(&at)
 	d.worker.update(func() { d.worker.part.Device = at.device })
-	return at.probe([]string{target}, flush)
+	if err := at.probe([]string{target}, flush); !errors.Is(err, errOnlyReserve) { // Only this process writes here.
+		return err
+	}
+	return nil
 }
 
 func (d *directory) read(path string, offset int64) (int64, error) {

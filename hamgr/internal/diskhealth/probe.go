@@ -22,8 +22,9 @@ const (
 )
 
 var (
-	errNotMounted = errors.New("it is no longer mounted")
-	errNoCapacity = failure("the device has lost its capacity, so all I/O fails")
+	errNotMounted  = errors.New("it is no longer mounted")
+	errOnlyReserve = fmt.Errorf("%w for anybody but root", unix.ENOSPC)
+	errNoCapacity  = failure("the device has lost its capacity, so all I/O fails")
 )
 
 // device is the access to a part. Tests replace it. Only completed is certain to return.
@@ -63,15 +64,20 @@ func (p place) probeFileSystem(m *mountinfo.Info, paths []string, flush bool) er
 
 	written := writeBlock(paths[0], m.Mountpoint, flush || m.FSType == "zfs") // ZFS may ignore O_DIRECT.
 	readOnly := errors.Is(written, unix.EROFS) && (p.shared || readOnlyOnPurpose(m, "/sys/fs/ext4/"+p.kernelName()))
-	if written == nil || breaksProbe(written) && !readOnly {
+	if breaksProbe(written) && !readOnly {
 		return written
 	}
-
-	if err := readAny(paths); err != nil {
-		return err
+	if written != nil {
+		if err := readAny(paths); err != nil {
+			return err
+		}
 	}
-	if isFull(written) || !readOnly && stat.Blocks > 0 && stat.Bavail == 0 {
-		return unix.ENOSPC
+
+	switch {
+	case isFull(written):
+		return written
+	case !readOnly && stat.Blocks > 0 && stat.Bavail == 0:
+		return errOnlyReserve
 	}
 	return nil
 }

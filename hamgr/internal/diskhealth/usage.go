@@ -144,8 +144,13 @@ func (m *Monitor) group(u Usage) map[string]*users {
 func (p *watched) watch(ctx context.Context, u *users) {
 	p.update(func() {
 		p.part.Pools, p.part.Guests, p.part.Replicas = u.pools, u.guests, u.replicas
-		if p.part.Health != core.HealthFailed || p.paths == nil { // The request that has failed must succeed again.
-			p.paths = u.paths
+		if p.part.Health != core.HealthFailed { // Otherwise, the request that has failed must succeed again.
+			p.paths = nil
+		}
+		for _, path := range u.paths {
+			if !slices.Contains(p.paths, path) {
+				p.paths = append(p.paths, path)
+			}
 		}
 	})
 	if p.stop == nil {
