@@ -1,0 +1,139 @@
+package diskhealth
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
+)
+
+func wantError(t *testing.T, what string, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+// withImage returns a real file system with an image that is in the page cache, and a function that probes it.
+func withImage(t *testing.T) (v *volume.Volume, probe func(p place, options string) error) {
+	v = volume.ForTest(t, volume.MinSize)
+	image := filepath.Join(v.Dir(), "a.raw")
+	check.Must(t, os.WriteFile(image, []byte("data"), 0o600))
+	check.Must(t, v.Sync())
+	return v, func(p place, options string) error {
+		m := &mountinfo.Info{Mountpoint: v.Dir(), Options: options}
+		return p.probeFileSystem(m, []string{filepath.Join(v.Dir(), "not/created"), v.Dir(), image}, false)
+	}
+}
+
+func TestProbeReachesTheDevice(t *testing.T) {
+	v, probe := withImage(t)
+	check.Must(t, os.Remove(filepath.Join(v.Dir(), "a.raw")))
+	before, _ := os.ReadDir(v.Dir())
+	wantError(t, "a healthy disk", probe(place{}, "rw"), nil)
+	if after, _ := os.ReadDir(v.Dir()); len(after) != len(before) {
+		t.Errorf("got the files %v, want %v", after, before)
+	}
+
+	check.Must(t, v.Die())
+	if err := probe(place{}, "rw"); !IsDeviceError(err) {
+		t.Errorf("a dead disk: got %v, want a device error", err)
+	}
+}
+
+func TestProbeOfAFullDisk(t *testing.T) {
+	v, probe := withImage(t)
+	filler, err := os.Create(filepath.Join(v.Dir(), "filler"))
+	check.Must(t, err)
+	defer filler.Close()
+	wantError(t, "filling it", unix.Fallocate(int(filler.Fd()), 0, 0, volume.MinSize), unix.ENOSPC)
+	wantError(t, "a full disk", probe(place{}, "rw"), unix.ENOSPC)
+}
+
+func TestProbeOfAReadOnlyDisk(t *testing.T) {
+	v, probe := withImage(t)
+	readOnly := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}
+	check.Until(t, "the mount is read-only", func() bool {
+		return unix.MountSetattr(unix.AT_FDCWD, v.Dir(), 0, readOnly) == nil
+	})
+	wantError(t, "on purpose", probe(place{}, "noatime,ro"), nil)
+	wantError(t, "a read-only export", probe(place{shared: true}, "rw"), nil)
+	wantError(t, "after errors", probe(place{}, "rw"), unix.EROFS)
+	check.Must(t, v.Die())
+	wantError(t, "dead", probe(place{}, "ro"), unix.EIO)
+}
+
+func TestRemountInAnotherNamespace(t *testing.T) {
+	for _, test := range []struct {
+		fsType, options, errors string
+		want                    bool
+	}{
+		{"ext4", "ro", "0\n", true}, {"ext4", "ro", "2\n", false}, {"ext4", "rw,errors=remount-ro", "0\n", false},
+		{"xfs", "ro", "", true}, {"tmpfs", "ro", "", true}, {"btrfs", "ro", "", false},
+	} {
+		dir := t.TempDir()
+		check.Must(t, os.WriteFile(filepath.Join(dir, "errors_count"), []byte(test.errors), 0o600))
+		m := &mountinfo.Info{Options: "rw", FSType: test.fsType, VFSOptions: test.options}
+		if got := readOnlyOnPurpose(m, dir); got != test.want {
+			t.Errorf("%+v: got %t, want %t", test, got, test.want)
+		}
+	}
+}
+
+func TestProbeOfMountsWithoutADevice(t *testing.T) {
+	table, err := readMounts()
+	check.Must(t, err)
+	for _, dir := range []string{"/dev/shm", "/proc"} { // The latter refuses root's files, as root_squash does.
+		at := table.locate(dir, dir, nil)
+		wantError(t, dir, at.probe([]string{dir}, true), nil)
+		wantError(t, "another file system than "+dir, at.probe([]string{"/"}, false), errNotMounted)
+	}
+}
+
+func TestProbeOfAVolume(t *testing.T) {
+	at := place{volume: true, device: filepath.Join(t.TempDir(), "lv")}
+	check.Must(t, os.WriteFile(at.device, make([]byte, minVolumeSize), 0o400))
+	wantError(t, "a volume", at.probe(nil, true), nil)
+	at.device = os.DevNull
+	wantError(t, "a device without capacity", at.probe(nil, true), ErrFailed)
+}
+
+func TestReadSkipsHoles(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "a.raw"))
+	check.Must(t, err)
+	defer file.Close()
+	_, err = file.WriteAt([]byte("data"), 1<<30)
+	check.Must(t, err)
+
+	next, err := place{}.read(file.Name(), 0)
+	if err != nil || next <= 1<<30 {
+		t.Fatalf("got the offset %d and %v, want one behind the data", next, err)
+	}
+	_, err = place{}.read(file.Name(), next)
+	wantError(t, "the end", err, io.EOF)
+}
+
+func TestCompletedRequests(t *testing.T) {
+	for stat, want := range map[string]string{"  1 2 3 4  5 6 7 8  9 10 11  12 13 14 15\n": "1 5 12", "": ""} {
+		if got := completedIn(stat); got != want {
+			t.Errorf("%q: got %q, want %q", stat, got, want)
+		}
+	}
+
+	v, probe := withImage(t)
+	var stat unix.Stat_t
+	check.Must(t, unix.Stat(v.Dir(), &stat))
+	at := place{number: numberOf(&mountinfo.Info{Major: int(unix.Major(stat.Dev)), Minor: int(unix.Minor(stat.Dev))})}
+	before := at.completed()
+	check.Must(t, probe(at, "rw"))
+	if got := at.completed(); got == before {
+		t.Errorf("got %q before and after a probe, want a change", got)
+	}
+}
