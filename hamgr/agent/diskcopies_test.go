@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
@@ -59,5 +60,16 @@ func TestDetachedDisksAreListed(t *testing.T) {
 	}
 	if got, err := detachedDisks(store, "g2", core.State{}, inUse); len(got) > 0 || err != nil {
 		t.Errorf("got %+v and %v for another guest, want nothing", got, err)
+	}
+}
+
+func TestCopyOnFailedStorageIsListedAsFailed(t *testing.T) {
+	a, dir := newBench(t).a, t.TempDir()
+	a.node.Storage.NoteFailure(dir, "worn out")
+	for _, c := range []apiv1.DiskCopy{{Dir: dir}, {Files: []string{dir}}, {InPools: []string{dir}}} {
+		a.markFailed(&c)
+		if c.State != core.CopyFailed || c.Problem == "" {
+			t.Errorf("got %+v, want a failed copy with its problem", c)
+		}
 	}
 }

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"context"
+	"net/http/httptest"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -49,5 +51,44 @@ func TestStopAsksTheHostOfAGuestThatIsOff(t *testing.T) {
 		if off := !c.running && c.broken == nil; (err == nil) != off {
 			t.Errorf("%+v: got %v, want success: %v", c, err, off)
 		}
+	}
+}
+
+func TestStartWithLostDisks(t *testing.T) {
+	for name, c := range map[string]struct {
+		failed, missing, complete, loseNewer bool
+		want                                 string // the host that is told to start the guest
+	}{
+		"the primary passes the start on": {failed: true, complete: true, want: "h2"},
+		"a loss needs consent":            {failed: true},
+		"a failed disk is given up":       {failed: true, loseNewer: true, want: "h3"},
+		"an empty disk is given up":       {missing: true, loseNewer: true, want: "h3"},
+		"an empty disk without consent":   {missing: true, want: "h2"},
+		"a healthy disk is kept":          {loseNewer: true, want: "h2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := worldAfter(t, core.Command{Kind: core.ShutDown})
+			p := w.agreed.Protections["web1"]
+			p.Spare = core.Spare{Node: "h3", Complete: c.complete}
+			w.agreed.Protections["web1"] = p
+			w.nodes["h2"].agent.domains["web1"] = apiv1.DomainInfo{}
+			w.nodes["h2"].server.Host.DiskCopies = func(context.Context, string) ([]apiv1.DiskCopy, error) {
+				return []apiv1.DiskCopy{{}, {Files: []string{"/ssd/a"}, Defined: !c.missing}}, nil
+			}
+			w.nodes["h2"].http = httptest.NewServer(w.nodes["h2"].server.Handler())
+			defer w.nodes["h2"].http.Close()
+			if c.failed {
+				part := core.Part{Kind: core.StoragePart, Name: "/ssd", Health: core.HealthFailed, Guests: []string{"web1"}}
+				w.must(t, part.Report("h2"))
+				w.nodes["h2"].agent.broken = context.DeadlineExceeded
+			}
+
+			p, err := w.client("h1").Failover(t.Context(), "web1", apiv1.FailoverRequest{LoseNewer: c.loseNewer}, false)
+			if c.want == "" {
+				wantError(t, err, apiv1.CodeConflict, 4, "/ssd on h2 has failed", "--lose-newer-writes")
+			} else if err != nil || p.Primary != c.want || p.StartsBesideCompleteReplica() != c.complete {
+				t.Errorf("got %+v and %v, want a start on %s", p.Owner, err, c.want)
+			}
+		})
 	}
 }

@@ -7,8 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
+	"github.com/hamgr/hamgr/hamgr/internal/health"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -49,4 +54,36 @@ func TestImageChangedBehindItsModificationTime(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLostImagesAreNotChanged(t *testing.T) {
+	n := &node.Node{Config: node.Config{DataDir: t.TempDir()}, Storage: diskhealth.NewMonitor("h1", new(health.Table))}
+	o := core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}}
+	path, info := filepath.Join(n.DataDir, "vda.raw"), virt.Info{Domain: new(libvirtxml.Domain)}
+	check.Must(t, info.Domain.Unmarshal(
+		`<domain><devices><disk type="file"><source file="`+path+`"/><target dev="vda"/></disk></devices></domain>`))
+	want := func(when string, changed, redefined bool) {
+		t.Helper()
+		if c, r := ImagesChanged(n, o), DisksRedefined(n, o, info); c != changed || r != redefined {
+			t.Errorf("%s: got changed = %t and redefined = %t, want %t and %t", when, c, r, changed, redefined)
+		}
+	}
+
+	check.Must(t, os.WriteFile(path, []byte("data"), 0o600))
+	check.Must(t, imagesNote{Images: []imageStat{imageAt("vda", path)}}.save(n, o.UUID))
+	want("untouched", false, false)
+	check.Must(t, os.Truncate(path, 1))
+	want("written", true, false)
+	check.Must(t, os.Remove(path))
+	want("missing", false, false)
+	info.Domain.Devices.Disks[0].Source.File.File += ".new"
+	want("defined with another image", false, true)
+
+	check.Must(t, os.WriteFile(string(imagesRecord(n, o.UUID)), []byte("{"), 0o600))
+	n.Storage.NoteFailure(path, "worn out")
+	want("only the note is lost", true, true)
+	n.Storage.Watch(t.Context(), diskhealth.Usage{Guests: map[string][]string{"g1": {path}}})
+	want("the note is lost with the images", false, false)
+	check.Must(t, imagesRecord(n, o.UUID).Remove())
+	want("the guest has run since", true, true)
 }
