@@ -47,21 +47,24 @@ func NewMonitor(host string, table *health.Table) *Monitor {
 }
 
 // Of returns the last known condition of the part with a path, without touching it. It follows only the links that it
-// already knows: those of the watched files and directories.
-func (m *Monitor) Of(path string) core.Part { return m.workerOf(path).Part() }
+// already knows: those of the watched files and directories. A failure that is confined to other files does not count.
+func (m *Monitor) Of(path string) core.Part {
+	w, target := m.workerOf(path)
+	return w.partFor(target)
+}
 
-func (m *Monitor) workerOf(path string) *Worker {
+func (m *Monitor) workerOf(path string) (w *Worker, target string) {
 	if m == nil {
-		return nil
+		return nil, ""
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	at, _ := m.locate(path)
+	at, target := m.locate(path)
 	if part := m.parts[at.name]; part != nil {
-		return part.Worker
+		return part.Worker, target
 	}
-	return nil
+	return nil, ""
 }
 
 // Failed returns an error that matches ErrFailed if any of the paths is on a failed part. Like Of, it never waits.
@@ -83,11 +86,11 @@ func (m *Monitor) Check(ctx context.Context, path string) core.Part {
 	defer cancel()
 
 	m.resolve(ctx, path)
-	w := m.workerOf(path)
-	if w != nil && w.Part().Health != core.HealthFailed {
+	w, target := m.workerOf(path)
+	if w != nil && w.partFor(target).Health != core.HealthFailed {
 		w.probeNow(ctx)
 	}
-	return w.Part()
+	return w.partFor(target)
 }
 
 // NoteError calls NoteFailure if IsDeviceError(err). If err names a file, that file is blamed instead of path.

@@ -227,7 +227,7 @@ func TestErrorOnAPathThatIsNotWatched(t *testing.T) {
 		h.NoteError("", unix.EIO)
 		h.NoteError("/link", unix.EIO)
 		const want = `the storage /ssd on h1 (/dev/sdb) has failed: I/O error on "/ssd/a": input/output error`
-		if err := h.Failed("", "/other", "/b/x"); !errors.Is(err, ErrFailed) || err.Error() != want {
+		if err := h.Failed("", "/other", "/link"); !errors.Is(err, ErrFailed) || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})
@@ -236,7 +236,7 @@ func TestErrorOnAPathThatIsNotWatched(t *testing.T) {
 func TestNilKnowsNothing(t *testing.T) {
 	var m *Monitor
 	m.NoteError("/a", unix.EIO)
-	m.workerOf("/a").NoteError(unix.EIO)
+	(*Worker)(nil).NoteError(unix.EIO)
 	if got, err := m.Check(t.Context(), "/a").Health, m.Failed("/a"); got != core.HealthUnknown || err != nil {
 		t.Errorf("got %s and %v, want an unknown part", got, err)
 	}

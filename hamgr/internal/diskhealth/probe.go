@@ -88,6 +88,9 @@ func readOnlyOnPurpose(m *mountinfo.Info, ext4Dir string) bool {
 	if hasOption(m.Options, "ro") || m.FSType == "xfs" || m.FSType == "tmpfs" {
 		return true
 	}
+	if m.FSType == "btrfs" { // A read-only subvolume leaves the file system writable.
+		return !hasOption(m.VFSOptions, "ro")
+	}
 	count, _ := os.ReadFile(filepath.Join(ext4Dir, "errors_count")) // Other file systems have no such file.
 	return hasOption(m.VFSOptions, "ro") && string(count) == "0\n"
 }
@@ -190,8 +193,19 @@ func (p place) kernelName() string {
 }
 
 func (p place) completed() string {
+	if zfsWorks("/proc/spl/kstat/zfs", p.device) {
+		return rand.Text()
+	}
 	stat, _ := os.ReadFile("/sys/class/block/" + p.kernelName() + "/stat") // Without it, only the probe counts.
 	return completedIn(string(stat))
+}
+
+// zfsWorks reports whether a device is a ZFS dataset whose pool accepts requests. A pool has no block device to ask, but
+// suspends itself when it has lost too many disks.
+func zfsWorks(kstatDir, dataset string) bool {
+	pool, _, _ := strings.Cut(dataset, "/")
+	state, _ := os.ReadFile(filepath.Join(kstatDir, pool, "state")) // Other devices have no such file.
+	return string(state) == "ONLINE\n" || string(state) == "DEGRADED\n"
 }
 
 // completedIn returns the numbers of completed reads, writes and discards in a block device's statistics. The other

@@ -76,7 +76,7 @@ func TestRemountInAnotherNamespace(t *testing.T) {
 		want                    bool
 	}{
 		{"ext4", "ro", "0\n", true}, {"ext4", "ro", "2\n", false}, {"ext4", "rw,errors=remount-ro", "0\n", false},
-		{"xfs", "ro", "", true}, {"tmpfs", "ro", "", true}, {"btrfs", "ro", "", false},
+		{"xfs", "ro", "", true}, {"tmpfs", "ro", "", true}, {"btrfs", "ro", "", false}, {"btrfs", "rw", "", true},
 	} {
 		dir := t.TempDir()
 		check.Must(t, os.WriteFile(filepath.Join(dir, "errors_count"), []byte(test.errors), 0o600))
@@ -135,5 +135,16 @@ func TestCompletedRequests(t *testing.T) {
 	check.Must(t, probe(at, "rw"))
 	if got := at.completed(); got == before {
 		t.Errorf("got %q before and after a probe, want a change", got)
+	}
+}
+
+func TestZFSWorksUntilItIsSuspended(t *testing.T) {
+	dir := t.TempDir()
+	check.Must(t, os.Mkdir(dir+"/tank", 0o700))
+	for state, want := range map[string]bool{"ONLINE": true, "DEGRADED": true, "SUSPENDED": false} {
+		check.Must(t, os.WriteFile(dir+"/tank/state", []byte(state+"\n"), 0o600))
+		if got := zfsWorks(dir, "tank/vm"); got != want {
+			t.Errorf("%s: got %t, want %t", state, got, want)
+		}
 	}
 }

@@ -24,6 +24,7 @@ const (
 // the part stays failed until all of the file has been read, or until the file is gone.
 type suspect struct {
 	path   string
+	cause  string // see suspectCause
 	noted  time.Time
 	offset int64 // everything before it has been read since; only the probe's goroutine uses it
 }

@@ -26,8 +26,9 @@ type Usage struct {
 
 // users lists what is on one part.
 type users struct {
-	at                             place
-	paths, pools, guests, replicas []string
+	at               place
+	paths, pools     []string
+	guests, replicas map[string][]string // the paths of each, without links
 }
 
 // Watch starts and stops workers to match the usage. The owner of the Monitor calls it after each change, and every few
@@ -103,33 +104,33 @@ func (m *Monitor) faulty(reported map[string]core.Part) []string {
 // group returns the users of each part, by its name and in a stable order. The caller holds m.mu.
 func (m *Monitor) group(u Usage) map[string]*users {
 	groups := map[string]*users{}
-	add := func(path string) *users {
+	add := func(path string) (*users, string) {
 		at, target := m.locate(path)
 		if groups[at.name] == nil {
-			groups[at.name] = &users{at: at}
+			groups[at.name] = &users{at: at, guests: map[string][]string{}, replicas: map[string][]string{}}
 		}
 		groups[at.name].paths = append(groups[at.name].paths, target)
-		return groups[at.name]
+		return groups[at.name], target
 	}
 
 	for _, pool := range slices.Sorted(maps.Keys(u.Pools)) {
 		if at, _ := m.locate(u.Pools[pool]); !at.volume { // A directory in /dev stores nothing.
-			on := add(u.Pools[pool])
+			on, _ := add(u.Pools[pool])
 			on.pools = append(on.pools, pool)
 		}
 	}
 	pinned := map[string]place{}
 	for _, guest := range slices.Sorted(maps.Keys(u.Guests)) {
 		for _, path := range u.Guests[guest] {
-			on := add(path)
-			on.guests = slices.Compact(append(on.guests, guest))
+			on, target := add(path)
+			on.guests[guest] = append(on.guests[guest], target)
 			pinned[path] = on.at
 		}
 	}
 	for _, guest := range slices.Sorted(maps.Keys(u.Replicas)) {
 		for _, path := range u.Replicas[guest] {
-			on := add(path)
-			on.replicas = slices.Compact(append(on.replicas, guest))
+			on, target := add(path)
+			on.replicas[guest] = append(on.replicas[guest], target)
 		}
 	}
 
@@ -143,7 +144,8 @@ func (m *Monitor) group(u Usage) map[string]*users {
 // watch records the part's users, and starts its worker if necessary.
 func (p *watched) watch(ctx context.Context, u *users) {
 	p.update(func() {
-		p.part.Pools, p.part.Guests, p.part.Replicas = u.pools, u.guests, u.replicas
+		p.users, p.part.Pools = *u, u.pools
+		p.part.Guests, p.part.Replicas = slices.Sorted(maps.Keys(u.guests)), slices.Sorted(maps.Keys(u.replicas))
 		if p.part.Health != core.HealthFailed { // Otherwise, the request that has failed must succeed again.
 			p.paths = nil
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/health"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -29,7 +30,8 @@ type Worker struct {
 
 	mu        sync.Mutex
 	table     *health.Table // nil once the worker has been retired
-	part      core.Part
+	part      core.Part     // according to the probes; see report
+	users     users
 	paths     []string            // what the probe may use
 	suspects  map[string]*suspect // by path
 	successes int                 // probes in a row since the last failure
@@ -51,7 +53,16 @@ func (w *Worker) Part() core.Part {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.part
+	return w.report()
+}
+
+func (w *Worker) partFor(path string) core.Part {
+	if w == nil {
+		return w.Part()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.reportFor(path)
 }
 
 // NoteError marks the part as failed if IsDeviceError(err).
@@ -66,14 +77,13 @@ func (w *Worker) noteFailure(path, cause string) {
 		return
 	}
 	w.update(func() {
-		if len(w.suspects) == 0 {
-			w.part.Health, w.part.Cause = core.HealthFailed, suspectCause(path, cause)
-		}
 		if len(w.suspects) < maxSuspects {
-			w.suspects[path] = &suspect{path: path, noted: time.Now()}
+			w.suspects[path] = &suspect{path: path, cause: suspectCause(path, cause), noted: time.Now()}
+		} else {
+			w.worsen(core.HealthFailed, cause)
 		}
-		w.successes = 0
 	})
+	wait.Notify(w.wake) // The probe tells whether the whole part has failed.
 }
 
 // inherit continues a failure that an earlier worker or process has reported. It must precede run.
@@ -81,9 +91,11 @@ func (w *Worker) inherit(before core.Part) {
 	if before.Health != core.HealthFailed {
 		return
 	}
-	w.part.Health, w.part.Cause = before.Health, before.Cause
+	if !before.Confined {
+		w.part.Health, w.part.Cause = before.Health, before.Cause
+	}
 	if path, ok := suspectIn(before.Cause); ok {
-		w.suspects[path] = &suspect{path: path}
+		w.suspects[path] = &suspect{path: path, cause: before.Cause}
 	}
 }
 
@@ -94,7 +106,7 @@ func (w *Worker) update(change func()) {
 
 	change()
 	if w.table != nil {
-		w.table.Set(w.part)
+		w.table.Set(w.report())
 	}
 }
 
@@ -104,10 +116,7 @@ func (w *Worker) probeNow(ctx context.Context) {
 	over := w.nextProbe
 	w.mu.Unlock()
 
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(w.wake)
 	select {
 	case <-over:
 	case <-ctx.Done():
@@ -195,7 +204,7 @@ func (w *Worker) record(err error) {
 
 	w.successes++
 	switch {
-	case w.part.Health == core.HealthFailed && (w.successes < recoveryProbes || len(w.suspects) > 0):
+	case w.part.Health == core.HealthFailed && w.successes < recoveryProbes:
 	case err != nil:
 		w.part.Health, w.part.Cause = core.HealthFull, causeOf(err)
 	default:

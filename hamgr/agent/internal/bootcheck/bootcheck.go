@@ -28,7 +28,12 @@ const (
 	diskTimeout = 3 * time.Second
 	// replicaTimeout limits the question to the host with the replica.
 	replicaTimeout = 10 * time.Second
+	// autostartAttempts is how often autostart fails on missing images before it uses the replica. Their storage may
+	// come up after its host.
+	autostartAttempts = 3
 )
+
+var errMissing = errors.New("is missing")
 
 // Start calls boot to start a guest on this host, unless the guest's disks are lost and another host has a healthy copy.
 // It then returns an error, after passing a requested start on to that host. Without such a copy, the guest gets its chance
@@ -41,6 +46,14 @@ func Start(ctx context.Context, n *node.Node, p core.Protection, boot func() err
 	loss := findLoss(ctx, n, info)
 	if loss == nil {
 		return boot()
+	}
+
+	if errors.Is(loss, errMissing) { // A hook of libvirt may provide the images.
+		bootErr := boot()
+		if bootErr == nil || mayStillStart(ctx, n, p) {
+			return bootErr
+		}
+		boot = func() error { return bootErr }
 	}
 
 	switch host := n.Cluster.State().HealthyCopy(p); {
@@ -56,6 +69,12 @@ func Start(ctx context.Context, n *node.Node, p core.Protection, boot func() err
 		return fmt.Errorf("%w; %s (%w)", loss, p.LostDisksAdvice(), err)
 	}
 	return nil
+}
+
+// mayStillStart reports whether a failed start is not final: libvirt may be completing it, or autostart will retry.
+func mayStillStart(ctx context.Context, n *node.Node, p core.Protection) bool {
+	info, err := n.Libvirt.Inspect(ctx, p.Domain)
+	return err != nil || !info.IsOff() || p.Booted && p.Refusals < autostartAttempts
 }
 
 // findLoss says why the guest's disks on this host cannot be used. It returns nil unless that is known.
@@ -76,7 +95,7 @@ func findLoss(ctx context.Context, n *node.Node, info virt.Info) error {
 		}
 		switch _, err := virt.Bounded(ctx, "read "+path, func() ([]string, error) { return readHeaders(path) }); {
 		case errors.Is(err, fs.ErrNotExist):
-			return fmt.Errorf("%s is missing on %s", path, n.Name)
+			return fmt.Errorf("%s %w on %s", path, errMissing, n.Name)
 		case diskhealth.IsDeviceError(err):
 			n.Storage.NoteError(path, err)
 			return fmt.Errorf("%s cannot be read on %s: %w", path, n.Name, err)

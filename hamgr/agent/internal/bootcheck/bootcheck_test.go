@@ -157,10 +157,27 @@ func TestGuestBootsOnItsBestDisks(t *testing.T) {
 	}
 }
 
-func TestMissingImageIsKeptInCaseItReturns(t *testing.T) {
+func TestMissingImageMayReturn(t *testing.T) {
 	s := newSite(t, t.TempDir())
 	check.Must(t, os.Remove(s.image))
-	err := s.start(nil)
+	wantHere := func(when string, got, want error) {
+		t.Helper()
+		if !errors.Is(got, want) || s.guest.Primary != "h1" {
+			t.Fatalf("%s: got %v on %s, want %v on h1", when, got, s.guest.Primary, want)
+		}
+	}
+	failed := errors.New("no such file")
+	wantHere("a hook mounts it", s.start(nil), nil)
+	wantHere("libvirt answers late", Start(t.Context(), s.node, s.guest, func() error {
+		check.Must(t, s.domain.Create())
+		return failed
+	}), failed)
+	check.Must(t, s.domain.Destroy())
+	s.guest.Booted = true
+	wantHere("the first autostart", s.start(failed), failed)
+
+	s.guest.Refusals = autostartAttempts
+	err := s.start(failed)
 	if !s.guest.BootsSpare("h2") || s.guest.DisksSince != 3 {
 		t.Errorf("got %+v and %v, want a boot on h2 that begins a new timeline", s.guest.Owner, err)
 	}

@@ -152,8 +152,8 @@ func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
 			return i < 0
 		}
 		now, was := imageAt(d.Target.Dev, image.PathOf(d)), note.Images[i]
-		if now.Path == was.Path && isLost(now.Path) {
-			return false
+		if isLost(was.Path) { // ImagesChanged would not see the writes to an image that was renamed.
+			return now.Path != was.Path
 		}
 		return now.Inode != was.Inode || now.Inode == 0 && now.Path != was.Path
 	})

@@ -74,13 +74,13 @@ func TestLostImagesAreNotChanged(t *testing.T) {
 	want("untouched", false, false)
 	check.Must(t, os.Truncate(path, 1))
 	want("written", true, false)
-	check.Must(t, os.Remove(path))
+	check.Must(t, os.Rename(path, path+".new"))
 	want("missing", false, false)
 	info.Domain.Devices.Disks[0].Source.File.File += ".new"
-	want("defined with another image", false, true)
+	want("defined under its new name", false, true)
 
 	check.Must(t, os.WriteFile(string(imagesRecord(n, o.UUID)), []byte("{"), 0o600))
-	n.Storage.NoteFailure(path, "worn out")
+	n.Storage.NoteFailure(n.DataDir, "worn out")
 	want("only the note is lost", true, true)
 	n.Storage.Watch(t.Context(), diskhealth.Usage{Guests: map[string][]string{"g1": {path}}})
 	want("the note is lost with the images", false, false)

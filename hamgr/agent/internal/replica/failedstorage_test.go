@@ -43,7 +43,7 @@ func TestWriteErrorFailsTheStorage(t *testing.T) {
 		c, r := protectedSite(t)
 		r.disks.Fail(cause)
 		r.startFailureReport()
-		if got := c.node.Storage.Failed(c.node.DiskDir); !errors.Is(got, want) {
+		if got := c.node.Storage.Failed(r.diskDir()); !errors.Is(got, want) {
 			t.Errorf("after %v: got %v, want %v", cause, got, want)
 		}
 	}
