@@ -7,8 +7,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// While its probes pass, a part has only failed for the users of its suspect files. The other guests keep their replicas,
-// and can still be copied off a disk that is wearing out. The callers of these methods hold w.mu.
+// While its probes pass, a part has only failed for the users of its suspect files. The other guests keep their
+// replicas, and can still be copied off a disk that is wearing out. The callers of these methods hold w.mu.
 
 // report combines the result of the probes with the suspects.
 func (w *Worker) report() core.Part {

@@ -12,8 +12,9 @@ import (
 // maxLinks is the kernel's limit on the symbolic links in one path.
 const maxLinks = 40
 
-// followLinks returns an absolute path without its symbolic links. Unlike filepath.EvalSymlinks, it also returns how far
-// it got before an error, and passes each step to progress: a link to a dead or hung disk still says which disk that is.
+// followLinks returns an absolute path without its symbolic links. Unlike filepath.EvalSymlinks, it also returns how
+// far it got before an error, and passes each step to progress: a link to a dead or hung disk still says which disk
+// that is.
 func followLinks(path string, readlink func(string) (string, error), progress func(string)) (string, error) {
 	done, rest := "/", path
 	for links := 0; rest != ""; {

@@ -96,8 +96,8 @@ func (m *Monitor) follow(path string, l *lookup) {
 
 // locate returns the part with a path, and the path without its known links. The caller holds m.mu.
 //
-// systemd unmounts a disk that has vanished, while QEMU keeps its files open. A guest's image therefore stays on its part
-// instead of moving to the healthy file system below the mount point.
+// systemd unmounts a disk that has vanished, while QEMU keeps its files open. A guest's image therefore stays on its
+// part instead of moving to the healthy file system below the mount point.
 func (m *Monitor) locate(path string) (at place, target string) {
 	if l := m.lookups[path]; l != nil {
 		at = m.mounts.locate(path, l.target, m.declared)

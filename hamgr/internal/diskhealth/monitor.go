@@ -14,7 +14,8 @@ import (
 // checkTimeout limits the wait in Monitor.Check.
 const checkTimeout = 2 * time.Second
 
-// Monitor watches the storage of a host. It is safe for concurrent use. A nil pointer knows no parts, and ignores errors.
+// Monitor watches the storage of a host. It is safe for concurrent use. A nil pointer knows no parts, and ignores
+// errors.
 type Monitor struct {
 	host  string
 	table *health.Table
@@ -117,8 +118,8 @@ func (m *Monitor) NoteFailure(path, cause string) {
 	}
 }
 
-// partAt returns the part at a place, and adds it if necessary. reported is what the cluster knows about it. Another device
-// under the same name gets a new worker, because the old one may hang forever. The caller holds m.mu.
+// partAt returns the part at a place, and adds it if necessary. reported is what the cluster knows about it. Another
+// device under the same name gets a new worker, because the old one may hang forever. The caller holds m.mu.
 func (m *Monitor) partAt(at place, reported core.Part) *watched {
 	if old := m.parts[at.name]; old != nil {
 		if old.at == at {

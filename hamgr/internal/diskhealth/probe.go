@@ -200,8 +200,8 @@ func (p place) completed() string {
 	return completedIn(string(stat))
 }
 
-// zfsWorks reports whether a device is a ZFS dataset whose pool accepts requests. A pool has no block device to ask, but
-// suspends itself when it has lost too many disks.
+// zfsWorks reports whether a device is a ZFS dataset whose pool accepts requests. A pool has no block device to ask,
+// but suspends itself when it has lost too many disks.
 func zfsWorks(kstatDir, dataset string) bool {
 	pool, _, _ := strings.Cut(dataset, "/")
 	state, _ := os.ReadFile(filepath.Join(kstatDir, pool, "state")) // Other devices have no such file.

@@ -20,8 +20,8 @@ const (
 	maxSuspects = 256
 )
 
-// A suspect is a file on which somebody has met an I/O error. The disk may have a few bad sectors that no probe hits, so
-// the part stays failed until all of the file has been read, or until the file is gone.
+// A suspect is a file on which somebody has met an I/O error. The disk may have a few bad sectors that no probe hits,
+// so the part stays failed until all of the file has been read, or until the file is gone.
 type suspect struct {
 	path   string
 	cause  string // see suspectCause

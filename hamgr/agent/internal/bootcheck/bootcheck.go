@@ -35,9 +35,9 @@ const (
 
 var errMissing = errors.New("is missing")
 
-// Start calls boot to start a guest on this host, unless the guest's disks are lost and another host has a healthy copy.
-// It then returns an error, after passing a requested start on to that host. Without such a copy, the guest gets its chance
-// on whatever is left.
+// Start calls boot to start a guest on this host, unless the guest's disks are lost and another host has a healthy
+// copy. It then returns an error, after passing a requested start on to that host. Without such a copy, the guest gets
+// its chance on whatever is left.
 func Start(ctx context.Context, n *node.Node, p core.Protection, boot func() error) error {
 	info, err := n.Libvirt.Inspect(ctx, p.Domain)
 	if err != nil || !p.Disks || info.UUID != p.UUID || !info.IsOff() {
@@ -122,8 +122,8 @@ func changedWhileOff(ctx context.Context, n *node.Node, p core.Protection, info 
 	return changed
 }
 
-// passOn has the guest booted from its complete replica, and returns the reason why it does not start here. If the other
-// host is not ready, the guest stays off, and its replica stays complete.
+// passOn has the guest booted from its complete replica, and returns the reason why it does not start here. If the
+// other host is not ready, the guest stays off, and its replica stays complete.
 func passOn(ctx context.Context, n *node.Node, p core.Protection, loss error) error {
 	if err := checkReplica(ctx, n, p); err != nil {
 		return fmt.Errorf("%w; %s (%w)", loss, p.LostDisksAdvice(), err)

@@ -1,8 +1,8 @@
-// Package diskusage tells a host's diskhealth.Monitor which pools, guests and replicas the host has, and where their files
-// are.
+// Package diskusage tells a host's diskhealth.Monitor which pools, guests and replicas the host has, and where their
+// files are.
 //
-// The answers come from libvirt and from disk_dir, which hang or fail when a disk does. Each question is therefore asked
-// in a goroutine of its own, and its last answer stays valid until there is a new one.
+// The answers come from libvirt and from disk_dir, which hang or fail when a disk does. Each question is therefore
+// asked in a goroutine of its own, and its last answer stays valid until there is a new one.
 package diskusage
 
 import (
@@ -139,8 +139,8 @@ func replicaFiles(p core.Protection, copies []diskstore.Copy) []string {
 	return paths
 }
 
-// Images returns the files and volumes of a resolved domain's disks, with the backing images that its XML lists. A guest
-// can do without its removable media, so they are left out.
+// Images returns the files and volumes of a resolved domain's disks, with the backing images that its XML lists. A
+// guest can do without its removable media, so they are left out.
 func Images(d *libvirtxml.Domain) (paths []string) {
 	for _, disk := range guestxml.Devices(d).Disks {
 		if disk.Device == "cdrom" || disk.Device == "floppy" {
