@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -356,11 +354,6 @@ func (x *restore) completePromotion() {
 func (x *restore) resumeContext() (context.Context, context.CancelFunc) {
 	return timeoutAfterStall(context.WithoutCancel(x.ctx), func() {
 		_ = x.disks.Sync() // This only waits for the device. A failure is reported when the disks are closed.
-		for _, disk := range x.hello.Disks {
-			if disk.Backing != nil {
-				_ = unix.Statfs(disk.Backing.File, new(unix.Statfs_t)) // This waits for the server of a shared image.
-			}
-		}
 	})
 }
 
