@@ -61,6 +61,7 @@ type Clock struct {
 	sessions    uint64
 	pause       time.Duration // the current backoff; 0 if the agent has responded
 	nextAttempt time.Time     // the time of the next attempt
+	postponed   bool          // a step waits for the end of catchUpTime
 
 	mu       sync.Mutex    // guards what follows
 	known    bool          // ahead has been measured
@@ -126,11 +127,7 @@ func (c *Clock) round(ctx context.Context) {
 	}
 	measured, err := c.read(ctx)
 	if err == nil {
-		if behind, ahead := c.compare(measured); behind >= minClockStep/2 {
-			if err = c.set(ctx, ahead); err != nil {
-				c.keepPending(behind)
-			}
-		}
+		err = c.correct(ctx, measured)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,6 +140,29 @@ func (c *Clock) round(ctx context.Context) {
 	}
 	c.pause = min(max(clockRetry, 2*c.pause), maxClockRetry)
 	c.nextAttempt, c.problem = time.Now().Add(c.pause), err.Error()
+}
+
+// correct steps the guest's clock if it lags, unless the guest is still catching up after a failover.
+func (c *Clock) correct(ctx context.Context, measured virt.ClockOffset) error {
+	behind, ahead := c.compare(measured)
+	c.postponed = false
+	if behind < minClockStep/2 {
+		return nil
+	}
+
+	c.mu.Lock()
+	c.postponed = time.Since(c.resumed) < catchUpTime
+	c.mu.Unlock()
+	if c.postponed {
+		c.keepPending(behind)
+		return nil
+	}
+
+	err := c.set(ctx, ahead)
+	if err != nil {
+		c.keepPending(behind)
+	}
+	return err
 }
 
 // due adds up the recent pauses, and reports whether the clocks should be compared.
@@ -159,8 +179,8 @@ func (c *Clock) due(now time.Time) bool {
 	}
 	c.counted, c.sessions = paused, sessions
 	c.measureLoss(now)
-	if now.Sub(c.resumed) < catchUpTime {
-		return false
+	if c.postponed { // The offset was measured immediately, before the guest could correct it itself.
+		return now.Sub(c.resumed) >= catchUpTime
 	}
 	elapsed := now.Sub(c.compared)
 	lagsSoon := c.pending.Seconds()*(1+stepDelay.Seconds()/elapsed.Seconds()) >= 1 // by a second, at the current rate

@@ -198,3 +198,18 @@ func TestClockStepWaitsAfterAFailover(t *testing.T) {
 		}
 	})
 }
+
+func TestClockThatCatchesUpIsNotStepped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &fakeClock{ahead: -3 * time.Second}
+		c := d.corrector()
+		c.AddPause(3 * time.Second)
+		c.runFor(t, d, 4*time.Second)
+
+		d.ahead = 0
+		c.runFor(t, d, 2*time.Second)
+		if len(d.sets) > 0 {
+			t.Errorf("got the steps %v, want none", d.sets)
+		}
+	})
+}
