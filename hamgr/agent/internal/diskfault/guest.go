@@ -51,6 +51,8 @@ func (g Guest) blameHost(ctx context.Context, f fault) bool {
 		return g.health(ctx, path) == core.HealthFailed
 	case g.fledHere(): // An error that follows the guest would otherwise condemn one host after another.
 		return g.health(ctx, path) == core.HealthFailed
+	case !f.provesFailure() && g.State().Protections[g.Name].Mode == core.ModeRestart: // A failover would reboot it.
+		return g.health(ctx, path) == core.HealthFailed
 	case f.drive.Backing != nil: // The backup host reads the same shared image.
 		return g.health(ctx, path) == core.HealthFailed || !g.health(ctx, f.drive.Backing.Path).Faulty()
 	case filepath.IsAbs(path) && f.provesFailure():

@@ -120,3 +120,14 @@ func TestNoFailoverToAnUnfitBackup(t *testing.T) {
 		}
 	}
 }
+
+func TestAmbiguousErrorRebootsNoGuest(t *testing.T) {
+	for health, want := range map[core.Health]bool{core.HealthOK: false, core.HealthFailed: true} {
+		h, f := newHost(), faultOf([]Drive{sda}, virt.DiskError{Alias: "sata0", Reason: "Input/output error"})
+		h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+		h.health = map[string]core.Health{sda.Image.Path: health}
+		if got := h.guest().blameHost(t.Context(), f); got != want {
+			t.Errorf("%s storage: got blamed %v, want %v", health, got, want)
+		}
+	}
+}
