@@ -112,12 +112,23 @@ func (s *Server) nodeList(st core.State) []apiv1.NodeStatus {
 		if s.seesAll() && (n.Drained || n.Leaving) {
 			n.Stays = core.Stays(st, s.View(), name)
 		}
+		n.Faulty = faultyKinds(st.Parts[name])
 		if !l.LastHeard.IsZero() {
 			n.LastHeardMS = new(max(0, time.Since(l.LastHeard).Milliseconds()))
 		}
 		out = append(out, n)
 	}
 	return out
+}
+
+// faultyKinds returns each kind of part of which one is faulty.
+func faultyKinds(parts []core.PartRecord) (kinds []core.PartKind) {
+	for _, r := range parts {
+		if r.Health.Faulty() && !slices.Contains(kinds, r.Kind) {
+			kinds = append(kinds, r.Kind)
+		}
+	}
+	return kinds
 }
 
 // gatherStats asks the primaries and the backups; one that is not alive or does not answer in time is

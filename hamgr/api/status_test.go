@@ -345,3 +345,33 @@ func TestLimitsAreTold(t *testing.T) {
 	w.set(func() { w.live["h3"], w.dead["h3"] = silent, true })
 	wants("h1", "", "web1 would not survive the failure of h1 or h2: 1 of 3 managers would be alive (quorum 2); start h3")
 }
+
+func TestStatusAndMetricsListParts(t *testing.T) {
+	w := newWorld(t, "h2", "h1", "h2", "h3")
+	w.set(func() {
+		w.agreed.Managers = map[string]string{"h2": ""}
+		w.agreed.Parts = map[string][]core.PartRecord{"h2": {
+			{Part: core.Part{Kind: core.NetworkPart, Name: "br0", Device: "eth1", Health: core.HealthOK}},
+			{Part: core.Part{Kind: core.StatePart, Name: "/var", Health: core.HealthFull}},
+			{Part: core.Part{Kind: core.StoragePart, Name: "/a", Health: core.HealthFailed}},
+			{Part: core.Part{Kind: core.StoragePart, Name: "/b", Health: core.HealthFailed}},
+		}}
+	})
+	s, err := w.client("h2").Status(t.Context())
+	check.Must(t, err)
+	if got, want := s.Nodes[1].Faulty, []core.PartKind{core.StatePart, core.StoragePart}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got the faulty kinds %v, want %v", got, want)
+	}
+
+	metrics := httptest.NewRecorder()
+	w.nodes["h2"].server.Handler().ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	for _, want := range []string{
+		`hamgr_part_info{device="eth1",health="healthy",kind="network",node="h2",part="br0"} 1`,
+		`hamgr_part_info{device="/var",health="full",kind="state",node="h2",part="/var"} 1`,
+		"hamgr_managers_alive 0",
+	} {
+		if !strings.Contains(metrics.Body.String(), want) {
+			t.Errorf("got the metrics\n%s\nwant %s", metrics.Body, want)
+		}
+	}
+}

@@ -257,3 +257,19 @@ func TestFailoverClocks(t *testing.T) {
 		t.Errorf("%+v", f.Moments)
 	}
 }
+
+func TestGuestHasTheProblemsOfItsDevices(t *testing.T) {
+	s := Status{
+		Index: 1, Protections: make([]ProtectionStatus, 2),
+		Problems: []Problem{{Kind: "storage", Host: "h1", Device: "sdb"}},
+		Parts: map[string][]core.PartRecord{"h1": {{Part: core.Part{
+			Kind: core.StoragePart, Device: "sdb", Health: core.HealthFailed, Guests: []string{"web1"},
+		}}}},
+	}
+	for want, guest := range []string{"db1", "web1"} {
+		s.Protections[want].Domain, s.Protections[want].Primary = guest, "h1"
+		if got := s.ProblemsOf(guest); len(got) != want {
+			t.Errorf("%s: got %v, want %d problems", guest, got, want)
+		}
+	}
+}

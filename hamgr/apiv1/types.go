@@ -120,6 +120,8 @@ type NodeStatus struct {
 	LastHeardMS *int64 `json:"last_heard_ms,omitempty"`
 	Leader      bool   `json:"leader,omitempty"`
 	Suspicions  uint64 `json:"suspicions"` // how often the responding node has suspected it
+	// Faulty lists the kinds of the node's parts that are full, stalled or failed. Status.Parts has the details.
+	Faulty []core.PartKind `json:"faulty,omitempty"`
 	// Stays lists the reasons why a drained host cannot be emptied now.
 	Stays []string `json:"stays,omitempty"`
 	Stale bool     `json:"stale,omitempty"` // it comes from the last known state

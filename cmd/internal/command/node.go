@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
@@ -76,6 +77,12 @@ func roleCell(n apiv1.NodeStatus) string {
 	}
 	if n.Leaving {
 		text += ", shutting down"
+	}
+	for _, kind := range n.Faulty {
+		if kind == core.StatePart {
+			kind += " disk"
+		}
+		text += ", faulty " + string(kind)
 	}
 	return text
 }

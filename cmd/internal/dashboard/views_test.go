@@ -162,6 +162,14 @@ func failedPart(kind core.PartKind, name, device string) func(*fixture, *core.Pr
 	}
 }
 
+func TestNodeListShowsFaultyParts(t *testing.T) {
+	for kind, want := range map[string]string{"state-disk": "faulty state disk", "storage": "faulty storage  "} {
+		if _, got := commandLine(t, newFixture(kindCases[kind].cause).api())("node", "list"); strings.Count(got, want) != 1 {
+			t.Errorf("got\n%s\nwant %q once", got, want)
+		}
+	}
+}
+
 func TestMetricsListParts(t *testing.T) {
 	const want = `hamgr_part_info{device="eth1",health="failed",kind="network",node="h1",part="br0"} 1`
 	if got := fetch(newFixture(kindCases["guest-network"].cause).api(), "/metrics"); !strings.Contains(got, want) {

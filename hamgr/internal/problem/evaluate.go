@@ -174,7 +174,9 @@ func ofRedundancy(s core.State, f Facts) []Problem {
 		list = append(list, LastVote.about("", "", "", f.Managers))
 	}
 	for _, short := range f.Shortages {
-		list = append(list, NoCapacity.about("", short.Node, "", short.String()))
+		if !quotesFault(s, short.String()) { // The remedy is the repair, and not another host.
+			list = append(list, NoCapacity.about("", short.Node, "", short.String()))
+		}
 	}
 	for _, fault := range f.Network {
 		list = append(list, Network.about("", fault.Node, "network", fault.Why))

@@ -94,6 +94,18 @@ func Affects(p Problem, guest core.Protection, parts []core.PartRecord) bool {
 	})
 }
 
+// quotesFault reports whether a message gives a faulty part as its reason, and would therefore repeat that problem.
+func quotesFault(s core.State, message string) bool {
+	for host, parts := range s.Parts {
+		for _, r := range parts {
+			if r.Health.Faulty() && strings.Contains(message, r.Describe(host)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // WithoutUsers returns the cause of a device's problem without the affected guests, which change as they leave it.
 func WithoutUsers(cause string) string {
 	fault, _, _ := strings.Cut(cause, usersPrefix)

@@ -74,3 +74,13 @@ func TestLongListsAreShortened(t *testing.T) {
 		}
 	}
 }
+
+func TestShortageDoesNotRepeatAFault(t *testing.T) {
+	cable := core.Part{Kind: core.NetworkPart, Name: "br0", Health: core.HealthFailed}
+	got := OfCluster(withParts(cable), Facts{Shortages: []core.Shortage{
+		{Node: "h2", Unfit: "h1 cannot run web1: " + cable.Describe("h1")}, {Node: "h3"},
+	}})
+	if len(got) != 2 || got[0].Kind != GuestNetwork || got[1].Host != "h3" {
+		t.Errorf("got %v, want the cable and the lack of memory after a failure of h3", got)
+	}
+}
