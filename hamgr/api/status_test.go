@@ -14,6 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -363,8 +366,9 @@ func TestStatusAndMetricsListParts(t *testing.T) {
 		t.Errorf("got the faulty kinds %v, want %v", got, want)
 	}
 
-	metrics := httptest.NewRecorder()
-	w.nodes["h2"].server.Handler().ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	metrics, registry := httptest.NewRecorder(), prometheus.NewRegistry()
+	registry.MustRegister(&collector{s: w.nodes["h2"].server})
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	for _, want := range []string{
 		`hamgr_part_info{device="eth1",health="healthy",kind="network",node="h2",part="br0"} 1`,
 		`hamgr_part_info{device="/var",health="full",kind="state",node="h2",part="/var"} 1`,
