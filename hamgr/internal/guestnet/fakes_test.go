@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -29,6 +30,7 @@ type site struct {
 	wires            map[apiv1.ProbeAddress]*fakeWire
 	tokens           uint32
 	frames, requests int
+	watchers         int
 }
 
 type fakeHost struct {
@@ -43,6 +45,7 @@ type fakeHost struct {
 	libvirtErr error
 	deaf, mute bool // its port drops incoming or outgoing frames
 	starved    bool // its process answers nothing
+	serving    bool // clients reach its guests
 }
 
 var (
@@ -53,7 +56,8 @@ var (
 // simulate calls test once the hosts have run for a while. prepare changes the site before they start.
 func simulate(t *testing.T, size int, test func(*site), prepare ...func(*site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, nics: []hostnet.NIC{{Bridge: "br0"}}, wires: map[apiv1.ProbeAddress]*fakeWire{}}
+		s := &site{t: t, nics: []hostnet.NIC{{Bridge: "br0", MAC: guestMAC.String()}}}
+		s.wires = map[apiv1.ProbeAddress]*fakeWire{}
 		s.g1.Domain, s.g1.Primary, s.g1.Backup, s.g1.Phase = "g1", "h1", "h2", core.Protected
 		for i := range size {
 			s.hosts = append(s.hosts, &fakeHost{site: s, name: fmt.Sprint("h", i+1), uplink: plugged})
@@ -71,8 +75,8 @@ func simulate(t *testing.T, size int, test func(*site), prepare ...func(*site)) 
 		for _, h := range s.hosts {
 			h.stop()
 		}
-		if len(s.wires) > 0 {
-			t.Errorf("got %d open sockets at the end, want none", len(s.wires))
+		if open := len(s.wires) + s.watchers; open > 0 {
+			t.Errorf("got %d open sockets at the end, want none", open)
 		}
 	})
 }
@@ -137,8 +141,9 @@ func (s *site) stays(d time.Duration, want string) {
 }
 
 func (h *fakeHost) start() {
-	m := New(Config{Node: h.name, State: h.site.state, Host: h.site.host, Health: &h.table, Log: slog.New(slog.DiscardHandler)})
-	m.newDevices = func() devices { return devices{h.readUplink, h.openWire} }
+	log := slog.New(slog.DiscardHandler)
+	m := New(Config{Node: h.name, State: h.site.state, Host: h.site.host, Health: &h.table, Log: log})
+	m.newDevices = func() devices { return devices{h.readUplink, h.openWire, h.watchClients} }
 	h.site.do(func() { h.monitor = m })
 
 	ctx, cancel := context.WithCancel(h.site.t.Context())
@@ -185,6 +190,20 @@ func (h *fakeHost) openWire(at hostnet.Access) (wire, error) {
 		h.site.wires[w.own] = w
 	})
 	return w, nil
+}
+
+func (h *fakeHost) watchClients(string, []net.HardwareAddr) (clients, error) {
+	h.site.do(func() { h.site.watchers++ })
+	return fakeClients{h}, nil
+}
+
+type fakeClients struct{ *fakeHost }
+
+func (c fakeClients) close() { c.site.do(func() { c.site.watchers-- }) }
+
+func (c fakeClients) served() (serving bool) {
+	c.site.do(func() { serving = c.serving })
+	return serving
 }
 
 type fakeWire struct {

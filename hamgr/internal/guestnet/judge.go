@@ -36,6 +36,7 @@ type outcome int
 
 const (
 	untested  outcome = iota // no other host responds and has a link, or this one cannot send probes
+	alone                    // no other host of the cluster is in this network
 	pending                  // another host is ready, but there is no result yet
 	lost                     // probes were lost, and either end may be at fault
 	isolated                 // probes to several hosts were lost, while those hosts reached each other
@@ -103,7 +104,7 @@ func (j *judge) endFailure(now time.Time) {
 		stable = flappingStableAfter
 	}
 	needsProbes := j.cause == silentCause || j.proven && j.last != untested
-	if now.Sub(j.lastBad) >= stable && (j.last == connected || !needsProbes) {
+	if now.Sub(j.lastBad) >= stable && (j.last == connected || j.last == alone || !needsProbes) {
 		j.cause = ""
 	}
 }
@@ -115,7 +116,7 @@ func (j *judge) round(o outcome, now time.Time) {
 	case connected:
 		j.proven = true
 		j.forgetLosses()
-	case untested:
+	case untested, alone:
 		j.forgetLosses()
 	case isolated:
 		j.isolated++

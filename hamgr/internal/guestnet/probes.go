@@ -42,6 +42,14 @@ func (w *worker) probe(ctx context.Context) {
 
 	state := w.State()
 	peers := w.peers(state)
+	if len(peers) == 0 {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.exchanges = nil
+		w.conclude(alone)
+		return
+	}
+
 	request := w.sendProbes(peers)
 	replies := hosts.Ask(peers, func(peer string) (apiv1.NetworkProbeReply, error) {
 		return w.Host(state.Nodes[peer]).ProbeNetwork(ctx, request)
@@ -77,6 +85,12 @@ func (w *worker) conclude(result outcome) {
 		w.successes++
 		w.unconnected, w.echoes = 0, w.wire.echoes()
 		w.wire.send(w.partner, echoRequest)
+	}
+
+	if result == connected || result == untested || result == alone || !w.judge.proven {
+		w.forgetClients()
+	} else if w.servesClients() && result == isolated {
+		result = lost
 	}
 	w.judge.round(result, time.Now())
 	w.publish()

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 func TestHealthyHostsSendFewFramesAndNoRequests(t *testing.T) {
@@ -116,4 +118,18 @@ func TestProbesThatNeverPassedCauseNoFailure(t *testing.T) {
 		s.hosts[0].setUplink(plugged)
 		s.after(3*time.Second, "healthy healthy")
 	}, func(s *site) { s.hosts[0].mute = true })
+}
+
+func TestLinkIsEnoughOnceAllOtherHostsAreRemoved(t *testing.T) {
+	simulate(t, 3, func(s *site) {
+		s.hosts[0].setSilent(true)
+		s.after(7*time.Second, firstFailed)
+		s.hosts[1].stop()
+		s.hosts[2].stop()
+		s.stays(30*time.Second, firstFailed)
+
+		s.hosts[1].table.Remove(core.NetworkPart, "br0")
+		s.hosts[2].table.Remove(core.NetworkPart, "br0")
+		s.after(5*time.Second, "healthy - -")
+	})
 }

@@ -111,36 +111,27 @@ func (s *socket) send(to apiv1.ProbeAddress, kind probeKind) {
 	frame = append(frame, make([]byte, frameSize-len(frame))...)
 
 	device := &unix.SockaddrLinklayer{Ifindex: s.index, Protocol: binary.NativeEndian.Uint16(frame[typeOffset:])}
-	_ = s.control(func(fd int) error { return unix.Sendto(fd, frame, unix.MSG_DONTWAIT, device) })
+	_ = control(s.conn, func(fd int) error { return unix.Sendto(fd, frame, unix.MSG_DONTWAIT, device) })
 }
 
 func (s *socket) received(from apiv1.ProbeAddress) (uint64, error) {
-	if err := s.control(s.drain); err != nil {
+	if err := s.drain(); err != nil {
 		return 0, fmt.Errorf("receive probes: %w", err)
 	}
 	return s.counts[from.Token], nil
 }
 
 func (s *socket) echoes() uint64 {
-	_ = s.control(s.drain) // A missing echo only starts a closer examination.
+	_ = s.drain() // A missing echo only starts a closer examination.
 	return s.replies
 }
 
 // drain handles the frames that are waiting in the kernel.
-func (s *socket) drain(fd int) error {
+func (s *socket) drain() error {
 	if len(s.counts) > maxBacklog {
 		clear(s.counts)
 	}
-	for range maxBacklog {
-		var frame [frameSize]byte
-		_, _, err := unix.Recvfrom(fd, frame[:], unix.MSG_DONTWAIT)
-		if errors.Is(err, unix.EAGAIN) {
-			break
-		}
-		if err != nil {
-			return err
-		}
-
+	return readWaiting(s.conn, frameSize, func(frame []byte) {
 		switch sender := binary.BigEndian.Uint32(frame[senderOffset:]); probeKind(frame[kindOffset]) {
 		case counted:
 			s.counts[sender]++
@@ -150,13 +141,31 @@ func (s *socket) drain(fd int) error {
 		case echoReply:
 			s.replies++
 		}
-	}
-	return nil
+	})
 }
 
-// control calls f with the socket's file descriptor.
-func (s *socket) control(f func(fd int) error) error {
-	raw, err := s.conn.SyscallConn()
+// readWaiting passes on the frames that a socket has queued, each padded or cut to a size. It never waits.
+func readWaiting(conn *packet.Conn, size int, handle func(frame []byte)) error {
+	return control(conn, func(fd int) error {
+		frame := make([]byte, size)
+		for range maxBacklog {
+			n, _, err := unix.Recvfrom(fd, frame, unix.MSG_DONTWAIT)
+			if errors.Is(err, unix.EAGAIN) {
+				break
+			}
+			if err != nil {
+				return err
+			}
+			clear(frame[n:])
+			handle(frame)
+		}
+		return nil
+	})
+}
+
+// control calls f with a socket's file descriptor.
+func control(conn *packet.Conn, f func(fd int) error) error {
+	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err
 	}

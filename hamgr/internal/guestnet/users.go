@@ -3,6 +3,7 @@ package guestnet
 import (
 	"context"
 	"maps"
+	"net"
 	"slices"
 	"time"
 
@@ -16,13 +17,17 @@ const (
 )
 
 // users are the guests that depend on a network of this host, in alphabetical order.
-type users struct{ guests, replicas []string }
+type users struct {
+	guests, replicas []string
+	macs             []net.HardwareAddr // of the guests' interfaces in this network
+}
 
 func (u users) none() bool { return len(u.guests)+len(u.replicas) == 0 }
 
 // attachment lists the networks of a guest that runs on this host.
 type attachment struct {
 	networks   []string
+	macs       map[string][]net.HardwareAddr // by network
 	generation uint64
 	readAt     time.Time
 }
@@ -53,9 +58,18 @@ func (m *Monitor) inspectGuest(ctx context.Context, libvirt Libvirt, p core.Prot
 		return
 	}
 
+	macs := map[string][]net.HardwareAddr{}
+	for i, nic := range nics {
+		for _, name := range networksOf(nics[i : i+1]) {
+			if mac, err := net.ParseMAC(nic.MAC); err == nil {
+				macs[name] = append(macs[name], mac)
+			}
+		}
+	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.attached[p.Domain] = attachment{networksOf(nics), p.Generation, time.Now()}
+	m.attached[p.Domain] = attachment{networksOf(nics), macs, p.Generation, time.Now()}
 }
 
 // wantedNetworks returns the networks that a host must follow, with their users on that host. These are the networks of
@@ -90,6 +104,7 @@ func wantedNetworks(s core.State, host string, attached map[string]attachment) m
 			switch host {
 			case p.Primary:
 				u.guests = append(u.guests, guest)
+				u.macs = append(u.macs, attached[guest].macs[name]...)
 			case p.Backup:
 				u.replicas = append(u.replicas, guest)
 			}

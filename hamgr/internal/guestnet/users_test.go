@@ -13,10 +13,11 @@ import (
 func (s *site) wantUsers(after time.Duration, want string) {
 	s.t.Helper()
 	time.Sleep(after)
-	var got []users
+	type names struct{ guests, replicas []string }
+	var got []names
 	for _, h := range s.hosts {
 		part := reported(s.state(), h.name, "br0")
-		got = append(got, users{part.Guests, part.Replicas})
+		got = append(got, names{part.Guests, part.Replicas})
 	}
 	if fmt.Sprint(got) != want {
 		s.t.Errorf("got the users %v, want %s", got, want)

@@ -3,6 +3,7 @@ package guestnet
 import (
 	"cmp"
 	"context"
+	"net"
 	"sync"
 	"time"
 
@@ -37,15 +38,19 @@ type worker struct {
 	exchanges   map[string]exchange // by host, if the last round was a survey
 	unconnected int                 // rounds since probes last passed, or since the link came back
 	successes   uint64              // rounds in which probes have passed
+
+	clients  clients // nil unless probes are missing
+	servedAt time.Time
 }
 
 // devices is a worker's access to the kernel.
 type devices struct {
-	readUplink func(ctx context.Context, bridge string, vlan int) (hostnet.Uplink, error)
-	openWire   func(hostnet.Access) (wire, error)
+	readUplink   func(ctx context.Context, bridge string, vlan int) (hostnet.Uplink, error)
+	openWire     func(hostnet.Access) (wire, error)
+	watchClients func(uplinks string, macs []net.HardwareAddr) (clients, error)
 }
 
-func kernelDevices() devices { return devices{new(hostnet.UplinkReader).Read, openSocket} }
+func kernelDevices() devices { return devices{new(hostnet.UplinkReader).Read, openSocket, watchAcks} }
 
 // startWorker starts following a network, beginning with what this host has last reported about it.
 func startWorker(ctx context.Context, c *Config, d devices, libvirt Libvirt, name string, u users) *worker {
@@ -71,6 +76,7 @@ func startWorker(ctx context.Context, c *Config, d devices, libvirt Libvirt, nam
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.connect(hostnet.Access{})
+		w.forgetClients()
 	}
 	return w
 }

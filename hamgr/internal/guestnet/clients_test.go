@@ -1,0 +1,93 @@
+package guestnet
+
+import (
+	"net"
+	"testing"
+	"time"
+
+	"github.com/gopacket/gopacket"
+	"github.com/gopacket/gopacket/layers"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+var guestMAC, otherMAC = net.HardwareAddr{0x52, 0x54, 0, 0, 0, 1}, net.HardwareAddr{0x52, 0x54, 0, 0, 0, 2}
+
+func TestHostThatClientsReachIsNotCutOff(t *testing.T) {
+	simulate(t, 3, func(s *site) {
+		h1 := s.hosts[0]
+		s.do(func() { h1.serving = true })
+		h1.setSilent(true)
+		s.after(20*time.Second, "unknown healthy healthy")
+		s.do(func() { h1.serving = false })
+		s.stays(servedFor, "unknown healthy healthy")
+		s.after(2*time.Minute, firstFailed)
+
+		s.do(func() { h1.serving = true })
+		time.Sleep(10 * time.Second)
+		h1.setSilent(false)
+		s.after(10*time.Second, allHealthy)
+		s.do(func() { h1.serving = false }) // The earlier proof says nothing about the next fault.
+		h1.setSilent(true)
+		s.after(7*time.Second, firstFailed)
+	})
+}
+
+func segment(t testing.TB, to net.HardwareAddr, tcp layers.TCP) []byte {
+	buffer := gopacket.NewSerializeBuffer()
+	check.Must(t, gopacket.SerializeLayers(buffer, gopacket.SerializeOptions{FixLengths: true},
+		&layers.Ethernet{SrcMAC: otherMAC, DstMAC: to, EthernetType: layers.EthernetTypeIPv4},
+		&layers.IPv4{Version: 4, Protocol: layers.IPProtocolTCP, SrcIP: net.IP{192, 0, 2, 1}, DstIP: net.IP{192, 0, 2, 2}},
+		&tcp, make(gopacket.Payload, 500)))
+	return buffer.Bytes()
+}
+
+func TestOnlyAdvancingAcknowledgementsCount(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth1"), PeerName: "switch"}))
+	host.Up("eth1", "switch")
+	if _, err := watchAcks("eth1 and missing", nil); err == nil {
+		t.Error("got no error for a missing uplink, want one")
+	}
+	watcher, err := watchAcks("lo and eth1", []net.HardwareAddr{guestMAC, {2, 0, 0, 0, 0, 9}})
+	host.Must(err)
+	defer watcher.close()
+	incoming, outgoing := bridge.Socket(t, "switch", false), bridge.Socket(t, "eth1", false)
+	send := func(socket int, to net.HardwareAddr, tcp layers.TCP) {
+		_, err := unix.Write(socket, append(make([]byte, bridge.VnetHeader), segment(t, to, tcp)...))
+		host.Must(err)
+	}
+
+	ack := uint32(1)
+	for ; ack < 5; ack++ {
+		send(incoming, guestMAC, layers.TCP{SrcPort: 1, ACK: true, Ack: 7})
+		send(incoming, guestMAC, layers.TCP{SrcPort: 2, Ack: ack})
+		send(incoming, guestMAC, layers.TCP{SrcPort: 3, ACK: true, SYN: true, Ack: ack})
+		send(incoming, otherMAC, layers.TCP{SrcPort: 4, ACK: true, Ack: ack})
+		send(outgoing, guestMAC, layers.TCP{SrcPort: 5, ACK: true, Ack: ack})
+	}
+	if watcher.served() {
+		t.Error("got a served client, want none before an acknowledgement advances")
+	}
+	check.Until(t, "a client is served", func() bool {
+		ack++
+		send(incoming, guestMAC, layers.TCP{SrcPort: 6, ACK: true, Ack: ack})
+		return watcher.served()
+	})
+}
+
+func FuzzRepeatedFrameProvesNothing(f *testing.F) {
+	f.Add(segment(f, guestMAC, layers.TCP{ACK: true, Ack: 1}))
+	f.Add([]byte{})
+	f.Fuzz(func(t *testing.T, frame []byte) {
+		a := ackWatcher{acks: map[[2]gopacket.Flow]uint32{}}
+		for range 2 {
+			if a.advances(frame) {
+				t.Errorf("got progress from %x, want none", frame)
+			}
+		}
+	})
+}
