@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 func (a *App) node() *cobra.Command {
