@@ -14,8 +14,8 @@ import (
 
 func (s Step) cutsGuestNetwork() bool { return s.fault.Part == catalogue.PartNetwork }
 
-// distrustedNetwork returns a host on which a guest network is faulty or has only just recovered, or "". hamgr would not
-// move a guest there, and would regard another cut on that host as a flapping cable.
+// distrustedNetwork returns a host on which a guest network is faulty or has only just recovered, or "". hamgr would
+// not move a guest there, and would regard another cut on that host as a flapping cable.
 func (v view) distrustedNetwork(guests []string) string {
 	distrusted := func(r core.PartRecord) bool {
 		onProbation := func(guest string) bool { return time.Now().Before(r.ProbationEnds(guest)) }

@@ -101,7 +101,7 @@ func (list devices) guestUplinks(s Site) (names []string, why error) {
 	return names, nil
 }
 
-// checkUplink returns an error if anything but the guests and the second heartbeat path may depend on a bridge's uplink.
+// checkUplink returns an error if anything but the guests and the second heartbeat path may depend on the uplink.
 func (list devices) checkUplink(bridge device, ports devices, s Site) error {
 	uplink := ports[0]
 	if len(ports) > 1 {

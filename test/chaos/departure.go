@@ -178,7 +178,8 @@ func (f *fate) checkDeparture(list []departure, faults []done) {
 	if d.Role == primary && faults[0].fault.Part == catalogue.PartDisks {
 		record = f.broken
 	}
-	record("%s stayed its %s for %v after %s, although a healthy host was ready", d.Host, d.Role, d.Within, faults[0].Fault)
+	record("%s stayed its %s for %v after %s, although a healthy host was ready",
+		d.Host, d.Role, d.Within, faults[0].Fault)
 }
 
 // checkReachable records a violation if a guest has left in time, but has not responded by the same deadline.

@@ -15,8 +15,8 @@ const (
 	guestNetwork = "guest"
 	// portSpread is the time within which a rebooting switch takes all its ports down, or brings them up.
 	portSpread = time.Second
-	// flapUp is how long a flapping link stays up. That is enough for its host to report it as healthy.
-	flapUp = 3 * time.Second
+	// flapUp is how long a flapping link stays up. That is enough for its host to report the first repair.
+	flapUp = 4 * time.Second
 )
 
 // flapDowns are the times for which a flapping link goes down, in turn. The longer one is enough to move a guest.

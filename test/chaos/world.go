@@ -91,6 +91,7 @@ func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error
 			w.Down()
 			return nil, err
 		}
+		w.paceDisks(ctx, g) // An overloaded guest may not get to this request once it is protected.
 		flags := strings.Fields(o.protect)
 		if o.disks && o.protect == "" && len(w.guests) == 3 {
 			flags = []string{"--mode", "restart"}
