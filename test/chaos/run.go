@@ -76,7 +76,6 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	if stranded, err := w.stranded(&v); v.stuck() || stranded || err != nil {
 		return v, err
 	}
-	w.awaitRepair(ctx, &v)
 	v.requireFault()
 	stopped := time.Now()
 	if err := sleep(ctx, settle); err != nil {
@@ -97,6 +96,9 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 		return v, err
 	}
 	w.compareReplicas(ctx, &v, why)
+	if errors.Join(why...) == nil {
+		w.awaitRepair(ctx, &v)
+	}
 	return v, w.judge(&v, why)
 }
 
