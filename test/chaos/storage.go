@@ -62,7 +62,12 @@ func (w *world) failVolume(ctx context.Context, d done, dir string) (func() erro
 	case catalogue.StorageEIO:
 		return v.Heal, v.FailIO()
 	case catalogue.StorageStall:
-		return v.Stall()
+		resume, err := v.Stall()
+		if err != nil {
+			return nil, err
+		}
+		context.AfterFunc(ctx, func() { _ = resume() }) // A host cannot be taken down while it waits for its disk.
+		return resume, nil
 	case catalogue.StorageRepaired:
 		return func() error { return disk.Repair(ctx) }, v.Die()
 	case catalogue.StorageReplaced:
