@@ -11,8 +11,11 @@ import (
 // first, because only that host knows that the guest is still off (invariant I2), and whether its images are usable and
 // unchanged. If they are lost, it passes the start on with BootSpare.
 
-// finalWritesPatience is how long a start on failed storage waits for the replica to receive the guest's final writes.
-const finalWritesPatience = 10 * time.Second
+// These limit how long after a shutdown a start waits for the replica to receive the guest's final writes.
+const (
+	finalWritesPatience = 10 * time.Second // if the guest's storage has failed
+	probePatience       = 5 * time.Second  // otherwise; a failure that began before the shutdown is reported by then
+)
 
 // StartCommand returns the command that starts a guest that is off.
 func (s State) StartCommand(p Protection, cause string) Command {
@@ -45,12 +48,18 @@ func (s State) HealthyCopy(p Protection) (host string) {
 	return p.Backup
 }
 
-// AwaitsFinalWrites reports whether a guest has just shut down on failed storage. A start would keep its replica from
-// becoming complete.
+// AwaitsFinalWrites reports whether a guest has just shut down on storage that has failed, or may have. A start would
+// keep its replica from becoming complete.
 func (s State) AwaitsFinalWrites(p Protection, now time.Time) bool {
-	_, failed := s.FailedStorage(p, p.Primary)
 	incomplete := p.Phase == Off && p.Spare.Node != "" && !p.Spare.Complete
-	return failed && incomplete && within(finalWritesPatience, p.Spare.Of, now)
+	if !incomplete {
+		return false
+	}
+	if _, failed := s.FailedStorage(p, p.Primary); failed {
+		return within(finalWritesPatience, p.Spare.Of, now)
+	}
+	probed := len(s.Parts[p.Primary]) > 0
+	return probed && within(probePatience, p.Spare.Of, now)
 }
 
 // LostDisksAdvice says what to do about a guest whose disks on its primary cannot be used.

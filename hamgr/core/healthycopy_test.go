@@ -136,3 +136,14 @@ func TestLostDisksAdvice(t *testing.T) {
 		}
 	}
 }
+
+func TestStartWaitsBeforeAFailureCanBeKnown(t *testing.T) {
+	stops := applies(Command{Kind: ShutDown})
+	autostarts := editG1(func(p *Protection) { p.Booted = true })
+	completes := applies(Command{Kind: SpareFound, Spare: &Spare{Node: "h2", Complete: true}})
+	wantNext(t, "no start", "nothing to do", stops)
+	wantNext(t, "immediately", "its last writes", stops, autostarts)
+	wantNext(t, "complete", "start it on h1", stops, autostarts, completes)
+	wantNext(t, "still healthy", "start it on h1", stops, autostarts, passes(probePatience))
+	wantNext(t, "failed", "its last writes", stops, autostarts, fails(ssd, "h1"), passes(probePatience))
+}

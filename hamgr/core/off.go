@@ -78,8 +78,8 @@ func (d *decider) off(p Protection) decision {
 	switch primary := d.host(p.Primary); {
 	case primary.dead:
 		return wait("waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
-	case d.state.AwaitsFinalWrites(p, d.view.Now):
-		return wait("waiting for %s to receive its last writes, because its storage has failed", p.Spare.Node)
+	case (p.Power.Pending() || p.Booted) && d.state.AwaitsFinalWrites(p, d.view.Now):
+		return wait("waiting for %s to receive its last writes before it starts", p.Spare.Node)
 	case p.Power.Pending() && d.view.alive(p.Primary):
 		return propose(p, d.state.StartCommand(p, "it powered off during a requested reboot"))
 	case p.Power.Pending():
