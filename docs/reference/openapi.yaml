@@ -1014,6 +1014,28 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/network-probes:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-network-probes
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/NetworkProbe'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NetworkProbeReply'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Counts the probes that this host has received from another in a guest network, and sends some back
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/paths:
     get:
       description: 'Required role: root.'
@@ -1599,6 +1621,30 @@ paths:
       tags:
         - cluster
       x-required-role: viewer
+  /v1/log-state:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-log-state
+      parameters:
+        - description: Wait briefly for a state with a higher index.
+          in: query
+          name: after
+          schema:
+            minimum: 0
+            type: integer
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: object
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Get the committed state, for a node that cannot store its Raft log (internal)
+      tags:
+        - internal
+      x-required-role: root
   /v1/log-status:
     get:
       description: 'Also works while the node is waiting to join. Required role: root.'
@@ -4190,6 +4236,8 @@ components:
           type:
             - object
             - "null"
+        unwritable:
+          type: boolean
         voters:
           additionalProperties:
             type: string
@@ -4301,6 +4349,24 @@ components:
         xml:
           type: string
       type: object
+    NetworkProbe:
+      properties:
+        frames:
+          type: integer
+        from:
+          $ref: '#/components/schemas/ProbeAddress'
+        network:
+          type: string
+      type: object
+    NetworkProbeReply:
+      properties:
+        address:
+          $ref: '#/components/schemas/ProbeAddress'
+        received:
+          type: integer
+        successes:
+          type: integer
+      type: object
     NodeStatus:
       properties:
         addr:
@@ -4315,6 +4381,13 @@ components:
           type: integer
         drained:
           type: boolean
+        faulty:
+          items:
+            description: 'Known values: network, state, storage.'
+            type: string
+          type:
+            - array
+            - "null"
         id:
           type: string
         kept_disks:
@@ -4473,6 +4546,13 @@ components:
       properties:
         force:
           type: boolean
+      type: object
+    ProbeAddress:
+      properties:
+        mac:
+          type: string
+        token:
+          type: integer
       type: object
     ProbeRequest:
       properties:
@@ -5492,6 +5572,16 @@ components:
           type:
             - array
             - "null"
+        parts:
+          additionalProperties:
+            items:
+              $ref: '#/components/schemas/core.PartRecord'
+            type:
+              - array
+              - "null"
+          type:
+            - object
+            - "null"
         problems:
           items:
             $ref: '#/components/schemas/problem.Problem'
@@ -5763,7 +5853,7 @@ components:
         keeps_reboot:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -5784,6 +5874,10 @@ components:
           description: Nanoseconds.
           format: int64
           type: integer
+        part:
+          anyOf:
+            - $ref: '#/components/schemas/core.Part'
+            - type: "null"
         planned:
           type: boolean
         power:
@@ -5852,7 +5946,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -6104,6 +6198,94 @@ components:
         format:
           type: string
         path:
+          type: string
+      type: object
+    core.Part:
+      properties:
+        cause:
+          type: string
+        confined:
+          type: boolean
+        device:
+          type: string
+        guests:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        health:
+          description: 'Known values: failed, full, healthy, stalled, unknown.'
+          type: string
+        kind:
+          description: 'Known values: network, state, storage.'
+          type: string
+        name:
+          type: string
+        pools:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        replicas:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        shared:
+          type: boolean
+      type: object
+    core.PartRecord:
+      properties:
+        cause:
+          type: string
+        confined:
+          type: boolean
+        device:
+          type: string
+        disrupted:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        guests:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        health:
+          description: 'Known values: failed, full, healthy, stalled, unknown.'
+          type: string
+        kind:
+          description: 'Known values: network, state, storage.'
+          type: string
+        name:
+          type: string
+        pools:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        recovered:
+          format: date-time
+          type: string
+        relapses:
+          type: integer
+        replicas:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        shared:
+          type: boolean
+        since:
+          format: date-time
           type: string
       type: object
     core.PlannedCopy:
@@ -6577,6 +6759,8 @@ components:
       properties:
         complete:
           type: boolean
+        complete_at:
+          type: integer
         node:
           type: string
         not_booted:
@@ -6635,12 +6819,14 @@ components:
           type: string
         degrades:
           type: boolean
+        device:
+          type: string
         guest:
           type: string
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, stale-share, start-failed, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string
