@@ -204,3 +204,45 @@ func TestBlank(t *testing.T) {
 		t.Fatalf("%+v, %v", st, err)
 	}
 }
+
+func fillStateDisk(host string) core.Command {
+	return core.Part{Kind: core.StatePart, Name: "/var", Health: core.HealthFull}.Report(host)
+}
+
+func TestReplacingAnUnavailableManagerKeepsAutomaticSelection(t *testing.T) {
+	for name, disable := range map[string]func(*world){
+		"full":    func(w *world) { w.must(t, fillStateDisk("h3")) },
+		"drained": func(w *world) { w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: "h3"}}) },
+	} {
+		w := managed(t)
+		w.upgrade(t)
+		_, err := w.client("h1").ChooseManagers(t.Context())
+		check.Must(t, err)
+		disable(w)
+
+		if got, err := w.client("h1").AddManager(t.Context(), "h4"); err != nil || !got.Automatic {
+			t.Errorf("%s: got %+v and %v after the addition, want automatic selection", name, got, err)
+		}
+		if got, err := w.client("h1").RemoveManager(t.Context(), "h3"); err != nil || !got.Automatic {
+			t.Errorf("%s: got %+v and %v after the removal, want automatic selection", name, got, err)
+		}
+	}
+}
+
+func TestStateDiskIsNamedOnlyIfItMatters(t *testing.T) {
+	w := managed(t)
+	w.upgrade(t)
+	w.must(t, fillStateDisk("h5"))
+	s := w.nodes["h1"].server
+	for _, managers := range [][]string{{"h1", "h2", "h3", "h4"}, {"h1", "h2", "h3", "h4", "h5"}} {
+		w.manage(managers...)
+		if got := s.managersOf(w.agreed).Warning; strings.Contains(got, "Raft log") {
+			t.Errorf("%v: got the warning %q, want none about the log", managers, got)
+		}
+	}
+
+	w.set(func() { w.live["h5"] = silent })
+	if got := s.voterState("h5"); got != silent {
+		t.Errorf("got the state %q, want %q", got, silent)
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -90,5 +92,54 @@ func TestStartWithLostDisks(t *testing.T) {
 				t.Errorf("got %+v and %v, want a start on %s", p.Owner, err, c.want)
 			}
 		})
+	}
+}
+
+func TestStartAwaitsTheFinalWritesOfItsOwnGeneration(t *testing.T) {
+	for name, c := range map[string]struct {
+		generation         uint64
+		complete, wantWait bool
+	}{
+		"they have arrived": {1, true, false},
+		"they never arrive": {1, false, true},
+		"a later shutdown":  {2, true, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			var p core.Protection
+			p.Domain, p.Primary, p.Phase, p.Generation = "web1", "h2", core.Off, 1
+			p.Spare = core.Spare{Node: "h3", Of: began}
+			latest := p
+			latest.Generation, latest.Spare.Complete = c.generation, c.complete
+			s := &Server{Cluster: unchanging{state: core.State{
+				Protections: map[string]core.Protection{"web1": latest},
+				Parts:       map[string][]core.PartRecord{"h2": {{}}},
+			}}}
+
+			got := s.awaitFinalWrites(t.Context(), p)
+			if waited := time.Since(began) > time.Second; waited != c.wantWait || got.Spare.Complete == c.wantWait {
+				t.Errorf("%s: got %+v after %v, want a wait in vain: %v", name, got.Spare, time.Since(began), c.wantWait)
+			}
+		})
+	}
+}
+
+func TestImagesAreNotPresumedLost(t *testing.T) {
+	files := []string{"/ssd/a"}
+	for name, c := range map[string]struct {
+		disks apiv1.DiskCopy
+		err   error
+	}{
+		"detached":       {disks: apiv1.DiskCopy{Files: files, Detached: true}},
+		"running":        {disks: apiv1.DiskCopy{Files: files, Running: true}},
+		"failed listing": {apiv1.DiskCopy{Files: files}, context.DeadlineExceeded},
+	} {
+		s := &Server{Node: "h2"}
+		s.Host.DiskCopies = func(context.Context, string) ([]apiv1.DiskCopy, error) {
+			return []apiv1.DiskCopy{c.disks}, c.err
+		}
+		if s.lacksImages(t.Context(), core.Protection{Owner: core.Owner{Primary: "h2"}}) {
+			t.Errorf("%s: got missing images, want none", name)
+		}
 	}
 }

@@ -45,3 +45,13 @@ func TestRequestWaitsForAReturningManager(t *testing.T) {
 	l.start(away)
 	wantError(t, "the request", check.Receive(t, result, "the response"), nil)
 }
+
+func TestFirstEntryIsNoHeartbeat(t *testing.T) {
+	first := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Index: 1}}}
+	if isHeartbeat(first) {
+		t.Error("got a heartbeat, want a request with entries")
+	}
+	if new(peers).shouldResend("h2", "", first) {
+		t.Error("got a repeated request before Raft has started, want none")
+	}
+}

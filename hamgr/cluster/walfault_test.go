@@ -134,3 +134,31 @@ func TestStalledWriteIsAFault(t *testing.T) {
 		wantError(t, "after the write", log.fault(), nil)
 	})
 }
+
+func TestStalledLogIsNotProbed(t *testing.T) {
+	log := &watchedLog{dir: t.TempDir()}
+	check.Must(t, log.write(func() error {
+		write, _ := log.writes.Calls()
+		log.hung.Store(write)
+		log.tryResume()
+		return nil
+	}))
+	_, err := os.Stat(filepath.Join(log.dir, testFile))
+	wantError(t, "the test file", err, os.ErrNotExist)
+}
+
+func TestOtherPanicsAreNotDiskFaults(t *testing.T) {
+	defer func() {
+		if got := recover(); got != "a bug" {
+			t.Errorf("got the panic %v, want the original one", got)
+		}
+	}()
+	_ = new(watchedLog).write(func() error { panic("a bug") })
+}
+
+func TestSuspendedLogRejectsOtherChanges(t *testing.T) {
+	log := logWithOneEntry(t)
+	log.setSuspension(unix.EIO)
+	wantError(t, "a deletion", log.DeleteRange(1, 1), unix.EIO)
+	wantError(t, "a vote", log.Set([]byte("LastVoteCand"), []byte("h2")), unix.EIO)
+}

@@ -96,3 +96,48 @@ func TestReportsSurviveTrouble(t *testing.T) {
 		c.want(t, time.Minute, 1, "br0 failed, /srv healthy")
 	})
 }
+
+func TestRecordThatDiffersNeedsAnotherReport(t *testing.T) {
+	for name, change := range map[string]func(*entry){
+		"kind":     func(e *entry) { e.Kind = core.StatePart },
+		"name":     func(e *entry) { e.Name = "/pool" },
+		"health":   func(e *entry) { e.Health = core.HealthUnknown },
+		"guests":   func(e *entry) { e.Guests = []string{"g1"} },
+		"replicas": func(e *entry) { e.Replicas = []string{"g1"} },
+	} {
+		e := entry{Part: disk}
+		change(&e)
+		if e.agreesWith(core.PartRecord{Part: disk}) {
+			t.Errorf("%s: got agreement, want a difference", name)
+		}
+	}
+	if (entry{Part: disk}).agreesWith(core.PartRecord{Part: withHealth(disk, core.HealthFailed)}) {
+		t.Error("got agreement between a healthy part and a recorded fault, want a difference")
+	}
+}
+
+func TestUnregisteredNodeReportsNothing(t *testing.T) {
+	c := newTestCluster(core.NewRunID("1"))
+	c.Set(disk)
+	if err := c.reportChanges(t.Context(), "h2", c); err != nil || c.proposals != 0 {
+		t.Errorf("got %d proposals and the error %v, want neither", c.proposals, err)
+	}
+}
+
+func TestOnlyFailedReportsAreLogged(t *testing.T) {
+	for failure, want := range map[error]int{nil: 0, core.ErrBadCommand: 1, context.DeadlineExceeded: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newTestCluster(core.NewRunID("1"))
+			c.Set(disk)
+			c.before = func(context.Context, core.Command) error { return failure }
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+
+			var log strings.Builder
+			c.Report(ctx, "h1", c, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+			if got := strings.Count(log.String(), "cannot report"); got != want {
+				t.Errorf("%v: got %d messages, want %d", failure, got, want)
+			}
+		})
+	}
+}
