@@ -80,3 +80,46 @@ func TestManagerWithoutALogDoesNotCount(t *testing.T) {
 		t.Errorf("got %q, want one remaining manager", got)
 	}
 }
+
+func TestPartsThatAGuestNeedsOnAThirdHost(t *testing.T) {
+	g1, pool := []string{"g1"}, Part{Kind: StoragePart, Name: "/pool"}
+	underReplica := func(part Part) Part {
+		part.Replicas = g1
+		return part
+	}
+	broken := cable
+	broken.Health = HealthFailed
+	for name, c := range map[string]struct {
+		PartRecord
+		want bool
+	}{
+		"its replica's network":          {PartRecord{Part: underReplica(cable)}, true},
+		"its replica's pool":             {PartRecord{Part: underReplica(pool)}, false},
+		"a failed network that it left":  {PartRecord{Part: broken, Disrupted: g1}, true},
+		"a network that it used earlier": {PartRecord{Part: cable, Disrupted: g1}, false},
+	} {
+		s := State{Parts: map[string][]PartRecord{"h2": {c.PartRecord}}}
+		var p Protection
+		p.Domain, p.Primary, p.Backup, p.CopyShared = "g1", "h1", "h2", true
+		if got := s.needsPart(p, "h3", c.Part); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestIrrelevantPartsDoNotHoldAGuest(t *testing.T) {
+	other := Part{Kind: NetworkPart, Name: "br1", Health: HealthOK}
+	wantNext(t, "unreported disk", movesToH2, removes(ssd, "h2"), fails(cable, "h1"), confirmed)
+	wantNext(t, "lesser part", movesToH2, removes(cable, "h2"), fails(nas, "h1"), confirmed)
+	wantNext(t, "unknown on both", movesToH2, reports(cable, HealthUnknown, "h1", "h2"), fails(stateDisk, "h1"))
+	wantNext(t, "unused network", movesToH2, applies(other.Report("h1")), fails(stateDisk, "h1"))
+}
+
+func TestStallOfAnotherGuestDoesNotHoldAReplica(t *testing.T) {
+	pool := Part{Kind: StoragePart, Name: "/pool", Health: HealthStalled, Guests: []string{"g2"}}
+	wantNext(t, "dead disk", dropsH2, applies(pool.Report("h1")), fails(ssd, "h2"))
+}
+
+func TestUnknownPartIsNoHandicapForAHealthyGuest(t *testing.T) {
+	wantNext(t, "cable", " to h2", losesReplica, removes(cable, "h2"))
+}

@@ -147,3 +147,18 @@ func TestStartWaitsBeforeAFailureCanBeKnown(t *testing.T) {
 	wantNext(t, "still healthy", "start it on h1", stops, autostarts, passes(probePatience))
 	wantNext(t, "failed", "its last writes", stops, autostarts, fails(ssd, "h1"), passes(probePatience))
 }
+
+func TestOnlyAStoppedGuestWithAReplicaAwaitsFinalWrites(t *testing.T) {
+	s := healthySituation(t)
+	for _, c := range []struct {
+		phase   Phase
+		replica string
+		want    bool
+	}{{Off, "h2", true}, {Off, "", false}, {Syncing, "h2", false}} {
+		p := s.Protections["g1"]
+		p.Phase, p.Spare = c.phase, Spare{Node: c.replica, Of: s.Now}
+		if got := s.AwaitsFinalWrites(p, s.Now); got != c.want {
+			t.Errorf("%v with a replica on %q: got %v, want %v", c.phase, c.replica, got, c.want)
+		}
+	}
+}

@@ -161,3 +161,31 @@ func TestDescribePart(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownHealthReplacesAHealthyReport(t *testing.T) {
+	s := situationAfter(t, works(ssd, "h1"), reports(ssd, HealthUnknown, "h1"))
+	if got := s.Parts["h1"][0]; got.Health != HealthUnknown || len(got.Disrupted) > 0 {
+		t.Errorf("got %+v, want an unknown part that has disrupted no guest", got)
+	}
+}
+
+func TestUnknownHealthUpdatesTheUsersOfAFailedPart(t *testing.T) {
+	unused := ssd
+	unused.Health = HealthUnknown
+	s := situationAfter(t, fails(ssd, "h1"), applies(unused.Report("h1")))
+	if got := s.Parts["h1"][0]; len(got.Guests) > 0 || !got.Recovered.IsZero() {
+		t.Errorf("got %+v, want no guests and no recovery", got)
+	}
+}
+
+func TestClonedPartsShareNothing(t *testing.T) {
+	part := Part{Pools: []string{"fast"}, Guests: []string{"g1"}, Replicas: []string{"g2"}}
+	original := map[string][]PartRecord{"h1": {{Part: part, Disrupted: []string{"g3"}}}}
+	want := fmt.Sprint(original)
+
+	r := &cloneParts(original)["h1"][0]
+	r.Name, r.Pools[0], r.Guests[0], r.Replicas[0], r.Disrupted[0] = "x", "x", "x", "x", "x"
+	if got := fmt.Sprint(original); got != want {
+		t.Errorf("got %s after a change to the clone, want %s", got, want)
+	}
+}

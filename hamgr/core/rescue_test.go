@@ -182,3 +182,31 @@ func TestFailedDiskIsNotCopied(t *testing.T) {
 	wantNext(t, "syncing", dropsH2, losesReplica, syncs, fails(ssd, "h1"))
 	wantNext(t, "syncing behind a broken cable", "is copying", losesReplica, syncs, fails(cable, "h1"), confirmed)
 }
+
+func TestOtherEventsDoNotExtendAHandover(t *testing.T) {
+	for name, e := range map[string]Event{
+		"another guest": {Kind: Move, Domain: "g2"},
+		"another kind":  {Kind: Synced, Domain: "g1"},
+	} {
+		wantNext(t, name, failsOverH2, fails(ssd, "h1"), moveRequested, passes(handoverPatience), func(s *situation) {
+			e.Time = s.Now
+			s.Events = append(s.Events, e)
+		})
+	}
+}
+
+func TestWayOutDependsOnTheReplica(t *testing.T) {
+	syncs := applies(Command{Kind: Assign, Backup: "h2"})
+	wantNext(t, "syncing", "is copying", losesReplica, syncs, fails(cable, "h1"), removes(cable, "h2"), confirmed)
+	wantNext(t, "older fault of the replica", dropsH2, fails(stateDisk, "h2"), fails(cable, "h1"))
+}
+
+func TestReplicasLeaveAFailedPartInTurn(t *testing.T) {
+	s := healthySituation(t, fails(stateDisk, "h2"))
+	twin := s.Protections["g1"]
+	twin.Domain = "g2"
+	s.Protections["g2"] = twin
+	if got := Decide(s.State, s.View); len(got) != 1 || got[0].Kind != GoSolo {
+		t.Errorf("got the decisions %+v, want one replica to leave", got)
+	}
+}

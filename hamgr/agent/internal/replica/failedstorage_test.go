@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 )
@@ -46,5 +47,26 @@ func TestWriteErrorFailsTheStorage(t *testing.T) {
 		if got := c.node.Storage.Failed(r.diskDir()); !errors.Is(got, want) {
 			t.Errorf("after %v: got %v, want %v", cause, got, want)
 		}
+	}
+}
+
+func TestWriteErrorOfAPooledReplicaDoesNotBlameDiskDir(t *testing.T) {
+	c, _ := pooledSite(t)
+	if got := c.protectWith(4).onlyPlace(); got != "" {
+		t.Errorf("got the directory %q to blame, want none", got)
+	}
+}
+
+func TestOlderCopiesLackTheLastWrites(t *testing.T) {
+	copies := make([]diskstore.Copy, 2)
+	copies[0].Dir, copies[1].Dir = "older", "newest"
+	var p core.Protection
+	p.Generation, p.Spare.Complete = 3, true
+	if hasLastWrites(p, copies[1], copies) {
+		t.Error("got the last writes in an earlier generation, want that only after a failed start")
+	}
+	p.Spare.CompleteAt = 2
+	if hasLastWrites(p, copies[0], copies) {
+		t.Error("got the last writes in the older copy, want them only in the newest")
 	}
 }

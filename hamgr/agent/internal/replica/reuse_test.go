@@ -75,3 +75,14 @@ func TestFailedDiskDirTakesOnlyGuestsWithoutDisks(t *testing.T) {
 	_, err := c.openSeed("g3", nil)
 	must(t, err)
 }
+
+func TestSourceOnFailedStorageIsRejected(t *testing.T) {
+	c, pool := pooledSite(t)
+	c.node.Storage.NoteFailure(pool, "worn out")
+	if err := c.checkSource(pool + "/image"); err == nil {
+		t.Error("got no error, want the failure of the pool")
+	}
+	if got := inPools(c.node.DiskDir + "/image"); len(got) > 0 {
+		t.Errorf("got the files %v in pools, want none for a path that is no link", got)
+	}
+}
