@@ -140,7 +140,8 @@ func (d *decider) rescueReplica(p Protection) (next decision, leaves bool) {
 	}
 	// After a failed sync to a better host, trying again immediately would leave the guest without any replica.
 	triedInVain := p.Refusals > 0 || p.turnedDown(d.view.Now) && fault.Since.Before(p.TurnedDownAt)
-	if !failed || triedInVain || p.Suspended || d.mayBeEverywhere(fault) {
+	tooEarly := d.mayBeEverywhere(fault) || d.mayBeEverywhere(own) // The guest may be about to move to its replica.
+	if !failed || triedInVain || p.Suspended || tooEarly {
 		return decision{}, false
 	}
 

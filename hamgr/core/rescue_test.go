@@ -198,7 +198,7 @@ func TestOtherEventsDoNotExtendAHandover(t *testing.T) {
 func TestWayOutDependsOnTheReplica(t *testing.T) {
 	syncs := applies(Command{Kind: Assign, Backup: "h2"})
 	wantNext(t, "syncing", "is copying", losesReplica, syncs, fails(cable, "h1"), removes(cable, "h2"), confirmed)
-	wantNext(t, "older fault of the replica", dropsH2, fails(stateDisk, "h2"), fails(cable, "h1"))
+	wantNext(t, "older fault of the replica", "about to report", fails(stateDisk, "h2"), fails(cable, "h1"))
 }
 
 func TestReplicasLeaveAFailedPartInTurn(t *testing.T) {
