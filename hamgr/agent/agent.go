@@ -30,6 +30,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/linktest"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/logs"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -47,7 +48,8 @@ type Agent struct {
 	ctx      context.Context
 	work     sync.WaitGroup // it ends with ctx
 	orders   map[string]trace.Event
-	caring   atomic.Bool // see othersFirst
+	caring   atomic.Bool   // see othersFirst
+	warnings logs.Throttle // of those that a failed disk would cause every second
 
 	early atomic.Pointer[virt.Host] // see Connect
 

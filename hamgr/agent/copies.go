@@ -63,7 +63,7 @@ func (a *Agent) careForStarted(ctx context.Context, name string) {
 
 // careForCopies looks once at all guests that are or were protected.
 func (a *Agent) careForCopies(ctx context.Context, s core.State) error {
-	if err := a.node.Changes.Follow(a.node.Name, s); err != nil { // the cluster remembers it, too
+	if err := a.node.Changes.Follow(a.node.Name, s); err != nil && a.warnings.Allow("changes") { // the cluster remembers it, too
 		a.node.Log.Warn("cannot revert local changes without the cluster", "err", err)
 	}
 	if len(s.Protections)+len(s.Ended) == 0 {
