@@ -21,7 +21,7 @@ func TestChangedOtherPages(t *testing.T) {
 	commit := func(epoch uint64, fills ...fill) {
 		c := checkpoint(epoch, nil)
 		for _, f := range fills {
-			c.Pages.AddFill(f.block, f.page*wire.PageSize, f.value)
+			c.AddFill(f.block, f.page*wire.PageSize, f.value)
 		}
 		check.Must(t, ship(t.Context(), sender, c))
 	}

@@ -17,7 +17,7 @@ func (c *cluster) commitROM(page uint64, value byte) {
 	c.epoch++
 	checkpoint := wire.NewCheckpoint()
 	checkpoint.Reset(c.epoch)
-	checkpoint.Pages.AddFill(1, page*wire.PageSize, value)
+	checkpoint.AddFill(1, page*wire.PageSize, value)
 	checkpoint.SetDeviceState([]byte("devices\x00"))
 	must(c.t, c.primary.Ship(c.t.Context(), checkpoint))
 	_, err := c.primary.WaitCommit(c.t.Context())
