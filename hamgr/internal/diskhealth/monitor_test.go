@@ -241,3 +241,17 @@ func TestNilKnowsNothing(t *testing.T) {
 		t.Errorf("got %s and %v, want an unknown part", got, err)
 	}
 }
+
+func TestLateResultOfARetiredWorkerIsDiscarded(t *testing.T) {
+	onFakeHost(t, func(t *testing.T, h *fakeHost) {
+		h.want("/ssd /dev/sdb healthy [] [g1] []")
+		old, _ := h.workerOf("/ssd/a")
+		h.mounted = append(h.mounted, &mountinfo.Info{Mountpoint: "/ssd", Minor: 5, Source: "/dev/sdc"})
+		h.want("/ssd /dev/sdc healthy [] [g1] []")
+
+		old.NoteError(unix.EIO)
+		if got := h.table.Parts()[0]; got.Device != "/dev/sdc" || got.Health != core.HealthOK {
+			t.Errorf("got %+v, want the healthy /dev/sdc", got)
+		}
+	})
+}

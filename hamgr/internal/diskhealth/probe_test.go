@@ -33,6 +33,13 @@ func withImage(t *testing.T) (v *volume.Volume, probe func(p place, options stri
 	}
 }
 
+// placeOf returns the place of a test volume, which the mount table does not list.
+func placeOf(t *testing.T, dir string) place {
+	var stat unix.Stat_t
+	check.Must(t, unix.Stat(dir, &stat))
+	return place{number: numberOf(&mountinfo.Info{Major: int(unix.Major(stat.Dev)), Minor: int(unix.Minor(stat.Dev))})}
+}
+
 func TestProbeReachesTheDevice(t *testing.T) {
 	v, probe := withImage(t)
 	check.Must(t, os.Remove(filepath.Join(v.Dir(), "a.raw")))
@@ -128,9 +135,7 @@ func TestCompletedRequests(t *testing.T) {
 	}
 
 	v, probe := withImage(t)
-	var stat unix.Stat_t
-	check.Must(t, unix.Stat(v.Dir(), &stat))
-	at := place{number: numberOf(&mountinfo.Info{Major: int(unix.Major(stat.Dev)), Minor: int(unix.Minor(stat.Dev))})}
+	at := placeOf(t, v.Dir())
 	before := at.completed()
 	check.Must(t, probe(at, "rw"))
 	if got := at.completed(); got == before {
@@ -145,6 +150,47 @@ func TestZFSWorksUntilItIsSuspended(t *testing.T) {
 		check.Must(t, os.WriteFile(dir+"/tank/state", []byte(state+"\n"), 0o600))
 		if got := zfsWorks(dir, "tank/vm"); got != want {
 			t.Errorf("%s: got %t, want %t", state, got, want)
+		}
+	}
+}
+
+func TestProbeReportsAFailedStatfs(t *testing.T) {
+	gone := filepath.Join(t.TempDir(), "gone")
+	err := place{}.probeFileSystem(&mountinfo.Info{Mountpoint: gone}, []string{gone}, false)
+	wantError(t, "a missing mount point", err, unix.ENOENT)
+}
+
+func TestProbeClosesItsFiles(t *testing.T) {
+	dir := t.TempDir()
+	image := filepath.Join(dir, "a.raw")
+	check.Must(t, os.WriteFile(image, []byte("data"), 0o600))
+	check.Must(t, writeBlock(dir, dir, false))
+	check.Must(t, readAny([]string{image}))
+
+	descriptors, err := filepath.Glob("/proc/self/fd/*")
+	check.Must(t, err)
+	for _, descriptor := range descriptors {
+		if file, _ := os.Readlink(descriptor); filepath.Dir(file) == dir {
+			t.Errorf("got the open file %s, want none", file)
+		}
+	}
+}
+
+func TestKernelName(t *testing.T) {
+	dir := volume.ForTest(t, volume.MinSize).Dir()
+	at := placeOf(t, dir)
+	link, err := os.Readlink("/sys/dev/block/" + at.number)
+	check.Must(t, err)
+	name := filepath.Base(link)
+
+	for p, want := range map[place]string{
+		{device: "/dev/" + name, number: "0:1"}:  name,
+		{device: "/dev/gone", number: at.number}: name,
+		{device: dir, number: at.number}:         name,
+		{device: "tmpfs", number: "0:1"}:         "",
+	} {
+		if got := p.kernelName(); got != want {
+			t.Errorf("%+v: got %q, want %q", p, got, want)
 		}
 	}
 }

@@ -173,3 +173,16 @@ func TestWriteErrorCountsForAWhile(t *testing.T) {
 		wantAfter(t, w, 2, core.HealthOK, "")
 	})
 }
+
+func TestTooManySuspectsFailTheWholePart(t *testing.T) {
+	w := newWorker(nil, core.Part{Kind: core.StoragePart}, nil)
+	for i := range maxSuspects + 1 {
+		w.noteFailure(fmt.Sprint("/ssd/", i), "bad sector")
+		if got, want := w.Part().Confined, i < maxSuspects; got != want {
+			t.Fatalf("after %d errors: got confined = %t, want %t", i+1, got, want)
+		}
+	}
+	if got := len(w.suspects); got != maxSuspects {
+		t.Errorf("got %d suspects, want %d", got, maxSuspects)
+	}
+}

@@ -117,6 +117,8 @@ func TestStartOnFailedStorage(t *testing.T) {
 		"a changed image":    {func(s *site) { os.Truncate(s.image, 1) }, boots, "--lose-newer-writes"},
 		"a running guest":    {func(s *site) { check.Must(s, s.domain.Create()) }, boots, "QEMU"},
 		"another guest":      {func(s *site) { s.guest.UUID = "other" }, boots, "QEMU"},
+		"shared disks":       {func(s *site) { s.guest.Disks = false }, boots, "QEMU"},
+		"a current replica":  {func(s *site) { s.replica.State = core.CopyUpToDate }, passedOn, "it starts on h2"},
 		"h2 is down":         {func(s *site) { s.listErr = errors.New("no route") }, refused, "no route"},
 		"a failed replica":   {func(s *site) { s.replica.State = core.CopyFailed }, refused, "h2 cannot read"},
 		"a diverged replica": {func(s *site) { s.replica.Diverged = true }, refused, "h2 cannot read"},
@@ -191,5 +193,42 @@ func TestStartFindsAnUnreadableImage(t *testing.T) {
 	check.Must(t, v.Die())
 	if err := s.start(nil); !s.guest.BootsSpare("h2") {
 		t.Errorf("got %+v and %v, want a boot on h2", s.guest.Owner, err)
+	}
+	if got := s.node.Storage.Of(s.image).Health; got != core.HealthFailed {
+		t.Errorf("got %s storage, want it failed", got)
+	}
+}
+
+func TestManualStartTriesAMissingImageOnce(t *testing.T) {
+	for name, hasReplica := range map[string]bool{"a complete replica": true, "no replica": false} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, t.TempDir())
+			check.Must(t, os.Remove(s.image))
+			if !hasReplica {
+				s.guest.Spare = core.Spare{}
+			}
+
+			attempts := 0
+			err := Start(t.Context(), s.node, s.guest, func() error {
+				attempts++
+				return errors.New("no such file")
+			})
+			if attempts != 1 || !errors.Is(err, errMissing) {
+				t.Errorf("got %d attempts and %v, want one attempt and a missing image", attempts, err)
+			}
+			if got := s.guest.BootsSpare("h2"); got != hasReplica {
+				t.Errorf("got a boot on h2: %t, want %t", got, hasReplica)
+			}
+		})
+	}
+}
+
+func TestImageWithoutAnAbsolutePathIsNotMissing(t *testing.T) {
+	s := newSite(t, t.TempDir())
+	info, err := s.node.Libvirt.Inspect(t.Context(), "g1")
+	check.Must(t, err)
+	info.Domain.Devices.Disks[0].Source.File.File = "images/vda.raw"
+	if got := findLoss(t.Context(), s.node, info); got != nil {
+		t.Errorf("got %v, want no loss", got)
 	}
 }

@@ -53,3 +53,14 @@ func TestDrives(t *testing.T) {
 		}
 	}
 }
+
+func TestDriveNeedsAnAliasAndAVolume(t *testing.T) {
+	var domain libvirtxml.Domain
+	check.Must(t, domain.Unmarshal(`<domain><devices>
+<disk type='file' device='disk'><source file='/ssd/a'/><target dev='vda'/></disk>
+<disk type='file' device='disk'><source file='/nfs/b'/><target dev='vdb'/><alias name='disk1'/></disk>
+</devices></domain>`))
+	if got := Drives(virt.Info{Domain: &domain}, []image.Disk{vda.Disk}); len(got) != 0 {
+		t.Errorf("got %+v, want no drive", got)
+	}
+}

@@ -131,3 +131,42 @@ func TestAmbiguousErrorRebootsNoGuest(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedProbeSettlesADoubtfulError(t *testing.T) {
+	overlay, invalid := fault{drive: vda}, virt.DiskError{Reason: "Invalid argument"}
+	overlay.drive.Backing = &image.Image{Path: "/nfs/a"}
+	h := newHost()
+	h.health = map[string]core.Health{"/ssd/a": core.HealthFailed, "/nfs/a": core.HealthFailed, "": core.HealthFailed}
+
+	for name, c := range map[string]struct {
+		fault fault
+		want  bool
+	}{
+		"an overlay on a failed image": {overlay, true},
+		"an invalid request":           {fault{drive: vda, event: invalid}, true},
+		"no path to probe":             {fault{event: invalid}, false},
+	} {
+		if got := h.guest().blameHost(t.Context(), c.fault); got != c.want {
+			t.Errorf("%s: got blamed %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestNoteErrorsOutlastsAFailedListing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, results := newHost(), make(chan error, 1)
+		h.change(func(p *core.Protection) { p.Phase = core.Solo })
+		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, <-results })
+		synctest.Wait()
+
+		for want, err := range []error{virt.ErrClosed, nil} {
+			results <- err
+			h.report(writeError)
+			time.Sleep(pollInterval)
+			synctest.Wait()
+			if len(h.noted) != want {
+				t.Errorf("after the result %v: got the failures %v, want %d", err, h.noted, want)
+			}
+		}
+	})
+}

@@ -35,6 +35,7 @@ type host struct {
 	events    []virt.DiskError
 	report    func(virt.DiskError)
 	questions int
+	stays     bool
 	hangs     bool
 	err       error
 }
@@ -51,7 +52,7 @@ func newHost() *host {
 }
 
 func (h *host) guest() Guest {
-	return Guest{Name: "g1", Host: "h1", Storage: h, State: func() core.State { return h.state }}
+	return Guest{Name: "g1", Host: "h1", Storage: h, Stays: h.stays, State: func() core.State { return h.state }}
 }
 
 func (h *host) change(f func(*core.Protection)) {
@@ -116,6 +117,7 @@ func TestCheckpointAfterAnError(t *testing.T) {
 		"a full disk":  {vda, "disk0", []virt.DiskError{noSpace}, "of its disk vda (/ssd/a) on h1 is full"},
 		"SATA":         {sda, "", []virt.DiskError{{Alias: "sata0"}}, "its disk sda"},
 		"a CD":         {sda, "cd", []virt.DiskError{{Alias: "cd"}}, ""},
+		"after a CD":   {vda, "disk0", []virt.DiskError{{Alias: "cd", NoSpace: true}}, "(/ssd/a) had an I/O error"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -245,6 +247,41 @@ func TestStorageIsNotProbedWhileQEMUAnswers(t *testing.T) {
 		w := h.watch(t, vda)
 		for range 3 { // The guest has met no error, so it can still leave by a planned move.
 			check.Must(t, checkpoint(w, 1))
+		}
+	})
+}
+
+func TestCommitsOfAGuestThatStaysAreNotChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.stays, h.health = true, map[string]core.Health{"/ssd/a": core.HealthFailed}
+		check.Must(t, checkpoint(h.watch(t, vda), 1))
+		if h.questions != 1 || len(h.noted) != 0 {
+			t.Errorf("got %d questions and the failures %v, want only the question at the start", h.questions, h.noted)
+		}
+	})
+}
+
+func TestCountedErrorIsJudgedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.change(func(p *core.Protection) { p.Phase = core.Syncing })
+		w := h.watch(t, vda)
+		h.failed["disk0"]++
+		check.Must(t, errors.Join(checkpoint(w, 1), checkpoint(w, 2)))
+		if len(h.noted) != 1 {
+			t.Errorf("got the failures %v, want one", h.noted)
+		}
+	})
+}
+
+func TestGuestWithoutDrivesIsNotPolled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.watch(t)
+		time.Sleep(2 * pollInterval)
+		if h.questions != 1 {
+			t.Errorf("got %d questions, want only the one at the start", h.questions)
 		}
 	})
 }

@@ -117,3 +117,31 @@ func TestWatchFeedsTheMonitor(t *testing.T) {
 		return n.Storage.Of(n.DiskDir).Health == core.HealthOK && part.Shared && slices.Contains(part.Guests, "test")
 	})
 }
+
+func TestFilesOfAnEmptyReplica(t *testing.T) {
+	if got := replicaFiles(core.Protection{}, nil); got != nil {
+		t.Errorf("without a copy: got %q, want nothing", got)
+	}
+
+	var c diskstore.Copy
+	c.Dir = "/2"
+	if got, want := replicaFiles(core.Protection{}, []diskstore.Copy{c}), []string{"/2"}; !slices.Equal(got, want) {
+		t.Errorf("without a Hello: got %q, want %q", got, want)
+	}
+}
+
+func TestImagesOfAnUnknownGuest(t *testing.T) {
+	libvirt, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer libvirt.Close()
+	h := host{new(node.Node)}
+	h.Libvirt = libvirt
+
+	namesake := core.Protection{Order: core.Order{Domain: "test", UUID: "other"}}
+	if got, err := h.guestImages(t.Context(), namesake); got != nil || err != nil {
+		t.Errorf("another UUID: got %q and %v, want nothing", got, err)
+	}
+	if got, err := h.guestImages(t.Context(), core.Protection{Order: core.Order{Domain: "undefined"}}); err == nil {
+		t.Errorf("no definition: got %q, want an error", got)
+	}
+}
