@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -125,19 +126,30 @@ func (r *Registry[S]) Start(
 		cancel(nil)
 		if j.lease != nil {
 			j.lease.Stop()
-			r.forget(j)
+			r.forget(j.ID)
 		} else {
-			time.AfterFunc(KeepResult, func() { r.forget(j) })
+			r.forgetLater(j.ID)
 		}
 		close(j.done)
 	}()
 	return j, nil
 }
 
-func (r *Registry[S]) forget(j *Job[S]) {
+// forgetLater drops a result after KeepResult. The timer must not keep the registry alive, because that is usually a field
+// of something much larger, such as a guest's job with its buffers.
+func (r *Registry[S]) forgetLater(id string) {
+	registry := weak.Make(r)
+	time.AfterFunc(KeepResult, func() {
+		if r := registry.Value(); r != nil {
+			r.forget(id)
+		}
+	})
+}
+
+func (r *Registry[S]) forget(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.jobs = slices.DeleteFunc(r.jobs, func(other *Job[S]) bool { return other == j })
+	r.jobs = slices.DeleteFunc(r.jobs, func(j *Job[S]) bool { return j.ID == id })
 }
 
 // All returns the running and the recently finished jobs, oldest first.

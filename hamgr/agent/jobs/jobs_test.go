@@ -3,9 +3,11 @@ package jobs
 import (
 	"context"
 	"errors"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 )
 
 func untilCancelled(ctx context.Context, _ *Job[string]) error {
@@ -79,5 +81,20 @@ func TestCloseWaitsAndRefusesNewJobs(t *testing.T) {
 		if _, err := r.Start(t.Context(), Spec{}, "", untilCancelled); !errors.Is(err, ErrClosed) {
 			t.Errorf("got %v from Start, want %v", err, ErrClosed)
 		}
+	})
+}
+
+func TestResultDoesNotKeepItsRegistryAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := new(Registry[string])
+		start(t, r, Spec{Guest: "web1"}, "done").Stop()
+		abandoned := weak.Make(r)
+
+		synctest.Wait()
+		runtime.GC()
+		if abandoned.Value() != nil {
+			t.Error("got a registry that is still in memory, want it collected")
+		}
+		<-time.After(2 * KeepResult) // The result expires without its registry.
 	})
 }
