@@ -14,7 +14,9 @@ import (
 // wiredGuest starts a lab with g1 on h1 and its replica on h2, in which the hosts have exchanged probes.
 func wiredGuest(t *testing.T, hosts int, flags ...string) (*Bed, *Client) {
 	t.Helper()
-	b, c := ownGuest(t, Options{Hosts: hosts, Kind: lab.Stock}, flags...)
+	b := own(t, Options{Hosts: hosts, Kind: lab.Stock}, hosts)
+	startForRestart(t, b, false) // That mode needs disks.
+	c := protect(t, b, flags...)
 	awaitGuestNetwork(t, b, core.HealthOK, b.hosts...)
 	time.Sleep(5 * time.Second)
 	return b, c
