@@ -250,3 +250,28 @@ func (w *fakeWire) received(from apiv1.ProbeAddress) (n uint64, _ error) {
 	w.host.site.do(func() { n = w.counts[from] })
 	return n, nil
 }
+
+var ownAddress, peerAddress = apiv1.ProbeAddress{MAC: "h1"}, apiv1.ProbeAddress{MAC: "h2"}
+
+// stubWire has fixed results, and counts what it sends.
+type stubWire struct {
+	sent    int
+	replies uint64
+	err     error
+}
+
+func (*stubWire) address() apiv1.ProbeAddress                   { return ownAddress }
+func (w *stubWire) send(apiv1.ProbeAddress, probeKind)          { w.sent++ }
+func (w *stubWire) echoes() uint64                              { return w.replies }
+func (w *stubWire) received(apiv1.ProbeAddress) (uint64, error) { return 0, w.err }
+func (*stubWire) close()                                        {}
+
+// idleWorker returns a worker without goroutines, on a host that has a link and no peers.
+func idleWorker() (*worker, *fakeHost) {
+	h := &fakeHost{site: &site{wires: map[apiv1.ProbeAddress]*fakeWire{}}, name: "h1", uplink: plugged}
+	return &worker{
+		Config:  &Config{Node: h.name, State: h.site.state, Health: &h.table, Log: slog.New(slog.DiscardHandler)},
+		devices: devices{h.readUplink, h.openWire, h.watchClients},
+		name:    "br0", bridge: "br0", device: "eth1", users: users{macs: []net.HardwareAddr{guestMAC}},
+	}, h
+}

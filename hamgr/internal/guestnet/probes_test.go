@@ -1,11 +1,14 @@
 package guestnet
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -132,4 +135,134 @@ func TestLinkIsEnoughOnceAllOtherHostsAreRemoved(t *testing.T) {
 		s.hosts[2].table.Remove(core.NetworkPart, "br0")
 		s.after(5*time.Second, "healthy - -")
 	})
+}
+
+func TestRoundWithoutASurveyForgetsTheLastOne(t *testing.T) {
+	for want, partner := range map[outcome]apiv1.ProbeAddress{connected: peerAddress, alone: {}} {
+		w, _ := idleWorker()
+		w.wire, w.partner, w.exchanges = &stubWire{replies: 1}, partner, map[string]exchange{"h2": {}}
+		w.probe(t.Context())
+		if w.judge.last != want || len(w.exchanges) > 0 {
+			t.Errorf("got outcome %d and the exchanges %v, want %d and none", w.judge.last, w.exchanges, want)
+		}
+	}
+}
+
+func TestLateEchoProvesNothing(t *testing.T) {
+	w, _ := idleWorker()
+	stub := &stubWire{}
+	w.wire, w.partner = stub, peerAddress
+	for stub.replies = range 2 {
+		if w.echo() {
+			t.Errorf("got a connection after %d replies, want none", stub.replies)
+		}
+	}
+}
+
+func TestHostWithoutAnUplinkMakesNoSurvey(t *testing.T) {
+	if new(worker).surveyIsDue() {
+		t.Error("got a survey, want none")
+	}
+}
+
+func TestClientsAreWatchedOnlyWhileProbesAreMissing(t *testing.T) {
+	for _, c := range []struct {
+		proven       bool
+		result, want outcome
+		watchers     int
+	}{
+		{true, connected, connected, 0}, {true, untested, untested, 0}, {true, alone, alone, 0},
+		{true, pending, pending, 1}, {true, isolated, lost, 1}, {false, isolated, isolated, 0},
+	} {
+		w, h := idleWorker()
+		w.wire, w.judge.proven, h.serving = &stubWire{}, c.proven, true
+		w.conclude(c.result)
+		if w.judge.last != c.want || h.site.watchers != c.watchers {
+			t.Errorf("got outcome %d and %d watchers, want %+v", w.judge.last, h.site.watchers, c)
+		}
+	}
+}
+
+func TestRoundPublishesItsVerdict(t *testing.T) {
+	w, h := idleWorker()
+	w.sample(t.Context())
+	w.conclude(connected)
+	for range isolatedRounds {
+		w.conclude(isolated)
+	}
+	if got := h.table.Parts(); len(got) != 1 || got[0].Health != core.HealthFailed {
+		t.Errorf("got %+v, want a failed network", got)
+	}
+}
+
+func TestPeersHaveReportedTheSameNetwork(t *testing.T) {
+	w, _ := idleWorker()
+	got := w.peers(core.State{Parts: map[string][]core.PartRecord{
+		"h1": {{Part: core.Part{Kind: core.NetworkPart, Name: "br0"}}},
+		"h2": {{Part: core.Part{Kind: core.NetworkPart, Name: "br0"}}},
+		"h3": {{Part: core.Part{Kind: core.NetworkPart, Name: "br1"}}},
+		"h4": {{Part: core.Part{Kind: core.StoragePart, Name: "br0"}}},
+	}})
+	if !slices.Equal(got, []string{"h2"}) {
+		t.Errorf("got %v, want only h2", got)
+	}
+}
+
+func TestBurstsGoToKnownPeersOnceProbesHavePassed(t *testing.T) {
+	for proven, want := range map[bool]int{false: 1, true: burst} {
+		w, _ := idleWorker()
+		stub := &stubWire{}
+		w.wire, w.judge.proven, w.exchanges = stub, proven, map[string]exchange{"h2": {}}
+		if request := w.sendProbes([]string{"h2", "h3"}); request.Frames != want || stub.sent != want {
+			t.Errorf("got %d requested and %d sent frames, want %d of each", request.Frames, stub.sent, want)
+		}
+	}
+}
+
+func TestUnreadableWireGivesNoAnswer(t *testing.T) {
+	stub := &stubWire{err: errors.New("the device is down")}
+	w := worker{wire: stub}
+	if _, err := w.answer(apiv1.NetworkProbe{}); !errors.Is(err, stub.err) {
+		t.Errorf("got error %v, want %v", err, stub.err)
+	}
+}
+
+func TestLossCountsOnlyBetweenTheSameWorkingWires(t *testing.T) {
+	other := apiv1.ProbeAddress{MAC: "other"}
+	for name, c := range map[string]struct {
+		wire              wire
+		problem           string
+		before, own, peer apiv1.ProbeAddress
+		want              outcome
+	}{
+		"the same wires":       {&stubWire{}, "", ownAddress, ownAddress, peerAddress, lost},
+		"unreadable":           {&stubWire{err: errors.New("down")}, "", ownAddress, ownAddress, peerAddress, untested},
+		"reopened before":      {&stubWire{}, "", other, ownAddress, peerAddress, pending},
+		"reopened meanwhile":   {&stubWire{}, "", other, other, peerAddress, pending},
+		"reopened at the peer": {&stubWire{}, "", ownAddress, ownAddress, other, pending},
+		"no link":              {problem: "no carrier", peer: peerAddress, want: pending},
+	} {
+		w, _ := idleWorker()
+		w.wire, w.judge.problem = c.wire, c.problem
+		w.exchanges = map[string]exchange{"h2": {apiv1.NetworkProbeReply{Address: peerAddress}, c.before, 0}}
+		w.finishSurvey(c.own, map[string]apiv1.NetworkProbeReply{"h2": {Address: c.peer}})
+		if w.judge.last != c.want {
+			t.Errorf("%s: got outcome %d, want %d", name, w.judge.last, c.want)
+		}
+	}
+}
+
+func TestIsolationNeedsTwoPeersOfWhichOneIsConnected(t *testing.T) {
+	for peers, want := range map[string]outcome{"a": lost, "ab": isolated, "abcdefgh": isolated} {
+		for _, successful := range peers {
+			previous, current := map[string]exchange{}, map[string]exchange{}
+			for _, peer := range peers {
+				previous[string(peer)], current[string(peer)] = exchange{own: ownAddress}, exchange{own: ownAddress}
+			}
+			current[string(successful)] = exchange{apiv1.NetworkProbeReply{Successes: 1}, ownAddress, 0}
+			if got, _ := compare(previous, current); got != want {
+				t.Errorf("%c of %s is connected: got outcome %d, want %d", successful, peers, got, want)
+			}
+		}
+	}
 }
