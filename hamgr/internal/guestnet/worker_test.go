@@ -1,9 +1,12 @@
 package guestnet
 
 import (
+	"context"
 	"errors"
 	"reflect"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -110,4 +113,93 @@ func TestLibvirtNetworkOutlivesLibvirt(t *testing.T) {
 		h1.start()
 		s.stays(time.Minute, "failed healthy -")
 	}, func(s *site) { s.nics = []hostnet.NIC{{Bridge: "br7", LibvirtNetwork: "lan"}} })
+}
+
+func TestSampleAndNewUsersArePublishedImmediately(t *testing.T) {
+	w, h := idleWorker()
+	w.sample(t.Context())
+	if got := h.table.Parts(); len(got) != 1 || got[0].Health != core.HealthOK {
+		t.Fatalf("got %+v, want a healthy network", got)
+	}
+	w.setUsers(users{guests: []string{"g1"}})
+	if got := h.table.Parts()[0].Guests; len(got) != 1 {
+		t.Errorf("got the guests %v, want g1", got)
+	}
+}
+
+func TestNothingIsPublishedUntilLibvirtNamesTheBridge(t *testing.T) {
+	w, h := idleWorker()
+	w.bridge, h.libvirtErr = "", errors.New("libvirt is down")
+	w.findBridge(t.Context(), h, "lan")
+	w.setUsers(users{guests: []string{"g1"}})
+	w.sample(t.Context())
+	if got := h.table.Parts(); len(got) > 0 {
+		t.Errorf("got %+v, want no report", got)
+	}
+}
+
+func TestFirstUplinkInheritsNoFailure(t *testing.T) {
+	w, h := idleWorker()
+	w.device, h.uplink = "", hostnet.Uplink{Bridge: true, Problem: "no uplink"}
+	for range failedSamples {
+		w.sample(t.Context())
+	}
+	h.uplink = plugged
+	w.sample(t.Context())
+	if got := h.table.Parts(); len(got) != 1 || got[0].Health != core.HealthOK {
+		t.Errorf("got %+v, want a healthy network", got)
+	}
+}
+
+func TestSampleAnswersEchoRequests(t *testing.T) {
+	w, h := idleWorker()
+	w.connect(plugged.Access)
+	asker, _ := h.openWire(plugged.Access)
+	asker.send(w.wire.address(), echoRequest)
+	w.sample(t.Context())
+	if got := asker.echoes(); got != 1 {
+		t.Errorf("got %d replies, want 1", got)
+	}
+}
+
+func TestOnlyANewWireRestartsTheQuickSurveys(t *testing.T) {
+	for index, want := range map[int]bool{-1: false, 0: false, 1: true} {
+		w, _ := idleWorker()
+		w.unconnected = quickSurveys
+		w.connect(hostnet.Access{Index: index})
+		if got := w.surveyIsDue(); got != want {
+			t.Errorf("device %d: got a survey: %t, want %t", index, got, want)
+		}
+	}
+}
+
+func TestNetworkIsWithdrawnOnce(t *testing.T) {
+	w, h := idleWorker()
+	w.sample(t.Context())
+	w.withdraw()
+	h.table.Set(core.Part{Kind: core.NetworkPart, Name: w.name})
+	w.withdraw()
+	if got := h.table.Parts(); len(got) != 1 {
+		t.Errorf("got %+v, want the later report to remain", got)
+	}
+}
+
+func TestStopWaitsForASampleAndClosesAllSockets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idle, h := idleWorker()
+		var finished atomic.Bool
+		idle.readUplink = func(context.Context, string, int) (hostnet.Uplink, error) {
+			time.Sleep(time.Second)
+			finished.Store(true)
+			return plugged, nil
+		}
+		w := startWorker(t.Context(), idle.Config, idle.devices, h, idle.name, idle.users)
+		synctest.Wait()
+		w.servesClients()
+
+		w.stop()
+		if open := len(h.site.wires) + h.site.watchers; open > 0 || !finished.Load() {
+			t.Errorf("got %d sockets and a finished sample: %t, want 0 and true", open, finished.Load())
+		}
+	})
 }
