@@ -2,12 +2,14 @@ package guestnet
 
 import (
 	"net"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/test/bridge"
@@ -90,4 +92,60 @@ func FuzzRepeatedFrameProvesNothing(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestHostWithoutGuestsWatchesNoClients(t *testing.T) {
+	w, h := idleWorker()
+	w.users, h.serving = users{}, true
+	if served := w.servesClients(); served || h.site.watchers > 0 {
+		t.Errorf("got served: %t and %d watchers, want neither", served, h.site.watchers)
+	}
+}
+
+func TestAcknowledgementsAreComparedAcrossCalls(t *testing.T) {
+	host := bridge.NewHost(t)
+	tap := host.Tap("eth1", "")
+	host.Up("eth1")
+	tooMany := append([]net.HardwareAddr{guestMAC}, slices.Repeat([]net.HardwareAddr{otherMAC}, 2*maxWatchedMACs)...)
+	watcher, err := watchAcks("eth1", tooMany)
+	host.Must(err)
+	defer watcher.close()
+
+	var ack uint32
+	acknowledgeTwice := func() bool {
+		ack++
+		frame := append(make([]byte, bridge.VnetHeader), segment(t, guestMAC, layers.TCP{ACK: true, Ack: ack})...)
+		for range 2 {
+			_, err := unix.Write(tap, frame)
+			host.Must(err)
+		}
+		return watcher.served()
+	}
+	check.Until(t, "a client is served", acknowledgeTwice)
+
+	watcher.close()
+	if acknowledgeTwice() {
+		t.Error("got a served client from a closed watcher, want none")
+	}
+}
+
+func TestRememberedConnectionsAreLimited(t *testing.T) {
+	for connections, want := range map[int]int{maxBacklog: maxBacklog, maxBacklog + 1: 0} {
+		a := ackWatcher{acks: map[[2]gopacket.Flow]uint32{}}
+		for port := range connections {
+			a.advances(segment(t, guestMAC, layers.TCP{SrcPort: layers.TCPPort(port), ACK: true}))
+		}
+		a.served()
+		if len(a.acks) != want {
+			t.Errorf("got %d of %d connections, want %d", len(a.acks), connections, want)
+		}
+	}
+}
+
+func TestRefusedFilterIsAnError(t *testing.T) {
+	bridge.NewHost(t)
+	withoutReturn := []bpf.RawInstruction{{}}
+	if err := new(ackWatcher).listen("lo", withoutReturn); err == nil {
+		t.Error("got no error, want one")
+	}
 }
