@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/vishvananda/netlink"
@@ -75,5 +76,86 @@ func wantNoProbes(host bridge.Host, tap int, sockets ...apiv1.ProbeAddress) {
 				host.Errorf("the guest got the probe %x, want none", frame[:n])
 			}
 		}
+	}
+}
+
+func TestSocketNeedsADeviceAndItsAddress(t *testing.T) {
+	bridge.NewHost(t)
+	for _, at := range []hostnet.Access{{Index: 1}, {Index: 9999, MAC: guestMAC.String()}} {
+		if _, err := openSocket(at); err == nil {
+			t.Errorf("%+v: got no error, want one", at)
+		}
+	}
+}
+
+// socketOnTap returns a socket on eth1, and the other end of that device.
+func socketOnTap(host bridge.Host, tag int) (*socket, int) {
+	tap := host.Tap("eth1", "")
+	host.Up("eth1")
+	w, err := openSocket(hostnet.Access{Index: host.Link("eth1").Attrs().Index, MAC: guestMAC.String(), Tag: tag})
+	host.Must(err)
+	host.Cleanup(w.close)
+	return w.(*socket), tap
+}
+
+func TestProbeFormat(t *testing.T) {
+	for tag, header := range map[int][]byte{0: nil, 20: {0x81, 0, 0, 20}} {
+		t.Run(fmt.Sprint("VLAN ", tag), func(t *testing.T) {
+			s, tap := socketOnTap(bridge.NewHost(t), tag)
+			s.token = 9
+			want := make([]byte, frameSize)
+			copy(want, slices.Concat[[]byte](otherMAC, guestMAC, header, []byte{0x88, 0xb6, 0, 0, 0, 7, 0, 0, 0, 9, 1}))
+
+			s.send(apiv1.ProbeAddress{MAC: otherMAC.String() + ":00:00"}, counted) // This address is too long.
+			var got []byte
+			check.Until(t, "a probe leaves", func() bool {
+				s.send(apiv1.ProbeAddress{MAC: otherMAC.String(), Token: 7}, echoRequest)
+				frame := make([]byte, 2000)
+				n, _ := unix.Read(tap, frame)
+				got = frame[bridge.VnetHeader:max(n, bridge.VnetHeader)]
+				return bytes.HasPrefix(got, otherMAC)
+			})
+			if !bytes.Equal(got, want) {
+				t.Errorf("got %x, want %x", got, want)
+			}
+		})
+	}
+}
+
+func TestShortFrameInheritsNothingFromThePreviousOne(t *testing.T) {
+	s, tap := socketOnTap(bridge.NewHost(t), 0)
+	reply := bridge.Frame(otherMAC, guestMAC, etherType, s.token, frameSize)
+	reply[bridge.VnetHeader+kindOffset] = byte(echoReply)
+	for _, frame := range [][]byte{reply, reply[:bridge.VnetHeader+kindOffset]} {
+		_, err := unix.Write(tap, frame)
+		check.Must(t, err)
+	}
+	check.Until(t, "both frames arrive", func() bool {
+		replies := s.echoes()
+		return replies+s.counts[0] == 2
+	})
+	if got := s.echoes(); got != 1 {
+		t.Errorf("got %d replies, want 1", got)
+	}
+}
+
+func TestRememberedSendersAreLimited(t *testing.T) {
+	s, _ := socketOnTap(bridge.NewHost(t), 0)
+	for senders, want := range map[uint32]uint64{maxBacklog: 1, maxBacklog + 1: 0} {
+		for token := range senders {
+			s.counts[token] = 1
+		}
+		if got, err := s.received(apiv1.ProbeAddress{}); got != want || err != nil {
+			t.Errorf("%d senders: got %d probes and %v, want %d", senders, got, err, want)
+		}
+	}
+}
+
+func TestDeviceThatWentDownIsAnError(t *testing.T) {
+	host := bridge.NewHost(t)
+	s, _ := socketOnTap(host, 0)
+	host.Must(netlink.LinkSetDown(host.Link("eth1")))
+	if _, err := s.received(peerAddress); !errors.Is(err, unix.ENETDOWN) {
+		t.Errorf("got error %v, want %v", err, unix.ENETDOWN)
 	}
 }
