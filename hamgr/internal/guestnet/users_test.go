@@ -3,10 +3,13 @@ package guestnet
 import (
 	"errors"
 	"fmt"
+	"net"
+	"reflect"
 	"testing"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 )
 
 // wantUsers compares the guests and the replicas of br0 on each host.
@@ -56,5 +59,39 @@ func TestWhenAGuestIsInspected(t *testing.T) {
 				s.wantUsers(refreshInterval, c.later)
 			})
 		})
+	}
+}
+
+func TestOnlyValidAddressesOfLocalGuestsAreRemembered(t *testing.T) {
+	w, h := idleWorker()
+	m, s := New(*w.Config), h.site
+	s.g1.Domain, s.g1.Primary, s.g1.Phase = "g1", "h1", core.Protected
+	s.nics = []hostnet.NIC{{Bridge: "br0"}, {Bridge: "br0", MAC: guestMAC.String()}}
+	m.inspectGuests(t.Context(), h)
+	if got := m.attached["g1"].macs["br0"]; !reflect.DeepEqual(got, []net.HardwareAddr{guestMAC}) {
+		t.Errorf("got the addresses %q, want only %s", got, guestMAC)
+	}
+
+	s.g1.Primary = "h2"
+	m.inspectGuests(t.Context(), h)
+	if len(m.attached) > 0 {
+		t.Errorf("got %v after the guest has left, want nothing", m.attached)
+	}
+}
+
+func TestOnlyTheGuestsHostNamesItsNetworks(t *testing.T) {
+	var g1 core.Protection
+	g1.Primary, g1.Backup = "h2", "h1"
+	names := []string{"g1"}
+	s := core.State{Protections: map[string]core.Protection{"g1": g1}, Parts: map[string][]core.PartRecord{
+		"h1": {{Part: core.Part{Kind: core.NetworkPart, Name: "br9", Guests: names}}},
+		"h2": {
+			{Part: core.Part{Kind: core.NetworkPart, Name: "br0", Guests: names}},
+			{Part: core.Part{Kind: core.StoragePart, Name: "/a", Guests: names}},
+		},
+	}}
+	got := wantedNetworks(s, "h1", map[string]attachment{"g1": {networks: []string{"br9"}}})
+	if want := map[string]users{"br0": {replicas: names}}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
