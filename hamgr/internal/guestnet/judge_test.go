@@ -32,6 +32,7 @@ func TestJudge(t *testing.T) {
 		"probes are awaited":            {".cAAAp....", core.HealthFailed, "A"},
 		"no other host has a link":      {".cAAAu....", core.HealthOK, ""},
 		"only the link is back":         {".cAAA.llllll", core.HealthFailed, silentCause},
+		"the link has just come back":   {".cAAA.lllll", core.HealthFailed, "A"},
 		"too little evidence":           {".ciiciiuiiA.ii", core.HealthOK, ""},
 		"enough evidence":               {".cllliii", core.HealthFailed, silentCause},
 		"the other hosts have gone":     {".ciiiu......", core.HealthFailed, silentCause},
@@ -56,5 +57,13 @@ func TestJudge(t *testing.T) {
 		if health, cause := j.verdict(); health != c.health || cause != c.cause {
 			t.Errorf("%s: got %s (%q), want %s (%q)", name, health, cause, c.health, c.cause)
 		}
+	}
+}
+
+func TestOnlyAFailureIsResumed(t *testing.T) {
+	j := resumeJudge(core.Part{Health: core.HealthUnknown, Cause: silentCause}, time.Now())
+	j.sample("", time.Now())
+	if got, cause := j.verdict(); got != core.HealthOK {
+		t.Errorf("got %s (%q), want %s", got, cause, core.HealthOK)
 	}
 }
