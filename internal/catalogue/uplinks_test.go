@@ -136,3 +136,10 @@ func TestEveryUplinkIsRestored(t *testing.T) {
 		}
 	}
 }
+
+func TestDependentsAreListedOnce(t *testing.T) {
+	list := devices{{index: 1, master: 3}, {index: 2, parent: 1, master: 3}, {index: 3}}
+	if got := list.dependents(list[0]); !reflect.DeepEqual(got, list) {
+		t.Errorf("got %+v, want %+v", got, list)
+	}
+}
