@@ -84,3 +84,12 @@ func TestShortageDoesNotRepeatAFault(t *testing.T) {
 		t.Errorf("got %v, want the cable and the lack of memory after a failure of h3", got)
 	}
 }
+
+func TestOnlyAFaultyPartCanBeQuoted(t *testing.T) {
+	for health, want := range map[core.Health]bool{core.HealthFailed: true, core.HealthUnknown: false} {
+		cable := core.Part{Kind: core.NetworkPart, Name: "br0", Health: health}
+		if got := quotesFault(withParts(cable), cable.Describe("h1")); got != want {
+			t.Errorf("%s: got %t, want %t", health, got, want)
+		}
+	}
+}
