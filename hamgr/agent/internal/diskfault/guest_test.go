@@ -9,6 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestBlameHost(t *testing.T) {
@@ -156,11 +157,13 @@ func TestNoteErrorsOutlastsAFailedListing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, results := newHost(), make(chan error, 1)
 		h.change(func(p *core.Protection) { p.Phase = core.Solo })
-		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, <-results })
+		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) {
+			return []Drive{vda}, check.Receive(t, results, "a result")
+		})
 		synctest.Wait()
 
 		for want, err := range []error{virt.ErrClosed, nil} {
-			results <- err
+			check.Send(t, results, err, "the previous listing")
 			h.report(writeError)
 			time.Sleep(pollInterval)
 			synctest.Wait()

@@ -67,10 +67,15 @@ func TestFailedDiskDirTakesOnlyGuestsWithoutDisks(t *testing.T) {
 	if _, err := c.openSeed("g2", vda(4, 4)); !errors.Is(err, unix.EROFS) {
 		t.Fatalf("got %v, want EROFS", err)
 	}
+	if got := c.node.Health.Parts(); len(got) != 1 || got[0].Health != core.HealthFailed {
+		t.Errorf("got the parts %+v, want the error to be reported", got)
+	}
 
+	// That error condemns only its own file. Here, no probe runs that could find all of disk_dir broken.
 	must(t, unix.Mount("", c.node.DiskDir, "", unix.MS_REMOUNT, ""))
+	c.node.Storage.NoteFailure(c.node.DiskDir, "worn out")
 	if _, err := c.openSeed("g2", vda(4, 4)); err == nil {
-		t.Error("got a copy, want the failure to be remembered")
+		t.Error("got a copy, want none on failed storage")
 	}
 	_, err := c.openSeed("g3", nil)
 	must(t, err)
