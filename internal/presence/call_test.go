@@ -1,0 +1,67 @@
+package presence
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestStalledNameCostsOneCallAndOneWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		started, answer := 0, make(chan struct{})
+		hang := func() (int, error) {
+			started++
+			<-answer
+			return started, nil
+		}
+
+		began := time.Now()
+		for range 50 {
+			if _, err := Call(t.Context(), "/nas", hang); !errors.Is(err, ErrStalled) {
+				t.Fatalf("got %v, want %v", err, ErrStalled)
+			}
+		}
+		if took := time.Since(began); took != Patience || started != 1 {
+			t.Errorf("got %d calls and a wait of %v, want one call and %v", started, took, Patience)
+		}
+		if got, err := Call(t.Context(), "/local", func() (int, error) { return 7, nil }); got != 7 || err != nil {
+			t.Errorf("another name: got %d and %v, want 7", got, err)
+		}
+
+		close(answer)
+		synctest.Wait()
+		if got, err := Call(t.Context(), "/nas", hang); got != 2 || err != nil {
+			t.Errorf("after the stall: got %d and %v, want the result of a second call", got, err)
+		}
+	})
+}
+
+func TestCallerDoesNotShareAnEarlierResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		go Call(t.Context(), "/slow", func() (string, error) {
+			<-time.After(Patience / 2)
+			return "earlier", nil
+		})
+		synctest.Wait()
+
+		if got, err := Call(t.Context(), "/slow", func() (string, error) { return "own", nil }); got != "own" || err != nil {
+			t.Errorf("got %q and %v, want the result of its own call", got, err)
+		}
+	})
+}
+
+func TestCallEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), Patience/10)
+		defer cancel()
+		answer := make(chan error)
+		defer close(answer)
+
+		_, err := Call(ctx, "/nas", func() (int, error) { return 0, <-answer })
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
+		}
+	})
+}

@@ -1,0 +1,126 @@
+package presence
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+)
+
+// Node identifies a file or a directory within its file system. It has no device number, which a reboot can change.
+type Node struct {
+	Inode uint64 `json:"inode"`
+
+	// File systems reuse the numbers of deleted inodes. One of these fields tells their users apart.
+	Born   int64  `json:"born_ns,omitempty"`
+	Handle string `json:"handle,omitempty"` // from name_to_handle_at(2); only if the time of birth is unknown, as on NFS
+}
+
+func (n Node) matches(found Node) bool {
+	return agree(n.Inode, found.Inode) && agree(n.Born, found.Born) && agree(n.Handle, found.Handle)
+}
+
+// agree reports whether two values are equal, or one is unknown.
+func agree[T comparable](a, b T) bool {
+	var unknown T
+	return a == b || a == unknown || b == unknown
+}
+
+// unique reports whether a node on another file system is unlikely to match. mkfs sets times in whole seconds.
+func (n Node) unique() bool { return n.Born%1e9 != 0 }
+
+// Identify returns the ID of the file, directory or block device that a path leads to. It is a Lookup.
+func Identify(ctx context.Context, path string) (ID, error) {
+	if !filepath.IsAbs(path) {
+		return ID{}, fmt.Errorf("identify %q: it is not an absolute path", path)
+	}
+	return Call(ctx, path, func() (ID, error) { return identify(path) })
+}
+
+func identify(path string) (ID, error) {
+	target, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return ID{}, err
+	}
+	file, stat, err := nodeOf(target)
+	if err != nil {
+		return ID{}, err
+	}
+	if stat.Mode&unix.S_IFMT == unix.S_IFBLK {
+		label, err := labelOf(fmt.Sprintf("/sys/dev/block/%d:%d", stat.Rdev_major, stat.Rdev_minor))
+		return ID{Name: path, Label: label}, err
+	}
+
+	mount, err := mountPointOf(target)
+	if err != nil {
+		return ID{}, err
+	}
+	root, _, err := nodeOf(mount)
+	if err != nil {
+		return ID{}, err
+	}
+	return ID{Name: path, File: file, Mount: mount, FileSystem: root}, nil
+}
+
+func nodeOf(path string) (Node, unix.Statx_t, error) {
+	var stat unix.Statx_t
+	const wanted = unix.STATX_TYPE | unix.STATX_INO | unix.STATX_BTIME
+	if err := unix.Statx(unix.AT_FDCWD, path, unix.AT_STATX_FORCE_SYNC, wanted, &stat); err != nil {
+		return Node{}, stat, &fs.PathError{Op: "stat", Path: path, Err: err}
+	}
+
+	node := Node{Inode: stat.Ino}
+	if stat.Mask&unix.STATX_BTIME != 0 {
+		node.Born = stat.Btime.Sec*1e9 + int64(stat.Btime.Nsec)
+	} else if handle, _, err := unix.NameToHandleAt(unix.AT_FDCWD, path, 0); err == nil { // Not all file systems have one.
+		node.Handle = hex.EncodeToString(handle.Bytes())
+	}
+	return node, stat, nil
+}
+
+// labelOf returns the identifier of the block device with this directory in /sys, or "" if it has none.
+func labelOf(dir string) (string, error) {
+	for _, name := range []string{"dm/uuid", "wwid", "device/wwid"} {
+		label, err := os.ReadFile(filepath.Join(dir, name))
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENXIO) {
+			continue
+		}
+		return strings.TrimSpace(string(label)), err
+	}
+	return "", nil
+}
+
+// mountPointOf returns the innermost mount point above a path without links. It touches no file system.
+func mountPointOf(path string) (string, error) {
+	table, err := mountinfo.GetMounts(nil)
+	if err != nil {
+		return "", fmt.Errorf("read the mount table: %w", err)
+	}
+
+	point := "/"
+	for _, m := range table {
+		above := path == m.Mountpoint || strings.HasPrefix(path, m.Mountpoint+"/")
+		if above && len(m.Mountpoint) > len(point) {
+			point = m.Mountpoint
+		}
+	}
+	return point, nil
+}
+
+// nearestExisting identifies a path, or else the nearest directory above it that exists.
+func nearestExisting(ctx context.Context, path string) (ID, error) {
+	for {
+		id, err := Identify(ctx, path)
+		if !errors.Is(err, fs.ErrNotExist) || path == "/" {
+			return id, err
+		}
+		path = filepath.Dir(path)
+	}
+}
