@@ -1,0 +1,77 @@
+package image
+
+import (
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirtxml"
+)
+
+// QEMU reaches some images over the network, so they have no path. This file gives them names that can be stored,
+// compared and shown to users.
+
+// defaultPorts has the ports that a definition may omit, by protocol. libvirt adds some of them to a running guest's XML.
+var defaultPorts = map[string][]string{"rbd": {"3300", "6789"}, "iscsi": {"3260"}, "nbd": {"10809"}, "gluster": {"24007"}}
+
+// SourceID is like SourceName, but also names a network disk, as in rbd://mon1,mon2/vms/web1. That name contains no
+// credentials. Compare two results with SameImage.
+func SourceID(s *libvirtxml.DomainDiskSource) string {
+	n := s.Network
+	if n == nil {
+		return SourceName(s)
+	}
+
+	var servers []string
+	for _, host := range n.Hosts {
+		servers = append(servers, serverName(n.Protocol, host))
+	}
+	if len(servers) == 0 && n.Config != nil { // Ceph's configuration file lists the monitors.
+		servers = append(servers, url.PathEscape(n.Config.File))
+	}
+	slices.Sort(servers)
+
+	name := n.Name
+	if n.Protocol == "iscsi" && !strings.Contains(name, "/") {
+		name += "/0" // the default LUN
+	}
+	return n.Protocol + "://" + strings.Join(slices.Compact(servers), ",") + "/" + name
+}
+
+func serverName(protocol string, host libvirtxml.DomainDiskSourceHost) string {
+	name := strings.ToLower(host.Name)
+	switch {
+	case host.Socket != "":
+		return url.PathEscape(host.Socket)
+	case host.Port == "" || slices.Contains(defaultPorts[protocol], host.Port):
+		return name
+	}
+	return net.JoinHostPort(name, host.Port)
+}
+
+// SameImage reports whether two results of SourceID are known to name one image. The servers of a network disk can
+// change over time, so one in common is enough. Without one, an image of the same name may be in another cluster.
+func SameImage(a, b string) bool {
+	x, y := parseNetworkID(a), parseNetworkID(b)
+	if x.protocol == "" {
+		return a == b
+	}
+	common := slices.ContainsFunc(x.servers, func(server string) bool { return slices.Contains(y.servers, server) })
+	return common && x.protocol == y.protocol && x.name == y.name
+}
+
+type networkID struct {
+	protocol, name string
+	servers        []string
+}
+
+// parseNetworkID returns the zero value for a path, and for POOL/VOLUME.
+func parseNetworkID(id string) networkID {
+	protocol, rest, found := strings.Cut(id, "://")
+	if !found || strings.Contains(protocol, "/") {
+		return networkID{}
+	}
+	servers, name, _ := strings.Cut(rest, "/")
+	return networkID{protocol: protocol, name: name, servers: strings.Split(servers, ",")}
+}

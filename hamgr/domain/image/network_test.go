@@ -1,0 +1,56 @@
+package image
+
+import (
+	"testing"
+
+	"libvirt.org/go/libvirtxml"
+)
+
+func networkSource(t *testing.T, attributes, children string) *libvirtxml.DomainDiskSource {
+	t.Helper()
+	disk := "<disk type='network'><source " + attributes + ">" + children + "</source></disk>"
+	return domainFromXML(t, "<devices>"+disk+"</devices>").Devices.Disks[0].Source
+}
+
+func TestSourceID(t *testing.T) {
+	const rbd, auth = "protocol='rbd' name='vms/a'", "<auth username='libvirt'><secret type='ceph' usage='u'/></auth>"
+	for _, c := range []struct{ attributes, children, want string }{
+		{rbd, "<host name='m2' port='6789'/><host name='M1'/><host name='m2' port='3300'/>" + auth, "rbd://m1,m2/vms/a"},
+		{rbd, "<config file='/etc/ceph/b.conf'/>", "rbd://%2Fetc%2Fceph%2Fb.conf/vms/a"},
+		{rbd, "<host name='m1'/><config file='/etc/ceph/b.conf'/>", "rbd://m1/vms/a"},
+		{rbd, "", "rbd:///vms/a"},
+		{"protocol='iscsi' name='iqn.x:1'", "<host name='san' port='3260'/>", "iscsi://san/iqn.x:1/0"},
+		{"protocol='iscsi' name='iqn.x:1/2'", "<host name='fd00::1' port='3261'/>", "iscsi://[fd00::1]:3261/iqn.x:1/2"},
+		{"protocol='nbd' name='a'", "<host transport='unix' socket='/run/nbd'/>", "nbd://%2Frun%2Fnbd/a"},
+		{"protocol='https' name='a' query='token=secret'", "<host name='web'/>", "https://web/a"},
+	} {
+		if got := SourceID(networkSource(t, c.attributes, c.children)); got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+	if got := SourceID(fileSource("/vms/a")); got != "/vms/a" {
+		t.Errorf("got %q, want the file's path", got)
+	}
+}
+
+func TestSameImage(t *testing.T) {
+	for _, c := range []struct {
+		a, b string
+		want bool
+	}{
+		{"rbd://m1,m2/vms/a", "rbd://m2,m3/vms/a", true},
+		{"rbd:///vms/a", "rbd:///vms/a", true},
+		{"rbd://m1/vms/a", "rbd://m3/vms/a", false},
+		{"rbd://m1/vms/a", "rbd:///vms/a", false},
+		{"rbd://m1/vms/a", "rbd://m1/vms/b", false},
+		{"rbd://m1/a", "nbd://m1/a", false},
+		{"rbd://m1/a", "/a", false},
+		{"/a", "/a", true},
+		{"pool/a", "pool/b", false},
+		{"/x://m1,m2/a", "/x://m1/a", false},
+	} {
+		if got, reverse := SameImage(c.a, c.b), SameImage(c.b, c.a); got != c.want || reverse != c.want {
+			t.Errorf("%s and %s: got %v and %v, want %v", c.a, c.b, got, reverse, c.want)
+		}
+	}
+}
