@@ -25,6 +25,11 @@ type Process struct {
 
 // StartProcess runs a QEMU until ctx ends or Stop is called.
 func StartProcess(ctx context.Context, args []string) (*Process, error) {
+	return StartProcessAs(ctx, nil, args)
+}
+
+// StartProcessAs is StartProcess for a QEMU that runs as another user, unless that is nil.
+func StartProcessAs(ctx context.Context, user *syscall.Credential, args []string) (*Process, error) {
 	ours, theirs, err := SocketPair()
 	if err != nil {
 		return nil, err
@@ -33,7 +38,7 @@ func StartProcess(ctx context.Context, args []string) (*Process, error) {
 	p := &Process{Monitor: ours, gone: make(chan struct{})}
 	p.Ctx, p.cancel = context.WithCancelCause(ctx)
 	started := make(chan error)
-	go p.run(append(args, "-chardev", "socket,id=hamgr,fd=3", "-qmp", "chardev:hamgr"), theirs, started)
+	go p.run(append(args, "-chardev", "socket,id=hamgr,fd=3", "-qmp", "chardev:hamgr"), user, theirs, started)
 	if err := <-started; err != nil {
 		p.Stop()
 		return nil, err
@@ -43,12 +48,12 @@ func StartProcess(ctx context.Context, args []string) (*Process, error) {
 
 // run owns the process. It keeps to one thread, since the parent-death signal, which ends
 // QEMU with a hamgr that is killed, is bound to the thread that started it.
-func (p *Process) run(args []string, monitor *os.File, started chan<- error) {
+func (p *Process) run(args []string, user *syscall.Credential, monitor *os.File, started chan<- error) {
 	defer close(p.gone)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd := exec.CommandContext(p.Ctx, args[0], args[1:]...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Credential: user}
 	cmd.ExtraFiles = []*os.File{monitor}
 	cmd.Stderr = &p.said
 	cmd.WaitDelay = time.Second // should something else hold its stderr

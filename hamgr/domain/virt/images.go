@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/user"
 	"path/filepath"
 	"strconv"
@@ -12,6 +11,8 @@ import (
 
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/internal/asuser"
 )
 
 // Images configures where a host's disk images are.
@@ -43,20 +44,28 @@ func (h *Host) ChownToQEMU(ctx context.Context, d *libvirtxml.Domain, paths []st
 	if len(paths) == 0 {
 		return nil
 	}
-	owner, err := Query(ctx, h, "get QEMU's user", func(c *libvirt.Connect) (string, error) { return qemuOwner(c, d) })
-	if err != nil || owner == "" {
+	owner, known, err := h.QEMUUser(ctx, d)
+	if err != nil || !known {
 		return err
 	}
-	uid, gid, err := parseOwner(owner)
-	if err != nil {
-		return fmt.Errorf("libvirt reports that QEMU runs as %q: %w", owner, err)
-	}
 	for _, path := range paths {
-		if err := os.Chown(path, uid, gid); err != nil {
+		if err := owner.Give(path); err != nil {
 			return fmt.Errorf("change the file's owner to QEMU's user: %w", err)
 		}
 	}
 	return nil
+}
+
+// QEMUUser returns the user that runs the guest's QEMU. known is false if libvirt runs it as its own user.
+func (h *Host) QEMUUser(ctx context.Context, d *libvirtxml.Domain) (u asuser.User, known bool, err error) {
+	owner, err := Query(ctx, h, "get QEMU's user", func(c *libvirt.Connect) (string, error) { return qemuOwner(c, d) })
+	if err != nil || owner == "" {
+		return u, false, err
+	}
+	if u.UID, u.GID, err = parseOwner(owner); err != nil {
+		return asuser.Self, false, fmt.Errorf("libvirt reports that QEMU runs as %q: %w", owner, err)
+	}
+	return u, true, nil
 }
 
 // dacModel is libvirt's security model for Unix users and groups (discretionary access control).

@@ -1,0 +1,67 @@
+package asuser_test
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/squash"
+)
+
+func TestUsersForNewFilesOnAShare(t *testing.T) {
+	squash.Run(t, func(share string) {
+		check.Must(t, os.Mkdir(share+"/root", 0o755))
+		for dir, want := range map[string][2]asuser.User{
+			share:                  {asuser.Self, squash.QEMU},
+			share + "/new/deeper":  {asuser.Self, squash.QEMU},
+			share + "/root":        {asuser.Self, asuser.Self},
+			share + "/private/new": {squash.QEMU, squash.QEMU},
+
+			squash.Directory(t, share+"/readable", 0o755): {squash.QEMU, squash.QEMU},
+			squash.Directory(t, share+"/private", 0o700):  {squash.QEMU, squash.QEMU},
+		} {
+			if got := [2]asuser.User{asuser.ForDirectory(dir), squash.QEMU.Creator(dir)}; got != want {
+				t.Errorf("%s: got %v for any file and for QEMU's, want %v", dir, got, want)
+			}
+		}
+
+		if left, _ := filepath.Glob(share + "/.*"); len(left) > 0 {
+			t.Errorf("got the leftovers %q, want none", left)
+		}
+	})
+}
+
+func TestRootCreatesAndGivesLocalFiles(t *testing.T) {
+	check.NeedRoot(t)
+	dir := t.TempDir()
+	if got := squash.QEMU.Creator(dir); got != asuser.Self {
+		t.Errorf("got the creator %v, want root", got)
+	}
+
+	check.Must(t, squash.QEMU.Give(dir))
+	if got := asuser.OwnerOf(dir); got != squash.QEMU {
+		t.Errorf("got the owner %v, want %v", got, squash.QEMU)
+	}
+}
+
+func TestGiveAcceptsAFileThatTheUserCanWrite(t *testing.T) {
+	squash.Run(t, func(share string) {
+		check.Must(t, squash.QEMU.Give(squash.File(t, share+"/own", nil)))
+
+		check.Must(t, os.WriteFile(share+"/root", nil, 0o644))
+		if err := squash.QEMU.Give(share + "/root"); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("got %v for a file that stays root's, want %v", err, fs.ErrPermission)
+		}
+	})
+}
+
+func TestOrOwnerReachesIntoAPrivateDirectory(t *testing.T) {
+	squash.Run(t, func(share string) {
+		path := squash.File(t, squash.Directory(t, share+"/vms", 0o700)+"/vda.raw", nil)
+		check.Must(t, asuser.OrOwner(path, func() error { return os.Remove(path) }))
+	})
+}
