@@ -80,7 +80,7 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 		j.report(cmd, "", err)
 		return nil, err
 	}
-	if err = j.misplaced; err == nil && j.prunes(cmd) {
+	if j.prunes(cmd) {
 		var verdicts []archive.Verdict
 		if verdicts, err = archive.Prune(ctx, j.dir, j.guest, j.policy); err != nil {
 			err = fmt.Errorf("%s was backed up, but its old backups could not be pruned: %w", j.guest, err)
@@ -91,6 +91,7 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 			}
 		}
 	}
+	err = errors.Join(j.misplaced, err)
 	j.report(cmd, r.Dir, err)
 	return &r, err
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -17,7 +15,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -209,21 +206,8 @@ func (r *backupRun) write(j *backupJob, renewEvery time.Duration) (*backupResult
 			_, _ = r.ask(ctx, j.guest) // If the claim expires, the worst result is a second backup.
 		}
 	})
-	if newest, lacks := r.newest(j.guest); lacks && newest.Node == r.claim.Node {
-		j.misplaced = fmt.Errorf("%s was backed up, but %w %s; mount its file system, or run hamgr backup %s %s if you have deleted it",
-			j.guest, errMisplaced, newest.Path, shell.Arg(j.guest), shell.Arg(r.claim.Dir))
-	}
+	j.misplaced = r.checkPlace(j.guest)
 	return j.createAndPrune(r.cmd)
-}
-
-// errMisplaced means that a backup has probably landed beside a share that is not mounted. Another host then repeats it.
-var errMisplaced = errors.New("this host no longer finds the previous backup")
-
-// newest returns where the guest's newest backup is, and whether the directory should have it, but lacks it on this host.
-func (r *backupRun) newest(guest string) (place core.BackupPlace, lacks bool) {
-	p, _ := r.status.Guest(guest) // An unprotected guest has no known backup.
-	_, err := os.Stat(p.Backups.Newest.Path)
-	return p.Backups.Newest, filepath.Dir(p.Backups.Newest.Path) == r.claim.Dir && errors.Is(err, fs.ErrNotExist)
 }
 
 // ask requests or renews the claim to a guest's backup.
