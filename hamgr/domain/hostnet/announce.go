@@ -65,21 +65,52 @@ func announceNIC(ctx context.Context, n NIC, arrived time.Time) error {
 }
 
 // AnnounceAddresses complements AnnounceAll. It announces the other addresses that the guest has used, as soon as its
-// bridge port forwards. If that takes time, it also repeats the interface's own address.
+// bridge port forwards. If that takes time, it also repeats what the port has dropped of AnnounceAll.
 //
 // The frames enter at the tap. Frames from the bridge would reach the guest too, whose own bridge would then look for
 // its containers outside. They pass the guest's output buffer and gate, so they are safe to send at any time.
 func AnnounceAddresses(ctx context.Context, n NIC, used []apiv1.SourceAddress) error {
 	ctx, cancel := context.WithTimeout(ctx, MaxBlocked)
 	defer cancel()
-	var frames [][]byte
+	wasBlocked := false
 	err := wait.Until(ctx, PortInterval, func() bool {
 		blocked, _ := BlockedPort(ctx, []NIC{n}) // When in doubt, an announcement does no harm.
-		if own, err := net.ParseMAC(n.MAC); blocked != "" && err == nil {
-			frames = n.Port.inEachVLAN(rarpFrame(own))
-		}
+		wasBlocked = wasBlocked || blocked != ""
 		return blocked == ""
 	})
+	if err != nil {
+		return err
+	}
+	if !wasBlocked {
+		return announceSources(ctx, n, used, nil)
+	}
+
+	own, err := net.ParseMAC(n.MAC)
+	if err != nil {
+		return err
+	}
+	return errors.Join(announceSources(ctx, n, used, n.Port.inEachVLAN(rarpFrame(own))), greetGuest(n))
+}
+
+// greetGuest tells a guest about its gateway on this host, and asks it for its multicast groups.
+func greetGuest(n NIC) error {
+	queries, err := groupQueries()
+	if err != nil {
+		return err
+	}
+	bridge := BridgeOf(n.Tap)
+	if n.OpenVSwitch {
+		bridge = n.Bridge
+	}
+	device, err := rtnl.Interface(bridge)
+	if err != nil {
+		return err
+	}
+	return errors.Join(sendFrames(bridge, gatewayFrames(device)), sendFrames(n.Tap, n.Port.inEachVLAN(queries...)))
+}
+
+// announceSources sends frames, and an announcement of each used address, as if they came from the guest.
+func announceSources(ctx context.Context, n NIC, used []apiv1.SourceAddress, frames [][]byte) error {
 	for mac, vlan := range sourcesOf(n, used) {
 		frame := rarpFrame(mac)
 		if vlan != 0 {
@@ -87,8 +118,8 @@ func AnnounceAddresses(ctx context.Context, n NIC, used []apiv1.SourceAddress) e
 		}
 		frames = append(frames, frame)
 	}
-	if err != nil || len(frames) == 0 {
-		return err
+	if len(frames) == 0 {
+		return nil
 	}
 	asGuest, err := input.Inject(n.Tap)
 	if err != nil {
@@ -187,7 +218,11 @@ func updateBridge(tap string, guest net.HardwareAddr) error {
 	if port, err := rtnl.LinkGetProtinfo(link); err != nil || !port.Learning {
 		return err
 	}
-	return addForwardingEntry(link, guest)
+	// Linux refuses the entry while a spanning tree blocks the port. AnnounceAddresses waits for such a port.
+	if err := addForwardingEntry(link, guest); !errors.Is(err, unix.EPERM) {
+		return err
+	}
+	return nil
 }
 
 // addForwardingEntry makes a bridge behave as if a frame from mac had just arrived at the port.
@@ -280,6 +315,15 @@ func openDevice(name string) (io.WriteCloser, error) {
 
 func (w deviceWriter) Write(frame []byte) (int, error) {
 	return w.WriteTo(frame, &packet.Addr{HardwareAddr: broadcast})
+}
+
+func sendFrames(device string, frames [][]byte) error {
+	w, err := openDevice(device)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	return writeFrames(w, frames)
 }
 
 func writeFrames(w io.Writer, frames [][]byte) error {
