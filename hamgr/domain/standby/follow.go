@@ -47,18 +47,15 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 	// sinceLast finds the changes that the user has reverted. Those that could not be applied need no reverting.
 	sinceLast := slices.DeleteFunc(changes(trees[1], trees[2]), func(c change) bool { return c.apply == nil })
 	all := slices.Concat(changes(trees[0], trees[2]), sinceLast, s.failed)
-	s.failed = nil
-	done, rewired := map[string]bool{}, false
-	for _, c := range all {
-		if done[c.what] {
-			continue
-		}
-		done[c.what] = true
-		rewired = rewired || c.device.NotNil().Tag == "interface"
-		if remedy := s.apply(ctx, c); remedy != "" {
-			lacks = append(lacks, c.what+" ("+remedy+")")
-		}
-	}
+	seen := map[string]bool{}
+	all = slices.DeleteFunc(all, func(c change) bool {
+		repeated := seen[c.what]
+		seen[c.what] = true
+		return repeated
+	})
+
+	lacks = s.applyAll(ctx, all)
+	rewired := slices.ContainsFunc(all, func(c change) bool { return c.device.NotNil().Tag == "interface" })
 	if !rewired {
 		return lacks, nil
 	}
@@ -67,6 +64,26 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 		s.followed.Store(&nics)
 	}
 	return lacks, err
+}
+
+// applyAll applies changes, and describes those that have failed. A failed change is tried again if a later one has
+// succeeded, because it may depend on that. For example, libvirt keeps hard_limit below swap_hard_limit after each call.
+func (s *Standby) applyAll(ctx context.Context, all []change) (lacks []string) {
+	s.failed = nil
+	var remaining []change
+	again := false
+	for _, c := range all {
+		remedy := s.apply(ctx, c)
+		if remedy == "" {
+			again = len(s.failed) > 0
+			continue
+		}
+		remaining, lacks = append(remaining, c), append(lacks, c.what+" ("+remedy+")")
+	}
+	if again {
+		return s.applyAll(ctx, remaining)
+	}
+	return lacks
 }
 
 // apply applies one change. If that fails, it returns the cause and what the user can do.

@@ -112,16 +112,26 @@ func applyBlockSetting(d *libvirt.Domain, e *etree.Element) error {
 	if e.Tag != "device" {
 		return setParameter(d.SetBlkioParameters, e.Tag, e.Text())
 	}
-	return d.SetBlkioParameters(deviceLimits(e), live)
+	limits, path := deviceLimits(e), e.SelectElement("path").NotNil().Text()
+	if now, err := d.GetBlkioParameters(live); err != nil {
+		return err
+	} else if !limits.DeviceWeightSet && slices.Contains(strings.Split(now.DeviceWeight, ","), path) {
+		setField(limits, "device_weight", path+",0") // The user has removed the weight.
+	}
+	return d.SetBlkioParameters(limits, live)
 }
 
 // deviceLimits converts a <device> of <blkiotune>. It sets all limits, because only an explicit zero removes one.
+// A missing weight is left out, because libvirt passes a zero on to systemd, which refuses it.
 func deviceLimits(e *etree.Element) *libvirt.DomainBlkioParameters {
 	p := &libvirt.DomainBlkioParameters{}
 	for tag, name := range map[string]string{
 		"weight": "weight", "read_iops_sec": "read_iops", "write_iops_sec": "write_iops",
 		"read_bytes_sec": "read_bps", "write_bytes_sec": "write_bps",
 	} {
+		if tag == "weight" && e.SelectElement(tag) == nil {
+			continue
+		}
 		value := cmp.Or(e.SelectElement(tag).NotNil().Text(), "0")
 		setField(p, "device_"+name, e.SelectElement("path").NotNil().Text()+","+value)
 	}

@@ -112,7 +112,7 @@ func TestParametersOfHostSettings(t *testing.T) {
 	}
 	tree, err := guestxml.ReadTree("<device><path>/dev/sda</path><read_bytes_sec>900</read_bytes_sec></device>")
 	must(t, err)
-	if p := deviceLimits(tree.Element); p.DeviceReadBps != "/dev/sda,900" || p.DeviceWriteIops != "/dev/sda,0" || !p.DeviceWeightSet {
+	if p := deviceLimits(tree.Element); p.DeviceReadBps != "/dev/sda,900" || p.DeviceWriteIops != "/dev/sda,0" {
 		t.Errorf("got the limits %+v", p)
 	}
 	if p := deviceLimits(withoutLimit(tree.Element)); p.DeviceReadBps != "/dev/sda,0" {
@@ -164,6 +164,47 @@ func TestFollowNamesTheCause(t *testing.T) {
 		lacks, err := s.Follow(t.Context(), empty, step.last, step.now)
 		if got := strings.Join(lacks, ", "); err != nil || !strings.Contains(got, step.want) || strings.Contains(got, step.unwanted) {
 			t.Errorf("got %q (%v), want %q without %q", got, err, step.want, step.unwanted)
+		}
+	}
+}
+
+// With cgroup v2, libvirt passes a device's weight to systemd, whose minimum is 1. The whole call then reports a failure.
+func TestDeviceLimitSendsNoZeroWeight(t *testing.T) {
+	tree, err := guestxml.ReadTree("<device><path>/dev/sda</path><write_bytes_sec>1000000</write_bytes_sec></device>")
+	must(t, err)
+	if p := deviceLimits(tree.Element); p.DeviceWeightSet {
+		t.Errorf("got the weight %q, which the guest's owner has never set", p.DeviceWeight)
+	}
+}
+
+func TestDeviceWeightIsSetAndRemoved(t *testing.T) {
+	device := func(limits string) string {
+		return testDomain("weight", "<blkiotune><device><path>/dev/sda</path>"+limits+"</device></blkiotune>", "")
+	}
+	const limit = "<read_bytes_sec>900</read_bytes_sec>"
+	plain, weighted := device(limit), device(limit+"<weight>200</weight>")
+	s := testStandby(t, plain)
+	for _, step := range []struct{ last, now, want string }{{plain, weighted, "200"}, {weighted, plain, ""}} {
+		lacks, err := s.Follow(t.Context(), plain, step.last, step.now)
+		got := s.liveTree(t).FindElement("blkiotune/device/weight").NotNil().Text()
+		if err != nil || len(lacks) > 0 || got != step.want {
+			t.Errorf("got the weight %q, lacking %q (%v), want %q", got, lacks, err, step.want)
+		}
+	}
+}
+
+// libvirt refuses a hard_limit above swap_hard_limit, also between two calls.
+func TestMemoryLimitsChangeTogether(t *testing.T) {
+	limits := func(hard, swap int) string {
+		return testDomain("limits", fmt.Sprintf("<memtune><hard_limit unit='KiB'>%d</hard_limit>"+
+			"<swap_hard_limit unit='KiB'>%d</swap_hard_limit></memtune>", hard<<20, swap<<20), "")
+	}
+	low, high := limits(1, 2), limits(3, 4)
+	s := testStandby(t, low)
+	for _, step := range [][2]string{{low, high}, {high, low}, {low, testDomain("limits", "", "")}} {
+		lacks, err := s.Follow(t.Context(), low, step[0], step[1])
+		if err != nil || len(lacks)+len(s.failed) > 0 {
+			t.Errorf("the standby lacks %q (%v), want %s", lacks, err, step[1])
 		}
 	}
 }
