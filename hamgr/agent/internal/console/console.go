@@ -44,6 +44,7 @@ type session struct {
 	output           []byte        // not fetched yet
 	arrived, fetched chan struct{} // signal changes of output
 	writers          int           // the requests that are writing input
+	keysUntil        time.Time     // see queueKeys
 	detached         bool          // see Detach
 }
 
@@ -116,6 +117,7 @@ func (s *Sessions) Exchange(ctx context.Context, guest string, q apiv1.ConsoleRe
 		return nil, nil
 	case len(q.Input) > 0 && s.admit(ctx, job):
 		defer job.Update(func(s *session) { s.writers-- })
+		job.Update(func(s *session) { s.queueKeys(q.Input) })
 		_ = now.device.SetWriteDeadline(time.Now().Add(pollTime))
 		if _, err := now.device.Write(q.Input); err != nil {
 			return nil, fmt.Errorf("%s did not accept the input: %w", guest, err)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"syscall"
@@ -20,9 +21,26 @@ const (
 	readTimeout = 250 * time.Millisecond
 	// readInterval is how often that is checked.
 	readInterval = 100 * time.Microsecond
-	// keyQueueTime lets QEMU empty its queue of key events, from which it passes one to the guest every 10 ms.
+	// keyQueueTime lets QEMU release the keys that are down. Each key event passes through a queue.
 	keyQueueTime = 200 * time.Millisecond
+	// keyTime is how long an event occupies that queue: 10 ms of the guest's clock, which stops during checkpoints.
+	keyTime = 20 * time.Millisecond
+	// maxKeyBacklog is how long a running guest takes to receive a full queue of 341 events. QEMU drops any further ones.
+	maxKeyBacklog = 3500 * time.Millisecond
 )
+
+// keyMessages are the first bytes of the RFB messages that release or press a key: the standard ones, and QEMU's.
+var keyMessages = [][]byte{{4, 0, 0, 0}, {4, 1, 0, 0}, {255, 0, 0, 0}, {255, 0, 0, 1}}
+
+// queueKeys estimates when QEMU has passed on the keys in a display's input. Other data that resembles a key only
+// lengthens the estimate.
+func (s *session) queueKeys(input []byte) {
+	backlog := max(0, time.Until(s.keysUntil))
+	for _, message := range keyMessages {
+		backlog += time.Duration(bytes.Count(input, message)) * keyTime
+	}
+	s.keysUntil = time.Now().Add(min(backlog, maxKeyBacklog))
+}
 
 // HoldInput prepares a guest's displays for a pause. Their input waits for ResumeInput, but no longer than limit.
 func (s *Sessions) HoldInput(guest string, limit time.Duration) {
@@ -39,15 +57,19 @@ func (s *Sessions) HoldInput(guest string, limit time.Duration) {
 func (s *Sessions) ResumeInput(guest string) { s.held.Delete(guest) }
 
 // Detach is HoldInput for the last pause of a guest that is moving. It disconnects the displays, so that QEMU releases
-// the keys that are down. The next QEMU would ignore their release, because it has not seen them being pressed.
+// the keys that are down. The next QEMU would ignore their release, because it has not seen them being pressed. It then
+// waits for the keys in QEMU's queue, such as pasted text, because no checkpoint contains them.
 func (s *Sessions) Detach(guest string, limit time.Duration) {
 	s.HoldInput(guest, limit)
+	var queued time.Duration // The displays share one queue.
 	displays := s.displays(guest)
 	for _, job := range displays {
-		job.Update(func(s *session) { s.detached = true }).device.Close()
+		state := job.Update(func(s *session) { s.detached = true })
+		state.device.Close()
+		queued += max(0, time.Until(state.keysUntil))
 	}
 	if len(displays) > 0 {
-		time.Sleep(keyQueueTime)
+		time.Sleep(min(queued, maxKeyBacklog) + keyQueueTime)
 	}
 }
 

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -142,4 +143,37 @@ func TestMoveDisconnectsOnlyTheGuestsDisplays(t *testing.T) {
 		_, err = press(t.Context(), &s, serial)
 		check.Must(t, err)
 	})
+}
+
+// QEMU passes one key event to the guest every 10 ms, and queues at most 341 of them.
+func TestMoveWaitsForPastedText(t *testing.T) {
+	plain, extended := "\x04\x01\x00\x00\x00\x00\x00a", "\xff\x00\x00\x01\x00\x00\x00a\x00\x00\x00\x1e"
+	for name, c := range map[string]struct {
+		message           string
+		count             int
+		ago, least, limit time.Duration
+	}{
+		"a paste":             {plain, 50, 0, time.Second, 3 * time.Second},
+		"extended key events": {extended, 50, 0, time.Second, 3 * time.Second},
+		"more than it queues": {plain, 5000, 0, 3410 * time.Millisecond, 4 * time.Second},
+		"an earlier paste":    {plain, 50, time.Minute, keyQueueTime, keyQueueTime},
+		"mouse movements":     {"\x05\x00\x01\x20\x01\x20", 50, 0, keyQueueTime, keyQueueTime},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var s Sessions
+			q := startReading(t, &s, false)
+			q.Input = bytes.Repeat([]byte(c.message), c.count)
+			for range 2 {
+				_, err := s.Exchange(t.Context(), "g1", q)
+				check.Must(t, err)
+			}
+			<-time.After(min(c.ago, leaseTime/2))
+
+			began := time.Now()
+			s.Detach("g1", time.Minute)
+			if took := time.Since(began); took < c.least || took > c.limit {
+				t.Errorf("%s: got a wait of %v, want %v to %v", name, took, c.least, c.limit)
+			}
+		})
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -121,6 +122,9 @@ func TestSocketPairOfLibvirtIsAViewer(t *testing.T) {
 		if got := isViewer(pair[0], nil, os.Getppid()); got != want {
 			t.Errorf("got %v for a socket of type %d, want %v", got, kind, want)
 		}
+		if isViewer(pair[0], nil, os.Getppid(), os.Getpid()) {
+			t.Errorf("hamgr's own socket pair of type %d counts as a viewer", kind)
+		}
 		unix.Close(pair[0])
 		unix.Close(pair[1])
 	}
@@ -151,4 +155,21 @@ func TestWaitingSPICEServerLosesItsViewer(t *testing.T) {
 	displays := []libvirtxml.DomainGraphic{{Spice: &libvirtxml.DomainGraphicSpice{Port: port(address)}}}
 	running.Go(func() { WatchSPICE(ctx, slog.New(slog.DiscardHandler), os.Getpid(), displays) })
 	check.Until(t, "the viewer is disconnected", func() bool { return !isConnected(viewer) })
+}
+
+// A child process stands in for QEMU, which receives its checkpoint stream and its consoles as socket pairs from hamgr.
+func TestSocketPairsOfHamgrStayConnected(t *testing.T) {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	check.Must(t, err)
+	ours, theirs := os.NewFile(uintptr(pair[0]), "hamgr"), os.NewFile(uintptr(pair[1]), "qemu")
+	defer theirs.Close()
+	qemu := exec.Command("cat")
+	qemu.Stdin = theirs
+	check.Must(t, qemu.Start())
+	defer qemu.Wait()
+	defer ours.Close()
+
+	if n, err := disconnectViewers(qemu.Process.Pid, nil); n != 0 || err != nil {
+		t.Errorf("got %d disconnections (%v), want none", n, err)
+	}
 }
