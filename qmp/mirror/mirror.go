@@ -27,6 +27,8 @@ type Disk struct {
 	Speed uint64 // of the copy of what the disk has already, bytes a second; 0: no limit
 	Top   bool   // the server has the image below, too: only what lies over it is sent
 	Rest  bool   // the server has all of it already, or gets it otherwise: only what is written from now on is sent
+
+	Writable bool // ReadChanges also lets its caller write to the disk
 }
 
 // Start begins to mirror a disk. serve is given the socket and returns at once: an NBD server has to
