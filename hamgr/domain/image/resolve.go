@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -103,7 +102,7 @@ func Absent(ctx context.Context, h *virt.Host, disk *etree.Element) (string, err
 		name := nameOf(source)
 		at, err := volume.Locate(ctx, h, name)
 		if err == nil && at.Path != "" && at.Missing == nil {
-			_, err = virt.Bounded(ctx, "look for "+name, func() (fs.FileInfo, error) { return os.Stat(at.Path) })
+			_, err = statImage(ctx, at.Path)
 		}
 		if errors.Is(err, fs.ErrNotExist) || err == nil && at.Missing != nil {
 			return name, nil

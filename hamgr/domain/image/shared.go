@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -16,6 +17,8 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 // SharedFileSystems has the names of the file systems that several hosts can mount together, by their type in
@@ -44,8 +47,8 @@ func SharedOn(ctx context.Context, h *virt.Host, path string) (string, error) {
 	if entry := sharedByAlias(ctx, h, path); entry != "" {
 		return entry, nil
 	}
-	stat, err := virt.Bounded(ctx, "inspect the file system of "+path, func() (stat unix.Statfs_t, err error) {
-		err = unix.Statfs(path, &stat)
+	stat, err := presence.Call(ctx, path, func() (stat unix.Statfs_t, err error) {
+		err = asuser.OrOwner(path, func() error { return unix.Statfs(path, &stat) })
 		return stat, err
 	})
 	if err != nil {
@@ -54,59 +57,20 @@ func SharedOn(ctx context.Context, h *virt.Host, path string) (string, error) {
 	return SharedFileSystems[uint32(stat.Type)], nil
 }
 
-// aliasTimeout limits the search in one shared_storage entry, whose server may be down.
-const aliasTimeout = 2 * time.Second
-
 // sharedByAlias returns the shared_storage entry that path reaches through a symbolic link or a bind mount, or "".
 // An entry that cannot be examined does not match: the disk is then replicated in full, which is always safe, and one
 // unreachable share does not prevent the protection of guests on local disks.
 func sharedByAlias(ctx context.Context, h *virt.Host, path string) string {
+	if len(h.Images.Shared) == 0 {
+		return ""
+	}
+	place := placeOf(ctx, path)
 	for _, entry := range h.Images.Shared {
-		ctx, cancel := context.WithTimeout(ctx, aliasTimeout)
-		found, _ := virt.Bounded(ctx, "resolve "+path, func() (bool, error) { return resolvesInto(path, entry), nil })
-		cancel()
-		if found {
+		if place.within(ctx, entry) {
 			return filepath.Clean(entry)
 		}
 	}
 	return ""
-}
-
-// resolvesInto reports whether path is entry, or lies below it, under any name.
-func resolvesInto(path, entry string) bool {
-	shared, err := os.Stat(entry)
-	if err != nil {
-		return false
-	}
-	path, err = filepath.EvalSymlinks(path)
-	if err != nil {
-		return false
-	}
-	for ancestor := path; ; ancestor = filepath.Dir(ancestor) {
-		if isSameFile(ancestor, shared) {
-			return true
-		}
-		if ancestor == filepath.Dir(ancestor) {
-			return linksToDevice(entry, path)
-		}
-	}
-}
-
-// linksToDevice reports whether path is a device and dir contains a name for it. LVM's /dev/VG is such a directory.
-func linksToDevice(dir, path string) bool {
-	device, err := os.Stat(path)
-	if err != nil || device.Mode()&fs.ModeDevice == 0 {
-		return false
-	}
-	entries, _ := os.ReadDir(dir) // dir may be a device itself.
-	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return isSameFile(filepath.Join(dir, e.Name()), device)
-	})
-}
-
-func isSameFile(path string, file fs.FileInfo) bool {
-	info, err := os.Stat(path)
-	return err == nil && os.SameFile(info, file)
 }
 
 // FillInode sets the Inode of an image that is a regular file. Another host compares it to verify that the same path
@@ -115,15 +79,12 @@ func FillInode(ctx context.Context, i *Image) error {
 	if !filepath.IsAbs(i.Path) {
 		return nil
 	}
-	stat, err := virt.Bounded(ctx, "stat "+i.Path, func() (stat unix.Stat_t, err error) {
-		err = unix.Stat(i.Path, &stat)
-		return stat, err
-	})
+	info, err := statImage(ctx, i.Path)
 	if err != nil {
-		return fmt.Errorf("%s: %w", i.Path, err)
+		return err
 	}
-	if stat.Mode&unix.S_IFMT == unix.S_IFREG {
-		i.Inode = stat.Ino
+	if info.Mode().IsRegular() {
+		i.Inode = info.Sys().(*syscall.Stat_t).Ino
 	}
 	return nil
 }
@@ -168,17 +129,30 @@ func Pools(ctx context.Context, h *virt.Host) (map[string]Pool, error) {
 
 // PoolOf returns the name of the innermost pool that contains an image, or "" if there is none.
 func PoolOf(ctx context.Context, pools map[string]Pool, path string) (name string) {
-	ctx, cancel := context.WithTimeout(ctx, aliasTimeout)
-	defer cancel()
+	if !filepath.IsAbs(path) {
+		return ""
+	}
+	place := placeOf(ctx, path)
 	for _, other := range slices.Sorted(maps.Keys(pools)) {
 		p := pools[other]
 		inside := filepath.IsAbs(p.Dir) && anyWithin([]string{path}, p.Dir)
-		if !inside && slices.Contains([]string{"dir", "fs", "logical"}, p.Type) { // The server of a share may be down.
-			inside, _ = virt.Bounded(ctx, "resolve "+path, func() (bool, error) { return resolvesInto(path, p.Dir), nil })
+		if !inside && slices.Contains([]string{"dir", "fs", "logical"}, p.Type) {
+			inside = place.within(ctx, p.Dir)
 		}
 		if inside && len(p.Dir) > len(pools[name].Dir) {
 			name = other
 		}
 	}
 	return name
+}
+
+// statImage is os.Stat for an image whose storage may not respond, or may deny access to root.
+func statImage(ctx context.Context, path string) (fs.FileInfo, error) {
+	return presence.Call(ctx, path, func() (info fs.FileInfo, err error) {
+		err = asuser.OrOwner(path, func() (err error) {
+			info, err = os.Stat(path)
+			return err
+		})
+		return info, err
+	})
 }

@@ -59,10 +59,17 @@ func writableImages(d *libvirtxml.Domain) map[string]Image {
 	return images
 }
 
-// referencedPaths returns the paths of all disks of the domains, and of the backing files that their XML lists.
+// referencedPaths returns the paths of all disks of the domains, of the backing files that their XML lists, and of
+// the destinations of their running copies.
 func referencedPaths(domains ...*libvirtxml.Domain) (paths []string) {
 	for _, d := range domains {
-		for _, s := range sourcesOf(d) {
+		sources := sourcesOf(d)
+		for _, disk := range guestxml.Devices(d).Disks {
+			if disk.Mirror != nil && disk.Mirror.Source != nil {
+				sources = append(sources, disk.Mirror.Source)
+			}
+		}
+		for _, s := range sources {
 			if s.Volume == nil {
 				paths = append(paths, SourceName(s))
 			}
