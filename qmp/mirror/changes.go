@@ -39,21 +39,15 @@ const changes = "changes"
 const stopTimeout = 5 * time.Second
 
 // Mark begins a mark on all of these disks. name is asked for when it has begun: a name that says when must not be too
-// early.
+// early. It waits for the guest's disk requests, like Drain.
 func Mark(ctx context.Context, c *qmp.Client, disks []Disk, name func() string) error {
-	var begin, rename []action
-	for _, d := range disks {
-		begin = append(begin, newBitmap(d, nameless))
-	}
-	if err := transaction(ctx, c, begin); err != nil {
+	if err := StartMark(ctx, c, disks); err != nil || len(disks) == 0 {
 		return err
 	}
-	mark := name()
-	for _, d := range disks {
-		rename = append(rename, newBitmap(d, mark), merge(d, nameless, mark),
-			action{"block-dirty-bitmap-remove", map[string]any{"node": d.Node, "name": jobs + nameless}})
+	if err := Drain(ctx, c); err != nil {
+		return err
 	}
-	return transaction(ctx, c, rename)
+	return NameMark(ctx, c, disks, name())
 }
 
 // nameless is a mark that has no name yet.
@@ -136,7 +130,7 @@ func Unmark(ctx context.Context, c *qmp.Client, keep func(name string) bool) err
 	for _, n := range list {
 		for _, b := range n.Bitmaps {
 			if name, ours := strings.CutPrefix(b.Name, jobs); ours && !keep(name) {
-				actions = append(actions, action{"block-dirty-bitmap-remove", map[string]any{"node": n.Name, "name": b.Name}})
+				actions = append(actions, removal(n.Name, name))
 			}
 		}
 	}
@@ -152,6 +146,11 @@ func ReadChanges(ctx context.Context, c *qmp.Client, disks []Disk, mark string, 
 		defer cancel()
 		err = errors.Join(err, stopReading(ctx, c))
 	}()
+	if mark != "" {
+		if err := completeMark(ctx, c, disks, mark); err != nil {
+			return err
+		}
+	}
 	var copies []action
 	for _, d := range disks {
 		still := newBitmap(d, changes)

@@ -1,60 +1,89 @@
 package diskmirror
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"maps"
+	"os"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	goqemu "github.com/digitalocean/go-qemu/qmp"
 
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/qmp/qmptest"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// bitmapMonitor is a QEMU with one disk that knows only the names of its dirty bitmaps.
-type bitmapMonitor struct {
-	goqemu.Monitor
-	names map[string]bool
+// bitmapQEMU is a QEMU with one disk that knows only the names of its dirty bitmaps.
+type bitmapQEMU struct {
+	names    map[string]bool
+	commands []string
+	failAt   int // the number of the command whose reply is lost
 }
 
-func (m bitmapMonitor) Run(command []byte) ([]byte, error) {
-	var c struct {
-		Arguments struct {
-			Actions []struct {
-				Type string
-				Data struct{ Name string }
-			}
+func (q *bitmapQEMU) answer(command string, args json.RawMessage, _ []*os.File) (reply any, err error) {
+	q.commands = append(q.commands, command)
+	var bitmap struct{ Name string }
+	_ = json.Unmarshal(args, &bitmap) // Other commands have no name.
+
+	switch command {
+	case "block-dirty-bitmap-add":
+		if q.names[bitmap.Name] {
+			return nil, errors.New("the bitmap exists")
 		}
-	}
-	if err := json.Unmarshal(command, &c); err != nil {
-		return nil, err
-	}
-	for _, a := range c.Arguments.Actions {
-		switch a.Type {
-		case "block-dirty-bitmap-add":
-			m.names[a.Data.Name] = true
-		case "block-dirty-bitmap-remove":
-			delete(m.names, a.Data.Name)
+		q.names[bitmap.Name] = true
+	case "block-dirty-bitmap-remove":
+		delete(q.names, bitmap.Name)
+	case "query-named-block-nodes":
+		var list []any
+		for name := range q.names {
+			list = append(list, map[string]any{"name": name})
 		}
+		reply = []any{map[string]any{"node-name": "vda", "dirty-bitmaps": list}}
 	}
-	var list []any
-	for name := range m.names {
-		list = append(list, map[string]any{"name": name})
+	if len(q.commands) == q.failAt {
+		return nil, qmptest.ErrHangup
 	}
-	return json.Marshal(map[string]any{"return": []any{map[string]any{"node-name": "vda", "dirty-bitmaps": list}}})
+	return reply, nil
+}
+
+func (q *bitmapQEMU) expect(t *testing.T, want ...string) {
+	t.Helper()
+	if got := slices.Sorted(maps.Keys(q.names)); !slices.Equal(got, want) {
+		t.Fatalf("got the bitmaps %v, want %v", got, want)
+	}
+}
+
+// newRotation returns the bitmaps of a session in a QEMU that has one of an earlier session.
+func newRotation(t *testing.T, pauses bool) (*bitmaps, *bitmapQEMU) {
+	qemu := &bitmapQEMU{names: map[string]bool{"hamgr-earlier-7": true}}
+	return &bitmaps{
+		ctx: t.Context(), session: "s", monitor: qmp.New(qmptest.NewMonitor(qemu.answer)), pauses: pauses,
+		disks: []mirror.Disk{{Node: "vda"}}, queue: newQueue(t.Context(), func(error) {}), drains: &drainLocks{},
+		log: slog.New(slog.DiscardHandler),
+	}, qemu
+}
+
+// commitDuring commits an epoch while a later one is open, when a rotation is due.
+func commitDuring(t *testing.T, b *bitmaps, open, committed uint64) {
+	for b.queue.open().epoch < open {
+		_, err := b.queue.endEpoch()
+		check.Must(t, err)
+	}
+	b.due = time.Time{}
+	b.committed(committed)
+	b.wait()
 }
 
 // TestBitmapStaysUntilItsSuccessorIsCommitted checks that a backup host can always resume from its last commit.
 func TestBitmapStaysUntilItsSuccessorIsCommitted(t *testing.T) {
-	qemu := bitmapMonitor{names: map[string]bool{}}
-	b := &bitmaps{
-		ctx: t.Context(), session: "s", monitor: qmp.New(qemu), disks: []mirror.Disk{{Node: "vda"}},
-		queue: newQueue(t.Context(), func(error) {}), drains: &drainLocks{}, log: slog.New(slog.DiscardHandler),
-	}
+	b, qemu := newRotation(t, true)
 	for _, step := range []struct {
 		open, committed uint64
 		want            []string
@@ -64,15 +93,88 @@ func TestBitmapStaysUntilItsSuccessorIsCommitted(t *testing.T) {
 		{5, 3, []string{"hamgr-s-2", "hamgr-s-4"}},
 		{6, 4, []string{"hamgr-s-4", "hamgr-s-6"}},
 	} {
-		for b.queue.open().epoch < step.open {
-			_, err := b.queue.endEpoch()
-			check.Must(t, err)
-		}
-		b.due = time.Time{}
-		b.committed(step.committed)
-		b.wait()
-		if got := slices.Sorted(maps.Keys(qemu.names)); !slices.Equal(got, step.want) {
-			t.Fatalf("after the commit of epoch %d: got the bitmaps %v, want %v", step.committed, got, step.want)
-		}
+		commitDuring(t, b, step.open, step.committed)
+		qemu.expect(t, step.want...)
 	}
+}
+
+// TestRotationNeverWaitsForStorage allows only commands that QEMU completes while all of the guest's storage is stalled.
+func TestRotationNeverWaitsForStorage(t *testing.T) {
+	for pauses, drains := range map[bool]bool{true: false, false: true} {
+		synctest.Test(t, func(t *testing.T) {
+			b, qemu := newRotation(t, pauses)
+			commitDuring(t, b, 2, 1)
+			if got := slices.Contains(qemu.commands, "transaction"); got != drains {
+				t.Errorf("checkpoints %v: got %v for the first bitmap, want a drain: %v", pauses, qemu.commands, drains)
+			}
+
+			qemu.commands = nil
+			for epoch := range uint64(5) {
+				commitDuring(t, b, epoch+3, epoch+2)
+			}
+			qemu.expect(t, "hamgr-s-6", "hamgr-s-7")
+			harmless := func(command string) bool { return strings.HasPrefix(command, "block-dirty-bitmap-") }
+			if got := slices.DeleteFunc(qemu.commands, harmless); len(got) > 0 {
+				t.Errorf("checkpoints %v: got the commands %v, want none that waits for storage", pauses, got)
+			}
+		})
+	}
+}
+
+func TestRotationRecoversFromAnyLostReply(t *testing.T) {
+	for failAt := 1; failAt <= 20; failAt++ {
+		synctest.Test(t, func(t *testing.T) {
+			b, qemu := newRotation(t, false)
+			qemu.failAt = failAt
+			for epoch := range uint64(7) {
+				newest := b.newest
+				commitDuring(t, b, epoch+2, epoch+1)
+				if newest > 0 && !qemu.names["hamgr-"+b.name(newest)] {
+					t.Fatalf("command %d failed: got %v, want the bitmap of epoch %d", failAt, qemu.names, newest)
+				}
+			}
+			qemu.expect(t, "hamgr-s-7", "hamgr-s-8")
+		})
+	}
+}
+
+func TestRotationLeavesTheBitmapOfAVerification(t *testing.T) {
+	b, qemu := newRotation(t, true)
+	qemu.names[mirror.Changes] = true
+	commitDuring(t, b, 2, 1)
+	qemu.expect(t, mirror.Changes, "hamgr-s-2")
+}
+
+// Without checkpoints, writes that a new bitmap has missed can wait behind a full queue, and end up in any later epoch.
+func TestNoBitmapIsNamedWhileWritesWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, qemu := newRotation(t, false)
+		commitDuring(t, b, 2, 1)
+
+		b.queue.update(func() { b.queue.queued = maxQueued })
+		commitDuring(t, b, 3, 2)
+		qemu.expect(t, "hamgr-new", "hamgr-s-2")
+
+		b.queue.update(func() { b.queue.queued = 0 })
+		commitDuring(t, b, 4, 3)
+		qemu.expect(t, "hamgr-s-2", "hamgr-s-4")
+	})
+}
+
+func TestQueueIsNotCalmAfterABriefWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue(t.Context(), func(error) {})
+		const quiet = calmTick * calmTicks
+		time.AfterFunc(quiet/2+calmTick/4, func() {
+			q.update(func() { q.queued = maxQueued })
+			time.AfterFunc(calmTick/4, func() { q.update(func() { q.queued = 0 }) })
+			_ = q.put(wire.DiskWrite{Length: 1})
+		})
+
+		ctx, cancel := context.WithTimeout(t.Context(), quiet+quiet/2)
+		defer cancel()
+		if err := q.awaitCalm(ctx); err == nil {
+			t.Error("got a calm queue, want the wait to start again after the write")
+		}
+	})
 }

@@ -30,6 +30,7 @@ type queue struct {
 	epochs  epochSize     // the same for the writes of the open epoch
 	lifted  int           // the number of Mirror.LiftLimit calls that are in force
 	widened int           // the number of widen calls that are in force
+	waits   uint64        // grows whenever a write finds no space
 	sending uint64        // the epoch of the writes that are being sent, or 0
 	failed  error         // once set, all writes are refused
 	reading *piece        // the range that copy is reading, or nil
@@ -103,7 +104,8 @@ func (q *queue) put(w wire.DiskWrite) error {
 // result.
 func (q *queue) add(share int, next func() wire.DiskWrite) error {
 	return q.await(func() bool {
-		if q.failed != nil || q.lifted == 0 && (q.queued >= q.capacity()/share || q.awaitsCommit()) {
+		if q.failed != nil || q.lifted == 0 && q.isFull(share) {
+			q.waits++
 			return false
 		}
 		w, open := next(), &q.batches[len(q.batches)-1]
@@ -121,6 +123,32 @@ func (q *queue) add(share int, next func() wire.DiskWrite) error {
 		}
 		return true
 	})
+}
+
+// isFull reports whether a write that may use 1/share of the window has to wait. The caller holds mu.
+func (q *queue) isFull(share int) bool { return q.queued >= q.capacity()/share || q.awaitsCommit() }
+
+const (
+	// The queue is calm once no write has waited for calmTicks ticks. Counting ticks keeps a pause of this process from
+	// passing as calm.
+	calmTick, calmTicks = 50 * time.Millisecond, 20
+)
+
+// awaitCalm returns when the writes that had reached the guest's disks before the call have reached the queue too. QEMU
+// passes each write on as soon as its disk has it, so they can only pile up behind a write that waits for space here.
+func (q *queue) awaitCalm(ctx context.Context) error {
+	var seen uint64
+	for calm := 0; calm <= calmTicks; calm++ {
+		if err := wait.Sleep(ctx, calmTick); err != nil {
+			return err
+		}
+		q.mu.Lock()
+		if q.waits != seen || q.isFull(1) {
+			seen, calm = q.waits, 0
+		}
+		q.mu.Unlock()
+	}
+	return nil
 }
 
 // awaitsCommit reports whether writes must wait because too many are uncommitted. The first epoch is exempt, because
