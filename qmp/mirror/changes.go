@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hamgr/hamgr/qmp"
@@ -183,7 +184,10 @@ func serve(ctx context.Context, c *qmp.Client, disks []Disk, bitmaps []string) (
 			"addr": map[string]any{"type": "fd", "data": map[string]any{"str": Changes}}, "max-connections": len(disks)}, nil)
 	}
 	for _, d := range disks {
-		export := map[string]any{"type": "nbd", "id": jobs + d.Name, "node-name": d.Node, "name": d.Name}
+		export := map[string]any{
+			"type": "nbd", "id": jobs + d.Name, "node-name": d.Node, "name": d.Name,
+			"allocation-depth": true, "writable": d.Writable,
+		}
 		if len(bitmaps) > 0 {
 			export["bitmaps"] = bitmaps
 		}
@@ -257,6 +261,13 @@ type Image struct{ Name, Path, Format string }
 // ReadImages starts a QEMU that serves images to read, and has no guest. There is a connection for each image, whose
 // export has its Name. The QEMU ends with ctx, with hamgr, or after stop. It has to have the images open within limit.
 func ReadImages(ctx context.Context, limit time.Duration, emulator string, images []Image) (conns []net.Conn, stop func(), err error) {
+	return ReadImagesAs(ctx, nil, limit, emulator, images)
+}
+
+// ReadImagesAs is ReadImages with a QEMU that runs as another user, unless that is nil.
+func ReadImagesAs(
+	ctx context.Context, user *syscall.Credential, limit time.Duration, emulator string, images []Image,
+) (conns []net.Conn, stop func(), err error) {
 	args := []string{emulator, "-machine", "none", "-nodefaults", "-no-user-config", "-display", "none"}
 	var disks []Disk
 	for i, image := range images {
@@ -268,7 +279,7 @@ func ReadImages(ctx context.Context, limit time.Duration, emulator string, image
 		}
 		args, disks = append(args, "-blockdev", string(option)), append(disks, Disk{Name: image.Name, Node: node})
 	}
-	q, err := qmp.StartProcess(ctx, args)
+	q, err := qmp.StartProcessAs(ctx, user, args)
 	if err != nil {
 		return nil, nil, err
 	}
