@@ -19,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/internal/storageserver"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -39,6 +40,8 @@ type Options struct {
 	Config   string     // lines of hamgr.yaml
 
 	Volumes []lab.Volume // of each stock host, see Volumes
+
+	Storage []storageserver.Kind // servers to start on the client
 
 	Distribution *lab.Distribution // of the hosts, if they are not the lab's usual ones
 
@@ -156,6 +159,9 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 	if err == nil && !o.Empty {
 		err = b.join(ctx, b.hosts[min(voters, o.Hosts):])
 	}
+	if err == nil {
+		err = b.startStorage(ctx, o)
+	}
 	if err != nil {
 		b.Down()
 		return nil, err
@@ -169,6 +175,8 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 	switch {
 	case o.Distribution != nil:
 		prepare = o.Distribution.Prepare
+	case len(o.Storage) > 0:
+		prepare = lab.PrepareStorageServers
 	case o.Debian: // without what Ansible needs
 		prepare = lab.PrepareDebian
 	case o.SPICE:

@@ -18,6 +18,8 @@ type Disk struct {
 	Bus     string // virtio (also when empty), scsi or sata
 	SizeMiB int    // 0: 256
 	Idle    bool   // the guest neither writes nor checks it
+
+	Source *libvirtxml.DomainDiskSource // an existing image, such as a network disk, in place of File
 }
 
 // complete returns the guest's disks with all that was left out, and what the guest calls each.
@@ -52,7 +54,7 @@ func (d Disk) device(name string) libvirtxml.DomainDisk {
 	return libvirtxml.DomainDisk{
 		Device: "disk",
 		Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: d.Format, Discard: "unmap"},
-		Source: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: d.File}},
+		Source: cmp.Or(d.Source, &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: d.File}}),
 		Target: &libvirtxml.DomainDiskTarget{Dev: name, Bus: d.Bus},
 	}
 }
@@ -62,6 +64,9 @@ func (d Disk) device(name string) libvirtxml.DomainDisk {
 func (g Guest) MakeDisks(dir string) (made, wanted []string, err error) {
 	disks, _ := g.complete()
 	for _, d := range disks {
+		if d.Source != nil {
+			continue
+		}
 		file := filepath.Join(dir, filepath.Base(d.File))
 		size := int64(d.SizeMiB) << 20
 		var head []byte

@@ -9,11 +9,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/test/internal/storageserver"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/lab/control"
 	"github.com/hamgr/hamgr/test/testbed"
@@ -30,9 +32,32 @@ type options struct {
 	debian     bool
 	outside    bool
 	volumes    bool
+	storage    []string
 	out        string
 	foreground bool
 	log        string // where output goes once the lab is up, if it is to go on in the background
+}
+
+func (o options) servers() (kinds []storageserver.Kind) {
+	for _, name := range o.storage {
+		kinds = append(kinds, storageserver.Kind(name))
+	}
+	return kinds
+}
+
+func (o options) checkStorage() error {
+	if len(o.storage) > 0 && !o.hamgr {
+		return errors.New("--storage requires --with-hamgr")
+	}
+	if len(o.storage) > 0 && o.debian {
+		return errors.New("--storage cannot be combined with --debian")
+	}
+	for _, kind := range o.servers() {
+		if err := kind.Check(lab.Kind(o.kind)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (a *app) up() *cobra.Command {
@@ -48,6 +73,9 @@ does, too. The first time it builds a Debian root file system for them, about a 
 			}
 			if !slices.Contains(lab.Kinds, lab.Kind(o.kind)) {
 				return &control.Error{Exit: control.ExitUsage, Message: fmt.Sprintf("there is no kind %q of hosts", o.kind), Advice: fmt.Sprintf("there are %v", lab.Kinds)}
+			}
+			if err := o.checkStorage(); err != nil {
+				return &control.Error{Exit: control.ExitUsage, Message: err.Error()}
 			}
 			if os.Geteuid() != 0 {
 				return errors.New("lab up needs root: it makes namespaces, mounts and links")
@@ -67,6 +95,8 @@ does, too. The first time it builds a Debian root file system for them, about a 
 	f.BoolVar(&o.outside, "outside", false, "with --with-hamgr: give guests a second network, br1, with a server on it")
 	f.BoolVar(&o.volumes, "volumes", false,
 		"with --kind stock: put disk_dir and the data directory on volumes that lose unsynced data at poweroff")
+	f.StringSliceVar(&o.storage, "storage", nil,
+		"with --with-hamgr: start storage servers on the client, and connect the hosts (ceph, iscsi; nfs with --kind uml)")
 	f.StringVar(&o.out, "out", "out/lab", "directory for logs and what is built")
 	f.BoolVar(&o.foreground, "foreground", false, "stay until interrupted")
 	f.StringVar(&o.log, "log", "", "")
@@ -102,7 +132,7 @@ func (a *app) background(ctx context.Context, o options) error {
 	daemon := exec.Command("/proc/self/exe", "up", "--foreground", "--log", filepath.Join(out, "lab.log"), "--run-dir", a.dir, "--out", out,
 		"--hosts", fmt.Sprint(o.hosts), "--kind", o.kind, fmt.Sprintf("--%s=%v", map[bool]string{true: "empty", false: "with-hamgr"}[o.empty], o.empty || o.hamgr), fmt.Sprintf("--debian=%v", o.debian), fmt.Sprintf("--outside=%v", o.outside))
 	daemon.Args[0] = "lab"
-	daemon.Args = append(daemon.Args, fmt.Sprintf("--volumes=%v", o.volumes))
+	daemon.Args = append(daemon.Args, fmt.Sprintf("--volumes=%v", o.volumes), "--storage="+strings.Join(o.storage, ","))
 	daemon.Stdout, daemon.Stderr = said, said
 	daemon.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := daemon.Start(); err != nil {
@@ -156,7 +186,7 @@ func makeLab(ctx context.Context, o options) (l *lab.Lab, logs string, err error
 	}
 	if o.hamgr || o.empty {
 		b, err := testbed.Up(ctx, testbed.Options{Hosts: o.hosts, Kind: lab.Kind(o.kind), Empty: o.empty, Debian: o.debian, Outside: o.outside, Out: o.out, Progress: os.Stdout,
-			Volumes: volumes})
+			Volumes: volumes, Storage: o.servers()})
 		if err != nil {
 			return nil, "", err
 		}
