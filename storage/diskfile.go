@@ -204,7 +204,11 @@ func (f *diskFile) syncData() error {
 	if mutant.Is(mutant.SkipFlush) {
 		return nil
 	}
-	err := f.control("flush", unix.Fdatasync)
+	flush := unix.Fdatasync
+	if f.pool != "" { // Its modification time is recorded, and must survive a power cut too.
+		flush = unix.Fsync
+	}
+	err := f.control("flush", flush)
 	if mutant.Is(mutant.IgnoreFlushError) {
 		return nil
 	}

@@ -360,6 +360,7 @@ func (d *Disks) Close() error {
 			d.markFailed(err)
 		}
 	}
+	_ = d.pin() // An interrupted resync may have left the images as they were. The copy is intact in any case.
 	return d.close()
 }
 

@@ -53,10 +53,16 @@ func (d *Disks) Seal() error {
 	if err := d.Freeze(0); err != nil {
 		return err
 	}
-	if done, err := d.flushWith(d.seal); done || err != nil {
+	done, err := d.flushWith(d.seal)
+	if err != nil {
 		return err
 	}
-	return ErrIncomplete
+	if !done {
+		return ErrIncomplete
+	}
+
+	defer d.lockBoth()()
+	return d.pin()
 }
 
 // seal records that the images were flushed completely. An Unclean copy stays Unclean.
@@ -68,7 +74,7 @@ func (d *Disks) seal() error {
 		return nil
 	}
 	n.Sealed = true
-	return d.syncMark(n)
+	return d.syncMark(d.unpinned(n)) // The versions of its images are recorded only afterwards.
 }
 
 // syncFiles flushes the images. The caller holds d.syncing. A failure is final, because the kernel drops the pages that

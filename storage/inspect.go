@@ -38,7 +38,7 @@ const (
 	// Consistent is an exact image of a commit. Only the cluster knows whether the guest has written more since.
 	Consistent State = "consistent"
 	// Unclean is a copy whose host rebooted before a final flush. It contains the last flush and any subset of the
-	// later writes, so it is not crash-consistent.
+	// later writes, so it is not crash-consistent. A copy that is Altered also has this state.
 	Unclean State = "unclean"
 	// Failed is a copy that has lost writes to an I/O error, or has lost an image.
 	Failed State = "failed"
@@ -52,6 +52,8 @@ type Info struct {
 	State State
 	// Err is the reason for the states Failed and Unknown, and for Inconsistent if the copy has had a commit.
 	Err error
+	// Altered means that another program has changed an image in a pool, so its content is not known. Err names it.
+	Altered bool
 
 	// Commit is the last commit that the metadata records. Its epoch is 0 if there has been none.
 	Commit wire.Moment
@@ -105,6 +107,9 @@ func Inspect(dir string) Info {
 	}
 	if info.Hello != nil && !info.Until.IsZero() {
 		info.checkImages(dir)
+	}
+	if info.Role == RoleReplica && info.State == Consistent {
+		info.checkVersions(m.markTime)
 	}
 	return info
 }

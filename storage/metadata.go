@@ -50,6 +50,8 @@ type note struct {
 	Later string `json:"later,omitempty"`
 	// Sealed means that the images were flushed and have not been written since.
 	Sealed bool `json:"sealed,omitempty"`
+	// Unpinned means that hamgr may have touched the sealed images in pools since their versions were recorded.
+	Unpinned bool `json:"unpinned,omitempty"`
 	// Partial means that a resync is changing the images in place. It can be resumed, but they cannot be booted.
 	Partial bool `json:"partial,omitempty"`
 	// Base describes the images without the staging overlays, as long as the merge has not changed them.
@@ -65,7 +67,7 @@ type flushRecord struct {
 	Until   time.Time `json:"until"`
 	Tables  bool      `json:"tables,omitempty"` // the flushedTable of each overlay is current
 
-	Images []FileVersion `json:"images,omitempty"` // those in pools; they stay the same while the copy is sealed
+	Images []FileVersion `json:"images,omitempty"` // those in pools; see poolversion.go
 }
 
 func flushRecordIn(dir string) durable.Record[flushRecord] {
@@ -142,8 +144,16 @@ func (d *Disks) writeMark(n note) error {
 	return nil
 }
 
-// syncMark durably changes the mark. It preserves the modification time, which tells how recent the copy is.
+// syncMark is rewriteMark with a flush.
 func (d *Disks) syncMark(n note) error {
+	if err := d.rewriteMark(n); err != nil || d.mark == nil {
+		return err
+	}
+	return d.mark.Sync()
+}
+
+// rewriteMark changes the mark. It preserves the modification time, which tells how recent the copy is.
+func (d *Disks) rewriteMark(n note) error {
 	if err := d.writeMark(n); err != nil || d.mark == nil {
 		return err
 	}
@@ -154,7 +164,7 @@ func (d *Disks) syncMark(n note) error {
 			return err
 		}
 	}
-	return d.mark.Sync()
+	return nil
 }
 
 // beforeChange durably withdraws those claims of the mark that a write to the images would make false.
@@ -166,7 +176,7 @@ func (d *Disks) beforeChange() error {
 		return nil
 	}
 	if n.Sealed {
-		n.Sealed, n.Boot = false, BootID()
+		n.Sealed, n.Unpinned, n.Boot = false, false, BootID()
 	}
 	n.Partial = partial
 	if err := d.syncMark(n); err != nil {

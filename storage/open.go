@@ -87,6 +87,9 @@ func (d *Disks) Since() *wire.Moment { return d.since }
 
 // resumePoint returns the latest of the known commits that the copy contains.
 func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
+	if i.Altered {
+		return nil, i.Err
+	}
 	if i.Role != RoleReplica || !i.note.fits() {
 		return nil, fmt.Errorf("a %s copy that is %s cannot be resumed", i.Role, i.State)
 	}
@@ -114,6 +117,8 @@ func (i Info) bootable(o OpenOptions) error {
 		return nil
 	case i.Role == RolePrimary:
 		return errors.New("a guest may have run from it")
+	case i.Altered:
+		return i.Err
 	case i.State == Unclean:
 		return errors.New("it is not crash-consistent, because this host rebooted before it was flushed")
 	}
@@ -143,6 +148,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	if d.baseUnchanged() { // The new session would overwrite the description of the previous one.
 		return errMergePaused
 	}
+	d.noted = d.unpinned(d.noted) // KeepOlder stores it before the first write.
 	for i, f := range d.files {
 		if err := f.growTo(d.disks[i].Size); err != nil {
 			return err
@@ -158,6 +164,11 @@ func (d *Disks) open(info Info, resume *Resume) error {
 func (d *Disks) openReplica(info Info) (err error) {
 	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
 		return err
+	}
+	if info.Altered {
+		if err := d.markUnclean(); err != nil {
+			return err
+		}
 	}
 	if err := upgradeManifest(d.dir); err != nil {
 		return err

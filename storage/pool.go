@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -98,7 +97,13 @@ func RemoveImage(path string) error {
 		return removeIfExists(path)
 	}
 	pool, guestDir := filepath.Dir(data), filepath.Dir(filepath.Dir(path))
-	if err := cmp.Or(checkMounted(path), removeIfExists(data), durable.SyncDir(pool)); err != nil {
+	if err := checkMounted(path); err != nil {
+		return err
+	}
+	if err := removeIfExists(data); err != nil {
+		return err
+	}
+	if err := durable.SyncDir(pool); err != nil {
 		return err
 	}
 	if err := durable.Remove(path); err != nil {
@@ -109,20 +114,4 @@ func RemoveImage(path string) error {
 		_ = os.Remove(pool) // This fails unless it is empty.
 	}
 	return nil
-}
-
-// poolVersions returns the versions of the images in pools. A pool can be rolled back without the copy's metadata.
-func (d *Disks) poolVersions() (versions []FileVersion) {
-	for i := range d.disks {
-		if data := DataOf(d.Path(i)); data != d.Path(i) {
-			found, _ := VersionsOf([]string{data}) // Some file systems cannot tell.
-			versions = append(versions, found...)
-		}
-	}
-	return versions
-}
-
-func changedSince(then FileVersion) bool {
-	now, err := VersionsOf([]string{then.Path})
-	return err != nil || !now[0].SameWrites(then)
 }

@@ -63,7 +63,8 @@ func (h *Host) loadCopy(o core.Protection) (*replica, error) {
 		}
 	}
 	info := h.node.Disks().Inspect(dir)
-	if info.Err != nil || info.Hello == nil {
+	accepted := info.Altered && stale && o.Spare.Unclean // The operator knows that it may be corrupt.
+	if info.Err != nil && !accepted || info.Hello == nil {
 		return nil, info.Err
 	}
 	hello := *info.Hello
@@ -124,6 +125,7 @@ func (j *janitor) offerStale(ctx context.Context, known core.State, p core.Prote
 	if !knowsStale(known) || j.withdrawLostStale(ctx, p) {
 		return
 	}
+	j.withdrawCompleteness(ctx, p)
 	if p.Phase != core.Lost || p.Primary == j.node.Name || !j.idle(p.Domain) {
 		return
 	}
@@ -182,6 +184,26 @@ func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdr
 		Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: h.node.Name, Cause: cause,
 	})
 	return true
+}
+
+// withdrawCompleteness tells the cluster if the replica of a guest that is off has been altered in its pool. It stays a
+// stale replica, so that an operator can still boot it.
+func (h *Host) withdrawCompleteness(ctx context.Context, p core.Protection) {
+	if p.Phase != core.Off || p.Spare.Node != h.node.Name || !p.Spare.Complete {
+		return
+	}
+	dirs := h.dirsOf(p.UUID)
+	dirs.Lock()
+	c, _, _ := h.newestBootable(p) // A copy that cannot be read is not known to be altered.
+	dirs.Unlock()
+	if !c.Info.Altered {
+		return
+	}
+
+	h.node.Log.Warn("the replica may lack writes", "domain", p.Domain, "cause", c.Info.Err)
+	_ = h.node.Propose(ctx, core.Command{ // After an error, the next round tries again.
+		Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: h.node.Name},
+	})
 }
 
 // hasLostOwnDisks reports whether the disks that a guest ran from on this host are known to have been deleted, overwritten

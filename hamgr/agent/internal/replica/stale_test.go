@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -223,4 +224,49 @@ func TestOlderCopyIsBootedOnlyIfItWasOffered(t *testing.T) {
 	if r.hello.Session != "a" {
 		t.Errorf("got the copy of session %q after a new offer, want that of a", r.hello.Session)
 	}
+}
+
+// restoredReplica returns a site whose guest is off, and whose complete replica was then restored in its pool.
+func restoredReplica(t *testing.T) (*site, *janitor) {
+	c, _ := pooledSite(t)
+	r := c.protectWith(1)
+	c.apply(core.Command{Kind: core.ShutDown}, core.Command{Kind: core.SpareFound, Spare: &core.Spare{Node: "h2", Complete: true}})
+	must(t, r.release(nil))
+
+	j := &janitor{Host: c.Host}
+	j.offerStale(t.Context(), c.State(), c.guest())
+	if got := c.guest().Spare; !got.Complete {
+		t.Fatalf("got %+v for an intact replica, want it to stay complete", got)
+	}
+	must(t, os.Chtimes(r.disks.Path(0), time.Time{}, time.Now().Add(-time.Hour)))
+	return c, j
+}
+
+func TestRestoredReplicaIsNoLongerComplete(t *testing.T) {
+	c, j := restoredReplica(t)
+	j.offerStale(t.Context(), c.State(), c.guest())
+	if got := c.guest().Spare; got.Node != "h2" || got.Complete {
+		t.Errorf("got %+v, want a stale replica on h2", got)
+	}
+	c.wantStates(core.CopyUnclean)
+}
+
+func TestRestoredReplicaBootsOnlyOnRequest(t *testing.T) {
+	c, _ := restoredReplica(t)
+	failover := c.guest()
+	failover.Primary, failover.Phase, failover.Spare = "h2", core.Recovering, core.Spare{}
+	start := failover
+	start.Spare = core.Spare{Node: "h2", Complete: true}
+	for name, order := range map[string]core.Protection{"failover": failover, "start": start} {
+		if r, err := c.loadCopy(order); r != nil || err == nil || !strings.Contains(err.Error(), "restored") {
+			t.Errorf("got the replica %v and %v for a %s, want the change to be named", r, err, name)
+		}
+	}
+
+	start.Spare = c.findStale(t.Context(), c.State(), c.guest())
+	r, err := c.loadCopy(start)
+	if r == nil || !start.Spare.Unclean {
+		t.Fatalf("got %v for the offer %+v, want an unclean copy that boots", err, start.Spare)
+	}
+	must(t, r.disks.Close())
 }
