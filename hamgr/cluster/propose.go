@@ -66,6 +66,10 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 	if !c.IsLeader() {
 		return c.notLeader()
 	}
+	cmd, err := c.machine.state.Load().Proposal(cmd)
+	if err != nil {
+		return err
+	}
 	c.warnOfOlder(cmd)
 	if cmd.Kind == core.RegisterNode && cmd.Node != nil && !c.knowsProblems() {
 		n := *cmd.Node

@@ -45,6 +45,17 @@ func groupsOf(s State, now time.Time) groups {
 	return g
 }
 
+// remove undoes add, and what separate has recorded.
+func (g groups) remove(p Protection) {
+	if p.AntiAffinity == "" {
+		return
+	}
+	for _, hosts := range [][2]string{{p.Primary, ""}, {"", p.Backup}, {p.Primary, p.Backup}, {}} {
+		key := groupKey{p.AntiAffinity, hosts[0], hosts[1]}
+		g[key] = slices.DeleteFunc(g[key], func(name string) bool { return name == p.Domain })
+	}
+}
+
 func (g groups) add(p Protection, now time.Time) {
 	if p.AntiAffinity == "" || p.Phase == Off {
 		return

@@ -26,6 +26,7 @@ func Apply(s *State, index uint64, c Command) error {
 	if err != nil {
 		return err
 	}
+	next.trackWork(*s, c)
 	if changed {
 		if c.Kind.NewOwner() {
 			next.OwnersIndex = index
@@ -85,7 +86,7 @@ func register(s *State, c Command) (Event, bool, error) {
 	}
 	old, known := s.Nodes[n.Name]
 	n.Drained, n.Reported, n.Leaving, n.Silent = old.Drained, old.Reported, old.Leaving && old.RunID == n.RunID, old.Silent && n.Witness
-	n.NoSeed = old.NoSeed
+	n.NoSeed, n.Failing, n.Stopping = old.NoSeed, old.Failing, old.Stopping
 	if known && old == n {
 		return Event{}, false, nil
 	}

@@ -33,6 +33,7 @@ type decider struct {
 	groups    groups           // made on first use, see grouped
 	placement *placement       // made on first use, see maintain
 	transfers transfers        // made on first use, see busy
+	allowed   Consent          // see Planner.Allowed
 	out       []Command
 
 	explained string // the guest that Explain asks about
@@ -68,15 +69,15 @@ func decide(s State, v View, explained string) *decider {
 			pending = append(pending, name)
 		}
 	}
-	slices.Sort(pending) // each takes room from the next, and the result must not depend on the order of a map
+	d.inTurn(pending) // each takes room from the next, and the result must not depend on the order of a map
 	for _, name := range pending {
-		next := d.maintain(s.Protections[name])
-		if d.record(name, next) && slices.Contains([]Kind{Move, MoveTo, GoSolo, Assign, Seed}, next.Kind) {
-			d.busy().add(name, "")
+		p := s.Protections[name]
+		if next := d.maintain(p); d.record(name, next) {
+			d.takeTurn(p, next.Kind)
 		}
 	}
 	if d.placement != nil {
-		d.out = append(d.out, d.placement.questions...)
+		d.out = append(d.out, d.placement.distinctQuestions()...)
 	}
 	d.scale()
 	d.witnesses()
@@ -273,12 +274,11 @@ func (d *decider) replicaMustGo(p Protection) (cause string) {
 	switch backup := d.host(p.Backup); {
 	case p.soloOrdered(d.view.Now):
 		return "replication is paused until " + moment(p.Alone)
-	case backup.Leaving:
+	case backup.Leaving && d.drainNeeds(p, p.Backup) == Harm{}:
+		d.reserveNextHost(p, p.Backup)
 		return p.Backup + " is shutting down"
-	case backup.Drained && !d.host(p.Primary).Leaving:
-		if _, ok := d.placement.choose(p); ok || !d.state.needsNextHost(p) {
-			return p.Backup + " is drained"
-		}
+	case backup.Drained && !d.host(p.Primary).Leaving && d.replicaLeavesDrained(p):
+		return p.Backup + " is drained"
 	}
 	return ""
 }
@@ -295,6 +295,9 @@ func (d *decider) protected(p Protection) decision {
 	if p.Moving {
 		return wait("%s is handing it over to %s", p.Primary, p.Backup)
 	}
+	if lack := d.backupCannotRun(p); lack != "" && !p.soloOrdered(d.view.Now) {
+		return d.moveElsewhere(p, lack)
+	}
 	if next, decided := d.seedFirst(p); decided {
 		return next
 	}
@@ -308,16 +311,22 @@ func (d *decider) protected(p Protection) decision {
 	canMove := d.view.alive(p.Backup) && !within(refusalBackoff, p.MoveFailedAt, d.view.Now)
 	switch {
 	case primary.Leaving && canMove: // there is no time for a better replica
-		return d.evacuate(p, p.Primary+" is shutting down")
-	case primary.Leaving, d.host(p.Backup).Drained: // it has nowhere to go
+		return d.leaveDrained(p, p.Primary+" is shutting down")
+	case primary.Leaving: // it has nowhere to go
+	case !d.host(p.Backup).Usable():
+		if needs := d.drainNeeds(p, p.Backup); needs != (Harm{}) {
+			return d.awaitConsent(p, needs)
+		}
 	case (p.Destination != "" || primary.Drained) && d.state.WhyNotMoveTo(p, p.Backup) != "":
 		return wait("it stays on %s, because %s", p.Primary, d.state.WhyNotMoveTo(p, p.Backup))
 	case p.Destination != "" && d.view.alive(p.Backup):
-		return propose(p, Command{Kind: Move, Cause: "move requested to " + p.Destination})
+		return d.handOver(p)
 	case !d.onFailedPart(&p) && d.shouldSeparate(p):
 		return d.separate(p)
 	case !primary.Usable() && canMove:
-		return d.evacuate(p, p.Primary+" is drained")
+		return d.leaveDrained(p, p.Primary+" is drained")
+	case p.moveNeedsReboot():
+		return d.awaitConsent(p, Harm{Reboot: true})
 	}
 	if stays.why != nil {
 		return stays

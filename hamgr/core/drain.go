@@ -9,9 +9,9 @@ import (
 )
 
 // This file decides when a guest gives up its replica for a drain. It keeps the replica until another host can take the
-// next one, and until that sync has both hosts to itself. A host that is shutting down or failing does not wait.
+// next one, and until it has its turn (turns.go). A host that is shutting down or failing does not wait.
 
-// awaitTurn returns why a protected guest on a drained host waits. It returns false if the drain may continue.
+// awaitTurn returns what a protected guest on a drained host waits for. It returns false if the drain may continue.
 func (d *decider) awaitTurn(p Protection) (decision, bool) {
 	primary, backup := d.host(p.Primary), d.host(p.Backup)
 	urgent := primary.urgent() || backup.urgent() || p.soloOrdered(d.view.Now)
@@ -19,117 +19,214 @@ func (d *decider) awaitTurn(p Protection) (decision, bool) {
 	if urgent || exempt || !d.state.needsNextHost(p) {
 		return decision{}, false
 	}
-	other := d.busy().other(p, p.Primary, p.Backup, p.Seed.Host) // This comes first, so that no host is asked in vain.
-	if other == "" {
-		next, found := d.placement.best(p, p.Backup)
-		if !found {
-			return decision{why: func() string {
-				return "it stays protected until a host can take its next replica; " + d.placement.whyNone(d.state, p)
-			}}, true
-		}
-		other = d.busy().other(p, next)
+	// This comes first, so that no host is asked in vain.
+	if waiting, waits := d.awaitCopies(p, p.Primary, p.Backup, p.Seed.Host, d.turnOf(p)); waits {
+		return waiting, true
 	}
+
+	switch next, known := d.nextHost(p); {
+	case next == "":
+		return decision{why: func() string {
+			return "it stays protected until a host can take its next replica; " + d.whyNoNextHost(p)
+		}}, !known || !d.mayGoWithout(p)
+	case p.Seed.Ready && next != p.Seed.Host && d.state.CanSeed(p): // Without a new seed, all disks would be copied.
+		d.placement.reserve(p, next)
+		return propose(p, Command{Kind: Seed, Backup: next, Cause: d.drainedHost(p) + " is drained"}), true
+	default:
+		return d.awaitCopies(p, next)
+	}
+}
+
+// awaitCopies waits while another guest is being copied to or from one of the hosts.
+func (d *decider) awaitCopies(p Protection, hosts ...string) (decision, bool) {
+	other := d.busy().other(p, hosts...)
 	next := wait("it stays protected until %s is copied, so that its own copy runs at full speed", other)
 	next.separating = true // It gets another replica in its turn.
 	return next, other != ""
+}
+
+// nextHost returns the host that would take the guest's next replica, or "". known is false while hosts are being asked.
+func (d *decider) nextHost(p Protection) (host string, known bool) {
+	if p.Suspended { // QEMU copies only a guest that runs.
+		return "", true
+	}
+	asked := len(d.placement.questions)
+	if host, found := d.placement.best(p, p.Backup); found {
+		return host, true
+	}
+	return "", len(d.placement.questions) == asked
+}
+
+// reserveNextHost keeps other guests from counting on the capacity that the guest's next replica needs, if the consent to
+// a host's drain depends on it.
+func (d *decider) reserveNextHost(p Protection, drained string) {
+	if _, limited := d.state.acceptedFor(p, drained); !limited {
+		return
+	}
+	if next, _ := d.nextHost(p); next != "" {
+		d.placement.reserve(p, next)
+	}
+}
+
+func (d *decider) whyNoNextHost(p Protection) string {
+	if p.Suspended {
+		return "it is suspended, and can only be copied while it runs"
+	}
+	return d.placement.whyNone(d.state, p)
+}
+
+// mayGoWithout reports whether a drain gives up the guest's replica although no host can take the next one.
+func (d *decider) mayGoWithout(p Protection) bool {
+	host := d.drainedHost(p)
+	accepted, limited := d.state.acceptedFor(p, host)
+	stranded := host == p.Backup && !d.host(p.Primary).Usable() // The guest needs its replica to leave its own host.
+	if !stranded && accepted.With(d.allowed.For(p.Domain)).NoReplica {
+		return true
+	}
+	return !limited && !d.state.needsNextHost(p)
+}
+
+// replicaLeavesDrained reports whether the replica leaves its drained host now.
+func (d *decider) replicaLeavesDrained(p Protection) bool {
+	next, known := d.nextHost(p)
+	if next == "" {
+		return d.mayGoWithout(p) && (known || !d.state.needsNextHost(p))
+	}
+	if d.drainNeeds(p, p.Backup) != (Harm{}) {
+		return false
+	}
+	d.placement.reserve(p, next)
+	return true
 }
 
 // needsNextHost reports whether a drain keeps the guest's replica until another host can take the next one. It does not
 // if there is no third host, because the drain could never finish then.
 func (s State) needsNextHost(p Protection) bool {
 	primary, backup := s.Nodes[p.Primary], s.Nodes[p.Backup]
-	third := p.Pinned == "" && slices.ContainsFunc(s.Hosts(), func(name string) bool {
-		return name != p.Primary && name != p.Backup && (backup.Drained || s.Nodes[name].Usable())
-	})
 	if backup.Drained {
-		return third || !primary.Usable() || backup.Reported
+		return s.hasThirdHost(p) || !primary.Usable() || backup.failing()
 	}
-	return third && primary.Drained && !primary.urgent() && !p.Function
+	return primary.Drained && !primary.urgent() && !p.Function && s.hasThirdHost(p)
+}
+
+func (s State) hasThirdHost(p Protection) bool {
+	for name, n := range s.Nodes {
+		third := name != p.Primary && name != p.Backup && !n.Witness
+		if third && (n.Usable() || s.Nodes[p.Backup].Drained) {
+			return p.Pinned == ""
+		}
+	}
+	return false
 }
 
 // urgent reports whether a host is shutting down or failing.
-func (n Node) urgent() bool { return n.Leaving || n.Reported }
+func (n Node) urgent() bool { return n.Leaving || n.failing() }
 
 func (s SeedState) copying() bool { return s.Host != "" && !s.Ready && s.Problem == "" }
 
-// transfers lists the guests that are being copied to or from each host. Those under "" are about to get a backup host.
-type transfers map[string][]string
-
-func (d *decider) busy() transfers {
-	if d.transfers != nil {
-		return d.transfers
+// backupCannotRun says which memory the backup host lacks to run a guest that a drain has to move, or returns "". Only
+// a replica in restart mode does not have that memory already.
+func (d *decider) backupCannotRun(p Protection) string {
+	if p.Mode != ModeRestart || p.Destination != "" || d.drainedHost(p) != p.Primary || d.state.pressing(p) {
+		return ""
 	}
-	d.transfers = transfers{}
-	for _, p := range d.state.Protections {
-		switch {
-		case p.Refusals > 0 || p.Function: // A guest whose syncs keep failing must not block a drain.
-		case p.Moving, (p.Phase == Solo || p.Phase == Recovering) && within(refusalBackoff, p.Since, d.view.Now):
-			d.transfers.add(p.Domain, "")
-		case p.Phase == Syncing:
-			d.transfers.add(p.Domain, p.Primary, p.Backup)
-		case p.Seed.copying() && d.view.alive(p.Seed.Host):
-			d.transfers.add(p.Domain, p.Backup, p.Seed.Host)
-		}
-	}
-	return d.transfers
+	return d.placement.lacksMemoryToRun(p, p.Backup)
 }
 
-func (t transfers) add(guest string, hosts ...string) {
-	for _, host := range hosts {
-		t[host] = append(t[host], guest)
+// moveElsewhere drains a guest that its backup host cannot run, by a move to another host.
+func (d *decider) moveElsewhere(p Protection, lack string) decision {
+	stays := wait("it stays on %s, because %s %s, and no other host can take it", p.Primary, p.Backup, lack)
+	if p.Suspended || p.turnedDown(d.view.Now) { // Every attempt would cost it its replica.
+		return stays
 	}
+	to, found := d.otherDestination(p)
+	if !found {
+		return stays
+	}
+	if needs := d.drainNeeds(p, p.Primary); needs != (Harm{}) {
+		return d.awaitConsent(p, needs)
+	}
+	if waiting, waits := d.awaitCopies(p, p.Primary, p.Backup, to); waits {
+		return waiting
+	}
+
+	c := d.state.MoveCommand(p, to, false)
+	c.Cause, c.Home = p.Primary+" is drained", d.homeAfterEvacuation(p)
+	if accepted, limited := d.state.acceptedFor(p, p.Primary); limited {
+		c.Consent = &Consent{All: accepted}
+	}
+	d.placement.reserve(p, to)
+	return decision{Command: c}
 }
 
-// other returns the first guest but p that is being copied to or from one of the hosts, or "" if there is none.
-func (t transfers) other(p Protection, hosts ...string) (first string) {
-	for _, host := range append(hosts, "") {
-		for _, guest := range t[host] {
-			if guest != p.Domain && (first == "" || guest < first) {
-				first = guest
-			}
-		}
-	}
-	return first
+// otherDestination returns the best host that can take the guest's replica, and then run the guest.
+func (d *decider) otherDestination(p Protection) (string, bool) {
+	tooSmall := slices.DeleteFunc(slices.Clone(d.placement.nodes), func(host string) bool {
+		return d.placement.lacksMemoryToRun(p, host) == "" && d.state.WhyNotMoveTo(p, host) == ""
+	})
+	return d.placement.best(p, tooSmall...)
 }
 
 // Stays says which guests and replicas cannot leave a drained host, and why. A host that has not been asked yet counts as
 // suitable.
 func Stays(s State, v View, host string) (list []string) {
-	pl := newPlacement(s, v, groupsOf(s, v.Now))
+	d := newInspector(s, v)
 	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
-		if why := pl.whyStays(s, s.Protections[name], host); why != "" {
+		if why := d.whyStays(s.Protections[name], host); why != "" {
 			list = append(list, why)
 		}
 	}
 	return list
 }
 
-func (pl *placement) whyStays(s State, p Protection, host string) string {
-	var what string
+func (d *decider) whyStays(p Protection, host string) string {
 	switch {
-	case p.Primary != host && p.Backup != host, p.Seed.copying():
+	case p.Primary != host && p.Backup != host, p.Seed.copying(), p.Moving && p.Primary == host:
 		return ""
 	case p.Seed.Problem != "":
 		return p.Domain + " stays protected, but " + p.Seed.Failure()
+	}
+	if why := d.whyNoHost(p, host); why != "" {
+		return why
+	}
+	if h, held := d.hold(p); held {
+		return p.Domain + " waits until an operator accepts that " + h.Why
+	}
+	return ""
+}
+
+// whyNoHost says why no other host can take what a drained host has of a guest, or returns "".
+func (d *decider) whyNoHost(p Protection, host string) string {
+	if lack := d.backupCannotRun(p); lack != "" && p.Phase == Protected {
+		if _, found := d.otherDestination(p); !found {
+			return fmt.Sprintf("no other host can run %s: %s %s", p.Domain, p.Backup, lack)
+		}
+	}
+
+	var what string
+	switch {
 	case p.Phase == Solo:
 		what = p.Domain
-	case p.Backup == host && s.needsNextHost(p):
+	case !d.state.needsNextHost(p) || d.mayGoWithout(p):
+		return ""
+	case p.Backup == host:
 		what = "the replica of " + p.Domain
-	case p.Phase == Protected && !p.Moving && s.needsNextHost(p):
+	case p.Phase == Protected:
 		what = "the next replica of " + p.Domain
 	default:
 		return ""
 	}
-	for _, other := range pl.nodes {
-		if unfit, _ := pl.view.unfit(p, other); unfit == "" && other != p.Backup && pl.whyNot(p, other) == "" {
-			return ""
-		}
+	if next, _ := d.nextHost(p); next != "" {
+		return ""
 	}
-	return fmt.Sprintf("no other host can take %s: %s", what, pl.whyNone(s, p))
+	return fmt.Sprintf("no other host can take %s: %s", what, d.whyNoNextHost(p))
 }
 
 // whyNone says why each other host cannot take the next replica of a guest.
 func (pl *placement) whyNone(s State, p Protection) string {
+	if _, known := s.Nodes[p.Pinned]; p.Pinned != "" && !known {
+		return fmt.Sprintf("its pinned backup host %s was removed; add it again, or %s", p.Pinned, unpinAdvice(p.Domain))
+	}
 	var list []string
 	for _, n := range s.Hosts() {
 		if n != p.Primary && n != p.Backup {

@@ -57,6 +57,7 @@ func (v View) without(node string) View {
 // assumingFit returns a view in which a host that was not asked can take every guest.
 func (v View) assumingFit() View {
 	asked := v
+	v.unasked = v.unasked || v.Unfit == nil
 	v.Unfit = func(p Protection, n string) (string, bool) {
 		why, _ := asked.unfit(p, n)
 		return why, true

@@ -10,7 +10,7 @@ import (
 // whose timing an operator should choose.
 
 // HomeHost returns the guest's preferred host, or "" if it has none.
-func (p Protection) HomeHost() string { return cmp.Or(p.Prefer, p.Home) }
+func (p Protection) HomeHost() string { return cmp.Or(p.Prefer, p.KeptHome, p.Home) }
 
 // AsHome returns host as the value for Order.Home or Command.Home, or "" while any node is too old for these fields.
 func (s State) AsHome(host string) string {
@@ -23,7 +23,11 @@ func (s State) AsHome(host string) string {
 // evacuate moves a guest off its host. If an earlier release protected the guest and recorded no preferred host, the
 // host that it leaves becomes the preferred one.
 func (d *decider) evacuate(p Protection, cause string) decision {
-	return propose(p, Command{Kind: Move, Cause: cause, Home: d.state.AsHome(cmp.Or(p.Home, p.Primary))})
+	return propose(p, Command{Kind: Move, Cause: cause, Home: d.homeAfterEvacuation(p)})
+}
+
+func (d *decider) homeAfterEvacuation(p Protection) string {
+	return d.state.AsHome(cmp.Or(p.KeptHome, p.Home, p.Primary))
 }
 
 // PlannedMove is a move of a guest to its preferred host, as hamgr balance plans it.
@@ -49,7 +53,11 @@ func Balance(guests []Protection, usable func(host string) bool) []PlannedMove {
 // BalanceExcept is Balance for a plan in which some guests are known to stay. refused has the reason for each of them.
 func BalanceExcept(guests []Protection, usable func(host string) bool, refused map[string]string) []PlannedMove {
 	list, moves := []PlannedMove{}, map[string]string{}
+	groupOf, members := map[string]string{}, map[string][]Protection{}
 	for _, p := range guests {
+		if p.AntiAffinity != "" {
+			groupOf[p.Domain], members[p.AntiAffinity] = p.AntiAffinity, append(members[p.AntiAffinity], p)
+		}
 		if home := p.HomeHost(); home != "" && home != p.Primary {
 			h := PlannedMove{
 				Domain: p.Domain, From: p.Primary, To: home, Reboots: p.Mode == ModeRestart,
@@ -62,14 +70,12 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 		}
 	}
 	for i, h := range list { // cancel the moves that would violate an anti-affinity group
-		p := guests[slices.IndexFunc(guests, func(p Protection) bool { return p.Domain == h.Domain })]
-		near := slices.IndexFunc(guests, func(o Protection) bool {
-			sameGroup := o.Domain != p.Domain && o.AntiAffinity == p.AntiAffinity
-			return sameGroup && o.runs() && cmp.Or(moves[o.Domain], o.Primary) == h.To
+		group := members[groupOf[h.Domain]]
+		near := slices.IndexFunc(group, func(o Protection) bool {
+			return o.Domain != h.Domain && o.runs() && cmp.Or(moves[o.Domain], o.Primary) == h.To
 		})
-		if h.Obstacle == "" && p.AntiAffinity != "" && near >= 0 {
-			list[i].Obstacle = fmt.Sprintf("%s of its anti-affinity group would be on the same host",
-				guests[near].Domain)
+		if h.Obstacle == "" && near >= 0 {
+			list[i].Obstacle = fmt.Sprintf("%s of its anti-affinity group would be on the same host", group[near].Domain)
 			delete(moves, h.Domain)
 		}
 		list[i].Stays = list[i].Obstacle

@@ -45,7 +45,7 @@ const (
 	MoveFailed Kind = "move-failed"
 	MoveTo     Kind = "move-to" // protected -> solo, generation+1: the destination needs a replica first
 
-	MoveCancelled Kind = "move-cancelled" // an operator withdraws a move whose handover has not begun
+	MoveCancelled Kind = "move-cancelled" // an operator withdraws a move; see State.Proposal
 
 	// The backup host copies the guest's disks to Command.Backup, while the guest stays protected; see seed.go.
 	Seed          Kind = "seed"
@@ -248,6 +248,13 @@ type Command struct {
 	Keep bool `json:"keep,omitempty"` // keep the event in the long-term history; see history.go
 
 	Home string `json:"home,omitempty"` // Move, MoveTo, Seed: the new Order.Home; empty leaves it unchanged
+
+	// Consent limits the work that Drain, Move, MoveTo or a planned Seed requests. That of a drain adds to what has been
+	// accepted for the same drain before. Without it, the work is not limited.
+	Consent *Consent `json:"consent,omitempty"`
+	// LiveOnly, for the Move of a drain, forbids a reboot. NeedsReboot, for MoveFailed, means that only this was in the way.
+	LiveOnly    bool `json:"live_only,omitempty"`
+	NeedsReboot bool `json:"needs_reboot,omitempty"`
 
 	DisksSince uint64 `json:"disks_since,omitempty"` // Diverged
 

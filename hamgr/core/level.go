@@ -23,6 +23,10 @@ var Since = map[string]int{
 	"Part.shared": 9, "Part.pools": 9, "Part.guests": 9, "Part.replicas": 9, "Part.confined": 9, "Spare.complete_at": 9,
 	"PartKind=storage": 9, "PartKind=state": 9, "PartKind=network": 9,
 	"Health=unknown": 9, "Health=healthy": 9, "Health=full": 9, "Health=stalled": 9, "Health=failed": 9,
+	"Command.consent": 9, "Command.live_only": 9, "Command.needs_reboot": 9, "Request.consent": 9,
+	"Consent.all": 9, "Consent.guests": 9, "Harm.sync": 9, "Harm.no_replica": 9, "Harm.reboot": 9,
+	"Node.failing": 9, "Node.stopping": 9, "PendingMove.limited": 9, "PendingMove.accepted": 9, "PendingMove.home": 9,
+	"Protection.move": 9, "Protection.live_only": 9, "Protection.needs_reboot": 9, "Protection.kept_home": 9,
 
 	"Protection.pools": 8, "Protection.left_shared": 8, "Request.only_disk": 8, "Request.image_format": 8,
 

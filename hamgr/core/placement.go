@@ -12,8 +12,14 @@ type placement struct {
 	groups   groups
 	nodes    []string // alive and registered, by name
 	replicas map[string]int
-	promised map[string]reservation
+	promised map[string]memory // by host: for replicas that are being filled
+	planned  map[string]memory // by host: for the replicas that will follow seeds
 	seeds    map[string]string // by guest: the host of its seed, where its next replica is already counted
+
+	space    map[string]map[uint64]uint64 // the promised bytes, by host and file system
+	hasSpace map[guestOn]bool             // the copies of disks that exist, or that space includes
+
+	inspects bool // it only answers questions, and reserves nothing
 
 	questions []Command // of the kind Ask: what has to be known before a guest gets a place
 }
@@ -22,27 +28,60 @@ type placement struct {
 const askedAtOnce = 4
 
 func newPlacement(s State, v View, g groups) *placement {
-	pl := &placement{state: s, view: v, groups: g, replicas: map[string]int{}, promised: map[string]reservation{}, seeds: map[string]string{}}
+	pl := &placement{
+		state: s, view: v, groups: g, replicas: map[string]int{}, seeds: map[string]string{},
+		promised: map[string]memory{}, planned: map[string]memory{},
+		space: map[string]map[uint64]uint64{}, hasSpace: map[guestOn]bool{},
+	}
 	for _, n := range v.Alive {
 		if node, ok := s.Nodes[n]; ok && node.Usable() {
 			pl.nodes = append(pl.nodes, n)
 		}
 	}
 	slices.Sort(pl.nodes)
-	for _, p := range s.Protections {
-		if p.Backup == "" {
-			continue
-		}
-		pl.replicas[p.Backup]++
-		if p.Phase == Syncing && p.Mode != ModeRestart {
-			pl.promise(p.Backup, p)
-		}
-		if p.Seed.Host != "" {
-			pl.count(p, p.Seed.Host)
-			pl.seeds[p.Domain] = p.Seed.Host
+	var copying []string
+	for name, p := range s.Protections {
+		pl.tally(p, 1)
+		if p.Phase == Syncing || p.Seed.Host != "" {
+			copying = append(copying, name)
 		}
 	}
+	slices.Sort(copying) // The pool that a disk goes to depends on the earlier ones.
+	for _, name := range copying {
+		pl.tallyDisks(s.Protections[name])
+	}
 	return pl
+}
+
+// tally adds the replica and the seed of a guest to the hosts' counts and memory. A sign of -1 removes them again.
+func (pl *placement) tally(p Protection, sign int) {
+	if p.Backup == "" {
+		return
+	}
+	pl.replicas[p.Backup] += sign
+	if p.Phase == Syncing {
+		pl.promised[p.Backup] = pl.promised[p.Backup].plus(p.replicaMemory(), sign)
+	}
+
+	if host := p.Seed.Host; host != "" {
+		pl.replicas[host] += sign
+		pl.planned[host] = pl.planned[host].plus(p.replicaMemory(), sign)
+		pl.seeds[p.Domain] = host
+	}
+	if sign < 0 {
+		delete(pl.seeds, p.Domain)
+	}
+}
+
+// distinctQuestions returns each question once, in the order in which they came up.
+func (pl *placement) distinctQuestions() []Command {
+	seen := map[guestOn]bool{}
+	return slices.DeleteFunc(pl.questions, func(c Command) bool {
+		key := guestOn{c.Domain, c.Backup}
+		repeated := seen[key]
+		seen[key] = true
+		return repeated
+	})
 }
 
 // choose takes the best node for the replica of p.
@@ -58,25 +97,26 @@ func (pl *placement) choose(p Protection) (string, bool) {
 func (pl *placement) chooseForRestart(p Protection) (string, bool) {
 	p.Pinned = ""
 	node, ok := pl.choose(p)
-	p.Primary = node
-	pl.groups.add(p, pl.view.Now)
+	if p.Primary = node; !pl.inspects {
+		pl.groups.add(p, pl.view.Now)
+	}
 	return node, ok
 }
 
-// count sets aside a place on a node for a future replica of p.
-func (pl *placement) count(p Protection, node string) {
-	if pl.seeds[p.Domain] == node {
+// reserve sets aside a place on a node for a future replica of p.
+func (pl *placement) reserve(p Protection, node string) {
+	if pl.inspects {
 		return
 	}
-	pl.replicas[node]++
-	pl.promiseDisks(node, p)
-	if p.Mode != ModeRestart {
-		pl.promise(node, p)
+	if pl.seeds[p.Domain] != node {
+		pl.replicas[node]++
+	} else {
+		pl.planned[node] = pl.planned[node].plus(p.replicaMemory(), -1)
+		delete(pl.seeds, p.Domain)
 	}
-}
+	pl.promised[node] = pl.promised[node].plus(p.replicaMemory(), 1)
+	pl.promiseDisks(node, p)
 
-func (pl *placement) reserve(p Protection, node string) {
-	pl.count(p, node)
 	p.Backup = node
 	pl.groups.add(p, pl.view.Now)
 }
@@ -107,7 +147,7 @@ func (pl *placement) compare(p Protection, a, b string) int {
 	nearB, _ := pl.groups.near(p, b)
 	healthier := cmp.Compare(pl.state.handicap(p, a, pl.view.Now), pl.state.handicap(p, b, pl.view.Now))
 	return cmp.Or(first(p.Destination, a, b), healthier, cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Seed.Host, a, b),
-		first(p.Prefer, a, b), cmp.Compare(pl.fitDisks(p, a).outside, pl.fitDisks(p, b).outside), cmp.Compare(pl.replicas[a], pl.replicas[b]))
+		first(p.Prefer, a, b), pl.fitDisks(p, a).compare(pl.fitDisks(p, b)), cmp.Compare(pl.replicas[a], pl.replicas[b]))
 }
 
 // first orders two nodes so that the preferred one comes before any other.
@@ -169,7 +209,7 @@ func (pl *placement) whyNot(p Protection, node string) string {
 	if fault, failed := pl.state.FailedStorage(p, node); failed {
 		return "is unsuitable: " + fault.Describe(node)
 	}
-	return pl.lacksMemory(p, node)
+	return pl.lacksCapacity(p, node)
 }
 
 // explain says why a node is not the backup of p yet, with what it has answered.

@@ -27,6 +27,8 @@ type GuestPlan struct {
 	Reboot         string `json:"reboot,omitempty"`     // why the guest is rebooted instead of migrated
 	CopyBytes      uint64 `json:"copy_bytes,omitempty"` // the total of Copies
 	ExposedSeconds int    `json:"exposure_s,omitempty"` // the time without a replica, unless NoReplica is set
+	// ExposureAtLeast means that ExposedSeconds is a lower bound, because no recent sync has been measured.
+	ExposureAtLeast bool `json:"exposure_at_least,omitempty"`
 }
 
 // PlannedCopy is one copy of a guest to another host.
@@ -40,43 +42,58 @@ type PlannedCopy struct {
 type Planner struct {
 	// CopiedInFull names the guests whose disks their previous host cannot reuse after a move.
 	CopiedInFull map[string]bool
+	// Allowed is harm that the operator accepts in advance. A guest with NoReplica leaves a drained host even if it would
+	// otherwise wait there for a host that can take its next replica.
+	Allowed Consent
 
-	state State
-	view  View
-	free  map[string]uint64 // View.MemoryFree plus the memory of the guests and replicas
-	plans map[string]*GuestPlan
+	// The leader decides for one guest at a time, and its placement is updated after each command. The cost of a plan is
+	// therefore proportional to the number of guests.
+	leader  *decider
+	free    map[string]uint64 // View.MemoryFree plus the memory of the guests and replicas
+	inUse   map[string]uint64 // the ordinary memory that guests and complete replicas take on each host
+	settled bool              // the work that was pending at the start is done
+	plans   map[string]*GuestPlan
 }
 
 // NewPlanner returns a planner that starts from s and v, and changes neither.
 func NewPlanner(s State, v View) *Planner {
-	s.Protections = maps.Clone(s.Protections)
+	m := &Planner{free: maps.Clone(v.MemoryFree), inUse: map[string]uint64{}, plans: map[string]*GuestPlan{}}
+	s.Protections, v.MemoryFree = maps.Clone(s.Protections), maps.Clone(v.MemoryFree)
 	for name, p := range s.Protections {
-		p.Since = time.Time{} // No time passes in a plan, so no guest may wait for that.
+		p.Since, p.MoveFailedAt = time.Time{}, time.Time{} // No time passes in a plan, so no guest may wait for that.
 		s.Protections[name] = p
-	}
-	m := &Planner{state: s, view: v.assumingFit(), free: maps.Clone(v.MemoryFree), plans: map[string]*GuestPlan{}}
-	for host, bytes := range memoryInUse(s) {
-		if _, known := m.free[host]; known {
-			m.free[host] += bytes
+		for _, host := range p.memoryHosts() {
+			m.inUse[host] += p.OrdinaryMemory()
 		}
 	}
+
+	for host := range m.free {
+		m.free[host] += m.inUse[host]
+	}
+	m.leader = newInspector(s, v)
 	return m
 }
 
 // Drain predicts a drain for the running guests that the host has, or has a replica of. It uses the host's Name, Leaving
-// and NoSeed.
+// and NoSeed. If the host is already drained, the plan includes what was accepted for that drain.
 func (m *Planner) Drain(host Node) (plans []GuestPlan) {
-	for name, p := range m.state.Protections {
+	s := m.leader.state
+	for name, p := range s.Protections {
 		if p.Phase != Off && p.Phase != Lost && (p.Primary == host.Name || p.Backup == host.Name) {
 			m.plans[name] = &GuestPlan{Domain: name, From: p.Primary}
 		}
 	}
-	m.run(Command{Kind: Drain, Node: &host})
-	pl := m.placement()
+
+	allowed, space, hasSpace := m.Allowed.With(s.Consents[host.Name]), m.leader.placement.space, m.leader.placement.hasSpace
+	applyInPlace(&s, Command{Kind: Drain, Node: &host})
+	m.leader = newInspector(s, m.leader.view)
+	m.leader.allowed, m.leader.placement.space, m.leader.placement.hasSpace = allowed, space, hasSpace
+	m.settle()
+
 	for _, name := range slices.Sorted(maps.Keys(m.plans)) {
-		plan, p := m.outcome(name), m.state.Protections[name]
+		plan, p := m.outcome(name), m.guest(name)
 		if p.Primary == host.Name || p.Backup == host.Name {
-			plan.Stays = cmp.Or(pl.whyStays(m.state, p, host.Name), name+": "+next(m.state, m.view, p))
+			plan.Stays = cmp.Or(m.leader.whyStays(p, host.Name), name+": "+m.waitsFor(p))
 		}
 		plans = append(plans, plan)
 	}
@@ -85,29 +102,35 @@ func (m *Planner) Drain(host Node) (plans []GuestPlan) {
 
 // Move predicts the move of a protected guest to a host.
 func (m *Planner) Move(guest, to string, noSeed bool) GuestPlan {
-	p := m.state.Protections[guest]
+	p := m.guest(guest)
 	m.plans[guest] = &GuestPlan{Domain: guest, From: p.Primary}
 	why := m.whyNotMove(p, to)
 	if why == "" {
-		m.run(m.state.MoveCommand(p, to, noSeed))
+		m.apply(m.leader.state.MoveCommand(p, to, noSeed))
+		if !m.settled {
+			m.settle()
+		}
+		m.complete(guest)
 	}
+
 	plan := m.outcome(guest)
 	if plan.To != to {
-		plan.To, plan.Stays = to, cmp.Or(why, next(m.state, m.view, m.state.Protections[guest]))
+		plan.To, plan.Stays = to, cmp.Or(why, m.waitsFor(m.guest(guest)))
 	}
 	return plan
 }
 
+func (m *Planner) guest(name string) Protection { return m.leader.state.Protections[name] }
+
 func (m *Planner) whyNotMove(p Protection, to string) string {
-	pl, running := m.placement(), p
-	running.Mode = Buffer // A guest in restart mode needs its memory on the destination too.
-	unfit, _ := m.view.unfit(p, to)
-	switch why := pl.whyNot(running, to); {
+	s, v, pl := m.leader.state, m.leader.view, m.leader.placement
+	unfit, _ := v.unfit(p, to)
+	switch why := cmp.Or(pl.whyNot(p, to), pl.lacksMemoryToRun(p, to)); {
 	case p.Phase != Protected:
 		return "it is " + string(p.Phase)
-	case m.state.WhyNotMoveTo(p, to) != "":
-		return m.state.WhyNotMoveTo(p, to)
-	case to == p.Backup && p.Mode != ModeRestart && m.view.alive(to): // The replica becomes the guest.
+	case s.WhyNotMoveTo(p, to) != "":
+		return s.WhyNotMoveTo(p, to)
+	case to == p.Backup && p.Mode != ModeRestart && v.alive(to): // The replica becomes the guest.
 	case why != "":
 		return to + " " + why
 	case to != p.Backup && (p.Moving || p.Suspended):
@@ -131,54 +154,87 @@ func (s State) MoveCommand(p Protection, to string, noSeed bool) Command {
 }
 
 func (m *Planner) outcome(guest string) GuestPlan {
-	plan, p := *m.plans[guest], m.state.Protections[guest]
-	if plan.To, plan.Backup = p.Primary, p.Backup; p.Phase == Solo {
-		plan.NoReplica = next(m.state, m.view, p)
+	plan, p := *m.plans[guest], m.guest(guest)
+	plan.To, plan.Backup = p.Primary, p.Backup
+	if p.Phase == Solo {
+		plan.NoReplica = m.waitsFor(p)
 	}
 	return plan
 }
 
-// placement brings the hosts' free memory up to date.
-func (m *Planner) placement() *placement {
-	inUse := memoryInUse(m.state)
-	m.view.MemoryFree = map[string]uint64{}
-	for host, bytes := range m.free {
-		m.view.MemoryFree[host] = bytes - min(bytes, inUse[host])
+// waitsFor says why the leader does nothing more for a guest.
+func (m *Planner) waitsFor(p Protection) string {
+	next := m.decide(p)
+	if next.why == nil {
+		return "it cannot move now"
 	}
-	return newPlacement(m.state, m.view, groupsOf(m.state, m.view.Now))
+	return next.why()
 }
 
-// memoryInUse returns the ordinary memory that guests and complete replicas take on each host.
-func memoryInUse(s State) map[string]uint64 {
-	inUse := map[string]uint64{}
-	for _, p := range s.Protections {
-		if p.runs() {
-			inUse[p.Primary] += p.OrdinaryMemory()
-		}
-		if p.Phase == Protected && p.Mode != ModeRestart {
-			inUse[p.Backup] += p.OrdinaryMemory()
-		}
+// decide returns the leader's decision for one guest that has its turn.
+func (m *Planner) decide(p Protection) decision {
+	first := m.leader.afterFailure(&p)
+	if first.Kind != "" {
+		return first
 	}
-	return inUse
+	next := m.leader.maintain(p)
+	if first.why != nil {
+		next.why = first.why
+	}
+	return next
 }
 
-// run applies a request, and then the leader's decisions and the hosts' replies until nothing changes any more.
-func (m *Planner) run(request Command) {
-	const roundsPerGuest = 8 // The limit only guards against rules that contradict each other.
-	m.apply(request)
-	for round, done := 0, false; !done && round < roundsPerGuest*(len(m.plans)+1); round++ {
-		done = true
-		for _, name := range slices.Sorted(maps.Keys(m.state.Protections)) {
-			for m.apply(m.reply(m.state.Protections[name])) {
-				done = false
-			}
+// maxSteps limits the steps for one guest, and the passes over all. It only guards against contradictory rules.
+const maxSteps = 16
+
+// settle runs the leader's decisions and the hosts' replies for all guests, until nothing changes any more. Like the
+// leader, it first starts everything that needs no turn.
+func (m *Planner) settle() {
+	m.settled = true
+	guests := slices.Collect(maps.Keys(m.leader.state.Protections))
+	for range maxSteps {
+		for _, name := range guests {
+			m.obey(name)
 		}
-		m.placement()
-		for _, c := range Decide(m.state, m.view) {
-			if _, guest := m.state.Protections[c.Domain]; guest && !c.Kind.onlyReports() && m.apply(c) {
-				done = false
-			}
+		m.leader.inTurn(guests)
+		if !applyToEach(guests, m.startOutOfTurn) && !applyToEach(guests, m.complete) {
+			return
 		}
+	}
+}
+
+// applyToEach calls change for all guests, and reports whether it has changed any.
+func applyToEach(guests []string, change func(guest string) bool) (changed bool) {
+	for _, name := range guests {
+		changed = change(name) || changed
+	}
+	return changed
+}
+
+// startOutOfTurn applies the leader's decision for a guest, unless the guest would have to wait for its turn.
+func (m *Planner) startOutOfTurn(guest string) bool {
+	p := m.guest(guest)
+	c := m.decide(p).Command
+	takesTurn := c.Kind == Move || c.Kind == GoSolo || c.Kind == Seed && c.Planned || c.Kind == MoveTo
+	return (!takesTurn || m.leader.state.pressing(p)) && m.apply(c)
+}
+
+// complete takes all remaining steps for one guest, and reports whether there were any.
+func (m *Planner) complete(guest string) (changed bool) {
+	for range maxSteps {
+		m.obey(guest)
+		if !m.apply(m.decide(m.guest(guest)).Command) {
+			break
+		}
+		changed = true
+	}
+	return changed
+}
+
+// obey lets the hosts do everything that a guest's state asks for.
+func (m *Planner) obey(guest string) {
+	for done := false; !done; {
+		done = !m.apply(m.reply(m.guest(guest)))
 	}
 }
 
@@ -191,20 +247,55 @@ func (m *Planner) reply(p Protection) (c Command) {
 		c.Kind = Synced
 	case p.Moving:
 		c = Command{Kind: FailOver, Planned: true, CannotEmit: true, KeepsDisks: p.Seedable() && !m.CopiedInFull[p.Domain]}
-	case p.Seed.copying() && m.view.alive(p.Seed.Host):
+	case p.Seed.copying() && m.leader.view.alive(p.Seed.Host):
 		c = Command{Kind: Seeded, Backup: p.Seed.Host}
 	}
 	return propose(p, c).Command
 }
 
+// apply applies a command about a guest, and reports whether it has changed anything that matters to a plan.
 func (m *Planner) apply(c Command) bool {
-	p := m.state.Protections[c.Domain]
-	if c.Kind == "" || !applyInPlace(&m.state, c) {
+	p := m.guest(c.Domain)
+	if c.Kind == "" || c.Kind.onlyReports() || !applyInPlace(&m.leader.state, c) {
 		return false
 	}
+	m.recount(p, m.guest(c.Domain))
+
 	if plan := m.plans[c.Domain]; plan != nil && (c.Kind == Seed || c.Kind == Assign) {
 		disks := p.Disks && (c.Backup != p.Keeper || !p.Seedable())
 		plan.Copies = append(plan.Copies, PlannedCopy{Host: c.Backup, Seed: c.Kind == Seed, Disks: disks})
 	}
 	return true
+}
+
+// recount updates the leader's placement after a guest has changed. Disk space is not returned, because hosts keep their
+// copies for a while.
+func (m *Planner) recount(was, is Protection) {
+	pl := m.leader.placement
+	pl.groups.remove(was)
+	pl.groups.add(is, pl.view.Now)
+	pl.tally(was, -1)
+	pl.tally(is, 1)
+	pl.tallyDisks(is)
+
+	for _, host := range was.memoryHosts() {
+		m.inUse[host] -= was.OrdinaryMemory()
+	}
+	for _, host := range is.memoryHosts() {
+		m.inUse[host] += is.OrdinaryMemory()
+	}
+	for host, bytes := range m.free {
+		pl.view.MemoryFree[host] = bytes - min(bytes, m.inUse[host])
+	}
+}
+
+// memoryHosts returns the hosts on which the guest or its complete replica takes memory.
+func (p Protection) memoryHosts() (hosts []string) {
+	if p.runs() {
+		hosts = append(hosts, p.Primary)
+	}
+	if p.Phase == Protected && p.Mode != ModeRestart {
+		hosts = append(hosts, p.Backup)
+	}
+	return hosts
 }

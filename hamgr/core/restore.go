@@ -78,6 +78,7 @@ func PlanRestore(saved, current State, reports []GuestReport, poweredOff ...stri
 		}
 		p.giveTo(at)                          // makes that host the primary
 		p.Mode = cmp.Or(p.WantedMode, p.Mode) // A pending change of mode takes effect.
+		p.Home = cmp.Or(p.KeptHome, p.Home)
 		p = p.withoutProgress()
 		p.DisksSince, p.Pools, p.LeftShared = 0, nil, false // The next session reports its storage.
 		// The guest may have run from other disks since the state was saved, so all existing copies become outdated.

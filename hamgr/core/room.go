@@ -70,14 +70,14 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 	pl = newPlacement(s, v, groupsOf(s, v.Now))
 	for _, p := range s.Protections {
 		if p.Mode == ModeRestart && p.Primary == dead && p.Phase == Protected { // It boots on its backup host.
-			pl.promise(p.Backup, p)
+			pl.promised[p.Backup] = pl.promised[p.Backup].plus(p.memory(), 1)
 		}
 	}
 	for _, p := range guests {
 		if p.Primary == dead {
 			p.Primary = p.Backup
 		}
-		p.Backup, p.Remarks = "", Remarks{}
+		p.Phase, p.Backup, p.Remarks = Solo, "", Remarks{}
 		if _, ok := pl.choose(p); ok {
 			continue
 		}

@@ -34,7 +34,9 @@ func (p Protection) Seedable() bool { return p.Disks && (p.Shared == "" || p.Cop
 
 // CanSeed reports whether planned work begins with a seed of the guest.
 func (s State) CanSeed(p Protection) bool {
-	return p.Seedable() && s.Knows(Seed) && !s.Nodes[p.Primary].hurries() && !s.Nodes[p.Backup].hurries()
+	_, unreadable := s.FailedStorage(p, p.Backup) // A seed is a copy of the replica.
+	hurried := s.Nodes[p.Primary].hurries() || s.Nodes[p.Backup].hurries()
+	return p.Seedable() && !hurried && !unreadable && s.Knows(Seed)
 }
 
 // startSeed applies Seed. With Command.Planned, the guest moves to the seed's host afterwards.
@@ -112,7 +114,7 @@ func (p *Protection) switchToSeed() {
 }
 
 // hurries reports whether a host's guests must not wait for a seed.
-func (n Node) hurries() bool { return n.Leaving || n.Reported || n.NoSeed }
+func (n Node) hurries() bool { return n.urgent() || n.NoSeed }
 
 // seedFirst starts, replaces and cancels the seed of a protected guest. If it returns false, the guest has no seed to
 // wait for, and a drain continues.
@@ -139,7 +141,8 @@ func (d *decider) seedFirst(p Protection) (next decision, decided bool) {
 	case p.Seed.Ready && p.movesToSeed() && p.Suspended: // QEMU copies only a guest that runs.
 		return wait("it stays protected, and moves to %s when it resumes", p.Seed.Host), true
 	case p.Seed.Ready && p.movesToSeed():
-		return propose(p, Command{Kind: MoveTo, Backup: p.Seed.Host, Cause: "its disks are seeded on " + p.Seed.Host}), true
+		cause := "its disks are seeded on " + p.Seed.Host
+		return propose(p, Command{Kind: MoveTo, Backup: p.Seed.Host, Cause: cause, Consent: p.Move.consent()}), true
 	case p.Seed.Ready && d.view.alive(p.Seed.Host):
 		return decision{}, false
 	case p.Seed.failsTooLong(d.view.Now):

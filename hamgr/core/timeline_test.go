@@ -31,6 +31,10 @@ func (c *timelineCluster) guest() Protection { return c.Protections["g1"] }
 
 func (c *timelineCluster) try(cmd Command) error {
 	cmd.Domain, cmd.Generation = "g1", c.guest().Generation
+	cmd, err := c.Proposal(cmd)
+	if err != nil {
+		return err
+	}
 	return Apply(&c.State, c.Index+1, cmd)
 }
 

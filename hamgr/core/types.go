@@ -139,6 +139,8 @@ type Remarks struct {
 	ProbeFailed  string    `json:"probe_failed,omitempty"`  // why its service counts as failed
 	Together     string    `json:"together,omitempty"`      // which guest of its anti-affinity group shares its host, now or after one failure
 
+	Terms
+
 	Seed     SeedState `json:"seed,omitzero"`       // the copy of its disks for its next replica
 	FromSeed bool      `json:"from_seed,omitempty"` // its replica was made from a seed, and has not been verified since
 
@@ -214,6 +216,11 @@ type Node struct {
 
 	Reported bool `json:"reported,omitempty"` // it is drained because a monitor says that it fails, and not by an operator
 	NoSeed   bool `json:"no_seed,omitempty"`  // its drain does not wait for seeds
+
+	// Failing means that a monitor's report hurries the drain, whoever has started it. Reported says who ends it.
+	Failing bool `json:"failing,omitempty"`
+	// Stopping means that the host is Leaving without anybody's consent, as it does when it shuts down.
+	Stopping bool `json:"stopping,omitempty"`
 
 	Problem string `json:"problem,omitempty"` // what somebody should mend there: its settings, its address
 }
@@ -294,6 +301,9 @@ type State struct {
 	// Parts holds what each node has reported about its disks and networks, sorted by kind and name.
 	Parts map[string][]PartRecord `json:"parts,omitempty"`
 
+	// Consents holds the harm that operators have accepted for each drain, by host. A drain without one is not limited.
+	Consents map[string]Consent `json:"consents,omitempty"`
+
 	// RestoredIndex is the index of the newest RestoreState: the hosts look then for what is left
 	// of the time before it.
 	RestoredIndex uint64 `json:"restored_index,omitempty"`
@@ -367,6 +377,10 @@ func (s State) Clone() State {
 	}
 	s.Managers = maps.Clone(s.Managers)
 	s.Parts = cloneParts(s.Parts)
+	s.Consents = maps.Clone(s.Consents)
+	for host, c := range s.Consents {
+		s.Consents[host] = c.With(Consent{})
+	}
 	s.ScaleGroups = maps.Clone(s.ScaleGroups)
 	for name, g := range s.ScaleGroups {
 		g = g.clone()

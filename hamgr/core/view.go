@@ -47,6 +47,7 @@ type View struct {
 	// StayOnFailedParts means that the setting leave_failed_parts is off.
 	StayOnFailedParts bool
 
+	unasked  bool // Unfit only assumes that every host can take every guest
 	forecast bool // only the final outcome matters, so guests wait for no dependency or reboot delay
 }
 

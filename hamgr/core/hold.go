@@ -1,0 +1,143 @@
+package core
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// This file enforces consent: the leader takes no step of planned work that would harm a guest more than was accepted.
+
+// Hold describes a guest that a drain or a move leaves alone until an operator accepts more harm.
+type Hold struct {
+	Domain string `json:"domain"`
+	Drain  string `json:"drain,omitempty"` // the drained host; empty if a move waits
+	To     string `json:"to,omitempty"`    // the destination of that move
+	Needs  Harm   `json:"needs"`           // the harm that has not been accepted
+	Why    string `json:"why"`             // what would happen to the guest, and why
+}
+
+// Holds returns the guests that wait for consent, by name. A host that has not been asked yet counts as suitable.
+func Holds(s State, v View) (list []Hold) {
+	var d *decider
+	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
+		p := s.Protections[name]
+		if len(s.Consents) == 0 && !p.Move.Limited {
+			continue
+		}
+		if d == nil {
+			d = newInspector(s, v)
+		}
+		if h, held := d.hold(p); held {
+			list = append(list, h)
+		}
+	}
+	return list
+}
+
+// newInspector returns a decider that answers questions about single guests. It reserves nothing and asks no host.
+func newInspector(s State, v View) *decider {
+	d := &decider{state: s, view: v.assumingFit(), nodes: map[string]*host{}, transfers: transfers{}}
+	d.placement = newPlacement(s, d.view, d.grouped())
+	d.placement.inspects = true
+	return d
+}
+
+// hold returns the consent that the next step of planned work for a guest lacks.
+func (d *decider) hold(p Protection) (h Hold, held bool) {
+	if p.Phase != Protected || p.Moving || p.soloOrdered(d.view.Now) {
+		return Hold{}, false
+	}
+
+	h = Hold{Domain: p.Domain, Drain: d.drainedHost(p)}
+	switch {
+	case p.Destination == p.Backup && h.Drain != p.Backup:
+		h.Drain, h.To, h.Needs = "", p.Backup, d.moveNeeds(p)
+	case h.Drain != "":
+		h.Needs = d.drainNeeds(p, h.Drain)
+	case p.moveNeedsReboot():
+		h.To, h.Needs = p.Backup, d.moveNeeds(p)
+	}
+	if h.Needs == (Harm{}) {
+		return Hold{}, false
+	}
+	h.Why = d.describeHarm(p, h.Needs)
+	return h, true
+}
+
+// drainedHost returns the host that the guest or its replica has to leave next, or "".
+func (d *decider) drainedHost(p Protection) string {
+	switch primary, backup := d.host(p.Primary), d.host(p.Backup); {
+	case backup.Leaving, backup.Drained && !primary.Leaving:
+		return p.Backup
+	case !primary.Usable():
+		return p.Primary
+	}
+	return ""
+}
+
+// drainNeeds returns the harm beyond the drain's consent that the guest would suffer if it left a host now, or if its
+// replica did.
+func (d *decider) drainNeeds(p Protection, host string) Harm {
+	accepted, limited := d.state.acceptedFor(p, host)
+	if !limited {
+		return Harm{}
+	}
+	next, _ := d.nextHost(p)
+	harm := Harm{Sync: p.Phase == Protected, NoReplica: next == "", Reboot: host == p.Primary && p.NeedsReboot != ""}
+	return harm.Beyond(accepted)
+}
+
+// moveNeeds returns the harm beyond its consent that the handover of a requested move would do now.
+func (d *decider) moveNeeds(p Protection) Harm {
+	primary := d.host(p.Primary)
+	if !p.Move.Limited || primary.failing() {
+		return Harm{}
+	}
+	harm := Harm{Reboot: p.NeedsReboot != ""}
+	if !primary.Usable() || p.Suspended { // Otherwise, the host that it leaves takes the next replica.
+		next, _ := d.nextHost(p)
+		harm.NoReplica = next == ""
+	}
+	return harm.Beyond(p.Move.Accepted)
+}
+
+func (d *decider) describeHarm(p Protection, h Harm) string {
+	var list []string
+	if h.Reboot {
+		list = append(list, "it would be rebooted ("+p.NeedsReboot+")")
+	}
+	if h.NoReplica {
+		list = append(list, "it would be left without a replica ("+d.whyNoNextHost(p)+")")
+	} else if h.Sync {
+		list = append(list, "it would have no replica until the next one is copied")
+	}
+	return strings.Join(list, ", and ")
+}
+
+// awaitConsent is the decision for a guest whose next step needs harm that has not been accepted.
+func (d *decider) awaitConsent(p Protection, needs Harm) decision {
+	return decision{why: func() string {
+		return "it stays protected until an operator accepts that " + d.describeHarm(p, needs)
+	}}
+}
+
+// leaveDrained moves a guest off its drained host, within the consent to that drain.
+func (d *decider) leaveDrained(p Protection, cause string) decision {
+	if needs := d.drainNeeds(p, p.Primary); needs != (Harm{}) {
+		return d.awaitConsent(p, needs)
+	}
+	next := d.evacuate(p, cause)
+	accepted, limited := d.state.acceptedFor(p, p.Primary)
+	next.LiveOnly = limited && !accepted.Reboot
+	d.reserveNextHost(p, p.Primary)
+	return next
+}
+
+// handOver continues a requested move whose destination has the replica.
+func (d *decider) handOver(p Protection) decision {
+	if needs := d.moveNeeds(p); needs != (Harm{}) {
+		return d.awaitConsent(p, needs)
+	}
+	return propose(p, Command{Kind: Move, Cause: "move requested to " + p.Destination, Consent: p.Move.consent()})
+}

@@ -1,0 +1,61 @@
+package core
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// Proposal returns the command that the leader puts into the log for c, or the reason why it refuses c. These rules
+// are not part of Apply, because nodes of all versions must accept and refuse the same log entries.
+func (s State) Proposal(c Command) (Command, error) {
+	switch {
+	case c.Kind == MoveCancelled:
+		return s.cancellation(c)
+	case c.Kind == RemoveNode && c.Node != nil && !c.HostDown:
+		return c, s.CheckUnpinned(c.Node.Name)
+	}
+	return c, nil
+}
+
+// cancellation withdraws a handover in the way in which its primary does. If the primary has already transferred the
+// guest, the generation has changed, and the command is refused.
+func (s State) cancellation(c Command) (Command, error) {
+	p := s.Protections[c.Domain]
+	if !p.Moving && !p.moveNeedsReboot() {
+		return c, nil
+	}
+	if err := s.understands(consentLevel); err != nil { // An older primary would continue, and might reboot the guest.
+		return c, fmt.Errorf("the handover of %q has begun, and cannot be cancelled while %w", p.Domain, err)
+	}
+	if fault, failed := s.FailedPart(p, p.Primary); failed && p.Moving {
+		return c, fmt.Errorf("%w: %q must move, because %s", ErrWrongPhase, p.Domain, fault.Describe(p.Primary))
+	}
+	if !s.Nodes[p.Primary].Usable() {
+		return c, fmt.Errorf("%w: %q moves because %s is drained; run hamgr undrain %s first",
+			ErrWrongPhase, p.Domain, p.Primary, shell.Arg(p.Primary))
+	}
+
+	c.Kind, c.Cause, c.Home = MoveFailed, "cancelled "+c.Cause, p.Move.Home
+	return c, nil
+}
+
+// CheckUnpinned returns an error if a host is the pinned backup host of a guest, which could never get a replica again
+// if the host were removed.
+func (s State) CheckUnpinned(host string) error {
+	if _, known := s.Nodes[host]; !known {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
+		if s.Protections[name].Pinned == host {
+			return fmt.Errorf("%w: %s is the pinned backup host of %q; %s", ErrNodeBusy, host, name, unpinAdvice(name))
+		}
+	}
+	return nil
+}
+
+func unpinAdvice(guest string) string {
+	return fmt.Sprintf("run hamgr unprotect %s, then protect it without --backup", shell.Arg(guest))
+}

@@ -1,0 +1,172 @@
+package core
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// This file records the terms of drains and moves. It runs after each command, and writes only fields of consentLevel.
+// Apply never derives an older field, an event or a refusal from those. A host that is downgraded therefore replays the
+// log to the same state as the others, apart from these fields, and its registration clears them everywhere.
+
+// PendingMove holds the terms of a requested move, until the move has ended.
+type PendingMove struct {
+	Limited  bool   `json:"limited,omitempty"` // the request came with consent
+	Accepted Harm   `json:"accepted,omitzero"`
+	Home     string `json:"home,omitempty"` // the preferred host before the request
+}
+
+// consent returns the value for Command.Consent with which the leader continues the move.
+func (m PendingMove) consent() *Consent {
+	if !m.Limited {
+		return nil
+	}
+	return &Consent{All: m.Accepted}
+}
+
+// trackWork updates s, which is the result of applying c to before.
+func (s *State) trackWork(before State, c Command) {
+	switch {
+	case s.hasNodeWithoutConsent():
+		if c.Kind == RegisterNode {
+			s.forgetWork()
+		}
+	case c.Kind == Unprotect:
+		s.forgetConsentFor(c.Domain)
+	case c.Report != nil:
+		s.trackHost(before, c.Report.Host, c)
+	case c.Node != nil:
+		s.trackHost(before, c.Node.Name, c)
+	}
+
+	if p, known := s.Protections[c.Domain]; known && !s.hasNodeWithoutConsent() {
+		s.setTerms(p, p.Terms.after(c, before.Protections[c.Domain], p))
+	}
+}
+
+// Terms are the parts of Remarks that describe planned work.
+type Terms struct {
+	Move PendingMove `json:"move,omitzero"`
+	// LiveOnly means that the current handover must not reboot the guest; see MayReboot.
+	LiveOnly bool `json:"live_only,omitempty"`
+	// NeedsReboot says why the last handover with LiveOnly was impossible.
+	NeedsReboot string `json:"needs_reboot,omitempty"`
+	// KeptHome is the preferred host from before a cancelled move. It takes precedence over Order.Home, which the
+	// cancellation may have overwritten.
+	KeptHome string `json:"kept_home,omitempty"`
+}
+
+func (s *State) setTerms(p Protection, t Terms) {
+	if p.Terms != t {
+		p.Terms = t
+		s.Protections = with(s.Protections, p.Domain, p)
+	}
+}
+
+// after returns the terms after a command has changed a guest from was to is.
+func (t Terms) after(c Command, was, is Protection) Terms {
+	if c.Home != "" {
+		t.KeptHome = ""
+	}
+	if c.Kind == MoveCancelled && t.Move.Home != is.Home {
+		t.KeptHome = t.Move.Home
+	}
+	if is.Generation != was.Generation { // Another QEMU or another backup host may allow a live migration.
+		t.NeedsReboot = ""
+	}
+
+	switch {
+	case c.Kind == Move || c.Kind == MoveTo || c.Kind == Seed && c.Planned:
+		if !was.movePending() {
+			t.Move.Home = cmp.Or(was.KeptHome, was.Home)
+		}
+		t.Move.Limited, t.Move.Accepted = c.Consent != nil, cmp.Or(c.Consent, &Consent{}).For(is.Domain)
+		t.LiveOnly, t.NeedsReboot = c.LiveOnly || t.Move.Limited && !t.Move.Accepted.Reboot, ""
+	case c.Kind == MoveFailed && c.NeedsReboot && t.LiveOnly:
+		t.NeedsReboot = cmp.Or(c.Cause, "it cannot be migrated live")
+	case c.Kind == MoveFailed:
+		t.NeedsReboot = ""
+	}
+
+	t.LiveOnly = t.LiveOnly && is.Moving
+	if is.Terms = t; !is.movePending() {
+		t.Move = PendingMove{}
+	}
+	return t
+}
+
+// movePending reports whether a move of the guest is running, or waits for something.
+func (p Protection) movePending() bool { return p.Moving || p.Destination != "" || p.moveNeedsReboot() }
+
+// moveNeedsReboot reports whether a requested move waits for the operator to accept a reboot.
+func (p Protection) moveNeedsReboot() bool { return p.Move.Limited && p.NeedsReboot != "" }
+
+// trackHost updates the terms of a host's drain after a command about that host.
+func (s *State) trackHost(before State, host string, c Command) {
+	n, known := s.Nodes[host]
+	switch {
+	case !known || n.Usable():
+		s.Consents = withoutKey(s.Consents, host)
+	case c.Kind != Drain:
+	case c.Consent != nil:
+		s.Consents = with(s.Consents, host, s.Consents[host].With(*c.Consent))
+	case c.Node.Leaving:
+		n.Stopping = true
+	default:
+		s.Consents = withoutKey(s.Consents, host)
+	}
+	if c.Kind == Drain || c.Kind == Undrain {
+		s.retryLiveMigrations(host)
+	}
+
+	reported := n.Failing || before.Nodes[host].Reported || c.Kind == HostReported && c.Report.Drains
+	unresolved := slices.ContainsFunc(s.Reports, func(r Report) bool { return r.Host == host && !r.Over })
+	n.Failing, n.Stopping = n.Drained && reported && unresolved, n.Stopping && n.Leaving
+	if known && n != s.Nodes[host] {
+		s.Nodes = with(s.Nodes, host, n)
+	}
+}
+
+// retryLiveMigrations forgets why a drain could not migrate the guests of a host. The operator may have fixed that.
+func (s *State) retryLiveMigrations(host string) {
+	s.Protections = maps.Clone(s.Protections)
+	for name, p := range s.Protections {
+		if p.Primary == host && p.NeedsReboot != "" {
+			p.NeedsReboot, p.Move = "", PendingMove{}
+			s.Protections[name] = p
+		}
+	}
+}
+
+// forgetConsentFor ensures that no consent passes to another guest of the same name.
+func (s *State) forgetConsentFor(guest string) {
+	for host, consent := range s.Consents {
+		consent.Guests = withoutKey(consent.Guests, guest)
+		s.Consents = with(s.Consents, host, consent)
+	}
+}
+
+// forgetWork clears all fields that an older node would not keep.
+func (s *State) forgetWork() {
+	s.Consents, s.Nodes, s.Protections = nil, maps.Clone(s.Nodes), maps.Clone(s.Protections)
+	for name, n := range s.Nodes {
+		n.Failing, n.Stopping = false, false
+		s.Nodes[name] = n
+	}
+	for name, p := range s.Protections {
+		p.Terms = Terms{}
+		s.Protections[name] = p
+	}
+}
+
+// withoutKey returns m without one entry, and leaves m unchanged. It returns nil instead of an empty map, as a snapshot
+// does.
+func withoutKey[V any](m map[string]V, key string) map[string]V {
+	m = maps.Clone(m)
+	delete(m, key)
+	if len(m) == 0 {
+		return nil
+	}
+	return m
+}
