@@ -21,7 +21,7 @@ const stillTimeout = 5 * time.Second
 // libvirt do: see protocol.CareOf. libvirt's events make it quicker. It does not need them: some may be
 // missed, and none tells of a changed autostart.
 func (a *Agent) watchCopies(ctx context.Context) {
-	events := a.node.Libvirt.Events(ctx, virt.EventStarted, virt.EventReconnected, virt.EventDefined)
+	events := a.node.Libvirt.Events(ctx, virt.EventStarted, virt.EventReconnected, virt.EventDefined, virt.EventDiskJobDone)
 	tick := time.NewTicker(copiesEvery)
 	defer tick.Stop()
 	for {

@@ -16,8 +16,8 @@ import (
 // This file detects guests that use outdated disks. After a failover, a guest's newest data is in the former replica in
 // disk_dir. A definition that still refers to the original images would silently undo all later writes.
 
-// diskCheckInterval is the time between two checks of the guests' disks. A guest that is defined or started is checked
-// immediately.
+// diskCheckInterval is the time between two checks of the guests' disks. A guest is checked immediately when it is
+// defined or started, and after a block job.
 const diskCheckInterval = 10 * time.Second
 
 // checkNewestDisks reports the guests that run from outdated disks, or will after their next start. image.CheckNewest
@@ -64,6 +64,9 @@ func (a *Agent) needsDiskCheck(d virt.Summary, p core.Protection, e core.Ended) 
 func (a *Agent) reportDisks(ctx context.Context, s core.State, name string) error {
 	g, err := a.disksOf(ctx, s, name, false)
 	if errors.Is(err, virt.ErrNoDomain) { // A deleted guest has no outdated disks.
+		err = nil
+	}
+	if errors.Is(err, image.ErrNotRecorded) && g.Problem() != "" { // A full disk_dir must not hide a rollback.
 		err = nil
 	}
 	if err != nil || !s.KnowsDisks() {
@@ -130,11 +133,8 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 	if err != nil || !wantsNewest || g.Problem() == "" || g.Elsewhere != "" {
 		return g, err
 	}
-	for _, d := range g.Disks {
-		if d.Gone && d.Defined != "" {
-			return g, apiv1.Failure(apiv1.CodeConflict, "restore that file, or use --keep-older",
-				"cannot use the newest disk %s of %s: %s no longer exists", d.Target, name, d.Newest)
-		}
+	if err := checkNewestUsable(g); err != nil {
+		return g, err
 	}
 	if err := image.UseNewest(ctx, a.node.Libvirt, g); err != nil {
 		return g, err
@@ -143,4 +143,22 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 	g, err = a.disksOf(ctx, s, name, false)
 	g.Changed = true
 	return g, err
+}
+
+// checkNewestUsable returns an error if correcting a definition would point it at an image that is missing or unreachable.
+// A running guest proves that its images work.
+func checkNewestUsable(g apiv1.GuestDisks) error {
+	for _, d := range g.Disks {
+		inUse := g.Running && d.Runs == ""
+		switch {
+		case d.Defined == "":
+		case d.Gone:
+			return apiv1.Failure(apiv1.CodeConflict, "restore that file, or use --keep-older",
+				"cannot use the newest disk %s of %s: %s no longer exists", d.Target, g.Domain, d.Newest)
+		case d.Error != "" && !inUse:
+			return apiv1.Failure(apiv1.CodeConflict, "make its storage available, or use --keep-older",
+				"cannot use the newest disk %s of %s: %s", d.Target, g.Domain, d.Error)
+		}
+	}
+	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -159,6 +160,13 @@ func (s Store) applyClusterView(c *Copy, state core.State) {
 		if leftByEarlierProtection(c.Copy, state) {
 			return
 		}
+		left, err := s.hasLeft(*c)
+		if err != nil {
+			c.State, c.Problem, c.Info.Err = core.CopyUnknown, err.Error(), err
+		}
+		if left || err != nil {
+			return
+		}
 		c.Position.Generation = max(c.Position.Generation, k.Position.Generation)
 	}
 	if k.State == core.CopyUpToDate && c.Position.Generation >= k.Position.Generation {
@@ -173,8 +181,17 @@ func leftByEarlierProtection(c protocol.Copy, state core.State) bool {
 	return state.Protections[c.Domain].UUID == c.UUID && e.UUID == c.UUID && c.DirGeneration <= e.Generation
 }
 
+// hasLeft reports whether the guest's disks have been moved from a primary copy to other images of this host.
+func (s Store) hasLeft(c Copy) (bool, error) {
+	left, err := image.HasLeft(s.Dir, c.Domain, c.DirGeneration, c.Info.Files)
+	if err != nil {
+		return false, fmt.Errorf("check whether %s still uses %s: %w", c.Domain, c.Dir, err)
+	}
+	return left, nil
+}
+
 // Restored returns the directory that a protected guest has run from since a failover to this host. It returns "" if
-// there is none, or if a later replica shows that the guest has run elsewhere since.
+// there is none, or if the guest has since run on another host or from other images.
 func (s Store) Restored(p core.Protection, state core.State) (string, error) {
 	copies, err := s.history(Guest{Name: p.Domain, UUID: p.UUID}, state)
 	if err != nil || len(copies) == 0 {
@@ -187,6 +204,9 @@ func (s Store) Restored(p core.Protection, state core.State) (string, error) {
 	case c.foreign || c.originErr != nil || c.Role == core.RoleReplica:
 		return "", c.originErr
 	case c.Role == core.RolePrimary:
+		if left, err := s.hasLeft(c); left || err != nil {
+			return "", err
+		}
 		return c.Dir, nil
 	}
 	return "", fmt.Errorf("check whether %s has run from %s: %w", p.Domain, c.Dir, c.Info.Err)

@@ -1,9 +1,12 @@
 package diskstore
 
 import (
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -153,5 +156,37 @@ func TestRestoredDisksAreUnknownAfterAFailedRead(t *testing.T) {
 				t.Errorf("got %q and %v after a failure of %s, want EIO", dir, err, failing)
 			}
 		}))
+	}
+}
+
+// virsh blockcopy has moved the guest from the copy that a failover left it with.
+func TestAbandonedCopyIsOutdated(t *testing.T) {
+	for name, c := range map[string]struct {
+		record   string // DIR stands for the copy; an empty record cannot be read
+		want     core.CopyState
+		restored bool
+	}{
+		"in use":     {`{"disks":{"vda":{"path":"DIR/vda.raw"}},"run":"1","generation":9}`, core.CopyUpToDate, true},
+		"abandoned":  {`{"disks":{"vda":{"path":"rbd://m/vms/a"}},"run":"1","generation":9}`, core.CopyOutdated, false},
+		"unreadable": {"", core.CopyUnknown, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, state := Store{Host: "h2", Dir: t.TempDir()}, protectedOn("h2", "h1", 9)
+			dir := s.put(t, 5, files{"replica.promoted": mark})
+			path := fmt.Sprintf("%s/newest/%x", s.Dir, sha256.Sum256([]byte("g1")))
+			check.Must(t, os.MkdirAll(path, 0o700))
+			if c.record != "" {
+				check.Must(t, os.Remove(path))
+				check.Must(t, os.WriteFile(path, []byte(strings.ReplaceAll(c.record, "DIR", dir)), 0o600))
+			}
+
+			if got := s.list(t, state)[0].State; got != c.want {
+				t.Errorf("got the state %s, want %s", got, c.want)
+			}
+			got, err := s.Restored(state.Protections["g1"], state)
+			if (got == dir) != c.restored || (err != nil) != (c.record == "") {
+				t.Errorf("got %q and %v, want the copy: %v", got, err, c.restored)
+			}
+		})
 	}
 }

@@ -150,7 +150,7 @@ func (m *machine) awaitOver(ctx context.Context) {
 func (m *machine) start(ctx context.Context, o core.Protection) error {
 	if o.Disks || o.Starting || o.OnLoss != core.OnLossRestart {
 		if err := m.useNewestDisks(ctx, o); err != nil {
-			m.log.Warn("the guest's definition may point to outdated disks", "err", err)
+			return err
 		}
 		restored, err := m.node.RestoredDisks(o)
 		if err == nil && o.BootsSpare(m.node.Name) && o.Spare.LacksWrites() {
@@ -170,13 +170,16 @@ func (m *machine) start(ctx context.Context, o core.Protection) error {
 
 // useNewestDisks corrects a definition that somebody has written since the guest ran here.
 func (m *machine) useNewestDisks(ctx context.Context, o core.Protection) error {
-	host := m.node.Libvirt
-	g, err := domainimage.CheckNewest(ctx, host, o.Domain, domainimage.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}, m.node.Name, false)
-	if err != nil || g.Running || g.Problem() == "" {
-		return err
+	last := domainimage.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
+	corrected, err := domainimage.PrepareStart(ctx, m.node.Libvirt, o.Domain, last, m.node.Name)
+	if corrected != "" {
+		m.log.Warn("starting the guest from its newest disks instead of those in its definition", "definition", corrected)
 	}
-	m.log.Warn("starting the guest from its newest disks instead of those in its definition", "definition", g.Problem())
-	return domainimage.UseNewest(ctx, host, g)
+	if err != nil && !o.Disks { // It had no disks when it last ran, so it has no data to lose.
+		m.log.Warn("could not check the guest's definition", "err", err)
+		return nil
+	}
+	return err
 }
 
 // End cuts the output of a copy whose guest another node owns, and ends the copy. The network may still

@@ -61,6 +61,8 @@ func SameImage(a, b string) bool {
 	return common && x.protocol == y.protocol && x.name == y.name
 }
 
+func isNetworkID(id string) bool { return parseNetworkID(id).protocol != "" }
+
 type networkID struct {
 	protocol, name string
 	servers        []string

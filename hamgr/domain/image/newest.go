@@ -12,13 +12,14 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/beevik/etree"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // After a failover or a move, a guest runs from copies of its disks, and hamgr updates its definition accordingly. A
@@ -44,7 +45,17 @@ type diskRecord struct {
 	Generation uint64           `json:"generation"`      // LastRun.Generation at that time
 	// Replaced means that the images may have been exchanged without hamgr, and that the cluster does not know yet.
 	Replaced bool `json:"replaced,omitempty"`
+
+	// Identities tells a deleted image from one whose storage is not mounted. Its keys are paths in Disks.
+	Identities map[string]presence.ID `json:"identities,omitempty"`
+	// Sources has a <disk> element for each image in Disks that has no path, with what QEMU needs to open the image.
+	Sources map[string]string `json:"sources,omitempty"`
+	// AllKinds is false in the records of releases that ignored network disks.
+	AllKinds bool `json:"all_kinds,omitempty"`
 }
+
+// mayHaveMissed reports whether the guest may have run from an image without a trace in the record.
+func (r diskRecord) mayHaveMissed(id string) bool { return !r.AllKinds && isNetworkID(id) }
 
 const recordDirName = "newest"
 
@@ -65,8 +76,10 @@ func RecordedGeneration(diskDir string) (highest uint64, err error) {
 }
 
 // recordPath hashes the guest's name, which can be as long as the longest file name.
-func recordPath(h *virt.Host, name string) string {
-	return filepath.Join(recordDir(h), fmt.Sprintf("%x", sha256.Sum256([]byte(name))))
+func recordPath(h *virt.Host, name string) string { return recordPathIn(h.Images.Own, name) }
+
+func recordPathIn(diskDir, name string) string {
+	return filepath.Join(diskDir, recordDirName, fmt.Sprintf("%x", sha256.Sum256([]byte(name))))
 }
 
 func (r diskRecord) save(path string) error { return durable.Record[diskRecord](path).Store(r) }
@@ -84,6 +97,9 @@ func loadRecord(path string) (diskRecord, error) {
 // resolve replaces the names of volumes, which earlier releases recorded, with their paths.
 func (r diskRecord) resolve(ctx context.Context, h *virt.Host) (err error) {
 	pathOf := func(name string) string {
+		if isNetworkID(name) {
+			return name
+		}
 		at, locateErr := volume.Locate(ctx, h, name)
 		err = errors.Join(err, locateErr)
 		return cmp.Or(at.Path, name)
@@ -98,9 +114,29 @@ func (r diskRecord) resolve(ctx context.Context, h *virt.Host) (err error) {
 	return err
 }
 
+// HasLeft reports whether a guest has been seen running without any of the files of a copy in disk_dir, since the copy was
+// made. That happens after virsh blockcopy, and the copy is outdated from then on.
+func HasLeft(diskDir, name string, generation uint64, files []string) (bool, error) {
+	r, err := loadRecord(recordPathIn(diskDir, name))
+	if err != nil || r.Run == "" || r.Generation <= generation {
+		return false, err
+	}
+	for _, image := range r.Disks {
+		linksToIt := func(file string) bool { return storage.DataOf(file) == image.Path }
+		if virt.GenerationOf(diskDir, image.Path) == generation || slices.ContainsFunc(files, linksToIt) {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// ErrNotRecorded means that the report of CheckNewest is valid, but that the record could not be updated.
+var ErrNotRecorded = errors.New("record the guest's newest disks")
+
 // CheckNewest compares the images that a guest runs from, and those in its definition, with the record of its newest
 // images, and updates that record. It reports no disks for a standby. thisHost is the name of this host. With
-// acceptCurrent, the guest's current images become its newest, whatever the record says. Errors: virt.ErrNoDomain.
+// acceptCurrent, the guest's current images become its newest, whatever the record says.
+// Errors: virt.ErrNoDomain, ErrNotRecorded.
 func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, thisHost string,
 	acceptCurrent bool,
 ) (report apiv1.GuestDisks, err error) {
@@ -128,14 +164,17 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 		}
 		c := comparison{
 			record: stored, run: run, last: last, uuid: persistent.UUID, thisHost: thisHost, diskDir: h.Images.Own,
-			defined: writableImages(persistent),
+			defined: writableImages(persistent), sources: pathlessSources(persistent, live),
+		}
+		if len(stored.Disks) == 0 {
+			c.noCopies = hasNoCopies(h.Images.Own, persistent.UUID)
 		}
 		if live != nil {
 			c.running = writableImages(live)
 			c.sharedAndCurrent = last.Released && allShared(ctx, h, c.running)
 		}
 		if acceptCurrent {
-			c.record = diskRecord{Disks: c.running, Run: run.ID, Generation: last.Generation, Replaced: true}
+			c.record = diskRecord{Disks: c.running, Run: run.ID, Generation: last.Generation, Replaced: true, AllKinds: true}
 			if run.ID == "" {
 				c.record.Disks = c.defined
 			}
@@ -144,9 +183,21 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 		if reflect.DeepEqual(updated, stored) || len(updated.Disks) == 0 {
 			return nil
 		}
-		return updated.save(recordPath(h, name))
+		if err := updated.save(recordPath(h, name)); err != nil {
+			return fmt.Errorf("%w: %w", ErrNotRecorded, err)
+		}
+		return nil
 	})
 	return report, err
+}
+
+// hasNoCopies reports whether disk_dir is known to have no directory for a guest.
+func hasNoCopies(diskDir, uuid string) bool {
+	entries, err := os.ReadDir(diskDir)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == "."+uuid })
 }
 
 // prepareRollback renews the VM generation ID of a guest that is off and will start from outdated images.
@@ -204,30 +255,4 @@ func PruneRecords(h *virt.Host, keepNames []string) {
 			_ = os.Remove(path)
 		}
 	}
-}
-
-// UseNewest changes a guest's definition to use the newest images wherever a report from CheckNewest shows older ones.
-func UseNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error {
-	text, t, err := h.ReadDefinition(ctx, report.Domain)
-	if err != nil {
-		return err
-	}
-	for _, disk := range t.Devices("disk") {
-		i := slices.IndexFunc(report.Disks, func(d apiv1.DiskFile) bool {
-			return d.Target == virt.TargetDev(disk) && d.Defined != ""
-		})
-		if i < 0 {
-			continue
-		}
-		newest := Image{Path: report.Disks[i].Newest, Format: report.Disks[i].Format}
-		SetSource(disk, newest, Image{})
-		setPath(disk.SelectElement("source"), newest.Path, isDevice(newest.Path))
-	}
-	for _, d := range report.Disks {
-		others := func(source *etree.Element) bool { return nameOf(source) != d.Newest }
-		if d.Defined != "" && len(slices.DeleteFunc(t.FindElements("devices/disk/source"), others)) > 1 {
-			return fmt.Errorf("%s is already attached under another target than %s", d.Newest, d.Target)
-		}
-	}
-	return h.Redefine(ctx, report.Domain, text, t.String())
 }

@@ -44,11 +44,11 @@ func FilesByTarget(d *libvirtxml.Domain) map[string]string {
 	return files
 }
 
-// writableImages returns the files, devices and volumes that a domain writes to, by target.
+// writableImages returns the images that a domain writes to, by target. Their paths are results of SourceID.
 func writableImages(d *libvirtxml.Domain) map[string]Image {
 	images := map[string]Image{}
 	for _, disk := range guestxml.WritableDisks(d) {
-		image := Image{Path: SourceName(disk.Source)}
+		image := Image{Path: SourceID(disk.Source)}
 		if disk.Driver != nil {
 			image.Format = disk.Driver.Type
 		}

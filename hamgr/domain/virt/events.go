@@ -33,6 +33,9 @@ const (
 	EventReconnected EventKind = "reconnected" // the connection to libvirt was restored, so events may have been missed
 )
 
+// EventDiskJobDone means that a block job has completed, which may have switched a disk to another image.
+const EventDiskJobDone EventKind = "disk-job-done"
+
 // Event is a change in the state of a domain.
 type Event struct {
 	Domain string // the domain's name; empty for EventReconnected
@@ -103,6 +106,12 @@ func (h *Host) onLifecycle(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.D
 
 func (h *Host) onReset(_ *libvirt.Connect, d *libvirt.Domain) {
 	h.publishFor(d, Event{Kind: EventReset})
+}
+
+func (h *Host) onBlockJob(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.DomainEventBlockJob) {
+	if raw.Status == libvirt.DOMAIN_BLOCK_JOB_COMPLETED {
+		h.publishFor(d, Event{Kind: EventDiskJobDone})
+	}
 }
 
 func (h *Host) onWatchdog(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.DomainEventWatchdog) {

@@ -164,6 +164,7 @@ func (h *Host) ensureEventConn() error {
 		func() (int, error) { return c.DomainEventLifecycleRegister(nil, h.onLifecycle) },
 		func() (int, error) { return c.DomainEventWatchdogRegister(nil, h.onWatchdog) },
 		func() (int, error) { return c.DomainEventRebootRegister(nil, h.onReset) },
+		func() (int, error) { return c.DomainEventBlockJob2Register(nil, h.onBlockJob) },
 	} {
 		id, err := register()
 		if err != nil {

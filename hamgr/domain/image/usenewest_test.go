@@ -1,0 +1,152 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// stoppedGuest is the guest g1 on libvirt's test driver.
+type stoppedGuest struct {
+	t *testing.T
+	h *virt.Host
+}
+
+func newStoppedGuest(t *testing.T) stoppedGuest {
+	t.Helper()
+	h, err := virt.Open(t.Context(), "test:///default")
+	must(t, err)
+	t.Cleanup(func() {
+		must(t, h.WithDomain(context.Background(), "g1", "undefine", (*libvirt.Domain).Undefine))
+		h.Close()
+	})
+	h.Images.Own = t.TempDir()
+	return stoppedGuest{t, h}
+}
+
+func (g stoppedGuest) define(disks ...string) {
+	g.t.Helper()
+	must(g.t, g.h.Define(g.t.Context(), `<domain type='test'><name>g1</name><uuid>11111111-1111-4111-8111-111111111111</uuid>
+		<memory>65536</memory><os><type>hvm</type></os><devices>`+strings.Join(disks, "")+`</devices></domain>`))
+}
+
+// prepare calls PrepareStart, and returns the definition that a start would use.
+func (g stoppedGuest) prepare() (definition, corrected string, err error) {
+	g.t.Helper()
+	corrected, err = PrepareStart(g.t.Context(), g.h, "g1", LastRun{Host: "h1", Generation: 4}, "h1")
+	definition, unread := g.h.PersistentDefinition(g.t.Context(), "g1")
+	must(g.t, unread)
+	return definition, corrected, err
+}
+
+func rbdDiskXML(target, name string) string {
+	return fmt.Sprintf(`<disk type='network'><driver name='qemu' type='raw'/><source protocol='rbd' name='vms/%s'><host name='m1'/>
+		<auth username='libvirt'><secret type='ceph' usage='key'/></auth></source><target dev='%s'/></disk>`, name, target)
+}
+
+func fileDiskXML(path string) string {
+	return `<disk type='file'><driver name='qemu' type='raw'/><source file='` + path + `'/><target dev='vda'/></disk>`
+}
+
+func TestStartUsesTheNewestImage(t *testing.T) {
+	path := newFile(t, t.TempDir()+"/a.raw")
+	volume := `<disk type='volume'><driver name='qemu' type='raw'/><source pool='san' volume='lun'/><target dev='vda'/></disk>`
+	for name, c := range map[string]struct{ newest, older string }{
+		"a network disk":       {rbdDiskXML("vda", "a"), fileDiskXML(path)},
+		"another network disk": {rbdDiskXML("vda", "a"), rbdDiskXML("vda", "b")},
+		"a volume":             {volume, rbdDiskXML("vda", "b")},
+		"a file":               {fileDiskXML(path), rbdDiskXML("vda", "a")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newStoppedGuest(t)
+			g.define(c.newest)
+			want, corrected, err := g.prepare()
+			if corrected != "" || err != nil {
+				t.Fatalf("got %q and %v, want no change", corrected, err)
+			}
+
+			g.define(c.older)
+			got, corrected, err := g.prepare()
+			if got = strings.Replace(got, " cache='none' discard='unmap'", "", 1); got != want || corrected == "" || err != nil {
+				t.Errorf("got %s, %q and %v, want %s", got, corrected, err, want)
+			}
+		})
+	}
+}
+
+func TestStartIsRefusedIfItCouldRollBack(t *testing.T) {
+	path := newFile(t, t.TempDir()+"/a.raw")
+	withSource := diskRecord{Disks: onVDA("rbd://m1/vms/b"), AllKinds: true}
+	withSource.Sources = pathlessSources(domainFromXML(t, "<devices>"+rbdDiskXML("vda", "b")+"</devices>"))
+	for want, record := range map[string]*diskRecord{
+		"which is not available":      {Disks: onVDA(path + ".missing"), AllKinds: true},
+		"did not record":              {Disks: onVDA(path)},
+		"no record of how to connect": {Disks: onVDA("rbd://m1/vms/c"), AllKinds: true},
+		"is already attached":         &withSource,
+		"is a directory":              nil,
+	} {
+		t.Run(want, func(t *testing.T) {
+			g := newStoppedGuest(t)
+			g.define(rbdDiskXML("vda", "a"), rbdDiskXML("vdb", "b"))
+			if record == nil {
+				must(t, os.MkdirAll(recordPath(g.h, "g1"), 0o700))
+			} else {
+				must(t, record.save(recordPath(g.h, "g1")))
+			}
+			definition, _, err := g.prepare()
+			if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(definition, "vms/a") {
+				t.Errorf("got %v and %s, want a refusal and no change", err, definition)
+			}
+		})
+	}
+}
+
+func TestUnwritableRecordPreventsNoStart(t *testing.T) {
+	g := newStoppedGuest(t)
+	g.define(rbdDiskXML("vda", "a"))
+	must(t, os.Symlink("missing", recordDir(g.h)))
+	if report, err := CheckNewest(t.Context(), g.h, "g1", LastRun{}, "h1", false); !errors.Is(err, ErrNotRecorded) {
+		t.Errorf("got %+v and %v, want ErrNotRecorded", report, err)
+	}
+	if _, _, err := g.prepare(); err != nil {
+		t.Errorf("got %v, want no error", err)
+	}
+}
+
+func TestNetworkDiskCanBeAdoptedAndConfirmed(t *testing.T) {
+	g := newStoppedGuest(t)
+	check := func(accept bool) apiv1.GuestDisks {
+		report, err := CheckNewest(t.Context(), g.h, "g1", LastRun{Host: "h1", Generation: 4}, "h1", accept)
+		must(t, err)
+		return report
+	}
+	g.define(rbdDiskXML("vda", "a"))
+	if got := check(false); !got.Whole() {
+		t.Errorf("got %+v, want the image adopted", got)
+	}
+
+	g.define(rbdDiskXML("vda", "b"))
+	if got := check(true); got.Problem() != "" || !got.Replaced || got.Disks[0].Newest != "rbd://m1/vms/b" {
+		t.Errorf("got %+v, want the other image accepted", got)
+	}
+	g.define(rbdDiskXML("vda", "a"))
+	if definition, _, err := g.prepare(); err != nil || !strings.Contains(definition, "vms/b") {
+		t.Errorf("got %s and %v, want the accepted image", definition, err)
+	}
+}
+
+func TestSourcesOmitTheIndex(t *testing.T) {
+	live := strings.Replace(rbdDiskXML("vdb", "a"), "<source ", "<source index='7' ", 1)
+	got := pathlessSources(nil, domainFromXML(t, "<devices>"+live+fileDiskXML("/a")+"</devices>"))
+	if source := got["rbd://m1/vms/a"]; len(got) != 1 || source == "" || strings.Contains(source, "index") {
+		t.Errorf("got %q, want one source without an index", got)
+	}
+}

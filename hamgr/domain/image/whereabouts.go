@@ -1,0 +1,114 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/presence"
+)
+
+// This file finds out what has become of the files and devices in a record of newest images.
+
+// examine returns Present, Gone or Unreachable for a recorded image. The FileInfo is valid if it is present. An image
+// that was replaced in its place counts as present, because users compact and restore images in that way.
+func (c comparison) examine(path string) (fs.FileInfo, presence.Answer) {
+	ctx := context.Background()
+	info, err := statImage(ctx, path)
+	switch {
+	case err == nil:
+		if err := c.checkFileSystem(path); err != nil {
+			return nil, presence.Answer{State: presence.Unreachable, Err: err}
+		}
+		return info, presence.Answer{State: presence.Present}
+	case !errors.Is(err, fs.ErrNotExist):
+		return nil, presence.Answer{State: presence.Unreachable, Err: err}
+	}
+	return nil, c.explainAbsence(ctx, path, err)
+}
+
+// explainAbsence tells a deleted image from one whose storage is not available. notFound is the error of its stat.
+func (c comparison) explainAbsence(ctx context.Context, path string, notFound error) presence.Answer {
+	unreachable := presence.Answer{State: presence.Unreachable, Err: fmt.Errorf("%w; its storage may not be mounted", notFound)}
+
+	// disk_dir is available, because it contains the record. A link that remains there leads into a pool.
+	if virt.GenerationOf(c.diskDir, path) > 0 {
+		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+			return presence.Answer{State: presence.Gone, Err: notFound}
+		}
+		return unreachable
+	}
+
+	id, known := c.record.Identities[path]
+	if !known {
+		return unreachable
+	}
+	if _, err := statImage(ctx, filepath.Dir(path)); err != nil {
+		return unreachable
+	}
+	if answer := presence.Resolve(ctx, id); answer.State == presence.Gone {
+		return answer
+	}
+	return unreachable
+}
+
+// checkFileSystem returns an error if a path no longer leads to the file system of the recorded image. An older image
+// with the same name may lie below an empty mount point.
+func (c comparison) checkFileSystem(path string) error {
+	id, known := c.record.Identities[path]
+	if !known {
+		return nil
+	}
+	err := presence.Resolve(context.Background(), id).Err
+	if errors.Is(err, presence.ErrUnmounted) || errors.Is(err, presence.ErrOtherFileSystem) {
+		return err
+	}
+	return nil
+}
+
+// anyPathLeadsElsewhere reports whether the guest runs from a recorded path that now leads to another file system.
+func (c comparison) anyPathLeadsElsewhere() bool {
+	for _, image := range c.running {
+		if c.checkFileSystem(image.Path) != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// wasRenamed reports whether other is the very image that was recorded as newest.
+func (c comparison) wasRenamed(newest, other string) bool {
+	id := c.record.Identities[newest]
+	id.Name = other
+	return id.Distinct() && presence.Resolve(context.Background(), id).State == presence.Present
+}
+
+// identitiesFor returns the Identities of an updated record. Each run identifies its images once, and an image that cannot
+// be examined keeps its identity.
+func (c comparison) identitiesFor(updated diskRecord) map[string]presence.ID {
+	ids := map[string]presence.ID{}
+	for _, image := range updated.Disks {
+		id, known := c.record.Identities[image.Path]
+		if !known || updated.Run != c.record.Run {
+			if found, err := presence.Identify(context.Background(), image.Path); err == nil {
+				id, known = found, true
+			}
+		}
+		if known {
+			ids[image.Path] = id
+		}
+	}
+	return nilIfEmpty(ids)
+}
+
+// nilIfEmpty returns the map as it will be after it has been stored and loaded.
+func nilIfEmpty[V any](m map[string]V) map[string]V {
+	if len(m) == 0 {
+		return nil
+	}
+	return m
+}
