@@ -28,7 +28,8 @@ type Disk struct {
 	Top   bool   // the server has the image below, too: only what lies over it is sent
 	Rest  bool   // the server has all of it already, or gets it otherwise: only what is written from now on is sent
 
-	Writable bool // ReadChanges also lets its caller write to the disk
+	Writable    bool   // ReadChanges also lets its caller write to the disk
+	Granularity uint64 // of its dirty bitmaps, in bytes; 0: it follows from Size
 }
 
 // Start begins to mirror a disk. serve is given the socket and returns at once: an NBD server has to
@@ -123,3 +124,9 @@ func SetSpeed(ctx context.Context, c *qmp.Client, bandwidth uint64) error {
 func Drain(ctx context.Context, c *qmp.Client) error {
 	return c.Execute(ctx, "transaction", map[string]any{"actions": []action{}}, nil)
 }
+
+// BitmapOf returns the name that a mark has in QEMU.
+func BitmapOf(mark string) string { return jobs + mark }
+
+// JobOf returns the ID of the job that Start creates for a disk.
+func JobOf(d Disk) string { return jobs + d.Name }
