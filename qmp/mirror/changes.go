@@ -203,24 +203,48 @@ func serve(ctx context.Context, c *qmp.Client, disks []Disk, bitmaps []string) (
 }
 
 // stopReading ends what ReadChanges has begun, also in an earlier process. A server with exports of somebody else
-// goes on.
+// goes on. It examines no image, because a session may end while a CD's storage is stalled.
 func stopReading(ctx context.Context, c *qmp.Client) error {
-	list, err := nodes(ctx, c)
-	begun := hasBitmap(list, func(b bitmap) bool { return b.Name == Changes })
-	if err != nil || !begun { // the bitmaps come first, and go last
-		return err
-	}
-	type export struct{ ID string }
-	var exports []export
+	var exports []struct{ ID string }
 	if err := c.Execute(ctx, "query-block-exports", nil, &exports); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(exports, func(e export) bool { return !strings.HasPrefix(e.ID, jobs) }) {
+	ours := 0
+	for _, e := range exports {
+		if strings.HasPrefix(e.ID, jobs) {
+			ours++
+		}
+	}
+
+	copies, err := findCopies(ctx, c, ours > 0)
+	if err != nil || len(copies) == 0 { // the bitmaps come first, and go last
+		return err
+	}
+	if ours == len(exports) {
 		if err := qmp.UnlessRefused(c.Execute(ctx, "nbd-server-stop", nil, nil)); err != nil { // It may not be running.
 			return err
 		}
 	}
-	return Unmark(ctx, c, func(name string) bool { return name != changes })
+	return RemoveMarks(ctx, c, copies)
+}
+
+// findCopies returns the bitmaps Changes. It finds them by disabling them, which they are already. QEMU also refuses that
+// for a bitmap that is exported, so every node may then have one.
+func findCopies(ctx context.Context, c *qmp.Client, exported bool) (copies []DiskMark, err error) {
+	var list []node
+	if err := c.Execute(ctx, "query-blockstats", map[string]any{"query-nodes": true}, &list); err != nil {
+		return nil, err
+	}
+	for _, n := range list {
+		err := c.Execute(ctx, "block-dirty-bitmap-disable", map[string]any{"node": n.Name, "name": Changes}, nil)
+		if qmp.UnlessRefused(err) != nil {
+			return nil, err
+		}
+		if err == nil || exported {
+			copies = append(copies, DiskMark{n.Name, changes})
+		}
+	}
+	return copies, nil
 }
 
 // listen gives a socket that nobody else can connect to: it has no name any more.

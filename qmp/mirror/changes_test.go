@@ -1,12 +1,17 @@
 package mirror
 
 import (
+	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/qmptest"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -17,5 +22,40 @@ func TestReadImagesReportsWhyQEMUExited(t *testing.T) {
 	_, _, err := ReadImages(t.Context(), time.Minute, emulator, []Image{{Name: "vda", Path: "/srv/vda", Format: "qcow2"}})
 	if err == nil || !strings.Contains(err.Error(), reason) {
 		t.Errorf("got %v, want an error that contains %q", err, reason)
+	}
+}
+
+func TestStopEndsAnExportWithoutExaminingImages(t *testing.T) {
+	const stop, remove = "nbd-server-stop", "block-dirty-bitmap-remove"
+	for name, c := range map[string]struct {
+		exports  string
+		disabled error // the result of disabling the bitmap
+		want     []string
+	}{
+		"nothing":          {`[]`, errors.New("not found"), nil},
+		"only the bitmap":  {`[]`, nil, []string{stop, remove}},
+		"an export":        {`[{"id": "hamgr-vda"}]`, errors.New("busy"), []string{stop, remove}},
+		"a foreign export": {`[{"id": "backup"}]`, nil, []string{remove}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var got []string
+			monitor := qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
+				switch command {
+				case "query-block-jobs":
+					return []job{}, nil
+				case "query-block-exports":
+					return json.RawMessage(c.exports), nil
+				case "query-blockstats":
+					return []node{{Name: "vda"}}, nil
+				case "block-dirty-bitmap-disable":
+					return nil, c.disabled
+				}
+				got = append(got, command)
+				return struct{}{}, nil
+			})
+			if err := Stop(t.Context(), qmp.New(monitor)); err != nil || !slices.Equal(got, c.want) {
+				t.Errorf("got %v after the commands %v, want %v", err, got, c.want)
+			}
+		})
 	}
 }

@@ -58,6 +58,8 @@ func (q *fakeBitmaps) answer(command string, args json.RawMessage, _ []*os.File)
 			return nil, errors.New("not found")
 		}
 		q.blocks[mark(a.Target)] = slices.Concat(q.blocks[mark(a.Target)], q.blocks[mark(a.Bitmaps[0])])
+	case "query-block-exports", "query-blockstats":
+		return []any{}, nil
 	case "query-named-block-nodes":
 		return []node{{Name: "a", Bitmaps: []bitmap{{Name: "foreign"}, {Name: jobs + "ours"}}}}, nil
 	}

@@ -40,6 +40,8 @@ func (q *fakeJob) answer(command string, _ json.RawMessage, _ []*os.File) (any, 
 			return json.RawMessage(`[{"dirty-bitmaps": [{"count": 65536}]}]`), nil
 		}
 		return json.RawMessage(`[{"node-name": "vda", "dirty-bitmaps": [{"name": "` + Changes + `"}]}]`), nil
+	case "query-blockstats":
+		return []node{{Name: "vda"}}, nil
 	case "query-block-exports":
 		return []any{}, nil
 	case "query-block-jobs":
@@ -81,6 +83,9 @@ func TestUnknownCommandIsAnError(t *testing.T) {
 		{"block-job-cancel", Stop, 0},
 		{"block-job-cancel", Stop, 1},
 		{"nbd-server-stop", Stop, 0},
+		{"query-block-exports", Stop, 0},
+		{"query-blockstats", Stop, 0},
+		{"block-dirty-bitmap-disable", Stop, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
