@@ -58,8 +58,10 @@ type Watch struct {
 	last    *fault           // of the latest event; nil if there was none
 
 	activity activity
+	wrote    bool            // the guest has written to its disks in the current epoch
 	asked    bool            // the current checkpoint has a question
 	answered <-chan struct{} // of the latest question; nil before the first
+	awaited  <-chan struct{} // of the latest question that a commit has waited for; nil before the first
 }
 
 // question asks for all errors up to now.
@@ -186,15 +188,15 @@ func (w *Watch) judge() {
 // Stopped is called when the guest is paused for a checkpoint. If it has written to its disks, QEMU is asked now, and
 // answers while the checkpoint is read.
 func (w *Watch) Stopped(wrote bool) {
-	w.asked = false
+	w.asked, w.wrote = false, wrote
 	if wrote || w.activity.busy {
 		w.ask()
 	}
 }
 
-// ask puts the question for the current checkpoint, unless QEMU has yet to answer an earlier one.
+// ask puts the question for the current checkpoint, unless QEMU has yet to answer one that has delayed a commit.
 func (w *Watch) ask() {
-	overdue := w.answered != nil && !wait.IsClosed(w.answered)
+	overdue := w.awaited != nil && !wait.IsClosed(w.awaited)
 	if w.asked || overdue || w.guest.Stays {
 		return
 	}
@@ -212,7 +214,8 @@ func (w *Watch) Approve(deviceState []byte) error {
 	if busy {
 		w.ask()
 	}
-	if w.asked {
+	if w.asked && (busy || w.wrote) { // Otherwise Stopped has guessed wrongly, and no request can have failed.
+		w.awaited = w.answered
 		w.await(w.answered)
 	}
 
@@ -258,9 +261,24 @@ func (w *Watch) ExplainPause() (cause string, mayBeFull bool) {
 	w.judge()
 
 	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.last == nil {
-		return "the storage of one of its disks on " + w.guest.Host + " is full, or has returned an I/O error", true
+	last, drives := w.last, w.drives
+	w.mu.Unlock()
+	if last == nil {
+		return w.explainByProbes(drives)
 	}
-	return w.last.describe(w.guest.Host), w.last.event.NoSpace
+	return last.describe(w.guest.Host), last.event.NoSpace
+}
+
+// explainByProbes is ExplainPause for a pause whose event was lost, or precedes the session.
+func (w *Watch) explainByProbes(drives []Drive) (cause string, mayBeFull bool) {
+	ctx, cancel := context.WithTimeout(w.ctx, answerTimeout)
+	defer cancel()
+
+	for _, d := range drives {
+		if health := w.guest.health(ctx, d.Image.Path); health.Faulty() {
+			full := health == core.HealthFull
+			return fault{drive: d, event: virt.DiskError{NoSpace: full}}.describe(w.guest.Host), full
+		}
+	}
+	return "a request to one of its disks has failed on " + w.guest.Host + ", and QEMU's reason is not known", true
 }

@@ -173,6 +173,7 @@ func TestIdleDisksCostNoQuestion(t *testing.T) {
 		for range 10 {
 			check.Must(t, checkpoint(w, 1))
 		}
+		synctest.Wait()
 		if h.questions != 3 {
 			t.Errorf("got %d questions, want one at the start and one for each of the first two checkpoints", h.questions)
 		}
@@ -204,7 +205,7 @@ func TestExplainPause(t *testing.T) {
 		events    []virt.DiskError
 		mayBeFull bool
 	}{
-		"is full, or":                       {nil, true},
+		"reason is not known":               {nil, true},
 		"(/ssd/a) on h1 is full":            {[]virt.DiskError{noSpace}, true},
 		"(/ssd/a) had an I/O error":         {[]virt.DiskError{writeError}, false},
 		"read-only drives had an I/O error": {[]virt.DiskError{{Alias: "cd"}}, false},
@@ -214,6 +215,43 @@ func TestExplainPause(t *testing.T) {
 			h.events = c.events
 			if got, full := h.watch(t, vda).ExplainPause(); !strings.Contains(got, want) || full != c.mayBeFull {
 				t.Errorf("got %q and %v, want %q and %v", got, full, want, c.mayBeFull)
+			}
+		})
+	}
+}
+
+func TestPauseWithoutAnEventIsCalledFullOnlyIfItIs(t *testing.T) {
+	for health, wantFull := range map[core.Health]bool{core.HealthFull: true, core.HealthStalled: false} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			h.health = map[string]core.Health{"/ssd/b": health}
+			got, full := h.watch(t, vda, sda).ExplainPause()
+			if full != wantFull || strings.Contains(got, "full") != wantFull || !strings.Contains(got, "sda") {
+				t.Errorf("got %q and %v for a disk sda that is %s", got, full, health)
+			}
+		})
+	}
+}
+
+func TestCommitWaitsForTheCountersOnlyAfterARequest(t *testing.T) {
+	for wrote, want := range map[bool]time.Duration{false: 0, true: answerTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			w := h.watch(t, vda)
+			check.Must(t, checkpoint(w, 1))
+
+			h.hangs = true
+			began := time.Now()
+			w.Stopped(wrote)
+			check.Must(t, w.Approve(section(1, "0000:00:04.0/virtio-blk", 1)))
+			if got := time.Since(began); got != want {
+				t.Errorf("wrote %v: got a delay of %v, want %v", wrote, got, want)
+			}
+
+			synctest.Wait()
+			check.Must(t, checkpoint(w, 2))
+			if got := time.Since(began); got != answerTimeout {
+				t.Errorf("wrote %v: got a delay of %v after the next request, want %v", wrote, got, answerTimeout)
 			}
 		})
 	}

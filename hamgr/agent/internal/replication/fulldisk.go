@@ -91,7 +91,7 @@ func (d *diskPauses) observe(now time.Time, paused bool) {
 	switch restart := d.link.policy.Mode == core.ModeRestart; {
 	case policy == nil || d.link.ctx.Err() != nil:
 	case restart && (!full || !tooLong):
-		d.problem.set(text + "; it resumes when you free some space or repair the storage")
+		d.problem.set(text + "; it resumes when you " + remedy(full))
 		d.resume() // QEMU pauses it again if the request still fails.
 	case full || policy.Phase != core.Protected:
 		d.link.abort(failoverError(why))
@@ -99,4 +99,11 @@ func (d *diskPauses) observe(now time.Time, paused bool) {
 		d.problem.set(text)
 		d.cluster.Report(d.link.command(core.Trouble, text+"; repair the storage, and run virsh resume"), nil)
 	}
+}
+
+func remedy(mayBeFull bool) string {
+	if mayBeFull {
+		return "free some space or repair the storage"
+	}
+	return "repair the storage"
 }

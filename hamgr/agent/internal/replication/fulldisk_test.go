@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,6 +67,9 @@ func TestDiskPauses(t *testing.T) {
 			got.degraded, got.reports = d.problem.get() != "", len(f.cluster.reported)
 			if got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
+			}
+			if text := d.problem.get(); got.degraded && strings.Contains(text, "space") != c.full {
+				t.Errorf("got the problem %q, want advice about space only for a full disk", text)
 			}
 
 			d.observe(now.Add(time.Hour), false)
