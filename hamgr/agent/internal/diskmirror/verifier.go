@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 )
@@ -172,6 +173,9 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 	defer run.mirror.exporting.Unlock()
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if err := image.CheckResponding(ctx, v.node.Libvirt, run.mirror.session.Info.Domain); err != nil {
+		return err // A checkpoint would have to wait for the reads.
 	}
 	volumes := run.mirror.session.Volumes
 	return mirror.ReadChanges(ctx, run.mirror.monitor(), mirrored(volumes, 0), "", func(conns []net.Conn) error {

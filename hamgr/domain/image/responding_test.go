@@ -1,0 +1,33 @@
+package image
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestStalledCDIsFoundBeforeQEMUExaminesIt(t *testing.T) {
+	d, err := guestxml.Parse(`<domain><name>g1</name><devices>
+		<disk type='network'><source protocol='rbd' name='vms/a'/><target dev='vda'/></disk>
+		<disk type='file'><source file='/missing/b'/><target dev='vdb'/></disk>
+		<disk type='file' device='cdrom'><source file='/missing/cd'/><target dev='hda'/></disk>
+	</devices></domain>`)
+	check.Must(t, err)
+	check.Must(t, CheckResponding(t.Context(), nil, d))
+
+	synctest.Test(t, func(t *testing.T) {
+		err := checkResponding(t.Context(), d, func(path string) {
+			if path != "/missing/b" {
+				<-t.Context().Done()
+			}
+		})
+		if !errors.Is(err, presence.ErrStalled) || !strings.Contains(err.Error(), "/missing/cd") {
+			t.Errorf("got %v, want a stall of /missing/cd", err)
+		}
+	})
+}
