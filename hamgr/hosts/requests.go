@@ -79,6 +79,12 @@ type Host struct {
 		apiv1.Octets, error,
 	) `route:"POST /v1/agent/domains/{name}/replica/checksums"`
 
+	// StalledStorage probes the storage of the paths and of a guest's replica on this host. It returns the parts that
+	// do not answer within a second.
+	StalledStorage func(ctx context.Context, name string, paths []string) (
+		[]core.Part, error,
+	) `route:"POST /v1/agent/domains/{name}/stalled-storage?path"`
+
 	// NoteConnections stores the TCP connections to reset if this host boots the guest.
 	NoteConnections func(
 		ctx context.Context, name string, list []apiv1.Connection,

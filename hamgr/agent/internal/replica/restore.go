@@ -352,9 +352,12 @@ func (x *restore) completePromotion() {
 
 // resumeContext limits the time that QEMU may take to resume the guest from promoted disks.
 func (x *restore) resumeContext() (context.Context, context.CancelFunc) {
-	return timeoutAfterStall(context.WithoutCancel(x.ctx), func() {
+	restoring, cancel := context.WithCancel(context.WithoutCancel(x.ctx))
+	ctx, _ := timeoutAfterStall(restoring, func() {
 		_ = x.disks.Sync() // This only waits for the device. A failure is reported when the disks are closed.
+		x.newShareWait(restoring).run(restoring)
 	})
+	return ctx, cancel
 }
 
 // timeoutAfterStall returns a context that expires after restoreTimeout, plus the time that awaitDisk takes. QEMU opens

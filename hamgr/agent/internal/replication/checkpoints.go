@@ -13,7 +13,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -45,7 +44,7 @@ type checkpoints struct {
 	throttled *atomic.Bool // receives whether the operator should be told about flow control
 
 	source   source            // nil until the memory has been copied
-	watchdog wait.Watchdog     // covers the waits for source
+	hangs    *hangWatch        // covers the waits for source
 	running  <-chan resumption // see expectResumption
 	timer    epochTimer
 	flow     flowControl
@@ -54,6 +53,7 @@ type checkpoints struct {
 	resumed     time.Time     // when the guest started running in the latest epoch
 	stopped     time.Time     // when QEMU was asked for the latest checkpoint; zero before the first
 	staysPaused bool          // flow control keeps the guest paused until that checkpoint is committed
+	stalled     time.Duration // how long that checkpoint has waited for stalled storage
 	commitTime  time.Duration // how long the latest commit took
 	keptInput   uint64        // the packets that the backup host held at that commit
 }
@@ -80,14 +80,28 @@ func (c *checkpoints) Copy() error {
 	c.timer.guestIdle = cpus.idle
 	c.timer.pacer = pacing.Pacer{Epoch: c.policy.Epoch, MaxQuiet: c.node.QuietEpoch}
 	c.timer.pacer.Start(time.Now())
-	c.workers.Go(func() {
-		// A failover would revive a large guest that has shut down, and whose QEMU is still exiting.
-		hangs := c.watchdog.Hangs(c.ctx.Done(), time.Tick(watchdogTick), watchdogTicks)
-		if hangs && !guestwatch.ExitsWithin(c.ctx, c.qemu, 0) {
-			c.abort(explainHang(guestxml.TPMFile(guestxml.TPMDir, c.info.Domain)))
-		}
-	})
+	c.workers.Go(c.watchHangs)
 	return nil
+}
+
+func (c *checkpoints) watchHangs() {
+	// A failover would revive a large guest that has shut down, and whose QEMU is still exiting.
+	if err := c.hangs.await(); err != nil && !guestwatch.ExitsWithin(c.ctx, c.qemu, 0) {
+		c.abort(err)
+	}
+}
+
+// noteStall accounts for storage that has delayed the start of a checkpoint. It counts like a slow link, unless the backup
+// host has waited for storage too: the guest has then sat out the stall in order to keep its replica.
+func (c *checkpoints) noteStall() {
+	d := c.hangs.stallOfCall()
+	if d == nil {
+		return
+	}
+	c.stalled, c.limit.stall = time.Since(c.stopped), d.cause
+	if d.useless != "" {
+		c.limit.renew()
+	}
 }
 
 // explainHang describes a QEMU that has stopped its checkpoints. swtpm writes a file next to the TPM's state in each
@@ -107,7 +121,7 @@ func (c *checkpoints) expectResumption(done func()) {
 	running, resumeInput := make(chan resumption, 1), c.input.resumer()
 	c.running = running
 	c.workers.Go(func() {
-		err := c.watchdog.During(func() error { return c.source.WaitRequest(c.ctx) })
+		err := c.hangs.calls.During(func() error { return c.source.WaitRequest(c.ctx) })
 		done()
 		if err == nil {
 			resumeInput()
@@ -166,16 +180,17 @@ func (c *checkpoints) awaitEnd() error {
 // Capture reads the epoch's pages and the device state into memory, and starts sending them. To keep the pause short,
 // the guest is resumed while QEMU is still writing the device state. If that fails, its output simply stays held.
 func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
-	ctx, cancel := context.WithTimeout(c.ctx, captureTimeout)
+	ctx, cancel := c.hangs.limit()
 	defer cancel()
 	unblock := c.disks.BlockHandshakes()
 	c.checkpoint.Reset(e.Number)
 	c.sender.Begin(c.checkpoint)
-	c.stopped, c.staysPaused = time.Now(), false
+	c.stopped, c.staysPaused, c.stalled = time.Now(), false, 0
 	c.source.SetQuiet(c.timer.firstOutput.IsZero() && c.ran() >= longEpoch)
 	boundary, suspended := c.event(trace.Boundary, e.Number), false
 	onStopped := func() error {
 		boundary.Time = time.Now()
+		c.noteStall()
 		err := stopped()
 		c.checkpoint.DiskWrites = e.DiskWrites
 		c.faults.Stopped(e.DiskWrites > 0)
@@ -189,7 +204,7 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 		suspended = c.suspension.byUser()
 		return c.source.Resume()
 	}
-	err := c.watchdog.During(func() error { return c.source.Checkpoint(ctx, c.checkpoint, onStopped, onSaved) })
+	err := c.hangs.calls.During(func() error { return c.source.Checkpoint(ctx, c.checkpoint, onStopped, onSaved) })
 	if err == nil && !e.Order.Moving && !c.staysPaused {
 		c.expectResumption(unblock)
 	} else {
@@ -227,8 +242,9 @@ func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 	}
 	now := time.Now()
 	c.commitTime, c.keptInput = now.Sub(began), e.Answer.Kept
-	c.flow.carried(uint64(c.checkpoint.Bytes()), now.Sub(c.stopped))
-	c.flow.committed(now, c.checkpoint.Pages.Bytes(), c.ran(), now.Sub(c.stopped), c.staysPaused)
+	transfer := now.Sub(c.stopped) - c.stalled
+	c.flow.carried(uint64(c.checkpoint.Bytes()), transfer)
+	c.flow.committed(now, c.checkpoint.Pages.Bytes(), c.ran(), transfer, c.staysPaused)
 	c.throttled.Store(c.flow.lasting(now))
 	if c.staysPaused {
 		return c.resume(c.suspension.byUser())

@@ -138,6 +138,7 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 	}
 	memory = l.info.MemoryBytes
 	c := &checkpoints{modeBase: base, input: s.input, throttled: &s.degraded.throttled, timer: epochTimer{output: g.Output}}
+	c.hangs = s.newHangWatch()
 	s.mode = c
 	l.workers.Go(c.watchPanics)
 }

@@ -95,6 +95,7 @@ func (w *definitionWatcher) update() error {
 	}
 	if now.PID == l.info.PID {
 		change.XML, change.Firmware = now.XML, string(firmware)
+		l.changed.Store(now.Domain)
 	}
 	if modified.IsZero() || !modified.Equal(*w.modified.Load()) {
 		if change.NextXML, err = l.node.Libvirt.PersistentDefinition(ctx, l.info.Name); err != nil {

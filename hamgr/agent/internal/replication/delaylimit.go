@@ -12,8 +12,9 @@ import (
 type delayLimit struct {
 	link      *link
 	stats     *Stats
-	throttled bool // flow control keeps the guest paused during the current delay
-	renewed   bool // renew was called during the current delay
+	throttled bool   // flow control keeps the guest paused during the current delay
+	renewed   bool   // renew was called during the current delay
+	stall     string // names the storage for which the current delay has waited, if any
 
 	allowance pacing.Allowance
 	deadline  time.Time   // of the current delay; zero if there is none
@@ -23,6 +24,7 @@ type delayLimit struct {
 // begin starts a delay.
 func (d *delayLimit) begin() {
 	d.deadline, d.throttled, d.renewed = d.allowance.Begin(time.Now()), false, false
+	d.stall = ""
 	d.stats.delayBegins()
 }
 
@@ -33,13 +35,14 @@ func (d *delayLimit) renew() { d.deadline, d.renewed = time.Now().Add(pacing.Max
 // enforce ends the session at the deadline, unless end or cancel is called first.
 func (d *delayLimit) enforce() {
 	d.cancel()
-	d.timer = time.AfterFunc(time.Until(d.deadline), func() { d.link.abort(d.link.tooSlow()) })
+	stall := d.stall
+	d.timer = time.AfterFunc(time.Until(d.deadline), func() { d.link.abort(d.link.tooSlow(stall)) })
 }
 
 // check ends the session if the deadline has passed, and then returns the cause.
 func (d *delayLimit) check() error {
 	if time.Now().After(d.deadline) {
-		d.link.abort(d.link.tooSlow())
+		d.link.abort(d.link.tooSlow(d.stall))
 	}
 	return context.Cause(d.link.ctx)
 }

@@ -31,4 +31,5 @@
 // The steps that depend on the mode are implemented by checkpoints, and for restart mode by diskWrites, which never
 // pauses the guest. Both use the same link. Any goroutine can end the session by cancelling the link's context with a
 // cause: a watcher, the disk mirror, or the delayLimit, which gives up the replica if it delays the guest for too long.
+// The hangWatch ends it with a failover if QEMU or its storage hangs.
 package replication

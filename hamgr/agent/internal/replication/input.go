@@ -208,7 +208,7 @@ func (i *inputCopies) forget(taken []uint64) error {
 	if taken == nil {
 		return nil
 	}
-	defer time.AfterFunc(pacing.MaxDelay, func() { l.abort(l.tooSlow()) }).Stop()
+	defer time.AfterFunc(pacing.MaxDelay, func() { l.abort(l.tooSlow("")) }).Stop()
 	err := l.sender.Forget(l.ctx, taken)
 	if err != nil {
 		l.abort(fmt.Errorf("backup host %s: %w", l.policy.Backup, err))

@@ -6,7 +6,10 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/detector/lease"
@@ -54,6 +57,8 @@ type link struct {
 	sender   *wire.Sender
 	hello    wire.Hello
 	accepted wire.Accepted
+
+	changed atomic.Pointer[libvirtxml.Domain] // the guest's latest live definition; nil if only info is known
 
 	hasTurn   bool      // the session holds one of the host's slots for initial syncs
 	confirmed time.Time // the backup host had not taken over at this time
@@ -117,7 +122,11 @@ func releaseEarly(out Output) {
 // recentlyConfirmed reports whether the last acknowledgement still leaves time to release output.
 func (l *link) recentlyConfirmed() bool { return time.Since(l.confirmed) < confirmedFor-closeDelay }
 
-func (l *link) tooSlow() error {
+// tooSlow is the error at the delay limit. stall names the storage that has contributed to the delay, or is "".
+func (l *link) tooSlow(stall string) error {
+	if stall != "" {
+		return fmt.Errorf("%w: it had to wait %v because %s", pacing.ErrTooSlow, pacing.MaxDelay, stall)
+	}
 	return fmt.Errorf("%w: it had to wait %v for backup host %s; check that host and the link to it",
 		pacing.ErrTooSlow, pacing.MaxDelay, l.policy.Backup)
 }

@@ -1,0 +1,237 @@
+package replication
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/internal/stall"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// For a checkpoint, QEMU pauses the guest, waits for its disk requests, and flushes its writable disks (do_vm_stop in
+// system/cpus.c). Idle and read-only drives cost nothing, but a request to stalled storage keeps the guest paused, and
+// nothing can take the checkpoint back. Such a guest fails over, unless its backup host waits for storage too.
+
+const (
+	// suspectTicks is how long QEMU may take for a step before its storage is examined.
+	suspectTicks = 2
+	// recoveryTicks is how long a guest still waits once its backup host has stopped reporting a stalled share. Each
+	// client of a server that has come back repeats its requests at a different time.
+	recoveryTicks = 40
+	// backupTimeout limits the wait for the backup host's probes.
+	backupTimeout = 5 * time.Second
+)
+
+// hangWatch decides what happens when QEMU does not complete a step of a checkpoint.
+type hangWatch struct {
+	link    *link
+	cluster Cluster
+	calls   wait.Watchdog // covers the waits for QEMU
+
+	images    func(context.Context) []stall.Image
+	storage   stall.Storage
+	askBackup func(ctx context.Context, paths []string) ([]core.Part, error)
+
+	following atomic.Bool               // a call is overdue, and follow decides when it ends
+	last      atomic.Pointer[diagnosis] // the latest one that has blamed storage
+}
+
+// diagnosis is what is known about an overdue call.
+type diagnosis struct {
+	call    uint64 // see wait.Watchdog.Calls
+	cause   string // names the storage; "" if none is to blame
+	wayBack string // what undoes a failover
+	useless string // why a failover would not help; "" if it would
+	shared  bool   // the backup host has reported a stalled share
+}
+
+// grace returns for how many ticks the diagnosis still counts after a later one has replaced it.
+func (d diagnosis) grace() int {
+	if d.shared {
+		return recoveryTicks
+	}
+	return suspectTicks // QEMU must complete its checkpoint when the storage is back.
+}
+
+func (s *Session) newHangWatch() *hangWatch {
+	l := s.link
+	return &hangWatch{
+		link: l, cluster: s.guest.Cluster, storage: l.node.Storage,
+		images: func(ctx context.Context) []stall.Image {
+			return stall.ImagesOf(ctx, l.node.Libvirt, cmp.Or(l.changed.Load(), l.info.Domain), l.hello.Disks)
+		},
+		askBackup: func(ctx context.Context, paths []string) ([]core.Part, error) {
+			return l.backupHost().StalledStorage(ctx, l.policy.Domain, paths)
+		},
+	}
+}
+
+// await returns an error when the guest has to fail over, and nil when the session has ended.
+func (h *hangWatch) await() error {
+	ticks := time.Tick(watchdogTick)
+	for h.calls.Hangs(h.link.ctx.Done(), ticks, suspectTicks) {
+		if err := h.follow(ticks); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// follow returns nil when the overdue call has ended, and an error when the guest has to fail over.
+func (h *hangWatch) follow(ticks <-chan time.Time) error {
+	h.following.Store(true)
+	defer h.following.Store(false)
+	ctx, cancel := context.WithCancel(h.link.ctx)
+	defer cancel()
+	var latest atomic.Pointer[diagnosis]
+	latest.Store(&diagnosis{})
+	h.link.workers.Go(func() { h.examine(ctx, latest.Store) })
+
+	call, _ := h.calls.Calls()
+	var excuse diagnosis // the latest one that has ruled out a failover
+	var graceEnds int
+	var reported bool
+	for n := suspectTicks + 1; h.stillPending(ticks, call); n++ {
+		d := *latest.Load()
+		if d.useless != "" {
+			excuse, graceEnds = d, max(graceEnds, n+d.grace())
+		} else if n < graceEnds {
+			d = excuse
+		}
+		if d.cause != "" {
+			d.call = call
+			h.last.Store(&d)
+		}
+
+		switch {
+		case n < watchdogTicks:
+		case d.useless == "":
+			return h.verdict(d)
+		case !reported:
+			reported = true
+			text := "it is paused because " + d.cause + "; " + d.useless + "; it continues when the storage responds"
+			h.cluster.Report(h.link.command(core.Trouble, text), nil)
+		}
+	}
+	return nil
+}
+
+// stillPending waits for a tick, and reports whether the call and the session continue.
+func (h *hangWatch) stillPending(ticks <-chan time.Time, call uint64) bool {
+	select {
+	case <-h.link.ctx.Done():
+		return false
+	case <-ticks:
+	}
+	begun, pending := h.calls.Calls()
+	return pending > 0 && begun == call
+}
+
+func (h *hangWatch) verdict(d diagnosis) error {
+	if d.cause == "" {
+		return explainHang(guestxml.TPMFile(guestxml.TPMDir, h.link.info.Domain))
+	}
+	return failoverError(fmt.Sprintf("a checkpoint has waited %v because %s; when the storage works again, %s",
+		watchdogTick*watchdogTicks, d.cause, d.wayBack))
+}
+
+// examine publishes a diagnosis from time to time, until ctx ends.
+func (h *hangWatch) examine(ctx context.Context, publish func(*diagnosis)) {
+	images := h.images(ctx)
+	for asked := false; ctx.Err() == nil; _ = wait.Sleep(ctx, watchdogTick) {
+		stalls := stall.Find(ctx, h.storage, images)
+		if len(stalls) == 0 {
+			publish(h.suspectNetwork(images))
+			continue
+		}
+
+		d := diagnosis{cause: stall.Describe(stalls, h.link.policy.Primary), wayBack: h.wayBack(leavesShare(stalls))}
+		if !asked { // Its probes take longest if they find a stall.
+			asked = true
+			publish(d.withBackup(h.link.policy.Backup, nil, context.DeadlineExceeded))
+		}
+		asking, cancel := context.WithTimeout(ctx, backupTimeout)
+		parts, err := h.askBackup(asking, stall.Paths(stall.Common(images)))
+		cancel()
+		publish(d.withBackup(h.link.policy.Backup, parts, err))
+	}
+}
+
+// withBackup adds the answer of the backup host.
+func (d diagnosis) withBackup(host string, stalled []core.Part, err error) *diagnosis {
+	switch {
+	case errors.Is(err, apiv1.ErrNoDomain): // Its version cannot tell, so the guest fails over as it does in that version.
+	case err != nil:
+		d.useless = "it does not fail over, because the storage of " + host + " is not known to work"
+	case len(stalled) > 0:
+		d.useless = "a failover would not help, because " + stalled[0].Describe(host)
+		d.shared = slices.ContainsFunc(stalled, func(p core.Part) bool { return p.Shared })
+	}
+	return &d
+}
+
+// suspectNetwork blames the images that cannot be probed, unless a signal has stopped QEMU.
+func (h *hangWatch) suspectNetwork(images []stall.Image) *diagnosis {
+	network := slices.DeleteFunc(slices.Clone(images), func(i stall.Image) bool { return !i.Network })
+	if len(network) == 0 || isStopped(h.link.info.PID) {
+		return &diagnosis{}
+	}
+	return &diagnosis{
+		cause:   "the network storage of " + stall.Disks(network) + " has probably stalled",
+		wayBack: h.wayBack(len(stall.Common(network)) < len(network)),
+	}
+}
+
+// leavesShare reports whether a failover replaces a stalled image on shared storage by a copy.
+func leavesShare(stalls []stall.Stall) bool {
+	return slices.ContainsFunc(stalls, func(s stall.Stall) bool { return s.Part.Shared && !s.Common })
+}
+
+func (h *hangWatch) wayBack(leavesShare bool) string {
+	o := h.link.policy
+	if leavesShare {
+		return fmt.Sprintf("hamgr disks %s --move POOL moves its disks back from their copies on %s",
+			shell.Arg(o.Domain), o.Backup)
+	}
+	return fmt.Sprintf("hamgr move %s %s moves it back", shell.Arg(o.Domain), shell.Arg(o.Primary))
+}
+
+func isStopped(pid int) bool {
+	status, _ := os.ReadFile(virt.ProcPath(pid, "status")) // A process that is gone is not stopped.
+	return bytes.Contains(status, []byte("\nState:\tT"))
+}
+
+// stallOfCall returns why the latest call has waited for storage, or nil if it has not.
+func (h *hangWatch) stallOfCall() *diagnosis {
+	call, _ := h.calls.Calls()
+	if d := h.last.Load(); d != nil && d.call == call {
+		return d
+	}
+	return nil
+}
+
+// limit returns the context of a checkpoint. It ends after captureTimeout, but not while follow is in charge.
+func (h *hangWatch) limit() (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(h.link.ctx)
+	timer := time.AfterFunc(captureTimeout, func() {
+		if wait.Until(ctx, watchdogTick, func() bool { return !h.following.Load() }) == nil {
+			cancel(context.DeadlineExceeded)
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}

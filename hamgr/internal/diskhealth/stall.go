@@ -1,0 +1,81 @@
+package diskhealth
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// answerTimeout is how long Stalled waits for a probe.
+const answerTimeout = time.Second
+
+// Stalled probes the parts with the paths, and returns those that do not answer within a second, by path. It is for
+// callers whose requests are waiting already, and who cannot wait for a worker's verdict. It also probes parts that have
+// no worker, such as a share with only a CD on it. It changes no report, and returns nothing once ctx has ended.
+func (m *Monitor) Stalled(ctx context.Context, paths ...string) map[string]core.Part {
+	if m == nil {
+		return nil
+	}
+	m.resolve(ctx, paths...)
+	places, targets, devices := m.locateAll(paths)
+
+	probing, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	names := slices.Collect(maps.Keys(devices))
+	answered, _ := wait.All(names, func(name string) (struct{}, error) {
+		return presence.Call(probing, "the storage "+name, func() (struct{}, error) {
+			_ = devices[name].probe(targets[name], false) // An error is an answer too.
+			return struct{}{}, nil
+		})
+	})
+	if ctx.Err() != nil {
+		return nil
+	}
+
+	stalled := map[string]core.Part{}
+	for path, at := range places {
+		if _, ok := answered[at.name]; !ok {
+			stalled[path] = core.Part{
+				Kind: core.StoragePart, Name: at.name, Device: at.device, Shared: at.shared, Health: core.HealthStalled,
+			}
+		}
+	}
+	return stalled
+}
+
+// locateAll returns the part of each path that is on one. The other results are by the name of the part.
+func (m *Monitor) locateAll(paths []string) (map[string]place, map[string][]string, map[string]device) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	places, targets, devices := map[string]place{}, map[string][]string{}, map[string]device{}
+	for _, path := range paths {
+		if at, target := m.locate(path); at.name != "" {
+			places[path], devices[at.name] = at, m.open(at)
+			targets[at.name] = append(targets[at.name], target)
+		}
+	}
+	return places, targets, devices
+}
+
+// ReplicaPaths returns the watched files and directories of a guest's replica on this host.
+func (m *Monitor) ReplicaPaths(guest string) (paths []string) {
+	if m == nil {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for _, part := range m.parts {
+		part.mu.Lock()
+		paths = append(paths, part.users.replicas[guest]...)
+		part.mu.Unlock()
+	}
+	slices.Sort(paths)
+	return paths
+}

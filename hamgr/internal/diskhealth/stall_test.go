@@ -1,0 +1,67 @@
+package diskhealth
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func TestStalledFindsAShareWithoutAWorker(t *testing.T) {
+	onFakeHost(t, func(t *testing.T, h *fakeHost) {
+		nas, hang := h.disk("nas:/vm"), make(chan struct{})
+		nas.hang = hang
+		h.disk("/dev/sdb").fail(unix.EIO)
+		h.files.Store("/var/cd", "/nfs/cd")
+		paths := []string{"/var/cd", "/ssd/a", "/home/b", "rbd://mon/vms/a"}
+
+		want := map[string]core.Part{"/var/cd": {
+			Kind: core.StoragePart, Name: "/nfs", Device: "nas:/vm", Shared: true, Health: core.HealthStalled,
+		}}
+		for range 3 {
+			if got := h.Stalled(t.Context(), paths...); !reflect.DeepEqual(got, want) {
+				t.Errorf("got %v, want %v", got, want)
+			}
+		}
+		nas.with(func() {
+			if nas.probes != 1 || !slices.Equal(nas.paths, []string{"/nfs/cd"}) || len(h.table.Parts()) > 0 {
+				t.Errorf("got %d probes of %v and the reports %v, want one of /nfs/cd and no report",
+					nas.probes, nas.paths, h.table.Parts())
+			}
+		})
+
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if got := h.Stalled(ended, paths...); len(got) > 0 {
+			t.Errorf("got %v without waiting, want nothing", got)
+		}
+
+		close(hang)
+		synctest.Wait()
+		if got := h.Stalled(t.Context(), paths...); len(got) > 0 {
+			t.Errorf("got %v after the stall, want nothing", got)
+		}
+	})
+}
+
+func TestReplicaPaths(t *testing.T) {
+	onFakeHost(t, func(t *testing.T, h *fakeHost) {
+		h.usage.Replicas = map[string][]string{"g2": {"/ssd/copy", "/nfs/base"}, "g3": {"/ssd/other"}}
+		h.Watch(t.Context(), h.usage)
+		if got, want := h.ReplicaPaths("g2"), []string{"/nfs/base", "/ssd/copy"}; !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
+}
+
+func TestNilMonitorKnowsNoStall(t *testing.T) {
+	var m *Monitor
+	if stalled, paths := m.Stalled(t.Context(), "/a"), m.ReplicaPaths("g1"); len(stalled)+len(paths) > 0 {
+		t.Errorf("got %v and %v, want nothing", stalled, paths)
+	}
+}
