@@ -17,26 +17,31 @@ import (
 
 // drain has a node emptied, undrain used again; the leader does it, guest by guest.
 func (s *Server) drain(r *http.Request, q apiv1.DrainRequest) (any, error) {
-	noSeed := q.NoSeed && s.Cluster.State().Knows(core.Seed) // Older hosts never seed.
-	return s.setDrained(r, core.Drain, core.Node{Leaving: q.UntilRestart, NoSeed: noSeed})
+	st := s.Cluster.State()
+	noSeed := q.NoSeed && st.Knows(core.Seed) // Older hosts never seed.
+	if q.Consent != nil {                     // A later guest with the same name must not inherit any consent.
+		maps.DeleteFunc(q.Consent.Guests, func(name string, _ core.Harm) bool { return st.Protections[name].Domain == "" })
+	}
+	return s.setDrained(r, core.Command{
+		Kind: core.Drain, Node: &core.Node{Leaving: q.UntilRestart, NoSeed: noSeed}, Consent: q.Consent,
+	})
 }
 
 func (s *Server) undrain(r *http.Request, _ json.RawMessage) (any, error) {
-	return s.setDrained(r, core.Undrain, core.Node{})
+	return s.setDrained(r, core.Command{Kind: core.Undrain, Node: &core.Node{}})
 }
 
-func (s *Server) setDrained(r *http.Request, kind core.Kind, n core.Node) (any, error) {
+func (s *Server) setDrained(r *http.Request, c core.Command) (any, error) {
 	name := r.PathValue("node")
-	n.Name = name
+	c.Node.Name = name
 	if _, ok := s.Cluster.State().Nodes[name]; !ok {
 		return nil, unknownNode(name)
 	}
-	cause := s.byUser(r)
-	if n.Leaving {
-		cause = "until its daemon restarts, " + cause
+	c.Cause = s.byUser(r)
+	if c.Node.Leaving {
+		c.Cause = "until its daemon restarts, " + c.Cause
 	}
-	err := s.agree(r.Context(), core.Command{Kind: kind, Node: &n, Cause: cause})
-	if err != nil {
+	if err := s.agree(r.Context(), c); err != nil {
 		return nil, err
 	}
 	return s.Cluster.State().Nodes[name], nil
@@ -49,6 +54,9 @@ func (s *Server) removeNode(r *http.Request, _ json.RawMessage) (any, error) {
 		return nil, unknownNode(name)
 	}
 	if err := s.mayRemoveNode(s.Cluster.State(), name); err != nil {
+		return nil, err
+	}
+	if err := s.Cluster.State().CheckUnpinned(name); err != nil { // The host keeps its vote if it must stay.
 		return nil, err
 	}
 	if err := s.releaseVote(r, name); err != nil {
@@ -79,6 +87,8 @@ func (s *Server) mustStay(ctx context.Context, st core.State, e hostEvent, now t
 		return e.Host + " is a witness and has no guests"
 	case host.Reported:
 		return "" // it has begun
+	case host.Drained && st.KnowsConsent():
+		return "" // The guests are leaving anyway, and the report makes them hurry.
 	case host.Drained:
 		return e.Host + " is already drained"
 	}

@@ -206,6 +206,10 @@ func (n *node) Propose(_ context.Context, c core.Command) error {
 	if !leads {
 		return errors.New("not the leader")
 	}
+	c, err := n.State().Proposal(c)
+	if err != nil {
+		return err
+	}
 	if err := n.State().Understood(c); err != nil {
 		return err
 	}
@@ -316,6 +320,8 @@ type fakeAgent struct {
 	hour    *history.Hour
 	seen    []core.GuestReport
 	before  []core.GuestReport // seen at first, once
+
+	rebootsOn map[string]string // why its guests cannot be migrated to a host
 }
 
 var errNotSettled = errors.New("there is a copy of a former time")
@@ -477,7 +483,10 @@ func (a *fakeAgent) Places(context.Context, string, string, []apiv1.Disk) ([]api
 	return a.places, a.broken
 }
 
-func (a *fakeAgent) PreviewMove(context.Context, string, string) (apiv1.MovePreview, error) {
+func (a *fakeAgent) PreviewMove(_ context.Context, _, to string) (apiv1.MovePreview, error) {
+	if why := a.rebootsOn[to]; why != "" {
+		return apiv1.MovePreview{Reboot: why}, a.broken
+	}
 	return a.preview, a.broken
 }
 

@@ -120,7 +120,7 @@ func (s *Server) ignoreReason(st core.State, e hostEvent, now time.Time) string 
 		return "it is one of hamgr's own alarms"
 	case s.settings().HostEvents.For(e.Type) == config.Ignore:
 		return "host_events in the configuration ignores this type"
-	case recentReports(st, now) >= maxEventsPerMinute && (!e.Over || !st.Nodes[e.Host].Reported):
+	case recentReports(st, now) >= maxEventsPerMinute && (!e.Over || !st.Nodes[e.Host].Drained):
 		// The recovery of a drained host is exempt, because that host would otherwise stay drained.
 		return fmt.Sprintf("rate limit reached: %d events in the last minute", maxEventsPerMinute)
 	case e.Host == "":

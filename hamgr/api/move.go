@@ -22,26 +22,34 @@ func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRe
 	switch {
 	case p.Phase == core.Off:
 		return s.start(r, p, q)
-	case q == (apiv1.FailoverRequest{}) && s.waitsForDependency(p): // Its primary is dead, and cannot hand it over.
+	case q == (apiv1.FailoverRequest{Consent: q.Consent}) && s.waitsForDependency(p): // Its primary is dead, and cannot hand it over.
 		return s.ordered(r, core.Command{Kind: core.FailOver, Domain: p.Domain, Generation: p.Generation})
 	case q.LoseNewer || p.Phase == core.Lost:
 		return s.startLost(r, p, q)
-	case q.To == p.Primary && p.Destination != "":
+	case q.To == p.Primary && (p.Destination != "" || p.Moving || p.NeedsReboot != ""):
 		return s.cancelMove(r, p, nil)
 	case p.Phase != core.Protected:
 		return nil, apiv1.Failure(apiv1.CodeConflict, "wait until hamgr status shows it as protected",
 			"%s has no committed checkpoint to fail over to: it is %s", p.Domain, p.Phase)
 	}
 	to := cmp.Or(q.To, p.Backup)
-	if err := s.checkDestination(r.Context(), p, to, q.Now); err != nil {
+	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
+	defer cancel()
+	if err := s.checkDestination(ctx, p, to, q.Now); err != nil {
 		return nil, err
 	}
+	if err := s.checkConsent(ctx, p, to, q); err != nil {
+		return nil, err
+	}
+
 	c := s.Cluster.State().MoveCommand(p, to, q.NoSeed)
 	if r.URL.Query().Has("home") { // Temporary moves, such as those of hamgr chaos, keep the preferred host.
 		c.Home = s.Cluster.State().AsHome(to)
 	}
 	if q.Now {
 		c.Kind = core.FailOver
+	} else {
+		c.Consent = q.Consent
 	}
 	p, err := s.ordered(r, c)
 	if errors.Is(err, core.ErrUnfenced) {
@@ -49,6 +57,21 @@ func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRe
 			"cannot force %s off %s: output is not buffered in checkpoint mode, so both copies would be on the network", p.Domain, p.Primary)
 	}
 	return p, err
+}
+
+// checkConsent refuses a move that would leave the guest without a replica, unless the request accepts that. The leader
+// checks the later steps, and the guest's host checks a reboot.
+func (s *Server) checkConsent(ctx context.Context, p core.Protection, to string, q apiv1.FailoverRequest) error {
+	if q.Now || q.Consent == nil || q.Consent.For(p.Domain).NoReplica {
+		return nil
+	}
+	plans, err := s.predict(ctx, apiv1.Work{Move: p.Domain, To: to, NoSeed: q.NoSeed})
+	if err != nil || !plans[0].Harm().NoReplica {
+		return err
+	}
+	advice := "to accept that, run hamgr move " + shell.Arg(p.Domain) + " " + to + " --allow-no-replica"
+	return apiv1.Failure(apiv1.CodeRefused, advice,
+		"%s stays on %s, because it would have no replica on %s: %s", p.Domain, p.Primary, to, plans[0].NoReplica)
 }
 
 // checkDestination refuses a move that cannot work. A host without the replica is asked before that replica is given up.
@@ -82,7 +105,7 @@ func (s *Server) checkDestination(ctx context.Context, p core.Protection, to str
 	return nil
 }
 
-// cancelMove withdraws a move that still waits for a copy. A handover cannot be withdrawn.
+// cancelMove withdraws a move, unless the guest has already been handed over.
 func (s *Server) cancelMove(r *http.Request, p core.Protection, _ json.RawMessage) (any, error) {
 	return s.ordered(r, core.Command{Kind: core.MoveCancelled, Domain: p.Domain, Generation: p.Generation})
 }

@@ -20,42 +20,85 @@ type planning struct {
 	st       core.State
 	view     core.View
 	status   apiv1.Status
-	previews map[string]apiv1.MovePreview // by guest
+	guests   map[string]apiv1.ProtectionStatus // those of status, by name
+	previews map[string]preview                // by guest
+	syncs    map[string]time.Duration          // see lastSyncs
+}
+
+// preview is what a guest's host says about a move to another host.
+type preview struct {
+	apiv1.MovePreview
+	to string
 }
 
 func (s *Server) plan(r *http.Request, q apiv1.Work) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
 	defer cancel()
+	return s.predict(ctx, q)
+}
+
+func (s *Server) predict(ctx context.Context, q apiv1.Work) ([]core.GuestPlan, error) {
 	st, err := s.caughtUp(ctx)
 	if err != nil {
 		return nil, err
 	}
-	w := &planning{Work: q, st: st, view: s.View(), status: s.ownStatus(), previews: map[string]apiv1.MovePreview{}}
+	w := &planning{
+		Work: q, st: st, view: s.View(), status: s.ownStatus(), syncs: lastSyncs(st),
+		guests: map[string]apiv1.ProtectionStatus{}, previews: map[string]preview{},
+	}
+	for _, p := range w.status.Protections {
+		w.guests[p.Domain] = p
+	}
 	if err := w.validate(); err != nil {
 		return nil, err
 	}
-	var mu sync.Mutex // guards w.previews
-	eachGuest(st, func(p core.Protection) {
+
+	s.preview(ctx, w, func(p core.Protection) string {
 		to := w.destination(p)
 		if to == "" || p.Phase == core.Off || p.Phase == core.Lost {
-			return
+			return ""
 		}
 		s.askCandidates(ctx, st, p)
-		if to != p.Primary && p.Disks {
-			preview, err := s.host(p.Primary).PreviewMove(ctx, p.Domain, to)
-			if err != nil && p.Mode == core.ModeRestart {
-				preview.Reboot = "hamgr cannot tell whether it can be migrated live: " + err.Error()
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			w.previews[p.Domain] = preview
+		if to == p.Primary && w.Drain != p.Primary {
+			return ""
 		}
+		return to // For a guest without a backup host, this finds the causes of a reboot that hold for all hosts.
 	})
 	plans := append([]core.GuestPlan{}, w.run()...)
+
+	// Only the plan tells where a guest goes that has no replica yet, or that gets another one first.
+	others := map[string]string{}
+	for _, plan := range plans {
+		if plan.To != plan.From && plan.To != w.previews[plan.Domain].to && plan.Stays == "" {
+			others[plan.Domain] = plan.To
+		}
+	}
+	s.preview(ctx, w, func(p core.Protection) string { return others[p.Domain] })
+
 	for i := range plans {
+		w.addReboot(&plans[i])
 		w.addCosts(&plans[i])
 	}
 	return plans, nil
+}
+
+// preview asks the guests' hosts about their moves. destination is called concurrently, and returns "" to skip a guest.
+func (s *Server) preview(ctx context.Context, w *planning, destination func(core.Protection) string) {
+	var mu sync.Mutex // guards w.previews
+	eachGuest(w.st, func(p core.Protection) {
+		to := destination(p)
+		if to == "" || !p.Disks && p.Mode != core.ModeRestart {
+			return
+		}
+		answer, err := s.host(p.Primary).PreviewMove(ctx, p.Domain, to)
+		if err != nil && p.Mode == core.ModeRestart {
+			answer.Reboot = "hamgr cannot tell whether it can be migrated live: " + err.Error()
+		}
+
+		mu.Lock()
+		defer mu.Unlock()
+		w.previews[p.Domain] = preview{answer, to}
+	})
 }
 
 func (w *planning) validate() error {
@@ -66,7 +109,8 @@ func (w *planning) validate() error {
 		return unknownNode(host)
 	}
 	for _, name := range append(w.Guests, w.Move) {
-		if _, err := w.status.Guest(name); name != "" && err != nil {
+		if _, known := w.guests[name]; name != "" && !known {
+			_, err := w.status.Guest(name)
 			return err
 		}
 	}
@@ -93,29 +137,33 @@ func (w *planning) run() []core.GuestPlan {
 	case w.Move != "":
 		return []core.GuestPlan{w.planner().Move(w.Move, w.destination(w.st.Protections[w.Move]), w.NoSeed)}
 	}
-	return w.balance(map[string]string{})
+	return w.balance()
 }
 
-// balance plans the moves to the preferred hosts. refused has the guests that are known to stay. If another one turns out
-// to stay, it plans again, because that guest may keep a member of its anti-affinity group from moving.
-func (w *planning) balance(refused map[string]string) (plans []core.GuestPlan) {
+// balance plans the moves to the preferred hosts. If a member of an anti-affinity group turns out to stay, it plans again,
+// because that guest may keep another member from moving.
+func (w *planning) balance() (plans []core.GuestPlan) {
 	var guests []core.Protection
 	for _, p := range w.status.Protections {
 		if w.destination(p.Protection) == "" { // It still counts for anti-affinity.
-			p.Prefer, p.Home = "", ""
+			p.Prefer, p.Home, p.KeptHome = "", "", ""
 		}
 		guests = append(guests, p.Protection)
 	}
-	planner := w.planner()
-	for _, move := range core.BalanceExcept(guests, func(string) bool { return true }, refused) {
-		plan := core.GuestPlan{Domain: move.Domain, From: move.From, To: move.To, Stays: move.Obstacle}
-		if plan.Stays == "" {
-			if plan = planner.Move(move.Domain, move.To, w.NoSeed); plan.Stays != "" {
+
+	refused := map[string]string{}
+	for again := true; again; {
+		planner := w.planner()
+		plans, again = nil, false
+		for _, move := range core.BalanceExcept(guests, func(string) bool { return true }, refused) {
+			plan := core.GuestPlan{Domain: move.Domain, From: move.From, To: move.To, Stays: move.Obstacle}
+			if plan.Stays == "" {
+				plan = planner.Move(move.Domain, move.To, w.NoSeed)
 				refused[move.Domain] = plan.Stays
-				return w.balance(refused)
+				again = again || plan.Stays != "" && w.guests[move.Domain].AntiAffinity != ""
 			}
+			plans = append(plans, plan)
 		}
-		plans = append(plans, plan)
 	}
 	return plans
 }
@@ -135,6 +183,9 @@ func (w *planning) planner() *core.Planner {
 		return w.view.Unfit(p, node)
 	}
 	planner := core.NewPlanner(w.st, v)
+	if w.st.KnowsConsent() {
+		planner.Allowed = w.Allowed
+	}
 	planner.CopiedInFull = map[string]bool{}
 	for name, preview := range w.previews {
 		planner.CopiedInFull[name] = preview.FromDevice
@@ -142,23 +193,10 @@ func (w *planning) planner() *core.Planner {
 	return planner
 }
 
-// addCosts adds what the guest's hosts have measured. The estimates are missing while its backup host has not reported.
-func (w *planning) addCosts(plan *core.GuestPlan) {
-	p, _ := w.status.Guest(plan.Domain)
-	preview := w.previews[plan.Domain]
-	if plan.To != plan.From && plan.Stays == "" {
-		plan.Reboot = preview.Reboot
-	}
-	for i := range plan.Copies {
-		c := &plan.Copies[i]
-		if c.Disks = c.Disks || c.Host == plan.From && preview.OwnImages; c.Disks {
-			plan.CopyBytes += cmp.Or(p.Stats, &apiv1.Stats{}).ReplicaDisk
-		}
-		if !c.Seed && p.Mode != core.ModeRestart {
-			plan.CopyBytes += p.Memory
-		}
-		if !c.Seed && plan.NoReplica == "" {
-			plan.ExposedSeconds += int(p.SyncTime(c.Disks).Round(time.Second).Seconds())
-		}
+// addReboot announces the reboot of a guest that leaves its host. A guest that stays on a drained host counts too,
+// because the drain moves it as soon as it can.
+func (w *planning) addReboot(plan *core.GuestPlan) {
+	if plan.From == w.Drain || plan.To != plan.From && plan.Stays == "" {
+		plan.Reboot = cmp.Or(w.previews[plan.Domain].Reboot, w.guests[plan.Domain].NeedsReboot)
 	}
 }

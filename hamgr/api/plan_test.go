@@ -181,3 +181,89 @@ func TestBackupsStayOnTheHostThatHasThem(t *testing.T) {
 		}
 	}
 }
+
+// The commands ask only if the plan has a reboot. The drain stays in force, and moves the guest as soon as it can.
+func TestPlanAnnouncesALaterReboot(t *testing.T) {
+	for name, prepare := range map[string]func(*world){
+		"the third host is down": func(w *world) { w.set(func() { w.live["h3"] = "silent" }) },
+		"the guest is solo":      func(w *world) { w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1}) },
+	} {
+		w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
+		w.nodes["h1"].agent.preview.Reboot = "it has a passthrough device"
+		prepare(w)
+		if got := w.plan(t, apiv1.Work{Drain: "h1"})[0]; got.Reboot == "" {
+			t.Errorf("%s: got %+v, want a reboot", name, got)
+		}
+	}
+}
+
+func TestFailedPreviewAnnouncesAReboot(t *testing.T) {
+	for mode, want := range map[core.Mode]bool{core.ModeRestart: true, core.Buffer: false} {
+		w := newPlanWorld(t, core.Order{Mode: mode}, "web1")
+		w.nodes["h1"].agent.broken = errors.New("libvirt is down")
+		if got := w.plan(t, apiv1.Work{Drain: "h1"})[0]; strings.Contains(got.Reboot, "libvirt is down") != want {
+			t.Errorf("%s mode: got the reboot %q", mode, got.Reboot)
+		}
+	}
+}
+
+func TestPlanAsksAboutTheHostThatASoloGuestWillGet(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
+	w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1})
+	w.nodes["h1"].agent.rebootsOn = map[string]string{"h2": "h2 has another CPU", "h3": "h3 has another CPU"}
+	if got := w.plan(t, apiv1.Work{Drain: "h1"})[0]; got.Reboot != got.To+" has another CPU" {
+		t.Errorf("got %+v, want a reboot on its destination", got)
+	}
+}
+
+func TestPlanFollowsTheAllowedHarm(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "a", "b")
+	w.set(func() { w.live["h3"] = "silent" })
+	allowed := core.Consent{Guests: map[string]core.Harm{"b": {NoReplica: true}}}
+	if got := w.plan(t, apiv1.Work{Drain: "h1", Allowed: allowed}); got[0].Stays == "" || !got[1].Harm().NoReplica {
+		t.Errorf("got %+v, want only b to leave without a replica", got)
+	}
+}
+
+// b cannot move, which frees its preferred host for a.
+func TestBalanceIsPlannedAgainForAnAntiAffinityGroup(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Prefer: "h3", AntiAffinity: "web"}, "a", "b")
+	w.must(t, core.Command{Kind: core.Suspended, Domain: "b", Generation: 1})
+	if got := w.plan(t, apiv1.Work{Balance: true}); got[0].Stays != "" || got[1].Stays == "" {
+		t.Errorf("got %+v, want only a to move", got)
+	}
+}
+
+func TestMoveRecordsItsConsent(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
+	p, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
+	if err != nil || !p.Moving || p.MayReboot() {
+		t.Fatalf("got %+v (%v), want a move that must not reboot the guest", p, err)
+	}
+	if p, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h1"}, false); err != nil || p.Moving {
+		t.Fatalf("got %+v (%v), want the move withdrawn", p, err)
+	}
+
+	_, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
+	check.Must(t, err)
+	w.must(t, core.Command{Kind: core.MoveFailed, Domain: "web1", Generation: 1, NeedsReboot: true, Cause: "a new CPU"})
+	if got := w.plan(t, apiv1.Work{Move: "web1"})[0]; got.Reboot != "a new CPU" {
+		t.Errorf("got %+v, want the reboot that the last attempt has needed", got)
+	}
+}
+
+func TestMoveThatLosesTheReplicaNeedsConsent(t *testing.T) {
+	for consent, refused := range map[*core.Consent]bool{{}: true, {All: core.Harm{NoReplica: true}}: false, nil: false} {
+		w := newPlanWorld(t, core.Order{}, "web1")
+		for host, version := range map[string]string{"h1": "10.0.0", "h2": "11.1.0", "h3": "10.0.0"} {
+			w.nodes[host].agent.room = &apiv1.Room{QEMUVersion: version}
+		}
+		_, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: consent}, false)
+		if refused {
+			wantError(t, err, apiv1.CodeRefused, 1, "web1 stays on h1", "hamgr move web1 h2 --allow-no-replica")
+		}
+		if got := w.agreed.Protections["web1"].Moving; got == refused {
+			t.Errorf("with the consent %+v, got moving = %v (%v)", consent, got, err)
+		}
+	}
+}

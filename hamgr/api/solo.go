@@ -15,6 +15,10 @@ func (s *Server) mayGiveUpReplica(ctx context.Context, p core.Protection) error 
 	if p.Phase != core.Protected || p.Function {
 		return nil
 	}
+	if dead, _ := s.View().Dead(p.Backup); dead || s.Cluster.State().Nodes[p.Backup].Stopping {
+		return nil // The guest is about to lose its replica anyway, so a refusal would only fail the user's script.
+	}
+
 	info, err := s.host(p.Primary).Domain(ctx, p.Domain, 0)
 	if err != nil {
 		return err

@@ -72,3 +72,19 @@ func TestDifferencesAreThoseOfTheMode(t *testing.T) {
 		t.Errorf("got %+v in restart mode", p.Differences)
 	}
 }
+
+func TestSoloDoesNotDefendAReplicaThatIsBeingLost(t *testing.T) {
+	for name, lose := range map[string]func(*world){
+		"its host is dead":      func(w *world) { w.set(func() { w.dead["h2"], w.live["h2"] = true, "silent" }) },
+		"its host is rebooting": func(w *world) { w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: "h2", Leaving: true}}) },
+	} {
+		w := newWorld(t, "h1", "h1", "h2")
+		w.upgrade(t)
+		w.nodes["h1"].agent.domains["web1"] = running("web1")
+		protected(t, w)
+		lose(w)
+		if _, err := w.client("h1").Change(t.Context(), "web1", apiv1.ChangeRequest{SoloSeconds: new(60)}, true); err != nil {
+			t.Errorf("%s: got %v, want a solo period", name, err)
+		}
+	}
+}

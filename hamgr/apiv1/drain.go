@@ -148,6 +148,15 @@ type Work struct {
 	Guests  []string `json:"guests,omitempty"` // the guests to return to their preferred hosts, by default all
 
 	NoSeed bool `json:"no_seed,omitempty"`
+
+	// Allowed is harm that the operator accepts in advance, so that a guest of a drain does not wait to avoid it.
+	Allowed core.Consent `json:"allowed,omitzero"`
+}
+
+// EnforcesConsent reports whether all nodes are new enough for requests with a core.Consent.
+func (s Status) EnforcesConsent() bool {
+	older := func(n NodeStatus) bool { return n.Level() < core.Since["Request.consent"] }
+	return len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, older)
 }
 
 // MovePreview is what a guest's host knows about its move before that has begun.

@@ -101,6 +101,9 @@ type FailoverRequest struct {
 	LoseNewer bool `json:"lose_newer_writes,omitempty"`
 	// NoSeed gives the replica up at once, so that the guest is unprotected while its disks are copied to To.
 	NoSeed bool `json:"no_seed,omitempty"`
+	// Consent limits the harm that the move may do. Without it, the move may reboot the guest, or leave it without a
+	// replica. It needs all nodes to be upgraded; see Status.EnforcesConsent.
+	Consent *core.Consent `json:"consent,omitempty"`
 }
 
 // DrainRequest moves all protected guests off a host.
@@ -110,6 +113,9 @@ type DrainRequest struct {
 	UntilRestart bool `json:"until_restart,omitempty"`
 	// NoSeed gives replicas up at once, so that guests are unprotected while their disks are copied to other hosts.
 	NoSeed bool `json:"no_seed,omitempty"`
+	// Consent limits the harm that the drain may do, and adds to that of earlier requests for the same drain. A guest that
+	// would suffer more stays on the host. A request without it lifts all limits.
+	Consent *core.Consent `json:"consent,omitempty"`
 }
 
 // NodeStatus is a node with its health, as the responding node sees it.

@@ -1,0 +1,49 @@
+package api
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestReportHurriesADrain(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	w.nodes["h1"].server.HostEvents = config.HostEvents{"compute.host.down": config.Move}
+	w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: "h1"}})
+	if got := w.tell(t, doctors("h1", "down", "1", 0)); got.Done != apiv1.EventDrained {
+		t.Errorf("got %+v while web1 still waits on h1", got)
+	}
+	check.Must(t, w.client("h2").Drain(t.Context(), "h1", apiv1.DrainRequest{Consent: &core.Consent{}}))
+	if !w.agreed.Nodes["h1"].Failing {
+		t.Error("the host does not count as failing after another hamgr drain")
+	}
+}
+
+func TestDrainRecordsItsConsent(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	reboot := core.Harm{Reboot: true}
+	consent := core.Consent{Guests: map[string]core.Harm{"web1": reboot, "later": reboot}}
+	check.Must(t, w.client("h2").Drain(t.Context(), "h1", apiv1.DrainRequest{Consent: &consent}))
+	if got := w.agreed.Consents["h1"]; got.For("web1") != reboot || got.For("later") == reboot {
+		t.Errorf("got %+v, want a reboot of web1 only", got)
+	}
+
+	check.Must(t, w.client("h2").Drain(t.Context(), "h1", apiv1.DrainRequest{}))
+	if got, limited := w.agreed.Consents["h1"]; limited {
+		t.Errorf("got the limits %+v after the request of an older client", got)
+	}
+}
+
+func TestPinnedBackupHostKeepsItsVote(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Pinned: "h2"}, "web1")
+	w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1})
+	w.set(func() { w.live["h2"] = "silent" })
+	err := w.client("h1").Do(t.Context(), "DELETE", "/v1/nodes/h2", nil, nil)
+	if !errors.Is(err, core.ErrNodeBusy) || w.agreed.Managers["h2"] == "" {
+		t.Errorf("got %v and the managers %v, want a refusal that changes nothing", err, w.agreed.Managers)
+	}
+}
