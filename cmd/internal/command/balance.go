@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -30,8 +31,9 @@ type failedMove struct {
 
 // balanceOptions apply to each move of hamgr balance.
 type balanceOptions struct {
-	limit  time.Duration
-	noSeed bool
+	limit   time.Duration
+	noSeed  bool
+	consent *core.Consent // to the plan that the user has seen
 }
 
 func (a *App) balance() *cobra.Command {
@@ -51,8 +53,12 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
   hamgr balance
   hamgr balance web1`,
 		ValidArgsFunction: a.completeOneProtected,
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if out.Moves, out.Plan, err = a.planBalance(cmd.Context(), args, options); err != nil {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s, err := a.loadedStatus(cmd.Context())
+			if err != nil {
+				return err
+			}
+			if out.Moves, out.Plan, err = a.planBalance(cmd.Context(), s, args, options); err != nil {
 				return err
 			}
 			a.printText(func(w io.Writer) { showMoves(w, out) })
@@ -62,10 +68,14 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 			if len(moves) == 0 || out.DryRun {
 				return a.finish(out, 0)
 			}
-			err = confirmPlans(cmd, out.Plan, "Each guest is unprotected while its memory is copied, before and after its move.")
+
+			a.warnAboutLimits(s, nil)
+			questions := allowance{}.questions(out.Plan, core.Harm{Reboot: true, NoReplica: true})
+			err = confirmHarm(cmd, questions, "Each guest is unprotected while its memory is copied, before and after its move.")
 			if err != nil {
 				return err
 			}
+			options.consent = allowance{}.consentTo(s, out.Plan)
 			status := a.runBalance(cmd, moves, options, &out)
 			return a.finish(out, status)
 		},
@@ -77,32 +87,30 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 	return WithYesFlag(c)
 }
 
-// planBalance returns a move for each of the named guests, or of all guests, that is not on its preferred host. An older
-// leader makes no plan, so the moves are then not checked against the hosts.
-func (a *App) planBalance(ctx context.Context, names []string, o balanceOptions) ([]core.PlannedMove, []core.GuestPlan, error) {
-	s, err := a.loadedStatus(ctx)
-	if err == nil && s.Stale != nil {
-		err = apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader", "%s", s.Stale.Reason)
+// planBalance returns a move for each of the named guests, or of all guests, that is not on its preferred host.
+func (a *App) planBalance(
+	ctx context.Context, s apiv1.Status, names []string, o balanceOptions,
+) ([]core.PlannedMove, []core.GuestPlan, error) {
+	if s.Stale != nil {
+		return nil, nil, apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader", "%s", s.Stale.Reason)
 	}
-	for i := 0; i < len(names) && err == nil; i++ {
-		_, err = s.Guest(names[i])
+	for _, name := range names {
+		if _, err := s.Guest(name); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	plans, err := a.askForPlan(ctx, apiv1.Work{Balance: true, Guests: names, NoSeed: o.noSeed})
+	if errors.Is(err, errNoPlanner) {
+		moves, err := a.estimateBalance(ctx, s, names)
+		return moves, nil, err
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	plans := a.askForPlan(ctx, apiv1.Work{Balance: true, Guests: names, NoSeed: o.noSeed})
 	moves := []core.PlannedMove{}
 	for _, p := range plans {
 		moves = append(moves, core.PlannedMove{Domain: p.Domain, From: p.From, To: p.To, Reboots: p.Reboot != "", Obstacle: p.Stays})
-	}
-	if plans == nil {
-		var guests []core.Protection
-		for _, p := range s.Protections {
-			guests = append(guests, p.Protection)
-		}
-		moves = slices.DeleteFunc(core.Balance(guests, func(host string) bool {
-			return slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == host && n.State == "alive" && n.Usable() })
-		}), func(m core.PlannedMove) bool { return len(names) > 0 && !slices.Contains(names, m.Domain) })
 	}
 	return moves, plans, nil
 }
@@ -138,7 +146,7 @@ func (a *App) tryMove(ctx context.Context, move core.PlannedMove, o balanceOptio
 		err = a.recheckMove(ctx, move, o)
 	}
 	if err == nil {
-		err = a.moveToPreferred(ctx, move, o.noSeed)
+		err = a.moveToPreferred(ctx, move, o)
 	}
 	return err == nil || a.awaitProtected(ctx, move.Domain) == nil, err
 }
@@ -146,7 +154,11 @@ func (a *App) tryMove(ctx context.Context, move core.PlannedMove, o balanceOptio
 // recheckMove checks a move again after an earlier one has failed. The plan assumed that the other guest would make
 // room, or leave the host to another member of its anti-affinity group.
 func (a *App) recheckMove(ctx context.Context, move core.PlannedMove, o balanceOptions) error {
-	moves, _, err := a.planBalance(ctx, []string{move.Domain}, o)
+	s, err := a.loadedStatus(ctx)
+	if err != nil {
+		return err
+	}
+	moves, _, err := a.planBalance(ctx, s, []string{move.Domain}, o)
 	if err == nil && len(moves) > 0 && moves[0].Obstacle != "" {
 		return apiv1.Failure(apiv1.CodeRefused, "", "%s stays on %s: %s", move.Domain, move.From, moves[0].Obstacle)
 	}
@@ -173,8 +185,12 @@ func showMoves(w io.Writer, r balanceResult) {
 }
 
 // moveToPreferred moves a guest to its preferred host, and waits until it is protected again.
-func (a *App) moveToPreferred(ctx context.Context, move core.PlannedMove, noSeed bool) error {
-	if err := a.runFailover(ctx, move.Domain, apiv1.FailoverRequest{To: move.To, NoSeed: noSeed}); err != nil {
+func (a *App) moveToPreferred(ctx context.Context, move core.PlannedMove, o balanceOptions) error {
+	q := apiv1.FailoverRequest{To: move.To, NoSeed: o.noSeed}
+	if o.consent != nil {
+		q.Consent = &core.Consent{All: o.consent.For(move.Domain)}
+	}
+	if err := a.runFailover(ctx, move.Domain, q); err != nil {
 		return err
 	}
 	err := a.awaitProtected(ctx, move.Domain)

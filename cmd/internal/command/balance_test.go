@@ -25,6 +25,7 @@ func awayFromHome(t *testing.T, freeOnH3 uint64) (*commandtest.Node, *apiv1.Stat
 		s.Protections = append(s.Protections, apiv1.ProtectionStatus{Protection: p})
 		p.Primary, p.Former = "h3", "h1"
 		n.Answers["POST "+protectionPath(name)+"/failover"] = []any{p}
+		n.Answers["GET "+protectionPath(name)+"/explain"] = []any{core.Explanation{}}
 		n.Answers["GET "+protectionPath(name)] = []any{apiv1.GuestOf(apiv1.ProtectionStatus{Protection: p})}
 	}
 	n.Answers["GET /v1/status"] = []any{s}
@@ -78,4 +79,11 @@ func TestBalanceWithoutLeader(t *testing.T) {
 	n, s := awayFromHome(t, 4<<30)
 	s.Leader, s.Stale = "", &apiv1.Stale{Reason: "no leader; start h2"}
 	n.Want(t, 5, "", "no leader; start h2", "balance", "--dry-run")
+}
+
+func TestBalanceWithoutAPlanFails(t *testing.T) {
+	n, _ := awayFromHome(t, 4<<30)
+	n.Answers["POST /v1/plan"] = []any{apiv1.Failure(apiv1.CodeUnreachable, "", "the cluster has no leader")}
+	n.Want(t, 5, "", "cannot predict the effects", "balance", "--yes")
+	wantMoveRequests(t, n, "")
 }

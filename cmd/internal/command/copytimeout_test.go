@@ -70,3 +70,74 @@ func TestRunningCopies(t *testing.T) {
 		t.Errorf("got %v, want no copies of other guests", got)
 	}
 }
+
+// The seed is complete, but the guest gets no turn, or its next host has become unsuitable.
+func TestFinishedSeedDoesNotExtendTheTimeout(t *testing.T) {
+	s := largeGuest(func(p *apiv1.ProtectionStatus) { p.Seed = core.SeedState{Host: "h3", Ready: true} })
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		ctx, cancel := whileCopying(t.Context(), 10*time.Minute, nil, func(context.Context) map[string]uint64 {
+			return runningCopies(s, "")
+		})
+		defer cancel()
+		if <-ctx.Done(); time.Since(began) > time.Hour {
+			t.Errorf("the timeout of ten minutes has ended after %v", time.Since(began))
+		}
+	})
+}
+
+func TestOnlyProgressExtendsTheTimeout(t *testing.T) {
+	const limit = 10 * time.Minute
+	syncing := func(p *apiv1.ProtectionStatus, percent int) { p.Phase, p.Stats.SyncPercent = core.Syncing, percent }
+	migrating := func(p *apiv1.ProtectionStatus) { p.Mode, p.Moving = core.ModeRestart, true }
+	for name, c := range map[string]struct {
+		change func(p *apiv1.ProtectionStatus, step int) // step counts the limits
+		want   time.Duration
+	}{
+		"a sync advances": {func(p *apiv1.ProtectionStatus, step int) { syncing(p, step) }, maxCopyWait},
+		"a sync stalls":   {func(p *apiv1.ProtectionStatus, _ int) { syncing(p, 40) }, 4 * limit},
+		"a sync of 32 TiB stalls": {func(p *apiv1.ProtectionStatus, _ int) {
+			syncing(p, 40)
+			p.Stats.ReplicaDisk = 32 << 40
+		}, 17 * limit},
+		"syncs keep failing": {func(p *apiv1.ProtectionStatus, step int) {
+			syncing(p, step)
+			p.Generation = uint64(2 * step)
+		}, 5 * limit},
+		"a seed advances": {func(p *apiv1.ProtectionStatus, step int) {
+			p.Seed.Host, p.Stats.Seed = "h3", &apiv1.SeedProgress{Percent: step}
+		}, maxCopyWait},
+		"a seed stalls while the guest writes": {func(p *apiv1.ProtectionStatus, step int) {
+			p.Seed.Host, p.Stats.ReplicaDisk = "h3", uint64(step)
+		}, 4 * limit},
+		"a sync follows a seed": {func(p *apiv1.ProtectionStatus, step int) {
+			if step == 1 {
+				p.Seed.Host = "h3"
+			} else if step == 2 {
+				p.Phase, p.Generation = core.Syncing, 3
+			}
+		}, 4 * limit},
+		"a live migration runs": {func(p *apiv1.ProtectionStatus, _ int) { migrating(p) }, maxCopyWait},
+		"moves keep failing": {func(p *apiv1.ProtectionStatus, _ int) {
+			migrating(p)
+			p.MoveFailedAt = time.Now()
+		}, limit},
+		"its daemon has stopped": {func(p *apiv1.ProtectionStatus, _ int) {
+			migrating(p)
+			p.Stats = nil
+		}, limit},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			progress := copyProgress{began: began, guests: map[string]*guestProgress{}}
+			ctx, cancel := whileCopying(t.Context(), limit, nil, func(context.Context) map[string]uint64 {
+				return progress.advancing(largeGuest(func(p *apiv1.ProtectionStatus) { c.change(p, int(time.Since(began)/limit)) }), "")
+			})
+			defer cancel()
+			<-ctx.Done()
+			if took := time.Since(began); took != c.want {
+				t.Errorf("%s: got a timeout after %v, want %v", name, took, c.want)
+			}
+		})
+	}
+}

@@ -3,8 +3,10 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -36,6 +38,8 @@ type drainResult struct {
 	Exposure map[string]int `json:"exposure_s,omitempty"`
 	// Plan is the leader's prediction for each of Guests and Replicas.
 	Plan []core.GuestPlan `json:"plan,omitempty"`
+	// Consent is the harm that the drain may do. It is absent if the drain is not limited.
+	Consent *core.Consent `json:"consent,omitempty"`
 }
 
 // backupGrace is how long the cluster may take to choose a new backup host before drain stops waiting for one.
@@ -45,6 +49,7 @@ func (a *App) drain() *cobra.Command {
 	var limit time.Duration
 	var q apiv1.DrainRequest
 	var dryRun, await bool
+	var allowed allowance
 	c := &cobra.Command{
 		Use: "drain [<node>]", Args: cobra.MaximumNArgs(1),
 		Short: "Move all guests and replicas off a host for maintenance",
@@ -52,39 +57,49 @@ func (a *App) drain() *cobra.Command {
 except for those in restart mode that cannot be migrated. The host receives no new guests or replicas until you run
 hamgr undrain. Unprotected guests are listed, but not moved.
 
-The command first prints what will happen to each guest, and asks on a terminal before a guest is rebooted or left
-without a replica. Each guest stays protected while its disks are copied (seeded) to its next backup host. The guests then
-take turns, and each is without a replica only while its memory is copied.
+The command first prints what will happen to each guest, and asks on a terminal before a guest is rebooted. Each guest
+stays protected while its disks are copied (seeded) to its next backup host. The guests then take turns, and each is
+without a replica only while its memory is copied.
+
+The drain reboots a guest, or leaves it without a replica, only if the plan has announced that, or if you name the guest
+with --allow-reboot or --allow-no-replica. Otherwise that guest waits, and you can repeat the command with those flags.
 
 The command waits until the host is empty and the affected guests are protected again. It keeps waiting while a seed
 fails, or while the other hosts are unsuitable for a guest's next replica. With only two hosts, the guests run without a
 replica. If you interrupt the command, the drain continues; hamgr undrain cancels it.
 
 With --until-restart, the host returns to service as soon as its daemon restarts, and nothing waits for new
-replicas. The hamgr service uses this when the host shuts down or reboots.`,
+replicas. The hamgr service uses this when the host shuts down or reboots. Without a terminal, such a drain is not
+limited to its plan, unless you pass --only-allowed or an --allow flag.`,
 		Example: `  hamgr drain h1 --dry-run
   hamgr drain h1
   hamgr undrain h1
   hamgr drain --until-restart h1`,
 		ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, err := a.planDrain(cmd.Context(), args, q, dryRun || interactive(cmd))
+			s, r, err := a.findDrained(cmd.Context(), args)
 			if err != nil {
 				return err
 			}
-			if dryRun {
-				r.DryRun = true
-				a.warnAboutRemaining(cmd.Context(), &r)
-				return a.Print(r, func(w io.Writer) { showDrainPlan(w, r) })
-			}
-			showPlans(a.ErrOut, r.Plan)
-			question := ""
-			if len(args) == 0 {
-				question = "All protected guests and replicas will be moved off " + r.Node + "."
-			}
-			if err := confirmPlans(cmd, r.Plan, question); err != nil {
+			if err := allowed.check(s); err != nil {
 				return err
 			}
+
+			// Nobody reads the plan of a host that is shutting down, and its guests must leave in any case.
+			unattended := q.UntilRestart && !dryRun && !interactive(cmd) && !allowed.isSet()
+			work := apiv1.Work{Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, Allowed: allowed.consent()}
+			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended)
+			if !unattended {
+				r.Consent = allowed.consentTo(s, r.Plan)
+			}
+			if dryRun {
+				return a.printDrainPlan(cmd.Context(), r, noPlan)
+			}
+			if err := a.confirmDrain(cmd, r, s, allowed, noPlan); err != nil {
+				return err
+			}
+
+			q.Consent = r.Consent
 			if err := a.Client().Drain(cmd.Context(), r.Node, q); err != nil {
 				return err
 			}
@@ -117,6 +132,7 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 	f.BoolVar(&await, "wait", true, "wait until the affected guests are protected again; off with --until-restart")
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be moved, without moving it")
 	addNoSeedFlag(c, &q.NoSeed)
+	allowed.addFlags(a, c)
 	return WithYesFlag(c)
 }
 
@@ -150,16 +166,14 @@ func (a *App) statusOfThisHost(ctx context.Context) (apiv1.Status, error) {
 	return a.Client().Pinned().Status(ctx)
 }
 
-// planDrain determines the host to drain and what it holds. A host that is shutting down waits only briefly for the
-// leader's plan, unless somebody is going to read that.
-func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest, read bool) (r drainResult, err error) {
+// findDrained determines the host to drain, and what it holds.
+func (a *App) findDrained(ctx context.Context, args []string) (s apiv1.Status, r drainResult, err error) {
 	status := a.Client().Status
 	if len(args) == 0 {
 		status = a.statusOfThisHost
 	}
-	s, err := status(ctx)
-	if err != nil {
-		return r, err
+	if s, err = status(ctx); err != nil {
+		return s, r, err
 	}
 	r.Node, r.State = s.Node, "in use"
 	if len(args) > 0 {
@@ -170,7 +184,7 @@ func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest
 	case i >= 0 && s.Nodes[i].Drained:
 		r.State = "drained"
 	case i < 0 && len(s.Nodes) > 0 && s.Known() == nil: // the list of nodes is complete, and lacks this one
-		return r, s.NoSuchHost(r.Node)
+		return s, r, s.NoSuchHost(r.Node)
 	}
 	r.Stopped = s.StoppedOn(r.Node)
 	for _, p := range s.Protections {
@@ -182,21 +196,71 @@ func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest
 			r.Replicas = append(r.Replicas, p.Domain)
 		}
 	}
-	if q.UntilRestart && !read {
+	return s, r, nil
+}
+
+// planDrain adds the leader's plan to r, or returns why there is none. With brief, it waits only a moment for the leader.
+func (a *App) planDrain(ctx context.Context, r *drainResult, s apiv1.Status, w apiv1.Work, brief bool) (err error) {
+	if len(r.Guests)+len(r.Replicas) == 0 && s.Known() == nil {
+		return nil
+	}
+	if brief {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, time.Second)
 		defer cancel()
 	}
+
 	r.Exposure = map[string]int{}
-	if len(r.Guests)+len(r.Replicas) > 0 {
-		r.Plan = a.askForPlan(ctx, apiv1.Work{Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed})
+	if r.Plan, err = a.askForPlan(ctx, w); errors.Is(err, errNoPlanner) {
+		r.Exposure = estimateDrain(s, w)
 	}
 	for _, p := range r.Plan {
 		if p.ExposedSeconds > 0 {
 			r.Exposure[p.Domain] = p.ExposedSeconds
 		}
 	}
-	return r, nil
+	return err
+}
+
+// printDrainPlan is the dry run of a drain. It fails without a plan, unless the leader never makes any.
+func (a *App) printDrainPlan(ctx context.Context, r drainResult, noPlan error) error {
+	if errors.Is(noPlan, errNoPlanner) {
+		a.warnf("%v", noPlan)
+		a.showEstimates(r)
+	} else if noPlan != nil {
+		return noPlan
+	}
+
+	r.DryRun = true
+	a.warnAboutRemaining(ctx, &r)
+	return a.Print(r, func(w io.Writer) { showDrainPlan(w, r) })
+}
+
+// confirmDrain prints the plan. On a terminal, it asks before a reboot, and before it drains a host that was not named.
+func (a *App) confirmDrain(cmd *cobra.Command, r drainResult, s apiv1.Status, allowed allowance, noPlan error) error {
+	showPlans(a.ErrOut, r.Plan)
+	questions := allowed.questions(r.Plan, core.Harm{Reboot: true})
+	if noPlan != nil {
+		a.showEstimates(r)
+		questions = allowed.unknownReboots(s, func(p core.Protection) bool { return slices.Contains(r.Guests, p.Domain) })
+	}
+	if noPlan != nil || len(r.Plan) > 0 {
+		a.warnAboutLimits(s, noPlan)
+	}
+
+	otherwise := ""
+	if cmd.Flags().NArg() == 0 {
+		otherwise = "All protected guests and replicas will be moved off " + r.Node + "."
+	}
+	return confirmHarm(cmd, questions, otherwise)
+}
+
+// showEstimates prints the times without a replica, for a drain without a plan.
+func (a *App) showEstimates(r drainResult) {
+	for _, guest := range slices.Sorted(maps.Keys(r.Exposure)) {
+		exposed := time.Duration(r.Exposure[guest]) * time.Second
+		fmt.Fprintf(a.ErrOut, "%s will run without a replica for about %s\n", guest, apiv1.Roughly(exposed))
+	}
 }
 
 func showDrainPlan(w io.Writer, r drainResult) {

@@ -1,11 +1,10 @@
 package command
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,26 +13,35 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// This file renders the leader's plan for a drain, a move or a balance. The commands predict nothing themselves.
+// This file renders the leader's plan for a drain, a move or a balance. Only for a leader that makes no
+// plans do the commands predict anything themselves (olderleader.go).
 
 func addNoSeedFlag(c *cobra.Command, noSeed *bool) {
 	c.Flags().BoolVar(noSeed, "no-seed", false,
 		"give up the replica before copying the disks; a guest is unprotected during that copy")
 }
 
-// askForPlan returns nil, after a warning, if the leader cannot make a plan. The work itself is still possible then.
-func (a *App) askForPlan(ctx context.Context, w apiv1.Work) []core.GuestPlan {
+// errNoPlanner means that the leader is too old to make a plan.
+var errNoPlanner = errors.New("the leader is too old to predict the effects")
+
+// askForPlan returns the leader's plan. After any error, the effects of the work are unknown, but it is still possible.
+func (a *App) askForPlan(ctx context.Context, w apiv1.Work) ([]core.GuestPlan, error) {
 	plans, err := a.Client().Plan(ctx, w)
 	if exitCode(err) == exitNotFound {
-		a.warnf("the leader is too old to predict the effects")
-	} else if err != nil {
-		a.warnf("cannot predict the effects: %v", err)
+		return nil, errNoPlanner
 	}
-	return plans
+	if err != nil {
+		cause := apiv1.AsError(err)
+		return nil, apiv1.Failure(cause.Code, cause.Advice, "cannot predict the effects: %s", cause.Message)
+	}
+	return plans, nil
 }
 
 // describePlan returns a sentence about a guest's plan.
 func describePlan(p core.GuestPlan) string {
+	if p.Stays != "" && p.Reboot != "" {
+		return fmt.Sprintf("%s stays on %s: %s; once it can leave, it will be rebooted (%s)", p.Domain, p.From, p.Stays, p.Reboot)
+	}
 	if p.Stays != "" {
 		return p.Domain + " stays on " + p.From + ": " + p.Stays
 	}
@@ -48,8 +56,15 @@ func describePlan(p core.GuestPlan) string {
 	}
 	text += ", and get a replica on " + p.Backup
 	if p.ExposedSeconds > 0 {
-		text += fmt.Sprintf("; hamgr copies %d MiB, and it runs without a replica for about %s",
-			p.CopyBytes>>20, apiv1.Roughly(time.Duration(p.ExposedSeconds)*time.Second))
+		bound := "about"
+		if p.ExposureAtLeast {
+			bound = "at least"
+		}
+		text += "; "
+		if p.CopyBytes > 0 {
+			text += fmt.Sprintf("hamgr copies %d MiB, and ", p.CopyBytes>>20)
+		}
+		text += fmt.Sprintf("it runs without a replica for %s %s", bound, apiv1.Roughly(time.Duration(p.ExposedSeconds)*time.Second))
 	}
 	return text
 }
@@ -58,22 +73,4 @@ func showPlans(w io.Writer, plans []core.GuestPlan) {
 	for _, p := range plans {
 		fmt.Fprintln(w, singleLine(localizeTimes(describePlan(p))))
 	}
-}
-
-// confirmPlans asks on a terminal before a guest is rebooted or left without a replica. Otherwise it asks the given
-// question, unless that is empty.
-func confirmPlans(cmd *cobra.Command, plans []core.GuestPlan, question string) error {
-	var risks []string
-	for _, p := range plans {
-		if p.Reboot != "" {
-			risks = append(risks, p.Domain+" will be rebooted.")
-		}
-		if p.NoReplica != "" && p.Stays == "" {
-			risks = append(risks, p.Domain+" will have no replica.")
-		}
-	}
-	if question = cmp.Or(strings.Join(risks, " "), question); question == "" {
-		return nil
-	}
-	return Confirm(cmd, "%s", question)
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -87,4 +88,16 @@ func TestSeedIsShown(t *testing.T) {
 	n.Answers["POST /v1/protections/web1/failover"] = []any{seeding.Protections[0].Protection}
 	n.Answers["GET /v1/status"] = []any{seeding, seeding, failing, largeGuest(func(*apiv1.ProtectionStatus) {})}
 	n.Want(t, 1, "", "is protected on h1: its disks cannot be seeded on h3: it is full", "move", "web1", "h3")
+}
+
+// The reboot playbook takes a missing plan for one in which nothing stays.
+func TestDryRunWithoutAPlanFails(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{largeGuest(func(*apiv1.ProtectionStatus) {})}
+	n.Answers["POST /v1/plan"] = []any{apiv1.Failure(apiv1.CodeUnreachable, "", "the cluster has no leader")}
+	for _, line := range []string{"drain h1", "move web1"} {
+		if code, out, _ := n.Hamgr(t, strings.Fields(line+" --dry-run -o json")...); code == 0 && !strings.Contains(out, "exposure_s") {
+			t.Errorf("%s: got exit code 0 and %s", line, out)
+		}
+	}
 }
