@@ -26,12 +26,14 @@ type cluster struct {
 	other   []apiv1.HostGuest // guests that nobody protects
 	free    map[string]uint64 // memory of hosts, as the managers know it
 	refuse  *apiv1.Error      // the answer to every order
+	noPlan  bool              // plans fail
 	away    bool              // nobody answers
 	stale   *apiv1.Stale      // set while there is no leader
 	standby *cluster          // the same cluster, as a second host serves it; nil: the dashboard knows one host
 	real    http.Handler      // if set, it answers everything but the events
 	name    string            // of the host that answers
 	asked   []string          // orders
+	consent *core.Consent     // of the last drain or move
 	changed chan struct{}     // closed when there is an event
 	now     time.Time
 }
@@ -254,6 +256,9 @@ func (c *cluster) plan(r *http.Request) (any, error) {
 	if err := json.NewDecoder(r.Body).Decode(&w); err != nil {
 		return nil, err
 	}
+	if c.noPlan {
+		return nil, apiv1.Failure(apiv1.CodeFailed, "", "it took too long")
+	}
 	planner := core.NewPlanner(c.state, c.view())
 	if w.Move != "" {
 		return []core.GuestPlan{planner.Move(w.Move, c.state.Protections[w.Move].Backup, false)}, nil
@@ -433,7 +438,12 @@ func (c *cluster) unprotectOrder(r *http.Request) (any, error) {
 }
 
 func (c *cluster) moveOrder(r *http.Request) (any, error) {
+	var q apiv1.FailoverRequest
+	if err := json.NewDecoder(r.Body).Decode(&q); err != nil {
+		return nil, err
+	}
 	p := c.state.Protections[r.PathValue("domain")]
+	c.consent = q.Consent
 	err := c.agree(core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation, Cause: "asked by alice"})
 	return c.state.Protections[p.Domain], err
 }
@@ -447,6 +457,9 @@ func (c *cluster) powerOrder(kind core.Kind) func(*http.Request) (any, error) {
 
 func (c *cluster) drainOrder(kind core.Kind) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
+		var q apiv1.DrainRequest
+		_ = json.NewDecoder(r.Body).Decode(&q) // An undrain has no body.
+		c.consent = q.Consent
 		name := r.PathValue("node")
 		err := c.agree(core.Command{Kind: kind, Node: &core.Node{Name: name}, Cause: "asked by alice"})
 		return c.state.Nodes[name], err

@@ -55,6 +55,8 @@ func TestPage(t *testing.T) {
 		"stop and reboot":                stopsAndReboots,
 		"the cluster has changed":        isAskedAgain,
 		"protect, empty a host, use it":  protectsAndDrains,
+		"a drain carries its consent":    consentsToADrain,
+		"a move without a plan":          movesWithoutAPlan,
 		"500 guests":                     seesMany,
 		"the connection is lost":         losesConnection,
 		"on a phone":                     readsOnPhone,

@@ -8,8 +8,9 @@ const dialog = document.getElementById('order');
 
 // ask shows an order. plan says what it would do, as the cluster is now: {title, what, verb, stamp, no}; no is why it cannot be done. run does
 // it, and reports: say(tone, text) for each step. What takes longer to find out (more) is told when it is known.
+// An order does not begin before the operator has seen each line of more that is marked as harmful.
 export async function ask(plan, run, more) {
-  const o = {plan, run, stage: 'asking', steps: [], shown: null, changed: false, more: null};
+  const o = {plan, run, findOut: more, stage: 'asking', steps: [], shown: null, changed: false, more: null};
   await look();
   if (known.lost) o.steps = [refusal(known.lost.error)];
   o.shown = known.status ? plan() : {title: 'Cluster unreachable', what: []};
@@ -18,11 +19,19 @@ export async function ask(plan, run, more) {
     o.closed = !dialog.open;
   }; // the last order's dialog may only now say that it is closed
   dialog.showModal();
-  if (!more || o.shown.no) return;
+  await showMore(o);
+}
+
+// showMore shows what takes longer to find out. o.pending is set until that is known.
+function showMore(o) {
+  if (!o.findOut || o.shown.no) return null;
   o.more = {tone: 'busy', text: 'Checking requirements…'};
   draw(o);
-  o.more = await more();
-  draw(o);
+  o.pending = o.findOut().then((lines) => {
+    Object.assign(o, {more: lines, pending: null});
+    draw(o);
+  });
+  return o.pending;
 }
 
 const refusal = (e) => ({
@@ -33,11 +42,20 @@ const refusal = (e) => ({
 async function go(o) {
   o.stage = 'doing';
   draw(o);
+  if (o.pending) {
+    await o.pending;
+    if (o.closed) return null;
+    if ([o.more].flat().some((line) => line.harmful)) {
+      o.stage = 'asking';
+      return draw(o);
+    }
+  }
   await look(); // somebody else may have given orders, or a host may have died
   const now = o.plan();
   if (now.stamp !== o.shown.stamp) {
     Object.assign(o, {shown: now, changed: true, stage: 'asking'});
-    return draw(o);
+    draw(o);
+    return showMore(o);
   }
   o.changed = false;
   const last = () => o.steps[o.steps.length - 1];

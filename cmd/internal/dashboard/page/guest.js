@@ -66,7 +66,7 @@ function verified({verified: v, disks}) {
 const withoutSecrets = (url) => url.replace(/:\/\/[^/?#]*@/, '://xxxxx@').replace(/\?.*/, '?xxxxx');
 
 function options(p) {
-  const preferred = p.prefer || p.home;
+  const preferred = p.prefer || p.kept_home || p.home;
   return [
     [
       'Mode',

@@ -3,6 +3,7 @@
 import {get, guestPath, hostPath, order, pause, Refusal} from './api.js';
 import {h, say} from './dom.js';
 import {many, ours} from './words.js';
+import {planned} from './consent.js';
 import {ask} from './dialog.js';
 import {guestsOf} from './picture.js';
 import {known, look} from './store.js';
@@ -12,23 +13,6 @@ const patience = 30000; // ms, for which hamgr may not answer while an order is 
 
 const find = (name) => known.status.protections.find((p) => p.domain === name);
 const stampOf = (p) => (p ? [p.generation, p.phase, p.primary, p.backup, p.moving].join(' ') : 'none');
-
-// predicted asks the leader what a drain or a move would do, and returns one line for each guest.
-async function predicted(work) {
-  try {
-    return (await order('POST', '/v1/plan', work)).map((g) => {
-      if (g.stays) return {tone: 'warn', text: say`${g.domain} stays on ${g.from}: ${ours(g.stays)}`};
-      const reboot = g.reboot ? say`${g.domain} will be rebooted: ${ours(g.reboot)}. ` : [];
-      const exposure = g.exposure_s ? ` It will have none for about ${g.exposure_s} s.` : '';
-      const replica = g.no_replica
-        ? say`${g.domain} will run without a replica: ${ours(g.no_replica)}`
-        : [...say`${g.domain} will get a new replica on ${g.backup}.`, exposure];
-      return {tone: g.reboot || g.no_replica ? 'warn' : 'good', text: [...reboot, ...replica]};
-    });
-  } catch (e) {
-    return {tone: 'warn', text: say`The effects cannot be predicted: ${e.message}`};
-  }
-}
 
 function connections(p) {
   if (p.mode === 'restart') return 'No data is lost.';
@@ -83,6 +67,7 @@ async function untilProtected(name, tell, closed) {
 }
 
 export function moveGuest(name) {
+  const work = planned({move: name});
   const plan = () => {
     const p = find(name);
     if (!p || p.phase !== 'protected')
@@ -102,7 +87,7 @@ export function moveGuest(name) {
   const run = async (tell, closed) => {
     const from = find(name).primary;
     tell('busy', say`Moving ${name} off ${from}…`);
-    await order('POST', guestPath(name) + '/failover?home', {});
+    await order('POST', guestPath(name) + '/failover?home', work.request());
     await each(guestPath(name), closed, (p) => {
       if (p.phase === 'lost')
         throw new Refusal({
@@ -113,6 +98,11 @@ export function moveGuest(name) {
         tell('good', say`${name} is running on ${p.primary}.`, true);
         return true;
       }
+      if (p.primary === from && !p.moving && p.needs_reboot)
+        throw new Refusal({
+          message: `${name} stays on ${from}, because it would be rebooted: ${ours(p.needs_reboot)}`,
+          advice: 'Move the guest again to accept that.',
+        });
       if (p.primary === from && !p.moving) {
         const refused = Object.entries(p.refused || {})
           .map(([host, why]) => `${host} rejected it: ${why}`)
@@ -126,7 +116,7 @@ export function moveGuest(name) {
     });
     await untilProtected(name, tell, closed);
   };
-  ask(plan, run, () => predicted({move: name}));
+  ask(plan, run, work.lines);
 }
 
 export const canPower = (p) => ['solo', 'syncing', 'protected'].includes(p?.phase) && !p.moving && !p.function;
@@ -341,6 +331,7 @@ async function untilReplicated(names, tell, closed) {
 }
 
 export function drainHost(name) {
+  const work = planned({drain: name});
   const plan = () => {
     const n = known.status.nodes.find((x) => x.name === name);
     if (!n || n.drained)
@@ -389,18 +380,22 @@ export function drainHost(name) {
     const affected = known.status.protections
       .filter((p) => p.phase !== 'lost' && [p.primary, p.backup].includes(name))
       .map((p) => p.domain);
-    await order('POST', hostPath(name) + '/drain', {});
+    await order('POST', hostPath(name) + '/drain', work.request());
     tell('busy', say`Draining ${name}…`);
     await each(hostPath(name) + '/drain', closed, (d) => {
       if (d.in_service && !d.empty) throw new Refusal({message: `The drain of ${name} was cancelled.`});
       if (d.empty && d.stopped) tell('good', say`${name} is drained, but still holds ${d.stopped.join(', ')}.`, true);
       else if (d.empty) tell('good', say`${name} is drained: no protected guests or replicas remain.`, true);
-      else tell('busy', ['Remaining: ', ...listed(d.left.map((text) => [h('bdi', null, text)])), '.'], true);
+      else {
+        const left = listed(d.left.map((text) => [h('bdi', null, text)]));
+        const reasons = (d.stays || []).slice(0, 8).map((why) => h('bdi', {class: 'advice'}, ours(why)));
+        tell('busy', ['Remaining: ', ...left, '.', ...reasons], true);
+      }
       return d.empty;
     });
     if (affected.length > 0) await untilReplicated(affected, tell, closed);
   };
-  ask(plan, run, () => predicted({drain: name}));
+  ask(plan, run, work.lines);
 }
 
 export function undrainHost(name) {

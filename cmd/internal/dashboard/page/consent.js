@@ -1,0 +1,67 @@
+// A request for a drain or a move carries the harm that the operator has seen in its plan. A guest that would suffer more waits.
+
+import {order} from './api.js';
+import {say} from './dom.js';
+import {ours} from './words.js';
+import {known} from './store.js';
+
+const consentLevel = 9; // core.Since["Request.consent"]
+
+const enforced = () => known.status.nodes.every((n) => Number((n.run_id || '').split('/')[1]) >= consentLevel);
+
+const harmOf = (g) => ({no_replica: Boolean(g.no_replica && !g.stays), reboot: Boolean(g.reboot)});
+
+function describe(g) {
+  const harm = harmOf(g);
+  const harmful = harm.reboot || harm.no_replica;
+  if (g.stays) {
+    const later = g.reboot ? say`. Once it can leave, it will be rebooted: ${ours(g.reboot)}` : [];
+    return {tone: 'warn', harmful, text: [...say`${g.domain} stays on ${g.from}: ${ours(g.stays)}`, ...later]};
+  }
+  const reboot = g.reboot ? say`${g.domain} will be rebooted: ${ours(g.reboot)}. ` : [];
+  const bound = g.exposure_at_least ? 'at least' : 'about';
+  const exposure = g.exposure_s ? ` It will have none for ${bound} ${g.exposure_s} s.` : '';
+  const replica = g.no_replica
+    ? say`${g.domain} will run without a replica: ${ours(g.no_replica)}`
+    : [...say`${g.domain} will get a new replica on ${g.backup}.`, exposure];
+  return {tone: harmful ? 'warn' : 'good', harmful, text: [...reboot, ...replica]};
+}
+
+// unplanned describes work without a plan. moving lists the guests that would move.
+function unplanned(error, moving) {
+  const lines = [{tone: 'warn', harmful: true, text: say`The effects cannot be predicted: ${error.message}`}];
+  if (enforced())
+    return [...lines, {tone: 'quiet', text: 'A guest waits if it would be rebooted or left without a replica.'}];
+  const mayReboot = moving.filter((p) => p.mode === 'restart');
+  return lines.concat(
+    mayReboot.map((p) => ({tone: 'warn', text: say`If live migration is not possible, ${p.domain} will be rebooted.`})),
+  );
+}
+
+const unenforced = {
+  tone: 'quiet',
+  text: 'Until all nodes are upgraded, hamgr may reboot a guest or leave it without a replica, even if no plan says so.',
+};
+
+// planned prepares a drain or a move. lines asks the leader for its plan, and describes that. request returns the body of the
+// request, with the consent to the lines that were returned last.
+export function planned(work) {
+  let plans = [];
+  return {
+    async lines() {
+      const limits = enforced() ? [] : [unenforced];
+      plans = [];
+      try {
+        plans = await order('POST', '/v1/plan', work);
+        return [...plans.map(describe), ...limits];
+      } catch (e) {
+        const moving = known.status.protections.filter((p) => p.domain === work.move || p.primary === work.drain);
+        return [...unplanned(e, moving), ...limits];
+      }
+    },
+    request() {
+      if (!enforced()) return {};
+      return {consent: {all: {sync: true}, guests: Object.fromEntries(plans.map((g) => [g.domain, harmOf(g)]))}};
+    },
+  };
+}
