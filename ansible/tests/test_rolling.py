@@ -2,11 +2,12 @@
 
 import itertools
 import pathlib
+import re
 import sys
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "plugins" / "filter"))
-from rolling import reboot_plan, reboot_returns, reboot_step  # noqa: E402
+from rolling import reboot_consent_flags, reboot_drain_flags, reboot_plan, reboot_returns, reboot_step  # noqa: E402
 
 OLD, NEW = "10.0.2", "10.0.13"
 
@@ -92,6 +93,34 @@ class Update(unittest.TestCase):
                 primary = move["to"]
             backup = choose_backup("")
         self.assertEqual(primary, origin)
+
+
+class Drain(unittest.TestCase):
+    PLAN = [{"domain": "g1"}, {"domain": "large", "stays": "no other host can take its next replica"}]
+
+    def test_only_the_staying_guest_loses_its_replica(self):
+        self.assertEqual(reboot_drain_flags({"plan": self.PLAN, "consent": {}}, False), ["--allow-no-replica=large"])
+        self.assertEqual(reboot_drain_flags({"plan": self.PLAN[:1], "consent": {}}, False), [])
+        self.assertEqual(reboot_drain_flags({"plan": self.PLAN, "consent": {}}, True), ["--until-restart"])
+
+    def test_older_hosts_get_only_their_own_flags(self):
+        self.assertEqual(reboot_drain_flags({"plan": self.PLAN}, False), ["--until-restart", "--wait"])
+        self.assertEqual(reboot_drain_flags({}, False), [])
+        self.assertEqual(reboot_consent_flags({"plan": self.PLAN}), [])
+
+    def test_consent_is_that_of_the_shown_plan(self):
+        guests = {"a": {"sync": True}, "b": {"reboot": True, "no_replica": True}}
+        self.assertEqual(
+            reboot_consent_flags({"consent": {"guests": guests}}), ["--only-allowed", "--allow-reboot=b", "--allow-no-replica=b"]
+        )
+        self.assertEqual(reboot_consent_flags({"consent": {}}), ["--only-allowed"])
+
+    def test_playbook_runs_the_plan_that_it_shows(self):
+        playbook = (pathlib.Path(__file__).resolve().parents[1] / "roles/hamgr/tasks/reboot.yml").read_text()
+        commands = {name: argv for argv, name in re.findall(r"argv: (.*)\n +register: (\w+)", playbook)}
+        self.assertRegex(commands["hamgr_shown"], r"'--dry-run', '-o', 'json'\] \+ hamgr_drain_flags }}")
+        self.assertRegex(commands["hamgr_drained"], r"'json'\] \+ hamgr_drain_flags \+ hamgr_consent_flags }}")
+        self.assertNotIn("--until-restart", commands["hamgr_drained"])
 
 
 if __name__ == "__main__":

@@ -177,8 +177,32 @@ def reboot_returns(status, origins):
     return {"moves": moves, "waiting": [g.name for g in away if not cluster.safe_on(g, origins[g.name])]}
 
 
+def reboot_drain_flags(first, solo):
+    """Returns the flags that decide what the drain does, given the dry run without them. Its staying guests leave too.
+
+    The output of hamgr drain has no consent if a node is too old to enforce that. Only a drain that waits for no guest
+    can empty the host then.
+    """
+    staying = [g["domain"] for g in first.get("plan") or [] if g.get("stays")]
+    if solo:
+        return ["--until-restart"]
+    if "consent" in first:
+        return [f"--allow-no-replica={name}" for name in staying]
+    return ["--until-restart", "--wait"] if staying else []
+
+
+def reboot_consent_flags(shown):
+    """Returns the flags that limit a drain to the harm that a dry run has announced."""
+    if "consent" not in shown:
+        return []
+    flags = ["--only-allowed"]
+    for name, harm in sorted(shown["consent"].get("guests", {}).items()):
+        flags += [f"--allow-{kind.replace('_', '-')}={name}" for kind in ("reboot", "no_replica") if harm.get(kind)]
+    return flags
+
+
 class FilterModule:
     """The filters."""
 
     def filters(self):
-        return {"reboot_plan": reboot_plan, "reboot_step": reboot_step, "reboot_returns": reboot_returns}
+        return {f.__name__: f for f in (reboot_plan, reboot_step, reboot_returns, reboot_drain_flags, reboot_consent_flags)}

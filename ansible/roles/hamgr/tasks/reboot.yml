@@ -53,19 +53,18 @@
         hamgr_moves: "{{ hamgr_step.detours }}"
       when: hamgr_step.detours | length > 0 and not hamgr_reboot_solo | bool
 
-    - name: Ask the leader for its plan
+    - name: Ask the leader which guests would stay
       ansible.builtin.command: "hamgr drain --dry-run {{ '--until-restart' if hamgr_reboot_solo | bool else '' }} -o json"
       register: hamgr_planned
+      until: hamgr_planned.rc == 0
+      retries: 5
+      delay: 2
       changed_when: false
 
-    - name: Record the plan
+    - name: Choose how to drain the host
       ansible.builtin.set_fact:
-        hamgr_plan: "{{ (hamgr_planned.stdout | from_json).plan | default([]) }}"
         hamgr_staying: "{{ (hamgr_planned.stdout | from_json).plan | default([]) | selectattr('stays', 'defined') | list }}"
-
-    - name: Show the plan
-      ansible.builtin.debug:
-        var: hamgr_plan
+        hamgr_drain_flags: "{{ hamgr_planned.stdout | from_json | hamgr.hamgr.reboot_drain_flags(hamgr_reboot_solo | bool) }}"
 
     # A guest is expected to lose its replica if only this host has a new enough QEMU for it.
     - name: Verify that the host can be drained
@@ -76,6 +75,29 @@
           fix that, or pass -e hamgr_reboot_solo=true
         quiet: true
 
+    - name: Ask the leader for the plan of that drain
+      ansible.builtin.command:
+        argv: "{{ ['hamgr', 'drain', '--dry-run', '-o', 'json'] + hamgr_drain_flags }}"
+      register: hamgr_shown
+      until: hamgr_shown.rc == 0
+      retries: 5
+      delay: 2
+      changed_when: false
+
+    - name: Record the plan
+      ansible.builtin.set_fact:
+        hamgr_plan: "{{ (hamgr_shown.stdout | from_json).plan | default([]) }}"
+        hamgr_consent_flags: "{{ hamgr_shown.stdout | from_json | hamgr.hamgr.reboot_consent_flags }}"
+
+    - name: Show the plan
+      ansible.builtin.debug:
+        msg:
+          plan: "{{ hamgr_plan }}"
+          warnings: "{{ hamgr_shown.stderr_lines }}"
+          limits: >-
+            {{ 'a guest waits if it would suffer more than this plan announces' if hamgr_consent_flags
+            else 'none, because a node runs an older hamgr; the drain may differ from this plan' }}
+
     # An update cannot be undone. Before this host gives up the old QEMU, the new one must have accepted the guests.
     - name: Drain and update the host
       vars:
@@ -83,9 +105,8 @@
       block:
         # Only an ordinary drain waits until the guests' disks are seeded on their next hosts.
         - name: Drain the host
-          ansible.builtin.command: >-
-            hamgr drain {{ '--until-restart' if hamgr_reboot_solo | bool else '--until-restart --wait' if hamgr_staying else '' }}
-            --timeout {{ hamgr_patience | int }}s -o json
+          ansible.builtin.command:
+            argv: "{{ ['hamgr', 'drain', '--timeout', hamgr_patience | int ~ 's', '-o', 'json'] + hamgr_drain_flags + hamgr_consent_flags }}"
           register: hamgr_drained
           changed_when: true
 
