@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,7 +56,7 @@ func Mark(ctx context.Context, c *qmp.Client, disks []Disk, name func() string) 
 const nameless = "new"
 
 func newBitmap(d Disk, mark string) action {
-	data := map[string]any{"node": d.Node, "name": jobs + mark, "granularity": granularity(d.Size)}
+	data := map[string]any{"node": d.Node, "name": jobs + mark, "granularity": cmp.Or(d.Granularity, granularity(d.Size))}
 	return action{"block-dirty-bitmap-add", data}
 }
 
