@@ -157,7 +157,10 @@ func checkGuest(l *link) error {
 	}
 	last := image.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
 	disks, err := image.CheckNewest(l.ctx, l.node.Libvirt, o.Domain, last, l.node.Name, false)
-	if err == nil && disks.RunsOlder() { // A replica of these disks would replace the newest copy.
+	if err != nil && !errors.Is(err, image.ErrNotRecorded) { // A full disk_dir must not prevent a replica.
+		return fmt.Errorf("check whether %s has its newest disks: %w", o.Domain, err)
+	}
+	if disks.RunsOlder() { // A replica of these disks would replace the newest copy.
 		return fmt.Errorf("%s would use outdated disks: %s; %s", o.Domain, disks.Problem(), disks.Advice())
 	}
 	return nil
