@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
@@ -65,9 +66,9 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 	// Older leaders read only these texts. To them, a missing ForBoot means that it was not checked.
 	d.Problems, d.ForBoot, d.Warnings = f.Checkpoints.Texts(), append([]string{}, f.Restart.Texts()...), f.Warnings.Texts()
 	if i.IsOff() {
-		describeOff(i, &d)
+		err = describeOff(ctx, a.node.Libvirt, i, &d)
 	}
-	return d, nil
+	return d, err
 }
 
 // lookup finds a guest of this host. Its error says so if a user's private session has the guest.
@@ -92,6 +93,7 @@ func (a *Agent) atCheckpoint(i virt.Info) bool {
 // describeRunning adds what only a running guest shows: its images, its networks, and whether its QEMU supports checkpoints.
 func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.DomainInfo) error {
 	h, f := a.node.Libvirt, d.Findings
+	a.expireSamples(i.Name, sampleAgeForUsers)
 	disks, err := image.Disks(ctx, h, i)
 	if err != nil {
 		return err
@@ -125,17 +127,36 @@ func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.Domai
 }
 
 // describeOff adds what the definition of a guest that is off shows. The rest is checked when the guest starts.
-func describeOff(i virt.Info, d *apiv1.DomainInfo) {
+func describeOff(ctx context.Context, h *virt.Host, i virt.Info, d *apiv1.DomainInfo) error {
 	for _, disk := range guestxml.WritableDisks(i.Domain) {
 		d.Disks = true
-		if disk.Source != nil && disk.Source.Network != nil {
-			d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, disk.Source.Network.Protocol))
+		protocol, err := image.NetworkProtocol(ctx, h, disk.Source)
+		if err != nil {
+			return err
+		}
+		if protocol != "" {
+			d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, protocol))
 			d.OnlyCopied = true
 		}
 	}
 	f := d.Findings
 	f.Checkpoints, f.Restart = guestxml.CheckNew(i.XML, i.Domain, core.Buffer), guestxml.CheckNew(i.XML, i.Domain, core.ModeRestart)
 	d.WhenOff = &apiv1.OffProblems{Problems: f.Checkpoints.Texts(), ForBoot: append([]string{}, f.Restart.Texts()...)}
+	return nil
+}
+
+// The estimated usage of a network disk is renewed for a user's command, but only rarely for the leader. It asks again
+// and again while a guest has no backup host, and the guest's storage may be stalled.
+const (
+	sampleAgeForUsers  = 10 * time.Second
+	sampleAgeForLeader = time.Hour
+)
+
+// expireSamples has a guest's network disks sampled again, unless its session may need QEMU's only NBD server.
+func (a *Agent) expireSamples(name string, maxAge time.Duration) {
+	if !slices.ContainsFunc(a.jobs(), func(j *primary.Job) bool { return j.Domain() == name && j.Stats().Session }) {
+		image.ExpireSamples(name, maxAge)
+	}
 }
 
 // Needs returns what a running guest requires of its backup host. Without copyShared, its disks on shared storage need
@@ -148,6 +169,7 @@ func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (apiv1.
 	if !i.Running() && !i.Sleeps() { // The version of its QEMU would be unknown.
 		return apiv1.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
 	}
+	a.expireSamples(name, sampleAgeForLeader)
 	n, err := preflight.NeedsOf(ctx, a.node.Libvirt, i, copyShared)
 	pools.Name(ctx, a.node.Libvirt, n.Disks, a.node.Cluster.State().OriginsOf(name))
 	n.Host = a.node.Name

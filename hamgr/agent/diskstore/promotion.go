@@ -62,7 +62,8 @@ func (s Store) finishPromotion(c Copy, state core.State) error {
 
 // openAtPowerCut reports whether c is a complete replica whose session had not ended when the host went down.
 func openAtPowerCut(c Copy) bool {
-	return c.Role == core.RoleReplica && c.State == core.CopyUnclean && c.Position.Generation == c.DirGeneration
+	wasOpen := c.State == core.CopyUnclean && !c.Info.Altered // A copy that another program has changed is unclean too.
+	return c.Role == core.RoleReplica && wasOpen && c.Position.Generation == c.DirGeneration
 }
 
 // wasGivenTheGuest reports whether the managers have made this host the primary since it received its latest copy.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,7 +21,7 @@ import (
 
 // Replicas are sparse, so a replica needs space only for the blocks of a disk that are not zero. QEMU knows that amount
 // for a sparse file, but not for a block device or a preallocated file. Each kind of thin volume reports it in another
-// way, so hamgr estimates it by reading a sample of blocks instead.
+// way, so hamgr estimates it by reading a sample of blocks instead. sample.go does that for network disks.
 
 const (
 	// Up to maxSamples blocks are read. On a slow disk, sampling stops after sampleTime, but not before minSamples.
@@ -31,6 +32,33 @@ const (
 	// minutes at the default rate limit.
 	slowSyncBytes = 128 << 30
 )
+
+// fillAllocated sets the Allocated of the disks that are not overlays. tops has their images. sampleRemote does that for
+// the disks with an image that only QEMU can read.
+func fillAllocated(ctx context.Context, disks []Disk, tops []imageInfo, sampleRemote func([]*Disk)) {
+	estimate := func(path string) (uint64, error) { return estimateAllocated(ctx, path) }
+	var sampling sync.WaitGroup // Each disk may take sampleTime, and other hosts are waiting for the result.
+	var remote []*Disk
+	for n, top := range tops {
+		switch {
+		case disks[n].Backing != nil:
+		case top.hasUnknownUsage():
+			remote = append(remote, &disks[n])
+		default:
+			sampling.Go(func() { disks[n].Allocated = top.allocated(estimate) })
+		}
+	}
+	if len(remote) > 0 {
+		sampleRemote(remote)
+	}
+	sampling.Wait()
+}
+
+// hasUnknownUsage reports whether the backing chain has an image without a path, for which QEMU reports no usage.
+func (i imageInfo) hasUnknownUsage() bool {
+	unknown := !filepath.IsAbs(i.File) && i.Actual == 0
+	return unknown || i.Backing != nil && i.Backing.hasUnknownUsage()
+}
 
 // allocated returns the space that a replica of the whole backing chain may need. Data that an upper image hides is
 // counted too, because QEMU does not report it. estimate is called for the images whose usage QEMU does not know.

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -47,35 +46,42 @@ func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err er
 			return nil, fmt.Errorf("QEMU did not report the image of disk %s of %s; see virsh domblklist %s",
 				disk.Target.Dev, i.Name, shell.Arg(i.Name))
 		}
-		top := drive.Image
-		path := cmp.Or(PathOf(disk), top.File) // QEMU's name for an image is not always its path.
-		d := Disk{
-			Target: disk.Target.Dev, Size: top.Size, Node: drive.Node, Image: Image{Path: path, Format: top.Format},
-			Cluster: top.Cluster,
-		}
-		d.File = disk.Source.Network == nil && disk.Source.Block == nil && filepath.IsAbs(path) && !isDevice(path)
-		switch {
-		case isOverlay(h.Images, d, top):
-			d.Backing, d.Allocated = &Image{Path: top.BackingFile, Format: top.BackingFormat}, top.Actual
-		case disk.Source.Network != nil:
-			d.Network, d.Shared = true, disk.Source.Network.Protocol
-		default:
-			d.Shared, err = SharedOn(ctx, h, path)
-		}
+		d, err := describeDisk(ctx, h, disk, drive)
 		if err != nil {
 			return nil, err
 		}
-		disks, tops = append(disks, d), append(tops, top)
+		disks, tops = append(disks, d), append(tops, drive.Image)
 	}
-	estimate := func(path string) (uint64, error) { return estimateAllocated(ctx, path) }
-	var sampling sync.WaitGroup // Each disk may take sampleTime, and other hosts are waiting for the result.
-	for n, top := range tops {
-		if disks[n].Backing == nil {
-			sampling.Go(func() { disks[n].Allocated = top.allocated(estimate) })
-		}
-	}
-	sampling.Wait()
+
+	fillAllocated(ctx, disks, tops, func(remote []*Disk) {
+		samplesOf(i.Name).fill(i.PID, remote, func() ([]uint64, error) { return sampleThroughQEMU(ctx, h.Monitor(i.Name), remote) })
+	})
 	return disks, nil
+}
+
+// describeDisk returns a writable disk without its Allocated, unless it is an overlay.
+func describeDisk(ctx context.Context, h *virt.Host, disk *libvirtxml.DomainDisk, drive *driveInfo) (Disk, error) {
+	protocol, err := NetworkProtocol(ctx, h, disk.Source)
+	if err != nil {
+		return Disk{}, err
+	}
+	top := drive.Image
+	path := cmp.Or(PathOf(disk), top.File) // QEMU's name for an image is not always its path.
+	d := Disk{
+		Target: disk.Target.Dev, Size: top.Size, Node: drive.Node, Image: Image{Path: path, Format: top.Format},
+		Cluster: top.Cluster,
+	}
+	d.File = disk.Source.Block == nil && filepath.IsAbs(path) && !isDevice(path)
+
+	switch {
+	case protocol != "":
+		d.Network, d.Shared, d.Image.Path = true, protocol, SourceID(disk.Source)
+	case isOverlay(h.Images, d, top):
+		d.Backing, d.Allocated = &Image{Path: top.BackingFile, Format: top.BackingFormat}, top.Actual
+	default:
+		d.Shared, err = SharedOn(ctx, h, path)
+	}
+	return d, err
 }
 
 // driveInfo is the medium in a drive, as QEMU's query-block reports it.

@@ -1,12 +1,16 @@
 package image
 
 import (
+	"context"
 	"net"
 	"net/url"
 	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // QEMU reaches some images over the network, so they have no path. This file gives them names that can be stored,
@@ -77,3 +81,26 @@ func parseNetworkID(id string) networkID {
 	servers, name, _ := strings.Cut(rest, "/")
 	return networkID{protocol: protocol, name: name, servers: strings.Split(servers, ",")}
 }
+
+// NetworkProtocol returns the protocol with which QEMU reaches an image, such as rbd. It returns "" for a file or a
+// device of this host.
+func NetworkProtocol(ctx context.Context, h *virt.Host, s *libvirtxml.DomainDiskSource) (string, error) {
+	if s.Network != nil {
+		return s.Network.Protocol, nil
+	}
+	if s.Volume == nil {
+		return "", nil
+	}
+
+	at, err := volume.Locate(ctx, h, SourceName(s))
+	if err != nil {
+		return "", err
+	}
+	if at.PoolType == "iscsi" && s.Volume.Mode == "direct" { // By default, the host's kernel logs in to the target.
+		return "iscsi", nil
+	}
+	return poolProtocols[at.PoolType], nil
+}
+
+// poolProtocols has the types of pool whose volumes only QEMU can open.
+var poolProtocols = map[string]string{"iscsi-direct": "iscsi", "rbd": "rbd", "gluster": "gluster"}

@@ -3,7 +3,10 @@ package image
 import (
 	"testing"
 
+	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 func networkSource(t *testing.T, attributes, children string) *libvirtxml.DomainDiskSource {
@@ -51,6 +54,38 @@ func TestSameImage(t *testing.T) {
 	} {
 		if got, reverse := SameImage(c.a, c.b), SameImage(c.b, c.a); got != c.want || reverse != c.want {
 			t.Errorf("%s and %s: got %v and %v, want %v", c.a, c.b, got, reverse, c.want)
+		}
+	}
+}
+
+func TestVolumesOfNetworkPoolsAreShared(t *testing.T) {
+	h, err := virt.Open(t.Context(), "test:///default")
+	must(t, err)
+	defer h.Close()
+	for _, kind := range []string{"iscsi", "iscsi-direct"} {
+		must(t, h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
+			pool, err := c.StoragePoolDefineXML(`<pool type='`+kind+`'><name>`+kind+`</name><source><host name='san'/>
+				<device path='iqn.2026-12.test:`+kind+`'/><initiator><iqn name='iqn.2026-12.test:h1'/></initiator></source>
+				<target><path>/dev/disk/by-path</path></target></pool>`, 0)
+			if err != nil {
+				return err
+			}
+			return pool.Free()
+		}))
+	}
+
+	const viaQEMU = `json:{"driver":"iscsi"}`
+	for _, c := range []struct{ kind, source, file, shared, path string }{
+		{"network", "<source protocol='rbd' name='vms/a'><host name='m'/></source>", "json:{}", "rbd", "rbd://m/vms/a"},
+		{"volume", "<source pool='iscsi-direct' volume='lun'/>", viaQEMU, "iscsi", "iscsi-direct/lun"},
+		{"volume", "<source pool='iscsi' volume='lun' mode='direct'/>", viaQEMU, "iscsi", "iscsi/lun"},
+		{"volume", "<source pool='iscsi' volume='lun'/>", "/dev/null", "", "/dev/null"},
+		{"block", "<source dev='/dev/null'/>", "/dev/null", "", "/dev/null"},
+	} {
+		d := domainFromXML(t, "<devices><disk type='"+c.kind+"'>"+c.source+"<target dev='vda'/></disk></devices>")
+		got, err := describeDisk(t.Context(), h, &d.Devices.Disks[0], &driveInfo{Image: imageInfo{File: c.file}})
+		if got.Shared != c.shared || got.Network != (c.shared != "") || got.Image.Path != c.path || got.File || err != nil {
+			t.Errorf("%s: got %+v and %v, want %q on %q", c.source, got, err, c.path, c.shared)
 		}
 	}
 }

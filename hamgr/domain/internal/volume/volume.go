@@ -21,6 +21,8 @@ type Location struct {
 	Path    string
 	Block   bool         // the image is a volume that is a block device
 	Missing finding.List // why libvirt cannot use the volume
+	// PoolType is the type of a volume's pool, such as dir or iscsi-direct.
+	PoolType string
 }
 
 // Locate takes the name of an image, which is a path or POOL/VOLUME. It asks libvirt only about a volume.
@@ -80,6 +82,7 @@ func expectedLocation(pool *libvirt.StoragePool, name string) (l Location, err e
 	if err == nil {
 		err = def.Unmarshal(text)
 	}
+	l.PoolType = def.Type
 	l.Block = !slices.Contains([]string{"dir", "fs", "netfs", "vstorage"}, def.Type)
 	if def.Target != nil && (!l.Block || def.Type == "logical") {
 		l.Path = filepath.Join(def.Target.Path, name)
