@@ -32,6 +32,9 @@ func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err er
 	if len(writable) == 0 {
 		return nil, nil
 	}
+	if err := CheckResponding(ctx, h, i.Domain); err != nil {
+		return nil, err
+	}
 	drives, err := queryDrives(ctx, h, i.Name)
 	if err != nil {
 		return nil, err
