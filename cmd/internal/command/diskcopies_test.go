@@ -14,7 +14,7 @@ func TestOnlyAReplacedDiskIsCalledOutdated(t *testing.T) {
 	} {
 		g.Detached = []apiv1.DiskCopy{{Detached: true, Files: []string{path}}}
 		var out strings.Builder
-		showDetached(&out, g)
+		showDetachedDisks(&out, g)
 		got := out.String()
 		if !strings.HasSuffix(got, want) || strings.Contains(got, "rbd://m/vms/a") != strings.Contains(want, "outdated") {
 			t.Errorf("got %q, want it to end with %q", got, want)
