@@ -34,6 +34,7 @@ type decider struct {
 	placement *placement       // made on first use, see maintain
 	transfers transfers        // made on first use, see busy
 	allowed   Consent          // see Planner.Allowed
+	underWay  bool             // reserveForGuestsUnderWay has run
 	out       []Command
 
 	explained string // the guest that Explain asks about

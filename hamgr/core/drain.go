@@ -186,13 +186,12 @@ func (d *decider) whyStays(p Protection, host string) string {
 	case p.Seed.Problem != "":
 		return p.Domain + " stays protected, but " + p.Seed.Failure()
 	}
-	if why := d.whyNoHost(p, host); why != "" {
-		return why
-	}
+
+	why := d.whyNoHost(p, host)
 	if h, held := d.hold(p); held {
-		return p.Domain + " waits until an operator accepts that " + h.Why
+		return cmp.Or(why, p.Domain+" stays, because "+h.Why) + "; to continue anyway, run " + h.Command()
 	}
-	return ""
+	return why
 }
 
 // whyNoHost says why no other host can take what a drained host has of a guest, or returns "".

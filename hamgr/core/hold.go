@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // This file enforces consent: the leader takes no step of planned work that would harm a guest more than was accepted.
@@ -15,6 +17,21 @@ type Hold struct {
 	To     string `json:"to,omitempty"`    // the destination of that move
 	Needs  Harm   `json:"needs"`           // the harm that has not been accepted
 	Why    string `json:"why"`             // what would happen to the guest, and why
+}
+
+// Command returns the command with which an operator accepts the harm.
+func (h Hold) Command() string {
+	command, guest := "hamgr drain "+shell.Arg(h.Drain), " "+shell.Arg(h.Domain)
+	if h.Drain == "" {
+		command, guest = "hamgr move "+shell.Arg(h.Domain)+" "+shell.Arg(h.To), ""
+	}
+	if h.Needs.Reboot {
+		command += " --allow-reboot" + guest
+	}
+	if h.Needs.NoReplica {
+		command += " --allow-no-replica" + guest
+	}
+	return command
 }
 
 // Holds returns the guests that wait for consent, by name. A host that has not been asked yet counts as suitable.
@@ -83,9 +100,32 @@ func (d *decider) drainNeeds(p Protection, host string) Harm {
 	if !limited {
 		return Harm{}
 	}
+	d.reserveForGuestsUnderWay()
 	next, _ := d.nextHost(p)
 	harm := Harm{Sync: p.Phase == Protected, NoReplica: next == "", Reboot: host == p.Primary && p.NeedsReboot != ""}
 	return harm.Beyond(accepted)
+}
+
+// reserveForGuestsUnderWay sets aside the capacity for the guests that are about to get a backup host. Another guest must
+// not give up its replica because it counts on the same capacity.
+func (d *decider) reserveForGuestsUnderWay() {
+	if d.underWay {
+		return
+	}
+	d.underWay = true
+
+	var guests []string
+	for name, p := range d.state.Protections {
+		leaves := p.Moving && p.Seed.Host == "" && !d.host(p.Primary).Usable()
+		waits := p.Phase == Recovering || p.Phase == Solo && within(refusalBackoff, p.Since, d.view.Now)
+		if (leaves || waits) && !d.placement.reserved[name] {
+			guests = append(guests, name)
+		}
+	}
+	slices.Sort(guests)
+	for _, name := range guests {
+		d.placement.reserveLikely(d.state.Protections[name])
+	}
 }
 
 // moveNeeds returns the harm beyond its consent that the handover of a requested move would do now.

@@ -19,7 +19,8 @@ type placement struct {
 	space    map[string]map[uint64]uint64 // the promised bytes, by host and file system
 	hasSpace map[guestOn]bool             // the copies of disks that exist, or that space includes
 
-	inspects bool // it only answers questions, and reserves nothing
+	reserved map[string]bool // the guests for which reserve was called
+	inspects bool            // it only answers questions, and reserves nothing
 
 	questions []Command // of the kind Ask: what has to be known before a guest gets a place
 }
@@ -29,7 +30,7 @@ const askedAtOnce = 4
 
 func newPlacement(s State, v View, g groups) *placement {
 	pl := &placement{
-		state: s, view: v, groups: g, replicas: map[string]int{}, seeds: map[string]string{},
+		state: s, view: v, groups: g, replicas: map[string]int{}, seeds: map[string]string{}, reserved: map[string]bool{},
 		promised: map[string]memory{}, planned: map[string]memory{},
 		space: map[string]map[uint64]uint64{}, hasSpace: map[guestOn]bool{},
 	}
@@ -116,9 +117,21 @@ func (pl *placement) reserve(p Protection, node string) {
 	}
 	pl.promised[node] = pl.promised[node].plus(p.replicaMemory(), 1)
 	pl.promiseDisks(node, p)
+	pl.reserved[p.Domain] = true
 
 	p.Backup = node
 	pl.groups.add(p, pl.view.Now)
+}
+
+// reserveLikely reserves the best node that has not refused p, without asking any.
+func (pl *placement) reserveLikely(p Protection) {
+	left := slices.DeleteFunc(slices.Clone(pl.nodes), func(n string) bool {
+		unfit, _ := pl.view.unfit(p, n)
+		return n == p.Backup || unfit != "" || pl.whyNot(p, n) != ""
+	})
+	if len(left) > 0 {
+		pl.reserve(p, slices.MinFunc(left, func(a, b string) int { return pl.compare(p, a, b) }))
+	}
 }
 
 // best is the first by name among equals. While better nodes than the first that fits have not said

@@ -164,24 +164,22 @@ func (m *Planner) outcome(guest string) GuestPlan {
 
 // waitsFor says why the leader does nothing more for a guest.
 func (m *Planner) waitsFor(p Protection) string {
-	next := m.decide(p)
-	if next.why == nil {
+	why := m.leader.afterFailure(&p).why
+	if why == nil {
+		why = m.leader.maintain(p).why
+	}
+	if why == nil {
 		return "it cannot move now"
 	}
-	return next.why()
+	return why()
 }
 
 // decide returns the leader's decision for one guest that has its turn.
-func (m *Planner) decide(p Protection) decision {
-	first := m.leader.afterFailure(&p)
-	if first.Kind != "" {
-		return first
+func (m *Planner) decide(p Protection) Command {
+	if next := m.leader.afterFailure(&p); next.Kind != "" || !m.leader.needsMaintenance(&p) {
+		return next.Command
 	}
-	next := m.leader.maintain(p)
-	if first.why != nil {
-		next.why = first.why
-	}
-	return next
+	return m.leader.maintain(p).Command
 }
 
 // maxSteps limits the steps for one guest, and the passes over all. It only guards against contradictory rules.
@@ -214,7 +212,7 @@ func applyToEach(guests []string, change func(guest string) bool) (changed bool)
 // startOutOfTurn applies the leader's decision for a guest, unless the guest would have to wait for its turn.
 func (m *Planner) startOutOfTurn(guest string) bool {
 	p := m.guest(guest)
-	c := m.decide(p).Command
+	c := m.decide(p)
 	takesTurn := c.Kind == Move || c.Kind == GoSolo || c.Kind == Seed && c.Planned || c.Kind == MoveTo
 	return (!takesTurn || m.leader.state.pressing(p)) && m.apply(c)
 }
@@ -223,7 +221,7 @@ func (m *Planner) startOutOfTurn(guest string) bool {
 func (m *Planner) complete(guest string) (changed bool) {
 	for range maxSteps {
 		m.obey(guest)
-		if !m.apply(m.decide(m.guest(guest)).Command) {
+		if !m.apply(m.decide(m.guest(guest))) {
 			break
 		}
 		changed = true

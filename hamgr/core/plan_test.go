@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -248,5 +249,88 @@ func TestOnlyAFailedStartIsAFault(t *testing.T) {
 	}
 	if c.do(Command{Kind: Start}, Command{Kind: Restored}, Command{Kind: ShutDown, Time: time.Unix(2, 0)}); c.guest().startFailure() != "" {
 		t.Errorf("got %q after an ordinary shutdown", c.guest().startFailure())
+	}
+}
+
+// ringCluster has ten hosts. Each runs a tenth of the guests, whose replicas are on the next host.
+func ringCluster(guests int) (State, View) {
+	s, v := State{Nodes: map[string]Node{}, Protections: map[string]Protection{}}, allUp
+	host := func(i int) string { return fmt.Sprint("h", i%10) }
+	for i := range 10 {
+		s.Nodes[host(i)] = Node{Name: host(i), RunID: NewRunID("r")}
+	}
+	v.Alive = s.Hosts()
+	for i := range guests {
+		name := fmt.Sprint("g", i)
+		s.Protections[name] = Protection{
+			Order: Order{Domain: name, UUID: name, Mode: Buffer, Disks: true, Memory: 1 << 30},
+			Owner: Owner{Primary: host(i), Backup: host(i + 1), BackupRunID: NewRunID("r"), Phase: Protected, Generation: 1},
+		}
+	}
+	return s, v
+}
+
+var plannedWorkloads = map[string]func(State, View){
+	"drain": func(s State, v View) { NewPlanner(s, v).Drain(Node{Name: "h9"}) },
+	"stuck drain": func(s State, v View) {
+		v.Unfit = func(Protection, string) (string, bool) { return "no space", true }
+		NewPlanner(s, v).Drain(Node{Name: "h9"})
+	},
+	"balance": func(s State, v View) {
+		m := NewPlanner(s, v)
+		for name := range s.Protections {
+			m.Move(name, "h0", false)
+		}
+	},
+}
+
+// Allocations stand in for CPU time, which depends on the machine's load.
+func TestPlanningGrowsLinearly(t *testing.T) {
+	for name, plan := range plannedWorkloads {
+		cost := func(guests int) float64 {
+			s, v := ringCluster(guests)
+			return testing.AllocsPerRun(1, func() { plan(s, v) })
+		}
+		if small, large := cost(30), cost(300); large > 15*small {
+			t.Errorf("%s: got %.0f allocations for 30 guests and %.0f for 300, want at most 15 times as many", name, small, large)
+		}
+	}
+}
+
+func BenchmarkPlan(b *testing.B) {
+	for name, plan := range plannedWorkloads {
+		for _, guests := range []int{20, 200, 2000} {
+			s, v := ringCluster(guests)
+			b.Run(fmt.Sprint(name, "/", guests), func(b *testing.B) {
+				for b.Loop() {
+					plan(s, v)
+				}
+			})
+		}
+	}
+}
+
+func TestPlannerKeepsItsCountsUpToDate(t *testing.T) {
+	c := newRunningCluster(t)
+	c.only(Order{Domain: "a", AntiAffinity: "web", Memory: 1 << 30}, Order{Domain: "b", AntiAffinity: "web", Memory: 1 << 30})
+	m := NewPlanner(c.State, c.view)
+	m.Move("a", "h3", false)
+	m.Move("b", "h2", false)
+
+	got, want := m.leader.placement, newInspector(m.leader.state, c.view).placement
+	for _, groups := range []groups{got.groups, want.groups} {
+		for key := range groups {
+			if a, b := slices.Sorted(slices.Values(got.groups[key])), slices.Sorted(slices.Values(want.groups[key])); !slices.Equal(a, b) {
+				t.Errorf("%+v: got the guests %v, want %v", key, a, b)
+			}
+		}
+	}
+	for _, host := range c.Hosts() {
+		counts := func(pl *placement) string {
+			return fmt.Sprint(pl.replicas[host], pl.promised[host], pl.planned[host], pl.seeds)
+		}
+		if counts(got) != counts(want) {
+			t.Errorf("%s: got %s, want %s", host, counts(got), counts(want))
+		}
 	}
 }

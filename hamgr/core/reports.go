@@ -129,7 +129,7 @@ func WhyNotDrained(s State, v View, host string) string {
 		if p.Primary == host {
 			p.giveTo(p.Backup)
 		}
-		p.Backup = ""
+		p.Phase, p.Backup = Solo, ""
 		if _, ok := pl.choose(p); ok {
 			continue
 		}

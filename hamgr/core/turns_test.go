@@ -1,278 +1,122 @@
 package core
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 )
 
-// situation is a cluster with g1 on h1 and its replica on h2, which a test edits directly.
-type situation struct {
-	State
-	View
-}
-
-type edit func(*situation)
-
-func situationAfter(t *testing.T, edits ...edit) situation {
-	s := situation{newTimelineCluster(t, Buffer).State, allUp}
-	s.Now = time.Unix(1000, 0)
-	for _, change := range edits {
-		change(&s)
+// Two guests in restart mode cannot be migrated, and ignore the request to shut down.
+func TestFailingMovesDoNotStarveADrain(t *testing.T) {
+	c := newRunningCluster(t)
+	c.failsAfter = map[string]time.Duration{"db1": 3 * time.Minute, "db2": 3 * time.Minute}
+	for name := range c.failsAfter {
+		c.startSync(Order{Domain: name, Mode: ModeRestart}, "h1", "h2")
 	}
-	return s
+	c.pass(time.Second)
+	c.drain(Node{Name: "h1"})
+	c.pass(time.Hour)
+	c.wantMoved()
 }
 
-func editNode(name string, change func(*Node)) edit {
-	return func(s *situation) {
-		n := s.Nodes[name]
-		n.Name = name
-		change(&n)
-		s.Nodes[name] = n
-	}
-}
-
-func editGuest(name string, change func(*Protection)) edit {
-	return func(s *situation) {
-		p := s.Protections[name]
-		p.Domain = name
-		change(&p)
-		s.Protections[name] = p
-	}
-}
-
-func editG1(change func(*Protection)) edit { return editGuest("g1", change) }
-func isDrained(name string) edit           { return editNode(name, func(n *Node) { n.Drained = true }) }
-func isLeaving(name string) edit           { return editNode(name, func(n *Node) { n.Leaving = true }) }
-func isFailing(name string) edit {
-	return editNode(name, func(n *Node) { n.Drained, n.Reported = true, true })
-}
-func withUnfitH3(s *situation) { s.View = unfitH3(s.View) }
-func withoutH3(s *situation)   { delete(s.Nodes, "h3") }
-
-// otherGuest adds a guest in a phase.
-func otherGuest(name, primary, backup string, phase Phase) edit {
-	return editGuest(name, func(p *Protection) { p.Primary, p.Backup, p.Phase = primary, backup, phase })
-}
-
-func TestWhenADrainWaits(t *testing.T) {
-	const proceeds, noHost = "", "until a host can take"
-	function, pinned := editG1(func(p *Protection) { p.Function = true }), editG1(func(p *Protection) { p.Pinned = "h2" })
-	moves := editG1(func(p *Protection) { p.Destination = "h2" })
-	syncs := otherGuest("g2", "h1", "h2", Syncing)
-	far := otherGuest("g2", "h4", "h5", Protected)
-	editG2 := func(change func(*Protection)) edit { return editGuest("g2", change) }
-	recent := editG2(func(p *Protection) { p.Since = time.Unix(1000, 0) })
-	seeds := func(seed SeedState) edit { return editG2(func(p *Protection) { p.Seed = seed }) }
-	for name, c := range map[string]struct {
-		edits []edit
-		want  string
-	}{
-		"nothing is drained":            {[]edit{withUnfitH3, syncs}, proceeds},
-		"nothing is in the way":         {[]edit{isDrained("h1")}, proceeds},
-		"the primary is drained":        {[]edit{isDrained("h1"), withUnfitH3}, noHost},
-		"the backup host is drained":    {[]edit{isDrained("h2"), withUnfitH3}, noHost},
-		"the backup host shuts down":    {[]edit{isDrained("h1"), isLeaving("h2"), withUnfitH3}, proceeds},
-		"the backup host is failing":    {[]edit{isFailing("h2"), withUnfitH3}, proceeds},
-		"the primary shuts down":        {[]edit{isDrained("h2"), isLeaving("h1"), withUnfitH3}, proceeds},
-		"a network function":            {[]edit{isDrained("h2"), function, withUnfitH3}, proceeds},
-		"a move that was requested":     {[]edit{isDrained("h1"), moves, withUnfitH3}, proceeds},
-		"a move to a drained host":      {[]edit{isDrained("h2"), moves, withUnfitH3}, noHost},
-		"a pinned backup host":          {[]edit{isDrained("h1"), pinned, syncs}, proceeds},
-		"two hosts":                     {[]edit{isDrained("h1"), withoutH3, syncs}, proceeds},
-		"a sync on its hosts":           {[]edit{isDrained("h1"), syncs}, "until g2 is copied"},
-		"a sync comes before a refusal": {[]edit{isDrained("h1"), syncs, withUnfitH3}, "until g2 is copied"},
-		"a sync on the next host":       {[]edit{isDrained("h1"), otherGuest("g2", "h4", "h3", Syncing)}, "until g2 is copied"},
-		"a sync elsewhere":              {[]edit{isDrained("h1"), otherGuest("g2", "h4", "h5", Syncing)}, proceeds},
-		"the first of several syncs": {
-			[]edit{isDrained("h1"), syncs, otherGuest("g0", "h2", "h4", Syncing), otherGuest("g3", "h2", "h4", Syncing)}, "until g0 is",
-		},
-		"the sync of a function":  {[]edit{isDrained("h1"), syncs, editG2(func(p *Protection) { p.Function = true })}, proceeds},
-		"a sync that has failed":  {[]edit{isDrained("h1"), syncs, editG2(func(p *Protection) { p.Refusals = 1 })}, proceeds},
-		"a handover elsewhere":    {[]edit{isDrained("h1"), far, editG2(func(p *Protection) { p.Moving = true })}, "until g2 is"},
-		"a guest that went solo":  {[]edit{isDrained("h1"), otherGuest("g2", "h4", "", Solo), recent}, "until g2 is"},
-		"a guest that recovers":   {[]edit{isDrained("h1"), otherGuest("g2", "h4", "", Recovering), recent}, "until g2 is"},
-		"a guest that stays solo": {[]edit{isDrained("h1"), otherGuest("g2", "h4", "", Solo)}, proceeds},
-		"a new replica elsewhere": {[]edit{isDrained("h1"), far, recent}, proceeds},
-		"a seed":                  {[]edit{isDrained("h1"), far, seeds(SeedState{Host: "h3"})}, "until g2 is"},
-		"a complete seed":         {[]edit{isDrained("h1"), far, seeds(SeedState{Host: "h3", Ready: true})}, proceeds},
-		"a failed seed":           {[]edit{isDrained("h1"), far, seeds(SeedState{Host: "h3", Problem: "full"})}, proceeds},
-		"a seed to a host that is down": {
-			[]edit{isDrained("h1"), otherGuest("g2", "h4", "h2", Protected), seeds(SeedState{Host: "h5"})}, proceeds,
-		},
-		"its own seed": {[]edit{isDrained("h1"), editG1(func(p *Protection) { p.Seed.Host = "h3" })}, proceeds},
-		"hamgr solo": {
-			[]edit{isDrained("h1"), withUnfitH3, editG1(func(p *Protection) { p.Alone = time.Unix(1060, 0) })}, proceeds,
-		},
-	} {
-		s := situationAfter(t, c.edits...)
-		d := &decider{state: s.State, view: s.View, nodes: map[string]*host{}}
-		d.placement = newPlacement(s.State, s.View, groupsOf(s.State, s.Now))
-		next, waits := d.awaitTurn(s.Protections["g1"])
-		if waits != (c.want != proceeds) {
-			t.Errorf("%s: got waiting: %t, want %q", name, waits, c.want)
-		} else if waits && (!strings.Contains(next.why(), c.want) || next.separating != (c.want != noHost)) {
-			t.Errorf("%s: got %q and a new replica in its turn: %t, want %q", name, next.why(), next.separating, c.want)
+func TestFailedMovesAreRetriedInTurn(t *testing.T) {
+	c := newRunningCluster(t)
+	c.only(Order{Domain: "a"}, Order{Domain: "b"}, Order{Domain: "c"})
+	c.failsAfter = map[string]time.Duration{"a": time.Minute, "b": time.Minute, "c": time.Minute}
+	c.drain(Node{Name: "h1"})
+	c.pass(30 * time.Minute)
+	for name := range c.failsAfter {
+		if got := c.count(name, Move); got < 9 || got > 11 {
+			t.Errorf("got %d attempts to move %s, want a third of 30, one at a time", got, name)
 		}
 	}
 }
 
-func TestWhenADrainNeedsAThirdHost(t *testing.T) {
-	function := editG1(func(p *Protection) { p.Function = true })
-	for name, c := range map[string]struct {
-		edits []edit
-		want  bool
-	}{
-		"nothing is drained":                {nil, false},
-		"the primary":                       {[]edit{isDrained("h1")}, true},
-		"a failing primary":                 {[]edit{isFailing("h1")}, false},
-		"the primary of a function":         {[]edit{isDrained("h1"), function}, false},
-		"the primary and the third host":    {[]edit{isDrained("h1"), isDrained("h3")}, false},
-		"the primary of two hosts":          {[]edit{isDrained("h1"), withoutH3}, false},
-		"the backup host":                   {[]edit{isDrained("h2")}, true},
-		"the backup and the third host":     {[]edit{isDrained("h2"), isDrained("h3")}, true},
-		"the backup host of two":            {[]edit{isDrained("h2"), withoutH3}, false},
-		"the failing backup host of two":    {[]edit{isFailing("h2"), withoutH3}, true},
-		"both of two hosts":                 {[]edit{isDrained("h1"), isDrained("h2"), withoutH3}, true},
-		"the backup host of a pinned guest": {[]edit{isDrained("h2"), editG1(func(p *Protection) { p.Pinned = "h2" })}, false},
-	} {
-		s := situationAfter(t, c.edits...)
-		if got := s.needsNextHost(s.Protections["g1"]); got != c.want {
-			t.Errorf("%s: got %t, want %t", name, got, c.want)
-		}
-	}
+func TestRetriedMoveDoesNotHoldUpAHealthyGuest(t *testing.T) {
+	c := newRunningCluster(t)
+	c.failsAfter = map[string]time.Duration{"g1": 10 * time.Minute}
+	c.drain(Node{Name: "h1"})
+	c.pass(11 * time.Minute)
+	c.startSync(Order{Domain: "late"}, "h1", "h2")
+	c.pass(time.Minute)
+	c.wantHosts("late", "h2 h3")
 }
 
-func TestWhatStaysOnADrainedHost(t *testing.T) {
-	const noSpace = "h3 is unsuitable: no space]"
-	solo := editG1(func(p *Protection) { p.Phase, p.Backup = Solo, "" })
-	for name, c := range map[string]struct {
-		host  string
-		edits []edit
-		want  string
-	}{
-		"a guest":                 {"h1", nil, "[no other host can take the next replica of g1: " + noSpace},
-		"a replica":               {"h2", nil, "[no other host can take the replica of g1: " + noSpace},
-		"a guest of other hosts":  {"h3", []edit{isDrained("h1")}, "[]"},
-		"a moving guest":          {"h1", []edit{editG1(func(p *Protection) { p.Moving = true })}, "[]"},
-		"a syncing guest":         {"h1", []edit{editG1(func(p *Protection) { p.Phase = Syncing })}, "[]"},
-		"a guest with a seed":     {"h1", []edit{editG1(func(p *Protection) { p.Seed.Host = "h3" })}, "[]"},
-		"a guest on two hosts":    {"h1", []edit{withoutH3}, "[]"},
-		"a replica on two hosts":  {"h2", []edit{withoutH3}, "[]"},
-		"a solo guest that moves": {"h1", []edit{solo}, "[]"},
-		"a solo guest": {
-			"h1", []edit{solo, isDrained("h2")}, "[no other host can take g1: h2 is drained or shutting down; " + noSpace,
-		},
-		"a failed seed": {
-			"h1", []edit{editG1(func(p *Protection) { p.Seed = SeedState{Host: "h3", Problem: "full"} })},
-			"[g1 stays protected, but its disks cannot be seeded on h3: full]",
-		},
-	} {
-		s := situationAfter(t, append(c.edits, isDrained(c.host), withUnfitH3)...)
-		if got := fmt.Sprint(Stays(s.State, s.View, c.host)); got != c.want {
-			t.Errorf("%s: got %s, want %s", name, got, c.want)
-		}
-	}
+// The daemon on h4 was stopped during a sync. Its kernel still answers, so the guest stays in that phase.
+func TestStalledSyncDoesNotBlockADrain(t *testing.T) {
+	c := newRunningCluster(t)
+	c.addHost("h4")
+	c.startSync(Order{Domain: "other"}, "h4", "h3")
+	c.view.Dead = func(node string) (bool, string) { return node == "h4", "hamgr is not running" }
+	c.drain(Node{Name: "h1"})
+	c.pass(time.Hour)
+	c.wantMoved()
 }
 
-func TestDrainPlansOnlyRunningGuestsOfItsHost(t *testing.T) {
-	s := situationAfter(t, otherGuest("off", "h1", "", Off), otherGuest("lost", "h1", "", Lost),
-		otherGuest("far", "h2", "h3", Protected), otherGuest("replica", "h3", "h1", Protected))
-	var got []string
-	for _, plan := range NewPlanner(s.State, s.View).Drain(Node{Name: "h1"}) {
-		got = append(got, plan.Domain+" "+plan.From+" "+plan.To+" "+plan.Backup+plan.Stays+plan.NoReplica)
+func TestOnlyCopiesThatCanProgressHoldATurn(t *testing.T) {
+	isDead := func(host string) edit {
+		return func(s *situation) { s.Dead = func(node string) (bool, string) { return node == host, "" } }
 	}
-	if want := "g1 h1 h2 h3, replica h3 h3 h2"; strings.Join(got, ", ") != want {
-		t.Errorf("got %q, want %q", got, want)
+	stalls := func(s *situation) {
+		s.Parts = map[string][]PartRecord{"h4": {{Part: Part{Kind: StoragePart, Health: HealthStalled, Guests: []string{"g2"}}}}}
 	}
-}
-
-func TestWhyAGuestCannotMove(t *testing.T) {
-	restarts := editG1(func(p *Protection) { p.Mode = ModeRestart })
-	suspended, moving := editG1(func(p *Protection) { p.Suspended = true }), editG1(func(p *Protection) { p.Moving = true })
-	h2IsFull := func(s *situation) {
-		editG1(func(p *Protection) { p.Memory = 1 << 30 })(s)
-		s.MemoryFree = map[string]uint64{"h2": 0}
-	}
-	h2IsUnfit := func(s *situation) { s.Unfit = func(Protection, string) (string, bool) { return "old", true } }
-	for name, c := range map[string]struct {
-		to    string
-		edits []edit
-		want  string
-	}{
-		"it is moving":                      {"h3", []edit{moving}, "it is moving or suspended"},
-		"the replica needs no more memory":  {"h2", []edit{h2IsFull}, ""},
-		"restart mode needs memory":         {"h2", []edit{restarts, h2IsFull}, "h2 has 0 MiB"},
-		"restart mode, suspended":           {"h2", []edit{restarts, suspended}, ""},
-		"restart mode, with a replica":      {"h2", []edit{restarts, h2IsUnfit}, ""},
-		"the backup host is not responding": {"h2", []edit{func(s *situation) { s.Alive = []string{"h1", "h3"} }}, "h2 is unreachable"},
-	} {
-		s := situationAfter(t, c.edits...)
-		got := NewPlanner(s.State, s.View).whyNotMove(s.Protections["g1"], c.to)
-		if !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
-			t.Errorf("%s: got %q, want %q", name, got, c.want)
-		}
-	}
-}
-
-func TestMemoryInUse(t *testing.T) {
-	s := situationAfter(t, otherGuest("solo", "h1", "", Solo), otherGuest("off", "h1", "", Off), otherGuest("syncs", "h1", "h2", Syncing),
-		otherGuest("restarts", "h1", "h2", Protected), editGuest("restarts", func(p *Protection) { p.Mode = ModeRestart }))
-	for name := range s.Protections {
-		editGuest(name, func(p *Protection) { p.Memory = 1 })(&s)
-	}
-	if got := fmt.Sprint(NewPlanner(s.State, s.View).inUse); got != "map[h1:4 h2:1]" {
-		t.Errorf("got %s, want four guests on h1 and one replica on h2", got)
-	}
-}
-
-func TestPlanDoesNotWaitForRecentChanges(t *testing.T) {
-	s := situationAfter(t, otherGuest("g2", "h3", "", Solo), editGuest("g2", func(p *Protection) {
-		p.Since, p.Pinned = time.Unix(1000, 0), "h9"
-	}))
-	if got := NewPlanner(s.State, s.View).Drain(Node{Name: "h1"})[0]; got.To != "h2" || got.Stays != "" {
-		t.Errorf("got %+v, want a move to h2", got)
-	}
-}
-
-func TestPlanOfAGuestWithoutDisksCopiesNone(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit edit
 		want string
 	}{
-		"no disks":   {editG1(func(p *Protection) { p.Disks = false }), "[{h1 false false}]"},
-		"an overlay": {editG1(func(p *Protection) { p.Shared = "vda (NFS)" }), "[{h1 false true}]"},
+		"nothing is wrong":        {func(*situation) {}, "g2"},
+		"its primary is down":     {isDead("h4"), ""},
+		"its backup host is down": {isDead("h5"), ""},
+		"its disks stall":         {stalls, ""},
 	} {
-		s := situationAfter(t, c.edit)
-		if got := fmt.Sprint(NewPlanner(s.State, s.View).Move("g1", "h2", false).Copies); got != c.want {
-			t.Errorf("%s: got the copies %s, want %s", name, got, c.want)
+		s := situationAfter(t, otherGuest("g2", "h4", "h5", Protected), editGuest("g2", func(p *Protection) { p.Moving = true }), c.edit)
+		d := &decider{state: s.State, view: s.View, nodes: map[string]*host{}}
+		if got := d.busy().other(s.Protections["g1"]); got != c.want {
+			t.Errorf("%s: got the turn held by %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestPlanOfAGuestThatCannotBeSeeded(t *testing.T) {
-	overlay := editG1(func(p *Protection) { p.Shared = "vda (NFS)" })
-	s := situationAfter(t, overlay)
-	if got := fmt.Sprint(NewPlanner(s.State, s.View).Move("g1", "h3", false).Copies); got != "[{h3 false true} {h1 false true}]" {
-		t.Errorf("got the copies %s of a move, want two syncs with disks", got)
+func TestOrderOfTurns(t *testing.T) {
+	failedAt := func(name string, at int64) edit {
+		return editGuest(name, func(p *Protection) { p.Phase, p.MoveFailedAt = Protected, time.Unix(at, 0) })
 	}
-	s = situationAfter(t, overlay, editG1(func(p *Protection) { p.Phase, p.Backup, p.Keeper = Solo, "", "h2" }))
-	if got := NewPlanner(s.State, s.View).Drain(Node{Name: "h1"})[0].Copies; len(got) == 0 || got[0] != (PlannedCopy{Host: "h2", Disks: true}) {
-		t.Errorf("got the copies %v of a drain, want the overlay to be copied to h2 again", got)
+	brokenCable := func(s *situation) {
+		s.Parts = map[string][]PartRecord{"h5": {{Part: Part{Kind: NetworkPart, Health: HealthFailed, Guests: []string{"probed"}}}}}
+	}
+	s := situationAfter(t, failedAt("a", 990), failedAt("b", 980), failedAt("long-ago", -100_000), otherGuest("solo", "h1", "", Solo),
+		otherGuest("unbooted", "h1", "", Lost), otherGuest("reported", "h4", "h2", Protected), isFailing("h4"),
+		otherGuest("probed", "h5", "h2", Protected), brokenCable)
+	got := []string{"a", "b", "g1", "long-ago", "probed", "reported", "solo", "unbooted"}
+	(&decider{state: s.State, view: s.View}).inTurn(got)
+	if want := "solo unbooted probed reported g1 long-ago b a"; strings.Join(got, " ") != want {
+		t.Errorf("got %v, want %s", got, want)
 	}
 }
 
-func TestPlannedReplies(t *testing.T) {
-	s := situationAfter(t)
-	for want, p := range map[Kind]Protection{
-		Restored: {Owner: Owner{Phase: Recovering}},
-		Synced:   {Owner: Owner{Phase: Syncing}},
-		Seeded:   {Remarks: Remarks{Seed: SeedState{Host: "h3"}}},
-		"":       {Remarks: Remarks{Seed: SeedState{Host: "down"}}},
-	} {
-		if got := NewPlanner(s.State, s.View).reply(p).Kind; got != want {
-			t.Errorf("got the reply %q, want %q", got, want)
-		}
+// The manual says that a host which is reported as failing never waits.
+func TestFailingHostDoesNotWait(t *testing.T) {
+	report := Command{Kind: HostReported, Report: &Report{Host: "h1", Type: "fan", Drains: true}}
+	drain := Command{Kind: Drain, Node: &Node{Name: "h1"}}
+	for name, commands := range map[string][]Command{"drain first": {drain, report}, "report first": {report, drain}} {
+		t.Run(name, func(t *testing.T) {
+			c := newRunningCluster(t)
+			c.view = unfitH3(c.view)
+			c.do(commands...)
+			c.pass(time.Hour)
+			c.wantMoved()
+		})
 	}
+}
+
+func TestProbedFailureHurriesADrain(t *testing.T) {
+	c := newRunningCluster(t)
+	c.view, c.unmigratable = unfitH3(c.view), map[string]bool{"g1": true}
+	c.drainWith(Node{Name: "h1"}, Harm{})
+	c.pass(time.Minute)
+	c.wantHosts("g1", "h1 h2")
+
+	c.Parts = map[string][]PartRecord{"h1": {{Part: Part{Kind: StatePart, Health: HealthFailed}}}}
+	c.pass(time.Minute)
+	c.wantMoved()
 }

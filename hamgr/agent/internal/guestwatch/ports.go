@@ -151,7 +151,8 @@ func (p *Ports) Await(ctx context.Context, o core.Protection) error {
 	for began := time.Now(); ; {
 		why, err := p.ask(ctx, o)
 		self, waited := p.node.Cluster.State().Nodes[p.node.Name], time.Since(began)
-		mustLeave := self.Reported || self.Leaving && (err != nil || waited >= leavingWait)
+		failing := self.Failing || self.Reported
+		mustLeave := failing || self.Leaving && (err != nil || waited >= leavingWait)
 		switch {
 		case err == nil && why == "", mustLeave:
 			return nil

@@ -97,6 +97,7 @@ func TestMoveWaitsForThePort(t *testing.T) {
 		"an older backup host":       {err: apiv1.ErrNoDomain},
 		"a drain":                    {self: core.Node{Drained: true}, blocked: 2 * ordinary, waits: 2 * ordinary},
 		"a failing host":             {self: core.Node{Drained: true, Reported: true}, blocked: ordinary},
+		"a drain that is hurried":    {self: core.Node{Drained: true, Failing: true}, blocked: ordinary},
 		"a shutdown":                 {self: core.Node{Leaving: true}, blocked: ordinary, waits: ordinary},
 		"a shutdown, blocked":        {self: core.Node{Leaving: true}, blocked: forever, waits: leavingWait},
 		"a shutdown, with no answer": {self: core.Node{Leaving: true}, err: down},

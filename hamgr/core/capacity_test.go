@@ -1,0 +1,142 @@
+package core
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// newClusterWithLargeDisks has guests of 400 GiB on h1 and h2. Every host has 500 GiB free.
+func newClusterWithLargeDisks(t *testing.T, names ...string) *runningCluster {
+	c := newRunningCluster(t)
+	c.view.Pools = func(string) []Pool { return []Pool{{}, {Name: "ssd", FileSystem: 1, Free: 500 << 30}} }
+	var guests []Order
+	for _, name := range names {
+		guests = append(guests, Order{Domain: name, Pools: map[string]uint64{"ssd": 400 << 30}})
+	}
+	c.only(guests...)
+	return c
+}
+
+func everyHostAccepts(Protection, string) (string, bool) { return "", true }
+
+// Each guest fits on h3 alone, so h3 accepts each of them. Shortages knows that they do not fit together.
+func TestPlanAddsUpDiskSpace(t *testing.T) {
+	for _, host := range []Node{{Name: "h1"}, {Name: "h2"}, {Name: "h1", NoSeed: true}} {
+		c := newClusterWithLargeDisks(t, "a", "b", "c")
+		c.view.Unfit = everyHostAccepts
+		placed := 0
+		for _, plan := range NewPlanner(c.State, c.view).Drain(host) {
+			if plan.Backup == "h3" && plan.Stays == "" {
+				placed++
+			} else if !strings.HasSuffix(plan.Stays, "h3 lacks the disk space for another 409600 MiB") {
+				t.Errorf("got %+v, want the lack of space as the reason", plan)
+			}
+		}
+		if placed != 1 {
+			t.Errorf("the plan puts %d replicas of 400 GiB into 500 GiB, although: %v", placed, Shortages(c.State, c.view))
+		}
+	}
+}
+
+func TestPlannedMovesAddUpDiskSpace(t *testing.T) {
+	c := newClusterWithLargeDisks(t, "a", "b")
+	m := NewPlanner(c.State, c.view)
+	got := fmt.Sprint(m.Move("a", "h3", false).Stays, "|", m.Move("b", "h3", false).Stays, "|", m.Drain(Node{Name: "h2"})[1].Backup)
+	if want := "|h3 lacks the disk space for another 409600 MiB|h2"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestLeaderAddsUpDiskSpace(t *testing.T) {
+	c := newClusterWithLargeDisks(t, "a", "b")
+	c.view.Unfit = everyHostAccepts
+	c.drain(Node{Name: "h2"})
+	c.wantDecisions(c.view, "seed a")
+	c.wantDecisions(c.view, "")
+
+	c.obey(Command{Kind: Seeded, Domain: "a", Backup: "h3"}) // From now on, h3 knows what is left.
+	c.view.Pools = func(string) []Pool { return []Pool{{}, {Name: "ssd", FileSystem: 1, Free: 400 << 30}} }
+	c.wantDecisions(c.view, "solo a, seed b")
+}
+
+// The host may have an old copy that it can reuse.
+func TestHostKnowsItsOwnSpaceBest(t *testing.T) {
+	c := newClusterWithLargeDisks(t, "a")
+	c.view.Pools = func(string) []Pool { return []Pool{{}} }
+	if got := NewPlanner(c.State, c.view).Move("a", "h3", false); got.Stays == "" {
+		t.Errorf("got %+v without an answer from h3, want the estimate to count", got)
+	}
+	c.view.Unfit = everyHostAccepts
+	if got := NewPlanner(c.State, c.view).Move("a", "h3", false); got.Stays != "" {
+		t.Errorf("got %+v, although h3 has accepted the guest", got)
+	}
+}
+
+func TestEstimateOfDiskSpaceBlocksNoRescue(t *testing.T) {
+	failed := func(host string, part Part) func(*runningCluster) {
+		return func(c *runningCluster) { c.Parts = map[string][]PartRecord{host: {{Part: part}}} }
+	}
+	command := func(guest string, cmd Command) func(*runningCluster) {
+		return func(c *runningCluster) { c.commit(guest, cmd) }
+	}
+	reported := func(host string) func(*runningCluster) {
+		return command("", Command{Kind: HostReported, Report: &Report{Host: host, Type: "fan", Drains: true}})
+	}
+	for name, tc := range map[string]struct {
+		fail func(*runningCluster)
+		want string
+	}{
+		"the primary is reported":      {reported("h1"), "h2 h3"},
+		"the backup host is reported":  {reported("h2"), "h1 h3"},
+		"the backup host shuts down":   {command("", Command{Kind: Drain, Node: &Node{Name: "h2", Leaving: true}}), "h1 h3"},
+		"the replica is lost":          {command("a", Command{Kind: GoSolo, Backup: "h2"}), "h1 h3"},
+		"a disk of the primary fails":  {failed("h1", Part{Kind: StoragePart, Health: HealthFailed, Pools: []string{""}, Guests: []string{"a"}}), "h2 h3"},
+		"the backup host's state disk": {failed("h2", Part{Kind: StatePart, Health: HealthFailed}), "h1 h3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newClusterWithLargeDisks(t, "a")
+			c.view.Pools = func(string) []Pool { return []Pool{{}} }
+			if why := WhyNotDrained(c.State, c.view, "h1"); why != "" {
+				t.Errorf("a monitor's report would be ignored: %s", why)
+			}
+			tc.fail(c)
+			c.pass(time.Minute)
+			c.wantHosts("a", tc.want)
+		})
+	}
+}
+
+func TestRescuePrefersAHostWithSpace(t *testing.T) {
+	for _, roomy := range []string{"h3", "h4"} {
+		c := newClusterWithLargeDisks(t, "a")
+		c.addHost("h4")
+		c.view.Alive = c.Hosts()
+		c.view.Pools = func(host string) []Pool { return []Pool{{Free: map[string]uint64{roomy: 500 << 30}[host]}} }
+		c.commit("a", Command{Kind: GoSolo, Backup: "h2"})
+		c.pass(time.Second)
+		c.wantHosts("a", "h1 "+roomy)
+	}
+}
+
+func TestFailureTakesTheMemoryThatASeedHasReserved(t *testing.T) {
+	c := newRunningCluster(t)
+	c.only(Order{Domain: "a", Memory: 8 << 30}, Order{Domain: "b", Memory: 8 << 30})
+	c.view.MemoryFree = map[string]uint64{"h3": 12 << 30}
+	c.commit("a", Command{Kind: Seed, Backup: "h3", Planned: true})
+	if got := newInspector(c.State, c.view).placement.whyNot(c.Protections["b"], "h3"); got == "" {
+		t.Error("planned work may take the memory that is reserved for another guest")
+	}
+	c.commit("b", Command{Kind: GoSolo, Backup: "h2"})
+	c.wantDecisions(c.view, "assign-backup b")
+}
+
+// The destination would refuse the migration, and the leader would repeat it for ever.
+func TestPlanOfADrainChecksTheDestinationsMemory(t *testing.T) {
+	c := newClusterWithASmallBackupHost(t)
+	move := NewPlanner(c.State, c.view).Move("db", "h2", false)
+	if drain := NewPlanner(c.State, c.view).Drain(Node{Name: "h1"})[0]; drain.To == "h2" && drain.Stays == "" {
+		t.Errorf("the plan of a drain moves db to h2, while that of a move says: %s", move.Stays)
+	}
+}

@@ -1,0 +1,75 @@
+package core
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+// These are the steps of the remove playbook.
+func TestPinnedBackupHostIsNotRemoved(t *testing.T) {
+	c := newRunningCluster(t)
+	c.change("g1", func(p *Protection) { p.Pinned = "h2" })
+	c.drain(Node{Name: "h2"})
+	c.pass(time.Minute)
+	if err := c.try(Command{Kind: RemoveNode, Node: &Node{Name: "h2"}}); !errors.Is(err, ErrNodeBusy) {
+		t.Errorf("got %v, want ErrNodeBusy", err)
+	}
+	c.do(Command{Kind: RemoveNode, Node: &Node{Name: "h3"}})
+	c.pass(time.Hour)
+	if p := c.guest(); p.Phase != Protected && c.Nodes["h2"].Name == "" {
+		t.Errorf("h2 was removed, and g1 stays %s: %s", p.Phase, next(c.State, c.view, p))
+	}
+}
+
+func TestPinnedBackupHostThatIsGoneCanBeRemoved(t *testing.T) {
+	c := newRunningCluster(t)
+	c.change("g1", func(p *Protection) { p.Pinned = "h2" })
+	c.do(Command{Kind: GoSolo}, Command{Kind: RemoveNode, Node: &Node{Name: "h2"}, HostDown: true})
+	c.wantNext("g1", "its pinned backup host h2 was removed; add it again, or run hamgr unprotect g1")
+	if err := c.CheckUnpinned("h2"); err != nil { // A host that has joined again, but has never run, can be removed.
+		t.Error(err)
+	}
+}
+
+// A live migration can take minutes, and the wait for a bridge port 70 s. The guest has not been handed over then.
+func TestMoveToTheBackupHostCanBeCancelled(t *testing.T) {
+	c := newTimelineCluster(t, ModeRestart)
+	c.do(c.MoveCommand(c.guest(), "h2", false))
+	if err := c.try(Command{Kind: MoveCancelled}); err != nil {
+		t.Error(err)
+	}
+	if err := c.try(Command{Kind: FailOver, Planned: true}); !errors.Is(err, ErrStaleGeneration) || c.guest().MayReboot() {
+		t.Errorf("got %v for a late handover, want a refusal, and no permission to reboot", err)
+	}
+}
+
+func TestMoveThatWaitsForConsentCanBeCancelled(t *testing.T) {
+	c := newRunningCluster(t)
+	c.unmigratable = map[string]bool{"g1": true}
+	c.moveWith("h2", Harm{})
+	c.pass(time.Minute)
+	c.commit("g1", Command{Kind: MoveCancelled})
+	if got := c.guest().Terms; got != (Terms{}) {
+		t.Errorf("got %+v, want no terms", got)
+	}
+}
+
+func TestHandoversThatCannotBeCancelled(t *testing.T) {
+	brokenDisk := func(s *situation) {
+		s.Parts = map[string][]PartRecord{"h1": {{Part: Part{Kind: StatePart, Health: HealthFailed}}}}
+	}
+	for name, c := range map[string]struct {
+		edit edit
+		want error
+	}{
+		"an older host": {editNode("h1", func(n *Node) { n.RunID = "h1/8" }), ErrOlderHost},
+		"a drain":       {isDrained("h1"), ErrWrongPhase},
+		"a failed part": {brokenDisk, ErrWrongPhase},
+	} {
+		s := situationAfter(t, editG1(func(p *Protection) { p.Moving = true }), c.edit)
+		if _, err := s.Proposal(Command{Kind: MoveCancelled, Domain: "g1"}); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}

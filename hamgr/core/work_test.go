@@ -1,0 +1,202 @@
+package core
+
+import (
+	"encoding/json"
+	"math/rand/v2"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// hamgr balance is returning g1 to its preferred host, and the operator postpones that.
+func TestCancelKeepsThePreferredHost(t *testing.T) {
+	for name, tc := range map[string]struct {
+		home string
+		move Command
+	}{
+		"balance":              {"h3", Command{Kind: Seed, Backup: "h3", Planned: true}},
+		"balance without seed": {"h3", Command{Kind: MoveTo, Backup: "h3"}},
+		"another destination":  {"h2", Command{Kind: Seed, Backup: "h3", Planned: true, Home: "h3"}},
+		"a handover":           {"h3", Command{Kind: Move, Home: "h2"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRunningCluster(t)
+			c.change("g1", func(p *Protection) { p.Home = tc.home })
+			c.do(tc.move, Command{Kind: MoveCancelled})
+			c.pass(time.Minute)
+			c.drain(Node{Name: "h1"})
+			for _, when := range []string{"after the cancellation", "after a drain"} {
+				if got := c.guest().HomeHost(); got != tc.home {
+					t.Errorf("%s: got the preferred host %s, want %s", when, got, tc.home)
+				}
+				c.pass(time.Minute)
+			}
+		})
+	}
+}
+
+func TestPreferredHostSurvivesSeveralStepsAndCancellations(t *testing.T) {
+	c := newRunningCluster(t)
+	c.change("g1", func(p *Protection) { p.Home = "h2" })
+	seed := Command{Kind: Seed, Backup: "h3", Planned: true, Home: "h3"}
+	c.do(seed, Command{Kind: MoveCancelled}, seed)
+	if got := c.guest().HomeHost(); got != "h3" {
+		t.Errorf("got the preferred host %s during a move to h3", got)
+	}
+	c.do(Command{Kind: MoveTo, Backup: "h3"}, Command{Kind: MoveCancelled})
+	if got := c.guest().HomeHost(); got != "h2" {
+		t.Errorf("got the preferred host %s, want h2", got)
+	}
+}
+
+func TestWhenADrainedHostIsFailing(t *testing.T) {
+	report := func(kind Kind, problem string, drains bool) Command {
+		return Command{Kind: kind, Report: &Report{Host: "h1", Type: problem, Drains: drains, Over: kind == ReportOver}}
+	}
+	fan, fanOver, drain := report(HostReported, "fan", true), report(ReportOver, "fan", false), Command{Kind: Drain, Node: &Node{Name: "h1"}}
+	restart := Command{Kind: RegisterNode, Node: &Node{Name: "h1", ID: "h1", Addr: "h1", RunID: NewRunID("again")}}
+	for name, c := range map[string]struct {
+		commands         []Command
+		drained, failing bool
+	}{
+		"a report that only informs":  {[]Command{drain, report(HostReported, "fan", false)}, true, false},
+		"a restart":                   {[]Command{drain, fan, restart}, true, true},
+		"the problem is over":         {[]Command{drain, fan, fanOver}, true, false},
+		"one of two problems is over": {[]Command{drain, fan, report(HostReported, "power", true), fanOver}, true, true},
+		"a monitor's drain is over":   {[]Command{fan, fanOver}, false, false},
+		"a new drain after undrain":   {[]Command{fan, {Kind: Undrain, Node: drain.Node}, drain}, true, false},
+	} {
+		cluster := newTimelineCluster(t, Buffer)
+		cluster.do(c.commands...)
+		if n := cluster.Nodes["h1"]; n.Drained != c.drained || n.Failing != c.failing {
+			t.Errorf("%s: got %+v, want drained: %t and failing: %t", name, n, c.drained, c.failing)
+		}
+	}
+}
+
+func TestWhenConsentEnds(t *testing.T) {
+	h3 := &Node{Name: "h3"}
+	restart := Command{Kind: RegisterNode, Node: &Node{Name: "h3", ID: "h3", Addr: "h3", RunID: NewRunID("again")}}
+	shutdown := Command{Kind: Drain, Node: &Node{Name: "h3", Leaving: true}}
+	for name, c := range map[string]struct {
+		untilRestart bool
+		commands     []Command
+		limited      bool
+		accepted     Harm
+	}{
+		"undrain":                   {commands: []Command{{Kind: Undrain, Node: h3}}},
+		"a removal":                 {commands: []Command{{Kind: RemoveNode, Node: h3}}},
+		"the end of a drain":        {untilRestart: true, commands: []Command{restart}},
+		"a reboot during a drain":   {commands: []Command{shutdown, restart}, limited: true, accepted: Harm{Reboot: true}},
+		"the end of the protection": {commands: []Command{{Kind: Unprotect}}, limited: true},
+		"the drain of another host": {commands: []Command{{Kind: Drain, Node: &Node{Name: "h2"}}}, limited: true, accepted: Harm{Reboot: true}},
+		"a downgrade":               {commands: []Command{registerAt("h2", "old/8")}},
+	} {
+		cluster := newTimelineCluster(t, Buffer)
+		p, consent := cluster.guest(), &Consent{Guests: map[string]Harm{"g1": {Reboot: true}}}
+		cluster.do(Command{Kind: Drain, Node: &Node{Name: "h3", Leaving: c.untilRestart}, Consent: consent})
+		cluster.do(c.commands...)
+		if got, limited := cluster.acceptedFor(p, "h3"); got != c.accepted || limited != c.limited {
+			t.Errorf("%s: got %+v and limited: %t, want %+v and %t", name, got, limited, c.accepted, c.limited)
+		}
+	}
+}
+
+func registerAt(host, runID string) Command {
+	return Command{Kind: RegisterNode, Node: &Node{Name: host, ID: host, Addr: host, RunID: runID}}
+}
+
+// plannedWork returns a random request of an operator, a monitor or a host.
+func plannedWork(r *rand.Rand, s State) Command {
+	host, guest := []string{"h1", "h2", "h3"}[r.IntN(3)], s.Protections[[]string{"g1", "g2"}[r.IntN(2)]]
+	toss := func() bool { return r.IntN(2) == 0 }
+	var c Command
+	switch r.IntN(12) {
+	case 0, 1:
+		c = Command{Kind: Drain, Node: &Node{Name: host, Leaving: r.IntN(3) == 0, NoSeed: toss()}}
+	case 2, 3:
+		return Command{Kind: Undrain, Node: &Node{Name: host}}
+	case 4:
+		return Command{Kind: HostReported, Report: &Report{Host: host, Type: "fan", Drains: toss(), ID: moment(time.Unix(r.Int64N(99), 0))}}
+	case 5:
+		return Command{Kind: ReportOver, Report: &Report{Host: host, Type: "fan", Over: true}}
+	case 6:
+		return registerAt(host, []string{"a/9", "b/9", "c/9", "d/9", "e/9", "old/8"}[r.IntN(6)])
+	case 7, 8:
+		return propose(guest, Command{Kind: MoveCancelled}).Command
+	default:
+		c = s.MoveCommand(guest, host, toss())
+		c.Home = []string{"", host}[r.IntN(2)]
+	}
+	if r.IntN(4) > 0 {
+		c.Consent = &Consent{All: Harm{Sync: toss()}, Guests: map[string]Harm{guest.Domain: {Reboot: toss(), NoReplica: toss()}}}
+	}
+	return c
+}
+
+// withoutWork returns what a node at level 8 keeps of a state.
+func withoutWork(s State) State {
+	s.forgetWork()
+	return s
+}
+
+// A downgraded host replays the log without the fields that it does not know, and must arrive at the same state. While it
+// is a member, no node may keep those fields, and the leader must propose nothing that needs them.
+func TestOlderNodeReplaysPlannedWorkToTheSameState(t *testing.T) {
+	withTerms := 0
+	for seed := range uint64(60) {
+		r, c := rand.New(rand.NewPCG(seed, 1)), newRunningCluster(t)
+		c.addGuest("g2", "h2", "h3")
+		c.unmigratable = map[string]bool{"g2": true}
+		older := c.Clone()
+		for step := range 80 {
+			c.log = nil
+			if cmd, err := c.Proposal(plannedWork(r, c.State)); err == nil && c.Understood(cmd) == nil {
+				_ = Apply(&c.State, c.Index+1, cmd) // The log also contains the commands that are refused.
+				c.log = append(c.log, cmd)
+			}
+			c.pass(time.Duration(r.IntN(4)) * time.Second)
+
+			for _, cmd := range c.log {
+				cmd.Consent, cmd.LiveOnly, cmd.NeedsReboot = nil, false, false
+				_ = Apply(&older, older.Index+1, cmd)
+				older = withoutWork(older)
+			}
+			stripped := withoutWork(c.State)
+			if !reflect.DeepEqual(stripped, older) {
+				t.Fatalf("seed %d, step %d: got %+v on the older node, want %+v", seed, step, older, stripped)
+			}
+			if same := reflect.DeepEqual(c.State, stripped); !same && !c.KnowsConsent() {
+				t.Fatalf("seed %d, step %d: got %+v while a node is at level 8", seed, step, c.State)
+			} else if !same {
+				withTerms++
+			}
+		}
+	}
+	if withTerms < 500 {
+		t.Errorf("got %d states with terms, want at least 500", withTerms)
+	}
+}
+
+func TestDowngradeLeavesNoFieldOfPlannedWork(t *testing.T) {
+	c := newRunningCluster(t)
+	c.moveWith("h2", Harm{})
+	c.drainWith(Node{Name: "h3"}, onlySync)
+	c.do(Command{Kind: Drain, Node: &Node{Name: "h3", Leaving: true}})
+	c.do(Command{Kind: HostReported, Report: &Report{Host: "h3", Type: "fan", Drains: true}})
+	snapshot := c.State
+	before, err := json.Marshal(snapshot)
+	check.Must(t, err)
+
+	c.do(registerAt("h2", "old/8"))
+	if got := max(levelOf(reflect.ValueOf(c.Nodes)), levelOf(reflect.ValueOf(c.Protections))); got > 8 || c.Consents != nil {
+		t.Errorf("got %+v, want nothing above level 8", c.State)
+	}
+	after, err := json.Marshal(snapshot)
+	check.Must(t, err)
+	if string(after) != string(before) {
+		t.Errorf("got the earlier snapshot changed to %s, want %s", after, before)
+	}
+}
