@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/poolmarker"
 )
 
 // The data of a raw image can be in a storage pool, on another file system than the copy's directory. That directory
@@ -19,6 +19,7 @@ import (
 //
 // The directory in the pool is created before the link, and the link before the file. They are removed in the opposite
 // order, and each step is durable. A link without its directory therefore means that the pool is not mounted.
+// So does a missing file whose name has another ID than the pool's marker (package poolmarker).
 
 // PoolSuffix ends the name of a directory in a pool. It tells hamgr's links from those of a user.
 const PoolSuffix = ".hamgr"
@@ -54,15 +55,49 @@ func (d *Disks) Pools() Pools {
 	return pools
 }
 
-// checkMounted returns an error if path is a link into a pool that cannot be reached.
-func checkMounted(path string) (err error) {
-	if pool := poolOf(path); pool != "" {
-		_, err = os.Stat(pool)
+// checkMounted returns an error if path is a link into a pool that cannot be reached. It returns nil if the image is
+// known to be gone, because it was deleted from its pool or that pool was replaced.
+func checkMounted(path string) error {
+	data := DataOf(path)
+	if data == path {
+		return nil
 	}
+
+	id := poolmarker.IDOf(data)
+	if id != "" { // Another disk can have a directory for the same guest.
+		if _, err := os.Lstat(data); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		marker, _, err := poolmarker.Load(filepath.Dir(filepath.Dir(data)))
+		if err != nil || slices.Contains(marker.Replaced, id) {
+			return err
+		}
+		if marker.ID != id {
+			return unmountedError(path)
+		}
+	}
+	_, err := os.Stat(filepath.Dir(data))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is missing, perhaps because %w; if it is gone for good, delete %s", DataOf(path), errUnmounted, path)
+		return unmountedError(path)
 	}
 	return err
+}
+
+func unmountedError(path string) error {
+	return fmt.Errorf("%s is missing, perhaps because %w; if it is gone for good, delete %s", DataOf(path), errUnmounted, path)
+}
+
+// IsUnmounted reports whether a copy cannot be read because one of its pools is not mounted.
+func IsUnmounted(err error) bool { return errors.Is(err, errUnmounted) }
+
+// poolIDFor returns the ID for the name of a new image in the directory pool. A staging overlay has that of its image,
+// which may be in a pool that another host has marked since.
+func poolIDFor(path, pool string) (string, error) {
+	if image, staged := strings.CutSuffix(path, stagingSuffix); staged {
+		return poolmarker.IDOf(DataOf(image)), nil
+	}
+	marker, _, err := poolmarker.Load(filepath.Dir(pool))
+	return marker.ID, err
 }
 
 // createImage creates an empty image, with its data in the directory pool unless that is "".
@@ -71,7 +106,12 @@ func createImage(path, pool string) (*os.File, error) {
 	if pool == "" {
 		return os.OpenFile(path, flags, 0o600)
 	}
-	data := filepath.Join(pool, strings.Replace(filepath.Base(path), ".", "."+rand.Text()[:10]+".", 1))
+	id, err := poolIDFor(path, pool)
+	if err != nil {
+		return nil, err
+	}
+	data := filepath.Join(pool, poolmarker.ImageName(filepath.Base(path), id))
+
 	// An earlier attempt may have created the directory, and failed to flush it.
 	if err := errors.Join(os.MkdirAll(pool, 0o711), durable.SyncDir(filepath.Dir(pool))); err != nil {
 		return nil, err
@@ -103,7 +143,7 @@ func RemoveImage(path string) error {
 	if err := removeIfExists(data); err != nil {
 		return err
 	}
-	if err := durable.SyncDir(pool); err != nil {
+	if err := durable.SyncDir(pool); err != nil && !errors.Is(err, fs.ErrNotExist) { // The pool may have been replaced.
 		return err
 	}
 	if err := durable.Remove(path); err != nil {

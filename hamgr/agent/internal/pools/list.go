@@ -3,32 +3,61 @@ package pools
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
-	"strings"
-	"syscall"
+	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
 )
 
-// List returns the pools in which this host keeps copies. It omits those that cannot be examined.
-func List(ctx context.Context, n *node.Node) (list []core.Pool) {
+// watchInterval is the longest time between two listings in Watch.
+const watchInterval = 5 * time.Second
+
+// List returns the pools in which this host keeps copies. It omits those that cannot be examined, and gives up on them
+// early enough to leave the caller some of its time.
+func List(ctx context.Context, n *node.Node) []core.Pool {
 	all, _ := image.Pools(ctx, n.Libvirt)
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if on, err := checkPool(ctx, n, all[name]); err == nil && substitute(all, name) == name {
-			list = append(list, Describe(name, all[name].Dir, on))
-		}
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*2/3)
+		defer cancel()
 	}
-	return list
+
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return substitute(all, name) != name })
+	list := make([]core.Pool, len(names))
+	var checks sync.WaitGroup
+	for i, name := range names {
+		checks.Go(func() {
+			if pool, err := checkPool(ctx, n, all[name]); err == nil {
+				pool.Name = name
+				list[i] = pool
+			}
+		})
+	}
+	checks.Wait()
+	return slices.DeleteFunc(list, func(p core.Pool) bool { return p.Name == "" })
+}
+
+// Watch lists the pools regularly, and whenever the health of this host's parts changes, until ctx ends. The host then
+// knows where its pools are mounted, and notices when a disk fails and is replaced.
+func Watch(ctx context.Context, n *node.Node) {
+	var listed time.Time
+	var parts []core.PartRecord
+	n.Follow(ctx, nil, func(s core.State) time.Duration {
+		if time.Since(listed) >= watchInterval || !reflect.DeepEqual(s.Parts[n.Name], parts) {
+			listed, parts = time.Now(), s.Parts[n.Name]
+			List(ctx, n)
+		}
+		return watchInterval - time.Since(listed)
+	})
 }
 
 // Describe returns the size of the file system with dir. It is 0 if that cannot be examined.
@@ -38,38 +67,4 @@ func Describe(name, dir string, on storage.FileSystem) core.Pool {
 		at = filepath.Dir(at) // disk_dir is created for the first replica.
 	}
 	return core.Pool{Name: name, Dir: dir, FileSystem: uint64(on), Total: st.Blocks * uint64(st.Bsize), Free: st.Bavail * uint64(st.Bsize)}
-}
-
-// Orphans returns the files in the pools that hamgr has created, and that no copy links to any more. An older release
-// leaves them behind, and so does a user who deletes a copy's directory. It returns nothing if a copy cannot be read.
-func Orphans(n *node.Node, pools []core.Pool) (orphans []apiv1.KeptDisks) {
-	var files []string
-	for _, pool := range pools {
-		found, _ := fs.Glob(os.DirFS(pool.Dir), "*"+storage.PoolSuffix+"/*.raw*") // The pattern is valid.
-		for _, name := range found {
-			files = append(files, filepath.Join(pool.Dir, name))
-		}
-	}
-	for pass := 0; pass < 2 && len(files) > 0; pass++ { // One pass can miss a copy that is being moved.
-		linked, err := linkedFiles(n.DiskDir)
-		if files = slices.DeleteFunc(files, func(path string) bool { return linked[path] }); err != nil {
-			return nil
-		}
-	}
-	for _, path := range files {
-		if stat, err := os.Stat(path); err == nil {
-			guest := strings.TrimSuffix(filepath.Base(filepath.Dir(path)), storage.PoolSuffix)
-			bytes := uint64(stat.Sys().(*syscall.Stat_t).Blocks) * 512
-			orphans = append(orphans, apiv1.KeptDisks{Domain: guest, Dir: path, Bytes: bytes, Written: stat.ModTime()})
-		}
-	}
-	return orphans
-}
-
-func linkedFiles(diskDir string) (map[string]bool, error) {
-	linked := map[string]bool{}
-	return linked, filepath.WalkDir(diskDir+"/", func(path string, _ fs.DirEntry, err error) error {
-		linked[storage.DataOf(path)] = true
-		return err
-	})
 }

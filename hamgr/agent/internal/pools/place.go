@@ -1,6 +1,6 @@
 // Package pools keeps the copies of a guest's disks in the storage that its owner has chosen. The primary names libvirt's
 // storage pool of each disk, and the backup host uses its own pool of that name. Package storage knows how a copy refers
-// to a file in a pool.
+// to a file in a pool, and identity.go how a host recognizes its pools.
 package pools
 
 import (
@@ -21,11 +21,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// checkTimeout limits the check of a pool, which may be frozen.
+// checkTimeout limits the checks of all pools of a copy, which may be frozen.
 const checkTimeout = 2 * time.Second
 
 // Name sets the Pool of each disk. A copy that hamgr has made keeps the pool of its original, even on a host that lacks
@@ -65,10 +67,11 @@ func Place(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Di
 		place := apiv1.DiskPlace{Target: d.Target, Dir: n.DiskDir, Overlay: d.Backing != nil}
 		if d.Pool != "" && !place.Overlay {
 			all, err := list()
-			name, on := substitute(all, d.Pool), storage.FileSystem(0)
+			name, pool := substitute(all, d.Pool), core.Pool{}
 			if err == nil {
-				on, err = checkPool(ctx, n, all[name])
+				pool, err = checkPool(ctx, n, all[name])
 			}
+			on := storage.FileSystem(pool.FileSystem)
 			together := append(slices.Clip(placed[on]), image.Disk{Allocated: d.Allocated})
 			if err == nil {
 				err = checkSpace(ctx, all[name].Dir, n.Disks().GuestDir(g), together)
@@ -84,13 +87,20 @@ func Place(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Di
 	return places
 }
 
-// ForNewCopy returns the result of Place for package storage, and logs the pools that it passes over.
+// ForNewCopy returns the result of Place for package storage. It marks the pools that it uses, and logs those that it
+// passes over. Like the creation of the copy, it waits for a pool that is slow to write.
 func ForNewCopy(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Disk) storage.Pools {
 	dirs := storage.Pools{}
 	for _, p := range Place(ctx, n, g, disks) {
 		if p.InPool() {
-			dirs[p.Target] = p.Dir
-		} else if p.Warning {
+			_, err := identify(ctx, n, filepath.Dir(p.Dir), true)
+			if err == nil {
+				dirs[p.Target] = p.Dir
+				continue
+			}
+			p.Warning, p.PassedOver = true, err.Error()
+		}
+		if p.Warning {
 			n.Log.Warn("the copy of a disk goes to disk_dir instead of its pool",
 				"domain", g.Name, "disk", p.Target, "pool", p.Pool, "cause", p.PassedOver)
 		}
@@ -108,36 +118,65 @@ func substitute(all map[string]image.Pool, name string) string {
 
 var errSameFileSystem = errors.New("it is on the file system of disk_dir")
 
-// checkPool returns the file system of a pool, or the reason why no copies are kept there. It rejects the root file system,
-// because the pool's own may not be mounted.
-func checkPool(ctx context.Context, n *node.Node, p image.Pool) (storage.FileSystem, error) {
+// checkPool describes a pool, or returns the reason why no copies are kept there. It does not wait for a dead disk.
+func checkPool(ctx context.Context, n *node.Node, p image.Pool) (core.Pool, error) {
 	switch p.Type {
 	case "":
-		return 0, errors.New("no active pool has that name")
+		return core.Pool{}, errors.New("no active pool has that name")
 	case "dir", "fs":
 	default:
-		return 0, fmt.Errorf("it has the type %s, and copies need a local directory", p.Type)
+		return core.Pool{}, fmt.Errorf("it has the type %s, and copies need a local directory", p.Type)
+	}
+
+	part := n.Storage.Of(p.Dir)
+	if part.Health == core.HealthFailed {
+		noteFailure(ctx, n, p.Dir)
 	}
 	if err := CheckHealth(n, p.Dir); err != nil {
-		return 0, err
+		return core.Pool{}, err
 	}
-	if shared, err := image.SharedOn(ctx, n.Libvirt, p.Dir); err != nil || shared != "" {
-		return 0, cmp.Or(err, fmt.Errorf("%s is on shared storage", p.Dir))
+	shared, err := image.SharedOn(ctx, n.Libvirt, p.Dir)
+	if err != nil {
+		return core.Pool{}, err
 	}
-	switch on := storage.FileSystemOf(p.Dir); on {
+	if shared != "" || part.Shared {
+		return core.Pool{}, fmt.Errorf("%s is on shared storage", p.Dir)
+	}
+
+	// examine can write a marker after the call has failed. It does so under the pool's lock, so the marker is still right.
+	return presence.Call(ctx, callName(p.Dir), func() (core.Pool, error) {
+		return examine(context.WithoutCancel(ctx), n, p.Dir)
+	})
+}
+
+// callName names a pool for presence.Call. It differs from the path, which presence.Identify uses inside such a call.
+func callName(dir string) string { return "the pool in " + dir }
+
+// examine is the part of checkPool that may never return. It rejects the root file system, because the pool's own may not
+// be mounted.
+func examine(ctx context.Context, n *node.Node, dir string) (core.Pool, error) {
+	on := storage.FileSystemOf(dir)
+	switch on {
 	case storage.FileSystemOf(n.DiskDir):
-		return 0, errSameFileSystem
+		return core.Pool{}, errSameFileSystem
 	case storage.FileSystemOf("/"):
-		return 0, fmt.Errorf("%s is on the root file system, so its own may not be mounted", p.Dir)
-	default:
-		return on, nil
+		return core.Pool{}, fmt.Errorf("%s is on the root file system, so its own may not be mounted", dir)
 	}
+
+	if _, err := identify(ctx, n, dir, false); err != nil {
+		return core.Pool{}, err
+	}
+	return Describe("", dir, on), nil
 }
 
 // checkSpace applies the checks of disk_dir to a pool.
 func checkSpace(ctx context.Context, dir, oldCopies string, disks []image.Disk) error {
-	switch found, err := preflight.CheckDiskDir(ctx, dir, oldCopies, disks); {
-	case ctx.Err() != nil:
+	// The check writes to the pool, so it hangs on a frozen one that can still be read.
+	found, err := presence.Call(ctx, "the space in "+dir, func() (finding.List, error) {
+		return preflight.CheckDiskDir(context.WithoutCancel(ctx), dir, oldCopies, disks)
+	})
+	switch {
+	case ctx.Err() != nil, errors.Is(err, presence.ErrStalled):
 		return fmt.Errorf("%s does not respond", dir)
 	case len(found) > 0:
 		return errors.New(found[0].Message) // Its advice is about disk_dir.

@@ -30,14 +30,15 @@ const (
 // slot owns the replica of one guest. Only its goroutine opens, restores and releases that replica, so these steps never
 // overlap. The goroutine exits when the slot is empty and nobody needs it.
 type slot struct {
-	host     *Host
-	name     string
-	changed  chan struct{} // pulses after a change of the shared fields
-	requests chan func()   // run by the slot's goroutine
-	finished atomic.Uint64 // the generation of the last order that was carried out, or found no replica
-	callers  atomic.Int32  // goroutines in Host.call; incremented under Host.mu
-	seed     *incomingSeed // nil unless the state is seeding; only the slot's goroutine uses it
-	rereads  int           // of a copy that load could not read; likewise
+	host      *Host
+	name      string
+	changed   chan struct{} // pulses after a change of the shared fields
+	requests  chan func()   // run by the slot's goroutine
+	finished  atomic.Uint64 // the generation of the last order that was carried out, or found no replica
+	callers   atomic.Int32  // goroutines in Host.call; incremented under Host.mu
+	seed      *incomingSeed // nil unless the state is seeding; only the slot's goroutine uses it
+	rereads   int           // of a copy that load could not read; likewise
+	rereadsOf uint64        // the generation in which they were counted
 
 	// Host.mu guards the rest. Only the slot's goroutine changes state and replica, so it reads them without the lock.
 	state       state
@@ -173,8 +174,8 @@ func (s *slot) open(c *receiver) error {
 // maxRereads limits how often a failover tries again to read its copy, once a second.
 const maxRereads = 60
 
-// load opens the copy in disk_dir from which the guest is to be booted. After a failed read the order stays in force,
-// because the copy may have every acknowledged write.
+// load opens the copy in disk_dir from which the guest is to be booted. After a failed read, and while its pool is not
+// mounted, the order stays in force, because the copy may have every acknowledged write.
 func (s *slot) load(o core.Protection) {
 	s.endSeed()
 	s.become(opening, nil)
@@ -184,16 +185,44 @@ func (s *slot) load(o core.Protection) {
 		return
 	}
 	defer s.become(empty, nil)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.host.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "err", err)
-		_, failedRead := errors.AsType[*fs.PathError](err)
-		if s.rereads++; failedRead && !errors.Is(err, storage.ErrBroken) && s.rereads <= maxRereads {
-			_ = wait.Sleep(s.host.ctx, time.Second) // The caller notices that the host is closed.
-			return
-		}
+
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && s.awaitCopy(o, err) {
+		return
 	}
 	s.rereads = 0
 	s.finished.Store(o.Generation)
+}
+
+// awaitCopy waits before another attempt to read the copy, and returns false if there is to be none. The guest's events
+// say why it waits, and why it gives up.
+func (s *slot) awaitCopy(o core.Protection, cause error) (again bool) {
+	if s.rereadsOf != o.Generation {
+		s.rereadsOf, s.rereads = o.Generation, 0
+	}
+	s.rereads++
+
+	_, failedRead := errors.AsType[*fs.PathError](cause)
+	mayPass := storage.IsUnmounted(cause) || failedRead && !errors.Is(cause, storage.ErrBroken)
+	if !mayPass || s.rereads > maxRereads {
+		s.reportTrouble(o, fmt.Sprintf("%s cannot boot it from its copy: %v", o.Primary, cause))
+		return false
+	}
+	if s.rereads == 1 {
+		s.reportTrouble(o, fmt.Sprintf("%s waits up to %d s for its copy: %v", o.Primary, maxRereads, cause))
+	}
+	_ = wait.Sleep(s.host.ctx, time.Second) // The caller notices that the host is closed.
+	return true
+}
+
+// reportTrouble adds an event to the failover. It waits briefly, so that the event precedes the failover's result.
+func (s *slot) reportTrouble(o core.Protection, cause string) {
+	n := s.host.node
+	n.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "cause", cause)
+
+	ctx, cancel := context.WithTimeout(s.host.ctx, reportHeadStart)
+	defer cancel()
+	c := core.Command{Kind: core.Trouble, Domain: o.Domain, Generation: o.Generation, Cause: cause}
+	_ = n.Propose(ctx, c) // The log has the cause too.
 }
 
 // restore runs the guest from the replica. If that fails and the managers cannot be told, the order stays in force, and

@@ -176,3 +176,57 @@ func TestPrimaryIsToldWhichBlocksAreMissing(t *testing.T) {
 		t.Errorf("got %v (%v), want only the block with other data", got, err)
 	}
 }
+
+func TestFailoverWaitsForThePool(t *testing.T) {
+	for name, returns := range map[string]bool{"it is mounted": true, "it is not": false} {
+		t.Run(name, func(t *testing.T) {
+			c, pool := pooledSite(t)
+			must(t, c.protectWith(1).release(nil))
+			c.apply(core.Command{Kind: core.FailOver})
+			c.stop() // The retries then need not wait.
+			order, s := c.guest(), &slot{host: c.Host, name: "g1", cancelTrial: func() {}}
+			s.rereads, s.rereadsOf = maxRereads, order.Generation-1 // An earlier failover has waited too.
+			c.slots[s.name] = s
+			dir := pool + "/g1" + storage.PoolSuffix
+			must(t, os.Rename(dir, pool+"/away"))
+
+			c.wantTold(func() {
+				for range maxRereads {
+					s.load(order)
+				}
+			}, core.Trouble)
+			if !c.TakeOver(order) {
+				t.Fatal("the failover has ended, as if there were no replica")
+			}
+			c.wantEvent(core.Trouble, "h2 waits up to 60 s for its copy: "+dir)
+			c.wantEvent(core.Trouble, "its pool is not mounted")
+
+			if returns {
+				must(t, os.Rename(pool+"/away", dir))
+			}
+			s.load(order)
+			defer s.discard()
+			if (s.replica != nil) != returns || c.TakeOver(order) != returns {
+				t.Errorf("got the replica %v, and a failover that continues: %t", s.replica, c.TakeOver(order))
+			}
+			if !returns {
+				c.wantEvent(core.Trouble, "h2 cannot boot it from its copy: "+dir)
+			}
+		})
+	}
+}
+
+func TestFailoverDoesNotWaitForARestoredCopy(t *testing.T) {
+	c, _ := pooledSite(t)
+	r := c.protectWith(1)
+	must(t, errors.Join(r.release(nil), os.Chtimes(r.disks.Path(0), time.Time{}, time.Unix(1, 1))))
+	c.apply(core.Command{Kind: core.FailOver})
+	order, s := c.guest(), &slot{host: c.Host, name: "g1", cancelTrial: func() {}}
+	c.slots[s.name] = s
+
+	s.load(order)
+	if c.TakeOver(order) {
+		t.Error("got a failover that continues, want it to end")
+	}
+	c.wantEvent(core.Trouble, "restored from a backup")
+}

@@ -1,0 +1,90 @@
+package pools
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// Orphans returns the files in the pools that this host is known to have created, and that no copy links to any more. An
+// older release leaves them behind, and so does a user who deletes a copy's directory. It returns nothing if a copy
+// cannot be read.
+func Orphans(n *node.Node, pools []core.Pool) (orphans []apiv1.KeptDisks) {
+	ctx := context.Background()
+	for _, pool := range pools {
+		found, _ := presence.Call(ctx, callName(pool.Dir), func() ([]apiv1.KeptDisks, error) {
+			return ownImages(ctx, n, pool.Dir)
+		})
+		orphans = append(orphans, found...) // A pool that cannot be examined has none.
+	}
+
+	for pass := 0; pass < 2 && len(orphans) > 0; pass++ { // One pass can miss a copy that is being moved.
+		linked, err := walkLinks(n.DiskDir)
+		if err != nil || unmountedAbove(n.DiskDir) != "" {
+			return nil
+		}
+		// A pool can be reached by several paths, but the name of an image is unique.
+		orphans = slices.DeleteFunc(orphans, func(k apiv1.KeptDisks) bool {
+			return slices.ContainsFunc(linked, func(path string) bool { return filepath.Base(path) == filepath.Base(k.Dir) })
+		})
+	}
+	return orphans
+}
+
+// ownImages lists the images in a pool that this host has created.
+func ownImages(ctx context.Context, n *node.Node, dir string) (images []apiv1.KeptDisks, err error) {
+	marker, err := identify(ctx, n, dir, false)
+	if err != nil {
+		return nil, err
+	}
+
+	names, _ := fs.Glob(os.DirFS(dir), "*"+storage.PoolSuffix+"/*.raw*") // The pattern is valid.
+	for _, name := range names {
+		path := filepath.Join(dir, name)
+		if stat, err := os.Stat(path); err == nil && marker.Owns(path) {
+			guest := strings.TrimSuffix(filepath.Dir(name), storage.PoolSuffix)
+			bytes := uint64(stat.Sys().(*syscall.Stat_t).Blocks) * 512
+			images = append(images, apiv1.KeptDisks{Domain: guest, Dir: path, Bytes: bytes, Written: stat.ModTime()})
+		}
+	}
+	return images, nil
+}
+
+// linkedFiles is like walkLinks, but accepts a host that has no disk_dir yet, and tries again if a copy has moved.
+func linkedFiles(diskDir string) (files []string, err error) {
+	if _, err := os.Stat(diskDir); errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for range 3 {
+		if files, err = walkLinks(diskDir); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return files, err
+}
+
+// walkLinks returns the files in pools that the copies in disk_dir link to.
+func walkLinks(diskDir string) (files []string, err error) {
+	err = filepath.WalkDir(diskDir+"/", func(path string, _ fs.DirEntry, err error) error {
+		if data := storage.DataOf(path); data != path {
+			files = append(files, data)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the links into pools: %w", err)
+	}
+	return files, nil
+}

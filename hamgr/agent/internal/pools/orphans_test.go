@@ -1,0 +1,82 @@
+package pools
+
+import (
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/poolmarker"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func (b bay) wantOrphans(want ...string) {
+	b.t.Helper()
+	var got []string
+	for _, k := range Orphans(b.Node, List(b.t.Context(), b.Node)) {
+		got = append(got, k.Dir)
+	}
+	if !slices.Equal(got, want) {
+		b.t.Errorf("got the orphans %q on %s, want %q", got, b.Name, want)
+	}
+}
+
+// Two hosts see one pool, on a file system that hamgr does not recognize as shared.
+func TestOtherHostsDiskIsNoOrphan(t *testing.T) {
+	for reason, id := range map[string][2]string{"may be shared": {"h2", "c1"}, "another cluster": {"h1", "c2"}} {
+		t.Run(reason, func(t *testing.T) {
+			b := newBay(t)
+			b.replica(1)
+			check.Must(t, storage.Promote(b.Disks().CopyDir(guest, 1)))
+
+			other := b.neighbour(id[0], id[1])
+			other.wantOrphans()
+			if got := ForNewCopy(t.Context(), other.Node, guest, inSSD); len(got) > 0 {
+				t.Errorf("the other host puts the replica into the same directory, %s", got["vda"])
+			}
+			other.wantRefused(reason)
+		})
+	}
+}
+
+// Both hosts have put copies into one pool before their upgrade.
+func TestOtherHostsOlderDiskIsNoOrphan(t *testing.T) {
+	b := newBay(t)
+	other := b.neighbour("h2", "c1")
+	other.olderReplica(1)
+	b.wantOrphans()
+	own := b.olderReplica(1)
+	b.wantOrphans()
+	other.wantOrphans()
+
+	dir := other.Disks().CopyDir(guest, 1)
+	resume := &storage.Resume{Known: []wire.Moment{{Session: "a", Epoch: 1}}, Dir: dir}
+	d, err := storage.Open(dir, storage.OpenOptions{Session: "b", Disks: inSSD, Resume: resume})
+	check.Must(t, err)
+	defer d.Close()
+	check.Must(t, d.KeepOlder(nil))
+	b.wantOrphans()
+
+	check.Must(t, os.RemoveAll(b.Disks().CopyDir(guest, 1)))
+	b.wantOrphans(own)
+}
+
+func TestLinkedImageIsNoOrphanUnderAnotherPath(t *testing.T) {
+	b := newBay(t)
+	file := b.replica(1)
+	if got := Orphans(b.Node, []core.Pool{{Dir: b.disk}}); len(got) > 0 || poolmarker.IDOf(file) == "" {
+		t.Errorf("got the orphans %v beside the image %s, want none", got, file)
+	}
+}
+
+func TestUnmountedDiskDirMakesNoOrphans(t *testing.T) {
+	b := newBay(t)
+	file := b.replica(1)
+	check.Must(t, os.RemoveAll(b.Disks().GuestDir(guest)))
+	b.wantOrphans(file)
+
+	useFstab(t, "/dev/sdb "+b.DiskDir+" ext4 defaults 0 2\n")
+	b.wantOrphans()
+}
