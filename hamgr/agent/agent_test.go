@@ -225,9 +225,20 @@ func TestFormerGuest(t *testing.T) {
 			b.ranHere("web1")
 			b.a.told = core.State{Index: 7, Nodes: map[string]core.Node{"h2": {Name: "h2"}}, Ended: map[string]core.Ended{"web1": c.ended}}
 			c.prepare(b)
-			err := b.a.freeName(t.Context(), c.guest)
-			if (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
-				t.Errorf("%v, want %q", err, c.refused)
+			before := b.definitions()
+			_, asked := b.a.checkName(t.Context(), c.guest)
+			if after := b.definitions(); after != before {
+				t.Errorf("the check has changed %s to %s", before, after)
+			}
+
+			// The name is freed when the guest is protected, and this host is its backup host.
+			b.a.told.Protections = map[string]core.Protection{c.guest.Domain: {
+				Order: core.Order{UUID: c.guest.UUID}, Owner: core.Owner{Primary: "h2", Backup: "h1", Phase: core.Syncing},
+			}}
+			for _, err := range []error{asked, b.a.FreeName(t.Context(), c.guest.Domain, c.guest.UUID, "")} {
+				if (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
+					t.Errorf("%v, want %q", err, c.refused)
+				}
 			}
 			all, err := b.a.node.Libvirt.List(t.Context())
 			b.must(err)

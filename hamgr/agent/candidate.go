@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
@@ -19,56 +17,122 @@ import (
 
 // This file answers the leader's questions about a guest that runs elsewhere, and that this host is a candidate for.
 
-// CanTake returns nil if this host can be the guest's backup host, and otherwise the first reason why it cannot.
-func (a *Agent) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
-	checks := []func(context.Context, apiv1.GuestNeeds) error{a.checkName, a.checkRequirements}
-	if !g.Boot { // Except in restart mode, the replica includes the guest's memory.
-		checks = append(checks, a.checkMemory, a.checkNewerQEMU)
+// Assess returns what keeps this host from being the guest's backup host. If nothing does, it returns warnings about what
+// would differ for the guest here. It changes nothing.
+func (a *Agent) Assess(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
+	if err := a.up(ctx); err != nil {
+		return nil, err
 	}
-	if g.Try {
-		checks = append(checks, a.replicas.Try)
+	if found := a.blockers(ctx, g); len(found) > 0 {
+		return found, nil
 	}
-	err := a.up(ctx)
-	for i := 0; i < len(checks) && err == nil; i++ {
-		err = checks[i](ctx, g)
+
+	differences, err := preflight.Differences(ctx, a.node.Libvirt, g.Needs)
+	if err != nil {
+		return nil, fmt.Errorf("compare the setup of %s with that of the guest's host: %w", a.node.Name, err)
 	}
-	return hosts.Refused(err)
+	return append(differences, a.checkEncryption()...), nil
 }
 
-// checkName checks that nothing on this host stands in the way of a replica with the guest's name. It tidies up
-// definitions that hamgr itself has left behind.
-func (a *Agent) checkName(ctx context.Context, g apiv1.GuestNeeds) error {
+// CanTake returns nil if this host can be the guest's backup host, and otherwise the blockers of Assess.
+func (a *Agent) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
+	if err := a.up(ctx); err != nil {
+		return hosts.Refused(err)
+	}
+	return hosts.Refused(a.blockers(ctx, g).Err())
+}
+
+// Differences returns the error of CanTake, or else the warnings of Assess as texts, for older nodes.
+func (a *Agent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
+	found, err := a.Assess(ctx, g)
+	if err != nil {
+		return nil, hosts.Refused(err)
+	}
+	if err := found.Err(); err != nil {
+		return nil, hosts.Refused(err)
+	}
+	return found.Texts(), nil
+}
+
+// blockers returns the findings of the first check that rules this host out. So does a check that fails.
+func (a *Agent) blockers(ctx context.Context, g apiv1.GuestNeeds) finding.List {
+	stale, err := a.checkName(ctx, g)
+	if err != nil {
+		return asBlockers(finding.NameInUse, err)
+	}
+	if err := a.checkRequirements(ctx, g); err != nil {
+		return asBlockers(finding.CheckFailed, err)
+	}
+
+	if !g.Boot { // Except in restart mode, the replica includes the guest's memory.
+		if err := a.checkMemory(ctx, g); err != nil {
+			return asBlockers(finding.Memory, err)
+		}
+		if err := a.checkNewerQEMU(ctx, g); err != nil {
+			return asBlockers(finding.QEMUVersion, err)
+		}
+	}
+	if !g.Try || len(stale) > 0 { // libvirt starts no trial while a stale definition has the guest's name or UUID.
+		return nil
+	}
+	return asBlockers(finding.TrialFailed, a.replicas.Try(ctx, g))
+}
+
+// asBlockers returns the findings of a *finding.Error. Any other error becomes one finding with the given code.
+func asBlockers(code finding.Code, err error) finding.List {
+	if err == nil {
+		return nil
+	}
+	if typed, ok := errors.AsType[*finding.Error](err); ok && typed.Error() == err.Error() {
+		return typed.Findings
+	}
+	return finding.List{finding.Block(code, "%v", err)}
+}
+
+// checkName checks that nothing on this host stands in the way of a replica with the guest's name. It returns the stale
+// definitions that FreeName will remove for that replica.
+func (a *Agent) checkName(ctx context.Context, g apiv1.GuestNeeds) (stale []namesake, err error) {
 	if err := a.node.Releases.CheckReplica(g.UUID); err != nil {
-		return err
+		return nil, err
 	}
-	if err := a.freeName(ctx, g); err != nil {
-		return err
+	if stale, err = a.staleNamesakes(ctx, g.Domain, g.UUID); err != nil {
+		return nil, err
 	}
+
 	switch here, err := a.node.Libvirt.Inspect(ctx, g.Domain); {
 	case errors.Is(err, virt.ErrNoDomain):
 	case err != nil:
-		return err
+		return nil, err
 	case here.Running() && a.settled(g.Domain, 1): // An unsettled domain is a copy that hamgr is about to stop.
-		return fmt.Errorf("a domain named %s is already running on %s; shut it down", g.Domain, a.node.Name)
-	case here.PID == 0:
-		if err := definition.RecordLegacy(ctx, a.node.Libvirt, g.Domain, g.XML); err != nil {
-			a.node.Log.Info("could not remove the definition of a guest that runs on another host", "domain", g.Domain, "err", err)
-		}
+		return nil, fmt.Errorf("a domain named %s is already running on %s; shut it down", g.Domain, a.node.Name)
 	}
-	return nil
+	return stale, nil
 }
 
 // checkRequirements compares the guest with this host's hardware, configuration and free disk space.
 func (a *Agent) checkRequirements(ctx context.Context, g apiv1.GuestNeeds) error {
-	var disks, capacity finding.List
 	found, err := preflight.CheckHost(ctx, a.node.Libvirt, g.Needs)
-	if err == nil && len(g.Disks) > 0 {
-		disks, err = a.checkDiskSpace(ctx, g)
+	if err != nil {
+		return err
 	}
-	if err == nil && g.Boot {
-		capacity, err = a.checkBootCapacity(ctx, g)
+	// checkName has found that a domain with the guest's UUID is only a stale definition.
+	found = slices.DeleteFunc(found, func(f finding.Finding) bool { return f.Code == finding.UUIDInUse })
+
+	if len(g.Disks) > 0 {
+		disks, err := a.checkDiskSpace(ctx, g)
+		if err != nil {
+			return err
+		}
+		found = append(found, disks...)
 	}
-	return cmp.Or(err, slices.Concat(found, disks, capacity).Err())
+	if g.Boot {
+		capacity, err := a.checkBootCapacity(ctx, g)
+		if err != nil {
+			return err
+		}
+		found = append(found, capacity...)
+	}
+	return found.Err()
 }
 
 // checkBootCapacity checks that the guest could boot here now, together with all others from the same host.
@@ -91,15 +155,6 @@ func (a *Agent) checkMemory(ctx context.Context, g apiv1.GuestNeeds) error {
 func (a *Agent) holdsMemoryOf(g apiv1.GuestNeeds) bool {
 	p := a.agreed().Protections[g.Domain]
 	return p.UUID == g.UUID && p.Backup == a.node.Name && p.Phase == core.Protected && p.Mode != core.ModeRestart
-}
-
-// Differences returns the error of CanTake, or else the configuration that would differ for the guest on this host.
-func (a *Agent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
-	if err := a.CanTake(ctx, g); err != nil {
-		return nil, err
-	}
-	differences, err := preflight.Differences(ctx, a.node.Libvirt, g.Needs)
-	return append(differences, a.checkEncryption()...).Texts(), err
 }
 
 // CheckMigration says why a running guest could only be booted on this host, or returns "".

@@ -10,7 +10,6 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -119,29 +118,42 @@ func (a *Agent) removeStaleDefinition(ctx context.Context, s core.State, name, u
 	if name == "" {
 		return true, definition.CleanUp(ctx, host, uuid)
 	}
-	recorded, made := definition.IsRecorded(host, uuid)
-	if !recorded || a.mayHaveDiverged(uuid) {
-		return false, nil
+	fate, err := a.fateOfDefinition(ctx, s, name, uuid)
+	if fate == protocol.ItsUsers {
+		return false, errors.Join(err, definition.Forget(host, uuid))
 	}
-	switch do, owner := protocol.DefinitionOf(a.node.Name, uuid, made, s); do {
-	case protocol.ItsUsers:
-		return false, definition.Forget(host, uuid)
-	case protocol.AskOwner:
-		if used, err := a.isUsed(ctx, name); err != nil || used {
-			return false, errors.Join(err, definition.Forget(host, uuid))
-		}
-		if err := a.pingOwner(ctx, s.Nodes[owner], name); err != nil {
-			return false, fmt.Errorf("%w: %s: %w", errOwnerUnreachable, owner, err)
-		}
-	case protocol.RemoveIt:
-	default:
-		return false, nil
+	if fate != protocol.RemoveIt {
+		return false, err
 	}
+
 	gone, err = definition.UndefineFormer(ctx, host, name, uuid)
 	if gone {
 		a.node.Log.Info("removed the definition of a guest that has moved away", "domain", name, "uuid", uuid)
 	}
 	return gone, err
+}
+
+// fateOfDefinition returns RemoveIt if a definition is stale, ItsUsers if hamgr must forget it, and otherwise LeaveIt. It
+// changes nothing.
+func (a *Agent) fateOfDefinition(ctx context.Context, s core.State, name, uuid string) (protocol.Definition, error) {
+	recorded, made := definition.IsRecorded(a.node.Libvirt, uuid)
+	if !recorded || a.mayHaveDiverged(uuid) {
+		return protocol.LeaveIt, nil
+	}
+
+	switch do, owner := protocol.DefinitionOf(a.node.Name, uuid, made, s); do {
+	case protocol.ItsUsers, protocol.RemoveIt:
+		return do, nil
+	case protocol.AskOwner:
+		if used, err := a.isUsed(ctx, name); err != nil || used {
+			return protocol.ItsUsers, err
+		}
+		if err := a.pingOwner(ctx, s.Nodes[owner], name); err != nil {
+			return protocol.LeaveIt, fmt.Errorf("%w: %s: %w", errOwnerUnreachable, owner, err)
+		}
+		return protocol.RemoveIt, nil
+	}
+	return protocol.LeaveIt, nil
 }
 
 // isUsed reports whether a user has started the guest on this host, or migrated it here, since its protection ended. A
@@ -171,39 +183,6 @@ func (a *Agent) pingOwner(ctx context.Context, owner core.Node, name string) err
 	defer cancel()
 	if _, err := a.node.Host(owner).Definition(ctx, name); !errors.Is(err, virt.ErrNoDomain) {
 		return err
-	}
-	return nil
-}
-
-// freeName ensures that libvirt on this host can define the guest: no other domain has its name or its UUID. It removes
-// conflicting definitions that hamgr has left behind, and returns an error with advice for any others.
-func (a *Agent) freeName(ctx context.Context, g apiv1.GuestNeeds) error {
-	here, err := a.node.Libvirt.List(ctx)
-	if err != nil {
-		return err
-	}
-	for name, d := range here {
-		if (name == g.Domain) == (d.UUID == g.UUID) {
-			continue
-		}
-		gone, err := a.removeStaleDefinition(ctx, a.agreed(), name, d.UUID)
-		if gone {
-			continue
-		}
-		what := fmt.Sprintf("%s has another domain named %s (UUID %s)", a.node.Name, g.Domain, d.UUID)
-		keep := "rename it (virsh domrename)"
-		if d.UUID == g.UUID {
-			keep = "redefine it without its <uuid>"
-			what = fmt.Sprintf("%s has %s under another name, %s (UUID %s)", a.node.Name, g.Domain, name, d.UUID)
-		}
-		if err != nil {
-			what += fmt.Sprintf(", which hamgr could not remove (%v)", err)
-		}
-		if d.Active {
-			return fmt.Errorf("%s, and that domain is running; shut it down, then remove it or %s", what, keep)
-		}
-		return fmt.Errorf("%s; if it is not needed, run virsh undefine --nvram %s on %s, otherwise %s", what, d.UUID,
-			a.node.Name, keep)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -14,47 +15,51 @@ import (
 )
 
 // admission decides whether a guest can be protected, and where. hamgr protect, hamgr check and hamgr apply all use it, so
-// they cannot disagree. It only asks the hosts, and commits nothing.
+// they cannot disagree. It describes the guest, checks it, and places its replica. None of these steps changes anything,
+// here or on a host. Only Server.protect commits the result.
 type admission struct {
 	*Server
 	st   core.State
 	q    apiv1.ProtectRequest
 	info apiv1.DomainInfo // from the guest's host
 
-	p         core.Protection // the requested policy, which the checks complete
-	runsOlder bool            // the guest runs from outdated disks, and the request accepts that
-	onBackup  finding.List    // what would differ for the guest on its backup host
+	p        core.Protection  // the requested policy; describe adds the guest, and place its backup host
+	disks    apiv1.GuestDisks // from describe
+	onBackup finding.List     // from place: what would differ for the guest on its backup host
 }
 
-// admissionChecks run in this order, until one refuses the guest. A refusal is an *apiv1.Error with a code, a cause and advice.
+// admissionChecks only read the description. Their order decides which refusal the user sees first. A refusal is an
+// *apiv1.Error with a code, a cause and advice.
 var admissionChecks = []func(*admission, context.Context) error{
 	(*admission).checkBlockers,
 	(*admission).checkNetworkDisks,
-	(*admission).recordGuest,
 	func(a *admission, ctx context.Context) error { return a.tryProbe(ctx, a.p) },
-	(*admission).checkNewestDisks,
-	(*admission).chooseBackup,
+	func(a *admission, _ context.Context) error { return checkNewestDisks(a.st, a.disks, a.q.LoseNewer) },
 }
 
-// admit validates a request, finds its guest, and runs all checks.
-func (s *Server) admit(ctx context.Context, st core.State, q apiv1.ProtectRequest) (a *admission, err error) {
-	a = &admission{Server: s, st: st, q: q}
-	if a.p, err = s.policyOf(q, st); err == nil {
-		a.p.Primary, a.info, err = s.findToProtect(ctx, st, q.Domain)
-	}
+// admit validates a request, finds its guest, and runs its admission.
+func (s *Server) admit(ctx context.Context, st core.State, q apiv1.ProtectRequest) (*admission, error) {
+	p, err := s.policyOf(q, st)
 	if err != nil {
-		return a, err
+		return nil, err
+	}
+	a := &admission{Server: s, st: st, q: q, p: p}
+	if a.p.Primary, a.info, err = s.findToProtect(ctx, st, q.Domain); err != nil {
+		return nil, err
 	}
 	return a, a.run(ctx)
 }
 
 func (a *admission) run(ctx context.Context) error {
+	if err := a.describe(ctx); err != nil {
+		return err
+	}
 	for _, check := range admissionChecks {
 		if err := check(a, ctx); err != nil {
 			return err
 		}
 	}
-	return nil
+	return a.place(ctx)
 }
 
 // checkBlockers refuses a guest in which its host has found something that the requested mode cannot replicate.
@@ -86,9 +91,9 @@ func (a *admission) checkNetworkDisks(context.Context) error {
 			"the guest would write only to that copy", a.p.Domain, a.p.Primary, strings.Join(a.info.SharedDisks, ", "))
 }
 
-// recordGuest copies the guest's size and storage into the protection, as far as all nodes understand these fields. The
-// add-ons may refuse the guest, for example because it is a member of a scale group.
-func (a *admission) recordGuest(context.Context) error {
+// describe copies the guest's size and storage into the protection, as far as all nodes understand these fields. The
+// add-ons may refuse the guest, if the request does not suit a network function.
+func (a *admission) describe(ctx context.Context) (err error) {
 	p, info := &a.p, a.info
 	if info.WhenOff != nil {
 		p.Phase = core.Off
@@ -107,6 +112,11 @@ func (a *admission) recordGuest(context.Context) error {
 	if a.st.KnowsPools() && len(info.Pools) > 0 {
 		p.Pools = info.Pools
 	}
+
+	if a.disks, err = a.disksOf(ctx, a.st, p.Primary, info); err != nil {
+		return err
+	}
+	p.DisksSince = a.st.DisksSince(p.Domain, p.UUID, a.disks.Whole())
 	return nil
 }
 
@@ -132,55 +142,81 @@ func (s *Server) tryProbe(ctx context.Context, p core.Protection) error {
 	return err
 }
 
-func (a *admission) checkNewestDisks(ctx context.Context) error {
-	disks, err := a.newestDisks(ctx, a.st, a.p.Primary, a.info, a.q.LoseNewer)
-	a.p.DisksSince, a.runsOlder = a.st.DisksSince(a.p.Domain, a.p.UUID, disks.Whole()), disks.RunsOlder()
-	return err
+// disksOf asks a guest's host which disks it runs from. The result is empty if that host cannot tell.
+func (s *Server) disksOf(ctx context.Context, st core.State, node string, info apiv1.DomainInfo) (apiv1.GuestDisks, error) {
+	if !info.Disks || info.Function || st.Nodes[node].Level() < core.Since["Protection.disks_since"] {
+		return apiv1.GuestDisks{}, nil
+	}
+	return s.host(node).Disks(ctx, info.Name, nil)
 }
 
-// newestDisks asks a guest's host which disks it runs from. It refuses outdated ones, unless loseNewer is set.
-func (s *Server) newestDisks(
-	ctx context.Context, st core.State, node string, info apiv1.DomainInfo, loseNewer bool,
-) (g apiv1.GuestDisks, err error) {
-	if !info.Disks || info.Function || st.Nodes[node].Level() < core.Since["Protection.disks_since"] { // That host cannot tell.
-		return g, nil
-	}
-	if g, err = s.host(node).Disks(ctx, info.Name, nil); err != nil || !g.RunsOlder() {
-		return g, err
+// checkNewestDisks refuses outdated disks, unless loseNewer is set.
+func checkNewestDisks(st core.State, g apiv1.GuestDisks, loseNewer bool) error {
+	if !g.RunsOlder() {
+		return nil
 	}
 	if !loseNewer {
 		advice := g.Advice() + ". To continue from the older disks, pass --lose-newer-writes; the newest disks are kept"
-		return g, apiv1.Failure(apiv1.CodeOlderDisks, advice, "%s on %s would use outdated disks: %s", g.Domain, g.Node, g.Problem())
+		return apiv1.Failure(apiv1.CodeOlderDisks, advice, "%s on %s would use outdated disks: %s", g.Domain, g.Node, g.Problem())
 	}
-	return g, st.Understood(core.Command{LeavesNewer: true}) // An older release would delete the newest disks.
+	return st.Understood(core.Command{LeavesNewer: true}) // An older release would delete the newest disks.
 }
 
-// chooseBackup asks the other hosts whether they can take the guest (Agent.CanTake), and applies the placement rules. A guest
-// that is off gets its backup host when it starts, because only its QEMU can tell what it needs.
-func (a *admission) chooseBackup(ctx context.Context) error {
+// newestDisks returns the disks that a guest runs from, if they pass checkNewestDisks.
+func (s *Server) newestDisks(
+	ctx context.Context, st core.State, node string, info apiv1.DomainInfo, loseNewer bool,
+) (apiv1.GuestDisks, error) {
+	g, err := s.disksOf(ctx, st, node, info)
+	if err != nil {
+		return g, err
+	}
+	return g, checkNewestDisks(st, g, loseNewer)
+}
+
+// place asks the other hosts whether they can take the guest, and applies the placement rules. A guest that is off gets its
+// backup host when it starts, because only its QEMU can tell what it needs.
+func (a *admission) place(ctx context.Context) error {
 	if err := checkPinned(a.st, a.p); err != nil || a.p.Phase == core.Off {
 		return err
 	}
 	backup, why := a.bestBackup(ctx, a.st, a.p)
 	if backup == "" {
-		return apiv1.Failure(apiv1.CodeRefused, "fix one of these problems, then run hamgr protect "+shell.Arg(a.p.Domain)+" again",
-			"no backup host for %s: %s", a.p.Domain, why)
+		return a.noBackupHost(why)
 	}
-	if needs, err := hosts.Wanted(ctx, a.host(a.p.Primary), a.st, a.p); err == nil {
-		differs, _ := a.host(backup).Differences(ctx, needs) // The host has just accepted the guest.
-		for _, text := range differs {
-			f := fromText(text)
-			if f.Code != finding.NoESP {
-				f = finding.Warn(finding.SetupDiffers, "%s %s", backup, text).Advise("copy it if %s needs it", a.p.Domain)
-			}
-			a.onBackup = append(a.onBackup, f)
+
+	found, err := a.assess(ctx, backup)
+	if err != nil { // The host has accepted the guest, so only its warnings are unknown.
+		a.onBackup = append(a.onBackup, finding.Warn(finding.CheckFailed, "cannot compare %s with %s: %v", backup, a.p.Primary, err).
+			Advise("run hamgr explain %s to try again", shell.Arg(a.p.Domain)))
+	}
+	if err := found.Err(); err != nil {
+		return a.noBackupHost(backup + " cannot take it: " + err.Error())
+	}
+	for _, f := range found {
+		if f.Code == finding.SetupDiffers {
+			f = finding.Warn(f.Code, "%s %s", backup, f).Advise("copy it if %s needs it", a.p.Domain)
 		}
+		a.onBackup = append(a.onBackup, f)
 	}
 	for _, d := range a.bridgesDiffer(ctx, a.st, a.p, backup) {
 		a.onBackup = append(a.onBackup, finding.Warn(finding.SetupDiffers, "%s %s", d.Node, d.Why))
 	}
+
 	a.p.Backup = backup
 	return nil
+}
+
+func (a *admission) assess(ctx context.Context, host string) (finding.List, error) {
+	needs, err := hosts.Wanted(ctx, a.host(a.p.Primary), a.st, a.p)
+	if err != nil {
+		return nil, fmt.Errorf("determine what %s needs: %w", a.p.Domain, err)
+	}
+	return a.host(host).Assess(ctx, needs)
+}
+
+func (a *admission) noBackupHost(why string) error {
+	return apiv1.Failure(apiv1.CodeRefused, "fix one of these problems, then run hamgr protect "+shell.Arg(a.p.Domain)+" again",
+		"no backup host for %s: %s", a.p.Domain, why)
 }
 
 // warnings returns the drawbacks that the guest's two hosts have found. A lack of IPsec (ESP) is listed once, and only

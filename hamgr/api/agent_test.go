@@ -176,6 +176,7 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"Needs":       func(h hosts.Host) (any, error) { return h.Needs(ctx, name, true) },
 		"CanTake":     func(h hosts.Host) (any, error) { return nil, h.CanTake(ctx, needs) },
 		"Differences": func(h hosts.Host) (any, error) { return h.Differences(ctx, needs) },
+		"Assess":      func(h hosts.Host) (any, error) { return h.Assess(ctx, needs) },
 		"Bridges":     func(h hosts.Host) (any, error) { return h.Bridges(ctx, name) },
 		"CompareBridges": func(h hosts.Host) (any, error) {
 			return h.CompareBridges(ctx, apiv1.BridgeCheck{Host: "h2", Bridges: []apiv1.Bridge{{Name: "br0"}}})

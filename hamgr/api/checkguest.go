@@ -10,9 +10,10 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// checkGuest handles hamgr check GUEST for a running guest. It runs admission with the default options, unless the guest
+// checkGuest handles hamgr check GUEST for a running guest. It runs admission with the options in q, unless the guest
 // is protected already.
-func (s *Server) checkGuest(request context.Context, domain string, measure bool) (any, error) {
+func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, measure bool) (any, error) {
+	domain := q.Domain
 	ctx, cancel := context.WithTimeout(request, preflightTimeout)
 	defer cancel()
 	if domain == "" {
@@ -23,16 +24,16 @@ func (s *Server) checkGuest(request context.Context, domain string, measure bool
 		return nil, err
 	}
 	p, protected := st.Protections[domain]
-	a := &admission{Server: s, st: st, q: apiv1.ProtectRequest{Domain: domain}, p: p}
+	a := &admission{Server: s, st: st, q: q, p: p}
 	if !protected {
-		a.p, err = s.policyOf(a.q, st)
+		if a.p, err = s.policyOf(q, st); err != nil {
+			return nil, err
+		}
 	}
-	if err == nil {
-		a.p.Primary, a.info, err = s.find(ctx, st, domain)
-	}
-	if err != nil {
+	if a.p.Primary, a.info, err = s.find(ctx, st, domain); err != nil {
 		return nil, err
 	}
+
 	var refusal error
 	summary := "running on " + a.p.Primary
 	if protected {
@@ -82,8 +83,11 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 	if info.SlowDevices == nil {
 		add("checkpoints", true, "hamgr on "+node+" is too old to detect slow devices", "upgrade hamgr on "+node)
 	} else if len(info.SlowDevices) > 0 {
-		if t, err := a.host(node).Tune(ctx, a.p.Domain, nil); err == nil && t.Gain != "" {
-			add("pauses", true, t.Gain, "run hamgr tune "+name+" to preview the changes")
+		advice := "run hamgr tune " + name + " to preview the changes"
+		if t, err := a.host(node).Tune(ctx, a.p.Domain, nil); err != nil {
+			add("pauses", true, "cannot tell what other devices would gain: "+err.Error(), advice)
+		} else if t.Gain != "" {
+			add("pauses", true, t.Gain, advice)
 		}
 	}
 	if len(blockers)+len(info.SlowDevices) > 0 {

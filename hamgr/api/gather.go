@@ -99,15 +99,23 @@ func (s *Server) bridgesDiffer(
 ) (list []core.Unfit) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
-	q := apiv1.BridgeCheck{Host: p.Primary}
-	if !p.Function {
-		q.Bridges, _ = s.host(p.Primary).Bridges(ctx, p.Domain)
-	}
-	if len(q.Bridges) == 0 {
+	if p.Function {
 		return nil
 	}
+	bridges, err := s.host(p.Primary).Bridges(ctx, p.Domain)
+	if err != nil && !isCode(err, apiv1.CodeNotFound) { // An older host knows neither request.
+		return []core.Unfit{{Node: p.Primary, Why: "cannot examine the guest's bridges: " + err.Error()}}
+	}
+	if len(bridges) == 0 {
+		return nil
+	}
+
 	differs := fromHosts(s, st, names, func(host string) ([]string, error) {
-		return s.host(host).CompareBridges(ctx, q)
+		found, err := s.host(host).CompareBridges(ctx, apiv1.BridgeCheck{Host: p.Primary, Bridges: bridges})
+		if err != nil && !isCode(err, apiv1.CodeNotFound) {
+			return []string{"cannot compare its bridges with those of " + p.Primary + ": " + err.Error()}, nil
+		}
+		return found, err
 	})
 	for _, host := range slices.Sorted(maps.Keys(differs)) {
 		for _, what := range differs[host] {

@@ -29,19 +29,27 @@ func (s *Server) protect(r *http.Request, q apiv1.ProtectRequest) (any, error) {
 		return s.protectAgain(r, q, old)
 	}
 	a, err := s.admit(ctx, st, q)
-	if err == nil && r.URL.Query().Has("keep-room") {
-		err = s.checkCapacity(ctx, st, a.p)
-	}
-	c := core.Command{Kind: core.Protect, Domain: q.Domain, Protection: &a.p, Cause: s.byUser(r)}
-	if err == nil && a.p.OnLoss == core.OnLossRestart { // The cluster needs the definition to boot the guest elsewhere.
-		c.Definition, err = s.host(a.p.Primary).Definition(ctx, q.Domain)
-	}
-	if err == nil && a.runsOlder { // The user has accepted that, so the host must stop reporting it.
-		_, err = s.host(a.p.Primary).Disks(ctx, q.Domain, &apiv1.DisksRequest{KeepOlder: true})
-	}
 	if err != nil {
 		return nil, err
 	}
+	if r.URL.Query().Has("keep-room") {
+		if err := s.checkCapacity(ctx, st, a.p); err != nil {
+			return nil, err
+		}
+	}
+
+	c := core.Command{Kind: core.Protect, Domain: q.Domain, Protection: &a.p, Cause: s.byUser(r)}
+	if a.p.OnLoss == core.OnLossRestart { // The cluster needs the definition to boot the guest elsewhere.
+		if c.Definition, err = s.host(a.p.Primary).Definition(ctx, q.Domain); err != nil {
+			return nil, err
+		}
+	}
+	if a.disks.RunsOlder() { // The user has accepted that, so the host must stop reporting it.
+		if _, err := s.host(a.p.Primary).Disks(ctx, q.Domain, &apiv1.DisksRequest{KeepOlder: true}); err != nil {
+			return nil, err
+		}
+	}
+
 	shortages := texts(core.NewShortages(st, s.View(), a.p))
 	if err := s.agree(ctx, c); err != nil {
 		return nil, err

@@ -87,7 +87,8 @@ func (s *Server) routes() []route {
 			"[]HostEvent -> []HostEventResult: Report host events (alias used by OPNFV Doctor monitors)."},
 		{"GET /v1/check", apiv1.Operator, answer(s.check),
 			"[]CheckResult: Check this node's setup. ?domain=NAME: Check whether this guest can be protected " +
-				"instead. It can be on any host. ?measure: Also measure an unprotected guest and its link, and " +
+				"instead. It can be on any host. ?copy-shared: Check it as for a request with copy_shared. " +
+				"?measure: Also measure an unprotected guest and its link, and " +
 				"predict the overhead."},
 		{"POST /v1/alarms/test", apiv1.Operator, answer(s.testAlarms),
 			"[]AlarmTest: Send a test alarm from every manager to each of its receivers."},
@@ -203,6 +204,9 @@ func (s *Server) routes() []route {
 			"CAKeyStatus: Report whether this node has the CA key."},
 		{"GET /v1/agent/host-key", onlyHosts, answer(s.hostKey),
 			"octets: Get the secret key that hides guest definitions from witnesses."},
+		{"POST /v1/agent/assessment", anyNode, answer(taking(s.sealedAssessment)),
+			"GuestNeeds -> finding.List: List what keeps this host from being a guest's backup host, or else what " +
+				"would differ for the guest. ?try: Also start a test replica briefly."},
 		{"POST /v1/agent/backup-check", anyNode, answer(taking(s.sealedBackupCheck)),
 			"GuestNeeds -> []string: Check whether this host can be a guest's backup host. Lists what would " +
 				"differ for the guest. ?try: Also start a test replica briefly."},

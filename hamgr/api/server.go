@@ -189,7 +189,8 @@ func noRoute(r *http.Request, _ json.RawMessage) (any, error) {
 
 func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 	if q := r.URL.Query(); q.Has("domain") {
-		return s.checkGuest(r.Context(), q.Get("domain"), q.Has("measure"))
+		guest := apiv1.ProtectRequest{Domain: q.Get("domain"), CopyShared: q.Has("copy-shared")}
+		return s.checkGuest(r.Context(), guest, q.Has("measure"))
 	}
 	leader, _ := s.Cluster.Leader()
 	managers := apiv1.CheckResult{Name: "managers", OK: leader != "", Detail: leader + " leads"}

@@ -23,6 +23,24 @@ func (c *Client) MeasureGuest(ctx context.Context, domain string) ([]apiv1.Check
 	return c.checkGuest(ctx, domain, "&measure")
 }
 
+// CheckOptions select what CheckGuestWith does for a guest that is not protected yet.
+type CheckOptions struct {
+	Measure    bool // as MeasureGuest
+	CopyShared bool // check it as for apiv1.ProtectRequest.CopyShared; an older node ignores this
+}
+
+// CheckGuestWith is CheckGuest with options.
+func (c *Client) CheckGuestWith(ctx context.Context, domain string, o CheckOptions) ([]apiv1.CheckResult, error) {
+	options := ""
+	if o.Measure {
+		options += "&measure"
+	}
+	if o.CopyShared {
+		options += "&copy-shared"
+	}
+	return c.checkGuest(ctx, domain, options)
+}
+
 func (c *Client) checkGuest(ctx context.Context, domain, options string) ([]apiv1.CheckResult, error) {
 	rows, err := Get[[]apiv1.CheckResult](ctx, c, "/v1/check?domain="+url.QueryEscape(domain)+options)
 	if err == nil && (len(rows) == 0 || rows[0].Name != apiv1.GuestRow(domain)) {

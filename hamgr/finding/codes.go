@@ -40,6 +40,7 @@ const (
 	BridgeFilters      Code = "bridge-filters"
 	BridgeMTU          Code = "bridge-mtu"
 	BridgeSpanningTree Code = "bridge-spanning-tree"
+	NameInUse          Code = "name-in-use" // another domain, or a diverged copy of the guest, is in the way
 	UUIDInUse          Code = "uuid-in-use"
 	MACInUse           Code = "mac-in-use"
 )
@@ -56,4 +57,10 @@ const (
 	Snapshots   Code = "snapshots"
 	NoESP       Code = "no-esp"  // the copies of its incoming packets cannot be encrypted
 	Unknown     Code = "unknown" // an older release has sent only a text
+)
+
+// The checks themselves.
+const (
+	CheckFailed Code = "check-failed" // the host could not be examined
+	TrialFailed Code = "trial-failed" // a test replica did not start
 )

@@ -24,6 +24,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/internal/hostcall"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -33,9 +34,14 @@ import (
 const QuickTimeout = hostcall.QuickTimeout
 
 // Local returns a Host that answers with the methods of the given services, as described for [Host.With]. A request
-// that no service implements fails.
+// that no service implements fails, except that Assess is derived from Differences.
 func Local(services ...any) Host {
-	return Failing(apiv1.Failure(apiv1.CodeFailed, "", "this node does not implement the request")).With(services...)
+	h := Failing(apiv1.Failure(apiv1.CodeFailed, "", "this node does not implement the request"))
+	differences := h.With(services...).Differences
+	h.Assess = func(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
+		return hostcall.FindingsOf(differences(ctx, g))
+	}
+	return h.With(services...)
 }
 
 // Failing returns a Host whose requests all return err. Those that have no error result return the zero value.

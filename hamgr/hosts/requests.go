@@ -8,6 +8,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
 // Host is the table of the requests that a node answers. Each field is one request. [Local] fills the table with the
@@ -188,6 +189,9 @@ type Host struct {
 	// The requests below have no route tag, because their wire format follows other rules: most share a route with
 	// users' requests. Their routes are in api/routes.go, and hostcall.Connect lists their remote calls.
 
+	// Assess returns the blockers that keep this host from being a guest's backup host, or else warnings about what would
+	// differ for the guest here. It changes nothing. CanTake and Differences are its forms without findings.
+	Assess func(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error)
 	// CanTake returns nil if this host can be a guest's backup host, and otherwise a [Refused] error with the reason.
 	CanTake func(ctx context.Context, g apiv1.GuestNeeds) error
 	// Differences returns the error of CanTake, or else the configuration that would differ on this host.

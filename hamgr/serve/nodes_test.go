@@ -37,7 +37,9 @@ func (fakeHost) Watch(*detector.Config, Parts) {}
 
 func (fakeHost) Start(n *Node, part Parts) (hosts.Host, error) {
 	part("host", n.Join)
-	return newWitnessHandlers(n.Config, n.Network).With(fakeAgent{}), nil
+	h := newWitnessHandlers(n.Config, n.Network).With(fakeAgent{})
+	h.Assess = hosts.Local(fakeAgent{}).Assess
+	return h, nil
 }
 
 type fakeAgent struct{}

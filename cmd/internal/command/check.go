@@ -21,7 +21,7 @@ import (
 const createClusterAdvice = "run hamgr cluster init on the first host, and hamgr join on the others"
 
 func (a *App) check() *cobra.Command {
-	var measure bool
+	var options client.CheckOptions
 	c := &cobra.Command{
 		Use: "check [guest]", Args: cobra.MaximumNArgs(1),
 		Short: "Check that this host or a guest meets hamgr's requirements",
@@ -38,12 +38,12 @@ the check.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			var results []apiv1.CheckResult
 			switch {
-			case len(args) == 0:
-				results, err = a.checkHost(cmd.Context())
-			case measure:
-				results, err = a.Client().MeasureGuest(cmd.Context(), args[0])
+			case len(args) > 0:
+				results, err = a.Client().CheckGuestWith(cmd.Context(), args[0], options)
+			case options.CopyShared:
+				err = apiv1.Failure(apiv1.CodeBadRequest, "run hamgr check GUEST --copy-shared", "--copy-shared needs a guest")
 			default:
-				results, err = a.Client().CheckGuest(cmd.Context(), args[0])
+				results, err = a.checkHost(cmd.Context())
 			}
 			if err != nil {
 				return err
@@ -59,7 +59,8 @@ the check.`,
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&measure, "measure", true, "measure an unprotected guest and its link, and predict the overhead")
+	c.Flags().BoolVar(&options.Measure, "measure", true, "measure an unprotected guest and its link, and predict the overhead")
+	c.Flags().BoolVar(&options.CopyShared, "copy-shared", false, "check as for hamgr protect --copy-shared")
 	return c
 }
 

@@ -24,14 +24,8 @@ import (
 // match its record, or for which mustKeep is true.
 func UndefineFormer(ctx context.Context, h *virt.Host, name, uuid string) (gone bool, err error) {
 	err = h.WithDomain(ctx, name, "remove the former definition of", func(d *libvirt.Domain) error {
-		if actual, err := d.GetUUIDString(); err != nil || actual != uuid {
-			return err
-		}
-		if keep, err := mustKeep(d); err != nil || keep {
-			return err
-		}
-		xml, digest, err := readWithDigest(d)
-		if err != nil || digest != loadRecord(h, uuid).Digest {
+		xml, err := removableXML(h, d, uuid)
+		if err != nil || xml == "" {
 			return err
 		}
 		c, err := d.DomainGetConnect()
@@ -56,6 +50,34 @@ func UndefineFormer(ctx context.Context, h *virt.Host, name, uuid string) (gone 
 		return true, Forget(h, uuid)
 	}
 	return false, err
+}
+
+// IsRemovable reports whether UndefineFormer would remove a definition, or find it gone. It changes nothing.
+func IsRemovable(ctx context.Context, h *virt.Host, name, uuid string) (bool, error) {
+	var xml string
+	err := h.WithDomain(ctx, name, "read the former definition of", func(d *libvirt.Domain) (err error) {
+		xml, err = removableXML(h, d, uuid)
+		return err
+	})
+	if errors.Is(err, virt.ErrNoDomain) || virt.HasCode(err, libvirt.ERR_NO_DOMAIN) {
+		return true, nil
+	}
+	return err == nil && xml != "", err
+}
+
+// removableXML returns the definition of a domain if that may be removed, and otherwise "".
+func removableXML(h *virt.Host, d *libvirt.Domain, uuid string) (string, error) {
+	if actual, err := d.GetUUIDString(); err != nil || actual != uuid {
+		return "", err
+	}
+	if keep, err := mustKeep(d); err != nil || keep {
+		return "", err
+	}
+	xml, digest, err := readWithDigest(d)
+	if err != nil || digest != loadRecord(h, uuid).Digest {
+		return "", err
+	}
+	return xml, nil
 }
 
 // mustKeep reports whether a domain is active, starts with the host, or has saved memory, snapshots or libvirt

@@ -11,8 +11,10 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
+	"github.com/hamgr/hamgr/hamgr/internal/hostcall"
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
@@ -53,6 +55,14 @@ func (f *Functions) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 		return f.agent.CanTake(ctx, g)
 	}
 	return hosts.Refused(f.checkProgram(g.Domain, *g.Function))
+}
+
+// Assess returns what keeps this host from being the backup host of a guest or function, or else what would differ here.
+func (f *Functions) Assess(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
+	if g.Function == nil {
+		return f.agent.Assess(ctx, g)
+	}
+	return hostcall.FindingsOf(f.Differences(ctx, g))
 }
 
 // Differences returns the error of CanTake, or the differences that do not prevent a failover.

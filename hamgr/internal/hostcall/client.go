@@ -37,7 +37,7 @@ func Connect(host any, table []Request, c Client) {
 	for name, call := range map[string]any{
 		"Tune": c.TuneHere, "Disks": c.DisksHere, "MoveDisks": c.MoveDisksHere,
 		"Snapshot": c.SnapshotHere, "Rehearse": c.Rehearse,
-		"Needs": p.Needs, "CanTake": p.CanTake, "Differences": p.Differences,
+		"Needs": p.Needs, "CanTake": p.CanTake, "Differences": p.Differences, "Assess": p.Assess,
 		"ReadSnapshot": func(ctx context.Context, id string, q apiv1.SnapshotRead) (apiv1.Octets, error) {
 			return c.ReadSnapshot(ctx, "", id, q)
 		},
@@ -119,15 +119,8 @@ func (p placement) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 
 // Differences implements hosts.Host.Differences.
 func (p placement) Differences(ctx context.Context, g apiv1.GuestNeeds) (list []string, err error) {
-	path, needs := "/v1/agent/backup-check", any(g)
-	if g.Try {
-		path += "?try"
-	}
-	if g.Sent != nil {
-		needs = g.Sent
-	}
 	var response json.RawMessage
-	err = p.client.Do(ctx, http.MethodPost, path, needs, &response)
+	err = p.post(ctx, "/v1/agent/backup-check", g, &response)
 	_ = json.Unmarshal(response, &list) // The first release responds with {}, which means no differences.
 	return list, err
 }

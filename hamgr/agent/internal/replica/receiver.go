@@ -114,11 +114,22 @@ func (c *receiver) CatchUp() (core.State, error) {
 	return core.State{}, &wire.RefusedError{Code: wire.CodeNotMine, Text: n.Name + " is out of contact with the managers"}
 }
 
+// NameFreer is an Owner that manages the domains of this host.
+type NameFreer interface {
+	// FreeName ensures that no other domain has the name or the UUID of a guest, whose definition is xml.
+	FreeName(ctx context.Context, guest, uuid, xml string) error
+}
+
 // Prepare has the guest's slot open a replica, and accepts the session.
 func (c *receiver) Prepare() error {
 	host, n, h := c.host, c.host.node, c.hello
 	if err := host.owner.AwaitEnded(host.ctx, h.Domain); err != nil {
 		return err
+	}
+	if owner, ok := host.owner.(NameFreer); ok {
+		if err := owner.FreeName(host.ctx, h.Domain, h.UUID, h.DomainXML); err != nil {
+			return err
+		}
 	}
 	note := core.Note{UUID: h.UUID, Generation: h.Generation, Primary: h.Primary, Backup: n.Name}
 	if err := n.Notes.Write(h.Domain, note); err != nil {

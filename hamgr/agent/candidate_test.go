@@ -1,0 +1,60 @@
+package agent
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/finding"
+)
+
+func TestAllFormsOfAnAssessmentAgree(t *testing.T) {
+	for name, c := range map[string]struct {
+		guest apiv1.GuestNeeds
+		code  finding.Code
+		text  string
+	}{
+		"a namesake":       {apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, finding.NameInUse, "another domain named web1"},
+		"a check fails":    {apiv1.GuestNeeds{Domain: "web2", UUID: newUUID}, finding.CheckFailed, ""},
+		"it runs here too": {apiv1.GuestNeeds{Domain: "test", UUID: testDriverUUID}, finding.NameInUse, "already running"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			close(b.a.ready)
+			b.a.told.Index = 7
+			b.ranHere("web1")
+
+			found, err := b.a.Assess(t.Context(), c.guest)
+			if err != nil || len(found) != 1 || found[0].Code != c.code || !strings.Contains(found.String(), c.text) {
+				t.Fatalf("got %+v (%v), want %s: %s", found, err, c.code, c.text)
+			}
+			_, differs := b.a.Differences(t.Context(), c.guest)
+			for _, err := range []error{b.a.CanTake(t.Context(), c.guest), differs} {
+				if err == nil || apiv1.AsError(err).Code != apiv1.CodeRefused || err.Error() != found.String() {
+					t.Errorf("got %v, want the refusal %q", err, found)
+				}
+			}
+		})
+	}
+}
+
+// testDriverUUID belongs to the domain that libvirt's test driver always runs.
+const testDriverUUID = "6695eb01-f6a4-8304-79aa-97f2502e193f"
+
+func TestBlockersKeepTheirCodes(t *testing.T) {
+	typed := finding.List{finding.Block(finding.HugePages, "it has none"), finding.Block(finding.DiskSpace, "it is full")}
+	for _, c := range []struct {
+		err  error
+		want finding.List
+	}{
+		{nil, nil},
+		{typed.Err(), typed},
+		{errors.New("no answer"), finding.List{finding.Block(finding.Memory, "no answer")}},
+	} {
+		if got := asBlockers(finding.Memory, c.err); !slices.Equal(got, c.want) {
+			t.Errorf("%v: got %+v, want %+v", c.err, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package hostcall
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/finding"
+)
+
+// Assess implements hosts.Host.Assess. It asks an older host for its differences instead.
+func (p placement) Assess(ctx context.Context, g apiv1.GuestNeeds) (found finding.List, err error) {
+	err = p.post(ctx, "/v1/agent/assessment", g, &found)
+	if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound {
+		return FindingsOf(p.Differences(ctx, g))
+	}
+	return found, err
+}
+
+// post sends a guest's requirements.
+func (p placement) post(ctx context.Context, path string, g apiv1.GuestNeeds, response any) error {
+	if g.Try {
+		path += "?try"
+	}
+	if g.Sent != nil {
+		return p.client.Do(ctx, http.MethodPost, path, g.Sent, response)
+	}
+	return p.client.Do(ctx, http.MethodPost, path, g, response)
+}
+
+// FindingsOf converts the results of hosts.Host.Differences to those of hosts.Host.Assess.
+func FindingsOf(differences []string, err error) (found finding.List, _ error) {
+	if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeRefused {
+		return finding.List{finding.Block(finding.Unknown, "%s", e.Message)}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	for _, text := range differences {
+		f := finding.Warn(finding.SetupDiffers, "%s", text)
+		if strings.HasPrefix(text, apiv1.NoESPWarning) {
+			f.Code = finding.NoESP
+			f.Message, f.Advice, _ = strings.Cut(text, "; ")
+		}
+		found = append(found, f)
+	}
+	return found, nil
+}
