@@ -301,8 +301,12 @@ func (j *backupJob) install(
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		j.warn("%s did not exist and is being created", dir)
 	}
+	owner, err := plan.ImageOwner(ctx)
+	if err != nil {
+		return err
+	}
 	bar := j.progress("restoring %s", chain.Name())
-	r.Images, err = chain.Extract(ctx, dir, bar.Set)
+	r.Images, err = chain.ExtractFor(ctx, owner, dir, bar.Set)
 	bar.End()
 	if err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	hostchecks "github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -75,7 +76,8 @@ func (r *rollback) locate(ctx context.Context) (p apiv1.ProtectionStatus, here s
 
 // checkGuest checks that the guest is the one in the backup, and that it is on this host or can be moved here.
 func (r *rollback) checkGuest(ctx context.Context, b archive.Backup) error {
-	if err := unix.Access(r.disks+"/.", unix.W_OK); err != nil && !errors.Is(err, os.ErrNotExist) {
+	canWrite := func() error { return unix.Faccessat(unix.AT_FDCWD, r.disks+"/.", unix.W_OK, unix.AT_EACCESS) }
+	if err := asuser.OrOwner(r.disks, canWrite); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("--disks %s: %w", r.disks, err)
 	}
 	p, here, err := r.locate(ctx)
@@ -191,7 +193,7 @@ func (r *rollback) stop(ctx context.Context, images map[string]string) error {
 		return err
 	}
 	for _, path := range images {
-		if err := os.Chtimes(path, time.Time{}, time.Now()); err != nil {
+		if err := asuser.OrOwner(path, func() error { return os.Chtimes(path, time.Time{}, time.Now()) }); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@
 // QEMU, follows no symbolic link inside a backup, and compares every block with its checksum.
 //
 // Readers hold a shared lock on each manifest of their chain, and Prune needs an exclusive lock to delete a backup.
-// Only Write starts goroutines, and they exit before it returns. The package knows neither libvirt nor the network.
+// No goroutine outlives the call that has started it. The package knows neither libvirt nor the network.
 package archive
 
 import (
@@ -140,7 +140,7 @@ func Open(dir string) (Backup, error) {
 	if err != nil {
 		return Backup{}, err
 	}
-	resolved, err := filepath.EvalSymlinks(named)
+	resolved, err := evalSymlinks(named)
 	if err != nil {
 		return Backup{}, fmt.Errorf("open backup: %w", err)
 	}

@@ -71,7 +71,7 @@ func (c *Chain) add(ctx context.Context, b Backup) error {
 	if err := wait.Until(ctx, lockPoll, locked); err != nil {
 		return fmt.Errorf("%s is locked by a prune: %w", b.Dir, err)
 	}
-	if _, err := os.Lstat(f.Name()); err != nil {
+	if _, err := lstat(f.Name()); err != nil {
 		return fmt.Errorf("%s has just been pruned: %w", b.Dir, err)
 	}
 	c.all = append(c.all, b)
@@ -173,7 +173,7 @@ func (c *Chain) CanExtend(dir string, limit int) error {
 // unmodified detects images that were written to after the backup, for example by a guest that was booted from them.
 func (b Backup) unmodified() error {
 	for _, d := range b.Disks {
-		st, err := os.Lstat(b.path(d.imageName()))
+		st, err := lstat(b.path(d.imageName()))
 		if err != nil {
 			return err
 		}
@@ -191,7 +191,7 @@ func resolve(dir string) (string, error) {
 		return "", err
 	}
 	if exists(dir) || dir == filepath.Dir(dir) {
-		return filepath.EvalSymlinks(dir)
+		return evalSymlinks(dir)
 	}
 	parent, err := resolve(filepath.Dir(dir))
 	return filepath.Join(parent, filepath.Base(dir)), err

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/qcow2"
@@ -40,21 +41,34 @@ func (d Disk) bytesIn(first uint64, n int) uint64 {
 	return min(uint64(n)*blockSize, d.Size-first*blockSize)
 }
 
+// On a share with root_squash, root may have no rights in a backup directory. Functions that read therefore fall back to
+// the owner of each file, and those that write act as asuser.ForDirectory.
+
+func lstat(path string) (os.FileInfo, error)    { return asuser.Read(path, os.Lstat) }
+func readDir(dir string) ([]os.DirEntry, error) { return asuser.Read(dir, os.ReadDir) }
+func evalSymlinks(path string) (string, error)  { return asuser.Read(path, filepath.EvalSymlinks) }
+
+func removeFile(path string) error {
+	return asuser.OrOwner(path, func() error { return os.Remove(path) })
+}
+
 func exists(path string) bool {
-	_, err := os.Lstat(path)
+	_, err := lstat(path)
 	return err == nil
 }
 
 // openRegular opens a file of a backup. It refuses symbolic links, devices and named pipes.
 func openRegular(path string, flag int) (*os.File, error) {
-	before, err := os.Lstat(path)
+	before, err := lstat(path)
 	if err != nil {
 		return nil, err
 	}
 	if !before.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
-	f, err := os.OpenFile(path, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	f, err := asuser.Read(path, func(path string) (*os.File, error) {
+		return os.OpenFile(path, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -45,7 +44,7 @@ type Unreadable struct {
 // List finds the backups of a guest in dir. It skips symbolic links, such as one named "latest".
 func List(dir, domain string) (Listing, error) {
 	var l Listing
-	entries, err := os.ReadDir(dir)
+	entries, err := readDir(dir)
 	if err != nil {
 		return l, fmt.Errorf("list backups: %w", err)
 	}
@@ -82,7 +81,7 @@ func mayBeBackupOf(dir, domain string) bool {
 
 // mayExist reports false only if a file is known to be missing.
 func mayExist(path string) bool {
-	_, err := os.Lstat(path)
+	_, err := lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
@@ -185,6 +186,10 @@ func intact(dir string, links map[string]link) bool {
 // backups that are in use. Every remaining backup is complete at every moment, so Prune may be interrupted.
 // The verdicts say what was removed, even if there is an error.
 func Prune(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) {
+	return asuser.Get(asuser.ForDirectory(dir), func() ([]Verdict, error) { return prune(ctx, dir, domain, p) })
+}
+
+func prune(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) {
 	verdicts, err := Plan(ctx, dir, domain, p)
 	if err != nil {
 		return nil, err
@@ -276,7 +281,7 @@ func (b Backup) remove() error {
 		return err
 	}
 	if marker := b.dependentMarker(); marker != "" {
-		_ = os.Remove(marker) // a leftover marker only keeps the parent longer
+		_ = removeFile(marker) // a leftover marker only keeps the parent longer
 	}
 	return nil
 }
@@ -298,7 +303,8 @@ func (b Backup) notifyParent() error {
 	if marker == "" {
 		return nil
 	}
-	if err := durable.Replace(marker, []byte(b.Dir+"\n")); err != nil && !errors.Is(err, unix.EROFS) {
+	err := asuser.OrOwner(marker, func() error { return durable.Replace(marker, []byte(b.Dir+"\n")) })
+	if err != nil && !errors.Is(err, unix.EROFS) {
 		return fmt.Errorf("record the new backup in its parent: %w", err)
 	}
 	return nil
@@ -307,7 +313,7 @@ func (b Backup) notifyParent() error {
 // dependents returns a reason for each backup in another directory that builds on b. A dependent that cannot be
 // found still counts, because its file system may not be mounted.
 func (b Backup) dependents() (reasons []string, err error) {
-	entries, err := os.ReadDir(b.Dir)
+	entries, err := readDir(b.Dir)
 	if err != nil {
 		return nil, err
 	}

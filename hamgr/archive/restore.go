@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
@@ -36,6 +37,16 @@ func (c *Chain) Validate() error {
 // every block with its checksum. The images receive their final names only when all of them are complete, and no
 // existing file is replaced. A failed call leaves nothing behind.
 func (c *Chain) Extract(ctx context.Context, dir string, report Progress) (map[string]string, error) {
+	return c.ExtractFor(ctx, asuser.Self, dir, report)
+}
+
+// ExtractFor is Extract for images that the given user is to own. If root cannot give files away in dir, that user
+// creates them.
+func (c *Chain) ExtractFor(ctx context.Context, owner asuser.User, dir string, report Progress) (map[string]string, error) {
+	return asuser.Get(owner.Creator(dir), func() (map[string]string, error) { return c.extract(ctx, dir, report) })
+}
+
+func (c *Chain) extract(ctx context.Context, dir string, report Progress) (map[string]string, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
@@ -99,7 +110,7 @@ func renameExclusive(from, to string) error {
 // RemoveImages deletes the images that Extract has returned.
 func RemoveImages(images map[string]string) (err error) {
 	for _, path := range images {
-		err = errors.Join(err, os.Remove(path))
+		err = errors.Join(err, removeFile(path))
 	}
 	return err
 }

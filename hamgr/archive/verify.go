@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/storage/qcow2"
@@ -48,7 +49,7 @@ func (v *Verifier) Verify(ctx context.Context, b Backup) error {
 	if !exists(b.path(damagedFile)) {
 		return nil
 	}
-	if err := os.Remove(b.path(damagedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := removeFile(b.path(damagedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the backup is intact, but its damage marker could not be removed: %w", err)
 	}
 	return nil
@@ -169,10 +170,12 @@ func (b Backup) record(result error) error {
 	if !errors.Is(result, ErrDamaged) {
 		return result
 	}
-	if err := durable.Replace(b.path(damagedFile), []byte(result.Error()+"\n")); err != nil && !b.markEmpty() {
-		return fmt.Errorf("%w (%s could not be marked as damaged: %w)", result, b.Name(), err)
-	}
-	return result
+	return asuser.ForDirectory(b.Dir).Do(func() error {
+		if err := durable.Replace(b.path(damagedFile), []byte(result.Error()+"\n")); err != nil && !b.markEmpty() {
+			return fmt.Errorf("%w (%s could not be marked as damaged: %w)", result, b.Name(), err)
+		}
+		return result
+	})
 }
 
 // markEmpty creates a marker without a reason. That usually works on a full file system, which is about to be pruned.
@@ -230,7 +233,7 @@ func (b Backup) knownDamage() error {
 		return damage(err)
 	}
 	for _, name := range b.requiredFiles() {
-		st, err := os.Lstat(b.path(name))
+		st, err := lstat(b.path(name))
 		if err != nil {
 			return damage(err)
 		}

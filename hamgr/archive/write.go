@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/nbd"
 )
@@ -72,7 +73,11 @@ func write(ctx context.Context, dir string, from Source, o Options, fill func(*p
 		return Backup{}, err
 	}
 	p.progress = &progress{report: o.Progress, total: p.Size()}
-	dir, err := Prepare(dir)
+	return asuser.Get(asuser.ForDirectory(dir), func() (Backup, error) { return p.writeIn(ctx, dir, fill) })
+}
+
+func (p *partial) writeIn(ctx context.Context, dir string, fill func(*partial) error) (Backup, error) {
+	dir, err := prepare(dir)
 	if err != nil {
 		return Backup{}, err
 	}
@@ -92,6 +97,10 @@ func write(ctx context.Context, dir string, from Source, o Options, fill func(*p
 // Prepare creates the directory for backups if necessary, cleans up after interrupted runs and checks that there is
 // free space. It returns the directory's path without symbolic links.
 func Prepare(dir string) (string, error) {
+	return asuser.Get(asuser.ForDirectory(dir), func() (string, error) { return prepare(dir) })
+}
+
+func prepare(dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU runs as its own user and must be able to pass
 		return "", err
 	}
@@ -314,7 +323,7 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 				NextData: func(from uint64) uint64 { return min(before.nextData(from), now.nextData(from)) },
 			})
 		}
-		err := serve(exports)
+		err := asuser.Self.Do(func() error { return serve(exports) })
 		return cmp.Or(context.Cause(reading), err)
 	})
 }

@@ -25,8 +25,19 @@ func nearestVisible(path string) (string, unix.Stat_t) {
 
 // OrOwner runs f, which accesses path. If permission is denied, it runs f again as OwnerOf(path).
 func OrOwner(path string, f func() error) error {
-	_, err := First(f, OwnerOf(path))
-	return err
+	if err := f(); !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return OwnerOf(path).Do(f)
+}
+
+// Read is OrOwner for a function such as os.Open or os.Stat.
+func Read[T any](path string, f func(path string) (T, error)) (result T, err error) {
+	err = OrOwner(path, func() (err error) {
+		result, err = f(path)
+		return err
+	})
+	return result, err
 }
 
 // ForDirectory returns the user who can create files in a directory, which need not exist yet. That is Self, unless only

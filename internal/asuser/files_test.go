@@ -62,6 +62,9 @@ func TestGiveAcceptsAFileThatTheUserCanWrite(t *testing.T) {
 func TestOrOwnerReachesIntoAPrivateDirectory(t *testing.T) {
 	squash.Run(t, func(share string) {
 		path := squash.File(t, squash.Directory(t, share+"/vms", 0o700)+"/vda.raw", nil)
+		if info, err := asuser.Read(path, os.Stat); err != nil || info.Name() != "vda.raw" {
+			t.Errorf("got %v and %v, want the file", info, err)
+		}
 		check.Must(t, asuser.OrOwner(path, func() error { return os.Remove(path) }))
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
@@ -62,6 +63,16 @@ func (p *RestorePlan) Lock() (*os.File, error) {
 
 func (p *RestorePlan) keepPath(suffix string) string {
 	return filepath.Join(p.from.KeepDir, "."+filepath.Base(p.from.UUID)+suffix)
+}
+
+// ImageOwner returns the user who has to own the restored images.
+func (p *RestorePlan) ImageOwner(ctx context.Context) (asuser.User, error) {
+	d, err := p.tree.Domain()
+	if err != nil {
+		return asuser.Self, err
+	}
+	owner, _, err := p.host.QEMUUser(ctx, d)
+	return owner, err
 }
 
 var titleLine = regexp.MustCompile(`(?m)^  <title>.*</title>\n`)
