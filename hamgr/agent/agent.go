@@ -121,6 +121,7 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	serving.Go(func() { a.replicas.ServeMoves(ctx, moves) })
 	a.work.Go(func() { a.hour.Follow(ctx, a.measure) })
 	a.work.Go(func() { diskusage.Watch(ctx, a.node) })
+	a.work.Go(func() { a.removeAbandonedMoves(ctx) })
 	loops := []func(context.Context){a.watchDomains, a.extendLeases, a.watchCopies, a.reportReady, a.mergeOverlays, a.returnMemory}
 	for _, run := range append(loops, addOns...) {
 		a.work.Go(func() { run(ctx) })

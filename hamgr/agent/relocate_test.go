@@ -105,3 +105,15 @@ func TestAnIDReturnsOnlyItsOwnJob(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyARunningMoveProtectsItsDestination(t *testing.T) {
+	a, target := readyAgent(t, nil), moveTarget{request: apiv1.DiskMoveRequest{Dir: "/A"}}
+	if startMove(t, a, target, true, nil); a.isMoving("test") {
+		t.Error("a finished move counts as running")
+	}
+
+	startMove(t, a, target, false, nil)
+	if got := [2]bool{a.isMoving("test"), a.isMoving("other")}; got != [2]bool{true, false} {
+		t.Errorf("got %v for the moving guest and another one, want true and false", got)
+	}
+}

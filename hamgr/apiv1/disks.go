@@ -123,6 +123,8 @@ type DiskMoveRequest struct {
 
 	Disk   string `json:"only_disk,omitempty"`    // the target of the only disk to move, which may be the user's own image
 	Format string `json:"image_format,omitempty"` // raw or qcow2; the default is the original format
+
+	Decrypt bool `json:"decrypt,omitempty"` // consent to an unencrypted copy of an encrypted disk
 }
 
 // Flags returns the flags of hamgr disks that repeat the request.
@@ -133,6 +135,9 @@ func (q DiskMoveRequest) Flags() string {
 	}
 	if q.Format != "" {
 		flags += " --format " + shell.Arg(q.Format)
+	}
+	if q.Decrypt {
+		flags += " --decrypt"
 	}
 	return flags
 }

@@ -29,8 +29,8 @@ After a failover, a guest runs from hamgr's raw copies. If a configuration tool 
 original files, the next start would use outdated data. --use-newest points the definition at the newest files again.
 --keep-older accepts the files in the definition as the newest, for example after you have restored a backup.
 
---move copies such disks to new files or logical volumes while the guest runs, and gives them their original names and
-formats. A protected guest has no replica meanwhile. With --disk, it also moves your own image, which is then kept.`,
+--move copies such disks to new files, logical volumes or RBD images while the guest runs. Files get their original names
+and formats. A protected guest has no replica meanwhile. With --disk, it also moves your own image, which is then kept.`,
 		Example: "  hamgr disks web1\n  hamgr disks web1 --keep h2\n  hamgr disks web1 --use-newest\n" +
 			"  hamgr disks web1 --move ssd --disk vda --format qcow2",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeOneProtected,

@@ -3,6 +3,7 @@ package image
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,14 +17,33 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/storage"
 )
 
 // destination is where a guest's disks are moved to.
 type destination struct {
 	dir, pool string
-	volumes   bool // each disk gets a block device instead of a file
+	volumes   bool                          // each disk gets a volume instead of a file
+	ceph      *libvirtxml.StoragePoolSource // of an RBD pool, which has no directory
 	free      uint64
+	taken     map[string]bool // names that are not available, although no file may have them
+}
+
+// nameOf returns the path or the SourceID of a file or a volume in the destination.
+func (to destination) nameOf(image string) string {
+	if to.ceph != nil {
+		return SourceID(rbdSource(to.ceph, image))
+	}
+	return filepath.Join(to.dir, image)
+}
+
+// spaceFor returns how many bytes the copy of a disk takes.
+func (to destination) spaceFor(d Disk) uint64 {
+	if to.volumes && to.ceph == nil {
+		return d.Size
+	}
+	return d.Allocated
 }
 
 // findDestination resolves and checks the directory or the storage pool of a request.
@@ -38,79 +58,78 @@ func findDestination(ctx context.Context, h *virt.Host, guest string, q apiv1.Di
 			return to, cmp.Or(err, fmt.Errorf("there is no directory %s on the guest's host, and no active pool with that name", q.Dir))
 		}
 	}
-	switch to.dir = filepath.Clean(pool.Dir); {
-	case pool.Type == "dir" || pool.Type == "fs" || pool.Type == "netfs":
-		to.free, err = checkDestination(to.dir, h.Images.Own, guest)
-	case pool.Type != "logical" && pool.Type != "zfs":
-		err = fmt.Errorf("pool %s has the type %s; create a volume there, and use virsh blockcopy under hamgr solo", q.Dir, pool.Type)
-	case q.Format == "qcow2":
-		err = fmt.Errorf("the volumes of pool %s can only be raw", q.Dir)
-	default:
-		to.volumes = true
-		err = withPool(ctx, h, to.pool, func(p *libvirt.StoragePool) error {
-			_ = p.Refresh(0) // Otherwise the free space may be outdated.
-			info, err := p.GetInfo()
-			if err == nil {
-				to.free = info.Available
-			}
-			return err
-		})
+
+	to.dir, to.taken = filepath.Clean(pool.Dir), map[string]bool{}
+	switch pool.Type {
+	case "dir", "fs", "netfs":
+		dir := to.dir
+		to.free, err = readStorage(ctx, dir, func() (uint64, error) { return checkDestination(dir, h.Images.Own, guest) })
+		return to, err
+	case "logical", "zfs", "rbd":
+		if q.Format == "qcow2" {
+			return to, fmt.Errorf("the volumes of pool %s can only be raw", q.Dir)
+		}
+		return queryPool(ctx, h, to.pool, to.withVolumesOf)
+	}
+	return to, fmt.Errorf("hamgr cannot create volumes in pool %s, which has the type %s; "+
+		"create one on the storage, and use virsh blockcopy under hamgr solo", q.Dir, pool.Type)
+}
+
+// withVolumesOf completes a destination that is a pool of volumes.
+func (to destination) withVolumesOf(pool *libvirt.StoragePool) (destination, error) {
+	_ = pool.Refresh(0) // Otherwise the free space and the names may be outdated.
+	def, err := definitionOf(pool)
+	if err != nil {
+		return to, err
+	}
+	if def.Type == "rbd" {
+		to.ceph = def.Source
+	}
+
+	info, err := pool.GetInfo()
+	if err != nil {
+		return to, err
+	}
+	to.volumes, to.free = true, info.Available
+
+	names, err := pool.ListStorageVolumes() // An inactive logical volume has no device file.
+	for _, name := range names {
+		to.taken[to.nameOf(name)] = true
 	}
 	return to, err
 }
 
+func definitionOf(pool *libvirt.StoragePool) (def libvirtxml.StoragePool, err error) {
+	text, err := pool.GetXMLDesc(0)
+	if err != nil {
+		return def, err
+	}
+	err = def.Unmarshal(text)
+	return def, err
+}
+
 func withPool(ctx context.Context, h *virt.Host, name string, f func(*libvirt.StoragePool) error) error {
-	return h.WithConnection(ctx, "use the storage pool "+name, func(c *libvirt.Connect) error {
+	_, err := queryPool(ctx, h, name, func(pool *libvirt.StoragePool) (any, error) { return nil, f(pool) })
+	return err
+}
+
+func queryPool[T any](ctx context.Context, h *virt.Host, name string, f func(*libvirt.StoragePool) (T, error)) (T, error) {
+	return virt.Query(ctx, h, "use the storage pool "+name, func(c *libvirt.Connect) (none T, _ error) {
 		pool, err := c.LookupStoragePoolByName(name)
 		if err != nil {
-			return err
+			return none, err
 		}
 		defer pool.Free()
 		return f(pool)
 	})
 }
 
-// createVolume creates the block device that a disk is moved to. The source ends with the disk, because LVM rounds the
-// size of a volume up, and QEMU refuses a larger destination.
-func createVolume(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) (*libvirtxml.DomainDiskSource, error) {
-	source := &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: m.To}}
-	volume := libvirtxml.StorageVolume{Name: filepath.Base(m.To), Capacity: &libvirtxml.StorageVolumeSize{Value: m.Total}}
-	return source, withPool(ctx, h, m.Pool, func(pool *libvirt.StoragePool) error {
-		text, err := volume.Marshal()
-		if err != nil {
-			return err
-		}
-		created, err := pool.StorageVolCreateXML(text, 0)
-		if err != nil {
-			return err
-		}
-		defer created.Free()
-		if info, err := created.GetInfo(); err != nil || info.Capacity != m.Total {
-			source.Slices = &libvirtxml.DomainDiskSlices{Slices: []libvirtxml.DomainDiskSlice{{Type: "storage", Size: uint(m.Total)}}}
-		}
-		return nil
-	})
-}
-
-// deleteVolume deletes the block device of a move that has failed.
-func deleteVolume(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) error {
-	return withPool(ctx, h, m.Pool, func(pool *libvirt.StoragePool) error {
-		volume, err := pool.LookupStorageVolByName(filepath.Base(m.To))
-		if err != nil {
-			return err
-		}
-		defer volume.Free()
-		return volume.Delete(0)
-	})
-}
-
 // checkDestination checks that dir is a suitable place for the disks of a guest, and returns its free space in bytes.
 func checkDestination(dir, diskDir, guest string) (free uint64, err error) {
 	var fs unix.Statfs_t
-	statfsErr := unix.Statfs(dir, &fs)
-	st, err := os.Stat(dir)
+	err = asuser.OrOwner(dir, func() error { return unix.Statfs(dir+"/.", &fs) })
 	switch {
-	case err != nil || statfsErr != nil || !st.IsDir() || !filepath.IsAbs(dir):
+	case err != nil || !filepath.IsAbs(dir):
 		return 0, fmt.Errorf("there is no directory %s on the guest's host", dir)
 	case anyWithin([]string{filepath.Clean(dir)}, diskDir):
 		return 0, fmt.Errorf("%s is inside hamgr's disk_dir", dir)
@@ -153,10 +172,22 @@ func volumeName(defaultName string, origin core.Origin) string {
 	return notInVolumeNames.ReplaceAllString(defaultName, "_")
 }
 
+// uniqueImageName returns a name that no other RBD image has had or will have. libvirt reports no ID for an image, so
+// only its name can prove that hamgr has created it.
+func uniqueImageName(defaultName string) string {
+	return volumeName(defaultName, core.Origin{}) + "-" + strings.ToLower(rand.Text()[:8])
+}
+
+// lookFor returns nil if a path exists.
+func lookFor(path string) error {
+	_, err := asuser.Read(path, os.Lstat)
+	return err
+}
+
 func unusedPath(dir, name string, chosen map[string]bool) string {
 	path := filepath.Join(dir, name)
 	for n, ext := 2, filepath.Ext(name); ; n++ {
-		if _, err := os.Lstat(path); err != nil && !chosen[path] {
+		if !chosen[path] && lookFor(path) != nil {
 			chosen[path] = true
 			return path
 		}

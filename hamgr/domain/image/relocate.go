@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -58,95 +59,105 @@ func PlanMove(ctx context.Context, h *virt.Host, name string, q apiv1.DiskMoveRe
 	if err != nil {
 		return nil, err
 	}
-	chosen, needed := map[string]bool{}, uint64(0)
+	return movePlanner{guest: i.Domain, images: h.Images, request: q, origins: origins, to: to}.plan(disks)
+}
+
+// movePlanner has the facts from which PlanMove chooses.
+type movePlanner struct {
+	guest   *libvirtxml.Domain
+	images  virt.Images
+	request apiv1.DiskMoveRequest
+	origins map[string]core.Origin
+	to      destination
+}
+
+func (p movePlanner) plan(disks []Disk) (plan []apiv1.MovedDisk, err error) {
+	q, name := p.request, p.guest.Name
+	var needed uint64
 	for n, d := range disks {
-		m := apiv1.MovedDisk{Target: d.Target, From: d.Image.Path, Total: d.Size, Pool: to.pool, Kept: !h.Images.Owns(d.Image.Path)}
+		m := apiv1.MovedDisk{Target: d.Target, From: d.Image.Path, Total: d.Size, Pool: p.to.pool}
+		m.Kept = !p.images.Owns(m.From)
 		if q.Disk != d.Target && (q.Disk != "" || m.Kept) || d.Backing != nil { // An overlay is merged instead.
 			continue
 		}
-		job := guestxml.WritableDisks(i.Domain)[n].Mirror // libvirt's description of a copy in progress
-		switch origin := origins[d.Target]; {
-		case job != nil && job.Source != nil && job.Format != nil:
-			if m.To, m.Format, m.Started = SourceName(job.Source), job.Format.Type, true; filepath.Dir(m.To) != to.dir {
+
+		disk := guestxml.WritableDisks(p.guest)[n]
+		if isEncrypted(disk) && !q.Decrypt {
+			return nil, fmt.Errorf("disk %s of %s is encrypted, but its copy would not be; pass --decrypt to accept "+
+				"that, or use virsh blockcopy --xml with an <encryption> element", d.Target, name)
+		}
+
+		if job := disk.Mirror; job != nil && job.Source != nil && job.Format != nil { // a copy in progress
+			m.To, m.Format, m.Started = SourceID(job.Source), job.Format.Type, true
+			if !SameImage(m.To, p.to.nameOf(filepath.Base(m.To))) {
 				return nil, fmt.Errorf("disk %s of %s is already being copied to %s", d.Target, name, m.To)
 			}
-		case to.volumes:
-			m.To, m.Format = unusedPath(to.dir, volumeName(name+"-"+d.Target, origin), chosen), "raw"
-			needed += d.Size
-		default:
-			if m.Kept {
-				origin = core.Origin{Path: d.Image.Path, Format: d.Image.Format}
-			}
-			if q.Format != "" && q.Format != origin.Format {
-				origin = core.Origin{Format: q.Format}
-			}
-			m.To, m.Format = chooseFile(to.dir, name+"-"+d.Target, origin, chosen)
-			needed += d.Allocated
+		} else {
+			m.To, m.Format = p.choose(d, m.Kept)
+			needed += p.to.spaceFor(d)
 		}
 		plan = append(plan, m)
 	}
+
 	switch {
 	case q.Disk != "" && len(plan) == 0:
 		return nil, fmt.Errorf("%s has no writable disk %q, or that is an overlay on shared storage", name, q.Disk)
-	case needed > to.free:
-		return nil, fmt.Errorf("the disks of %s need %d MiB, and %s has %d MiB free", name, needed>>20, to.dir, to.free>>20)
+	case needed > p.to.free:
+		return nil, fmt.Errorf("the disks of %s need %d MiB, and %s has %d MiB free", name, needed>>20, q.Dir, p.to.free>>20)
 	}
 	return plan, nil
 }
 
-// Relocate copies one disk, and switches the guest and its definition to the copy. After an error the guest still uses
-// the old image. If ctx is done, the copy continues in QEMU, and a later call completes it.
+// choose returns the name and the format of a disk's new image.
+func (p movePlanner) choose(d Disk, usersOwn bool) (to, format string) {
+	origin, defaultName := p.origins[d.Target], p.guest.Name+"-"+d.Target
+	switch {
+	case p.to.ceph != nil:
+		return p.to.nameOf(uniqueImageName(defaultName)), "raw"
+	case p.to.volumes:
+		return unusedPath(p.to.dir, volumeName(defaultName, origin), p.to.taken), "raw"
+	case usersOwn:
+		origin = core.Origin{Path: d.Image.Path, Format: d.Image.Format}
+	}
+
+	if format := p.request.Format; format != "" && format != origin.Format {
+		origin = core.Origin{Format: format}
+	}
+	return chooseFile(p.to.dir, defaultName, origin, p.to.taken)
+}
+
+// isEncrypted reports whether QEMU decrypts the disk's image or one of its backing images.
+func isEncrypted(disk *libvirtxml.DomainDisk) bool {
+	encrypted := func(s *libvirtxml.DomainDiskSource) bool { return s.Encryption != nil }
+	return disk.Encryption != nil || slices.ContainsFunc(guestxml.Chain(disk), encrypted)
+}
+
+// Relocate copies one disk, and switches the guest and its definition to the copy. After an error the old image must be
+// kept. If ctx is done, the copy continues in QEMU, and a later call completes it.
 func Relocate(ctx context.Context, h *virt.Host, name string, m apiv1.MovedDisk, progress func(done, total uint64)) error {
-	disk := libvirtxml.DomainDisk{Driver: &libvirtxml.DomainDiskDriver{Type: m.Format}, Source: fileSource(m.To)}
-	isVolume := m.Pool != "" && isDevice(m.To)
-	flags := libvirt.DOMAIN_BLOCK_COPY_TRANSIENT_JOB
-	if isVolume && !m.Started {
-		flags |= libvirt.DOMAIN_BLOCK_COPY_REUSE_EXT // libvirt refuses to create an image that is a slice of a volume.
-		var err error
-		if disk.Source, err = createVolume(ctx, h, m); err != nil {
-			return err
-		}
-	}
-	dest, err := disk.Marshal()
-	if err != nil {
-		return err
-	}
-	err = runBlockJob(ctx, h, name, blockJob{
-		operation: "copy disk " + m.Target + " of",
-		disk:      m.Target,
-		kind:      libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY,
-		progress:  progress,
-		start: func(d *libvirt.Domain) error {
-			return d.BlockCopy(m.Target, dest, &libvirt.DomainBlockCopyParameters{}, flags)
-		},
-	})
-	if err != nil && ctx.Err() == nil {
-		_ = h.WithDomain(ctx, name, "abort the disk copy of", func(d *libvirt.Domain) error {
-			return d.BlockJobAbort(m.Target, 0)
-		})
-		if used, unknown := InUse(ctx, h, []string{m.To}, ""); isVolume && !used && unknown == nil {
-			_ = deleteVolume(ctx, h, m) // The first error is the one to report.
-		} else if !isVolume {
-			removeIfUnused(ctx, h, m.To)
-		}
-	}
-	if m.Pool != "" { // Then libvirt's tools show the new file.
+	r := relocation{host: h, guest: name, move: m, disk: libvirtDisk{h, name, m.Target, progress}}
+	err := r.run(ctx)
+	if m.Pool != "" && !isVolume(m) { // Then libvirt's tools show the new file.
 		_ = withPool(ctx, h, m.Pool, func(p *libvirt.StoragePool) error { return p.Refresh(0) })
 	}
 	return err
 }
 
-// RemoveRelocated deletes the old image of a relocated disk, unless it is the user's or may still be in use. After the
-// last disk it also deletes the directory. Whatever remains is listed by hamgr status.
+// RemoveRelocated deletes the old image of a relocated disk once a guest runs from the new one, unless it is the user's
+// or may still be in use. After the last disk it also deletes the directory. Whatever remains is listed by hamgr status.
 func RemoveRelocated(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
 	dir := filepath.Dir(m.From)
-	if dependent, err := storage.Dependent(dir); m.Kept || err != nil || dependent != "" {
+	if m.Kept || !slices.Contains(storage.Made(dir), m.From) || !runsFromNewImage(ctx, h, m) {
 		return
 	}
-	if err := durable.SyncDir(filepath.Dir(m.To)); err != nil { // The new file must survive a power cut first.
+	if dependent, err := storage.Dependent(dir); err != nil || dependent != "" {
 		return
 	}
-	removeIfUnused(ctx, h, m.From)
+	if used, err := InUse(ctx, h, []string{m.From}, ""); err != nil || used {
+		return
+	}
+	_ = storage.RemoveImage(m.From) // After an error, the file keeps the directory.
+
 	files, err := storage.Files(dir)
 	if err != nil || slices.ContainsFunc(files, IsDiskFile) { // This also keeps a disk that was detached.
 		return
@@ -157,14 +168,29 @@ func RemoveRelocated(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
 	}
 }
 
+// runsFromNewImage reports whether a guest is known to run from m.To, and that image would survive a power cut.
+func runsFromNewImage(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) bool {
+	users, err := virt.CollectDomains(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (_ any, uses bool) {
+		live, err := virt.ParseDomain(d, 0)
+		return nil, err == nil && SameImage(stateOfDisk(live, m.Target).source, m.To)
+	})
+	if err != nil || len(users) == 0 {
+		return false
+	}
+	if isVolume(m) { // A volume cannot be deleted while QEMU has it open.
+		return true
+	}
+
+	return changeStorage(ctx, m.To, func() error {
+		if err := lookFor(m.To); err != nil {
+			return err
+		}
+		return asuser.OrOwner(m.To, func() error { return durable.SyncDir(filepath.Dir(m.To)) })
+	}) == nil
+}
+
 // IsDiskFile reports whether a file in disk_dir holds a disk, as opposed to metadata, UEFI variables or a TPM state.
 func IsDiskFile(path string) bool {
 	ext := filepath.Ext(path)
 	return (ext == ".raw" || ext == ".qcow2") && !IsFirmwareTarget(strings.TrimSuffix(filepath.Base(path), ext))
-}
-
-func removeIfUnused(ctx context.Context, h *virt.Host, path string) {
-	if used, err := InUse(ctx, h, []string{path}, ""); err == nil && !used {
-		_ = storage.RemoveImage(path)
-	}
 }

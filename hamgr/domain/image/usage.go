@@ -14,11 +14,13 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/storage"
 )
 
 // InUse reports whether any domain of this host, running or not, uses one of the paths as an image or as a backing
-// file. A path may be a directory. After an error the answer is unknown, and nothing may be deleted.
+// file. A path may be a directory, or the SourceID of a network disk. After an error the answer is unknown, and nothing
+// may be deleted.
 //
 // The persistent definition of the guest with obsoleteUUID is outdated, so its disks do not count. Their backing files
 // do count, because somebody may have created an overlay on top of one of the paths.
@@ -47,9 +49,15 @@ func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID strin
 		}
 		backing, readErr := backingChains(referencedPaths(slices.Concat(current, obsolete)...))
 		used := withLinkTargets(append(referencedPaths(current...), backing...))
-		isUsed := func(path string) bool { return anyWithin(used, path) }
+		isUsed := func(path string) bool { return anyWithin(used, path) || hasNetworkImage(current, path) }
 		return slices.ContainsFunc(withLinkTargets(paths), isUsed), errors.Join(listErr, readErr)
 	})
+}
+
+// hasNetworkImage reports whether one of the domains uses the network disk with this SourceID.
+func hasNetworkImage(domains []*libvirtxml.Domain, id string) bool {
+	isImage := func(s *libvirtxml.DomainDiskSource) bool { return s.Network != nil && SameImage(SourceID(s), id) }
+	return slices.ContainsFunc(domains, func(d *libvirtxml.Domain) bool { return slices.ContainsFunc(sourcesOf(d), isImage) })
 }
 
 // HasDiskIn reports whether one of the domain's images or their backing files is in dir.
@@ -79,7 +87,7 @@ func anyWithin(paths []string, root string) bool {
 // backingChains reads the backing files from the headers of the images, because a definition need not list them.
 func backingChains(images []string) (paths []string, err error) {
 	for _, path := range images {
-		chain, readErr := storage.BackingChain(path)
+		chain, readErr := asuser.Get(readerOf(path), func() ([]string, error) { return storage.BackingChain(path) })
 		paths, err = append(paths, chain...), errors.Join(err, readErr)
 	}
 	return paths, err

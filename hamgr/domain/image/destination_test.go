@@ -1,0 +1,79 @@
+package image
+
+import (
+	"errors"
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+const (
+	logicalPool = `<pool type='logical'><name>vg</name><source><name>vg</name></source></pool>`
+	cephPool    = `<pool type='rbd'><name>vms</name><source><name>rbd</name><host name='mon1'/><host name='mon2' port='7000'/>
+		<auth type='ceph' username='libvirt'><secret uuid='28028028-0280-4280-8280-280280280280'/></auth></source></pool>`
+)
+
+func startPool(t *testing.T, h *virt.Host, xml string) (pool *libvirt.StoragePool) {
+	t.Helper()
+	must(t, h.WithConnection(t.Context(), "start a pool", func(c *libvirt.Connect) (err error) {
+		pool, err = c.StoragePoolDefineXML(xml, 0)
+		return err
+	}))
+	t.Cleanup(func() {
+		_ = pool.Destroy() // The test may have stopped it.
+		must(t, errors.Join(pool.Undefine(), pool.Free()))
+	})
+	must(t, pool.Create(0))
+	return pool
+}
+
+func createVolume(t *testing.T, h *virt.Host, pool, name string) {
+	t.Helper()
+	_, err := volumeStore{h, pool}.create(t.Context(), apiv1.MovedDisk{To: "/dev/" + pool + "/" + name, Total: 1}, nil)
+	must(t, err)
+}
+
+func TestUnsuitableDestinations(t *testing.T) {
+	h := moveHost(t)
+	startPool(t, h, cephPool)
+	startPool(t, h, `<pool type='iscsi-direct'><name>san</name><source><host name='san'/><device path='iqn.2026-12.test:1'/>
+		<initiator><iqn name='iqn.2026-12.test:2'/></initiator></source></pool>`)
+
+	for want, q := range map[string]apiv1.DiskMoveRequest{
+		"cannot create volumes in pool san, which has the type iscsi-direct": {Dir: "san"},
+
+		"can only be raw":       {Dir: "vms", Format: "qcow2"},
+		"must be raw or qcow2":  {Dir: "vms", Format: "vmdk"},
+		"no active pool":        {Dir: "none"},
+		"there is no directory": {Dir: writeImage(t, t.TempDir()+"/file")},
+		"inside hamgr's":        {Dir: h.Images.Own},
+	} {
+		t.Run(want, func(t *testing.T) {
+			_, err := findDestination(t.Context(), h, "g1", q)
+			wantError(t, err, want)
+		})
+	}
+}
+
+func TestDestinationsReportTheirFreeSpace(t *testing.T) {
+	h := moveHost(t)
+	startPool(t, h, cephPool)
+	for _, dir := range []string{"vms", t.TempDir()} {
+		if to, err := findDestination(t.Context(), h, "g1", apiv1.DiskMoveRequest{Dir: dir}); to.free == 0 || err != nil {
+			t.Errorf("%s: got %d bytes and %v, want some space", dir, to.free, err)
+		}
+	}
+}
+
+func TestUnusedPathSkipsExistingAndChosenNames(t *testing.T) {
+	dir, chosen := t.TempDir(), map[string]bool{}
+	writeImage(t, dir+"/data.raw")
+	for _, want := range []string{"/data-2.raw", "/data-3.raw"} {
+		if got := unusedPath(dir, "data.raw", chosen); got != dir+want {
+			t.Errorf("got %s, want %s", got, dir+want)
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// fileStore is the imageStore for directories.
+type fileStore struct{ host *virt.Host }
+
+func (s fileStore) create(ctx context.Context, m apiv1.MovedDisk, guest *libvirtxml.Domain) (newImage, error) {
+	qemu, _, err := s.host.QEMUUser(ctx, guest)
+	if err != nil {
+		return newImage{}, err
+	}
+
+	image := newImage{source: fileSource(m.To)}
+	err = changeStorage(ctx, m.To, func() error { return reserveFile(m.To, qemu) })
+	if errors.Is(err, errPrivateDirectory) {
+		return image, nil
+	}
+	if err != nil {
+		return newImage{}, err
+	}
+
+	image.id, err = patiently(ctx, func() (presence.ID, error) { return presence.Identify(ctx, m.To) })
+	return image, err
+}
+
+// errPrivateDirectory means that root cannot search a directory. libvirt refuses an existing destination there, so it has
+// to create the file itself, and hamgr will never delete that.
+var errPrivateDirectory = errors.New("only QEMU's user can search the directory")
+
+// reserveFile exclusively creates an empty file for QEMU, which libvirt accepts as the destination of a copy.
+func reserveFile(path string, qemu asuser.User) error {
+	dir := filepath.Dir(path)
+	var stat unix.Stat_t
+	if err := unix.Stat(dir+"/.", &stat); errors.Is(err, fs.ErrPermission) {
+		return errPrivateDirectory
+	}
+
+	return qemu.Creator(dir).Do(func() error {
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if errors.Is(err, fs.ErrExist) {
+			return fmt.Errorf("%w; repeat the command to get another name", err)
+		}
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+
+		// libvirt opens the file with O_CREAT, which fs.protected_regular forbids for others' files in a sticky directory.
+		if stat.Mode&unix.S_ISVTX == 0 {
+			_ = f.Chown(qemu.UID, qemu.GID) // libvirt tries too, and reports it if QEMU cannot open the file.
+		}
+		if err := durable.SyncDir(dir); err != nil {
+			return errors.Join(err, os.Remove(path))
+		}
+		return nil
+	})
+}
+
+func (fileStore) resolve(ctx context.Context, id presence.ID) presence.Answer {
+	answer, _ := patiently(ctx, func() (presence.Answer, error) {
+		answer := presence.Resolve(ctx, id)
+		return answer, answer.Err
+	})
+	return answer
+}
+
+func (fileStore) remove(ctx context.Context, id presence.ID) error {
+	return changeStorage(ctx, id.Name, func() error {
+		return asuser.OrOwner(id.Name, func() error { return durable.Remove(id.Name) })
+	})
+}
+
+// storagePatience is how long storage may take to answer. It exceeds presence.Patience, because a copy keeps its
+// destination busy, and hours of work should not be lost to one slow answer.
+const storagePatience = 20 * time.Second
+
+// patiently repeats a call of package presence while the storage does not respond.
+func patiently[T any](ctx context.Context, call func() (T, error)) (result T, err error) {
+	wait.Within(ctx, storagePatience, presence.Patience/4, func() bool {
+		result, err = call()
+		return !errors.Is(err, presence.ErrStalled)
+	})
+	return result, err
+}
+
+// readStorage runs f, which only reads path, and gives up if the storage stalls.
+func readStorage[T any](ctx context.Context, path string, f func() (T, error)) (T, error) {
+	return patiently(ctx, func() (T, error) { return presence.Call(ctx, path, f) })
+}
+
+// changeStorage runs f once, and gives up if the storage of path stalls. f may then still take effect.
+func changeStorage(ctx context.Context, path string, f func() error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, storagePatience, presence.ErrStalled)
+	defer cancel()
+
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%s: %w", path, context.Cause(ctx))
+	}
+}

@@ -1,0 +1,78 @@
+package image
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/squash"
+)
+
+func TestNewFileOnAShareWithRootSquash(t *testing.T) {
+	squash.Run(t, func(share string) {
+		h := moveHost(t)
+		label := fmt.Sprintf("+%d:+%d", squash.QEMU.UID, squash.QEMU.GID)
+		guest := domainFromXML(t, `<seclabel type='dynamic' model='dac'><label>`+label+`</label></seclabel>`)
+		create := func(dir string) newImage {
+			_, err := findDestination(t.Context(), h, "g1", apiv1.DiskMoveRequest{Dir: dir})
+			must(t, err)
+			image, err := fileStore{h}.create(t.Context(), apiv1.MovedDisk{To: dir + "/vda.raw"}, guest)
+			must(t, err)
+			return image
+		}
+
+		for _, dir := range []string{share, squash.Directory(t, share+"/readable", 0o755)} {
+			id := create(dir).id
+			if got := asuser.OwnerOf(id.Name); got != squash.QEMU || !id.Distinct() {
+				t.Errorf("got %+v with the owner %v, want a file of %v", id, got, squash.QEMU)
+			}
+			must(t, h.ChownToQEMU(t.Context(), guest, []string{id.Name}))
+			must(t, fileStore{h}.remove(t.Context(), id))
+		}
+
+		private := squash.Directory(t, share+"/private", 0o700)
+		if image := create(private); image.id.Distinct() || lookFor(SourceID(image.source)) == nil {
+			t.Errorf("got %+v in a private directory, want the file left to libvirt", image.id)
+		}
+	})
+}
+
+func TestNewFileBelongsToQEMUExceptInAStickyDirectory(t *testing.T) {
+	check.NeedRoot(t)
+	for mode, want := range map[os.FileMode]asuser.User{0o777: squash.QEMU, 0o777 | os.ModeSticky: asuser.Self} {
+		dir := t.TempDir()
+		must(t, os.Chmod(dir, mode))
+		must(t, reserveFile(dir+"/vda.raw", squash.QEMU))
+		if got := asuser.OwnerOf(dir + "/vda.raw"); got != want {
+			t.Errorf("%v: got the owner %v, want %v", mode, got, want)
+		}
+	}
+}
+
+func TestSlowStorageIsAwaitedButStalledStorageIsNot(t *testing.T) {
+	for delay, want := range map[time.Duration]error{3 * presence.Patience: nil, 2 * storagePatience: presence.ErrStalled} {
+		synctest.Test(t, func(t *testing.T) {
+			ready := make(chan struct{})
+			time.AfterFunc(delay, func() { close(ready) })
+			_, err := readStorage(t.Context(), "/nas", func() (any, error) { return <-ready, nil })
+			if !errors.Is(err, want) {
+				t.Errorf("a read of %v: got %v, want %v", delay, err, want)
+			}
+			<-ready
+
+			written := make(chan error)
+			time.AfterFunc(delay, func() { close(written) })
+			if err := changeStorage(t.Context(), "/nas", func() error { return <-written }); !errors.Is(err, want) {
+				t.Errorf("a write of %v: got %v, want %v", delay, err, want)
+			}
+			<-written
+		})
+	}
+}

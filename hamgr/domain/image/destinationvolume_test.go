@@ -1,0 +1,70 @@
+package image
+
+import (
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/presence"
+)
+
+func TestNewVolumes(t *testing.T) {
+	for name, c := range map[string]struct {
+		pool string
+		move apiv1.MovedDisk
+		want []string
+	}{
+		"LVM": {logicalPool, apiv1.MovedDisk{To: "/dev/vg/a", Pool: "vg"}, []string{`<source dev="/dev/vg/a"></source>`}},
+		"RBD": {cephPool, apiv1.MovedDisk{To: "rbd://mon1,mon2:7000/rbd/a", Pool: "vms"}, []string{
+			`type="network"`, `protocol="rbd" name="rbd/a"`, `<host name="mon1">`, `<host name="mon2" port="7000">`,
+			`<auth username="libvirt">`, `<secret type="ceph" uuid="28028028-0280-4280-8280-280280280280">`,
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := moveHost(t)
+			pool, store := startPool(t, h, c.pool), volumeStore{h, c.move.Pool}
+			c.move.Total = 65<<20 + 512
+			image, err := store.create(t.Context(), c.move, nil)
+			must(t, err)
+
+			xml, flags, err := image.copyArguments("raw")
+			must(t, err)
+			for _, want := range c.want {
+				if !strings.Contains(xml, want) || flags&libvirt.DOMAIN_BLOCK_COPY_REUSE_EXT == 0 {
+					t.Errorf("got %s with the flags %b, want the existing image, with %s", xml, flags, want)
+				}
+			}
+			volume, err := pool.LookupStorageVolByName("a")
+			must(t, err)
+			defer volume.Free()
+			if info, err := volume.GetInfo(); err != nil || info.Capacity != c.move.Total {
+				t.Errorf("got %+v and %v, want %d bytes", info, err, c.move.Total)
+			}
+			// The test driver's key of a logical volume is its path, like that of a ZFS volume.
+			if got, want := image.id.Distinct(), name == "RBD"; got != want {
+				t.Errorf("got %v for the distinctness of %+v, want %v", got, image.id, want)
+			}
+
+			wantState := func(id presence.ID, want presence.State) {
+				t.Helper()
+				if got := store.resolve(t.Context(), id); got.State != want {
+					t.Errorf("got %v, want %v", got, want)
+				}
+			}
+			wantState(image.id, presence.Present)
+			wantState(presence.ID{Name: c.move.To, Label: "an earlier volume"}, presence.Changed)
+			must(t, store.remove(t.Context(), image.id))
+			wantState(image.id, presence.Gone)
+			must(t, pool.Destroy())
+			wantState(image.id, presence.Unreachable)
+		})
+	}
+}
+
+func TestRoundedVolumeEndsWithTheDisk(t *testing.T) {
+	if got := deviceSource("/dev/vg/a", 512, false).Slices; got == nil || got.Slices[0].Size != 512 {
+		t.Errorf("got %+v, want a slice of 512 bytes", got)
+	}
+}

@@ -1,0 +1,52 @@
+package image
+
+import (
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/qcow2"
+	"github.com/hamgr/hamgr/test/squash"
+)
+
+// overlayOn creates an image that belongs to QEMU's user.
+func overlayOn(t *testing.T, backing, path string, mode os.FileMode) string {
+	must(t, squash.QEMU.Do(func() error {
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, mode)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		w, err := qcow2.NewWriter(f, 1<<20, backing)
+		if err != nil {
+			return err
+		}
+		return w.Close()
+	}))
+	return path
+}
+
+func TestPrivateImagesAreReadByTheirOwner(t *testing.T) {
+	squash.Run(t, func(share string) {
+		h := moveHost(t)
+		base := squash.File(t, share+"/base.raw", nil)
+		for path, want := range map[string]asuser.User{
+			writeImage(t, share+"/root.raw"): asuser.Self,
+			share + "/missing.raw":           asuser.Self,
+			base:                             squash.QEMU,
+
+			overlayOn(t, base, share+"/public.qcow2", 0o644): squash.QEMU,
+		} {
+			if got, err := readerOfAll(t.Context(), h, []mirror.Image{{Path: path}}); got != want || err != nil {
+				t.Errorf("%s: got %v and %v, want %v", path, got, err, want)
+			}
+		}
+
+		private := overlayOn(t, base, share+"/private.qcow2", 0o600)
+		if got, err := backingChains([]string{private}); !slices.Contains(got, base) || err != nil {
+			t.Errorf("got the backing files %q and %v, want %s", got, err, base)
+		}
+	})
+}

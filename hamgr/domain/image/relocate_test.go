@@ -1,0 +1,228 @@
+package image
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
+)
+
+func moveHost(t *testing.T) *virt.Host {
+	h, err := virt.Open(t.Context(), "test:///default")
+	must(t, err)
+	t.Cleanup(func() { h.Close() })
+	h.Images.Own = t.TempDir()
+	return h
+}
+
+// startGuest starts the guest "mover" with the given disks, and returns it.
+func startGuest(t *testing.T, h *virt.Host, disks string) (d *libvirt.Domain) {
+	t.Helper()
+	must(t, h.WithConnection(t.Context(), "start a guest", func(c *libvirt.Connect) (err error) {
+		d, err = c.DomainDefineXML(`<domain type='test'><name>mover</name><memory>1024</memory>
+			<os><type>hvm</type></os><devices>` + disks + `</devices></domain>`)
+		return err
+	}))
+	t.Cleanup(func() {
+		_ = d.Destroy() // The test may have stopped it.
+		must(t, errors.Join(d.Undefine(), d.Free()))
+	})
+	must(t, d.Create())
+	return d
+}
+
+func fileDisk(target, path string) string {
+	return fmt.Sprintf(`<disk type='file'><source file='%s'/><target dev='%s'/></disk>`, path, target)
+}
+
+func writeImage(t *testing.T, path string) string {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must(t, os.WriteFile(path, []byte("data"), 0o600))
+	return path
+}
+
+func wantError(t *testing.T, err error, want string) {
+	t.Helper()
+	if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("got the error %v, want %q", err, want)
+	}
+}
+
+// Two hosts move a guest each to one share. Both guests have a second disk called data.qcow2.
+func TestFailedMoveKeepsAnotherGuestsImage(t *testing.T) {
+	h, share := moveHost(t), t.TempDir()
+	ours, format := chooseFile(share, "web1-vdb", core.Origin{Path: "/vms/web1/data.qcow2", Format: "qcow2"}, map[string]bool{})
+	theirs, _ := chooseFile(share, "web2-vdb", core.Origin{Path: "/vms/web2/data.qcow2", Format: "qcow2"}, map[string]bool{})
+	must(t, os.WriteFile(theirs, []byte("the only copy of web2's disk"), 0o600)) // web1's first disk is still being copied.
+	if Relocate(t.Context(), h, "test", apiv1.MovedDisk{Target: "vdb", To: ours, Format: format}, nil) == nil {
+		t.Fatal("the test driver has copied a disk")
+	}
+	if _, err := os.Stat(theirs); err != nil {
+		t.Errorf("the failed move has deleted a file that it did not create: %v", err)
+	}
+}
+
+// The destination stalls, so that both the poll and the abort time out, and the job continues. If its destination were
+// deleted, the repeated command would switch to the deleted file, and remove the old image.
+func TestStalledMoveKeepsOneImage(t *testing.T) {
+	d := domainFromXML(t, `<devices><disk type='file'><source file='/old.raw'/><target dev='vda'/>
+		<mirror type='file' job='copy'><format type='raw'/><source file='/nas/new.raw'/></mirror></disk></devices>`)
+	if used := referencedPaths(d); !slices.Contains(used, "/nas/new.raw") {
+		t.Errorf("got %q as used, want the destination of the running copy too", used)
+	}
+
+	h := moveHost(t)
+	dir := h.Images.Own + "/g1.u/3"
+	must(t, errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(dir+"/vda.raw", []byte("data"), 0o600)))
+	RemoveRelocated(t.Context(), h, apiv1.MovedDisk{Target: "vda", From: dir + "/vda.raw", To: t.TempDir() + "/deleted.raw"})
+	if _, err := os.Stat(dir + "/vda.raw"); err != nil {
+		t.Errorf("the old image was removed, although the new one does not exist: %v", err)
+	}
+}
+
+func TestOldImageIsRemovedOnlyOnceTheGuestRunsFromTheNewOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		kept, foreign, missing, off bool
+		disk                        string // the target that has the new image
+		second                      string // the name of another disk's image beside the old one
+		removed                     bool
+	}{
+		"moved":                          {disk: "vda", removed: true},
+		"another disk is still to move":  {disk: "vda", second: "vdb.raw", removed: true},
+		"the user's own image":           {disk: "vda", kept: true},
+		"the user's image in disk_dir":   {disk: "vda", foreign: true},
+		"the new file has been deleted":  {disk: "vda", missing: true},
+		"the guest is off":               {disk: "vda", off: true},
+		"another disk has the new image": {disk: "vdc"},
+		"another disk has the old image": {disk: "vda", second: "vda.raw"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := moveHost(t)
+			dir := h.Images.Own + "/g1.u/3"
+			m := apiv1.MovedDisk{Target: "vda", From: dir + "/vda.raw", To: t.TempDir() + "/new.raw", Kept: c.kept}
+			must(t, os.MkdirAll(dir, 0o700))
+			must(t, storage.Record(dir, "vda.raw", "vdb.raw"))
+			if c.foreign {
+				m.From = dir + "/vda.snapshot"
+			}
+			writeImage(t, m.From)
+			if !c.missing {
+				writeImage(t, m.To)
+			}
+			disks := fileDisk(c.disk, m.To)
+			if c.second != "" {
+				disks += fileDisk("vdb", writeImage(t, dir+"/"+c.second))
+			}
+			if d := startGuest(t, h, disks); c.off {
+				must(t, d.Destroy())
+			}
+
+			RemoveRelocated(t.Context(), h, m)
+			got := [2]bool{lookFor(m.From) != nil, lookFor(filepath.Dir(dir)) != nil}
+			if want := [2]bool{c.removed, c.removed && c.second == ""}; got != want {
+				t.Errorf("got %v for the removal of the image and of its directory, want %v", got, want)
+			}
+		})
+	}
+}
+
+func TestOldImageIsRemovedAfterAMoveToCeph(t *testing.T) {
+	h := moveHost(t)
+	startGuest(t, h, `<disk type='network'><source protocol='rbd' name='vms/a'><host name='mon1'/></source>
+		<target dev='vda'/></disk>`)
+	m := apiv1.MovedDisk{Target: "vda", From: writeImage(t, h.Images.Own+"/g1.u/3/vda.raw"), To: "rbd://mon1/vms/a", Pool: "vms"}
+	if RemoveRelocated(t.Context(), h, m); lookFor(m.From) == nil {
+		t.Error("the old image still exists")
+	}
+}
+
+func TestMovePlan(t *testing.T) {
+	const (
+		plain     = `<source file='/a'/>`
+		luks      = `<source file='/a'><encryption format='luks'/></source>`
+		ours      = `/own/g1.u/3/vda.raw`
+		encrypted = "disk vda of g1 is encrypted"
+	)
+	mirrorTo := func(path string) string {
+		return plain + `<mirror type='file' job='copy'><format type='raw'/><source file='` + path + `'/></mirror>`
+	}
+	h, dir := moveHost(t), t.TempDir()
+	startPool(t, h, logicalPool)
+	startPool(t, h, cephPool)
+	writeImage(t, dir+"/taken.qcow2")
+	createVolume(t, h, "vg", "inactive")
+
+	for name, c := range map[string]struct {
+		disk, image string
+		origin      core.Origin
+		q           apiv1.DiskMoveRequest
+		free        uint64
+		want        string
+	}{
+		"hamgr's copy": {
+			plain, ours, core.Origin{Path: "/vms/web.qcow2", Format: "qcow2"}, apiv1.DiskMoveRequest{Dir: dir}, 1, "DIR/web.qcow2 qcow2 false",
+		},
+		"the name exists": {
+			plain, ours, core.Origin{Path: "/vms/taken.qcow2", Format: "qcow2"}, apiv1.DiskMoveRequest{Dir: dir}, 1, "DIR/taken-2.qcow2",
+		},
+		"another format": {
+			plain, ours, core.Origin{Path: "/vms/web.qcow2", Format: "qcow2"}, apiv1.DiskMoveRequest{Dir: dir, Format: "raw"}, 1,
+			"DIR/g1-vda.raw raw",
+		},
+		"the user's image":   {disk: plain, image: "/a", q: apiv1.DiskMoveRequest{Dir: dir}, want: "^<nil>$"},
+		"with --disk":        {disk: plain, image: "/a", q: apiv1.DiskMoveRequest{Dir: dir, Disk: "vda"}, free: 1, want: "DIR/a raw"},
+		"an unknown disk":    {disk: plain, image: ours, q: apiv1.DiskMoveRequest{Dir: dir, Disk: "vdx"}, want: "no writable disk"},
+		"no space":           {disk: plain, image: ours, q: apiv1.DiskMoveRequest{Dir: dir}, want: "need 1 MiB"},
+		"a copy in progress": {disk: mirrorTo(dir + "/b"), image: ours, q: apiv1.DiskMoveRequest{Dir: dir}, want: "DIR/b raw true"},
+		"a copy elsewhere":   {disk: mirrorTo("/b"), image: ours, q: apiv1.DiskMoveRequest{Dir: dir}, want: "already being copied to /b"},
+
+		"a logical volume": {
+			plain, ours, core.Origin{Path: "/dev/old/inactive"}, apiv1.DiskMoveRequest{Dir: "vg"}, 8, "/dev/vg/inactive-2 raw",
+		},
+		"a full volume group": {disk: plain, image: ours, q: apiv1.DiskMoveRequest{Dir: "vg"}, free: 7, want: "need 8 MiB"},
+		"an RBD image": {
+			disk: plain, image: ours, q: apiv1.DiskMoveRequest{Dir: "vms"}, free: 1, want: `rbd://mon1,mon2:7000/rbd/g1-vda-\w{8} raw`,
+		},
+
+		"LUKS":         {disk: luks, image: "/a", q: apiv1.DiskMoveRequest{Dir: dir, Disk: "vda"}, want: encrypted},
+		"older syntax": {disk: plain + `<encryption format='luks'/>`, image: ours, q: apiv1.DiskMoveRequest{Dir: dir}, want: encrypted},
+		"an encrypted backing image": {
+			disk: plain + `<backingStore type='file'>` + luks + `</backingStore>`, image: ours, q: apiv1.DiskMoveRequest{Dir: "vg"},
+			want: encrypted,
+		},
+		"with --decrypt": {
+			disk: luks, image: "/a", q: apiv1.DiskMoveRequest{Dir: dir, Disk: "vda", Decrypt: true}, free: 1, want: "DIR/a raw",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			to, err := findDestination(t.Context(), h, "g1", c.q)
+			must(t, err)
+			to.free = c.free << 20
+			p := movePlanner{
+				guest:  domainFromXML(t, `<devices><disk type='file'>`+c.disk+`<target dev='vda'/></disk></devices>`),
+				images: virt.Images{Own: "/own"}, request: c.q, origins: map[string]core.Origin{"vda": c.origin}, to: to,
+			}
+
+			plan, err := p.plan([]Disk{{Target: "vda", Size: 8 << 20, Allocated: 1 << 20, Image: Image{Path: c.image, Format: "raw"}}})
+			got := fmt.Sprint(err)
+			for _, m := range plan {
+				got = fmt.Sprintln(strings.Replace(m.To, dir, "DIR", 1), m.Format, m.Started)
+			}
+			if !regexp.MustCompile(c.want).MatchString(got) {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,77 @@
+package image
+
+import (
+	"testing"
+)
+
+func (f *fakeMove) sweep(moving bool) error {
+	return removeAbandoned(f.Context(), f.host, func(string) bool { return moving }, func(claim) guestDisk { return f })
+}
+
+func TestLaterDaemonDeletesOnlyTheImageOfAnEndedJob(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile    func(f *fakeMove)
+		moving       bool
+		err, outcome string
+	}{
+		"job has ended":     {meanwhile: func(*fakeMove) {}, outcome: deleted},
+		"move is running":   {meanwhile: func(*fakeMove) {}, moving: true, outcome: claimed},
+		"job is running":    {meanwhile: func(f *fakeMove) { f.now.copyTo = f.move.To }, outcome: claimed},
+		"libvirt stalls":    {meanwhile: func(f *fakeMove) { f.stalled = true }, err: "timed out", outcome: claimed},
+		"image is in use":   {meanwhile: (*fakeMove).useElsewhere, outcome: kept},
+		"guest restarted":   {meanwhile: func(f *fakeMove) { f.now.run = "second" }, err: "may be left over", outcome: kept},
+		"disk was detached": {meanwhile: func(f *fakeMove) { f.now.source = "" }, err: "may be left over", outcome: kept},
+	} {
+		for _, kind := range []string{"file", "RBD"} {
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				f := interruptedMove(t, kind)
+				c.meanwhile(f)
+				wantError(t, f.sweep(c.moving), c.err)
+				f.want(c.outcome)
+			})
+		}
+	}
+}
+
+// interruptedMove returns a move whose job has ended while no daemon was running.
+func interruptedMove(t *testing.T, kind string) *fakeMove {
+	f := newFakeMove(t, kind)
+	wantError(t, f.run((*fakeMove).interrupt), "canceled")
+	f.now.copyTo = ""
+	return f
+}
+
+func TestLaterDaemonKeepsWhatItCannotIdentify(t *testing.T) {
+	t.Run("replaced file", func(t *testing.T) {
+		f := interruptedMove(t, "file")
+		f.replaceFile()
+		must(t, f.sweep(false))
+		f.want(kept)
+	})
+
+	t.Run("volume without an ID", func(t *testing.T) {
+		f := interruptedMove(t, "ZFS")
+		wantError(t, f.sweep(false), "may be left over")
+		f.want(kept)
+	})
+
+	t.Run("unreachable pool", func(t *testing.T) {
+		f := newFakeMove(t, "file")
+		pool := startPool(t, f.host, cephPool)
+		f.move.To, f.move.Pool = "rbd://mon1,mon2:7000/rbd/new", "vms"
+		wantError(t, f.run(func(*fakeMove) error { must(t, pool.Destroy()); return errCopy }), "will be deleted later")
+		wantError(t, f.sweep(false), "will be deleted later")
+
+		must(t, pool.Create(0))
+		must(t, f.sweep(false))
+		f.want(deleted)
+	})
+}
+
+func TestRemoveAbandonedReportsOnlyUnreadableClaims(t *testing.T) {
+	h, idle := moveHost(t), func(string) bool { return false }
+	must(t, RemoveAbandoned(t.Context(), h, idle))
+
+	writeImage(t, claimDir(h)+"/damaged")
+	wantError(t, RemoveAbandoned(t.Context(), h, idle), "invalid character")
+}

@@ -1,0 +1,282 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+var (
+	errCopy    = errors.New("the copy has failed")
+	errTimeout = errors.New("libvirt has timed out")
+)
+
+// fakeMove is a move to a file or a volume, and the guestDisk for it. libvirt's test driver has no block jobs.
+type fakeMove struct {
+	*testing.T
+	host *virt.Host
+	move apiv1.MovedDisk
+
+	now                 diskState
+	job                 func(f *fakeMove) error // runs once the copy has started
+	beforePivot         func() error
+	stalled, cannotStop bool
+	stopDaemon          context.CancelFunc
+}
+
+// moveKinds names the kinds of destination. The test driver's logical volumes have no UUID, so they stand for ZFS.
+var moveKinds = []string{"file", "RBD", "ZFS"}
+
+func newFakeMove(t *testing.T, kind string) *fakeMove {
+	f := &fakeMove{T: t, host: moveHost(t), move: apiv1.MovedDisk{Target: "vda", Format: "raw", Total: 512}}
+	f.now = diskState{domain: domainFromXML(t, ""), run: "first", source: "/old.raw"}
+	switch kind {
+	case "file":
+		f.move.To = t.TempDir() + "/new.raw"
+	case "RBD":
+		startPool(t, f.host, cephPool)
+		f.move.To, f.move.Pool = "rbd://mon1,mon2:7000/rbd/new", "vms"
+	default:
+		startPool(t, f.host, logicalPool)
+		f.move.To, f.move.Pool = "/dev/vg/new", "vg"
+	}
+	return f
+}
+
+// run is one call of Relocate.
+func (f *fakeMove) run(job func(*fakeMove) error) error {
+	ctx, cancel := context.WithCancel(f.Context())
+	defer cancel()
+	f.job, f.stopDaemon, f.move.Started = job, cancel, f.now.copyTo == f.move.To
+	return (&relocation{host: f.host, guest: "mover", move: f.move, disk: f}).run(ctx)
+}
+
+func (f *fakeMove) state(context.Context) (diskState, error) {
+	if f.stalled {
+		return diskState{}, errTimeout
+	}
+	return f.now, nil
+}
+
+func (f *fakeMove) copy(_ context.Context, to newImage, _ string, beforePivot func() error) error {
+	if to.source != nil {
+		f.now.copyTo = SourceID(to.source)
+	}
+	f.beforePivot = beforePivot
+	return f.job(f)
+}
+
+func (f *fakeMove) abort(context.Context) error {
+	if f.cannotStop {
+		return errTimeout
+	}
+	f.now.copyTo = ""
+	return nil
+}
+
+func (f *fakeMove) pivot() error {
+	if err := f.beforePivot(); err != nil {
+		return err
+	}
+	if f.claims() > 0 {
+		f.Error("the claim is still stored at the pivot")
+	}
+	f.now.source, f.now.copyTo = f.now.copyTo, ""
+	return nil
+}
+
+func (f *fakeMove) fail() error { return errCopy }
+
+func (f *fakeMove) interrupt() error {
+	f.stopDaemon()
+	return context.Canceled
+}
+
+// useElsewhere starts another guest from the new image.
+func (f *fakeMove) useElsewhere() {
+	disk := fileDisk("vdb", f.move.To)
+	if f.move.Pool == "vms" {
+		disk = `<disk type='network'><source protocol='rbd' name='rbd/new'><host name='mon1'/></source><target dev='vdb'/></disk>`
+	}
+	startGuest(f.T, f.host, disk)
+}
+
+// replaceFile puts another guest's file in the place of the new one.
+func (f *fakeMove) replaceFile() {
+	must(f.T, os.Rename(writeImage(f.T, f.move.To+".other"), f.move.To))
+}
+
+func (f *fakeMove) claims() int {
+	entries, _ := os.ReadDir(claimDir(f.host))
+	return len(entries)
+}
+
+const (
+	deleted = "deleted, 0 claims"
+	kept    = "kept, 0 claims"
+	claimed = "kept, 1 claims"
+)
+
+func (f *fakeMove) want(outcome string) {
+	f.Helper()
+	err := lookFor(f.move.To)
+	if f.move.Pool != "" {
+		_, err = volumeStore{f.host, f.move.Pool}.lookup(f.Context(), f.move.To)
+	}
+	got := fmt.Sprintf("%s, %d claims", map[bool]string{true: "kept", false: "deleted"}[err == nil], f.claims())
+	if got != outcome {
+		f.Errorf("got the new image %s, want it %s", got, outcome)
+	}
+}
+
+func TestNewImageIsDeletedOnlyAfterItsJobHasFailed(t *testing.T) {
+	for name, c := range map[string]struct {
+		job          func(f *fakeMove) error
+		err, outcome string
+	}{
+		"success":         {(*fakeMove).pivot, "", kept},
+		"failure":         {(*fakeMove).fail, "copy has failed", deleted},
+		"daemon stops":    {(*fakeMove).interrupt, "canceled", claimed},
+		"abort times out": {func(f *fakeMove) error { f.cannotStop = true; return errCopy }, "still running", claimed},
+		"libvirt stalls":  {func(f *fakeMove) error { f.stalled = true; return errCopy }, "both are kept", claimed},
+		"guest destroyed": {func(f *fakeMove) error { f.now = diskState{}; return errCopy }, "copy has failed", deleted},
+		"image is in use": {func(f *fakeMove) error { f.useElsewhere(); return errCopy }, "copy has failed", kept},
+
+		"pivot succeeds after its timeout": {func(f *fakeMove) error { return errors.Join(f.pivot(), errTimeout) }, "", kept},
+		"user completes the job": {func(f *fakeMove) error {
+			f.now.source, f.now.copyTo = f.move.To, ""
+			return errBlockJobGone
+		}, "", kept},
+		"guest stops after the pivot, and its definition is outdated": {func(f *fakeMove) error {
+			defer func() { f.now = diskState{source: "/old.raw"} }()
+			return f.pivot()
+		}, "may be left over", kept},
+		"another job was completed": {func(f *fakeMove) error {
+			f.now.source, f.now.copyTo = "/other.raw", ""
+			return nil
+		}, "does not use the new image", deleted},
+	} {
+		for _, kind := range moveKinds {
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				f := newFakeMove(t, kind)
+				wantError(t, f.run(c.job), c.err)
+				f.want(c.outcome)
+			})
+		}
+	}
+}
+
+func TestMoveKeepsAnImageThatExistsAlready(t *testing.T) {
+	for _, kind := range moveKinds {
+		t.Run(kind, func(t *testing.T) {
+			f := newFakeMove(t, kind)
+			_, err := claim{Pool: f.move.Pool}.store(f.host).create(t.Context(), f.move, f.now.domain)
+			must(t, err)
+
+			wantError(t, f.run((*fakeMove).fail), "create the new image")
+			f.want(kept)
+		})
+	}
+}
+
+func TestMoveLeavesOtherJobsAlone(t *testing.T) {
+	f := newFakeMove(t, "file")
+	wantError(t, f.run(func(f *fakeMove) error { f.now.copyTo = "/other.raw"; return errCopy }), "copy has failed")
+	wantError(t, f.run((*fakeMove).pivot), "already being copied to /other.raw")
+	f.want(deleted)
+}
+
+func TestMoveCreatesNothingWithoutItsGuest(t *testing.T) {
+	f := newFakeMove(t, "file")
+	f.stalled = true
+	wantError(t, f.run((*fakeMove).pivot), "timed out")
+	f.stalled, f.now = false, diskState{}
+	wantError(t, f.run((*fakeMove).pivot), virt.ErrNoDomain.Error())
+	f.want(deleted)
+}
+
+func TestRepeatedMoveContinuesTheCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile    func(f *fakeMove)
+		fails        bool
+		err, outcome string
+	}{
+		"success":       {outcome: kept},
+		"failure":       {fails: true, err: "copy has failed", outcome: deleted},
+		"file deleted":  {meanwhile: func(f *fakeMove) { must(f.T, os.Remove(f.move.To)) }, err: "no such file", outcome: deleted},
+		"file replaced": {meanwhile: (*fakeMove).replaceFile, err: "has been replaced", outcome: kept},
+
+		"no claim":          {meanwhile: (*fakeMove).dropClaims, outcome: kept},
+		"no claim, failure": {meanwhile: (*fakeMove).dropClaims, fails: true, err: "may be left over", outcome: kept},
+		"no claim, no file": {meanwhile: func(f *fakeMove) {
+			f.dropClaims()
+			must(f.T, os.Remove(f.move.To))
+		}, err: "no such file", outcome: deleted},
+		"claim cannot be withdrawn": {meanwhile: func(f *fakeMove) {
+			f.dropClaims()
+			writeImage(f.T, string(claim{Guest: "mover", Target: "vda", To: f.move.To}.record(f.host))+"/entry")
+		}, err: "delete the record", outcome: claimed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFakeMove(t, "file")
+			wantError(t, f.run((*fakeMove).interrupt), "canceled")
+			if c.meanwhile != nil {
+				c.meanwhile(f)
+			}
+
+			job := (*fakeMove).pivot
+			if c.fails {
+				job = (*fakeMove).fail
+			}
+			wantError(t, f.run(job), c.err)
+			f.want(c.outcome)
+			if moved := f.now.source == f.move.To; moved != (c.err == "") {
+				t.Errorf("got the guest on %s, want the new image only after a success", f.now.source)
+			}
+		})
+	}
+}
+
+func (f *fakeMove) dropClaims() { must(f.T, os.RemoveAll(claimDir(f.host))) }
+
+func TestMoveWorksWithoutWritingToDiskDir(t *testing.T) {
+	f := newFakeMove(t, "file")
+	writeImage(t, claimDir(f.host))
+	wantError(t, f.run((*fakeMove).fail), "copy has failed")
+	f.want(deleted)
+	wantError(t, f.run((*fakeMove).pivot), "")
+	f.want(kept)
+}
+
+// libvirt's test driver refuses every copy.
+func TestRelocateDeletesTheFileOfARefusedCopy(t *testing.T) {
+	f := newFakeMove(t, "file")
+	startGuest(t, f.host, fileDisk("vda", "/old.raw"))
+	wantError(t, Relocate(t.Context(), f.host, "mover", f.move, nil), "not supported")
+	f.want(deleted)
+}
+
+func TestStateOfADisk(t *testing.T) {
+	d := domainFromXML(t, `<devices><disk type='file'><source file='/old.raw'/><target dev='vda'/>
+		<mirror type='network' job='copy'><source protocol='rbd' name='vms/a'><host name='mon1'/></source></mirror></disk>`+
+		fileDisk("vdb", "/other.raw")+`</devices>`)
+	if got, want := stateOfDisk(d, "vda"), (diskState{domain: d, source: "/old.raw", copyTo: "rbd://mon1/vms/a"}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+
+	got, err := libvirtDisk{host: moveHost(t), guest: "none", target: "vda"}.state(t.Context())
+	if got != (diskState{}) || err != nil {
+		t.Errorf("got %+v and %v for an unknown guest, want nothing", got, err)
+	}
+}
+
+func TestEndedCopyIsNotStartedAgain(t *testing.T) {
+	if _, _, err := (newImage{}).copyArguments("raw"); !errors.Is(err, errBlockJobGone) {
+		t.Errorf("got %v, want %v", err, errBlockJobGone)
+	}
+}
