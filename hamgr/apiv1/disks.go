@@ -45,9 +45,6 @@ type DiskFile struct {
 	Runs    string    `json:"runs,omitempty"`        // an older file that the guest is running from
 	Defined string    `json:"defined,omitempty"`     // an older file that the definition refers to
 	Error   string    `json:"error,omitempty"`       // why Newest could not be examined
-
-	// Doubtful means that the guest may have run from Defined while hamgr did not record network disks.
-	Doubtful bool `json:"doubtful,omitempty"`
 }
 
 // DisksRequest points a guest's definition at its newest disks. With KeepOlder, it instead accepts the disks in the
