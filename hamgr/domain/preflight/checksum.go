@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/asuser"
 )
 
 // A file of up to checksumPieces*checksumPieceSize bytes is hashed in full. Of a larger file, such as a DVD image, only
@@ -36,7 +38,7 @@ var checksums checksumCache
 // describe returns f with the size, the inode, the modification time and, optionally, the checksum of the file or
 // device at path. For a drive without a medium it returns f unchanged.
 func (c *checksumCache) describe(f File, path string, withChecksum bool) (File, error) {
-	file, err := os.Open(path)
+	file, err := asuser.Read(path, os.Open)
 	if errors.Is(err, unix.ENOMEDIUM) {
 		return f, nil
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -61,7 +62,7 @@ func (w *handoverWatch) openChain(volume image.Disk, disk *libvirtxml.DomainDisk
 		return err
 	}
 	for _, path := range paths {
-		f, err := os.Open(path)
+		f, err := asuser.Read(path, os.Open)
 		if err != nil {
 			return err
 		}

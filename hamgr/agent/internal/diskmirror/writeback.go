@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -40,8 +41,8 @@ func (w *writeback) run(ctx context.Context, disks []image.Disk, start func(*os.
 	files := make([]*os.File, len(disks))
 	for i, d := range disks {
 		if filepath.IsAbs(d.Image.Path) {
-			files[i], _ = os.Open(d.Image.Path) // an error only makes the pauses longer
-			defer files[i].Close()              // this is safe for a nil file
+			files[i], _ = asuser.Read(d.Image.Path, os.Open) // an error only makes the pauses longer
+			defer files[i].Close()                           // this is safe for a nil file
 		}
 	}
 	for ctx.Err() == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -162,7 +163,7 @@ func (r *replica) openImage(d wire.Disk, from image.Image) (storage.Older, error
 	case from.Path == "" || image.IsFirmwareTarget(d.Target):
 		return nil, os.ErrNotExist
 	case from.Format == "raw":
-		return os.Open(from.Path)
+		return asuser.Read(from.Path, os.Open)
 	}
 	file := mirror.Image{Name: d.Target, Path: from.Path, Format: from.Format}
 	open, err := image.Open(r.ctx, r.node.Libvirt, readLimit, file)
