@@ -94,7 +94,7 @@ func showDisks(w io.Writer, g apiv1.GuestDisks) {
 		}
 		showCopies(w, g.Copies)
 	}
-	showDetached(w, g.Detached)
+	showDetachedDisks(w, g)
 	if g.Changed {
 		fmt.Fprintf(w, "the definition of %s points to its newest disks again\n", g.Domain)
 	}
