@@ -57,10 +57,6 @@ func showCopies(w io.Writer, copies []apiv1.DiskCopy) {
 	}
 }
 
-func showDetached(w io.Writer, disks []apiv1.DiskCopy) {
-	showDetachedDisks(w, apiv1.GuestDisks{Detached: disks})
-}
-
 // showDetachedDisks lists the detached disks, and says how to delete each of them.
 func showDetachedDisks(w io.Writer, g apiv1.GuestDisks) {
 	for _, d := range g.Detached {
