@@ -68,19 +68,32 @@ func checkDiskDir(dir, oldReplicas string, needed uint64) (found finding.List, e
 
 // supportsDirectIO tries to set O_DIRECT on an unlinked temporary file in dir.
 func supportsDirectIO(dir string) (bool, error) {
-	f, err := os.CreateTemp(dir, ".direct*")
+	f, err := createUnlinked(dir)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
-	if err := os.Remove(f.Name()); err != nil {
-		return false, err
-	}
 	_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_DIRECT)
 	if errors.Is(err, unix.EINVAL) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// createUnlinked creates a file without a name. Where the file system allows that, not even a crash leaves it behind.
+func createUnlinked(dir string) (*os.File, error) {
+	f, err := os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return f, err
+	}
+	f, err = os.CreateTemp(dir, ".direct*")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // checkLibvirtDirs checks that libvirt has space for the files that it writes to start a guest: the definition, a key
