@@ -67,6 +67,16 @@ func New() (*FS, error) {
 	return &FS{mounts[0], mounts[1]}, nil
 }
 
+// Freeze blocks every change to the second file system until thaw is called, but for at most limit of real time. thaw
+// reports whether it has come in time. The clock of testing/synctest stands still while a call is blocked.
+func (*FS) Freeze(limit time.Duration) (thaw func() (inTime bool)) {
+	C.faultfs_freeze(1, C.int(limit/time.Second))
+	return func() bool { return bool(C.faultfs_thaw()) }
+}
+
+// Blocked returns the number of calls that are waiting for the end of Freeze.
+func (*FS) Blocked() int { return int(C.faultfs_blocked()) }
+
 // Inject replaces the pending fault. The zero value removes it.
 func (*FS) Inject(f Fault) {
 	C.faultfs_inject(C.struct_fault{

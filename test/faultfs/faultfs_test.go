@@ -90,3 +90,21 @@ func TestDiskFillsUpBeforeACall(t *testing.T) {
 		t.Errorf("got %v, want ENOSPC", err)
 	}
 }
+
+func TestFreezeBlocksOnlyTheSecondFileSystem(t *testing.T) {
+	f, file := withFile(t)
+	thaw, created := f.Freeze(check.Patience), make(chan error, 1)
+	go func() { created <- os.Mkdir(f.Second.Dir()+"/dir", 0o700) }()
+	check.Until(t, "the call is blocked", func() bool { return f.Blocked() == 1 })
+	check.Must(t, write(file, 'b'))
+	if !thaw() {
+		t.Error("got a thaw after the limit, want one in time")
+	}
+	check.Must(t, check.Receive(t, created, "the blocked call"))
+
+	thaw = f.Freeze(0)
+	check.Must(t, os.Remove(f.Second.Dir()+"/dir"))
+	if thaw() {
+		t.Error("got a thaw in time, want the limit to have ended the freeze")
+	}
+}

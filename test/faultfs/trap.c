@@ -34,6 +34,11 @@ static struct fault fault;
 static struct flushed *flushes;
 static struct timespec clock_time;
 
+static pthread_cond_t thawed = PTHREAD_COND_INITIALIZER;
+static const struct mount *frozen;
+static struct timespec frozen_until;
+static int blocked; // the calls that are waiting for the thaw
+
 static void require(bool ok, const char *what)
 {
 	if (!ok) {
@@ -81,6 +86,33 @@ struct fault faultfs_fault(void)
 	struct fault now = fault;
 	pthread_mutex_unlock(&lock);
 	return now;
+}
+
+void faultfs_freeze(int index, int seconds)
+{
+	pthread_mutex_lock(&lock);
+	frozen = &mounts[index];
+	clock_gettime(CLOCK_REALTIME, &frozen_until);
+	frozen_until.tv_sec += seconds;
+	pthread_mutex_unlock(&lock);
+}
+
+int faultfs_blocked(void)
+{
+	pthread_mutex_lock(&lock);
+	int now = blocked;
+	pthread_mutex_unlock(&lock);
+	return now;
+}
+
+bool faultfs_thaw(void)
+{
+	pthread_mutex_lock(&lock);
+	bool in_time = frozen != NULL;
+	frozen = NULL;
+	pthread_cond_broadcast(&thawed);
+	pthread_mutex_unlock(&lock);
+	return in_time;
 }
 
 int faultfs_resize(int mount, int64_t size)
@@ -209,10 +241,21 @@ static const struct mount *mount_of(int call, const long *arg, struct stat *st)
 	return NULL;
 }
 
+// await_thaw releases the lock while it waits, so that calls on other file systems continue.
+static void await_thaw(void)
+{
+	for (blocked++; frozen;)
+		if (pthread_cond_timedwait(&thawed, &lock, &frozen_until) == ETIMEDOUT)
+			frozen = NULL;
+	blocked--;
+}
+
 static long execute(int call, const long *arg)
 {
 	struct stat st;
 	int kind = kind_of(call, arg);
+	if (frozen && kind & (WRITES | FLUSHES) && mount_of(call, arg, &st) == frozen)
+		await_thaw();
 	bool counts = kind & fault.calls && (!fault.fired || fault.lasting);
 	const struct mount *ours = counts || kind == FLUSHES || call == SYS_symlinkat ? mount_of(call, arg, &st) : NULL;
 	if (counts && ours && --fault.after < 0) {
@@ -277,10 +320,19 @@ int faultfs_start(void)
 		SYS_openat, SYS_pread64, SYS_pwrite64, SYS_fallocate, SYS_ftruncate, SYS_fsync, SYS_fdatasync,
 		SYS_sync_file_range, SYS_mkdirat, SYS_unlinkat, SYS_renameat, SYS_renameat2, SYS_symlinkat,
 	};
-	enum { COUNT = sizeof trapped / sizeof *trapped };
-	struct sock_filter filter[COUNT + 6] = {
+	enum { COUNT = sizeof trapped / sizeof *trapped, FIRST = 8 };
+	struct sock_filter filter[FIRST + COUNT + 5] = {
+		// Setting O_DIRECT succeeds without an effect, because a tmpfs rejects it before Linux 6.6.
 		LOAD(offsetof(struct seccomp_data, nr)),
-		[COUNT + 1] = RETURN(SECCOMP_RET_ALLOW),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_fcntl, 0, 5),
+		LOAD(offsetof(struct seccomp_data, args[1])),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, F_SETFL, 0, 3),
+		LOAD(offsetof(struct seccomp_data, args[2])),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, O_DIRECT, 0, 1),
+		RETURN(SECCOMP_RET_ERRNO),
+
+		LOAD(offsetof(struct seccomp_data, nr)),
+		[FIRST + COUNT] = RETURN(SECCOMP_RET_ALLOW),
 		// The upper half of the caller's address tells the executable from the shared libraries.
 		LOAD(offsetof(struct seccomp_data, instruction_pointer) + 4),
 		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, (uintptr_t)handle >> 32, 0, 1),
@@ -288,7 +340,7 @@ int faultfs_start(void)
 		RETURN(SECCOMP_RET_ALLOW),
 	};
 	for (int i = 0; i < COUNT; i++)
-		filter[1 + i] = (struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, trapped[i], COUNT - i, 0);
+		filter[FIRST + i] = (struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, trapped[i], COUNT - i, 0);
 	struct sock_fprog program = {.len = sizeof filter / sizeof *filter, .filter = filter};
 	int flags = SECCOMP_FILTER_FLAG_TSYNC | SECCOMP_FILTER_FLAG_TSYNC_ESRCH | SECCOMP_FILTER_FLAG_SPEC_ALLOW;
 	return syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, flags, &program);

@@ -28,5 +28,8 @@ void faultfs_inject(struct fault fault);
 struct fault faultfs_fault(void);
 struct flushed *faultfs_flushed(uint64_t device, uint64_t inode);
 void faultfs_set_clock(struct timespec now);
+void faultfs_freeze(int index, int seconds);
+int faultfs_blocked(void);
+bool faultfs_thaw(void);
 void faultfs_forget(void);
 int faultfs_resize(int mount, int64_t size);
