@@ -120,7 +120,7 @@ func (d *Disks) differ(q wire.Sums) ([]bool, error) {
 		return nil, errReserved(d.files[q.Disk])
 	}
 	r := &sumRequest{q: q, comparison: d.compare, file: d.files[q.Disk], size: d.disks[q.Disk].Size}
-	if err := d.afterInitialWrite(r.answer()); err != nil {
+	if err := d.afterInitialWrite(d.unlessEvicted(q.Disk, r.answer)); err != nil {
 		return nil, err
 	}
 	r.file.writeBack()

@@ -21,8 +21,8 @@ func (d *Disks) Use(c *Claim) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.space.Store(c)
+	c.update(func() { c.end = d.finishEviction })
 	d.noteUsage()
-	c.onEviction(d.evict)
 }
 
 func (d *Disks) noteUsage() {
@@ -32,28 +32,17 @@ func (d *Disks) noteUsage() {
 			used[f.fileSystem()] += stat.Sys().(*syscall.Stat_t).Blocks * 512
 		}
 	}
-	c.update(func() { c.used = used })
-}
 
-// evict ends a seed or a resync, and frees its space. A stale replica under a staged resync stays intact.
-func (d *Disks) evict() {
-	defer d.lockBoth()()
-	if d.copied || d.mark == nil { // The first commit or Close came first. The directory may have a new owner.
-		return
-	}
-	if d.broken == nil {
-		d.setBroken(&FailedError{Cause: errEvicted})
-	}
-	if d.whole = d.whole && !d.noted.Partial; !d.whole {
-		for _, f := range d.files {
-			_ = f.Truncate(0) // Deleting the file frees nothing while a standby has it open.
+	expendable := d.expendable()
+	c.update(func() {
+		c.used = used
+		if c.end != nil && !c.evicted.Load() {
+			c.expendable = expendable
 		}
-	}
-	_ = d.close() // The owner's Close tries again.
+	})
 }
 
-// withSpace calls write again after a lack of space, for as long as space can be freed. The last resort is to give up
-// the stale replica under a staged resync.
+// withSpace calls write again after a lack of space, for as long as space can be freed.
 func (d *Disks) withSpace(write func() error) error {
 	deadline := time.Now().Add(mergeWait)
 	for {
@@ -61,13 +50,22 @@ func (d *Disks) withSpace(write func() error) error {
 		switch err := write(); {
 		case !isFull(err):
 			return err
-		case d.space.Load().free(err) || d.giveUpOlder():
+		case d.space.Load().free(err):
 		case merging && time.Now().Before(deadline):
 			time.Sleep(mergeWait / 100)
-		default:
+		case merging || !d.lastResort(err):
 			return err
 		}
 	}
+}
+
+// lastResort continues a checksum resync without its source, or a staged resync in place. It reports whether the write
+// that has failed should be tried again.
+func (d *Disks) lastResort(full error) bool {
+	d.mu.Lock()
+	closed, syncing := d.compare.closeOlder(), !d.copied
+	d.mu.Unlock()
+	return closed || syncing && d.space.Load().mayGiveUp(full) && d.giveUpOlder()
 }
 
 // reserve makes sure that writes will fit when they are applied, together with the bytes that are already staged. It

@@ -14,7 +14,7 @@ import (
 
 // This file handles I/O errors of a replica. The first failed write or flush is final, because the kernel may have
 // dropped the data. The error is kept in Disks.broken, and all later operations return it. It is also recorded on disk,
-// so that nobody boots the guest from these files.
+// so that nobody boots the guest from these files. A failed read loses nothing, and is not recorded.
 
 // FailedError is the first failed write or flush of a copy. It matches ErrBroken.
 type FailedError struct {
@@ -43,6 +43,7 @@ func (d *Disks) Check() error {
 }
 
 func (d *Disks) check() error {
+	d.noteEviction()
 	if d.broken != nil {
 		return d.broken
 	}
@@ -94,17 +95,31 @@ func (d *Disks) Fail(cause error) error {
 
 // fail is Fail for a caller that holds d.mu.
 func (d *Disks) fail(cause error) error {
-	if d.broken == nil {
+	d.noteEviction()
+	switch {
+	case d.broken == nil && d.staging != nil && isReadError(cause): // The files are as a killed process would leave them.
+		d.setBroken(&FailedError{Cause: cause})
+	case d.broken == nil:
 		d.setBroken(&FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)})
+	case isReadError(d.broken) && !isReadError(cause) && d.mark != nil: // A flush that was under way has lost data.
+		d.markFailed(cause)
 	}
 	return d.broken
+}
+
+// isReadError reports whether a file that exists could not be opened or read.
+func isReadError(err error) bool {
+	failed, ok := errors.AsType[*fs.PathError](err)
+	return ok && (failed.Op == "read" || failed.Op == "open") && !errors.Is(err, fs.ErrNotExist)
 }
 
 // failWrite is like fail, but does not record the failure on disk if the write went to a staging overlay before the
 // first commit of a resync (see staging.go). The images are untouched then, and stay usable as an older copy.
 func (d *Disks) failWrite(cause error) error {
+	d.noteEviction()
 	if d.broken == nil && d.staging != nil && d.staging.phase == collecting {
 		d.setBroken(&FailedError{Cause: cause})
+		return d.broken
 	}
 	return d.fail(cause)
 }

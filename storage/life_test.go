@@ -218,7 +218,7 @@ func (l *life) stage() error {
 	return errors.Join(l.begin(), l.fill(1, 'b'), l.commitUnmerged())
 }
 
-func (l *life) mergeOnce() error { l.mergeBatch(); return l.Check() }
+func (l *life) mergeOnce() error { return errors.Join(l.mergeStep(), l.Check()) }
 
 func (l *life) remove() error { _, err := Remove(l.dir); return err }
 

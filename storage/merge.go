@@ -23,8 +23,10 @@ const (
 	// The flush for which commits wait is preceded by up to flushRounds others, until one takes less than quickFlush.
 	flushRounds = 5
 	quickFlush  = 100 * time.Millisecond
-	// mergeRetry is how often a merge that has run out of space tries again.
+	// mergeRetry is how often a merge that has run out of space, or has failed to read, tries again.
 	mergeRetry = time.Second
+	// readPatience is how long a merge repeats a failed read. The session then ends, but the copy stays bootable.
+	readPatience = 10 * time.Second
 )
 
 // errMergePaused means that the file system has rejected a write of the merge. The data is still in the overlays, so
@@ -49,7 +51,11 @@ func (d *Disks) merging() bool {
 // has run out of space.
 func (d *Disks) merge() (over bool) {
 	for d.merging() {
-		if err := d.mergeStep(); err != nil && d.merging() && !d.space.Load().free(err) {
+		switch err := d.mergeStep(); {
+		case err == nil || !d.merging():
+		case isReadError(err):
+			time.Sleep(mergeRetry)
+		case !d.space.Load().free(err):
 			return false
 		}
 	}
@@ -77,12 +83,26 @@ func (d *Disks) mergeStep() (err error) {
 	case s.disk == len(s.files):
 		err = d.endMerge()
 	default:
-		err = d.moveBatch(s)
+		if err = d.moveBatch(s); s.retriesRead(err) {
+			return err
+		}
 	}
 	if err != nil && !errors.Is(err, errMergePaused) {
 		_ = d.Fail(fmt.Errorf("merge the resync: %w", err)) // Check reports it
 	}
 	return err
+}
+
+// retriesRead notes the result of a batch, and reports whether it is a failed read that is worth repeating.
+func (s *staging) retriesRead(err error) bool {
+	if !isReadError(err) {
+		s.unreadable = time.Time{}
+		return false
+	}
+	if s.unreadable.IsZero() {
+		s.unreadable = time.Now()
+	}
+	return time.Since(s.unreadable) < readPatience
 }
 
 // recordStaging durably replaces the old copy by the new one, before the merge changes any of it.
@@ -130,8 +150,12 @@ func (d *Disks) moveBatch(s *staging) error {
 		if s.next = max(s.next, min(from.nextTable(s.next/perTable)*perTable, last)); s.next == last {
 			break
 		}
+		next, n := s.next, 0
 		d.mu.Lock()
-		next, n, err := from.copyTo(to, size, s.next)
+		err := d.unlessEvicted(s.disk, func() (err error) {
+			next, n, err = from.copyTo(to, size, s.next)
+			return err
+		})
 		d.mu.Unlock()
 		if n > 0 {
 			moved = append(moved, extent{s.next * cluster, (next - s.next) * cluster})

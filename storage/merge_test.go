@@ -271,3 +271,49 @@ func TestMergeStepIsShortAndKeepsZeroesSparse(t *testing.T) {
 		t.Errorf("got %d bytes allocated, want none for the first cluster", got)
 	}
 }
+
+// denyReads makes the reads of an open file fail until allow is called.
+func denyReads(t *testing.T, f *diskFile) (allow func()) {
+	reopen := func(mode int) {
+		other, err := os.OpenFile(f.Name(), mode, 0)
+		check.Must(t, err)
+		check.Must(t, errors.Join(unix.Dup3(int(other.Fd()), int(f.Fd()), unix.O_CLOEXEC), other.Close()))
+	}
+	reopen(os.O_WRONLY)
+	return func() { reopen(os.O_RDWR) }
+}
+
+// Each disk's overlay is unreadable for a while, one after the other.
+func TestMergeRepeatsAFailedRead(t *testing.T) {
+	root := smallFileSystem(t, "64m")
+	for outage, broken := range map[time.Duration]bool{readPatience * 3 / 4: false, readPatience + mergeRetry/2: true} {
+		synctest.Test(t, func(t *testing.T) {
+			l := lifeIn(t, root)
+			check.Must(t, l.stage())
+			allow := []func(){denyReads(t, l.staging.files[0]), denyReads(t, l.staging.files[1])}
+			go l.merge()
+			for _, allow := range allow {
+				time.Sleep(outage + mergeRetry/10)
+				allow()
+			}
+			time.Sleep(mergeRetry)
+
+			if merged, err := l.Merged(); merged == broken || (err != nil) != broken {
+				t.Errorf("got merged = %t and %v after outages of %v, want a failure: %t", merged, err, outage, broken)
+			}
+			l.wantBootable()
+		})
+	}
+}
+
+func TestFailedReadDuringAMergeLeavesTheCopyBootable(t *testing.T) {
+	l := newLife(t, (*life).stage, (*life).mergeOnce)
+	check.Must(t, l.write(2, data(0, 0, 'b', Block)))
+	if err := l.failing("read .*later", unix.EIO, func() error { return l.commit(2) }); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v from the commit, want ErrBroken", err)
+	}
+	l.wantState(Consistent)
+
+	_ = l.Fail(unix.EIO) // A flush that had begun earlier has failed.
+	l.wantState(Failed)
+}

@@ -71,7 +71,7 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 		return nil, err
 	}
 	s := &Snapshot{of: d, space: NewClaim(PrioritySeed, nil)}
-	s.space.onEviction(func() { s.end(errEvicted); s.closeFiles() })
+	expendable := map[FileSystem][]*os.File{}
 	for i, disk := range d.disks {
 		live, err := openDiskFile(d.Path(i), disk)
 		if err != nil {
@@ -84,7 +84,11 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 			s.closeFiles()
 			return nil, err
 		}
+		expendable[live.fileSystem()] = append(expendable[live.fileSystem()], saved)
 	}
+	s.space.update(func() {
+		s.space.expendable, s.space.end = expendable, func() { s.end(errEvicted); s.closeFiles() }
+	})
 	return s, nil
 }
 
@@ -172,6 +176,9 @@ func (s *Snapshot) lookUp(disk int, block uint64) (has sectors, saved bool, err 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	has, saved = s.has[disk][block]
+	if s.space.evicted.Load() { // The saved blocks are freed before the snapshot is ended.
+		return has, saved, errEvicted
+	}
 	return has, saved, s.ended
 }
 

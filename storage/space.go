@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -39,12 +41,17 @@ var accounts struct {
 
 // Claim is the space that a copy or a snapshot uses, or has been promised. It is safe for concurrent use.
 type Claim struct {
-	reclaim func(FileSystem, Priority) bool
+	reclaim  func(FileSystem, Priority) bool
+	giveUp   func(FileSystem) bool // see AskBeforeGivingUp
+	evicted  atomic.Bool           // set while accounts is locked
+	emptying sync.RWMutex          // read-locked while an eviction truncates the owner's files
 
 	// accounts guards the rest.
 	priority       Priority
-	promised, used map[FileSystem]int64 // the size that the owner is expected to reach, and its present size
-	evict          func()               // ends the owner, frees its space and releases the claim
+	promised, used map[FileSystem]int64       // the size that the owner is expected to reach, and its present size
+	expendable     map[FileSystem][]*os.File  // the files that an eviction may empty
+	end            func()                     // ends an evicted owner, and releases the claim; nil if it cannot be evicted
+	gates          map[FileSystem]*sync.Mutex // see gate
 }
 
 // NewClaim returns a claim without space. When space is short, it calls reclaim with its priority. reclaim deletes one
@@ -57,9 +64,16 @@ func NewClaim(p Priority, reclaim func(FileSystem, Priority) bool) *Claim {
 	return c
 }
 
+// AskBeforeGivingUp sets the function that a copy calls when it runs out of space before its first commit, and nothing is
+// left to free on that file system. A staged resync gives up its stale replica only if ask returns true. Without such a
+// function it always does. Call AskBeforeGivingUp before Disks.Use.
+func (c *Claim) AskBeforeGivingUp(ask func(FileSystem) bool) { c.giveUp = ask }
+
 // unlistedClaim returns a claim that is promised nothing, cannot be evicted, and need not be released.
 func unlistedClaim(p Priority) *Claim {
-	return &Claim{priority: p, promised: map[FileSystem]int64{}, used: map[FileSystem]int64{}}
+	return &Claim{
+		priority: p, promised: map[FileSystem]int64{}, used: map[FileSystem]int64{}, gates: map[FileSystem]*sync.Mutex{},
+	}
 }
 
 func (*Claim) update(change func()) {
@@ -70,6 +84,8 @@ func (*Claim) update(change func()) {
 
 // Release removes the claim from the accounts.
 func (c *Claim) Release() {
+	c.emptying.Lock() // The files may get a new owner afterwards.
+	defer c.emptying.Unlock()
 	c.update(func() {
 		accounts.claims = slices.DeleteFunc(accounts.claims, func(other *Claim) bool { return other == c })
 	})
@@ -100,57 +116,81 @@ func (c *Claim) Promise(dir string, disks []wire.Disk, pools Pools) (missing map
 // fulfil records that the owner has reached its full size, and sets its priority.
 func (c *Claim) fulfil(p Priority) { c.update(func() { clear(c.promised); c.priority = p }) }
 
-func (c *Claim) onEviction(evict func()) { c.update(func() { c.evict = evict }) }
-
 func (c *Claim) outstanding(on FileSystem) int64 { return max(0, c.promised[on]-c.used[on]) }
 
-// available returns how many more bytes the claim's owner may write. It is negative if the file system is overcommitted.
-func (c *Claim) available(v capacity) int64 {
+// Space is the state of one file system, as the owner of a claim sees it.
+type Space struct {
+	On FileSystem
+	// Available is how many more bytes the owner may write. It is negative if the file system is overcommitted, or if a
+	// part of the host's reserve is in use.
+	Available int64
+	// Promised is how many bytes the claims ahead of this one still expect to write. Available excludes them.
+	Promised int64
+	// Free is the number of free bytes, including the host's reserve.
+	Free int64
+	// CopiesOnWrite means that overwriting a block takes space too.
+	CopiesOnWrite bool
+}
+
+// Space examines the file system that contains a path, or would contain it. It changes nothing.
+func (c *Claim) Space(path string) (Space, error) {
+	v, err := capacityAt(existingAncestor(path))
+	if err != nil {
+		return Space{}, fmt.Errorf("examine the file system of %s: %w", path, err)
+	}
+	return c.spaceIn(v), nil
+}
+
+func (c *Claim) spaceIn(v capacity) Space {
 	accounts.Lock()
 	defer accounts.Unlock()
-	bytes, older := v.room(), true
-	if c.priority == PrioritySeed { // The next checkpoints of the replicas should not have to wait for an eviction.
-		bytes -= min(v.reserve(), maxStaged)
-	}
+	s, older := Space{On: v.id, Free: v.room() + v.reserve(), CopiesOnWrite: v.copiesOnWrite()}, true
 	for _, other := range accounts.claims {
 		older = older && other != c
 		if other.priority > c.priority || other.priority == c.priority && older {
-			bytes -= other.outstanding(v.id)
+			s.Promised += other.outstanding(v.id)
 		}
 	}
-	return bytes
+
+	s.Available = v.room() - s.Promised
+	if c.priority == PrioritySeed { // The next checkpoints of the replicas should not have to wait for an eviction.
+		s.Available -= min(v.reserve(), maxStaged)
+	}
+	return s
 }
+
+func (c *Claim) available(v capacity) int64 { return c.spaceIn(v).Available }
 
 // free is freeOn for the file system on which a write has failed.
 func (c *Claim) free(full error) bool {
-	failed, known := errors.AsType[*fs.PathError](full)
-	return known && c.freeOn(FileSystemOf(failed.Path))
+	on, known := fileSystemOfError(full)
+	return known && c.freeOn(on)
 }
 
-// freeOn deletes a copy that is not open, or else evicts the last claim of the lowest priority. It reports whether there
-// was anything to free. The caller must hold no lock of a copy.
-func (c *Claim) freeOn(on FileSystem) bool {
-	var own Priority
-	if c.update(func() { own = c.priority }); c.reclaim != nil && c.reclaim(on, own) {
+// mayGiveUp reports whether the claim's owner may give up its stale replica after a write has failed.
+func (c *Claim) mayGiveUp(full error) bool {
+	if c.giveUp == nil {
 		return true
 	}
-	var evict func()
-	c.update(func() {
-		highest := own - 1
-		for _, other := range accounts.claims {
-			if other.priority <= highest && other.evict != nil && other.used[on] > 0 {
-				evict, highest = other.evict, other.priority
-			}
-		}
-	})
-	if evict != nil {
-		evict()
-	}
-	return evict != nil
+	on, known := fileSystemOfError(full)
+	return known && c.giveUp(on)
 }
 
-// errEvicted is the error of a seed, a snapshot or a resync whose space was taken back.
-var errEvicted = fmt.Errorf("%w: a replica needs the space", unix.ENOSPC)
+func fileSystemOfError(err error) (on FileSystem, known bool) {
+	failed, known := errors.AsType[*fs.PathError](err)
+	if !known {
+		return 0, false
+	}
+	return FileSystemOf(failed.Path), true
+}
+
+// freeOn deletes a copy that is not open, or else evicts a claim. It reports whether there was anything to free. The
+// caller must hold no lock of a copy.
+func (c *Claim) freeOn(on FileSystem) bool {
+	var own Priority
+	c.update(func() { own = c.priority })
+	return c.reclaim != nil && c.reclaim(on, own) || c.evictOn(on)
+}
 
 func errReserved(f *diskFile) error {
 	return &fs.PathError{Op: "write", Path: f.Name(), Err: fmt.Errorf("%w: the rest is reserved for the host", unix.ENOSPC)}

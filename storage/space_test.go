@@ -124,9 +124,7 @@ func TestLowestPriorityIsEvictedFirst(t *testing.T) {
 		check.Must(t, grow(4))
 		wantEvicted(t, true, f)
 		wantEvicted(t, f == resync, resync)
-		if _, err := os.Stat(f.path); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("got %v for %s, want it deleted", err, f.path)
-		}
+		awaitRemoval(t, f.path)
 	}
 	if _, err := resync.Differ(wire.Sums{}); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("got %v from an evicted copy, want ENOSPC", err)
@@ -142,7 +140,6 @@ func TestResyncEvictsOnlySeeds(t *testing.T) {
 	seed, other := s.filled("seed", PrioritySeed, 6*mib), s.filled("other", PriorityResync, 6*mib)
 	committed := s.filled("committed", PriorityResync, 2*mib)
 	check.Must(t, committed.Commit(1))
-	committed.evict() // Its first commit has won the race.
 	s.wantMissing(PriorityResync, 14*mib, 3*mib)
 	wantEvicted(t, true, seed)
 	wantEvicted(t, false, other, committed)
@@ -158,6 +155,7 @@ func TestEvictedResyncKeepsTheStaleReplica(t *testing.T) {
 	f.Use(NewClaim(PriorityResync, nil))
 	check.Must(t, errors.Join(f.KeepOlder(nil), f.send(1, 0, 14*mib, 'b'), s.replica.commit(2, 0, 4*mib, 'r')))
 	wantEvicted(t, true, f)
+	check.Must(t, f.Close())
 	f.wantAll(f.boot()[:2*mib], 'x')
 }
 
@@ -391,5 +389,22 @@ func TestUsageIsThatOfTheImages(t *testing.T) {
 	l := newLife(t, (*life).protect)
 	if got := Inspect(l.dir).Usage(FileSystemOf(l.root)); got != 3*Block {
 		t.Errorf("got %d bytes, want %d", got, 3*Block)
+	}
+}
+
+func TestSpaceOfAClaim(t *testing.T) {
+	s := newShared(t)
+	s.join("first", PriorityResync, 4*mib)
+	claim, room := NewClaim(PriorityResync, nil), int64(Room(s.dir))
+	defer claim.Release()
+
+	got, err := claim.Space(s.dir + "/new/1")
+	check.Must(t, err)
+	if want := (Space{On: FileSystemOf(s.dir), Available: room - 4*mib, Promised: 4 * mib, Free: room + mib}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	l := lifeIn(t, s.dir)
+	if err := l.failing("stat .*", unix.EIO, func() error { _, err := claim.Space(s.dir); return err }); err == nil {
+		t.Error("got no error for a file system that cannot be examined")
 	}
 }

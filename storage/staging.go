@@ -27,6 +27,12 @@ const stagingSuffix = ".later"
 // mergeLimit is how long one call of KeepOlder works on the merge of the previous resync.
 const mergeLimit = 5 * time.Second
 
+// ErrOlderKept means that the staging overlays do not fit, and that the claim does not agree to a resync in place.
+var ErrOlderKept = errors.New("the stale replica is kept")
+
+// IsStagingOverlay reports whether one of a copy's files belongs to a resync that is not merged yet.
+func IsStagingOverlay(path string) bool { return filepath.Ext(path) == stagingSuffix }
+
 type stagingPhase int
 
 const (
@@ -43,17 +49,24 @@ type staging struct {
 	gone  func() // called before the old copy is given up for lack of space
 
 	// The position of the merge, guarded by Disks.syncing.
-	disk int
-	next uint64 // cluster
+	disk       int
+	next       uint64    // cluster
+	unreadable time.Time // since when its reads have failed; zero if the last step has worked
 }
 
-// KeepOlder keeps a resumed copy unchanged until the first commit. If space runs out before that, it calls gone and
-// resyncs in place. It returns ErrMerging if it could not finish the merge of an earlier resync; another call continues.
+// KeepOlder keeps a resumed copy unchanged until the first commit. If space runs out before that, and the copy's claim
+// agrees, it calls gone and resyncs in place. It returns ErrMerging if it could not finish the merge of an earlier
+// resync; another call continues. It returns errors.ErrUnsupported for disks that cannot be staged.
 func (d *Disks) KeepOlder(gone func()) error {
 	deadline := time.Now().Add(mergeLimit)
 	for d.mergeBatch() && time.Now().Before(deadline) {
 	}
-	return d.withSpace(func() error { return d.createStaging(gone) })
+
+	err := d.withSpace(func() error { return d.createStaging(gone) })
+	if isFull(err) && !d.space.Load().mayGiveUp(err) {
+		return fmt.Errorf("%w: %w", ErrOlderKept, err)
+	}
+	return err
 }
 
 func (d *Disks) createStaging(gone func()) error {
@@ -69,8 +82,11 @@ func (d *Disks) createStaging(gone func()) error {
 		return d.fail(err)
 	}
 	if i := slices.IndexFunc(d.disks, func(disk wire.Disk) bool { return disk.Size%sector != 0 }); i >= 0 {
-		return fmt.Errorf("storage: the size of disk %s is not a multiple of %d bytes", d.disks[i].Target, sector)
+		return fmt.Errorf("storage: %w: the size of disk %s is not a multiple of %d bytes",
+			errors.ErrUnsupported, d.disks[i].Target, sector)
 	}
+
+	defer d.noteUsage()
 	return d.beginStaging(&staging{gone: gone, base: new(d.noted)}, func(path string, disk wire.Disk) (*diskFile, error) {
 		f, err := newDiskFile(path, poolOf(strings.TrimSuffix(path, stagingSuffix)), disk)
 		if err != nil {
@@ -135,6 +151,15 @@ func (d *Disks) baseUnchanged() bool { return d.staging != nil && d.staging.phas
 
 // put applies one write to the disk file, to its staging overlay, or during a merge to both.
 func (d *Disks) put(w wire.DiskWrite) error {
+	return d.unlessEvicted(w.Disk, func() error {
+		if err := d.putParts(w); !isReadError(err) {
+			return err
+		}
+		return d.putParts(w) // One failed read of an overlay's table should not interrupt a commit.
+	})
+}
+
+func (d *Disks) putParts(w wire.DiskWrite) error {
 	if d.staging == nil || w.Length == 0 {
 		return d.files[w.Disk].write(w)
 	}
@@ -203,13 +228,14 @@ func (l *layout) coversAny(f *os.File, offset, length uint64) (covered bool, err
 	return covered, err
 }
 
-// giveUpOlder gives up the old copy before the first commit, so that a staged resync continues in place, and a checksum
-// resync without its source. It reports whether there was one.
+// giveUpOlder gives up the old copy before the first commit, so that a staged resync continues in place. It reports
+// whether there was one.
 func (d *Disks) giveUpOlder() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.noteEviction()
 	if d.staging == nil || d.staging.phase != collecting || d.ended {
-		return d.compare.closeOlder()
+		return false
 	}
 	d.staging.gone()
 	d.staging.phase, d.staging.base = merging, nil

@@ -60,6 +60,9 @@ func commitTo(disks []Disk, epoch uint64, commit func() error) error {
 	if err := each(func(d *Disks) error { return d.awaitWritable(epoch) }); err != nil {
 		return err
 	}
+	if err := each(func(d *Disks) error { return d.space.Load().exempt() }); err != nil {
+		return err
+	}
 	if err := commit(); err != nil {
 		return err
 	}

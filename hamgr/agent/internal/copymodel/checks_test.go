@@ -54,7 +54,10 @@ func (w *world) checkCopy(g *guest, c listedCopy) {
 	if (c.State == core.CopyFailed || c.State == core.CopyUnknown) && !w.harmed {
 		failf("no data was lost, but the host has %v", c)
 	}
-	if !c.Bootable() || c.Role == core.RolePrimary && c.Dir == g.dir {
+	if c.Info.Altered && (!g.damaged || c.State != core.CopyUnclean) {
+		failf("%v counts as changed by another program", c)
+	}
+	if !c.Bootable() || c.Info.Altered || c.Role == core.RolePrimary && c.Dir == g.dir {
 		return
 	}
 	at := c.Info.Commit
@@ -123,6 +126,11 @@ func statesSince(commits []commit, flushed time.Time) (states []content) {
 func (w *world) checkOwnImages(g *guest) {
 	if w.runsHere(g) && !g.hasLeftImages() {
 		failf("the images that %s runs from are missing or have changed", g.name)
+	}
+	if g.original != nil {
+		if got, err := readImages(g.originalDir, g.original.targets()); err != nil || compare(got, g.original) != "" {
+			failf("the user's images of %s are missing or have changed: %v", g.name, err)
+		}
 	}
 	for path, want := range g.detached {
 		if got, err := readImage(path); err != nil || !bytes.Equal(got, want) {

@@ -62,7 +62,6 @@ func (w *world) startDaemon() {
 	d.node.Libvirt = w.libvirt
 	d.node.Storage = nil // No worker would notice the end of a fault.
 	d.host = replica.New(d.node, d)
-	d.host.Place = w.choosePools
 	d.host.Boot, d.host.TryBoot = bootDomain, func(context.Context, *virt.Host, standby.Spec) error { return nil }
 	for _, g := range w.guests {
 		if w.managers.of(g).Phase == core.Recovering { // The previous process has not reported its boot.
@@ -187,7 +186,7 @@ func (d *daemon) prepareSession(g *guest) error {
 func (d *daemon) recordHandover(g *guest, session string) (err error) {
 	h := node.Handover{Time: time.Now(), Images: map[string]image.Image{}, Hello: wire.Hello{
 		Domain: g.name, UUID: g.uuid, Generation: d.of(g).Generation, Session: session, Boot: true,
-		DomainXML: g.xml(), Disks: g.disks.describe(),
+		DomainXML: g.xml(), Disks: g.describe(),
 	}}
 	var paths []string
 	for target := range g.disks {

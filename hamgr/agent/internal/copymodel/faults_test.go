@@ -1,7 +1,6 @@
 package copymodel
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -27,7 +26,7 @@ const (
 
 // destroysData reports whether a copy may be lost to the fault.
 func (f fault) destroysData() bool {
-	return !slices.Contains([]string{"", "restart", "kill", "full", "poolFull", "unmount"}, f.kind)
+	return !slices.Contains([]string{"", "restart", "kill", "full", "poolFull", "unmount", "readError"}, f.kind)
 }
 
 // arm starts to count the system calls that precede the step's fault, unless that has been done.
@@ -159,10 +158,12 @@ func (w *world) damage(g *guest) bool {
 	g.damaged = true
 	if w.fault.kind == "replace" {
 		var size int64
-		if g.has(protecting) && filepath.Base(filepath.Dir(path)) == fmt.Sprint(g.link.hello.Generation) {
-			size = stat.Size() // Only a checksum could tell that about a copy that is closed.
+		open := g.has(protecting) && filepath.Base(filepath.Dir(path)) == fmt.Sprint(g.link.hello.Generation)
+		if open || w.placeOf(path) == pool { // A backup of disk_dir would restore a closed image with its metadata.
+			size = stat.Size()
 		}
-		must(faultfs.WriteSparse(path, bytes.Repeat([]byte{0}, int(size))))
+		lastNight := time.Now().Add(-12 * time.Hour)
+		must(errors.Join(faultfs.WriteSparse(path, make([]byte, size)), os.Chtimes(path, lastNight, lastNight)))
 	}
 	must(durable.SyncDir(filepath.Dir(path)))
 	return true

@@ -48,14 +48,6 @@ func (c content) allocatedIn(unit int) (total int64) {
 	return total
 }
 
-func (c content) describe() (disks []wire.Disk) {
-	for _, target := range c.targets() {
-		size, allocated := uint64(len(c[target]))*sectorSize, content{target: c[target]}.allocated()
-		disks = append(disks, wire.Disk{Target: target, Size: size, Allocated: uint64(allocated), GrowsEmpty: true})
-	}
-	return disks
-}
-
 var filledSectors = func() (all [256][]byte) {
 	for value := range all {
 		all[value] = bytes.Repeat([]byte{byte(value)}, sectorSize)
@@ -123,12 +115,17 @@ type guest struct {
 	left     content           // in dir
 	detached map[string][]byte // the images that were detached there, by path
 
+	originalDir string  // the user's own images on that host; empty if there are none
+	original    content // in originalDir, since the guest has left them
+	handover    bool    // it has left that host in a planned move, and nothing has happened since that rules out a reuse
+
 	offered map[uint64][]wire.Disk // in the HELLO of each generation
 	order   *listedCopy            // the copy that the guest is to be booted from in this step, or nil
 
 	redundant  bool  // the guest has had two newer copies in this step, or has run on that host
 	lastLink   *link // the latest link in this step, even if it has ended
 	wasSyncing bool  // when this step began
+	displaced  bool  // its pool could not be counted on for one of its copies
 	damaged    bool  // a file of one of its copies was deleted or replaced
 
 	snapshot   string // the ID of an open snapshot, or empty
@@ -145,6 +142,19 @@ func newGuest(index, disks int) *guest {
 		g.attach("vdb", 2)
 	}
 	return g
+}
+
+func (g *guest) describe() (disks []wire.Disk) {
+	for _, target := range g.disks.targets() {
+		sectors := g.disks[target]
+		disk := wire.Disk{Target: target, Size: uint64(len(sectors)) * sectorSize, GrowsEmpty: true}
+		disk.Allocated = uint64(content{target: sectors}.allocated())
+		if g.placeOf(target) == pool {
+			disk.Pool = poolName
+		}
+		disks = append(disks, disk)
+	}
+	return disks
 }
 
 // attach adds a disk whose last block is empty.

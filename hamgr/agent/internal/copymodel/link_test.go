@@ -29,6 +29,7 @@ type link struct {
 	accepted wire.Accepted
 	conn     *bufferedConn
 	sender   *wire.Sender
+	places   map[string]place // of the disks, by target; nil if the host has refused the link
 
 	unsent    []extent      // the blocks that the sync or the seed's pass has yet to copy
 	seeded    bool          // a pass of the seed is complete
@@ -53,13 +54,16 @@ func (w *world) connect(g *guest, why purpose, peer string) bool {
 	conn, buffered := w.dial(peer)
 	l := &link{guest: g, purpose: why, conn: buffered, sender: wire.NewSender(conn), unsent: g.blocks(), hello: wire.Hello{
 		Domain: g.name, UUID: g.uuid, Generation: p.Generation, RaftIndex: w.managers.State().Index,
-		Session: g.sessionIn(p.Generation), Disks: g.disks.describe(), Seed: why == seeding,
+		Session: g.sessionIn(p.Generation), Disks: g.describe(), Seed: why == seeding,
 	}}
 	if why != seeding {
 		l.hello.DomainXML, l.hello.Boot, l.hello.Known, l.hello.Last = g.xml(), true, g.tracked(), why == lastWrites
 		l.epoch, g.session = 1, l.hello.Session
 	}
 	g.link, g.lastLink = l, l
+	g.displaced = g.displaced || !w.poolIsFit(l)
+	handover := g.handover
+	g.handover = false
 	var err error
 	if l.accepted, err = l.sender.Hello(context.Background(), l.hello); !w.succeeded(l, err) {
 		if _, explained := errors.AsType[*wire.RefusedError](err); !explained && w.fault.kind == "" {
@@ -70,7 +74,11 @@ func (w *world) connect(g *guest, why purpose, peer string) bool {
 	if since := l.accepted.Since; since != nil {
 		l.unsent = g.writtenSince(*since)
 	}
+	l.places = w.placesOf(l)
 	w.checkReuse(l)
+	if handover {
+		w.checkHandover(l)
+	}
 	g.offered[p.Generation] = l.hello.Disks
 	return true
 }

@@ -47,6 +47,16 @@ func (l listing) bootable(g *guest) (listedCopy, bool) {
 	return listedCopy{}, false
 }
 
+// bytes returns the size of all copies on a file system.
+func (l listing) bytes(p place) (total int64) {
+	for _, copies := range l {
+		for _, c := range copies {
+			total += c.bytes[p]
+		}
+	}
+	return total
+}
+
 func (c listedCopy) size() int64 { return c.bytes[diskDir] + c.bytes[pool] }
 
 func (c listedCopy) String() string {

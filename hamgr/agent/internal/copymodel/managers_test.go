@@ -2,6 +2,7 @@ package copymodel
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -42,6 +43,17 @@ func (m *managers) protect(g *guest) {
 	p := core.Protection{Order: core.Order{Domain: g.name, UUID: g.uuid, Mode: core.ModeRestart, Disks: true}}
 	p.Owner = core.Owner{Primary: otherHosts[0], Phase: core.Solo, Generation: 1, DisksSince: 1}
 	m.state.Protections[g.name] = p
+}
+
+// setPrimary changes where a guest was first protected.
+func (m *managers) setPrimary(g *guest, host string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p := m.state.Protections[g.name]
+	p.Primary = host
+	m.state.Protections = maps.Clone(m.state.Protections)
+	m.state.Protections[g.name] = p
+	m.state.Index++
 }
 
 func (m *managers) State() core.State {

@@ -2,13 +2,22 @@ package copymodel
 
 import (
 	"flag"
+	"log"
 	"log/slog"
 	"testing"
 
 	"pgregory.net/rapid"
 
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/faultfs"
 )
+
+func TestMain(m *testing.M) {
+	if err := faultfs.Isolate(); err != nil {
+		log.Fatal(err)
+	}
+	m.Run()
+}
 
 func TestModel(t *testing.T) { checkPlans(t, "200", "1") }
 

@@ -38,12 +38,44 @@ const roomy = 1 << 20
 // Names that are repeated are drawn more often.
 var (
 	actionNames = strings.Fields(`commit commit write discard sync resync seed seed seed disconnect failover failover
-		move move grow attach detach snapshot wait bootStale shutDown`)
+		move move moveHere stall grow attach detach snapshot wait bootStale shutDown`)
 	faultNames = strings.Fields(`restart powerCut powerCut full full readError writeError flushError delete replace
 		poolFull unmount`)
 	// longActions make many system calls, and so get most of the faults.
-	longActions = strings.Fields(`commit sync resync seed failover bootStale shutDown`)
+	longActions = strings.Fields(`commit sync resync seed failover moveHere bootStale shutDown`)
 )
+
+// openings begin half of the plans with a situation that random steps rarely reach.
+var openings = []func(p *plan, n, m int){
+	func(p *plan, n, m int) { // The first guest has left hamgr's copy in a planned move.
+		p.steps = []step{{action: "sync"}, {action: "moveHere", n: n, m: m}, {action: "write", n: m, m: n}, {action: "move", n: 1}}
+	},
+	func(p *plan, n, m int) { // It has left the user's images.
+		p.steps = []step{{action: "reside"}, {action: "write", n: m, m: n}, {action: "move", n: 1}}
+	},
+	func(p *plan, n, m int) { // It has a stale replica in the pool, and has grown since.
+		p.pooled = append([]int{1 + n%2}, make([]int, len(p.guests)-1)...)
+		p.steps = []step{{action: "sync"}, {action: "disconnect"}, {action: "write", n: 50, m: 32 + m/2}}
+		if m%2 == 1 {
+			p.steps = append(p.steps, step{action: "resync", n: n, m: m, fault: fault{kind: "poolFull", n: n}})
+		}
+	},
+	func(p *plan, n, m int) { // It has a stale replica, and the other guests have begun their syncs.
+		p.steps = []step{{action: "sync"}, {action: "disconnect"}}
+		for guest := 1; guest < len(p.guests); guest++ {
+			p.steps = append(p.steps, step{action: "sync", guest: guest, n: 45})
+		}
+		p.steps = append(p.steps, step{action: "resync", n: n, m: m})
+	},
+	func(p *plan, n, m int) { // It has an unfinished copy on both file systems, and the pool stalls.
+		p.guests[0], p.pooled = 2, append([]int{1}, make([]int, len(p.guests)-1)...)
+		p.steps = []step{{action: "sync", guest: 1}, {action: "seed"}}
+		if n%4 == 0 {
+			p.steps = append(p.steps, step{action: "disconnect"})
+		}
+		p.steps = append(p.steps, step{action: "stall", n: n, m: m})
+	},
+}
 
 // uniform returns numbers below n with equal probability. The generators of rapid prefer small ones.
 func uniform(n int) *rapid.Generator[int] {
@@ -66,7 +98,12 @@ func drawPlan(t *rapid.T) plan {
 		p.pooled = rapid.SliceOfN(uniform(3), len(p.guests), len(p.guests)).Draw(t, "pooled")
 	}
 	actions, faults := append(drawSubset(t, actionNames), "sync", "resync"), append(drawSubset(t, faultNames), "kill")
-	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step { return drawStep(t, len(p.guests), actions, faults) }), 0, 7)
+	most := 7
+	if i := uniform(2*len(openings)).Draw(t, "opening") - len(openings); i >= 0 {
+		openings[i](&p, uniform(64).Draw(t, "n"), uniform(64).Draw(t, "m"))
+		most = 4
+	}
+	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step { return drawStep(t, len(p.guests), actions, faults) }), 0, most)
 	for range 3 { // Several short lists make a long plan that can still shrink to nothing.
 		p.steps = append(p.steps, steps.Draw(t, "steps")...)
 	}

@@ -1,17 +1,13 @@
 package copymodel
 
 import (
-	"context"
-	"errors"
-	"os"
+	"fmt"
 	"path/filepath"
 	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
-	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/internal/durable"
+	"libvirt.org/go/libvirt"
+
 	"github.com/hamgr/hamgr/storage"
-	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/faultfs"
 )
 
@@ -30,8 +26,21 @@ func (w *world) fileSystem(p place) *faultfs.Tmpfs {
 	return [...]*faultfs.Tmpfs{w.disk.Tmpfs, w.disk.Second}[p]
 }
 
-// poolDir returns the directory of the pool. Renaming it has the effect of unmounting the pool.
-func (w *world) poolDir() string { return w.disk.Second.Dir() + "/pool" }
+// poolName is the name of the host's storage pool in libvirt.
+const poolName = "ssd"
+
+func (m machine) poolDir() string { return m.disk.Second.Dir() + "/pool" }
+
+func (m machine) definePool() error {
+	xml := fmt.Sprintf("<pool type='dir'><name>%s</name><target><path>%s</path></target></pool>", poolName, m.poolDir())
+	return m.libvirt.WithConnectionUnbounded(func(c *libvirt.Connect) error {
+		pool, err := c.StoragePoolCreateXML(xml, 0)
+		if err != nil {
+			return err
+		}
+		return pool.Free()
+	})
+}
 
 func (w *world) placeOf(path string) place {
 	if strings.HasPrefix(storage.DataOf(path), w.disk.Second.Dir()+"/") {
@@ -63,24 +72,31 @@ func (w *world) setMounted(mounted bool) {
 	if w.unmounted != mounted {
 		return
 	}
-	names := map[bool]string{true: w.poolDir(), false: w.poolDir() + ".unmounted"}
-	must(errors.Join(os.Rename(names[!mounted], names[mounted]), durable.SyncDir(w.disk.Second.Dir())))
+	if mounted {
+		must(w.disk.Second.Mount())
+	} else {
+		must(w.disk.Second.Unmount())
+	}
 	w.unmounted = !mounted
 }
 
-// choosePools takes the place of package pools, which does not accept the paths of a faultfs.
-func (w *world) choosePools(_ context.Context, _ *node.Node, id diskstore.Guest, disks []wire.Disk) storage.Pools {
-	g, dirs := w.guests[id.Name[1]-'0'], storage.Pools{}
-	for _, disk := range disks {
-		switch {
-		case g.placeOf(disk.Target) != pool:
-		case w.unmounted:
-			w.displaced = true
-		default:
-			dirs[disk.Target] = filepath.Join(w.poolDir(), g.name+storage.PoolSuffix)
-		}
+// placesOf returns where the host has put the disks of a link that it has accepted.
+func (w *world) placesOf(l *link) map[string]place {
+	dir, places := w.daemon.node.Disks().CopyDir(l.guest.id(), l.hello.Generation), map[string]place{}
+	for _, disk := range l.hello.Disks {
+		places[disk.Target] = w.placeOf(filepath.Join(dir, disk.Target+".raw"))
 	}
-	return dirs
+	return places
+}
+
+// poolIsFit reports whether nothing keeps a link's disks out of the pool: it works, and has space for them beside
+// everything else.
+func (w *world) poolIsFit(l *link) bool {
+	if l.guest.pooled == 0 {
+		return true
+	}
+	faulty := w.fault.kind != "" && w.fault.kind != "restart" || w.full || w.poolFull
+	return !faulty && w.unused(l, pool) >= l.needIn(l.guest.placeOf, pool)
 }
 
 // spares reports whether the fault must not harm a guest.
@@ -92,8 +108,14 @@ func (f fault) spares(g *guest) bool {
 func (w *world) checkPlaces(g *guest, c listedCopy) {
 	for _, path := range c.Info.Files {
 		target, _, isImage := strings.Cut(filepath.Base(path), ".raw")
-		if isImage && !w.displaced && !g.damaged && w.placeOf(path) != g.placeOf(target) {
+		excused := g.damaged || g.displaced && w.placeOf(path) == diskDir
+		if isImage && !excused && w.placeOf(path) != g.placeOf(target) {
 			failf("%s is not in %v", path, g.placeOf(target))
 		}
 	}
+}
+
+// poolRecords returns the files with which the host recognizes its pool.
+func (w *world) poolRecords() []string {
+	return []string{w.poolDir() + "/.hamgr-pool", w.disk.Dir() + "/.pools"}
 }

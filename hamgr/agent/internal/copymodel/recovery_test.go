@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // cleanupTime is how long the host may keep files that it does not need.
@@ -18,7 +19,11 @@ const cleanupTime = 2 * time.Minute
 // checkRecovery ends all faults. Each guest must then get a replica on the host under test, which must keep nothing else.
 // Once the guests are protected elsewhere, disk_dir must become empty.
 func (w *world) checkRecovery() {
-	w.full, w.poolFull, w.capacity = false, false, roomy<<10
+	w.full, w.poolFull = false, false
+	w.resize()
+	w.checkProgress()
+
+	w.capacity = roomy << 10
 	w.resize()
 	w.log.Info("RECOVERY")
 	w.fault, w.struck, w.failures = fault{}, false, nil
@@ -46,10 +51,53 @@ func (w *world) checkRecovery() {
 	w.checkLeftovers()
 }
 
+// attempts is how often a guest tries to get a replica. One attempt each may show that a resync of the stale replica, and a
+// new copy beside it, take more space than the host has expected.
+const attempts = 3
+
+// checkProgress checks that a tight host does not refuse a guest forever, if its disks fit in place of its older copies.
+func (w *world) checkProgress() {
+	if w.capacity == roomy<<10 {
+		return
+	}
+	for i, g := range w.guests {
+		if !g.has(protecting) && !w.runsHere(g) {
+			w.take(step{action: "disconnect", guest: i})
+		}
+	}
+
+	for i, g := range w.guests {
+		if g.has(protecting) || w.runsHere(g) || !w.fitsAlone(g) {
+			continue
+		}
+		for n := 0; !g.has(protecting); n++ {
+			if n == attempts {
+				failf("%s fits in place of its older copies, but %d syncs have failed; the host has %v", g.name, n, w.before[g])
+			}
+			w.take(step{action: "sync", guest: i})
+		}
+	}
+}
+
+// fitsAlone reports whether a guest's disks fit where they belong, once its own older copies are gone.
+func (w *world) fitsAlone(g *guest) bool {
+	l := &link{guest: g, purpose: syncing, hello: wire.Hello{Disks: g.describe()}, accepted: wire.Accepted{Older: true}}
+	return !g.damaged && w.fitsIn(l, g.placeOf, func(_ *link, p place) int64 {
+		_, used, err := w.fileSystem(p).Space()
+		must(err)
+		for _, c := range w.before[g] {
+			if !c.Diverged && c.State != core.CopyUnknown {
+				used -= c.bytes[p]
+			}
+		}
+		return w.usable() - used
+	})
+}
+
 // checkLeftovers checks that disk_dir and the pool contain only the replicas, and what only an operator may delete.
 func (w *world) checkLeftovers() {
 	w.pass(time.Second) // A deletion that has just begun may be waiting for libvirt.
-	var replicas, kept []string
+	replicas, kept := w.poolRecords(), []string{}
 	for g, copies := range w.list() {
 		for _, c := range copies {
 			switch {

@@ -136,6 +136,39 @@ var regressions = map[string]plan{
 		{"resync", 2, 42, 33, fault{}},
 		{"resync", 0, 39, 33, fault{}},
 	}},
+	"a full pool costs no stale replica": {roomy, []int{1}, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"resync", 0, 50, 40, fault{"poolFull", 0, false, 0}},
+	}},
+	"other guests' promises cost no stale replica": {640, []int{1, 2, 2}, nil, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"disconnect", 0, 0, 0, fault{}},
+		{"sync", 1, 45, 0, fault{}},
+		{"sync", 2, 45, 0, fault{}},
+		{"resync", 0, 0, 0, fault{}},
+	}},
+	"a stalled seed yields its space in disk_dir": {roomy, []int{2, 1}, []int{1, 0}, []step{
+		{"sync", 1, 0, 0, fault{}},
+		{"seed", 0, 0, 0, fault{}},
+		{"stall", 0, 1, 1, fault{}},
+	}},
+	"a closed seed yields its space in disk_dir during a stall": {roomy, []int{2, 1}, []int{1, 0}, []step{
+		{"sync", 1, 0, 0, fault{}},
+		{"seed", 0, 0, 0, fault{}},
+		{"disconnect", 0, 0, 0, fault{}},
+		{"stall", 0, 0, 1, fault{}},
+	}},
+	"a restored pool is noticed": {roomy, []int{1}, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"disconnect", 0, 0, 0, fault{"replace", 1, false, 4}},
+	}},
+	"a failed read in a merge costs no copy": {roomy, []int{1}, nil, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"resync", 0, 0, 50, fault{"readError", 12, true, 0}},
+	}},
+	"a kill in the check of a pool leaves no file": {roomy, []int{1}, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{"kill", 3, false, 0}},
+	}},
 	"a kill in a snapshot leaves no file": {roomy, []int{1}, nil, []step{
 		{"sync", 0, 0, 0, fault{}},
 		{"snapshot", 0, 0, 0, fault{"kill", 2, false, 0}},

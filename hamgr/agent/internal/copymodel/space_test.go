@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file checks how the host uses its space. The estimates favour the host, so they allow for many policies.
+// This file checks which links get space. The estimates favour the host, so they allow for many policies.
 
 // overhead is the most that a copy takes apart from the guest's data, in bytes.
 const overhead = 48 << 10
@@ -21,8 +21,19 @@ func (c listedCopy) isUseless() bool {
 	return c.State == core.CopyInconsistent && c.Role == core.RoleReplica && (!c.Diverged || c.Unfinished())
 }
 
+// placeOf returns where the host has put a disk, or else where it belongs.
+func (l *link) placeOf(target string) place {
+	if p, known := l.places[target]; known {
+		return p
+	}
+	return l.guest.placeOf(target)
+}
+
 // need returns the most that a link may add to the files of a file system.
-func (l *link) need(p place) int64 {
+func (l *link) need(p place) int64 { return l.needIn(l.placeOf, p) }
+
+// needIn is need for other places of the disks.
+func (l *link) needIn(placeOf func(target string) place, p place) int64 {
 	var bytes int64
 	used := false
 	for _, disk := range l.hello.Disks {
@@ -30,7 +41,7 @@ func (l *link) need(p place) int64 {
 		if l.accepted.Older { // A checksum resync copies whole blocks.
 			size = max(size, content{disk.Target: l.guest.disks[disk.Target]}.allocatedIn(blockSectors))
 		}
-		if l.guest.placeOf(disk.Target) == p {
+		if placeOf(disk.Target) == p {
 			bytes, used = bytes+size, true
 		}
 	}
@@ -45,23 +56,59 @@ func (l *link) need(p place) int64 {
 	return bytes + l.written + overhead
 }
 
+// usable returns the size of a file system without the host's reserve.
+func (w *world) usable() int64 { return w.capacity - w.capacity/20 }
+
+// promised returns what the syncs and replicas of other guests may still add to a file system. Seeds count for a seed.
+func (w *world) promised(l *link, at place) (bytes int64) {
+	for _, g := range w.guests {
+		other := g.lastLink
+		if other != nil && other != l && other.purpose >= l.purpose {
+			bytes += other.need(at)
+		}
+		if p := w.managers.of(g); other == nil && p.Phase == core.Syncing && l.purpose <= syncing {
+			// A failed sync keeps its promise until the cluster has learned of the failure.
+			failed := &link{guest: g, hello: wire.Hello{Disks: g.offered[p.Generation]}}
+			bytes += max(failed.need(at), failed.needIn(g.fallback, at))
+		}
+	}
+	return bytes
+}
+
+// fallback returns where a disk may be instead of its pool.
+func (g *guest) fallback(target string) place {
+	if g.displaced {
+		return diskDir
+	}
+	return g.placeOf(target)
+}
+
+// unused returns the space that a link can get without any copy being deleted or any promise being broken.
+func (w *world) unused(l *link, at place) int64 {
+	_, used, err := w.fileSystem(at).Space()
+	must(err)
+	space := w.usable() - used - w.promised(l, at)
+	if l.purpose == seeding {
+		space -= w.capacity / 20
+	}
+	return space
+}
+
 // available returns the space that a link is entitled to. That excludes the host's reserve, the copies that are of use,
 // and what other links with the same or a better claim have or need.
 func (w *world) available(l *link, at place) int64 {
-	space := w.capacity - w.capacity/20
+	return w.unoccupied(l, at) - w.promised(l, at)
+}
+
+// unoccupied is available without regard to what other links may still need.
+func (w *world) unoccupied(l *link, at place) int64 {
+	space := w.usable()
 	if l.purpose == seeding { // A seed leaves as much again for the replicas' next checkpoints.
 		space -= w.capacity/20 + w.unnamed(at)
 	}
 	for _, g := range w.guests {
 		other := g.lastLink
 		rival := other != nil && other != l && other.purpose >= l.purpose
-		if rival {
-			space -= other.need(at)
-		}
-		if p := w.managers.of(g); other == nil && p.Phase == core.Syncing && l.purpose <= syncing {
-			// A failed sync keeps its promise until the cluster has learned of the failure.
-			space -= (&link{guest: g, hello: wire.Hello{Disks: g.offered[p.Generation]}}).need(at)
-		}
 		rank := seeding
 		if p := w.managers.of(g); p.Backup == here || p.Keeper == here { // Its interrupted sync is about to continue.
 			rank = syncing
@@ -74,13 +121,8 @@ func (w *world) available(l *link, at place) int64 {
 				space -= c.bytes[at]
 			}
 		}
-		for path, sectors := range g.detached {
-			if w.placeOf(path) == at {
-				space -= int64(len(sectors)) * sectorSize
-			}
-		}
 	}
-	return space
+	return space - w.detachedIn(at)
 }
 
 // unnamed returns the bytes in files without a name. Snapshots keep their blocks there, and do not yield to a seed.
@@ -90,12 +132,21 @@ func (w *world) unnamed(at place) int64 {
 	return bytes
 }
 
-// fits reports whether a link is entitled to all the space that it may need. That is not known once a copy is out of
-// place, or an orphan may be left.
+// fits reports whether a link is entitled to all the space that it may need. If the host has refused it, its disks could
+// have been in either place.
 func (w *world) fits(l *link) bool {
+	if l.places == nil && !w.fitsIn(l, l.guest.fallback, w.available) {
+		return false
+	}
+	return w.fitsIn(l, l.placeOf, w.available)
+}
+
+// fitsIn reports whether a link's disks fit into some space on each file system. That is not known if an orphan may be
+// left.
+func (w *world) fitsIn(l *link, placeOf func(string) place, space func(*link, place) int64) bool {
 	orphans := slices.ContainsFunc(w.guests, func(g *guest) bool { return g.damaged && g.pooled > 0 })
-	fitsIn := func(p place) bool { return l.need(p) == 0 || w.available(l, p) >= l.need(p) }
-	return w.capacity == roomy<<10 || !w.displaced && !orphans && fitsIn(diskDir) && fitsIn(pool)
+	fits := func(p place) bool { return l.needIn(placeOf, p) == 0 || space(l, p) >= l.needIn(placeOf, p) }
+	return w.capacity == roomy<<10 || !orphans && fits(diskDir) && fits(pool)
 }
 
 // checkFailure checks that a link has ended for a reason: a fault, its timeout, or a lack of space.
@@ -108,31 +159,6 @@ func (w *world) checkFailure(f failure) {
 	blocked := f.guest.damaged && (f.purpose == lastWrites || occupied)
 	if timedOut := f.silent >= time.Minute; !faulty && !blocked && !timedOut && w.fits(f.link) {
 		failf("the %v of %s is entitled to all the space that it needs, but failed: %w", f.purpose, f.guest.name, f.err)
-	}
-}
-
-// checkLoss checks that the last bootable copy of a guest without another replica is given up only as a last resort.
-func (w *world) checkLoss(g *guest, now listing) {
-	lost, had := w.before.bootable(g)
-	_, has := now.bootable(g)
-	destroyed := w.struck && w.fault.destroysData()
-	if !had || has || destroyed || g.redundant {
-		return
-	}
-	needed := w.full || w.fault.kind == "full" || g.pooled > 0 && (w.poolFull || w.fault.kind == "poolFull")
-	for _, other := range w.guests {
-		l := other.lastLink
-		needed = needed || l != nil && l.purpose > seeding && !w.fits(l)
-	}
-	if !needed {
-		failf("there was enough space, but %v is gone; the host has %v", lost, now[g])
-	}
-	for _, c := range now[g] {
-		kept := slices.ContainsFunc(w.before[g], func(old listedCopy) bool { return old.Dir == c.Dir && old.isUseless() })
-		inTheWay := c.bytes[diskDir] > overhead && lost.bytes[pool] == 0 || c.bytes[pool] > overhead && lost.bytes[diskDir] < overhead
-		if kept && c.DirGeneration < w.managers.of(g).Generation && inTheWay {
-			failf("%v was given up, while %v was kept", lost, c)
-		}
 	}
 }
 

@@ -24,6 +24,9 @@ var actions = map[string]func(w *world, g *guest, n, m int){
 	"resync":     (*world).resync,
 	"seed":       (*world).seed,
 	"move":       (*world).move,
+	"reside":     (*world).reside,
+	"moveHere":   (*world).moveHere,
+	"stall":      (*world).stall,
 	"failover":   (*world).failOver,
 	"bootStale":  (*world).bootStale,
 	"shutDown":   (*world).shutDown,
@@ -176,45 +179,6 @@ func (w *world) sendPass(l *link, limit int, epoch uint64) {
 	}
 }
 
-// move makes another host the guest's primary: by a failover, by a planned move, or by one that misses its seed's last pass.
-func (w *world) move(g *guest, n, _ int) {
-	planned, lastPass := n%3 > 0, n%3 == 1
-	if w.runsHere(g) {
-		w.leave(g, planned)
-		return
-	}
-	if lastPass && g.has(seeding) && g.link.seeded {
-		w.sendPass(g.link, math.MaxInt, math.MaxUint64)
-	}
-	g.hangUp()
-	w.managers.protectElsewhere(g)
-	w.failOverElsewhere(g, planned)
-}
-
-func (w *world) failOverElsewhere(g *guest, planned bool) {
-	g.bitmaps = nil
-	if planned {
-		g.track(wire.HandoverOf(g.sessionIn(w.managers.of(g).Generation)))
-	}
-	w.managers.decide(g, core.Command{Kind: core.FailOver, CannotEmit: true, KeepsDisks: planned}, core.Command{Kind: core.Restored})
-}
-
-// leave moves a guest away from the host under test, and reports whether that was possible.
-func (w *world) leave(g *guest, planned bool) bool {
-	if w.daemon.prepareSession(g) != nil {
-		return false
-	}
-	w.managers.protectElsewhere(g)
-	w.stopDomain(g, planned)
-	if planned {
-		session := wire.HandoverOf(g.sessionIn(w.managers.of(g).Generation)).Session
-		g.commits[session] = []commit{{states: []content{g.disks}, sent: time.Now(), acknowledged: true}}
-		_ = w.daemon.recordHandover(g, session) // The resync then compares checksums.
-	}
-	w.failOverElsewhere(g, planned)
-	return true
-}
-
 // failOver makes the host under test the guest's primary. The result is left to finishFailover.
 func (w *world) failOver(g *guest, _, _ int) {
 	if w.managers.countsOnReplica(g) {
@@ -229,7 +193,8 @@ func (w *world) bootStale(g *guest, _, _ int) {
 		return
 	}
 	w.disconnect(g)
-	if _, found := w.before.bootable(g); !found || w.managers.of(g).Spare.Ran {
+	// An operator may also accept a copy that another program has changed, but nothing is known about its content.
+	if c, found := w.before.bootable(g); !found || c.Info.Altered || w.managers.of(g).Spare.Ran {
 		return
 	}
 	w.managers.decide(g, core.Command{Kind: core.MarkLost})
@@ -286,6 +251,7 @@ func (w *world) changeDisks(g *guest, n, m int, change func()) {
 	p := w.managers.of(g)
 	g.hangUp()
 	w.managers.goSolo(g)
+	g.handover = false
 	change()
 	switch {
 	case m%2 == 0:

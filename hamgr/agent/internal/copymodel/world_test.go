@@ -39,7 +39,13 @@ var sharedMachine = sync.OnceValues(func() (m machine, err error) {
 	m.scratch, errs[1] = faultfs.NewTmpfs()
 	m.disk, errs[2] = faultfs.New()
 	m.tls, errs[3] = newCertificates()
-	return m, errors.Join(errs[:]...)
+	if err := errors.Join(errs[:]...); err != nil {
+		return m, err
+	}
+	if err := m.disk.Attach(); err != nil {
+		return m, err
+	}
+	return m, m.definePool()
 })
 
 func machineFor(t *testing.T) machine {
@@ -63,7 +69,6 @@ type world struct {
 	full      bool // another program has taken all free space
 	poolFull  bool // or only that of the pool
 	unmounted bool // the pool
-	displaced bool // a copy was created while the pool was not mounted
 	harmed    bool // a fault may have destroyed data in this or an earlier step
 
 	// These describe the current step.
@@ -71,6 +76,7 @@ type world struct {
 	armed    bool
 	struck   bool // the fault has happened
 	before   listing
+	sizes    [places]int64 // of the file systems when the action had ended, which is less than capacity if one was filled
 	failures []failure
 }
 
@@ -130,6 +136,7 @@ func (w *world) start(p plan) {
 func (w *world) close() error {
 	w.disk.Kill()
 	w.stopDaemon()
+	w.setMounted(true)
 	time.Sleep(reportTime) // A paused merge ends when it next wakes up.
 	return errors.Join(w.disk.Reset(), w.scratch.Clear())
 }
@@ -141,6 +148,7 @@ func (w *world) take(s step) {
 	w.fault, w.armed, w.struck, w.failures = s.fault, false, false, nil
 	for _, g := range w.guests {
 		p := w.managers.of(g)
+		g.handover = g.handover && s.fault.kind == ""
 		g.lastLink, g.wasSyncing = g.link, g.has(syncing, seeding)
 		if g.has(protecting) {
 			g.link.listed = true
@@ -154,6 +162,7 @@ func (w *world) take(s step) {
 	}
 	actions[s.action](w, g, s.n, s.m)
 	w.settle()
+	w.measure()
 	w.endFault(g)
 	w.finishFailover(g)
 	w.check()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -68,9 +69,7 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 	if err := store.CheckFree(guest, hello.Generation, h.node.Cluster.State()); err != nil {
 		return nil, "", err
 	}
-	if disks, resync, err = h.reuseCopy(hello, dir); err != nil {
-		return nil, "", err
-	}
+
 	priority, open := storage.PriorityResync, ""
 	if hello.Seed {
 		priority = storage.PrioritySeed
@@ -78,16 +77,32 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 	claim := storage.NewClaim(priority, func(on storage.FileSystem, p storage.Priority) bool {
 		return h.deleteUnbootable(on, p, guest, open)
 	})
+	var p *plan
+	if p, err = h.planFor(hello, claim, h.takeSetback(hello.UUID)); err == nil {
+		disks, resync, err = h.reuseCopy(p)
+	}
+	if err != nil {
+		claim.Release()
+		return nil, "", err
+	}
+
+	reused := disks != nil
+	claim.AskBeforeGivingUp(func(on storage.FileSystem) bool { return h.ranShort(hello, claim, on, reused) })
 	var places storage.Pools
-	if disks != nil {
+	if reused {
 		open, places = dir, disks.Pools()
 		disks.Use(claim)
 	} else {
-		places = h.Place(h.ctx, h.node, guest, hello.Disks)
+		places = h.placeNewCopy(p)
 	}
-	if disks == nil || disks.Since() == nil { // The size of a bitmap resync is not known.
-		err = h.makeSpace(hello, dir, claim.Promise(dir, hello.Disks, places))
+	if !reused || disks.Since() == nil { // The size of a bitmap resync is not known.
+		missing := claim.Promise(dir, hello.Disks, places)
+		if !hello.Seed {
+			missing = p.toFree(places, missing)
+		}
+		err = h.makeSpace(hello, dir, missing)
 	}
+
 	dirs := h.dirsOf(hello.UUID)
 	dirs.Lock()
 	defer dirs.Unlock()
@@ -107,6 +122,32 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 		err = cmp.Or(store.Claim(guest, hello.Generation), storage.SetPoolNames(dir, hello.Disks))
 	}
 	return disks, resync, err
+}
+
+// placeNewCopy returns where a new copy goes, and logs the pools that it passes over.
+func (h *Host) placeNewCopy(p *plan) storage.Pools {
+	places := p.places()
+	for target, pool := range p.preferred() {
+		if places[target] != pool {
+			h.node.Log.Warn("the copy of a disk goes to disk_dir instead of its pool", "domain", p.hello.Domain,
+				"disk", target, "cause", filepath.Dir(pool)+" has no space for it beside other copies")
+		}
+	}
+	return places
+}
+
+// ranShort is called when a copy lacks space before its first commit. It reports whether a stale replica under that copy
+// is to be overwritten, and otherwise leaves a setback for the next attempt.
+func (h *Host) ranShort(hello wire.Hello, claim *storage.Claim, on storage.FileSystem, reused bool) (givesUp bool) {
+	p, err := h.planFor(hello, claim, setback{})
+	if err != nil {
+		return false
+	}
+	if p.givesUp(p.current()) {
+		return true
+	}
+	h.setbacks.Store(hello.UUID, p.shortfall(on, reused))
+	return false
 }
 
 // prepareDisks makes the copy bootable. It stores the guest's definition with it, which is needed if this host loses the
@@ -134,22 +175,37 @@ func (r *replica) stageResync(keepOlder func(gone func()) error) error {
 		err := keepOlder(func() { lost("there is not enough space for its stale replica beside the resync") })
 		switch {
 		case err == nil:
+			r.host.setbacks.Delete(r.hello.UUID)
 			return nil
-		case !errors.Is(err, storage.ErrMerging) || r.hello.Last:
+		case needsResyncInPlace(err, r.hello):
 			lost(err.Error())
-			if errors.Is(err, storage.ErrBroken) {
-				return err
-			}
 			return nil
+		case errors.Is(err, unix.ENOSPC): // ranShort has left the setback.
+			return err
+		case !errors.Is(err, storage.ErrMerging):
+			r.host.setbacks.Store(r.hello.UUID, setback{unstaged: r.host.takeSetback(r.hello.UUID).unstaged + 1})
+			return fmt.Errorf("stage the resync: %w", err)
 		case time.Now().After(deadline) || r.obsolete(r.node.Cluster.State()) || wait.Sleep(r.ctx, node.Pause) != nil:
 			return fmt.Errorf("%s is still merging the previous resync", r.node.Name)
 		}
 	}
 }
 
-// reuseCopy moves a copy to dir and opens it. It prefers one that the primary can bring up to date from a dirty bitmap,
-// and otherwise continues the latest unfinished one. It returns no disks if a new copy is needed.
-func (h *Host) reuseCopy(hello wire.Hello, dir string) (*storage.Disks, protocol.Resync, error) {
+// needsResyncInPlace reports whether an error of KeepOlder leaves no other way. A fault that may pass does not count.
+func needsResyncInPlace(err error, hello wire.Hello) bool {
+	switch {
+	case errors.Is(err, storage.ErrBroken), errors.Is(err, storage.ErrOlderKept):
+		return false
+	case errors.Is(err, storage.ErrMerging):
+		return hello.Last
+	}
+	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EFBIG) || errors.Is(err, errors.ErrUnsupported)
+}
+
+// reuseCopy moves a copy to the plan's directory and opens it. It prefers one that the primary can bring up to date
+// from a dirty bitmap, and otherwise continues the latest unfinished one. It returns no disks if a new copy is needed.
+func (h *Host) reuseCopy(p *plan) (*storage.Disks, protocol.Resync, error) {
+	hello, dir := p.hello, p.dir
 	dirs := h.dirsOf(hello.UUID)
 	dirs.Lock()
 	defer dirs.Unlock()
@@ -158,9 +214,11 @@ func (h *Host) reuseCopy(hello wire.Hello, dir string) (*storage.Disks, protocol
 	if err != nil {
 		return nil, "", err
 	}
+	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool { return c.Role != core.RoleReplica || !p.reuses(c) })
+
 	resume := &storage.Resume{Known: hello.Known, Dir: dir}
 	for _, c := range slices.Backward(copies) {
-		if len(hello.Known) == 0 || c.Role != core.RoleReplica || c.State == core.CopyFailed || c.State == core.CopyUnknown {
+		if len(hello.Known) == 0 || c.State == core.CopyFailed || c.State == core.CopyUnknown {
 			continue
 		}
 		disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Resume: resume})
@@ -175,9 +233,9 @@ func (h *Host) reuseCopy(hello wire.Hello, dir string) (*storage.Disks, protocol
 	if hello.Last {
 		return nil, "", errors.New("the replica that the guest's last writes belong to is no longer usable")
 	}
-	known := h.node.Cluster.State().DiskCopies(hello.Domain, hello.UUID)
+
 	for _, c := range slices.Backward(copies) {
-		if c.State != core.CopyInconsistent || !protocol.MayDelete(c.Copy, known) || len(hello.Disks) == 0 {
+		if c.State != core.CopyInconsistent || !protocol.MayDelete(c.Copy, p.known) || len(hello.Disks) == 0 {
 			continue
 		}
 		disks, err := storage.ContinueDisks(c.Dir, dir, hello.Session, hello.Disks)
@@ -187,49 +245,6 @@ func (h *Host) reuseCopy(hello wire.Hello, dir string) (*storage.Disks, protocol
 		h.node.Log.Info("an unfinished copy cannot be continued", "domain", hello.Domain, "cause", err)
 	}
 	return nil, protocol.ResyncFull, nil
-}
-
-// A claim that is short of space frees the least useful data first: unbootable copies that are not open, then the open
-// seeds, snapshots and resyncs with a lower priority (storage.Claim), and last the bootable copies of its own guest.
-
-// deleteUnbootable deletes one unfinished or failed copy on a file system that a claim outranks. own is the claim's guest,
-// and open is the directory of the copy that it writes to, if there is one yet.
-func (h *Host) deleteUnbootable(on storage.FileSystem, claim storage.Priority, own diskstore.Guest, open string) (deleted bool) {
-	state := h.node.Cluster.State()
-	guests, _ := h.node.Disks().Guests(state) // What cannot be listed stays.
-	for rank := range claim {
-		for _, g := range guests {
-			p := state.Protections[g.Name]
-			if rank != h.rankOf(p, g == own) {
-				continue
-			}
-			copies, _ := h.copiesOf(g)
-			for i, c := range copies {
-				useless := c.Unfinished() || p.UUID == g.UUID && !protocol.Usable(c.State)
-				closed := c.Dir != open && (g == own || i < len(copies)-1 || h.idle(g.Name)) // Only the latest can be open.
-				frees := h.checkPools(c) == nil && c.Info.Usage(on) > 0
-				if useless && closed && frees && h.deleteCopy(h.ctx, c, c.UUID) {
-					if c.Role == core.RolePrimary && !slices.ContainsFunc(copies, diskstore.Copy.Bootable) {
-						h.reportStaleLost(g, "the failed disks that it has run from were deleted to make space")
-					}
-					return true
-				}
-			}
-		}
-	}
-	return false
-}
-
-// rankOf returns the priority of a guest's closed, unbootable copies. A guest has no use for those beside its open one.
-func (h *Host) rankOf(p core.Protection, hasOpenCopy bool) storage.Priority {
-	switch name := h.node.Name; {
-	case hasOpenCopy:
-	case p.Backup == name || p.Keeper == name:
-		return storage.PriorityResync
-	case p.Seed.Host == name:
-		return storage.PrioritySeed
-	}
-	return storage.PriorityNone
 }
 
 // makeSpace frees the bytes that are missing for a whole copy in dir. Only a session deletes the guest's bootable copies

@@ -69,6 +69,8 @@ type Host struct {
 
 	janitors  sync.Map // the *janitor of each diskstore.Guest
 	dirs      sync.Map // see dirsOf
+	setbacks  sync.Map // the setback of each guest's last attempt, by UUID
+	reclaims  reclaims
 	snapshots jobs.Registry[*diskread.Reader]
 	views     jobs.Registry[*diskread.Reader] // of verifications
 

@@ -1,0 +1,92 @@
+package replica
+
+import (
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
+)
+
+func TestWriterWaitsBrieflyForAnotherGuestsCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all reclaims
+		var work sync.WaitGroup
+		defer work.Wait()
+		want := func(guest string, takes, limit, waits time.Duration, again bool) {
+			t.Helper()
+			began := time.Now()
+			got := all.try(&work, diskstore.Guest{Name: guest}, 1, began.Add(limit), func() bool {
+				time.Sleep(takes)
+				return guest == "quick"
+			})
+			if got != again || time.Since(began) != waits {
+				t.Errorf("%s: got %t after %v, want %t after %v", guest, got, time.Since(began), again, waits)
+			}
+		}
+
+		want("quick", time.Millisecond, time.Hour, time.Millisecond, true)
+		want("empty", time.Millisecond, time.Hour, time.Millisecond, false)
+		want("empty", time.Millisecond, time.Hour, time.Millisecond, false)
+		want("slow", 3*time.Millisecond, time.Millisecond, time.Millisecond, false)
+		want("slow", 0, time.Hour, 2*time.Millisecond, true)
+		want("stalled", time.Hour, time.Hour, reclaimWait, false)
+		want("stalled", 0, time.Hour, 0, false)
+		if !all.pendingOn(1) || all.pendingOn(2) {
+			t.Errorf("got pending = %t and %t, want it only for the first file system", all.pendingOn(1), all.pendingOn(2))
+		}
+		if time.Sleep(reclaimHope); all.pendingOn(1) {
+			t.Errorf("got a pending deletion after %v, want none", reclaimHope)
+		}
+	})
+}
+
+// The closed seed of another guest has its second disk in a frozen pool.
+func TestClosedCopyYieldsItsSpaceBesideAFrozenPool(t *testing.T) {
+	c, pool := smallSite(t), volume.ForTest(t, 64<<20)
+	c.Place = placeIn(pool.Dir())
+	seed, err := c.openSeed("g2", []wire.Disk{{Target: "vdb", Size: 32 * unit}, {Target: "vda", Size: unit}})
+	must(t, err)
+	must(t, errors.Join(fillUnits(t, seed, 0, 0, 30), seed.Reached(wire.Moment{Session: "s", Epoch: 7}), seed.Close()))
+	on := storage.FileSystemOf(c.node.DiskDir)
+	copies, err := c.copiesOf(diskstore.Guest{Name: "g2", UUID: "g2"})
+	must(t, err)
+
+	defer pool.Freeze(t)()
+	deleted := make(chan bool, 1)
+	go func() { deleted <- c.deleteFrom(copies[0], on) }()
+	if !check.Receive(t, deleted, "the deletion") || storage.Room(c.node.DiskDir) < 50*unit {
+		t.Errorf("got %d free units, want those of the seed too", storage.Room(c.node.DiskDir)/unit)
+	}
+	wantExists(t, true, seed.Path(1))
+}
+
+func TestCopyInTwoPlacesIsKeptWhileItIsNeeded(t *testing.T) {
+	for name, change := range map[string]func(*site){
+		"the guest has been released": (*site).release,
+		"the guest is not known":      func(c *site) { delete(c.state.Protections, "g1") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, _ := pooledSite(t)
+			r := c.openSession("a", []wire.Disk{{Target: "vdb", Size: 8 * unit}, {Target: "vda", Size: unit}})
+			write(t, r)
+			c.commit(r)
+			c.endSession(r)
+			failCopy(t, r.diskDir())
+			change(c)
+
+			copies, err := c.copiesOf(g1)
+			must(t, err)
+			if c.deleteFrom(copies[0], storage.FileSystemOf(c.node.DiskDir)) {
+				t.Error("got a deletion, want none")
+			}
+			wantExists(t, true, r.disks.Path(0))
+		})
+	}
+}
