@@ -140,12 +140,23 @@ func (c *Client) option(number uint32, data []byte) error {
 
 // ask sends a request and gives each chunk of its answer to take.
 func (c *Client) ask(r request, take func(kind uint16, data []byte) error) error {
+	if err := c.send(r, nil); err != nil {
+		return err
+	}
+	return c.receive(take)
+}
+
+// send sends a request, followed by its data.
+func (c *Client) send(r request, data []byte) error {
 	c.cookie++
 	b := be.AppendUint16(be.AppendUint16(be.AppendUint32(nil, requestMagic), r.flags), r.command)
 	b = be.AppendUint64(be.AppendUint64(b, c.cookie), r.offset)
-	if _, err := c.conn.Write(be.AppendUint32(b, uint32(r.length))); err != nil {
-		return err
-	}
+	_, err := c.conn.Write(append(be.AppendUint32(b, uint32(r.length)), data...))
+	return err
+}
+
+// receive gives each chunk of the answer to the last request to take.
+func (c *Client) receive(take func(kind uint16, data []byte) error) error {
 	for {
 		var h [20]byte
 		if _, err := io.ReadFull(c.in, h[:]); err != nil {
