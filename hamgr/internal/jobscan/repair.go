@@ -1,0 +1,206 @@
+package jobscan
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/nbd"
+)
+
+// Since QEMU 10.1, a job remembers which blocks of its destination are zero, and does not zero them again. It would not
+// know that a repair has put data there, and would leave that data if the guest zeroed the block later. The job has
+// two sources for that knowledge, and a repair avoids both:
+//
+//   - The job has zeroed the block itself. A repair skips the blocks that the job has written, which are correct anyway.
+//   - The whole destination was blank at the start. The job is then started again, now that there is data.
+
+const (
+	// stallTimeout limits each step of a repair, such as one write to the shared image.
+	stallTimeout = 2 * time.Minute
+	// blankLimit is the number of stored zeroes from which an image does not count as blank. QEMU's limit is 128 KiB.
+	blankLimit = 16 << 20
+)
+
+// repair copies the blocks that the guest wrote during a merge's scan from the overlay to its backing image. It reports
+// whether it has written anything but zeroes.
+//
+// The job is paused meanwhile, so that it cannot write a newer version of a block before an older one arrives from here.
+// The guest keeps running. A paused job still notes its writes, and copies those blocks again when it is resumed.
+func (j Job) repair(ctx context.Context, overlay, backing *node, granularity uint64) (wroteData bool, err error) {
+	state, err := j.state(ctx)
+	if err != nil {
+		return false, err
+	}
+	id := map[string]any{"id": state.ID}
+	if err := j.Monitor.Execute(ctx, "job-pause", id, nil); err != nil {
+		return false, err
+	}
+	defer cleanUp(ctx, func(ctx context.Context) { err = errors.Join(err, j.Monitor.Execute(ctx, "job-resume", id, nil)) })
+	if err := j.awaitPause(ctx); err != nil {
+		return false, fmt.Errorf("pause the block job: %w", err)
+	}
+
+	disks := []mirror.Disk{
+		{Name: "overlay", Node: overlay.Name},
+		{Name: "backing", Node: backing.Name, Writable: true, Granularity: granularity},
+	}
+	err = j.withExports(ctx, disks, j.mark(), func(exports []export) error {
+		c := copier{from: exports[0], to: exports[1]}
+		defer func() { wroteData = c.wroteData }()
+		return c.copyMissed()
+	})
+	if err != nil {
+		return false, fmt.Errorf("copy the writes from the start of the merge: %w", err)
+	}
+	return wroteData, nil
+}
+
+// mayBeBlank reports whether QEMU could find an image to be all zeroes. QEMU reads at most a small part of it to find
+// out, and otherwise relies on its holes.
+func (j Job) mayBeBlank(ctx context.Context, image *node) bool {
+	blank := true
+	_ = j.withExports(ctx, []mirror.Disk{{Name: "backing", Node: image.Name}}, "", func(exports []export) error {
+		blank = !hasData(exports[0]) // After an error, the answer is the cautious one.
+		return nil
+	})
+	return blank
+}
+
+// hasData reports whether an image is known to contain a byte that is not zero, or more than blankLimit besides holes.
+func hasData(image export) bool {
+	var offset, read uint64
+	for offset < image.Size() {
+		start, end, err := image.NextData(offset, image.Size())
+		if err != nil || start >= image.Size() {
+			return false
+		}
+		data := make([]byte, min(end-start, nbd.MaxWrite))
+		if image.Read(data, start) != nil {
+			return false
+		}
+		if read += uint64(len(data)); read > blankLimit || !isZero(data) {
+			return true
+		}
+		offset = start + uint64(len(data))
+	}
+	return false
+}
+
+func isZero(data []byte) bool { return len(bytes.TrimLeft(data, "\x00")) == 0 }
+
+// withExports makes QEMU serve images, together with the bitmaps of a mark.
+func (j Job) withExports(ctx context.Context, disks []mirror.Disk, mark string, use func([]export) error) error {
+	return mirror.ReadChanges(ctx, j.Monitor, disks, mark, func(conns []net.Conn) error {
+		var exports []export
+		for i, conn := range conns {
+			defer context.AfterFunc(ctx, func() { conn.Close() })()
+			e, err := openExport(patientConn{conn}, disks[i].Name)
+			if err != nil {
+				return err
+			}
+			exports = append(exports, e)
+		}
+		return use(exports)
+	})
+}
+
+// awaitPause waits until the job has no request in flight.
+func (j Job) awaitPause(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
+	defer cancel()
+	return wait.Poll(ctx, pollInterval, func() (bool, error) {
+		state, err := j.state(ctx)
+		return state.Status == "paused" || state.Status == "standby", err
+	})
+}
+
+// export is the part of nbd.Client that a repair uses.
+type export interface {
+	Size() uint64
+	Dirty(yield func(offset, length uint64) error) error
+	NextData(offset, limit uint64) (start, end uint64, err error)
+	Read(b []byte, offset uint64) error
+	Write(offset uint64, data []byte) error
+	Zero(offset, length uint64) error
+}
+
+// openExport is replaced in tests.
+var openExport = func(conn net.Conn, name string) (export, error) { return nbd.OpenMapped(conn, name, mirror.Changes) }
+
+// patientConn allows stallTimeout for each request and its reply.
+type patientConn struct{ net.Conn }
+
+func (c patientConn) Write(b []byte) (int, error) {
+	if err := c.SetDeadline(time.Now().Add(stallTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(b)
+}
+
+// copier copies from an overlay to its backing image.
+type copier struct {
+	from, to  export
+	wroteData bool // it has written something other than zeroes
+}
+
+// copyMissed copies the ranges that the guest has written to the overlay, but the job has not written to the backing
+// image.
+func (c *copier) copyMissed() error {
+	type span struct{ start, end uint64 }
+	var done []span
+	err := c.to.Dirty(func(offset, length uint64) error {
+		done = append(done, span{offset, offset + length})
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	return c.from.Dirty(func(offset, length uint64) error {
+		limit := offset + length
+		for ; len(done) > 0 && done[0].start < limit; done = done[1:] {
+			if err := c.copyRange(offset, done[0].start); err != nil {
+				return err
+			}
+			if offset = max(offset, done[0].end); offset > limit {
+				break // The span may also overlap the next range.
+			}
+		}
+		return c.copyRange(offset, limit)
+	})
+}
+
+// copyRange copies the bytes from offset up to limit, if there are any. It does not read holes, which can be huge after
+// a discard.
+func (c *copier) copyRange(offset, limit uint64) error {
+	for offset < limit {
+		start, end, err := c.from.NextData(offset, limit)
+		if err != nil {
+			return err
+		}
+		if start = min(start, limit); start > offset {
+			if err := c.to.Zero(offset, start-offset); err != nil {
+				return err
+			}
+		}
+
+		for offset, end = start, min(end, limit); offset < end; {
+			data := make([]byte, min(end-offset, nbd.MaxWrite))
+			if err := c.from.Read(data, offset); err != nil {
+				return err
+			}
+			if err := c.to.Write(offset, data); err != nil {
+				return err
+			}
+			c.wroteData = c.wroteData || !isZero(data)
+			offset += uint64(len(data))
+		}
+	}
+	return nil
+}
