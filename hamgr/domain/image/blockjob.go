@@ -3,11 +3,15 @@ package image
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -16,6 +20,17 @@ const blockJobPoll = 200 * time.Millisecond
 
 // errBlockJobGone means that a block job ended before the guest was switched to its destination.
 var errBlockJobGone = errors.New("the block job failed or was cancelled; check that the destination has free space")
+
+// errBlockJobUnproven means that a copy was started without the precautions of package jobscan, or interrupted in them.
+var errBlockJobUnproven = errors.New("the copy that was in progress may lack some of the guest's writes, " +
+	"so it cannot be completed; run the command again to start a new one")
+
+// jobScan is the interface of jobscan.Job.
+type jobScan interface {
+	Start(ctx context.Context, start func() error) error
+	MayComplete(ctx context.Context) (bool, error)
+	Release(ctx context.Context) error
+}
 
 // blockDevices is the part of libvirt.Domain that follows and completes block jobs.
 type blockDevices interface {
@@ -35,17 +50,20 @@ type blockJob struct {
 }
 
 // runBlockJob starts the job, unless an earlier call has left it running, and returns after the pivot. If ctx ends, the
-// job continues in QEMU.
+// job continues in QEMU. It may also continue after an error.
 func runBlockJob(ctx context.Context, h *virt.Host, name string, job blockJob) error {
-	err := h.WithDomain(ctx, name, job.operation, func(d *libvirt.Domain) error {
-		if info, err := d.GetBlockJobInfo(job.disk, 0); err == nil && info.Type == job.kind {
-			return nil
-		}
-		return job.start(d)
-	})
+	scan, err := job.scanOf(ctx, h, name)
 	if err != nil {
 		return err
 	}
+	withDisks := func(f func(blockDevices) error) error {
+		return h.WithDomain(ctx, name, job.operation, func(d *libvirt.Domain) error { return f(d) })
+	}
+	start := func() error { return h.WithDomain(ctx, name, job.operation, job.start) }
+	if err := job.begin(ctx, scan, withDisks, start); err != nil {
+		return err
+	}
+
 	return wait.Poll(ctx, blockJobPoll, func() (bool, error) {
 		var pivoted bool
 		err := h.WithDomain(ctx, name, job.operation, func(d *libvirt.Domain) (err error) {
@@ -54,6 +72,73 @@ func runBlockJob(ctx context.Context, h *virt.Host, name string, job blockJob) e
 		})
 		return err == nil && pivoted, err
 	})
+}
+
+// scanOf describes the job as QEMU sees it.
+func (job blockJob) scanOf(ctx context.Context, h *virt.Host, name string) (jobscan.Job, error) {
+	i, err := h.Inspect(ctx, name)
+	if err != nil {
+		return jobscan.Job{}, err
+	}
+	drives, err := queryDrives(ctx, h, name)
+	if err != nil {
+		return jobscan.Job{}, err
+	}
+	scan, found := job.describe(i.Domain, drives)
+	if !found {
+		return jobscan.Job{}, fmt.Errorf("%s has no writable disk %s", name, job.disk)
+	}
+	scan.Monitor = h.Monitor(name)
+	return scan, nil
+}
+
+func (job blockJob) describe(d *libvirtxml.Domain, drives map[string]*driveInfo) (scan jobscan.Job, found bool) {
+	scan = jobscan.Job{Kind: jobscan.FullCopy, ID: "copy-" + job.disk} // libvirt appends the name of a node.
+	if job.kind == libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT {
+		scan = jobscan.Job{Kind: jobscan.Merge, ID: "commit-" + job.disk}
+	}
+	for _, disk := range guestxml.WritableDisks(d) {
+		if disk.Target.Dev == job.disk && disk.Alias != nil && drives[disk.Alias.Name] != nil {
+			scan.Node, scan.Driver = drives[disk.Alias.Name].Node, disk.Driver
+			return scan, true
+		}
+	}
+	return jobscan.Job{}, false
+}
+
+// begin returns when a job is running that is certain to copy every write. If it finds a merge for which that is not
+// certain, it starts again. A copy cannot do that, because its destination has to be new.
+func (job blockJob) begin(ctx context.Context, scan jobScan, withDisks func(func(blockDevices) error) error,
+	start func() error,
+) error {
+	var running bool
+	err := withDisks(func(d blockDevices) error {
+		info, err := d.GetBlockJobInfo(job.disk, 0)
+		running = err == nil && info.Type == job.kind
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	if running {
+		if sound, err := scan.MayComplete(ctx); sound || err != nil {
+			return err
+		}
+		if job.kind != libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT {
+			return errBlockJobUnproven
+		}
+	} else if err := scan.Start(ctx, start); !errors.Is(err, jobscan.ErrStartAgain) {
+		return err
+	}
+
+	if err := scan.Release(ctx); err != nil {
+		return err
+	}
+	if err := withDisks(func(d blockDevices) error { return d.BlockJobAbort(job.disk, 0) }); err != nil {
+		return err
+	}
+	return scan.Start(ctx, start)
 }
 
 // pivot completes the job if its destination has caught up with the guest's writes.

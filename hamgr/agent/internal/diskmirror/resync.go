@@ -35,24 +35,72 @@ func (m *Mirror) sendOld() error {
 	case a.Older:
 		return m.copyDifferent(a.Unchanged)
 	}
-	return m.read("", nbd.OpenMapped, m.copyUsed)
-}
 
-// copyUsed fills an empty replica. It leaves overlays to their mirror jobs, which know what the top image contains.
-func (m *Mirror) copyUsed(disks []*reader) error {
-	disks = slices.DeleteFunc(disks, func(r *reader) bool { return m.session.Volumes[r.disk].Backing != nil })
-	var done, total uint64
-	for _, from := range disks {
-		if err := from.used(func(_, length uint64) error { total += length; return nil }); err != nil {
+	var tops overlayRanges
+	if slices.ContainsFunc(m.session.Volumes, func(v image.Disk) bool { return v.Backing != nil }) {
+		open := func(conn net.Conn, export, _ string) (*nbd.Client, error) { return nbd.OpenLayered(conn, export) }
+		if err := m.read("", open, eachDisk(tops.add)); err != nil {
 			return err
 		}
 	}
+	return m.read("", nbd.OpenMapped, func(disks []*reader) error { return m.copyUsed(disks, tops) })
+}
+
+// diskRange is a part of one of the session's volumes.
+type diskRange struct {
+	disk           int
+	offset, length uint64
+}
+
+// overlayRanges lists what the overlays contain themselves. It is read from an export of its own, because one that also
+// reports holes would search the whole shared images for them.
+type overlayRanges []diskRange
+
+// add appends the ranges of a disk, if that is an overlay.
+func (o *overlayRanges) add(from *reader) error {
+	if from.mirror.session.Volumes[from.disk].Backing == nil {
+		return nil
+	}
+	return from.Top(func() { from.stall.Reset(stallTimeout) }, func(offset, length uint64) error {
+		*o = append(*o, diskRange{from.disk, offset, length})
+		return nil
+	})
+}
+
+// copyUsed fills an empty replica. Of the overlays, it sends only tops. A mirror job could do that too, but some
+// versions of QEMU would miss the writes from the start of that job; see package jobscan.
+func (m *Mirror) copyUsed(disks []*reader, tops overlayRanges) error {
+	var done, total uint64
+	for _, r := range tops {
+		total += r.length
+	}
+	var whole []*reader
 	for _, from := range disks {
 		from.sent = func(length uint64) {
 			done += length
 			m.session.Progress(done, max(done, total))
 		}
+		if m.session.Volumes[from.disk].Backing == nil {
+			whole = append(whole, from)
+		}
+	}
+	for _, from := range whole {
+		if err := from.used(func(_, length uint64) error { total += length; return nil }); err != nil {
+			return err
+		}
+	}
+
+	for _, from := range whole {
 		if err := from.used(from.send); err != nil {
+			return err
+		}
+	}
+	return sendRanges(disks, tops) // This includes their zeroes, which hide data of the shared images.
+}
+
+func sendRanges(disks []*reader, ranges []diskRange) error {
+	for _, r := range ranges {
+		if err := disks[r.disk].sendSparse(r.offset, r.length); err != nil {
 			return err
 		}
 	}
@@ -62,11 +110,7 @@ func (m *Mirror) copyUsed(disks []*reader) error {
 // copyDirty sends the blocks that were written since a moment. A guest that discards its free space makes all of that
 // dirty, so large ranges are searched for holes. That needs a second export, as it would slow down reading the bitmap.
 func (m *Mirror) copyDirty(since wire.Moment) error {
-	type dirtyRange struct {
-		disk           int
-		offset, length uint64
-	}
-	var large []dirtyRange
+	var large []diskRange
 	err := m.read(since.Bitmap(), nbd.Open, eachDisk(func(from *reader) error {
 		if image.IsFirmwareTarget(m.session.Volumes[from.disk].Target) {
 			return from.send(0, from.size) // The firmware writes before TrackWrites can create a bitmap.
@@ -75,21 +119,14 @@ func (m *Mirror) copyDirty(since wire.Moment) error {
 			if length < largeRange {
 				return from.send(offset, length)
 			}
-			large = append(large, dirtyRange{from.disk, offset, length})
+			large = append(large, diskRange{from.disk, offset, length})
 			return nil
 		})
 	}))
 	if err != nil || len(large) == 0 {
 		return err
 	}
-	return m.read("", nbd.OpenMapped, func(disks []*reader) error {
-		for _, r := range large {
-			if err := disks[r.disk].sendSparse(r.offset, r.length); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return m.read("", nbd.OpenMapped, func(disks []*reader) error { return sendRanges(disks, large) })
 }
 
 // copyDifferent sends the blocks that differ from the backup host's older disks. If those are an exact image of the
@@ -270,6 +307,8 @@ func (r *reader) sendSparse(offset, length uint64) error {
 		if err == nil && n == 0 {
 			n = min(end-offset, largeRange)
 			err = r.send(offset, n)
+		} else if r.sent != nil {
+			r.sent(n)
 		}
 		if err != nil {
 			return err
@@ -290,7 +329,7 @@ var errCopyStall = errors.New("the disk sync has stalled; " +
 // errExportStays means that the disks were read, so another way to read them would not help.
 var errExportStays = errors.New("QEMU did not stop exporting the disks")
 
-// openExport is nbd.Open or nbd.OpenMapped.
+// openExport is a function such as nbd.Open.
 type openExport func(conn net.Conn, export, bitmap string) (*nbd.Client, error)
 
 // read makes QEMU export the disks together with a dirty bitmap, and passes them to use.
@@ -341,4 +380,5 @@ type export interface {
 	Blocks(offset, length, size uint64) ([]nbd.Block, error)
 	NextData(offset, limit uint64) (start, end uint64, err error)
 	Dirty(each func(offset, length uint64) error) error
+	Top(progress func(), each func(offset, length uint64) error) error
 }

@@ -9,7 +9,9 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
@@ -77,26 +79,49 @@ func (m *Mirror) startOver() error {
 	if err := RemoveBitmaps(m.ctx, m.libvirt, m.session.Policy.Domain); err != nil {
 		return err
 	}
-	return m.startJobs(func(mirror.Disk) bool { return true })
-}
-
-// copy starts mirroring the guest's writes, and then sends the data from before.
-func (m *Mirror) copy() error {
-	if err := m.startJobs(func(disk mirror.Disk) bool { return disk.Top && m.session.startsEmpty() }); err != nil {
-		return err
-	}
-	return m.sendOld()
-}
-
-// startJobs starts QEMU's mirror jobs, and waits until they are in sync. whole selects those that also copy old data.
-func (m *Mirror) startJobs(whole func(mirror.Disk) bool) error {
 	for i, disk := range m.mirrored() {
-		disk.Rest = !whole(disk)
+		if err := m.startCopy(i, disk); err != nil {
+			return fmt.Errorf("copy disk %s: %w", disk.Name, err)
+		}
+	}
+	return m.awaitCopy()
+}
+
+// startCopy starts a mirror job that also copies the disk's old data.
+func (m *Mirror) startCopy(i int, disk mirror.Disk) error {
+	ctx, cancel := context.WithTimeout(m.ctx, stallTimeout)
+	defer cancel()
+	defer m.queue.widen()() // QEMU waits for the guest's writes when it reopens an image.
+	return m.copyJob(disk).Start(ctx, func() error { return m.startJob(i, disk) })
+}
+
+// copyJob describes the job of startCopy.
+func (m *Mirror) copyJob(disk mirror.Disk) jobscan.Job {
+	job := jobscan.Job{Monitor: m.monitor(), Kind: jobscan.FullCopy, ID: mirror.JobOf(disk), Node: disk.Node}
+	if disk.Top {
+		job.Kind = jobscan.TopCopy
+	}
+	for _, defined := range guestxml.WritableDisks(m.session.Info.Domain) {
+		if defined.Target.Dev == disk.Name {
+			job.Driver = defined.Driver
+		}
+	}
+	return job
+}
+
+// copy starts mirroring the guest's writes, and then sends the data from before. A job may miss the writes that complete
+// before it is in sync, so the disks are read only after that.
+func (m *Mirror) copy() error {
+	for i, disk := range m.mirrored() {
+		disk.Rest = true
 		if err := m.startJob(i, disk); err != nil {
 			return err
 		}
 	}
-	return m.awaitCopy()
+	if err := m.awaitCopy(); err != nil {
+		return err
+	}
+	return m.sendOld()
 }
 
 func (m *Mirror) mirrored() []mirror.Disk { return mirrored(m.session.Volumes, m.budget.most) }

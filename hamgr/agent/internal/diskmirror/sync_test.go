@@ -2,6 +2,12 @@ package diskmirror
 
 import (
 	"testing"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestBurstsOfTheCopyAreChargedInFull(t *testing.T) {
@@ -12,6 +18,26 @@ func TestBurstsOfTheCopyAreChargedInFull(t *testing.T) {
 	} {
 		if got := p.copied(step.sent, share, burst); got != step.want {
 			t.Errorf("interval %d: got %d, want %d", i, got, step.want)
+		}
+	}
+}
+
+func TestCopyJobDescribesItsDisk(t *testing.T) {
+	var d libvirtxml.Domain
+	check.Must(t, d.Unmarshal(`<domain><devices>
+<disk device='disk'><driver discard='unmap'/><source file='/a'/><target dev='vda'/></disk>
+<disk device='disk'><driver discard='ignore'/><source file='/b'/><target dev='vdb'/></disk></devices></domain>`))
+	a, b := d.Devices.Disks[0].Driver, d.Devices.Disks[1].Driver
+	var m Mirror
+	m.session.Info.Domain = &d
+	for disk, want := range map[mirror.Disk]jobscan.Job{
+		{Name: "vda", Node: "a"}:            {Kind: jobscan.FullCopy, ID: "hamgr-vda", Node: "a", Driver: a},
+		{Name: "vdb", Node: "b", Top: true}: {Kind: jobscan.TopCopy, ID: "hamgr-vdb", Node: "b", Driver: b},
+	} {
+		got := m.copyJob(disk)
+		want.Monitor = got.Monitor
+		if got != want {
+			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
 }

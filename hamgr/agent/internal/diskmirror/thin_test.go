@@ -109,7 +109,7 @@ func TestFullSyncReadsOnlyUsedBlocks(t *testing.T) {
 	r, e := newThinReader(t, thinSize, blocks{0: 1, block: 2, 1 << 40: 3, thinSize - block: 4})
 	var progress []uint64
 	r.mirror.session.Progress = func(done, total uint64) { progress = append(progress, 100*done/total) }
-	check.Must(t, r.mirror.copyUsed([]*reader{r}))
+	check.Must(t, r.mirror.copyUsed([]*reader{r}, nil))
 	wantReplica(t, r, blocks{}, e.content)
 	if want := []uint64{25, 50, 75, 100}; e.read != 4*block || !slices.Equal(progress, want) {
 		t.Errorf("read %d bytes with the progress %v, want four blocks and %v", e.read, progress, want)
@@ -120,7 +120,8 @@ func TestFailedSearchIsNoHole(t *testing.T) {
 	r, e := newThinReader(t, thinSize, blocks{})
 	e.searched = func() error { return syscall.EIO }
 	for method, err := range map[string]error{
-		"full":     r.mirror.copyUsed([]*reader{r}),
+		"full":     r.mirror.copyUsed([]*reader{r}, nil),
+		"overlay":  sendRanges([]*reader{r}, []diskRange{{length: block}}),
 		"bitmap":   r.sendSparse(0, thinSize),
 		"checksum": r.mirror.compare(r, false, func(uint64) {}),
 	} {
@@ -214,5 +215,41 @@ func TestChecksumResyncSkipsWhatIsEmptyOnBothHosts(t *testing.T) {
 			}
 			wantReplica(t, r, replica, e.content)
 		})
+	}
+}
+
+// overlayExport is an overlay. Its content includes that of the shared image.
+type overlayExport struct {
+	*thinExport
+	top [][2]uint64 // offsets and lengths
+}
+
+func (e overlayExport) Top(progress func(), each func(offset, length uint64) error) error {
+	progress()
+	for _, r := range e.top {
+		if err := each(r[0], r[1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestFullSyncOfAnOverlaySendsOnlyItsTopImage(t *testing.T) {
+	r, e := newThinReader(t, thinSize, blocks{0: 1, block: 2, 1<<41 - block: 3})
+	r.export = overlayExport{e, [][2]uint64{{block, block}, {1 << 40, 4 << 30}}} // The guest has discarded the second.
+	var tops overlayRanges
+	if err := tops.add(r); err != nil || len(tops) > 0 {
+		t.Errorf("got %v, %v for a disk that is no overlay, want no ranges", tops, err)
+	}
+	r.mirror.session.Volumes[0].Backing = &image.Image{}
+	check.Must(t, tops.add(r))
+	var done, total uint64
+	r.mirror.session.Progress = func(d, t uint64) { done, total = d, t }
+	check.Must(t, r.mirror.copyUsed([]*reader{r}, tops))
+
+	// The replica starts with marks that show what was left alone.
+	wantReplica(t, r, blocks{0: 7, block: 7, 1<<40 + block: 7}, blocks{0: 7, block: 2})
+	if want := uint64(block + 4<<30); e.read != block || done != want || total != want {
+		t.Errorf("read %d bytes with the progress %d of %d, want one block and %d", e.read, done, total, want)
 	}
 }
