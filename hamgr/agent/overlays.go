@@ -3,8 +3,12 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -16,8 +20,10 @@ import (
 const (
 	// mergeEvery is the time between two looks for overlays that nobody needs any more.
 	mergeEvery = 5 * time.Second
-	// mergeLimit is how long other guests wait for one. QEMU goes on, and it has its turn again.
+	// mergeLimit is how long other guests wait for one. Its merge continues beside theirs.
 	mergeLimit = 5 * time.Minute
+	// mergePatience is how long a merge may make no progress before it is reported as blocked.
+	mergePatience = time.Minute
 	// removeLimit is for what is merged.
 	removeLimit = 10 * time.Second
 )
@@ -25,24 +31,30 @@ const (
 // mergeOverlays has guests that are not protected any more write to their images on shared storage again, with all
 // that they have written since (image.CreateOverlays). One after another does: the storage is the same.
 func (a *Agent) mergeOverlays(ctx context.Context) {
-	for wait.Sleep(ctx, mergeEvery) == nil {
-		overlays, _ := filepath.Glob(filepath.Join(a.node.DiskDir, "*", "*", "*.qcow2")) // the pattern is right
-		for _, path := range overlays {
-			a.mergeOverlay(ctx, path)
-		}
-	}
+	m := merger{pending: a.releasedWithOverlays, merge: a.mergeOverlay, report: a.node.ReportProblem}
+	m.run(ctx)
 }
 
-func (a *Agent) mergeOverlay(ctx context.Context, path string) {
-	name, uuid, ok := a.node.GuestOf(filepath.Dir(filepath.Dir(path)))
-	if !ok || !protocol.Released(a.node.Name, name, uuid, a.agreed()) {
-		return
+// releasedWithOverlays returns the UUIDs of the guests whose overlays are to be merged, by name.
+func (a *Agent) releasedWithOverlays() map[string]string {
+	guests := map[string]string{}
+	overlays, _ := filepath.Glob(filepath.Join(a.node.DiskDir, "*", "*", "*.qcow2")) // the pattern is right
+	for _, path := range overlays {
+		name, uuid, ok := a.node.GuestOf(filepath.Dir(filepath.Dir(path)))
+		if ok && protocol.Released(a.node.Name, name, uuid, a.agreed()) {
+			guests[name] = uuid
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, mergeLimit)
+	return guests
+}
+
+// mergeOverlay merges a guest's overlays and deletes them. It returns only the errors of the merge.
+func (a *Agent) mergeOverlay(ctx context.Context, name, uuid string, advanced func()) error {
+	merged, mergeErr := image.MergeOverlaysWithProgress(ctx, a.node.Libvirt, name, uuid, advanced)
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeLimit) // nobody asks for these again
 	defer cancel()
-	merged, err := image.MergeOverlays(ctx, a.node.Libvirt, name, uuid)
-	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), removeLimit) // nobody asks for these again
-	defer cancel()
+	err := mergeErr
 	for _, overlay := range merged {
 		used, e := image.InUse(ctx, a.node.Libvirt, []string{overlay}, "")
 		if e == nil && !used {
@@ -54,5 +66,132 @@ func (a *Agent) mergeOverlay(ctx context.Context, path string) {
 	}
 	if err != nil {
 		a.node.Log.Warn("could not merge the guest's overlays into its shared images; retrying", "domain", name, "err", err)
+	}
+	return mergeErr
+}
+
+// merger schedules the merges of a host, and reports those that are blocked. It never interrupts a merge, because one
+// that is interrupted early has to start again.
+type merger struct {
+	pending func() map[string]string // returns UUIDs by name
+	merge   func(ctx context.Context, name, uuid string, advanced func()) error
+	report  func(subject, problem string) // may be nil
+
+	work sync.WaitGroup
+
+	mu      sync.Mutex
+	running map[string]bool // by name
+	blocked map[string]bool // true for a reported problem, false after a single failure
+}
+
+// run returns when ctx is done and the merges have been interrupted.
+func (m *merger) run(ctx context.Context) {
+	m.running, m.blocked = map[string]bool{}, map[string]bool{}
+	defer m.work.Wait()
+	for wait.Sleep(ctx, mergeEvery) == nil {
+		guests := m.pending()
+		m.forgetOthers(guests)
+		for _, name := range slices.Sorted(maps.Keys(guests)) {
+			// The guest may have been protected again while it waited for its turn.
+			if uuid, still := m.pending()[name]; still && ctx.Err() == nil {
+				m.takeTurn(ctx, name, uuid)
+			}
+		}
+	}
+}
+
+// takeTurn starts a guest's merge unless it is running, and waits up to mergeLimit for its end.
+func (m *merger) takeTurn(ctx context.Context, name, uuid string) {
+	if wasRunning := m.setRunning(name, true); wasRunning {
+		return
+	}
+	done := make(chan struct{})
+	m.work.Go(func() {
+		defer close(done)
+		defer m.setRunning(name, false)
+		m.attempt(ctx, name, uuid)
+	})
+	select {
+	case <-done:
+	case <-time.After(mergeLimit):
+	}
+}
+
+// attempt runs a merge once. A failure remains reported until a later attempt has succeeded, or still makes progress
+// after mergePatience. Otherwise the report would come and go with each retry.
+func (m *merger) attempt(ctx context.Context, name, uuid string) {
+	advanced, result := make(chan struct{}, 1), make(chan error, 1)
+	m.work.Go(func() { result <- m.merge(ctx, name, uuid, func() { wait.Notify(advanced) }) })
+
+	for began := time.Now(); ; {
+		select {
+		case <-advanced:
+			if time.Since(began) >= mergePatience {
+				m.setBlocked(name, nil)
+			}
+		case <-time.After(mergePatience):
+			m.setBlocked(name, errMergeStalled)
+		case err := <-result:
+			if ctx.Err() == nil && (err == nil || m.failsAgain(name)) {
+				m.setBlocked(name, err)
+			}
+			return
+		}
+	}
+}
+
+var errMergeStalled = errors.New("it makes no progress")
+
+func (m *merger) setRunning(name string, running bool) (was bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	was = m.running[name]
+	if running {
+		m.running[name] = true
+	} else {
+		delete(m.running, name)
+	}
+	return was
+}
+
+// failsAgain notes a failure, and reports whether there was an earlier one. The first attempt can fail merely because
+// the guest's last session has not ended yet.
+func (m *merger) failsAgain(name string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	reported, again := m.blocked[name]
+	m.blocked[name] = reported
+	return again
+}
+
+// setBlocked reports why a guest's merge is blocked, or withdraws the report if cause is nil.
+func (m *merger) setBlocked(name string, cause error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.report == nil {
+		return
+	}
+	if cause == nil {
+		if m.blocked[name] {
+			m.report("merge of "+name, "")
+		}
+		delete(m.blocked, name)
+		return
+	}
+	m.blocked[name] = true
+	m.report("merge of "+name, fmt.Sprintf("%s depends on this host until its overlays are merged into the shared images, "+
+		"and that merge is blocked (%v); check that the storage responds, has free space and is not locked by another host",
+		name, cause))
+}
+
+// forgetOthers withdraws the reports about all but these guests.
+func (m *merger) forgetOthers(guests map[string]string) {
+	m.mu.Lock()
+	names := slices.Collect(maps.Keys(m.blocked))
+	m.mu.Unlock()
+	for _, name := range names {
+		if _, pending := guests[name]; !pending {
+			m.setBlocked(name, nil)
+		}
 	}
 }

@@ -215,6 +215,10 @@ func (n *Node) Join(ctx context.Context) error {
 	return nil
 }
 
+// ReportProblem shows a problem of this node in the cluster's status, until it is called again with the same subject
+// and an empty problem.
+func (n *Node) ReportProblem(subject, problem string) { n.report(subject, problem) }
+
 // report has people see what is wrong with this node, by its subject; empty: nothing is any more.
 func (n *Node) report(subject, problem string) {
 	n.reporting.Lock()

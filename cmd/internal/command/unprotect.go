@@ -59,6 +59,8 @@ Existing files are never overwritten.`,
 				if p.Shared != "" && !p.CopyShared { // its writes to shared storage went to overlays
 					fmt.Fprintf(w, "Its writes to %s are being merged into the shared images. "+
 						"Keep its host running until virsh domblklist shows those images again.\n", p.Shared)
+					fmt.Fprintln(w, "The merge waits while the storage is unreachable, or while another host holds a lock "+
+						"on the images. hamgr status shows a warning in that case.")
 				}
 			})
 		},

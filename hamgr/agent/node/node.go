@@ -64,6 +64,9 @@ type Config struct {
 	Health            *health.Table // the last known condition of this host's parts
 	StayOnFailedParts bool          // the setting leave_failed_parts is off
 
+	// ReportProblem shows a problem of this host to users, or withdraws it if the text is empty. It may be nil.
+	ReportProblem func(subject, problem string)
+
 	// Lease is until when this host may emit what nothing holds, by a state that it has acted on
 	// and no newer one. nil: it never may.
 	Lease    func(known core.State) time.Time

@@ -114,6 +114,12 @@ func createOverlayFiles(ctx context.Context, h *virt.Host, name, dir string, pat
 // with an error. It can be called again after an error or an interruption, and does nothing if the guest is not
 // running.
 func MergeOverlays(ctx context.Context, h *virt.Host, name, uuid string) (merged []string, err error) {
+	return MergeOverlaysWithProgress(ctx, h, name, uuid, func() {})
+}
+
+// MergeOverlaysWithProgress is MergeOverlays, but calls advanced whenever more data has been merged.
+func MergeOverlaysWithProgress(ctx context.Context, h *virt.Host, name, uuid string, advanced func(),
+) (merged []string, err error) {
 	i, err := h.Inspect(ctx, name)
 	if errors.Is(err, virt.ErrNoDomain) {
 		return nil, nil
@@ -131,7 +137,7 @@ func MergeOverlays(ctx context.Context, h *virt.Host, name, uuid string) (merged
 		}
 		err := allowWritesInAppArmor(ctx, uuid, d.Backing.Path)
 		if err == nil {
-			err = mergeOverlay(ctx, h, name, d.Target)
+			err = mergeOverlay(ctx, h, name, d.Target, advanced)
 		}
 		if err != nil {
 			return merged, fmt.Errorf("disk %s of %s could not be merged into %s: %w",
@@ -142,14 +148,26 @@ func MergeOverlays(ctx context.Context, h *virt.Host, name, uuid string) (merged
 	return merged, nil
 }
 
-func mergeOverlay(ctx context.Context, h *virt.Host, name, target string) error {
+func mergeOverlay(ctx context.Context, h *virt.Host, name, target string, advanced func()) error {
 	const flags = libvirt.DOMAIN_BLOCK_COMMIT_ACTIVE | libvirt.DOMAIN_BLOCK_COMMIT_SHALLOW
 	return runBlockJob(ctx, h, name, blockJob{
 		operation: "merge disk " + target + " of",
 		disk:      target,
 		kind:      libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT,
 		start:     func(d *libvirt.Domain) error { return d.BlockCommit(target, "", "", 0, flags) },
+		progress:  onAdvance(advanced),
 	})
+}
+
+// onAdvance returns a progress function that calls advanced if the job has copied more than at the previous call.
+func onAdvance(advanced func()) func(done, total uint64) {
+	var before uint64
+	return func(done, _ uint64) {
+		if done > before {
+			advanced()
+		}
+		before = done
+	}
 }
 
 // allowWritesInAppArmor lets the guest's QEMU write to an image that was a backing file when the guest started. libvirt

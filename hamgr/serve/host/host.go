@@ -97,7 +97,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		VerifyInterval: h.cfg.VerifyInterval, VerifyRate: h.cfg.VerifyMiB << 20, DeltaCache: h.cfg.DeltaCacheMiB << 20,
 		SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout,
 		EncryptInput: h.cfg.EncryptInput, ClusterID: n.Endpoint.Identity.ClusterID(),
-		Health: &n.Health, StayOnFailedParts: !h.cfg.LeaveFailedParts,
+		Health: &n.Health, StayOnFailedParts: !h.cfg.LeaveFailedParts, ReportProblem: n.ReportProblem,
 	}, n)
 	n.OnReload(func(c config.Config) {
 		localNode.SetRates(node.Rates{
