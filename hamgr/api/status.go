@@ -11,6 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/problem"
 )
 
 func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
@@ -68,6 +69,9 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	s.markWaiting(st, out.Protections)
 	markOutdated(out.Nodes, out.Protections)
 	out.Problems = out.Evaluate(st, time.Now())
+	if s.seesAll() {
+		out.Problems = append(out.Problems, problem.OfHolds(core.Holds(st, s.View()))...)
+	}
 	return out
 }
 

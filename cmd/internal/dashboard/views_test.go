@@ -143,6 +143,11 @@ var kindCases = map[string]kindCase{
 		cause:   func(s *fixture, _ *core.Protection) { s.stats.BlockedPort = "the spanning tree blocks its port" }},
 	"seed-failed": {text: "cannot be seeded on h3", guest: "web1", alarm: "hamgr.protection.seed/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Seed = core.SeedState{Host: "h3", Problem: "no space"} }},
+	"needs-consent": {text: "web1 holds up the drain of h1", guest: "web1", noAlarm: "an operator has started the work",
+		cause: func(s *fixture, p *core.Protection) {
+			s.setNode(core.Node{Name: "h1", Drained: true})
+			s.state.Consents, p.NeedsReboot = map[string]core.Consent{"h1": {}}, "it uses a device of its host"
+		}},
 	"start-failed": {text: "it failed to start: no bridge", guest: "web1", alarm: "hamgr.guest.start-failed/web1",
 		cause: func(_ *fixture, p *core.Protection) {
 			p.Phase, p.Backup, p.Refused, p.RefusedAt = core.Off, "", map[string]string{p.Primary: "no bridge"}, p.Since

@@ -50,6 +50,7 @@ const (
 	Backup       Kind = "backup-failed" // its last backup failed, or a backup is overdue
 	Together     Kind = "together"      // it violates its anti-affinity rule
 	SeedFailed   Kind = "seed-failed"   // a drain or a move waits, because its disks cannot be copied
+	NeedsConsent Kind = "needs-consent" // a drain or a move waits, because it would do more harm than was accepted
 	StartFailed  Kind = "start-failed"  // it is off, because a start or a reboot has failed
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
 	PortBlocked  Kind = "port-blocked"  // a spanning tree blocks its bridge port, or that of its replica
@@ -110,6 +111,7 @@ var kinds = map[Kind]traits{
 	Backup:       {major, false, true, "check the log of the backup job, then run it again"},
 	Together:     {minor, false, true, "add a host, or move one of the guests"},
 	SeedFailed:   {warning, false, false, "fix the cause, or repeat the drain or the move with --no-seed"},
+	NeedsConsent: {warning, false, false, ""},
 	StartFailed:  {major, false, true, "fix the cause, then run hamgr start GUEST"},
 	Unreachable:  {major, false, true, ""},
 	PortBlocked:  {warning, false, false, "wait for the port, or see hamgr check on that host"},
