@@ -112,17 +112,12 @@ func (w *diskWrites) awaitOutput(until time.Time, changed, disks <-chan struct{}
 	return sent, err
 }
 
-// Capture ends the epoch without pausing the guest. It also starts a requested move.
+// Capture ends the epoch without pausing the guest. It also starts and stops requested moves.
 func (w *diskWrites) Capture(e *protocol.Epoch, stopped func() error) error {
-	switch {
-	case w.move.isPaused() && !e.Order.Moving:
+	if w.move.isPaused() && !e.Order.Moving {
 		return errNotTransferred
-	case e.Order.Moving && !w.moveRequested:
-		m := newMove()
-		w.move = m
-		w.workers.Go(func() { w.runMove(m) })
 	}
-	w.moveRequested = e.Order.Moving
+	w.followRequest(e.Order.Moving)
 	e.Order.Moving = w.move.isPaused() // until it is paused, the guest keeps running here
 	if e.Order.Moving && w.suspension.byUser() {
 		_ = w.cluster.Propose(w.command(core.Suspended, "")) // after an error the guest runs on its new host

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -40,9 +41,28 @@ type move struct {
 	paused chan struct{}          // closed when the guest is paused and QEMU waits for the switchover
 	over   chan struct{}          // closed when runMove returns
 	reboot atomic.Pointer[string] // why the guest is rebooted instead of migrated, if it is
+
+	withdrawn chan struct{} // closed when the cluster no longer requests the move
 }
 
-func newMove() *move { return &move{paused: make(chan struct{}), over: make(chan struct{})} }
+func newMove() *move {
+	return &move{paused: make(chan struct{}), over: make(chan struct{}), withdrawn: make(chan struct{})}
+}
+
+// followRequest starts an attempt when a move is requested, and stops it when the request is withdrawn. A new request
+// waits until the previous attempt has ended.
+func (w *diskWrites) followRequest(moving bool) {
+	idle := w.move == nil || wait.IsClosed(w.move.over) && !w.move.isPaused()
+	switch {
+	case !moving && w.moveRequested:
+		w.moveRequested = false
+		close(w.move.withdrawn)
+	case moving && !w.moveRequested && idle:
+		m := newMove()
+		w.move, w.moveRequested = m, true
+		w.workers.Go(func() { w.runMove(m) })
+	}
+}
 
 // isPaused reports whether the guest is paused for the switchover. m may be nil.
 func (m *move) isPaused() bool { return m != nil && wait.IsClosed(m.paused) }
@@ -68,15 +88,29 @@ func (w *diskWrites) runMove(m *move) {
 			return
 		}
 	}
-	if reboot, ok := errors.AsType[needsRebootError](err); ok {
+	w.afterMigrationFailed(m, err)
+}
+
+// afterMigrationFailed moves the guest by a reboot if only that can work and it is allowed, or reports the failure.
+func (w *diskWrites) afterMigrationFailed(m *move, err error) {
+	reboot, needsReboot := errors.AsType[needsRebootError](err)
+	p := w.node.Cluster.State().Protections[w.policy.Domain] // The session's copy may not show a cancellation yet.
+	failure := w.command(core.MoveFailed, err.Error())
+	switch {
+	case wait.IsClosed(m.withdrawn) || !p.Moving: // A report could end the next move.
+		return
+	case needsReboot && !p.MayReboot():
+		failure.NeedsReboot = true
+	case needsReboot:
 		w.log.Info("shutting the guest down to boot it on its backup host", "why", reboot.why)
 		m.reboot.Store(&reboot.why)
-		if err = w.shutDown(); err != nil {
-			err = fmt.Errorf("%w; live migration is not possible: %s", err, reboot.why)
+		if err = w.shutDown(); err == nil { // A cancellation cannot take this back, so the guest boots on the backup host.
+			return
 		}
+		failure.Cause = fmt.Sprintf("%v; live migration is not possible: %s", err, reboot.why)
 	}
-	if err != nil && w.ctx.Err() == nil {
-		w.cluster.Report(w.command(core.MoveFailed, err.Error()), nil)
+	if w.ctx.Err() == nil && !wait.IsClosed(m.withdrawn) {
+		w.cluster.Report(failure, nil)
 	}
 }
 
@@ -95,7 +129,21 @@ func (w *diskWrites) migrate(m *move) error {
 	if err != nil {
 		return err
 	}
-	if err := w.awaitPorts(w.ctx, w.policy); err != nil {
+	return w.migrateTo(m, conn)
+}
+
+// migrationConn is the connection to the destination's QEMU.
+type migrationConn interface {
+	net.Conn
+	CloseWrite() error
+}
+
+// migrateTo sends the guest to a destination that has accepted it, once the destination's ports forward.
+func (w *diskWrites) migrateTo(m *move, conn migrationConn) error {
+	name := w.policy.Domain
+	requested, cancel := wait.WithEvents(w.ctx, m.withdrawn)
+	defer cancel()
+	if err := w.awaitPorts(requested, w.policy); err != nil {
 		conn.Close()
 		return err
 	}
@@ -117,7 +165,7 @@ func (w *diskWrites) migrate(m *move) error {
 		node.Relay(conn, ours)
 	})
 	m.source = source
-	if err := source.AwaitSwitch(w.ctx); err != nil {
+	if err := source.AwaitSwitch(requested); err != nil {
 		return err
 	}
 	m.since = time.Now()

@@ -1,0 +1,113 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// guestState is a cluster state with one guest.
+type guestState struct {
+	node.Cluster
+	guest core.Protection
+}
+
+func (s guestState) State() core.State {
+	return core.State{Protections: map[string]core.Protection{"g1": s.guest}}
+}
+
+// reportLog records whole commands.
+type reportLog struct {
+	Cluster
+	commands []core.Command
+}
+
+func (r *reportLog) Report(c core.Command, _ func()) { r.commands = append(r.commands, c) }
+
+// The fixture has no QEMU, so an attempt to shut the guest down fails.
+func TestGuestIsRebootedOnlyWithConsent(t *testing.T) {
+	const attempt = "cannot find the guest's QEMU process; live migration is not possible: it has a device"
+	needsReboot := needsRebootError{"it has a device"}
+	moving, liveOnly := core.Remarks{Moving: true}, core.Remarks{Moving: true, Terms: core.Terms{LiveOnly: true}}
+	for name, c := range map[string]struct {
+		guest     core.Remarks
+		withdrawn bool
+		err       error
+		want      string // the cause of the reported failure
+		refused   bool   // only the consent was missing
+	}{
+		"with consent":                 {guest: moving, err: needsReboot, want: attempt},
+		"without consent":              {guest: liveOnly, err: needsReboot, want: "it has a device", refused: true},
+		"another failure":              {guest: liveOnly, err: io.EOF, want: "EOF"},
+		"cancelled":                    {err: needsReboot},
+		"cancelled, and then repeated": {guest: moving, withdrawn: true, err: needsReboot},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, reports, m := newFixture(t, core.ModeRestart).writes, &reportLog{}, newMove()
+			w.cluster, w.node.Cluster = reports, guestState{guest: core.Protection{Remarks: c.guest}}
+			if c.withdrawn {
+				close(m.withdrawn)
+			}
+			w.afterMigrationFailed(m, c.err)
+
+			var got core.Command
+			if len(reports.commands) > 0 {
+				got = reports.commands[0]
+			}
+			if got.Cause != c.want || got.NeedsReboot != c.refused {
+				t.Errorf("got the report %+v, want the cause %q and NeedsReboot %t", got, c.want, c.refused)
+			}
+			if got, want := m.reboot.Load() != nil, strings.HasPrefix(c.want, "cannot find"); got != want {
+				t.Errorf("got a shutdown: %t, want %t", got, want)
+			}
+		})
+	}
+}
+
+func TestMigrationWaitsForItsPortUntilItIsCancelled(t *testing.T) {
+	w, waiting := newFixture(t, core.ModeRestart).writes, make(chan struct{})
+	w.awaitPorts = func(ctx context.Context, _ core.Protection) error {
+		close(waiting)
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	m, result := newMove(), make(chan error)
+	defer close(m.over)
+	w.move, w.moveRequested = m, true
+	ours, destination := tcpPair(t)
+	go func() { result <- w.migrateTo(m, ours.(*net.TCPConn)) }()
+
+	check.Receive(t, waiting, "the wait for the port")
+	w.followRequest(false)
+	if err := check.Receive(t, result, "the end of the attempt"); !errors.Is(err, context.Canceled) || m.begun {
+		t.Errorf("got %v and a migration: %t, want a cancellation before it begins", err, m.begun)
+	}
+	if _, err := destination.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("got %v at the destination, want a closed connection", err)
+	}
+}
+
+func TestRepeatedMoveWaitsForTheCancelledAttempt(t *testing.T) {
+	w, first := newFixture(t, core.ModeRestart).writes, newMove()
+	w.move, w.moveRequested = first, true
+	for _, moving := range []bool{true, false, false, true} {
+		w.followRequest(moving)
+	}
+	if w.move != first || w.moveRequested || !wait.IsClosed(first.withdrawn) {
+		t.Error("got a second attempt, or a first one that was not withdrawn")
+	}
+
+	close(first.paused) // It was too late to stop the migration, so the repeated request can complete it.
+	close(first.over)
+	if w.followRequest(true); w.move != first {
+		t.Error("got a second attempt for a guest that is paused for its switchover")
+	}
+}
