@@ -181,7 +181,9 @@ func Stays(s State, v View, host string) (list []string) {
 
 func (d *decider) whyStays(p Protection, host string) string {
 	switch {
-	case p.Primary != host && p.Backup != host, p.Seed.copying(), p.Moving && p.Primary == host:
+	case p.Primary != host && p.Backup != host:
+		return ""
+	case p.Seed.copying(), p.Moving && p.Primary == host:
 		return ""
 	case p.Seed.Problem != "":
 		return p.Domain + " stays protected, but " + p.Seed.Failure()

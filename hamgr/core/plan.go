@@ -213,7 +213,7 @@ func applyToEach(guests []string, change func(guest string) bool) (changed bool)
 func (m *Planner) startOutOfTurn(guest string) bool {
 	p := m.guest(guest)
 	c := m.decide(p)
-	takesTurn := c.Kind == Move || c.Kind == GoSolo || c.Kind == Seed && c.Planned || c.Kind == MoveTo
+	takesTurn := slices.Contains([]Kind{Move, MoveTo, GoSolo}, c.Kind) || c.Kind == Seed && c.Planned
 	return (!takesTurn || m.leader.state.pressing(p)) && m.apply(c)
 }
 
