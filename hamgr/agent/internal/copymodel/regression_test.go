@@ -145,7 +145,7 @@ var regressions = map[string]plan{
 		{"disconnect", 0, 0, 0, fault{}},
 		{"sync", 1, 45, 0, fault{}},
 		{"sync", 2, 45, 0, fault{}},
-		{"resync", 0, 0, 0, fault{}},
+		{"resync", 0, 30, 50, fault{}},
 	}},
 	"a stalled seed yields its space in disk_dir": {roomy, []int{2, 1}, []int{1, 0}, []step{
 		{"sync", 1, 0, 0, fault{}},
