@@ -117,5 +117,7 @@ func (w *world) checkPlaces(g *guest, c listedCopy) {
 
 // poolRecords returns the files with which the host recognizes its pool.
 func (w *world) poolRecords() []string {
-	return []string{w.poolDir() + "/.hamgr-pool", w.disk.Dir() + "/.pools"}
+	records, err := filepath.Glob(w.disk.Dir() + "/.pool-*")
+	must(err)
+	return append(records, w.poolDir()+"/.hamgr-pool")
 }
