@@ -77,6 +77,7 @@ func (w *World) bootSpare(g *vm) {
 type writes struct {
 	*session
 	leaving bool
+	attempt *attempt // nil while no move is requested
 }
 
 var errLeft = errors.New("the guest was shut down to be booted on its backup")
@@ -97,7 +98,7 @@ func (s *writes) Run() error {
 
 // Capture takes what was written while the guest runs.
 func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
-	s.leaving, e.Order.Moving = e.Order.Moving, false
+	s.leaving, e.Order.Moving = s.shutsDown(e.Order.Moving), false
 	if err := stopped(); err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ func (w *World) checkDecision(before, now *state) {
 				was.Primary, was.Backup, is.Generation, is.Primary, is.Backup)
 		}
 		w.checkOrder(was, is, now.order)
+		w.checkConsent(g, was, now.order)
 		w.checkSeed(g, was, is, now)
 		w.checkRescue(g, was, is, now.order.Kind)
 		g.free = is == nil

@@ -24,6 +24,9 @@
 // One seed in fifty breaks disks and cables, makes cables flap, or reboots the switch (parts.go). A guest must leave a
 // failed part for a healthy host, and must not move otherwise (rescue.go).
 //
+// One seed in fifty limits planned work by the operator's consent, and has guests whose moves always fail (consent.go).
+// No guest may suffer more than was accepted, and every other guest must leave a drained host.
+//
 // # What is real
 //
 //	hamgr/core            Apply, Decide

@@ -16,6 +16,9 @@ func Draw(seed uint64) Schedule {
 	if seed%timedEvery == timedEvery/2 {
 		return drawTimed(seed)
 	}
+	if seed%consentEvery == 12 { // These are a fifth of the seeds with planned work.
+		return drawConsent(seed)
+	}
 	if seed%plannedEvery == 2 {
 		return drawPlanned(seed)
 	}

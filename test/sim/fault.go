@@ -346,7 +346,7 @@ func (w *World) asks(f Fault, h *host) bool {
 		}
 	}
 	w.predict(c)
-	p.ask(c, func(outcome) {})
+	p.ask(w.withConsent(c), func(outcome) {})
 	return true
 }
 

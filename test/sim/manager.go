@@ -142,7 +142,7 @@ func (m *manager) Decide() {
 	m.rounds, m.open, m.until = m.rounds+1, 0, now.Add(tryTimeout)
 	v := m.View(sight{m.p}, now)
 	v.Now = m.p.wallClock()
-	for _, c := range m.Due(core.Decide(*m.State(), v), now) {
+	for _, c := range m.Due(core.Decide(m.p.w.asLeaderSees(*m.State(), v.Now), v), now) {
 		m.decided(c, m.rounds)
 	}
 }

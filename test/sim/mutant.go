@@ -38,9 +38,13 @@ const (
 
 	PartsUnreported     Mutant = "parts-unreported"      // a host reports its failed parts as healthy
 	IdlePartsUnreported Mutant = "idle-parts-unreported" // only a host without guests does so
+
+	ConsentIgnored       Mutant = "consent-ignored"        // the leader drains as if no request had a consent
+	FailedMovesForgotten Mutant = "failed-moves-forgotten" // a guest whose move has failed keeps its place in the queue
 )
 
-// Mutants are all of them.
+// Mutants are all of them but FailedMovesForgotten, which only leaves a guest unserved.
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
-	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported}
+	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,
+	ConsentIgnored}

@@ -9,7 +9,7 @@ import (
 
 // predict records the leader's plan for a drain or a move, if the schedule has no other fault.
 func (w *World) predict(c core.Command) {
-	if !w.schedule.Planned || len(w.schedule.Faults) > 1 {
+	if !w.schedule.Planned || w.schedule.Consent || len(w.schedule.Faults) > 1 {
 		return
 	}
 	s := w.ledger.newest().s

@@ -31,6 +31,8 @@ type Schedule struct {
 	Timed bool `json:"timed,omitempty"`
 	// Planned gives all guests disks and enables seeds. A drain then lasts until its host is empty.
 	Planned bool `json:"planned,omitempty"`
+	// Consent makes the operator limit planned work to what each guest Accepts. It needs Planned.
+	Consent bool `json:"consent,omitempty"`
 	// Parts gives all guests disks, and makes the hosts report the health of their disks and cables.
 	Parts bool `json:"parts,omitempty"`
 }
@@ -79,6 +81,9 @@ type VM struct {
 	Mode     core.Mode     `json:"mode"`
 	Epoch    time.Duration `json:"epoch_ns"`
 	MaxPause int           `json:"max_pause,omitempty"` // core.Protection's; 0: epochs of a fixed length
+
+	Accepts core.Harm `json:"accepts,omitzero"` // see Schedule.Consent
+	Stuck   bool      `json:"stuck,omitempty"`  // it ignores the request to shut down for a move
 }
 
 // Fault is one thing that goes wrong, or that an operator does.

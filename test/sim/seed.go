@@ -71,6 +71,9 @@ func (b *backup) sendSeed() {
 func (w *World) draining(host string) bool {
 	return w.schedule.Planned && slices.ContainsFunc(w.vms, func(g *vm) bool {
 		p := g.agreed()
+		if p != nil && w.schedule.Consent {
+			return w.mustLeave(g.id, *p, host)
+		}
 		return p != nil && p.Phase == core.Protected && p.Pinned == "" && (p.Primary == host || p.Backup == host)
 	})
 }
@@ -93,7 +96,7 @@ func (w *World) checkSeed(g *vm, was, is *core.Protection, now *state) {
 	}
 	drains := now.order.Kind == core.GoSolo && strings.HasSuffix(now.order.Cause, "is drained") && was.Pinned == ""
 	if was.Phase == core.Protected && was.Disks && (drains || now.order.Kind == core.MoveTo) {
-		if g.seededIn != was.Generation {
+		if g.seededIn != was.Generation && !w.schedule.VMs[g.id].Accepts.NoReplica {
 			w.harmed("harm", "%s gives up its replica on %s before its disks are seeded", is.Domain, was.Backup)
 		}
 		g.givenUp = &protocol.Copy{Domain: is.Domain, UUID: is.UUID, DiskCopy: core.DiskCopy{

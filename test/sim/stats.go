@@ -15,6 +15,7 @@ type Stats struct {
 	Solos     int64               `json:"solos"`
 	Plans     int64               `json:"plans"` // predictions for a guest that were compared with the outcome
 	Seeds     int64               `json:"seeds"` // of disks, that became ready
+	Held      int64               `json:"held"`  // moves that were refused because they needed a reboot
 	Lost      int64               `json:"lost"`  // guests whose every copy died
 	// Forsaken are those of them whose former primary still had a copy: the cluster had given
 	// the guest to a backup that lost its replica at the same time.
@@ -41,6 +42,7 @@ func (s *Stats) add(o Stats) {
 	s.Solos += o.Solos
 	s.Seeds += o.Seeds
 	s.Plans += o.Plans
+	s.Held += o.Held
 	s.Lost += o.Lost
 	s.Forsaken += o.Forsaken
 	s.Rollbacks += o.Rollbacks
