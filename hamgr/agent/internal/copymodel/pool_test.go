@@ -115,9 +115,14 @@ func (w *world) checkPlaces(g *guest, c listedCopy) {
 	}
 }
 
-// poolRecords returns the files with which the host recognizes its pool.
-func (w *world) poolRecords() []string {
-	records, err := filepath.Glob(w.disk.Dir() + "/.pool-*")
-	must(err)
-	return append(records, w.poolDir()+"/.hamgr-pool")
+// poolRecords returns the files with which the host recognizes its pool. A crash while one of them is replaced leaves a
+// small temporary file, which is never read.
+func (w *world) poolRecords() (paths []string) {
+	home, pool := w.disk.Dir(), w.poolDir()
+	for _, pattern := range []string{home + "/.pool-*", home + "/..pool-*.new*", pool + "/.hamgr-pool", pool + "/..hamgr-pool.new*"} {
+		found, err := filepath.Glob(pattern)
+		must(err)
+		paths = append(paths, found...)
+	}
+	return paths
 }
