@@ -158,6 +158,38 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/assessment:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-assessment
+      parameters:
+        - description: Also start a test replica briefly. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: try
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/GuestNeeds'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/finding.Finding'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: List what keeps this host from being a guest's backup host, or else what would differ for the guest
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/backup-check:
     post:
       description: 'Lists what would differ for the guest. Required role: root.'
@@ -861,6 +893,38 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/stalled-storage:
+    post:
+      description: 'It returns the parts that do not answer within a second. Required role: root.'
+      operationId: post-v1-agent-domains-name-stalled-storage
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: path
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/core.Part'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Probes the storage of the paths and of a guest's replica on this host
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/functions/{name}:
     post:
       description: 'Required role: root.'
@@ -1213,6 +1277,11 @@ paths:
         - description: Check whether this guest can be protected instead. It can be on any host.
           in: query
           name: domain
+          schema:
+            type: string
+        - description: Check it as for a request with copy_shared. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: copy-shared
           schema:
             type: string
         - description: Also measure an unprotected guest and its link, and predict the overhead. The parameter takes effect whenever it is present, whatever its value.
@@ -3382,6 +3451,8 @@ components:
       type: object
     DiskMoveRequest:
       properties:
+        decrypt:
+          type: boolean
         dir:
           type: string
         id:
@@ -3510,6 +3581,10 @@ components:
       type: object
     DrainRequest:
       properties:
+        consent:
+          anyOf:
+            - $ref: '#/components/schemas/core.Consent'
+            - type: "null"
         no_seed:
           type: boolean
         until_restart:
@@ -3597,6 +3672,10 @@ components:
       type: object
     FailoverRequest:
       properties:
+        consent:
+          anyOf:
+            - $ref: '#/components/schemas/core.Consent'
+            - type: "null"
         lose_newer_writes:
           type: boolean
         no_seed:
@@ -3781,7 +3860,11 @@ components:
           type: boolean
         keeper:
           type: string
+        kept_home:
+          type: string
         left_shared:
+          type: boolean
+        live_only:
           type: boolean
         max_pause_percent:
           type: integer
@@ -3790,6 +3873,8 @@ components:
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
+        move:
+          $ref: '#/components/schemas/core.PendingMove'
         move_failed_at:
           format: date-time
           type: string
@@ -3797,6 +3882,8 @@ components:
           type: string
         moving:
           type: boolean
+        needs_reboot:
+          type: string
         newest_disks:
           type: string
         not_started:
@@ -4381,6 +4468,8 @@ components:
           type: integer
         drained:
           type: boolean
+        failing:
+          type: boolean
         faulty:
           items:
             description: 'Known values: network, state, storage.'
@@ -4444,6 +4533,8 @@ components:
           type:
             - array
             - "null"
+        stopping:
+          type: boolean
         suspicions:
           type: integer
         version:
@@ -4701,7 +4792,11 @@ components:
           type: boolean
         keeper:
           type: string
+        kept_home:
+          type: string
         left_shared:
+          type: boolean
+        live_only:
           type: boolean
         max_pause_percent:
           type: integer
@@ -4710,6 +4805,8 @@ components:
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
+        move:
+          $ref: '#/components/schemas/core.PendingMove'
         move_failed_at:
           format: date-time
           type: string
@@ -4717,6 +4814,8 @@ components:
           type: string
         moving:
           type: boolean
+        needs_reboot:
+          type: string
         newest_disks:
           type: string
         not_started:
@@ -4903,7 +5002,11 @@ components:
           type: boolean
         keeper:
           type: string
+        kept_home:
+          type: string
         left_shared:
+          type: boolean
+        live_only:
           type: boolean
         max_pause_percent:
           type: integer
@@ -4912,6 +5015,8 @@ components:
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
+        move:
+          $ref: '#/components/schemas/core.PendingMove'
         move_failed_at:
           format: date-time
           type: string
@@ -4919,6 +5024,8 @@ components:
           type: string
         moving:
           type: boolean
+        needs_reboot:
+          type: string
         newest_disks:
           type: string
         not_started:
@@ -5733,6 +5840,8 @@ components:
       type: object
     Work:
       properties:
+        allowed:
+          $ref: '#/components/schemas/core.Consent'
         balance:
           type: boolean
         drain:
@@ -5819,6 +5928,10 @@ components:
           type: string
         certificate:
           type: string
+        consent:
+          anyOf:
+            - $ref: '#/components/schemas/core.Consent'
+            - type: "null"
         definition:
           type: string
         disks_since:
@@ -5857,9 +5970,13 @@ components:
           type: string
         leaves_newer:
           type: boolean
+        live_only:
+          type: boolean
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
+        needs_reboot:
+          type: boolean
         node:
           anyOf:
             - $ref: '#/components/schemas/core.Node'
@@ -5919,6 +6036,17 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Verification'
             - type: "null"
+      type: object
+    core.Consent:
+      properties:
+        all:
+          $ref: '#/components/schemas/core.Harm'
+        guests:
+          additionalProperties:
+            $ref: '#/components/schemas/core.Harm'
+          type:
+            - object
+            - "null"
       type: object
     core.Death:
       properties:
@@ -6036,6 +6164,8 @@ components:
           type: integer
         domain:
           type: string
+        exposure_at_least:
+          type: boolean
         exposure_s:
           type: integer
         from:
@@ -6060,6 +6190,15 @@ components:
         note:
           $ref: '#/components/schemas/core.Note'
         running:
+          type: boolean
+      type: object
+    core.Harm:
+      properties:
+        no_replica:
+          type: boolean
+        reboot:
+          type: boolean
+        sync:
           type: boolean
       type: object
     core.HostDeath:
@@ -6116,6 +6255,8 @@ components:
           type: string
         drained:
           type: boolean
+        failing:
+          type: boolean
         id:
           type: string
         leaving:
@@ -6136,6 +6277,8 @@ components:
           type: boolean
         started:
           type: integer
+        stopping:
+          type: boolean
         version:
           type: string
         witness:
@@ -6288,6 +6431,15 @@ components:
           format: date-time
           type: string
       type: object
+    core.PendingMove:
+      properties:
+        accepted:
+          $ref: '#/components/schemas/core.Harm'
+        home:
+          type: string
+        limited:
+          type: boolean
+      type: object
     core.PlannedCopy:
       properties:
         disks:
@@ -6439,7 +6591,11 @@ components:
           type: boolean
         keeper:
           type: string
+        kept_home:
+          type: string
         left_shared:
+          type: boolean
+        live_only:
           type: boolean
         max_pause_percent:
           type: integer
@@ -6448,6 +6604,8 @@ components:
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
+        move:
+          $ref: '#/components/schemas/core.PendingMove'
         move_failed_at:
           format: date-time
           type: string
@@ -6455,6 +6613,8 @@ components:
           type: string
         moving:
           type: boolean
+        needs_reboot:
+          type: string
         newest_disks:
           type: string
         not_started:
@@ -6801,7 +6961,7 @@ components:
         advice:
           type: string
         code:
-          description: 'Known values: bridge-filters, bridge-mtu, bridge-spanning-tree, bridge-unreachable, cpu-model, device, device-in-use, device-missing, disk, disk-dir, disk-space, file-differs, file-missing, firmware, guest-state, host-setting, huge-pages, image-format, interface, kvm-missing, mac-in-use, machine-type, memory, network-missing, no-esp, pinning, platform, qemu-missing, qemu-version, setup-differs, shared-storage, snapshots, tpm, unknown, uuid-in-use.'
+          description: 'Known values: bridge-filters, bridge-mtu, bridge-spanning-tree, bridge-unreachable, check-failed, cpu-model, device, device-in-use, device-missing, disk, disk-dir, disk-space, file-differs, file-missing, firmware, guest-state, host-setting, huge-pages, image-format, interface, kvm-missing, mac-in-use, machine-type, memory, name-in-use, network-missing, no-esp, pinning, platform, qemu-missing, qemu-version, setup-differs, shared-storage, snapshots, tpm, trial-failed, unknown, uuid-in-use.'
           type: string
         message:
           type: string
@@ -6826,7 +6986,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, needs-consent, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string
