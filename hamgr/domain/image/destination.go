@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -90,13 +91,21 @@ func (to destination) withVolumesOf(pool *libvirt.StoragePool) (destination, err
 	if err != nil {
 		return to, err
 	}
-	to.volumes, to.free = true, info.Available
+	to.volumes, to.free = true, freeSpace(info)
 
 	names, err := pool.ListStorageVolumes() // An inactive logical volume has no device file.
 	for _, name := range names {
 		to.taken[to.nameOf(name)] = true
 	}
 	return to, err
+}
+
+// freeSpace returns no limit if the pool's size is unknown. Ceph reports none while it has no manager daemon.
+func freeSpace(info *libvirt.StoragePoolInfo) uint64 {
+	if info.Capacity == 0 {
+		return math.MaxUint64
+	}
+	return info.Available
 }
 
 func definitionOf(pool *libvirt.StoragePool) (def libvirtxml.StoragePool, err error) {

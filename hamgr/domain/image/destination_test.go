@@ -2,6 +2,7 @@ package image
 
 import (
 	"errors"
+	"math"
 	"testing"
 
 	"libvirt.org/go/libvirt"
@@ -64,6 +65,14 @@ func TestDestinationsReportTheirFreeSpace(t *testing.T) {
 	for _, dir := range []string{"vms", t.TempDir()} {
 		if to, err := findDestination(t.Context(), h, "g1", apiv1.DiskMoveRequest{Dir: dir}); to.free == 0 || err != nil {
 			t.Errorf("%s: got %d bytes and %v, want some space", dir, to.free, err)
+		}
+	}
+}
+
+func TestPoolOfUnknownSizeIsNotFull(t *testing.T) {
+	for capacity, want := range map[uint64]uint64{0: math.MaxUint64, 1 << 30: 0} {
+		if got := freeSpace(&libvirt.StoragePoolInfo{Capacity: capacity}); got != want {
+			t.Errorf("a capacity of %d: got %d free bytes, want %d", capacity, got, want)
 		}
 	}
 }
