@@ -17,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskusage"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replica"
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -121,6 +122,7 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	serving.Go(func() { a.replicas.ServeMoves(ctx, moves) })
 	a.work.Go(func() { a.hour.Follow(ctx, a.measure) })
 	a.work.Go(func() { diskusage.Watch(ctx, a.node) })
+	a.work.Go(func() { pools.Watch(ctx, a.node) })
 	a.work.Go(func() { a.removeAbandonedMoves(ctx) })
 	loops := []func(context.Context){a.watchDomains, a.extendLeases, a.watchCopies, a.reportReady, a.mergeOverlays, a.returnMemory}
 	for _, run := range append(loops, addOns...) {
