@@ -47,10 +47,13 @@ func (w *world) moveHere(g *guest, n, m int) {
 		return
 	}
 	w.settle()
-	if !w.disk.Killed() && !w.disk.Fired() {
-		w.before[g] = w.list()[g] // The guest is to be booted from that commit.
-		g.hangUp()
-		w.orderBoot(g, core.Command{Kind: core.FailOver, CannotEmit: true, KeepsDisks: true})
+	if w.disk.Fired() {
+		return
+	}
+
+	g.hangUp()
+	if w.orderBoot(g, core.Command{Kind: core.FailOver, CannotEmit: true, KeepsDisks: true}) {
+		g.order.Info.Commit = wire.Moment{Session: g.session, Epoch: g.acknowledged(g.session)} // The listing is older.
 	}
 }
 
