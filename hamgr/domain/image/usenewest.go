@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -26,13 +27,16 @@ func PrepareStart(ctx context.Context, h *virt.Host, name string, last LastRun, 
 	if err != nil && !errors.Is(err, ErrNotRecorded) {
 		return "", fmt.Errorf("check whether %s has its newest disks: %w", name, err)
 	}
-	if report.Running || report.Problem() == "" {
+	if report.Running {
 		return "", nil
 	}
 
 	record, err := loadRecord(recordPath(h, name))
 	if err != nil {
 		return "", err
+	}
+	if report.Problem() == "" {
+		return "", checkNoNamesake(ctx, record, name)
 	}
 	if err := checkCorrectable(record, report); err != nil {
 		return "", err
@@ -41,6 +45,21 @@ func PrepareStart(ctx context.Context, h *virt.Host, name string, last LastRun, 
 		return "", fmt.Errorf("%s, and that cannot be corrected: %w", report.Problem(), err)
 	}
 	return report.Problem(), nil
+}
+
+// checkNoNamesake returns an error if a file below an empty mount point has the path of a newest image. A missing image
+// passes, because a hook of libvirt may mount it.
+func checkNoNamesake(ctx context.Context, record diskRecord, name string) error {
+	for path, id := range record.Identities {
+		if _, err := statImage(ctx, path); err != nil {
+			continue
+		}
+		if err := presence.Resolve(ctx, id).Err; errors.Is(err, presence.ErrUnmounted) {
+			return fmt.Errorf("%w, and another file has that path; mount it, or run hamgr disks %s --keep-older",
+				err, shell.Arg(name))
+		}
+	}
+	return nil
 }
 
 // checkCorrectable returns an error if only the user can tell which images the guest should start from.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 // stoppedGuest is the guest g1 on libvirt's test driver.
@@ -148,5 +150,30 @@ func TestSourcesOmitTheIndex(t *testing.T) {
 	got := pathlessSources(nil, domainFromXML(t, "<devices>"+live+fileDiskXML("/a")+"</devices>"))
 	if source := got["rbd://m1/vms/a"]; len(got) != 1 || source == "" || strings.Contains(source, "index") {
 		t.Errorf("got %q, want one source without an index", got)
+	}
+}
+
+func TestNoStartFromANamesakeBelowAnEmptyMountPoint(t *testing.T) {
+	for _, unmounted := range []bool{false, true} {
+		t.Run(map[bool]string{false: "mounted", true: "unmounted"}[unmounted], func(t *testing.T) {
+			g, path := newStoppedGuest(t), newFile(t, t.TempDir()+"/vms/a.raw")
+			g.define(fileDiskXML(path))
+			c := afterRun(t, g.h.Images.Own, path)
+			if unmounted {
+				id := c.record.Identities[path]
+				id.Mount, id.File = filepath.Dir(path), presence.Node{Inode: id.File.Inode + 1}
+				c.record.Identities[path] = id
+			}
+			must(t, c.record.save(recordPath(g.h, "g1")))
+
+			if _, _, err := g.prepare(); (err != nil) != unmounted {
+				t.Fatalf("got %v, want an error: %v", err, unmounted)
+			}
+			_, err := CheckNewest(t.Context(), g.h, "g1", LastRun{Host: "h1", Generation: 4}, "h1", true)
+			must(t, err)
+			if _, _, err := g.prepare(); err != nil {
+				t.Errorf("got %v after --keep-older", err)
+			}
+		})
 	}
 }
