@@ -120,6 +120,9 @@ func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReade
 	if i.Domain.OS == nil || i.Domain.OS.NVRam == nil {
 		return nil, nil
 	}
+	if err := CheckResponding(ctx, h, i.Domain); err != nil {
+		return nil, err
+	}
 	drives, err := queryDrives(ctx, h, i.Name)
 	code, variables := drives["/machine/system.flash0"], drives[nvramDevice]
 	if code == nil || variables == nil {

@@ -41,6 +41,8 @@ type bitmaps struct {
 	log     *slog.Logger
 	pauses  bool // each epoch ends with a checkpoint, which waits for the guest's disk requests
 
+	responding func(context.Context) error // fails while one of the guest's images is stalled; may be nil
+
 	due      time.Time   // the time of the next rotation
 	busy     atomic.Bool // a rotation is in progress, and owns the fields below
 	rotating sync.WaitGroup
@@ -53,12 +55,15 @@ func (m *Mirror) newBitmaps() *bitmaps {
 	b := &bitmaps{
 		session: m.session.ID, monitor: m.monitor(), disks: m.mirrored(), queue: m.queue, drains: &m.drains, log: m.log,
 		pauses: m.session.Policy.Mode != core.ModeRestart,
+		responding: func(ctx context.Context) error {
+			return image.CheckResponding(ctx, m.libvirt, m.session.Info.Domain)
+		},
 	}
 	b.ctx, b.stop = context.WithCancel(m.ctx)
 
 	ctx, cancel := context.WithTimeout(b.ctx, commandTimeout)
 	defer cancel()
-	_ = b.listInherited(ctx) // The first rotation tries again, but may be long after the disks were last examined.
+	_ = b.listInherited(ctx) // The first rotation tries again.
 	return b
 }
 
@@ -66,6 +71,11 @@ func (m *Mirror) newBitmaps() *bitmaps {
 func (b *bitmaps) listInherited(ctx context.Context) error {
 	if b.listed {
 		return nil
+	}
+	if b.responding != nil {
+		if err := b.responding(ctx); err != nil {
+			return err
+		}
 	}
 	marks, err := mirror.ListMarks(ctx, b.monitor)
 	if err != nil {
@@ -188,6 +198,13 @@ func RemoveBitmaps(ctx context.Context, host *virt.Host, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	if err := mirror.Stop(ctx, host.Monitor(name)); err != nil {
+		return err
+	}
+	info, err := host.Inspect(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := image.CheckResponding(ctx, host, info.Domain); err != nil { // Unmark examines every image.
 		return err
 	}
 	return mirror.Unmark(ctx, host.Monitor(name), func(string) bool { return false })
