@@ -188,7 +188,7 @@ func (s *survey) checkUnmarked(ctx context.Context) error {
 	return nil
 }
 
-// isEmpty reports whether a directory has nothing but what mkfs creates.
+// isEmpty reports whether a directory has nothing but what mkfs creates, and what a crash leaves of a new marker.
 func isEmpty(dir string) (bool, error) {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -196,11 +196,19 @@ func isEmpty(dir string) (bool, error) {
 	}
 	defer f.Close()
 
-	names, err := f.Readdirnames(2)
+	names, err := f.Readdirnames(maxLeftovers + 1)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false, err
 	}
-	return len(names) == 0 || slices.Equal(names, []string{"lost+found"}), nil
+	return len(names) <= maxLeftovers && !slices.ContainsFunc(names, isContent), nil
+}
+
+// maxLeftovers limits the entries that isEmpty reads.
+const maxLeftovers = 16
+
+func isContent(name string) bool {
+	replaces, _ := durable.Replaces(name)
+	return name != "lost+found" && replaces != poolmarker.Name
 }
 
 // newMarker adopts the images that are present. The pool keeps their ID, and replaces the pools of all others.

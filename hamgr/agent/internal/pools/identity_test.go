@@ -359,3 +359,15 @@ func TestCopiesInOtherPoolsAreIgnored(t *testing.T) {
 		t.Errorf("got %+v, want no marker", got)
 	}
 }
+
+func TestHalfWrittenMarkerLeavesADiskEmpty(t *testing.T) {
+	for name, want := range map[string]bool{"lost+found": true, "." + poolmarker.Name + ".new123": true, ".a.raw.new1": false, "a.raw": false} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			check.Must(t, os.WriteFile(dir+"/"+name, nil, 0o600))
+			if got, err := isEmpty(dir); got != want || err != nil {
+				t.Errorf("got %v and %v, want %v", got, err, want)
+			}
+		})
+	}
+}
