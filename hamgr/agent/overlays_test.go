@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // fakeMerges runs a merger whose merges do what a test tells them.
@@ -73,15 +75,15 @@ func TestFailedMergeIsReportedUntilItSucceeds(t *testing.T) {
 				return ctx.Err()
 			}
 		})
-		results <- errors.New("the disk is busy")
+		check.Send(t, results, errors.New("the disk is busy"), "the result of a merge")
 		f.problemAfter(2*mergeEvery, "") // One failure is no problem.
-		results <- errors.New("failed to get the write lock")
+		check.Send(t, results, errors.New("failed to get the write lock"), "the result of a merge")
 		f.problemAfter(0, "write lock")
 		f.problemAfter(2*mergeEvery, "write lock") // The next attempt has made a little progress.
-		results <- nil
+		check.Send(t, results, nil, "the result of a merge")
 		f.problemAfter(0, "")
 
-		results <- errors.New("the disk is busy")
+		check.Send(t, results, errors.New("the disk is busy"), "the result of a merge")
 		f.problemAfter(2*mergeEvery, "")
 		stop()
 		f.problemAfter(0, "") // An interruption is no failure.
@@ -97,7 +99,7 @@ func TestStalledMergeIsReportedUntilItAdvances(t *testing.T) {
 			return ctx.Err()
 		})
 		defer stop()
-		advanced := <-advance
+		advanced := check.Receive(t, advance, "the start of the merge")
 		f.problemAfter(mergePatience-time.Second, "")
 		advanced()
 		f.problemAfter(mergePatience-time.Second, "")

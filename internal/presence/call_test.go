@@ -10,10 +10,12 @@ import (
 
 func TestStalledNameCostsOneCallAndOneWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		started, answer := 0, make(chan struct{})
+		started := 0
+		stall, answer := context.WithCancel(t.Context())
+		defer answer()
 		hang := func() (int, error) {
 			started++
-			<-answer
+			<-stall.Done()
 			return started, nil
 		}
 
@@ -30,7 +32,7 @@ func TestStalledNameCostsOneCallAndOneWait(t *testing.T) {
 			t.Errorf("another name: got %d and %v, want 7", got, err)
 		}
 
-		close(answer)
+		answer()
 		synctest.Wait()
 		if got, err := Call(t.Context(), "/nas", hang); got != 2 || err != nil {
 			t.Errorf("after the stall: got %d and %v, want the result of a second call", got, err)
@@ -56,10 +58,11 @@ func TestCallEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), Patience/10)
 		defer cancel()
-		answer := make(chan error)
-		defer close(answer)
 
-		_, err := Call(ctx, "/nas", func() (int, error) { return 0, <-answer })
+		_, err := Call(ctx, "/nas", func() (int, error) {
+			<-t.Context().Done()
+			return 0, nil
+		})
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
 		}

@@ -88,13 +88,16 @@ func (b *Bed) endDisks(t *testing.T) {
 	b.restore(t)
 	b.endGuest(t)
 	for _, name := range b.hosts {
-		onHost(t, b, name, "rm -rf /var/lib/libvirt/images/g1-* "+replicaDisks+"/g1.*")
+		onHost(t, b, name, "rm -rf /var/lib/libvirt/images/g1-* "+replicaDisks+"/g1.* "+newestRecord)
 	}
 	tell(t, b, "h1", "undrain", "h3")
 }
 
 // replicaDisks is where hamgr has the disks of replicas, if it is not told otherwise.
 const replicaDisks = "/var/lib/hamgr/disks"
+
+// newestRecord says where g1's newest disks are. If those are unreachable, it applies to the next guest of that name.
+const newestRecord = replicaDisks + "/newest/$(printf g1 | sha256sum | cut -c-64)"
 
 // hadReplica says that g1 had one when it was unprotected. A backup that was given up in the moment before, as on a busy machine,
 // keeps its disks for a while.

@@ -56,23 +56,29 @@ func TestNewFileBelongsToQEMUExceptInAStickyDirectory(t *testing.T) {
 	}
 }
 
+// slowCall returns a function whose calls all return at the same time, after the delay.
+func slowCall(delay time.Duration) func() (any, error) {
+	ready := time.Now().Add(delay)
+	return func() (any, error) { return <-time.After(time.Until(ready)), nil }
+}
+
 func TestSlowStorageIsAwaitedButStalledStorageIsNot(t *testing.T) {
 	for delay, want := range map[time.Duration]error{3 * presence.Patience: nil, 2 * storagePatience: presence.ErrStalled} {
 		synctest.Test(t, func(t *testing.T) {
-			ready := make(chan struct{})
-			time.AfterFunc(delay, func() { close(ready) })
-			_, err := readStorage(t.Context(), "/nas", func() (any, error) { return <-ready, nil })
+			_, err := readStorage(t.Context(), "/nas", slowCall(delay))
 			if !errors.Is(err, want) {
 				t.Errorf("a read of %v: got %v, want %v", delay, err, want)
 			}
-			<-ready
+			<-time.After(delay)
 
-			written := make(chan error)
-			time.AfterFunc(delay, func() { close(written) })
-			if err := changeStorage(t.Context(), "/nas", func() error { return <-written }); !errors.Is(err, want) {
+			write := func() error {
+				<-time.After(delay)
+				return nil
+			}
+			if err := changeStorage(t.Context(), "/nas", write); !errors.Is(err, want) {
 				t.Errorf("a write of %v: got %v, want %v", delay, err, want)
 			}
-			<-written
+			<-time.After(delay)
 		})
 	}
 }
