@@ -41,7 +41,7 @@ func (s *State) trackWork(before State, c Command) {
 	}
 
 	if p, known := s.Protections[c.Domain]; known && !s.hasNodeWithoutConsent() {
-		s.setTerms(p, p.Terms.after(c, before.Protections[c.Domain], p))
+		s.setTerms(p, p.after(c, before.Protections[c.Domain], p))
 	}
 }
 

@@ -111,9 +111,10 @@ func TestOnlyProgressExtendsTheTimeout(t *testing.T) {
 			p.Seed.Host, p.Stats.ReplicaDisk = "h3", uint64(step)
 		}, 4 * limit},
 		"a sync follows a seed": {func(p *apiv1.ProtectionStatus, step int) {
-			if step == 1 {
+			switch step {
+			case 1:
 				p.Seed.Host = "h3"
-			} else if step == 2 {
+			case 2:
 				p.Phase, p.Generation = core.Syncing, 3
 			}
 		}, 4 * limit},
