@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/squash"
 )
 
 func TestBackupsOnAShareWithRootSquash(t *testing.T) {

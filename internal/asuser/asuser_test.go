@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/squash"
 )
 
 var stranger = asuser.User{UID: 64057, GID: 64057}

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/squash"
 )
 
 func TestUsersForNewFilesOnAShare(t *testing.T) {

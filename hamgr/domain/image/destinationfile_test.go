@@ -10,9 +10,9 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/squash"
 )
 
 func TestNewFileOnAShareWithRootSquash(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/qcow2"
-	"github.com/hamgr/hamgr/test/squash"
 )
 
 // overlayOn creates an image that belongs to QEMU's user.

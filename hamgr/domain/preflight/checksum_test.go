@@ -3,7 +3,7 @@ package preflight
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/test/squash"
+	"github.com/hamgr/hamgr/internal/asuser/squash"
 )
 
 func TestPrivateMediumOnAShareWithRootSquash(t *testing.T) {
