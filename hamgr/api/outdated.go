@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
 // markOutdated notes which guests run an older QEMU than one that is installed in the cluster.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
 // planning predicts a drain, a move or a balance on the leader. It asks the hosts the questions that the leader will ask,

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
 // libvirtCheck compares one aspect of a guest's XML with what libvirt on this host offers.

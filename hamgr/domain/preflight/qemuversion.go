@@ -12,7 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
 // InstalledQEMU returns the version of libvirt's default QEMU, such as 11.1.3. Running guests may have an older one.

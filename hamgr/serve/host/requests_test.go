@@ -8,9 +8,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent"
 	"github.com/hamgr/hamgr/hamgr/function/programs"
 	"github.com/hamgr/hamgr/hamgr/hosts"
-	"github.com/hamgr/hamgr/hamgr/internal/guestnet"
 	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/hamgr/scale/members"
+	"github.com/hamgr/hamgr/hamgr/serve/internal/guestnet"
 )
 
 // TestHostImplementsEveryRequest does the compiler's job for hosts.Local, which finds methods by name.

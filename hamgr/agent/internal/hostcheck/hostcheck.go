@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/internal/qemuversion"
 	"github.com/hamgr/hamgr/qmp/colo"
 )
 
