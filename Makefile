@@ -1,5 +1,5 @@
-# Run "make help" to list the targets. "make demo" and "make test" need root on Debian and install missing packages.
-# "make test-unit" needs no root and installs nothing.
+# Run "make help" to list the targets. "make demo" and "make test" need root on Debian or Ubuntu, and install missing packages.
+# "make test-unit" needs no root and installs nothing. HAMGR_LAB_MIRROR=URL selects the Debian mirror for test hosts.
 GO      ?= go
 TAGS    := libvirt_dlopen
 KEEP    ?= 0
@@ -9,6 +9,7 @@ SOURCES := cmd hamgr internal qmp storage bufferqdisc detector test
 SEEDS   ?= 100000
 NODES   ?= 3
 FOR     ?= 30m
+INSTALL := BIN=$(OUT)/bin sh test/lab/internal/apt/install.sh
 # -trimpath: all clones share what Go has built.
 export GOFLAGS := $(GOFLAGS) -trimpath -tags=$(TAGS)
 
@@ -45,11 +46,11 @@ client: ## build hamgr-client for Linux, macOS and Windows in out/ (VERSION=1.2.
 	  CGO_ENABLED=0 GOOS=$${to%-*} GOARCH=$${to#*-} $(GO) build $(RELEASE) -o $(OUT)/hamgr-client-$$t ./cmd/hamgr-client || exit 1; done
 
 demo: HOSTS = stock
-demo: deps ## show a guest surviving a host failure (KEEP=1 leaves the hosts running; HOSTS=uml or kvm; GUEST=debian; ACCEL=kvm)
+demo: lab-deps ## show a guest surviving a host failure (KEEP=1 leaves the hosts running; HOSTS=uml or kvm; GUEST=debian; ACCEL=kvm)
 	@$(GO) build -o $(OUT)/bin/ ./test/demo ./test/lab/cmd/lab
 	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/demo -hosts $(HOSTS) -guest "$(GUEST)" $(if $(filter 1,$(KEEP)),-keep)
 
-demo-scale: deps ## show a firewall being replaced under load; results go to out/demo-scale (KEEP=1)
+demo-scale: lab-deps ## show a firewall being replaced under load; results go to out/demo-scale (KEEP=1)
 	@$(GO) build -o $(OUT)/bin/ ./test/demo ./test/lab/cmd/lab
 	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/demo -scale -out $(OUT)/demo-scale $(if $(filter 1,$(KEEP)),-keep)
 
@@ -57,7 +58,7 @@ lab: deps ## build out/bin/lab, which starts test hosts for experiments
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab
 	@$(OUT)/bin/lab --help
 
-bench: deps ## run the benchmarks; results go to out/bench (ONLY=overhead,large; ACCEL=kvm; ARGS=flags)
+bench: lab-deps ## run the benchmarks; results go to out/bench (ONLY=overhead,large; ACCEL=kvm; ARGS=flags)
 	@$(GO) build -o $(OUT)/bin/bench ./test/bench
 	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/bench -only "$(ONLY)" $(ARGS)
 
@@ -66,11 +67,11 @@ sim: ## run the failure simulator; results go to out/sim (SEEDS=n SEED=first; SE
 	@$(OUT)/bin/sim -seeds $(SEEDS) $(if $(SEED),-seed $(SEED)) -out $(OUT)/sim
 
 chaos: HOSTS = stock
-chaos: deps ## inject random faults and check the invariants; results go to out/chaos (RUNS=n SEED=s HOSTS=stock NODES=3 GUESTS=3 FAULTS=a,b FAILURES=n ARGS=flags; SMALL=1 uses disks that can fill up; LARGE=1 uses a large guest)
+chaos: lab-deps ## inject random faults and check the invariants; results go to out/chaos (RUNS=n SEED=s HOSTS=stock NODES=3 GUESTS=3 FAULTS=a,b FAILURES=n ARGS=flags; SMALL=1 uses disks that can fill up; LARGE=1 uses a large guest)
 	@$(GO) build -o $(OUT)/bin/chaos ./test/chaos
 	@$(OUT)/bin/chaos -runs $(or $(RUNS),20) $(if $(SEED),-seed $(SEED)) -hosts $(HOSTS) -nodes $(NODES) -guests $(or $(GUESTS),0) -faults "$(FAULTS)" -failures $(or $(FAILURES),5) $(if $(filter 1,$(SMALL)),-small) $(if $(filter 1,$(LARGE)),-large) $(ARGS)
 
-lifecycle: deps ## run the manual's procedures in random order on one cluster; results go to out/lifecycle (SEED=n STEPS=60 GUESTS=2 REPLAY=steps ARGS=flags; LARGE=1 uses a large guest)
+lifecycle: lab-deps ## run the manual's procedures in random order on one cluster; results go to out/lifecycle (SEED=n STEPS=60 GUESTS=2 REPLAY=steps ARGS=flags; LARGE=1 uses a large guest)
 	@$(GO) build -o $(OUT)/bin/lifecycle ./test/lifecycle
 	@$(OUT)/bin/lifecycle $(if $(SEED),-seed $(SEED)) -steps $(or $(STEPS),60) -guests $(or $(GUESTS),$(if $(filter 1,$(LARGE)),1,2)) -replay "$(REPLAY)" $(if $(filter 1,$(LARGE)),-large) $(ARGS)
 
@@ -82,19 +83,19 @@ mutate: deps ## break changed lines, and list what the tests miss (SINCE=commit 
 	@$(GO) build -o $(OUT)/bin/mutate ./test/mutate
 	@$(OUT)/bin/mutate -for $(FOR) $(if $(SINCE),-since $(SINCE)) $(if $(SEED),-seed $(SEED)) $(if $(COUNT),-count $(COUNT)) -run '$(value RUN)' -match '$(value MATCH)' $(ONLY)
 
-test-install: deps ## test installation, upgrade and removal with Ansible; results go to out/install (FROM=commit to upgrade from)
-	@command -v ansible-playbook ssh-keygen >/dev/null || { echo "installing ansible-core"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends ansible-core openssh-client; }
+test-install: lab-deps ## test installation, upgrade and removal with Ansible; results go to out/install (FROM=commit to upgrade from)
+	@$(INSTALL) ansible
 	@$(MAKE) package VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/install ./test/install
 	@$(OUT)/bin/install -new $(OUT)/hamgr_0.1.2_amd64.deb -witness $(OUT)/hamgr-witness_0.1.2_amd64.deb
 	@$(OUT)/bin/install $(if $(FROM),-old $(FROM)) -new $(OUT)/hamgr_0.1.2_amd64.deb
 
-test-reboot: deps ## test a rolling reboot of three hosts with six guests; results go to out/reboot
+test-reboot: lab-deps ## test a rolling reboot of three hosts with six guests; results go to out/reboot
 	@$(MAKE) package VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/install ./test/install
 	@$(OUT)/bin/install -reboot -out $(OUT)/reboot -new $(OUT)/hamgr_0.1.2_amd64.deb
 
-test-versions: deps ## test on each supported Debian release; results go to out/versions (ONLY=13)
+test-versions: lab-deps ## test on each supported Debian release; results go to out/versions (ONLY=13)
 	@$(MAKE) package VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/versions ./test/versions
 	@$(OUT)/bin/versions -package $(OUT)/hamgr_0.1.2_amd64.deb -only "$(ONLY)"
@@ -102,18 +103,11 @@ test-versions: deps ## test on each supported Debian release; results go to out/
 # -count=1: Go remembers results by what a test's own process reads, and the end-to-end tests
 # build the hamgr that they test by another. The first packages take longest, and much of that is waiting: so three run at once.
 # LIMIT ends a package that hangs, and is far more than any needs, also on a busy machine: tests limit their own waits.
-# promtool comes out of its package, as the package would start a server.
 LIMIT := 30m
-test: deps ## run all deterministic tests, including failovers on test hosts
+test: lab-deps ## run all deterministic tests, including failovers on test hosts
 	@test -z "$$(gofmt -l $(SOURCES))" || { gofmt -l $(SOURCES); echo "run gofmt -w on them"; exit 1; }
 	$(GO) vet -tags=$(TAGS),soak ./...
-	@command -v nft >/dev/null || { echo "installing nftables"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends nftables; }
-	@command -v mkfs.xfs >/dev/null || { echo "installing xfsprogs"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends xfsprogs; }
-	@command -v promtool >/dev/null || test -x $(OUT)/bin/promtool || { echo "fetching promtool"; mkdir -p $(OUT)/bin && cd $(OUT)/bin && \
-	  apt-get -q update && apt-get -q -o APT::Sandbox::User=root download prometheus && dpkg-deb --fsys-tarfile prometheus_*.deb | tar -xO ./usr/bin/promtool > promtool.new && \
-	  chmod +x promtool.new && mv promtool.new promtool && rm prometheus_*.deb; }
-	@command -v chromium-headless-shell >/dev/null || command -v chromium >/dev/null || \
-	  { echo "installing chromium"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends chromium-headless-shell; }
+	@$(INSTALL) test
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab && $(OUT)/bin/lab prepare
 	@PATH="$$PATH:$(CURDIR)/$(OUT)/bin" $(GO) run $(GOTESTSUM) --format pkgname --hide-summary skipped --jsonfile $(OUT)/test.json \
 	  --raw-command -- $(GO) test -json -vet=off -count=1 -p 3 -timeout $(LIMIT) ./test/testbed ./test/surface ./test/scale ./...; status=$$?; \
@@ -146,10 +140,12 @@ lint: deps ## lint code changed since the baseline release, check the Go API, an
 	$(GO) test -race $(PURE)
 
 deps: ## install the build dependencies (gcc, pkg-config, libvirt-dev)
-	@command -v gcc >/dev/null && command -v pkg-config >/dev/null && test -e /usr/include/libvirt/libvirt.h || \
-	  { echo "installing gcc, pkg-config, libvirt-dev"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends gcc libc6-dev pkg-config libvirt-dev; }
+	@$(INSTALL) build
+
+lab-deps:
+	@$(INSTALL) build lab
 
 clean: ## remove out/
 	rm -rf $(OUT)
 
-.PHONY: help build package client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-versions lint deps clean
+.PHONY: help build package client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-versions lint deps lab-deps clean

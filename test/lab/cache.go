@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/lab/internal/apt"
 )
 
 // tree is a file tree of Debian packages that is made once and kept in the cache, under a
@@ -101,10 +102,14 @@ func lock(ctx context.Context, path string) (unlock func(), err error) {
 
 func (t tree) build(ctx context.Context, root string, progress io.Writer) error {
 	start := time.Now()
-	if err := install(ctx, progress); err != nil {
+	if err := apt.InstallLabTools(ctx, progress); err != nil {
 		return err
 	}
-	mirror, err := mirror(ctx)
+	mirror, err := apt.Mirror(ctx)
+	if err != nil {
+		return err
+	}
+	env, err := apt.Environment(ctx, mirror)
 	if err != nil {
 		return err
 	}
@@ -113,8 +118,9 @@ func (t tree) build(ctx context.Context, root string, progress io.Writer) error 
 		return err
 	}
 	fmt.Fprintln(progress, "  lab: building", t.what)
-	if err := logged(ctx, root+".log", progress, "sh", "-c", t.recipe, "recipe", mirror, tmp, t.below); err != nil {
-		return err
+	err = logged(ctx, root+".log", progress, env, "sh", "-c", t.recipe, "recipe", mirror.String(), tmp, t.below)
+	if err != nil {
+		return fmt.Errorf("build %s from %s (%s selects another mirror): %w", t.name, mirror.Redacted(), apt.MirrorVariable, err)
 	}
 	if t.finish != nil {
 		if err := t.finish(ctx, tmp, root+".warm"); err != nil {
@@ -123,40 +129,4 @@ func (t tree) build(ctx context.Context, root string, progress io.Writer) error 
 	}
 	fmt.Fprintf(progress, "  lab: ready after %d s\n", int(time.Since(start).Seconds()))
 	return os.Rename(tmp, root)
-}
-
-// install adds what this machine lacks.
-func install(ctx context.Context, progress io.Writer) error {
-	var missing []string
-	for tool, packages := range needs {
-		if _, err := exec.LookPath(tool); err != nil {
-			missing = append(missing, packages...)
-		}
-	}
-	if len(missing) == 0 {
-		return nil
-	}
-	fmt.Fprintln(progress, "  lab: installing", strings.Join(missing, ", "))
-	if err := exec.CommandContext(ctx, "apt-get", "update").Run(); err != nil {
-		return fmt.Errorf("apt-get update: %w", err)
-	}
-	out, err := exec.CommandContext(ctx, "apt-get", append([]string{"install", "-y", "--no-install-recommends", "-o", "DPkg::Lock::Timeout=600"}, missing...)...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("apt-get install %v: %w: %s", missing, err, out)
-	}
-	return nil
-}
-
-// mirror is the Debian mirror this machine itself uses.
-func mirror(ctx context.Context) (string, error) {
-	out, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(ORIGIN) $(REPO_URI)", "Created-By: Packages").Output()
-	if err != nil {
-		return "", fmt.Errorf("apt-get indextargets: %w", err)
-	}
-	for line := range strings.Lines(string(out)) {
-		if uri, ok := strings.CutPrefix(strings.TrimSpace(line), "Debian "); ok && !strings.Contains(uri, "security") {
-			return strings.TrimSuffix(uri, "/"), nil
-		}
-	}
-	return "", errors.New("apt on this machine knows no Debian mirror")
 }

@@ -14,13 +14,14 @@ import (
 
 // logged runs a command with its output in a file, whose end is shown if it fails. All its
 // processes and mounts end with it, and with this process.
-func logged(ctx context.Context, path string, progress io.Writer, name string, args ...string) error {
+func logged(ctx context.Context, path string, progress io.Writer, env []string, name string, args ...string) error {
 	log, err := os.Create(path)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
 	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Env = env
 	cmd.Stdout = io.MultiWriter(log, &digest{out: progress, began: time.Now()})
 	cmd.Stderr = cmd.Stdout
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Cloneflags: syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNS}

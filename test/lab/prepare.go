@@ -28,9 +28,6 @@ chroot "$root" apt-get clean
 mkdir -p "$root/opt/hamgr/bin" "$root/opt/hamgr/guest" "$root/var/log/lab"
 `
 
-// needs are the packages this machine itself wants for building the root and running hosts.
-var needs = map[string][]string{"debootstrap": {"debootstrap"}, "ip": {"iproute2"}, "gcc": {"gcc", "libc6-dev"}, "mmdebstrap": {"mmdebstrap"}}
-
 // Paths of a prepared root.
 type Paths struct {
 	Root    string // the hosts' root file system

@@ -23,4 +23,7 @@ var allowed = []rule{
 	{"internal/qos", "TestSet/.*::1.*", "this machine lacks the address", "make test on a machine with IPv6"},
 	{"test/testbed", "TestRealCPU", "this machine has no usable KVM", "make test on a machine with /dev/kvm"},
 	{"cmd/internal/dashboard", "TestRestrictLocalUsers/.*", "listen tcp", "make test on a machine with IPv6"},
+
+	// Ubuntu has no package of Chromium. On Debian, make test installs it or fails.
+	{"cmd/internal/dashboard", ".*", "there is no Chromium", "make test on Debian"},
 }
