@@ -35,8 +35,10 @@ package: deps ## build the .deb and .rpm packages in out/ (VERSION=1.2.3)
 	@gzip -9nc docs/reference/hamgr.yaml.5 > $(OUT)/package/hamgr.yaml.5.gz
 	@for c in hamgr hamgr-client hamgr-dhcp hamgr-nat; do \
 	  for shell in bash zsh fish; do $(OUT)/package/$$c completion $$shell > $(OUT)/package/$$c.$$shell || exit 1; done; done
-	@for c in hamgr hamgr-client hamgr-functions; do \
-	  for kind in deb rpm; do VERSION=$(VERSION) GOFLAGS= $(GO) run $(NFPM) package -f cmd/$$c/package/nfpm.yaml -p $$kind -t $(OUT) || exit 1; done; done
+	@glibc=$$(objdump -T $(OUT)/package/hamgr | sed -n 's/.*GLIBC_\([0-9][0-9.]*\).*/\1/p' | sort -V | tail -n 1); \
+	test -n "$$glibc" || { echo "objdump found no version of glibc in $(OUT)/package/hamgr"; exit 1; }; \
+	for c in hamgr hamgr-client hamgr-functions; do \
+	  for kind in deb rpm; do GLIBC=$$glibc VERSION=$(VERSION) GOFLAGS= $(GO) run $(NFPM) package -f cmd/$$c/package/nfpm.yaml -p $$kind -t $(OUT) || exit 1; done; done
 	@for arch in amd64 arm64; do \
 	  CGO_ENABLED=0 GOARCH=$$arch $(GO) build $(RELEASE) -o $(OUT)/package/hamgr-witness ./cmd/hamgr-witness || exit 1; \
 	  for kind in deb rpm; do VERSION=$(VERSION) ARCH=$$arch GOFLAGS= $(GO) run $(NFPM) package -f cmd/hamgr-witness/package/nfpm.yaml -p $$kind -t $(OUT) || exit 1; done; done

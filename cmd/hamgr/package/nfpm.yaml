@@ -46,9 +46,10 @@ scripts:
   postinstall: cmd/hamgr/package/installed.sh
   preremove: cmd/hamgr/package/remove.sh
   postremove: cmd/hamgr/package/removed.sh
+# The Makefile reads GLIBC from the binary. The programs in the other packages are linked statically.
 overrides:
   deb:
-    depends: [libvirt-daemon-system (>= 8.2.0), qemu-system-x86, libc6]
+    depends: [libvirt-daemon-system (>= 8.2.0), qemu-system-x86, "libc6 (>= ${GLIBC})"]
     recommends: [swtpm, swtpm-tools]
   rpm:
-    depends: [libvirt-daemon-driver-qemu >= 8.2.0, libvirt-client]
+    depends: [libvirt-daemon-driver-qemu >= 8.2.0, libvirt-client, "glibc >= ${GLIBC}"]
