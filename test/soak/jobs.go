@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -23,6 +22,10 @@ type job struct {
 	cost cost
 	// verify, if set, checks the output of a command that has succeeded.
 	verify func(output []byte) error
+	// results, if set, is the directory below out in which the job leaves its logs.
+	results string
+	// lock, if set, is shared by jobs that write to the same files and must not run at once.
+	lock string
 
 	runs, failures int
 	time           time.Duration
@@ -31,90 +34,21 @@ type job struct {
 // kind is what jobs have in common. The time is divided among the kinds by their shares.
 type kind string
 
-var shares = map[kind]int{"tests": 6, "campaign": 4, "fuzz": 1, "race": 1}
-
-// cost ranks jobs by the time that they take.
-type cost int
-
-const (
-	local cost = iota
-	inLab
-	inSlowLab  // with Debian guests or user-mode kernels
-	slowedDown // runs as if its guest had 128 GiB
-	onEmulatedKVM
-)
-
-// limit is the time after which a test counts as hung.
-func (c cost) limit() time.Duration {
-	switch c {
-	case onEmulatedKVM:
-		return 3 * time.Hour
-	case slowedDown:
-		return time.Hour
-	}
-	return 30 * time.Minute
-}
-
-var (
-	usesKVM     = regexp.MustCompile(`\.KVM\b`)
-	usesSlowLab = regexp.MustCompile(`\.UML\b|Debian: true|Firewall|firewall\(`)
-)
-
-// costOf estimates the cost of a test from its package and its source.
-func costOf(pkg, source string) cost {
-	switch {
-	case usesKVM.MatchString(source):
-		return onEmulatedKVM
-	case strings.Contains(source, "slowcalls"):
-		return slowedDown
-	case usesSlowLab.MatchString(source):
-		return inSlowLab
-	case strings.HasPrefix(pkg, "./test/"):
-		return inLab
-	}
-	return local
-}
+var shares = map[kind]int{"tests": 6, "campaign": 4, "suite": 2, "fuzz": 1, "race": 1}
 
 const tags = "-tags=libvirt_dlopen"
 
 // size limits the jobs that have no natural end.
 type size struct {
-	fuzzTime  string
-	campaigns [][]string          // targets of the Makefile
-	flags     map[string][]string // by the name of a test
+	brief    bool
+	fuzzTime string
+	flags    map[string][]string // by the name of a test
 }
-
-// partFaults are the faults in which one part of a host fails.
-const partFaults = "disk-dies-repaired,disk-dies-replaced,state-disk-dies,cable-breaks,port-silent,cable-flaps," +
-	"switch-reboots"
 
 // A timed soak searches for rare faults, whereas a single pass only shows that each job works.
 var (
-	thorough = size{
-		fuzzTime: "1m",
-		campaigns: [][]string{
-			{"sim", "SEEDS=50000"},
-			{"chaos", "RUNS=10", "FAILURES=1"},
-			{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
-			{"chaos", "RUNS=3", "FAILURES=1", "LARGE=1"},
-			{"chaos", "RUNS=5", "FAILURES=1", "FAULTS=pool-frozen,pool-full,pool-unmounted,power-off"},
-			{"chaos", "RUNS=10", "FAILURES=1", "FAULTS=" + partFaults},
-			{"lifecycle"},
-			{"lifecycle", "STEPS=8", "LARGE=1"},
-		},
-	}
-	brief = size{
-		fuzzTime: "2000x",
-		campaigns: [][]string{
-			{"sim", "SEEDS=1000"},
-			{"chaos", "RUNS=2", "FAILURES=1"},
-			{"chaos", "RUNS=1", "FAILURES=1", "HOSTS=uml"},
-			{"chaos", "RUNS=1", "FAILURES=1", "LARGE=1"},
-			{"lifecycle", "STEPS=10"},
-			{"lifecycle", "STEPS=2", "LARGE=1"},
-		},
-		flags: map[string][]string{"TestAtRandom": {"-steps=25"}, "TestSlowedGuest": {"-slowed-share=0.25"}},
-	}
+	thorough = size{fuzzTime: "1m"}
+	brief    = size{brief: true, fuzzTime: "2000x", flags: map[string][]string{"TestAtRandom": {"-steps=25"}}}
 )
 
 // onKVM lists the tests of test/testbed that also run on hosts with KVM.
@@ -129,9 +63,9 @@ var soakTag = regexp.MustCompile(`(?m)^//go:build.*[ (]soak\b`)
 
 // jobs finds all of them in the source tree at root.
 func jobs(root string, s size) (list []*job, err error) {
-	for _, c := range s.campaigns {
-		list = append(list, campaign(c))
-	}
+	list = makeJobs(s)
+	// make test accepts that this test is skipped on a machine without KVM, so only the record shows that it has run.
+	list = append(list, soakTest("TestRealCPU", "./test/testbed", inLab))
 	for _, name := range onKVM {
 		list = append(list, kvmTest(name))
 	}
@@ -179,17 +113,10 @@ func jobsInFile(pkg, source string, s size) (list []*job) {
 			list = append(list, goTest("fuzz", name+" "+pkg,
 				tags, "-run=^$", "-fuzz=^"+name+"$", "-fuzztime="+s.fuzzTime, pkg))
 		case tagged && strings.HasPrefix(name, "Test") && name != "TestMain":
-			list = append(list, soakTest(name, pkg, costOf(pkg, source[f.Pos()-1:f.End()-1]), s.flags[name]...))
+			list = append(list, soakTest(name, pkg, costOf(name, pkg), s.flags[name]...))
 		}
 	}
 	return list
-}
-
-func campaign(target []string) *job {
-	args := func(seed uint32) []string {
-		return slices.Concat([]string{"make", "-s"}, target, []string{fmt.Sprint("SEED=", seed)})
-	}
-	return &job{name: "make " + strings.Join(target, " "), kind: "campaign", cost: inSlowLab, args: args}
 }
 
 // soakTest keeps the package's test binary, so that the go command links it only when the source has changed.

@@ -13,8 +13,7 @@ import (
 	"strings"
 )
 
-// progress is how far a job has come in a single pass over all jobs. It is stored as the extension of the job's log,
-// so a pass survives any interruption.
+// progress is the result of a job's latest run. With -once, it is stored as the extension of the job's log.
 type progress int
 
 const (
@@ -29,74 +28,91 @@ var punctuation = regexp.MustCompile(`\W+`)
 
 func fileName(name string) string { return strings.Trim(punctuation.ReplaceAllString(name, "-"), "-") }
 
-func (s *soak) passDir() string { return filepath.Join(s.out, "once") }
-
-func (s *soak) passLog(j *job, p progress) string {
-	return filepath.Join(s.passDir(), fileName(j.name)+extensions[p])
+func (s *soak) onceLog(j *job, p progress) string {
+	return filepath.Join(s.out, "once", fileName(j.name)+extensions[p])
 }
 
-func (s *soak) progress(j *job) (progress, error) {
-	for _, p := range []progress{passed, failed} {
-		if _, err := os.Stat(s.passLog(j, p)); !errors.Is(err, fs.ErrNotExist) {
-			return p, err
-		}
+// remaining returns the jobs that have not passed on the current code, the stalest first, and then the cheapest. Jobs
+// whose latest run failed come last, so that they cannot keep an often interrupted soak from reaching the others.
+func (s *soak) remaining(ctx context.Context, jobs []*job) ([]*job, error) {
+	staleness, err := s.staleness(ctx, jobs)
+	if err != nil {
+		return nil, err
 	}
-	return pending, nil
-}
-
-// remaining returns the jobs that have not passed, the cheapest first. Jobs that have failed come last, so that they
-// cannot keep an often interrupted pass from reaching the others.
-func (s *soak) remaining(jobs []*job) ([]*job, error) {
 	state := map[*job]progress{}
 	for _, j := range jobs {
-		p, err := s.progress(j)
-		if err != nil {
+		_, err := os.Stat(s.onceLog(j, failed))
+		if err == nil {
+			state[j] = failed
+		} else if !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		state[j] = p
 	}
-	left := slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return state[j] == passed })
+
+	left := slices.Clone(jobs)
+	if _, err := s.tree.commit(ctx); err == nil && !s.again {
+		left = slices.DeleteFunc(left, func(j *job) bool { return staleness[j] == 0 && state[j] != failed })
+	}
 	slices.SortStableFunc(left, func(a, b *job) int {
-		return cmp.Or(cmp.Compare(state[a], state[b]), cmp.Compare(a.cost, b.cost))
+		return cmp.Or(cmp.Compare(state[a], state[b]), cmp.Compare(staleness[b], staleness[a]), cmp.Compare(a.cost, b.cost))
 	})
 	return left, nil
 }
 
-// pass runs each selected job that has not passed yet, and fails unless all of them have passed afterwards. When the
-// whole suite has passed, it forgets the results, so that they do not vouch for later versions of the code.
-func (s *soak) pass(ctx context.Context, suite []*job) error {
-	if err := os.MkdirAll(s.passDir(), 0o755); err != nil {
+// once runs each selected job that has not passed on the current code, and fails unless all of them pass.
+func (s *soak) once(ctx context.Context) error {
+	if err := os.MkdirAll(filepath.Join(s.out, "once"), 0o755); err != nil {
 		return err
 	}
-	todo, err := s.remaining(s.jobs)
+	todo, err := s.remaining(ctx, s.jobs)
 	if err != nil {
 		return err
 	}
 	if n := len(s.jobs) - len(todo); n > 0 {
-		fmt.Fprintf(s.to, "%d of %d jobs passed earlier; delete %s to start over\n", n, len(s.jobs), s.passDir())
+		fmt.Fprintf(s.to, "%d of %d jobs have already passed on this code; ARGS=-again repeats them\n", n, len(s.jobs))
 	}
+
 	left := len(todo)
-	for _, j := range todo {
-		if ctx.Err() != nil {
-			break
-		}
-		result := s.attempt(ctx, j, s.passLog(j, pending), s.passLog(j, failed))
-		if result != passed {
-			continue
-		}
-		left--
-		err := errors.Join(os.Rename(s.passLog(j, pending), s.passLog(j, passed)), os.RemoveAll(s.passLog(j, failed)))
-		if err != nil {
+	for len(todo) > 0 && ctx.Err() == nil {
+		j, result, err := s.runFirst(ctx, todo)
+		if err != nil && ctx.Err() == nil {
 			return err
 		}
+		if result == passed {
+			left--
+		}
+		todo = slices.DeleteFunc(todo, func(other *job) bool { return other == j })
 	}
+
 	if left > 0 {
 		s.printReplays()
 		return fmt.Errorf("%d of %d jobs have not passed; run the same command again to continue", left, len(s.jobs))
 	}
-	if todo, err = s.remaining(suite); err != nil || len(todo) > 0 {
-		return err
+	return nil
+}
+
+// runFirst runs the first of the jobs that no other soak blocks, unless another soak has passed it in the meantime.
+func (s *soak) runFirst(ctx context.Context, jobs []*job) (*job, progress, error) {
+	j, unlock, err := s.lockFirst(ctx, jobs)
+	if err != nil {
+		return nil, pending, err
 	}
-	fmt.Fprintf(s.to, "all %d jobs have passed\n", len(suite))
-	return os.RemoveAll(s.passDir())
+	defer unlock()
+
+	left, err := s.remaining(ctx, []*job{j})
+	if err != nil {
+		return j, pending, err
+	}
+	if len(left) == 0 {
+		return j, passed, nil
+	}
+
+	result, err := s.attempt(ctx, j, s.onceLog(j, pending), s.onceLog(j, failed))
+	if err != nil || result != passed {
+		return j, result, err
+	}
+	if err := os.RemoveAll(s.onceLog(j, failed)); err != nil {
+		return j, result, err
+	}
+	return j, result, os.Rename(s.onceLog(j, pending), s.onceLog(j, passed))
 }

@@ -3,16 +3,14 @@ package main
 import (
 	"context"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func TestPassContinues(t *testing.T) {
-	dir := t.TempDir()
+func TestOnceContinues(t *testing.T) {
+	tree, out := newRepository(t), t.TempDir()
 	var (
 		started             []string
 		broken, interrupted string
@@ -31,23 +29,32 @@ func TestPassContinues(t *testing.T) {
 			return []string{"true"}
 		}})
 	}
+
+	const commit, edit = "git add . && git commit -qm change", "echo more >>code"
 	for _, step := range []struct {
-		name, broken, interrupted string
-		selected                  []*job
-		wantStarted, wantErr      string
+		name, prepare, broken, interrupted string
+		selected                           []*job
+		again                              bool
+		wantStarted, wantErr               string
 	}{
-		{"a failure and an interruption", "a", "c", suite, "abc", "3 of 4 jobs have not passed"},
-		{"an interruption alone", "", "c", suite[1:2], "c", "1 of 1 jobs have not passed"},
-		{"a part of the suite", "", "", suite[1:3], "c", ""},
-		{"failed jobs come last", "a", "", suite, "da", "1 of 4 jobs have not passed"},
-		{"the last job", "", "", suite, "a", ""},
-		{"a new pass", "", "", suite, "abcd", ""},
+		{"a failure and an interruption", "", "a", "c", suite, false, "abc", "3 of 4 jobs have not passed"},
+		{"an interruption alone", "", "", "c", suite[1:2], false, "c", "1 of 1 jobs have not passed"},
+		{"a part of the suite", "", "", "", suite[1:3], false, "c", ""},
+		{"failed jobs come last", "", "a", "", suite, false, "da", "1 of 4 jobs have not passed"},
+		{"the last job", "", "", "", suite, false, "a", ""},
+		{"committing the record changes no code", commit, "", "", suite, false, "", ""},
+		{"a repetition", "", "b", "", suite, true, "abcd", "1 of 4 jobs have not passed"},
+		{"a failure after a pass", "", "", "", suite, false, "b", ""},
+		{"a modified tree", edit, "", "", suite, false, "abcd", ""},
+		{"a new commit", commit, "", "", suite[2:], false, "ab", ""},
+		{"the stalest jobs come first", edit + " && " + commit, "", "", suite, false, "cdab", ""},
 	} {
+		shell(t, tree, step.prepare)
 		ctx, cancel := context.WithCancel(t.Context())
 		started, broken, interrupted, interrupt = nil, step.broken, step.interrupted, cancel
-		s := soak{out: dir, to: io.Discard, jobs: step.selected}
+		s := soak{tree: tree, out: out, to: io.Discard, suite: suite, jobs: step.selected, again: step.again}
 		gotErr := ""
-		if err := s.pass(ctx, suite); err != nil {
+		if err := s.once(ctx); err != nil {
 			gotErr, _, _ = strings.Cut(err.Error(), ";")
 		}
 		cancel()
@@ -68,49 +75,40 @@ func TestSkippedJobHasNotPassed(t *testing.T) {
 		j := soakTest("TestA", "./a", local)
 		j.args = func(uint32) []string { return []string{"echo", output} }
 		var printed strings.Builder
-		s := soak{out: t.TempDir(), to: &printed, jobs: []*job{j}}
-		err := s.pass(t.Context(), s.jobs)
+		s := soak{tree: newRepository(t), out: t.TempDir(), to: &printed, jobs: []*job{j}}
+		err := s.once(t.Context())
 		if (err == nil) != (want == "ok") || !strings.Contains(printed.String(), j.name+": "+want) {
 			t.Errorf("%q: got %q and error %v, want %q", output, printed.String(), err, want)
 		}
-	}
-}
 
-func TestJobsOfAPass(t *testing.T) {
-	list, err := jobs("../..", brief)
-	check.Must(t, err)
-	costs := map[string]cost{}
-	for _, j := range list {
-		if _, taken := costs[fileName(j.name)]; taken {
-			t.Errorf("%s shares its result with another job", j.name)
-		}
-		costs[fileName(j.name)] = j.cost
-	}
-	for name, want := range map[string]cost{
-		"TestReleases ./storage":                   local,
-		"TestCPUsAndQueues ./test/testbed":         inLab,
-		"TestDebianGuest ./test/testbed":           inSlowLab,
-		"TestHostWithKVMLosesPower ./test/testbed": onEmulatedKVM,
-		"TestDrain ./test/testbed on KVM":          onEmulatedKVM,
-	} {
-		if got, ok := costs[fileName(name)]; !ok || got != want {
-			t.Errorf("%s: got cost %d (found: %v), want %d", name, got, ok, want)
+		r, err := readRecord(s.recordPath())
+		check.Must(t, err)
+		if _, got := r[j.name]; got != (want == "ok") {
+			t.Errorf("%q: got recorded %v, want %v", output, got, !got)
 		}
 	}
 }
 
-// TestJobsAreFoundByBuildTag checks that a soak test runs whatever its file is called, and that copies of the source
-// are ignored.
-func TestJobsAreFoundByBuildTag(t *testing.T) {
-	root := t.TempDir()
-	for _, dir := range []string{"a", "a/testdata", "out/a"} {
-		const source = "//go:build linux && soak\n\npackage a\n\nfunc TestA(t *testing.T) {}\n"
-		check.Must(t, os.MkdirAll(filepath.Join(root, dir), 0o755))
-		check.Must(t, os.WriteFile(filepath.Join(root, dir, "a_test.go"), []byte(source), 0o644))
+// TestSoaksShareJobs runs a second soak while the first one is in its first job.
+func TestSoaksShareJobs(t *testing.T) {
+	tree, out := newRepository(t), t.TempDir()
+	var started []string
+	suite := []*job{{name: "a", lock: "shared"}, {name: "b", lock: "shared"}, {name: "c"}}
+	second := soak{tree: tree, out: out, to: io.Discard, suite: suite}
+	for _, j := range suite {
+		j.args = func(uint32) []string {
+			started = append(started, j.name)
+			if len(started) == 1 {
+				_, _, err := second.runFirst(t.Context(), suite)
+				check.Must(t, err)
+			}
+			return []string{"true"}
+		}
 	}
-	list, err := jobs(root, brief)
-	check.Must(t, err)
-	if found := list[len(brief.campaigns)+len(onKVM):]; len(found) != 1 || found[0].name != "TestA ./a" {
-		t.Errorf("got %d jobs, want only TestA ./a", len(found))
+
+	first := soak{tree: tree, out: out, to: io.Discard, suite: suite, jobs: suite}
+	check.Must(t, first.once(t.Context()))
+	if got, want := strings.Join(started, ""), "acb"; got != want {
+		t.Errorf("got jobs %q, want %q", got, want)
 	}
 }

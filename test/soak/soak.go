@@ -19,7 +19,10 @@ import (
 
 // soak is what was run so far.
 type soak struct {
-	jobs   []*job
+	tree   worktree
+	suite  []*job // all jobs that exist
+	jobs   []*job // the selected jobs
+	again  bool   // whether once repeats jobs that have passed on the current code
 	out    string
 	to     io.Writer
 	runs   int
@@ -32,12 +35,40 @@ type failure struct{ replay, log string }
 // run goes on until ctx ends.
 func (s *soak) run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		log := filepath.Join(s.out, fmt.Sprintf("%03d.log", s.runs+1))
-		if s.attempt(ctx, s.next(), log, log) != failed {
+		j, unlock, err := s.lockFirst(ctx, []*job{s.next()})
+		if ctx.Err() != nil && err != nil {
+			break
+		}
+		if err != nil {
+			return err
+		}
+
+		log := filepath.Join(s.out, fmt.Sprintf("%d-%03d.log", os.Getpid(), s.runs+1))
+		result, err := s.attempt(ctx, j, log, log)
+		unlock()
+		if err != nil {
+			return err
+		}
+		if result != failed {
 			_ = os.Remove(log)
 		}
 	}
 	return s.end()
+}
+
+// order sorts the jobs for a soak of the given length, the stalest first. Jobs that may take longer than the soak come
+// last, because they would stay the stalest and use up every soak. Equally stale jobs are shuffled.
+func (s *soak) order(ctx context.Context, length time.Duration) error {
+	staleness, err := s.staleness(ctx, s.jobs)
+	if err != nil {
+		return err
+	}
+	excess := func(j *job) time.Duration { return max(0, j.cost.limit()-length) }
+	rand.Shuffle(len(s.jobs), func(i, j int) { s.jobs[i], s.jobs[j] = s.jobs[j], s.jobs[i] })
+	slices.SortStableFunc(s.jobs, func(a, b *job) int {
+		return cmp.Or(cmp.Compare(excess(a), excess(b)), cmp.Compare(staleness[b], staleness[a]))
+	})
+	return nil
 }
 
 // next is the job that was run least, of the kind that has had least of its share of the time.
@@ -52,10 +83,12 @@ func (s *soak) next() *job {
 }
 
 // attempt runs a job with its output in log, which it renames to failedLog if the job fails. A job that is cut off by
-// the end of the soak has neither passed nor failed, even if it exits successfully.
-func (s *soak) attempt(ctx context.Context, j *job, log, failedLog string) progress {
+// the end of the soak has neither passed nor failed, even if it exits successfully. The error is set only if a pass
+// could not be written to the record.
+func (s *soak) attempt(ctx context.Context, j *job, log, failedLog string) (progress, error) {
 	s.runs++
 	args := j.args(rand.Uint32())
+	testedCommit := s.watchTree(ctx)
 	began := time.Now()
 	err := logged(ctx, j, log, args)
 	took := time.Since(began)
@@ -69,10 +102,19 @@ func (s *soak) attempt(ctx context.Context, j *job, log, failedLog string) progr
 		result, outcome = failed, "FAILED: "+errors.Join(err, os.Rename(log, failedLog)).Error()
 		j.failures++
 		s.failed = append(s.failed, failure{quoted(args), failedLog})
-		s.keep(args, failedLog)
+		s.keep(j, failedLog)
 	}
 	fmt.Fprintf(s.to, "%s %6.0f s  %s: %s\n", began.Format(time.TimeOnly), took.Seconds(), j.name, outcome)
-	return result
+	if result != passed {
+		return result, nil
+	}
+
+	commit, err := testedCommit()
+	if err != nil {
+		fmt.Fprintln(s.to, "  this pass is not recorded:", err)
+		return passed, nil
+	}
+	return passed, s.recordPass(j, commit)
 }
 
 // buildTime is added to a job's limit, so that a hung test can print its goroutines before it is terminated.
@@ -100,11 +142,11 @@ func logged(ctx context.Context, j *job, log string, args []string) error {
 
 // keep moves what a campaign has written, its evidence, to where the next one does not
 // write over it.
-func (s *soak) keep(args []string, log string) {
-	if args[0] != "make" {
+func (s *soak) keep(j *job, log string) {
+	if j.results == "" {
 		return
 	}
-	evidence := filepath.Join(filepath.Dir(s.out), args[2])
+	evidence := filepath.Join(filepath.Dir(s.out), j.results)
 	kept := strings.TrimSuffix(log, filepath.Ext(log))
 	_ = os.RemoveAll(kept) // It belongs to the log that was just replaced.
 	if err := os.Rename(evidence, kept); err != nil && !os.IsNotExist(err) {

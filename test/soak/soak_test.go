@@ -23,7 +23,7 @@ func TestJobs(t *testing.T) {
 			t.Errorf("%s is of kind %q, which has no share of the time", j.name, j.kind)
 		}
 	}
-	for _, name := range []string{"make chaos RUNS=10 FAILURES=1", "FuzzStream ./qmp/colo", "race ./qmp/colo", "TestHostWithKVMLosesPower ./test/testbed"} {
+	for _, name := range []string{"make chaos", "make test-install", "make test-versions ONLY=13", "FuzzStream ./qmp/colo", "race ./qmp/colo", "TestHostWithKVMLosesPower ./test/testbed"} {
 		if count[name] != 1 {
 			t.Errorf("%s: found %d times", name, count[name])
 		}
@@ -50,7 +50,7 @@ func TestSoak(t *testing.T) {
 		}
 	}()
 	var b strings.Builder
-	s := soak{out: dir, to: &b, jobs: []*job{
+	s := soak{tree: newRepository(t), out: dir, to: &b, jobs: []*job{
 		script("tests", "bad", "echo 'why it failed'; exit 3"),
 		script("tests", "good", "true"),
 		script("tests", "endless", "sleep 1000 & echo $! >"+pid+"; wait"),

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// cost ranks jobs by the time that they take.
+type cost int
+
+const (
+	local cost = iota
+	inLab
+	inSlowLab  // with Debian guests or user-mode kernels
+	slowedDown // runs as if its guest had 128 GiB
+	onEmulatedKVM
+	wholeSuite // a benchmark, or a test that builds and installs the packages
+)
+
+// limit is the time after which a test counts as hung.
+func (c cost) limit() time.Duration {
+	switch c {
+	case onEmulatedKVM, wholeSuite:
+		return 3 * time.Hour
+	case slowedDown:
+		return time.Hour
+	}
+	return 30 * time.Minute
+}
+
+// slowTests declares the soak tests that cost more than an ordinary lab.
+var slowTests = map[cost][]string{
+	inSlowLab: {
+		"TestAllOnKernelWithPlug", "TestBondLosesLink", "TestClockOfDebianGuest", "TestDebianGuest",
+		"TestDebianOutlivesDiskAndCable", "TestEachFaultOnKernels", "TestFailoverInAVLAN", "TestFirewallReplaced",
+		"TestFirewalldReload", "TestGuestOnNFS", "TestLibvirtKnowsTheRestoredGuest", "TestLockedMemory",
+		"TestMoveDiskToLogicalVolume", "TestMutantsOfThePlug", "TestNATReplaced", "TestNFSWithRootSquash",
+		"TestOnADistributionsKernel", "TestPostgresRestarted", "TestStaleCopyHasFirmwareState",
+		"TestStalledNFSUnderAForgottenCD", "TestStalledNFSUnderAnOverlay", "TestSwitchIsTold", "TestTwinsFromInstallers",
+		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
+	},
+	slowedDown: {"TestSlowedGuest"},
+	onEmulatedKVM: {
+		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",
+		"TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff", "TestTSCKeepsTimeWithoutAnAgent",
+		"TestWindowsHardware",
+	},
+}
+
+// costOf returns the declared cost of a soak test, or the default for its package.
+func costOf(name, pkg string) cost {
+	for c, names := range slowTests {
+		if slices.Contains(names, name) {
+			return c
+		}
+	}
+	if strings.HasPrefix(pkg, "./test/") {
+		return inLab
+	}
+	return local
+}

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"io"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// newRepository returns a working tree with one commit, and without a record.
+func newRepository(t *testing.T) worktree {
+	tree := worktree(t.TempDir())
+	shell(t, tree, "git init -q && git config user.name test && git config user.email test@example.com && "+
+		"mkdir -p test/soak && echo code >code && git add . && git commit -qm first")
+	return tree
+}
+
+func shell(t *testing.T, tree worktree, command string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", command)
+	cmd.Dir = string(tree)
+	cmd.Env = append(cmd.Environ(), "GIT_CONFIG_GLOBAL=/dev/null")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v: %s", command, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func TestOnlyUnmodifiedCodeIsRecorded(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, during string
+		want           bool
+	}{
+		"a clean tree":                  {"", "", true},
+		"a changed record":              {"echo '#' >" + recordFile, "", true},
+		"the record is committed":       {"echo '#' >" + recordFile, "git add . && git commit -qm record", true},
+		"a changed file":                {"echo more >>code", "", false},
+		"a new file":                    {"touch new", "", false},
+		"a change that is later undone": {"echo more >>code", "git checkout -q code", false},
+		"a change during the job":       {"", "echo more >>code", false},
+		"a commit during the job":       {"", "echo more >>code && git commit -qam second", false},
+		"no repository":                 {"rm -rf .git && touch .git", "", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tree := newRepository(t)
+			want := ""
+			if c.want {
+				want = shell(t, tree, "git rev-parse HEAD")
+			}
+			shell(t, tree, c.before)
+			j := &job{name: "a", args: func(uint32) []string {
+				return []string{"env", "-C", string(tree), "GIT_CONFIG_GLOBAL=/dev/null", "sh", "-c", c.during}
+			}}
+			var printed strings.Builder
+			s := soak{tree: tree, out: t.TempDir(), to: &printed, jobs: []*job{j}}
+			check.Must(t, s.once(t.Context()))
+
+			r, err := readRecord(s.recordPath())
+			check.Must(t, err)
+			if got := r["a"].commit; got != want || strings.Contains(printed.String(), "not recorded") == c.want {
+				t.Errorf("got commit %q and output %q, want commit %q", got, printed.String(), want)
+			}
+		})
+	}
+}
+
+func TestRecordForgetsRemovedJobs(t *testing.T) {
+	a, b, removed := &job{name: "a"}, &job{name: "b"}, &job{name: "removed"}
+	s := soak{tree: newRepository(t), suite: []*job{a, b}}
+	for _, j := range []*job{a, removed, b} {
+		check.Must(t, s.recordPass(j, someCommit))
+	}
+
+	r, err := readRecord(s.recordPath())
+	check.Must(t, err)
+	if _, kept := r["removed"]; kept || len(r) != 2 {
+		t.Errorf("got %v, want only a and b", r)
+	}
+}
+
+func TestTimedSoakStartsWithStalestJobs(t *testing.T) {
+	s := soak{tree: newRepository(t), to: io.Discard}
+	want := "never unknown old new long"
+	for name := range strings.FieldsSeq(want) {
+		s.suite = append(s.suite, &job{name: name})
+	}
+	s.suite[4].cost = onEmulatedKVM
+	check.Must(t, s.recordPass(s.suite[1], someCommit))
+	check.Must(t, s.recordPass(s.suite[2], shell(t, s.tree, "git rev-parse HEAD")))
+	shell(t, s.tree, "echo more >>code && git commit -qam second")
+	check.Must(t, s.recordPass(s.suite[3], shell(t, s.tree, "git rev-parse HEAD")))
+
+	s.jobs = s.suite
+	check.Must(t, s.order(t.Context(), time.Hour))
+	var names []string
+	for _, j := range s.jobs {
+		names = append(names, j.name)
+	}
+	if got := strings.Join(names, " "); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
