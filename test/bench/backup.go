@@ -73,7 +73,7 @@ func (b backupLab) compare(ctx context.Context, name, how, host, script string) 
 	began, ended := time.Now(), make(chan error, 1)
 	var took time.Duration
 	go func() {
-		_, err := b.Host(host).Exec(ctx, "sh", "-c", "mkdir -p "+backupDir+" && "+script)
+		_, err := b.Run(ctx, host, "mkdir -p "+backupDir+" && "+script)
 		took = time.Since(began)
 		ended <- err
 	}()

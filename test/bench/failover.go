@@ -85,7 +85,7 @@ func (p *guestLab) qemuDeaths(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		text, err := p.Host(g.Primary).Exec(ctx, "sh", "-c", `pid=$(pgrep -x qemu-system-x86); date +%s%N; kill -9 $pid`)
+		text, err := p.Run(ctx, g.Primary, `pid=$(pgrep -x qemu-system-x86); date +%s%N; kill -9 $pid`)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, text)
 		}

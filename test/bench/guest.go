@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/client"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -19,6 +19,8 @@ const (
 	settle = 2 * time.Second
 	// askEvery is how often the client that watches an outage asks, on the average.
 	askEvery = 8 * time.Millisecond
+	// protectLimit is how long the small guest may take to be protected.
+	protectLimit = time.Minute
 )
 
 // guestLab is a lab of three hosts with a small guest g1, on h1 at first.
@@ -53,13 +55,7 @@ func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint) (*
 
 // protectedAgain waits until g1 is protected in a generation after the given one.
 func (p *guestLab) protectedAgain(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {
-	s, err := p.WaitStatus(ctx, ask, time.Minute, "g1 is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && g.Generation > after
-	})
-	if err != nil {
-		return apiv1.ProtectionStatus{}, err
-	}
-	return s.Protections[0], nil
+	return p.AwaitProtected(ctx, ask, protectLimit, driver.After(after))
 }
 
 // stop ends a client. All answers must have been right.

@@ -108,7 +108,7 @@ func (p *guestLab) bootEcho(ctx context.Context) error {
 			return err
 		}
 	}
-	if _, err := p.Host("h1").Exec(ctx, "sh", "-c", startEcho); err != nil {
+	if _, err := p.Run(ctx, "h1", startEcho); err != nil {
 		return err
 	}
 	return p.WaitPing(ctx, echoAddr)

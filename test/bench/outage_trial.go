@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/client"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -114,14 +114,7 @@ func (g watchedGuest) move(ctx context.Context) (float64, error) {
 
 // awaitLeaderElsewhere waits until the guest is protected, and its failover would need no election.
 func (p *guestLab) awaitLeaderElsewhere(ctx context.Context) (apiv1.ProtectionStatus, error) {
-	ready := func(s apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && s.Leader != "" && s.Leader != g.Primary
-	}
-	s, err := p.WaitStatus(ctx, "h1", 10*time.Minute, "the guest is protected, and another host leads", ready)
-	if err != nil {
-		return apiv1.ProtectionStatus{}, err
-	}
-	return s.Protections[0], nil
+	return p.AwaitProtected(ctx, "h1", 10*time.Minute, driver.LeaderElsewhere())
 }
 
 // outage is what one power failure cost, in milliseconds.

@@ -10,9 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/bench/internal/load"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -82,7 +81,7 @@ func (l *overheadLab) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	if l.chosen.hasRow("pgbench") || l.chosen.hasRow("pgbench_1gbit") {
-		_, err = l.Host("client").Exec(ctx, "sh", "-c", createDatabase)
+		_, err = l.Run(ctx, "client", createDatabase)
 	}
 	return err
 }
@@ -110,7 +109,7 @@ func (l *overheadLab) resetCluster(ctx context.Context, v variant) error {
 	var errs []error
 	for _, script := range []string{stop, wipe} {
 		for _, host := range l.Nodes() {
-			_, err := l.Host(host).Exec(ctx, "sh", "-c", script)
+			_, err := l.Run(ctx, host, script)
 			errs = append(errs, err)
 		}
 	}
@@ -145,14 +144,11 @@ type counters struct {
 }
 
 func (l *overheadLab) counters(ctx context.Context) (c counters, err error) {
-	s, err := l.WaitStatus(ctx, "h1", 30*time.Second, "the guest is protected on h1",
-		func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-			return g != nil && g.Phase == core.Protected && g.Primary == "h1" && g.Stats != nil
-		})
+	g, err := l.AwaitProtected(ctx, "h1", 30*time.Second, driver.On("h1"), driver.WithStats())
 	if err != nil {
 		return c, err
 	}
-	g := s.Protections[0]
+
 	c.at, c.generation = time.Now(), g.Generation
 	c.checkpoints, c.bytes = float64(g.Stats.Epochs), float64(g.Stats.BytesSent)
 	if g.Stats.Rate > 0 { // Rate and Stood are averages over the same period.

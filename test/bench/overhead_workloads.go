@@ -149,7 +149,7 @@ func steadyTransactions(text string) (sample, error) {
 func onClient(ctx context.Context, bed *testbed.Bed, c load.Client, command string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Duration+time.Minute)
 	defer cancel()
-	return bed.Host("client").Exec(ctx, "sh", "-c", "exec "+command)
+	return bed.Run(ctx, "client", "exec "+command)
 }
 
 func overGigabit(m measurement) measurement {

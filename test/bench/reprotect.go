@@ -10,9 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -107,7 +106,7 @@ func fillDisk(ctx context.Context, bed *testbed.Bed, gib int) error {
 	fill := fmt.Sprintf(`head -c 64M /dev/urandom >/tmp/noise && for i in $(seq %d); do cat /tmp/noise; done |
 dd of=%s bs=1M seek=%d conv=notrunc iflag=fullblock oflag=direct status=none`,
 		gib*16, reprotectImage, reprotectDiskMiB-gib<<10)
-	if text, err := bed.Host("h1").Exec(ctx, "sh", "-c", fill); err != nil {
+	if text, err := bed.Run(ctx, "h1", fill); err != nil {
 		return fmt.Errorf("fill the disk: %w: %s", err, text)
 	}
 	return nil
@@ -116,7 +115,7 @@ dd of=%s bs=1M seek=%d conv=notrunc iflag=fullblock oflag=direct status=none`,
 // storageIO returns the sum of the counters of both hosts, after running a script on each.
 func (l reprotectLab) storageIO(ctx context.Context, script string) (read, written float64, err error) {
 	for _, host := range []string{"h1", "h2"} {
-		text, err := l.Host(host).Exec(ctx, "sh", "-c", script+"\n"+countIO)
+		text, err := l.Run(ctx, host, script+"\n"+countIO)
 		var r, w float64
 		if err == nil {
 			_, err = fmt.Sscan(text, &r, &w)
@@ -138,10 +137,7 @@ func (l reprotectLab) move(ctx context.Context, name, to, how string, target *Ta
 	if text, err := l.Tell(ctx, "h3", "move", "g1"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
-	protected := func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Primary == to && g.Phase == core.Protected
-	}
-	if _, err := l.WaitStatus(ctx, "h3", 10*time.Minute, "g1 is protected on "+to, protected); err != nil {
+	if _, err := l.AwaitProtected(ctx, "h3", 10*time.Minute, driver.On(to)); err != nil {
 		return err
 	}
 	took := time.Since(began).Seconds()

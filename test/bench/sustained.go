@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -75,7 +76,7 @@ func (d *database) prepare(ctx context.Context) error {
 	if err := d.StartDebian(ctx, func(string) {}, append(testbed.Tune, debianBooted)...); err != nil {
 		return err
 	}
-	if _, err := d.Host("client").Exec(ctx, "sh", "-c", createDatabase); err != nil {
+	if _, err := d.Run(ctx, "client", createDatabase); err != nil {
 		return err
 	}
 	if _, err := d.psql(ctx, databaseDefaults); err != nil {
@@ -86,14 +87,14 @@ func (d *database) prepare(ctx context.Context) error {
 }
 
 func (d *database) psql(ctx context.Context, arguments string) (string, error) {
-	return d.Host("client").Exec(ctx, "sh", "-c", "psql -qAt -v ON_ERROR_STOP=1 -U postgres -h "+lab.DebianIP+" "+arguments)
+	return d.Run(ctx, "client", "psql -qAt -v ON_ERROR_STOP=1 -U postgres -h "+lab.DebianIP+" "+arguments)
 }
 
 // pgbench returns the latency of each transaction in milliseconds. A broken connection is an error.
 func (d *database) pgbench(ctx context.Context, duration time.Duration) ([]float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, duration+3*time.Minute)
 	defer cancel()
-	log, err := d.Host("client").Exec(ctx, "sh", "-c", fmt.Sprintf(`cd $(mktemp -d) && PGSSLMODE=disable /opt/debian/pgbench `+
+	log, err := d.Run(ctx, "client", fmt.Sprintf(`cd $(mktemp -d) && PGSSLMODE=disable /opt/debian/pgbench `+
 		`-n -f /tmp/transfer.sql -h %s -U postgres -c 8 -l -T %.0f postgres >/dev/null && cat pgbench_log.*`,
 		lab.DebianIP, duration.Seconds()))
 	if err != nil {
@@ -119,15 +120,12 @@ func parseTransactionLog(log string) (latencies []float64, err error) {
 	return latencies, nil
 }
 
-// protected returns the guest's state once it has a replica in a generation after the given one.
-func (d *database) protected(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {
-	s, err := d.WaitStatus(ctx, ask, 10*time.Minute, "the guest is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && g.WantedMode == "" && g.Generation > after
-	})
-	if err != nil {
-		return apiv1.ProtectionStatus{}, err
-	}
-	return s.Protections[0], nil
+// databaseProtectLimit is how long the Debian guest may take to be protected.
+const databaseProtectLimit = 10 * time.Minute
+
+// protected returns the guest's status once it is protected in the wanted mode.
+func (d *database) protected(ctx context.Context) (apiv1.ProtectionStatus, error) {
+	return d.AwaitProtected(ctx, "h1", databaseProtectLimit, driver.InWantedMode(), driver.After(0))
 }
 
 func (d *database) measureMode(ctx context.Context, mode way) error {
@@ -135,7 +133,7 @@ func (d *database) measureMode(ctx context.Context, mode way) error {
 	if mode != unprotected {
 		text, err := d.Protect(ctx, "h1", "debian", "--mode", string(mode))
 		if err == nil {
-			before, err = d.protected(ctx, "h1", 0)
+			before, err = d.protected(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, text)
@@ -146,7 +144,7 @@ func (d *database) measureMode(ctx context.Context, mode way) error {
 		return err
 	}
 	if mode != unprotected {
-		if after, err := d.protected(ctx, "h1", 0); err != nil || after.Generation != before.Generation || way(after.Mode) != mode {
+		if after, err := d.protected(ctx); err != nil || after.Generation != before.Generation || way(after.Mode) != mode {
 			return errors.Join(errors.New("the guest was not protected in this mode throughout"), err)
 		}
 	}
@@ -162,7 +160,7 @@ func (d *database) measureMode(ctx context.Context, mode way) error {
 
 // failOver cuts the power of the guest's host under load, and starts that host again when the load has ended.
 func (d *database) failOver(ctx context.Context) (longestMS float64, untilProtected time.Duration, err error) {
-	p, err := d.protected(ctx, "h1", 0)
+	p, err := d.protected(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -177,10 +175,8 @@ func (d *database) failOver(ctx context.Context) (longestMS float64, untilProtec
 	if err := errors.Join(err, <-cut); err != nil {
 		return 0, 0, err
 	}
-	if _, err := d.Host(p.Primary).PowerOff(); err != nil {
-		return 0, 0, err
-	}
-	if _, err := d.protected(ctx, p.Backup, p.Generation); err != nil {
+	_, err = d.FailPrimary(ctx, p, databaseProtectLimit, driver.InWantedMode(), driver.After(p.Generation))
+	if err != nil {
 		return 0, 0, err
 	}
 	return slices.Max(all), time.Since(off), (&guestLab{d.run, d.Bed}).startAgain(ctx, p.Primary)

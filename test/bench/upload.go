@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/netspace"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -76,10 +77,7 @@ func (p *guestLab) uploadThroughFailover(ctx context.Context) (longest time.Dura
 	if err := errors.Join(err, <-cut, conn.Close()); err != nil {
 		return 0, err
 	}
-	if _, err := p.Host(g.Primary).PowerOff(); err != nil {
-		return 0, err
-	}
-	if _, err := p.protectedAgain(ctx, g.Backup, g.Generation); err != nil {
+	if _, err := p.FailPrimary(ctx, g, protectLimit, driver.After(g.Generation)); err != nil {
 		return 0, err
 	}
 	return longest, p.startAgain(ctx, g.Primary)

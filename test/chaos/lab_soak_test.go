@@ -39,7 +39,7 @@ func (b bench) powerOn(_ context.Context, host string) error { return b.Host(hos
 func (b bench) down(_ context.Context, host string) bool     { return b.Host(host).State() == lab.StateOff }
 func (b bench) booted(string) error                          { return nil }
 func (b bench) run(ctx context.Context, host, script string) (string, error) {
-	return runScript(b.Host(host).Command(ctx, "sh", "-s"), host, script)
+	return b.Feed(ctx, host, script)
 }
 
 // TestEachFaultIsDoneAndUndone: every fault for stock hosts, and so all for containers, is in force after

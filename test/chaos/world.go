@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -140,17 +138,7 @@ func (w *world) paceDisks(ctx context.Context, g *guest) {
 func (w *world) hosts() []string { return w.Nodes() }
 
 func (w *world) run(ctx context.Context, host, script string) (string, error) {
-	return runScript(w.Host(host).Command(ctx, "sh", "-s"), host, script)
-}
-
-// runScript gives a shell its script.
-func runScript(cmd *exec.Cmd, host, script string) (string, error) {
-	var out, complaints bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(script), &out, &complaints
-	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("%s: %w: %s%s", host, err, out.String(), complaints.String())
-	}
-	return out.String(), nil
+	return w.Feed(ctx, host, script)
 }
 
 func (w *world) powerOff(_ context.Context, host string) error { return w.PowerOff(host) }

@@ -51,7 +51,7 @@ func newAnsible(ctx context.Context, b *testbed.Bed, out string) (*ansible, erro
 	}
 	for _, h := range b.Nodes() {
 		script := "mkdir -p -m 700 /root/.ssh && echo '" + strings.TrimSpace(string(key)) + "' > /root/.ssh/authorized_keys && systemctl start ssh"
-		if _, err := b.Host(h).Exec(ctx, "sh", "-c", script); err != nil {
+		if _, err := b.Run(ctx, h, script); err != nil {
 			return nil, err
 		}
 	}

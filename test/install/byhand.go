@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -87,9 +87,7 @@ func (r reader) seeFailover() error {
 	if _, err := r.Host("h1").PowerOff(); err != nil {
 		return err
 	}
-	_, err := r.WaitStatus(r.ctx, "h3", 2*time.Minute, "g1 is protected without h1", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Primary != "h1" && g.Phase == core.Protected
-	})
+	_, err := r.AwaitProtected(r.ctx, "h3", protectLimit, driver.NotOn("h1"))
 	if err == nil {
 		err = r.Host("h1").Start()
 	}
@@ -153,7 +151,7 @@ type reader struct {
 
 func (r reader) run(host, command string) (string, error) {
 	say(host + " # " + strings.TrimSpace(command))
-	text, err := r.Host(host).Exec(r.ctx, "sh", "-c", command)
+	text, err := r.Run(r.ctx, host, command)
 	if err != nil {
 		return "", fmt.Errorf("%s on %s: %w: %s", command, host, err, text)
 	}

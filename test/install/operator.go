@@ -7,10 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/testbed"
 )
+
+// protectLimit is how long g1 may take to be protected.
+const protectLimit = 2 * time.Minute
 
 // operator is who installs hamgr and looks after it.
 type operator struct {
@@ -96,7 +98,7 @@ func (o *operator) protect(ctx context.Context) error {
 		return err
 	}
 	for _, command := range []string{"hamgr protect g1 --probe tcp://10.78.0.201:7000", "hamgr user create alice --role operator --file " + alice, "hamgr state save " + savedState} {
-		if text, err := o.Host("h1").Exec(ctx, "sh", "-c", command); err != nil {
+		if text, err := o.Run(ctx, "h1", command); err != nil {
 			return fmt.Errorf("%s: %w: %s", command, err, text)
 		}
 	}
@@ -150,23 +152,20 @@ func (o *operator) lost() (int, error) {
 
 // powerOff takes the guest's host away, and gives it back.
 func (o *operator) powerOff(ctx context.Context) error {
-	s, err := o.protectedAt(ctx, "h2", func(apiv1.ProtectionStatus) bool { return true })
+	before, err := o.AwaitProtected(ctx, "h2", protectLimit)
 	if err != nil {
 		return err
 	}
 	o.ask(ctx)
 	time.Sleep(time.Second)
-	lost, other := s.Protections[0].Primary, s.Protections[0].Backup
+	lost := before.Primary
 	say(lost + " loses power")
-	at, err := o.Host(lost).PowerOff()
+	failover, err := o.FailPrimary(ctx, before, protectLimit, driver.Without(lost))
 	if err != nil {
 		return err
 	}
-	if _, err := o.protectedAt(ctx, other, func(p apiv1.ProtectionStatus) bool { return p.Primary != lost && p.Backup != lost }); err != nil {
-		return err
-	}
 	time.Sleep(time.Second)
-	o.report.OutageMS = float64(testbed.Outage(o.client.Samples(), at, 1).Microseconds()) / 1000
+	o.report.OutageMS = float64(testbed.Outage(o.client.Samples(), failover.PoweredOff, 1).Microseconds()) / 1000
 	n, err := o.lost()
 	if o.report.Lost += n; err != nil {
 		return err
@@ -183,12 +182,6 @@ func (o *operator) powerOff(ctx context.Context) error {
 		return err
 	}
 	return o.SameState(ctx, o.knows, o.ansible.hosts...)
-}
-
-func (o *operator) protectedAt(ctx context.Context, host string, ok func(apiv1.ProtectionStatus) bool) (apiv1.Status, error) {
-	return o.WaitStatus(ctx, host, 2*time.Minute, "g1 is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && ok(*g)
-	})
 }
 
 // upgradeOne upgrades h3 alone: both versions decide together until the others follow.
@@ -275,7 +268,7 @@ func (o *operator) replace(ctx context.Context) error {
 	if err := o.ansible.inventory([]string{"h2", "h3", "h4"}, pack); err != nil {
 		return err
 	}
-	_, err = o.protectedAt(ctx, "h2", func(p apiv1.ProtectionStatus) bool { return p.Primary != "h1" && p.Backup != "h1" })
+	_, err = o.AwaitProtected(ctx, "h2", protectLimit, driver.Without("h1"))
 	return err
 }
 
@@ -299,7 +292,7 @@ func (o *operator) uninstall(ctx context.Context) error {
 		return err
 	}
 	for _, h := range o.Nodes() {
-		text, err := o.Host(h).Exec(ctx, "sh", "-c", remains)
+		text, err := o.Run(ctx, h, remains)
 		if err != nil {
 			return err
 		}

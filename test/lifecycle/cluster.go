@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -133,13 +132,7 @@ func (c *cluster) setUp(ctx context.Context) error {
 func (c *cluster) output(ctx context.Context, host, script string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.patience)
 	defer cancel()
-	var stdout, stderr bytes.Buffer
-	cmd := c.bed.Host(host).Command(ctx, "sh", "-ec", script)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, time.Second
-	if err := cmd.Run(); err != nil {
-		return stdout.String(), fmt.Errorf("%s: %s: %w: %s%s", host, script, err, &stdout, &stderr)
-	}
-	return stdout.String(), nil
+	return c.bed.Output(ctx, host, script)
 }
 
 // sh runs a shell script on a host, and records it in the transcript.

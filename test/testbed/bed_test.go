@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -35,6 +36,9 @@ var shared struct {
 var clients uint64
 
 const requestEvery = 15 * time.Millisecond
+
+// awaitLimit is how long a test waits for the cluster to reach a status.
+const awaitLimit = 2 * time.Minute
 
 // done ends a test at an error, with what a command has said.
 func done(t *testing.T, text string, err error) string {
@@ -181,7 +185,7 @@ func until(t *testing.T, b *Bed, try func() error) {
 func nothingLeft(t *testing.T, b *Bed, host string, find ...string) {
 	t.Helper()
 	until(t, b, func() error {
-		left, err := b.Host(host).Exec(t.Context(), "sh", "-c", cmp.Or(strings.Join(find, ""), leftovers))
+		left, err := b.Run(t.Context(), host, cmp.Or(strings.Join(find, ""), leftovers))
 		if err == nil && left != "" {
 			err = fmt.Errorf("left on %s: %s", host, left)
 		}
@@ -246,7 +250,7 @@ func startClient(t *testing.T, b *Bed) *Client {
 
 func showLogs(t *testing.T, b *Bed) {
 	for _, h := range b.hosts {
-		log, _ := os.ReadFile(b.Out + "/logs/" + h + "/hamgr.log")
+		log, _ := b.DaemonLog(h)
 		t.Logf("%s:\n%s", h, log[max(0, len(log)-12000):])
 	}
 }
@@ -291,9 +295,9 @@ func verdict(t *testing.T, c *Client) {
 // protectedAfter waits until g1 is protected in a generation above the given one.
 func protectedAfter(t *testing.T, b *Bed, generation uint64) apiv1.ProtectionStatus {
 	t.Helper()
-	return await(t, b, fmt.Sprint("g1 protected in a generation above ", generation), func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && g.Generation > generation && g.Stats != nil // a busy host may be late with them
-	}).Protections[0]
+	p, err := b.AwaitProtected(t.Context(), b.awake(t), awaitLimit, driver.After(generation), driver.WithStats())
+	must(t, err)
+	return p
 }
 
 // protectedNow is how g1 is protected before a test's failure: a busy machine may have had
@@ -306,7 +310,7 @@ func protectedNow(t *testing.T, b *Bed) apiv1.ProtectionStatus {
 // await waits until a host says so.
 func await(t *testing.T, b *Bed, what string, ok func(apiv1.Status, *apiv1.ProtectionStatus) bool) apiv1.Status {
 	t.Helper()
-	s, err := b.WaitStatus(t.Context(), b.awake(t), 2*time.Minute, what, ok)
+	s, err := b.WaitStatus(t.Context(), b.awake(t), awaitLimit, what, ok)
 	must(t, err)
 	return s
 }
@@ -340,7 +344,7 @@ func awaitOn(t *testing.T, b *Bed, host, condition string) {
 // saidOn is onHost, and what the script says.
 func saidOn(t *testing.T, b *Bed, host, script string) string {
 	t.Helper()
-	text, err := b.Host(host).Exec(t.Context(), "sh", "-c", script)
+	text, err := b.Run(t.Context(), host, script)
 	return done(t, text, err)
 }
 

@@ -145,7 +145,7 @@ func awaitCut(t *testing.T, b *Bed) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
 		for _, host := range []string{"h1", "h2"} {
-			if _, err := b.Host(host).Exec(t.Context(), "sh", "-c", "iptables -S | grep DROP"); err == nil {
+			if _, err := b.Run(t.Context(), host, "iptables -S | grep DROP"); err == nil {
 				return
 			}
 		}
@@ -157,7 +157,7 @@ func awaitCut(t *testing.T, b *Bed) {
 func nothingCut(t *testing.T, b *Bed) {
 	t.Helper()
 	for _, host := range b.hosts {
-		if out, err := b.Host(host).Exec(t.Context(), "sh", "-c", "! iptables -S | grep DROP && ! systemctl is-active hamgr-chaos"); err != nil {
+		if out, err := b.Run(t.Context(), host, "! iptables -S | grep DROP && ! systemctl is-active hamgr-chaos"); err != nil {
 			t.Errorf("left on %s: %s", host, out)
 		}
 	}

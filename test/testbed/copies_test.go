@@ -61,7 +61,7 @@ func TestOneCopy(t *testing.T) {
 
 	now := protectedNow(t, b)
 	third := b.hosts[slices.IndexFunc(b.hosts, func(n string) bool { return n != now.Primary && n != now.Backup })]
-	took, err := b.Host(third).Exec(ctx, "sh", "-c", startCopy)
+	took, err := b.Run(ctx, third, startCopy)
 	if err != nil {
 		t.Fatalf("the copy on %s has its network: %s %v", third, took, err)
 	}

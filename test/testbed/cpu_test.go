@@ -116,7 +116,7 @@ func useKVM(t *testing.T) *Bed {
 		for _, host := range b.hosts {
 			hosts.Go(func() {
 				ctx := context.WithoutCancel(t.Context())
-				if _, err := b.Host(host).Exec(ctx, "sh", "-c", script+" && virsh domcapabilities"); err != nil {
+				if _, err := b.Run(ctx, host, script+" && virsh domcapabilities"); err != nil {
 					t.Error(err)
 				}
 			})

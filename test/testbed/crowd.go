@@ -132,7 +132,7 @@ func (c *Crowd) watch(ctx context.Context, libvirt string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	begin := func(host, script string) {
-		work.Go(func() { _, _ = c.Host(host).Exec(ctx, "sh", "-c", script) }) // it is ended by force
+		work.Go(func() { _, _ = c.Run(ctx, host, script) }) // it is ended by force
 	}
 	var pings strings.Builder
 	for _, g := range c.Guests {

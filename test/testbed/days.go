@@ -62,7 +62,7 @@ func (d *Days) rehearse(ctx context.Context) error {
 
 // run runs a command as an operator would type it, and shows it with its answer.
 func (d *Days) run(ctx context.Context, host, command string) (string, error) {
-	text, err := d.Host(host).Exec(ctx, "sh", "-c", command)
+	text, err := d.Bed.Run(ctx, host, command)
 	d.Say(strings.TrimSpace(host + " # " + command + "\n" + text))
 	return text, err
 }
@@ -79,7 +79,7 @@ func (d *Days) backUp(ctx context.Context, dir string) (b archive.Backup, err er
 	if _, err := d.run(ctx, host, "hamgr backup debian "+dir+" --since last --freeze on"); err != nil {
 		return b, err
 	}
-	text, err := d.Host(host).Exec(ctx, "sh", "-c", `cd "$(ls -d `+dir+`/debian-* | tail -n 1)" && pwd && cat backup.json`)
+	text, err := d.Bed.Run(ctx, host, `cd "$(ls -d `+dir+`/debian-* | tail -n 1)" && pwd && cat backup.json`)
 	path, manifest, _ := strings.Cut(text, "\n")
 	if err == nil {
 		err = json.Unmarshal([]byte(manifest), &b)

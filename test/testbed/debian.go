@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -42,11 +42,11 @@ func (b *Bed) StartDebian(ctx context.Context, say func(what string), first ...s
 		return err
 	}
 	say(virtInstall)
-	if _, err := b.Host("h1").Exec(ctx, "sh", "-c", "cp "+lab.DebianDisk+" /var/lib/libvirt/images/ && "+virtInstall); err != nil {
+	if _, err := b.Run(ctx, "h1", "cp "+lab.DebianDisk+" /var/lib/libvirt/images/ && "+virtInstall); err != nil {
 		return err
 	}
 	for _, command := range first {
-		text, err := b.Host("h1").Exec(ctx, "sh", "-c", command)
+		text, err := b.Run(ctx, "h1", command)
 		say(command + "\n" + strings.TrimSpace(text))
 		if err != nil {
 			return err
@@ -169,7 +169,7 @@ const psql = "psql -h " + lab.DebianIP + " -U postgres -qAt -v ON_ERROR_STOP=1"
 
 // database connects a client to the guest's database, and says how many rows are there.
 func (b *Bed) database(ctx context.Context) (client *dialogue, rows int, err error) {
-	text, err := b.Host("client").Exec(ctx, "sh", "-c", psql+` -c "create table if not exists record (n int primary key, at timestamptz default now())" -c "select count(*) from record" 2>&1`)
+	text, err := b.Run(ctx, "client", psql+` -c "create table if not exists record (n int primary key, at timestamptz default now())" -c "select count(*) from record" 2>&1`)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -330,13 +330,7 @@ func (b *Bed) OutliveHost(ctx context.Context, say func(what string)) error {
 // of memory and its disk are copied first.
 func (b *Bed) debianProtected(ctx context.Context, off string) (apiv1.ProtectionStatus, error) {
 	ask := b.hosts[slices.IndexFunc(b.hosts, func(h string) bool { return h != off })]
-	s, err := b.WaitStatus(ctx, ask, 10*time.Minute, "the Debian guest is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && g.Primary != off
-	})
-	if err != nil {
-		return apiv1.ProtectionStatus{}, err
-	}
-	return s.Protections[0], nil
+	return b.AwaitProtected(ctx, ask, 10*time.Minute, driver.NotOn(off))
 }
 
 func lastLine(text string) string {

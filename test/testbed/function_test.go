@@ -32,7 +32,7 @@ func TestServerSurvives(t *testing.T) {
 			if b.Host(name).State() == lab.StateOff {
 				continue
 			}
-			if text, err := b.Host(name).Exec(context.WithoutCancel(t.Context()), "sh", "-c", "systemctl -q stop visits; systemctl -q reset-failed visits; true"); err != nil {
+			if text, err := b.Run(context.WithoutCancel(t.Context()), name, "systemctl -q stop visits; systemctl -q reset-failed visits; true"); err != nil {
 				t.Error(text, err)
 			}
 		}

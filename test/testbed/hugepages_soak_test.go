@@ -56,7 +56,7 @@ func giveHugePages(t *testing.T, b *Bed, ofGuest int) {
 		onHost(t, b, name, fmt.Sprintf(`mkdir -p /dev/hugepages && { mountpoint -q /dev/hugepages || mount -t hugetlbfs hugetlbfs /dev/hugepages; } &&
 			{ test -w %[1]s && echo %[2]d > %[1]s || true; } && systemctl restart libvirtd`, file, hugePages(b, ofGuest)))
 		t.Cleanup(func() {
-			_, _ = b.Host(name).Exec(context.WithoutCancel(t.Context()), "sh", "-c", "virsh -q destroy g1; umount /dev/hugepages; systemctl restart libvirtd")
+			_, _ = b.Run(context.WithoutCancel(t.Context()), name, "virsh -q destroy g1; umount /dev/hugepages; systemctl restart libvirtd")
 		})
 	}
 }

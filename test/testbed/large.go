@@ -116,7 +116,7 @@ func (l *LargeGuest) step(ctx context.Context, script string) (s Step, err error
 	ctx, cancel := context.WithTimeoutCause(ctx, l.SyncLimit, fmt.Errorf("not protected within %v", l.SyncLimit))
 	defer cancel()
 	began := time.Now()
-	if _, err := l.bed.Host(l.primary).Exec(ctx, "sh", "-c", script); err != nil {
+	if _, err := l.bed.Run(ctx, l.primary, script); err != nil {
 		return s, err
 	}
 	// Each query takes CPU time from the sync, so they are rare, and the time comes from the event.

@@ -15,7 +15,7 @@ tc class add dev eth0 parent 1: classid 1:2 htb rate "$1" burst 128k cburst 128k
 tc class add dev eth0 parent 1: classid 1:3 htb rate "$1" quantum 65536
 tc filter add dev eth0 parent 1: protocol ip u32 match ip protocol 17 0xff flowid 1:3`
 	}
-	if text, err := b.Host(host).Exec(ctx, "sh", "-c", script, "sh", rate); err != nil {
+	if text, err := b.Run(ctx, host, script, rate); err != nil {
 		return fmt.Errorf("limit the link of %s to %q: %w: %s", host, rate, err, text)
 	}
 	return nil

@@ -69,7 +69,7 @@ func TestOrderOutlivesShutdown(t *testing.T) {
 func backUp(t *testing.T, b *Bed) (made archive.Backup) {
 	t.Helper()
 	until(t, b, func() error { // a busy machine may have the guest lose its replica meanwhile
-		text, err := b.Host(b.awake(t)).Exec(t.Context(), "sh", "-c", "hamgr backup g1 "+backups+" --since last -o json 2>/tmp/said || { cat /tmp/said; exit 1; }")
+		text, err := b.Run(t.Context(), b.awake(t), "hamgr backup g1 "+backups+" --since last -o json 2>/tmp/said || { cat /tmp/said; exit 1; }")
 		if err != nil {
 			return fmt.Errorf("%s: %w", text, err)
 		}

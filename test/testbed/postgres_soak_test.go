@@ -68,7 +68,7 @@ func (b *Bed) commitAndPowerOff(ctx context.Context, host string, transactions i
 		}
 		clients = append(clients, others)
 		const writing = "timeout 60 sh -c 'until " + psql + ` -c "select 1 from pgbench_history limit 1" bench | grep -q 1; do sleep 0.1; done'`
-		if _, err := b.Host("client").Exec(ctx, "sh", "-c", writing); err != nil {
+		if _, err := b.Run(ctx, "client", writing); err != nil {
 			return 0, fmt.Errorf("pgbench does not write: %w", err)
 		}
 	}

@@ -4,7 +4,6 @@ package testbed
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"testing"
 
@@ -32,10 +31,10 @@ func startWithData(t *testing.T, o Options) *Bed {
 func wantResync(t *testing.T, b *Bed, after uint64, backup string, strategy string) apiv1.ProtectionStatus {
 	t.Helper()
 	p := protectedAfter(t, b, after)
-	log, err := os.ReadFile(b.Out + "/logs/" + p.Backup + "/hamgr.log")
+	log, err := b.DaemonLog(p.Backup)
 	must(t, err)
-	all := regexp.MustCompile(`resync=(\w+)`).FindAllSubmatch(log, -1)
-	if got := string(all[len(all)-1][1]); p.Backup != backup || got != strategy {
+	all := regexp.MustCompile(`resync=(\w+)`).FindAllStringSubmatch(log, -1)
+	if got := all[len(all)-1][1]; p.Backup != backup || got != strategy {
 		t.Fatalf("got a %s resync on %s, want a %s resync on %s", got, p.Backup, strategy, backup)
 	}
 	t.Logf("%s resync on %s: %d KiB sent", strategy, backup, p.Stats.DiskCopied>>10)

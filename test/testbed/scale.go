@@ -48,7 +48,7 @@ func (b *Bed) StartFirewall(ctx context.Context, say func(what string)) error {
 		{"client", "ip route add 10.79.0.0/24 via " + lab.DebianIP},
 		{lab.Server, "ip route add 10.78.0.0/24 via 10.79.0.202"},
 	} {
-		if _, err := b.Host(on.host).Exec(ctx, "sh", "-c", on.script); err != nil {
+		if _, err := b.Run(ctx, on.host, on.script); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ func TestReplaced(t *testing.T) {
 	t.Cleanup(func() {
 		for _, name := range b.hosts {
 			const end = "for g in g1 g2; do virsh -q destroy $g; virsh -q undefine $g; done 2>/dev/null; true"
-			if text, err := b.Host(name).Exec(context.WithoutCancel(ctx), "sh", "-c", end); err != nil {
+			if text, err := b.Run(context.WithoutCancel(ctx), name, end); err != nil {
 				t.Error(text, err)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/client"
+	"github.com/hamgr/hamgr/test/internal/driver"
 )
 
 // Scenario protects g1 on h1, takes its host away and watches what a client sees.
@@ -124,7 +125,7 @@ func (s *Scenario) runsUnder(ctx context.Context) error {
 case $(virsh qemu-monitor-command --hmp g1 'info kvm') in *enabled*) echo kvm;; *) echo tcg;; esac
 readlink /proc/$pid/fd/* | grep -c vhost-net || true
 sed -n 's/.*(\(.*\)).*/\1/p' /proc/$pid/attr/current 2>/dev/null || true`
-	text, err := s.Host("h1").Exec(ctx, "sh", "-c", look)
+	text, err := s.Bed.Run(ctx, "h1", look)
 	if err != nil {
 		return err
 	}
@@ -134,13 +135,11 @@ sed -n 's/.*(\(.*\)).*/\1/p' /proc/$pid/attr/current 2>/dev/null || true`
 }
 
 func (s *Scenario) powerOff(ctx context.Context) error {
-	before, err := s.WaitStatus(ctx, "h2", 2*time.Minute, "g1 is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected
-	})
+	before, err := s.AwaitProtected(ctx, "h2", 2*time.Minute)
 	if err != nil {
 		return err
 	}
-	s.backup = before.Protections[0].Backup
+	s.backup = before.Backup
 	s.Say("h1 loses power")
 	at, err := s.Host("h1").PowerOff()
 	if err != nil {
@@ -169,13 +168,14 @@ func (s *Scenario) decided(ctx context.Context, at time.Time) error {
 }
 
 func (s *Scenario) protectedAgain(ctx context.Context) error {
-	st, err := s.WaitStatus(ctx, "h2", 2*time.Minute, "g1 is protected again", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && g.Primary == s.backup && g.Backup != "" && g.Backup != "h1"
+	newBackup := driver.Where("with a new backup host", func(g apiv1.ProtectionStatus) bool {
+		return g.Backup != "" && g.Backup != "h1"
 	})
+	g, err := s.AwaitProtected(ctx, "h2", 2*time.Minute, driver.On(s.backup), newBackup)
 	if err != nil {
 		return err
 	}
-	since := s.Time(st.Protections[0].Since)
+	since := s.Time(g.Since)
 	s.marks = append(s.marks, Mark{"protected again", since})
 	s.report.Reprotected, s.report.ReprotectMS = true, ms(since.Sub(s.at("running")))
 	if _, err := s.watch(ctx); err != nil {
@@ -204,9 +204,8 @@ func (s *Scenario) comesBack(ctx context.Context) error {
 	if text, err := s.Tell(ctx, "h1", "drain", other); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
-	if _, err := s.WaitStatus(ctx, "h1", 2*time.Minute, "h1 has the replica of g1", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && (g.Backup == "h1" || g.Primary == "h1")
-	}); err != nil {
+	usesH1 := driver.Where("with h1", func(g apiv1.ProtectionStatus) bool { return g.Backup == "h1" || g.Primary == "h1" })
+	if _, err := s.AwaitProtected(ctx, "h1", 2*time.Minute, usesH1); err != nil {
 		return err
 	}
 	text, err := s.Hamgr(ctx, "h1", "status")

@@ -19,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/internal/storageserver"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -54,6 +55,7 @@ type Options struct {
 // Bed is a running testbed.
 type Bed struct {
 	*lab.Lab
+	*driver.Driver
 	Out      string
 	hosts    []string
 	kind     lab.Kind
@@ -140,6 +142,13 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 		b.hosts = append(b.hosts, fmt.Sprintf("h%d", i))
 		managers = append(managers, fmt.Sprintf("h%d=10.77.0.%d", i, i))
 	}
+	b.Driver = driver.New(driver.Lab{
+		Nodes:    b.hosts,
+		Host:     func(name string) driver.Host { return b.Host(name) },
+		Status:   b.Status,
+		LogDir:   filepath.Join(out, "logs"),
+		Slowdown: int(b.patience),
+	})
 	b.Lab, err = lab.Up(ctx, lab.Spec{
 		Root: p.Root, RunDir: filepath.Join(out, "logs"), Hosts: o.Hosts, Kind: o.Kind, Outside: o.Outside, Progress: o.Progress,
 		Binds: binds, Volumes: o.Volumes, DevKVM: devKVM,
@@ -418,26 +427,12 @@ func (b *Bed) json(ctx context.Context, out any, host string, args ...string) er
 
 // WaitStatus polls a host until ok likes what it sees; ok gets g1, or nil.
 func (b *Bed) WaitStatus(ctx context.Context, host string, limit time.Duration, what string, ok func(apiv1.Status, *apiv1.ProtectionStatus) bool) (apiv1.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, b.patience*limit)
-	defer cancel()
-	var s apiv1.Status
-	for {
-		var err error
-		if s, err = b.Status(ctx, host); err == nil {
-			var g *apiv1.ProtectionStatus
-			if len(s.Protections) > 0 {
-				g = &s.Protections[0]
-			}
-			if ok(s, g) {
-				return s, nil
-			}
+	return b.AwaitStatus(ctx, host, limit, what, func(s apiv1.Status) bool {
+		if len(s.Protections) == 0 {
+			return ok(s, nil)
 		}
-		select {
-		case <-ctx.Done():
-			return s, fmt.Errorf("not within %s: %s; last seen %+v (%v)", limit, what, s, err)
-		case <-time.After(b.patience * 100 * time.Millisecond): // asking is work, too
-		}
-	}
+		return ok(s, &s.Protections[0])
+	})
 }
 
 // Nodes are the names of the hosts that run hamgr.

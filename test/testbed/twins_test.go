@@ -142,7 +142,7 @@ func (w *twins) remove() {
 	_, err := w.b.Tell(ctx, "h3", "unprotect", w.protected.name)
 	must(w.t, err)
 	for _, host := range w.b.hosts {
-		w.b.Host(host).Exec(ctx, "sh", "-c", `rm -f /etc/libvirt/hooks/qemu /root/hook.log
+		w.b.Run(ctx, host, `rm -f /etc/libvirt/hooks/qemu /root/hook.log
 for g in twina twinb; do virsh domstate $g | grep -q running && virsh destroy $g; virsh undefine --nvram $g; done
 rm -f /var/lib/libvirt/images/*.iso /var/lib/libvirt/images/twin* /var/log/libvirt/qemu/twin*`)
 	}

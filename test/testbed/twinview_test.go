@@ -113,7 +113,7 @@ func (w *twins) titleOn(host string, g twin) (title string, listed bool) {
 func (w *twins) awaitLabel() {
 	w.t.Helper()
 	until(w.t, w.b, func() error {
-		title, err := w.b.Host(w.backupHost()).Exec(w.t.Context(), "sh", "-c", w.protected.script(
+		title, err := w.b.Run(w.t.Context(), w.backupHost(), w.protected.script(
 			`if virsh -q list --all --persistent --name | grep -qx $G; then virsh -q desc --config --title $G; else echo '[hamgr'; fi`))
 		if err == nil && !strings.HasPrefix(title, "[hamgr") {
 			err = fmt.Errorf("%s has a definition of the twin with the title %q", w.backupHost(), title)

@@ -71,7 +71,7 @@ func (b *Bed) End(ctx context.Context, tell string, guests []Ordered) error {
 	for _, host := range b.hosts {
 		for _, g := range guests {
 			script := "virsh -q destroy " + g.Name + "; virsh -q undefine " + g.Name + "; rm -rf /var/lib/hamgr/disks/" + g.Name + ".*; true"
-			if text, err := b.Host(host).Exec(ctx, "sh", "-c", script); err != nil {
+			if text, err := b.Run(ctx, host, script); err != nil {
 				return fmt.Errorf("%s: %w: %s", host, err, text)
 			}
 		}

@@ -14,7 +14,7 @@ func user(t *testing.T, b *Bed, name string, flags ...string) []string {
 	onHost(t, b, "h1", "mkdir -p "+SharedStorage)
 	tell(t, b, "h1", append([]string{"user", "create", name, "--file", file, "--identity", identityDir + "h1"}, flags...)...)
 	t.Cleanup(func() {
-		_, _ = b.Host("h1").Exec(context.WithoutCancel(t.Context()), "sh", "-c", "hamgr user remove "+name+"; rm "+file) // the test may have removed it
+		_, _ = b.Run(context.WithoutCancel(t.Context()), "h1", "hamgr user remove "+name+"; rm "+file) // the test may have removed it
 	})
 	return []string{"--as", file, "--url", "https://10.77.0.2:7400"}
 }

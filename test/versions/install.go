@@ -50,11 +50,11 @@ func (s *scenario) installWithAnsible(ctx context.Context) error {
 	if err := os.WriteFile(filepath.Join(s.Out, "guest", "hosts.yml"), fmt.Appendf(nil, inventory, hasESP), 0o644); err != nil {
 		return err
 	}
-	if _, err := s.Host("client").Exec(ctx, "sh", "-c", "ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 && cp /root/.ssh/id_ed25519.pub "+shared); err != nil {
+	if _, err := s.Run(ctx, "client", "ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 && cp /root/.ssh/id_ed25519.pub "+shared); err != nil {
 		return err
 	}
 	for _, h := range s.Nodes() {
-		if _, err := s.Host(h).Exec(ctx, "sh", "-c", "install -D "+shared+"/id_ed25519.pub /root/.ssh/authorized_keys && systemctl start ssh"); err != nil {
+		if _, err := s.Run(ctx, h, "install -D "+shared+"/id_ed25519.pub /root/.ssh/authorized_keys && systemctl start ssh"); err != nil {
 			return err
 		}
 	}

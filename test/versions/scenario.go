@@ -12,9 +12,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
+
+// protectLimit is how long the guest may take to be protected.
+const protectLimit = 5 * time.Minute
 
 var guestIP, _, _ = strings.Cut(testbed.G1(0).IP, "/")
 
@@ -58,7 +62,7 @@ func test(ctx context.Context, t target, from sources, out string) ([]row, error
 	}
 	for _, step := range steps {
 		if err = step(ctx); err != nil {
-			s.keepJournals(ctx)
+			s.SaveLogs(ctx, "g1")
 			break
 		}
 	}
@@ -75,16 +79,9 @@ func (s *scenario) say(what string) {
 // run runs a command as an operator would type it.
 func (s *scenario) run(ctx context.Context, host, command string) (string, error) {
 	s.say(host + " # " + command)
-	text, err := s.Host(host).Exec(ctx, "sh", "-c", "PATH=/usr/sbin:/usr/bin; "+command)
+	text, err := s.Run(ctx, host, "PATH=/usr/sbin:/usr/bin; "+command)
 	fmt.Fprintf(s.transcript, "%s # %s\n%s\n", host, command, text)
 	return text, err
-}
-
-// keepJournals saves what explains a failure. A host that is off has nothing to say.
-func (s *scenario) keepJournals(ctx context.Context) {
-	for _, h := range s.Nodes() {
-		_, _ = s.Host(h).Exec(ctx, "sh", "-c", "{ hamgr status g1; hamgr events; journalctl -o short-precise; tail -n 40 /var/log/libvirt/qemu/*.log; } >/var/log/lab/journal 2>&1")
-	}
 }
 
 // awaitManagers waits until the cluster survives the loss of any host.
@@ -252,14 +249,12 @@ func (s *scenario) written(ctx context.Context) error {
 
 // awaitProtected waits until the guest is protected with a later generation than the given one. It asks the host that is named.
 func (s *scenario) awaitProtected(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {
-	st, err := s.WaitStatus(ctx, ask, 5*time.Minute, "g1 is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Protected && g.Generation > after
-	})
+	g, err := s.AwaitProtected(ctx, ask, protectLimit, driver.After(after))
 	if err != nil {
 		return apiv1.ProtectionStatus{}, err
 	}
-	s.at = st.Protections[0].Primary
-	return st.Protections[0], nil
+	s.at = g.Primary
+	return g, nil
 }
 
 // powerOff takes the guest's host away. The host comes back when the guest is protected without it, unless its boot takes minutes.
@@ -269,14 +264,13 @@ func (s *scenario) powerOff(ctx context.Context) error {
 		return err
 	}
 	s.say(before.Primary + " loses power")
-	if _, err := s.Host(before.Primary).PowerOff(); err != nil {
-		return err
-	}
-	after, err := s.awaitProtected(ctx, before.Backup, before.Generation)
+	failover, err := s.FailPrimary(ctx, before, protectLimit, driver.After(before.Generation))
 	if err != nil {
 		return err
 	}
-	s.say("protected again: " + after.Primary + " -> " + after.Backup)
+	s.at = failover.Guest.Primary
+	s.say("protected again: " + s.at + " -> " + failover.Guest.Backup)
+
 	if err := s.awaitGuest(ctx); err != nil { // in mode restart it boots
 		return err
 	}
