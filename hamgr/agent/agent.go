@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -17,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskusage"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/localguests"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replica"
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
@@ -31,7 +31,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/linktest"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
-	"github.com/hamgr/hamgr/internal/logs"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -42,6 +41,7 @@ type Agent struct {
 
 	node     *node.Node
 	replicas *replica.Host
+	local    *localguests.Reconciler
 	probes   probeCache
 	qemu     qemuVersions
 	hour     history.Hour
@@ -49,8 +49,6 @@ type Agent struct {
 	ctx      context.Context
 	work     sync.WaitGroup // it ends with ctx
 	orders   map[string]trace.Event
-	caring   atomic.Bool   // see othersFirst
-	warnings logs.Throttle // of those that a failed disk would cause every second
 
 	early atomic.Pointer[virt.Host] // see Connect
 
@@ -58,30 +56,21 @@ type Agent struct {
 	moves      jobs.Registry[move]
 	growing    sync.Mutex // held by Grow
 
-	lookingAtDisks atomic.Bool // a goroutine is in checkNewestDisks
-	disksSeen      time.Time   // when that began last; of watchCopies
-
-	defining atomic.Bool // a goroutine is in reconcileDefinitions, which uses what follows
-	noted    map[string]protectionVersion
-	askAgain map[string]time.Time // by UUID
-	labelled map[virt.Summary]bool
-
 	published atomic.Pointer[[]*primary.Job] // the values of guests, so that lease renewal needs no lock
 
-	mu       sync.Mutex // guards what follows; never held during I/O or a call to libvirt or QEMU
-	told     core.State // the one that has been acted on last
-	guests   map[string]*primary.Job
-	settling map[string]bool // copies that an earlier process has left are being looked at
+	mu     sync.Mutex // guards what follows; never held during I/O or a call to libvirt or QEMU
+	told   core.State // the one that has been acted on last
+	guests map[string]*primary.Job
 }
 
 // New makes an Agent; Run starts it.
 func New(n *node.Node) *Agent {
 	a := &Agent{
 		node: n, ready: make(chan struct{}),
-		guests: map[string]*primary.Job{}, settling: map[string]bool{}, orders: map[string]trace.Event{},
-		noted: map[string]protectionVersion{}, askAgain: map[string]time.Time{},
+		guests: map[string]*primary.Job{}, orders: map[string]trace.Event{},
 	}
 	a.replicas = replica.New(a.node, a)
+	a.local = localguests.New(n, localguests.Agent{State: a.agreed, HasJob: a.hasJob, HasReplica: a.replicas.Has})
 	a.publishJobs()
 	return a
 }
@@ -124,7 +113,7 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	a.work.Go(func() { diskusage.Watch(ctx, a.node) })
 	a.work.Go(func() { pools.Watch(ctx, a.node) })
 	a.work.Go(func() { a.removeAbandonedMoves(ctx) })
-	loops := []func(context.Context){a.watchDomains, a.extendLeases, a.watchCopies, a.reportReady, a.mergeOverlays, a.returnMemory}
+	loops := []func(context.Context){a.watchDomains, a.extendLeases, a.local.Run, a.reportReady, a.mergeOverlays, a.returnMemory}
 	for _, run := range append(loops, addOns...) {
 		a.work.Go(func() { run(ctx) })
 	}
@@ -200,6 +189,12 @@ func (a *Agent) job(name string) *primary.Job {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.guests[name]
+}
+
+// hasJob reports whether a job still looks after the guest.
+func (a *Agent) hasJob(name string) bool {
+	job := a.job(name)
+	return job != nil && !job.Over()
 }
 
 // Restored gives a guest that was restored here a moment ago to this host as its primary. The cluster
@@ -281,7 +276,7 @@ func (a *Agent) settled(name string, index uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	job := a.guests[name]
-	return a.told.Index >= index && !a.settling[name] && (job == nil || job.Over())
+	return a.told.Index >= index && !a.local.HasLeftover(name) && (job == nil || job.Over())
 }
 
 // Rescue takes every guest of this host out of a session whose hamgr is gone, whatever the cluster
@@ -323,7 +318,7 @@ func (a *Agent) follow(ctx context.Context) {
 // here.
 func (a *Agent) reconcile(s core.State, adopt bool) {
 	a.traceOrders(s)
-	a.recordOffGuests(a.agreed(), s)
+	a.local.NoteOffGuests(a.agreed(), s)
 	a.reconcileJobs(s, adopt)
 	a.node.Notes.Forget(s)
 	a.replicas.Update(s)
@@ -335,7 +330,7 @@ func (a *Agent) reconcileJobs(s core.State, adopt bool) {
 	defer a.mu.Unlock()
 	a.told = s
 	if adopt {
-		a.settleLeftovers(s)
+		a.adoptLeftovers(s)
 	}
 	for name, p := range s.Protections {
 		job := a.guests[name]
@@ -360,44 +355,21 @@ func (a *Agent) reconcileJobs(s core.State, adopt bool) {
 	}
 }
 
-// settleLeftovers looks at the copies that an earlier process may have left running here, of guests
-// that have no job here.
-func (a *Agent) settleLeftovers(s core.State) {
-	for name, left := range protocol.Leftovers(a.node.Name, s) {
-		if a.guests[name] != nil || a.settling[name] {
-			continue
+// adoptLeftovers passes the guests without a job, of which an earlier process may have left a copy running here, to the
+// reconciler. The caller holds a.mu.
+func (a *Agent) adoptLeftovers(s core.State) {
+	for name := range protocol.Leftovers(a.node.Name, s) {
+		if a.guests[name] == nil {
+			a.local.Adopt(name)
 		}
-		a.settling[name] = true
-		a.work.Go(func() {
-			a.settle(name, left)
-			a.mu.Lock()
-			defer a.mu.Unlock()
-			delete(a.settling, name)
-		})
 	}
 }
 
-// settle gives the guest's last owner its network back, and ends any other copy. The marks on a copy's
-// taps say that it was protected here. A copy without them was started since: watchCopies sees to it.
-func (a *Agent) settle(name string, left protocol.Leftover) {
-	info, err := a.node.Libvirt.Inspect(a.ctx, name)
-	if err != nil || info.UUID != left.UUID || !info.Running() {
-		return
-	}
-	taps := node.Taps(info.NICs)
-	if marked, err := bufferqdisc.Left(taps); err != nil || !marked {
-		return
-	}
-	switch left.Duty {
-	case protocol.Release:
-		err = errors.Join(bufferqdisc.Clear(taps), input.Clear(taps), primary.Unmark(a.ctx, a.node.Libvirt, name))
-	case protocol.Fence:
-		a.node.Log.Warn("stopping a copy left by an earlier process: another host owns the guest", "domain", name)
-		err = errors.Join(input.Cut(taps), bufferqdisc.Drop(taps), a.node.Libvirt.Destroy(a.ctx, name))
-	}
-	if err != nil {
-		a.node.Log.Error("could not clean up after an earlier process; the guest's output stays blocked", "domain", name, "err", err)
-	}
+// agreed is the state that this host has acted on last.
+func (a *Agent) agreed() core.State {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.told
 }
 
 // traceOrders notes what this node has learned of each protection, before anything here acts on it.

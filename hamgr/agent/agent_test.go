@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,7 +21,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
-	"github.com/hamgr/hamgr/test/check"
 )
 
 type noCluster struct{}
@@ -47,14 +45,12 @@ func TestSettled(t *testing.T) {
 			t.Errorf("got a limit of %v for freeing 128 GiB, want at least a minute", got)
 		}
 		delete(a.guests, "g1")
-		a.settling["g1"] = true
-		time.AfterFunc(time.Second, func() {
-			a.mu.Lock()
-			defer a.mu.Unlock()
-			delete(a.settling, "g1")
-		})
 		if err := a.awaitSettled(t.Context(), "g1", 7); err != nil {
-			t.Errorf("a copy that an earlier process left is settled: %v", err)
+			t.Errorf("without a job: got %v, want no error", err)
+		}
+		a.adoptLeftovers(core.State{Ended: map[string]core.Ended{"g2": {Primary: "h1"}}})
+		if err := a.awaitSettled(t.Context(), "g2", 7); err == nil {
+			t.Error("got no error while an earlier process may have left a copy, want one")
 		}
 		if err := a.awaitSettled(t.Context(), "g1", 8); err == nil {
 			t.Error("it has not heard of the end")
@@ -78,38 +74,6 @@ func TestAtCheckpoint(t *testing.T) {
 		if a.atCheckpoint(c.i) != c.want {
 			t.Errorf("%s, %s %s: %v", c.i.Name, c.i.State, c.i.Reason, !c.want)
 		}
-	}
-}
-
-// TestACopyDoesNotWait: what may be a second copy of another host's guest is looked at, again and again, also
-// while the QEMU of a guest of this host does not answer.
-func TestACopyDoesNotWait(t *testing.T) {
-	a := New(node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, noCluster{}))
-	a.ctx = t.Context()
-	s := core.State{Protections: map[string]core.Protection{"there": {Owner: core.Owner{Primary: "h2"}}}, Ended: map[string]core.Ended{"there": {}, "over": {}}}
-	for _, name := range []string{"a", "b", "c", "d"} {
-		s.Protections[name] = core.Protection{Owner: core.Owner{Primary: "h1"}}
-	}
-	answer, looks := make(chan struct{}), 0
-	var asked atomic.Int32
-	care := func(name string) error {
-		if name == "there" {
-			looks++
-			return nil
-		}
-		asked.Add(1)
-		check.Receive(t, answer, "the test's answer")
-		return nil
-	}
-	for range 3 {
-		if err := a.othersFirst(s, care); err != nil {
-			t.Fatal(err)
-		}
-	}
-	close(answer)
-	a.work.Wait()
-	if looks != 3 || asked.Load() != 5 {
-		t.Errorf("%d looks at the copy; %d guests of this host were asked about", looks, asked.Load())
 	}
 }
 
@@ -246,49 +210,5 @@ func TestFormerGuest(t *testing.T) {
 				t.Errorf("%+v", all)
 			}
 		})
-	}
-}
-
-// TestUsedSince: what somebody has started here after the protection is theirs, also when it is off again.
-func TestUsedSince(t *testing.T) {
-	b := newBench(t)
-	b.ranHere("web1")
-	b.a.told.Index = 7
-	s := core.State{Nodes: map[string]core.Node{"h2": {Name: "h2"}}, Ended: map[string]core.Ended{"web1": {UUID: oldUUID, Primary: "h2"}}}
-	look := func() bool {
-		here, err := b.a.node.Libvirt.List(t.Context())
-		b.must(err)
-		b.a.reconcileDefinitions(s, here)
-		b.a.work.Wait()
-		_, there := here["web1"]
-		return there
-	}
-	b.must(definition.StartDefined(t.Context(), b.a.node.Libvirt, "web1", ""))
-	look()
-	b.must(b.a.node.Libvirt.Destroy(t.Context(), "web1"))
-	if look(); !look() {
-		t.Error("the definition of a guest that ran here since is gone")
-	}
-}
-
-// TestDefinedOnce: when a protection ends, the guest's definition stays where it is, and goes elsewhere.
-func TestDefinedOnce(t *testing.T) {
-	for _, owner := range []string{"h1", "h2"} {
-		b := newBench(t)
-		b.ranHere("web1")
-		b.a.told.Index = 7
-		here, err := b.a.node.Libvirt.List(t.Context())
-		b.must(err)
-		s := core.State{Nodes: map[string]core.Node{"h2": {Name: "h2"}}, Ended: map[string]core.Ended{"web1": {UUID: oldUUID, Primary: owner}}}
-		b.a.reconcileDefinitions(s, here)
-		b.a.work.Wait()
-		here, err = b.a.node.Libvirt.List(t.Context())
-		b.must(err)
-		if _, stays := here["web1"]; stays != (owner == "h1") {
-			t.Errorf("the guest is on %s, and h1 has %+v", owner, here)
-		}
-		if left := definition.Recorded(b.a.node.Libvirt); len(left) > 0 {
-			t.Errorf("the guest is on %s, and notes are left on h1: %q", owner, left)
-		}
 	}
 }

@@ -4,50 +4,12 @@ import (
 	"slices"
 	"testing"
 
-	"libvirt.org/go/libvirt"
-
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/definition"
 )
 
 const titledGuest = "<domain type='test'><name>released</name><uuid>" + oldUUID + "</uuid><title>Shop</title>" +
 	"<memory>65536</memory><os><type>hvm</type></os></domain>"
-
-func TestDefinitionIsLabelledWhileItsGuestIsElsewhere(t *testing.T) {
-	const warning = "[hamgr: moved to another host, do not start] Shop"
-	b, ctx := newBench(t), t.Context()
-	host := b.a.node.Libvirt
-	b.must(host.Define(ctx, titledGuest))
-	b.must(definition.Record(ctx, host, "released"))
-	expect := func(when string, s core.State, want string) {
-		t.Helper()
-		here, err := host.List(ctx)
-		b.must(err)
-		b.must(b.a.labelDefinitions(s, here))
-		info, err := host.Inspect(ctx, "released")
-		b.must(err)
-		_, next, err := host.ReadDefinition(ctx, "released")
-		b.must(err)
-		if stored := next.SelectElement("title").Text(); info.Domain.Title != want || stored != want {
-			t.Errorf("%s: got the titles %q and %q, want %q", when, info.Domain.Title, stored, want)
-		}
-	}
-	expect("the guest is here", protectedOn("h1", oldUUID), "Shop")
-	expect("another guest has its name", protectedOn("h2", newUUID), "Shop")
-	expect("the guest has moved", protectedOn("h2", oldUUID), warning)
-	b.a.labelled = nil
-	expect("the daemon has restarted", protectedOn("h2", oldUUID), warning)
-	expect("the protection has ended", core.State{}, "Shop")
-	expect("the guest has moved again", protectedOn("h2", oldUUID), warning)
-	b.must(host.StartDomain(ctx, "released", libvirt.DOMAIN_NONE, nil))
-	expect("the guest was started here", protectedOn("h1", oldUUID), "Shop")
-	b.must(host.Destroy(ctx, "released"))
-	expect("the guest has left", protectedOn("h2", oldUUID), warning)
-	if gone, err := definition.UndefineFormer(ctx, host, "released", oldUUID); !gone || err != nil {
-		t.Errorf("the label was mistaken for an edit by the user: %v", err)
-	}
-}
 
 func TestAutostartIsADifference(t *testing.T) {
 	b, ctx := newBench(t), t.Context()

@@ -7,7 +7,6 @@ import (
 	"maps"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replica"
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -36,7 +35,7 @@ func (a *Agent) staleNamesakes(ctx context.Context, guest, uuid string) (stale [
 			continue
 		}
 		d := namesake{summary, name}
-		if removable, err := a.isStale(ctx, a.agreedWithout(guest), d); !removable {
+		if removable, err := a.local.IsStaleDefinition(ctx, a.agreedWithout(guest), name, d.UUID); !removable {
 			return nil, a.nameConflict(guest, d, err)
 		}
 		stale = append(stale, d)
@@ -53,15 +52,6 @@ func (a *Agent) agreedWithout(guest string) core.State {
 	return s
 }
 
-// isStale reports whether removeStaleDefinition would remove a definition. It returns false with any error.
-func (a *Agent) isStale(ctx context.Context, s core.State, d namesake) (bool, error) {
-	fate, err := a.fateOfDefinition(ctx, s, d.name, d.UUID)
-	if err != nil || fate != protocol.RemoveIt {
-		return false, err
-	}
-	return definition.IsRemovable(ctx, a.node.Libvirt, d.name, d.UUID)
-}
-
 // FreeName removes the stale definitions that have the name or the UUID of a guest, before this host receives its replica.
 // It fails if any other domain has them. xml is the guest's definition on its primary.
 func (a *Agent) FreeName(ctx context.Context, guest, uuid, xml string) error {
@@ -70,7 +60,7 @@ func (a *Agent) FreeName(ctx context.Context, guest, uuid, xml string) error {
 		return err
 	}
 	for _, d := range stale {
-		if gone, err := a.removeStaleDefinition(ctx, a.agreedWithout(guest), d.name, d.UUID); !gone {
+		if gone, err := a.local.RemoveStaleDefinition(ctx, a.agreedWithout(guest), d.name, d.UUID); !gone {
 			return a.nameConflict(guest, d, err)
 		}
 	}

@@ -12,6 +12,9 @@ import (
 // readyInterval is the time between two checks of a guest that other guests depend on.
 const readyInterval = 500 * time.Millisecond
 
+// inspectTimeout limits the wait for libvirt in one such check.
+const inspectTimeout = 5 * time.Second
+
 // reportReady tells the cluster when a guest on this host runs and passes its probe, so that the guests that depend on
 // it can start. It returns when ctx ends.
 func (a *Agent) reportReady(ctx context.Context) {
@@ -31,7 +34,7 @@ func (a *Agent) reportReady(ctx context.Context) {
 }
 
 func (a *Agent) isReady(ctx context.Context, p core.Protection) bool {
-	inspecting, cancel := context.WithTimeout(ctx, stillTimeout)
+	inspecting, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	if info, err := a.node.Libvirt.Inspect(inspecting, p.Domain); err != nil || info.UUID != p.UUID || !info.Running() {
 		return false

@@ -59,7 +59,7 @@ func TestDefinitionOfAReleasedGuestStays(t *testing.T) {
 	a.node.Libvirt = host
 	tidy := func(when string, want bool) {
 		t.Helper()
-		if gone, err := a.removeStaleDefinition(t.Context(), unaware, name, uuid); err != nil || gone != want {
+		if gone, err := a.local.RemoveStaleDefinition(t.Context(), unaware, name, uuid); err != nil || gone != want {
 			t.Fatalf("%s: got removed %v, %v, want %v", when, gone, err, want)
 		}
 	}

@@ -188,16 +188,6 @@ func (t *timelines) report(ctx context.Context, s core.State, uuid string) error
 	return t.node.Releases.Remove(uuid)
 }
 
-// mayHaveDiverged reports whether this host's copy of a guest may have writes that no other copy has. It reads the
-// state last, because a release is pending until the state contains it.
-func (a *Agent) mayHaveDiverged(uuid string) bool {
-	if a.node.Releases.Pending(uuid) {
-		return true
-	}
-	p, _ := protectionOf(a.node.Cluster.State(), uuid)
-	return slices.Contains(p.Diverged, a.node.Name)
-}
-
 // awaitApplied waits until this host's own state protects the diverged disks from deletion.
 func (t *timelines) awaitApplied(ctx context.Context, c core.Command) error {
 	applied := func() bool {

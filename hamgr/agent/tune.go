@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
@@ -52,6 +53,9 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 // A guest with its host's CPU model can only fail over to a host with the same features, and a microcode update can
 // change those. hamgr tune therefore offers a named model that all hosts support.
 
+// cpuModelTimeout limits the questions to all hosts together.
+const cpuModelTimeout = 5 * time.Second
+
 // CPUModel returns a <cpu> element with all that this host offers to guests of a domain type.
 func (a *Agent) CPUModel(ctx context.Context, domainType string) (string, error) {
 	if err := a.up(ctx); err != nil {
@@ -62,7 +66,7 @@ func (a *Agent) CPUModel(ctx context.Context, domainType string) (string, error)
 
 // sharedCPU fails unless every host responds, because a missing one may have the oldest CPU.
 func (a *Agent) sharedCPU(ctx context.Context, domainType string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cpuModelTimeout)
 	defer cancel()
 	s := a.node.Cluster.State()
 	var offered []string

@@ -1,0 +1,105 @@
+package localguests
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+func TestOnlyDuplicatesAreIsolated(t *testing.T) {
+	for name, c := range map[string]struct {
+		guest  guest
+		change func(*core.Protection)
+	}{
+		"the primary's copy":      {guest{state: running}, func(p *core.Protection) { p.Primary = "h1" }},
+		"a standby":               {guest{state: "waiting"}, func(*core.Protection) {}},
+		"a copy with a job":       {guest{state: running, job: true}, func(*core.Protection) {}},
+		"another guest":           {guest{state: running}, func(p *core.Protection) { p.UUID = "other" }},
+		"the previous primary's":  {guest{state: running, blocked: true}, func(p *core.Protection) { p.Former = "h1" }},
+		"a domain that has ended": {guest{state: off}, func(*core.Protection) {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.define("web1", c.guest)
+				w.protect("web1", "h2", core.Recovering, c.change)
+				w.emit(virt.EventStarted, "web1")
+				w.pass(3 * roundInterval)
+				if w.guest("web1").isolated || len(w.proposed) > 0 {
+					w.t.Errorf("got %+v and the commands %+v, want it left alone", w.guest("web1"), w.proposed)
+				}
+			})
+		})
+	}
+}
+
+func TestReplicaIsNotIsolated(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.define("web1", guest{state: running, replica: true})
+		w.protect("web1", "h2", core.Protected)
+		w.pass(roundInterval)
+		if w.guest("web1").isolated {
+			w.t.Error("got an isolated replica, want it left alone")
+		}
+	})
+}
+
+func TestGuestThatArrivesDuringASlowCallIsNotIsolated(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.hang("Stray web1")
+		situations["duplicate"].arrange(w, "web1")
+		w.pass(roundInterval)
+
+		w.protect("web1", "h1", core.Recovering, func(p *core.Protection) { p.Generation++ })
+		w.heal()
+		w.pass(0)
+		if w.guest("web1").isolated {
+			w.t.Error("got an isolated guest, want it connected")
+		}
+	})
+}
+
+func TestStartOfAnOffGuestIsReportedOnItsEvent(t *testing.T) {
+	inWorld(t, func(w *world) {
+		situations["started while off"].arrange(w, "web1")
+		w.emit(virt.EventStarted, "web1")
+		if !w.told(core.Started) {
+			w.t.Errorf("got the commands %+v, want the start", w.proposed)
+		}
+	})
+}
+
+func TestChangesAreRecorded(t *testing.T) {
+	inWorld(t, func(w *world) {
+		wantRecord := func(name string) {
+			w.t.Helper()
+			if got, err := node.ReadChanges(w.node.DataDir); !got[name].Autostart {
+				w.t.Errorf("got the changes %+v (%v), want the autostart of %s", got, err, name)
+			}
+		}
+		w.fail("List", errInjected)
+		w.protect("db1", "h1", core.Protected, withAutostart)
+		w.pass(roundInterval)
+		wantRecord("db1")
+
+		// The record must not depend on the next round.
+		w.define("web1", guest{state: running, autostart: true})
+		p := w.protect("web1", "h1", core.Protected, withAutostart)
+		if err := w.switchAutostart(w.t.Context(), "web1", p, false); err != nil {
+			w.t.Fatal(err)
+		}
+		wantRecord("web1")
+	})
+}
+
+func TestRefusalIsNoFailure(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.fail("Propose web1", core.ErrStaleGeneration)
+		situations["replaced disks"].arrange(w, "web1")
+		w.pass(roundInterval)
+		if !w.guest("web1").disks.Replaced || w.logged() != "" {
+			w.t.Errorf("got %+v and the log %q, want neither an acknowledgement nor a warning", w.guest("web1"), w.logged())
+		}
+	})
+}

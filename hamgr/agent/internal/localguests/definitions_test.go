@@ -1,0 +1,90 @@
+package localguests
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func TestDefinitionOfAGuestThatWasUsedSinceIsForgotten(t *testing.T) {
+	for name, c := range map[string]struct {
+		guest     guest
+		forgotten bool
+	}{
+		"started by a user":   {guest{state: running}, true},
+		"shut down by a user": {guest{state: off, reason: "shut down"}, true},
+		"still blocked":       {guest{state: running, blocked: true}, false},
+		"still with a job":    {guest{state: running, job: true}, false},
+		"a replica":           {guest{state: running, replica: true}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				c.guest.recorded = true
+				w.define("web1", c.guest)
+				w.unprotect("web1", core.Ended{Primary: "h2"})
+				w.pass(roundInterval)
+				if g := w.guest("web1"); g.state == "" || g.recorded == c.forgotten {
+					w.t.Errorf("got %+v, want it defined, and forgotten: %v", g, c.forgotten)
+				}
+			})
+		})
+	}
+}
+
+func TestWhichDefinitionsAreStale(t *testing.T) {
+	for name, c := range map[string]struct {
+		recorded bool
+		change   func(*core.Protection)
+		want     bool
+	}{
+		"protected on other hosts": {true, func(*core.Protection) {}, true},
+		"without a record":         {false, func(*core.Protection) {}, false},
+		"on the backup host":       {true, func(p *core.Protection) { p.Backup = "h1" }, false},
+		"diverged":                 {true, func(p *core.Protection) { p.Diverged = []string{"h1"} }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.define("web1", guest{state: off, recorded: c.recorded})
+				w.protect("web1", "h2", core.Protected, c.change)
+				if got, err := w.IsStaleDefinition(w.t.Context(), w.State(), "web1", "web1"); got != c.want || err != nil {
+					w.t.Errorf("got stale = %v (%v), want %v", got, err, c.want)
+				}
+
+				w.pass(roundInterval)
+				if removed := w.guest("web1").state == ""; removed != c.want {
+					w.t.Errorf("got removed = %v, want %v", removed, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestDefinitionWorkIsNotRepeated(t *testing.T) {
+	inWorld(t, func(w *world) {
+		situations["protected here"].arrange(w, "web1")
+		situations["unprotected elsewhere"].arrange(w, "db1")
+		w.fail("Ping db1", errInjected)
+		w.pass(removalRetry)
+		w.protect("web1", "h1", core.Solo)
+		w.pass(removalRetry)
+
+		for call, want := range map[string]int{
+			"LabelDefinition web1": 1, "RecordDefinition web1": 2, "CleanUpDefinition web1": 0,
+			"RecordDefinition db1": 0, "Ping db1": 2,
+		} {
+			if got := w.count(call); got != want {
+				w.t.Errorf("%s: got %d calls, want %d", call, got, want)
+			}
+		}
+	})
+}
+
+func TestDuplicateIsNotRecorded(t *testing.T) {
+	inWorld(t, func(w *world) {
+		situations["duplicate"].arrange(w, "web1")
+		w.pass(roundInterval)
+		if w.guest("web1").recorded {
+			w.t.Error("got a record that lets hamgr remove the user's definition, want none")
+		}
+	})
+}

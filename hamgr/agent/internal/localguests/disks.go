@@ -1,0 +1,95 @@
+package localguests
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// This file detects guests that use outdated disks. After a failover, a guest's newest data is in the former replica in
+// disk_dir. A definition that still refers to the original images would silently undo all later writes.
+
+// diskCheckInterval is the time between two checks of a guest's disks. They are checked sooner after any domain has been
+// defined or started, and after a block job.
+const diskCheckInterval = 10 * time.Second
+
+var (
+	diskTask = &kind{
+		failure: "could not check whether the guest has its newest disks; retrying", interval: diskCheckInterval, limited: true,
+	}
+	pruneTask = &kind{interval: diskCheckInterval}
+)
+
+func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
+	if r.disksDue.Swap(false) {
+		r.tasks.makeDue()
+	}
+
+	s := v.state
+	names := slices.Collect(maps.Keys(v.domains))
+	names = slices.AppendSeq(names, maps.Keys(s.Protections))
+	names = slices.AppendSeq(names, maps.Keys(s.Ended))
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	for _, name := range names {
+		d := v.domains[name]
+		if protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active) {
+			r.tasks.start(ctx, task{diskTask, name}, func(ctx context.Context) error { return r.ReportDisks(ctx, s, name) })
+		}
+	}
+
+	r.tasks.start(ctx, task{kind: pruneTask}, func(context.Context) error {
+		r.host.PruneDiskRecords(names)
+		r.node.ForgetNotes(r.agent.State())
+		return nil
+	})
+}
+
+// ReportDisks checks one guest's disks, and tells the cluster if the result differs from its state.
+func (r *Reconciler) ReportDisks(ctx context.Context, s core.State, name string) error {
+	disks, err := r.CheckDisks(ctx, s, name, false)
+	switch {
+	case errors.Is(err, virt.ErrNoDomain): // A deleted guest has no outdated disks.
+	case errors.Is(err, image.ErrNotRecorded) && disks.Problem() != "": // A full disk_dir must not hide a rollback.
+	case err != nil:
+		return err
+	}
+
+	found := protocol.DiskFinding{RunsOlder: disks.RunsOlder(), Replaced: disks.Replaced}
+	if problem := disks.Problem(); problem != "" {
+		found.Warning = core.CleanText(problem + "; " + disks.Advice())
+	}
+	c, needed := protocol.DiskReport(r.node.Name, name, s, found)
+	if !needed {
+		return nil
+	}
+
+	accepted, err := r.propose(ctx, c)
+	if !accepted || !disks.Replaced {
+		return err
+	}
+	return r.host.AcknowledgeReplaced(ctx, name)
+}
+
+// CheckDisks compares a guest's disks with those of its last run that the cluster knows of. With keepOlder, it accepts the
+// current disks as the newest.
+func (r *Reconciler) CheckDisks(ctx context.Context, s core.State, name string, keepOlder bool) (apiv1.GuestDisks, error) {
+	return r.host.CheckNewest(ctx, name, lastRun(s, name), keepOlder)
+}
+
+func lastRun(s core.State, name string) image.LastRun {
+	if p := s.Protections[name]; p.Primary != "" {
+		return image.LastRun{Host: p.Primary, UUID: p.UUID, Generation: p.Generation}
+	}
+	e := s.Ended[name]
+	return image.LastRun{
+		Host: e.Primary, UUID: e.UUID, Generation: e.Generation, Released: e.ShutDown.IsZero() && !e.Lost && !e.Off,
+	}
+}

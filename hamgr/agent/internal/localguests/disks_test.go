@@ -1,0 +1,91 @@
+package localguests
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestDisksAreCheckedRegularlyAndAfterEvents(t *testing.T) {
+	inWorld(t, func(w *world) {
+		wantChecks := func(when string, want int) {
+			w.t.Helper()
+			if got, foreign := w.count("CheckNewest web1"), w.count("CheckNewest db1"); got != want || foreign > 0 {
+				w.t.Errorf("%s: got %d checks, and %d of another host's guest, want %d and none", when, got, foreign, want)
+			}
+		}
+		situations["protected here"].arrange(w, "web1")
+		situations["defined here, protected elsewhere"].arrange(w, "db1")
+		w.pass(diskCheckInterval)
+		wantChecks("in the first interval", 1)
+		w.pass(roundInterval)
+		wantChecks("after the interval", 2)
+		w.emit(virt.EventDiskJobDone, "web1")
+		w.pass(roundInterval)
+		wantChecks("after an event", 3)
+	})
+}
+
+func TestRollbackIsReportedAlthoughItCannotBeRecorded(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.fail("CheckNewest web1", image.ErrNotRecorded)
+		situations["outdated disks"].arrange(w, "web1")
+		w.pass(roundInterval)
+		if !w.told(core.DisksOlder) {
+			w.t.Errorf("got the commands %+v, want a report of older disks", w.proposed)
+		}
+	})
+}
+
+func TestWarningEndsWithADeletedGuest(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.unprotect("web1", core.Ended{Primary: "h1", OlderOn: "h1", OlderDisks: "outdated"})
+		w.pass(roundInterval)
+		if !w.told(core.DisksNewest) {
+			w.t.Errorf("got the commands %+v, want the warning withdrawn", w.proposed)
+		}
+	})
+}
+
+func TestRecordsOfUnknownGuestsArePruned(t *testing.T) {
+	inWorld(t, func(w *world) {
+		note := w.node.NoteOf("images", "unknown")
+		check.Must(w.t, os.MkdirAll(filepath.Dir(note), 0o700))
+		check.Must(w.t, os.WriteFile(note, nil, 0o600))
+		w.define("defined", guest{state: off})
+		w.protect("protected", "h2", core.Solo)
+		w.unprotect("ended", core.Ended{Primary: "h2"})
+		w.pass(roundInterval)
+
+		if want := []string{"defined", "ended", "protected"}; !slices.Equal(w.pruned, want) {
+			w.t.Errorf("got the records of %v kept, want %v", w.pruned, want)
+		}
+		if _, err := os.Stat(note); err == nil {
+			w.t.Error("got a note of an unknown guest, want it removed")
+		}
+	})
+}
+
+func TestLastRun(t *testing.T) {
+	s := core.State{
+		Protections: map[string]core.Protection{"protected": {Owner: core.Owner{Primary: "h1", Generation: 5}}},
+		Ended: map[string]core.Ended{
+			"protected": {Primary: "h2"}, "released": {Primary: "h2", Generation: 2},
+			"lost": {Primary: "h2", Lost: true}, "off": {Primary: "h2", Off: true},
+		},
+	}
+	for name, want := range map[string]image.LastRun{
+		"protected": {Host: "h1", Generation: 5}, "released": {Host: "h2", Generation: 2, Released: true},
+		"lost": {Host: "h2"}, "off": {Host: "h2"},
+	} {
+		if got := lastRun(s, name); got != want {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
+		}
+	}
+}
