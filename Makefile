@@ -107,10 +107,9 @@ test-versions: lab-deps ## test on each supported Debian release; results go to 
 # build the hamgr that they test by another. The first packages take longest, and much of that is waiting: so three run at once.
 # LIMIT ends a package that hangs, and is far more than any needs, also on a busy machine: tests limit their own waits.
 LIMIT := 30m
-test: lab-deps ## run all deterministic tests, including failovers on test hosts
+test: test-deps ## run all deterministic tests, including failovers on test hosts
 	@test -z "$$(gofmt -l $(SOURCES))" || { gofmt -l $(SOURCES); echo "run gofmt -w on them"; exit 1; }
 	$(GO) vet -tags=$(TAGS),soak ./...
-	@$(INSTALL) test
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab && $(OUT)/bin/lab prepare
 	@PATH="$$PATH:$(CURDIR)/$(OUT)/bin" $(GO) run $(GOTESTSUM) --format pkgname --hide-summary skipped --jsonfile $(OUT)/test.json \
 	  --raw-command -- $(GO) test -json -vet=off -count=1 -p 3 -timeout $(LIMIT) ./test/testbed ./test/surface ./test/scale ./...; status=$$?; \
@@ -148,7 +147,10 @@ deps: ## install the build dependencies (gcc, pkg-config, libvirt-dev)
 lab-deps:
 	@$(INSTALL) build lab
 
+test-deps:
+	@$(INSTALL) build lab test
+
 clean: ## remove out/
 	rm -rf $(OUT)
 
-.PHONY: help build package client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-versions lint deps lab-deps clean
+.PHONY: help build package client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-versions lint deps lab-deps test-deps clean

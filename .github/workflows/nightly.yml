@@ -1,0 +1,100 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: nightly
+
+jobs:
+  # Runs the stalest soak jobs on Debian. One night is too short for all of them, so the record is carried over to the
+  # next night. To cite its passes in the manual, commit passed.txt from the artifact.
+  soak:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # Staleness is counted in commits.
+          persist-credentials: false
+
+      - uses: actions/cache/restore@v4
+        with:
+          path: test/soak/passed.txt
+          key: soak-${{ hashFiles('test/soak/passed.txt') }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: soak-${{ hashFiles('test/soak/passed.txt') }}-
+        id: record
+
+      - name: Run make soak on Debian
+        run: |
+          docker run --rm --init --privileged --cgroupns=host \
+            --volume /dev:/dev --volume /lib/modules:/lib/modules:ro \
+            --volume /tmp --volume /var/cache --volume /root/.cache \
+            --volume "$PWD:/src" --workdir /src \
+            golang:1.26-bookworm \
+            sh -c 'git config --global --add safe.directory /src && make test-deps soak FOR=5h'
+
+      - uses: actions/cache/save@v4
+        if: ${{ !cancelled() }}
+        with:
+          path: test/soak/passed.txt
+          key: ${{ steps.record.outputs.cache-primary-key }}
+
+      - name: Collect logs
+        if: ${{ !cancelled() }}
+        run: sudo find out -type f \( -name '*.log' -o -name '*.json' \) -print0 | sudo tar -czf logs.tar.gz --null -T -
+
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: soak
+          path: |
+            test/soak/passed.txt
+            logs.tar.gz
+
+  # Runs the README's commands directly on Ubuntu, with the runner's KVM.
+  ubuntu:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The upgrade test needs earlier releases.
+          persist-credentials: false
+
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+          cache: false
+
+      - name: Check that the runner has KVM
+        run: test -c /dev/kvm
+
+      - name: Run the demo with KVM
+        run: sudo env "PATH=$PATH" make demo ACCEL=kvm
+
+      - name: Run the tests
+        if: ${{ !cancelled() }}
+        run: sudo env "PATH=$PATH" make test
+
+      # make test would accept that this test is skipped.
+      - name: Require a pass on the real CPU
+        if: ${{ !cancelled() }}
+        run: sudo env "PATH=$PATH" make soak ONCE=1 ONLY=TestRealCPU ARGS=-again
+
+      - name: Collect logs
+        if: ${{ !cancelled() }}
+        run: sudo find out -type f \( -name '*.log' -o -name '*.json' -o -name '*.failed' \) -print0 | sudo tar -czf logs.tar.gz --null -T -
+
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: ubuntu
+          path: |
+            test/soak/passed.txt
+            logs.tar.gz
