@@ -6,8 +6,6 @@ import (
 	"os"
 	"sync"
 
-	"github.com/google/uuid"
-
 	"github.com/hamgr/hamgr/test/volume"
 )
 
@@ -107,14 +105,4 @@ func (s hostSpec) attachVolumes(root string) error {
 		}
 	}
 	return nil
-}
-
-// newBootID hides the boot ID of the shared kernel behind a random one. Programs use the boot ID to find out that the
-// page cache was lost, so it has to change at every boot of the host.
-func newBootID(root string) error {
-	const file = "/run/lab-boot-id"
-	if err := os.WriteFile(root+file, []byte(uuid.NewString()+"\n"), 0o444); err != nil {
-		return err
-	}
-	return bind(Bind{From: root + file, To: "/proc/sys/kernel/random/boot_id"}, root)
 }

@@ -1,0 +1,43 @@
+package lab
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+)
+
+// enterMachine starts this program in the machine, by the container's file system.
+const enterMachine = "mkdir -p " + machineShare + "; mountpoint -q " + machineShare + " || mount -t 9p -o trans=virtio,version=9p2000.L,msize=524288,cache=mmap lab " + machineShare + " && " +
+	"systemd-run -q --no-block --unit=lab -p KillMode=process -p StandardError=append:" + machineShare + "/var/log/lab/agent.log " +
+	"bash -c 'exec -a " + machineInitName + " " + machineShare + kernelInitPath + "' && echo entered"
+
+// orderMachine has the machine's shell run a line, as soon as there is one, until it answers as wanted.
+func orderMachine(line, want string) error {
+	limit := time.Now().Add(machineBootLimit)
+	for {
+		said, err := tellMachine(line)
+		if err == nil && strings.Contains(said, want) {
+			return nil
+		}
+		if time.Now().After(limit) {
+			return fmt.Errorf("the machine's shell does not do %q: %s %w", line, said, err)
+		}
+		time.Sleep(200 * time.Millisecond)
+	}
+}
+
+func tellMachine(line string) (string, error) {
+	conn, err := net.DialTimeout("tcp", net.JoinHostPort(controlInside, machineShell), time.Second)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	if _, err := fmt.Fprintln(conn, line); err != nil {
+		return "", err
+	}
+	said, err := io.ReadAll(bufio.NewReader(conn))
+	return string(said), err
+}
