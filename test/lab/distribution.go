@@ -6,24 +6,24 @@ import (
 	"io"
 )
 
-// Distribution is a release of Debian with its own QEMU, libvirt, virt-install and Ansible. The lab's usual hosts are a mixture
-// instead: Debian 13 with the QEMU of its backports.
+// Distribution is a release of Debian with its own QEMU, libvirt, virt-install and Ansible. In contrast, the lab's
+// default hosts combine Debian 13 with QEMU from backports.
 type Distribution struct {
-	Suite     string // as apt names it
+	Suite     string // as in apt's sources
 	Backports Backports
 }
 
-// Backports says what a host has of its release's backports.
+// Backports selects which of a release's backports a host receives.
 type Backports string
 
-// A host has nothing of them, or one of these.
+// The zero value selects no backports.
 const (
-	Installed  Backports = "installed"  // every package that they have
+	Installed  Backports = "installed"  // every package that has a backport
 	Downloaded Backports = "downloaded" // QEMU and libvirt, for an upgrade without a package server
 )
 
-// distributionRecipe ignores the expiry of an index, because a mirror may be a snapshot. The keys are those of the lab's usual
-// hosts, which know Debian's next release.
+// distributionRecipe accepts expired indexes, because a mirror may be a snapshot. It uses the keyring of the default
+// hosts, which includes the keys of Debian's next release.
 const distributionRecipe = `set -eu
 mirror=$1 root=$2 keys=$3/usr/share/keyrings/debian-archive-keyring.gpg
 packages=systemd-sysv,dbus,libpam-systemd,iproute2,procps,iputils-ping,kmod,e2fsprogs,openssh-server,python3-apt,ansible-core
@@ -40,14 +40,15 @@ mmdebstrap --variant=minbase --include="$packages" --keyring="$keys" --skip=clea
 mkdir -p "$root/opt/hamgr/bin" "$root/opt/hamgr/guest" "$root/var/log/lab"
 `
 
-// Prepare makes the root file system of such hosts unless the cache has it: some minutes and 1 GB. The guests' kernel is the usual one.
+// Prepare builds the distribution's root file system, unless it is cached. This takes a few minutes and 1 GB. Guests
+// use the default kernel.
 func (d Distribution) Prepare(ctx context.Context, progress io.Writer) (Paths, error) {
 	p, err := Prepare(ctx, progress)
 	if err != nil {
 		return Paths{}, err
 	}
 	t := tree{
-		name: d.Suite, what: "hosts of Debian " + d.Suite + ", once (some minutes, 1 GB)", below: p.Root,
+		name: d.Suite, what: "hosts of Debian " + d.Suite + ", once (a few minutes, 1 GB)", below: p.Root,
 		recipe: fmt.Sprintf("suite=%s backports=%s\n%s", d.Suite, d.Backports, distributionRecipe),
 	}
 	p.Root, err = t.get(ctx, progress)

@@ -10,28 +10,29 @@ import (
 	"time"
 )
 
-// A host of kind KVM is a whole machine that QEMU emulates in the namespaces of a container, with the links of a UML host. Its
-// processor has AMD's virtualization, so Debian's own kernel has KVM there, vhost-net, sch_plug and AppArmor.
+// A host of kind KVM is a complete machine that QEMU emulates inside a container, with the same network links as a UML
+// host. Its CPU has AMD's virtualization extensions, so it runs Debian's kernel with KVM, vhost-net, sch_plug and
+// AppArmor.
 //
-// An emulated processor is slow. The machine's clocks are as slow (slowclock), and so nothing in it notices: no timeout has to be
-// longer than on a real host. Each host begins as a copy of one that has booted, from its disk and its memory, and boots from its
-// own disk when it has lost its power.
+// The emulated CPU is slow, so slowclock slows down the machine's clocks to match, and timeouts can stay as they are
+// on a real host. Each host starts from the saved disk and memory of a booted machine. After a power failure, it boots
+// from its own disk.
 
-// Slow is how many times more slowly time passes on a host of kind KVM.
+// Slow is the factor by which time is slowed down on a host of kind KVM.
 const Slow = 8
 
 const (
-	machineDir      = "/opt/machine" // on the container: what PrepareKVM has made
+	machineDir      = "/opt/machine" // the result of PrepareKVM, in the container
 	machineInitName = "hamgr-lab-machine"
 	machineShell    = "23"
 	clockPort       = "37"
 	machineShare    = "/run/lab/host" // the container's root file system, in the machine
 	machineMemory   = 2048
-	// machineBootLimit is for a boot from the disk, on a machine with other work.
+	// machineBootLimit allows for a boot from disk on a busy machine.
 	machineBootLimit = 20 * time.Minute
 )
 
-// machine boots the host's machine, says when it is up, and returns when it has ended.
+// machine boots the host's machine, calls up once it is running, and returns when it exits.
 func (s hostSpec) machine(up func() error) error {
 	spec, err := json.Marshal(s)
 	if err != nil {
@@ -91,10 +92,10 @@ func (s hostSpec) machine(up func() error) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("the machine ended with status %d", (<-ended).ExitStatus())
+	return fmt.Errorf("the machine exited with status %d", (<-ended).ExitStatus())
 }
 
-// tellTime tells the machine the lab's time, which is that of all its hosts.
+// tellTime serves the lab's slowed time, which all hosts share, to the machine.
 func (s hostSpec) tellTime(l net.Listener) {
 	for {
 		conn, err := l.Accept()

@@ -14,18 +14,19 @@ var machineRecipe string
 //go:embed slowclock/slowclock.c
 var slowclock string
 
-// PrepareKVM makes the disk and the memory that hosts of kind KVM begin with, unless the cache has them: some minutes and 3 GB. Hosts
-// see them by the bind. The disk is a copy of the root file system inside; the QEMU of outside emulates the machine.
+// PrepareKVM builds the initial disk and memory of KVM hosts, unless they are cached. This takes a few minutes and 3
+// GB. The disk is a copy of the root file system inside, and the QEMU in outside emulates the machine. The returned
+// bind mount makes the files visible to hosts.
 func PrepareKVM(ctx context.Context, outside, inside Paths, progress io.Writer) (Bind, error) {
 	recipe := machineRecipe + "gcc -shared -fPIC -O2 -Wall -Werror -o \"$out/slowclock.so\" -x c - <<'SOURCE'\n" + slowclock + "SOURCE\n"
-	t := tree{name: "machine", what: "a host with KVM, which boots once (some minutes, 3 GB)", recipe: recipe, below: inside.Root, finish: func(ctx context.Context, dir, logs string) error {
+	t := tree{name: "machine", what: "a host with KVM, which boots once (a few minutes, 3 GB)", recipe: recipe, below: inside.Root, finish: func(ctx context.Context, dir, logs string) error {
 		return bootOnce(ctx, outside.Root, dir, logs)
 	}}
 	dir, err := t.get(ctx, progress)
 	return Bind{From: dir, To: machineDir}, err
 }
 
-// bootOnce boots a machine until libvirt knows what its QEMU can do, and keeps its disk and its memory.
+// bootOnce boots a machine, waits until libvirt has probed QEMU's capabilities, and saves the disk and memory.
 func bootOnce(ctx context.Context, root, dir, logs string) error {
 	l := newLab(ctx, Spec{Root: root, RunDir: logs, Kind: KVM, Binds: []Bind{{From: dir, To: machineDir}}})
 	defer l.Down()
@@ -44,10 +45,10 @@ func bootOnce(ctx context.Context, root, dir, logs string) error {
 	return os.RemoveAll(logs)
 }
 
-// machineReady is what libvirt finds out about QEMU once.
+// machineReady makes libvirt cache QEMU's capabilities, and waits for the boot to finish.
 const machineReady = "virsh domcapabilities --virttype kvm > /dev/null && systemctl is-system-running --wait; sync; echo ready"
 
-// saveMachine writes down the memory of a machine that has just booted, and ends it.
+// saveMachine saves the memory of a freshly booted machine, and stops it.
 func saveMachine(monitor io.Writer) error {
 	if err := orderMachine(machineReady, "ready"); err != nil {
 		return err

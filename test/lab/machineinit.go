@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// runInMachine makes a host out of a machine that has booted, or is a copy of one that has, and is then the lab's way in. systemd
-// is the machine's init, and has the services.
+// runInMachine configures a booted or restored machine as a host, and then serves the lab's commands. The services run
+// under systemd, which is the machine's init.
 func runInMachine() error {
 	text, err := os.ReadFile(machineShare + kernelSpecPath)
 	if err != nil {
@@ -41,7 +41,7 @@ func runInMachine() error {
 			return err
 		}
 	}
-	if err := s.startServices(); err != nil { // before reap, which would take its commands for orphans
+	if err := s.startServices(); err != nil { // before reap, which would mistake its commands for orphans
 		return err
 	}
 	go reap()
@@ -53,7 +53,7 @@ func runInMachine() error {
 	return nil
 }
 
-// setClock gives this machine, which QEMU emulates, the lab's time.
+// setClock sets the emulated machine's clock to the lab's time.
 func setClock() error {
 	conn, err := net.Dial("tcp", net.JoinHostPort(controlOutside, clockPort))
 	if err != nil {
@@ -68,7 +68,7 @@ func setClock() error {
 	return unix.Settimeofday(&t)
 }
 
-// beOneself has a copy of a machine differ from the others: in its name, its addresses, and what it takes for chance.
+// beOneself gives a restored machine the current time, and its own host name, MAC addresses and random seed.
 func (s hostSpec) beOneself() error {
 	if err := setClock(); err != nil {
 		return fmt.Errorf("the lab's time: %w", err)
@@ -99,7 +99,7 @@ func (s hostSpec) beOneself() error {
 	return unix.IoctlSetInt(int(random.Fd()), unix.RNDRESEEDCRNG, 0)
 }
 
-// startServices leaves nothing on the disk that would start before the lab is there.
+// startServices installs the units in /run, so that after a reboot they do not start before the host is configured.
 func (s hostSpec) startServices() error {
 	for _, svc := range s.Services {
 		if err := svc.install("/run/systemd/system/"); err != nil {

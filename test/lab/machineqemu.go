@@ -7,7 +7,7 @@ import (
 	"os/exec"
 )
 
-// machineDisk outlives a loss of power.
+// machineDisk is the host's own disk, which survives a power failure.
 const machineDisk = "/var/log/lab/machine.qcow2"
 
 func (s hostSpec) machineCommand(first bool) (*exec.Cmd, error) {

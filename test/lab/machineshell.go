@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// enterMachine starts this program in the machine, by the container's file system.
+// enterMachine mounts the container's file system in the machine, and starts this program from it.
 const enterMachine = "mkdir -p " + machineShare + "; mountpoint -q " + machineShare + " || mount -t 9p -o trans=virtio,version=9p2000.L,msize=524288,cache=mmap lab " + machineShare + " && " +
 	"systemd-run -q --no-block --unit=lab -p KillMode=process -p StandardError=append:" + machineShare + "/var/log/lab/agent.log " +
 	"bash -c 'exec -a " + machineInitName + " " + machineShare + kernelInitPath + "' && echo entered"
 
-// orderMachine has the machine's shell run a line, as soon as there is one, until it answers as wanted.
+// orderMachine repeats a command in the machine's shell until its output contains want.
 func orderMachine(line, want string) error {
 	limit := time.Now().Add(machineBootLimit)
 	for {
@@ -23,7 +23,7 @@ func orderMachine(line, want string) error {
 			return nil
 		}
 		if time.Now().After(limit) {
-			return fmt.Errorf("the machine's shell does not do %q: %s %w", line, said, err)
+			return fmt.Errorf("run %q in the machine's shell: %s %w", line, said, err)
 		}
 		time.Sleep(200 * time.Millisecond)
 	}

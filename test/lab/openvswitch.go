@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-// openVSwitchRecipe unpacks Open vSwitch with the libraries that this machine lacks, and installs nothing: its services would start. Nor does it
-// wait for another apt-get: it has lists of its own.
+// openVSwitchRecipe unpacks Open vSwitch and the libraries that this machine lacks. Installing it would start its
+// services. The recipe keeps its own package lists, so that it does not wait for another apt-get.
 const openVSwitchRecipe = `set -eu
 root=$2
 mkdir -p "$root/apt/partial" "$root/apt/lists/partial"
@@ -18,18 +18,18 @@ for deb in "$root"/apt/*.deb; do dpkg-deb -x "$deb" "$root"; done
 rm -rf "$root/apt" "$root/usr/share/doc" "$root/usr/share/man"
 `
 
-var openVSwitchTree = tree{name: "openvswitch", what: "Open vSwitch, once (some seconds)", recipe: openVSwitchRecipe}
+var openVSwitchTree = tree{name: "openvswitch", what: "Open vSwitch, once (a few seconds)", recipe: openVSwitchRecipe}
 
-// OpenVSwitch is where its programs are on this machine.
+// OpenVSwitch is an unpacked copy of Open vSwitch on this machine.
 type OpenVSwitch struct{ Root string }
 
-// PrepareOpenVSwitch gets Open vSwitch unless the cache has it.
+// PrepareOpenVSwitch downloads Open vSwitch, unless it is cached.
 func PrepareOpenVSwitch(ctx context.Context, progress io.Writer) (OpenVSwitch, error) {
 	root, err := openVSwitchTree.get(ctx, progress)
 	return OpenVSwitch{root}, err
 }
 
-// Env is what its programs need to run, with all that they write in one directory.
+// Env returns the environment in which Open vSwitch's programs run and write all their files to dir.
 func (o OpenVSwitch) Env(path, dir string) map[string]string {
 	in := func(name string) string { return filepath.Join(o.Root, name) }
 	return map[string]string{

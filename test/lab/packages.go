@@ -15,7 +15,7 @@ func PrepareCockpit(ctx context.Context, progress io.Writer) (Paths, error) {
 
 // PrepareLVM is Prepare for hosts that also have LVM, and libvirt's pools of logical volumes.
 func PrepareLVM(ctx context.Context, progress io.Writer) (Paths, error) {
-	return prepareWith(ctx, progress, "lvm", "hosts with LVM, once (some seconds)", "lvm2 libvirt-daemon-driver-storage-logical")
+	return prepareWith(ctx, progress, "lvm", "hosts with LVM, once (a few seconds)", "lvm2 libvirt-daemon-driver-storage-logical")
 }
 
 func prepareWith(ctx context.Context, progress io.Writer, name, what, packages string) (Paths, error) {

@@ -5,8 +5,8 @@ import (
 	"io"
 )
 
-// umlRecipe unpacks user-mode-linux of Debian's next release: QEMU runs ten times as quickly in it as in the one before (seccomp=auto), which few tests
-// can wait for. A mirror may be a snapshot from some time ago.
+// umlRecipe unpacks user-mode-linux from Debian's next release, whose seccomp mode makes QEMU ten times faster. It
+// accepts expired indexes, because a mirror may be a snapshot.
 const umlRecipe = `set -eu
 mirror=$1 out=$2 root=${3##*:}
 mkdir -p "$out/apt/lists/partial" "$out/usr/lib/modules"
@@ -24,7 +24,7 @@ func withKernel(ctx context.Context, root string, progress io.Writer) (string, e
 	if progress == nil {
 		progress = io.Discard
 	}
-	t := tree{name: "uml", what: "user-mode-linux, once (some seconds)", recipe: umlRecipe, below: root}
+	t := tree{name: "uml", what: "user-mode-linux, once (a few seconds)", recipe: umlRecipe, below: root}
 	kernel, err := t.get(ctx, progress)
-	return kernel + ":" + root, err // as overlayfs wants it
+	return kernel + ":" + root, err // in the syntax of overlayfs's lowerdir
 }
