@@ -1,5 +1,5 @@
 // Package availability defines how much each kind of fault may disturb a guest. test/chaos and test/sim enforce these
-// limits, and docs/special/outage-limits.md publishes them.
+// limits, and docs/outage-limits.md publishes them.
 package availability
 
 import (

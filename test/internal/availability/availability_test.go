@@ -12,7 +12,7 @@ import (
 )
 
 func TestManualListsTheLimits(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/special/outage-limits.md")
+	manual, err := os.ReadFile("../../../docs/outage-limits.md")
 	check.Must(t, err)
 	_, section, _ := strings.Cut(string(manual), "# Outage limits\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -29,11 +29,11 @@ func TestManualListsTheLimits(t *testing.T) {
 	}
 	for _, text := range wanted {
 		if !strings.Contains(section, text) {
-			t.Errorf("docs/special/outage-limits.md lacks this text:\n%s", text)
+			t.Errorf("docs/outage-limits.md lacks this text:\n%s", text)
 		}
 	}
 	if rows := strings.Count(section, "\n| ") - 1; rows != len(limits) {
-		t.Errorf("got %d rows in docs/special/outage-limits.md, want %d", rows, len(limits))
+		t.Errorf("got %d rows in docs/outage-limits.md, want %d", rows, len(limits))
 	}
 }
 
