@@ -59,7 +59,7 @@ func saveRecord(h *virt.Host, uuid string, r record) error {
 
 // Record calls RecordDomain for a protected guest that runs on this host.
 func Record(ctx context.Context, h *virt.Host, name string) error {
-	return h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
+	return h.WithDomain(ctx, name, "record the definition of", func(d *libvirt.Domain) error {
 		return RecordDomain(h, d, false)
 	})
 }
@@ -101,7 +101,7 @@ func RecordReplicated(h *virt.Host, uuid, xml string) {
 // the guest, which runs on another host. The definition here is taken to be hamgr's if all its writable disks are in
 // disk_dir, and it otherwise equals remoteXML. Any other definition may be the user's, and is left alone.
 func RecordLegacy(ctx context.Context, h *virt.Host, name, remoteXML string) error {
-	return h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
+	return h.WithDomain(ctx, name, "record the definition of", func(d *libvirt.Domain) error {
 		uuid, err := d.GetUUIDString()
 		if err != nil || loadRecord(h, uuid).Digest != "" {
 			return err

@@ -2,7 +2,6 @@ package virt
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 )
 
 // This file has the ways to call libvirt. All except WithConnectionUnbounded have a time limit. The parameter op
-// describes the call in error messages.
+// describes the call in error messages, which never contain libvirt's numeric codes.
 
 const (
 	// callTimeout limits one call. It is above the 30 s for which libvirt itself waits for a busy domain.
@@ -40,7 +39,7 @@ func await[T any](ctx context.Context, timeoutMessage string, f func() (T, error
 	}()
 	select {
 	case err := <-done:
-		return value, err
+		return value, withoutCodes(err)
 	case <-ctx.Done():
 		return zero, fmt.Errorf("%s: %w", timeoutMessage, context.Cause(ctx))
 	}
@@ -52,16 +51,10 @@ func boundedCall(ctx context.Context, op string, f func() error) error {
 	return err
 }
 
-// HasCode reports whether err is a libvirt error with the given code.
-func HasCode(err error, code libvirt.ErrorNumber) bool {
-	cause, ok := errors.AsType[libvirt.Error](err)
-	return ok && cause.Code == code
-}
-
 // WithConnection runs f with a connection to libvirt. f must not wait for a QEMU, and must be idempotent, because it
 // runs again if libvirtd restarts during the call.
 func (h *Host) WithConnection(ctx context.Context, op string, f func(*libvirt.Connect) error) error {
-	return boundedCall(ctx, op, func() error { return h.WithConnectionUnbounded(f) })
+	return boundedCall(ctx, op, func() error { return describeBare(op, h.WithConnectionUnbounded(f)) })
 }
 
 // WithConnectionUnbounded is WithConnection without a time limit for f. It is for callers that use Bounded themselves.
@@ -82,7 +75,7 @@ func Query[T any](ctx context.Context, h *Host, op string, f func(*libvirt.Conne
 			result, err = f(c)
 			return err
 		})
-		return result, err
+		return result, describeBare(op, err)
 	})
 }
 
@@ -106,22 +99,22 @@ func queryDomain[T any](ctx context.Context, h *Host, name, op string, canRetry 
 	}
 	return Bounded(ctx, op, func() (T, error) {
 		defer unlock()
-		return runOnDomain(h, name, canRetry, f)
+		return runOnDomain(h, name, op, canRetry, f)
 	})
 }
 
-// withDomainLong is WithDomain for a call whose duration grows with the guest; see patientCall.
+// withDomainLong is WithDomain for a call whose duration grows with the guest; see patientCall. It does not add op to
+// the errors of f.
 func (h *Host) withDomainLong(ctx context.Context, name, op string, progress func() string,
 	f func(*libvirt.Domain) error,
 ) error {
 	unlock, err := h.pool.lockQEMU(ctx, name)
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", op, name, err)
+		return err
 	}
 	return patientCall(ctx, op+" "+name, progress, func() error {
 		defer unlock()
-		_, err := runOnDomain(h, name, neverRetry, func(d *libvirt.Domain) (any, error) { return nil, f(d) })
-		return err
+		return h.pool.useDomain(name, neverRetry, f)
 	})
 }
 
@@ -137,39 +130,48 @@ func patientCall(ctx context.Context, op string, progress func() string, f func(
 // queue behind other calls, so it also works while the QEMU hangs.
 func (h *Host) withDomainUnlocked(ctx context.Context, name, op string, f func(*libvirt.Domain) error) error {
 	return patientCall(ctx, op+" "+name, qemuProgress(name), func() error {
-		return h.pool.use(alwaysRetry, func(c *libvirt.Connect) error { return WithNamedDomain(c, name, f) })
+		return h.pool.useDomain(name, alwaysRetry, describing(op+" "+name, f))
 	})
 }
 
-// runOnDomain runs f on a pooled connection. A connection that is lost before f has started is always retried.
-func runOnDomain[T any](h *Host, name string, canRetry func() bool,
+// runOnDomain is useDomain for a function with a result. It puts op in front of the errors of f.
+func runOnDomain[T any](h *Host, name, op string, canRetry func() bool,
 	f func(*libvirt.Domain) (T, error),
 ) (result T, err error) {
-	started := false
-	err = h.pool.use(func() bool { return !started || canRetry() }, func(c *libvirt.Connect) error {
-		return WithNamedDomain(c, name, func(d *libvirt.Domain) error {
-			started = true
-			result, err = f(d)
-			return err
-		})
-	})
+	err = h.pool.useDomain(name, canRetry, describing(op, func(d *libvirt.Domain) (err error) {
+		result, err = f(d)
+		return err
+	}))
 	return result, err
+}
+
+// describing returns a function that calls f, and puts op in front of its error.
+func describing(op string, f func(*libvirt.Domain) error) func(*libvirt.Domain) error {
+	return func(d *libvirt.Domain) error {
+		if err := f(d); err != nil {
+			return fmt.Errorf("%s: %w", op, err)
+		}
+		return nil
+	}
 }
 
 // WithNamedDomain looks up a domain on a connection, runs f, and frees the domain. Errors: ErrNoDomain.
 func WithNamedDomain(c *libvirt.Connect, name string, f func(*libvirt.Domain) error) error {
+	return withDomainOf(c, name, describing("guest "+name, f))
+}
+
+// withDomainOf is WithNamedDomain, but does not add the guest's name to the errors of f.
+func withDomainOf(c *libvirt.Connect, name string, f func(*libvirt.Domain) error) error {
 	d, err := c.LookupDomainByName(name)
 	if HasCode(err, libvirt.ERR_NO_DOMAIN) {
 		return fmt.Errorf("%w: %q", ErrNoDomain, name)
 	}
 	if err != nil {
-		return fmt.Errorf("libvirt: %w", err)
+		return fmt.Errorf("look up %s: %w", name, withoutCodes(err))
 	}
 	defer d.Free()
-	if err := f(d); err != nil {
-		return fmt.Errorf("libvirt, domain %s: %w", name, err)
-	}
-	return nil
+
+	return withoutCodes(f(d))
 }
 
 // ForEachDomain calls f for each domain that matches the filter, and stops at the first error. 0 matches all domains.
@@ -177,18 +179,20 @@ func WithNamedDomain(c *libvirt.Connect, name string, f func(*libvirt.Domain) er
 func ForEachDomain(c *libvirt.Connect, filter libvirt.ConnectListAllDomainsFlags, f func(*libvirt.Domain) error) error {
 	all, err := c.ListAllDomains(filter)
 	if err != nil {
-		return fmt.Errorf("libvirt: %w", err)
+		return fmt.Errorf("list the domains: %w", withoutCodes(err))
 	}
+	defer func() {
+		for i := range all {
+			all[i].Free()
+		}
+	}()
+
 	for i := range all {
-		if err == nil {
-			err = f(&all[i])
+		if err := f(&all[i]); err != nil && !HasCode(err, libvirt.ERR_NO_DOMAIN) {
+			return withoutCodes(err)
 		}
-		if HasCode(err, libvirt.ERR_NO_DOMAIN) {
-			err = nil
-		}
-		all[i].Free()
 	}
-	return err
+	return nil
 }
 
 // CollectDomains returns the results of f for the domains that match the filter. f returns false to skip a domain, for

@@ -13,13 +13,13 @@ import (
 // Capabilities returns libvirt's description of the host, as virsh capabilities prints it.
 func Capabilities(c *libvirt.Connect) (caps libvirtxml.Caps, err error) {
 	text, err := c.GetCapabilities()
-	if err == nil {
-		err = caps.Unmarshal(text)
-	}
 	if err != nil {
-		err = fmt.Errorf("read libvirt's capabilities: %w", err)
+		return caps, fmt.Errorf("read libvirt's capabilities: %w", withoutCodes(err))
 	}
-	return caps, err
+	if err := caps.Unmarshal(text); err != nil {
+		return caps, fmt.Errorf("parse libvirt's capabilities: %w", err)
+	}
+	return caps, nil
 }
 
 // Version returns the version of libvirt's daemon, as major*1000000 + minor*1000 + release.
@@ -44,7 +44,7 @@ func (h *Host) Emulator(ctx context.Context, kvm bool) (string, error) {
 func FindEmulator(c *libvirt.Connect, path, arch, machine, domainType string) (string, error) {
 	text, err := c.GetDomainCapabilities(path, arch, machine, domainType, 0)
 	if err != nil {
-		return "", fmt.Errorf("libvirt has no emulator for guests of type %s: %w", domainType, err)
+		return "", fmt.Errorf("libvirt has no emulator for guests of type %s: %w", domainType, withoutCodes(err))
 	}
 	var caps libvirtxml.DomainCaps
 	if err := caps.Unmarshal(text); err != nil {

@@ -25,7 +25,7 @@ func (h *Host) Define(ctx context.Context, xml string) error {
 func DefineXML(c *libvirt.Connect, xml string) error {
 	d, err := c.DomainDefineXML(xml)
 	if err != nil {
-		return fmt.Errorf("libvirt: define domain: %w", err)
+		return fmt.Errorf("libvirt rejected the definition: %w", withoutCodes(err))
 	}
 	return d.Free()
 }
@@ -39,11 +39,7 @@ func (h *Host) PersistentDefinition(ctx context.Context, name string) (string, e
 		if err != nil || !persistent {
 			return "", err
 		}
-		text, err := DomainXML(d, PersistentXML)
-		if err != nil {
-			return "", fmt.Errorf("read the definition: %w", err)
-		}
-		return text, nil
+		return DomainXML(d, PersistentXML)
 	})
 }
 

@@ -35,8 +35,9 @@ var xmlRequests sync.Map
 func DomainXML(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (string, error) {
 	name, err := d.GetName()
 	if err != nil {
-		return "", err
+		return "", withoutCodes(err)
 	}
+
 	for ; ; time.Sleep(time.Millisecond) {
 		control, err := d.GetControlInfo(0)
 		if err == nil && control.State == libvirt.DOMAIN_CONTROL_OCCUPIED { // GetXMLDesc reports any error.
@@ -51,7 +52,8 @@ func DomainXML(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (string, error) 
 		}
 	}
 	defer xmlRequests.Delete(name)
-	return d.GetXMLDesc(flags)
+	text, err := d.GetXMLDesc(flags)
+	return text, withoutCodes(err)
 }
 
 // ParseDomain returns the parsed result of DomainXML.

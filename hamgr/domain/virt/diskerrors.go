@@ -77,7 +77,7 @@ func driveAlias(device string) string {
 // to its agent. A caller must therefore make only one at a time.
 func (h *Host) FailedRequests(ctx context.Context, name string) (map[string]uint64, error) {
 	return failedRequests(ctx, qmp.New(qmp.NewPassthrough(func(command string, _ []*os.File) (string, error) {
-		return runOnDomain(h, name, alwaysRetry, func(d *libvirt.Domain) (string, error) {
+		return runOnDomain(h, name, "monitor of "+name, alwaysRetry, func(d *libvirt.Domain) (string, error) {
 			return d.QemuMonitorCommand(command, libvirt.DOMAIN_QEMU_MONITOR_COMMAND_DEFAULT)
 		})
 	})))
@@ -141,7 +141,7 @@ func (t *turnTimer) next() (<-chan struct{}, error) {
 	if t.id == nil {
 		id, err := libvirt.EventAddTimeout(-1, t.fire)
 		if err != nil {
-			return nil, err
+			return nil, withoutCodes(err)
 		}
 		t.id = &id
 	}

@@ -173,11 +173,5 @@ func agentError(err error) error {
 	case libvirt.ERR_ARGUMENT_UNSUPPORTED:
 		return fmt.Errorf("%w: %s", ErrAgentNotConfigured, cause.Message)
 	}
-	return messageOnlyError{cause}
+	return withoutCodes(cause)
 }
-
-// messageOnlyError prints a libvirt error without its numeric codes.
-type messageOnlyError struct{ cause libvirt.Error }
-
-func (e messageOnlyError) Error() string { return e.cause.Message }
-func (e messageOnlyError) Unwrap() error { return e.cause }

@@ -75,7 +75,7 @@ var startEventLoop = sync.OnceValue(func() error {
 // Open connects to libvirt, and retries until libvirt responds or ctx is done. The caller must call Close.
 func Open(ctx context.Context, uri string) (*Host, error) {
 	if err := startEventLoop(); err != nil {
-		return nil, fmt.Errorf("start libvirt's event loop: %w", err)
+		return nil, fmt.Errorf("start libvirt's event loop: %w", withoutCodes(err))
 	}
 	h := &Host{Log: slog.Default(), pool: newPool(uri), disconnected: make(chan struct{}, 1)}
 	if err := h.connectWithRetry(ctx); err != nil {
@@ -188,10 +188,11 @@ var loadQEMULibrary = sync.OnceFunc(func() { _ = new(libvirt.Connect).DomainQemu
 func connect(uri string) (*libvirt.Connect, error) {
 	c, err := libvirt.NewConnect(uri)
 	loadQEMULibrary()
-	if err == nil {
-		_ = c.SetKeepAlive(keepAliveSeconds, keepAliveCount) // In-process drivers do not support keepalives.
+	if err != nil {
+		return nil, withoutCodes(err)
 	}
-	return c, err
+	_ = c.SetKeepAlive(keepAliveSeconds, keepAliveCount) // In-process drivers do not support keepalives.
+	return c, nil
 }
 
 func isAlive(c *libvirt.Connect) bool {

@@ -94,8 +94,9 @@ func (h *Host) QEMUVersion(ctx context.Context, name string) (string, error) {
 // Inspect describes a domain without asking its QEMU, so it also works while that QEMU hangs. A domain whose QEMU has
 // died is "shutting down" until libvirt notices. Errors: ErrNoDomain.
 func (h *Host) Inspect(ctx context.Context, name string) (Info, error) {
-	return Bounded(ctx, "look up "+name, func() (Info, error) {
-		return runOnDomain(h, name, alwaysRetry, InspectDomain)
+	op := "look up " + name
+	return Bounded(ctx, op, func() (Info, error) {
+		return runOnDomain(h, name, op, alwaysRetry, InspectDomain)
 	})
 }
 

@@ -23,7 +23,7 @@ func (h *Host) Destroy(ctx context.Context, name string) error {
 
 // DestroyIf destroys a domain if matches returns true for it. A domain that has already stopped is not an error.
 func (h *Host) DestroyIf(ctx context.Context, name string, matches func(*libvirt.Domain) (bool, error)) error {
-	err := h.withDomainUnlocked(ctx, name, "end", func(d *libvirt.Domain) error {
+	err := h.withDomainUnlocked(ctx, name, "destroy", func(d *libvirt.Domain) error {
 		if ok, err := matches(d); err != nil || !ok {
 			return err
 		}
@@ -85,12 +85,13 @@ func (h *Host) Reboot(ctx context.Context, name string) error {
 // Shutdown acts like the machine's power button. It first sets on_poweroff to "destroy" for the current run, so that
 // libvirt does not boot the guest again. StayOn undoes that. Errors: ErrNoDomain.
 func (h *Host) Shutdown(ctx context.Context, name string) error {
-	err := h.WithDomain(ctx, name, "shut down", func(d *libvirt.Domain) error {
+	err := h.WithDomain(ctx, name, "set on_poweroff of", func(d *libvirt.Domain) error {
 		return setOnPoweroff(d, libvirt.DOMAIN_LIFECYCLE_ACTION_DESTROY)
 	})
 	if err != nil {
-		return fmt.Errorf("set its on_poweroff to destroy: %w", err)
+		return err
 	}
+
 	if !shutdownSlots.TryAcquire(1) { // The agents of other guests are slow, and the button needs no agent.
 		return h.WithDomain(ctx, name, "shut down", func(d *libvirt.Domain) error {
 			return d.ShutdownFlags(libvirt.DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
@@ -113,7 +114,7 @@ func (h *Host) askGuest(ctx context.Context, name string, request func(*libvirt.
 
 // StayOn cancels the effect of Shutdown on a guest that has not shut down: it restores on_poweroff from the definition.
 func (h *Host) StayOn(ctx context.Context, name string) error {
-	return h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
+	return h.WithDomain(ctx, name, "restore on_poweroff of", func(d *libvirt.Domain) error {
 		if def, err := ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE); err != nil || def.OnPoweroff != "restart" {
 			return err
 		}
@@ -166,10 +167,11 @@ func (h *Host) PreserveCrashMemory(ctx context.Context, i Info) error {
 		}
 		return ""
 	}
-	return h.withDomainLong(ctx, i.Name, "dump the memory of", written, func(d *libvirt.Domain) error {
+	dump := describing("dump the memory of "+i.Name, func(d *libvirt.Domain) error {
 		flags := libvirt.DUMP_MEMORY_ONLY | afterDump[i.Domain.OnCrash]
 		return d.CoreDumpWithFormat(path, libvirt.DOMAIN_CORE_DUMP_FORMAT_RAW, flags)
 	})
+	return h.withDomainLong(ctx, i.Name, "dump the memory of", written, dump)
 }
 
 // RestorePanicAction restores a panic action that the end of a checkpoint session has reset to QEMU's default. With

@@ -78,8 +78,9 @@ func portOf(n libvirtxml.DomainInterface) hostnet.Port {
 // ConnectedNICs returns the interfaces through which a running guest is meant to be reachable. It omits those whose
 // link is down both now and in the guest's definition. Errors: ErrNoDomain.
 func (h *Host) ConnectedNICs(ctx context.Context, name string) ([]NIC, error) {
-	return Bounded(ctx, "list the interfaces of "+name, func() ([]NIC, error) {
-		return runOnDomain(h, name, alwaysRetry, func(d *libvirt.Domain) ([]NIC, error) {
+	op := "list the interfaces of " + name
+	return Bounded(ctx, op, func() ([]NIC, error) {
+		return runOnDomain(h, name, op, alwaysRetry, func(d *libvirt.Domain) ([]NIC, error) {
 			live, persistent, err := LiveAndPersistent(d)
 			return slices.DeleteFunc(NICsOf(live), func(n NIC) bool {
 				return linkIsDown(live, n.MAC) && linkIsDown(persistent, n.MAC)

@@ -100,7 +100,7 @@ func (p *pool) use(canRetry func() bool, f func(*libvirt.Connect) error) error {
 		if err != nil {
 			err = fmt.Errorf("libvirt %s: %w", p.uri, err)
 		} else {
-			err = f(c)
+			err = withoutCodes(f(c))
 			retry = err != nil && !isAlive(c) && canRetry()
 			p.put(c)
 		}
@@ -108,6 +108,17 @@ func (p *pool) use(canRetry func() bool, f func(*libvirt.Connect) error) error {
 			return err
 		}
 	}
+}
+
+// useDomain is use for a function on a domain. A connection that is lost before f has started is always retried.
+func (p *pool) useDomain(name string, canRetry func() bool, f func(*libvirt.Domain) error) error {
+	started := false
+	return p.use(func() bool { return !started || canRetry() }, func(c *libvirt.Connect) error {
+		return withDomainOf(c, name, func(d *libvirt.Domain) error {
+			started = true
+			return f(d)
+		})
+	})
 }
 
 func alwaysRetry() bool { return true }
@@ -128,7 +139,7 @@ func (p *pool) lockQEMU(ctx context.Context, name string) (unlock func(), err er
 	defer cancel()
 	unlock, err = acquire(ctx, p.qemuLocks.of(name))
 	if err != nil {
-		return nil, fmt.Errorf("the QEMU of %s has not responded to an earlier command: %w", name, err)
+		return nil, fmt.Errorf("its QEMU has not responded to an earlier command: %w", err)
 	}
 	return unlock, nil
 }

@@ -34,7 +34,7 @@ func (h *Host) CheckNameFree(ctx context.Context, def *libvirtxml.Domain) error 
 }
 
 // StartDomain starts a defined domain. If before is not nil, it runs immediately before the start, and an error from it
-// prevents the start.
+// prevents the start. The error is only the cause, because callers report which guest failed to start, and where.
 func (h *Host) StartDomain(ctx context.Context, name string, flags libvirt.DomainCreateFlags,
 	before func(*libvirt.Domain) error,
 ) error {
