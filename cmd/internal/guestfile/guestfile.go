@@ -81,6 +81,7 @@ func Read(from io.Reader) (f File, err error) {
 		return f, errors.New("the file has no guests; write guests: {} if that is intended")
 	}
 	for _, name := range f.names() {
+		f.Guests[name] = f.Guests[name].withLowerCaseChoices()
 		if err := cmp.Or(checkName(name), f.Guests[name].checkLimits(), f.Guests[name].check()); err != nil {
 			return f, fmt.Errorf("line %d: %.80q: %w", yamlfile.Lines(text)["guests."+name], name, err)
 		}
@@ -100,6 +101,14 @@ func checkName(name string) error {
 		return errors.New("a guest's name contains a control character")
 	}
 	return nil
+}
+
+// withLowerCaseChoices converts the options with a fixed set of values to lower case. Names and URLs keep their case.
+func (o Options) withLowerCaseChoices() Options {
+	o.Mode = core.Mode(strings.ToLower(string(o.Mode)))
+	o.OnLoss = core.LossPolicy(strings.ToLower(string(o.OnLoss)))
+	o.OnFailure = strings.ToLower(o.OnFailure)
+	return o
 }
 
 func (o Options) checkLimits() error {

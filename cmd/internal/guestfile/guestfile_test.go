@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -111,6 +112,19 @@ func TestPlan(t *testing.T) {
 	}
 	if got := planned("guests: {db1: {}, new: {}}", true); got != "others []; protect new; unprotect web1" {
 		t.Error(got)
+	}
+}
+
+func TestChoicesIgnoreCase(t *testing.T) {
+	const text = "guests: {DB1: {mode: RESTART, on_loss: Restart, probe: 'http://DB1/Ready', on_failure: ALARM, prefer: H2}}"
+	f, err := Read(strings.NewReader(text))
+	check.Must(t, err)
+
+	want := map[string]Options{"DB1": {
+		Mode: core.ModeRestart, OnLoss: core.OnLossRestart, Probe: "http://DB1/Ready", OnFailure: "alarm", Prefer: "H2",
+	}}
+	if !reflect.DeepEqual(f.Guests, want) {
+		t.Errorf("got %+v, want %+v", f.Guests, want)
 	}
 }
 
