@@ -28,7 +28,7 @@ type Difference struct {
 	Guests string   // describes the guests that it applies to; empty if it applies to all
 	Effect string
 	Advice string // may be empty
-	// Warning means that the owner should act on the advice. Other differences only need to be known.
+	// Warning means that the owner should act on the advice. hamgr protect prints only such differences.
 	Warning bool
 
 	applies func(Guest) bool // nil if Guests is empty

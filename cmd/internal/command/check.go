@@ -3,13 +3,11 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -127,21 +125,4 @@ func checkVerdict(r apiv1.CheckResult) string {
 		return "warning"
 	}
 	return "ok"
-}
-
-// showDifferences tells the user how protection changes a guest. Warnings come last, where the user will see them.
-func showDifferences(w io.Writer, guest string, list []apiv1.Difference) {
-	var notes, warnings strings.Builder
-	for _, d := range list {
-		text := strings.TrimSuffix(d.Effect+"; "+d.Advice, "; ")
-		if d.Warning {
-			fmt.Fprintf(&warnings, "warning: %s: %s\n", guest, text)
-		} else {
-			fmt.Fprintf(&notes, "  - %s\n", text)
-		}
-	}
-	if notes.Len() > 0 {
-		fmt.Fprintf(w, "Protection changes how %s behaves:\n%s", guest, &notes)
-	}
-	fmt.Fprint(w, &warnings)
 }

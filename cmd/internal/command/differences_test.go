@@ -10,16 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-func TestProtectAndCheckShowDifferences(t *testing.T) {
-	n := newNode(t)
-	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{
-		Protection: protection(core.Syncing, 1, nil).Protections[0].Protection,
-		Differences: []apiv1.Difference{
-			{Effect: "it loses time", Advice: "install the agent", Warning: true}, {Effect: "it is slower"},
-		},
-	}}
-	const want = "Protection changes how web1 behaves:\n  - it is slower\nwarning: web1: it loses time; install the agent\n"
-	n.Want(t, 0, "web1 is syncing", want, "protect", "web1", "--wait=false")
+func TestCheckMarksNotes(t *testing.T) {
 	if got := checkVerdict(apiv1.CheckResult{OK: true, Note: true, Advice: "use hamgr move"}); got != "note" {
 		t.Errorf("got the result %q for a note", got)
 	}

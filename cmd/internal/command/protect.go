@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -165,6 +166,20 @@ func (a *App) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 				"or hamgr rehearse %[1]s to test the replica.\n", shell.Arg(p.Domain))
 		}
 	})
+}
+
+// showDifferences prints the differences that need a decision, and refers to hamgr check for the others. Warnings come
+// last, where the user will see them.
+func showDifferences(w io.Writer, guest string, list []apiv1.Difference) {
+	if slices.ContainsFunc(list, func(d apiv1.Difference) bool { return !d.Warning }) {
+		fmt.Fprintf(w, "Run hamgr check %s to see how protection changes the guest's behaviour.\n", shell.Arg(guest))
+	}
+
+	for _, d := range list {
+		if d.Warning {
+			fmt.Fprintf(w, "warning: %s: %s\n", guest, strings.TrimSuffix(d.Effect+"; "+d.Advice, "; "))
+		}
+	}
 }
 
 // requestProtection sends the request. It asks for confirmation if the guest would continue from outdated disks, or if
