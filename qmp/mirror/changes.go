@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 )
 
@@ -37,7 +38,7 @@ const Changes = jobs + changes
 
 const changes = "changes"
 
-// stopTimeout bounds the end of ReadChanges.
+// stopTimeout limits the wait for QEMU after an interruption or an error.
 const stopTimeout = 5 * time.Second
 
 // Mark begins a mark on all of these disks. name is asked for when it has begun: a name that says when must not be too
@@ -144,7 +145,7 @@ func Unmark(ctx context.Context, c *qmp.Client, keep func(name string) bool) err
 // somebody else already: it has one server only.
 func ReadChanges(ctx context.Context, c *qmp.Client, disks []Disk, mark string, read func([]net.Conn) error) (err error) {
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+		ctx, cancel := stopContext(ctx)
 		defer cancel()
 		err = errors.Join(err, stopReading(ctx, c))
 	}()
@@ -170,6 +171,21 @@ func ReadChanges(ctx context.Context, c *qmp.Client, disks []Disk, mark string, 
 	}
 	defer closeAll(conns)
 	return read(conns)
+}
+
+// stopContext limits the end of ReadChanges. That takes a command for each block node, and a failure would discard a
+// finished sync, so a busy QEMU gets a minute. Once ctx has ended, the caller is in a hurry, and waits for stopTimeout.
+func stopContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	go func() {
+		select {
+		case <-ctx.Done():
+			_ = wait.Sleep(stopping, stopTimeout)
+			cancel()
+		case <-stopping.Done():
+		}
+	}()
+	return stopping, cancel
 }
 
 // serve has QEMU serve disks to read, with bitmaps.

@@ -1,13 +1,16 @@
 package mirror
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/qmp"
@@ -56,6 +59,51 @@ func TestStopEndsAnExportWithoutExaminingImages(t *testing.T) {
 			if err := Stop(t.Context(), qmp.New(monitor)); err != nil || !slices.Equal(got, c.want) {
 				t.Errorf("got %v after the commands %v, want %v", err, got, c.want)
 			}
+		})
+	}
+}
+
+// The end of ReadChanges sends a command for each block node, and a guest with 16 disks has dozens of them.
+func TestReadChangesWaitsForASlowQEMUToStop(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		perNode     time.Duration
+		interrupted bool
+		wantErr     bool
+		wantWithin  time.Duration
+	}{
+		{"slow", 250 * time.Millisecond, false, false, time.Minute},
+		{"too slow", 2 * time.Second, false, true, time.Minute},
+		{"interrupted", 250 * time.Millisecond, true, true, stopTimeout},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				qemu := qmp.New(qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
+					switch command {
+					case "query-block-exports":
+						return []any{}, nil
+					case "query-blockstats":
+						return make([]node, 48), nil
+					case "block-dirty-bitmap-disable":
+						time.Sleep(c.perNode)
+					}
+					return nil, nil
+				}))
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+
+				began := time.Now()
+				err := ReadChanges(ctx, qemu, nil, "", func([]net.Conn) error {
+					if c.interrupted {
+						cancel()
+					}
+					return nil
+				})
+				if took := time.Since(began); (err != nil) != c.wantErr || took > c.wantWithin {
+					t.Errorf("got %v after %v, want an error: %t, within %v", err, took, c.wantErr, c.wantWithin)
+				}
+				time.Sleep(c.perNode) // The last command may still be running.
+			})
 		})
 	}
 }
