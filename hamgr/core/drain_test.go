@@ -373,6 +373,22 @@ func TestGuestThatNoHostCanRunStays(t *testing.T) {
 	}
 }
 
+func TestMoveElsewhereRebootsOnlyWhileItsDrainLasts(t *testing.T) {
+	for undrain, want := range map[bool]string{false: "[db]", true: "[]"} {
+		c := newClusterWithASmallBackupHost(t)
+		c.unmigratable = map[string]bool{"db": true}
+		c.drainWith(Node{Name: "h1"}, Harm{Sync: true, Reboot: true})
+		c.pass(time.Second)
+		if undrain {
+			c.commit("", Command{Kind: Undrain, Node: &Node{Name: "h1"}})
+		}
+		c.pass(time.Minute)
+		if got := fmt.Sprint(c.rebooted); got != want {
+			t.Errorf("undrain = %t: got the reboots %s, want %s", undrain, got, want)
+		}
+	}
+}
+
 func TestMoveElsewhereKeepsTheConsentOfItsDrain(t *testing.T) {
 	c := newClusterWithASmallBackupHost(t)
 	c.unmigratable = map[string]bool{"db": true}
