@@ -59,16 +59,23 @@ func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRe
 	return p, err
 }
 
-// checkConsent refuses a move that would leave the guest without a replica, unless the request accepts that. The leader
-// checks the later steps, and the guest's host checks a reboot.
+// checkConsent refuses a move that its plan rules out, and one that would leave the guest without a replica unless the
+// request accepts that. The leader checks the later steps, and the guest's host checks a reboot.
 func (s *Server) checkConsent(ctx context.Context, p core.Protection, to string, q apiv1.FailoverRequest) error {
-	if q.Now || q.Consent == nil || q.Consent.For(p.Domain).NoReplica {
+	if q.Now || q.Consent == nil {
 		return nil
 	}
 	plans, err := s.predict(ctx, apiv1.Work{Move: p.Domain, To: to, NoSeed: q.NoSeed})
-	if err != nil || !plans[0].Harm().NoReplica {
+	if err != nil {
 		return err
 	}
+	if why := plans[0].Stays; why != "" && !p.Moving {
+		return apiv1.Failure(apiv1.CodeRefused, "fix the problem, or choose another host", "%s cannot move to %s: %s", p.Domain, to, why)
+	}
+	if !plans[0].Harm().NoReplica || q.Consent.For(p.Domain).NoReplica {
+		return nil
+	}
+
 	advice := "to accept that, run hamgr move " + shell.Arg(p.Domain) + " " + to + " --allow-no-replica"
 	return apiv1.Failure(apiv1.CodeRefused, advice,
 		"%s stays on %s, because it would have no replica on %s: %s", p.Domain, p.Primary, to, plans[0].NoReplica)

@@ -252,6 +252,42 @@ func TestMoveRecordsItsConsent(t *testing.T) {
 	}
 }
 
+func TestMoveIsRefusedIfItsPlanSaysThatTheGuestStays(t *testing.T) {
+	for name, c := range map[string]struct {
+		freeGiB uint64
+		consent *core.Consent
+		moves   bool
+	}{
+		"enough memory":            {128, &core.Consent{}, true},
+		"too little memory":        {8, &core.Consent{}, false},
+		"no replica is acceptable": {8, &core.Consent{All: core.Harm{NoReplica: true}}, false},
+		"an older client":          {8, nil, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
+			view := w.nodes["h1"].server.View
+			w.nodes["h1"].server.View = func() core.View {
+				v := view()
+				v.MemoryFree = map[string]uint64{"h2": c.freeGiB << 30}
+				return v
+			}
+
+			_, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: c.consent}, false)
+			if got := w.agreed.Protections["web1"].Moving; got != c.moves {
+				t.Fatalf("got moving = %t (%v), want %t", got, err, c.moves)
+			}
+			if !c.moves {
+				wantError(t, err, apiv1.CodeRefused, 1, "h2 has 8192 MiB of memory free", "choose another host")
+				return
+			}
+
+			// A running migration has taken the memory itself, and its request can be repeated.
+			_, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
+			check.Must(t, err)
+		})
+	}
+}
+
 func TestMoveThatLosesTheReplicaNeedsConsent(t *testing.T) {
 	for consent, refused := range map[*core.Consent]bool{{}: true, {All: core.Harm{NoReplica: true}}: false, nil: false} {
 		w := newPlanWorld(t, core.Order{}, "web1")
