@@ -78,7 +78,9 @@ func (d *decider) whyNoNextHost(p Protection) string {
 // mayGoWithout reports whether a drain gives up the guest's replica although no host can take the next one.
 func (d *decider) mayGoWithout(p Protection) bool {
 	host := d.drainedHost(p)
-	accepted, limited := d.state.acceptedFor(p, host)
+	accepted := d.state.Consents[host].For(p.Domain) // It also counts while a report has lifted the limits.
+	_, limited := d.state.acceptedFor(p, host)
+
 	stranded := host == p.Backup && !d.host(p.Primary).Usable() // The guest needs its replica to leave its own host.
 	if !stranded && accepted.With(d.allowed.For(p.Domain)).NoReplica {
 		return true

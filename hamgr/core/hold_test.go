@@ -149,6 +149,19 @@ func TestDrainLeavesNoGuestWithoutAReplicaUnlessThatIsAccepted(t *testing.T) {
 	}
 }
 
+func TestReplicaLeavesAFailingHostIfItsLossIsAccepted(t *testing.T) {
+	c := newRunningCluster(t)
+	c.view = unfitH3(c.view)
+	c.drainWith(Node{Name: "h2"}, onlySync)
+	c.commit("", Command{Kind: HostReported, Report: &Report{Host: "h2", Type: "fan", Drains: true}})
+	c.pass(time.Minute)
+	c.wantHosts("g1", "h1 h2")
+
+	c.drainWith(Node{Name: "h2"}, Harm{NoReplica: true})
+	c.pass(time.Minute)
+	c.wantHosts("g1", "h1 ")
+}
+
 func TestDrainLeavesAGuestAloneThatItsPlanDidNotList(t *testing.T) {
 	for _, host := range []string{"h1", "h2"} {
 		c := newRunningCluster(t)
