@@ -49,6 +49,26 @@ func TestPlannedMovesAddUpDiskSpace(t *testing.T) {
 	}
 }
 
+func TestPlanAddsUpHugePages(t *testing.T) {
+	for pages, want := range map[uint64]string{12: "h3 has 4 free huge pages of 1 GiB, but 8 are needed", 16: ""} {
+		c := newRunningCluster(t)
+		huge := HugePages{Size1G: 8}
+		c.only(Order{Domain: "a", Memory: 8 << 30, HugePages: huge}, Order{Domain: "b", Memory: 8 << 30, HugePages: huge})
+		c.view.MemoryFree = map[string]uint64{"h1": 0, "h3": 0}
+		c.view.HugePagesFree = func(host string) (HugePages, bool) {
+			return HugePages{Size1G: map[string]uint64{"h3": pages}[host]}, true
+		}
+
+		m := NewPlanner(c.State, c.view)
+		if got := m.Move("a", "h3", false); got.Backup != "h1" {
+			t.Errorf("%d pages: got %+v, want the next replica in the pages that the guest has left", pages, got)
+		}
+		if got := m.Move("b", "h3", false).Stays; got != want {
+			t.Errorf("%d pages: got %q for the second guest, want %q", pages, got, want)
+		}
+	}
+}
+
 func TestLeaderAddsUpDiskSpace(t *testing.T) {
 	c := newClusterWithLargeDisks(t, "a", "b")
 	c.view.Unfit = everyHostAccepts

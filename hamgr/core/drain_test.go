@@ -222,7 +222,7 @@ func TestMemoryInUse(t *testing.T) {
 	for name := range s.Protections {
 		editGuest(name, func(p *Protection) { p.Memory = 1 })(&s)
 	}
-	if got := fmt.Sprint(NewPlanner(s.State, s.View).inUse); got != "map[h1:4 h2:1]" {
+	if got := fmt.Sprint(NewPlanner(s.State, s.View).inUse); got != "map[h1:{4 {0 0}} h2:{1 {0 0}}]" {
 		t.Errorf("got %s, want four guests on h1 and one replica on h2", got)
 	}
 }

@@ -50,26 +50,33 @@ type Planner struct {
 	// therefore proportional to the number of guests.
 	leader  *decider
 	free    map[string]uint64 // View.MemoryFree plus the memory of the guests and replicas
-	inUse   map[string]uint64 // the ordinary memory that guests and complete replicas take on each host
+	inUse   map[string]memory // the memory that guests and complete replicas take on each host
 	settled bool              // the work that was pending at the start is done
 	plans   map[string]*GuestPlan
 }
 
 // NewPlanner returns a planner that starts from s and v, and changes neither.
 func NewPlanner(s State, v View) *Planner {
-	m := &Planner{free: maps.Clone(v.MemoryFree), inUse: map[string]uint64{}, plans: map[string]*GuestPlan{}}
+	m := &Planner{free: maps.Clone(v.MemoryFree), inUse: map[string]memory{}, plans: map[string]*GuestPlan{}}
 	s.Protections, v.MemoryFree = maps.Clone(s.Protections), maps.Clone(v.MemoryFree)
 	for name, p := range s.Protections {
 		p.Since, p.MoveFailedAt = time.Time{}, time.Time{} // No time passes in a plan, so no guest may wait for that.
 		s.Protections[name] = p
 		for _, host := range p.memoryHosts() {
-			m.inUse[host] += p.OrdinaryMemory()
+			m.inUse[host] = m.inUse[host].plus(p.memory(), 1)
 		}
 	}
 
 	for host := range m.free {
-		m.free[host] += m.inUse[host]
+		m.free[host] += m.inUse[host].ordinary
 	}
+	if reported, atStart := v.HugePagesFree, maps.Clone(m.inUse); reported != nil {
+		v.HugePagesFree = func(host string) (HugePages, bool) {
+			free, known := reported(host)
+			return memory{huge: free}.plus(atStart[host], 1).plus(m.inUse[host], -1).huge, known
+		}
+	}
+
 	m.leader = newInspector(s, v)
 	return m
 }
@@ -277,13 +284,13 @@ func (m *Planner) recount(was, is Protection) {
 	pl.tallyDisks(is)
 
 	for _, host := range was.memoryHosts() {
-		m.inUse[host] -= was.OrdinaryMemory()
+		m.inUse[host] = m.inUse[host].plus(was.memory(), -1)
 	}
 	for _, host := range is.memoryHosts() {
-		m.inUse[host] += is.OrdinaryMemory()
+		m.inUse[host] = m.inUse[host].plus(is.memory(), 1)
 	}
 	for host, bytes := range m.free {
-		pl.view.MemoryFree[host] = bytes - min(bytes, m.inUse[host])
+		pl.view.MemoryFree[host] = bytes - min(bytes, m.inUse[host].ordinary)
 	}
 }
 
