@@ -128,6 +128,20 @@ func TestEstimateOfDiskSpaceBlocksNoRescue(t *testing.T) {
 	}
 }
 
+func TestReportDrainsAHostOnlyIfAllReplicasFit(t *testing.T) {
+	for free, want := range map[uint64]string{
+		500: "b would have no replica, because h3 is unsuitable: it lacks the disk space",
+		800: "",
+	} {
+		c := newClusterWithLargeDisks(t, "a", "b")
+		c.view.Unfit = everyHostAccepts
+		c.view.Pools = func(string) []Pool { return []Pool{{}, {Name: "ssd", FileSystem: 1, Free: free << 30}} }
+		if got := WhyNotDrained(c.State, c.view, "h1"); got != want {
+			t.Errorf("%d GiB: got %q, want %q", free, got, want)
+		}
+	}
+}
+
 func TestRescuePrefersAHostWithSpace(t *testing.T) {
 	for _, roomy := range []string{"h3", "h4"} {
 		c := newClusterWithLargeDisks(t, "a")

@@ -120,7 +120,15 @@ func WhyNotDrained(s State, v View, host string) string {
 	n := s.Nodes[host]
 	n.Drained = true
 	s.Nodes = with(s.Nodes, host, n)
+
 	pl := newPlacement(s, v, groupsOf(s, v.Now))
+	pl.view.Unfit = func(p Protection, node string) (string, bool) {
+		if len(pl.space[node]) > 0 && pl.fitDisks(p, node).short { // The node cannot know what is promised to others.
+			return "it lacks the disk space", true
+		}
+		return v.unfit(p, node)
+	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
 		p := s.Protections[name]
 		if p.Phase != Protected || p.Primary != host && p.Backup != host {
