@@ -236,6 +236,25 @@ func TestPlanDoesNotWaitForRecentChanges(t *testing.T) {
 	}
 }
 
+// h3 has the memory for one replica. The guest whose move has failed goes last, and stays.
+func TestPlanTakesGuestsInTheOrderOfTheLeader(t *testing.T) {
+	for _, ago := range []time.Duration{0, time.Hour} {
+		c := newRunningCluster(t)
+		c.only(Order{Domain: "a", Memory: 8 << 30}, Order{Domain: "b", Memory: 8 << 30})
+		c.change("a", func(p *Protection) { p.MoveFailedAt = c.view.Now.Add(-ago) })
+		if got := NewPlanner(c.State, c.view).Drain(Node{Name: "h1"})[0]; got.To != "h2" {
+			t.Errorf("%v after a failure: got %+v with enough memory, want a move", ago, got)
+		}
+
+		c.view.MemoryFree = map[string]uint64{"h3": 12 << 30}
+		if got := NewPlanner(c.State, c.view).Drain(Node{Name: "h1"}); got[0].Stays == "" || got[1].Stays != "" {
+			t.Errorf("%v after a failure: got %+v, want only b to leave", ago, got)
+		}
+		c.drain(Node{Name: "h1"})
+		c.wantDecisions(c.view, "seed b")
+	}
+}
+
 func TestPlanOfAGuestWithoutDisksCopiesNone(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit edit

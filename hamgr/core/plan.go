@@ -60,7 +60,10 @@ func NewPlanner(s State, v View) *Planner {
 	m := &Planner{free: maps.Clone(v.MemoryFree), inUse: map[string]memory{}, plans: map[string]*GuestPlan{}}
 	s.Protections, v.MemoryFree = maps.Clone(s.Protections), maps.Clone(v.MemoryFree)
 	for name, p := range s.Protections {
-		p.Since, p.MoveFailedAt = time.Time{}, time.Time{} // No time passes in a plan, so no guest may wait for that.
+		p.Since = time.Time{}     // No time passes in a plan, so no guest may wait for that.
+		if p.retriesMove(v.Now) { // Its backoff is over, but it keeps its place among the turns.
+			p.MoveFailedAt = p.MoveFailedAt.Add(-2 * refusalBackoff)
+		}
 		s.Protections[name] = p
 		for _, host := range p.memoryHosts() {
 			m.inUse[host] = m.inUse[host].plus(p.memory(), 1)
