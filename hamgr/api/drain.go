@@ -56,13 +56,15 @@ func (s *Server) removeNode(r *http.Request, _ json.RawMessage) (any, error) {
 	if err := s.mayRemoveNode(s.Cluster.State(), name); err != nil {
 		return nil, err
 	}
-	if err := s.Cluster.State().CheckUnpinned(name); err != nil { // The host keeps its vote if it must stay.
-		return nil, err
-	}
 	if err := s.releaseVote(r, name); err != nil {
 		return nil, err
 	}
-	return nil, s.agree(r.Context(), core.Command{Kind: core.RemoveNode, Node: &core.Node{Name: name}, Cause: s.byUser(r)})
+
+	// The leader refuses to remove a pinned backup host, unless that is gone. It may have been stolen.
+	st := s.Cluster.State()
+	gone := st.CheckUnpinned(name) != nil && s.isDown(name) && !st.Busy()[name]
+	c := core.Command{Kind: core.RemoveNode, Node: &core.Node{Name: name}, HostDown: gone, Cause: s.byUser(r)}
+	return nil, s.agree(r.Context(), c)
 }
 
 const (

@@ -38,12 +38,28 @@ func TestDrainRecordsItsConsent(t *testing.T) {
 	}
 }
 
-func TestPinnedBackupHostKeepsItsVote(t *testing.T) {
-	w := newPlanWorld(t, core.Order{Pinned: "h2"}, "web1")
-	w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1})
-	w.set(func() { w.live["h2"] = "silent" })
-	err := w.client("h1").Do(t.Context(), "DELETE", "/v1/nodes/h2", nil, nil)
-	if !errors.Is(err, core.ErrNodeBusy) || w.agreed.Managers["h2"] == "" {
-		t.Errorf("got %v and the managers %v, want a refusal that changes nothing", err, w.agreed.Managers)
+func TestPinnedBackupHostIsRemovedOnlyIfItIsDownAndEmpty(t *testing.T) {
+	for name, c := range map[string]struct {
+		down, hasReplica bool
+		want             error
+	}{
+		"it is up":           {false, false, core.ErrNodeBusy},
+		"it is down":         {true, false, nil},
+		"it has the replica": {true, true, core.ErrNodeBusy},
+	} {
+		w := newPlanWorld(t, core.Order{Pinned: "h2"}, "web1")
+		if !c.hasReplica {
+			w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1})
+		}
+		w.set(func() {
+			if delete(w.agreed.Managers, "h2"); c.down {
+				w.live["h2"] = "silent"
+			}
+		})
+
+		err := w.client("h1").Do(t.Context(), "DELETE", "/v1/nodes/h2", nil, nil)
+		if _, stays := w.agreed.Nodes["h2"]; !errors.Is(err, c.want) || stays != (c.want != nil) {
+			t.Errorf("%s: got %v and stays = %t, want %v", name, err, stays, c.want)
+		}
 	}
 }
