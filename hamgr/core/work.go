@@ -122,6 +122,9 @@ func (s *State) trackHost(before State, host string, c Command) {
 
 	reported := n.Failing || before.Nodes[host].Reported || c.Kind == HostReported && c.Report.Drains
 	unresolved := slices.ContainsFunc(s.Reports, func(r Report) bool { return r.Host == host && !r.Over })
+	if c.Kind == ReportOver { // Some monitors never resolve their reports, so expired ones must not outweigh a recovery.
+		_, unresolved = s.Failing(host, c.Time)
+	}
 	n.Failing, n.Stopping = n.Drained && reported && unresolved, n.Stopping && n.Leaving
 	if known && n != s.Nodes[host] {
 		s.Nodes = with(s.Nodes, host, n)

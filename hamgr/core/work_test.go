@@ -76,6 +76,19 @@ func TestWhenADrainedHostIsFailing(t *testing.T) {
 	}
 }
 
+func TestExpiredReportKeepsNoHostFailing(t *testing.T) {
+	for age, want := range map[time.Duration]bool{time.Minute: true, ReportLasts: false} {
+		c := newRunningCluster(t)
+		c.commit("", Command{Kind: HostReported, Report: &Report{Host: "h1", Type: "heat", Taken: c.view.Now.Add(-age)}})
+		c.drainWith(Node{Name: "h1"}, onlySync)
+		c.commit("", Command{Kind: HostReported, Report: &Report{Host: "h1", Type: "fan", Drains: true}})
+		c.commit("", Command{Kind: ReportOver, Report: &Report{Host: "h1", Type: "fan", Over: true}})
+		if got := c.Nodes["h1"].Failing; got != want {
+			t.Errorf("got failing = %t with another report that is %v old, want %t", got, age, want)
+		}
+	}
+}
+
 func TestWhenConsentEnds(t *testing.T) {
 	h3 := &Node{Name: "h3"}
 	restart := Command{Kind: RegisterNode, Node: &Node{Name: "h3", ID: "h3", Addr: "h3", RunID: NewRunID("again")}}
