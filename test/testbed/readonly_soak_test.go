@@ -54,7 +54,7 @@ func TestQuestionsChangeNothing(t *testing.T) {
 
 	tell(t, b, "h1", "protect", "g1")
 	p := protectedNow(t, b)
-	lines := []string{"check g1", "explain g1", "apply /run/guests.yaml --dry-run", "balance --dry-run", "chaos --dry-run"}
+	lines := []string{"check g1", "explain g1", "apply /run/guests.yaml --dry-run", "balance --dry-run", "chaos g1 --dry-run"}
 	for _, host := range b.Nodes() {
 		lines = append(lines, "drain --dry-run "+host)
 		if host != p.Primary {
