@@ -34,7 +34,7 @@ type job struct {
 // kind is what jobs have in common. The time is divided among the kinds by their shares.
 type kind string
 
-var shares = map[kind]int{"tests": 6, "campaign": 4, "suite": 2, "fuzz": 1, "race": 1}
+var shares = map[kind]int{"tests": 6, "campaign": 4, "fuzz": 1, "race": 1}
 
 const tags = "-tags=libvirt_dlopen"
 
