@@ -66,6 +66,9 @@ func run(ctx context.Context, o *options, out io.Writer) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	if err := os.Chmod(dir, 0o755); err != nil { // Some tests access their files as another user.
+		return err
+	}
 
 	t := tester{dir: dir, tests: o.tests, limits: map[string]time.Duration{}}
 	count, left := map[verdict]int{}, len(all)
