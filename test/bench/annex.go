@@ -16,7 +16,7 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// annexes is what NFV-REL 002 has published in its Annex A, measured with hamgr.
+// annexes repeats the measurements in Annex A of NFV-REL 002 with hamgr.
 var annexes = section{name: "annex", limit: 30 * time.Minute, run: measureAnnex}
 
 // published are the figures of ETSI GS NFV-REL 002 V1.1.1, Annex A. Latencies are medians of Figure A.3, for FTMB (replay), Pico (checkpoints of an
@@ -29,14 +29,14 @@ var published = struct {
 	replay                               [2]float64 // ms (A.5)
 }{5.6, 10, 10, 50, 70, 100, 8570, 50070, map[annex.Function]float64{annex.NAT: 12.5, annex.Monitor: 22, annex.Balancer: 30}, 90, [2]float64{10, 270}}
 
-// annexResult is what the picture shows.
+// annexResult holds the measurements that the picture shows.
 type annexResult struct {
 	division annex.Division
-	packets  map[annex.Protection][]float64 // µs, of packets that begin a flow of the NAT
+	packets  map[annex.Protection][]float64 // in µs, for packets that start a flow of the NAT
 	guest    []float64                      // the same in a protected VM
-	vmLoss   map[annex.Function]float64     // % of a VM's packets
-	loss     map[annex.Function]float64     // % of a core's packets, mode replay
-	replay   map[annex.Function][]float64   // ms, as annex.Intervals
+	vmLoss   map[annex.Function]float64     // in percent of a VM's packets
+	loss     map[annex.Function]float64     // in percent of a core's packets, in replay mode
+	replay   map[annex.Function][]float64   // in ms, for each of annex.Intervals
 }
 
 func measureAnnex(ctx context.Context, r *run) error {
@@ -52,7 +52,7 @@ func measureAnnex(ctx context.Context, r *run) error {
 	return a.draw(filepath.Join(r.out, "annex.svg"))
 }
 
-// divide has Figures A.1 and A.2.
+// divide measures Figures A.1 and A.2.
 func (a *annexResult) divide(_ context.Context, r *run) (err error) {
 	r.say("2,000 new flows a second are divided")
 	if a.division, err = annex.Divide(16*time.Second, 10_000); err != nil {
@@ -73,7 +73,8 @@ func (a *annexResult) divide(_ context.Context, r *run) (err error) {
 		r.Add(Figure{Name: "A.2: more traffic between the hosts, at most", Value: most, Unit: "%", Target: AtMost(published.traffic), Samples: len(d.Moments), How: how + "; of the clients' packets, in one second"}))
 }
 
-// functions has Figures A.3 and A.4. All ways take turns in short rounds, so that other work of the machine falls on all alike.
+// functions measures Figures A.3 and A.4. The variants take turns in short rounds, so that other load on the machine
+// affects them equally.
 func (a *annexResult) functions(ctx context.Context, r *run) error {
 	r.say("network functions on two hosts")
 	p, err := annex.NewPair()
@@ -93,7 +94,7 @@ func (a *annexResult) latency(ctx context.Context, r *run, p *annex.Pair, f anne
 	const rounds, packets = 20, 250
 	var echo []float64
 	trips := map[annex.Protection][]float64{}
-	if f == annex.NAT { // as in the published figure
+	if f == annex.NAT { // The published figure shows the NAT.
 		a.packets = trips
 	}
 	for round := range rounds {
@@ -126,7 +127,7 @@ func (a *annexResult) speed(ctx context.Context, r *run, p *annex.Pair) error {
 		for round := range rounds + 1 {
 			for i := range annex.Protections {
 				by, d := annex.Protections[(round+i)%len(annex.Protections)], window
-				if round == 0 { // most flows begin
+				if round == 0 { // This round creates most of the flows.
 					d = time.Second
 				}
 				took, err := p.Speed(f, by, d)
@@ -154,7 +155,7 @@ func (a *annexResult) speed(ctx context.Context, r *run, p *annex.Pair) error {
 	return errors.Join(errs...)
 }
 
-// replays has Figure A.5.
+// replays measures Figure A.5.
 func (a *annexResult) replays(ctx context.Context, r *run) error {
 	const times = 15
 	r.say("replay of logs")
@@ -181,7 +182,8 @@ func (a *annexResult) replays(ctx context.Context, r *run) error {
 	return errors.Join(errs...)
 }
 
-// guests has Figures A.3 and A.4 for checkpoints of a whole VM: the functions run with ordinary maps in a Debian of virt-install's.
+// guests measures Figures A.3 and A.4 for checkpoints of a whole VM. The functions use ordinary maps, and run in a
+// Debian guest from virt-install.
 func (a *annexResult) guests(ctx context.Context, r *run) error {
 	r.say("a lab of three hosts, and a Debian guest of virt-install's")
 	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/annex/guestfunctions"}, Progress: io.Discard})
@@ -223,7 +225,7 @@ func (a *annexResult) guests(ctx context.Context, r *run) error {
 	return err
 }
 
-// vmSamples are round trips in µs, and packets a second.
+// vmSamples holds round-trip times in µs, and packets per second.
 type vmSamples map[annex.Function]struct{ trips, rates []float64 }
 
 func (s vmSamples) take(vm *annex.VM) error {

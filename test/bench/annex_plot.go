@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/test/bench/annex"
 )
 
-// axis places values on a line of the picture.
+// axis maps values to positions in the picture.
 type axis struct {
 	from, to, at, size float64
 	logarithmic        bool
@@ -24,7 +24,7 @@ func (a axis) place(v float64) float64 {
 	return a.at + a.size*(v-a.from)/(a.to-a.from)
 }
 
-// marks draws lines across, with their names below.
+// marks draws grid lines, with their labels below.
 func (a axis) marks(p *picture, top, bottom float64, names map[float64]string) {
 	for v, name := range names {
 		p.upright(a.place(v), top, bottom)
@@ -32,7 +32,7 @@ func (a axis) marks(p *picture, top, bottom float64, names map[float64]string) {
 	}
 }
 
-// curve draws a line through points of 0 to 1 of the height.
+// curve draws a line through points whose heights range from 0 to 1.
 func (p *picture) curve(colour string, points []string) {
 	p.add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2.5" stroke-linejoin="round"/>`, strings.Join(points, " "), colour)
 }
@@ -62,7 +62,7 @@ func (a *annexResult) drawLoads(p *picture) {
 	for i, colour := range []string{lightBlue, blue} {
 		var line []string
 		for _, m := range a.division.Moments {
-			if at := m.At.Seconds(); at >= x.from { // as many flows end as begin by then
+			if at := m.At.Seconds(); at >= x.from { // By then, the number of flows is steady.
 				line = append(line, fmt.Sprintf("%.1f,%.1f", x.place(at), bottom-(bottom-top)*float64(m.Flows[i])/float64(most)))
 			}
 		}

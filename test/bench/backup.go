@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// backups is what a full backup costs a protected Debian of virt-install: with hamgr backup, and with libvirt's own.
+// backups measures how a full backup affects a protected Debian guest, with hamgr backup and with libvirt's own backup.
 var backups = section{name: "backup", limit: 40 * time.Minute, run: measureBackups}
 
 var backupGiB = flag.Int("backup-gib", 10, "section backup: data on the guest's second disk")
@@ -29,7 +29,8 @@ const libvirtBackup = `cat >/tmp/backup.xml <<END
 END
 virsh -q backup-begin debian /tmp/backup.xml && while virsh domjobinfo debian | grep -q Backup; do sleep 0.2; done && virsh domjobinfo debian --completed | grep -q Completed`
 
-// backupLab is a lab with that guest on h1, and its replica on h2. Its hosts are stock ones, as the files of others are in memory.
+// backupLab has that guest on h1, and its replica on h2. It uses stock hosts, because other kinds keep their files in
+// memory.
 type backupLab struct {
 	*run
 	*testbed.Bed
@@ -60,13 +61,14 @@ func measureBackups(ctx context.Context, r *run) error {
 	return b.compare(ctx, "hamgr", "hamgr backup on the host with the replica, with protection", "h2", "hamgr backup debian "+backupDir)
 }
 
-// samplesWithout are taken before a backup, and as many after it.
+// samplesWithout is the number of samples before a backup, and also after it.
 const samplesWithout = 2
 
 // compare measures the guest while a script makes a backup, and before and after that.
 func (b backupLab) compare(ctx context.Context, name, how, host, script string) error {
 	var without, with backupSamples
-	if err := errors.Join(new(backupSamples).take(ctx, b, 1), without.take(ctx, b, samplesWithout)); err != nil { // the emulator translates the programs first
+	// The first sample is discarded, because the emulator translates the programs.
+	if err := errors.Join(new(backupSamples).take(ctx, b, 1), without.take(ctx, b, samplesWithout)); err != nil {
 		return err
 	}
 	b.say("%s", how)
@@ -82,7 +84,7 @@ func (b backupLab) compare(ctx context.Context, name, how, host, script string) 
 		if err := one.take(ctx, b, 1); err != nil {
 			return err
 		}
-		if len(ended) == 0 || len(with.latency) == 0 { // else a part of it was after the backup
+		if len(ended) == 0 || len(with.latency) == 0 { // Otherwise the backup ended during this sample.
 			with = backupSamples{append(with.latency, one.latency...), append(with.writes, one.writes...)}
 		}
 	}
@@ -106,7 +108,7 @@ func (b backupLab) compare(ctx context.Context, name, how, host, script string) 
 			Parts: parts("per_s", without.writes, with.writes), How: "4 KiB each, 16 at a time, past the guest's cache"}))
 }
 
-// backupSamples have a number for each time that the guest was measured.
+// backupSamples holds one value for each measurement of the guest.
 type backupSamples struct{ latency, writes []float64 }
 
 func (s *backupSamples) take(ctx context.Context, b backupLab, n int) error {

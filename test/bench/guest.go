@@ -14,22 +14,21 @@ import (
 )
 
 const (
-	// settle is left to a lab between two failures, so that none falls into the work that
-	// the one before has made.
+	// settle is the pause between two failures, so that the recovery from one does not overlap with the next.
 	settle = 2 * time.Second
-	// askEvery is how often the client that watches an outage asks, on the average.
+	// askEvery is the average time between the requests of a client that measures an outage.
 	askEvery = 8 * time.Millisecond
 	// protectLimit is how long the small guest may take to be protected.
 	protectLimit = time.Minute
 )
 
-// guestLab is a lab of three hosts with a small guest g1, on h1 at first.
+// guestLab is a lab of three hosts with a small guest g1, which starts on h1.
 type guestLab struct {
 	*run
 	*testbed.Bed
 }
 
-// lab makes one; whoever has it ends it.
+// lab starts a guestLab. The caller must take it down.
 func (r *run) lab(ctx context.Context, memoryMiB uint) (*guestLab, error) {
 	return r.labOf(ctx, "", filepath.Join(r.out, fmt.Sprint(memoryMiB)), memoryMiB)
 }
@@ -58,7 +57,7 @@ func (p *guestLab) protectedAgain(ctx context.Context, ask string, after uint64)
 	return p.AwaitProtected(ctx, ask, protectLimit, driver.After(after))
 }
 
-// stop ends a client. All answers must have been right.
+// stop stops a client, and fails unless all of its responses were correct.
 func (p *guestLab) stop(c *testbed.Client) ([]client.Sample, error) {
 	r := c.Stop()
 	if r.Error != "" || r.Lost+r.RolledBack > 0 || r.TCPReset {
@@ -67,7 +66,7 @@ func (p *guestLab) stop(c *testbed.Client) ([]client.Sample, error) {
 	return c.Samples(), nil
 }
 
-// firstAfter is when the first answer came after at; zero if none did.
+// firstAfter returns the time of the first response after at, or zero if there was none.
 func firstAfter(samples []client.Sample, at time.Time) (first time.Time) {
 	for _, x := range samples {
 		if got := x.Sent.Add(x.Latency); got.After(at) && (first.IsZero() || got.Before(first)) {
@@ -77,8 +76,7 @@ func firstAfter(samples []client.Sample, at time.Time) (first time.Time) {
 	return first
 }
 
-// startAgain boots a host that was powered off, and waits until its node is one of the
-// cluster again.
+// startAgain boots a host that was powered off, and waits until it has rejoined the cluster.
 func (p *guestLab) startAgain(ctx context.Context, host string) error {
 	if err := p.Host(host).Start(); err != nil {
 		return err
@@ -86,7 +84,7 @@ func (p *guestLab) startAgain(ctx context.Context, host string) error {
 	return p.awaitAllAlive(ctx, host)
 }
 
-// awaitAllAlive waits until a host knows a leader and hears all nodes.
+// awaitAllAlive waits until a host reports a leader and three live nodes.
 func (p *guestLab) awaitAllAlive(ctx context.Context, host string) error {
 	_, err := p.WaitStatus(ctx, host, time.Minute, "all nodes alive", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		alive := 0

@@ -74,7 +74,7 @@ func TestSelection(t *testing.T) {
 	}
 	for _, bad := range [][2]string{{"nginx", ""}, {"", "newest"}} {
 		if _, err := parseSelection(bad[0], bad[1]); err == nil {
-			t.Errorf("got no error for %q", bad)
+			t.Errorf("got no error for %q, want one", bad)
 		}
 	}
 }

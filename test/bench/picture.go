@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Colours of pictures.
+// These are the colours of all pictures.
 const (
 	ink       = "#1f2937"
 	pale      = "#9ca3af"
@@ -14,12 +14,12 @@ const (
 	red       = "#b91c1c"
 )
 
-// picture is an SVG.
+// picture builds an SVG image.
 type picture struct{ strings.Builder }
 
 func (p *picture) add(format string, a ...any) { fmt.Fprintf(p, format+"\n", a...) }
 
-// text is at the start, the middle or the end of a place.
+// text draws a label, which is anchored at its start, its middle or its end.
 func (p *picture) text(x, y float64, anchor, colour, format string, a ...any) {
 	p.add(`<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s">%s</text>`, x, y, anchor, colour, fmt.Sprintf(format, a...))
 }

@@ -26,7 +26,7 @@ type Report struct {
 	Figures  []Figure          `json:"figures"`
 	Error    string            `json:"error,omitempty"` // why figures are missing
 
-	Values map[string]float64 `json:"-"` // for programs: written beside these fields
+	Values map[string]float64 `json:"-"` // additional JSON fields for programs
 }
 
 // Figure is one thing measured.
@@ -35,11 +35,11 @@ type Figure struct {
 	Value   float64            `json:"value"`
 	Outcome string             `json:"outcome,omitempty"` // replaces the value, if there is none
 	Unit    string             `json:"unit"`
-	Target  *Target            `json:"target,omitempty"`       // none: reported only
-	OK      *bool              `json:"ok,omitempty"`           // with a target: whether it was reached
+	Target  *Target            `json:"target,omitempty"`       // nil if the figure is only reported
+	OK      *bool              `json:"ok,omitempty"`           // whether the target was reached, if there is one
 	Noise   bool               `json:"within_noise,omitempty"` // The compared ranges overlap, so the target counts as reached.
-	Samples int                `json:"samples"`                // what Value was taken from; How says which
-	Parts   map[string]float64 `json:"parts,omitempty"`        // what it consists of, in the same unit if their names say no other
+	Samples int                `json:"samples"`                // the number of samples behind Value; How describes them
+	Parts   map[string]float64 `json:"parts,omitempty"`        // its components, in the same unit unless their names give another
 	How     string             `json:"how"`
 	Detail  bool               `json:"-"` // The figure is left out of the table.
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// scale has a firewall in a guest replaced by its copy.
+// scale measures the replacement of a firewall guest with its copy.
 var scale = section{name: "scale", limit: 20 * time.Minute, run: measureScale}
 
 func measureScale(ctx context.Context, r *run) error {

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// way is how another host gets what a guest has, if it does.
+// way is the mode in which a guest is protected, if it is.
 type way string
 
 const (
@@ -21,7 +21,7 @@ const (
 	restart         = way(core.ModeRestart)
 )
 
-// programs are what the protection of a guest takes processor time of on its host.
+// programs lists the processes whose CPU time a guest's protection adds to.
 var programs = []string{"hamgr", "qemu-system", "libvirtd"}
 
 // subject is a guest on a host.
@@ -30,7 +30,7 @@ type subject struct {
 	host, name string
 }
 
-// while does something with the guest while it is protected.
+// while calls a function while the guest is protected.
 func (s subject) while(ctx context.Context, w way, do func() error, flags ...string) error {
 	if text, err := s.Protect(ctx, s.host, s.name, append([]string{"--mode", string(w)}, flags...)...); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
@@ -44,7 +44,7 @@ func (s subject) while(ctx context.Context, w way, do func() error, flags ...str
 	return s.released(ctx)
 }
 
-// released waits until QEMU runs the guest alone: unprotect does not.
+// released waits until QEMU has stopped replicating the guest, which hamgr unprotect does not wait for.
 func (s subject) released(ctx context.Context) error {
 	return s.until(ctx, "QEMU runs the guest alone", func() (bool, error) {
 		var checkpoints, state struct{ Status string }
@@ -54,7 +54,7 @@ func (s subject) released(ctx context.Context) error {
 	})
 }
 
-// qmp has the guest's QEMU execute a command.
+// qmp sends a command to the guest's QEMU.
 func (s subject) qmp(ctx context.Context, command string, out any) error {
 	said, err := s.Host(s.host).Exec(ctx, "virsh", "-q", "qemu-monitor-command", s.name, fmt.Sprintf(`{"execute": %q}`, command))
 	if err != nil {

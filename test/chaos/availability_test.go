@@ -85,7 +85,7 @@ func TestCheckAvailability(t *testing.T) {
 		}
 		f.checkAvailability(c.mode, []done{did(t, c.fault, c.host, 0, 10_000)}, at(0), 1)
 		if f.bad() != (c.want != "") || !strings.Contains(f.end(), c.want) {
-			t.Errorf("%+v: got the verdict %q", c, f.end())
+			t.Errorf("%+v: got the verdict %q, want %q", c, f.end(), c.want)
 		}
 	}
 }

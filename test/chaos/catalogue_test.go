@@ -97,7 +97,7 @@ func TestSchedules(t *testing.T) {
 				stay++
 			}
 			if i == 0 && len(s.fault.With) > 0 && (len(steps) != 2 || steps[1].On != primary) {
-				t.Errorf("%v shows nothing", steps)
+				t.Errorf("got the steps %v, want a second fault on the primary that reveals the first", steps)
 			}
 			if s.fault.Alone && len(steps) > 1 {
 				t.Errorf("got %v, want %s alone", steps, s.Fault)
@@ -175,7 +175,7 @@ func TestInject(t *testing.T) {
 		out, err := in.inject(t.Context(), []step{{Fault: f.Name, On: f.On[0], Lasts: span{time.Millisecond}, fault: f}})
 		if f.On[0] == catalogue.Each {
 			slices.SortFunc(out, func(a, b done) int { return strings.Compare(a.Host, b.Host) })
-			out = out[1:] // h2 and h3
+			out = out[1:] // That leaves h2 and h3.
 		}
 		if (err != nil) != c.stuck || out[0].Host != "h2" || !strings.Contains(out[0].Missed, c.missed) || (out[0].Missed == "") != (c.missed == "") {
 			t.Errorf("%+v: %+v, %v", c, out, err)

@@ -59,7 +59,7 @@ func runDurabilityTrial(t *testing.T, mistake mutant.Mistake, active bool) verdi
 	w, err := newWorld(t.Context(), o, o.progress)
 	must(t, err)
 	defer w.Down()
-	w.bound = time.Minute // a guest with damaged disks never gets a new replica
+	w.bound = time.Minute // A guest with damaged disks never gets a new replica.
 
 	must(t, w.guests[0].records.More(t.Context(), 20))
 	if mistake == mutant.SkipFlush {

@@ -114,7 +114,7 @@ func (i *injector) inject(ctx context.Context, schedule []step) ([]done, error) 
 	return out, nil
 }
 
-// rest boots the hosts that were to stay off until the guests are well.
+// rest boots the hosts that had to stay off until the guests recovered.
 func (i *injector) rest(ctx context.Context, did []done) error {
 	for n := range did {
 		if d := &did[n]; d.Stays && d.Missed == "" {

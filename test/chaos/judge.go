@@ -29,7 +29,8 @@ func standingOf(e trace.Event) standing {
 	return standing{e.Time, e.Primary, e.Backup, core.Phase(e.Phase), e.Generation}
 }
 
-// revivedFrom is until when the host on which a lost guest was booted last had all that the guest had acknowledged: as its primary, or with a replica.
+// revivedFrom returns the last time at which the host that booted a lost guest had all of its acknowledged writes,
+// either as its primary or with a replica.
 func revivedFrom(story []standing) (until time.Time) {
 	lost := 0
 	for i, s := range story {

@@ -51,7 +51,8 @@ func TestLossAllowed(t *testing.T) {
 	}
 }
 
-// TestRevivedFrom: a host has all that a lost guest had acknowledged until it was neither its primary nor had a replica.
+// TestRevivedFrom checks that a host has all acknowledged writes of a lost guest for as long as it is its primary or
+// has its replica.
 func TestRevivedFrom(t *testing.T) {
 	story := []standing{
 		{at(0), "h1", "h2", core.Protected, 2}, {at(100), "h1", "", core.Solo, 3}, {at(200), "h1", "h3", core.Syncing, 4}, {at(300), "h1", "", core.Lost, 5},

@@ -69,8 +69,10 @@ func eachFault(t *testing.T, kind lab.Kind) {
 	removeSwap, err := addSwap(t.TempDir())
 	must(t, err)
 	t.Cleanup(removeSwap)
-	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Power && f.Undo != "" || f.Vars["left"] == "shut off" }) // hamgr has to look after the guest
-	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Storage != "" })                                         // see TestVolumes in test/lab
+	// These faults need a protected guest.
+	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Power && f.Undo != "" || f.Vars["left"] == "shut off" })
+	// TestVolumes in test/lab covers these.
+	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Storage != "" })
 	// TestIsolate in test/lab covers the switch. The memory faults would kill the only guest, as there is no standby.
 	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool {
 		return f.Switch || f.Port != "" || f.Name == "memory-short" || f.Name == "memory-exhausted"
@@ -139,7 +141,7 @@ func (b bench) tryOut(t *testing.T, f catalogue.Fault) {
 	if after := b.look(ctx, f, id+"-0"); lasts > 0 && after != before {
 		t.Fatalf("it is not undone: %q, before %q", after, before)
 	}
-	for end := time.Now().Add(extra); f.Vars["process"] != "" && lasts == 0; { // its supervisor is at work
+	for end := time.Now().Add(extra); f.Vars["process"] != "" && lasts == 0; { // Its supervisor is restarting it.
 		if _, err := b.run(ctx, "h1", f.Prelude(labSite, id)+f.Seen); err == nil {
 			break
 		}

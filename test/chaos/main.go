@@ -7,7 +7,7 @@
 // reboot exceeded the limits of package availability. A guest must leave a failed part of its host, and must not move
 // without a reason.
 //
-// hamgr chaos does so to a real cluster.
+// The command hamgr chaos does the same to a real cluster.
 package main
 
 import (

@@ -45,8 +45,8 @@ type report struct {
 type tally struct {
 	Done     int              `json:"done"`
 	Missed   int              `json:"missed,omitempty"`
-	Why      string           `json:"missed_why,omitempty"` // the last
-	OutageMS commit.Quantiles `json:"outage_ms"`            // of its guest, in runs with no other fault
+	Why      string           `json:"missed_why,omitempty"` // the reason for the last miss
+	OutageMS commit.Quantiles `json:"outage_ms"`            // of the step's guest, in runs with no other fault
 
 	outages []float64
 }

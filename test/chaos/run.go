@@ -23,7 +23,7 @@ const (
 	quietEvery   = time.Second           // the same in one run of quietRuns, for guests that have long epochs
 	quietRuns    = 3
 	gaveUp       = 12 * time.Second // lost for so long, a guest does not come back: core.LostAfter, and a little
-	noticesStart = 5 * time.Second  // off for so long, a guest was not started
+	noticesStart = 5 * time.Second  // a guest that stays off for this long was not started
 	settle       = time.Second      // after the last fault, for what it may lead to
 )
 
@@ -45,7 +45,7 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	v.from = time.Now()
 	for i, g := range w.guests {
 		why := w.well(ctx, g)
-		if why != nil && g.rollsBack() { // a busy machine may have had it moved, and it knows no connection any more
+		if why != nil && g.rollsBack() { // A busy machine may have caused a move, which breaks its connections.
 			g.clients.Abort()
 			w.ask(g, seed+uint64(n))
 			why = w.well(ctx, g)
@@ -102,7 +102,7 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	return v, w.judge(&v, why)
 }
 
-// again waits until all guests are well after the faults, and looks for what they have written.
+// again waits until all guests have recovered from the faults, and checks their writes.
 func (w *world) again(ctx context.Context, v *verdict, stopped time.Time, seed uint64) ([]error, error) {
 	why := make([]error, len(w.guests))
 	for i, g := range w.guests {
@@ -118,7 +118,7 @@ func (w *world) again(ctx context.Context, v *verdict, stopped time.Time, seed u
 			why[i] = errLost
 		} else if why[i] == nil {
 			g.checkDisk(ctx, f)
-		} else if v.hitStorage() && !errors.Is(why[i], errLost) { // damaged disks can be why it gets no replica
+		} else if v.hitStorage() && !errors.Is(why[i], errLost) { // Damaged disks can be why it gets no replica.
 			limited, cancel := context.WithTimeout(ctx, extra)
 			g.checkDisk(limited, f)
 			cancel()
@@ -127,14 +127,15 @@ func (w *world) again(ctx context.Context, v *verdict, stopped time.Time, seed u
 	return why, nil
 }
 
-// revive does what the user of a guest would: one that is lost is booted from its disks. It replaces the clients of a guest that has booted, or
-// has moved with nothing held: that leaves connections behind that nobody can go on with.
+// revive boots a lost guest from its disks, as its user would. It also replaces the clients of a guest that has
+// rebooted, or has moved without holding its output, because their connections are broken.
 func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, seed uint64) error {
 	over, cancel := context.WithTimeout(ctx, w.bound)
 	defer cancel()
 	now := func() (standing, error) {
 		o, err := g.now()
-		if err == nil && o.Primary != "" { // QEMU ends when a guest falls asleep within a checkpoint, and the guest then sleeps on its backup
+		// QEMU exits if a guest suspends during a checkpoint. The guest then sleeps on its backup host.
+		if err == nil && o.Primary != "" {
 			_, _ = w.run(over, o.Primary, "virsh -q dompmwakeup "+g.Name)
 		}
 		return o, err
@@ -146,7 +147,7 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 		}
 		err = protected(over, now, look)
 	}
-	if errors.Is(err, errLost) && g.records != nil { // well says what else is wrong
+	if errors.Is(err, errLost) && g.records != nil { // The function well reports any other problem.
 		f.Revived = true
 		text, err := w.Tell(over, w.awake(), "failover", g.Name)
 		if strings.Contains(text, "start --lose-newer-writes "+g.Name) {
@@ -157,7 +158,7 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 			f.broken("nobody can boot it from its disks: %s", text)
 			return nil
 		}
-		f.Booted = true // a guest that had written nothing yet has no records that show it
+		f.Booted = true // A guest without records has no other evidence of its boot.
 		_ = protected(over, now, look)
 	}
 	events, err := w.Traces()
@@ -166,7 +167,8 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 	}
 	f.story = story(events, g.Name)
 	if g.records != nil {
-		for answers := false; !answers && over.Err() == nil; { // then it is known whether it has booted, which may take minutes
+		// Only a response shows whether it has booted, which may take minutes.
+		for answers := false; !answers && over.Err() == nil; {
 			answers = g.records.More(over, 1) == nil
 		}
 		booted, missing := g.records.Since()
@@ -184,7 +186,8 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 	return nil
 }
 
-// start starts a guest that is off, and reports whether that was done. It gives up newer writes only where hamgr offers nothing else.
+// start starts a guest that is off, and reports whether it succeeded. It discards newer writes only if hamgr offers no
+// alternative.
 func (w *world) start(ctx context.Context, g *guest, f *fate) bool {
 	var text string
 	for ctx.Err() == nil {
@@ -203,8 +206,8 @@ func (w *world) start(ctx context.Context, g *guest, f *fate) bool {
 	return false
 }
 
-// checkDisk looks for what the guest has written. What a client was told in mode checkpoint may be taken back, and what is only on the disks of
-// a host that is away.
+// checkDisk checks that the guest's disks have its acknowledged writes. Writes may be lost in checkpoint mode, and if
+// they exist only on an unreachable host.
 func (g *guest) checkDisk(ctx context.Context, f *fate) {
 	if g.records == nil {
 		return
@@ -246,7 +249,7 @@ func (w *world) abort() {
 // errLost says that the guest is given up.
 var errLost = errors.New("the cluster says that the guest is lost")
 
-// errOff says that the guest waits for its user.
+// errOff means that the guest is off until its user starts it.
 var errOff = errors.New("the cluster says that the guest is off")
 
 // well waits until the guest is protected and answers every client.

@@ -25,14 +25,14 @@ const (
 // step is one fault of a run. A file with a schedule is a list of these, in YAML or as a
 // report has them.
 type step struct {
-	After span           `yaml:"after" json:"after,omitzero"`  // since the fault before began, or since the guest is in a phase
-	Phase core.Phase     `yaml:"phase" json:"phase,omitempty"` // of the guest, which is waited for; any if empty
+	After span           `yaml:"after" json:"after,omitzero"`  // after the previous fault began, or after the guest entered Phase
+	Phase core.Phase     `yaml:"phase" json:"phase,omitempty"` // the guest's phase to wait for; any if empty
 	Fault string         `yaml:"fault" json:"fault"`
 	On    catalogue.Role `yaml:"on" json:"on"`
-	Guest string         `yaml:"guest" json:"guest"` // whose host it is; the first one's by default
-	Which int            `yaml:"which" json:"which"` // of several hosts in that role, from 0 and round
+	Guest string         `yaml:"guest" json:"guest"` // the guest that defines the roles; the first by default
+	Which int            `yaml:"which" json:"which"` // the index among several hosts in that role; it wraps around
 	Lasts span           `yaml:"lasts" json:"lasts,omitzero"`
-	Stays bool           `yaml:"stays" json:"stays,omitempty"` // the host stays off until the guests are well without it
+	Stays bool           `yaml:"stays" json:"stays,omitempty"` // the host stays off until the guests have recovered
 
 	fault catalogue.Fault
 }
@@ -121,7 +121,8 @@ func stepOf(f catalogue.Fault, guest string, random *rand.Rand) step {
 	return step{Fault: f.Name, On: f.On[random.IntN(len(f.On))], Guest: guest, Which: random.IntN(60), Lasts: span{f.RandomDuration(random)}, fault: f}
 }
 
-// everywhere is a step for each host, in an order that its number says. One of the hosts stays off, if it is to.
+// everywhere expands a step into one for each host, in an order that its number selects. One of the hosts stays off if
+// the step requires that.
 func (s step) everywhere(hosts int) (out []step) {
 	if s.On != catalogue.Each {
 		return []step{s}
@@ -131,7 +132,7 @@ func (s step) everywhere(hosts int) (out []step) {
 		one := s
 		one.Which, one.Stays = host, false
 		if i > 0 {
-			one.Phase = "" // the phase cannot change while hosts are off
+			one.Phase = "" // The phase cannot change while hosts are off.
 			one.After.Duration = time.Duration(random.Int64N(int64(within))).Round(time.Millisecond)
 		}
 		one.Lasts.Duration += time.Duration(random.Int64N(int64(3 * time.Second)))

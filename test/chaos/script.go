@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
-// choose is the faults of a catalogue for a kind of hosts, those of that name if any are given.
+// choose returns the catalogue's faults for a kind of host. If names are given, it returns only those faults.
 func choose(all []catalogue.Fault, kind string, names []string) (out []catalogue.Fault, err error) {
 	for _, f := range all {
 		if f.SupportsHost(kind) && (len(names) == 0 || slices.Contains(names, f.Name)) {
@@ -32,13 +32,13 @@ func named(all []catalogue.Fault, name string) (catalogue.Fault, error) {
 	return all[i], nil
 }
 
-// mayEnd says that the guest or the replica on that host may not outlive it.
+// mayEnd reports whether the fault may terminate the guest or the replica on that host.
 func mayEnd(f catalogue.Fault, what string) bool { return slices.Contains(f.Ends, what) }
 
-// local says that a shell on the host undoes it, without a network.
+// local reports whether a shell on the host undoes the fault, without using the network.
 func local(f catalogue.Fault) bool { return f.Undo != "" && !f.Power && !f.Wish }
 
-// prelude is for a guest. id tells the fault's state from that of others.
+// prelude returns the start of a fault's script for a guest. id distinguishes the fault's state from that of others.
 func prelude(f catalogue.Fault, s catalogue.Site, guest, id string) string {
 	s.Domain = guest
 	return f.Prelude(s, id)
@@ -65,7 +65,7 @@ func script(f catalogue.Fault, prelude string, lasts time.Duration) string {
 // result prints what the shell that was left behind has said so far.
 func result(id string) string { return fmt.Sprintf("cat %s/%s/says\n", catalogue.StateDir, id) }
 
-// back says "back" when the host has been booted since, which leaves nothing in StateDir, and hamgr runs.
+// back is a script that prints "back" once the host has rebooted and hamgr runs. A reboot empties StateDir.
 func back(id string) string {
 	return fmt.Sprintf("test ! -e %s/%s && systemctl -q is-active hamgr && echo back || true\n", catalogue.StateDir, id)
 }

@@ -25,7 +25,7 @@ type verdict struct {
 
 	from     time.Time
 	injected time.Time // when the guests were ready for the first fault
-	deaf     bool      // frames were not recorded: nor will the next run's be judged
+	deaf     bool      // frames were not recorded, so the next run's cannot be judged either
 }
 
 // fate is what became of one guest in a run. Times in milliseconds.
@@ -43,7 +43,7 @@ type fate struct {
 	Requests   int                 `json:"requests"`
 	Records    int                 `json:"records,omitempty"` // on its disk
 	Booted     bool                `json:"booted,omitempty"`  // its memory was lost
-	Revived    bool                `json:"revived,omitempty"` // somebody had to have it booted
+	Revived    bool                `json:"revived,omitempty"` // it had to be started manually
 
 	Compared uint64 `json:"compared_bytes,omitempty"` // of its disks, with the replica
 
@@ -56,7 +56,7 @@ type fate struct {
 	asks   []load.Exchange
 	story  []standing
 
-	missing time.Time // when it had called written what its disks lacked later; zero: nothing
+	missing time.Time // when it acknowledged the first write that was later lost; zero if none was
 
 	offered         time.Time // the stale replica that was booted was offered with all writes up to this time
 	mayLoseUnsynced bool      // a fault can have discarded data that was not flushed
@@ -145,7 +145,7 @@ func (f *fate) frames(r commit.Report) {
 	}
 }
 
-// bad says that a promise was broken, or could not be checked.
+// bad reports whether a guarantee was violated, or could not be checked.
 func (f *fate) bad() bool { return f.Count > 0 || f.Unserved != "" || f.unexpectedGap() != "" }
 
 // end is what became of the guest, for people.

@@ -18,7 +18,7 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// labSite is what is so in every lab.
+// labSite contains the names and paths that all labs share.
 var labSite = catalogue.Site{Domain: "g1", Memory: "/dev/shm/hamgr", Data: testbed.DataDir, Disks: testbed.DiskDir, Mgmt: "eth0", Guest: "eth1"}
 
 // world is a lab with guests, and what was seen of them so far. One that has lost a guest,
@@ -156,7 +156,7 @@ func (w *world) down(_ context.Context, host string) bool {
 }
 func (w *world) booted(host string) error { return w.Booted(host) }
 
-// awake is a host that can be asked.
+// awake returns a host that can respond to requests.
 func (w *world) awake() string {
 	hosts := w.hosts()
 	return hosts[max(0, slices.IndexFunc(hosts, func(h string) bool { return w.Host(h).State() == lab.StateRunning }))]
@@ -181,5 +181,5 @@ func (g *guest) mode() core.Mode {
 	return core.Mode(o.Mode)
 }
 
-// rollsBack says that a failover may take back what clients were told: nothing is held, or the guest boots.
+// rollsBack reports whether a failover may undo acknowledged requests, because output is not held or the guest reboots.
 func (g *guest) rollsBack() bool { return g.mode() != core.Buffer }

@@ -58,7 +58,7 @@ func newAnsible(ctx context.Context, b *testbed.Bed, out string) (*ansible, erro
 	return a, nil
 }
 
-// inventory is what an operator writes. With a witness, the hosts have no names there, but their own.
+// inventory writes an inventory as an operator would. With a witness, it names no hosts, so they keep their own names.
 func (a *ansible) inventory(hosts []string, pack string) error {
 	a.hosts, a.pack = hosts, pack
 	var entries []string
@@ -75,8 +75,8 @@ func (a *ansible) inventory(hosts []string, pack string) error {
 	return a.write("hamgr", entries, pack)
 }
 
-// write writes the inventory. The settings are a text, as from an .ini file. Without keepalives, ssh waits for a quarter of an hour
-// on a shared connection to a host that has lost its power.
+// write writes the inventory. The settings are a string, as they would be in an .ini file. Without keepalives, ssh
+// would wait for 15 minutes on a shared connection to a host that has lost power.
 func (a *ansible) write(group string, entries []string, pack string) error {
 	pack, err := filepath.Abs(pack)
 	text := fmt.Sprintf(`%s:
@@ -88,14 +88,15 @@ func (a *ansible) write(group string, entries []string, pack string) error {
     ansible_ssh_common_args: -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o ServerAliveInterval=5 -o ServerAliveCountMax=6
     hamgr_package: %s
     hamgr_settings: '{"inspector_url": "http://10.77.0.100:12345", "encrypt_input": %v, "shared_storage": ["%s"]}'
-`, group, strings.Join(entries, "\n    "), a.dir, pack, input.ProbeESP() == nil, testbed.SharedStorage) // the hosts have this machine's kernel
+// The hosts use this machine's kernel.
+`, group, strings.Join(entries, "\n    "), a.dir, pack, input.ProbeESP() == nil, testbed.SharedStorage)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(a.dir, "hosts.yml"), []byte(text), 0o600)
 	}
 	return err
 }
 
-// refuses has a playbook fail, and say why.
+// refuses checks that a playbook fails with the given messages.
 func (a *ansible) refuses(ctx context.Context, book string, why []string, flags ...string) error {
 	_, err := a.play(ctx, book, flags...)
 	if err == nil {

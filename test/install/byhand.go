@@ -48,7 +48,7 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 	if says, _ := b.Host("h1").Exec(ctx, "hamgr", "check"); !strings.Contains(says, "hamgr cluster init") {
 		return 0, fmt.Errorf("hamgr check does not name the first step: %s", says)
 	}
-	// As most hosts have, and the lab's do not.
+	// Most real hosts have a default route, but the lab's hosts do not.
 	says, err := r.run("h1", "ip route add default dev $(ip -o addr show to "+b.Host("h1").IP+" | cut -d' ' -f2) && "+first[0])
 	if err != nil {
 		return 0, err
@@ -68,7 +68,7 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 		return 0, err
 	}
 	for _, line := range rest {
-		if line == "hamgr dashboard" { // until Ctrl-C
+		if line == "hamgr dashboard" { // It runs until Ctrl-C.
 			line = "timeout -s INT 3 " + line + "; test $? = 124"
 		}
 		if _, err := r.run("h3", strings.ReplaceAll(line, "web1", "g1")); err != nil {
@@ -82,7 +82,7 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 	return seconds, r.remove()
 }
 
-// seeFailover follows the README's paragraph about that.
+// seeFailover follows the README's paragraph about testing a failover.
 func (r reader) seeFailover() error {
 	if _, err := r.Host("h1").PowerOff(); err != nil {
 		return err
@@ -97,8 +97,8 @@ func (r reader) seeFailover() error {
 	return err
 }
 
-// remove removes the packages, one after the other, while the guest is protected. It runs on as before hamgr: clients reach it, and it starts with
-// its host.
+// remove removes the packages one host at a time, while the guest is protected. The guest must keep running as it did
+// before hamgr: clients reach it, and it starts with its host.
 func (r reader) remove() error {
 	s, err := r.Status(r.ctx, "h3")
 	if err != nil {
@@ -123,7 +123,8 @@ func (r reader) remove() error {
 	return err
 }
 
-// commands are the next three blocks of commands in a text: for the first host, the one that it prints for the others, and for any.
+// commands returns the next three blocks of commands in a text: for the first host, for the hosts that join it, and for
+// any host.
 func commands(text string) (first, rest []string, err error) {
 	var blocks [][]string
 	inside := false

@@ -27,7 +27,7 @@ type report struct {
 	FirstRun      float64  `json:"first_run_s"`
 	SecondChanged int      `json:"second_run_changed"` // tasks that changed something when nothing was to change
 	Protected     bool     `json:"protected"`
-	OutageMS      float64  `json:"outage_ms"`    // when the guest's host lost its power, after the upgrade
+	OutageMS      float64  `json:"outage_ms"`    // when the guest's host lost power after the upgrade
 	Lost          int      `json:"ledger_lost"`  // requests of the client meanwhile
 	UpgradeLost   int      `json:"upgrade_lost"` // while all hosts were upgraded
 	LeftBehind    int      `json:"left_behind"`  // files, links and processes after the end, on all hosts
@@ -67,7 +67,7 @@ func main() {
 	}
 }
 
-// withHosts is the whole life of three hosts, or, if it is to be quick, their installation by hand.
+// withHosts tests three hosts from installation to removal. A quick run only installs them by hand.
 func withHosts(ctx context.Context, out, old, next string, quick bool) (err error) {
 	var r report
 	if r.ByHand, err = byHand(ctx, out, next); err == nil && !quick {
@@ -88,7 +88,7 @@ var began = time.Now()
 
 func say(what string) { fmt.Printf("[%5.1f s] %s\n", time.Since(began).Seconds(), what) }
 
-// released is a release. A clone without it upgrades from this very source to itself.
+// released builds a release. If the repository lacks it, the test upgrades from the current source to itself.
 func released(ctx context.Context, commit string) (testbed.Release, error) {
 	r, err := testbed.Released(ctx, commit)
 	if !errors.Is(err, testbed.ErrNoRelease) {

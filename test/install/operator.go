@@ -22,12 +22,12 @@ type operator struct {
 	client  *testbed.Client
 	clients uint64
 
-	knows  func(field string) bool // of the old version's state
-	guests []testbed.Ordered       // beside g1
-	orders []string                // as they were before the upgrade
+	knows  func(field string) bool // reports whether the old version's state has a field
+	guests []testbed.Ordered       // the guests other than g1
+	orders []string                // the protection policies before the upgrade
 }
 
-// mistakes are those that people make in an inventory. All are found before anything is installed.
+// mistakes tries inventories with common mistakes. The playbooks must report each before they install anything.
 func (o *operator) mistakes(ctx context.Context, pack string) error {
 	say("inventories with mistakes")
 	if err := o.ansible.write("kvm", []string{"10.77.0.1:"}, pack); err != nil {
@@ -112,7 +112,7 @@ const (
 	savedState = "/root/state.json"
 )
 
-// kept says what an upgrade has lost.
+// kept returns an error if the upgrade has lost any state.
 func (o *operator) kept(ctx context.Context) error {
 	for _, h := range []string{"h1", "h2", "h3"} {
 		now, err := o.Orders(ctx, h)
@@ -132,7 +132,7 @@ func (o *operator) kept(ctx context.Context) error {
 	if err := o.Answer(ctx, o.guests); err != nil {
 		return err
 	}
-	return o.End(ctx, "h2", o.guests) // their disks would be left in the end
+	return o.End(ctx, "h2", o.guests) // Otherwise their disks would count as leftovers.
 }
 
 // ask has a client ask the guest, over one connection.
@@ -150,7 +150,7 @@ func (o *operator) lost() (int, error) {
 	return r.Lost + r.RolledBack, nil
 }
 
-// powerOff takes the guest's host away, and gives it back.
+// powerOff cuts the power of the guest's host, and starts that host again after the failover.
 func (o *operator) powerOff(ctx context.Context) error {
 	before, err := o.AwaitProtected(ctx, "h2", protectLimit)
 	if err != nil {
@@ -184,7 +184,7 @@ func (o *operator) powerOff(ctx context.Context) error {
 	return o.SameState(ctx, o.knows, o.ansible.hosts...)
 }
 
-// upgradeOne upgrades h3 alone: both versions decide together until the others follow.
+// upgradeOne upgrades only h3, so that the cluster runs both versions until the others follow.
 func (o *operator) upgradeOne(ctx context.Context, pack string) error {
 	say("h3 is upgraded")
 	if err := o.ansible.inventory(o.ansible.hosts, pack); err != nil {

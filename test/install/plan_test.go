@@ -12,6 +12,6 @@ func TestRebootPlan(t *testing.T) {
 	}
 	cmd := exec.CommandContext(t.Context(), "python3", "-B", "../../ansible/tests/test_rolling.py")
 	if text, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, text)
+		t.Errorf("got %v, want the filters' tests to pass:\n%s", err, text)
 	}
 }

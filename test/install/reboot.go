@@ -64,7 +64,7 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 	return rebooted(ctx, a, homes)
 }
 
-// sixGuests are protected by the inventory. It returns their hosts.
+// sixGuests starts six guests, and protects them through the inventory. It returns their hosts.
 func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err error) {
 	say("six guests, and hamgr_guests in the inventory")
 	homes = map[string]string{}

@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// withWitness installs two hosts and a witness, which has a package of its own. Then the guest's host loses its power.
+// withWitness installs two hosts and a witness, which has its own package. It then cuts the power of the guest's host.
 func withWitness(ctx context.Context, out, pack, witness string) error {
 	say("three stock hosts without hamgr: two of them, and a witness")
 	b, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Empty: true, Out: out, Progress: os.Stdout})

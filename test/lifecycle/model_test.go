@@ -18,7 +18,7 @@ func TestSequenceIsCompleteAndReplayable(t *testing.T) {
 		steps := o.randomSteps()
 		for _, p := range procedures {
 			if !slices.ContainsFunc(steps, func(s step) bool { return s.name == p.name }) {
-				t.Errorf("seed %d lacks %s", seed, p.name)
+				t.Errorf("seed %d: got no step %s, want every procedure", seed, p.name)
 			}
 		}
 		o.replay = strings.ReplaceAll(strings.Trim(fmt.Sprint(o.randomSteps()), "[]"), " ", ",")

@@ -13,8 +13,8 @@ var (
 	steps = flag.Int("steps", 100, "of TestAtRandom")
 )
 
-// TestAtRandom has guests replaced, added and taken away while some of them, and their hosts, end. The same seed has the same happen, if not in the same
-// moments of the guests' lives.
+// TestAtRandom replaces, adds and removes guests while guests and hosts fail. A seed determines the sequence of the
+// steps, but not their timing.
 func TestAtRandom(t *testing.T) {
 	if *seed == 0 {
 		*seed = rand.Uint64()

@@ -21,15 +21,15 @@ import (
 )
 
 const (
-	// watch is longer than any datagram flow is silent here.
+	// watch is longer than any pause of a UDP flow in these tests.
 	watch = 3 * time.Second
-	life  = 5 * time.Second // of the longest flows
-	// patience is for what must happen, on a busy machine.
+	life  = 5 * time.Second // the duration of the longest flows
+	// patience is the time limit of each wait. It allows for a busy machine.
 	patience = 3 * time.Minute
 	name     = "fw"
 )
 
-// campaign is a world in which something happens.
+// campaign applies commands and faults to a world, and checks the results.
 type campaign struct {
 	*world
 	*rand.Rand
@@ -38,7 +38,7 @@ type campaign struct {
 	talk func() []traffic.Counts
 }
 
-// begin has the first guest serve, with clients that talk through it, in a group with the others.
+// begin starts the first guest and the clients' traffic, and creates a scale group of all guests.
 func begin(t *testing.T, seed uint64, guests, protected int) *campaign {
 	if _, err := exec.LookPath("nft"); err != nil {
 		t.Skip("no nft: apt install nftables")
@@ -60,7 +60,7 @@ func begin(t *testing.T, seed uint64, guests, protected int) *campaign {
 	return c
 }
 
-// create makes a group of all guests, in which one that runs serves.
+// create creates a scale group of all guests, in which a running guest serves.
 func (c *campaign) create() {
 	c.Helper()
 	c.mu.Lock()
@@ -77,7 +77,7 @@ func (c *campaign) create() {
 	must(c.T, c.managers.apply(core.Command{Kind: core.ScaleCreate, Domain: name, Scale: &core.ScaleStep{Group: &g}}))
 }
 
-// group is as the managers have it; false: it is over.
+// group returns the scale group from the managers' state, and whether it still exists.
 func (c *campaign) group() (core.ScaleGroup, bool) {
 	g, ok := c.managers.State().ScaleGroups[name]
 	return g, ok
@@ -87,7 +87,7 @@ func (c *campaign) order(replacing bool, serve ...int) error {
 	return c.managers.apply(core.Command{Kind: core.ScaleOrder, Domain: name, Cause: "ordered", Scale: &core.ScaleStep{Serve: serve, Replacing: replacing}})
 }
 
-// await waits until something holds.
+// await waits until a condition holds.
 func (c *campaign) await(what string, holds func() bool) {
 	c.Helper()
 	for deadline := time.Now().Add(patience); !holds(); time.Sleep(20 * time.Millisecond) {
@@ -97,13 +97,13 @@ func (c *campaign) await(what string, holds func() bool) {
 		if time.Now().After(deadline) {
 			g, _ := c.group()
 			c.sayFlows()
-			c.Fatalf("%s: not within %v: %+v", what, patience, g)
+			c.Fatalf("after %v: got the group %+v, want that %s", patience, g, what)
 		}
 	}
 }
 
-// told waits until the backups of a host's guests know the old flows that these still have. A host that dies sooner after a split takes the flows along that
-// began in the second before.
+// told waits until the backup hosts know the old flows of a host's guests. If the host failed sooner after a split, the
+// flows that began in the second before the split would be lost.
 func (c *campaign) told(h *host) {
 	c.Helper()
 	c.await("backups hear of old flows", func() bool {
@@ -116,11 +116,11 @@ func (c *campaign) told(h *host) {
 				continue
 			}
 			group, number, _ := s.MemberOf(g.uuid)
-			if !divides(g.taps[h.name], group.Slots) { // else more flows may begin here that are the other's
+			if !divides(g.taps[h.name], group.Slots) { // Another member's flows could still begin here.
 				return false
 			}
 			all, known := flowsAt(g.taps[h.name], (*steer.Tables).Flows), flowsAt(g.taps[p.Backup], (*steer.Tables).Flows)
-			for f, k := range all { // this host may not have heard yet which are old
+			for f, k := range all { // This host may not know yet which flows are old.
 				if _, ok := known[f]; !ok && len(group.Slots) > 0 && group.Slots[k.Slot] != number {
 					return false
 				}
@@ -130,11 +130,11 @@ func (c *campaign) told(h *host) {
 	})
 }
 
-// divides says that the programs at some taps give new flows to these members.
+// divides reports whether the BPF programs on the taps assign new flows to these members.
 func divides(t *router.Taps, slots []int) bool {
 	tables, err := steer.Open(t.Names[:])
 	if err != nil {
-		return len(slots) == 0 // it is in no group yet
+		return len(slots) == 0 // The guest is not in a group yet.
 	}
 	defer tables.Close()
 	split, err := tables.Split()
@@ -150,7 +150,7 @@ func flowsAt(t *router.Taps, list func(*steer.Tables, time.Duration) ([]steer.Kn
 	flows := map[steer.Flow]steer.Known{}
 	tables, err := steer.Open(t.Names[:])
 	if err != nil {
-		return flows // it is in no group yet
+		return flows // The guest is not in a group yet.
 	}
 	defer tables.Close()
 	all, _ := list(tables, life)
@@ -160,7 +160,7 @@ func flowsAt(t *router.Taps, list func(*steer.Tables, time.Duration) ([]steer.Kn
 	return flows
 }
 
-// sayFlows says what the taps know.
+// sayFlows logs the split and the old flows on each guest's taps.
 func (c *campaign) sayFlows() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,7 +185,7 @@ func (c *campaign) sayFlows() {
 	}
 }
 
-// rest waits until the group has come to rest as was ordered.
+// rest waits until the group has completed its last command.
 func (c *campaign) rest() {
 	c.Helper()
 	c.await("the group comes to rest", func() bool {
@@ -208,13 +208,13 @@ func (c *campaign) rest() {
 	}
 }
 
-// end checks that all went well, and that nothing is left.
+// end checks that the clients have lost nothing, removes the group, and checks that it leaves nothing behind.
 func (c *campaign) end() {
 	c.Helper()
 	for _, counts := range c.talk() {
 		c.say("%+v", counts)
 		if counts.Lost() > 0 || counts.Made == 0 {
-			c.Errorf("clients have lost something: %+v", counts)
+			c.Errorf("got the clients' counters %+v, want some connections and no loss", counts)
 		}
 	}
 	if g, ok := c.group(); ok {
@@ -223,7 +223,7 @@ func (c *campaign) end() {
 		must(c.T, c.managers.apply(core.Command{Kind: core.ScaleRemove, Domain: name, Scale: &core.ScaleStep{}}))
 	}
 	c.await("nothing is left at the taps", func() bool {
-		all, err := bridge.Traces() // a list can be interrupted
+		all, err := bridge.Traces() // A concurrent change can interrupt the listing.
 		return err == nil && !strings.Contains(all, "clsact")
 	})
 	for _, h := range c.hosts {
@@ -241,7 +241,8 @@ func (c *campaign) end() {
 	}
 }
 
-// TestReplace: one guest takes the place of another, whose host loses its power meanwhile. Nobody has told its backup yet that a connection has ended.
+// TestReplace replaces a guest, and cuts its host's power while it drains. Its backup host has not yet learned that one
+// of its connections has closed.
 func TestReplace(t *testing.T) {
 	c := begin(t, 1, 2, 1)
 	must(t, c.order(true, 1))
@@ -264,7 +265,8 @@ func TestReplace(t *testing.T) {
 	c.end()
 }
 
-// TestHeardAnew: a guest begins to be heard while a third one still has old flows. Their next datagrams come to the new one's host, which has seen none of them.
+// TestHeardAnew makes another guest the one that the network hears, while a third guest still has old flows. Their next
+// datagrams arrive at the new guest's host, which has never seen those flows.
 func TestHeardAnew(t *testing.T) {
 	c := begin(t, 1, 3, 0)
 	must(t, c.order(false, 0, 2))
@@ -277,7 +279,8 @@ func TestHeardAnew(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if port := f.LocalAddr().(*net.UDPAddr).Port; g.Slots[(port^7)>>1%steer.Slots] == 2 { // the third guest's
+			// The third guest serves this flow.
+			if port := f.LocalAddr().(*net.UDPAddr).Port; g.Slots[(port^7)>>1%steer.Slots] == 2 {
 				flows = append(flows, f)
 			} else {
 				f.Close()

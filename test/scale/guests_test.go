@@ -16,27 +16,27 @@ import (
 	"github.com/hamgr/hamgr/test/router"
 )
 
-// guest is a router with the same addresses as the others.
+// guest is a router that has the same addresses as the other guests.
 type guest struct {
 	name, uuid string
 	number     int
-	protected  bool // its user wants it so
-	at         int  // the host that has it
+	protected  bool // the test wants it to be protected
+	at         int  // the index of its host
 
-	// What follows is guarded by world.mu, as is at.
-	router *router.Router          // nil: it is off
-	caught bool                    // with what was for others
-	taps   map[string]*router.Taps // by host: where it runs, and where its standby waits
+	// world.mu guards at, and the fields below.
+	router *router.Router          // nil while it is off
+	caught bool                    // it has received another guest's packets
+	taps   map[string]*router.Taps // on the hosts of the guest and its standby, by host name
 }
 
-// networks are libvirt's names of those that the guests are on.
+// networks contains libvirt's names for the guests' networks.
 var networks = [router.Cards]string{"in", "out"}
 
 func (g *guest) mac(card int) net.HardwareAddr {
 	return net.HardwareAddr{0x52, 0x54, 0, 0, byte(card + 1), byte(g.number + 1)}
 }
 
-// nics are its cards at the taps of a host.
+// nics returns the guest's network cards on the taps of one host.
 func (g *guest) nics(t *router.Taps) (list []virt.NIC) {
 	for i, tap := range t.Names {
 		list = append(list, virt.NIC{Tap: tap, MAC: g.mac(i).String(), Network: networks[i]})
@@ -44,10 +44,10 @@ func (g *guest) nics(t *router.Taps) (list []virt.NIC) {
 	return list
 }
 
-// noProcess is the number of none: nobody finds out here how busy a guest is.
+// noProcess is a process ID that does not exist, because these tests do not measure a guest's CPU load.
 const noProcess = 1 << 30
 
-// Inspect is libvirt's answer.
+// Inspect describes a guest as libvirt would.
 func (h *host) Inspect(_ context.Context, name string) (virt.Info, error) {
 	h.world.mu.Lock()
 	defer h.world.mu.Unlock()
@@ -73,7 +73,7 @@ func (h *host) Inspect(_ context.Context, name string) (virt.Info, error) {
 	return virt.Info{}, virt.ErrNoDomain
 }
 
-// Running are those that it has.
+// Running lists the guests that run on the host.
 func (h *host) Running(context.Context) (names []string, err error) {
 	h.world.mu.Lock()
 	defer h.world.mu.Unlock()
@@ -85,7 +85,7 @@ func (h *host) Running(context.Context) (names []string, err error) {
 	return names, nil
 }
 
-// StartPrepared starts a guest that nobody hears before prepare is done.
+// StartPrepared starts a guest, and connects it to the network only after prepare has returned.
 func (h *host) StartPrepared(_ context.Context, name string, prepare func(virt.Info) error) error {
 	w := h.world
 	w.mu.Lock()
@@ -107,7 +107,7 @@ func (h *host) StartPrepared(_ context.Context, name string, prepare func(virt.I
 	return w.boot(g, t)
 }
 
-// boot makes the router of a guest whose taps are there.
+// boot creates a guest's router on its existing taps.
 func (w *world) boot(g *guest, t *router.Taps) error {
 	r, err := router.New([router.Cards]net.HardwareAddr{g.mac(0), g.mac(1)})
 	if err == nil {
@@ -120,10 +120,10 @@ func (w *world) boot(g *guest, t *router.Taps) error {
 	return err
 }
 
-// AnnounceItself does nothing: these guests have no virtio drivers that are asked.
+// AnnounceItself does nothing, because these guests have no virtio drivers.
 func (h *host) AnnounceItself(context.Context, string) error { return nil }
 
-// Shutdown is the guest's power button.
+// Shutdown shuts a guest down, like its power button.
 func (h *host) Shutdown(_ context.Context, name string) error {
 	w := h.world
 	w.mu.Lock()
@@ -135,7 +135,7 @@ func (h *host) Shutdown(_ context.Context, name string) error {
 	return w.off(g)
 }
 
-// check finds out whether a guest got what was for others, and how it came to that.
+// check fails the test if a guest has received packets of another guest's flows, and logs the path of those packets.
 func (w *world) check(g *guest) {
 	if g.router == nil || g.caught {
 		return
@@ -163,7 +163,7 @@ func (w *world) check(g *guest) {
 	}
 }
 
-// off ends a guest. Its state is gone.
+// off stops a guest, which loses its state.
 func (w *world) off(g *guest) error {
 	w.check(g)
 	err := g.router.Close()
@@ -177,7 +177,7 @@ func (w *world) off(g *guest) error {
 	return err
 }
 
-// open gives a guest taps on a host.
+// open creates a guest's taps on a host.
 func (w *world) open(g *guest, on string) (err error) {
 	if g.taps[on] != nil {
 		return nil
@@ -190,7 +190,7 @@ func (w *world) open(g *guest, on string) (err error) {
 	return err
 }
 
-// closeStandby removes what waits for a guest anywhere but on these hosts.
+// closeStandby removes a guest's standby taps from all hosts except the given ones.
 func (w *world) closeStandby(g *guest, but ...string) {
 	for name, t := range g.taps {
 		if !slices.Contains(but, name) && name != w.hosts[g.at].name {
@@ -200,7 +200,7 @@ func (w *world) closeStandby(g *guest, but ...string) {
 	}
 }
 
-// restore has a guest go on at its backup, as package replica does.
+// restore resumes a guest on its backup host, as package replica does.
 func (w *world) restore(g *guest, h *host, p core.Protection) error {
 	t := g.taps[h.name]
 	if t == nil || g.router == nil {
@@ -228,7 +228,7 @@ func (w *world) restore(g *guest, h *host, p core.Protection) error {
 	return nil
 }
 
-// awake says that the programs at some taps are there, and at work.
+// awake returns an error unless the BPF programs on the taps are attached and active.
 func awake(t *router.Taps) error {
 	tables, err := steer.Open(t.Names[:])
 	if err != nil {

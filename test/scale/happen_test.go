@@ -9,11 +9,11 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// happening is an order or a fault.
+// happening is a command or a fault.
 type happening struct {
 	name   string
 	weight int
-	do     func(*campaign, core.ScaleGroup) error // errSkip: it does not fit now
+	do     func(*campaign, core.ScaleGroup) error // returns errSkip if it is not applicable now
 }
 
 var errSkip = fmt.Errorf("not now")
@@ -45,7 +45,7 @@ var happenings = []happening{
 	}},
 }
 
-// other is a member that is not this one.
+// other returns a random member other than the given one.
 func (c *campaign) other(g core.ScaleGroup, but int) int {
 	return (but + 1 + c.IntN(len(g.Members)-1)) % len(g.Members)
 }
@@ -54,7 +54,7 @@ func (c *campaign) resize(k core.Kind) error {
 	return c.managers.apply(core.Command{Kind: k, Domain: name, Cause: "ordered", Scale: &core.ScaleStep{}})
 }
 
-// survives says that the group serves on without this host, or without this guest.
+// survives reports whether the group would keep serving without this host, or without this guest.
 func (c *campaign) survives(g core.ScaleGroup, host, domain string) bool {
 	s := c.managers.State()
 	return slices.ContainsFunc(g.Members, func(m core.ScaleMember) bool {
@@ -68,12 +68,12 @@ func (c *campaign) somePowerOff(g core.ScaleGroup) error {
 	if slices.ContainsFunc(c.hosts, func(h *host) bool { return h.dead.Load() }) || !c.survives(g, h.name, "") {
 		return errSkip
 	}
-	c.managers.wait(true) // else flows may go to others before the host's end, and after the last word to the backups
+	c.managers.wait(true) // Otherwise flows could be reassigned after the last update of the backup hosts.
 	c.told(h)
 	c.say("of %s", h.name)
 	c.powerOff(h)
 	c.managers.wait(false)
-	c.await("the managers notice", func() bool { // this host boots at once
+	c.await("the managers notice", func() bool { // The host may boot again immediately.
 		for _, p := range c.managers.State().Protections {
 			if p.Backup == h.name || p.Primary == h.name && p.Phase != core.Lost {
 				return false
@@ -97,7 +97,7 @@ func (c *campaign) someEnd(g core.ScaleGroup) error {
 	return c.lose(one)
 }
 
-// happen lets some things happen, one after another or at once.
+// happen performs random steps. A step may begin before the previous one is complete.
 func (c *campaign) happen(steps int) {
 	c.Helper()
 	all := 0
@@ -112,7 +112,7 @@ func (c *campaign) happen(steps int) {
 			continue
 		}
 		if !slices.ContainsFunc(g.Members, func(m core.ScaleMember) bool { return m.Phase != core.MemberOff }) {
-			c.Fatalf("nobody serves: %+v", g)
+			c.Fatalf("got the group %+v, want a member that is not off", g)
 		}
 		one, drawn := 0, c.IntN(all)
 		for ; drawn >= happenings[one].weight; one++ {
@@ -152,5 +152,5 @@ func (c *campaign) allOn() {
 	}
 }
 
-// pause is of any length up to this one.
+// pause sleeps for a random time up to the given one.
 func (c *campaign) pause(most time.Duration) { time.Sleep(time.Duration(c.Int64N(int64(most)))) }

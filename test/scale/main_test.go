@@ -1,6 +1,6 @@
-// Package scale has scale groups serve at random: guests take each other's place, share their flows and end, and hosts lose their power, while clients
-// talk through them. The managers are core.Apply and core.Decide in memory, the guests are the routers of package router, and each host has a real
-// hamgr/scale/members.
+// Package scale tests scale groups with random commands and faults. Guests replace each other, share flows and fail,
+// and hosts lose power, while clients send traffic through the guests. The managers are core.Apply and core.Decide in
+// memory, the guests are routers from package router, and each host runs the real hamgr/scale/members.
 //
 //	world_test.go     the hosts, their networks, and what can happen to them
 //	guests_test.go    what a host's libvirt would do
@@ -17,10 +17,11 @@ import (
 	"testing"
 )
 
-// variable is set in the process that has the tests' own network.
+// variable is set in the child process that has its own network namespace.
 const variable = "HAMGR_TEST_SCALE"
 
-// TestMain runs the tests in a process whose network is their own: the product's code uses that of any thread.
+// TestMain runs the tests in a child process with its own network namespace, because the product's code may run on any
+// thread.
 func TestMain(m *testing.M) {
 	if os.Getenv(variable) != "" || os.Getuid() != 0 {
 		os.Exit(m.Run())

@@ -10,13 +10,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// managers are what the cluster has agreed on.
+// managers holds the cluster's replicated state in memory.
 type managers struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	state   core.State
 	watch   map[chan struct{}]bool
-	silent  map[string]bool // hosts that are dead
-	waiting bool            // the leader decides nothing
+	silent  map[string]bool // the hosts that are down
+	waiting bool            // the leader's decisions are suspended
 	changed func(c core.Command, err error)
 }
 
@@ -53,7 +53,7 @@ func (m *managers) apply(c core.Command) error {
 	return err
 }
 
-// wait has the leader decide nothing for a while.
+// wait suspends or resumes the leader's decisions.
 func (m *managers) wait(yes bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,14 +66,14 @@ func (m *managers) waits() bool {
 	return m.waiting
 }
 
-// silence has the managers hear a host, or not.
+// silence sets whether the managers miss a host's heartbeats.
 func (m *managers) silence(host string, silent bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.silent[host] = silent
 }
 
-// decide is what the leader does now.
+// decide applies the leader's current decisions.
 func (m *managers) decide(hosts []*host) {
 	m.mu.Lock()
 	s, v := m.state, core.View{Now: time.Now()}
@@ -87,7 +87,7 @@ func (m *managers) decide(hosts []*host) {
 	v.Dead = func(n string) (bool, string) { return dead[n], "no heartbeat from " + n }
 	v.HostSilence = func(n string) time.Duration {
 		if dead[n] {
-			return core.LostAfter // nobody waits for it here
+			return core.LostAfter // These tests skip the wait for a lost host.
 		}
 		return 0
 	}
@@ -95,11 +95,11 @@ func (m *managers) decide(hosts []*host) {
 		if m.waits() {
 			return
 		}
-		_ = m.apply(c) // what is refused is decided anew
+		_ = m.apply(c) // A refused command is decided again in the next round.
 	}
 }
 
-// heard is the managers as a host reaches them, while it lives.
+// heard is a host's connection to the managers. Its proposals fail while the host is down.
 type heard struct {
 	*managers
 	host *host
@@ -114,10 +114,10 @@ func (h heard) Propose(_ context.Context, c core.Command) error {
 	return h.apply(c)
 }
 
-// settleReplica is how long a first copy takes here.
+// settleReplica is the simulated duration of an initial sync.
 const settleReplica = 300 * time.Millisecond
 
-// protect does what the agents of protected guests do.
+// protect takes the next step that the agents would take for a protected guest.
 func (w *world) protect(g *guest) error {
 	s := w.managers.State()
 	p, ok := s.Protections[g.name]
@@ -146,7 +146,7 @@ func (w *world) protect(g *guest) error {
 		}
 		return tell(core.Restored)
 	}
-	if g.router == nil { // it was shut down
+	if g.router == nil { // The guest was shut down.
 		return tell(core.Unprotect)
 	}
 	if p.Phase != core.Syncing || w.named(p.Backup).dead.Load() {

@@ -13,33 +13,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// packets remembers what has passed the networks, so that a fault can be traced back to its cause.
+// packets records the recent packets of all networks, so that a failure can be traced to its cause.
 type packets struct {
 	fd    int
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	last  [1 << 17]packet
 	count int
 }
 
-// packet is one as a link has seen it. At a tap, it is shown after the programs there if the guest gets it, and before them if it comes from the guest.
+// packet is a packet on one link. On a tap, a packet to the guest is recorded after the BPF programs, and a packet from
+// the guest before them.
 type packet struct {
 	at       time.Time
 	link     int
 	out      bool
 	dst, src [6]byte
 	proto    uint8
-	flags    uint8 // of TCP
+	flags    uint8 // TCP's flags
 	ends     [2]netip.AddrPort
 	length   int
 }
 
-// listen begins to remember. It ends with the process's network.
+// listen starts to record packets. The recording lasts as long as the process's network namespace.
 func listen() (*packets, error) {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, int(binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})))
 	if err != nil {
 		return nil, fmt.Errorf("packet socket: %w", err)
 	}
-	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20); err != nil { // this machine may be busy
+	// A busy machine may read late.
+	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20); err != nil {
 		return nil, fmt.Errorf("packet socket: %w", err)
 	}
 	p := &packets{fd: fd}
@@ -67,7 +69,7 @@ func (p *packets) read() {
 	}
 }
 
-// catchUp waits until all that has passed is read.
+// catchUp waits until all pending packets have been read.
 func (p *packets) catchUp() {
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if n, err := unix.IoctlGetInt(p.fd, unix.SIOCINQ); n == 0 || err != nil {
@@ -76,7 +78,7 @@ func (p *packets) catchUp() {
 	}
 }
 
-// parse reads what tells the packets of a flow.
+// parse reads the header fields that identify a packet's flow.
 func parse(b []byte) (one packet, ok bool) {
 	if len(b) < 14+20+14 {
 		return one, false
@@ -132,8 +134,9 @@ func (p *packets) of(port uint16, began time.Time) (list []string) {
 	return list[max(0, len(list)-most):]
 }
 
-// ended lists the TCP connections to or through a guest that were closed in the last minute: its backup has copies of what it was sent, and was told of the guest's
-// flows since, also on a busy machine.
+// ended lists the TCP connections to or through a guest that were closed in the last minute. Its backup host has copies
+// of the packets that the guest has received. Even on a busy machine, it has received the guest's flows within that
+// time.
 func (p *packets) ended(g *guest) (list [][2]netip.AddrPort) {
 	const lately, fin, syn, rst = time.Minute, 1, 2, 4
 	p.catchUp()

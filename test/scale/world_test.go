@@ -29,7 +29,7 @@ import (
 
 var must = check.Must
 
-// world is three hosts, the guests that they run, a client and a server. A host is a bridge on each network, and what serves there.
+// world consists of three hosts, their guests, a client and a server. Each host has a bridge on each network.
 //
 //	client -- in --+-- in-h1 -- fw1-in-h1 -- fw1 -- fw1-out-h1 -- out-h1 --+-- out -- server
 //	               +-- in-h2 ...                                           |
@@ -47,7 +47,7 @@ type world struct {
 	lost []router.Flow
 }
 
-// host has its guests looked after while it lives.
+// host runs hamgr's code for the members of scale groups while it has power.
 type host struct {
 	world   *world
 	name    string
@@ -60,12 +60,12 @@ type host struct {
 	work    sync.WaitGroup
 }
 
-// say tells the story of the run.
+// say logs a message with the time since the start of the test.
 func (w *world) say(format string, args ...any) {
 	w.Logf("%7.2f  %s", time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// wrong is for what nobody waits for.
+// wrong fails the test from a background goroutine.
 func (w *world) wrong(err error) {
 	w.say("WRONG: %v", err)
 	w.Fail()
@@ -79,7 +79,7 @@ func newWorld(t *testing.T, guests int) *world {
 	heard, err := listen()
 	must(t, err)
 	w := &world{T: t, began: time.Now(), packets: heard}
-	t.Cleanup(unplugAll) // after all that uses them
+	t.Cleanup(unplugAll) // It runs after the cleanups of everything that uses the links.
 	w.managers = &managers{watch: map[chan struct{}]bool{}, silent: map[string]bool{}, changed: w.tell}
 	for _, n := range networks {
 		must(t, bridge.Make(n))
@@ -105,12 +105,12 @@ func newWorld(t *testing.T, guests int) *world {
 	return w
 }
 
-// unplugAll takes away the networks of a test: this process has a network of its own (TestMain).
+// unplugAll deletes all links. That is safe, because TestMain gives this process its own network namespace.
 func unplugAll() {
 	links, _ := netlink.LinkList()
 	for _, l := range links {
 		if l.Attrs().Name != "lo" {
-			_ = netlink.LinkDel(l) // which may have gone with its other end
+			_ = netlink.LinkDel(l) // A veth may have been deleted with its peer.
 		}
 	}
 }
@@ -153,7 +153,7 @@ func (w *world) guest(name string) *guest {
 	panic("no guest " + name)
 }
 
-// begin is the start of hamgr on a host.
+// begin starts hamgr on a host.
 func (h *host) begin() {
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	h.starts++
@@ -178,7 +178,7 @@ func (h *host) end() {
 	h.work.Wait()
 }
 
-// story has what a host's hamgr logs beside what has happened.
+// story writes a host's log to the test's log.
 type story struct {
 	w    *world
 	host string
@@ -189,7 +189,7 @@ func (s story) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// other is a host as the others ask it.
+// other serves the requests that a host receives from other hosts.
 type other struct {
 	w  *world
 	at core.Node
@@ -218,7 +218,7 @@ func ask[T any](w *world, at core.Node, what func(*members.Members) (T, error)) 
 	return what(m)
 }
 
-// powerOff ends a host. A guest with a replica goes on elsewhere; the flows of others are lost.
+// powerOff cuts a host's power. Guests with a replica resume elsewhere, and the other guests lose their flows.
 func (w *world) powerOff(h *host) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -239,7 +239,7 @@ func (w *world) powerOff(h *host) {
 		must(w.T, w.lose(g))
 	}
 	h.stop()
-	w.mu.Unlock() // its last questions are answered
+	w.mu.Unlock() // The host's pending calls need the lock.
 	h.work.Wait()
 	w.mu.Lock()
 	for _, g := range w.guests {
@@ -251,7 +251,7 @@ func (w *world) powerOff(h *host) {
 	w.managers.silence(h.name, true)
 }
 
-// lose ends a guest as if its power was cut.
+// lose stops a guest as if its power was cut.
 func (w *world) lose(g *guest) error {
 	flows, err := g.router.Flows()
 	if err != nil {
@@ -279,7 +279,7 @@ func (w *world) powerOn(h *host) {
 	h.begin()
 }
 
-// excused says that a flow was lost with a guest.
+// excused reports whether a flow was lost with a guest.
 func (w *world) excused(client net.Addr) bool {
 	of, _ := netip.ParseAddrPort(client.String())
 	w.mu.Lock()
@@ -292,7 +292,7 @@ func (w *world) excused(client net.Addr) bool {
 	return false
 }
 
-// run has the managers and the agents of protected guests at work until ctx ends.
+// run runs the managers and the agents of protected guests until ctx is done.
 func (w *world) run(ctx context.Context) {
 	checked := time.Now()
 	for ctx.Err() == nil {
@@ -315,7 +315,8 @@ func (w *world) run(ctx context.Context) {
 	}
 }
 
-// talk has clients talk through the guests, over IPv4 and IPv6, until stop is called. It returns what has gone wrong.
+// talk sends traffic through the guests over IPv4 and IPv6. The returned function stops it, and returns the clients'
+// counters.
 func (w *world) talk(l traffic.Load) (stop func() []traffic.Counts) {
 	w.Helper()
 	client, err := router.NewMachine()
@@ -377,8 +378,8 @@ func (w *world) talk(l traffic.Load) (stop func() []traffic.Counts) {
 	}
 }
 
-// askAnew has a machine look for its router as if it had never heard of it. Clients that are busy may not ask for hours, and hosts know of addresses by
-// the answers.
+// askAnew makes a machine resolve its router's addresses again. Hosts learn those addresses from the replies, and busy
+// clients may not send a request for hours.
 func askAnew(network int) error {
 	link, err := netlink.LinkByName("eth0")
 	if err != nil {
@@ -386,7 +387,7 @@ func askAnew(network int) error {
 	}
 	for _, format := range []string{"10.%d.0.1", "fd0%d::1"} {
 		ip := fmt.Sprintf(format, network)
-		_ = netlink.NeighDel(&netlink.Neigh{LinkIndex: link.Attrs().Index, IP: net.ParseIP(ip)}) // there may be none
+		_ = netlink.NeighDel(&netlink.Neigh{LinkIndex: link.Attrs().Index, IP: net.ParseIP(ip)}) // There may be no entry.
 		c, err := net.Dial("udp", net.JoinHostPort(ip, "9"))
 		if err != nil {
 			return err

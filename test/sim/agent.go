@@ -97,7 +97,7 @@ func (a *agent) poke() {
 	}
 }
 
-// look is the regular one, should something here have changed.
+// look is the agent's periodic check for local changes.
 func (a *agent) look() {
 	a.p.timer(reconcileEvery, a.look)
 	a.tellBooted()
@@ -140,7 +140,7 @@ func (a *agent) reconcile() {
 		switch {
 		case here && b != nil && protocol.TakesOver(a.p.name, *p, b.brings()):
 			b.takeOver(p)
-		case here && b != nil && b.settled: // it is being restored
+		case here && b != nil && b.settled: // The guest is being restored.
 		case p != nil && (j == nil || j.over) && protocol.Begins(a.p.name, *p, adopt):
 			newJob(a, i, p, adopt, nil)
 		case j != nil:

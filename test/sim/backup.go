@@ -24,7 +24,7 @@ type backup struct {
 	runs     bool // the guest does, from this replica
 
 	replica   replica
-	committed time.Time // when it was last
+	committed time.Time // the time of its last commit
 	seeded    int       // the progress of its seed
 }
 

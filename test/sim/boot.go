@@ -9,18 +9,19 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// In mode core.ModeRestart the guest's life is on its disks: it goes on from there when it has ended, also where it ran before. Nothing that was
-// heard of it may be missing then.
+// This file models core.ModeRestart, in which a guest's state is on its disks. After a failure, the guest boots from
+// them, possibly on its previous host. No write that it has acknowledged may be missing then.
 
-// disks are what a host has of a guest that does not run there any more.
+// disks is what a host keeps of a guest that no longer runs there.
 type disks struct {
 	replica
 	left   bool      // the guest was shut down to be booted elsewhere
 	booted uint64    // the generation under which it was booted here
-	of     time.Time // they had all then; zero: there are none
+	of     time.Time // the disks had every write at this time; zero if there are none
 }
 
-// fromDisks starts the guest from the disks of a host on which it ran. Older ones are for an operator to choose, when the newer ones are away.
+// fromDisks boots the guest from the disks of a host on which it ran. Only an operator may choose older disks while the
+// newer ones are unreachable.
 func (g *vm) fromDisks(h *host, o core.Protection) {
 	d := &h.disks[g.id]
 	if why := g.lacks(&d.replica); why != "" && !(o.BootsSpare(h.name) && !slices.ContainsFunc(g.w.hosts, func(x *host) bool { return x.up && !x.disks[g.id].of.IsZero() && g.lacks(&x.disks[g.id].replica) == "" })) {
@@ -30,7 +31,7 @@ func (g *vm) fromDisks(h *host, o core.Protection) {
 	g.restore(h, &d.replica)
 }
 
-// keepDisks is the end of a replica: its disks stay.
+// keepDisks keeps the disks of a replica that ends.
 func (b *backup) keepDisks() {
 	p := b.a.p
 	if o := p.w.vms[b.vm].agreed(); o != nil && o.Disks && b.replica.epoch > 0 && !b.runs {
@@ -38,7 +39,7 @@ func (b *backup) keepDisks() {
 	}
 }
 
-// tellSpare has the cluster know of disks from which a lost guest could be booted.
+// tellSpare reports to the cluster the disks from which a lost guest could be booted.
 func (a *agent) tellSpare(i int) {
 	p := a.p.raft.state.s.Protections[domains[i]]
 	found := core.Spare{Node: a.p.name, Of: a.p.disks[i].of}
@@ -47,7 +48,7 @@ func (a *agent) tellSpare(i int) {
 	}
 }
 
-// findSpare takes over what an earlier process has left, if the guest is to be booted from that.
+// findSpare adopts the disks that an earlier process has left, if the guest is to be booted from them.
 func (a *agent) findSpare(i int, o *core.Protection) {
 	d := a.p.disks[i]
 	if o == nil || !o.BootsSpare(a.p.name) || o.Spare.Ran || d.of.IsZero() || a.backups[i] != nil || a.jobs[i] != nil {
@@ -57,10 +58,10 @@ func (a *agent) findSpare(i int, o *core.Protection) {
 	a.backups[i].takeOver(o)
 }
 
-// reading is what an operator takes to see what there is. All hosts have told of their disks then.
+// reading is the time that an operator takes to read the status. By then, all hosts have reported their disks.
 const reading = 5 * time.Second
 
-// bootSpare is the operator, who does as advised when the guest's last host is off.
+// bootSpare acts as the operator, who follows hamgr's advice when the guest's last host is off.
 func (w *World) bootSpare(g *vm) {
 	p := w.ledger.newest().s.Protections[domains[g.id]]
 	if p.SpareAdvice() == "" || w.hosts[hostOf(p.Primary)].up || w.now < p.Since.Sub(epoch)+reading {
@@ -73,7 +74,7 @@ func (w *World) bootSpare(g *vm) {
 	w.operator(c)
 }
 
-// writes is a stream of what is written to disks, as primary.writes. The guest does not stand still for it.
+// writes is a stream of disk writes, like primary.writes. It does not pause the guest.
 type writes struct {
 	*session
 	leaving bool
@@ -96,7 +97,7 @@ func (s *writes) Run() error {
 	return errLeft
 }
 
-// Capture takes what was written while the guest runs.
+// Capture collects the latest writes without pausing the guest.
 func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 	s.leaving, e.Order.Moving = s.shutsDown(e.Order.Moving), false
 	if err := stopped(); err != nil {
@@ -114,7 +115,7 @@ func (s *writes) take(epoch uint64) {
 	s.c.dirty = [pages]bool{}
 }
 
-// Leave has the backup get what was written last.
+// Leave sends the last writes to the backup host.
 func (s *writes) Leave() {
 	if s.generation != 0 && s.j.a.p.disks[s.j.vm].left && s.hungUp == "" {
 		s.send()
@@ -124,13 +125,13 @@ func (s *writes) Leave() {
 	s.session.Leave()
 }
 
-// streams chooses as primary.streams does.
+// streams chooses a kind of stream, as primary.streams does.
 type streams struct {
 	protocol.Stream
 	j *job
 }
 
-// Connect begins a session.
+// Connect starts a session.
 func (s *streams) Connect(o core.Protection) error {
 	if s.Stream = &s.j.session; o.Mode == core.ModeRestart {
 		s.Stream = &writes{session: &s.j.session}

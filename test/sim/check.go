@@ -92,7 +92,8 @@ func (g *vm) anew(h *host) {
 // guest after it was given up (protocol.TakesOver).
 func (w *World) checkGiven(g *vm, on *process, gen uint64) bool {
 	p := w.stateAt(g, gen)
-	if p != nil && p.Primary == on.name && (p.Phase == core.Recovering || p.Phase == core.Lost || p.Mode == core.ModeRestart) { // there, only who has the newest disks matters
+	// In these cases, only the location of the newest disks matters.
+	if p != nil && p.Primary == on.name && (p.Phase == core.Recovering || p.Phase == core.Lost || p.Mode == core.ModeRestart) {
 		return true
 	}
 	w.harmed("I3", "%s runs %s under generation %d, which no majority has given to it", on.name, domains[g.id], gen)
@@ -115,7 +116,7 @@ func (w *World) checkRestore(g *vm, b *backup, gen uint64) {
 	}
 }
 
-// lacks says what was seen of the guest that is not in a replica; "": it has all.
+// lacks describes the guest's observed output that a replica does not contain. It returns "" if there is none.
 func (g *vm) lacks(r *replica) string {
 	for branch := g.line; branch >= 0; branch = g.branches[branch].parent {
 		limit := uint64(0)

@@ -17,7 +17,7 @@ func TestConsentAndProgress(t *testing.T) {
 			for seed := first; seed < first+batch; seed++ {
 				v, stats := w.Run(drawConsent(seed), NoMutant)
 				if v != nil {
-					t.Errorf("seed %d: %v", seed, v)
+					t.Errorf("seed %d: got the violation %v, want none", seed, v)
 				}
 				sum.add(stats)
 			}

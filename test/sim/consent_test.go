@@ -16,7 +16,7 @@ func TestBrokenPlannedWorkIsFound(t *testing.T) {
 			for seed := range uint64(100) {
 				if v, _ := w.Run(drawConsent(seed), mutant); v != nil && strings.Contains(v.What, want) {
 					if v, _ := w.Run(drawConsent(seed), NoMutant); v != nil {
-						t.Errorf("seed %d: got %v without the mutant", seed, v)
+						t.Errorf("seed %d: got %v without the mutant, want no violation", seed, v)
 					}
 					return
 				}

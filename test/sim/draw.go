@@ -79,7 +79,7 @@ func Draw(seed uint64) Schedule {
 		s.VMs[i].Auto = r.IntN(2) == 0
 	}
 	if s.Chosen = r.IntN(4) == 0; s.Chosen && s.Away == 0 && r.IntN(2) == 0 {
-		s.Managers = 1 // as a cluster begins
+		s.Managers = 1 // A new cluster has one manager.
 	}
 	if r.IntN(8) == 0 {
 		s.addDegradation(r, quiet+time.Duration(r.Int64N(int64(window))))
@@ -117,14 +117,16 @@ func (s *Schedule) drawLoss(r *rand.Rand) {
 		Fault{Kind: alone[r.IntN(len(alone))], At: quiet + ms(0, 3000), For: ms(8000, 14000), Target: Primary + Target(g), VM: g})
 }
 
-// drawBlackout takes the power of all hosts, one after another, and gives it back in any order, to one of them much later perhaps.
+// drawBlackout powers all hosts off, one after another, and powers them on in a random order. One may return much
+// later.
 func (s *Schedule) drawBlackout(r *rand.Rand, at time.Duration) {
 	if r.IntN(2) == 0 {
 		s.Away = 1 + r.IntN(s.Hosts)
 		for i := range s.VMs {
 			s.VMs[i].Pinned = -1
 		}
-		s.Faults = slices.DeleteFunc(s.Faults, func(f Fault) bool { return f.Kind == AskManager || f.Kind == AskDismiss }) // two may be the majority
+		// Two hosts may be the majority.
+		s.Faults = slices.DeleteFunc(s.Faults, func(f Fault) bool { return f.Kind == AskManager || f.Kind == AskDismiss })
 	}
 	for _, h := range r.Perm(s.Hosts) {
 		s.Faults = append(s.Faults, Fault{Kind: PowerOff, At: at, For: time.Duration(1000+r.IntN(3000)) * time.Millisecond, Target: Target(h)})
@@ -207,7 +209,7 @@ func (s *Schedule) drawFault(r *rand.Rand, at time.Duration) Fault {
 		i++
 	}
 	f := Fault{Kind: faults[i].kind, At: at, Target: s.drawTarget(r), Peer: s.drawTarget(r), VM: r.IntN(len(s.VMs))}
-	if longest := faults[i].longest; longest > 0 { // short ones as often as long ones
+	if longest := faults[i].longest; longest > 0 { // Short faults are as likely as long ones.
 		f.For = longest >> r.IntN(6)
 		f.For = max(shortest, f.For/2+time.Duration(r.Int64N(int64(f.For/2))))
 	}

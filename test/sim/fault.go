@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// faults are all kinds: how often each is drawn, for how long it lasts at most (0: it has no length), and how it is told.
+// faults lists each kind of fault with its weight, its longest duration (0 if it is instantaneous) and its description.
 var faults = []struct {
 	kind    FaultKind
 	weight  int
@@ -55,7 +55,7 @@ var faults = []struct {
 	{BrokenCable, 0, 0, "the guests' cable of HOST is broken"},
 }
 
-// told is a kind in words.
+// told is the description of a kind of fault.
 func (k FaultKind) told() string {
 	for _, f := range faults {
 		if f.kind == k {
@@ -65,10 +65,10 @@ func (k FaultKind) told() string {
 	return ""
 }
 
-// aboutVM says that a fault of that kind has a guest.
+// aboutVM reports whether a fault of this kind applies to a guest.
 func (k FaultKind) aboutVM() bool { return strings.Contains(k.told(), "GUEST") }
 
-// betweenTwo says that it has a peer.
+// betweenTwo reports whether a fault of this kind has a peer host.
 func (k FaultKind) betweenTwo() bool { return strings.Contains(k.told(), "PEER") }
 
 // told is a fault in words.

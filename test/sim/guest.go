@@ -20,13 +20,13 @@ type vm struct {
 	copies   int // ever made
 	running  int
 	branches []branch
-	line     int            // the branch that is the guest now
-	doomed   string         // why there is no copy of it left
-	forsaken bool           // one was, on its former primary
+	line     int            // the current branch of the guest's history
+	doomed   string         // the reason why no copy of it is left
+	forsaken bool           // a copy was left on its former primary
 	free     bool           // the operator has ended the protection
-	gone     bool           // and the guest has ended after that
-	heard    time.Duration  // last, on the branch it is on
-	boot     string         // of its backup's hamgr, when it was last called protected
+	gone     bool           // the guest has terminated since then
+	heard    time.Duration  // the time of its last output on the current branch
+	boot     string         // the boot ID of its backup host's daemon when it was last reported protected
 	seededIn uint64         // the last generation in which a seed was ready
 	givenUp  *protocol.Copy // the replica that planned work has given up, until the guest is protected again
 	watch    *watch         // nil until the availability check begins
@@ -55,7 +55,7 @@ type copy struct {
 	running bool
 	hung    int // faults that make its QEMU stand still
 	asleep  bool
-	crashed bool // its kernel has panicked, and it stands still
+	crashed bool // its kernel has panicked, and it is paused
 	paused  bool
 	moved   bool          // it was handed over, and stands still until another runs
 	since   time.Duration // paused since
@@ -102,7 +102,7 @@ func (g *vm) run(h *host, branch int, count uint64, mem [pages]uint64) *copy {
 
 const (
 	actEvery = 60 * time.Millisecond
-	booting  = suspectAfter // at least: who is cut off at once has no lease when the guest has booted
+	booting  = suspectAfter // at least this long, so that a host that is cut off has lost its lease by then
 )
 
 func (h *host) guestActs(id uint32) {
@@ -216,7 +216,7 @@ func (c *copy) goesOn() {
 	c.since = max(c.since, c.host.w.now) // so long it was not hamgr that kept it
 }
 
-// does has the guest do what it can do while it runs.
+// does lets a running guest take its next actions.
 func (c *copy) does(k FaultKind) bool {
 	if c.hung > 0 || c.asleep || c.crashed || c.paused {
 		return false
@@ -236,7 +236,7 @@ func (c *copy) does(k FaultKind) bool {
 	return true
 }
 
-// reset has the guest boot in the same QEMU. What it had on its disks it has still: in mode restart, that is all that counts.
+// reset reboots the guest in the same QEMU. It keeps its disks, which are all that matters in restart mode.
 func (c *copy) reset() {
 	c.crashed = false
 	defer c.wakeHamgr()

@@ -27,14 +27,14 @@ type host struct {
 	disks   [maxVMs]disks
 	dark    int // faults that cut its guests off the network
 	full    int // faults that leave no memory for a standby
-	unfit   int // faults that let it boot no guest
+	unfit   int // faults that keep it from booting guests
 
 	degraded degradation
 
 	guestDisk, cable condition
 	left             [maxVMs]time.Duration // when each guest last left because of one of them
 
-	panicked [maxVMs]bool // the guest has ended here so
+	panicked [maxVMs]bool // the guest was terminated here after a panic
 
 	proc   *process
 	inc    uint32  // processes so far
@@ -95,7 +95,7 @@ func (h *host) moment(t time.Time) time.Duration {
 // local is how long the world waits when the host measures d.
 func (h *host) local(d time.Duration) time.Duration { return time.Duration(float64(d) / h.rate) }
 
-// timer has the process do something after d by its own clock.
+// timer schedules an action of the process after d, measured by its own clock.
 func (p *process) timer(d time.Duration, f func()) { p.after(p.local(d), f) }
 
 // soon is for what another goroutine of the process does next.

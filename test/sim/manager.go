@@ -18,9 +18,9 @@ type manager struct {
 
 	rounds uint32
 	open   int       // proposals of the last round that are not settled
-	until  time.Time // when that ends in any case
-	token  uint32    // of the next round's timer
-	soon   bool      // it is due at once
+	until  time.Time // the deadline for those proposals
+	token  uint32    // identifies the next round's timer
+	soon   bool      // the next round is due immediately
 }
 
 func newManager(p *process) *manager {
@@ -34,7 +34,7 @@ func newManager(p *process) *manager {
 	return m
 }
 
-// What package lead asks of Raft.
+// The following methods provide what package lead needs from Raft.
 
 func (m *manager) State() *core.State        { return &m.p.raft.state.s }
 func (m *manager) CaughtUp(*core.State) bool { return m.p.caughtUp }
@@ -49,7 +49,7 @@ func (m *manager) LeaderName() string {
 	return names[m.p.raft.leader]
 }
 
-// sight is what detector.Detector makes of a judge.Table.
+// sight derives from a judge.Table what detector.Detector would.
 type sight struct{ p *process }
 
 func (s sight) Suspected(peer string, voters []string) (bool, string) {
@@ -65,7 +65,7 @@ func (s sight) Status() map[string]judge.PeerStatus { return s.p.table.Status() 
 func (s sight) MemoryFree() map[string]uint64       { return nil }
 func (s sight) SelfIsolated() bool                  { return s.p.table.Isolated() }
 
-// voter is the manager's part in leases, or what a mutant makes of it.
+// voter returns the manager's role in granting leases, which a mutant may alter.
 func (m *manager) voter() detector.Voter {
 	v := m.Voter()
 	switch m.p.w.mutant {
@@ -79,7 +79,7 @@ func (m *manager) voter() detector.Voter {
 	return v
 }
 
-// poke has the leader's next round happen at once: something changed.
+// poke starts the leader's next round immediately, because something has changed.
 func (m *manager) poke() {
 	if !m.soon && m.IsLeader() {
 		m.soon = true
@@ -87,7 +87,7 @@ func (m *manager) poke() {
 	}
 }
 
-// next is the round after this one, unless another one comes before.
+// next returns a function that runs the following round, unless another round runs first.
 func (m *manager) next() func() {
 	m.token++
 	token := m.token
@@ -117,14 +117,14 @@ func (m *manager) step() {
 	m.Step(sight{m.p}, now, m)
 }
 
-// What follows from the rules.
+// The following methods carry out the results of the rules.
 
-// Stand has Raft name itself the leader's successor.
+// Stand makes this node campaign as the leader's successor.
 func (m *manager) Stand() {
 	m.p.w.after(0, event{kind: rpcGot, to: uint8(m.p.id), inc: m.p.inc, msg: &rpc{kind: timeoutNow, term: m.Term()}})
 }
 
-// Confirm is Raft's Barrier.
+// Confirm models Raft's Barrier.
 func (m *manager) Confirm(term uint64) {
 	m.p.raft.submit(&order{}, func(o outcome) {
 		if o == taken {
@@ -133,10 +133,10 @@ func (m *manager) Confirm(term uint64) {
 	})
 }
 
-// HandOver has another manager lead.
+// HandOver transfers the leadership to another manager.
 func (m *manager) HandOver(to string) { m.p.raft.handOver(hostOf(to)) }
 
-// Decide proposes what is to be done now.
+// Decide proposes the commands that are due.
 func (m *manager) Decide() {
 	now := m.p.clock()
 	m.rounds, m.open, m.until = m.rounds+1, 0, now.Add(tryTimeout)

@@ -10,10 +10,10 @@ import (
 // Leaderless is the check that a live majority of the managers elects a leader, and that every live host follows it.
 const Leaderless = "leaderless"
 
-// membershipEvery says which share of the seeds is for drawMembership.
+// membershipEvery is the number of seeds among which one uses drawMembership.
 const membershipEvery = 10
 
-// drawMembership returns a schedule in which the managers change while a host is away. The host returns at the moment
+// drawMembership returns a schedule in which the managers change while a host is down. The host returns at the moment
 // when the leader fails, so it cannot learn of the changes first.
 func drawMembership(seed uint64) Schedule {
 	r := rand.New(rand.NewPCG(seed, 0x6d656d62657273))

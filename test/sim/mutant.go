@@ -18,7 +18,7 @@ const (
 	MoveRunning         Mutant = "move-running"   // a guest that is to move runs on after its last checkpoint
 	StaleCommits        Mutant = "stale-commits"  // a replica that was taken over commits on
 	HungSpared          Mutant = "hung-spared"    // a QEMU that hangs counts as ended
-	SleepUnheeded       Mutant = "sleep-unheeded" // a guest that sleeps gets its checkpoints all the same
+	SleepUnheeded       Mutant = "sleep-unheeded" // a sleeping guest is checkpointed anyway
 
 	GrantWithoutMajority Mutant = "grant-without-majority"
 	GrantsDuringTakeover Mutant = "grants-during-takeover"
@@ -43,7 +43,7 @@ const (
 	FailedMovesForgotten Mutant = "failed-moves-forgotten" // a guest whose move has failed keeps its place in the queue
 )
 
-// Mutants are all of them but FailedMovesForgotten, which only leaves a guest unserved.
+// Mutants lists all mutants except FailedMovesForgotten, which only leaves a guest unserved.
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
 	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,

@@ -163,7 +163,7 @@ func (j *job) Alone(core.Protection) {}
 // MayStart says that this host has a lease.
 func (j *job) MayStart() bool { return j.a.p.host.moment(j.a.p.leaseEnd()) > j.a.p.w.now }
 
-// Ran is about disks, which guests have in mode restart only.
+// Ran concerns disks, which guests have only in restart mode.
 func (j *job) Ran(o core.Protection) bool {
 	return o.Mode == core.ModeRestart && j.a.p.disks[j.vm].booted == o.Generation
 }

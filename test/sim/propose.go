@@ -2,8 +2,8 @@ package sim
 
 import "github.com/hamgr/hamgr/hamgr/core"
 
-// ask has the managers decide on a command: a single attempt, at the leader if that is known (api forward.go). done hears of
-// its outcome once.
+// ask makes a single attempt to have the managers decide on a command, at the leader if one is known (api forward.go).
+// It calls done once with the outcome.
 func (p *process) ask(c core.Command, done func(outcome)) {
 	p.checkProposal(c)
 	over := false
@@ -41,8 +41,8 @@ func (p *process) ask(c core.Command, done func(outcome)) {
 	})
 }
 
-// propose goes on until the command is taken, or refused for good (node.Tell, cluster Register), or the caller gives up. What is under
-// way then may have its effect still.
+// propose retries until the command is accepted or finally refused (node.Tell, cluster Register), or the caller gives
+// up. An attempt that is still in flight may take effect later.
 func (p *process) propose(c core.Command, done func(outcome)) (giveUp func()) {
 	over := false
 	var try func()

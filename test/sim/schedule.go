@@ -14,8 +14,8 @@ type Schedule struct {
 	Seed     uint64        `json:"seed"` // of all chances in the run
 	Salt     uint64        `json:"salt,omitempty"`
 	Hosts    int           `json:"hosts"`
-	Managers int           `json:"managers"`         // the first so many hosts
-	Chosen   bool          `json:"chosen,omitempty"` // the cluster chooses them from then on
+	Managers int           `json:"managers"`         // how many of the first hosts are managers
+	Chosen   bool          `json:"chosen,omitempty"` // the cluster chooses later managers itself
 	VMs      []VM          `json:"vms"`
 	Latency  time.Duration `json:"latency_ns"` // of a message, at least
 	Jitter   time.Duration `json:"jitter_ns"`  // and up to so much more
@@ -24,7 +24,7 @@ type Schedule struct {
 	Seasoned bool          `json:"seasoned,omitempty"` // the hosts have known each other for long: their patience has adapted
 	Faults   []Fault       `json:"faults"`
 	Calm     time.Duration `json:"calm_ns"`        // when all faults end
-	Away     int           `json:"away,omitempty"` // the host of that number, from 1, has no power then, until all is well without it
+	Away     int           `json:"away,omitempty"` // the host, counted from 1, that stays off until the others have recovered
 	// Outage switches off the leader and a minority of the managers at Calm, until the other hosts have a leader.
 	Outage bool `json:"outage,omitempty"`
 	// Timed enables the availability check. The cluster must be healthy when the first fault begins.
@@ -117,10 +117,10 @@ const (
 	PowerOff   FaultKind = "power-off"    // for: until power is back
 	KillQEMU   FaultKind = "kill-qemu"    // of a guest's primary
 	HangQEMU   FaultKind = "hang-qemu"    // of a guest's primary
-	Sleep      FaultKind = "sleep"        // a guest suspends itself to its memory; for: until it is woken
-	Panic      FaultKind = "panic"        // a guest's kernel does, and libvirt resets the guest (on_crash=restart)
-	PanicEnd   FaultKind = "panic-end"    // likewise, and libvirt ends it (destroy)
-	PanicStay  FaultKind = "panic-stay"   // likewise, and it stands still (preserve); for: until its user resets it
+	Sleep      FaultKind = "sleep"        // a guest suspends to RAM, and wakes when the fault ends
+	Panic      FaultKind = "panic"        // a guest's kernel panics, and libvirt resets it (on_crash=restart)
+	PanicEnd   FaultKind = "panic-end"    // likewise, and libvirt destroys it (destroy)
+	PanicStay  FaultKind = "panic-stay"   // likewise, and it stays paused (preserve) until its user resets it
 	StandStill FaultKind = "stand-still"  // hamgr gets no time
 	CutOff     FaultKind = "cut-off"      // management network, one host from all
 	CutPair    FaultKind = "cut-pair"     // target and peer from each other
@@ -132,7 +132,7 @@ const (
 	ClockJump  FaultKind = "clock-jump"   // of the wall clock
 	DiskStall  FaultKind = "disk-stall"   // under Raft
 	NoMemory   FaultKind = "no-memory"    // target takes no standby
-	NoBoot     FaultKind = "no-boot"      // target can boot no guest
+	NoBoot     FaultKind = "no-boot"      // the target cannot boot guests
 	AskMode    FaultKind = "ask-mode"     // the operator wants the other mode
 	AskLoss    FaultKind = "ask-on-loss"  // the operator wants the other policy for a loss
 	AskMove    FaultKind = "ask-failover" // the operator wants a planned failover

@@ -87,7 +87,8 @@ func (g *vm) unserved() string {
 		return g.mute()
 	case g.doomed != "" && p.Phase == core.Lost && g.running == 0 && !p.Restarts() && !g.startsWithHost(*p):
 		return ""
-	case p.Phase == core.Lost && !p.OutputFenced && !g.w.hosts[hostOf(p.Primary)].up: // it may still be heard there, as far as anybody knows
+	// Its output may still reach clients from that host.
+	case p.Phase == core.Lost && !p.OutputFenced && !g.w.hosts[hostOf(p.Primary)].up:
 		return ""
 	case p.Phase != core.Protected:
 		return fmt.Sprintf("it is %s (generation %d, %s -> %s)", p.Phase, p.Generation, p.Primary, orNobody(p.Backup))

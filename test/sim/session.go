@@ -63,7 +63,8 @@ func (s *session) Connect(o core.Protection) error {
 	if c == nil {
 		return errors.New("the guest does not run")
 	}
-	s.j.t.wait(0, func() bool { return !c.crashed || s.j.order == nil || s.j.order.Generation != o.Generation }) // the cluster gives no backup to a guest that stands still
+	// The cluster gives a crashed guest no backup host.
+	s.j.t.wait(0, func() bool { return !c.crashed || s.j.order == nil || s.j.order.Generation != o.Generation })
 	to := p.w.hosts[hostOf(o.Backup)]
 	*s = session{j: s.j, generation: o.Generation, c: c, stream: p.w.dial(p, to)}
 	s.pacer = pacing.Pacer{Epoch: o.Epoch, MaxQuiet: quietEpoch}
@@ -131,7 +132,8 @@ func (s *session) Run() error {
 	}
 }
 
-// awake waits for a guest that sleeps: of such a one QEMU takes no checkpoint. One that is to move is taken over from its last one.
+// awake waits until the guest wakes, because QEMU cannot checkpoint a sleeping guest. If the guest has to move, it is
+// restored from its last checkpoint.
 func (s *session) awake() error {
 	for s.c.asleep && s.j.a.p.w.mutant != SleepUnheeded {
 		if s.j.order.Moving {

@@ -78,7 +78,7 @@ func (x *shrinker) dropFaults() {
 	}
 }
 
-// dropVMs leaves out the last one, if no fault is about it.
+// dropVMs removes the last guest, if no fault applies to it.
 func (x *shrinker) dropVMs() {
 	for last := len(x.best.VMs) - 1; last > 0; last-- {
 		s := x.best

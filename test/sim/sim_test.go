@@ -9,7 +9,7 @@ import (
 
 // TestSchedules: no schedule breaks an invariant, and none leaves a guest unserved.
 func TestSchedules(t *testing.T) {
-	const n = 3000 // make sim SEEDS=1 SEED=s tells the story of one
+	const n = 3000 // The command make sim SEEDS=1 SEED=s prints the events of one seed.
 	s := Search{Seeds: n, Workers: runtime.GOMAXPROCS(0), Found: func(s Schedule, v *Violation) bool {
 		small, _ := Shrink(s, NoMutant)
 		t.Errorf("seed %d: %v; made small, it is:\n%s", s.Seed, v, story(small, NoMutant))
@@ -31,7 +31,7 @@ func TestSchedules(t *testing.T) {
 	}
 	for _, f := range faults {
 		if sum.Faults[f.kind] < n/300 {
-			t.Errorf("%s happened %d times only", f.kind, sum.Faults[f.kind])
+			t.Errorf("%s: got only %d faults, want more", f.kind, sum.Faults[f.kind])
 		}
 	}
 }

@@ -71,7 +71,7 @@ func (t *task) wait(d time.Duration, until func() bool) bool {
 // pause waits for some time between least and most.
 func (t *task) pause(least, most time.Duration) { t.wait(t.p.w.between(least, most), nil) }
 
-// timeout is the end of a wait's time.
+// timeout ends a wait whose time limit has passed.
 func (t *task) timeout(token uint32) {
 	if token == t.token && !t.running {
 		t.late = true

@@ -11,7 +11,7 @@ const (
 	grace        = 2 * time.Second // a quarter: for a hamgr to come back
 	rebootDelay  = time.Second     // a fifth
 	refusalEvery = time.Second     // icmp_ratelimit
-	replaceAfter = 2 * time.Second // a thirtieth: until another host votes in the place of a silent one
+	replaceAfter = 2 * time.Second // a thirtieth; the time until an unreachable manager is replaced
 
 	raftBeat      = 60 * time.Millisecond  // 3 to 6 times
 	raftTimeout   = 500 * time.Millisecond // as they are

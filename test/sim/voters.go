@@ -54,7 +54,7 @@ func (m *manager) changeManagers(c core.Command, done func(outcome)) {
 	switch {
 	case r.role != leading:
 		done(notLeader)
-	case !m.p.caughtUp: // it knows of nobody
+	case !m.p.caughtUp: // It does not know the other hosts yet.
 		done(refused)
 	case m.changing || after == s.managers || !m.canDecide(after):
 		done(refused)
@@ -68,8 +68,8 @@ func (m *manager) changeManagers(c core.Command, done func(outcome)) {
 	}
 }
 
-// changeVote is the leader's own choice: it mirrors changeVote in hamgr/cluster lead.go. What package core chooses has to be wise, as nobody asks
-// again whether those who vote then can decide.
+// changeVote mirrors changeVote in hamgr/cluster lead.go, which applies the leader's own choice. Package core must
+// choose safely, because nothing checks again that the new voters have a quorum.
 func (m *manager) changeVote(c core.Command) {
 	r := &m.p.raft
 	if after := changed(r.state.managers, c); !m.canDecide(after) {
@@ -87,7 +87,7 @@ func (m *manager) changeVote(c core.Command) {
 	})
 }
 
-// vote changes who votes, once all changes before are decided and applied here.
+// vote changes the voters, once all earlier changes are committed and applied here.
 func (m *manager) vote(c core.Command, done func(outcome)) {
 	r := &m.p.raft
 	m.changing = true
@@ -112,7 +112,7 @@ func changed(managers hostSet, c core.Command) hostSet {
 	return managers &^ host
 }
 
-// miscast says what is wrong with the managers when the cluster has chosen them, and has had time for that.
+// miscast describes what is wrong with the set of managers after the cluster has had time to choose them.
 func (w *World) miscast() string {
 	if n := w.ledger.newest().managers.count(); w.schedule.Chosen && (n < 3 || n%2 == 0) {
 		return fmt.Sprintf("there are %d managers", n)

@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestLostAddress: DHCP gives a host no address any more, or somebody has renumbered the network. The other hosts still reach it at the old
-// one, and say what to do, until it is back. A restart of hamgr does not interrupt that.
+// TestLostAddress removes a host's address, as an expired DHCP lease or a renumbered network would. The other hosts
+// keep using the old address, and print advice until it is back. Restarting hamgr does not clear the report.
 func TestLostAddress(t *testing.T) {
 	b := use(t)
 	h3 := func(what string, ok func(apiv1.NodeStatus) bool) (found apiv1.NodeStatus) {
@@ -32,15 +32,15 @@ func TestLostAddress(t *testing.T) {
 	})
 	onHost(t, b, "h3", "systemctl restart hamgr")
 	if n := h3("is restarted", func(n apiv1.NodeStatus) bool { return n.RunID != lost.RunID }); n.Problem != lost.Problem {
-		t.Errorf("after a restart the problem is %q", n.Problem)
+		t.Errorf("after a restart: got the problem %q, want %q", n.Problem, lost.Problem)
 	}
 	onHost(t, b, "h3", "ip addr del 192.168.7.3/24 dev eth0; ip addr add 10.77.0.3/24 dev eth0")
 	h3("has its address again", func(n apiv1.NodeStatus) bool { return n.Problem == "" })
 	onHost(t, b, "h3", "test $(ip -4 -o addr show dev eth0 | wc -l) = 1")
 }
 
-// TestSetAddress: the host of a protected guest gets another address, and its first one again, with a token. The guest's clients lose nothing, and it is protected
-// each time.
+// TestSetAddress changes the address of a protected guest's host, and changes it back with a token. The guest's clients
+// lose nothing, and the guest is protected again after each change.
 func TestSetAddress(t *testing.T) {
 	b, c := protectedGuest(t)
 	at := protectedNow(t, b).Primary
@@ -49,7 +49,7 @@ func TestSetAddress(t *testing.T) {
 	onHost(t, b, at, "ip addr add "+other+"/24 dev eth0")
 	for _, addr := range []string{other, first} {
 		args := []string{"node", "set-address", addr, "--identity", identityDir + at}
-		if addr == first { // as a host that is no manager does it
+		if addr == first { // A host that is not a manager needs a token.
 			manager := protectedNow(t, b).Backup
 			token, err := b.token(t.Context(), manager, at)
 			must(t, err)

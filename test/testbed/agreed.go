@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// agreed is what a host shows of the cluster's state, as it has it itself.
+// agreed is one host's local copy of the cluster's state.
 type agreed struct {
 	Index       uint64
 	Nodes       []core.Node
@@ -48,7 +48,7 @@ func (b *Bed) agreed(ctx context.Context, host string) (a agreed, err error) {
 		}
 	}
 	for _, p := range s.Protections {
-		if p.Phase == core.Solo { // the first release shows the stored reason, and later ones show this
+		if p.Phase == core.Solo { // The first release prints the stored reason, and later ones print this.
 			p.Reason = core.State{Events: a.Events}.Because(p.Protection)
 		}
 		a.Protections = append(a.Protections, p.Protection)
@@ -56,8 +56,8 @@ func (b *Bed) agreed(ctx context.Context, host string) (a agreed, err error) {
 	return a, err
 }
 
-// SameState waits until all of the hosts show the same state, and returns an error with the difference if they do not. knows says
-// which JSON fields all of them know: a newer hamgr may have more.
+// SameState waits until all hosts report the same state, and returns an error with the difference if they do not. It
+// compares only the JSON fields that knows accepts, because a newer hamgr may have more.
 func (b *Bed) SameState(ctx context.Context, knows func(field string) bool, hosts ...string) error {
 	for end := time.Now().Add(b.patience * 30 * time.Second); ; time.Sleep(b.patience * 100 * time.Millisecond) {
 		err := b.differ(ctx, knows, hosts)
@@ -91,7 +91,7 @@ func (b *Bed) differ(ctx context.Context, knows func(string) bool, hosts []strin
 	return nil
 }
 
-// only leaves the fields that knows likes. Those of agreed itself begin with a capital letter.
+// only removes the fields that knows rejects. It keeps the fields of agreed itself, which begin with a capital letter.
 func only(v any, knows func(string) bool) any {
 	switch v := v.(type) {
 	case map[string]any:
@@ -108,7 +108,7 @@ func only(v any, knows func(string) bool) any {
 	return v
 }
 
-// difference names the first one.
+// difference describes the first difference between two values.
 func difference(at string, a, b any) string {
 	x, ok := a.(map[string]any)
 	y, also := b.(map[string]any)
@@ -141,10 +141,10 @@ func difference(at string, a, b any) string {
 	return fmt.Sprintf("%s: %v, and %v", at, a, b)
 }
 
-// Everything is what hosts of one version know.
+// Everything accepts all fields. Use it for hosts that run the same version.
 func Everything(string) bool { return true }
 
-// Knows says which JSON fields the state had in that release already.
+// Knows returns a function that reports whether the state had a JSON field in that release.
 func (r Release) Knows(ctx context.Context) (func(field string) bool, error) {
 	if r.Program == "" {
 		return Everything, nil
@@ -157,7 +157,7 @@ func (r Release) Knows(ctx context.Context) (func(field string) bool, error) {
 	return func(field string) bool { return slices.Contains(then, field) || !slices.Contains(now, field) }, err
 }
 
-// fields are those of the state in a commit, or in the files here.
+// fields lists the state's JSON fields in a commit, or in the working tree.
 func fields(ctx context.Context, commit ...string) ([]string, error) {
 	args := append(append([]string{"grep", "-hoE", `json:"[a-z_0-9]+`}, commit...), "--", ":/hamgr")
 	text, err := exec.CommandContext(ctx, "git", args...).Output()

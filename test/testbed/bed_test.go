@@ -40,7 +40,7 @@ const requestEvery = 15 * time.Millisecond
 // awaitLimit is how long a test waits for the cluster to reach a status.
 const awaitLimit = 2 * time.Minute
 
-// done ends a test at an error, with what a command has said.
+// done returns a command's output. If the command has failed, it prints the output and stops the test.
 func done(t *testing.T, text string, err error) string {
 	t.Helper()
 	if err != nil {
@@ -49,7 +49,7 @@ func done(t *testing.T, text string, err error) string {
 	return text
 }
 
-// order has hamgr do something, once. tell is for what may be said again.
+// order runs a hamgr command once. Use tell for commands that are safe to repeat.
 func order(t *testing.T, b *Bed, host string, args ...string) string {
 	t.Helper()
 	text, err := b.Hamgr(t.Context(), host, args...)
@@ -125,7 +125,7 @@ func use(t *testing.T) *Bed {
 	return b
 }
 
-// repair has all hosts run and hear each other again.
+// repair starts all hosts and reconnects their networks.
 func (b *Bed) repair(t *testing.T) {
 	t.Helper()
 	for _, name := range b.hosts {
@@ -167,7 +167,7 @@ for d in $(ls /sys/class/net); do tc filter show dev $d ingress | grep hamgr; tc
 virsh list --state-paused --name | grep .
 true`
 
-// until tries something again until it returns no error.
+// until repeats try until it succeeds.
 func until(t *testing.T, b *Bed, try func() error) {
 	t.Helper()
 	for end := time.Now().Add(b.patience * check.Patience); ; time.Sleep(50 * time.Millisecond) {
@@ -181,7 +181,8 @@ func until(t *testing.T, b *Bed, try func() error) {
 	}
 }
 
-// nothingLeft waits until a host has nothing of a protection any more, or nothing that another script finds.
+// nothingLeft waits until a host has no leftovers of a protection. If a script is given, it waits until that script
+// prints nothing.
 func nothingLeft(t *testing.T, b *Bed, host string, find ...string) {
 	t.Helper()
 	until(t, b, func() error {
@@ -288,7 +289,7 @@ func waitAnswers(t *testing.T, c *Client, more int) {
 func verdict(t *testing.T, c *Client) {
 	t.Helper()
 	if r := c.Stop(); r.TCPReset || r.Lost > 0 || r.RolledBack > 0 || r.Error != "" {
-		t.Fatalf("client: %+v", r)
+		t.Fatalf("got the client's result %+v, want no reset, loss, rollback or error", r)
 	}
 }
 
@@ -334,7 +335,7 @@ func onHost(t *testing.T, b *Bed, host, script string) {
 	saidOn(t, b, host, script)
 }
 
-// awaitOn returns when a condition of a shell's holds on a host.
+// awaitOn waits until a shell condition holds on a host.
 func awaitOn(t *testing.T, b *Bed, host, condition string) {
 	t.Helper()
 	onHost(t, b, host, fmt.Sprintf(`n=0; until { %s; } 2>/dev/null; do n=$((n+1)); [ $n -lt %d ] || { echo "this never came"; exit 1; }; sleep 0.1; done`,

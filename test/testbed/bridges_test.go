@@ -33,7 +33,7 @@ func spanningTree(t *testing.T, b *Bed, delay int) (turnOff func()) {
 func wantForwarding(t *testing.T, b *Bed, to string) {
 	t.Helper()
 	if got := strings.TrimSpace(saidOn(t, b, to, portStates)); got != "state forwarding" {
-		t.Fatalf("g1 has moved to %s, where its port is in %s", to, got)
+		t.Fatalf("after the move to %s: got the port in %s, want state forwarding", to, got)
 	}
 }
 
@@ -43,7 +43,7 @@ func wantNoDegradedAlarm(t *testing.T, b *Bed, except int) {
 	must(t, err)
 	for _, a := range alarms[except:] {
 		if a.Event.Type == alarm.Degraded {
-			t.Errorf("got the alarm %+v", a)
+			t.Errorf("got the alarm %+v, want none", a)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestMoveWaitsForThePort(t *testing.T) {
 	p := protectedNow(t, b)
 	onHost(t, b, p.Backup, setReplicaPort+"0")
 	if said, err := b.Hamgr(t.Context(), "h1", "move", "g1", "--timeout", "2s"); err == nil {
-		t.Fatalf("g1 has moved to a blocked port: %s", said)
+		t.Fatalf("got a successful move to a blocked port, want an error: %s", said)
 	}
 	await(t, b, "the move waits", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g.Moving && g.Stats != nil && strings.Contains(g.Stats.BlockedPort, "unreachable on "+p.Backup)
@@ -73,7 +73,7 @@ func TestMoveWaitsForThePort(t *testing.T) {
 	turnOff := spanningTree(t, b, 1500)
 	for _, args := range [][]string{{"check"}, {"check", "g1"}} {
 		if said, _ := b.Hamgr(t.Context(), "h1", args...); !strings.Contains(said, "ip link set br0 type bridge stp_state 0") {
-			t.Errorf("hamgr %s does not warn:\n%s", args, said)
+			t.Errorf("hamgr %s: got no warning, want advice on the spanning tree:\n%s", args, said)
 		}
 	}
 	turnOff()

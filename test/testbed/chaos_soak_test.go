@@ -20,7 +20,7 @@ import (
 
 const web = "http://" + guestAddr + ":7080/state"
 
-// TestChaos proves failover as an operator does, on stock hosts.
+// TestChaos runs hamgr chaos on stock hosts, as an operator would to verify failover.
 func TestChaos(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)
 	ctx := t.Context()
@@ -36,10 +36,10 @@ func TestChaos(t *testing.T) {
 	r, out, err := wait(chaosOn(t, b, "h3", "--for", "60s", "--report", SharedStorage+"/chaos.html", "--only",
 		"planned-failover,forced-failover,qemu-killed,hamgr-killed,hamgr-stopped,management-network-cut,second-path-cut,libvirt-restarted"))
 	if err != nil || !r.OK() || len(r.Failures) < 3 || slices.ContainsFunc(r.Failures, func(d chaos.Done) bool { return d.Missed != "" }) {
-		t.Fatalf("%s %v", out, err)
+		t.Fatalf("got error %[2]v, want a passed run with at least 3 failures, none of them missed:\n%[1]s", out, err)
 	}
 	if page, err := os.ReadFile(filepath.Join(b.Out, "guest", "shared", "chaos.html")); err != nil || !strings.Contains(string(page), r.Guests[0].Text) {
-		t.Errorf("the page: %.200s %v", page, err)
+		t.Errorf("got the HTML report %.200q and error %v, want %q in it", page, err, r.Guests[0].Text)
 	}
 	protectedAfter(t, b, before.Generation)
 	nothingCut(t, b)
@@ -48,7 +48,7 @@ func TestChaos(t *testing.T) {
 	awaitCut(t, b)
 	onHost(t, b, "h3", "pkill -INT -f '^/opt/hamgr/bin/hamgr chaos'")
 	if r, out, err := wait(cmd); err != nil || !r.Interrupted {
-		t.Errorf("interrupted: %s %v", out, err)
+		t.Errorf("got error %v, want a report of an interrupted run:\n%s", err, out)
 	}
 	nothingCut(t, b)
 
@@ -56,7 +56,7 @@ func TestChaos(t *testing.T) {
 	awaitCut(t, b)
 	onHost(t, b, "h3", "pkill -KILL -f '^/opt/hamgr/bin/hamgr chaos'")
 	if r, out, err := wait(cmd); err == nil {
-		t.Errorf("killed: %+v %s", r, out)
+		t.Errorf("got the report %+v from a killed command, want an error:\n%s", r, out)
 	}
 	for _, host := range []string{"h1", "h2"} {
 		awaitOn(t, b, host, "! iptables -S | grep -q DROP")
@@ -64,23 +64,24 @@ func TestChaos(t *testing.T) {
 	protectedAfter(t, b, 0)
 	nothingCut(t, b)
 
-	// One that was killed has claimed the hosts for some time.
+	// The killed command keeps its claim on the hosts for some time.
 	r, out, err = wait(chaosOn(t, b, "h3", "--for", "1s", "--only", "reboot"))
 	for end := time.Now().Add(time.Minute); strings.Contains(out, "another hamgr chaos campaign is running") && time.Now().Before(end); {
 		time.Sleep(time.Second)
 		r, out, err = wait(chaosOn(t, b, "h3", "--for", "1s", "--only", "reboot"))
 	}
 	if err != nil || len(r.Failures) != 1 || !r.OK() {
-		t.Errorf("reboot: %s %v", out, err)
+		t.Errorf("reboot: got error %v, want a passed run with one failure:\n%s", err, out)
 	}
 	go b.switchPower(t)
 	if r, out, err := wait(chaosOn(t, b, "h3", "--for", "1s", "--only", "power-cut", "--power=touch "+SharedStorage+"/off-{}")); err != nil || len(r.Failures) != 1 || !r.OK() {
-		t.Errorf("power: %s %v", out, err)
+		t.Errorf("power cut: got error %v, want a passed run with one failure:\n%s", err, out)
 	}
 	protectedAfter(t, b, 0)
 }
 
-// othersAreLeftAlone has a guest on h2 that nobody protects: nothing is done to that host, and to g1 there all the same.
+// othersAreLeftAlone starts an unprotected guest on h2. The plan must then spare that host, but may still kill g1's
+// QEMU there.
 func othersAreLeftAlone(t *testing.T, b *Bed) {
 	t.Helper()
 	g := image.Guest{Name: "g2", MemoryMiB: 128, MAC: "52:54:00:78:00:02", IP: "10.78.0.203/24"}
@@ -90,17 +91,17 @@ func othersAreLeftAlone(t *testing.T, b *Bed) {
 	if !slices.ContainsFunc(p.Left, func(s chaos.Skipped) bool {
 		return s.Fault == "reboot" && s.Host == "h2" && strings.Contains(s.Why, "g2")
 	}) {
-		t.Errorf("left out: %+v", p.Left)
+		t.Errorf("got the exclusions %+v, want h2 among them", p.Left)
 	}
 	for _, s := range p.Steps {
 		if s.Host == "h2" && s.Fault != "qemu-killed" {
-			t.Errorf("%v", s)
+			t.Errorf("got the step %v, want only qemu-killed on h2", s)
 		}
 	}
 	onHost(t, b, "h2", "virsh -q destroy g2; virsh -q undefine g2")
 }
 
-// switchPower takes the power of a host away when a file says so, and gives it back.
+// switchPower simulates a power switch. It power-cycles a host when a file requests that.
 func (b *Bed) switchPower(t *testing.T) {
 	for t.Context().Err() == nil {
 		for _, host := range b.hosts {
@@ -118,7 +119,7 @@ func (b *Bed) switchPower(t *testing.T) {
 	}
 }
 
-// atWork is the command at work.
+// atWork is a running hamgr chaos command.
 type atWork struct {
 	*exec.Cmd
 	out, said *strings.Builder
@@ -140,7 +141,7 @@ func wait(cmd atWork) (r chaos.Report, out string, err error) {
 	return r, cmd.said.String() + cmd.out.String(), err
 }
 
-// awaitCut returns when a host is cut off.
+// awaitCut waits until a host is cut off from the network.
 func awaitCut(t *testing.T, b *Bed) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
@@ -150,15 +151,15 @@ func awaitCut(t *testing.T, b *Bed) {
 			}
 		}
 	}
-	t.Fatal("no host was cut off")
+	t.Fatal("got no DROP rule on any host, want one host to be cut off")
 }
 
-// nothingCut checks that all hosts are as they were.
+// nothingCut checks that no host has a firewall rule or a service of hamgr chaos left.
 func nothingCut(t *testing.T, b *Bed) {
 	t.Helper()
 	for _, host := range b.hosts {
 		if out, err := b.Run(t.Context(), host, "! iptables -S | grep DROP && ! systemctl is-active hamgr-chaos"); err != nil {
-			t.Errorf("left on %s: %s", host, out)
+			t.Errorf("%s: got the leftovers %q, want none", host, out)
 		}
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/hamgr/hamgr/test/netspace"
 )
 
-// Client is a checking client at work in the client host's network.
+// Client runs in the client host's network, and checks each response of the guest.
 type Client struct {
 	stop    context.CancelFunc
-	done    chan struct{} // closed when it has ended, and result is there
+	done    chan struct{} // closed once the client has stopped and result is set
 	result  client.Result
 	mu      sync.Mutex // guards samples
 	samples []client.Sample
@@ -24,7 +24,8 @@ type Client struct {
 // answerLimit is how long one answer may take.
 const answerLimit = 30 * time.Second
 
-// StartClient begins to ask the guest over one TCP connection, until it is stopped or ctx ends; the seed names the client.
+// StartClient sends requests to the guest over one TCP connection, until it is stopped or ctx is done. The seed
+// identifies the client.
 func (b *Bed) StartClient(ctx context.Context, interval time.Duration, seed uint64) *Client {
 	return b.StartClientOf(ctx, guestAddr, interval, seed)
 }
@@ -59,7 +60,7 @@ func (c *Client) Samples() []client.Sample {
 	return slices.Clone(c.samples)
 }
 
-// More waits for some more answers.
+// More waits for the given number of further responses.
 func (c *Client) More(ctx context.Context, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -75,7 +76,7 @@ func (c *Client) More(ctx context.Context, n int) error {
 	return nil
 }
 
-// Stop ends the client after its last answer, and returns its verdict.
+// Stop waits for the pending response, stops the client and returns its result.
 func (c *Client) Stop() client.Result {
 	c.stop()
 	<-c.done

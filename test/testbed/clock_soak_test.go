@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestClockOfDebianGuest: while it is protected, and after a failover, an ordinary guest keeps the time that it had, and its clock
-// never goes back. It is busy, so that its pauses would take more than is allowed here.
+// TestClockOfDebianGuest checks that an ordinary guest keeps time while it is protected and after a failover, and that
+// its clock never goes back. The guest is busy, so that its pauses add up to more than the tolerance.
 func TestClockOfDebianGuest(t *testing.T) {
 	ctx := t.Context()
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Debian: true, Config: slowHosts}, 3)
@@ -28,7 +28,7 @@ func TestClockOfDebianGuest(t *testing.T) {
 			t.Fatal(text, errors.Join(err, scan))
 		}
 		if shows < last {
-			t.Errorf("the clock went back by %v", time.Duration(last-shows))
+			t.Errorf("got a clock that went back by %v, want it to advance", time.Duration(last-shows))
 		}
 		last = shows
 		return time.Until(time.Unix(0, shows))
@@ -36,19 +36,19 @@ func TestClockOfDebianGuest(t *testing.T) {
 	records, err := b.addRows(ctx)
 	must(t, err)
 	first := ahead()
-	// watch allows for a lag of a second, for a failover, and for slow answers. off is a host that must not be asked.
+	// watch tolerates a lag of a second, a failover and slow responses. It does not query the host named by off.
 	watch := func(during time.Duration, off string) {
 		t.Helper()
 		for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(5 * time.Second) {
 			if d := first - ahead(); d.Abs() > 4*time.Second {
-				t.Errorf("the clock has lost %v", d)
+				t.Errorf("got a clock drift of %v, want at most 4s", d)
 			}
 		}
 		s, err := b.debianProtected(ctx, off)
 		must(t, err)
 		t.Logf("it has stood still for %.1f %% of its time, and has lost %v", s.Stats.Stood, first-ahead())
 		if !s.Stats.ClockKept {
-			t.Errorf("the clock is not kept: %s", s.Stats.ClockProblem)
+			t.Errorf("got the clock problem %q, want the clock to be kept", s.Stats.ClockProblem)
 		}
 	}
 	watch(time.Minute, "")

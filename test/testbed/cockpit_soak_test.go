@@ -136,7 +136,7 @@ func TestCockpit(t *testing.T) {
 	browser, b := startBrowser(t), cockpitHosts(t)
 	tell(t, b, "h1", "protect", "g1")
 	if said := tell(t, b, "h1", "status"); !strings.Contains(said, "while the spanning tree of br0 blocks") {
-		t.Errorf("the status does not mention the replica's port:\n%s", said)
+		t.Errorf("got this status, want it to mention the replica's blocked port:\n%s", said)
 	}
 	page := openCockpit(browser, t, b, "h1")
 	awaitOn(t, b, "h1", "virsh dommemstat g1 --period 5 --live") // Not every version of Cockpit makes this call.
@@ -171,7 +171,7 @@ func TestCockpit(t *testing.T) {
 	move, failover := LongestGap(c.Samples(), began, failed), LongestGap(c.Samples(), failed, time.Now())
 	t.Logf("the client waited at most %v during the move, and %v during the failover", move, failover)
 	if max(move, failover) >= 3*time.Second {
-		t.Error("the client must wait for less than 3 s")
+		t.Errorf("got waits of %v for the move and %v for the failover, want less than 3s", move, failover)
 	}
 	wantNoDegradedAlarm(t, b, 0)
 	alarms, err := b.Alarms()
@@ -187,12 +187,12 @@ func followSpanningTreeAdvice(t *testing.T, b *Bed, host string) {
 	said, _ := b.Hamgr(t.Context(), host, "check")
 	command := regexp.MustCompile(`nmcli .* stp_state 0`).FindString(said)
 	if command == "" {
-		t.Fatalf("hamgr check recommends no nmcli command:\n%s", said)
+		t.Fatalf("got this from hamgr check, want it to recommend an nmcli command:\n%s", said)
 	}
 	t.Log(command)
 	onHost(t, b, host, command+" && nmcli -g bridge.stp connection show br0 | grep -x no")
 	onHost(t, b, "client", "ping -c1 -w10 "+guestAddr)
 	if said, _ := b.Hamgr(t.Context(), host, "check"); strings.Contains(said, "spanning tree") {
-		t.Errorf("hamgr check still warns:\n%s", said)
+		t.Errorf("got this from hamgr check, want no warning about the spanning tree:\n%s", said)
 	}
 }

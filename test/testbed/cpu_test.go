@@ -58,7 +58,7 @@ func TestRealCPU(t *testing.T) {
 	}
 	must(t, b.tellPatiently(t, "tune", "tuned", "--cpu"))
 	if text := saidOn(t, b, "h1", "virsh dumpxml tuned"); !strings.Contains(text, "<cpu mode='custom'") {
-		t.Fatalf("hamgr tune --cpu did not choose a named model: %s", text)
+		t.Fatalf("got this definition after hamgr tune --cpu, want a named model: %s", text)
 	}
 	eachGuest(t, commonCPUs, func(name string) error {
 		_, err := b.Host("h1").Exec(t.Context(), "virsh", "start", name)

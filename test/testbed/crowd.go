@@ -27,7 +27,7 @@ const (
 	// crowdAtOnce is how many of them boot, or get their replica, at a time: all of them share a few cores.
 	crowdAtOnce = 4
 	crowdLimit  = 5 * time.Minute
-	observe     = 3 * time.Second // before and after a loss of power
+	observe     = 3 * time.Second // how long the guests are observed before and after a power failure
 )
 
 // StartCrowd starts n guests on a host, and returns when all of them answer.
@@ -132,7 +132,7 @@ func (c *Crowd) watch(ctx context.Context, libvirt string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	begin := func(host, script string) {
-		work.Go(func() { _, _ = c.Run(ctx, host, script) }) // it is ended by force
+		work.Go(func() { _, _ = c.Run(ctx, host, script) }) // The script is killed, so it always fails.
 	}
 	var pings strings.Builder
 	for _, g := range c.Guests {

@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// TestDashboard: a browser on a machine that is no host sees what the hosts know of their guests.
+// TestDashboard checks that a browser outside the cluster shows what the hosts report about their guests.
 func TestDashboard(t *testing.T) {
 	b, c := protectedGuest(t)
 	as := append([]string{"/opt/hamgr/bin/hamgr"}, user(t, b, "carol")...)
@@ -41,7 +41,7 @@ func TestDashboard(t *testing.T) {
 		defer r.Body.Close()
 		body, err := io.ReadAll(r.Body)
 		if err != nil || r.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %s %s %v", to, r.Status, body, err)
+			t.Fatalf("%s: got %s with body %q and error %v, want 200 OK", to, r.Status, body, err)
 		}
 		return body
 	}

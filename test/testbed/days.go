@@ -14,19 +14,20 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// backups is where tests and demos put them.
+// backups is the directory for the backups of tests and demos.
 const backups = SharedStorage + "/backups"
 
-// Days is what happens to the protected Debian guest beside a failover: backups, a rehearsal, a shutdown, and a start.
+// Days takes the protected Debian guest through routine operations: backups, a rehearsal, a shutdown and a start.
 type Days struct {
 	*Bed
 	Say func(what string)
 
-	loaded archive.Backup // that was taken while a client added rows
-	rows   int            // that the database had acknowledged before
+	loaded archive.Backup // the backup that was taken while a client added rows
+	rows   int            // the number of rows that the database had acknowledged before that backup
 }
 
-// Run makes a full backup, and three incremental ones with a failover between them. The last must be the same disk as a full one.
+// Run makes a full backup, and three incremental ones with a failover between them. The last one must have the same
+// contents as a full backup.
 func (d *Days) Run(ctx context.Context) error {
 	if _, err := d.backUp(ctx, backups); err != nil {
 		return err
@@ -53,14 +54,14 @@ func (d *Days) Run(ctx context.Context) error {
 	return d.start(ctx, p)
 }
 
-// rehearse asks a copy of the guest through its agent, and then over the network.
+// rehearse probes a copy of the guest through its agent, and then over the network.
 func (d *Days) rehearse(ctx context.Context) error {
 	const rehearse = " --probe-timeout 10s && hamgr rehearse debian --timeout 2m && "
 	_, err := d.run(ctx, "h1", "hamgr protect debian --probe agent"+rehearse+"hamgr protect debian --probe http://"+lab.DebianIP+"/"+rehearse+"hamgr protect debian --probe ''")
 	return err
 }
 
-// run runs a command as an operator would type it, and shows it with its answer.
+// run runs a command as an operator would type it, and prints the command and its output.
 func (d *Days) run(ctx context.Context, host, command string) (string, error) {
 	text, err := d.Bed.Run(ctx, host, command)
 	d.Say(strings.TrimSpace(host + " # " + command + "\n" + text))
@@ -126,7 +127,7 @@ func (d *Days) shutDown(ctx context.Context) (apiv1.ProtectionStatus, error) {
 	return s.Protections[0], err
 }
 
-// compareBackups is for a guest that is off. qemu-img also compares them with the guest's own disk.
+// compareBackups requires that the guest is off. It also has qemu-img compare the backups with the guest's own disk.
 func (d *Days) compareBackups(ctx context.Context) error {
 	chain, err := d.backUp(ctx, backups)
 	if err != nil {
@@ -167,7 +168,7 @@ func (d *Days) start(ctx context.Context, off apiv1.ProtectionStatus) error {
 	return nil
 }
 
-// BootBackup gives the guest up, and boots the backup that was taken under load. PostgreSQL must find no damage.
+// BootBackup removes the guest, and boots the backup that was taken under load. PostgreSQL must find no damage.
 func (d *Days) BootBackup(ctx context.Context) error {
 	p, err := d.debianProtected(ctx, "")
 	if err != nil {

@@ -20,10 +20,10 @@ import (
 // virtInstall makes a guest as an administrator does, with all defaults but the network.
 const virtInstall = "virt-install --osinfo debian13 --import --disk /var/lib/libvirt/images/debian.qcow2 --network bridge=br0 --noautoconsole --name debian"
 
-// Tune are commands for StartDebian that shorten the guest's pauses. Its boot has only begun then.
+// Tune contains commands for StartDebian that shorten the guest's pauses. They run early in its boot.
 var Tune = []string{"hamgr tune debian --yes", "virsh destroy debian", "virsh start debian"}
 
-// ProtectDebian is StartDebian, and protects the guest.
+// ProtectDebian calls StartDebian, and protects the guest.
 func (b *Bed) ProtectDebian(ctx context.Context, say func(what string), first ...string) error {
 	if err := b.StartDebian(ctx, say, first...); err != nil {
 		return err
@@ -36,7 +36,8 @@ func (b *Bed) ProtectDebian(ctx context.Context, say func(what string), first ..
 	return nil
 }
 
-// StartDebian makes a Debian guest on h1, and waits until it has booted. Under emulation that takes minutes. The commands come before that.
+// StartDebian creates a Debian guest on h1, runs the commands, and waits until the guest has booted. Under emulation
+// that takes minutes.
 func (b *Bed) StartDebian(ctx context.Context, say func(what string), first ...string) error {
 	if err := b.WaitCluster(ctx); err != nil {
 		return err
@@ -88,7 +89,7 @@ func (b *Bed) InDebian(ctx context.Context, script string) (string, error) {
 	return b.Host("client").Exec(ctx, append(ssh, script)...)
 }
 
-// CopyToDebian is a command for the client host that copies a program into the Debian guest.
+// CopyToDebian returns a command for the client host that copies a program into the Debian guest.
 func (b *Bed) CopyToDebian(from, to string) string {
 	return fmt.Sprintf("%s 'cat > %s && chmod +x %[2]s' < %s", strings.Join(ssh, " "), to, from)
 }
@@ -167,7 +168,7 @@ type rows struct {
 
 const psql = "psql -h " + lab.DebianIP + " -U postgres -qAt -v ON_ERROR_STOP=1"
 
-// database connects a client to the guest's database, and says how many rows are there.
+// database connects a client to the guest's database, and returns the number of rows.
 func (b *Bed) database(ctx context.Context) (client *dialogue, rows int, err error) {
 	text, err := b.Run(ctx, "client", psql+` -c "create table if not exists record (n int primary key, at timestamptz default now())" -c "select count(*) from record" 2>&1`)
 	if err != nil {
@@ -180,7 +181,7 @@ func (b *Bed) database(ctx context.Context) (client *dialogue, rows int, err err
 	return client, rows, err
 }
 
-// addRow returns when the database has called row n committed.
+// addRow returns when the database has acknowledged the commit of row n.
 func (d *dialogue) addRow(n int) error {
 	answer, err := d.ask(fmt.Sprintf("insert into record values (%d) returning n;", n))
 	if err == nil && answer != fmt.Sprint(n) {
@@ -253,7 +254,8 @@ func (r *rows) end() (time.Duration, error) {
 	return r.slow, r.err
 }
 
-// FillDatabase makes what Pgbench works with. With a scale below the number of clients, these would wait for each other.
+// FillDatabase creates the tables for Pgbench. With a scale below the number of clients, the clients would wait for
+// each other.
 func (b *Bed) FillDatabase(ctx context.Context) error {
 	if text, err := b.InDebian(ctx, "su postgres -c 'createdb bench && /usr/lib/postgresql/*/bin/pgbench -i -q -s 8 bench'"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
@@ -261,7 +263,7 @@ func (b *Bed) FillDatabase(ctx context.Context) error {
 	return nil
 }
 
-// Pgbench is a command for the client host: so many clients use the guest's database for some seconds.
+// Pgbench returns a command for the client host that runs pgbench with the given number of clients and seconds.
 func Pgbench(clients, seconds int) string {
 	return fmt.Sprintf("/opt/debian/pgbench -n -h %s -U postgres -c %d -T %d bench 2>&1", lab.DebianIP, clients, seconds)
 }

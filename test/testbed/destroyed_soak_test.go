@@ -11,25 +11,25 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestGuestShutsDown: the guest has no ACPI daemon; QEMU's own way out is the same.
+// TestGuestShutsDown makes QEMU exit as it does after a shutdown, because the guest has no ACPI daemon.
 func TestGuestShutsDown(t *testing.T) {
 	ended(t, func(b *Bed, host string) {
 		onHost(t, b, host, `virsh -q shutdown g1; virsh -q qemu-monitor-command g1 '{"execute":"quit"}'; true`)
 	})
 }
 
-// TestGuestIsSaved: QEMU saves a guest that has no replica. It is off then, and status says why.
+// TestGuestIsSaved saves a guest that has no replica. The guest is then off, and its status explains why.
 func TestGuestIsSaved(t *testing.T) {
 	b, at, _ := withoutReplica(t)
 	onHost(t, b, at, "virsh -q managedsave g1")
 	if p := await(t, b, "g1 is off", isOff).Protections[0]; !strings.Contains(p.Reason, "saved") {
-		t.Error(p.Reason)
+		t.Errorf("got the reason %q, want it to mention the save", p.Reason)
 	}
 	onHost(t, b, at, "virsh -q managedsave-remove g1")
 }
 
-// relayLibvirt makes libvirt of a host known to the others by a socket in a directory that all share:
-// the lab's hosts have no way to log in to each other.
+// relayLibvirt exposes a host's libvirt through a socket in a shared directory, because the lab's hosts cannot log in
+// to each other.
 const relayLibvirt = `cat >/tmp/relay.pl <<'END'
 use IO::Socket::UNIX; use IO::Select;
 my $path = "/opt/hamgr/guest/libvirt.sock"; unlink $path;
@@ -51,8 +51,8 @@ END
 setsid perl /tmp/relay.pl </dev/null >/dev/null 2>&1 &
 while ! test -S /opt/hamgr/guest/libvirt.sock; do sleep 0.1; done`
 
-// TestGuestIsMigrated: libvirt migrates a guest that has no replica. Its protection ends, says why, and
-// nobody takes the guest on its new host for a second copy.
+// TestGuestIsMigrated has libvirt migrate a guest that has no replica. Its protection ends with a reason, and hamgr
+// does not mistake the guest on its new host for a second copy.
 func TestGuestIsMigrated(t *testing.T) {
 	b, at, to := withoutReplica(t)
 	onHost(t, b, to, relayLibvirt)
@@ -64,12 +64,12 @@ func TestGuestIsMigrated(t *testing.T) {
 	}
 	for _, e := range b.since(t) {
 		if e.Kind == core.CopyFound {
-			t.Errorf("%+v", e)
+			t.Errorf("got the event %+v, want no report of a second copy", e)
 		}
 	}
 }
 
-// withoutReplica protects g1 with a backup that has no power. It runs on one host, and another one is free.
+// withoutReplica protects g1 and powers its backup host off. The guest runs on one host, and another host is free.
 func withoutReplica(t *testing.T) (b *Bed, at, free string) {
 	t.Helper()
 	b = running(t)
@@ -79,17 +79,17 @@ func withoutReplica(t *testing.T) (b *Bed, at, free string) {
 	powerOff(t, b, others[0])
 	s := await(t, b, "g1 has no replica", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Phase == core.Solo })
 	if now := s.Protections[0].Primary; now != at {
-		t.Fatalf("the machine is so busy that g1 has moved from %s to %s", at, now)
+		t.Fatalf("got g1 on %[2]s, want it on %[1]s; the machine is probably too busy", at, now)
 	}
 	return b, at, others[1]
 }
 
-// endedWith waits for the end of g1's protection, which has to give a reason.
+// endedWith waits until g1 is unprotected, and checks the reason.
 func endedWith(t *testing.T, b *Bed, reason string) {
 	t.Helper()
 	await(t, b, "no protection", func(s apiv1.Status, g *apiv1.ProtectionStatus) bool { return g == nil && s.Leader != "" })
 	events := b.since(t)
 	if last := events[len(events)-1]; last.Kind != core.Unprotect || !strings.Contains(last.Cause, reason) {
-		t.Errorf("the protection ended with %+v", last)
+		t.Errorf("got the last event %+v, want %s because of %q", last, core.Unprotect, reason)
 	}
 }

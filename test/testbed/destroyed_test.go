@@ -10,7 +10,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestGuestIsEnded: a guest that its operator ends is not started elsewhere, and nothing of it stays. Its protection ends when it is undefined.
+// TestGuestIsEnded checks that a guest which its operator destroys is not started elsewhere, and leaves nothing behind.
+// Its protection ends when it is undefined.
 func TestGuestIsEnded(t *testing.T) {
 	var b *Bed
 	var at string
@@ -34,14 +35,14 @@ func ended(t *testing.T, end func(b *Bed, host string)) {
 	last := core.Event{}
 	for _, e := range b.since(t) {
 		if e.Time.After(began) && (e.Kind == core.FailOver || e.Kind == core.MarkLost) {
-			t.Errorf("%+v", e)
+			t.Errorf("got the event %+v, want no failover and no lost guest", e)
 		}
 		if e.Kind == core.ShutDown {
 			last = e
 		}
 	}
 	if !strings.Contains(last.Cause, "shut down") {
-		t.Errorf("it is off for %q", last.Cause)
+		t.Errorf("got the cause %q, want a shutdown", last.Cause)
 	}
 	until(t, b, func() error {
 		if on := b.copies(t); len(on) > 0 {

@@ -41,6 +41,6 @@ func TestDetachedDiskSurvivesDrains(t *testing.T) {
 	wantText(t, "hamgr disks", list, "rm "+file)
 	onHost(t, b, "h2", "rm "+file)
 	if list = tell(t, b, "h3", "disks", "g1"); strings.Contains(list, file) {
-		t.Errorf("got a deleted disk in the list:\n%s", list)
+		t.Errorf("got this list, want it without the deleted disk:\n%s", list)
 	}
 }

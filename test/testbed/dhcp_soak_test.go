@@ -28,7 +28,8 @@ subnets:
   - {net: 10.78.0.0/24, ranges: [10.78.0.110-10.78.0.119]}
 `
 
-// TestLeasesSurvive runs hamgr-dhcp as its package does. Clients keep their addresses when its host loses its power, and when it is moved.
+// TestLeasesSurvive runs hamgr-dhcp as its package does. Clients keep their addresses when its host loses power, and
+// when it is moved.
 func TestLeasesSurvive(t *testing.T) {
 	b := use(t)
 	b.endGuest(t)
@@ -59,7 +60,7 @@ func TestLeasesSurvive(t *testing.T) {
 			}
 			address := lease.ACK.YourIPAddr.String()
 			if clients[c] = lease; owners[address] {
-				t.Errorf("%s is given twice", address)
+				t.Errorf("got two leases for %s, want one", address)
 			}
 			owners[address] = true
 			return b.ownAddress(t, address+"/24")
@@ -72,7 +73,7 @@ func TestLeasesSurvive(t *testing.T) {
 			again, err := c.Renew(t.Context(), lease)
 			must(t, err)
 			if !again.ACK.YourIPAddr.Equal(lease.ACK.YourIPAddr) {
-				t.Errorf("a client had %s, and has %s", lease.ACK.YourIPAddr, again.ACK.YourIPAddr)
+				t.Errorf("got the address %[2]s, want the client's previous address %[1]s", lease.ACK.YourIPAddr, again.ACK.YourIPAddr)
 			}
 		}
 		t.Logf("%d clients have renewed their leases after %v", len(clients), time.Since(began))
@@ -93,20 +94,20 @@ func TestLeasesSurvive(t *testing.T) {
 
 	list := saidOn(t, b, p.Primary, "hamgr-dhcp leases")
 	if t.Log("\n" + list); strings.Count(list, " leased ") != len(clients) {
-		t.Errorf("%d clients have a lease", len(clients))
+		t.Errorf("got %d leases, want %d", strings.Count(list, " leased "), len(clients))
 	}
 	if text, err := b.Host(p.Backup).Exec(t.Context(), "hamgr-dhcp", "leases"); err == nil || !strings.Contains(text, "is not active on this host") {
-		t.Errorf("the backup says %q, %v", text, err)
+		t.Errorf("got %q and error %v from the backup host, want it to be inactive", text, err)
 	}
 }
 
-// installDHCP does on each host what the package hamgr-functions does.
+// installDHCP installs the files of the package hamgr-functions on each host.
 func installDHCP(t *testing.T, b *Bed) {
 	t.Helper()
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(b.Out, "bin")+"/", "../../cmd/hamgr-dhcp")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, text)
+		t.Fatalf("build hamgr-dhcp: %v: %s", err, text)
 	}
 	unit, err := os.ReadFile("../../cmd/hamgr-functions/package/hamgr-dhcp.service")
 	if err == nil {
@@ -118,7 +119,8 @@ func installDHCP(t *testing.T, b *Bed) {
 	must(t, err)
 	t.Cleanup(func() {
 		for _, name := range b.hosts {
-			_, _ = b.Host(name).Exec(context.WithoutCancel(t.Context()), "systemctl", "stop", "hamgr-dhcp") // one is off
+			// One host is off.
+			_, _ = b.Host(name).Exec(context.WithoutCancel(t.Context()), "systemctl", "stop", "hamgr-dhcp")
 		}
 	})
 	for _, name := range b.hosts {
@@ -132,7 +134,7 @@ func (b *Bed) inClient(t *testing.T, f func() error) {
 	must(t, netspace.Of(b.Host("client").Pid(), f))
 }
 
-// ownAddress gives the client host an address, until the test ends. It is called there.
+// ownAddress gives the client host an address until the test ends. Call it in the client host's network.
 func (b *Bed) ownAddress(t *testing.T, prefix string) error {
 	link, err := netlink.LinkByName("eth1")
 	if err != nil {

@@ -45,7 +45,8 @@ func TestDisk(t *testing.T) {
 		if name != owner {
 			nothingLeft(t, b, name)
 			if hadReplica(t, b) {
-				nothingLeft(t, b, name, "test ! -e "+replicaDisks+" || find "+replicaDisks+" -type f -not -path '*/newest/*'") // it remembers where the newest disks are
+				// The record of the newest disks stays.
+				nothingLeft(t, b, name, "test ! -e "+replicaDisks+" || find "+replicaDisks+" -type f -not -path '*/newest/*'")
 			}
 		}
 	}

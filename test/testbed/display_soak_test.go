@@ -105,7 +105,7 @@ func TestNoKeyIsLost(t *testing.T) {
 	}
 	must(t, check.Receive(t, moved, "the move ends"))
 	if now := protectedAfter(t, b, before.Generation); now.Primary == before.Primary {
-		t.Fatalf("the guest is still on %s", now.Primary)
+		t.Fatalf("got the guest on %s, want it on another host", now.Primary)
 	}
 	typeLetters()
 	converse(t, viewer, []byte{4, 1, 0, 0, 0, 0, 0, 'z', 4, 0, 0, 0, 0, 0, 0, 'z'}, 0)
@@ -117,7 +117,7 @@ func TestNoKeyIsLost(t *testing.T) {
 		return nil
 	})
 	if t.Logf("%d letters were typed", len(sent)+1); got != sent+"z" {
-		t.Errorf("got %d of %d letters:\n%s", len(got), len(sent)+1, got)
+		t.Errorf("got %d letters, want %d:\n%s", len(got), len(sent)+1, got)
 	}
 	verdict(t, traffic)
 }
@@ -137,7 +137,7 @@ func spiceChannel(t *testing.T, b *Bed, kind byte, session []byte) net.Conn {
 	password, err := rsa.EncryptOAEP(sha1.New(), rand.Reader, key.(*rsa.PublicKey), []byte{0}, nil)
 	must(t, err)
 	if result := le.Uint32(converse(t, conn, password, 4)); result != 0 {
-		t.Fatalf("SPICE refused channel %d with error %d", kind, result)
+		t.Fatalf("SPICE channel %d: got the error code %d, want 0", kind, result)
 	}
 	return conn
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestDrain empties the primary's host, and has the guest move on, under a client that loses nothing.
+// TestDrain drains the guest's primary and then moves the guest again. A client loses nothing meanwhile.
 func TestDrain(t *testing.T) {
 	b, c := protectedGuest(t)
 	before, from := protectedNow(t, b), time.Now()

@@ -10,14 +10,15 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// hostEvents are the policies for events that monitors send in tests.
+// hostEvents configures the policies for the events that monitors send in tests.
 const hostEvents = "host_events: {test.move: move, test.dead: dead}\n"
 
-// TestMonitorReportsHost: a host that a monitor reports is left by its guest while a client asks it, and is used again when that is over.
+// TestMonitorReportsHost checks that a guest leaves a host that a monitor reports, while a client uses the guest. The
+// host is used again once the report is cleared.
 func TestMonitorReportsHost(t *testing.T) {
 	b, c := protectedGuest(t)
 	as := user(t, b, "monitor1", "--role", "monitor")
-	send := func(want string, args ...string) { // a busy machine does not hear all hosts at times
+	send := func(want string, args ...string) { // On a busy machine, hosts are sometimes unreachable.
 		t.Helper()
 		until(t, b, func() error {
 			id := fmt.Sprint(time.Now().UnixNano())
@@ -35,7 +36,7 @@ func TestMonitorReportsHost(t *testing.T) {
 		p := protectedAfter(t, b, before.Generation)
 		waitAnswers(t, c, 20)
 		if p.Primary == host || p.Backup == host {
-			t.Errorf("%s was reported, and has g1 still: %+v", host, p.Protection)
+			t.Errorf("got g1 still using the reported host %s, want it elsewhere: %+v", host, p.Protection)
 		}
 		for _, e := range b.since(t) {
 			if e.Kind == core.FailOver && e.Generation == before.Generation+1 {

@@ -38,7 +38,7 @@ func TestQEMUKilled(t *testing.T) {
 	waitAnswers(t, c, 20)
 	m, err := b.Memory(t.Context(), "/checksum")
 	if err != nil || m.Rewritten == 0 {
-		t.Errorf("the guest's memory is not what it was: %+v %v", m, err)
+		t.Errorf("got the memory check %+v and error %v, want intact memory with rewritten pages", m, err)
 	}
 	verdict(t, c)
 	survivesReset(t, b)

@@ -15,11 +15,11 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// service is the address of the function, which no host has by itself.
+// service is the function's address. A host has it only while it runs the function.
 const service = "10.78.0.50"
 
-// TestServerSurvives runs the program of docs/functions/servers.md as that page says. It tells its client how often that has called, and goes on with
-// the next number, whatever happens to its host.
+// TestServerSurvives runs the program in docs/functions/servers.md as that page describes. The program counts its
+// client's visits, and must continue with the next number whatever happens to its host.
 func TestServerSurvives(t *testing.T) {
 	b := use(t)
 	b.endGuest(t)
@@ -46,7 +46,7 @@ func TestServerSurvives(t *testing.T) {
 		t.Helper()
 		n := b.visit(t)
 		if n <= last {
-			t.Fatalf("visit %d comes after %d", n, last)
+			t.Fatalf("got visit %d, want a number above %d", n, last)
 		}
 		last = n
 	}
@@ -64,7 +64,7 @@ func TestServerSurvives(t *testing.T) {
 		visit()
 	}
 	if last != 10 {
-		t.Errorf("ten visits were counted as %d", last)
+		t.Errorf("got %d visits, want 10", last)
 	}
 
 	off := p.Primary
@@ -80,13 +80,13 @@ func TestServerSurvives(t *testing.T) {
 	visit()
 	protected(p.Generation)
 	if n := len(b.having(t, service)); n != 1 {
-		t.Errorf("%d hosts have the service's address", n)
+		t.Errorf("got %d hosts with the service's address, want 1", n)
 	}
 	order(t, b, p.Backup, "unprotect", "visits")
 	visit()
 }
 
-// buildFromPage builds the program that the page shows.
+// buildFromPage builds the program that is printed in the manual.
 func buildFromPage(t *testing.T, to string) {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/functions/servers.md")
@@ -95,16 +95,16 @@ func buildFromPage(t *testing.T, to string) {
 	code, _, found := strings.Cut(rest, "```")
 	from := filepath.Join(t.TempDir(), "main.go")
 	if err := os.WriteFile(from, []byte(code), 0o600); err != nil || !found {
-		t.Fatal("no program on the page", err)
+		t.Fatalf("extract the program from the manual: got found=%t and error %v, want a program", found, err)
 	}
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", to, from)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, text)
+		t.Fatalf("build the manual's program: %v: %s", err, text)
 	}
 }
 
-// visit asks until there is an answer, as clients over UDP do.
+// visit repeats its request until it receives a response, as UDP clients do.
 func (b *Bed) visit(t *testing.T) (n int) {
 	t.Helper()
 	conn, err := b.dialFromClient(t.Context(), "udp", service+":7000")
@@ -112,23 +112,23 @@ func (b *Bed) visit(t *testing.T) (n int) {
 	defer conn.Close()
 	answer := make([]byte, 100)
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
-		if _, err := conn.Write([]byte("hello")); err != nil { // an ICMP error of before
+		if _, err := conn.Write([]byte("hello")); err != nil { // An earlier request has caused an ICMP error.
 			continue
 		}
 		_ = conn.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
 		size, err := conn.Read(answer)
 		if err == nil {
 			if _, err := fmt.Sscanf(string(answer[:size]), "visit %d", &n); err != nil {
-				t.Fatalf("%q: %v", answer[:size], err)
+				t.Fatalf("got the response %q, want \"visit N\": %v", answer[:size], err)
 			}
 			return n
 		}
 	}
-	t.Fatal("nobody answers")
+	t.Fatal("got no response from the service, want one")
 	return 0
 }
 
-// having are the hosts that have an address.
+// having returns the hosts that have an address.
 func (b *Bed) having(t *testing.T, address string) (list []string) {
 	t.Helper()
 	for _, name := range b.hosts {

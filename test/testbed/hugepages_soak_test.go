@@ -12,8 +12,8 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestHugePages: a guest whose memory is a NUMA cell of huge pages is protected in mode restart. It loses its host, and serves again on its backup.
-// HAMGR_TEST_HOSTS=kvm: it is a guest of KVM, on hosts with kernels of their own.
+// TestHugePages protects a guest with a NUMA cell of huge pages in restart mode. After its host fails, it responds
+// again from its backup host. With HAMGR_TEST_HOSTS=kvm, the guest uses KVM on hosts with their own kernels.
 func TestHugePages(t *testing.T) {
 	b := use(t)
 	giveHugePages(t, b, 80)
@@ -21,7 +21,7 @@ func TestHugePages(t *testing.T) {
 	g.Cell, g.HugePages = true, true
 	r := startToTell(t, b, g)
 	if used := saidOn(t, b, "h1", "grep HugePages_Free /proc/meminfo"); strings.Fields(used)[1] == fmt.Sprint(hugePages(b, 80)) {
-		t.Fatal("the guest's memory is not in huge pages")
+		t.Fatalf("got %q, want the guest to use some of the huge pages", used)
 	}
 	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
 	r.tell(t)

@@ -62,7 +62,7 @@ func (b *Bed) join(ctx context.Context, hosts []string) error {
 	return nil
 }
 
-// token has a manager invite a host.
+// token asks a manager for a token with which a host can join.
 func (b *Bed) token(ctx context.Context, manager, host string) (string, error) {
 	var answer struct{ Token string }
 	err := b.json(ctx, &answer, manager, "token", "create", host, "--addr", b.Host(manager).IP, "--identity", identityDir+manager, "-o", "json")

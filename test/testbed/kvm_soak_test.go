@@ -9,11 +9,12 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestHostWithKVMLosesPower is make demo HOSTS=kvm: what users have, and no emulated guest has.
+// TestHostWithKVMLosesPower runs the scenario of make demo HOSTS=kvm. It covers the parts of a real host that emulated
+// guests do not use.
 func TestHostWithKVMLosesPower(t *testing.T) {
 	r := losesPower(t, own(t, Options{Hosts: 3, Kind: lab.KVM}, 3))
 	if r.Accel != "kvm" || !r.VHost || r.Backend != "plug" || r.AppArmor != "enforce" {
-		t.Errorf("the guest ran with %s, vhost %v, output buffer %s, AppArmor %q", r.Accel, r.VHost, r.Backend, r.AppArmor)
+		t.Errorf("got %s, vhost %v, output buffer %s and AppArmor %q, want kvm, true, plug and \"enforce\"", r.Accel, r.VHost, r.Backend, r.AppArmor)
 	}
 }
 

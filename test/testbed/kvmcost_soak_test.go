@@ -16,12 +16,13 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// mostGracePeriods is what a checkpoint of a guest that hamgr has tuned may cost. 27 are left: 12 for the two queues of its network card and the one of
-// its disk, each of which is on two of KVM's buses, and 15 for the five interrupts that KVM passes on for them. Each takes 6 to 16 µs on a server, in
-// which the guest stands still.
+// mostGracePeriods is the limit for one checkpoint of a tuned guest, which needs 27. Its network card has two queues
+// and its disk has one, each on two of KVM's buses, which costs 12. The five interrupts that KVM forwards for them cost
+// 15. On a server, each grace period pauses the guest for 6 to 16 µs.
 const mostGracePeriods = 30
 
-// byVirtInstall are the devices that virt-install 5 gives a guest with Debian beside its disk and its network card, without a display by SPICE.
+// byVirtInstall lists the devices that virt-install 5 gives a Debian guest, except for its disk, its network card and
+// its SPICE display.
 const byVirtInstall = `<domain type='kvm'><devices>
   <controller type='usb' model='qemu-xhci' ports='15'/>
   <channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>
@@ -32,12 +33,12 @@ const byVirtInstall = `<domain type='kvm'><devices>
   <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>
 </devices></domain>`
 
-// TestGracePeriods counts what emulation hides: at each checkpoint, QEMU takes the queues of virtio devices off KVM's buses and puts them on
-// again, and waits for a grace period of the kernel each time.
+// TestGracePeriods counts a cost that emulation hides. At each checkpoint, QEMU removes the queues of virtio devices
+// from KVM's buses and adds them again, and each change waits for a grace period of the kernel.
 func TestGracePeriods(t *testing.T) {
 	g := G1(192)
 	g.Type, g.Dir = "kvm", "/opt/hamgr/guest"
-	g.CPUs, g.Disks = 2, []image.Disk{{SizeMiB: 16}} // a disk has a queue for each CPU
+	g.CPUs, g.Disks = 2, []image.Disk{{SizeMiB: 16}} // A disk has a queue for each CPU.
 	xml := withDevices(t, g)
 	b := own(t, Options{Hosts: 2, Kind: lab.KVM}, 2)
 	must(t, b.makeDisks(t.Context(), "h1", g))
@@ -51,12 +52,12 @@ func TestGracePeriods(t *testing.T) {
 	}
 	tuned := count("virsh -q define /opt/hamgr/guest/g1.xml && hamgr tune g1 --yes")
 	if tuned.gracePeriods > mostGracePeriods {
-		t.Errorf("a checkpoint of a tuned guest waits for %d grace periods, and not for %d at most", tuned.gracePeriods, mostGracePeriods)
+		t.Errorf("got %d grace periods for a checkpoint of a tuned guest, want at most %d", tuned.gracePeriods, mostGracePeriods)
 	}
 	rebootsAndMoves(t, b)
 	tell(t, b, "h1", "unprotect", "g1")
 	if before := count("virsh -q destroy g1 && hamgr tune g1 --undo"); before.gracePeriods < 5*mostGracePeriods {
-		t.Errorf("%+v before hamgr tune, and %+v after it: is the count right?", before, tuned)
+		t.Errorf("got %+v before hamgr tune and %+v after it, want far more before; the count may be wrong", before, tuned)
 	}
 	tell(t, b, "h1", "unprotect", "g1")
 	xml = withoutIOEventFD(t, saidOn(t, b, "h1", "virsh -q dumpxml --inactive g1"))
@@ -81,7 +82,7 @@ func withoutIOEventFD(t *testing.T, xml string) string {
 	return xml
 }
 
-// rebootsAndMoves has the protected guest boot again, go to the other host, and come back as QEMU dies there.
+// rebootsAndMoves reboots the protected guest, moves it to the other host, and kills its QEMU there so that it returns.
 func rebootsAndMoves(t *testing.T, b *Bed) {
 	t.Helper()
 	answers := func() {
@@ -98,11 +99,11 @@ func rebootsAndMoves(t *testing.T, b *Bed) {
 	now = protectedAfter(t, b, now.Generation)
 	answers()
 	if now.Primary != "h1" {
-		t.Errorf("the guest is on %s", now.Primary)
+		t.Errorf("got the guest on %s, want h1", now.Primary)
 	}
 }
 
-// withDevices is a guest with all that virt-install gives it.
+// withDevices adds the devices of virt-install to a guest.
 func withDevices(t *testing.T, g image.Guest) string {
 	t.Helper()
 	xml, err := g.XML()
@@ -117,10 +118,11 @@ func withDevices(t *testing.T, g image.Guest) string {
 	return xml
 }
 
-// cost is what the kernel does for one checkpoint.
+// cost is the kernel's work for one checkpoint.
 type cost struct{ gracePeriods, registrations, removals int }
 
-// countCalls has the kernel's tracer write down each call of some functions. QEMU sets KVM's clock once whenever it lets the guest go on.
+// countCalls makes the kernel's tracer record the calls of some functions. QEMU sets KVM's clock once whenever it
+// resumes the guest.
 const countCalls = `set -e
 cd /sys/kernel/tracing
 echo 0 > tracing_on
@@ -139,7 +141,7 @@ echo nop > current_tracer
 echo 0 > events/kprobes/goes_on/enable
 echo > kprobe_events`
 
-// checkpointCost is the median of some checkpoints: others than QEMU wait for grace periods, too.
+// checkpointCost returns the median of several checkpoints, because other processes wait for grace periods too.
 func checkpointCost(t *testing.T, b *Bed, host string) cost {
 	t.Helper()
 	var list []cost
@@ -158,9 +160,9 @@ func checkpointCost(t *testing.T, b *Bed, host string) cost {
 		}
 	}
 	if len(list) < 3 {
-		t.Fatalf("only %d checkpoints were seen", len(list))
+		t.Fatalf("got %d checkpoints, want at least 3", len(list))
 	}
-	list = list[:len(list)-1] // the last one is not over
+	list = list[:len(list)-1] // The last one is incomplete.
 	t.Logf("checkpoints: %+v", list)
 	slices.SortFunc(list, func(a, b cost) int { return a.gracePeriods - b.gracePeriods })
 	return list[len(list)/2]

@@ -101,7 +101,7 @@ func (l *LargeGuest) Crash(ctx context.Context) (Step, error) {
 	return l.leave(ctx, "kill -KILL $(cat /run/libvirt/qemu/g1.pid)")
 }
 
-// leave is step for a script that must make the guest change hosts.
+// leave calls step with a script that must make the guest change hosts.
 func (l *LargeGuest) leave(ctx context.Context, script string) (Step, error) {
 	from := l.primary
 	s, err := l.step(ctx, script)

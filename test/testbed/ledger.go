@@ -21,7 +21,7 @@ const (
 	startTimeout = 20 * time.Second // for a guest that has just booted
 )
 
-// Memory asks g1's ledger for its memory over HTTP, from the client host: path is one of its routes with their arguments, as in
+// Memory sends an HTTP request about its memory to g1, from the client host. The path includes the arguments, as in
 // "/dirty?pages_per_s=1000&mb=16".
 func (b *Bed) Memory(ctx context.Context, path string) (m server.MemoryState, err error) {
 	err = b.ask(ctx, guestAddr, path, &m)

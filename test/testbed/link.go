@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// LimitLink limits what a host sends on the cluster network to a rate as tc writes it, such as 1gbit. An empty rate removes
-// the limit. UDP has a queue of its own, so that heartbeats do not wait behind checkpoints: on real hosts fq_codel sees to that.
+// LimitLink limits what a host sends on the cluster network. The rate has tc's syntax, such as 1gbit, and an empty rate
+// removes the limit. UDP has its own queue, so that heartbeats do not wait behind checkpoints. On real hosts, fq_codel
+// has that effect.
 func (b *Bed) LimitLink(ctx context.Context, host, rate string) error {
 	script := "tc qdisc del dev eth0 root"
 	if rate != "" {

@@ -64,7 +64,7 @@ func fillMemory(t *testing.T, b *Bed, mib int) {
 	}
 }
 
-// describeGuest prints what tells a hung guest from a broken network.
+// describeGuest prints the details that distinguish a hung guest from a broken network.
 const describeGuest = `exec 2>&1; hamgr status g1; tail -n 60 /var/log/lab/g1-console.log; tc -s qdisc; bridge fdb
 for what in 'registers -a' 'lapic 0' 'lapic 1'; do virsh qemu-monitor-command g1 --hmp info $what | grep -v MM; done
 true`
@@ -219,8 +219,8 @@ func TestLockedMemory(t *testing.T) {
 	}
 }
 
-// TestMemoryBlocksWithOlderBackupHost: a host with the previous release is refused for a guest with NUMA cells, and
-// still takes an ordinary guest.
+// TestMemoryBlocksWithOlderBackupHost checks that a host with the previous release is refused for a guest with NUMA
+// cells, and still accepts an ordinary guest.
 func TestMemoryBlocksWithOlderBackupHost(t *testing.T) {
 	release, err := Released(t.Context(), "07082d03")
 	must(t, err)

@@ -28,7 +28,8 @@ func TestModeChanges(t *testing.T) {
 		t.Errorf("with epochs of 30ms an answer takes %v, and took %v with epochs of %v", latency, held, epoch)
 	}
 	for _, e := range b.since(t) {
-		slow := strings.Contains(e.Cause, "heartbeat") || strings.Contains(e.Cause, "late, and the managers") // a busy machine
+		// This happens on a busy machine.
+		slow := strings.Contains(e.Cause, "heartbeat") || strings.Contains(e.Cause, "late, and the managers")
 		if e.Kind == core.GoSolo && !slow {
 			t.Errorf("a change is to cost no first copy: %+v", e)
 		}

@@ -17,8 +17,9 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestMoveInModeRestart: a guest whose memory is not copied, and cannot be, moves with it: a TCP connection outlives three moves, and the disks have
-// all records that a client was told of. It moves while its user has suspended it, too. With a device that QEMU cannot send, it is booted anew.
+// TestMoveInModeRestart live-migrates a guest whose memory is not replicated, and cannot be. A TCP connection survives
+// three moves, and the disks keep all acknowledged records. A suspended guest can move too. A guest with a device that
+// QEMU cannot migrate is booted again instead.
 func TestMoveInModeRestart(t *testing.T) {
 	b := use(t)
 	r := startForRestart(t, b, true)
@@ -36,10 +37,10 @@ func TestMoveInModeRestart(t *testing.T) {
 		r.check(t)
 		events, err := b.Hamgr(t.Context(), b.awake(t), "events", "g1")
 		if err != nil || !strings.Contains(events, "moved with its memory") {
-			t.Errorf("%s %v", events, err)
+			t.Errorf("got error %v and these events, want a live migration:\n%s", err, events)
 		}
 		if p = protectedAfter(t, b, p.Generation); p.Mode != core.ModeRestart {
-			t.Errorf("%+v", p.Protection)
+			t.Errorf("got mode %s, want %s", p.Mode, core.ModeRestart)
 		}
 	}
 	p := protectedNow(t, b)
@@ -49,7 +50,7 @@ func TestMoveInModeRestart(t *testing.T) {
 		return g != nil && g.Primary == p.Backup && g.Phase == core.Solo && g.Suspended
 	})
 	if is := saidOn(t, b, p.Backup, "virsh -q domstate g1"); !strings.HasPrefix(is, "paused") {
-		t.Errorf("its user has suspended it, and on %s it is %s", p.Backup, is)
+		t.Errorf("got the suspended guest on %s in state %q, want paused", p.Backup, is)
 	}
 	onHost(t, b, p.Backup, "virsh -q resume g1")
 	waitAnswers(t, c, 20)
@@ -64,12 +65,12 @@ virsh qemu-monitor-command g1 '{"execute":"device_add","arguments":{"driver":"iv
 	r.check(t)
 	events, err := b.Hamgr(t.Context(), b.awake(t), "events", "g1")
 	if err != nil || !strings.Contains(events, "to be booted elsewhere: QEMU cannot migrate it live: Migration is disabled") {
-		t.Errorf("%s %v", events, err)
+		t.Errorf("got error %v and these events, want a boot because migration is disabled:\n%s", err, events)
 	}
 	b.endDisks(t)
 }
 
-// whileMoving are failures in the middle of a move. After those of a copy that comes, the guest goes on with its memory.
+// whileMoving lists failures that occur during a move. If only the incoming copy fails, the guest keeps its memory.
 var whileMoving = []struct {
 	name   string
 	goesOn bool
@@ -87,12 +88,13 @@ ip link del "$(virsh -q domiflist g1 | awk '{print $1; exit}')"`)
 		await(t, b, "the death of "+p.Backup, func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 			return slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == p.Backup && n.State != "alive" })
 		})
-		b.repair(t) // the guest may have been there already, without a replica
+		b.repair(t) // The guest may already have arrived there, without a replica.
 	}},
 	{"its host loses its power", false, func(t *testing.T, b *Bed, p apiv1.ProtectionStatus) { powerOff(t, b, p.Primary) }},
 }
 
-// TestMoveFailures: whatever fails at any moment of a move, the guest answers again, and has all records that a client was told of.
+// TestMoveFailures injects failures at random moments of a move. The guest must respond again, and keep all
+// acknowledged records.
 func TestMoveFailures(t *testing.T) {
 	b := use(t)
 	r := startForRestart(t, b, false)
@@ -110,8 +112,8 @@ func TestMoveFailures(t *testing.T) {
 			moved <- fmt.Sprint(text, err)
 		}()
 		wait := time.Duration(random.IntN(4000)) * time.Millisecond
-		if !f.goesOn { // else it waits for the copy
-			time.Sleep(wait) // any moment of the move is as good
+		if !f.goesOn { // Otherwise the failure itself waits for the incoming copy.
+			time.Sleep(wait) // The delay selects a random moment of the move.
 		}
 		f.do(t, b, p)
 		r.tell(t)
@@ -132,7 +134,7 @@ func TestMoveFailures(t *testing.T) {
 	b.endDisks(t)
 }
 
-// seeded draws the same for the same HAMGR_SEED.
+// seeded returns a random generator whose sequence HAMGR_SEED determines.
 func seeded(t *testing.T) *rand.Rand {
 	seed := uint64(time.Now().UnixNano())
 	if text := os.Getenv("HAMGR_SEED"); text != "" {

@@ -24,7 +24,7 @@ func TestReplaceCA(t *testing.T) {
 	onHost(t, b, "h1", "hamgr status -o yaml > "+policies+" && echo 'guests: {}' | hamgr apply - --prune --yes")
 	waitAnswers(t, c, 20)
 	program := filepath.Join(b.Out, "bin", "hamgr")
-	must(t, os.Rename(program, program+".away")) // the hosts would restart it immediately
+	must(t, os.Rename(program, program+".away")) // Otherwise the hosts would restart it immediately.
 	for _, h := range b.hosts {
 		kill(t, b, h, agent)
 		onHost(t, b, h, "rm -r "+identityDir+h+" "+DataDir+"/raft")

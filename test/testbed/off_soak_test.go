@@ -13,14 +13,15 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestOrderOutlivesShutdown: a guest is protected while it is off, is started, backed up, and ended right after a write. When its host
-// has died, it is booted on its backup with that write. Its disks go home, and the incremental backup brings it back.
+// TestOrderOutlivesShutdown protects a guest while it is off, starts it, backs it up, and destroys it right after a
+// write. When its host has failed, it boots on its backup host with that write. Its disks then return to their original
+// directory, and the incremental backup restores the guest.
 func TestOrderOutlivesShutdown(t *testing.T) {
 	b := use(t)
 	r := startForRestart(t, b, false)
 	onHost(t, b, "h1", "virsh -q destroy g1; "+fillUnused)
 	if text := tell(t, b, "h2", "protect", "g1"); !strings.Contains(text, "g1 is off on h1") {
-		t.Error(text)
+		t.Errorf("got %q, want a report that g1 is off on h1", text)
 	}
 	onHost(t, b, "h1", "virsh -q start g1")
 	r.quiet(t)
@@ -32,9 +33,9 @@ func TestOrderOutlivesShutdown(t *testing.T) {
 	p := endedWhole(t, b)
 	tell(t, b, "h2", "status", "--check")
 	onHost(t, b, p.Primary, "virsh -q start g1")
-	tell(t, b, "h2", "protect", "g1") // as scripts do that were written for earlier releases
+	tell(t, b, "h2", "protect", "g1") // Scripts for earlier releases repeat this command.
 	if p = protectedNow(t, b); p.Stats.DiskCopied > unused<<20/2 {
-		t.Errorf("after a start, %d MiB were copied", p.Stats.DiskCopied>>20)
+		t.Errorf("got %d MiB copied after a start, want at most %d", p.Stats.DiskCopied>>20, unused/2)
 	}
 	r.quiet(t)
 	r.tell(t)
@@ -51,11 +52,11 @@ func TestOrderOutlivesShutdown(t *testing.T) {
 	must(t, b.Host(p.Primary).Start())
 	at := protectedNow(t, b).Primary
 	if changes := backUp(t, b); changes.Since == "" || changes.Stored() > full.Stored()/2 {
-		t.Errorf("%+v after %+v", changes, full)
+		t.Errorf("got the backup %+v, want an incremental one of at most half the size of %+v", changes, full)
 	}
 
 	if text := tell(t, b, at, "unprotect", "g1", "--disks", "/var/lib/libvirt/images"); at != "h1" && !strings.Contains(text, "/var/lib/libvirt/images/g1-vda.qcow2 on "+at+" (qcow2)") {
-		t.Error(text)
+		t.Errorf("got %q, want the path of the disk on %s", text, at)
 	}
 	onHost(t, b, at, "! virsh dumpxml --inactive g1 | grep "+replicaDisks)
 	r.check(t)
@@ -68,7 +69,7 @@ func TestOrderOutlivesShutdown(t *testing.T) {
 // backUp makes an incremental backup of g1, or the first one.
 func backUp(t *testing.T, b *Bed) (made archive.Backup) {
 	t.Helper()
-	until(t, b, func() error { // a busy machine may have the guest lose its replica meanwhile
+	until(t, b, func() error { // On a busy machine, the guest may lose its replica meanwhile.
 		text, err := b.Run(t.Context(), b.awake(t), "hamgr backup g1 "+backups+" --since last -o json 2>/tmp/said || { cat /tmp/said; exit 1; }")
 		if err != nil {
 			return fmt.Errorf("%s: %w", text, err)
@@ -78,13 +79,13 @@ func backUp(t *testing.T, b *Bed) (made archive.Backup) {
 	return made
 }
 
-// quiet has a guest that has booted write nothing but records.
+// quiet stops the random writes of a guest that has booted, so that it writes only records.
 func (r *told) quiet(t *testing.T) {
 	t.Helper()
 	r.ask(t, "/disk?writes_per_s=0")
 }
 
-// endedWhole ends g1, and waits until its replica has all of its writes.
+// endedWhole destroys g1, and waits until its replica has all of its writes.
 func endedWhole(t *testing.T, b *Bed) apiv1.ProtectionStatus {
 	t.Helper()
 	onHost(t, b, protectedNow(t, b).Primary, "virsh -q destroy g1")

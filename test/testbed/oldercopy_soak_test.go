@@ -12,8 +12,9 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestOlderCopy: the guest's host dies while its backup is sent what it lacks of the disks. The backup can boot the guest from them as they were before,
-// and does so on somebody's word alone. The former host leaves its newer disks as they are when it is back, and does not start the guest.
+// TestOlderCopy fails the guest's host during a resync. The backup host can boot the guest from the disks as they were
+// before the resync, but only if an operator confirms that. When the former host returns, it keeps its newer disks
+// unchanged, and does not start the guest.
 func TestOlderCopy(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: "sync_mib_per_s: 1\n"}, 3)
 	ctx := t.Context()
@@ -31,9 +32,10 @@ func TestOlderCopy(t *testing.T) {
 	for _, network := range []string{"mgmt", "guest"} {
 		must(t, b.Host("h2").Heal(network))
 	}
-	awaitOn(t, b, "h2", `[ "$(du -cm $(ls `+replicaDisks+`/g1.*/*/*.raw.later) /dev/null | awk '{n = $1} END {print n}')" -ge 2 ]`) // it is sent what it lacks
+	// Wait until the resync is under way.
+	awaitOn(t, b, "h2", `[ "$(du -cm $(ls `+replicaDisks+`/g1.*/*/*.raw.later) /dev/null | awk '{n = $1} END {print n}')" -ge 2 ]`)
 	if s, err := b.Status(ctx, "h3"); err != nil || s.Protections[0].Phase != core.Syncing || s.Protections[0].Generation <= p.Generation {
-		t.Fatalf("the guest should be on its way to its backup: %+v %v", s.Protections, err)
+		t.Fatalf("got %+v and error %v, want the guest to be syncing in a new generation", s.Protections, err)
 	}
 	powerOff(t, b, "h1")
 	r.bootOlder(t, "h1", "h2", there)
@@ -46,13 +48,13 @@ func TestOlderCopy(t *testing.T) {
 	r.tell(t)
 	r.check(t)
 	if p.Primary != "h2" || p.Backup != "h1" || len(p.Copies) > 0 {
-		t.Errorf("the guest should run on h2 alone: %+v", p)
+		t.Errorf("got %+v, want the guest on h2, its replica on h1 and no other copy", p)
 	}
 	if n := b.copies(t); len(n) != 1 || n[0] != "h2" {
-		t.Errorf("g1 runs on %v", n)
+		t.Errorf("got g1 running on %v, want only h2", n)
 	}
 	if now := saidOn(t, b, "h1", sum); now != before || len(disks) == 0 {
-		t.Errorf("the newest disks, on the former host, have changed: %s, then %s", before, now)
+		t.Errorf("got the checksums %q for the newest disks on the former host, want %q", now, before)
 	}
 	there = r.records
 	powerOff(t, b, "h2")
@@ -68,7 +70,7 @@ func TestOlderCopy(t *testing.T) {
 	r.bootOlder(t, "h1", "h2", there)
 }
 
-// writeMuch has the guest write more than a backup is sent in some seconds, and then some records.
+// writeMuch has the guest write more than can be replicated in a few seconds, followed by some records.
 func (r *told) writeMuch(t *testing.T) {
 	t.Helper()
 	r.ask(t, "/disk?writes_per_s=200")
@@ -85,7 +87,7 @@ func (r *told) writeMuch(t *testing.T) {
 	r.ask(t, "/disk?writes_per_s=0")
 }
 
-// bootOlder has g1, whose last host is dead, booted on another, which has at least so many of its records.
+// bootOlder boots g1 from an older copy while its last host is down, and checks that the copy has enough records.
 func (r *told) bootOlder(t *testing.T, last, on string, there int) {
 	t.Helper()
 	await(t, r.Bed, "g1 lost", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
@@ -94,7 +96,7 @@ func (r *told) bootOlder(t *testing.T, last, on string, there int) {
 	for _, args := range [][]string{{"explain", "g1"}, {"status"}, {"start", "g1"}} {
 		text, err := r.Hamgr(t.Context(), "h3", args...)
 		if !strings.Contains(text, on+" has its disks as of ") || !strings.Contains(text, "hamgr start --lose-newer-writes g1") || (err != nil) != (args[0] == "start") {
-			t.Errorf("hamgr %s should say what can be done: %s %v", args[0], text, err)
+			t.Errorf("hamgr %s: got %q and error %v, want advice on booting the older copy", args[0], text, err)
 		}
 		t.Log(text)
 	}
@@ -105,7 +107,7 @@ func (r *told) bootOlder(t *testing.T, last, on string, there int) {
 	runsOn(t, r.Bed, on)
 	s := r.ask(t, "/disk/records")
 	if s.Records < there || s.Records >= r.records {
-		t.Errorf("the older disks have %d records: %d were told before they were left, and %d in all", s.Records, there, r.records)
+		t.Errorf("got %d records on the older disks, want at least %d and fewer than %d", s.Records, there, r.records)
 	}
 	r.records = s.Records
 	r.tell(t)

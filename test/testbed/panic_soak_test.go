@@ -27,7 +27,7 @@ func TestGuestPanics(t *testing.T) {
 			soon, cancel := context.WithTimeout(ctx, 2*time.Second)
 			defer cancel()
 			if _, err := b.Memory(soon, "/panic"); err == nil {
-				t.Fatal("the guest answers")
+				t.Fatal("got a response, want the guest to panic")
 			}
 			s := await(t, b, "g1 "+string(phase), func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 				return g != nil && g.Generation > before.Generation && g.Phase == phase

@@ -43,7 +43,7 @@ func exposure(t *testing.T, b *Bed, before, after apiv1.ProtectionStatus) time.D
 			return after.Since.Sub(e.Time)
 		}
 	}
-	t.Fatalf("no event ends generation %d", before.Generation)
+	t.Fatalf("got no event that ends generation %d, want one", before.Generation)
 	return 0
 }
 

@@ -12,12 +12,13 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// powerOffs is how often the guest's host loses its power in TestPostgresRestarted.
+// powerOffs is how often the guest's host loses power in TestPostgresRestarted.
 const powerOffs = 3
 
-// TestPostgresRestarted: an ordinary guest with PostgreSQL is in mode restart. Its host loses its power right after a client was told that its
-// transaction is committed. The guest boots on its backup, all that the client was told is there, and PostgreSQL finds its files in order. Every
-// second time other clients change the database meanwhile. Without them, nothing that is written later hides that the last transaction is missing.
+// TestPostgresRestarted protects an ordinary guest with PostgreSQL in restart mode, and cuts its host's power right
+// after a commit was acknowledged. The guest must boot on its backup host with all acknowledged transactions and
+// undamaged files. In every second round, other clients change the database meanwhile. The remaining rounds have no
+// later writes that could hide the loss of the last transaction.
 func TestPostgresRestarted(t *testing.T) {
 	ctx := t.Context()
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Debian: true, Config: slowHosts}, 3)
@@ -45,13 +46,13 @@ func TestPostgresRestarted(t *testing.T) {
 	}
 }
 
-// commitAndPowerOff has a client commit so many transactions, one after the other, and takes the host's power when the last one is answered. told
-// is how many the client knows of. busy: others change the database, too.
+// commitAndPowerOff commits transactions one at a time, and cuts the host's power when the last one is acknowledged. It
+// returns the number of acknowledged transactions. If busy is set, other clients change the database too.
 func (b *Bed) commitAndPowerOff(ctx context.Context, host string, transactions int, busy bool) (told int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var clients []*exec.Cmd
 	defer func() {
-		cancel() // they would wait long for a guest that has forgotten them
+		cancel() // The other clients would wait for a long time on their dead connections.
 		for _, c := range clients {
 			c.Wait()
 		}

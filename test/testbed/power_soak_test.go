@@ -56,7 +56,7 @@ func TestSlowShutdown(t *testing.T) {
 	await(t, b, "g1 is off", isOff)
 	for _, e := range b.since(t) {
 		if e.Kind == core.Reset {
-			t.Errorf("the guest was reset during its shutdown: %+v", e)
+			t.Errorf("got the event %+v, want no reset during the shutdown", e)
 		}
 	}
 	tell(t, b, "h1", "unprotect", "g1")

@@ -13,11 +13,11 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// buildAll puts programs and the guest where the hosts see them. What is of no test's own
-// is kept in the lab's cache: the go command links only what has changed.
+// buildAll puts the programs and the guest where the hosts can read them. Files that all tests share stay in the lab's
+// cache, so that the go command links only what has changed.
 func buildAll(ctx context.Context, out string, p lab.Paths, o Options) error {
 	os.RemoveAll(filepath.Join(out, "logs"))
-	os.RemoveAll(filepath.Join(out, "guest", filepath.Base(SharedStorage))) // of the lab before
+	os.RemoveAll(filepath.Join(out, "guest", filepath.Base(SharedStorage))) // A previous lab may have left it.
 	if o.Tags != "" {
 		return build(ctx, out, p, o)
 	}
@@ -34,7 +34,7 @@ func buildAll(ctx context.Context, out string, p lab.Paths, o Options) error {
 	})
 }
 
-// copyFiles makes new files: another test may change the old ones.
+// copyFiles makes copies instead of links, because another test may change the originals.
 func copyFiles(from, to string) error {
 	files, err := os.ReadDir(from)
 	if err != nil {
@@ -70,7 +70,7 @@ func build(ctx context.Context, out string, p lab.Paths, o Options) error {
 	return image.Build(ctx, p.Vmlinuz, p.Modules, filepath.Join(out, "guest"))
 }
 
-// packaged is a file of hamgr's package.
+// packaged returns the contents of a file in hamgr's package.
 func packaged(ctx context.Context, name string) (string, error) {
 	dir, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/hamgr/hamgr").Output()
 	if err != nil {

@@ -81,7 +81,7 @@ func TestBondLosesLink(t *testing.T) {
 	for _, host := range b.Nodes() {
 		text, _ := b.Hamgr(t.Context(), host, "check")
 		if advice = recommendation.FindStringSubmatch(text); advice == nil {
-			t.Fatalf("hamgr check on %s recommends no minimum:\n%s", host, text)
+			t.Fatalf("got this from hamgr check on %s, want it to recommend a minimum:\n%s", host, text)
 		}
 		t.Log("\n" + text)
 		onHost(t, b, host, "echo '"+advice[0]+"' > /run/heartbeat.yaml")
@@ -129,7 +129,7 @@ func survivesTenTimes(t *testing.T, b *Bed, c *Client, script string) {
 		events, err := b.Events(t.Context(), "h3")
 		must(t, err)
 		if i := slices.IndexFunc(events, func(e core.Event) bool { return e.Kind == core.FailOver }); i >= 0 {
-			t.Fatalf("failover by round %d: %s", round+1, events[i].Cause)
+			t.Fatalf("round %d: got a failover because of %q, want none", round+1, events[i].Cause)
 		}
 	}
 	var slowest time.Duration

@@ -12,14 +12,14 @@ import (
 // Records are what a guest writes to its disks, one after another, for a client that waits for each.
 type Records struct {
 	bed  *Bed
-	addr string // of the guest
+	addr string // the guest's address
 	end  func()
 
-	mu      sync.Mutex  // guards what follows
-	said    []time.Time // when the guest has called each record written
-	missing time.Time   // when it had called the first one written that the disks lacked after a failure; zero: they had all
-	boot    string      // server.DiskState's
-	booted  bool        // the guest has
+	mu      sync.Mutex  // guards the fields below
+	said    []time.Time // when the guest acknowledged each record
+	missing time.Time   // when it acknowledged the first record that a failure has lost; zero if none was lost
+	boot    string      // the last boot ID in server.DiskState
+	booted  bool        // the guest has booted since the last call of Since
 }
 
 // Record begins to ask the guest at addr for records. Stop is due.
@@ -36,23 +36,24 @@ func (b *Bed) Record(addr string) *Records {
 	return r
 }
 
-// answerTime is for one request. A guest that is booted again knows nothing of a request that it had received before, and
-// the client's connection would wait in silence.
+// answerTime is the time limit of one request. A guest that reboots forgets the requests that it has received, so the
+// client would otherwise wait indefinitely.
 const answerTime = 5 * time.Second
 
-// next asks for one more record, or, unless known, for what the disks have. It reports whether that is known afterwards.
+// next writes one more record if the contents of the disks are known, and otherwise reads them. It reports whether they
+// are known afterwards.
 func (r *Records) next(ctx context.Context, known bool) bool {
 	quick, cancel := context.WithTimeout(ctx, r.bed.patience*answerTime)
 	defer cancel()
 	if !known {
-		_, err := r.disk(quick, "/disk") // the comparison may take long, so it is asked only of a guest that answers
+		_, err := r.disk(quick, "/disk") // The comparison may take long, so first check that the guest responds.
 		return err == nil && r.compare(ctx) == nil
 	}
 	s, err := r.disk(quick, fmt.Sprint("/disk/record?n=", r.written()+1))
-	return err == nil && r.add(s) // else it may have other disks when it answers again
+	return err == nil && r.add(s) // After an error, the guest may come back with other disks.
 }
 
-// add notes a record, unless the guest has booted since the one before.
+// add notes a record, unless the guest has booted since the previous one.
 func (r *Records) add(s server.DiskState) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,7 +70,7 @@ func (r *Records) written() int {
 	return len(r.said)
 }
 
-// compare goes on from what the disks have.
+// compare notes any lost records, and continues from the contents of the disks.
 func (r *Records) compare(ctx context.Context) error {
 	s, err := r.disk(ctx, "/disk/records")
 	if err != nil {
@@ -87,8 +88,8 @@ func (r *Records) compare(ctx context.Context) error {
 	return nil
 }
 
-// Since says what has become of the guest since it was asked last: whether it has booted, and when it had called the first record
-// written that its disks lacked then; zero: they had all.
+// Since reports whether the guest has booted since the last call. It also returns when the first lost record was
+// acknowledged, or the zero time if none was lost.
 func (r *Records) Since() (booted bool, missing time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

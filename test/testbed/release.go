@@ -11,21 +11,21 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// FirstRelease is the commit that upgrades begin with.
+// FirstRelease is the commit that the upgrade tests start from.
 const FirstRelease = "5c5411b5827c1df3de019bbddb950dca851924b4"
 
-// Release is a hamgr that was released.
+// Release is a build of a released version of hamgr.
 type Release struct {
 	Commit  string
 	Version string
 	Program string // the path of hamgr
-	Package string // that of its .deb
+	Package string // the path of its .deb
 }
 
-// ErrNoRelease means that this clone lacks the commit, as a shallow one does.
+// ErrNoRelease means that the repository lacks the commit, for example because it is a shallow clone.
 var ErrNoRelease = errors.New("this clone does not have the commit of that release: git fetch --unshallow gets it. Until then, upgrades begin with this very source")
 
-// Released is a release, made from its commit once and kept in the lab's cache.
+// Released builds a release from its commit, and keeps it in the lab's cache.
 func Released(ctx context.Context, commit string) (r Release, err error) {
 	if exec.CommandContext(ctx, "git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
 		return r, ErrNoRelease

@@ -69,11 +69,11 @@ func TestReloadChangesTheReceiver(t *testing.T) {
 	write("sync_mib_per_sec: 80\n")
 	for _, host := range b.hosts {
 		if _, err := b.Host(host).Exec(t.Context(), "systemctl", "reload", "hamgr"); err == nil {
-			t.Errorf("%s has reloaded an invalid file", host)
+			t.Errorf("%s: got a successful reload of an invalid file, want an error", host)
 		}
 	}
 	if text, _ := b.Hamgr(t.Context(), "h1", "config", "reload"); !strings.Contains(text, "do you mean sync_mib_per_s?") {
-		t.Errorf("the reload did not name the cause: %s", text)
+		t.Errorf("got %q, want the reload to suggest sync_mib_per_s", text)
 	}
 	report("second")
 	report("second-over", "--over")
@@ -90,7 +90,7 @@ func TestReloadChangesTheReceiver(t *testing.T) {
 	if slices.ContainsFunc(b.since(t), lostToABusyMachine) {
 		t.Log("the replica is not compared, because the machine was too busy to keep it")
 	} else if now := protectedNow(t, b); now.Generation != before.Generation || qemu(t, b, now.Backup) != standby {
-		t.Errorf("the replica was replaced: %+v", b.since(t))
+		t.Errorf("got a new replica, want the previous one; events: %+v", b.since(t))
 	}
 }
 

@@ -25,12 +25,13 @@ type Quantiles struct {
 
 // Report is what a scenario measured. Times in milliseconds.
 type Report struct {
-	QEMU      string    `json:"qemu"`
-	Libvirt   string    `json:"libvirt"`
-	Accel     string    `json:"accel"` // kvm or tcg
-	VHost     bool      `json:"vhost"` // the kernel carries the guest's packets
-	AppArmor  string    `json:"apparmor,omitempty"`
-	Slow      int       `json:"slow"` // how many times more slowly time passes for the hosts; pauses and commits are by their clock, the rest by the client's
+	QEMU     string `json:"qemu"`
+	Libvirt  string `json:"libvirt"`
+	Accel    string `json:"accel"` // kvm or tcg
+	VHost    bool   `json:"vhost"` // the kernel forwards the guest's packets
+	AppArmor string `json:"apparmor,omitempty"`
+	// Slow is the factor by which the hosts' clocks are slowed. Only pauses and commits are measured by those clocks.
+	Slow      int       `json:"slow"`
 	Backend   string    `json:"buffer_backend"`
 	EpochMS   float64   `json:"epoch_ms"`
 	PauseMS   Quantiles `json:"pause_ms"`

@@ -17,7 +17,7 @@ const userImages = "/var/lib/libvirt/images/g1-vda.qcow2 /var/lib/libvirt/images
 
 // startWithData starts g1 on h1, with a qcow2 and a raw disk that both have data.
 func startWithData(t *testing.T, o Options) *Bed {
-	o.Config += slowHosts // a false failover would change the kind of resync
+	o.Config += slowHosts // A false failover would change the kind of resync.
 	b := own(t, o, 3)
 	g := b.g1(128)
 	g.Disks = []image.Disk{{Format: "qcow2"}, {}}
@@ -103,7 +103,7 @@ func TestReprotectAfterMove(t *testing.T) {
 			runsAlone(t, b, "h2")
 			must(t, b.Host("h1").Start())
 			wantResync(t, b, p.Generation, "h1", "checksum")
-			if mode == "buffer" { // the other modes may lose writes or the recorder's state in a failover
+			if mode == "buffer" { // The other modes may lose writes or the recorder's state in a failover.
 				r.more(t, 10)
 				r.check(t)
 			}

@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
 )
 
-// TestRestart: a guest is protected by copies of its disks. It moves with its memory. Its host loses its power right
-// after the guest has called a record written. The guest is booted on its backup, and the record is there.
+// TestRestart protects a guest in restart mode, and live-migrates it. Its host then loses power right after the guest
+// has acknowledged a record. The guest must boot on its backup host with that record.
 func TestRestart(t *testing.T) {
 	b := use(t)
 	r := startForRestart(t, b, true)
@@ -38,8 +38,8 @@ func TestRestart(t *testing.T) {
 	b.endDisks(t)
 }
 
-// startForRestart starts g1 on h1 with two disks, to which nothing but records is written: another write would have the last record
-// committed. cell: its memory is in a NUMA cell.
+// startForRestart starts g1 on h1 with two disks. The guest writes only records to them, because a later write would
+// commit the last record as a side effect. If cell is set, its memory is in a NUMA cell.
 func startForRestart(t *testing.T, b *Bed, cell bool) *told {
 	t.Helper()
 	g := b.g1(128)
@@ -65,7 +65,7 @@ func runsOn(t *testing.T, b *Bed, host string) {
 	})
 }
 
-// told is a client to whom g1 calls records written, one at a time.
+// told is a client that has g1 write records one at a time, and counts the acknowledged ones.
 type told struct {
 	*Bed
 	records int
@@ -77,7 +77,7 @@ func (r *told) ask(t *testing.T, path string) (s server.DiskState) {
 	return s
 }
 
-// askAgain asks the guest until it answers.
+// askAgain repeats a request until the guest responds.
 func (b *Bed) askAgain(t *testing.T, path string, answer any) {
 	t.Helper()
 	for end := time.Now().Add(b.patience * 4 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
@@ -88,19 +88,19 @@ func (b *Bed) askAgain(t *testing.T, path string, answer any) {
 			return
 		}
 		if time.Now().After(end) {
-			t.Fatalf("%s: %v", path, err)
+			t.Fatalf("request %s: %v", path, err)
 		}
 	}
 }
 
-// tell returns when the guest has called one more record written.
+// tell returns when the guest has acknowledged one more record.
 func (r *told) tell(t *testing.T) {
 	t.Helper()
 	r.ask(t, fmt.Sprint("/disk/record?n=", r.records+1))
 	r.records++
 }
 
-// losesHost: the guest's host loses its power, and the guest is booted on its backup with all records.
+// losesHost cuts the power of the guest's host, and checks that the guest boots on its backup host with all records.
 func (r *told) losesHost(t *testing.T, p apiv1.ProtectionStatus) {
 	t.Helper()
 	powerOff(t, r.Bed, p.Primary)
@@ -114,9 +114,9 @@ func (r *told) losesHost(t *testing.T, p apiv1.ProtectionStatus) {
 func (r *told) check(t *testing.T) {
 	t.Helper()
 	if s := r.ask(t, "/disk/records"); s.Records < r.records {
-		t.Errorf("the disks have %d records, and the guest has called %d written", s.Records, r.records)
+		t.Errorf("got %d records on the disks, want the %d acknowledged ones", s.Records, r.records)
 	}
 	if s := r.ask(t, "/disk/check"); s.Disks == 0 || s.Bad > 0 {
-		t.Errorf("the disks have what the guest has not written: %+v", s)
+		t.Errorf("got the disk check %+v, want at least one disk and no bad block", s)
 	}
 }

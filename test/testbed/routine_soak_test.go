@@ -74,7 +74,7 @@ kill -9 $!; killed=$?; cat /tmp/log; exit $killed`))
 	onHost(t, b, "h3", "mkdir /tmp/full && mount -t tmpfs -o size=16k full /tmp/full && "+
 		rollback+" --yes --disks /tmp/full 2>&1 | grep 'no space'")
 	if wantRecords(2); r.ask(t, "/disk").Boot != boot {
-		t.Error("a full disk has stopped the guest")
+		t.Error("got a reboot after a rollback to a full disk, want the guest to keep running")
 	}
 	onHost(t, b, "h3", `mount -t tmpfs -o nr_inodes=2 full /var/log/lab/data/before-restore &&
 `+rollback+` --yes 2>&1 | grep 'started again' && umount /var/log/lab/data/before-restore`)

@@ -13,29 +13,29 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// Firewalls is what FirewallBed's hosts have: a Debian guest between the client host and lab.Server, and a copy of it.
+// A lab for firewalls has a Debian guest between the client host and lab.Server, and a copy of that guest.
 //
 //	client -- guest network -- fw1 or fw2 -- outside -- server
 const (
 	Firewall     = "fw1" // on h1
 	FirewallCopy = "fw2" // on h2
 
-	FirewallGroup = "fw" // of both, while one replaces the other
+	FirewallGroup = "fw" // the scale group of both, while one replaces the other
 )
 
-// FirewallOptions are those of a lab for firewalls.
+// FirewallOptions returns the options of a lab for firewalls.
 func FirewallOptions(o Options) Options {
 	o.Debian, o.Outside = true, true
 	o.Programs = append(o.Programs, "test/traffic/talk")
 	return o
 }
 
-// firewallInstall makes a firewall with one of this name.
+// firewallInstall creates a firewall guest with the given name.
 func firewallInstall(name string) string {
 	return "virt-install --osinfo debian13 --memory 1024 --vcpus 1 --import --disk /var/lib/libvirt/images/" + name + ".qcow2 --network bridge=br0 --network bridge=br1 --noautoconsole --name " + name
 }
 
-// StartFirewall makes fw1 on h1, and waits until it forwards. Its copy is defined on h2, and does not run.
+// StartFirewall creates fw1 on h1, and waits until it forwards packets. Its copy is defined on h2, but not started.
 func (b *Bed) StartFirewall(ctx context.Context, say func(what string)) error {
 	if err := b.WaitCluster(ctx); err != nil {
 		return err
@@ -55,10 +55,10 @@ func (b *Bed) StartFirewall(ctx context.Context, say func(what string)) error {
 	return b.WaitPing(ctx, lab.ServerIP)
 }
 
-// outside are the firewalls' addresses at the server's side when they hide their clients.
+// outside contains the firewalls' addresses on the server's network, which they use for NAT.
 var outside = map[string]string{Firewall: "10.79.0.202", FirewallCopy: "10.79.0.203"}
 
-// HideClients has fw1 translate addresses from now on, and its copy as soon as that runs. The server knows no way to the clients any more.
+// HideClients enables NAT on fw1 now, and on its copy once that runs. The server loses its route to the clients.
 func (b *Bed) HideClients(ctx context.Context) error {
 	b.nat = true
 	if _, err := b.Host(lab.Server).Exec(ctx, "ip", "route", "del", "10.78.0.0/24"); err != nil {
@@ -70,7 +70,8 @@ func (b *Bed) HideClients(ctx context.Context) error {
 	return b.WaitPing(ctx, lab.ServerIP)
 }
 
-// masquerade does in a guest what its administrator does on the console: the copy of a disk has the other one's outside address.
+// masquerade configures NAT in a guest, as its administrator would on the console. A copied disk still has the
+// original's outside address.
 func (b *Bed) masquerade(ctx context.Context, host, guest string) error {
 	const file = "/etc/systemd/network/a.network"
 	script := fmt.Sprintf("sed -i 's|^Address=.*|Address=%s/24|' %s && networkctl reload && ", outside[guest], file) +
@@ -86,7 +87,7 @@ func (b *Bed) masquerade(ctx context.Context, host, guest string) error {
 // inGuestMost is how long a command in a guest may take.
 const inGuestMost = 5 * time.Minute
 
-// inGuest runs a command in a guest, by its agent: a copy that nobody hears has no SSH.
+// inGuest runs a command through a guest's agent, because SSH cannot reach a copy that is still isolated.
 func (b *Bed) inGuest(ctx context.Context, host, guest string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, inGuestMost)
 	defer cancel()
@@ -120,7 +121,7 @@ func (b *Bed) inGuest(ctx context.Context, host, guest string, args ...string) (
 // agentMost is how long a guest's agent may take to start.
 const agentMost = time.Minute
 
-// askAgent asks again what was not heard: while a guest stands still for a checkpoint, libvirt passes nothing on.
+// askAgent repeats a request that was lost. libvirt does not forward requests while a guest is paused for a checkpoint.
 func (b *Bed) askAgent(ctx context.Context, host, guest, command string, args map[string]any, answer any) error {
 	question, err := json.Marshal(map[string]any{"execute": command, "arguments": args})
 	if err != nil {
@@ -139,7 +140,7 @@ func (b *Bed) askAgent(ctx context.Context, host, guest, command string, args ma
 
 var counted = regexp.MustCompile(`packets (\d+)`)
 
-// Stateless is how many packets a firewall has dropped because it did not know their flow.
+// Stateless returns how many packets a firewall has dropped because it did not know their flow.
 func (b *Bed) Stateless(ctx context.Context, host, guest string) (int, error) {
 	text, err := b.inGuest(ctx, host, guest, "/usr/sbin/nft", "list", "counter", "inet", "firewall", "stateless")
 	if err != nil {
@@ -152,7 +153,7 @@ func (b *Bed) Stateless(ctx context.Context, host, guest string) (int, error) {
 	return strconv.Atoi(found[1])
 }
 
-// Tracked is how many flows a firewall knows.
+// Tracked returns how many flows a firewall tracks.
 func (b *Bed) Tracked(ctx context.Context, host, guest string) (int, error) {
 	text, err := b.inGuest(ctx, host, guest, "/usr/bin/cat", "/proc/sys/net/netfilter/nf_conntrack_count")
 	if err != nil {

@@ -20,23 +20,23 @@ import (
 	"github.com/hamgr/hamgr/test/traffic"
 )
 
-// Replacement is how a firewall was replaced by its copy while clients talked through it.
+// Replacement is the result of replacing a firewall with its copy while clients send traffic through it.
 type Replacement struct {
 	Clients traffic.Counts
 	Wrong   int           // packets that the firewalls dropped, because they did not know their flow
-	AtOld   int           // of these, at fw1
-	Split   time.Time     // from then on, new flows went to fw2
-	Took    time.Duration // from then until fw1 was off
+	AtOld   int           // the part of Wrong that fw1 dropped
+	Split   time.Time     // when new flows began to go to fw2
+	Took    time.Duration // the time from Split until fw1 was off
 	Moments []FirewallMoment
 }
 
-// FirewallMoment is how many flows hamgr sees at the firewalls.
+// FirewallMoment is one sample of the number of flows that hamgr sees at the firewalls.
 type FirewallMoment struct {
 	At    time.Time
 	Flows map[string]int // by guest
 }
 
-// Verdict is nil when no client noticed anything, and no packet went astray.
+// Verdict returns nil if no client was disturbed, and no packet reached the wrong firewall.
 func (r Replacement) Verdict() error {
 	if r.Clients.Lost() > 0 || r.Wrong > 0 {
 		return fmt.Errorf("%d connections broken, %d not made, %d datagrams without an answer, %d packets at a firewall that did not know their flow: %s",
@@ -77,20 +77,20 @@ func (r Replacement) Draw(path string) error {
 	return p.Save(8*vg.Inch, 4*vg.Inch, path)
 }
 
-// FirewallLoad is what two emulated firewalls carry on two cores.
+// FirewallLoad is a load that two emulated firewalls can carry on two cores.
 func FirewallLoad(seed uint64) traffic.Load {
 	return traffic.Load{Flows: 100, Life: 40 * time.Second, Again: 2 * time.Second, Seed: seed}
 }
 
 const (
-	// scaleWatch is how long hamgr watches the flows first. The quietest UDP flow of the load speaks once a second.
+	// scaleWatch is how long hamgr observes the flows first. The slowest UDP flow of the load sends once a second.
 	scaleWatch = "20s"
 	afterwards = 10 * time.Second
-	control    = "h3" // neither firewall is there, and it keeps its power
+	control    = "h3" // This host has no firewall, and never loses power.
 )
 
-// ReplaceFirewall replaces fw1 by fw2 while clients talk, and waits until fw1 is off. It calls meanwhile when new flows go to
-// fw2 and old ones are left.
+// ReplaceFirewall replaces fw1 with fw2 under load, and waits until fw1 is off. It calls meanwhile when new flows go to
+// fw2 and fw1 still has old ones.
 func (b *Bed) ReplaceFirewall(ctx context.Context, l traffic.Load, say, show func(string), meanwhile func() error) (r Replacement, err error) {
 	talk, err := b.Talk(ctx, l)
 	if err != nil {
@@ -140,7 +140,7 @@ func (b *Bed) ReplaceFirewall(ctx context.Context, l traffic.Load, say, show fun
 	return r, errors.Join(err, b.onlyCopyRuns(ctx))
 }
 
-// copyForwards waits until fw2 has its rules: it answers at its addresses before.
+// copyForwards waits until fw2 has loaded its rules, which happens after it first responds at its addresses.
 func (b *Bed) copyForwards(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
@@ -156,7 +156,7 @@ func (b *Bed) copyForwards(ctx context.Context) error {
 	}
 }
 
-// onlyCopyRuns checks that fw2 runs, and fw1 on no host.
+// onlyCopyRuns checks that fw2 runs, and that fw1 does not run on any host.
 func (b *Bed) onlyCopyRuns(ctx context.Context) error {
 	var all []string
 	for _, name := range b.hosts {
@@ -175,7 +175,7 @@ func (b *Bed) onlyCopyRuns(ctx context.Context) error {
 	return nil
 }
 
-// follow runs hamgr on a host, and shows each line that it says.
+// follow runs hamgr on a host, and prints each line of its output.
 func (b *Bed) follow(ctx context.Context, host string, show func(string), args ...string) error {
 	cmd := b.Host(host).Command(ctx, append([]string{"/opt/hamgr/bin/hamgr"}, args...)...)
 	out, in := io.Pipe()
@@ -197,10 +197,10 @@ func (b *Bed) follow(ctx context.Context, host string, show func(string), args .
 	return nil
 }
 
-// firewallWatch looks at the firewalls once a second.
+// firewallWatch samples the firewalls once a second.
 type firewallWatch struct {
 	moments []FirewallMoment
-	wrong   int           // packets at fw1, as long as it ran
+	wrong   int           // the packets that fw1 has dropped while it ran
 	drains  chan struct{} // closed when new flows go to fw2
 	stop    context.CancelFunc
 	ended   chan struct{}
@@ -228,7 +228,7 @@ func (b *Bed) watchFirewalls(ctx context.Context) *firewallWatch {
 				drains = true
 				close(w.drains)
 			}
-			brief, cancel := context.WithTimeout(ctx, 5*time.Second) // it may be off
+			brief, cancel := context.WithTimeout(ctx, 5*time.Second) // The firewall may be off.
 			if n, err := b.Stateless(brief, old.Node, Firewall); err == nil {
 				w.wrong = n
 			}

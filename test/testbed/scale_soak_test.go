@@ -10,15 +10,15 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// firewall is a lab with fw1 on h1 and fw2 off on h2. Emulated guests of that size leave little time to their hosts, which are given more
-// patience.
+// firewall starts a lab with fw1 running on h1, and fw2 defined on h2. The hosts have longer timeouts, because emulated
+// guests of that size leave them little CPU time.
 func firewall(t *testing.T) *Bed {
 	b := own(t, FirewallOptions(Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}), 3)
 	must(t, b.StartFirewall(t.Context(), func(what string) { t.Log(what) }))
 	return b
 }
 
-// replaced has fw2 take over from fw1. No client may notice.
+// replaced replaces fw1 with fw2, and checks that no client is disturbed.
 func replaced(t *testing.T, b *Bed, meanwhile func() error) {
 	t.Helper()
 	say := func(what string) { t.Log(strings.TrimSpace(what)) }
@@ -29,7 +29,7 @@ func replaced(t *testing.T, b *Bed, meanwhile func() error) {
 	must(t, r.Verdict())
 }
 
-// cloned makes fw2 anew, from the disk of fw1 as it runs, with the commands of docs/functions/firewalls.md.
+// cloned recreates fw2 from the disk of the running fw1, with the commands in docs/functions/firewalls.md.
 func cloned(t *testing.T, b *Bed) {
 	t.Helper()
 	const images = "/var/lib/libvirt/images/"
@@ -44,8 +44,8 @@ func cloned(t *testing.T, b *Bed) {
 	onHost(t, b, "h2", "virt-clone --original-xml fw1.xml --name fw2 --file "+images+"fw2.qcow2 --preserve-data")
 }
 
-// TestFirewallReplaced: fw2, a copy of fw1, takes over from it. fw1 is protected, and its host loses its power while old flows are left: all of them go on,
-// and fw1 is shut down after the last one.
+// TestFirewallReplaced replaces the protected fw1 with its copy fw2, and cuts the power of fw1's host while it still
+// has old flows. All of them must continue, and fw1 must be shut down after the last one.
 func TestFirewallReplaced(t *testing.T) {
 	b := firewall(t)
 	cloned(t, b)
@@ -56,7 +56,7 @@ func TestFirewallReplaced(t *testing.T) {
 	})
 }
 
-// TestNATReplaced: both translate addresses, and servers see an address of theirs.
+// TestNATReplaced replaces a firewall that translates its clients' addresses.
 func TestNATReplaced(t *testing.T) {
 	b := firewall(t)
 	must(t, b.HideClients(t.Context()))

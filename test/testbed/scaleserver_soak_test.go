@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestReplaced: a copy takes over from a server. Who was connected stays with the old one, which is shut down when that
-// connection has ended; who comes later is served by the copy, at the same address.
+// TestReplaced replaces a server with its copy. An existing connection stays with the old server, which is shut down
+// once it closes. New connections to the same address reach the copy.
 func TestReplaced(t *testing.T) {
 	b := running(t)
 	ctx := t.Context()
@@ -43,10 +43,10 @@ func TestReplaced(t *testing.T) {
 	until(t, b, func() error {
 		select {
 		case err := <-replaced:
-			t.Fatalf("g1 has a connection, and was replaced: %v", err)
+			t.Fatalf("got the end of the replacement with error %v, want it to wait for g1's connection", err)
 		default:
 		}
-		// g1 says where it is when somebody asks. So hamgr knows at which address g2 has to answer before it gets flows.
+		// hamgr learns g1's address from its replies. g2 must respond at that address before it receives flows.
 		onHost(t, b, "client", "ip neigh flush dev eth1")
 		var g apiv1.ScaleGroup
 		if err := b.json(ctx, &g, to, "scale", "status", "g1", "-o", "json"); err != nil {
@@ -61,13 +61,13 @@ func TestReplaced(t *testing.T) {
 	waitAnswers(t, young, 20)
 	waitAnswers(t, old, 20)
 	if n := len(b.copies(t)); n != 1 {
-		t.Fatalf("g1 has a connection, and runs on %d hosts", n)
+		t.Fatalf("got g1 on %d hosts while it has a connection, want 1", n)
 	}
 	verdict(t, old)
 	must(t, check.Within(t, b.patience*5*time.Minute, replaced, "g1 has no connection left, and is shut down"))
 	waitAnswers(t, young, 20)
 	if n := b.copies(t); len(n) > 0 {
-		t.Errorf("g1 was replaced, and runs on %v", n)
+		t.Errorf("got g1 running on %v after its replacement, want it off", n)
 	}
 	verdict(t, young)
 }

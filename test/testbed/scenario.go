@@ -20,7 +20,8 @@ type Scenario struct {
 	Show  func(text string)
 	Every time.Duration // between two requests of the client, in the mean
 	Seed  uint64        // of these intervals
-	Watch time.Duration // how long the client is watched without and with protection, for its latencies; 0: only that it is answered
+	// Watch is how long the latencies are measured without and with protection. If it is 0, one response suffices.
+	Watch time.Duration
 
 	report Report
 	client *Client
@@ -28,7 +29,7 @@ type Scenario struct {
 	marks  []Mark
 }
 
-// watch lets the client ask for a while, by the hosts' clocks, and returns the median of the latencies.
+// watch runs the client for a time on the hosts' clocks, and returns its median latency.
 func (s *Scenario) watch(ctx context.Context) (median float64, err error) {
 	from := time.Now()
 	if err := s.client.More(ctx, 20); err != nil {
@@ -119,7 +120,7 @@ func (s *Scenario) measured(st apiv1.Status) {
 	s.report.CommitMS.P50, s.report.CommitMS.P99 = p.Stats.CommitP50, p.Stats.CommitP99
 }
 
-// runsUnder finds out what the guest's QEMU is given by its host.
+// runsUnder records the accelerator, the use of vhost and the AppArmor mode of the guest's QEMU.
 func (s *Scenario) runsUnder(ctx context.Context) error {
 	const look = `pid=$(cat /run/libvirt/qemu/g1.pid)
 case $(virsh qemu-monitor-command --hmp g1 'info kvm') in *enabled*) echo kvm;; *) echo tcg;; esac
@@ -236,7 +237,7 @@ func (s *Scenario) alarms() error {
 	}
 	for _, a := range list {
 		s.Show(fmt.Sprintf("  inspector: %-28s %s %s\n", a.Event.Type, a.Event.Details["hostname"], a.Event.Details["cause"]))
-		if a.Event.Type == "compute.host.down" && s.report.AlarmMS == 0 { // the next leader may tell it again
+		if a.Event.Type == "compute.host.down" && s.report.AlarmMS == 0 { // The next leader may repeat the alarm.
 			s.report.AlarmMS = ms(a.Received.Sub(s.at("detected")))
 		}
 	}
@@ -253,7 +254,7 @@ func (s *Scenario) at(name string) time.Time {
 	return s.marks[i].At
 }
 
-// LastFailover has the times of the last one from the cluster's own events, as a host knows them.
+// LastFailover returns the times of the last failover, from the events that a host reports.
 func (b *Bed) LastFailover(ctx context.Context, host string) (decided, running time.Time, err error) {
 	events, err := b.Events(ctx, host)
 	for _, e := range events {
@@ -270,7 +271,7 @@ func (b *Bed) LastFailover(ctx context.Context, host string) (decided, running t
 	return decided, running, err
 }
 
-// Outage is the longest time without an answer in the 20 s after an instant, by the clock of hosts that may be slow.
+// Outage returns the longest time without a response in the 20 s after an instant. The hosts' clocks may be slowed.
 func Outage(samples []client.Sample, at time.Time, slow int) time.Duration {
 	return LongestGap(samples, at, at.Add(time.Duration(slow)*20*time.Second))
 }
@@ -286,7 +287,7 @@ func LongestGap(samples []client.Sample, from, to time.Time) (longest time.Durat
 	return longest
 }
 
-// Median of the latencies of requests sent between two times, in milliseconds.
+// Median returns the median latency of the requests that were sent between two times, in milliseconds.
 func Median(samples []client.Sample, from, to time.Time) float64 {
 	var l []time.Duration
 	for _, x := range samples {

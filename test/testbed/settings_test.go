@@ -8,8 +8,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// TestMistakeInSettings: hamgr is restarted on a host whose settings have a typing error, or an address that the host does not have. It goes on
-// with the settings from before, and people are told on all hosts what is wrong.
+// TestMistakeInSettings restarts hamgr with a misspelled setting, and with an address that the host does not have. The
+// daemon continues with its previous settings, and all hosts report the mistake.
 func TestMistakeInSettings(t *testing.T) {
 	b := use(t)
 	const file = "/etc/hamgr/hamgr.yaml"
@@ -27,12 +27,12 @@ func TestMistakeInSettings(t *testing.T) {
 		})
 	}
 	defer func() { write(good); says("") }()
-	write(good) // it is kept once hamgr has worked with it
+	write(good) // hamgr keeps a copy of the last settings that worked.
 	awaitOn(t, b, "h3", "test -s "+DataDir+"/settings.yaml")
 	write(good + "\nsync_mib_per_sec: 80")
 	says("do you mean sync_mib_per_s?")
 	if text, err := b.Hamgr(t.Context(), "h1", "status", "--check"); err == nil || !strings.Contains(text, "sync_mib_per_s") {
-		t.Errorf("all is well, says h1: %s", text)
+		t.Errorf("got %q and error %v, want a failed check that names sync_mib_per_s", text, err)
 	}
 	write(good + "\ntrace: /no/such/directory/file")
 	says("/no/such/directory")

@@ -9,10 +9,10 @@ import (
 	"github.com/hamgr/hamgr/test/guest/image"
 )
 
-// sharedImage is that of one of g1's disks, on storage that all hosts reach.
+// sharedImage is the image of one of g1's disks, on storage that all hosts share.
 const sharedImage = SharedStorage + "/g1.raw"
 
-// useShared has g1 run on h1 with it. The image is full of what the guest does not use.
+// useShared starts g1 on h1 with sharedImage, which is filled with data that the guest never uses.
 func useShared(t *testing.T) *Bed {
 	t.Helper()
 	b := use(t)
@@ -25,23 +25,22 @@ func useShared(t *testing.T) *Bed {
 	return b
 }
 
-// TestSharedDisk: hosts share the storage that has one of the guest's disks. Only what the guest writes is copied, and
-// after a failover the disk is what the guest's memory knows. The shared image has it all when the guest is not
-// protected any more.
+// TestSharedDisk protects a guest with a disk on shared storage. Only its writes are copied, and after a failover the
+// disk matches its memory. The shared image receives all writes when the guest is unprotected.
 func TestSharedDisk(t *testing.T) {
 	b := useShared(t)
 	b, c, r := b.recorded(t)
 	before := saidOn(t, b, "h1", "sha256sum "+sharedImage)
 	p := protectedNow(t, b)
 	if p.Stats == nil || p.Stats.DiskCopied > unused<<20/2 {
-		t.Errorf("more was copied than the guest has written: %+v", p.Stats)
+		t.Errorf("got the statistics %+v, want only the guest's writes to be copied", p.Stats)
 	}
 	powerOff(t, b, p.Primary)
 	p = protectedAfter(t, b, p.Generation)
 	r.more(t, 10)
 	r.check(t)
 	if now := saidOn(t, b, p.Primary, "sha256sum "+sharedImage); now != before {
-		t.Errorf("the shared image was written to while the guest was protected: %s, then %s", before, now)
+		t.Errorf("got the checksum %q for the shared image of a protected guest, want %q", now, before)
 	}
 	tell(t, b, p.Primary, "unprotect", "g1")
 	b.awaitMerged(t, p.Primary)
@@ -56,8 +55,9 @@ func TestSharedDisk(t *testing.T) {
 	onHost(t, b, "h1", "rm "+sharedImage)
 }
 
-// TestSharedDiskRestarted: in mode restart, too, a backup needs no copy of a disk that all hosts reach. It boots the guest from what was written since the
-// guest is protected, over the image that nobody writes to meanwhile. A guest whose QEMU has died starts on its host as well.
+// TestSharedDiskRestarted checks that restart mode does not copy a shared disk either. The backup host boots the guest
+// from an overlay with its writes, on top of the unchanged image. If QEMU dies, the guest also restarts on its own
+// host.
 func TestSharedDiskRestarted(t *testing.T) {
 	b := useShared(t)
 	r := &told{Bed: b}
@@ -72,7 +72,7 @@ func TestSharedDiskRestarted(t *testing.T) {
 	}
 	p := protectedNow(t, b)
 	if p.Stats == nil || p.Stats.DiskCopied > unused<<20/2 {
-		t.Errorf("more was copied than the guest has written: %+v", p.Stats)
+		t.Errorf("got the statistics %+v, want only the guest's writes to be copied", p.Stats)
 	}
 	kill(t, b, p.Primary, qemuG1)
 	r.tell(t)
@@ -81,7 +81,7 @@ func TestSharedDiskRestarted(t *testing.T) {
 	r.losesHost(t, p)
 	p = protectedAfter(t, b, p.Generation)
 	if now := saidOn(t, b, p.Primary, "sha256sum "+sharedImage); now != before {
-		t.Errorf("the shared image was written to while the guest was protected: %s, then %s", before, now)
+		t.Errorf("got the checksum %q for the shared image of a protected guest, want %q", now, before)
 	}
 	tell(t, b, p.Primary, "unprotect", "g1")
 	b.awaitMerged(t, p.Primary)

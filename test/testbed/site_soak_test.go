@@ -16,7 +16,8 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestRehearsalsTouchNothing: in both modes a copy runs from the guest's disks. Afterwards the replica has all that the guest wrote.
+// TestRehearsalsTouchNothing rehearses a guest with disks in both modes. The replica must still have all of the guest's
+// writes afterwards.
 func TestRehearsalsTouchNothing(t *testing.T) {
 	for mode, did := range map[string]string{"buffer": "resumed", "restart": "booted"} {
 		t.Run(mode, func(t *testing.T) {
@@ -30,7 +31,7 @@ func TestRehearsalsTouchNothing(t *testing.T) {
 			r.tell(t)
 			text := order(t, b, "h2", "rehearse", "--all")
 			if t.Log(text); !strings.Contains(text, "g1 "+did) || !strings.Contains(text, "passed its probe after") {
-				t.Error(text)
+				t.Errorf("got %q, want %q and a passed probe", text, did)
 			}
 			r.tell(t)
 			p := protectedNow(t, b)
@@ -44,14 +45,14 @@ func TestRehearsalsTouchNothing(t *testing.T) {
 	}
 }
 
-// TestRehearsalFails: the probe is answered by another machine, so only an isolated copy fails it. That is an alarm until one passes.
-// A failover ends a rehearsal, and so does the end of hamgr.
+// TestRehearsalFails uses a probe that another machine answers, so only an isolated copy fails it. The alarm lasts
+// until a rehearsal passes. A failover or a stop of hamgr cancels a rehearsal.
 func TestRehearsalFails(t *testing.T) {
 	b, c := protectedGuest(t)
 	p := protectedNow(t, b)
 	tell(t, b, "h1", "protect", "g1", "--probe", "tcp://10.77.0.100:12345")
 	if text, err := b.Hamgr(t.Context(), "h1", "rehearse", "g1", "--timeout", "2s"); exitStatus(err) != 1 || !strings.Contains(text, "did not answer") {
-		t.Errorf("%s, %v", text, err)
+		t.Errorf("got %q and error %v, want exit status 1 for a failed probe", text, err)
 	}
 	awaitAlarm(t, b, "hamgr.protection.rehearsal")
 	tell(t, b, "h1", "protect", "g1", "--probe", "")
@@ -66,32 +67,32 @@ func TestRehearsalFails(t *testing.T) {
 		end()
 		awaitOn(t, b, p.Backup, `test -z "$(virsh list --all --name | grep rehearsal; ls -d `+DataDir+`/disks/rehearsal 2>/dev/null)"`)
 		if now := protectedAfter(t, b, p.Generation); now.RehearsalFailed != "" {
-			t.Errorf("a rehearsal that was broken off has failed: %s", now.RehearsalFailed)
+			t.Errorf("got the failure %q for a cancelled rehearsal, want none", now.RehearsalFailed)
 		}
 	}
 	waitAnswers(t, c, 20)
 	verdict(t, c)
 }
 
-// TestBalance: after a drain the guest returns to where it was protected, and then goes to the host that it prefers.
+// TestBalance checks that a guest returns to its original host after a drain, and then moves to its preferred host.
 // Finally, it is moved to the host that has no replica. A client keeps its connection throughout.
 func TestBalance(t *testing.T) {
 	b, c := protectedGuest(t)
 	home := protectedNow(t, b).Primary
 	order(t, b, "h1", "drain", home)
 	if text := order(t, b, "h1", "balance"); !strings.Contains(text, "stays: "+home+" is ") {
-		t.Error(text)
+		t.Errorf("got %q, want the guest to stay while %s is drained", text, home)
 	}
 	order(t, b, "h1", "undrain", home)
 	protectedNow(t, b)
 	t.Log(order(t, b, "h1", "balance"))
 	p := protectedNow(t, b)
 	if p.Primary != home {
-		t.Errorf("it runs on %s, and its home is %s", p.Primary, home)
+		t.Errorf("got the guest on %s, want its original host %s", p.Primary, home)
 	}
 	onHost(t, b, "h1", "echo 'guests: {g1: {prefer: "+p.Backup+"}}' | hamgr apply - && hamgr status -o yaml | hamgr apply - | grep 'nothing differs' && hamgr balance")
 	if now := protectedNow(t, b); now.Primary != p.Backup {
-		t.Errorf("it runs on %s, and prefers %s", now.Primary, p.Backup)
+		t.Errorf("got the guest on %s, want its preferred host %s", now.Primary, p.Backup)
 	}
 	p = protectedNow(t, b)
 	third := slices.DeleteFunc(slices.Clone(b.hosts), func(h string) bool { return h == p.Primary || h == p.Backup })[0]
@@ -100,7 +101,8 @@ func TestBalance(t *testing.T) {
 	verdict(t, c)
 }
 
-// TestStartOrder: all hosts lose their power. g3 starts after g2 and that after g1, whose host is the last one back. Then it stays off.
+// TestStartOrder cuts the power of all hosts. g3 starts after g2, and g2 after g1, whose host returns last. In the
+// second round, that host stays off.
 func TestStartOrder(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)
 	for i, host := range b.hosts {
@@ -114,7 +116,7 @@ func TestStartOrder(t *testing.T) {
 	b.startsInOrder(t, []string{"h3", "h2", "h1"}, "g1", "g2", "g3")
 	waited := b.startsInOrder(t, []string{"h3", "h2"}, "g2", "g3")
 	if waited < 50*time.Second {
-		t.Errorf("g2 has waited for g1 for %v", waited)
+		t.Errorf("got g2 waiting for g1 for %v, want at least 50s", waited)
 	}
 }
 
@@ -124,7 +126,7 @@ func (b *Bed) startsInOrder(t *testing.T, hosts []string, guests ...string) time
 	before := await(t, b, "all protected, with autostart", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		return !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Phase != core.Protected || !p.Autostart })
 	})
-	for _, host := range b.hosts { // no manager may see the others die
+	for _, host := range b.hosts { // No manager may see the others fail.
 		signal(t, b, host, "-STOP", agent)
 	}
 	for _, host := range b.hosts {
@@ -150,13 +152,13 @@ func (b *Bed) startsInOrder(t *testing.T, hosts []string, guests ...string) time
 	events = slices.DeleteFunc(events, func(e core.Event) bool { return e.Index <= before.Index || e.Kind != core.Restart })
 	for i, e := range events {
 		t.Logf("%s is started after %.1f s, and answers after %.1f s", e.Domain, e.Time.Sub(began).Seconds(), answers[e.Domain].Sub(began).Seconds())
-		// The test looks less often than the hosts do, but a boot takes longer than that.
+		// The test polls less often than the hosts do, but a boot takes longer than its interval.
 		if i >= len(guests) || e.Domain != guests[i] || i > 0 && e.Time.Before(answers[guests[i-1]].Add(-4*time.Second)) {
-			t.Errorf("%s was started out of turn", e.Domain)
+			t.Errorf("got the start of %s in position %d or too early, want the order %v", e.Domain, i+1, guests)
 		}
 	}
 	if len(events) != len(guests) {
-		t.Fatalf("%d starts of %v", len(events), guests)
+		t.Fatalf("got %d starts, want one for each of %v", len(events), guests)
 	}
 	return events[0].Time.Sub(began)
 }

@@ -36,12 +36,12 @@ func TestRestoreOfATimeBefore(t *testing.T) {
 		t.Errorf("g1 is on %s", p.Primary)
 	}
 	waitAnswers(t, c, 20)
-	awaitOn(t, b, "h1", "! kill -0 "+former) // a standby there is another process
+	awaitOn(t, b, "h1", "! kill -0 "+former) // A standby on that host would have another process ID.
 	verdict(t, c)
 }
 
-// wipe ends hamgr on all hosts, for as long as its program is away, and takes its data. It begins with the guest's
-// owner: else that may have begun with another backup when it ends, and nobody could tell what became of it.
+// wipe stops hamgr on all hosts until its program is restored, and deletes its data. It begins with the guest's
+// primary, which might otherwise start to sync with another backup host and make the result unpredictable.
 func wipe(t *testing.T, b *Bed, owner string) {
 	t.Helper()
 	program := filepath.Join(b.Out, "bin", "hamgr")

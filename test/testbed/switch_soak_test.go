@@ -12,7 +12,8 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// openVSwitch runs one of Open vSwitch's programs on a host, with the libraries of this machine, which it is for.
+// openVSwitch runs one of Open vSwitch's programs on a host. It uses this machine's libraries, which the program was
+// built for.
 const openVSwitch = `#!/bin/sh
 export OVS_RUNDIR=/run/ovs OVS_LOGDIR=/run/ovs OVS_DBDIR=/run/ovs OVS_SYSCONFDIR=/run/ovs OVS_PKGDATADIR=/opt/ovs/usr/share/openvswitch
 exec /opt/ovs-lib/ld-linux-x86-64.so.2 --library-path /opt/ovs/usr/lib/x86_64-linux-gnu:/opt/ovs-lib "$(ls /opt/ovs/usr/*bin/${0##*/} /opt/ovs/usr/lib/openvswitch-switch/${0##*/} 2>/dev/null)" "$@"
@@ -25,7 +26,7 @@ ovsdb-server /run/ovs/conf.db --remote=punix:/run/ovs/db.sock --detach --pidfile
 ovs-vswitchd unix:/run/ovs/db.sock --detach --pidfile --log-file
 ovs-vsctl -t 20 add-br br-lan -- set bridge br-lan datapath_type=netdev -- set-controller br-lan ptcp:6653:10.77.0.3`
 
-// TestSwitchIsTold: a switch sends a member its new flows as long as it gets some, and no longer.
+// TestSwitchIsTold checks that a switch sends new flows to a member only while that member serves.
 func TestSwitchIsTold(t *testing.T) {
 	ovs, err := lab.PrepareOpenVSwitch(t.Context(), os.Stderr)
 	must(t, err)
@@ -47,7 +48,7 @@ func TestSwitchIsTold(t *testing.T) {
 	}
 	run("sh", "-c", startOpenVSwitch)
 	if text := run("hamgr", "check"); !strings.Contains(text, "can divide the flows") {
-		t.Error("the check of a host does not know the switch")
+		t.Errorf("got %q from hamgr check, want it to report that the switch can divide the flows", text)
 	}
 	must(t, b.StartFirewall(t.Context(), func(what string) { t.Log(what) }))
 	told := func() int {
@@ -57,7 +58,7 @@ func TestSwitchIsTold(t *testing.T) {
 		t.Helper()
 		for limit := time.Now().Add(2 * time.Minute); told() != rules; time.Sleep(time.Second) {
 			if time.Now().After(limit) {
-				t.Fatalf("the switch does not have %d rules", rules)
+				t.Fatalf("got %d rules in the switch, want %d", told(), rules)
 			}
 		}
 	}
@@ -65,7 +66,7 @@ func TestSwitchIsTold(t *testing.T) {
 	run("hamgr", "scale", "share", "fw", Firewall, FirewallCopy)
 	await(2 * 9) // on both networks
 	if text := run("hamgr", "scale", "status", "fw"); strings.Contains(text, "indirect path") {
-		t.Error("there is a problem")
+		t.Errorf("got the status %q, want no indirect path", text)
 	}
 	run("hamgr", "scale", "share", "fw", Firewall)
 	await(0)

@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/test/traffic"
 )
 
-// Talkers are flows between the client host and lab.Server.
+// Talkers generates flows between the client host and lab.Server.
 type Talkers struct {
 	server, client *exec.Cmd
 	errs           bytes.Buffer
@@ -23,7 +23,7 @@ type Talkers struct {
 	counts         []traffic.Counts
 }
 
-// Talk begins them.
+// Talk starts the flows.
 func (b *Bed) Talk(ctx context.Context, l traffic.Load) (*Talkers, error) {
 	const program = "/opt/hamgr/bin/talk"
 	address := lab.ServerIP + ":7000"
@@ -63,14 +63,14 @@ func (b *Bed) Talk(ctx context.Context, l traffic.Load) (*Talkers, error) {
 	return t, nil
 }
 
-// Counts are what they have counted so far, once a second.
+// Counts returns the counters so far, with one sample for each second.
 func (t *Talkers) Counts() []traffic.Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return append([]traffic.Counts(nil), t.counts...)
 }
 
-// Now is the last of Counts.
+// Now returns the latest sample of Counts.
 func (t *Talkers) Now() (c traffic.Counts) {
 	if all := t.Counts(); len(all) > 0 {
 		c = all[len(all)-1]
@@ -78,10 +78,10 @@ func (t *Talkers) Now() (c traffic.Counts) {
 	return c
 }
 
-// stopMost is how long a connection may wait for its last answer.
+// stopMost is how long a connection may wait for its last response.
 const stopMost = 90 * time.Second
 
-// Stop asks each flow once more, and ends them all.
+// Stop sends a last request on each flow, and closes them all.
 func (t *Talkers) Stop() (traffic.Counts, error) {
 	t.client.Process.Signal(syscall.SIGTERM)
 	select {

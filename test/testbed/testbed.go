@@ -29,9 +29,9 @@ type Options struct {
 	Hosts    int
 	Kind     lab.Kind // of the hosts; a container by default
 	Debian   bool     // they have virt-install, and the disk of a Debian guest
-	SPICE    bool     // their QEMU has a SPICE server
-	Cockpit  bool     // they have NetworkManager and Cockpit
-	LVM      bool     // they have LVM, which needs a kernel of their own
+	SPICE    bool     // the hosts' QEMU has a SPICE server
+	Cockpit  bool     // the hosts have NetworkManager and Cockpit
+	LVM      bool     // the hosts have LVM, which needs a kernel of their own
 	Outside  bool     // guests have a second network, with a server on it
 	Empty    bool     // they have what Ansible needs, and no hamgr
 	Out      string   // directory for binaries, logs and results
@@ -40,13 +40,13 @@ type Options struct {
 	Binds    []lab.Bind // more of them
 	Config   string     // lines of hamgr.yaml
 
-	Volumes []lab.Volume // of each stock host, see Volumes
+	Volumes []lab.Volume // for each stock host; see Volumes
 
 	Storage []storageserver.Kind // servers to start on the client
 
-	Distribution *lab.Distribution // of the hosts, if they are not the lab's usual ones
+	Distribution *lab.Distribution // replaces the lab's usual distribution on the hosts
 
-	Program string // the hamgr that hosts begin with, if it is not this source's
+	Program string // the hamgr that hosts start with; empty for the current source
 
 	Tags  string                       // more build tags for hamgr, with commas
 	Serve func(args []string) []string // what a host runs instead of hamgr serve with these arguments
@@ -61,10 +61,10 @@ type Bed struct {
 	kind     lab.Kind
 	patience time.Duration // how many times longer than a container everything may take
 	devKVM   bool          // guests run with this machine's KVM
-	nat      bool          // the firewalls hide their clients
+	nat      bool          // the firewalls translate their clients' addresses
 }
 
-// slow is how many times more slowly time passes for the hosts.
+// slow returns the factor by which the hosts' clocks are slowed.
 func (b *Bed) slow() int {
 	if b.kind == lab.KVM {
 		return lab.Slow
@@ -112,7 +112,7 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 		binds = append(binds, lab.Bind{From: filepath.Join(out, "bin"), To: "/usr/local/bin"}, lab.Bind{From: filepath.Join(out, "etc"), To: "/etc/hamgr"},
 			lab.Bind{From: filepath.Join(out, "identity"), To: identityDir})
 	}
-	if o.Kind == lab.KVM && !o.Empty { // its hosts enforce AppArmor
+	if o.Kind == lab.KVM && !o.Empty { // These hosts enforce AppArmor.
 		rules, err := packaged(ctx, "apparmor")
 		dir := filepath.Join(out, "apparmor")
 		if err == nil {
@@ -178,7 +178,8 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 	return b, nil
 }
 
-// prepare returns the root file system of the lab's containers. Hosts of kind KVM get the bind of their machine.
+// prepare returns the root file system of the lab's containers. For hosts of kind KVM, it also adds a bind mount with
+// their machine.
 func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 	prepare := lab.Prepare
 	switch {
@@ -186,7 +187,7 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 		prepare = o.Distribution.Prepare
 	case len(o.Storage) > 0:
 		prepare = lab.PrepareStorageServers
-	case o.Debian: // without what Ansible needs
+	case o.Debian: // This file system lacks what Ansible needs.
 		prepare = lab.PrepareDebian
 	case o.SPICE:
 		prepare = lab.PrepareSPICE
@@ -202,7 +203,7 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 		return hosts, err
 	}
 	containers := hosts
-	if o.Distribution != nil { // its QEMU may be too old to save a machine
+	if o.Distribution != nil { // Its QEMU may be too old to save a machine.
 		if containers, err = lab.Prepare(ctx, o.Progress); err != nil {
 			return containers, err
 		}
@@ -225,11 +226,11 @@ const SharedStorage = "/opt/hamgr/guest/shared"
 func configure(dir string, o Options) error {
 	text := "shared_storage: [" + SharedStorage + "]\n" + o.Config
 	if o.Kind != lab.KVM {
-		text += "data_dir: " + DataDir + "\n" // for commands that need no hamgr
+		text += "data_dir: " + DataDir + "\n" // for commands that run without the daemon
 	}
 	if o.Kind == lab.UML {
 		text += slowHosts
-	} else if o.Kind != lab.KVM && input.ProbeESP() != nil { // the hosts have this machine's kernel
+	} else if o.Kind != lab.KVM && input.ProbeESP() != nil { // The hosts use this machine's kernel.
 		text += "encrypt_input: false\n"
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -243,7 +244,7 @@ func configure(dir string, o Options) error {
 // system of its own there.
 const DataDir = "/var/log/lab/data"
 
-// localData is hamgr's directory on a host that has a disk of its own, and boots from it.
+// localData is hamgr's data directory on a host that boots from its own disk.
 const localData = "/var/lib/hamgr"
 
 // withDisk runs a program once DataDir is a disk.
@@ -287,7 +288,7 @@ func (b *Bed) StartGuest(ctx context.Context, host string, memoryMiB uint) error
 	return b.Start(ctx, host, b.g1(memoryMiB))
 }
 
-// g1 is G1 as these hosts run it.
+// g1 returns G1 with the domain type that these hosts need.
 func (b *Bed) g1(memoryMiB uint) image.Guest {
 	g := G1(memoryMiB)
 	if b.kind == lab.KVM {
@@ -366,14 +367,15 @@ func (b *Bed) Hamgr(ctx context.Context, host string, args ...string) (string, e
 // as it may on a busy machine.
 const outcomeUnknown = 5
 
-// Tell is Hamgr for orders, which are given again when nobody knows what came of them. So it is not for those that do more the second time.
+// Tell runs a hamgr command, and repeats it if its outcome is unknown. Use it only for commands that are safe to
+// repeat.
 func (b *Bed) Tell(ctx context.Context, host string, args ...string) (text string, err error) {
 	for try := range 3 {
 		text, err = b.Hamgr(ctx, host, args...)
 		switch {
-		case try > 0 && strings.Contains(text, " is not protected"): // unprotect was done the first time
+		case try > 0 && strings.Contains(text, " is not protected"): // The first unprotect succeeded.
 			return text, nil
-		case try > 0 && strings.Contains(text, " is already protected"): // and so was protect
+		case try > 0 && strings.Contains(text, " is already protected"): // The first protect succeeded.
 			_, err = b.WaitStatus(ctx, host, 40*time.Second, args[1]+" protected", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 				p, _ := s.Guest(args[1])
 				return p.Phase == core.Protected
@@ -386,7 +388,7 @@ func (b *Bed) Tell(ctx context.Context, host string, args ...string) (text strin
 	return text, err
 }
 
-// Protect is `hamgr protect`.
+// Protect runs hamgr protect with Tell.
 func (b *Bed) Protect(ctx context.Context, host, domain string, flags ...string) (text string, err error) {
 	return b.Tell(ctx, host, append([]string{"protect", domain}, flags...)...)
 }
@@ -403,7 +405,7 @@ func exitStatus(err error) int {
 // Status asks one host.
 func (b *Bed) Status(ctx context.Context, host string) (s apiv1.Status, err error) {
 	err = b.json(ctx, &s, host, "status", "-o", "json")
-	if s.Index == 0 { // what a host knew before its restart must not end a wait
+	if s.Index == 0 { // A status from before the host's restart must not end a wait.
 		s.Nodes, s.Protections = nil, nil
 	}
 	return s, err
@@ -455,7 +457,7 @@ func (b *Bed) WaitNodes(ctx context.Context, want int) error {
 	return err
 }
 
-// Check waits until hamgr check finds nothing wrong on each host. QEMU may need longer to start there than hamgr waits for it.
+// Check waits until hamgr check passes on each host. It retries, because QEMU may start more slowly than hamgr allows.
 func (b *Bed) Check(ctx context.Context) error {
 	for _, h := range b.hosts {
 		for end := time.Now().Add(b.patience * time.Minute); ; time.Sleep(time.Second) {

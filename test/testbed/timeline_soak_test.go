@@ -17,10 +17,10 @@ import (
 // outage is a cluster whose management switch has failed while g1 ran from a copy in disk_dir.
 type outage struct {
 	*Bed
-	host    string   // the guest's
-	others  []string // the other two
-	disk    string   // on host
-	records int      // that the guest has acknowledged
+	host    string   // the guest's host
+	others  []string // the other two hosts
+	disk    string   // the guest's image on its host
+	records int      // how many records the guest has acknowledged
 }
 
 func startOutage(t *testing.T, mode string) *outage {

@@ -180,7 +180,7 @@ func (w *twins) protect(mode core.Mode) {
 		if code, ok := strings.CutPrefix(row.Name, "differs: "); ok {
 			w.announced = append(w.announced, code)
 			if !strings.Contains(said, row.Detail) {
-				w.t.Errorf("hamgr protect does not say that %s:\n%s", row.Detail, said)
+				w.t.Errorf("got this from hamgr protect, want it to say that %s:\n%s", row.Detail, said)
 			}
 		}
 	}
@@ -253,7 +253,7 @@ func (w *twins) compareThroughMoves() {
 	for _, e := range w.b.since(w.t) {
 		// A busy machine can degrade a guest for other reasons, such as throttling.
 		if e.Kind == core.Trouble || e.Kind == core.Degraded && strings.Contains(e.Cause, "lacks") {
-			w.t.Errorf("false alarm: %s: %s", e.Kind, e.Cause)
+			w.t.Errorf("got the alarm %s: %s, want none", e.Kind, e.Cause)
 		}
 	}
 }
@@ -268,7 +268,7 @@ func (w *twins) compare(when string) {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		line := fmt.Sprintf("%s: %s -> %s", key, plain[key], protected[key])
 		if plain[key] != protected[key] && !isAnnounced(line, w.announced) {
-			w.t.Errorf("%s, the twins differ unannounced in %s", when, line)
+			w.t.Errorf("%s: got a difference in %s, want only announced ones", when, line)
 		}
 	}
 }
@@ -280,11 +280,11 @@ func (w *twins) insertLocalCD() {
 	w.on(w.protected, "truncate -s 1M "+path+" && virsh change-media $G sda "+path+" --insert --live --config")
 	p := w.await("an alarm about the CD", func(p apiv1.ProtectionStatus) bool { return strings.Contains(p.Degraded, "sda") })
 	if !strings.Contains(p.Degraded, path) || strings.Contains(p.Degraded, "solo") {
-		w.t.Errorf("the alarm does not name the missing file, or advises a new replica: %s", p.Degraded)
+		w.t.Errorf("got the alarm %q, want it to name the missing file without advising a new replica", p.Degraded)
 	}
 	said, err := w.b.Hamgr(w.t.Context(), "h3", "solo", w.protected.name)
 	if err == nil || !strings.Contains(said, path) {
-		w.t.Fatalf("hamgr solo gives up a replica that cannot be rebuilt: %v: %s", err, said)
+		w.t.Fatalf("hamgr solo: got error %v and %q, want a refusal that names the missing file", err, said)
 	}
 	onHost(w.t, w.b, w.backupHost(), "truncate -s 1M "+path)
 	w.await("the end of the alarm", func(p apiv1.ProtectionStatus) bool {

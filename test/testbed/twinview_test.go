@@ -44,7 +44,7 @@ func isAnnounced(observation string, codes []string) bool {
 func TestTwinSymptomsAreInTheTable(t *testing.T) {
 	for code := range symptoms {
 		if !slices.ContainsFunc(differences.Table, func(d differences.Difference) bool { return d.Code == code }) {
-			t.Errorf("the table of differences has no %s", code)
+			t.Errorf("got symptoms for %s, want only codes from the table of differences", code)
 		}
 	}
 }

@@ -13,9 +13,10 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestUEFIRestarted: a guest with UEFI and a TPM, as virt-install makes it, is booted on its backup by the boot entry that was made last, and its TPM
-// has what was written last. The first time that was while there was no backup. The second time its host loses its power as soon as the guest has said
-// that both are there, and hamgr dies on the backup. Between them the guest moves with its memory. It is rehearsed in both modes.
+// TestUEFIRestarted fails over a guest with UEFI and a TPM, as virt-install defines it. The guest must boot on its
+// backup host from its newest boot entry, with its newest TPM secret. In the first round, these change while the backup
+// host is down. In the second, the primary loses power right after the change, and the backup host's daemon is killed.
+// The guest is live-migrated between the rounds, and rehearsed in both modes.
 func TestUEFIRestarted(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Debian: true}, 3)
 	began := time.Now()
@@ -40,7 +41,7 @@ func TestUEFIRestarted(t *testing.T) {
 				giveProbe(t, b, "u1")
 				step("%s", order(t, b, p.Primary, "rehearse", "u1"))
 			}
-			kill(t, b, p.Backup, agent) // what changes meanwhile is sent later
+			kill(t, b, p.Backup, agent) // Changes in the meantime are sent later.
 			g.prefer(entry)
 			g.keep(secret)
 			p = protectedAfter(t, b, p.Generation)
@@ -50,28 +51,29 @@ func TestUEFIRestarted(t *testing.T) {
 			p = protectedAfter(t, b, p.Generation)
 			step("moved, and protected: %s -> %s", p.Primary, p.Backup)
 			if got := g.secret(); got != "secret number 00" {
-				t.Errorf("after the move its TPM has %q", got)
+				t.Errorf("got the TPM secret %q after the move, want \"secret number 00\"", got)
 			}
 			g.prefer(entry)
 			g.keep(secret)
 		}
 		powerOff(t, b, p.Primary)
-		if round > 0 { // the next hamgr there has only what is on disk
+		if round > 0 { // The restarted daemon has only what is on disk.
 			kill(t, b, p.Backup, agent)
 		}
 		runsOn(t, b, p.Backup)
 		if got := g.bootedBy(); got != entry {
-			t.Errorf("the firmware has booted entry %s, and not %s", got, entry)
+			t.Errorf("got the boot entry %s, want %s", got, entry)
 		}
 		if got := g.secret(); got != secret {
-			t.Errorf("its TPM has %q, and not %q", got, secret)
+			t.Errorf("got the TPM secret %q, want %q", got, secret)
 		}
 		step("it runs on %s", p.Backup)
 		must(t, b.Host(p.Primary).Start())
 	}
 }
 
-// bootDisk makes a disk from which UEFI boots the test guest, also with secure boot: with the boot loaders of the Debian guest.
+// bootDisk creates a disk from which UEFI boots the test guest. It uses the Debian guest's boot loaders, which support
+// secure boot.
 const bootDisk = `set -e
 cd /var/lib/libvirt/images
 qemu-img dd -O raw bs=512 skip=2048 count=34816 if=` + lab.DebianDisk + ` of=loaders
@@ -86,13 +88,13 @@ mcopy -i $disk grub.cfg ::EFI/debian/
 mcopy -i $disk /opt/hamgr/guest/vmlinuz /opt/hamgr/guest/initrd ::
 rm loaders grub.cfg BOOTX64.EFI grubx64.efi`
 
-// firmware is that of the guest, and its TPM.
+// firmware accesses the guest's UEFI variables and its TPM.
 type firmware struct {
 	*testing.T
 	*Bed
 }
 
-// ask repeats a question until the guest has booted.
+// ask repeats a request until the guest has booted.
 func (g firmware) ask(path string) []byte {
 	g.Helper()
 	var text string
@@ -109,7 +111,7 @@ func (g firmware) bootedBy() string {
 	return fmt.Sprintf("%04X", binary.LittleEndian.Uint16(g.ask("/variable?name=BootCurrent")[attributes:]))
 }
 
-// prefer makes a copy of the boot entry in use, and the first one of it.
+// prefer copies the current boot entry, and puts the copy first in the boot order.
 func (g firmware) prefer(entry string) {
 	g.Helper()
 	g.ask(fmt.Sprintf("/variable?name=Boot%s&value=%x", entry, g.ask("/variable?name=Boot"+g.bootedBy())))
@@ -117,7 +119,7 @@ func (g firmware) prefer(entry string) {
 	g.ask(fmt.Sprintf("/variable?name=BootOrder&value=%x%s%s%x", order[:attributes], entry[2:], entry[:2], order[attributes:]))
 }
 
-// What follows are commands of TPM 2.0 (library, part 3) about a place of 16 bytes, whose owner may read and write it.
+// The following TPM 2.0 commands (library, part 3) use an NV index of 16 bytes, which its owner may read and write.
 const (
 	tpmOwner  = "40000001"
 	tpmPlace  = "01500001"
@@ -126,7 +128,8 @@ const (
 	tpmDefined = 0x14c
 )
 
-// command returns the answer's parameters. done is what the TPM says if it has carried out the same already: a question is repeated when its answer is late.
+// command returns the parameters of the TPM's response. A late response causes a retry, so done is the code that the
+// TPM returns if it has already executed the command.
 func (g firmware) command(code, rest string, done uint32) []byte {
 	g.Helper()
 	a := g.ask(fmt.Sprintf("/tpm?command=8002%08x%s%s", 10+len(rest)/2, code, rest))

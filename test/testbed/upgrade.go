@@ -9,14 +9,14 @@ import (
 	"github.com/hamgr/hamgr/test/guest/image"
 )
 
-// Ordered is a small guest that is protected with some options.
+// Ordered is a small guest, and the options with which it is protected.
 type Ordered struct {
 	image.Guest
-	Flags []string // of hamgr protect
+	Flags []string // for hamgr protect
 }
 
-// EveryOption are guests that have among them what an upgrade could lose: every option of hamgr protect, a disk that is copied, one
-// with an overlay, and a definition for a restart.
+// EveryOption returns guests that together use everything an upgrade could lose: each option of hamgr protect, a copied
+// disk, a disk with an overlay, and a stored definition for restarts.
 func EveryOption() []Ordered {
 	guest := func(n int, disks ...image.Disk) image.Guest {
 		return image.Guest{Name: fmt.Sprint("o", n), Echo: true, MemoryMiB: image.EchoMiB, Disks: disks,
@@ -31,7 +31,7 @@ func EveryOption() []Ordered {
 	}
 }
 
-// ProtectEach starts guests on a host, and has them protected, which takes a moment longer.
+// ProtectEach starts guests on a host, and requests their protection. They are protected shortly after it returns.
 func (b *Bed) ProtectEach(ctx context.Context, host string, guests []Ordered) error {
 	if err := image.BuildEcho(ctx, filepath.Join(b.Out, "guest")); err != nil {
 		return err
@@ -50,7 +50,7 @@ func (b *Bed) ProtectEach(ctx context.Context, host string, guests []Ordered) er
 	return nil
 }
 
-// Answer says which of the guests do not.
+// Answer returns an error for each guest that does not respond.
 func (b *Bed) Answer(ctx context.Context, guests []Ordered) error {
 	var errs []error
 	for _, g := range guests {
@@ -61,7 +61,7 @@ func (b *Bed) Answer(ctx context.Context, guests []Ordered) error {
 	return errors.Join(errs...)
 }
 
-// End ends guests and their protections, of which it tells a host, and removes the disks that they have in hamgr's directory.
+// End unprotects guests through a host, destroys them, and removes their disks from hamgr's directory.
 func (b *Bed) End(ctx context.Context, tell string, guests []Ordered) error {
 	for _, g := range guests {
 		if text, err := b.Tell(ctx, tell, "unprotect", g.Name); err != nil {
@@ -79,12 +79,12 @@ func (b *Bed) End(ctx context.Context, tell string, guests []Ordered) error {
 	return nil
 }
 
-// Orders are what was ordered with hamgr protect, without what has come of it.
+// Orders returns the protection policy of each guest, without its current status.
 func (b *Bed) Orders(ctx context.Context, host string) (list []string, err error) {
 	s, err := b.Status(ctx, host)
 	for _, p := range s.Protections {
 		list = append(list, fmt.Sprintln(p.Domain, p.UUID, p.Mode, p.Input, p.Epoch, p.MaxPause, p.Memory, p.Disks, p.Shared, p.CopyShared, p.OnLoss, p.AntiAffinity, p.Probe,
-			p.Pinned != "")) // the two hosts of a pinned pair change places
+			p.Pinned != "")) // The two hosts of a pinned pair swap their roles.
 	}
 	return list, err
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestUpgradeKeepsAll upgrades a cluster of the first release that has everything which hamgr can be told. While both versions decide
-// together, the host of the guests loses its power. No host forgets or changes anything, and all always say the same.
+// TestUpgradeKeepsAll upgrades a cluster of the first release that uses all of its features. The guests' host loses
+// power while both versions are running. No host may lose or change any state, and all hosts must always agree.
 func TestUpgradeKeepsAll(t *testing.T) {
 	release, err := Released(t.Context(), FirstRelease)
 	must(t, err)
@@ -50,7 +50,7 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	must(t, b.Start(ctx, "h1", g))
 	tell("drain", "h4")
 	c := protect(t, b, "--max-pause", "20")
-	tell("protect", "g1", "--probe", "tcp://"+guestAddr+":7000") // it answers now
+	tell("protect", "g1", "--probe", "tcp://"+guestAddr+":7000") // The guest responds by now.
 	r := b.startRecorder(t)
 	others := EveryOption()
 	must(t, b.ProtectEach(ctx, "h1", others))
@@ -64,7 +64,7 @@ func TestUpgradeKeepsAll(t *testing.T) {
 		t.Helper()
 		for _, h := range b.hosts {
 			if now, err := b.Orders(ctx, h); err != nil || !slices.Equal(now, orders) {
-				t.Errorf("the orders on %s were %q, and are %q, %v", h, orders, now, err)
+				t.Errorf("%s: got the policies %q and error %v, want %q", h, now, err, orders)
 			}
 		}
 		if err := b.Answer(ctx, others); err != nil {
@@ -105,19 +105,19 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	kept()
 	s = settled("all upgraded", func(s apiv1.Status) bool { return upgraded(s, b.hosts...) })
 	if i := slices.IndexFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == "h4" }); !s.Nodes[i].Drained {
-		t.Error("h4 was drained, and is used again")
+		t.Error("got h4 back in use, want it to stay drained")
 	}
 	if text, err := b.Hamgr(ctx, "client", "--as", alice, "--url", "https://10.77.0.2:7400", "status"); err != nil {
-		t.Errorf("alice cannot look: %s %v", text, err)
+		t.Errorf("got %q and error %v, want alice to be able to read the status", text, err)
 	}
 
-	// A file that the release has saved brings back what it protected.
+	// Restoring a state file of the old release protects its guests again.
 	must(t, b.End(ctx, "h1", others))
 	owner := protectedNow(t, b).Primary
 	wipe(t, b, owner)
 	must(t, b.WaitCluster(ctx))
 	if text, _ := b.Hamgr(ctx, "h1", "state", "restore", file); !strings.Contains(text, "g1 is on "+owner) || !strings.Contains(text, "o1 was not restored") {
-		t.Fatal(text)
+		t.Fatalf("got %q, want g1 on %s and o1 not restored", text, owner)
 	}
 	protectedAfter(t, b, core.GenerationGap)
 	r.more(t, 10)
@@ -125,7 +125,7 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	verdict(t, c)
 }
 
-// installNext has hosts begin with this source when their hamgr is started again.
+// installNext makes hosts run the current source when their daemon next starts.
 func installNext(t *testing.T, b *Bed) {
 	t.Helper()
 	next := filepath.Join(b.Out, "bin", "hamgr.next")
@@ -138,7 +138,7 @@ func installNext(t *testing.T, b *Bed) {
 	}
 }
 
-// upgraded says that all nodes are alive, and that these run the new hamgr.
+// upgraded reports whether all nodes are alive, and the given ones run the new hamgr.
 func upgraded(s apiv1.Status, hosts ...string) bool {
 	for _, n := range s.Nodes {
 		if n.State != "alive" && n.State != "unknown" || slices.Contains(hosts, n.Name) && n.Version != "next" {

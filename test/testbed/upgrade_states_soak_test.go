@@ -17,8 +17,9 @@ import (
 // lastWithoutOff is the last release in which a shutdown ends the protection.
 const lastWithoutOff = "f99879907c5be7a565b461c120cc8030832c1ac6"
 
-// TestUpgradeInEachState upgrades hosts whose guests are protected, solo, lost and shut down. One more is shut down between the two
-// versions. Afterwards an order of the older release outlives a shutdown, and its guest can be backed up.
+// TestUpgradeInEachState upgrades hosts whose guests are protected, solo, lost and shut down. One more guest is shut
+// down during the upgrade. Afterwards, a protection from the older release survives a shutdown, and its guest can be
+// backed up.
 func TestUpgradeInEachState(t *testing.T) {
 	ctx := t.Context()
 	release, err := Released(ctx, lastWithoutOff)

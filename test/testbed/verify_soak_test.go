@@ -24,7 +24,7 @@ func verifyGuest(t *testing.T, b *Bed, flags ...string) apiv1.Verification {
 		t.Fatalf("hamgr verify printed %q (%v), want a final result", text, err)
 	}
 	if status := strings.TrimSpace(text[cut:]); (status == "0") != v.Clean() {
-		t.Errorf("got exit status %s for the result %+v", status, v)
+		t.Errorf("got exit status %s for the result %+v, want 0 exactly if the result is clean", status, v)
 	}
 	return v
 }

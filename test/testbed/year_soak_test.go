@@ -14,8 +14,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestLastWrites: in mode checkpoint nothing waits for a commit, so only the session after the shutdown brings the last record to the
-// replica. That replica survives a boot of its host, and is stale once somebody changes an image.
+// TestLastWrites uses checkpoint mode, in which nothing waits for a commit. Only the session after the shutdown
+// therefore brings the last record to the replica. That replica survives a reboot of its host, and becomes stale when
+// an image is changed.
 func TestLastWrites(t *testing.T) {
 	b := use(t)
 	r := startForRestart(t, b, false)
@@ -38,12 +39,12 @@ func TestLastWrites(t *testing.T) {
 	await(t, b, "a stale replica", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && !g.Spare.Complete })
 	tell(t, b, "h1", "start", "g1")
 	if p = protectedNow(t, b); p.Stats.DiskCopied < 1<<20 {
-		t.Errorf("the change of the image was not copied: %d bytes", p.Stats.DiskCopied)
+		t.Errorf("got %d bytes copied after a change of the image, want at least 1 MiB", p.Stats.DiskCopied)
 	}
 	b.endDisks(t)
 }
 
-// TestOffGuestStartsWithItsHost: hamgr does for a guest that is off what its autostart would.
+// TestOffGuestStartsWithItsHost checks that hamgr takes over the autostart of a guest that is off.
 func TestOffGuestStartsWithItsHost(t *testing.T) {
 	b := use(t)
 	r := startForRestart(t, b, false)
@@ -59,7 +60,7 @@ func TestOffGuestStartsWithItsHost(t *testing.T) {
 	b.endDisks(t)
 }
 
-// TestClientsNoticeABoot: a client that waits in silence is reset when the guest has booted on its backup.
+// TestClientsNoticeABoot checks that an idle client's connection is reset once the guest has booted on its backup host.
 func TestClientsNoticeABoot(t *testing.T) {
 	b := use(t)
 	r := startForRestart(t, b, false)
@@ -74,13 +75,13 @@ func TestClientsNoticeABoot(t *testing.T) {
 	answered := time.Now()
 	must(t, conn.SetDeadline(answered.Add(time.Minute)))
 	if _, err := io.ReadAll(conn); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the connection has ended with %v", err)
+		t.Errorf("got error %v, want %v", err, syscall.ECONNRESET)
 	}
 	t.Logf("it was reset at most %v after the guest answered", time.Since(answered))
 	b.endDisks(t)
 }
 
-// TestHungGuestIsReset: a guest that does not answer is reset, as often as was ordered, and stays protected.
+// TestHungGuestIsReset checks that an unresponsive guest is reset as often as its policy allows, and stays protected.
 func TestHungGuestIsReset(t *testing.T) {
 	b := running(t)
 	p := func() apiv1.ProtectionStatus { return protectedNow(t, b) }
@@ -88,14 +89,14 @@ func TestHungGuestIsReset(t *testing.T) {
 	defer onHost(t, b, b.copies(t)[0], "ip addr del 10.78.0.99/24 dev br0")
 	tell(t, b, "h1", "protect", "g1", "--probe", "tcp://"+guestAddr+":7000", "--probe-interval", "500ms", "--on-failure", "restart", "--restart-after", "20s", "--max-restarts", "1")
 	onHost(t, b, p().Primary, `virsh -q qemu-monitor-command g1 --hmp "o /w 0xcf8 $((0x80000004 | `+cardAt("bus")+` << 16 | `+cardAt("slot")+` << 11))" &&
-virsh -q qemu-monitor-command g1 --hmp "o /h 0xcfc 0"`) // its network card is switched off on the PCI bus, until the next reset
+virsh -q qemu-monitor-command g1 --hmp "o /h 0xcfc 0"`) // disables its network card on the PCI bus until the next reset
 	awaitAlarm(t, b, "hamgr.guest.reset")
 	await(t, b, "that it answers again", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && len(g.Resets) == 1 && g.ProbeFailed == "" && g.Phase == core.Protected
 	})
 }
 
-// cardAt is a part of the PCI address of g1's network card, in a shell.
+// cardAt returns a shell expression for a part of the PCI address of g1's network card.
 func cardAt(part string) string {
 	return `$(virsh dumpxml g1 | sed -n "/<interface/,/<.interface/s/.* ` + part + `='\([0-9a-fx]*\)'.*/\1/p")`
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 )
 
-// shared is a directory that the client and all hosts see; in the testbed's directory its name is "guest".
+// shared is a directory that the client and all hosts share. In the testbed's directory, it is called "guest".
 const shared = "/opt/hamgr/guest"
 
-// provide copies the package and the collection to where the hosts see them.
+// provide copies the package and the collection to the shared directory.
 func (s *scenario) provide(ctx context.Context, from sources) error {
 	dir := filepath.Join(s.Out, "guest")
 	if err := os.RemoveAll(dir + "/ansible"); err != nil {
@@ -46,7 +46,7 @@ const inventory = `hamgr:
 
 // installWithAnsible runs the commands of README.md on the client, which has the same release as the hosts.
 func (s *scenario) installWithAnsible(ctx context.Context) error {
-	hasESP := input.ProbeESP() == nil // the hosts have this machine's kernel
+	hasESP := input.ProbeESP() == nil // The hosts use this machine's kernel.
 	if err := os.WriteFile(filepath.Join(s.Out, "guest", "hosts.yml"), fmt.Appendf(nil, inventory, hasESP), 0o644); err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (s *scenario) ansible(ctx context.Context, command string) (string, error) 
 	return s.run(ctx, "client", "cd "+shared+" && HOME=/root LC_ALL=C.UTF-8 ANSIBLE_PIPELINING=1 "+command)
 }
 
-// installByHand is for emulated machines, where a playbook would take longer than all the rest.
+// installByHand installs hamgr on emulated machines, where a playbook would take longer than the rest of the test.
 func (s *scenario) installByHand(ctx context.Context) error {
 	for _, h := range s.Nodes() {
 		command := "hamgr cluster init --addr " + s.Host(h).IP

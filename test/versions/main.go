@@ -1,5 +1,5 @@
-// Command versions runs one short scenario on hosts of each release of Debian, with that release's own QEMU, libvirt, virt-install and
-// Ansible. It writes the table of tested versions that docs/contributing/internals.md has.
+// Command versions runs one short scenario on hosts of each Debian release, with that release's own QEMU, libvirt,
+// virt-install and Ansible. It writes the table of tested versions in docs/tested.md.
 package main
 
 import (
@@ -17,16 +17,16 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// target is a kind of hosts on which the scenario runs.
+// target is a kind of host on which the scenario runs.
 type target struct {
-	name  string // for -only, and of its directory
+	name  string // for -only, and for its directory
 	title string // in the table
 	lab.Distribution
 	kind       lab.Kind
 	updateFrom string // the suite to whose QEMU the hosts are updated; empty for the usual scenario
 }
 
-// A QEMU before 11.1 takes checkpoints with KVM only. So its release is tested a second time, on emulated machines.
+// Before 11.1, QEMU takes checkpoints only with KVM, so such a release is also tested on emulated machines.
 var targets = []target{
 	{"12", "Debian 12", lab.Distribution{Suite: "bookworm"}, lab.Stock, ""},
 	{"13", "Debian 13", lab.Distribution{Suite: "trixie", Backports: lab.Downloaded}, lab.Stock, ""},
@@ -37,7 +37,7 @@ var targets = []target{
 	{"13-kvm", "Debian 13", lab.Distribution{Suite: "trixie", Backports: lab.Downloaded}, lab.KVM, ""},
 }
 
-// sources are what is tested.
+// sources contains the paths of the files under test.
 type sources struct {
 	pack       string // the .deb
 	collection string // the directory of the Ansible collection

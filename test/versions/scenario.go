@@ -22,7 +22,7 @@ const protectLimit = 5 * time.Minute
 
 var guestIP, _, _ = strings.Cut(testbed.G1(0).IP, "/")
 
-// scenario is what an operator does on three new hosts of one target.
+// scenario performs an operator's tasks on three new hosts of one target.
 type scenario struct {
 	target
 	*testbed.Bed
@@ -30,12 +30,12 @@ type scenario struct {
 	transcript *os.File // every command with its output
 
 	at      string           // the host that runs the guest
-	records *testbed.Records // what the guest has acknowledged as written
-	clients uint64           // how many there were; each needs a name of its own
+	records *testbed.Records // the writes that the guest has acknowledged
+	clients uint64           // the number of clients so far, which gives each a unique name
 	passed  []row
 }
 
-// test returns the combinations of versions that have passed, also if a later one fails.
+// test returns the combinations of versions that have passed, even if a later one fails.
 func test(ctx context.Context, t target, from sources, out string) ([]row, error) {
 	s := &scenario{target: t, began: time.Now(), at: "h1"}
 	s.say("three hosts of " + t.title + ", kind " + string(t.kind))
@@ -98,13 +98,13 @@ func (s *scenario) awaitManagers(ctx context.Context) error {
 	return err
 }
 
-// defineGuest has the release's virt-install define the guest, with all of its default devices. The system in it is the lab's small
-// one, whose answers can be checked. Its balloon has an option, so that hamgr tune keeps it.
+// defineGuest defines the guest with the release's virt-install and all of its default devices. The guest runs the
+// lab's small system, whose responses can be checked. Its balloon has an option, so that hamgr tune keeps it.
 func (s *scenario) defineGuest(ctx context.Context) error {
 	g := testbed.G1(256)
 	cmdline := image.CommandLine(image.NIC{IP: g.IP}) + " ledger.disks=vda"
 	firmware := ""
-	if s.updateFrom != "" { // an update of ovmf replaces a file that the guest uses
+	if s.updateFrom != "" { // An update of ovmf replaces a file that the guest uses.
 		firmware = "firmware=efi,firmware.feature0.name=secure-boot,firmware.feature0.enabled=no,"
 	}
 	_, err := s.run(ctx, s.at, fmt.Sprintf("virt-install --name g1 --osinfo debian11 --memory %d --vcpus 1 --disk size=0.25 --network bridge=br0,mac=%s "+
@@ -128,7 +128,7 @@ func (s *scenario) tune(ctx context.Context) error {
 	return s.written(ctx)
 }
 
-// awaitGuest waits until the guest has booted, and ends its random writes: records are load enough.
+// awaitGuest waits until the guest has booted, and stops its random writes, because the records are enough load.
 func (s *scenario) awaitGuest(ctx context.Context) error {
 	if err := s.WaitPing(ctx, guestIP); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (s *scenario) awaitGuest(ctx context.Context) error {
 	return err
 }
 
-// emulatedModes tests mode restart, and mode buffer if this QEMU takes checkpoints without KVM.
+// emulatedModes tests restart mode. It also tests buffer mode if this QEMU takes checkpoints without KVM.
 func (s *scenario) emulatedModes(ctx context.Context) error {
 	r, err := s.row(ctx)
 	if err != nil {
@@ -184,7 +184,7 @@ func (s *scenario) kvmMode(ctx context.Context) error {
 	return nil
 }
 
-// check expects hamgr check to find nothing wrong. Where QEMU has no checkpoints, it must name mode restart instead.
+// check expects hamgr check to pass. If QEMU cannot take checkpoints, it must recommend restart mode instead.
 func (s *scenario) check(ctx context.Context, hasCheckpoints bool) error {
 	if hasCheckpoints {
 		s.say("hamgr check, on each host")
@@ -197,8 +197,8 @@ func (s *scenario) check(ctx context.Context, hasCheckpoints bool) error {
 	return nil
 }
 
-// protected runs events while the guest is protected in a mode. No acknowledged write may be lost. In mode buffer a client keeps its one
-// TCP connection, too, and the guest never boots.
+// protected runs events while the guest is protected in a mode. No acknowledged write may be lost. In buffer mode, a
+// client must also keep its TCP connection, and the guest must not reboot.
 func (s *scenario) protected(ctx context.Context, mode core.Mode, events ...func(context.Context) error) error {
 	if _, err := s.run(ctx, s.at, "hamgr protect g1 --mode "+string(mode)); err != nil {
 		return err
@@ -220,7 +220,7 @@ func (s *scenario) protected(ctx context.Context, mode core.Mode, events ...func
 	return s.written(ctx)
 }
 
-// withClient wraps events in the life of one TCP connection.
+// withClient keeps one TCP connection open throughout the events.
 func (s *scenario) withClient(events []func(context.Context) error) []func(context.Context) error {
 	var client *testbed.Client
 	connect := func(ctx context.Context) error {
@@ -247,7 +247,8 @@ func (s *scenario) written(ctx context.Context) error {
 	return err
 }
 
-// awaitProtected waits until the guest is protected with a later generation than the given one. It asks the host that is named.
+// awaitProtected polls a host until the guest is protected in a later generation than the given one, and records its
+// primary.
 func (s *scenario) awaitProtected(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {
 	g, err := s.AwaitProtected(ctx, ask, protectLimit, driver.After(after))
 	if err != nil {
@@ -257,7 +258,8 @@ func (s *scenario) awaitProtected(ctx context.Context, ask string, after uint64)
 	return g, nil
 }
 
-// powerOff takes the guest's host away. The host comes back when the guest is protected without it, unless its boot takes minutes.
+// powerOff cuts the power of the guest's host. It starts that host again once the guest is protected, unless booting
+// takes minutes.
 func (s *scenario) powerOff(ctx context.Context) error {
 	before, err := s.awaitProtected(ctx, s.at, 0)
 	if err != nil {
@@ -271,7 +273,7 @@ func (s *scenario) powerOff(ctx context.Context) error {
 	s.at = failover.Guest.Primary
 	s.say("protected again: " + s.at + " -> " + failover.Guest.Backup)
 
-	if err := s.awaitGuest(ctx); err != nil { // in mode restart it boots
+	if err := s.awaitGuest(ctx); err != nil { // In restart mode, the guest reboots.
 		return err
 	}
 	if err := s.written(ctx); err != nil || s.kind == lab.KVM {

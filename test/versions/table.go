@@ -22,7 +22,7 @@ func table(rows []row, day time.Time) string {
 	return b.String()
 }
 
-// version is the upstream version of a package on h1.
+// version returns the upstream version of a package on h1.
 func (s *scenario) version(ctx context.Context, pack string) (string, error) {
 	text, err := s.Host("h1").Exec(ctx, "dpkg-query", "-W", "-f", "${source:Upstream-Version}", pack)
 	version, _, _ := strings.Cut(text, "+") // as in 10.0.7+ds

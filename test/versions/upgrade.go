@@ -6,9 +6,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// upgrade installs QEMU and libvirt of the backports under a protected guest, host by host. QEMU comes first, in mode restart: the
-// power-off boots the guest with the new one, which has checkpoints under emulation. So libvirt is upgraded in mode buffer. The guest
-// was defined by the old libvirt, and must get a new replica from the new one.
+// upgrade installs the backports' QEMU and libvirt under a protected guest, one host at a time. QEMU comes first, in
+// restart mode. The failover then boots the guest with the new QEMU, which takes checkpoints under emulation, so
+// libvirt can be upgraded in buffer mode. The old libvirt has defined the guest, and the new one must be able to
+// replicate it.
 func (s *scenario) upgrade(ctx context.Context) error {
 	if err := s.protected(ctx, core.ModeRestart, s.upgradeEach("qemu-system-x86"), s.powerOff); err != nil {
 		return err
@@ -25,7 +26,7 @@ func (s *scenario) upgrade(ctx context.Context) error {
 	return nil
 }
 
-// upgradeEach upgrades packages on one host after the other. The guest must answer and be protected after each.
+// upgradeEach upgrades packages one host at a time. The guest must respond and be protected after each host.
 func (s *scenario) upgradeEach(packages string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for _, h := range s.Nodes() {
@@ -43,7 +44,7 @@ func (s *scenario) upgradeEach(packages string) func(context.Context) error {
 	}
 }
 
-// newReplica begins a new session with the guest where it is.
+// newReplica starts a new replication session without moving the guest.
 func (s *scenario) newReplica(ctx context.Context) error {
 	_, err := s.run(ctx, s.at, "hamgr solo g1 -- true && hamgr status --wait")
 	return err

@@ -15,19 +15,19 @@ import (
 	"github.com/hamgr/hamgr/test/router"
 )
 
-// SplitAt is when the second instance begins to get new flows.
+// SplitAt is when the second instance starts to receive new flows.
 const SplitAt = 2 * time.Second
 
 const (
-	every = 100 * time.Millisecond // the loads are looked at
+	every = 100 * time.Millisecond // the interval between samples of the loads
 	even  = 0.1                    // loads that differ by less are balanced
 )
 
-// Moment is how the instances' loads are at a time after the traffic has begun.
+// Moment is one sample of the instances' loads.
 type Moment struct {
 	At       time.Duration
 	Flows    [2]int  // of each instance
-	Detoured float64 // packets that the first host sent on in the last second, as a part of those that came
+	Detoured float64 // the share of its packets that the first host forwarded in the last second
 }
 
 // Division is what Annex A.1 measures.
@@ -35,9 +35,9 @@ type Division struct {
 	Moments            []Moment
 	Packets, Flows     int
 	Wrong              int           // packets that reached an instance without the state of their flow
-	Converge, Possible time.Duration // from the split until the loads are balanced for good; and if new flows are divided at once, and others stay
-	Imbalance          float64       // the difference of the loads after that, as a part of both
-	Direct, Detour     time.Duration // a round trip to an instance, and by the other one's host: medians
+	Converge, Possible time.Duration // the time from the split until the loads stay balanced, and its ideal value
+	Imbalance          float64       // the later difference between the loads, as a share of their sum
+	Direct, Detour     time.Duration // the median round trips to an instance, directly and through the other host
 	Trips              int
 }
 
@@ -63,7 +63,8 @@ func newSite() (s *site, err error) {
 }
 
 func (s *site) build() (err error) {
-	if err := os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0); err != nil { // it would add packets
+	// IPv6 would add packets.
+	if err := os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0); err != nil {
 		return err
 	}
 	if err := makeBridge("switch"); err != nil {
@@ -125,7 +126,7 @@ func openTap(name, to string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), errors.Join(err, netlink.LinkSetTxQLen(l, 10000), bridge.PlugIn(to, name))
 }
 
-// owners gives the upper half of the slots to an instance, and the others to the first one.
+// owners assigns the upper half of the slots to an instance, and the rest to the first instance.
 func owners(upper uint8) (s steer.Split) {
 	for i := steer.Slots / 2; i < steer.Slots; i++ {
 		s.Owner[i] = upper
@@ -133,7 +134,7 @@ func owners(upper uint8) (s steer.Split) {
 	return s
 }
 
-// tables calls f with those that the kernel has for an instance.
+// tables calls f with an instance's BPF tables.
 func (s *site) tables(n int, f func(*steer.Tables) error) error {
 	return s.Do(func() error {
 		t, err := steer.Open([]string{s.instances[n].tap})
@@ -144,8 +145,8 @@ func (s *site) tables(n int, f func(*steer.Tables) error) error {
 	})
 }
 
-// Divide has 2,000 new flows a second, 10,000 at a time, and gives half of the new ones to a second instance after SplitAt. Afterwards it compares
-// round trips by the detour with direct ones.
+// Divide starts 2,000 flows per second, of which 10,000 are active at a time. After SplitAt, it assigns half of the new
+// flows to a second instance. Finally, it compares direct round trips with those through the other host.
 func Divide(length time.Duration, trips int) (d Division, err error) {
 	s, err := newSite()
 	if err != nil {
@@ -173,13 +174,13 @@ func Divide(length time.Duration, trips int) (d Division, err error) {
 	return d, nil
 }
 
-// watch looks at the instances until the traffic ends, and divides it on the way.
+// watch samples the instances until the traffic ends, and splits the traffic at SplitAt.
 func (s *site) watch(begin time.Time, length time.Duration) (list []Moment, err error) {
 	type passed struct{ direct, detoured uint64 }
 	all := []passed{{}}
 	for at := every; at < length; at += every {
 		time.Sleep(time.Until(begin.Add(at)))
-		if at == SplitAt { // first where flows will go
+		if at == SplitAt { // The instance that will receive the flows is configured first.
 			for _, n := range []int{1, 0} {
 				err = errors.Join(err, s.tables(n, func(t *steer.Tables) error { return t.Set(owners(1)) }))
 			}
@@ -203,7 +204,7 @@ func (s *site) watch(begin time.Time, length time.Duration) (list []Moment, err 
 	return list, nil
 }
 
-// judge finds out how balanced the loads became, and how balanced they could have been.
+// judge computes how well the loads were balanced, and the best possible result.
 func (d *Division) judge(t *traffic) {
 	best := slices.Clone(d.Moments)
 	for i := range best {
@@ -225,7 +226,7 @@ func (m Moment) imbalance() float64 {
 	return max(a-b, b-a) / max(a+b, 1)
 }
 
-// balanced is how long after the split the loads are balanced for good.
+// balanced returns the time from the split until the loads stay balanced.
 func balanced(list []Moment) time.Duration {
 	at := SplitAt
 	for _, m := range list {
@@ -236,7 +237,7 @@ func balanced(list []Moment) time.Duration {
 	return at - SplitAt
 }
 
-// middle is the median; 0 if there is none.
+// middle returns the median, or 0 for an empty list.
 func middle(list []time.Duration) time.Duration {
 	if len(list) == 0 {
 		return 0

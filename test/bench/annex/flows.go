@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	perTick  = 2 // new flows
+	perTick  = 2 // new flows per tick
 	tick     = time.Millisecond
 	meanLife = 5 * time.Second
 	interval = time.Second // between two packets of a flow
 )
 
-// A packet has this behind its headers: the number of its flow, flags, and when it was sent.
+// A packet's payload contains the number of its flow, its flags, and the time at which it was sent.
 const (
 	atData  = 14 + 20 + 8
 	atFlags = 4
@@ -33,31 +33,31 @@ const (
 
 // The flags.
 const (
-	first       = 1 << iota // of its flow
-	last                    // of its flow
-	wantsAnswer             // from the instance
-	detoured                // in an answer: it came by the other instance's host
-	measured                // the time of its round trip counts
+	first       = 1 << iota // the first packet of its flow
+	last                    // the last packet of its flow
+	wantsAnswer             // the instance must reply
+	detoured                // in a reply: the request came through the other instance's host
+	measured                // its round-trip time is recorded
 )
 
-// clientMAC is that of the clients' router.
+// clientMAC is the address of the clients' router.
 var clientMAC = net.HardwareAddr{0x52, 0x54, 0, 0, 0xcc, 1}
 
 func mac(instance byte) net.HardwareAddr { return net.HardwareAddr{0x52, 0x54, 0, 0, 0, instance} }
 
-// instance is a network function that keeps a state for each flow. A goroutine at a real tap is in its guest's place, as an emulated guest would not
-// carry this traffic.
+// instance is a network function that keeps state for each flow. A goroutine on a real tap replaces the guest, because
+// an emulated guest could not carry this traffic.
 type instance struct {
 	number byte
 	tap    string
 	card   *os.File
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	flows map[uint32]bool
 	wrong int // packets without their flow's state
 }
 
-// hello tells the switch where the instance is, as a guest's first ARP message does.
+// hello makes the switch learn the instance's port, as a guest's first ARP message would.
 func (i *instance) hello() error {
 	f := append(make([]byte, bridge.VnetHeader), 255, 255, 255, 255, 255, 255)
 	f = append(append(f, mac(i.number)...), 8, 6)
@@ -65,7 +65,7 @@ func (i *instance) hello() error {
 	return err
 }
 
-// serve answers what comes until the tap is closed.
+// serve replies to packets until the tap is closed.
 func (i *instance) serve() {
 	for b := make([]byte, 4096); ; {
 		n, err := i.card.Read(b)
@@ -113,14 +113,14 @@ func (i *instance) load() (flows, wrong int) {
 	return len(i.flows), i.wrong
 }
 
-// traffic is many flows. One goroutine sends their packets, and another takes the answers.
+// traffic generates many flows. One goroutine sends their packets, and another receives the replies.
 type traffic struct {
 	card    *os.File
-	packet  []byte // which all others are made from
+	packet  []byte // the template for all packets
 	random  *rand.Rand
 	begin   time.Time
 	flows   []flow
-	begun   int       // of these
+	begun   int       // how many flows have started
 	wheel   [][]int32 // flows by the tick of their next packet
 	packets int
 	took    [2][]time.Duration // round trips: direct, and by the detour
@@ -132,18 +132,18 @@ type flow struct {
 	answered   atomic.Bool
 }
 
-// slot is by what package steer divides new flows.
+// slot returns the slot by which package steer assigns a new flow.
 func (f *flow) slot() int { return int(f.port>>1^serverPort>>1) & (steer.Slots - 1) }
 
-const serverPort = 2000 // as bridge.IPFrame has it
+const serverPort = 2000 // the port that bridge.IPFrame uses
 
-// newTraffic has as many flows from the start as it will have later.
+// newTraffic starts with as many active flows as the steady state has.
 func newTraffic(card *os.File, length time.Duration) *traffic {
 	before, ticks := int(perTick*meanLife/tick), int(length/tick)
 	t := &traffic{card: card, packet: bridge.IPFrame(clientMAC, mac(0), false, 17, make([]byte, payload), 0, false),
 		random: rand.New(rand.NewPCG(1, 0)), wheel: make([][]int32, ticks), flows: make([]flow, before+ticks*perTick+100)}
-	copy(t.packet[bridge.VnetHeader+atData-2:], []byte{0, 0}) // UDP needs no checksum
-	for range before {                                        // a part of their lives is over, and long ones are more likely to be met
+	copy(t.packet[bridge.VnetHeader+atData-2:], []byte{0, 0}) // UDP needs no checksum.
+	for range before {                                        // These flows are partly over, and long ones are more likely to be active.
 		t.add(time.Duration(t.random.Int64N(int64(interval))), time.Duration(t.random.Int64N(int64(max(t.life(), t.life())+1))))
 	}
 	t.begin = time.Now().Add(every)
@@ -152,7 +152,7 @@ func newTraffic(card *os.File, length time.Duration) *traffic {
 
 func (t *traffic) life() time.Duration { return time.Duration(t.random.Int64N(int64(2 * meanLife))) }
 
-// add begins a flow. Ports are as Linux takes them for outgoing connections: even ones, from 32768 on.
+// add starts a flow. It chooses ports as Linux does for outgoing connections: even numbers from 32768.
 func (t *traffic) add(at, lasts time.Duration) (number int32) {
 	number = int32(t.begun)
 	t.begun++
@@ -168,7 +168,7 @@ func (t *traffic) next(number int32, at time.Duration) {
 	}
 }
 
-// run sends all packets in their time.
+// run sends each packet at its scheduled time.
 func (t *traffic) run() {
 	for n := range t.wheel {
 		now := time.Duration(n) * tick
@@ -206,7 +206,7 @@ func (t *traffic) send(to byte, number int32, flags byte) {
 	_, _ = t.card.Write(b)
 }
 
-// listen takes answers until the tap is closed.
+// listen receives replies until the tap is closed.
 func (t *traffic) listen() {
 	for b := make([]byte, 4096); ; {
 		n, err := t.card.Read(b)
@@ -226,7 +226,7 @@ func (t *traffic) listen() {
 	}
 }
 
-// compare sends packets of one flow by the detour and directly, by turns, and nothing else.
+// compare sends the packets of a single flow alternately through the other host and directly.
 func (t *traffic) compare(trips int) {
 	now := time.Since(t.begin)
 	number := t.add(now, time.Minute)
@@ -244,7 +244,7 @@ func (t *traffic) compare(trips int) {
 	time.Sleep(every)
 }
 
-// ideal is how many flows the instances would have at a time if new ones were divided at once, and all others stayed.
+// ideal returns how many flows each instance would have if new flows were divided immediately, and old flows stayed.
 func (t *traffic) ideal(at time.Duration) (flows [2]int) {
 	for i := range t.begun {
 		switch f := &t.flows[i]; {

@@ -9,17 +9,17 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// Function is a network function that is measured. Each has another kind of state (clause 5.2).
+// Function is a network function to measure. Each has a different kind of state (clause 5.2).
 type Function int
 
 // The functions.
 const (
-	NAT      Function = iota // hamgr-nat: a state for each flow
-	Monitor                  // counts the traffic of networks: each packet changes a state of many flows
-	Balancer                 // an operator writes the servers; packets read them, and begin flows
+	NAT      Function = iota // hamgr-nat, which has state for each flow
+	Monitor                  // counts traffic by network, so many flows share its state
+	Balancer                 // reads a list of servers that an operator writes, and tracks flows
 )
 
-// Functions are all there are.
+// Functions lists all functions.
 var Functions = []Function{NAT, Monitor, Balancer}
 
 func (f Function) String() string { return []string{"NAT", "monitor", "load balancer"}[f] }
@@ -34,7 +34,7 @@ func (f Function) handler() vnf.Handler {
 	return []vnf.Handler{&nat.NAT{Outside: outside, Inside: inside}, &monitor{}, &balancer{}}[f]
 }
 
-// configure is what an operator does at first.
+// configure sets the initial state, as an operator would.
 func configure(side *vnf.Function, state vnf.Handler) error {
 	b, ok := state.(*balancer)
 	if !ok {
@@ -51,7 +51,7 @@ type monitor struct {
 	networks vnf.Table[[3]byte, traffic3]
 }
 
-// traffic3 is what has come from a network of 256 addresses.
+// traffic3 counts the traffic from a network of 256 addresses.
 type traffic3 struct{ Packets, Bytes uint64 }
 
 func (c *traffic3) count(b []byte) {
@@ -92,7 +92,8 @@ func (l *balancer) Packet(t vnf.Turn, b []byte) {
 	t.Send(b)
 }
 
-// plain is the same function with ordinary maps, which are lost with their host. It changes a packet, and any number of goroutines may call it.
+// plain returns the same function with ordinary maps, which are not replicated. The result modifies its packet, and is
+// safe for concurrent use.
 func (f Function) plain() func(p nat.Packet) {
 	var mu sync.Mutex
 	ports, owners := map[nat.Endpoint]uint16{}, map[uint16]nat.Endpoint{}

@@ -1,5 +1,5 @@
-// Package annex measures what ETSI GS NFV-REL 002 has published in its Annex A: what it takes to divide the flows of a network function (A.1), and to
-// keep its state on two hosts (A.2). Taps, bridges, networks and processes are real.
+// Package annex repeats the measurements in Annex A of ETSI GS NFV-REL 002: the cost of dividing a network function's
+// flows (A.1), and of replicating its state to a second host (A.2). It uses real taps, bridges, networks and processes.
 package annex
 
 import (
@@ -18,25 +18,25 @@ import (
 	"github.com/hamgr/hamgr/test/router"
 )
 
-// Protection is how a function's state gets to the second host.
+// Protection is the way in which a function's state is replicated.
 type Protection int
 
 // The protections.
 const (
-	None   Protection = iota // not at all
-	Buffer                   // changed entries travel, see vnf.Buffer
-	Replay                   // packets travel, see vnf.Replay
+	None   Protection = iota // no replication
+	Buffer                   // changed entries are sent; see vnf.Buffer
+	Replay                   // packets are sent; see vnf.Replay
 )
 
 func (p Protection) String() string { return []string{"unprotected", "buffer", "replay"}[p] }
 
-// Protections are all there are.
+// Protections lists all protections.
 var Protections = []Protection{None, Buffer, Replay}
 
-// variable has the number of the host in its process.
+// variable is the environment variable that tells a process which host it is.
 const variable = "HAMGR_ANNEX_HOST"
 
-// The machines are in 10.7.0.0/24, by their numbers.
+// Each machine's number is the last byte of its address in 10.7.0.0/24.
 const (
 	network      = 7
 	masters      = 2
@@ -52,17 +52,17 @@ func portOf(f Function, p Protection) int { return 7000 + 10*int(f) + int(p) }
 // Pair is two hosts with all functions, and the clients.
 type Pair struct {
 	wire, clients *router.Machine
-	hosts         [2]*host // of the backups, and of the masters
+	hosts         [2]*host // one for the backups, and one for the masters
 	flows
 }
 
 type host struct {
 	*router.Machine
 	process *exec.Cmd
-	in      io.Closer // it ends with that
+	in      io.Closer // closing it stops the process
 }
 
-// Init is one of the first calls of a program that calls NewPair: where that was started as a host, it becomes one.
+// Init must be called early in a program that uses NewPair. If the process was started as a host, Init runs that host.
 func Init() {
 	serve, ok := map[string]func() error{fmt.Sprint(masters): serveMasters, fmt.Sprint(backups): serveBackups}[os.Getenv(variable)]
 	if !ok {
@@ -77,7 +77,7 @@ func Init() {
 	os.Exit(0)
 }
 
-// NewPair starts them.
+// NewPair starts both hosts and the clients.
 func NewPair() (*Pair, error) {
 	p := &Pair{}
 	err := p.build()
@@ -98,7 +98,7 @@ func (p *Pair) build() (err error) {
 	if p.clients, err = p.machine(clientNumber); err != nil {
 		return err
 	}
-	for i, n := range []int{backups, masters} { // the masters ask for their backups
+	for i, n := range []int{backups, masters} { // The masters connect to their backups.
 		h := &host{process: exec.Command("/proc/self/exe")}
 		p.hosts[i] = h
 		if h.Machine, err = p.machine(n); err != nil {
@@ -121,7 +121,8 @@ func (p *Pair) machine(number int) (*router.Machine, error) {
 
 func (h *host) start(number int) error {
 	c := h.process
-	c.Env = append(os.Environ(), fmt.Sprint(variable, "=", number), "GOMAXPROCS=1") // a host has one core: with more, Go looks for work on each
+	// Each host gets one core, because Go would look for work on all of them.
+	c.Env = append(os.Environ(), fmt.Sprint(variable, "=", number), "GOMAXPROCS=1")
 	c.Stderr = os.Stderr
 	in, err := c.StdinPipe()
 	if err != nil {
@@ -141,7 +142,7 @@ func (h *host) start(number int) error {
 	return nil
 }
 
-// Close ends them.
+// Close stops the hosts and the clients.
 func (p *Pair) Close() {
 	machines := []*router.Machine{p.clients, p.wire}
 	for _, h := range p.hosts {
@@ -161,7 +162,7 @@ func (p *Pair) Close() {
 	}
 }
 
-// dial opens a client's end of a function.
+// dial connects a client to a function.
 func (p *Pair) dial(f Function, by Protection) (*net.UDPConn, error) {
 	return dial(p.clients.Do, net.IPv4(10, network, 0, masters), portOf(f, by))
 }
@@ -186,13 +187,13 @@ func Serve(client net.IP, protections ...Protection) error {
 	return nil
 }
 
-// receive takes what has arrived with one system call, as programs do that have many packets.
+// receive reads all pending packets with one system call, as programs with high packet rates do.
 func receive(socket *net.UDPConn, handle func(...[]byte)) {
 	batch, in := ipv4.NewPacketConn(socket), messages()
 	for packets := [][]byte{}; ; {
 		n, err := batch.ReadBatch(in, 0)
 		if err != nil {
-			continue // a client was gone when its answer came
+			continue // A client had exited before its reply arrived.
 		}
 		packets = packets[:0]
 		for _, m := range in[:n] {
@@ -202,7 +203,7 @@ func receive(socket *net.UDPConn, handle func(...[]byte)) {
 	}
 }
 
-// begin returns what handles a function's packets, when its backup has a copy.
+// begin returns a function's packet handler once its backup has a copy of the state.
 func (f Function) begin(by Protection, out io.Writer) (handle func(...[]byte), err error) {
 	if by == None {
 		plain := f.plain()
@@ -244,7 +245,8 @@ func serveBackups() error {
 			if err != nil {
 				return
 			}
-			go func() { _, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) }() // the process does it, as with a log, and not the kernel
+			// The wrappers keep the kernel from splicing, so the process copies the data as it would a log.
+			go func() { _, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) }()
 		}
 	}()
 	return nil

@@ -19,16 +19,17 @@ import (
 
 const (
 	packetSize = 64
-	batchSize  = 128 // packets under way at most: more could overflow the buffer of a socket
+	batchSize  = 128 // the most packets in flight; more could overflow a socket's buffer
 	patience   = 10 * time.Second
 
-	// Speed has 10,000 flows at a time, each with a hundred packets. After some time old ones come again: a NAT has no more than 64,512 ports.
+	// Speed uses 10,000 flows at a time, with 100 packets each. Flows are eventually reused, because a NAT has only
+	// 64,512 ports.
 	activeFlows = 10_000
 	flowLength  = 100
 	speedFlows  = 30_000
 )
 
-// packetOf begins as one that has come by Ethernet does behind its frame's header.
+// packetOf is the template for all packets. It begins after the Ethernet header.
 var packetOf = bridge.IPFrame(clientMAC, clientMAC, false, 17, make([]byte, packetSize-28), 0, false)[bridge.VnetHeader+14:]
 
 // write makes b a packet of a flow.
@@ -37,10 +38,10 @@ func write(b []byte, flow uint32) {
 	nat.Packet(b).SetEnd(nat.Source, nat.Endpoint{Addr: [4]byte{10, byte(flow >> 16), byte(flow >> 8), byte(flow)}, Port: 5000})
 }
 
-// flows makes a client's packets.
+// flows generates a client's packets.
 type flows struct {
-	begun uint32 // flows of newFlow so far
-	sent  uint32 // packets of send so far
+	begun uint32 // how many flows newFlow has started
+	sent  uint32 // how many packets send has sent
 }
 
 // newFlow returns the first packet of a flow, which changes the state of each function.
@@ -67,7 +68,7 @@ func (f *flows) send(c *ipv4.PacketConn, out []ipv4.Message) error {
 	return nil
 }
 
-// roundTrip overwrites the packet with its answer.
+// roundTrip sends a packet, and overwrites it with the reply.
 func roundTrip(c net.Conn, packet []byte) (time.Duration, error) {
 	sent := time.Now()
 	_ = c.SetDeadline(sent.Add(patience))
@@ -78,8 +79,8 @@ func roundTrip(c net.Conn, packet []byte) (time.Duration, error) {
 	return time.Since(sent), err
 }
 
-// Latency sends a packet of a new flow each millisecond, which changes the function's state, and returns the round trips. echo has those of a packet from
-// one host's process to the other's and back meanwhile.
+// Latency sends the first packet of a new flow each millisecond, and returns the round-trip times. Each packet changes
+// the function's state. echo contains the round-trip times between the two hosts' processes in the same period.
 func (p *Pair) Latency(f Function, by Protection, packets int) (took, echo []time.Duration, err error) {
 	c, err := p.dial(f, by)
 	if err != nil {
@@ -101,7 +102,7 @@ func (p *Pair) Latency(f Function, by Protection, packets int) (took, echo []tim
 		if err != nil {
 			return nil, nil, fmt.Errorf("after %d packets: %w", i, err)
 		}
-		time.Sleep(100 * time.Microsecond) // both find the other host's process asleep
+		time.Sleep(100 * time.Microsecond) // Both measurements must find the other host's process asleep.
 		back, err := roundTrip(between, b)
 		if err != nil {
 			return nil, nil, err
@@ -111,8 +112,8 @@ func (p *Pair) Latency(f Function, by Protection, packets int) (took, echo []tim
 	return took, echo, nil
 }
 
-// Speed has a function handle as many packets as it can for some time, and returns the processor time that each took of its host. Clients send and take
-// many packets with each system call, so they need less of the processor than the function does.
+// Speed saturates a function for some time, and returns its host's CPU time per packet. The clients send and receive
+// many packets with each system call, so they need less CPU time than the function.
 func (p *Pair) Speed(f Function, by Protection, d time.Duration) (each time.Duration, err error) {
 	c, err := p.dial(f, by)
 	if err != nil {
@@ -143,7 +144,7 @@ func (p *Pair) Speed(f Function, by Protection, d time.Duration) (each time.Dura
 		}
 	}
 	after, err := p.hosts[1].processorTime()
-	for left := batchSize; left > 0 && err == nil; { // the next function's time should not be theirs
+	for left := batchSize; left > 0 && err == nil; { // Pending packets must not count towards the next function's time.
 		var n int
 		n, err = receive()
 		left -= n
@@ -159,10 +160,10 @@ func messages() []ipv4.Message {
 	return list
 }
 
-// processorTime is what the host's process has had.
+// processorTime returns the CPU time that the host's process has used.
 func (h *host) processorTime() (time.Duration, error) {
 	var now unix.Timespec
-	err := unix.ClockGettime(int32(^h.process.Process.Pid<<3|2), &now) // as clock_getcpuclockid makes it
+	err := unix.ClockGettime(int32(^h.process.Process.Pid<<3|2), &now) // clock_getcpuclockid computes the same ID.
 	return time.Duration(now.Nano()), os.NewSyscallError("clock_gettime", err)
 }
 

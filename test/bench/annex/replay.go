@@ -12,14 +12,15 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// PerSecond is how many packets a function has had whose log is replayed.
+// PerSecond is the packet rate of the function whose log is replayed.
 const PerSecond = 100_000
 
-// Intervals are those between two checkpoints, as published.
+// Intervals lists the published times between two checkpoints.
 var Intervals = []time.Duration{20 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond}
 
-// ReplayTime is how long a backup needs for the log of each of the Intervals. vnf's backups are always up to date, so there is nothing to replay when a
-// master is lost. Here the log is kept back for as long as checkpoints would be apart, and then comes at once.
+// ReplayTime measures how long a backup takes to replay the log of each of the Intervals. In package vnf, backups are
+// always up to date, so a failover has nothing to replay. This measurement therefore holds the log back for one
+// interval, and then delivers all of it.
 func ReplayTime(f Function) (took []time.Duration, err error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -64,7 +65,7 @@ func ReplayTime(f Function) (took []time.Duration, err error) {
 			return 0, errors.New("the backup does not acknowledge the log")
 		}
 	}
-	if _, err := replay(PerSecond / 10); err != nil { // so that most flows have begun
+	if _, err := replay(PerSecond / 10); err != nil { // This round creates most of the flows.
 		return nil, err
 	}
 	for _, kept := range Intervals {
@@ -77,7 +78,7 @@ func ReplayTime(f Function) (took []time.Duration, err error) {
 	return took, nil
 }
 
-// gate is a connection whose data can be kept back.
+// gate is a connection whose data can be held back.
 type gate struct {
 	net.Conn
 	mu     sync.Mutex
@@ -106,7 +107,7 @@ func (g *gate) Write(b []byte) (int, error) {
 	return g.Conn.Write(b)
 }
 
-// counter tells when as many packets have left as were expected.
+// counter signals when the expected number of packets has been sent.
 type counter struct {
 	left    atomic.Int64
 	reached chan bool

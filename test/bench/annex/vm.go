@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// vmWindow is how many packets are under way to a VM. Its answers wait for a checkpoint, so it needs more than a process to be busy.
+// vmWindow is the number of packets in flight to a VM. Its replies wait for a checkpoint, so saturating it takes more
+// packets than saturating a process.
 const vmWindow = 4 * batchSize
 
 // VM is the client of a guest that runs the command guestfunctions.
@@ -20,7 +21,7 @@ type VM struct {
 	flows
 }
 
-// Latency returns the round trips of packets that each begin a flow.
+// Latency returns the round-trip times of packets that each start a flow.
 func (v *VM) Latency(f Function, packets int) (took []time.Duration, err error) {
 	c, err := dial(v.InClient, v.Addr, portOf(f, None))
 	if err != nil {
@@ -38,7 +39,7 @@ func (v *VM) Latency(f Function, packets int) (took []time.Duration, err error) 
 	return took, nil
 }
 
-// Rate returns how many packets a second come back under full load, by the wall clock.
+// Rate returns the replies per second under full load, measured by the wall clock.
 func (v *VM) Rate(f Function, d time.Duration) (float64, error) {
 	c, err := dial(v.InClient, v.Addr, portOf(f, None))
 	if err != nil {
@@ -55,7 +56,7 @@ func (v *VM) Rate(f Function, d time.Duration) (float64, error) {
 		}
 		_ = c.SetReadDeadline(time.Now().Add(time.Second))
 		n, err := batch.ReadBatch(in, 0)
-		if errors.Is(err, os.ErrDeadlineExceeded) { // a full queue has dropped the rest; the time counts
+		if errors.Is(err, os.ErrDeadlineExceeded) { // A full queue has dropped the rest. The wait still counts.
 			n, underWay = 0, 0
 		} else if err != nil {
 			return 0, err
@@ -65,7 +66,7 @@ func (v *VM) Rate(f Function, d time.Duration) (float64, error) {
 	return float64(packets) / time.Since(begin).Seconds(), nil
 }
 
-// connect opens one end of a function; both ends have the same port. Its buffer takes all packets that are under way.
+// connect opens a socket to a function, with the same port at both ends. Its buffer can hold all packets in flight.
 func connect(peer net.IP, port int) (*net.UDPConn, error) {
 	c, err := net.DialUDP("udp", &net.UDPAddr{Port: port}, &net.UDPAddr{IP: peer, Port: port})
 	if err != nil {
