@@ -235,8 +235,8 @@ func (s *Scenario) alarms() error {
 	if err != nil {
 		return err
 	}
-	for _, a := range list {
-		s.Show(fmt.Sprintf("  inspector: %-28s %s %s\n", a.Event.Type, a.Event.Details["hostname"], a.Event.Details["cause"]))
+	for _, a := range distinctAlarms(list) {
+		s.Show(describeAlarm(a))
 		if a.Event.Type == "compute.host.down" && s.report.AlarmMS == 0 { // The next leader may repeat the alarm.
 			s.report.AlarmMS = ms(a.Received.Sub(s.at("detected")))
 		}

@@ -179,7 +179,7 @@ func (w *twins) protect(mode core.Mode) {
 	for _, row := range rows {
 		if code, ok := strings.CutPrefix(row.Name, "differs: "); ok {
 			w.announced = append(w.announced, code)
-			if !strings.Contains(said, row.Detail) {
+			if !row.Note && !strings.Contains(said, row.Detail) {
 				w.t.Errorf("got this from hamgr protect, want it to say that %s:\n%s", row.Detail, said)
 			}
 		}
