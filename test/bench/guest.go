@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/test/guest/client"
 	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -55,25 +54,6 @@ func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint) (*
 // protectedAgain waits until g1 is protected in a generation after the given one.
 func (p *guestLab) protectedAgain(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {
 	return p.AwaitProtected(ctx, ask, protectLimit, driver.After(after))
-}
-
-// stop stops a client, and fails unless all of its responses were correct.
-func (p *guestLab) stop(c *testbed.Client) ([]client.Sample, error) {
-	r := c.Stop()
-	if r.Error != "" || r.Lost+r.RolledBack > 0 || r.TCPReset {
-		return nil, fmt.Errorf("a client saw the promise broken: %+v", r)
-	}
-	return c.Samples(), nil
-}
-
-// firstAfter returns the time of the first response after at, or zero if there was none.
-func firstAfter(samples []client.Sample, at time.Time) (first time.Time) {
-	for _, x := range samples {
-		if got := x.Sent.Add(x.Latency); got.After(at) && (first.IsZero() || got.Before(first)) {
-			first = got
-		}
-	}
-	return first
 }
 
 // startAgain boots a host that was powered off, and waits until it has rejoined the cluster.

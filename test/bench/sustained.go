@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -33,13 +31,6 @@ const (
 	// databaseDefaults turns PostgreSQL's own checkpoints and its autovacuum on again.
 	databaseDefaults = `-c 'alter system reset autovacuum' -c 'alter system reset checkpoint_timeout' -c 'select pg_reload_conf()'`
 )
-
-// database is the Debian guest with the tables of createDatabase.
-type database struct {
-	*run
-	*testbed.Bed
-	acknowledged int // transactions so far
-}
 
 func measureSustained(ctx context.Context, r *run) error {
 	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Progress: io.Discard})
@@ -69,55 +60,6 @@ func measureSustained(ctx context.Context, r *run) error {
 	return errors.Join(d.checkJournal(ctx),
 		r.Add(medianOf("failover.longest_wait", "ms", "the slowest transaction around a power failure", waits)),
 		r.Add(medianOf("failover.time_until_protected", "s", "from the power failure to the next replica", syncs)))
-}
-
-func (d *database) prepare(ctx context.Context) error {
-	d.say("booting a tuned Debian guest")
-	if err := d.StartDebian(ctx, func(string) {}, append(testbed.Tune, debianBooted)...); err != nil {
-		return err
-	}
-	if _, err := d.Run(ctx, "client", createDatabase); err != nil {
-		return err
-	}
-	if _, err := d.psql(ctx, databaseDefaults); err != nil {
-		return err
-	}
-	_, err := d.pgbench(ctx, 10*time.Second) // The emulator translates code on its first use.
-	return err
-}
-
-func (d *database) psql(ctx context.Context, arguments string) (string, error) {
-	return d.Run(ctx, "client", "psql -qAt -v ON_ERROR_STOP=1 -U postgres -h "+lab.DebianIP+" "+arguments)
-}
-
-// pgbench returns the latency of each transaction in milliseconds. A broken connection is an error.
-func (d *database) pgbench(ctx context.Context, duration time.Duration) ([]float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, duration+3*time.Minute)
-	defer cancel()
-	log, err := d.Run(ctx, "client", fmt.Sprintf(`cd $(mktemp -d) && PGSSLMODE=disable /opt/debian/pgbench `+
-		`-n -f /tmp/transfer.sql -h %s -U postgres -c 8 -l -T %.0f postgres >/dev/null && cat pgbench_log.*`,
-		lab.DebianIP, duration.Seconds()))
-	if err != nil {
-		return nil, err
-	}
-	latencies, err := parseTransactionLog(log)
-	d.acknowledged += len(latencies)
-	return latencies, err
-}
-
-// parseTransactionLog reads the output of pgbench's --log, whose third column is the latency in microseconds.
-func parseTransactionLog(log string) (latencies []float64, err error) {
-	for line := range strings.Lines(log) {
-		var client, number, microseconds int
-		if _, err := fmt.Sscan(line, &client, &number, &microseconds); err != nil {
-			return nil, fmt.Errorf("pgbench has logged %q: %w", line, err)
-		}
-		latencies = append(latencies, float64(microseconds)/1000)
-	}
-	if len(latencies) == 0 {
-		return nil, errors.New("pgbench has completed no transaction")
-	}
-	return latencies, nil
 }
 
 // databaseProtectLimit is how long the Debian guest may take to be protected.
@@ -180,20 +122,4 @@ func (d *database) failOver(ctx context.Context) (longestMS float64, untilProtec
 		return 0, 0, err
 	}
 	return slices.Max(all), time.Since(off), (&guestLab{d.run, d.Bed}).startAgain(ctx, p.Primary)
-}
-
-// checkJournal verifies that the database has each acknowledged transaction.
-func (d *database) checkJournal(ctx context.Context) error {
-	text, err := d.psql(ctx, "-c 'select count(*) from journal'")
-	if err != nil {
-		return err
-	}
-	rows, err := strconv.Atoi(strings.TrimSpace(text))
-	if err != nil {
-		return err
-	}
-	return d.Add(Figure{
-		Name: "lost_transactions", Value: float64(d.acknowledged - rows), Target: AtMost(0), Samples: d.acknowledged,
-		How: "transactions that pgbench has logged, minus the rows that they have left",
-	})
 }

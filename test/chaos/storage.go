@@ -3,16 +3,10 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
-	"path/filepath"
 	"slices"
-	"time"
 
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/test/testbed"
-	"github.com/hamgr/hamgr/test/volume"
 )
 
 // poolName is the storage pool that the pool faults are done to. Only the first guest uses it.
@@ -85,88 +79,5 @@ func (d done) damagesStorage() bool {
 func (v *verdict) hitStorage() bool {
 	return slices.ContainsFunc(v.Faults, func(d done) bool {
 		return d.Missed == "" && d.damagesStorage() && d.fault.Leave == 0
-	})
-}
-
-// switchToReplicas moves every guest to its backup host. A replica that has silently lost writes is noticed only when
-// the guest runs from it.
-func (w *world) switchToReplicas(ctx context.Context, v *verdict) error {
-	for i, g := range w.guests {
-		if g.records == nil {
-			continue
-		}
-		v.Guests[i].stopWatching()
-		if err := w.switchToReplica(ctx, g); err != nil {
-			v.Guests[i].Unserved = err.Error()
-		}
-	}
-	return ctx.Err()
-}
-
-// switchToReplica retries, because a busy machine can cost the guest its replica at any moment.
-func (w *world) switchToReplica(ctx context.Context, g *guest) error {
-	ctx, cancel := context.WithTimeout(ctx, w.bound)
-	defer cancel()
-	before, err := g.now()
-	if err != nil {
-		return err
-	}
-	for {
-		text, _ := w.Hamgr(ctx, w.awake(), "move", g.Name) // the trace shows whether the guest has moved
-		if now, err := g.now(); err == nil && now.Primary != before.Primary {
-			return nil
-		}
-		if sleep(ctx, settle) != nil {
-			return fmt.Errorf("it does not move to its replica: %s", text)
-		}
-	}
-}
-
-// evictDisks drops the files in every host's disk_dir from the page cache, which hides writes that the device has lost.
-func (w *world) evictDisks() {
-	for _, host := range w.hosts() {
-		v, err := w.Host(host).Volume(w.site.Disks)
-		if err != nil {
-			continue
-		}
-		// Errors are expected: hamgr deletes files meanwhile, and a host may be powered off.
-		_ = filepath.WalkDir(v.Dir()+"/", func(path string, entry fs.DirEntry, err error) error {
-			if err == nil && entry.Type().IsRegular() {
-				_ = volume.Evict(path)
-			}
-			return nil
-		})
-	}
-}
-
-// offeredUntil returns the time up to which hamgr promises that the guest's stale replica has every acknowledged write.
-// It is zero if hamgr offers no such replica.
-func (w *world) offeredUntil(ctx context.Context, g *guest) time.Time {
-	status, err := w.Status(ctx, w.awake())
-	if err != nil {
-		return time.Time{}
-	}
-	p, err := status.Guest(g.Name)
-	if err != nil || p.Phase != core.Lost && p.Phase != core.Off {
-		return time.Time{}
-	}
-	return p.Spare.Of
-}
-
-// guaranteedUntil returns the time up to which acknowledged writes must survive a boot from a stale replica. A replica
-// keeps everything that it has received unless its storage fails. After a storage fault or a power cut on a volume, it
-// has to keep what hamgr offered to the operator.
-func (f *fate) guaranteedUntil() time.Time {
-	received := revivedFrom(f.story)
-	if f.mayLoseUnsynced && !f.offered.IsZero() && f.offered.Before(received) {
-		return f.offered
-	}
-	return received
-}
-
-// mayLoseUnsynced reports whether a fault of the run can have discarded data that was not yet flushed.
-func (w *world) mayLoseUnsynced(v *verdict) bool {
-	return w.volumes && slices.ContainsFunc(v.Faults, func(d done) bool {
-		return d.Missed == "" && (d.fault.Power || d.damagesStorage())
 	})
 }

@@ -1,20 +1,12 @@
 package main
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"math/rand/v2"
-	"net"
-	"net/http"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/client"
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
-	"github.com/hamgr/hamgr/test/netspace"
 )
 
 // guest is the model of one guest. An empty host, mode or boot ID means that any is acceptable; the next check then
@@ -56,135 +48,12 @@ type backup struct {
 	bridgeGone bool // its definition needs a bridge that no host has
 }
 
-// counterVariable is the UEFI variable that mirrors the number of records. The firmware leaves it alone, because
-// DriverOrder does not list it.
-const counterVariable = "/variable?name=Driver00F0"
-
 func guestName(index int) string { return fmt.Sprint("g", index+1) }
-
-func (c *cluster) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	return netspace.Dial(ctx, c.bed.Host("client").Pid(), network, addr)
-}
-
-// ask repeats a request to the guest's ledger until it is answered.
-func (c *cluster) ask(ctx context.Context, g *guest, path string, answer any) error {
-	return c.eventually(ctx, func() error { return c.askOnce(ctx, g, path, answer) })
-}
-
-func (c *cluster) askOnce(ctx context.Context, g *guest, path string, answer any) error {
-	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // A new attempt is faster than TCP's backoff.
-		defer cancel()
-		return c.dial(ctx, network, addr)
-	}
-	web := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: c.patience / 4}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+g.addr+":7080"+path, nil)
-	if err != nil {
-		return err
-	}
-	response, err := web.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode != http.StatusOK {
-		return errors.Join(err, fmt.Errorf("%s: %s: %s", path, response.Status, body))
-	}
-	return json.Unmarshal(body, answer)
-}
-
-// write has the guest acknowledge another record, and connects a client unless there is one.
-func (c *cluster) write(ctx context.Context, g *guest) error {
-	if g.hangUp == nil {
-		c.connect(ctx, g)
-	}
-	g.records++
-	if g.uefi {
-		if err := c.ask(ctx, g, counterVariable+"&value="+counterValue(g.records), new(any)); err != nil {
-			return err
-		}
-	}
-	if err := c.writeLabels(ctx, g); err != nil {
-		return err
-	}
-	return c.ask(ctx, g, fmt.Sprint("/disk/record?n=", g.records), new(any))
-}
-
-// counterValue encodes a number as the optional data of a non-volatile EFI_LOAD_OPTION.
-func counterValue(n int) string {
-	const attributes, header, description, path = "07000000", "000000000a00", "78000000", "0101060000007fff0400"
-	return attributes + header + description + path + fmt.Sprintf("%04x", n)
-}
-
-// connect starts a client that checks the ledger's answers on one TCP connection, and waits for the first answer.
-func (c *cluster) connect(ctx context.Context, g *guest) {
-	ctx, stop := context.WithCancel(ctx)
-	connecting, connected := context.WithCancel(ctx)
-	result := make(chan client.Result, 1)
-	go func() {
-		defer connected()
-		result <- client.Run(ctx, client.Options{
-			Dial: c.dial, Addr: g.addr + ":7000", Name: fmt.Sprint("client", rand.Uint32()),
-			Interval: 500 * time.Millisecond, Patience: c.patience, Each: func(client.Sample) { connected() },
-		})
-	}()
-	<-connecting.Done()
-	g.hangUp = func() client.Result { stop(); return <-result }
-}
-
-// disconnect stops the client, and fails if its connection broke or an answer contradicted an earlier one.
-func (g *guest) disconnect() error {
-	if g.hangUp == nil {
-		return nil
-	}
-	result := g.hangUp()
-	if g.hangUp = nil; result.Error != "" {
-		return fmt.Errorf("the client of %s failed: %s", g.name, result.Error)
-	}
-	return nil
-}
 
 // expectBoot allows the guest to lose its memory in the current step.
 func (g *guest) expectBoot() error {
 	g.boot = ""
 	return g.disconnect()
-}
-
-// load sets the guest's load again, because it may have rebooted.
-func (c *cluster) load(ctx context.Context, g *guest) error {
-	if err := c.ask(ctx, g, "/disk?writes_per_s=2", new(any)); err != nil || !g.large {
-		return err
-	}
-	return c.bed.LoadLarge(ctx, g.addr, c.large)
-}
-
-// checkData compares the guest's disks, memory and UEFI variables with the model.
-func (c *cluster) checkData(ctx context.Context, g *guest) error {
-	var state server.DiskState
-	if err := c.load(ctx, g); err != nil {
-		return err
-	}
-	for _, path := range []string{"/disk/check", "/disk/records"} {
-		if err := c.ask(ctx, g, path, &state); err != nil {
-			return err
-		}
-	}
-	if err := c.checkLabels(ctx, g, state.Boot != g.lastBoot); err != nil {
-		return err
-	}
-	g.lastBoot = state.Boot
-	// The variable is written first, so after a rollback it may be ahead of the disks.
-	newest := g.records
-	if err := errors.Join(g.observe(state), g.disconnect()); err != nil || !g.uefi || g.records == 0 {
-		return err
-	}
-	var value string
-	err := c.ask(ctx, g, counterVariable, &value)
-	if want := counterValue(g.records); err == nil && value != want && value != counterValue(newest) {
-		return fmt.Errorf("its UEFI variable is %s, want %s", value, want)
-	}
-	return err
 }
 
 // observe compares the guest's report with the model, and fills in what the model has left open.

@@ -12,7 +12,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/test/guest/ledger/server"
 )
 
 // This file contains the procedures in which something happens to a guest or its host during a command.
@@ -22,9 +21,6 @@ import (
 
 // disturbances cut the power of the guest's host, move the guest, or restart the daemon of its host.
 var disturbances = []string{"power-off", "move", "restart"}
-
-// lingerPort is open while the guest's shutdown waits for the test. Sending a byte lets the shutdown continue.
-const lingerPort = ":7081"
 
 // overlap starts a command, causes a disturbance once begun has returned, and calls finish. It returns the command's
 // error separately from the test's.
@@ -60,49 +56,6 @@ func (c *cluster) overlap(
 	return <-result, err
 }
 
-// linger makes the guest's next shutdown wait for the test.
-func (c *cluster) linger(ctx context.Context, g *guest) error {
-	return errors.Join(g.expectBoot(), c.ask(ctx, g, "/linger", new(any)))
-}
-
-// knock fails unless the guest's shutdown waits for the test. Any text lets the shutdown continue.
-func (c *cluster) knock(ctx context.Context, g *guest, text string) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	conn, err := c.dial(ctx, "tcp", g.addr+lingerPort)
-	if err != nil {
-		return fmt.Errorf("%s is not shutting down", g.name)
-	}
-	_, err = conn.Write([]byte(text))
-	return errors.Join(err, conn.Close())
-}
-
-func (c *cluster) awaitShutdown(ctx context.Context, g *guest) error {
-	return c.eventually(ctx, func() error { return c.knock(ctx, g, "") })
-}
-
-// finishShutdown lets the guest's shutdown continue, and waits until it is off. If mayBoot is set, a boot ends the wait
-// too.
-func (c *cluster) finishShutdown(ctx context.Context, g *guest, mayBoot bool) error {
-	return c.eventually(ctx, func() error {
-		_ = c.knock(ctx, g, "x") // A failover may have booted the guest, or undone the beginning of its shutdown.
-		p, err := c.protection(ctx, g)
-		if err != nil || p.Phase == core.Off {
-			return err
-		}
-		if mayBoot && c.hasBooted(ctx, g) {
-			return nil
-		}
-		return fmt.Errorf("%s has not shut down, and is %s", g.name, p.Phase)
-	})
-}
-
-// hasBooted reports whether the guest responds, and has booted since the last check.
-func (c *cluster) hasBooted(ctx context.Context, g *guest) bool {
-	var state server.DiskState
-	return c.askOnce(ctx, g, "/disk", &state) == nil && state.Boot != g.lastBoot
-}
-
 // revive waits until a guest is protected, and starts it if it is off or lost.
 func (c *cluster) revive(ctx context.Context, g *guest) error {
 	return c.eventually(ctx, func() error {
@@ -115,33 +68,6 @@ func (c *cluster) revive(ctx context.Context, g *guest) error {
 		}
 		return errors.Join(fmt.Errorf("%s is %s: %s", g.name, p.Phase, p.Reason), err)
 	})
-}
-
-// stopSlowly stops a guest that needs longer to shut down than its probe allows, like one that installs updates.
-func (c *cluster) stopSlowly(ctx context.Context, g *guest, _ string) error {
-	const (
-		probe = "hamgr protect %s --probe tcp://%s:7080 --probe-interval 500ms --on-failure restart --restart-after 3s"
-		delay = 8 * time.Second
-	)
-	err := inOrder(
-		func() error { return c.remotely(ctx, g, probe, g.name, g.addr) },
-		func() error { return wait.Sleep(ctx, 2*time.Second) }, // A probe that has never succeeded resets nothing.
-		func() error { return c.linger(ctx, g) },
-		func() error { return c.remotely(ctx, g, "hamgr stop %s --wait=false", g.name) },
-		func() error { return c.awaitShutdown(ctx, g) },
-		func() error { return wait.Sleep(ctx, delay) },
-		func() error {
-			if p, err := c.protection(ctx, g); err != nil || len(p.RecentResets(time.Now())) == 0 {
-				return err
-			}
-			return fmt.Errorf("hamgr has reset %s during the shutdown that it had requested", g.name)
-		},
-	)
-	return inOrder(
-		func() error { return errors.Join(err, c.remotely(ctx, g, "hamgr protect %s --probe ''", g.name)) },
-		func() error { return c.finishShutdown(ctx, g, false) },
-		func() error { return c.start(ctx, g) },
-	)
 }
 
 func (c *cluster) disturbStop(ctx context.Context, g *guest, disturbance string) error {

@@ -3,20 +3,15 @@ package scale
 import (
 	"context"
 	"math/rand/v2"
-	"net"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/router"
 	"github.com/hamgr/hamgr/test/traffic"
 )
 
@@ -102,89 +97,6 @@ func (c *campaign) await(what string, holds func() bool) {
 	}
 }
 
-// told waits until the backup hosts know the old flows of a host's guests. If the host failed sooner after a split, the
-// flows that began in the second before the split would be lost.
-func (c *campaign) told(h *host) {
-	c.Helper()
-	c.await("backups hear of old flows", func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		s := c.managers.State()
-		for _, g := range c.guests {
-			p := s.Protections[g.name]
-			if c.hosts[g.at] != h || p.Phase != core.Protected || g.taps[p.Backup] == nil {
-				continue
-			}
-			group, number, _ := s.MemberOf(g.uuid)
-			if !divides(g.taps[h.name], group.Slots) { // Another member's flows could still begin here.
-				return false
-			}
-			all, known := flowsAt(g.taps[h.name], (*steer.Tables).Flows), flowsAt(g.taps[p.Backup], (*steer.Tables).Flows)
-			for f, k := range all { // This host may not know yet which flows are old.
-				if _, ok := known[f]; !ok && len(group.Slots) > 0 && group.Slots[k.Slot] != number {
-					return false
-				}
-			}
-		}
-		return true
-	})
-}
-
-// divides reports whether the BPF programs on the taps assign new flows to these members.
-func divides(t *router.Taps, slots []int) bool {
-	tables, err := steer.Open(t.Names[:])
-	if err != nil {
-		return len(slots) == 0 // The guest is not in a group yet.
-	}
-	defer tables.Close()
-	split, err := tables.Split()
-	for i, member := range slots {
-		if int(split.Owner[i]) != member {
-			return false
-		}
-	}
-	return err == nil
-}
-
-func flowsAt(t *router.Taps, list func(*steer.Tables, time.Duration) ([]steer.Known, error)) map[steer.Flow]steer.Known {
-	flows := map[steer.Flow]steer.Known{}
-	tables, err := steer.Open(t.Names[:])
-	if err != nil {
-		return flows // The guest is not in a group yet.
-	}
-	defer tables.Close()
-	all, _ := list(tables, life)
-	for _, k := range all {
-		flows[k.Flow] = k
-	}
-	return flows
-}
-
-// sayFlows logs the split and the old flows on each guest's taps.
-func (c *campaign) sayFlows() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, g := range c.guests {
-		t := g.taps[c.hosts[g.at].name]
-		if t == nil {
-			continue
-		}
-		tables, err := steer.Open(t.Names[:])
-		if err != nil {
-			c.say("%s: %v", g.name, err)
-			continue
-		}
-		split, _ := tables.Split()
-		old, err := tables.Old(time.Hour)
-		old = slices.DeleteFunc(old, func(k steer.Known) bool { return k.Proto == unix.IPPROTO_UDP && k.Idle > watch })
-		c.say("%s: %+v, %d old flows, %v", g.name, split, len(old), err)
-		for _, k := range old[:min(len(old), 20)] {
-			c.say("  %s: silent for %v, began %v ago, ended: %v", k, k.Idle, k.Age, k.Closed)
-		}
-		tables.Close()
-	}
-}
-
 // rest waits until the group has completed its last command.
 func (c *campaign) rest() {
 	c.Helper()
@@ -239,81 +151,4 @@ func (c *campaign) end() {
 		}
 		c.closeStandby(g)
 	}
-}
-
-// TestReplace replaces a guest, and cuts its host's power while it drains. Its backup host has not yet learned that one
-// of its connections has closed.
-func TestReplace(t *testing.T) {
-	c := begin(t, 1, 2, 1)
-	must(t, c.order(true, 1))
-	c.await("the old guest drains", func() bool { g, _ := c.group(); return g.Members[0].Draining })
-	c.told(c.hosts[0])
-	c.await("a connection has ended, and the backup counts it", func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		g := c.guests[0]
-		backup := flowsAt(g.taps[c.managers.State().Protections[g.name].Backup], (*steer.Tables).Flows)
-		for f, k := range flowsAt(g.taps[c.hosts[0].name], (*steer.Tables).Old) {
-			if b, ok := backup[f]; k.Closed && ok && !b.Closed {
-				return true
-			}
-		}
-		return false
-	})
-	c.powerOff(c.hosts[0])
-	c.rest()
-	c.end()
-}
-
-// TestHeardAnew makes another guest the one that the network hears, while a third guest still has old flows. Their next
-// datagrams arrive at the new guest's host, which has never seen those flows.
-func TestHeardAnew(t *testing.T) {
-	c := begin(t, 1, 3, 0)
-	must(t, c.order(false, 0, 2))
-	c.rest()
-	var flows []net.Conn
-	must(t, c.client.Do(func() error {
-		g, _ := c.group()
-		for len(flows) < 10 {
-			f, err := net.Dial("udp", "10.2.0.2:7")
-			if err != nil {
-				return err
-			}
-			// The third guest serves this flow.
-			if port := f.LocalAddr().(*net.UDPAddr).Port; g.Slots[(port^7)>>1%steer.Slots] == 2 {
-				flows = append(flows, f)
-			} else {
-				f.Close()
-			}
-		}
-		return nil
-	}))
-	talk := func(first byte) {
-		for _, f := range flows {
-			_, err := f.Write([]byte{first, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0})
-			must(t, err)
-		}
-	}
-	talk(1)
-	for _, f := range flows {
-		must(t, f.SetDeadline(time.Now().Add(patience)))
-		_, err := f.Read(make([]byte, 16))
-		must(t, err)
-	}
-	must(t, c.order(false, 1))
-	c.await("the second guest is heard, and the third one drains", func() bool {
-		talk(0)
-		time.Sleep(watch / 10)
-		g, _ := c.group()
-		return g.Heard == 1 && g.Announced && g.Members[2].Draining
-	})
-	for range 10 {
-		talk(0)
-		time.Sleep(watch / 10)
-	}
-	for _, f := range flows {
-		f.Close()
-	}
-	c.rest()
-	c.end()
 }

@@ -2,11 +2,8 @@
 // and hosts lose power, while clients send traffic through the guests. The managers are core.Apply and core.Decide in
 // memory, the guests are routers from package router, and each host runs the real hamgr/scale/members.
 //
-//	world_test.go     the hosts, their networks, and what can happen to them
-//	guests_test.go    what a host's libvirt would do
-//	managers_test.go  what the cluster agrees on, and what protects guests
-//	campaign_test.go  orders and faults at random, and what must hold
-//	packets_test.go   what has passed the networks before a fault
+// The tests are in replace_test.go and campaign_soak_test.go. They use a campaign (campaign_test.go), which applies
+// commands and faults (happen_test.go) to a world of hosts, networks and guests (world_test.go).
 package scale
 
 import (

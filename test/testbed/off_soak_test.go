@@ -93,3 +93,49 @@ func endedWhole(t *testing.T, b *Bed) apiv1.ProtectionStatus {
 		return g != nil && g.Phase == core.Off && g.Spare.Complete
 	}).Protections[0]
 }
+
+// TestLastWrites uses checkpoint mode, in which nothing waits for a commit. Only the session after the shutdown
+// therefore brings the last record to the replica. That replica survives a reboot of its host, and becomes stale when
+// an image is changed.
+func TestLastWrites(t *testing.T) {
+	b := use(t)
+	r := startForRestart(t, b, false)
+	tell(t, b, "h1", "protect", "g1", "--mode", "checkpoint", "--epoch", "10s")
+	r.tell(t)
+	p := endedWhole(t, b)
+	powerOff(t, b, p.Spare.Node)
+	b.repair(t)
+	powerOff(t, b, p.Primary)
+	until(t, b, func() error {
+		_, err := b.Hamgr(t.Context(), p.Spare.Node, "start", "g1")
+		return err
+	})
+	r.check(t)
+	b.repair(t)
+
+	r.quiet(t)
+	p = endedWhole(t, b)
+	onHost(t, b, p.Primary, "dd if=/dev/urandom of=$(virsh domblklist g1 | awk '/vdb/ {print $2}') bs=1M seek=200 count=1 conv=notrunc")
+	await(t, b, "a stale replica", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && !g.Spare.Complete })
+	tell(t, b, "h1", "start", "g1")
+	if p = protectedNow(t, b); p.Stats.DiskCopied < 1<<20 {
+		t.Errorf("got %d bytes copied after a change of the image, want at least 1 MiB", p.Stats.DiskCopied)
+	}
+	b.endDisks(t)
+}
+
+// TestOffGuestStartsWithItsHost checks that hamgr takes over the autostart of a guest that is off.
+func TestOffGuestStartsWithItsHost(t *testing.T) {
+	b := use(t)
+	r := startForRestart(t, b, false)
+	onHost(t, b, "h1", "virsh -q autostart g1")
+	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
+	r.tell(t)
+	await(t, b, "autostart noted", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Autostart })
+	p := endedWhole(t, b)
+	powerOff(t, b, p.Primary)
+	b.repair(t)
+	protectedNow(t, b)
+	r.check(t)
+	b.endDisks(t)
+}

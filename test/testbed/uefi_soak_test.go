@@ -3,8 +3,6 @@
 package testbed
 
 import (
-	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"testing"
 	"time"
@@ -87,75 +85,6 @@ printf 'linux /vmlinuz %%s\ninitrd /initrd\nboot\n' '%s' > grub.cfg
 mcopy -i $disk grub.cfg ::EFI/debian/
 mcopy -i $disk /opt/hamgr/guest/vmlinuz /opt/hamgr/guest/initrd ::
 rm loaders grub.cfg BOOTX64.EFI grubx64.efi`
-
-// firmware accesses the guest's UEFI variables and its TPM.
-type firmware struct {
-	*testing.T
-	*Bed
-}
-
-// ask repeats a request until the guest has booted.
-func (g firmware) ask(path string) []byte {
-	g.Helper()
-	var text string
-	g.askAgain(g.T, path, &text)
-	data, err := hex.DecodeString(text)
-	must(g, err)
-	return data
-}
-
-const attributes = 4 // bytes before a variable's data
-
-func (g firmware) bootedBy() string {
-	g.Helper()
-	return fmt.Sprintf("%04X", binary.LittleEndian.Uint16(g.ask("/variable?name=BootCurrent")[attributes:]))
-}
-
-// prefer copies the current boot entry, and puts the copy first in the boot order.
-func (g firmware) prefer(entry string) {
-	g.Helper()
-	g.ask(fmt.Sprintf("/variable?name=Boot%s&value=%x", entry, g.ask("/variable?name=Boot"+g.bootedBy())))
-	order := g.ask("/variable?name=BootOrder")
-	g.ask(fmt.Sprintf("/variable?name=BootOrder&value=%x%s%s%x", order[:attributes], entry[2:], entry[:2], order[attributes:]))
-}
-
-// The following TPM 2.0 commands (library, part 3) use an NV index of 16 bytes, which its owner may read and write.
-const (
-	tpmOwner  = "40000001"
-	tpmPlace  = "01500001"
-	tpmNoAuth = "00000009400000090000000000"
-
-	tpmDefined = 0x14c
-)
-
-// command returns the parameters of the TPM's response. A late response causes a retry, so done is the code that the
-// TPM returns if it has already executed the command.
-func (g firmware) command(code, rest string, done uint32) []byte {
-	g.Helper()
-	a := g.ask(fmt.Sprintf("/tpm?command=8002%08x%s%s", 10+len(rest)/2, code, rest))
-	if done != 0 && len(a) == 10 && binary.BigEndian.Uint32(a[6:]) == done {
-		return nil
-	}
-	if len(a) < 14 || binary.BigEndian.Uint32(a[6:]) != 0 {
-		g.Fatalf("the TPM answers command %s with %x", code, a)
-	}
-	return a[14:]
-}
-
-func (g firmware) definePlace() {
-	g.Helper()
-	g.command("0000012a", tpmOwner+tpmNoAuth+"0000"+"000e"+tpmPlace+"000b"+"02060006"+"0000"+"0010", tpmDefined)
-}
-
-func (g firmware) keep(secret string) {
-	g.Helper()
-	g.command("00000137", tpmOwner+tpmPlace+tpmNoAuth+fmt.Sprintf("0010%x0000", secret), 0)
-}
-
-func (g firmware) secret() string {
-	g.Helper()
-	return string(g.command("0000014e", tpmOwner+tpmPlace+tpmNoAuth+"00100000", 0)[2:18])
-}
 
 // TestUEFIVariablesAreCheckpointed writes a variable while the guest is protected. The firmware caches variables in
 // memory, so only a cold boot shows whether the flash has it after a failover.

@@ -2,16 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
@@ -19,8 +15,6 @@ import (
 
 // protectLimit is how long the guest may take to be protected.
 const protectLimit = 5 * time.Minute
-
-var guestIP, _, _ = strings.Cut(testbed.G1(0).IP, "/")
 
 // scenario performs an operator's tasks on three new hosts of one target.
 type scenario struct {
@@ -95,155 +89,6 @@ func (s *scenario) awaitManagers(ctx context.Context) error {
 		}
 		return alive == 3
 	})
-	return err
-}
-
-// defineGuest defines the guest with the release's virt-install and all of its default devices. The guest runs the
-// lab's small system, whose responses can be checked. Its balloon has an option, so that hamgr tune keeps it.
-func (s *scenario) defineGuest(ctx context.Context) error {
-	g := testbed.G1(256)
-	cmdline := image.CommandLine(image.NIC{IP: g.IP}) + " ledger.disks=vda"
-	firmware := ""
-	if s.updateFrom != "" { // An update of ovmf replaces a file that the guest uses.
-		firmware = "firmware=efi,firmware.feature0.name=secure-boot,firmware.feature0.enabled=no,"
-	}
-	_, err := s.run(ctx, s.at, fmt.Sprintf("virt-install --name g1 --osinfo debian11 --memory %d --vcpus 1 --disk size=0.25 --network bridge=br0,mac=%s "+
-		"--boot '%[5]skernel=%[3]s/vmlinuz,initrd=%[3]s/initrd,kernel_args=\"%s\"' --memballoon virtio,stats.period=10 --import --noautoconsole --noreboot", g.MemoryMiB, g.MAC, shared, cmdline, firmware))
-	return err
-}
-
-// tune boots the guest from the tuned definition.
-func (s *scenario) tune(ctx context.Context) error {
-	text, err := s.run(ctx, s.at, "hamgr tune g1 --yes && virsh start g1")
-	if err != nil {
-		return err
-	}
-	if !strings.Contains(text, "serial controller") {
-		return fmt.Errorf("hamgr tune has changed nothing: %s", text)
-	}
-	if err := s.awaitGuest(ctx); err != nil {
-		return err
-	}
-	s.records = s.Record(guestIP)
-	return s.written(ctx)
-}
-
-// awaitGuest waits until the guest has booted, and stops its random writes, because the records are enough load.
-func (s *scenario) awaitGuest(ctx context.Context) error {
-	if err := s.WaitPing(ctx, guestIP); err != nil {
-		return err
-	}
-	_, err := s.Disk(ctx, "/disk?writes_per_s=0")
-	return err
-}
-
-// emulatedModes tests restart mode. It also tests buffer mode if this QEMU takes checkpoints without KVM.
-func (s *scenario) emulatedModes(ctx context.Context) error {
-	r, err := s.row(ctx)
-	if err != nil {
-		return err
-	}
-	var major, minor int
-	if _, err := fmt.Sscanf(r.qemu, "%d.%d", &major, &minor); err != nil {
-		return fmt.Errorf("version %q of QEMU: %w", r.qemu, err)
-	}
-	modes := []core.Mode{core.ModeRestart}
-	hasCheckpoints := major > 11 || major == 11 && minor >= 1
-	if hasCheckpoints {
-		modes = append(modes, core.Buffer)
-	}
-	if err := s.check(ctx, hasCheckpoints); err != nil {
-		return err
-	}
-	for _, mode := range modes {
-		if err := s.protected(ctx, mode, s.powerOff); err != nil {
-			return err
-		}
-		r.modes = append(r.modes, "`"+string(mode)+"`")
-	}
-	s.passed = append(s.passed, r)
-	return nil
-}
-
-func (s *scenario) kvmMode(ctx context.Context) error {
-	r, err := s.row(ctx)
-	if err != nil {
-		return err
-	}
-	if _, err := s.run(ctx, s.at, `virsh dumpxml g1 | grep "<domain type='kvm'"`); err != nil {
-		return err
-	}
-	if err := s.check(ctx, true); err != nil {
-		return err
-	}
-	if err := s.protected(ctx, core.Buffer, s.powerOff); err != nil {
-		return err
-	}
-	r.hosts, r.ansible, r.modes = r.hosts+", with KVM", "-", []string{"`buffer`"}
-	s.passed = append(s.passed, r)
-	return nil
-}
-
-// check expects hamgr check to pass. If QEMU cannot take checkpoints, it must recommend restart mode instead.
-func (s *scenario) check(ctx context.Context, hasCheckpoints bool) error {
-	if hasCheckpoints {
-		s.say("hamgr check, on each host")
-		return s.Check(ctx)
-	}
-	text, _ := s.run(ctx, s.at, "hamgr check")
-	if !strings.Contains(text, "--mode restart") {
-		return fmt.Errorf("hamgr check does not name mode restart: %s", text)
-	}
-	return nil
-}
-
-// protected runs events while the guest is protected in a mode. No acknowledged write may be lost. In buffer mode, a
-// client must also keep its TCP connection, and the guest must not reboot.
-func (s *scenario) protected(ctx context.Context, mode core.Mode, events ...func(context.Context) error) error {
-	if _, err := s.run(ctx, s.at, "hamgr protect g1 --mode "+string(mode)); err != nil {
-		return err
-	}
-	if mode == core.Buffer {
-		events = s.withClient(events)
-	}
-	for _, event := range events {
-		if err := s.written(ctx); err != nil {
-			return err
-		}
-		if err := event(ctx); err != nil {
-			return err
-		}
-	}
-	if _, err := s.run(ctx, s.at, "hamgr unprotect g1"); err != nil {
-		return err
-	}
-	return s.written(ctx)
-}
-
-// withClient keeps one TCP connection open throughout the events.
-func (s *scenario) withClient(events []func(context.Context) error) []func(context.Context) error {
-	var client *testbed.Client
-	connect := func(ctx context.Context) error {
-		s.clients++
-		client = s.StartClient(ctx, 50*time.Millisecond, s.clients)
-		return client.More(ctx, 5)
-	}
-	judge := func(ctx context.Context) error {
-		err := client.More(ctx, 5)
-		if r := client.Stop(); r.TCPReset || r.Error != "" || r.Lost+r.RolledBack > 0 {
-			err = errors.Join(err, fmt.Errorf("the client has noticed: %+v", r))
-		}
-		return err
-	}
-	return append(append([]func(context.Context) error{connect}, events...), judge)
-}
-
-// written waits for new records, and compares the guest's disk with all that it has acknowledged.
-func (s *scenario) written(ctx context.Context) error {
-	if err := s.records.More(ctx, 5); err != nil {
-		return err
-	}
-	_, err := s.records.Check(ctx)
 	return err
 }
 

@@ -4,34 +4,14 @@ package annex
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"os/exec"
 
-	"golang.org/x/net/ipv4"
-
-	"github.com/hamgr/hamgr/cmd/hamgr-nat/nat"
-	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/test/router"
 )
-
-// Protection is the way in which a function's state is replicated.
-type Protection int
-
-// The protections.
-const (
-	None   Protection = iota // no replication
-	Buffer                   // changed entries are sent; see vnf.Buffer
-	Replay                   // packets are sent; see vnf.Replay
-)
-
-func (p Protection) String() string { return []string{"unprotected", "buffer", "replay"}[p] }
-
-// Protections lists all protections.
-var Protections = []Protection{None, Buffer, Replay}
 
 // variable is the environment variable that tells a process which host it is.
 const variable = "HAMGR_ANNEX_HOST"
@@ -165,89 +145,4 @@ func (p *Pair) Close() {
 // dial connects a client to a function.
 func (p *Pair) dial(f Function, by Protection) (*net.UDPConn, error) {
 	return dial(p.clients.Do, net.IPv4(10, network, 0, masters), portOf(f, by))
-}
-
-func serveMasters() error { return Serve(net.IPv4(10, network, 0, clientNumber), Protections...) }
-
-// Serve starts each function with each of the protections, for one client.
-func Serve(client net.IP, protections ...Protection) error {
-	for _, f := range Functions {
-		for _, by := range protections {
-			socket, err := connect(client, portOf(f, by))
-			if err != nil {
-				return err
-			}
-			handle, err := f.begin(by, socket)
-			if err != nil {
-				return fmt.Errorf("%v, %v: %w", f, by, err)
-			}
-			go receive(socket, handle)
-		}
-	}
-	return nil
-}
-
-// receive reads all pending packets with one system call, as programs with high packet rates do.
-func receive(socket *net.UDPConn, handle func(...[]byte)) {
-	batch, in := ipv4.NewPacketConn(socket), messages()
-	for packets := [][]byte{}; ; {
-		n, err := batch.ReadBatch(in, 0)
-		if err != nil {
-			continue // A client had exited before its reply arrived.
-		}
-		packets = packets[:0]
-		for _, m := range in[:n] {
-			packets = append(packets, m.Buffers[0][:m.N])
-		}
-		handle(packets...)
-	}
-}
-
-// begin returns a function's packet handler once its backup has a copy of the state.
-func (f Function) begin(by Protection, out io.Writer) (handle func(...[]byte), err error) {
-	if by == None {
-		plain := f.plain()
-		return func(packets ...[]byte) {
-			for _, b := range packets {
-				plain(nat.Packet(b))
-				_, _ = out.Write(b)
-			}
-		}, nil
-	}
-	reports, state := make(chan vnf.Report, 10), f.handler()
-	side := vnf.New(state, vnf.Config{Mode: vnf.Mode(by.String()), Out: out, Report: func(r vnf.Report) { reports <- r }})
-	if err := side.Obey(vnf.Order{Generation: 1, Role: vnf.Master, Backup: at(backups, portOf(f, by))}); err != nil {
-		return nil, err
-	}
-	return side.Handle, errors.Join(await(reports, vnf.Copied), configure(side, state))
-}
-
-func serveBackups() error {
-	for _, f := range Functions {
-		for _, by := range []Protection{Buffer, Replay} {
-			ln, err := net.Listen("tcp", at(backups, portOf(f, by)))
-			if err != nil {
-				return err
-			}
-			side := vnf.New(f.handler(), vnf.Config{Mode: vnf.Mode(by.String()), Listener: ln})
-			if err := side.Obey(vnf.Order{Generation: 1, Role: vnf.Backup}); err != nil {
-				return err
-			}
-		}
-	}
-	ln, err := net.Listen("tcp", at(backups, echoes))
-	if err != nil {
-		return err
-	}
-	go func() {
-		for {
-			c, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			// The wrappers keep the kernel from splicing, so the process copies the data as it would a log.
-			go func() { _, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) }()
-		}
-	}()
-	return nil
 }

@@ -1,0 +1,98 @@
+package annex
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+
+	"golang.org/x/net/ipv4"
+
+	"github.com/hamgr/hamgr/cmd/hamgr-nat/nat"
+	"github.com/hamgr/hamgr/hamgr/vnf"
+)
+
+func serveMasters() error { return Serve(net.IPv4(10, network, 0, clientNumber), Protections...) }
+
+// Serve starts each function with each of the protections, for one client.
+func Serve(client net.IP, protections ...Protection) error {
+	for _, f := range Functions {
+		for _, by := range protections {
+			socket, err := connect(client, portOf(f, by))
+			if err != nil {
+				return err
+			}
+			handle, err := f.begin(by, socket)
+			if err != nil {
+				return fmt.Errorf("%v, %v: %w", f, by, err)
+			}
+			go receive(socket, handle)
+		}
+	}
+	return nil
+}
+
+// receive reads all pending packets with one system call, as programs with high packet rates do.
+func receive(socket *net.UDPConn, handle func(...[]byte)) {
+	batch, in := ipv4.NewPacketConn(socket), messages()
+	for packets := [][]byte{}; ; {
+		n, err := batch.ReadBatch(in, 0)
+		if err != nil {
+			continue // A client had exited before its reply arrived.
+		}
+		packets = packets[:0]
+		for _, m := range in[:n] {
+			packets = append(packets, m.Buffers[0][:m.N])
+		}
+		handle(packets...)
+	}
+}
+
+// begin returns a function's packet handler once its backup has a copy of the state.
+func (f Function) begin(by Protection, out io.Writer) (handle func(...[]byte), err error) {
+	if by == None {
+		plain := f.plain()
+		return func(packets ...[]byte) {
+			for _, b := range packets {
+				plain(nat.Packet(b))
+				_, _ = out.Write(b)
+			}
+		}, nil
+	}
+	reports, state := make(chan vnf.Report, 10), f.handler()
+	side := vnf.New(state, vnf.Config{Mode: vnf.Mode(by.String()), Out: out, Report: func(r vnf.Report) { reports <- r }})
+	if err := side.Obey(vnf.Order{Generation: 1, Role: vnf.Master, Backup: at(backups, portOf(f, by))}); err != nil {
+		return nil, err
+	}
+	return side.Handle, errors.Join(await(reports, vnf.Copied), configure(side, state))
+}
+
+func serveBackups() error {
+	for _, f := range Functions {
+		for _, by := range []Protection{Buffer, Replay} {
+			ln, err := net.Listen("tcp", at(backups, portOf(f, by)))
+			if err != nil {
+				return err
+			}
+			side := vnf.New(f.handler(), vnf.Config{Mode: vnf.Mode(by.String()), Listener: ln})
+			if err := side.Obey(vnf.Order{Generation: 1, Role: vnf.Backup}); err != nil {
+				return err
+			}
+		}
+	}
+	ln, err := net.Listen("tcp", at(backups, echoes))
+	if err != nil {
+		return err
+	}
+	go func() {
+		for {
+			c, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			// The wrappers keep the kernel from splicing, so the process copies the data as it would a log.
+			go func() { _, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) }()
+		}
+	}()
+	return nil
+}

@@ -1,0 +1,23 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestSelection(t *testing.T) {
+	chosen, err := parseSelection("trial_rate_150,nginx_8", "current,baseline")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for v, want := range map[variant]string{current: "rate_150 nginx_8 trial_rate_150", baseline: "nginx_8", released: ""} {
+		if got := strings.Join(rowNames(chosen.filter(v, allWorkloads())), " "); got != want {
+			t.Errorf("%s: got the rows %q, want %q", v.name, got, want)
+		}
+	}
+	for _, bad := range [][2]string{{"nginx", ""}, {"", "newest"}} {
+		if _, err := parseSelection(bad[0], bad[1]); err == nil {
+			t.Errorf("got no error for %q, want one", bad)
+		}
+	}
+}

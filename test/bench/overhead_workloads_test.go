@@ -1,0 +1,14 @@
+package main
+
+import "testing"
+
+func TestSteadyTransactions(t *testing.T) {
+	const warmUp = "pgbench (17.6)\nprogress: 3.0 s, 1.0 tps, lat 900.000 ms stddev 1.000, 0 failed\n"
+	if got, err := steadyTransactions(warmUp); err == nil {
+		t.Errorf("got %v from the warm-up alone, want an error", got)
+	}
+	got, err := steadyTransactions(warmUp + "progress: 4.0 s, 10.0 tps, lat\nprogress: 6.0 s, 40.0 tps, lat\n")
+	if got[throughput] != 30 || err != nil {
+		t.Errorf("got %v and error %v, want 30 per second", got, err)
+	}
+}

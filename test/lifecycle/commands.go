@@ -1,0 +1,75 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// output runs a shell script on a host, and returns its standard output.
+func (c *cluster) output(ctx context.Context, host, script string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.patience)
+	defer cancel()
+	return c.bed.Output(ctx, host, script)
+}
+
+// sh runs a shell script on a host, and records it in the transcript.
+func (c *cluster) sh(ctx context.Context, host, format string, args ...any) error {
+	script := fmt.Sprintf(format, args...)
+	c.log.Printf("%s$ %s", host, script)
+	text, err := c.output(ctx, host, "exec 2>&1; "+script)
+	c.log.Printf("%s: %s", host, text)
+	return err
+}
+
+// query runs a hamgr command on a host, and decodes its JSON output, even if the command fails.
+func query[T any](ctx context.Context, c *cluster, host string, args ...string) (result T, err error) {
+	text, err := c.output(ctx, host, "exec hamgr -o json "+strings.Join(args, " "))
+	err = cmp.Or(err, json.Unmarshal([]byte(text), &result))
+	return result, err
+}
+
+// api returns a client of a host's daemon, for requests that are too frequent to start a command for each.
+func (c *cluster) api(host string) *client.Client {
+	return client.NewSocketClient(fmt.Sprintf("/proc/%d/root/run/hamgr/hamgr.sock", c.bed.Host(host).Pid()))
+}
+
+// eventually repeats a check until it passes, and returns its last error if the time runs out.
+func (c *cluster) eventually(ctx context.Context, check func() error) (err error) {
+	reported := ""
+	wait.Within(ctx, c.patience, 300*time.Millisecond, func() bool {
+		if err = check(); err != nil && err.Error() != reported {
+			reported = err.Error()
+			c.log.Print("waiting: ", reported)
+		}
+		return err == nil
+	})
+	return err
+}
+
+func (c *cluster) onAllHosts(ctx context.Context, script string) error {
+	return inParallel(c.bed.Nodes(), func(host string) error { return c.sh(ctx, host, "%s", script) })
+}
+
+// recordState adds to the transcript what an operator would look at after a failure.
+func (c *cluster) recordState(ctx context.Context) {
+	_ = c.sh(ctx, c.anyHost(), "set +e; hamgr status; hamgr node list; hamgr alarm list; hamgr events | tail -n 30")
+	for _, g := range c.guests {
+		_ = c.sh(ctx, c.anyHost(), "hamgr disks %s", g.name)
+	}
+}
+
+func (c *cluster) protection(ctx context.Context, g *guest) (apiv1.ProtectionStatus, error) {
+	status, err := query[apiv1.Status](ctx, c, c.anyHost(), "status")
+	if err != nil {
+		return apiv1.ProtectionStatus{}, err
+	}
+	return status.Guest(g.name)
+}

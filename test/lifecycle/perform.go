@@ -1,0 +1,61 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	"github.com/hamgr/hamgr/test/internal/secondcopy"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+// perform runs one step and all checks. Each guest acknowledges a write immediately before the step.
+func (c *cluster) perform(ctx context.Context, s step) error {
+	ctx, cancel := context.WithTimeout(ctx, stepLimit+4*c.large.Allowance()) // A step may sync and refill the guest several times.
+	defer cancel()
+	if err := c.eachGuest(ctx, c.write); err != nil {
+		return err
+	}
+	endWatch := func() error { return nil }
+	if s.isPlanned() {
+		endWatch = c.watchSecondCopies(ctx)
+	}
+	err := inOrder(
+		func() error { return s.run(c, ctx, c.guests[s.guest], s.variant) },
+		func() error { return c.settle(ctx) },
+	)
+	exposed := endWatch()
+	if err == nil {
+		err = c.check(ctx)
+	}
+	return errors.Join(exposed, err)
+}
+
+func (c *cluster) watchSecondCopies(ctx context.Context) (end func() error) {
+	var hosts []*lab.Host
+	for _, name := range c.hostsExcept() {
+		hosts = append(hosts, c.bed.Host(name))
+	}
+	var guests []string
+	for _, g := range c.guests {
+		guests = append(guests, g.name)
+	}
+	return secondcopy.Watch(ctx, hosts, guests)
+}
+
+// resetModel accepts the guests' hosts and data as they are, so that one fault does not fail all later steps.
+func (c *cluster) resetModel(ctx context.Context) error {
+	for _, g := range c.guests {
+		g.host, g.mode, g.nextBackup, g.mayLose = "", "", "", g.records
+		g.copies.diverged = nil
+		g.copies.newTimeline()
+		g.data.forgive()
+		_ = g.expectBoot()
+	}
+	if err := errors.Join(c.eachGuest(ctx, c.revive), ctx.Err()); err != nil {
+		return err
+	}
+	if err := c.settle(ctx); err != nil {
+		return err
+	}
+	return errors.Join(c.eachGuest(ctx, c.checkData), ctx.Err())
+}

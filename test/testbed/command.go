@@ -1,0 +1,76 @@
+package testbed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// Hamgr runs the command line on a host.
+func (b *Bed) Hamgr(ctx context.Context, host string, args ...string) (string, error) {
+	return b.Host(host).Exec(ctx, append([]string{"/opt/hamgr/bin/hamgr"}, args...)...)
+}
+
+// outcomeUnknown is hamgr's exit status when it cannot know: the leader changed meanwhile,
+// as it may on a busy machine.
+const outcomeUnknown = 5
+
+// Tell runs a hamgr command, and repeats it if its outcome is unknown. Use it only for commands that are safe to
+// repeat.
+func (b *Bed) Tell(ctx context.Context, host string, args ...string) (text string, err error) {
+	for try := range 3 {
+		text, err = b.Hamgr(ctx, host, args...)
+		switch {
+		case try > 0 && strings.Contains(text, " is not protected"): // The first unprotect succeeded.
+			return text, nil
+		case try > 0 && strings.Contains(text, " is already protected"): // The first protect succeeded.
+			_, err = b.WaitStatus(ctx, host, 40*time.Second, args[1]+" protected", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+				p, _ := s.Guest(args[1])
+				return p.Phase == core.Protected
+			})
+			return text, err
+		case exitStatus(err) != outcomeUnknown:
+			return text, err
+		}
+	}
+	return text, err
+}
+
+// Protect runs hamgr protect with Tell.
+func (b *Bed) Protect(ctx context.Context, host, domain string, flags ...string) (text string, err error) {
+	return b.Tell(ctx, host, append([]string{"protect", domain}, flags...)...)
+}
+
+// exitStatus is that of a command, or -1.
+func exitStatus(err error) int {
+	var e *exec.ExitError
+	if !errors.As(err, &e) {
+		return -1
+	}
+	return e.ExitCode()
+}
+
+// Check waits until hamgr check passes on each host. It retries, because QEMU may start more slowly than hamgr allows.
+func (b *Bed) Check(ctx context.Context) error {
+	for _, h := range b.hosts {
+		for end := time.Now().Add(b.patience * time.Minute); ; time.Sleep(time.Second) {
+			text, err := b.Hamgr(ctx, h, "check")
+			if err == nil && !strings.Contains(text, "supports COLO") { // hamgr only warns about this.
+				err = fmt.Errorf("QEMU on %s did not pass the COLO probe: %s", h, text)
+			}
+			if err == nil {
+				break
+			}
+			if time.Now().After(end) || ctx.Err() != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

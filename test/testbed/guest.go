@@ -1,0 +1,103 @@
+package testbed
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+const guestAddr = "10.78.0.201"
+
+// LedgerHTTP is the address of the HTTP server in the guest g1.
+const LedgerHTTP = guestAddr + ":7080"
+
+// G1 is the guest that most tests use.
+func G1(memoryMiB uint) image.Guest {
+	return image.Guest{Name: "g1", MemoryMiB: memoryMiB, MAC: "52:54:00:78:00:01", IP: guestAddr + "/24", IP6: "fd78::201/64"}
+}
+
+// StartGuest defines and starts g1 on a host and waits until its ledger answers.
+func (b *Bed) StartGuest(ctx context.Context, host string, memoryMiB uint) error {
+	return b.Start(ctx, host, b.g1(memoryMiB))
+}
+
+// g1 returns G1 with the domain type that these hosts need.
+func (b *Bed) g1(memoryMiB uint) image.Guest {
+	g := G1(memoryMiB)
+	if b.kind == lab.KVM {
+		g.Type = "kvm"
+	}
+	return g
+}
+
+// WriteDomain shows a guest's definition to the hosts, as /opt/hamgr/guest/NAME.xml.
+func (b *Bed) WriteDomain(g image.Guest) error {
+	g.Dir = "/opt/hamgr/guest"
+	if b.devKVM {
+		g.Type = "kvm"
+	}
+	xml, err := g.XML()
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(b.Out, "guest", g.Name+".xml"), []byte(xml), 0o644)
+}
+
+// Start defines and starts a guest on a host and waits until it answers at its IPv4 address.
+func (b *Bed) Start(ctx context.Context, host string, g image.Guest) error {
+	if err := b.WriteDomain(g); err != nil {
+		return err
+	}
+	if err := b.makeDisks(ctx, host, g); err != nil {
+		return err
+	}
+	h := b.Host(host)
+	if _, err := h.Exec(ctx, "virsh", "-q", "define", "/opt/hamgr/guest/"+g.Name+".xml"); err != nil {
+		return err
+	}
+	if _, err := h.Exec(ctx, "virsh", "-q", "start", g.Name); err != nil {
+		return err
+	}
+	addr, _, _ := strings.Cut(g.IP, "/")
+	return b.WaitPing(ctx, addr)
+}
+
+// makeDisks gives a host the guest's disks, which are empty.
+func (b *Bed) makeDisks(ctx context.Context, host string, g image.Guest) error {
+	made, wanted, err := g.MakeDisks(filepath.Join(b.Out, "guest"))
+	if err != nil {
+		return err
+	}
+	for i, file := range made {
+		if _, err := b.Host(host).Exec(ctx, "cp", "--sparse=always", "/opt/hamgr/guest/"+file, wanted[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// WaitPing waits until a guest answers the client.
+func (b *Bed) WaitPing(ctx context.Context, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, b.patience*5*time.Minute)
+	defer cancel()
+	for {
+		if _, err := b.Host("client").Exec(ctx, "ping", "-c1", "-W1", addr); err == nil {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("the guest does not answer; see %s/logs", b.Out)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// Get asks the guest's web server, from the client host.
+func (b *Bed) Get(ctx context.Context, path string) (string, error) {
+	return b.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", "http://"+LedgerHTTP+path)
+}
