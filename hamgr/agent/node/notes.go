@@ -116,7 +116,7 @@ func (n *Notes) saveLocked(next map[string]core.Note) error {
 }
 
 // noteKinds are the directories in DataDir that have a file for each guest.
-var noteKinds = []string{"images", "connections", "handovers"}
+var noteKinds = []string{"images", "connections", "handovers", "repairs"}
 
 // NoteOf is the path of such a file.
 func (n *Node) NoteOf(kind, uuid string) string {

@@ -16,6 +16,7 @@ import (
 
 // This file detects guests that use outdated disks. After a failover, a guest's newest data is in the former replica in
 // disk_dir. A definition that still refers to the original images would silently undo all later writes.
+// If hamgr itself has left that definition, package takeover repairs it.
 
 // diskCheckInterval is the time between two checks of a guest's disks. They are checked sooner after any domain has been
 // defined or started, and after a block job.
@@ -39,10 +40,25 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 	names = slices.AppendSeq(names, maps.Keys(s.Ended))
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	for _, name := range names {
-		d := v.domains[name]
-		if protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active) {
-			r.tasks.start(ctx, task{diskTask, name}, func(ctx context.Context) error { return r.ReportDisks(ctx, s, name) })
+		d, p := v.domains[name], s.Protections[name]
+		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && !d.Active && !r.agent.HasReplica(name)
+		check := protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active)
+		if !repair && !check {
+			continue
 		}
+
+		r.tasks.start(ctx, task{diskTask, name}, func(ctx context.Context) error {
+			// The check must not see a definition that hamgr has left outdated, or it could accept its disks as the newest.
+			if repair {
+				if err := r.host.CompleteTakeover(ctx, p); err != nil {
+					return err
+				}
+			}
+			if !check {
+				return nil
+			}
+			return r.ReportDisks(ctx, s, name)
+		})
 	}
 
 	r.tasks.start(ctx, task{kind: pruneTask}, func(context.Context) error {

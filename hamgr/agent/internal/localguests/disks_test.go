@@ -32,6 +32,28 @@ func TestDisksAreCheckedRegularlyAndAfterEvents(t *testing.T) {
 	})
 }
 
+func TestOnlyIdleDefinitionsOfThisHostAreRepaired(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.define("runs", guest{state: running})
+		w.define("restored", guest{state: off, replica: true})
+		for _, name := range []string{"undefined", "runs", "restored"} {
+			w.protect(name, "h1", core.Lost)
+		}
+		w.protect("starts", "h1", core.Recovering)
+		w.protect("elsewhere", "h2", core.Lost)
+		w.pass(roundInterval)
+
+		for name, want := range map[string]int{"undefined": 1, "runs": 0, "restored": 0, "starts": 0, "elsewhere": 0} {
+			if got := w.count("CompleteTakeover " + name); got != want {
+				w.t.Errorf("%s: got %d repairs, want %d", name, got, want)
+			}
+		}
+		if got := w.count("CheckNewest undefined"); got != 0 {
+			w.t.Errorf("got %d checks of an undefined guest, want none", got)
+		}
+	})
+}
+
 func TestRollbackIsReportedAlthoughItCannotBeRecorded(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.fail("CheckNewest web1", image.ErrNotRecorded)

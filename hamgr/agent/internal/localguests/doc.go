@@ -11,6 +11,7 @@
 //	copies.go       protocol.CareOf        isolate duplicates, manage autostart, report starts and suspensions
 //	definitions.go  protocol.DefinitionOf  label, record and remove the definitions of guests that have moved
 //	disks.go        protocol.DiskReport    report a guest that uses outdated disks
+//	takeover/       protocol.RepairOf      repair a definition that an interrupted failover has left outdated
 //
 // Each task of each guest has its own goroutine (tasks.go), so a call that hangs holds up only that task. All access to
 // libvirt, the kernel and the guests' disks goes through the interface in host.go.

@@ -29,7 +29,7 @@ type guest struct {
 	autostart     bool
 
 	blocked, isolated, cut, bitmaps bool
-	labelled, recorded              bool
+	labelled, recorded, repaired    bool
 	tracked, watched, disksChanged  bool
 	disks                           apiv1.GuestDisks
 
@@ -348,6 +348,14 @@ func (h fakeHost) Undefine(_ context.Context, name, _ string) (gone bool, err er
 		}
 	})
 	return gone, err
+}
+
+func (h fakeHost) CompleteTakeover(_ context.Context, p core.Protection) error {
+	return h.w.call("CompleteTakeover "+p.Domain, func() {
+		if g := h.w.guests[p.Domain]; g != nil {
+			g.repaired = true
+		}
+	})
 }
 
 func (h fakeHost) CheckNewest(_ context.Context, name string, _ image.LastRun, _ bool) (apiv1.GuestDisks, error) {

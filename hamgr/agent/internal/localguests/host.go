@@ -6,6 +6,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/localguests/takeover"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -46,6 +47,7 @@ type host interface {
 	CleanUpDefinition(ctx context.Context, uuid string) error
 	CanUndefine(ctx context.Context, name, uuid string) (bool, error)
 	Undefine(ctx context.Context, name, uuid string) (gone bool, err error)
+	CompleteTakeover(ctx context.Context, p core.Protection) error
 
 	// Disks.
 	CheckNewest(ctx context.Context, name string, last image.LastRun, keepOlder bool) (apiv1.GuestDisks, error)
@@ -134,6 +136,10 @@ func (h realHost) CanUndefine(ctx context.Context, name, uuid string) (bool, err
 
 func (h realHost) Undefine(ctx context.Context, name, uuid string) (bool, error) {
 	return definition.UndefineFormer(ctx, h.n.Libvirt, name, uuid)
+}
+
+func (h realHost) CompleteTakeover(ctx context.Context, p core.Protection) error {
+	return takeover.Complete(ctx, h.n, p)
 }
 
 func (h realHost) CheckNewest(ctx context.Context, name string, last image.LastRun, keepOlder bool) (apiv1.GuestDisks, error) {

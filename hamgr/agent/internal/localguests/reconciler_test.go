@@ -180,6 +180,13 @@ var situations = map[string]situation{
 		},
 		func(w *world, _ guest) bool { return len(w.host.RecordedDefinitions()) == 0 }, []string{"CleanUpDefinition"},
 	},
+	"interrupted failover": {
+		func(w *world, name string) {
+			w.define(name, guest{state: off, disks: olderDisks})
+			w.protect(name, "h1", core.Lost)
+		},
+		func(w *world, g guest) bool { return g.repaired || w.told(core.DisksOlder) }, []string{"CompleteTakeover"},
+	},
 	"outdated disks": {
 		func(w *world, name string) {
 			w.define(name, guest{state: running, disks: olderDisks})

@@ -1,0 +1,130 @@
+// Package takeover repairs the definition of a guest whose failover or move was interrupted by a power cut.
+//
+// The guest's newest disks are then in a promoted copy in disk_dir, but libvirt still has the definition from the guest's
+// earlier stay on this host, or none. protocol.RepairOf decides what to do. The reconciler calls Complete regularly, and
+// the guest's job calls it before a start.
+package takeover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
+)
+
+// libvirtDefinitions is where libvirt stores the definitions of its domains.
+const libvirtDefinitions = "/etc/libvirt/qemu"
+
+// completing makes a job wait for the reconciler's repair of the same guest, which must not continue after the start.
+var completing singleflight.Group
+
+// Complete repairs the definition of a guest whose primary is this host, if hamgr has left it outdated. It does nothing
+// while the guest has a QEMU, and can be repeated after an error.
+func Complete(ctx context.Context, n *node.Node, p core.Protection) error {
+	if !p.Disks || p.Primary != n.Name {
+		return nil
+	}
+	_, err, _ := completing.Do(n.DisksOf(p.Domain, p.UUID), func() (any, error) { return nil, complete(ctx, n, p) })
+	if err != nil {
+		return fmt.Errorf("update the definition after an interrupted failover or move: %w", err)
+	}
+	return nil
+}
+
+func complete(ctx context.Context, n *node.Node, p core.Protection) error {
+	dir, err := n.RestoredDisks(p)
+	if err != nil || dir == "" {
+		return err
+	}
+
+	// Each takeover is repaired once. Whatever the definition contains after that is the user's choice.
+	record := durable.Record[string](n.NoteOf("repairs", p.UUID))
+	if repaired, _, err := record.Load(); err != nil || repaired == dir {
+		return err
+	}
+	c, promoted := readCopy(n, dir)
+	if !promoted {
+		return nil
+	}
+
+	found := protocol.Takeover{Described: c.hello != nil}
+	switch info, err := n.Libvirt.Inspect(ctx, p.Domain); {
+	case errors.Is(err, virt.ErrNoDomain):
+	case err != nil:
+		return err
+	case info.UUID != p.UUID || !info.IsOff():
+		return nil
+	default:
+		if found, err = examine(ctx, n, info, c); err != nil {
+			return err
+		}
+	}
+
+	// libvirt may have answered so slowly that the guest has moved on.
+	repair := protocol.RepairOf(p, found)
+	if repair == protocol.RepairNothing || n.Cluster.State().Protections[p.Domain].Generation != p.Generation {
+		return nil
+	}
+	if err := redefine(ctx, n, p, c, repair, found.Defined); err != nil {
+		return err
+	}
+	n.Log.Warn("repaired the guest's definition after an interrupted failover or move", "domain", p.Domain, "disks", dir)
+
+	_ = durable.SyncDir(libvirtDefinitions) // libvirt flushes a definition, but not its directory.
+	if err := record.Store(dir); err != nil {
+		n.Log.Warn("could not record the repair of the guest's definition", "domain", p.Domain, "err", err)
+	}
+	return nil
+}
+
+// examine compares the existing definition of a guest that is off with its promoted copy.
+func examine(ctx context.Context, n *node.Node, info virt.Info, c promotedCopy) (protocol.Takeover, error) {
+	found := protocol.Takeover{Defined: true, Described: c.hello != nil}
+	domain, resolveErr := image.Resolved(ctx, n.Libvirt, info.Domain)
+	if found.UsesCopy = image.HasDiskIn(domain, c.dir); found.UsesCopy {
+		return found, nil
+	}
+
+	lastSeen, seenIn, err := image.LastSeen(ctx, n.Libvirt, info.Name)
+	if err != nil {
+		return found, err
+	}
+	generation := virt.GenerationOf(n.DiskDir, filepath.Join(c.dir, "disk"))
+	inCopy := func(i image.Image) bool { return filepath.Dir(i.Path) == c.dir }
+	found.SeenOnCopy = seenIn > generation || slices.ContainsFunc(slices.Collect(maps.Values(lastSeen)), inCopy)
+	if found.Unedited, err = definition.IsRemovable(ctx, n.Libvirt, info.Name, info.UUID); err != nil {
+		return found, err
+	}
+
+	var former []string
+	for _, disk := range guestxml.WritableDisks(domain) {
+		target, source := disk.Target.Dev, image.SourceID(disk.Source)
+		olderCopy := filepath.Dir(filepath.Dir(source)) == filepath.Dir(c.dir) && virt.GenerationOf(n.DiskDir, source) < generation
+		if found.Unedited || olderCopy || image.SameImage(source, lastSeen[target].Path) {
+			former = append(former, target)
+		}
+	}
+	found.FormerImages = len(c.disks) > 0
+	for target := range c.disks {
+		found.FormerImages = found.FormerImages && slices.Contains(former, target)
+	}
+
+	// A volume that cannot be located may be a former image, so the repair must be tried again.
+	if !found.FormerImages && !found.Unedited {
+		return found, resolveErr
+	}
+	return found, nil
+}
