@@ -215,16 +215,23 @@ func (s Store) Restored(p core.Protection, state core.State) (string, error) {
 // ErrNoCopy means that a host has no copy that a guest could be booted from.
 var ErrNoCopy = errors.New("this host has no bootable copy of the guest's disks")
 
-// NewestBootable returns the copy that a guest would be booted from on an operator's order. If the current timeline has
-// none, it falls back to the latest diverged copy. It fails if a copy that could be newer cannot be read.
+// NewestBootable returns the copy that a guest would be booted from on an operator's order. protocol.Newest chooses
+// it. If the current timeline has none, the latest diverged copy is used. It fails if a copy that could be newer cannot
+// be read.
 func NewestBootable(copies []Copy) (Copy, error) {
-	var best Copy
-	for _, c := range copies {
-		newer := !c.Diverged && c.Compare(best.DiskCopy) > 0
-		if c.Bootable() && (best.Dir == "" || best.Diverged || newer) {
-			best = c
-		}
+	bootable := slices.DeleteFunc(slices.Clone(copies), func(c Copy) bool { return !c.Bootable() })
+	var candidates []protocol.Copy
+	for _, c := range bootable {
+		candidates = append(candidates, c.Copy)
 	}
+
+	var best Copy
+	if newest, found := protocol.Newest(candidates); found {
+		best = bootable[slices.Index(candidates, newest)]
+	} else if len(bootable) > 0 { // All of them have diverged.
+		best = bootable[len(bootable)-1]
+	}
+
 	for _, c := range copies {
 		if c.State == core.CopyUnknown && c.DirGeneration > best.DirGeneration {
 			return Copy{}, fmt.Errorf("read the copy in %s: %w", c.Dir, c.Info.Err)
