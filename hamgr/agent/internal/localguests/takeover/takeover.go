@@ -49,12 +49,6 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 	if err != nil || dir == "" {
 		return err
 	}
-
-	// Each takeover is repaired once. Whatever the definition contains after that is the user's choice.
-	record := durable.Record[string](n.NoteOf("repairs", p.UUID))
-	if repaired, _, err := record.Load(); err != nil || repaired == dir {
-		return err
-	}
 	c, promoted := readCopy(n, dir)
 	if !promoted {
 		return nil
@@ -77,6 +71,12 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 	repair := protocol.RepairOf(p, found)
 	if repair == protocol.RepairNothing || n.Cluster.State().Protections[p.Domain].Generation != p.Generation {
 		return nil
+	}
+
+	// Each takeover is repaired once. Whatever the definition contains after that is the user's choice.
+	record := durable.Record[string](n.NoteOf("repairs", p.UUID))
+	if repaired, _, err := record.Load(); err != nil || repaired == dir {
+		return err
 	}
 	if err := redefine(ctx, n, p, c, repair, found.Defined); err != nil {
 		return err
@@ -105,6 +105,10 @@ func examine(ctx context.Context, n *node.Node, info virt.Info, c promotedCopy) 
 	generation := virt.GenerationOf(n.DiskDir, filepath.Join(c.dir, "disk"))
 	inCopy := func(i image.Image) bool { return filepath.Dir(i.Path) == c.dir }
 	found.SeenOnCopy = seenIn > generation || slices.ContainsFunc(slices.Collect(maps.Values(lastSeen)), inCopy)
+	if found.SeenOnCopy {
+		return found, nil
+	}
+
 	if found.Unedited, err = definition.IsRemovable(ctx, n.Libvirt, info.Name, info.UUID); err != nil {
 		return found, err
 	}

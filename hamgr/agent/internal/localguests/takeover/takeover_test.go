@@ -343,6 +343,18 @@ func TestChangesAfterARepairAreKept(t *testing.T) {
 	}
 }
 
+func TestUnreadableRecordBlocksOnlyARepair(t *testing.T) {
+	s := interruptedSite(t, nil, nil)
+	check.Must(t, os.MkdirAll(s.node.NoteOf("repairs", uuid), 0o700))
+	if err := Complete(t.Context(), s.node, s.guest()); err == nil {
+		t.Error("got no error, want one, because the definition may be the user's")
+	}
+	s.wantDefinition(formerMemory, s.formerImage)
+
+	s.define(currentMemory, s.replica.Path(0))
+	check.Must(t, s.start())
+}
+
 func TestChangesAfterACompleteTakeoverAreKept(t *testing.T) {
 	for _, generation := range []uint64{5, 6} {
 		t.Run(fmt.Sprint("seen in generation ", generation), func(t *testing.T) {
