@@ -11,16 +11,14 @@ import (
 )
 
 // The disk's size is not a multiple of LVM's extents, and the guest keeps writing. These hosts are too slow for a live
-// migration, so it is left to the lifecycle test to move guests off block devices.
+// migration, so it is left to the lifecycle test to move guests off block devices. Finally, the host of the volume fails.
 func TestMoveDiskToLogicalVolume(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.UML, LVM: true}, 3)
 	onHost(t, b, "h1", `modprobe -a dm_mod loop && truncate -s 600M /var/tmp/pv &&
 device=/dev/loop7 && mknod $device b 7 7 && losetup $device /var/tmp/pv &&
 echo 'activation { udev_sync=0 udev_rules=0 } devices { obtain_device_list_from_udev=0 }' >/etc/lvm/lvmlocal.conf &&
 vgcreate vg $device && virsh -q 'pool-define-as vg logical --source-name vg; pool-start vg' && `+PoolScript("files"))
-	g := b.g1(128)
-	g.Disks = []image.Disk{{SizeMiB: 65}}
-	must(t, b.Start(t.Context(), "h1", g))
+	guest := startOn(t, b, image.Disk{SizeMiB: 65})
 	tell(t, b, "h1", "protect", "g1", "--backup", "h2", "--mode", "restart")
 	r := b.startRecorder(t)
 	move := func(flags, want string) {
@@ -36,6 +34,11 @@ vgcreate vg $device && virsh -q 'pool-define-as vg logical --source-name vg; poo
 	wantText(t, "hamgr check", tell(t, b, "h3", "check", "g1"), "leaves its LVM volume")
 	move("--move files --format qcow2", "/srv/files/g1-vda.qcow2 on h1 (qcow2)")
 	onHost(t, b, "h1", "test -b /dev/vg/g1-vda && ! virsh dumpxml --inactive g1 | grep -q '<slice '")
+
+	move("--move vg", "/dev/vg/g1-vda-2 on h1 (raw)")
+	r.Stop()
+	guest.records = guest.ask(t, "/disk/records").Records
+	guest.losesHost(t, protectedNow(t, b))
 }
 
 // QEMU drops discards during replication, so only those under hamgr solo free space.
