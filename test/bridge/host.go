@@ -14,17 +14,17 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// Host is a network namespace for a test, which ends with it. What cannot be done there ends the test.
+// Host is a network namespace that exists for the duration of a test. Its methods stop the test if they fail.
 type Host struct {
 	testing.TB
 	Space netns.NsHandle
 }
 
-// NewHost makes one, and moves the test's thread to it.
+// NewHost creates a Host, and moves the test's thread into it.
 func NewHost(t testing.TB) Host {
 	t.Helper()
 	check.NeedRoot(t)
-	runtime.LockOSThread() // never unlocked: the thread ends with the test
+	runtime.LockOSThread() // It is never unlocked, so the thread exits with the test.
 	space, err := netns.New()
 	h := Host{t, space}
 	h.Must(err)
@@ -35,10 +35,10 @@ func NewHost(t testing.TB) Host {
 // Enter moves the test's thread to the host.
 func (h Host) Enter() { h.Must(netns.Set(h.Space)) }
 
-// Must ends the test at an error.
+// Must stops the test if err is not nil.
 func (h Host) Must(err error) { h.Helper(); check.Must(h, err) }
 
-// Traces is what there is at the host, see the function.
+// Traces returns the result of the function Traces on this host.
 func (h Host) Traces() string {
 	h.Helper()
 	h.Enter()
@@ -47,7 +47,7 @@ func (h Host) Traces() string {
 	return all
 }
 
-// WantTraces fails the test unless devices, qdiscs and filters are what they were.
+// WantTraces fails the test if the devices, qdiscs or filters have changed.
 func (h Host) WantTraces(before string) {
 	h.Helper()
 	if after := h.Traces(); after != before {
@@ -55,10 +55,10 @@ func (h Host) WantTraces(before string) {
 	}
 }
 
-// Link is the device with a name.
+// Link returns the device with the given name.
 func (h Host) Link(name string) netlink.Link { return ByName(h, name) }
 
-// ByName is the device of that name in the namespace of the test's thread.
+// ByName returns the device with the given name in the namespace of the test's thread.
 func ByName(t testing.TB, name string) netlink.Link {
 	t.Helper()
 	l, err := netlink.LinkByName(name)
@@ -66,14 +66,14 @@ func ByName(t testing.TB, name string) netlink.Link {
 	return l
 }
 
-// Clsact is the qdisc on which filters hang.
+// Clsact returns the qdisc that filters are attached to.
 func Clsact(l netlink.Link) *netlink.Clsact {
 	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: l.Attrs().Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
 	}}
 }
 
-// Socket is a packet socket at a device, with vnet headers. It is closed with the test. Unless it receives, it only sends.
+// Socket opens a packet socket with vnet headers on a device, and closes it when the test ends. Receiving is optional.
 func Socket(t testing.TB, device string, receives bool) int {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
@@ -91,7 +91,8 @@ func Socket(t testing.TB, device string, receives bool) int {
 	return fd
 }
 
-// Frame has a sequence number behind its Ethernet header; nothing on the way looks further. Before it is a vnet header.
+// Frame returns a vnet header and an Ethernet header, followed by a sequence number. Nothing on its path parses the
+// payload.
 func Frame(src, dst net.HardwareAddr, etherType uint16, seq uint32, size int) []byte {
 	p := make([]byte, VnetHeader, VnetHeader+max(size, 60))
 	p = append(append(p, dst...), src...)
@@ -100,7 +101,7 @@ func Frame(src, dst net.HardwareAddr, etherType uint16, seq uint32, size int) []
 	return p[:cap(p)]
 }
 
-// Up takes devices up.
+// Up brings devices up.
 func (h Host) Up(names ...string) {
 	h.Helper()
 	for _, name := range names {
@@ -108,14 +109,14 @@ func (h Host) Up(names ...string) {
 	}
 }
 
-// Bridge makes a bridge that is up.
+// Bridge creates a bridge, and brings it up.
 func (h Host) Bridge(name string) {
 	h.Helper()
 	h.Must(Make(name))
 	h.Up(name)
 }
 
-// Tap makes a tap, on a bridge if one is named, and returns QEMU's end.
+// Tap creates a tap, adds it to a bridge if one is named, and returns QEMU's end of it.
 func (h Host) Tap(name, bridge string) int {
 	h.Helper()
 	fd, err := OpenTAP(name)

@@ -1,4 +1,4 @@
-// Package check has what all tests do with errors and with channels.
+// Package check helps tests to check errors, and to wait for channels and conditions with a time limit.
 package check
 
 import (
@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// Test is what this package needs of a test or a benchmark.
+// Test is the part of testing.TB that this package uses.
 type Test interface {
 	Helper()
 	Fatal(args ...any)
 }
 
-// Must ends a test at an error.
+// Must stops the test if err is not nil.
 func Must(t Test, err error) {
 	t.Helper()
 	if err != nil {
@@ -22,13 +22,13 @@ func Must(t Test, err error) {
 	}
 }
 
-// Patience is how long a test waits for an event that takes a moment. Machines that run tests can be very busy.
+// Patience is the time limit for an event that is normally quick. It allows for a very busy machine.
 const Patience = 2 * time.Minute
 
-// Web is for what a test asks a server. http.DefaultClient waits for ever.
+// Web is the HTTP client for tests. Unlike http.DefaultClient, it has a time limit.
 var Web = &http.Client{Timeout: Patience}
 
-// Pipe is net.Pipe for a test, in which a side that waits too long for the other gets an error.
+// Pipe is like net.Pipe, but an end that waits too long for the other returns an error.
 func Pipe() (a, b net.Conn) {
 	a, b = net.Pipe()
 	late := time.Now().Add(Patience)
@@ -36,13 +36,14 @@ func Pipe() (a, b net.Conn) {
 	return a, b
 }
 
-// Receive returns the next value of a channel, or the zero value once it is closed. It ends a test that gets neither, and says what the test has waited for.
+// Receive returns the next value of a channel, or the zero value once it is closed. After Patience, it stops the test
+// with a message that includes what.
 func Receive[T any](t Test, from <-chan T, what string) T {
 	t.Helper()
 	return Within(t, Patience, from, what)
 }
 
-// Within is Receive for what takes longer.
+// Within is like Receive, but with another time limit.
 func Within[T any](t Test, limit time.Duration, from <-chan T, what string) (value T) {
 	t.Helper()
 	select {
@@ -53,7 +54,7 @@ func Within[T any](t Test, limit time.Duration, from <-chan T, what string) (val
 	return value
 }
 
-// Send ends a test whose value is not received, and says what the test has waited for.
+// Send sends a value on a channel. After Patience, it stops the test with a message that includes what.
 func Send[T any](t Test, to chan<- T, value T, what string) {
 	t.Helper()
 	select {
@@ -63,7 +64,7 @@ func Send[T any](t Test, to chan<- T, value T, what string) {
 	}
 }
 
-// Until returns when ok holds, and ends a test for which it does not.
+// Until waits until ok returns true. After Patience, it stops the test.
 func Until(t Test, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(Patience); !ok(); time.Sleep(time.Millisecond) {

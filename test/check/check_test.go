@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestNoEndlessWait: a test that uses a channel outside of a select hangs when the other side has failed, and nobody learns what it has waited for. So
-// does one that asks a server with http.DefaultClient.
+// TestNoEndlessWait rejects channel operations outside a select, and http.DefaultClient. A test that uses them hangs
+// when the other side fails, without reporting what it was waiting for.
 func TestNoEndlessWait(t *testing.T) {
 	Must(t, filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, "_test.go") {
@@ -34,7 +34,8 @@ func TestNoEndlessWait(t *testing.T) {
 	}))
 }
 
-// hasTest leaves out what a test has fakes do. They wait for the test, which has limits.
+// hasTest reports whether a function has a test as a parameter. Fakes do not, and may block because the test that they
+// wait for has time limits.
 func hasTest(f *ast.FuncType) bool {
 	return slices.ContainsFunc(f.Params.List, func(p *ast.Field) bool {
 		pointer, ok := p.Type.(*ast.StarExpr)
@@ -46,7 +47,8 @@ func hasTest(f *ast.FuncType) bool {
 	})
 }
 
-// endless finds the receive operators that are in no case of a select, and http.DefaultClient. The end of a context and of a timer come by themselves.
+// endless finds http.DefaultClient, and the receive operations outside a select. It ignores contexts and timers, which
+// end without help.
 func endless(f *ast.FuncDecl) (all []token.Pos) {
 	inCase := map[ast.Node]bool{}
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -72,7 +74,8 @@ func endless(f *ast.FuncDecl) (all []token.Pos) {
 	return all
 }
 
-// endlessSends finds the sends of the test's own goroutine that are in no case of a select. Other goroutines and callbacks send their results to the test, which has limits.
+// endlessSends finds the sends outside a select in the test's own goroutine. Other goroutines and callbacks may block,
+// because they send to the test, which has time limits.
 func endlessSends(f *ast.FuncDecl) (all []token.Pos) {
 	ast.PreorderStack(f, nil, func(n ast.Node, parents []ast.Node) bool {
 		switch n := n.(type) {

@@ -1,4 +1,4 @@
-// Package commandtest tests command lines against a node that answers from a table.
+// Package commandtest tests command lines against a fake node that takes its responses from a table.
 package commandtest
 
 import (
@@ -18,17 +18,17 @@ import (
 // Run runs one command line and returns its exit code.
 type Run = func(ctx context.Context, args []string, out, errOut io.Writer) int
 
-// Node answers "METHOD path" from a table and notes what it was asked. A list of answers
-// is given out one by one, the last again and again.
+// Node looks up "METHOD path" in a table, and records each request. If an entry is a list of responses, it returns them
+// in order and then repeats the last one.
 type Node struct {
 	*httptest.Server
 	run     Run
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	Answers map[string][]any
 	Asked   []string
 }
 
-// New is a node that command lines are run against, until the test ends.
+// New starts a node that runs until the test ends.
 func New(t *testing.T, run Run) *Node {
 	n := &Node{run: run, Answers: map[string][]any{}}
 	n.Server = httptest.NewServer(http.HandlerFunc(n.serve))
@@ -58,7 +58,7 @@ func (n *Node) serve(w http.ResponseWriter, r *http.Request) {
 	json.NewEncoder(w).Encode(list[0])
 }
 
-// Count says how many requests began like this.
+// Count returns how many requests began with the given text.
 func (n *Node) Count(request string) (c int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -78,7 +78,7 @@ func (n *Node) Hamgr(t *testing.T, args ...string) (code int, out, errOut string
 	return code, o.String(), e.String()
 }
 
-// Want compares the exit code, and a part of what is said.
+// Want checks a command's exit code, and a part of its output.
 func (n *Node) Want(t *testing.T, code int, out, errOut string, args ...string) {
 	t.Helper()
 	gotCode, gotOut, gotErr := n.Hamgr(t, args...)

@@ -21,8 +21,8 @@ type Options struct {
 	// Asked is when requests over UDP begin to be judged, by when they were first sent: what
 	// came before met something that is not to be judged. Zero: From, as Answer says.
 	Asked time.Time
-	// Caught is an instant with which the guest has caught up: it has answered what was asked later. Requests whose time for
-	// an answer ends after it are left to the next check. Zero: the end of the capture.
+	// Caught is a time up to which the guest has caught up, as shown by its response to a later request. Requests whose
+	// deadline is after it are left to the next check. Zero means the end of the capture.
 	Caught time.Time
 	// Faults are what was done to the hosts.
 	Faults []Fault

@@ -89,7 +89,8 @@ func TestNeverHeld(t *testing.T) {
 	w.want(w.check(Options{}))
 }
 
-// TestRestartHoldsWithoutBoundaries: in mode restart nothing is judged, also before the cluster says that the guest is protected.
+// TestRestartHoldsWithoutBoundaries checks that no frame is judged in restart mode, even before the guest is reported
+// protected.
 func TestRestartHoldsWithoutBoundaries(t *testing.T) {
 	w := &world{t: t}
 	w.order(0, 2, "syncing", "restart", "h1")

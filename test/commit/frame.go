@@ -89,7 +89,8 @@ func (p *packet) take(l gopacket.Layer) {
 	}
 }
 
-// tickles reports whether a host has sent the frame for a guest that has booted (package tickle). It says nothing of the guest's state.
+// tickles reports whether a host has sent the frame on behalf of a rebooted guest (package tickle). Such a frame
+// reveals none of the guest's state.
 func (p packet) tickles() bool {
 	bareACK := p.tcp != nil && p.tcp.ACK && !p.tcp.RST && len(p.payload) == 0
 	return bareACK && p.tcp.Seq == 0 && p.tcp.Ack == 0

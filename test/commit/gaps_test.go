@@ -54,9 +54,10 @@ func TestNoGapAtAFailover(t *testing.T) {
 	w.want(w.check(other), Gap)
 }
 
-// TestGuestIsBehind: a request is judged by the first check for which the guest has caught up with it, and by no earlier one.
+// TestGuestIsBehind checks that a request is judged by the first check in which the guest has caught up with it, and
+// not earlier.
 func TestGuestIsBehind(t *testing.T) {
-	for caught, want := range map[float64][]Kind{7000: nil, 7500: {Gap}} { // it was sent last at 6330 ms
+	for caught, want := range map[float64][]Kind{7000: nil, 7500: {Gap}} { // It was last sent at 6330 ms.
 		w := gap(failover(t, 6), 330)
 		w.want(w.check(Options{Faults: []Fault{{PowerOff, "h1", at(250), at(252)}}, Caught: at(caught)}), want...)
 	}

@@ -77,7 +77,7 @@ type Quantiles struct {
 	Max float64 `json:"max"`
 }
 
-// QuantilesOf some values; all 0 if there are none.
+// QuantilesOf returns the quantiles of some values, which are all 0 if there are none.
 func QuantilesOf(values []float64) Quantiles {
 	n := len(values)
 	if n == 0 {

@@ -124,7 +124,7 @@ func (t *timeline) tell(host string) *output {
 			o.order(host, e)
 			mode = e.Mode
 		case trace.Hold:
-			if mode != string(core.ModeRestart) { // whose epochs end in writes, and not at a boundary
+			if mode != string(core.ModeRestart) { // In restart mode, epochs end with writes instead of a boundary.
 				o.hold(e)
 			}
 		case trace.Boundary:

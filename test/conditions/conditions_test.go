@@ -1,4 +1,5 @@
-// Package conditions_test keeps the conditions of hamgr's core readable: beyond four terms, a part of a condition gets a name.
+// Package conditions_test keeps the conditions in hamgr's core readable. If a condition has more than four terms, a
+// part of it must be given a name.
 package conditions_test
 
 import (
@@ -55,7 +56,8 @@ func TestLong(t *testing.T) {
 	}
 }
 
-// long returns where a file has conditions with too many terms. The list of a case is one condition, unless its switch compares values.
+// long returns the positions of a file's conditions that have too many terms. The list of a case counts as one
+// condition, unless its switch compares values.
 func long(file *ast.File) (found []token.Pos) {
 	ast.Inspect(file, func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -76,7 +78,7 @@ func long(file *ast.File) (found []token.Pos) {
 	return found
 }
 
-// terms counts what && and || join, also inside parentheses and negations.
+// terms counts the operands of && and ||, including those inside parentheses and negations.
 func terms(list ...ast.Expr) (n int) {
 	for _, e := range list {
 		e = ast.Unparen(e)

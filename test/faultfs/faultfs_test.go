@@ -52,7 +52,7 @@ func TestPowerCutKeepsWhatWasFlushed(t *testing.T) {
 	check.Must(t, f.CutPower(0, 1))
 	wantContent(t, file.Name(), 'b')
 	if _, err := os.Stat(renamed); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v for a name that was never flushed", err)
+		t.Errorf("got %v for a name that was never flushed, want it to be missing", err)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestKilledProcessChangesNothing(t *testing.T) {
 	f.Inject(Fault{Calls: Writes, After: 1, Kill: true})
 	check.Must(t, write(file, 'b'))
 	if write(file, 'c') == nil || os.Remove(file.Name()) == nil || !f.Killed() {
-		t.Error("a change succeeded after the kill")
+		t.Error("got a successful change after the kill, want an error")
 	}
 	wantContent(t, file.Name(), 'b')
 }

@@ -1,5 +1,6 @@
-// Command hung reads what go test -json has said, and names the tests that were still running when their package ran out of time, with the lines where they
-// waited. go test says the same among the stacks of all goroutines, of which a test with hosts has hundreds.
+// Command hung reads the output of go test -json, and lists the tests that were still running when their package timed
+// out, with the lines where they were waiting. go test prints the same information among the stacks of all goroutines,
+// of which a lab test has hundreds.
 package main
 
 import (
@@ -25,12 +26,12 @@ func main() {
 	fmt.Print(report(f))
 }
 
-// report is empty when all packages have ended in time.
+// report describes the tests that hung. It returns "" if all packages finished in time.
 func report(events io.Reader) string {
 	said := map[string]string{}
 	for d := json.NewDecoder(events); ; {
 		var e struct{ Package, Output string }
-		if d.Decode(&e) != nil { // its end, or a run that was interrupted
+		if d.Decode(&e) != nil { // The input has ended, or the run was interrupted.
 			break
 		}
 		if strings.Contains(e.Output, timedOut) || said[e.Package] != "" {
@@ -46,20 +47,22 @@ func report(events io.Reader) string {
 
 const timedOut = "panic: test timed out after "
 
-// frame is a function of this repository in a stack, and its line: "github.com/hamgr/hamgr/test/lab.Up(...)", "\t/src/test/lab/lab.go:7 +0x1e".
+// frame matches a stack frame in this repository, such as "github.com/hamgr/hamgr/test/lab.Up(...)" followed by
+// "\t/src/test/lab/lab.go:7 +0x1e".
 var frame = regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(module) + `([\w/-]+)\.(\S+)\(.*\n\t.*/(\S+:\d+)`)
 
-// framesMost is enough to see what a test waits for: its own line, and the helpers that it has called.
+// framesMost is enough frames to show a test's own line, and the helpers that it has called.
 const framesMost = 6
 
-// waits shortens what go test says: which tests were running, and the stack of each.
+// waits reduces the output of go test to the running tests and their stacks.
 func waits(said string) string {
 	running, stacks, _ := strings.Cut(said[strings.Index(said, timedOut)+len("panic: "):], "\n\n")
 	var b strings.Builder
 	fmt.Fprintln(&b, running)
 	for _, one := range strings.Split(stacks, "\n\n") {
 		state, stack, _ := strings.Cut(one, "\n")
-		if !strings.Contains(stack, "\ntesting.tRunner(") || strings.HasPrefix(stack, "testing.(*T).Run(") { // the latter waits for a subtest
+		// The latter is waiting for a subtest.
+		if !strings.Contains(stack, "\ntesting.tRunner(") || strings.HasPrefix(stack, "testing.(*T).Run(") {
 			continue
 		}
 		_, state, _ = strings.Cut(state, "[")

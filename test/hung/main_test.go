@@ -43,7 +43,7 @@ const want = `test/traffic was stopped: test timed out after 5s
 		test/traffic/hang_test.go:8  TestHangs.func1
 `
 
-// TestReport: of all goroutines, only those of the tests are shown, and not those that wait for a subtest.
+// TestReport checks that the report shows only the goroutines of tests, without those that wait for a subtest.
 func TestReport(t *testing.T) {
 	var events strings.Builder
 	say := func(name, text string) {
@@ -54,7 +54,7 @@ func TestReport(t *testing.T) {
 	say("test/traffic", "=== RUN   TestHangs\n")
 	say("test/lab", "ok\n")
 	if got := report(strings.NewReader(events.String())); got != "" {
-		t.Errorf("nothing has hung: %q", got)
+		t.Errorf("got the report %q although nothing hung, want none", got)
 	}
 	say("test/traffic", dump)
 	if got := report(strings.NewReader(events.String())); got != want {

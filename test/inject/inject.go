@@ -1,5 +1,4 @@
-// Package inject breaks one call to the kernel after another, for tests of what becomes of a guest's
-// network or disks when any of them fails.
+// Package inject makes each call to the kernel fail in turn, to test what happens to a guest's network or disks.
 package inject
 
 import (
@@ -13,22 +12,22 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// Err is what a broken call says.
+// Err is the error that a failed call returns.
 var Err = fmt.Errorf("injected: %w", unix.ENOBUFS)
 
-// Fault is one of all calls by the handles that it opens, and perhaps those after it.
+// Fault makes one call of the handles that it opens fail, and optionally all later calls.
 type Fault struct {
 	At     int    // the call that fails, counted from 1
-	On     bool   // and all after it
-	DoesIt bool   // it fails after it did its work: the answer was lost
-	Failed string // what the first broken call was; empty: none was
+	On     bool   // all later calls fail too
+	DoesIt bool   // the call takes effect, but its reply is lost
+	Failed string // the name of the first failed call; empty if none has failed
 	calls  int
 }
 
-// Ways are those in which a call can fail.
+// Ways lists the ways in which a call can fail.
 var Ways = map[string]Fault{"once": {}, "answer lost": {DoesIt: true}, "from then on": {On: true}}
 
-// Open is rtnl.Open.
+// Open is like rtnl.Open, but the handle's calls are subject to the fault.
 func (f *Fault) Open(others ...int) (*rtnl.Handle, error) {
 	h, err := rtnl.Open(others...)
 	if err == nil {
@@ -50,7 +49,7 @@ func (f *Fault) try(call func() error) error {
 	return Err
 }
 
-// Called is the name of the call that rtnl.Handle.Try is for.
+// Called returns the name of the call that has invoked rtnl.Handle.Try.
 func Called() string {
 	pcs := make([]uintptr, 10)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])

@@ -1,4 +1,5 @@
-// Package netspace runs functions in other network namespaces than this process's. Sockets that they make stay there, and processes.
+// Package netspace runs functions in other network namespaces. The sockets and processes that they create stay in those
+// namespaces.
 package netspace
 
 import (
@@ -10,7 +11,7 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// OnThread runs a function on a thread of its own, which ends with it: so it may change the thread's namespaces.
+// OnThread runs a function on a thread that exits afterwards, so the function may change the thread's namespaces.
 func OnThread(f func() error) error {
 	done := make(chan error)
 	go func() {

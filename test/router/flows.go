@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// Flow is one of a client's, by which it can be told from its others.
+// Flow identifies one of a client's flows.
 type Flow struct {
 	Proto string // tcp or udp
 	Port  uint16 // the client's
 }
 
-// Flows are those that a router has state for.
+// Flows returns the flows that a router tracks.
 func (r *Router) Flows() (list []Flow, err error) {
 	var text []byte
 	err = r.Do(func() error {
@@ -25,7 +25,7 @@ func (r *Router) Flows() (list []Flow, err error) {
 			continue
 		}
 		one := Flow{Proto: f[2]}
-		_, port, _ := strings.Cut(line, "sport=") // the first is that of who began
+		_, port, _ := strings.Cut(line, "sport=") // The first source port is the initiator's.
 		if _, err := fmt.Sscan(port, &one.Port); err != nil {
 			return nil, fmt.Errorf("%q: %w", line, err)
 		}
@@ -34,7 +34,7 @@ func (r *Router) Flows() (list []Flow, err error) {
 	return list, err
 }
 
-// Excuse tells the router of flows whose state is lost. It drops them without a complaint.
+// Excuse tells the router of flows whose state was lost. It drops their packets without counting them as errors.
 func (r *Router) Excuse(flows []Flow) error {
 	if len(flows) == 0 {
 		return nil

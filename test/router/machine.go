@@ -1,5 +1,6 @@
-// Package router has small machines for tests of network functions, which are there at once: each is a network namespace. Some are Linux routers with a
-// firewall that drops, and counts, what it has no state for. They are behind taps, as guests are, and this process is their QEMU.
+// Package router provides machines for tests of network functions. Each is a network namespace, so it starts
+// immediately. Some are Linux routers whose firewall drops and counts the packets of unknown flows. They are connected
+// through taps, as guests are, and this process takes the place of QEMU.
 //
 //	client -- switch -- a host's bridge -- tap -- router -- tap -- a host's bridge -- switch -- server
 package router
@@ -17,10 +18,10 @@ import (
 	"github.com/hamgr/hamgr/test/netspace"
 )
 
-// Machine is a network namespace, which ends with it.
+// Machine is a network namespace that exists until it is closed.
 type Machine struct{ space netns.NsHandle }
 
-// NewMachine makes one without links.
+// NewMachine creates a machine without links.
 func NewMachine() (*Machine, error) {
 	m := &Machine{}
 	err := netspace.OnThread(func() (err error) {
@@ -33,13 +34,14 @@ func NewMachine() (*Machine, error) {
 	return m, err
 }
 
-// Do runs a function in the machine's network. Sockets that it makes stay there, and processes.
+// Do runs a function in the machine's namespace. The sockets and processes that it creates stay there.
 func (m *Machine) Do(f func() error) error { return netspace.In(m.space, f) }
 
-// Close ends the machine, once nothing uses a socket in it any more.
+// Close removes the machine as soon as its last socket is closed.
 func (m *Machine) Close() error { return m.space.Close() }
 
-// Station gives a machine a link to a bridge of the calling thread's network, addresses with these numbers, and a route by number 1.
+// Station connects a machine to a bridge in the calling thread's namespace. The numbers determine its addresses, and
+// host 1 is its gateway.
 func (m *Machine) Station(to string, network int, numbers ...int) error {
 	here, err := netns.Get()
 	if err != nil {
@@ -57,7 +59,7 @@ func (m *Machine) Station(to string, network int, numbers ...int) error {
 	return errors.Join(err, bridge.PlugIn(to, port))
 }
 
-// configure gives a link the addresses with these numbers, and perhaps a route by number 1.
+// configure gives a link the addresses for these numbers, and optionally a route through host 1.
 func configure(name string, network int, route bool, numbers ...int) error {
 	link, err := netlink.LinkByName(name)
 	if err == nil {

@@ -12,18 +12,19 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Cards is how many network cards a router has: the clients are behind the first, the servers behind the second.
+// Cards is the number of a router's network cards. The clients are behind the first, and the servers behind the second.
 const Cards = 2
 
-// Router is a Linux firewall, with number 1 on both networks.
+// Router is a Linux firewall, which is host 1 on both networks.
 type Router struct {
 	*Machine
 	cards [Cards]*os.File
 	taps  atomic.Pointer[Taps] // where it is plugged in
 }
 
-// rules let a connection begin at the inside, and drop what belongs to none. A datagram begins a flow unless its first byte is 0: what can be lost is told
-// from what comes to a router without its state. The flows in excused were lost with another router, and count apart.
+// rules accepts connections from the inside, and drops packets that belong to no connection. A datagram starts a flow
+// unless its first byte is 0, which reveals the datagrams that reach a router without their state. The flows in excused
+// were lost with another router, and are counted separately.
 const rules = `table inet f {
 	counter stateless { }
 	counter lost { }
@@ -42,7 +43,7 @@ const rules = `table inet f {
 	}
 }`
 
-// New makes a router that is plugged in nowhere.
+// New creates a router that is not plugged in.
 func New(macs [Cards]net.HardwareAddr) (*Router, error) {
 	m, err := NewMachine()
 	if err != nil {
@@ -68,7 +69,8 @@ func New(macs [Cards]net.HardwareAddr) (*Router, error) {
 		}
 		for name, value := range map[string]string{
 			"ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1", "netfilter/nf_conntrack_tcp_loose": "0",
-			"netfilter/nf_conntrack_tcp_timeout_close": "120", "netfilter/nf_conntrack_tcp_timeout_last_ack": "120", // late packets are no strangers
+			// Late packets still belong to their flow.
+			"netfilter/nf_conntrack_tcp_timeout_close": "120", "netfilter/nf_conntrack_tcp_timeout_last_ack": "120",
 		} {
 			if err := os.WriteFile("/proc/sys/net/"+name, []byte(value), 0); err != nil {
 				return err
@@ -98,7 +100,7 @@ func nft(text string) error {
 	return nil
 }
 
-// pump hands frames on until the tap is closed.
+// pump forwards frames until the tap is closed.
 func pump(from *os.File, to func(frame []byte)) {
 	for b := make([]byte, 70000); ; {
 		n, err := from.Read(b)
@@ -109,7 +111,7 @@ func pump(from *os.File, to func(frame []byte)) {
 	}
 }
 
-// Close ends the router, and with it all that it knows.
+// Close removes the router and its state.
 func (r *Router) Close() error {
 	r.taps.Store(nil)
 	errs := []error{r.Machine.Close()}
@@ -121,7 +123,8 @@ func (r *Router) Close() error {
 	return errors.Join(errs...)
 }
 
-// Stateless is how many packets it has dropped because it has no state for them, and never lost it; and of which flows, by protocol and ports.
+// Stateless returns how many packets of unknown flows the router has dropped, apart from excused ones. It also lists
+// those flows by protocol and ports.
 func (r *Router) Stateless() (count int, which string, err error) {
 	err = r.Do(func() error {
 		out, err := exec.Command("nft", "list", "table", "inet", "f").CombinedOutput()

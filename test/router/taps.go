@@ -9,13 +9,14 @@ import (
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
-// Taps are a host's side of a router's cards.
+// Taps is the host's side of a router's network cards.
 type Taps struct {
 	Names [Cards]string
 	files [Cards]*os.File
 }
 
-// OpenTaps makes taps as ports of bridges of the calling thread's network, and takes them up. Nobody reads what comes there until a router is plugged in.
+// OpenTaps creates taps on bridges in the calling thread's namespace, and brings them up. Their frames are not read
+// until a router is plugged in.
 func OpenTaps(names, bridges [Cards]string) (*Taps, error) {
 	t := &Taps{Names: names}
 	for i, name := range names {
@@ -38,7 +39,7 @@ func openTap(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// Close removes them.
+// Close removes the taps.
 func (t *Taps) Close() error {
 	var errs []error
 	for _, f := range t.files {
@@ -49,7 +50,7 @@ func (t *Taps) Close() error {
 	return errors.Join(errs...)
 }
 
-// PlugIn has a router use taps, which had no other, from now on. What has come there before is lost.
+// PlugIn connects a router to unused taps. It discards the frames that they have already received.
 func (r *Router) PlugIn(t *Taps) error {
 	for i, f := range t.files {
 		if err := empty(f); err != nil {
@@ -65,10 +66,10 @@ func (r *Router) PlugIn(t *Taps) error {
 	return nil
 }
 
-// Unplug has it hear nothing, and nobody hear it.
+// Unplug disconnects the router from its taps.
 func (r *Router) Unplug() { r.taps.Store(nil) }
 
-// empty reads all that waits at a tap.
+// empty discards the frames that are waiting on a tap.
 func empty(f *os.File) error {
 	c, err := f.SyscallConn()
 	if err != nil {

@@ -1,5 +1,6 @@
-// Package station has hosts for tests of network functions, without hamgr: each is a process in a network of its own, on a common wire. The
-// test gives the orders, and can kill it. A host that serves has the service's address.
+// Package station provides hosts for testing network functions without hamgr. Each is a process in its own network
+// namespace, on a shared network. The test assigns its role, and can kill it. The host that serves has the service's
+// address.
 package station
 
 import (
@@ -22,11 +23,12 @@ import (
 )
 
 const (
-	variable = "HAMGR_TEST_STATION" // has the configuration in the process of a host
+	variable = "HAMGR_TEST_STATION" // contains the configuration in a host's process
 	logPort  = 7500
 )
 
-// Main is for TestMain. In the process of a host it runs the program with its configuration, and does not return.
+// Main must be called from TestMain. In a host's process, it runs the program with its configuration, and does not
+// return.
 func Main(run func(config string, start func(state any, c vnf.Config) (*vnf.Function, error)) error) {
 	if config := os.Getenv(variable); config != "" {
 		fmt.Println(run(config, start))
@@ -51,7 +53,7 @@ func start(state any, c vnf.Config) (*vnf.Function, error) {
 	go func() {
 		for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 			var o vnf.Order
-			_, _ = fmt.Sscan(in.Text(), &o.Generation, &o.Role, &o.Backup) // a master may have no backup
+			_, _ = fmt.Sscan(in.Text(), &o.Generation, &o.Role, &o.Backup) // A master may have no backup.
 			if err := f.Obey(o); err != nil || o.Role == vnf.Backup {
 				fmt.Println(err)
 			}
@@ -62,7 +64,7 @@ func start(state any, c vnf.Config) (*vnf.Function, error) {
 	return f, nil
 }
 
-// AddAddress gives an address to the machine of the calling thread.
+// AddAddress adds an address in the calling thread's namespace.
 func AddAddress(prefix string) error {
 	link, err := netlink.LinkByName("eth0")
 	if err != nil {
@@ -75,16 +77,16 @@ func AddAddress(prefix string) error {
 	return netlink.AddrReplace(link, a)
 }
 
-// wire is the network of machines: 10.9.0.0/24.
+// wire is the machines' network, 10.9.0.0/24.
 const wire = 9
 
-// NewWire moves the test's thread to a network of its own, which ends with it.
+// NewWire moves the test's thread to a new network namespace, which ends with the test.
 func NewWire(t *testing.T) {
 	t.Helper()
 	bridge.NewHost(t).Bridge("br0")
 }
 
-// NewMachine makes one at 10.9.0.number, with a route by 10.9.0.1.
+// NewMachine creates a machine at 10.9.0.number, whose gateway is 10.9.0.1.
 func NewMachine(t *testing.T, number int) *router.Machine {
 	t.Helper()
 	m, err := router.NewMachine()
@@ -98,7 +100,7 @@ func NewMachine(t *testing.T, number int) *router.Machine {
 	return m
 }
 
-// Station is a host.
+// Station is a host that runs a network function.
 type Station struct {
 	Config  string
 	number  int
@@ -108,7 +110,7 @@ type Station struct {
 	events  *bufio.Scanner
 }
 
-// New starts the program at 10.9.0.number. prepare, if there is one, runs in its network first.
+// New starts the program at 10.9.0.number. If prepare is not nil, it runs in that namespace first.
 func New(t *testing.T, number int, config string, prepare func() error) *Station {
 	t.Helper()
 	s := &Station{Config: config, number: number, machine: NewMachine(t, number), process: exec.Command(os.Args[0])}
@@ -145,13 +147,13 @@ func Protect(t *testing.T, master, backup *Station, number int) {
 	master.order(t, string(vnf.Copied), 1, vnf.Master, fmt.Sprintf("10.%d.0.%d:%d", wire, number, logPort))
 }
 
-// TakeOver has a backup serve, and returns when it does.
+// TakeOver promotes a backup, and waits until it serves.
 func (s *Station) TakeOver(t *testing.T) {
 	t.Helper()
 	s.order(t, string(vnf.Serving), 2, vnf.Master)
 }
 
-// Replug makes the host's network interface anew, with the service's address.
+// Replug recreates the host's network interface, with the service's address.
 func (s *Station) Replug(t *testing.T, address string) {
 	t.Helper()
 	err := s.machine.Do(func() error {
@@ -172,7 +174,7 @@ func (s *Station) Replug(t *testing.T, address string) {
 	}
 }
 
-// Kill is kill -9, and takes the host's network with it.
+// Kill sends SIGKILL to the host, which also removes its network.
 func (s *Station) Kill() {
 	if s.process.ProcessState == nil {
 		_ = s.process.Process.Kill()
@@ -198,5 +200,5 @@ func (s *Station) wait(t *testing.T, event string) {
 			return
 		}
 	}
-	t.Fatalf("waiting for %q, it ended after %q", event, said)
+	t.Fatalf("got an exit after %q, want %q", said, event)
 }

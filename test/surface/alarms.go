@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// alarms lists what an inspector is told of each kind of event.
+// alarms lists the alarm that an inspector receives for each kind of event.
 func (l *list) alarms() {
 	i := slices.IndexFunc(l.packages, func(s *source) bool { return s.Path() == module+"/hamgr/core" })
 	scope := l.packages[i].Scope()

@@ -81,15 +81,16 @@ func (l *list) arguments(role string, text []byte) error {
 	return err
 }
 
-// variables are the names in a collection's expressions, and those that its tasks give values to.
+// variables holds the names that a collection's expressions read, and those that its tasks set.
 type variables struct{ read, set map[string]bool }
 
 var (
 	braces = regexp.MustCompile(`(?s)\{\{.*?\}\}|\{%.*?%\}`)
-	// other is what is no variable in an expression: texts, attributes, filters, tests, functions and their arguments.
+	// other matches the parts of an expression that are not variables: strings, attributes, filters, tests, functions
+	// and their arguments.
 	other = regexp.MustCompile(`'[^']*'|"[^"]*"|[.|]\s*\w+|\bis\s+(not\s+)?\w+|\w+\s*\(|\w+=`)
 	name  = regexp.MustCompile(`\b[a-z]\w*`)
-	// given are Jinja's own words, and what Ansible says of the run.
+	// given lists Jinja's keywords, and the variables that Ansible itself provides.
 	given = regexp.MustCompile(`^(if|else|elif|endif|for|endfor|in|not|and|or|true|false|item|groups|hostvars|inventory_.*|ansible_(facts|check_mode|play_hosts|failed_result|managed))$`)
 	// conditions are keys whose values are expressions without braces.
 	conditions = []string{"when", "that", "until", "failed_when", "changed_when"}

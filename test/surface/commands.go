@@ -16,7 +16,7 @@ import (
 	"github.com/hamgr/hamgr/test/surface/inside"
 )
 
-// commands builds hamgr's commands so that each prints what it is instead of doing its work, and lists that.
+// commands builds hamgr's commands so that each describes itself instead of running, and lists the results.
 func (l *list) commands() error {
 	tmp, err := os.MkdirTemp("", "surface")
 	if err != nil {
@@ -67,7 +67,7 @@ func (l *list) commands() error {
 	return err
 }
 
-// edit has a file call package inside, with its lines where they were.
+// edit makes a file call package inside, without changing its line numbers.
 func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]string) error {
 	path := l.fset.File(f.Pos()).Name()
 	text, err := os.ReadFile(path)
@@ -99,7 +99,7 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 				from, to, root := l.offset(call.Pos()), l.offset(call.End()), string(text[l.offset(m.X.Pos()):l.offset(m.X.End())])
 				ctx := string(text[l.offset(call.Args[0].Pos()):l.offset(call.Args[0].End())])
 				instead := "inside.Commands(" + ctx + ", " + root + ")"
-				if m.Sel.Name == "ExecuteContextC" { // which also says what was executed
+				if m.Sel.Name == "ExecuteContextC" { // This variant also returns the command that was executed.
 					instead = root + ", " + instead
 				}
 				text = slices.Concat(text[:from], []byte(instead), text[to:])
@@ -165,7 +165,8 @@ func (l *list) output(path, position string) {
 	}
 }
 
-// prints says that a call shows its first argument as JSON: it has that of another form as well, or is of an encoder.
+// prints reports whether a call prints its first argument as JSON. Such a call also takes another format, or is a
+// method of an encoder.
 func prints(s *source, call *ast.CallExpr) bool {
 	f, ok := s.TypeOf(call.Fun).(*types.Signature)
 	if !ok || f.Params().Len() == 0 || !types.IsInterface(f.Params().At(0).Type()) {

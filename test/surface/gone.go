@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// gone says what of an old surface is not in a new one. What follows the colon in a line is the type. A value that could be
-// missing may always be there now.
+// gone returns the lines of an old surface that a new one lacks. The text after the colon in a line is the type. An
+// optional value may become a required one.
 func gone(old, now []string) (list []string) {
 	for _, line := range old {
 		if slices.Contains(now, line) || slices.Contains(now, strings.TrimSuffix(line, " optional")) {

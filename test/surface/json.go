@@ -68,7 +68,7 @@ func (l *list) values(n *types.Named) {
 	}
 }
 
-// special is for types that are not written as what they consist of.
+// special handles the types that have their own JSON encoding.
 func special(n *types.Named) string {
 	switch n.String() {
 	case "time.Time":
@@ -104,8 +104,8 @@ type member struct {
 	optional bool
 }
 
-// members are the fields of a struct as encoding/json and yaml.v3 see them: those of embedded structs are its own, unless
-// it has one of that name.
+// members returns the fields of a struct as encoding/json and yaml.v3 see them. They include the fields of embedded
+// structs, unless an outer field has the same name.
 func members(s *types.Struct, kind string) (list []member) {
 	seen := map[string]bool{}
 	for level := []*types.Struct{s}; len(level) > 0; {
@@ -137,7 +137,7 @@ func members(s *types.Struct, kind string) (list []member) {
 	return list
 }
 
-// written lists what an expression is as JSON. The keys of a map are known where it is made.
+// written lists the JSON of an expression. It finds the keys of a map where that map is created.
 func (l *list) written(what string, s *source, e ast.Expr) {
 	typ := s.TypeOf(e)
 	if results, ok := typ.(*types.Tuple); ok {
@@ -167,7 +167,7 @@ func (l *list) written(what string, s *source, e ast.Expr) {
 	}
 }
 
-// assigned are the values that a variable gets by assignments of its own.
+// assigned returns the values that are assigned directly to a variable.
 func (s *source) assigned(variable types.Object) (list []ast.Expr) {
 	for _, f := range s.files {
 		ast.Inspect(f, func(n ast.Node) bool {

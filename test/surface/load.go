@@ -38,13 +38,13 @@ type tree struct {
 	spelled  map[string]types.Type // the types of host requests, by the names that spell gave them
 }
 
-// function is one that has a name.
+// function is a named function.
 type function struct {
 	*source
 	decl *ast.FuncDecl
 }
 
-// load takes the packages of hamgr from their sources, and others from what the compiler has left in its cache.
+// load reads hamgr's packages from their sources, and all others from the compiler's cache.
 func load(dir string) (*tree, error) {
 	all, err := packages(dir, "-deps", "./cmd/...", "./hamgr/...", "./internal/...", "./qmp/...", "./bufferqdisc/...", "./detector/...", "./storage/...")
 	if err != nil {
@@ -101,7 +101,7 @@ func load(dir string) (*tree, error) {
 	return t, nil
 }
 
-// listed is a package as "go list" has it.
+// listed is a package in the output of "go list".
 type listed struct {
 	ImportPath, Name, Dir, Export string
 	GoFiles                       []string
@@ -126,7 +126,7 @@ func packages(dir string, args ...string) (all []listed, err error) {
 
 type importing func(path string) (*types.Package, error)
 
-// Import is types.Importer's.
+// Import implements types.Importer.
 func (i importing) Import(path string) (*types.Package, error) { return i(path) }
 
 func command(dir, name string, args ...string) ([]byte, error) {
@@ -141,8 +141,7 @@ func command(dir, name string, args ...string) ([]byte, error) {
 	return out, nil
 }
 
-// reach calls visit for each node that code leads to: its own, and those of the functions that it names, as far as follow
-// says.
+// reach calls visit for each node of some code, and of the functions that it refers to, if follow accepts them.
 func (t *tree) reach(in *source, code ast.Node, follow func(*source) bool, visit func(*source, ast.Node)) {
 	seen := map[types.Object]bool{}
 	var walk func(*source, ast.Node)

@@ -62,7 +62,7 @@ func (l *list) typeName(what string, t types.Type) {
 	}
 }
 
-// exported are the fields of a struct that can be named, with those of embedded structs.
+// exported returns the exported fields of a struct, including those of embedded structs.
 func exported(s *types.Struct) (list []*types.Var) {
 	for i := range s.NumFields() {
 		f := s.Field(i)
@@ -80,7 +80,8 @@ func exported(s *types.Struct) (list []*types.Var) {
 	return list
 }
 
-// text is a type without the names of parameters. hamgr's own types have no package there, so that they can move.
+// text formats a type without the names of parameters. It omits the package of hamgr's own types, so that they can
+// move.
 func text(t types.Type) string {
 	if f, ok := t.(*types.Signature); ok && f.TypeParams().Len() == 0 { // a type parameter belongs to one function
 		t = types.NewSignatureType(nil, nil, nil, nameless(f.Params()), nameless(f.Results()), f.Variadic())

@@ -10,8 +10,8 @@ import (
 
 var route = regexp.MustCompile(`^[A-Z]+ /`)
 
-// routes lists those of the API, with the JSON that each takes and answers. A route is a pattern of http.ServeMux that
-// stands beside its handler.
+// routes lists the API's routes, with the JSON of their requests and responses. It recognizes a route as a pattern of
+// http.ServeMux next to its handler.
 func (l *list) routes() {
 	for _, s := range l.packages {
 		for _, f := range s.files {
@@ -41,7 +41,7 @@ func (l *list) route(s *source, pattern string, entry ast.Node) {
 			if _, ok := s.Uses[n].(*types.Func); ok {
 				l.add("route %s", pattern)
 			}
-			if n.Name == "OnLeader" { // an add-on has the API send on what the leader answers
+			if n.Name == "OnLeader" { // An add-on makes the API forward the leader's response.
 				l.add("answer %s : anything", pattern)
 			}
 		case *ast.FuncDecl:
@@ -56,11 +56,12 @@ func (l *list) route(s *source, pattern string, entry ast.Node) {
 			if q := lastParameter(s, n, "onGuest"); q != nil && q.String() != "encoding/json.RawMessage" {
 				l.json("request "+pattern, "", q)
 			}
-			if len(n.Args) != 1 { // else it may be a handler of requests of one type
+			if len(n.Args) != 1 { // Otherwise it may be a handler for one type of request.
 				return
 			}
 			h, ok := s.TypeOf(n.Args[0]).(*types.Signature)
-			if ok && h.Results().Len() > 0 && !types.IsInterface(h.Results().At(0).Type()) { // or what the answer comes from
+			// An interface would only be the source of the response.
+			if ok && h.Results().Len() > 0 && !types.IsInterface(h.Results().At(0).Type()) {
 				l.json("answer "+pattern, "", h.Results().At(0).Type())
 			}
 			if ok && h.Params().Len() == 2 && h.Params().At(0).Type().String() == "*net/http.Request" && h.Params().At(1).Type().String() != "encoding/json.RawMessage" {
@@ -70,7 +71,7 @@ func (l *list) route(s *source, pattern string, entry ast.Node) {
 	})
 }
 
-// answers lists what a handler returns, if the function is one.
+// answers lists the responses of a function, if it is a handler.
 func (l *list) answers(pattern string, s *source, f types.Type, body *ast.BlockStmt) {
 	results := f.(*types.Signature).Results()
 	if results.Len() != 2 || results.At(0).Type().String() != "any" || results.At(1).Type().String() != "error" {

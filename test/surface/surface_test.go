@@ -23,7 +23,7 @@ func today() ([]string, error) {
 	return l.sorted(), nil
 }
 
-// TestNothingIsGone: what people have built on the last release goes on working.
+// TestNothingIsGone checks that the current surface contains everything that the last release offered.
 func TestNothingIsGone(t *testing.T) {
 	promised, current := strings.CutPrefix(released, header)
 	if !current {
@@ -34,11 +34,11 @@ func TestNothingIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if list := gone(strings.Split(strings.TrimSpace(promised), "\n"), now); len(list) > 0 {
-		t.Errorf("People may have built on what is not as it was in the last release. CONTRIBUTING.md says what to do.\n%s", strings.Join(list, "\n"))
+		t.Errorf("These items of the last release have changed, and users may depend on them. See CONTRIBUTING.md.\n%s", strings.Join(list, "\n"))
 	}
 }
 
-// TestGone: additions are none of its business.
+// TestGone checks that only removals and changes are reported, and additions are not.
 func TestGone(t *testing.T) {
 	old := []string{"flag hamgr solo --for: duration", "metric hamgr_leader", "answer GET /v1/nodes [].addr: string", "answer GET /v1/nodes [].boot: string optional"}
 	now := []string{"flag hamgr solo --for: string", "flag hamgr solo --until: string", "answer GET /v1/nodes [].addr: string optional", "answer GET /v1/nodes [].boot: string"}

@@ -7,7 +7,7 @@ import (
 	"net"
 )
 
-// Serve sends back what comes to an address over TCP and UDP, until ctx ends. It calls ready when it can be reached.
+// Serve echoes TCP and UDP on an address until ctx is done. It calls ready once it is listening.
 func Serve(ctx context.Context, address string, ready func()) error {
 	config := net.ListenConfig{KeepAlive: -1}
 	listener, err := config.Listen(ctx, "tcp", address)
@@ -31,7 +31,7 @@ func Serve(ctx context.Context, address string, ready func()) error {
 		}
 		go func() {
 			defer conn.Close()
-			io.Copy(conn, conn) // its client says what went wrong
+			io.Copy(conn, conn) // The client reports any error.
 		}()
 	}
 }
@@ -44,7 +44,7 @@ func echo(conn net.PacketConn) {
 			return
 		}
 		if err == nil {
-			conn.WriteTo(b[:n], from) // what is lost is asked again
+			conn.WriteTo(b[:n], from) // The client repeats a lost datagram.
 		}
 	}
 }

@@ -1,6 +1,6 @@
-// Package traffic makes flows of the kinds that a firewall sees, and checks every answer: long and short TCP
-// connections, some that say nothing for most of their life, and UDP. Each flow has a goroutine, which begins
-// another one when it ends; a server answers with what it is sent.
+// Package traffic generates the kinds of flows that a firewall sees, and checks every response. There are long, short
+// and mostly idle TCP connections, and UDP flows. Each flow has a goroutine, which starts another flow when it ends.
+// The server echoes what it receives.
 package traffic
 
 import (
@@ -15,30 +15,30 @@ import (
 	"time"
 )
 
-// Counts are what has happened to the flows so far.
+// Counts holds the counters of a load.
 type Counts struct {
 	At         time.Time `json:"at"`
-	Open       int       `json:"open"`       // flows there are
-	Made       int       `json:"made"`       // flows that were begun
-	Broken     int       `json:"broken"`     // connections that ended too early, or brought a wrong answer or none
-	NotMade    int       `json:"not_made"`   // connections that did not come about
-	Unanswered int       `json:"unanswered"` // datagrams without an answer, whatever was tried
-	Resent     int       `json:"resent"`     // datagrams
-	SlowestMS  float64   `json:"slowest_ms"` // answer
+	Open       int       `json:"open"`       // flows that are open now
+	Made       int       `json:"made"`       // flows that were started
+	Broken     int       `json:"broken"`     // connections that closed early, or had a wrong or missing response
+	NotMade    int       `json:"not_made"`   // connections that could not be established
+	Unanswered int       `json:"unanswered"` // datagrams without a response after all retries
+	Resent     int       `json:"resent"`     // datagrams that were sent again
+	SlowestMS  float64   `json:"slowest_ms"` // the slowest response
 	Why        string    `json:"why,omitempty"`
 }
 
-// Lost says that something went wrong for a client.
+// Lost returns the number of failures that clients have seen.
 func (c Counts) Lost() int { return c.Broken + c.NotMade + c.Unanswered }
 
-// kind is how some of the flows behave.
+// kind describes the behaviour of a group of flows.
 type kind struct {
 	network     string
-	least, most float64 // of a life, as parts of Load.Life
+	least, most float64 // the range of its duration, as fractions of Load.Life
 	every       time.Duration
 }
 
-// kinds take turns. A connection without every speaks when it begins and when it ends.
+// kinds lists the kinds, which are used in turn. If every is zero, a connection sends only at its start and its end.
 var kinds = []kind{
 	{"tcp", 0.5, 1, time.Second},
 	{"udp", 0.2, 0.5, time.Second},
@@ -48,20 +48,20 @@ var kinds = []kind{
 }
 
 const (
-	patience = time.Minute // with a connection's answer: TCP sends again at ever longer intervals
+	patience = time.Minute // for a TCP response, because retransmissions back off
 	tries    = 20
-	most     = 1400 // bytes of a message
+	most     = 1400 // the largest message, in bytes
 )
 
-// Load is some traffic.
+// Load describes the traffic to generate.
 type Load struct {
-	Flows int           // at a time
-	Life  time.Duration // of the longest flows
-	Again time.Duration // a datagram without an answer is sent again
+	Flows int           // the number of concurrent flows
+	Life  time.Duration // the duration of the longest flows
+	Again time.Duration // the time until an unanswered datagram is repeated
 	Seed  uint64
 
-	Dial    func(network, address string) (net.Conn, error) // nil: from here
-	Excused func(client net.Addr) bool                      // what goes wrong with its flow does not count. nil: all does
+	Dial    func(network, address string) (net.Conn, error) // nil dials from this process
+	Excused func(client net.Addr) bool                      // selects flows whose failures do not count; may be nil
 }
 
 // talker is a running Load.
@@ -72,7 +72,7 @@ type talker struct {
 	counts  Counts
 }
 
-// Run has the flows until ctx ends, when all are asked once more. It reports once a second.
+// Run generates the flows until ctx is done, and then sends a last request on each. It reports once a second.
 func (l Load) Run(ctx context.Context, address string, report func(Counts)) Counts {
 	t := &talker{Load: l, address: address}
 	var flows sync.WaitGroup
@@ -116,13 +116,13 @@ func (t *talker) count(change func(*Counts)) {
 	change(&t.counts)
 }
 
-// Dial is net.Dial for flows that say nothing while their client is silent.
+// Dial is like net.Dial, but its connections send nothing while the client is idle.
 func Dial(network, address string) (net.Conn, error) {
 	d := net.Dialer{Timeout: patience, KeepAlive: -1}
 	return d.Dial(network, address)
 }
 
-// flow lives for its time, or until something goes wrong.
+// flow runs one flow for its duration, or until it fails.
 func (t *talker) flow(ctx context.Context, k kind, random *rand.Rand) {
 	life := time.Duration((k.least + (k.most-k.least)*random.Float64()) * float64(t.Life))
 	dial := t.Dial
@@ -154,8 +154,8 @@ func (t *talker) flow(ctx context.Context, k kind, random *rand.Rand) {
 	}
 }
 
-// message is of any length, with content of its own. Its first byte is 0 unless it begins a flow: so a firewall can tell whether it should have known a
-// datagram's.
+// message returns a message of random length and content. Its first byte is 0 unless it starts a flow, so a firewall
+// can tell whether it should know a datagram's flow.
 func message(random *rand.Rand, first bool) []byte {
 	b := make([]byte, 16+random.IntN(most-16))
 	for i := range b {
@@ -167,7 +167,7 @@ func message(random *rand.Rand, first bool) []byte {
 	return b
 }
 
-// wrong counts what has gone wrong with a flow.
+// wrong counts a flow's failure.
 func (t *talker) wrong(conn net.Conn, err error, count *int) {
 	if err == nil || t.Excused != nil && t.Excused(conn.LocalAddr()) {
 		return
@@ -178,7 +178,7 @@ func (t *talker) wrong(conn net.Conn, err error, count *int) {
 	t.counts.Why = fmt.Sprintf("%s %s: %v", conn.LocalAddr().Network(), conn.LocalAddr(), err)
 }
 
-// ask sends a message over a connection, and says whether it came back.
+// ask sends a message on a connection, and reports whether it was echoed.
 func (t *talker) ask(conn net.Conn, sent []byte) bool {
 	got, from := make([]byte, most), time.Now()
 	conn.SetDeadline(from.Add(patience))
@@ -194,20 +194,20 @@ func (t *talker) ask(conn net.Conn, sent []byte) bool {
 	return err == nil
 }
 
-// send is ask for datagrams, which can be lost.
+// send is like ask for datagrams, which can be lost.
 func (t *talker) send(conn net.Conn, sent []byte) bool {
 	got := make([]byte, most)
 	for try := range tries {
 		limit := time.Now().Add(t.Again)
 		conn.SetDeadline(limit)
 		_, err := conn.Write(sent)
-		for err == nil { // what comes late is the answer to another one
+		for err == nil { // A late response belongs to an earlier datagram.
 			var n int
 			if n, err = conn.Read(got); err == nil && bytes.Equal(got[:n], sent) {
 				return true
 			}
 		}
-		time.Sleep(time.Until(limit)) // the network may say at once that nobody is there
+		time.Sleep(time.Until(limit)) // The network may report a refusal immediately.
 		if try == tries-1 {
 			t.wrong(conn, err, &t.counts.Unanswered)
 		} else {

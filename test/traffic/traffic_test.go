@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// begin makes a server on the loopback device, and returns its address.
+// begin starts a server on the loopback device, and returns its address.
 func begin(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -34,7 +34,7 @@ func begin(t *testing.T) string {
 	return address
 }
 
-// until has traffic until it has counted what is wanted.
+// until generates traffic until its counters meet a condition.
 func until(t *testing.T, l Load, address string, enough func(Counts) bool) Counts {
 	t.Helper()
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
@@ -45,7 +45,7 @@ func until(t *testing.T, l Load, address string, enough func(Counts) bool) Count
 		}
 	})
 	if !enough(c) {
-		t.Fatalf("%+v", c)
+		t.Fatalf("got the counters %+v, want them to meet the condition", c)
 	}
 	return c
 }
@@ -53,11 +53,12 @@ func until(t *testing.T, l Load, address string, enough func(Counts) bool) Count
 func TestNothingIsLost(t *testing.T) {
 	c := until(t, Load{Flows: 20, Life: 2 * time.Second, Again: 200 * time.Millisecond, Seed: 1}, begin(t), func(c Counts) bool { return c.Made > 40 })
 	if c.Lost() != 0 || c.Open != 0 || c.SlowestMS == 0 {
-		t.Errorf("%+v", c)
+		t.Errorf("got the counters %+v, want no failure, no open flow and a response time", c)
 	}
 }
 
-// TestBrokenConnections: a server that ends connections after their first message, and another that answers with zeros.
+// TestBrokenConnections uses one server that closes connections after their first message, and another that responds
+// with zeros.
 func TestBrokenConnections(t *testing.T) {
 	for name, answer := range map[string]func(net.Conn){
 		"ends":   func(c net.Conn) { c.Read(make([]byte, most)) },
@@ -78,7 +79,7 @@ func TestBrokenConnections(t *testing.T) {
 		}()
 		c := until(t, Load{Flows: 1, Life: time.Second, Again: 200 * time.Millisecond, Seed: 1}, l.Addr().String(), func(c Counts) bool { return c.Broken > 0 })
 		if c.Why == "" {
-			t.Errorf("a server that %s: %+v", name, c)
+			t.Errorf("a server that %s: got the counters %+v, want a reason for the failure", name, c)
 		}
 		l.Close()
 	}

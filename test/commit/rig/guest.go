@@ -20,7 +20,7 @@ type Guest struct {
 	image.Guest
 	First string              // the host that it was started on
 	Each  func(load.Exchange) // called for every request of a load; none if nil
-	Anew  time.Time           // when clients began anew, as the guest has forgotten the others: what it had said before explains nothing later
+	Anew  time.Time           // when its clients reconnected after a reboot; earlier output is irrelevant
 	rig   *Rig
 }
 
@@ -86,7 +86,7 @@ func (g *Guest) Record() *testbed.Records {
 // Check judges all that was seen of this guest from an instant on.
 func (g *Guest) Check(from time.Time) (commit.Report, error) { return g.check(from, time.Time{}) }
 
-// check has an instant for commit.Options.Caught.
+// check is Check with a time for commit.Options.Caught.
 func (g *Guest) check(from, caught time.Time) (commit.Report, error) {
 	frames, err := g.frames(from)
 	if err != nil {

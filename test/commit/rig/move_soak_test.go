@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestMove: a guest moves three times, and each request that was sent over UDP meanwhile has its answer.
+// TestMove moves a guest three times, and checks that every UDP request receives a response.
 func TestMove(t *testing.T) {
 	r, l := up(t, Options{}, 10*time.Millisecond)
 	for range 3 {
@@ -23,6 +23,6 @@ func TestMove(t *testing.T) {
 	}
 	rep, err := r.Check(r.Began)
 	if err = errors.Join(err, rep.Err()); err != nil || rep.UDP.Nobody > 0 || rep.Restores != 3 {
-		t.Errorf("%v; %d restores, %+v", err, rep.Restores, rep.UDP)
+		t.Errorf("got error %v, %d restores and the UDP result %+v, want three restores and no lost request", err, rep.Restores, rep.UDP)
 	}
 }

@@ -112,7 +112,7 @@ func TestMutantsOfThePlug(t *testing.T) {
 	innocent(t, r, "after", ordinary)
 }
 
-// mutableRig is one that can be told to make mistakes.
+// mutableRig returns a rig in which mutants can be enabled.
 func mutableRig(t *testing.T, o Options) *Rig {
 	o.Mutants = true
 	r, _ := up(t, o, 10*time.Millisecond)

@@ -32,11 +32,11 @@ func (l testLog) Write(p []byte) (int, error) {
 
 const (
 	askEvery = 25 * time.Millisecond
-	some     = 3  // answers of each flow say that it is well
-	many     = 60 // take longer than an answer may (commit.DefaultAnswer), so that all requests before them are judged
+	some     = 3  // this many responses on each flow show that the guest works
+	many     = 60 // these outlast commit.DefaultAnswer, so all earlier requests are judged
 )
 
-// up has a guest that is protected, and asked all the time.
+// up starts a protected guest, and clients that send requests continuously.
 func up(t *testing.T, o Options, every time.Duration) (*Rig, *load.Load) {
 	t.Helper()
 	if testing.Short() {
@@ -60,14 +60,15 @@ func up(t *testing.T, o Options, every time.Duration) (*Rig, *load.Load) {
 	return r, l
 }
 
-// TestOutputCommit has each fault happen once. No frame of the guest leaves before its checkpoint is committed, and no request is lost.
+// TestOutputCommit injects each fault once. No frame may leave the guest's host before its checkpoint is committed, and
+// no request may be lost.
 func TestOutputCommit(t *testing.T) {
 	r, l := up(t, Options{}, askEvery)
 	from, sum := r.Began, commit.Report{Protocols: map[string]int{}}
 	check := func(what string) (restores int) {
 		t.Helper()
 		until := time.Now()
-		_, unwell := r.well(t.Context(), l, 0, some) // on a busy machine the guest is seconds behind its requests
+		_, unwell := r.well(t.Context(), l, 0, some) // On a busy machine, the guest responds seconds late.
 		rep, err := r.Guests[0].check(from, until)
 		if err = errors.Join(unwell, err, rep.Err()); err != nil {
 			t.Fatalf("%s: %v", what, err)
@@ -81,14 +82,14 @@ func TestOutputCommit(t *testing.T) {
 		return rep.Restores
 	}
 	for i, f := range Faults {
-		if err := r.WaitCluster(t.Context()); err != nil { // a host that was booted is back
+		if err := r.WaitCluster(t.Context()); err != nil { // A rebooted host must have rejoined.
 			t.Fatal(err)
 		}
 		if err := r.strike(t.Context(), l, f, rand.New(rand.NewPCG(1, uint64(i)))); err != nil {
 			t.Fatalf("%s: %v", f.Name, err)
 		}
 		if n := check(f.Name); n == 0 && (f.Name == PowerOff || f.Name == QEMUKilled) {
-			t.Errorf("%s: the guest was not restored", f.Name)
+			t.Errorf("%s: got no restore of the guest, want one", f.Name)
 		}
 	}
 	if _, err := r.well(t.Context(), l, 0, many); err != nil {
@@ -102,15 +103,15 @@ func TestOutputCommit(t *testing.T) {
 	}
 	for _, p := range []string{"TCP", "UDP", "ARP", "ICMPv6NeighborAdvertisement"} {
 		if sum.Protocols[p] == 0 {
-			t.Errorf("no %s among the frames that were held: %v", p, sum.Protocols)
+			t.Errorf("got no %s among the held frames %v, want some", p, sum.Protocols)
 		}
 	}
 	if sum.Ledger.Linked < 100 || sum.UDP.Answered < 100 || sum.Announcements == 0 || sum.Epochs < 50 {
-		t.Errorf("too little was seen: %d epochs, %d announcements, %+v, %+v", sum.Epochs, sum.Announcements, sum.Ledger, sum.UDP)
+		t.Errorf("got %d epochs, %d announcements, ledger %+v and UDP %+v, want more activity", sum.Epochs, sum.Announcements, sum.Ledger, sum.UDP)
 	}
 }
 
-// strike has a fault happen to a guest that is well, and waits until it is so again.
+// strike injects a fault into a working guest, and waits until the guest works again.
 func (r *Rig) strike(ctx context.Context, l *load.Load, f Fault, random *rand.Rand) error {
 	p, err := r.well(ctx, l, 0, some)
 	if err != nil {
@@ -123,19 +124,20 @@ func (r *Rig) strike(ctx context.Context, l *load.Load, f Fault, random *rand.Ra
 	back := make(chan error, 1)
 	if off == "" {
 		back <- nil
-	} else { // it boots while its guest is protected again
+	} else { // The host boots while its guest is protected again.
 		err = r.Left(ctx, off)
 		go func() { back <- r.Boot(off) }()
 	}
 	above, answers := p.Generation, int64(some)
-	if !f.Moves { // what it leads to, if anything, comes meanwhile
+	if !f.Moves { // Any effect of the fault appears during this wait.
 		above, answers = 0, many
 	}
 	_, unwell := r.well(ctx, l, above, answers)
 	return errors.Join(err, unwell, <-back)
 }
 
-// well waits until g1 is protected, in a generation above the given one, and every flow has got so many more answers.
+// well waits until g1 is protected in a generation above the given one, and each flow has received the given number of
+// further responses.
 func (r *Rig) well(ctx context.Context, l *load.Load, above uint64, answers int64) (trace.Event, error) {
 	if p, err := r.Protected(ctx, above, r.Patience()); err != nil {
 		return p, err
@@ -145,5 +147,5 @@ func (r *Rig) well(ctx context.Context, l *load.Load, above uint64, answers int6
 	if err := l.Answered(answered, answers); err != nil {
 		return trace.Event{}, err
 	}
-	return r.Protected(ctx, above, r.Patience()) // still, or again
+	return r.Protected(ctx, above, r.Patience()) // The guest may have lost its replica meanwhile.
 }

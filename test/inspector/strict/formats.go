@@ -22,7 +22,8 @@ func one(_ *Receiver, body []byte) ([]map[string]any, error) {
 	return []map[string]any{v}, err
 }
 
-// chat is Google's, which refuses all but the text. Mattermost takes others for its own: "type" is that of a post.
+// chat validates like Google Chat, which rejects all fields but the text. Mattermost would misread other fields, such
+// as "type".
 func chat(r *Receiver, body []byte) ([]map[string]any, error) {
 	list, err := one(r, body)
 	if err == nil {
@@ -39,7 +40,7 @@ func discord(r *Receiver, body []byte) ([]map[string]any, error) {
 	return list, err
 }
 
-// teams is a workflow that posts each attachment as a card.
+// teams validates like a Teams workflow that posts each attachment as a card.
 func teams(_ *Receiver, body []byte) ([]map[string]any, error) {
 	v, err := decode[struct {
 		Type        string
@@ -58,7 +59,7 @@ func teams(_ *Receiver, body []byte) ([]map[string]any, error) {
 	return []map[string]any{card.Content}, err
 }
 
-// only refuses an object that lacks one of the keys, or has others.
+// only rejects an object unless it has exactly the given keys.
 func only(v map[string]any, keys ...string) error {
 	slices.Sort(keys)
 	if got := slices.Sorted(maps.Keys(v)); !slices.Equal(got, keys) {
@@ -72,7 +73,7 @@ func text(v any) string {
 	return s
 }
 
-// event is one of Doctor's list, and of Vitrage: its time has no zone.
+// event validates an event for Doctor or Vitrage, whose time has no zone.
 func event(v map[string]any) error {
 	if err := only(v, "time", "type", "details"); err != nil {
 		return err

@@ -8,13 +8,13 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// News is for tests that wait for something: it has a value when something has happened since the last one was taken.
+// News wakes a waiting test. It holds a value if an event has occurred since the last value was received.
 type News chan struct{}
 
-// NewNews has none yet.
+// NewNews returns an empty News.
 func NewNews() News { return make(News, 1) }
 
-// Tell never waits.
+// Tell signals an event. It never blocks.
 func (n News) Tell() {
 	select {
 	case n <- struct{}{}:
@@ -22,7 +22,7 @@ func (n News) Tell() {
 	}
 }
 
-// Of is a server whose requests are news when they have been answered.
+// Of wraps a handler, and signals an event after each response.
 func (n News) Of(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r)
@@ -30,7 +30,7 @@ func (n News) Of(h http.Handler) http.Handler {
 	})
 }
 
-// Await returns when ok holds. It looks at that after each piece of news.
+// Await waits until ok returns true. It calls ok after each event.
 func (n News) Await(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	late := time.After(check.Patience)
@@ -38,7 +38,7 @@ func (n News) Await(t testing.TB, what string, ok func() bool) {
 		select {
 		case <-n:
 		case <-late:
-			t.Fatal("never came: ", what)
+			t.Fatal("timed out waiting for: ", what)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package strict stands in for those who receive alarms. Each refuses what the real one refuses.
+// Package strict provides stand-ins for alarm receivers. Each rejects the requests that the real receiver would reject.
 package strict
 
 import (
@@ -10,26 +10,26 @@ import (
 	"sync"
 )
 
-// Token is what Vitrage and Masakari want to see.
+// Token is the token that Vitrage and Masakari require.
 const Token = "gAAAAABstrict"
 
-// Receiver answers like one type of receivers, and keeps what it has taken.
+// Receiver responds like one type of receiver, and stores the alarms that it accepts.
 type Receiver struct {
 	method, path string
 	token        bool
-	status       int // of its answer when it has taken something
-	refused      int // and when it does not take it
+	status       int // the HTTP status for an accepted alarm
+	refused      int // the HTTP status for a rejected alarm
 	parse        func(r *Receiver, body []byte) ([]map[string]any, error)
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	taken []map[string]any
-	away  int // the status while it is away; 0: it is not
+	away  int // the HTTP status while it is unavailable; 0 otherwise
 }
 
-// errKnown is for what Masakari has got already.
+// errKnown means that Masakari has already received the notification.
 var errKnown = errors.New("known already")
 
-// New is a receiver of a type, as in hamgr.yaml.
+// New returns a receiver of a type, which is spelled as in hamgr.yaml.
 func New(kind string) *Receiver {
 	return map[string]*Receiver{
 		"doctor":            {method: "PUT", path: "/events", status: 200, refused: 500, parse: doctor},
@@ -45,21 +45,21 @@ func New(kind string) *Receiver {
 	}[kind]
 }
 
-// SetAway has it answer every request with a status; 0: it is back.
+// SetAway makes the receiver respond to every request with an HTTP status. 0 ends that.
 func (r *Receiver) SetAway(status int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.away = status
 }
 
-// Taken is all that it has taken so far.
+// Taken returns the alarms that the receiver has accepted.
 func (r *Receiver) Taken() []map[string]any {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.taken)
 }
 
-// ServeHTTP is http.Handler's.
+// ServeHTTP implements http.Handler.
 func (r *Receiver) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -32,6 +32,6 @@ func TestLeaks(t *testing.T) {
 	check.Must(t, unix.Munmap(memory))
 	check.Must(t, unix.Close(fd))
 	if err := measure().Leaks(before); err != nil {
-		t.Errorf("got %v after everything was released", err)
+		t.Errorf("got %v after everything was released, want no leak", err)
 	}
 }

@@ -1,5 +1,5 @@
-// Package inside runs within hamgr's own commands, into which test/surface builds it. It prints what only they know, one
-// item in a line.
+// Package inside is compiled into hamgr's commands by test/surface. It prints the facts that are known only at run
+// time, one on each line.
 package inside
 
 import (
@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Commands takes the place of (*cobra.Command).ExecuteContext: it prints the tree of commands, and ends the process. Where
-// a command's code begins is in lines that start with "at".
+// Commands replaces (*cobra.Command).ExecuteContext. It prints the tree of commands, and exits. Lines that start with
+// "at" give the position of a command's code.
 func Commands(_ context.Context, root *cobra.Command) error {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -36,7 +36,7 @@ func commands(c *cobra.Command) {
 	for _, name := range c.Aliases {
 		fmt.Println("command", strings.TrimSuffix(path, c.Name())+name)
 	}
-	c.InheritedFlags() // has c.Flags have them, too
+	c.InheritedFlags() // This adds them to c.Flags.
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		fmt.Printf("flag %s --%s: %s\n", path, f.Name, f.Value.Type())
 		if f.Shorthand != "" {
@@ -59,7 +59,7 @@ func commands(c *cobra.Command) {
 
 var described = regexp.MustCompile(`^Desc\{fqName: "(.*?)", help: ("(?:[^"\\]|\\.)*"), .*variableLabels: \{(.*)\}\}$`)
 
-// Metrics prints those that a package has.
+// Metrics prints a package's metrics.
 func Metrics(list ...*prometheus.Desc) {
 	for _, d := range list {
 		m := described.FindStringSubmatch(d.String())
@@ -73,7 +73,7 @@ func Metrics(list ...*prometheus.Desc) {
 	}
 }
 
-// Codes prints the HTTP status and the exit code of each code of an error.
+// Codes prints the HTTP status and the exit code for each error code.
 func Codes(m any) {
 	for i := reflect.ValueOf(m).MapRange(); i.Next(); {
 		report.Errors = append(report.Errors, ErrorCode{i.Key().String(), int(i.Value().FieldByName("HTTP").Int())})

@@ -1,5 +1,5 @@
-// Command talk is package traffic for hosts of a lab. Without -to it is the server. Otherwise it prints its counts
-// once a second, as JSON, and for the last time after SIGTERM, when all flows have been asked once more.
+// Command talk runs package traffic on a lab's hosts. Without -to, it is the server. Otherwise it prints its counters
+// as JSON once a second. After SIGTERM, it sends a last request on each flow, and prints the final counters.
 package main
 
 import (
