@@ -12,7 +12,7 @@ import (
 func (p *guestLab) stop(c *testbed.Client) ([]client.Sample, error) {
 	r := c.Stop()
 	if r.Error != "" || r.Lost+r.RolledBack > 0 || r.TCPReset {
-		return nil, fmt.Errorf("a client saw the promise broken: %+v", r)
+		return nil, fmt.Errorf("got the client's result %+v, want no reset, loss, rollback or error", r)
 	}
 	return c.Samples(), nil
 }

@@ -37,7 +37,7 @@ func newPage(text string) page {
 	return p
 }
 
-// calls are the commands that a page shows.
+// calls returns the commands that a page shows.
 func (p page) calls() (list []string) {
 	for _, block := range fenced.FindAllString(p.text, -1) {
 		list = append(list, fencedCalls(block)...)
@@ -77,7 +77,8 @@ func TestFencedCalls(t *testing.T) {
 	}
 }
 
-// wrong says what a call has that does not exist. known has the lines of surface, with the types of flags, and "command make TARGET".
+// wrong describes the first command or flag in a call that does not exist. known contains the lines of the surface,
+// with the types of flags, and "command make TARGET".
 func wrong(call string, known map[string]string) string {
 	words := strings.Fields(call)
 	path := words[0]
@@ -86,7 +87,7 @@ func wrong(call string, known map[string]string) string {
 		_, command := known["command "+path+" "+word]
 		_, group := known["group "+path]
 		switch {
-		case word == "--": // what follows is another command's
+		case word == "--": // The rest belongs to another command.
 			return ""
 		case strings.HasPrefix(word, "-"):
 			name := flagName.FindString(word)
@@ -106,7 +107,7 @@ func wrong(call string, known map[string]string) string {
 	return ""
 }
 
-// TestPages: links lead somewhere, and the commands, flags, packages and source files that pages name exist.
+// TestPages checks that the links, commands, flags, packages and source files in the manual exist.
 func TestPages(t *testing.T) {
 	const top = "../.."
 	now, err := today()
@@ -149,7 +150,7 @@ func TestPages(t *testing.T) {
 		return nil
 	})
 	if err != nil || len(pages) < 10 {
-		t.Fatalf("%d pages, %v", len(pages), err)
+		t.Fatalf("got %d pages and error %v, want the whole manual", len(pages), err)
 	}
 	for path, p := range pages {
 		for _, call := range p.calls() {
@@ -185,7 +186,7 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestWrong: what is on no page is found, too.
+// TestWrong checks that TestPages would notice mistakes that no page has today.
 func TestWrong(t *testing.T) {
 	known := map[string]string{"group hamgr": "", "group hamgr node": "", "command hamgr node": "", "command hamgr node list": "", "command hamgr drain": "",
 		"flag hamgr drain --yes": "bool", "flag hamgr --as": "string"}
@@ -193,11 +194,11 @@ func TestWrong(t *testing.T) {
 		"hamgr node list": "", "hamgr drain h2 --yes": "", "hamgr drian h2": "no command hamgr drian", "hamgr node lst": "no command hamgr node lst", "hamgr drain --no": "no flag --no", "hamgr drain h2 -- ls --no": "", "hamgr GUEST": "", "hamgr --as me drain": "", "hamgr me drain": "no command hamgr me",
 	} {
 		if got := wrong(call, known); got != want {
-			t.Errorf("%s: %q", call, got)
+			t.Errorf("%s: got %q, want %q", call, got, want)
 		}
 	}
 	p := newPage("# One: two `three`\n\nRun `hamgr drain h2`, or\n\n    # hamgr node list | head\n    hamgr is text\n")
 	if calls := p.calls(); !p.anchors["one-two-three"] || len(calls) != 3 {
-		t.Errorf("%v %q", p.anchors, calls)
+		t.Errorf("got the anchors %v and the calls %q, want one-two-three and 3 calls", p.anchors, calls)
 	}
 }

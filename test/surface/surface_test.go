@@ -34,7 +34,8 @@ func TestNothingIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if list := gone(strings.Split(strings.TrimSpace(promised), "\n"), now); len(list) > 0 {
-		t.Errorf("These items of the last release have changed, and users may depend on them. See CONTRIBUTING.md.\n%s", strings.Join(list, "\n"))
+		t.Errorf("These items of the last release have changed, and users may depend on them. See CONTRIBUTING.md.\n%s",
+			strings.Join(list, "\n"))
 	}
 }
 
@@ -48,6 +49,6 @@ func TestGone(t *testing.T) {
 		"changed: answer GET /v1/nodes [].addr: string, now string optional",
 	}
 	if got := gone(old, now); !slices.Equal(got, want) {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

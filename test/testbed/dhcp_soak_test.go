@@ -73,7 +73,8 @@ func TestLeasesSurvive(t *testing.T) {
 			again, err := c.Renew(t.Context(), lease)
 			must(t, err)
 			if !again.ACK.YourIPAddr.Equal(lease.ACK.YourIPAddr) {
-				t.Errorf("got the address %[2]s, want the client's previous address %[1]s", lease.ACK.YourIPAddr, again.ACK.YourIPAddr)
+				t.Errorf("got the address %[2]s, want the client's previous address %[1]s",
+					lease.ACK.YourIPAddr, again.ACK.YourIPAddr)
 			}
 		}
 		t.Logf("%d clients have renewed their leases after %v", len(clients), time.Since(began))

@@ -14,7 +14,8 @@ import (
 func TestHostWithKVMLosesPower(t *testing.T) {
 	r := losesPower(t, own(t, Options{Hosts: 3, Kind: lab.KVM}, 3))
 	if r.Accel != "kvm" || !r.VHost || r.Backend != "plug" || r.AppArmor != "enforce" {
-		t.Errorf("got %s, vhost %v, output buffer %s and AppArmor %q, want kvm, true, plug and \"enforce\"", r.Accel, r.VHost, r.Backend, r.AppArmor)
+		t.Errorf("got %s, vhost %v, output buffer %s and AppArmor %q, want kvm, true, plug and \"enforce\"",
+			r.Accel, r.VHost, r.Backend, r.AppArmor)
 	}
 }
 

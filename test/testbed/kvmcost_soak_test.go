@@ -52,12 +52,14 @@ func TestGracePeriods(t *testing.T) {
 	}
 	tuned := count("virsh -q define /opt/hamgr/guest/g1.xml && hamgr tune g1 --yes")
 	if tuned.gracePeriods > mostGracePeriods {
-		t.Errorf("got %d grace periods for a checkpoint of a tuned guest, want at most %d", tuned.gracePeriods, mostGracePeriods)
+		t.Errorf("got %d grace periods for a checkpoint of a tuned guest, want at most %d",
+			tuned.gracePeriods, mostGracePeriods)
 	}
 	rebootsAndMoves(t, b)
 	tell(t, b, "h1", "unprotect", "g1")
 	if before := count("virsh -q destroy g1 && hamgr tune g1 --undo"); before.gracePeriods < 5*mostGracePeriods {
-		t.Errorf("got %+v before hamgr tune and %+v after it, want far more before; the count may be wrong", before, tuned)
+		t.Errorf("got %+v before hamgr tune and %+v after it, want far more before; the count may be wrong",
+			before, tuned)
 	}
 	tell(t, b, "h1", "unprotect", "g1")
 	xml = withoutIOEventFD(t, saidOn(t, b, "h1", "virsh -q dumpxml --inactive g1"))

@@ -57,7 +57,8 @@ func TestReleasedByCluster(t *testing.T) {
 	onHost(t, b, p.Primary, "virsh -q autostart g1")
 	await(t, b, "that its autostart is known", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Autostart })
 	if text, err := b.Hamgr(t.Context(), p.Backup, "release", "g1"); err == nil || !strings.Contains(text, "g1 runs on "+p.Primary) {
-		t.Errorf("release on the backup host %s: got %q and error %v, want a refusal that names the primary", p.Backup, text, err)
+		t.Errorf("release on the backup host %s: got %q and error %v, want a refusal that names the primary",
+			p.Backup, text, err)
 	}
 	order(t, b, p.Primary, "release", "g1")
 	onHost(t, b, p.Primary, "virsh dominfo g1 | grep 'Autostart.*enable' && virsh -q autostart --disable g1")

@@ -72,7 +72,9 @@ func newTraffic(card *os.File, length time.Duration) *traffic {
 	t := &traffic{card: card, packet: bridge.IPFrame(clientMAC, mac(0), false, 17, make([]byte, payload), 0, false),
 		random: rand.New(rand.NewPCG(1, 0)), wheel: make([][]int32, ticks), flows: make([]flow, before+ticks*perTick+100)}
 	copy(t.packet[bridge.VnetHeader+atData-2:], []byte{0, 0}) // UDP needs no checksum.
-	for range before {                                        // These flows are partly over, and long ones are more likely to be active.
+
+	// These flows are partly over, and long ones are more likely to be active.
+	for range before {
 		t.add(time.Duration(t.random.Int64N(int64(interval))), time.Duration(t.random.Int64N(int64(max(t.life(), t.life())+1))))
 	}
 	t.begin = time.Now().Add(every)

@@ -22,7 +22,8 @@ func TestPair(t *testing.T) {
 		for _, by := range Protections {
 			took, echo, err := p.Latency(f, by, 20)
 			if err != nil || len(took) != 20 || len(echo) != 20 {
-				t.Errorf("%v, %v: got round trips %v, echoes %v and error %v, want samples and no error", f, by, took, echo, err)
+				t.Errorf("%v, %v: got round trips %v, echoes %v and error %v, want samples and no error",
+					f, by, took, echo, err)
 			}
 			if each, err := p.Speed(f, by, 20*time.Millisecond); err != nil || each <= 0 {
 				t.Errorf("%v, %v: got %v per packet and error %v, want a positive time", f, by, each, err)

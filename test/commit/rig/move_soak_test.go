@@ -23,6 +23,7 @@ func TestMove(t *testing.T) {
 	}
 	rep, err := r.Check(r.Began)
 	if err = errors.Join(err, rep.Err()); err != nil || rep.UDP.Nobody > 0 || rep.Restores != 3 {
-		t.Errorf("got error %v, %d restores and the UDP result %+v, want three restores and no lost request", err, rep.Restores, rep.UDP)
+		t.Errorf("got error %v, %d restores and the UDP result %+v, want three restores and no lost request",
+			err, rep.Restores, rep.UDP)
 	}
 }

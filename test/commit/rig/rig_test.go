@@ -107,7 +107,8 @@ func TestOutputCommit(t *testing.T) {
 		}
 	}
 	if sum.Ledger.Linked < 100 || sum.UDP.Answered < 100 || sum.Announcements == 0 || sum.Epochs < 50 {
-		t.Errorf("got %d epochs, %d announcements, ledger %+v and UDP %+v, want more activity", sum.Epochs, sum.Announcements, sum.Ledger, sum.UDP)
+		t.Errorf("got %d epochs, %d announcements, ledger %+v and UDP %+v, want more activity",
+			sum.Epochs, sum.Announcements, sum.Ledger, sum.UDP)
 	}
 }
 

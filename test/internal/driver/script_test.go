@@ -32,7 +32,10 @@ func TestScripts(t *testing.T) {
 			"h1: " + bothOutputs + "; false; echo late: exit status 1: out\nerr\n",
 		},
 		{"Feed hides the script", d.Feed, `tr '\0' ' ' </proc/$$/cmdline`, "sh -s ", ""},
-		{"Feed reports the last status", d.Feed, "false; " + bothOutputs + "; exit 3", "out\n", "h1: exit status 3: out\nerr\n"},
+		{
+			"Feed reports the last status", d.Feed, "false; " + bothOutputs + "; exit 3", "out\n",
+			"h1: exit status 3: out\nerr\n",
+		},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
