@@ -8,8 +8,9 @@ import (
 )
 
 const differencesIntroduction = "This page lists how a protected guest differs from an unprotected one. " +
-	"`hamgr check GUEST` and `hamgr protect` print the entries that apply to your guest. They also warn about its " +
-	"snapshots, host-local networks and unbuffered serial ports, and about bridges that run a spanning tree."
+	"`hamgr check GUEST` prints the entries that apply to your guest, and `hamgr protect` those that need a decision. " +
+	"Both also warn about its snapshots, host-local networks and unbuffered serial ports, and about bridges that run " +
+	"a spanning tree."
 
 // differencesPage returns the manual's page for difference.Table.
 func differencesPage() string {
