@@ -19,7 +19,7 @@
 // busy that gaps of more than half the Timeout are usual has up to four times the Timeout. A vote that
 // changes is sent at once. No peer is suspected before Config.MinTimeout.
 //
-// Heartbeats get an occasional reply, so that they pass a firewall that is reloading (link.go).
+// Heartbeats get an occasional reply, so that they pass a firewall that is reloading (reply.go).
 //
 // A node that does not hear another may itself be the one that is cut off. So no node acts on its
 // own suspicion: Suspected asks for a majority of the voters. A node that hears nobody suspects

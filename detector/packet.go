@@ -35,8 +35,8 @@ import (
 //	25-32   with a grant, the index of the newest change of ownership or of the managers
 //
 // Then, from a node that has any, the list of its released guests (released.go).
-// Then, from a host, its free huge pages (extensions.go).
-// Then, from a node that has one, its minimum timeout (extensions.go).
+// Then, from a host, its free huge pages (hugepages.go).
+// Then, from a node that has one, its minimum timeout (minimum.go).
 //
 // More octets are ignored: that is where a later version may add. The last 16 are the beginning of an HMAC-SHA-256 of all
 // before them (RFC 2104), with a key that all nodes have. An old heartbeat that somebody sends again changes nothing: its

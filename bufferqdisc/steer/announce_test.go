@@ -1,12 +1,22 @@
 package steer
 
 import (
+	"encoding/binary"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"testing"
 
 	"github.com/gopacket/gopacket"
+	"github.com/gopacket/gopacket/layers"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
+	"github.com/hamgr/hamgr/test/bridge"
 )
 
 // built returns a frame whose construction cannot fail.
@@ -45,6 +55,88 @@ func TestFrameBytesAreStable(t *testing.T) {
 	} {
 		if got := hex.EncodeToString(c.frame); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+// TestAnnounce: others on the network hear three times that the MAC has the addresses.
+func TestAnnounce(t *testing.T) {
+	newHost(t)
+	must(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("o0"), PeerName: "o1"}))
+	must(t, bridge.PlugIn("br0", "o0"))
+	must(t, netlink.LinkSetUp(byName(t, "o1")))
+	must(t, netlink.LinkSetUp(byName(t, "br0")))
+	all := binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, int(all))
+	must(t, err)
+	defer unix.Close(fd)
+	must(t, unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: all, Ifindex: byName(t, "o1").Attrs().Index}))
+	must(t, unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Usec: 100000}))
+	heard := func() (list []string) {
+		buf := make([]byte, 2000)
+		for {
+			n, err := unix.Read(fd, buf)
+			if errors.Is(err, unix.EAGAIN) {
+				return list
+			}
+			must(t, err)
+			list = append(list, fmt.Sprintf("%x", buf[:n]))
+		}
+	}
+	addrs := []netip.Addr{netip.MustParseAddr(shared), netip.MustParseAddr(shared6)}
+	for range 1000 { // the kernel lets a bridge's port forward some time after its link is up
+		must(t, unix.Sendto(fd, make([]byte, 60), 0, &unix.SockaddrLinklayer{Ifindex: byName(t, "br0").Attrs().Index}))
+		if len(heard()) > 0 {
+			break
+		}
+	}
+	must(t, Announce("g0", mac(3), addrs))
+	a := fmt.Sprintf("%x", arp(1, mac(3), shared, shared))
+	got := heard()
+	if len(got) != 6 || got[0] != a || got[2] != a || got[4] != a || got[1] != got[3] || got[3] != got[5] {
+		t.Fatalf("heard %q", got)
+	}
+	var na []byte
+	fmt.Sscanf(got[1], "%x", &na)
+	if na[54] != layers.ICMPv6TypeNeighborAdvertisement || !rightSum(na) || netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {
+		t.Errorf("%x", na)
+	}
+}
+
+// TestAsk: a hidden guest gets the question whether it has an address, and its host alone the answer.
+func TestAsk(t *testing.T) {
+	me := mac(1)
+	from := linkLocal(queryMAC)
+	for _, c := range []struct {
+		address  string
+		probe    bool
+		question []byte
+		answer   []byte
+	}{
+		{shared, false, arp(1, queryMAC, "169.254.255.254", shared), arp(2, me, shared, "169.254.255.254")},
+		{shared, true, arp(1, queryMAC, anyone, shared), arp(2, me, shared, anyone)},
+		{shared6, false, nil, nd(136, me, shared6, netip.AddrFrom16(from).String(), shared6)},
+	} {
+		w := hide(t)
+		a := netip.MustParseAddr(c.address)
+		q := built(query(a, c.probe))
+		if c.question != nil && string(q) != string(c.question) || c.question == nil && !rightSum(q) {
+			t.Errorf("%s: %x, not %x", a, q, c.question)
+		}
+		if verdict, out := run(t, w.toGuest, q); verdict != bpf.Continue || string(out) != string(q) {
+			t.Errorf("%s: the guest does not get the question: %d, %x", a, verdict, out)
+		}
+		if verdict, _ := run(t, w.fromGuest, c.answer); verdict != bpf.Drop {
+			t.Errorf("%s: others hear the answer", a)
+		}
+		said, err := w.Addresses()
+		if err != nil || !slices.Equal(said["tap"], []netip.Addr{a}) {
+			t.Errorf("%s: noted is %v, %v", a, said, err)
+		}
+		backup := watch(t, nil)
+		must(t, backup.Say("tap", said["tap"]))
+		if again, err := backup.Addresses(); err != nil || !slices.Equal(again["tap"], said["tap"]) {
+			t.Errorf("the backup knows %v, %v", again, err)
 		}
 	}
 }

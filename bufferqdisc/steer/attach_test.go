@@ -1,16 +1,13 @@
 package steer
 
 import (
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"os"
 	"strings"
 	"testing"
 
-	"github.com/gopacket/gopacket/layers"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -128,49 +125,5 @@ func TestVLANs(t *testing.T) {
 	yes := true
 	if err := checkBridge(&netlink.Bridge{LinkAttrs: bridge.Named("br0"), VlanFiltering: &yes}, "g0"); err == nil || !strings.Contains(err.Error(), "br0 filters VLANs") {
 		t.Error(err)
-	}
-}
-
-// TestAnnounce: others on the network hear three times that the MAC has the addresses.
-func TestAnnounce(t *testing.T) {
-	newHost(t)
-	must(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("o0"), PeerName: "o1"}))
-	must(t, bridge.PlugIn("br0", "o0"))
-	must(t, netlink.LinkSetUp(byName(t, "o1")))
-	must(t, netlink.LinkSetUp(byName(t, "br0")))
-	all := binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})
-	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, int(all))
-	must(t, err)
-	defer unix.Close(fd)
-	must(t, unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: all, Ifindex: byName(t, "o1").Attrs().Index}))
-	must(t, unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Usec: 100000}))
-	heard := func() (list []string) {
-		buf := make([]byte, 2000)
-		for {
-			n, err := unix.Read(fd, buf)
-			if errors.Is(err, unix.EAGAIN) {
-				return list
-			}
-			must(t, err)
-			list = append(list, fmt.Sprintf("%x", buf[:n]))
-		}
-	}
-	addrs := []netip.Addr{netip.MustParseAddr(shared), netip.MustParseAddr(shared6)}
-	for range 1000 { // the kernel lets a bridge's port forward some time after its link is up
-		must(t, unix.Sendto(fd, make([]byte, 60), 0, &unix.SockaddrLinklayer{Ifindex: byName(t, "br0").Attrs().Index}))
-		if len(heard()) > 0 {
-			break
-		}
-	}
-	must(t, Announce("g0", mac(3), addrs))
-	a := fmt.Sprintf("%x", arp(1, mac(3), shared, shared))
-	got := heard()
-	if len(got) != 6 || got[0] != a || got[2] != a || got[4] != a || got[1] != got[3] || got[3] != got[5] {
-		t.Fatalf("heard %q", got)
-	}
-	var na []byte
-	fmt.Sscanf(got[1], "%x", &na)
-	if na[54] != layers.ICMPv6TypeNeighborAdvertisement || !rightSum(na) || netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {
-		t.Errorf("%x", na)
 	}
 }

@@ -9,9 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
+	_ "time/tzdata"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -191,5 +194,61 @@ func TestPeriodStart(t *testing.T) {
 		if got := periodStart(at(14, 10), period); !got.Equal(want) {
 			t.Errorf("%v: got %v, want %v", period, got, want)
 		}
+	}
+}
+
+// Summer time begins in Berlin on 28 March 2027.
+func springDay(t *testing.T, hour int) time.Time {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	check.Must(t, err)
+	return time.Date(2027, time.March, 28, hour, 0, 0, 0, berlin)
+}
+
+// systemd skips a local time that does not exist. To see that, run:
+//
+//	TZ=Europe/Berlin systemd-analyze calendar --base-time='2027-03-26 12:00' --iterations=3 02:00
+func TestTimersFireWhenSummerTimeBegins(t *testing.T) {
+	for _, name := range []string{"package/hamgr-backup.timer", "package/hamgr-backup@.timer"} {
+		text, err := os.ReadFile(name)
+		check.Must(t, err)
+		fires := false
+		for _, m := range regexp.MustCompile(`(?m)^OnCalendar=(\d\d):\d\d( UTC)?$`).FindAllStringSubmatch(string(text), -1) {
+			hour, _ := strconv.Atoi(m[1])
+			fires = fires || m[2] != "" || springDay(t, hour).Hour() == hour
+		}
+		if !fires {
+			t.Errorf("%s does not fire on 28 March 2027 in Berlin", name)
+		}
+	}
+}
+
+func TestPeriodsFollowTheWallClock(t *testing.T) {
+	midnight, noon := springDay(t, 0), springDay(t, 12)
+	if got := periodStart(noon, 12*time.Hour); !got.After(midnight) {
+		t.Errorf("the run at %v belongs to the period of %v, so it skips every guest", noon, got)
+	}
+}
+
+// The cluster has no leader for a few seconds, while the guest waits for its turn.
+func TestScheduledBackupSurvivesAnElection(t *testing.T) {
+	h := newBackupHost(t)
+	h.status.Protections[0].Disks = true
+	requests := 0
+	h.mux.HandleFunc("POST /v1/protections/web1/backup-claim", func(w http.ResponseWriter, _ *http.Request) {
+		switch requests++; requests {
+		case 1:
+			_, _ = w.Write([]byte(`{"reason": "h3 is backing it up", "again_ms": 1}`))
+		case 2:
+			refuse(w, apiv1.Failure(apiv1.CodeUnreachable, "", "the cluster has no leader"))
+		default:
+			_, _ = w.Write([]byte(`{"granted": true, "again_ms": 60000}`))
+		}
+	})
+	var out bytes.Buffer
+	code := run(t.Context(), []string{"--url", h.url, "backup", "--all", h.dir, "--once-per", "24h"}, &out, &out)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.reports) == 0 {
+		t.Errorf("got exit code %d without a backup, and no report that raises the alarm:\n%s", code, &out)
 	}
 }

@@ -98,3 +98,26 @@ func TestAlarmLastsWhileAKnownShareIsNotMounted(t *testing.T) {
 		t.Errorf("got %d backups beside the share, want 1", len(kept))
 	}
 }
+
+func TestBackupBesideAnUnmountedShareIsReported(t *testing.T) {
+	h := newScheduleHost(t, map[string][]apiv1.BackupTurn{"web1": {turnGranted}})
+	newest := &h.status.Protections[1].Backups.Newest
+	*newest = core.BackupPlace{Node: "h1", Path: h.dir + "/web1-20200101T000000Z"}
+	h.want(1, "backup --all DIR --once-per 24h", "web1 is backed up in", "no longer finds the previous backup")
+	if h.wantWritten(map[string]bool{"web1": false}); h.lastReport().Error == "" {
+		t.Error("got a report of success, want one that raises the alarm")
+	}
+	newest.Node = "h2" // That host has a directory of its own.
+	h.want(0, "backup --all DIR --once-per 24h")
+	h.wantWritten(map[string]bool{"web1": true})
+}
+
+func TestNewerBackupElsewhereIsNamed(t *testing.T) {
+	h := newBackupHost(t)
+	h.want(0, "backup web1 DIR")
+	h.status.Protections[0].Backups.Newest = core.BackupPlace{Node: "h3", Path: h.dir + "/web1-20990101T000000Z"}
+	const warning = "web1-20990101T000000Z on h3"
+	h.want(0, "backup list web1 DIR", warning)
+	h.want(0, "backup prune web1 DIR --keep-last 1", warning)
+	h.want(4, "rollback web1 DIR --yes --disks DIR", warning)
+}

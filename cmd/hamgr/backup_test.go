@@ -140,12 +140,6 @@ func TestBackupNamesAMissingDisk(t *testing.T) {
 	h.want(0, "backup list web1 DIR -o json", "disk vdb (/srv/vdb)")
 }
 
-func TestRollbackRefusesTheBackupOfAnotherGuest(t *testing.T) {
-	h := newBackupHost(t)
-	h.want(0, "backup web1 DIR")
-	h.want(4, "rollback web1 DIR --yes --disks DIR", "the backup is of an earlier guest named web1")
-}
-
 func TestGuestNamedLikeASubcommand(t *testing.T) {
 	h := newBackupHost(t)
 	for _, name := range []string{"list", "verify", "prune", "restore"} {

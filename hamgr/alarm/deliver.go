@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -20,7 +19,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/config"
-	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // format describes the HTTP requests for one type of receiver.
@@ -231,68 +229,4 @@ func (s destination) tls() (*tls.Config, error) {
 		return nil, fmt.Errorf("ca_file: %s contains no certificate in PEM format", s.CAFile)
 	}
 	return &tls.Config{RootCAs: pool}, nil
-}
-
-// syslogSeverities maps alarm severities to those of RFC 5424.
-var syslogSeverities = map[string]int{"CRITICAL": 2, "MAJOR": 3, "MINOR": 4, "WARNING": 4}
-
-// closeWait is how long to wait for the server to close the connection, which confirms the delivery. Not all servers
-// close it.
-const closeWait = time.Second
-
-// syslogLine formats a notice as an RFC 5424 message of the facility daemon. The message ID is the alarm's type.
-func (s destination) syslogLine(n Notice) string {
-	severity, known := syslogSeverities[n.Severity]
-	if n.Stage == Ends || !known {
-		severity = 5 // notice
-	}
-	return fmt.Sprintf("<%d>1 %s %s hamgr - %s - %s", 3*8+severity,
-		n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), s.Node, n.Type, safetext.Line(n.text(), safetext.MaxCause))
-}
-
-// syslog sends one notice over a new connection.
-func (s destination) syslog(ctx context.Context, n Notice) error {
-	u, err := url.Parse(s.URL)
-	if err != nil {
-		return err
-	}
-	port := cmp.Or(u.Port(), map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}[u.Scheme])
-	line := s.syslogLine(n)
-	if u.Scheme != "udp" { // RFC 6587 and RFC 5425 prefix each message with its length
-		line = fmt.Sprintf("%d %s", len(line), line)
-	}
-	conn, err := s.dial(ctx, u.Scheme, net.JoinHostPort(u.Hostname(), port))
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	if deadline, ok := ctx.Deadline(); ok {
-		_ = conn.SetDeadline(deadline)
-	}
-	if _, err := io.WriteString(conn, line); err != nil {
-		return err
-	}
-	half, ok := conn.(interface{ CloseWrite() error })
-	if !ok {
-		return nil
-	}
-	if err := half.CloseWrite(); err != nil {
-		return err
-	}
-	_ = conn.SetReadDeadline(time.Now().Add(closeWait))
-	if _, err = io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil
-	}
-	return err
-}
-
-func (s destination) dial(ctx context.Context, scheme, addr string) (net.Conn, error) {
-	if scheme != "tls" {
-		return dialer.DialContext(ctx, scheme, addr)
-	}
-	trust, err := s.tls()
-	if err != nil {
-		return nil, err
-	}
-	return (&tls.Dialer{NetDialer: &dialer, Config: trust}).DialContext(ctx, "tcp", addr)
 }

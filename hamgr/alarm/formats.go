@@ -4,12 +4,9 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 const (
@@ -142,47 +139,4 @@ func webhook(n Notice, s destination) any {
 		clusterNotice
 		Text string `json:"text"`
 	}{clusterNotice{s.Cluster, n}, chatText(n, s, slackEscapes)}
-}
-
-// The formats below are for the incoming webhooks of chat services. They contain no extra fields, because Google Chat
-// rejects unknown fields, and Mattermost gives "type" a meaning of its own.
-
-// maxChatMessage is below the limit of every supported service. Discord has the lowest, 2000 characters.
-const maxChatMessage = 1900
-
-// An alarm can quote a guest or a monitor, so its text must not be able to mention people or to disguise a link.
-var (
-	slackEscapes    = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
-	markdownEscapes = strings.NewReplacer("<", "\u2039") // a single angle quotation mark
-	mention         = regexp.MustCompile(`\B@`)
-)
-
-// chatText returns the text of a notice, escaped and truncated for a chat service.
-func chatText(n Notice, s destination, escapes *strings.Replacer) string {
-	text := escapes.Replace(safetext.Block(s.Cluster + ": " + n.text()))
-	text = strings.ReplaceAll(text, "](", "] (")
-	runes := []rune(mention.ReplaceAllString(text, "@\u200b")) // a zero-width space
-	return string(runes[:min(len(runes), maxChatMessage)])
-}
-
-// chat formats a notice for Slack and compatible services: Mattermost, Rocket.Chat and Google Chat.
-func chat(n Notice, s destination) any { return map[string]any{"text": chatText(n, s, slackEscapes)} }
-
-// discord formats a notice for Discord, with all mentions disabled.
-func discord(n Notice, s destination) any {
-	return map[string]any{
-		"content":          chatText(n, s, markdownEscapes),
-		"allowed_mentions": map[string]any{"parse": []string{}},
-	}
-}
-
-// teams formats a notice for a Microsoft Teams workflow, which displays only Adaptive Cards.
-func teams(n Notice, s destination) any {
-	card := map[string]any{
-		"type": "AdaptiveCard", "$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "version": "1.4",
-		"body": []any{map[string]any{"type": "TextBlock", "text": chatText(n, s, markdownEscapes), "wrap": true}},
-	}
-	return map[string]any{"type": "message", "attachments": []any{
-		map[string]any{"contentType": "application/vnd.microsoft.card.adaptive", "content": card},
-	}}
 }

@@ -2,7 +2,6 @@ package alarm
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -52,42 +51,6 @@ func TestNextLeader(t *testing.T) {
 		got := words(there) // once: more may come meanwhile
 		return len(got) == told+1 && strings.HasPrefix(got[told], "hamgr.protection.solo/web1 begins")
 	})
-}
-
-// TestNetworkAlarm: what the leader finds wrong with the network is an alarm until it is mended. A new leader has to look first.
-func TestNetworkAlarm(t *testing.T) {
-	l := &leader{active: map[string]Notice{}, aliveSince: map[string]time.Time{}}
-	var faults []core.Unfit
-	known := false
-	l.network = func() ([]core.Unfit, bool) { return faults, known }
-	expect := func(when, want string) {
-		t.Helper()
-		l.follow(core.State{})
-		got := ""
-		for _, n := range l.lasting() {
-			got += n.ID + ": " + n.Cause + "\n"
-		}
-		if got != want {
-			t.Errorf("%s: %q, want %q", when, got, want)
-		}
-	}
-	expect("nobody has looked", "")
-	known, faults = true, []core.Unfit{{Node: "h1", Why: "UDP is closed"}, {Node: "h1", Why: "the MTU is too large"}}
-	const both = "hamgr.host.network/h1: UDP is closed; the MTU is too large\n"
-	expect("two faults", both)
-	memo, err := json.Marshal(l.memo(core.State{}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := NetworkFaults(core.State{Alarms: string(memo)}); len(got) != 1 || got[0].Node != "h1" || got[0].Why != "UDP is closed; the MTU is too large" {
-		t.Errorf("the other nodes know: %+v", got)
-	}
-	known, faults = false, nil
-	expect("a new leader", both)
-	known, faults = true, []core.Unfit{{Node: "h1", Why: "UDP is closed"}}
-	expect("one is mended", "hamgr.host.network/h1: UDP is closed\n")
-	faults = nil
-	expect("both are", "")
 }
 
 // TestRepeats: Alertmanager is told of what lasts again and again, and of what is over for a while.
@@ -291,103 +254,4 @@ func TestShow(t *testing.T) {
 	if len(got) != 2 || got[0] != (apiv1.AlarmTest{Node: "h3", Receiver: "webhook " + there.URL}) || got[1].Receiver != "webhook "+away.URL || !strings.Contains(got[1].Problem, "refused") {
 		t.Errorf("%+v", got)
 	}
-}
-
-// TestSolo: the alarm names the host that has the guest, and goes on saying why while a new replica is made.
-func TestSolo(t *testing.T) {
-	c := newAgreed(t)
-	c.about("web1", core.Command{Kind: core.GoSolo, Cause: "h2 is silent"})
-	events := c.State().Events
-	if n, _ := Of(events[len(events)-1]); n.text() != "hamgr.protection.solo, web1 on h1: h2 is silent" {
-		t.Error(n.text())
-	}
-	c.about("web1", core.Command{Kind: core.Assign, Backup: "h3"})
-	if n := found(c.State())["hamgr.protection.solo/web1"]; n.text() != "hamgr.protection.solo, web1 on h1: h3 is getting its new replica" {
-		t.Error(n.text())
-	}
-}
-
-// TestHostIsAway: a host that nobody fails over is missed all the same, unless it is drained. One that is rebooted gets more time.
-func TestHostIsAway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		alive := map[string]bool{"h1": true}
-		l := &leader{active: map[string]Notice{}, aliveSince: map[string]time.Time{}, alive: func(host string) bool { return alive[host] }}
-		s := core.State{Nodes: map[string]core.Node{"h1": {}, "h2": {}, "h3": {Drained: true}, "h4": {Leaving: true}, "w1": {Witness: true}, "h5": {}}}
-		down := Notice{Type: HostDown, Stage: Begins, Host: "h5"}.identified()
-		l.active[down.ID] = down
-		expect := func(after time.Duration, want ...string) {
-			t.Helper()
-			time.Sleep(after)
-			l.follow(s)
-			var got []string
-			for _, n := range l.lasting() {
-				if n.Type == Away {
-					got = append(got, n.Host)
-				}
-			}
-			slices.Sort(got)
-			if !slices.Equal(got, want) {
-				t.Errorf("%v, want %v", got, want)
-			}
-		}
-		expect(0)
-		expect(awayAfter - time.Second)
-		expect(time.Second, "h2")
-		expect(rebootedAfter-awayAfter, "h2", "h4")
-		alive["h2"] = true
-		expect(time.Second, "h4")
-	})
-}
-
-// TestRoom: a shortage is an alarm when it lasts, and ends with it.
-func TestRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, shortages := newAgreed(t), []core.Shortage{{Node: "h1", Guests: []string{"web1"}}}
-		l := newLeader(c.State(), nil, func(string) bool { return true }, nil, slog.New(slog.DiscardHandler))
-		l.shortages = func(core.State) []core.Shortage { return shortages }
-		for i, want := range []int{0, 1, 0} {
-			l.follow(c.State())
-			if got := l.lasting(); len(got) != want || want > 0 && got[0].ID != "hamgr.host.room/h1" {
-				t.Errorf("step %d: %+v", i, got)
-			}
-			if time.Sleep(neededAfter); want > 0 {
-				shortages = nil
-			}
-		}
-	})
-}
-
-// TestNeeded: people are told that guests depend on one host, when that lasts. The next leader does not tell it again.
-func TestNeeded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newAgreed(t)
-		limits := []core.Limit{{Nodes: []string{"h1"}, Guests: []string{"web1"}, Why: "0 of 1 managers would be alive"}, {Nodes: []string{"h2"}}}
-		begin := func() *leader {
-			return newLeader(c.State(), nil, func(string) bool { return true }, func(core.State) []core.Limit { return limits }, slog.New(slog.DiscardHandler))
-		}
-		l := begin()
-		for _, step := range []struct {
-			after time.Duration
-			want  int
-		}{{neededAfter - time.Second, 0}, {time.Second, 1}} {
-			time.Sleep(step.after)
-			l.follow(c.State())
-			if got := l.lasting(); len(got) != step.want || step.want > 0 && (got[0].ID != "hamgr.host.needed/h1" || got[0].Cause != "web1 would not survive the failure of h1: 0 of 1 managers would be alive") {
-				t.Errorf("%+v", got)
-			}
-		}
-		m, _ := l.nextMemo(c.State())
-		text, err := json.Marshal(m)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.must(core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
-		if l = begin(); len(l.lasting()) != 1 {
-			t.Error("the next leader does not know it")
-		}
-		limits = nil
-		if l.follow(c.State()); len(l.lasting()) > 0 {
-			t.Error("it is over, and lasts")
-		}
-	})
 }

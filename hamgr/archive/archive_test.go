@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -200,47 +199,6 @@ func smallFileSystem(t *testing.T, size string) string {
 	return dir
 }
 
-func TestChain(t *testing.T) {
-	for _, oldHost := range []bool{false, true} {
-		dir, g := t.TempDir(), newGuest()
-		g.oldHost = oldHost
-		full := g.night(t, dir, 1, 2, 8)
-		first := bytes.Clone(g.disks[0])
-		g.fill(1, 0)
-		next := g.night(t, dir, 3)
-		if full.Stored() != 2*blockSize+512 || next.Stored() != blockSize || next.Since != "../"+full.Name() {
-			t.Errorf("got %+v and then %+v, want a full and an incremental backup", full, next)
-		}
-		wantRestored(t, full, first)
-		wantRestored(t, next, g.disks[0])
-		xml, err := os.ReadFile(next.path(xmlFile))
-		if err != nil || !strings.Contains(string(xml), next.Dir+"/vda.qcow2") {
-			t.Errorf("got the definition %s (%v), want one with the backup's image", xml, err)
-		}
-		wantEntries(t, next.Dir, len(next.Files)+1)
-
-		check.Must(t, os.Chtimes(full.path("vda.qcow2"), time.Time{}, time.Unix(1, 0))) // somebody has booted it
-		wantError(t, "extend", chainOf(t, next).CanExtend(dir, MaxChain), "was changed")
-		if _, err := Last(dir, "web", false); !errors.Is(err, ErrNone) {
-			t.Errorf("got %v for another guest, want ErrNone", err)
-		}
-	}
-}
-
-func TestFullBackupReadsEachBlockOnce(t *testing.T) {
-	const blocks = 2*apiv1.MaxBlocks + 3
-	g := newGuest()
-	g.disks[0] = make([]byte, blocks*blockSize)
-	for block := range blocks {
-		g.fill(block, byte(block%251+1))
-	}
-	b := g.night(t, t.TempDir())
-	if got := g.reads.Load(); got != blocks {
-		t.Errorf("got %d block reads, want %d", got, blocks)
-	}
-	wantRestored(t, b, g.disks[0])
-}
-
 // TestLongNames follows the path that QEMU builds while it opens a chain.
 func TestLongNames(t *testing.T) {
 	dir, g := t.TempDir(), newGuest()
@@ -258,116 +216,6 @@ func TestLongNames(t *testing.T) {
 	if chains != 2 {
 		t.Errorf("got %d chains, want 2", chains)
 	}
-}
-
-func TestSymbolicLinks(t *testing.T) {
-	root, g := t.TempDir(), newGuest()
-	g.name = "db1"
-	dir, elsewhere := filepath.Join(root, "full"), filepath.Join(root, "mnt/disk/daily")
-	var b Backup
-	for night := range 3 {
-		b = g.night(t, dir, night)
-		_ = os.Remove(filepath.Join(dir, "latest"))
-		check.Must(t, os.Symlink(b.Dir, filepath.Join(dir, "latest")))
-		if strings.Contains(b.Since, "latest") {
-			t.Errorf("got the parent %s, want a backup", b.Since)
-		}
-	}
-	check.Must(t, os.MkdirAll(elsewhere, 0o700))
-	check.Must(t, os.Symlink(elsewhere, filepath.Join(root, "daily")))
-	latest, err := Open(filepath.Join(dir, "latest"))
-	check.Must(t, err)
-	g.fill(5, 5)
-	b, err = Write(t.Context(), filepath.Join(root, "daily"), g.source(), options(chainOf(t, latest)))
-	check.Must(t, err)
-	if _, err := os.Stat(b.Dir + "/" + b.Since + "/vda.qcow2"); err != nil {
-		t.Errorf("the kernel cannot follow the backing file: %v", err)
-	}
-	wantRestored(t, b, g.disks[0])
-}
-
-func TestBackupLeavesAReserve(t *testing.T) {
-	dir, g := smallFileSystem(t, "20m"), newGuest()
-	first := g.night(t, dir, 0, 1, 2, 3)
-	var fs unix.Statfs_t
-	check.Must(t, unix.Statfs(dir, &fs))
-	// Another full backup would fit, but only by using the reserve of 1 MiB.
-	filler := make([]byte, int64(fs.Bavail)*fs.Bsize-1200<<10)
-	check.Must(t, os.WriteFile(filepath.Join(dir, "filler"), filler, 0o600))
-	if _, err := Write(t.Context(), dir, g.source(), options(nil)); !errors.Is(err, unix.ENOSPC) {
-		t.Errorf("got %v, want ENOSPC", err)
-	}
-	wantEntries(t, dir, 2)
-	if _, err := chainOf(t, first).Extract(t.Context(), dir, nil); !errors.Is(err, unix.ENOSPC) {
-		t.Errorf("restore: got %v, want ENOSPC", err)
-	}
-	wantEntries(t, dir, 2)
-	check.Must(t, chainOf(t, first).CanExtend(dir, MaxChain))
-}
-
-func TestBackupOnAChainThatBreaksMeanwhileFails(t *testing.T) {
-	dir, g := t.TempDir(), newGuest()
-	base := g.night(t, dir, 1)
-	parent := chainOf(t, g.night(t, dir, 2))
-	check.Must(t, os.RemoveAll(base.Dir))
-	_, err := Write(t.Context(), dir, g.source(), options(parent))
-	wantError(t, "backup", err, "needs the earlier backup "+base.Name())
-	wantEntries(t, dir, 1)
-}
-
-func TestRestoreCanBeRepeated(t *testing.T) {
-	g, to := newGuest(), t.TempDir()
-	c := chainOf(t, g.night(t, t.TempDir(), 4))
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := c.Extract(ctx, to, nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want an interruption", err)
-	}
-	wantEntries(t, to, 0)
-	killed := filepath.Join(to, c.Name()+partialInfix+"vda.qcow2")
-	check.Must(t, os.WriteFile(killed, []byte("left by a killed restore"), 0o600))
-	first, err := c.Extract(t.Context(), to, nil)
-	check.Must(t, err)
-	check.Must(t, os.WriteFile(first["vda"], []byte("the guest's only disk"), 0o600))
-	second, err := c.Extract(t.Context(), to, nil)
-	check.Must(t, err)
-	if got, _ := os.ReadFile(first["vda"]); string(got) != "the guest's only disk" {
-		t.Errorf("got %.30q in the first image, want it unchanged", got)
-	}
-	if !bytes.Equal(contentOf(t, second["vda"]), g.disks[0]) {
-		t.Error("the second image differs from the guest's disk")
-	}
-	wantEntries(t, to, 2)
-}
-
-func TestExport(t *testing.T) {
-	dir, g := t.TempDir(), newGuest()
-	g.fill(1, 1)
-	first, err := Export(t.Context(), dir, g.source(), options(nil), func([]nbd.Export) error { return nil })
-	check.Must(t, err)
-	check.Must(t, errors.Join(first.CheckSums(), new(Verifier).Verify(t.Context(), first)))
-	g.fill(2, 2)
-	failed := errors.New("the program has failed")
-	_, err = Export(t.Context(), dir, g.source(), options(chainOf(t, first)), func(disks []nbd.Export) error {
-		flags := ""
-		for block := range uint64(4) {
-			hole, _ := disks[0].Contexts[nbd.Allocation](block)
-			dirty, _ := disks[0].Contexts[nbd.Bitmap+SinceBitmap](block)
-			flags += fmt.Sprint(hole, dirty, ";")
-		}
-		if want := "3 0;0 0;0 1;3 0;"; flags != want {
-			t.Errorf("got the flags %s, want %s", flags, want)
-		}
-		got := make([]byte, 2)
-		if _, err := disks[0].Data.ReadAt(got, 2*blockSize-1); err != nil || string(got) != "\x01\x02" {
-			t.Errorf("got %v (%v), want [1 2]", got, err)
-		}
-		return failed
-	})
-	if last, _ := Last(dir, g.name, true); !errors.Is(err, failed) || last.Dir != first.Dir {
-		t.Errorf("got %v and the last backup %s, want the program's error and %s", err, last.Dir, first.Dir)
-	}
-	wantError(t, "extend", chainOf(t, first).CanExtend(dir, MaxChain), "no images")
 }
 
 func BenchmarkFullBackup(b *testing.B) {

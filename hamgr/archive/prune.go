@@ -5,67 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/safetext"
 )
-
-// Policy says which backups to keep. Days, weeks and months count only if they have a backup, so a pause in the
-// backups never causes the old ones to expire.
-type Policy struct {
-	Last    int // the newest backups
-	Daily   int // the newest backup of each day, in local time
-	Weekly  int // the newest backup of each ISO week
-	Monthly int // the newest backup of each month
-}
-
-// Validate rejects a policy that would remove every backup.
-func (p Policy) Validate() error {
-	if min(p.Last, p.Daily, p.Weekly, p.Monthly) < 0 || p == (Policy{}) {
-		return errors.New("the retention policy must keep at least one backup, and no count may be negative")
-	}
-	return nil
-}
 
 // Verdict is the decision about one backup.
 type Verdict struct {
 	Backup
 	Keep    []string `json:"keep,omitempty"` // the reasons to keep the backup; empty if it is to be removed
 	Removed bool     `json:"removed"`
-}
-
-// reasons returns why the policy keeps some of the backups, by directory. The backups are sorted oldest first.
-func (p Policy) reasons(backups []Backup) map[string][]string {
-	rules := []struct {
-		name   string
-		count  int
-		period func(Backup) string
-	}{
-		{"last", p.Last, func(b Backup) string { return b.Dir }},
-		{"daily", p.Daily, func(b Backup) string { return b.Time.Local().Format(time.DateOnly) }},
-		{"weekly", p.Weekly, func(b Backup) string { return fmt.Sprint(b.Time.Local().ISOWeek()) }},
-		{"monthly", p.Monthly, func(b Backup) string { return b.Time.Local().Format("2006-01") }},
-	}
-	keep := map[string][]string{}
-	for _, rule := range rules {
-		periods := map[string]bool{}
-		for _, b := range slices.Backward(backups) {
-			if period := rule.period(b); len(periods) < rule.count && !periods[period] {
-				periods[period] = true
-				keep[b.Dir] = append(keep[b.Dir], rule.name)
-			}
-		}
-	}
-	return keep
 }
 
 // Plan applies a policy to the backups of a guest in dir without removing anything. The result is sorted oldest
@@ -145,27 +100,6 @@ func parentsOf(ctx context.Context, backups []Backup) (map[string]link, error) {
 		links[b.Dir] = l
 	}
 	return links, ctx.Err()
-}
-
-// choose returns the reasons to keep each backup, by directory. It applies the policy separately to each guest UUID,
-// because a name can be reused, and to external backups, which contain no images. It applies the policy a second time
-// to the good backups only, so that one which is damaged or dated in the future never displaces a good one.
-func (p Policy) choose(backups []Backup, links map[string]link) map[string][]string {
-	all, good := map[string][]Backup{}, map[string][]Backup{}
-	for _, b := range backups {
-		group := fmt.Sprint(b.UUID, b.External)
-		all[group] = append(all[group], b)
-		if intact(b.Dir, links) && time.Until(b.Time) < time.Hour {
-			good[group] = append(good[group], b)
-		}
-	}
-	keep := map[string][]string{}
-	for _, groups := range []map[string][]Backup{all, good} {
-		for _, group := range groups {
-			maps.Copy(keep, p.reasons(group))
-		}
-	}
-	return keep
 }
 
 // intact reports whether neither a backup nor any of its ancestors is damaged.
@@ -284,48 +218,4 @@ func (b Backup) remove() error {
 		_ = removeFile(marker) // a leftover marker only keeps the parent longer
 	}
 	return nil
-}
-
-const dependentPrefix = "needed-by-"
-
-// dependentMarker returns the file that tells a parent in another directory about b. It is empty if b needs none.
-func (b Backup) dependentMarker() string {
-	parent := b.path(b.Since)
-	if !b.hasParent() || filepath.Dir(parent) == filepath.Dir(b.Dir) {
-		return ""
-	}
-	return filepath.Join(parent, dependentPrefix+checksum([]byte(b.Dir))[:16])
-}
-
-// notifyParent protects a parent in another directory from being pruned there. A read-only parent needs no protection.
-func (b Backup) notifyParent() error {
-	marker := b.dependentMarker()
-	if marker == "" {
-		return nil
-	}
-	err := asuser.OrOwner(marker, func() error { return durable.Replace(marker, []byte(b.Dir+"\n")) })
-	if err != nil && !errors.Is(err, unix.EROFS) {
-		return fmt.Errorf("record the new backup in its parent: %w", err)
-	}
-	return nil
-}
-
-// dependents returns a reason for each backup in another directory that builds on b. A dependent that cannot be
-// found still counts, because its file system may not be mounted.
-func (b Backup) dependents() (reasons []string, err error) {
-	entries, err := readDir(b.Dir)
-	if err != nil {
-		return nil, err
-	}
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), dependentPrefix) {
-			continue
-		}
-		path, err := readSmall(b.path(e.Name()))
-		if err != nil {
-			return nil, err
-		}
-		reasons = append(reasons, "needed by "+safetext.Line(strings.TrimSpace(string(path)), maxReason))
-	}
-	return reasons, nil
 }

@@ -42,22 +42,6 @@ func (g *guest) prune(t *testing.T, dir string, p Policy) {
 	check.Must(t, err)
 }
 
-func TestPolicy(t *testing.T) {
-	var backups []Backup // two a day, from Thursday 1 January to Tuesday 10 February
-	for at := time.Date(2026, 1, 1, 6, 0, 0, 0, time.Local); len(backups) < 82; at = at.Add(12 * time.Hour) {
-		backups = append(backups, Backup{Dir: at.Format("01-02 15"), Time: at})
-	}
-	var got []string
-	for dir := range (Policy{Last: 2, Daily: 2, Weekly: 3, Monthly: 2}).reasons(backups) {
-		got = append(got, dir)
-	}
-	slices.Sort(got)
-	want := []string{"01-31 18", "02-01 18", "02-08 18", "02-09 18", "02-10 06", "02-10 18"}
-	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
 func TestPruneKeepsWhatIsNeeded(t *testing.T) {
 	dir, g, other := t.TempDir(), newGuest(), newGuest()
 	other.name = "web"
@@ -157,4 +141,23 @@ func TestInterruptedPruneBreaksNoChain(t *testing.T) {
 	}
 	wantRemaining(t, all, 4)
 	wantEntries(t, dir, 1)
+}
+
+// A check of the newest backup finds damage in the full backup of its chain. The chain before it is intact.
+func TestSafetyPruneKeepsARestorableBackup(t *testing.T) {
+	for name, find := range map[string]func(*Chain) error{
+		"restore": func(c *Chain) error { _, err := c.Extract(t.Context(), t.TempDir(), nil); return err },
+		"scrub":   func(c *Chain) error { return c.Scrub(t.Context(), true, nil) },
+		"verify":  func(c *Chain) error { return new(Verifier).Verify(t.Context(), c.Backup) },
+	} {
+		dir, g := t.TempDir(), newGuest()
+		all := g.chains(t, dir, 6, 3)
+		patch(t, all[3].path("vda.qcow2"), blockSize, []byte("?"))
+		wantError(t, name, find(chainOf(t, all[5])), all[3].path("vda.qcow2")+" is damaged")
+
+		g.prune(t, dir, Policy{Last: 2})
+		if _, err := restored(t, all[2]); err != nil {
+			t.Errorf("%s: got %v, want the intact chain kept", name, err)
+		}
+	}
 }

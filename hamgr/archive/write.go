@@ -1,31 +1,16 @@
 package archive
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"time"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/storage/nbd"
 )
-
-// Source is a snapshot of a guest and the means to read it.
-type Source struct {
-	apiv1.Snapshot
-	Read func(apiv1.SnapshotRead) ([]byte, error) // must be safe for concurrent use
-}
 
 // Options control how a backup is written.
 type Options struct {
@@ -220,176 +205,4 @@ func (p *partial) selfCheck(ctx context.Context) (Backup, error) {
 	defer c.Close()
 	sample := func(block uint64, inherited bool) bool { return !inherited && block%sampleEvery == 0 }
 	return b, c.check(ctx, scan{read: sample, trustParent: true}, nil)
-}
-
-const (
-	// partialPrefix starts the name of a directory that is not a backup yet.
-	partialPrefix = ".hamgr-partial-"
-	// prunedPrefix starts the name of a directory that is being deleted. Earlier releases skip it like any partial one.
-	prunedPrefix = partialPrefix + "pruned-"
-
-	// abandonedAfter is how long an unlocked partial directory must be unchanged before it is deleted. A lock on a
-	// directory is not visible to other hosts that share the file system.
-	abandonedAfter = time.Hour
-)
-
-func isPartial(name string) bool { return strings.HasPrefix(name, partialPrefix) }
-
-// makePartial creates and locks a hidden directory in dir.
-func makePartial(dir string) (*os.File, error) {
-	path, err := os.MkdirTemp(dir, partialPrefix)
-	if err != nil {
-		return nil, err
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, errors.Join(err, os.Remove(path))
-	}
-	_ = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) // without locks, abandonedAfter protects it
-	return f, nil
-}
-
-// removeAbandoned deletes what killed processes have left in dir. The next call repeats whatever fails.
-func removeAbandoned(dir string) {
-	entries, _ := os.ReadDir(dir)
-	for _, e := range entries {
-		path := filepath.Join(dir, e.Name())
-		switch {
-		case !e.IsDir():
-		case strings.HasPrefix(e.Name(), prunedPrefix):
-			_ = os.RemoveAll(path)
-		case isPartial(e.Name()) && time.Since(lastChange(path)) >= abandonedAfter:
-			removeUnlocked(path, os.O_RDONLY)
-		}
-	}
-}
-
-// removeUnlocked deletes a file or directory unless another process holds a lock on it.
-func removeUnlocked(path string, flag int) {
-	f, err := os.OpenFile(path, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return
-	}
-	defer f.Close()
-	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-		_ = os.RemoveAll(path)
-	}
-}
-
-// lastChange returns the newest modification time of a directory and its entries.
-func lastChange(dir string) (last time.Time) {
-	entries, _ := os.ReadDir(dir)
-	paths := []string{dir}
-	for _, e := range entries {
-		paths = append(paths, filepath.Join(dir, e.Name()))
-	}
-	for _, path := range paths {
-		if st, err := os.Lstat(path); err == nil && st.ModTime().After(last) {
-			last = st.ModTime()
-		}
-	}
-	return last
-}
-
-// SinceBitmap is the name of the dirty bitmap that marks the blocks which differ from the parent backup.
-const SinceBitmap = "since"
-
-// Export calls serve to offer the disks to a backup program. If that succeeds, dir receives a backup without images:
-// the definition, and the checksums for the next incremental backup. A failed read fails the export, even if the
-// program ignores it.
-func Export(ctx context.Context, dir string, from Source, o Options, serve func([]nbd.Export) error) (Backup, error) {
-	return write(ctx, dir, from, o, func(p *partial) error {
-		p.External = true
-		var exports []nbd.Export
-		reading, fail := context.WithCancelCause(context.Background())
-		defer fail(nil)
-		for i, d := range p.Disks {
-			if err := p.copySums(i); err != nil {
-				return err
-			}
-			now, err := p.openSums(d)
-			if err != nil {
-				return err
-			}
-			defer now.close()
-			before, err := p.parentSums(d)
-			if err != nil {
-				return err
-			}
-			defer before.close()
-			exports = append(exports, nbd.Export{
-				Name: d.Target, Size: d.Size, Block: blockSize,
-				Data: &remote{from, i, fail}, Contexts: contexts(before, now),
-				NextData: func(from uint64) uint64 { return min(before.nextData(from), now.nextData(from)) },
-			})
-		}
-		err := asuser.Self.Do(func() error { return serve(exports) })
-		return cmp.Or(context.Cause(reading), err)
-	})
-}
-
-// copySums stores the checksums of a disk without its data.
-func (p *partial) copySums(i int) error {
-	return p.writeSums(p.Disks[i], func(store storeSums) error {
-		return p.from.eachUsed(i, nil, func(first uint64, n int) error {
-			list, err := readSums(p.from, i, first, n)
-			if err != nil {
-				return err
-			}
-			return store(first, list)
-		})
-	})
-}
-
-// contexts describes a disk by its checksums. Without a parent, every block counts as changed.
-func contexts(before, now *sums) map[string]func(uint64) (uint32, error) {
-	return map[string]func(uint64) (uint32, error){
-		nbd.Allocation: func(block uint64) (uint32, error) {
-			list, err := now.read(block, 1)
-			if err != nil || list[0] != (sum{}) {
-				return 0, err
-			}
-			return nbd.Hole, nil
-		},
-		nbd.Bitmap + SinceBitmap: func(block uint64) (uint32, error) {
-			list, err := now.read(block, 1)
-			if err != nil || before == nil {
-				return nbd.Dirty, err
-			}
-			if old, err := before.read(block, 1); err != nil || old[0] != list[0] {
-				return nbd.Dirty, err
-			}
-			return 0, nil
-		},
-	}
-}
-
-// remote is a disk of a snapshot. It is safe for concurrent use.
-type remote struct {
-	from  Source
-	index int
-	fail  context.CancelCauseFunc // records the first error
-}
-
-// ReadAt reads a range that lies within the disk.
-func (r *remote) ReadAt(b []byte, at int64) (n int, err error) {
-	var blocks []uint64
-	for block := uint64(at) / blockSize; block*blockSize < uint64(at)+uint64(len(b)); block++ {
-		blocks = append(blocks, block)
-	}
-	skip := int(at % blockSize)
-	for chunk := range slices.Chunk(blocks, apiv1.MaxBlocks) {
-		var data []byte
-		if data, err = r.from.Read(apiv1.SnapshotRead{Disk: r.index, Blocks: chunk}); err != nil {
-			break
-		}
-		n, skip = n+copy(b[n:], data[min(skip, len(data)):]), 0
-	}
-	if err == nil && n < len(b) {
-		err = fmt.Errorf("disk %s: %w", r.from.Disks[r.index].Target, io.ErrUnexpectedEOF)
-	}
-	if err != nil {
-		r.fail(err)
-	}
-	return n, err
 }

@@ -5,7 +5,8 @@
 //	view.go      a snapshot of the cluster, and the rules for which faults are safe
 //	plan.go      the options, and the order of the faults
 //	campaign.go  injects each fault once the cluster has recovered from the previous one
-//	report.go    the results, as text, JSON and HTML
+//	report.go    the results, as text and JSON
+//	page.go      the results as an HTML page
 //
 // Each host injects and reverts its faults itself (package catalogue), so a fault ends even if the command is gone.
 package chaos

@@ -7,47 +7,10 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
-
-// CheckGuest lists what prevents the protection of a running guest on any host, and what slows its checkpoints.
-func (c *Client) CheckGuest(ctx context.Context, domain string) ([]apiv1.CheckResult, error) {
-	return c.checkGuest(ctx, domain, "")
-}
-
-// MeasureGuest is CheckGuest, but also measures an unprotected guest and predicts the overhead of protecting it.
-func (c *Client) MeasureGuest(ctx context.Context, domain string) ([]apiv1.CheckResult, error) {
-	return c.checkGuest(ctx, domain, "&measure")
-}
-
-// CheckOptions select what CheckGuestWith does for a guest that is not protected yet.
-type CheckOptions struct {
-	Measure    bool // as MeasureGuest
-	CopyShared bool // check it as for apiv1.ProtectRequest.CopyShared; an older node ignores this
-}
-
-// CheckGuestWith is CheckGuest with options.
-func (c *Client) CheckGuestWith(ctx context.Context, domain string, o CheckOptions) ([]apiv1.CheckResult, error) {
-	options := ""
-	if o.Measure {
-		options += "&measure"
-	}
-	if o.CopyShared {
-		options += "&copy-shared"
-	}
-	return c.checkGuest(ctx, domain, options)
-}
-
-func (c *Client) checkGuest(ctx context.Context, domain, options string) ([]apiv1.CheckResult, error) {
-	rows, err := Get[[]apiv1.CheckResult](ctx, c, "/v1/check?domain="+url.QueryEscape(domain)+options)
-	if err == nil && (len(rows) == 0 || rows[0].Name != apiv1.GuestRow(domain)) {
-		return nil, c.tooOld(ctx, "check")
-	}
-	return rows, err
-}
 
 // guestResource is a route below /v1/guests/NAME, with requests of type Q and responses of type A.
 type guestResource[Q, A any] struct {
@@ -129,51 +92,6 @@ func (c *Client) Rehearse(ctx context.Context, domain string, q apiv1.RehearsalR
 	return send[apiv1.Rehearsal](ctx, c, http.MethodPost, protectionPath(domain)+"/rehearsal", q)
 }
 
-// Snapshot takes a snapshot of a protected guest's disks.
-func (c *Client) Snapshot(ctx context.Context, domain string, q apiv1.SnapshotRequest) (apiv1.Snapshot, error) {
-	return guestSnapshot.ask(ctx, c.withTimeout(q.Timeout()+snapshotMargin), domain, "", &q)
-}
-
-// SnapshotHere is Snapshot for a guest that runs on the responding host.
-func (c *Client) SnapshotHere(
-	ctx context.Context, domain string, q apiv1.SnapshotRequest,
-) (apiv1.Snapshot, error) {
-	return guestSnapshot.ask(ctx, c.withTimeout(q.Timeout()+snapshotMargin), domain, "?here", &q)
-}
-
-// snapshotMargin lets the server's timeout expire first, because its error is more specific.
-const snapshotMargin = 5 * time.Second
-
-// withTimeout returns a copy of the client whose calls may take longer.
-func (c *Client) withTimeout(limit time.Duration) *Client {
-	copied, httpClient := *c, *c.http
-	httpClient.Timeout = limit
-	copied.http = &httpClient
-	return &copied
-}
-
-var guestSnapshot = guestResource[apiv1.SnapshotRequest, apiv1.Snapshot]{
-	command: "backup", path: "/snapshots", verb: "back up",
-}
-
-// ReadSnapshot reads from a snapshot on the given node, or on the responding one if node is empty.
-func (c *Client) ReadSnapshot(
-	ctx context.Context, node, id string, q apiv1.SnapshotRead,
-) (apiv1.Octets, error) {
-	path := "/v1/snapshots/" + url.PathEscape(id) + "?node=" + url.QueryEscape(node)
-	return send[apiv1.Octets](ctx, c, http.MethodPost, path, q)
-}
-
-// ReportBackup records the result of a backup of a protected guest.
-func (c *Client) ReportBackup(ctx context.Context, domain string, r apiv1.BackupReport) error {
-	return c.Do(ctx, http.MethodPost, protectionPath(domain)+"/backup-report", r, nil)
-}
-
-// ClaimBackup requests, renews or ends a host's claim to the scheduled backup of a guest.
-func (c *Client) ClaimBackup(ctx context.Context, domain string, q apiv1.BackupClaimRequest) (apiv1.BackupTurn, error) {
-	return send[apiv1.BackupTurn](ctx, c, http.MethodPost, protectionPath(domain)+"/backup-claim", q)
-}
-
 // Tune applies the tuning to the definition of a guest on any host. If q is nil, it only lists the changes.
 func (c *Client) Tune(ctx context.Context, domain string, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
 	return guestTuning.ask(ctx, c, domain, "", q)
@@ -193,57 +111,3 @@ func (c *Client) Verify(ctx context.Context, domain string, q apiv1.VerifyReques
 }
 
 func protectionPath(domain string) string { return "/v1/protections/" + url.PathEscape(domain) }
-
-// The calls from Protect to Undrain return once the cluster has accepted the request. The work continues in the background.
-
-// Protect protects a guest. With keepRoom, it fails with apiv1.CodeNoRoom if the cluster would lose its N+1 capacity.
-func (c *Client) Protect(ctx context.Context, q apiv1.ProtectRequest, keepRoom bool) (apiv1.Protected, error) {
-	return send[apiv1.Protected](ctx, c, http.MethodPost, "/v1/protections"+flag("keep-room", keepRoom), q)
-}
-
-// Change changes a guest's policy. With keepProtectable, it refuses to suspend replication if that could not resume.
-func (c *Client) Change(ctx context.Context, domain string, q apiv1.ChangeRequest, keepProtectable bool) (core.Protection, error) {
-	return send[core.Protection](ctx, c, http.MethodPatch, protectionPath(domain)+flag("keep-protectable", keepProtectable), q)
-}
-
-// Unprotect ends a guest's protection. Without force, it fails if the replica may be the guest's last copy.
-func (c *Client) Unprotect(ctx context.Context, domain string, force bool) (core.Protection, error) {
-	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+flag("force", force), nil)
-}
-
-// Failover moves a guest, fails it over or starts it. With prefer, the destination becomes its preferred host.
-func (c *Client) Failover(ctx context.Context, domain string, q apiv1.FailoverRequest, prefer bool) (core.Protection, error) {
-	return send[core.Protection](ctx, c, http.MethodPost, protectionPath(domain)+"/failover"+flag("home", prefer), q)
-}
-
-// CancelMove withdraws a move whose handover has not begun.
-func (c *Client) CancelMove(ctx context.Context, domain string) (core.Protection, error) {
-	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+"/failover", nil)
-}
-
-// CancelPower withdraws a pending stop or reboot.
-func (c *Client) CancelPower(ctx context.Context, domain string) (core.Protection, error) {
-	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+"/power", nil)
-}
-
-// Drain moves all protected guests and replicas off a host.
-func (c *Client) Drain(ctx context.Context, node string, q apiv1.DrainRequest) error {
-	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/drain", q, nil)
-}
-
-// Undrain returns a host to service, which also cancels its drain.
-func (c *Client) Undrain(ctx context.Context, node string) error {
-	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/undrain", nil, nil)
-}
-
-// Plan predicts what planned work would do to each guest, and changes nothing. An older leader fails with apiv1.CodeNotFound.
-func (c *Client) Plan(ctx context.Context, w apiv1.Work) ([]core.GuestPlan, error) {
-	return send[[]core.GuestPlan](ctx, c, http.MethodPost, "/v1/plan", w)
-}
-
-func flag(name string, set bool) string {
-	if set {
-		return "?" + name
-	}
-	return ""
-}

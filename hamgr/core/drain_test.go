@@ -416,3 +416,25 @@ func TestMoveElsewhereKeepsTheConsentOfItsDrain(t *testing.T) {
 	c.wantHosts("db", "h1 h3")
 	c.wantHolds("hamgr drain h1 --allow-reboot db")
 }
+
+// roomForOneCopy gives g1 8 GiB of memory, and returns a view in which h3 can hold that once, but not twice.
+func roomForOneCopy(c *timelineCluster) View {
+	p := c.guest()
+	p.Memory = 8 << 30
+	c.Protections["g1"] = p
+	v := allUp
+	v.MemoryFree = map[string]uint64{"h3": 12 << 30}
+	return v
+}
+
+// The API refuses to move a suspended guest, because that cannot get another replica.
+func TestSuspendedGuestKeepsItsReplica(t *testing.T) {
+	c := newTimelineCluster(t, Buffer)
+	c.do(Command{Kind: Seed, Backup: "h3", Planned: true}, Command{Kind: Suspended}, Command{Kind: Seeded, Backup: "h3"})
+	for range 5 {
+		c.do(Decide(c.State, allUp)...)
+	}
+	if p := c.guest(); p.Phase != Protected {
+		t.Errorf("the guest is %s: %s", p.Phase, next(c.State, allUp, p))
+	}
+}

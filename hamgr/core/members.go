@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 )
 
 // Who is a node. A host becomes one by a certificate of the cluster's authority. For each name, one certificate
@@ -136,63 +135,6 @@ func (s State) Busy() map[string]bool {
 		busy[p.Primary], busy[p.Backup], busy[p.Former] = true, true, true
 	}
 	return busy
-}
-
-// RevokedKept limits State.Revoked.
-const RevokedKept = 1024
-
-// TracksCertificates reports whether all nodes understand Command.Revokes and Command.Expires.
-func (s State) TracksCertificates() bool { return s.Level() >= Since["Command.revokes"] }
-
-// WithRevocation prepares a command that removes or replaces a node's certificate, so that Apply records the old
-// fingerprint. It drops the expiry date of a user's certificate if an older node would not understand it.
-func (s State) WithRevocation(c Command) Command {
-	if !s.TracksCertificates() {
-		c.Expires = time.Time{}
-		return c
-	}
-	if c.Node != nil && (c.Kind == Admit || c.Kind == RemoveNode) {
-		c.Revokes = s.Certificates[c.Node.Name] != ""
-	}
-	return c
-}
-
-// revoke records the current fingerprints of the node that c names, if c asks for that.
-func revoke(s *State, c Command) {
-	if !c.Revokes {
-		return
-	}
-	for _, fingerprint := range []string{s.Certificates[c.Node.Name], s.Nodes[c.Node.Name].Certificate} {
-		if fingerprint != "" && fingerprint != c.Certificate && !slices.Contains(s.Revoked, fingerprint) {
-			kept := s.Revoked[max(0, len(s.Revoked)+1-RevokedKept):]
-			s.Revoked = slices.Concat(kept, []string{fingerprint})
-		}
-	}
-}
-
-// noteExpiry records when the certificate in c expires, and forgets the dates of certificates that were replaced.
-func noteExpiry(s *State, c Command) {
-	if len(s.Expiries) > 0 {
-		valid := slices.Collect(maps.Values(s.Certificates))
-		s.Expiries = maps.Clone(s.Expiries)
-		maps.DeleteFunc(s.Expiries, func(fingerprint string, _ time.Time) bool {
-			return !slices.Contains(valid, fingerprint)
-		})
-	}
-	if !c.Expires.IsZero() && c.Certificate != "" {
-		s.Expiries = with(s.Expiries, c.Certificate, c.Expires)
-	}
-}
-
-// UserExpiries returns when each user's certificate expires, by role/name. Users whose date is unknown are left out.
-func (s State) UserExpiries() map[string]time.Time {
-	out := map[string]time.Time{}
-	for name, fingerprint := range s.Certificates {
-		if expires, known := s.Expiries[fingerprint]; known {
-			out[name] = expires
-		}
-	}
-	return out
 }
 
 // HasWitness reports whether any node is a witness.

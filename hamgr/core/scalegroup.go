@@ -2,15 +2,14 @@ package core
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 )
 
-// This file contains the state changes and decisions of scale groups. New flows are hashed into slots, and each slot
+// This file contains the state changes of scale groups. New flows are hashed into slots, and each slot
 // has an owner. The active members (Serve) should own equal shares, and a "split" reassigns the slots accordingly. A
 // member that has lost slots drains their old flows before it is stopped. One member (Heard) is visible to the network,
-// and answers ARP for the addresses that all share.
+// and answers ARP for the addresses that all share. The leader's decisions are in scaledecide.go.
 
 // order applies ScaleOrder. It starts the members that become active, and marks all others as leaving.
 func (g *ScaleGroup) order(c Command) error {
@@ -230,208 +229,8 @@ func (g ScaleGroup) replacementDone() bool {
 	return g.running() == 1 && !missing && g.Members[g.Heard].Phase == MemberRuns
 }
 
-func (g ScaleGroup) running() (n int) {
-	for _, m := range g.Members {
-		if m.Phase != MemberOff {
-			n++
-		}
-	}
-	return n
-}
-
-// whyNotSplit says why ScaleSplit cannot be applied now, or returns "" if it can.
-func (g ScaleGroup) whyNotSplit() string {
-	for _, i := range g.Serve {
-		if m := g.Members[i]; m.Phase != MemberRuns {
-			return m.Domain + " is not running yet"
-		}
-	}
-	if g.settled() {
-		return "new flows are being distributed as requested"
-	}
-	return ""
-}
-
-// Waits says what the redistribution of new flows is waiting for. It returns "" if none is pending.
-func (g ScaleGroup) Waits(now time.Time) string {
-	if g.settled() {
-		return ""
-	}
-	if why := g.whyNotSplit(); why != "" {
-		return why
-	}
-	if until := g.Watched(); until.After(now) {
-		return fmt.Sprintf("tracking flows until %s, to learn about idle ones", until.UTC().Format("15:04:05 UTC"))
-	}
-	return "the managers"
-}
-
-// scaleWarmUp is how long a member must have been responding before it receives flows. Its service may start later than
-// its network.
-const scaleWarmUp = 30 * time.Second
-
-// Watched returns the earliest time for the next split. By then, the flows of the members that lose slots have been
-// tracked for long enough, and the members that gain slots have warmed up.
-func (g ScaleGroup) Watched() time.Time {
-	at := []time.Time{{}}
-	for slot, owner := range g.targetSlots() {
-		if g.Slots[slot] == owner {
-			continue
-		}
-		if old := g.Members[g.Slots[slot]]; old.Phase == MemberRuns {
-			at = append(at, old.Since.Add(g.Watch))
-		}
-		at = append(at, g.Members[owner].Since.Add(min(g.Watch, scaleWarmUp)))
-	}
-	return slices.MaxFunc(at, time.Time.Compare)
-}
-
-// targetSlots returns the assignment that gives all active members equal shares of the slots. It moves as few slots as
-// possible, and prefers to return a slot to its previous owner.
-func (g ScaleGroup) targetSlots() []int {
-	slots, count := slices.Clone(g.Slots), map[int]int{}
-	share, extra := ScaleSlots/len(g.Serve), ScaleSlots%len(g.Serve)
-	claim := func(i int) bool { // counts one more slot for member i, unless it has its share
-		switch {
-		case count[i] == share && extra > 0:
-			extra--
-		case count[i] >= share:
-			return false
-		}
-		count[i]++
-		return true
-	}
-	var free []int
-	for slot, owner := range slots {
-		if !slices.Contains(g.Serve, owner) || !claim(owner) {
-			free = append(free, slot)
-		}
-	}
-	for _, slot := range free {
-		if old := g.Before[slot]; old != slots[slot] && slices.Contains(g.Serve, old) && claim(old) {
-			slots[slot] = old
-			continue
-		}
-		for _, i := range g.Serve {
-			if claim(i) {
-				slots[slot] = i
-				break
-			}
-		}
-	}
-	return slots
-}
-
-// split moves the slots to their target owners. An untracked flow has been idle since before tracking began. So if a
-// slot returns to its previous owner, Before keeps pointing to that member, and not to the one that had it in between.
-func (g *ScaleGroup) split() {
-	for slot, owner := range g.targetSlots() {
-		if old := g.Slots[slot]; old != owner {
-			if g.Before[slot] != owner {
-				g.Before[slot] = old
-			}
-			g.Slots[slot] = owner
-			g.Members[old].Draining = g.Members[old].Phase != MemberOff
-		}
-	}
-}
-
 func (g ScaleGroup) clone() ScaleGroup {
 	g.Members, g.Serve = slices.Clone(g.Members), slices.Clone(g.Serve)
 	g.Slots, g.Before = slices.Clone(g.Slots), slices.Clone(g.Before)
 	return g
-}
-
-// scale adds at most one decision for each scale group.
-func (d *decider) scale() {
-	for _, name := range slices.Sorted(maps.Keys(d.state.ScaleGroups)) {
-		if c, ok := d.scaleGroup(d.state.ScaleGroups[name]); ok {
-			c.Domain, c.Generation = name, d.state.ScaleGroups[name].Version
-			d.out = append(d.out, c)
-		}
-	}
-}
-
-// scaleGroup returns the next command for a group, if any. In order of priority, it gives up a lost member,
-// redistributes the slots, ends a drain that has timed out, or autoscales.
-func (d *decider) scaleGroup(g ScaleGroup) (Command, bool) {
-	now := d.view.Now
-	for i, m := range g.Members {
-		if m.Phase == MemberOff {
-			continue
-		}
-		if why := d.memberGone(m); why != "" {
-			step := &ScaleStep{Member: i, Phase: MemberOff, Missing: true}
-			return Command{Kind: ScaleLost, Cause: why, Scale: step}, true
-		}
-	}
-	if g.whyNotSplit() == "" && !now.Before(g.Watched()) && !d.justRestored(g) {
-		return Command{Kind: ScaleSplit, Cause: g.Reason, Scale: &ScaleStep{}}, true
-	}
-	overdue := !g.Deadline.IsZero() && !now.Before(g.Deadline)
-	for i, m := range g.Members {
-		if m.Draining && m.Leaving && overdue && g.settled() {
-			const cause = "the timeout for draining its old flows has expired"
-			return Command{Kind: ScaleDrained, Cause: cause, Scale: &ScaleStep{Member: i}}, true
-		}
-	}
-	return g.autoscale(d.view.Now)
-}
-
-// justRestored reports whether a member that would lose slots is failing over, or has just done so. Its new host does
-// not know its most recent flows yet.
-func (d *decider) justRestored(g ScaleGroup) bool {
-	for slot, owner := range g.targetSlots() {
-		m := g.Members[g.Slots[slot]]
-		p, ok := d.state.Protections[m.Domain]
-		if g.Slots[slot] == owner || !ok || p.UUID != m.UUID {
-			continue
-		}
-		if p.Phase == Recovering || d.host(p.Primary).dead || slices.ContainsFunc(d.state.Events, func(e Event) bool {
-			return e.Kind == Restored && e.Domain == m.Domain && d.view.Now.Sub(e.Time) < min(g.Watch, scaleWarmUp)
-		}) {
-			return true
-		}
-	}
-	return false
-}
-
-// scaleCooldown is how long autoscaling pauses after a change, so that the load can be measured again.
-const scaleCooldown = time.Minute
-
-// autoscale grows the group if any active member is overloaded, and shrinks it if all of them are idle.
-func (g ScaleGroup) autoscale(now time.Time) (Command, bool) {
-	if g.Most == 0 || !g.stable() || now.Sub(g.Since) < scaleCooldown {
-		return Command{}, false
-	}
-	idle := 0
-	for _, i := range g.Serve {
-		m := g.Members[i]
-		if m.Load == MemberBusy && len(g.Serve) < g.Most {
-			return Command{Kind: ScaleGrow, Cause: m.Domain + " is overloaded", Scale: &ScaleStep{}}, true
-		}
-		if m.Load == MemberIdle {
-			idle++
-		}
-	}
-	if idle == len(g.Serve) && idle > g.Least {
-		return Command{Kind: ScaleShrink, Cause: "its members are mostly idle", Scale: &ScaleStep{}}, true
-	}
-	return Command{}, false
-}
-
-// memberGone says why a member must be given up, or returns "". An unprotected member is given up when its host has
-// been unreachable for LostAfter, like a guest without a replica.
-func (d *decider) memberGone(m ScaleMember) string {
-	if p, ok := d.state.Protections[m.Domain]; ok && p.UUID == m.UUID {
-		if p.Phase == Lost {
-			return m.Domain + " is lost: " + p.Reason
-		}
-		return ""
-	}
-	node := d.state.MemberNode(m)
-	if f := d.host(node); f.dead && d.view.HostSilence(node) >= LostAfter {
-		return f.cause
-	}
-	return ""
 }

@@ -38,29 +38,3 @@ func TestWaits(t *testing.T) {
 		t.Errorf("both hosts are dead: got %v, want db to wait for one of them", got)
 	}
 }
-
-// TestShortagesOnHosts covers the memory that Shortages must not count on.
-func TestShortagesOnHosts(t *testing.T) {
-	const gib = 1 << 30
-	c := newBusyCluster(t, NewRunID("run"))
-	added := Protection{Order: Order{Domain: "app", Mode: Buffer, Memory: gib}, Owner: Owner{Primary: "h1", Backup: "h3"}}
-	v := viewWithout(0)
-	v.MemoryFree = map[string]uint64{"h2": gib}
-	if got := NewShortagesOnHosts(c.State, v, added); len(got) > 0 {
-		t.Errorf("enough memory: got %v, want no shortage", got)
-	}
-
-	unfit := v
-	unfit.Unfit = func(p Protection, node string) (string, bool) {
-		return map[string]string{"app h2": "no bridge br1"}[p.Domain+" "+node], true
-	}
-	got := NewShortagesOnHosts(c.State, unfit, added)
-	if len(got) != 2 || !strings.Contains(got[0].String(), "h2 cannot run app: no bridge br1") {
-		t.Errorf("the spare host cannot run the guest: got %v, want shortages after a failure of h1 or h3", got)
-	}
-
-	c.protect(Order{Domain: "web", Mode: ModeRestart, Disks: true, Memory: gib})
-	if got := NewShortages(c.State, v, added); len(got) != 1 || got[0].Node != "h1" {
-		t.Errorf("a guest boots on the spare host: got %v, want a shortage after a failure of h1", got)
-	}
-}

@@ -1,8 +1,10 @@
 // Package identity says who the nodes of a cluster are. A cluster has an authority, which signs a certificate for
 // each node. A node that has none is a stranger: package transport does not talk to it.
 //
-//	identity.go   what a node is known by, for TLS and for heartbeats, and how far it is trusted
-//	authority.go  the cluster's own authority, and when certificates expire
+//	identity.go   what a node is known by, for TLS and for heartbeats
+//	standing.go   how far a certificate is trusted
+//	authority.go  the cluster's own authority
+//	expiry.go     when certificates expire
 //	token.go      how a host becomes a node
 //	invitations.go listing and revoking tokens
 //	seal.go       encryption that hides guest definitions from witnesses
@@ -225,48 +227,3 @@ func remove(dir string, names ...string) error {
 	}
 	return durable.SyncDir(dir)
 }
-
-// witnessUnit is the organizational unit in the subject of a witness's certificate.
-const witnessUnit = "witness"
-
-// Credential is what a verified certificate says about its owner.
-type Credential struct {
-	Name        string // a node's name, or role/name for a user
-	Fingerprint string
-	Witness     bool // the certificate was issued to a witness; older certificates do not say so
-}
-
-// CredentialOf returns the credential of the other end of a connection.
-func CredentialOf(s tls.ConnectionState) Credential {
-	c := Credential{Name: Peer(s), Fingerprint: Fingerprint(s)}
-	c.Witness = c.Name != "" && isWitness(s.PeerCertificates[0])
-	return c
-}
-
-// Credential returns the credential that this identity presents to others.
-func (i *Identity) Credential() Credential {
-	return Credential{Name: i.Name, Fingerprint: i.Certificate, Witness: isWitness(i.cert.Leaf)}
-}
-
-func isWitness(cert *x509.Certificate) bool {
-	return slices.Contains(cert.Subject.OrganizationalUnit, witnessUnit)
-}
-
-// Standing is how far a node trusts a certificate that the cluster's CA has signed.
-type Standing int
-
-// The standings, from least to most trusted.
-const (
-	// Refused is a certificate that was revoked or replaced, or that the cluster does not know.
-	Refused Standing = iota
-	// Unconfirmed is a certificate that this node does not know, at a time when its knowledge may be out of date. The
-	// owner may be a leader that joined while this node was down, so it can use Raft.
-	Unconfirmed
-	// Unregistered belongs to a configured node for which the cluster has no certificate yet. That happens when a
-	// cluster starts, and after the managers have lost their logs.
-	Unregistered
-	// Witness is the current certificate of a witness.
-	Witness
-	// Member is the current certificate of a host or a user.
-	Member
-)

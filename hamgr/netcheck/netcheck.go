@@ -1,7 +1,8 @@
 // Package netcheck diagnoses the network between the nodes. It checks that hamgr's port is open for TCP and UDP, in
 // both directions and on both paths, that full-size packets arrive, and that each node has a stable address.
 //
-//	netcheck.go  probes the other nodes, and collects their reports; the leader repeats that for alarms
+//	netcheck.go  probes the other nodes, and collects their reports
+//	watch.go     repeats the probes on the leader, for alarms
 //	judge.go     turns the reports into faults and advice, without I/O
 //	address.go   finds the stable addresses of a host
 //	bond.go      compares the host's bonds with the heartbeat timeout
@@ -154,55 +155,4 @@ func (n *Network) survey(ctx context.Context, about []string) survey {
 		}
 	}
 	return s
-}
-
-const (
-	// watchInterval is the time between surveys while their results agree. A survey costs one connection and a few
-	// datagrams for each pair of nodes.
-	watchInterval = time.Minute
-	// confirmDelay is the time until a survey with a new result is repeated, because a busy network can lose packets.
-	confirmDelay = 5 * time.Second
-)
-
-// Watch surveys the whole network periodically while this node is the leader, and sooner if the heartbeats show a
-// change. It returns when ctx is cancelled.
-func (n *Network) Watch(ctx context.Context, isLeader func() bool, heartbeatChange func() <-chan struct{}) {
-	var last []core.Unfit // the faults of the previous survey, each with its node; nil if there was no survey
-	for pause := confirmDelay; ; {
-		heartbeats := heartbeatChange()
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		case <-heartbeats:
-			if wait.Sleep(ctx, confirmDelay) != nil { // Let any failover finish before probing.
-				return
-			}
-		}
-		if !isLeader() {
-			n.faults.Store(nil)
-			last, pause = nil, confirmDelay
-			continue
-		}
-		found := []core.Unfit{}
-		for _, f := range n.survey(ctx, nil).sorted() {
-			found = append(found, core.Unfit{Node: f.node, Why: f.detail + "; " + f.advice})
-		}
-		pause = confirmDelay
-		if slices.Equal(found, last) && last != nil {
-			n.faults.Store(&found)
-			pause = watchInterval
-		}
-		last = found
-	}
-}
-
-// Faults returns the latest result on which two consecutive surveys agreed. known is false until there is one, and on
-// nodes other than the leader.
-func (n *Network) Faults() (list []core.Unfit, known bool) {
-	f := n.faults.Load()
-	if f == nil {
-		return nil, false
-	}
-	return *f, true
 }

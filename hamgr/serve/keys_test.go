@@ -3,13 +3,10 @@ package serve
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
-	"io"
 	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +17,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/saved"
-	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -84,59 +80,6 @@ func withWitness(t *testing.T) (s *site, h1, h2, w1 *testNode) {
 	return s, h1, h2, w1
 }
 
-func TestWitnessCannotBecomeAHost(t *testing.T) {
-	s, h1, _, w1 := withWitness(t)
-	if conn, err := w1.Endpoint.Dial(t.Context(), transport.Join, h1.cfg.Addr); err == nil {
-		if key, _ := io.ReadAll(conn); len(key) > 0 {
-			t.Error("the witness got the CA key")
-		}
-		conn.Close()
-	}
-	asHost := h1.State().Nodes["w1"]
-	asHost.Witness = false
-	if err := w1.calls(h1).Propose(t.Context(), core.Command{Kind: core.RegisterNode, Node: &asHost}); !errors.Is(err, core.ErrBadCommand) {
-		t.Errorf("registration as a host: got %v, want a final refusal", err)
-	}
-	admit := core.Command{Kind: core.Admit, Node: &core.Node{Name: "h9"}, Certificate: "f"}
-	if err := w1.calls(h1).Propose(t.Context(), admit); err == nil || apiv1.AsError(err).Code != apiv1.CodeForbidden {
-		t.Errorf("another command: got %v, want forbidden", err)
-	}
-	w1.stop()
-
-	token, err := identity.InviteWitness(h1.cfg.Identity, h1.endpoint(), "w2", time.Hour)
-	check.Must(t, err)
-	w2 := s.machine("w2")
-	check.Must(t, w2.join(token))
-	for _, m := range []*testNode{w1, w2} {
-		if err := Run(t.Context(), m.cfg, "test", fakeHost{}); err == nil || !strings.Contains(err.Error(), "cannot run as a host") {
-			t.Errorf("%s started as a host: got %v, want a refusal", m.cfg.Node, err)
-		}
-	}
-}
-
-// A witness has no disks, so its registration must not influence the generations of guests.
-func TestWitnessRegistersOnlyItself(t *testing.T) {
-	_, h1, _, w1 := withWitness(t)
-	self := h1.State().Nodes["w1"]
-	self.Version = "changed"
-	c := core.Command{
-		Kind: core.RegisterNode, Node: &self, Generation: core.MaxGeneration, Cause: "a cause",
-		Inventory: &core.Inventory{"u": {core.MaxGeneration - 1}},
-	}
-	check.Must(t, w1.calls(h1).Propose(t.Context(), c))
-	check.Until(t, "the registration", func() bool { return h1.State().Nodes["w1"].Version == "changed" })
-	s := h1.State()
-	hasCause := slices.ContainsFunc(s.Events, func(e core.Event) bool { return e.Cause == c.Cause })
-	if s.GenerationFloor > 0 || len(s.Inherited) > 0 || hasCause {
-		t.Errorf("got generation %d, the copies %v and the events %v, want nothing of the command but its node",
-			s.GenerationFloor, s.Inherited, s.Events)
-	}
-	self.Problem = strings.Repeat("x", 100<<10)
-	if err := w1.calls(h1).Propose(t.Context(), c); !errors.Is(err, core.ErrBadCommand) {
-		t.Errorf("a huge registration: got %v, want a final refusal", err)
-	}
-}
-
 func TestWitnessRelaysDefinitionsWithoutReadingThem(t *testing.T) {
 	_, h1, h2, w1 := withWitness(t)
 	needs, err := client.Get[apiv1.GuestNeeds](t.Context(), w1.calls(h1), "/v1/agent/domains/web1/needs")
@@ -189,4 +132,25 @@ func TestWitnessLogHasNoDefinitions(t *testing.T) {
 	check.Until(t, "h3 can read the definition", func() bool {
 		return api.UnsealState(h3.State(), h3.identity()).Definitions["web1"] == secretXML
 	})
+}
+
+// A cluster grows from two hosts and a witness to four hosts.
+func TestSafetyDefinitionsOutliveTheWitness(t *testing.T) {
+	s, h1, _, w1 := withWitness(t)
+	p := core.Protection{Order: core.Order{Domain: "web1", UUID: "u", OnLoss: core.OnLossRestart}}
+	p.Primary = "h1"
+	protect := core.Command{Kind: core.Protect, Domain: "web1", Protection: &p, Definition: secretXML}
+	h1.do(http.MethodPost, "/v1/propose", protect)
+	s.join(h1, "h3").start()
+	h1.do(http.MethodPost, "/v1/managers/h3", nil)
+	w1.stop()
+	h1.do(http.MethodDelete, "/v1/managers/w1", nil)
+	h1.do(http.MethodDelete, "/v1/nodes/w1", nil)
+	h1.awaitManagers("h1 h2 h3")
+
+	h4 := s.join(h1, "h4").start()
+	check.Must(t, h4.reconcileKeys(t.Context(), h4.State()))
+	if _, err := h4.identity().Unseal("web1", h4.State().Definitions["web1"]); err != nil { // as in machine.start
+		t.Errorf("got %v, want h4 to be able to restart the guest", err)
+	}
 }

@@ -2,7 +2,9 @@ package serve
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -10,14 +12,18 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/inspector/strict"
 )
@@ -125,5 +131,58 @@ func TestAlarmsOfANode(t *testing.T) {
 	var tests []apiv1.AlarmTest
 	if err := api.Do(ctx, http.MethodPost, "/v1/alarms/test", nil, &tests); err != nil || len(tests) != 2 || tests[0].Problem+tests[1].Problem != "" {
 		t.Errorf("%+v, %v", tests, err)
+	}
+}
+
+func TestWitnessCannotBecomeAHost(t *testing.T) {
+	s, h1, _, w1 := withWitness(t)
+	if conn, err := w1.Endpoint.Dial(t.Context(), transport.Join, h1.cfg.Addr); err == nil {
+		if key, _ := io.ReadAll(conn); len(key) > 0 {
+			t.Error("the witness got the CA key")
+		}
+		conn.Close()
+	}
+	asHost := h1.State().Nodes["w1"]
+	asHost.Witness = false
+	if err := w1.calls(h1).Propose(t.Context(), core.Command{Kind: core.RegisterNode, Node: &asHost}); !errors.Is(err, core.ErrBadCommand) {
+		t.Errorf("registration as a host: got %v, want a final refusal", err)
+	}
+	admit := core.Command{Kind: core.Admit, Node: &core.Node{Name: "h9"}, Certificate: "f"}
+	if err := w1.calls(h1).Propose(t.Context(), admit); err == nil || apiv1.AsError(err).Code != apiv1.CodeForbidden {
+		t.Errorf("another command: got %v, want forbidden", err)
+	}
+	w1.stop()
+
+	token, err := identity.InviteWitness(h1.cfg.Identity, h1.endpoint(), "w2", time.Hour)
+	check.Must(t, err)
+	w2 := s.machine("w2")
+	check.Must(t, w2.join(token))
+	for _, m := range []*testNode{w1, w2} {
+		if err := Run(t.Context(), m.cfg, "test", fakeHost{}); err == nil || !strings.Contains(err.Error(), "cannot run as a host") {
+			t.Errorf("%s started as a host: got %v, want a refusal", m.cfg.Node, err)
+		}
+	}
+}
+
+// A witness has no disks, so its registration must not influence the generations of guests.
+func TestWitnessRegistersOnlyItself(t *testing.T) {
+	_, h1, _, w1 := withWitness(t)
+	self := h1.State().Nodes["w1"]
+	self.Version = "changed"
+	c := core.Command{
+		Kind: core.RegisterNode, Node: &self, Generation: core.MaxGeneration, Cause: "a cause",
+		Inventory: &core.Inventory{"u": {core.MaxGeneration - 1}},
+	}
+	check.Must(t, w1.calls(h1).Propose(t.Context(), c))
+	check.Until(t, "the registration", func() bool { return h1.State().Nodes["w1"].Version == "changed" })
+	s := h1.State()
+	hasCause := slices.ContainsFunc(s.Events, func(e core.Event) bool { return e.Cause == c.Cause })
+	if s.GenerationFloor > 0 || len(s.Inherited) > 0 || hasCause {
+		t.Errorf("got generation %d, the copies %v and the events %v, want nothing of the command but its node",
+			s.GenerationFloor, s.Inherited, s.Events)
+	}
+	self.Problem = strings.Repeat("x", 100<<10)
+	if err := w1.calls(h1).Propose(t.Context(), c); !errors.Is(err, core.ErrBadCommand) {
+		t.Errorf("a huge registration: got %v, want a final refusal", err)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"io"
 	"os"
 	"regexp"
-	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -104,32 +102,5 @@ func (a *App) adaptHelp(c *cobra.Command) {
 	c.Long, c.Example = a.withProgramName(c.Long), a.withProgramName(c.Example)
 	for _, sub := range c.Commands() {
 		a.adaptHelp(sub)
-	}
-}
-
-// Version returns the release, or otherwise the commit from which the program was built.
-func (a *App) Version() string {
-	if a.Release != "" {
-		return a.Release
-	}
-	info, _ := debug.ReadBuildInfo()
-	if info == nil {
-		return "unknown"
-	}
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" && len(s.Value) >= 12 {
-			return s.Value[:12]
-		}
-	}
-	return info.Main.Version
-}
-
-func (a *App) version() *cobra.Command {
-	return &cobra.Command{
-		Use: "version", Short: "Print the version", Args: cobra.NoArgs, Example: "  hamgr version",
-		RunE: func(*cobra.Command, []string) error {
-			v := map[string]string{"version": a.Version(), "go": runtime.Version()}
-			return a.Printf(v, "%s %s (%s)\n", a.name(), v["version"], v["go"])
-		},
 	}
 }

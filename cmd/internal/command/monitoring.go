@@ -13,72 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/config"
 )
-
-func (a *App) alarm() *cobra.Command {
-	return Group(&cobra.Command{
-		Use: "alarm", Short: "List active alarms and test their receivers",
-	}, &cobra.Command{
-		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs,
-		Example: "  hamgr alarm list\n  hamgr alarm list -o json",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return Show(cmd.Context(), a, "/v1/alarms", alarmTable)
-		},
-	}, &cobra.Command{
-		Use: "test", Short: "Send a test alarm to every receiver", Args: cobra.NoArgs,
-		Long: `Send a test alarm of type hamgr.test from every manager to each of its receivers, and show the results.
-
-Any manager may become the leader, so the test fails if a manager lacks a receiver that another manager has. A
-successful test clears the delivery failures that hamgr status reports. A syslog server at a udp:// URL never
-responds, so check its log.`,
-		Example: "  hamgr alarm test",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.testAlarms(cmd) },
-	})
-}
-
-func alarmTable(w io.Writer, list []apiv1.Alarm) {
-	if len(list) == 0 {
-		fmt.Fprintln(w, "no active alarms")
-		return
-	}
-	var rows [][]string
-	for _, x := range list {
-		rows = append(rows, []string{x.Since.Local().Format(timeLayout), x.Severity, x.Type, x.Guest, x.Host, x.Cause})
-	}
-	Table(w, "SINCE\tSEVERITY\tALARM\tGUEST\tHOST\tCAUSE", rows)
-}
-
-func (a *App) testAlarms(cmd *cobra.Command) error {
-	var list []apiv1.AlarmTest
-	if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/alarms/test", nil, &list); err != nil {
-		return err
-	}
-	var rows [][]string
-	tested, failed := len(list), 0
-	for _, x := range list {
-		result := "accepted"
-		switch {
-		case x.Skipped != "":
-			result = "skipped"
-			tested--
-		case x.Problem != "":
-			result = "FAILED"
-			failed++
-		}
-		rows = append(rows, []string{x.Node, x.Receiver, result, cmp.Or(x.Problem, x.Skipped)})
-	}
-	if tested == 0 {
-		return apiv1.Failure(apiv1.CodeFailed,
-			"on all hosts, set alarms in "+config.DefaultPath+", and run systemctl reload hamgr",
-			"no receiver of alarms is configured")
-	}
-	err := a.Print(list, func(w io.Writer) { Table(w, "FROM\tRECEIVER\tRESULT\tREASON", rows) })
-	if err != nil || failed == 0 {
-		return err
-	}
-	return apiv1.Failure(apiv1.CodeFailed, "", "%d of %d tests failed", failed, tested)
-}
 
 func (a *App) monitor() *cobra.Command {
 	return Group(&cobra.Command{

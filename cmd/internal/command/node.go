@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -94,92 +92,4 @@ func versionCell(n apiv1.NodeStatus, all []apiv1.NodeStatus) string {
 		return n.Version + " (older)"
 	}
 	return n.Version
-}
-
-func (a *App) manager() *cobra.Command {
-	return Group(&cobra.Command{
-		Use: "manager", Short: "List and change the cluster's voting members",
-		Long: `Managers are the nodes that vote on which host runs each guest. A majority of them (a quorum) must be
-available. Three managers tolerate one failure, and five tolerate two.
-
-By default the cluster selects its managers automatically: the first three hosts, or five once there are seven hosts. It
-replaces a manager that is drained or has been unreachable for a minute, if another host is available.
-
-Adding or removing a manager by hand turns automatic selection off. It is also off in clusters that were created by an
-earlier release or that list managers in their configuration. Run hamgr manager auto to turn it on.`,
-	}, &cobra.Command{
-		Use: "list", Short: "List the managers", Args: cobra.NoArgs,
-		Example: "  hamgr manager list\n  hamgr manager list -o json",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			m, err := a.Client().Managers(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return a.PrintManagers(m, "")
-		},
-	}, a.managerChange("add", "Make a node a manager",
-		"Make a node a voting member of the cluster. "+
-			"To replace a manager, add the new one before you remove the old one.",
-		"  hamgr manager add h4     # then: hamgr manager remove h1", (*client.Client).AddManager, "is now a manager"),
-		a.chooseManagers(), a.managerChange("remove", "Make a manager an ordinary node",
-			`Remove a node from the voting members. Its guests and replicas are not affected. If it is the leader, it
-transfers leadership first. A majority of the remaining managers must be up.`,
-			"  hamgr manager remove h1", (*client.Client).RemoveManager, "is no longer a manager"))
-}
-
-func (a *App) chooseManagers() *cobra.Command {
-	return &cobra.Command{
-		Use: "auto", Short: "Select managers automatically", Args: cobra.NoArgs, Example: "  hamgr manager auto",
-		Long: `Let the cluster select its managers automatically: the first three hosts, or five once there are seven
-hosts. Current managers keep their role as long as they are reachable and not drained.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			m, err := a.Client().ChooseManagers(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return a.PrintManagers(m, "Managers are now selected automatically.")
-		},
-	}
-}
-
-type managerCall = func(c *client.Client, ctx context.Context, node string) (apiv1.Managers, error)
-
-// managerChange returns the command hamgr manager add or remove. done is printed after the node's name on success.
-func (a *App) managerChange(verb, short, long, example string, do managerCall, done string) *cobra.Command {
-	return &cobra.Command{
-		Use: verb + " <node>", Short: short, Long: long, Args: cobra.ExactArgs(1), Example: example,
-		ValidArgsFunction: a.completeManagers(verb == "remove"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			m, err := do(a.Client(), cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			return a.PrintManagers(m, args[0]+" "+done)
-		},
-	}
-}
-
-// PrintManagers prints the message done, if there is one, followed by the table of managers and any warning.
-func (a *App) PrintManagers(m apiv1.Managers, done string) error {
-	err := a.Print(m, func(w io.Writer) {
-		if done != "" {
-			fmt.Fprintln(w, done)
-		}
-		var rows [][]string
-		for _, n := range m.Managers {
-			rows = append(rows, []string{n.Name, n.Addr, n.State, heardCell(n), roleCell(n)})
-		}
-		Table(w, "MANAGER\tADDRESS\tSTATE\tHEARD\tROLE", rows)
-	})
-	if err == nil && done == "" && !a.JSON() { // not on standard output, where scripts count the rows
-		note := "Managers are selected manually. Run hamgr manager auto to let the cluster select them."
-		if m.Automatic {
-			note = "Managers are selected automatically."
-		}
-		fmt.Fprintln(a.ErrOut, a.withProgramName(note))
-	}
-	if err == nil && m.Warning != "" {
-		fmt.Fprintln(a.ErrOut, "warning:", m.Warning)
-	}
-	return err
 }

@@ -87,3 +87,13 @@ func TestBalanceWithAnOlderLeaderChecksTheDestination(t *testing.T) {
 		})
 	}
 }
+
+// TestOlderNodes: the list says which host holds the others back, and not only that two versions differ.
+func TestOlderNodes(t *testing.T) {
+	nodes := []apiv1.NodeStatus{{Node: core.Node{Version: "1.0", RunID: "a"}}, {Node: core.Node{Version: "1.2", RunID: "b/2"}}, {Node: core.Node{Version: "1.3", RunID: "c/2"}}}
+	for i, want := range []string{"1.0 (older)", "1.2", "1.3"} {
+		if got := versionCell(nodes[i], nodes); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

@@ -1,14 +1,11 @@
 package command
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"math"
-	"os"
 	"regexp"
 	"strings"
 	"text/tabwriter"
@@ -16,10 +13,6 @@ import (
 	"unicode"
 	"unicode/utf16"
 
-	"github.com/spf13/cobra"
-	"golang.org/x/term"
-
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
@@ -110,81 +103,6 @@ func Plural(n int, noun string) string {
 	return fmt.Sprint(n, " ", noun)
 }
 
-// canRedraw reports whether w is a terminal that can overwrite lines and clear the screen.
-func canRedraw(w io.Writer) bool {
-	return isTerminal(w) && os.Getenv("TERM") != "dumb"
-}
-
-// WithYesFlag adds the --yes flag, which skips the prompt of Confirm, and returns c.
-func WithYesFlag(c *cobra.Command) *cobra.Command {
-	c.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
-	return c
-}
-
-// interactive reports whether the command should prompt: it runs on a terminal, and --yes was not given.
-func interactive(cmd *cobra.Command) bool {
-	yes, _ := cmd.Flags().GetBool("yes")
-	return !yes && isTerminal(cmd.InOrStdin()) && isTerminal(cmd.ErrOrStderr())
-}
-
-// Confirm prompts before a command loses data or interrupts guests, and returns an error if the user declines. Without
-// a terminal or with --yes, it returns nil.
-func Confirm(cmd *cobra.Command, format string, args ...any) error {
-	if !interactive(cmd) {
-		return nil
-	}
-	fmt.Fprintf(safeWriter{cmd.ErrOrStderr()}, format+" Continue? [y/N] ", args...)
-	answer := make(chan string, 1)
-	go func() { // if the command is interrupted, this goroutine blocks until the process exits
-		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-		answer <- strings.TrimSpace(line)
-	}()
-	select {
-	case <-cmd.Context().Done():
-		return cmd.Context().Err()
-	case text := <-answer:
-		if strings.EqualFold(text, "y") || strings.EqualFold(text, "yes") {
-			return nil
-		}
-		return apiv1.Failure(apiv1.CodeFailed, "", "cancelled; nothing was changed")
-	}
-}
-
-// ConfirmOrYes is like Confirm, but for actions that could harm a guest. Without a terminal and without --yes, it does
-// not proceed, but returns the prompt as an error, with the given advice.
-func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error {
-	if yes, _ := cmd.Flags().GetBool("yes"); yes || interactive(cmd) {
-		return Confirm(cmd, format, args...)
-	}
-	return apiv1.Failure(apiv1.CodeRefused, advice, format, args...)
-}
-
-func isTerminal(stream any) bool {
-	if w, ok := stream.(io.Writer); ok {
-		stream = unfiltered(w)
-	}
-	f, ok := stream.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
-}
-
-// safeWriter replaces control characters, so that text from guests, monitors and users cannot control the terminal.
-type safeWriter struct{ w io.Writer }
-
-func (s safeWriter) Write(p []byte) (int, error) {
-	if _, err := io.WriteString(s.w, safetext.Block(string(p))); err != nil {
-		return 0, err
-	}
-	return len(p), nil
-}
-
-// unfiltered returns the writer behind a safeWriter.
-func unfiltered(w io.Writer) io.Writer {
-	if safe, ok := w.(safeWriter); ok {
-		return safe.w
-	}
-	return w
-}
-
 // printJSON prints v, on one line if indent is empty. It escapes the control and formatting characters that
 // encoding/json passes through. The decoded values stay the same.
 func (a *App) printJSON(v any, indent string) error {
@@ -205,19 +123,6 @@ func (a *App) printJSON(v any, indent string) error {
 	}
 	_, err := io.WriteString(a.Out, out.String())
 	return err
-}
-
-// singleLine makes text safe for one line of output, so that it cannot forge rows or columns.
-func singleLine(text string) string { return safetext.Line(text, math.MaxInt) }
-
-// overwriteLine replaces the current line of a terminal.
-func overwriteLine(w io.Writer, text string) { fmt.Fprint(unfiltered(w), "\r", singleLine(text)) }
-
-// clearScreen clears the terminal before a --watch command prints its next update.
-func (a *App) clearScreen(watch bool) {
-	if watch && !a.JSON() && canRedraw(a.Out) {
-		fmt.Fprint(a.Out, "\x1b[H\x1b[2J") // cursor home, erase display (ECMA-48 CUP and ED)
-	}
 }
 
 // warnf prints a warning on standard error.

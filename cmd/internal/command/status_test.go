@@ -1,11 +1,6 @@
 package command
 
 import (
-	"encoding/xml"
-	"errors"
-	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -92,85 +87,30 @@ func TestStatusClock(t *testing.T) {
 	}
 }
 
-// TestTune: nothing is changed before somebody says so, and people read what is gained.
-func TestTune(t *testing.T) {
+func TestStaleStatus(t *testing.T) {
 	n := newNode(t)
-	could := apiv1.Tuning{Domain: "web1", Node: "h1", Running: true, Changes: []apiv1.Change{
-		{What: "serial controller: 3 ports instead of 31", Was: `<controller type="virtio-serial"></controller>`, Is: `<controller type="virtio-serial" ports="3"></controller>`},
-		{What: "no memory balloon"}, {What: "no random number device", Was: `<rng model="virtio"><backend>/dev/urandom</backend></rng>`}}}
-	could.Expect(10.6, 50)
-	n.Answers["GET /v1/guests/web1/tuning"] = []any{could}
-	n.Want(t, 0, `web1 pauses for 10.6 ms at each checkpoint. These changes would reduce that to about 5 ms:
-  serial controller: 3 ports instead of 31
-  no memory balloon, no random number device
-Without the balloon, virsh setmem cannot resize the running guest.
-Without the random number device, an old guest system may boot more slowly.
-To apply them, run: hamgr tune web1 --yes
-`, "", "tune", "web1")
-	n.Want(t, 0, `  - <controller type="virtio-serial"/>
-  + <controller type="virtio-serial" ports="3"/>
-  - <rng model="virtio"><backend>/dev/urandom</backend></rng>
-`, "", "tune", "web1", "--diff")
-	n.Want(t, 0, `"expected_ms": 5.3`, "", "tune", "web1", "-o", "json")
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, nil)}
-	n.Want(t, 0, "\nhamgr tune web1 would shorten its pauses from 10.6 to about 5 ms\n", "", "status", "web1")
-
-	done := could
-	done.Done = true
-	n.Answers["POST /v1/guests/web1/tuning"] = []any{done}
-	n.Want(t, 0, "Updated the definition of web1. These changes make its pauses about 50% shorter:\n", "", "tune", "web1", "--yes")
-	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/guests/web1/tuning {}` {
-		t.Errorf("asked %s", got)
+	s := threeHosts(core.Protected, "h1", "h2")
+	s.Index, s.Leader, s.Stale = 0, "", &apiv1.Stale{Reason: "no leader: start h2"}
+	n.Answers["GET /v1/status"] = []any{s}
+	n.Want(t, 0, "warning: no leader: start h2\nGUEST", "", "status")
+	n.Want(t, 0, "protected (at risk)", "warning: no leader: start h2\n", "status", "web1")
+	n.Want(t, 5, "", "cannot tell whether web2 is protected: no leader", "status", "web2")
+	s.Protections = nil
+	n.Answers["GET /v1/status"] = []any{s}
+	if _, out, _ := n.Hamgr(t, "status"); strings.Contains(out, "No guests") {
+		t.Errorf("got %q, want no claim about the guests", out)
 	}
-	done.Left = []string{"video: VGA instead of virtio"}
-	n.Answers["POST /v1/guests/web1/tuning"] = []any{done}
-	n.Want(t, 0, "Not reverted, because it was edited later: video: VGA instead of virtio\n", "", "tune", "web1", "--undo")
-	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/guests/web1/tuning {"undo":true}` {
-		t.Errorf("asked %s", got)
-	}
-	n.Want(t, 1, "", "--undo and --yes cannot be used together", "tune", "web1", "--undo", "--yes")
-
-	n.Answers["GET /v1/guests/web1/tuning"] = []any{apiv1.Failure(apiv1.CodeNotFound, "is the other side of another version?", "there is no GET /v1/guests/web1/tuning in this API")}
-	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Index: 1}}
-	n.Want(t, 1, "", "hamgr on h1 is too old to tune a guest\n  upgrade hamgr on h1 first\n", "tune", "web1")
 }
 
-func TestTrace(t *testing.T) {
+func TestWaitingGuestAndDiscardedEvents(t *testing.T) {
 	n := newNode(t)
-	const path = "GET /v1/protections/web1/failovers"
-	n.Answers[path] = []any{[]apiv1.Failover{}}
-	n.Want(t, 3, "", "no failover of web1 is on record\n  run hamgr events", "trace", "web1")
-
-	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	f := apiv1.Failover{Domain: "web1", Generation: 2, From: "h1", To: "h2", Cause: "no heartbeat from h1 for 100ms; <b>", Result: "restored epoch 7 in 90 ms"}
-	for what, ms := range map[string]int{apiv1.LastHeartbeat: 0, apiv1.Decided: 100, apiv1.Received: 105, apiv1.Running: 200} {
-		f.Add(what, start.Add(time.Duration(ms)*time.Millisecond))
-	}
-	later := apiv1.Failover{Domain: "web1", Generation: 4, From: "h2", To: "h3"}
-	later.Add(apiv1.Decided, start)
-	n.Answers[path] = []any{[]apiv1.Failover{f, later}}
-	n.Want(t, 0, "web1: h2 -> h3, failover 4", "", "trace", "web1")
-	n.Want(t, 2, "", `invalid failover number "x"`, "trace", "web1", "x")
-	n.Want(t, 3, "", "web1 has no failover 3\n  recorded failovers: 2, 4", "trace", "web1", "3")
-	n.Want(t, 0, `"what": "last heartbeat"`, "", "trace", "web1", "2", "-o", "json")
-	n.Want(t, 0, `
-    AFTER       TOOK  WHAT
-   0.0 ms     0.0 ms  last heartbeat from h1
- 100.0 ms   100.0 ms  decided                   ####################
- 105.0 ms     5.0 ms  command received                              #
- 200.0 ms    95.0 ms  running on h2                                  ###################
-`, "", "trace", "web1", "2")
-
-	file := filepath.Join(t.TempDir(), "f.svg")
-	n.Want(t, 0, "failover 2", "", "trace", "web1", "2", "--svg", file)
-	text, err := os.ReadFile(file)
-	if err != nil || strings.Count(string(text), "<rect") != 5 || !strings.Contains(string(text), ">200.0 ms<") || strings.Contains(string(text), "<b>") {
-		t.Errorf("%s, %v", text, err)
-	}
-	for d := xml.NewDecoder(strings.NewReader(string(text))); err == nil; {
-		_, err = d.Token()
-	}
-	if !errors.Is(err, io.EOF) {
-		t.Errorf("the picture is no XML: %v", err)
-	}
+	s := protection(core.Recovering, 1, func(p *apiv1.ProtectionStatus) { p.Waiting = "waiting for db1" })
+	s.EventsSince = time.Now()
+	n.Answers["GET /v1/status"] = []any{s}
+	n.Answers["GET /v1/events"] = []any{[]core.Event{}}
+	n.Answers["POST /v1/protections/web1/failover"] = []any{protection(core.Recovering, 2, nil).Protections[0].Protection}
+	n.Answers["GET /v1/protections/web1"] = []any{apiv1.GuestOf(protection(core.Solo, 2, nil).Protections[0])}
+	n.Want(t, 0, "waiting\nweb1: waiting for db1;", "", "status")
+	n.Want(t, 0, "web1 runs on h1", "", "start", "web1")
+	n.Want(t, 0, "TIME", "were discarded", "events")
 }

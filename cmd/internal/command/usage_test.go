@@ -32,3 +32,23 @@ func TestAliases(t *testing.T) {
 		}
 	}
 }
+
+func TestUsage(t *testing.T) {
+	n := newNode(t)
+	n.Want(t, 2, "", "unknown command", "dance")
+	n.Want(t, 2, "", "unknown flag: --fast\n  run 'hamgr protect --help' for usage", "protect", "x", "--fast")
+	n.Want(t, 2, "", "missing argument; usage: hamgr protect <guest>", "protect")
+	n.Want(t, 2, "", "unknown command", "node", "lisst")
+	n.Want(t, 2, "", "unknown output format \"xml\"\n  use -o table", "status", "-o", "xml")
+	n.Want(t, 2, "", "invalid --epoch 500µs: must be a whole number", "protect", "x", "--epoch", "500us")
+	n.Want(t, 2, "", "invalid --epoch 0s", "protect", "x", "--epoch", "0")
+	n.Want(t, 2, "", "invalid --probe-interval 0s", "protect", "x", "--probe", "tcp://x:1", "--probe-interval", "0")
+	n.Want(t, 2, "", "--probe-failures requires --probe", "protect", "x", "--probe-failures", "2")
+	n.Want(t, 0, "hamgr protect web1 --backup h2", "", "protect", "--help")
+	n.Want(t, 0, "bash completion", "", "completion", "bash")
+	n.Want(t, 0, "hamgr ", "", "version")
+	n.Want(t, 0, `"go": "go1`, "", "version", "-o", "json")
+	if len(n.Asked) > 0 {
+		t.Error(n.Asked)
+	}
+}

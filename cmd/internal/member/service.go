@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -87,49 +85,5 @@ func (l *Local) WarnOfFailedChecks(w io.Writer) {
 		if r.Advice != "" {
 			fmt.Fprintln(w, "  "+r.Advice)
 		}
-	}
-}
-
-// reloadTimeout limits the wait for the daemon, which only has to read one file and write another.
-const reloadTimeout = 30 * time.Second
-
-// Reload returns the command hamgr config reload.
-func Reload(a *command.App) *cobra.Command {
-	return &cobra.Command{
-		Use: "reload", Short: "Apply changes to this node's configuration file", Args: cobra.NoArgs,
-		Long: `Make the daemon read its configuration file again. Guests stay where they are, and keep their replicas.
-The command lists the settings that it has applied, and those that need a restart of hamgr. If the file is invalid, the
-command fails and nothing changes.
-
-"systemctl reload hamgr" runs this command, and writes its output to the journal.`,
-		Example: "  hamgr config reload\n  hamgr config reload -o json",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := context.WithTimeout(cmd.Context(), reloadTimeout)
-			defer cancel()
-			r, err := a.Client().Reload(ctx)
-			if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound {
-				return apiv1.Failure(apiv1.CodeRefused, "to finish the upgrade, "+restartAdvice,
-					"the running daemon is an older version, which cannot reload its configuration")
-			}
-			if err != nil {
-				return err
-			}
-			return a.Print(r, func(w io.Writer) { describeReload(w, r) })
-		},
-	}
-}
-
-const restartAdvice = "run hamgr drain --until-restart && systemctl restart hamgr"
-
-func describeReload(w io.Writer, r apiv1.Reloaded) {
-	if len(r.Applied)+len(r.NeedRestart) == 0 {
-		fmt.Fprintf(w, "The configuration of %s has not changed.\n", r.Node)
-	}
-	if len(r.Applied) > 0 {
-		fmt.Fprintf(w, "Applied on %s: %s\n", r.Node, strings.Join(r.Applied, ", "))
-	}
-	if len(r.NeedRestart) > 0 {
-		fmt.Fprintf(w, "Not applied until hamgr is restarted: %s\n", strings.Join(r.NeedRestart, ", "))
-		fmt.Fprintln(w, "See man hamgr.yaml for how to restart it safely.")
 	}
 }

@@ -1,7 +1,8 @@
 // Package programs manages the network functions on this host. It compares the cluster state with the status that each
 // function's program reports, sends the program its orders, and keeps the service address on the host that is serving.
 //
-//	functions.go  the connections to the programs, and the reconcile loop
+//	functions.go  the reconcile loop
+//	instance.go   a program on this host, and the connection to it
 //	queries.go    answers host queries about functions
 //	duty.go       pure functions that decide what to order and what to report
 //	peer.go       connects the two instances of a function
@@ -58,56 +59,6 @@ type Functions struct {
 
 	mu  sync.Mutex // guards all and its instances; never held while waiting
 	all map[string]*instance
-}
-
-// instance is this process's state for one function.
-type instance struct {
-	conn            *conn         // nil while the program is not connected
-	last            talk.Function // the program's latest status
-	known           bool          // the program has sent a status since this process started
-	disconnectedAt  time.Time
-	blockedSince    time.Time // since when its output has been held for a disconnected backup
-	justConnected   bool      // the program has connected since the previous round
-	stateGeneration uint64    // the latest generation in which it may have had entries
-	lostState       bool      // it was restarted while it had the only copy, which has not been reported yet
-
-	sent    talk.Host // the latest order
-	sentAt  time.Time
-	greeted bool // it has been told that it is waiting for hamgr protect
-	peer    peerInfo
-
-	busy      bool   // a report to the managers is in progress
-	troubleIn uint64 // the generation of the latest Trouble report
-
-	address      serviceAddress // the service address on this host, if any
-	addressSetAt time.Time      // when it was last added or renewed
-	addressBusy  bool           // it is being changed
-	problem      string         // the error of the latest change
-}
-
-// conn is the connection to a program.
-type conn struct {
-	io.ReadWriteCloser
-	orders chan talk.Host // holds the latest order until it is written
-}
-
-// send queues an order without blocking, and replaces one that has not been written yet. The caller holds Functions.mu.
-func (c *conn) send(h talk.Host) {
-	select {
-	case <-c.orders:
-	default:
-	}
-	c.orders <- h
-}
-
-// writeOrders writes the queued orders to the program until the connection ends.
-func (c *conn) writeOrders() {
-	out := json.NewEncoder(c)
-	for h := range c.orders {
-		if out.Encode(h) != nil {
-			return
-		}
-	}
 }
 
 // New returns a Functions that passes queries about guests to the given host. Call Run to start it.
@@ -256,24 +207,6 @@ func (f *Functions) reconcile(ctx context.Context, s core.State, name string, wo
 	}
 	f.reconcileAddress(s, name, x, p, work)
 	return again || x.busy
-}
-
-// connected reports whether the program is connected and has sent its first status. The caller holds mu.
-func (x *instance) connected() bool { return x.conn != nil && x.last.Certificate != "" }
-
-// program returns the input for duty. The caller holds mu.
-func (x *instance) program(now time.Time) program {
-	p := program{connected: x.connected(), known: x.known, Function: x.last}
-	if !p.connected {
-		p.absentFor = now.Sub(x.disconnectedAt)
-	}
-	if !x.blockedSince.IsZero() {
-		p.blockedFor = now.Sub(x.blockedSince)
-	}
-	if x.sent.Generation > x.last.Generation {
-		p.orderIgnoredFor = now.Sub(x.sentAt)
-	}
-	return p
 }
 
 // reportTimeout limits one report to the managers. The next round repeats it if it still applies.

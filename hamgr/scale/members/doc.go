@@ -8,9 +8,13 @@
 //
 //	members.go    the reconcile loop, which runs at most one goroutine per member
 //	duty.go       decides without side effects what to do for a member, and what to report to the managers
-//	reconcile.go  carries out those decisions, and checks that a started member responds before it receives flows
-//	switches.go   programs switches to send new flows directly to their member, and exchanges flows between hosts
-//	measure.go    measures a member's flows and load
+//	reconcile.go  carries out those decisions
+//	ready.go      checks that a started member responds before it receives flows
+//	switches.go   programs switches to send new flows directly to their member
+//	handover.go   orders the steps that change a switch's rules
+//	inform.go     exchanges flows between hosts
+//	measure.go    measures a member's flows
+//	load.go       measures a member's load
 //	standby.go    prepares the standby of a protected member, so that its flows are known before a failover
 //
 // The kernel keeps the programs and tables when the daemon exits, and a new daemon finds them on the taps.

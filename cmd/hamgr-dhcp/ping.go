@@ -1,0 +1,42 @@
+package main
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"time"
+
+	"golang.org/x/net/icmp"
+	"golang.org/x/net/ipv4"
+)
+
+// answersPing reports whether a machine responds at the address. It may have been configured manually, or have a
+// lease from another server.
+func (s *Server) answersPing(a netip.Addr) bool {
+	c, err := icmp.ListenPacket("ip4:icmp", s.config.Address.Value.Addr().String())
+	if err != nil {
+		return false // the client can still detect a conflict, and decline the address
+	}
+	defer c.Close()
+	echo := icmp.Message{
+		Type: ipv4.ICMPTypeEcho,
+		Body: &icmp.Echo{ID: os.Getpid() & 0xffff, Data: []byte("hamgr-dhcp")},
+	}
+	b, err := echo.Marshal(nil)
+	if err != nil {
+		return false
+	}
+	_ = c.SetDeadline(time.Now().Add(s.config.Probe))
+	if _, err := c.WriteTo(b, &net.IPAddr{IP: a.AsSlice()}); err != nil {
+		return false
+	}
+	for b := make([]byte, 1500); ; {
+		n, from, err := c.ReadFrom(b)
+		if err != nil {
+			return false
+		}
+		if n > 0 && b[0] == byte(ipv4.ICMPTypeEchoReply) && from.String() == a.String() {
+			return true
+		}
+	}
+}

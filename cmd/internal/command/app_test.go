@@ -1,0 +1,47 @@
+package command
+
+import (
+	"bytes"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+// TestErrors: one line, a second with what to do, and the exit code.
+func TestErrors(t *testing.T) {
+	for code, exit := range map[string]int{apiv1.CodeFailed: 1, apiv1.CodeRefused: 1, apiv1.CodeBadRequest: 2, apiv1.CodeNotFound: 3, apiv1.CodeConflict: 4,
+		apiv1.CodeUnreachable: 5, apiv1.CodeUnknown: 5, "wrong-phase": 4, "from the future": 1} {
+		n := newNode(t)
+		n.Answers["POST /v1/protections/web1/failover"] = []any{apiv1.Failure(code, "do that", "it is so\nand so")}
+		_, out, errOut := n.Hamgr(t, "failover", "web1")
+		n.Want(t, exit, "", "", "failover", "web1")
+		if out != "" || errOut != "hamgr: it is so; and so\n  do that\n" {
+			t.Errorf("%s: %q, %q", code, out, errOut)
+		}
+	}
+	var out, errOut bytes.Buffer
+	if code := run(t.Context(), []string{"status", "--socket", filepath.Join(t.TempDir(), "s")}, &out, &errOut); code != 5 || !strings.Contains(errOut.String(), "cannot connect") {
+		t.Error(code, errOut.String())
+	}
+}
+
+func FuzzParseFlags(f *testing.F) {
+	for _, seed := range []string{"2h", "7d", "2026-03-01 08:00", "10.0.0.1,https://h2", "::1", "http://["} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		_, sinceErr := parseSince(text, time.Unix(0, 0))
+		urls, urlErr := parseURLs(text)
+		for _, err := range []error{sinceErr, urlErr} {
+			if err != nil && exitCode(err) != 2 {
+				t.Errorf("got %v, want a usage error", err)
+			}
+		}
+		if urlErr == nil && len(urls) == 0 {
+			t.Error("got no URLs, want at least one")
+		}
+	})
+}

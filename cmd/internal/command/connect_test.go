@@ -1,0 +1,61 @@
+package command
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func TestSocket(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "hamgr.yaml")
+	if err := os.WriteFile(file, []byte("socket: /run/other.sock\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := configuredSocket(file); got != "/run/other.sock" {
+		t.Errorf("hamgr listens at /run/other.sock, and its command line asks %s", got)
+	}
+	if got := configuredSocket(file + "none"); got != config.Default().Socket {
+		t.Errorf("without a configuration: %q", got)
+	}
+}
+
+func TestParseURLs(t *testing.T) {
+	got, err := parseURLs("10.0.0.2, h3:7500,https://h4/,fd00::5,http://proxy")
+	want := []string{
+		"https://10.0.0.2:7400", "https://h3:7500", "https://h4:7400", "https://[fd00::5]:7400", "http://proxy",
+	}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v, want %q", got, err, want)
+	}
+	for _, bad := range []string{"ssh://h1", "h1,", "https://", "h1:port"} {
+		if _, err := parseURLs(bad); exitCode(err) != 2 {
+			t.Errorf("%q: got %v, want a usage error", bad, err)
+		}
+	}
+}
+
+func TestRemoteClientSwitchesHosts(t *testing.T) {
+	dead, n := newNode(t), newNode(t)
+	dead.Close()
+	n.Answers["GET /v1/status"] = []any{threeHosts(core.Protected, "h1", "h2")}
+	hamgr := func(args ...string) (int, string) {
+		var out strings.Builder
+		code := run(t.Context(), append(args, "--url", dead.URL+","+n.URL), &out, &out)
+		return code, out.String()
+	}
+	if code, out := hamgr("status"); code != 0 || !strings.Contains(out, "is not responding; switched to "+n.URL) {
+		t.Errorf("got exit code %d and %q, want the status from the second host", code, out)
+	}
+	if code, out := hamgr("drain"); code != 5 || n.Count("POST") > 0 {
+		t.Errorf("drain without a host: got exit code %d and %q, want 5 and no other host drained", code, out)
+	}
+	n.Close()
+	if code, out := hamgr("status"); code != 5 || strings.Contains(out, "cluster init") {
+		t.Errorf("got exit code %d and %q, want 5 and no advice to create a cluster", code, out)
+	}
+}

@@ -1,0 +1,60 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+// settledAfter is how long the cluster must stay healthy before a wait for it ends. Tests shorten it.
+var settledAfter = apiv1.SettledAfter
+
+// watchHealth returns a watcher for the health of one guest, or of the whole cluster if domain is empty.
+func (a *App) watchHealth(domain string) *watcher[apiv1.Health] {
+	w := &watcher[apiv1.Health]{app: a, path: "/v1/health", fromStatus: apiv1.WatchHealth(domain, settledAfter)}
+	if domain != "" {
+		w.query = url.Values{"domain": {domain}}
+	}
+	return w
+}
+
+// checkStatus implements hamgr status --check. An unreachable cluster is reported as unhealthy.
+func (a *App) checkStatus(ctx context.Context, domain string) error {
+	h, err := a.watchHealth(domain).fetch(ctx, 0)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		h = apiv1.Health{Text: singleLine(a.explainNotFound(err).Error())}
+	}
+	answer := map[string]any{"ok": h.OK, "text": localizeTimes(h.Text)}
+	if err := a.Print(answer, func(w io.Writer) { fmt.Fprintln(w, h.Text) }); err != nil || h.OK {
+		return err
+	}
+	return &exitStatus{1, nil} // the problem is already on standard output, where monitors like Nagios read it
+}
+
+// waitProtected waits until one guest is protected. If domain is empty, it waits until all guests are protected and
+// no host is down. It prints what it is waiting for whenever that changes.
+func (a *App) waitProtected(ctx context.Context, domain string, limit time.Duration) error {
+	ctx, cancel := a.withCopyTimeout(ctx, domain, limit+settledAfter, nil)
+	defer cancel()
+	narrate := a.newNarrator()
+	_, err := a.watchHealth(domain).until(ctx, func(last apiv1.Health) error {
+		if errors.Is(context.Cause(ctx), context.Canceled) {
+			return ctx.Err()
+		}
+		return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
+			"timed out after %s: %s", limit, strings.Join(last.Missing, "; "))
+	}, func(h apiv1.Health) (bool, error) {
+		narrate(strings.Join(h.Missing, "; "))
+		return h.Settled, nil
+	})
+	return err
+}

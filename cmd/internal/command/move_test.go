@@ -1,0 +1,35 @@
+package command
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// TestMoveAndStart: each says why it is not for this guest, before anything is ordered.
+func TestMoveAndStart(t *testing.T) {
+	n := newNode(t)
+	n.Answers["POST /v1/protections/web1/failover"] = []any{core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Generation: 2}}}
+	there := protection(core.Protected, 1, nil)
+	there.Nodes = []apiv1.NodeStatus{{Node: core.Node{Name: "h3"}}}
+	n.Answers["GET /v1/status"] = []any{there}
+	n.Want(t, 3, "", "no host named \"h9\"\n", "move", "web1", "h9")
+	n.Want(t, 3, "", "Web1 is not protected\n  did you mean web1? Names are case-sensitive.\n", "status", "Web1")
+	n.Want(t, 4, "", "cannot move web1 from h1 to h3: older hosts can only move a guest to its backup host (h2)\n  upgrade hamgr on all hosts first", "move", "web1", "h3")
+	n.Want(t, 4, "", "cannot start web1: it is already protected on h1\n", "start", "web1")
+	n.Want(t, 3, "", "web2 is not protected", "start", "web2")
+	if n.Count("POST") > 0 {
+		t.Error("ordered:", n.Asked)
+	}
+	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "move", "web1", "h2")
+	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "start", "web1", "--lose-newer-writes")
+	n.Answers["GET /v1/status"] = []any{protection(core.Lost, 1, nil)}
+	n.Want(t, 4, "", "cannot move web1: it is lost and not running\n  run hamgr start web1 to start it\n", "move", "web1")
+	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "start", "web1")
+	if want := []string{"{}", `{"lose_newer_writes":true}`, "{}"}; n.Count("POST /v1/protections") != 3 ||
+		!slices.Equal(slices.DeleteFunc(bodies(n.Asked), func(b string) bool { return b == `{"move":"web1"}` }), want) {
+		t.Errorf("asked %q", n.Asked)
+	}
+}

@@ -1,0 +1,55 @@
+package member
+
+import (
+	"cmp"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/serve"
+	"github.com/hamgr/hamgr/internal/logs"
+)
+
+// LogLevelUsage describes the --log-level flag.
+const LogLevelUsage = "least severe level to log: debug, info, warn or error (default info)"
+
+// Witness returns the command that runs the daemon of a witness.
+func Witness(a *command.App) *cobra.Command {
+	var l Local
+	var level string
+	c := &cobra.Command{
+		Use: "witness", Short: "Run this node as a witness, which votes but runs no guests",
+		Args: cobra.NoArgs,
+		Long: `Run this node as a witness, which provides the third vote in a cluster of two hosts. Without a third
+vote, guests cannot fail over when one of the two hosts fails. A witness runs no guests or replicas, and does not need
+KVM.
+
+The machine must join the cluster first. Run hamgr token create NAME --witness on a manager, and then
+run the printed command here.`,
+		Example: "  hamgr witness",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			load := func(path string) (config.Config, error) {
+				l.Path = path
+				cfg, err := l.Configuration()
+				if err != nil {
+					return cfg, err
+				}
+				if cmd.Flags().Changed("socket") {
+					cfg.Socket = a.Socket
+				}
+				cfg.LogLevel = cmp.Or(level, cfg.LogLevel)
+				return cfg, cfg.Validate()
+			}
+			dataDir := cmp.Or(l.DataDir, config.Default().DataDir)
+			return config.Run(cmd.Context(), l.Path, dataDir, load, func(cfg config.Config) error {
+				logs.RedirectGlobals(serve.Log(cfg))
+				return serve.Run(cmd.Context(), cfg, a.Version(), serve.Witness{})
+			})
+		},
+	}
+	l.Add(c)
+	c.Flags().StringVar(&level, "log-level", "", LogLevelUsage)
+	c.Flags().StringVar(&l.DataDir, "data", "", "directory for the Raft log (default /var/lib/hamgr)")
+	return c
+}

@@ -1,0 +1,179 @@
+package alarm
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// Cluster is the part of cluster.Cluster that Alarms uses.
+type Cluster interface {
+	IsLeader() bool
+	State() core.State
+	LatestState(ctx context.Context) (core.State, error)
+	Watch() (changed <-chan struct{}, stop func())
+	Propose(ctx context.Context, c core.Command) error
+}
+
+const (
+	// pollInterval is how often the leader checks for changes that have no event, such as the recovery of a host.
+	pollInterval = time.Second
+	// memoInterval is the minimum time between two memos. A memo records the delivery progress for the next leader, and
+	// each one is an entry in the Raft log.
+	memoInterval   = 10 * time.Second
+	clusterTimeout = 2 * time.Second
+)
+
+// Alarms notifies the receivers in one node's configuration while that node is the leader, and when it has lost
+// quorum. Each receiver has its own queue and goroutine, so none waits for another.
+type Alarms struct {
+	config  config.Config
+	log     *slog.Logger
+	cluster Cluster
+	alive   func(host string) bool
+
+	// The functions below are optional, and must be set before Run.
+
+	// Limits returns the host failures that protected guests would not survive (core.Limits).
+	Limits func(core.State) []core.Limit
+	// Network returns the network faults between the nodes. known is false until this leader has checked the network.
+	Network func() (faults []core.Unfit, known bool)
+	// Shortages returns the host failures after which guests would find no backup host (core.Shortages).
+	Shortages func(core.State) []core.Shortage
+	// Waits returns the guests that are down and waiting (core.Waits).
+	Waits func(core.State) map[string]core.Wait
+	// QuorumLost returns why this node has no leader, or "" if it has one.
+	QuorumLost func() string
+
+	memoInterval time.Duration
+	pollInterval time.Duration
+	quorumAfter  time.Duration
+	tune         func(*sender) // for tests
+
+	receivers atomic.Pointer[[]config.Receiver] // see SetReceivers
+	leader    atomic.Pointer[leader]            // nil while another node leads
+	quorum    atomic.Pointer[Notice]            // nil unless this node has raised its quorum alarm
+	failures  sync.Map                          // by receiver key: why the last delivery failed, or "" if it succeeded
+}
+
+// New returns the alarms of a node. alive reports whether the node receives the heartbeats of a host.
+func New(c config.Config, cluster Cluster, alive func(host string) bool, log *slog.Logger) *Alarms {
+	a := &Alarms{
+		config: c, cluster: cluster, alive: alive, log: log,
+		memoInterval: memoInterval, pollInterval: pollInterval, quorumAfter: quorumAfter, tune: func(*sender) {},
+	}
+	a.SetReceivers(c.Receivers())
+	return a
+}
+
+// Run delivers alarms until ctx is done.
+func (a *Alarms) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if a.QuorumLost != nil {
+		wg.Go(func() { a.watchQuorum(ctx) })
+	}
+	for range wait.Changes(ctx, a.cluster.Watch, a.pollInterval) {
+		if a.cluster.IsLeader() {
+			a.lead(ctx)
+		}
+	}
+}
+
+// lead delivers the cluster's alarms for as long as this node is the leader.
+func (a *Alarms) lead(ctx context.Context) {
+	limited, stop := context.WithTimeout(ctx, clusterTimeout)
+	s, err := a.cluster.LatestState(limited)
+	stop()
+	if err != nil {
+		return // Run retries at the next tick
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	group := a.newSenderGroup()
+	defer group.stop()
+	l := newLeader(s, group.senders, a.alive, a.Limits, a.log)
+	l.network, l.shortages, l.waits = a.Network, a.Shortages, a.Waits
+	group.start(ctx)
+	wg.Go(func() { a.writeMemos(ctx, l) })
+	a.leader.Store(l)
+	defer a.leader.Store(nil)
+	for range wait.Changes(ctx, a.cluster.Watch, a.pollInterval) {
+		if !a.cluster.IsLeader() {
+			return
+		}
+		state := a.cluster.State() // It is read first, so that no later event goes to the old receivers.
+		if group.update(l.lasting, l.markDirty) {
+			l.setSenders(group.senders)
+			group.start(ctx)
+		}
+		l.follow(state)
+	}
+}
+
+// senders creates a sender with an empty queue for each current receiver.
+func (a *Alarms) senders() []*sender { return a.sendersOf(*a.receivers.Load()) }
+
+func (a *Alarms) sendersOf(receivers []config.Receiver) (out []*sender) {
+	for _, r := range receivers {
+		for _, one := range perRecipient(r) {
+			s := newSender(destination{
+				Receiver: one, Cluster: a.config.Cluster, Node: a.config.Node, allRecipients: r.To,
+			}, a.log)
+			s.outcome = func(err error) { a.failures.Store(s.key(), describe(err)) }
+			a.tune(s)
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// writeMemos stores the delivery progress in the cluster state whenever it has changed.
+func (a *Alarms) writeMemos(ctx context.Context, l *leader) {
+	for wait.Sleep(ctx, a.memoInterval) == nil {
+		m, needed := l.nextMemo(a.cluster.State())
+		if !needed {
+			continue
+		}
+		text, err := json.Marshal(m)
+		if err == nil {
+			limited, cancel := context.WithTimeout(ctx, clusterTimeout)
+			err = a.cluster.Propose(limited, core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
+			cancel()
+		}
+		if err != nil { // the proposal also fails while a host runs an older hamgr
+			l.markDirty()
+		}
+	}
+}
+
+// Active returns the alarms that have not ended, oldest first. ok is false unless this node is the leader.
+func (a *Alarms) Active() (list []apiv1.Alarm, ok bool) {
+	l := a.leader.Load()
+	if l == nil {
+		return nil, false
+	}
+	for _, n := range l.lasting() {
+		list = append(list, n.listed())
+	}
+	return list, true
+}
+
+func (n Notice) listed() apiv1.Alarm {
+	if n.Type == HostDown { // the notice comes from the failover of one of the host's guests
+		n.Guest = ""
+	}
+	return apiv1.Alarm{
+		ID: n.ID, Type: n.Type, Severity: n.Severity, Since: n.Time, Host: n.Host, Guest: n.Guest, Cause: n.Cause,
+	}
+}

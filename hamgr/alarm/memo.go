@@ -1,0 +1,80 @@
+package alarm
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"maps"
+	"net/url"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// nextMemo returns a new memo if the last one is out of date.
+func (l *leader) nextMemo(s core.State) (m memo, needed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if events, _ := s.EventsAfter(l.memoIndex); !l.dirty && len(events) < maxEventsPerMemo {
+		return m, false
+	}
+	l.dirty, l.memoIndex = false, l.index
+	return l.memo(s), true
+}
+
+// memo is the delivery progress that a leader stores in core.State.Alarms for its successor.
+type memo struct {
+	// Index is the Raft index up to which all alarms were delivered, except to the receivers in Behind.
+	Index uint64 `json:"index"`
+	// Behind contains, by receiver key, the index of the first alarm that the receiver has not accepted.
+	Behind map[string]uint64 `json:"behind,omitempty"`
+	// Lasting contains the active alarms.
+	Lasting []Notice `json:"lasting,omitempty"`
+}
+
+func readMemo(s core.State) (m memo, ok bool) {
+	return m, len(s.Alarms) > 0 && json.Unmarshal([]byte(s.Alarms), &m) == nil
+}
+
+// key identifies a receiver without revealing its URL, which may contain a secret. The password is not hashed, because
+// it could be recovered by brute force.
+func (s destination) key() string {
+	at := s.URL
+	if u, err := url.Parse(at); err == nil && u.User != nil {
+		u.User = nil
+		at = u.String()
+	}
+	sum := sha256.Sum256([]byte(s.Type + " " + at + s.To))
+	return hex.EncodeToString(sum[:8])
+}
+
+// sharedKey is the single key that older releases use for all recipients of a mail receiver.
+func (s destination) sharedKey() string {
+	s.To = s.allRecipients
+	return s.key()
+}
+
+// memo returns the current delivery progress.
+func (l *leader) memo(s core.State) memo {
+	m := memo{Index: l.index, Behind: map[string]uint64{}}
+	lasting := maps.Clone(l.active)
+	for _, to := range l.senders {
+		for i, n := range to.queue.waiting() {
+			if i == 0 {
+				m.Behind[to.key()] = n.Index
+			}
+			later, _ := s.EventsAfter(n.Index)
+			// The next leader replays recent events. It detects any other undelivered change by comparing the state
+			// with Lasting, so such a change is undone here.
+			switch {
+			case n.event.Kind != "" && len(later) < maxEventsPerMemo:
+			case n.event.Kind == "" && n.Stage == Begins:
+				delete(lasting, n.ID)
+			case n.Stage == Ends:
+				n.Stage = Begins
+				lasting[n.ID] = n
+			}
+		}
+	}
+	m.Lasting = sorted(lasting)
+	return m
+}

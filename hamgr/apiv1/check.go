@@ -1,0 +1,29 @@
+package apiv1
+
+// CheckResult is one row in the output of hamgr check. A result that is OK and has advice is a warning.
+type CheckResult struct {
+	Name   string `json:"name"`
+	OK     bool   `json:"ok"`
+	Detail string `json:"detail"`
+	Advice string `json:"advice,omitempty"`
+
+	// Unknown is true if a measurement has failed. That does not fail the check, so OK is true as well.
+	Unknown bool `json:"unknown,omitempty"`
+	// Note is true if the result only informs, even though it may have advice.
+	Note bool `json:"note,omitempty"`
+	// Overhead is set only in the result named "overhead".
+	Overhead *Overhead `json:"overhead,omitempty"`
+}
+
+// GuestRow returns the name of the first CheckResult for a guest. An older node ignores the guest in the request and
+// checks itself, which a client can tell by the absence of this row.
+func GuestRow(domain string) string { return "guest " + domain }
+
+// Difference is a way in which a protected guest behaves differently from an unprotected one.
+type Difference struct {
+	Code    string   `json:"code"`  // identifies the difference in the manual
+	Modes   []string `json:"modes"` // the protection modes in which it applies
+	Effect  string   `json:"effect"`
+	Advice  string   `json:"advice,omitempty"`
+	Warning bool     `json:"warning,omitempty"` // the guest's owner should act on the advice
+}

@@ -1,0 +1,57 @@
+package apiv1
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func TestDrained(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hosts := []NodeStatus{{Node: core.Node{Name: "h1"}, State: "alive", Manager: true}, {Node: core.Node{Name: "h2"}, State: "alive", Manager: true}}
+		on := func(phase core.Phase, primary, backup, former string) Status {
+			return guests(phase, func(s *Status, p *ProtectionStatus) {
+				s.Nodes, s.Leader, p.Primary, p.Backup, p.Former = hosts, "h2", primary, backup, former
+			})
+		}
+		copies := []string{"a copy of web1"}
+		for i, c := range []struct {
+			s              Status
+			drained, stops string
+		}{
+			{on(core.Protected, "h1", "h2", ""), "web1 is waiting to move", "web1 is waiting to move"},
+			{on(core.Solo, "h1", "", ""), "web1 is solo", "web1 is solo"},
+			{on(core.Protected, "h2", "h1", ""), "replica of web1", "replica of web1"},
+			{on(core.Recovering, "h2", "", "h1"), "web1 is moving", "web1 is moving"}, // until it runs there, this node may have the only copy
+			{on(core.Lost, "h2", "", "h1"), "the last copy of web1", "the last copy of web1"},
+			{on(core.Lost, "h1", "", ""), "", "a copy of web1"},
+			{on(core.Protected, "h2", "h3", ""), "", "a copy of web1"},
+			{Status{Index: 9, Leader: "h1", Nodes: hosts}, "", "transferring cluster leadership"},
+			{Status{Index: 9, Leader: "h1", Nodes: hosts[:1]}, "", "a copy of web1"}, // and nobody else could lead
+		} {
+			for stops, want := range map[bool]string{false: c.drained, true: c.stops} {
+				d, err := WatchDrained("h1", stops, func(Status) []string { return copies })(c.s)
+				if err != nil || d.Empty != (want == "") || strings.Join(d.Left, ", ") != want {
+					t.Errorf("%d, stops %v: %+v, want %q", i, stops, d, want)
+				}
+			}
+		}
+		for _, c := range []struct {
+			s     Status
+			stops bool
+			stuck bool
+		}{{on(core.Solo, "h1", "", ""), true, true}, {on(core.Solo, "h1", "", ""), false, false}, {on(core.Protected, "h1", "h2", ""), true, false}} {
+			watch := WatchDrained("h1", c.stops, nil)
+			if d, _ := watch(c.s); d.Stuck {
+				t.Errorf("%+v is stuck at once", c)
+			}
+			time.Sleep(StuckAfter)
+			if d, _ := watch(c.s); d.Stuck != c.stuck {
+				t.Errorf("%+v: %+v", c, d)
+			}
+		}
+	})
+}

@@ -1,0 +1,117 @@
+package apiv1
+
+import (
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// ProtectRequest starts protecting a guest.
+type ProtectRequest struct {
+	Domain  string `json:"domain"`
+	Backup  string `json:"backup,omitempty"`   // the only permitted backup host; by default hamgr chooses
+	EpochMS int    `json:"epoch_ms,omitempty"` // the time between checkpoints; 0 for the node's default
+	// MaxPause is the percentage of time for which the guest may be paused. Within that limit, an epoch ends as soon as
+	// output is waiting. If it is 0, the default applies, unless EpochMS asks for epochs of a fixed length.
+	MaxPause int             `json:"max_pause_percent,omitempty"`
+	Mode     core.Mode       `json:"mode,omitempty"`    // the default is buffer
+	Input    *bool           `json:"input,omitempty"`   // copy incoming packets; the default is true
+	OnLoss   core.LossPolicy `json:"on_loss,omitempty"` // the default is stop
+
+	Probe *ProbeRequest `json:"probe,omitempty"` // nil for no health probe
+
+	CopyShared bool `json:"copy_shared,omitempty"` // also replicate disks on shared storage
+
+	AntiAffinity string `json:"anti_affinity,omitempty"` // a group of guests that must run on different hosts
+
+	After          []string `json:"after,omitempty"`            // protected guests that must start first
+	AfterTimeoutMS int      `json:"after_timeout_ms,omitempty"` // how long to wait for them; 0 for five minutes
+	// Prefer is the preferred host. The default is the host where the guest was protected, or was last moved to.
+	Prefer string `json:"prefer,omitempty"`
+
+	LoseNewer bool `json:"lose_newer_writes,omitempty"` // accept a guest that runs from outdated disks
+}
+
+// MaxPause was the default of ProtectRequest.MaxPause, and is still stored in older protections.
+//
+// Deprecated: Use DefaultMaxPause.
+const MaxPause = 10
+
+// The defaults of a ProtectRequest.
+const (
+	DefaultMaxPause = 50 // percent
+	ProbeInterval   = 2 * time.Second
+	ProbeFailures   = 3
+	// RestartAfter is longer than most guests need to reboot, during which their probe fails too.
+	RestartAfter    = 2 * time.Minute
+	RestartsPerHour = 3
+	// ProbeEpochs is how many epochs a probe may take. Each packet of the response waits for the end of an epoch and
+	// for its commit.
+	ProbeEpochs = 8
+)
+
+// ProbeTimeout returns the default probe timeout for a guest with the given epoch length.
+func ProbeTimeout(epoch time.Duration) time.Duration { return max(time.Second, ProbeEpochs*epoch) }
+
+// Protected is the response to a ProtectRequest.
+type Protected struct {
+	core.Protection
+	Warning string `json:"warning,omitempty"` // why the protection may be less effective, and the remedy
+
+	Differences []Difference `json:"differences,omitempty"` // how the protection changes the guest's behaviour
+}
+
+// ProbeRequest configures a health probe of the guest's service. Fields that are zero get their defaults.
+type ProbeRequest struct {
+	URL        string `json:"url"` // tcp://host:port, http://host:port/path, or agent
+	IntervalMS int    `json:"interval_ms,omitempty"`
+	TimeoutMS  int    `json:"timeout_ms,omitempty"`
+	Failures   int    `json:"failures,omitempty"` // consecutive failures before the probe counts as failed
+
+	OnFailure      string `json:"on_failure,omitempty"`        // alarm (the default) or restart
+	RestartAfterMS int    `json:"restart_after_ms,omitempty"`  // how long the probe must fail before a restart
+	Restarts       int    `json:"restarts_per_hour,omitempty"` // the maximum number of restarts per hour
+}
+
+// ChangeRequest changes the policy of a protected guest. Omitted fields keep their values. The others have the same
+// meaning as in ProtectRequest.
+type ChangeRequest struct {
+	// EpochMS and MaxPause belong together: setting only one resets the other to its default.
+	EpochMS      int             `json:"epoch_ms,omitempty"`
+	MaxPause     int             `json:"max_pause_percent,omitempty"`
+	Mode         core.Mode       `json:"mode,omitempty"`
+	OnLoss       core.LossPolicy `json:"on_loss,omitempty"`
+	Probe        *ProbeRequest   `json:"probe,omitempty"`         // an empty URL removes the probe
+	AntiAffinity *string         `json:"anti_affinity,omitempty"` // an empty string removes the guest from its group
+	SoloSeconds  *int            `json:"solo_s,omitempty"`        // how long to run without a replica; 0 ends that
+
+	After          *[]string `json:"after,omitempty"` // an empty list removes the dependencies
+	AfterTimeoutMS int       `json:"after_timeout_ms,omitempty"`
+	Prefer         *string   `json:"prefer,omitempty"` // an empty string removes the preference
+}
+
+// FailoverRequest moves a guest to another host.
+type FailoverRequest struct {
+	// To is the destination, by default the backup host. Any other host receives a replica first.
+	To  string `json:"to,omitempty"`
+	Now bool   `json:"now,omitempty"` // resume from the last checkpoint without waiting for the primary
+	// LoseNewer boots a lost guest from a stale replica (core.Spare). All later writes are lost.
+	LoseNewer bool `json:"lose_newer_writes,omitempty"`
+	// NoSeed gives the replica up at once, so that the guest is unprotected while its disks are copied to To.
+	NoSeed bool `json:"no_seed,omitempty"`
+	// Consent limits the harm that the move may do. Without it, the move may reboot the guest, or leave it without a
+	// replica. It needs all nodes to be upgraded; see Status.EnforcesConsent.
+	Consent *core.Consent `json:"consent,omitempty"`
+}
+
+// DrainRequest moves all protected guests off a host.
+type DrainRequest struct {
+	// UntilRestart returns the host to service when hamgr restarts on it. Otherwise it stays drained until hamgr
+	// undrain.
+	UntilRestart bool `json:"until_restart,omitempty"`
+	// NoSeed gives replicas up at once, so that guests are unprotected while their disks are copied to other hosts.
+	NoSeed bool `json:"no_seed,omitempty"`
+	// Consent limits the harm that the drain may do, and adds to that of earlier requests for the same drain. A guest that
+	// would suffer more stays on the host. A request without it lifts all limits.
+	Consent *core.Consent `json:"consent,omitempty"`
+}

@@ -1,0 +1,95 @@
+package apiv1
+
+import "time"
+
+// Stats contains a primary's measurements of one guest since its job started. Times are in milliseconds.
+type Stats struct {
+	Epochs    uint64  `json:"epochs"`
+	PauseP50  float64 `json:"pause_ms_p50"`
+	PauseP99  float64 `json:"pause_ms_p99"`
+	CommitP50 float64 `json:"commit_ms_p50"`
+	CommitP99 float64 `json:"commit_ms_p99"`
+	DirtyP50  int64   `json:"dirty_pages_p50"`
+	// OutputP50 and OutputP99 measure how long the guest's packets are held. They are only set if epochs end on output.
+	OutputP50 float64 `json:"output_ms_p50,omitempty"`
+	OutputP99 float64 `json:"output_ms_p99,omitempty"`
+	Stood     float64 `json:"stood_percent"` // share of time paused for checkpoints
+	Lost      float64 `json:"lost_percent"`  // as Stood, without the guest's idle time
+	Rate      float64 `json:"bytes_per_s"`   // network traffic of the checkpoints
+
+	// The guest's clock stops while it is paused. ClockKept is set if hamgr corrects the clock through the guest agent.
+	// ClockBehind is the current lag, and ClockProblem says why the clock is not corrected.
+	ClockKept    bool    `json:"clock_kept"`
+	ClockBehind  float64 `json:"clock_behind_ms,omitempty"`
+	ClockProblem string  `json:"clock_problem,omitempty"`
+	// ClockLoss is the most that an uncorrected clock has recently lost, in seconds per minute.
+	ClockLoss float64 `json:"clock_loss_s_per_min,omitempty"`
+
+	Pages       uint64 `json:"pages"`
+	ZeroPages   uint64 `json:"zero_pages"`
+	BytesSent   uint64 `json:"bytes_sent"`
+	Session     bool   `json:"session,omitempty"`  // checkpointing is active, starting or ending
+	Asleep      bool   `json:"asleep,omitempty"`   // the guest has suspended itself to RAM
+	Panicked    bool   `json:"panicked,omitempty"` // on_crash paused the guest after a panic
+	SyncPercent int    `json:"sync_percent"`
+
+	// SyncThrottle is the share of the guest's CPU time that is withheld so that its initial sync can catch up.
+	SyncThrottle int `json:"sync_throttle_percent,omitempty"`
+
+	SyncLimit uint64        `json:"sync_limit_bytes_per_s,omitempty"` // sync_mib_per_s of the guest's host
+	Seed      *SeedProgress `json:"seed,omitempty"`                   // reported by the backup host while it seeds the disks
+
+	DiskCopied  uint64 `json:"disk_copied"`            // bytes of the last session's initial disk sync
+	ReplicaDisk uint64 `json:"replica_disk,omitempty"` // bytes that the backup host reports as used
+	Backend     string `json:"buffer_backend,omitempty"`
+	// These count outgoing packets. Held ones are currently blocked, by the buffer or because the host has no lease.
+	// With the plug backend, the kernel does not count the bytes of packets that exceeded its limit.
+	Held          uint64 `json:"held_packets"`
+	HeldBytes     uint64 `json:"held_bytes"`
+	Released      uint64 `json:"released_packets"`
+	ReleasedBytes uint64 `json:"released_bytes"`
+	Dropped       uint64 `json:"dropped_packets"`
+	DroppedBytes  uint64 `json:"dropped_bytes"`
+	Leased        bool   `json:"leased,omitempty"` // in mode checkpoint: a lease lets output pass
+
+	// These count incoming packets, which are copied to the backup host so that they survive a failover.
+	InputCopied   uint64 `json:"input_copied"`            // sent to the backup host
+	InputKept     uint64 `json:"input_kept"`              // currently stored there
+	InputDropped  uint64 `json:"input_dropped"`           // dropped there for lack of space
+	InputMissing  uint64 `json:"input_missing"`           // lost on the way
+	InputReplayed uint64 `json:"input_replayed"`          // delivered when the guest was restored on this host
+	InputHeard    uint64 `json:"input_heard"`             // of those, received after the old host failed
+	InputProblem  string `json:"input_problem,omitempty"` // why copies are currently missing
+	// InputLapse explains why packets would not be copied between a crash of QEMU, on a host that stays up, and the
+	// guest's restore.
+	InputLapse string `json:"input_lapse,omitempty"`
+
+	Unreachable string `json:"unreachable,omitempty"`  // why other hosts cannot reach the guest, and the remedy
+	BlockedPort string `json:"blocked_port,omitempty"` // a bridge port of the guest or its replica that does not forward yet
+
+	QEMUVersion  string `json:"qemu_version,omitempty"`  // the version that the guest is running on
+	QEMUReplaced bool   `json:"qemu_replaced,omitempty"` // its host's QEMU was updated after that process started
+
+	Function *FunctionStats `json:"function,omitempty"` // set for a network function, which has no checkpoints
+}
+
+// FunctionStats contains the measurements of a network function's program since it was started.
+type FunctionStats struct {
+	Address string  `json:"address,omitempty"` // the service address
+	Problem string  `json:"problem,omitempty"` // what is wrong with that address
+	Entries int     `json:"entries"`           // the current number of table entries
+	Bytes   int     `json:"bytes"`             // the size of those entries
+	Turns   uint64  `json:"turns"`             // the requests and packets handled
+	DelayMS float64 `json:"delay_ms"`          // how long the backup took for its last acknowledgement
+}
+
+// History contains the measurements of the last hour, one per step and oldest first. A step without a measurement is
+// nil. For several guests, it has the maximum of Output and Stood, and the sum of Rate.
+type History struct {
+	End  time.Time `json:"end"` // the end of the last step
+	Step int       `json:"step_s"`
+	// Output is how long outgoing packets were held, or the commit latency if that is not measured.
+	Output []*float64 `json:"output_ms"`
+	Stood  []*float64 `json:"stood_percent"` // the share of time paused for checkpoints
+	Rate   []*float64 `json:"bytes_per_s"`   // the network traffic of the checkpoints
+}

@@ -1,0 +1,66 @@
+package archive
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestChain(t *testing.T) {
+	for _, oldHost := range []bool{false, true} {
+		dir, g := t.TempDir(), newGuest()
+		g.oldHost = oldHost
+		full := g.night(t, dir, 1, 2, 8)
+		first := bytes.Clone(g.disks[0])
+		g.fill(1, 0)
+		next := g.night(t, dir, 3)
+		if full.Stored() != 2*blockSize+512 || next.Stored() != blockSize || next.Since != "../"+full.Name() {
+			t.Errorf("got %+v and then %+v, want a full and an incremental backup", full, next)
+		}
+		wantRestored(t, full, first)
+		wantRestored(t, next, g.disks[0])
+		xml, err := os.ReadFile(next.path(xmlFile))
+		if err != nil || !strings.Contains(string(xml), next.Dir+"/vda.qcow2") {
+			t.Errorf("got the definition %s (%v), want one with the backup's image", xml, err)
+		}
+		wantEntries(t, next.Dir, len(next.Files)+1)
+
+		check.Must(t, os.Chtimes(full.path("vda.qcow2"), time.Time{}, time.Unix(1, 0))) // somebody has booted it
+		wantError(t, "extend", chainOf(t, next).CanExtend(dir, MaxChain), "was changed")
+		if _, err := Last(dir, "web", false); !errors.Is(err, ErrNone) {
+			t.Errorf("got %v for another guest, want ErrNone", err)
+		}
+	}
+}
+
+func TestSymbolicLinks(t *testing.T) {
+	root, g := t.TempDir(), newGuest()
+	g.name = "db1"
+	dir, elsewhere := filepath.Join(root, "full"), filepath.Join(root, "mnt/disk/daily")
+	var b Backup
+	for night := range 3 {
+		b = g.night(t, dir, night)
+		_ = os.Remove(filepath.Join(dir, "latest"))
+		check.Must(t, os.Symlink(b.Dir, filepath.Join(dir, "latest")))
+		if strings.Contains(b.Since, "latest") {
+			t.Errorf("got the parent %s, want a backup", b.Since)
+		}
+	}
+	check.Must(t, os.MkdirAll(elsewhere, 0o700))
+	check.Must(t, os.Symlink(elsewhere, filepath.Join(root, "daily")))
+	latest, err := Open(filepath.Join(dir, "latest"))
+	check.Must(t, err)
+	g.fill(5, 5)
+	b, err = Write(t.Context(), filepath.Join(root, "daily"), g.source(), options(chainOf(t, latest)))
+	check.Must(t, err)
+	if _, err := os.Stat(b.Dir + "/" + b.Since + "/vda.qcow2"); err != nil {
+		t.Errorf("the kernel cannot follow the backing file: %v", err)
+	}
+	wantRestored(t, b, g.disks[0])
+}

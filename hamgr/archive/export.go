@@ -1,0 +1,59 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/storage/nbd"
+)
+
+// SinceBitmap is the name of the dirty bitmap that marks the blocks which differ from the parent backup.
+const SinceBitmap = "since"
+
+// Export calls serve to offer the disks to a backup program. If that succeeds, dir receives a backup without images:
+// the definition, and the checksums for the next incremental backup. A failed read fails the export, even if the
+// program ignores it.
+func Export(ctx context.Context, dir string, from Source, o Options, serve func([]nbd.Export) error) (Backup, error) {
+	return write(ctx, dir, from, o, func(p *partial) error {
+		p.External = true
+		var exports []nbd.Export
+		reading, fail := context.WithCancelCause(context.Background())
+		defer fail(nil)
+		for i, d := range p.Disks {
+			if err := p.copySums(i); err != nil {
+				return err
+			}
+			now, err := p.openSums(d)
+			if err != nil {
+				return err
+			}
+			defer now.close()
+			before, err := p.parentSums(d)
+			if err != nil {
+				return err
+			}
+			defer before.close()
+			exports = append(exports, nbd.Export{
+				Name: d.Target, Size: d.Size, Block: blockSize,
+				Data: &remote{from, i, fail}, Contexts: contexts(before, now),
+				NextData: func(from uint64) uint64 { return min(before.nextData(from), now.nextData(from)) },
+			})
+		}
+		err := asuser.Self.Do(func() error { return serve(exports) })
+		return cmp.Or(context.Cause(reading), err)
+	})
+}
+
+// copySums stores the checksums of a disk without its data.
+func (p *partial) copySums(i int) error {
+	return p.writeSums(p.Disks[i], func(store storeSums) error {
+		return p.from.eachUsed(i, nil, func(first uint64, n int) error {
+			list, err := readSums(p.from, i, first, n)
+			if err != nil {
+				return err
+			}
+			return store(first, list)
+		})
+	})
+}

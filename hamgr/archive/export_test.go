@@ -1,0 +1,40 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestExport(t *testing.T) {
+	dir, g := t.TempDir(), newGuest()
+	g.fill(1, 1)
+	first, err := Export(t.Context(), dir, g.source(), options(nil), func([]nbd.Export) error { return nil })
+	check.Must(t, err)
+	check.Must(t, errors.Join(first.CheckSums(), new(Verifier).Verify(t.Context(), first)))
+	g.fill(2, 2)
+	failed := errors.New("the program has failed")
+	_, err = Export(t.Context(), dir, g.source(), options(chainOf(t, first)), func(disks []nbd.Export) error {
+		flags := ""
+		for block := range uint64(4) {
+			hole, _ := disks[0].Contexts[nbd.Allocation](block)
+			dirty, _ := disks[0].Contexts[nbd.Bitmap+SinceBitmap](block)
+			flags += fmt.Sprint(hole, dirty, ";")
+		}
+		if want := "3 0;0 0;0 1;3 0;"; flags != want {
+			t.Errorf("got the flags %s, want %s", flags, want)
+		}
+		got := make([]byte, 2)
+		if _, err := disks[0].Data.ReadAt(got, 2*blockSize-1); err != nil || string(got) != "\x01\x02" {
+			t.Errorf("got %v (%v), want [1 2]", got, err)
+		}
+		return failed
+	})
+	if last, _ := Last(dir, g.name, true); !errors.Is(err, failed) || last.Dir != first.Dir {
+		t.Errorf("got %v and the last backup %s, want the program's error and %s", err, last.Dir, first.Dir)
+	}
+	wantError(t, "extend", chainOf(t, first).CanExtend(dir, MaxChain), "no images")
+}

@@ -1,0 +1,108 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
+)
+
+const (
+	// writeBackEvery is how much data is handed to the disk at once, and maxInFlight how much may still be on its
+	// way there. Together they keep the disk busy and limit the use of the page cache.
+	writeBackEvery = 8 << 20
+	maxInFlight    = 32 << 20
+)
+
+// CheckSpace returns an error if writing so many bytes to dir would use up the free space that is reserved for
+// running guests: 5% of the file system, but at most 1 GiB. The error is unix.ENOSPC.
+func CheckSpace(dir string, bytes uint64) error {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return fmt.Errorf("check the free space in %s: %w", dir, err)
+	}
+	if fs.Blocks == 0 || storage.Room(dir) >= max(bytes, 1) { // some FUSE file systems report no size
+		return nil
+	}
+	return fmt.Errorf("%s has only %d MiB of free space, and hamgr keeps a reserve for running guests: %w",
+		dir, fs.Bavail*uint64(fs.Bsize)>>20, unix.ENOSPC)
+}
+
+// image is a qcow2 file that is being written from front to back.
+type image struct {
+	*qcow2.Writer
+	file *os.File
+
+	end     int64 // of the data written so far
+	started int64 // write-back has been started up to here
+	allowed int64 // the free space has been checked up to here
+}
+
+func createImage(path string, size uint64, backing string) (*image, error) {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	i := &image{file: f}
+	if i.Writer, err = qcow2.NewWriter(i, size, backing); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return i, nil
+}
+
+// WriteAt receives the output of the qcow2 writer.
+func (i *image) WriteAt(data []byte, at int64) (int, error) {
+	i.end = max(i.end, at+int64(len(data)))
+	if i.end > i.allowed {
+		if err := i.reserve(uint64(len(data))); err != nil {
+			return 0, err
+		}
+	}
+	n, err := i.file.WriteAt(data, at)
+	if err == nil && i.end-i.started >= writeBackEvery {
+		err = i.writeBack()
+	}
+	return n, err
+}
+
+// reserve checks the free space for many writes at once, or for the next write only if space is scarce.
+func (i *image) reserve(next uint64) error {
+	dir := filepath.Dir(i.file.Name())
+	if CheckSpace(dir, next+writeBackEvery) == nil {
+		i.allowed = i.end + writeBackEvery
+		return nil
+	}
+	return CheckSpace(dir, next)
+}
+
+// writeBack starts writing the new data to the disk, then waits for older data and evicts it from the page cache.
+func (i *image) writeBack() error {
+	fd := int(i.file.Fd())
+	err := unix.SyncFileRange(fd, i.started, i.end-i.started, unix.SYNC_FILE_RANGE_WRITE)
+	i.started = i.end
+	if old := i.end - maxInFlight; err == nil && old > 0 {
+		err = unix.SyncFileRange(fd, 0, old, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
+		_ = unix.Fadvise(fd, 0, old, unix.FADV_DONTNEED) // only advice
+	}
+	if err != nil { // the kernel reports a write-back error only once
+		return fmt.Errorf("write %s: %w", i.file.Name(), err)
+	}
+	return nil
+}
+
+// complete writes the metadata and makes the file durable. The file stays open.
+func (i *image) complete() error {
+	if err := i.Close(); err != nil {
+		return err
+	}
+	if err := i.file.Sync(); err != nil {
+		return err
+	}
+	dropCache(i.file)
+	return nil
+}

@@ -1,0 +1,37 @@
+package archive
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestRestoreCanBeRepeated(t *testing.T) {
+	g, to := newGuest(), t.TempDir()
+	c := chainOf(t, g.night(t, t.TempDir(), 4))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := c.Extract(ctx, to, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want an interruption", err)
+	}
+	wantEntries(t, to, 0)
+	killed := filepath.Join(to, c.Name()+partialInfix+"vda.qcow2")
+	check.Must(t, os.WriteFile(killed, []byte("left by a killed restore"), 0o600))
+	first, err := c.Extract(t.Context(), to, nil)
+	check.Must(t, err)
+	check.Must(t, os.WriteFile(first["vda"], []byte("the guest's only disk"), 0o600))
+	second, err := c.Extract(t.Context(), to, nil)
+	check.Must(t, err)
+	if got, _ := os.ReadFile(first["vda"]); string(got) != "the guest's only disk" {
+		t.Errorf("got %.30q in the first image, want it unchanged", got)
+	}
+	if !bytes.Equal(contentOf(t, second["vda"]), g.disks[0]) {
+		t.Error("the second image differs from the guest's disk")
+	}
+	wantEntries(t, to, 2)
+}

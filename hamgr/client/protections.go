@@ -1,0 +1,64 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// The calls from Protect to Undrain return once the cluster has accepted the request. The work continues in the background.
+
+// Protect protects a guest. With keepRoom, it fails with apiv1.CodeNoRoom if the cluster would lose its N+1 capacity.
+func (c *Client) Protect(ctx context.Context, q apiv1.ProtectRequest, keepRoom bool) (apiv1.Protected, error) {
+	return send[apiv1.Protected](ctx, c, http.MethodPost, "/v1/protections"+flag("keep-room", keepRoom), q)
+}
+
+// Change changes a guest's policy. With keepProtectable, it refuses to suspend replication if that could not resume.
+func (c *Client) Change(ctx context.Context, domain string, q apiv1.ChangeRequest, keepProtectable bool) (core.Protection, error) {
+	return send[core.Protection](ctx, c, http.MethodPatch, protectionPath(domain)+flag("keep-protectable", keepProtectable), q)
+}
+
+// Unprotect ends a guest's protection. Without force, it fails if the replica may be the guest's last copy.
+func (c *Client) Unprotect(ctx context.Context, domain string, force bool) (core.Protection, error) {
+	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+flag("force", force), nil)
+}
+
+// Failover moves a guest, fails it over or starts it. With prefer, the destination becomes its preferred host.
+func (c *Client) Failover(ctx context.Context, domain string, q apiv1.FailoverRequest, prefer bool) (core.Protection, error) {
+	return send[core.Protection](ctx, c, http.MethodPost, protectionPath(domain)+"/failover"+flag("home", prefer), q)
+}
+
+// CancelMove withdraws a move whose handover has not begun.
+func (c *Client) CancelMove(ctx context.Context, domain string) (core.Protection, error) {
+	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+"/failover", nil)
+}
+
+// CancelPower withdraws a pending stop or reboot.
+func (c *Client) CancelPower(ctx context.Context, domain string) (core.Protection, error) {
+	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+"/power", nil)
+}
+
+// Drain moves all protected guests and replicas off a host.
+func (c *Client) Drain(ctx context.Context, node string, q apiv1.DrainRequest) error {
+	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/drain", q, nil)
+}
+
+// Undrain returns a host to service, which also cancels its drain.
+func (c *Client) Undrain(ctx context.Context, node string) error {
+	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/undrain", nil, nil)
+}
+
+// Plan predicts what planned work would do to each guest, and changes nothing. An older leader fails with apiv1.CodeNotFound.
+func (c *Client) Plan(ctx context.Context, w apiv1.Work) ([]core.GuestPlan, error) {
+	return send[[]core.GuestPlan](ctx, c, http.MethodPost, "/v1/plan", w)
+}
+
+func flag(name string, set bool) string {
+	if set {
+		return "?" + name
+	}
+	return ""
+}

@@ -1,0 +1,100 @@
+package core
+
+import (
+	"strings"
+	"testing"
+)
+
+const gib = 1 << 30
+
+// hugePageCluster has four hosts with 1 GiB of ordinary memory each, and the given huge pages.
+func hugePageCluster(free map[string]HugePages) (State, View) {
+	s := State{Nodes: map[string]Node{}, Protections: map[string]Protection{}}
+	v := View{
+		Alive:         []string{"h1", "h2", "h3", "h4"},
+		MemoryFree:    map[string]uint64{},
+		Dead:          func(string) (bool, string) { return false, "" },
+		HugePagesFree: func(node string) (HugePages, bool) { return free[node], true },
+	}
+	for _, name := range v.Alive {
+		s.Nodes[name] = Node{Name: name, RunID: NewRunID(name)}
+		v.MemoryFree[name] = gib
+	}
+	return s, v
+}
+
+func hugePageGuest(name, backup string, phase Phase) Protection {
+	p := Protection{Order: Order{Domain: name, Mode: Buffer, Memory: 4 * gib, HugePages: HugePages{Size1G: 4}}}
+	p.Primary, p.Backup, p.Phase = "h1", backup, phase
+	return p
+}
+
+func TestPlacementCountsHugePages(t *testing.T) {
+	s, v := hugePageCluster(map[string]HugePages{"h2": {Size2M: 4096}, "h3": {Size1G: 3}, "h4": {Size1G: 7}})
+	db := hugePageGuest("db", "", Solo)
+	if got, why := ChooseBackup(s, v, db); got != "h4" {
+		t.Errorf("got backup host %q (%s), want h4", got, why)
+	}
+
+	s.Protections["other"] = hugePageGuest("other", "h4", Syncing)
+	got, why := ChooseBackup(s, v, db)
+	if want := "h4 has 3 free huge pages of 1 GiB, but 4 are needed"; got != "" || !strings.Contains(why, want) {
+		t.Errorf("got backup host %q (%s), want none because %s", got, why, want)
+	}
+
+	delete(s.Protections, "other")
+	db.Memory += 2 * gib // a DIMM of ordinary pages
+	got, why = ChooseBackup(s, v, db)
+	if want := "but 2048 MiB are needed"; got != "" || !strings.Contains(why, want) {
+		t.Errorf("got backup host %q (%s), want none with %q", got, why, want)
+	}
+}
+
+func TestShortagesCountHugePages(t *testing.T) {
+	for pages, want := range map[uint64]int{8: 0, 7: 2} {
+		s, v := hugePageCluster(map[string]HugePages{"h3": {Size1G: pages}})
+		s.Protections["a"] = hugePageGuest("a", "h2", Protected)
+		s.Protections["b"] = hugePageGuest("b", "h2", Protected)
+		if got := Shortages(s, v); len(got) != want {
+			t.Errorf("with %d spare pages: got shortages %v, want %d", pages, got, want)
+		}
+	}
+}
+
+func TestHugePagesAreNotRecordedForOlderNodes(t *testing.T) {
+	s, _ := hugePageCluster(nil)
+	pages := HugePages{Size2M: 64}
+	if got := s.AsHugePages(pages); got != pages {
+		t.Errorf("got %v, want %v", got, pages)
+	}
+	s.Nodes["h2"] = Node{Name: "h2", RunID: "h2/4"}
+	if got := s.AsHugePages(pages); got != (HugePages{}) {
+		t.Errorf("got %v with an older node, want no pages", got)
+	}
+}
+
+// TestShortagesOnHosts covers the memory that Shortages must not count on.
+func TestShortagesOnHosts(t *testing.T) {
+	const gib = 1 << 30
+	c := newBusyCluster(t, NewRunID("run"))
+	added := Protection{Order: Order{Domain: "app", Mode: Buffer, Memory: gib}, Owner: Owner{Primary: "h1", Backup: "h3"}}
+	v := viewWithout(0)
+	v.MemoryFree = map[string]uint64{"h2": gib}
+	if got := NewShortagesOnHosts(c.State, v, added); len(got) > 0 {
+		t.Errorf("enough memory: got %v, want no shortage", got)
+	}
+
+	unfit := v
+	unfit.Unfit = func(p Protection, node string) (string, bool) {
+		return map[string]string{"app h2": "no bridge br1"}[p.Domain+" "+node], true
+	}
+	got := NewShortagesOnHosts(c.State, unfit, added)
+	if len(got) != 2 || !strings.Contains(got[0].String(), "h2 cannot run app: no bridge br1") {
+		t.Errorf("the spare host cannot run the guest: got %v, want shortages after a failure of h1 or h3", got)
+	}
+
+	c.protect(Order{Domain: "web", Mode: ModeRestart, Disks: true, Memory: gib})
+	if got := NewShortages(c.State, v, added); len(got) != 1 || got[0].Node != "h1" {
+		t.Errorf("a guest boots on the spare host: got %v, want a shortage after a failure of h1", got)
+	}
+}

@@ -1,0 +1,49 @@
+package host
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/agent"
+	"github.com/hamgr/hamgr/hamgr/cluster"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/function/programs"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/netcheck"
+	"github.com/hamgr/hamgr/hamgr/scale/members"
+	"github.com/hamgr/hamgr/hamgr/serve/internal/guestnet"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestRegistrationCoversDiskDir(t *testing.T) {
+	dir := t.TempDir()
+	h := host{cfg: config.Config{DiskDir: dir, RunDir: t.TempDir()}, log: slog.New(slog.DiscardHandler)}
+	for _, name := range []string{"g1.u/4", "g1.u/10", "g1.u/18000000000000000000", "g1.u/notes", "newest"} {
+		check.Must(t, os.MkdirAll(filepath.Join(dir, name), 0o700))
+	}
+	check.Must(t, os.Symlink("a.unreadable", filepath.Join(dir, "a.unreadable")))
+	for record, want := range map[string]uint64{`{"generation":3}`: 10, `{"generation":12}`: 12} {
+		check.Must(t, os.WriteFile(filepath.Join(dir, "newest", "g1"), []byte(record), 0o600))
+		var c cluster.Config
+		h.Register(&c)
+		if c.Noted != want {
+			t.Errorf("got generation %d, want %d", c.Noted, want)
+		}
+	}
+}
+
+// TestHostImplementsEveryRequest does the compiler's job for hosts.Local, which finds methods by name.
+func TestHostImplementsEveryRequest(t *testing.T) {
+	services := []any{&programs.Functions{}, &agent.Agent{}, &members.Members{}, &netcheck.Network{}, &guestnet.Monitor{}}
+	hosts.Local(services...) // This panics if a method has the wrong signature.
+	for request := range reflect.TypeFor[hosts.Host]().Fields() {
+		implements := func(service any) bool { return reflect.ValueOf(service).MethodByName(request.Name).IsValid() }
+		if !slices.ContainsFunc(services, implements) {
+			t.Errorf("got no method for the request %s, want one on the agent or an add-on", request.Name)
+		}
+	}
+}

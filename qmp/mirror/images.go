@@ -1,0 +1,72 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"syscall"
+	"time"
+
+	"github.com/hamgr/hamgr/qmp"
+)
+
+// Image is a file with a disk that no guest has now.
+type Image struct{ Name, Path, Format string }
+
+// ReadImages starts a QEMU that serves images to read, and has no guest. There is a connection for each image, whose
+// export has its Name. The QEMU ends with ctx, with hamgr, or after stop. It has to have the images open within limit.
+func ReadImages(ctx context.Context, limit time.Duration, emulator string, images []Image) (conns []net.Conn, stop func(), err error) {
+	return ReadImagesAs(ctx, nil, limit, emulator, images)
+}
+
+// ReadImagesAs is ReadImages with a QEMU that runs as another user, unless that is nil.
+func ReadImagesAs(
+	ctx context.Context, user *syscall.Credential, limit time.Duration, emulator string, images []Image,
+) (conns []net.Conn, stop func(), err error) {
+	args := []string{emulator, "-machine", "none", "-nodefaults", "-no-user-config", "-display", "none"}
+	var disks []Disk
+	for i, image := range images {
+		node := fmt.Sprint("disk", i)
+		option, err := json.Marshal(map[string]any{
+			"node-name": node, "driver": image.Format, "read-only": true, "file": map[string]any{"driver": "file", "filename": image.Path}})
+		if err != nil {
+			return nil, nil, err
+		}
+		args, disks = append(args, "-blockdev", string(option)), append(disks, Disk{Name: image.Name, Node: node})
+	}
+	q, err := qmp.StartProcessAs(ctx, user, args)
+	if err != nil {
+		return nil, nil, err
+	}
+	stop = func() {
+		closeAll(conns)
+		go q.Stop() // one that waits for a disk may not end for long
+	}
+	opening, cancel := context.WithTimeout(q.Ctx, limit)
+	defer cancel()
+	monitor, err := qmp.NewSocket(opening, q.Monitor)
+	if err == nil {
+		conns, err = serve(opening, qmp.New(monitor), disks, nil)
+	}
+	if err != nil {
+		err = explain(ctx, q, err)
+		stop()
+		return nil, nil, fmt.Errorf("open %s with QEMU: %w", images[0].Path, err)
+	}
+	return conns, stop, nil
+}
+
+// explain replaces the error of a lost monitor connection with the reason that QEMU printed before it exited.
+func explain(ctx context.Context, q *qmp.Process, err error) error {
+	select {
+	case <-q.Ctx.Done(): // unless ctx has ended, QEMU has exited and its output is complete
+	case <-time.After(stopTimeout):
+		return err
+	}
+	if ctx.Err() != nil {
+		return err
+	}
+	return errors.New(q.Says(context.Cause(q.Ctx)))
+}
