@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	cryptorand "crypto/rand"
 	"errors"
@@ -55,7 +54,9 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 			if o.Probes, err = selectProbes(s, o.Guests, probes); err != nil {
 				return err
 			}
-			o.Seed = cmp.Or(o.Seed, uint64(rand.Uint32()))
+			if o.Seed == 0 {
+				o.Seed = uint64(rand.Uint32())
+			}
 			cluster := chaos.API{Client: a.Client()}
 			if yes {
 				cluster.Campaign = cryptorand.Text() // a random ID for this run

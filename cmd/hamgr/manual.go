@@ -13,21 +13,26 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// manual is for those who make packages. Running it changes the help texts of all commands.
+// manual is for those who make packages.
 func (a *app) manual() *cobra.Command {
 	return &cobra.Command{
 		Use: "manual <directory>", Short: "Write the manual pages into a directory", Args: cobra.ExactArgs(1), Hidden: true, Example: "  hamgr manual /tmp/man",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			root, dir := cmd.Root(), args[0]
-			if err := os.MkdirAll(dir, 0o755); err != nil {
-				return err
-			}
-			root.DisableAutoGenTag = true
-			root.Long += "\n\nThe configuration file is described in hamgr.yaml(5)."
-			escapeHelp(root, map[*pflag.Flag]bool{})
-			return writeManPage(root, a.Version(), dir)
+			return writeManPages(cmd.Root(), a.Version(), args[0])
 		},
 	}
+}
+
+// writeManPages writes a page for root and for each command below it into dir. It changes the commands' help texts.
+func writeManPages(root *cobra.Command, version, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+
+	root.DisableAutoGenTag = true
+	root.Long += "\n\nThe configuration file is described in hamgr.yaml(5)."
+	escapeHelp(root, map[*pflag.Flag]bool{})
+	return writeManPage(root, version, dir)
 }
 
 // flagEntry matches a flag and the start of its description, which cobra puts into the same paragraph.

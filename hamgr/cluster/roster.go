@@ -113,9 +113,8 @@ func (c *Cluster) Standing(who identity.Credential) identity.Standing {
 	if leader == "" {
 		r.unconfirmed[who.Name] = who.Fingerprint
 	}
-	configured := s.Managers[who.Name] != "" || c.cfg.Managers[who.Name] != "" || c.cfg.Others[who.Name] != ""
 	switch {
-	case !recorded && configured:
+	case !recorded && c.configured(s, who.Name):
 		return identity.Unregistered
 	case leader == "", s.Index == 0:
 		return identity.Unconfirmed
@@ -123,6 +122,11 @@ func (c *Cluster) Standing(who identity.Credential) identity.Standing {
 		return identity.Unconfirmed
 	}
 	return identity.Refused
+}
+
+// configured reports whether this node has been told of a node by other means than a certificate in the state.
+func (c *Cluster) configured(s *core.State, name string) bool {
+	return s.Managers[name] != "" || c.cfg.Managers[name] != "" || c.cfg.Others[name] != ""
 }
 
 // Admits reports whether this node accepts any connection from the owner of a certificate. See Standing.

@@ -74,11 +74,9 @@ func noteReport(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, nil
 	}
 	if r.Drains && !n.Drained {
-		for name, other := range s.Nodes {
-			if other.Reported {
-				return Event{}, false, fmt.Errorf("%w: %s is already drained because of a monitor's report, "+
-					"and only one host is drained automatically at a time", ErrNodeBusy, name)
-			}
+		if other := s.autoDrainedHost(); other != "" {
+			return Event{}, false, fmt.Errorf("%w: %s is already drained because of a monitor's report, "+
+				"and only one host is drained automatically at a time", ErrNodeBusy, other)
 		}
 		n.Drained, n.Reported = true, true
 	}
@@ -112,6 +110,16 @@ func (s *State) clearReportDrains(host string) {
 	for i := range s.Reports {
 		s.Reports[i].Drains = s.Reports[i].Drains && s.Reports[i].Host != host
 	}
+}
+
+// autoDrainedHost returns the host that is drained because of a report, or "" if there is none.
+func (s State) autoDrainedHost() string {
+	for name, n := range s.Nodes {
+		if n.Reported {
+			return name
+		}
+	}
+	return ""
 }
 
 // WhyNotDrained names a guest that would have no replica if host were drained, with the reasons. It returns "" if all

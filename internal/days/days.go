@@ -4,6 +4,7 @@ package days
 import (
 	"regexp"
 	"strconv"
+	"time"
 )
 
 var leadingDays = regexp.MustCompile(`^(\d{1,5})d(.*)$`)
@@ -17,3 +18,6 @@ func Expand(text string) string {
 	days, _ := strconv.Atoi(match[1]) // The pattern allows only a few digits.
 	return strconv.Itoa(24*days) + "h" + match[2]
 }
+
+// ParseDuration is time.ParseDuration with the additional unit d.
+func ParseDuration(text string) (time.Duration, error) { return time.ParseDuration(Expand(text)) }

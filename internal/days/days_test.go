@@ -1,6 +1,9 @@
 package days
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestExpand(t *testing.T) {
 	for text, want := range map[string]string{
@@ -10,5 +13,14 @@ func TestExpand(t *testing.T) {
 		if got := Expand(text); got != want {
 			t.Errorf("got %q for %q, want %q", got, text, want)
 		}
+	}
+}
+
+func TestParseDuration(t *testing.T) {
+	if got, err := ParseDuration("1d12h"); got != 36*time.Hour || err != nil {
+		t.Errorf("got %v, %v, want 36h", got, err)
+	}
+	if got, err := ParseDuration("1.5d"); err == nil {
+		t.Errorf("got %v for a fraction of a day, want an error", got)
 	}
 }

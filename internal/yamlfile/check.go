@@ -161,7 +161,7 @@ func (c *checker) checkScalar(n *yaml.Node, t reflect.Type, key string) {
 	text, zero := strings.TrimSpace(n.Value), reflect.Zero(t)
 	switch {
 	case t == reflect.TypeFor[time.Duration]():
-		if _, err := time.ParseDuration(days.Expand(text)); err != nil {
+		if _, err := days.ParseDuration(text); err != nil {
 			c.problemf(n, "`%.40s` is not a time such as 30s or 12h", n.Value)
 		}
 		retag(n, "!!str", days.Expand(text))

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -70,7 +69,7 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 		end = i
 	}
 	for i := end - 1; i > 0; i-- {
-		if _, err := time.ParseDuration(days.Expand(args[i])); err == nil && args[i-1] == "--wait" {
+		if _, err := days.ParseDuration(args[i]); err == nil && args[i-1] == "--wait" {
 			args = slices.Concat(args[:i-1], []string{"--wait=" + args[i]}, args[i+1:])
 		}
 	}

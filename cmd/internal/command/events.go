@@ -82,7 +82,7 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	if d, err := time.ParseDuration(days.Expand(text)); err == nil && d >= 0 {
+	if d, err := days.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
 	for _, layout := range []string{time.RFC3339, timeLayout, time.DateTime, "2006-01-02 15:04", time.DateOnly} {

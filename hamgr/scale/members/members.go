@@ -12,7 +12,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/switches"
 )
 
 const (
@@ -159,12 +158,7 @@ func groupFingerprint(g core.ScaleGroup) string {
 
 // release removes the programs and switch rules of a guest that is no longer a member here.
 func (m *Members) release(ctx context.Context, uuid string, x *member) error {
-	if installed := x.handover.installed; installed != nil && len(installed.Rules) > 0 {
-		if err := m.node.Switches.Replace(ctx, x.switchGroup, switches.Rules{}); err != nil {
-			m.node.Log.Warn("could not remove a scale group's rules from a switch; they expire within a minute",
-				"group", x.group, "err", err)
-		}
-	}
+	m.forgetGroup(ctx, x)
 	info, err := m.guests.Inspect(ctx, x.domain)
 	if err == nil && info.UUID == uuid {
 		err = steer.Detach(node.Taps(info.NICs))

@@ -116,3 +116,14 @@ func (c *reconciler) awaitSwitches(ctx context.Context, x *member) error {
 	}
 	return nil
 }
+
+// forgetGroup removes the rules of a deleted group from the switches.
+func (m *Members) forgetGroup(ctx context.Context, x *member) {
+	if x.handover.installed == nil || len(x.handover.installed.Rules) == 0 {
+		return
+	}
+	if err := m.node.Switches.Replace(ctx, x.switchGroup, switches.Rules{}); err != nil {
+		m.node.Log.Warn("could not remove a scale group's rules from a switch; they expire within a minute",
+			"group", x.group, "err", err)
+	}
+}
