@@ -98,7 +98,7 @@ func (p Protection) startFailure() string {
 	if p.Phase != Off || p.Refused[p.Primary] == "" || !p.RefusedAt.Equal(p.Since) {
 		return ""
 	}
-	return "it is off, because it failed to start: " + p.Refused[p.Primary]
+	return "it is off, because " + p.Refused[p.Primary]
 }
 
 // OffAdvice says how a guest that is off can be started while its host is down.

@@ -29,7 +29,7 @@ func StartOrder(guests []string, after func(guest string) []string) (sorted []st
 	visit = func(path []string) error {
 		guest := path[len(path)-1]
 		if first := slices.Index(path, guest); first < len(path)-1 {
-			return fmt.Errorf("the start order would be a circle: %s", strings.Join(path[first:], " after "))
+			return fmt.Errorf("the start order has a circular dependency: %s", strings.Join(path[first:], " after "))
 		}
 		if done[guest] {
 			return nil
@@ -119,7 +119,7 @@ func (s State) afterLimit(p Protection, known map[string]time.Duration) time.Dur
 // afterDependencies returns next, a decision that starts the guest, unless the guest has to wait for a dependency.
 func (d *decider) afterDependencies(p Protection, next decision) decision {
 	if name, left := d.awaited(p, next); name != "" {
-		return wait("waiting for %s, after which it starts; without it in %v", name, left.Round(time.Second))
+		return wait("waiting for %s; starting anyway in %v", name, left.Round(time.Second))
 	}
 	return next
 }

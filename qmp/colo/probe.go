@@ -110,7 +110,7 @@ func (t *trial) epochs(ctx context.Context, s *Session) error {
 
 const (
 	adviceInstall = "install a QEMU with COLO: 11.1 or newer; with KVM also 7.2 to 9.x, 10.0.7 to 10.0.x (Debian 13 has 10.0.13), or 10.1.2 to 10.2.x"
-	adviceBuild   = "install a QEMU built with COLO (configure option \"replication\"): Debian's, Ubuntu's, Fedora's and SUSE's are, RHEL's is not"
+	adviceBuild   = "install a QEMU built with COLO (configure option \"replication\"): Debian's, Ubuntu's, Fedora's and openSUSE's are, RHEL's is not"
 	adviceFixed   = "install a QEMU with the fix of November 2025: 10.0.7, 10.1.2, 11.1 or newer (in Debian: trixie or trixie-backports, not bookworm-backports)"
 	adviceTCG     = "run the guest with KVM, or install QEMU 11.1 or newer (Debian: trixie-backports)"
 	adviceBusy    = "try again: the host may be overloaded"

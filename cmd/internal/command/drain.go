@@ -75,7 +75,7 @@ limited to its plan, unless you pass --only-allowed or an --allow flag.`,
 				return err
 			}
 
-			// Nobody reads the plan of a host that is shutting down, and its guests must leave in any case.
+			// A drain during shutdown runs unattended. It needs no confirmation, because the guests must leave anyway.
 			unattended := q.UntilRestart && !dryRun && !interactive(cmd) && !allowed.isSet()
 			work := apiv1.Work{Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, Allowed: allowed.consent()}
 			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended)
