@@ -106,6 +106,7 @@ func TestCutMember(t *testing.T) {
 			if first == "member" {
 				member(t, l)
 			}
+
 			must(t, input.Cut(l.taps()))
 			if first == "cut" {
 				member(t, l)
@@ -118,6 +119,7 @@ func TestCutMember(t *testing.T) {
 			if got, err := l.await(1); err != nil || len(got) != 1 || !bytes.Equal(got[0][vnetHeader:vnetHeader+6], clientMAC) {
 				t.Errorf("the other member got %x, %v", got, err)
 			}
+
 			must(t, steer.Detach(l.taps()))
 			must(t, input.Clear(l.taps()))
 			l.WantTraces(before)

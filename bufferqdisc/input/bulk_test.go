@@ -32,6 +32,7 @@ func TestOmitBulk(t *testing.T) {
 			t.Errorf("%s: got a copy: %t, want %t", name, copied, c.copied)
 		}
 	}
+
 	if got := recorder.Stats(); got.Missing > 0 {
 		t.Errorf("got %+v, want no omitted packet to count as missing", got)
 	}

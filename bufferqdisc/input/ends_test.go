@@ -34,6 +34,7 @@ func TestEndsOfConnections(t *testing.T) {
 		} {
 			e.observe(f)
 		}
+
 		var ports []uint16
 		for _, c := range e.all() {
 			if c[0].Addr().Is6() != v6 || c[0].Addr() == (netip.Addr{}) {
@@ -41,6 +42,7 @@ func TestEndsOfConnections(t *testing.T) {
 			}
 			ports = append(ports, max(c[0].Port(), c[1].Port()))
 		}
+
 		if slices.Sort(ports); !slices.Equal(ports, []uint16{1002, 1004, 1008}) {
 			t.Errorf("IPv6 %v: ended: %v", v6, ports)
 		}

@@ -35,6 +35,7 @@ func newGuard(name string, direction netlink.Dir, to netip.Addr, ports []uint16)
 	if direction == netlink.XFRM_DIR_OUT {
 		hook, loadEncrypted = unix.NF_INET_LOCAL_OUT, nftLoad("rt", nftRouteIPsec)
 	}
+
 	const chain = "unencrypted"
 	batch := [][]byte{
 		nftCreate(unix.NFT_MSG_NEWTABLE, family,
@@ -44,6 +45,7 @@ func newGuard(name string, direction netlink.Dir, to netip.Addr, ports []uint16)
 			nftNested(unix.NFTA_CHAIN_HOOK,
 				nftNumber(unix.NFTA_HOOK_HOOKNUM, hook), nftNumber(unix.NFTA_HOOK_PRIORITY, 0))),
 	}
+
 	drop := nftExpression("immediate", nftNumber(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_VERDICT),
 		nftNested(unix.NFTA_IMMEDIATE_DATA,
 			nftNested(unix.NFTA_DATA_VERDICT, nftNumber(unix.NFTA_VERDICT_CODE, nfDrop))))
@@ -56,6 +58,7 @@ func newGuard(name string, direction netlink.Dir, to netip.Addr, ports []uint16)
 				nftMatch(unix.NFT_PAYLOAD_NETWORK_HEADER, destinationOffset, to.AsSlice()),
 				loadEncrypted, nftEquals(0), drop)))
 	}
+
 	socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
 	if err == nil {
 		if err = nftCommit(socket, batch); err == nil {

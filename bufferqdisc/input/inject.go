@@ -31,6 +31,7 @@ func Inject(tap string) (io.WriteCloser, error) {
 		return nil, err
 	}
 	defer h.Close()
+
 	link, err := h.LinkByName(tap)
 	if err != nil {
 		return nil, fmt.Errorf("look up %s: %w", tap, err)
@@ -46,6 +47,7 @@ func Inject(tap string) (io.WriteCloser, error) {
 		return nil, fmt.Errorf("load a BPF program: %w", err)
 	}
 	defer redirect.Close()
+
 	device, err := tapdev.Open(h, hook.DeviceName(injectorPrefix, rand.Text()), 1)
 	if err != nil {
 		return nil, err
@@ -54,6 +56,7 @@ func Inject(tap string) (io.WriteCloser, error) {
 		device.Close()
 		return nil, err
 	}
+
 	socket, err := sendSocket(device.Index, toFilters)
 	if err != nil {
 		device.Close()

@@ -20,6 +20,7 @@ func TestASlowQueue(t *testing.T) {
 		must(t, err)
 		defer unix.Close(queues[i])
 	}
+
 	must(t, bridge.PlugIn("br0", "two"))
 	m, err := NewMirror(MirrorConfig{Name: "guest", Taps: []string{"two"}})
 	must(t, err)
@@ -36,6 +37,7 @@ func TestASlowQueue(t *testing.T) {
 			sent++
 		}
 	}
+
 	taken := func() uint64 {
 		must(t, m.UpdateCounters())
 		return m.account(0).taken
@@ -44,12 +46,14 @@ func TestASlowQueue(t *testing.T) {
 	taken()
 	for quick.read() != nil {
 	}
+
 	flows()
 	for quick.read() != nil {
 	}
 	if n := taken(); n != 0 {
 		t.Errorf("taken %d, though the first of the slow queue is there still", n)
 	}
+
 	for slow.read() != nil {
 	}
 	if n := taken(); n != sent {

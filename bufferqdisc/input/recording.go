@@ -68,6 +68,7 @@ func openSocket(listen, from netip.Addr) (*net.UDPConn, error) {
 	if from.Is4() {
 		peer = &unix.SockaddrInet4{Addr: from.As4(), Port: int(portOf(c))}
 	}
+
 	raw, err := c.SyscallConn()
 	if err == nil {
 		controlErr := raw.Control(func(fd uintptr) {

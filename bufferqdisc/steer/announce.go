@@ -41,10 +41,10 @@ func Announce(tap string, mac net.HardwareAddr, addrs []netip.Addr) error {
 		return err
 	}
 	bridge, err := bridgeOf(h, t)
-	if err == nil {
-		err = AnnounceAt(bridge, mac, addrs)
-	}
 	if err != nil {
+		return fmt.Errorf("at %s: %w", tap, err)
+	}
+	if err := AnnounceAt(bridge, mac, addrs); err != nil {
 		return fmt.Errorf("at %s: %w", tap, err)
 	}
 	return nil
@@ -72,10 +72,10 @@ func AnnounceAt(link int, mac net.HardwareAddr, addrs []netip.Addr) error {
 // mistake that for a conflict, so probe only guests that have been up for a while.
 func Ask(tap string, addrs []netip.Addr, probe bool) error {
 	link, err := rtnl.Interface(tap)
-	if err == nil {
-		err = sendEach(link.Index, addrs, func(a netip.Addr) ([]byte, error) { return query(a, probe) })
-	}
 	if err != nil {
+		return fmt.Errorf("ask at %s: %w", tap, err)
+	}
+	if err := sendEach(link.Index, addrs, func(a netip.Addr) ([]byte, error) { return query(a, probe) }); err != nil {
 		return fmt.Errorf("ask at %s: %w", tap, err)
 	}
 	return nil
@@ -90,10 +90,10 @@ func sendEach(link int, addrs []netip.Addr, build func(netip.Addr) ([]byte, erro
 	defer conn.Close()
 	for _, a := range addrs {
 		frame, err := build(a.Unmap())
-		if err == nil {
-			_, err = conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
-		}
 		if err != nil {
+			return fmt.Errorf("build a frame for %s: %w", a, err)
+		}
+		if _, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil {
 			return fmt.Errorf("send a frame for %s: %w", a, err)
 		}
 	}

@@ -70,6 +70,7 @@ func TestAnnounce(t *testing.T) {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, int(all))
 	must(t, err)
 	defer unix.Close(fd)
+
 	must(t, unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: all, Ifindex: byName(t, "o1").Attrs().Index}))
 	must(t, unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Usec: 100000}))
 	heard := func() (list []string) {
@@ -83,6 +84,7 @@ func TestAnnounce(t *testing.T) {
 			list = append(list, fmt.Sprintf("%x", buf[:n]))
 		}
 	}
+
 	addrs := []netip.Addr{netip.MustParseAddr(shared), netip.MustParseAddr(shared6)}
 	for range 1000 { // the kernel lets a bridge's port forward some time after its link is up
 		must(t, unix.Sendto(fd, make([]byte, 60), 0, &unix.SockaddrLinklayer{Ifindex: byName(t, "br0").Attrs().Index}))
@@ -90,12 +92,14 @@ func TestAnnounce(t *testing.T) {
 			break
 		}
 	}
+
 	must(t, Announce("g0", mac(3), addrs))
 	a := fmt.Sprintf("%x", arp(1, mac(3), shared, shared))
 	got := heard()
 	if len(got) != 6 || got[0] != a || got[2] != a || got[4] != a || got[1] != got[3] || got[3] != got[5] {
 		t.Fatalf("heard %q", got)
 	}
+
 	var na []byte
 	fmt.Sscanf(got[1], "%x", &na)
 	if na[54] != layers.ICMPv6TypeNeighborAdvertisement || !rightSum(na) || netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {

@@ -59,6 +59,7 @@ func TestEveryMemberAgrees(t *testing.T) {
 	for i := range Slots {
 		split.Owner[i] = uint8(i % 3)
 	}
+
 	for _, w := range group {
 		must(t, w.Set(split))
 	}
@@ -87,6 +88,7 @@ func TestEveryMemberAgrees(t *testing.T) {
 			}
 		}
 	}
+
 	for i := range byte(3) { // even ports only, as Linux takes them: 6, 5 and 5 of 16 slots
 		if served[i] < 96*5/16 || served[i] > 96*6/16 {
 			t.Errorf("flows by member: %v", served)
@@ -234,6 +236,7 @@ func TestFragments(t *testing.T) {
 		binary.BigEndian.PutUint16(f[20:], offset)
 		return f
 	}
+
 	fragment6 := func(client string, offset uint16, more bool, l4 ...byte) []byte {
 		offset <<= 3
 		if more {
@@ -241,6 +244,7 @@ func TestFragments(t *testing.T) {
 		}
 		return testPacket(client, server6, 44, slices.Concat([]byte{17, 0}, binary.BigEndian.AppendUint16(nil, offset), []byte{1, 2, 3, 4}, l4)...)
 	}
+
 	w := watch(t, nil)
 	w.want("IPv4", "stays", testPacket(client, server, 17, udp(1000, 53)...))
 	w.want("IPv6", "stays", testPacket(client6, server6, 17, udp(1000, 53)...))
@@ -350,11 +354,13 @@ func TestFlood(t *testing.T) {
 		binary.BigEndian.PutUint32(f[26:], uint32(i)+11<<24)
 		return f
 	}
+
 	for i := range flows {
 		w.want("SYN", "stays", numbered(i, tcp(1000, 80, syn)))
 		w.from(back(numbered(i, tcp(1000, 80, syn|ack))))
 		w.want("ACK", "stays", numbered(i, tcp(1000, 80, ack)))
 	}
+
 	for i := flows; i < 10*flows; i++ {
 		run(t, w.toGuest, numbered(i, tcp(1000, 80, syn)))
 		run(t, w.fromGuest, back(numbered(i, tcp(1000, 80, syn|ack))))
@@ -366,6 +372,7 @@ func TestFlood(t *testing.T) {
 			missing++
 		}
 	}
+
 	if missing > 0 {
 		t.Errorf("%d of %d flows were forgotten", missing, flows)
 	}

@@ -172,6 +172,7 @@ func TestAddresses(t *testing.T) {
 	} {
 		run(t, w.fromGuest, f)
 	}
+
 	want := func(list ...string) {
 		t.Helper()
 		got, err := w.Addresses()
@@ -184,6 +185,7 @@ func TestAddresses(t *testing.T) {
 			t.Errorf("%v, not %v", all, list)
 		}
 	}
+
 	want(shared, "10.1.0.3", "fd01::1", "fe80::1")
 	w.set(1, 1, false)
 	run(t, w.toGuest, arp(1, someone, "10.1.0.3", "10.1.0.3"))

@@ -82,12 +82,14 @@ func (k *Known) UnmarshalText(text []byte) error {
 	if len(b) < 2+2*size+4 {
 		return errMalformedFlow
 	}
+
 	*k = Known{Flow: Flow{Proto: b[1]}, Slot: b[0] >> 4, Closed: b[0]&closed != 0, ByGuest: b[0]&byGuest != 0}
 	ports, rest := b[2+2*size:], b[2+2*size+4:]
 	for i := range k.Ends {
 		a, _ := netip.AddrFromSlice(b[2+i*size : 2+(i+1)*size])
 		k.Ends[i] = netip.AddrPortFrom(a, binary.BigEndian.Uint16(ports[2*i:]))
 	}
+
 	idle, n := binary.Uvarint(rest)
 	if n <= 0 {
 		return errMalformedFlow

@@ -137,6 +137,7 @@ func TestEnd(t *testing.T) {
 		}
 		ended = append(ended, ends)
 	}
+
 	ended = append(ended, [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.9:1"), netip.MustParseAddrPort("10.1.0.9:1")}) // nobody knows it
 	must(t, w.End(ended))
 	list, err := w.Flows(time.Hour)
@@ -146,6 +147,7 @@ func TestEnd(t *testing.T) {
 			t.Errorf("%v: closed %v", k, k.Closed)
 		}
 	}
+
 	if len(list) != 14 {
 		t.Errorf("%d flows", len(list))
 	}

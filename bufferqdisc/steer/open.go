@@ -35,6 +35,7 @@ func Open(taps []string) (*Tables, error) {
 		return nil, err
 	}
 	defer h.Close()
+
 	t := &Tables{taps: map[uint32]string{}}
 	var there []*hook.Tap
 	for _, name := range taps {
@@ -46,6 +47,7 @@ func Open(taps []string) (*Tables, error) {
 			there, t.taps[uint32(tap.Index)] = append(there, tap), name
 		}
 	}
+
 	if t.maps, err = findMaps(there); err != nil {
 		return nil, err
 	}

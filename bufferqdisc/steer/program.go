@@ -49,6 +49,7 @@ func load(a attachment) (p programs, err error) {
 		Members: uint8(len(a.Members)), Member: uint8(a.Member), Index: uint32(a.tap), Bridge: uint32(a.bridge),
 		Ended: uint64(closeLinger), ByClient: a.ByClient, Divided: a.Divided, HasOwn: len(a.Own) > 0,
 	}
+
 	copy(tap.SentOn[:], Detour[:])
 	for i, mac := range a.Members {
 		copy(tap.Mac[i][:], mac)
@@ -56,6 +57,7 @@ func load(a attachment) (p programs, err error) {
 	if err := spec.Variables["config"].Set(tap); err != nil {
 		return p, err
 	}
+
 	for _, own := range a.Own {
 		spec.Maps["own"].Contents = append(spec.Maps["own"].Contents, ebpf.MapKV{Key: bytesOf(own), Value: uint8(0)})
 	}
@@ -64,6 +66,7 @@ func load(a attachment) (p programs, err error) {
 	for name, one := range a.maps.byName() {
 		tables[name], spec.Maps[name].MaxEntries = *one, (*one).MaxEntries()
 	}
+
 	if err := spec.LoadAndAssign(&p, &ebpf.CollectionOptions{MapReplacements: tables}); err != nil {
 		return p, fmt.Errorf("load a BPF program (needs CAP_BPF, Linux 5.12 and cls_bpf): %w", err)
 	}

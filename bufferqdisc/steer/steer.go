@@ -114,6 +114,7 @@ func (g Guest) check() error {
 	if len(g.NICs) == 0 {
 		return errors.New("the guest has no network card")
 	}
+
 	for _, n := range g.NICs {
 		if len(n.Members) > MaxMembers {
 			return fmt.Errorf("%s: %d members exceed the limit of %d", n.Tap, len(n.Members), MaxMembers)
@@ -131,5 +132,6 @@ func (g Guest) check() error {
 				n.Tap, n.MAC, g.Member, n.Members[g.Member])
 		}
 	}
+
 	return nil
 }

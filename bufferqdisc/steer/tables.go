@@ -107,11 +107,13 @@ func mapsOf(id ebpf.ProgramID) (m *bpfMaps, err error) {
 			err = errors.Join(err, m.close())
 		}
 	}()
+
 	p, err := ebpf.NewProgramFromID(id)
 	if err != nil {
 		return m, fmt.Errorf("BPF program %d (needs CAP_SYS_ADMIN): %w", id, err)
 	}
 	defer p.Close()
+
 	info, err := p.Info()
 	if err != nil {
 		return m, err
@@ -130,6 +132,7 @@ func mapsOf(id ebpf.ProgramID) (m *bpfMaps, err error) {
 		}
 		*all[i.Name] = one
 	}
+
 	for name, one := range all {
 		if *one == nil {
 			return m, fmt.Errorf("BPF program %d has no table %s: it was created by another version of hamgr", id, name)

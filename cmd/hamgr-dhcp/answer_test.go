@@ -200,6 +200,7 @@ func TestFull(t *testing.T) {
 			}
 			got[a] = n
 		}
+
 		join(1)
 		time.Sleep(time.Minute)
 		join(2)
@@ -235,6 +236,7 @@ func TestRefuse(t *testing.T) {
 		if nak.MessageType() != dhcpv4.MessageTypeNak || !nak.IsBroadcast() {
 			t.Errorf("a renewal of another client's lease: %s", nak.Summary())
 		}
+
 		offer := s.say(message(machine(4), dhcpv4.MessageTypeDiscover))
 		s.want(wants(4, offer.YourIPAddr, other), dhcpv4.MessageTypeNone, "")
 		time.Sleep(reuseDelay + 2*time.Second)
@@ -283,6 +285,7 @@ func TestClones(t *testing.T) {
 			}
 			return v
 		}
+
 		start := func(n byte) string { // and answers from then on
 			t.Helper()
 			offer := ask(message(machine(n), dhcpv4.MessageTypeDiscover, id))
@@ -293,6 +296,7 @@ func TestClones(t *testing.T) {
 			up[ack.addr.String()] = true
 			return ack.addr.String()
 		}
+
 		reboot := func(n byte, a string) verdict {
 			return ask(message(machine(n), dhcpv4.MessageTypeRequest, id, dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(net.ParseIP(a)))))
 		}
@@ -303,6 +307,7 @@ func TestClones(t *testing.T) {
 		if one == two {
 			t.Fatalf("two clones that start at once have %s", one)
 		}
+
 		time.Sleep(2 * settleTime)
 		if v := reboot(3, one); v.reply != dhcpv4.MessageTypeNak {
 			t.Errorf("a clone with the disk of the first, and its lease: %v", v)
@@ -313,6 +318,7 @@ func TestClones(t *testing.T) {
 				t.Errorf("machine %d starts again: %v", n, v)
 			}
 		}
+
 		time.Sleep(2 * settleTime)
 		delete(up, one)
 		if a := start(4); a != one {

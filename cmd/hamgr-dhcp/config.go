@@ -143,11 +143,13 @@ func (n *Subnet) prepare(server netip.Addr) error {
 	if n.Lease.Value < time.Minute || n.Lease.Value > 365*24*time.Hour {
 		return n.Lease.Errorf("the lease time %v must be between 1m and 8760h", n.Lease.Value)
 	}
+
 	for _, a := range n.DNS {
 		if !a.Value.Is4() {
 			return a.Errorf("%s is not an IPv4 address", a.Value)
 		}
 	}
+
 	if len(n.Domain) > 253 {
 		return fmt.Errorf("domain: a name of %d characters is too long", len(n.Domain))
 	}
@@ -158,6 +160,7 @@ func (n *Subnet) prepare(server netip.Addr) error {
 		}
 		taken[r.Value] = true
 	}
+
 	n.reserved = map[string]netip.Addr{}
 	for _, r := range n.Reservations {
 		client := idFromMAC(1, string(r.MAC.Value)) // hardware type 1 is Ethernet
@@ -175,6 +178,7 @@ func (n *Subnet) prepare(server netip.Addr) error {
 		taken[r.Address.Value] = true
 		n.reserved[client] = r.Address.Value
 	}
+
 	return n.fillPool(taken)
 }
 
@@ -196,6 +200,7 @@ func (n *Subnet) fillPool(taken map[netip.Addr]bool) error {
 			}
 		}
 	}
+
 	slices.SortFunc(n.pool, netip.Addr.Compare)
 	n.pool = slices.Compact(n.pool)
 	if len(n.pool)+len(n.reserved) == 0 {

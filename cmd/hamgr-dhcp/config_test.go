@@ -42,6 +42,7 @@ func TestBadConfig(t *testing.T) {
 			t.Errorf("%s: want %q, got %v", c.new, c.want, err)
 		}
 	}
+
 	if _, err := loadConfig("/nonexistent/dhcp.yaml"); !errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
 	}

@@ -18,6 +18,7 @@ func (s *Server) answersPing(a netip.Addr) bool {
 		return false // the client can still detect a conflict, and decline the address
 	}
 	defer c.Close()
+
 	echo := icmp.Message{
 		Type: ipv4.ICMPTypeEcho,
 		Body: &icmp.Echo{ID: os.Getpid() & 0xffff, Data: []byte("hamgr-dhcp")},
@@ -26,6 +27,7 @@ func (s *Server) answersPing(a netip.Addr) bool {
 	if err != nil {
 		return false
 	}
+
 	_ = c.SetDeadline(time.Now().Add(s.config.Probe))
 	if _, err := c.WriteTo(b, &net.IPAddr{IP: a.AsSlice()}); err != nil {
 		return false

@@ -68,6 +68,7 @@ func (s *Server) serveDevice(ctx context.Context, replication *vnf.Function, soc
 			case <-tick:
 			}
 		}
+
 		socket.Close()
 		log.Printf("%s was recreated; closed its old socket: %v", s.config.Device, <-served)
 		next, err := listen(s.config.Device)
@@ -96,6 +97,7 @@ func (s *Server) serve(replication *vnf.Function, socket *ipv4.PacketConn) error
 		if err != nil {
 			return err
 		}
+
 		slots <- struct{}{}
 		go func() {
 			defer func() { <-slots }()
@@ -141,6 +143,7 @@ func (s *Server) answer(do func(func(vnf.Turn)) error, m *dhcpv4.DHCPv4, network
 			log.Print(v.reason)
 		}
 	}
+
 	if v.reason != "" {
 		log.Print(v.reason)
 	}

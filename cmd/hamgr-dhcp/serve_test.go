@@ -58,6 +58,7 @@ func TestHostDies(t *testing.T) {
 			}
 			return station.AddAddress(leases[c].ACK.YourIPAddr.String() + "/24")
 		})
+
 		must(t, err)
 		t.Cleanup(func() { c.Close() })
 		if a := leases[c].ACK.YourIPAddr.String(); got[a] {
@@ -66,6 +67,7 @@ func TestHostDies(t *testing.T) {
 			got[a] = true
 		}
 	}
+
 	join(21)
 	join(22)
 	master.Kill()
@@ -77,6 +79,7 @@ func TestHostDies(t *testing.T) {
 			t.Errorf("a client had %s, and has %s", old.ACK.YourIPAddr, renewed.ACK.YourIPAddr)
 		}
 	}
+
 	backup.Replug(t, "10.9.0.53/24")
 	join(23)
 	c, err := loadConfig(backup.Config)
@@ -100,6 +103,7 @@ func TestListen(t *testing.T) {
 	if err := (&Server{config: c}).send(ours, message(machine(1), dhcpv4.MessageTypeOffer), addr(nil)); err != nil {
 		t.Errorf("an answer from an address that the host is about to get: %v", err)
 	}
+
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	must(t, err)
 	defer unix.Close(fd)

@@ -26,6 +26,7 @@ func TestConfig(t *testing.T) {
 	if err != nil || all.Name != c.Name || all.Port != c.Port || all.Mode != c.Mode || all.Hamgr != c.Hamgr || all.TUN != c.TUN {
 		t.Errorf("%v; defaults: %+v; in the comments: %+v", err, c, all)
 	}
+
 	for _, c := range []struct{ old, new, want string }{
 		{"device: br0", "devise: br0", "there is no key devise"},
 		{"device: br0", "", "device: missing"},

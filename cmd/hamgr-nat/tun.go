@@ -43,17 +43,19 @@ func addRoutes(c *Config) error {
 		return errors.New("IP forwarding is disabled on this host; enable it with sysctl -w net.ipv4.ip_forward=1")
 	}
 	link, err := netlink.LinkByName(c.TUN)
-	if err == nil {
-		err = netlink.LinkSetUp(link)
-	}
 	if err != nil {
-		return fmt.Errorf("tun: %s: %w", c.TUN, err)
+		return fmt.Errorf("tun: find %s: %w", c.TUN, err)
 	}
+	if err := netlink.LinkSetUp(link); err != nil {
+		return fmt.Errorf("tun: bring %s up: %w", c.TUN, err)
+	}
+
 	index := link.Attrs().Index
 	routes := []netlink.Route{
 		{LinkIndex: index, Dst: ipNet(netip.PrefixFrom(c.Outside.Value, 32))},
 		{LinkIndex: index, Dst: ipNet(netip.MustParsePrefix("0.0.0.0/0")), Table: routeTable},
 	}
+
 	for _, n := range c.Inside { // traffic between inside networks is not translated
 		routes = append(routes, netlink.Route{Dst: ipNet(n.Value), Table: routeTable, Type: unix.RTN_THROW})
 	}
@@ -62,6 +64,7 @@ func addRoutes(c *Config) error {
 			return fmt.Errorf("add the route to %s: %w", r.Dst, err)
 		}
 	}
+
 	for _, r := range rules(c) {
 		if err := netlink.RuleAdd(r); err != nil && !errors.Is(err, unix.EEXIST) { // a killed process leaves its rules
 			return fmt.Errorf("add the rule for packets from %s: %w", r.Src, err)

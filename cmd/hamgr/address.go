@@ -51,6 +51,7 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 				return apiv1.Failure(apiv1.CodeConflict, "remove addr from the configuration file and try again",
 					"%saddr overrides the address stored by the cluster", location)
 			}
+
 			addr, err := newAddress(cfg, args)
 			if err != nil {
 				return err
@@ -60,6 +61,7 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 					return err
 				}
 			}
+
 			if err := readdress(cmd.Context(), cfg, token, addr); err != nil {
 				return err
 			}
@@ -72,6 +74,7 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 				"%s now uses the address %s\n", cfg.Node, addr)
 		},
 	}
+
 	c.Flags().StringVar(&l.Path, "config", config.DefaultPath, "configuration file")
 	c.Flags().StringVar(&l.Identity, "identity", "",
 		"directory with this node's certificate and key (default /var/lib/hamgr/identity)")

@@ -149,6 +149,7 @@ func (j *backupJob) subcommand(
 	for _, name := range visibleFlags {
 		c.Flags().Lookup(name).Hidden = false
 	}
+
 	isPlainBackup := func(args []string) bool { return len(argsBeforeDash(c, args)) == 1 && !j.dryRun && !j.all }
 	c.ValidArgsFunction = j.complete
 	c.Args = func(_ *cobra.Command, args []string) (err error) {
@@ -162,6 +163,7 @@ func (j *backupJob) subcommand(
 		})
 		return errors.Join(err, checkGuestAndDirectory(args))
 	}
+
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if !isPlainBackup(args) {
 			j.guest, j.dir = args[0], args[1]
@@ -177,6 +179,7 @@ func (j *backupJob) subcommand(
 		}
 		return err
 	}
+
 	return c
 }
 
@@ -227,6 +230,7 @@ func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
 	} else {
 		j.guest, j.dir, j.program = args[0], args[1], args[2:]
 	}
+
 	if j.escaped {
 		j.guest = unescapeInstance(j.guest)
 	}
@@ -236,6 +240,7 @@ func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
 		}
 		return j.runRestore(cmd)
 	}
+
 	if err := j.checkBackupFlags(cmd); err != nil {
 		return err
 	}

@@ -145,6 +145,7 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 			return r, j.notBackedUp(err)
 		}
 	}
+
 	parent, err := j.parent(ctx)
 	if err != nil {
 		return r, err
@@ -152,11 +153,13 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 	if parent != nil {
 		defer parent.Close()
 	}
+
 	source, release, err := j.snapshot(ctx)
 	if err != nil {
 		return r, err
 	}
 	defer release()
+
 	if parent != nil && parent.UUID != source.UUID {
 		reason := fmt.Errorf("%s belongs to an earlier guest with this name", parent.Name())
 		if err := j.fallBackToFull(reason); err != nil {
@@ -164,6 +167,7 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 		}
 		parent = nil
 	}
+
 	r = backupResult{
 		Node: source.Node, FrozenMS: source.FrozenMS, NotFrozen: source.NotFrozen, Warnings: source.Warnings,
 	}
@@ -171,6 +175,7 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%s did not exist and is being created; "+
 			"if it should be on a network share or another disk, check that this is mounted", j.dir))
 	}
+
 	for _, warning := range r.Warnings {
 		j.warn("%s", warning)
 	}
@@ -197,12 +202,14 @@ func (j *backupJob) write(ctx context.Context, source archive.Source, parent *ar
 	if f := source.Firmware; f != nil {
 		contents.Variables, contents.TPM = f.Variables != nil, f.TPM != nil
 	}
+
 	// missing lists what the guest's definition refers to but the backup will not contain.
 	xml, missing, err := guestxml.ForBackup(
 		source.XML, source.PersistentXML, source.Consistency == apiv1.WasOff, contents)
 	if err != nil {
 		return archive.Backup{}, err
 	}
+
 	source.XML = xml
 	bar := j.progress("reading its replica on %s", source.Node)
 	defer bar.End()
@@ -210,6 +217,7 @@ func (j *backupJob) write(ctx context.Context, source archive.Source, parent *ar
 	if j.socket == "" {
 		return archive.Write(ctx, j.dir, source, o)
 	}
+
 	return archive.Export(ctx, j.dir, source, o, func(disks []nbd.Export) error {
 		bar.End()
 		return j.serveNBD(ctx, disks)

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"cmp"
+	"context"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/internal/durable"
 )
 
 // unitDir has the administrator's systemd units. Tests replace it.
@@ -32,10 +31,10 @@ func (j *backupJob) runNightly(cmd *cobra.Command) (err error) {
 	}
 	j.since = "last"
 	r, err := j.createAndPrune(cmd)
-	if err == nil {
-		err = j.enableTimer(cmd)
+	if err != nil {
+		return j.printResult(r, err)
 	}
-	return j.printResult(r, err)
+	return j.printResult(r, j.enableTimer(cmd))
 }
 
 // enableTimer passes the directory and the flags of this command on to the guest's service.
@@ -50,17 +49,27 @@ func (j *backupJob) enableTimer(cmd *cobra.Command) error {
 		return "Environment=" + strings.ReplaceAll(strconv.Quote(name+"="+value), "%", "%%") + "\n"
 	}
 	name := "hamgr-backup@" + strings.ReplaceAll(unit.UnitNameEscape(j.guest), `\x2d`, "-")
-	dropIn := filepath.Join(unitDir, name+".service.d", "nightly.conf")
 	text := "[Service]\n" + assign("DIRECTORY", j.dir) + assign("OPTIONS", strings.Join(options, " "))
-	err := cmp.Or(durable.MkdirAll(filepath.Dir(dropIn), 0o755), durable.Replace(dropIn, []byte(text)))
-	for _, args := range [][]string{{"daemon-reload"}, {"enable", "--now", name + ".timer"}} {
-		if err == nil {
-			err = j.RunCommand(cmd.Context(), append([]string{"systemctl", "--quiet"}, args...))
-		}
-	}
-	if err != nil {
+	if err := j.installTimer(cmd.Context(), name, text); err != nil {
+
 		return fmt.Errorf("%s was backed up, but %s.timer could not be enabled: %w", j.guest, name, err)
 	}
 	fmt.Fprintf(j.ErrOut, "%s is backed up every night by %s.timer on this host\n", j.guest, name)
 	return nil
+}
+
+// installTimer stores text as a drop-in for the service with the given name, and enables the timer of that name.
+func (j *backupJob) installTimer(ctx context.Context, name, text string) error {
+	dir := filepath.Join(unitDir, name+".service.d")
+	if err := durable.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := durable.Replace(filepath.Join(dir, "nightly.conf"), []byte(text)); err != nil {
+		return err
+	}
+
+	if err := j.RunCommand(ctx, []string{"systemctl", "--quiet", "daemon-reload"}); err != nil {
+		return err
+	}
+	return j.RunCommand(ctx, []string{"systemctl", "--quiet", "enable", "--now", name + ".timer"})
 }

@@ -47,9 +47,13 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 		return err
 	}
 	if b, single, err := j.singleBackup(); single {
+		if err != nil {
+			return err
+		}
 		advice := "pass the directory that contains it, " + shell.Arg(filepath.Dir(b.Dir))
-		return cmp.Or[error](err, apiv1.Failure(apiv1.CodeBadRequest, advice, "%s is a single backup", j.dir))
+		return apiv1.Failure(apiv1.CodeBadRequest, advice, "%s is a single backup", j.dir)
 	}
+
 	if _, err := j.backups(); err != nil {
 		return err
 	}
@@ -57,6 +61,7 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 	if j.dryRun {
 		prune = archive.Plan
 	}
+
 	verdicts, err := prune(cmd.Context(), j.dir, j.guest, j.policy)
 	if verdicts == nil && err != nil {
 		return fmt.Errorf("no backup was removed: %w", err)

@@ -64,6 +64,7 @@ func (j *backupJob) runScheduled(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	dir, err := filepath.Abs(j.dir)
 	if err != nil {
 		return err
@@ -72,6 +73,7 @@ func (j *backupJob) runScheduled(cmd *cobra.Command) error {
 	r.claim = apiv1.BackupClaimRequest{
 		Node: status.Node, Dir: dir, Run: began, Since: periodStart(began, j.oncePer), Repeat: !j.all,
 	}
+
 	if j.all {
 		return r.backUpAll()
 	}
@@ -89,6 +91,7 @@ func (r *backupRun) backUpAll() error {
 		return apiv1.Failure(apiv1.CodeUnreachable, "check hamgr status, and try again",
 			"%s does not have the cluster's current list of guests", status.Node)
 	}
+
 	outcomes := []backupOutcome{}
 	var wg sync.WaitGroup
 	failed := 0
@@ -110,12 +113,14 @@ func (r *backupRun) backUpAll() error {
 			}
 		})
 	}
+
 	wg.Wait()
 	err := r.job.Print(outcomes, func(w io.Writer) {
 		if len(outcomes) == 0 {
 			fmt.Fprintln(w, "No protected guest has a disk to back up.")
 		}
 	})
+
 	if failed > 0 && r.cmd.Context().Err() == nil {
 		return fmt.Errorf("the backup failed for %d of %s", failed, command.Plural(len(outcomes), "guest"))
 	}
@@ -141,13 +146,15 @@ func (r *backupRun) backUp(guest string) (o backupOutcome) {
 	defer func() { r.endClaim(guest, o.Backup != nil && !errors.Is(o.err, errMisplaced)) }()
 	j := *r.job
 	j.guest = guest
+
 	var queued time.Time // since when the guest has waited for other guests of this host
 	for announced := ""; ; {
 		turn, err := r.ask(ctx, guest)
 		if err == nil && !turn.Granted && !turn.Skip && time.Since(r.claim.Run) > maxTurnWait {
 			err = fmt.Errorf("%s was not backed up within %v: %s", guest, maxTurnWait, turn.Reason)
 		}
-		if o.err = err; err != nil {
+		o.err = err
+		if err != nil {
 			j.report(r.cmd, "", err)
 			return o
 		}

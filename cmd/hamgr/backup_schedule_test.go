@@ -43,6 +43,7 @@ func newScheduleHost(t *testing.T, turns map[string][]apiv1.BackupTurn) *schedul
 		p := core.Protection{Order: core.Order{Domain: guest, Disks: true}}
 		status.Protections = append(status.Protections, apiv1.ProtectionStatus{Protection: p})
 	}
+
 	h.status = status
 	h.mux.HandleFunc("POST /v1/protections/{guest}/backup-claim", func(w http.ResponseWriter, r *http.Request) {
 		var q apiv1.BackupClaimRequest
@@ -60,6 +61,7 @@ func newScheduleHost(t *testing.T, turns map[string][]apiv1.BackupTurn) *schedul
 			turns[guest] = turns[guest][1:]
 		}
 	})
+
 	h.mux.HandleFunc("POST /v1/guests/solo/snapshots", func(w http.ResponseWriter, _ *http.Request) {
 		refuse(w, apiv1.Failure(apiv1.CodeConflict, "", "solo has no complete replica"))
 	})
@@ -119,16 +121,19 @@ func TestBackupRenewsItsClaim(t *testing.T) {
 		defer h.mu.Lock()
 		check.Receive(t, ctx.Done(), "the interruption")
 	})
+
 	code := make(chan int, 1)
 	go func() {
 		var out bytes.Buffer
 		code <- run(ctx, []string{"--url", h.url, "backup", "--all", h.dir, "--once-per", "24h"}, &out, &out)
 	}()
+
 	check.Until(t, "the claim is renewed", func() bool {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		return len(turns["stuck"]) == 1
 	})
+
 	interrupt()
 	if check.Receive(t, code, "the exit code") == 0 {
 		t.Error("the interrupted backup has succeeded")
@@ -146,6 +151,7 @@ func TestHungHostLetsItsClaimsExpire(t *testing.T) {
 	h := newScheduleHost(t, turns)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
+
 	for guest := range turns {
 		h.mux.HandleFunc("POST /v1/guests/"+guest+"/snapshots", func(http.ResponseWriter, *http.Request) {
 			h.mu.Unlock()
@@ -153,6 +159,7 @@ func TestHungHostLetsItsClaimsExpire(t *testing.T) {
 			<-ctx.Done()
 		})
 	}
+
 	code := make(chan int, 1)
 	go func() {
 		code <- run(ctx, []string{"--url", h.url, "backup", "--all", h.dir, "--once-per", "24h"}, io.Discard, io.Discard)
@@ -162,6 +169,7 @@ func TestHungHostLetsItsClaimsExpire(t *testing.T) {
 		defer h.mu.Unlock()
 		return 2*plenty - len(turns["a"]) - len(turns["b"])
 	}
+
 	check.Until(t, "the renewals end", func() bool {
 		before := requests()
 		time.Sleep(4 * maxClaimHold)

@@ -41,6 +41,7 @@ func newBackupHost(t *testing.T) *backupHost {
 		_ = json.NewDecoder(r.Body).Decode(&report)
 		h.reports = append(h.reports, report)
 	})
+
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(h.status)
 	})

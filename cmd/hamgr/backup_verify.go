@@ -35,6 +35,7 @@ func (j *backupJob) runVerify(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	failed := slices.DeleteFunc(slices.Clone(all), func(s backupStatus) bool { return s.Status == statusOK })
 	err = j.Print(all, func(w io.Writer) {
 		describeBackups(w, all)
@@ -48,6 +49,7 @@ func (j *backupJob) runVerify(cmd *cobra.Command) error {
 	if err != nil || len(failed) == 0 {
 		return err
 	}
+
 	advice := fmt.Sprintf("make a new full backup with hamgr backup %s DIRECTORY", shell.Arg(j.guest))
 	return apiv1.Failure(apiv1.CodeFailed, advice,
 		"%d of %s failed the verification", len(failed), countBackups(len(all)))

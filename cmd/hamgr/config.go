@@ -40,6 +40,7 @@ URLs are shown without their credentials, path and query, because these often co
 			return a.Printf(settings, "%s", text)
 		},
 	}
+
 	show.Flags().StringVar(&path, "config", config.DefaultPath, "configuration file")
 	return command.Group(&cobra.Command{Use: "config", Short: "Show or reload this host's configuration"},
 		show, member.Reload(a.App))

@@ -20,6 +20,7 @@ alarms:
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for format, wants := range map[string][]string{
 		"yaml": {"epoch: 10ms\n", "port: 7400\n", "libvirt_uri: qemu:///system\n", "url: https://chat.example/xxxxx\n"},
 		"json": {`"epoch": "10ms"`, `"port": 7400`, `"url": "smtps://xxxxx@mail.example"`},

@@ -42,6 +42,7 @@ func TestCommandsAgree(t *testing.T) {
 				}
 			}
 		})
+
 		for _, sub := range c.Commands() {
 			if sub.Name() == "list" && c.Name() != "backup" { // hamgr backup ls backs up a guest of that name.
 				n.Want(t, 2, "", "did you mean list?", append(path, "ls")...)
@@ -67,6 +68,7 @@ func TestFamiliarVerbs(t *testing.T) {
 	} {
 		n.Want(t, 2, "", want, strings.Fields(line)...)
 	}
+
 	dangerous := regexp.MustCompile(`mean.*(restore|rollback|release|failover|chaos)`)
 	for verb := range strings.FieldsSeq("restart reset resume resize reload remove rename rescan revert repair recreate " +
 		"destroy undefine suspend save migrate-setspeed create clone kill isolate mask cat show re res fail") {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -36,7 +35,10 @@ a join command to run on the other hosts. With -o json, no token is created unle
 			if err := config.CheckName(cfg.Node); err != nil {
 				return apiv1.Failure(apiv1.CodeBadRequest, "pass a name, such as --node h1", "%v", err)
 			}
-			if err := cmp.Or(checkHosts(hosts), member.CheckNotMember(cfg)); err != nil {
+			if err := checkHosts(hosts); err != nil {
+				return err
+			}
+			if err := member.CheckNotMember(cfg); err != nil {
 				return err
 			}
 			known := config.Known{Node: cfg.Node, Addr: addr.String(), Cluster: cfg.Cluster, Managers: map[string]string{cfg.Node: addr.String()}, Port: cfg.Port}

@@ -19,6 +19,7 @@ func TestManPagesKeepArguments(t *testing.T) {
 	if code := run(t.Context(), []string{"manual", dir}, io.Discard, &stderr); code != 0 {
 		t.Fatalf("got exit code %d (%s), want 0", code, &stderr)
 	}
+
 	unroff := strings.NewReplacer(`\fB`, "", `\fP`, "", `\-`, "-", `\&`, "")
 	var checkPage func(c *cobra.Command)
 	checkPage = func(c *cobra.Command) {
@@ -35,5 +36,6 @@ func TestManPagesKeepArguments(t *testing.T) {
 			}
 		}
 	}
+
 	checkPage((&app{&command.App{Out: io.Discard, ErrOut: io.Discard}}).root())
 }

@@ -19,6 +19,7 @@ func (j *backupJob) serveNBD(ctx context.Context, disks []nbd.Export) error {
 	if err != nil {
 		return fmt.Errorf("--nbd: %w", err)
 	}
+
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	ctx, cancel := context.WithCancel(ctx)

@@ -30,6 +30,7 @@ func preflight(ctx context.Context) ([]apiv1.CheckResult, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	connect, cancel := context.WithTimeout(ctx, libvirtTimeout)
 	defer cancel()
 	libvirt, err := virt.Open(connect, cfg.LibvirtURI)
@@ -38,6 +39,7 @@ func preflight(ctx context.Context) ([]apiv1.CheckResult, error) {
 		return []apiv1.CheckResult{{Name: "libvirt", Detail: err.Error(), Advice: advice}}, ctx.Err()
 	}
 	defer libvirt.Close()
+
 	ctx, cancel = context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
 	results := agent.Preflight(ctx, node.Config{

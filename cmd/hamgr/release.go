@@ -227,13 +227,14 @@ func (r *releaser) leave(ctx context.Context, s apiv1.Status) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	c := r.app.Client()
-	err := c.Drain(ctx, s.Node, apiv1.DrainRequest{UntilRestart: true})
-	if err == nil {
-		_, err = c.RemoveManager(ctx, s.Node)
+	if err := c.Drain(ctx, s.Node, apiv1.DrainRequest{UntilRestart: true}); err != nil {
+		return err
 	}
-	if err == nil {
-		fmt.Fprintf(r.app.ErrOut, "%s no longer votes in the cluster. If it does not come back, run on another host: "+
-			"hamgr node remove %[1]s\n", s.Node)
+	if _, err := c.RemoveManager(ctx, s.Node); err != nil {
+		return err
 	}
-	return err
+
+	fmt.Fprintf(r.app.ErrOut, "%s no longer votes in the cluster. If it does not come back, run on another host: "+
+		"hamgr node remove %[1]s\n", s.Node)
+	return nil
 }

@@ -55,7 +55,10 @@ func (a *app) createToken() *cobra.Command {
 		},
 		RunE: func(_ *cobra.Command, args []string) error {
 			cfg, err := l.Configuration()
-			if err = cmp.Or(err, checkHosts(hosts)); err != nil {
+			if err != nil {
+				return err
+			}
+			if err := checkHosts(hosts); err != nil {
 				return err
 			}
 			if ttl <= 0 || ttl > maxTokenTTL {

@@ -26,11 +26,10 @@ func (v *Verifier) Verify(ctx context.Context, b Backup) error {
 	defer c.Close()
 	parentIsGood := len(c.all) > 1 && v.good[c.all[1].Dir]
 	read := func(_ uint64, inherited bool) bool { return !inherited || !parentIsGood }
-	err = c.check(ctx, scan{read: read, trustParent: parentIsGood}, v.Progress)
-	if err == nil {
-		_, _, err = b.Guest(true)
+	if err := c.check(ctx, scan{read: read, trustParent: parentIsGood}, v.Progress); err != nil {
+		return c.record(err)
 	}
-	if err != nil {
+	if _, _, err := b.Guest(true); err != nil {
 		return c.record(err)
 	}
 	if v.good == nil {

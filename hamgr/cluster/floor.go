@@ -53,10 +53,10 @@ func (s *store) readFloor() (floor position, err error) {
 
 func (c *Cluster) setFloor(floor position) error {
 	data, err := json.Marshal(floor)
-	if err == nil {
-		err = c.store.wal.Set([]byte(floorKey), data)
-	}
 	if err != nil {
+		return fmt.Errorf("encode the log position: %w", err)
+	}
+	if err := c.store.wal.Set([]byte(floorKey), data); err != nil {
 		return fmt.Errorf("write to the log in %s: %w", c.cfg.Dir, err)
 	}
 	c.transport.floor.Store(&floor)

@@ -90,7 +90,8 @@ func (t Terms) after(c Command, was, is Protection) Terms {
 	}
 
 	t.LiveOnly = t.LiveOnly && is.Moving
-	if is.Terms = t; !is.movePending() {
+	is.Terms = t
+	if !is.movePending() {
 		t.Move = PendingMove{}
 	}
 	return t

@@ -92,13 +92,15 @@ func (i *Identity) Unseal(guest, text string) (string, error) {
 		return text, nil
 	}
 	aead, err := i.aead()
-	var data []byte
-	if err == nil {
-		data, err = base64.StdEncoding.DecodeString(encoded)
+	if err != nil {
+		return "", fmt.Errorf("decrypt the definition of %s: %w", guest, err)
 	}
-	if err == nil {
-		data, err = aead.Open(nil, nil, data, []byte(guest))
+
+	data, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil {
+		return "", fmt.Errorf("decrypt the definition of %s: %w", guest, err)
 	}
+	data, err = aead.Open(nil, nil, data, []byte(guest))
 	if err != nil {
 		return "", fmt.Errorf("decrypt the definition of %s: %w", guest, err)
 	}

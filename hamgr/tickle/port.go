@@ -108,7 +108,10 @@ func (p *Port) Read(handle func(Segment)) error {
 		return nil
 	}
 	// Samples come first, so that an older sample cannot undo the close of its connection.
-	return cmp.Or(withFD(p.samples, drain), withFD(p.events, drain))
+	// The events are read even if the samples cannot be.
+	samplesErr := withFD(p.samples, drain)
+	eventsErr := withFD(p.events, drain)
+	return cmp.Or(samplesErr, eventsErr)
 }
 
 // Tickle sends the tickle ACK for a connection. It does not block.

@@ -144,7 +144,10 @@ func Parse(text []byte) (out []Fault, err error) {
 		}
 		for _, vars := range f.Each {
 			one, err := f.expand(vars)
-			if err := cmp.Or(err, one.check()); err != nil {
+			if err != nil {
+				return nil, fmt.Errorf("catalogue: %s: %w", one.Name, err)
+			}
+			if err := one.check(); err != nil {
 				return nil, fmt.Errorf("catalogue: %s: %w", one.Name, err)
 			}
 			out = append(out, one)

@@ -25,11 +25,10 @@ func (r Record[T]) Load() (value T, found bool, err error) {
 
 // Store replaces the value. It creates missing directories with mode 0711, which lets QEMU reach disks below them.
 func (r Record[T]) Store(value T) error {
-	err := MkdirAll(filepath.Dir(string(r)), 0o711)
-	if err == nil {
-		err = ReplaceJSON(string(r), value)
+	if err := MkdirAll(filepath.Dir(string(r)), 0o711); err != nil {
+		return fmt.Errorf("store %s: %w", r, err)
 	}
-	if err != nil {
+	if err := ReplaceJSON(string(r), value); err != nil {
 		return fmt.Errorf("store %s: %w", r, err)
 	}
 	return nil

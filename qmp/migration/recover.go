@@ -72,14 +72,13 @@ func reset(ctx context.Context, c *qmp.Client) error {
 // Accept makes a QEMU that was started with "-incoming defer" receive a guest from a socket. That QEMU neither runs the
 // guest nor touches its disks until it receives the command "cont".
 func Accept(ctx context.Context, c *qmp.Client, f *os.File) error {
-	err := setCapabilities(ctx, c, "late-block-activate")
-	if err == nil {
-		err = c.PassFile(ctx, fdName, f)
+	if err := setCapabilities(ctx, c, "late-block-activate"); err != nil {
+		return err
 	}
-	if err == nil {
-		err = c.Execute(ctx, "migrate-incoming", map[string]string{"uri": "fd:" + fdName}, nil)
+	if err := c.PassFile(ctx, fdName, f); err != nil {
+		return err
 	}
-	return err
+	return c.Execute(ctx, "migrate-incoming", map[string]string{"uri": "fd:" + fdName}, nil)
 }
 
 // Arrived reports whether the migration that Accept started is complete.

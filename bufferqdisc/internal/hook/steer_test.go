@@ -54,11 +54,13 @@ func TestOldInputFilter(t *testing.T) {
 			at.Priority = 1
 			return tap.replace(Input, at, pass(t), ourQdisc)
 		}))
+
 		var want []Kind
 		if steered {
 			must(t, tap.AttachSteer(pass(t), pass(t)))
 			want = []Kind{Steer}
 		}
+
 		must(t, tap.AttachInput(pass(t)))
 		if got := egress(t, tap); !slices.Equal(got, append(want, Input)) {
 			t.Errorf("steered %v: %v", steered, got)
@@ -67,6 +69,7 @@ func TestOldInputFilter(t *testing.T) {
 		if got := egress(t, tap); !slices.Equal(got, want) {
 			t.Errorf("steered %v, without the input handler: %v", steered, got)
 		}
+
 		must(t, tap.Detach(Steer))
 		if kind, err := tap.hookQdisc(); kind != "" || err != nil {
 			t.Errorf("steered %v: a %s is left, %v", steered, kind, err)

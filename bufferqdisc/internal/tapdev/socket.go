@@ -24,11 +24,13 @@ func Socket(ifindex int, filter []bpf.Instruction, options ...Option) (fd int, e
 			fd, err = -1, fmt.Errorf("packet socket: %w", err)
 		}
 	}()
+
 	for _, o := range options {
 		if err := unix.SetsockoptInt(fd, o[0], o[1], o[2]); err != nil {
 			return fd, err
 		}
 	}
+
 	at := unix.SockaddrLinklayer{Ifindex: ifindex}
 	if filter != nil {
 		at.Protocol = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // network byte order
@@ -45,5 +47,6 @@ func Socket(ifindex int, filter []bpf.Instruction, options ...Option) (fd int, e
 			return fd, err
 		}
 	}
+
 	return fd, errors.Join(unix.SetNonblock(fd, filter != nil), unix.Bind(fd, &at))
 }

@@ -64,6 +64,7 @@ func (n *NAT) Packet(tx vnf.Turn, b []byte) {
 		// Both ends are inside (hairpinning). The source is translated too, so that the reply also passes through the
 		// NAT (RFC 4787, REQ-9).
 	}
+
 	inside := p.End(Source)
 	m, ok := n.mappings.Get(tx, inside)
 	if !ok {
@@ -73,6 +74,7 @@ func (n *NAT) Packet(tx vnf.Turn, b []byte) {
 		}
 		n.owners.Put(tx, Endpoint{n.Outside, m.Port, inside.Proto}, inside)
 	}
+
 	before := m
 	m.refresh(tx.Now(), p)
 	if m.Ended != before.Ended || m.Until-before.Until > int64(expiryPrecision/time.Second) {

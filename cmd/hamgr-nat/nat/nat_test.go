@@ -115,6 +115,7 @@ func TestTranslate(t *testing.T) {
 				t.Errorf("%v: the answer is\n%x, and should be\n%x", proto, answer, want)
 			}
 		}
+
 		part := build(layers.IPProtocolUDP, laptop, web, "")
 		part[6] = 0x20
 		for what, p := range map[string][]byte{

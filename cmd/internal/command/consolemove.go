@@ -50,7 +50,8 @@ func (r remoteConsole) follow(ctx context.Context, in <-chan []byte) (err error)
 		}
 		return err == nil || r.unsent.unknown
 	})
-	if r.unsent.data = nil; err != nil {
+	r.unsent.data = nil
+	if err != nil {
 		return err
 	}
 	return r.relay(ctx, session.ID, in, io.Discard)

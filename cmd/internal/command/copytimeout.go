@@ -128,9 +128,10 @@ func whileCopying(
 			for guest, generation := range now {
 				continues = continues || before[guest] == 0 || before[guest] == generation
 			}
-			if before = now; !continues {
+			if !continues {
 				return
 			}
+			before = now
 		}
 	}()
 	return ctx, func() { cancel(nil) }

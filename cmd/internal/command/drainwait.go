@@ -57,7 +57,8 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool
 			"%s is not empty yet: %s", node, strings.Join(last.Left, ", "))
 	}, func(d apiv1.Drained) (bool, error) {
 		left := strings.Join(d.Left, ", ")
-		switch begun = begun || !d.InService; { // A node may answer before it has learned of the drain.
+		begun = begun || !d.InService // A node may answer before it has learned of the drain.
+		switch {
 		case d.Empty:
 			return true, nil
 		case d.InService && begun:

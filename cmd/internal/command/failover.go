@@ -86,9 +86,10 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 // runFailover sends a failover request, and waits until the guest is running. It keeps the guest's preferred host.
 func (a *App) runFailover(ctx context.Context, guest string, q apiv1.FailoverRequest) error {
 	p, err := a.Client().Failover(ctx, guest, q, false)
-	if err == nil {
-		_, err = a.waitUntilRunning(ctx, p)
+	if err != nil {
+		return err
 	}
+	_, err = a.waitUntilRunning(ctx, p)
 	return err
 }
 

@@ -27,7 +27,10 @@ func protectionPath(guest string) string { return "/v1/protections/" + url.PathE
 // status is not mistaken for an empty cluster.
 func (a *App) loadedStatus(ctx context.Context) (apiv1.Status, error) {
 	s, err := a.Client().Status(ctx)
-	return s, cmp.Or(err, s.Known())
+	if err != nil {
+		return s, err
+	}
+	return s, s.Known()
 }
 
 // guestStatus returns the status of one protected guest.

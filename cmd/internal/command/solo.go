@@ -63,9 +63,10 @@ block device or leave an external snapshot in place, both hosts read all data to
 				return job.run(cmd.Context(), args[1:])
 			}
 			p, err := job.request(cmd.Context(), job.period)
-			if err == nil {
-				p, err = a.waitForSolo(cmd.Context(), p)
+			if err != nil {
+				return err
 			}
+			p, err = a.waitForSolo(cmd.Context(), p)
 			if err != nil {
 				return err
 			}

@@ -36,9 +36,10 @@ Existing files are never overwritten.`,
 				}
 			}
 			p, err := a.Client().Unprotect(cmd.Context(), args[0], force)
-			if p.Domain = args[0]; err != nil {
+			if err != nil {
 				return err
 			}
+			p.Domain = args[0]
 			var moved apiv1.DiskMove
 			if move.Dir != "" {
 				if moved, err = a.moveDisks(cmd.Context(), p.Domain, move); err != nil {

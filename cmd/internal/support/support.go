@@ -159,9 +159,9 @@ func addFile(archive *tar.Writer, name, text string) error {
 		return nil
 	}
 	header := &tar.Header{Name: "hamgr-support/" + name, Mode: 0o600, Size: int64(len(text)), ModTime: time.Now()}
-	err := archive.WriteHeader(header)
-	if err == nil {
-		_, err = io.WriteString(archive, text)
+	if err := archive.WriteHeader(header); err != nil {
+		return err
 	}
+	_, err := io.WriteString(archive, text)
 	return err
 }

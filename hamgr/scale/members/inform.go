@@ -19,18 +19,21 @@ import (
 // that, a switch may send new flows directly to the member.
 func (m *Members) Inform(ctx context.Context, name string, version uint64) error {
 	c, err := m.await(ctx, name, version)
-	if err == nil {
-		c.info.NICs, err = m.nics(ctx, name)
-	}
-	if err == nil {
-		err = c.apply(ctx)
-	}
-	if err == nil {
-		err = c.importFlows(ctx)
-	}
 	if err != nil {
 		return err
 	}
+	c.info.NICs, err = m.nics(ctx, name)
+	if err != nil {
+		return err
+	}
+
+	if err := c.apply(ctx); err != nil {
+		return err
+	}
+	if err := c.importFlows(ctx); err != nil {
+		return err
+	}
+
 	owner := splitFor(c.g, c.number, active).Owner
 	return c.updateSplit(func(is steer.Split) steer.Split {
 		is.Informed = is.Owner == owner

@@ -217,10 +217,10 @@ func (c *reconciler) announce(ctx context.Context) error {
 	}
 	for i, n := range c.info.NICs {
 		mac, err := net.ParseMAC(n.MAC)
-		if err == nil {
-			err = steer.Announce(n.Tap, mac, has[i])
-		}
 		if err != nil {
+			return err
+		}
+		if err := steer.Announce(n.Tap, mac, has[i]); err != nil {
 			return err
 		}
 	}
