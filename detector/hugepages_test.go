@@ -19,6 +19,7 @@ func TestHugePagesInHeartbeat(t *testing.T) {
 		if err != nil || older.hugePages != nil {
 			t.Fatalf("got huge pages %v and error %v from an older version, want neither", older.hugePages, err)
 		}
+
 		p, err := unmarshal(sender.appendHugePages(b, released), 1)
 		if err != nil {
 			t.Fatal(err)
@@ -26,6 +27,7 @@ func TestHugePagesInHeartbeat(t *testing.T) {
 		if p.released.all != older.released.all || !slices.Equal(p.released.hashes, older.released.hashes) {
 			t.Errorf("got released guests %v, want %v", p.released, older.released)
 		}
+
 		receiver := &Detector{}
 		receiver.noteHugePages(p)
 		receiver.noteHugePages(older) // as on the second path

@@ -51,6 +51,7 @@ func TestThreadExitRevealsKill(t *testing.T) {
 			if len(tids) != sentinelCount {
 				t.Fatalf("got threads %v, want %d", tids, sentinelCount)
 			}
+
 			result := make(chan error, 1)
 			go func() {
 				if method == "pidfd" {
@@ -60,12 +61,14 @@ func TestThreadExitRevealsKill(t *testing.T) {
 				probeThreads(t.Context(), child.Pid, tids)
 				result <- nil
 			}()
+
 			if err := child.Kill(); err != nil {
 				t.Fatal(err)
 			}
 			if err := check.Receive(t, result, "the exit of a thread"); errors.Is(err, unix.EINVAL) {
 				t.Skip("this kernel has no pidfds for threads")
 			}
+
 			if unix.Tgkill(child.Pid, tids[0], 0) == nil && unix.Tgkill(child.Pid, tids[1], 0) == nil {
 				// A thread's pidfd becomes readable just before the thread is released.
 				state, _ := (&Process{PID: child.Pid}).thread(fmt.Sprintf("task/%d/stat", tids[0]))

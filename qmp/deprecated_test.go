@@ -64,6 +64,7 @@ func commandFeatures(t *testing.T) map[string][]string {
 	qemu, err := qmp.StartProcess(ctx, []string{
 		"chroot", paths.Root, "qemu-system-x86_64", "-machine", "none", "-nodefaults", "-display", "none",
 	})
+
 	check.Must(t, err)
 	defer qemu.Stop()
 	monitor, err := qmp.NewSocket(ctx, qemu.Monitor)
@@ -73,6 +74,7 @@ func commandFeatures(t *testing.T) map[string][]string {
 		Type     string `json:"meta-type"`
 		Features []string
 	}
+
 	check.Must(t, qmp.New(monitor).Execute(ctx, "query-qmp-schema", nil, &schema))
 	features := map[string][]string{}
 	for _, entity := range schema {

@@ -90,6 +90,7 @@ only libvirt: no cluster, configuration or network address.`,
 			return errors.Join(a.Print(r.released, r.print), err)
 		},
 	}
+
 	f := c.Flags()
 	f.StringVar(&l.Path, "config", config.DefaultPath, "configuration file")
 	f.StringVar(&l.DataDir, "data", "", "data directory of hamgr on this host (default /var/lib/hamgr)")
@@ -160,6 +161,7 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 			}
 		}
 	}
+
 	for _, name := range names {
 		p, err := s.Guest(name)
 		switch {
@@ -185,6 +187,7 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 		}
 		errs = append(errs, err)
 	}
+
 	return errors.Join(errs...)
 }
 

@@ -90,6 +90,7 @@ func (r *releaser) releaseOffline(ctx context.Context, daemonRunning bool) error
 	if err != nil {
 		return err
 	}
+
 	names := r.names
 	if len(names) == 0 { // with --all: the guests that are held or have recorded changes
 		names = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(held), maps.Keys(changes)))))
@@ -100,6 +101,7 @@ func (r *releaser) releaseOffline(ctx context.Context, daemonRunning bool) error
 		errs = append(errs, err)
 		return err != nil
 	})
+
 	if len(names) > 0 {
 		errs = append(errs, r.withDaemonStopped(ctx, daemonRunning, func() error {
 			return r.undoChanges(ctx, names, changes)
@@ -152,6 +154,7 @@ func (r *releaser) undoChanges(ctx context.Context, names []string, changes map[
 		}
 		errs = append(errs, err)
 	}
+
 	if slices.ContainsFunc(r.released, func(g releasedGuest) bool { return changes[g.Guest].Copied }) {
 		fmt.Fprintln(r.app.ErrOut, "note: when you repair the cluster, reconnect this host first. Otherwise the other "+
 			"hosts may start an outdated replica, unless they can hear this host on a second network (second_addr).")
@@ -184,6 +187,7 @@ func (r *releaser) withDaemonStopped(ctx context.Context, daemonRunning bool, f 
 		}
 		return f()
 	}
+
 	replicas, err := r.host.Standbys(ctx)
 	if err != nil {
 		return err
@@ -194,6 +198,7 @@ func (r *releaser) withDaemonStopped(ctx context.Context, daemonRunning bool, f 
 				"if they are running, stop hamgr here and try again",
 			"this host has the replicas of %s, which would be lost", strings.Join(replicas, ", "))
 	}
+
 	if text, err := exec.CommandContext(ctx, "systemctl", "stop", "hamgr").CombinedOutput(); err != nil {
 		return apiv1.Failure(apiv1.CodeFailed, "stop it, and try again", "could not stop hamgr on this host: %s", text)
 	}

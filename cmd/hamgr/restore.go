@@ -99,11 +99,13 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		defer stop()
 		cmd.SetContext(ctx)
 	}
+
 	j.warnIfOutdated(cmd.Context())
 	b, err := j.chooseBackup()
 	if err != nil {
 		return err
 	}
+
 	r, err := j.restoreFrom(cmd, b)
 	if j.host != nil {
 		defer j.host.Close()
@@ -117,6 +119,7 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", j.guest, err)
 	}
+
 	// Tell the daemon, if it is running, that the restored disks are the current ones. Otherwise hamgr protect would
 	// ask whether the guest is meant to run from older disks.
 	requestCtx, cancel := cleanupContext(ctx)
@@ -125,6 +128,7 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 	for _, warning := range r.Warnings {
 		j.warn("%s", warning)
 	}
+
 	if j.rollback != nil {
 		return j.rollback.finish(ctx, r, err)
 	}
@@ -142,6 +146,7 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 		return r, err
 	}
 	defer chain.Close()
+
 	if err := chain.Validate(); err != nil {
 		return r, err
 	}
@@ -149,6 +154,7 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	if err != nil {
 		return r, err
 	}
+
 	if j.rollback != nil {
 		guest.MayRun, guest.Autostart = true, nil // The cluster keeps the autostart setting of a protected guest.
 		err = j.rollback.checkGuest(ctx, b)
@@ -158,6 +164,7 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	if err != nil {
 		return r, err
 	}
+
 	cfg, _ := config.Load(config.DefaultPath, "") // the defaults apply if there is no configuration
 	guest.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
 	connectCtx, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
@@ -165,6 +172,7 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	if j.host, err = virt.Open(connectCtx, cfg.LibvirtURI); err != nil {
 		return r, err
 	}
+
 	var plan *definition.RestorePlan
 	if j.rollback != nil {
 		plan, err = j.rollback.preview(ctx, guest)
@@ -231,6 +239,7 @@ func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBack
 				"%s is still protected: it is %s on %s", p.Domain, p.Phase, p.Primary)
 		}
 	}
+
 	guests, err := client.Get[[]apiv1.HostGuest](ctx, j.Client(), "/v1/guests")
 	if lookupErr == nil {
 		lookupErr = errors.Join(status.Known(), err)
@@ -239,6 +248,7 @@ func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBack
 		r.Warnings = append(r.Warnings,
 			"the cluster could not be asked about the guest; make sure that it does not run on another host")
 	}
+
 	for _, g := range guests {
 		switch {
 		case g.UUID != guest.UUID:
@@ -250,6 +260,7 @@ func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBack
 				"autostart was not enabled, because the guest is also defined on %s and could start twice", g.Node))
 		}
 	}
+
 	return nil
 }
 
@@ -261,6 +272,7 @@ func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *definiti
 			fmt.Fprintln(j.ErrOut, " ", printable(what))
 		}
 	}
+
 	if len(plan.Privileges) > 0 && !j.trustDefinition {
 		return apiv1.Failure(apiv1.CodeRefused, "if the guest is meant to have it, pass --trust-definition",
 			"%s was not restored, because a modified backup could use this access to take over the host", j.guest)
@@ -298,6 +310,7 @@ func (j *backupJob) install(
 		return err
 	}
 	defer lock.Close()
+
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		j.warn("%s did not exist and is being created", dir)
 	}
@@ -305,6 +318,7 @@ func (j *backupJob) install(
 	if err != nil {
 		return err
 	}
+
 	bar := j.progress("restoring %s", chain.Name())
 	r.Images, err = chain.ExtractFor(ctx, owner, dir, bar.Set)
 	bar.End()

@@ -158,6 +158,7 @@ func (r *rollback) prepare(
 	} else if err != nil {
 		return nil, r.cannotStart(err)
 	}
+
 	r.plan = confirmed
 	if r.moveTo != "" {
 		if err := r.MoveGuest(ctx, r.guest, r.moveTo, r.timeout); err != nil {
@@ -172,6 +173,7 @@ func (r *rollback) prepare(
 				"%s has moved here, and the backup would now give it further access to this host", r.guest)
 		}
 	}
+
 	return r.plan, r.stop(ctx, images)
 }
 

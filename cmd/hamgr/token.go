@@ -65,6 +65,7 @@ func (a *app) createToken() *cobra.Command {
 				return apiv1.Failure(apiv1.CodeBadRequest, "use a short time, such as --ttl 1h",
 					"invalid --ttl %v: must be positive and at most %v (one year)", ttl, maxTokenTTL)
 			}
+
 			var t identity.Token
 			// New nodes join at this host's address and port, which is also where it receives heartbeats.
 			joinAddr, invitee := cfg.HeartbeatAddr(cfg.Addr), fmt.Sprint(hosts, " hosts")
@@ -88,6 +89,7 @@ func (a *app) createToken() *cobra.Command {
 			return a.Printf(result, "Run this on %s within %v:\n  hamgr join %s\n", invitee, ttl, t)
 		},
 	}
+
 	l.Add(c)
 	c.Flags().IntVar(&hosts, "hosts", 0, "create one token for this many hosts, each of which joins under its own name")
 	c.Flags().BoolVar(&witness, "witness", false, "only allow joining as a witness")
@@ -133,6 +135,7 @@ func (a *app) listTokens() *cobra.Command {
 			})
 		},
 	}
+
 	l.Add(c)
 	return c
 }
@@ -167,6 +170,7 @@ token itself. Nodes that have already joined are not affected.`,
 			if err != nil {
 				return err
 			}
+
 			return a.Print(map[string][]string{"revoked": ids}, func(w io.Writer) {
 				for _, id := range ids {
 					fmt.Fprintf(w, "Revoked token %s.\n", id)
@@ -177,6 +181,7 @@ token itself. Nodes that have already joined are not affected.`,
 			})
 		},
 	}
+
 	l.Add(c)
 	c.Flags().BoolVarP(&all, "all", "a", false, "revoke all tokens of this host")
 	return c

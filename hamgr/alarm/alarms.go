@@ -96,18 +96,21 @@ func (a *Alarms) lead(ctx context.Context) {
 	if err != nil {
 		return // Run retries at the next tick
 	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	group := a.newSenderGroup()
 	defer group.stop()
+
 	l := newLeader(s, group.senders, a.alive, a.Limits, a.log)
 	l.network, l.shortages, l.waits = a.Network, a.Shortages, a.Waits
 	group.start(ctx)
 	wg.Go(func() { a.writeMemos(ctx, l) })
 	a.leader.Store(l)
 	defer a.leader.Store(nil)
+
 	for range wait.Changes(ctx, a.cluster.Watch, a.pollInterval) {
 		if !a.cluster.IsLeader() {
 			return

@@ -113,6 +113,7 @@ func (s destination) send(ctx context.Context, f format, body any) error {
 	if f.path != "" {
 		at = strings.TrimSuffix(strings.TrimSuffix(at, "/"), f.path) + f.path
 	}
+
 	req, err := http.NewRequestWithContext(ctx, cmp.Or(f.method, http.MethodPost), at, bytes.NewReader(text))
 	if err != nil {
 		return err
@@ -121,6 +122,7 @@ func (s destination) send(ctx context.Context, f format, body any) error {
 	if err := s.authorize(req, f); err != nil {
 		return err
 	}
+
 	client, err := s.client()
 	if err != nil {
 		return err

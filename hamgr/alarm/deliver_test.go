@@ -125,6 +125,7 @@ func TestPerHost(t *testing.T) {
 		}
 		return sent
 	}
+
 	for i, c := range []struct {
 		kind        core.Kind
 		guest, host string
@@ -154,6 +155,7 @@ func TestAnswers(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
+
 	host := strings.TrimPrefix(srv.URL, "http://")
 	for _, c := range []struct {
 		receiver   config.Receiver
@@ -257,6 +259,7 @@ func TestSecrets(t *testing.T) {
 		http.Redirect(w, r, other.URL, http.StatusTemporaryRedirect)
 	}))
 	defer srv.Close()
+
 	ca := file(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: srv.Certificate().Raw})))
 	path := filepath.Join(t.TempDir(), "token")
 	r, l := start(t, config.Receiver{Type: "webhook", URL: srv.URL + "/secret", TokenFile: path, CAFile: ca})
@@ -268,6 +271,7 @@ func TestSecrets(t *testing.T) {
 	if got := check.Receive(t, tokens, "an alarm with a token"); got != "Bearer abc" {
 		t.Errorf("token %q", got)
 	}
+
 	check.Receive(t, tokens, "a second alarm")
 	if elsewhere.String() != "" {
 		t.Errorf("another server got %s", elsewhere.String())
@@ -275,6 +279,7 @@ func TestSecrets(t *testing.T) {
 	if strings.Contains(l.String(), "secret") || strings.Contains(l.String(), "abc") {
 		t.Error(l)
 	}
+
 	s := newSender(destination{Receiver: config.Receiver{Type: "webhook", URL: srv.URL + "/secret"}}, slog.New(slog.DiscardHandler))
 	if err := s.try(t.Context(), Notice{}); err == nil || !strings.Contains(err.Error(), x509.UnknownAuthorityError{}.Error()) || strings.Contains(err.Error(), "secret") {
 		t.Errorf("a certificate that nobody trusts: %v", err)
@@ -321,17 +326,20 @@ func TestFrom(t *testing.T) {
 	if a, ok := From(down); !ok || a.Type != HostDown || a.Details["status"] != "down" || a.Details["severity"] != "CRITICAL" {
 		t.Errorf("a host is down: %+v", a)
 	}
+
 	a, ok := From(event(core.GoSolo, "no heartbeat from h2"))
 	want := map[string]string{"hostname": "h1", "status": "down", "severity": "MAJOR", "monitor": "hamgr",
 		"monitor_event_id": "hamgr-7", "domain": "web1", "target": "h2", "generation": "3", "cause": "no heartbeat from h2"}
 	if !ok || a.Type != Solo || !maps.Equal(a.Details, want) || a.Time != "2026-01-02T11:00:00.000005" {
 		t.Errorf("%+v", a)
 	}
+
 	for kind := range forms {
 		if a, ok := From(event(kind, "")); ok && a.Type == HostDown {
 			t.Errorf("%s takes the host out of service: Doctor does not read the status", kind)
 		}
 	}
+
 	off := event(core.Unprotect, "the guest was shut down")
 	if a, ok = From(event(core.ShutDown, "")); !ok || a.Type != Ended {
 		t.Errorf("a shutdown: %+v", a)
@@ -340,6 +348,7 @@ func TestFrom(t *testing.T) {
 	if a, ok = From(off); !ok || a.Type != Ended || a.Details["severity"] != "MINOR" {
 		t.Errorf("nobody has ordered the end of this protection: %+v", a)
 	}
+
 	for _, k := range []core.Kind{core.RegisterNode, core.Protect, core.Unprotect, core.Assign, core.Restored} {
 		if _, ok := From(event(k, "x")); ok {
 			t.Errorf("%s is alarming", k)

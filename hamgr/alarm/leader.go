@@ -57,6 +57,7 @@ func newLeader(
 			}
 		}
 	}
+
 	l := &leader{
 		senders: senders, alive: alive, limits: limits, index: m.Index, memoIndex: m.Index, dirty: !found,
 		active: map[string]Notice{}, aliveSince: map[string]time.Time{},
@@ -64,6 +65,7 @@ func newLeader(
 	for _, n := range m.Lasting {
 		l.active[n.ID] = n
 	}
+
 	for _, to := range senders {
 		to.lasting, to.delivered = l.lasting, l.markDirty
 		behind, ok := m.Behind[to.key()]
@@ -73,6 +75,7 @@ func newLeader(
 		if !ok {
 			behind = m.Index + 1
 		}
+
 		missed, complete := s.EventsAfter(behind - min(behind, 1))
 		if !complete {
 			log.Warn("a receiver has missed alarms; resending the active ones", "receiver", to.Name())
@@ -81,12 +84,14 @@ func newLeader(
 				to.add(n)
 			}
 		}
+
 		for _, e := range missed {
 			if n, ok := Of(e); ok && e.Index <= m.Index {
 				to.add(n)
 			}
 		}
 	}
+
 	l.follow(s)
 	return l
 }
@@ -101,6 +106,7 @@ func (l *leader) follow(s core.State) {
 			l.tell(n)
 		}
 	}
+
 	l.index = max(l.index, s.Index)
 	now := l.due(s)
 	for _, n := range sorted(l.active) {
@@ -109,6 +115,7 @@ func (l *leader) follow(s core.State) {
 			l.tell(n)
 		}
 	}
+
 	for _, n := range sorted(now) {
 		if old, known := l.active[n.ID]; !known || n.supersedes(old) {
 			if n.Time.IsZero() {

@@ -27,6 +27,7 @@ func TestNextLeader(t *testing.T) {
 	a, b := httptest.NewServer(news.Of(away)), httptest.NewServer(news.Of(there))
 	defer a.Close()
 	defer b.Close()
+
 	c.run(time.Millisecond, []config.Receiver{{Type: "webhook", URL: a.URL}, {Type: "webhook", URL: b.URL}}, "h2", "h3")
 	c.about("web1", core.Command{Kind: core.FailOver, HostDown: true})
 	c.about("web1", core.Command{Kind: core.Restored})
@@ -39,6 +40,7 @@ func TestNextLeader(t *testing.T) {
 		m, _ := readMemo(c.State())
 		return len(m.Behind) == 1 && m.Index >= 10
 	})
+
 	told := len(there.Taken())
 	c.lead("h2")
 	away.SetAway(0)
@@ -46,6 +48,7 @@ func TestNextLeader(t *testing.T) {
 	if got := words(away); !slices.Contains(got, "compute.host.down/h1 begins") || slices.Index(got, "compute.host.down/h1 begins") > slices.Index(got, last) {
 		t.Errorf("%q", got)
 	}
+
 	c.about("web1", core.Command{Kind: core.GoSolo, Cause: "h3 is silent"})
 	news.Await(t, "both are told by the new leader", func() bool {
 		got := words(there) // once: more may come meanwhile
@@ -66,6 +69,7 @@ func TestRepeats(t *testing.T) {
 	wg.Go(func() { a.Run(ctx) })
 	defer wg.Wait()
 	defer cancel()
+
 	c.about("web1", core.Command{Kind: core.GoSolo})
 	news.Await(t, "it is repeated", func() bool { return len(receiver.Taken()) > 5 })
 	c.must(core.Command{Kind: core.Unprotect, Domain: "web1"})
@@ -75,6 +79,7 @@ func TestRepeats(t *testing.T) {
 		ended = list[len(list)-1]
 		return ended["startsAt"] == nil
 	})
+
 	if !matches(fmt.Sprint(ended["labels"]), "alertname:hamgr.protection.solo guest:web1") {
 		t.Errorf("%v", ended)
 	}
@@ -130,6 +135,7 @@ func TestEnds(t *testing.T) {
 		if m.Index == 0 || len(m.Lasting) != 2 {
 			t.Errorf("%+v", m)
 		}
+
 		c.note(m)
 		l, s = queued(c, func(host string) bool { return up[host] })
 		step()
@@ -154,6 +160,7 @@ func TestReported(t *testing.T) {
 			kind := map[bool]core.Kind{false: core.HostReported, true: core.ReportOver}[over]
 			c.must(core.Command{Kind: kind, Report: &core.Report{Host: "h2", Type: typ, Taken: time.Now(), Time: time.Now(), Over: over}})
 		}
+
 		step := func(want ...string) { t.Helper(); tells(t, c, l, s, want) }
 		say("fan", false)
 		step("hamgr.host.reported/h2 begins")

@@ -88,6 +88,7 @@ func (s destination) message(from string, n Notice) (*mail.Msg, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m.ToMailAddress(to...)
 	if err := m.From(from); err != nil {
 		return nil, err
@@ -96,6 +97,7 @@ func (s destination) message(from string, n Notice) (*mail.Msg, error) {
 	if n.Type == Test {
 		state = "TEST"
 	}
+
 	subject := []rune(fmt.Sprintf("[%s] %s: %s", s.Cluster, cmp.Or(state, n.Severity), n.text()))
 	m.Subject(string(subject[:min(len(subject), maxSubject)]))
 	m.SetGenHeader("Auto-Submitted", "auto-generated") // RFC 3834: no out-of-office replies
@@ -109,6 +111,7 @@ func (s destination) message(from string, n Notice) (*mail.Msg, error) {
 			fmt.Fprintf(&body, "%-8s %s\n", row[0]+":", row[1])
 		}
 	}
+
 	body.WriteString("\nRun hamgr status to see the current state of the cluster.\n")
 	m.SetBodyString(mail.TypeTextPlain, body.String())
 	return m, nil

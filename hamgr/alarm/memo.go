@@ -75,6 +75,7 @@ func (l *leader) memo(s core.State) memo {
 			}
 		}
 	}
+
 	m.Lasting = sorted(lasting)
 	return m
 }

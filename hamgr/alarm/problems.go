@@ -72,6 +72,7 @@ func notices(s core.State, f problem.Facts) map[string]Notice {
 		}
 		out[n.ID] = n
 	}
+
 	return out
 }
 
@@ -83,6 +84,7 @@ func (l *leader) observe(s core.State) (f problem.Facts, unknown []string) {
 			f.Down[name] = "unreachable"
 		}
 	}
+
 	if l.limits != nil {
 		f.Limits = l.limits(s)
 	}
@@ -93,11 +95,13 @@ func (l *leader) observe(s core.State) (f problem.Facts, unknown []string) {
 	if !checked {
 		unknown = append(unknown, Network)
 	}
+
 	if l.shortages == nil {
 		unknown = append(unknown, Room)
 	} else {
 		f.Shortages = l.shortages(s)
 	}
+
 	if l.waits == nil {
 		return f, append(unknown, Waiting)
 	}
@@ -118,11 +122,13 @@ func (l *leader) due(s core.State) map[string]Notice {
 	for _, n := range all {
 		witnessDown = witnessDown || n.Type == Witness
 	}
+
 	for id, n := range l.active {
 		if slices.Contains(unknown, n.Type) {
 			due[id] = n
 		}
 	}
+
 	for id, n := range all {
 		_, failedOver := l.active[Notice{Type: HostDown, Host: n.Host}.identified().ID]
 		if n.Type == Away && failedOver || n.Type == Needed && witnessDown { // the other alarm implies this one
@@ -133,6 +139,7 @@ func (l *leader) due(s core.State) map[string]Notice {
 			due[id] = n
 		}
 	}
+
 	l.since = since
 	return due
 }

@@ -159,6 +159,7 @@ func TestHostIsAway(t *testing.T) {
 				t.Errorf("%v, want %v", got, want)
 			}
 		}
+
 		expect(0)
 		expect(awayAfter - time.Second)
 		expect(time.Second, "h2")
@@ -194,6 +195,7 @@ func TestNeeded(t *testing.T) {
 		begin := func() *leader {
 			return newLeader(c.State(), nil, func(string) bool { return true }, func(core.State) []core.Limit { return limits }, slog.New(slog.DiscardHandler))
 		}
+
 		l := begin()
 		for _, step := range []struct {
 			after time.Duration
@@ -205,11 +207,13 @@ func TestNeeded(t *testing.T) {
 				t.Errorf("%+v", got)
 			}
 		}
+
 		m, _ := l.nextMemo(c.State())
 		text, err := json.Marshal(m)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c.must(core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
 		if l = begin(); len(l.lasting()) != 1 {
 			t.Error("the next leader does not know it")
@@ -238,6 +242,7 @@ func TestNetworkAlarm(t *testing.T) {
 			t.Errorf("%s: %q, want %q", when, got, want)
 		}
 	}
+
 	expect("nobody has looked", "")
 	known, faults = true, []core.Unfit{{Node: "h1", Why: "UDP is closed"}, {Node: "h1", Why: "the MTU is too large"}}
 	const both = "hamgr.host.network/h1: UDP is closed; the MTU is too large\n"
@@ -249,6 +254,7 @@ func TestNetworkAlarm(t *testing.T) {
 	if got := NetworkFaults(core.State{Alarms: string(memo)}); len(got) != 1 || got[0].Node != "h1" || got[0].Why != "UDP is closed; the MTU is too large" {
 		t.Errorf("the other nodes know: %+v", got)
 	}
+
 	known, faults = false, nil
 	expect("a new leader", both)
 	known, faults = true, []core.Unfit{{Node: "h1", Why: "UDP is closed"}}

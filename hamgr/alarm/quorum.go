@@ -22,6 +22,7 @@ func (a *Alarms) watchQuorum(ctx context.Context) {
 	for _, s := range group.senders {
 		s.lasting = a.quorumAlarms
 	}
+
 	group.start(ctx)
 	var w quorumWatch
 	for wait.Sleep(ctx, a.pollInterval) == nil {

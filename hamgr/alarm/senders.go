@@ -74,6 +74,7 @@ func (g *senderGroup) update(active func() []Notice, delivered func()) bool {
 			orphans = waiting
 		}
 	}
+
 	for _, s := range wanted {
 		if g.stops[s] != nil {
 			continue
@@ -88,6 +89,7 @@ func (g *senderGroup) update(active func() []Notice, delivered func()) bool {
 			s.add(n)
 		}
 	}
+
 	g.configured, g.senders = list, wanted
 	return true
 }

@@ -43,17 +43,20 @@ func (s destination) syslog(ctx context.Context, n Notice) error {
 	if u.Scheme != "udp" { // RFC 6587 and RFC 5425 prefix each message with its length
 		line = fmt.Sprintf("%d %s", len(line), line)
 	}
+
 	conn, err := s.dial(ctx, u.Scheme, net.JoinHostPort(u.Hostname(), port))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = conn.SetDeadline(deadline)
 	}
 	if _, err := io.WriteString(conn, line); err != nil {
 		return err
 	}
+
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok {
 		return nil
@@ -61,6 +64,7 @@ func (s destination) syslog(ctx context.Context, n Notice) error {
 	if err := half.CloseWrite(); err != nil {
 		return err
 	}
+
 	_ = conn.SetReadDeadline(time.Now().Add(closeWait))
 	if _, err = io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
 		return nil

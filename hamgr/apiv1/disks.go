@@ -93,6 +93,7 @@ func (g GuestDisks) Problem() string {
 				"%s would be %s, but its newest data is in %s%s", d.Target, d.Defined, d.Newest, since)
 		}
 	}
+
 	return ""
 }
 

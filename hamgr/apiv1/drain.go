@@ -43,11 +43,13 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 		if len(left) == 0 && stops {
 			left = copies(s)
 		}
+
 		d := Drained{Node: node, Empty: len(left) == 0, Left: append([]string{}, left...)}
 		i := slices.IndexFunc(s.Nodes, func(n NodeStatus) bool { return n.Name == node })
 		if i >= 0 {
 			d.Stays, d.InService = s.Nodes[i].Stays, s.Nodes[i].Usable()
 		}
+
 		d.Stopped = s.StoppedOn(node)
 		var steps []int
 		for _, p := range s.Protections {
@@ -55,6 +57,7 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 				d.Seeds, steps = append(d.Seeds, p.Domain+": "+p.Seeding()), append(steps, p.seedStep())
 			}
 		}
+
 		d.AsOf = digest(left, d.InService, d.Stays, d.Stopped, steps)
 		d.Stuck = blocked.atLeast(StuckAfter, stops && !d.Empty && !moves)
 		if d.Stuck {

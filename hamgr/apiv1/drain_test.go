@@ -17,6 +17,7 @@ func TestDrained(t *testing.T) {
 				s.Nodes, s.Leader, p.Primary, p.Backup, p.Former = hosts, "h2", primary, backup, former
 			})
 		}
+
 		copies := []string{"a copy of web1"}
 		for i, c := range []struct {
 			s              Status
@@ -39,6 +40,7 @@ func TestDrained(t *testing.T) {
 				}
 			}
 		}
+
 		for _, c := range []struct {
 			s     Status
 			stops bool

@@ -69,6 +69,7 @@ func Failovers(events []core.Event, domain string) []Failover {
 			out[last].Add(Running, e.Time)
 		}
 	}
+
 	return out
 }
 

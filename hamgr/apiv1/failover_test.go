@@ -21,11 +21,13 @@ func TestFailovers(t *testing.T) {
 		{Kind: core.FailOver, Domain: "web1", Generation: 4, Node: "h2", Target: "h3", Time: at(5020)},
 		{Kind: core.FailOver, Domain: "web1", Generation: 6, Node: "h3", Target: "h1", Time: at(9000), Cause: "QEMU has ended"},
 	}
+
 	want := []string{
 		"2 h1 h2 restored epoch 327 in 90 ms [{last heartbeat 880} {decided 1000} {running 1100}]",
 		"4 h2 h3  [{ordered 5000} {decided 5020}]",
 		"6 h3 h1  [{decided 9000}]",
 	}
+
 	got := Failovers(events, "web1")
 	if len(got) != len(want) {
 		t.Fatalf("%+v", got)

@@ -19,6 +19,7 @@ func TestFirstCopy(t *testing.T) {
 				}
 			}).Protections[0]
 		}
+
 		for i, c := range []struct {
 			now          ProtectionStatus
 			free, pinned CopyState
@@ -45,6 +46,7 @@ func TestFirstCopy(t *testing.T) {
 				}
 			}
 		}
+
 		if p := WatchFirstCopy(core.Protection{Owner: core.Owner{Generation: 1}})(guest(core.Syncing, 1, "h2")).Percent; p != 40 {
 			t.Error(fmt.Sprint(p, " %"))
 		}

@@ -28,16 +28,19 @@ func (s Status) Guest(domain string) (ProtectionStatus, error) {
 			return p, nil
 		}
 	}
+
 	for _, o := range s.OlderDisks {
 		if o.Domain == domain {
 			return ProtectionStatus{}, Failure(CodeNotFound, "", "%s is not protected, and %s", domain, o.Problem)
 		}
 	}
+
 	for _, u := range s.Unprotected {
 		if u.Domain == domain {
 			return ProtectionStatus{}, Failure(CodeNotFound, "", "%s", u)
 		}
 	}
+
 	var names []string
 	for _, p := range s.Protections {
 		names = append(names, p.Domain)

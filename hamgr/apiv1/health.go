@@ -44,6 +44,7 @@ func (s Status) Health(domain string) (Health, error) {
 			h.Missing = []string{strings.TrimSuffix(domain+" is off: "+p.Reason, ": ")}
 		}
 	}
+
 	faults := slices.DeleteFunc(slices.Clone(h.Items), func(p Problem) bool { return p.Advisory })
 	h.Problems = append(DescribeProblems(faults), h.Missing...)
 	for _, p := range h.Items {
@@ -51,6 +52,7 @@ func (s Status) Health(domain string) (Health, error) {
 			h.Missing = append(h.Missing, p.Message)
 		}
 	}
+
 	h.OK, h.AsOf = len(h.Problems) == 0, digest(h.Missing)
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
 	if h.OK {
@@ -61,6 +63,7 @@ func (s Status) Health(domain string) (Health, error) {
 			h.Text += fmt.Sprintf("; off: %d", off)
 		}
 	}
+
 	for _, p := range h.Items {
 		if p.Advisory {
 			h.Text += "; " + p.String()

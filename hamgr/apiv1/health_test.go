@@ -30,6 +30,7 @@ func TestHealth(t *testing.T) {
 			s.Nodes, s.Warning = []NodeStatus{{Node: n, State: state, Manager: true}}, warning
 		}
 	}
+
 	for i, c := range []struct {
 		s       Status
 		all     string // what is wrong with everything; empty: all is well
@@ -64,6 +65,7 @@ func TestHealth(t *testing.T) {
 			}
 		}
 	}
+
 	_, err := guests(core.Protected, nil).Health("web2")
 	if err == nil || err.Error() != "web2 is not protected" {
 		t.Error(err)

@@ -146,6 +146,7 @@ func (c *Chain) CanExtend(dir string, limit int) error {
 	if len(c.all) >= min(limit, MaxChain) {
 		return fmt.Errorf("the chain has reached its maximum length of %d", len(c.all))
 	}
+
 	dir, err := resolve(dir)
 	if err != nil {
 		return err
@@ -154,6 +155,7 @@ func (c *Chain) CanExtend(dir string, limit int) error {
 	if err != nil {
 		return err
 	}
+
 	length := max(len(dir), dirAllowance) + 2*len(c.Name()) + len(since)
 	for i, b := range c.all {
 		if err := b.unmodified(); err != nil {
@@ -164,6 +166,7 @@ func (c *Chain) CanExtend(dir string, limit int) error {
 		}
 		length += len(b.Since) + 1
 	}
+
 	if length > maxPath {
 		return fmt.Errorf("QEMU could not open a chain of more than %d backups with names of this length", len(c.all))
 	}

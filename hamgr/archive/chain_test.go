@@ -52,6 +52,7 @@ func TestSymbolicLinks(t *testing.T) {
 			t.Errorf("got the parent %s, want a backup", b.Since)
 		}
 	}
+
 	check.Must(t, os.MkdirAll(elsewhere, 0o700))
 	check.Must(t, os.Symlink(elsewhere, filepath.Join(root, "daily")))
 	latest, err := Open(filepath.Join(dir, "latest"))

@@ -51,6 +51,7 @@ func (b Backup) Restore(dir string, r Restorer) (images map[string]string, err e
 		return nil, err
 	}
 	defer c.Close()
+
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
@@ -58,6 +59,7 @@ func (b Backup) Restore(dir string, r Restorer) (images map[string]string, err e
 	if err != nil {
 		return nil, err
 	}
+
 	images, err = c.Extract(ctx, dir, r.Progress)
 	if err != nil {
 		return nil, err
@@ -66,6 +68,7 @@ func (b Backup) Restore(dir string, r Restorer) (images map[string]string, err e
 	if err == nil {
 		err = r.Install(xml, firmware)
 	}
+
 	var uncertain interface{ KeepImages() }
 	if err != nil && !errors.As(err, &uncertain) {
 		return nil, errors.Join(err, RemoveImages(images))

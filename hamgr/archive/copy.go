@@ -58,6 +58,7 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 		return err
 	}
 	defer parent.close()
+
 	backing := ""
 	if parent != nil {
 		backing = filepath.Join(p.Since, d.imageName())
@@ -67,6 +68,7 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 		return err
 	}
 	defer out.file.Close()
+
 	c := &copier{from: p.from, index: i, disk: *d, parent: parent, useSums: parent != nil}
 	err = p.writeSums(*d, func(store storeSums) error {
 		return c.run(ctx, func(b *batch) error {
@@ -82,6 +84,7 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 	if err := out.complete(); err != nil {
 		return err
 	}
+
 	st, err := out.file.Stat()
 	if err != nil {
 		return err
@@ -100,6 +103,7 @@ func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
 		return err
 	}
 	defer f.Close()
+
 	var done uint64 // bytes of the disk
 	err = fill(func(first uint64, list []sum) error {
 		end := first*blockSize + d.bytesIn(first, len(list))
@@ -121,6 +125,7 @@ func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
 	if err != nil {
 		return err
 	}
+
 	p.progress.add(d.Size - done)
 	if err := f.Truncate(int64(d.blocks() * sumSize)); err != nil {
 		return err
@@ -201,6 +206,7 @@ func (c *copier) plan(ctx context.Context, first uint64, n int) error {
 	if err != nil {
 		return err
 	}
+
 	start := 0
 	var fetch []uint64
 	for i := range n {
@@ -216,6 +222,7 @@ func (c *copier) plan(ctx context.Context, first uint64, n int) error {
 		}
 		start, fetch = i+1, nil
 	}
+
 	return nil
 }
 

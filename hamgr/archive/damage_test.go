@@ -123,6 +123,7 @@ func unpackLegacy(t *testing.T, name string) string {
 	defer f.Close()
 	unzipped, err := gzip.NewReader(f)
 	check.Must(t, err)
+
 	root, r := t.TempDir(), tar.NewReader(unzipped)
 	for {
 		h, err := r.Next()

@@ -29,17 +29,20 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 				return err
 			}
 			defer now.close()
+
 			before, err := p.parentSums(d)
 			if err != nil {
 				return err
 			}
 			defer before.close()
+
 			exports = append(exports, nbd.Export{
 				Name: d.Target, Size: d.Size, Block: blockSize,
 				Data: &remote{from, i, fail}, Contexts: contexts(before, now),
 				NextData: func(from uint64) uint64 { return min(before.nextData(from), now.nextData(from)) },
 			})
 		}
+
 		err := asuser.Self.Do(func() error { return serve(exports) })
 		return cmp.Or(context.Cause(reading), err)
 	})

@@ -33,6 +33,7 @@ func TestExport(t *testing.T) {
 		}
 		return failed
 	})
+
 	if last, _ := Last(dir, g.name, true); !errors.Is(err, failed) || last.Dir != first.Dir {
 		t.Errorf("got %v and the last backup %s, want the program's error and %s", err, last.Dir, first.Dir)
 	}

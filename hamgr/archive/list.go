@@ -48,6 +48,7 @@ func List(dir, domain string) (Listing, error) {
 	if err != nil {
 		return l, fmt.Errorf("list backups: %w", err)
 	}
+
 	for _, e := range entries {
 		if !e.IsDir() || isPartial(e.Name()) {
 			continue
@@ -61,6 +62,7 @@ func List(dir, domain string) (Listing, error) {
 			l.Unreadable = append(l.Unreadable, Unreadable{path, err})
 		}
 	}
+
 	slices.SortFunc(l.Backups, func(a, b Backup) int {
 		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Dir, b.Dir))
 	})

@@ -165,6 +165,7 @@ func (h *history) audit(damaged bool) {
 			good[b.Dir] = true
 		}
 	}
+
 	for dir := range h.good {
 		if !good[dir] && !damaged {
 			h.t.Fatalf("%s has become unusable without damage", dir)

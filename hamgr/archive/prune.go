@@ -37,6 +37,7 @@ func Plan(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) 
 		u := l.Unreadable[0]
 		return nil, fmt.Errorf("%s may depend on other backups; repair it or move it away: %w", u.Dir, u.Err)
 	}
+
 	parents, err := parentsOf(ctx, l.Backups)
 	if err != nil {
 		return nil, err
@@ -49,6 +50,7 @@ func Plan(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) 
 		}
 		keep[b.Dir] = append(keep[b.Dir], dependents...)
 	}
+
 	for _, b := range l.Backups {
 		// The ancestors of a kept backup are kept too. The limit on the steps ends a cycle.
 		for dir, steps := b.Dir, 0; len(keep[dir]) > 0 && parents[dir].parent != "" && steps < len(parents); steps++ {
@@ -58,6 +60,7 @@ func Plan(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) 
 			}
 		}
 	}
+
 	verdicts := make([]Verdict, len(l.Backups))
 	for i, b := range l.Backups {
 		verdicts[i] = Verdict{Backup: b, Keep: keep[b.Dir]}
@@ -93,12 +96,14 @@ func parentsOf(ctx context.Context, backups []Backup) (map[string]link, error) {
 				problem = err
 			}
 		}
+
 		if problem != nil && !errors.Is(problem, ErrDamaged) {
 			return nil, problem
 		}
 		l.damaged = problem != nil
 		links[b.Dir] = l
 	}
+
 	return links, ctx.Err()
 }
 
@@ -179,6 +184,7 @@ func removeExpired(ctx context.Context, verdicts []Verdict, locks map[string]*os
 	if err != nil {
 		return err
 	}
+
 	children := map[string]int{}
 	for _, l := range links {
 		children[l.parent]++
@@ -186,6 +192,7 @@ func removeExpired(ctx context.Context, verdicts []Verdict, locks map[string]*os
 	removable := func(v Verdict) bool {
 		return len(v.Keep) == 0 && !v.Removed && locks[v.Dir] != nil && children[v.Dir] == 0
 	}
+
 	for i := slices.IndexFunc(verdicts, removable); i >= 0; i = slices.IndexFunc(verdicts, removable) {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -196,6 +203,7 @@ func removeExpired(ctx context.Context, verdicts []Verdict, locks map[string]*os
 		verdicts[i].Removed = true
 		children[links[verdicts[i].Dir].parent]--
 	}
+
 	for i, v := range verdicts {
 		if len(v.Keep) == 0 && !v.Removed {
 			verdicts[i].Keep = []string{"in use"}

@@ -53,6 +53,7 @@ func (c *Chain) extract(ctx context.Context, dir string, report Progress) (map[s
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return nil, err
 	}
+
 	removePartialImages(dir, c.Domain)
 	base := filepath.Join(dir, baseName(c.Domain, c.Time))
 	p := &progress{report: report, total: c.Size()}
@@ -71,6 +72,7 @@ func (c *Chain) extract(ctx context.Context, dir string, report Progress) (map[s
 			return nil, err
 		}
 	}
+
 	return c.nameImages(base)
 }
 

@@ -19,6 +19,7 @@ func TestRestoreCanBeRepeated(t *testing.T) {
 	if _, err := c.Extract(ctx, to, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want an interruption", err)
 	}
+
 	wantEntries(t, to, 0)
 	killed := filepath.Join(to, c.Name()+partialInfix+"vda.qcow2")
 	check.Must(t, os.WriteFile(killed, []byte("left by a killed restore"), 0o600))

@@ -31,6 +31,7 @@ func (c *Chain) openDisk(d Disk) (_ *diskReader, err error) {
 			r.close()
 		}
 	}()
+
 	if r.sums, err = c.openSums(d); err != nil {
 		return nil, err
 	}
@@ -42,6 +43,7 @@ func (c *Chain) openDisk(d Disk) (_ *diskReader, err error) {
 			return r, nil
 		}
 	}
+
 	if c.broken != nil {
 		return nil, c.broken
 	}
@@ -143,6 +145,7 @@ func (r *diskReader) scanTable(ctx context.Context, s scan, first uint64) error 
 	if err != nil {
 		return err
 	}
+
 	inherited, err := s.parent.read(first, len(found))
 	if err != nil {
 		return err
@@ -165,6 +168,7 @@ func (r *diskReader) scanTable(ctx context.Context, s scan, first uint64) error 
 			return blockError{err, r.Disk, block}
 		}
 	}
+
 	s.progress.add(r.bytesIn(first, len(found)))
 	return nil
 }

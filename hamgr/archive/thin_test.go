@@ -56,6 +56,7 @@ func (g *thinGuest) read(q apiv1.SnapshotRead) (data []byte, err error) {
 		}
 		data, err = binary.BigEndian.AppendUint64(nil, next), g.failMap
 	}
+
 	for n := q.First; n < q.First+q.Sums; n++ {
 		if s := wire.SumOf(g.block(n)); q.Allocation {
 			data = append(data, min(g.used[n], 1))
@@ -63,6 +64,7 @@ func (g *thinGuest) read(q apiv1.SnapshotRead) (data []byte, err error) {
 			data = append(data, s[:]...)
 		}
 	}
+
 	for _, n := range q.Blocks {
 		data = append(data, g.block(n)...)
 	}
@@ -167,6 +169,7 @@ func TestDamageInUnusedSpace(t *testing.T) {
 		check.Must(t, errors.Join(os.Truncate(path, 0), os.Truncate(path, int64(len(intact)))))
 		patch(t, path, at, data)
 	}
+
 	for what, damage := range map[string]func(){
 		"a lost checksum":  func() { rewrite(0, nil) },
 		"a stray checksum": func() { rewrite(30_000*16, intact[30_000*16:][:16]); patch(t, path, 9000*16, []byte{1}) },
@@ -177,6 +180,7 @@ func TestDamageInUnusedSpace(t *testing.T) {
 			t.Errorf("%s: got %v from the scan, want %v", what, err, ErrDamaged)
 		}
 	}
+
 	rewrite(0, intact)
 	check.Must(t, new(Verifier).Verify(t.Context(), b))
 }

@@ -24,6 +24,7 @@ func (v *Verifier) Verify(ctx context.Context, b Backup) error {
 		return err
 	}
 	defer c.Close()
+
 	parentIsGood := len(c.all) > 1 && v.good[c.all[1].Dir]
 	read := func(_ uint64, inherited bool) bool { return !inherited || !parentIsGood }
 	if err := c.check(ctx, scan{read: read, trustParent: parentIsGood}, v.Progress); err != nil {
@@ -35,6 +36,7 @@ func (v *Verifier) Verify(ctx context.Context, b Backup) error {
 	if v.good == nil {
 		v.good = map[string]bool{}
 	}
+
 	v.good[b.Dir] = true
 	if !exists(b.path(damagedFile)) {
 		return nil

@@ -116,6 +116,7 @@ func (p *partial) publish(ctx context.Context) (Backup, error) {
 	for n := 2; exists(final); n++ {
 		final = fmt.Sprint(base, ".", n)
 	}
+
 	if err := p.writeSmallFiles(final); err != nil {
 		return Backup{}, err
 	}
@@ -123,6 +124,7 @@ func (p *partial) publish(ctx context.Context) (Backup, error) {
 	if err != nil {
 		return Backup{}, fmt.Errorf("check the new backup: %w", err)
 	}
+
 	b.Dir, b.named = final, final
 	if err := b.notifyParent(); err != nil {
 		return Backup{}, err

@@ -77,6 +77,7 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 		return nil, apiv1.Failure(apiv1.CodeRefused, "run hamgr status --wait to wait until the cluster is healthy",
 			"it is not safe to inject faults now: %s", why)
 	}
+
 	r := &Report{Began: time.Now(), Seed: c.Seed, Failures: []Done{}, Left: []Skipped{}}
 	c.workloads = map[string]*workload{}
 	defer func() {
@@ -84,6 +85,7 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 			a.stop()
 		}
 	}()
+
 	for _, g := range c.Guests {
 		a, err := startWorkload(ctx, c.Probes[g])
 		if err != nil {
@@ -93,6 +95,7 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 		}
 		c.workloads[g] = a
 	}
+
 	baseline := c.measureBaseline(ctx)
 	c.Say(fmt.Sprintf("Injecting faults until %s. Each is reported when the cluster has recovered, "+
 		"which can take minutes if a guest needs a new replica.",
@@ -154,6 +157,7 @@ func (c *Campaign) injectAll(ctx context.Context, r *Report) {
 		if err != nil || ctx.Err() != nil {
 			return
 		}
+
 		s, ok := c.next(v, r)
 		if !ok && len(r.Failures) > 0 && v.distrustedNetwork(c.Guests) != "" { // The next cut has to wait.
 			_ = wait.Sleep(ctx, pace.settle)
@@ -163,6 +167,7 @@ func (c *Campaign) injectAll(ctx context.Context, r *Report) {
 			r.Problem = "no fault can be injected safely"
 			return
 		}
+
 		d := c.runStep(ctx, v, s)
 		r.Failures = append(r.Failures, d)
 		c.Say(d.line())
@@ -226,12 +231,14 @@ func (c *Campaign) runStep(ctx context.Context, v view, s Step) Done {
 		p, _ := v.Guest(g)
 		before[g] = p.Generation
 	}
+
 	detached := context.WithoutCancel(ctx)
 	if err := c.inject(detached, s); err != nil {
 		d.Missed = err.Error()
 	} else {
 		c.awaitRecovery(ctx, v, &d)
 	}
+
 	d.Took = time.Since(d.Began)
 	for _, g := range c.Guests {
 		seen, outage := c.workloads[g].mark(false)
@@ -241,6 +248,7 @@ func (c *Campaign) runStep(ctx context.Context, v view, s Step) Done {
 		}
 		d.Felt = append(d.Felt, f)
 	}
+
 	return d
 }
 

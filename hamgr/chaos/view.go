@@ -67,6 +67,7 @@ func unhealthy(s apiv1.Status, guests []string) string {
 	if s.Leader == "" {
 		return "the cluster has no leader"
 	}
+
 	for _, n := range s.Nodes {
 		switch {
 		case n.State != alive:
@@ -75,6 +76,7 @@ func unhealthy(s apiv1.Status, guests []string) string {
 			return n.Name + " is shutting down or has not come back yet"
 		}
 	}
+
 	for _, name := range guests {
 		p, err := s.Guest(name)
 		switch {
@@ -97,6 +99,7 @@ func unhealthy(s apiv1.Status, guests []string) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -162,18 +165,21 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 		}
 		return &refusal{"this command is running there", "run it on another host as well"}
 	}
+
 	if n.Witness {
 		return &refusal{Why: "it is the witness"}
 	}
 	others := slices.DeleteFunc(slices.Clone(v.hosts[n.Name].Guests), func(g string) bool {
 		return slices.Contains(o.Guests, g)
 	})
+
 	if len(others) > 0 {
 		return &refusal{
 			Why:  "it would also affect " + strings.Join(others, ", "),
 			Help: "include these guests in the campaign, or move them to another host",
 		}
 	}
+
 	managers, left := 0, 0
 	for _, m := range v.Nodes {
 		if m.Manager {
@@ -183,12 +189,14 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 			}
 		}
 	}
+
 	if left < core.Majority(managers) {
 		return &refusal{
 			Why:  fmt.Sprintf("the managers would lose quorum: %d of %d would be left", left, managers),
 			Help: "hamgr manager add",
 		}
 	}
+
 	if s.cutsGuestNetwork() {
 		return v.refuseNetworkCut(s, o)
 	}

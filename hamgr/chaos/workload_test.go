@@ -101,6 +101,7 @@ func TestLosses(t *testing.T) {
 	if seen, _ := a.mark(true); seen.Calm == 0 || seen.Lost+seen.Broken > 0 {
 		t.Errorf("nothing fails: %+v", seen)
 	}
+
 	s.set(0, true)
 	s.after(t, 10)
 	s.set(http.StatusOK, false)
@@ -108,6 +109,7 @@ func TestLosses(t *testing.T) {
 	if seen, _ := a.mark(true); seen.Lost == 0 || seen.Broken == 0 || seen.Calm > 0 {
 		t.Errorf("connections are reset: %+v", seen)
 	}
+
 	s.set(http.StatusBadGateway, false)
 	s.after(t, 10)
 	s.set(http.StatusOK, false)
@@ -125,6 +127,7 @@ func TestHeldConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	conns := make(chan net.Conn, 1<<10)
 	go func() {
 		for {
@@ -135,11 +138,13 @@ func TestHeldConnections(t *testing.T) {
 			conns <- c
 		}
 	}()
+
 	a := asking(t, "tcp://"+l.Addr().String())
 	a.mark(true)
 	for range 4 * persistentConns { // those that stay are among the first
 		check.Receive(t, conns, "a connection").Close()
 	}
+
 	for range 20 {
 		check.Receive(t, conns, "a connection")
 	}

@@ -138,11 +138,13 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	if err != nil {
 		return 0, apiv1.Failure(apiv1.CodeBadRequest, "use the form https://ADDRESS:PORT", "invalid URL: %v", err)
 	}
+
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set(apiv1.OrderedBy, c.User) // the name under which the cluster's events list the request
 	if forwarded {
 		req.Header.Set(apiv1.Forwarded, "1")
 	}
+
 	resp, err := c.http.Do(req)
 	if err != nil {
 		err = transportError(ctx, method, err)
@@ -152,6 +154,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 		return 0, err
 	}
 	defer resp.Body.Close()
+
 	data, err := readBody(resp)
 	if err != nil {
 		return 0, transportError(ctx, method, err)
@@ -162,6 +165,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	if warning := resp.Header.Get(apiv1.StaleHeader); warning != "" && c.OnStale != nil {
 		c.OnStale(warning)
 	}
+
 	index, _ = strconv.ParseUint(resp.Header.Get(apiv1.IndexSeen), 10, 64) // 0 if the route does not report it
 	if out == nil {
 		return index, nil
@@ -170,6 +174,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 		*octets = data
 		return index, nil
 	}
+
 	if err := json.Unmarshal(data, out); err != nil {
 		return index, apiv1.Failure(apiv1.CodeFailed,
 			"check that the address belongs to a hamgr host with a compatible version",
@@ -202,6 +207,7 @@ func transportError(ctx context.Context, method string, err error) error {
 	if e, ok := errors.AsType[*apiv1.Error](err); ok {
 		return e // It comes from readBody or from loading the identity, and is more specific.
 	}
+
 	// On a TCP connection, a permission error comes from a firewall or a route, and sudo would not help.
 	op, isNetwork := errors.AsType[*net.OpError](err)
 	overTCP := isNetwork && op.Net == "tcp"
@@ -209,11 +215,13 @@ func transportError(ctx context.Context, method string, err error) error {
 		return apiv1.Failure(apiv1.CodeForbidden, "use sudo",
 			"permission denied: only root and members of the group hamgr can use hamgr")
 	}
+
 	if errors.As(err, new(notSent)) {
 		return noResponseError(apiv1.CodeUnreachable,
 			"check that the host is up and that hamgr is running on it (systemctl status hamgr)",
 			"cannot connect to hamgr: %v", err)
 	}
+
 	advice := "the request may have taken effect; check hamgr status before you retry"
 	if method == http.MethodGet {
 		advice = "check that the host is up, and try again"

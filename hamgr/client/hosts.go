@@ -133,6 +133,7 @@ func (h *Hosts) do(ctx context.Context, c *Client, method, path string, in, out 
 		}
 		first = cmp.Or(first, err)
 	}
+
 	if len(hosts) == 1 {
 		return first
 	}

@@ -35,6 +35,7 @@ func TestHalfUpgraded(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	if p := l.settled().Protections["g1"]; p.OnLoss != "" {
 		t.Errorf("it was agreed on: %+v", p)
 	}
@@ -76,12 +77,14 @@ func TestNotUnderstood(t *testing.T) {
 	} {
 		m.Apply(&raft.Log{Index: uint64(i + 1), Data: []byte(c)})
 	}
+
 	if s := m.state.Load(); s.Index != 5 || !s.Nodes["h1"].Drained {
 		t.Errorf("what is known was not applied: %+v", s)
 	}
 	if err := m.Restore(io.NopCloser(strings.NewReader(`{"index":9,"colours":["red"]}`))); err != nil || m.state.Load().Index != 9 {
 		t.Errorf("a snapshot: %v", err)
 	}
+
 	lines := strings.Split(strings.TrimSpace(log.String()), "\n")
 	for i, want := range []string{`unknown command kind "scale"`, `unknown field "colour"`, `unknown field "colours"`} {
 		if len(lines) != 3 || !strings.Contains(strings.ReplaceAll(lines[i], `\"`, `"`), want) || !strings.Contains(lines[i], "upgrade hamgr here") {

@@ -45,6 +45,7 @@ func runSchedule(t *testing.T, seed uint64, steps int) {
 		{"interrupt a change for", s.interruptChange}, {"wipe", s.wipeHost}, {"cut off", s.cutOff},
 		{"start an election on", s.stand}, {"repair all but", s.repairOthers},
 	}
+
 	for i := range steps {
 		action, host := actions[random.IntN(len(actions))], pick()
 		t.Logf("seed %d, step %d: %s %s", seed, i, action.name, host)
@@ -55,6 +56,7 @@ func runSchedule(t *testing.T, seed uint64, steps int) {
 			s.repairOthers(t.Context(), "")
 		}
 	}
+
 	s.repairOthers(t.Context(), "")
 	s.protect("last", "h1", "h2")
 	want := s.settled()

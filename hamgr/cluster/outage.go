@@ -143,11 +143,13 @@ func diagnose(self string, managers map[string]string, replies map[string]reply)
 			unwritable = append(unwritable, name)
 		}
 	}
+
 	if len(refusing) > 0 {
 		s.Reason = fmt.Sprintf("%s is refused by %s; it may have been removed from the cluster, "+
 			"see hamgr node list there", self, strings.Join(refusing, " and "))
 		return s
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[name]; r.err == nil && r.Leader != "" && r.Leader != self {
 			s.Reason = fmt.Sprintf("%s has no contact with the leader, %s; check the network between them",
@@ -155,6 +157,7 @@ func diagnose(self string, managers map[string]string, replies map[string]reply)
 			return s
 		}
 	}
+
 	majority, list := core.Majority(len(s.Managers)), strings.Join(s.Managers, ", ")
 	s.Needed = max(0, majority-(len(s.Managers)-len(s.Down)))
 	if s.Needed == 0 && len(s.Managers)-len(s.Down)-len(unwritable) < majority {
@@ -162,11 +165,13 @@ func diagnose(self string, managers map[string]string, replies map[string]reply)
 			"repair the disk with hamgr's state on %s", majority, list, strings.Join(unwritable, " and "))
 		return s
 	}
+
 	if s.Needed == 0 {
 		s.Reason = fmt.Sprintf("no leader: a majority of the managers (%s) is running but has not elected one yet; "+
 			"if this lasts, see journalctl -u hamgr on them", list)
 		return s
 	}
+
 	s.Reason = fmt.Sprintf("no leader: %d of the managers (%s) must be running and reachable; %s",
 		majority, list, s.StartAdvice())
 	return s

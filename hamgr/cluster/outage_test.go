@@ -76,6 +76,7 @@ func TestDiagnose(t *testing.T) {
 		}
 		return m
 	}
+
 	log := func(term, last uint64, voters ...string) reply {
 		return reply{LogStatus: apiv1.LogStatus{LastTerm: term, Last: last, Voters: managers(voters...)}}
 	}

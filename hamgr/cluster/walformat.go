@@ -64,6 +64,7 @@ func finishRotation(dir string, segments *segment.Filer, meta *metadb.BoltMetaDB
 		return err
 	}
 	defer w.Close()
+
 	sealed, indexOffset, err := w.Sealed()
 	if err != nil || !sealed {
 		return err
@@ -73,6 +74,7 @@ func finishRotation(dir string, segments *segment.Filer, meta *metadb.BoltMetaDB
 	if err != nil || !committed {
 		return err
 	}
+
 	now := time.Now()
 	last.SealTime, last.MaxIndex, last.IndexStart = now, w.LastIndex(), indexOffset
 	state.Segments = append(state.Segments, types.SegmentInfo{
@@ -106,11 +108,13 @@ func dropUncommittedIndex(file string, w *segment.Writer, indexOffset uint64) (c
 		end = int64(offset) + frameHeaderSize + padded + frameHeaderSize
 		committed = int64(indexOffset) == end
 	}
+
 	f, err := os.OpenFile(file, os.O_WRONLY, 0)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
+
 	if !committed {
 		if _, err := f.WriteAt(make([]byte, frameHeaderSize), end); err != nil {
 			return false, err

@@ -26,6 +26,7 @@ func Run(
 		l.current.Store(&c)
 		return l
 	}
+
 	text, err := readText(path) // load reports any error in more detail.
 	c, failure := load(path)
 	if failure == nil {
@@ -43,6 +44,7 @@ func Run(
 			return failure
 		}
 	}
+
 	old, err := os.ReadFile(savedPath)
 	if err != nil || bytes.Equal(old, text) {
 		return failure
@@ -51,6 +53,7 @@ func Run(
 	if err != nil {
 		return failure
 	}
+
 	last.Mistake = fmt.Sprintf("%v; hamgr is using the last working settings: fix %s and reload hamgr",
 		failure, path)
 	last.Live = live(last, old)

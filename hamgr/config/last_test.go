@@ -19,6 +19,7 @@ func TestRunWithLast(t *testing.T) {
 		}
 		return c, err
 	}
+
 	unusable := errors.New("no host has this address")
 	ended := errors.New("it has worked, and ended")
 	node := func(c Config) error {
@@ -38,6 +39,7 @@ func TestRunWithLast(t *testing.T) {
 		}
 		return ended
 	}
+
 	for _, c := range []struct {
 		text string
 		says []string // what is wrong; none: it works
@@ -60,6 +62,7 @@ func TestRunWithLast(t *testing.T) {
 			}
 		}
 	}
+
 	kept, err := os.ReadFile(dir + "/" + lastWorkingFile)
 	if err != nil || string(kept) != good {
 		t.Errorf("it keeps %q, %v", kept, err)

@@ -60,6 +60,7 @@ func (l *Live) Reload(apply func(Config)) (Changes, error) {
 	if err != nil {
 		return Changes{}, fmt.Errorf("configuration: %w", err)
 	}
+
 	file, err := l.load(l.path)
 	if err != nil {
 		return Changes{}, err
@@ -75,6 +76,7 @@ func (l *Live) Reload(apply func(Config)) (Changes, error) {
 		next.Mistake = fmt.Sprintf("hamgr is using the last working value of %s: restart hamgr to apply %s",
 			strings.Join(changes.NeedRestart, ", "), l.path)
 	}
+
 	l.current.Store(&next)
 	apply(next)
 	return changes, nil

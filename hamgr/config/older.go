@@ -37,6 +37,7 @@ func (c *Config) adopt(file Config) {
 	c.Outdated = nil
 	const singlePort = "no longer used; the key port sets the only port, for TCP and UDP"
 	const derived = "no longer used; it is derived from election_timeout"
+
 	for _, key := range []struct {
 		given        bool
 		name, advice string

@@ -45,6 +45,7 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 			}
 		}
 	}
+
 	for i, h := range list { // cancel the moves that would violate an anti-affinity group
 		group := members[groupOf[h.Domain]]
 		near := slices.IndexFunc(group, func(o Protection) bool {
@@ -56,6 +57,7 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 		}
 		list[i].Stays = list[i].Obstacle
 	}
+
 	return list
 }
 

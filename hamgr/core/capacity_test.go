@@ -102,6 +102,7 @@ func TestEstimateOfDiskSpaceBlocksNoRescue(t *testing.T) {
 	command := func(guest string, cmd Command) func(*runningCluster) {
 		return func(c *runningCluster) { c.commit(guest, cmd) }
 	}
+
 	reported := func(host string) func(*runningCluster) {
 		return command("", Command{Kind: HostReported, Report: &Report{Host: host, Type: "fan", Drains: true}})
 	}

@@ -30,6 +30,7 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 	if c.Node != nil {
 		node = c.Node.Name
 	}
+
 	if e := s.Ended[c.Domain]; s.Protections[c.Domain].UUID == "" && e.UUID != "" && e.Generation == c.Generation {
 		changed := e.OlderDisks != text
 		e.OlderDisks, e.OlderOn = text, node
@@ -42,6 +43,7 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 		s.Ended = with(s.Ended, c.Domain, e)
 		return Event{Domain: c.Domain, Node: node, Generation: e.Generation}, changed, nil
 	}
+
 	p, err := current(*s, c)
 	if err != nil {
 		return Event{}, false, err
@@ -50,6 +52,7 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 	if changed && text == "" { // hosts may have refused the guest because of the older disks
 		p.forgetRefusals()
 	}
+
 	p.OlderDisks = text
 	if c.LeavesNewer {
 		p.DisksSince = p.Generation

@@ -195,6 +195,7 @@ func TestWhyAGuestCannotMove(t *testing.T) {
 		editG1(func(p *Protection) { p.Memory = 1 << 30 })(s)
 		s.MemoryFree = map[string]uint64{"h2": 0}
 	}
+
 	h2IsUnfit := func(s *situation) { s.Unfit = func(Protection, string) (string, bool) { return "old", true } }
 	for name, c := range map[string]struct {
 		to    string

@@ -87,6 +87,7 @@ func TestPartsThatAGuestNeedsOnAThirdHost(t *testing.T) {
 		part.Replicas = g1
 		return part
 	}
+
 	broken := cable
 	broken.Health = HealthFailed
 	for name, c := range map[string]struct {

@@ -124,11 +124,13 @@ func (f forecast) forGuest(domain string) Death {
 		d.Survives = outcomeWithoutDecisions(before, f.node) == keepsRunning
 		return d
 	}
+
 	d.Outcome = describeOutcome(before, after, f.node)
 	stopped := after.Phase == Lost || after.Primary == f.node
 	if other := f.groups.other(after, after.Primary, ""); other != "" && !stopped {
 		d.Outcome += fmt.Sprintf("; %s of its anti-affinity group runs there too", other)
 	}
+
 	lost := before.Phase == Lost || after.Phase == Lost
 	d.Survives = !lost && (f.node != before.Primary || after.Primary != before.Primary)
 	if f.rebooted[domain] && before.Phase != Lost {

@@ -185,6 +185,7 @@ func (s State) mayRegister(n *Node) error {
 		s.Nodes = with(s.Nodes, n.Name, *n)
 		return s.understands(Since["Node.witness"])
 	}
+
 	needs := s.Needs()
 	if s.AutoManagers {
 		needs = max(needs, Since["Kind=managers-auto"])

@@ -69,6 +69,7 @@ func valuesOf(t *testing.T, types map[string]bool) (out []string) {
 			return true
 		})
 	}
+
 	return out
 }
 
@@ -84,17 +85,20 @@ func TestEverythingHasALevel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	released := strings.Fields(string(text))
 	for _, name := range all {
 		if !slices.Contains(released, name) && Since[name] < 2 {
 			t.Errorf("%s is new: nodes that run an older hamgr skip it. Give it a level in core.Since", name)
 		}
 	}
+
 	for _, name := range released {
 		if !slices.Contains(all, name) {
 			t.Errorf("%s is gone, and nodes that run an older hamgr still propose it", name)
 		}
 	}
+
 	for name := range Since {
 		if !strings.HasPrefix(name, "Request.") && (!slices.Contains(all, name) || slices.Contains(released, name)) {
 			t.Errorf("core.Since has %s, which is nothing new of a command", name)
@@ -114,6 +118,7 @@ func TestUnderstood(t *testing.T) {
 	restore := func(p Protection) Command {
 		return Command{Kind: RestoreState, RestorePlan: &RestorePlan{Protections: []Protection{{}, p}}}
 	}
+
 	for _, c := range []struct {
 		what string
 		c    Command
@@ -133,6 +138,7 @@ func TestUnderstood(t *testing.T) {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
 	}
+
 	if s.Level() != 1 {
 		t.Errorf("level %d", s.Level())
 	}
@@ -140,6 +146,7 @@ func TestUnderstood(t *testing.T) {
 	if err := s.Understood(Command{Kind: Change, Options: &Options{AntiAffinity: &group}}); err != nil || s.Level() != 3 {
 		t.Errorf("all are upgraded: level %d, %v", s.Level(), err)
 	}
+
 	delete(s.Nodes, "h2")
 	if err := s.Understood(Command{Kind: Trouble}); s.Level() != 1 || !errors.Is(err, ErrOlderHost) || !strings.HasPrefix(err.Error(), "h2 has not registered yet") {
 		t.Errorf("a manager that nothing is known of: %v", err)

@@ -31,6 +31,7 @@ func Limits(s State, v View) (list []Limit) {
 			byPrimary[p.Primary] = append(byPrimary[p.Primary], p)
 		}
 	}
+
 	for _, node := range slices.Sorted(maps.Keys(s.Nodes)) {
 		if dead, _ := v.Dead(node); dead {
 			continue
@@ -47,6 +48,7 @@ func Limits(s State, v View) (list []Limit) {
 			}
 		}
 	}
+
 	return list
 }
 

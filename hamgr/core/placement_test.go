@@ -78,10 +78,12 @@ func (f *flock) settle() {
 			f.apply(c)
 			busy = true
 		}
+
 		if !busy {
 			return
 		}
 	}
+
 	f.Fatalf("it does not settle: %+v", f.s.Protections)
 }
 

@@ -69,6 +69,7 @@ func noteReport(s *State, c Command) (Event, bool, error) {
 	if !known && (r.Host != "" || r.Drains) {
 		return Event{}, false, unknownNode(r.Host)
 	}
+
 	last, known := s.LastReport(r)
 	if known && last.ID == r.ID && last.Over == r.Over && last.Time.Equal(r.Time) {
 		return Event{}, false, nil
@@ -80,6 +81,7 @@ func noteReport(s *State, c Command) (Event, bool, error) {
 		}
 		n.Drained, n.Reported = true, true
 	}
+
 	r.Drains = n.Reported && (r.Drains || last.Drains && !r.Over)
 	s.Reports = append(slices.DeleteFunc(slices.Clone(s.Reports), r.matches), r)
 	if len(s.Reports) > reportsKept {
@@ -87,6 +89,7 @@ func noteReport(s *State, c Command) (Event, bool, error) {
 		oldest := max(0, slices.IndexFunc(s.Reports, func(o Report) bool { return !o.Drains }))
 		s.Reports = slices.Delete(s.Reports, oldest, oldest+1)
 	}
+
 	if last.Drains && n.Reported && !s.reportDrains(r.Host) {
 		n.Drained, n.Reported = false, false
 	}
@@ -145,6 +148,7 @@ func WhyNotDrained(s State, v View, host string) string {
 		if p.Primary == host {
 			p.giveTo(p.Backup)
 		}
+
 		p.Phase, p.Backup = Solo, ""
 		if _, ok := pl.choose(p); ok {
 			continue
@@ -157,5 +161,6 @@ func WhyNotDrained(s State, v View, host string) string {
 		}
 		return why
 	}
+
 	return ""
 }

@@ -65,6 +65,7 @@ func PlanRestore(saved, current State, reports []GuestReport, poweredOff ...stri
 	for _, p := range saved.Protections {
 		highest = max(highest, p.Generation)
 	}
+
 	for _, x := range reports {
 		highest = max(highest, x.Note.Generation)
 	}
@@ -76,11 +77,13 @@ func PlanRestore(saved, current State, reports []GuestReport, poweredOff ...stri
 			skipped[name] = why
 			continue
 		}
+
 		p.giveTo(at)                          // makes that host the primary
 		p.Mode = cmp.Or(p.WantedMode, p.Mode) // A pending change of mode takes effect.
 		p.Home = cmp.Or(p.KeptHome, p.Home)
 		p = p.withoutProgress()
 		p.DisksSince, p.Pools, p.LeftShared = 0, nil, false // The next session reports its storage.
+
 		// The guest may have run from other disks since the state was saved, so all existing copies become outdated.
 		// A cluster with older nodes does not track copies, and must not receive the fields that describe them.
 		if current.KnowsDisks() {
@@ -88,11 +91,13 @@ func PlanRestore(saved, current State, reports []GuestReport, poweredOff ...stri
 		} else {
 			p.Origins = nil
 		}
+
 		r.Protections = append(r.Protections, p)
 		if p.OnLoss == OnLossRestart {
 			r.Definitions[name] = saved.Definitions[name]
 		}
 	}
+
 	slices.SortFunc(r.Protections, func(a, b Protection) int { return cmp.Compare(a.Domain, b.Domain) })
 	return Command{Kind: RestoreState, Generation: current.GenerationFloor, RestorePlan: r}, skipped
 }

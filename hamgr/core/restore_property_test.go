@@ -282,6 +282,7 @@ func (w *site) disaster() (back bool) {
 			w.join(h)
 		}
 	}
+
 	w.check("the disaster")
 	var seen []GuestReport
 	for _, n := range siteHosts {
@@ -291,6 +292,7 @@ func (w *site) disaster() (back bool) {
 			seen = append(seen, x)
 		}
 	}
+
 	before := uint64(0)
 	if w.highest < GenerationGap { // of the first cluster; of later ones the hosts know
 		before = w.highest
@@ -298,6 +300,7 @@ func (w *site) disaster() (back bool) {
 	for _, x := range seen {
 		before = max(before, x.Note.Generation)
 	}
+
 	c, _ := PlanRestore(pick(w, w.saved...), w.s, seen)
 	if !w.apply(c) {
 		w.fail("refused: %+v", c.RestorePlan)
@@ -331,10 +334,12 @@ func TestRecallOfAnyAge(t *testing.T) {
 			}
 			w.check("the restore")
 		}
+
 		for range 20 {
 			w.check(w.step())
 		}
 	}
+
 	t.Logf("%d guests that spoke came back, %d that were held, and %d stayed as they were", back, held, left)
 	if min(back, held, left) < 100 {
 		t.Error("hardly anything happens here")

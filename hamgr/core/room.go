@@ -67,12 +67,14 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 		why, _ := asked.unfit(p, node)
 		return why, true
 	}
+
 	pl = newPlacement(s, v, groupsOf(s, v.Now))
 	for _, p := range s.Protections {
 		if p.Mode == ModeRestart && p.Primary == dead && p.Phase == Protected { // It boots on its backup host.
 			pl.promised[p.Backup] = pl.promised[p.Backup].plus(p.memory(), 1)
 		}
 	}
+
 	for _, p := range guests {
 		if p.Primary == dead {
 			p.Primary = p.Backup
@@ -89,6 +91,7 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 			}
 		}
 	}
+
 	return short
 }
 

@@ -138,6 +138,7 @@ func scale(s *State, c Command) (Event, error) {
 	if c.Kind == ScaleCreate {
 		return createGroup(s, c)
 	}
+
 	g, ok := s.ScaleGroups[c.Domain]
 	if !ok {
 		return Event{}, fmt.Errorf("%w: %q", ErrUnknownScaleGroup, c.Domain)
@@ -146,17 +147,20 @@ func scale(s *State, c Command) (Event, error) {
 		return Event{}, fmt.Errorf("%w: %s of %q was based on version %d, but the current version is %d",
 			ErrStaleGeneration, c.Kind, c.Domain, c.Generation, g.Version)
 	}
+
 	g = g.clone()
 	g.Version++
 	event, err := g.step(s, c)
 	if err != nil {
 		return Event{}, err
 	}
+
 	g.progress(c.Time)
 	event.Domain, event.Generation = g.Name, g.Version
 	if g.replacementDone() { // the event names the remaining member
 		event.Node, event.Target = s.MemberNode(g.Members[g.Heard]), g.Members[g.Heard].Domain
 	}
+
 	if c.Kind == ScaleRemove || g.replacementDone() {
 		s.ScaleGroups = maps.Clone(s.ScaleGroups)
 		delete(s.ScaleGroups, g.Name)
@@ -179,6 +183,7 @@ func createGroup(s *State, c Command) (Event, error) {
 		return Event{}, fmt.Errorf("%w: invalid range of %d to %d active members for a group of %d",
 			ErrBadCommand, g.Least, g.Most, len(g.Members))
 	}
+
 	for i := range g.Members {
 		m := &g.Members[i]
 		if m.Domain == "" || m.UUID == "" || len(m.MACs) == 0 || len(m.MACs) != len(g.Members[0].MACs) {
@@ -196,6 +201,7 @@ func createGroup(s *State, c Command) (Event, error) {
 			m.Phase = MemberOff
 		}
 	}
+
 	g.Serve = []int{0}
 	for i := 1; i < g.Least; i++ {
 		g.Serve = append(g.Serve, i)

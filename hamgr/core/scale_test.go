@@ -81,6 +81,7 @@ func (w *scaled) tick() {
 	for _, c := range Decide(w.state, view) {
 		w.must(c)
 	}
+
 	all, _ := w.group()
 	for i := range all.Members {
 		g, ok := w.group()
@@ -110,6 +111,7 @@ func TestReplace(t *testing.T) {
 	if err := w.order(true, 1); err != nil {
 		t.Fatal(err)
 	}
+
 	var split, announced, over int
 	for second := 1; over == 0; second++ {
 		w.tick()
@@ -126,6 +128,7 @@ func TestReplace(t *testing.T) {
 			t.Fatalf("no end: %+v", g)
 		}
 	}
+
 	if last := w.state.Events[len(w.state.Events)-1]; last.Target != "fw2" {
 		t.Errorf("the last event is not about who is left: %+v", last)
 	}
@@ -191,6 +194,7 @@ func TestMemberHostDies(t *testing.T) {
 		if out := Decide(w.state, view); len(out) > 0 {
 			t.Errorf("a short silence: %+v", out)
 		}
+
 		view.HostSilence = func(string) time.Duration { return LostAfter }
 		for _, c := range Decide(w.state, view) {
 			w.must(c)
@@ -200,6 +204,7 @@ func TestMemberHostDies(t *testing.T) {
 		if g.Heard != left || g.Members[dead].Phase != MemberOff || !slices.Equal(g.Serve, []int{left}) || slices.Contains(g.Slots, dead) {
 			t.Errorf("the host of member %d is dead: %+v", dead, g)
 		}
+
 		// It was only cut off, and the guest runs there with the same addresses: the group goes on until that is off.
 		if err := w.order(true, left); err != nil {
 			t.Fatal(err)
@@ -207,6 +212,7 @@ func TestMemberHostDies(t *testing.T) {
 		if err := w.do(Command{Kind: ScaleRemove, Scale: &ScaleStep{}}); !errors.Is(err, ErrWrongPhase) {
 			t.Errorf("removed while %s may run: %v", g.Members[dead].Domain, err)
 		}
+
 		w.tick()
 		w.must(Command{Kind: ScaleMemberIs, Scale: &ScaleStep{Member: dead, Phase: MemberStopping}})
 		for range 3 {
@@ -215,6 +221,7 @@ func TestMemberHostDies(t *testing.T) {
 			}
 			w.tick()
 		}
+
 		if g, ok := w.group(); ok {
 			t.Errorf("it is off, and the group goes on: %+v", g)
 		}
@@ -231,6 +238,7 @@ func TestShare(t *testing.T) {
 		}
 		return n
 	}
+
 	for _, step := range []struct {
 		serve []int
 		want  [3]int
@@ -258,6 +266,7 @@ func TestResize(t *testing.T) {
 	if err := w.do(shrink); !errors.Is(err, ErrWrongPhase) {
 		t.Errorf("one member less than one: %v", err)
 	}
+
 	for _, want := range [][]int{{0, 2}, {0, 1, 2}} {
 		w.must(grow)
 		if err := w.do(grow); !errors.Is(err, ErrWrongPhase) {
@@ -270,6 +279,7 @@ func TestResize(t *testing.T) {
 			t.Errorf("%+v, want %v", g, want)
 		}
 	}
+
 	if err := w.do(grow); !errors.Is(err, ErrWrongPhase) {
 		t.Errorf("more than there are: %v", err)
 	}
@@ -277,6 +287,7 @@ func TestResize(t *testing.T) {
 	for range 5 {
 		w.tick()
 	}
+
 	if g, _ := w.group(); !slices.Equal(g.Serve, []int{0, 1}) || g.Members[2].Phase != MemberOff {
 		t.Errorf("%+v", g)
 	}
@@ -290,6 +301,7 @@ func TestAuto(t *testing.T) {
 			w.must(Command{Kind: ScaleBusy, Scale: &ScaleStep{Member: i, Load: l}})
 		}
 	}
+
 	after := func(seconds int) []int {
 		for range seconds {
 			w.tick()
@@ -297,6 +309,7 @@ func TestAuto(t *testing.T) {
 		g, _ := w.group()
 		return g.Serve
 	}
+
 	after(1)
 	load(MemberBusy, 0)
 	if got := after(30); !slices.Equal(got, []int{0}) {
@@ -305,6 +318,7 @@ func TestAuto(t *testing.T) {
 	if got := after(40); !slices.Equal(got, []int{0, 1}) {
 		t.Errorf("one is overloaded: %v", got)
 	}
+
 	load(MemberBusy, 0, 1)
 	if got := after(100); !slices.Equal(got, []int{0, 1}) {
 		t.Errorf("more than was allowed: %v", got)
@@ -313,6 +327,7 @@ func TestAuto(t *testing.T) {
 	if got := after(100); !slices.Equal(got, []int{0, 1}) {
 		t.Errorf("one is idle, and the other busy: %v", got)
 	}
+
 	load(MemberIdle, 0)
 	if got := after(10); !slices.Equal(got, []int{0}) {
 		t.Errorf("all are idle: %v", got)
@@ -349,6 +364,7 @@ func TestScaleProperties(t *testing.T) {
 				w.tick()
 			}
 		}
+
 		for range 60 {
 			w.tick()
 		}
@@ -356,11 +372,13 @@ func TestScaleProperties(t *testing.T) {
 		if !ok || g.running() == 0 {
 			return
 		}
+
 		for i, m := range g.Members {
 			if m.Draining || m.Leaving || m.Phase == MemberStarting || m.Phase == MemberStopping || slices.Contains(g.Serve, i) && m.Phase != MemberRuns {
 				t.Fatalf("%s does not come to rest: %+v", m.Domain, g)
 			}
 		}
+
 		if !g.settled() || !g.Announced || g.Members[g.Heard].Phase != MemberRuns {
 			t.Fatalf("it does not come to rest: %+v", g)
 		}
@@ -392,12 +410,14 @@ func TestScaleAfterRestore(t *testing.T) {
 	if err := w.order(true, 1); err != nil {
 		t.Fatal(err)
 	}
+
 	p := Protection{Order: Order{Domain: "fw1", UUID: "0"}, Owner: Owner{Primary: "h1", Backup: "h2", Phase: Recovering}}
 	splits := func(after time.Duration, dead bool) bool {
 		w.state.Protections = map[string]Protection{"fw1": p}
 		view := View{Now: w.now.Add(after), Dead: func(host string) (bool, string) { return dead && host == "h1", "" }, HostSilence: func(string) time.Duration { return 0 }}
 		return slices.ContainsFunc(Decide(w.state, view), func(c Command) bool { return c.Kind == ScaleSplit })
 	}
+
 	if splits(0, false) {
 		t.Error("new flows go to others while it is restored")
 	}
@@ -405,6 +425,7 @@ func TestScaleAfterRestore(t *testing.T) {
 	if splits(0, true) {
 		t.Error("new flows go to others when its host has died")
 	}
+
 	w.state.Events = append(w.state.Events, Event{Kind: Restored, Domain: "fw1", Time: w.now})
 	if splits(4*time.Second, false) {
 		t.Error("new flows go to others as soon as it is restored")

@@ -18,6 +18,7 @@ func (g *ScaleGroup) order(c Command) error {
 		return fmt.Errorf("%w: cannot activate members %v of %q, which has %d members",
 			ErrBadCommand, c.Scale.Serve, g.Name, len(g.Members))
 	}
+
 	for slot, owner := range g.Slots {
 		old := g.Before[slot]
 		if old != owner && g.Members[old].Draining && !slices.Contains(serve, owner) && !slices.Contains(serve, old) {
@@ -25,6 +26,7 @@ func (g *ScaleGroup) order(c Command) error {
 				"hamgr scale status %s shows them", ErrWrongPhase, g.Members[old].Domain, g.Name)
 		}
 	}
+
 	g.Serve, g.Replacing, g.Deadline, g.Since, g.Reason = serve, c.Scale.Replacing, c.Scale.Deadline, c.Time, c.Cause
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -34,6 +36,7 @@ func (g *ScaleGroup) order(c Command) error {
 			m.Phase, m.Since = MemberStarting, c.Time
 		}
 	}
+
 	return nil
 }
 
@@ -52,11 +55,13 @@ func (g *ScaleGroup) resize(s *State, c Command) error {
 	if !g.stable() {
 		return fmt.Errorf("%w: the previous change of %q is still in progress", ErrWrongPhase, g.Name)
 	}
+
 	if others := withoutMember(serve, g.Heard); !grow {
 		serve = withoutMember(serve, others[len(others)-1])
 	} else if next := g.nextMember(s); next >= 0 {
 		serve = append(serve, next)
 	}
+
 	for i := range g.Members { // the measured loads do not apply to the new distribution
 		g.Members[i].Load = ""
 	}
@@ -188,12 +193,14 @@ func (g *ScaleGroup) reassignFromOffMembers() {
 			heir = i
 		}
 	}
+
 	if heir < 0 {
 		return // the group has to wait until a member runs
 	}
 	if !slices.ContainsFunc(g.Serve, func(i int) bool { return !off(i) }) {
 		g.Serve, g.Members[heir].Leaving = []int{heir}, false
 	}
+
 	for slot, owner := range g.Slots {
 		if old := g.Before[slot]; off(owner) && g.Members[old].Phase == MemberRuns {
 			g.Slots[slot] = old
@@ -204,6 +211,7 @@ func (g *ScaleGroup) reassignFromOffMembers() {
 			g.Before[slot] = g.Slots[slot]
 		}
 	}
+
 	if off(g.Heard) {
 		g.Heard, g.Announced = heir, false
 	}

@@ -77,12 +77,14 @@ func (g ScaleGroup) targetSlots() []int {
 		count[i]++
 		return true
 	}
+
 	var free []int
 	for slot, owner := range slots {
 		if !slices.Contains(g.Serve, owner) || !claim(owner) {
 			free = append(free, slot)
 		}
 	}
+
 	for _, slot := range free {
 		if old := g.Before[slot]; old != slots[slot] && slices.Contains(g.Serve, old) && claim(old) {
 			slots[slot] = old
@@ -95,6 +97,7 @@ func (g ScaleGroup) targetSlots() []int {
 			}
 		}
 	}
+
 	return slots
 }
 

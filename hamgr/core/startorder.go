@@ -45,6 +45,7 @@ func StartOrder(guests []string, after func(guest string) []string) (sorted []st
 		}
 		return nil
 	}
+
 	for _, guest := range guests {
 		if err := visit([]string{guest}); err != nil {
 			return nil, err

@@ -62,6 +62,7 @@ func diverged(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, fmt.Errorf("%w: %s of %q needs a host other than its primary",
 			ErrBadCommand, c.Kind, c.Domain)
 	}
+
 	host := c.Node.Name
 	if p.Backup == host { // a replica there would replace the definition of the diverged copy
 		if _, err := advance(s, c, commands[GoSolo].step); err != nil {
@@ -69,6 +70,7 @@ func diverged(s *State, c Command) (Event, bool, error) {
 		}
 		p = s.Protections[c.Domain]
 	}
+
 	if p.DisksSince == 0 { // an older release protected the guest, and recorded no timeline
 		p.DisksSince = p.Generation
 	}

@@ -44,11 +44,13 @@ func line(p Protection) string {
 	if p.Newest != "" {
 		out += ", newest disks on " + p.Newest
 	}
+
 	for _, but := range []string{p.Together, p.ProbeFailed} {
 		if but != "" {
 			out += ", but " + but
 		}
 	}
+
 	if len(p.Refused) > 0 {
 		out += fmt.Sprintf(", refused %v", p.Refused)
 	}
@@ -96,17 +98,20 @@ func (w *world) view() View {
 		Gone:         func(n string) bool { return w.silence[n] >= time.Minute },
 		ProcessGone:  func(n string) bool { return w.gone[n] },
 	}
+
 	if w.answers != nil {
 		v.Unfit = func(p Protection, n string) (string, bool) {
 			why, known := w.answers[p.Domain+" "+n]
 			return strings.TrimPrefix(why, "fits"), known
 		}
 	}
+
 	for n := range w.s.Nodes {
 		if _, dead := w.dead[n]; !dead {
 			v.Alive = append(v.Alive, n)
 		}
 	}
+
 	if v.Self = w.leader; slices.Equal(v.Alive, []string{w.leader}) { // it counts its own word, and accuses itself
 		v.Isolated, v.Dead = true, func(string) (bool, string) { return true, "suspected by 1 of 1 managers" }
 	}

@@ -46,11 +46,13 @@ func TestMeasure(t *testing.T) {
 				defer close(done)
 				answer(t.Context(), l)
 			}()
+
 			began := time.Now()
 			got, err := Measure(t.Context(), client)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			check.Receive(t, done, "the server has finished")
 			if math.Abs(float64(got.BytesPerSecond)-rate) > rate/50 || got.RoundTrip.Round(time.Millisecond) != l.delay {
 				t.Errorf("got %+v, want %.0f bytes per second and %v", got, rate, l.delay)

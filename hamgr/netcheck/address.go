@@ -150,6 +150,7 @@ func AddressTo(ctx context.Context, hostPort string) (addr netip.Addr, err error
 		return addr, err
 	}
 	defer h.Close()
+
 	node, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
 	if err != nil {
 		return addr, nil
@@ -158,6 +159,7 @@ func AddressTo(ctx context.Context, hostPort string) (addr netip.Addr, err error
 	if err != nil || len(routes) == 0 {
 		return addr, nil
 	}
+
 	list, err := localAddresses()
 	if err != nil {
 		return addr, err

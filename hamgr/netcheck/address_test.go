@@ -21,6 +21,7 @@ func TestTemporaryAddress(t *testing.T) {
 	for file, value := range map[string]string{"disable_ipv6": "0", "use_tempaddr": "2"} {
 		check.Must(t, os.WriteFile("/proc/sys/net/ipv6/conf/eth0/"+file, []byte(value), 0))
 	}
+
 	addAddress(t, "eth0", "fd77::2/64", unix.IFA_F_MANAGETEMPADDR)
 	temporary := netip.Addr{}
 	for limit := time.Now().Add(time.Minute); !temporary.IsValid(); time.Sleep(10 * time.Millisecond) {
@@ -35,6 +36,7 @@ func TestTemporaryAddress(t *testing.T) {
 			}
 		}
 	}
+
 	if err := CheckAddress(temporary); err == nil || !strings.Contains(err.Error(), "temporary") || !strings.Contains(err.Error(), "fd77::2 (eth0)") {
 		t.Errorf("--addr %s: %v", temporary, err)
 	}
@@ -59,6 +61,7 @@ func TestOnlyAddress(t *testing.T) {
 	if addr, err := OnlyAddress(); err == nil {
 		t.Errorf("without an address: %s", addr)
 	}
+
 	addAddress(t, "eth0", "10.0.0.1/24", 0)
 	if addr, err := OnlyAddress(); addr.String() != "10.0.0.1" || err != nil {
 		t.Errorf("%s, %v", addr, err)
@@ -68,6 +71,7 @@ func TestOnlyAddress(t *testing.T) {
 	if addr, err := OnlyAddress(); err == nil || !strings.Contains(err.Error(), "10.0.0.1 (eth0), 10.1.0.1 (eth1)") {
 		t.Errorf("two networks: %s, %v", addr, err)
 	}
+
 	eth1, err := netlink.LinkByName("eth1")
 	check.Must(t, err)
 	check.Must(t, netlink.RouteAdd(&netlink.Route{LinkIndex: eth1.Attrs().Index, Gw: []byte{10, 1, 0, 254}}))

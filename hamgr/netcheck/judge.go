@@ -60,6 +60,7 @@ func (s survey) faults() map[fault][]string {
 			}
 		}
 	}
+
 	for _, other := range slices.Sorted(maps.Keys(s.outdated)) { // Only heartbeats reveal faults of these nodes.
 		switch s.heard[other].State {
 		case judge.Silent, judge.SecondPath:
@@ -68,6 +69,7 @@ func (s survey) faults() map[fault][]string {
 			add(s.blockedPort(other, "UDP"), s.self)
 		}
 	}
+
 	return found
 }
 
@@ -170,6 +172,7 @@ func (s survey) rows() (rows []apiv1.CheckResult) {
 	for _, f := range s.sorted() {
 		add(false, f.detail, f.advice)
 	}
+
 	var reachable []string
 	mtu := 0
 	for _, p := range s.reports[s.self].To {
@@ -185,6 +188,7 @@ func (s survey) rows() (rows []apiv1.CheckResult) {
 			mtu = min(cmp.Or(mtu, p.Most), p.Most)
 		}
 	}
+
 	if len(rows) == 0 && len(reachable) > 0 {
 		add(true, fmt.Sprintf("%s can reach each other, MTU %d", joinNames(append(reachable, "this host")), mtu), "")
 	}

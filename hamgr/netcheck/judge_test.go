@@ -40,6 +40,7 @@ func TestFaults(t *testing.T) {
 		}
 		return s
 	}
+
 	for name, c := range map[string]struct {
 		s    survey
 		want []string // "what | do", a part of each

@@ -75,6 +75,7 @@ func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 			p.Address = err.Error()
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(nodes)) {
 		if name == n.Node || len(to) > 0 && !slices.Contains(to, name) {
 			continue
@@ -84,6 +85,7 @@ func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 			p.To = append(p.To, apiv1.Path{To: name, Second: true})
 		}
 	}
+
 	var all sync.WaitGroup
 	for i, path := range p.To {
 		from, at := n.Endpoint.Addr, nodes[path.To].Addr

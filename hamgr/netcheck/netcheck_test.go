@@ -42,6 +42,7 @@ func TestCheck(t *testing.T) {
 			t.Cleanup(func() { ln.Close() })
 			continue
 		}
+
 		ln, err := n.Endpoint.Listen(transport.API)
 		check.Must(t, err)
 		srv := &http.Server{Handler: http.NotFoundHandler()}
@@ -51,6 +52,7 @@ func TestCheck(t *testing.T) {
 			listen(t, n)
 		}
 	}
+
 	began := time.Now()
 	rows := all["h1"].Check(t.Context())
 	took := time.Since(began)
@@ -63,6 +65,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%q is not in %s", want, text)
 		}
 	}
+
 	if strings.Contains(text, "of h1 from") {
 		t.Errorf("nothing is wrong with h1: %s", text)
 	}

@@ -133,6 +133,7 @@ func checkInterfaces(g core.ScaleGroup, cards [][]core.NetworkCard) error {
 		if slices.ContainsFunc(g.Members[:i], func(other core.ScaleMember) bool { return other.UUID == m.UUID }) {
 			return apiv1.Failure(apiv1.CodeConflict, "list each guest once", "%s is listed twice", m.Domain)
 		}
+
 		for k, card := range cards[i] {
 			mac := strings.ToLower(card.MAC)
 			switch other := macs[mac]; {
@@ -151,6 +152,7 @@ func checkInterfaces(g core.ScaleGroup, cards [][]core.NetworkCard) error {
 			m.MACs = append(m.MACs, mac)
 		}
 	}
+
 	onClientSide := func(c core.NetworkCard) bool { return c.Network == g.ClientSide }
 	if g.ClientSide != "" && !slices.ContainsFunc(cards[0], onClientSide) {
 		return apiv1.Failure(apiv1.CodeBadRequest, "choose one of its networks: "+networks(cards[0]),

@@ -17,6 +17,7 @@ func TestDrainingWhenApplied(t *testing.T) {
 	g := core.ScaleGroup{Name: "fw", Serve: []int{1}, Slots: after, Before: before, Announced: true, Members: []core.ScaleMember{
 		{Domain: "fw1", Node: "h1", Phase: core.MemberRuns, Draining: true, Leaving: true}, {Domain: "fw2", Node: "h2", Phase: core.MemberRuns},
 	}}
+
 	for _, c := range []struct {
 		what     string
 		applied  []int

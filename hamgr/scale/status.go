@@ -59,6 +59,7 @@ func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]apiv
 	if out.Waits == "" && !slices.Equal(slots, g.Slots) {
 		out.Waits = st.MemberNode(heard) + " has not applied the change yet"
 	}
+
 	for i, m := range g.Members {
 		m.Node = st.MemberNode(m)
 		one := apiv1.ScaleMember{ScaleMember: m}
@@ -74,5 +75,6 @@ func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]apiv
 		}
 		out.Members = append(out.Members, one)
 	}
+
 	return out
 }

@@ -108,12 +108,14 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 			return a.admitMachine(ctx, true)
 		}
 		overdue := time.Since(began) > addressGrace
+
 		// The address is about to be added, or the wait is about to fail. A clone must be refused before either.
 		if overdue || a.place.Interface == "" {
 			if err := a.admitMachine(ctx, false); err != nil {
 				return err
 			}
 		}
+
 		if a.place.Interface != "" && overdue {
 			_, err = a.ensure(ctx, peers)
 			if err == nil {
@@ -123,6 +125,7 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 				return nil
 			}
 		}
+
 		if a.place.Interface == "" || time.Since(began) > addressTimeout {
 			return fmt.Errorf("this host does not have its address %s: %w; "+
 				"if the address has changed permanently, run hamgr node set-address", a.addr, err)

@@ -41,6 +41,7 @@ func expiryProblem(self *identity.Identity, s core.State, now time.Time) string 
 	if voters := s.Voters(); len(voters) == 0 || voters[0] != self.Name {
 		return strings.Join(problems, "; ")
 	}
+
 	expiries := s.UserExpiries()
 	var users []string
 	for _, id := range slices.Sorted(maps.Keys(expiries)) {
@@ -49,6 +50,7 @@ func expiryProblem(self *identity.Identity, s core.State, now time.Time) string 
 			users = append(users, text)
 		}
 	}
+
 	if len(users) > expiriesListed {
 		users = append(users[:expiriesListed], "hamgr user list shows more")
 	}

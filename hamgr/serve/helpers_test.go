@@ -150,12 +150,14 @@ func (m *testNode) launch() *testNode {
 		ended <- Run(ctx, m.cfg, "test", role)
 		close(role.node)
 	}()
+
 	m.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := check.Receive(m.t, ended, m.cfg.Node+" stops"); err != nil {
 			m.t.Errorf("%s: %v", m.cfg.Node, err)
 		}
 	})
+
 	m.t.Cleanup(m.stop)
 	if m.Node = check.Receive(m.t, role.node, m.cfg.Node+" starts"); m.Node == nil {
 		m.t.FailNow()

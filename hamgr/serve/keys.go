@@ -157,6 +157,7 @@ func (n *Node) deleteCAKey(ctx context.Context, s core.State) error {
 	if leader == "" {
 		return errors.New("delete the CA key: there is no leader to confirm that this host is not a manager")
 	}
+
 	managers, err := client.Get[map[string]string](ctx, client.NewPeerClient(n.Endpoint, leader), "/v1/voters")
 	if err != nil {
 		return fmt.Errorf("delete the CA key: ask the leader for the managers: %w", err)
@@ -164,6 +165,7 @@ func (n *Node) deleteCAKey(ctx context.Context, s core.State) error {
 	if managers[n.Config.Node] != "" && !n.witness {
 		return nil // this node's state was out of date
 	}
+
 	candidates, holders := 0, 0
 	for name, addr := range managers {
 		if s.Nodes[name].Witness {
@@ -174,6 +176,7 @@ func (n *Node) deleteCAKey(ctx context.Context, s core.State) error {
 			holders++
 		}
 	}
+
 	if wanted := max(1, min(candidates, keyHoldersWanted)); holders < wanted {
 		return fmt.Errorf("delete the CA key: %d managers confirm that they have it, and %d must", holders, wanted)
 	}

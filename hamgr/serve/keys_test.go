@@ -86,16 +86,19 @@ func TestWitnessRelaysDefinitionsWithoutReadingThem(t *testing.T) {
 	if err != nil || !identity.IsSealed(needs.XML) {
 		t.Fatalf("got %q, %v, want a sealed definition", needs.XML, err)
 	}
+
 	var result []string
 	check.Must(t, w1.calls(h2).Do(t.Context(), http.MethodPost, "/v1/agent/backup-check", needs, &result))
 	if got, want := strings.Join(result, ""), "readable: true"; got != want {
 		t.Errorf("on the backup host: got %q, want %q", got, want)
 	}
+
 	var found []struct{ Message string }
 	check.Must(t, w1.calls(h2).Do(t.Context(), http.MethodPost, "/v1/agent/assessment", needs, &found))
 	if len(found) != 1 || found[0].Message != "readable: true" {
 		t.Errorf("on the backup host: got %+v, want a readable definition", found)
 	}
+
 	for name, forged := range map[string]apiv1.GuestNeeds{
 		"its own definition":        {Domain: "web1", Needs: apiv1.Needs{XML: "<domain/>"}},
 		"that of a different guest": {Domain: "db1", Needs: needs.Needs},

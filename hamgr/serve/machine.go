@@ -32,10 +32,12 @@ func thisMachine() machine {
 	if text, err := os.ReadFile("/sys/class/dmi/id/product_uuid"); err == nil {
 		m.UUID = strings.TrimSpace(string(text))
 	}
+
 	links, err := rtnl.LinkList()
 	if err != nil {
 		return m
 	}
+
 	// Prefer physical cards, because bridges and bonds derive their addresses from /etc/machine-id. A container has
 	// only a veth.
 	byType := map[string][]string{}
@@ -48,6 +50,7 @@ func thisMachine() machine {
 			byType[link.Type()] = append(byType[link.Type()], mac.String())
 		}
 	}
+
 	m.MACs = byType["device"]
 	if len(m.MACs) == 0 {
 		m.MACs = byType["veth"]

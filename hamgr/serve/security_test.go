@@ -59,6 +59,7 @@ func readAccessRules(t *testing.T) (rules []accessRule, columns []string) {
 			rules = append(rules, rule)
 		}
 	}
+
 	return rules, columns
 }
 

@@ -51,6 +51,7 @@ func TestNextManager(t *testing.T) {
 			t.Errorf("%s: %q is the next manager, not %q", c.what, got, c.want)
 		}
 	}
+
 	alone := core.State{Nodes: map[string]core.Node{"h1": host, "w1": witness}, Managers: map[string]string{"h1": "an address"}}
 	if got := nextManager(alone, "w1"); got != "" {
 		t.Errorf("there is one host, and %q is the next manager: then neither could be spared", got)
@@ -78,6 +79,7 @@ func TestAlarmsOfANode(t *testing.T) {
 	a, b := httptest.NewServer(news.Of(inspector)), httptest.NewServer(news.Of(hook))
 	defer a.Close()
 	defer b.Close()
+
 	const addr = "127.0.31.1"
 	c := config.Default()
 	dir := t.TempDir()
@@ -87,6 +89,7 @@ func TestAlarmsOfANode(t *testing.T) {
 	if err := c.Validate(); err != nil {
 		t.Fatal(err)
 	}
+
 	authority, err := identity.NewAuthority(c.Cluster)
 	if err == nil {
 		err = authority.Enroll(c.Identity, c.Node, netip.MustParseAddr(addr))
@@ -94,6 +97,7 @@ func TestAlarmsOfANode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	systemd := listenAsSystemd(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -104,6 +108,7 @@ func TestAlarmsOfANode(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	if said, err := systemd.read(); err != nil || said != "READY=1" {
 		t.Fatal(said, err)
 	}
@@ -114,6 +119,7 @@ func TestAlarmsOfANode(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	p := core.Protection{Order: core.Order{Domain: "web1", UUID: "u", Mode: core.Buffer}, Owner: core.Owner{Primary: "h2", Backup: "h3"}}
 	for _, c := range []core.Command{{Kind: core.Protect, Protection: &p}, {Kind: core.GoSolo, Generation: 1, Cause: "h3 is silent"}} {
 		c.Domain = "web1"
@@ -121,6 +127,7 @@ func TestAlarmsOfANode(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, r := range []*strict.Receiver{inspector, hook} {
 		news.Await(t, "it is told", func() bool { return strings.Contains(fmt.Sprint(r.Taken()), "web1") })
 	}
@@ -128,6 +135,7 @@ func TestAlarmsOfANode(t *testing.T) {
 	if err := api.Do(ctx, http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].Guest != "web1" || list[0].Since.IsZero() {
 		t.Errorf("%+v %v", list, err)
 	}
+
 	var tests []apiv1.AlarmTest
 	if err := api.Do(ctx, http.MethodPost, "/v1/alarms/test", nil, &tests); err != nil || len(tests) != 2 || tests[0].Problem+tests[1].Problem != "" {
 		t.Errorf("%+v, %v", tests, err)

@@ -39,12 +39,14 @@ func newOpenVSwitch(c Config) (Switch, error) {
 		return nil, fmt.Errorf("address: %q is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, "+
 			"ssl:10.0.0.9:6653, or the name of a bridge on this host", c.Address)
 	}
+
 	if !remote || proto != "ssl" {
 		if c.Key+c.Certificate+c.CA != "" {
 			return nil, errors.New("key, certificate and ca require an address that starts with ssl")
 		}
 		return o, nil
 	}
+
 	for _, f := range []struct{ key, path, option string }{
 		{"key", c.Key, "-p"},
 		{"certificate", c.Certificate, "-c"},
@@ -55,6 +57,7 @@ func newOpenVSwitch(c Config) (Switch, error) {
 		}
 		o.tls = append(o.tls, f.option, f.path)
 	}
+
 	return o, nil
 }
 
@@ -154,6 +157,7 @@ func ovsFlows(r Rules) (flows []string) {
 				flows = append(flows, fmt.Sprintf("priority=40001,dl_dst=%s,%s%s,actions=NORMAL", rule.Heard, match, a))
 			}
 		}
+
 		for _, proto := range []string{"tcp", "udp", "tcp6", "udp6"} {
 			match := ""
 			if b := rule.SourceAddress; b.Mask != 0 && strings.HasSuffix(proto, "6") {
@@ -168,6 +172,7 @@ func ovsFlows(r Rules) (flows []string) {
 				proto, rule.Heard, match, rule.Member))
 		}
 	}
+
 	return flows
 }
 
@@ -201,10 +206,12 @@ func (o openVSwitch) Rules(ctx context.Context, group string) (r Rules, err erro
 				}
 			}
 		}
+
 		if rule.Member != "" && !slices.Contains(r.Rules, rule) { // each rule has one flow per protocol
 			r.Rules = append(r.Rules, rule)
 		}
 	}
+
 	return r, nil
 }
 

@@ -137,11 +137,13 @@ func (f frame) bytes() []byte {
 	} else {
 		l4[5] = byte(len(l4))
 	}
+
 	ip, kind := make([]byte, 12), []byte{8, 0}
 	ip[0], ip[3], ip[8], ip[9] = 0x45, byte(20+len(l4)), 64, f.proto
 	if f.source.Addr().Is6() {
 		ip, kind = []byte{0x60, 0, 0, 0, 0, byte(len(l4)), f.proto, 64}, []byte{0x86, 0xdd}
 	}
+
 	ip = slices.Concat(ip, f.source.Addr().AsSlice(), f.target.Addr().AsSlice())
 	if ip[0] == 0x45 { // Linux's bridge may check it
 		var sum uint32
@@ -166,6 +168,7 @@ func (w *realSwitch) comes(number uint32, ports ...string) (port, mac string) {
 	for _, p := range ports {
 		wait = append(wait, unix.PollFd{Fd: int32(w.sockets[p]), Events: unix.POLLIN})
 	}
+
 	b := make([]byte, 2048)
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); {
 		if _, err := unix.Poll(wait, 1000); err != nil && err != unix.EINTR {
@@ -185,6 +188,7 @@ func (w *realSwitch) comes(number uint32, ports ...string) (port, mac string) {
 			}
 		}
 	}
+
 	w.Fatalf("frame %d has come out nowhere", number)
 	return "", ""
 }
@@ -317,6 +321,7 @@ func TestSwitchInTrouble(t *testing.T) {
 			}
 		}
 	}
+
 	ask("br-wan", "br-wan is not a bridge or a socket")
 	ask("tcp:127.0.0.1:6654", "connecting to tcp:127.0.0.1:6654 (Connection refused)")
 	w.vsctl("ovs-vsctl", "set", "bridge", "br-lan", "protocols=OpenFlow10")
@@ -328,6 +333,7 @@ func TestSwitchInTrouble(t *testing.T) {
 	if got, want := fmt.Sprint(sw.Check(t.Context(), many)), "Open vSwitch "+target+": its first table is limited to 20 flows; 1 are in use, and the group needs 65"; got != want {
 		t.Errorf("a small table: %s, want %s", got, want)
 	}
+
 	must(t, w.daemon.Process.Signal(unix.SIGSTOP))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -344,6 +350,7 @@ func TestSwitchByTLS(t *testing.T) {
 	files := func(name string) []string {
 		return []string{w.file(name + "/node.key"), w.file(name + "/node.crt"), w.file(name + "/authority.crt")}
 	}
+
 	for _, name := range []string{"switch", "host"} {
 		must(t, authority.Enroll(w.file(name), name, netip.MustParseAddr("127.0.0.1")))
 	}
@@ -357,6 +364,7 @@ func TestSwitchByTLS(t *testing.T) {
 	if got, err := sw.Rules(t.Context(), "fw"); err != nil || !same(got, rules) {
 		t.Errorf("it has %v, %v", got, err)
 	}
+
 	c.Key = "/nowhere"
 	sw, err = c.Open()
 	must(t, err)

@@ -73,6 +73,7 @@ func (g Group) blocks(member int) []Bits {
 			memberSlots |= 1 << slot
 		}
 	}
+
 	// cover finds the best blocks for a set of slots, by trying each block that contains the first of them. Its
 	// results are cached in memo.
 	memo := map[uint16][]Bits{0: nil}
@@ -94,6 +95,7 @@ func (g Group) blocks(member int) []Bits {
 		memo[uncovered] = best
 		return best
 	}
+
 	return cover(memberSlots)
 }
 

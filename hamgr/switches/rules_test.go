@@ -41,6 +41,7 @@ func TestRulesFollowSlots(t *testing.T) {
 		for range steer.Slots {
 			g.Slots = append(g.Slots, random.IntN(members))
 		}
+
 		rules := g.Rules()
 		for bits := range uint16(1 << 10) { // the five that could matter of each port
 			a, b := bits&31|uint16(random.Uint32())&^31, bits>>5|uint16(random.Uint32())&^31
@@ -75,6 +76,7 @@ func TestFewRules(t *testing.T) {
 		}
 		return all
 	}
+
 	for _, c := range []struct {
 		what             string
 		slots            []int

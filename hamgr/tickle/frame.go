@@ -91,6 +91,7 @@ func Frame(c apiv1.Connection) ([]byte, error) {
 	if errors.Join(viaErr, macErr) != nil || !src.IsValid() || src.BitLen() != dst.BitLen() {
 		return nil, errors.New("tickle: a connection needs two Ethernet addresses, and two IP addresses of one family")
 	}
+
 	const hopLimit = 64
 	header := layers.Ethernet{SrcMAC: mac, DstMAC: via, EthernetType: layers.EthernetTypeIPv6}
 	var ip interface {
@@ -99,6 +100,7 @@ func Frame(c apiv1.Connection) ([]byte, error) {
 	} = &layers.IPv6{
 		Version: 6, NextHeader: layers.IPProtocolTCP, HopLimit: hopLimit, SrcIP: src.AsSlice(), DstIP: dst.AsSlice(),
 	}
+
 	if src.Is4() {
 		header.EthernetType = layers.EthernetTypeIPv4
 		ip = &layers.IPv4{
@@ -106,6 +108,7 @@ func Frame(c apiv1.Connection) ([]byte, error) {
 			SrcIP: src.AsSlice(), DstIP: dst.AsSlice(),
 		}
 	}
+
 	tcp := &layers.TCP{
 		SrcPort: layers.TCPPort(c.Guest.Port()), DstPort: layers.TCPPort(c.Peer.Port()), ACK: true, Window: 1024,
 	}

@@ -61,6 +61,7 @@ func listen(tap *net.Interface, flags uint32, bufferSize int) (*packet.Conn, err
 	if err != nil {
 		return nil, err
 	}
+
 	program, err := bpf.Assemble(Filter(flags))
 	err = errors.Join(err, withFD(conn, func(fd int) error {
 		return errors.Join(
@@ -68,6 +69,7 @@ func listen(tap *net.Interface, flags uint32, bufferSize int) (*packet.Conn, err
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferSize),
 		)
 	}))
+
 	if err == nil {
 		err = conn.SetBPF(program)
 	}

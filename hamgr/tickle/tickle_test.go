@@ -29,6 +29,7 @@ func TestFrame(t *testing.T) {
 		if segment == nil || !segment.ACK || segment.SrcPort != 80 || p.NetworkLayer().NetworkFlow().Dst().String() != c.Peer.Addr().String() {
 			t.Fatal(p)
 		}
+
 		check.Must(t, segment.SetNetworkLayerForChecksum(p.NetworkLayer()))
 		if err, wrong := p.VerifyChecksums(); err != nil || len(wrong) > 0 {
 			t.Error(err, wrong)
@@ -36,6 +37,7 @@ func TestFrame(t *testing.T) {
 		if s, ok := parse(frame); !ok || s != (Segment{Connection: c}) {
 			t.Errorf("%+v", s)
 		}
+
 		for flags, want := range map[uint32]bool{ack: true, syn | fin | rst: false} {
 			vm, err := bpf.NewVM(Filter(flags))
 			check.Must(t, err)

@@ -152,6 +152,7 @@ func (l *Log) Write(e Event) {
 	if e.Time.IsZero() {
 		e.Time = time.Now()
 	}
+
 	line, err := json.Marshal(e)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -55,6 +55,7 @@ func (f *Function) follow(c net.Conn) {
 	if err != nil || kind != recordHello || json.Unmarshal(body, &h) != nil {
 		return // not a master
 	}
+
 	answer, err := f.acceptMaster(c, h)
 	if err == nil {
 		_, err = c.Write(jsonRecord(recordWelcome, answer))
@@ -63,6 +64,7 @@ func (f *Function) follow(c net.Conn) {
 	if err == nil {
 		err = f.readLog(c, in, h.Generation)
 	}
+
 	refused, report := f.unfollow(c, h.Generation, err)
 	if refused != nil {
 		_ = c.SetDeadline(time.Now().Add(stallTimeout))
@@ -213,6 +215,7 @@ func (f *Function) replayPacket(b []byte) error {
 	if n > len(sums)/4 {
 		return refuse("record %d of the log: %v", f.last+1, errShort)
 	}
+
 	sums, packet := sums[:4*n], sums[4*n:]
 	t := f.begin(int64(binary.LittleEndian.Uint64(b)), binary.LittleEndian.Uint64(b[8:]))
 	t.replaying = true
@@ -226,6 +229,7 @@ func (f *Function) replayPacket(b []byte) error {
 			return refuse(cause, f.describe(t.change(i))+" differs from the master")
 		}
 	}
+
 	if n > len(t.ends) {
 		return refuse(cause, fmt.Sprintf("the master changed %d entries, but this side changed %d", n, len(t.ends)))
 	}

@@ -28,6 +28,7 @@ func Check(t *testing.T, fresh func() Handler, packets [][]byte) {
 			clear(packet) // exposes a handler that keeps the slice
 			return turn.turn
 		}
+
 		one, two := run(first), (*turn)(nil)
 		synctest.Test(t, func(*testing.T) {
 			second := New(fresh(), Config{Version: "checked"})
@@ -37,6 +38,7 @@ func Check(t *testing.T, fresh func() Handler, packets [][]byte) {
 			two, before = run(second), second
 			time.Sleep(time.Minute) // virtual time; lets a leftover goroutine run and use its expired turn
 		})
+
 		if a, b := first.difference(one, two); a != b {
 			t.Fatalf("packet %d: the two hosts would disagree\n 1: %s\n 2: %s", i, a, b)
 		}

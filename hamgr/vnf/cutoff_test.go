@@ -148,6 +148,7 @@ func TestFenced(t *testing.T) {
 			t.Errorf("the backup obeys %+v", late)
 		}
 	}
+
 	backup.obey(t, Order{Generation: 4, Role: Master, Backup: master.addr, Lease: lease})
 	if r := master.wait(t, 3, Fenced); !strings.Contains(r.Err.Error(), "generation is 4") {
 		t.Error(r.Err)

@@ -110,6 +110,7 @@ func New(state any, c Config) *Function {
 	if err := f.prepare(state); err != nil {
 		panic(fmt.Sprintf("vnf: %T: %v", state, err))
 	}
+
 	f.config.Mode = cmp.Or(f.config.Mode, Buffer)
 	if build, ok := debug.ReadBuildInfo(); ok && c.Version == "" {
 		f.config.Version = build.String()
@@ -118,6 +119,7 @@ func New(state any, c Config) *Function {
 	if f.config.Dial == nil {
 		f.config.Dial = new(net.Dialer).DialContext
 	}
+
 	f.out.start = time.Now()
 	f.ctx, f.close = context.WithCancel(context.Background())
 	f.cancel = func() {}

@@ -65,6 +65,7 @@ func TestFailover(t *testing.T) {
 			for i := range hosts {
 				hosts[i] = newHost(t, &states[i], Config{Mode: mode})
 			}
+
 			hosts[0].obey(t, Order{Generation: 1, Role: Master})
 			for i := range 1000 { // these are copied, the others logged
 				hosts[0].Handle([]byte{byte(i)})
@@ -78,6 +79,7 @@ func TestFailover(t *testing.T) {
 			if err := hosts[1].Do(func(Turn) { t.Error("the backup serves") }); !errors.Is(err, ErrNotServing) {
 				t.Error(err)
 			}
+
 			hosts[0].Close()
 			protect(t, hosts[1], hosts[2], 3)
 			hosts[1].Handle([]byte{2})
@@ -85,6 +87,7 @@ func TestFailover(t *testing.T) {
 			if got := states[1].all(t, hosts[1]); got[2] != want[2] { // the backup has what was read
 				t.Errorf("the second master goes on with %d", got[2])
 			}
+
 			hosts[2].obey(t, Order{Generation: 4, Role: Master})
 			hosts[2].wait(t, 4, Serving)
 			got := states[2].all(t, hosts[2])
@@ -115,12 +118,14 @@ func TestNewRefusesWhatCannotBeKept(t *testing.T) {
 				a struct{ b Table[int, map[int]int] }
 			}{}, Config{})
 		},
+
 		"duplicate table name counts": func() {
 			New(&struct {
 				counter
 				counts Table[int, int]
 			}{}, Config{})
 		},
+
 		"it has 0 tables":          func() { New(&struct{ t int }{}, Config{}) },
 		"a pointer to a struct":    func() { New(counter{}, Config{}) },
 		"unknown mode \"fast\"":    func() { New(&counter{}, Config{Mode: "fast"}) },
@@ -154,17 +159,20 @@ func TestPanic(t *testing.T) {
 	if got := panics(func() { f.Handle([]byte{1}) }); got != "a mistake" {
 		t.Error(got)
 	}
+
 	state.mistake = nil
 	f.Handle([]byte{1})
 	if sent.number() != 1 {
 		t.Error("it has stopped, although nothing was changed")
 	}
+
 	half := func() {
 		_ = f.Do(func(t Turn) {
 			state.counts.Put(t, 1, 100)
 			panic("a mistake")
 		})
 	}
+
 	if got := panics(half); got != "a mistake" {
 		t.Error(got)
 	}

@@ -99,6 +99,7 @@ func (j *hostLink) connect() (io.ReadWriteCloser, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	request.Header.Set("Connection", "Upgrade")
 	request.Header.Set("Upgrade", talk.Upgrade)
 	answer, err := transport.RoundTrip(request)
@@ -109,6 +110,7 @@ func (j *hostLink) connect() (io.ReadWriteCloser, error) {
 		return conn, nil
 	}
 	defer answer.Body.Close()
+
 	var why struct {
 		Error struct{ Message, Advice string }
 	}
@@ -141,11 +143,13 @@ func (j *hostLink) obey(h talk.Host) {
 	if old {
 		return
 	}
+
 	j.tls.setPeer(h.Peer)
 	o := Order{Generation: h.Generation, Role: Backup}
 	if h.Master {
 		o.Role, o.Backup, o.Empty, o.Heir = Master, h.Backup, h.Empty, h.Heir
 	}
+
 	j.mu.Lock()
 	if j.status.Generation != h.Generation { // before Obey, which may report immediately
 		j.status.Generation, j.status.Event, j.status.Error = h.Generation, "", ""

@@ -157,6 +157,7 @@ func (l *layout) read(from []byte, value unsafe.Pointer) (rest []byte, err error
 			}
 		}
 	}
+
 	return from, nil
 }
 

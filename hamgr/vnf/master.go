@@ -108,12 +108,14 @@ func (f *Function) attach(l *link, o Order) error {
 	if l.Err() != nil { // a new order has arrived
 		return context.Cause(l)
 	}
+
 	f.master = master{link: l}
 	f.out.reset(0, 0)
 	f.last++
 	h := hello{
 		Protocol: protocolVersion, Generation: o.Generation, Lease: o.Lease, Version: f.config.Version, Records: f.last,
 	}
+
 	for _, t := range f.tables {
 		h.Tables = append(h.Tables, t.schema())
 	}
@@ -127,6 +129,7 @@ func (f *Function) attach(l *link, o Order) error {
 			return err
 		}
 	}
+
 	f.log(recordCopied, nil)
 	f.syncedAt = f.last
 	return f.await(l)

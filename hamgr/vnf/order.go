@@ -120,12 +120,14 @@ func (f *Function) applyOrder(o Order) {
 		f.master = master{}
 		return
 	}
+
 	if o.Empty {
 		f.stop(fmt.Errorf("%w: it is starting without entries", ErrNotServing))
 		for _, t := range f.tables {
 			t.reset()
 		}
 	}
+
 	wait := time.Duration(0) // for the previous master's lease, with a margin for clock drift
 	if f.lastRecordAt > 0 {
 		wait = f.lastRecordAt + f.lease + f.lease/10 - f.out.now()
@@ -157,11 +159,13 @@ func (f *Function) lead(ctx context.Context, o Order, wait time.Duration) {
 		}
 		f.mu.Unlock()
 	}
+
 	f.pump()
 	f.report(Report{Generation: o.Generation, Event: Serving})
 	if o.Backup == "" {
 		return
 	}
+
 	err := f.replicate(ctx, o)
 	deadline := time.Now().Add(stallTimeout)
 	for isEarly(err) && ctx.Err() == nil && time.Now().Before(deadline) {
@@ -204,6 +208,7 @@ func (f *Function) replicate(ctx context.Context, o Order) error {
 	if err != nil {
 		return &refusal{Reason: err.Error(), Early: true}
 	}
+
 	l := &link{conn: c, lease: o.Lease, acks: make(chan struct{}, 1)}
 	l.Context, l.end = context.WithCancelCause(ctx)
 	defer l.end(nil)
@@ -218,6 +223,7 @@ func (f *Function) replicate(ctx context.Context, o Order) error {
 		f.pump()
 		return err
 	}
+
 	f.report(Report{Generation: o.Generation, Event: Copied})
 	<-l.Done()
 	return context.Cause(l)

@@ -26,6 +26,7 @@ func TestLogHasTheOrderOfTurns(t *testing.T) {
 				log.Conn = c
 				return &log, err
 			}})
+
 			backup := newHost(t, &there, Config{Mode: mode})
 			protect(t, master, backup, 1)
 			var all sync.WaitGroup
@@ -42,6 +43,7 @@ func TestLogHasTheOrderOfTurns(t *testing.T) {
 					}
 				})
 			}
+
 			all.Wait()
 			if got := here.all(t, master)[7]; got != turns {
 				t.Errorf("%d of %d were counted", got, turns)
@@ -49,6 +51,7 @@ func TestLogHasTheOrderOfTurns(t *testing.T) {
 			if mode == Buffer && (log.err != nil || log.last != turns) { // the other log has packets, too
 				t.Errorf("the log ends with %d; %v", log.last, log.err)
 			}
+
 			backup.obey(t, Order{Generation: 2, Role: Master})
 			backup.wait(t, 2, Serving)
 			if got := there.all(t, backup)[7]; got != turns {
@@ -71,6 +74,7 @@ func TestCopyWhileTurnsGoOn(t *testing.T) {
 			}
 		}
 	}
+
 	var master *host
 	var pieces atomic.Int64
 	var copied atomic.Bool
@@ -82,11 +86,13 @@ func TestCopyWhileTurnsGoOn(t *testing.T) {
 			}
 		}}, err
 	}})
+
 	backup := newHost(t, &there, Config{})
 	master.obey(t, Order{Generation: 1, Role: Master})
 	for range 30 {
 		master.do(t, change)
 	}
+
 	protect(t, master, backup, 2)
 	copied.Store(true)
 	master.do(t, change)
@@ -95,6 +101,7 @@ func TestCopyWhileTurnsGoOn(t *testing.T) {
 	if n := pieces.Load(); n < 10 {
 		t.Errorf("the copy had %d pieces", n)
 	}
+
 	for k := range uint32(20_000) {
 		if a, b := here.numbers.entries[k].value, there.numbers.entries[k].value; a != b {
 			t.Fatalf("entry %d of %d is %d here and %d there", k, len(here.numbers.entries), a, b)

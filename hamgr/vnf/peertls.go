@@ -32,6 +32,7 @@ func newPeerTLS() (*peerTLS, error) {
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Now().AddDate(20, 0, 0),
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
 	if err != nil {
 		return nil, fmt.Errorf("vnf: create a certificate: %w", err)
@@ -47,6 +48,7 @@ func newPeerTLS() (*peerTLS, error) {
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true,
 	}
+
 	return p, nil
 }
 

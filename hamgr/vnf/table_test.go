@@ -32,6 +32,7 @@ func TestTables(t *testing.T) {
 			r.Secret[1] = 9
 		}
 	})
+
 	backup.obey(t, Order{Generation: 3, Role: Master})
 	backup.wait(t, 3, Serving)
 	for name, side := range map[string]*state{"master": &here, "backup": &there} {
@@ -45,6 +46,7 @@ func TestTables(t *testing.T) {
 			t.Errorf("%s: %v %v", name, side.records.entries, side.hosts.entries)
 		}
 	}
+
 	if a, b := here.records.indirectBytes, there.records.indirectBytes; a != b || a != len("copied")+len("logged")+2*(len("Zoë")+2) {
 		t.Errorf("the texts have %d bytes here and %d there", a, b)
 	}

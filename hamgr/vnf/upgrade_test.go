@@ -16,16 +16,19 @@ func TestUpgrade(t *testing.T) {
 		added  Table[string, int]
 		leases Table[netip.Addr, lease2]
 	}
+
 	older := newHost(t, &before, Config{})
 	newer := newHost(t, &after, Config{Upgrades: []Upgrade{
 		Convert("leases", netip.AddrFrom4, func(l lease1) lease2 { return lease2{l.Port, "unknown"} }),
 		Forget[int, int]("unused"),
 	}})
+
 	older.obey(t, Order{Generation: 1, Role: Master})
 	older.do(t, func(t Turn) {
 		before.leases.Put(t, [4]byte{10, 0, 0, 1}, lease1{1})
 		before.unused.Put(t, 1, 1)
 	})
+
 	protect(t, older, newer, 2)
 	older.do(t, func(t Turn) {
 		before.unused.Put(t, 2, 2)
@@ -33,6 +36,7 @@ func TestUpgrade(t *testing.T) {
 		before.leases.Put(t, [4]byte{10, 0, 0, 3}, lease1{3})
 		before.leases.Delete(t, [4]byte{10, 0, 0, 1})
 	})
+
 	newer.obey(t, Order{Generation: 3, Role: Master, Backup: older.addr})
 	older.wait(t, 2, Fenced)
 	older.obey(t, Order{Generation: 3, Role: Backup})
@@ -43,6 +47,7 @@ func TestUpgrade(t *testing.T) {
 			t.Errorf("%d leases; the second is %+v", n, second)
 		}
 	})
+
 	if n := len(before.leases.entries); n != 2 {
 		t.Errorf("the older side has %d leases left", n)
 	}

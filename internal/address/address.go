@@ -87,17 +87,20 @@ func (p Location) Keep(ctx context.Context, addr netip.Addr, peers []netip.Addr)
 	if err != nil {
 		return fmt.Errorf("%s: %w", p.Interface, err)
 	}
+
 	if who, err := probeOwner(ctx, p.Interface, addr); err != nil {
 		return err
 	} else if who != "" {
 		return errors.Join(fmt.Errorf("%w: %s", ErrTaken, who), p.Drop(addr))
 	}
+
 	peers = slices.DeleteFunc(slices.Clone(peers), func(a netip.Addr) bool {
 		return a == addr || !p.Network.Contains(a)
 	})
 	if len(peers) == 0 {
 		peers = []netip.Addr{addr} // a plain /32 without a route, so that the node can still listen on addr
 	}
+
 	for _, peer := range peers {
 		if err := addPointToPoint(link, addr, peer); err != nil {
 			return err

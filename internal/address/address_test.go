@@ -30,6 +30,7 @@ func TestKeep(t *testing.T) {
 		must(netlink.AddrAdd(link, a))
 		return a
 	}
+
 	own := netip.MustParseAddr("10.77.0.1")
 	peers := []netip.Addr{own, netip.MustParseAddr("10.77.0.2"), netip.MustParseAddr("10.9.0.3")} // the last one is behind a router
 	old := have("10.77.0.1/24")
@@ -37,6 +38,7 @@ func TestKeep(t *testing.T) {
 	if want := (Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}); err != nil || !ok || place != want {
 		t.Fatalf("the host has its address: %v, %v, %v", place, ok, err)
 	}
+
 	must(netlink.AddrDel(link, old))
 	have("192.168.7.1/24")
 	must(place.Keep(t.Context(), own, peers))
@@ -47,6 +49,7 @@ func TestKeep(t *testing.T) {
 	if others := place.HostAddresses(); others != "192.168.7.1" {
 		t.Errorf("the host has %q now", others)
 	}
+
 	way := func(to string) string {
 		routes, err := netlink.RouteGet(netip.MustParseAddr(to).AsSlice())
 		if err != nil {
@@ -54,6 +57,7 @@ func TestKeep(t *testing.T) {
 		}
 		return routes[0].Src.String()
 	}
+
 	if got := way("10.77.0.2"); got != "10.77.0.1" {
 		t.Errorf("to the other node packets come from %q", got)
 	}
@@ -62,6 +66,7 @@ func TestKeep(t *testing.T) {
 			t.Errorf("packets to %s take another way than before, from %s", to, got)
 		}
 	}
+
 	have("10.77.0.1/24") // DHCP answers again
 	if _, ok, err := Find(own); !ok || err != nil {
 		t.Errorf("the address is back, and not found: %v", err)
@@ -93,6 +98,7 @@ func TestTaken(t *testing.T) {
 	c, err := packet.Listen(other, packet.Raw, unix.ETH_P_ARP, nil)
 	must(err)
 	defer c.Close()
+
 	must(c.SetDeadline(time.Now().Add(time.Minute)))
 	machine := net.HardwareAddr{2, 0, 0, 0, 0, 9}
 	go func() { // it ends with the connection
@@ -104,6 +110,7 @@ func TestTaken(t *testing.T) {
 			_, _ = c.WriteTo(answer, &packet.Addr{HardwareAddr: answer[:6]})
 		}
 	}()
+
 	if err := place.Keep(t.Context(), own, nil); !errors.Is(err, ErrTaken) || !strings.Contains(err.Error(), machine.String()) {
 		t.Errorf("another machine has the address: %v", err)
 	}

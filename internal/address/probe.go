@@ -29,11 +29,13 @@ func probeOwner(ctx context.Context, dev string, addr netip.Addr) (string, error
 	if len(ifi.HardwareAddr) != 6 {
 		return "", fmt.Errorf("%s is not an Ethernet device, so it cannot probe for %s", dev, addr)
 	}
+
 	c, err := packet.Listen(ifi, packet.Raw, unix.ETH_P_ARP, nil)
 	if err != nil {
 		return "", fmt.Errorf("open an ARP socket on %s to probe for %s: %w", dev, addr, err)
 	}
 	defer c.Close()
+
 	links, err := rtnl.LinkList()
 	if err != nil {
 		return "", err
@@ -41,6 +43,7 @@ func probeOwner(ctx context.Context, dev string, addr netip.Addr) (string, error
 	own := func(hw net.HardwareAddr) bool { // Linux answers ARP on all its interfaces
 		return slices.ContainsFunc(links, func(l netlink.Link) bool { return bytes.Equal(l.Attrs().HardwareAddr, hw) })
 	}
+
 	owner, err := probe(ctx, c, ifi.HardwareAddr, addr, own)
 	if err != nil {
 		return "", fmt.Errorf("probe for %s on %s: %w", addr, dev, err)
@@ -58,6 +61,7 @@ func probe(
 		return "", err
 	}
 	frame = append(frame, make([]byte, minFrameSize-len(frame))...)
+
 	buf := make([]byte, 1<<11)
 	for range probeCount {
 		_, err := c.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
@@ -77,6 +81,7 @@ func probe(
 			}
 		}
 	}
+
 	return "", context.Cause(ctx)
 }
 

@@ -137,6 +137,7 @@ func Parse(text []byte) (out []Fault, err error) {
 	if err := dec.Decode(&entries); err != nil {
 		return nil, fmt.Errorf("catalogue: %w", err)
 	}
+
 	for i, f := range entries {
 		f.Entry = i
 		if len(f.Each) == 0 {
@@ -153,6 +154,7 @@ func Parse(text []byte) (out []Fault, err error) {
 			out = append(out, one)
 		}
 	}
+
 	return out, nil
 }
 

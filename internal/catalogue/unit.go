@@ -35,17 +35,20 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if err := f.CheckHost(s); err != nil {
 		return err
 	}
+
 	s, err := f.withUplinks(s, hostDevices)
 	if err != nil {
 		return err
 	}
 	beginMu.Lock()
 	defer beginMu.Unlock()
+
 	if now, err := CurrentState(ctx); err != nil {
 		return err
 	} else if now.Fault != "" {
 		return fmt.Errorf("%s is already active there", now.Fault)
 	}
+
 	dir := filepath.Join(StateDir, unitDir)
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		return err
@@ -59,6 +62,7 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if err != nil {
 		return err
 	}
+
 	out, err := exec.CommandContext(ctx, "systemd-run", "--quiet", "--collect",
 		"--unit="+Unit, "--description=hamgr chaos: "+f.Name,
 		fmt.Sprintf("--property=RuntimeMaxSec=%d", int((lasts+undoLimit).Seconds())),
@@ -67,6 +71,7 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if err == nil {
 		return nil
 	}
+
 	// The unit may have started despite the error. Remove its scripts only once it has stopped.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoLimit)
 	defer cancel()

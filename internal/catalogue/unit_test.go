@@ -87,6 +87,7 @@ esac
 	for _, name := range []string{"iptables", "ip6tables"} {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(tool), 0o755))
 	}
+
 	rules := filepath.Join(dir, "rules")
 	f := named(t, forUsers(t), "management-network-cut")
 	run := func(does, addr string) (string, error) {
@@ -97,6 +98,7 @@ esac
 		text, _ := os.ReadFile(rules)
 		return string(text) + string(out), err
 	}
+
 	for addr, tool := range map[string]string{"10.0.0.1": "iptables", "fd00::3": "ip6tables"} {
 		got, err := run(f.Do, addr)
 		lines := strings.Split(strings.TrimSpace(got), "\n")
@@ -112,6 +114,7 @@ esac
 			}
 		}
 	}
+
 	if got, err := run(f.Do, ""); err == nil || !strings.Contains(got, "no address on that network") {
 		t.Errorf("%q, %v", got, err)
 	}

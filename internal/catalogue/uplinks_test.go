@@ -32,6 +32,7 @@ func TestGuestUplinks(t *testing.T) {
 		{name: "eth2", index: 6, up: true, master: 5},
 		{name: "vnet1", index: 7, up: true, master: 5, guestTap: true},
 	}
+
 	manage := func(d devices) { d[br0].addresses = ips(site.Addr) }
 	for name, c := range map[string]struct {
 		change    func(devices)
@@ -78,6 +79,7 @@ func TestDescribe(t *testing.T) {
 		{LinkIndex: 1, Gw: net.ParseIP("192.0.2.254")}, {LinkIndex: 2},
 		{MultiPath: []*netlink.NexthopInfo{{LinkIndex: 4}}}, {LinkIndex: 5, Via: &netlink.Via{}},
 	}
+
 	type attrs = netlink.LinkAttrs
 	mac := net.HardwareAddr{0xfe, 0x54, 0, 0, 0, 1}
 	for _, c := range []struct {

@@ -48,6 +48,7 @@ func TestReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	install()
 	cmd := exec.CommandContext(t.Context(), path, "3600")
 	if err := cmd.Start(); err != nil {
@@ -56,6 +57,7 @@ func TestReplaced(t *testing.T) {
 	if replaced, err := Replaced(cmd.Process.Pid); replaced || err != nil {
 		t.Errorf("before the update: got %v, %v, want false", replaced, err)
 	}
+
 	install()
 	if replaced, err := Replaced(cmd.Process.Pid); !replaced || err != nil {
 		t.Errorf("after the update: got %v, %v, want true", replaced, err)

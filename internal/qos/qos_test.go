@@ -22,16 +22,19 @@ func TestSet(t *testing.T) {
 				t.Skipf("this machine lacks the address: %v", err)
 			}
 			defer listener.Close()
+
 			conn, err := net.Dial("tcp", listener.Addr().String())
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer conn.Close()
+
 			socket, err := conn.(*net.TCPConn).File()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer socket.Close()
+
 			for _, want := range []Class{Bulk, Heartbeat, Default} {
 				if err := Set(tls.Client(conn, &tls.Config{}), want); err != nil {
 					t.Fatal(err)

@@ -12,6 +12,7 @@ func Distance(typed, known string) int {
 		d[i] = make([]int, len(b)+1)
 		d[i][0] = i
 	}
+
 	for j := range d[0] {
 		d[0][j] = j
 	}
@@ -27,5 +28,6 @@ func Distance(typed, known string) int {
 			}
 		}
 	}
+
 	return d[len(a)][len(b)]
 }

@@ -21,6 +21,7 @@ func TestWaitsEndOnTimeAndReturnTheCause(t *testing.T) {
 			return calls == 3
 		}
 	}
+
 	never := func() bool { return false }
 	for _, c := range []struct {
 		name string

@@ -114,6 +114,7 @@ func (c *checker) checkMapping(n *yaml.Node, t reflect.Type, outer string) {
 		c.problemf(n, "%.80s has %d entries, and the limit is %d", outer, count, MaxKeys)
 		return
 	}
+
 	fields := fieldsOf(t)
 	seen := make(map[string]int, len(n.Content)/2)
 	for i := 0; i+1 < len(n.Content); i += 2 {

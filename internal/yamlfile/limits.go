@@ -113,6 +113,7 @@ func checkExpansion(root *yaml.Node) error {
 		}
 		return nil
 	}
+
 	if root == nil {
 		return nil
 	}

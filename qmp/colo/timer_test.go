@@ -16,6 +16,7 @@ func TestRealQuietTimer(t *testing.T) {
 			want = quietDelay
 		}
 		s.SetQuiet(quiet)
+
 		// A prompt is skipped while the previous one is in progress, so wait for each.
 		for range 3 {
 			g.epochs(t, s, drain{}, 1, nil)
@@ -26,6 +27,7 @@ func TestRealQuietTimer(t *testing.T) {
 				t.Fatalf("got slowed = %v, want %v", slowed, quiet)
 			}
 		}
+
 		var parameters map[string]any
 		if err := g.client.Execute(g.Ctx, "query-migrate-parameters", nil, &parameters); err != nil {
 			t.Fatal(err)
@@ -34,5 +36,6 @@ func TestRealQuietTimer(t *testing.T) {
 			t.Errorf("quiet = %v: got a period of %v ms, want %v", quiet, got, want)
 		}
 	}
+
 	g.disarm(t, s)
 }

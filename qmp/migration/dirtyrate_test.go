@@ -54,6 +54,7 @@ func TestDirtyRate(t *testing.T) {
 					tc.answers = tc.answers[min(1, len(tc.answers)-1):]
 					return answer, nil
 				})
+
 				got, err := DirtyRate(t.Context(), qmp.New(monitor), cmp.Or(tc.memoryMiB, 128)<<20)
 				if request.Samples != tc.wantSamples {
 					t.Errorf("got %d samples per GiB, want %d", request.Samples, tc.wantSamples)

@@ -53,6 +53,7 @@ func start(t *testing.T, more ...string) machine {
 	if err := os.WriteFile(floppy, disk, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	p, err := qmp.StartProcess(t.Context(), append([]string{"qemu-system-x86_64", "-accel", "tcg", "-m", "16", "-nodefaults", "-no-user-config", "-display", "none", "-boot", "a",
 		"-drive", "if=floppy,format=raw,readonly=on,file=" + floppy}, more...))
 	if err != nil {
@@ -169,6 +170,7 @@ func TestStays(t *testing.T) {
 		}
 		from.counts(t)
 	}
+
 	s, to := send(t, from)
 	to.Stop()
 	if err := s.Switch(t.Context()); err == nil {
@@ -177,6 +179,7 @@ func TestStays(t *testing.T) {
 	if err := Recover(t.Context(), from.client); err != nil {
 		t.Fatal(err)
 	}
+
 	from.counts(t)
 	if err := from.client.Execute(t.Context(), "stop", nil, nil); err != nil {
 		t.Fatal(err)
@@ -194,6 +197,7 @@ func TestGivesUp(t *testing.T) {
 		s.RAM.Passes, s.RAM.Sent = passes, sent
 		return s
 	}
+
 	p := progress{started: began, lastProgress: began, passStarted: began}
 	at := began.Add
 	for _, step := range []struct {

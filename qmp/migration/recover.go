@@ -34,6 +34,7 @@ func Recover(ctx context.Context, c *qmp.Client) error {
 	if marked, _ := parameters[markerParameter].(float64); uint64(marked) != markerValue {
 		return nil
 	}
+
 	var refused error
 	for {
 		now, err := migrate.Look(ctx, c)

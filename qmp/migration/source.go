@@ -102,6 +102,7 @@ func (s *Source) AwaitSwitch(ctx context.Context) error {
 		if err := s.progress.update(now, time.Now()); err != nil {
 			return err
 		}
+
 		// With KVM, QEMU decides when to pause the guest. Without it, that is done here; see prepare.
 		if !s.kvm && !s.progress.stopped && s.progress.readyToPause(s.o.Downtime, time.Now()) {
 			if err := s.client.Typed(ctx).Stop(); err != nil {
@@ -109,6 +110,7 @@ func (s *Source) AwaitSwitch(ctx context.Context) error {
 			}
 			s.progress.stopped, s.progress.stoppedAt = true, time.Now()
 		}
+
 		pause := pollInterval
 		if s.progress.stopped || s.progress.passes > 0 && s.progress.passTime < time.Second {
 			pause = fastPollInterval

@@ -56,6 +56,7 @@ func TestStopEndsAnExportWithoutExaminingImages(t *testing.T) {
 				got = append(got, command)
 				return struct{}{}, nil
 			})
+
 			if err := Stop(t.Context(), qmp.New(monitor)); err != nil || !slices.Equal(got, c.want) {
 				t.Errorf("got %v after the commands %v, want %v", err, got, c.want)
 			}

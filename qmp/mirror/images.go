@@ -36,6 +36,7 @@ func ReadImagesAs(
 		}
 		args, disks = append(args, "-blockdev", string(option)), append(disks, Disk{Name: image.Name, Node: node})
 	}
+
 	q, err := qmp.StartProcessAs(ctx, user, args)
 	if err != nil {
 		return nil, nil, err
@@ -44,6 +45,7 @@ func ReadImagesAs(
 		closeAll(conns)
 		go q.Stop() // one that waits for a disk may not end for long
 	}
+
 	opening, cancel := context.WithTimeout(q.Ctx, limit)
 	defer cancel()
 	monitor, err := qmp.NewSocket(opening, q.Monitor)

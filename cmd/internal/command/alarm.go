@@ -64,11 +64,13 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 		}
 		rows = append(rows, []string{x.Node, x.Receiver, result, cmp.Or(x.Problem, x.Skipped)})
 	}
+
 	if tested == 0 {
 		return apiv1.Failure(apiv1.CodeFailed,
 			"on all hosts, set alarms in "+config.DefaultPath+", and run systemctl reload hamgr",
 			"no receiver of alarms is configured")
 	}
+
 	err := a.Print(list, func(w io.Writer) { Table(w, "FROM\tRECEIVER\tRESULT\tREASON", rows) })
 	if err != nil || failed == 0 {
 		return err

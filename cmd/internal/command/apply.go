@@ -59,6 +59,7 @@ unprotected last, and only if all other steps have succeeded.
 			return a.finish(out, status)
 		},
 	}
+
 	c.Flags().BoolVar(&out.DryRun, "dry-run", false,
 		"check the plan and show the differences, without changing anything")
 	c.Flags().BoolVar(&prune, "prune", false, "also unprotect guests that are not in the file")
@@ -79,6 +80,7 @@ func (a *App) planApply(cmd *cobra.Command, path string, prune bool) ([]guestfil
 		defer f.Close()
 		input = f
 	}
+
 	file, err := guestfile.Read(input)
 	if err != nil {
 		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "hamgr apply --help has an example", "%s: %v", path, err)
@@ -87,6 +89,7 @@ func (a *App) planApply(cmd *cobra.Command, path string, prune bool) ([]guestfil
 	if err != nil {
 		return nil, nil, err
 	}
+
 	steps, others, err := file.Plan(s, prune)
 	if err != nil {
 		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "nothing was changed", "%s: %v", path, err)

@@ -41,6 +41,7 @@ func (a *App) checkPlan(ctx context.Context, steps []guestfile.Step) error {
 			reserved[result.Backup] += result.MemoryBytes
 		}
 	}
+
 	return planError(problems)
 }
 

@@ -54,6 +54,7 @@ func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 	if given("anti-affinity") {
 		change.AntiAffinity = &q.AntiAffinity
 	}
+
 	if change == (apiv1.ChangeRequest{}) {
 		// Alone is the end of the solo period.
 		if now, err := a.guestStatus(cmd.Context(), q.Domain); err != nil || now.Alone.IsZero() {
@@ -65,6 +66,7 @@ func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 		}
 		return a.Printf(p, "%s", describeReplica(p))
 	}
+
 	p, err := a.Client().Change(cmd.Context(), q.Domain, change, false)
 	if exitCode(err) == exitNotFound {
 		return alreadyProtected
@@ -117,6 +119,7 @@ func (a *App) mode() *cobra.Command {
 			return a.Printf(p, "%s is now in %s mode\n", p.Domain, p.Mode)
 		},
 	}
+
 	c.Flags().DurationVar(&limit, "timeout", modeTimeout, "how long to wait for the new mode to take effect")
 	return c
 }

@@ -38,6 +38,7 @@ func TestProtectChanges(t *testing.T) {
 		}
 		n.Asked = nil
 	}
+
 	n.Want(t, 4, "", "web1 is already protected\n  do that", "protect", "web1")
 	n.Want(t, 4, "", "--backup cannot be changed", "protect", "web1", "--backup", "h3", "--epoch", "10ms")
 	n.Want(t, 2, "", "invalid --max-pause 0", "protect", "web1", "--max-pause", "0")

@@ -40,6 +40,7 @@ func TestCheckBeforeCluster(t *testing.T) {
 	if err := os.WriteFile(configPath, settings, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	hamgr := func(command string) (int, string) {
 		var out strings.Builder
 		a := &App{Out: &out, ErrOut: &out, Preflight: func(context.Context) ([]apiv1.CheckResult, error) {
@@ -48,12 +49,14 @@ func TestCheckBeforeCluster(t *testing.T) {
 		code := a.Run(t.Context(), a.Root(), []string{command})
 		return code, out.String()
 	}
+
 	if code, out := hamgr("check"); code != 0 || !strings.Contains(out, "qemu") || !strings.Contains(out, "cluster init") {
 		t.Errorf("got exit code %d and %q, want the local checks and the next step", code, out)
 	}
 	if code, out := hamgr("status"); code != 5 || !strings.Contains(out, "cluster init") {
 		t.Errorf("got exit code %d and %q, want 5 and the next step", code, out)
 	}
+
 	for _, trace := range []string{filepath.Join(identity, "node.pem"), filepath.Join(dir, "raft", "log")} {
 		if err := os.MkdirAll(trace, 0o700); err != nil {
 			t.Fatal(err)

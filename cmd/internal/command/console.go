@@ -53,6 +53,7 @@ guest is paused for a checkpoint. Viewers that connect directly to QEMU, such as
 			return a.attachSerial(cmd.Context(), remote, cmd.InOrStdin())
 		},
 	}
+
 	c.Flags().BoolVar(&vnc, "vnc", false, "offer the display instead of the serial console")
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:0", "loopback address and port, or path of a socket, for --vnc")
 	return c
@@ -71,6 +72,7 @@ func (a *App) attachSerial(ctx context.Context, remote remoteConsole, in io.Read
 		}
 		defer func() { _ = term.Restore(int(f.Fd()), before) }()
 	}
+
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
 	keys := readChunks(ctx, in, leave)
@@ -83,6 +85,7 @@ func (a *App) attachSerial(ctx context.Context, remote remoteConsole, in io.Read
 		if !errors.As(err, new(*apiv1.Error)) { // The problem is on this machine.
 			return err
 		}
+
 		notify(err.Error() + "; reconnecting")
 		off := false
 		wait.Within(ctx, reconnectTimeout, pollInterval, func() bool {
@@ -93,6 +96,7 @@ func (a *App) attachSerial(ctx context.Context, remote remoteConsole, in io.Read
 			off = p.Phase == core.Off
 			return off || apiv1.AsError(err).Code == apiv1.CodeForbidden
 		})
+
 		if off {
 			notify(remote.guest + " is off")
 		}
@@ -113,6 +117,7 @@ func (a *App) serveDisplay(ctx context.Context, remote remoteConsole, address st
 	}
 	defer listener.Close()
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
+
 	trial, err := remote.open(ctx)
 	if err != nil {
 		return err
@@ -121,12 +126,14 @@ func (a *App) serveDisplay(ctx context.Context, remote remoteConsole, address st
 	err = a.Print(map[string]string{"address": listener.Addr().String()}, func(w io.Writer) {
 		fmt.Fprintf(w, "the display of %s is at %s; press Ctrl-C to stop\n", remote.guest, listener.Addr())
 	})
+
 	for err == nil {
 		var viewer net.Conn
 		if viewer, err = listener.Accept(); err == nil {
 			go a.serveViewer(ctx, remote, viewer)
 		}
 	}
+
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -167,11 +174,13 @@ func (a *App) listenLocally(address string) (net.Listener, error) {
 		}
 		return listener, nil
 	}
+
 	at, err := netip.ParseAddrPort(strings.Replace(address, "localhost:", "127.0.0.1:", 1))
 	if err != nil || !at.Addr().IsLoopback() {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use an address such as 127.0.0.1:5901, or ./vnc.sock",
 			"invalid --listen %q: must be a loopback address with a port, or a path", address)
 	}
+
 	listener, err := net.Listen("tcp", at.String())
 	if err != nil {
 		return nil, err

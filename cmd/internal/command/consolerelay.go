@@ -67,6 +67,7 @@ func (r remoteConsole) relay(ctx context.Context, id string, in <-chan []byte, o
 	var sender sync.WaitGroup
 	defer sender.Wait()
 	defer fail(nil)
+
 	var ended atomic.Bool
 	sender.Go(func() {
 		for ctx.Err() == nil && !ended.Load() {
@@ -81,6 +82,7 @@ func (r remoteConsole) relay(ctx context.Context, id string, in <-chan []byte, o
 			}
 		}
 	})
+
 	for {
 		last := ended.Load()
 		c, err := r.request(ctx, apiv1.ConsoleRequest{ID: id})
@@ -117,5 +119,6 @@ func readChunks(ctx context.Context, in io.Reader, onEscape func()) <-chan []byt
 			}
 		}
 	}()
+
 	return chunks
 }

@@ -40,6 +40,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			if _, err := a.Client().Nodes(cmd.Context()); err != nil {
 				return err
 			}
+
 			// notLoopback is the error for a --listen address that other machines can reach, or nil to allow one.
 			notLoopback := apiv1.Failure(apiv1.CodeBadRequest,
 				"forward the port with ssh -L, run hamgr-client dashboard on the other machine, or add --on-network",
@@ -47,6 +48,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			if onNetwork {
 				notLoopback = nil
 			}
+
 			ln, err := listenLocal(listen, "127.0.0.1:7401", notLoopback)
 			if err != nil {
 				return err
@@ -57,6 +59,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 				addr.IP = net.IPv4(127, 0, 0, 1)
 				hint = "From another machine, replace 127.0.0.1 with the name or address of this one.\n"
 			}
+
 			url := fmt.Sprintf("http://%s/?key=%s", &addr, key)
 			if err := a.Printf(map[string]string{"url": url}, "%s\n%sPress Ctrl-C to stop.\n", url, hint); err != nil {
 				return err
@@ -64,6 +67,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			if !noBrowser {
 				openBrowser(url)
 			}
+
 			ctx, stop := context.WithCancel(cmd.Context())
 			var refresher sync.WaitGroup
 			refresher.Go(func() { a.keepRefreshingHosts(ctx) })
@@ -72,6 +76,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			return a.serveHTTP(cmd.Context(), ln, "dashboard", dashboard.Handler(a.Client(), key))
 		},
 	}
+
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:7401", "address and port to listen on (port 0 picks a free port)")
 	c.Flags().BoolVar(&onNetwork, "on-network", false,
 		"allow a --listen address that other machines can reach; traffic and access key are not encrypted")

@@ -38,17 +38,20 @@ func showCopies(w io.Writer, copies []apiv1.DiskCopy) {
 		if c.Position.Epoch > 0 {
 			position += fmt.Sprint(".", c.Position.Epoch)
 		}
+
 		if c.Running {
 			written = "running"
 		} else if !c.Written.IsZero() {
 			written = c.Written.Local().Format(time.DateTime)
 		}
+
 		location := cmp.Or(c.Dir, strings.Join(c.Files, ", "), "-")
 		rows = append(rows, []string{c.Host, cmp.Or(string(c.Role), "-"), state, position, written, location})
 		for _, file := range c.InPools {
 			rows = append(rows, []string{"", "", "", "", "", "  " + file})
 		}
 	}
+
 	Table(w, "HOST\tROLE\tSTATE\tPOSITION\tLAST WRITE\tLOCATION", rows)
 	for _, c := range copies {
 		if c.Problem != "" {
@@ -69,12 +72,14 @@ func showDetachedDisks(w io.Writer, g apiv1.GuestDisks) {
 			fmt.Fprintf(w, "\nThe guest's next start on %s attaches %s.\n", d.Host, path)
 			continue
 		}
+
 		what, remark := "a detached disk", ""
 		if d.Orphaned {
 			what = "an orphaned file that belongs to no copy"
 		} else if now, ok := successorOf(path, g); ok {
 			what, remark = fmt.Sprintf("a detached disk that %s has replaced as %s", now.Newest, now.Target), "  # outdated"
 		}
+
 		fmt.Fprintf(w, "\n%s keeps %s (%d MiB, last written %s). If you do not need its data, run on %s:\n",
 			d.Host, what, (d.Bytes+1<<20-1)>>20, d.Written.Local().Format(time.DateTime), d.Host)
 		for _, file := range slices.Concat(d.InPools, d.Files) {
@@ -102,6 +107,7 @@ func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {
 	if err != nil {
 		return err
 	}
+
 	hosts := append([]string{before.Primary}, before.Diverged...)
 	others := strings.Join(slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return h == host }), " and ")
 	if len(before.Diverged) > 0 && slices.Contains(hosts, host) {
@@ -109,6 +115,7 @@ func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {
 			return err
 		}
 	}
+
 	p, err := a.Client().KeepCopy(ctx, guest, host)
 	if err == nil && p.Chosen != "" { // Chosen is set until the guest runs from the chosen copy
 		fmt.Fprintf(a.ErrOut, "%s: switching from the copy on %s to the copy on %s\n", guest, before.Primary, host)
@@ -117,6 +124,7 @@ func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {
 	if err != nil {
 		return err
 	}
+
 	return a.Print(p, func(w io.Writer) {
 		fmt.Fprintf(w, "%s continues from its copy on %s.\n", guest, host)
 		if others != "" {

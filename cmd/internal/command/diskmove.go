@@ -64,6 +64,7 @@ func (a *App) moveDisks(ctx context.Context, guest string, q apiv1.DiskMoveReque
 	q.ID = m.ID // with the ID, the same request returns the progress of this move
 	bar := a.Progress(guest + ": moving its disks to " + q.Dir)
 	defer bar.End()
+
 	for lastDone, lastProgress := uint64(0), time.Now(); err == nil && !m.Done; {
 		var done, total uint64
 		for _, d := range m.Disks {
@@ -80,6 +81,7 @@ func (a *App) moveDisks(ctx context.Context, guest string, q apiv1.DiskMoveReque
 		}
 		m, err = a.Client().MoveDisks(ctx, guest, q)
 	}
+
 	return m, err
 }
 

@@ -45,6 +45,7 @@ and formats. A protected guest has no replica meanwhile. With --disk, it also mo
 				}
 				return a.Print(m, func(w io.Writer) { showMoved(w, m) })
 			}
+
 			var q *apiv1.DisksRequest // nil only lists the disks
 			if useNewest || keepOlder {
 				q = &apiv1.DisksRequest{KeepOlder: keepOlder}
@@ -56,6 +57,7 @@ and formats. A protected guest has no replica meanwhile. With --disk, it also mo
 			return a.Print(g, func(w io.Writer) { showDisks(w, g) })
 		},
 	}
+
 	c.Flags().StringVar(&keepHost, "keep", "", "continue from the diverged copy on this `host`")
 	c.Flags().BoolVar(&useNewest, "use-newest", false, "point the guest's definition at its newest disks")
 	c.Flags().BoolVar(&keepOlder, "keep-older", false, "accept the disks that the guest has now as its newest")

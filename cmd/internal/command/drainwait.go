@@ -73,6 +73,7 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool
 		}
 		return false, nil
 	})
+
 	return err
 }
 

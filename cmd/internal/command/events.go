@@ -60,6 +60,7 @@ With a guest name, show only the events of that guest.`,
 			if err := a.checkEventSubject(cmd.Context(), filter.guest, list); err != nil {
 				return err
 			}
+
 			a.noteDiscardedEvents(cmd.Context(), filter.since)
 			if follow {
 				return a.followEvents(cmd.Context(), list, filter)
@@ -71,6 +72,7 @@ With a guest name, show only the events of that guest.`,
 			})
 		},
 	}
+
 	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events (with -o json, one object per line)")
 	c.Flags().StringVar(&since, "since", "",
 		"show events newer than a duration (30m, 2h, 7d) or a time (2026-03-01 08:00)")
@@ -129,6 +131,7 @@ func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventF
 				return err
 			}
 		}
+
 		if len(list) > 0 {
 			lastIndex = list[len(list)-1].Index
 		}

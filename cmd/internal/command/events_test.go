@@ -25,11 +25,13 @@ func TestEvents(t *testing.T) {
 	if text := describeEvent(core.Event{Kind: core.GoSolo, Node: "h2", Target: "h1", Cause: "h2 is silent"}); text != "h1 without h2: h2 is silent" {
 		t.Errorf("a guest that stays seems to move: %s", text)
 	}
+
 	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{}, []core.Event{later}, apiv1.Failure(apiv1.CodeUnreachable, "", "gone")}
 	code, out, _ := n.Hamgr(t, "events", "--follow", "-o", "json")
 	if lines := strings.Split(strings.TrimSpace(out), "\n"); code != 5 || len(lines) != 2 || !strings.Contains(lines[1], `"restored"`) {
 		t.Errorf("%d, %q", code, out)
 	}
+
 	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{later}, apiv1.Failure(apiv1.CodeUnreachable, "", "gone")}
 	if _, out, _ := n.Hamgr(t, "events", "web2", "--follow", "-o", "json"); out != "" {
 		t.Errorf("of another domain: %q", out)

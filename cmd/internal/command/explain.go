@@ -78,12 +78,14 @@ func showExplanation(w io.Writer, e core.Explanation) {
 	if e.Scale != "" {
 		fmt.Fprintf(w, "\n%s", e.Scale)
 	}
+
 	fmt.Fprintf(w, "\nNext step: %s\n\n", e.Next)
 	showProblems(w, e.Problems)
 	fmt.Fprintln(w, "If a host fails now:")
 	for _, d := range e.IfDead {
 		fmt.Fprintf(w, "  %-12s  %s\n", d.Node, d.Outcome)
 	}
+
 	for _, part := range []struct {
 		title string
 		hosts []core.Unfit
@@ -99,6 +101,7 @@ func showExplanation(w io.Writer, e core.Explanation) {
 			fmt.Fprintf(w, "  %-12s  %s\n", u.Node, u.Why)
 		}
 	}
+
 	fmt.Fprintln(w, "\nRecent events:")
 	for _, x := range e.Events {
 		fmt.Fprintf(w, "  %s  %-13s  %s\n", x.Time.Local().Format(preciseTimeLayout), x.Kind, describeEvent(x))

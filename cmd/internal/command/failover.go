@@ -78,6 +78,7 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 		}
 		return a.Printf(p, "%s runs on %s (generation %d)\n", p.Domain, p.Primary, p.Generation)
 	}
+
 	c.Flags().DurationVar(&limit, "timeout", 30*time.Second,
 		"how long to wait for the guest to run; the default restarts while a copy runs")
 	return WithYesFlag(c)
@@ -101,6 +102,7 @@ func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Pro
 	} else if to == "" && !p.Moving { // The failover is already decided, so p.Primary is the new host.
 		from = p.Former
 	}
+
 	return a.awaitGuest(ctx, p, func(p core.Protection) error {
 		if p.Destination != "" {
 			return apiv1.Failure(apiv1.CodeFailed, "it will move when the copy completes, unless you run hamgr move --cancel "+

@@ -41,6 +41,7 @@ again, unless it has overlays on shared storage. Afterwards, grow the partition 
 				g.Disk, g.Domain, g.NewBytes>>20, g.OldBytes>>20)
 		},
 	}
+
 	c.Flags().DurationVar(&job.timeout, "timeout", syncTimeout,
 		"how long to wait for protection afterwards; the default restarts while a copy runs")
 	return WithYesFlag(c)

@@ -28,6 +28,7 @@ func TestStatusCheck(t *testing.T) {
 		n.Want(t, c.all, c.allSays, "", "status", "--check")
 		n.Want(t, c.one, "", "", "status", "--check", "web1")
 	}
+
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Degraded = "nobody can reach it" })}
 	n.Want(t, 0, "nobody can reach it\n", "", "status", "web1")
 	again := apiv1.Status{Node: "h3", Leader: "h1", Index: 9, Unprotected: []apiv1.Unprotected{{Domain: "web1", Node: "h1", ShutDown: time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)}}}

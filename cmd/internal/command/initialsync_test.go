@@ -22,11 +22,13 @@ func TestProtect(t *testing.T) {
 	if want := `POST /v1/protections {"domain":"web1","backup":"h2","epoch_ms":10,"mode":"buffer","on_loss":"stop"}`; n.Asked[0] != want {
 		t.Errorf("asked %s", n.Asked[0])
 	}
+
 	n.Want(t, 0, `"phase": "protected"`, "", "protect", "web1", "-o", "json")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false", "--input", "off")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","input":false,"on_loss":"stop"}` {
 		t.Errorf("asked %s", got)
 	}
+
 	plain := n.Answers["POST /v1/protections"]
 	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Protection: protection(core.Syncing, 1, nil).Protections[0].Protection, Warning: "its locks are lost"}}
 	n.Want(t, 0, "web1 is syncing", "warning: its locks are lost\n", "protect", "web1", "--wait=false")
@@ -35,6 +37,7 @@ func TestProtect(t *testing.T) {
 	if got := n.Asked[len(n.Asked)-1]; !strings.Contains(got, `"probe":{"url":"tcp://web1:80","interval_ms":2000,"timeout_ms":3000,"failures":3}`) {
 		t.Error(got)
 	}
+
 	n.Want(t, 2, "", "invalid --input perhaps: must be on or off", "protect", "web1", "--input", "perhaps")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","on_loss":"stop"}` {

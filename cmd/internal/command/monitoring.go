@@ -65,6 +65,7 @@ This is the only command that a user with the monitor role may run.`,
 			if recovered {
 				e.Details.Status = "up"
 			}
+
 			results, err := a.postEvents(cmd.Context(), []apiv1.HostEvent{e})
 			if err != nil {
 				return err
@@ -74,6 +75,7 @@ This is the only command that a user with the monitor role may run.`,
 					return apiv1.Failure(apiv1.CodeNotFound, "", "%s", r.Why)
 				}
 			}
+
 			return a.Print(results, func(w io.Writer) {
 				for _, r := range results {
 					fmt.Fprintln(w, describeEventResult(r))
@@ -81,6 +83,7 @@ This is the only command that a user with the monitor role may run.`,
 			})
 		},
 	}
+
 	f := c.Flags()
 	f.StringVar(&e.Type, "type", "compute.host.down", "the type of the event, as in host_events")
 	f.StringVar(&e.Details.Cause, "cause", "", "the reason, for operators")
@@ -138,6 +141,7 @@ this command. Press Ctrl-C to stop.`,
 			return a.serveHTTP(cmd.Context(), ln, "monitor relay", http.NewCrossOriginProtection().Handler(m))
 		},
 	}
+
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:12345",
 		"loopback address and port to listen on; port 0 selects a free port")
 	return c
@@ -153,6 +157,7 @@ func (a *App) relay() http.HandlerFunc {
 		if err == nil && !json.Valid(in) {
 			err = apiv1.Failure(apiv1.CodeBadRequest, "", "the events are not JSON: %.80q", in)
 		}
+
 		var results []apiv1.HostEventResult
 		if err == nil {
 			results, err = a.postEvents(r.Context(), json.RawMessage(in))
@@ -164,6 +169,7 @@ func (a *App) relay() http.HandlerFunc {
 			_ = json.NewEncoder(w).Encode(map[string]any{"error": e})
 			return
 		}
+
 		for _, x := range results {
 			logger.Println(describeEventResult(x))
 		}

@@ -44,6 +44,7 @@ func TestEventRelay(t *testing.T) {
 	go func() {
 		ended <- run(ctx, []string{"event", "relay", "--listen", "127.0.0.1:0", "-o", "json", "--url", n.URL}, in, &said)
 	}()
+
 	var inspector struct{ URL string }
 	if err := json.NewDecoder(out).Decode(&inspector); err != nil {
 		t.Fatal(err)
@@ -72,6 +73,7 @@ func TestEventRelay(t *testing.T) {
 			t.Errorf("%s: %s %s", c.body, r.Status, answer)
 		}
 	}
+
 	stop()
 	if code := check.Receive(t, ended, "the end of the command"); code != 0 || n.Count("POST /v1/events "+list) != 1 || !strings.Contains(said.String(), "h2 is drained\n") || !strings.Contains(said.String(), "type is missing\n") {
 		t.Errorf("exit %d, %q; asked %q", code, said.String(), n.Asked)

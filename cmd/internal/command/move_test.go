@@ -23,6 +23,7 @@ func TestMoveAndStart(t *testing.T) {
 	if n.Count("POST") > 0 {
 		t.Error("ordered:", n.Asked)
 	}
+
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "move", "web1", "h2")
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "start", "web1", "--lose-newer-writes")
 	n.Answers["GET /v1/status"] = []any{protection(core.Lost, 1, nil)}

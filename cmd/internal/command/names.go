@@ -64,6 +64,7 @@ func (a *App) explainNotFound(err error) error {
 	if name == "" {
 		return err
 	}
+
 	inv, lookupErr := a.inventory(a.running.Context())
 	known := inv.hosts
 	if isGuest {
@@ -72,6 +73,7 @@ func (a *App) explainNotFound(err error) error {
 	if lookupErr != nil || slices.Contains(known, name) {
 		return err
 	}
+
 	// These two messages suggest that the guest exists, so they are replaced. Others only get a suggestion as advice.
 	misleading := strings.Contains(e.Message, "not protected") || strings.HasPrefix(e.Message, "no failover of")
 	if isGuest && misleading {

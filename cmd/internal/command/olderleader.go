@@ -143,16 +143,19 @@ func (p balancePlan) findMemoryShortage(moves []core.PlannedMove) (guest, why st
 			free[n.Name] = capacity.MemoryFree
 		}
 	}
+
 	release := func(host string, bytes uint64) {
 		if _, known := free[host]; known {
 			free[host] += bytes
 		}
 	}
+
 	for _, move := range moves {
 		if move.Obstacle != "" {
 			continue
 		}
 		g := p.guests[move.Domain]
+
 		// Huge pages come from a separate pool, so only the rest of the guest's RAM counts as its size.
 		size := g.OrdinaryMemory()
 		replicaUsesMemory := g.Mode != core.ModeRestart               // restart mode replicates only the disks
@@ -164,10 +167,12 @@ func (p balancePlan) findMemoryShortage(moves []core.PlannedMove) (guest, why st
 			}
 			free[move.To] -= size
 		}
+
 		release(move.From, size)
 		if replicaUsesMemory && !allocatedOnTarget { // the replica on the old backup host is discarded
 			release(g.Backup, size)
 		}
 	}
+
 	return "", ""
 }

@@ -20,6 +20,7 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 	if wide {
 		head = "GUEST\tPRIMARY\tBACKUP\tPHASE\tGEN\tEPOCH\tPAUSE\tDIRTY\tHELD\tFOR\tMODE\tWARNING"
 	}
+
 	var rows [][]string
 	notes := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
 	marked := marks(s.Status)
@@ -27,6 +28,7 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 		rows = append(rows, guestRow(p, marked[p.Domain], wide))
 		notes = append(notes, guestNotes(p)...)
 	}
+
 	for _, g := range s.Guests {
 		if !g.Protected {
 			row := make([]string, strings.Count(head, "\t")+1)
@@ -37,6 +39,7 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 			rows = append(rows, row)
 		}
 	}
+
 	if len(rows) > 0 {
 		Table(w, head, rows)
 	}
@@ -47,6 +50,7 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 		}
 		fmt.Fprintln(w, hint)
 	}
+
 	for _, n := range append(notes, clusterNotes(s.Status)...) {
 		fmt.Fprintln(w, singleLine(n))
 	}
@@ -183,11 +187,13 @@ func marks(s apiv1.Status) map[string]string {
 			faults[p.Guest] = "degraded"
 		}
 	}
+
 	for _, l := range s.Limits {
 		for _, guest := range l.Guests {
 			faults[guest] = "at risk"
 		}
 	}
+
 	for _, p := range s.Protections {
 		switch {
 		case p.Waiting != "":
@@ -198,6 +204,7 @@ func marks(s apiv1.Status) map[string]string {
 			marked[p.Domain] = faults[p.Domain]
 		}
 	}
+
 	return marked
 }
 

@@ -45,12 +45,14 @@ func describePlan(p core.GuestPlan) string {
 	if p.Stays != "" {
 		return p.Domain + " stays on " + p.From + ": " + p.Stays
 	}
+
 	text := p.Domain + " will move to " + p.To
 	if p.Reboot != "" {
 		text = fmt.Sprintf("%s will be rebooted on %s (%s)", p.Domain, p.To, p.Reboot)
 	} else if p.To == p.From {
 		text = p.Domain + " will stay on " + p.From
 	}
+
 	if p.NoReplica != "" {
 		return text + ", and then run without a replica: " + p.NoReplica
 	}
@@ -66,6 +68,7 @@ func describePlan(p core.GuestPlan) string {
 		}
 		text += fmt.Sprintf("it runs without a replica for %s %s", bound, apiv1.Roughly(time.Duration(p.ExposedSeconds)*time.Second))
 	}
+
 	return text
 }
 

@@ -86,6 +86,7 @@ func (a *App) powerCommand(o *powerOptions, c *cobra.Command) *cobra.Command {
 		}
 		return a.Printf(p, "%s %s on %s\n", p.Domain, state, p.Primary)
 	}
+
 	return WithYesFlag(c)
 }
 
@@ -117,6 +118,7 @@ func (a *App) requestPower(ctx context.Context, guest string, o powerOptions) (p
 		return p, apiv1.Failure(apiv1.CodeFailed, "--wait needs this version of hamgr on every node",
 			"%s was asked to reboot, but the cluster cannot report the outcome", guest)
 	}
+
 	limited, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 	fmt.Fprintf(a.ErrOut, "waiting for %s to shut down on %s\n", guest, p.Primary)

@@ -41,6 +41,7 @@ rehearsal clears.`,
 					return err
 				}
 			}
+
 			results, status := []apiv1.Rehearsal{}, 0
 			for _, guest := range guests {
 				r, err := a.rehearseOne(cmd.Context(), guest, limit)
@@ -54,12 +55,14 @@ rehearsal clears.`,
 				}
 				a.printText(func(w io.Writer) { fmt.Fprintln(w, r) })
 			}
+
 			if len(guests) == 1 && len(results) == 1 && !all { // with -o json, an object instead of a list
 				return a.finish(results[0], status)
 			}
 			return a.finish(results, status)
 		},
 	}
+
 	c.Flags().BoolVarP(&all, "all", "a", false, "rehearse all running protected guests, one at a time")
 	c.Flags().DurationVar(&limit, "timeout", 0,
 		"how long to wait for the copy to pass the probe (default: 30s, or 5m in restart mode)")

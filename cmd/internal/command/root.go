@@ -32,6 +32,7 @@ func (a *App) Root() *cobra.Command {
 			return nil
 		},
 	}
+
 	f := c.PersistentFlags()
 	f.StringVar(&a.url, "url", os.Getenv("HAMGR_URL"),
 		"connect to remote hosts, such as 10.0.0.1 or https://h1:7400,https://h2:7400 (or $HAMGR_URL)")

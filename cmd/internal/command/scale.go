@@ -43,6 +43,7 @@ hamgr starts the copy isolated from the network, so the addresses do not conflic
 			"  hamgr scale status fw\n" +
 			"  hamgr scale cancel fw                    # back to the active guest",
 	}
+
 	return Group(c, a.scaleCreate(), a.scaleReplace(), a.scaleShare(), a.scaleStatus(), a.scaleCancel(),
 		a.scaleRemove())
 }
@@ -79,6 +80,7 @@ func (a *App) createGroup(
 		}
 		q.Own[guest] = append(q.Own[guest], address)
 	}
+
 	if o.auto != "" {
 		n, err := fmt.Sscanf(o.auto, "%d..%d", &q.Least, &q.Most)
 		if n != 2 || err != nil || q.Least < 1 || q.Most < q.Least {
@@ -112,6 +114,7 @@ With --auto 1..3, hamgr starts more copies automatically when the active guests 
 			return a.Print(g, func(w io.Writer) { showScaleGroup(w, g) })
 		},
 	}
+
 	o.addFlags(c)
 	c.Flags().StringVar(&o.auto, "auto", "", "scale automatically between MIN..MAX active guests, such as 1..3")
 	return c
@@ -168,6 +171,7 @@ Outgoing connections from a shared address may fail. If a guest opens connection
 		}
 		return g, q, err
 	})
+
 	c.Flags().BoolVar(&more, "more", false, "add one active guest")
 	c.Flags().BoolVar(&less, "less", false, "remove one active guest")
 	c.MarkFlagsMutuallyExclusive("more", "less")
@@ -251,6 +255,7 @@ func (a *App) followScale(ctx context.Context, g apiv1.ScaleGroup, q apiv1.Scale
 			return err
 		}
 	}
+
 	return a.Print(g, func(w io.Writer) { showScaleGroup(w, g) })
 }
 

@@ -40,6 +40,7 @@ func (a *App) showScale(ctx context.Context, args []string, watch bool) error {
 	if err != nil {
 		return err
 	}
+
 	a.clearScreen(watch)
 	return a.Print(out, func(w io.Writer) {
 		if len(groups) == 0 {
@@ -69,6 +70,7 @@ func showScaleGroup(w io.Writer, g apiv1.ScaleGroup) {
 		}
 		rows = append(rows, row)
 	}
+
 	Table(w, g.Name+"\tNODE\tSTATE\tHEARD\tNEW FLOWS\tFLOWS\tOLD\tCPU", rows)
 	if progress := scaleProgress(g); progress != "" {
 		notes = append(notes, progress)

@@ -62,6 +62,7 @@ block device or leave an external snapshot in place, both hosts read all data to
 			if len(args) > 1 {
 				return job.run(cmd.Context(), args[1:])
 			}
+
 			p, err := job.request(cmd.Context(), job.period)
 			if err != nil {
 				return err
@@ -70,12 +71,14 @@ block device or leave an external snapshot in place, both hosts read all data to
 			if err != nil {
 				return err
 			}
+
 			return a.Print(p, func(w io.Writer) {
 				fmt.Fprintf(w, "%s runs without a replica until %s; run hamgr protect %s to protect it sooner\n",
 					p.Domain, p.Alone.Local().Format(timeLayout), shell.Arg(p.Domain))
 			})
 		},
 	}
+
 	f := c.Flags()
 	f.DurationVar(&job.period, "for", time.Hour,
 		"how long to suspend replication (at most 24h); with a command, a fallback in case hamgr solo is killed")

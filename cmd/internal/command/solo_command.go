@@ -47,6 +47,7 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 	if err != nil {
 		return &exitStatus{exitNotRun, err}
 	}
+
 	hostEnv := "HAMGR_HOST=" + now.Primary
 	if now.Phase == core.Off {
 		return j.RunCommand(ctx, command, hostEnv)
@@ -142,6 +143,7 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 	if remaining > j.period/2 || p.Phase == core.Off {
 		return nil
 	}
+
 	// An interruption does not cancel the request, because finish must know whether there is a period to end.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
 	defer cancel()
@@ -150,6 +152,7 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 		// A failed request may still take effect. This value makes finish end the period, and leaves a renewal due.
 		j.renewedAt = began.Add(-j.period)
 	}
+
 	changed, err := j.request(ctx, j.period)
 	if err == nil {
 		// A renewal must not be refused, because the command may be in the middle of its work.

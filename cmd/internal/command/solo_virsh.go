@@ -26,6 +26,7 @@ func (j *soloJob) checkVirsh(ctx context.Context, node string, p core.Protection
 	if filepath.Base(command[at]) != "virsh" || !namesGuest {
 		return nil
 	}
+
 	uri := virshURI(command[at+1:])
 	advice := "run the command on " + p.Primary + ", or add -c qemu+ssh://" + p.Primary + "/system"
 	if local := uri == "" || strings.Contains(uri, ":///"); local && !j.ClientOnly && j.url == "" {
@@ -35,12 +36,14 @@ func (j *soloJob) checkVirsh(ctx context.Context, node string, p core.Protection
 		return apiv1.Failure(apiv1.CodeConflict, advice, "%s is on %s, where virsh on %s cannot reach it",
 			p.Domain, p.Primary, node)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, soloTimeout)
 	defer cancel()
 	trial := slices.Clone(command[:at+1])
 	if uri != "" {
 		trial = append(trial, "-c", uri)
 	}
+
 	lookup := exec.CommandContext(ctx, trial[0], append(trial[1:], "domname", p.UUID)...)
 	lookup.WaitDelay = time.Second
 	if text, err := lookup.CombinedOutput(); err != nil {

@@ -46,6 +46,7 @@ This discards all later writes, even acknowledged ones. Power off the guest's la
 				"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
 		},
 	})
+
 	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false,
 		"boot from a stale copy of the disks, discarding all later writes")
 	return c

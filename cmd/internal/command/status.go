@@ -66,6 +66,7 @@ host. If you name a guest, --check and --wait consider only that guest.`,
 			return repeatIf(cmd.Context(), watch, func() error { return a.showStatus(cmd, args, watch, all) })
 		},
 	}
+
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second")
 	c.Flags().BoolVarP(&all, "all", "a", false, "also list unprotected guests")
 	c.Flags().BoolVar(&check, "check", false, "print a one-line health summary, and exit with 1 if there is a problem")
@@ -118,12 +119,14 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 			}
 		})
 	}
+
 	result := statusResult{Status: s}
 	if all {
 		if result.Guests, err = a.allGuests(cmd.Context()); err != nil {
 			return err
 		}
 	}
+
 	a.clearScreen(watch)
 	err = a.Print(result, func(w io.Writer) { showOverview(w, result, a.wide) })
 	if err == nil && s.Leader == "" && a.OnNoLeader != nil && a.Local() {

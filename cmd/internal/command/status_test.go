@@ -37,6 +37,7 @@ func TestStatus(t *testing.T) {
 		p.Since = time.Now().Add(time.Hour) // by another clock
 		p.Stats = &apiv1.Stats{Epochs: 100, PauseP50: 1.52, DirtyP50: 77, Held: 3, Backend: "relay", Pages: 200, ZeroPages: 50, ReplicaDisk: 5 << 30}
 	})}
+
 	n.Want(t, 0, "GUEST  PRIMARY  BACKUP  PHASE      GEN  EPOCH  PAUSE  DIRTY  HELD  FOR  MODE    WARNING\nweb1   h1       h2      protected  4    25ms   1.5ms  77     3     0s   buffer  -\n", "", "status")
 	n.Want(t, 0, "25% zero pages", "", "status", "web1")
 	n.Want(t, 0, "5120 MiB on h2", "", "status", "web1")
@@ -44,6 +45,7 @@ func TestStatus(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 4, func(p *apiv1.ProtectionStatus) {
 		p.Stats = &apiv1.Stats{InputCopied: 9, InputLapse: "libvirt takes vnet0 out of Open vSwitch then"}
 	})}
+
 	n.Want(t, 0, "0 lost; packets that arrive after a QEMU crash cannot be copied: libvirt takes vnet0 out", "", "status", "web1")
 	n.Want(t, 3, "", "web2 is not protected\n  did you mean web1?", "status", "web2")
 	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 5, func(p *apiv1.ProtectionStatus) { p.Backup, p.Reason = "", "no heartbeat from h2" })}
@@ -51,6 +53,7 @@ func TestStatus(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) {
 		p.AntiAffinity, p.Together = "web", "web2 of its group web runs on h1, too"
 	})}
+
 	n.Want(t, 0, "buffer  degraded\nweb1 is degraded: web2 of its group web runs on h1, too; add a host", "", "status")
 	n.Want(t, 0, "anti-affinity  group web (violated: web2 of its group", "", "status", "web1")
 	probed := core.Probe{URL: "tcp://web1:80", Interval: 2 * time.Second}

@@ -19,6 +19,7 @@ func TestControlCharactersNeverReachTheTerminal(t *testing.T) {
 	n.Answers["GET /v1/protections/web1/explain"] = []any{core.Explanation{Domain: "web1", Because: text}}
 	n.Answers["DELETE /v1/protections/web1"] = []any{apiv1.Failure(apiv1.CodeFailed, text, "%s", text)}
 	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Warning: text}}
+
 	for _, line := range []string{
 		"status", "status web1", "status --check", "status -o json", "events", "explain web1", "unprotect web1",
 		"protect web1 --wait=false",
@@ -29,6 +30,7 @@ func TestControlCharactersNeverReachTheTerminal(t *testing.T) {
 			t.Errorf("%s: got %q, want the text without control characters", line, out+errOut)
 		}
 	}
+
 	var events []core.Event
 	_, out, _ := n.Hamgr(t, "events", "-o", "json")
 	if err := json.Unmarshal([]byte(out), &events); err != nil || events[0].Cause != text {

@@ -44,6 +44,7 @@ column of hamgr events.`,
 			return a.Print(f, func(w io.Writer) { showTimeline(w, f) })
 		},
 	}
+
 	c.Flags().StringVar(&svg, "svg", "", "also write the timeline to this SVG file")
 	return c
 }

@@ -16,12 +16,14 @@ func TimelineSVG(f apiv1.Failover) string {
 	line := func(x, y int, style, text string) {
 		fmt.Fprintf(&b, `<text x="%d" y="%d" %s>%s</text>`+"\n", x, y, style, html.EscapeString(text))
 	}
+
 	y := 28
 	line(16, y, `font-weight="bold"`, failoverTitle(f))
 	for _, text := range failoverReasons(f) {
 		y += 20
 		line(16, y, `fill="#555"`, text)
 	}
+
 	for _, step := range steps {
 		y += row
 		line(16, y, "", step.event)
@@ -33,11 +35,13 @@ func TimelineSVG(f apiv1.Failover) string {
 		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="16" fill="#2f6f9f"/>`+"\n", from, y-13, max(2, to-from))
 		line(max(2, to-from)+from+6, y, `fill="#555"`, formatMS(step.took))
 	}
+
 	if total > 0 {
 		y += row
 		line(16, y, `font-weight="bold"`, "total")
 		line(left, y, `font-weight="bold"`, formatMS(total))
 	}
+
 	const frame = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="14">
 <rect width="100%%" height="100%%" fill="#fff"/>
 %s</svg>

@@ -45,6 +45,7 @@ can change. --cpu gives it a named model that all hosts support, and changes not
 			return a.Print(t, func(w io.Writer) { showTuning(w, t, undo, diff) })
 		},
 	}
+
 	f := c.Flags()
 	f.BoolVarP(&yes, "yes", "y", false, "apply the changes")
 	f.Bool("dry-run", false, "show the changes without applying them (the default without --yes, --cpu or --undo)")

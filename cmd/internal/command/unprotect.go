@@ -30,11 +30,13 @@ Existing files are never overwritten.`,
 					return err
 				}
 			}
+
 			if move.Dir != "" {
 				if _, err := a.planMove(cmd.Context(), args[0], move); err != nil {
 					return err
 				}
 			}
+
 			p, err := a.Client().Unprotect(cmd.Context(), args[0], force)
 			if err != nil {
 				return err
@@ -46,6 +48,7 @@ Existing files are never overwritten.`,
 					return fmt.Errorf("%s is no longer protected, but its disks were not moved: %w", p.Domain, err)
 				}
 			}
+
 			return a.Print(p, func(w io.Writer) {
 				fmt.Fprintln(w, p.Domain, "is no longer protected")
 				if move.Dir != "" {
@@ -66,6 +69,7 @@ Existing files are never overwritten.`,
 			})
 		},
 	}
+
 	addMoveFlags(cmd, "disks", &move)
 	cmd.Flags().BoolVar(&force, "force", false,
 		"proceed even if the host is unreachable, the copies have diverged or the replica is the only usable copy")

@@ -44,6 +44,7 @@ func plainUsageError(c *cobra.Command, err error) error {
 		}
 		return fmt.Errorf("invalid --%s %q: %s", e.GetFlag().Name, e.GetValue(), want)
 	}
+
 	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
 		return fmt.Errorf("--%s requires a value", e.GetFlag().Name)
 	}
@@ -53,6 +54,7 @@ func plainUsageError(c *cobra.Command, err error) error {
 	if _, coded := errors.AsType[*apiv1.Error](err); coded {
 		return err
 	}
+
 	text := err.Error()
 	if m := argumentCount.FindStringSubmatch(text); m != nil {
 		bound, _ := strconv.Atoi(m[1])
@@ -62,6 +64,7 @@ func plainUsageError(c *cobra.Command, err error) error {
 		}
 		return fmt.Errorf("too many arguments; usage: %s", c.UseLine())
 	}
+
 	if m := unknownCommand.FindStringSubmatch(text); m != nil {
 		return unknownWord(c, m[1])
 	}

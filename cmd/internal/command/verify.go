@@ -42,12 +42,14 @@ The exit status is 0 if the replica matches, and 1 if it differed or the verific
 						v.Backup, v.Node, a.name(), shell.Arg(v.Domain))
 				}
 			})
+
 			if v.Clean() || q.Stop {
 				return a.finish(v, 0)
 			}
 			return a.finish(v, 1)
 		},
 	}
+
 	c.Flags().Uint64Var(&q.MiBPerSecond, "rate", 0,
 		"read at most this many `MiB` per second (default: verify_mib_per_s)")
 	c.Flags().BoolVar(&q.Stop, "stop", false, "stop the verification that is running")
@@ -66,16 +68,19 @@ func (a *App) followVerification(
 	}
 	bar := a.Progress(fmt.Sprintf("verifying the replica of %s on %s", guest, v.Backup))
 	defer bar.End()
+
 	q.ID, q.Node = v.ID, v.Node // with these, the same request returns the progress of this verification
 	for err == nil && !v.Done {
 		bar.Set(v.Bytes, v.Total)
 		v, err = a.Client().Verify(ctx, guest, q)
 	}
+
 	if ctx.Err() != nil {
 		bar.End()
 		fmt.Fprintf(a.ErrOut, "The verification continues on %s. To stop it, run %s verify %s --stop.\n",
 			q.Node, a.name(), shell.Arg(guest))
 	}
+
 	if err == nil {
 		bar.Set(v.Bytes, v.Total)
 	}

@@ -60,6 +60,7 @@ func (w *watcher[T]) fetch(ctx context.Context, wait time.Duration) (answer T, e
 		// leads to the same error.
 		w.useStatus = true
 	}
+
 	s, err := w.app.Client().Status(ctx)
 	if err != nil {
 		return answer, err
@@ -80,6 +81,7 @@ func (w *watcher[T]) next(ctx context.Context) (answer T, err error) {
 		if w.stamp == "" {
 			limit = 0
 		}
+
 		answer, err = w.fetch(ctx, limit)
 		w.stamp, w.pause = "", pollInterval
 		if err == nil && !w.useStatus {

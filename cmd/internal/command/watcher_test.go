@@ -16,6 +16,7 @@ func TestAskedOnce(t *testing.T) {
 			p.Primary, p.Mode, p.Stats = primary, core.Checkpoint, &apiv1.Stats{}
 		}).Protections[0]
 	}
+
 	first := guest(core.Syncing, 1, "h1").Protection
 	moving, patched := first, first
 	moving.Moving, patched.Mode, patched.WantedMode = true, core.Buffer, core.Checkpoint

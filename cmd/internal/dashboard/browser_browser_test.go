@@ -38,6 +38,7 @@ func chromium(t *testing.T) context.Context {
 			break
 		}
 	}
+
 	if path == "" {
 		t.Skip("there is no Chromium; make test installs it")
 	}
@@ -84,6 +85,7 @@ func open(browser context.Context, t *testing.T, c *cluster, s screen, address s
 		t.Cleanup(second.Close)
 		hosts.Add(second.URL)
 	}
+
 	page := httptest.NewServer(dashboard.Handler(hosts.Client(), key))
 	ctx, done := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	x := &tab{T: t, ctx: ctx, server: page}
@@ -102,6 +104,7 @@ func open(browser context.Context, t *testing.T, c *cluster, s screen, address s
 			}
 		}
 	})
+
 	if err := chromedp.Listen(ctx, x.listen); err != nil {
 		t.Fatal(err)
 	}
@@ -112,6 +115,7 @@ func open(browser context.Context, t *testing.T, c *cluster, s screen, address s
 	if _, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}); err != nil {
 		t.Fatal(err)
 	}
+
 	x.do(chromedp.EmulateViewport(s.width, s.height, func(p *emulation.SetDeviceMetricsOverrideParams, _ *emulation.SetTouchEmulationEnabledParams) {
 		p.Mobile = s.width < 600
 	}), chromedp.Navigate(page.URL+"/?key="+key+address))

@@ -129,6 +129,7 @@ func (c *cluster) step() bool {
 		c.must(next)
 		return true
 	}
+
 	for _, next := range core.Decide(c.state, c.view()) {
 		if next.Kind != core.Ask && c.agree(next) == nil {
 			return true
@@ -161,6 +162,7 @@ func (c *cluster) status() apiv1.Status {
 	if c.stale != nil {
 		s.Stale, s.Leader, s.Limits = c.stale, "", nil
 	}
+
 	used := map[string]uint64{}
 	for _, p := range c.sorted() {
 		used[p.Primary] += p.Memory
@@ -175,6 +177,7 @@ func (c *cluster) status() apiv1.Status {
 		}
 		s.Protections = append(s.Protections, status)
 	}
+
 	for i, name := range slices.Sorted(maps.Keys(c.state.Nodes)) {
 		n := apiv1.NodeStatus{Node: c.state.Nodes[name], Manager: true, State: "alive", Leader: name == s.Leader}
 		if !n.Witness {
@@ -186,6 +189,7 @@ func (c *cluster) status() apiv1.Status {
 		}
 		s.Nodes = append(s.Nodes, n)
 	}
+
 	return s
 }
 
@@ -216,6 +220,7 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if away {
 		panic(http.ErrAbortHandler)
 	}
+
 	m := http.NewServeMux()
 	for pattern, answer := range map[string]func(*http.Request) (any, error){
 		"GET /v1/status":                         func(*http.Request) (any, error) { return c.status(), nil },
@@ -247,6 +252,7 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			reply(w, out, err)
 		})
 	}
+
 	m.HandleFunc("GET /v1/events", c.events)
 	m.ServeHTTP(w, r)
 }

@@ -70,6 +70,7 @@ func proxy(c *client.Client, w http.ResponseWriter, r *http.Request) {
 		writeError(w, apiv1.Failure(apiv1.CodeBadRequest, "", "the request is not JSON: %.80q", in))
 		return
 	}
+
 	var out json.RawMessage
 	if err := c.Do(r.Context(), r.Method, r.URL.RequestURI(), json.RawMessage(in), &out); err != nil {
 		// An API error is forwarded unchanged. apiv1.AsError is only for other errors, because it would replace a code
@@ -81,6 +82,7 @@ func proxy(c *client.Client, w http.ResponseWriter, r *http.Request) {
 		writeError(w, e)
 		return
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = w.Write(out) // fails only if the browser has disconnected
 }

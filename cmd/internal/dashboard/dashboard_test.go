@@ -128,6 +128,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
+
 	if w := answer(h, fromPage("GET", "/metrics", "")); w.Code != http.StatusNotFound {
 		t.Error("what is not below /v1/ is not passed on:", w.Code, w.Body)
 	}

@@ -41,6 +41,7 @@ func guarded(next http.Handler, key string) http.HandlerFunc {
 				"%s is not a known name of the machine that serves the dashboard", r.Host))
 			return
 		}
+
 		if given := r.URL.Query().Get("key"); r.URL.Path == "/" && keyMatches(given, key) {
 			http.SetCookie(w, &http.Cookie{
 				Name: cookie, Value: key, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode,
@@ -48,6 +49,7 @@ func guarded(next http.Handler, key string) http.HandlerFunc {
 			http.Redirect(w, r, "/", http.StatusSeeOther) // removes the key from the URL, which users may share
 			return
 		}
+
 		if strings.HasPrefix(r.URL.Path, "/v1/") {
 			if e := authorize(r, cookie, key); e != nil {
 				writeError(w, e)
@@ -106,16 +108,19 @@ func knownHost(ctx context.Context, host, local string) bool {
 	if _, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil || host == "localhost" {
 		return true
 	}
+
 	hostname, _ := os.Hostname()
 	short, _, _ := strings.Cut(hostname, ".")
 	names := []string{hostname, short, short + ".local"}
 	matches := func(name string) bool {
 		return strings.EqualFold(strings.TrimSuffix(name, "."), strings.TrimSuffix(host, "."))
 	}
+
 	if slices.ContainsFunc(names, matches) {
 		return true
 	}
 	ip, _, err := net.SplitHostPort(local)
+
 	// Some machines map other sites' names to the loopback address, to block those sites.
 	if a, _ := netip.ParseAddr(ip); err != nil || a.IsLoopback() {
 		return false

@@ -17,12 +17,14 @@ func dialAs(t *testing.T, user int, to unix.Sockaddr) *os.File {
 	if _, ok := to.(*unix.SockaddrInet6); ok {
 		family = unix.AF_INET6
 	}
+
 	runtime.LockOSThread() // a socket belongs to the user for whom its thread works with files
 	defer runtime.UnlockOSThread()
 	own, err := unix.SetfsuidRetUid(user)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	fd, err := unix.Socket(family, unix.SOCK_STREAM, 0)
 	if _, back := unix.SetfsuidRetUid(own); back != nil {
 		t.Fatal(back)
@@ -60,6 +62,7 @@ func TestRestrictLocalUsers(t *testing.T) {
 			refused, taken := make(chan int, 9), make(chan string, 9)
 			ln := RestrictLocalUsers(inner, []int{alice}, func(user int) { refused <- user })
 			defer ln.Close()
+
 			go func() {
 				for {
 					conn, err := ln.Accept()
@@ -70,6 +73,7 @@ func TestRestrictLocalUsers(t *testing.T) {
 					conn.Close()
 				}
 			}()
+
 			to := c.at(inner.Addr().(*net.TCPAddr).Port)
 			for _, user := range []int{mallory, 0, alice} {
 				conn := dialAs(t, user, to)

@@ -46,6 +46,7 @@ func TestPage(t *testing.T) {
 	if dir := os.Getenv("SHOTS"); dir != "" {
 		t.Run("pictures", func(t *testing.T) { takePictures(browser, t, dir) })
 	}
+
 	for name, test := range map[string]func(*testing.T, opener){
 		"hosts, guests and events":       seesCluster,
 		"what is wrong, the worst first": saysWhatIsWrong,
@@ -163,6 +164,7 @@ func movesByKeyboard(t *testing.T, open opener) {
 	if given := c.orders(); given != "" {
 		t.Errorf("ordered before anybody said so: %s", given)
 	}
+
 	x.do(chromedp.KeyEvent(kb.Enter))
 	x.untilText("dialog[open]", "Move guest")
 	x.tabTo("Move guest")
@@ -171,6 +173,7 @@ func movesByKeyboard(t *testing.T, open opener) {
 	if given := c.orders(); given != "POST /v1/protections/web1/failover" {
 		t.Errorf("ordered: %s", given)
 	}
+
 	x.do(chromedp.KeyEvent(kb.Enter)) // the button that closes it has the focus
 	x.until("it is closed", `!document.querySelector('dialog[open]')`)
 	x.untilText(".events", "web1 moved from h1 to h2.")

@@ -40,6 +40,7 @@ func scenes() map[string]scene {
 			x.untilText("h1", "Cluster unreachable")
 		}},
 	}
+
 	clusters := map[string]func() *cluster{"few": mixedModes, "many": many, "trouble": trouble, "risk": oneHostDown}
 	for name, c := range clusters {
 		for view, address := range map[string]string{
@@ -49,6 +50,7 @@ func scenes() map[string]scene {
 			all[name+"-"+view] = scene{cluster: c, address: address}
 		}
 	}
+
 	return all
 }
 

@@ -193,12 +193,14 @@ func TestEveryViewReportsEveryKind(t *testing.T) {
 			} else if c.noAlarm != "" && len(got) > 0 {
 				t.Errorf("got the alarms %v, want none because %s", got, c.noAlarm)
 			}
+
 			handler := newFixture(c.cause).api()
 			hamgr := commandLine(t, handler)
 			views := [][]string{{"status"}, {"status", "-o", "json"}, {"status", "--check"}, {"explain"}}
 			if c.guest != "" {
 				views = append(views, []string{"status", c.guest}, []string{"status", c.guest, "--check"}, []string{"explain", c.guest})
 			}
+
 			for _, args := range views {
 				code, out := hamgr(args...)
 				fails := slices.Contains(args, "--check") && !c.advisory
@@ -206,6 +208,7 @@ func TestEveryViewReportsEveryKind(t *testing.T) {
 					t.Errorf("hamgr %v: got exit code %d and\n%s\nwant %q", args, code, out, c.text)
 				}
 			}
+
 			for path, want := range map[string]string{"/v1/health": `"kind":"` + kind + `"`, "/metrics": `kind="` + kind + `"`} {
 				if got := fetch(handler, path); !strings.Contains(got, want) {
 					t.Errorf("%s: got\n%s\nwant %s", path, got, want)
@@ -213,6 +216,7 @@ func TestEveryViewReportsEveryKind(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("dashboard", func(t *testing.T) {
 		c := small()
 		x := open(chromium(t), t, c, desk, "")

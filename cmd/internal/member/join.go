@@ -79,6 +79,7 @@ A witness is a machine without guests. It provides the third vote in a cluster o
 			return a.Printf(map[string]string{"node": settings.Node, "cluster": settings.Cluster}, "%s", message)
 		},
 	}
+
 	l.Add(c)
 	l.AddNoStartFlag(c)
 	c.Flags().StringVar(&l.Node, "node", "",
@@ -100,6 +101,7 @@ func join(
 	if err != nil {
 		return settings, err
 	}
+
 	err = identity.MakeDir(cfg.Identity)
 	if err == nil {
 		err = unix.Access(cfg.Identity, unix.W_OK)
@@ -108,6 +110,7 @@ func join(
 		return settings, apiv1.Failure(apiv1.CodeRefused, "run it as root",
 			"%s cannot be written: %v", cfg.Identity, err)
 	}
+
 	token.Witness = witness
 	// The callback receives the cluster's settings as JSON.
 	err = identity.Join(ctx, cfg.Identity, token, addr, transport.DialPlain, func(addr netip.Addr, text []byte) error {
@@ -125,6 +128,7 @@ func join(
 		return settings, apiv1.Failure(apiv1.CodeUnreachable,
 			"check that hamgr is running there, and that its port is open", "%v", err)
 	}
+
 	id, err := identity.Load(cfg.Identity)
 	if err != nil || witness || !id.Credential().Witness {
 		return settings, err

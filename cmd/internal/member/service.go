@@ -39,6 +39,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, m
 	if err != nil || l.noStart || l.Path != config.DefaultPath || l.Identity != "" {
 		return s, startCommand
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	// The service may already be running without an identity, so it is restarted.
@@ -47,6 +48,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, m
 			return s, fmt.Sprintf("%s, which just failed: %s", startCommand, strings.TrimSpace(string(text)))
 		}
 	}
+
 	c := client.NewSocketClient(cfg.Socket)
 	for wait.Sleep(ctx, 100*time.Millisecond) == nil {
 		s, _ = c.Status(ctx)
@@ -57,6 +59,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, m
 			return s, ""
 		}
 	}
+
 	return s, "the service has started, but has not joined the cluster yet; see journalctl -u hamgr"
 }
 

@@ -44,16 +44,19 @@ The default file is hamgr-support-NODE-TIME.tar.gz. Pass - to write to standard 
 				_, err := b.Write(cmd.Context(), a.Out)
 				return err
 			}
+
 			f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if err != nil {
 				return apiv1.Failure(apiv1.CodeConflict, "choose another file",
 					"cannot create the support bundle: %v", err)
 			}
+
 			missing, err := b.Write(cmd.Context(), f)
 			if err := errors.Join(err, f.Close()); err != nil {
 				os.Remove(path)
 				return fmt.Errorf("write the support bundle %s: %w", path, err)
 			}
+
 			return a.Print(map[string]any{"file": path, "missing": append([]string{}, missing...)}, func(w io.Writer) {
 				for _, problem := range missing {
 					fmt.Fprintln(w, "Could not collect", problem)
@@ -62,6 +65,7 @@ The default file is hamgr-support-NODE-TIME.tar.gz. Pass - to write to standard 
 			})
 		},
 	}
+
 	l.Add(c)
 	c.Flags().DurationVar(&since, "since", 24*time.Hour, "how much of the log to include")
 	return c

@@ -48,6 +48,7 @@ run the printed command here.`,
 			})
 		},
 	}
+
 	l.Add(c)
 	c.Flags().StringVar(&level, "log-level", "", LogLevelUsage)
 	c.Flags().StringVar(&l.DataDir, "data", "", "directory for the Raft log (default /var/lib/hamgr)")

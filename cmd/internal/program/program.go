@@ -48,6 +48,7 @@ func New[Config any](
 			return nil
 		},
 	})
+
 	return root
 }
 

@@ -109,6 +109,7 @@ func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatu
 			dead[p.Primary], _ = sight.Suspected(p.Primary, voters)
 		}
 	}
+
 	rank := func(node string) (n int) {
 		for host := range dead {
 			if (m.suspects(status, node, host) || m.suspects(status, host, node)) != dead[host] {
@@ -125,12 +126,14 @@ func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatu
 		}
 		return n
 	}
+
 	least := rank(m.Node)
 	if m.leaving() || !m.raft.CaughtUp(s) || !s.StoresLog(m.Node) {
 		least = math.MaxInt
 	} else if least >= misjudgesHost { // Two managers with incomplete views must not pass the leadership back and forth.
 		least -= least % misjudgesHost
 	}
+
 	for _, v := range voters {
 		seen := status[v]
 		healthy := seen.State == detector.Alive && seen.Started != 0 && !seen.Suspect && !seen.Suspects[m.Node]
@@ -141,6 +144,7 @@ func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatu
 			best, least = v, rank(v)
 		}
 	}
+
 	return best
 }
 

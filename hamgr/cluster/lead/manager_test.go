@@ -99,6 +99,7 @@ func TestElection(t *testing.T) {
 		}
 		r.expect("it has stood", r.does(time.Hour), "")
 	}
+
 	r := newRig(t)
 	r.Node, r.leader = "h3", "h2"
 	r.does(0)
@@ -123,6 +124,7 @@ func TestLeases(t *testing.T) {
 	if !r.Voter().Withheld["h2"] {
 		t.Error("granted while a failover is under way that was proposed before its first round")
 	}
+
 	settle(true)
 	if v := r.Voter(); !v.Leads || v.Index != 5 || len(v.Withheld) > 0 {
 		t.Errorf("it leads: %+v", v)
@@ -133,6 +135,7 @@ func TestLeases(t *testing.T) {
 			t.Errorf("%s: expired is %v", when, !want)
 		}
 	}
+
 	r.hears("h2", detector.Silent, 1)
 	expired(false, "it has just been elected")
 	r.does(time.Second)
@@ -148,6 +151,7 @@ func TestLeases(t *testing.T) {
 	if v := r.Voter(); v.Index != 9 {
 		t.Errorf("the grant does not tell of the change: %+v", v)
 	}
+
 	for _, known := range []bool{true, false} {
 		settle := r.WithholdLease(core.Command{Kind: core.FailOver, Domain: "g1"})
 		if !r.Voter().Withheld["h2"] {
@@ -157,6 +161,7 @@ func TestLeases(t *testing.T) {
 			t.Errorf("the outcome is known: %v, and the lease withheld: %v", known, known)
 		}
 	}
+
 	delete(r.state.Managers, "h1")
 	if v := r.Voter(); v.Term != 0 {
 		t.Errorf("it is no manager: %+v", v)
@@ -173,6 +178,7 @@ func TestYield(t *testing.T) {
 			}
 		}
 	}
+
 	node := func(name string, change func(*core.Node)) func(*rig) {
 		return func(r *rig) { n := r.state.Nodes[name]; change(&n); r.state.Nodes[name] = n }
 	}
@@ -181,6 +187,7 @@ func TestYield(t *testing.T) {
 	misses := func(name, other string) func(*rig) {
 		return func(r *rig) { s := r.status[name]; s.Suspects = map[string]bool{other: true}; r.status[name] = s }
 	}
+
 	for _, c := range []struct {
 		what  string
 		is    []func(*rig)
@@ -237,6 +244,7 @@ func TestStartedAgainAndNotReady(t *testing.T) {
 		}
 		r.expect(what, got, want)
 	}
+
 	after(0, "all is well", "")
 	r.hears("h2", detector.Alive, 2)
 	after(time.Hour, "it was started again", "")
@@ -283,18 +291,21 @@ func TestRound(t *testing.T) {
 	if r.does(0); r.decided {
 		t.Error("it hears nobody, and decides")
 	}
+
 	r.NotDone("g1", true, r.now)
 	r.NotDone("g2", false, r.now.Add(-1))
 	var in []core.Command
 	for i := range 2 * maxFailoversPerRound {
 		in = append(in, core.Command{Kind: core.FailOver, Domain: fmt.Sprint("g", i)}, core.Command{Kind: core.Assign, Domain: fmt.Sprint("x", i)})
 	}
+
 	count := map[core.Kind]int{}
 	for _, c := range r.Due(in, r.now) {
 		if count[c.Kind]++; c.Domain == "g1" {
 			t.Error("what was refused is proposed again at once")
 		}
 	}
+
 	if count[core.FailOver] != maxFailoversPerRound || count[core.Assign] != maxOthersPerRound {
 		t.Errorf("%v", count)
 	}

@@ -83,6 +83,7 @@ func (m *Manager) View(sight Sight, now time.Time) core.View {
 			return processGone(s.Nodes[node], status[node])
 		},
 	}
+
 	for name, p := range status {
 		if p.State == detector.Alive && p.Started != 0 {
 			v.Alive = append(v.Alive, name)

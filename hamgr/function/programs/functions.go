@@ -185,6 +185,7 @@ func (f *Functions) reconcile(ctx context.Context, s core.State, name string, wo
 	if p, protected := s.Protections[name]; protected && !p.Function {
 		return false // the name belongs to a guest
 	}
+
 	p := x.program(time.Now())
 	if x.justConnected && p.connected { // the first status shows whether the program was restarted
 		x.justConnected = false
@@ -192,11 +193,13 @@ func (f *Functions) reconcile(ctx context.Context, s core.State, name string, wo
 		hadState := x.stateGeneration > 0 || o.OutputFenced
 		x.lostState = hadState && !p.Whole && o.Primary == f.node.Name && o.Phase != core.Protected
 	}
+
 	p.lostState = x.lostState
 	h, c := duty(f.node.Name, s, name, p)
 	if x.last.Whole {
 		x.stateGeneration = max(x.stateGeneration, x.last.Generation)
 	}
+
 	repeated := c.Kind == core.Trouble && !x.lostState && x.troubleIn == c.Generation
 	if c.Kind != "" && !x.busy && !repeated {
 		x.busy = true
@@ -280,6 +283,7 @@ func (f *Functions) reconcileAddress(s core.State, name string, x *instance, p p
 	if x.addressBusy || upToDate {
 		return
 	}
+
 	x.addressBusy = true
 	old, forever := x.address, s.Protections[name].Backup == ""
 	work.Go(func() {

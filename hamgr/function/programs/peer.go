@@ -68,6 +68,7 @@ func (f *Functions) MeetFunction(ctx context.Context, name string, q apiv1.Funct
 	if generation >= x.peer.generation {
 		x.peer = peerInfo{generation: generation, certificate: peer}
 	}
+
 	f.mu.Unlock()
 	f.wake()
 	for {

@@ -70,6 +70,7 @@ func (h *host) begin() {
 		Name: h.name, Log: slog.New(slog.DiscardHandler), Lease: func(core.State) time.Time { return time.Now().Add(time.Second) },
 		Host: func(to core.Node) hosts.Host { return hosts.Local(h.at(to.Name)) },
 	}}
+
 	f := New(n, hosts.Local())
 	h.mu.Lock()
 	h.agent = f
@@ -83,6 +84,7 @@ func (h *host) begin() {
 		f.ServeFunction(filepath.Base(r.URL.Path), conn)
 		conn.Close()
 	})}
+
 	h.over.Go(func() { srv.Serve(ln) })
 	h.over.Go(func() { f.Run(ctx) })
 	h.stop = func() { srv.Close(); cancel() }

@@ -61,6 +61,7 @@ func serve(t *testing.T, h hosts.Host) (hosts.Host, *client.Client, *[]string) {
 			json.NewEncoder(w).Encode(response)
 		})
 	}
+
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	c := client.NewClient(server.URL, nil)
@@ -163,6 +164,7 @@ func TestWireFormat(t *testing.T) {
 	if _, err := h.Domain(ctx, "web 1", 7); !errors.Is(err, apiv1.ErrNoDomain) {
 		t.Errorf("got the error %v, want %v", err, apiv1.ErrNoDomain)
 	}
+
 	h.Domain(ctx, "web1", 0)
 	h.Paths(ctx, []string{"h2", "h3"})
 	h.Paths(ctx, nil)
@@ -180,6 +182,7 @@ func TestWireFormat(t *testing.T) {
 		`POST /v1/agent/domains/web1/replica {"generation":5,"xml":""}`,
 		`POST /v1/agent/functions/nat/meet {"generation":6,"certificate":"c"}`,
 	}
+
 	if !slices.Equal(*received, want) {
 		t.Errorf("got the requests %q, want %q", *received, want)
 	}

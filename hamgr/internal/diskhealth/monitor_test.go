@@ -38,6 +38,7 @@ func onFakeHost(t *testing.T, test func(*testing.T, *fakeHost)) {
 			{Mountpoint: "/b", Root: "/bound", Minor: 4, Source: "/dev/sdb"},
 			{Mountpoint: "/ssd", Root: "/", Minor: 4, Source: "/dev/sdb"},
 		}
+
 		h.readMounts = func() (mounts, error) { return h.mounted, nil }
 		h.open = func(p place) device { return h.disk(p.device) }
 		h.readlink = func(path string) (string, error) {
@@ -52,6 +53,7 @@ func onFakeHost(t *testing.T, test func(*testing.T, *fakeHost)) {
 			}
 			return "", unix.EINVAL
 		}
+
 		h.usage.Guests = map[string][]string{"g1": {"/ssd/a"}}
 		test(t, h)
 	})

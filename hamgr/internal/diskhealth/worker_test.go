@@ -111,6 +111,7 @@ func TestResultsOfProbes(t *testing.T) {
 			d.fail(step.err)
 			wantAfter(t, w, 2, step.want, step.cause)
 		}
+
 		if d.flushes != 6 {
 			t.Errorf("got %d flushes, want 6, one for each probe of the failed disk", d.flushes)
 		}

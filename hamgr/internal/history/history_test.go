@@ -37,6 +37,7 @@ func TestHour(t *testing.T) {
 			}
 			return all
 		})
+
 		time.Sleep(2*Step + time.Second)
 		got := h.Of("g", time.Now())
 		if got.End != time.Now().UTC().Truncate(Step) || got.Step != 10 || len(got.Output) != steps || len(got.Stood) != steps || len(got.Rate) != steps {
@@ -45,6 +46,7 @@ func TestHour(t *testing.T) {
 		if a, b, c := value(got.Output, 0), value(got.Output, 1), value(got.Output, 2); a != 2.0 || b != 1.0 || c != nil {
 			t.Errorf("the last steps have %v, %v, %v", a, b, c)
 		}
+
 		time.Sleep(3 * time.Hour)
 		if got := h.Of("", time.Now()); len(h.guests) != 0 || value(got.Rate, 0) != nil {
 			t.Errorf("%d guests are remembered: %v", len(h.guests), value(got.Rate, 0))
@@ -88,12 +90,14 @@ func TestMerge(t *testing.T) {
 				of[host][name], together[name] = s, s
 			}
 		}
+
 		end := begin.Add(time.Duration(i) * Step)
 		for host := range hosts {
 			hosts[host].Note(end, of[host])
 		}
 		all.Note(end, together)
 	}
+
 	now := begin.Add((2*steps-1)*Step + 7*time.Second)
 	for _, name := range []string{"", "g0", "g1", "g2", "nobody"} {
 		var parts []apiv1.History

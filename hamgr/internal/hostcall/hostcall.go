@@ -65,12 +65,14 @@ func parseRequest(field reflect.StructField, route string) Request {
 	if slices.Contains(slices.Collect(field.Type.Ins()), reflect.TypeFor[context.Context]()) {
 		q.TakesContext, q.Args = true, []argument{{place: asContext}}
 	}
+
 	for _, match := range wildcard.FindAllStringSubmatch(q.Path, -1) {
 		q.Args = append(q.Args, argument{inPath, match[1]})
 	}
 	for name := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
 		q.Args = append(q.Args, argument{inQuery, name})
 	}
+
 	if len(q.Args) < field.Type.NumIn() {
 		q.Args = append(q.Args, argument{place: inBody})
 	}

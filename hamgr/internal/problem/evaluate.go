@@ -77,6 +77,7 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 		}
 		list = append(list, kind.about(p.Domain, p.Primary, fmt.Sprintf("%s is %s", p.Domain, p.Phase), cause))
 	}
+
 	if state, advice := paused(p, f); state != "" {
 		list = append(list, Paused.about(p.Domain, p.Primary, p.Domain+" is "+state, "").advising(advice))
 	}
@@ -87,6 +88,7 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 		}
 		list = append(list, kind.about(p.Domain, host, headline, cause))
 	}
+
 	for _, fault := range p.Faults(now) {
 		add(ofFault[fault.Kind], fault.Host, fault.Text)
 	}
@@ -99,6 +101,7 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 	if f.ClockLoss >= minClockLoss {
 		add(ClockDrift, p.Primary, fmt.Sprintf("its clock loses up to %.1f s per minute", f.ClockLoss))
 	}
+
 	backedUp := p.Backups.OverdueAfter > 0 && !p.Backups.Succeeded.IsZero() && p.Backups.Problem(now) == ""
 	if p.Shared != "" && (!p.CopyShared || p.LeftShared) && !backedUp {
 		cause := "its images on shared storage are outdated, and so are the storage server's backups of them: " + p.Shared

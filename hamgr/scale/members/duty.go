@@ -130,6 +130,7 @@ func steerGuest(g core.ScaleGroup, member int, host byte, nics []virt.NIC) (stee
 		return out, fmt.Errorf("%s has %d interfaces with a tap, and had %d when %s was created",
 			m.Domain, len(nics), len(m.MACs), g.Name)
 	}
+
 	own, err := addresses(m.Own)
 	if err != nil {
 		return out, err
@@ -148,5 +149,6 @@ func steerGuest(g core.ScaleGroup, member int, host byte, nics []virt.NIC) (stee
 		}
 		out.NICs = append(out.NICs, one)
 	}
+
 	return out, nil
 }

@@ -122,6 +122,7 @@ func TestSplitAndGuest(t *testing.T) {
 	if !s.Hidden || s.Asleep || s.Owner[7] != 0 || s.Owner[8] != 1 || s.Prev[8] != 0 || splitFor(g, 0, active).Hidden || !splitFor(g, 0, standby).Asleep {
 		t.Errorf("%+v", s)
 	}
+
 	nics := []virt.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
 	one, err := steerGuest(g, 1, 3, nics)
 	if err != nil || one.Member != 1 || one.Host != 3 || len(one.NICs) != 2 || one.NICs[1].MAC.String() != "52:54:00:00:01:02" || one.NICs[1].Members[0].String() != "52:54:00:00:01:01" {
@@ -130,6 +131,7 @@ func TestSplitAndGuest(t *testing.T) {
 	if !slices.Equal(one.NICs[0].Own, []netip.Addr{netip.MustParseAddr("192.0.2.7")}) || !one.NICs[0].Divided || !one.NICs[1].Divided || one.ByClient {
 		t.Errorf("%+v", one)
 	}
+
 	g.ClientSide = "lan"
 	if one, err = steerGuest(g, 1, 3, nics); err != nil || !one.ByClient || !one.NICs[0].Divided || one.NICs[1].Divided {
 		t.Errorf("a NAT: %+v, %v", one, err)

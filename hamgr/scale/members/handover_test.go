@@ -108,6 +108,7 @@ func (n *network) talk() {
 		if !first {
 			f = n.flows[n.IntN(len(n.flows))]
 		}
+
 		at, times := 0, 0
 		if !f.near {
 			at = n.through(f)
@@ -122,6 +123,7 @@ func (n *network) talk() {
 				n.Fatalf("seed %d: %+v goes round", n.seed, f)
 			}
 		}
+
 		if first {
 			n.serves[f], n.flows = at, append(n.flows, f)
 		} else if want := n.serves[f]; at != want {

@@ -37,6 +37,7 @@ func (c *reconciler) measure(x *member) (found measured, err error) {
 		if err != nil {
 			return err
 		}
+
 		s = tally(flows, c.g, c.number)
 		s.Slots = c.g.Slots // apply has just written them to the tables
 		if c.number != c.g.Heard && slices.Contains(c.g.Slots, c.number) {
@@ -52,11 +53,13 @@ func (c *reconciler) measure(x *member) (found measured, err error) {
 	if err != nil {
 		return found, err
 	}
+
 	s.CPU, s.Dropped = x.load.cpuPercent(c.info), dropped(c.info.NICs)
 	x.drained++
 	if s.Old > 0 || !c.self().Draining {
 		x.drained = 0
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x.load.note(s, x.stats.Dropped)

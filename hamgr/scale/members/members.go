@@ -105,6 +105,7 @@ func (m *Members) reconcileAll(ctx context.Context, s core.State, work *sync.Wai
 	for uuid, x := range m.byUUID {
 		todo[x] = func() error { return m.release(ctx, uuid, x) }
 	}
+
 	for _, g := range s.ScaleGroups {
 		for number, one := range g.Members {
 			r := roleOf(m.node.Name, s, one)
@@ -123,6 +124,7 @@ func (m *Members) reconcileAll(ctx context.Context, s core.State, work *sync.Wai
 			todo[x] = func() error { return c.reconcileWithSwitches(ctx, x) }
 		}
 	}
+
 	for x, do := range todo {
 		if !x.busy {
 			x.busy = true
@@ -181,6 +183,7 @@ func (m *Members) sweep(ctx context.Context) {
 		m.node.Log.Warn("could not check the taps of scale groups for leftovers of an earlier process", "err", err)
 		return
 	}
+
 	for _, name := range names {
 		info, err := m.guests.Inspect(ctx, name)
 		if err != nil {
@@ -189,6 +192,7 @@ func (m *Members) sweep(ctx context.Context) {
 		if _, _, member := m.node.Cluster.State().MemberOf(info.UUID); member {
 			continue
 		}
+
 		alone, err := servesAlone(info.NICs)
 		if errors.Is(err, steer.ErrNone) {
 			continue

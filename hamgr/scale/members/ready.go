@@ -37,6 +37,7 @@ func (c *reconciler) checkReady(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	has, err := claimedAddresses(c.info.NICs)
 	if err != nil {
 		return err
@@ -60,6 +61,7 @@ func (c *reconciler) checkReady(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if len(missing) > 0 {
 		return notReady{one.Domain + " does not respond yet at " + strings.Join(missing, ", ")}
 	}

@@ -27,6 +27,7 @@ func (c *reconciler) prepareStandby(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	has, err := c.hostOf(one).Addresses(ctx, one.Domain)
 	if err != nil {
 		return err
@@ -38,6 +39,7 @@ func (c *reconciler) prepareStandby(ctx context.Context) error {
 		}
 		return err
 	})
+
 	otherDrains := func(other core.ScaleMember) bool { return other.Draining && other.UUID != one.UUID }
 	if err == nil && slices.ContainsFunc(c.g.Members, otherDrains) {
 		return c.importFlows(ctx) // a draining member has flows in slots that it does not own
@@ -54,12 +56,14 @@ func (m *Members) Restoring(p core.Protection, nics []virt.NIC, ended [][2]netip
 	if !ok {
 		return
 	}
+
 	m.mu.Lock()
 	x := m.byUUID[p.UUID]
 	if x == nil {
 		x = &member{group: g.Name, domain: p.Domain, attachedFor: groupFingerprint(g)}
 		m.byUUID[p.UUID] = x
 	}
+
 	x.needsFlows, x.restoredSlots = true, g.Slots
 	m.mu.Unlock()
 	err := withTables(nics, func(t *steer.Tables) error { return t.End(ended) })
@@ -67,6 +71,7 @@ func (m *Members) Restoring(p core.Protection, nics []virt.NIC, ended [][2]netip
 		m.node.Log.Warn("closed connections may be counted as old flows for hours",
 			"group", g.Name, "domain", p.Domain, "err", err)
 	}
+
 	c := reconciler{Members: m, s: s, g: g.Settled(), number: number, role: active, info: virt.Info{NICs: nics}}
 	if err := c.apply(context.Background()); err != nil {
 		m.node.Log.Error("a restored member of a scale group will receive other members' flows until this is fixed",

@@ -30,6 +30,7 @@ func (c *reconciler) reconcileWithSwitches(ctx context.Context, x *member) error
 		}
 		return reconcile(ctx)
 	}
+
 	info, err := c.guests.Inspect(ctx, c.self().Domain)
 	if err != nil || !info.Running() {
 		return reconcile(ctx)
@@ -39,6 +40,7 @@ func (c *reconciler) reconcileWithSwitches(ctx context.Context, x *member) error
 	if err != nil {
 		return errors.Join(reconcile(ctx), err)
 	}
+
 	x.switchGroup = switchGroupName(c.g)
 	return x.handover.step(ctx, time.Now(), handoverEnv{
 		switches: c.node.Switches, group: x.switchGroup, heard: c.number, others: hiddenOwners(c.g),

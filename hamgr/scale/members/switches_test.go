@@ -39,6 +39,7 @@ func TestStraight(t *testing.T) {
 			t.Errorf("%s: %+v", what, r)
 		}
 	}
+
 	if _, err := switchRules(group(), nics[:1], time.Now()); err == nil {
 		t.Error("one of its cards is missing")
 	}
@@ -59,6 +60,7 @@ func TestSilentSwitch(t *testing.T) {
 		}
 		n.now = n.now.Add(time.Second)
 	}
+
 	if !slices.Equal(n.taps[0].owner, n.g.Slots) {
 		t.Error("the taps wait for it")
 	}
@@ -69,6 +71,7 @@ func TestSilentSwitch(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	if len(n.rules.Rules) != 2 {
 		t.Errorf("it has %v", n.rules)
 	}
@@ -79,6 +82,7 @@ func TestSilentSwitch(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	if h.lastRequest.Equal(told) {
 		t.Error("its rules are not renewed, and end")
 	}

@@ -90,6 +90,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		}
 		allSwitches = append(allSwitches, s)
 	}
+
 	localNode := node.New(node.Config{
 		Name: h.cfg.Node, Port: uint16(h.cfg.Port), Endpoint: n.Endpoint, Host: n.Host, Lease: n.Lease,
 		MemoryDir: h.cfg.MemoryDir, DiskDir: h.cfg.DiskDir, RunDir: h.cfg.RunDir, DataDir: h.cfg.DataDir,
@@ -99,11 +100,13 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		EncryptInput: h.cfg.EncryptInput, ClusterID: n.Endpoint.Identity.ClusterID(),
 		Health: &n.Health, StayOnFailedParts: !h.cfg.LeaveFailedParts, ReportProblem: n.ReportProblem,
 	}, n)
+
 	n.OnReload(func(c config.Config) {
 		localNode.SetRates(node.Rates{
 			SyncBandwidth: c.SyncMiB << 20, VerifyInterval: c.VerifyInterval, VerifyRate: c.VerifyMiB << 20,
 		})
 	})
+
 	hostAgent, scaleMembers := agent.New(localNode), members.New(localNode)
 	functions := programs.New(localNode, hosts.Local(hostAgent))
 	hostAgent.Restores = scaleMembers.Restoring
@@ -115,6 +118,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		if err != nil {
 			return err
 		}
+
 		libvirt.Images, libvirt.Log = virt.Images{Own: h.cfg.DiskDir, Shared: h.cfg.SharedStorage}, h.log
 		hostAgent.Connect(libvirt)
 		// Resume the guests that an earlier process has left paused. That must not wait for the cluster.
@@ -123,6 +127,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 			agent.WatchTimelines(ctx, localNode, libvirt)
 			return nil
 		})
+
 		if err := h.join(ctx, n, libvirt); err != nil {
 			return err
 		}
@@ -133,6 +138,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		scaleMembers.Begin(libvirt)
 		return hostAgent.Run(ctx, libvirt, scaleMembers.Run, functions.Run)
 	})
+
 	n.Check(hostAgent.Responds) // systemd's watchdog restarts the daemon if this call hangs
 	// Network functions come first, and pass requests about other names on to the agent.
 	return hosts.Local(functions, hostAgent, scaleMembers, n.Network, networks), nil
