@@ -55,7 +55,7 @@ func TestMemberOfAGroup(t *testing.T) {
 					t.Helper()
 					got, err := l.await(n)
 					if must(t, err); len(got) != n {
-						t.Fatalf("%s: %d frames left, not %d", when, len(got), n)
+						t.Fatalf("%s: got %d frames, want %d", when, len(got), n)
 					}
 					for _, p := range got {
 						if typeOf(p) == 0x0806 && binary.BigEndian.Uint32(p[vnetHeader+28:]) != 0 {

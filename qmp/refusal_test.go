@@ -14,7 +14,7 @@ func TestUnknownCommandIsNoOrdinaryRefusal(t *testing.T) {
 	refused := fmt.Errorf("wrapped: %w", &qmp.CommandError{Class: "GenericError"})
 	for err, ignored := range map[error]bool{unknown: false, refused: true, io.EOF: false} {
 		if got := qmp.UnlessRefused(err); (got == nil) != ignored {
-			t.Errorf("got %v for %#v", got, err)
+			t.Errorf("got %v for %#v, want it ignored = %v", got, err, ignored)
 		}
 	}
 	if !errors.Is(unknown, qmp.ErrUnknownCommand) || errors.Is(unknown, io.EOF) {

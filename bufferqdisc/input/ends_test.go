@@ -38,13 +38,13 @@ func TestEndsOfConnections(t *testing.T) {
 		var ports []uint16
 		for _, c := range e.all() {
 			if c[0].Addr().Is6() != v6 || c[0].Addr() == (netip.Addr{}) {
-				t.Errorf("%v", c)
+				t.Errorf("got %v, want valid addresses with IPv6 = %v", c, v6)
 			}
 			ports = append(ports, max(c[0].Port(), c[1].Port()))
 		}
 
 		if slices.Sort(ports); !slices.Equal(ports, []uint16{1002, 1004, 1008}) {
-			t.Errorf("IPv6 %v: ended: %v", v6, ports)
+			t.Errorf("IPv6 %v: got the closed ports %v, want 1002, 1004 and 1008", v6, ports)
 		}
 		e.since = time.Now().Add(-2 * closedRetention)
 		e.observe(segment(v6, fin, 1012, 80))

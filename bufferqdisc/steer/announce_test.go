@@ -97,13 +97,13 @@ func TestAnnounce(t *testing.T) {
 	a := fmt.Sprintf("%x", arp(1, mac(3), shared, shared))
 	got := heard()
 	if len(got) != 6 || got[0] != a || got[2] != a || got[4] != a || got[1] != got[3] || got[3] != got[5] {
-		t.Fatalf("heard %q", got)
+		t.Fatalf("got the frames %q, want three identical announcements for each address", got)
 	}
 
 	var na []byte
 	fmt.Sscanf(got[1], "%x", &na)
 	if na[54] != layers.ICMPv6TypeNeighborAdvertisement || !rightSum(na) || netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {
-		t.Errorf("%x", na)
+		t.Errorf("got %x, want a valid neighbour advertisement with the member's addresses", na)
 	}
 }
 
@@ -125,7 +125,7 @@ func TestAsk(t *testing.T) {
 		a := netip.MustParseAddr(c.address)
 		q := built(query(a, c.probe))
 		if c.question != nil && string(q) != string(c.question) || c.question == nil && !rightSum(q) {
-			t.Errorf("%s: %x, not %x", a, q, c.question)
+			t.Errorf("%s: got the request %x, want %x with a valid checksum", a, q, c.question)
 		}
 		if verdict, out := run(t, w.toGuest, q); verdict != bpf.Continue || string(out) != string(q) {
 			t.Errorf("%s: the guest does not get the question: %d, %x", a, verdict, out)
@@ -135,12 +135,12 @@ func TestAsk(t *testing.T) {
 		}
 		said, err := w.Addresses()
 		if err != nil || !slices.Equal(said["tap"], []netip.Addr{a}) {
-			t.Errorf("%s: noted is %v, %v", a, said, err)
+			t.Errorf("got %v, %v, want the address %s", said, err, a)
 		}
 		backup := watch(t, nil)
 		must(t, backup.Say("tap", said["tap"]))
 		if again, err := backup.Addresses(); err != nil || !slices.Equal(again["tap"], said["tap"]) {
-			t.Errorf("the backup knows %v, %v", again, err)
+			t.Errorf("got %v, %v on the backup host, want %v", again, err, said)
 		}
 	}
 }

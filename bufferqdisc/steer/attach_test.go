@@ -51,7 +51,7 @@ func TestAttach(t *testing.T) {
 	h := newHost(t)
 	before, taps := h.Traces(), []string{"g0", "g1"}
 	if _, err := Open(taps); !errors.Is(err, ErrNone) {
-		t.Errorf("before: %v", err)
+		t.Errorf("got %v before Attach, want ErrNone", err)
 	}
 	split := Split{Hidden: true}
 	split.Owner[3] = 1
@@ -59,7 +59,7 @@ func TestAttach(t *testing.T) {
 	tables, err := Open(taps)
 	must(t, err)
 	if got, err := tables.Split(); got != split || err != nil {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("got %v, %v, want %v", got, err, split)
 	}
 	flow := Known{Flow: Flow{Proto: 6, Ends: [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:1000"), netip.MustParseAddrPort("10.1.0.1:80")}}, Slot: 3}
 	must(t, tables.Know([]Known{flow}, 0))
@@ -74,10 +74,10 @@ func TestAttach(t *testing.T) {
 	must(t, err)
 	defer tables.Close()
 	if old, err := tables.Old(1 << 40); len(old) != 1 || old[0].Flow != flow.Flow || err != nil {
-		t.Errorf("old flows: %v, %v", old, err)
+		t.Errorf("got the old flows %v, %v, want only %v", old, err, flow.Flow)
 	}
 	if got, err := tables.Split(); got != split || err != nil {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("got %v, %v, want %v", got, err, split)
 	}
 	other := twoCards()
 	for i := range other.NICs {

@@ -76,7 +76,7 @@ func TestEveryMemberAgrees(t *testing.T) {
 					break
 				}
 				if hops == 2 {
-					t.Fatalf("port %d goes round", port)
+					t.Fatalf("the packet from port %d was forwarded again, want at most two hops", port)
 				}
 				f, at = out, out[5]
 			}
@@ -91,7 +91,7 @@ func TestEveryMemberAgrees(t *testing.T) {
 
 	for i := range byte(3) { // even ports only, as Linux takes them: 6, 5 and 5 of 16 slots
 		if served[i] < 96*5/16 || served[i] > 96*6/16 {
-			t.Errorf("flows by member: %v", served)
+			t.Errorf("got %v flows by member, want 30 to 36 for each", served)
 		}
 	}
 }
@@ -325,7 +325,7 @@ func TestByClient(t *testing.T) {
 	list, err := w.Flows(1 << 40)
 	must(t, err)
 	if i := slices.IndexFunc(list, func(k Known) bool { return k.Slot == 2 }); len(list) != 65 || i < 0 || !list[i].ByGuest {
-		t.Errorf("%d flows, %v", len(list), list)
+		t.Errorf("got %d flows, want 65, with the guest's own in slot 2: %v", len(list), list)
 	}
 }
 

@@ -91,16 +91,17 @@ func TestNotHeard(t *testing.T) {
 			t.Errorf("%s: verdict %d, %x, not %x", c.what, verdict, out, c.want)
 		}
 		if c.want != nil && c.f[12] == 0x86 && !rightSum(out) {
-			t.Errorf("%s: wrong checksum", c.what)
+			t.Errorf("%s: got %x, want a valid checksum", c.what, out)
 		}
 		if verdict == bpf.Continue { // an output buffer had the frame
 			if verdict, again := run(t, w.fromGuest, out); verdict != bpf.Continue || !bytes.Equal(again, out) {
-				t.Errorf("%s, a second time: verdict %d, %x", c.what, verdict, again)
+				t.Errorf("%s: got verdict %d and %x on the second pass, want the frame unchanged",
+					c.what, verdict, again)
 			}
 		}
 		w.set(0, 0, false)
 		if verdict, out := run(t, w.fromGuest, c.f); verdict != bpf.Continue || !bytes.Equal(out, c.f) {
-			t.Errorf("%s, not hidden: verdict %d, %x", c.what, verdict, out)
+			t.Errorf("%s: got verdict %d and %x for a visible member, want the frame unchanged", c.what, verdict, out)
 		}
 	}
 }
@@ -110,7 +111,7 @@ func TestClonedMAC(t *testing.T) {
 	w := hide(t)
 	for from, want := range map[byte]int32{0: bpf.Drop, 1: bpf.Continue, 2: bpf.Drop, 3: bpf.Continue} { // 3 may be a machine inside the guest
 		if verdict, _ := run(t, w.fromGuest, ether(mac(from), someone, 0x88b5, make([]byte, 60))); verdict != want {
-			t.Errorf("from %d: verdict %d", from, verdict)
+			t.Errorf("from member %d: got verdict %d, want %d", from, verdict, want)
 		}
 	}
 }
@@ -153,11 +154,11 @@ func TestHears(t *testing.T) {
 			t.Errorf("%s: verdict %d, %x, not %x", c.what, verdict, out, c.want)
 		}
 		if c.f[12] == 0x86 && !rightSum(out) {
-			t.Errorf("%s: wrong checksum", c.what)
+			t.Errorf("%s: got %x, want a valid checksum", c.what, out)
 		}
 		w.set(0, 0, false)
 		if verdict, out := run(t, w.toGuest, c.f); verdict != bpf.Continue || !bytes.Equal(out, c.f) {
-			t.Errorf("%s, not hidden: verdict %d, %x", c.what, verdict, out)
+			t.Errorf("%s: got verdict %d and %x for a visible member, want the frame unchanged", c.what, verdict, out)
 		}
 	}
 }
@@ -182,7 +183,7 @@ func TestAddresses(t *testing.T) {
 			all = append(all, a.String())
 		}
 		if !slices.Equal(all, list) {
-			t.Errorf("%v, not %v", all, list)
+			t.Errorf("got %v, want %v", all, list)
 		}
 	}
 
@@ -226,7 +227,7 @@ func TestStraightFromSwitch(t *testing.T) {
 	}
 	must(t, w.Set(s))
 	if got, err := w.Split(); got != s || err != nil {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("got %+v, %v, want %+v", got, err, s)
 	}
 	w.want("an old flow", "to 0", toMe(testPacket(client, server, 17, udp(1000, 53)...)))
 	w.want("a new flow", "stays", toMe(testPacket(client, server, 17, udp(1002, 53)...)))

@@ -35,13 +35,13 @@ func TestKnownInJSON(t *testing.T) {
 		must(t, err)
 		var got Known
 		if err := json.Unmarshal(text, &got); err != nil || got != k {
-			t.Fatalf("%v became %s and %v, %v", k, text, got, err)
+			t.Fatalf("decoding %s: got %v, %v, want %v", text, got, err, k)
 		}
 		if k.Flow.name().flow() != k.Flow {
 			t.Fatalf("%v became %v in the tables", k.Flow, k.Flow.name().flow())
 		}
 		if most := map[bool]int{true: 38, false: 70}[k.Ends[0].Addr().Is4()]; len(text) > most {
-			t.Fatalf("%d bytes", len(text))
+			t.Fatalf("got %d bytes, want at most %d", len(text), most)
 		}
 	})
 }
@@ -58,7 +58,7 @@ func TestBadKnown(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var k Known
 		if k.UnmarshalText([]byte(rapid.StringMatching(`[A-Za-z0-9_-]{0,70}`).Draw(t, "text"))) == nil && (k.Idle < 0 || k.Age < 0 || k.Slot >= Slots) {
-			t.Fatalf("%+v", k)
+			t.Fatalf("got %+v, want a valid slot and no negative times", k)
 		}
 	})
 }
@@ -91,7 +91,7 @@ func TestLists(t *testing.T) {
 		for _, k := range got {
 			names = append(names, string(rune('0'+k.Ends[0].Port())))
 			if k.Ends[0].Port() == 7 && (k.Age < time.Hour-2*time.Second || k.Age > time.Hour+time.Minute) {
-				t.Errorf("the age is %v", k.Age)
+				t.Errorf("got the age %v, want about an hour", k.Age)
 			}
 		}
 		if slices.Sort(names); strings.Join(names, "") != want {
@@ -102,7 +102,7 @@ func TestLists(t *testing.T) {
 	check("old, and not idle", "137", w.Old, 30*time.Second)
 	check("all", "123567", w.Flows, time.Hour)
 	if n, err := w.Counts(time.Hour); n != 6 || err != nil {
-		t.Errorf("%d flows, %v", n, err)
+		t.Errorf("got %d flows, %v, want 6", n, err)
 	}
 	must(t, w.Forget(append(all[:2:2], flow(9, nil))))
 	check("after a cut", "37", w.Old, time.Hour)
@@ -110,10 +110,11 @@ func TestLists(t *testing.T) {
 
 	direct, detoured, dropped, err := w.Packets()
 	if direct != 0 || detoured != 1 || dropped != 0 || err != nil {
-		t.Errorf("%d, %d and %d packets, %v", direct, detoured, dropped, err)
+		t.Errorf("got %d direct, %d forwarded and %d dropped packets, %v, want 0, 1 and 0",
+			direct, detoured, dropped, err)
 	}
 	if s := all[0].String(); s != "tcp 10.0.0.1:1 10.1.0.1:80" {
-		t.Error(s)
+		t.Errorf("got %q, want tcp 10.0.0.1:1 10.1.0.1:80", s)
 	}
 }
 
@@ -144,11 +145,11 @@ func TestEnd(t *testing.T) {
 	must(t, err)
 	for _, k := range list {
 		if k.Closed != (max(k.Ends[0].Port(), k.Ends[1].Port()) == 1000) {
-			t.Errorf("%v: closed %v", k, k.Closed)
+			t.Errorf("%v: got Closed = %v, want it only for port 1000", k, k.Closed)
 		}
 	}
 
 	if len(list) != 14 {
-		t.Errorf("%d flows", len(list))
+		t.Errorf("got %d flows, want 14", len(list))
 	}
 }

@@ -15,7 +15,7 @@ func TestAnswers(t *testing.T) {
 	w.from(back(testPacket(client, server, 6, tcp(1000, 80, syn|ack)...)))
 	w.from(testPacket(server, client, 17, udp(2000, 53)...))
 	if taken, refused, err := w.Answers(time.Minute); taken+refused != 0 || err != nil {
-		t.Errorf("in this moment: %d, %d, %v", taken, refused, err)
+		t.Errorf("got %d taken and %d refused flows, %v, want none yet", taken, refused, err)
 	}
 	flows := map[name]record{}
 	must(t, w.records(func(n name, r record, _ bool) {
@@ -26,7 +26,7 @@ func TestAnswers(t *testing.T) {
 		must(t, w.maps.young.Put(n, r))
 	}
 	if taken, refused, err := w.Answers(time.Minute); taken != 1 || refused != 5 || err != nil {
-		t.Errorf("%d taken, %d refused, %v", taken, refused, err)
+		t.Errorf("got %d taken and %d refused flows, %v, want 1 and 5", taken, refused, err)
 	}
 
 	// A restored guest has had its flows elsewhere, and may have said nothing here yet.

@@ -25,10 +25,10 @@ func TestYields(t *testing.T) {
 		run(t, w.fromGuest, arp(2, mac(0), shared, client))
 		run(t, w.fromGuest, nd(136, mac(0), shared6, client6, shared6))
 		if verdict, _ := run(t, w.toGuest, c.f); verdict != bpf.Continue {
-			t.Errorf("%s: verdict %d", c.what, verdict)
+			t.Errorf("%s: got verdict %d, want Continue", c.what, verdict)
 		}
 		if s, err := w.Split(); err != nil || s.Hidden != c.yield {
-			t.Errorf("%s: hidden %v, %v", c.what, s.Hidden, err)
+			t.Errorf("%s: got Hidden = %v, %v, want %v", c.what, s.Hidden, err, c.yield)
 		}
 		want := map[bool]int32{true: bpf.Drop, false: bpf.Continue}[c.yield]
 		if verdict, _ := run(t, w.fromGuest, arp(2, mac(0), shared, client)); verdict != want {

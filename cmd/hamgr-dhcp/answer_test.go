@@ -127,16 +127,16 @@ func TestTerms(t *testing.T) {
 		ack := s.join(machine(1), dhcpv4.WithOption(dhcpv4.OptHostName("lap\x1btop")))
 		ones, _ := ack.SubnetMask().Size()
 		if ones != 24 || len(ack.DNS()) != 2 || ack.DomainName() != "example.org" || ack.Router()[0].String() != "10.0.0.50" || ack.IPAddressLeaseTime(0) != time.Hour {
-			t.Error(ack.Summary())
+			t.Errorf("got %s, want the configured mask, DNS servers, domain, router and lease time", ack.Summary())
 		}
 		informed := s.want(message(machine(2), dhcpv4.MessageTypeInform, dhcpv4.WithClientIP(net.IPv4(10, 0, 0, 9))), dhcpv4.MessageTypeAck, "0.0.0.0")
 		if informed.IPAddressLeaseTime(0) != 0 || len(informed.DNS()) != 2 || informed.ClientIPAddr.String() != "10.0.0.9" {
-			t.Error(informed.Summary())
+			t.Errorf("got %s, want the configuration for 10.0.0.9 without a lease", informed.Summary())
 		}
 		var rows []Row
 		must(t, s.f.Do(func(t vnf.Turn) { rows = s.list(t) }))
 		if len(rows) != 1 || rows[0].Address.String() != ack.YourIPAddr.String() || rows[0].Host != "laptop" || !rows[0].Until.Equal(time.Now().Add(time.Hour)) {
-			t.Errorf("%+v", rows)
+			t.Errorf("got %+v, want a one-hour lease for laptop", rows)
 		}
 	})
 }
@@ -147,7 +147,7 @@ func TestRelay(t *testing.T) {
 		port := dhcpv4.WithOption(dhcpv4.OptRelayAgentInfo(dhcpv4.OptGeneric(dhcpv4.AgentCircuitIDSubOption, []byte("port 7"))))
 		ack := s.join(machine(1), dhcpv4.WithRelay(net.IPv4(10, 1, 0, 1)), port)
 		if !netip.MustParsePrefix("10.1.2.0/24").Contains(addr(ack.YourIPAddr)) || ack.GatewayIPAddr.String() != "10.1.0.1" || ack.DomainName() != "branch.example.org" {
-			t.Error(ack.Summary())
+			t.Errorf("got %s, want a lease in the relay's subnet", ack.Summary())
 		}
 		if got := ack.RelayAgentInfo(); got == nil || string(got.Get(dhcpv4.AgentCircuitIDSubOption)) != "port 7" {
 			t.Error("the relay's option has not come back")
@@ -291,7 +291,7 @@ func TestClones(t *testing.T) {
 			offer := ask(message(machine(n), dhcpv4.MessageTypeDiscover, id))
 			ack := ask(message(machine(n), dhcpv4.MessageTypeRequest, id, dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.IPv4(10, 0, 0, 53))), dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(offer.addr.AsSlice()))))
 			if ack.reply != dhcpv4.MessageTypeAck || up[ack.addr.String()] {
-				t.Fatalf("machine %d gets %v", n, ack)
+				t.Fatalf("machine %d: got %v, want an acknowledgement for an unused address", n, ack)
 			}
 			up[ack.addr.String()] = true
 			return ack.addr.String()

@@ -88,7 +88,7 @@ func TestHostDies(t *testing.T) {
 	var text strings.Builder
 	printRows(&text, rows)
 	if err != nil || len(rows) != 4 || strings.Count(text.String(), "leased") != 3 || strings.Count(text.String(), "in use") != 1 {
-		t.Errorf("%v\n%s", err, text.String())
+		t.Errorf("got %v and this list, want three leases and one address in use:\n%s", err, text.String())
 	}
 }
 
@@ -113,9 +113,9 @@ func TestListen(t *testing.T) {
 		t.Errorf("dnsmasq cannot start: %v", err)
 	}
 	if _, err := listen("br0"); err == nil || !strings.Contains(err.Error(), "another DHCP server is running on br0") {
-		t.Errorf("a second server: %v", err)
+		t.Errorf("got %v for a second server, want an error that names the first", err)
 	}
 	if _, err := listen("br7"); err == nil || !strings.Contains(err.Error(), "no network interface br7") {
-		t.Errorf("no device: %v", err)
+		t.Errorf("got %v for a missing device, want an error that names it", err)
 	}
 }

@@ -118,7 +118,7 @@ func hostDies(t *testing.T, config string) {
 		fmt.Fprintln(c, line)
 		var got string
 		if _, err := fmt.Fscan(c, &from, &got); err != nil || got != line {
-			t.Fatalf("said %q, heard %q, %v", line, got, err)
+			t.Fatalf("got %q, %v, want %q", got, err, line)
 		}
 		return from
 	}

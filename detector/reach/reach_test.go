@@ -32,7 +32,7 @@ func TestAsk(t *testing.T) {
 				from, to := network(t, v6, c.there, c.closed)
 				r, err := Ask(t.Context(), from, to, key)
 				if err != nil || r != (Result{"m", 9000, c.want}) {
-					t.Errorf("%+v, %v", r, err)
+					t.Errorf("got %+v, %v, want a largest probe of %d", r, err, c.want)
 				}
 			})
 		}
@@ -57,7 +57,7 @@ func TestRouter(t *testing.T) {
 	answering(t, there, to, false)
 	here.Enter()
 	if r, err := Ask(t.Context(), from, to, key); err != nil || r != (Result{"a", 1500, 1500}) {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("got %+v, %v, want an MTU of 1500", r, err)
 	}
 }
 
@@ -133,7 +133,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a := Answer(b, key)
 		if len(a) > len(b) || Answer(a, key) != nil {
-			t.Errorf("%d octets for %d", len(a), len(b))
+			t.Errorf("got %d bytes for a probe of %d, want no more, and no answer to the answer", len(a), len(b))
 		}
 		if len(b) >= messageLength && (a != nil) != (string(b[:len(probeMagic)]) == probeMagic && bytes.Equal(b[:messageLength], appendMAC(bytes.Clone(b[:macOffset]), key))) {
 			t.Errorf("%x has the answer %x", b, a)

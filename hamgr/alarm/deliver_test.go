@@ -173,13 +173,13 @@ func TestAnswers(t *testing.T) {
 		s := newSender(destination{Receiver: c.receiver}, slog.New(slog.DiscardHandler))
 		err := s.try(t.Context(), Notice{Type: Test})
 		if got := list[len(list)-1]; got != c.asked || err == nil && c.err != "" || err != nil && (c.err == "" || !strings.HasPrefix(err.Error(), c.err)) {
-			t.Errorf("%s was asked %q: %v", c.receiver.URL, got, err)
+			t.Errorf("%s: got the request %q and %v, want %q and %q", c.receiver.URL, got, err, c.asked, c.err)
 		}
 		if busy, ok := errors.AsType[retryAfterError](err); ok != strings.HasSuffix(c.receiver.URL, "busy") || ok && busy.wait != 28*time.Second {
 			t.Errorf("%s is left alone for %v", c.receiver.URL, busy.wait)
 		}
 		if strings.Contains(s.Name()+s.key(), "me") || s.key() != (destination{Receiver: config.Receiver{Type: c.receiver.Type, URL: strings.NewReplacer("me:pass%2Fword@", "", "me@", "").Replace(c.receiver.URL)}}).key() {
-			t.Errorf("%s tells a password", s.Name())
+			t.Errorf("got a key for %s that depends on its credentials, want one that does not", s.Name())
 		}
 	}
 }
@@ -202,7 +202,7 @@ func TestAway(t *testing.T) {
 	slow.SetAway(0)
 	news.Await(t, "the slow one is told", func() bool { return len(slow.Taken()) == 2 })
 	if got := slow.Taken(); got[0]["cause"] != "first" || got[1]["cause"] != "second" {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want the causes first and second", got)
 	}
 	news.Await(t, "that is said", func() bool { return strings.Contains(l.String(), "accepts alarms again") })
 }
@@ -243,7 +243,7 @@ func TestRefused(t *testing.T) {
 		r.Send(event(core.GoSolo, "second"))
 		news.Await(t, "the second", func() bool { return strings.Contains(got.String(), "second") })
 		if !strings.Contains(l.String(), fmt.Sprint(status)) {
-			t.Error(l)
+			t.Errorf("got the log %q, want status %v in it", l, status)
 		}
 	}
 }
@@ -269,15 +269,15 @@ func TestSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := check.Receive(t, tokens, "an alarm with a token"); got != "Bearer abc" {
-		t.Errorf("token %q", got)
+		t.Errorf("got %q, want Bearer abc", got)
 	}
 
 	check.Receive(t, tokens, "a second alarm")
 	if elsewhere.String() != "" {
-		t.Errorf("another server got %s", elsewhere.String())
+		t.Errorf("got %s at another server, want no request", elsewhere.String())
 	}
 	if strings.Contains(l.String(), "secret") || strings.Contains(l.String(), "abc") {
-		t.Error(l)
+		t.Errorf("got the log %q, want no secret in it", l)
 	}
 
 	s := newSender(destination{Receiver: config.Receiver{Type: "webhook", URL: srv.URL + "/secret"}}, slog.New(slog.DiscardHandler))
@@ -308,7 +308,7 @@ func TestTooMany(t *testing.T) {
 		got = append(got, n.ID+" "+string(n.Stage))
 	}
 	if fmt.Sprint(got) != "[hamgr.protection.degraded/web2 begins hamgr.protection.solo/web1 ends]" || !strings.Contains(l.String(), "dropped=1023") {
-		t.Errorf("%v: %s", got, l)
+		t.Errorf("got %v and the log %s, want the last notice of each alarm and dropped=1023", got, l)
 	}
 }
 
@@ -324,14 +324,14 @@ func TestFrom(t *testing.T) {
 	down := event(core.FailOver, "any words")
 	down.HostDown = true
 	if a, ok := From(down); !ok || a.Type != HostDown || a.Details["status"] != "down" || a.Details["severity"] != "CRITICAL" {
-		t.Errorf("a host is down: %+v", a)
+		t.Errorf("got %+v, want a critical alarm that the host is down", a)
 	}
 
 	a, ok := From(event(core.GoSolo, "no heartbeat from h2"))
 	want := map[string]string{"hostname": "h1", "status": "down", "severity": "MAJOR", "monitor": "hamgr",
 		"monitor_event_id": "hamgr-7", "domain": "web1", "target": "h2", "generation": "3", "cause": "no heartbeat from h2"}
 	if !ok || a.Type != Solo || !maps.Equal(a.Details, want) || a.Time != "2026-01-02T11:00:00.000005" {
-		t.Errorf("%+v", a)
+		t.Errorf("got %+v, want a solo alarm with the event's time and the details %v", a, want)
 	}
 
 	for kind := range forms {
@@ -342,7 +342,7 @@ func TestFrom(t *testing.T) {
 
 	off := event(core.Unprotect, "the guest was shut down")
 	if a, ok = From(event(core.ShutDown, "")); !ok || a.Type != Ended {
-		t.Errorf("a shutdown: %+v", a)
+		t.Errorf("got %+v for a shutdown, want the type Ended", a)
 	}
 	off.GuestEnded = true
 	if a, ok = From(off); !ok || a.Type != Ended || a.Details["severity"] != "MINOR" {
@@ -351,7 +351,7 @@ func TestFrom(t *testing.T) {
 
 	for _, k := range []core.Kind{core.RegisterNode, core.Protect, core.Unprotect, core.Assign, core.Restored} {
 		if _, ok := From(event(k, "x")); ok {
-			t.Errorf("%s is alarming", k)
+			t.Errorf("got an alarm for %s, want none", k)
 		}
 	}
 }

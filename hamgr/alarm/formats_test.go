@@ -47,7 +47,7 @@ func TestFormats(t *testing.T) {
 			}
 		}
 		if l.String() != "" {
-			t.Errorf("%s: %s", kind, l)
+			t.Errorf("%s: got the log %s, want it empty", kind, l)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func TestAlertEnds(t *testing.T) {
 	s := destination{Cluster: "prod"}
 	a, b := alertmanager(began, s).(alert), alertmanager(over, s).(alert)
 	if fmt.Sprint(a.Labels) != fmt.Sprint(b.Labels) || !a.EndsAt.After(time.Now()) || !b.EndsAt.Equal(noon) || !b.StartsAt.IsZero() {
-		t.Errorf("%+v\n%+v", a, b)
+		t.Errorf("got %+v and %+v, want an active and a resolved alert with equal labels", a, b)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestMasakariFenced(t *testing.T) {
 	n, _ := Of(hostDown())
 	for fenced, want := range map[bool]string{false: "host_status:UNKNOWN", true: "host_status:NORMAL"} {
 		if got := fmt.Sprint(masakari(n, destination{Receiver: config.Receiver{Fenced: fenced}})); !strings.Contains(got, want) {
-			t.Errorf("fenced %t: %s", fenced, got)
+			t.Errorf("fenced %t: got %s, want %q in it", fenced, got, want)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func TestNextLeader(t *testing.T) {
 	away.SetAway(0)
 	news.Await(t, "the other has all", func() bool { return slices.Contains(words(away), last) })
 	if got := words(away); !slices.Contains(got, "compute.host.down/h1 begins") || slices.Index(got, "compute.host.down/h1 begins") > slices.Index(got, last) {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want the alarm for h1 before %q", got, last)
 	}
 
 	c.about("web1", core.Command{Kind: core.GoSolo, Cause: "h3 is silent"})
@@ -81,7 +81,7 @@ func TestRepeats(t *testing.T) {
 	})
 
 	if !matches(fmt.Sprint(ended["labels"]), "alertname:hamgr.protection.solo guest:web1") {
-		t.Errorf("%v", ended)
+		t.Errorf("got %v, want the labels of web1's solo alarm", ended)
 	}
 	told := len(receiver.Taken())
 	news.Await(t, "its end is repeated, for an Alertmanager whose clock is behind", func() bool { return len(receiver.Taken()) > told+5 })
@@ -133,7 +133,7 @@ func TestEnds(t *testing.T) {
 		step()
 		m, _ := l.nextMemo(c.State())
 		if m.Index == 0 || len(m.Lasting) != 2 {
-			t.Errorf("%+v", m)
+			t.Errorf("got the memo %+v, want an index and two active alarms", m)
 		}
 
 		c.note(m)
@@ -215,7 +215,7 @@ func TestForgotten(t *testing.T) {
 	}
 	_, s = queued(c, func(string) bool { return false })
 	if n, ok := s.queue.first(); !ok || n.ID != "hamgr.protection.solo/web1" || doctor(n, destination{}) == nil {
-		t.Errorf("%+v", n)
+		t.Errorf("got %+v first, want web1's solo alarm", n)
 	}
 }
 
@@ -255,10 +255,10 @@ func TestShow(t *testing.T) {
 	list, ok := a.Active()
 	slices.SortFunc(list, func(a, b apiv1.Alarm) int { return strings.Compare(a.ID, b.ID) })
 	if !ok || len(list) != 2 || list[0].Host != "h1" || list[0].Guest != "" || list[1].Guest != "web1" || list[1].Cause != "h1 is silent" || list[1].Since.IsZero() {
-		t.Errorf("%+v", list)
+		t.Errorf("got %+v, want the alarms of h1 and web1", list)
 	}
 	got := a.Test(t.Context(), "asked by alice")
 	if len(got) != 2 || got[0] != (apiv1.AlarmTest{Node: "h3", Receiver: "webhook " + there.URL}) || got[1].Receiver != "webhook "+away.URL || !strings.Contains(got[1].Problem, "refused") {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v, want one working receiver and one refused connection", got)
 	}
 }

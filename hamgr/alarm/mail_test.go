@@ -94,7 +94,8 @@ func TestMail(t *testing.T) {
 	m := check.Receive(t, box.got, "a mail")
 	subject, err := new(mime.WordDecoder).DecodeHeader(m.Header.Get("Subject"))
 	if all, _ := m.Header.AddressList("To"); err != nil || len(all) != 2 || m.Header.Get("Bcc") != "" || !strings.HasPrefix(subject, "[site] CRITICAL: hamgr.protection.lost, büro") {
-		t.Errorf("%q, %v in %v", subject, err, m.Header)
+		t.Errorf("got the subject %q, %v in %v, want a critical alarm for two recipients, without Bcc",
+			subject, err, m.Header)
 	}
 
 	if err := send(config.Receiver{URL: "smtp://me:secret@" + addr, To: to}); err == nil || len(box.logins) > 0 {
@@ -102,18 +103,18 @@ func TestMail(t *testing.T) {
 	}
 	check.Must(t, send(config.Receiver{URL: "smtp://me%40example.org:secret@" + addr, To: to, CAFile: authority}))
 	if login := check.Receive(t, box.logins, "a login"); login != "me@example.org:secret" {
-		t.Error(login)
+		t.Errorf("got the login %q, want me@example.org:secret", login)
 	}
 	if err := send(config.Receiver{URL: "smtp://me:wrong@" + addr, To: to, CAFile: authority}); !errors.As(err, new(retryAfterError)) {
 		t.Errorf("a wrong password is tried again at once: %v", err)
 	}
 	if err := send(config.Receiver{URL: "smtp://" + addr, To: "nobody@example.org"}); !errors.Is(err, errRefused) {
-		t.Errorf("an unknown address: %v", err)
+		t.Errorf("got %v for an unknown address, want errRefused", err)
 	}
 
 	box, addr, _ = mailServer(t, false)
 	if err := send(config.Receiver{URL: "smtp://me:secret@" + addr, To: to}); err == nil || len(box.logins) > 0 {
-		t.Errorf("a password without TLS: %v", err)
+		t.Errorf("got %v for a password without TLS, want an error and no login", err)
 	}
 	check.Must(t, send(config.Receiver{URL: "smtp://" + addr, To: to}))
 	check.Receive(t, box.got, "a mail without TLS")

@@ -45,7 +45,7 @@ func TestBackupAlarm(t *testing.T) {
 func web1After(t *testing.T, commands ...core.Command) core.State {
 	s := newAgreed(t).State().Clone()
 	if p := s.Protections["web1"]; p.Phase != core.Protected {
-		t.Fatalf("web1 is %s", p.Phase)
+		t.Fatalf("got the phase %s for web1, want protected", p.Phase)
 	}
 	for _, c := range commands {
 		c.Domain, c.Generation = "web1", s.Protections["web1"].Generation
@@ -128,11 +128,11 @@ func TestSolo(t *testing.T) {
 	c.about("web1", core.Command{Kind: core.GoSolo, Cause: "h2 is silent"})
 	events := c.State().Events
 	if n, _ := Of(events[len(events)-1]); n.text() != "hamgr.protection.solo, web1 on h1: h2 is silent" {
-		t.Error(n.text())
+		t.Errorf("got %q, want the cause that h2 is silent", n.text())
 	}
 	c.about("web1", core.Command{Kind: core.Assign, Backup: "h3"})
 	if n := found(c.State())["hamgr.protection.solo/web1"]; n.text() != "hamgr.protection.solo, web1 on h1: h3 is getting its new replica" {
-		t.Error(n.text())
+		t.Errorf("got %q, want the cause that h3 is getting the new replica", n.text())
 	}
 }
 
@@ -178,7 +178,7 @@ func TestRoom(t *testing.T) {
 		for i, want := range []int{0, 1, 0} {
 			l.follow(c.State())
 			if got := l.lasting(); len(got) != want || want > 0 && got[0].ID != "hamgr.host.room/h1" {
-				t.Errorf("step %d: %+v", i, got)
+				t.Errorf("step %d: got %+v, want %d capacity alarms for h1", i, got, want)
 			}
 			if time.Sleep(neededAfter); want > 0 {
 				shortages = nil
@@ -204,7 +204,7 @@ func TestNeeded(t *testing.T) {
 			time.Sleep(step.after)
 			l.follow(c.State())
 			if got := l.lasting(); len(got) != step.want || step.want > 0 && (got[0].ID != "hamgr.host.needed/h1" || got[0].Cause != "web1 would not survive the failure of h1: 0 of 1 managers would be alive") {
-				t.Errorf("%+v", got)
+				t.Errorf("got %+v, want %d alarms that web1 depends on h1", got, step.want)
 			}
 		}
 

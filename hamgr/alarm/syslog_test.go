@@ -29,7 +29,7 @@ func TestSyslog(t *testing.T) {
 	udp.SetReadDeadline(time.Now().Add(patience))
 	n, _, err := udp.ReadFrom(packet)
 	if err != nil || !rfc5424.Match(packet[:n]) {
-		t.Errorf("%q, %v", packet[:n], err)
+		t.Errorf("got %q, %v, want an RFC 5424 message", packet[:n], err)
 	}
 
 	conn, err := tcp.Accept()
@@ -40,6 +40,6 @@ func TestSyslog(t *testing.T) {
 
 	stream, err := io.ReadAll(conn)
 	if m := rfc5424.FindStringSubmatch(string(stream)); err != nil || m == nil || m[1] != fmt.Sprint(len(m[2])) {
-		t.Errorf("%q, %v", stream, err)
+		t.Errorf("got %q, %v, want an RFC 5424 message that follows its length", stream, err)
 	}
 }

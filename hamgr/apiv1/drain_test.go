@@ -52,7 +52,7 @@ func TestDrained(t *testing.T) {
 			}
 			time.Sleep(StuckAfter)
 			if d, _ := watch(c.s); d.Stuck != c.stuck {
-				t.Errorf("%+v: %+v", c, d)
+				t.Errorf("%+v: got %+v, want Stuck = %v", c, d, c.stuck)
 			}
 		}
 	})

@@ -30,7 +30,7 @@ func TestFailovers(t *testing.T) {
 
 	got := Failovers(events, "web1")
 	if len(got) != len(want) {
-		t.Fatalf("%+v", got)
+		t.Fatalf("got %+v, want %d failovers", got, len(want))
 	}
 	for i, f := range got {
 		var moments []string
@@ -56,7 +56,7 @@ func TestLastHeartbeat(t *testing.T) {
 	dead, cause := sight.Suspected("h1", []string{"h3"}, now)
 	got := Failovers([]core.Event{{Kind: core.FailOver, Domain: "web1", Generation: 2, Time: now, Cause: cause}}, "web1")
 	if !dead || len(got) != 1 || got[0].Moments[0] != (Moment{LastHeartbeat, time.Unix(1000, 0)}) {
-		t.Errorf("%q tells %+v", cause, got)
+		t.Errorf("%q: got %+v, want one failover that starts with the last heartbeat", cause, got)
 	}
 }
 
@@ -68,6 +68,6 @@ func TestFailoverClocks(t *testing.T) {
 	f.Add(Running, time.UnixMilli(2000))
 	f.Add(Loaded, time.Time{})
 	if len(f.Moments) != 2 || f.Moments[0].What != Decided || f.Moments[1] != (Moment{Running, time.UnixMilli(900)}) {
-		t.Errorf("%+v", f.Moments)
+		t.Errorf("got %+v, want Decided and then Running", f.Moments)
 	}
 }

@@ -48,7 +48,7 @@ func TestFirstCopy(t *testing.T) {
 		}
 
 		if p := WatchFirstCopy(core.Protection{Owner: core.Owner{Generation: 1}})(guest(core.Syncing, 1, "h2")).Percent; p != 40 {
-			t.Error(fmt.Sprint(p, " %"))
+			t.Errorf("got %v%%, want 40%%", p)
 		}
 	})
 }

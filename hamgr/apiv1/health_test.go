@@ -61,7 +61,7 @@ func TestHealth(t *testing.T) {
 				t.Errorf("%d, of %q: %+v, %v; want %q", i, domain, h, err, wrong)
 			}
 			if domain == "" && len(h.Missing) != c.missing {
-				t.Errorf("%d: %q is missing", i, h.Missing)
+				t.Errorf("case %d: got the missing hosts %q, want %d of them", i, h.Missing, c.missing)
 			}
 		}
 	}
@@ -88,7 +88,7 @@ func TestSettled(t *testing.T) {
 			settled bool
 		}{{well, false}, {well, false}, {away, false}, {well, false}, {well, false}, {well, true}} {
 			if h, err := all(c.s); err != nil || h.Settled != c.settled {
-				t.Errorf("%d: %+v, %v", i, h, err)
+				t.Errorf("case %d: got %+v, %v, want Settled = %v", i, h, err, c.settled)
 			}
 			time.Sleep(SettledAfter/2 + time.Millisecond)
 		}

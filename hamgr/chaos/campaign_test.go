@@ -131,20 +131,20 @@ func TestCampaign(t *testing.T) {
 	c.Say = func(text string) { said = append(said, text) }
 	r, err := c.Run(t.Context())
 	if err != nil || !r.OK() || len(r.Failures) < 5 || len(r.Failures) != len(f.ordered) {
-		t.Fatalf("%+v, %v", r, err)
+		t.Fatalf("got %+v, %v, want a passed campaign that lists at least five faults", r, err)
 	}
 	if len(said) != 1+len(r.Failures) || !strings.Contains(said[0], "can take minutes") {
 		t.Errorf("who watches is told too little before the first failure is over: %q", said)
 	}
 	if slices.Sort(f.released); !slices.Equal(f.released, []string{"h1", "h2", "h3"}) {
-		t.Errorf("released: %q", f.released)
+		t.Errorf("got the released hosts %q, want h1, h2 and h3", f.released)
 	}
 	if len(r.Failures[0].Felt[0].Failovers) != 1 {
 		t.Errorf("those before do not belong to it: %+v", r.Failures[0].Felt)
 	}
 	var text strings.Builder
 	if r.Write(&text); !strings.Contains(text.String(), "0 requests lost, 0 connections broken, outage 0.") {
-		t.Error(text.String())
+		t.Errorf("got %q, want a summary without losses", text.String())
 	}
 }
 
@@ -158,11 +158,11 @@ func TestPowerCommand(t *testing.T) {
 		}
 	}
 	if text, err := os.ReadFile(file); err != nil || string(text) != "cycle\nh1\ncycle\n$(false) h2\n" {
-		t.Errorf("%q, %v", text, err)
+		t.Errorf("got the arguments %q, %v, want each host name unchanged", text, err)
 	}
 	c.Power = "echo no such outlet; false"
 	if err := c.switchPower(t.Context(), "h1"); err == nil || !strings.Contains(err.Error(), "no such outlet") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want the command's error", err)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestEndsEarly(t *testing.T) {
 	c := campaign(t, f)
 	c.For = time.Hour
 	if r, err := c.Run(ctx); err != nil || len(r.Failures) != 1 || !r.Interrupted || r.Problem != "" {
-		t.Errorf("interrupted: %+v, %v", r, err)
+		t.Errorf("got %+v, %v, want an interrupted report with one fault", r, err)
 	}
 	f = newFake()
 	f.never = true
@@ -187,7 +187,7 @@ func TestEndsEarly(t *testing.T) {
 		t.Errorf("it is not well from the beginning: %v", err)
 	}
 	if len(f.ordered) != 1 {
-		t.Errorf("%q", f.ordered)
+		t.Errorf("got the faults %q, want one", f.ordered)
 	}
 }
 
@@ -197,7 +197,7 @@ func TestOnTheGuestsHost(t *testing.T) {
 	c.Here = "h1"
 	p, err := c.DryRun(t.Context())
 	if err != nil || !slices.ContainsFunc(p.Left, func(s Skipped) bool { return s.Host == "h1" && s.Help == "run it on a host that does not run web1" }) {
-		t.Errorf("%+v, %v", p.Left, err)
+		t.Errorf("got %+v, %v, want h1 skipped, with advice to run the campaign elsewhere", p.Left, err)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestOwnHostFirst(t *testing.T) {
 		hosts = append(hosts, s.Host) // web1 runs on h1, and h2 has its replica
 	}
 	if err != nil || !slices.Equal(slices.Compact(hosts), []string{"h1", "h2", "h3"}) {
-		t.Errorf("%+v, %v", p.Steps, err)
+		t.Errorf("got %+v, %v, want the hosts in the order h1, h2, h3", p.Steps, err)
 	}
 }
 
@@ -239,18 +239,18 @@ func TestRefusals(t *testing.T) {
 			c.change(f)
 			p, err := campaign(t, f).DryRun(t.Context())
 			if err != nil || p.Unwell != "" || len(f.ordered) > 0 {
-				t.Fatalf("%+v, %v, %q", p, err, f.ordered)
+				t.Fatalf("got %+v, %v and the faults %q, want a healthy plan and no fault", p, err, f.ordered)
 			}
 			if c.why != "" && !slices.ContainsFunc(p.Left, func(s Skipped) bool { return s.Host == c.host && strings.Contains(s.Why, c.why) }) {
-				t.Errorf("%+v", p.Left)
+				t.Errorf("got %+v, want %s skipped because of %q", p.Left, c.host, c.why)
 			}
 			for _, s := range p.Steps {
 				if s.Host == c.host && !s.fault.Guest && c.why != "" && c.does == "qemu-killed" {
-					t.Errorf("%v is done", s)
+					t.Errorf("got the step %v, want it skipped", s)
 				}
 			}
 			if c.does != "" && !slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Fault == c.does }) {
-				t.Errorf("no %s in %+v", c.does, p.Steps)
+				t.Errorf("got %+v, want a step with %s", p.Steps, c.does)
 			}
 		})
 	}
@@ -272,7 +272,7 @@ func TestUnwell(t *testing.T) {
 		change(f)
 		p, err := campaign(t, f).DryRun(t.Context())
 		if err != nil || !strings.Contains(p.Unwell, why) {
-			t.Errorf("%s: %q, %v", why, p.Unwell, err)
+			t.Errorf("got %q, %v, want %q", p.Unwell, err, why)
 		}
 	}
 }
@@ -284,7 +284,7 @@ func TestOptions(t *testing.T) {
 		c.Only = []string{only}
 		var e *apiv1.Error
 		if _, err := c.DryRun(t.Context()); !errors.As(err, &e) || e.Advice == "" {
-			t.Errorf("%s: %v", only, err)
+			t.Errorf("%s: got %v, want an error with advice", only, err)
 		}
 	}
 }

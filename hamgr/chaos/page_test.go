@@ -28,7 +28,7 @@ func TestPage(t *testing.T) {
 	}
 	for _, never := range []string{evil, "<script", "http://www", "src="} {
 		if strings.Contains(strings.ReplaceAll(page, "&lt;img src=", ""), never) {
-			t.Errorf("there is %q", never)
+			t.Errorf("got %q in the page, want it absent", never)
 		}
 	}
 }

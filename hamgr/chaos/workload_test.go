@@ -82,10 +82,10 @@ func TestOutage(t *testing.T) {
 	s.after(t, 20)
 	seen, outage := a.mark(false)
 	if seen.Lost+seen.Broken+seen.Calm > 0 || seen.Answers == 0 || outage < away {
-		t.Errorf("away for %v: %+v, %v", away, seen, outage)
+		t.Errorf("got %+v and an outage of %v, want no losses and at least %v", seen, outage, away)
 	}
 	if counts := a.stop(); counts.Lost+counts.Broken+counts.Calm > 0 {
-		t.Errorf("%+v", counts)
+		t.Errorf("got %+v, want no losses", counts)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestLosses(t *testing.T) {
 	s.set(http.StatusOK, false)
 	s.after(t, 20)
 	if seen, _ := a.mark(true); seen.Calm == 0 || seen.Lost+seen.Broken > 0 {
-		t.Errorf("nothing fails: %+v", seen)
+		t.Errorf("got %+v without a fault, want only Calm errors", seen)
 	}
 
 	s.set(0, true)
@@ -150,7 +150,7 @@ func TestHeldConnections(t *testing.T) {
 	}
 	counts := a.stop()
 	if counts.Broken == 0 || counts.Answers == 0 {
-		t.Errorf("%+v", counts)
+		t.Errorf("got %+v, want both broken connections and responses", counts)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestHalfUpgraded(t *testing.T) {
 	for _, name := range []string{"h1", "h2", "h3"} { // the one that leads, and those that would send it there
 		l.sees(name, "all nodes", func(s core.State) bool { return len(s.Nodes) == 4 })
 		if err := l.hosts[name].Propose(t.Context(), stop); !errors.Is(err, core.ErrOlderHost) || err.Error() != "h4 runs an older hamgr: upgrade it first" {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrOlderHost for h4", name, err)
 		}
 	}
 
@@ -60,7 +60,7 @@ func TestDowngraded(t *testing.T) {
 		log.Reset()
 		c.warnOfOlder(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: "h3", RunID: id}})
 		if strings.Contains(log.String(), "was downgraded") != want {
-			t.Errorf("run id %q: %q", id, &log)
+			t.Errorf("run ID %q: got the log %q, want a warning = %v", id, &log, want)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestNotUnderstood(t *testing.T) {
 		t.Errorf("what is known was not applied: %+v", s)
 	}
 	if err := m.Restore(io.NopCloser(strings.NewReader(`{"index":9,"colours":["red"]}`))); err != nil || m.state.Load().Index != 9 {
-		t.Errorf("a snapshot: %v", err)
+		t.Errorf("got %v, want the snapshot restored at index 9", err)
 	}
 
 	lines := strings.Split(strings.TrimSpace(log.String()), "\n")
@@ -103,7 +103,7 @@ func TestRaftIsQuiet(t *testing.T) {
 	log.Error("failed to heartbeat to", "peer", "10.0.0.3", "backoff time", time.Second)
 	log.Warn("election timeout reached")
 	if lines := strings.Split(strings.TrimSpace(out.String()), "\n"); len(lines) != 3 || !strings.Contains(lines[0], "10.0.0.2") || !strings.Contains(lines[1], "10.0.0.3") {
-		t.Errorf("%d lines:\n%s", len(lines), out.String())
+		t.Errorf("got %d lines, want 3 that name both nodes:\n%s", len(lines), out.String())
 	}
 	synctest.Test(t, func(t *testing.T) {
 		log := quiet(slog.New(slog.NewTextHandler(&out, nil)))

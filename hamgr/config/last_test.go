@@ -65,6 +65,6 @@ func TestRunWithLast(t *testing.T) {
 
 	kept, err := os.ReadFile(dir + "/" + lastWorkingFile)
 	if err != nil || string(kept) != good {
-		t.Errorf("it keeps %q, %v", kept, err)
+		t.Errorf("got the saved settings %q, %v, want %q", kept, err, good)
 	}
 }

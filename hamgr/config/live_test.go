@@ -119,7 +119,7 @@ func TestManagersFromTheClusterNeedNoRestart(t *testing.T) {
 	started, file := Default(), Default()
 	file.Managers, file.told = map[string]string{"h2": "10.77.0.2"}, true
 	if got := started.takeReloadable(file); len(got.NeedRestart) > 0 {
-		t.Errorf("got %+v", got)
+		t.Errorf("got %+v, want no key that needs a restart", got)
 	}
 }
 

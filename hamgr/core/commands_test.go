@@ -32,7 +32,7 @@ func TestNewCommand(t *testing.T) {
 		t.Errorf("hosts of the level before understand it: %v", err)
 	}
 	if err := Apply(&s, s.Index+1, c); err != nil || s.Protections["g1"].Pinned != "h2" {
-		t.Fatalf("%+v, %v", s.Protections["g1"], err)
+		t.Fatalf("got %+v, %v, want g1 pinned to h2", s.Protections["g1"], err)
 	}
 	if e := s.Events[len(s.Events)-1]; e.Kind != pin || e.Domain != "g1" || !pin.NewOwner() || s.OwnersIndex != s.Index {
 		t.Errorf("event %+v; the owners last changed at %d of %d", e, s.OwnersIndex, s.Index)

@@ -140,7 +140,7 @@ func TestUnderstood(t *testing.T) {
 	}
 
 	if s.Level() != 1 {
-		t.Errorf("level %d", s.Level())
+		t.Errorf("got level %d, want 1", s.Level())
 	}
 	s.Nodes["h2"], s.Nodes["h3"] = Node{RunID: "d/3"}, Node{RunID: "e/4"}
 	if err := s.Understood(Command{Kind: Change, Options: &Options{AntiAffinity: &group}}); err != nil || s.Level() != 3 {

@@ -162,7 +162,7 @@ func TestTogetherIsBetterThanUnprotected(t *testing.T) {
 			f.happen(2)
 			for name, p := range f.s.Protections {
 				if p.Phase != Protected {
-					t.Fatalf("%s is %s", name, p.Phase)
+					t.Fatalf("%s: got the phase %s, want protected", name, p.Phase)
 				}
 				if near := f.neighbour(p); (near != "") != (p.Together != "") {
 					t.Fatalf("%s is said to be %q, and %q is near: %+v", name, p.Together, near, f.s.Protections)

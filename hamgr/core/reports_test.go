@@ -20,7 +20,7 @@ func TestManyReports(t *testing.T) {
 		say(i, HostReported)
 	}
 	if len(s.Reports) != reportsKept || !s.Nodes["h1"].Drained {
-		t.Errorf("%d reports, %+v", len(s.Reports), s.Nodes["h1"])
+		t.Errorf("got %d reports and %+v, want %d and a drained host", len(s.Reports), s.Nodes["h1"], reportsKept)
 	}
 	for i := range 2 * reportsKept {
 		say(i, ReportOver)

@@ -47,7 +47,7 @@ func TestRecall(t *testing.T) {
 			now := State{Index: 3, GenerationFloor: 1, Nodes: savedState().Nodes}
 			cmd, left := PlanRestore(savedState(), now, c.seen)
 			if !strings.Contains(left["g1"], c.why) || (left["g1"] == "") != (c.at != "") {
-				t.Fatalf("left: %v", left)
+				t.Fatalf("got the skipped guests %v, want the reason %q", left, c.why)
 			}
 			cmd.Time = time.Unix(9, 0)
 			if err := Apply(&now, 4, cmd); err != nil {
@@ -55,11 +55,11 @@ func TestRecall(t *testing.T) {
 			}
 			p, back := now.Protections["g1"]
 			if back != (c.at != "") || now.GenerationFloor != GenerationGap || now.RestoredIndex != 4 || now.OwnersIndex != 4 {
-				t.Fatalf("%+v", now)
+				t.Fatalf("got %+v, want a state restored at index 4, with g1 on %q", now, c.at)
 			}
 			if back && (p.Primary != c.at || p.Phase != Solo || p.Generation != GenerationGap || p.OutputFenced || p.Backup != "" || p.Memory != 5 ||
 				p.Pinned == c.at || now.Definitions["g1"] == "" || !p.Since.Equal(cmd.Time)) {
-				t.Errorf("%+v", p)
+				t.Errorf("got %+v, want g1 restored on %s with its options and definition", p, c.at)
 			}
 		})
 	}
@@ -78,7 +78,7 @@ func TestNumbersDoNotGoBack(t *testing.T) {
 		"a host with much to do": {State{}, State{}, []GuestReport{{Domain: "g9", Note: Note{Generation: 2*GenerationGap - 1}}}},
 	} {
 		if cmd, _ := PlanRestore(c.saved, c.now, c.seen); cmd.RestorePlan.Generation != 2*GenerationGap {
-			t.Errorf("%s: %d", name, cmd.RestorePlan.Generation)
+			t.Errorf("%s: got generation %d, want %d", name, cmd.RestorePlan.Generation, 2*GenerationGap)
 		}
 	}
 }
@@ -109,10 +109,10 @@ func TestReinstateIsRefused(t *testing.T) {
 			c.change(&cmd)
 			before := c.state
 			if err := Apply(&c.state, 1, cmd); !errors.Is(err, c.want) || !Refused(err) {
-				t.Errorf("%v", err)
+				t.Errorf("got %v, want the refusal %v", err, c.want)
 			}
 			if len(c.state.Protections) != len(before.Protections) || c.state.GenerationFloor != before.GenerationFloor || len(c.state.Events) > 0 {
-				t.Errorf("%+v", c.state)
+				t.Errorf("got %+v, want the state unchanged", c.state)
 			}
 		})
 	}

@@ -125,7 +125,7 @@ func TestReplace(t *testing.T) {
 			announced = second
 		}
 		if second > 100 {
-			t.Fatalf("no end: %+v", g)
+			t.Fatalf("got %+v after 100 s, want the change complete", g)
 		}
 	}
 
@@ -149,7 +149,7 @@ func TestNotBooted(t *testing.T) {
 	}
 	w.must(Command{Kind: ScaleMemberIs, Scale: &ScaleStep{Member: 1, Phase: MemberStarting}})
 	if g, _ := w.group(); g.Slots[0] != 0 || g.Slots[15] != 0 || g.Heard != 0 || !slices.Equal(g.Serve, []int{1}) {
-		t.Errorf("%+v", g)
+		t.Errorf("got %+v, want all slots back at member 0, with member 1 still requested", g)
 	}
 	for range 6 {
 		w.tick()
@@ -192,7 +192,7 @@ func TestMemberHostDies(t *testing.T) {
 		w.tick()
 		view := View{Now: w.now, Dead: func(n string) (bool, string) { return n == fmt.Sprintf("h%d", dead+1), "no heartbeat" }, HostSilence: func(string) time.Duration { return 9 * time.Second }}
 		if out := Decide(w.state, view); len(out) > 0 {
-			t.Errorf("a short silence: %+v", out)
+			t.Errorf("got %+v after a short silence, want no decision", out)
 		}
 
 		view.HostSilence = func(string) time.Duration { return LostAfter }
@@ -289,7 +289,7 @@ func TestResize(t *testing.T) {
 	}
 
 	if g, _ := w.group(); !slices.Equal(g.Serve, []int{0, 1}) || g.Members[2].Phase != MemberOff {
-		t.Errorf("%+v", g)
+		t.Errorf("got %+v, want members 0 and 1 active, and member 2 off", g)
 	}
 }
 
@@ -313,7 +313,7 @@ func TestAuto(t *testing.T) {
 	after(1)
 	load(MemberBusy, 0)
 	if got := after(30); !slices.Equal(got, []int{0}) {
-		t.Errorf("at once: %v", got)
+		t.Errorf("got the members %v, want only member 0 so soon", got)
 	}
 	if got := after(40); !slices.Equal(got, []int{0, 1}) {
 		t.Errorf("one is overloaded: %v", got)

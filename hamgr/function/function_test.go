@@ -39,7 +39,7 @@ func TestWhere(t *testing.T) {
 			got = f.Node
 		}
 		if got != c.want || (err != nil) != c.lost {
-			t.Errorf("%s: %q, %v", c.what, got, err)
+			t.Errorf("%s: got %q, %v, want %q and an error = %v", c.what, got, err, c.want, c.lost)
 		}
 	}
 }
@@ -51,14 +51,14 @@ func TestOrder(t *testing.T) {
 		return p, err
 	}
 	if p, err := order(apiv1.ProtectRequest{Mode: core.ModeRestart}, apiv1.DomainInfo{}); err != nil || p.Function {
-		t.Errorf("a guest: %+v, %v", p, err)
+		t.Errorf("got %+v, %v for a guest, want no function", p, err)
 	}
 	if p, err := order(apiv1.ProtectRequest{}, apiv1.DomainInfo{Function: true}); err != nil || !p.Function || p.OnLoss != core.OnLossRestart {
-		t.Errorf("%+v, %v", p, err)
+		t.Errorf("got %+v, %v, want a function that restarts on loss", p, err)
 	}
 	for _, q := range []apiv1.ProtectRequest{{Mode: core.ModeRestart}, {CopyShared: true}} {
 		if _, err := order(q, apiv1.DomainInfo{Function: true}); apiv1.AsError(err).Code != apiv1.CodeBadRequest {
-			t.Errorf("%+v: %v", q, err)
+			t.Errorf("%+v: got %v, want a bad request", q, err)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestTemporaryAddress(t *testing.T) {
 	}
 
 	if err := CheckAddress(temporary); err == nil || !strings.Contains(err.Error(), "temporary") || !strings.Contains(err.Error(), "fd77::2 (eth0)") {
-		t.Errorf("--addr %s: %v", temporary, err)
+		t.Errorf("--addr %s: got %v, want an error that suggests the stable address", temporary, err)
 	}
 	stable := netip.MustParseAddr("fd77::2")
 	if err := CheckAddress(stable); err != nil {
@@ -64,12 +64,12 @@ func TestOnlyAddress(t *testing.T) {
 
 	addAddress(t, "eth0", "10.0.0.1/24", 0)
 	if addr, err := OnlyAddress(); addr.String() != "10.0.0.1" || err != nil {
-		t.Errorf("%s, %v", addr, err)
+		t.Errorf("got %s, %v, want 10.0.0.1", addr, err)
 	}
 	addDevice(t, "eth1")
 	addAddress(t, "eth1", "10.1.0.1/24", 0)
 	if addr, err := OnlyAddress(); err == nil || !strings.Contains(err.Error(), "10.0.0.1 (eth0), 10.1.0.1 (eth1)") {
-		t.Errorf("two networks: %s, %v", addr, err)
+		t.Errorf("got %s, %v with two networks, want an error that lists both", addr, err)
 	}
 
 	eth1, err := netlink.LinkByName("eth1")
@@ -79,7 +79,7 @@ func TestOnlyAddress(t *testing.T) {
 		t.Errorf("with a default route: %s, %v", addr, err)
 	}
 	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err == nil || !strings.Contains(err.Error(), "not an address of this host") {
-		t.Errorf("another host's: %v", err)
+		t.Errorf("got %v, want an error that the address is not this host's", err)
 	}
 }
 
@@ -93,10 +93,10 @@ func TestLease(t *testing.T) {
 	leased.ValidLft, leased.PreferedLft = 3600, 3600
 	check.Must(t, netlink.AddrAdd(bridge.ByName(t, "eth0"), leased))
 	if rows := checkLease("10.0.0.1"); len(rows) != 0 {
-		t.Errorf("a static address: %+v", rows)
+		t.Errorf("got %+v for a static address, want no rows", rows)
 	}
 	if rows := checkLease("10.0.0.2"); len(rows) != 1 || !rows[0].OK || !strings.Contains(rows[0].Advice, "reserve the address") {
-		t.Errorf("a lease: %+v", rows)
+		t.Errorf("got %+v for a lease, want advice to reserve the address", rows)
 	}
 	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err != nil {
 		t.Errorf("a host may join with a lease: %v", err)

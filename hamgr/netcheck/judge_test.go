@@ -122,7 +122,7 @@ func TestOlderHosts(t *testing.T) {
 	}
 	rows := s.rows()
 	if len(rows) != 3 || rows[0].OK || !strings.Contains(rows[0].Detail, "UDP packets do not reach port 7400 of h1 from h2") || !rows[1].OK || !strings.Contains(rows[1].Detail, "hamgr on h2 is too old") {
-		t.Errorf("%+v", rows)
+		t.Errorf("got %+v, want the blocked UDP port, and a note that h2 is too old", rows)
 	}
 }
 
@@ -135,17 +135,17 @@ func TestRows(t *testing.T) {
 	})
 	delete(s.reports, "h3")
 	if rows := s.rows(); len(rows) != 1 || rows[0].OK || !strings.Contains(rows[0].Detail, "h3 does not respond on TCP or UDP port 7400") {
-		t.Errorf("%+v", rows)
+		t.Errorf("got %+v, want one failed row for h3", rows)
 	}
 	s.nodes["h3"] = core.Node{Name: "h3", Drained: true}
 	if rows := s.rows(); len(rows) != 1 || !rows[0].OK {
-		t.Errorf("drained: %+v", rows)
+		t.Errorf("got %+v for a drained host, want one passed row", rows)
 	}
 	if rows := fine(func(string, *apiv1.Path) {}).rows(); len(rows) != 1 || !rows[0].OK || rows[0].Detail != "h2, h3 and this host can reach each other, MTU 9000" {
-		t.Errorf("%+v", rows)
+		t.Errorf("got %+v, want one passed row with MTU 9000", rows)
 	}
 	if rows := (survey{self: "h1", reports: map[string]apiv1.Paths{"h1": {}}}).rows(); len(rows) != 0 {
-		t.Errorf("a single host: %+v", rows)
+		t.Errorf("got %+v for a single host, want no rows", rows)
 	}
 }
 

@@ -70,7 +70,7 @@ func TestCheck(t *testing.T) {
 		t.Errorf("nothing is wrong with h1: %s", text)
 	}
 	if most := surveyTimeout + 10*time.Second; took > most { // a busy machine
-		t.Errorf("it took %v", took)
+		t.Errorf("the check took %v, want at most %v", took, most)
 	}
 }
 

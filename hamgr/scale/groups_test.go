@@ -31,7 +31,7 @@ func TestDrainingWhenApplied(t *testing.T) {
 	} {
 		out := describe(core.State{}, g, map[string]map[string]apiv1.ScaleStats{"h1": {"fw1": {Slots: c.applied}}, "h2": {"fw2": {Slots: after}}})
 		if out.Members[0].Draining != c.draining || out.Members[1].Share != c.share || out.Waits != c.waits {
-			t.Errorf("%s: %+v", c.what, out)
+			t.Errorf("%s: got %+v, want draining %v, share %v and waits %q", c.what, out, c.draining, c.share, c.waits)
 		}
 	}
 }

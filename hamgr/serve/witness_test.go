@@ -110,7 +110,7 @@ func TestAlarmsOfANode(t *testing.T) {
 	}()
 
 	if said, err := systemd.read(); err != nil || said != "READY=1" {
-		t.Fatal(said, err)
+		t.Fatalf("got %q, %v, want READY=1", said, err)
 	}
 	api := client.NewSocketClient(c.Socket)
 	for _, name := range []string{"h2", "h3"} { // nobody hears them
@@ -133,12 +133,12 @@ func TestAlarmsOfANode(t *testing.T) {
 	}
 	var list []apiv1.Alarm
 	if err := api.Do(ctx, http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].Guest != "web1" || list[0].Since.IsZero() {
-		t.Errorf("%+v %v", list, err)
+		t.Errorf("got %+v, %v, want one alarm for web1", list, err)
 	}
 
 	var tests []apiv1.AlarmTest
 	if err := api.Do(ctx, http.MethodPost, "/v1/alarms/test", nil, &tests); err != nil || len(tests) != 2 || tests[0].Problem+tests[1].Problem != "" {
-		t.Errorf("%+v, %v", tests, err)
+		t.Errorf("got %+v, %v, want two successful tests", tests, err)
 	}
 }
 

@@ -242,7 +242,7 @@ func TestOpenVSwitch(t *testing.T) {
 	rules := g.Rules()
 	must(t, sw.Check(ctx, rules))
 	if has, err := sw.Rules(ctx, "fw"); err != nil || len(has.Rules) > 0 {
-		t.Errorf("before: %v, %v", has, err)
+		t.Errorf("got %v, %v, want no rules yet", has, err)
 	}
 	replace("fw", rules)
 	for i := range 200 {
@@ -362,7 +362,7 @@ func TestSwitchByTLS(t *testing.T) {
 	rules := Group{Slots: []int{1, 1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, MACs: macs(2)}.Rules()
 	must(t, sw.Replace(t.Context(), "fw", rules))
 	if got, err := sw.Rules(t.Context(), "fw"); err != nil || !same(got, rules) {
-		t.Errorf("it has %v, %v", got, err)
+		t.Errorf("got %v, %v, want %v", got, err, rules)
 	}
 
 	c.Key = "/nowhere"

@@ -27,15 +27,15 @@ func TestFrame(t *testing.T) {
 		p := gopacket.NewPacket(frame, layers.LayerTypeEthernet, gopacket.Default)
 		segment, _ := p.TransportLayer().(*layers.TCP)
 		if segment == nil || !segment.ACK || segment.SrcPort != 80 || p.NetworkLayer().NetworkFlow().Dst().String() != c.Peer.Addr().String() {
-			t.Fatal(p)
+			t.Fatalf("got %v, want an ACK from port 80 to the peer", p)
 		}
 
 		check.Must(t, segment.SetNetworkLayerForChecksum(p.NetworkLayer()))
 		if err, wrong := p.VerifyChecksums(); err != nil || len(wrong) > 0 {
-			t.Error(err, wrong)
+			t.Errorf("got %v and the mismatches %v, want valid checksums", err, wrong)
 		}
 		if s, ok := parse(frame); !ok || s != (Segment{Connection: c}) {
-			t.Errorf("%+v", s)
+			t.Errorf("got %+v, want the connection %+v", s, c)
 		}
 
 		for flags, want := range map[uint32]bool{ack: true, syn | fin | rst: false} {
@@ -96,7 +96,7 @@ func TestTable(t *testing.T) {
 		}
 	}
 	if n := round(); n != 0 {
-		t.Errorf("afterwards: %d", n)
+		t.Errorf("got %d segments afterwards, want none", n)
 	}
 	for n := range 2 * Most {
 		table.Saw(Segment{Connection: nth(1000 + n)}, now.Add(time.Duration(n)))

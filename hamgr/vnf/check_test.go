@@ -72,7 +72,7 @@ func TestCheck(t *testing.T) {
 		inner := exec.Command(os.Args[0], "-test.run=^TestCheck$")
 		inner.Env = append(os.Environ(), "VNF_MISTAKE="+name)
 		if out, _ := inner.CombinedOutput(); !regexp.MustCompile(mistake.says).Match(out) {
-			t.Errorf("a function that %s: %s", name, out)
+			t.Errorf("for a function that %s: got %s, want %q", name, out, mistake.says)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func (a *answers) wait(t *testing.T, n int) {
 	t.Helper()
 	for end := time.Now().Add(limit); a.number() < n; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("%d answers of %d", a.number(), n)
+			t.Fatalf("got %d replies, want %d", a.number(), n)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestHeld(t *testing.T) {
 	}
 	s := master.Stats()
 	if s.Held != maxHeld+1 || s.Dropped != packets-maxHeld {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want %d held and %d dropped packets", s, maxHeld+1, packets-maxHeld)
 	}
 	master.obey(t, Order{Generation: 2, Role: Master})
 	sent.wait(t, 2+s.Held)
@@ -145,13 +145,13 @@ func TestFenced(t *testing.T) {
 	state.all(t, master)
 	for _, late := range []Order{{Generation: 2, Role: Master}, {Generation: 3, Role: Master}, {Generation: 4, Role: "king"}} {
 		if backup.Obey(late) == nil {
-			t.Errorf("the backup obeys %+v", late)
+			t.Errorf("the backup accepted the outdated order %+v, want an error", late)
 		}
 	}
 
 	backup.obey(t, Order{Generation: 4, Role: Master, Backup: master.addr, Lease: lease})
 	if r := master.wait(t, 3, Fenced); !strings.Contains(r.Err.Error(), "generation is 4") {
-		t.Error(r.Err)
+		t.Errorf("got %v, want an error that names generation 4", r.Err)
 	}
 	if err := master.Do(func(Turn) {}); !errors.Is(err, ErrNotServing) {
 		t.Error(err)

@@ -74,7 +74,7 @@ func TestFailover(t *testing.T) {
 			hosts[0].Handle([]byte{1}, []byte{1}, []byte{2})
 			want := states[0].all(t, hosts[0])
 			if s := hosts[0].Stats(); !s.Protected || s.Entries != 256 || s.Held != 0 || s.Dropped != 0 {
-				t.Errorf("%+v", s)
+				t.Errorf("got %+v, want 256 protected entries, and no held or dropped packets", s)
 			}
 			if err := hosts[1].Do(func(Turn) { t.Error("the backup serves") }); !errors.Is(err, ErrNotServing) {
 				t.Error(err)
@@ -157,7 +157,7 @@ func TestPanic(t *testing.T) {
 	must(t, f.Obey(Order{Generation: 1, Role: Master}))
 	state.mistake = func() { panic("a mistake") }
 	if got := panics(func() { f.Handle([]byte{1}) }); got != "a mistake" {
-		t.Error(got)
+		t.Errorf("got the panic %v, want the handler's own", got)
 	}
 
 	state.mistake = nil
@@ -174,11 +174,11 @@ func TestPanic(t *testing.T) {
 	}
 
 	if got := panics(half); got != "a mistake" {
-		t.Error(got)
+		t.Errorf("got the panic %v, want the turn's own", got)
 	}
 	f.Handle([]byte{1})
 	if err := f.Do(func(Turn) {}); !errors.Is(err, ErrNotServing) || sent.number() != 1 {
-		t.Errorf("%v; %d answers", err, sent.number())
+		t.Errorf("got %v and %d replies, want ErrNotServing and 1", err, sent.number())
 	}
 	if err := f.Obey(Order{Generation: 2, Role: Master}); err == nil {
 		t.Error("it serves with half a turn")

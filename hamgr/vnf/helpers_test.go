@@ -63,10 +63,10 @@ func (h *host) wait(t *testing.T, generation uint64, e Event) Report {
 			case r.Event == e:
 				return r
 			case r.Event != Serving && r.Event != Copied:
-				t.Fatalf("waiting for %q: %+v", e, r)
+				t.Fatalf("got %+v, want the event %q", r, e)
 			}
 		case <-time.After(limit):
-			t.Fatalf("nobody reports %q", e)
+			t.Fatalf("got no report, want the event %q", e)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func serve(args []string) error {
 	}
 	select {
 	case r := <-copied:
-		return fmt.Errorf("the backup: %+v", r)
+		return fmt.Errorf("got the report %+v from the backup, want none yet", r)
 	case <-time.After(check.Patience): // its test kills it much sooner
 		return errors.New("the test has not killed this host")
 	}
@@ -179,7 +179,7 @@ func powerOff(t *testing.T, mode Mode, mistake string) (seen, lost int) {
 		}
 	})
 	if err != nil || len(got) < enough {
-		t.Fatalf("%d clients were answered; %v", len(got), err)
+		t.Fatalf("got replies for %d clients, %v, want at least %d", len(got), err, enough)
 	}
 	return len(got), lost
 }

@@ -81,7 +81,8 @@ func TestNoted(t *testing.T) {
 		side.follow(tape{Reader: bytes.NewReader(log)})
 		side.Close()
 		if len(state.byClient.entries) != 1 || len(reports) != 2 || reports[0] != Copied || reports[1] != Lost {
-			t.Errorf("%s: %v, %v", mode, reports, state.byClient.entries)
+			t.Errorf("%s: got the reports %v and the entries %v, want Copied, Lost and one entry",
+				mode, reports, state.byClient.entries)
 		}
 	}
 }

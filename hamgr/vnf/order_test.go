@@ -46,7 +46,7 @@ func TestLogHasTheOrderOfTurns(t *testing.T) {
 
 			all.Wait()
 			if got := here.all(t, master)[7]; got != turns {
-				t.Errorf("%d of %d were counted", got, turns)
+				t.Errorf("got %d turns, want %d", got, turns)
 			}
 			if mode == Buffer && (log.err != nil || log.last != turns) { // the other log has packets, too
 				t.Errorf("the log ends with %d; %v", log.last, log.err)

@@ -17,7 +17,7 @@ func TestOutputWithoutLease(t *testing.T) {
 		}
 	}
 	if sent.String() != "be" {
-		t.Errorf("%q left without a lease", &sent)
+		t.Errorf("got %q without a lease, want be", &sent)
 	}
 	o.acknowledge(1, forever)
 	if ask := o.release(); ask || sent.String() != "beacdf" {
@@ -35,7 +35,7 @@ func TestNoScanWithoutLease(t *testing.T) {
 	o.add(1, [][]byte{{'b'}}, nil)
 	o.release()
 	if sent.String() != "a" {
-		t.Errorf("%q have left", &sent)
+		t.Errorf("got %q, want a", &sent)
 	}
 }
 

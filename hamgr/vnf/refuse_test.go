@@ -19,7 +19,7 @@ func refused(t *testing.T, master, backup *host, generation uint64, reasons ...s
 		r := h.wait(t, generation, Refused)
 		for _, reason := range reasons {
 			if !strings.Contains(r.Err.Error(), reason) {
-				t.Errorf("%q does not say %q", r.Err, reason)
+				t.Errorf("got %q, want %q in it", r.Err, reason)
 			}
 		}
 	}
@@ -81,7 +81,7 @@ func TestVersions(t *testing.T) {
 	backup.obey(t, Order{Generation: 2, Role: Master})
 	backup.wait(t, 2, Serving)
 	if got := there.all(t, backup)[7]; got != 1 {
-		t.Errorf("the backup has %d", got)
+		t.Errorf("got %d on the backup, want 1", got)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestSlowCopy(t *testing.T) {
 		})
 	}
 	if r := master.wait(t, 1, Lost); !strings.Contains(r.Err.Error(), "too slow") {
-		t.Error(r.Err)
+		t.Errorf("got %v, want an error that the backup is too slow", r.Err)
 	}
 }
 

@@ -37,13 +37,14 @@ func TestTables(t *testing.T) {
 	backup.wait(t, 3, Serving)
 	for name, side := range map[string]*state{"master": &here, "backup": &there} {
 		if got := side.records.entries["copied"].value; !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
 		if got := side.records.entries["logged"].value; !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
 		if len(side.records.entries) != 2 || string(side.hosts.entries[netip.IPv4Unspecified()].value) != "\x01\x02" {
-			t.Errorf("%s: %v %v", name, side.records.entries, side.hosts.entries)
+			t.Errorf("%s: got %v and %v, want two records and the stored host",
+				name, side.records.entries, side.hosts.entries)
 		}
 	}
 

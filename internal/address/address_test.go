@@ -73,7 +73,7 @@ func TestKeep(t *testing.T) {
 	}
 	must(place.Drop(own))
 	if all, err := rtnl.AddrList(link); err != nil || strings.Count(listed(all), "10.77.0.1") != 1 {
-		t.Errorf("there are %s, %v", listed(all), err)
+		t.Errorf("got %s, %v, want 10.77.0.1 exactly once", listed(all), err)
 	}
 }
 

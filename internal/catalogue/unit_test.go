@@ -19,7 +19,7 @@ func forUsers(t *testing.T) []Fault {
 	t.Helper()
 	list, err := ForUsers()
 	if err != nil || len(list) < 10 {
-		t.Fatalf("%d failures, %v", len(list), err)
+		t.Fatalf("got %d faults, %v, want at least 10", len(list), err)
 	}
 	return list
 }
@@ -103,20 +103,20 @@ esac
 		got, err := run(f.Do, addr)
 		lines := strings.Split(strings.TrimSpace(got), "\n")
 		if err != nil || len(lines) != 8 || lines[0] != tool+" INPUT ! -i lo -d "+addr+" -p tcp --dport 7400 -j DROP" || lines[7] != tool+" OUTPUT ! -o lo -s "+addr+" -p udp --sport 7400 -j DROP" {
-			t.Errorf("cut: %q, %v", got, err)
+			t.Errorf("got the rules %q, %v, want the port dropped in both directions", got, err)
 		}
 		if _, err := run(f.Seen, addr); err != nil {
 			t.Errorf("it is not seen: %v", err)
 		}
 		for range 2 { // it may be undone again
 			if got, err := run(f.Undo, addr); err != nil || got != "" {
-				t.Errorf("left: %q, %v", got, err)
+				t.Errorf("got the rules %q, %v after the undo, want none", got, err)
 			}
 		}
 	}
 
 	if got, err := run(f.Do, ""); err == nil || !strings.Contains(got, "no address on that network") {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("got %q, %v, want an error about the missing address", got, err)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestLastWords(t *testing.T) {
 		"done\nstuck\nundone\n":             {},
 	} {
 		if got := parseOutcome(says); got != want {
-			t.Errorf("%q: %+v", says, got)
+			t.Errorf("%q: got %+v, want %+v", says, got, want)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func TestNothingIsBegun(t *testing.T) {
 	defer cancel()
 	for _, f := range []Fault{clock, move} {
 		if err := f.Begin(ctx, Site{}, time.Second); err == nil || !strings.Contains(err.Error(), "is not a fault that a host can inject itself") {
-			t.Errorf("%s: %v", f.Name, err)
+			t.Errorf("%s: got %v, want a refusal", f.Name, err)
 		}
 	}
 }

@@ -42,9 +42,9 @@ func TestAskedAgain(t *testing.T) {
 			case asked != c.asked:
 				t.Errorf("%v: asked %d times, want %d", c.err, asked, c.asked)
 			case c.says == "" && (err != nil || answer != "all"):
-				t.Errorf("%v: %q, %v", c.err, answer, err)
+				t.Errorf("%v: got %q, %v, want the complete list", c.err, answer, err)
 			case c.says != "" && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), c.says)):
-				t.Errorf("%v: %v", c.err, err)
+				t.Errorf("got %v, want %v with %q", err, c.err, c.says)
 			}
 		})
 	}

@@ -26,7 +26,7 @@ func TestArg(t *testing.T) {
 func TestGuest(t *testing.T) {
 	for name, want := range map[string]string{"7": "fa634761", "7a": "7a", "R&D": "'R&D'"} {
 		if got := Guest(name, "fa634761"); got != want {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("%s: got %s, want %s", name, got, want)
 		}
 	}
 }

@@ -218,7 +218,7 @@ func TestGivesUp(t *testing.T) {
 			t.Errorf("after %v: %v, want %v", step.after, err, step.want)
 		}
 		if step.want == nil && p.readyToPause(300*time.Millisecond, at(step.after)) != step.short {
-			t.Errorf("after %v: short %v", step.after, !step.short)
+			t.Errorf("after %v: got readyToPause = %v, want %v", step.after, !step.short, step.short)
 		}
 	}
 }
@@ -228,7 +228,7 @@ func TestBlocked(t *testing.T) {
 	for _, more := range [][]string{nil, {"-usb", "-device", "usb-mtp,rootdir=" + t.TempDir()}} {
 		why, err := Blocked(t.Context(), start(t, more...).client)
 		if text := strings.Join(why, "; "); err != nil || strings.Contains(text, "usb-mtp") != (more != nil) {
-			t.Errorf("with %q: %q, %v", more, text, err)
+			t.Errorf("with %q: got %q, %v, want usb-mtp listed only if the guest has it", more, text, err)
 		}
 	}
 }

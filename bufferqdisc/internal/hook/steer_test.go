@@ -63,7 +63,7 @@ func TestOldInputFilter(t *testing.T) {
 
 		must(t, tap.AttachInput(pass(t)))
 		if got := egress(t, tap); !slices.Equal(got, append(want, Input)) {
-			t.Errorf("steered %v: %v", steered, got)
+			t.Errorf("steered %v: got %v, want %v and the input filter", steered, got, want)
 		}
 		must(t, tap.Detach(Input))
 		if got := egress(t, tap); !slices.Equal(got, want) {
@@ -93,7 +93,7 @@ func TestTheirsBesideSteer(t *testing.T) {
 			err = tap.AttachInput(pass(t))
 		}
 		if !errors.Is(err, ErrInTheWay) {
-			t.Errorf("parent %x: %v", parent, err)
+			t.Errorf("parent %x: got %v, want ErrInTheWay", parent, err)
 		}
 		must(t, tap.Detach(Steer))
 		if kind, err := tap.hookQdisc(); kind != "clsact" || err != nil {

@@ -123,7 +123,7 @@ func TestTranslate(t *testing.T) {
 			"GRE": build(layers.IPProtocolGRE, laptop, web, ""), "nothing": {}, "IPv6": {0x60, 0, 0}, "half a header": part[:22],
 		} {
 			if got := g.pass(p); got != nil {
-				t.Errorf("%s: %x", what, got)
+				t.Errorf("%s: got %x, want the packet dropped", what, got)
 			}
 		}
 	})

@@ -19,12 +19,12 @@ func TestErrors(t *testing.T) {
 		_, out, errOut := n.Hamgr(t, "failover", "web1")
 		n.Want(t, exit, "", "", "failover", "web1")
 		if out != "" || errOut != "hamgr: it is so; and so\n  do that\n" {
-			t.Errorf("%s: %q, %q", code, out, errOut)
+			t.Errorf("%s: got the output %q and the error %q, want only a message and its advice", code, out, errOut)
 		}
 	}
 	var out, errOut bytes.Buffer
 	if code := run(t.Context(), []string{"status", "--socket", filepath.Join(t.TempDir(), "s")}, &out, &errOut); code != 5 || !strings.Contains(errOut.String(), "cannot connect") {
-		t.Error(code, errOut.String())
+		t.Errorf("got exit code %d and %q, want 5 and a connection error", code, errOut.String())
 	}
 }
 

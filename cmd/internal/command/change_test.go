@@ -34,7 +34,7 @@ func TestProtectChanges(t *testing.T) {
 	} {
 		n.Want(t, 0, "web1: options updated\n", "", append([]string{"protect", "web1"}, strings.Fields(c.args)...)...)
 		if !slices.Contains(n.Asked, "PATCH /v1/protections/web1 "+c.body) {
-			t.Errorf("%s: asked %v", c.args, n.Asked)
+			t.Errorf("%s: got the requests %v, want a PATCH with %s", c.args, n.Asked, c.body)
 		}
 		n.Asked = nil
 	}
@@ -43,7 +43,7 @@ func TestProtectChanges(t *testing.T) {
 	n.Want(t, 4, "", "--backup cannot be changed", "protect", "web1", "--backup", "h3", "--epoch", "10ms")
 	n.Want(t, 2, "", "invalid --max-pause 0", "protect", "web1", "--max-pause", "0")
 	if n.Count("PATCH") > 0 {
-		t.Error("changed:", n.Asked)
+		t.Errorf("got the requests %q, want no PATCH", n.Asked)
 	}
 	n.Answers["PATCH /v1/protections/web2"] = []any{apiv1.Failure(apiv1.CodeNotFound, "", "web2 is not protected")} // but the guest is, as web1
 	n.Want(t, 4, "", "web1 is already protected\n", "protect", "web2", "--epoch", "10ms")

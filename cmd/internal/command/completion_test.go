@@ -21,7 +21,7 @@ func TestCompletion(t *testing.T) {
 		var out, errOut bytes.Buffer
 		run(t.Context(), append([]string{"__complete", "--url", n.URL}, args...), &out, &errOut)
 		if !strings.HasPrefix(out.String(), want) {
-			t.Errorf("%v: %q %q", args, out.String(), errOut.String())
+			t.Errorf("%v: got %q and %q, want the prefix %q", args, out.String(), errOut.String(), want)
 		}
 	}
 }

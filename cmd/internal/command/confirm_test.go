@@ -61,7 +61,8 @@ func TestConfirm(t *testing.T) {
 		text := check.Receive(t, said, "what the terminal shows")
 		person.Close()
 		if code != c.code || !strings.Contains(text, c.asks) || c.asks == "" && strings.Contains(text, "[y/N]") || (n.Count(c.order) > 0) != (code == 0) {
-			t.Errorf("%v, %q: exit %d, %q, asked %v", c.args, c.typed, code, text, n.Asked)
+			t.Errorf("%v, typed %q: got exit code %d, %q and the requests %v, want %d and %q",
+				c.args, c.typed, code, text, n.Asked, c.code, c.asks)
 		}
 	}
 }

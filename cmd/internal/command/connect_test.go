@@ -20,7 +20,7 @@ func TestSocket(t *testing.T) {
 		t.Errorf("hamgr listens at /run/other.sock, and its command line asks %s", got)
 	}
 	if got := configuredSocket(file + "none"); got != config.Default().Socket {
-		t.Errorf("without a configuration: %q", got)
+		t.Errorf("got %q without a configuration, want the default socket", got)
 	}
 }
 

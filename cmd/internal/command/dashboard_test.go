@@ -43,12 +43,12 @@ func TestDashboard(t *testing.T) {
 		body, _ := io.ReadAll(r.Body)
 		r.Body.Close()
 		if r.StatusCode != http.StatusOK || !strings.Contains(string(body), c.want) {
-			t.Errorf("%s: %s %s", c.url, r.Status, body)
+			t.Errorf("%s: got %s %s, want 200 and %q", c.url, r.Status, body, c.want)
 		}
 	}
 	stop()
 	if code := check.Receive(t, ended, "the end of hamgr dashboard"); code != 0 || errOut.Len() > 0 {
-		t.Error(code, errOut.String())
+		t.Errorf("got exit code %d and %q, want 0 and no error", code, errOut.String())
 	}
 }
 
@@ -62,6 +62,6 @@ func TestSayRefused(t *testing.T) {
 	want := "hamgr: rejected a connection from local user root, who must run their own hamgr dashboard\n" +
 		"hamgr: rejected a connection from local user 4000000, who must run their own hamgr dashboard\n"
 	if errOut.String() != want {
-		t.Error(errOut.String())
+		t.Errorf("got %q, want %q", errOut.String(), want)
 	}
 }

@@ -20,7 +20,7 @@ func TestEvents(t *testing.T) {
 	n.Want(t, 0, row, "", "events")
 	n.Want(t, 0, row, "", "events", "web1")
 	if _, out, _ := n.Hamgr(t, "events", "web2"); strings.Contains(out, "web1") {
-		t.Error(out)
+		t.Errorf("got %q, want no event of web1", out)
 	}
 	if text := describeEvent(core.Event{Kind: core.GoSolo, Node: "h2", Target: "h1", Cause: "h2 is silent"}); text != "h1 without h2: h2 is silent" {
 		t.Errorf("a guest that stays seems to move: %s", text)
@@ -29,7 +29,7 @@ func TestEvents(t *testing.T) {
 	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{}, []core.Event{later}, apiv1.Failure(apiv1.CodeUnreachable, "", "gone")}
 	code, out, _ := n.Hamgr(t, "events", "--follow", "-o", "json")
 	if lines := strings.Split(strings.TrimSpace(out), "\n"); code != 5 || len(lines) != 2 || !strings.Contains(lines[1], `"restored"`) {
-		t.Errorf("%d, %q", code, out)
+		t.Errorf("got exit code %d and %q, want 5 and two events", code, out)
 	}
 
 	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{later}, apiv1.Failure(apiv1.CodeUnreachable, "", "gone")}

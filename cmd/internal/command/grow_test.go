@@ -20,7 +20,7 @@ func FuzzParseGrowth(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		q, err := parseGrowth(text)
 		if err == nil && (q.Bytes%(1<<20) != 0 || q.Relative != strings.HasPrefix(text, "+")) {
-			t.Errorf("%q: got %+v", text, q)
+			t.Errorf("%q: got %+v, want whole MiB, relative only with a plus sign", text, q)
 		}
 	})
 }

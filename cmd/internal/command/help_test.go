@@ -25,13 +25,13 @@ func TestHelp(t *testing.T) {
 		}
 		var out bytes.Buffer
 		if run(t.Context(), []string{c.Name(), "--help"}, &out, &out) != 0 {
-			t.Error(out.String())
+			t.Errorf("hamgr %s --help failed: %s", c.Name(), out.String())
 		}
 		text, _, _ := strings.Cut(out.String(), "Examples:")
 		_, flags, _ := strings.Cut(out.String(), "Flags:")
 		for line := range strings.Lines(text + flags) {
 			if len(line) > 81 {
-				t.Errorf("hamgr %s --help: %s", c.Name(), line)
+				t.Errorf("hamgr %s --help: got %q, want at most 81 columns", c.Name(), line)
 			}
 		}
 	}
@@ -44,7 +44,7 @@ func TestOlder(t *testing.T) {
 	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "")
 	AliasFlag(c, "lasts", "ttl")
 	if err := c.ParseFlags([]string{"--lasts", "2h"}); err != nil || ttl != 2*time.Hour || strings.Contains(c.Flags().FlagUsages(), "lasts") {
-		t.Errorf("%v, %v: %s", ttl, err, c.Flags().FlagUsages())
+		t.Errorf("got %v, %v, want 2h from a flag that is hidden in:\n%s", ttl, err, c.Flags().FlagUsages())
 	}
 }
 
@@ -88,7 +88,7 @@ func TestWhomToAsk(t *testing.T) {
 	} {
 		var errOut strings.Builder
 		if code := elsewhere(t.Context(), c.args, io.Discard, &errOut); code != c.exit || !strings.Contains(errOut.String(), c.want) {
-			t.Errorf("%v: %d, %s", c.args, code, errOut.String())
+			t.Errorf("%v: got exit code %d and %q, want %d and %q", c.args, code, errOut.String(), c.exit, c.want)
 		}
 	}
 }

@@ -20,13 +20,13 @@ func TestProtect(t *testing.T) {
 	n.Want(t, 0, "web1 is protected: h1 -> h2\n", "web1: copying memory from h1 to h2\nweb1: copying memory from h1 to h2, 60%\n",
 		"protect", "web1", "--backup", "h2", "--epoch", "10ms")
 	if want := `POST /v1/protections {"domain":"web1","backup":"h2","epoch_ms":10,"mode":"buffer","on_loss":"stop"}`; n.Asked[0] != want {
-		t.Errorf("asked %s", n.Asked[0])
+		t.Errorf("got the request %s, want %s", n.Asked[0], want)
 	}
 
 	n.Want(t, 0, `"phase": "protected"`, "", "protect", "web1", "-o", "json")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false", "--input", "off")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","input":false,"on_loss":"stop"}` {
-		t.Errorf("asked %s", got)
+		t.Errorf("got the request %s, want one that disables input copies", got)
 	}
 
 	plain := n.Answers["POST /v1/protections"]
@@ -35,13 +35,13 @@ func TestProtect(t *testing.T) {
 	n.Answers["POST /v1/protections"] = plain
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false", "--probe", "tcp://web1:80", "--probe-timeout", "3s")
 	if got := n.Asked[len(n.Asked)-1]; !strings.Contains(got, `"probe":{"url":"tcp://web1:80","interval_ms":2000,"timeout_ms":3000,"failures":3}`) {
-		t.Error(got)
+		t.Errorf("got the request %s, want a TCP probe with the default options", got)
 	}
 
 	n.Want(t, 2, "", "invalid --input perhaps: must be on or off", "protect", "web1", "--input", "perhaps")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","on_loss":"stop"}` {
-		t.Errorf("asked %s", got)
+		t.Errorf("got the request %s, want only the default options", got)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestProtectTimesOut(t *testing.T) {
 	}()
 	var out, errOut bytes.Buffer
 	if code := run(ctx, []string{"protect", "web1", "--url", n.URL}, &out, &errOut); code != 1 || !strings.Contains(errOut.String(), "hamgr: interrupted; the copy of web1 continues in the background\n  to cancel it, run hamgr unprotect web1\n") {
-		t.Error(code, errOut.String())
+		t.Errorf("got exit code %d and %q, want advice that the copy continues", code, errOut.String())
 	}
 	if n.Count("DELETE") > 0 {
 		t.Error("unprotected")

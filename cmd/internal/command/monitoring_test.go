@@ -70,12 +70,13 @@ func TestEventRelay(t *testing.T) {
 		answer, _ := io.ReadAll(r.Body)
 		r.Body.Close()
 		if r.StatusCode != c.status || !strings.Contains(string(answer), c.want) {
-			t.Errorf("%s: %s %s", c.body, r.Status, answer)
+			t.Errorf("%s: got %s %s, want %d and %q", c.body, r.Status, answer, c.status, c.want)
 		}
 	}
 
 	stop()
 	if code := check.Receive(t, ended, "the end of the command"); code != 0 || n.Count("POST /v1/events "+list) != 1 || !strings.Contains(said.String(), "h2 is drained\n") || !strings.Contains(said.String(), "type is missing\n") {
-		t.Errorf("exit %d, %q; asked %q", code, said.String(), n.Asked)
+		t.Errorf("got exit code %d, %q and the requests %q, want one forwarded list and both results logged",
+			code, said.String(), n.Asked)
 	}
 }

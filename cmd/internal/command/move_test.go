@@ -21,7 +21,7 @@ func TestMoveAndStart(t *testing.T) {
 	n.Want(t, 4, "", "cannot start web1: it is already protected on h1\n", "start", "web1")
 	n.Want(t, 3, "", "web2 is not protected", "start", "web2")
 	if n.Count("POST") > 0 {
-		t.Error("ordered:", n.Asked)
+		t.Errorf("got the requests %q, want no POST", n.Asked)
 	}
 
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "move", "web1", "h2")
@@ -31,6 +31,6 @@ func TestMoveAndStart(t *testing.T) {
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "start", "web1")
 	if want := []string{"{}", `{"lose_newer_writes":true}`, "{}"}; n.Count("POST /v1/protections") != 3 ||
 		!slices.Equal(slices.DeleteFunc(bodies(n.Asked), func(b string) bool { return b == `{"move":"web1"}` }), want) {
-		t.Errorf("asked %q", n.Asked)
+		t.Errorf("got the requests %q, want the bodies %q", n.Asked, want)
 	}
 }

@@ -56,7 +56,7 @@ func TestScaleUsage(t *testing.T) {
 	n.Want(t, 2, "", `--own "192.0.2.7": must be GUEST=ADDRESS`, "scale", "create", "fw", "fw1", "fw2", "--own", "192.0.2.7")
 	n.Want(t, 2, "", `--auto "3..1"`, "scale", "create", "fw", "fw1", "fw2", "--auto", "3..1")
 	if len(n.Asked) > 0 {
-		t.Error(n.Asked)
+		t.Errorf("got the requests %q, want none", n.Asked)
 	}
 	g := firewalls(func(*apiv1.ScaleGroup) {})
 	n.Answers["GET /v1/scale-groups"] = []any{[]apiv1.ScaleGroup{g}}

@@ -85,7 +85,7 @@ func TestStatusClock(t *testing.T) {
 		n.Want(t, 0, c.list, "", "status")
 		n.Want(t, 0, c.one, "", "status", "web1")
 		if _, out, _ := n.Hamgr(t, "status"); c.list == "" && strings.Contains(out, "clock") {
-			t.Errorf("%+v: %s", c.x, out)
+			t.Errorf("%+v: got %s, want no remark about the clock", c.x, out)
 		}
 	}
 }

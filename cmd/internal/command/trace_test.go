@@ -43,7 +43,7 @@ func TestTrace(t *testing.T) {
 	n.Want(t, 0, "failover 2", "", "trace", "web1", "2", "--svg", file)
 	text, err := os.ReadFile(file)
 	if err != nil || strings.Count(string(text), "<rect") != 5 || !strings.Contains(string(text), ">200.0 ms<") || strings.Contains(string(text), "<b>") {
-		t.Errorf("%s, %v", text, err)
+		t.Errorf("got %s, %v, want five bars, their durations and escaped markup", text, err)
 	}
 	for d := xml.NewDecoder(strings.NewReader(string(text))); err == nil; {
 		_, err = d.Token()

@@ -35,13 +35,13 @@ To apply them, run: hamgr tune web1 --yes
 	n.Answers["POST /v1/guests/web1/tuning"] = []any{done}
 	n.Want(t, 0, "Updated the definition of web1. These changes make its pauses about 50% shorter:\n", "", "tune", "web1", "--yes")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/guests/web1/tuning {}` {
-		t.Errorf("asked %s", got)
+		t.Errorf("got the request %s, want a tuning without options", got)
 	}
 	done.Left = []string{"video: VGA instead of virtio"}
 	n.Answers["POST /v1/guests/web1/tuning"] = []any{done}
 	n.Want(t, 0, "Not reverted, because it was edited later: video: VGA instead of virtio\n", "", "tune", "web1", "--undo")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/guests/web1/tuning {"undo":true}` {
-		t.Errorf("asked %s", got)
+		t.Errorf("got the request %s, want an undo", got)
 	}
 	n.Want(t, 1, "", "--undo and --yes cannot be used together", "tune", "web1", "--undo", "--yes")
 

@@ -49,6 +49,6 @@ func TestUsage(t *testing.T) {
 	n.Want(t, 0, "hamgr ", "", "version")
 	n.Want(t, 0, `"go": "go1`, "", "version", "-o", "json")
 	if len(n.Asked) > 0 {
-		t.Error(n.Asked)
+		t.Errorf("got the requests %q, want none", n.Asked)
 	}
 }

@@ -52,7 +52,7 @@ func chromium(t *testing.T) context.Context {
 	ctx, stop = chromedp.NewContext(ctx)
 	t.Cleanup(stop)
 	if err := chromedp.Do(ctx); err != nil {
-		t.Fatalf("%s does not start: %v", path, err)
+		t.Fatalf("start %s: %v", path, err)
 	}
 	return ctx
 }
@@ -100,7 +100,7 @@ func open(browser context.Context, t *testing.T, c *cluster, s screen, address s
 		defer x.mu.Unlock()
 		for _, text := range x.complaints {
 			if x.expected == "" || !strings.Contains(text, x.expected) {
-				t.Errorf("the browser says: %s", text)
+				t.Errorf("unexpected error in the browser: %s", text)
 			}
 		}
 	})

@@ -66,7 +66,7 @@ func TestRequestsArePassedOn(t *testing.T) {
 	} {
 		w := answer(h, fromPage(c.method, c.path, c.body))
 		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"h1"`) {
-			t.Errorf("%s %s: %d %s", c.method, c.path, w.Code, w.Body)
+			t.Errorf("%s %s: got %d %s, want 200 and the node's response", c.method, c.path, w.Code, w.Body)
 		}
 		if want := strings.TrimSpace(c.method + " " + c.path + " " + c.body); len(node.list) == 0 || node.list[len(node.list)-1] != want {
 			t.Errorf("the node was asked %q, want %q", node.list, want)
@@ -79,13 +79,13 @@ func TestFailuresArePassedOn(t *testing.T) {
 	h, _ := newPage(t)
 	w := answer(h, fromPage("GET", "/v1/protections/none", ""))
 	if w.Code != http.StatusInternalServerError || !strings.Contains(w.Body.String(), "there is no such guest") || !strings.Contains(w.Body.String(), "look elsewhere") {
-		t.Error(w.Code, w.Body)
+		t.Errorf("got %d %s, want 500 with the node's message and advice", w.Code, w.Body)
 	}
 	if w := answer(h, fromPage("POST", "/v1/protections", "{")); w.Code != http.StatusBadRequest {
-		t.Error(w.Code, w.Body)
+		t.Errorf("got %d %s for malformed JSON, want 400", w.Code, w.Body)
 	}
 	if w := answer(h, fromPage("POST", "/v1/protections", `"`+strings.Repeat("x", maxRequest)+`"`)); w.Code != http.StatusBadRequest {
-		t.Error("too long a request:", w.Code, w.Body)
+		t.Errorf("got %d %s for an oversized request, want 400", w.Code, w.Body)
 	}
 }
 
@@ -125,7 +125,7 @@ func TestStrangersAreRefused(t *testing.T) {
 		change(r)
 		w := answer(h, r)
 		if w.Code != http.StatusForbidden || !strings.Contains(w.Body.String(), `"forbidden"`) {
-			t.Errorf("%s: %d %s", name, w.Code, w.Body)
+			t.Errorf("%s: got %d %s, want 403", name, w.Code, w.Body)
 		}
 	}
 
@@ -143,19 +143,19 @@ func TestKey(t *testing.T) {
 	w := answer(h, httptest.NewRequest("GET", "http://localhost:9000/?key="+secret, nil))
 	set := w.Header().Get("Set-Cookie")
 	if w.Code != http.StatusSeeOther || w.Header().Get("Location") != "/" || !strings.Contains(set, secret) || !strings.Contains(set, "HttpOnly") || !strings.Contains(set, "SameSite=Strict") {
-		t.Error(w.Code, w.Header())
+		t.Errorf("got %d %v, want a redirect to / with a strict, HTTP-only cookie", w.Code, w.Header())
 	}
 	w = answer(h, httptest.NewRequest("GET", "http://127.0.0.1:7401/?key=guessed", nil))
 	if w.Header().Get("Set-Cookie") != "" {
-		t.Error(w.Header())
+		t.Errorf("got the headers %v, want no cookie", w.Header())
 	}
 	w = answer(h, httptest.NewRequest("GET", "http://[::1]:7401/", nil))
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "<html") {
-		t.Error(w.Code, w.Body)
+		t.Errorf("got %d %s, want 200 and the page", w.Code, w.Body)
 	}
 	for name, want := range map[string]string{"Content-Security-Policy": "default-src 'self';", "X-Content-Type-Options": "nosniff", "X-Frame-Options": "DENY"} {
 		if got := w.Header().Get(name); !strings.HasPrefix(got, want) || strings.Contains(got, "unsafe") {
-			t.Errorf("%s: %q", name, got)
+			t.Errorf("got %s: %q, want the prefix %q and nothing unsafe", name, got, want)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func TestPassedOn(t *testing.T) {
 	}
 	for _, request := range proxiedRoutes {
 		if who := least[request]; who != "viewer" && who != "operator" {
-			t.Errorf("%s is for %q", request, who)
+			t.Errorf("%s: got the role %q, want viewer or operator", request, who)
 		}
 	}
 }
@@ -197,7 +197,7 @@ func TestNames(t *testing.T) {
 		r.Header.Set("Cookie", cookieName(c.cookie)+"="+c.cookie)
 		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: 7401}))
 		if w := answer(h, r); !strings.Contains(w.Body.String(), c.want) {
-			t.Errorf("%s: %d %s", c.host, w.Code, w.Body)
+			t.Errorf("%s: got %d %s, want %q", c.host, w.Code, w.Body, c.want)
 		}
 	}
 }

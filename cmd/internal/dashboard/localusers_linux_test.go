@@ -27,7 +27,7 @@ func dialAs(t *testing.T, user int, to unix.Sockaddr) *os.File {
 
 	fd, err := unix.Socket(family, unix.SOCK_STREAM, 0)
 	if _, back := unix.SetfsuidRetUid(own); back != nil {
-		t.Fatal(back)
+		t.Fatalf("restore the file system user: %v", back)
 	}
 	if err == nil {
 		err = unix.Connect(fd, to)
@@ -116,6 +116,6 @@ func TestGoneIsRefused(t *testing.T) {
 	}
 	defer there.Close()
 	if conn, err := ln.Accept(); err != nil || conn.RemoteAddr().String() != there.LocalAddr().String() {
-		t.Errorf("%v, %v", conn.RemoteAddr(), err)
+		t.Errorf("got a connection from %v, %v, want one from %v", conn.RemoteAddr(), err, there.LocalAddr())
 	}
 }

@@ -171,7 +171,7 @@ func movesByKeyboard(t *testing.T, open opener) {
 	x.do(chromedp.KeyEvent(kb.Enter))
 	x.untilText("dialog .progress", "web1 is running on h2. web1 is protected, with its replica on h1.")
 	if given := c.orders(); given != "POST /v1/protections/web1/failover" {
-		t.Errorf("ordered: %s", given)
+		t.Errorf("got the commands %q, want one failover of web1", given)
 	}
 
 	x.do(chromedp.KeyEvent(kb.Enter)) // the button that closes it has the focus
@@ -216,7 +216,7 @@ func isAskedAgain(t *testing.T, open opener) {
 	x.untilText("dialog", "The cluster has changed. Review")
 	x.untilText("dialog .will", "web1 will move from h2 to h3.")
 	if given := c.orders(); given != "" {
-		t.Errorf("ordered: %s", given)
+		t.Errorf("got the commands %q, want none", given)
 	}
 }
 
@@ -271,7 +271,7 @@ func seesMany(t *testing.T, open opener) {
 	x := open(many(), desk, "")
 	x.untilText(".found", "500 guests")
 	if n := ask[int](x, `document.querySelectorAll('*').length`); n > mostElements {
-		t.Errorf("%d elements", n)
+		t.Errorf("got %d elements, want at most %d", n, mostElements)
 	}
 	x.do(chromedp.Evaluate[chromedp.Void](`[...document.querySelectorAll('.rows .name')].at(-1).focus()`))
 	x.until("there is a next guest for who goes through them by keyboard", `document.activeElement.closest('li').nextElementSibling !== null`)
@@ -401,7 +401,7 @@ func readsStory(t *testing.T, open opener) {
 	var out strings.Builder
 	a := &command.App{Out: &out, ErrOut: &out}
 	if code := a.Run(t.Context(), a.Root(), []string{"trace", "web1", "--url", api.URL}); code != 0 {
-		t.Fatal(out.String())
+		t.Fatalf("got exit code %d, want 0: %s", code, out.String())
 	}
 	if text := ask[string](x, `document.querySelector('.failover pre').textContent`); text != out.String() {
 		t.Errorf("the page has\n%s\nhamgr trace has\n%s", text, out.String())

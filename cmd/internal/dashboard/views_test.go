@@ -267,7 +267,7 @@ func TestOlderNodesGetNoAdvisoryProblems(t *testing.T) {
 		r.Header.Set(apiv1.Forwarded, c.forwarded)
 		s.api().ServeHTTP(w, r)
 		if w.Code != http.StatusOK || strings.Contains(w.Body.String(), "clock-drift") != c.listed {
-			t.Errorf("%+v: got %s", c, w.Body)
+			t.Errorf("%+v: got %s, want clock-drift listed = %v", c, w.Body, c.listed)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestAwaitVotes(t *testing.T) {
 				}
 				awaitVotes(t.Context(), now(), func(context.Context) (apiv1.Status, error) { return now(), nil })
 				if waited := time.Since(start); waited != c.waited {
-					t.Errorf("waited %v, not %v", waited, c.waited)
+					t.Errorf("got a wait of %v, want %v", waited, c.waited)
 				}
 			})
 		})

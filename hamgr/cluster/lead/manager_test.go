@@ -95,7 +95,7 @@ func TestElection(t *testing.T) {
 		r.status[c.leader] = detector.PeerStatus{Suspect: c.silent == c.leader, Refused: c.refused}
 		r.leader = "" // it is still the one that is missed
 		if got := r.does(0); (got == "stand") != (c.waits == 0) {
-			t.Errorf("%+v: %s", c, got)
+			t.Errorf("%+v: got %q, want an immediate candidacy only without a wait", c, got)
 		}
 		r.expect("it has stood", r.does(time.Hour), "")
 	}
@@ -127,7 +127,7 @@ func TestLeases(t *testing.T) {
 
 	settle(true)
 	if v := r.Voter(); !v.Leads || v.Index != 5 || len(v.Withheld) > 0 {
-		t.Errorf("it leads: %+v", v)
+		t.Errorf("got %+v, want a leader at index 5 that withholds no lease", v)
 	}
 	expired := func(want bool, when string) {
 		t.Helper()
@@ -276,7 +276,7 @@ func TestGone(t *testing.T) {
 		{"not heard yet", 7, detector.PeerStatus{State: detector.Alive}, false},
 	} {
 		if got := processGone(core.Node{Started: c.started}, c.seen); got != c.want {
-			t.Errorf("%s: %v", c.name, got)
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
 }
@@ -307,7 +307,7 @@ func TestRound(t *testing.T) {
 	}
 
 	if count[core.FailOver] != maxFailoversPerRound || count[core.Assign] != maxOthersPerRound {
-		t.Errorf("%v", count)
+		t.Errorf("got %v, want the maximum numbers of failovers and assignments", count)
 	}
 }
 

@@ -210,7 +210,7 @@ func (w *world) until(what string, ok func(core.State) bool) {
 		select {
 		case <-changed:
 		case <-late:
-			w.t.Fatalf("not %s: %+v", what, w.State().Events)
+			w.t.Fatalf("timed out, want %s; got the events %+v", what, w.State().Events)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func TestHour(t *testing.T) {
 		time.Sleep(2*Step + time.Second)
 		got := h.Of("g", time.Now())
 		if got.End != time.Now().UTC().Truncate(Step) || got.Step != 10 || len(got.Output) != steps || len(got.Stood) != steps || len(got.Rate) != steps {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want %d steps of 10 s that end now", got, steps)
 		}
 		if a, b, c := value(got.Output, 0), value(got.Output, 1), value(got.Output, 2); a != 2.0 || b != 1.0 || c != nil {
 			t.Errorf("the last steps have %v, %v, %v", a, b, c)
@@ -63,7 +63,7 @@ func TestMemory(t *testing.T) {
 		h.Note(begin.Add(time.Duration(i)*Step), map[string]Sample{"g": {}})
 	}
 	if n := len(h.guests["g"]); n != steps {
-		t.Errorf("%d samples", n)
+		t.Errorf("got %d samples, want %d", n, steps)
 	}
 }
 
@@ -120,6 +120,6 @@ func TestMergeTakesAnything(t *testing.T) {
 	x := 1.0
 	got := Merge(time.Unix(1_800_000_000, 0), []apiv1.History{{}, {End: time.Unix(math.MaxInt64, 0), Output: []*float64{&x}}, {End: time.Unix(1_800_000_000, 0), Output: []*float64{&x, nil}, Stood: []*float64{nil}}})
 	if value(got.Output, 0) != nil || value(got.Output, 1) != nil {
-		t.Errorf("%v, %v", value(got.Output, 0), value(got.Output, 1))
+		t.Errorf("got %v and %v, want no values for the last two steps", value(got.Output, 0), value(got.Output, 1))
 	}
 }

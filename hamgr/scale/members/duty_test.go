@@ -110,7 +110,7 @@ func TestReport(t *testing.T) {
 		g.Version, g.Most, g.Members[1].Draining = 7, c.most, c.draining
 		got := reportOf(g, 1, c.found)
 		if got.Kind != c.want || c.want == core.ScaleMemberIs && got.Scale.Phase != core.MemberStarting || (got.Generation == 7) == (c.want == "" || c.want == core.ScaleBusy) {
-			t.Errorf("%s: %+v", c.what, got)
+			t.Errorf("%s: got %+v, want the kind %q", c.what, got, c.want)
 		}
 	}
 }
@@ -120,21 +120,21 @@ func TestSplitAndGuest(t *testing.T) {
 	g := group()
 	s := splitFor(g, 1, active)
 	if !s.Hidden || s.Asleep || s.Owner[7] != 0 || s.Owner[8] != 1 || s.Prev[8] != 0 || splitFor(g, 0, active).Hidden || !splitFor(g, 0, standby).Asleep {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want a hidden, awake member that owns the second half of the slots", s)
 	}
 
 	nics := []virt.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
 	one, err := steerGuest(g, 1, 3, nics)
 	if err != nil || one.Member != 1 || one.Host != 3 || len(one.NICs) != 2 || one.NICs[1].MAC.String() != "52:54:00:00:01:02" || one.NICs[1].Members[0].String() != "52:54:00:00:01:01" {
-		t.Errorf("%+v, %v", one, err)
+		t.Errorf("got %+v, %v, want host 3 and two interfaces with the members' MAC addresses", one, err)
 	}
 	if !slices.Equal(one.NICs[0].Own, []netip.Addr{netip.MustParseAddr("192.0.2.7")}) || !one.NICs[0].Divided || !one.NICs[1].Divided || one.ByClient {
-		t.Errorf("%+v", one)
+		t.Errorf("got %+v, want its own address, and both networks divided by flow", one)
 	}
 
 	g.ClientSide = "lan"
 	if one, err = steerGuest(g, 1, 3, nics); err != nil || !one.ByClient || !one.NICs[0].Divided || one.NICs[1].Divided {
-		t.Errorf("a NAT: %+v, %v", one, err)
+		t.Errorf("got %+v, %v for a NAT, want only the first network divided, by client", one, err)
 	}
 	before := groupFingerprint(g)
 	if slices.Reverse(g.Members); groupFingerprint(g) == before {
@@ -155,7 +155,7 @@ func TestTally(t *testing.T) {
 		flow(unix.IPPROTO_UDP, 9, 6*time.Minute, false), flow(unix.IPPROTO_TCP, 9, 0, true),
 	}, group(), 0)
 	if s.Flows != 4 || s.Old != 2 || s.OldestSeconds != 7200 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want 4 flows, of which 2 are old, for up to 7200 s", s)
 	}
 }
 

@@ -25,7 +25,7 @@ func TestLoad(t *testing.T) {
 		l.note(apiv1.ScaleStats{CPU: c.cpu, Dropped: dropped}, before)
 		l.since = time.Now().Add(-c.lasts)
 		if said = l.load(said); said != c.want {
-			t.Errorf("%q after %+v", said, c)
+			t.Errorf("got %q after %+v, want %q", said, c, c.want)
 		}
 	}
 }

@@ -77,7 +77,8 @@ func TestRunsElsewhere(t *testing.T) {
 		s := core.State{Nodes: map[string]core.Node{"h2": {Name: "h2"}, "h3": {Name: "h3"}}}
 		c := reconciler{Members: m, s: s, g: g, number: 1, role: active}
 		if err := c.reconcile(t.Context(), &member{attachedFor: groupFingerprint(g)}); err != nil || b.started == moved {
-			t.Errorf("moved %v: started %v, %v", moved, b.started, err)
+			t.Errorf("moved %v: got started = %v, %v, want a start only if the member was not moved",
+				moved, b.started, err)
 		}
 	}
 }

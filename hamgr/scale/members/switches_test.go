@@ -30,13 +30,13 @@ func TestStraight(t *testing.T) {
 		c.change(&g)
 		r, err := switchRules(g, nics, time.Now())
 		if err != nil || len(r.Rules) != c.want {
-			t.Errorf("%s: %+v, %v", what, r, err)
+			t.Errorf("%s: got %+v, %v, want %d rules", what, r, err, c.want)
 		}
 		if c.want == 0 {
 			continue
 		}
 		if one := r.Rules[0]; one.Heard != "52:54:00:00:00:01" || one.Member != "52:54:00:00:00:02" || !slices.Equal(r.Own, []netip.Addr{netip.MustParseAddr("192.0.2.6")}) {
-			t.Errorf("%s: %+v", what, r)
+			t.Errorf("%s: got %+v, want rules from member 1 to member 2 that exempt the own address", what, r)
 		}
 	}
 
@@ -56,7 +56,7 @@ func TestSilentSwitch(t *testing.T) {
 	for range 3 {
 		err := h.step(t.Context(), n.now, n.around(), n.want())
 		if err == nil || !strings.Contains(err.Error(), "new flows may take an indirect path: no answer") {
-			t.Errorf("%v", err)
+			t.Errorf("got %v, want a warning about the indirect path", err)
 		}
 		n.now = n.now.Add(time.Second)
 	}
@@ -73,7 +73,7 @@ func TestSilentSwitch(t *testing.T) {
 	}
 
 	if len(n.rules.Rules) != 2 {
-		t.Errorf("it has %v", n.rules)
+		t.Errorf("got %v, want two rules", n.rules)
 	}
 	told := h.lastRequest
 	for range 25 {
