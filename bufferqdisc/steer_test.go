@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 )
 
-// member has package steer watch a lab's guest, as a hidden member of a group.
+// member attaches package steer to a lab's guest, as a hidden member of a group.
 func member(t *testing.T, l *lab) {
 	t.Helper()
 	g := steer.Guest{Member: 1}
@@ -23,7 +23,7 @@ func member(t *testing.T, l *lab) {
 	must(t, steer.Attach(g, steer.Split{Hidden: true}))
 }
 
-// question is a guest that asks by ARP for 10.0.0.2, and whose address is 10.0.0.1.
+// question is an ARP request for 10.0.0.2 from a guest with the address 10.0.0.1.
 func question(g *guest) []byte {
 	p := frame(g.mac, clientMAC, 0x0806, 0x00010800, 60)
 	copy(p[vnetHeader+18:], []byte{6, 4, 0, 1})
@@ -32,8 +32,8 @@ func question(g *guest) []byte {
 	return p
 }
 
-// TestMemberOfAGroup: the programs of package steer let no frame past a closed gate or a buffer, whichever was there first, and
-// each frame leaves once. Neither takes away what the other needs.
+// TestMemberOfAGroup checks that the programs of package steer let no frame bypass a closed gate or a buffer, whichever
+// was attached first. Each frame leaves once, and neither side removes what the other needs.
 func TestMemberOfAGroup(t *testing.T) {
 	eachBackend(t, func(t *testing.T, backend string) {
 		for _, first := range []string{"member", "gate"} {
@@ -97,7 +97,8 @@ func TestMemberOfAGroup(t *testing.T) {
 	})
 }
 
-// TestCutMember: where the input handler lets nothing reach the guest, what belongs to other members is still sent on.
+// TestCutMember checks that frames for other members are still forwarded while the input handler blocks all traffic to
+// the guest.
 func TestCutMember(t *testing.T) {
 	for _, first := range []string{"member", "cut"} {
 		t.Run(first+" first", func(t *testing.T) {

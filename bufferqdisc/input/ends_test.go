@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
-// segment is a frame of TCP between ports of two machines.
+// segment returns a TCP frame between two machines.
 func segment(v6 bool, flags byte, src, dst uint16) []byte {
 	f := bridge.IPFrame(clientMAC, group, v6, 6, nil, 0, false)[vnetHeader:]
 	tcp := f[len(f)-20:]
@@ -20,12 +20,12 @@ func segment(v6 bool, flags byte, src, dst uint16) []byte {
 	return f
 }
 
-// TestEndsOfConnections: those that end are known for some seconds, unless their ports are used again.
+// TestEndsOfConnections checks that closed connections are remembered for a few seconds, unless their ports are reused.
 func TestEndsOfConnections(t *testing.T) {
 	for _, v6 := range []bool{false, true} {
 		var e closedConnections
 		for _, f := range [][]byte{
-			segment(v6, syn, 1000, 80), segment(v6, 16, 1000, 80), // goes on
+			segment(v6, syn, 1000, 80), segment(v6, 16, 1000, 80), // stays open
 			segment(v6, fin|16, 1002, 80),
 			segment(v6, rst, 1004, 80),
 			segment(v6, fin|16, 1006, 80), segment(v6, syn, 1006, 80),

@@ -8,8 +8,8 @@ import (
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
-// TestASlowQueue: a real tap with two queues, as libvirt makes it for <driver queues='2'/>. What is in the one counts as
-// taken only when it was read, however much was read from the other.
+// TestASlowQueue uses a real tap with two queues, as libvirt creates it for <driver queues='2'/>. A packet in one queue
+// counts as taken only once it has been read, however much was read from the other.
 func TestASlowQueue(t *testing.T) {
 	l := newLab(t, 0, false)
 	l.primary.Enter()

@@ -59,7 +59,7 @@ func TestFrameBytesAreStable(t *testing.T) {
 	}
 }
 
-// TestAnnounce: others on the network hear three times that the MAC has the addresses.
+// TestAnnounce checks that a MAC address and its IP addresses are announced three times.
 func TestAnnounce(t *testing.T) {
 	newHost(t)
 	must(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("o0"), PeerName: "o1"}))
@@ -86,7 +86,7 @@ func TestAnnounce(t *testing.T) {
 	}
 
 	addrs := []netip.Addr{netip.MustParseAddr(shared), netip.MustParseAddr(shared6)}
-	for range 1000 { // the kernel lets a bridge's port forward some time after its link is up
+	for range 1000 { // a bridge port starts to forward some time after its link is up
 		must(t, unix.Sendto(fd, make([]byte, 60), 0, &unix.SockaddrLinklayer{Ifindex: byName(t, "br0").Attrs().Index}))
 		if len(heard()) > 0 {
 			break
@@ -107,7 +107,7 @@ func TestAnnounce(t *testing.T) {
 	}
 }
 
-// TestAsk: a hidden guest gets the question whether it has an address, and its host alone the answer.
+// TestAsk checks that a hidden guest is asked whether it has an address, and that only its host receives the answer.
 func TestAsk(t *testing.T) {
 	me := mac(1)
 	from := linkLocal(queryMAC)

@@ -21,7 +21,7 @@ var (
 	byName = bridge.ByName
 )
 
-// newHost is a namespace with a bridge and two taps in it.
+// newHost returns a network namespace with a bridge and two taps.
 func newHost(t *testing.T) bridge.Host {
 	t.Helper()
 	h := bridge.NewHost(t)
@@ -46,7 +46,7 @@ func small(t *testing.T, g Guest, s Split) error {
 	return attach(h, g, s, 1024)
 }
 
-// TestAttach: the tables outlive the process that made them, and another Attach.
+// TestAttach checks that the tables survive the process that created them, and a second Attach.
 func TestAttach(t *testing.T) {
 	h := newHost(t)
 	before, taps := h.Traces(), []string{"g0", "g1"}
@@ -94,7 +94,7 @@ func TestAttach(t *testing.T) {
 	h.WantTraces(before)
 }
 
-// TestAllOrNone: what cannot be done is refused with its cause, and changes nothing.
+// TestAllOrNone checks that a failed Attach reports its cause and changes nothing.
 func TestAllOrNone(t *testing.T) {
 	h := newHost(t)
 	fd, err := bridge.OpenTAP("alone")
@@ -120,7 +120,7 @@ func TestAllOrNone(t *testing.T) {
 	}
 }
 
-// TestVLANs: a bridge that filters them is refused.
+// TestVLANs checks that a bridge with VLAN filtering is rejected.
 func TestVLANs(t *testing.T) {
 	yes := true
 	if err := checkBridge(&netlink.Bridge{LinkAttrs: bridge.Named("br0"), VlanFiltering: &yes}, "g0"); err == nil || !strings.Contains(err.Error(), "br0 filters VLANs") {

@@ -16,7 +16,7 @@ const (
 	server6         = "fd01::1"
 )
 
-// kinds are first packets of flows of all kinds, and the next ones.
+// kinds builds the first and the following packets of each kind of flow.
 var kinds = []struct {
 	name        string
 	first, next func(client string) []byte
@@ -31,7 +31,8 @@ var kinds = []struct {
 		func(c string) []byte { return testPacket("fd00::"+c, server6, 58, 128, 0, 0, 0, 3, 4, 0, 2) }},
 }
 
-// TestOldAndNew: a flow stays with the member that got its first packet, in both directions and at both cards; new ones go to the new owner.
+// TestOldAndNew checks that a flow stays with the member that received its first packet, in both directions and on both
+// interfaces. New flows go to the slot's new owner.
 func TestOldAndNew(t *testing.T) {
 	for _, k := range kinds {
 		t.Run(k.name, func(t *testing.T) {
@@ -42,14 +43,15 @@ func TestOldAndNew(t *testing.T) {
 			w.want("new flow", "to 1", k.first(client2))
 			w.want("its next packet", "to 1", k.next(client2))
 
-			answer := func(c string) []byte { f := back(k.next(c)); copy(f, mac(0)); return f } // at the guest's other card
+			answer := func(c string) []byte { f := back(k.next(c)); copy(f, mac(0)); return f } // on the guest's other interface
 			w.want("an answer to the old flow", "stays", answer(client))
 			w.want("an answer to the new flow", "to 1", answer(client2))
 		})
 	}
 }
 
-// TestEveryMemberAgrees: whoever gets the first packet of a flow, it is served by one member, and no packet is sent on more than twice.
+// TestEveryMemberAgrees checks that one member serves a flow, whichever member receives its packets, and that no packet
+// is forwarded more than twice.
 func TestEveryMemberAgrees(t *testing.T) {
 	var group [3]*watched
 	for i := range group {
@@ -66,7 +68,7 @@ func TestEveryMemberAgrees(t *testing.T) {
 	served := map[byte]int{}
 	for port := uint16(1000); port < 1192; port += 2 {
 		var by byte
-		for entry := range group { // a switch may send each packet to another one
+		for entry := range group { // a switch may send each packet to a different member
 			f := testPacket(client, server, 6, tcp(port, 80, map[bool]byte{true: syn, false: ack}[entry == 0])...)
 			at := byte(entry)
 			copy(f, mac(at))
@@ -89,14 +91,14 @@ func TestEveryMemberAgrees(t *testing.T) {
 		}
 	}
 
-	for i := range byte(3) { // even ports only, as Linux takes them: 6, 5 and 5 of 16 slots
+	for i := range byte(3) { // only even ports, as Linux chooses them: 6, 5 and 5 of 16 slots
 		if served[i] < 96*5/16 || served[i] > 96*6/16 {
 			t.Errorf("got %v flows by member, want 30 to 36 for each", served)
 		}
 	}
 }
 
-// TestSilentSinceBefore: the middle of a flow that nobody has seen belongs to who had the slot before.
+// TestSilentSinceBefore checks that a packet from the middle of an unknown flow goes to the slot's previous owner.
 func TestSilentSinceBefore(t *testing.T) {
 	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)
 	a := watch(t, nil)
@@ -110,14 +112,15 @@ func TestSilentSinceBefore(t *testing.T) {
 	copy(middle, mac(1))
 	b.want("at the new member", "to 0", detoured(decide, middle))
 	_, sent := run(t, b.toGuest, detoured(decide, middle))
-	copy(sent, mac(1)) // as if the old one sent it back once more
+	copy(sent, mac(1)) // as if the previous owner had sent it back again
 	b.want("a second time", "stays", sent)
 	first := testPacket(client2, server, 6, tcp(1000, 80, syn)...)
 	copy(first, mac(1))
 	b.want("a new flow", "stays", detoured(decide, first))
 }
 
-// TestSilentDuringSplit: the new member's host does not adopt a silent flow, even if it learns of the split after the old member's host.
+// TestSilentDuringSplit checks that the new member's host does not adopt a silent flow, even if it learns of the split
+// after the old member's host.
 func TestSilentDuringSplit(t *testing.T) {
 	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)
 	a, b := watch(t, nil), watch(t, asMember(1))
@@ -136,12 +139,13 @@ func TestSilentDuringSplit(t *testing.T) {
 	b.owner(0, 0)
 	b.want("a new flow at a late host", "stays", detoured(decide, first))
 
-	// Now the sender is late: the slot has gone on to a third member, and the flow may be this one's.
+	// Now the sender is out of date: the slot has moved to a third member, and the flow may belong to this one.
 	b.owner(2, 1)
 	b.want("at the previous owner", "stays", sent)
 }
 
-// TestKnownElsewhere: a flow that the member's own host does not know, as a backup was not told of it, is known to who has sent on its first packet.
+// TestKnownElsewhere checks that the host that forwarded a flow's first packet still knows the flow when the member's
+// own host has lost it in a failover.
 func TestKnownElsewhere(t *testing.T) {
 	a, b := watch(t, nil), watch(t, asMember(1))
 	a.owner(1, 0)
@@ -152,13 +156,13 @@ func TestKnownElsewhere(t *testing.T) {
 		b.want(k.name+" after a failover", "stays", sent)
 	}
 
-	// Both were on a host that has died, and neither was told of this one.
+	// Both members ran on a host that has failed, and neither backup host learned of this flow.
 	a.owner(1, 1)
 	_, sent := run(t, a.toGuest, testPacket(client2, server, 6, tcp(1000, 80, ack)...))
 	b.want("after a failover of both", "stays", sent)
 }
 
-// TestPortsUsedAgain: a SYN after the end of a flow begins another one.
+// TestPortsUsedAgain checks that a SYN after the end of a flow starts a new flow.
 func TestPortsUsedAgain(t *testing.T) {
 	for _, end := range []byte{fin | ack, rst} {
 		w := watch(t, nil)
@@ -173,7 +177,8 @@ func TestPortsUsedAgain(t *testing.T) {
 	}
 }
 
-// TestBackupWasNotTold: a flow that had ended some time before the backup took over has ended there, too, though its ports are in use again.
+// TestBackupWasNotTold checks that a flow that ended some time before a failover also counts as ended on the backup
+// host, even if its ports are reused.
 func TestBackupWasNotTold(t *testing.T) {
 	for idle, want := range map[time.Duration]string{time.Second: "stays", time.Minute: "to 1"} {
 		w := watch(t, nil)
@@ -189,7 +194,8 @@ func TestBackupWasNotTold(t *testing.T) {
 	}
 }
 
-// TestDatagramsAfterSilence: a datagram that comes after a long silence begins a new flow; one of TCP never does.
+// TestDatagramsAfterSilence checks that a datagram starts a new flow after a long silence, and that a TCP segment never
+// does.
 func TestDatagramsAfterSilence(t *testing.T) {
 	for _, c := range []struct {
 		what string
@@ -226,7 +232,7 @@ func TestDatagramsAfterSilence(t *testing.T) {
 	}
 }
 
-// TestFragments: the later ones go where the first one went, which alone has the ports.
+// TestFragments checks that later fragments follow the first one, which is the only one with ports.
 func TestFragments(t *testing.T) {
 	fragment := func(client string, offset uint16, more bool, l4 ...byte) []byte {
 		f := testPacket(client, server, 17, l4...)
@@ -263,7 +269,7 @@ func TestFragments(t *testing.T) {
 	}
 }
 
-// TestErrors: an ICMP error goes to who has the flow that it is about.
+// TestErrors checks that an ICMP error goes to the member that has the affected flow.
 func TestErrors(t *testing.T) {
 	w := watch(t, nil)
 	addr := netip.MustParseAddr
@@ -286,7 +292,7 @@ func TestErrors(t *testing.T) {
 	w.want("that flow", "to 1", testPacket("10.0.0.3", server, 17, udp(1000, 53)...))
 }
 
-// TestNotDivided: what is not for this guest alone, or not IP, is never sent on.
+// TestNotDivided checks that broadcast, multicast and non-IP frames are never forwarded.
 func TestNotDivided(t *testing.T) {
 	own := []netip.Addr{netip.MustParseAddr("10.1.0.77"), netip.MustParseAddr("fd01::77")}
 	w := watch(t, func(s *attachment) { s.Own = own })
@@ -311,11 +317,11 @@ func TestNotDivided(t *testing.T) {
 	}
 }
 
-// TestByClient: all flows of a client have one slot, whichever way a packet goes.
+// TestByClient checks that all flows of a client share one slot, in both directions.
 func TestByClient(t *testing.T) {
 	w := watch(t, func(s *attachment) { s.ByClient = true })
 	split := Split{}
-	split.Owner[2] = 1 // of clients whose address ends with 2
+	split.Owner[2] = 1 // the slot of clients whose address ends in 2
 	must(t, w.Set(split))
 	for port := range uint16(64) {
 		w.want("client 1", "stays", testPacket(client, server, 17, udp(port, 53)...))
@@ -329,7 +335,7 @@ func TestByClient(t *testing.T) {
 	}
 }
 
-// TestGuestBegins: what the guest begins itself is its own, whoever owns the slot.
+// TestGuestBegins checks that a flow that the guest opens stays with it, regardless of the slot's owner.
 func TestGuestBegins(t *testing.T) {
 	w := watch(t, nil)
 	w.owner(1, 1)
@@ -345,7 +351,7 @@ func TestGuestBegins(t *testing.T) {
 	}
 }
 
-// TestFlood: SYNs, each with its answer, push out nothing but their like.
+// TestFlood checks that a SYN flood evicts only other half-open flows, even if the guest answers each SYN.
 func TestFlood(t *testing.T) {
 	w := watch(t, nil)
 	const flows = 4000
@@ -378,8 +384,8 @@ func TestFlood(t *testing.T) {
 	}
 }
 
-// TestLostElsewhere: a connection whose state was lost with another member does not count here, however often its client tries. One that was silent for long
-// does once the guest has let a packet pass.
+// TestLostElsewhere checks that a connection whose state was lost with another member is not counted here, however
+// often its client retries. A long-idle connection is counted once the guest has passed one of its packets.
 func TestLostElsewhere(t *testing.T) {
 	w := watch(t, nil)
 	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)
@@ -399,7 +405,7 @@ func TestLostElsewhere(t *testing.T) {
 	count(1)
 }
 
-// TestAsleep: the programs of a paused copy do nothing until one write.
+// TestAsleep checks that the programs of a paused copy do nothing until a single write activates them.
 func TestAsleep(t *testing.T) {
 	w := watch(t, nil)
 	split := Split{Asleep: true, Hidden: true}
@@ -419,7 +425,8 @@ func TestAsleep(t *testing.T) {
 	w.want("awake", "to 1", first)
 }
 
-// TestSlotComesBack: datagrams of flows that began at another member go on to there when their slot is this one's again, until that member has none.
+// TestSlotComesBack checks that datagram flows that began at another member are still forwarded to it after their slot
+// has returned, until that member has no flows left.
 func TestSlotComesBack(t *testing.T) {
 	datagram := func(port uint16) []byte { return testPacket(client, server, 17, udp(port, 53)...) }
 	w := watch(t, nil)
@@ -442,10 +449,10 @@ func TestSlotComesBack(t *testing.T) {
 	w.want("this member's own", "stays", datagram(3000))
 }
 
-// TestLateHost: a host that has not heard yet who gets new flows sends an answer to the wrong member. That one's host has seen the flow begin, and knows
-// better.
+// TestLateHost covers a host that has an outdated split and sends a reply to the wrong member. That member's host has
+// seen the flow begin, and corrects the mistake.
 func TestLateHost(t *testing.T) {
-	for _, before := range []uint8{0, 1} { // as the late host has it
+	for _, before := range []uint8{0, 1} { // the owner according to the outdated host
 		for _, k := range kinds {
 			late, heard, third := watch(t, nil), watch(t, asMember(1)), watch(t, asMember(2))
 			heard.owner(2, 1)
@@ -468,7 +475,8 @@ func TestLateHost(t *testing.T) {
 	}
 }
 
-// TestKnownWrongly: hosts that each take a flow for the other's do not send it to and fro, and a new connection is its member's.
+// TestKnownWrongly checks that packets do not loop between two hosts that each assign a flow to the other, and that a
+// new connection goes to the slot's owner.
 func TestKnownWrongly(t *testing.T) {
 	a, b := watch(t, nil), watch(t, asMember(1))
 	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)

@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// mac is the address of a member in these tests; from 100 on, of a client.
+// mac returns the MAC address of a member. Numbers from 100 on are clients.
 func mac(i byte) net.HardwareAddr { return net.HardwareAddr{0x52, 0x54, 0, 0, 0, i} }
 
 var someone = mac(100)
@@ -22,7 +22,7 @@ func ether(src, dst net.HardwareAddr, kind uint16, b []byte) []byte {
 	return slices.Concat(dst, src, binary.BigEndian.AppendUint16(nil, kind), b)
 }
 
-// testPacket is an IP packet with its Ethernet header, from someone to member 0.
+// testPacket is an IP packet with its Ethernet header, addressed to member 0.
 func testPacket(src, dst string, proto byte, l4 ...byte) []byte {
 	a, b := netip.MustParseAddr(src), netip.MustParseAddr(dst)
 	if a.Is4() {
@@ -55,7 +55,7 @@ func tcp(src, dst uint16, flags byte) []byte {
 	return append(ports(src, dst), 0, 0, 0, 0, 0, 0, 0, 0, 0x50, flags, 0, 0, 0, 0, 0, 0)
 }
 
-// back is the same packet in the other direction.
+// back returns the same packet in the opposite direction.
 func back(f []byte) []byte {
 	f = slices.Clone(f)
 	swap := func(at, n int) {
@@ -82,23 +82,23 @@ func back(f []byte) []byte {
 	return f
 }
 
-// icmpError is about a packet that went from src to dst.
+// icmpError returns an ICMP error about a packet from src to dst.
 func icmpError(kind byte, ip []byte) []byte { return append([]byte{kind, 4, 0, 0, 0, 0, 5, 0}, ip...) }
 
-// What a host can be told to do with a frame that was sent on, see steer.c.
+// These are the instructions that a forwarded frame can carry; see steer.c.
 const (
 	decide = 1
 	keep   = 2
 )
 
-// detoured is a frame as another member's host sends it on.
+// detoured returns a frame as another member's host would forward it.
 func detoured(todo byte, f []byte) []byte {
 	f = slices.Clone(f)
 	copy(f[6:], append(slices.Clone(Detour[:]), 3, todo))
 	return f
 }
 
-// watched is a guest whose programs get the frames of a test.
+// watched is a guest whose programs receive the test's frames.
 type watched struct {
 	testing.TB
 	Tables
@@ -108,7 +108,7 @@ type watched struct {
 
 const bridgeIndex = 1
 
-// watch makes the programs for member 0 of three.
+// watch loads the programs for member 0 of three.
 func watch(t testing.TB, change func(*attachment)) *watched {
 	t.Helper()
 	check.NeedRoot(t)
@@ -128,7 +128,7 @@ func watch(t testing.TB, change func(*attachment)) *watched {
 	return w
 }
 
-// asMember is for the programs of another member.
+// asMember configures the programs for another member.
 func asMember(i int) func(*attachment) {
 	return func(s *attachment) { s.Member, s.MAC = i, mac(byte(i)) }
 }
@@ -141,7 +141,7 @@ func (w *watched) programs(s attachment) (toGuest, fromGuest *ebpf.Program) {
 	return p.ToGuest, p.FromGuest
 }
 
-// owner gives all slots to a member, and says who had them before.
+// owner assigns all slots to a member, and records their previous owner.
 func (w *watched) owner(now, before uint8) { w.set(now, before, false) }
 
 func (w *watched) set(now, before uint8, hidden bool) {
@@ -160,7 +160,8 @@ func run(t testing.TB, p *ebpf.Program, f []byte) (verdict int32, out []byte) {
 	return int32(got), out
 }
 
-// to is what becomes of a frame on its way to the guest: "stays", "dropped", or the number of the member that it goes to.
+// to returns the fate of a frame that is sent to the guest: "stays", "dropped", or the number of the member that it is
+// forwarded to.
 func (w *watched) to(f []byte) string {
 	w.Helper()
 	switch verdict, out := run(w, w.toGuest, f); verdict {
@@ -182,7 +183,7 @@ func (w *watched) to(f []byte) string {
 	}
 }
 
-// from has the guest send a frame.
+// from sends a frame from the guest.
 func (w *watched) from(f []byte) {
 	w.Helper()
 	if verdict, out := run(w, w.fromGuest, f); verdict != bpf.Continue || !slices.Equal(out, f) {

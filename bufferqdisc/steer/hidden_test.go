@@ -11,14 +11,14 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
 )
 
-// arp is a frame of ARP: 1 asks, 2 answers.
+// arp returns an ARP frame. Operation 1 is a request, and 2 is a reply.
 func arp(op byte, from net.HardwareAddr, sender, target string) []byte {
 	a, b := netip.MustParseAddr(sender), netip.MustParseAddr(target)
 	return ether(from, net.HardwareAddr{255, 255, 255, 255, 255, 255}, 0x0806,
 		slices.Concat([]byte{0, 1, 8, 0, 6, 4, 0, op}, from, a.AsSlice(), make([]byte, 6), b.AsSlice()))
 }
 
-// nd is a message of neighbour discovery with its option for the MAC.
+// nd returns a neighbour discovery message with a link-layer address option.
 func nd(kind byte, from net.HardwareAddr, src, dst, target string) []byte {
 	a, b := netip.MustParseAddr(src), netip.MustParseAddr(dst)
 	body := []byte{kind, 0, 0, 0, 0, 0, 0, 0}
@@ -36,7 +36,7 @@ func sumOf(src, dst netip.Addr, body []byte) uint16 {
 	return checksum(slices.Concat(src.AsSlice(), dst.AsSlice(), []byte{0, byte(len(body)), 0, 58}, body))
 }
 
-// rightSum: a receiver finds no mistake in the message.
+// rightSum reports whether the message has a valid checksum.
 func rightSum(f []byte) bool {
 	return checksum(slices.Concat(f[22:54], []byte{0, byte(len(f) - 54), 0, 58}, f[54:])) == 0
 }
@@ -48,7 +48,7 @@ const (
 	anyone          = "0.0.0.0"
 )
 
-// hide makes a member 1 that is hidden.
+// hide returns member 1 as a hidden member.
 func hide(t *testing.T) *watched {
 	w := watch(t, func(s *attachment) {
 		s.Member, s.MAC, s.Own = 1, mac(1), []netip.Addr{netip.MustParseAddr(own), netip.MustParseAddr(own6)}
@@ -57,7 +57,8 @@ func hide(t *testing.T) *watched {
 	return w
 }
 
-// TestNotHeard: of what a hidden guest says to its neighbours, only questions leave, and do not say who asks.
+// TestNotHeard checks that a hidden guest can send only neighbour requests, and that they do not reveal the sender's
+// address.
 func TestNotHeard(t *testing.T) {
 	me := mac(1)
 	mine := netip.AddrFrom16(linkLocal(me)).String()
@@ -93,7 +94,7 @@ func TestNotHeard(t *testing.T) {
 		if c.want != nil && c.f[12] == 0x86 && !rightSum(out) {
 			t.Errorf("%s: got %x, want a valid checksum", c.what, out)
 		}
-		if verdict == bpf.Continue { // an output buffer had the frame
+		if verdict == bpf.Continue { // the frame was passed to an output buffer
 			if verdict, again := run(t, w.fromGuest, out); verdict != bpf.Continue || !bytes.Equal(again, out) {
 				t.Errorf("%s: got verdict %d and %x on the second pass, want the frame unchanged",
 					c.what, verdict, again)
@@ -106,7 +107,7 @@ func TestNotHeard(t *testing.T) {
 	}
 }
 
-// TestClonedMAC: a guest that has another member's address at its card does not draw that one's packets to it.
+// TestClonedMAC checks that a guest with another member's MAC address does not attract that member's packets.
 func TestClonedMAC(t *testing.T) {
 	w := hide(t)
 	for from, want := range map[byte]int32{0: bpf.Drop, 1: bpf.Continue, 2: bpf.Drop, 3: bpf.Continue} { // 3 may be a machine inside the guest
@@ -116,7 +117,8 @@ func TestClonedMAC(t *testing.T) {
 	}
 }
 
-// TestHears: a hidden guest gets the answers to its questions, as if they had said who asks, and nothing about the shared addresses.
+// TestHears checks that a hidden guest receives the replies to its anonymised requests, but no messages about the
+// shared addresses.
 func TestHears(t *testing.T) {
 	me := mac(1)
 	mine := netip.AddrFrom16(linkLocal(me)).String()
@@ -163,7 +165,8 @@ func TestHears(t *testing.T) {
 	}
 }
 
-// TestAddresses: they are known from what the guest says, heard or not, until somebody else has them.
+// TestAddresses checks that addresses are learned from the guest's frames, even while it is hidden, and forgotten when
+// another machine claims them.
 func TestAddresses(t *testing.T) {
 	w := hide(t)
 	me := mac(1)
@@ -193,8 +196,8 @@ func TestAddresses(t *testing.T) {
 	want(shared, "fd01::1", "fe80::1")
 }
 
-// TestSentToHidden: what comes to a hidden member directly was sent there by mistake. It belongs to who had the slot before, unless it is certainly
-// new.
+// TestSentToHidden checks that a packet that reaches a hidden member directly counts as misdirected. It goes to the
+// slot's previous owner, unless it clearly starts a new flow.
 func TestSentToHidden(t *testing.T) {
 	w := hide(t)
 	w.set(1, 0, true)
@@ -215,7 +218,8 @@ func TestSentToHidden(t *testing.T) {
 	a.want("at the other one, it does not go back", "stays", detoured(decide, f))
 }
 
-// TestStraightFromSwitch: a hidden member whose host knows the others' flows serves what a switch sends it, but for those.
+// TestStraightFromSwitch checks that a hidden member whose host knows the other members' flows serves all other packets
+// that a switch sends to it.
 func TestStraightFromSwitch(t *testing.T) {
 	w := hide(t)
 	toMe := func(f []byte) []byte { copy(f, mac(1)); return f }

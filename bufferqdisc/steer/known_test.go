@@ -16,14 +16,14 @@ var ends = rapid.Custom(func(t *rapid.T) [2]netip.AddrPort {
 	var e [2]netip.AddrPort
 	for i := range e {
 		b := rapid.SliceOfN(rapid.Byte(), size, size).Draw(t, "address")
-		b[0] |= 1 // no address on the wire begins with zeros
+		b[0] |= 1 // no real address starts with zeros
 		a, _ := netip.AddrFromSlice(b)
 		e[i] = netip.AddrPortFrom(a, rapid.Uint16().Draw(t, "port"))
 	}
 	return e
 })
 
-// TestKnownInJSON: what a host is told of a flow is what the other one knows, in few bytes.
+// TestKnownInJSON checks that a flow survives its encoding, and that the encoding is short.
 func TestKnownInJSON(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		k := Known{
@@ -46,7 +46,7 @@ func TestKnownInJSON(t *testing.T) {
 	})
 }
 
-// TestBadKnown: what another host sends is refused or read, whatever it is.
+// TestBadKnown checks that arbitrary input from another host is either parsed or rejected.
 func TestBadKnown(t *testing.T) {
 	whole, err := Known{Flow: Flow{Proto: 6, Ends: [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:1"), netip.MustParseAddrPort("10.0.0.2:2")}}}.MarshalText()
 	must(t, err)
@@ -63,7 +63,7 @@ func TestBadKnown(t *testing.T) {
 	})
 }
 
-// TestLists: which flows are listed, when they have ended, and when they are cut.
+// TestLists checks which flows are listed, when they count as ended, and when they are cut off.
 func TestLists(t *testing.T) {
 	w := watch(t, nil)
 	flow := func(port uint16, change func(*Known)) Known {
@@ -79,7 +79,7 @@ func TestLists(t *testing.T) {
 		flow(6, func(k *Known) { k.Slot = 2 }), flow(7, func(k *Known) { k.Age = time.Hour }),
 	}
 	must(t, w.Know(all, 0))
-	must(t, w.Know([]Known{flow(8, nil)}, 1)) // another member's
+	must(t, w.Know([]Known{flow(8, nil)}, 1)) // a flow of another member
 	split := Split{}
 	split.Owner[1] = 1
 	must(t, w.Set(split))
@@ -118,7 +118,8 @@ func TestLists(t *testing.T) {
 	}
 }
 
-// TestEnd: a connection whose end passed elsewhere is soon no flow of the guest's any more, whichever end is named first.
+// TestEnd checks that a connection that was closed through another member soon expires here, whichever endpoint is
+// named first.
 func TestEnd(t *testing.T) {
 	w := watch(t, nil)
 	var ended [][2]netip.AddrPort
@@ -127,7 +128,7 @@ func TestEnd(t *testing.T) {
 		if c[:2] == "fd" {
 			s = server6
 		}
-		for _, port := range []uint16{1000, 1002} { // the second goes on
+		for _, port := range []uint16{1000, 1002} { // the second connection stays open
 			w.want(c, "stays", testPacket(c, s, 6, tcp(port, 80, syn)...))
 			w.from(back(testPacket(c, s, 6, tcp(port, 80, syn|ack)...)))
 			w.want(c, "stays", testPacket(c, s, 6, tcp(port, 80, ack)...))
@@ -139,7 +140,7 @@ func TestEnd(t *testing.T) {
 		ended = append(ended, ends)
 	}
 
-	ended = append(ended, [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.9:1"), netip.MustParseAddrPort("10.1.0.9:1")}) // nobody knows it
+	ended = append(ended, [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.9:1"), netip.MustParseAddrPort("10.1.0.9:1")}) // an unknown connection
 	must(t, w.End(ended))
 	list, err := w.Flows(time.Hour)
 	must(t, err)

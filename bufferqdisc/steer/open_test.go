@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// TestAnswers: new flows count by whether the guest does something with them. Those that it begins itself say nothing about that.
+// TestAnswers checks that new flows are counted by whether the guest responds to them. Flows that the guest opens
+// itself are not counted.
 func TestAnswers(t *testing.T) {
 	w := watch(t, nil)
 	for port := range uint16(3) {
@@ -29,7 +30,7 @@ func TestAnswers(t *testing.T) {
 		t.Errorf("got %d taken and %d refused flows, %v, want 1 and 5", taken, refused, err)
 	}
 
-	// A restored guest has had its flows elsewhere, and may have said nothing here yet.
+	// A restored guest has served its flows on another host, and may not have sent anything here yet.
 	list, err := w.Flows(time.Minute)
 	must(t, err)
 	backup := watch(t, nil)

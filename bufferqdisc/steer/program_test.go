@@ -9,13 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestOlderKernels: Linux before 6.3 takes no program that may read what it has not written to its stack. Newer ones are as strict with a process
-// that may not look into the kernel (CAP_PERFMON). For Linux 7.3, what a helper has written does not count there.
+// TestOlderKernels imitates the strict verifier of Linux before 6.3, which rejects programs that may read uninitialised
+// stack memory. Newer kernels are as strict with a process that lacks CAP_PERFMON. In Linux 7.3, memory that a helper
+// has written then does not count as initialised.
 func TestOlderKernels(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: BPF programs")
 	}
-	runtime.LockOSThread() // never unlocked: the thread ends without its rights
+	runtime.LockOSThread() // never unlocked, so the thread exits with its reduced capabilities
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var rights [2]unix.CapUserData
 	must(t, unix.Capget(&header, &rights[0]))

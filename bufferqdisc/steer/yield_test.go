@@ -7,7 +7,8 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
 )
 
-// TestYields: a guest whose host was cut off from the others is not heard any more when another member has taken over, and says so.
+// TestYields checks that a guest whose host was partitioned hides itself once another member has taken over, and
+// reports that.
 func TestYields(t *testing.T) {
 	for _, c := range []struct {
 		what  string
@@ -37,8 +38,8 @@ func TestYields(t *testing.T) {
 	}
 }
 
-// TestYieldsKnowingAll: a guest that was heard until now has seen all older flows begin. What its host does not know began at the other one since, and is not
-// that of who had the slot before.
+// TestYieldsKnowingAll covers a guest that was visible until now, and has therefore seen all older flows begin. An
+// unknown flow must have begun at the new visible member, and does not belong to the slot's previous owner.
 func TestYieldsKnowingAll(t *testing.T) {
 	w := watch(t, nil)
 	run(t, w.fromGuest, arp(2, mac(0), shared, client))

@@ -43,7 +43,7 @@ func write(t *testing.T, text string) string {
 	return path
 }
 
-// site is a server and its clients. Its time is the test's.
+// site is a server and its clients, in simulated time.
 type site struct {
 	*testing.T
 	*Server
@@ -72,7 +72,7 @@ func message(hw net.HardwareAddr, kind dhcpv4.MessageType, more ...dhcpv4.Modifi
 	return m
 }
 
-// say returns the answer after its way over the network; nil if there is none.
+// say sends a message, and returns the decoded reply, or nil if there is none.
 func (s *site) say(m *dhcpv4.DHCPv4) *dhcpv4.DHCPv4 {
 	s.Helper()
 	answer, err := s.answer(s.f.Do, m, s.config.Address.Value.Addr())
@@ -89,7 +89,7 @@ func (s *site) say(m *dhcpv4.DHCPv4) *dhcpv4.DHCPv4 {
 	return answer
 }
 
-// want checks what is said, and to which address. Empty: nothing.
+// want checks a reply and its destination. An empty string means no reply.
 func (s *site) want(m *dhcpv4.DHCPv4, kind dhcpv4.MessageType, address string) *dhcpv4.DHCPv4 {
 	s.Helper()
 	got := s.say(m)
@@ -105,7 +105,7 @@ func (s *site) want(m *dhcpv4.DHCPv4, kind dhcpv4.MessageType, address string) *
 	return got
 }
 
-// join gets a lease, as a client that has just been started.
+// join obtains a lease, as a newly started client does.
 func (s *site) join(hw net.HardwareAddr, more ...dhcpv4.Modifier) *dhcpv4.DHCPv4 {
 	s.Helper()
 	offer := s.want(message(hw, dhcpv4.MessageTypeDiscover, more...), dhcpv4.MessageTypeOffer, "")
@@ -141,7 +141,7 @@ func TestTerms(t *testing.T) {
 	})
 }
 
-// TestRelay: a relay says in which subnet the client is, and gets its own option back.
+// TestRelay checks that a relay selects the client's subnet, and receives its own option back.
 func TestRelay(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		port := dhcpv4.WithOption(dhcpv4.OptRelayAgentInfo(dhcpv4.OptGeneric(dhcpv4.AgentCircuitIDSubOption, []byte("port 7"))))
@@ -159,7 +159,7 @@ func TestRelay(t *testing.T) {
 	})
 }
 
-// TestSame: a client keeps its address while it renews the lease, and gets it again when it comes back.
+// TestSame checks that a client keeps its address when it renews its lease, and gets the same address when it returns.
 func TestSame(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		ack := s.join(machine(1))
@@ -179,7 +179,7 @@ func TestSame(t *testing.T) {
 	})
 }
 
-// TestForgotten: a server that has lost its leases gives clients what they have.
+// TestForgotten checks that a server that has lost its leases lets clients keep their addresses.
 func TestForgotten(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		mine := message(machine(1), dhcpv4.MessageTypeRequest, dhcpv4.WithClientIP(net.IPv4(10, 0, 0, 52)))
@@ -188,7 +188,7 @@ func TestForgotten(t *testing.T) {
 	})
 }
 
-// TestFull: six addresses less that of the server, the router and the reserved one are three.
+// TestFull exhausts a range of six addresses. The server, the router and a reservation leave three.
 func TestFull(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		got := map[string]byte{}
@@ -207,7 +207,7 @@ func TestFull(t *testing.T) {
 		join(3)
 		s.want(message(machine(4), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeNone, "")
 		s.want(message(machine(0x99), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeOffer, "10.0.0.55")
-		time.Sleep(time.Hour - time.Minute + reuseDelay) // the first lease is over, and its address has rested
+		time.Sleep(time.Hour - time.Minute + reuseDelay) // the first lease has expired, and its address can be reused
 		s.want(message(machine(4), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeNone, "")
 		time.Sleep(2 * time.Second)
 		offer := s.want(message(machine(4), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeOffer, "")
@@ -217,7 +217,7 @@ func TestFull(t *testing.T) {
 	})
 }
 
-// TestRefuse has clients that ask for what they cannot have.
+// TestRefuse covers clients that request addresses which they cannot have.
 func TestRefuse(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		ack := s.join(machine(1))
@@ -228,10 +228,10 @@ func TestRefuse(t *testing.T) {
 		other := dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.IPv4(10, 0, 0, 66)))
 		s.want(wants(2, ack.YourIPAddr, ours), dhcpv4.MessageTypeNak, "0.0.0.0")         // another client's
 		s.want(wants(2, net.IPv4(10, 0, 0, 55), ours), dhcpv4.MessageTypeNak, "0.0.0.0") // a reserved one
-		s.want(wants(2, net.IPv4(192, 168, 1, 7)), dhcpv4.MessageTypeNak, "0.0.0.0")     // it was elsewhere before
-		s.want(wants(1, net.IPv4(10, 0, 0, 51)), dhcpv4.MessageTypeNak, "0.0.0.0")       // not the one that it has
+		s.want(wants(2, net.IPv4(192, 168, 1, 7)), dhcpv4.MessageTypeNak, "0.0.0.0")     // from another network
+		s.want(wants(1, net.IPv4(10, 0, 0, 51)), dhcpv4.MessageTypeNak, "0.0.0.0")       // not the client's own address
 		s.want(wants(3, net.IPv4(10, 0, 0, 51)), dhcpv4.MessageTypeNone, "")             // another server may know it
-		s.want(wants(3, net.IPv4(10, 0, 0, 51), other), dhcpv4.MessageTypeNone, "")      // it has chosen that one
+		s.want(wants(3, net.IPv4(10, 0, 0, 51), other), dhcpv4.MessageTypeNone, "")      // the client has chosen that server
 		nak := s.say(message(machine(2), dhcpv4.MessageTypeRequest, dhcpv4.WithClientIP(ack.YourIPAddr)))
 		if nak.MessageType() != dhcpv4.MessageTypeNak || !nak.IsBroadcast() {
 			t.Errorf("a renewal of another client's lease: %s", nak.Summary())
@@ -244,7 +244,7 @@ func TestRefuse(t *testing.T) {
 	})
 }
 
-// TestDecline: an address that somebody uses without a lease is left alone for a while.
+// TestDecline checks that an address that is in use without a lease is not offered for a while.
 func TestDecline(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		got := map[string]bool{}
@@ -262,13 +262,13 @@ func TestDecline(t *testing.T) {
 	})
 }
 
-// TestClones: machines with one client identifier, as clones have it, get addresses of their own while both are up.
+// TestClones checks that clones, which share a client identifier, get separate addresses while both are running.
 func TestClones(t *testing.T) {
 	id := dhcpv4.WithOption(dhcpv4.OptClientIdentifier([]byte("\xff-of-the-template")))
 	inSite(t, someConfig, func(s *site) {
 		s.config.Probe = time.Second
 		up := map[string]bool{}
-		ask := func(m *dhcpv4.DHCPv4) (v verdict) { // as answer does, but nobody is asked on the network
+		ask := func(m *dhcpv4.DHCPv4) (v verdict) { // like answer, but without a real ping
 			t.Helper()
 			r, err := s.parseRequest(m, s.config.Address.Value.Addr())
 			must(t, err)
@@ -286,7 +286,7 @@ func TestClones(t *testing.T) {
 			return v
 		}
 
-		start := func(n byte) string { // and answers from then on
+		start := func(n byte) string { // the client answers pings from then on
 			t.Helper()
 			offer := ask(message(machine(n), dhcpv4.MessageTypeDiscover, id))
 			ack := ask(message(machine(n), dhcpv4.MessageTypeRequest, id, dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.IPv4(10, 0, 0, 53))), dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(offer.addr.AsSlice()))))
@@ -327,7 +327,7 @@ func TestClones(t *testing.T) {
 	})
 }
 
-// TestReserved: a client gets an address that was reserved for it since when it renews its lease, unless somebody has that.
+// TestReserved checks that a client gets a newly reserved address at its next renewal, unless that address is in use.
 func TestReserved(t *testing.T) {
 	id := dhcpv4.WithOption(dhcpv4.OptClientIdentifier([]byte("\xff-some-client")))
 	for _, more := range [][]dhcpv4.Modifier{nil, {id}} {

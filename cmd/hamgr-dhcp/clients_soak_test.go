@@ -15,17 +15,17 @@ import (
 	"github.com/hamgr/hamgr/test/station"
 )
 
-// script is what both clients run when something has happened. It notes that, and configures the address.
+// script is the hook that both clients run. It records each event, and configures the address.
 const script = `#!/bin/sh
 address=${new_ip_address:-$ip}
 [ -z "$address" ] || ip addr replace "$address/24" dev eth0
 echo "${reason:-$1} $address" >>%s
 `
 
-// client is one of those that Debian has, in a network of its own.
+// client is one of Debian's DHCP clients, in its own network namespace.
 type realClient struct {
 	name, notes string
-	seen        int // of the notes
+	seen        int // the number of events that were consumed
 	process     *exec.Cmd
 }
 
@@ -44,7 +44,7 @@ func startClient(t *testing.T, m *router.Machine, name string, command ...string
 	return c
 }
 
-// next returns the next note that begins with one of these words.
+// next returns the next event that starts with one of the words.
 func (c *realClient) next(t *testing.T, words ...string) (address string) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
@@ -64,7 +64,7 @@ func (c *realClient) next(t *testing.T, words ...string) (address string) {
 	return ""
 }
 
-// TestDebiansClients get leases, and renew them when another host serves.
+// TestDebiansClients checks that real clients obtain leases, and renew them after a failover.
 func TestDebiansClients(t *testing.T) {
 	install(t, "dhclient", "isc-dhcp-client")
 	install(t, "busybox", "busybox")
@@ -79,7 +79,7 @@ func TestDebiansClients(t *testing.T) {
 	}
 	master.Kill()
 	backup.TakeOver(t)
-	for c, had := range clients { // half of the lease's minute is over by then
+	for c, had := range clients { // half of the one-minute lease has passed by then
 		if has := c.next(t, "renew", "rebind"); has != had {
 			t.Errorf("%s had %q, and has %q", c.name, had, has)
 		}

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestBadConfig: each mistake gives one error that says where it is.
+// TestBadConfig checks that each mistake causes one error, which names its location.
 func TestBadConfig(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
 		{"device: br0", "devise: br0", "line 3: there is no key devise"},
@@ -50,7 +50,7 @@ func TestBadConfig(t *testing.T) {
 
 const packaged = "../hamgr-functions/package/dhcp.yaml"
 
-// TestPackagedConfig: the example works, and its comments tell the defaults.
+// TestPackagedConfig checks that the example is valid, and that its comments state the defaults.
 func TestPackagedConfig(t *testing.T) {
 	c, err := loadConfig(packaged)
 	must(t, err)

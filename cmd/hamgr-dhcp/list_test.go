@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/internal/sockets"
 )
 
-// TestListenForLists: what a process that was killed has left is replaced, and nothing else.
+// TestListenForLists checks that the socket of a killed process is replaced, but no other file.
 func TestListenForLists(t *testing.T) {
 	dir := t.TempDir()
 	file, socket := filepath.Join(dir, "dhcpd.leases"), filepath.Join(dir, "socket")

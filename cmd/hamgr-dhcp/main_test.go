@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// inPackets is the server for packets: it does in a turn what the real one does in and after its own.
+// inPackets wraps the server as a packet handler, which does all of the server's work in one turn.
 type inPackets struct{ Server }
 
 func (s *inPackets) Packet(t vnf.Turn, p []byte) {
@@ -48,7 +48,7 @@ func (s *inPackets) Packet(t vnf.Turn, p []byte) {
 	}
 }
 
-// TestSurvives looks for state that the second host would not have.
+// TestSurvives checks that no state would be lost in a failover.
 func TestSurvives(t *testing.T) {
 	c, err := loadConfig(write(t, someConfig))
 	must(t, err)
@@ -66,5 +66,5 @@ func TestSurvives(t *testing.T) {
 	vnf.Check(t, func() vnf.Handler { return &inPackets{Server{config: c}} }, packets)
 }
 
-// patience is for what takes milliseconds, on a machine that does much else.
+// patience is generous, because the machine may be busy.
 const patience = 30 * time.Second

@@ -37,8 +37,8 @@ func twoStations(t *testing.T) (master, backup *station.Station) {
 	return master, backup
 }
 
-// TestHostDies has clients on a network, and a host with an address of the range that nobody has given to it. The host that takes over gets
-// its network interface anew.
+// TestHostDies fails over on a network with clients, and with a machine that uses an address of the range without a
+// lease. The network interface of the host that takes over is created again.
 func TestHostDies(t *testing.T) {
 	master, backup := twoStations(t)
 	station.NewMachine(t, 100)
@@ -92,7 +92,8 @@ func TestHostDies(t *testing.T) {
 	}
 }
 
-// TestListen: libvirt may start a dnsmasq for another device later. Two servers on the same device are a mistake.
+// TestListen checks that libvirt can still start dnsmasq for another device, and that a second server on the same
+// device is rejected.
 func TestListen(t *testing.T) {
 	station.NewWire(t)
 	ours, err := listen("br0")

@@ -14,7 +14,8 @@ func write(t *testing.T, text string) string {
 	return path
 }
 
-// TestConfig: the packaged example works, its comments tell the defaults, and mistakes in it are named.
+// TestConfig checks that the packaged example is valid, that its comments state the defaults, and that mistakes are
+// reported.
 func TestConfig(t *testing.T) {
 	const packaged = "../hamgr-functions/package/nat.yaml"
 	b, err := os.ReadFile(packaged)

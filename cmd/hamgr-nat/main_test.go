@@ -41,13 +41,13 @@ outside: 198.51.100.7
 inside: [10.9.0.21/32]
 `
 
-// forward makes a machine a router that knows the way to the server.
+// forward makes a machine a router with a route to the server.
 func forward() error {
 	return errors.Join(os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0),
 		netlink.RouteAdd(&netlink.Route{Dst: &net.IPNet{IP: net.IPv4(203, 0, 113, 1), Mask: net.CIDRMask(32, 32)}, Gw: net.IPv4(10, 9, 0, 30)}))
 }
 
-// forget has a machine ask again who has an address, as it does when the new host announces that.
+// forget flushes a machine's neighbour cache, as the new host's announcement would.
 func forget() error {
 	all, err := netlink.NeighList(0, netlink.FAMILY_V4)
 	for _, n := range all {
@@ -78,7 +78,7 @@ func echo(ln net.Listener) {
 	}
 }
 
-// TestHostDies: a connection of TCP through the NAT goes on when the host that serves is dead, whatever travels between the hosts.
+// TestHostDies checks that a TCP connection through the NAT survives a failover, in every replication mode.
 func TestHostDies(t *testing.T) {
 	for _, mode := range []vnf.Mode{vnf.Buffer, vnf.Replay} {
 		t.Run(string(mode), func(t *testing.T) { hostDies(t, wireConfig+"mode: "+string(mode)) })

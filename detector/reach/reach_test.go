@@ -20,7 +20,7 @@ import (
 
 var key = []byte("the nodes' secret")
 
-// TestAsk: a packet gets through up to the smallest MTU on its way. The asker's own is 9000.
+// TestAsk checks that probes pass up to the smallest MTU on the path. The sender's MTU is 9000.
 func TestAsk(t *testing.T) {
 	for _, v6 := range []bool{false, true} {
 		for _, c := range []struct {
@@ -39,7 +39,7 @@ func TestAsk(t *testing.T) {
 	}
 }
 
-// TestRouter: TCP adapts to a router that reports packets which are too large for the next network.
+// TestRouter covers a router that reports oversized packets, to which TCP adapts.
 func TestRouter(t *testing.T) {
 	there, router, here := bridge.NewHost(t), bridge.NewHost(t), bridge.NewHost(t)
 	cable(t, here, router, "a", 9000, 9000)
@@ -61,7 +61,7 @@ func TestRouter(t *testing.T) {
 	}
 }
 
-// network is two hosts with a cable between them. The second one answers, unless its port is closed. The test stays in the first one.
+// network connects two hosts. The second one answers probes, unless its port is closed. The test runs in the first one.
 func network(t *testing.T, v6 bool, mtu int, closed bool) (from netip.Addr, to netip.AddrPort) {
 	there, here := bridge.NewHost(t), bridge.NewHost(t)
 	cable(t, here, there, "m", 9000, mtu)
@@ -75,7 +75,7 @@ func network(t *testing.T, v6 bool, mtu int, closed bool) (from netip.Addr, to n
 	return from, to
 }
 
-// cable is between two hosts, which have a device of its name with these MTUs.
+// cable connects two hosts with devices that have the given name and MTUs.
 func cable(t *testing.T, a, b bridge.Host, name string, mtuA, mtuB int) {
 	t.Helper()
 	a.Enter()
@@ -100,7 +100,7 @@ func address(t *testing.T, host bridge.Host, device, addr string) netip.Addr {
 	return netip.MustParsePrefix(addr).Addr()
 }
 
-// answering has a host answer until the test ends, unless its port is closed.
+// answering makes a host answer probes until the test ends, unless its port is closed.
 func answering(t *testing.T, host bridge.Host, at netip.AddrPort, closed bool) {
 	t.Helper()
 	host.Enter()
@@ -109,7 +109,7 @@ func answering(t *testing.T, host bridge.Host, at netip.AddrPort, closed bool) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		b := make([]byte, 1232) // as the detector reads
+		b := make([]byte, 1232) // the size of the detector's buffer
 		for {
 			n, who, err := conn.ReadFromUDPAddrPort(b)
 			if err != nil {
@@ -123,7 +123,7 @@ func answering(t *testing.T, host bridge.Host, at netip.AddrPort, closed bool) {
 	t.Cleanup(func() { conn.Close(); check.Receive(t, done, "it has stopped answering") })
 }
 
-// FuzzAnswer: only who has the key gets an answer, and it is never longer than the question.
+// FuzzAnswer checks that only authenticated probes are answered, and that no answer is longer than its probe.
 func FuzzAnswer(f *testing.F) {
 	dontFragment := appendMAC(append([]byte(probeMagic), make([]byte, macOffset-len(probeMagic))...), key)
 	f.Add(dontFragment)

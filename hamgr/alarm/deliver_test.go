@@ -28,10 +28,10 @@ import (
 
 const patience = 20 * time.Second
 
-// news is that somebody was told, something was logged, or the cluster has agreed on something.
+// news signals a delivered notice, a log message or a committed command.
 var news = strict.NewNews()
 
-// logs may be read while it is written.
+// logs is a log buffer that is safe for concurrent use.
 type logs struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -50,12 +50,12 @@ func (l *logs) String() string {
 	return l.b.String()
 }
 
-// hasty has short waits.
+// hasty shortens the retry intervals.
 func hasty(s *sender) {
 	s.firstWait, s.maxWait, s.patience = time.Millisecond, 4*time.Millisecond, 10*time.Millisecond
 }
 
-// all are told of every event.
+// all returns receivers that subscribe to every event.
 type all []*sender
 
 func (r all) Send(e core.Event) {
@@ -66,7 +66,7 @@ func (r all) Send(e core.Event) {
 	}
 }
 
-// start runs senders with short waits until the test ends.
+// start runs senders with short retry intervals until the test ends.
 func start(t *testing.T, list ...config.Receiver) (all, *logs) {
 	l := &logs{}
 	a := New(config.Config{Alarms: list, Cluster: "prod", Node: "h3"}, nil, nil, slog.New(slog.NewTextHandler(l, nil)))
@@ -83,7 +83,7 @@ func start(t *testing.T, list ...config.Receiver) (all, *logs) {
 	return r, l
 }
 
-// file has a text until the test ends.
+// file writes a temporary file and returns its path.
 func file(t *testing.T, text string) string {
 	path := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -98,7 +98,7 @@ func hostDown() core.Event {
 	return e
 }
 
-// matches says whether all words are there.
+// matches reports whether the text contains all words.
 func matches(text, words string) bool {
 	for word := range strings.FieldsSeq(words) {
 		if !strings.Contains(text, word) {
@@ -108,7 +108,7 @@ func matches(text, words string) bool {
 	return true
 }
 
-// TestPerHost: Vitrage clears an alarm with the last guest that has it on a host.
+// TestPerHost checks that a host's Vitrage alarm is cleared only when its last affected guest has recovered.
 func TestPerHost(t *testing.T) {
 	s := newSender(destination{Receiver: config.Receiver{Type: "vitrage", URL: "http://x"}}, slog.New(slog.DiscardHandler))
 	l := &leader{senders: []*sender{s}, active: map[string]Notice{}, aliveSince: map[string]time.Time{}}
@@ -140,7 +140,7 @@ func TestPerHost(t *testing.T) {
 	}
 }
 
-// TestAnswers: who is asked to send elsewhere, or later, says so or does it.
+// TestAnswers covers receivers that redirect a request or ask for a retry.
 func TestAnswers(t *testing.T) {
 	var list []string
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -163,7 +163,7 @@ func TestAnswers(t *testing.T) {
 	}{
 		{config.Receiver{Type: "chat", URL: srv.URL + "/moved"}, "/moved  ", "the receiver responded with 301 Moved Permanently and redirects to https://chat.example.com"},
 		{config.Receiver{Type: "chat", URL: srv.URL + "/busy"}, "/busy  ", "the receiver responded with 429 Too Many Requests"},
-		{config.Receiver{Type: "webhook", URL: srv.URL + "/hooks/x/?a=b"}, "/hooks/x/?a=b  ", ""}, // a path of the user's own stays as it is
+		{config.Receiver{Type: "webhook", URL: srv.URL + "/hooks/x/?a=b"}, "/hooks/x/?a=b  ", ""}, // a path that the user has configured is kept
 		{config.Receiver{Type: "webhook", URL: srv.URL + "/hooks/"}, "/hooks/  ", ""},
 		{config.Receiver{Type: "alertmanager", URL: srv.URL + "/proxy/"}, "/proxy/api/v2/alerts  ", ""},
 		{config.Receiver{Type: "alertmanager", URL: srv.URL + "/proxy/api/v2/alerts"}, "/proxy/api/v2/alerts  ", ""},
@@ -184,7 +184,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// TestAway: a receiver that is away, or not set up yet, gets all later, in order. The others do not wait for it.
+// TestAway checks that a receiver that is down or not yet set up gets all notices later, in order, without delaying the
+// others.
 func TestAway(t *testing.T) {
 	slow, quick := strict.New("webhook"), strict.New("webhook")
 	slow.SetAway(http.StatusServiceUnavailable)
@@ -207,7 +208,7 @@ func TestAway(t *testing.T) {
 	news.Await(t, "that is said", func() bool { return strings.Contains(l.String(), "accepts alarms again") })
 }
 
-// TestBusy: a chat that asks for a pause gets it. Some shut out who does not wait.
+// TestBusy checks that a request to retry later is honoured. Some chat services block clients that ignore it.
 func TestBusy(t *testing.T) {
 	var asked []time.Time
 	srv := httptest.NewServer(news.Of(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -225,7 +226,7 @@ func TestBusy(t *testing.T) {
 	}
 }
 
-// TestRefused: an alarm that a receiver refuses, or always fails at, does not keep it from the next ones.
+// TestRefused checks that an alarm that a receiver always rejects does not block the following ones.
 func TestRefused(t *testing.T) {
 	for _, status := range []int{http.StatusBadRequest, http.StatusInternalServerError} {
 		var got logs
@@ -248,7 +249,8 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestSecrets: a token comes from its file, also when it is written later, goes to nobody else, and no log has it or the URL's path.
+// TestSecrets checks that a token is read from its file, even if that is created later, and is sent only to its
+// receiver. Neither the token nor the URL's path is logged.
 func TestSecrets(t *testing.T) {
 	var elsewhere logs
 	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { fmt.Fprint(&elsewhere, r.Header) }))
@@ -288,10 +290,11 @@ func TestSecrets(t *testing.T) {
 
 var rfc5424 = regexp.MustCompile(`^(?:(\d+) )?(<26>1 2026-01-02T11:00:00\.000005Z h3 hamgr - compute\.host\.down - compute\.host\.down, web1 on h1: no heartbeat from h1 for 253ms)$`)
 
-// TestTooMany: a queue that is full forgets what has ended in between, and says so. The last word of each alarm stays.
+// TestTooMany checks that a full queue drops resolved alarms and reports that, but keeps the latest notice of each
+// alarm.
 func TestTooMany(t *testing.T) {
 	l := &logs{}
-	s := newSender(destination{}, slog.New(slog.NewTextHandler(l, nil))) // nobody runs it
+	s := newSender(destination{}, slog.New(slog.NewTextHandler(l, nil))) // never started
 	add := func(kind core.Kind, domain string) {
 		e := event(kind, "x")
 		e.Domain = domain
@@ -318,8 +321,8 @@ func event(kind core.Kind, cause string) core.Event {
 	return core.Event{Index: 7, Time: noon, Kind: kind, Domain: "web1", Node: "h1", Target: "h2", Generation: 3, Cause: cause}
 }
 
-// TestFrom: the inspector is told that a host is down when the event says so, whatever the
-// words of its cause.
+// TestFrom checks that the inspector learns of a failed host from the event's fields, regardless of the wording of its
+// cause.
 func TestFrom(t *testing.T) {
 	down := event(core.FailOver, "any words")
 	down.HostDown = true

@@ -15,7 +15,8 @@ import (
 	"github.com/hamgr/hamgr/test/inspector/strict"
 )
 
-// TestFormats: each receiver gets all that it can use, in its own form, in order, and refuses nothing.
+// TestFormats checks that each receiver gets all notices that it supports, in its own format and in order, and rejects
+// none.
 func TestFormats(t *testing.T) {
 	token := file(t, strict.Token+"\n")
 	for kind, want := range map[string][]string{
@@ -52,7 +53,7 @@ func TestFormats(t *testing.T) {
 	}
 }
 
-// TestAlertEnds: Alertmanager knows an alert by its labels, so they are the same at its end.
+// TestAlertEnds checks that an alert keeps its labels when it is resolved, because Alertmanager identifies it by them.
 func TestAlertEnds(t *testing.T) {
 	began, _ := Of(event(core.CopyFound, "started by libvirt"))
 	over, _ := Of(event(core.CopyGone, ""))
@@ -63,7 +64,8 @@ func TestAlertEnds(t *testing.T) {
 	}
 }
 
-// TestMasakariFenced: only who knows that a dead host is switched off may have its instances evacuated.
+// TestMasakariFenced checks that Masakari is asked to evacuate a failed host only if that host is known to be powered
+// off.
 func TestMasakariFenced(t *testing.T) {
 	n, _ := Of(hostDown())
 	for fenced, want := range map[bool]string{false: "host_status:UNKNOWN", true: "host_status:NORMAL"} {
@@ -73,7 +75,8 @@ func TestMasakariFenced(t *testing.T) {
 	}
 }
 
-// TestMaintenance: Masakari answers 409 to what it has already, and to all about a host that it has evacuated before.
+// TestMaintenance covers Masakari's status 409, which it returns for duplicates and for hosts that it has already
+// evacuated.
 func TestMaintenance(t *testing.T) {
 	explanation := "Notification received from host h1 of type 'COMPUTE_HOST' is duplicate."
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, explanation, http.StatusConflict) }))

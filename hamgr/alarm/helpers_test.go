@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/test/inspector/strict"
 )
 
-// agreed is a cluster of which one node leads.
+// agreed is a fake cluster with one leader.
 type agreed struct {
 	*testing.T
 	mu      sync.Mutex // guards what follows
@@ -23,7 +23,7 @@ type agreed struct {
 	changed []chan struct{}
 }
 
-// member is a node of it.
+// member is a node of that cluster.
 type member struct {
 	*agreed
 	name string
@@ -38,14 +38,14 @@ func newAgreed(t *testing.T) *agreed {
 	return c
 }
 
-// protect has a guest run on h1 with its replica on h2.
+// protect protects a guest on h1, with its replica on h2.
 func (c *agreed) protect(domain string) {
 	p := core.Protection{Order: core.Order{Domain: domain, UUID: domain, Mode: core.Buffer}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}
 	c.must(core.Command{Kind: core.Protect, Domain: domain, Protection: &p})
 	c.about(domain, core.Command{Kind: core.Synced})
 }
 
-// about is a command on the guest as it is.
+// about returns a command for the guest's current generation.
 func (c *agreed) about(domain string, cmd core.Command) {
 	cmd.Domain, cmd.Generation = domain, c.State().Protections[domain].Generation
 	c.must(cmd)
@@ -114,7 +114,7 @@ func (m member) IsLeader() bool {
 	return m.leader == m.name
 }
 
-// run has nodes send alarms until the test ends.
+// run runs the nodes' alarms until the test ends.
 func (c *agreed) run(memoInterval time.Duration, receivers []config.Receiver, names ...string) *logs {
 	l := &logs{}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -128,7 +128,7 @@ func (c *agreed) run(memoInterval time.Duration, receivers []config.Receiver, na
 	return l
 }
 
-// words are what a webhook has been told.
+// words returns the notices that a webhook has received.
 func words(r *strict.Receiver) (out []string) {
 	for _, v := range r.Taken() {
 		out = append(out, fmt.Sprint(v["id"], " ", v["stage"]))

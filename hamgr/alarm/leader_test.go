@@ -19,7 +19,8 @@ import (
 	"github.com/hamgr/hamgr/test/inspector/strict"
 )
 
-// TestNextLeader: a receiver that is away while its alarms are sent gets them from the next leader, in order. One that has them gets none twice.
+// TestNextLeader checks that the next leader delivers, in order, the alarms that a receiver has missed, and repeats
+// none to the other receivers.
 func TestNextLeader(t *testing.T) {
 	c := newAgreed(t)
 	away, there := strict.New("webhook"), strict.New("webhook")
@@ -51,12 +52,12 @@ func TestNextLeader(t *testing.T) {
 
 	c.about("web1", core.Command{Kind: core.GoSolo, Cause: "h3 is silent"})
 	news.Await(t, "both are told by the new leader", func() bool {
-		got := words(there) // once: more may come meanwhile
+		got := words(there) // read only once, because more may arrive
 		return len(got) == told+1 && strings.HasPrefix(got[told], "hamgr.protection.solo/web1 begins")
 	})
 }
 
-// TestRepeats: Alertmanager is told of what lasts again and again, and of what is over for a while.
+// TestRepeats checks that active alerts are repeated to Alertmanager, and resolved ones only for a while.
 func TestRepeats(t *testing.T) {
 	c := newAgreed(t)
 	receiver := strict.New("alertmanager")
@@ -90,7 +91,7 @@ func TestRepeats(t *testing.T) {
 	}
 }
 
-// queued follows a leader whose receiver nobody runs, and returns what it is to be told.
+// queued runs a leader whose sender is never started, and returns the queued notices.
 func queued(c *agreed, alive func(string) bool) (*leader, *sender) {
 	s := newSender(destination{Receiver: config.Receiver{Type: "doctor", URL: "http://x"}}, slog.New(slog.DiscardHandler))
 	l := newLeader(c.State(), []*sender{s}, alive, nil, slog.New(slog.DiscardHandler))
@@ -105,7 +106,7 @@ func texts(s *sender) (out []string) {
 	return out
 }
 
-// tells has a leader look at the cluster, and compares what it tells then.
+// tells lets a leader examine the cluster, and checks the resulting notices.
 func tells(t *testing.T, c *agreed, l *leader, s *sender, want []string) {
 	t.Helper()
 	l.follow(c.State())
@@ -114,7 +115,7 @@ func tells(t *testing.T, c *agreed, l *leader, s *sender, want []string) {
 	}
 }
 
-// TestEnds: what begins ends, also when no event says so, and when the leader changes in between.
+// TestEnds checks that every alarm is resolved, even without an event or across a change of leader.
 func TestEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAgreed(t)
@@ -127,7 +128,7 @@ func TestEnds(t *testing.T) {
 		up["h1"] = true
 		step()
 		time.Sleep(hostUpAfter / 2)
-		up["h1"] = false // it was heard for a moment
+		up["h1"] = false // it was alive only briefly
 		step()
 		up["h1"] = true
 		step()
@@ -150,7 +151,7 @@ func TestEnds(t *testing.T) {
 	})
 }
 
-// TestReported: a host is failing until its monitor says that this is over, or says nothing for long.
+// TestReported checks that a host counts as failing until its monitor clears the report, or the report expires.
 func TestReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAgreed(t)
@@ -173,11 +174,12 @@ func TestReported(t *testing.T) {
 		time.Sleep(time.Second)
 		step("hamgr.host.reported/h2 ends")
 		c.must(core.Command{Kind: core.HostReported, Report: &core.Report{Type: "fan", Taken: time.Now()}})
-		step() // it is nobody's host
+		step() // it hosts no guest
 	})
 }
 
-// TestLate: Doctor's inspector takes a host out of service, so it is not told late of one that is back.
+// TestLate checks that a delayed notice about a host that has recovered is dropped, because Doctor's inspector would
+// take the host out of service.
 func TestLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAgreed(t)
@@ -201,7 +203,7 @@ func TestLate(t *testing.T) {
 	})
 }
 
-// TestForgotten: when the state does not have all events any more that a receiver lacks, it gets what lasts.
+// TestForgotten checks that a receiver gets the active alarms if the events that it has missed were discarded.
 func TestForgotten(t *testing.T) {
 	c := newAgreed(t)
 	l, s := queued(c, func(string) bool { return false })
@@ -219,7 +221,8 @@ func TestForgotten(t *testing.T) {
 	}
 }
 
-// TestForgottenEnd: a receiver that knows of an alarm hears of its end, also when the state has forgotten that before the next leader came.
+// TestForgottenEnd checks that a receiver learns of an alarm's end, even if that event was discarded before the next
+// leader was elected.
 func TestForgottenEnd(t *testing.T) {
 	c := newAgreed(t)
 	l, s := queued(c, func(string) bool { return false })
@@ -240,7 +243,7 @@ func TestForgottenEnd(t *testing.T) {
 	}
 }
 
-// TestShow: who leads knows what is wrong, and finds out who takes alarms and why others do not.
+// TestShow checks that the leader lists the active alarms, the receivers that work, and the errors of the others.
 func TestShow(t *testing.T) {
 	c := newAgreed(t)
 	there, away := httptest.NewServer(strict.New("webhook")), httptest.NewServer(strict.New("webhook"))

@@ -26,7 +26,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// mailbox is an SMTP server's side of all sessions.
+// mailbox handles all sessions of a fake SMTP server.
 type mailbox struct {
 	got    chan *mail.Message
 	logins chan string
@@ -64,7 +64,8 @@ func (m mailbox) Data(r io.Reader) error {
 	return err
 }
 
-// mailServer returns its address, and a file with its self-signed certificate if it offers STARTTLS.
+// mailServer starts an SMTP server. It returns the address, and a file with the self-signed certificate if the server
+// offers STARTTLS.
 func mailServer(t *testing.T, withTLS bool) (box mailbox, addr, authority string) {
 	box = mailbox{make(chan *mail.Message, 10), make(chan string, 10)}
 	s := smtp.NewServer(box)

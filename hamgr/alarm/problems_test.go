@@ -41,7 +41,7 @@ func TestBackupAlarm(t *testing.T) {
 	}
 }
 
-// web1After returns the state after some commands about web1, which is protected before them.
+// web1After returns the state after web1 has been protected and the commands have been applied.
 func web1After(t *testing.T, commands ...core.Command) core.State {
 	s := newAgreed(t).State().Clone()
 	if p := s.Protections["web1"]; p.Phase != core.Protected {
@@ -72,7 +72,7 @@ func TestRestartedGuestWithoutReplicaRaisesAnAlarm(t *testing.T) {
 	}
 }
 
-// found returns the alarms that the state alone shows, by ID.
+// found returns the alarms that follow from the state alone, by ID.
 func found(s core.State) map[string]Notice { return notices(s, problem.Facts{Now: time.Now()}) }
 
 // The exported evaluations agree with the alarms, even for a status from an older node, which has no list of problems.
@@ -122,7 +122,7 @@ func TestAlarmsHaveTheSeverityOfTheirProblems(t *testing.T) {
 	}
 }
 
-// TestSolo: the alarm names the host that has the guest, and goes on saying why while a new replica is made.
+// TestSolo checks that the alarm names the guest's host, and keeps its cause while a new replica is built.
 func TestSolo(t *testing.T) {
 	c := newAgreed(t)
 	c.about("web1", core.Command{Kind: core.GoSolo, Cause: "h2 is silent"})
@@ -136,7 +136,8 @@ func TestSolo(t *testing.T) {
 	}
 }
 
-// TestHostIsAway: a host that nobody fails over is missed all the same, unless it is drained. One that is rebooted gets more time.
+// TestHostIsAway checks that an unreachable host raises an alarm even without a failover, unless it is drained. A
+// rebooting host gets more time.
 func TestHostIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		alive := map[string]bool{"h1": true}
@@ -169,7 +170,7 @@ func TestHostIsAway(t *testing.T) {
 	})
 }
 
-// TestRoom: a shortage is an alarm when it lasts, and ends with it.
+// TestRoom checks that a lasting capacity shortage raises an alarm, which ends with the shortage.
 func TestRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, shortages := newAgreed(t), []core.Shortage{{Node: "h1", Guests: []string{"web1"}}}
@@ -187,7 +188,8 @@ func TestRoom(t *testing.T) {
 	})
 }
 
-// TestNeeded: people are told that guests depend on one host, when that lasts. The next leader does not tell it again.
+// TestNeeded checks that an alarm is raised when guests depend on a single host for some time, and that the next leader
+// does not repeat it.
 func TestNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAgreed(t)
@@ -225,7 +227,8 @@ func TestNeeded(t *testing.T) {
 	})
 }
 
-// TestNetworkAlarm: what the leader finds wrong with the network is an alarm until it is mended. A new leader has to look first.
+// TestNetworkAlarm checks that a network fault is an alarm until it is repaired. A new leader first has to probe the
+// network itself.
 func TestNetworkAlarm(t *testing.T) {
 	l := &leader{active: map[string]Notice{}, aliveSince: map[string]time.Time{}}
 	var faults []core.Unfit

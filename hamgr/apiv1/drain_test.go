@@ -31,7 +31,7 @@ func TestDrained(t *testing.T) {
 			{on(core.Lost, "h1", "", ""), "", "a copy of web1"},
 			{on(core.Protected, "h2", "h3", ""), "", "a copy of web1"},
 			{Status{Index: 9, Leader: "h1", Nodes: hosts}, "", "transferring cluster leadership"},
-			{Status{Index: 9, Leader: "h1", Nodes: hosts[:1]}, "", "a copy of web1"}, // and nobody else could lead
+			{Status{Index: 9, Leader: "h1", Nodes: hosts[:1]}, "", "a copy of web1"}, // and no other node could lead
 		} {
 			for stops, want := range map[bool]string{false: c.drained, true: c.stops} {
 				d, err := WatchDrained("h1", stops, func(Status) []string { return copies })(c.s)

@@ -9,11 +9,12 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestFailovers: the events of a guest tell when its old host was heard last, and when it ran again.
+// TestFailovers checks that a guest's events yield the last heartbeat of its old host, and the time at which it
+// resumed.
 func TestFailovers(t *testing.T) {
 	at := func(ms int) time.Time { return time.UnixMilli(1_000_000 + int64(ms)) }
 	events := []core.Event{
-		{Kind: core.Restored, Domain: "web1", Generation: 1, Time: at(0)}, // what it belongs to is forgotten
+		{Kind: core.Restored, Domain: "web1", Generation: 1, Time: at(0)}, // the start of this failover has been discarded
 		{Kind: core.FailOver, Domain: "web1", Generation: 2, Node: "h1", Target: "h2", Time: at(1000), Cause: "no heartbeat from h1 for 141ms, on its second path for 120ms; suspected by 2 of 3 managers"},
 		{Kind: core.FailOver, Domain: "db1", Generation: 2, Time: at(1000)},
 		{Kind: core.Restored, Domain: "web1", Generation: 2, Node: "h2", Time: at(1100), Cause: "restored epoch 327 in 90 ms"},
@@ -43,7 +44,7 @@ func TestFailovers(t *testing.T) {
 	}
 }
 
-// TestLastHeartbeat: it is in the detector's own words.
+// TestLastHeartbeat parses the detector's real message.
 func TestLastHeartbeat(t *testing.T) {
 	now := time.Unix(1000, 0)
 	sight := judge.New("h3", 250*time.Millisecond, time.Second)
@@ -60,7 +61,7 @@ func TestLastHeartbeat(t *testing.T) {
 	}
 }
 
-// TestFailoverClocks: what a host with a slow clock has seen keeps its place.
+// TestFailoverClocks checks that the steps of a host with a slow clock keep their order.
 func TestFailoverClocks(t *testing.T) {
 	var f Failover
 	f.Add(Running, time.UnixMilli(900))

@@ -27,7 +27,7 @@ func TestFirstCopy(t *testing.T) {
 		}{
 			{guest(core.Syncing, 1, "h2"), Copying, Copying, ""},
 			{guest(core.Protected, 1, "h2"), CopyDone, CopyDone, ""},
-			{guest(core.Recovering, 2, ""), Copying, Copying, ""}, // it was protected between two looks
+			{guest(core.Recovering, 2, ""), Copying, Copying, ""}, // it became protected between two polls
 			{guest(core.Lost, 2, ""), CopyLost, CopyLost, "no heartbeat from h1"},
 			{guest(core.Syncing, 3, "h3"), CopyNext, CopyFailed, "its tmpfs is full"},
 			{guest(core.Solo, 2, ""), Copying, CopyFailed, "its tmpfs is full"},

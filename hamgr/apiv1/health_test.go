@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// guests is a status with one guest, web1 on h1 with its replica on h2.
+// guests returns a status with web1 on h1, and its replica on h2.
 func guests(phase core.Phase, change func(*Status, *ProtectionStatus)) Status {
 	s := Status{Node: "h3", Leader: "h1", Index: 9, Protections: []ProtectionStatus{{Protection: core.Protection{
 		Order: core.Order{Domain: "web1", UUID: "u-1"},
@@ -22,7 +22,7 @@ func guests(phase core.Phase, change func(*Status, *ProtectionStatus)) Status {
 	return s
 }
 
-// TestHealth: a page gets the same answer as hamgr status --check.
+// TestHealth checks that Health agrees with hamgr status --check.
 func TestHealth(t *testing.T) {
 	host := func(state string, n core.Node, warning string) func(*Status, *ProtectionStatus) {
 		return func(s *Status, _ *ProtectionStatus) {
@@ -33,18 +33,18 @@ func TestHealth(t *testing.T) {
 
 	for i, c := range []struct {
 		s       Status
-		all     string // what is wrong with everything; empty: all is well
-		one     string // with web1
+		all     string // the problems of the cluster, or "" if it is healthy
+		one     string // the problems of web1
 		missing int
 	}{
 		{s: guests(core.Protected, nil)},
-		{s: guests(core.Protected, host("unknown", core.Node{}, ""))}, // a host that is no manager hears the managers alone
+		{s: guests(core.Protected, host("unknown", core.Node{}, ""))}, // a host that is not a manager gets heartbeats only from the managers
 		{s: guests(core.Protected, host("silent", core.Node{}, "")), all: "h2 is unreachable", missing: 1},
 		{s: guests(core.Protected, host("silent", core.Node{Drained: true}, ""))},
 		{s: guests(core.Protected, host("silent", core.Node{Leaving: true}, "")), all: "h2 is unreachable", missing: 1}, // it was shut down, and did not come back
 		{s: guests(core.Protected, host("alive", core.Node{Leaving: true}, "")), all: "h2 is shutting down or rebooting", missing: 1},
 		{s: guests(core.Protected, host("silent", core.Node{Drained: true}, "no more may fail")), all: "no more may fail"},
-		{s: guests(core.Protected, host("alive", core.Node{}, "no more may fail"))}, // a cluster with two managers is meant to be so
+		{s: guests(core.Protected, host("alive", core.Node{}, "no more may fail"))}, // two managers are a valid configuration
 		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) { s.Leader = "" }), all: "the cluster has no leader", one: "the cluster has no leader", missing: 1},
 		{s: Status{Node: "h3", Leader: "h1"}, all: "hamgr on h3 has not loaded", one: "hamgr on h3 has not loaded", missing: 1},
 		{s: guests(core.Solo, func(_ *Status, p *ProtectionStatus) { p.Reason = "no heartbeat\nfrom h2" }), all: "web1 is solo: no heartbeat from h2", one: "web1 is solo", missing: 1},
@@ -72,7 +72,7 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// TestSettled: the guests of a host that was told to reboot are protected for another moment. The next host has to wait.
+// TestSettled checks that the next host has to wait while the guests of a rebooting host still appear protected.
 func TestSettled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all, one := WatchHealth("", SettledAfter), WatchHealth("web1", SettledAfter)
@@ -95,7 +95,7 @@ func TestSettled(t *testing.T) {
 	})
 }
 
-// TestNothingKnownYet: a hamgr that has only begun calls no host empty, and no protection ended.
+// TestNothingKnownYet checks that a newly started daemon reports no host as empty, and no protection as ended.
 func TestNothingKnownYet(t *testing.T) {
 	begun := Status{Node: "h1", Leader: "h2"}
 	_, drained := WatchDrained("h1", true, nil)(begun)

@@ -15,15 +15,15 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// fake is a cluster of three hosts in which what was asked for has happened at once.
+// fake is a cluster of three hosts that completes every request immediately.
 type fake struct {
 	mu       sync.Mutex // guards what follows
 	status   apiv1.Status
 	deaths   []core.HostDeath
 	hosts    map[string]apiv1.Chaos
-	ordered  []string // failure and host
+	ordered  []string // the faults, with their hosts
 	released []string
-	never    bool // guests do not get well again
+	never    bool // guests never recover
 	onBegin  func()
 }
 
@@ -124,7 +124,7 @@ func campaign(t *testing.T, f *fake) *Campaign {
 		Guests: []string{"web1"}, Probes: map[string]string{"web1": s.URL + "/"}, For: 300 * time.Millisecond, Patience: 10 * time.Second, Seed: 3, Here: "h3"}}
 }
 
-// TestCampaign: one failure follows another, and the report has them all.
+// TestCampaign checks that faults are injected one after another, and that the report lists them all.
 func TestCampaign(t *testing.T) {
 	f := newFake()
 	c, said := campaign(t, f), []string{}
@@ -148,7 +148,7 @@ func TestCampaign(t *testing.T) {
 	}
 }
 
-// TestPowerCommand: it gets the name of a host as one word, whatever is in it.
+// TestPowerCommand checks that the host name is passed as one argument, whatever it contains.
 func TestPowerCommand(t *testing.T) {
 	c, file := campaign(t, newFake()), filepath.Join(t.TempDir(), "power")
 	c.Power = "printf '%s\\n' cycle {} >>" + file
@@ -166,7 +166,7 @@ func TestPowerCommand(t *testing.T) {
 	}
 }
 
-// TestEndsEarly: when it is interrupted, when a guest does not get well, and when nothing may fail at all.
+// TestEndsEarly covers an interruption, a guest that does not recover, and a cluster in which no fault is safe.
 func TestEndsEarly(t *testing.T) {
 	f := newFake()
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -191,7 +191,7 @@ func TestEndsEarly(t *testing.T) {
 	}
 }
 
-// TestOnTheGuestsHost: who runs it where the guest is hears that the guest's host cannot fail then.
+// TestOnTheGuestsHost checks that the user is warned that the host which runs the campaign cannot be failed.
 func TestOnTheGuestsHost(t *testing.T) {
 	c := campaign(t, newFake())
 	c.Here = "h1"
@@ -201,7 +201,7 @@ func TestOnTheGuestsHost(t *testing.T) {
 	}
 }
 
-// TestOwnHostFirst: a short campaign has the failures that prove the most.
+// TestOwnHostFirst checks that a short campaign starts with the most informative faults.
 func TestOwnHostFirst(t *testing.T) {
 	p, err := campaign(t, newFake()).DryRun(t.Context())
 	var hosts []string
@@ -213,11 +213,11 @@ func TestOwnHostFirst(t *testing.T) {
 	}
 }
 
-// TestRefusals: what may not fail, and what is done all the same.
+// TestRefusals checks which faults are refused, and which are still allowed.
 func TestRefusals(t *testing.T) {
 	for name, c := range map[string]struct {
 		change          func(*fake)
-		host, why, does string // does: on that host all the same
+		host, why, does string // does is a fault that is still allowed on that host
 	}{
 		"another guest": {func(f *fake) {
 			h := f.hosts["h1"]
@@ -256,7 +256,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestUnwell: nothing fails while something is not as it should be.
+// TestUnwell checks that no fault is injected into an unhealthy cluster.
 func TestUnwell(t *testing.T) {
 	for why, change := range map[string]func(*fake){
 		"h2 is silent":              func(f *fake) { f.status.Nodes[1].State = "silent" },
@@ -277,7 +277,7 @@ func TestUnwell(t *testing.T) {
 	}
 }
 
-// TestOptions: names that are none are refused, and power needs an order.
+// TestOptions checks that unknown fault names are rejected, and that a power cut needs a power command.
 func TestOptions(t *testing.T) {
 	for _, only := range []string{"nonsense", powerCut} {
 		c := campaign(t, newFake())

@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// TestPage: it has all that was seen, and no guest's name is markup.
+// TestPage checks that the page contains all results, and escapes guest names.
 func TestPage(t *testing.T) {
 	const evil = `<img src=x onerror=alert(1)>`
 	r := Report{Began: time.Now(), Ended: time.Now().Add(time.Minute), Problem: evil, Failures: []Done{
@@ -33,7 +33,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestVerdict: only what was tried can pass.
+// TestVerdict checks that a campaign passes only if it has injected a fault.
 func TestVerdict(t *testing.T) {
 	for want, r := range map[string]Report{
 		"Passed:":            {Failures: []Done{{Felt: []Felt{{Outage: time.Second}}}}},

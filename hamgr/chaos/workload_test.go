@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// service is what a guest serves. A test can have it hang, fail and reset connections.
+// service is a guest's service. A test can make it hang, fail or reset connections.
 type service struct {
 	*httptest.Server
 	mu     sync.Mutex // held while it hangs
@@ -44,7 +44,7 @@ func serve(t *testing.T) *service {
 	return s
 }
 
-// after waits for so many more requests.
+// after waits for n more requests.
 func (s *service) after(t *testing.T, n int) {
 	t.Helper()
 	for range len(s.asked) + n {
@@ -67,14 +67,14 @@ func asking(t *testing.T, url string) *workload {
 	return a
 }
 
-// TestOutage: a service that answers late loses nothing, and is away for as long as it was.
+// TestOutage checks that a late response counts as an outage of that length, and not as a loss.
 func TestOutage(t *testing.T) {
 	s := serve(t)
 	a := asking(t, s.URL+"/")
 	s.after(t, 20)
 	a.mark(true)
 	s.mu.Lock()
-	s.after(t, persistentConns) // each of them waits, or is new
+	s.after(t, persistentConns) // each connection is now waiting, or new
 	from := time.Now()
 	s.after(t, 10)
 	away := time.Since(from)
@@ -89,7 +89,7 @@ func TestOutage(t *testing.T) {
 	}
 }
 
-// TestLosses: what a service breaks off counts while something fails; at other times it does so by itself.
+// TestLosses checks that broken connections count as losses only during a fault.
 func TestLosses(t *testing.T) {
 	s := serve(t)
 	a := asking(t, s.URL+"/")
@@ -120,7 +120,7 @@ func TestLosses(t *testing.T) {
 	a.stop()
 }
 
-// TestHeldConnections: over TCP alone, connections that say nothing are kept, and new ones are the questions.
+// TestHeldConnections checks that a plain TCP workload keeps idle connections open, and probes with new ones.
 func TestHeldConnections(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -141,7 +141,7 @@ func TestHeldConnections(t *testing.T) {
 
 	a := asking(t, "tcp://"+l.Addr().String())
 	a.mark(true)
-	for range 4 * persistentConns { // those that stay are among the first
+	for range 4 * persistentConns { // the persistent connections are among the first
 		check.Receive(t, conns, "a connection").Close()
 	}
 
@@ -154,7 +154,7 @@ func TestHeldConnections(t *testing.T) {
 	}
 }
 
-// TestNobodyAnswers: then there is nothing to count.
+// TestNobodyAnswers checks that nothing is counted for a service that never responds.
 func TestNobodyAnswers(t *testing.T) {
 	s := serve(t)
 	s.Close()

@@ -6,10 +6,11 @@ import (
 	"testing"
 )
 
-// heavy is what a machine that only asks does without: libvirt's binding needs cgo, and the rest is for hosts.
+// heavy lists the packages that a client must not import. The libvirt binding needs cgo, and the others are only for
+// hosts.
 var heavy = regexp.MustCompile(`(?m)^(runtime/cgo|.*(libvirt|raft|ebpf|netlink|prometheus).*|github.com/hamgr/hamgr/hamgr/(api|agent|cluster|domain)(/.*)?)$`)
 
-// TestDependencies: whoever imports this package gets the contract, and no hypervisor.
+// TestDependencies checks that importing this package pulls in no hypervisor code.
 func TestDependencies(t *testing.T) {
 	for _, pkg := range []string{"hamgr/client", "cmd/hamgr-client"} {
 		c := exec.CommandContext(t.Context(), "go", "list", "-deps", "github.com/hamgr/hamgr/"+pkg)

@@ -16,7 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestHalfUpgraded: as long as one host runs an older hamgr, nobody proposes what that would skip.
+// TestHalfUpgraded checks that no command is proposed that a host with an older version would skip.
 func TestHalfUpgraded(t *testing.T) {
 	old := core.Since
 	core.Since = map[string]int{"Options.on_loss": 2}
@@ -29,7 +29,7 @@ func TestHalfUpgraded(t *testing.T) {
 	l.register("h1", "h2", "h3", "h4")
 	l.protect("g1", "h1", "h2")
 	stop := core.Command{Kind: core.Change, Domain: "g1", Generation: 1, Options: &core.Options{OnLoss: core.OnLossStop}}
-	for _, name := range []string{"h1", "h2", "h3"} { // the one that leads, and those that would send it there
+	for _, name := range []string{"h1", "h2", "h3"} { // the leader, and the nodes that would forward to it
 		l.sees(name, "all nodes", func(s core.State) bool { return len(s.Nodes) == 4 })
 		if err := l.hosts[name].Propose(t.Context(), stop); !errors.Is(err, core.ErrOlderHost) || err.Error() != "h4 runs an older hamgr: upgrade it first" {
 			t.Errorf("%s: got %v, want ErrOlderHost for h4", name, err)
@@ -48,7 +48,7 @@ func TestHalfUpgraded(t *testing.T) {
 	}
 }
 
-// TestDowngraded: the leader says so when a host does not know any more what was agreed on.
+// TestDowngraded checks that the leader warns about a downgraded host that no longer understands the state.
 func TestDowngraded(t *testing.T) {
 	old := core.Since
 	core.Since = map[string]int{"Protection.anti_affinity": 2}
@@ -65,7 +65,7 @@ func TestDowngraded(t *testing.T) {
 	}
 }
 
-// TestNotUnderstood: a host that finds what it does not know in the log says so, once for each kind of command.
+// TestNotUnderstood checks that a host reports unknown log entries, once for each kind of command.
 func TestNotUnderstood(t *testing.T) {
 	var log bytes.Buffer
 	m := newMachine(func(uint64, core.Event) {})
@@ -93,7 +93,7 @@ func TestNotUnderstood(t *testing.T) {
 	}
 }
 
-// TestRaftIsQuiet: a node that is away for days does not fill the log, and hides no other.
+// TestRaftIsQuiet checks that a node that is down for days neither floods the log nor hides messages about other nodes.
 func TestRaftIsQuiet(t *testing.T) {
 	var out bytes.Buffer
 	log := quiet(slog.New(slog.NewTextHandler(&out, nil)))

@@ -10,7 +10,8 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// TestAnsibleKnowsTheKeys: the collection refuses typing errors in hamgr_settings before hamgr is on any host. So it has a list of all keys.
+// TestAnsibleKnowsTheKeys checks that the collection's list of keys is complete. The collection uses it to reject typos
+// in hamgr_settings before hamgr is installed.
 func TestAnsibleKnowsTheKeys(t *testing.T) {
 	const file = "../../ansible/roles/hamgr/vars/main.yml"
 	text, err := os.ReadFile(file)
@@ -27,7 +28,7 @@ func TestAnsibleKnowsTheKeys(t *testing.T) {
 	}
 }
 
-// kinds are what the collection's filter "mistakes" calls the values of a type.
+// kinds maps types to the names that the collection's filter "mistakes" uses.
 func kinds(t reflect.Type) any {
 	if t == reflect.TypeFor[time.Duration]() {
 		return "time"

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestRunWithLast: with a mistake in the file, or a setting with which the node does not start, it runs with the settings from before, and says
-// what is wrong, and where.
+// TestRunWithLast checks that a node falls back to its previous settings if the file is invalid or prevents the start,
+// and reports the mistake with its location.
 func TestRunWithLast(t *testing.T) {
 	const good = "node: h1\naddr: 10.77.0.1\nmanagers: {h1: 10.77.0.1}\nsync_mib_per_s: 80\n"
 	dir := t.TempDir()
@@ -42,9 +42,9 @@ func TestRunWithLast(t *testing.T) {
 
 	for _, c := range []struct {
 		text string
-		says []string // what is wrong; none: it works
+		says []string // parts of the expected error, or nil for success
 	}{
-		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"no key sync_mib_per_sec"}}, // there is nothing from before
+		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"no key sync_mib_per_sec"}}, // there are no previous settings
 		{good, nil},
 		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"line 4", "do you mean sync_mib_per_s?", "last working settings", "reload hamgr"}},
 		{strings.ReplaceAll(good, "80", "0"), []string{"line 4", "sync_mib_per_s: 0 MiB/s is out of range", "last working settings"}},

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestEventsAfter: who asks for events that are forgotten hears of it.
+// TestEventsAfter checks that a caller learns when the requested events have been discarded.
 func TestEventsAfter(t *testing.T) {
 	var s State
 	for i := range uint64(eventsKept + 5) {
@@ -21,7 +21,7 @@ func TestEventsAfter(t *testing.T) {
 	}
 }
 
-// TestAlarmsTold: the note is kept, and is no event.
+// TestAlarmsTold checks that the memo is stored without creating an event.
 func TestAlarmsTold(t *testing.T) {
 	var s State
 	if err := Apply(&s, 1, Command{Kind: AlarmsTold, Alarms: `{"index":1}`}); err != nil || s.Alarms != `{"index":1}` || len(s.Events) > 0 {

@@ -14,14 +14,14 @@ import (
 	"testing"
 )
 
-// since has features in Since for one test.
+// since adds features to Since for the duration of a test.
 func since(t *testing.T, features map[string]int) {
 	old := Since
 	Since = features
 	t.Cleanup(func() { Since = old })
 }
 
-// fieldsOf adds the names of all fields that a value of type t can have, and notes its types.
+// fieldsOf collects the names of all fields that a value of type t can contain, and their types.
 func fieldsOf(t reflect.Type, types map[string]bool, out *[]string) {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
@@ -43,7 +43,7 @@ func fieldsOf(t reflect.Type, types map[string]bool, out *[]string) {
 	}
 }
 
-// valuesOf are the constants of the package that have one of these types.
+// valuesOf returns the package's constants that have one of the given types.
 func valuesOf(t *testing.T, types map[string]bool) (out []string) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {
@@ -73,15 +73,15 @@ func valuesOf(t *testing.T, types map[string]bool) (out []string) {
 	return out
 }
 
-// TestEverythingHasALevel: whoever adds something to a command says since when nodes understand it. If they did not, nodes
-// of two versions would make different states of one command.
+// TestEverythingHasALevel checks that every addition to a command declares the level at which nodes understand it.
+// Otherwise, two versions would derive different states from one command.
 func TestEverythingHasALevel(t *testing.T) {
 	types := map[string]bool{}
 	var all []string
 	fieldsOf(reflect.TypeFor[Command](), types, &all)
 	all = append(all, valuesOf(t, types)...)
 	slices.Sort(all)
-	text, err := os.ReadFile("testdata/released.txt") // what commands of the first release have
+	text, err := os.ReadFile("testdata/released.txt") // the fields of the first release
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestEverythingHasALevel(t *testing.T) {
 	}
 }
 
-// TestUnderstood: what one host would skip is proposed to none.
+// TestUnderstood checks that no command is proposed that any host would skip.
 func TestUnderstood(t *testing.T) {
 	since(t, map[string]int{"Kind=" + string(Trouble): 2, "Options.anti_affinity": 3, "Protection.anti_affinity": 3, "Mode=checkpoint": 2})
 	if id := NewRunID("x"); (Node{RunID: id}).Level() != 3 || (Node{RunID: "x"}).Level() != 1 {

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// flock is a cluster whose agents do at once what they are told.
+// flock is a cluster whose agents carry out every command immediately.
 type flock struct {
 	*rapid.T
 	s     State
@@ -53,7 +53,7 @@ func (f *flock) usable() (n int) {
 	return n
 }
 
-// settle lets leader and agents work until nothing is left to do, which is to be soon.
+// settle runs the leader and the agents until nothing is left to do, which must happen soon.
 func (f *flock) settle() {
 	for range 100 {
 		list := Decide(f.s, f.view())
@@ -98,8 +98,8 @@ func (f *flock) protect(domain, host string) {
 	}
 }
 
-// happen kills a host, or revives it with another hamgr, or drains it, or uses it again. No
-// more than one host goes at a time, and none where fewer than least would be left.
+// happen kills, restarts, drains or undrains a host. It removes at most one host at a time, and keeps at least least
+// hosts.
 func (f *flock) happen(least int) {
 	h := rapid.SampledFrom(f.hosts).Draw(f.T, "host")
 	n := f.s.Nodes[h]
@@ -125,8 +125,8 @@ func (f *flock) happen(least int) {
 	f.settle()
 }
 
-// TestAGroupStaysApart: with one host more than there are guests in a group, no failure of
-// one host, nor its drain, brings two of them together, whatever happened before.
+// TestAGroupStaysApart checks that no failure or drain of one host puts two guests of a group together, given one host
+// more than the group has guests.
 func TestAGroupStaysApart(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		hosts := rapid.IntRange(2, 6).Draw(t, "hosts")
@@ -149,8 +149,8 @@ func TestAGroupStaysApart(t *testing.T) {
 	})
 }
 
-// TestTogetherIsBetterThanUnprotected: however few the hosts, all have a replica while two
-// can be used, nothing goes to and fro, and what is said of them is true.
+// TestTogetherIsBetterThanUnprotected checks that all guests have a replica while two hosts are usable, that placement
+// is stable, and that the reports about the guests are true.
 func TestTogetherIsBetterThanUnprotected(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := newFlock(t, rapid.IntRange(2, 4).Draw(t, "hosts"))
@@ -172,7 +172,7 @@ func TestTogetherIsBetterThanUnprotected(t *testing.T) {
 	})
 }
 
-// neighbour is who of the group is on the host of p, or would be if that died.
+// neighbour returns the member of p's group that shares its host, or would do so after a failover.
 func (f *flock) neighbour(p Protection) string {
 	for name, q := range f.s.Protections {
 		if name != p.Domain && (q.Primary == p.Primary || q.Primary == p.Backup) {

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestManyReports: whatever monitors say, the state stays small, and a host is drained as long as it is for anything that is kept.
+// TestManyReports checks that the state stays small under any reports, and that a host stays drained while a stored
+// report requires it.
 func TestManyReports(t *testing.T) {
 	s := State{Nodes: map[string]Node{"h1": {Name: "h1"}}}
 	say := func(trouble int, kind Kind) {

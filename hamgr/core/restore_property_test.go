@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// site is a cluster and its hosts, as far as one guest matters: each host has at most one
-// copy of it, does what package rules would have it do about the state it has seen, and
-// notes what PlanRestore goes by. Its hosts are cut off, lose power and are slow to act.
+// site simulates a cluster with one guest. Each host has at most one copy of the guest, acts on the state that it has
+// seen, and keeps the notes that PlanRestore uses. Hosts can be partitioned, lose power or act late.
 type site struct {
 	*testing.T
 	random  *rand.Rand
@@ -19,25 +18,25 @@ type site struct {
 	s       State
 	saved   []State
 	hosts   map[string]*siteHost
-	born    int    // copies so far
-	follows int    // the newest that went on from a replica: what was before it is over
-	highest uint64 // generation ever given
+	born    int    // the number of copies so far
+	follows int    // the newest copy that resumed from a replica, which supersedes all earlier ones
+	highest uint64 // the highest generation ever assigned
 	tick    int
 }
 
 type siteHost struct {
 	name    string
 	boot    int
-	joined  bool // is a node of the present cluster
+	joined  bool // is a member of the current cluster
 	hears   bool
 	note    Note
 	copy    *siteCopy
-	replica uint64 // the generation of the one it holds, 0: none
+	replica uint64 // the generation of its replica, or 0
 }
 
 type siteCopy struct {
-	born   int  // the newest is the guest
-	held   bool // its output
+	born   int  // the newest copy is the real guest
+	held   bool // its output is held
 	gate   bool // its output passes only with a lease
 	lease  bool
 	marked bool
@@ -77,7 +76,7 @@ func (w *site) apply(c Command) bool {
 		w.highest = max(w.highest, p.Generation)
 	}
 	if w.s.OwnersIndex == w.s.Index {
-		for _, h := range w.hosts { // who has not heard of it gets no lease
+		for _, h := range w.hosts { // a host that has not seen the change gets no lease
 			if h.copy != nil {
 				h.copy.lease = false
 			}
@@ -86,13 +85,13 @@ func (w *site) apply(c Command) bool {
 	return true
 }
 
-// about is a command on the guest, as it is now.
+// about returns a command for the guest's current generation.
 func (w *site) about(k Kind) Command {
 	p := w.s.Protections["g1"]
 	return Command{Kind: k, Domain: "g1", Generation: p.Generation, Backup: p.Backup}
 }
 
-// owner is the host of the newest copy, if that still runs.
+// owner returns the host of the newest copy, if that still runs.
 func (w *site) owner() *siteHost {
 	for _, h := range w.hosts {
 		if h.copy != nil && h.copy.born == w.born {
@@ -102,7 +101,7 @@ func (w *site) owner() *siteHost {
 	return nil
 }
 
-// check is I2, and that no copy speaks which another has followed.
+// check verifies invariant I2, and that no superseded copy can send.
 func (w *site) check(after string) {
 	speak := 0
 	for _, n := range siteHosts {
@@ -116,7 +115,7 @@ func (w *site) check(after string) {
 	}
 }
 
-// act is what a host does about the state as it is now.
+// act lets a host act on the current state.
 func (w *site) act(h *siteHost) {
 	if !h.hears || !h.joined {
 		return
@@ -175,7 +174,7 @@ func (w *site) lead(h *siteHost, p Protection) {
 	}
 }
 
-// session fails or goes on, as far as it may: each step may be the last before a disaster.
+// session advances or fails a replication session by one step. A disaster can follow any step.
 func (w *site) session(h *siteHost, p Protection) {
 	b := w.hosts[p.Backup]
 	if p.Phase == Protected && b.replica == p.Generation {
@@ -214,7 +213,7 @@ func (w *site) fail(format string, args ...any) {
 	w.Fatalf("seed %d: %s\n%s", w.seed, fmt.Sprintf(format, args...), strings.Join(w.story, "\n"))
 }
 
-// step is one thing that happens.
+// step applies one random event.
 func (w *site) step() string {
 	h := w.hosts[pick(w, siteHosts...)]
 	p, protected := w.s.Protections["g1"]
@@ -235,9 +234,9 @@ func (w *site) step() string {
 		}
 	case what == "heal" && h.joined:
 		h.hears = true
-	case what == "heal": // late for the new cluster
+	case what == "heal": // too late for the new cluster
 		w.join(h)
-	case what == "reboot": // and its hamgr is back at once
+	case what == "reboot": // its daemon restarts immediately
 		h.boot, h.copy, h.note, h.replica = h.boot+1, nil, Note{}, 0
 		w.join(h)
 	case what == "fail over" && protected && !primary.hears:
@@ -258,9 +257,9 @@ func (w *site) step() string {
 		w.apply(Command{Kind: Protect, Definition: "<domain/>", Protection: &Protection{Order: Order{Domain: "g1", UUID: "u", OnLoss: policy}, Owner: Owner{Primary: owner.name}}})
 	case what == "unprotect" && protected:
 		w.apply(w.about(Unprotect))
-	case what == "move" && !protected && owner != nil && h.copy == nil && !owner.copy.marked: // by hand
+	case what == "move" && !protected && owner != nil && h.copy == nil && !owner.copy.marked: // manually
 		h.copy, owner.copy = owner.copy, nil
-	case what == "start" && !protected && owner == nil && h.copy == nil: // by hand
+	case what == "start" && !protected && owner == nil && h.copy == nil: // manually
 		w.start(h)
 	case what == "save":
 		w.saved = append(w.saved, w.s)
@@ -268,8 +267,8 @@ func (w *site) step() string {
 	return what + " " + h.name
 }
 
-// disaster takes the managers' disks; some hosts do not come back to the new cluster, or
-// late. Then a state of any age is restored.
+// disaster destroys the managers' disks, and restores a state of any age. Some hosts join the new cluster late, or
+// never.
 func (w *site) disaster() (back bool) {
 	w.s = State{}
 	for _, n := range siteHosts {
@@ -294,7 +293,7 @@ func (w *site) disaster() (back bool) {
 	}
 
 	before := uint64(0)
-	if w.highest < GenerationGap { // of the first cluster; of later ones the hosts know
+	if w.highest < GenerationGap { // in the first cluster; the hosts know the generations of later ones
 		before = w.highest
 	}
 	for _, x := range seen {
@@ -312,8 +311,8 @@ func (w *site) disaster() (back bool) {
 	return back
 }
 
-// TestRecallOfAnyAge holds I2 and I3 over restores of states of any age, and more: what went
-// on elsewhere from a replica never comes back as it was before that.
+// TestRecallOfAnyAge checks that invariants I2 and I3 hold when a state of any age is restored, and that a superseded
+// copy never returns.
 func TestRecallOfAnyAge(t *testing.T) {
 	back, held, left := 0, 0, 0
 	for seed := range uint64(4000) {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// sees makes a sighting of g1: who says it, whether a copy runs there and can speak, and its note.
+// sees returns a host's report about g1: whether a copy runs there and can send, and the host's note.
 func sees(node, copy string, generation uint64, primary, backup string) GuestReport {
 	return GuestReport{Node: node, Domain: "g1", Running: copy != "", Marked: copy == "held",
 		Note: Note{UUID: "u", Generation: generation, Primary: primary, Backup: backup}}
@@ -22,7 +22,7 @@ func savedState() State {
 func TestRecall(t *testing.T) {
 	for name, c := range map[string]struct {
 		seen []GuestReport
-		at   string // or
+		at   string // the expected host, unless the guest is skipped
 		why  string
 	}{
 		"nobody has it":                      {nil, "", "is not running"},
@@ -65,7 +65,7 @@ func TestRecall(t *testing.T) {
 	}
 }
 
-// TestNumbersDoNotGoBack, whoever has the highest.
+// TestNumbersDoNotGoBack checks that generations never decrease, wherever the highest one is recorded.
 func TestNumbersDoNotGoBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		saved, now State
@@ -83,7 +83,7 @@ func TestNumbersDoNotGoBack(t *testing.T) {
 	}
 }
 
-// TestReinstateIsRefused, and changes nothing then.
+// TestReinstateIsRefused checks that a rejected restore changes nothing.
 func TestReinstateIsRefused(t *testing.T) {
 	protected := State{Nodes: savedState().Nodes, Protections: map[string]Protection{"g9": {Order: Order{Domain: "g9"}}}}
 	good, _ := PlanRestore(savedState(), State{}, []GuestReport{sees("h1", "speaks", 0, "", "")})

@@ -10,11 +10,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-// scaled is a scale group of some guests on hosts that do what they are told.
+// scaled is a scale group whose hosts carry out every command.
 type scaled struct {
 	state State
 	now   time.Time
-	old   map[int]int // for how many steps a member still has old flows
+	old   map[int]int // the number of steps for which a member still has old flows
 	fatal func(format string, args ...any)
 }
 
@@ -55,7 +55,7 @@ func (w *scaled) order(replacing bool, serve ...int) error {
 	return w.do(Command{Kind: ScaleOrder, Scale: &ScaleStep{Serve: serve, Replacing: replacing}})
 }
 
-// check is what must hold at any time.
+// check verifies the invariants.
 func (w *scaled) check(before, g ScaleGroup, c Command) {
 	ended := c.Scale.Phase == MemberOff
 	others := slices.ContainsFunc(g.Members, func(m ScaleMember) bool { return m.Phase == MemberRuns })
@@ -74,7 +74,7 @@ func (w *scaled) check(before, g ScaleGroup, c Command) {
 	}
 }
 
-// tick lets a second pass: the leader decides, and each host does what is asked of it.
+// tick simulates one second, in which the leader decides and the hosts act.
 func (w *scaled) tick() {
 	w.now = w.now.Add(time.Second)
 	view := View{Now: w.now, Dead: func(string) (bool, string) { return false, "" }, HostSilence: func(string) time.Duration { return 0 }}
@@ -104,7 +104,8 @@ func (w *scaled) tick() {
 	}
 }
 
-// TestReplace: a member is heard and serves until the other one has all new flows and its last old one has ended.
+// TestReplace checks that a member stays visible and active until its replacement receives all new flows, and its last
+// old flow has ended.
 func TestReplace(t *testing.T) {
 	w := newScaled(2, ScaleOptions{Watch: 5 * time.Second}, t.Fatalf)
 	w.old[0] = 10
@@ -137,7 +138,7 @@ func TestReplace(t *testing.T) {
 	}
 }
 
-// TestNotBooted: a copy that does nothing with its flows gives them back, and gets them again later.
+// TestNotBooted checks that a member that does not respond to its flows loses its slots, and gets them back later.
 func TestNotBooted(t *testing.T) {
 	w := newScaled(2, ScaleOptions{Watch: 3 * time.Second}, t.Fatalf)
 	w.old[0] = 40
@@ -162,7 +163,7 @@ func TestNotBooted(t *testing.T) {
 	}
 }
 
-// TestDeadline: what has not ended by then is cut.
+// TestDeadline checks that flows which outlast the deadline are cut off.
 func TestDeadline(t *testing.T) {
 	w := newScaled(2, ScaleOptions{}, t.Fatalf)
 	w.old[0] = 1000
@@ -181,7 +182,8 @@ func TestDeadline(t *testing.T) {
 	}
 }
 
-// TestMemberHostDies: the flows of a member that is not protected are lost with its host; the others go on, and new ones go to who is left.
+// TestMemberHostDies checks that only the flows of an unprotected member are lost with its host, and that new flows go
+// to the remaining members.
 func TestMemberHostDies(t *testing.T) {
 	for _, dead := range []int{0, 1} {
 		w := newScaled(2, ScaleOptions{}, t.Fatalf)
@@ -205,7 +207,8 @@ func TestMemberHostDies(t *testing.T) {
 			t.Errorf("the host of member %d is dead: %+v", dead, g)
 		}
 
-		// It was only cut off, and the guest runs there with the same addresses: the group goes on until that is off.
+		// The host was only partitioned, and its guest still has the shared addresses. The group is kept until that
+		// guest is off.
 		if err := w.order(true, left); err != nil {
 			t.Fatal(err)
 		}
@@ -228,7 +231,7 @@ func TestMemberHostDies(t *testing.T) {
 	}
 }
 
-// TestShare: slots are divided evenly, and as few as possible change.
+// TestShare checks that slots are divided evenly, and that as few as possible move.
 func TestShare(t *testing.T) {
 	w := newScaled(3, ScaleOptions{}, t.Fatalf)
 	parts := func() (n [3]int) {
@@ -255,7 +258,8 @@ func TestShare(t *testing.T) {
 	}
 }
 
-// TestResize: members come and go with their load, and a new one is alone on its host where that is possible.
+// TestResize checks that members are added and removed with their share of the load, and that a new member gets its own
+// host if possible.
 func TestResize(t *testing.T) {
 	w := newScaled(3, ScaleOptions{Least: 1, Most: 3}, t.Fatalf)
 	g := w.state.ScaleGroups["fw"].clone()
@@ -293,7 +297,8 @@ func TestResize(t *testing.T) {
 	}
 }
 
-// TestAuto: a member comes when one is overloaded, and leaves when none has much to do, and not before the last change has had an effect.
+// TestAuto checks that a member is added on overload and removed when all are idle, but only after the previous change
+// has taken effect.
 func TestAuto(t *testing.T) {
 	w := newScaled(3, ScaleOptions{Least: 1, Most: 2}, t.Fatalf)
 	load := func(l MemberLoad, members ...int) {
@@ -341,8 +346,8 @@ func TestAuto(t *testing.T) {
 	}
 }
 
-// TestScaleProperties: whatever is ordered and whatever ends, no member is shut down that has flows or is heard, and a group whose hosts go on
-// comes to rest as was ordered.
+// TestScaleProperties applies random commands and failures. No member may be shut down while it has flows or is
+// visible, and a group whose hosts keep running must reach the requested state.
 func TestScaleProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members := rapid.IntRange(2, 4).Draw(t, "members")
@@ -385,7 +390,8 @@ func TestScaleProperties(t *testing.T) {
 	})
 }
 
-// TestScaleSlotsComeBack: a connection that was silent meanwhile is that member's which has had the slot for longer. Those that began at the other one are known.
+// TestScaleSlotsComeBack checks that a connection that was idle meanwhile belongs to the slot's earlier owner. The
+// flows that began at the other member are known.
 func TestScaleSlotsComeBack(t *testing.T) {
 	g := ScaleGroup{Members: make([]ScaleMember, 3), Serve: []int{1}, Slots: make([]int, ScaleSlots), Before: make([]int, ScaleSlots)}
 	for i := range g.Members {
@@ -401,7 +407,8 @@ func TestScaleSlotsComeBack(t *testing.T) {
 	}
 }
 
-// TestScaleAfterRestore: new flows go to others only once the new host of a restored member has seen its flows for a while.
+// TestScaleAfterRestore checks that new flows go to other members only after the new host of a restored member has
+// observed its flows for a while.
 func TestScaleAfterRestore(t *testing.T) {
 	w := newScaled(2, ScaleOptions{Watch: 5 * time.Second}, t.Fatalf)
 	for range 10 {

@@ -112,7 +112,7 @@ func (w *world) view() View {
 		}
 	}
 
-	if v.Self = w.leader; slices.Equal(v.Alive, []string{w.leader}) { // it counts its own word, and accuses itself
+	if v.Self = w.leader; slices.Equal(v.Alive, []string{w.leader}) { // it counts its own vote, and suspects itself
 		v.Isolated, v.Dead = true, func(string) (bool, string) { return true, "suspected by 1 of 1 managers" }
 	}
 	return v
@@ -157,7 +157,7 @@ func (w *world) votes() string {
 	return strings.Join(append(lines, "managers: "+strings.Join(w.s.Voters(), " ")), "\n")
 }
 
-// servesOn is what the outcomes of deaths have in common after which a guest serves on.
+// servesOn is the text shared by all outcomes in which a guest keeps running.
 var servesOn = regexp.MustCompile(`^it is off(,|; .*no data loss)|^(continues on|reboots on|keeps running on|not affected)|; the guest keeps running$`)
 
 func (w *world) explain(domain string) string {

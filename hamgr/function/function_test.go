@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 )
 
-// TestWhere: a function goes on where its state is, or not at all.
+// TestWhere checks that a function continues only on a host that has its state.
 func TestWhere(t *testing.T) {
 	on := func(node string, info apiv1.DomainInfo) addon.Found {
 		info.UUID = "1"
@@ -44,7 +44,7 @@ func TestWhere(t *testing.T) {
 	}
 }
 
-// TestOrder: what is for guests alone is refused, and a function is started anew where its state is lost.
+// TestOrder checks that options for guests are rejected, and that a function is restarted if its state is lost.
 func TestOrder(t *testing.T) {
 	order := func(q apiv1.ProtectRequest, d apiv1.DomainInfo) (p core.Protection, err error) {
 		err = AddOn{}.Order(q, d, &p)

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// TestTokenForSeveral: so many hosts join, each under a name that no node has. A refusal costs no place.
+// TestTokenForSeveral checks that the given number of hosts can join, each under an unused name, and that a refusal
+// does not use up the token.
 func TestTokenForSeveral(t *testing.T) {
 	first := founded(t, "h1")
 	gate := Gate{Dir: first, Admit: func(_, id, _ string) error {

@@ -14,7 +14,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestTemporaryAddress: a host with IPv6 privacy extensions reaches others from an address that it has for a day. Others get the lasting one.
+// TestTemporaryAddress checks that a host with IPv6 privacy extensions advertises its stable address, and not the
+// temporary one that it sends from.
 func TestTemporaryAddress(t *testing.T) {
 	bridge.NewHost(t)
 	addDevice(t, "eth0")
@@ -52,7 +53,8 @@ func TestTemporaryAddress(t *testing.T) {
 	}
 }
 
-// TestOnlyAddress: the first host of a cluster chooses its address where there is one only that leads to others.
+// TestOnlyAddress checks that a cluster's first host chooses its address automatically if only one leads to other
+// hosts.
 func TestOnlyAddress(t *testing.T) {
 	bridge.NewHost(t)
 	addDevice(t, "eth0")
@@ -83,7 +85,8 @@ func TestOnlyAddress(t *testing.T) {
 	}
 }
 
-// TestLease: hamgr check warns of an address that a DHCP server may give to another host. It is the second one of its network here, which is no fault.
+// TestLease checks that hamgr check warns about an address that a DHCP server may reassign. Being the second address in
+// its network is not a fault.
 func TestLease(t *testing.T) {
 	bridge.NewHost(t)
 	addDevice(t, "eth0")

@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// fine is what three hosts say when all gets through. change may change a path.
+// fine returns the reports of three hosts with working paths. change may modify a path.
 func fine(change func(from string, p *apiv1.Path)) survey {
 	s := survey{self: "h1", port: 7400, nodes: map[string]core.Node{}, heard: map[string]detector.PeerStatus{}, reports: map[string]apiv1.Paths{}, outdated: map[string]bool{}}
 	names := []string{"h1", "h2", "h3"}
@@ -31,7 +31,7 @@ func fine(change func(from string, p *apiv1.Path)) survey {
 	return s
 }
 
-// TestFaults: each says what is wrong at which host, to whom, and what helps.
+// TestFaults checks that each fault names its cause, the affected hosts and a remedy.
 func TestFaults(t *testing.T) {
 	const refused = "connection timed out"
 	without := func(s survey, gone ...string) survey {
@@ -43,7 +43,7 @@ func TestFaults(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		s    survey
-		want []string // "what | do", a part of each
+		want []string // a part of each fault, as "cause | advice"
 	}{
 		"all is well": {fine(func(string, *apiv1.Path) {}), nil},
 		"UDP is closed on h1": {fine(func(_ string, p *apiv1.Path) {
@@ -109,7 +109,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestOlderHosts answer no such question, and no datagrams. Heartbeats say something of them.
+// TestOlderHosts covers hosts that answer neither surveys nor probes. Only their heartbeats give information.
 func TestOlderHosts(t *testing.T) {
 	s := fine(func(_ string, p *apiv1.Path) {
 		if p.To != "h1" {
@@ -126,7 +126,8 @@ func TestOlderHosts(t *testing.T) {
 	}
 }
 
-// TestRows: a host that is off is not well, unless somebody wants it so. A single host has nobody to reach.
+// TestRows checks that a host that is down is a fault unless that is intended, and that a single host has no paths to
+// check.
 func TestRows(t *testing.T) {
 	s := fine(func(_ string, p *apiv1.Path) {
 		if p.To == "h3" {

@@ -20,7 +20,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestCheck is about four nodes on the loopback: on h2 nobody listens for UDP, h3 takes connections and says nothing, and h4 is older. The answer has a limit.
+// TestCheck runs four nodes on the loopback interface. h2 has no UDP listener, h3 accepts connections but never
+// responds, and h4 has an older version. The check must end within its time limit.
 func TestCheck(t *testing.T) {
 	authority, err := identity.NewAuthority("test")
 	check.Must(t, err)
@@ -69,12 +70,12 @@ func TestCheck(t *testing.T) {
 	if strings.Contains(text, "of h1 from") {
 		t.Errorf("nothing is wrong with h1: %s", text)
 	}
-	if most := surveyTimeout + 10*time.Second; took > most { // a busy machine
+	if most := surveyTimeout + 10*time.Second; took > most { // allows for a busy machine
 		t.Errorf("the check took %v, want at most %v", took, most)
 	}
 }
 
-// listen has a node answer datagrams until the test ends.
+// listen makes a node answer probes until the test ends.
 func listen(t *testing.T, n *Network) {
 	d, err := detector.New(detector.Config{Self: n.Node, Listen: fmt.Sprint(n.Endpoint.Addr, ":", n.Endpoint.Port), Key: n.Endpoint.Identity.Heartbeats, Answers: n.Answers})
 	check.Must(t, err)
@@ -89,7 +90,7 @@ func listen(t *testing.T, n *Network) {
 	})
 }
 
-// asked is how one node of the test asks another one.
+// asked lets one test node call another.
 type asked struct {
 	*Network
 }

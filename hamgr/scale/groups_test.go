@@ -7,8 +7,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestDrainingWhenApplied: a guest is reported as draining when its host sends new flows to the copy, and not before. Whoever connects after that report is
-// served by the copy.
+// TestDrainingWhenApplied checks that a guest is reported as draining only once its host sends new flows to the copy.
+// The copy then serves every client that connects after the report.
 func TestDrainingWhenApplied(t *testing.T) {
 	before, after := make([]int, core.ScaleSlots), make([]int, core.ScaleSlots)
 	for i := range after {

@@ -10,7 +10,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestSettingsWithAnotherAddress: what the others know counts, so that hamgr starts. People are told.
+// TestSettingsWithAnotherAddress checks that the daemon starts with the address that the other nodes know, and reports
+// the difference.
 func TestSettingsWithAnotherAddress(t *testing.T) {
 	dir := t.TempDir()
 	a, err := identity.NewAuthority("test")

@@ -28,7 +28,8 @@ import (
 	"github.com/hamgr/hamgr/test/inspector/strict"
 )
 
-// TestNextManager: an odd number of managers decides, whatever joins first. A second witness stands by until it is needed.
+// TestNextManager checks that the number of managers is odd, in any order of joining. A second witness stands by until
+// it is needed.
 func TestNextManager(t *testing.T) {
 	host, witness := core.Node{}, core.Node{Witness: true}
 	for _, c := range []struct {
@@ -58,7 +59,8 @@ func TestNextManager(t *testing.T) {
 	}
 }
 
-// TestWitnessIsSmall: a router has no libvirt, and no C library like that of the hosts.
+// TestWitnessIsSmall checks that the witness depends on neither libvirt nor a C library, so that it can run on a
+// router.
 func TestWitnessIsSmall(t *testing.T) {
 	c := exec.CommandContext(t.Context(), "go", "list", "-deps", "github.com/hamgr/hamgr/cmd/hamgr-witness")
 	c.Env = append(c.Environ(), "CGO_ENABLED=0", "GOARCH=arm64")
@@ -72,7 +74,7 @@ func TestWitnessIsSmall(t *testing.T) {
 	}
 }
 
-// TestAlarmsOfANode: what a whole node decides reaches its receivers, and its API shows it.
+// TestAlarmsOfANode checks that a whole node's alarms reach its receivers and appear in its API.
 func TestAlarmsOfANode(t *testing.T) {
 	inspector, hook := strict.New("doctor"), strict.New("webhook")
 	news := strict.NewNews()
@@ -113,7 +115,7 @@ func TestAlarmsOfANode(t *testing.T) {
 		t.Fatalf("got %q, %v, want READY=1", said, err)
 	}
 	api := client.NewSocketClient(c.Socket)
-	for _, name := range []string{"h2", "h3"} { // nobody hears them
+	for _, name := range []string{"h2", "h3"} { // these hosts send no heartbeats
 		n := core.Node{Name: name, ID: name, Addr: "127.0.31." + name[1:], RunID: core.NewRunID(name)}
 		if err := api.Propose(ctx, core.Command{Kind: core.RegisterNode, Node: &n}); err != nil {
 			t.Fatal(err)

@@ -37,8 +37,8 @@ const (
 type realSwitch struct {
 	*testing.T
 	dir     string
-	sockets map[string]int    // by port: what is behind it
-	guests  map[string]string // by tap: the MAC of who is there
+	sockets map[string]int    // the far end of each port
+	guests  map[string]string // the MAC address behind each tap
 	daemon  *exec.Cmd         // ovs-vswitchd
 }
 
@@ -102,7 +102,7 @@ func (w *realSwitch) start(name string, args ...string) *exec.Cmd {
 	return c
 }
 
-// vsctl runs a command of Open vSwitch's to its end.
+// vsctl runs an Open vSwitch command and waits for it.
 func (w *realSwitch) vsctl(name string, args ...string) string {
 	w.Helper()
 	ctx, cancel := context.WithTimeout(w.Context(), 20*time.Second)
@@ -117,7 +117,7 @@ func (w *realSwitch) vsctl(name string, args ...string) string {
 	return string(out)
 }
 
-// frame is one with ports, and a number by which it is known again.
+// frame is a test frame with ports, and a number that identifies it.
 type frame struct {
 	from, to       string // MACs
 	source, target netip.AddrPort
@@ -161,7 +161,7 @@ func (w *realSwitch) send(port string, f frame) {
 	must(w, err)
 }
 
-// comes waits for a frame behind one of the ports, and returns which, and the destination that it has there.
+// comes waits for a frame on one of the ports, and returns that port and the frame's destination address.
 func (w *realSwitch) comes(number uint32, ports ...string) (port, mac string) {
 	w.Helper()
 	var wait []unix.PollFd
@@ -183,7 +183,7 @@ func (w *realSwitch) comes(number uint32, ports ...string) (port, mac string) {
 			if !there {
 				return ports[i], net.HardwareAddr(b[:6]).String()
 			}
-			if mac := net.HardwareAddr(b[bridge.VnetHeader:][:6]).String(); mac == guest { // else a bridge has flooded it
+			if mac := net.HardwareAddr(b[bridge.VnetHeader:][:6]).String(); mac == guest { // otherwise a bridge has flooded it
 				return ports[i], mac
 			}
 		}
@@ -193,7 +193,7 @@ func (w *realSwitch) comes(number uint32, ports ...string) (port, mac string) {
 	return "", ""
 }
 
-// TestOpenVSwitch: a real switch sends each flow to the host of its member, and leaves alone what is not the group's.
+// TestOpenVSwitch checks that a real switch sends each flow to its member's host, and leaves other traffic alone.
 func TestOpenVSwitch(t *testing.T) {
 	w := newRealSwitch(t, "clients", "h1", "h2")
 	sw, err := Config{Kind: "openvswitch", Address: target}.Open()
@@ -226,7 +226,7 @@ func TestOpenVSwitch(t *testing.T) {
 	replace := func(group string, r Rules) {
 		t.Helper()
 		must(t, sw.Replace(ctx, group, r))
-		w.vsctl("ovs-appctl", "-t", w.file("switch.ctl"), "revalidator/wait") // packets go by the former rules for up to half a second
+		w.vsctl("ovs-appctl", "-t", w.file("switch.ctl"), "revalidator/wait") // packets follow the previous rules for up to half a second
 	}
 	for name, mac := range map[string]string{"h1": all[0][0], "h2": all[0][1]} { // the switch learns where the members are
 		number++
@@ -306,7 +306,7 @@ func same(a, b Rules) bool {
 	return reflect.DeepEqual(sorted(a), sorted(b))
 }
 
-// TestSwitchInTrouble: each trouble is one clear error, and takes no longer than a few seconds.
+// TestSwitchInTrouble checks that each failure of a switch causes one clear error within a few seconds.
 func TestSwitchInTrouble(t *testing.T) {
 	w := newRealSwitch(t)
 	ask := func(address, want string) {
@@ -342,7 +342,7 @@ func TestSwitchInTrouble(t *testing.T) {
 	}
 }
 
-// TestSwitchByTLS: both ends show a certificate.
+// TestSwitchByTLS checks that both ends present a certificate.
 func TestSwitchByTLS(t *testing.T) {
 	w := newRealSwitch(t)
 	authority, err := identity.NewAuthority("test")

@@ -10,7 +10,7 @@ import (
 
 func (b Bits) fit(v uint16) bool { return v&b.Mask == b.Value }
 
-// give is what a switch does with a frame for the member that is heard.
+// give returns where a switch sends a frame that is addressed to the visible member.
 func (r Rules) give(heard string, source, target, client uint16) string {
 	for _, one := range r.Rules {
 		if one.Heard == heard && one.SourcePort.fit(source) && one.TargetPort.fit(target) && one.SourceAddress.fit(client) {
@@ -20,7 +20,7 @@ func (r Rules) give(heard string, source, target, client uint16) string {
 	return heard
 }
 
-// macs are those of some members on two networks.
+// macs returns the MAC addresses of several members on two networks.
 func macs(members int) (all [][]string) {
 	for network := range 2 {
 		var one []string
@@ -32,7 +32,8 @@ func macs(members int) (all [][]string) {
 	return all
 }
 
-// TestRulesFollowSlots: whoever owns the slots, a switch sends each flow where the taps would, in both directions.
+// TestRulesFollowSlots checks that a switch sends each flow to the same member as the taps would, in both directions
+// and for any slot owners.
 func TestRulesFollowSlots(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 28))
@@ -43,7 +44,7 @@ func TestRulesFollowSlots(t *testing.T) {
 		}
 
 		rules := g.Rules()
-		for bits := range uint16(1 << 10) { // the five that could matter of each port
+		for bits := range uint16(1 << 10) { // the five relevant bits of each port
 			a, b := bits&31|uint16(random.Uint32())&^31, bits>>5|uint16(random.Uint32())&^31
 			client := uint16(random.Uint32())
 			slot := (a ^ b) >> 1 & 15
@@ -60,14 +61,14 @@ func TestRulesFollowSlots(t *testing.T) {
 	}
 }
 
-// TestSentOn: a switch knows the frames that the taps have sent on.
+// TestSentOn checks that a switch recognises the frames that the taps have forwarded.
 func TestSentOn(t *testing.T) {
 	if SentOn != steer.Detour {
 		t.Errorf("%x, and at the taps %x", SentOn, steer.Detour)
 	}
 }
 
-// TestFewRules: a switch has room for few rules with masks.
+// TestFewRules checks that few rules are generated, because switches have little space for masked rules.
 func TestFewRules(t *testing.T) {
 	owned := func(slots ...int) []int {
 		all := make([]int, steer.Slots)
@@ -99,7 +100,7 @@ func TestFewRules(t *testing.T) {
 	}
 }
 
-// TestOpen: what cannot be a switch is refused, with what would do.
+// TestOpen checks that an invalid switch address is rejected, with the valid forms.
 func TestOpen(t *testing.T) {
 	for _, c := range []struct {
 		config Config

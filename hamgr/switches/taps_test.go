@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
-// TestSwitchAndTaps: a real switch and the programs at two members' taps agree on each flow, before the switch is told, afterwards, and when the
-// slots come back.
+// TestSwitchAndTaps checks that a real switch and the programs on two members' taps agree on each flow: before the
+// switch is programmed, afterwards, and when the slots return.
 func TestSwitchAndTaps(t *testing.T) {
 	w := newRealSwitch(t, "clients", "h1", "h2")
 	macs := macs(2)[:1]

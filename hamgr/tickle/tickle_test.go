@@ -19,7 +19,8 @@ func connection(guest, peer string, port uint16) apiv1.Connection {
 
 var families = []apiv1.Connection{connection("10.0.0.5:80", "192.0.2.1", 40000), connection("[2001:db8::5]:80", "2001:db8::1", 40000)}
 
-// TestFrame: another implementation reads it as meant, with right checksums. The filters take it by its flags.
+// TestFrame checks that an independent decoder accepts the frame and its checksums, and that the filters match it by
+// its flags.
 func TestFrame(t *testing.T) {
 	for _, c := range families {
 		frame, err := Frame(c)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// wrong is a handler that works well until its host dies. It makes one of the mistakes below.
+// wrong is a handler that works until its host fails. It makes one of the mistakes below.
 type wrong struct {
 	numbers Table[byte, uint64]
 	next    uint64
@@ -58,7 +58,7 @@ var mistakes = map[string]struct {
 	}, "panic: vnf: a turn was used after it ended"},
 }
 
-// TestCheck has a process for each mistake, as Check ends the test.
+// TestCheck runs each mistake in its own process, because Check fails the test.
 func TestCheck(t *testing.T) {
 	if name := os.Getenv("VNF_MISTAKE"); name != "" {
 		var packets [][]byte

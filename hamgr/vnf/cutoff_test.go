@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// echo notes a sender once, and then changes nothing.
+// echo records each sender once, and changes nothing afterwards.
 type echo struct{ known Table[byte, bool] }
 
 func (e *echo) Packet(t Turn, p []byte) {
@@ -21,7 +21,7 @@ func (e *echo) Packet(t Turn, p []byte) {
 	t.Send(p)
 }
 
-// wire is a connection that can be cut. Nobody hears of that.
+// wire is a connection that can be cut without notifying either end.
 type wire struct {
 	net.Conn
 	cut atomic.Bool
@@ -47,11 +47,12 @@ func (w *wire) Read(p []byte) (int, error) {
 		if !w.cut.Load() || errors.Is(err, net.ErrClosed) {
 			return n, err
 		}
-		time.Sleep(time.Millisecond) // nothing arrives any more, not even an end
+		time.Sleep(time.Millisecond) // nothing arrives any more, not even EOF
 	}
 }
 
-// cutOff returns a master that cannot reach its backup any more, with one sender that both know, and what the master sends.
+// cutOff returns a master that has lost the connection to its backup, and the master's output. Both sides know one
+// sender.
 func cutOff(t *testing.T, lease time.Duration, state *echo) (master, backup *host, sent *answers) {
 	w := new(wire)
 	sent = new(answers)
@@ -75,12 +76,12 @@ func (a *answers) wait(t *testing.T, n int) {
 	}
 }
 
-// TestCutOff cuts the wire between two living hosts. The old master goes on to get packets that change nothing. It may answer them until
-// the backup serves, and not after.
+// TestCutOff partitions two running hosts. The old master keeps receiving packets that change nothing. It may answer
+// them only until the backup takes over.
 func TestCutOff(t *testing.T) {
 	for name, lease := range map[string]func(*host){
 		"with a lease":    func(*host) {},
-		"without a lease": func(master *host) { master.out.reset(master.Stats().Records, forever) }, // this test has to see that
+		"without a lease": func(master *host) { master.out.reset(master.Stats().Records, forever) }, // the test must detect this mistake
 	} {
 		t.Run(name, func(t *testing.T) {
 			master, backup, sent := cutOff(t, 50*time.Millisecond, &echo{})
@@ -98,8 +99,8 @@ func TestCutOff(t *testing.T) {
 	}
 }
 
-// TestHeld: without its backup a master answers what depends on nothing new, until the lease ends, and has limits for the rest. With leave
-// to go on alone it sends everything that it has handled.
+// TestHeld checks that a master without its backup answers only from replicated state, until its lease expires, and
+// limits the output that it holds. Once it may run alone, it sends all held output.
 func TestHeld(t *testing.T) {
 	master, _, sent := cutOff(t, time.Hour, &echo{})
 	if master.Handle([]byte{1}); sent.number() != 2 {
@@ -123,7 +124,7 @@ func TestHeld(t *testing.T) {
 	sent.wait(t, 2+s.Held)
 }
 
-// TestDone: a change is done when the backup knows of it, and not before.
+// TestDone checks that a change completes only after the backup has acknowledged it.
 func TestDone(t *testing.T) {
 	var state echo
 	master, _, _ := cutOff(t, time.Hour, &state)
@@ -136,7 +137,7 @@ func TestDone(t *testing.T) {
 	}
 }
 
-// TestFenced: a master that hears of a newer one stops at once.
+// TestFenced checks that a master stops immediately when it learns of a newer one.
 func TestFenced(t *testing.T) {
 	var state counter
 	master, backup := newHost(t, &state, Config{}), newHost(t, &counter{}, Config{})

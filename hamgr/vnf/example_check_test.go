@@ -6,7 +6,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// checked does in a turn for a packet what the server for leases does in its own.
+// checked handles a packet with the same transaction that the lease server runs for a request.
 type checked struct{ Leases }
 
 func (c *checked) Packet(t vnf.Turn, client []byte) {

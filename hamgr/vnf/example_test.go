@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// Leases gives each client an address of its own, as a DHCP server does.
+// Leases assigns each client its own address, as a DHCP server does.
 type Leases struct {
 	addresses vnf.Table[string, netip.Addr] // by client
 	clients   vnf.Table[netip.Addr, string] // by address
@@ -28,7 +28,7 @@ func (l *Leases) lease(t vnf.Turn, client string) netip.Addr {
 	}
 }
 
-// serve answers requests, each of which is the name of a client.
+// serve answers requests. Each request is the name of a client.
 func (l *Leases) serve(f *vnf.Function, socket net.PacketConn) {
 	for {
 		request := make([]byte, 1500)
@@ -46,14 +46,14 @@ func (l *Leases) serve(f *vnf.Function, socket net.PacketConn) {
 	}
 }
 
-// A server for leases loses its host, and the second host knows them. Here both are in one process.
+// A lease server loses its host, and the second host still knows the leases. Both run in one process here.
 func Example() {
 	start := func() (f *vnf.Function, reports chan vnf.Report, server, log net.Addr) {
 		socket, err := net.ListenPacket("udp", "127.0.0.1:0")
 		if err != nil {
 			panic(err)
 		}
-		listener, err := net.Listen("tcp", "127.0.0.1:0") // tls.Listen, when others can reach it
+		listener, err := net.Listen("tcp", "127.0.0.1:0") // use tls.Listen if other machines can reach it
 		if err != nil {
 			panic(err)
 		}

@@ -37,7 +37,7 @@ func (c *counter) all(t *testing.T, h *host) map[byte]uint64 {
 	return all
 }
 
-// answers is what was seen outside.
+// answers collects the output that clients have seen.
 type answers struct {
 	sync.Mutex
 	all []string
@@ -56,7 +56,8 @@ func (a *answers) number() int {
 	return len(a.all)
 }
 
-// TestFailover: the backup goes on with everything, and a third host is the next backup.
+// TestFailover checks that the backup takes over with the complete state, and that a third host becomes the next
+// backup.
 func TestFailover(t *testing.T) {
 	for _, mode := range []Mode{Buffer, Replay} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -67,7 +68,7 @@ func TestFailover(t *testing.T) {
 			}
 
 			hosts[0].obey(t, Order{Generation: 1, Role: Master})
-			for i := range 1000 { // these are copied, the others logged
+			for i := range 1000 { // these entries are part of the initial copy, and later ones of the log
 				hosts[0].Handle([]byte{byte(i)})
 			}
 			protect(t, hosts[0], hosts[1], 2)
@@ -84,7 +85,7 @@ func TestFailover(t *testing.T) {
 			protect(t, hosts[1], hosts[2], 3)
 			hosts[1].Handle([]byte{2})
 			want[2]++
-			if got := states[1].all(t, hosts[1]); got[2] != want[2] { // the backup has what was read
+			if got := states[1].all(t, hosts[1]); got[2] != want[2] { // the backup has everything that was read
 				t.Errorf("the second master goes on with %d", got[2])
 			}
 
@@ -149,7 +150,8 @@ func panics(do func()) (text string) {
 	return "nothing"
 }
 
-// TestPanic: half a turn never leaves, nor does anything after it. A turn that has changed nothing is no harm.
+// TestPanic checks that no output leaves after a turn has panicked halfway. A panic in a turn that has changed nothing
+// is harmless.
 func TestPanic(t *testing.T) {
 	var sent answers
 	state := counter{}

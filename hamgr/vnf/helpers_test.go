@@ -10,14 +10,14 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// host is a side in a test, with what it reports.
+// host is one instance of a function, with its reports.
 type host struct {
 	*Function
 	addr    string
 	reports chan Report
 }
 
-// newHost makes a side that speaks TLS, as those of hamgr do.
+// newHost returns an instance that uses TLS, as hamgr's instances do.
 func newHost(t *testing.T, state any, c Config) *host {
 	t.Helper()
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
@@ -33,7 +33,7 @@ func newHost(t *testing.T, state any, c Config) *host {
 	return h
 }
 
-// sides is what each of them knows of itself and of the other.
+// sides holds what each instance knows about itself and its peer.
 var sides = sync.OnceValue(func() *peerTLS {
 	p, err := newPeerTLS()
 	if err != nil {
@@ -48,11 +48,11 @@ func dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
 }
 
 const (
-	limit = 20 * time.Second       // for what takes milliseconds, on a machine that does much else
-	lease = 100 * time.Millisecond // when packets take longer, they are asked for again
+	limit = 20 * time.Second       // generous, because the machine may be busy
+	lease = 100 * time.Millisecond // packets that take longer are requested again
 )
 
-// wait returns the report of an event. Another one of the same generation that says that something is wrong fails the test.
+// wait returns the report of an event. It fails the test if the same generation reports an error first.
 func (h *host) wait(t *testing.T, generation uint64, e Event) Report {
 	t.Helper()
 	for {
@@ -76,7 +76,7 @@ func (h *host) obey(t *testing.T, o Order) {
 	must(t, h.Obey(o))
 }
 
-// protect makes one side the master and the other its backup.
+// protect makes one instance the master, and the other its backup.
 func protect(t *testing.T, master, backup *host, generation uint64) {
 	t.Helper()
 	backup.obey(t, Order{Generation: generation, Role: Backup})
@@ -84,7 +84,7 @@ func protect(t *testing.T, master, backup *host, generation uint64) {
 	master.wait(t, generation, Copied)
 }
 
-// do ends the test if the backup does not get what the turn has seen.
+// do runs a turn, and fails the test unless the backup acknowledges it.
 func (h *host) do(t *testing.T, do func(t Turn)) {
 	t.Helper()
 	over := make(chan error, 1)

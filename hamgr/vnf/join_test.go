@@ -9,7 +9,7 @@ import (
 
 type bag struct{ Things Table[string, int] }
 
-// TestBadJoin: what cannot work is said before anything begins.
+// TestBadJoin checks that Join rejects an invalid configuration before it starts anything.
 func TestBadJoin(t *testing.T) {
 	busy, err := net.Listen("tcp", ":0")
 	must(t, err)
@@ -35,7 +35,7 @@ func TestBadJoin(t *testing.T) {
 	}
 }
 
-// TestListenBeforeServing: a socket has the service's address before this host has it.
+// TestListenBeforeServing checks that a socket can bind to the service address before this host has that address.
 func TestListenBeforeServing(t *testing.T) {
 	for _, address := range []string{"192.0.2.10/24", "2001:db8::10/64"} {
 		f := New(new(bag), Config{Address: netip.MustParsePrefix(address)})

@@ -4,5 +4,5 @@ package vnf
 
 import "testing"
 
-// TestKillOften is TestKill for the night.
+// TestKillOften repeats TestKill many times.
 func TestKillOften(t *testing.T) { kill(t, 100) }

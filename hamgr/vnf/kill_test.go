@@ -17,7 +17,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// ports gives each client a port of its own, as a NAT does. A packet is the client's number; the answer has the port after it.
+// ports assigns each client its own port, as a NAT does. A packet contains the client's number, and the reply appends
+// the port.
 type ports struct {
 	byClient Table[uint32, uint16]
 	owners   Table[uint16, uint32]
@@ -37,7 +38,7 @@ func (s *ports) Packet(t Turn, p []byte) {
 	t.Send(binary.BigEndian.AppendUint16(p[:4:4], port))
 }
 
-// TestMain is also the host that is killed.
+// TestMain also runs the child process that the tests kill.
 func TestMain(m *testing.M) {
 	if args := os.Getenv("VNF_HOST"); args != "" {
 		fmt.Fprintln(os.Stderr, serve(strings.Fields(args)))
@@ -46,7 +47,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve is a master: its mode, its backup's address, the address outside, and perhaps a mistake.
+// serve runs a master. Its arguments are the mode, the backup's address, the clients' address, and an optional mistake.
 func serve(args []string) error {
 	socket, err := net.Dial("udp", args[2])
 	if err != nil {
@@ -62,7 +63,7 @@ func serve(args []string) error {
 			return r.Err
 		}
 	}
-	if len(args) > 3 { // it answers before the backup knows
+	if len(args) > 3 { // the master replies before the backup has acknowledged
 		f.mu.Lock()
 		f.syncedAt = 0
 		f.mu.Unlock()
@@ -80,12 +81,12 @@ func serve(args []string) error {
 	select {
 	case r := <-copied:
 		return fmt.Errorf("got the report %+v from the backup, want none yet", r)
-	case <-time.After(check.Patience): // its test kills it much sooner
+	case <-time.After(check.Patience): // the test kills this process much sooner
 		return errors.New("the test has not killed this host")
 	}
 }
 
-// cable is the network between the hosts, at the backup. What is on it when it is cut is lost, as with the power of a host.
+// cable is the backup's end of the replication link. Data in transit is lost when it is cut, as in a power failure.
 type cable struct {
 	net.Listener
 	cut *atomic.Bool
@@ -110,7 +111,7 @@ func (c cableEnd) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// powerOff kills a master under load, and compares what was seen outside with what its backup serves.
+// powerOff kills a master under load, and compares the replies that clients have seen with the backup's state.
 func powerOff(t *testing.T, mode Mode, mistake string) (seen, lost int) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -155,7 +156,7 @@ func powerOff(t *testing.T, mode Mode, mistake string) (seen, lost int) {
 	}
 	clients, enough := uint32(0), 200+rand.IntN(1000)
 	for end := time.Now().Add(limit); len(got) < enough && time.Now().Before(end); {
-		for range 32 { // more is on its way than was answered
+		for range 32 { // keeps several requests in flight
 			clients++
 			_, _ = outside.WriteToUDP(binary.BigEndian.AppendUint32(nil, clients-rand.Uint32N(min(clients, 4))), to)
 		}
@@ -199,10 +200,10 @@ func kill(t *testing.T, times int) {
 	}
 }
 
-// TestKill: what was seen outside before a host lost its power is there after it.
+// TestKill checks that every reply that a client has seen is still valid after the master has lost power.
 func TestKill(t *testing.T) { kill(t, 3) }
 
-// TestKillNotices a master that answers before its backup knows.
+// TestKillNotices checks that the test detects a master that replies before its backup has acknowledged.
 func TestKillNotices(t *testing.T) {
 	for range 20 {
 		if _, lost := powerOff(t, Buffer, "early"); lost > 0 {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// tape is a connection that has a log on it, and takes any answer.
+// tape is a connection that replays a recorded log, and discards all writes.
 type tape struct {
 	io.Reader
 	net.Conn
@@ -20,7 +20,7 @@ func (c tape) Close() error                { return nil }
 func (c tape) SetDeadline(time.Time) error { return nil }
 func (c tape) RemoteAddr() net.Addr        { return &net.TCPAddr{} }
 
-// noted is what a master sends to a backup that only listens.
+// noted returns the log that a master sends to a passive backup.
 func noted(t testing.TB, mode Mode, state Handler, turns func(f *Function)) []byte {
 	f := New(state, Config{Mode: mode, Version: "1"})
 	f.mu.Lock()
@@ -37,7 +37,7 @@ func noted(t testing.TB, mode Mode, state Handler, turns func(f *Function)) []by
 	return f.pending
 }
 
-// FuzzLog gives a backup a log with mistakes. It may refuse it, and nothing else.
+// FuzzLog feeds a damaged log to a backup, which may reject it but must not crash.
 func FuzzLog(f *testing.F) {
 	packets := func(f *Function) {
 		for i := range 3 {
@@ -62,7 +62,7 @@ func FuzzLog(f *testing.F) {
 	})
 }
 
-// texts has what is hard to read.
+// texts has tables whose types are hard to decode.
 type texts struct{ all Table[string, record] }
 
 func (s *texts) Packet(t Turn, p []byte) {
@@ -70,7 +70,7 @@ func (s *texts) Packet(t Turn, p []byte) {
 	s.all.Delete(t, string(p[:1]))
 }
 
-// TestNoted: the logs with which fuzzing begins are whole, or it would find nothing.
+// TestNoted checks that the seed logs of FuzzLog are valid. Otherwise fuzzing would find nothing.
 func TestNoted(t *testing.T) {
 	for _, mode := range []Mode{Buffer, Replay} {
 		state := ports{}

@@ -12,10 +12,10 @@ import (
 	"testing"
 )
 
-// TestLogHasTheOrderOfTurns: a parallel run must equal its log, read one record after the other. Each turn adds one to a counter, so each
-// record is one more than the one before. In mode replay the backup finds that out itself.
+// TestLogHasTheOrderOfTurns checks that a parallel run equals a sequential replay of its log. Each turn increments a
+// counter, so each record must be one more than the previous one. In replay mode, the backup verifies that itself.
 func TestLogHasTheOrderOfTurns(t *testing.T) {
-	const workers, packets, requests = 4, 20_000, 2_000 // of the workers together
+	const workers, packets, requests = 4, 20_000, 2_000 // totals for all workers
 	const turns = packets + requests
 	for _, mode := range []Mode{Buffer, Replay} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestLogHasTheOrderOfTurns(t *testing.T) {
 			if got := here.all(t, master)[7]; got != turns {
 				t.Errorf("got %d turns, want %d", got, turns)
 			}
-			if mode == Buffer && (log.err != nil || log.last != turns) { // the other log has packets, too
+			if mode == Buffer && (log.err != nil || log.last != turns) { // the other mode also logs packets
 				t.Errorf("the log ends with %d; %v", log.last, log.err)
 			}
 
@@ -61,7 +61,8 @@ func TestLogHasTheOrderOfTurns(t *testing.T) {
 	}
 }
 
-// TestCopyWhileTurnsGoOn changes entries between the pieces of the first copy, those that are copied and those that are not.
+// TestCopyWhileTurnsGoOn changes entries between the chunks of the initial copy, both before and after they have been
+// copied.
 func TestCopyWhileTurnsGoOn(t *testing.T) {
 	var here, there struct{ numbers Table[uint32, uint64] }
 	random := rand.New(rand.NewPCG(1, 2))
@@ -82,7 +83,7 @@ func TestCopyWhileTurnsGoOn(t *testing.T) {
 		c, err := dialTLS(ctx, network, addr)
 		return beforeWrite{c, func() {
 			if pieces.Add(1); !copied.Load() {
-				_ = master.runTurn(change, make(chan error, 1)) // it does not wait for what is about to be written
+				_ = master.runTurn(change, make(chan error, 1)) // does not wait for the pending write
 			}
 		}}, err
 	}})
@@ -119,7 +120,7 @@ func (c beforeWrite) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// inOrder looks at the log on its way to the backup.
+// inOrder checks the log on its way to the backup.
 type inOrder struct {
 	net.Conn
 	last uint64

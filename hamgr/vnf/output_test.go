@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestOutputWithoutLease: packets that wait for the lease keep their order, and hold up none that needs no lease.
+// TestOutputWithoutLease checks that packets that wait for the lease keep their order, and do not delay packets that
+// need no lease.
 func TestOutputWithoutLease(t *testing.T) {
 	var sent bytes.Buffer
 	o := output{to: &sent, start: time.Now(), acked: 1}
@@ -25,7 +26,8 @@ func TestOutputWithoutLease(t *testing.T) {
 	}
 }
 
-// TestNoScanWithoutLease: the cost of a packet does not grow with the queue. A scan would find the planted packet, and send it.
+// TestNoScanWithoutLease checks that the cost of a packet does not grow with the queue. A scan would find the planted
+// packet and send it.
 func TestNoScanWithoutLease(t *testing.T) {
 	var sent bytes.Buffer
 	o := output{to: &sent, start: time.Now(), acked: 1}
@@ -39,7 +41,7 @@ func TestNoScanWithoutLease(t *testing.T) {
 	}
 }
 
-// BenchmarkOutputWithoutLease is the cost of a packet while as many wait as may.
+// BenchmarkOutputWithoutLease measures the cost of a packet while the queue is full.
 func BenchmarkOutputWithoutLease(b *testing.B) {
 	o := output{start: time.Now(), acked: 1}
 	o.add(1, make([][]byte, maxHeld), nil)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestStrangers: only the side that hamgr has named can write the log, or read it.
+// TestStrangers checks that only the peer that hamgr has named can read or write the log.
 func TestStrangers(t *testing.T) {
 	var sides [3]*peerTLS
 	for i := range sides {

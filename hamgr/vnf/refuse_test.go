@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// refused expects the same reason from both sides.
+// refused checks that both sides report the same reason.
 func refused(t *testing.T, master, backup *host, generation uint64, reasons ...string) {
 	t.Helper()
 	for _, h := range []*host{master, backup} {
@@ -25,7 +25,8 @@ func refused(t *testing.T, master, backup *host, generation uint64, reasons ...s
 	}
 }
 
-// TestReplayRefused: a handler that is not deterministic is found at its first packet, whose answer never leaves before somebody decides.
+// TestReplayRefused checks that a non-deterministic handler is detected at its first packet, and that the reply is held
+// until the next order.
 func TestReplayRefused(t *testing.T) {
 	var sent answers
 	master := newHost(t, &counter{}, Config{Mode: Replay, Out: &sent})
@@ -40,7 +41,7 @@ func TestReplayRefused(t *testing.T) {
 	sent.wait(t, 1)
 }
 
-// TestRoom: a backup says that it has no room, whether the first copy is too large or what comes later.
+// TestRoom checks that a backup reports a lack of memory, both during the initial copy and afterwards.
 func TestRoom(t *testing.T) {
 	var state struct{ names Table[int, string] }
 	master := newHost(t, &state, Config{})
@@ -60,7 +61,7 @@ func TestRoom(t *testing.T) {
 		t.Error(err)
 	}
 	refused(t, master, backup, 2, "limited to 100000")
-	master.do(t, fill) // nobody else could serve, so it goes on
+	master.do(t, fill) // no other host could take over, so the master continues
 }
 
 type lease1 struct{ Port uint16 }
@@ -70,7 +71,7 @@ type lease2 struct {
 	Name string
 }
 
-// TestVersions: two versions of a handler do not repeat each other's packets.
+// TestVersions checks that one version of a handler never replays the packets of another.
 func TestVersions(t *testing.T) {
 	var here, there counter
 	there.mistake = func() {}
@@ -85,14 +86,14 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// silent reaches a backup that never answers.
+// silent connects to a backup that never responds.
 func silent(context.Context, string, string) (net.Conn, error) {
 	here, there := net.Pipe()
 	go func() { _, _ = io.Copy(io.Discard, there) }()
 	return here, nil
 }
 
-// TestSlowCopy: as long as nobody depends on the backup, it must not slow down the master.
+// TestSlowCopy checks that a backup does not slow the master down before its copy is complete.
 func TestSlowCopy(t *testing.T) {
 	var state struct{ texts Table[int, []byte] }
 	master := newHost(t, &state, Config{Dial: silent})
@@ -111,7 +112,7 @@ func TestSlowCopy(t *testing.T) {
 	}
 }
 
-// TestHangs: whoever gives orders hears of a handler that does not return, and of a backup that does not answer.
+// TestHangs checks that a hung handler and an unresponsive backup are both reported.
 func TestHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reports := make(chan Report, 10)
@@ -133,7 +134,8 @@ func TestHangs(t *testing.T) {
 	})
 }
 
-// TestHeir: a side whose program was restarted has forgotten what its clients were told, and must not answer them as if it knew.
+// TestHeir checks that a restarted program, which has lost its state, does not serve clients as if it still had that
+// state.
 func TestHeir(t *testing.T) {
 	master, backup := newHost(t, &counter{}, Config{}), newHost(t, &counter{}, Config{})
 	protect(t, master, backup, 1)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestTables: whatever a table can have arrives at the backup, and nobody can change it without a turn.
+// TestTables checks that every supported type reaches the backup, and that tables can be changed only in a turn.
 func TestTables(t *testing.T) {
 	type state struct {
 		records Table[string, record]

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestUpgrade: a new version takes the entries of an older one, whose types were others. The older one cannot take the new ones, and
-// says so. Nothing is lost by that.
+// TestUpgrade checks that a new version converts the entries of an older one. The older version rejects the new entries
+// with an error, and no data is lost.
 func TestUpgrade(t *testing.T) {
 	var before struct {
 		leases Table[[4]byte, lease1]

@@ -16,7 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestKeep: a host that has lost its address is reached at it by the other nodes, until the address is back. No other traffic changes its way.
+// TestKeep checks that a host that has lost its address stays reachable for the other nodes until the address returns.
+// Other traffic keeps its routes.
 func TestKeep(t *testing.T) {
 	host := bridge.NewHost(t)
 	must := host.Must
@@ -42,7 +43,7 @@ func TestKeep(t *testing.T) {
 	must(netlink.AddrDel(link, old))
 	have("192.168.7.1/24")
 	must(place.Keep(t.Context(), own, peers))
-	must(place.Keep(t.Context(), own, peers)) // again and again
+	must(place.Keep(t.Context(), own, peers)) // repeatedly
 	if _, ok, err := Find(own); ok || err != nil {
 		t.Errorf("an address that is kept counts as the host's own: %v", err)
 	}
@@ -85,7 +86,7 @@ func listed(all []netlink.Addr) string {
 	return strings.Join(text, " ")
 }
 
-// TestTaken: an address that another machine has is not kept, and given up.
+// TestTaken checks that an address that another machine uses is given up.
 func TestTaken(t *testing.T) {
 	host := bridge.NewHost(t)
 	must := host.Must

@@ -33,10 +33,10 @@ func named(t *testing.T, all []Fault, name string) Fault {
 	return all[i]
 }
 
-// bad is a guest's name that a shell or a regular expression could take for something else.
+// bad is a guest name with characters that are special to a shell or a regular expression.
 const bad = "$(touch owned) `id` 'a' web.1,[x]"
 
-// TestUnitScripts: what a host's unit runs is sh, also with the worst names.
+// TestUnitScripts checks that the unit's scripts are valid shell code, even with hostile names.
 func TestUnitScripts(t *testing.T) {
 	for _, f := range forUsers(t) {
 		if f.Order != "" {
@@ -52,7 +52,7 @@ func TestUnitScripts(t *testing.T) {
 	}
 }
 
-// TestGuestsNameIsNoCommand: a shell sees it as it is, and finds the QEMU of that guest alone.
+// TestGuestsNameIsNoCommand checks that the shell treats a guest's name as data, and finds only that guest's QEMU.
 func TestGuestsNameIsNoCommand(t *testing.T) {
 	dir := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), "sh", "-s")
@@ -72,7 +72,8 @@ true`)
 	}
 }
 
-// TestCutAndUncut: hamgr's port is stopped both ways, at one address, and nothing is left.
+// TestCutAndUncut checks that hamgr's port is blocked in both directions for one address, and that no rule is left
+// afterwards.
 func TestCutAndUncut(t *testing.T) {
 	dir := t.TempDir()
 	const tool = `#!/bin/sh
@@ -108,7 +109,7 @@ esac
 		if _, err := run(f.Seen, addr); err != nil {
 			t.Errorf("it is not seen: %v", err)
 		}
-		for range 2 { // it may be undone again
+		for range 2 { // undoing can be repeated
 			if got, err := run(f.Undo, addr); err != nil || got != "" {
 				t.Errorf("got the rules %q, %v after the undo, want none", got, err)
 			}
@@ -120,7 +121,7 @@ esac
 	}
 }
 
-// TestLastWords: what a unit has left behind says whether all is as it was.
+// TestLastWords checks that a unit's output shows whether its fault was undone.
 func TestLastWords(t *testing.T) {
 	for says, want := range map[string]State{
 		"done\nundone\n": {}, "done\n": {},
@@ -135,7 +136,8 @@ func TestLastWords(t *testing.T) {
 	}
 }
 
-// TestNothingIsBegun: what is for tests, or what hamgr does itself, is no host's.
+// TestNothingIsBegun checks that a host refuses the faults that are only for tests, and those that hamgr injects
+// itself.
 func TestNothingIsBegun(t *testing.T) {
 	tests, err := ForTests()
 	must(t, err)

@@ -15,13 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestAskedAgain: a list during which something changed is no answer, and nor is none. Both have an end.
+// TestAskedAgain checks that an interrupted or unanswered query is retried a limited number of times.
 func TestAskedAgain(t *testing.T) {
 	for _, c := range []struct {
 		err   error
-		times int // that the kernel says so
+		times int // how often the kernel returns the error
 		asked int
-		says  string // of the error; empty: there is an answer
+		says  string // a part of the expected error, or "" for success
 	}{
 		{nil, 0, 1, ""},
 		{netlink.ErrDumpInterrupted, 5, 6, ""},
@@ -50,10 +50,10 @@ func TestAskedAgain(t *testing.T) {
 	}
 }
 
-// lists are what others offer for it, and would hand on a part of an answer.
+// lists matches the library functions that can return a partial list.
 var lists = regexp.MustCompile(`\bnetlink\.(\w+List|NewHandle|LinkGetProtinfo)\b|\bnet\.Interface(s|ByName|ByIndex)\(`)
 
-// TestNobodyElseLists: whoever asks the kernel past this package gets a part of the answer at times.
+// TestNobodyElseLists checks that no code bypasses this package, because it would occasionally get a partial list.
 func TestNobodyElseLists(t *testing.T) {
 	files := 0
 	for _, root := range []string{"bufferqdisc", "cmd", "detector", "hamgr", "internal", "qmp", "storage"} {

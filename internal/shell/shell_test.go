@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestArg: what a shell makes of it is the name.
+// TestArg checks that a shell expands the quoted argument to the original name.
 func TestArg(t *testing.T) {
 	for name, want := range map[string]string{
 		"web1": "web1", "web.": "web.", "Büro": "Büro", "50%": "50%", "R&D": "'R&D'", "a b": "'a b'", "it's": `'it'\''s'`, `a"b\c`: `'a"b\c'`,
@@ -22,7 +22,7 @@ func TestArg(t *testing.T) {
 	}
 }
 
-// TestGuest: "virsh destroy 7" ends the guest with the ID 7, whatever its name is.
+// TestGuest covers numeric names: "virsh destroy 7" stops the guest with the ID 7, whatever its name is.
 func TestGuest(t *testing.T) {
 	for name, want := range map[string]string{"7": "fa634761", "7a": "7a", "R&D": "'R&D'"} {
 		if got := Guest(name, "fa634761"); got != want {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestRealEndOfSession: QEMU's timer is not due when a session ends. Otherwise, with a delay of 0 ms, QEMU dies at the end of about one
-// session in 300. That is too rare to wait for, so the test also asks for the delay.
+// TestRealEndOfSession checks that QEMU's timer is not due when a session ends. With a delay of 0 ms, QEMU would crash
+// at the end of about one session in 300. That is too rare to wait for, so the test also queries the delay.
 func TestRealEndOfSession(t *testing.T) {
 	g := bootGuest(t, realContext(t))
 	g.waitCount(t, 10)

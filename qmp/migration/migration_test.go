@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestInLab runs the others on a host of a lab, which has a QEMU.
+// TestInLab runs the other tests on a lab host, which has QEMU.
 func TestInLab(t *testing.T) { labtest.Run(t, lab.Container) }
 
 // counter is a boot sector whose guest counts in a register, and writes each number to memory.
@@ -40,7 +40,7 @@ type machine struct {
 	client *qmp.Client
 }
 
-// start gives a real QEMU with the counter in it, which ends with the test.
+// start starts a real QEMU that runs the counter until the test ends.
 func start(t *testing.T, more ...string) machine {
 	t.Helper()
 	if !labtest.On(lab.Container) {
@@ -68,7 +68,7 @@ func start(t *testing.T, more ...string) machine {
 	return machine{p, qmp.New(monitor)}
 }
 
-// count is how far the guest is.
+// count returns the guest's counter.
 func (m machine) count(t *testing.T) (n uint32) {
 	t.Helper()
 	var text string
@@ -99,7 +99,7 @@ func (m machine) wants(t *testing.T, run string) {
 	}
 }
 
-// send begins to move from's guest to a QEMU that waits, and returns when it stands still.
+// send starts to migrate the guest of from to a waiting QEMU, and returns when the guest has paused.
 func send(t *testing.T, from machine) (*Source, machine) {
 	t.Helper()
 	to := start(t, "-S", "-incoming", "defer")
@@ -128,7 +128,7 @@ func carry(to, from *net.UnixConn) {
 	_ = to.CloseWrite()
 }
 
-// TestMoves: the guest goes on in the other QEMU where it stood still in the first.
+// TestMoves checks that the guest resumes in the destination QEMU exactly where it paused in the source.
 func TestMoves(t *testing.T) {
 	from := start(t)
 	from.counts(t)
@@ -153,7 +153,7 @@ func TestMoves(t *testing.T) {
 	from.wants(t, "postmigrate")
 }
 
-// TestStays: wherever a move ends, the guest goes on in its own QEMU, and can move later.
+// TestStays checks that the guest continues in its own QEMU, and can migrate again, after a failure at any step.
 func TestStays(t *testing.T) {
 	from := start(t)
 	from.counts(t)
@@ -184,13 +184,14 @@ func TestStays(t *testing.T) {
 	if err := from.client.Execute(t.Context(), "stop", nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := Recover(t.Context(), from.client); err != nil { // nothing of this package's is under way
+	if err := Recover(t.Context(), from.client); err != nil { // no migration of this package is in progress
 		t.Fatal(err)
 	}
 	from.wants(t, "paused")
 }
 
-// TestGivesUp: a guest whose memory does not get there, or changes too fast, stays. Under emulation it is stopped for the last pass when that is short.
+// TestGivesUp checks that a migration is abandoned if it stalls or does not converge. Under emulation, the guest is
+// paused for the last pass once that is short.
 func TestGivesUp(t *testing.T) {
 	began := time.Now()
 	look := func(passes int, sent uint64) (s migrate.Info) {
@@ -207,10 +208,10 @@ func TestGivesUp(t *testing.T) {
 		want  error
 	}{
 		{time.Second, look(1, 10), false, nil},
-		{30 * time.Second, look(2, 20), false, nil}, // all was sent once
-		{40 * time.Second, look(3, 30), false, nil}, // what was written meanwhile took 10 s
+		{30 * time.Second, look(2, 20), false, nil}, // the first pass is complete
+		{40 * time.Second, look(3, 30), false, nil}, // the second pass took 10 s
 		{40*time.Second + 100*time.Millisecond, look(4, 40), true, nil},
-		{41 * time.Second, look(4, 40), false, nil}, // this one takes longer
+		{41 * time.Second, look(4, 40), false, nil}, // this pass takes longer
 		{6 * time.Minute, look(9, 50), false, errNoConvergence},
 		{8 * time.Minute, look(9, 50), false, errStalled},
 	} {
@@ -223,7 +224,7 @@ func TestGivesUp(t *testing.T) {
 	}
 }
 
-// TestBlocked: QEMU's own reasons are passed on.
+// TestBlocked checks that QEMU's own reasons are passed on.
 func TestBlocked(t *testing.T) {
 	for _, more := range [][]string{nil, {"-usb", "-device", "usb-mtp,rootdir=" + t.TempDir()}} {
 		why, err := Blocked(t.Context(), start(t, more...).client)

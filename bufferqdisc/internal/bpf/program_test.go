@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestCompiled: the programs that are kept are those of the sources.
+// TestCompiled checks that the checked-in programs were compiled from the current sources.
 func TestCompiled(t *testing.T) {
 	for _, path := range []string{"taps.c", "../../steer/steer.c"} {
 		source, err := os.ReadFile(path)

@@ -33,7 +33,7 @@ func pass(t *testing.T) *ebpf.Program {
 	return p
 }
 
-// egress lists what is on the tap's egress, in the order in which packets meet it.
+// egress lists the tap's egress filters, in the order in which they run.
 func egress(t *testing.T, tap *Tap) (kinds []Kind) {
 	t.Helper()
 	all, err := tap.h.FilterList(tap.device(), netlink.HANDLE_MIN_EGRESS)
@@ -44,8 +44,8 @@ func egress(t *testing.T, tap *Tap) (kinds []Kind) {
 	return kinds
 }
 
-// TestOldInputFilter: the program that an older hamgr has left at the first priority goes when the new one is there, and not what
-// has its place now.
+// TestOldInputFilter checks that the program that an older hamgr has left at the first priority is removed once the new
+// one is attached, but that a current filter at that priority is kept.
 func TestOldInputFilter(t *testing.T) {
 	for _, steered := range []bool{false, true} {
 		tap := newTap(t)
@@ -77,7 +77,7 @@ func TestOldInputFilter(t *testing.T) {
 	}
 }
 
-// TestTheirsBesideSteer: a filter of somebody else's is refused on either side, also one that comes later.
+// TestTheirsBesideSteer checks that a foreign filter is rejected in both directions, even if it is added later.
 func TestTheirsBesideSteer(t *testing.T) {
 	for _, parent := range []uint32{netlink.HANDLE_MIN_EGRESS, netlink.HANDLE_MIN_INGRESS} {
 		tap := newTap(t)

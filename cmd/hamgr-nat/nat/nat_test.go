@@ -25,7 +25,7 @@ var must = check.Must
 
 func end(s string) netip.AddrPort { return netip.MustParseAddrPort(s) }
 
-// build makes a packet with right checksums. An echo has its identifier where others have the port inside.
+// build returns a packet with valid checksums. The identifier of an echo takes the place of the inside port.
 func build(proto layers.IPProtocol, from, to netip.AddrPort, flags string) []byte {
 	ip := &layers.IPv4{Version: 4, TTL: 64, Protocol: proto, SrcIP: from.Addr().AsSlice(), DstIP: to.Addr().AsSlice()}
 	var l gopacket.SerializableLayer = gopacket.Payload("other")
@@ -55,7 +55,7 @@ func build(proto layers.IPProtocol, from, to netip.AddrPort, flags string) []byt
 	return b.Bytes()
 }
 
-// gate is a NAT whose packets the test gets.
+// gate is a NAT whose output the test receives.
 type gate struct {
 	*testing.T
 	*NAT
@@ -68,7 +68,7 @@ func (g *gate) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// pass returns what becomes of a packet; nil if it is dropped.
+// pass returns the translated packet, or nil if it is dropped.
 func (g *gate) pass(p []byte) Packet {
 	g.sent = nil
 	g.f.Handle(bytes.Clone(p))
@@ -78,7 +78,7 @@ func (g *gate) pass(p []byte) Packet {
 	return g.sent[0]
 }
 
-// port sends a packet, checks what comes out, and returns the port that it has outside.
+// port sends a packet, checks its translation, and returns its outside port.
 func (g *gate) port(proto layers.IPProtocol, from, to netip.AddrPort, flags string) uint16 {
 	g.Helper()
 	got := g.pass(build(proto, from, to, flags))
@@ -129,7 +129,7 @@ func TestTranslate(t *testing.T) {
 	})
 }
 
-// TestHairpin: two hosts inside talk by their ends outside.
+// TestHairpin checks that two inside hosts can communicate through their outside endpoints.
 func TestHairpin(t *testing.T) {
 	inGate(t, func(g *gate) {
 		outside := func(port uint16) netip.AddrPort { return netip.AddrPortFrom(netip.AddrFrom4(g.Outside), port) }
@@ -144,7 +144,7 @@ func TestHairpin(t *testing.T) {
 	})
 }
 
-// TestSilence: mappings end some time after the last packet from inside, and those of closed connections early.
+// TestSilence checks that mappings expire some time after the last outgoing packet, and sooner for closed connections.
 func TestSilence(t *testing.T) {
 	inGate(t, func(g *gate) {
 		g.port(layers.IPProtocolTCP, laptop, web, "S")
@@ -166,7 +166,7 @@ func TestSilence(t *testing.T) {
 	})
 }
 
-// TestFull: no port is given twice.
+// TestFull checks that no port is assigned twice.
 func TestFull(t *testing.T) {
 	inGate(t, func(g *gate) {
 		got, dropped := map[uint16]bool{}, 0
@@ -189,7 +189,7 @@ func TestFull(t *testing.T) {
 	})
 }
 
-// TestSurvives looks for state that the second host would not have.
+// TestSurvives checks that no state would be lost in a failover.
 func TestSurvives(t *testing.T) {
 	var packets [][]byte
 	random := rand.New(rand.NewPCG(1, 1))

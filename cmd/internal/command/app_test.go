@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// TestErrors: one line, a second with what to do, and the exit code.
+// TestErrors checks that each error prints one line with the cause and one with advice, and sets the exit code.
 func TestErrors(t *testing.T) {
 	for code, exit := range map[string]int{apiv1.CodeFailed: 1, apiv1.CodeRefused: 1, apiv1.CodeBadRequest: 2, apiv1.CodeNotFound: 3, apiv1.CodeConflict: 4,
 		apiv1.CodeUnreachable: 5, apiv1.CodeUnknown: 5, "wrong-phase": 4, "from the future": 1} {

@@ -19,7 +19,7 @@ func TestModeCommand(t *testing.T) {
 	n.Want(t, 1, "", "web1 remains in buffer mode", "mode", "web1", "checkpoint")
 }
 
-// TestProtectChanges: of a guest that is protected already, what is given changes, and nothing else.
+// TestProtectChanges checks that protecting a protected guest changes only the options that were given.
 func TestProtectChanges(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/protections"] = []any{apiv1.Failure("already-protected", "do that", "web1 is already protected")}
@@ -45,6 +45,6 @@ func TestProtectChanges(t *testing.T) {
 	if n.Count("PATCH") > 0 {
 		t.Errorf("got the requests %q, want no PATCH", n.Asked)
 	}
-	n.Answers["PATCH /v1/protections/web2"] = []any{apiv1.Failure(apiv1.CodeNotFound, "", "web2 is not protected")} // but the guest is, as web1
+	n.Answers["PATCH /v1/protections/web2"] = []any{apiv1.Failure(apiv1.CodeNotFound, "", "web2 is not protected")} // but the guest is protected, as web1
 	n.Want(t, 4, "", "web1 is already protected\n", "protect", "web2", "--epoch", "10ms")
 }

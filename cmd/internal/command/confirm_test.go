@@ -15,7 +15,8 @@ import (
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
-// TestConfirm: a person is asked before a guest loses something, and "no" changes nothing. Scripts are not asked.
+// TestConfirm checks that a user must confirm before a guest loses something, and that "no" changes nothing. Scripts
+// are not asked.
 func TestConfirm(t *testing.T) {
 	lost := protection(core.Lost, 1, nil)
 	for _, c := range []struct {
@@ -67,7 +68,7 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-// TestNobodyToAsk: the service drains its host without a terminal, as /dev/null is none.
+// TestNobodyToAsk checks that the service can drain its host with /dev/null as its input.
 func TestNobodyToAsk(t *testing.T) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {

@@ -52,7 +52,7 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// TestSayRefused: each user once, by name.
+// TestSayRefused checks that each rejected user is reported once, by name.
 func TestSayRefused(t *testing.T) {
 	var errOut bytes.Buffer
 	refused := (&App{ErrOut: &errOut}).reportRejected("dashboard")

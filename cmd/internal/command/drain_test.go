@@ -20,8 +20,8 @@ func TestDrainCommand(t *testing.T) {
 	n.Want(t, 1, "", "h1 is not empty yet: replica of web1", "drain", "h1", "--timeout", "3s")
 }
 
-// TestDrainUntilRestart is what the service does when its host is shut down: this node is emptied, and
-// another manager leads, where there is one.
+// TestDrainUntilRestart covers the service's drain at shutdown. The host is emptied, and hands the leadership to
+// another manager if there is one.
 func TestDrainUntilRestart(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}

@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestStatusCheck: a script learns from the exit code alone whether somebody has to look.
+// TestStatusCheck checks that the exit code alone tells a script whether the cluster needs attention.
 func TestStatusCheck(t *testing.T) {
 	n := newNode(t)
 	away := protection(core.Protected, 1, nil)
@@ -43,7 +43,7 @@ func TestStatusCheck(t *testing.T) {
 	n.Want(t, 1, `"ok": false`, "", "status", "--check", "-o", "json")
 }
 
-// TestStatusWait: a hamgr that has only begun has no guests to tell of, and that does not end the wait.
+// TestStatusWait checks that the wait continues while a newly started daemon has not loaded its guests.
 func TestStatusWait(t *testing.T) {
 	quickLooks(t)
 	n := newNode(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
-// TestHelp: commands are in groups, and no line is wider than the screen.
+// TestHelp checks that commands are grouped, and that no line is wider than the screen.
 func TestHelp(t *testing.T) {
 	root := (&App{}).Root()
 	groupByTask(root)
@@ -37,7 +37,7 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// TestOlder: a script goes on working with the former name of a flag.
+// TestOlder checks that the former names of flags still work.
 func TestOlder(t *testing.T) {
 	var ttl time.Duration
 	c := &cobra.Command{}
@@ -53,7 +53,7 @@ func elsewhere(ctx context.Context, args []string, out, errOut io.Writer) int {
 	return a.Run(ctx, a.Root(), args)
 }
 
-// TestElsewhere: on a laptop there is neither a socket nor a command hamgr, and nothing says so.
+// TestElsewhere checks that the remote client's help mentions neither the local socket nor the hamgr command.
 func TestElsewhere(t *testing.T) {
 	n := commandtest.New(t, elsewhere)
 	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Leader: "h1", Index: 1}}
@@ -71,7 +71,7 @@ func TestElsewhere(t *testing.T) {
 	}
 }
 
-// TestWhomToAsk: without an address and a key, one error says what to set.
+// TestWhomToAsk checks that a missing address and certificate cause one error, which says what to set.
 func TestWhomToAsk(t *testing.T) {
 	t.Setenv("HAMGR_URL", "")
 	t.Setenv("HAMGR_AS", "")

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
-// newNode is a node that this package's commands ask.
+// newNode returns a fake node for the commands to call.
 func newNode(t *testing.T) *commandtest.Node { return commandtest.New(t, run) }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
@@ -28,7 +28,7 @@ func protection(phase core.Phase, generation uint64, change func(*apiv1.Protecti
 	return apiv1.Status{Node: "h3", Leader: "h1", Index: 9, Protections: []apiv1.ProtectionStatus{p}}
 }
 
-// bodies are those of the orders.
+// bodies returns the bodies of the requests that changed something.
 func bodies(asked []string) (list []string) {
 	for _, a := range asked {
 		if method, rest, _ := strings.Cut(a, " "); method == "POST" {

@@ -45,7 +45,7 @@ func TestProtect(t *testing.T) {
 	}
 }
 
-// TestProtectFails: what the first copy ended with is told, and nothing stays behind.
+// TestProtectFails checks that a failed initial sync is reported, and leaves no protection behind.
 func TestProtectFails(t *testing.T) {
 	refused := func(p *apiv1.ProtectionStatus) {
 		p.Backup, p.Refused = "", map[string]string{"h2": "its tmpfs is full"}

@@ -30,7 +30,7 @@ func TestEventSend(t *testing.T) {
 	n.Want(t, 2, "", "give --failing or --recovered", "node", "report", "h2")
 }
 
-// TestEventRelay: a monitor that has no key and reads no answer reports a host, and whoever runs the relay sees what was done.
+// TestEventRelay checks that a monitor without a certificate can report a host, and that the relay logs the result.
 func TestEventRelay(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/events"] = []any{

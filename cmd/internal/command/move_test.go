@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestMoveAndStart: each says why it is not for this guest, before anything is ordered.
+// TestMoveAndStart checks that both commands explain why they do not apply to a guest, before they change anything.
 func TestMoveAndStart(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/protections/web1/failover"] = []any{core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Generation: 2}}}

@@ -88,7 +88,7 @@ func TestBalanceWithAnOlderLeaderChecksTheDestination(t *testing.T) {
 	}
 }
 
-// TestOlderNodes: the list says which host holds the others back, and not only that two versions differ.
+// TestOlderNodes checks that the list names the host that holds back an upgrade.
 func TestOlderNodes(t *testing.T) {
 	nodes := []apiv1.NodeStatus{{Node: core.Node{Version: "1.0", RunID: "a"}}, {Node: core.Node{Version: "1.2", RunID: "b/2"}}, {Node: core.Node{Version: "1.3", RunID: "c/2"}}}
 	for i, want := range []string{"1.0 (older)", "1.2", "1.3"} {

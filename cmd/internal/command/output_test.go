@@ -14,7 +14,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestZone: whichever host has written a time, also in the middle of a text, people read it in their own zone, which is named.
+// TestZone checks that all times, including those inside messages, are shown in the user's time zone with its name.
 func TestZone(t *testing.T) {
 	n := newNode(t)
 	at := time.Date(2026, 12, 31, 23, 30, 0, 0, time.UTC)

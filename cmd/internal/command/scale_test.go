@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// firewalls are fw1, which serves, and fw2.
+// firewalls returns a group with the active member fw1, and the member fw2.
 func firewalls(change func(*apiv1.ScaleGroup)) apiv1.ScaleGroup {
 	g := apiv1.ScaleGroup{ScaleGroup: core.ScaleGroup{Name: "fw", Serve: []int{1}, Announced: true, Replacing: true, Version: 3}, Members: []apiv1.ScaleMember{
 		{ScaleMember: core.ScaleMember{Domain: "fw1", Node: "h1", Phase: core.MemberRuns}, Share: 100, Stats: &apiv1.ScaleStats{Flows: 1250, CPU: 7}},
@@ -18,7 +18,7 @@ func firewalls(change func(*apiv1.ScaleGroup)) apiv1.ScaleGroup {
 	return g
 }
 
-// TestReplace: the command makes the group, says what is left, and how it has ended.
+// TestReplace checks that the command creates the group, and reports its progress and its result.
 func TestReplace(t *testing.T) {
 	n := newNode(t)
 	none := apiv1.Failure(apiv1.CodeNotFound, "", "there is no scale group fw1")
@@ -50,7 +50,7 @@ func TestReplace(t *testing.T) {
 	n.Want(t, 1, "", "hamgr: fw1 is the only active guest: fw2 could not be started: no disk\n", "scale", "replace", "fw", "fw2")
 }
 
-// TestScaleUsage: what cannot be is refused before anything is asked.
+// TestScaleUsage checks that invalid arguments are rejected before any request is sent.
 func TestScaleUsage(t *testing.T) {
 	n := newNode(t)
 	n.Want(t, 2, "", `--own "192.0.2.7": must be GUEST=ADDRESS`, "scale", "create", "fw", "fw1", "fw2", "--own", "192.0.2.7")

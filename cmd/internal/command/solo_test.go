@@ -9,7 +9,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestWhileSolo: a command runs between the end of the checkpoints and their return. Its exit status is the command's, and so is its output.
+// TestWhileSolo checks that a command runs while checkpoints are stopped, and that its exit status and output are
+// passed on.
 func TestWhileSolo(t *testing.T) {
 	const orders = "PATCH /v1/protections/web1"
 	for _, c := range []struct {

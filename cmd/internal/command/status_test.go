@@ -9,7 +9,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestStatusColumns: scripts count the columns that there were before, and people see the ones that they need.
+// TestStatusColumns checks that scripts still get the released columns, and that a terminal shows only the relevant
+// ones.
 func TestStatusColumns(t *testing.T) {
 	n := newNode(t)
 	s := protection(core.Protected, 4, nil)
@@ -34,7 +35,7 @@ func TestStatus(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h3", Leader: "h1"}}
 	n.Want(t, 0, "No guests are protected. To protect one, run hamgr protect GUEST.\n", "", "status")
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 4, func(p *apiv1.ProtectionStatus) {
-		p.Since = time.Now().Add(time.Hour) // by another clock
+		p.Since = time.Now().Add(time.Hour) // according to another host's clock
 		p.Stats = &apiv1.Stats{Epochs: 100, PauseP50: 1.52, DirtyP50: 77, Held: 3, Backend: "relay", Pages: 200, ZeroPages: 50, ReplicaDisk: 5 << 30}
 	})}
 
@@ -69,7 +70,7 @@ func TestStatus(t *testing.T) {
 	n.Want(t, 0, "buffer  at-risk\n", "", "status")
 }
 
-// TestStatusClock: who protects a guest hears that its clock loses time, when nobody makes up for that.
+// TestStatusClock checks that the user is warned if a guest's clock loses time and nothing corrects it.
 func TestStatusClock(t *testing.T) {
 	n := newNode(t)
 	for _, c := range []struct {

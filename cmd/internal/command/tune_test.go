@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestTune: nothing is changed before somebody says so, and people read what is gained.
+// TestTune checks that the expected gain is shown, and that nothing changes without confirmation.
 func TestTune(t *testing.T) {
 	n := newNode(t)
 	could := apiv1.Tuning{Domain: "web1", Node: "h1", Running: true, Changes: []apiv1.Change{

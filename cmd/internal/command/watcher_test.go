@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestAskedOnce: who waits is told by the node, and asks neither again and again nor for the status of everything.
+// TestAskedOnce checks that waiting uses one long-polling request, and does not fetch the whole status.
 func TestAskedOnce(t *testing.T) {
 	quickLooks(t)
 	guest := func(phase core.Phase, generation uint64, primary string) apiv1.ProtectionStatus {
@@ -52,7 +52,7 @@ func TestAskedOnce(t *testing.T) {
 	}
 }
 
-// TestAsksAnOlderNode: it refuses users what it does not know, and gives them its status.
+// TestAsksAnOlderNode checks that the watcher falls back to the status if an older node rejects the unknown route.
 func TestAsksAnOlderNode(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/health"] = []any{apiv1.Failure(apiv1.CodeForbidden, "", "ann is a user with the role viewer, which may not do this")}

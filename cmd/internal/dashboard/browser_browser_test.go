@@ -23,13 +23,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
-// key is in the address of the page.
+// key is the secret in the dashboard's URL.
 const key = "a-key-of-this-test"
 
-// patience is for a machine that is busy with other things. A page takes a small part of it.
+// patience allows for a busy machine. A page normally loads much faster.
 const patience = 30 * time.Second
 
-// chromium is a browser without a window, for all tests of the page. make test fetches it.
+// chromium returns the headless browser that all dashboard tests share. make test downloads it.
 func chromium(t *testing.T) context.Context {
 	path := ""
 	for _, name := range []string{"chromium-headless-shell", "chromium", "google-chrome"} {
@@ -44,8 +44,8 @@ func chromium(t *testing.T) context.Context {
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), // it asks for nothing elsewhere, whatever it would like to
-		chromedp.Flag("no-sandbox", os.Getuid() == 0),                              // root has none
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), // blocks all requests to other hosts
+		chromedp.Flag("no-sandbox", os.Getuid() == 0),                              // the sandbox does not work for root
 		chromedp.Env("TZ=UTC", "LANG=en_GB.UTF-8"))
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), options...)
 	t.Cleanup(stop)
@@ -57,7 +57,7 @@ func chromium(t *testing.T) context.Context {
 	return ctx
 }
 
-// tab is a page in the browser before a cluster, and what went wrong in it.
+// tab is a browser tab with the dashboard of a cluster. It records the browser's errors.
 type tab struct {
 	*testing.T
 	ctx    context.Context
@@ -65,8 +65,8 @@ type tab struct {
 	real   bool
 
 	mu         sync.Mutex
-	complaints []string // of the browser's console, and requests to elsewhere
-	expected   string   // complaints with this text are no fault
+	complaints []string // console errors, and requests to other hosts
+	expected   string   // complaints that contain this text are ignored
 }
 
 type screen struct {
@@ -90,7 +90,7 @@ func open(browser context.Context, t *testing.T, c *cluster, s screen, address s
 	ctx, done := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	x := &tab{T: t, ctx: ctx, server: page}
 	t.Cleanup(func() {
-		chromedp.Cancel(ctx) // it ends when the tab is closed, and asks for nothing more
+		chromedp.Cancel(ctx) // returns when the tab has closed and sends no more requests
 		done()
 		for _, s := range []*httptest.Server{page, api} {
 			s.CloseClientConnections()
@@ -162,7 +162,7 @@ func (x *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// until waits for a condition in JavaScript.
+// until waits until a JavaScript condition is true.
 func (x *tab) until(what, condition string) {
 	x.Helper()
 	for began := time.Now(); !ask[bool](x, condition); time.Sleep(10 * time.Millisecond) {
@@ -172,13 +172,13 @@ func (x *tab) until(what, condition string) {
 	}
 }
 
-// untilText waits until an element has a text in it.
+// untilText waits until an element contains a text.
 func (x *tab) untilText(selector, text string) {
 	x.Helper()
 	x.until(fmt.Sprintf("%s says %q", selector, text), fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.replace(/\s+/g, ' ').includes(%q))`, selector, text))
 }
 
-// ask has the value of an expression.
+// ask evaluates a JavaScript expression.
 func ask[V any](x *tab, expression string) V {
 	x.Helper()
 	ctx, stop := context.WithTimeout(x.ctx, patience)
@@ -196,7 +196,7 @@ func (x *tab) click(selector string) {
 	x.do(chromedp.Click(chromedp.CSS(selector)))
 }
 
-// tabTo goes from one element to the next, as somebody without a mouse does, until the focus is on one with that text, and can be seen.
+// tabTo presses the Tab key until a visible element with the given text has the focus.
 func (x *tab) tabTo(text string) {
 	x.Helper()
 	for range 60 {

@@ -17,22 +17,22 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// cluster is an API for the page. Its decisions are hamgr's own (package core), about hosts that are only made up here. A host does what was
-// decided when the page asks for what is new of a guest or of a host that is to be empty: so a test depends on no clock.
+// cluster is a fake API for the dashboard. Package core makes its decisions, but its hosts are simulated. They carry
+// out a decision when the dashboard polls for a guest or a drain, so no test depends on a clock.
 type cluster struct {
 	mu      sync.Mutex // guards the rest
 	state   core.State
 	dead    map[string]bool
-	other   []apiv1.HostGuest // guests that nobody protects
-	free    map[string]uint64 // memory of hosts, as the managers know it
-	refuse  *apiv1.Error      // the answer to every order
+	other   []apiv1.HostGuest // unprotected guests
+	free    map[string]uint64 // the free memory of each host, as the managers know it
+	refuse  *apiv1.Error      // the response to every command
 	noPlan  bool              // plans fail
-	away    bool              // nobody answers
+	away    bool              // the API is unreachable
 	stale   *apiv1.Stale      // set while there is no leader
-	standby *cluster          // the same cluster, as a second host serves it; nil: the dashboard knows one host
-	real    http.Handler      // if set, it answers everything but the events
-	name    string            // of the host that answers
-	asked   []string          // orders
+	standby *cluster          // the same cluster on a second host, or nil if the dashboard knows only one host
+	real    http.Handler      // if set, it serves everything except the events
+	name    string            // the name of the responding host
+	asked   []string          // the commands that were received
 	consent *core.Consent     // of the last drain or move
 	changed chan struct{}     // closed when there is an event
 	now     time.Time
@@ -51,7 +51,7 @@ func newCluster(hosts int) *cluster {
 	return c
 }
 
-// must has the managers agree on something.
+// must applies a command, which has to succeed.
 func (c *cluster) must(cmd core.Command) {
 	if err := c.agree(cmd); err != nil {
 		panic(err)
@@ -69,7 +69,7 @@ func (c *cluster) agree(cmd core.Command) error {
 	return err
 }
 
-// protect has a guest protected, with a complete replica on that backup.
+// protect protects a guest, with a complete replica on the given backup host.
 func (c *cluster) protect(name, host, backup string, change ...func(*core.Protection)) {
 	p := core.Protection{Order: core.Order{Domain: name, UUID: "uuid of " + name, Mode: core.Buffer, Epoch: core.DefaultEpoch, MaxPause: 10, Memory: 2 * gib, Disks: true, Input: true}}
 	p.Primary, p.Backup = host, backup
@@ -109,7 +109,7 @@ func (c *cluster) leader() string {
 	return ""
 }
 
-// step is what the leader and the hosts do next; false: nothing.
+// step performs the next action of the leader and the hosts, and reports whether there was one.
 func (c *cluster) step() bool {
 	c.now = c.now.Add(40 * time.Millisecond)
 	for _, p := range c.sorted() {
@@ -138,7 +138,7 @@ func (c *cluster) step() bool {
 	return false
 }
 
-// settle is when all is done.
+// settle calls step until nothing is left to do.
 func (c *cluster) settle() *cluster {
 	for range 100000 {
 		if !c.step() {
@@ -193,14 +193,14 @@ func (c *cluster) status() apiv1.Status {
 	return s
 }
 
-// do changes something while the page looks on.
+// do changes the cluster while the dashboard is open.
 func (c *cluster) do(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change()
 }
 
-// hangUp ends the requests that wait.
+// hangUp ends all long-polling requests.
 func (c *cluster) hangUp() {
 	c.do(func() {
 		close(c.changed)
@@ -208,7 +208,7 @@ func (c *cluster) hangUp() {
 	})
 }
 
-// ServeHTTP answers as hamgr does: with the types of package client, and errors of its own form.
+// ServeHTTP responds with the same types and errors as the real API.
 func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	away, handler := c.away, c.real
@@ -287,9 +287,9 @@ func reply(w http.ResponseWriter, out any, err error) {
 	json.NewEncoder(w).Encode(out)
 }
 
-// events waits as hamgr does, until there is one.
+// events waits for an event, as the real API does.
 func (c *cluster) events(w http.ResponseWriter, r *http.Request) {
-	io.Copy(io.Discard, r.Body) // only then does the server notice that the other side has left
+	io.Copy(io.Discard, r.Body) // the server notices a disconnect only after the body has been read
 	since, _ := strconv.ParseUint(r.URL.Query().Get("since"), 10, 64)
 	wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
 	over := time.After(wait)
@@ -317,7 +317,7 @@ func (c *cluster) events(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// stepFor is for who waits for something new: the hosts do something first.
+// stepFor lets the hosts make progress before a long-polling request is answered.
 func (c *cluster) stepFor(r *http.Request) {
 	if r.URL.Query().Has("since") {
 		c.step()
@@ -390,7 +390,7 @@ func (c *cluster) guests() []apiv1.HostGuest {
 	return list
 }
 
-// history is an hour in which nothing was measured for some minutes.
+// history returns an hour of measurements, with a gap of several minutes.
 func (c *cluster) history() apiv1.History {
 	h := apiv1.History{End: time.Now().UTC(), Step: 10}
 	noise := rand.New(rand.NewPCG(1, 2))
@@ -410,7 +410,7 @@ func (c *cluster) history() apiv1.History {
 	return h
 }
 
-// order notes what was ordered, and refuses it if it is to.
+// order records a command, and rejects it if refuse is set.
 func (c *cluster) order(do func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		c.asked = append(c.asked, r.Method+" "+r.URL.EscapedPath())
@@ -472,7 +472,7 @@ func (c *cluster) drainOrder(kind core.Kind) func(*http.Request) (any, error) {
 	}
 }
 
-// orders are those that were given.
+// orders returns the commands that were received.
 func (c *cluster) orders() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,10 +19,10 @@ import (
 
 const secret = "a-key-of-this-test"
 
-// asked is what the node behind the page was asked.
+// asked records the requests that the dashboard has sent to its node.
 type asked struct{ list []string }
 
-// newPage is the page before a node that notes its requests, and refuses guests named "none".
+// newPage returns a dashboard whose node records all requests, and rejects guests named "none".
 func newPage(t *testing.T) (h http.Handler, node *asked) {
 	node = &asked{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -39,7 +39,7 @@ func newPage(t *testing.T) (h http.Handler, node *asked) {
 	return Handler(client.NewClient(s.URL, nil), secret), node
 }
 
-// fromPage is a request as the page sends it.
+// fromPage returns a request as the dashboard's script would send it.
 func fromPage(method, path, body string) *http.Request {
 	r := httptest.NewRequest(method, "http://127.0.0.1:7401"+path, strings.NewReader(body))
 	r.AddCookie(&http.Cookie{Name: cookieName(secret), Value: secret})
@@ -60,7 +60,7 @@ func TestRequestsArePassedOn(t *testing.T) {
 		{"GET", "/v1/status", ""},
 		{"GET", "/v1/events?since=4&wait=30s", ""},
 		{"GET", "/v1/protections/a%2Fb/explain", ""},
-		{"GET", "/v1/protections/%2E%2E%2Fstate", ""}, // the name of a guest, and no way to the state
+		{"GET", "/v1/protections/%2E%2E%2Fstate", ""}, // a guest name, which must not traverse the path
 		{"POST", "/v1/protections", `{"domain":"web1"}`},
 		{"DELETE", "/v1/protections/web1?force", ""},
 	} {
@@ -74,7 +74,7 @@ func TestRequestsArePassedOn(t *testing.T) {
 	}
 }
 
-// TestFailuresArePassedOn: the page shows what the node says, also when that is newer than this program.
+// TestFailuresArePassedOn checks that the dashboard shows a node's errors, even those of a newer version.
 func TestFailuresArePassedOn(t *testing.T) {
 	h, _ := newPage(t)
 	w := answer(h, fromPage("GET", "/v1/protections/none", ""))
@@ -89,11 +89,11 @@ func TestFailuresArePassedOn(t *testing.T) {
 	}
 }
 
-// TestWaiting: a node stops waiting for a browser that has left.
+// TestWaiting checks that a long-polling request is cancelled when the browser disconnects.
 func TestWaiting(t *testing.T) {
 	asked, left := make(chan struct{}), make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		io.Copy(io.Discard, r.Body) // only then does the server notice that the other side has left
+		io.Copy(io.Discard, r.Body) // the server notices a disconnect only after the body has been read
 		close(asked)
 		<-r.Context().Done()
 		close(left)
@@ -106,7 +106,7 @@ func TestWaiting(t *testing.T) {
 	check.Receive(t, left, "the node stops waiting")
 }
 
-// TestStrangersAreRefused: each request lacks one thing that the page has.
+// TestStrangersAreRefused sends requests that each lack one of the dashboard's credentials.
 func TestStrangersAreRefused(t *testing.T) {
 	h, node := newPage(t)
 	for name, change := range map[string]func(*http.Request){
@@ -137,7 +137,8 @@ func TestStrangersAreRefused(t *testing.T) {
 	}
 }
 
-// TestKey: it becomes a cookie that no script reads and no other site sends, and leaves the address.
+// TestKey checks that the key is removed from the URL, and stored in a cookie that scripts cannot read and other sites
+// cannot send.
 func TestKey(t *testing.T) {
 	h, _ := newPage(t)
 	w := answer(h, httptest.NewRequest("GET", "http://localhost:9000/?key="+secret, nil))
@@ -160,7 +161,7 @@ func TestKey(t *testing.T) {
 	}
 }
 
-// TestPassedOn: nothing that the API documents as root's, or not at all.
+// TestPassedOn checks that the proxy forwards no route that is undocumented or reserved for root.
 func TestPassedOn(t *testing.T) {
 	least := map[string]string{}
 	for _, table := range []string{"api/routes.go", "scale/groups.go"} {
@@ -179,7 +180,8 @@ func TestPassedOn(t *testing.T) {
 	}
 }
 
-// TestNames: on the network, people open the page by the machine's name. Who is refused is told what to open.
+// TestNames checks that the dashboard can be opened by the machine's name, and that a rejected request is told which
+// URL to use.
 func TestNames(t *testing.T) {
 	h, _ := newPage(t)
 	own, err := os.Hostname()

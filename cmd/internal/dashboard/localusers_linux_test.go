@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dialAs connects to a port of this machine as a process of that user would.
+// dialAs connects to a local port as the given user.
 func dialAs(t *testing.T, user int, to unix.Sockaddr) *os.File {
 	t.Helper()
 	family := unix.AF_INET
@@ -18,7 +18,7 @@ func dialAs(t *testing.T, user int, to unix.Sockaddr) *os.File {
 		family = unix.AF_INET6
 	}
 
-	runtime.LockOSThread() // a socket belongs to the user for whom its thread works with files
+	runtime.LockOSThread() // a socket belongs to the file system user of its thread
 	defer runtime.UnlockOSThread()
 	own, err := unix.SetfsuidRetUid(user)
 	if err != nil {
@@ -38,7 +38,7 @@ func dialAs(t *testing.T, user int, to unix.Sockaddr) *os.File {
 	return os.NewFile(uintptr(fd), "connection")
 }
 
-// TestRestrictLocalUsers: other users of the machine are refused, whichever protocol they come by. Root is not.
+// TestRestrictLocalUsers checks that other local users are rejected over every protocol, and that root is accepted.
 func TestRestrictLocalUsers(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can be another user")
@@ -77,7 +77,7 @@ func TestRestrictLocalUsers(t *testing.T) {
 			to := c.at(inner.Addr().(*net.TCPAddr).Port)
 			for _, user := range []int{mallory, 0, alice} {
 				conn := dialAs(t, user, to)
-				io.Copy(io.Discard, conn) // until it is closed there
+				io.Copy(io.Discard, conn) // until the server closes the connection
 				select {
 				case <-taken:
 					if user == mallory {
@@ -96,7 +96,8 @@ func TestRestrictLocalUsers(t *testing.T) {
 	}
 }
 
-// TestGoneIsRefused: who closes a connection at once has left an order in it, and is nobody.
+// TestGoneIsRefused checks that a request is rejected if its connection is already closed, because its user is then
+// unknown.
 func TestGoneIsRefused(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -37,7 +37,7 @@ func small() *cluster {
 	return c
 }
 
-// TestPage opens the page as people do, in one browser.
+// TestPage runs the dashboard's scenarios in one browser.
 func TestPage(t *testing.T) {
 	zone := time.Local
 	time.Local = time.UTC // as in the browser
@@ -121,7 +121,7 @@ func saysWhatIsWrong(_ *testing.T, open opener) {
 	x.untilText(".rows li", "web2 host down")
 }
 
-// strange are names that a page might take for something else.
+// strange lists names that a page could mistake for markup or code.
 var strange = []string{
 	`<img src=x onerror=alert(1)>`, `</title><script>alert(2)</script>`, `"'&lt;b>&amp;`, `javascript:alert(3)`, `a#guest/b?c%2Fd%`, `__proto__`,
 	"\u202eניצול\u202c", strings.Repeat("long-", 40), " leading and trailing ", "ünïcödé 机器 🖥", "h1 is degraded: no",
@@ -174,7 +174,7 @@ func movesByKeyboard(t *testing.T, open opener) {
 		t.Errorf("got the commands %q, want one failover of web1", given)
 	}
 
-	x.do(chromedp.KeyEvent(kb.Enter)) // the button that closes it has the focus
+	x.do(chromedp.KeyEvent(kb.Enter)) // the close button has the focus
 	x.until("it is closed", `!document.querySelector('dialog[open]')`)
 	x.untilText(".events", "web1 moved from h1 to h2.")
 }
@@ -205,7 +205,7 @@ func stopsAndReboots(t *testing.T, open opener) {
 	}
 }
 
-// isAskedAgain: what was said before is not what would happen now.
+// isAskedAgain covers a plan that has changed since it was shown.
 func isAskedAgain(t *testing.T, open opener) {
 	c := small()
 	x := open(c, desk, "#guest/web1")
@@ -248,10 +248,10 @@ func protectsAndDrains(t *testing.T, open opener) {
 	}
 }
 
-// mostElements is what a page of 500 guests may have. One element for each of them would be more.
+// mostElements limits the size of a page with 500 guests. One element per guest would exceed it.
 const mostElements = 1500
 
-// many has the same 500 guests each time. A state is a value that nobody writes into.
+// many returns the same 500 guests every time. Tests can share the state, because it is never modified.
 func many() *cluster {
 	c := newCluster(10)
 	c.state = manyGuests()
@@ -308,7 +308,7 @@ func losesConnection(_ *testing.T, open opener) {
 	x.untilText("#lost", "Cannot load the cluster status: the access key is missing or has expired; open http://127.0.0.1:")
 }
 
-// tooWide says what makes a page scroll sideways.
+// tooWide finds the elements that make a page scroll horizontally.
 const tooWide = `(() => {
 	const width = %d, wide = document.documentElement.scrollWidth;
 	const out = [...document.querySelectorAll('body *')].filter((e) => e.getBoundingClientRect().right > width).map((e) => e.localName + '.' + e.className + ': ' + e.textContent.slice(0, 30));
@@ -329,13 +329,13 @@ func readsOnPhone(t *testing.T, open opener) {
 	}
 }
 
-// readsOnTablet: ten hosts fit neither beside the names of guests nor below them.
+// readsOnTablet covers ten hosts, which fit neither beside the guests' names nor below them.
 func readsOnTablet(_ *testing.T, open opener) {
 	x := open(many(), screen{width: 820, height: 1180}, "")
 	x.until("each host's name can be read", `[...document.querySelectorAll('.hostname a')].filter((a) => a.getBoundingClientRect().width > 10 && a.scrollWidth <= a.clientWidth + 1).length === 10`)
 }
 
-// faint are texts that are hard to read: WCAG AA wants a contrast of 4.5, and 3 for large letters.
+// faint finds text with too little contrast. WCAG AA requires 4.5, or 3 for large text.
 const faint = `(() => {
 	const rgb = (text) => { const n = text.match(/[\d.]+/g).map(Number); return n.length < 4 ? [...n, 1] : n; };
 	const light = (c) => c.slice(0, 3).map((v) => v / 255).map((v) => v <= .04045 ? v / 12.92 : ((v + .055) / 1.055) ** 2.4).reduce((sum, v, i) => sum + v * [.2126, .7152, .0722][i], 0);
@@ -376,7 +376,7 @@ func goesBack(_ *testing.T, open opener) {
 	x.do(chromedp.KeyEvent(kb.Tab))
 }
 
-// readsLocalTimes: the hosts may be in another zone, and write some times into their texts.
+// readsLocalTimes covers hosts in another time zone, whose messages contain timestamps.
 func readsLocalTimes(_ *testing.T, open opener) {
 	c := small()
 	c.must(core.Command{Kind: core.Trouble, Domain: "web1", Generation: c.state.Protections["web1"].Generation, Cause: "its disk is full since 2026-01-02T20:30:40Z"})
@@ -389,7 +389,7 @@ func readsLocalTimes(_ *testing.T, open opener) {
 	x.untilText(".events time", c.now.In(time.FixedZone("", 19800)).Format("15:04:05"))
 }
 
-// readsStory: what people copy is what hamgr trace prints.
+// readsStory checks that the copied text equals the output of hamgr trace.
 func readsStory(t *testing.T, open opener) {
 	c := small()
 	c.do(func() { c.dead["h1"] = true; c.settle() })
@@ -408,7 +408,7 @@ func readsStory(t *testing.T, open opener) {
 	}
 }
 
-// unseen leave no event behind.
+// unseen lists the kinds of command that create no event.
 var unseen = []core.Kind{core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold, core.BackupClaimed, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Ready, core.Freezing, core.Thawed}
 
 // eventKinds returns the values of all constants of type core.Kind that leave an event.

@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestAwaitVotes: the third node waits until the votes count, and not without a limit. No other node waits.
+// TestAwaitVotes checks that only the third node waits for the votes to take effect, and only for a limited time.
 func TestAwaitVotes(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes         int

@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// rig is the manager h1 of h1, h2 and h3, with what it knows of the others. It notes what the manager does.
+// rig is the manager h1 in a cluster of h1, h2 and h3, with its view of the others. It records the manager's actions.
 type rig struct {
 	*testing.T
 	*Manager
@@ -23,7 +23,7 @@ type rig struct {
 	status   map[string]detector.PeerStatus
 	now      time.Time
 	decided  bool   // in the last step
-	did      string // what else
+	did      string // all other actions
 }
 
 func newRig(t *testing.T) *rig {
@@ -67,7 +67,7 @@ func (r *rig) Confirm(term uint64) { r.Confirmed(term) }
 func (r *rig) Decide()             { r.decided = true }
 func (r *rig) HandOver(to string)  { r.did = to + " leads" }
 
-// does has the manager make a step after a while, and says what it did but for deciding.
+// does lets time pass, runs one step, and returns the manager's actions other than decisions.
 func (r *rig) does(after time.Duration) string {
 	r.now, r.decided, r.did = r.now.Add(after), false, ""
 	r.Step(r, r.now, r)
@@ -81,8 +81,8 @@ func (r *rig) expect(what, got, want string) {
 	}
 }
 
-// TestElection: managers that miss their leader elect another one, though Raft would still wait for it. The first by name that lives stands at
-// once, the next one later, if that was not elected.
+// TestElection checks that managers replace a failed leader before Raft's own timeout. The first live manager by name
+// stands immediately, and the next one later if the first was not elected.
 func TestElection(t *testing.T) {
 	for _, c := range []struct {
 		leader, silent string
@@ -93,7 +93,7 @@ func TestElection(t *testing.T) {
 		r.leader = c.leader
 		r.expect("nobody is missed", r.does(0), "")
 		r.status[c.leader] = detector.PeerStatus{Suspect: c.silent == c.leader, Refused: c.refused}
-		r.leader = "" // it is still the one that is missed
+		r.leader = "" // the previous leader still counts as the missing one
 		if got := r.does(0); (got == "stand") != (c.waits == 0) {
 			t.Errorf("%+v: got %q, want an immediate candidacy only without a wait", c, got)
 		}
@@ -111,8 +111,8 @@ func TestElection(t *testing.T) {
 	r.expect("it hears nobody", r.does(time.Hour), "")
 }
 
-// TestLeases: a manager grants them while it leads, once it knows all that was decided before, and not to a host from which a guest may be taken.
-// They have expired when it has led, with the same managers, and has not heard the host, for LeaseWait.
+// TestLeases checks that a leader grants leases only once it has caught up, and never to a host that may lose a guest.
+// A lease has expired once the leader has not heard from the host for LeaseWait, with unchanged managers.
 func TestLeases(t *testing.T) {
 	r := newRig(t)
 	if v := r.Voter(); v.Leads || v.Term != 7 {
@@ -168,8 +168,9 @@ func TestLeases(t *testing.T) {
 	}
 }
 
-// TestYield: a leader whose host runs a protected guest lets another manager lead that runs none, after a while; or else the witness, as guests wait
-// for no election then. When its host is about to stop, or it has not registered, as it waits for its libvirt, any other one is better.
+// TestYield checks that a leader whose host runs a protected guest eventually hands over to a manager without one, or
+// else to the witness, so that no failover waits for an election. A leader that is about to stop, or has not registered
+// because it waits for libvirt, hands over to any other manager.
 func TestYield(t *testing.T) {
 	guest := func(hosts ...string) func(*rig) {
 		return func(r *rig) {
@@ -230,8 +231,8 @@ func TestYield(t *testing.T) {
 	}
 }
 
-// TestStartedAgainAndNotReady: a hamgr that is started again and again, and waits for its libvirt each time, does not
-// look after its guest. Its host is given up after the grace for restarts, and not before.
+// TestStartedAgainAndNotReady covers a daemon that keeps restarting and waiting for libvirt, and so never manages its
+// guest. Its host counts as failed after the grace period for restarts, and not before.
 func TestStartedAgainAndNotReady(t *testing.T) {
 	r := newRig(t)
 	r.state.Protections["g1"] = core.Protection{Order: core.Order{Domain: "g1", Mode: core.Buffer}, Owner: core.Owner{Primary: "h2", Backup: "h3", BackupRunID: "first", Phase: core.Protected, Generation: 1}}
@@ -260,11 +261,11 @@ func TestStartedAgainAndNotReady(t *testing.T) {
 	after(time.Hour, "it was started again, much later", "")
 }
 
-// TestGone: a replica is gone with its hamgr, whatever the cluster has heard of that.
+// TestGone checks that a replica counts as lost when its daemon has restarted, even before the new daemon registers.
 func TestGone(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		started uint64 // of the hamgr that has registered
+		started uint64 // the start time of the registered daemon
 		seen    detector.PeerStatus
 		want    bool
 	}{
@@ -281,7 +282,7 @@ func TestGone(t *testing.T) {
 	}
 }
 
-// TestRound: a manager that hears nobody decides nothing, and a round has an end.
+// TestRound checks that an isolated manager decides nothing, and that each round of decisions is limited.
 func TestRound(t *testing.T) {
 	r := newRig(t)
 	if r.does(0); !r.decided || r.View(r, r.now).MemoryFree["h2"] != 1<<30 {

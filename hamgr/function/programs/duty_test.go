@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
 
-// TestDuty: what h1 does about a function of generation 4, for all that its program there can have come to.
+// TestDuty checks what h1 does about a function of generation 4, for every state of its program.
 func TestDuty(t *testing.T) {
 	follows := func(e vnf.Event) program {
 		return program{connected: true, known: true, Function: talk.Function{Generation: 8, Event: string(e), Error: "why", Whole: true, Serves: true}}
@@ -64,7 +64,7 @@ func TestDuty(t *testing.T) {
 	}
 }
 
-// TestAfterwards: a function that is not protected any more serves where it was, and nowhere else.
+// TestAfterwards checks that an unprotected function keeps serving on its last host, and on no other.
 func TestAfterwards(t *testing.T) {
 	ended := map[string]core.Ended{"dhcp": {UUID: UUID("dhcp"), Primary: "h1", Generation: 4}, "web1": {UUID: "a guest's", Primary: "h1", Generation: 4}}
 	for _, c := range []struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestCrashAlone: nobody else has the state, so the program begins anew, and people hear of that.
+// TestCrashAlone checks that a program without a replica restarts with empty state, and that this is reported.
 func TestCrashAlone(t *testing.T) {
 	w := newWorld(t, "h1")
 	h := w.hosts["h1"]
@@ -23,7 +23,7 @@ func TestCrashAlone(t *testing.T) {
 	})
 }
 
-// TestRestartOfHamgr: the function serves on, and keeps its backup.
+// TestRestartOfHamgr checks that the function keeps serving, and keeps its replica, while the daemon restarts.
 func TestRestartOfHamgr(t *testing.T) {
 	w := newWorld(t, "h1", "h2")
 	h := w.hosts["h1"]
@@ -39,7 +39,7 @@ func TestRestartOfHamgr(t *testing.T) {
 	if err := w.propose(core.Command{Kind: core.Move, Domain: "counter", Generation: before.Generation}); err != nil {
 		t.Fatal(err)
 	}
-	w.await(core.Protected, "h2") // so hamgr on h1 looks after it again
+	w.await(core.Protected, "h2") // the daemon on h1 manages the function again
 	w.hosts["h2"].ask(3)
 	for _, e := range w.State().Events {
 		if e.Kind == core.FailOver && e.Cause != "it was handed over" || e.Kind == core.GoSolo {

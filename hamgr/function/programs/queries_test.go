@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 )
 
-// TestFunctionsCost: a program counts from its start, and may be started again.
+// TestFunctionsCost checks that a program's counters begin at its start, and survive a restart.
 func TestFunctionsCost(t *testing.T) {
 	stats := func(sent uint64) apiv1.Stats {
 		return apiv1.Stats{BytesSent: sent, Function: &apiv1.FunctionStats{DelayMS: 0.5}}

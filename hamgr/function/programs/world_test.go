@@ -20,7 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
 
-const limit = 20 * time.Second // for what takes milliseconds, on a machine that does much else
+const limit = 20 * time.Second // generous, because the machine may be busy
 
 // world is a cluster in this process. Its managers are core.Apply and core.Decide behind a mutex.
 type world struct {
@@ -31,7 +31,7 @@ type world struct {
 	hosts map[string]*host
 }
 
-// host runs hamgr's part for functions, and the program of one.
+// host runs the daemon's support for functions, and one function's program.
 type host struct {
 	*world
 	name    string
@@ -59,7 +59,7 @@ func newWorld(t *testing.T, names ...string) *world {
 	return w
 }
 
-// begin is the start of hamgr on the host.
+// begin starts the host's daemon.
 func (h *host) begin() {
 	ln, err := net.Listen("unix", h.socket)
 	if err != nil {
@@ -104,7 +104,7 @@ func (w *world) at(name string) *Functions {
 	return w.hosts[name].agent
 }
 
-// State is the managers', as are Watch and Propose.
+// State returns the managers' state. Watch and Propose also use it.
 func (w *world) State() core.State {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -134,7 +134,7 @@ func (w *world) propose(c core.Command) error {
 	return err
 }
 
-// lead decides as the leader does, until the test is over.
+// lead makes the leader's decisions until the test ends.
 func (w *world) lead() {
 	for w.t.Context().Err() == nil {
 		w.mu.Lock()
@@ -158,10 +158,10 @@ func (w *world) lead() {
 	}
 }
 
-// counter is a function that counts what its clients ask for.
+// counter is a function that counts its clients' requests.
 type counter struct {
 	f      *vnf.Function
-	news   chan struct{} // something has been reported
+	news   chan struct{} // signals a new report
 	counts vnf.Table[string, int]
 }
 
@@ -174,7 +174,7 @@ func (c *counter) next(who string) (n int, err error) {
 	return n, err
 }
 
-// start is the start of the program on the host.
+// start starts the host's program.
 func (h *host) start(port uint16) {
 	h.t.Helper()
 	c := &counter{news: make(chan struct{}, 1)}
@@ -190,7 +190,7 @@ func (h *host) start(port uint16) {
 	c.f, h.program = f, c
 }
 
-// crash ends the program, and what it knew.
+// crash kills the program, which loses its state.
 func (h *host) crash() { h.program.f.Close() }
 
 func (w *world) protect(primary, backup string) {
@@ -201,7 +201,7 @@ func (w *world) protect(primary, backup string) {
 	}
 }
 
-// until waits for a state of the cluster, and looks at each.
+// until waits for a state of the cluster, and examines every intermediate state.
 func (w *world) until(what string, ok func(core.State) bool) {
 	w.t.Helper()
 	changed, _ := w.Watch()
@@ -215,7 +215,7 @@ func (w *world) until(what string, ok func(core.State) bool) {
 	}
 }
 
-// await waits until the function is in a phase on a host, and returns what the cluster says then.
+// await waits until the function has the given phase and host, and returns its protection.
 func (w *world) await(phase core.Phase, primary string) (p core.Protection) {
 	w.t.Helper()
 	w.until(fmt.Sprint(phase, " on ", primary), func(s core.State) bool {
@@ -225,7 +225,7 @@ func (w *world) await(phase core.Phase, primary string) (p core.Protection) {
 	return p
 }
 
-// ask has the host count, as soon as it serves.
+// ask sends a request to the host as soon as it serves.
 func (h *host) ask(want int) {
 	h.t.Helper()
 	late := time.After(limit)

@@ -22,7 +22,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestNewerNeeds: in the middle of an upgrade an older leader asks newer hosts about a guest of one of them. Nothing is lost on the way.
+// TestNewerNeeds checks that no field is lost when an older leader relays a guest's needs between newer hosts.
 func TestNewerNeeds(t *testing.T) {
 	const needs = `{"domain":"web1","later":true}`
 	var asked []byte

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// value is what a history has in a step, counted from its end.
+// value returns a history's value at a step, counted from the end.
 func value(list []*float64, back int) any {
 	if x := list[len(list)-1-back]; x != nil {
 		return *x
@@ -20,11 +20,11 @@ func value(list []*float64, back int) any {
 	return nil
 }
 
-// TestHour: a guest is measured once in each step, and forgotten after an hour.
+// TestHour checks that a guest is measured once per step, and forgotten after an hour.
 func TestHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		time.Sleep(3 * time.Second) // hosts are not started together
+		time.Sleep(3 * time.Second) // hosts start at different times
 		var h Hour
 		count := 0
 		go h.Follow(ctx, func() map[string]Sample {
@@ -55,7 +55,7 @@ func TestHour(t *testing.T) {
 	})
 }
 
-// TestMemory: an hour of many guests takes no more after some hours.
+// TestMemory checks that the history of many guests stops growing after an hour.
 func TestMemory(t *testing.T) {
 	var h Hour
 	begin := time.Unix(1_800_000_000, 0)
@@ -67,7 +67,7 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// TestMerge: whatever guests move where, the hosts together know what one host would have that had all of them.
+// TestMerge checks that the merged histories equal that of a single host, however the guests move.
 func TestMerge(t *testing.T) {
 	const seed = 31
 	r := rand.New(rand.NewPCG(seed, seed))
@@ -82,7 +82,7 @@ func TestMerge(t *testing.T) {
 			if r.IntN(50) == 0 {
 				at[name] = r.IntN(len(hosts) + 1)
 			}
-			if host := at[name]; host < len(hosts) { // else it is off
+			if host := at[name]; host < len(hosts) { // otherwise the guest is off
 				if of[host] == nil {
 					of[host] = map[string]Sample{}
 				}
@@ -105,7 +105,7 @@ func TestMerge(t *testing.T) {
 			parts = append(parts, hosts[i].Of(name, now.Add(time.Duration(i-1)*Step))) // their clocks differ
 		}
 		got, want := Merge(now, parts), all.Of(name, now)
-		for i := 1; i < steps-2; i++ { // the ends are beyond the hour of a host whose clock differs
+		for i := 1; i < steps-2; i++ { // the first and last steps are outside the hour of a host with a different clock
 			for what, lists := range map[string][2][]*float64{"output": {got.Output, want.Output}, "stood": {got.Stood, want.Stood}, "rate": {got.Rate, want.Rate}} {
 				if a, b := value(lists[0], i), value(lists[1], i); a != b {
 					t.Fatalf("seed %d: %s of %q, %d steps ago: %v, want %v", seed, what, name, i, a, b)
@@ -115,7 +115,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestMergeTakesAnything: an answer that makes no sense is no reason to fail.
+// TestMergeTakesAnything checks that a malformed history causes no failure.
 func TestMergeTakesAnything(t *testing.T) {
 	x := 1.0
 	got := Merge(time.Unix(1_800_000_000, 0), []apiv1.History{{}, {End: time.Unix(math.MaxInt64, 0), Output: []*float64{&x}}, {End: time.Unix(1_800_000_000, 0), Output: []*float64{&x, nil}, Stood: []*float64{nil}}})

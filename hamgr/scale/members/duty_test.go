@@ -26,7 +26,8 @@ func group() core.ScaleGroup {
 	return g
 }
 
-// TestRoleOf: a protected member is where the managers say that it is, and its replica counts, too.
+// TestRoleOf checks that a protected member's host comes from the managers' state, and that its backup host also has a
+// role.
 func TestRoleOf(t *testing.T) {
 	m := group().Members[0]
 	s := core.State{}
@@ -47,7 +48,8 @@ func TestRoleOf(t *testing.T) {
 	check(map[string]role{"h3": active})
 }
 
-// TestDuty: a host starts, adopts, announces and shuts down what it is told, and reports what it was not.
+// TestDuty checks that a host starts, adopts, announces and shuts down members as requested, and reports unexpected
+// changes.
 func TestDuty(t *testing.T) {
 	for _, c := range []struct {
 		what    string
@@ -90,7 +92,7 @@ func TestDuty(t *testing.T) {
 
 func missing(g *core.ScaleGroup) { g.Members[1].Missing, g.Serve = true, []int{0} }
 
-// TestReport: the managers hear of a member that serves what they have to act on.
+// TestReport checks that an active member reports the conditions that the managers have to act on.
 func TestReport(t *testing.T) {
 	for _, c := range []struct {
 		what     string
@@ -115,7 +117,7 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// TestSplitAndGuest: the tables get what was agreed on.
+// TestSplitAndGuest checks that the tables receive the agreed configuration.
 func TestSplitAndGuest(t *testing.T) {
 	g := group()
 	s := splitFor(g, 1, active)
@@ -145,7 +147,8 @@ func TestSplitAndGuest(t *testing.T) {
 	}
 }
 
-// TestTally: old flows are those that others would get today. A silent connection counts, and a silent datagram flow does not.
+// TestTally checks that old flows are those whose slot now has another owner. An idle connection counts, but an idle
+// datagram flow does not.
 func TestTally(t *testing.T) {
 	flow := func(proto, slot uint8, idle time.Duration, byGuest bool) steer.Known {
 		return steer.Known{Flow: steer.Flow{Proto: proto}, Slot: slot, Idle: idle, Age: time.Hour + idle, ByGuest: byGuest}
@@ -159,7 +162,8 @@ func TestTally(t *testing.T) {
 	}
 }
 
-// TestInformed: the host of a member that is not heard knows the flows of all if it was told of them for these slots, or if the member was heard until now.
+// TestInformed checks that a hidden member's host knows all flows if it was informed for the current slots, or if the
+// member was visible until now.
 func TestInformed(t *testing.T) {
 	hidden, moved := steer.Split{Hidden: true}, steer.Split{Hidden: true, Owner: [steer.Slots]uint8{1}}
 	told := steer.Split{Hidden: true, Informed: true}

@@ -13,10 +13,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/switches"
 )
 
-// flow is one that a client of the simulation has.
+// flow is a flow of a simulated client.
 type flow struct {
 	tcp    bool
-	near   bool // its client is on the host of the member that is heard: no switch sees it
+	near   bool // its client is on the visible member's host, so no switch sees it
 	source uint16
 	target uint16
 }
@@ -31,7 +31,7 @@ type tap struct {
 	known            map[flow]int
 }
 
-// gets returns the member that a packet goes to, and how often it was sent on then.
+// gets returns the member that receives a packet, and how often the packet was forwarded.
 func (t *tap) gets(f flow, first bool, times int) (to, now int) {
 	if to, ok := t.known[f]; ok {
 		if times > 0 {
@@ -66,12 +66,12 @@ type network struct {
 	testing.TB
 	seed    uint64
 	now     time.Time
-	g       core.ScaleGroup // as the managers have agreed
+	g       core.ScaleGroup // the managers' state
 	taps    []*tap
 	flows   []flow
-	serves  map[flow]int // who has the state of a flow
+	serves  map[flow]int // the member that has each flow's state
 	rules   switches.Rules
-	former  switches.Rules // packets may go by them until
+	former  switches.Rules // the previous rules, which packets may still follow for a while
 	until   time.Time
 	dead    bool // the switch does not answer
 	packets map[bool]int
@@ -93,14 +93,14 @@ func (n *network) want() switches.Rules {
 	return switches.Group{Slots: n.g.Slots, MACs: [][]string{{mac(0), mac(1), mac(2)}}}.Rules()
 }
 
-// apply has a member's host go by what was agreed on, as Members.apply does.
+// apply applies the managers' state on a member's host, as Members.apply does.
 func (n *network) apply(member int) {
 	t := n.taps[member]
 	t.informed = t.informed && slices.Equal(t.owner, n.g.Slots)
 	t.owner, t.prev = slices.Clone(n.g.Slots), slices.Clone(n.g.Before)
 }
 
-// talk lets clients send some packets, each of which has to reach the member that has its flow's state.
+// talk lets the clients send packets. Each must reach the member that has its flow's state.
 func (n *network) talk() {
 	for range n.IntN(12) {
 		f := flow{tcp: n.IntN(2) == 0, near: n.IntN(5) == 0, source: uint16(n.Uint32()), target: uint16(n.Uint32())}
@@ -132,7 +132,7 @@ func (n *network) talk() {
 	}
 }
 
-// through is the member that the switch sends a frame to.
+// through returns the member to which the switch sends a frame.
 func (n *network) through(f flow) int {
 	rules := n.rules
 	if n.now.Before(n.until) && n.IntN(2) == 0 {
@@ -167,7 +167,7 @@ func (n *network) Replace(_ context.Context, _ string, r switches.Rules) error {
 
 func (n *network) Rules(context.Context, string) (switches.Rules, error) { return n.rules, n.answer() }
 
-// inform is Members.Inform, or on the host of the member that is heard only what it hears of the others.
+// inform imitates Members.Inform. On the visible member's host, it only imports the other members' flows.
 func (n *network) inform(_ context.Context, member int) error {
 	n.talk()
 	if member != 0 {
@@ -195,7 +195,7 @@ func (n *network) around() handoverEnv {
 	return handoverEnv{switches: n, group: "fw", others: []int{1, 2}, inform: n.inform, follow: follow}
 }
 
-// decide lets the managers move slots: to other members when the last old flow of those has ended, and back at any time.
+// decide lets the managers move slots: on to other members once the last old flow has ended, and back at any time.
 func (n *network) decide() {
 	n.g.Version++
 	slots, before := slices.Clone(n.g.Slots), slices.Clone(n.g.Before)
@@ -210,8 +210,8 @@ func (n *network) decide() {
 	n.g.Slots, n.g.Before = slots, before
 }
 
-// TestNoFlowIsMistaken: however slots move while clients talk, each packet reaches the member that has its flow's state. In the end most come
-// straight.
+// TestNoFlowIsMistaken checks that each packet reaches the member that has its flow's state, however the slots move. In
+// the end, most packets arrive directly.
 func TestNoFlowIsMistaken(t *testing.T) {
 	straight := 0
 	for seed := range uint64(200) {

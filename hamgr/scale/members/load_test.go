@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestLoad: only what lasts is said, and it is taken back when it has been otherwise for as long.
+// TestLoad checks that only a lasting load is reported, and that the report is withdrawn after the same delay.
 func TestLoad(t *testing.T) {
 	l, said, dropped := &loadMeter{}, core.MemberLoad(""), uint64(1)
 	for _, c := range []struct {

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
-// button is a host with one guest, which counts how often its power button was pressed.
+// button is a host with one guest, which counts the presses of its power button.
 type button struct {
 	info    virt.Info
 	pressed int
@@ -28,14 +28,15 @@ func (b *button) StartPrepared(context.Context, string, func(virt.Info) error) e
 func (b *button) Shutdown(context.Context, string) error       { b.pressed++; return nil }
 func (b *button) AnnounceItself(context.Context, string) error { return nil }
 
-// agreeing are managers who take what they are told.
+// agreeing is a cluster that accepts every proposal.
 type agreeing struct{}
 
 func (agreeing) State() core.State                           { return core.State{} }
 func (agreeing) Watch() (<-chan struct{}, func())            { return nil, func() {} }
 func (agreeing) Propose(context.Context, core.Command) error { return nil }
 
-// TestShutDownTwice: a guest that was started again since it was shut down is asked at once, and one that takes its time is not asked each second.
+// TestShutDownTwice checks that a restarted guest is asked to shut down immediately, and that a slow guest is not asked
+// every second.
 func TestShutDownTwice(t *testing.T) {
 	b := &button{info: virt.Info{Name: "fw2", UUID: "2"}}
 	m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, agreeing{}))
@@ -56,7 +57,7 @@ func TestShutDownTwice(t *testing.T) {
 	look("running", core.MemberStopping, 2)
 }
 
-// other is a host that has fw2, and perhaps runs it.
+// other is a host on which fw2 is defined, and possibly running.
 type other struct {
 	runs bool
 }
@@ -65,7 +66,7 @@ func (o other) Domain(context.Context, string, uint64) (apiv1.DomainInfo, error)
 	return apiv1.DomainInfo{UUID: "2", Running: o.runs}, nil
 }
 
-// TestRunsElsewhere: a member that somebody has moved to another host is not started a second time.
+// TestRunsElsewhere checks that a member that was moved to another host is not started a second time.
 func TestRunsElsewhere(t *testing.T) {
 	for _, moved := range []bool{true, false} {
 		b := &button{info: virt.Info{Name: "fw2", UUID: "2", State: "shut off"}}

@@ -11,7 +11,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// TestStraight: switches help a group that shares its flows, on the networks that are divided, while its slots rest.
+// TestStraight checks that switches get rules only for a group that shares its flows, on the networks that are divided,
+// and while its slots are stable.
 func TestStraight(t *testing.T) {
 	nics := []virt.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
 	for what, c := range map[string]struct {
@@ -48,7 +49,8 @@ func TestStraight(t *testing.T) {
 	}
 }
 
-// TestSilentSwitch: the taps go by what was agreed on without a switch, and its user reads why. When it is back, it is told.
+// TestSilentSwitch checks that the taps follow the managers' state while a switch is unreachable, and that the error is
+// reported. The switch is programmed when it returns.
 func TestSilentSwitch(t *testing.T) {
 	n, h := newNetwork(t, 1), handover{}
 	n.dead = true
