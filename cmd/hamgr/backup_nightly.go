@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/durable"
 )
 
 // unitDir has the administrator's systemd units. Tests replace it.

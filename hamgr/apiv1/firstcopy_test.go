@@ -1,7 +1,6 @@
 package apiv1
 
 import (
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"

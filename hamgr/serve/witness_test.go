@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
