@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
 // This file answers the leader's questions about a guest that runs elsewhere, and that this host is a candidate for.
@@ -168,4 +169,21 @@ func (a *Agent) CheckMigration(ctx context.Context, n apiv1.Needs) (string, erro
 		return a.node.Name + " cannot receive it live: " + found.String(), err
 	}
 	return "", err
+}
+
+// checkNewerQEMU returns why this host cannot hold a replica of a guest whose QEMU is older than the host's. It runs
+// before any replica is given up or copied, and has no effect if the versions are equal.
+func (a *Agent) checkNewerQEMU(ctx context.Context, g apiv1.GuestNeeds) error {
+	here, err := preflight.NewerQEMU(ctx, a.node.Libvirt, g.Needs)
+	if err != nil || here == "" || a.replicas.Has(g.Domain) {
+		return err
+	}
+	if err := qemuversion.CheckPrimary(here, g.QEMUVersion, g.AwaitsTrial); err != nil {
+		return err
+	}
+	if err := a.node.CheckGuestMemory(ctx, g.Needs, 2*g.MemoryBytes); err != nil {
+		return fmt.Errorf("its QEMU %s is newer than the guest's, so it needs memory for a trial copy as well as "+
+			"the replica: %w", here, err)
+	}
+	return nil
 }

@@ -2,12 +2,17 @@ package agent
 
 import (
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestAllFormsOfAnAssessmentAgree(t *testing.T) {
@@ -56,5 +61,41 @@ func TestBlockersKeepTheirCodes(t *testing.T) {
 		if got := asBlockers(finding.Memory, c.err); !slices.Equal(got, c.want) {
 			t.Errorf("%v: got %+v, want %+v", c.err, got, c.want)
 		}
+	}
+}
+
+func TestReplicaDoesNotCompeteWithItselfForMemory(t *testing.T) {
+	b := newBench(t)
+	for want, changes := range map[bool][]func(*core.Protection){
+		true: {func(*core.Protection) {}},
+		false: {
+			func(p *core.Protection) { p.Backup = "h3" }, func(p *core.Protection) { p.Phase = core.Syncing },
+			func(p *core.Protection) { p.Mode = core.ModeRestart }, func(p *core.Protection) { p.UUID = newUUID },
+		},
+	} {
+		for _, change := range changes {
+			p := protectedOn("h2", oldUUID).Protections["released"]
+			p.Backup = "h1"
+			change(&p)
+			b.a.told = core.State{Protections: map[string]core.Protection{p.Domain: p}}
+			if got := b.a.holdsMemoryOf(apiv1.GuestNeeds{Domain: p.Domain, UUID: oldUUID}); got != want {
+				t.Errorf("got %v for %+v", got, p)
+			}
+		}
+	}
+}
+
+func TestUnreportedReleaseRefusesReplica(t *testing.T) {
+	dir := t.TempDir()
+	check.Must(t, node.RecordRelease(dir, "u"))
+	config := node.Config{
+		Name: "h1", RunDir: t.TempDir(), DataDir: dir, Releases: node.NewReleases(dir), Log: slog.New(slog.DiscardHandler),
+	}
+	check.Must(t, config.Releases.Load())
+	a := New(node.New(config, noCluster{}))
+	close(a.ready)
+	err := a.CanTake(t.Context(), apiv1.GuestNeeds{Domain: "g1", UUID: "u"})
+	if err == nil || !strings.Contains(err.Error(), "outside the cluster's control") {
+		t.Errorf("got %v, want a refusal that names the release", err)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
@@ -183,28 +182,4 @@ func (a *Agent) Definition(ctx context.Context, name string) (string, error) {
 		return "", err
 	}
 	return i.Definition()
-}
-
-// PreviewMove makes the checks with which a move in restart mode chooses between a live migration and a reboot.
-func (a *Agent) PreviewMove(ctx context.Context, name, to string) (m apiv1.MovePreview, err error) {
-	i, err := a.lookup(ctx, name)
-	if err != nil {
-		return m, err
-	}
-	for _, own := range image.Origins(a.node.Libvirt, i) {
-		m.OwnImages, m.FromDevice = true, m.FromDevice || strings.HasPrefix(own.Path, "/dev/")
-	}
-	s := a.node.Cluster.State()
-	if s.Protections[name].Mode != core.ModeRestart {
-		return m, nil
-	}
-	if m.Reboot, err = preflight.WhyNotMigratable(ctx, a.node.Libvirt, i); err != nil || m.Reboot != "" {
-		return m, err
-	}
-	on, err := preflight.Platform(ctx, a.node.Libvirt, i)
-	if err == nil {
-		needs := apiv1.Needs{XML: i.XML, QEMUVersion: on.QEMUVersion, HostCPU: on.HostCPU, GuestCPU: on.GuestCPU}
-		m.Reboot, err = a.node.Host(s.Nodes[to]).CheckMigration(ctx, needs)
-	}
-	return m, err
 }

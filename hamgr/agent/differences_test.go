@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 const titledGuest = "<domain type='test'><name>released</name><uuid>" + oldUUID + "</uuid><title>Shop</title>" +
@@ -36,26 +35,5 @@ func TestAutostartIsADifference(t *testing.T) {
 	b.a.told.Protections["released"] = p
 	if !listed("autostart") {
 		t.Error("the autostart that hamgr has taken over is not listed")
-	}
-}
-
-func TestReplicaDoesNotCompeteWithItselfForMemory(t *testing.T) {
-	b := newBench(t)
-	for want, changes := range map[bool][]func(*core.Protection){
-		true: {func(*core.Protection) {}},
-		false: {
-			func(p *core.Protection) { p.Backup = "h3" }, func(p *core.Protection) { p.Phase = core.Syncing },
-			func(p *core.Protection) { p.Mode = core.ModeRestart }, func(p *core.Protection) { p.UUID = newUUID },
-		},
-	} {
-		for _, change := range changes {
-			p := protectedOn("h2", oldUUID).Protections["released"]
-			p.Backup = "h1"
-			change(&p)
-			b.a.told = core.State{Protections: map[string]core.Protection{p.Domain: p}}
-			if got := b.a.holdsMemoryOf(apiv1.GuestNeeds{Domain: p.Domain, UUID: oldUUID}); got != want {
-				t.Errorf("got %v for %+v", got, p)
-			}
-		}
 	}
 }

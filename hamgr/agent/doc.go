@@ -1,18 +1,20 @@
-// Package agent compares what the cluster has agreed on with what runs on this host, and starts and
-// stops this host's part in each protection.
+// Package agent makes one host match the cluster's state, and answers requests about that host. It decides nothing about
+// who may run a guest: package core makes those decisions, and package protocol derives each host's steps from them.
 //
-//	agent.go                the comparison; it decides nothing about who may run a guest
-//	copies.go               copies of protected guests that others have started, and autostart
-//	definitions.go          what libvirt still has of guests that are elsewhere
-//	newest.go               whether a guest runs from its newest disks
-//	overlays.go             the merge of overlays after a protection has ended
-//	primary/                the running side: checkpoints, output, input
-//	internal/               its parts: guestwatch, replication and diskmirror
-//	backup/                 the waiting side: replica, standby, restore
-//	protocol/               what both sides do, and in which order
-//	node/                   what both sides need of this host
-//	api.go                  what other nodes and people ask of this host
+// Start with follow.go. It passes each new state to the three parts that act on it:
 //
-// One goroutine follows the agreed state, and one looks for copies. Each guest whose primary is this host
-// has a goroutine of its own, and each connection that fills a replica.
+//	Part                  Looks after                                  Decides in
+//	primary               each protected guest that runs here          protocol/duty.go, protocol/primary.go
+//	internal/replica      each replica, from its sync to its restore   protocol/backup.go, protocol/diskcopy.go
+//	internal/localguests  all other domains: duplicates, leftovers of  protocol/copies.go, protocol/leftovers.go,
+//	                      an earlier daemon, outdated definitions      protocol/definitions.go, protocol/repair.go
+//
+// Package node gives these parts access to libvirt, the managers and this host's records.
+//
+// Run, in agent.go, starts the goroutines. Besides those of the three parts, one follows the state, one renews the leases
+// (leases.go), one passes libvirt's events to the jobs (guestjobs.go), and a few do background work, such as merging
+// overlays (overlays.go). WatchTimelines (timeline.go) runs even before the host has joined the cluster.
+//
+// Most other files implement the requests of package hosts, such as the questions of admission (describe.go,
+// candidate.go). release.go and rescue.go work without a running agent.
 package agent

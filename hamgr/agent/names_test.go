@@ -2,8 +2,10 @@ package agent
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 )
@@ -31,5 +33,60 @@ func TestEditedDefinitionKeepsItsName(t *testing.T) {
 	}
 	if err := b.a.FreeName(t.Context(), "web1", newUUID, ""); err == nil || b.definitions() != before {
 		t.Errorf("got %v and %s, want a refusal and %s", err, b.definitions(), before)
+	}
+}
+
+// TestFormerGuest: what hamgr has left here of a guest that is elsewhere does not keep another one from coming. What its user may need stays, and
+// the refusal names the command that helps.
+func TestFormerGuest(t *testing.T) {
+	elsewhere := core.Ended{UUID: oldUUID, Primary: "h2"}
+	for _, c := range []struct {
+		what    string
+		ended   core.Ended
+		prepare func(b *bench)
+		guest   apiv1.GuestNeeds
+		refused string // a part of the refusal; empty: the other guest can come
+	}{
+		{"it has gone on", elsewhere, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, ""},
+		{"it has got another name", elsewhere, func(*bench) {}, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}, ""},
+		{"its host is away", elsewhere, func(b *bench) { b.away = true }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "h2: no route to host"},
+		{"it has stayed", core.Ended{UUID: oldUUID, Primary: "h1"}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine --nvram " + oldUUID + " on h1"},
+		{"it was lost", core.Ended{UUID: oldUUID, Primary: "h2", Lost: true}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		{"nobody knows of it", core.Ended{}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		{"an older hamgr has left it", elsewhere, func(b *bench) { b.must(definition.Forget(b.a.node.Libvirt, oldUUID)) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		{"and it has got another name", elsewhere, func(b *bench) { b.must(definition.Forget(b.a.node.Libvirt, oldUUID)) }, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}, "has web2 under another name, web1"},
+		{"its user has started it here", elsewhere, func(b *bench) { b.must(definition.StartDefined(b.Context(), b.a.node.Libvirt, "web1", "")) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "that domain is running"},
+		{"its user starts it with the host", elsewhere, func(b *bench) {
+			if err := b.a.node.Libvirt.SetAutostart(b.Context(), "web1", true); err != nil {
+				b.Log(err)
+			}
+		}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			b := newBench(t)
+			b.ranHere("web1")
+			b.a.told = core.State{Index: 7, Nodes: map[string]core.Node{"h2": {Name: "h2"}}, Ended: map[string]core.Ended{"web1": c.ended}}
+			c.prepare(b)
+			before := b.definitions()
+			_, asked := b.a.checkName(t.Context(), c.guest)
+			if after := b.definitions(); after != before {
+				t.Errorf("the check has changed %s to %s", before, after)
+			}
+
+			// The name is freed when the guest is protected, and this host is its backup host.
+			b.a.told.Protections = map[string]core.Protection{c.guest.Domain: {
+				Order: core.Order{UUID: c.guest.UUID}, Owner: core.Owner{Primary: "h2", Backup: "h1", Phase: core.Syncing},
+			}}
+			for _, err := range []error{asked, b.a.FreeName(t.Context(), c.guest.Domain, c.guest.UUID, "")} {
+				if (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
+					t.Errorf("%v, want %q", err, c.refused)
+				}
+			}
+			all, err := b.a.node.Libvirt.List(t.Context())
+			b.must(err)
+			if _, left := all["web1"]; left != (c.refused != "") {
+				t.Errorf("%+v", all)
+			}
+		})
 	}
 }

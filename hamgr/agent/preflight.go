@@ -3,9 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"os"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,7 +18,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/qmp/colo"
 )
@@ -105,33 +102,6 @@ func (a *Agent) checkDisks(ctx context.Context) error {
 	return cmp.Or(err, list.Err())
 }
 
-// probeCache remembers what a QEMU binary could do, until the binary changes.
-type probeCache struct {
-	mu   sync.Mutex // one probe at a time
-	seen map[string]colo.Report
-}
-
-func (c *probeCache) probe(ctx context.Context, emulator string, kvm bool) (colo.Report, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	st, err := os.Stat(emulator)
-	if err != nil {
-		return colo.Report{Missing: err.Error(), Advice: "install QEMU"}, nil
-	}
-	key := fmt.Sprint(emulator, kvm, st.ModTime(), st.Size())
-	if r, ok := c.seen[key]; ok {
-		return r, nil
-	}
-	r, err := colo.Probe(ctx, emulator, kvm)
-	if err == nil && r.OK {
-		if c.seen == nil {
-			c.seen = map[string]colo.Report{}
-		}
-		c.seen[key] = r
-	}
-	return r, err
-}
-
 // checkBridges warns about the bridges that drop or delay packets. Neither fails the check, because it may be intended.
 func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 	for _, b := range hostnet.GuestBridges() {
@@ -145,25 +115,4 @@ func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 		}
 	}
 	return list
-}
-
-// esp caches a successful ESP probe. A failure is not cached, because the administrator may load the modules later.
-var esp struct {
-	sync.Mutex
-	works bool
-}
-
-// checkEncryption warns if this host is configured to encrypt the copies of incoming packets but cannot.
-func (a *Agent) checkEncryption() finding.List {
-	if !a.node.EncryptInput {
-		return nil
-	}
-	esp.Lock()
-	defer esp.Unlock()
-	esp.works = esp.works || input.ProbeESP() == nil
-	if esp.works {
-		return nil
-	}
-	return finding.List{finding.Warn(finding.NoESP, "%s on %s, so a failover would lose incoming packets", apiv1.NoESPWarning, a.node.Name).
-		Advise("%s, use --input=off, or on a trusted network set encrypt_input: false", hostcheck.ESPAdvice(os.DirFS("/")))}
 }

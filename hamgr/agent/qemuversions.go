@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -103,21 +102,4 @@ func (v *qemuVersions) describe(name string, stats *apiv1.Stats) bool {
 	}
 	stats.QEMUVersion, stats.QEMUReplaced = process.version, replaced
 	return true
-}
-
-// checkNewerQEMU returns why this host cannot hold a replica of a guest whose QEMU is older than the host's. It runs
-// before any replica is given up or copied, and has no effect if the versions are equal.
-func (a *Agent) checkNewerQEMU(ctx context.Context, g apiv1.GuestNeeds) error {
-	here, err := preflight.NewerQEMU(ctx, a.node.Libvirt, g.Needs)
-	if err != nil || here == "" || a.replicas.Has(g.Domain) {
-		return err
-	}
-	if err := qemuversion.CheckPrimary(here, g.QEMUVersion, g.AwaitsTrial); err != nil {
-		return err
-	}
-	if err := a.node.CheckGuestMemory(ctx, g.Needs, 2*g.MemoryBytes); err != nil {
-		return fmt.Errorf("its QEMU %s is newer than the guest's, so it needs memory for a trial copy as well as "+
-			"the replica: %w", here, err)
-	}
-	return nil
 }

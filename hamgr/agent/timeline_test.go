@@ -1,31 +1,20 @@
 package agent
 
 import (
+	"bytes"
 	"log/slog"
-	"strings"
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
 )
-
-func TestUnreportedReleaseRefusesReplica(t *testing.T) {
-	dir := t.TempDir()
-	check.Must(t, node.RecordRelease(dir, "u"))
-	config := node.Config{
-		Name: "h1", RunDir: t.TempDir(), DataDir: dir, Releases: node.NewReleases(dir), Log: slog.New(slog.DiscardHandler),
-	}
-	check.Must(t, config.Releases.Load())
-	a := New(node.New(config, noCluster{}))
-	close(a.ready)
-	err := a.CanTake(t.Context(), apiv1.GuestNeeds{Domain: "g1", UUID: "u"})
-	if err == nil || !strings.Contains(err.Error(), "outside the cluster's control") {
-		t.Errorf("got %v, want a refusal that names the release", err)
-	}
-}
 
 func TestDivergedDefinitionOutlivesProtection(t *testing.T) {
 	p := core.Protection{
@@ -38,6 +27,78 @@ func TestDivergedDefinitionOutlivesProtection(t *testing.T) {
 	for host, want := range map[string]protocol.Definition{"h1": protocol.LeaveIt, "h3": protocol.AskOwner} {
 		if got, _ := protocol.DefinitionOf(host, "u", true, s); got != want {
 			t.Errorf("%s: got %v, want %v", host, got, want)
+		}
+	}
+}
+
+type fixedCluster struct {
+	noCluster
+	state core.State
+}
+
+func (c *fixedCluster) State() core.State { return c.state }
+
+// releasedHost returns h1, which has recorded the release of a guest.
+func releasedHost(t *testing.T, c *fixedCluster, uuid string) *node.Node {
+	releases := node.NewReleases(t.TempDir())
+	releases.MarkComplete()
+	check.Must(t, releases.Add(uuid))
+	return node.New(node.Config{
+		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), Releases: releases,
+	}, c)
+}
+
+func protectedOn(primary, uuid string, diverged ...string) core.State {
+	p := core.Protection{Order: core.Order{Domain: "released", UUID: uuid, Disks: true}}
+	p.Primary, p.Backup, p.Phase, p.Diverged = primary, "h3", core.Protected, diverged
+	return core.State{Index: 1, Protections: map[string]core.Protection{p.Domain: p}}
+}
+
+// The UEFI variables and the TPM state are deleted with a definition, and the copy cannot be started without it.
+func TestDefinitionOfAReleasedGuestStays(t *testing.T) {
+	const name, uuid = "released", "0b1f3c52-6f0e-4d0a-9a55-3c1d7f2e8b41"
+	host, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer host.Close()
+	host.Images.Own = t.TempDir()
+	check.Must(t, host.Define(t.Context(), "<domain type='test'><name>"+name+"</name><uuid>"+uuid+
+		"</uuid><memory>65536</memory><os><type>hvm</type></os></domain>"))
+	check.Must(t, definition.Record(t.Context(), host, name))
+	path := filepath.Join(host.Images.Own, "definitions", uuid)
+	note, err := os.ReadFile(path)
+	check.Must(t, err)
+	check.Must(t, os.WriteFile(path, bytes.Replace(note, []byte("false"), []byte("true"), 1), 0o600)) // made by hamgr
+
+	unaware := protectedOn("h2", uuid)
+	cluster := &fixedCluster{state: unaware}
+	a := New(releasedHost(t, cluster, uuid))
+	a.node.Libvirt = host
+	tidy := func(when string, want bool) {
+		t.Helper()
+		if gone, err := a.local.RemoveStaleDefinition(t.Context(), unaware, name, uuid); err != nil || gone != want {
+			t.Fatalf("%s: got removed %v, %v, want %v", when, gone, err, want)
+		}
+	}
+	tidy("before the report", false)
+	cluster.state = protectedOn("h2", uuid, "h1")
+	check.Must(t, a.node.Releases.Remove(uuid))
+	tidy("right after the report", false)
+	cluster.state = unaware
+	tidy("without a release", true)
+}
+
+// An isolated host still sees itself as the primary, although the guest may have been failed over.
+func TestIsolatedHostRemembersAReleaseDuringAnUpgrade(t *testing.T) {
+	s := protectedOn("h1", "u")
+	s.Nodes = map[string]core.Node{"h3": {Name: "h3", RunID: "h3/4"}}
+	for _, leased := range []bool{false, true} {
+		n := releasedHost(t, &fixedCluster{state: s}, "u")
+		if leased {
+			n.Lease = func(core.State) time.Time { return time.Now().Add(time.Hour) }
+		}
+		check.Must(t, (&timelines{node: n}).report(t.Context(), s, "u"))
+		if got := n.Releases.Pending("u"); got == leased {
+			t.Errorf("with a lease %v: got pending %v, want %v", leased, got, !leased)
 		}
 	}
 }

@@ -1,9 +1,6 @@
 package node
 
 import (
-	"io"
-	"net"
-	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
@@ -34,32 +31,4 @@ type MoveRequest struct {
 type MoveAnswer struct {
 	Refused string `json:"refused,omitempty"` // why the guest cannot be live-migrated
 	Boots   bool   `json:"boots,omitempty"`   // the guest can be booted on the backup host instead
-}
-
-// duplexConn is a connection that can be half-closed.
-type duplexConn interface {
-	net.Conn
-	CloseWrite() error
-}
-
-const relayBufferSize = 256 << 10
-
-// Relay copies the migration stream in both directions until both have ended. An error in one direction also ends the
-// other.
-func Relay(a, b duplexConn) {
-	var both sync.WaitGroup
-	forward := func(to, from duplexConn) {
-		// Hide ReadFrom and WriteTo, which would copy with a smaller buffer.
-		_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, relayBufferSize))
-		if err == nil {
-			err = to.CloseWrite()
-		}
-		if err != nil {
-			a.Close()
-			b.Close()
-		}
-	}
-	both.Go(func() { forward(a, b) })
-	forward(b, a)
-	both.Wait()
 }

@@ -104,17 +104,3 @@ func DisksStay(c Copy, s core.State) time.Duration {
 	}
 	return unprotectedStays
 }
-
-// Resync is a strategy for bringing a replica's disks up to date. All of them use the same stream, and differ only in
-// which ranges the primary sends.
-type Resync string
-
-// The strategies.
-const (
-	ResyncFull     Resync = "full"     // every allocated block, into a new copy
-	ResyncChecksum Resync = "checksum" // the blocks that differ from an older copy, into a new copy
-	ResyncLocal    Resync = "local"    // the blocks that were written since a move; the others come from a user's image
-	ResyncResume   Resync = "resume"   // the blocks that an interrupted copy lacks, by their checksums
-	ResyncBitmap   Resync = "bitmap"   // the blocks that were written since the copy's last commit
-	ResyncTail     Resync = "tail"     // the last writes of a guest that was shut down
-)

@@ -1,0 +1,108 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/trace"
+)
+
+// follow calls reconcile after each change of the cluster's state, and once a second in case this host has changed.
+func (a *Agent) follow(ctx context.Context) {
+	first, reinstated := true, uint64(0)
+	a.node.Follow(ctx, a.replicas.Changed(), func(s core.State) time.Duration {
+		a.reconcile(s.Guests(), first || s.RestoredIndex != reinstated)
+		first, reinstated = false, s.RestoredIndex
+		return time.Second
+	})
+}
+
+// reconcile starts, redirects and stops this host's part in each protection. Leases depend on the state that it has
+// acted on, so its only I/O is the trace and the notes in run_dir.
+//
+// adopt is set for the first state, and after a saved state was restored. An earlier process may then have left guests
+// here.
+func (a *Agent) reconcile(s core.State, adopt bool) {
+	a.traceOrders(s)
+	a.local.NoteOffGuests(a.agreed(), s)
+	a.reconcileJobs(s, adopt)
+	a.node.Notes.Forget(s)
+	a.replicas.Update(s)
+}
+
+// reconcileJobs starts, updates and ends the guests' jobs, and orders restores. It does no I/O.
+func (a *Agent) reconcileJobs(s core.State, adopt bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.told = s
+	if adopt {
+		a.adoptLeftovers(s)
+	}
+
+	for name, p := range s.Protections {
+		job := a.guests[name]
+		switch {
+		case protocol.Has(a.node.Name, p) && a.replicas.TakeOver(p):
+		case (job == nil || job.Over()) && protocol.Begins(a.node.Name, p, adopt):
+			a.newJob(s, p, adopt).Start(a.ctx)
+		case job != nil && job.UUID != p.UUID: // Another guest has its name now.
+			job.End(s)
+		case job != nil:
+			job.Update(s, p)
+		}
+	}
+
+	for name, job := range a.guests {
+		if _, protected := s.Protections[name]; !protected {
+			job.End(s)
+		}
+		if job.Over() {
+			delete(a.guests, name)
+			a.publishJobs()
+		}
+	}
+}
+
+// adoptLeftovers passes the guests without a job, of which an earlier process may have left a copy running here, to the
+// reconciler. The caller holds a.mu.
+func (a *Agent) adoptLeftovers(s core.State) {
+	for name := range protocol.Leftovers(a.node.Name, s) {
+		if a.guests[name] == nil {
+			a.local.Adopt(name)
+		}
+	}
+}
+
+// agreed returns the state that this host has acted on last.
+func (a *Agent) agreed() core.State {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.told
+}
+
+// traceOrders writes each change of a protection to the trace, before this host acts on it.
+func (a *Agent) traceOrders(s core.State) {
+	if a.node.Trace == nil {
+		return
+	}
+	for name, p := range s.Protections {
+		o := trace.Event{
+			Kind: trace.Order, Domain: p.Domain, Generation: p.Generation,
+			Phase: string(p.Phase), Mode: string(p.Mode), Wanted: string(p.WantedMode), Primary: p.Primary, Backup: p.Backup,
+		}
+		if a.orders[name] != o {
+			a.orders[name] = o
+			o.Index = s.Index
+			a.node.Trace.Write(o)
+		}
+	}
+
+	for name, o := range a.orders {
+		if _, ok := s.Protections[name]; !ok {
+			delete(a.orders, name)
+			a.node.Trace.Write(trace.Event{Kind: trace.Order, Index: s.Index, Domain: name, Generation: o.Generation, Phase: trace.Gone})
+		}
+	}
+}

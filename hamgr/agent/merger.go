@@ -1,0 +1,139 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// merger schedules the merges of a host, and reports those that are blocked. It never interrupts a merge, because one
+// that is interrupted early has to start again.
+type merger struct {
+	pending func() map[string]string // returns UUIDs by name
+	merge   func(ctx context.Context, name, uuid string, advanced func()) error
+	report  func(subject, problem string) // may be nil
+
+	work sync.WaitGroup
+
+	mu      sync.Mutex
+	running map[string]bool // by name
+	blocked map[string]bool // true for a reported problem, false after a single failure
+}
+
+// run returns when ctx is done and the merges have been interrupted.
+func (m *merger) run(ctx context.Context) {
+	m.running, m.blocked = map[string]bool{}, map[string]bool{}
+	defer m.work.Wait()
+	for wait.Sleep(ctx, mergeEvery) == nil {
+		guests := m.pending()
+		m.forgetOthers(guests)
+		for _, name := range slices.Sorted(maps.Keys(guests)) {
+			// The guest may have been protected again while it waited for its turn.
+			if uuid, still := m.pending()[name]; still && ctx.Err() == nil {
+				m.takeTurn(ctx, name, uuid)
+			}
+		}
+	}
+}
+
+// takeTurn starts a guest's merge unless it is running, and waits up to mergeLimit for its end.
+func (m *merger) takeTurn(ctx context.Context, name, uuid string) {
+	if wasRunning := m.setRunning(name, true); wasRunning {
+		return
+	}
+	done := make(chan struct{})
+	m.work.Go(func() {
+		defer close(done)
+		defer m.setRunning(name, false)
+		m.attempt(ctx, name, uuid)
+	})
+	select {
+	case <-done:
+	case <-time.After(mergeLimit):
+	}
+}
+
+// attempt runs a merge once. A failure remains reported until a later attempt has succeeded, or still makes progress
+// after mergePatience. Otherwise the report would come and go with each retry.
+func (m *merger) attempt(ctx context.Context, name, uuid string) {
+	advanced, result := make(chan struct{}, 1), make(chan error, 1)
+	m.work.Go(func() { result <- m.merge(ctx, name, uuid, func() { wait.Notify(advanced) }) })
+
+	for began := time.Now(); ; {
+		select {
+		case <-advanced:
+			if time.Since(began) >= mergePatience {
+				m.setBlocked(name, nil)
+			}
+		case <-time.After(mergePatience):
+			m.setBlocked(name, errMergeStalled)
+		case err := <-result:
+			if ctx.Err() == nil && (err == nil || m.failsAgain(name)) {
+				m.setBlocked(name, err)
+			}
+			return
+		}
+	}
+}
+
+var errMergeStalled = errors.New("it makes no progress")
+
+func (m *merger) setRunning(name string, running bool) (was bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	was = m.running[name]
+	if running {
+		m.running[name] = true
+	} else {
+		delete(m.running, name)
+	}
+	return was
+}
+
+// failsAgain notes a failure, and reports whether there was an earlier one. The first attempt can fail merely because
+// the guest's last session has not ended yet.
+func (m *merger) failsAgain(name string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	reported, again := m.blocked[name]
+	m.blocked[name] = reported
+	return again
+}
+
+// setBlocked reports why a guest's merge is blocked, or withdraws the report if cause is nil.
+func (m *merger) setBlocked(name string, cause error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.report == nil {
+		return
+	}
+	if cause == nil {
+		if m.blocked[name] {
+			m.report("merge of "+name, "")
+		}
+		delete(m.blocked, name)
+		return
+	}
+	m.blocked[name] = true
+	m.report("merge of "+name, fmt.Sprintf("%s depends on this host until its overlays are merged into the shared images, "+
+		"and that merge is blocked (%v); check that the storage responds, has free space and is not locked by another host",
+		name, cause))
+}
+
+// forgetOthers withdraws the reports about all but these guests.
+func (m *merger) forgetOthers(guests map[string]string) {
+	m.mu.Lock()
+	names := slices.Collect(maps.Keys(m.blocked))
+	m.mu.Unlock()
+	for _, name := range names {
+		if _, pending := guests[name]; !pending {
+			m.setBlocked(name, nil)
+		}
+	}
+}
