@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/internal/bootcheck"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/localguests/takeover"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -149,6 +150,9 @@ func (m *machine) awaitOver(ctx context.Context) {
 // had last. The cluster keeps a definition only of guests that may be started on any host.
 func (m *machine) start(ctx context.Context, o core.Protection) error {
 	if o.Disks || o.Starting || o.OnLoss != core.OnLossRestart {
+		if err := takeover.Complete(ctx, m.node, o); err != nil {
+			return err
+		}
 		if err := m.useNewestDisks(ctx, o); err != nil {
 			return err
 		}
