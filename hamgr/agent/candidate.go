@@ -165,10 +165,10 @@ func (a *Agent) CheckMigration(ctx context.Context, n apiv1.Needs) (string, erro
 	}
 	on := preflight.RunsOn{QEMUVersion: n.QEMUVersion, HostCPU: n.HostCPU, GuestCPU: n.GuestCPU}
 	found, err := preflight.CheckLiveMigration(ctx, a.node.Libvirt, n.XML, on)
-	if len(found) > 0 {
-		return a.node.Name + " cannot receive it live: " + found.String(), err
+	if err != nil || len(found) == 0 {
+		return "", err
 	}
-	return "", err
+	return a.node.Name + " cannot receive it live: " + found.String(), nil
 }
 
 // checkNewerQEMU returns why this host cannot hold a replica of a guest whose QEMU is older than the host's. It runs

@@ -15,6 +15,7 @@ func (a *Agent) Console(ctx context.Context, name, user string, q apiv1.ConsoleR
 		c.Output, err = a.node.Consoles.Exchange(ctx, name, q)
 		return c, err
 	}
+
 	if err := a.up(ctx); err != nil {
 		return c, err
 	}
@@ -25,6 +26,7 @@ func (a *Agent) Console(ctx context.Context, name, user string, q apiv1.ConsoleR
 	if c.ID, err = a.node.Consoles.Start(a.ctx, name, user, device, !q.VNC); err != nil {
 		return c, err
 	}
+
 	which := "serial console"
 	if q.VNC {
 		which = "display"

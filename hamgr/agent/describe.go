@@ -33,6 +33,7 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 			return d, err
 		}
 	}
+
 	i, err := a.lookup(ctx, name)
 	if err != nil {
 		return d, err
@@ -49,25 +50,38 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 			Restart:     preflight.CheckGuest(ctx, a.node.Libvirt, i, core.ModeRestart),
 		},
 	}
-	if d.Differences, err = a.differences(ctx, i); err == nil && d.Running {
-		err = a.describeRunning(ctx, i, &d)
-	}
-	if err != nil { // A block job may have just replaced an image, and deleted the old one.
+
+	if err := a.describeDetails(ctx, i, &d); err != nil { // A block job may have just replaced an image, and deleted the old one.
 		if now, unknown := a.node.Libvirt.Inspect(ctx, name); unknown == nil && now.XML != i.XML {
 			return a.Domain(ctx, name, index)
 		}
 		return d, err
 	}
+
 	f := d.Findings
 	if g := (apiv1.HostGuest{Domain: name, Node: a.node.Name, Snapshots: a.node.Libvirt.CountSnapshots(ctx, name)}); g.Snapshots > 0 {
 		f.Warnings = append(f.Warnings, finding.Warn(finding.Snapshots, "%s", g.SnapshotWarning()))
 	}
+
 	// Older leaders read only these texts. To them, a missing ForBoot means that it was not checked.
 	d.Problems, d.ForBoot, d.Warnings = f.Checkpoints.Texts(), append([]string{}, f.Restart.Texts()...), f.Warnings.Texts()
 	if i.IsOff() {
 		err = describeOff(ctx, a.node.Libvirt, i, &d)
 	}
 	return d, err
+}
+
+// describeDetails adds what libvirt or QEMU must be asked for.
+func (a *Agent) describeDetails(ctx context.Context, i virt.Info, d *apiv1.DomainInfo) error {
+	differences, err := a.differences(ctx, i)
+	if err != nil {
+		return err
+	}
+	d.Differences = differences
+	if !d.Running {
+		return nil
+	}
+	return a.describeRunning(ctx, i, d)
 }
 
 // lookup finds a guest of this host. Its error says so if a user's private session has the guest.
@@ -105,6 +119,7 @@ func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.Domai
 			d.OnlyCopied = d.OnlyCopied || !disk.TakesOverlay()
 		}
 	}
+
 	if d.OwnNetworks, err = preflight.HostLocalNetworks(ctx, h, i); err != nil {
 		return err
 	}
@@ -112,6 +127,7 @@ func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.Domai
 	if !qemu.OK {
 		f.Checkpoints = append(f.Checkpoints, finding.Block(finding.QEMUVersion, "%s", qemu.Missing).Advise("%s", qemu.Advice))
 	}
+
 	i.Domain, _ = image.Resolved(ctx, h, i.Domain)       // After an error, only the paths are checked.
 	settings, _ := preflight.UnsuitableSettings()        // hamgr check reports the error.
 	spanning, _ := hostnet.SpanningTrees(ctx, i.NICs...) // The guest's status reports a port that cannot be read.

@@ -34,6 +34,7 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 	for i := range copies {
 		a.markFailed(&copies[i])
 	}
+
 	inUse := func(path, except string) (bool, error) {
 		return image.InUse(ctx, a.node.Libvirt, []string{path}, except)
 	}
@@ -107,6 +108,7 @@ func (a *Agent) completeCopies(ctx context.Context, name string, s core.State) (
 	if p, protected := s.Protections[name]; len(images.Paths) == 0 || protected && p.UUID != images.UUID {
 		return copies, nil
 	}
+
 	i := slices.IndexFunc(copies, func(c apiv1.DiskCopy) bool {
 		return slices.ContainsFunc(images.Paths, func(path string) bool { return filepath.Dir(path) == c.Dir })
 	})
@@ -194,6 +196,7 @@ func placeDefined(c *apiv1.DiskCopy, name, uuid string, s core.State) {
 	default: // it has never been protected
 		current = true
 	}
+
 	if current && (c.State == core.CopyOutdated || c.State == core.CopyUpToDate) {
 		c.State, c.Diverged, c.Position = core.CopyUpToDate, false, core.Position{Generation: generation}
 	}

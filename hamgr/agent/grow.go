@@ -25,6 +25,7 @@ func (a *Agent) Grow(ctx context.Context, name, user string, q apiv1.GrowRequest
 	}
 	a.growing.Lock() // Of two concurrent requests, the smaller one could otherwise shrink the disk.
 	defer a.growing.Unlock()
+
 	host := a.node.Libvirt
 	info, err := host.Inspect(ctx, name)
 	if err != nil {
@@ -34,10 +35,13 @@ func (a *Agent) Grow(ctx context.Context, name, user string, q apiv1.GrowRequest
 	if err != nil {
 		return g, err
 	}
+
 	g, err = planGrowth(name, disks, q)
-	if g.Node = a.node.Name; err != nil || q.DryRun || g.NewBytes == g.OldBytes {
+	g.Node = a.node.Name
+	if err != nil || q.DryRun || g.NewBytes == g.OldBytes {
 		return g, err
 	}
+
 	cause := fmt.Sprintf("%s from %d to %d MiB, asked by %s", g.Disk, g.OldBytes>>20, g.NewBytes>>20, user)
 	if err := a.logAction(ctx, name, core.GrowRequested, cause); err != nil {
 		return g, err
@@ -55,9 +59,12 @@ func planGrowth(name string, disks []image.Disk, q apiv1.GrowRequest) (apiv1.Gro
 		return g, apiv1.Failure(apiv1.CodeNotFound, "hamgr disks "+shell.Arg(name)+" lists its disks",
 			"%s has no writable disk %q", name, q.Disk)
 	}
-	if g.OldBytes = disks[i].Size; q.Relative {
+
+	g.OldBytes = disks[i].Size
+	if q.Relative {
 		g.NewBytes += g.OldBytes
 	}
+
 	switch d := disks[i]; {
 	case q.Bytes > maxDiskSize || q.Bytes%512 != 0:
 		return g, apiv1.Failure(apiv1.CodeBadRequest, "", "the size must be a multiple of 512 bytes, and at most 1 PiB")

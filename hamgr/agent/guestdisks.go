@@ -15,13 +15,20 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 	}
 	s := a.node.Cluster.State()
 	g, err := a.local.CheckDisks(ctx, s, name, q != nil && q.KeepOlder)
-	if err == nil && g.Replaced && q != nil && q.KeepOlder {
-		_ = a.local.ReportDisks(ctx, s, name) // After an error, the next regular check reports the change.
-	}
-	wantsNewest := q != nil && !q.KeepOlder
-	if err != nil || !wantsNewest || g.Problem() == "" || g.Elsewhere != "" {
+	if err != nil || q == nil {
 		return g, err
 	}
+
+	if q.KeepOlder {
+		if g.Replaced {
+			_ = a.local.ReportDisks(ctx, s, name) // After an error, the next regular check reports the change.
+		}
+		return g, nil
+	}
+	if g.Problem() == "" || g.Elsewhere != "" {
+		return g, nil
+	}
+
 	if err := checkNewestUsable(g); err != nil {
 		return g, err
 	}
@@ -29,6 +36,7 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 		return g, err
 	}
 	a.node.Log.Info("the guest's definition points to its newest disks again", "domain", name, "disks", g.Disks)
+
 	g, err = a.local.CheckDisks(ctx, s, name, false)
 	g.Changed = true
 	return g, err

@@ -25,11 +25,13 @@ func (a *Agent) MeasureLoad(ctx context.Context, name, backup string) (apiv1.Loa
 	if info.Domain.VCPU != nil {
 		load.VCPUs = info.Domain.VCPU.Value
 	}
+
 	if rate, err := migration.DirtyRate(ctx, a.node.Libvirt.Monitor(name), info.MemoryBytes); err != nil {
 		load.DirtyError = err.Error()
 	} else {
 		load.DirtyRate = &rate
 	}
+
 	link, err := a.testLink(ctx, backup)
 	if err != nil {
 		load.LinkError = err.Error()

@@ -24,12 +24,14 @@ func (a *Agent) Power(ctx context.Context, name string, reboot bool, user string
 	if a.node.Cluster.State().Knows(core.Rebooted) {
 		c.Power = &r
 	}
+
 	if err := a.canComeBack(ctx, name, reboot); err != nil {
 		return err
 	}
 	if err := a.proposeAsPrimary(ctx, c); err != nil {
 		return err
 	}
+
 	if job := a.job(name); job != nil && !reboot {
 		job.ExpectStop()
 	}
@@ -55,6 +57,7 @@ func (a *Agent) awaitPress(ctx context.Context, name string, r core.Power) (err 
 	if err == nil {
 		return nil
 	}
+
 	c := core.Command{Kind: core.PowerAbandoned, Domain: name, Power: &r, Cause: err.Error()}
 	if a.proposeAsPrimary(ctx, c) != nil {
 		return nil // The request is still pending, for example on the guest's next host.
@@ -68,18 +71,26 @@ func (a *Agent) canComeBack(ctx context.Context, name string, reboot bool) error
 	if err != nil {
 		return err
 	}
+
 	if reboot {
 		info, err := host.Inspect(ctx, name)
-		if err == nil && (info.Domain.OnReboot == "destroy" || info.Domain.OnReboot == "preserve") {
+		if err != nil {
+			return err
+		}
+		if info.Domain.OnReboot == "destroy" || info.Domain.OnReboot == "preserve" {
 			return apiv1.Failure(apiv1.CodeRefused, "use hamgr stop and hamgr start",
 				"%s would stop instead of rebooting, because its on_reboot setting is %s", name, info.Domain.OnReboot)
 		}
+		return nil
+	}
+
+	text, err := host.PersistentDefinition(ctx, name)
+	if err != nil {
 		return err
 	}
-	text, err := host.PersistentDefinition(ctx, name)
-	if err == nil && text == "" {
+	if text == "" {
 		return apiv1.Failure(apiv1.CodeRefused, "make it persistent with virsh define, or stop it with virsh on "+a.node.Name,
 			"%s is a transient domain, so it could not be started again", name)
 	}
-	return err
+	return nil
 }

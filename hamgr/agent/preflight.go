@@ -1,9 +1,9 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -31,75 +31,114 @@ func Preflight(ctx context.Context, c node.Config, libvirt *virt.Host) []apiv1.C
 
 const kvmPath = "/dev/kvm"
 
+// connectTimeout limits the wait for the daemon's connection to libvirt.
+const connectTimeout = 2 * time.Second
+
 // Check checks that this host meets hamgr's requirements.
 func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
-	var out []apiv1.CheckResult
-	add := func(name string, err error, ok, advice string) {
-		r := apiv1.CheckResult{Name: name, OK: err == nil, Detail: ok}
-		if err != nil {
-			r.Detail, r.Advice = err.Error(), advice
-		}
-		out = append(out, r)
+	libvirt, libvirtResult := a.checkLibvirt(ctx)
+	kvm := unix.Access(kvmPath, unix.R_OK|unix.W_OK) == nil
+
+	return slices.Concat(
+		[]apiv1.CheckResult{libvirtResult},
+		checkSettings(),
+		checkKernel(kvm),
+		[]apiv1.CheckResult{a.checkQEMU(ctx, libvirt, kvm)},
+		a.checkNetwork(ctx),
+		checkBridges(ctx),
+		[]apiv1.CheckResult{
+			checkResult("memory", a.node.CheckMemory(64<<20), "memory is available for replicas",
+				"free some memory, and make sure that "+a.node.MemoryDir+" is on a tmpfs"),
+			checkResult("disks", a.checkDisks(ctx), a.node.DiskDir+" can store replica disks", "set disk_dir"+config.InFile),
+		},
+	)
+}
+
+// checkResult describes a check with the text ok if it has passed, and otherwise with its error and the advice.
+func checkResult(name string, err error, ok, advice string) apiv1.CheckResult {
+	if err != nil {
+		return apiv1.CheckResult{Name: name, Detail: err.Error(), Advice: advice}
 	}
-	wait, cancel := context.WithTimeout(ctx, 2*time.Second)
+	return apiv1.CheckResult{Name: name, OK: true, Detail: ok}
+}
+
+// checkLibvirt also returns the connection, or nil if there is none.
+func (a *Agent) checkLibvirt(ctx context.Context) (*virt.Host, apiv1.CheckResult) {
+	advice := "start libvirtd, or correct libvirt_uri" + config.InFile
+	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	libvirt, err := a.connection(wait)
-	var version uint32
-	if err == nil {
-		version, err = libvirt.Version(ctx)
+	libvirt, err := a.connection(connecting)
+	if err != nil {
+		return nil, checkResult("libvirt", err, "", advice)
 	}
-	if err == nil {
-		out = append(out, hostcheck.Libvirt(version))
-	} else {
-		add("libvirt", err, "", "start libvirtd, or correct libvirt_uri"+config.InFile)
+
+	version, err := libvirt.Version(ctx)
+	if err != nil {
+		return libvirt, checkResult("libvirt", err, "", advice)
 	}
+	return libvirt, hostcheck.Libvirt(version)
+}
+
+func checkSettings() (list []apiv1.CheckResult) {
 	settings, err := preflight.UnsuitableSettings()
 	if err != nil || len(settings) == 0 {
-		add("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr")
+		list = append(list, checkResult("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr"))
 	}
 	for _, s := range settings {
-		out = append(out, apiv1.CheckResult{Name: "settings", OK: true, Detail: s.Message, Advice: s.Advice})
+		list = append(list, apiv1.CheckResult{Name: "settings", OK: true, Detail: s.Message, Advice: s.Advice})
 	}
-	kvm := unix.Access(kvmPath, unix.R_OK|unix.W_OK) == nil
-	out = append(out, hostcheck.Kernel(os.DirFS("/"), kvm)...)
-	if kvm {
-		for _, s := range preflight.SlowKernel() {
-			out = append(out, apiv1.CheckResult{Name: "kernel", OK: true, Detail: s.Message, Advice: s.Advice})
-		}
+	return list
+}
+
+func checkKernel(kvm bool) []apiv1.CheckResult {
+	list := hostcheck.Kernel(os.DirFS("/"), kvm)
+	if !kvm {
+		return list
 	}
-	r := colo.Report{Advice: "install QEMU, and restart libvirtd"}
+	for _, s := range preflight.SlowKernel() {
+		list = append(list, apiv1.CheckResult{Name: "kernel", OK: true, Detail: s.Message, Advice: s.Advice})
+	}
+	return list
+}
+
+func (a *Agent) checkQEMU(ctx context.Context, libvirt *virt.Host, kvm bool) apiv1.CheckResult {
 	emulator, err := findEmulator(ctx, libvirt, kvm)
-	if err == nil {
-		r, err = a.probes.probe(ctx, emulator, kvm)
+	if err != nil {
+		return hostcheck.QEMU(colo.Report{Advice: "install QEMU, and restart libvirtd"}, err, kvm)
 	}
-	out = append(out, hostcheck.QEMU(r, err, kvm))
+	report, err := a.probes.probe(ctx, emulator, kvm)
+	return hostcheck.QEMU(report, err, kvm)
+}
+
+func (a *Agent) checkNetwork(ctx context.Context) []apiv1.CheckResult {
 	buffer := "plug: this kernel has sch_plug and ifb"
 	if plug.Probe() != nil {
 		buffer = "relay: using tun, because this kernel lacks sch_plug or ifb"
 	}
-	add("output buffer", unix.Access("/dev/net/tun", unix.R_OK|unix.W_OK), buffer,
-		"run modprobe tun, and modprobe -a sch_plug ifb if they are available")
-	add("input handler", input.Probe(), "incoming packets can be copied to a backup host",
-		"run modprobe -a vxlan cls_bpf sch_ingress, or protect guests with --input=off")
+	list := []apiv1.CheckResult{
+		checkResult("output buffer", unix.Access("/dev/net/tun", unix.R_OK|unix.W_OK), buffer,
+			"run modprobe tun, and modprobe -a sch_plug ifb if they are available"),
+		checkResult("input handler", input.Probe(), "incoming packets can be copied to a backup host",
+			"run modprobe -a vxlan cls_bpf sch_ingress, or protect guests with --input=off"),
+	}
+
 	if a.node.EncryptInput {
-		add("encryption", input.ProbeESP(), "packet copies can be encrypted (ESP)",
-			hostcheck.ESPAdvice(os.DirFS("/"))+
-				"; or, on a trusted network, on every host set encrypt_input: false"+config.InFile)
+		advice := hostcheck.ESPAdvice(os.DirFS("/")) + "; or, on a trusted network, on every host set encrypt_input: false"
+		list = append(list, checkResult("encryption", input.ProbeESP(), "packet copies can be encrypted (ESP)", advice+config.InFile))
 	}
 	if len(a.node.Switches) > 0 {
-		add("switches", a.node.Switches.Check(ctx, switches.Rules{}), "the switches can divide the flows of scale groups",
-			"check the switches setting and the switch itself")
+		list = append(list, checkResult("switches", a.node.Switches.Check(ctx, switches.Rules{}),
+			"the switches can divide the flows of scale groups", "check the switches setting and the switch itself"))
 	}
-	out = append(out, checkBridges(ctx)...)
-	add("memory", a.node.CheckMemory(64<<20), "memory is available for replicas",
-		"free some memory, and make sure that "+a.node.MemoryDir+" is on a tmpfs")
-	add("disks", a.checkDisks(ctx), a.node.DiskDir+" can store replica disks", "set disk_dir"+config.InFile)
-	return out
+	return list
 }
 
 func (a *Agent) checkDisks(ctx context.Context) error {
 	list, err := preflight.CheckDiskDir(ctx, a.node.DiskDir, "", []image.Disk{{}})
-	return cmp.Or(err, list.Err())
+	if err != nil {
+		return err
+	}
+	return list.Err()
 }
 
 // checkBridges warns about the bridges that drop or delay packets. Neither fails the check, because it may be intended.

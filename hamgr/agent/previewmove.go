@@ -19,6 +19,7 @@ func (a *Agent) PreviewMove(ctx context.Context, name, to string) (m apiv1.MoveP
 	for _, own := range image.Origins(a.node.Libvirt, i) {
 		m.OwnImages, m.FromDevice = true, m.FromDevice || strings.HasPrefix(own.Path, "/dev/")
 	}
+
 	s := a.node.Cluster.State()
 	if s.Protections[name].Mode != core.ModeRestart {
 		return m, nil
@@ -26,10 +27,12 @@ func (a *Agent) PreviewMove(ctx context.Context, name, to string) (m apiv1.MoveP
 	if m.Reboot, err = preflight.WhyNotMigratable(ctx, a.node.Libvirt, i); err != nil || m.Reboot != "" {
 		return m, err
 	}
+
 	on, err := preflight.Platform(ctx, a.node.Libvirt, i)
-	if err == nil {
-		needs := apiv1.Needs{XML: i.XML, QEMUVersion: on.QEMUVersion, HostCPU: on.HostCPU, GuestCPU: on.GuestCPU}
-		m.Reboot, err = a.node.Host(s.Nodes[to]).CheckMigration(ctx, needs)
+	if err != nil {
+		return m, err
 	}
+	needs := apiv1.Needs{XML: i.XML, QEMUVersion: on.QEMUVersion, HostCPU: on.HostCPU, GuestCPU: on.GuestCPU}
+	m.Reboot, err = a.node.Host(s.Nodes[to]).CheckMigration(ctx, needs)
 	return m, err
 }

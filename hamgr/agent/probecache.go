@@ -18,6 +18,7 @@ type probeCache struct {
 func (c *probeCache) probe(ctx context.Context, emulator string, kvm bool) (colo.Report, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	st, err := os.Stat(emulator)
 	if err != nil {
 		return colo.Report{Missing: err.Error(), Advice: "install QEMU"}, nil
@@ -26,12 +27,14 @@ func (c *probeCache) probe(ctx context.Context, emulator string, kvm bool) (colo
 	if r, ok := c.seen[key]; ok {
 		return r, nil
 	}
+
 	r, err := colo.Probe(ctx, emulator, kvm)
-	if err == nil && r.OK {
-		if c.seen == nil {
-			c.seen = map[string]colo.Report{}
-		}
-		c.seen[key] = r
+	if err != nil || !r.OK { // A failure is not cached, because its cause may be temporary.
+		return r, err
 	}
-	return r, err
+	if c.seen == nil {
+		c.seen = map[string]colo.Report{}
+	}
+	c.seen[key] = r
+	return r, nil
 }

@@ -2,8 +2,8 @@ package agent
 
 import (
 	"context"
+	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -24,9 +24,11 @@ const (
 
 // qemuVersions caches the versions of QEMU for hamgr status, which must respond even if libvirt or a guest hangs.
 type qemuVersions struct {
-	queries   singleflight.Group // by guest; the key of the installed version is empty
-	installed atomic.Value       // a string
-	guests    sync.Map           // the qemuProcess of each guest, by name
+	queries singleflight.Group // by guest; the key of the installed version is empty
+
+	mu        sync.Mutex // guards the fields below
+	installed string
+	guests    map[string]qemuProcess // by name
 }
 
 // qemuProcess is the QEMU of one guest. Its version is valid for as long as the process exists.
@@ -56,11 +58,15 @@ func (a *Agent) refreshVersion(key string, deadline time.Time, query func(contex
 func (a *Agent) installedQEMU() string {
 	a.refreshVersion("", time.Now().Add(versionWait), func(ctx context.Context) {
 		if version, err := preflight.InstalledQEMU(ctx, a.node.Libvirt); err == nil {
-			a.qemu.installed.Store(version)
+			a.qemu.mu.Lock()
+			defer a.qemu.mu.Unlock()
+			a.qemu.installed = version
 		}
 	})
-	version, _ := a.qemu.installed.Load().(string)
-	return version
+
+	a.qemu.mu.Lock()
+	defer a.qemu.mu.Unlock()
+	return a.qemu.installed
 }
 
 // addQEMUVersions adds the QEMU version to the statistics of each guest that is running here.
@@ -79,23 +85,32 @@ func (a *Agent) addQEMUVersions(all map[string]apiv1.Stats) {
 		}
 		all[name] = stats
 	}
-	for name := range a.qemu.guests.Range {
-		if !runsHere(name.(string)) {
-			a.qemu.guests.Delete(name)
-		}
-	}
+
+	a.qemu.mu.Lock()
+	defer a.qemu.mu.Unlock()
+	maps.DeleteFunc(a.qemu.guests, func(name string, _ qemuProcess) bool { return !runsHere(name) })
 }
 
 func (a *Agent) lookUpQEMU(ctx context.Context, name string) {
-	if info, err := a.node.Libvirt.Lookup(ctx, name); err == nil {
-		a.qemu.guests.Store(name, qemuProcess{info.PID, info.QEMUVersion})
+	info, err := a.node.Libvirt.Lookup(ctx, name)
+	if err != nil {
+		return // The next status request asks again.
 	}
+
+	a.qemu.mu.Lock()
+	defer a.qemu.mu.Unlock()
+	if a.qemu.guests == nil {
+		a.qemu.guests = map[string]qemuProcess{}
+	}
+	a.qemu.guests[name] = qemuProcess{info.PID, info.QEMUVersion}
 }
 
 // describe fills in the guest's QEMU. It returns false if the cache has no process of the guest that still exists.
 func (v *qemuVersions) describe(name string, stats *apiv1.Stats) bool {
-	cached, _ := v.guests.Load(name)
-	process, _ := cached.(qemuProcess)
+	v.mu.Lock()
+	process := v.guests[name]
+	v.mu.Unlock()
+
 	replaced, err := qemuversion.Replaced(process.pid)
 	if err != nil || process.version == "" {
 		return false

@@ -55,6 +55,7 @@ func (a *Agent) findRehearsal(name string, q apiv1.RehearsalRequest) (*rehearsal
 		return nil, apiv1.Failure(apiv1.CodeConflict, "try again in a moment",
 			"%s has no complete replica of %s now", a.node.Name, name)
 	}
+
 	r := apiv1.Rehearsal{Domain: name, Node: a.node.Name, Boots: p.Mode == core.ModeRestart, Probe: p.Probe.URL}
 	job, err := a.rehearsals.Start(a.ctx, jobs.Spec{Guest: name, Key: a.node.Name}, r,
 		func(ctx context.Context, job *rehearsalJob) error {
@@ -78,6 +79,7 @@ func (a *Agent) rehearse(ctx context.Context, job *rehearsalJob, p core.Protecti
 		return fmt.Errorf("%s was not rehearsed: %w", p.Domain, err)
 	}
 	job.Update(func(state *apiv1.Rehearsal) { *state = r })
+
 	c := core.Command{
 		Kind: core.RehearsalPassed, Domain: p.Domain, Generation: p.Generation, Backup: a.node.Name, Cause: r.String(),
 	}

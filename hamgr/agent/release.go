@@ -39,23 +39,32 @@ func Release(ctx context.Context, host *virt.Host, name string, c protocol.Chang
 	if err != nil {
 		return err
 	}
+
 	autostartSuppressed := c.Autostart && !all[name].Autostart
-	switch taps := node.Taps(info.NICs); {
+	switch {
 	case info.Lives():
-		err = errors.Join(
-			primary.Free(ctx, host, name), bufferqdisc.Clear(taps), input.Clear(taps),
-			virt.Reconnect(info.UUID), primary.Unmark(ctx, host, name),
-		)
+		err = unblock(ctx, host, info)
 	case start, autostartSuppressed && info.NeverRan():
-		err = definition.StartDefined(ctx, host, name, "")
+		if err = definition.StartDefined(ctx, host, name, ""); err != nil {
+			err = fmt.Errorf("start it: %w", err)
+		}
 	}
-	if autostartSuppressed {
+	if autostartSuppressed { // The setting is restored even if the guest has not started.
 		err = errors.Join(err, host.SetAutostart(ctx, name, true))
 	}
 	if err != nil {
 		return fmt.Errorf("restore the original settings of %s: %w", name, err)
 	}
 	return nil
+}
+
+// unblock resumes and reconnects a running guest. Each step runs even if another has failed.
+func unblock(ctx context.Context, host *virt.Host, info virt.Info) error {
+	taps := node.Taps(info.NICs)
+	return errors.Join(
+		primary.Free(ctx, host, info.Name), bufferqdisc.Clear(taps), input.Clear(taps),
+		virt.Reconnect(info.UUID), primary.Unmark(ctx, host, info.Name),
+	)
 }
 
 // ReleaseSure releases the guests that have no copy on another host, and so cannot be running elsewhere. It is for a
@@ -85,19 +94,20 @@ func Held(ctx context.Context, host *virt.Host) (names []string, err error) {
 	}
 	isolated, err := virt.IsolatedGuests()
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("list the isolated guests: %w", err)
 	}
+
 	for _, name := range running {
 		info, err := host.Inspect(ctx, name)
 		if errors.Is(err, virt.ErrNoDomain) {
 			continue
 		}
-		blocked := false
-		if err == nil {
-			blocked, err = bufferqdisc.Left(node.Taps(info.NICs))
-		}
 		if err != nil {
 			return names, err
+		}
+		blocked, err := bufferqdisc.Left(node.Taps(info.NICs))
+		if err != nil {
+			return names, fmt.Errorf("inspect the network of %s: %w", name, err)
 		}
 		if blocked || isolated[info.UUID] {
 			names = append(names, name)

@@ -47,6 +47,7 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 		return m, apiv1.Failure(apiv1.CodeConflict, advice,
 			"%s no longer has a record of this move of the disks of %s", a.node.Name, name)
 	}
+
 	s := a.node.Cluster.State()
 	target := moveTarget{request: q, protection: s.Ended[name].Index}
 	target.request.Dir = filepath.Clean(q.Dir)
@@ -65,12 +66,14 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 			}
 		}
 	}
+
 	m = apiv1.DiskMove{Domain: name, Node: a.node.Name}
 	m.Disks, err = image.PlanMove(ctx, a.node.Libvirt, name, q, s.OriginsOf(name))
 	m.Done = len(m.Disks) == 0
 	if err != nil || m.Done || q.Plan {
 		return m, hosts.Refused(err)
 	}
+
 	spec := jobs.Spec{Guest: name, Key: name}
 	job, err := a.moves.Start(a.ctx, spec, move{target: target, disks: m.Disks}, a.relocate)
 	if errors.Is(err, jobs.ErrClosed) {
@@ -116,20 +119,29 @@ func (a *Agent) moveResult(job *moveJob) (apiv1.DiskMove, error) {
 // relocate moves the disks one after another, and stops at the first failure.
 func (a *Agent) relocate(ctx context.Context, job *moveJob) error {
 	for i, d := range job.State().disks {
-		err := image.Relocate(ctx, a.node.Libvirt, job.Guest, d, func(done, total uint64) {
+		progress := func(done, total uint64) {
 			job.Update(func(m *move) {
 				m.disks = slices.Clone(m.disks)
 				m.disks[i].Copied, m.disks[i].Total = done, total
 			})
-		})
-		if err == nil { // Some versions of libvirt leave the old path in the definition.
-			_, err = a.Disks(ctx, job.Guest, &apiv1.DisksRequest{})
 		}
-		if err != nil {
+		if err := a.relocateDisk(ctx, job.Guest, d, progress); err != nil {
 			return fmt.Errorf("move disk %s of %s to %s: %w", d.Target, job.Guest, d.To, err)
 		}
-		image.RemoveRelocated(ctx, a.node.Libvirt, d)
 	}
+	return nil
+}
+
+// relocateDisk removes the old image only once neither the guest nor its definition uses it.
+func (a *Agent) relocateDisk(ctx context.Context, guest string, d apiv1.MovedDisk, progress func(done, total uint64)) error {
+	if err := image.Relocate(ctx, a.node.Libvirt, guest, d, progress); err != nil {
+		return err
+	}
+	// Some versions of libvirt leave the old path in the definition.
+	if _, err := a.Disks(ctx, guest, &apiv1.DisksRequest{}); err != nil {
+		return err
+	}
+	image.RemoveRelocated(ctx, a.node.Libvirt, d)
 	return nil
 }
 

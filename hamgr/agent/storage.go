@@ -31,6 +31,7 @@ func (a *Agent) Room() *apiv1.Room {
 	if !wait.IsClosed(a.ready) {
 		return r
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), roomTimeout)
 	defer cancel()
 	if list := pools.List(ctx, a.node); ctx.Err() == nil {
@@ -54,6 +55,7 @@ func (a *Agent) Places(ctx context.Context, name, uuid string, disks []apiv1.Dis
 	}
 	g := diskstore.Guest{Name: name, UUID: uuid}
 	places := pools.Place(ctx, a.node, g, node.WireDisks(disks))
+
 	p := a.node.Cluster.State().Protections[name]
 	for i, planned := range places {
 		path := filepath.Join(a.node.Disks().CopyDir(g, p.Generation), planned.Target+".raw")
@@ -80,6 +82,7 @@ func (a *Agent) checkDiskSpace(ctx context.Context, g apiv1.GuestNeeds) (finding
 			passedOver = append(passedOver, finding.Block(finding.DiskSpace, "pool %s cannot hold %s: %s", p.Pool, p.Target, p.PassedOver))
 		}
 	}
+
 	found, err := preflight.CheckDiskDir(ctx, a.node.DiskDir, a.node.Disks().GuestDir(guest), rest)
 	if slices.ContainsFunc(found, func(f finding.Finding) bool { return f.Code == finding.DiskSpace }) {
 		found = append(passedOver, found...)

@@ -63,6 +63,7 @@ func (t *timelines) pass(ctx context.Context, s core.State) error {
 	if s.Index == 0 {
 		return errs[0]
 	}
+
 	for _, uuid := range t.node.Releases.UUIDs() {
 		errs = append(errs, t.report(ctx, s, uuid))
 	}
@@ -87,6 +88,7 @@ func (t *timelines) detect(ctx context.Context, s core.State) error {
 		}
 		t.scanned, t.atStart = true, uuids
 	}
+
 	if s.Index > 0 {
 		err := t.record(slices.DeleteFunc(t.atStart, func(uuid string) bool {
 			p, _ := protectionOf(s, uuid)
@@ -98,6 +100,7 @@ func (t *timelines) detect(ctx context.Context, s core.State) error {
 			return err
 		}
 	}
+
 	if s.Index > 0 && t.node.Leased(s) {
 		t.leasedAt = time.Now()
 	}
@@ -126,8 +129,9 @@ func (t *timelines) runningWithoutHamgr(ctx context.Context, s core.State) (uuid
 	}
 	cutOff, err := virt.IsolatedGuests()
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("list the isolated guests: %w", err)
 	}
+
 	for name, change := range changes {
 		openByDesign := s.Index > 0 && s.Protections[name].Phase != core.Protected
 		if !change.Copied || cutOff[change.UUID] || openByDesign {
@@ -154,7 +158,10 @@ func (t *timelines) runsUnbuffered(ctx context.Context, name, uuid string) (bool
 		return false, err
 	}
 	buffered, err := bufferqdisc.Left(node.Taps(info.NICs))
-	return err == nil && !buffered, err
+	if err != nil {
+		return false, fmt.Errorf("inspect the network of %s: %w", name, err)
+	}
+	return !buffered, nil
 }
 
 func protectionOf(s core.State, uuid string) (core.Protection, bool) {
@@ -214,6 +221,7 @@ func releaseReport(s core.State, host, uuid string) (c core.Command, needed bool
 		c.Kind, c.Cause = core.Diverged, p.Divergence() // the alarm shows the cause
 		return c, p.Disks
 	}
+
 	for name, e := range s.Ended {
 		if _, reused := s.Protections[name]; e.UUID == uuid && e.Primary != host && !reused {
 			c.Kind, c.Domain, c.Generation, c.LeavesNewer = core.DisksOlder, name, e.Generation, true
@@ -237,12 +245,16 @@ func (t *timelines) disksSince(ctx context.Context, c core.Command) uint64 {
 // stop powers off the copy that an operator has rejected. An orderly shutdown would let it acknowledge more writes.
 func (t *timelines) stop(ctx context.Context, name string, p core.Protection) error {
 	guest, runs, err := t.libvirt.Stray(ctx, name)
-	if err == nil && runs && guest.UUID == p.UUID {
-		t.node.Log.Warn("stopping the guest because the operator chose another copy", "domain", name, "host", p.Chosen)
-		err = t.libvirt.Destroy(ctx, name)
-	}
 	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
-		return fmt.Errorf("stop %s: %w", name, err)
+		return fmt.Errorf("stop the rejected copy: %w", err)
+	}
+	if !runs || guest.UUID != p.UUID {
+		return nil
+	}
+
+	t.node.Log.Warn("stopping the guest because the operator chose another copy", "domain", name, "host", p.Chosen)
+	if err := t.libvirt.Destroy(ctx, name); err != nil && !errors.Is(err, virt.ErrNoDomain) {
+		return fmt.Errorf("stop the rejected copy: %w", err)
 	}
 	return nil
 }

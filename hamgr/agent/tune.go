@@ -17,6 +17,7 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 	if q != nil && q.CPU && !q.Undo {
 		return a.tuneCPU(ctx, name, true)
 	}
+
 	how := definition.TunePreview
 	if q != nil {
 		how = definition.TuneApply
@@ -28,6 +29,7 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 	if err != nil {
 		return t, err
 	}
+
 	t.Node = a.node.Name
 	if q == nil {
 		offer, _ := a.tuneCPU(ctx, name, false) // Without an answer from every host, there is no offer.

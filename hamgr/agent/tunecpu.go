@@ -53,10 +53,13 @@ func (a *Agent) tuneCPU(ctx context.Context, name string, apply bool) (apiv1.Tun
 	if err != nil {
 		return result, err
 	}
+
 	model, change := t.UseCPU(shared)
-	if result.SharedCPU = model; !apply {
+	result.SharedCPU = model
+	if !apply {
 		return result, nil
 	}
+
 	if err := standby.TryTuned(ctx, host, t.String()); err != nil {
 		return result, fmt.Errorf("QEMU does not start with the CPU model %s: %w", model, err)
 	}

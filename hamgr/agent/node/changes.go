@@ -89,16 +89,20 @@ func (c *Changes) saveLocked(next map[string]protocol.Change) error {
 	if maps.Equal(c.all, next) && !c.unknown {
 		return nil
 	}
-	text, err := json.MarshalIndent(next, "", " ")
-	if err == nil {
-		err = durable.MkdirAll(filepath.Dir(c.path), 0o711) // QEMU passes through to its disks
-	}
-	if err == nil {
-		err = durable.Replace(c.path, text)
-	}
-	if err != nil {
+	if err := writeChanges(c.path, next); err != nil {
 		return fmt.Errorf("record hamgr's changes to this host's guests: %w", err)
 	}
 	c.all = next
 	return nil
+}
+
+func writeChanges(path string, all map[string]protocol.Change) error {
+	text, err := json.MarshalIndent(all, "", " ")
+	if err != nil {
+		return err
+	}
+	if err := durable.MkdirAll(filepath.Dir(path), 0o711); err != nil { // QEMU passes through to its disks.
+		return err
+	}
+	return durable.Replace(path, text)
 }

@@ -37,13 +37,13 @@ func (n *Node) PutConnections(uuid string, list []apiv1.Connection) {
 
 func writeUnsynced(path string, v any) error {
 	text, err := json.Marshal(v)
-	if err == nil {
-		err = os.MkdirAll(filepath.Dir(path), 0o700)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = os.WriteFile(path, text, 0o600)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
 	}
-	return err
+	return os.WriteFile(path, text, 0o600)
 }
 
 // Connections returns the latest TCP connections of a guest that this host knows of.

@@ -29,18 +29,21 @@ func releasesDir(dataDir string) string { return filepath.Join(dataDir, "release
 
 // RecordRelease durably records a guest. Call it before the guest runs outside the cluster's control.
 func RecordRelease(dataDir, uuid string) error {
-	dir := releasesDir(dataDir)
-	err := os.MkdirAll(dir, 0o711)
-	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, uuid), nil, 0o600)
-	}
-	if err == nil {
-		err = errors.Join(durable.SyncDir(dir), durable.SyncDir(dataDir))
-	}
-	if err != nil {
+	if err := createReleaseFile(dataDir, uuid); err != nil {
 		return fmt.Errorf("record the release of guest %s: %w", uuid, err)
 	}
 	return nil
+}
+
+func createReleaseFile(dataDir, uuid string) error {
+	dir := releasesDir(dataDir)
+	if err := os.MkdirAll(dir, 0o711); err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(dir, uuid), nil, 0o600); err != nil {
+		return err
+	}
+	return errors.Join(durable.SyncDir(dir), durable.SyncDir(dataDir))
 }
 
 // NewReleases returns an empty set. Load reads the recorded guests.
@@ -67,12 +70,7 @@ func (r *Releases) Add(uuid string) error {
 // Remove forgets a guest once the cluster knows about it. After an error the next process reports the guest again.
 func (r *Releases) Remove(uuid string) error {
 	r.set(uuid, false)
-	dir := releasesDir(r.dataDir)
-	err := os.Remove(filepath.Join(dir, uuid))
-	if err == nil {
-		err = durable.SyncDir(dir)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := durable.Remove(filepath.Join(releasesDir(r.dataDir), uuid)); err != nil {
 		return fmt.Errorf("forget the release of guest %s: %w", uuid, err)
 	}
 	return nil
