@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"testing"
 
@@ -23,11 +22,18 @@ func (noCluster) State() core.State                           { return core.Stat
 func (noCluster) Watch() (<-chan struct{}, func())            { return nil, func() {} }
 func (noCluster) Propose(context.Context, core.Command) error { return nil }
 
+// newAgent returns the agent of the host h1, without libvirt.
+func newAgent(t *testing.T) *Agent {
+	return New(node.New(node.Config{
+		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
+	}, noCluster{}))
+}
+
 // bench is a host with libvirt's own test driver, which has no QEMU.
 type bench struct {
 	*testing.T
 	a    *Agent
-	away bool // the host that has the guest
+	away bool // the guest's current host is unreachable
 }
 
 func newBench(t *testing.T) *bench {
@@ -39,12 +45,13 @@ func newBench(t *testing.T) *bench {
 	h.Images.Own = t.TempDir()
 	b := &bench{T: t}
 	t.Cleanup(b.clear)
-	b.a = New(node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Host: func(core.Node) hosts.Host { return hosts.Local(owner{b: b}) }}, noCluster{}))
+	b.a = newAgent(t)
+	b.a.node.Host = func(core.Node) hosts.Host { return hosts.Local(owner{b: b}) }
 	b.a.node.Libvirt, b.a.ctx = h, t.Context()
 	return b
 }
 
-// owner is the host that has the guest, where it was deleted.
+// owner is the guest's current host, on which the guest has been deleted.
 type owner struct {
 	b *bench
 }
@@ -56,7 +63,8 @@ func (o owner) Definition(context.Context, string) (string, error) {
 	return "", virt.ErrNoDomain
 }
 
-// clear leaves the driver as it was: all connections share its guests, and libvirt ends one with its last event, which may be after Close.
+// clear removes the test's domains, because all connections to the test driver share them, and libvirt may keep a
+// connection open after Close.
 func (b *bench) clear() {
 	c, err := libvirt.NewConnect("test:///default")
 	b.must(err)
@@ -90,7 +98,8 @@ const (
 func (b *bench) ranHere(name string) {
 	b.Helper()
 	h, ctx := b.a.node.Libvirt, b.Context()
-	b.must(h.Define(ctx, fmt.Sprintf(`<domain type="test"><name>%s</name><uuid>%s</uuid><memory>65536</memory><os><type arch="x86_64">hvm</type></os></domain>`, name, oldUUID)))
+	b.must(h.Define(ctx, fmt.Sprintf(`<domain type="test"><name>%s</name><uuid>%s</uuid>
+<memory>65536</memory><os><type arch="x86_64">hvm</type></os></domain>`, name, oldUUID)))
 	b.must(definition.StartDefined(ctx, h, name, ""))
 	b.must(definition.Record(ctx, h, name))
 	b.must(h.Destroy(ctx, name))

@@ -1,17 +1,15 @@
 package agent
 
 import (
-	"log/slog"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// TestAtCheckpoint: a protected guest runs, although libvirt takes it for paused at each checkpoint.
+// A protected guest counts as running, although libvirt shows it as paused during each checkpoint.
 func TestAtCheckpoint(t *testing.T) {
-	a := New(node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, noCluster{}))
+	a := newAgent(t)
 	a.newJob(a.told, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1"}}, false)
 	for _, c := range []struct {
 		i    virt.Info
@@ -22,8 +20,8 @@ func TestAtCheckpoint(t *testing.T) {
 		{virt.Info{Name: "g1", State: "shut off"}, false},
 		{virt.Info{Name: "g2", State: "paused"}, false},
 	} {
-		if a.atCheckpoint(c.i) != c.want {
-			t.Errorf("%s, %s %s: %v", c.i.Name, c.i.State, c.i.Reason, !c.want)
+		if got := a.atCheckpoint(c.i); got != c.want {
+			t.Errorf("%s, %s %s: got %v, want %v", c.i.Name, c.i.State, c.i.Reason, got, c.want)
 		}
 	}
 }

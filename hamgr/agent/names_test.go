@@ -36,8 +36,8 @@ func TestEditedDefinitionKeepsItsName(t *testing.T) {
 	}
 }
 
-// TestFormerGuest: what hamgr has left here of a guest that is elsewhere does not keep another one from coming. What its user may need stays, and
-// the refusal names the command that helps.
+// A definition that hamgr has left behind does not block another guest. One that a user may need stays, and the refusal
+// says how to remove it.
 func TestFormerGuest(t *testing.T) {
 	elsewhere := core.Ended{UUID: oldUUID, Primary: "h2"}
 	for _, c := range []struct {
@@ -79,13 +79,13 @@ func TestFormerGuest(t *testing.T) {
 			}}
 			for _, err := range []error{asked, b.a.FreeName(t.Context(), c.guest.Domain, c.guest.UUID, "")} {
 				if (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
-					t.Errorf("%v, want %q", err, c.refused)
+					t.Errorf("got %v, want the refusal %q", err, c.refused)
 				}
 			}
 			all, err := b.a.node.Libvirt.List(t.Context())
 			b.must(err)
 			if _, left := all["web1"]; left != (c.refused != "") {
-				t.Errorf("%+v", all)
+				t.Errorf("got the domains %+v, want web1 to stay only after a refusal", all)
 			}
 		})
 	}

@@ -54,13 +54,15 @@ func (s Store) Delete(c Copy, d Deletion) (foreign []string, err error) {
 	for _, fd := range open {
 		unix.Close(fd)
 	}
-	if err == nil {
-		d.Lock.Lock()
-		defer d.Lock.Unlock()
-		_ = os.Remove(c.Dir)               // NFS keeps a directory until its deleted files are closed.
-		_ = os.Remove(filepath.Dir(c.Dir)) // fails unless this was the guest's last copy
+	if err != nil {
+		return foreign, err
 	}
-	return foreign, err
+
+	d.Lock.Lock()
+	defer d.Lock.Unlock()
+	_ = os.Remove(c.Dir)               // NFS keeps a directory until its deleted files are closed.
+	_ = os.Remove(filepath.Dir(c.Dir)) // This fails unless it was the guest's last copy.
+	return foreign, nil
 }
 
 // Release calls dispose, with d.Lock held, if the content of a copy may be deleted or overwritten.

@@ -72,10 +72,13 @@ func isAmong(file string, paths []string) (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return slices.Contains(paths, file), nil
 	}
-	return err == nil && slices.ContainsFunc(paths, func(path string) bool {
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(paths, func(path string) bool {
 		other, err := os.Stat(path)
 		return err == nil && os.SameFile(stat, other)
-	}), err
+	}), nil
 }
 
 // Detached returns the paths of a guest's detached disks on this host.

@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestRelay: each direction ends by itself, and one end that breaks off ends all.
+// Each direction can be closed on its own, but an error in one ends both.
 func TestRelay(t *testing.T) {
 	pair := func() (here, there *net.UnixConn) {
 		here, file, err := qmp.SocketPair()
