@@ -161,7 +161,6 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 			}
 		}
 	}
-
 	for _, name := range names {
 		p, err := s.Guest(name)
 		switch {

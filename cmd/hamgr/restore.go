@@ -248,7 +248,6 @@ func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBack
 		r.Warnings = append(r.Warnings,
 			"the cluster could not be asked about the guest; make sure that it does not run on another host")
 	}
-
 	for _, g := range guests {
 		switch {
 		case g.UUID != guest.UUID:

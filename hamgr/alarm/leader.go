@@ -84,7 +84,6 @@ func newLeader(
 				to.add(n)
 			}
 		}
-
 		for _, e := range missed {
 			if n, ok := Of(e); ok && e.Index <= m.Index {
 				to.add(n)

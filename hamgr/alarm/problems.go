@@ -95,13 +95,11 @@ func (l *leader) observe(s core.State) (f problem.Facts, unknown []string) {
 	if !checked {
 		unknown = append(unknown, Network)
 	}
-
 	if l.shortages == nil {
 		unknown = append(unknown, Room)
 	} else {
 		f.Shortages = l.shortages(s)
 	}
-
 	if l.waits == nil {
 		return f, append(unknown, Waiting)
 	}
@@ -128,7 +126,6 @@ func (l *leader) due(s core.State) map[string]Notice {
 			due[id] = n
 		}
 	}
-
 	for id, n := range all {
 		_, failedOver := l.active[Notice{Type: HostDown, Host: n.Host}.identified().ID]
 		if n.Type == Away && failedOver || n.Type == Needed && witnessDown { // the other alarm implies this one

@@ -68,7 +68,6 @@ func (b Backup) Restore(dir string, r Restorer) (images map[string]string, err e
 	if err == nil {
 		err = r.Install(xml, firmware)
 	}
-
 	var uncertain interface{ KeepImages() }
 	if err != nil && !errors.As(err, &uncertain) {
 		return nil, errors.Join(err, RemoveImages(images))

@@ -35,7 +35,6 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 				return err
 			}
 			defer before.close()
-
 			exports = append(exports, nbd.Export{
 				Name: d.Target, Size: d.Size, Block: blockSize,
 				Data: &remote{from, i, fail}, Contexts: contexts(before, now),

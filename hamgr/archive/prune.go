@@ -60,7 +60,6 @@ func Plan(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) 
 			}
 		}
 	}
-
 	verdicts := make([]Verdict, len(l.Backups))
 	for i, b := range l.Backups {
 		verdicts[i] = Verdict{Backup: b, Keep: keep[b.Dir]}

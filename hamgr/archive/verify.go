@@ -36,7 +36,6 @@ func (v *Verifier) Verify(ctx context.Context, b Backup) error {
 	if v.good == nil {
 		v.good = map[string]bool{}
 	}
-
 	v.good[b.Dir] = true
 	if !exists(b.path(damagedFile)) {
 		return nil

@@ -189,7 +189,6 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 			}
 		}
 	}
-
 	if left < core.Majority(managers) {
 		return &refusal{
 			Why:  fmt.Sprintf("the managers would lose quorum: %d of %d would be left", left, managers),

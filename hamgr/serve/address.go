@@ -125,7 +125,6 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 				return nil
 			}
 		}
-
 		if a.place.Interface == "" || time.Since(began) > addressTimeout {
 			return fmt.Errorf("this host does not have its address %s: %w; "+
 				"if the address has changed permanently, run hamgr node set-address", a.addr, err)

@@ -50,7 +50,6 @@ func thisMachine() machine {
 			byType[link.Type()] = append(byType[link.Type()], mac.String())
 		}
 	}
-
 	m.MACs = byType["device"]
 	if len(m.MACs) == 0 {
 		m.MACs = byType["veth"]

@@ -143,7 +143,6 @@ func (j *hostLink) obey(h talk.Host) {
 	if old {
 		return
 	}
-
 	j.tls.setPeer(h.Peer)
 	o := Order{Generation: h.Generation, Role: Backup}
 	if h.Master {

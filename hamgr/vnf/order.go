@@ -159,7 +159,6 @@ func (f *Function) lead(ctx context.Context, o Order, wait time.Duration) {
 		}
 		f.mu.Unlock()
 	}
-
 	f.pump()
 	f.report(Report{Generation: o.Generation, Event: Serving})
 	if o.Backup == "" {

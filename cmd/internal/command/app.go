@@ -68,7 +68,6 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	if i := slices.Index(args, "--"); i >= 0 {
 		end = i
 	}
-
 	for i := end - 1; i > 0; i-- {
 		if _, err := days.ParseDuration(args[i]); err == nil && args[i-1] == "--wait" {
 			args = slices.Concat(args[:i-1], []string{"--wait=" + args[i]}, args[i+1:])

@@ -38,13 +38,11 @@ func showCopies(w io.Writer, copies []apiv1.DiskCopy) {
 		if c.Position.Epoch > 0 {
 			position += fmt.Sprint(".", c.Position.Epoch)
 		}
-
 		if c.Running {
 			written = "running"
 		} else if !c.Written.IsZero() {
 			written = c.Written.Local().Format(time.DateTime)
 		}
-
 		location := cmp.Or(c.Dir, strings.Join(c.Files, ", "), "-")
 		rows = append(rows, []string{c.Host, cmp.Or(string(c.Role), "-"), state, position, written, location})
 		for _, file := range c.InPools {

@@ -167,7 +167,6 @@ func (p balancePlan) findMemoryShortage(moves []core.PlannedMove) (guest, why st
 			}
 			free[move.To] -= size
 		}
-
 		release(move.From, size)
 		if replicaUsesMemory && !allocatedOnTarget { // the replica on the old backup host is discarded
 			release(g.Backup, size)

@@ -43,7 +43,6 @@ hamgr starts the copy isolated from the network, so the addresses do not conflic
 			"  hamgr scale status fw\n" +
 			"  hamgr scale cancel fw                    # back to the active guest",
 	}
-
 	return Group(c, a.scaleCreate(), a.scaleReplace(), a.scaleShare(), a.scaleStatus(), a.scaleCancel(),
 		a.scaleRemove())
 }

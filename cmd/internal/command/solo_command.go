@@ -152,7 +152,6 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 		// A failed request may still take effect. This value makes finish end the period, and leaves a renewal due.
 		j.renewedAt = began.Add(-j.period)
 	}
-
 	changed, err := j.request(ctx, j.period)
 	if err == nil {
 		// A renewal must not be refused, because the command may be in the middle of its work.

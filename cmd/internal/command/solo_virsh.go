@@ -43,7 +43,6 @@ func (j *soloJob) checkVirsh(ctx context.Context, node string, p core.Protection
 	if uri != "" {
 		trial = append(trial, "-c", uri)
 	}
-
 	lookup := exec.CommandContext(ctx, trial[0], append(trial[1:], "domname", p.UUID)...)
 	lookup.WaitDelay = time.Second
 	if text, err := lookup.CombinedOutput(); err != nil {

@@ -23,7 +23,6 @@ func TimelineSVG(f apiv1.Failover) string {
 		y += 20
 		line(16, y, `fill="#555"`, text)
 	}
-
 	for _, step := range steps {
 		y += row
 		line(16, y, "", step.event)

@@ -64,7 +64,6 @@ func plainUsageError(c *cobra.Command, err error) error {
 		}
 		return fmt.Errorf("too many arguments; usage: %s", c.UseLine())
 	}
-
 	if m := unknownCommand.FindStringSubmatch(text); m != nil {
 		return unknownWord(c, m[1])
 	}

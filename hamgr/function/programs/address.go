@@ -88,7 +88,6 @@ func (p serviceAddress) find(h *rtnl.Handle) (at netlink.Link, had bool, err err
 	} else {
 		links = append(links, at)
 	}
-
 	for _, link := range links {
 		list, err := h.AddrList(link, netlink.FAMILY_ALL)
 		if err != nil {
@@ -104,7 +103,6 @@ func (p serviceAddress) find(h *rtnl.Handle) (at netlink.Link, had bool, err err
 			return link, had, nil
 		}
 	}
-
 	if err == nil {
 		err = fmt.Errorf("no network interface of this host is in the network of %s; "+
 			"specify the interface (vnf.Config.Device)", p.prefix)

@@ -193,7 +193,6 @@ func (f *Functions) reconcile(ctx context.Context, s core.State, name string, wo
 		hadState := x.stateGeneration > 0 || o.OutputFenced
 		x.lostState = hadState && !p.Whole && o.Primary == f.node.Name && o.Phase != core.Protected
 	}
-
 	p.lostState = x.lostState
 	h, c := duty(f.node.Name, s, name, p)
 	if x.last.Whole {
