@@ -94,13 +94,19 @@ func newAddress(cfg config.Config, args []string) (addr netip.Addr, err error) {
 	case len(args) == 0 && strings.Contains(candidates, ","):
 		return addr, apiv1.Failure(apiv1.CodeBadRequest, advice, "this host has several addresses: %s", candidates)
 	}
-	addr, err = netip.ParseAddr(text)
-	if err == nil {
-		err = transport.Usable(addr)
+
+	unusable := func(cause any) error {
+		return apiv1.Failure(apiv1.CodeBadRequest, advice, "%s is not a usable address of this host: %v", text, cause)
 	}
-	if err != nil || addr.IsUnspecified() {
-		return addr, apiv1.Failure(apiv1.CodeBadRequest, advice,
-			"%s is not a usable address of this host: %v", text, err)
+	addr, err = netip.ParseAddr(text)
+	if err != nil {
+		return addr, unusable(err)
+	}
+	if addr.IsUnspecified() {
+		return addr, unusable("other hosts cannot connect to a wildcard address")
+	}
+	if err := transport.Usable(addr); err != nil {
+		return addr, unusable(err)
 	}
 	return addr, nil
 }
