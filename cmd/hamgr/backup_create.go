@@ -103,7 +103,8 @@ func (j *backupJob) printResult(r *backupResult, err error) error {
 	if r.External { // with --nbd, standard output belongs to the user's program
 		j.Out = j.ErrOut
 	}
-	return cmp.Or(j.Print(r, r.describe), err)
+	printErr := j.Print(r, r.describe)
+	return cmp.Or(err, printErr)
 }
 
 // report tells the cluster the result, so that it raises or clears the alarm. An interruption is not a failure.

@@ -66,7 +66,9 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 	if verdicts == nil && err != nil {
 		return fmt.Errorf("no backup was removed: %w", err)
 	}
-	return cmp.Or(j.Print(verdicts, func(w io.Writer) { describePrune(w, verdicts, j.dryRun) }), err)
+
+	printErr := j.Print(verdicts, func(w io.Writer) { describePrune(w, verdicts, j.dryRun) })
+	return cmp.Or(err, printErr)
 }
 
 func describePrune(w io.Writer, verdicts []archive.Verdict, dryRun bool) {
