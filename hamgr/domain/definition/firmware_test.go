@@ -2,16 +2,12 @@ package definition
 
 import (
 	"bytes"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"libvirt.org/go/libvirtxml"
-
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -66,42 +62,5 @@ func TestPutBeside(t *testing.T) {
 			t.Error("half a state was taken for one")
 		}
 		has(state, "a secret")
-	}
-}
-
-// TestKeepVariables: those of an older copy of a guest are kept once. Those that the guest, or hamgr for it, has left here are not.
-func TestKeepVariables(t *testing.T) {
-	const uuid = "6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"
-	for _, c := range []struct {
-		note record
-		kept bool
-	}{
-		{record{}, true},
-		{record{Digest: "all that the guest is"}, false},
-		{record{NVRAM: "it"}, false},
-	} {
-		dir := t.TempDir()
-		h, file := &virt.Host{Images: virt.Images{Own: filepath.Join(dir, "own")}, Log: slog.Default()}, filepath.Join(dir, "g1_VARS.fd")
-		d := &libvirtxml.Domain{UUID: uuid, OS: &libvirtxml.DomainOS{NVRam: &libvirtxml.DomainNVRam{NVRam: file}}}
-		if c.note.NVRAM != "" {
-			c.note.NVRAM = file
-		}
-		must(t, saveRecord(h, uuid, c.note))
-		if err := PreserveNVRAM(h, d); err != nil {
-			t.Errorf("there are none: %v", err)
-		}
-		must(t, os.WriteFile(file, []byte("outdated disks"), 0o600))
-		for range 2 {
-			must(t, PreserveNVRAM(h, d))
-		}
-		kept, err := filepath.Glob(file + ".*")
-		if err != nil || len(kept) == 1 != c.kept || len(kept) > 1 {
-			t.Fatalf("%+v: kept %q, %v", c.note, kept, err)
-		}
-		for _, path := range kept {
-			if text, err := os.ReadFile(path); err != nil || string(text) != "outdated disks" {
-				t.Errorf("%s has %q, %v", path, text, err)
-			}
-		}
 	}
 }

@@ -1,7 +1,6 @@
 package definition
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -36,13 +35,6 @@ type Replaced struct {
 	Definition string `json:"definition,omitempty"` // a copy, which refers to the previous images and UEFI variables
 	TPM        string `json:"tpm,omitempty"`        // a copy
 	TPMPath    string `json:"tpm_path,omitempty"`   // where the copy belongs
-}
-
-// tpmJournal records that the TPM state is being replaced.
-type tpmJournal struct {
-	Replaced
-	Installed []byte `json:"installed"` // the state from the backup
-	Current   string `json:"current"`   // the definition before the restore
 }
 
 // Lock keeps other restores of the guest on this host out until the returned file is closed.
@@ -202,51 +194,6 @@ func (p *RestorePlan) keep(r *Replaced) error {
 		}
 	}
 	return durable.SyncDir(p.from.KeepDir)
-}
-
-func (p *RestorePlan) replaceTPM(r Replaced) error {
-	if r.TPMPath == "" {
-		return nil
-	}
-	if err := os.MkdirAll(p.from.KeepDir, 0o700); err != nil {
-		return err
-	}
-	if err := durable.ReplaceJSON(p.keepPath(".journal"), tpmJournal{r, p.from.Firmware.TPM, p.current}); err != nil {
-		return err
-	}
-	return image.WriteTPMState(r.TPMPath, p.from.Firmware.TPM)
-}
-
-// undoTPM puts the previous TPM state back if a restore replaced it without replacing the definition. A state that
-// has changed since then is left alone.
-func (p *RestorePlan) undoTPM() error {
-	var j tpmJournal
-	err := durable.ReadJSON(p.keepPath(".journal"), &j)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("read %s: %w", p.keepPath(".journal"), err)
-	}
-	state, err := image.ReadStateFile(j.TPMPath)
-	if err == nil && j.Current == p.current && bytes.Equal(state, j.Installed) {
-		err = j.putBack()
-	}
-	if err != nil {
-		return fmt.Errorf("put back the TPM state from %s: %w", j.TPM, err)
-	}
-	return os.Remove(p.keepPath(".journal"))
-}
-
-func (r Replaced) putBack() error {
-	if r.TPM == "" {
-		return os.Remove(r.TPMPath)
-	}
-	previous, err := os.ReadFile(r.TPM)
-	if err != nil {
-		return err
-	}
-	return image.WriteStateFile(r.TPMPath, previous)
 }
 
 // rollBack undoes a failed Install. The copies are deleted only when the TPM state is back in its place.

@@ -2,7 +2,6 @@ package definition
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -234,106 +233,4 @@ func (p *RestorePlan) detachAbsent(ctx context.Context) {
 
 func (p *RestorePlan) warn(format string, args ...any) {
 	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
-}
-
-// review finds the access to the host that the new definition would add. It examines the definition in its final
-// form, with a random path in place of the files that the restore creates.
-func (p *RestorePlan) review(ctx context.Context, granted []guestxml.Access) error {
-	placeholder := "/" + rand.Text()
-	files := map[string]string{}
-	for _, target := range p.from.Targets {
-		files[target] = placeholder
-	}
-	if p.from.Firmware.Variables != nil {
-		files[image.NVRAMTarget] = placeholder
-	}
-	text, err := p.Definition(files)
-	if err != nil {
-		return err
-	}
-	t, err := guestxml.ReadTree(text)
-	if err != nil {
-		return err
-	}
-	_ = image.ResolveTree(ctx, p.host, t) // A volume that is not resolved counts as a privilege.
-	currentVariables := p.tree.FindElement("os/nvram").NotNil().Text()
-	for _, a := range t.HostAccess(placeholder) {
-		switch {
-		case slices.Contains(granted, a), currentVariables != "" && a.What == "nvram: "+currentVariables:
-		case a.ReadOnlyFile != "" && isPublic(a.ReadOnlyFile):
-			p.Reads = append(p.Reads, a.What)
-		default:
-			p.Privileges = append(p.Privileges, a.What)
-		}
-	}
-	return nil
-}
-
-// isPublic reports whether every user of the host can read a file, or it does not exist.
-func isPublic(path string) bool {
-	if !filepath.IsAbs(path) {
-		return false
-	}
-	st, err := os.Stat(path)
-	if err != nil {
-		return errors.Is(err, fs.ErrNotExist)
-	}
-	closed, err := ClosedDir(filepath.Dir(path))
-	return err == nil && closed == "" && st.Mode().IsRegular() && st.Mode()&0o004 != 0
-}
-
-// ClosedDir returns the outermost directory on the way to path that not every user may traverse, or "" if there is
-// none.
-func ClosedDir(path string) (closed string, err error) {
-	path, err = filepath.EvalSymlinks(path)
-	if err != nil {
-		return "", err
-	}
-	for ; ; path = filepath.Dir(path) {
-		st, err := os.Stat(path)
-		if err != nil {
-			return "", err
-		}
-		if st.Mode()&0o001 == 0 {
-			closed = path
-		}
-		if path == filepath.Dir(path) {
-			return closed, nil
-		}
-	}
-}
-
-// WithImages returns a guest's definition with other qcow2 files as its disks. files maps targets to paths. An entry
-// for image.NVRAMTarget replaces the path of the UEFI variables. The cache and discard settings of the disks are
-// preserved. The files come from a backup, so the guest gets a new VM generation ID.
-func WithImages(xml string, files map[string]string) (string, error) {
-	text, err := virt.UserXML(xml)
-	if err != nil {
-		return "", err
-	}
-	t, err := guestxml.ReadTree(text)
-	if err != nil {
-		return "", err
-	}
-	t.RemoveAttr("id")
-	t.RenewGenerationID()
-	for _, disk := range t.Devices("disk") {
-		path := files[virt.TargetDev(disk)]
-		if path == "" {
-			continue
-		}
-		oldDriver := disk.SelectElement("driver").NotNil().Copy()
-		image.SetSource(disk, image.Image{Path: path, Format: "qcow2"}, image.Image{})
-		for _, setting := range []string{"cache", "discard"} {
-			if value := oldDriver.SelectAttrValue(setting, ""); value != "" {
-				disk.SelectElement("driver").CreateAttr(setting, value)
-			} else {
-				disk.SelectElement("driver").RemoveAttr(setting)
-			}
-		}
-	}
-	if path := files[image.NVRAMTarget]; path != "" {
-		t.SetNVRAMPath(path)
-	}
-	return t.String(), nil
 }

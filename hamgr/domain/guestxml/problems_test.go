@@ -79,3 +79,41 @@ func TestBootProblems(t *testing.T) {
 		}
 	}
 }
+
+// Each definition is refused with the given reason in modes that checkpoint memory, and in restart mode.
+func TestMemoryAndFirmwareProblems(t *testing.T) {
+	device := func(xml string) string { return "<devices>" + ownDisk + xml + "</devices>" }
+	for _, c := range []struct{ name, elements, checkpoint, restart string }{
+		{"cells, huge pages and a DIMM", twoCells + hugeBacking + device(`<memory model='dimm'/>`), "", ""},
+		{"virtio-mem", device(`<memory model='virtio-mem'/>`), "model virtio-mem", ""},
+		{"NVDIMM", device(`<memory model='nvdimm'><source><path>/x</path></source></memory>`),
+			"persistent memory", "persistent memory"},
+		{"varstore", `<os><loader type='rom'>/x.fd</loader><varstore path='/x.json'/></os>` + device(""),
+			"<varstore>", "<varstore>"},
+		{"TPM source", device(`<tpm><backend type='emulator'><source type='file' path='/x'/></backend></tpm>`),
+			"remove <source> from <tpm>", "remove <source> from <tpm>"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			text, d := domainWith(t, c.elements)
+			expect := func(mode string, list []string, want string) {
+				got := strings.Join(list, "; ")
+				if want == "" && got != "" || want != "" && strings.Count(got, want) != 1 {
+					t.Errorf("%s: got %q, want %q once", mode, got, want)
+				}
+			}
+			expect("checkpoint", AdmissionProblems(text, d), c.checkpoint)
+			expect("restart", BootAdmissionProblems(text, d), c.restart)
+		})
+	}
+}
+
+func TestEmulatedGuestNeedsSingleBlock(t *testing.T) {
+	const oneCell = `<cpu><numa><cell id='0' cpus='0' memory='512' unit='MiB'/></numa></cpu>`
+	for elements, want := range map[string]int{hugeBacking: 0, oneCell: 0, twoCells: 1, oneCell + dimm(""): 1} {
+		_, d := domainWith(t, elements)
+		d.Type = "qemu"
+		if got := Problems(d); len(got) != want {
+			t.Errorf("%s: got problems %q, want %d", elements, got, want)
+		}
+	}
+}

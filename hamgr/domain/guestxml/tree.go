@@ -4,11 +4,9 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/beevik/etree"
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 )
 
@@ -131,64 +129,4 @@ func Text(e *etree.Element) string {
 	// Without escaping, a line feed in an attribute would be read back as a space.
 	e.WriteTo(&out, &etree.WriteSettings{CanonicalText: true, CanonicalAttrVal: true})
 	return out.String()
-}
-
-// qemuSpace is the XML namespace of <commandline>, which passes arguments to QEMU.
-const qemuSpace = "http://libvirt.org/schemas/domain/qemu/1.0"
-
-// incoming makes QEMU wait for a migration stream. libvirt's own restore is not used for this, because it would lock
-// the domain for as long as the standby waits.
-var incoming = []string{"-incoming", "defer"}
-
-// AwaitState makes the domain wait for a migration stream instead of booting.
-func (t Tree) AwaitState() { t.addArguments(incoming...) }
-
-// DoNotAwaitState undoes AwaitState.
-func (t Tree) DoNotAwaitState() {
-	c := t.SelectElement("commandline").NotNil()
-	args := c.SelectElements("arg")
-	if len(args) != len(withoutIncoming(values(args))) {
-		for _, a := range args[len(args)-len(incoming):] {
-			removeLine(a)
-		}
-	}
-	if c.Parent() != nil && len(c.ChildElements()) == 0 {
-		removeLine(c)
-	}
-}
-
-func (t Tree) addArguments(args ...string) {
-	c := t.SelectElement("commandline")
-	if c == nil {
-		c = t.CreateElement("commandline")
-		c.CreateAttr("xmlns", qemuSpace)
-	}
-	for _, a := range args {
-		arg := c.CreateElement("arg")
-		arg.Space = c.Space
-		arg.CreateAttr("value", a)
-	}
-}
-
-func values(args []*etree.Element) (list []string) {
-	for _, a := range args {
-		list = append(list, a.SelectAttrValue("value", ""))
-	}
-	return list
-}
-
-func withoutIncoming(args []string) []string {
-	if n := len(args) - len(incoming); n >= 0 && slices.Equal(args[n:], incoming) {
-		return args[:n]
-	}
-	return args
-}
-
-// RenewGenerationID gives a guest that has a VM generation ID a new one, and reports whether it has one. Call it
-// whenever a guest goes back in time. A domain controller would otherwise reuse update numbers that its peers have
-// seen, and a random number generator could repeat its output.
-func (t Tree) RenewGenerationID() bool {
-	id := t.SelectElement("genid")
-	id.NotNil().SetText(uuid.NewString())
-	return id != nil
 }

@@ -3,24 +3,17 @@ package hostnet
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
-	"github.com/gopacket/gopacket"
-	"github.com/gopacket/gopacket/layers"
-	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/internal/ethernet"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -232,109 +225,3 @@ func addForwardingEntry(port netlink.Link, mac net.HardwareAddr) error {
 		Family: unix.AF_BRIDGE, State: netlink.NUD_REACHABLE, Flags: netlink.NTF_MASTER,
 	})
 }
-
-var broadcast = net.HardwareAddr{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
-
-// rarpFrame returns a reverse ARP request in which mac asks for its own IP address.
-func rarpFrame(mac net.HardwareAddr) []byte {
-	const reverseRequest = 3
-	return arpFrame(unix.ETH_P_RARP, reverseRequest, mac, mac, net.IPv4zero)
-}
-
-// gratuitousARPFrame returns an ARP request for the sender's own IP address, which updates its neighbours' caches.
-func gratuitousARPFrame(mac net.HardwareAddr, ip net.IP) []byte {
-	const request = 1
-	return arpFrame(unix.ETH_P_ARP, request, mac, make(net.HardwareAddr, 6), ip)
-}
-
-// arpFrame returns a broadcast frame with an ARP (RFC 826) or RARP packet, padded to Ethernet's minimum of 60 bytes.
-func arpFrame(etherType, operation uint16, sender, target net.HardwareAddr, ip net.IP) []byte {
-	b := binary.BigEndian.AppendUint16(slices.Concat[[]byte](broadcast, sender), etherType)
-	b = append(b, 0, 1, 8, 0, 6, 4) // the types and lengths of Ethernet and IPv4 addresses
-	b = binary.BigEndian.AppendUint16(b, operation)
-	b = slices.Concat[[]byte](b, sender, ip.To4(), target, ip.To4())
-	return append(b, make([]byte, 60-len(b))...)
-}
-
-// A switch that snoops IGMP and MLD keeps sending a guest's multicast traffic to its previous host, until the guest
-// reports its groups again. Only virtio-net tells a guest that it has moved, so the host sends it a general query.
-//
-// The queries have the newest versions, because an older one would switch the guest to that version. Their source
-// addresses never win the election of a querier, in case the guest is a router.
-
-// querierMAC is the source of the queries. It is locally administered.
-var querierMAC = net.HardwareAddr{0x02, 'h', 'a', 'm', 'g', 'r'}
-
-// igmpQuery is a general query (RFC 3376, section 4.1) with its checksum. Like the MLD query, it asks for a report
-// within 100 ms, and has the default robustness and query interval.
-var igmpQuery = gopacket.Payload{0x11, 1, 0xec, 0x81, 0, 0, 0, 0, 2, 125, 0, 0}
-
-// groupQueries returns the queries for IPv4 and IPv6. They must be sent only to the guest, not to the network.
-func groupQueries() ([][]byte, error) {
-	const routerAlert = 148
-	igmp, err := ethernet.Frame(
-		layers.Ethernet{SrcMAC: querierMAC, DstMAC: []byte{1, 0, 0x5e, 0, 0, 1}, EthernetType: layers.EthernetTypeIPv4},
-		&layers.IPv4{
-			Version: 4, TOS: 0xc0, TTL: 1, Protocol: layers.IPProtocolIGMP, SrcIP: net.IPv4zero, DstIP: net.IPv4allsys,
-			Options: []layers.IPv4Option{{OptionType: routerAlert, OptionLength: 4, OptionData: []byte{0, 0}}},
-		}, igmpQuery)
-	if err != nil {
-		return nil, err
-	}
-	ip := &layers.IPv6{
-		Version: 6, HopLimit: 1, NextHeader: layers.IPProtocolIPv6HopByHop,
-		SrcIP: net.ParseIP("fe80::ffff:ffff:ffff:ffff"), DstIP: net.IPv6linklocalallnodes,
-	}
-	hopByHop := gopacket.Payload{byte(layers.IPProtocolICMPv6), 0, 5, 2, 0, 0, 1, 0} // a router alert, and padding
-	icmp := &layers.ICMPv6{TypeCode: layers.ICMPv6TypeMLDv1MulticastListenerQueryMessage << 8}
-	_ = icmp.SetNetworkLayerForChecksum(ip) // fails only for layers other than IPv4 and IPv6
-	allNodes := []byte{0x33, 0x33, 0, 0, 0, 1}
-	mld, err := ethernet.Frame(
-		layers.Ethernet{SrcMAC: querierMAC, DstMAC: allNodes, EthernetType: layers.EthernetTypeIPv6},
-		ip, hopByHop, icmp, &layers.MLDv2MulticastListenerQueryMessage{
-			MaximumResponseCode: 100, MulticastAddress: net.IPv6zero,
-			QueriersRobustnessVariable: 2, QueriersQueryIntervalCode: 125,
-		})
-	return [][]byte{igmp, mld}, err
-}
-
-// deviceWriter sends frames out of a network device.
-type deviceWriter struct{ *packet.Conn }
-
-func openDevice(name string) (io.WriteCloser, error) {
-	device, err := rtnl.Interface(name)
-	if err != nil {
-		return nil, err
-	}
-	c, err := packet.Listen(device, packet.Raw, 0, nil) // With protocol 0, the socket receives nothing.
-	if err != nil {
-		return nil, err
-	}
-	return deviceWriter{c}, nil
-}
-
-func (w deviceWriter) Write(frame []byte) (int, error) {
-	return w.WriteTo(frame, &packet.Addr{HardwareAddr: broadcast})
-}
-
-func sendFrames(device string, frames [][]byte) error {
-	w, err := openDevice(device)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
-	return writeFrames(w, frames)
-}
-
-func writeFrames(w io.Writer, frames [][]byte) error {
-	for _, f := range frames {
-		if _, err := w.Write(f); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// isPlain reports whether a frame that the host sends on a bridge's own device reaches the networks of all its guests.
-// On any other bridge, the frame must enter at the guest's tap (input.Inject), which takes longer to set up.
-func isPlain(bridge netlink.Link) bool { return isBridge(bridge) && !filtersVLANs(bridge) }

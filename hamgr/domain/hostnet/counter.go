@@ -1,21 +1,14 @@
 package hostnet
 
 import (
-	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"net"
-	"slices"
-	"sync"
-	"time"
 
 	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
-
-	"github.com/hamgr/hamgr/hamgr/tickle"
 )
 
 // counter counts the frames that match a filter on some ports. It has one packet socket for each port. It never reads
@@ -99,52 +92,3 @@ func fromMAC(mac net.HardwareAddr) []bpf.Instruction {
 		bpf.RetConstant{Val: 0}, // no match
 	}
 }
-
-// Replies has a packet socket on each tap of a guest, which receives the guest's replies to clients.
-type Replies counter
-
-// WatchReplies opens the sockets. If that fails for some taps, it returns the others together with the error.
-func WatchReplies(nics []NIC) (r Replies, err error) {
-	for _, n := range nics {
-		var c counter
-		tap, e := netlink.LinkByName(n.Tap)
-		if e == nil {
-			c, e = newCounter(slices.Concat(fromGuest, isReply), tap)
-		}
-		r, err = append(r, c...), errors.Join(err, e)
-	}
-	return r, err
-}
-
-// Close closes all sockets.
-func (r Replies) Close() { counter(r).close() }
-
-// First waits for the first reply and returns its time, or zero if ctx ends before. It closes all sockets.
-func (r Replies) First(ctx context.Context) (at time.Time) {
-	defer context.AfterFunc(ctx, r.Close)()
-	var once sync.Once
-	var all sync.WaitGroup
-	for _, socket := range r {
-		all.Go(func() {
-			if _, _, err := socket.ReadFrom(make([]byte, 1)); err == nil { // Otherwise the socket or the tap is gone.
-				once.Do(func() { at = time.Now(); r.Close() })
-			}
-			socket.Close()
-		})
-	}
-	all.Wait()
-	return at
-}
-
-// fromGuest is a BPF filter that drops the packets that are sent to the guest.
-var fromGuest = []bpf.Instruction{
-	bpf.LoadExtension{Num: bpf.ExtType},
-	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.PACKET_OUTGOING, SkipTrue: 1},
-	bpf.RetConstant{Val: 0},
-}
-
-// isReply is a BPF filter that accepts TCP segments with the ACK flag. A restored guest also sends announcements and
-// requests, but no client is waiting for those.
-var isReply = tickle.Filter(tcpACK)
-
-const tcpACK = 0x10

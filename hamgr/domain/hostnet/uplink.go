@@ -197,9 +197,3 @@ func (s *segment) accessThrough(port netlink.Link) (Access, error) {
 	}
 	return access, nil
 }
-
-// VLANs returns the VLANs that the port is in. It returns only 0 for a port without VLANs.
-func (p Port) VLANs() []int {
-	main := p.mainVLAN()
-	return append([]int{main}, slices.DeleteFunc(parseVLANs(p.Trunk), func(id int) bool { return id == main })...)
-}

@@ -2,7 +2,6 @@ package hostnet
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -103,14 +102,6 @@ func TestVLANInterfacesShareTheirCable(t *testing.T) {
 	for i, want := range []string{"eth1", "eth1", "orphan", "pair"} {
 		if got := links.belowVLAN(links[i]).Attrs().Name; got != want {
 			t.Errorf("got %s below %s, want %s", got, links[i].Attrs().Name, want)
-		}
-	}
-}
-
-func TestVLANsOfAPort(t *testing.T) {
-	for port, want := range map[Port][]int{{}: {0}, {Trunk: "2,3"}: {2, 3}, {VLAN: 3, Trunk: "2,3"}: {3, 2}} {
-		if got := port.VLANs(); !slices.Equal(got, want) {
-			t.Errorf("%+v: got %v, want %v", port, got, want)
 		}
 	}
 }

@@ -4,12 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -17,7 +12,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
 // memoryNeeds is how many bytes of each kind of memory one or more guests need.
@@ -144,105 +138,4 @@ func poolProblems(sys, subject string, needs memoryNeeds) (list finding.List) {
 		}
 	}
 	return list.Sorted()
-}
-
-// freeHugePages returns how many pages of a kind are neither used nor reserved. It includes those that the kernel may
-// allocate on demand (nr_overcommit_hugepages).
-func freeHugePages(sys string, kind guestxml.MemoryKind) uint64 {
-	pool := fmt.Sprintf("hugepages/hugepages-%dkB", kind.PageSize>>10)
-	count := func(name string) uint64 { return sysfile.Number(filepath.Join(sys, "kernel/mm", pool), name) }
-	allowed, surplus := count("nr_overcommit_hugepages"), count("surplus_hugepages")
-	free := allowed - min(allowed, surplus)
-	if kind.Nodes == "" {
-		free += count("free_hugepages")
-		return free - min(free, count("resv_hugepages"))
-	}
-	for _, node := range guestxml.ParseSet(kind.Nodes) {
-		free += sysfile.Number(filepath.Join(nodeDir(sys, node), pool), "free_hugepages")
-	}
-	return free
-}
-
-// availableFields are the fields of a NUMA node's meminfo that count as available.
-var availableFields = []string{"MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:"}
-
-// availableOnNodes returns the free and the reclaimable memory of some NUMA nodes, in bytes. A strictly bound guest
-// that needs more would trigger the OOM killer, however much memory the other nodes have.
-//
-// known is false if the nodes are all that the host has. The figure for the whole host is more accurate then.
-func availableOnNodes(sys, nodes string) (bytes uint64, known bool) {
-	set := guestxml.ParseSet(nodes)
-	if len(missingFrom(set, readSet(sys, "devices/system/node/has_memory"))) == 0 {
-		return 0, false
-	}
-	for _, node := range set {
-		text, err := os.ReadFile(filepath.Join(nodeDir(sys, node), "meminfo"))
-		if err != nil {
-			return 0, false
-		}
-		for line := range strings.Lines(string(text)) {
-			var name string
-			var kib uint64
-			_, err := fmt.Sscanf(line, "Node %d %s %d kB", new(uint), &name, &kib)
-			if err == nil && slices.Contains(availableFields, name) {
-				bytes += kib << 10
-			}
-		}
-	}
-	return bytes, len(set) > 0
-}
-
-func nodeDir(sys string, node uint) string {
-	return filepath.Join(sys, "devices/system/node", fmt.Sprint("node", node))
-}
-
-// MemoryInfo returns a value from /proc/meminfo, such as MemAvailable, in bytes.
-func MemoryInfo(name string) (uint64, error) {
-	text, err := os.ReadFile("/proc/meminfo")
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(text)) {
-		var kib uint64
-		n, _ := fmt.Sscanf(line, name+": %d kB", &kib)
-		if n == 1 {
-			return kib << 10, nil
-		}
-	}
-	return 0, fmt.Errorf("/proc/meminfo has no %s", name)
-}
-
-const (
-	onlineCPUs  = "devices/system/cpu/online"
-	onlineNodes = "devices/system/node/online"
-)
-
-// pinnedCPUs returns the CPUs of this host that a guest is pinned to. A definition may also name CPUs that do not
-// exist, as in cpuset='0-255'; other hosts need not have those either.
-func pinnedCPUs(sys string, d *libvirtxml.Domain) []uint {
-	online := readSet(sys, onlineCPUs)
-	return slices.DeleteFunc(guestxml.PinnedCPUs(d), func(cpu uint) bool { return !slices.Contains(online, cpu) })
-}
-
-// pinningProblems returns the reasons why this host lacks the CPUs or NUMA nodes that a guest is pinned to. cpus is the
-// result of pinnedCPUs on the guest's host. If sysfs cannot be read, the start of the standby decides.
-func pinningProblems(sys string, d *libvirtxml.Domain, cpus []uint) (list finding.List) {
-	check := func(what string, pinned, online []uint, elements string) {
-		if missing := missingFrom(online, pinned); len(online) > 0 && len(missing) > 0 {
-			list = append(list, finding.Block(finding.Pinning, "the guest is pinned to %s %s, which this host lacks",
-				what, strings.ReplaceAll(strings.Trim(fmt.Sprint(missing), "[]"), " ", ",")).
-				Advise("change the guest's %s (virsh edit), and restart the guest", elements))
-		}
-	}
-	check("CPU", cpus, readSet(sys, onlineCPUs), "<cputune> or cpuset")
-	check("NUMA node", guestxml.PinnedNodes(d), readSet(sys, onlineNodes), "<numatune> or <nodemask>")
-	return list
-}
-
-// readSet reads a list of CPUs or nodes from sysfs. It returns nil if the file cannot be read.
-func readSet(sys, file string) []uint { return guestxml.ParseSet(virt.ReadSysFile(sys, file)) }
-
-// missingFrom returns the members of wanted that are not in set.
-func missingFrom(set, wanted []uint) []uint {
-	return slices.DeleteFunc(slices.Clone(wanted), func(n uint) bool { return slices.Contains(set, n) })
 }

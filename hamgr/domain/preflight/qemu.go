@@ -2,11 +2,8 @@ package preflight
 
 import (
 	"cmp"
-	"context"
-	"encoding/xml"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirt"
@@ -56,94 +53,4 @@ func checkEmulator(c *libvirt.Connect, d *libvirtxml.Domain, guestVersion string
 				standard)}, nil
 	}
 	return nil, err
-}
-
-// usesHostCPU reports whether a guest gets its host's CPU model, whichever that is. That applies only with KVM.
-func usesHostCPU(d *libvirtxml.Domain) bool {
-	return d.Type == "kvm" && d.CPU != nil && (d.CPU.Mode == "host-passthrough" || d.CPU.Mode == "maximum")
-}
-
-// HostCPU returns libvirt's XML description of this host's CPU.
-func HostCPU(ctx context.Context, h *virt.Host) (string, error) {
-	return virt.Query(ctx, h, "get the host's CPU model", func(c *libvirt.Connect) (string, error) {
-		caps, err := virt.Capabilities(c)
-		if err != nil {
-			return "", err
-		}
-		cpu, err := xml.Marshal(caps.Host.CPU)
-		return string(cpu), err
-	})
-}
-
-// CheckCPU checks that this host's CPU has every feature that the guest uses. For a running guest, d lists those
-// features even with host-model; see virt.PortableXML. A guest that uses its host's CPU model needs an identical CPU.
-// sourceCPU is then the HostCPU of the guest's host, or empty if the guest will be booted and can use any CPU.
-func CheckCPU(c *libvirt.Connect, d *libvirtxml.Domain, sourceCPU string) (finding.List, error) {
-	const advice = "choose a CPU model that all hosts support (hamgr tune GUEST --cpu)"
-	if d.CPU == nil || d.CPU.Mode == "host-model" || d.OS == nil || d.OS.Type == nil {
-		return nil, nil
-	}
-	if usesHostCPU(d) {
-		if sourceCPU == "" {
-			return nil, nil
-		}
-		if result, err := c.CompareCPU(sourceCPU, 0); err != nil || result == libvirt.CPU_COMPARE_IDENTICAL {
-			return nil, err
-		}
-		return finding.List{finding.Block(finding.CPUModel,
-			"the guest uses its host's CPU model (%s), and this host has a different one", d.CPU.Mode).
-			Advise(advice)}, nil
-	}
-	problem, err := compareCPU(c, d, *d.CPU)
-	if problem != "" {
-		return finding.List{finding.Block(finding.CPUModel,
-			"its CPU lacks features that the guest uses (%s)", problem).Advise(advice)}, nil
-	}
-	return nil, err
-}
-
-// compareCPU returns libvirt's reason why this host cannot give the guest a CPU, or "" if it can. Like libvirt's own
-// check before a start, it skips a CPU with check='none', and adds the physical CPU's features for check='partial'.
-func compareCPU(c *libvirt.Connect, d *libvirtxml.Domain, cpu libvirtxml.DomainCPU) (problem string, err error) {
-	if cpu.Check == "none" {
-		return "", nil
-	}
-	caps, err := virt.Capabilities(c)
-	if err != nil {
-		return "", err
-	}
-	if cpu = comparableCPU(cpu, caps.Host.CPU); cpu.Check == "partial" {
-		if cpu.Features, err = disablePhysical(c, cpu.Features, caps.Host.CPU); err != nil {
-			return "", err
-		}
-	}
-	text, err := xml.Marshal(cpu)
-	if err != nil {
-		return "", err
-	}
-	const explain = libvirt.CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE
-	machine := guestxml.Machine(d)
-	_, err = c.CompareHypervisorCPU(guestxml.Devices(d).Emulator, machine.Arch, machine.Machine, d.Type, string(text),
-		explain)
-	if cause, ok := errors.AsType[libvirt.Error](err); ok && cause.Code == libvirt.ERR_CPU_INCOMPATIBLE {
-		return cause.Message, nil
-	}
-	return "", err
-}
-
-// comparableCPU removes the requirements that libvirt's model of a suitable host need not meet. QEMU derives ht and
-// cmp_legacy from the guest's topology, and offers topoext only on request. Features that the guest does not use are
-// irrelevant, even if it forbids them.
-func comparableCPU(cpu libvirtxml.DomainCPU, physical *libvirtxml.CapsHostCPU) libvirtxml.DomainCPU {
-	ignored := []string{"ht", "cmp_legacy"}
-	if physical != nil && slices.Contains(physical.FeatureFlags, libvirtxml.CapsHostCPUFeatureFlag{Name: "topoext"}) {
-		ignored = append(ignored, "topoext")
-	}
-	cpu.Match, cpu.Features = "", slices.Clone(cpu.Features)
-	for i, f := range cpu.Features {
-		if f.Policy == "forbid" || slices.Contains(ignored, f.Name) {
-			cpu.Features[i].Policy = "disable"
-		}
-	}
-	return cpu
 }

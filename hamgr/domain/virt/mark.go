@@ -2,8 +2,6 @@ package virt
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 	"strconv"
 
 	"github.com/beevik/etree"
@@ -132,91 +130,6 @@ func restoreOriginal(t guestxml.Tree, m *Mark) {
 	for _, tap := range m.Original.SelectElements("interface") {
 		if i, err := strconv.Atoi(tap.SelectAttrValue("index", "")); err == nil && i >= 0 && i < len(nics) {
 			SetTapName(nics[i], tap.SelectAttrValue("dev", ""))
-		}
-	}
-}
-
-// CopyElement returns a deep copy of e, or nil if e is nil.
-func CopyElement(e *etree.Element) *etree.Element {
-	if e == nil {
-		return nil
-	}
-	return e.Copy()
-}
-
-// TargetDev returns the name in a device's <target dev=...>, such as vda for a disk, or "" if it has none.
-func TargetDev(device *etree.Element) string {
-	return device.SelectElement("target").NotNil().SelectAttrValue("dev", "")
-}
-
-// SetTapName sets the name of an interface's tap device. With an empty name, libvirt chooses one.
-func SetTapName(nic *etree.Element, name string) {
-	target := nic.SelectElement("target")
-	switch {
-	case name != "" && target == nil:
-		nic.CreateElement("target").CreateAttr("dev", name)
-	case name != "":
-		target.CreateAttr("dev", name)
-	case target != nil:
-		target.RemoveAttr("dev")
-		if len(target.Attr) == 0 {
-			guestxml.Put(nic, "target", nil)
-		}
-	}
-}
-
-// QEMU empties a guest's output files when it starts. A standby or a trial must not do that, because the files contain
-// what the guest wrote when it ran on this host, or what it is writing now if they are on shared storage.
-
-// logsOf returns the elements that name the log files of a guest's character devices, by their paths. A serial port and
-// its console have one element each.
-func logsOf(t guestxml.Tree) map[string][]*etree.Element {
-	logs := map[string][]*etree.Element{}
-	for _, e := range t.FindElements("devices/*/log") {
-		logs[e.SelectAttrValue("file", "")] = append(logs[e.SelectAttrValue("file", "")], e)
-	}
-	for _, e := range t.FindElements("devices/*[@type='file']/source[@path]") {
-		logs[e.SelectAttrValue("path", "")] = append(logs[e.SelectAttrValue("path", "")], e)
-	}
-	return logs
-}
-
-// SpareOutputFiles makes a domain append to its logs, and stops it from recording sound to a file. It adds the user's
-// settings to original, which is part of the domain's Mark.
-func SpareOutputFiles(t guestxml.Tree, original *etree.Element) {
-	logs := logsOf(t)
-	for _, path := range slices.Sorted(maps.Keys(logs)) {
-		if mode := logs[path][0].SelectAttrValue("append", ""); mode != "on" {
-			record := original.CreateElement("log")
-			record.CreateAttr("path", path)
-			record.CreateAttr("append", mode)
-		}
-		for _, e := range logs[path] {
-			e.CreateAttr("append", "on")
-		}
-	}
-	for _, e := range t.FindElements("devices/audio[@type='file']") {
-		original.AddChild(e.Copy())
-		e.CreateAttr("type", "none")
-		e.RemoveAttr("path")
-	}
-}
-
-// restoreOutputFiles undoes SpareOutputFiles.
-func restoreOutputFiles(t guestxml.Tree, original *etree.Element) {
-	logs := logsOf(t)
-	for _, record := range original.SelectElements("log") {
-		for _, e := range logs[record.SelectAttrValue("path", "")] {
-			if e.CreateAttr("append", record.SelectAttrValue("append", "")).Value == "" {
-				e.RemoveAttr("append")
-			}
-		}
-	}
-	for _, recorded := range original.SelectElements("audio") {
-		for _, e := range t.Devices("audio") {
-			if e.SelectAttrValue("id", "") == recorded.SelectAttrValue("id", "") {
-				e.Attr = recorded.Copy().Attr
-			}
 		}
 	}
 }

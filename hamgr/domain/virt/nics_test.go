@@ -1,9 +1,11 @@
 package virt
 
 import (
+	"slices"
 	"testing"
 
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
@@ -49,5 +51,26 @@ func TestLinkThatIsDefinedAsDown(t *testing.T) {
 			t.Errorf("%+v: got %v (%v)", c, got, err)
 		}
 		check.Must(t, h.Destroy(t.Context(), "nics"))
+	}
+}
+
+// TestNICs: what libvirt does to a tap besides is known from the domain's XML.
+func TestNICs(t *testing.T) {
+	var d libvirtxml.Domain
+	err := d.Unmarshal(`<domain type='kvm'><name>g1</name><devices>
+		<interface type='bridge'><mac address='52:54:00:00:00:01'/><source bridge='br0'/><target dev='vnet0'/></interface>
+		<interface type='bridge'><mac address='52:54:00:00:00:02'/><source bridge='ovs0'/>
+			<virtualport type='openvswitch'><parameters interfaceid='fa634761-98f6-40c2-bc7a-8ceeb54e746e'/></virtualport><target dev='vnet1'/></interface>
+		<interface type='bridge'><mac address='52:54:00:00:00:03'/><source bridge='br0'/><target dev='vnet2'/><filterref filter='clean-traffic'/></interface>
+	</devices></domain>`)
+	must(t, err)
+	want := []NIC{
+		{Tap: "vnet0", MAC: "52:54:00:00:00:01", Bridge: "br0", Network: "br0"},
+		{Tap: "vnet1", MAC: "52:54:00:00:00:02", Bridge: "ovs0", Network: "ovs0", OpenVSwitch: true,
+			Port: hostnet.Port{Interface: "fa634761-98f6-40c2-bc7a-8ceeb54e746e"}},
+		{Tap: "vnet2", MAC: "52:54:00:00:00:03", Bridge: "br0", Network: "br0", Filtered: true},
+	}
+	if got := NICsOf(&d); !slices.Equal(got, want) {
+		t.Errorf("%+v", got)
 	}
 }

@@ -28,16 +28,3 @@ func TestClockInLocalTime(t *testing.T) {
 		}
 	}
 }
-
-// TestStays: a device of the host does not move.
-func TestStays(t *testing.T) {
-	for devices, stays := range map[string]bool{bootedDisk: false, bootedDisk + pciDevice("0x01"): true} {
-		var i Info
-		d, err := guestxml.Parse("<domain type='kvm'><name>g1</name><devices>" + devices + "</devices></domain>")
-		must(t, err)
-		i.Domain = d
-		if got := i.Stays(); (got != "") != stays {
-			t.Errorf("%s: %q", devices, got)
-		}
-	}
-}

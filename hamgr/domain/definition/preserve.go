@@ -1,0 +1,85 @@
+package definition
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
+)
+
+// A host may have an older copy of a guest, with saved memory and UEFI variables of its own. Those are replaced when
+// the guest takes over here. They may be the user's only copy, so hamgr first keeps them under a name with a timestamp.
+// That is unnecessary if the definition is recorded (see IsRecorded): the files are then from an earlier run of the
+// protected guest itself.
+
+// managedSaveDir is where libvirt stores the memory of domains for virsh managedsave.
+const managedSaveDir = "/var/lib/libvirt/qemu/save"
+
+// PreserveSavedMemory keeps a domain's saved memory before libvirt removes it. virsh restore accepts the kept file.
+func PreserveSavedMemory(h *virt.Host, d *libvirt.Domain) error {
+	if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
+		return err
+	}
+	name, nameErr := d.GetName()
+	uuid, uuidErr := d.GetUUIDString()
+	if err := errors.Join(nameErr, uuidErr); err != nil {
+		return err
+	}
+	return preserveFile(h, uuid, filepath.Join(managedSaveDir, name+".save"), os.Link)
+}
+
+// discardSavedMemory makes sure that the domain's next start does not resume from saved memory.
+func discardSavedMemory(h *virt.Host, d *libvirt.Domain) error {
+	if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
+		return err
+	}
+	if err := PreserveSavedMemory(h, d); err != nil {
+		return err
+	}
+	return d.ManagedSaveRemove(0)
+}
+
+// PreserveNVRAM keeps a copy of a domain's UEFI variables before a replica overwrites them.
+func PreserveNVRAM(h *virt.Host, d *libvirtxml.Domain) error {
+	path := guestxml.VariablesFile(d)
+	if path == "" || path == loadRecord(h, d.UUID).NVRAM { // That file was created for an earlier standby.
+		return nil
+	}
+	return preserveFile(h, d.UUID, path, func(from, to string) error {
+		data, err := os.ReadFile(from)
+		if err != nil {
+			return err
+		}
+		return durable.Replace(to, data)
+	})
+}
+
+// preserveFile calls duplicate to keep a guest's file under a name that ends with its modification time.
+func preserveFile(h *virt.Host, uuid, path string, duplicate func(from, to string) error) error {
+	if recorded, _ := IsRecorded(h, uuid); recorded {
+		return nil
+	}
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	kept := path + info.ModTime().Format(".20060102-150405")
+	if _, err := os.Lstat(kept); !errors.Is(err, fs.ErrNotExist) {
+		return err // If err is nil, this version of the file has been kept already.
+	}
+	if err := duplicate(path, kept); err != nil {
+		return err
+	}
+	h.Log.Warn("renamed a file of an older copy of the guest, to keep it", "file", path, "kept", kept)
+	return nil
+}

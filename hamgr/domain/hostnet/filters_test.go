@@ -1,0 +1,141 @@
+package hostnet
+
+import (
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mdlayher/packet"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/test/bridge"
+)
+
+// TestFilters: what a firewall drops between the ports of a bridge is found by trying, with what helps; and nothing stays.
+func TestFilters(t *testing.T) {
+	host := bridge.NewHost(t)
+	must := host.Must
+	host.Bridge("br0")
+	before, err := bridge.Traces()
+	must(err)
+	try := func(what, want string) {
+		t.Helper()
+		if got, err := Filters(t.Context(), "br0"); err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: %q, %v", what, got, err)
+		}
+	}
+	try("no firewall", "")
+	for _, c := range []struct {
+		what    string
+		family  string
+		setting string // by which the rules apply to bridged packets
+		want    string
+	}{
+		{"as with Docker", "ip", "bridge-nf-call-iptables", "drops IPv4 packets"},
+		{"IPv6", "ip6", "bridge-nf-call-ip6tables", "drops IPv6 packets"},
+		{"rules for bridges", "bridge", "", "a bridge filter"},
+	} {
+		forward(t, c.family, "drop")
+		if c.setting != "" {
+			path := "/proc/sys/net/bridge/" + c.setting
+			if _, err := os.Stat(path); err != nil {
+				t.Skip("this kernel has no br_netfilter:", err)
+			}
+			must(os.WriteFile(path, []byte("1"), 0))
+			try(c.what, c.want)
+			must(os.WriteFile(path, []byte("0"), 0)) // the advice
+			try(c.what+", after the advice", "")
+			must(os.WriteFile(path, []byte("1"), 0))
+		} else {
+			try(c.what, c.want)
+		}
+		forward(t, c.family, "accept")
+		try(c.what+", accepted", "")
+	}
+	if after, err := bridge.Traces(); err != nil || after != before {
+		t.Errorf("%s is there, %v; before: %s", after, err, before)
+	}
+}
+
+// TestPackets: a guest is cut off when what is sent to it arrives here and does not get through, and not before; that ends when the cause is mended, and
+// also when packets come through.
+func TestPackets(t *testing.T) {
+	host := bridge.NewHost(t)
+	must := host.Must
+	host.Bridge("br0")
+	must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth1"), PeerName: "switch"}))
+	must(bridge.PlugIn("br0", "eth1"))
+	qemu := host.Tap("vnet0", "br0")
+	host.Up("switch")
+	network, err := rtnl.Interface("switch")
+	must(err)
+	out, err := packet.Listen(network, packet.Raw, unix.ETH_P_ALL, nil)
+	must(err)
+	defer out.Close()
+	guest, client := net.HardwareAddr{2, 0, 0, 0, 0, 1}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
+	arrive := func() {
+		for range minDropped {
+			_, err := out.WriteTo(bridge.IPFrame(client, guest, false, unix.IPPROTO_UDP, nil, 0, false)[bridge.VnetHeader:], &packet.Addr{HardwareAddr: guest})
+			must(err)
+		}
+	}
+	call := "/proc/sys/net/bridge/bridge-nf-call-iptables"
+	if _, err := os.Stat(call); err != nil {
+		t.Skip("this kernel has no br_netfilter:", err)
+	}
+	must(os.WriteFile(call, []byte("1"), 0))
+	reach := Reach{Guest: "g1", NICs: []NIC{{Tap: "vnet0", MAC: guest.String(), Bridge: "br0"}}}
+	defer reach.Close()
+	for _, c := range []struct {
+		what string
+		do   func()
+		want string
+	}{
+		{"it begins", func() {}, ""},
+		{"it boots, and its bridge looks for it where it was", func() {
+			must(addForwardingEntry(host.Link("eth1"), guest))
+			arrive()
+		}, ""},
+		{"it sends something, and nobody else does", func() {
+			forward(t, "ip", "drop")
+			_, err := unix.Write(qemu, bridge.IPFrame(guest, client, false, unix.IPPROTO_UDP, nil, 0, false))
+			must(err)
+		}, ""},
+		{"the firewall drops what is sent", arrive, "vnet0: the firewall drops IPv4 packets that br0 forwards"},
+		{"it does still", func() { reach.monitors[0].testedAt = time.Time{} }, "the firewall drops"},
+		{"the firewall is mended, and nobody sends anything", func() { forward(t, "ip", "accept"); reach.monitors[0].testedAt = time.Time{} }, ""},
+		{"the ports are isolated", func() {
+			for _, name := range []string{"eth1", "vnet0"} {
+				link, err := netlink.LinkByName(name)
+				must(err)
+				must(netlink.LinkSetIsolated(link, true))
+			}
+			reach.monitors[0].testedAt = time.Time{}
+			arrive()
+		}, "bridge link set dev eth1 isolated off"},
+		{"they are still", func() { reach.monitors[0].testedAt = time.Time{} }, "bridge link set dev eth1 isolated off"},
+		{"packets get through", func() {
+			link, err := netlink.LinkByName("eth1")
+			must(err)
+			must(netlink.LinkSetIsolated(link, false))
+			arrive()
+		}, ""},
+		{"a firewall drops some of them", func() { forward(t, "ip", "drop"); arrive() }, ""},
+	} {
+		c.do()
+		for until := time.Now().Add(10 * time.Second); ; { // packets may take a moment
+			got, err := reach.Look(t.Context(), nil)
+			must(err)
+			if strings.Contains(got, c.want) && (got == "") == (c.want == "") {
+				break
+			}
+			if time.Now().After(until) {
+				t.Fatalf("%s: %q", c.what, got)
+			}
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package hostnet
+
+import (
+	"io"
+
+	"github.com/mdlayher/packet"
+	"github.com/vishvananda/netlink"
+
+	"github.com/hamgr/hamgr/internal/rtnl"
+)
+
+// deviceWriter sends frames out of a network device.
+type deviceWriter struct{ *packet.Conn }
+
+func openDevice(name string) (io.WriteCloser, error) {
+	device, err := rtnl.Interface(name)
+	if err != nil {
+		return nil, err
+	}
+	c, err := packet.Listen(device, packet.Raw, 0, nil) // With protocol 0, the socket receives nothing.
+	if err != nil {
+		return nil, err
+	}
+	return deviceWriter{c}, nil
+}
+
+func (w deviceWriter) Write(frame []byte) (int, error) {
+	return w.WriteTo(frame, &packet.Addr{HardwareAddr: broadcast})
+}
+
+func sendFrames(device string, frames [][]byte) error {
+	w, err := openDevice(device)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	return writeFrames(w, frames)
+}
+
+func writeFrames(w io.Writer, frames [][]byte) error {
+	for _, f := range frames {
+		if _, err := w.Write(f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isPlain reports whether a frame that the host sends on a bridge's own device reaches the networks of all its guests.
+// On any other bridge, the frame must enter at the guest's tap (input.Inject), which takes longer to set up.
+func isPlain(bridge netlink.Link) bool { return isBridge(bridge) && !filtersVLANs(bridge) }

@@ -1,0 +1,78 @@
+package preflight
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/sysfile"
+)
+
+// freeHugePages returns how many pages of a kind are neither used nor reserved. It includes those that the kernel may
+// allocate on demand (nr_overcommit_hugepages).
+func freeHugePages(sys string, kind guestxml.MemoryKind) uint64 {
+	pool := fmt.Sprintf("hugepages/hugepages-%dkB", kind.PageSize>>10)
+	count := func(name string) uint64 { return sysfile.Number(filepath.Join(sys, "kernel/mm", pool), name) }
+	allowed, surplus := count("nr_overcommit_hugepages"), count("surplus_hugepages")
+	free := allowed - min(allowed, surplus)
+	if kind.Nodes == "" {
+		free += count("free_hugepages")
+		return free - min(free, count("resv_hugepages"))
+	}
+	for _, node := range guestxml.ParseSet(kind.Nodes) {
+		free += sysfile.Number(filepath.Join(nodeDir(sys, node), pool), "free_hugepages")
+	}
+	return free
+}
+
+// availableFields are the fields of a NUMA node's meminfo that count as available.
+var availableFields = []string{"MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:"}
+
+// availableOnNodes returns the free and the reclaimable memory of some NUMA nodes, in bytes. A strictly bound guest
+// that needs more would trigger the OOM killer, however much memory the other nodes have.
+//
+// known is false if the nodes are all that the host has. The figure for the whole host is more accurate then.
+func availableOnNodes(sys, nodes string) (bytes uint64, known bool) {
+	set := guestxml.ParseSet(nodes)
+	if len(missingFrom(set, readSet(sys, "devices/system/node/has_memory"))) == 0 {
+		return 0, false
+	}
+	for _, node := range set {
+		text, err := os.ReadFile(filepath.Join(nodeDir(sys, node), "meminfo"))
+		if err != nil {
+			return 0, false
+		}
+		for line := range strings.Lines(string(text)) {
+			var name string
+			var kib uint64
+			_, err := fmt.Sscanf(line, "Node %d %s %d kB", new(uint), &name, &kib)
+			if err == nil && slices.Contains(availableFields, name) {
+				bytes += kib << 10
+			}
+		}
+	}
+	return bytes, len(set) > 0
+}
+
+func nodeDir(sys string, node uint) string {
+	return filepath.Join(sys, "devices/system/node", fmt.Sprint("node", node))
+}
+
+// MemoryInfo returns a value from /proc/meminfo, such as MemAvailable, in bytes.
+func MemoryInfo(name string) (uint64, error) {
+	text, err := os.ReadFile("/proc/meminfo")
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(text)) {
+		var kib uint64
+		n, _ := fmt.Sscanf(line, name+": %d kB", &kib)
+		if n == 1 {
+			return kib << 10, nil
+		}
+	}
+	return 0, fmt.Errorf("/proc/meminfo has no %s", name)
+}

@@ -1,0 +1,68 @@
+package preflight
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// HostLocalNetworks returns the guest's libvirt networks that exist separately on each host: the isolated, NATed and
+// routed ones. Connections through them break when the guest moves, because the new host has another address, and does
+// not have the old host's NAT state.
+func HostLocalNetworks(ctx context.Context, h *virt.Host, i virt.Info) ([]string, error) {
+	return virt.Query(ctx, h, "read the networks of "+i.Name, func(c *libvirt.Connect) (names []string, err error) {
+		for _, nic := range guestxml.Devices(i.Domain).Interfaces {
+			networks, err := networksOf(c, nic.Source)
+			if err != nil {
+				return nil, err
+			}
+			for _, n := range networks {
+				isLocal := n.Forward == nil || slices.Contains([]string{"", "nat", "route", "open"}, n.Forward.Mode)
+				if isLocal && !slices.Contains(names, n.Name) {
+					names = append(names, n.Name)
+				}
+			}
+		}
+		return names, nil
+	})
+}
+
+// networksOf returns the libvirt networks that an interface uses, whether it names the network or only its bridge.
+func networksOf(c *libvirt.Connect, source *libvirtxml.DomainInterfaceSource) (found []libvirtxml.Network, err error) {
+	var names []string
+	switch {
+	case source != nil && source.Network != nil:
+		names = []string{source.Network.Network}
+	case source != nil && source.Bridge != nil:
+		// libvirt may have been installed without its network driver.
+		if names, err = c.ListNetworks(); err != nil && !virt.HasCode(err, libvirt.ERR_NO_SUPPORT) && !noNetworkDaemon(err) {
+			return nil, fmt.Errorf("list the networks: %w", err)
+		}
+	}
+	for _, name := range names {
+		network, _, err := lookupNetwork(c, name)
+		switch {
+		case source.Bridge != nil && virt.HasCode(err, libvirt.ERR_NO_NETWORK): // It has just been removed.
+		case err != nil:
+			return nil, fmt.Errorf("read network %s: %w", name, err)
+		case source.Bridge == nil && network.Forward != nil && network.Forward.Mode == "bridge" && network.Bridge != nil:
+			bridge := libvirtxml.DomainInterfaceSourceBridge{Bridge: network.Bridge.Name} // It may be another network's.
+			return networksOf(c, &libvirtxml.DomainInterfaceSource{Bridge: &bridge})
+		case source.Bridge == nil, network.Bridge != nil && network.Bridge.Name == source.Bridge.Bridge:
+			found = append(found, network)
+		}
+	}
+	return found, nil
+}
+
+// noNetworkDaemon reports whether a modular libvirt could not connect to virtnetworkd, which bridges do not need.
+func noNetworkDaemon(err error) bool {
+	return virt.HasCode(err, libvirt.ERR_SYSTEM_ERROR) && strings.Contains(err.Error(), "virtnetworkd")
+}

@@ -1,0 +1,16 @@
+package virt
+
+import "testing"
+
+// TestRepeatable: what has an effect of its own each time is not sent again when libvirtd was restarted.
+func TestRepeatable(t *testing.T) {
+	for line, want := range map[string]bool{
+		`{"execute":"query-status"}`: true, `{ "execute": "qom-get", "arguments": {}}`: true,
+		`{"execute":"stop"}`: true, `{"execute":"migrate-set-parameters","arguments":{"max-bandwidth":1}}`: true,
+		`{"execute":"cont"}`: false, `{"execute":"migrate","arguments":{"uri":"query-"}}`: false, `{"execute":"drive-mirror","arguments":{"execute":"stop"}}`: false,
+	} {
+		if got := idempotentCommand.MatchString(line); got != want {
+			t.Errorf("%s: %v", line, got)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package virt
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"libvirt.org/go/libvirt"
+)
+
+// TestTurns: a QEMU is asked one thing at a time. Who gives up before its turn has asked nothing, and others do not wait.
+func TestTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newPool("")
+		end, err := c.lockQEMU(t.Context(), "hung")
+		must(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.lockQEMU(ctx, "hung"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("two at a time: %v", err)
+		}
+		began := time.Now()
+		if _, err := c.lockQEMU(t.Context(), "hung"); err == nil || time.Since(began) != callTimeout {
+			t.Errorf("waited for %v: %v", time.Since(began), err)
+		}
+		other, err := c.lockQEMU(ctx, "other")
+		if err == nil {
+			t.Error("a turn after the end of its context")
+			other()
+		}
+		other, err = c.lockQEMU(t.Context(), "other")
+		must(t, err)
+		other()
+		go func() {
+			time.Sleep(time.Minute / 2)
+			end()
+		}()
+		next, err := c.lockQEMU(t.Context(), "hung")
+		must(t, err)
+		next()
+	})
+}
+
+func TestPoolKeepsFewIdleConnections(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	must(t, err)
+	defer h.Close()
+	var nest func(depth int) error
+	nest = func(depth int) error {
+		if depth == 0 {
+			return nil
+		}
+		return h.WithConnectionUnbounded(func(*libvirt.Connect) error { return nest(depth - 1) })
+	}
+	must(t, nest(maxIdle+2))
+	if got := len(h.pool.idle); got != maxIdle {
+		t.Errorf("got %d idle connections, want %d", got, maxIdle)
+	}
+}

@@ -1,0 +1,66 @@
+package virt
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// Some steps take longer with the guest's size: QEMU allocates huge pages or loads saved memory when it starts, and the
+// kernel frees the memory when it exits. Such a step is limited by its lack of progress instead of its duration.
+
+const progressInterval = time.Second
+
+var errNoProgress = errors.New("it has stopped making progress")
+
+// untilStalled returns a context that ends once progress has returned the same value for the given time.
+func untilStalled(ctx context.Context, limit time.Duration, progress func() string) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stalled := time.AfterFunc(limit, func() { cancel(errors.Join(errNoProgress, context.DeadlineExceeded)) })
+	go func() {
+		defer stalled.Stop()
+		for last := ""; wait.Sleep(ctx, progressInterval) == nil; {
+			if now := progress(); now != last {
+				last = now
+				stalled.Reset(limit)
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// WhileProgressing returns a context that ends once a domain's QEMU has neither allocated more memory nor worked on its
+// exit for the given time. The caller must call the returned function.
+func WhileProgressing(ctx context.Context, name string, limit time.Duration) (context.Context, func()) {
+	return untilStalled(ctx, limit, qemuProgress(name))
+}
+
+func qemuProgress(name string) func() string {
+	return func() string { return memoryProgress(ProcPath(QEMUPID(name), "")) }
+}
+
+// peakMemory matches the lines of /proc/PID/status that grow while a process allocates memory.
+var peakMemory = regexp.MustCompile(`(?m)^(VmHWM|HugetlbPages):.*$`)
+
+// memoryProgress returns a value that changes while the process in a directory of /proc allocates memory or exits. CPU
+// time counts only during the exit, because a hung QEMU may spin.
+func memoryProgress(dir string) string {
+	const flags, systemTime, exiting = 6, 12, 0x4 // two fields after the command's name, and PF_EXITING
+	stat, _ := os.ReadFile(dir + "/stat")         // A process that is gone makes no progress.
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	if len(fields) <= systemTime {
+		return ""
+	}
+	if set, _ := strconv.ParseUint(fields[flags], 10, 64); set&exiting != 0 {
+		return fields[systemTime]
+	}
+	status, _ := os.ReadFile(dir + "/status")
+	return strings.Join(peakMemory.FindAllString(string(status), -1), " ")
+}
