@@ -3,6 +3,7 @@ package definition
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -22,9 +23,10 @@ import (
 // readWithDigest returns a domain's persistent definition and its digest.
 func readWithDigest(d *libvirt.Domain) (xml, digest string, err error) {
 	xml, err = virt.DomainXML(d, virt.PersistentXML)
-	if err == nil {
-		digest, err = digestXML(xml)
+	if err != nil {
+		return "", "", err
 	}
+	digest, err = digestXML(xml)
 	return xml, digest, err
 }
 
@@ -85,6 +87,9 @@ func digestDomain(d *libvirtxml.Domain) (string, error) {
 		}
 	}
 	text, err := d.Marshal()
+	if err != nil {
+		return "", fmt.Errorf("encode the definition of %s: %w", d.Name, err)
+	}
 	sum := sha256.Sum256([]byte(text))
-	return hex.EncodeToString(sum[:]), err
+	return hex.EncodeToString(sum[:]), nil
 }

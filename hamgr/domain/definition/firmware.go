@@ -29,11 +29,10 @@ func InstallFirmware(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, f 
 	if path == "" || f.Variables == nil {
 		return nil
 	}
-	err := PreserveNVRAM(h, d)
-	if err == nil {
-		err = image.WriteStateFile(path, f.Variables)
+	if err := PreserveNVRAM(h, d); err != nil {
+		return fmt.Errorf("set aside the existing UEFI variables: %w", err)
 	}
-	if err != nil {
+	if err := image.WriteStateFile(path, f.Variables); err != nil {
 		return fmt.Errorf("write the UEFI variables: %w", err)
 	}
 	return h.ChownToQEMU(ctx, d, []string{path})
@@ -64,11 +63,14 @@ func installNVRAM(d *libvirtxml.Domain, replica string) error {
 		return nil
 	}
 	data, err := os.ReadFile(replica)
-	if err == nil && d.OS.NVRam.Format == "qcow2" {
-		data, err = storage.Qcow2(data)
-	}
 	if err != nil {
 		return err
+	}
+	if d.OS.NVRam.Format == "qcow2" {
+		data, err = storage.Qcow2(data)
+		if err != nil {
+			return fmt.Errorf("convert %s to qcow2: %w", replica, err)
+		}
 	}
 	return image.WriteStateFile(path, data)
 }

@@ -32,6 +32,7 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 	if err := h.LabelDefinition(ctx, hello.Domain, false); err != nil {
 		return err
 	}
+
 	text, local, err := h.ReadDefinition(ctx, hello.Domain)
 	if err != nil {
 		return err
@@ -40,19 +41,8 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 	if err != nil {
 		return err
 	}
-	var leftOut []string
-	for _, disk := range unreplicated {
-		if path, foreign := mayBeForeign(ctx, h, disk); foreign {
-			leftOut = append(leftOut, fmt.Sprintf("%s (%s)", virt.TargetDev(disk), path))
-			disk.Parent().RemoveChild(disk)
-		} else if path, err := image.Absent(ctx, h, disk); err != nil {
-			h.Log.Warn("could not examine an image for the guest's next start", "domain", hello.Domain, "err", err)
-		} else if path != "" {
-			h.Log.Warn("an image for the guest's next start was not found on this host, so it is now optional",
-				"domain", hello.Domain, "image", path)
-			disk.SelectElement("source").NotNil().CreateAttr("startupPolicy", "optional")
-		}
-	}
+	leftOut := leaveOutUnavailable(ctx, h, hello.Domain, unreplicated)
+
 	if err := h.Redefine(ctx, hello.Domain, text, next.String()); err != nil {
 		return err
 	}
@@ -64,6 +54,29 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 			"applied except for attaching %s", strings.Join(leftOut, " and "))
 	}
 	return nil
+}
+
+// leaveOutUnavailable removes the disks that may be foreign from their definition, and describes them. It makes a disk
+// optional whose image is missing on this host.
+func leaveOutUnavailable(ctx context.Context, h *virt.Host, name string, disks []*etree.Element) (leftOut []string) {
+	for _, disk := range disks {
+		if path, foreign := mayBeForeign(ctx, h, disk); foreign {
+			leftOut = append(leftOut, fmt.Sprintf("%s (%s)", virt.TargetDev(disk), path))
+			disk.Parent().RemoveChild(disk)
+			continue
+		}
+
+		path, err := image.Absent(ctx, h, disk)
+		switch {
+		case err != nil:
+			h.Log.Warn("could not examine an image for the guest's next start", "domain", name, "err", err)
+		case path != "":
+			h.Log.Warn("an image for the guest's next start was not found on this host, so it is now optional",
+				"domain", name, "image", path)
+			disk.SelectElement("source").NotNil().CreateAttr("startupPolicy", "optional")
+		}
+	}
+	return leftOut
 }
 
 // mayBeForeign reports whether a disk without a replica is writable, and not known to be the same on every host.

@@ -21,9 +21,12 @@ func MakePersistent(h *virt.Host, c *libvirt.Connect, d *libvirt.Domain) error {
 	if err != nil {
 		return err
 	}
-	if current, err := definesSameDisks(d, xml); err != nil {
+
+	current, err := definesSameDisks(d, xml)
+	if err != nil {
 		return err
-	} else if current {
+	}
+	if current {
 		return keepGenerationID(c, d, xml)
 	}
 	xml, err = virt.UserXML(xml)
@@ -61,5 +64,8 @@ func definesSameDisks(d *libvirt.Domain, runningXML string) (bool, error) {
 		return false, err
 	}
 	running, err := guestxml.Parse(runningXML)
-	return err == nil && maps.Equal(image.FilesByTarget(defined), image.FilesByTarget(running)), err
+	if err != nil {
+		return false, err
+	}
+	return maps.Equal(image.FilesByTarget(defined), image.FilesByTarget(running)), nil
 }

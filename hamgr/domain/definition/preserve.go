@@ -2,6 +2,7 @@ package definition
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -27,9 +28,12 @@ func PreserveSavedMemory(h *virt.Host, d *libvirt.Domain) error {
 	if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
 		return err
 	}
-	name, nameErr := d.GetName()
-	uuid, uuidErr := d.GetUUIDString()
-	if err := errors.Join(nameErr, uuidErr); err != nil {
+	name, err := d.GetName()
+	if err != nil {
+		return err
+	}
+	uuid, err := d.GetUUIDString()
+	if err != nil {
 		return err
 	}
 	return preserveFile(h, uuid, filepath.Join(managedSaveDir, name+".save"), os.Link)
@@ -78,7 +82,7 @@ func preserveFile(h *virt.Host, uuid, path string, duplicate func(from, to strin
 		return err // If err is nil, this version of the file has been kept already.
 	}
 	if err := duplicate(path, kept); err != nil {
-		return err
+		return fmt.Errorf("keep a copy of %s: %w", path, err)
 	}
 	h.Log.Warn("renamed a file of an older copy of the guest, to keep it", "file", path, "kept", kept)
 	return nil

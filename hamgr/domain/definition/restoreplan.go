@@ -170,8 +170,11 @@ func replaceable(ctx context.Context, h *virt.Host, name, uuid string, mayRun bo
 		}
 		defer other.Free()
 		otherName, err := other.GetName()
-		return "", errors.Join(err, fmt.Errorf("the UUID in the backup belongs to the guest %s on this host; "+
-			"if that is the same guest, rename it to %s with virsh domrename", otherName, name))
+		if err != nil {
+			return "", fmt.Errorf("look up UUID %s: %w", uuid, err)
+		}
+		return "", fmt.Errorf("the UUID in the backup belongs to the guest %s on this host; "+
+			"if that is the same guest, rename it to %s with virsh domrename", otherName, name)
 	})
 }
 
@@ -185,6 +188,10 @@ func checkReplaceable(d *libvirt.Domain, name, uuid string, mayRun bool) error {
 		return err
 	}
 	saved, err := d.HasManagedSaveImage(0)
+	if err != nil {
+		return err
+	}
+
 	switch {
 	case i.UUID != uuid:
 		return fmt.Errorf("another guest (UUID %s) has this name; rename it with virsh domrename", i.UUID)
@@ -196,7 +203,7 @@ func checkReplaceable(d *libvirt.Domain, name, uuid string, mayRun bool) error {
 		return fmt.Errorf("the guest would resume from its saved memory; discard that with virsh managedsave-remove %s",
 			shell.Arg(name))
 	}
-	return err
+	return nil
 }
 
 // detachAbsent removes media and disks that are neither in the backup nor on this host, because libvirt would not

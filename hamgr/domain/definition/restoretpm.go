@@ -43,11 +43,13 @@ func (p *RestorePlan) undoTPM() error {
 		return fmt.Errorf("read %s: %w", p.keepPath(".journal"), err)
 	}
 	state, err := image.ReadStateFile(j.TPMPath)
-	if err == nil && j.Current == p.current && bytes.Equal(state, j.Installed) {
-		err = j.putBack()
-	}
 	if err != nil {
-		return fmt.Errorf("put back the TPM state from %s: %w", j.TPM, err)
+		return fmt.Errorf("read the TPM state: %w", err)
+	}
+	if j.Current == p.current && bytes.Equal(state, j.Installed) {
+		if err := j.putBack(); err != nil {
+			return fmt.Errorf("put back the TPM state from %s: %w", j.TPM, err)
+		}
 	}
 	return os.Remove(p.keepPath(".journal"))
 }

@@ -1,7 +1,6 @@
 package definition
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,15 +43,29 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 	if err != nil {
 		return err
 	}
-	resolved, err := image.Resolved(ctx, h, info.Domain)
-	if newestDir != "" && !image.HasDiskIn(resolved, newestDir) {
-		return cmp.Or(err, fmt.Errorf("the definition of %s points to outdated disks; its newest disks are in %s: "+
-			"correct the paths with virsh edit %s, then start it", name, newestDir, shell.Arg(name)))
+	if err := checkUsesNewest(ctx, h, info, newestDir); err != nil {
+		return err
 	}
 	if err := h.CheckNameFree(ctx, info.Domain); err != nil {
 		return err
 	}
 	return withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
+}
+
+// checkUsesNewest returns an error unless newestDir is empty or contains one of the guest's disks.
+func checkUsesNewest(ctx context.Context, h *virt.Host, guest virt.Info, newestDir string) error {
+	if newestDir == "" {
+		return nil
+	}
+	resolved, err := image.Resolved(ctx, h, guest.Domain)
+	if image.HasDiskIn(resolved, newestDir) { // An error then concerns another disk, which libvirt reports at the start.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("the definition of %s points to outdated disks; its newest disks are in %s: "+
+		"correct the paths with virsh edit %s, then start it", guest.Name, newestDir, shell.Arg(guest.Name))
 }
 
 // withoutMissingMedia applies image.EjectAbsent to a guest's persistent definition, and calls start. If that fails, it

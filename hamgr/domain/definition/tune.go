@@ -34,48 +34,78 @@ func Tune(ctx context.Context, h *virt.Host, name string, mode TuneMode,
 	try Trial,
 ) (result apiv1.Tuning, percent int, err error) {
 	result.Domain = name
-	var original, updated string
-	var current *libvirtxml.Domain // the running guest, or its definition if it is off
-	err = h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
-		persistent, err := d.IsPersistent()
-		if err == nil && !persistent {
-			err = errors.New("it is a transient domain; make it persistent with virsh define")
-		}
-		if err == nil {
-			original, err = virt.DomainXML(d, virt.PersistentXML)
-		}
-		if err == nil {
-			result.Running, err = d.IsActive()
-		}
-		if err == nil {
-			current, err = virt.ParseDomain(d, 0)
-		}
-		return err
-	})
+	guest, err := readTunable(ctx, h, name)
 	if err != nil {
 		return result, 0, err
 	}
-	if mode == TuneUndo {
-		updated, result.Changes, result.Left, err = guestxml.UntunedXML(original)
-	} else {
-		updated, result.Changes, err = guestxml.TunedXML(original, func(string) bool { return true })
-	}
-	if err == nil && mode == TuneApply && len(result.Changes) > 0 {
-		updated, err = dropUnsupported(ctx, h, original, &result, try)
-	}
-	if err == nil && mode != TunePreview && updated != original {
-		err = h.Redefine(ctx, name, original, updated)
-		result.Done = err == nil && len(result.Changes) > 0
-	}
+	result.Running = guest.running
+
+	updated, err := planTuning(ctx, h, guest.definition, mode, &result, try)
 	if err != nil {
 		return result, 0, err
 	}
-	pending, percent := guestxml.Better(current)
+	if mode != TunePreview && updated != guest.definition {
+		if err := h.Redefine(ctx, name, guest.definition, updated); err != nil {
+			return result, 0, err
+		}
+		result.Done = len(result.Changes) > 0
+	}
+
+	pending, percent := guestxml.Better(guest.current)
 	result.Waits = pending > len(result.LeftOut) && len(result.Changes) == 0
-	if !guestxml.IsWindows(current) {
+	if !guestxml.IsWindows(guest.current) {
 		result.Advice = guestxml.MoreInFlight
 	}
 	return result, percent, nil
+}
+
+// tunable is a guest with a persistent definition.
+type tunable struct {
+	definition string
+	running    bool
+	current    *libvirtxml.Domain // the running guest, or its definition if it is off
+}
+
+func readTunable(ctx context.Context, h *virt.Host, name string) (tunable, error) {
+	var guest tunable
+	err := h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
+		persistent, err := d.IsPersistent()
+		if err != nil {
+			return err
+		}
+		if !persistent {
+			return errors.New("it is a transient domain; make it persistent with virsh define")
+		}
+
+		if guest.definition, err = virt.DomainXML(d, virt.PersistentXML); err != nil {
+			return err
+		}
+		if guest.running, err = d.IsActive(); err != nil {
+			return err
+		}
+		guest.current, err = virt.ParseDomain(d, 0)
+		return err
+	})
+	if err != nil {
+		return tunable{}, err
+	}
+	return guest, nil
+}
+
+// planTuning returns the definition that the mode leads to, and lists the changes in result.
+func planTuning(ctx context.Context, h *virt.Host, original string, mode TuneMode, result *apiv1.Tuning,
+	try Trial,
+) (updated string, err error) {
+	if mode == TuneUndo {
+		updated, result.Changes, result.Left, err = guestxml.UntunedXML(original)
+		return updated, err
+	}
+
+	updated, result.Changes, err = guestxml.TunedXML(original, func(string) bool { return true })
+	if err != nil || mode != TuneApply || len(result.Changes) == 0 {
+		return updated, err
+	}
+	return dropUnsupported(ctx, h, original, result, try)
 }
 
 // dropUnsupported returns the definition with those of result.Changes that this host's QEMU accepts, and moves the

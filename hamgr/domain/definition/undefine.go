@@ -110,10 +110,7 @@ func undefineFlags(ctx context.Context, h *virt.Host, c *libvirt.Connect,
 		return 0, err
 	}
 	if d.OS != nil && d.OS.NVRam != nil {
-		keep, err := existsOnSharedStorage(ctx, h, nvramPath(d))
-		if err == nil && !keep {
-			keep, err = nvramUsedByOthers(c, guestxml.VariablesFile(d), d.UUID)
-		}
+		keep, err := nvramIsShared(ctx, h, c, d)
 		if err != nil {
 			return 0, err
 		}
@@ -132,6 +129,14 @@ func undefineFlags(ctx context.Context, h *virt.Host, c *libvirt.Connect,
 		}
 	}
 	return flags, nil
+}
+
+// nvramIsShared reports whether another host or another guest may use a domain's UEFI variables.
+func nvramIsShared(ctx context.Context, h *virt.Host, c *libvirt.Connect, d *libvirtxml.Domain) (bool, error) {
+	if shared, err := existsOnSharedStorage(ctx, h, nvramPath(d)); err != nil || shared {
+		return shared, err
+	}
+	return nvramUsedByOthers(c, guestxml.VariablesFile(d), d.UUID)
 }
 
 // nvramPath returns the text of a domain's <nvram> element, or "" if it has none.
@@ -159,8 +164,11 @@ func nvramUsedByOthers(c *libvirt.Connect, path, uuid string) (used bool, err er
 			return nil
 		}
 		d, err := virt.ParseDomain(other, 0)
-		used = err == nil && d.UUID != uuid && guestxml.VariablesFile(d) == path
-		return err
+		if err != nil {
+			return err
+		}
+		used = d.UUID != uuid && guestxml.VariablesFile(d) == path
+		return nil
 	})
 	return used, err
 }
@@ -188,14 +196,15 @@ func CleanUp(ctx context.Context, h *virt.Host, uuid string) error {
 	var exists, nvramInUse bool
 	err := h.WithConnection(ctx, "look for "+uuid, func(c *libvirt.Connect) error {
 		d, err := c.LookupDomainByUUIDString(uuid)
-		if err == nil {
-			exists = true
-			return d.Free()
-		}
 		if virt.HasCode(err, libvirt.ERR_NO_DOMAIN) {
 			nvramInUse, err = nvramUsedByOthers(c, nvram, uuid)
+			return err
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		exists = true
+		return d.Free()
 	})
 	if err != nil || exists {
 		return err

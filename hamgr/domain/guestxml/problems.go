@@ -27,9 +27,12 @@ type checker struct {
 }
 
 func run(d *libvirtxml.Domain, checks ...func(*checker)) finding.List {
+	if d == nil {
+		return nil
+	}
 	c := checker{d: d}
-	for i := 0; d != nil && i < len(checks); i++ {
-		checks[i](&c)
+	for _, check := range checks {
+		check(&c)
 	}
 	return slices.Compact(c.found)
 }

@@ -17,12 +17,11 @@ type Tree struct{ *etree.Element }
 // ReadTree parses a definition.
 func ReadTree(text string) (Tree, error) {
 	doc := etree.NewDocument()
-	err := doc.ReadFromString(text)
-	if err == nil && doc.Root() == nil {
-		err = errors.New("it is empty")
-	}
-	if err != nil {
+	if err := doc.ReadFromString(text); err != nil {
 		return Tree{}, fmt.Errorf("parse domain XML: %w", err)
+	}
+	if doc.Root() == nil {
+		return Tree{}, errors.New("parse domain XML: it is empty")
 	}
 	return Tree{doc.Root()}, nil
 }

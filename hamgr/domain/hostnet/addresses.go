@@ -2,7 +2,6 @@ package hostnet
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -48,13 +47,16 @@ type source struct {
 // WatchAddresses starts recording. It begins with the known addresses, and with those that the bridges have learned.
 func WatchAddresses(nics []NIC, known []apiv1.SourceAddress) (*Addresses, error) {
 	lastUsed, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Hash, KeySize: 12, ValueSize: 8, MaxEntries: 4 * MaxAddresses})
-	a := &Addresses{lastUsed: lastUsed, nics: map[uint32]string{}, open: []io.Closer{lastUsed}}
-	for i := 0; i < len(nics) && err == nil; i++ {
-		err = a.watch(nics[i], known)
-	}
 	if err != nil {
-		a.Close()
-		return nil, fmt.Errorf("record the guest's MAC addresses: %w", err)
+		return nil, fmt.Errorf("create a map for the guest's MAC addresses: %w", err)
+	}
+
+	a := &Addresses{lastUsed: lastUsed, nics: map[uint32]string{}, open: []io.Closer{lastUsed}}
+	for _, n := range nics {
+		if err := a.watch(n, known); err != nil {
+			a.Close()
+			return nil, fmt.Errorf("record the guest's MAC addresses at %s: %w", n.Tap, err)
+		}
 	}
 	return a, nil
 }
@@ -66,7 +68,11 @@ func (a *Addresses) watch(n NIC, known []apiv1.SourceAddress) error {
 	}
 	index := uint32(tap.Attrs().Index)
 	a.nics[index] = n.MAC
+
 	learned, err := rtnl.ForwardingEntries(tap)
+	if err != nil {
+		return fmt.Errorf("read the forwarding table: %w", err)
+	}
 	for _, e := range learned {
 		if !slices.Contains(parseVLANs(n.Port.Trunk), e.Vlan) {
 			e.Vlan = 0 // The bridge has added the tag.
@@ -78,9 +84,10 @@ func (a *Addresses) watch(n NIC, known []apiv1.SourceAddress) error {
 	for mac, vlan := range sourcesOf(n, known) {
 		_ = a.lastUsed.Put(source{[6]byte(mac), uint16(vlan), index}, monotonicNow()) // This fails if the map is full.
 	}
-	program, loadErr := ebpf.NewProgram(recordSources(a.lastUsed))
-	if err := errors.Join(err, loadErr); err != nil {
-		return err
+
+	program, err := ebpf.NewProgram(recordSources(a.lastUsed))
+	if err != nil {
+		return fmt.Errorf("load the socket filter: %w", err)
 	}
 	defer program.Close()
 	dropAll := &packet.Config{Filter: []bpf.RawInstruction{{Op: unix.BPF_RET | unix.BPF_K}}}
@@ -154,8 +161,11 @@ func (a *Addresses) listAt(now time.Duration) (list []apiv1.SourceAddress, err e
 
 // Close stops recording. a may be nil.
 func (a *Addresses) Close() {
-	for i := 0; a != nil && i < len(a.open); i++ {
-		a.open[i].Close()
+	if a == nil {
+		return
+	}
+	for _, c := range a.open {
+		c.Close()
 	}
 }
 

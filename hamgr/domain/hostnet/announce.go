@@ -32,7 +32,11 @@ func AnnounceAll(ctx context.Context, nics []NIC, arrived time.Time) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(nics))
 	for i, n := range nics {
-		wg.Go(func() { errs[i] = announceNIC(ctx, n, arrived) })
+		wg.Go(func() {
+			if err := announceNIC(ctx, n, arrived); err != nil {
+				errs[i] = fmt.Errorf("announce %s on %s: %w", n.MAC, n.Tap, err)
+			}
+		})
 	}
 	wg.Wait()
 	return errors.Join(errs...)
@@ -45,16 +49,14 @@ func announceNIC(ctx context.Context, n NIC, arrived time.Time) error {
 		return err
 	}
 	tap, err := openDevice(n.Tap)
-	if err == nil {
-		defer tap.Close() // Closing takes milliseconds, so it must not precede the announcement.
-		queries = n.Port.inEachVLAN(queries...)
-		_ = writeFrames(tap, queries) // This fails while the tap is still muted.
-		err = errors.Join(announce(ctx, n, arrived), writeFrames(tap, queries))
-	}
 	if err != nil {
-		return fmt.Errorf("announce %s on %s: %w", n.MAC, n.Tap, err)
+		return err
 	}
-	return nil
+	defer tap.Close() // Closing takes milliseconds, so it must not precede the announcement.
+
+	queries = n.Port.inEachVLAN(queries...)
+	_ = writeFrames(tap, queries) // This fails while the tap is still muted.
+	return errors.Join(announce(ctx, n, arrived), writeFrames(tap, queries))
 }
 
 // AnnounceAddresses complements AnnounceAll. It announces the other addresses that the guest has used, as soon as its

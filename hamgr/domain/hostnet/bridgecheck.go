@@ -14,7 +14,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -25,8 +24,7 @@ var errCannotListen = errors.New("this host has no such bridge with an uplink")
 // warning for each difference that would affect the guest here. With q.Hear it checks only whether the probes arrive,
 // and fails if this host cannot tell, unless q.Backup is set.
 func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List, err error) {
-	var links linkList
-	links, err = rtnl.LinkList()
+	links, err := listLinks()
 	if err != nil {
 		return nil, err
 	}
@@ -73,8 +71,12 @@ func (links linkList) connectionProblem(
 	ctx context.Context, local *segment, remote apiv1.Bridge, host string,
 ) (string, error) {
 	_, problem, err := links.checkTrunk(ctx, local, remote.Trunk)
-	if problem = cmp.Or(local.uplinkProblem(), problem); err != nil || problem != "" || !local.canListen(remote) {
-		return problem, err
+	if err != nil {
+		return "", err
+	}
+	problem = cmp.Or(local.uplinkProblem(), problem)
+	if problem != "" || !local.canListen(remote) {
+		return problem, nil
 	}
 	return listenForProbes(ctx, local, remote, host)
 }
@@ -86,6 +88,10 @@ func compareSettings(ctx context.Context, local netlink.Link, remote apiv1.Bridg
 ) (found finding.List, err error) {
 	name := local.Attrs().Name
 	filters, err := Filters(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+
 	if filters != "" && filters != remote.Filters {
 		found = append(found, finding.Warn(finding.BridgeFilters, "may make it unreachable: %s", filters))
 	}
@@ -95,7 +101,7 @@ func compareSettings(ctx context.Context, local netlink.Link, remote apiv1.Bridg
 			Advise("set the same MTU on the ports of %s", name))
 	}
 	spanning, _ := SpanningTrees(ctx, NIC{Bridge: name}) // A failure must not hide the other findings.
-	return append(found, spanning...), err
+	return append(found, spanning...), nil
 }
 
 // listenForProbes returns why the probes from another host's bridge do not reach the local one, or "" if they do.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -29,10 +28,15 @@ const (
 // Bridges is like Call, but also tests which packets each bridge drops.
 func Bridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
 	bridges, err = Call(nics)
-	for i := 0; i < len(bridges) && err == nil; i++ {
-		bridges[i].Filters, err = Filters(ctx, bridges[i].Name)
+	if err != nil {
+		return nil, err
 	}
-	return bridges, err
+	for i, b := range bridges {
+		if bridges[i].Filters, err = Filters(ctx, b.Name); err != nil {
+			return bridges, err
+		}
+	}
+	return bridges, nil
 }
 
 // Call describes the bridges of a guest on this host, and starts broadcasting probes from them. The probes
@@ -41,8 +45,7 @@ func Call(nics []NIC) ([]apiv1.Bridge, error) { return Probe(context.Background(
 
 // Probe is like Call, but the probes stop early when ctx ends.
 func Probe(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
-	var links linkList
-	links, err = rtnl.LinkList()
+	links, err := listLinks()
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +81,8 @@ func (links linkList) checkTrunk(ctx context.Context, s *segment, vlans string) 
 			return "", "", err
 		}
 		why := other.uplinkProblem()
-		if problem = cmp.Or(problem, why); why == "" {
+		problem = cmp.Or(problem, why)
+		if why == "" {
 			found = append(found, strconv.Itoa(id))
 		}
 	}

@@ -175,15 +175,30 @@ func addTestPort(bridge netlink.Link) (*os.File, netlink.Link, error) {
 	if err := netlink.LinkAdd(tap); err != nil {
 		return nil, nil, fmt.Errorf("create a tap (/dev/net/tun): %w", err)
 	}
-	port, err := netlink.LinkByName(tap.Name)
-	if err == nil {
-		highMAC := append(net.HardwareAddr{0xfe}, port.Attrs().HardwareAddr[1:]...)
-		err = errors.Join(netlink.LinkSetMTU(port, bridge.Attrs().MTU), netlink.LinkSetHardwareAddr(port, highMAC),
-			netlink.LinkSetMaster(port, bridge), netlink.LinkSetUp(port))
-	}
+	port, err := attachTestPort(tap.Name, bridge)
 	if err != nil {
 		tap.Fds[0].Close()
 		return nil, nil, fmt.Errorf("set up port %s: %w", tap.Name, rtnl.Explain(err))
 	}
 	return tap.Fds[0], port, nil
+}
+
+func attachTestPort(name string, bridge netlink.Link) (netlink.Link, error) {
+	port, err := netlink.LinkByName(name)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := netlink.LinkSetMTU(port, bridge.Attrs().MTU); err != nil {
+		return nil, err
+	}
+	highMAC := append(net.HardwareAddr{0xfe}, port.Attrs().HardwareAddr[1:]...)
+	if err := netlink.LinkSetHardwareAddr(port, highMAC); err != nil {
+		return nil, err
+	}
+
+	if err := netlink.LinkSetMaster(port, bridge); err != nil {
+		return nil, err
+	}
+	return port, netlink.LinkSetUp(port)
 }

@@ -81,10 +81,10 @@ func (n *Isolated) configure(taps []string, f func(h *netlink.Handle, tap netlin
 	defer h.Close()
 	for _, name := range taps {
 		tap, err := h.LinkByName(name)
-		if err == nil {
-			err = f(h, tap)
-		}
 		if err != nil {
+			return fmt.Errorf("find tap %s: %w", name, err)
+		}
+		if err := f(h, tap); err != nil {
 			return fmt.Errorf("configure tap %s: %w", name, err)
 		}
 	}

@@ -16,6 +16,14 @@ import (
 // linkList is a snapshot of the host's network devices.
 type linkList []netlink.Link
 
+func listLinks() (linkList, error) {
+	links, err := rtnl.LinkList()
+	if err != nil {
+		return nil, fmt.Errorf("list the network devices: %w", err)
+	}
+	return links, nil
+}
+
 // find returns the first link whose attributes match, or nil.
 func (links linkList) find(matches func(*netlink.LinkAttrs) bool) netlink.Link {
 	for _, l := range links {

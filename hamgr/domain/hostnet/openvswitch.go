@@ -99,6 +99,10 @@ func ovsVLANs(mode, tag, trunks string) []int {
 
 func (s *segment) readOpenVSwitch(ctx context.Context, links linkList) error {
 	all, err := listOpenVSwitch(ctx)
+	if err != nil {
+		return err
+	}
+
 	bridge := s.name()
 	for _, name := range []string{s.name(), s.tap} { // A fake bridge is a port of its parent.
 		if at := slices.IndexFunc(all, func(i ovsInterface) bool { return i.name == name }); at >= 0 {
@@ -118,7 +122,7 @@ func (s *segment) readOpenVSwitch(ctx context.Context, links linkList) error {
 			s.own = append(s.own, link)
 		}
 	}
-	return err
+	return nil
 }
 
 // addPortArgs returns the arguments with which ovs-vsctl adds a tap to its bridge, in the right VLANs.

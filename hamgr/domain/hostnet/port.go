@@ -64,14 +64,20 @@ func (p Port) attach(tap netlink.Link, bridgeName string) error {
 	if err := netlink.LinkSetMaster(tap, bridge); err != nil {
 		return err
 	}
-	if p.mainVLAN() != 0 {
-		err = p.setVLANs(tap)
-	}
-	if err == nil && p.Isolated {
-		err = netlink.LinkSetIsolated(tap, true)
-	}
-	if err != nil {
+	if err := p.configure(tap); err != nil {
 		return errors.Join(err, netlink.LinkSetNoMaster(tap))
+	}
+	return nil
+}
+
+func (p Port) configure(tap netlink.Link) error {
+	if p.mainVLAN() != 0 {
+		if err := p.setVLANs(tap); err != nil {
+			return err
+		}
+	}
+	if p.Isolated {
+		return netlink.LinkSetIsolated(tap, true)
 	}
 	return nil
 }
@@ -79,16 +85,26 @@ func (p Port) attach(tap netlink.Link, bridgeName string) error {
 // setVLANs replaces the default VLAN of a new port.
 func (p Port) setVLANs(tap netlink.Link) error {
 	current, err := rtnl.BridgeVlanList()
-	for _, v := range current[int32(tap.Attrs().Index)] {
-		err = errors.Join(err, netlink.BridgeVlanDel(tap, v.Vid, false, false, false, true))
+	if err != nil {
+		return fmt.Errorf("list the VLANs: %w", err)
 	}
+	for _, v := range current[int32(tap.Attrs().Index)] {
+		if err := netlink.BridgeVlanDel(tap, v.Vid, false, false, false, true); err != nil {
+			return fmt.Errorf("remove VLAN %d: %w", v.Vid, err)
+		}
+	}
+
 	if p.VLAN != 0 {
-		err = errors.Join(err, netlink.BridgeVlanAdd(tap, uint16(p.VLAN), true, true, false, true))
+		if err := netlink.BridgeVlanAdd(tap, uint16(p.VLAN), true, true, false, true); err != nil {
+			return fmt.Errorf("add VLAN %d: %w", p.VLAN, err)
+		}
 	}
 	for _, id := range parseVLANs(p.Trunk) {
-		err = errors.Join(err, netlink.BridgeVlanAdd(tap, uint16(id), id == p.VLAN, false, false, true))
+		if err := netlink.BridgeVlanAdd(tap, uint16(id), id == p.VLAN, false, false, true); err != nil {
+			return fmt.Errorf("add VLAN %d to the trunk: %w", id, err)
+		}
 	}
-	return err
+	return nil
 }
 
 // VLANs returns the VLANs that the port is in. It returns only 0 for a port without VLANs.

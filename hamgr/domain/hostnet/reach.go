@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -24,7 +23,7 @@ type Reach struct {
 // Look returns why other hosts cannot reach the guest, with advice, or "" if no problem is known. Call it periodically.
 // disabled has the taps whose link the user has set down.
 func (r *Reach) Look(ctx context.Context, disabled map[string]bool) (string, error) {
-	links, err := rtnl.LinkList()
+	links, err := listLinks()
 	if err != nil {
 		return "", err
 	}

@@ -3,6 +3,7 @@ package hostnet
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -19,15 +20,21 @@ type Replies counter
 
 // WatchReplies opens the sockets. If that fails for some taps, it returns the others together with the error.
 func WatchReplies(nics []NIC) (r Replies, err error) {
+	var errs []error
 	for _, n := range nics {
-		var c counter
-		tap, e := netlink.LinkByName(n.Tap)
-		if e == nil {
-			c, e = newCounter(slices.Concat(fromGuest, isReply), tap)
+		tap, err := netlink.LinkByName(n.Tap)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("find tap %s: %w", n.Tap, err))
+			continue
 		}
-		r, err = append(r, c...), errors.Join(err, e)
+		c, err := newCounter(slices.Concat(fromGuest, isReply), tap)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		r = append(r, c...)
 	}
-	return r, err
+	return r, errors.Join(errs...)
 }
 
 // Close closes all sockets.

@@ -66,8 +66,8 @@ var ovsBlocked = regexp.MustCompile("listening|learning|blocking|discarding")
 
 // SpanningTrees warns about the bridges of these interfaces that block a new port for more than a few seconds.
 func SpanningTrees(ctx context.Context, nics ...NIC) (found finding.List, err error) {
-	var links linkList
-	if links, err = rtnl.LinkList(); err != nil {
+	links, err := listLinks()
+	if err != nil {
 		return nil, err
 	}
 	for _, n := range nics {

@@ -37,20 +37,25 @@ type tapMonitor struct {
 
 // start opens the counters for a guest with the given MAC address. After an error the caller must close them.
 func (m *tapMonitor) start(mac net.HardwareAddr) (err error) {
-	m.fromGuest, err = newCounter(fromMAC(mac), m.tap)
+	if m.fromGuest, err = newCounter(fromMAC(mac), m.tap); err != nil {
+		return err
+	}
+
 	for _, protocol := range testPackets {
-		if err != nil || protocol.etherType == markerEtherType {
+		if protocol.etherType == markerEtherType {
 			continue
 		}
 		p := &protocolMonitor{name: protocol.name}
 		m.protocols = append(m.protocols, p)
 		filter := toGuest(protocol.etherType, mac, m.bridge.Attrs().HardwareAddr)
-		p.atUplinks, err = newCounter(filter, m.uplinks...)
-		if err == nil {
-			p.atTap, err = newCounter(filter, m.tap)
+		if p.atUplinks, err = newCounter(filter, m.uplinks...); err != nil {
+			return err
+		}
+		if p.atTap, err = newCounter(filter, m.tap); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // check returns why frames for the guest do not reach its tap, or "" if none are known to be dropped.

@@ -45,11 +45,13 @@ func Mute(nics []NIC, muted map[string]bool) error {
 		if muted[n.Tap] || errors.As(err, &netlink.LinkNotFoundError{}) {
 			continue
 		}
-		if err == nil && input.Cut([]string{n.Tap}) != nil {
-			err = netlink.LinkSetDown(link)
-		}
 		if err != nil {
-			return fmt.Errorf("mute tap %s: %w", n.Tap, err)
+			return fmt.Errorf("find tap %s: %w", n.Tap, err)
+		}
+		if input.Cut([]string{n.Tap}) != nil {
+			if err := netlink.LinkSetDown(link); err != nil {
+				return fmt.Errorf("mute tap %s: %w", n.Tap, err)
+			}
 		}
 		muted[n.Tap] = true
 	}
@@ -60,11 +62,11 @@ func Mute(nics []NIC, muted map[string]bool) error {
 func SetTaps(nics []NIC, set func(netlink.Link) error) error {
 	for _, n := range nics {
 		link, err := netlink.LinkByName(n.Tap)
-		if err == nil {
-			err = set(link)
-		}
 		if err != nil {
-			return fmt.Errorf("tap %s: %w", n.Tap, err)
+			return fmt.Errorf("find tap %s: %w", n.Tap, err)
+		}
+		if err := set(link); err != nil {
+			return fmt.Errorf("configure tap %s: %w", n.Tap, err)
 		}
 	}
 	return nil

@@ -50,11 +50,11 @@ func (r *UplinkReader) Read(ctx context.Context, bridge string, vlan int) (Uplin
 		return r.last, nil
 	}
 
-	links, err := rtnl.LinkList()
+	links, err := listLinks()
 	if err != nil {
-		return Uplink{}, fmt.Errorf("list the network devices: %w", err)
+		return Uplink{}, err
 	}
-	s, err := linkList(links).segmentOf(ctx, NIC{Bridge: bridge, Port: Port{VLAN: vlan}})
+	s, err := links.segmentOf(ctx, NIC{Bridge: bridge, Port: Port{VLAN: vlan}})
 	if err != nil {
 		return Uplink{}, fmt.Errorf("read the bridge %s: %w", bridge, err)
 	}

@@ -23,7 +23,8 @@ const (
 
 // checksumCache computes the checksum of each version of a file only once, even for concurrent callers.
 type checksumCache struct {
-	byVersion sync.Map // maps a fileVersion to a func() (string, error) that returns its checksum
+	mu        sync.Mutex
+	byVersion map[fileVersion]func() (string, error) // each function computes the checksum at its first call
 }
 
 // fileVersion changes whenever a file is modified or replaced.
@@ -48,7 +49,7 @@ func (c *checksumCache) describe(f File, path string, withChecksum bool) (File, 
 	defer file.Close()
 	var st unix.Stat_t
 	if err := unix.Fstat(int(file.Fd()), &st); err != nil {
-		return f, err
+		return f, &os.PathError{Op: "stat", Path: path, Err: err}
 	}
 	f.Size, err = file.Seek(0, io.SeekEnd) // Unlike st.Size, this also works for a device.
 	if err != nil {
@@ -69,13 +70,27 @@ func (c *checksumCache) describe(f File, path string, withChecksum bool) (File, 
 }
 
 func (c *checksumCache) cached(file *os.File, version fileVersion) (string, error) {
-	compute := sync.OnceValues(func() (string, error) { return checksum(file, version.size) })
-	result, _ := c.byVersion.LoadOrStore(version, compute)
-	sum, err := result.(func() (string, error))()
+	sum, err := c.entry(file, version)()
 	if err != nil {
-		c.byVersion.Delete(version)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.byVersion, version)
 	}
 	return sum, err
+}
+
+// entry returns the function for a version. If the version is new, that function reads file.
+func (c *checksumCache) entry(file *os.File, version fileVersion) func() (string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.byVersion == nil {
+		c.byVersion = map[fileVersion]func() (string, error){}
+	}
+	if c.byVersion[version] == nil {
+		c.byVersion[version] = sync.OnceValues(func() (string, error) { return checksum(file, version.size) })
+	}
+	return c.byVersion[version]
 }
 
 // checksum hashes a file, or pieces of a large one that include its first and its last byte.

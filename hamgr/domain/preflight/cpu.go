@@ -51,11 +51,11 @@ func CheckCPU(c *libvirt.Connect, d *libvirtxml.Domain, sourceCPU string) (findi
 			Advise(advice)}, nil
 	}
 	problem, err := compareCPU(c, d, *d.CPU)
-	if problem != "" {
-		return finding.List{finding.Block(finding.CPUModel,
-			"its CPU lacks features that the guest uses (%s)", problem).Advise(advice)}, nil
+	if err != nil || problem == "" {
+		return nil, err
 	}
-	return nil, err
+	return finding.List{finding.Block(finding.CPUModel,
+		"its CPU lacks features that the guest uses (%s)", problem).Advise(advice)}, nil
 }
 
 // compareCPU returns libvirt's reason why this host cannot give the guest a CPU, or "" if it can. Like libvirt's own
@@ -68,7 +68,9 @@ func compareCPU(c *libvirt.Connect, d *libvirtxml.Domain, cpu libvirtxml.DomainC
 	if err != nil {
 		return "", err
 	}
-	if cpu = comparableCPU(cpu, caps.Host.CPU); cpu.Check == "partial" {
+
+	cpu = comparableCPU(cpu, caps.Host.CPU)
+	if cpu.Check == "partial" {
 		if cpu.Features, err = disablePhysical(c, cpu.Features, caps.Host.CPU); err != nil {
 			return "", err
 		}

@@ -19,14 +19,18 @@ import (
 // ignores the domain with the given UUID.
 func pciDeviceUsers(ctx context.Context, h *virt.Host, exceptUUID string) (map[string]string, error) {
 	return virt.Query(ctx, h, "list the host devices in use", func(c *libvirt.Connect) (map[string]string, error) {
-		users := map[string]string{}
 		others, err := otherActiveDomains(c, exceptUUID)
+		if err != nil {
+			return nil, err
+		}
+
+		users := map[string]string{}
 		for _, other := range others {
 			for _, address := range guestxml.PCIDevices(other) {
 				users[address] = other.Name
 			}
 		}
-		return users, err
+		return users, nil
 	})
 }
 

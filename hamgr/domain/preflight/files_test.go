@@ -158,8 +158,8 @@ func TestReadOnce(t *testing.T) {
 		return f.Sum
 	}
 	first := sum("one")
-	s.byVersion.Range(func(key, _ any) bool {
-		s.byVersion.Store(key, func() (string, error) { return "remembered", nil })
+	s.byVersion(func(key, _ any) bool {
+		s.byVersion[key] = func() (string, error) { return "remembered", nil }
 		return true
 	})
 	if again := sum(""); again != "remembered" {

@@ -55,7 +55,8 @@ type qemuCheck func(context.Context, *virt.Host, virt.Info) (finding.List, error
 // askQEMU runs the checks. A guest that is not running, or a QEMU that does not respond, is a problem too.
 func askQEMU(ctx context.Context, h *virt.Host, i virt.Info, checks ...qemuCheck) (problems finding.List) {
 	if !i.Running() {
-		return finding.List{finding.Block(finding.GuestState, "%s is %s", i.Name, i.State).Advise("%s", apiv1.Wake(i.Name, i.State))}
+		return finding.List{finding.Block(finding.GuestState, "%s is %s", i.Name, i.State).
+			Advise("%s", apiv1.Wake(i.Name, i.State))}
 	}
 	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
 	defer cancel()
@@ -63,7 +64,8 @@ func askQEMU(ctx context.Context, h *virt.Host, i virt.Info, checks ...qemuCheck
 		found, err := check(ctx, h, i)
 		problems = append(problems, found...)
 		if err != nil {
-			return append(problems, finding.Block(finding.GuestState, "%v", err).Advise("QEMU must respond before the guest can be protected"))
+			return append(problems, finding.Block(finding.GuestState, "%v", err).
+				Advise("QEMU must respond before the guest can be protected"))
 		}
 	}
 	return problems
@@ -71,6 +73,10 @@ func askQEMU(ctx context.Context, h *virt.Host, i virt.Info, checks ...qemuCheck
 
 func migrationBlockers(ctx context.Context, h *virt.Host, i virt.Info) (problems finding.List, err error) {
 	reasons, err := migration.Blocked(ctx, h.Monitor(i.Name))
+	if err != nil {
+		return nil, err
+	}
+
 	for _, reason := range reasons {
 		f := finding.Block(finding.Device, "QEMU cannot checkpoint it: %s", reason).Advise("detach that device")
 		if strings.Contains(reason, " format used by node ") { // such as VMDK, VHD or VDI
@@ -78,7 +84,7 @@ func migrationBlockers(ctx context.Context, h *virt.Host, i virt.Info) (problems
 		}
 		problems = append(problems, f)
 	}
-	return problems, err
+	return problems, nil
 }
 
 // ownJobPrefix starts the names of hamgr's own block jobs.
@@ -88,14 +94,18 @@ const ownJobPrefix = "hamgr-"
 // needs one.
 func foreignBlockJobs(ctx context.Context, h *virt.Host, i virt.Info) (problems finding.List, err error) {
 	var jobs []struct{ Device string } // Device is the job's name.
-	err = h.Monitor(i.Name).Execute(ctx, "query-block-jobs", nil, &jobs)
+	if err := h.Monitor(i.Name).Execute(ctx, "query-block-jobs", nil, &jobs); err != nil {
+		return nil, err
+	}
+
 	for _, job := range jobs {
 		if !strings.HasPrefix(job.Device, ownJobPrefix) {
-			problems = append(problems, finding.Block(finding.GuestState, "libvirt or QEMU is copying one of its disks (job %s)", job.Device).
+			problems = append(problems, finding.Block(finding.GuestState,
+				"libvirt or QEMU is copying one of its disks (job %s)", job.Device).
 				Advise("wait for the job, or cancel it: %s", abortCommand(i.Name, job.Device)))
 		}
 	}
-	return problems, err
+	return problems, nil
 }
 
 // abortCommand returns the virsh command that aborts one of libvirt's block jobs, which are named KIND-DISK-NODE. Users

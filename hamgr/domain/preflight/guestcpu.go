@@ -21,14 +21,18 @@ import (
 // guestCPU returns a <cpu> element with the features that this host gives such a guest, or "" if libvirt cannot tell.
 func guestCPU(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (string, error) {
 	return virt.Query(ctx, h, "get the CPU features of "+d.Name, func(c *libvirt.Connect) (string, error) {
-		var caps libvirtxml.DomainCaps
 		text, err := c.GetDomainCapabilities("", guestxml.Machine(d).Arch, "", d.Type, 0)
-		if err == nil {
-			err = caps.Unmarshal(text)
-		}
-		if err != nil || caps.CPU == nil {
+		if err != nil {
 			return "", err
 		}
+		var caps libvirtxml.DomainCaps
+		if err := caps.Unmarshal(text); err != nil {
+			return "", fmt.Errorf("parse libvirt's domain capabilities: %w", err)
+		}
+		if caps.CPU == nil {
+			return "", nil
+		}
+
 		for _, offered := range caps.CPU.Modes {
 			if offered.Name != "host-model" || len(offered.Models) == 0 {
 				continue
@@ -64,12 +68,15 @@ func requiredCPU(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (text 
 	return virt.Query(ctx, h, "compare the CPU of "+d.Name, func(c *libvirt.Connect) (string, error) {
 		var cpu libvirtxml.DomainCPU
 		if err := xml.Unmarshal([]byte(text), &cpu); err != nil {
-			return "", err
+			return "", fmt.Errorf("parse the guest's CPU: %w", err)
 		}
 		for { // Each round disables a feature, or ends the comparisons.
 			problem, err := compareCPU(c, d, cpu)
+			if err != nil {
+				return "", err
+			}
 			if problem == "" {
-				return guestxml.Text(guestxml.Build("cpu", cpu)), err
+				return guestxml.Text(guestxml.Build("cpu", cpu)), nil
 			}
 			if !disableMentioned(cpu.Features, problem) {
 				cpu.Check = "none" // libvirt still verifies the features when it starts the standby.
@@ -99,19 +106,24 @@ func disablePhysical(
 	if physical == nil || physical.Model == "" {
 		return features, nil
 	}
-	var expanded libvirtxml.DomainCPU
+
 	host := guestxml.Text(guestxml.Build("cpu", physical))
 	text, err := c.BaselineCPU([]string{host}, libvirt.CONNECT_BASELINE_CPU_EXPAND_FEATURES)
-	if err == nil {
-		err = xml.Unmarshal([]byte(text), &expanded)
+	if err != nil {
+		return nil, fmt.Errorf("list the features of the host's CPU: %w", err)
 	}
+	var expanded libvirtxml.DomainCPU
+	if err := xml.Unmarshal([]byte(text), &expanded); err != nil {
+		return nil, fmt.Errorf("parse the features of the host's CPU: %w", err)
+	}
+
 	for _, f := range expanded.Features {
 		if f.Policy == "require" {
 			features = slices.DeleteFunc(features, func(own libvirtxml.DomainCPUFeature) bool { return own.Name == f.Name })
 			features = append(features, libvirtxml.DomainCPUFeature{Policy: "disable", Name: f.Name})
 		}
 	}
-	return features, err
+	return features, nil
 }
 
 // checkRunningCPU is CheckCPU, but compares the result of requiredCPU if the guest's host has sent one.

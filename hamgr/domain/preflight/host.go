@@ -3,6 +3,7 @@ package preflight
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -27,24 +28,12 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 	}
 	op := "compare this host with what " + d.Name + " needs"
 	found, err := virt.Query(ctx, h, op, func(c *libvirt.Connect) (finding.List, error) {
-		found, err := checkEmulator(c, d, n.QEMUVersion)
-		dependsOnHost := d.Type == "kvm" && !bootsWithAnyCPU(n) // An emulated CPU does not.
-		if err == nil && len(found) == 0 && dependsOnHost {
-			found, err = checkRunningCPU(c, d, n.HostCPU, n.GuestCPU)
-		}
-		for _, check := range []libvirtCheck{checkInterfaces, checkOtherDomains, checkTPMSecret} {
-			if err != nil {
-				break
-			}
-			var more finding.List
-			more, err = check(c, d)
-			found = append(found, more...)
-		}
-		return found, err
+		return checkLibvirt(c, d, n)
 	})
 	if err != nil {
 		return found, err
 	}
+
 	local, err := virt.Bounded(ctx, "check the disks of "+d.Name, func() (finding.List, error) { // A mount may hang.
 		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(n.Disks),
 			pinningProblems(virt.Sysfs, d, n.PinnedCPUs)), nil
@@ -52,8 +41,32 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 	if err != nil {
 		return found, err
 	}
+
 	files, err := checkFiles(ctx, h, d, n)
 	return slices.Concat(found, local, files), err
+}
+
+// checkLibvirt is the part of CheckHost that asks libvirt. After an error it returns the findings so far.
+func checkLibvirt(c *libvirt.Connect, d *libvirtxml.Domain, n Needs) (finding.List, error) {
+	found, err := checkEmulator(c, d, n.QEMUVersion)
+	if err != nil {
+		return nil, err
+	}
+	dependsOnHost := d.Type == "kvm" && !bootsWithAnyCPU(n) // An emulated CPU does not.
+	if len(found) == 0 && dependsOnHost {
+		if found, err = checkRunningCPU(c, d, n.HostCPU, n.GuestCPU); err != nil {
+			return nil, err
+		}
+	}
+
+	for _, check := range []libvirtCheck{checkInterfaces, checkOtherDomains, checkTPMSecret} {
+		more, err := check(c, d)
+		found = append(found, more...)
+		if err != nil {
+			return found, err
+		}
+	}
+	return found, nil
 }
 
 // CheckBoot returns the reasons why this host cannot boot a definition that a test start without networks, firmware,
@@ -85,18 +98,24 @@ func CheckLiveMigration(ctx context.Context, h *virt.Host, xml string, on RunsOn
 	}
 	return virt.Query(ctx, h, "compare this host with that of "+d.Name, func(c *libvirt.Connect) (finding.List, error) {
 		found, err := checkEmulator(c, d, "")
-		if err == nil && len(found) == 0 && d.Type == "kvm" {
-			found, err = checkRunningCPU(c, d, on.HostCPU, on.GuestCPU)
-		}
 		if err != nil {
 			return nil, err
 		}
+		if len(found) == 0 && d.Type == "kvm" {
+			if found, err = checkRunningCPU(c, d, on.HostCPU, on.GuestCPU); err != nil {
+				return nil, err
+			}
+		}
+
 		installed, err := c.GetVersion()
+		if err != nil {
+			return nil, fmt.Errorf("get the QEMU version from libvirt: %w", err)
+		}
 		if qemuversion.Newer(on.QEMUVersion, qemuversion.Format(installed)) {
 			found = append(found, finding.Block(finding.QEMUVersion,
 				"its QEMU is older than version %s, which the guest runs on", on.QEMUVersion))
 		}
-		return found, err
+		return found, nil
 	})
 }
 

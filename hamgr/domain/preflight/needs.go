@@ -1,7 +1,6 @@
 package preflight
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -17,9 +16,14 @@ type Needs = apiv1.Needs
 // NeedsOf returns the needs of a guest that runs on this host. Unless copyShared is set, its disks on shared storage
 // are described as they will be with overlays. It fails while another block job, such as a backup, is running.
 func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n Needs, err error) {
-	if jobs, err := foreignBlockJobs(ctx, h, i); err != nil || len(jobs) > 0 {
-		return n, cmp.Or(err, jobs.Err())
+	jobs, err := foreignBlockJobs(ctx, h, i)
+	if err != nil {
+		return n, err
 	}
+	if len(jobs) > 0 {
+		return n, jobs.Err()
+	}
+
 	n = Needs{XML: i.XML, QEMUVersion: i.QEMUVersion, AwaitsTrial: true}
 	n.Disks, err = replicatedDisks(ctx, h, i, copyShared)
 	if err != nil {
@@ -34,6 +38,7 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 	if !guestxml.HasPlainMemory(i.Domain) { // Other hosts cannot tell the page size from the definition.
 		n.SpecialMemory, n.HugePageSize = true, DefaultHugePageSize()
 	}
+
 	n.Around, err = hostSetup(ctx, h, i.Domain)
 	if err != nil {
 		return n, err
@@ -46,15 +51,22 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 // replicatedDisks returns the guest's writable disks as a backup host will receive them.
 func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) ([]image.Disk, error) {
 	disks, err := image.Disks(ctx, h, i)
-	for n := 0; n < len(disks) && err == nil; n++ {
+	if err != nil {
+		return nil, err
+	}
+
+	for n := range disks {
 		if !copyShared {
 			disks[n] = disks[n].Overlaid()
 		}
-		if disks[n].Backing != nil {
-			err = image.FillInode(ctx, disks[n].Backing)
+		if disks[n].Backing == nil {
+			continue
+		}
+		if err := image.FillInode(ctx, disks[n].Backing); err != nil {
+			return nil, err
 		}
 	}
-	return disks, err
+	return disks, nil
 }
 
 // RunsOn describes the QEMU and the CPU under a guest, for the destination of a live migration.
@@ -68,9 +80,11 @@ type RunsOn struct {
 func Platform(ctx context.Context, h *virt.Host, i virt.Info) (on RunsOn, err error) {
 	on.QEMUVersion = i.QEMUVersion
 	if usesHostCPU(i.Domain) {
-		on.HostCPU, err = HostCPU(ctx, h)
+		if on.HostCPU, err = HostCPU(ctx, h); err != nil {
+			return on, err
+		}
 	}
-	if err == nil && i.Domain.Type == "kvm" && i.Domain.CPU != nil {
+	if i.Domain.Type == "kvm" && i.Domain.CPU != nil {
 		on.GuestCPU, err = requiredCPU(ctx, h, i.Domain)
 	}
 	return on, err

@@ -3,6 +3,7 @@ package preflight
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -18,9 +19,12 @@ import (
 // checkInterfaces checks that this host has the bridges, networks and network filters of the guest's interfaces.
 func checkInterfaces(c *libvirt.Connect, d *libvirtxml.Domain) (found finding.List, err error) {
 	for _, nic := range guestxml.Devices(d).Interfaces {
-		source, sourceErr := checkSource(c, nic.Source)
-		filter, filterErr := checkFilter(c, nic.FilterRef)
-		if err := errors.Join(sourceErr, filterErr); err != nil {
+		source, err := checkSource(c, nic.Source)
+		if err != nil {
+			return nil, err
+		}
+		filter, err := checkFilter(c, nic.FilterRef)
+		if err != nil {
 			return nil, err
 		}
 		found = slices.Concat(found, source, filter)
@@ -81,10 +85,11 @@ func checkFilter(c *libvirt.Connect, ref *libvirtxml.DomainInterfaceFilterRef) (
 			Advise("copy it from the guest's host (virsh nwfilter-dumpxml %s, then virsh nwfilter-define)",
 				shell.Arg(ref.Filter))}, nil
 	}
-	if err == nil {
-		filter.Free()
+	if err != nil {
+		return nil, fmt.Errorf("look up network filter %s: %w", ref.Filter, err)
 	}
-	return nil, err
+	filter.Free()
+	return nil, nil
 }
 
 // lookupNetwork returns the definition of a libvirt network. If there is none, the error has the code ERR_NO_NETWORK.
@@ -94,13 +99,15 @@ func lookupNetwork(c *libvirt.Connect, name string) (def libvirtxml.Network, act
 		return def, false, err
 	}
 	defer network.Free()
+
 	text, err := network.GetXMLDesc(0)
-	if err == nil {
-		active, err = network.IsActive()
+	if err != nil {
+		return def, false, err
 	}
-	if err == nil {
-		err = def.Unmarshal(text)
+	if err := def.Unmarshal(text); err != nil {
+		return def, false, fmt.Errorf("parse network %s: %w", name, err)
 	}
+	active, err = network.IsActive()
 	return def, active, err
 }
 

@@ -21,6 +21,7 @@ func checkOtherDomains(c *libvirt.Connect, d *libvirtxml.Domain) (found finding.
 				Advise("if it is a clone, give it a new UUID or undefine it (virsh undefine %s)", shell.Arg(name))}, nil
 		}
 	}
+
 	bridgeByMAC := map[string]string{}
 	for _, nic := range guestxml.Devices(d).Interfaces {
 		if nic.MAC != nil {
@@ -28,6 +29,10 @@ func checkOtherDomains(c *libvirt.Connect, d *libvirtxml.Domain) (found finding.
 		}
 	}
 	others, err := otherActiveDomains(c, d.UUID)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, other := range others {
 		for _, nic := range virt.NICsOf(other) {
 			if nic.Bridge != "" && nic.Bridge == bridgeByMAC[nic.MAC] {
@@ -37,7 +42,7 @@ func checkOtherDomains(c *libvirt.Connect, d *libvirtxml.Domain) (found finding.
 			}
 		}
 	}
-	return found.Sorted(), err
+	return found.Sorted(), nil
 }
 
 // otherActiveDomains returns the XML of the active domains, except the one with the given UUID. It skips domains whose

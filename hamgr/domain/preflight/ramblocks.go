@@ -32,8 +32,10 @@ func QueryRAMBlocks(ctx context.Context, h *virt.Host, name string) (map[string]
 	var table struct {
 		Text string `json:"human-readable-text"`
 	}
-	err := h.Monitor(name).Execute(ctx, "x-query-ramblock", nil, &table)
-	return parseBlocks(table.Text), err
+	if err := h.Monitor(name).Execute(ctx, "x-query-ramblock", nil, &table); err != nil {
+		return nil, err
+	}
+	return parseBlocks(table.Text), nil
 }
 
 func parseBlocks(table string) map[string]RAMBlock {

@@ -39,8 +39,9 @@ func (h *Host) PreserveCrashMemory(ctx context.Context, i Info) error {
 	}
 	conf, err := os.ReadFile(filepath.Join(ConfDir, "qemu.conf"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return fmt.Errorf("find libvirt's directory for dumps: %w", err)
 	}
+
 	dir := cmp.Or(Unquote(ParseConf(string(conf))["auto_dump_path"]), defaultDumpDir)
 	path := filepath.Join(dir, fmt.Sprintf("%s-%s", i.Name, time.Now().Format("2006-01-02-15:04:05")))
 	written := func() string {

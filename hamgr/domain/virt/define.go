@@ -49,9 +49,10 @@ func (h *Host) ReadDefinition(ctx context.Context, name string) (text string, t 
 	text, err = queryDomain(ctx, h, name, op, neverRetry, func(d *libvirt.Domain) (string, error) {
 		return DomainXML(d, PersistentXML)
 	})
-	if err == nil {
-		t, err = guestxml.ReadTree(text)
+	if err != nil {
+		return "", t, err
 	}
+	t, err = guestxml.ReadTree(text)
 	return text, t, err
 }
 
@@ -79,13 +80,17 @@ func (h *Host) SetAutostart(ctx context.Context, name string, on bool) error {
 // StartSettings reports whether a domain lacks a persistent definition, and whether libvirt starts it when the host
 // boots. Errors: ErrNoDomain.
 func (h *Host) StartSettings(ctx context.Context, name string) (transient, autostart bool, err error) {
+	type settings struct{ transient, autostart bool }
 	op := "read the autostart setting of " + name
-	both, err := queryDomain(ctx, h, name, op, alwaysRetry, func(d *libvirt.Domain) ([2]bool, error) {
+	s, err := queryDomain(ctx, h, name, op, alwaysRetry, func(d *libvirt.Domain) (settings, error) {
 		persistent, err := d.IsPersistent()
-		autostart, autostartErr := d.GetAutostart()
-		return [2]bool{!persistent, autostart}, errors.Join(err, autostartErr)
+		if err != nil {
+			return settings{}, err
+		}
+		autostart, err := d.GetAutostart()
+		return settings{!persistent, autostart}, err
 	})
-	return both[0], both[1], err
+	return s.transient, s.autostart, err
 }
 
 // DefinitionModified returns when libvirt last stored a guest's definition, or the zero time if that is unknown. It is

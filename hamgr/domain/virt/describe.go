@@ -2,6 +2,7 @@ package virt
 
 import (
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -69,17 +70,22 @@ func ParseDomain(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (*libvirtxml.D
 // definition that its next start would use.
 func LiveAndPersistent(d *libvirt.Domain) (live, persistent *libvirtxml.Domain, err error) {
 	active, err := d.IsActive()
-	if err == nil {
-		persistent, err = ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE)
+	if err != nil {
+		return nil, nil, err
 	}
-	if err == nil && active {
-		live, err = ParseDomain(d, 0)
+	persistent, err = ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE)
+	if err != nil || !active {
+		return nil, persistent, err
 	}
+	live, err = ParseDomain(d, 0)
 	return live, persistent, err
 }
 
-// xmlCache maps an xmlKey to the cachedXML that libvirt last returned for it.
-var xmlCache sync.Map
+// xmlCache has the XML that libvirt last returned for each domain.
+var xmlCache = struct {
+	sync.Mutex
+	last map[xmlKey]cachedXML
+}{last: map[xmlKey]cachedXML{}}
 
 type xmlKey struct {
 	name  string
@@ -101,21 +107,23 @@ func domainXMLOrCached(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (string,
 	id, _ := d.GetID() // An inactive domain has no ID.
 	key := xmlKey{name, flags}
 	text, err := DomainXML(d, flags)
-	if err == nil {
-		xmlCache.Store(key, cachedXML{id, text})
+
+	xmlCache.Lock()
+	defer xmlCache.Unlock()
+	if last, ok := xmlCache.last[key]; ok && errors.Is(err, ErrUnresponsive) && last.domainID == id {
+		return last.text, nil
 	}
-	if last, ok := xmlCache.Load(key); ok && errors.Is(err, ErrUnresponsive) && last.(cachedXML).domainID == id {
-		return last.(cachedXML).text, nil
+	if err != nil {
+		return "", err
 	}
-	return text, err
+	xmlCache.last[key] = cachedXML{id, text}
+	return text, nil
 }
 
 // InvalidateCachedXML discards the XML that Inspect would use if the domain's QEMU hangs. Call it after changing the
 // domain's Mark.
 func InvalidateCachedXML(name string) {
-	for key := range xmlCache.Range {
-		if key.(xmlKey).name == name {
-			xmlCache.Delete(key)
-		}
-	}
+	xmlCache.Lock()
+	defer xmlCache.Unlock()
+	maps.DeleteFunc(xmlCache.last, func(key xmlKey, _ cachedXML) bool { return key.name == name })
 }

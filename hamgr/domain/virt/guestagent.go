@@ -109,7 +109,7 @@ func callAgent[T any](ctx context.Context, h *Host, name string, slots *semaphor
 		defer release()
 		c, err := connect(h.pool.uri)
 		if err != nil {
-			return result, fmt.Errorf("libvirt %s: %w", h.pool.uri, err)
+			return result, fmt.Errorf("connect to libvirt %s: %w", h.pool.uri, err)
 		}
 		defer c.Close()
 		err = WithNamedDomain(c, name, func(d *libvirt.Domain) error {

@@ -2,7 +2,6 @@ package virt
 
 import (
 	"context"
-	"errors"
 	"math"
 
 	"libvirt.org/go/libvirt"
@@ -24,20 +23,27 @@ func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 		if err != nil {
 			return g, false
 		}
-		name, nameErr := d.GetName()
+		name, err := d.GetName()
+		if err != nil {
+			return g, false
+		}
 		if state.mayBeStandby() || name == RehearsalName { // A rehearsal runs, but keeps the mark of a standby.
 			if m, err := LiveMark(d); err != nil || m.isWaiting() {
 				return g, false
 			}
 		}
+
 		info, err := d.GetInfo()
 		if err != nil {
 			return g, false
 		}
-		uuid, uuidErr := d.GetUUIDString()
+		uuid, err := d.GetUUIDString()
+		if err != nil {
+			return g, false
+		}
 		g = apiv1.HostGuest{Domain: name, UUID: uuid, MemoryBytes: info.MaxMem << 10, Running: !state.stopped()}
 		g.Snapshots, _ = d.SnapshotNum(0) // The number is only used for a warning.
-		return g, nameErr == nil && uuidErr == nil
+		return g, true
 	})
 }
 
@@ -53,9 +59,12 @@ func (h *Host) Running(ctx context.Context) ([]string, error) {
 // lost if hamgr stopped on this host.
 func (h *Host) Standbys(ctx context.Context) ([]string, error) {
 	return CollectDomains(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (string, bool) {
-		name, nameErr := d.GetName()
+		name, err := d.GetName()
+		if err != nil {
+			return "", false
+		}
 		m, err := LiveMark(d)
-		return name, nameErr == nil && err == nil && m.isWaiting() && !m.Rehearsal
+		return name, err == nil && m.isWaiting() && !m.Rehearsal
 	})
 }
 
@@ -74,10 +83,16 @@ func (h *Host) List(ctx context.Context) (map[string]Summary, error) {
 		add := func(filter libvirt.ConnectListAllDomainsFlags, autostart bool) error {
 			return ForEachDomain(c, filter, func(d *libvirt.Domain) error {
 				name, err := d.GetName()
-				uuid, uuidErr := d.GetUUIDString()
-				id, _ := d.GetID()
+				if err != nil {
+					return err
+				}
+				uuid, err := d.GetUUIDString()
+				if err != nil {
+					return err
+				}
+				id, _ := d.GetID() // An inactive domain has no ID.
 				all[name] = Summary{UUID: uuid, Active: uint32(id) != inactiveID, Autostart: autostart}
-				return errors.Join(err, uuidErr)
+				return nil
 			})
 		}
 		if err := add(0, false); err != nil {

@@ -47,6 +47,10 @@ var aliasPattern = regexp.MustCompile(`<alias name="([^"]+)"`)
 // changes when a device or a CPU is attached or detached.
 func (i Info) Devices() (names []string, err error) {
 	text, err := i.Domain.Marshal()
+	if err != nil {
+		return nil, fmt.Errorf("list the devices of %s: %w", i.Name, err)
+	}
+
 	for _, match := range aliasPattern.FindAllStringSubmatch(text, -1) {
 		names = append(names, match[1])
 	}
@@ -54,7 +58,7 @@ func (i Info) Devices() (names []string, err error) {
 		names = append(names, fmt.Sprint(cpus.Current, " of ", cpus.Value, " CPUs"))
 	}
 	slices.Sort(names)
-	return names, err
+	return names, nil
 }
 
 // Stays returns the guest's migration blocker: why it cannot be migrated live. It returns "" if nothing in the
@@ -110,28 +114,38 @@ func InspectDomain(d *libvirt.Domain) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
+
 	info := Info{
 		Name: def.Name, UUID: def.UUID, Domain: def,
 		State: stateNames[state.code], Reason: state.reasonName(), End: state.end(),
 		MemoryBytes: guestxml.MemoryOf(def), NICs: NICsOf(def),
 		Emulator: guestxml.Devices(def).Emulator, Machine: guestxml.Machine(def).Machine, KVM: def.Type == "kvm",
 	}
-	if state.stopped() {
-		info.XML, err = domainXMLOrCached(d, libvirt.DOMAIN_XML_SECURE)
-	} else {
+	if !state.stopped() {
 		info.PID = QEMUPID(info.Name)
-		info.XML, err = domainXMLOrCached(d, MigratableXML)
-		if err == nil {
-			info.XML, err = PortableXML(info.XML, live)
-		}
 	}
-	switch {
-	case err != nil:
+	info.XML, err = transferableXML(d, state, live)
+	if err != nil {
 		return Info{}, err
+	}
+
+	switch {
 	case state.mayBeStandby() && IsStandby(def):
 		info.State = stateWaiting
 	case info.Running() && info.PID != 0 && !ProcessAlive(info.PID):
 		info.State = stateShuttingDown
 	}
 	return info, nil
+}
+
+// transferableXML returns Info.XML for a domain whose current XML is live.
+func transferableXML(d *libvirt.Domain, state domainState, live string) (string, error) {
+	if state.stopped() {
+		return domainXMLOrCached(d, libvirt.DOMAIN_XML_SECURE)
+	}
+	migratable, err := domainXMLOrCached(d, MigratableXML)
+	if err != nil {
+		return "", err
+	}
+	return PortableXML(migratable, live)
 }

@@ -82,9 +82,12 @@ func (h *Host) ConnectedNICs(ctx context.Context, name string) ([]NIC, error) {
 	return Bounded(ctx, op, func() ([]NIC, error) {
 		return runOnDomain(h, name, op, alwaysRetry, func(d *libvirt.Domain) ([]NIC, error) {
 			live, persistent, err := LiveAndPersistent(d)
+			if err != nil {
+				return nil, err
+			}
 			return slices.DeleteFunc(NICsOf(live), func(n NIC) bool {
 				return linkIsDown(live, n.MAC) && linkIsDown(persistent, n.MAC)
-			}), err
+			}), nil
 		})
 	})
 }

@@ -95,19 +95,23 @@ func (p *pool) close() {
 // connection was lost, and canRetry returns true, f runs again with a new connection.
 func (p *pool) use(canRetry func() bool, f func(*libvirt.Connect) error) error {
 	for deadline := time.Now().Add(restartTimeout); ; time.Sleep(reconnectDelay) {
-		c, err := p.get()
-		retry := err != nil && !errors.Is(err, ErrClosed)
-		if err != nil {
-			err = fmt.Errorf("libvirt %s: %w", p.uri, err)
-		} else {
-			err = withoutCodes(f(c))
-			retry = err != nil && !isAlive(c) && canRetry()
-			p.put(c)
-		}
+		retry, err := p.try(canRetry, f)
 		if !retry || time.Now().After(deadline) {
 			return err
 		}
 	}
+}
+
+// try is one attempt of use.
+func (p *pool) try(canRetry func() bool, f func(*libvirt.Connect) error) (retry bool, _ error) {
+	c, err := p.get()
+	if err != nil {
+		return !errors.Is(err, ErrClosed), fmt.Errorf("connect to libvirt %s: %w", p.uri, err)
+	}
+	defer p.put(c)
+
+	err = withoutCodes(f(c))
+	return err != nil && !isAlive(c) && canRetry(), err
 }
 
 // useDomain is use for a function on a domain. A connection that is lost before f has started is always retried.

@@ -52,10 +52,14 @@ type Run struct {
 // RunOf returns the current Run of a domain.
 func RunOf(d *libvirt.Domain, name string) (Run, error) {
 	state, err := stateOf(d)
-	pidFile, statErr := os.Stat(filepath.Join(runDir, pidFileName(name)))
-	if err != nil || state.stopped() || statErr != nil {
+	if err != nil || state.stopped() {
 		return Run{}, err
 	}
+	pidFile, err := os.Stat(filepath.Join(runDir, pidFileName(name)))
+	if err != nil { // libvirt removes the file when QEMU exits.
+		return Run{}, nil
+	}
+
 	started := pidFile.ModTime()
 	id := fmt.Sprint(QEMUPID(name), " ", started.UnixNano())
 	return Run{ID: id, Started: started, Migrated: state.migrated(), Reverted: state.reasonName() == "from snapshot"}, nil

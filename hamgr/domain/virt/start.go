@@ -67,11 +67,15 @@ func (h *Host) StartPrepared(ctx context.Context, name string, prepare func(Info
 	if err := h.StartDomain(ctx, name, libvirt.DOMAIN_START_PAUSED, nil); err != nil {
 		return err
 	}
-	info, err = h.Inspect(ctx, name)
-	if err == nil {
-		err = prepare(info)
+
+	inspectAndPrepare := func() error {
+		started, err := h.Inspect(ctx, name)
+		if err != nil {
+			return err
+		}
+		return prepare(started)
 	}
-	if err != nil {
+	if err := inspectAndPrepare(); err != nil {
 		return errors.Join(fmt.Errorf("%s was not resumed: %w", name, err), h.Destroy(context.WithoutCancel(ctx), name))
 	}
 	return h.Resume(ctx, name)
