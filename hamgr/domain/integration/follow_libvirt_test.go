@@ -29,14 +29,14 @@ func TestLibvirtFollow(t *testing.T) {
 		t.Errorf("it lacks %q, %v", lacks, err)
 	}
 	d := b.look(name).Domain
-	if d.Title != "[hamgr replica, do not use] shop" || medium(d.Devices.Disks[0]) != "" || d.Devices.Interfaces[0].Source.Bridge.Bridge != "br7" || s.CurrentNICs()[0].Bridge != "br7" {
+	if d.Title != "[hamgr replica of dom-follow, do not use] shop" || medium(d.Devices.Disks[0]) != "" || d.Devices.Interfaces[0].Source.Bridge.Bridge != "br7" || s.CurrentNICs()[0].Bridge != "br7" {
 		text, _ := d.Marshal()
 		t.Errorf("it is\n%s", text)
 	}
 	if lacks, err := s.Follow(b.ctx, was, is, b.changed(was, func(d *libvirtxml.Domain) { d.Devices.Disks = nil })); err != nil || !strings.HasPrefix(strings.Join(lacks, ", "), "its devices of type disk (run hamgr solo") {
 		t.Errorf("without the drive: %q, %v", lacks, err)
 	}
-	if title := b.look(name).Domain.Title; title != "[hamgr replica, do not use]" {
+	if title := b.look(name).Domain.Title; title != "[hamgr replica of dom-follow, do not use]" {
 		t.Errorf("the former title is back, and it has %q", title)
 	}
 }

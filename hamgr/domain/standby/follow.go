@@ -224,7 +224,7 @@ func metadataChanges(was, is guestxml.Tree) (list []change) {
 	set := func(what string, kind libvirt.DomainMetadataType, text, key, space string) {
 		list = append(list, change{what: what, apply: func(d *libvirt.Domain) error {
 			if m, _ := virt.LiveMark(d); kind == libvirt.DOMAIN_METADATA_TITLE && m != nil && m.State == virt.MarkWaiting {
-				text = virt.ReplicaTitle(text)
+				text = virt.StandbyTitle(is.SelectElement("name").NotNil().Text(), text)
 			}
 			err := d.SetMetadata(kind, text, key, space, libvirt.DOMAIN_AFFECT_LIVE)
 			if text == "" && virt.HasCode(err, libvirt.ERR_NO_DOMAIN_METADATA) {

@@ -63,8 +63,8 @@ func TestOwnersSettingsReturnAfterTwoMoves(t *testing.T) {
 func TestEachCopySaysWhoseItIs(t *testing.T) {
 	for kind, tree := range copiesOf(t, withOutputFiles) {
 		want := "[hamgr test of g1, do not use]"
-		if kind == "standby" || kind == "destination" { // These have the guest's name.
-			want = "[hamgr replica, do not use] Shop"
+		if kind == "standby" || kind == "destination" {
+			want = "[hamgr replica of g1, do not use] Shop"
 		}
 		if got := tree.SelectElement("title").NotNil().Text(); got != want {
 			t.Errorf("a %s has the title %q, want %q", kind, got, want)

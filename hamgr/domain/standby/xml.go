@@ -47,7 +47,8 @@ func standbyTree(ctx context.Context, spec Spec, token string) (guestxml.Tree, e
 	virt.SpareOutputFiles(t, m.Original)
 	t.SetOwn(virt.MarkNamespace, m.Element())
 	t.RemoveAttr("id")
-	virt.Retitle(t, virt.ReplicaTitle)
+	guest := t.SelectElement("name").NotNil().Text()
+	virt.Retitle(t, func(title string) string { return virt.StandbyTitle(guest, title) })
 	switch {
 	case spec.Moves: // QEMU receives the memory itself, so the user's settings apply.
 		guestxml.Put(t.Element, "memoryBacking", virt.CopyElement(m.Original.SelectElement("memoryBacking")))

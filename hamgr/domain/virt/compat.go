@@ -34,3 +34,8 @@ func (i Info) Cards() []core.NetworkCard { return guestxml.Cards(i.Domain) }
 //
 // Deprecated: Use guestxml.SlowDevices.
 func (i Info) SlowDevices() []core.SlowDevice { return guestxml.SlowDevices(i.Domain) }
+
+// ReplicaTitle returns the title of a standby without the name of its guest.
+//
+// Deprecated: Use StandbyTitle.
+func ReplicaTitle(title string) string { return labelled(replicaLabel, title) }

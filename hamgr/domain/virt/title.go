@@ -11,26 +11,29 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// A domain that the user must not start has a label at the start of its title. virsh list --title and virt-manager
-// show it.
+// A domain that the user must not start has a label at the start of its title. virsh list --title shows it, and
+// virt-manager shows the title instead of the name.
 const (
-	replicaLabel = "[hamgr replica, do not use]"
-	formerLabel  = "[hamgr: moved to another host, do not start]"
+	replicaLabel = "[hamgr replica, do not use]" // as earlier releases have written it, without the guest's name
+	// formerLabel is stored in definitions, so it keeps the form that a downgraded host recognizes.
+	formerLabel = "[hamgr: moved to another host, do not start]"
 )
 
-var anyLabel = regexp.MustCompile(`^(` + regexp.QuoteMeta(replicaLabel) + `|` + regexp.QuoteMeta(formerLabel) + `) ?`)
+var anyLabel = regexp.MustCompile(`^(\[hamgr replica( of .+?)?, do not use\]|` + regexp.QuoteMeta(formerLabel) + `) ?`)
 
-// ReplicaTitle returns the title of the standby of a guest with the given title, which may be empty.
-func ReplicaTitle(title string) string { return labelled(replicaLabel, title) }
+// StandbyTitle returns the title of the standby of a guest with the given name and title. The title may be empty.
+func StandbyTitle(guest, title string) string {
+	return labelled("[hamgr replica of "+guest+", do not use]", title)
+}
 
 func labelled(label, title string) string {
 	return strings.TrimSuffix(label+" "+GuestTitle(title), " ")
 }
 
-// GuestTitle removes the label of ReplicaTitle or LabelDefinition.
+// GuestTitle removes the label of StandbyTitle or LabelDefinition.
 func GuestTitle(title string) string { return anyLabel.ReplaceAllString(title, "") }
 
-// Retitle applies ReplicaTitle or GuestTitle to a definition.
+// Retitle applies a change, such as GuestTitle, to the title in a definition.
 func Retitle(t guestxml.Tree, change func(string) string) {
 	e := etree.NewElement("title")
 	if e.SetText(change(t.SelectElement("title").NotNil().Text())); e.Text() == "" {
