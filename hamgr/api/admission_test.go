@@ -3,11 +3,15 @@ package api
 import (
 	"context"
 	"errors"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestAdmissionDropsNoAnswer(t *testing.T) {
@@ -55,5 +59,60 @@ func TestPoolsAreRecordedOnlyIfAllHostsKnowThem(t *testing.T) {
 		if err != nil || (p.Pools != nil) != upgraded {
 			t.Errorf("upgraded %v: got the pools %v (%v)", upgraded, p.Pools, err)
 		}
+	}
+}
+
+// TestQuestionsChangeNothing covers the cluster's state. The test of the same name in test/testbed covers the hosts.
+func TestQuestionsChangeNothing(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Prefer: "h3"}, "web1")
+	idle := running("db1")
+	idle.Disks = true
+	w.nodes["h1"].agent.domains["db1"], w.nodes["h1"].agent.older = idle, "/srv/db1.raw"
+	before, c := w.agreed, w.client("h2")
+
+	for _, work := range []apiv1.Work{{Drain: "h1"}, {Move: "web1", To: "h3"}, {Balance: true}} {
+		w.plan(t, work)
+	}
+	for _, guest := range []string{"web1", "db1"} {
+		_, err := c.CheckGuest(t.Context(), guest)
+		check.Must(t, err)
+	}
+	check.Must(t, c.Do(t.Context(), "GET", "/v1/protections/web1/explain", nil, nil))
+	for _, step := range []apiv1.PlanStep{
+		{Guest: "web1"}, {Guest: "web1", Change: &apiv1.ChangeRequest{MaxPause: 20}},
+		{Protect: &apiv1.ProtectRequest{Domain: "db1", LoseNewer: true}},
+	} {
+		check.Must(t, post(t, c, "/v1/plan-check", step, nil))
+	}
+
+	if !reflect.DeepEqual(w.agreed, before) || w.nodes["h1"].agent.older == "" {
+		t.Errorf("got the state %+v and the older disks %q, want no change", w.agreed, w.nodes["h1"].agent.older)
+	}
+}
+
+func TestDifferencesAreThoseOfTheMode(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.upgrade(t)
+	info := running("web1")
+	info.Disks, info.ForBoot = true, []string{}
+	info.Differences = []apiv1.Difference{
+		{Code: "clock", Modes: []string{"buffer"}, Effect: "it loses time", Advice: "install the agent", Warning: true},
+		{Code: "list", Modes: []string{"buffer", "restart"}, Effect: "it is listed twice"},
+	}
+	w.nodes["h1"].agent.domains["web1"] = info
+	rows, err := w.client("h2").CheckGuest(t.Context(), "web1")
+	check.Must(t, err)
+	for _, want := range []apiv1.CheckResult{
+		{Name: "differs: clock", OK: true, Detail: "it loses time", Advice: "install the agent"},
+		{Name: "differs: list", OK: true, Detail: "it is listed twice", Note: true},
+	} {
+		if !slices.Contains(rows, want) {
+			t.Errorf("hamgr check lacks %+v: %+v", want, rows)
+		}
+	}
+	var p apiv1.Protected
+	check.Must(t, post(t, w.client("h2"), "/v1/protections", apiv1.ProtectRequest{Domain: "web1", Mode: core.ModeRestart}, &p))
+	if len(p.Differences) != 1 || p.Differences[0].Code != "list" {
+		t.Errorf("got %+v in restart mode", p.Differences)
 	}
 }

@@ -96,3 +96,15 @@ func TestAlarmTestOnEveryManager(t *testing.T) {
 	w.set(func() { w.live["h3"] = silent })
 	expect("h1 mail smtp://a failed=false ", "h2 mail smtp://a failed=false ", "h3  failed=false it is down")
 }
+
+// TestAlarms: whoever is asked, the leader answers, as it is the one that tells people.
+func TestAlarms(t *testing.T) {
+	w := newWorld(t, "h3", "h1", "h2", "h3")
+	for _, n := range w.nodes {
+		n.server.Alarms = alarmsOf{n}
+	}
+	var list []apiv1.Alarm
+	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].ID != "h3" {
+		t.Errorf("%+v, %v", list, err)
+	}
+}

@@ -181,3 +181,28 @@ func TestInvalidBackupClaims(t *testing.T) {
 		}
 	}
 }
+
+// The clock of h2 was a month ahead when its timer fired, and has been corrected since.
+func TestClaimFromTheFutureIsIgnored(t *testing.T) {
+	last := core.BackupClaim{Node: "h2", Dir: "/srv", Run: tonight.AddDate(0, 1, 0), Renewed: tonight, Done: true}
+	q := claimOf("h1")
+	q.Run, q.Since = tonight.AddDate(0, 0, 7), midnight.AddDate(0, 0, 7)
+	if turn := backupTurn(last, q, "h1", q.Run); !turn.Granted {
+		t.Errorf("on %s: got %+v, want a backup", q.Run.Format("2006-01-02"), turn)
+	}
+}
+
+func TestBackupsStayOnTheHostThatHasThem(t *testing.T) {
+	last := core.BackupClaim{Node: "h2", Dir: "/srv", Run: tonight.AddDate(0, 0, -1), Done: true}
+	q := claimOf("h1")
+	for _, c := range []struct {
+		lacks   bool
+		waited  int64
+		granted bool
+	}{{false, 0, true}, {true, 3600, false}, {true, 4000, true}} {
+		q.LacksNewest, q.WaitedS = c.lacks, c.waited
+		if got := backupTurn(last, q, "h1", tonight); got.Granted != c.granted {
+			t.Errorf("%+v: got %+v", c, got)
+		}
+	}
+}

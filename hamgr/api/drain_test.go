@@ -63,3 +63,14 @@ func TestPinnedBackupHostIsRemovedOnlyIfItIsDownAndEmpty(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainWithoutSeeds(t *testing.T) {
+	for _, upgraded := range []bool{true, false} {
+		var n core.Node
+		w := newSeedWorld(t, upgraded)
+		check.Must(t, post(t, w.client("h1"), "/v1/nodes/h2/drain", apiv1.DrainRequest{NoSeed: true}, &n))
+		if !n.Drained || n.NoSeed != upgraded {
+			t.Errorf("upgraded %v: got %+v", upgraded, n)
+		}
+	}
+}

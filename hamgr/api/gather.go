@@ -91,36 +91,3 @@ func (s *Server) addRoom(st core.State, list []apiv1.NodeStatus) {
 		list[i].Room = rooms[list[i].Name]
 	}
 }
-
-// bridgesDiffer lists how the bridges of the named hosts differ from those of the guest's primary, which shows whether
-// the guest would be reachable there. Older hosts report no differences.
-func (s *Server) bridgesDiffer(
-	ctx context.Context, st core.State, p core.Protection, names ...string,
-) (list []core.Unfit) {
-	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
-	defer cancel()
-	if p.Function {
-		return nil
-	}
-	bridges, err := s.host(p.Primary).Bridges(ctx, p.Domain)
-	if err != nil && !isCode(err, apiv1.CodeNotFound) { // An older host knows neither request.
-		return []core.Unfit{{Node: p.Primary, Why: "cannot examine the guest's bridges: " + err.Error()}}
-	}
-	if len(bridges) == 0 {
-		return nil
-	}
-
-	differs := fromHosts(s, st, names, func(host string) ([]string, error) {
-		found, err := s.host(host).CompareBridges(ctx, apiv1.BridgeCheck{Host: p.Primary, Bridges: bridges})
-		if err != nil && !isCode(err, apiv1.CodeNotFound) {
-			return []string{"cannot compare its bridges with those of " + p.Primary + ": " + err.Error()}, nil
-		}
-		return found, err
-	})
-	for _, host := range slices.Sorted(maps.Keys(differs)) {
-		for _, what := range differs[host] {
-			list = append(list, core.Unfit{Node: host, Why: what})
-		}
-	}
-	return list
-}

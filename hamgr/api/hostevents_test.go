@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,7 +11,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/test/check"
 )
 
 // newMonitored is a world whose nodes understand all, and have these policies.
@@ -177,92 +175,4 @@ func TestTooManyHostEvents(t *testing.T) {
 	if got := w.tell(t, doctors("h1", "up", "", 0)); got.Done != apiv1.EventUndrained {
 		t.Errorf("h1 is well again, and stays drained: %+v", got)
 	}
-}
-
-// TestBadHostEvents: each mistake has one answer that names it, and nothing was done.
-func TestBadHostEvents(t *testing.T) {
-	w := newMonitored(t, nil)
-	good := `{"type": "t", "details": {"hostname": "h2"}}`
-	for in, want := range map[string]string{
-		`nonsense`:             "the request is not JSON",
-		`"x"`:                  "cannot unmarshal string",
-		`null`:                 "the request contains no event",
-		`{"type": "t"}`:        "the request contains no event",
-		`[` + good + `, {}]`:   "event 2 of 2: type is missing",
-		`[{"type": "t"}]`:      "event 1 of 1: details.hostname is missing",
-		`[{"type": "\u001b"}]`: "event 1 of 1: type:",
-		`[{"type": "t", "details": {"hostname": "h2", "status": "bad"}}]`:              `details.status: "bad" is neither down nor up`,
-		`[{"time": "noon", "type": "t", "details": {"hostname": "h2"}}]`:               `time: "noon" is not in the format`,
-		`[{"type": "t", "details": {"hostname": "` + strings.Repeat("x", 300) + `"}}]`: "details.hostname:",
-		`[` + strings.Repeat(good+",", maxEventsPerRequest) + good + `]`:               "101 events are too many",
-	} {
-		resp, err := check.Web.Post(w.nodes["h1"].http.URL+"/v1/events", "", strings.NewReader(in))
-		if err != nil {
-			t.Fatal(err)
-		}
-		var answer struct{ Error *apiv1.Error }
-		if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || answer.Error == nil || resp.StatusCode != http.StatusBadRequest || !strings.Contains(answer.Error.Message, want) {
-			t.Errorf("%.60s: %s, %+v, %v", in, resp.Status, answer.Error, err)
-		}
-		resp.Body.Close()
-	}
-	if list := w.reports(); len(list) > 0 {
-		t.Errorf("noted: %+v", list)
-	}
-}
-
-// TestSouthbound: the forms of Doctor's specification.
-func TestSouthbound(t *testing.T) {
-	w := newMonitored(t, nil)
-	for i, in := range []any{
-		map[string]any{"event": doctors("h2", "down", "1", 0)},
-		map[string]any{"events": []apiv1.HostEvent{doctors("h2", "down", "2", 0), doctors("h1", "down", "3", 0)}},
-		map[string]any{"events": []apiv1.HostEvent{}},
-	} {
-		var out []apiv1.HostEventResult
-		if err := w.client("h2").Do(t.Context(), http.MethodPost, "/events", in, &out); err != nil || len(out) != []int{1, 2, 0}[i] {
-			t.Errorf("%+v, %v", out, err)
-		}
-	}
-}
-
-// TestEventTime: Doctor's monitors send the local time without a zone, and hamgr's alarms have UTC.
-func TestEventTime(t *testing.T) {
-	now := time.Date(2026, 7, 1, 12, 0, 0, 0, time.FixedZone("", 2*3600))
-	for text, want := range map[string]time.Duration{
-		"2026-07-01T11:59:00.123456": -time.Minute + 123456*time.Microsecond, "2026-07-01T09:59:00": -time.Minute, "2026-07-01 09:59:00": -time.Minute,
-		"2026-07-01T11:59:00+02:00": -time.Minute, "2026-07-01T10:01:00Z": time.Minute, "": 0, "2026-07-01T04:00:00": -6 * time.Hour,
-	} {
-		if got, err := eventTime(text, now); err != nil || got.Sub(now) != want {
-			t.Errorf("%q: %v after now, %v", text, got.Sub(now), err)
-		}
-	}
-}
-
-// FuzzHostEvents: whatever comes is refused, or is fit for people's terminals and for the cluster's log.
-func FuzzHostEvents(f *testing.F) {
-	f.Add(`[{"time": "2026-01-01T00:00:00", "type": "compute.host.down", "details": {"hostname": "h1", "status": "down", "monitor": "m", "monitor_event_id": "1"}}]`)
-	f.Add(`{"event": {"type": "a", "details": {"hostname": "h1", "cause": "\u001b[2J\u202e"}}, "events": [{}]}`)
-	f.Add(`[{"time": "9999-12-31T23:59:59-12:00", "type": "a", "details": {"hostname": "h1"}}]`)
-	f.Fuzz(func(t *testing.T, in string) {
-		if !json.Valid([]byte(in)) {
-			return
-		}
-		list, err := parseHostEvents(json.RawMessage(strings.TrimSpace(in)), time.Unix(1e9, 0))
-		if err != nil {
-			if isCode(err, apiv1.CodeBadRequest) {
-				return
-			}
-			t.Fatal(err)
-		}
-		for _, e := range list {
-			text := e.describe("somebody")
-			if e.Type == "" || e.hostname == "" || text != printable(text) || len([]rune(text)) > 2*maxEventField+maxEventCause+50 {
-				t.Errorf("%+v: %q", e, text)
-			}
-			if again, err := json.Marshal(e.Report); err != nil || json.Unmarshal(again, new(core.Report)) != nil {
-				t.Errorf("%s, %v", again, err)
-			}
-		}
-	})
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -106,95 +105,4 @@ func (s *Server) longPoll(newEvaluator func(*http.Request) (evaluator, error)) h
 		})
 		return answer, err
 	}
-}
-
-// health evaluates the health of the cluster or of one guest. The response is final once it has settled.
-func (s *Server) health(r *http.Request) (evaluator, error) {
-	q := r.URL.Query()
-	domain := q.Get("domain")
-	if q.Has("domain") && domain == "" {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "omit domain to check the whole cluster",
-			"the guest's name is empty")
-	}
-	watch := apiv1.WatchHealth(domain, apiv1.SettledAfter)
-	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
-		h, err := watch(st)
-		return h, h.Settled, err
-	}, nil
-}
-
-// guest evaluates the status of one guest. The response is never final.
-func (s *Server) guest(r *http.Request) (evaluator, error) {
-	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
-		p, err := st.Guest(r.PathValue("domain"))
-		return apiv1.GuestOf(p), false, err
-	}, nil
-}
-
-// firstCopy follows an initial sync. The parameters generation and backup identify it, and come from the response to
-// the protect request.
-func (s *Server) firstCopy(r *http.Request) (evaluator, error) {
-	q := r.URL.Query()
-	generation, err := number(r, "generation", "use the values returned by the protect request")
-	if err != nil {
-		return nil, err
-	}
-	var watch func(apiv1.ProtectionStatus) apiv1.FirstCopy
-	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
-		p, err := st.Guest(r.PathValue("domain"))
-		if err != nil {
-			return nil, false, err
-		}
-		if watch == nil {
-			began := p.Protection
-			if generation > 0 {
-				began.Generation, began.Backup = generation, q.Get("backup")
-			}
-			watch = apiv1.WatchFirstCopy(began)
-		}
-		c := watch(p)
-		return c, c.State != apiv1.Copying, nil
-	}, nil
-}
-
-// drained follows a drain. The response is final when the host is empty or the drain is stuck.
-func (s *Server) drained(r *http.Request) (evaluator, error) {
-	node := r.PathValue("node")
-	watch := apiv1.WatchDrained(node, r.URL.Query().Has("until-restart"), func(st apiv1.Status) []string {
-		if !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
-			return nil // caching by an unchecked name would let a caller fill the memory
-		}
-		return s.copies.get(node, st.Index, func() []string { return s.copiesOn(node, st) })
-	})
-	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
-		d, err := watch(st)
-		if err == nil && !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
-			err = unknownNode(node)
-		}
-		return d, d.Empty || d.Stuck, err
-	}, nil
-}
-
-// copiesTimeout limits all requests of one call to copiesOn.
-const copiesTimeout = 5 * time.Second
-
-// copiesOn lists the copies that a node still runs of guests that have moved away. A host must not shut down before
-// these are terminated: libvirt would shut such a copy down as if it were the guest, and might start it again at boot.
-// A host that is down has no copies.
-func (s *Server) copiesOn(node string, st apiv1.Status) (left []string) {
-	down := func(n apiv1.NodeStatus) bool { return n.Name == node && n.State != alive && n.State != unknown }
-	if slices.ContainsFunc(st.Nodes, down) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), copiesTimeout)
-	defer cancel()
-	for _, p := range st.Protections {
-		if p.Function { // A network function's program stays on the host as a backup.
-			continue
-		}
-		if apiv1.IsCopy(s.host(node).Domain(ctx, p.Domain, st.Index)) {
-			left = append(left, "a copy of "+p.Domain)
-		}
-	}
-	return left
 }

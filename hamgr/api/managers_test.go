@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -244,5 +245,38 @@ func TestStateDiskIsNamedOnlyIfItMatters(t *testing.T) {
 	w.set(func() { w.live["h5"] = silent })
 	if got := s.voterState("h5"); got != silent {
 		t.Errorf("got the state %q, want %q", got, silent)
+	}
+}
+
+// TestReplaceDeadManager removes a dead manager in each way that an operator may choose.
+func TestReplaceDeadManager(t *testing.T) {
+	for _, requests := range [][]string{
+		{"DELETE /v1/nodes/h3"},
+		{"DELETE /v1/managers/h3", "DELETE /v1/nodes/h3"},
+		{"POST /v1/managers/h4", "DELETE /v1/managers/h3"},
+	} {
+		w := managed(t)
+		w.upgrade(t)
+		w.must(t, core.Command{Kind: core.ManagersAuto})
+		w.set(func() { w.live["h3"] = "process-down" })
+		for _, request := range requests {
+			method, path, _ := strings.Cut(request, " ")
+			check.Must(t, w.client("h2").Do(t.Context(), method, path, nil, nil))
+		}
+		if st := w.nodes["h1"].State(); !st.AutoManagers || st.Managers["h3"] != "" {
+			t.Errorf("%v: got managers %v, automatic=%v, want automatic without h3", requests, st.Voters(), st.AutoManagers)
+		}
+	}
+}
+
+func TestRemoveBusyManager(t *testing.T) {
+	w := managed(t)
+	w.upgrade(t)
+	w.must(t, core.Command{Kind: core.ManagersAuto})
+	protectOn(t, w, core.Order{Domain: "web", Mode: core.Buffer}, "h3", "h2")
+	w.set(func() { w.live["h3"] = silent })
+	err := w.client("h1").Do(t.Context(), http.MethodDelete, "/v1/nodes/h3", nil, nil)
+	if voters := w.nodes["h1"].State().Voters(); err == nil || len(voters) != 3 {
+		t.Errorf("got %v and the managers %v, want a refusal that changes nothing", err, voters)
 	}
 }

@@ -1,14 +1,9 @@
 package api
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"runtime/pprof"
-
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // notReady says why this node cannot serve requests. It returns an empty string if the node is ready.
@@ -41,11 +36,4 @@ func healthEndpoint(problem func() string) http.HandlerFunc {
 		}
 		fmt.Fprintln(w, cmp.Or(text, "ok"))
 	}
-}
-
-// goroutines returns the daemon's stack traces, grouped by stack. This format contains no function arguments.
-func goroutines(*http.Request, json.RawMessage) (any, error) {
-	var out bytes.Buffer
-	err := pprof.Lookup("goroutine").WriteTo(&out, 1)
-	return apiv1.Octets(out.Bytes()), err
 }

@@ -2,13 +2,7 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"io"
-	"net/http"
-	"os"
-	"os/exec"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -20,50 +14,6 @@ import (
 // monitoring has the alerts and the dashboard that are installed with hamgr.
 const monitoring = "../../cmd/hamgr/package/monitoring/"
 
-// TestMonitoringNamesMetrics: a name that there is not makes an alert that never comes.
-func TestMonitoringNamesMetrics(t *testing.T) {
-	read := func(path string) string {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	var there []string
-	for _, found := range regexp.MustCompile(`desc\("([a-z0-9_]+)"`).FindAllStringSubmatch(read("metrics.go"), -1) {
-		there = append(there, "hamgr_"+found[1])
-	}
-	dashboard := read(monitoring + "dashboard.json")
-	if !json.Valid([]byte(dashboard)) {
-		t.Error("the dashboard is not JSON")
-	}
-	for file, text := range map[string]string{"alerts.yaml": read(monitoring + "alerts.yaml"), "dashboard.json": dashboard} {
-		used := regexp.MustCompile(`hamgr_[a-z0-9_]+`).FindAllString(text, -1)
-		if len(used) < 10 {
-			t.Errorf("%s uses %d metrics only", file, len(used))
-		}
-		for _, name := range used {
-			if !slices.Contains(there, name) {
-				t.Errorf("%s uses %s, which there is not", file, name)
-			}
-		}
-	}
-}
-
-// TestAlerts has Prometheus' own tool look at the alerts, and at what they say of some clusters.
-func TestAlerts(t *testing.T) {
-	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("make test fetches promtool, which is not here")
-	}
-	for _, args := range [][]string{{"check", "rules", "alerts.yaml"}, {"test", "rules", "alerts_test.yaml"}} {
-		c := exec.CommandContext(t.Context(), "promtool", args...)
-		c.Dir = monitoring
-		if out, err := c.CombinedOutput(); err != nil {
-			t.Errorf("promtool %v: %v\n%s", args, err, out)
-		}
-	}
-}
-
 // alarmsOf are those of a node that leads or not.
 type alarmsOf struct{ *node }
 
@@ -73,18 +23,6 @@ func (a alarmsOf) Active() ([]apiv1.Alarm, bool) {
 
 func (a alarmsOf) Test(_ context.Context, cause string) []apiv1.AlarmTest {
 	return []apiv1.AlarmTest{{Receiver: a.name, Problem: cause}}
-}
-
-// TestAlarms: whoever is asked, the leader answers, as it is the one that tells people.
-func TestAlarms(t *testing.T) {
-	w := newWorld(t, "h3", "h1", "h2", "h3")
-	for _, n := range w.nodes {
-		n.server.Alarms = alarmsOf{n}
-	}
-	var list []apiv1.Alarm
-	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].ID != "h3" {
-		t.Errorf("%+v, %v", list, err)
-	}
 }
 
 // TestReady: a node is ready when it knows the cluster, is in it, and somebody leads.

@@ -1,14 +1,163 @@
 package api
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestMoveToAFailedPartIsRefused(t *testing.T) {
 	w := worldAfter(t, core.Part{Kind: core.StatePart, Name: "/var", Health: core.HealthFailed}.Report("h3"))
 	err := w.nodes["h1"].server.checkDestination(t.Context(), w.agreed.Protections["web1"], "h3", false)
 	wantError(t, err, apiv1.CodeRefused, (&apiv1.Error{Code: apiv1.CodeRefused}).ExitCode(), "/var on h3 has failed")
+}
+
+// The same request succeeds if the leader is the upgraded host.
+func TestNoSeedWithAnOlderLeader(t *testing.T) {
+	w := newSeedWorld(t, true)
+	leader := w.agreed.Nodes["h1"]
+	leader.RunID = "h1/6"
+	w.must(t, core.Command{Kind: core.RegisterNode, Node: &leader})
+	if err := post(t, w.client("h2"), "/v1/nodes/h2/drain", apiv1.DrainRequest{NoSeed: true}, new(core.Node)); err != nil {
+		t.Errorf("got %v, want a drain: an older leader never seeds", err)
+	}
+}
+
+// BenchmarkLeader measures the leader's work in a cluster of ten hosts.
+func BenchmarkLeader(b *testing.B) {
+	for _, guests := range []int{20, 200, 2000} {
+		for _, situation := range []string{"healthy", "draining", "solo"} {
+			s, v := largeCluster(guests, situation)
+			run := func(what string, f func()) {
+				b.Run(fmt.Sprintf("%s/%s/%d", what, situation, guests), func(b *testing.B) {
+					for b.Loop() {
+						f()
+					}
+				})
+			}
+			status := apiv1.Status{Index: 1, Leader: "h0"}
+			for _, p := range s.Protections {
+				status.Protections = append(status.Protections, apiv1.ProtectionStatus{Protection: p})
+			}
+			run("decide", func() { core.Decide(s, v) })
+			run("problems", func() { // as collectStatus does it
+				status.Limits, status.Shortages = core.Limits(s, v), core.Shortages(s, v)
+				core.Waits(s, v)
+				status.Problems = status.Evaluate(s, v.Now)
+			})
+			run("encode", func() { _, _ = json.Marshal(status) })
+		}
+	}
+}
+
+func largeCluster(guests int, situation string) (core.State, core.View) {
+	s := core.State{
+		Index: 1, Nodes: map[string]core.Node{}, Protections: map[string]core.Protection{},
+		Managers: map[string]string{"h0": "", "h1": "", "h2": ""}, Events: make([]core.Event, 256),
+	}
+	v := core.View{
+		Now:         time.Now(),
+		Dead:        func(string) (bool, string) { return false, "" },
+		HostSilence: func(string) time.Duration { return 0 },
+	}
+	host := func(i int) string { return fmt.Sprint("h", i%10) }
+	for i := range 10 {
+		s.Nodes[host(i)] = core.Node{Name: host(i), RunID: core.NewRunID("r"), Drained: i == 9 && situation == "draining"}
+		v.Alive = append(v.Alive, host(i))
+	}
+	for i := range guests {
+		var p core.Protection
+		p.Domain, p.UUID, p.Mode, p.Disks, p.Memory = fmt.Sprint("g", i), fmt.Sprint("u", i), core.Buffer, true, 1<<30
+		p.Primary, p.Phase, p.Generation = host(i), core.Solo, 1
+		if situation != "solo" {
+			p.Backup, p.BackupRunID, p.Phase = host(i+1), core.NewRunID("r"), core.Protected
+		}
+		s.Protections[p.Domain] = p
+	}
+	return s, v
+}
+
+func newSeedWorld(t *testing.T, upgraded bool) *world {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	if upgraded {
+		w.upgrade(t)
+	}
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
+		Order: core.Order{Domain: "web1", UUID: "u", Disks: true}, Owner: core.Owner{Primary: "h1", Backup: "h2"},
+	}})
+	w.must(t, core.Command{Kind: core.Synced, Domain: "web1", Generation: 1})
+	return w
+}
+
+func TestMoveSeedsFirst(t *testing.T) {
+	w := newSeedWorld(t, true)
+	move := func(q apiv1.FailoverRequest) (p core.Protection) {
+		check.Must(t, post(t, w.client("h1"), "/v1/protections/web1/failover", q, &p))
+		return p
+	}
+	if p := move(apiv1.FailoverRequest{To: "h3"}); p.Phase != core.Protected || p.Seed.Host != "h3" || p.Destination != "h3" {
+		t.Errorf("got %+v, want a protected guest with a seed on its destination", p)
+	}
+	if p := move(apiv1.FailoverRequest{To: "h3", NoSeed: true}); p.Phase != core.Solo || p.Destination != "h3" {
+		t.Errorf("got %+v, want a guest that no longer waits for its seed", p)
+	}
+}
+
+func TestMoveIsWithdrawn(t *testing.T) {
+	c := newSeedWorld(t, true).client("h2")
+	for _, withdraw := range []func() (core.Protection, error){
+		func() (core.Protection, error) { return c.CancelMove(t.Context(), "web1") },
+		func() (core.Protection, error) {
+			return c.Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h1"}, true)
+		},
+	} {
+		_, err := c.Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h3"}, true)
+		check.Must(t, err)
+		if p, err := withdraw(); err != nil || p.Destination != "" || p.Phase != core.Protected || p.Home != "h1" {
+			t.Errorf("got %+v (%v), want a protected guest that stays", p, err)
+		}
+	}
+	if _, err := c.CancelMove(t.Context(), "web1"); !errors.Is(err, core.ErrWrongPhase) {
+		t.Errorf("got %v without a move, want ErrWrongPhase", err)
+	}
+}
+
+func TestMoveRecordsItsConsent(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
+	p, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
+	if err != nil || !p.Moving || p.MayReboot() {
+		t.Fatalf("got %+v (%v), want a move that must not reboot the guest", p, err)
+	}
+	if p, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h1"}, false); err != nil || p.Moving {
+		t.Fatalf("got %+v (%v), want the move withdrawn", p, err)
+	}
+
+	_, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
+	check.Must(t, err)
+	w.must(t, core.Command{Kind: core.MoveFailed, Domain: "web1", Generation: 1, NeedsReboot: true, Cause: "a new CPU"})
+	if got := w.plan(t, apiv1.Work{Move: "web1"})[0]; got.Reboot != "a new CPU" {
+		t.Errorf("got %+v, want the reboot that the last attempt has needed", got)
+	}
+}
+
+func TestMoveThatLosesTheReplicaNeedsConsent(t *testing.T) {
+	for consent, refused := range map[*core.Consent]bool{{}: true, {All: core.Harm{NoReplica: true}}: false, nil: false} {
+		w := newPlanWorld(t, core.Order{}, "web1")
+		for host, version := range map[string]string{"h1": "10.0.0", "h2": "11.1.0", "h3": "10.0.0"} {
+			w.nodes[host].agent.room = &apiv1.Room{QEMUVersion: version}
+		}
+		_, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: consent}, false)
+		if refused {
+			wantError(t, err, apiv1.CodeRefused, 1, "web1 stays on h1", "hamgr move web1 h2 --allow-no-replica")
+		}
+		if got := w.agreed.Protections["web1"].Moving; got == refused {
+			t.Errorf("with the consent %+v, got moving = %v (%v)", consent, got, err)
+		}
+	}
 }

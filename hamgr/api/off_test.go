@@ -11,31 +11,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestProtectAfterStart: a script's protect keeps the standing options, and is asked before the guest would use outdated disks.
-func TestProtectAfterStart(t *testing.T) {
-	w := newWorld(t, "h1", "h1", "h2", "h3")
-	w.upgrade(t)
-	at := w.nodes["h2"].agent
-	at.domains["web1"] = running("web1")
-	order := core.Order{Domain: "web1", UUID: "u", Mode: core.Checkpoint, Input: true, Disks: true}
-	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: order, Owner: core.Owner{Primary: "h2", Backup: "h3"}}})
-	w.must(t, core.Command{Kind: core.ShutDown, Domain: "web1", Generation: 1})
-	w.must(t, core.Command{Kind: core.Started, Domain: "web1", Generation: 2})
-	w.must(t, core.Command{Kind: core.Assign, Domain: "web1", Generation: 2, Backup: "h3"})
-
-	var p core.Protection
-	q := apiv1.ProtectRequest{Domain: "web1", Mode: core.Buffer, OnLoss: core.OnLossStop}
-	if err := post(t, w.client("h1"), "/v1/protections", q, &p); err != nil || p.Backup != "h3" || p.Mode != core.Checkpoint || p.WantedMode != "" {
-		t.Errorf("%+v, %v", p, err)
-	}
-	at.older = "/images/web1.qcow2"
-	wantError(t, post(t, w.client("h1"), "/v1/protections", q, &p), apiv1.CodeOlderDisks, 4, "would use outdated disks", "--lose-newer-writes")
-	q.LoseNewer = true
-	if err := post(t, w.client("h1"), "/v1/protections", q, &p); err != nil || at.older != "" || p.DisksSince != p.Generation {
-		t.Errorf("on somebody's order: %+v, %v", p, err)
-	}
-}
-
 func TestStopAsksTheHostOfAGuestThatIsOff(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	w.upgrade(t)

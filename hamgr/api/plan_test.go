@@ -2,15 +2,12 @@ package api
 
 import (
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -114,74 +111,6 @@ func TestBadPlanRequests(t *testing.T) {
 	}
 }
 
-func TestMoveIsWithdrawn(t *testing.T) {
-	c := newSeedWorld(t, true).client("h2")
-	for _, withdraw := range []func() (core.Protection, error){
-		func() (core.Protection, error) { return c.CancelMove(t.Context(), "web1") },
-		func() (core.Protection, error) {
-			return c.Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h1"}, true)
-		},
-	} {
-		_, err := c.Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h3"}, true)
-		check.Must(t, err)
-		if p, err := withdraw(); err != nil || p.Destination != "" || p.Phase != core.Protected || p.Home != "h1" {
-			t.Errorf("got %+v (%v), want a protected guest that stays", p, err)
-		}
-	}
-	if _, err := c.CancelMove(t.Context(), "web1"); !errors.Is(err, core.ErrWrongPhase) {
-		t.Errorf("got %v without a move, want ErrWrongPhase", err)
-	}
-}
-
-func TestStartReplacesAnEarlierStop(t *testing.T) {
-	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
-	w.must(t, core.Command{Kind: core.StopRequested, Domain: "web1", Generation: 1, Power: &core.Power{Time: time.Now()}})
-	w.must(t, core.Command{Kind: core.MarkLost, Domain: "web1", Generation: 1, CannotEmit: true})
-	if p, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{}, false); err != nil || p.Power.Pending() || !p.ColdStart {
-		t.Errorf("got %+v (%v), want a guest that starts, and does not stop again", p, err)
-	}
-}
-
-func TestViewersChangeNothing(t *testing.T) {
-	for _, r := range newWorld(t, "h1", "h1").nodes["h1"].server.routes() {
-		if r.allows(apiv1.Viewer) && !strings.HasPrefix(r.pattern, http.MethodGet) && r.pattern != "POST /v1/plan" {
-			t.Errorf("a viewer may call %s", r.pattern)
-		}
-	}
-}
-
-func TestCheckRendersFindingsWithoutSplittingThem(t *testing.T) {
-	w := newWorld(t, "h1", "h1", "h2")
-	info := running("web1")
-	f := finding.Block(finding.ImageFormat, "a; b").Advise("c; d")
-	info.Findings, info.ForBoot = &apiv1.GuestFindings{Checkpoints: finding.List{f}}, []string{}
-	w.nodes["h1"].agent.domains["web1"] = info
-	rows, err := w.client("h2").CheckGuest(t.Context(), "web1")
-	failed := slices.DeleteFunc(rows, func(r apiv1.CheckResult) bool { return r.OK })
-	if want := (apiv1.CheckResult{Name: "protection", Detail: "a; b", Advice: "c; d"}); len(failed) != 1 || failed[0] != want {
-		t.Errorf("got %+v (%v), want %+v", failed, err, want)
-	}
-	_, err = w.client("h2").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
-	if e := apiv1.AsError(err); !strings.HasSuffix(e.Message, "a; b; c; d") || !strings.Contains(e.Advice, "--mode restart") {
-		t.Errorf("got %+v", e)
-	}
-}
-
-func TestBackupsStayOnTheHostThatHasThem(t *testing.T) {
-	last := core.BackupClaim{Node: "h2", Dir: "/srv", Run: tonight.AddDate(0, 0, -1), Done: true}
-	q := claimOf("h1")
-	for _, c := range []struct {
-		lacks   bool
-		waited  int64
-		granted bool
-	}{{false, 0, true}, {true, 3600, false}, {true, 4000, true}} {
-		q.LacksNewest, q.WaitedS = c.lacks, c.waited
-		if got := backupTurn(last, q, "h1", tonight); got.Granted != c.granted {
-			t.Errorf("%+v: got %+v", c, got)
-		}
-	}
-}
-
 // The commands ask only if the plan has a reboot. The drain stays in force, and moves the guest as soon as it can.
 func TestPlanAnnouncesALaterReboot(t *testing.T) {
 	for name, prepare := range map[string]func(*world){
@@ -234,24 +163,6 @@ func TestBalanceIsPlannedAgainForAnAntiAffinityGroup(t *testing.T) {
 	}
 }
 
-func TestMoveRecordsItsConsent(t *testing.T) {
-	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
-	p, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
-	if err != nil || !p.Moving || p.MayReboot() {
-		t.Fatalf("got %+v (%v), want a move that must not reboot the guest", p, err)
-	}
-	if p, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h1"}, false); err != nil || p.Moving {
-		t.Fatalf("got %+v (%v), want the move withdrawn", p, err)
-	}
-
-	_, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
-	check.Must(t, err)
-	w.must(t, core.Command{Kind: core.MoveFailed, Domain: "web1", Generation: 1, NeedsReboot: true, Cause: "a new CPU"})
-	if got := w.plan(t, apiv1.Work{Move: "web1"})[0]; got.Reboot != "a new CPU" {
-		t.Errorf("got %+v, want the reboot that the last attempt has needed", got)
-	}
-}
-
 func TestMoveIsRefusedIfItsPlanSaysThatTheGuestStays(t *testing.T) {
 	for name, c := range map[string]struct {
 		freeGiB uint64
@@ -285,21 +196,5 @@ func TestMoveIsRefusedIfItsPlanSaysThatTheGuestStays(t *testing.T) {
 			_, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
 			check.Must(t, err)
 		})
-	}
-}
-
-func TestMoveThatLosesTheReplicaNeedsConsent(t *testing.T) {
-	for consent, refused := range map[*core.Consent]bool{{}: true, {All: core.Harm{NoReplica: true}}: false, nil: false} {
-		w := newPlanWorld(t, core.Order{}, "web1")
-		for host, version := range map[string]string{"h1": "10.0.0", "h2": "11.1.0", "h3": "10.0.0"} {
-			w.nodes[host].agent.room = &apiv1.Room{QEMUVersion: version}
-		}
-		_, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: consent}, false)
-		if refused {
-			wantError(t, err, apiv1.CodeRefused, 1, "web1 stays on h1", "hamgr move web1 h2 --allow-no-replica")
-		}
-		if got := w.agreed.Protections["web1"].Moving; got == refused {
-			t.Errorf("with the consent %+v, got moving = %v (%v)", consent, got, err)
-		}
 	}
 }

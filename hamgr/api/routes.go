@@ -236,3 +236,16 @@ func (r route) allows(role apiv1.Role) bool {
 	}
 	return false
 }
+
+// Routes returns each route's method and path, with the role that a user needs for it. The role is empty if the route
+// is only for nodes.
+func (s *Server) Routes() map[string]apiv1.Role {
+	roles := map[string]apiv1.Role{}
+	for _, r := range s.routes() {
+		if r.least == anyNode {
+			r.least = onlyHosts
+		}
+		roles[r.pattern] = r.least
+	}
+	return roles
+}

@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -68,26 +66,6 @@ func (s *Server) snapshotWhileOff(ctx context.Context, p core.Protection) (apiv1
 			"any changes made on %s since the guest was shut down are not in the backup: %v", p.Primary, unknown))
 	}
 	return snapshot, err
-}
-
-// reportBackup records the result of a backup in the cluster state.
-func (s *Server) reportBackup(r *http.Request, p core.Protection, q apiv1.BackupReport) (any, error) {
-	overdueAfter := p.Backups.OverdueAfter
-	if seconds := q.OverdueAfterS; seconds != nil {
-		if *seconds < 0 || *seconds > int64(core.MaxOverdueAfter.Seconds()) {
-			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "overdue_after_s must be between 0 and one year")
-		}
-		overdueAfter = time.Duration(*seconds) * time.Second
-	}
-	c := core.Command{
-		Kind: core.BackupSucceeded, Domain: p.Domain, Generation: p.Generation, OverdueAfter: overdueAfter,
-	}
-	if q.Error != "" {
-		c.Kind, c.Cause = core.BackupFailed, safetext.Line(q.Error, safetext.MaxCause)
-	} else if s.Cluster.State().Knows(core.BackupClaimed) {
-		c.BackupPlace = core.BackupPlace{Node: core.CleanText(q.Node), Path: safetext.Line(q.Path, maxPathLength)}
-	}
-	return nil, s.agree(r.Context(), c)
 }
 
 // readSnapshot passes a read on to the host that holds the snapshot, which is this one by default.

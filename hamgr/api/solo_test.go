@@ -3,7 +3,6 @@ package api
 import (
 	"errors"
 	"net/http"
-	"slices"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -43,33 +42,6 @@ func TestSoloKeepsAReplicaThatCannotBeRebuilt(t *testing.T) {
 			w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1})
 			check.Must(t, solo("?keep-protectable", 120)) // There is no replica to lose.
 		})
-	}
-}
-
-func TestDifferencesAreThoseOfTheMode(t *testing.T) {
-	w := newWorld(t, "h1", "h1", "h2")
-	w.upgrade(t)
-	info := running("web1")
-	info.Disks, info.ForBoot = true, []string{}
-	info.Differences = []apiv1.Difference{
-		{Code: "clock", Modes: []string{"buffer"}, Effect: "it loses time", Advice: "install the agent", Warning: true},
-		{Code: "list", Modes: []string{"buffer", "restart"}, Effect: "it is listed twice"},
-	}
-	w.nodes["h1"].agent.domains["web1"] = info
-	rows, err := w.client("h2").CheckGuest(t.Context(), "web1")
-	check.Must(t, err)
-	for _, want := range []apiv1.CheckResult{
-		{Name: "differs: clock", OK: true, Detail: "it loses time", Advice: "install the agent"},
-		{Name: "differs: list", OK: true, Detail: "it is listed twice", Note: true},
-	} {
-		if !slices.Contains(rows, want) {
-			t.Errorf("hamgr check lacks %+v: %+v", want, rows)
-		}
-	}
-	var p apiv1.Protected
-	check.Must(t, post(t, w.client("h2"), "/v1/protections", apiv1.ProtectRequest{Domain: "web1", Mode: core.ModeRestart}, &p))
-	if len(p.Differences) != 1 || p.Differences[0].Code != "list" {
-		t.Errorf("got %+v in restart mode", p.Differences)
 	}
 }
 

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"os"
 	"slices"
 	"testing"
 )
@@ -29,4 +30,48 @@ func TestNetworkImagesDoNotCountAsEmpty(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	fillAllocated(t.Context(), disks[2:], tops[2:], func([]*Disk) { t.Error("local disks were sampled through QEMU") })
+}
+
+// TestAllocated: a copy has what the images below hold, too, but is never larger than the disk.
+func TestAllocated(t *testing.T) {
+	inUse := func(path string) (uint64, error) {
+		if path == "/dev/gone" {
+			return 0, os.ErrNotExist
+		}
+		return 5, nil
+	}
+	for name, c := range map[string]struct {
+		image imageInfo
+		want  uint64
+	}{
+		"sparse":                  {imageInfo{File: "/a", Size: 100, Actual: 10, Backing: &imageInfo{File: "/b", Size: 100, Actual: 30}}, 40},
+		"the same twice":          {imageInfo{File: "/a", Size: 100, Actual: 10, Backing: &imageInfo{File: "/b", Size: 200, Actual: 95}}, 100},
+		"thin volume":             {imageInfo{File: "/dev/vg/g1", Size: 100}, 5},
+		"image over a volume":     {imageInfo{File: "/a", Size: 100, Actual: 10, Backing: &imageInfo{File: "/dev/vg/g1", Size: 100}}, 15},
+		"file with all its size":  {imageInfo{File: "/a", Size: 100, Actual: 101}, 5},
+		"image on the network":    {imageInfo{File: "nbd://h/a", Size: 100, Actual: 100}, 100},
+		"volume that is not read": {imageInfo{File: "/dev/gone", Size: 100}, 100},
+	} {
+		if got := c.image.allocated(inUse); got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+// TestReadInVain: people are told why the copy of a nearly empty volume takes long. QEMU skips what is empty in a file.
+func TestReadInVain(t *testing.T) {
+	const gib = 1 << 30
+	for _, c := range []struct {
+		disk Disk
+		want int
+	}{
+		{Disk{Target: "vda", Size: 500 * gib, Allocated: gib, Image: Image{Path: "/dev/vg/thin"}}, 1},
+		{Disk{Target: "vda", Size: 500 * gib, Allocated: 490 * gib, Image: Image{Path: "/dev/vg/full"}}, 0},
+		{Disk{Target: "vda", Size: 500 * gib, Allocated: gib, Image: Image{Path: "/srv/sparse.raw"}}, 0},
+		{Disk{Target: "vda", Size: 500 * gib, Image: Image{Path: "/dev/vg/shared"}, Backing: &Image{}}, 0},
+	} {
+		if got := SparseVolumeWarnings([]Disk{c.disk}); len(got) != c.want {
+			t.Errorf("%s: %q", c.disk.Image.Path, got)
+		}
+	}
 }

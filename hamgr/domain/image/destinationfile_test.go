@@ -1,17 +1,14 @@
 package image
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/asuser/squash"
-	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -60,25 +57,4 @@ func TestNewFileBelongsToQEMUExceptInAStickyDirectory(t *testing.T) {
 func slowCall(delay time.Duration) func() (any, error) {
 	ready := time.Now().Add(delay)
 	return func() (any, error) { return <-time.After(time.Until(ready)), nil }
-}
-
-func TestSlowStorageIsAwaitedButStalledStorageIsNot(t *testing.T) {
-	for delay, want := range map[time.Duration]error{3 * presence.Patience: nil, 2 * storagePatience: presence.ErrStalled} {
-		synctest.Test(t, func(t *testing.T) {
-			_, err := readStorage(t.Context(), "/nas", slowCall(delay))
-			if !errors.Is(err, want) {
-				t.Errorf("a read of %v: got %v, want %v", delay, err, want)
-			}
-			<-time.After(delay)
-
-			write := func() error {
-				<-time.After(delay)
-				return nil
-			}
-			if err := changeStorage(t.Context(), "/nas", write); !errors.Is(err, want) {
-				t.Errorf("a write of %v: got %v, want %v", delay, err, want)
-			}
-			<-time.After(delay)
-		})
-	}
 }

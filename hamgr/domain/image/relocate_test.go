@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -145,84 +144,5 @@ func TestOldImageIsRemovedAfterAMoveToCeph(t *testing.T) {
 	m := apiv1.MovedDisk{Target: "vda", From: writeImage(t, h.Images.Own+"/g1.u/3/vda.raw"), To: "rbd://mon1/vms/a", Pool: "vms"}
 	if RemoveRelocated(t.Context(), h, m); lookFor(m.From) == nil {
 		t.Error("the old image still exists")
-	}
-}
-
-func TestMovePlan(t *testing.T) {
-	const (
-		plain     = `<source file='/a'/>`
-		luks      = `<source file='/a'><encryption format='luks'/></source>`
-		ours      = `/own/g1.u/3/vda.raw`
-		encrypted = "disk vda of g1 is encrypted"
-	)
-	mirrorTo := func(path string) string {
-		return plain + `<mirror type='file' job='copy'><format type='raw'/><source file='` + path + `'/></mirror>`
-	}
-	h, dir := moveHost(t), t.TempDir()
-	startPool(t, h, logicalPool)
-	startPool(t, h, cephPool)
-	writeImage(t, dir+"/taken.qcow2")
-	createVolume(t, h, "vg", "inactive")
-
-	for name, c := range map[string]struct {
-		disk, image string
-		origin      core.Origin
-		q           apiv1.DiskMoveRequest
-		free        uint64
-		want        string
-	}{
-		"hamgr's copy": {
-			plain, ours, core.Origin{Path: "/vms/web.qcow2", Format: "qcow2"}, apiv1.DiskMoveRequest{Dir: dir}, 1, "DIR/web.qcow2 qcow2 false",
-		},
-		"the name exists": {
-			plain, ours, core.Origin{Path: "/vms/taken.qcow2", Format: "qcow2"}, apiv1.DiskMoveRequest{Dir: dir}, 1, "DIR/taken-2.qcow2",
-		},
-		"another format": {
-			plain, ours, core.Origin{Path: "/vms/web.qcow2", Format: "qcow2"}, apiv1.DiskMoveRequest{Dir: dir, Format: "raw"}, 1,
-			"DIR/g1-vda.raw raw",
-		},
-		"the user's image":   {disk: plain, image: "/a", q: apiv1.DiskMoveRequest{Dir: dir}, want: "^<nil>$"},
-		"with --disk":        {disk: plain, image: "/a", q: apiv1.DiskMoveRequest{Dir: dir, Disk: "vda"}, free: 1, want: "DIR/a raw"},
-		"an unknown disk":    {disk: plain, image: ours, q: apiv1.DiskMoveRequest{Dir: dir, Disk: "vdx"}, want: "no writable disk"},
-		"no space":           {disk: plain, image: ours, q: apiv1.DiskMoveRequest{Dir: dir}, want: "need 1 MiB"},
-		"a copy in progress": {disk: mirrorTo(dir + "/b"), image: ours, q: apiv1.DiskMoveRequest{Dir: dir}, want: "DIR/b raw true"},
-		"a copy elsewhere":   {disk: mirrorTo("/b"), image: ours, q: apiv1.DiskMoveRequest{Dir: dir}, want: "already being copied to /b"},
-
-		"a logical volume": {
-			plain, ours, core.Origin{Path: "/dev/old/inactive"}, apiv1.DiskMoveRequest{Dir: "vg"}, 8, "/dev/vg/inactive-2 raw",
-		},
-		"a full volume group": {disk: plain, image: ours, q: apiv1.DiskMoveRequest{Dir: "vg"}, free: 7, want: "need 8 MiB"},
-		"an RBD image": {
-			disk: plain, image: ours, q: apiv1.DiskMoveRequest{Dir: "vms"}, free: 1, want: `rbd://mon1,mon2:7000/rbd/g1-vda-\w{8} raw`,
-		},
-
-		"LUKS":         {disk: luks, image: "/a", q: apiv1.DiskMoveRequest{Dir: dir, Disk: "vda"}, want: encrypted},
-		"older syntax": {disk: plain + `<encryption format='luks'/>`, image: ours, q: apiv1.DiskMoveRequest{Dir: dir}, want: encrypted},
-		"an encrypted backing image": {
-			disk: plain + `<backingStore type='file'>` + luks + `</backingStore>`, image: ours, q: apiv1.DiskMoveRequest{Dir: "vg"},
-			want: encrypted,
-		},
-		"with --decrypt": {
-			disk: luks, image: "/a", q: apiv1.DiskMoveRequest{Dir: dir, Disk: "vda", Decrypt: true}, free: 1, want: "DIR/a raw",
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			to, err := findDestination(t.Context(), h, "g1", c.q)
-			must(t, err)
-			to.free = c.free << 20
-			p := movePlanner{
-				guest:  domainFromXML(t, `<devices><disk type='file'>`+c.disk+`<target dev='vda'/></disk></devices>`),
-				images: virt.Images{Own: "/own"}, request: c.q, origins: map[string]core.Origin{"vda": c.origin}, to: to,
-			}
-
-			plan, err := p.plan([]Disk{{Target: "vda", Size: 8 << 20, Allocated: 1 << 20, Image: Image{Path: c.image, Format: "raw"}}})
-			got := fmt.Sprint(err)
-			for _, m := range plan {
-				got = fmt.Sprintln(strings.Replace(m.To, dir, "DIR", 1), m.Format, m.Started)
-			}
-			if !regexp.MustCompile(c.want).MatchString(got) {
-				t.Errorf("got %q, want %q", got, c.want)
-			}
-		})
 	}
 }

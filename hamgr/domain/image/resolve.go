@@ -3,10 +3,7 @@ package image
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io/fs"
 	"slices"
-	"time"
 
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirt"
@@ -94,51 +91,4 @@ func sourcesOf(d *libvirtxml.Domain) (all []*libvirtxml.DomainDiskSource) {
 		all = append(all, guestxml.Chain(&disk)...)
 	}
 	return all
-}
-
-// Absent returns the name of the first image in the backing chain of a <disk> element that this host lacks, or "".
-func Absent(ctx context.Context, h *virt.Host, disk *etree.Element) (string, error) {
-	for _, source := range disk.FindElements(".//source") {
-		name := nameOf(source)
-		at, err := volume.Locate(ctx, h, name)
-		if err == nil && at.Path != "" && at.Missing == nil {
-			_, err = statImage(ctx, at.Path)
-		}
-		if errors.Is(err, fs.ErrNotExist) || err == nil && at.Missing != nil {
-			return name, nil
-		}
-		if err != nil {
-			return "", err
-		}
-	}
-	return "", nil
-}
-
-// Eject empties the drive of a <disk> element.
-func Eject(disk *etree.Element) {
-	disk.CreateAttr("type", "file")
-	for _, child := range []string{"source", "backingStore", "auth", "encryption"} {
-		guestxml.Put(disk, child, nil)
-	}
-}
-
-// mediaTimeout limits the search for a guest's media, which delays its boot.
-const mediaTimeout = 10 * time.Second
-
-// EjectAbsent empties the removable drives whose image this host lacks, because libvirt would refuse to start the
-// guest. This is common: the installation CD is still in the drive, but its image has been deleted. A medium that
-// cannot be examined stays in its drive, and libvirt reports the cause if it cannot use it either.
-func EjectAbsent(ctx context.Context, h *virt.Host, t guestxml.Tree) (ejected bool) {
-	ctx, cancel := context.WithTimeout(ctx, mediaTimeout)
-	defer cancel()
-	for _, disk := range t.Devices("disk") {
-		if !IsRemovable(disk) {
-			continue
-		}
-		if name, _ := Absent(ctx, h, disk); name != "" {
-			Eject(disk)
-			ejected = true
-		}
-	}
-	return ejected
 }

@@ -1,53 +1,28 @@
 package standby
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-const beforeChanges = `<domain><name>g1</name><title>web</title><cputune><shares>1024</shares></cputune><clock adjustment='0'/><devices>
-<disk type='file' device='disk'><driver name='qemu' type='qcow2'/><source file='/images/g1.qcow2'/><target dev='vda' bus='virtio'/><iotune><total_iops_sec>100</total_iops_sec></iotune></disk>
-<disk type='file' device='cdrom'><source file='/images/install.iso'/><target dev='hda' bus='ide'/><readonly/></disk>
-<interface type='bridge'><source bridge='br0'/></interface><interface><source bridge='br1'/></interface>
-<graphics type='vnc' passwd='before'/>
-<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0' state='disconnected'/></channel>
-</devices></domain>`
-
-// TestChanges: what a standby has otherwise than its guest is found, and whether it can be changed in a QEMU that waits.
-func TestChanges(t *testing.T) {
-	for what, c := range map[string]struct{ was, is, follows, lacks string }{
-		"nothing":                     {"", "", "", ""},
-		"the guest agent was started": {"state='disconnected'", "state='connected'", "", ""},
-		"its disk was moved":          {"/images/g1.qcow2", "/other/g1.qcow2", "", ""},
-		"the CD was ejected":          {"<source file='/images/install.iso'/>", "", "the medium in hda", ""},
-		"another bridge":              {"br0", "br7", "its interface 1", ""},
-		"another password":            {"before", "after", "its graphics 1", ""},
-		"another limit":               {"<total_iops_sec>100<", "<total_iops_sec>5000<", "the limits of disk vda", ""},
-		"no limit":                    {"<iotune><total_iops_sec>100</total_iops_sec></iotune>", "", "the limits of disk vda", ""},
-		"two more bridges":            {"br0'/></interface><interface><source bridge='br1", "br7'/></interface><interface><source bridge='br8", "its interface 1, its interface 2", ""},
-		"the guest has set its clock": {"adjustment='0'", "adjustment='3'", "", ""},
-		"the shares are gone":         {"<shares>1024</shares>", "", "", "cputune shares"},
-		"another title":               {"<title>web<", "<title>shop<", "its title", ""},
-		"less time on the processors": {"1024", "512", "cputune shares", ""},
-		"the CD drive is gone":        {"<disk type='file' device='cdrom'><source file='/images/install.iso'/><target dev='hda' bus='ide'/><readonly/></disk>", "", "", "its devices of type disk"},
-		"the disk has another serial": {"<target dev='vda' bus='virtio'/>", "<target dev='vda' bus='virtio'/><serial>7</serial>", "", "disk vda"},
+// The test driver cannot change media, so every attempt fails.
+func TestFollowNamesTheCause(t *testing.T) {
+	missing := filepath.Join(t.TempDir(), "drivers.iso")
+	withCD := func(source string) string {
+		return testDomain("cause", "", "<disk type='file' device='cdrom'>"+source+"<target dev='hda'/></disk>")
+	}
+	empty, inserted := withCD(""), withCD("<source file='"+missing+"'/>")
+	s := testStandby(t, empty)
+	for _, step := range []struct{ last, now, want, unwanted string }{
+		{empty, inserted, "the medium in hda (" + missing + " is missing on that host; copy it", "solo"},
+		{inserted, empty, "; fix that, undo the change, or run hamgr solo cause -- true", "virError"},
+		{empty, empty, "the medium in hda (", missing}, // The failed removal is tried again.
+		{empty, strings.Replace(empty, "<vcpu>2", "<vcpu>3", 1), "vcpu (run hamgr solo cause -- true", missing},
 	} {
-		was, err := guestxml.ReadTree(beforeChanges)
-		must(t, err)
-		is, err := guestxml.ReadTree(strings.Replace(beforeChanges, c.was, c.is, 1))
-		must(t, err)
-		var follows, lacks []string
-		for _, change := range changes(was, is) {
-			if change.apply != nil {
-				follows = append(follows, change.what)
-			} else {
-				lacks = append(lacks, change.what)
-			}
-		}
-		if strings.Join(follows, ", ") != c.follows || strings.Join(lacks, ", ") != c.lacks {
-			t.Errorf("%s: follows %q, lacks %q", what, follows, lacks)
+		lacks, err := s.Follow(t.Context(), empty, step.last, step.now)
+		if got := strings.Join(lacks, ", "); err != nil || !strings.Contains(got, step.want) || strings.Contains(got, step.unwanted) {
+			t.Errorf("got %q (%v), want %q without %q", got, err, step.want, step.unwanted)
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
@@ -74,36 +73,5 @@ func destroyStandby(ctx context.Context, h *virt.Host, name, token string) error
 			return false, err
 		}
 		return d.IsActive()
-	})
-}
-
-// settle marks a restored standby as active, and makes it a persistent domain.
-func settle(ctx context.Context, h *virt.Host, name, token string) error {
-	return h.WithConnection(ctx, "settle "+name, func(c *libvirt.Connect) error {
-		return virt.WithNamedDomain(c, name, func(d *libvirt.Domain) error {
-			m, err := virt.LiveMark(d)
-			if err != nil {
-				return err
-			}
-			if m == nil || m.Token != token {
-				return errors.New("hamgr's marker is missing from its metadata")
-			}
-			m.State = virt.MarkActive
-			if title, err := d.GetMetadata(libvirt.DOMAIN_METADATA_TITLE, "", libvirt.DOMAIN_AFFECT_LIVE); err == nil {
-				// A wrong title is no reason to leave the guest without a definition.
-				_ = d.SetMetadata(libvirt.DOMAIN_METADATA_TITLE, virt.GuestTitle(title), "", "", libvirt.DOMAIN_AFFECT_LIVE)
-			}
-			wasDefined, queryErr := d.IsPersistent()
-			markErr := d.SetMetadata(libvirt.DOMAIN_METADATA_ELEMENT, guestxml.Text(m.Element()),
-				"hamgr", virt.MarkNamespace, libvirt.DOMAIN_AFFECT_LIVE)
-			virt.InvalidateCachedXML(name)
-			if err := errors.Join(markErr, queryErr, definition.MakePersistent(h, c, d)); err != nil {
-				return err
-			}
-			// The record lets hamgr undefine the domain after the guest has left this host. If it cannot be written,
-			// an unused definition is left behind, which does no harm.
-			_ = definition.RecordDomain(h, d, !wasDefined)
-			return nil
-		})
 	})
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -289,22 +288,6 @@ func (s *Standby) hasExited() bool { return !virt.ProcessAlive(s.PID) }
 // StaySuspended keeps the guest paused after the restore. Call it before Activate if the user has suspended the guest.
 func (s *Standby) StaySuspended(ctx context.Context) error {
 	return s.host.Monitor(s.Name).Typed(ctx).Stop() // libvirt would do nothing, because it sees a paused domain.
-}
-
-// Settle turns the restored guest into an ordinary, persistent domain. It keeps a definition that the user already has
-// on this host, unless that refers to other disks. The guest runs meanwhile. If the daemon dies first, CleanStale does
-// the same.
-func (s *Standby) Settle(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, libvirtTimeout)
-	defer cancel()
-	if err := settle(ctx, s.host, s.Name, s.token); err != nil {
-		return err
-	}
-	refresh := func(d *libvirt.Domain) error { return refreshBalloon(ctx, d) }
-	if err := s.host.WithDomain(ctx, s.Name, "refresh the balloon of", refresh); err != nil {
-		s.host.Log.Warn("libvirt may show the wrong current memory for the guest", "domain", s.Name, "err", err)
-	}
-	return nil
 }
 
 // Discard destroys the standby with its taps and RAM files. It keeps the user's definition of the guest, and never

@@ -162,3 +162,115 @@ func sorted(t *testing.T, text string) string {
 	slices.Sort(list)
 	return strings.Join(list, "\n")
 }
+
+// TestUseReplicas: the standby has the replica's files, and the guest sees the disks that it had.
+func TestUseReplicas(t *testing.T) {
+	const xml = `<disk type='block' device='disk'>
+			<driver name='qemu' type='qcow2' cache='writethrough' io='native' copy_on_read='on' discard='ignore' iothread='1' queues='4'><metadata_cache><max_size unit='bytes'>1000</max_size></metadata_cache></driver>
+			<source dev='/dev/vg/g1' index='3' startupPolicy='optional'/>
+			<backingStore type='file'><format type='raw'/><source file='/base.raw'/></backingStore>
+			<target dev='vda' bus='virtio'/><serial>S1</serial><boot order='1'/></disk>
+		<disk type='file' device='cdrom'><source file='/srv/debian.iso'/><target dev='sda' bus='sata'/><readonly/></disk>`
+	tree := treeWith(t, xml)
+	if err := useReplicas(t.Context(), tree, Spec{Disks: map[string]image.Image{"sda": {Path: "/disks/sda.raw", Format: "raw"}}}); err == nil || !strings.Contains(err.Error(), "disk vda of g1 has no replica") {
+		t.Errorf("without a replica: %v", err)
+	}
+	must(t, useReplicas(t.Context(), tree, Spec{Disks: map[string]image.Image{"vda": {Path: "/disks/vda.raw", Format: "raw"}}}))
+	d, err := tree.Domain()
+	must(t, err)
+	got, err := d.Devices.Disks[0].Marshal()
+	must(t, err)
+	const want = `<disk type="file" device="disk">
+  <driver name="qemu" type="raw" cache="directsync" io="native" discard="unmap" iothread="1" queues="4"></driver>
+  <source file="/disks/vda.raw"></source>
+  <target dev="vda" bus="virtio"></target>
+  <serial>S1</serial>
+  <boot order="1"></boot>
+</disk>`
+	if got != want {
+		t.Errorf("got %s", got)
+	}
+	if cd := d.Devices.Disks[1]; cd.Source.File.File != "/srv/debian.iso" {
+		t.Errorf("the CD-ROM is %+v", cd.Source)
+	}
+}
+
+func TestOnlyARollbackRenewsTheGenerationID(t *testing.T) {
+	const id = "3b1f6b7e-5f0a-4c39-9d2e-6a54c1f0cd01"
+	for _, rollsBack := range []bool{false, true} {
+		spec := Spec{XML: "<domain><name>dc1</name><genid>" + id + "</genid></domain>", RollsBack: rollsBack}
+		_, booted, err := render(bootTree(t.Context(), nil, spec))
+		must(t, err)
+		_, resumed, err := render(standbyTree(t.Context(), spec, "token"))
+		must(t, err)
+		for _, got := range []string{booted, resumed} {
+			if !strings.Contains(got, "<genid>") || strings.Contains(got, id) == rollsBack {
+				t.Errorf("rollback %v: got %s", rollsBack, got)
+			}
+		}
+	}
+}
+
+const withOutputFiles = `<domain><name>g1</name><uuid>fa634761-98f6-40c2-bc7a-8ceeb54e746e</uuid><title>Shop</title><os/><devices>` +
+	`<serial type="file"><source path="/srv/serial.log"/></serial>` +
+	`<console type="file"><source path="/srv/serial.log"/></console>` +
+	`<serial type="pty"><log file="/srv/pty.log" append="off"/></serial>` +
+	`<channel type="file"><source path="/srv/channel.log" append="on"/></channel>` +
+	`<audio id="1" type="file" path="/srv/sound.wav"/><audio id="2" type="spice"/></devices></domain>`
+
+// copiesOf returns the definition of each kind of copy that hamgr starts of a guest.
+func copiesOf(t *testing.T, xml string) map[string]guestxml.Tree {
+	copies, ctx := map[string]guestxml.Tree{}, t.Context()
+	add := func(kind string) func(any, string, error) {
+		return func(_ any, text string, err error) {
+			must(t, err)
+			copies[kind], err = guestxml.ReadTree(text)
+			must(t, err)
+		}
+	}
+	add("standby")(render(standbyTree(ctx, Spec{XML: xml}, "token")))
+	add("destination")(render(standbyTree(ctx, Spec{XML: xml, Moves: true}, "token")))
+	add("trial")(render(standbyTree(ctx, Spec{XML: xml, trial: true}, "token")))
+	add("trial boot")(bootTrial(ctx, nil, Spec{XML: xml}, "token"))
+	add("trial of tuning")(tuneTrial(xml, "/empty.raw", "token"))
+	add("trial of a rollback")(render(restoreTrialTree(xml, nil)))
+	add("rehearsal")(render(rehearsalTree(ctx, nil, RehearsalSpec{Spec: Spec{XML: xml}}, "token")))
+	return copies
+}
+
+func TestNoCopyEmptiesTheOwnersFiles(t *testing.T) {
+	for kind, tree := range copiesOf(t, withOutputFiles) {
+		for _, e := range tree.FindElements("devices//*") {
+			path := e.SelectAttrValue("path", "") + e.SelectAttrValue("file", "")
+			if path != "" && e.SelectAttrValue("append", "") != "on" {
+				t.Errorf("a %s empties %s", kind, path)
+			}
+		}
+	}
+}
+
+func TestOwnersSettingsReturnAfterTwoMoves(t *testing.T) {
+	moved, err := standbyTree(t.Context(), Spec{XML: copiesOf(t, withOutputFiles)["standby"].String()}, "second")
+	must(t, err)
+	if moved.FindElement("devices/audio[@id='1'][@type='none']") == nil {
+		t.Errorf("the standby records sound: %s", moved)
+	}
+	if got, err := virt.UserXML(moved.String()); err != nil || got != withOutputFiles {
+		t.Errorf("got %s (%v), want %s", got, err, withOutputFiles)
+	}
+}
+
+func TestEachCopySaysWhoseItIs(t *testing.T) {
+	for kind, tree := range copiesOf(t, withOutputFiles) {
+		want := "[hamgr test of g1, do not use]"
+		if kind == "standby" || kind == "destination" {
+			want = "[hamgr replica of g1, do not use] Shop"
+		}
+		if got := tree.SelectElement("title").NotNil().Text(); got != want {
+			t.Errorf("a %s has the title %q, want %q", kind, got, want)
+		}
+		if !strings.Contains(tree.String(), `state="waiting"`) {
+			t.Errorf("a hook cannot recognize a %s", kind)
+		}
+	}
+}

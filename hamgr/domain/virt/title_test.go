@@ -1,6 +1,12 @@
 package virt
 
-import "testing"
+import (
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/test/check"
+)
 
 func TestStandbyTitleNamesItsGuest(t *testing.T) {
 	for name, c := range map[string]struct{ guest, title, want, own string }{
@@ -26,5 +32,44 @@ func TestStandbyTitleNamesItsGuest(t *testing.T) {
 func TestReplicaTitleKeepsItsForm(t *testing.T) {
 	if got, want := ReplicaTitle("Shop"), "[hamgr replica, do not use] Shop"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestLabelLeavesAReplicasTitleAlone(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	xml := func(title string) string {
+		return "<domain type='test'><name>labelled</name><uuid>699f9ef2-133d-48f6-abb1-be1f57c88a07</uuid><title>" + title +
+			"</title><memory>65536</memory><os><type>hvm</type></os></domain>"
+	}
+	for _, c := range []struct {
+		running, defined string // "-" means that there is no definition
+		elsewhere        bool
+		wantRunning      string
+		wantDefined      string
+	}{
+		{replicaLabel, "-", true, replicaLabel, "-"},
+		{replicaLabel, "", true, replicaLabel, formerLabel},
+		{replicaLabel, formerLabel + " Shop", false, replicaLabel, "Shop"},
+		{formerLabel + " Shop", formerLabel, false, "Shop", ""},
+	} {
+		check.Must(t, h.WithConnection(t.Context(), "start", func(conn *libvirt.Connect) error {
+			d, err := conn.DomainCreateXML(xml(c.running), 0)
+			check.Must(t, err)
+			defer d.Free()
+			defer d.Destroy()
+			if c.defined != "-" {
+				check.Must(t, DefineXML(conn, xml(c.defined)))
+				defer d.Undefine()
+			}
+			check.Must(t, h.LabelDefinition(t.Context(), "labelled", c.elsewhere))
+			running, defined, err := LiveAndPersistent(d)
+			check.Must(t, err)
+			if running.Title != c.wantRunning || c.defined != "-" && defined.Title != c.wantDefined {
+				t.Errorf("%+v: got the titles %q and %q", c, running.Title, defined.Title)
+			}
+			return nil
+		}))
 	}
 }

@@ -20,12 +20,6 @@ func worldWithGuest(t *testing.T) *world {
 	return w
 }
 
-func TestGrowRequiresSolo(t *testing.T) {
-	q := apiv1.GrowRequest{Disk: "vda", Bytes: 1 << 30}
-	err := post(t, worldWithGuest(t).client("h1"), "/v1/protections/web1/grow", q, new(apiv1.Growth))
-	wantError(t, err, apiv1.CodeConflict, 4, "while it is protected", "hamgr grow")
-}
-
 func TestCancelPower(t *testing.T) {
 	w := worldWithGuest(t)
 	var p core.Protection

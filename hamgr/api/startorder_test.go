@@ -6,7 +6,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -35,24 +34,4 @@ func TestStartOrderAndHome(t *testing.T) {
 	}
 	err := c.Do(t.Context(), http.MethodPatch, "/v1/protections/db1", apiv1.ChangeRequest{After: &[]string{"web1"}}, nil)
 	wantError(t, err, apiv1.CodeBadRequest, 2, "a circle: db1 after web1 after db1")
-}
-
-// TestRoomIsKept: who asks for that is refused before a guest takes the room for the next failure. Others are warned.
-func TestRoomIsKept(t *testing.T) {
-	w, c := withGuests(t, "web1")
-	for _, n := range w.nodes {
-		n.server.View = func() core.View {
-			v := w.view()
-			v.MemoryFree = map[string]uint64{"h3": 1 << 20}
-			return v
-		}
-	}
-	const warning = "after a failure of h1, no host would have memory for a new replica of web1 (1024 MiB)"
-	wantError(t, post(t, c, "/v1/protections?keep-room", apiv1.ProtectRequest{Domain: "web1"}, nil), apiv1.CodeNoRoom, 4, warning)
-	var got apiv1.Protected
-	check.Must(t, post(t, c, "/v1/protections", apiv1.ProtectRequest{Domain: "web1"}, &got))
-	s, err := c.Status(t.Context())
-	if h, _ := s.Health(""); err != nil || !contains(got.Warning, warning) || !contains(h.Text, warning) {
-		t.Errorf("%q, and then %q; %v", got.Warning, h.Text, err)
-	}
 }

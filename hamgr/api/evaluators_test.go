@@ -1,0 +1,98 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// TestJudgements: who waits asks once, and is told when there is something new. Each of the nodes answers, also one that is no manager.
+func TestJudgements(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3", "h4")
+	w.manage("h1", "h2", "h4")
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
+	c := w.client("h3")
+	var h apiv1.Health
+	if err := get(t, c, "/v1/health?domain=web1", &h); err != nil || h.OK || h.Settled || h.Items[0].Message != "web1 is syncing" {
+		t.Fatalf("%+v, %v", h, err)
+	}
+	var copied apiv1.FirstCopy
+	if err := get(t, c, "/v1/protections/web1/copy?generation=1&backup=h2", &copied); err != nil || copied.State != apiv1.Copying {
+		t.Fatalf("%+v, %v", copied, err)
+	}
+	var d apiv1.Drained
+	if err := get(t, c, "/v1/nodes/h2/drain", &d); err != nil || d.Empty || fmt.Sprint(d.Left) != "[replica of web1]" {
+		t.Fatalf("%+v, %v", d, err)
+	}
+	var g apiv1.Guest
+	if err := get(t, c, "/v1/protections/web1", &g); err != nil || g.Phase != core.Syncing || g.AsOf == "" {
+		t.Fatalf("%+v, %v", g, err)
+	}
+
+	told := make(chan error, 4)
+	ask := func(path string, out any) { go func() { told <- get(t, c, path, out) }() }
+	ask("/v1/health?domain=web1&wait=1h", &h)
+	ask("/v1/protections/web1/copy?generation=1&backup=h2&wait", &copied)
+	ask("/v1/protections/web1?wait=30s&since="+g.Stamp(), &g)
+	check.Until(t, "three requests wait", func() bool { return w.nodes["h3"].server.waiting.Load() == 3 })
+	w.must(t, core.Command{Kind: core.Synced, Domain: "web1", Generation: 1})
+	for range 3 {
+		if err := check.Receive(t, told, "an answer after the change"); err != nil {
+			t.Error(err)
+		}
+	}
+	if !h.OK || !h.Settled || copied.State != apiv1.CopyDone || g.Phase != core.Protected {
+		t.Errorf("%+v\n%+v\n%+v", h, copied, g)
+	}
+	if left := w.nodes["h3"].server.waiting.Load(); left != 0 {
+		t.Errorf("%d requests are still counted", left)
+	}
+
+	ask("/v1/nodes/h2/drain?wait&since="+d.Stamp(), &d)
+	w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1})
+	if err := check.Receive(t, told, "an answer after the change"); err != nil || !d.Empty {
+		t.Errorf("%+v, %v", d, err)
+	}
+	for path, want := range map[string]string{
+		"/v1/health?domain=web2": "web2 is not protected", "/v1/health?domain=": "name is empty", "/v1/health?wait=long": "wait=long is not a duration",
+		"/v1/protections/web2": "web2 is not protected", "/v1/protections/web2/copy": "web2 is not protected",
+		"/v1/protections/web1/copy?generation=x": "generation=x is not a number", "/v1/nodes/h9/drain": `no node "h9"`,
+	} {
+		if err := get(t, c, path, nil); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}
+
+// TestCopiesOfAStoppingNode: libvirt would shut a copy down with the host as if it were the guest.
+func TestCopiesOfAStoppingNode(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
+	for _, c := range []struct {
+		agent  fakeAgent
+		live   string
+		copies string
+	}{
+		{fakeAgent{domains: map[string]apiv1.DomainInfo{"web1": {State: "paused"}}}, alive, "[a copy of web1]"},
+		{fakeAgent{domains: map[string]apiv1.DomainInfo{"web1": {State: "shut off"}}}, alive, "[]"},
+		{fakeAgent{}, alive, "[]"},
+		{fakeAgent{behind: true}, alive, "[a copy of web1]"},
+		{fakeAgent{behind: true}, silent, "[]"},
+	} {
+		*w.nodes["h3"].agent = c.agent
+		w.set(func() { w.live["h3"] = c.live })
+		for _, asked := range []string{"h1", "h3"} {
+			st, err := w.client("h1").Status(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := fmt.Sprint(w.nodes[asked].server.copiesOn("h3", st)); got != c.copies && (asked == "h1" || c.live == alive) {
+				t.Errorf("%+v, by %s: %s", c, asked, got)
+			}
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+func (s *Server) grow(r *http.Request, q apiv1.GrowRequest) (any, error) {
+	p, err := s.runningGuest(r)
+	if p.Phase == core.Off {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+shell.Arg(p.Domain)+", and then grow the disk",
+			"%s is not running: it is off", p.Domain)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if p.Suspended || p.Moving { // A suspended guest would get no new replica.
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it runs", "%s is suspended or being moved", p.Domain)
+	}
+	if !q.DryRun && p.Phase != core.Solo {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "use hamgr grow, which suspends the replication",
+			"QEMU cannot resize a disk of %s while it is %s", p.Domain, p.Phase)
+	}
+	return s.host(p.Primary).Grow(r.Context(), p.Domain, s.user(r), q)
+}
+
+// disks returns the files that a guest last ran from. changeDisks chooses those for its next start.
+func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
+	return s.disksWithCopies(r)
+}
+
+func (s *Server) changeDisks(r *http.Request, q apiv1.DisksRequest) (any, error) {
+	return s.guestDisks(r, &q)
+}
+
+func (s *Server) guestDisks(r *http.Request, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
+	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.GuestDisks, error) {
+		return h.Disks(ctx, name, q)
+	})
+}
+
+func (s *Server) moveDisks(r *http.Request, q apiv1.DiskMoveRequest) (any, error) {
+	if q.Disk+q.Format != "" && s.Cluster.State().Level() < core.Since["Request.only_disk"] {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first", "older nodes would ignore the disk and the format")
+	}
+	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.DiskMove, error) {
+		return h.MoveDisks(ctx, name, q)
+	})
+}

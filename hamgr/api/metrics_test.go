@@ -1,0 +1,54 @@
+package api
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"testing"
+)
+
+// TestMonitoringNamesMetrics: a name that there is not makes an alert that never comes.
+func TestMonitoringNamesMetrics(t *testing.T) {
+	read := func(path string) string {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	var there []string
+	for _, found := range regexp.MustCompile(`desc\("([a-z0-9_]+)"`).FindAllStringSubmatch(read("metrics.go"), -1) {
+		there = append(there, "hamgr_"+found[1])
+	}
+	dashboard := read(monitoring + "dashboard.json")
+	if !json.Valid([]byte(dashboard)) {
+		t.Error("the dashboard is not JSON")
+	}
+	for file, text := range map[string]string{"alerts.yaml": read(monitoring + "alerts.yaml"), "dashboard.json": dashboard} {
+		used := regexp.MustCompile(`hamgr_[a-z0-9_]+`).FindAllString(text, -1)
+		if len(used) < 10 {
+			t.Errorf("%s uses %d metrics only", file, len(used))
+		}
+		for _, name := range used {
+			if !slices.Contains(there, name) {
+				t.Errorf("%s uses %s, which there is not", file, name)
+			}
+		}
+	}
+}
+
+// TestAlerts has Prometheus' own tool look at the alerts, and at what they say of some clusters.
+func TestAlerts(t *testing.T) {
+	if _, err := exec.LookPath("promtool"); err != nil {
+		t.Skip("make test fetches promtool, which is not here")
+	}
+	for _, args := range [][]string{{"check", "rules", "alerts.yaml"}, {"test", "rules", "alerts_test.yaml"}} {
+		c := exec.CommandContext(t.Context(), "promtool", args...)
+		c.Dir = monitoring
+		if out, err := c.CombinedOutput(); err != nil {
+			t.Errorf("promtool %v: %v\n%s", args, err, out)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+func (s *Server) power(reboot bool) handler {
+	return taking(func(r *http.Request, q apiv1.PowerRequest) (any, error) {
+		p, err := s.runningGuest(r)
+		if p.Phase == core.Off && p.Power.Pending() {
+			return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it runs, or cancel the reboot with --cancel",
+				"%s is about to be started to complete a reboot", p.Domain)
+		}
+		if p.Phase == core.Off && !reboot { // Only its host knows whether it has been started since.
+			if info, err := s.host(p.Primary).Domain(r.Context(), p.Domain, 0); err != nil || !info.Running {
+				return p, err
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		if p.Moving {
+			return nil, apiv1.Failure(apiv1.CodeConflict, "try again afterwards", "%s is being moved", p.Domain)
+		}
+		if err := s.host(p.Primary).Power(r.Context(), p.Domain, reboot, s.user(r), q); err != nil {
+			return nil, err
+		}
+		return s.awaitPowerRequest(r.Context(), p), nil
+	})
+}
+
+// powerRecordTimeout limits the wait until this node has learned of a request that the managers have accepted.
+const powerRecordTimeout = 2 * time.Second
+
+// awaitPowerRequest returns the protection with the request that has just been made. Its Power is zero if the cluster
+// could not keep the request.
+func (s *Server) awaitPowerRequest(ctx context.Context, before core.Protection) (p core.Protection) {
+	recorded := func() bool {
+		p = s.Cluster.State().Protections[before.Domain]
+		return p.Domain != "" && !p.Power.Is(before.Power)
+	}
+	if s.Cluster.State().Knows(core.Rebooted) && wait.Within(ctx, powerRecordTimeout, leaderPoll, recorded) {
+		return p
+	}
+	before.Power = core.Power{}
+	return before
+}
+
+// cancelPower withdraws a pending stop or reboot.
+func (s *Server) cancelPower(r *http.Request, p core.Protection, _ json.RawMessage) (any, error) {
+	if !p.Power.Pending() {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s has no pending stop or reboot", p.Domain)
+	}
+	p.Power.Cancelled = true
+	c := core.Command{Kind: core.PowerAbandoned, Domain: p.Domain, Generation: p.Generation, Power: &p.Power}
+	c.Cause = "cancelled by " + s.user(r)
+	err := s.agree(r.Context(), c)
+	return s.Cluster.State().Protections[p.Domain], err
+}

@@ -1,0 +1,104 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// This file handles requests about guests that are shut down. Such a guest stays protected, in the phase core.Off. Its
+// spare (core.Spare) is the replica of its disks that remains on the backup host.
+
+// assignmentTimeout limits the wait until a guest that has just started has a backup host.
+const assignmentTimeout = 8 * time.Second
+
+// protectAgain handles a request to protect a guest that is still protected from before its last shutdown. In earlier
+// releases a shutdown ended the protection, so scripts protect a guest after every start. Options in the request that
+// differ from the defaults are applied as changes.
+func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Protection) (any, error) {
+	otherInput := q.Input != nil && *q.Input != p.Input
+	// After a failover, the pinned backup host and the primary have changed places.
+	otherBackup := q.Backup != "" && q.Backup != p.Pinned && (p.Pinned == "" || q.Backup != p.Primary)
+	otherCopy := q.CopyShared && !p.CopyShared
+	if otherInput || otherBackup || otherCopy || p.Phase == core.Lost {
+		// These cannot be changed in place. policyOf returns the error for a guest that is already protected.
+		_, err := s.policyOf(q, s.Cluster.State())
+		return nil, err
+	}
+	if err := s.acceptOlderDisks(r, p, q.LoseNewer); err != nil {
+		return nil, err
+	}
+	change := apiv1.ChangeRequest{
+		EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS,
+	}
+	if len(q.After) > 0 {
+		change.After = &q.After
+	}
+	if q.Prefer != "" {
+		change.Prefer = &q.Prefer
+	}
+	if q.Mode != p.Mode && q.Mode != core.Buffer {
+		change.Mode = q.Mode
+	}
+	if q.OnLoss != p.OnLoss && q.OnLoss != core.OnLossStop {
+		change.OnLoss = q.OnLoss
+	}
+	if q.AntiAffinity != "" && q.AntiAffinity != p.AntiAffinity {
+		change.AntiAffinity = &q.AntiAffinity
+	}
+	if !p.Alone.IsZero() {
+		change.SoloSeconds = new(0)
+	}
+	if change != (apiv1.ChangeRequest{}) {
+		r.SetPathValue("domain", p.Domain)
+		if _, err := s.change(r, change); err != nil {
+			return nil, err
+		}
+	}
+	p = s.awaitBackup(r.Context(), p)
+	if p.Backup == "" && p.Phase != core.Off {
+		e, _ := core.Explain(s.Cluster.State(), s.View(), p.Domain)
+		return nil, apiv1.Failure(apiv1.CodeRefused, "hamgr will retry; see hamgr explain "+shell.Arg(p.Domain),
+			"%s is %s: %s", p.Domain, p.Phase, e.Next)
+	}
+	return apiv1.Protected{Protection: p}, nil
+}
+
+// acceptOlderDisks refuses a guest that was started from outdated disks, unless loseNewer is set. In that case it
+// records those disks as the newest.
+func (s *Server) acceptOlderDisks(r *http.Request, p core.Protection, loseNewer bool) error {
+	if p.Phase == core.Protected || s.stateOf(p.Primary) != alive {
+		return nil
+	}
+	info := apiv1.DomainInfo{Name: p.Domain, Disks: p.Disks}
+	disks, err := s.newestDisks(r.Context(), s.Cluster.State(), p.Primary, info, loseNewer)
+	if err != nil || !disks.RunsOlder() {
+		return err
+	}
+	c := core.Command{
+		Kind: core.DisksNewest, Domain: p.Domain, Generation: p.Generation, LeavesNewer: true, Cause: s.byUser(r),
+	}
+	if err := s.agree(r.Context(), c); err != nil { // This comes first, so that no host deletes the newer disks.
+		return err
+	}
+	_, err = s.host(p.Primary).Disks(r.Context(), p.Domain, &apiv1.DisksRequest{KeepOlder: true})
+	return err
+}
+
+// awaitBackup waits until the guest has a backup host, and returns its protection. It does not wait if the guest is
+// off.
+func (s *Server) awaitBackup(ctx context.Context, p core.Protection) core.Protection {
+	ctx, cancel := context.WithTimeout(ctx, assignmentTimeout)
+	defer cancel()
+	off := s.isOff(ctx, p)
+	_ = wait.Until(ctx, leaderPoll, func() bool { // After a timeout, the caller finds no backup host in p.
+		p = s.Cluster.State().Protections[p.Domain]
+		return off || p.Backup != ""
+	})
+	return p
+}

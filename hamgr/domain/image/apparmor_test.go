@@ -1,0 +1,20 @@
+package image
+
+import "testing"
+
+// TestWithoutDenial has what libvirt 11.3 writes for a guest with an overlay.
+func TestWithoutDenial(t *testing.T) {
+	const before, denial, after = `  "/var/lib/hamgr/disks/g1/10/vda.qcow2" rwk,
+  "/srv/vms/g1.raw" rk,
+  # don't audit writes to readonly files
+`, `  deny "/srv/vms/g1.raw" w,
+`, `  deny "/srv/vms/g1.raw.old" w,
+  "/srv/vms/g1.raw" rwk,
+`
+	if got, changed := removeDenyRule(before+denial+after, "/srv/vms/g1.raw"); got != before+after || !changed {
+		t.Errorf("changed %v:\n%s", changed, got)
+	}
+	if got, changed := removeDenyRule(before+after, "/srv/vms/g1.raw"); got != before+after || changed {
+		t.Errorf("without a denial, changed %v:\n%s", changed, got)
+	}
+}

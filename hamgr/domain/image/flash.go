@@ -1,0 +1,68 @@
+package image
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// FlashBlock is the name of the RAM block that holds the UEFI variables.
+const FlashBlock = "system.flash1"
+
+// OpenFlash returns the UEFI variables of a running guest as the guest sees them, until ctx ends. It returns nil if the
+// guest has none. It reads QEMU's memory, because the file may have any format. If the host forbids that, it reads a
+// raw file instead, to which QEMU writes every change immediately.
+func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReader, error) {
+	if i.Domain.OS == nil || i.Domain.OS.NVRam == nil {
+		return nil, nil
+	}
+	if err := CheckResponding(ctx, h, i.Domain); err != nil {
+		return nil, err
+	}
+	drives, err := queryDrives(ctx, h, i.Name)
+	code, variables := drives["/machine/system.flash0"], drives[nvramDevice]
+	if code == nil || variables == nil {
+		return nil, err
+	}
+	var f *os.File
+	// The firmware's code ends at 4 GiB, and the variables are directly below it.
+	at, err := hostAddress(ctx, h, i.Name, 1<<32-code.Image.Size-variables.Image.Size)
+	if err == nil {
+		f, err = os.Open(fmt.Sprintf("/proc/%d/mem", i.PID))
+	}
+	if err != nil && (variables.Image.Format == "raw" || variables.Image.Format == "file") {
+		h.Log.Info("reading the UEFI variables from their file", "domain", i.Name, "cause", err)
+		at = 0
+		f, err = os.Open(variables.Image.File)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open the UEFI variables: %w", err)
+	}
+	context.AfterFunc(ctx, func() { f.Close() })
+	return io.NewSectionReader(f, at, int64(variables.Image.Size)), nil
+}
+
+// hostAddress translates the guest's address of the flash into QEMU's. QEMU refuses while the guest writes to the flash.
+func hostAddress(ctx context.Context, h *virt.Host, name string, physical uint64) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
+	defer cancel()
+	for {
+		var reply string
+		command := map[string]string{"command-line": fmt.Sprintf("gpa2hva %#x", physical)}
+		if err := h.Monitor(name).Execute(ctx, "human-monitor-command", command, &reply); err != nil {
+			return 0, err
+		}
+		if _, address, found := strings.Cut(reply, "("+FlashBlock+") is "); found {
+			return strconv.ParseInt(strings.TrimSpace(address), 0, 64)
+		}
+		if !strings.Contains(reply, "not RAM") || wait.Sleep(ctx, virt.PollInterval) != nil {
+			return 0, fmt.Errorf("gpa2hva: %s", strings.TrimSpace(reply))
+		}
+	}
+}

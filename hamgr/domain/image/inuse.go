@@ -1,0 +1,92 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// InUse reports whether any domain of this host, running or not, uses one of the paths as an image or as a backing
+// file. A path may be a directory, or the SourceID of a network disk. After an error the answer is unknown, and nothing
+// may be deleted.
+//
+// The persistent definition of the guest with obsoleteUUID is outdated, so its disks do not count. Their backing files
+// do count, because somebody may have created an overlay on top of one of the paths.
+func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID string) (bool, error) {
+	return virt.Bounded(ctx, fmt.Sprintf("find the users of %q", paths), func() (bool, error) {
+		var current, obsolete []*libvirtxml.Domain
+		listErr := h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
+			return virt.ForEachDomain(c, 0, func(d *libvirt.Domain) error {
+				live, persistent, err := virt.LiveAndPersistent(d)
+				if err != nil && !virt.HasCode(err, libvirt.ERR_NO_DOMAIN) { // It may have just disappeared.
+					return err
+				}
+				current = append(current, live)
+				if persistent != nil && persistent.UUID == obsoleteUUID {
+					obsolete = append(obsolete, persistent)
+				} else {
+					current = append(current, persistent)
+				}
+				return nil
+			})
+		})
+		for _, domains := range [][]*libvirtxml.Domain{current, obsolete} {
+			for i := 0; i < len(domains) && listErr == nil; i++ {
+				domains[i], listErr = Resolved(ctx, h, domains[i])
+			}
+		}
+		backing, readErr := backingChains(referencedPaths(slices.Concat(current, obsolete)...))
+		used := withLinkTargets(append(referencedPaths(current...), backing...))
+		isUsed := func(path string) bool { return anyWithin(used, path) || hasNetworkImage(current, path) }
+		return slices.ContainsFunc(withLinkTargets(paths), isUsed), errors.Join(listErr, readErr)
+	})
+}
+
+// hasNetworkImage reports whether one of the domains uses the network disk with this SourceID.
+func hasNetworkImage(domains []*libvirtxml.Domain, id string) bool {
+	isImage := func(s *libvirtxml.DomainDiskSource) bool { return s.Network != nil && SameImage(SourceID(s), id) }
+	return slices.ContainsFunc(domains, func(d *libvirtxml.Domain) bool { return slices.ContainsFunc(sourcesOf(d), isImage) })
+}
+
+// HasDiskIn reports whether one of the domain's images or their backing files is in dir.
+func HasDiskIn(d *libvirtxml.Domain, dir string) bool {
+	paths := referencedPaths(d)
+	backing, _ := backingChains(paths) // An unreadable chain can only make the result false.
+	return anyWithin(withLinkTargets(append(paths, backing...)), dir)
+}
+
+// withLinkTargets returns the paths, and the real paths of those that lead through symbolic links.
+func withLinkTargets(paths []string) []string {
+	all := slices.Clone(paths)
+	for _, path := range paths {
+		if target, err := filepath.EvalSymlinks(path); err == nil && target != path {
+			all = append(all, target)
+		}
+	}
+	return all
+}
+
+// anyWithin reports whether one of the paths is root itself or lies below it.
+func anyWithin(paths []string, root string) bool {
+	prefix := filepath.Clean(root) + "/"
+	return slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path+"/", prefix) })
+}
+
+// backingChains reads the backing files from the headers of the images, because a definition need not list them.
+func backingChains(images []string) (paths []string, err error) {
+	for _, path := range images {
+		chain, readErr := asuser.Get(readerOf(path), func() ([]string, error) { return storage.BackingChain(path) })
+		paths, err = append(paths, chain...), errors.Join(err, readErr)
+	}
+	return paths, err
+}

@@ -1,0 +1,35 @@
+package image
+
+import (
+	"os"
+	"testing"
+	"time"
+)
+
+// TestInUse: of a volume of any size only a part is read, whatever pattern its contents have.
+func TestInUse(t *testing.T) {
+	f, err := os.CreateTemp(t.TempDir(), "thin")
+	must(t, err)
+	defer f.Close()
+	const size, group = 8 << 30, 128 << 20
+	must(t, f.Truncate(size))
+	for at := int64(0); at < size; at += group { // as ext4 has its tables
+		if _, err := f.WriteAt([]byte{1}, at); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, filled := range []int64{0, size / 4} {
+		for at := int64(0); at < filled; at += 64 << 10 {
+			if _, err := f.WriteAt([]byte{1}, at+4096); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got, err := sampleNonZero(f, size, time.Now().Add(time.Hour))
+		if err != nil || got > uint64(filled)+size/50 || got+size/50 < uint64(filled) {
+			t.Errorf("%d MiB are in use, and %d were found: %v", filled>>20, got>>20, err)
+		}
+	}
+	if got, err := estimateAllocated(t.Context(), "/dev/null"); err != nil || got != 0 {
+		t.Errorf("an empty device: %d, %v", got, err)
+	}
+}

@@ -1,0 +1,56 @@
+package image
+
+import (
+	"path/filepath"
+
+	"github.com/beevik/etree"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+)
+
+// SetSource changes a <disk> element to use the given file, without changing what the guest sees. If the file is an
+// overlay, backing is its backing image.
+func SetSource(disk *etree.Element, file, backing Image) {
+	guestxml.Put(disk, "source", etree.NewElement("source"))
+	setPath(disk.SelectElement("source"), file.Path, false)
+	guestxml.Put(disk, "backingStore", backingStore(backing))
+	driver := disk.SelectElement("driver")
+	if driver == nil {
+		driver = disk.CreateElement("driver")
+	}
+	driver.CreateAttr("name", "qemu")
+	driver.CreateAttr("type", file.Format)
+	driver.CreateAttr("cache", directCacheMode(driver.SelectAttrValue("cache", "")))
+	driver.CreateAttr("discard", "unmap")
+	// These settings applied to the previous image.
+	driver.RemoveAttr("copy_on_read")
+	driver.RemoveAttr("discard_no_unref")
+	guestxml.Put(driver, "metadata_cache", nil)
+	guestxml.Put(disk, "mirror", nil)
+	guestxml.Put(disk, "auth", nil)
+}
+
+// backingStore returns the <backingStore> element for a raw backing image. libvirt could find the image itself, but
+// AppArmor lets QEMU read only the files that the XML lists, and the helper that writes those rules may be unable to
+// read the overlay. It returns nil for other formats, which may have backing images of their own that libvirt must
+// find.
+func backingStore(backing Image) *etree.Element {
+	if backing.Format != "raw" || !filepath.IsAbs(backing.Path) {
+		return nil
+	}
+	e := etree.NewElement("backingStore")
+	e.CreateElement("format").CreateAttr("type", backing.Format)
+	setPath(e.CreateElement("source"), backing.Path, backing.Inode == 0) // FillInode sets it only for regular files.
+	e.CreateElement("backingStore")                                      // An empty element ends the chain.
+	return e
+}
+
+// directCacheMode returns the cache mode for a replica, given the mode that the user configured. Replicas bypass the
+// page cache, because libvirt and QEMU would have to flush it before the guest could run. A write-through disk must
+// stay write-through, because its guest does not send flushes.
+func directCacheMode(configured string) string {
+	if configured == "writethrough" || configured == "directsync" {
+		return "directsync"
+	}
+	return "none"
+}

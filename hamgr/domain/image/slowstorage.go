@@ -1,0 +1,44 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// storagePatience is how long storage may take to answer. It exceeds presence.Patience, because a copy keeps its
+// destination busy, and hours of work should not be lost to one slow answer.
+const storagePatience = 20 * time.Second
+
+// patiently repeats a call of package presence while the storage does not respond.
+func patiently[T any](ctx context.Context, call func() (T, error)) (result T, err error) {
+	wait.Within(ctx, storagePatience, presence.Patience/4, func() bool {
+		result, err = call()
+		return !errors.Is(err, presence.ErrStalled)
+	})
+	return result, err
+}
+
+// readStorage runs f, which only reads path, and gives up if the storage stalls.
+func readStorage[T any](ctx context.Context, path string, f func() (T, error)) (T, error) {
+	return patiently(ctx, func() (T, error) { return presence.Call(ctx, path, f) })
+}
+
+// changeStorage runs f once, and gives up if the storage of path stalls. f may then still take effect.
+func changeStorage(ctx context.Context, path string, f func() error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, storagePatience, presence.ErrStalled)
+	defer cancel()
+
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%s: %w", path, context.Cause(ctx))
+	}
+}

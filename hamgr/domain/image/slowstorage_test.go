@@ -1,0 +1,31 @@
+package image
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/presence"
+)
+
+func TestSlowStorageIsAwaitedButStalledStorageIsNot(t *testing.T) {
+	for delay, want := range map[time.Duration]error{3 * presence.Patience: nil, 2 * storagePatience: presence.ErrStalled} {
+		synctest.Test(t, func(t *testing.T) {
+			_, err := readStorage(t.Context(), "/nas", slowCall(delay))
+			if !errors.Is(err, want) {
+				t.Errorf("a read of %v: got %v, want %v", delay, err, want)
+			}
+			<-time.After(delay)
+
+			write := func() error {
+				<-time.After(delay)
+				return nil
+			}
+			if err := changeStorage(t.Context(), "/nas", write); !errors.Is(err, want) {
+				t.Errorf("a write of %v: got %v, want %v", delay, err, want)
+			}
+			<-time.After(delay)
+		})
+	}
+}

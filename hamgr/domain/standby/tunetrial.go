@@ -1,0 +1,83 @@
+package standby
+
+import (
+	"context"
+	"crypto/rand"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/beevik/etree"
+	"github.com/google/uuid"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// tuneTrials serializes the trials, which share a directory.
+var tuneTrials sync.Mutex
+
+// TryTuned checks that QEMU starts with the devices of a tuned definition. The guest may be running meanwhile, because
+// the trial has its own name, no network and an empty disk.
+func TryTuned(ctx context.Context, h *virt.Host, text string) error {
+	tuneTrials.Lock()
+	defer tuneTrials.Unlock()
+	dir := filepath.Join(h.Images.Own, "tuning")
+	if err := os.RemoveAll(dir); err != nil { // An earlier process may have left it behind.
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU's user must be able to traverse it.
+		return err
+	}
+	defer os.RemoveAll(dir)
+	empty, token := filepath.Join(dir, "empty.raw"), rand.Text()
+	if err := os.WriteFile(empty, make([]byte, 1<<20), 0o600); err != nil {
+		return err
+	}
+	d, trial, err := tuneTrial(text, empty, token)
+	if err == nil {
+		err = h.ChownToQEMU(ctx, d, []string{empty})
+	}
+	if err != nil {
+		return err
+	}
+	return startAndDiscard(ctx, h, d, token, trial)
+}
+
+// tuneTrial reduces a definition to the CPU, the machine type and the kinds of devices that hamgr tune changes. Every
+// virtio disk uses the image at emptyDisk.
+func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error) {
+	t, err := guestxml.ReadTree(text)
+	if err != nil {
+		return nil, "", err
+	}
+	titleAsTest(t)
+	removeAll(t.Element,
+		"name", "uuid", "memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo")
+	id := uuid.NewString()
+	t.CreateElement("name").SetText("hamgr-trial-" + id[:8])
+	t.CreateElement("uuid").SetText(id)
+	t.SetOwn(virt.MarkNamespace, temporaryMark(token).Element())
+	useOnDemandMemory(t)
+	firmware := t.SelectElement("os").NotNil() // The trial does not boot.
+	firmware.RemoveAttr("firmware")
+	keepChildren(firmware, "type")
+	keepChildren(t.SelectElement("devices").NotNil(),
+		"emulator", "controller", "video", "memballoon", "rng", "disk", "interface")
+	for _, disk := range t.Devices("disk") {
+		if disk.FindElement("target[@bus='virtio']") == nil {
+			disk.Remove()
+			continue
+		}
+		image.SetSource(disk, image.Image{Path: emptyDisk, Format: "raw"}, image.Image{})
+		guestxml.Put(disk, "readonly", etree.NewElement("readonly")) // Only read-only disks can share an image.
+	}
+	for _, n := range t.Devices("interface") {
+		if err := isolateInterface(n); err != nil {
+			return nil, "", err
+		}
+	}
+	return render(t, nil)
+}
