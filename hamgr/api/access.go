@@ -137,9 +137,11 @@ func peekCommand(w http.ResponseWriter, r *http.Request, rt route) (c core.Comma
 	r.Body = io.NopCloser(bytes.NewReader(in))
 	if rt.pattern == lostLogRoute {
 		c.Kind = core.RegisterNode
-		return c, decode(in, &c.Node)
+		err = decode(in, &c.Node)
+	} else {
+		err = decode(in, &c)
 	}
-	return c, decode(in, &c)
+	return c, err
 }
 
 func registersItself(c core.Command, who identity.Credential) bool {

@@ -70,7 +70,8 @@ func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, 
 	if !turn.Granted {
 		return turn, nil
 	}
-	if err = s.agree(r.Context(), c); errors.Is(err, core.ErrStaleGeneration) && r.Context().Err() == nil {
+	err = s.agree(r.Context(), c)
+	if errors.Is(err, core.ErrStaleGeneration) && r.Context().Err() == nil {
 		return s.claimBackup(r, q) // Another request or a failover came first, so decide again.
 	}
 	return turn, err

@@ -33,9 +33,24 @@ func (s *shared[T]) get(index uint64, ask func() T) T {
 }
 
 // sharedBy is a shared cache for each host.
-type sharedBy[T any] struct{ hosts sync.Map }
+type sharedBy[T any] struct {
+	mu    sync.Mutex // guards hosts; not held during a call
+	hosts map[string]*shared[T]
+}
 
 func (s *sharedBy[T]) get(host string, index uint64, ask func() T) T {
-	one, _ := s.hosts.LoadOrStore(host, new(shared[T]))
-	return one.(*shared[T]).get(index, ask)
+	return s.of(host).get(index, ask)
+}
+
+func (s *sharedBy[T]) of(host string) *shared[T] {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.hosts == nil {
+		s.hosts = map[string]*shared[T]{}
+	}
+	if s.hosts[host] == nil {
+		s.hosts[host] = new(shared[T])
+	}
+	return s.hosts[host]
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// This file passes requests to stop, reboot or tune a guest, and for its disks and its console, to the guest's host.
+// This file passes requests about a guest on to the guest's host.
 
 // runningGuest returns the protection in the request's path, if the guest is running and its host is new enough.
 func (s *Server) runningGuest(r *http.Request) (core.Protection, error) {
@@ -42,18 +42,23 @@ func (s *Server) console(r *http.Request, p core.Protection, q apiv1.ConsoleRequ
 const trialsTimeout = 40 * time.Second
 
 // onItsHost calls ask with the host that has the guest in the request's path. With ?here, that is this host.
-func onItsHost[A any](s *Server, r *http.Request, ask func(context.Context, hosts.Host, string) (A, error)) (A, error) {
+func onItsHost[A any](
+	s *Server, r *http.Request, ask func(context.Context, hosts.Host, string) (A, error),
+) (zero A, _ error) {
 	ctx, cancel := context.WithTimeout(r.Context(), trialsTimeout)
 	defer cancel()
-	name, node := r.PathValue("domain"), s.Node
-	if !r.URL.Query().Has("here") {
-		st, err := s.caughtUp(ctx)
-		if err == nil {
-			node, err = s.hostOf(ctx, st, name)
-		}
-		if err != nil {
-			return *new(A), err
-		}
+	name := r.PathValue("domain")
+	if r.URL.Query().Has("here") {
+		return ask(ctx, s.host(s.Node), name)
+	}
+
+	st, err := s.caughtUp(ctx)
+	if err != nil {
+		return zero, err
+	}
+	node, err := s.hostOf(ctx, st, name)
+	if err != nil {
+		return zero, err
 	}
 	return ask(ctx, s.host(node), name)
 }

@@ -56,12 +56,14 @@ func (s *Server) diskCopies(ctx context.Context, st core.State, name string, rea
 			continue
 		}
 		asking.Go(func() {
-			var err error
-			if answers[i], err = s.host(host).DiskCopies(ctx, name); isCode(err, apiv1.CodeNotFound) {
-				answers[i] = unknownCopy(st, name, host, host+" runs an older hamgr, which cannot list its copies")
-			} else if err != nil {
-				answers[i] = unknownCopy(st, name, host, err.Error())
+			copies, err := s.host(host).DiskCopies(ctx, name)
+			switch {
+			case isCode(err, apiv1.CodeNotFound):
+				copies = unknownCopy(st, name, host, host+" runs an older hamgr, which cannot list its copies")
+			case err != nil:
+				copies = unknownCopy(st, name, host, err.Error())
 			}
+			answers[i] = copies
 		})
 	}
 	asking.Wait()

@@ -14,15 +14,13 @@ import (
 
 // diskDifferences says where each disk of a guest will be after a move to its backup host. It returns nothing if the guest
 // has none, or if that host is too old to tell.
-func (s *Server) diskDifferences(ctx context.Context, st core.State, p core.Protection, info apiv1.DomainInfo) (list []apiv1.Difference) {
+func (s *Server) diskDifferences(
+	ctx context.Context, st core.State, p core.Protection, info apiv1.DomainInfo,
+) (list []apiv1.Difference) {
 	if !info.Disks || p.Backup == "" || s.host(p.Backup).Places == nil {
 		return nil
 	}
-	var places []apiv1.DiskPlace
-	needs, err := hosts.Wanted(ctx, s.host(p.Primary), st, p)
-	if err == nil {
-		places, err = s.host(p.Backup).Places(ctx, p.Domain, p.UUID, needs.Disks)
-	}
+	places, err := s.placesOnBackup(ctx, st, p)
 	if err != nil && !isCode(err, apiv1.CodeNotFound) {
 		unknown := diskDifference(p)
 		unknown.Warning, unknown.Effect = true, fmt.Sprintf("cannot tell where %s keeps its disks: %v", p.Backup, err)
@@ -34,6 +32,14 @@ func (s *Server) diskDifferences(ctx context.Context, st core.State, p core.Prot
 	return list
 }
 
+func (s *Server) placesOnBackup(ctx context.Context, st core.State, p core.Protection) ([]apiv1.DiskPlace, error) {
+	needs, err := hosts.Wanted(ctx, s.host(p.Primary), st, p)
+	if err != nil {
+		return nil, err
+	}
+	return s.host(p.Backup).Places(ctx, p.Domain, p.UUID, needs.Disks)
+}
+
 func diskDifference(p core.Protection) apiv1.Difference {
 	return apiv1.Difference{Code: "disks", Modes: []string{string(cmp.Or(p.Mode, core.Buffer))}}
 }
@@ -41,7 +47,8 @@ func diskDifference(p core.Protection) apiv1.Difference {
 // describePlace describes what a move does to a disk. own is its present image, unless hamgr has created that.
 func describePlace(p core.Protection, place apiv1.DiskPlace, own core.Origin) apiv1.Difference {
 	d := diskDifference(p)
-	if d.Warning = place.Warning; place.Overlay {
+	d.Warning = place.Warning
+	if place.Overlay {
 		d.Effect = fmt.Sprintf("%s stays on shared storage, but its writes go to an overlay in %s", place.Target, place.Dir)
 		return d
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
+// This file has the evaluators of the routes that support long polling.
+
 // health evaluates the health of the cluster or of one guest. The response is final once it has settled.
 func (s *Server) health(r *http.Request) (evaluator, error) {
 	q := r.URL.Query()
@@ -69,10 +71,13 @@ func (s *Server) drained(r *http.Request) (evaluator, error) {
 	})
 	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
 		d, err := watch(st)
-		if err == nil && !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
-			err = unknownNode(node)
+		if err != nil {
+			return nil, false, err
 		}
-		return d, d.Empty || d.Stuck, err
+		if !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
+			return nil, false, unknownNode(node)
+		}
+		return d, d.Empty || d.Stuck, nil
 	}, nil
 }
 

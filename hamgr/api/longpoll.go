@@ -101,7 +101,10 @@ func (s *Server) longPoll(newEvaluator func(*http.Request) (evaluator, error)) h
 		var answer apiv1.Stamped
 		err = s.pollUntil(r, func() (final bool, err error) {
 			answer, final, err = evaluate(s.recentStatus())
-			return final || err == nil && since != "" && answer.Stamp() != since, err
+			if err != nil {
+				return false, err
+			}
+			return final || since != "" && answer.Stamp() != since, nil
 		})
 		return answer, err
 	}

@@ -20,15 +20,17 @@ func (s *Server) startLost(r *http.Request, p core.Protection, q apiv1.FailoverR
 	c := core.Command{Kind: core.Restart, Domain: p.Domain, Generation: p.Generation, Backup: p.Primary}
 	spare := p.SpareAdvice() != "" && (q.LoseNewer || p.Spare.NotBooted != "")
 	if dead, _ := s.View().Dead(p.Primary); p.Phase != core.Lost || p.Former != "" || spare || dead {
-		c, err = s.bootSpare(p, q)
+		if c, err = s.bootSpare(p, q); err != nil {
+			return nil, err
+		}
 	}
-	if err == nil && p.Power.Pending() { // An earlier stop would shut the guest down again.
-		err = s.agree(r.Context(), core.Command{
-			Kind: core.PowerAbandoned, Domain: p.Domain, Generation: p.Generation, Power: &p.Power, Cause: "it was started by " + s.user(r),
-		})
-	}
-	if err != nil {
-		return nil, err
+
+	if p.Power.Pending() { // An earlier stop would shut the guest down again.
+		abandon := core.Command{Kind: core.PowerAbandoned, Domain: p.Domain, Generation: p.Generation, Power: &p.Power}
+		abandon.Cause = "it was started by " + s.user(r)
+		if err := s.agree(r.Context(), abandon); err != nil {
+			return nil, err
+		}
 	}
 	return s.ordered(r, c)
 }

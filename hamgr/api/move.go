@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// This file handles the requests that change where a guest runs: hamgr move, failover and start.
+// This file handles hamgr move and hamgr failover. hamgr start uses the same route; see off.go and lost.go.
 
 // failover handles all three commands. A move lets the primary hand the guest over at a checkpoint, so that nothing is lost.
 // With q.Now, the backup host resumes the guest from the last checkpoint instead.

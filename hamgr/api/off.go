@@ -13,6 +13,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// This file handles requests about guests that are shut down. Such a guest stays protected, in the phase core.Off. Its
+// spare (core.Spare) is the replica of its disks that remains on the backup host.
+
 // isOff reports whether the guest is off. It also asks the guest's host, because the cluster learns of a start with a
 // short delay.
 func (s *Server) isOff(ctx context.Context, p core.Protection) bool {

@@ -102,7 +102,8 @@ func (s *Server) preview(ctx context.Context, w *planning, destination func(core
 }
 
 func (w *planning) validate() error {
-	if kinds := []bool{w.Drain != "", w.Move != "", w.Balance}; len(slices.DeleteFunc(kinds, func(set bool) bool { return !set })) != 1 {
+	kinds := []bool{w.Drain != "", w.Move != "", w.Balance}
+	if len(slices.DeleteFunc(kinds, func(set bool) bool { return !set })) != 1 {
 		return apiv1.Failure(apiv1.CodeBadRequest, "", "a plan needs exactly one of drain, move and balance")
 	}
 	if host := cmp.Or(w.Drain, w.To); host != "" && w.st.Nodes[host].Name == "" {

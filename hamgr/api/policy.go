@@ -31,7 +31,8 @@ const (
 // policyOf returns the protection that a request asks for, without its hosts.
 func (s *Server) policyOf(q apiv1.ProtectRequest, st core.State) (core.Protection, error) {
 	p := core.Protection{Order: core.Order{
-		Domain: q.Domain, Pinned: q.Backup, Mode: cmp.Or(q.Mode, core.Buffer), OnLoss: q.OnLoss, CopyShared: q.CopyShared, AntiAffinity: q.AntiAffinity,
+		Domain: q.Domain, Pinned: q.Backup, Mode: cmp.Or(q.Mode, core.Buffer), OnLoss: q.OnLoss,
+		CopyShared: q.CopyShared, AntiAffinity: q.AntiAffinity,
 		After: q.After, AfterLimit: milliseconds(q.AfterTimeoutMS), Prefer: q.Prefer,
 	}}
 	p.Input = q.Input == nil || *q.Input
@@ -39,17 +40,28 @@ func (s *Server) policyOf(q apiv1.ProtectRequest, st core.State) (core.Protectio
 	if q.Domain == "" {
 		return p, apiv1.Failure(apiv1.CodeBadRequest, "use the guest's name from virsh list", "protect: the guest's name is missing")
 	}
-	if old, protected := st.Protections[q.Domain]; protected && old.Phase == core.Lost {
+	old, protected := st.Protections[q.Domain]
+	if protected && old.Phase == core.Lost {
 		return p, apiv1.Failure("already-protected", "run hamgr explain "+shell.Arg(q.Domain)+" to see how to recover it",
 			"%s was lost on %s, and is protected again when it runs", q.Domain, old.Primary)
-	} else if protected {
+	}
+	if protected {
 		return p, apiv1.Failure("already-protected", "run hamgr protect with options to change its policy, or hamgr unprotect "+shell.Arg(q.Domain)+" to stop protecting it",
 			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary, cmp.Or(old.Backup, "no backup host"))
 	}
-	err := cmp.Or(checkOptions(p), checkAfter(st, p), checkPrefer(st, p.Prefer))
-	if err == nil {
-		p.Probe, err = probeOf(q.Probe, p.Epoch)
+
+	if err := checkOptions(p); err != nil {
+		return p, err
 	}
+	if err := checkAfter(st, p); err != nil {
+		return p, err
+	}
+	if err := checkPrefer(st, p.Prefer); err != nil {
+		return p, err
+	}
+
+	var err error
+	p.Probe, err = probeOf(q.Probe, p.Epoch)
 	return p, err
 }
 
@@ -92,11 +104,13 @@ func probeOf(q *apiv1.ProbeRequest, epoch time.Duration) (core.Probe, error) {
 	}
 	p := core.Probe{
 		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), apiv1.ProbeInterval),
-		Timeout: cmp.Or(milliseconds(q.TimeoutMS), apiv1.ProbeTimeout(epoch)), Failures: cmp.Or(q.Failures, apiv1.ProbeFailures), Agent: agent,
+		Timeout:  cmp.Or(milliseconds(q.TimeoutMS), apiv1.ProbeTimeout(epoch)),
+		Failures: cmp.Or(q.Failures, apiv1.ProbeFailures), Agent: agent,
 	}
 	switch q.OnFailure {
 	case "restart":
-		p.RestartAfter, p.Restarts = cmp.Or(milliseconds(q.RestartAfterMS), apiv1.RestartAfter), cmp.Or(q.Restarts, apiv1.RestartsPerHour)
+		p.RestartAfter = cmp.Or(milliseconds(q.RestartAfterMS), apiv1.RestartAfter)
+		p.Restarts = cmp.Or(q.Restarts, apiv1.RestartsPerHour)
 	case "", "alarm":
 	default:
 		return p, apiv1.Failure(apiv1.CodeBadRequest, "alarm only reports a failing probe; restart also resets the guest", "unknown policy %.80q for a failed probe: use alarm or restart", q.OnFailure)

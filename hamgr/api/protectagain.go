@@ -11,9 +11,6 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// This file handles requests about guests that are shut down. Such a guest stays protected, in the phase core.Off. Its
-// spare (core.Spare) is the replica of its disks that remains on the backup host.
-
 // assignmentTimeout limits the wait until a guest that has just started has a backup host.
 const assignmentTimeout = 8 * time.Second
 

@@ -24,12 +24,14 @@ func (s *Server) rehearse(r *http.Request, q apiv1.RehearsalRequest) (any, error
 	if q.Node == "" {
 		s.awaitThaw(r.Context(), r.PathValue("domain"))
 		p, err := s.protection(r)
-		if err == nil {
-			err = s.outcome(r.Context(), st.Understood(core.Command{Kind: core.RehearsalPassed}))
-		}
-		switch name := shell.Arg(p.Domain); {
-		case err != nil:
+		if err != nil {
 			return nil, err
+		}
+		if err := st.Understood(core.Command{Kind: core.RehearsalPassed}); err != nil {
+			return nil, s.outcome(r.Context(), err)
+		}
+
+		switch name := shell.Arg(p.Domain); {
 		case p.Function:
 			return nil, apiv1.Failure(apiv1.CodeRefused, "",
 				"cannot rehearse %s: it is a network function, not a guest", p.Domain)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 
@@ -17,7 +18,6 @@ import (
 
 // This file keeps guest definitions from witnesses. A host seals (encrypts) a definition before it enters the Raft log
 // or goes to a witness, and unseals it where libvirt or an administrator needs it. See identity.Identity.Seal.
-// The file also has the requests with which hosts exchange and delete their keys.
 
 // identity returns this node's identity, or nil if it has none. A nil identity has no host key.
 func (s *Server) identity() *identity.Identity {
@@ -69,9 +69,10 @@ func (s *Server) sealedDefinition(ctx context.Context, name string) (string, err
 
 func (s *Server) sealedNeeds(ctx context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
 	needs, err := s.Host.Needs(ctx, name, copyShared)
-	if err == nil {
-		needs.XML, err = s.sealForCaller(ctx, needs.Domain, needs.XML)
+	if err != nil {
+		return needs, err
 	}
+	needs.XML, err = s.sealForCaller(ctx, needs.Domain, needs.XML)
 	return needs, err
 }
 
@@ -133,6 +134,7 @@ func (s *Server) sealingState(restore handler) handler {
 		if _, err := s.savedState(q.File); err != nil {
 			return nil, err
 		}
+
 		var err error
 		q.File, err = rewriteDefinitions(q.File, func(guest, text string) (string, error) {
 			plain, err := s.identity().Unseal(guest, text)
@@ -145,11 +147,13 @@ func (s *Server) sealingState(restore handler) handler {
 			}
 			return s.seal(guest, plain)
 		})
-		if err == nil {
-			in, err = json.Marshal(q)
-		}
 		if err != nil {
 			return nil, err
+		}
+
+		in, err = json.Marshal(q)
+		if err != nil {
+			return nil, fmt.Errorf("encode the request: %w", err)
 		}
 		return restore(r, in)
 	}

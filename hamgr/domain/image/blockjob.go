@@ -114,8 +114,11 @@ func (job blockJob) begin(ctx context.Context, scan jobScan, withDisks func(func
 	var running bool
 	err := withDisks(func(d blockDevices) error {
 		info, err := d.GetBlockJobInfo(job.disk, 0)
-		running = err == nil && info.Type == job.kind
-		return err
+		if err != nil {
+			return err
+		}
+		running = info.Type == job.kind
+		return nil
 	})
 	if err != nil {
 		return err

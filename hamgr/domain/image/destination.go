@@ -1,7 +1,6 @@
 package image
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -55,8 +54,12 @@ func findDestination(ctx context.Context, h *virt.Host, guest string, q apiv1.Di
 	pool := Pool{Type: "dir", Dir: q.Dir}
 	if !strings.Contains(q.Dir, "/") {
 		all, err := Pools(ctx, h)
-		if pool, to.pool = all[q.Dir], q.Dir; pool.Type == "" {
-			return to, cmp.Or(err, fmt.Errorf("there is no directory %s on the guest's host, and no active pool with that name", q.Dir))
+		if err != nil {
+			return to, err
+		}
+		pool, to.pool = all[q.Dir], q.Dir
+		if pool.Type == "" {
+			return to, fmt.Errorf("there is no directory %s on the guest's host, and no active pool with that name", q.Dir)
 		}
 	}
 
@@ -94,10 +97,13 @@ func (to destination) withVolumesOf(pool *libvirt.StoragePool) (destination, err
 	to.volumes, to.free = true, freeSpace(info)
 
 	names, err := pool.ListStorageVolumes() // An inactive logical volume has no device file.
+	if err != nil {
+		return to, err
+	}
 	for _, name := range names {
 		to.taken[to.nameOf(name)] = true
 	}
-	return to, err
+	return to, nil
 }
 
 // freeSpace returns no limit if the pool's size is unknown. Ceph reports none while it has no manager daemon.

@@ -84,10 +84,13 @@ func rbdSource(pool *libvirtxml.StoragePoolSource, image string) *libvirtxml.Dom
 // uniqueImageName has chosen. The key of a ZFS volume is only its path, and proves nothing.
 func identifyVolume(volume *libvirt.StorageVol, name string) (presence.ID, error) {
 	key, err := volume.GetKey()
+	if err != nil {
+		return presence.ID{Name: name}, err
+	}
 	if key == name {
 		key = ""
 	}
-	return presence.ID{Name: name, Label: key}, err
+	return presence.ID{Name: name, Label: key}, nil
 }
 
 func (s volumeStore) resolve(ctx context.Context, id presence.ID) presence.Answer {

@@ -52,11 +52,14 @@ func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err er
 		if err != nil {
 			return nil, err
 		}
-		disks, tops = append(disks, d), append(tops, drive.Image)
+		disks = append(disks, d)
+		tops = append(tops, drive.Image)
 	}
 
 	fillAllocated(ctx, disks, tops, func(remote []*Disk) {
-		samplesOf(i.Name).fill(i.PID, remote, func() ([]uint64, error) { return sampleThroughQEMU(ctx, h.Monitor(i.Name), remote) })
+		samplesOf(i.Name).fill(i.PID, remote, func() ([]uint64, error) {
+			return sampleThroughQEMU(ctx, h.Monitor(i.Name), remote)
+		})
 	})
 	return disks, nil
 }

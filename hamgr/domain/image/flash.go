@@ -26,16 +26,16 @@ func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReade
 		return nil, err
 	}
 	drives, err := queryDrives(ctx, h, i.Name)
-	code, variables := drives["/machine/system.flash0"], drives[nvramDevice]
-	if code == nil || variables == nil {
+	if err != nil {
 		return nil, err
 	}
-	var f *os.File
-	// The firmware's code ends at 4 GiB, and the variables are directly below it.
-	at, err := hostAddress(ctx, h, i.Name, 1<<32-code.Image.Size-variables.Image.Size)
-	if err == nil {
-		f, err = os.Open(fmt.Sprintf("/proc/%d/mem", i.PID))
+	code, variables := drives["/machine/system.flash0"], drives[nvramDevice]
+	if code == nil || variables == nil {
+		return nil, nil
 	}
+
+	// The firmware's code ends at 4 GiB, and the variables are directly below it.
+	f, at, err := openMemory(ctx, h, i, 1<<32-code.Image.Size-variables.Image.Size)
 	if err != nil && (variables.Image.Format == "raw" || variables.Image.Format == "file") {
 		h.Log.Info("reading the UEFI variables from their file", "domain", i.Name, "cause", err)
 		at = 0
@@ -46,6 +46,16 @@ func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReade
 	}
 	context.AfterFunc(ctx, func() { f.Close() })
 	return io.NewSectionReader(f, at, int64(variables.Image.Size)), nil
+}
+
+// openMemory opens QEMU's memory, and returns the offset of the flash at a physical address of the guest.
+func openMemory(ctx context.Context, h *virt.Host, i virt.Info, physical uint64) (f *os.File, at int64, err error) {
+	at, err = hostAddress(ctx, h, i.Name, physical)
+	if err != nil {
+		return nil, 0, err
+	}
+	f, err = os.Open(virt.ProcPath(i.PID, "mem"))
+	return f, at, err
 }
 
 // hostAddress translates the guest's address of the flash into QEMU's. QEMU refuses while the guest writes to the flash.

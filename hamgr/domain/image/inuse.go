@@ -86,7 +86,8 @@ func anyWithin(paths []string, root string) bool {
 func backingChains(images []string) (paths []string, err error) {
 	for _, path := range images {
 		chain, readErr := asuser.Get(readerOf(path), func() ([]string, error) { return storage.BackingChain(path) })
-		paths, err = append(paths, chain...), errors.Join(err, readErr)
+		paths = append(paths, chain...)
+		err = errors.Join(err, readErr)
 	}
 	return paths, err
 }

@@ -19,18 +19,32 @@ import (
 func Absent(ctx context.Context, h *virt.Host, disk *etree.Element) (string, error) {
 	for _, source := range disk.FindElements(".//source") {
 		name := nameOf(source)
-		at, err := volume.Locate(ctx, h, name)
-		if err == nil && at.Path != "" && at.Missing == nil {
-			_, err = statImage(ctx, at.Path)
-		}
-		if errors.Is(err, fs.ErrNotExist) || err == nil && at.Missing != nil {
-			return name, nil
-		}
+		absent, err := isAbsent(ctx, h, name)
 		if err != nil {
 			return "", err
 		}
+		if absent {
+			return name, nil
+		}
 	}
 	return "", nil
+}
+
+// isAbsent reports whether this host is known to lack an image, which is given as a path or as POOL/VOLUME.
+func isAbsent(ctx context.Context, h *virt.Host, name string) (bool, error) {
+	at, err := volume.Locate(ctx, h, name)
+	if err != nil {
+		return false, err
+	}
+	if at.Path == "" || at.Missing != nil {
+		return at.Missing != nil, nil
+	}
+
+	_, err = statImage(ctx, at.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return true, nil
+	}
+	return false, err
 }
 
 // Eject empties the drive of a <disk> element.

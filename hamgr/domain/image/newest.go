@@ -62,6 +62,7 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 			return report, err
 		}
 	}
+
 	report = apiv1.GuestDisks{Domain: name, Node: thisHost, Disks: []apiv1.DiskFile{}}
 	err = h.WithDomain(ctx, name, "inspect the disks of", func(d *libvirt.Domain) error {
 		live, persistent, err := resolvedXML(ctx, h, d)
@@ -73,12 +74,13 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 			return err
 		}
 		stored, err := loadRecord(recordPath(h, name))
-		if err == nil {
-			err = stored.resolve(ctx, h)
-		}
 		if err != nil {
 			return err
 		}
+		if err := stored.resolve(ctx, h); err != nil {
+			return err
+		}
+
 		c := comparison{
 			record: stored, run: run, last: last, uuid: persistent.UUID, thisHost: thisHost, diskDir: h.Images.Own,
 			defined: writableImages(persistent), sources: pathlessSources(persistent, live),
@@ -96,6 +98,7 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 				c.record.Disks = c.defined
 			}
 		}
+
 		updated := c.evaluate(&report)
 		if reflect.DeepEqual(updated, stored) || len(updated.Disks) == 0 {
 			return nil

@@ -42,6 +42,7 @@ func CreateOverlays(ctx context.Context, h *virt.Host, name, dir string, disks [
 	if err := createOverlayFiles(ctx, h, name, dir, overlays); err != nil {
 		return err
 	}
+
 	err = h.WithDomain(ctx, name, "create overlays for the shared disks of", func(d *libvirt.Domain) error {
 		s, err := d.CreateSnapshotXML(string(text), libvirt.DOMAIN_SNAPSHOT_CREATE_DISK_ONLY|
 			libvirt.DOMAIN_SNAPSHOT_CREATE_NO_METADATA|libvirt.DOMAIN_SNAPSHOT_CREATE_ATOMIC)
@@ -50,17 +51,21 @@ func CreateOverlays(ctx context.Context, h *virt.Host, name, dir string, disks [
 		}
 		return s.Free()
 	})
-	if err == nil {
-		return nil
+	if err != nil {
+		removeUnusedOverlays(dir, overlays)
+		return fmt.Errorf("%w; alternatively, protect it with --copy-shared", err)
 	}
+	return nil
+}
+
+// removeUnusedOverlays cleans up after a failed snapshot.
+func removeUnusedOverlays(dir string, overlays []string) {
 	for _, path := range overlays {
 		if st, err := os.Stat(path); err == nil && st.Size() == 0 { // QEMU may be using a file that is not empty.
 			_ = os.Remove(path)
 		}
 	}
 	storage.RemoveEmpty(dir)
-	return fmt.Errorf("create overlays for the disks of %s on shared storage: %w; "+
-		"alternatively, protect it with --copy-shared", name, err)
 }
 
 // overlaySnapshot returns an external snapshot of the disks that need an overlay, and the paths of those overlays.
@@ -132,13 +137,11 @@ func MergeOverlaysWithProgress(ctx context.Context, h *virt.Host, name, uuid str
 		if d.Backing == nil {
 			continue
 		}
-		err := allowWritesInAppArmor(ctx, uuid, d.Backing.Path)
-		if err == nil {
-			err = mergeOverlay(ctx, h, name, d.Target, advanced)
+		if err := allowWritesInAppArmor(ctx, uuid, d.Backing.Path); err != nil {
+			return merged, fmt.Errorf("allow %s to write to %s: %w", name, d.Backing.Path, err)
 		}
-		if err != nil {
-			return merged, fmt.Errorf("disk %s of %s could not be merged into %s: %w",
-				d.Target, name, d.Backing.Path, err)
+		if err := mergeOverlay(ctx, h, name, d.Target, advanced); err != nil {
+			return merged, fmt.Errorf("%s still lacks the guest's changes: %w", d.Backing.Path, err)
 		}
 		merged = append(merged, d.Image.Path)
 	}

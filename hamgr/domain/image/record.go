@@ -50,7 +50,8 @@ func RecordedGeneration(diskDir string) (highest uint64, err error) {
 	}
 	for _, entry := range entries {
 		r, unread := loadRecord(filepath.Join(diskDir, recordDirName, entry.Name()))
-		highest, err = max(highest, r.Generation), errors.Join(err, unread)
+		highest = max(highest, r.Generation)
+		err = errors.Join(err, unread)
 	}
 	return highest, err
 }

@@ -79,7 +79,8 @@ func (r *relocation) prepare(ctx context.Context) (newImage, error) {
 	}
 	if r.move.Started { // The user, or an earlier release, may have started the copy without a claim.
 		stored, found, err := r.claim.record(r.host).Load()
-		if r.recorded = found || err != nil; found && err == nil {
+		r.recorded = found || err != nil
+		if found && err == nil {
 			r.claim = stored
 		}
 		return newImage{}, nil
@@ -102,7 +103,8 @@ func (r *relocation) prepare(ctx context.Context) (newImage, error) {
 	r.claim.ID, r.claim.From, r.claim.Run = image.id, before.source, before.run
 
 	// A full or failing disk_dir is a good reason for a move. Without the record, a crash only leaves the image behind.
-	if r.recorded = r.claim.record(r.host).Store(r.claim) == nil; !r.recorded {
+	r.recorded = r.claim.record(r.host).Store(r.claim) == nil
+	if !r.recorded {
 		_ = r.claim.record(r.host).Remove()
 	}
 	return image, nil

@@ -28,18 +28,22 @@ func Resolved(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (*libvirt
 		return d, err
 	}
 	view, err := t.Domain()
-	return cmp.Or(view, d), err
+	if err != nil {
+		return d, err
+	}
+	return view, nil
 }
 
 // resolvedXML returns the results of virt.LiveAndPersistent, both Resolved.
 func resolvedXML(ctx context.Context, h *virt.Host, d *libvirt.Domain) (live, next *libvirtxml.Domain, _ error) {
 	live, next, err := virt.LiveAndPersistent(d)
-	if err == nil {
-		live, err = Resolved(ctx, h, live)
+	if err != nil {
+		return nil, nil, err
 	}
-	if err == nil {
-		next, err = Resolved(ctx, h, next)
+	if live, err = Resolved(ctx, h, live); err != nil {
+		return nil, nil, err
 	}
+	next, err = Resolved(ctx, h, next)
 	return live, next, err
 }
 

@@ -36,11 +36,19 @@ type samples struct {
 	expired bool
 }
 
-var samplesByGuest sync.Map
+var samplesByGuest = struct {
+	sync.Mutex
+	byName map[string]*samples
+}{byName: map[string]*samples{}}
 
 func samplesOf(guest string) *samples {
-	s, _ := samplesByGuest.LoadOrStore(guest, new(samples))
-	return s.(*samples)
+	samplesByGuest.Lock()
+	defer samplesByGuest.Unlock()
+
+	if samplesByGuest.byName[guest] == nil {
+		samplesByGuest.byName[guest] = new(samples)
+	}
+	return samplesByGuest.byName[guest]
 }
 
 // ExpireSamples makes the next call to Disks estimate the usage of a guest's network disks again, unless the present
@@ -70,9 +78,10 @@ func (s *samples) fill(pid int, disks []*Disk, measure func() ([]uint64, error))
 		used, err := measure()
 		s.taken, s.failed, s.expired = time.Now(), err != nil, false
 		for n, d := range disks {
-			if err == nil {
+			switch {
+			case err == nil:
 				s.used[d.Node] = used[n]
-			} else if isNew(d) {
+			case isNew(d):
 				s.used[d.Node] = d.Size
 			}
 		}

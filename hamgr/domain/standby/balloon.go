@@ -2,7 +2,6 @@ package standby
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"libvirt.org/go/libvirt"
@@ -23,10 +22,14 @@ const (
 // memory for a moment, which causes such an event.
 func refreshBalloon(ctx context.Context, d *libvirt.Domain) error {
 	stats, err := d.MemoryStats(uint32(libvirt.DOMAIN_MEMORY_STAT_NR), 0)
-	before, infoErr := d.GetInfo()
-	if err := errors.Join(err, infoErr); err != nil {
+	if err != nil {
 		return err
 	}
+	before, err := d.GetInfo()
+	if err != nil {
+		return err
+	}
+
 	for _, stat := range stats {
 		if stat.Tag != int32(libvirt.DOMAIN_MEMORY_STAT_ACTUAL_BALLOON) || stat.Val+balloonStepKiB >= before.Memory {
 			continue

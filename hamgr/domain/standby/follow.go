@@ -50,10 +50,11 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 		return lacks, nil
 	}
 	nics, err := s.attachedNICs(ctx)
-	if err == nil {
-		s.followed.Store(&nics)
+	if err != nil {
+		return lacks, err
 	}
-	return lacks, err
+	s.followed.Store(&nics)
+	return lacks, nil
 }
 
 // applyAll applies changes, and describes those that have failed. A failed change is tried again if a later one has
@@ -68,7 +69,8 @@ func (s *Standby) applyAll(ctx context.Context, all []change) (lacks []string) {
 			again = len(s.failed) > 0
 			continue
 		}
-		remaining, lacks = append(remaining, c), append(lacks, c.what+" ("+remedy+")")
+		remaining = append(remaining, c)
+		lacks = append(lacks, c.what+" ("+remedy+")")
 	}
 	if again {
 		return s.applyAll(ctx, remaining)

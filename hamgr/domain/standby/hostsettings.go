@@ -113,9 +113,11 @@ func applyBlockSetting(d *libvirt.Domain, e *etree.Element) error {
 		return setParameter(d.SetBlkioParameters, e.Tag, e.Text())
 	}
 	limits, path := deviceLimits(e), e.SelectElement("path").NotNil().Text()
-	if now, err := d.GetBlkioParameters(live); err != nil {
+	now, err := d.GetBlkioParameters(live)
+	if err != nil {
 		return err
-	} else if !limits.DeviceWeightSet && slices.Contains(strings.Split(now.DeviceWeight, ","), path) {
+	}
+	if !limits.DeviceWeightSet && slices.Contains(strings.Split(now.DeviceWeight, ","), path) {
 		setField(limits, "device_weight", path+",0") // The user has removed the weight.
 	}
 	return d.SetBlkioParameters(limits, live)

@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,9 +24,14 @@ var ErrBootsOnly = errors.New("it can be booted there, but not migrated live")
 //
 // It returns ErrBootsOnly, or the errors of Prepare.
 func PrepareMove(ctx context.Context, h *virt.Host, spec Spec, on preflight.RunsOn) (*Standby, error) {
-	if why, err := preflight.CheckLiveMigration(ctx, h, spec.XML, on); err != nil || len(why) > 0 {
-		return nil, cmp.Or(err, fmt.Errorf("%w: %s", ErrBootsOnly, why))
+	why, err := preflight.CheckLiveMigration(ctx, h, spec.XML, on)
+	if err != nil {
+		return nil, err
 	}
+	if len(why) > 0 {
+		return nil, fmt.Errorf("%w: %s", ErrBootsOnly, why)
+	}
+
 	spec.Moves = true
 	return Prepare(ctx, h, spec)
 }
@@ -62,17 +66,30 @@ func (s *Standby) Continue(ctx context.Context) error {
 		return err
 	}
 	_ = hostnet.Replug(s.NICs) // A guest without a network is better than no guest.
+
+	if err := s.resume(ctx); err != nil {
+		return err
+	}
+	s.active = true
+	return nil
+}
+
+// resume lets the guest run. It may be running despite an error of libvirt, so it counts as running unless QEMU says
+// otherwise, or exits.
+func (s *Standby) resume(ctx context.Context) error {
 	err := s.host.Resume(ctx, s.Name)
-	// The guest may be running despite an error. It counts as running unless QEMU says otherwise, or exits.
-	for ; err != nil && !s.hasExited(); time.Sleep(virt.PollInterval) {
+	if err == nil {
+		return nil
+	}
+
+	for ; !s.hasExited(); time.Sleep(virt.PollInterval) {
 		state, stateErr := s.host.RunState(ctx, s.Name)
 		if stateErr == nil && state != "running" {
 			return fmt.Errorf("QEMU received the guest but did not resume it (%s): %w", state, err)
 		}
 		if state == "running" || ctx.Err() != nil {
-			err = nil
+			return nil
 		}
 	}
-	s.active = err == nil
 	return err
 }

@@ -14,17 +14,23 @@ const killFirst = "1000"
 
 // makeExpendable makes QEMU the first victim of the OOM killer.
 func (s *Standby) makeExpendable() {
-	path := virt.ProcPath(s.PID, "oom_score_adj")
-	score, err := os.ReadFile(path)
-	if err == nil {
-		err = os.WriteFile(path, []byte(killFirst), 0)
-	}
+	score, err := swapScore(s.PID, killFirst)
 	if err != nil {
 		s.host.Log.Warn("if memory runs out, the kernel may kill a guest before this standby",
 			"domain", s.Name, "err", err)
 		return
 	}
 	s.guestScore = score
+}
+
+// swapScore sets the oom_score_adj of a process, and returns the previous value.
+func swapScore(pid int, score string) ([]byte, error) {
+	path := virt.ProcPath(pid, "oom_score_adj")
+	previous, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return previous, os.WriteFile(path, []byte(score), 0)
 }
 
 // MakeEssential gives QEMU back the OOM score that libvirt started it with. Activate and Continue call it before the

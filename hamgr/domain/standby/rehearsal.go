@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/beevik/etree"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
@@ -54,22 +55,29 @@ func Rehearse(ctx context.Context, h *virt.Host, spec RehearsalSpec) (*Rehearsal
 			return nil, errors.Join(err, removeRehearsalTPM())
 		}
 	}
+
 	r := &Rehearsal{Standby: startStandby(ctx, h, def, token, text)}
-	nics := r.NICs
-	r.NICs = nil // The taps move to an isolated network, where Standby must not touch them.
-	err = r.awaitStart(ctx, nil)
-	r.guestScore = nil // A rehearsal stays expendable while it runs.
-	if err == nil {
-		r.lowerPriority(ctx)
-		r.Network, err = hostnet.Isolate(nics)
-	}
-	if err == nil && !spec.Boot {
-		err = r.listenForRestore(ctx, spec.QEMUVersion, def, nil)
-	}
-	if err != nil {
+	if err := r.setUp(ctx, spec, def); err != nil {
 		return nil, errors.Join(err, r.End())
 	}
 	return r, nil
+}
+
+// setUp waits for the rehearsal's QEMU, isolates its network, and makes it wait for its state unless it boots.
+func (r *Rehearsal) setUp(ctx context.Context, spec RehearsalSpec, def *libvirtxml.Domain) (err error) {
+	nics := r.NICs
+	r.NICs = nil // The taps move to an isolated network, where Standby must not touch them.
+	if err := r.awaitStart(ctx, nil); err != nil {
+		return err
+	}
+	r.guestScore = nil // A rehearsal stays expendable while it runs.
+	r.lowerPriority(ctx)
+
+	r.Network, err = hostnet.Isolate(nics)
+	if err != nil || spec.Boot {
+		return err
+	}
+	return r.listenForRestore(ctx, spec.QEMUVersion, def, nil)
 }
 
 // Run boots a rehearsal that was started with RehearsalSpec.Boot.

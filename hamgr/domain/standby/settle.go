@@ -27,6 +27,8 @@ func settle(ctx context.Context, h *virt.Host, name, token string) error {
 				// A wrong title is no reason to leave the guest without a definition.
 				_ = d.SetMetadata(libvirt.DOMAIN_METADATA_TITLE, virt.GuestTitle(title), "", "", libvirt.DOMAIN_AFFECT_LIVE)
 			}
+
+			// Each step is tried even if an earlier one has failed, because the guest is running and needs a definition.
 			wasDefined, queryErr := d.IsPersistent()
 			markErr := d.SetMetadata(libvirt.DOMAIN_METADATA_ELEMENT, guestxml.Text(m.Element()),
 				"hamgr", virt.MarkNamespace, libvirt.DOMAIN_AFFECT_LIVE)

@@ -25,9 +25,12 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 	}
 	const active = libvirt.CONNECT_LIST_DOMAINS_ACTIVE
 	list, err := virt.CollectDomains(ctx, h, active, func(d *libvirt.Domain) (stale, bool) {
-		name, nameErr := d.GetName()
+		name, err := d.GetName()
+		if err != nil {
+			return stale{}, false
+		}
 		m, err := virt.LiveMark(d)
-		return stale{name, m}, nameErr == nil && err == nil && m != nil && m.State == virt.MarkWaiting
+		return stale{name, m}, err == nil && m != nil && m.State == virt.MarkWaiting
 	})
 	if err != nil {
 		return err
@@ -46,23 +49,25 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 			errs = append(errs, destroyStandby(ctx, h, s.name, s.mark.Token))
 		default:
 			errs = append(errs, settle(ctx, h, s.name, s.mark.Token))
-			installStoredNext(ctx, h, s.name)
+			if err := installStoredNext(ctx, h, s.name); err != nil {
+				h.Log.Warn("the changes for the guest's next start could not be applied", "domain", s.name, "err", err)
+			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // installStoredNext calls definition.InstallNext with the description that is stored beside the guest's disks.
-func installStoredNext(ctx context.Context, h *virt.Host, name string) {
+func installStoredNext(ctx context.Context, h *virt.Host, name string) error {
 	images, err := image.OfGuest(ctx, h, name)
-	if len(images.Paths) > 0 {
-		if hello := storage.Inspect(filepath.Dir(images.Paths[0])).Hello; hello != nil {
-			err = definition.InstallNext(ctx, h, *hello)
-		}
+	if err != nil || len(images.Paths) == 0 {
+		return err
 	}
-	if err != nil {
-		h.Log.Warn("the changes for the guest's next start could not be applied", "domain", name, "err", err)
+	hello := storage.Inspect(filepath.Dir(images.Paths[0])).Hello
+	if hello == nil {
+		return nil
 	}
+	return definition.InstallNext(ctx, h, *hello)
 }
 
 // destroyStandby destroys a domain if it is still waiting and its mark has the token of the given standby.

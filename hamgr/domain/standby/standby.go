@@ -117,18 +117,24 @@ func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
 	if err := definition.RecordNVRAM(h, def); err != nil {
 		return nil, err
 	}
+
 	s := startStandby(ctx, h, def, token, xml)
-	muted := map[string]bool{}
-	err = s.awaitStart(ctx, muted)
-	if err == nil && spec.Moves {
-		err = s.listenForMigration(ctx, muted)
-	} else if err == nil {
-		err = s.listenForRestore(ctx, spec.QEMUVersion, def, muted)
-	}
-	if err != nil {
+	if err := s.setUp(ctx, spec, def); err != nil {
 		return nil, errors.Join(fmt.Errorf("standby %s: %w", s.Name, err), s.Discard())
 	}
 	return s, nil
+}
+
+// setUp waits for the standby's QEMU, and makes it wait for its state.
+func (s *Standby) setUp(ctx context.Context, spec Spec, def *libvirtxml.Domain) error {
+	muted := map[string]bool{}
+	if err := s.awaitStart(ctx, muted); err != nil {
+		return err
+	}
+	if spec.Moves {
+		return s.listenForMigration(ctx, muted)
+	}
+	return s.listenForRestore(ctx, spec.QEMUVersion, def, muted)
 }
 
 // prepareDisks gives the replica's disks to QEMU's user. It returns virt.ErrBusy if the domain's name is in use.
@@ -211,21 +217,23 @@ func (s *Standby) recordBridges(ctx context.Context, muted map[string]bool) erro
 		return err
 	}
 	nics, err := s.attachedNICs(ctx)
-	if err == nil {
-		s.NICs = nics
+	if err != nil {
+		return err
 	}
-	return err
+	s.NICs = nics
+	return nil
 }
 
 // attachedNICs returns the interfaces with the bridges and VLANs that their libvirt networks have on this host.
 func (s *Standby) attachedNICs(ctx context.Context) ([]virt.NIC, error) {
 	info, err := s.host.Inspect(ctx, s.Name)
-	if err == nil && len(info.NICs) != len(s.NICs) {
-		err = fmt.Errorf("libvirt reports %d of its %d network interfaces", len(info.NICs), len(s.NICs))
-	}
 	if err != nil {
 		return nil, err
 	}
+	if len(info.NICs) != len(s.NICs) {
+		return nil, fmt.Errorf("libvirt reports %d of its %d network interfaces", len(info.NICs), len(s.NICs))
+	}
+
 	for i, n := range info.NICs {
 		if !n.OpenVSwitch { // A script or a hook may have chosen the bridge.
 			info.NICs[i].Bridge = cmp.Or(hostnet.BridgeOf(n.Tap), n.Bridge, s.NICs[i].Bridge)

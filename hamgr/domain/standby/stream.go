@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 
 	"golang.org/x/sys/unix"
 
@@ -31,29 +32,37 @@ func listen(ctx context.Context, monitor *qmp.Client) (*stream, error) {
 		return nil, err
 	}
 	defer theirs.Close()
-	const name = "hamgr-standby"
-	raw, err := conn.SyscallConn()
-	if err == nil {
-		err = raw.Control(func(fd uintptr) {
-			// With a smaller buffer, the restore is only slower.
-			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, streamBuffer)
-		})
-	}
-	if err == nil {
-		err = monitor.PassFile(ctx, name, theirs)
-	}
-	if err == nil {
-		err = monitor.Execute(ctx, "migrate-incoming", map[string]string{"uri": "fd:" + name}, nil)
-	}
-	if err != nil {
+	enlargeSendBuffer(conn)
+	if err := acceptState(ctx, monitor, theirs); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
+
 	s := &stream{conn: conn, closed: make(chan struct{})}
 	go func() {
 		defer close(s.closed)
 		s.reply, _ = io.ReadAll(s.conn) // An error means that there is no more reply.
 	}()
 	return s, nil
+}
+
+// enlargeSendBuffer ignores errors, because with a smaller buffer the restore is only slower.
+func enlargeSendBuffer(conn *net.UnixConn) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return
+	}
+	_ = raw.Control(func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, streamBuffer)
+	})
+}
+
+// acceptState makes QEMU read its state from a socket.
+func acceptState(ctx context.Context, monitor *qmp.Client, socket *os.File) error {
+	const name = "hamgr-standby"
+	if err := monitor.PassFile(ctx, name, socket); err != nil {
+		return err
+	}
+	return monitor.Execute(ctx, "migrate-incoming", map[string]string{"uri": "fd:" + name}, nil)
 }
 
 // Preload writes the beginning of the stream that Activate completes. Discard interrupts it, and so does the end of
@@ -69,13 +78,13 @@ func (s *Standby) Preload(write func(io.Writer) error) error {
 // write sends the guest's state, and waits until QEMU has closed the socket.
 func (s *stream) write(ctx context.Context, state func(io.Writer) error) error {
 	defer context.AfterFunc(ctx, func() { s.conn.Close() })()
-	err := state(s.conn)
-	if err == nil {
-		err = s.conn.CloseWrite()
+	if err := state(s.conn); err != nil {
+		return errors.Join(fmt.Errorf("write the migration stream: %w", err), s.conn.Close())
 	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("migration stream: %w", err), s.conn.Close())
+	if err := s.conn.CloseWrite(); err != nil {
+		return errors.Join(fmt.Errorf("end the migration stream: %w", err), s.conn.Close())
 	}
+
 	select {
 	case <-s.closed:
 	case <-ctx.Done():

@@ -24,6 +24,7 @@ var tuneTrials sync.Mutex
 func TryTuned(ctx context.Context, h *virt.Host, text string) error {
 	tuneTrials.Lock()
 	defer tuneTrials.Unlock()
+
 	dir := filepath.Join(h.Images.Own, "tuning")
 	if err := os.RemoveAll(dir); err != nil { // An earlier process may have left it behind.
 		return err
@@ -32,15 +33,17 @@ func TryTuned(ctx context.Context, h *virt.Host, text string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	empty, token := filepath.Join(dir, "empty.raw"), rand.Text()
+	empty := filepath.Join(dir, "empty.raw")
 	if err := os.WriteFile(empty, make([]byte, 1<<20), 0o600); err != nil {
 		return err
 	}
+
+	token := rand.Text()
 	d, trial, err := tuneTrial(text, empty, token)
-	if err == nil {
-		err = h.ChownToQEMU(ctx, d, []string{empty})
-	}
 	if err != nil {
+		return err
+	}
+	if err := h.ChownToQEMU(ctx, d, []string{empty}); err != nil {
 		return err
 	}
 	return startAndDiscard(ctx, h, d, token, trial)

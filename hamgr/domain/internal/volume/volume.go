@@ -3,6 +3,7 @@ package volume
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -51,12 +52,18 @@ func locate(c *libvirt.Connect, poolName, volumeName string) (l Location, err er
 	if l, err = expectedLocation(pool, volumeName); err != nil {
 		return l, err
 	}
-	if active, err := pool.IsActive(); err != nil || !active {
+
+	active, err := pool.IsActive()
+	if err != nil {
+		return l, err
+	}
+	if !active {
 		l.Missing = finding.List{finding.Block(finding.FileMissing,
 			"libvirt's storage pool %s, which contains a disk of the guest, is not active", poolName).
 			Advise("run virsh pool-start %s", shell.Arg(poolName))}
-		return l, err
+		return l, nil
 	}
+
 	volume, err := pool.LookupStorageVolByName(volumeName)
 	if virt.HasCode(err, libvirt.ERR_NO_STORAGE_VOL) {
 		l.Missing = finding.List{finding.Block(finding.FileMissing,
@@ -69,23 +76,30 @@ func locate(c *libvirt.Connect, poolName, volumeName string) (l Location, err er
 	}
 	defer volume.Free()
 	path, err := volume.GetPath()
+	if err != nil {
+		return l, err
+	}
 	if filepath.IsAbs(path) {
 		l.Path = path
 	}
-	return l, err
+	return l, nil
 }
 
 // expectedLocation derives a volume's path from its pool's definition, which also works while the pool is inactive.
 func expectedLocation(pool *libvirt.StoragePool, name string) (l Location, err error) {
-	var def libvirtxml.StoragePool
 	text, err := pool.GetXMLDesc(0)
-	if err == nil {
-		err = def.Unmarshal(text)
+	if err != nil {
+		return l, err
 	}
+	var def libvirtxml.StoragePool
+	if err := def.Unmarshal(text); err != nil {
+		return l, fmt.Errorf("parse the definition of the pool: %w", err)
+	}
+
 	l.PoolType = def.Type
 	l.Block = !slices.Contains([]string{"dir", "fs", "netfs", "vstorage"}, def.Type)
 	if def.Target != nil && (!l.Block || def.Type == "logical") {
 		l.Path = filepath.Join(def.Target.Path, name)
 	}
-	return l, err
+	return l, nil
 }
