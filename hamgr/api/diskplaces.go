@@ -47,11 +47,14 @@ func diskDifference(p core.Protection) apiv1.Difference {
 // describePlace describes what a move does to a disk. own is its present image, unless hamgr has created that.
 func describePlace(p core.Protection, place apiv1.DiskPlace, own core.Origin) apiv1.Difference {
 	d := diskDifference(p)
-	d.Warning = place.Warning
 	if place.Overlay {
+		d.Warning = true
 		d.Effect = fmt.Sprintf("%s stays on shared storage, but its writes go to an overlay in %s", place.Target, place.Dir)
+		d.Advice = "snapshots and backups of the share will lack these writes, so schedule hamgr backup --nightly"
 		return d
 	}
+
+	d.Warning = place.Warning
 	d.Effect = fmt.Sprintf("after a move or a failover, %s is a raw file in %s on %s", place.Target, place.Dir, p.Backup)
 	if place.PassedOver != "" {
 		d.Effect += fmt.Sprintf(", not in pool %s (%s)", place.Pool, place.PassedOver)
