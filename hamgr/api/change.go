@@ -79,17 +79,22 @@ func (s *Server) options(p core.Protection, q apiv1.ChangeRequest) (o core.Optio
 			return o, err
 		}
 	}
+
 	p = p.With(o)
-	err = checkOptions(p)
-	if q.After != nil {
-		err = cmp.Or(err, checkAfter(s.Cluster.State(), p))
-	}
-	if q.Prefer != nil {
-		err = cmp.Or(err, checkPrefer(s.Cluster.State(), p.Prefer))
-	}
-	if err != nil {
+	if err := checkOptions(p); err != nil {
 		return o, err
 	}
+	if q.After != nil {
+		if err := checkAfter(s.Cluster.State(), p); err != nil {
+			return o, err
+		}
+	}
+	if q.Prefer != nil {
+		if err := checkPrefer(s.Cluster.State(), p.Prefer); err != nil {
+			return o, err
+		}
+	}
+
 	if q.Probe == nil {
 		return o, checkProbe(p.Probe, p.Epoch)
 	}

@@ -67,11 +67,13 @@ func (s *Server) restoreState(r *http.Request, q apiv1.RestoreRequest) (any, err
 			"this cluster already protects %s; a saved state can only be restored into a cluster that protects nothing", strings.Join(names, ", "))
 	}
 	c, left, err := s.planRestore(r.Context(), file.State, now, q.Without)
-	if err == nil && file.State.AutoManagers && now.Knows(core.ManagersAuto) { // This comes first, as it can be repeated.
-		err = s.agree(r.Context(), core.Command{Kind: core.ManagersAuto, Cause: s.byUser(r)})
-	}
 	if err != nil {
 		return nil, err
+	}
+	if file.State.AutoManagers && now.Knows(core.ManagersAuto) { // This comes first, as it can be repeated.
+		if err := s.agree(r.Context(), core.Command{Kind: core.ManagersAuto, Cause: s.byUser(r)}); err != nil {
+			return nil, err
+		}
 	}
 	c.Cause = fmt.Sprintf("the state of %s (index %d) was restored", file.Time.Format(time.RFC3339), file.Index)
 	if err := s.agree(r.Context(), c); err != nil {
