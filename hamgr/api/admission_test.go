@@ -57,7 +57,7 @@ func TestPoolsAreRecordedOnlyIfAllHostsKnowThem(t *testing.T) {
 		w.nodes["h1"].agent.domains["web1"] = info
 		p, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
 		if err != nil || (p.Pools != nil) != upgraded {
-			t.Errorf("upgraded %v: got the pools %v (%v)", upgraded, p.Pools, err)
+			t.Errorf("upgraded %v: got the pools %v (%v), want pools only after the upgrade", upgraded, p.Pools, err)
 		}
 	}
 }
@@ -107,12 +107,12 @@ func TestDifferencesAreThoseOfTheMode(t *testing.T) {
 		{Name: "differs: list", OK: true, Detail: "it is listed twice", Note: true},
 	} {
 		if !slices.Contains(rows, want) {
-			t.Errorf("hamgr check lacks %+v: %+v", want, rows)
+			t.Errorf("got the rows %+v, want them to include %+v", rows, want)
 		}
 	}
 	var p apiv1.Protected
 	check.Must(t, post(t, w.client("h2"), "/v1/protections", apiv1.ProtectRequest{Domain: "web1", Mode: core.ModeRestart}, &p))
 	if len(p.Differences) != 1 || p.Differences[0].Code != "list" {
-		t.Errorf("got %+v in restart mode", p.Differences)
+		t.Errorf("got the differences %+v in restart mode, want only list", p.Differences)
 	}
 }

@@ -67,7 +67,7 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 	}
 }
 
-// TestHostsAnswerAlike: who asks a host need not know whether it is this one or another one.
+// TestHostsAnswerAlike checks that a request gets the same response from the local host as from a remote one.
 func TestHostsAnswerAlike(t *testing.T) {
 	const name = "web 1?ä"
 	w := newWorld(t, "h1", "h1")
@@ -94,11 +94,11 @@ func TestHostsAnswerAlike(t *testing.T) {
 				return string(text)
 			}
 			here, there := say(hosts.Local(a)), say(rpc.Over(w.client("h1")))
-			for here != there && time.Now().Before(limit) { // a busy host may be late, and a step of the history over
+			for here != there && time.Now().Before(limit) { // A busy host may be late, or the history may have advanced.
 				here, there = say(hosts.Local(a)), say(rpc.Over(w.client("h1")))
 			}
 			if here != there {
-				t.Errorf("%s, %s: the agent says %s, and over its API %s", what, request, here, there)
+				t.Errorf("%s, %s: got %s over the API, want the local response %s", what, request, there, here)
 			}
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 var _ localAlarms = (*alarm.Alarms)(nil)
 
-// configured is the alarms of a node with some receivers.
+// configured is the Alarms of a node with some receivers.
 type configured struct {
 	alarmsOf
 	receivers []apiv1.AlarmReceiver
@@ -97,7 +97,7 @@ func TestAlarmTestOnEveryManager(t *testing.T) {
 	expect("h1 mail smtp://a failed=false ", "h2 mail smtp://a failed=false ", "h3  failed=false it is down")
 }
 
-// TestAlarms: whoever is asked, the leader answers, as it is the one that tells people.
+// TestAlarms checks that every node forwards the request to the leader, which delivers the alarms.
 func TestAlarms(t *testing.T) {
 	w := newWorld(t, "h3", "h1", "h2", "h3")
 	for _, n := range w.nodes {
@@ -105,6 +105,6 @@ func TestAlarms(t *testing.T) {
 	}
 	var list []apiv1.Alarm
 	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].ID != "h3" {
-		t.Errorf("%+v, %v", list, err)
+		t.Errorf("got the alarms %+v (%v), want only that of the leader h3", list, err)
 	}
 }

@@ -100,7 +100,7 @@ func TestBackupClaimPassesToAnotherHost(t *testing.T) {
 	ask("h2", "granted", true, true)
 	ask("h1", "skip", false, false)
 	if got := w.nodes["h1"].State().Events[events:]; len(got) > 0 {
-		t.Errorf("the claims have left the events %+v", got)
+		t.Errorf("got the events %+v from the claims, want none", got)
 	}
 }
 
@@ -144,11 +144,11 @@ func TestOnlyOneHostGetsTheBackupClaim(t *testing.T) {
 	}
 	wg.Wait()
 	if granted.Load() != 1 {
-		t.Errorf("%d claims were granted", granted.Load())
+		t.Errorf("got %d granted claims, want 1", granted.Load())
 	}
 	outdated := core.Command{Kind: core.BackupClaimed, Domain: "web1", Generation: 1, BackupClaim: &core.BackupClaim{Serial: 1}}
 	if err := w.apply(outdated); !errors.Is(err, core.ErrStaleGeneration) {
-		t.Errorf("a claim that was decided on an older state: %v", err)
+		t.Errorf("got %v for a claim that was decided on an older state, want ErrStaleGeneration", err)
 	}
 }
 
@@ -166,7 +166,7 @@ func TestBackupsDuringAnUpgrade(t *testing.T) {
 	w.upgrade(t)
 	check.Must(t, c.ReportBackup(t.Context(), "web1", report))
 	if got := w.nodes["h1"].State().Protections["web1"].Backups.Newest; got.Node != "h2" || got.Path != report.Path {
-		t.Errorf("the newest backup is at %+v", got)
+		t.Errorf("got the newest backup %+v, want %s on h2", got, report.Path)
 	}
 }
 
@@ -202,7 +202,7 @@ func TestBackupsStayOnTheHostThatHasThem(t *testing.T) {
 	}{{false, 0, true}, {true, 3600, false}, {true, 4000, true}} {
 		q.LacksNewest, q.WaitedS = c.lacks, c.waited
 		if got := backupTurn(last, q, "h1", tonight); got.Granted != c.granted {
-			t.Errorf("%+v: got %+v", c, got)
+			t.Errorf("%+v: got %+v, want granted = %v", c, got, c.granted)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestShared: one question serves all who have it at about the same time, if nothing has changed since.
+// TestShared checks that requests at about the same time share one call, unless the state has changed.
 func TestShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s shared[int]

@@ -8,7 +8,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestRoomIsKept: who asks for that is refused before a guest takes the room for the next failure. Others are warned.
+// TestRoomIsKept checks that a request with keep-room is refused if it would use up the N+1 capacity, and that other
+// requests get a warning.
 func TestRoomIsKept(t *testing.T) {
 	w, c := withGuests(t, "web1")
 	for _, n := range w.nodes {
@@ -24,6 +25,6 @@ func TestRoomIsKept(t *testing.T) {
 	check.Must(t, post(t, c, "/v1/protections", apiv1.ProtectRequest{Domain: "web1"}, &got))
 	s, err := c.Status(t.Context())
 	if h, _ := s.Health(""); err != nil || !contains(got.Warning, warning) || !contains(h.Text, warning) {
-		t.Errorf("%q, and then %q; %v", got.Warning, h.Text, err)
+		t.Errorf("got the warning %q and the health %q (%v), want %q in both", got.Warning, h.Text, err, warning)
 	}
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
-// TestChaosIsTheHostsOwn: any node sends it on to the host, which does it only if nobody suffers who was not named.
+// TestChaosIsTheHostsOwn checks that any node forwards a fault to its host, which injects it only if the request names
+// all affected guests.
 func TestChaosIsTheHostsOwn(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	w.must(t, core.Command{Kind: core.Protect, Domain: "web1", Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h2"}}})
@@ -28,11 +29,11 @@ func TestChaosIsTheHostsOwn(t *testing.T) {
 	}
 	var c apiv1.Chaos
 	if err := w.client("h3").Do(t.Context(), http.MethodGet, "/v1/nodes/h2/chaos", nil, &c); err != nil || c.Node != "h2" || !slices.Equal(c.Guests, []string{"db7", "web1"}) || c.Fault != "reboot" {
-		t.Errorf("%+v, %v", c, err)
+		t.Errorf("got %+v (%v), want the fault reboot on h2, with db7 and web1", c, err)
 	}
 	for _, x := range []struct {
 		order apiv1.ChaosOrder
-		want  string // of the error
+		want  string // part of the error
 	}{
 		{apiv1.ChaosOrder{Fault: "hamgr-killed", Named: []string{"web1"}}, "would also affect db7"},
 		{apiv1.ChaosOrder{Fault: "qemu-killed", Guest: "db7", Named: []string{"web1"}}, "would also affect db7"},
@@ -47,13 +48,13 @@ func TestChaosIsTheHostsOwn(t *testing.T) {
 		x.order.Campaign = "a"
 		err := w.client("h1").Do(t.Context(), http.MethodPost, "/v1/nodes/h2/chaos", x.order, nil)
 		if (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
-			t.Errorf("%+v: %v", x.order, err)
+			t.Errorf("%+v: got %v, want the error %q", x.order, err, x.want)
 		}
 	}
 	if want := []string{"h2 qemu-killed web1 0s 10.0.0.2", "h2 management-network-cut  2s 10.0.0.2"}; !slices.Equal(began, want) {
-		t.Errorf("%q", began)
+		t.Errorf("got the faults %q, want %q", began, want)
 	}
 	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/nodes/h9/chaos", nil, nil); !isCode(err, apiv1.CodeNotFound) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v for an unknown host, want not found", err)
 	}
 }

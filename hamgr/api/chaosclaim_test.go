@@ -12,7 +12,8 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
-// TestOneCampaign: what two do on purpose at the same time could be too much.
+// TestOneCampaign checks that a host takes part in only one campaign at a time, because their faults together could
+// lose a guest.
 func TestOneCampaign(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2")
 	began := 0
@@ -27,15 +28,15 @@ func TestOneCampaign(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := claims("b", false); !isCode(err, apiv1.CodeConflict) || !strings.Contains(err.Error(), "operator on h1") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v for a second campaign, want a conflict that names the first one's user", err)
 	}
 	if err := claims("b", true); !isCode(err, apiv1.CodeConflict) {
-		t.Errorf("b ends what a does: %v", err)
+		t.Errorf("got %v when b ends the claim of a, want a conflict", err)
 	}
 	if err := begin(); !isCode(err, apiv1.CodeConflict) || began > 0 {
-		t.Errorf("%v, %d", err, began)
+		t.Errorf("got %v and %d faults, want a conflict and no fault", err, began)
 	}
 	if err := errors.Join(claims("a", true), begin()); err != nil || began != 1 {
-		t.Errorf("%v, %d", err, began)
+		t.Errorf("got %v and %d faults after the claim was released, want one fault", err, began)
 	}
 }

@@ -24,7 +24,7 @@ func TestCheckOfNetworkDisksFollowsCopyShared(t *testing.T) {
 	for _, copyShared := range []bool{false, true} {
 		rows, err := w.client("h2").CheckGuestWith(t.Context(), "web1", client.CheckOptions{CopyShared: copyShared})
 		if fails := slices.ContainsFunc(rows, func(r apiv1.CheckResult) bool { return !r.OK }); err != nil || fails == copyShared {
-			t.Errorf("copy-shared %v: got %+v (%v)", copyShared, rows, err)
+			t.Errorf("copy-shared %v: got %+v (%v), want a failed row only without it", copyShared, rows, err)
 		}
 	}
 }
@@ -42,11 +42,11 @@ func TestCheckRendersFindingsWithoutSplittingThem(t *testing.T) {
 	}
 	_, err = w.client("h2").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
 	if e := apiv1.AsError(err); !strings.HasSuffix(e.Message, "a; b; c; d") || !strings.Contains(e.Advice, "--mode restart") {
-		t.Errorf("got %+v", e)
+		t.Errorf("got %+v, want all findings in the message, and the advice to use restart mode", e)
 	}
 }
 
-// TestCheckGuest: any node says what is wrong with a guest of any other, and nothing is changed.
+// TestCheckGuest checks that any node reports the problems of a guest on another host, and changes nothing.
 func TestCheckGuest(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	index := w.agreed.Index
@@ -86,7 +86,7 @@ func TestCheckGuest(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s, %v: %s | %s", r.Name, r.OK, r.Detail, r.Advice))
 		}
 		if err != nil || !slices.Equal(got, want) {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: got %q (%v), want %q", name, got, err, want)
 		}
 	}
 	w.set(func() { w.nodes["h1"].agent.backup = errors.New("it has no bridge br0") })
@@ -98,11 +98,11 @@ func TestCheckGuest(t *testing.T) {
 		rows, err := w.client("h3").CheckGuest(t.Context(), name)
 		refused := post(t, w.client("h3"), "/v1/protections", apiv1.ProtectRequest{Domain: name}, nil)
 		if err != nil || len(rows) < 2 || rows[1].OK || !strings.Contains(rows[1].Detail, want) || refused == nil || refused.Error() != rows[1].Detail {
-			t.Errorf("%s: %+v, %v; and protect says: %v", name, rows, err, refused)
+			t.Errorf("%s: got %+v (%v) from check and %v from protect, want %q from both", name, rows, err, refused, want)
 		}
 	}
 	if w.agreed.Index != index {
-		t.Error("something was decided")
+		t.Errorf("got the index %d after the checks, want %d", w.agreed.Index, index)
 	}
 	_, err := w.client("h3").CheckGuest(t.Context(), "nobody")
 	wantError(t, err, apiv1.CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
@@ -116,11 +116,12 @@ func TestCheckGuest(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "slow", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h1"}}})
 	got, err := w.client("h1").CheckGuest(t.Context(), "slow")
 	if err != nil || got[0].Detail != "running on h2, syncing" || got[len(got)-1].Advice != "after editing, shut the guest down and start it; then run hamgr protect again, because a shutdown removes the protection" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("got %+v (%v), want a syncing guest, and the advice to protect it again after a shutdown", got, err)
 	}
 }
 
-// TestCheckGuestProtectedAgain: its host has a part in its protection, which does not end, and the standby on its backup is no guest.
+// TestCheckGuestProtectedAgain checks that a protected guest is found on its primary, and that its standby is not
+// mistaken for a second guest.
 func TestCheckGuestProtectedAgain(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	at := w.nodes["h2"].agent
@@ -131,7 +132,7 @@ func TestCheckGuestProtectedAgain(t *testing.T) {
 		}
 		at.behind, w.nodes["h3"].agent.domains["web1"] = true, apiv1.DomainInfo{State: "waiting"}
 		if got, err := w.client("h1").CheckGuest(t.Context(), "web1"); err != nil || got[0].Detail != "running on h2, syncing" {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("got %+v (%v), want a syncing guest on h2", got, err)
 		}
 		at.behind = false
 		if err := w.client("h1").Do(t.Context(), http.MethodDelete, "/v1/protections/web1", nil, nil); err != nil {
@@ -144,14 +145,15 @@ func TestCheckGuestProtectedAgain(t *testing.T) {
 	wantError(t, err, apiv1.CodeConflict, 4, "off is syncing, and libvirt on h2 reports it as shut off", "hamgr explain off")
 }
 
-// TestCheckGuestFromNoManager: a host that is no manager hears the managers only, and finds the guests of all hosts.
+// TestCheckGuestFromNoManager checks that a host which receives only the managers' heartbeats still finds the guests
+// of all hosts.
 func TestCheckGuestFromNoManager(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	w.nodes["h2"].agent.domains["web1"] = running("web1")
 	w.manage("h1")
 	w.set(func() { delete(w.live, "h2") })
 	if got, err := w.client("h3").CheckGuest(t.Context(), "web1"); err != nil || got[0].Name != "guest web1" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("got %+v (%v), want the rows of web1", got, err)
 	}
 }
 

@@ -15,7 +15,7 @@ func TestReportHurriesADrain(t *testing.T) {
 	w.nodes["h1"].server.HostEvents = config.HostEvents{"compute.host.down": config.Move}
 	w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: "h1"}})
 	if got := w.tell(t, doctors("h1", "down", "1", 0)); got.Done != apiv1.EventDrained {
-		t.Errorf("got %+v while web1 still waits on h1", got)
+		t.Errorf("got %+v while web1 still waits on h1, want drained", got)
 	}
 	check.Must(t, w.client("h2").Drain(t.Context(), "h1", apiv1.DrainRequest{Consent: &core.Consent{}}))
 	if !w.agreed.Nodes["h1"].Failing {
@@ -34,7 +34,7 @@ func TestDrainRecordsItsConsent(t *testing.T) {
 
 	check.Must(t, w.client("h2").Drain(t.Context(), "h1", apiv1.DrainRequest{}))
 	if got, limited := w.agreed.Consents["h1"]; limited {
-		t.Errorf("got the limits %+v after the request of an older client", got)
+		t.Errorf("got the limits %+v after the request of an older client, want none", got)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestDrainWithoutSeeds(t *testing.T) {
 		w := newSeedWorld(t, upgraded)
 		check.Must(t, post(t, w.client("h1"), "/v1/nodes/h2/drain", apiv1.DrainRequest{NoSeed: true}, &n))
 		if !n.Drained || n.NoSeed != upgraded {
-			t.Errorf("upgraded %v: got %+v", upgraded, n)
+			t.Errorf("upgraded %v: got %+v, want a drained host, with NoSeed only after the upgrade", upgraded, n)
 		}
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 )
 
-// TestFailovers: what a host has kept goes before the events, which know less. A host that does not answer is left out.
+// TestFailovers checks that a host's record takes precedence over the cluster's events, and that an unreachable host
+// is left out.
 func TestFailovers(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	protected(t, w)
@@ -28,21 +29,21 @@ func TestFailovers(t *testing.T) {
 		return list
 	}
 	if list := get(); list == nil || len(list) != 0 {
-		t.Errorf("%+v", list)
+		t.Errorf("got %#v, want an empty list", list)
 	}
 	w.must(t, core.Command{Kind: core.FailOver, Domain: "web1", Generation: 1, Time: time.Unix(100, 0), Cause: "no heartbeat from h1 for 141ms; suspected by 2 of 3 managers"})
 	if list := get(); len(list) != 1 || list[0].Generation != 2 || list[0].From != "h1" || list[0].To != "h2" || len(list[0].Moments) != 2 {
-		t.Errorf("from the events: %+v", list)
+		t.Errorf("got %+v from the events, want one failover from h1 to h2 with two moments", list)
 	}
 	w.nodes["h2"].agent.stories = []apiv1.Failover{{Domain: "web1", Generation: 2, Result: "restored"}}
 	w.nodes["h3"].agent.stories = []apiv1.Failover{{Domain: "web1", Generation: 1, Result: "long ago"}}
 	w.nodes["h1"].http.Close()
 	if list := get(); len(list) != 2 || list[0].Result != "long ago" || list[1].Result != "restored" {
-		t.Errorf("from the hosts: %+v", list)
+		t.Errorf("got %+v, want the two failovers that the hosts have recorded", list)
 	}
 }
 
-// TestHistory: a guest that has moved has a part of its past on each host, and one host cannot tell it. An older one has none.
+// TestHistory checks that the history of a guest that has moved is merged from its hosts. An older host has none.
 func TestHistory(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	step := time.Now().Add(-4 * history.Step)
@@ -52,7 +53,7 @@ func TestHistory(t *testing.T) {
 	w.nodes["h3"].older(t, "/v1/agent/history")
 	for path, want := range map[string]string{"/v1/history?domain=web1": "[100 200]", "/v1/history": "[100 1200]", "/v1/history?domain=none": "[]"} {
 		got := ""
-		for limit := time.Now().Add(20 * time.Second); got != want && time.Now().Before(limit); { // a busy host may be late
+		for limit := time.Now().Add(20 * time.Second); got != want && time.Now().Before(limit); { // A busy host may respond too late.
 			h, err := client.Get[apiv1.History](t.Context(), w.client("h1"), path)
 			if err != nil {
 				t.Fatal(err)
@@ -71,7 +72,7 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-// older has a node answer as one of the first release, which has none of the agent's routes that begin so.
+// older makes a node respond like the first release, which lacks the agent's routes with these prefixes.
 func (n *node) older(t *testing.T, routes ...string) {
 	now := n.http.Config.Handler
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -87,7 +88,7 @@ func (n *node) older(t *testing.T, routes ...string) {
 	n.http.URL = s.URL
 }
 
-// TestRoom: each host says how full it is, and none is missed that does not.
+// TestRoom checks that each host reports its capacity, and that a host which cannot is still listed.
 func TestRoom(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3", "h4")
 	for name, free := range map[string]uint64{"h1": 1, "h2": 0, "h3": 3, "h4": 4} {
@@ -96,7 +97,7 @@ func TestRoom(t *testing.T) {
 	w.nodes["h3"].older(t, "/v1/agent/room")
 	w.set(func() { w.live["h4"] = "silent" })
 	s, err := w.client("h1").Status(t.Context())
-	for limit := time.Now().Add(20 * time.Second); err == nil && s.Nodes[1].Room == nil && time.Now().Before(limit); { // a busy host may be late
+	for limit := time.Now().Add(20 * time.Second); err == nil && s.Nodes[1].Room == nil && time.Now().Before(limit); { // A busy host may respond too late.
 		s, err = w.client("h1").Status(t.Context())
 	}
 	if err != nil {
@@ -108,18 +109,18 @@ func TestRoom(t *testing.T) {
 	}
 	for _, list := range [][]apiv1.NodeStatus{s.Nodes, nodes} {
 		if r := list[0].Room; r == nil || !reflect.DeepEqual(*r, apiv1.Room{MemoryTotal: 100, MemoryFree: 1, DiskTotal: 1000, DiskFree: 10}) {
-			t.Errorf("h1, which was asked: %+v", r)
+			t.Errorf("got %+v for the local host h1, want its memory and its disk space", r)
 		}
 		if r := list[1].Room; r == nil || r.MemoryTotal != 100 || r.MemoryFree != 0 {
-			t.Errorf("h2 is full: %+v", r)
+			t.Errorf("got %+v for h2, want no free memory", r)
 		}
 		if list[2].Room != nil || list[3].Room != nil {
-			t.Errorf("an older host and a silent one: %+v, %+v", list[2].Room, list[3].Room)
+			t.Errorf("got %+v and %+v for an older and an unreachable host, want nil", list[2].Room, list[3].Room)
 		}
 	}
 }
 
-// TestGuests: each guest is listed once, where it is.
+// TestGuests checks that each guest is listed once, on its current host.
 func TestGuests(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	protected(t, w)
@@ -133,9 +134,9 @@ func TestGuests(t *testing.T) {
 		guest("off", "h1", "u-off", false, false),
 	}
 	w.nodes["h2"].agent.guests = []apiv1.HostGuest{
-		guest("web1", "h2", p.UUID, true, false),    // a copy that is about to be ended
-		guest("db1", "h2", "u-db1", false, false),   // its definition is left from before it was migrated
-		guest("off", "h2", "u-other", false, false), // another one of that name
+		guest("web1", "h2", p.UUID, true, false),    // a copy that is about to be terminated
+		guest("db1", "h2", "u-db1", false, false),   // a definition that a migration has left behind
+		guest("off", "h2", "u-other", false, false), // another guest with the same name
 	}
 	w.nodes["h3"].agent.guests = []apiv1.HostGuest{guest("hidden", "h3", "u-3", true, false)}
 	w.nodes["h3"].older(t, "/v1/agent/guests")
@@ -146,13 +147,13 @@ func TestGuests(t *testing.T) {
 		guest("web1", "h1", p.UUID, true, true),
 	}
 	var got []apiv1.HostGuest
-	for limit := time.Now().Add(20 * time.Second); !slices.Equal(got, want) && time.Now().Before(limit); { // a busy host may be late
+	for limit := time.Now().Add(20 * time.Second); !slices.Equal(got, want) && time.Now().Before(limit); { // A busy host may respond too late.
 		got = nil
 		if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/guests", nil, &got); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

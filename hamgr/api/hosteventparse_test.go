@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestBadHostEvents: each mistake has one answer that names it, and nothing was done.
+// TestBadHostEvents checks that each invalid request gets an error that names the mistake, and has no effect.
 func TestBadHostEvents(t *testing.T) {
 	w := newMonitored(t, nil)
 	good := `{"type": "t", "details": {"hostname": "h2"}}`
@@ -35,16 +35,16 @@ func TestBadHostEvents(t *testing.T) {
 		}
 		var answer struct{ Error *apiv1.Error }
 		if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || answer.Error == nil || resp.StatusCode != http.StatusBadRequest || !strings.Contains(answer.Error.Message, want) {
-			t.Errorf("%.60s: %s, %+v, %v", in, resp.Status, answer.Error, err)
+			t.Errorf("%.60s: got %s and %+v (%v), want 400 and %q", in, resp.Status, answer.Error, err, want)
 		}
 		resp.Body.Close()
 	}
 	if list := w.reports(); len(list) > 0 {
-		t.Errorf("noted: %+v", list)
+		t.Errorf("got the reports %+v, want none", list)
 	}
 }
 
-// TestSouthbound: the forms of Doctor's specification.
+// TestSouthbound covers the request bodies in Doctor's southbound specification.
 func TestSouthbound(t *testing.T) {
 	w := newMonitored(t, nil)
 	for i, in := range []any{
@@ -54,12 +54,12 @@ func TestSouthbound(t *testing.T) {
 	} {
 		var out []apiv1.HostEventResult
 		if err := w.client("h2").Do(t.Context(), http.MethodPost, "/events", in, &out); err != nil || len(out) != []int{1, 2, 0}[i] {
-			t.Errorf("%+v, %v", out, err)
+			t.Errorf("body %d: got %+v (%v), want one result for each event", i, out, err)
 		}
 	}
 }
 
-// TestEventTime: Doctor's monitors send the local time without a zone, and hamgr's alarms have UTC.
+// TestEventTime covers local time without a zone, which Doctor's monitors send, and UTC, which hamgr's alarms use.
 func TestEventTime(t *testing.T) {
 	now := time.Date(2026, 7, 1, 12, 0, 0, 0, time.FixedZone("", 2*3600))
 	for text, want := range map[string]time.Duration{
@@ -67,12 +67,12 @@ func TestEventTime(t *testing.T) {
 		"2026-07-01T11:59:00+02:00": -time.Minute, "2026-07-01T10:01:00Z": time.Minute, "": 0, "2026-07-01T04:00:00": -6 * time.Hour,
 	} {
 		if got, err := eventTime(text, now); err != nil || got.Sub(now) != want {
-			t.Errorf("%q: %v after now, %v", text, got.Sub(now), err)
+			t.Errorf("%q: got %v after now (%v), want %v", text, got.Sub(now), err, want)
 		}
 	}
 }
 
-// FuzzHostEvents: whatever comes is refused, or is fit for people's terminals and for the cluster's log.
+// FuzzHostEvents checks that any input is either refused, or is safe to print and to store in the cluster's log.
 func FuzzHostEvents(f *testing.F) {
 	f.Add(`[{"time": "2026-01-01T00:00:00", "type": "compute.host.down", "details": {"hostname": "h1", "status": "down", "monitor": "m", "monitor_event_id": "1"}}]`)
 	f.Add(`{"event": {"type": "a", "details": {"hostname": "h1", "cause": "\u001b[2J\u202e"}}, "events": [{}]}`)
@@ -91,10 +91,10 @@ func FuzzHostEvents(f *testing.F) {
 		for _, e := range list {
 			text := e.describe("somebody")
 			if e.Type == "" || e.hostname == "" || text != printable(text) || len([]rune(text)) > 2*maxEventField+maxEventCause+50 {
-				t.Errorf("%+v: %q", e, text)
+				t.Errorf("got the event %+v with the text %q, want a type, a host and a short printable text", e, text)
 			}
 			if again, err := json.Marshal(e.Report); err != nil || json.Unmarshal(again, new(core.Report)) != nil {
-				t.Errorf("%s, %v", again, err)
+				t.Errorf("got %s (%v), want JSON that can be decoded again", again, err)
 			}
 		}
 	})

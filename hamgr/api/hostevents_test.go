@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// newMonitored is a world whose nodes understand all, and have these policies.
+// newMonitored returns an upgraded cluster with the given policies.
 func newMonitored(t *testing.T, policies config.HostEvents) *world {
 	w := newWorld(t, "h3", "h1", "h2", "h3")
 	w.upgrade(t)
@@ -23,23 +23,23 @@ func newMonitored(t *testing.T, policies config.HostEvents) *world {
 	return w
 }
 
-// doctors is an event as Doctor's sample monitor sends it.
+// doctors returns an event as Doctor's sample monitor sends it.
 func doctors(host, status, id string, age time.Duration) apiv1.HostEvent {
 	return apiv1.HostEvent{Time: time.Now().Add(-age).UTC().Format("2006-01-02T15:04:05.000000"), Type: "compute.host.down",
 		Details: apiv1.HostEventDetails{Hostname: host, Status: status, Monitor: "monitor_sample", ID: id}}
 }
 
-// tell sends one event to h1, which does not lead.
+// tell sends one event to h1, which is not the leader.
 func (w *world) tell(t *testing.T, e apiv1.HostEvent) apiv1.HostEventResult {
 	t.Helper()
 	var out []apiv1.HostEventResult
 	if err := w.client("h1").Do(t.Context(), http.MethodPut, "/events", []apiv1.HostEvent{e}, &out); err != nil || len(out) != 1 {
-		t.Fatalf("%+v: %+v, %v", e, out, err)
+		t.Fatalf("%+v: got %+v (%v), want one result", e, out, err)
 	}
 	return out[0]
 }
 
-// reports are the events about what monitors have said.
+// reports returns the cluster's events that record the reports of monitors.
 func (w *world) reports() (list []core.Event) {
 	for _, e := range w.nodes["h3"].State().Events {
 		if e.Kind == core.HostReported || e.Kind == core.ReportOver {
@@ -49,7 +49,7 @@ func (w *world) reports() (list []core.Event) {
 	return list
 }
 
-// TestHostEvents: people are told once of each event, whoever is asked.
+// TestHostEvents checks that each event is recorded once, whichever node receives it.
 func TestHostEvents(t *testing.T) {
 	w := newMonitored(t, config.HostEvents{"link.down": config.Ignore})
 	w.set(func() { w.live["h2"] = alive })
@@ -75,22 +75,23 @@ func TestHostEvents(t *testing.T) {
 		before := len(w.reports())
 		got := w.tell(t, c.e)
 		if got.Done != c.done || !strings.Contains(got.Why, c.why) || (got.Why == "") != (c.why == "") {
-			t.Errorf("%d, %s: %+v", i, c.what, got)
+			t.Errorf("%d, %s: got %+v, want %q and the reason %q", i, c.what, got, c.done, c.why)
 		}
 		if more := len(w.reports()) - before; (more == 1) != (c.done == apiv1.EventNoted || strings.Contains(got.Why, "compute7")) || more > 1 {
-			t.Errorf("%d, %s: %d events more", i, c.what, more)
+			t.Errorf("%d, %s: got %d new reports, want one only for a new event", i, c.what, more)
 		}
 	}
 	if e := w.reports()[0]; e.Node != "h2" || e.Cause != "compute.host.down from monitor_sample (operator on h1)" {
-		t.Errorf("%+v", e)
+		t.Errorf("got the report %+v, want one about h2 that names the monitor and the user", e)
 	}
 	w.set(func() { w.live["h1"] = silent })
 	if got := w.tell(t, doctors("h1", "down", "9", 0)); got.Done != apiv1.EventIgnored || !strings.Contains(got.Why, "h1 is unreachable") {
-		t.Errorf("hamgr knows that already: %+v", got)
+		t.Errorf("got %+v, want the event to be ignored because h1 is unreachable", got)
 	}
 }
 
-// TestEventsDrain: a host that fails is drained for as long as its monitor says so, and only if its guests are as safe elsewhere.
+// TestEventsDrain checks that a failing host is drained until its monitor reports a recovery, and only if its guests
+// are as safe elsewhere.
 func TestEventsDrain(t *testing.T) {
 	w := newMonitored(t, config.HostEvents{"compute.host.down": config.Move})
 	protected(t, w)
@@ -101,7 +102,7 @@ func TestEventsDrain(t *testing.T) {
 		got := w.tell(t, doctors(host, "down", fmt.Sprint(id), 0))
 		n := w.nodes["h3"].State().Nodes[host]
 		if want := why == ""; n.Drained != want || (got.Done == apiv1.EventDrained) != want || !strings.Contains(got.Why, why) || want && got.Why != "" {
-			t.Errorf("%s is to be kept as %q: %+v, %+v", host, why, got, n)
+			t.Errorf("%s: got %+v and %+v, want a drain unless there is this reason against it: %q", host, got, n, why)
 		}
 	}
 	w.set(func() { w.live["h2"] = "deaf" })
@@ -113,7 +114,7 @@ func TestEventsDrain(t *testing.T) {
 	down("h1", "")
 	down("h2", "h1 is drained")
 	if got, n := w.tell(t, doctors("h1", "up", "", 0)), w.nodes["h3"].State().Nodes["h1"]; n.Drained || got.Done != apiv1.EventUndrained {
-		t.Errorf("it is well again: %+v, %+v", got, n)
+		t.Errorf("got %+v and %+v after the recovery, want an undrained host", got, n)
 	}
 	n := w.agreed.Nodes["h1"]
 	n.Started = uint64(time.Now().Add(-time.Second).UnixNano())
@@ -121,16 +122,16 @@ func TestEventsDrain(t *testing.T) {
 	before := doctors("h1", "down", "1", 2*time.Second)
 	before.Details.Monitor = "vitrage"
 	if got := w.tell(t, before); got.Done != apiv1.EventNoted || got.Why != "its guests are not moved: hamgr on h1 has restarted since the event" {
-		t.Errorf("an event from before its restart: %+v", got)
+		t.Errorf("got %+v, want no drain for an event from before the restart", got)
 	}
 	late := doctors("h1", "down", "1", 2*freshFor)
 	late.Details.Monitor = "another"
 	if got := w.tell(t, late); got.Done != apiv1.EventNoted || got.Why != "its guests are not moved: the event is 10m0s old" {
-		t.Errorf("an old event: %+v", got)
+		t.Errorf("got %+v, want no drain for an old event", got)
 	}
 }
 
-// TestDeadHost: guests fail over at once if that loses nothing. The others are handed over, as by any drain.
+// TestDeadHost checks that guests fail over immediately if that loses nothing. The others are moved as in any drain.
 func TestDeadHost(t *testing.T) {
 	w := newMonitored(t, config.HostEvents{"*": config.Dead})
 	guest := func(name string, mode core.Mode, primary, backup string) {
@@ -149,20 +150,20 @@ func TestDeadHost(t *testing.T) {
 	}
 	w.must(t, core.Command{Kind: core.Degraded, Domain: "deaf", Generation: w.agreed.Protections["deaf"].Generation, Cause: "its input is not copied"})
 	if got := w.tell(t, doctors("h1", "down", "1", 0)); got.Done != apiv1.EventDead || got.Why != "" {
-		t.Fatalf("%+v", got)
+		t.Fatalf("got %+v, want the host to be declared dead", got)
 	}
 	st := w.nodes["h3"].State()
 	for name, p := range st.Protections {
 		if moved := p.Phase == core.Recovering && p.Primary == "h2"; moved != (name == "web1") {
-			t.Errorf("%s: %+v", name, p.Owner)
+			t.Errorf("%s: got %+v, want only web1 to fail over to h2", name, p.Owner)
 		}
 	}
 	if n := st.Nodes["h1"]; !n.Drained || !n.Reported {
-		t.Errorf("%+v", n)
+		t.Errorf("got %+v, want a host that is drained because of a report", n)
 	}
 }
 
-// TestTooManyHostEvents: a monitor that has gone mad does not push out what else has happened.
+// TestTooManyHostEvents checks that a monitor which floods the API does not push the other events out of the log.
 func TestTooManyHostEvents(t *testing.T) {
 	w := newMonitored(t, config.HostEvents{"compute.host.down": config.Move})
 	w.tell(t, doctors("h1", "down", "", 0))
@@ -170,9 +171,9 @@ func TestTooManyHostEvents(t *testing.T) {
 		w.tell(t, doctors("h2", "down", fmt.Sprint(i), 0))
 	}
 	if n := len(w.reports()); n != maxEventsPerMinute {
-		t.Errorf("%d events were noted", n)
+		t.Errorf("got %d reports, want %d", n, maxEventsPerMinute)
 	}
 	if got := w.tell(t, doctors("h1", "up", "", 0)); got.Done != apiv1.EventUndrained {
-		t.Errorf("h1 is well again, and stays drained: %+v", got)
+		t.Errorf("got %+v for the recovery of h1, want it to be undrained despite the rate limit", got)
 	}
 }

@@ -15,7 +15,7 @@ func get(t *testing.T, c *client.Client, path string, out any) error {
 	return c.Do(t.Context(), http.MethodGet, path, nil, out)
 }
 
-// TestWaitsAreBounded: those who wait take no place from those who do not.
+// TestWaitsAreBounded checks that waiting requests are limited, and do not hold up other requests.
 func TestWaitsAreBounded(t *testing.T) {
 	w := newWorld(t, "h1", "h1")
 	s := w.nodes["h1"].server

@@ -18,7 +18,7 @@ func TestStartReplacesAnEarlierStop(t *testing.T) {
 	}
 }
 
-// TestFailoverToOlderDisks: nobody gets older disks who has not asked for them, and nobody for a guest that needs none.
+// TestFailoverToOlderDisks checks that a guest is started from older disks only on request, and only if it is lost.
 func TestFailoverToOlderDisks(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	const path = "/v1/protections/web1/failover"
@@ -32,18 +32,19 @@ func TestFailoverToOlderDisks(t *testing.T) {
 	err := post(t, w.client("h1"), path, apiv1.FailoverRequest{}, nil)
 	wantError(t, err, apiv1.CodeConflict, 4, "its newest copy is on h3")
 	if e := apiv1.AsError(err); !strings.Contains(e.Advice, "hamgr start --lose-newer-writes web1") {
-		t.Errorf("the advice is %q", e.Advice)
+		t.Errorf("got the advice %q, want hamgr start --lose-newer-writes web1", e.Advice)
 	}
 	w.set(func() { w.live["h2"] = "silent" })
 	wantError(t, post(t, w.client("h1"), path, apiv1.FailoverRequest{LoseNewer: true}, nil), apiv1.CodeConflict, 4, "h2 has the stale replica of web1, but is silent")
 	w.set(func() { w.live["h2"] = alive })
 	var p core.Protection
 	if err := post(t, w.client("h1"), path, apiv1.FailoverRequest{LoseNewer: true}, &p); err != nil || !p.BootsSpare("h2") {
-		t.Errorf("%+v %v", p, err)
+		t.Errorf("got %+v (%v), want a boot from the stale replica on h2", p, err)
 	}
 }
 
-// TestStartsLostGuest: a guest that was lost with its memory is started again where it ran last, and where all of its disks are if it did not boot there.
+// TestStartsLostGuest checks that a lost guest is booted on its last host, or from its complete replica if that boot
+// has failed.
 func TestStartsLostGuest(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	const path = "/v1/protections/web1/failover"
@@ -52,12 +53,12 @@ func TestStartsLostGuest(t *testing.T) {
 	w.must(t, core.Command{Kind: core.MarkLost, Domain: "web1", Generation: 1})
 	var p core.Protection
 	if err := post(t, w.client("h1"), path, apiv1.FailoverRequest{}, &p); err != nil || p.Primary != "h3" || !p.ColdStart {
-		t.Errorf("%+v %v", p, err)
+		t.Errorf("got %+v (%v), want a cold start on h3", p, err)
 	}
 	w.must(t, core.Command{Kind: core.MarkLost, Domain: "web1", Generation: 3})
 	w.must(t, core.Command{Kind: core.SpareFound, Domain: "web1", Generation: 4, Spare: &core.Spare{Node: "h2", NotBooted: "there is no USB stick"}})
 	p = core.Protection{}
 	if err := post(t, w.client("h1"), path, apiv1.FailoverRequest{}, &p); err != nil || !p.BootsSpare("h2") {
-		t.Errorf("%+v %v", p, err)
+		t.Errorf("got %+v (%v), want a boot from the replica on h2", p, err)
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestMonitoringNamesMetrics: a name that there is not makes an alert that never comes.
+// TestMonitoringNamesMetrics checks that the alerts and the dashboard use only metrics that exist. An alert on any
+// other would never fire.
 func TestMonitoringNamesMetrics(t *testing.T) {
 	read := func(path string) string {
 		text, err := os.ReadFile(path)
@@ -29,17 +30,17 @@ func TestMonitoringNamesMetrics(t *testing.T) {
 	for file, text := range map[string]string{"alerts.yaml": read(monitoring + "alerts.yaml"), "dashboard.json": dashboard} {
 		used := regexp.MustCompile(`hamgr_[a-z0-9_]+`).FindAllString(text, -1)
 		if len(used) < 10 {
-			t.Errorf("%s uses %d metrics only", file, len(used))
+			t.Errorf("%s: got %d metrics, want at least 10", file, len(used))
 		}
 		for _, name := range used {
 			if !slices.Contains(there, name) {
-				t.Errorf("%s uses %s, which there is not", file, name)
+				t.Errorf("%s uses the metric %s, which does not exist", file, name)
 			}
 		}
 	}
 }
 
-// TestAlerts has Prometheus' own tool look at the alerts, and at what they say of some clusters.
+// TestAlerts validates the alerts with promtool, and evaluates them for some example clusters.
 func TestAlerts(t *testing.T) {
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("make test fetches promtool, which is not here")

@@ -14,7 +14,7 @@ import (
 // monitoring has the alerts and the dashboard that are installed with hamgr.
 const monitoring = "../../cmd/hamgr/package/monitoring/"
 
-// alarmsOf are those of a node that leads or not.
+// alarmsOf is the Alarms of a node, which has active alarms only while it is the leader.
 type alarmsOf struct{ *node }
 
 func (a alarmsOf) Active() ([]apiv1.Alarm, bool) {
@@ -25,7 +25,7 @@ func (a alarmsOf) Test(_ context.Context, cause string) []apiv1.AlarmTest {
 	return []apiv1.AlarmTest{{Receiver: a.name, Problem: cause}}
 }
 
-// TestReady: a node is ready when it knows the cluster, is in it, and somebody leads.
+// TestReady checks that a node is ready only when it has joined the cluster and knows a leader.
 func TestReady(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2")
 	wants := func(path string, status int, words string) {

@@ -157,7 +157,7 @@ func TestMoveThatLosesTheReplicaNeedsConsent(t *testing.T) {
 			wantError(t, err, apiv1.CodeRefused, 1, "web1 stays on h1", "hamgr move web1 h2 --allow-no-replica")
 		}
 		if got := w.agreed.Protections["web1"].Moving; got == refused {
-			t.Errorf("with the consent %+v, got moving = %v (%v)", consent, got, err)
+			t.Errorf("with the consent %+v: got moving = %v (%v), want %v", consent, got, err, !refused)
 		}
 	}
 }

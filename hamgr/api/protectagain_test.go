@@ -7,7 +7,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestProtectAfterStart: a script's protect keeps the standing options, and is asked before the guest would use outdated disks.
+// TestProtectAfterStart checks that a repeated protect keeps the existing options, and needs consent before the guest
+// would use outdated disks.
 func TestProtectAfterStart(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	w.upgrade(t)
@@ -22,12 +23,12 @@ func TestProtectAfterStart(t *testing.T) {
 	var p core.Protection
 	q := apiv1.ProtectRequest{Domain: "web1", Mode: core.Buffer, OnLoss: core.OnLossStop}
 	if err := post(t, w.client("h1"), "/v1/protections", q, &p); err != nil || p.Backup != "h3" || p.Mode != core.Checkpoint || p.WantedMode != "" {
-		t.Errorf("%+v, %v", p, err)
+		t.Errorf("got %+v (%v), want the backup host h3 and the unchanged mode", p, err)
 	}
 	at.older = "/images/web1.qcow2"
 	wantError(t, post(t, w.client("h1"), "/v1/protections", q, &p), apiv1.CodeOlderDisks, 4, "would use outdated disks", "--lose-newer-writes")
 	q.LoseNewer = true
 	if err := post(t, w.client("h1"), "/v1/protections", q, &p); err != nil || at.older != "" || p.DisksSince != p.Generation {
-		t.Errorf("on somebody's order: %+v, %v", p, err)
+		t.Errorf("got %+v (%v) with consent, want the older disks to become the newest", p, err)
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestRoles: who is neither root nor a node may look at what has no secrets. An operator may order some things, in their own name.
+// TestRoles checks that a viewer can read only what has no secrets, and that an operator's commands are recorded with
+// their name.
 func TestRoles(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	viewers := map[string]int{
@@ -29,7 +30,7 @@ func TestRoles(t *testing.T) {
 		monitors[request] = 403
 	}
 	for _, request := range []string{"PUT /events", "POST /events", "POST /v1/events"} {
-		viewers[request], operators[request], monitors[request] = 403, 400, 400 // it lacks its events
+		viewers[request], operators[request], monitors[request] = 403, 400, 400 // The request has no events.
 	}
 	operators["POST /v1/nodes/h1/drain"], operators["DELETE /v1/protections/web1"], operators["POST /v1/protections"] = 200, 404, 400
 	for c, wants := range map[caller]map[string]int{{apiv1.Viewer, ""}: viewers, {apiv1.Viewer, "alice"}: viewers, {apiv1.Operator, "bob"}: operators, {apiv1.Monitor, "zabbix"}: monitors, {"root", "eve"}: {"GET /v1/status": 403, "POST /v1/protections": 403}} {
@@ -56,11 +57,12 @@ func TestRoles(t *testing.T) {
 	}
 	events := w.nodes["h1"].server.Cluster.State().Events
 	if e := events[len(events)-1]; e.Cause != "asked by bob on h1" {
-		t.Errorf("the last event is %+v", e)
+		t.Errorf("got the last event %+v, want it to be asked by bob on h1", e)
 	}
 }
 
-// TestOptionsOfRequestsHaveALevel: an older leader ignores an option that it does not know, and reports success.
+// TestOptionsOfRequestsHaveALevel checks that each new option has a level, because an older leader would ignore it and
+// report success.
 func TestOptionsOfRequestsHaveALevel(t *testing.T) {
 	released := strings.Fields(`domain backup mode epoch_ms max_pause_percent input on_loss probe copy_shared anti_affinity solo_s now until_restart file without`)
 	for _, request := range []any{apiv1.ProtectRequest{}, apiv1.ChangeRequest{}, apiv1.FailoverRequest{}, apiv1.DrainRequest{}, apiv1.RestoreRequest{}} {
@@ -73,7 +75,8 @@ func TestOptionsOfRequestsHaveALevel(t *testing.T) {
 	}
 }
 
-// TestOlderHost: what one host would not understand is refused whole, whoever leads.
+// TestOlderHost checks that a request is refused as a whole if one host would not understand it, whichever node is the
+// leader.
 func TestOlderHost(t *testing.T) {
 	old := core.Since
 	core.Since = map[string]int{"Mode=checkpoint": 2, "Options.anti_affinity": 2, "Request.anti_affinity": 2}
@@ -91,15 +94,15 @@ func TestOlderHost(t *testing.T) {
 		wantError(t, err, "older-host", 4, "h1 runs an older hamgr: upgrade it first", "hamgr node list")
 	}
 	if w.agreed.Index != before {
-		t.Errorf("something was changed: %+v", w.agreed.Events)
+		t.Errorf("got the events %+v, want no change", w.agreed.Events)
 	}
-	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("{}")) })) // it takes whatever it gets
+	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("{}")) })) // It accepts every request.
 	defer first.Close()
 	w.set(func() { w.leader, w.nodes["h1"].http = "h1", first })
 	_, err := w.change(t, apiv1.ChangeRequest{AntiAffinity: &web})
 	wantError(t, err, "older-host", 4, "h1 runs an older hamgr: upgrade it first")
 	if _, err := w.change(t, apiv1.ChangeRequest{MaxPause: 20}); err != nil {
-		t.Errorf("what it knows: %v", err)
+		t.Errorf("got %v for an option that the older host knows, want no error", err)
 	}
 }
 

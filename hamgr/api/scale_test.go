@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// firewalls are fw1, which runs on h1, and copies of it on h2 and h3, one of them unfit in a way.
+// firewalls returns a cluster with the guest fw1 on h1, and clones of it on h2 and h3, one of which is unsuitable.
 func firewalls(t *testing.T) *world {
 	w := newWorld(t, "h3", "h1", "h2", "h3")
 	w.upgrade(t)
@@ -39,7 +39,8 @@ func (w *world) scale(t *testing.T, method, path string, in any) (g apiv1.ScaleG
 	return g, err
 }
 
-// TestScaleCreate: a group is what the hosts say of its guests, and its members can be ordered about by name.
+// TestScaleCreate checks that a group is built from the hosts' descriptions of its guests, and that its members can be
+// selected by name.
 func TestScaleCreate(t *testing.T) {
 	w := firewalls(t)
 	w.nodes["h1"].agent.scale = map[string]apiv1.ScaleStats{"fw1": {Flows: 7}}
@@ -49,14 +50,14 @@ func TestScaleCreate(t *testing.T) {
 	}
 	fw2 := g.Members[1]
 	if fw2.Node != "h2" || !slices.Equal(fw2.MACs, []string{"52:54:00:00:00:02", "52:54:00:00:01:02"}) || !slices.Equal(fw2.Own, []string{"192.0.2.7"}) || g.Watch.Minutes() != 5 {
-		t.Errorf("%+v", g)
+		t.Errorf("got %+v, want fw2 on h2 with its addresses, and a watch of 5 minutes", g)
 	}
 	if x := g.Members[0].Stats; x == nil || x.Flows != 7 || g.Members[0].Share != 100 {
-		t.Errorf("%+v", g.Members[0])
+		t.Errorf("got the member %+v, want 7 flows and a share of 100", g.Members[0])
 	}
 	g, err = w.scale(t, http.MethodPatch, "/v1/scale-groups/fw", apiv1.ScaleRequest{Serve: []string{"fw2"}, Replace: true, DeadlineSeconds: 60})
 	if err != nil || !slices.Equal(g.Serve, []int{1}) || !g.Replacing || g.Deadline.IsZero() || g.Waits != "fw2 is not running yet" {
-		t.Errorf("%+v, %v", g, err)
+		t.Errorf("got %+v (%v), want a replacement by fw2 that waits for it to run", g, err)
 	}
 	_, err = w.scale(t, http.MethodPatch, "/v1/scale-groups/fw", apiv1.ScaleRequest{More: 2})
 	wantError(t, err, apiv1.CodeBadRequest, 2, "members by 2")
@@ -65,11 +66,11 @@ func TestScaleCreate(t *testing.T) {
 	_, err = w.scale(t, http.MethodDelete, "/v1/scale-groups/fw", nil)
 	wantError(t, err, "wrong-phase", 4, "2 members of", "would all answer")
 	if g, err = w.scale(t, http.MethodPatch, "/v1/scale-groups/fw", apiv1.ScaleRequest{}); err != nil || !slices.Equal(g.Serve, []int{0}) {
-		t.Errorf("taken back: %+v, %v", g, err)
+		t.Errorf("got %+v (%v) after cancelling, want the first member to serve", g, err)
 	}
 }
 
-// TestScaleRefused: one clear error, and no guest is touched.
+// TestScaleRefused checks that a bad request gets one clear error, and changes no guest.
 func TestScaleRefused(t *testing.T) {
 	w := firewalls(t)
 	second := 0
@@ -104,8 +105,8 @@ func TestScaleRefused(t *testing.T) {
 		_, err := w.scale(t, http.MethodPost, "/v1/scale-groups", c.q)
 		wantError(t, err, c.code, c.exit, c.words...)
 	}
-	if len(w.agreed.ScaleGroups) > 0 || w.agreed.Index > before+1 { // one was refused by core
-		t.Errorf("%+v", w.agreed.ScaleGroups)
+	if len(w.agreed.ScaleGroups) > 0 || w.agreed.Index > before+1 { // One request reaches the log, where core refuses it.
+		t.Errorf("got the groups %+v, want none", w.agreed.ScaleGroups)
 	}
 	_, err := w.scale(t, http.MethodGet, "/v1/scale-groups/fw", nil)
 	wantError(t, err, apiv1.CodeNotFound, 3, "scale group fw does not exist")

@@ -36,7 +36,7 @@ func TestSoloKeepsAReplicaThatCannotBeRebuilt(t *testing.T) {
 			check.Must(t, solo("?keep-protectable", 0))
 			wantError(t, solo("?keep-protectable", 60), apiv1.CodeRefused, 1, "web1 keeps its replica", c.why)
 			if p := w.agreed.Protections["web1"]; !p.Alone.IsZero() || p.Backup != "h2" {
-				t.Errorf("the refused request has changed the protection: %+v", p)
+				t.Errorf("got %+v after a refused request, want an unchanged protection", p)
 			}
 			check.Must(t, solo("", 60))
 			w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1})

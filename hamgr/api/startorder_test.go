@@ -30,7 +30,7 @@ func TestStartOrderAndHome(t *testing.T) {
 	wantError(t, protect(apiv1.ProtectRequest{Domain: "web1", AfterTimeoutMS: 5}), apiv1.CodeBadRequest, 2, "between 1s")
 	check.Must(t, protect(apiv1.ProtectRequest{Domain: "web1", After: []string{"db1"}}))
 	if s := w.agreed; s.Protections["web1"].Home != "h1" || s.Protections["db1"].Home != "" {
-		t.Errorf("homes: %+v", s.Protections)
+		t.Errorf("got %+v, want h1 as the preferred host of web1, and none for db1", s.Protections)
 	}
 	err := c.Do(t.Context(), http.MethodPatch, "/v1/protections/db1", apiv1.ChangeRequest{After: &[]string{"web1"}}, nil)
 	wantError(t, err, apiv1.CodeBadRequest, 2, "a circle: db1 after web1 after db1")

@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestTune: any node tunes a guest of any other, also one that is off.
+// TestTune checks that any node can tune a guest on another host, also one that is off.
 func TestTune(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	slow := running("slow")
@@ -19,12 +19,12 @@ func TestTune(t *testing.T) {
 		for _, q := range []*apiv1.TuneRequest{nil, {}} {
 			got, err := w.client(at).Tune(t.Context(), "slow", q)
 			if err != nil || got.Node != "h2" || len(got.Changes) != 1 || got.Done != (q != nil) {
-				t.Errorf("%s: %+v, %v", at, got, err)
+				t.Errorf("%s: got %+v (%v), want one change on h2", at, got, err)
 			}
 		}
 	}
 	if got, err := w.client("h3").Tune(t.Context(), "off", nil); err != nil || got.Node != "h2" || got.Running {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("got %+v (%v), want a stopped guest on h2", got, err)
 	}
 	_, err := w.client("h2").Tune(t.Context(), "twice", &apiv1.TuneRequest{})
 	wantError(t, err, apiv1.CodeConflict, 4, "twice is not running; it is defined on h1")
@@ -35,6 +35,6 @@ func TestTune(t *testing.T) {
 
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "slow", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h1"}}})
 	if got, err := w.client("h1").Tune(t.Context(), "slow", nil); err != nil || got.Node != "h2" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("got %+v (%v), want the tuning from h2", got, err)
 	}
 }

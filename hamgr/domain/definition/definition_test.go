@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestWordsOf: what libvirt adds to a definition is not its user's change. What the user changes is.
+// TestWordsOf checks that a digest ignores what libvirt adds to a definition, and changes with the user's edits.
 func TestWordsOf(t *testing.T) {
 	running, err := digestXML(runningWords)
 	must(t, err)
@@ -21,7 +21,7 @@ func TestWordsOf(t *testing.T) {
 	} {
 		defined, err := digestXML(strings.Replace(definedWordsOfIt, c.old, c.new, 1))
 		if err != nil || (defined == running) != c.same {
-			t.Errorf("%s: the same: %v, %v", c.what, defined == running, err)
+			t.Errorf("%s: got equal digests = %v (%v), want %v", c.what, defined == running, err, c.same)
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TestPutBeside: a guest that is booted gets its firmware's variables, in the format of its definition, and its TPM's state. What was here of
-// former times does not win, nor stay beside them.
+// TestPutBeside checks that a booted guest gets its replicated UEFI variables, in the format that its definition
+// names, and its TPM state. Older state on this host is replaced.
 func TestPutBeside(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -24,7 +24,7 @@ func TestPutBeside(t *testing.T) {
 	has := func(path, want string) {
 		t.Helper()
 		if got, err := os.ReadFile(path); err != nil || !bytes.Contains(got, []byte(want)) {
-			t.Errorf("%s has %.40q, %v", path, got, err)
+			t.Errorf("%s: got %.40q (%v), want %q", path, got, err, want)
 		}
 	}
 	for _, c := range []struct{ format, variables string }{
@@ -52,14 +52,14 @@ func TestPutBeside(t *testing.T) {
 		has(state, "a secret")
 		has(state+".before-upgrade", "its user's")
 		if left, err := os.ReadDir(filepath.Dir(state)); err != nil || len(left) != 2 {
-			t.Errorf("beside the TPM's state there is %v, %v", left, err)
+			t.Errorf("got the files %v (%v) in the TPM's directory, want two", left, err)
 		}
 		if !strings.HasSuffix(state, "/6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e/tpm2/tpm2-00.permall") {
-			t.Errorf("the TPM's state is in %s", state)
+			t.Errorf("got the path %s for the TPM state, want libvirt's default", state)
 		}
 		write(in("tpm.raw"), writes[0].Data[:20])
 		if err := installTPM(state, in("tpm.raw")); err == nil {
-			t.Error("half a state was taken for one")
+			t.Error("got no error for a truncated TPM state, want one")
 		}
 		has(state, "a secret")
 	}

@@ -11,7 +11,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// As libvirt 11 gives them, of the same guest. virt-install has written into the metadata, and so has hamgr, as the guest has moved here.
+// These are two forms of one guest's XML, from libvirt 11. The metadata has an element of virt-install, and hamgr's
+// mark from a move to this host.
 const (
 	ofSystemWords = `<libosinfo:libosinfo xmlns:libosinfo="http://libosinfo.org/xmlns/libvirt/domain/1.0">
       <libosinfo:os id="http://debian.org/debian/13"/>

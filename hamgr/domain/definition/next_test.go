@@ -99,7 +99,7 @@ func TestInstallNext(t *testing.T) {
 		}
 	}
 	if removable, _ := IsRecorded(h, uuid); !removable {
-		t.Error("the definition would stay after the guest has left")
+		t.Error("got an unrecorded definition, want a removable one")
 	}
 }
 

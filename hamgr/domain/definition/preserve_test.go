@@ -11,7 +11,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// TestKeepVariables: those of an older copy of a guest are kept once. Those that the guest, or hamgr for it, has left here are not.
+// TestKeepVariables checks that the UEFI variables of an older copy of a guest are preserved once, unless they are
+// from the protected guest itself or from its standby.
 func TestKeepVariables(t *testing.T) {
 	const uuid = "6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"
 	for _, c := range []struct {
@@ -30,7 +31,7 @@ func TestKeepVariables(t *testing.T) {
 		}
 		must(t, saveRecord(h, uuid, c.note))
 		if err := PreserveNVRAM(h, d); err != nil {
-			t.Errorf("there are none: %v", err)
+			t.Errorf("got %v without a file, want no error", err)
 		}
 		must(t, os.WriteFile(file, []byte("outdated disks"), 0o600))
 		for range 2 {
@@ -38,11 +39,11 @@ func TestKeepVariables(t *testing.T) {
 		}
 		kept, err := filepath.Glob(file + ".*")
 		if err != nil || len(kept) == 1 != c.kept || len(kept) > 1 {
-			t.Fatalf("%+v: kept %q, %v", c.note, kept, err)
+			t.Fatalf("record %+v: got the preserved files %q (%v), want preserved = %v", c.note, kept, err, c.kept)
 		}
 		for _, path := range kept {
 			if text, err := os.ReadFile(path); err != nil || string(text) != "outdated disks" {
-				t.Errorf("%s has %q, %v", path, text, err)
+				t.Errorf("%s: got %q (%v), want the original contents", path, text, err)
 			}
 		}
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// TestRecordedSkipsTemporaryFiles checks that a record which is still being written is not taken for a guest.
+// TestRecordedSkipsTemporaryFiles checks that a record which is still being written is not mistaken for that of a
+// guest.
 func TestRecordedSkipsTemporaryFiles(t *testing.T) {
 	const uuid = "91f7bba6-26a8-4db2-b6da-0076da0db38f"
 	h := &virt.Host{Images: virt.Images{Own: t.TempDir()}}

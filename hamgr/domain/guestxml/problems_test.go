@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestUnheld: a guest agent and a console are in most guests. What goes to the network past the taps is said, once.
+// TestUnheld checks that a port which bypasses the taps gets one warning, and that the usual guest agent and console
+// get none.
 func TestUnheld(t *testing.T) {
 	const agent = `<channel type='unix'><source mode='bind' path='/run/x'/><target type='virtio' name='org.qemu.guest_agent.0'/></channel>`
 	for devices, want := range map[string]string{
@@ -18,7 +19,7 @@ func TestUnheld(t *testing.T) {
 			t.Fatal(err)
 		}
 		if list := Unheld(d); len(list) != min(len(want), 1) || want != "" && !strings.Contains(list[0], "to its "+want+" is not buffered") {
-			t.Errorf("%s: %q", devices, list)
+			t.Errorf("%s: got the warnings %q, want one for the port %q, if that is set", devices, list, want)
 		}
 	}
 }
@@ -29,7 +30,8 @@ func hostDevice(bus string) string {
 	return `<hostdev mode='subsystem' type='pci'><source><address domain='0x0000' bus='` + bus + `' slot='0x00' function='0x0'/></source></hostdev>`
 }
 
-// TestBootProblems: what cannot be checkpointed can be booted elsewhere. What hamgr cannot hold or copy cannot.
+// TestBootProblems checks that restart mode accepts guests that cannot be checkpointed, unless hamgr can neither
+// buffer their output nor replicate their state.
 func TestBootProblems(t *testing.T) {
 	const file, vdb = "<source file='/x'/>", "<target dev='vdb'/>"
 	for _, c := range []struct{ about, before, devices, want string }{
@@ -75,7 +77,7 @@ func TestBootProblems(t *testing.T) {
 		}
 		list := append(BootProblems(d), CardProblems(d, class)...)
 		if (c.want == "") != (len(list) == 0) || c.want != "" && !strings.Contains(strings.Join(list, "; "), c.want) {
-			t.Errorf("%s: %q", c.about, list)
+			t.Errorf("%s: got the problems %q, want %q", c.about, list, c.want)
 		}
 	}
 }

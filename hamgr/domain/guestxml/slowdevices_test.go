@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// TestSlowDevices: each device that is changed as the advice says is slow no more.
+// TestSlowDevices checks that a device is no longer reported once it has been changed as advised.
 func TestSlowDevices(t *testing.T) {
 	const serial, video, balloon = "serial controller", "graphics card", "memory balloon"
 	change := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(byVirtInstall) }
 	for _, c := range []struct {
 		what, xml string
-		want      []string // of each device the name, and words of the advice
+		want      []string // pairs of a device's name and a part of its advice
 	}{
 		{"with the defaults", byVirtInstall, []string{serial, "ports='3'", video, "'vga'", balloon, "'none'", "random numbers", "remove <rng>"}},
 		{"as advised", change("type='virtio' heads", "type='vga' heads", "memballoon model='virtio'", "memballoon model='none'",
@@ -30,12 +30,12 @@ func TestSlowDevices(t *testing.T) {
 		must(t, err)
 		got := SlowDevices(d)
 		if got == nil || len(got) != len(c.want)/2 {
-			t.Errorf("%s: %+v", c.what, got)
+			t.Errorf("%s: got %+v, want %q", c.what, got, c.want)
 			continue
 		}
 		for n, pair := range slices.Collect(slices.Chunk(c.want, 2)) {
 			if got[n].Name != pair[0] || !strings.Contains(got[n].Better, pair[1]) || got[n].Cost == "" {
-				t.Errorf("%s: %+v", c.what, got[n])
+				t.Errorf("%s: got %+v, want %q with a cost", c.what, got[n], pair)
 			}
 		}
 	}

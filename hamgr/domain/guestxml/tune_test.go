@@ -16,7 +16,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// ofSystem is byVirtInstall with a definition's head, as virt-install writes it for a system.
+// ofSystem returns byVirtInstall with the header that virt-install writes for an operating system.
 func ofSystem(id string) string {
 	head := `<metadata><libosinfo:libosinfo xmlns:libosinfo="http://libosinfo.org/xmlns/libvirt/domain/1.0"><libosinfo:os id="` + id + `"/></libosinfo:libosinfo></metadata>
     <os><type arch='x86_64' machine='pc-q35-10.0'>hvm</type><boot dev='hd'/></os>`
@@ -34,7 +34,7 @@ func whats(list []apiv1.Change) (out []string) {
 
 func all(string) bool { return true }
 
-// TestTune: what a guest does not use is changed, and nothing else; a second time changes nothing; and it can be taken back to the letter.
+// TestTune checks that tuning changes only what a guest does not use, is idempotent, and can be undone exactly.
 func TestTune(t *testing.T) {
 	const (
 		ports, video, balloon, rng = "serial controller: 3 ports instead of 31", "video: VGA instead of virtio", "no memory balloon", "no random number device"
@@ -73,15 +73,16 @@ func TestTune(t *testing.T) {
 	} {
 		tuned, changes, err := TunedXML(c.xml, all)
 		if err != nil || !slices.Equal(whats(changes), c.want) {
-			t.Errorf("%s: %q, %v", c.what, whats(changes), err)
+			t.Errorf("%s: got the changes %q (%v), want %q", c.what, whats(changes), err, c.want)
 			continue
 		}
 		if again, changes, err := TunedXML(tuned, all); err != nil || len(changes) > 0 || again != tuned {
-			t.Errorf("%s: changed again: %q, %v", c.what, whats(changes), err)
+			t.Errorf("%s: got the changes %q (%v) from a second tuning, want none", c.what, whats(changes), err)
 		}
 		back, undone, left, err := UntunedXML(tuned)
 		if err != nil || len(undone) != len(c.want) || len(left) > 0 || canonical(t, back) != canonical(t, c.xml) {
-			t.Errorf("%s: taken back %q, not %q, %v: %s", c.what, whats(undone), left, err, back)
+			t.Errorf("%s: the undo reverted %q and kept %q (%v), want the original definition instead of %s",
+				c.what, whats(undone), left, err, back)
 		}
 	}
 }
@@ -94,34 +95,34 @@ func canonical(t *testing.T, text string) string {
 	return text
 }
 
-// TestTuneBackAfterEdit: what somebody has changed since stays as it is, and a device that comes back does not take another one's address.
+// TestTuneBackAfterEdit checks that an undo keeps later edits, and that a restored device does not take another
+// device's address.
 func TestTuneBackAfterEdit(t *testing.T) {
 	tuned, _, err := TunedXML(ofSystem(debian), all)
 	must(t, err)
-	const taken = `<address type="pci" domain="0x0000" bus="0x05" slot="0x00" function="0x0"/>` // it was the balloon's
+	const taken = `<address type="pci" domain="0x0000" bus="0x05" slot="0x00" function="0x0"/>` // the balloon's former address
 	edited := strings.NewReplacer(`<model type="vga" heads="1" vram="16384"`, `<model type="vga" heads="1" vram="65536"`,
 		"</devices>", `<rng model="virtio"><backend model="egd" type="udp"></backend></rng><watchdog model="i6300esb">`+taken+`</watchdog></devices>`).Replace(tuned)
 	back, _, left, err := UntunedXML(edited)
 	if err != nil || !slices.Equal(left, []string{"no random number device", "video: VGA instead of virtio"}) {
-		t.Errorf("left: %q, %v", left, err)
+		t.Errorf("got the kept changes %q (%v), want those of the two edited devices", left, err)
 	}
 	for text, times := range map[string]int{`vram="65536"`: 1, "<rng ": 1, taken: 1, `<memballoon model="virtio"/>`: 1, "ports=": 0, "-global": 0, tunedSpace: 0, "libosinfo:os": 1} {
 		if n := strings.Count(back, text); n != times {
-			t.Errorf("%d times %s in %s", n, text, back)
+			t.Errorf("got %s %d times, want %d, in %s", text, n, times, back)
 		}
 	}
 	if again, changes, left, err := UntunedXML(back); err != nil || again != back || len(changes)+len(left) > 0 {
-		t.Errorf("taken back again: %q, %q, %v", changes, left, err)
+		t.Errorf("a second undo reverted %q and kept %q (%v), want no change", changes, left, err)
 	}
 }
 
-// byVirtInstall has the devices of a running guest that virt-install 5 has made with its defaults, but for the disk, the USB and the PCI
-// controllers.
-//
-//go:embed testdata/virt-install.xml
+// byVirtInstall has the devices of a running guest that virt-install 5 has created with its defaults. The disk, and
+// the USB and PCI controllers, are left out.
 var byVirtInstall string
 
-// TestTuneBackOldNotes: what a release before has changed and noted is taken back, as libvirt shows it since.
+// TestTuneBackOldNotes checks that the changes which an earlier release has recorded can be undone, in the form in
+// which libvirt has stored them.
 func TestTuneBackOldNotes(t *testing.T) {
 	const old = `<domain type='kvm'><name>g1</name><metadata>
     <tuned xmlns="urn:hamgr:tuned:1">
@@ -142,53 +143,54 @@ func TestTuneBackOldNotes(t *testing.T) {
 </domain>`
 	back, changes, left, err := UntunedXML(old)
 	if err != nil || len(changes) != 3 || len(left) > 0 {
-		t.Fatalf("%q, left %q, %v", whats(changes), left, err)
+		t.Fatalf("the undo reverted %q and kept %q (%v), want three reverted changes", whats(changes), left, err)
 	}
 	for part, there := range map[string]bool{`<model type="virtio"`: true, "/dev/urandom": true, "commandline": false, "metadata": false} {
 		if strings.Contains(back, part) != there {
-			t.Errorf("%s, %v: %s", part, !there, back)
+			t.Errorf("%s: got present = %v, want %v, in %s", part, !there, there, back)
 		}
 	}
 }
 
-// TestTuneLeavesUnknown: what a newer libvirt says of a guest stays, but for what it says of a device that goes.
+// TestTuneLeavesUnknown checks that tuning keeps the elements and attributes of a newer libvirt, except those of a
+// device that it replaces.
 func TestTuneLeavesUnknown(t *testing.T) {
 	const newer = "<quantum state='on'><qubits>8</qubits></quantum>"
 	text := strings.NewReplacer("<devices>", newer+"<devices>", "</devices>", "<flux model='virtio'/></devices>",
 		"type='virtio' heads='1'", "type='virtio' heads='1' device='virtio-vga'", "<controller type='virtio-serial' index='0'", "<controller type='virtio-serial' index='0' speed='9'").Replace(byVirtInstall)
 	tuned, changes, err := TunedXML(text, all)
 	if err != nil || len(changes) != 4 {
-		t.Fatalf("%q, %v", whats(changes), err)
+		t.Fatalf("got the changes %q (%v), want four", whats(changes), err)
 	}
 	now, err := ReadTree(tuned)
 	must(t, err)
 	for path, want := range map[string]string{"quantum/qubits": "<qubits>8</qubits>", "devices/flux": `<flux model="virtio"/>`} {
 		if got := Text(now.FindElement(path)); got != want {
-			t.Errorf("%s is %q", path, got)
+			t.Errorf("%s: got %q, want %q", path, got, want)
 		}
 	}
 	if c := now.Devices("controller")[1]; c.SelectAttrValue("speed", "") != "9" || c.SelectAttrValue("ports", "") != "3" {
-		t.Errorf("the controller is %s", Text(c))
+		t.Errorf("got the controller %s, want speed=9 and ports=3", Text(c))
 	}
 	if v := now.Devices("video")[0]; v.SelectElement("model").SelectAttr("device") != nil {
-		t.Errorf("the new card is %s", Text(v))
+		t.Errorf("got the new card %s, want no device attribute", Text(v))
 	}
 	back, _, left, err := UntunedXML(tuned)
 	if err != nil || len(left) > 0 || !strings.Contains(back, `device="virtio-vga"`) || strings.Contains(back, "ports=") {
-		t.Errorf("taken back, but %q, %v: %s", left, err, back)
+		t.Errorf("the undo kept %q (%v), want the original card and controller in %s", left, err, back)
 	}
 }
 
-// TestTuneTakes: a change that QEMU does not take is left out, and the others are not.
+// TestTuneTakes checks that a change which QEMU rejects can be left out without the others.
 func TestTuneTakes(t *testing.T) {
 	text := strings.NewReplacer("'qemu'", "'kvm'", "<memballoon model='virtio'>", "<memballoon model='virtio'><stats period='5'/>").Replace(byVirtInstall)
 	const refused = "queues: no ioeventfd for the memory balloon"
 	_, changes, err := TunedXML(text, all)
 	if err != nil || !slices.Contains(whats(changes), refused) {
-		t.Errorf("%q, %v", whats(changes), err)
+		t.Errorf("got the changes %q (%v), want them to include %q", whats(changes), err, refused)
 	}
 	tuned, changes, err := TunedXML(text, func(what string) bool { return what != refused })
 	if err != nil || len(changes) == 0 || slices.Contains(whats(changes), refused) || strings.Contains(tuned, "virtio-balloon-pci") || !strings.Contains(tuned, "virtio-serial-pci") {
-		t.Errorf("%q, %v: %s", whats(changes), err, tuned)
+		t.Errorf("got the changes %q (%v), want all except the rejected one, in %s", whats(changes), err, tuned)
 	}
 }

@@ -37,7 +37,7 @@ func TestWholeAnnouncementWaitsForThePort(t *testing.T) {
 			runScript(h.Host, "ip link set br0 address 02:00:00:00:01:01 type bridge forward_delay 200 stp_state "+stp+
 				"; ip address add 192.0.2.1/24 dev br0; ip link set vnet0 nomaster; ip link set vnet0 master br0")
 			if err := announceNIC(t.Context(), guestNIC, time.Now()); err != nil {
-				t.Errorf("the first announcement has failed: %v", err)
+				t.Errorf("got %v from the first announcement, want no error", err)
 			}
 			if blocked, _ := BlockedPort(t.Context(), []NIC{guestNIC}); blocked != "" {
 				h.received() // The bridge drops the guest's answers to these.
@@ -54,7 +54,7 @@ func TestWholeAnnouncementWaitsForThePort(t *testing.T) {
 	}
 }
 
-// TestAnnounce: of a guest that came here from another host its bridge knows at once.
+// TestAnnounce checks that the bridge immediately learns the address of a guest that has arrived from another host.
 func TestAnnounce(t *testing.T) {
 	host := bridge.NewHost(t)
 	must := host.Must
@@ -64,7 +64,7 @@ func TestAnnounce(t *testing.T) {
 	must(bridge.PlugIn("br0", "up"))
 	host.Up("switch")
 	guest := net.HardwareAddr{0x52, 0x54, 0, 0x78, 0, 1}
-	must(netlink.NeighSet(&netlink.Neigh{ // where the guest was
+	must(netlink.NeighSet(&netlink.Neigh{ // the guest's previous port
 		LinkIndex: host.Link("up").Attrs().Index, Family: unix.AF_BRIDGE, State: netlink.NUD_REACHABLE, Flags: netlink.NTF_MASTER, HardwareAddr: guest,
 	}))
 
@@ -78,25 +78,25 @@ func TestAnnounce(t *testing.T) {
 	defer heard.Close()
 
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // once is enough
+	cancel() // One announcement is enough.
 	if err := Announce(ctx, "tap0", guest.String(), time.Now()); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
 	known, err := netlink.NeighList(host.Link("tap0").Attrs().Index, unix.AF_BRIDGE)
 	must(err)
 	if !slices.ContainsFunc(known, func(n netlink.Neigh) bool { return n.HardwareAddr.String() == guest.String() }) {
-		t.Errorf("at the guest's tap the bridge knows only %v", known)
+		t.Errorf("got the forwarding entries %v for the tap, want the guest's address", known)
 	}
 	must(heard.SetReadDeadline(time.Now().Add(time.Minute)))
 	frame, want := make([]byte, 100), append(slices.Clone(br.Attrs().HardwareAddr), gateway...)
-	for !bytes.Equal(frame[22:32], want) { // sender, RFC 826
+	for !bytes.Equal(frame[22:32], want) { // the sender's addresses (RFC 826)
 		if _, _, err := heard.ReadFrom(frame); err != nil {
-			t.Fatalf("nobody learned where the gateway of this host's guests is: %v", err)
+			t.Fatalf("got %v, want an announcement of this host's gateway address", err)
 		}
 	}
 }
 
-// TestAnnouncedInTime: a hamgr that stood still does not say where the guest was.
+// TestAnnouncedInTime checks that a stalled daemon does not announce a guest later, when it may have moved again.
 func TestAnnouncedInTime(t *testing.T) {
 	for still, want := range map[time.Duration]int{0: 4, 200 * time.Millisecond: 3, announceWindow: 1} {
 		synctest.Test(t, func(t *testing.T) {
@@ -108,11 +108,11 @@ func TestAnnouncedInTime(t *testing.T) {
 				return nil
 			})
 			if err != nil || sent != want {
-				t.Errorf("stopped for %v, it was announced %d times instead of %d: %v", still, sent, want, err)
+				t.Errorf("after a stall of %v: got %d announcements (%v), want %d", still, sent, err, want)
 			}
 		})
 	}
 	if err := repeatAnnouncement(t.Context(), time.Now().Add(-announceWindow), func() error { return errors.New("sent") }); err != nil {
-		t.Error("stopped before it was announced: ", err)
+		t.Error("got an announcement after the window had closed, want none: ", err)
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
-// TestCheckBridges: what would cut a guest off on another host is found before it moves there.
+// TestCheckBridges checks that whatever would make a guest unreachable on another host is found before the guest
+// moves.
 func TestCheckBridges(t *testing.T) {
 	backup := bridge.NewHost(t)
 	must, named := backup.Must, backup.Link
@@ -26,13 +27,13 @@ func TestCheckBridges(t *testing.T) {
 	primary.Enter()
 	theirs, err := Bridges(t.Context(), []NIC{{Tap: "vnet0", Bridge: "br0"}})
 	if err != nil || len(theirs) != 1 || theirs[0].MAC == "" || theirs[0].Filters != "" {
-		t.Fatalf("%+v, %v", theirs, err)
+		t.Fatalf("got the bridges %+v (%v), want one that sends probes and has no filters", theirs, err)
 	}
 	backup.Enter()
 	hears := func(what string, want int) {
 		t.Helper()
 		if deaf, err := CheckBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs, Hear: true}); err != nil || len(deaf) != want {
-			t.Errorf("%s: %q, %v", what, deaf, err)
+			t.Errorf("%s: got the findings %q (%v), want %d", what, deaf, err, want)
 		}
 	}
 	hears("the same network", 0)
@@ -56,7 +57,7 @@ func TestCheckBridges(t *testing.T) {
 		c.do()
 		got, err := CheckBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs})
 		if all := got.String(); err != nil || !strings.Contains(all, c.want) || (all == "") != (c.want == "") || len(got) > 1 {
-			t.Errorf("%s: %q, %v", c.what, got, err)
+			t.Errorf("%s: got the findings %q (%v), want %q", c.what, got, err, c.want)
 		}
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
-// TestFilters: what a firewall drops between the ports of a bridge is found by trying, with what helps; and nothing stays.
+// TestFilters checks that the test packets reveal what a firewall drops on a bridge, that the result has advice, and
+// that no test port is left behind.
 func TestFilters(t *testing.T) {
 	host := bridge.NewHost(t)
 	must := host.Must
@@ -25,14 +26,14 @@ func TestFilters(t *testing.T) {
 	try := func(what, want string) {
 		t.Helper()
 		if got, err := Filters(t.Context(), "br0"); err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("%s: %q, %v", what, got, err)
+			t.Errorf("%s: got %q (%v), want %q", what, got, err, want)
 		}
 	}
 	try("no firewall", "")
 	for _, c := range []struct {
 		what    string
 		family  string
-		setting string // by which the rules apply to bridged packets
+		setting string // the sysctl that applies the rules to bridged packets
 		want    string
 	}{
 		{"as with Docker", "ip", "bridge-nf-call-iptables", "drops IPv4 packets"},
@@ -47,7 +48,7 @@ func TestFilters(t *testing.T) {
 			}
 			must(os.WriteFile(path, []byte("1"), 0))
 			try(c.what, c.want)
-			must(os.WriteFile(path, []byte("0"), 0)) // the advice
+			must(os.WriteFile(path, []byte("0"), 0)) // Follow the advice.
 			try(c.what+", after the advice", "")
 			must(os.WriteFile(path, []byte("1"), 0))
 		} else {
@@ -57,12 +58,12 @@ func TestFilters(t *testing.T) {
 		try(c.what+", accepted", "")
 	}
 	if after, err := bridge.Traces(); err != nil || after != before {
-		t.Errorf("%s is there, %v; before: %s", after, err, before)
+		t.Errorf("got the network state %s (%v) after the test, want %s", after, err, before)
 	}
 }
 
-// TestPackets: a guest is cut off when what is sent to it arrives here and does not get through, and not before; that ends when the cause is mended, and
-// also when packets come through.
+// TestPackets checks that a guest counts as unreachable only once packets for it arrive at the host and are dropped.
+// That ends when the cause is fixed, or when packets get through.
 func TestPackets(t *testing.T) {
 	host := bridge.NewHost(t)
 	must := host.Must
@@ -127,14 +128,14 @@ func TestPackets(t *testing.T) {
 		{"a firewall drops some of them", func() { forward(t, "ip", "drop"); arrive() }, ""},
 	} {
 		c.do()
-		for until := time.Now().Add(10 * time.Second); ; { // packets may take a moment
+		for until := time.Now().Add(10 * time.Second); ; { // The packets may take a moment.
 			got, err := reach.Look(t.Context(), nil)
 			must(err)
 			if strings.Contains(got, c.want) && (got == "") == (c.want == "") {
 				break
 			}
 			if time.Now().After(until) {
-				t.Fatalf("%s: %q", c.what, got)
+				t.Fatalf("%s: got %q, want %q", c.what, got, c.want)
 			}
 		}
 	}

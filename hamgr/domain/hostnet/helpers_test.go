@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// forward has the firewall of this network namespace accept or drop all packets of a family that are forwarded.
+// forward makes the firewall of this network namespace accept or drop all forwarded packets of a family.
 func forward(t *testing.T, family, policy string) {
 	t.Helper()
 	rules := fmt.Sprintf("table %s t { chain t { type filter hook forward priority 0; policy %s; }; }", family, policy)

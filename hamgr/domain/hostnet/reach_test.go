@@ -9,8 +9,8 @@ import (
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
-// TestUnreachable: whatever somebody does to the network of a host, the guest that nobody can reach any more is found, with
-// what helps; and nothing is said of one that can be reached.
+// TestUnreachable checks that each change to the host's network that makes a guest unreachable is reported with
+// advice, and that a reachable guest is not reported.
 func TestUnreachable(t *testing.T) {
 	host := bridge.NewHost(t)
 	must, link := host.Must, host.Link
@@ -19,7 +19,7 @@ func TestUnreachable(t *testing.T) {
 	must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth1"), PeerName: "switch"}))
 	must(netlink.LinkSetUp(link("switch")))
 	must(bridge.PlugIn("br0", "eth1"))
-	for _, other := range []string{"vnet7", TapPrefix + "000000000"} { // of other guests
+	for _, other := range []string{"vnet7", TapPrefix + "000000000"} { // the taps of other guests
 		host.Tap(other, "br0")
 	}
 	host.Tap("named-by-owner", "br0")
@@ -30,7 +30,7 @@ func TestUnreachable(t *testing.T) {
 	for _, c := range []struct {
 		what string
 		do   func()
-		want string // part of what is said; empty: nothing is
+		want string // part of the report; empty if there is none
 	}{
 		{"all is well", func() {}, ""},
 		{"the cable is pulled", func() { must(netlink.LinkSetDown(link("switch"))) }, "ip link set eth1 up"},
@@ -47,7 +47,7 @@ func TestUnreachable(t *testing.T) {
 		c.do()
 		reach := Reach{Guest: "g1", NICs: []NIC{n}}
 		if got, err := reach.Look(t.Context(), nil); err != nil || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
-			t.Errorf("%s: %q, %v", c.what, got, err)
+			t.Errorf("%s: got %q (%v), want %q", c.what, got, err, c.want)
 		}
 		reach.Close()
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestIsReply: only what acknowledges something answers somebody.
+// TestIsReply checks that only TCP segments with the ACK flag count as replies.
 func TestIsReply(t *testing.T) {
 	vm, err := bpf.NewVM(isReply)
 	check.Must(t, err)
@@ -44,18 +44,18 @@ func TestIsReply(t *testing.T) {
 			t.Fatal(name, err)
 		}
 		if n, err := vm.Run(b.Bytes()); err != nil || n > 0 != c.want {
-			t.Errorf("%s: %d, %v", name, n, err)
+			t.Errorf("%s: got the verdict %d (%v), want a match = %v", name, n, err, c.want)
 		}
 	}
 }
 
-// TestFirstReply: a network of its own has no other traffic.
+// TestFirstReply runs in its own network namespace, which has no other traffic.
 func TestFirstReply(t *testing.T) {
 	host := bridge.NewHost(t)
 	host.Up("lo")
 	replies, err := WatchReplies([]NIC{{Tap: "lo"}, {Tap: "gone"}})
 	if err == nil || len(replies) != 1 {
-		t.Fatalf("%d cards, %v", len(replies), err)
+		t.Fatalf("got %d sockets and the error %v, want one socket and an error for the missing tap", len(replies), err)
 	}
 	question, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9})
 	host.Must(err)
@@ -70,12 +70,12 @@ func TestFirstReply(t *testing.T) {
 	host.Must(err)
 	defer conn.Close()
 	if at := replies.First(t.Context()); at.Before(before) {
-		t.Errorf("the first reply was at %v, and nothing was answered before %v", at, before)
+		t.Errorf("got the first reply at %v, want it after %v", at, before)
 	}
 	silent, _ := WatchReplies([]NIC{{Tap: "lo"}})
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	if at := silent.First(ctx); !at.IsZero() {
-		t.Errorf("nobody replied at %v", at)
+		t.Errorf("got a reply at %v, want none", at)
 	}
 }

@@ -32,7 +32,7 @@ func TestNetworkImagesDoNotCountAsEmpty(t *testing.T) {
 	fillAllocated(t.Context(), disks[2:], tops[2:], func([]*Disk) { t.Error("local disks were sampled through QEMU") })
 }
 
-// TestAllocated: a copy has what the images below hold, too, but is never larger than the disk.
+// TestAllocated checks that the estimate includes the backing images, but never exceeds the disk's size.
 func TestAllocated(t *testing.T) {
 	inUse := func(path string) (uint64, error) {
 		if path == "/dev/gone" {
@@ -58,7 +58,8 @@ func TestAllocated(t *testing.T) {
 	}
 }
 
-// TestReadInVain: people are told why the copy of a nearly empty volume takes long. QEMU skips what is empty in a file.
+// TestReadInVain checks that only a nearly empty volume gets the warning about a slow sync. QEMU skips the holes in a
+// file.
 func TestReadInVain(t *testing.T) {
 	const gib = 1 << 30
 	for _, c := range []struct {
@@ -71,7 +72,7 @@ func TestReadInVain(t *testing.T) {
 		{Disk{Target: "vda", Size: 500 * gib, Image: Image{Path: "/dev/vg/shared"}, Backing: &Image{}}, 0},
 	} {
 		if got := SparseVolumeWarnings([]Disk{c.disk}); len(got) != c.want {
-			t.Errorf("%s: %q", c.disk.Image.Path, got)
+			t.Errorf("%s: got the warnings %q, want %d", c.disk.Image.Path, got, c.want)
 		}
 	}
 }

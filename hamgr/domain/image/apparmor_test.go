@@ -2,7 +2,7 @@ package image
 
 import "testing"
 
-// TestWithoutDenial has what libvirt 11.3 writes for a guest with an overlay.
+// TestWithoutDenial uses the rules that libvirt 11.3 writes for a guest with an overlay.
 func TestWithoutDenial(t *testing.T) {
 	const before, denial, after = `  "/var/lib/hamgr/disks/g1/10/vda.qcow2" rwk,
   "/srv/vms/g1.raw" rk,
@@ -12,9 +12,9 @@ func TestWithoutDenial(t *testing.T) {
   "/srv/vms/g1.raw" rwk,
 `
 	if got, changed := removeDenyRule(before+denial+after, "/srv/vms/g1.raw"); got != before+after || !changed {
-		t.Errorf("changed %v:\n%s", changed, got)
+		t.Errorf("got changed = %v, want true, and these rules without the denial:\n%s", changed, got)
 	}
 	if got, changed := removeDenyRule(before+after, "/srv/vms/g1.raw"); got != before+after || changed {
-		t.Errorf("without a denial, changed %v:\n%s", changed, got)
+		t.Errorf("got changed = %v, want false, and the same rules as before:\n%s", changed, got)
 	}
 }

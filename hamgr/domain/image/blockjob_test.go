@@ -55,7 +55,7 @@ func TestBlockJobPivotsOnlyWhenCaughtUp(t *testing.T) {
 type jobSteps struct {
 	running libvirt.DomainBlockJobType
 	sound   bool
-	blank   bool // the first start is in vain
+	blank   bool // the first start has to be repeated
 	failing string
 	steps   []string
 }

@@ -166,7 +166,7 @@ func TestUnrecordedNetworkDiskIsAdoptedUnlessThereAreCopies(t *testing.T) {
 	}{{cephA, true, false}, {cephA, false, true}, {"/dev/null", true, true}} {
 		l := comparison{defined: onVDA(c.path), last: LastRun{Host: "h1"}, thisHost: "h1", noCopies: c.noCopies}
 		if got := l.evaluate(new(apiv1.GuestDisks)); got.Replaced != c.replaced {
-			t.Errorf("%+v: got %+v", c, got)
+			t.Errorf("%+v: got the record %+v, want replaced = %v", c, got, c.replaced)
 		}
 	}
 }

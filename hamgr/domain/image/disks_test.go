@@ -2,7 +2,8 @@ package image
 
 import "testing"
 
-// TestAliasIn: QEMU names a drive by its device, or by the path of a part of it.
+// TestAliasIn checks that both of QEMU's names for a drive lead to its alias: the device's ID, and the path of a part
+// of it.
 func TestAliasIn(t *testing.T) {
 	for device, want := range map[string]string{
 		"/machine/peripheral/virtio-disk0/virtio-backend":     "virtio-disk0",

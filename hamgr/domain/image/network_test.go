@@ -84,8 +84,12 @@ func TestVolumesOfNetworkPoolsAreShared(t *testing.T) {
 	} {
 		d := domainFromXML(t, "<devices><disk type='"+c.kind+"'>"+c.source+"<target dev='vda'/></disk></devices>")
 		got, err := describeDisk(t.Context(), h, &d.Devices.Disks[0], &driveInfo{Image: imageInfo{File: c.file}})
-		if got.Shared != c.shared || got.Network != (c.shared != "") || got.Image.Path != c.path || got.File || err != nil {
-			t.Errorf("%s: got %+v and %v, want %q on %q", c.source, got, err, c.path, c.shared)
+		must(t, err)
+		if got.Shared != c.shared || got.Image.Path != c.path {
+			t.Errorf("%s: got %q on %q, want %q on %q", c.source, got.Image.Path, got.Shared, c.path, c.shared)
+		}
+		if want := c.shared != ""; got.Network != want || got.File {
+			t.Errorf("%s: got network = %v and file = %v, want %v and false", c.source, got.Network, got.File, want)
 		}
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// TestNewestDisks: a tool defines a guest anew from the files with which it was made, after the guest has moved.
+// TestNewestDisks covers a tool that redefines a guest with its original images after the guest has moved.
 func TestNewestDisks(t *testing.T) {
 	dir := t.TempDir()
-	began := time.Now().Add(time.Hour) // so that the files are made before they are written to
+	began := time.Now().Add(time.Hour) // later than the creation of the files
 	at := func(name string, written time.Duration) string {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -75,7 +75,7 @@ func TestNewestDisks(t *testing.T) {
 		g := apiv1.GuestDisks{Domain: "g1", Node: "h1"}
 		next := l.evaluate(&g)
 		if g.RunsOlder() != c.older || (g.Problem() != "") != c.warns || g.Replaced != c.replaced || next.Disks["vda"].Path != c.newest {
-			t.Errorf("%s: %q, %+v, next %+v", what, g.Problem(), g, next)
+			t.Errorf("%s: got the problem %q, the report %+v and the record %+v, want %+v", what, g.Problem(), g, next, c)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func TestHasNoCopies(t *testing.T) {
 		want      bool
 	}{{dir, "u", false}, {dir, "v", true}, {dir + "/missing", "u", true}, {file, "v", false}} {
 		if got := hasNoCopies(c.dir, c.uuid); got != c.want {
-			t.Errorf("%+v: got %v", c, got)
+			t.Errorf("%s in %s: got %v, want %v", c.uuid, c.dir, got, c.want)
 		}
 	}
 }

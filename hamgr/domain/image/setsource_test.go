@@ -6,7 +6,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// TestBackingStore: AppArmor needs to know what an overlay lies over.
+// TestBackingStore checks that the XML names a raw backing image, because AppArmor allows only the files that it
+// lists.
 func TestBackingStore(t *testing.T) {
 	for image, want := range map[Image]string{
 		{Path: "/srv/vms/g1", Format: "raw", Inode: 5}: `<backingStore type="file"><format type="raw"/><source file="/srv/vms/g1"/><backingStore/></backingStore>`,
@@ -16,7 +17,7 @@ func TestBackingStore(t *testing.T) {
 		{}:                                             "",
 	} {
 		if got := guestxml.Text(backingStore(image)); got != want {
-			t.Errorf("%+v: %s", image, got)
+			t.Errorf("%+v: got %s, want %s", image, got, want)
 		}
 	}
 }

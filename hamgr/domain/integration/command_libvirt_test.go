@@ -23,7 +23,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// TestLibvirtShutdownEnds: a guest that libvirt boots anew each time ends when hamgr shuts it down. If it stays, its definition counts again.
+// TestLibvirtShutdownEnds checks that Shutdown stops a guest that libvirt would boot again, and that StayOn restores
+// the setting of its definition.
 func TestLibvirtShutdownEnds(t *testing.T) {
 	b := newBench(t)
 	const name = "dom-kiosk"
@@ -44,7 +45,7 @@ func TestLibvirtShutdownEnds(t *testing.T) {
 	}
 }
 
-// TestLibvirtFinishSleep: a guest that has ordered its sleep falls asleep, and no other one does.
+// TestLibvirtFinishSleep checks that only a guest that has requested a suspend to RAM is put to sleep.
 func TestLibvirtFinishSleep(t *testing.T) {
 	b := newBench(t)
 	guest := b.start("dom-sleeps", strings.Replace(firmwareGuest(t, "dom-sleeps"), "</os>", "</os><features><acpi/></features>", 1))
@@ -54,11 +55,11 @@ func TestLibvirtFinishSleep(t *testing.T) {
 	}
 	ordered := func() bool { return strings.HasSuffix(hmp("i /h 0x604"), "= 0x0400") }
 	b.must(b.h.FinishSleep(b.ctx, guest.Name))
-	for end := time.Now().Add(patience); !ordered() && time.Now().Before(end); { // its firmware has to begin
+	for end := time.Now().Add(patience); !ordered() && time.Now().Before(end); { // The register exists once the firmware has started.
 		hmp("o /h 0x604 0x400")
 	}
 	if is, err := b.h.RunState(b.ctx, guest.Name); err != nil || is != "running" {
-		t.Fatalf("before: %s, %v", is, err)
+		t.Fatalf("got the state %s (%v) before the request was completed, want running", is, err)
 	}
 	b.must(b.h.FinishSleep(b.ctx, guest.Name))
 	is := ""
@@ -68,11 +69,12 @@ func TestLibvirtFinishSleep(t *testing.T) {
 		b.must(err)
 	}
 	if is != "suspended" {
-		t.Errorf("it is %s", is)
+		t.Errorf("got the state %s, want suspended", is)
 	}
 }
 
-// TestLibvirtNoAgent: a guest without an agent, or with one that is not there yet, costs a moment, and is told from other faults.
+// TestLibvirtNoAgent checks that calls fail quickly with ErrNoAgent if the agent is not configured, or is not running
+// yet.
 func TestLibvirtNoAgent(t *testing.T) {
 	b := newBench(t)
 	channel := "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel></devices>"
@@ -90,17 +92,17 @@ func TestLibvirtNoAgent(t *testing.T) {
 		began := time.Now()
 		_, err := b.h.GuestClock(b.ctx, name)
 		if took := time.Since(began); !errors.Is(err, virt.ErrNoAgent) || took > 15*time.Second {
-			t.Errorf("%s: %v after %v", name, err, took)
+			t.Errorf("%s: got %v after %v, want ErrNoAgent within 15 s", name, err, took)
 		}
 		t.Log(err)
 		if err := b.h.SetGuestClock(b.ctx, name, 0); !errors.Is(err, virt.ErrNoAgent) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v when setting the clock, want ErrNoAgent", name, err)
 		}
 		b.must(b.h.Destroy(b.ctx, name))
 	}
 }
 
-// TestLibvirtGuests: the list has guests that run and that are off, and no standby.
+// TestLibvirtGuests checks that the list includes running and stopped guests, but no standbys.
 func TestLibvirtGuests(t *testing.T) {
 	b := newBench(t)
 	g := b.guest("runs")
@@ -115,16 +117,16 @@ func TestLibvirtGuests(t *testing.T) {
 		t.Errorf("%+v, want %+v", got, g)
 	}
 	if got := find("off"); len(got) != 1 || got[0].Running || got[0].MemoryBytes == 0 {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v, want one stopped guest with its memory size", got)
 	}
 	b.must(b.h.Suspend(b.ctx, "runs"))
 	if got := find("runs"); len(got) != 1 || !got[0].Running {
-		t.Errorf("suspended by its user: %+v", got)
+		t.Errorf("got %+v for a suspended guest, want one running guest", got)
 	}
 	b.must(b.h.Destroy(b.ctx, "runs"))
 	b.standby(g.XML)
 	if got := find("runs"); len(got) != 0 {
-		t.Errorf("a standby is listed: %+v", got)
+		t.Errorf("got %+v for a standby, want no guest", got)
 	}
 }
 
@@ -148,15 +150,15 @@ func TestLibvirtGuestsOmitARehearsal(t *testing.T) {
 	}
 }
 
-// TestLibvirtStray: a guest that somebody has started is cut off, is known to be, and gets its network
-// back. A standby is not taken for such a guest.
+// TestLibvirtStray checks that a guest that was started outside hamgr can be isolated and reconnected, and that a
+// standby is not mistaken for such a guest.
 func TestLibvirtStray(t *testing.T) {
 	b := newBench(t)
 	g := b.guest("stray")
 	s, runs, err := b.h.Stray(b.ctx, "stray")
 	b.must(err)
 	if !runs || s.UUID != g.UUID {
-		t.Fatalf("%+v, runs: %v", s, runs)
+		t.Fatalf("got %+v and running = %v, want a running guest with UUID %s", s, runs, g.UUID)
 	}
 	down := func() (n int) {
 		for line := range strings.Lines(b.links()) {
@@ -169,26 +171,27 @@ func TestLibvirtStray(t *testing.T) {
 	b.must(s.CutOff())
 	b.must(s.CutOff())
 	if cut, err := virt.IsolatedGuests(); err != nil || !cut[g.UUID] || down() != 2 {
-		t.Errorf("cut off: %v, %v, %s", cut, err, b.links())
+		t.Errorf("got the isolated guests %v (%v), want this one with both taps down:\n%s", cut, err, b.links())
 	}
 	b.must(virt.Reconnect(g.UUID))
 	if cut, err := virt.IsolatedGuests(); err != nil || len(cut) != 0 || down() != 0 {
-		t.Errorf("connected again: %v, %v, %s", cut, err, b.links())
+		t.Errorf("got the isolated guests %v (%v), want none, and no tap down:\n%s", cut, err, b.links())
 	}
 	xml := g.XML
 	b.must(b.h.Destroy(b.ctx, "stray"))
-	b.must(s.CutOff()) // nothing is left to cut off
+	b.must(s.CutOff()) // The taps no longer exist.
 	b.standby(xml)
 	if _, runs, err := b.h.Stray(b.ctx, "stray"); err != nil || runs {
-		t.Errorf("a standby was taken for a guest: %v, %v", runs, err)
+		t.Errorf("got running = %v (%v) for a standby, want false", runs, err)
 	}
 }
 
-// quickly is much less than the half minute for which libvirt waits for a QEMU that hangs. It gives one that is to end ten seconds.
+// quickly is well below the 30 s for which libvirt waits for a hung QEMU, and above the 10 s that it takes to kill
+// one.
 const quickly = 20 * time.Second
 
-// TestLibvirtHungGuest: a QEMU that hangs keeps nobody waiting but those who ask it: neither another guest and its checkpoints
-// nor the start of a third one, nor its own end.
+// TestLibvirtHungGuest checks that a hung QEMU delays only the calls to itself. Other guests can still be checkpointed
+// and started, and the hung one can be destroyed.
 func TestLibvirtHungGuest(t *testing.T) {
 	b := newBench(t)
 	hung := b.guest("dom-hung")
@@ -196,15 +199,15 @@ func TestLibvirtHungGuest(t *testing.T) {
 	b.must(unix.Kill(hung.PID, unix.SIGSTOP))
 	defer unix.Kill(hung.PID, unix.SIGCONT)
 	var asking sync.WaitGroup
-	for range 24 { // libvirtd has 20 workers at most
+	for range 24 { // libvirtd has at most 20 workers.
 		asking.Go(func() {
 			ctx, cancel := context.WithTimeout(b.ctx, time.Second)
 			defer cancel()
 			if _, err := b.h.Lookup(ctx, hung.Name); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("a QEMU that hangs has answered: %v", err)
+				t.Errorf("got %v from a hung QEMU, want a timeout", err)
 			}
 			if err := b.h.Suspend(ctx, hung.Name); err == nil {
-				t.Error("a QEMU that hangs was suspended")
+				t.Error("got no error when suspending a hung QEMU, want one")
 			}
 		})
 	}
@@ -214,7 +217,7 @@ func TestLibvirtHungGuest(t *testing.T) {
 		return err
 	})
 	if _, err := image.InUse(b.ctx, b.h, []string{b.dir}, ""); !errors.Is(err, virt.ErrUnresponsive) {
-		t.Errorf("whether a directory is used was decided by what a hung guest had before: %v", err)
+		t.Errorf("got %v from InUse, want ErrUnresponsive instead of an answer from cached XML", err)
 	}
 	b.quick("another guest's QEMU", func(ctx context.Context) error {
 		_, err := b.h.Lookup(ctx, other.Name)
@@ -232,17 +235,18 @@ func (b *bench) quick(what string, f func(context.Context) error) {
 	began := time.Now()
 	err := f(ctx)
 	if took := time.Since(began); err != nil || took > quickly {
-		b.Errorf("%s took %v: %v", what, took, err)
+		b.Errorf("%s: got %v after %v, want success within %v", what, err, took, quickly)
 	} else {
 		b.Logf("%s took %v", what, took.Round(time.Millisecond))
 	}
 }
 
-// endsWithin is what libvirtd gets to end by itself, as a service manager gives it some time. It takes 30 s for workers that hang, and
-// nobody reaches it meanwhile.
+// endsWithin is how long libvirtd may take to exit before it is killed, as a service manager would do. With hung
+// workers it would take 30 s, and be unreachable meanwhile.
 const endsWithin = 5 * time.Second
 
-// restart ends libvirtd, which is started again at once. It may be about to be, after the last time.
+// restart terminates libvirtd, which the lab starts again immediately. It first waits if libvirtd is not back yet from
+// the previous restart.
 func (b *bench) restart() {
 	b.Helper()
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
@@ -258,17 +262,17 @@ func (b *bench) restart() {
 			b.must(err)
 			b.must(unix.PidfdSendSignal(libvirtd, unix.SIGTERM, nil, 0))
 			time.AfterFunc(endsWithin, func() {
-				_ = unix.PidfdSendSignal(libvirtd, unix.SIGKILL, nil, 0) // it has ended, nearly always
+				_ = unix.PidfdSendSignal(libvirtd, unix.SIGKILL, nil, 0) // It has usually exited already.
 				unix.Close(libvirtd)
 			})
 			return
 		}
 	}
-	b.Fatal("no libvirtd")
+	b.Fatal("found no libvirtd process to restart")
 }
 
-// TestLibvirtRestart: who asks while libvirtd is restarted gets the answer a little later. A standby that starts meanwhile is
-// started once, one that waits still waits, and its guest can be restored.
+// TestLibvirtRestart checks that calls survive a restart of libvirtd. A standby that is starting meanwhile is started
+// once, a waiting one keeps waiting, and its guest can be restored.
 func TestLibvirtRestart(t *testing.T) {
 	b := newBench(t)
 	before := b.guest("dom-restart")
@@ -282,7 +286,7 @@ func TestLibvirtRestart(t *testing.T) {
 			is, err := now.Devices()
 			b.must(err)
 			if strings.Join(is, ",") != strings.Join(was, ",") {
-				t.Fatalf("nobody has changed the guest's devices\n%q\n%q", was, is)
+				t.Fatalf("got the devices %q after a restart, want %q", is, was)
 			}
 		}
 	}
@@ -300,7 +304,7 @@ func TestLibvirtRestart(t *testing.T) {
 	b.must(s.Settle(b.ctx))
 	defer b.h.Destroy(b.ctx, s.Name)
 	if i := b.look(s.Name); !i.Running() || i.PID != s.PID {
-		t.Errorf("the restored guest: %+v", i)
+		t.Errorf("got %+v, want a running guest with the standby's PID %d", i, s.PID)
 	}
 	const at = 1 << 20
 	if got := b.memory(s.Name, at, 4096); !bytes.Equal(got, c.ram[c.main()][at:][:4096]) {

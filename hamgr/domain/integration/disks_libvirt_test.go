@@ -23,18 +23,18 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// image makes an empty disk.
+// image creates an empty disk image.
 func (b *bench) image(name string, size int64) string {
 	b.Helper()
 	path := filepath.Join(b.dir, name)
 	f, err := os.Create(path)
 	b.must(err)
-	b.must(errors.Join(f.Truncate(size), f.Chmod(0o666), f.Close())) // QEMU may have a user of its own
+	b.must(errors.Join(f.Truncate(size), f.Chmod(0o666), f.Close())) // QEMU may run as another user.
 	return path
 }
 
-// diskGuest starts a guest that has firmware only, with a disk on each of three buses, and another one
-// that it cannot write to.
+// diskGuest starts a guest without an operating system. It has a writable disk on each of three buses, and a read-only
+// disk.
 func (b *bench) diskGuest(name string) virt.Info {
 	b.Helper()
 	read := b.image("read-only", 1<<20)
@@ -61,13 +61,13 @@ func (b *bench) diskGuest(name string) virt.Info {
 	return b.look(name)
 }
 
-// TestLibvirtDisks: a guest that was restored has the disks of its replica, also when it is started anew. Here
-// its user has defined it with the disks of former times.
+// TestLibvirtDisks checks that a restored guest uses its replica's disks, also at its next start, although this host
+// had a definition with older disks.
 func TestLibvirtDisks(t *testing.T) {
 	b := newBench(t)
 	before := b.diskGuest("dom-disks")
 	if p := preflight.ProtectionProblems(b.ctx, b.h, before); len(p) > 0 {
-		t.Errorf("cannot be protected: %q", p)
+		t.Errorf("got the problems %q, want none", p)
 	}
 	disks, err := image.Disks(b.ctx, b.h, before)
 	b.must(err)
@@ -75,18 +75,18 @@ func TestLibvirtDisks(t *testing.T) {
 	files, images := map[string]string{}, map[string]image.Image{}
 	for i, d := range disks {
 		if d.Size != uint64(i+1)<<20 || d.Node == "" || d.Allocated > d.Size {
-			t.Errorf("disk %+v", d)
+			t.Errorf("got the disk %+v, want %d MiB, a block node, and no more data than its size", d, i+1)
 		}
 		files[d.Target] = b.image("new-"+d.Target, int64(d.Size))
 		images[d.Target] = image.Image{Path: files[d.Target], Format: "raw"}
 	}
 	if len(disks) != 3 || files["vda"] == "" || files["sda"] == "" || files["hda"] == "" {
-		t.Fatalf("disks %+v", disks)
+		t.Fatalf("got the disks %+v, want vda, sda and hda", disks)
 	}
 	b.jobs(before, disks[0].Node)
 
 	c := b.copyOf(before.Name)
-	b.must(b.h.WithDomain(b.ctx, before.Name, "save", func(d *libvirt.Domain) error { return d.ManagedSave(0) })) // in former times
+	b.must(b.h.WithDomain(b.ctx, before.Name, "save", func(d *libvirt.Domain) error { return d.ManagedSave(0) })) // left from an earlier run
 	s, err := standby.Prepare(b.ctx, b.h, standby.Spec{XML: before.XML, Disks: images})
 	b.must(err)
 	defer s.Discard()
@@ -98,14 +98,14 @@ func TestLibvirtDisks(t *testing.T) {
 	b.must(s.Settle(b.ctx))
 	b.hasDisks(s.Name, files)
 	if kept, err := filepath.Glob(filepath.Join("/var/lib/libvirt/qemu/save", s.Name+".save.*")); err != nil || len(kept) != 1 {
-		t.Errorf("of the memory of former times there is %q, %v", kept, err)
+		t.Errorf("got the preserved memory files %q (%v), want one", kept, err)
 	} else {
 		defer os.Remove(kept[0])
 	}
 	b.must(b.h.WithDomain(b.ctx, s.Name, "look at", func(d *libvirt.Domain) error {
 		saved, err := d.HasManagedSaveImage(0)
 		if saved {
-			t.Error("libvirt would restore memory of former times with the disks of now")
+			t.Error("got a managed save image, want none: libvirt would resume outdated memory with the new disks")
 		}
 		return err
 	}))
@@ -113,29 +113,29 @@ func TestLibvirtDisks(t *testing.T) {
 	b.must(b.h.Destroy(b.ctx, s.Name))
 	b.hasDisks(s.Name, files)
 	if err := definition.StartDefined(b.ctx, b.h, s.Name, b.dir+"/newer"); err == nil || !strings.Contains(err.Error(), "virsh edit") {
-		t.Errorf("started from disks of former times: %v", err)
+		t.Errorf("got %v for a definition with outdated disks, want the advice to use virsh edit", err)
 	}
 	b.must(definition.StartDefined(b.ctx, b.h, s.Name, b.dir))
 	b.hasDisks(s.Name, files)
-	b.must(b.h.WithDomain(b.ctx, s.Name, "save", func(d *libvirt.Domain) error { return d.ManagedSave(0) })) // as libvirt-guests may, with its host
+	b.must(b.h.WithDomain(b.ctx, s.Name, "save", func(d *libvirt.Domain) error { return d.ManagedSave(0) })) // libvirt-guests may do this when the host shuts down.
 	b.goesOnWithSaved(s.Name)
 	if err := definition.StartDefined(b.ctx, b.h, s.Name, ""); !errors.Is(err, virt.ErrBusy) {
-		t.Errorf("started twice: %v", err)
+		t.Errorf("got %v from a second start, want ErrBusy", err)
 	}
 	if err := definition.StartDefined(b.ctx, b.h, "dom-none", ""); !errors.Is(err, virt.ErrNoDomain) {
-		t.Errorf("started without a definition: %v", err)
+		t.Errorf("got %v without a definition, want ErrNoDomain", err)
 	}
 
 	for _, state := range []string{"running", "shut off"} {
 		for uuid, want := range map[string]bool{before.UUID: state == "running", "another": true} {
 			if used, err := image.InUse(b.ctx, b.h, []string{b.dir}, uuid); err != nil || used != want {
-				t.Errorf("%s: its disks are in use, for %s: %v, %v", state, uuid, used, err)
+				t.Errorf("%s, with the obsolete UUID %s: got in use = %v (%v), want %v", state, uuid, used, err, want)
 			}
 		}
 		b.h.Destroy(b.ctx, s.Name)
 	}
 	if used, err := image.InUse(b.ctx, b.h, []string{b.dir + "/elsewhere"}, "another"); err != nil || used {
-		t.Errorf("another directory is in use: %v, %v", used, err)
+		t.Errorf("got in use = %v (%v) for an unrelated directory, want false", used, err)
 	}
 
 	over, err := storage.CreateDisks(b.dir+"/over", "", []wire.Disk{{Target: "vda", Size: 1 << 20, Backing: &wire.Image{File: files["vda"], Format: "raw"}}})
@@ -151,26 +151,27 @@ func TestLibvirtDisks(t *testing.T) {
 	})))
 	for target, want := range map[string]bool{"vda": true, "sda": false} {
 		if used, err := image.InUse(b.ctx, b.h, []string{files[target]}, before.UUID); err != nil || used != want {
-			t.Errorf("the former definition has an image over vda; %s is in use: %v, %v", target, used, err)
+			t.Errorf("%s: got in use = %v (%v), want %v, as the obsolete definition has an overlay on vda",
+				target, used, err, want)
 		}
 	}
 }
 
-// goesOnWithSaved starts a guest whose memory libvirt has saved. QEMU 11.1 refuses the file as libvirt 11.3 gives it: then
-// the memory is still there.
+// goesOnWithSaved starts a guest whose memory libvirt has saved. QEMU 11.1 rejects the file that libvirt 11.3 passes
+// to it. In that case the saved memory must be kept.
 func (b *bench) goesOnWithSaved(name string) {
 	b.Helper()
 	refused := definition.StartDefined(b.ctx, b.h, name, b.dir)
 	if refused == nil {
 		if i := b.look(name); i.Reason != "restored" {
-			b.Errorf("the memory that libvirt had saved is lost: %s", i.Reason)
+			b.Errorf("got the start reason %q, want restored", i.Reason)
 		}
 		return
 	}
 	b.Log(refused)
 	b.must(b.h.WithDomain(b.ctx, name, "look at", func(d *libvirt.Domain) error {
 		if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
-			b.Errorf("the guest did not start, and its memory is lost (%v)", err)
+			b.Errorf("got saved memory = %v (%v) after a failed start, want true", saved, err)
 		}
 		return d.ManagedSaveRemove(0)
 	}))
@@ -187,11 +188,11 @@ func (b *bench) hasDisks(name string, files map[string]string) {
 		}
 	}
 	if len(got) != len(files) {
-		b.Errorf("%s has %v", name, got)
+		b.Errorf("got the disks %v of %s, want %v", got, name, files)
 	}
 }
 
-// jobs: a disk that somebody copies cannot be mirrored. hamgr's own mirror is no problem.
+// jobs checks that another program's block job prevents a protection, and that hamgr's own mirror does not.
 func (b *bench) jobs(i virt.Info, node string) {
 	b.Helper()
 	var none struct{}
@@ -199,7 +200,7 @@ func (b *bench) jobs(i virt.Info, node string) {
 		b.must(query(b.ctx, b.h, i.Name, fmt.Sprintf(`{"execute":"drive-mirror","arguments":{"job-id":%q,"device":%q,"target":%q,"format":"raw","mode":"existing","sync":"full"}}`,
 			job, node, b.image("mirror-"+job, 1<<20)), &none))
 		if p := preflight.ProtectionProblems(b.ctx, b.h, i); len(p) != problems || problems > 0 && !strings.Contains(p[0], "(job "+job+")") {
-			b.Errorf("with the job %s: %q", job, p)
+			b.Errorf("got the problems %q with the job %s, want %d", p, job, problems)
 		}
 		b.must(query(b.ctx, b.h, i.Name, fmt.Sprintf(`{"execute":"block-job-cancel","arguments":{"device":%q,"force":true}}`, job), &none))
 	}
@@ -210,12 +211,12 @@ func (b *bench) jobs(i virt.Info, node string) {
 	}
 }
 
-// TestLibvirtNVMe: a controller is a problem if the guest got it while it ran.
+// TestLibvirtNVMe checks that only a hot-plugged NVMe controller prevents a protection.
 func TestLibvirtNVMe(t *testing.T) {
 	b := newBench(t)
 	const name = "dom-nvme"
 	b.must(definition.Start(b.ctx, b.h, b.changed(firmwareGuest(t, name), func(d *libvirtxml.Domain) {
-		d.Features = &libvirtxml.DomainFeatureList{ACPI: &libvirtxml.DomainFeature{}} // without it nothing can be attached
+		d.Features = &libvirtxml.DomainFeatureList{ACPI: &libvirtxml.DomainFeature{}} // Hot-plugging needs ACPI.
 		d.QEMUCommandline = &libvirtxml.DomainQEMUCommandline{Args: []libvirtxml.DomainQEMUCommandlineArg{{Value: "-device"}, {Value: "nvme,id=early,serial=1,addr=0x1c"}}}
 	})))
 	defer b.undefine(name)
@@ -230,11 +231,11 @@ func TestLibvirtNVMe(t *testing.T) {
 		return slices.ContainsFunc(list, func(p string) bool { return strings.Contains(p, "controller "+name+" was hot-plugged") })
 	}
 	if has(before, "early") || has(after, "early") || !has(after, "late") {
-		t.Errorf("%q, then %q", before, after)
+		t.Errorf("got the problems %q and then %q, want only one about the controller late", before, after)
 	}
 }
 
-// TestLibvirtOverlay: what a guest writes to shared storage is in an overlay, until that is merged.
+// TestLibvirtOverlay checks that a guest's writes to shared storage stay in an overlay until that is merged.
 func TestLibvirtOverlay(t *testing.T) {
 	b := newBench(t)
 	shared, own := b.dir+"/old-vda", b.dir+"/own"
@@ -252,7 +253,8 @@ func TestLibvirtOverlay(t *testing.T) {
 		}
 		misfits, err := preflight.CheckHost(b.ctx, b.h, needs)
 		if err != nil || overlaid != want || len(misfits) != want || want > 0 && !strings.Contains(misfits[0].String(), "is not the same file as on the guest's host") {
-			t.Errorf("to copy: %v; %d overlays; with other files of the same names: %q, %v", copyShared, overlaid, misfits, err)
+			t.Errorf("copy-shared %v: got %d overlays and the findings %q (%v), want %d of each",
+				copyShared, overlaid, misfits, err, want)
 		}
 	}
 
@@ -265,7 +267,7 @@ func TestLibvirtOverlay(t *testing.T) {
 	b.must(err)
 	for _, d := range disks {
 		if local := d.Target == "hda"; d.Shared != "" || (d.Backing == nil) != local || !local && (d.Backing.Path != b.dir+"/old-"+d.Target || d.Backing.Format != "raw") {
-			t.Errorf("with overlays: %+v, over %+v", d, d.Backing)
+			t.Errorf("got %+v on top of %+v, want an overlay on the raw image for every disk except hda", d, d.Backing)
 		}
 	}
 	var said string
@@ -281,7 +283,7 @@ func TestLibvirtOverlay(t *testing.T) {
 
 	for _, want := range [][]string{{overlays["vda"], overlays["sda"]}, nil} {
 		if merged, err := image.MergeOverlays(b.ctx, b.h, before.Name, before.UUID); err != nil || !slices.Equal(merged, want) {
-			t.Fatalf("merged: %v, %v", merged, err)
+			t.Fatalf("got the merged overlays %v (%v), want %v", merged, err, want)
 		}
 	}
 	has(5)
@@ -289,17 +291,18 @@ func TestLibvirtOverlay(t *testing.T) {
 	b.hasDisks(before.Name, images)
 	for path, want := range map[string]bool{overlays["vda"]: false, shared: true} {
 		if used, err := image.InUse(b.ctx, b.h, []string{path}, ""); err != nil || used != want {
-			t.Errorf("%s is in use: %v, %v", path, used, err)
+			t.Errorf("%s: got in use = %v (%v), want %v", path, used, err, want)
 		}
 	}
 	b.must(b.h.Destroy(b.ctx, before.Name))
 	b.hasDisks(before.Name, images)
 	if merged, err := image.MergeOverlays(b.ctx, b.h, before.Name, before.UUID); len(merged) > 0 || err != nil {
-		t.Errorf("of a guest that does not run: %v, %v", merged, err)
+		t.Errorf("got the merged overlays %v (%v) for a stopped guest, want none", merged, err)
 	}
 }
 
-// TestLibvirtOwnership: where libvirt leaves the owners of files alone, QEMU can open the files that hamgr has made for it.
+// TestLibvirtOwnership checks that QEMU can open the files that hamgr creates, even if libvirt does not change their
+// owner.
 func TestLibvirtOwnership(t *testing.T) {
 	b := newBench(t)
 	b.h.Images = virt.Images{Own: b.dir + "/own", Shared: []string{b.dir + "/old-vda"}}
@@ -324,7 +327,7 @@ func TestLibvirtOwnership(t *testing.T) {
 	b.must(b.h.Destroy(b.ctx, s.Name))
 }
 
-// configure has libvirtd run with more settings in qemu.conf until the test is over.
+// configure restarts libvirtd with additional settings in qemu.conf, and reverts that when the test ends.
 func (b *bench) configure(settings string) {
 	b.Helper()
 	const path = virt.ConfDir + "/qemu.conf"
@@ -338,8 +341,8 @@ func (b *bench) configure(settings string) {
 	})
 }
 
-// TestLibvirtBeside: a guest that is booted from copies has the variables of its firmware that came with them, and not those of its template. QEMU
-// has them as a disk that can be copied on.
+// TestLibvirtBeside checks that a guest that is booted from replicas gets its replicated UEFI variables instead of the
+// template, and that QEMU exposes them as a disk that can be replicated again.
 func TestLibvirtBeside(t *testing.T) {
 	b := newBench(t)
 	variables := bytes.Repeat([]byte("boots from the disk "), 1<<15)[:540672]
@@ -363,7 +366,7 @@ func TestLibvirtBeside(t *testing.T) {
 		list, err := image.FirmwareDisks(b.ctx, b.h, i)
 		b.must(err)
 		if len(list) != 1 || list[0].Target != image.NVRAMTarget || list[0].Size != uint64(len(variables)) || list[0].Node == "" {
-			t.Errorf("%s: beside its disks it has %+v", format, list)
+			t.Errorf("%s: got the firmware disks %+v, want only the UEFI variables, with a block node", format, list)
 		}
 		want := variables
 		if format == "qcow2" {
@@ -371,14 +374,16 @@ func TestLibvirtBeside(t *testing.T) {
 			b.must(err)
 		}
 		if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, want) {
-			t.Errorf("%s: it has other variables, %v", format, err)
+			t.Errorf("%s: got %d bytes of other UEFI variables (%v), want the %d replicated ones",
+				format, len(got), err, len(want))
 		}
 		b.must(standby.EndBooted(b.ctx, b.h, name, d.UUID))
 		b.must(b.h.WithDomain(b.ctx, name, "undefine", func(d *libvirt.Domain) error { return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM) }))
 	}
 }
 
-// TestLibvirtStandbysNVRAM: another guest of the name would start with it.
+// TestLibvirtStandbysNVRAM checks that the UEFI variables of a standby are removed with it, unless another guest uses
+// the file. A later guest with the same name would otherwise boot with them.
 func TestLibvirtStandbysNVRAM(t *testing.T) {
 	b := newBench(t)
 	b.h.Images.Own = b.dir + "/own"
@@ -391,11 +396,11 @@ func TestLibvirtStandbysNVRAM(t *testing.T) {
 	b.must(b.h.WithDomain(b.ctx, i.Name, "undefine", func(d *libvirt.Domain) error { return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM) }))
 	s := b.standby(i.XML)
 	if _, err := os.Stat(nvram); err != nil {
-		t.Errorf("the standby has none: %v", err)
+		t.Errorf("got %v, want a file with the standby's UEFI variables", err)
 	}
 	b.must(s.Discard())
 	if _, err := os.Stat(nvram); err == nil || len(definition.Recorded(b.h)) > 0 {
-		t.Errorf("left: %v, %q", err, definition.Recorded(b.h))
+		t.Errorf("got %v for the file and the records %q, want both to be removed", err, definition.Recorded(b.h))
 	}
 
 	s = b.standby(i.XML)
@@ -404,16 +409,16 @@ func TestLibvirtStandbysNVRAM(t *testing.T) {
 	defer b.h.WithDomain(b.ctx, another, "undefine", func(d *libvirt.Domain) error { return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM) })
 	b.must(s.Discard())
 	if _, err := os.Stat(nvram); err != nil {
-		t.Errorf("a new guest has lost its NVRAM with the standby of a former one: %v", err)
+		t.Errorf("got %v after Discard, want the new guest's UEFI variables to be kept", err)
 	}
 
 	b.must(definition.Start(b.ctx, b.h, i.XML))
 	b.must(definition.Record(b.ctx, b.h, i.Name))
 	b.must(b.h.Destroy(b.ctx, i.Name))
 	if gone, err := definition.UndefineFormer(b.ctx, b.h, i.Name, i.UUID); err != nil || !gone {
-		t.Errorf("the former definition is gone: %v, %v", gone, err)
+		t.Errorf("got gone = %v (%v) for the former definition, want true", gone, err)
 	}
 	if _, err := os.Stat(nvram); err != nil {
-		t.Errorf("it has taken the NVRAM of another guest with it: %v", err)
+		t.Errorf("got %v after UndefineFormer, want the other guest's UEFI variables to be kept", err)
 	}
 }

@@ -26,7 +26,7 @@ import (
 
 const patience = 30 * time.Second
 
-// bench is a libvirt to test against, and a directory.
+// bench has a connection to the libvirtd under test, and a temporary directory.
 type bench struct {
 	*testing.T
 	ctx context.Context
@@ -54,13 +54,13 @@ func (b *bench) must(err error) {
 	must(b.T, err)
 }
 
-// guest starts a guest that has firmware only, with two interfaces on br0.
+// guest starts a guest without an operating system, with two interfaces on br0.
 func (b *bench) guest(name string) virt.Info {
 	b.Helper()
 	return b.start(name, firmwareGuest(b.T, name))
 }
 
-// changed is a definition with a change.
+// changed returns a modified definition.
 func (b *bench) changed(text string, change func(*libvirtxml.Domain)) string {
 	b.Helper()
 	d, err := guestxml.Parse(text)
@@ -103,15 +103,16 @@ func (b *bench) standby(xml string) *standby.Standby {
 	return s
 }
 
-// TestLibvirtUpgraded: what hamgr needs of libvirt is loaded when it begins, as it runs on when libvirt is upgraded.
+// TestLibvirtUpgraded checks that hamgr loads libvirt's libraries when it connects, because it keeps running while
+// they are upgraded.
 func TestLibvirtUpgraded(t *testing.T) {
 	const child = "HAMGR_TEST_CHILD"
-	if os.Getenv(child) == "" { // the other tests have used all libraries
+	if os.Getenv(child) == "" { // In this process, other tests have loaded the libraries.
 		b := newBench(t)
 		cmd := exec.CommandContext(b.ctx, os.Args[0], "-test.run=^TestLibvirtUpgraded$")
 		cmd.Env = append(os.Environ(), child+"=1")
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%v: %s", err, out)
+			t.Errorf("the child process failed: %v: %s", err, out)
 		}
 		return
 	}
@@ -120,7 +121,7 @@ func TestLibvirtUpgraded(t *testing.T) {
 	must(t, err)
 	for _, library := range []string{"/libvirt.so.0", "/libvirt-qemu.so.0"} {
 		if !bytes.Contains(loaded, []byte(library)) {
-			t.Errorf("%s is not loaded yet", library)
+			t.Errorf("%s is not mapped, want it to be loaded with the first connection", library)
 		}
 	}
 }
@@ -146,7 +147,7 @@ func firmwareGuest(t *testing.T, name string) string {
 	return text
 }
 
-// copied is a guest's state in memory: a sink of the COLO stream.
+// copied receives a COLO stream, and keeps the guest's state in memory.
 type copied struct {
 	blocks []colo.Block
 	ram    [][]byte
@@ -181,7 +182,7 @@ func (c *copied) main() int {
 	return -1
 }
 
-// copyOf takes one checkpoint of a running guest, which runs on.
+// copyOf takes one checkpoint of a guest, which keeps running.
 func (b *bench) copyOf(name string) *copied {
 	b.Helper()
 	c := &copied{}
@@ -212,7 +213,7 @@ func (c *copied) restore(w io.Writer) error {
 	})
 }
 
-// query has QEMU answer a command in its own form.
+// query sends a QMP command that is given as JSON.
 func query(ctx context.Context, h *virt.Host, name, command string, out any) error {
 	var c struct {
 		Execute   string
@@ -224,7 +225,7 @@ func query(ctx context.Context, h *virt.Host, name, command string, out any) err
 	return h.Monitor(name).Execute(ctx, c.Execute, c.Arguments, out)
 }
 
-// memory is a piece of a guest's physical memory, as the guest sees it.
+// memory returns a range of a guest's physical memory, as the guest sees it.
 func (b *bench) memory(name string, at, size int) []byte {
 	b.Helper()
 	path := filepath.Join(b.dir, "memory")
@@ -241,23 +242,23 @@ func (b *bench) links() string {
 	return string(out)
 }
 
-// nothingLeft checks that a standby has gone without a trace.
+// nothingLeft checks that a standby's RAM file, process and taps are gone.
 func (b *bench) nothingLeft(s *standby.Standby) {
 	b.Helper()
 	if _, err := os.Stat(s.RAMPath); !errors.Is(err, os.ErrNotExist) {
-		b.Errorf("%s is left: %v", s.RAMPath, err)
+		b.Errorf("got %v for %s, want it to be removed", err, s.RAMPath)
 	}
 	if virt.ProcessAlive(s.PID) {
-		b.Errorf("QEMU %d is left", s.PID)
+		b.Errorf("QEMU (process %d) is still running, want it to have exited", s.PID)
 	}
 	for _, n := range s.NICs {
 		if strings.Contains(b.links(), n.Tap) {
-			b.Errorf("tap %s is left", n.Tap)
+			b.Errorf("tap %s still exists, want it to be removed", n.Tap)
 		}
 	}
 }
 
-// uriVariable says which libvirt to test against; the tests of libvirt run where it is set.
+// uriVariable is the environment variable with the URI of the libvirtd under test. The tests are skipped without it.
 const uriVariable = "HAMGR_TEST_LIBVIRT"
 
 func TestMain(m *testing.M) {
@@ -265,8 +266,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestInLab runs the tests of libvirt, those named TestLibvirt..., inside a host of a lab:
-// they start and kill guests and libvirtd.
+// TestInLab runs the tests named TestLibvirt... on a lab host, because they start and kill guests and libvirtd.
 func TestInLab(t *testing.T) {
 	if os.Getenv(uriVariable) != "" {
 		t.Skip("inside the lab already")
@@ -274,7 +274,7 @@ func TestInLab(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a host with libvirtd, about half a minute")
 	}
-	p, err := lab.Prepare(t.Context(), os.Stderr) // the first time it takes as long as the network does
+	p, err := lab.Prepare(t.Context(), os.Stderr) // The first run downloads packages, so this has no time limit.
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Minute)
 	defer cancel()
@@ -293,8 +293,8 @@ func TestInLab(t *testing.T) {
 	}
 }
 
-// addSwap gives a machine without swap some, for TestLibvirtActivate. Where that cannot be, nothing is swapped
-// out there.
+// addSwap enables a swap file for TestLibvirtActivate if the machine has no swap. If that fails, the test runs without
+// swapping.
 func addSwap(t *testing.T) {
 	if swaps, err := os.ReadFile("/proc/swaps"); err != nil || strings.Count(string(swaps), "\n") > 1 {
 		return
@@ -307,7 +307,7 @@ func addSwap(t *testing.T) {
 	}
 	t.Cleanup(func() {
 		if out, err := exec.Command("swapoff", file).CombinedOutput(); err != nil {
-			t.Errorf("%v: %s", err, out)
+			t.Errorf("swapoff: %v: %s", err, out)
 		}
 	})
 }

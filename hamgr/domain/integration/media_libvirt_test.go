@@ -14,7 +14,7 @@ func cd(path string) libvirtxml.DomainDisk {
 		ReadOnly: &libvirtxml.DomainDiskReadOnly{}, Source: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: path}}}
 }
 
-// medium is the image in a drive; empty: there is none.
+// medium returns the path of the image in a drive, or "" if the drive is empty.
 func medium(d libvirtxml.DomainDisk) string {
 	if d.Source == nil || d.Source.File == nil {
 		return ""
@@ -22,7 +22,7 @@ func medium(d libvirtxml.DomainDisk) string {
 	return d.Source.File.File
 }
 
-// TestLibvirtMissingCD: a guest is started without a CD that somebody has deleted.
+// TestLibvirtMissingCD checks that a guest starts although the image in its CD drive has been deleted.
 func TestLibvirtMissingCD(t *testing.T) {
 	b := newBench(t)
 	const name = "dom-cd"
@@ -37,7 +37,7 @@ func TestLibvirtMissingCD(t *testing.T) {
 	b.must(b.h.Destroy(b.ctx, name))
 	b.must(definition.StartDefined(b.ctx, b.h, name, ""))
 	if disks := b.look(name).Domain.Devices.Disks; len(disks) != 1 || medium(disks[0]) != "" {
-		t.Errorf("it has %+v", disks)
+		t.Errorf("got the drives %+v, want one empty drive", disks)
 	}
 	b.must(b.h.Destroy(b.ctx, name))
 	b.must(definition.Start(b.ctx, b.h, text))

@@ -12,12 +12,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
-// TestLibvirtNewestDisks: a tool removes a guest's definition and makes it anew, with another UUID, from a file of long ago.
+// TestLibvirtNewestDisks checks that hamgr notices if a tool recreates a guest's definition with another UUID and an
+// outdated image.
 func TestLibvirtNewestDisks(t *testing.T) {
 	b := newBench(t)
 	b.h.Images.Own = b.dir + "/own"
 	const name = "dom-newest"
-	longAgo, at := b.image("long-ago", 1<<20), image.LastRun{} // it is about to be protected
+	longAgo, at := b.image("long-ago", 1<<20), image.LastRun{} // The guest has never been protected.
 	look := func(keepOlder bool) apiv1.GuestDisks {
 		t.Helper()
 		g, err := image.CheckNewest(b.ctx, b.h, name, at, "h1", keepOlder)
@@ -27,7 +28,7 @@ func TestLibvirtNewestDisks(t *testing.T) {
 	before := b.diskGuest(name)
 	newest := image.FilesByTarget(before.Domain)
 	if g := look(false); g.Problem() != "" || len(g.Disks) != 3 || !g.Running {
-		t.Errorf("it runs: %+v", g)
+		t.Errorf("got %+v, want a running guest with three disks and no problem", g)
 	}
 	at = image.LastRun{Host: "h1", Generation: 3}
 	b.must(b.h.Destroy(b.ctx, name))
@@ -37,13 +38,13 @@ func TestLibvirtNewestDisks(t *testing.T) {
 		d.Devices.Disks[0].Source.File.File = longAgo
 	})))
 	if g := look(false); !strings.Contains(g.Problem(), "a different disk") || !strings.Contains(g.Problem(), newest["vda"]) {
-		t.Errorf("it was defined anew: %q", g.Problem())
+		t.Errorf("got the problem %q after the guest was redefined, want one that names its newest disk", g.Problem())
 	}
 
 	b.must(definition.StartDefined(b.ctx, b.h, name, ""))
 	for range 2 {
 		if g := look(false); !g.RunsOlder() {
-			t.Errorf("it was started from there: %+v", g)
+			t.Errorf("got %+v, want a guest that runs from older disks", g)
 		}
 	}
 	b.must(image.UseNewest(b.ctx, b.h, look(false)))
@@ -51,7 +52,7 @@ func TestLibvirtNewestDisks(t *testing.T) {
 	b.must(definition.StartDefined(b.ctx, b.h, name, ""))
 	b.hasDisks(name, newest)
 	if g := look(false); g.Problem() != "" || g.Replaced {
-		t.Errorf("it has its newest disks again: %+v", g)
+		t.Errorf("got %+v after UseNewest, want no problem and no replaced disks", g)
 	}
 
 	b.must(b.h.Destroy(b.ctx, name))
@@ -61,6 +62,6 @@ func TestLibvirtNewestDisks(t *testing.T) {
 	}
 	b.must(image.AcknowledgeReplaced(b.ctx, b.h, name))
 	if g := look(false); g.Problem() != "" || g.Replaced {
-		t.Errorf("and still does: %+v", g)
+		t.Errorf("got %+v after the acknowledgement, want no problem and no replaced disks", g)
 	}
 }

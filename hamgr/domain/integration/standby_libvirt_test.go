@@ -28,9 +28,9 @@ import (
 	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
-// TestLibvirtActivate: what was written into the RAM file while the standby waited is what
-// the guest sees, even if the kernel has swapped it out; and the guest that runs is an ordinary
-// domain in the user's words, of which no page exists twice, and which can be checkpointed again.
+// TestLibvirtActivate checks that a restored guest sees what was written to the standby's RAM file, even if the kernel
+// has swapped that out. The guest must be an ordinary domain with its user's settings, have no page twice, and support
+// further checkpoints.
 func TestLibvirtActivate(t *testing.T) {
 	b := newBench(t)
 	b.undefineAll() // A definition of an earlier test would reserve the name of the second tap.
@@ -50,19 +50,19 @@ func TestLibvirtActivate(t *testing.T) {
 	b.must(s.Settle(b.ctx))
 	t.Logf("%+v", s.Timing)
 	if got := b.memory(s.Name, at, len(pattern)); !bytes.Equal(got, pattern) {
-		t.Error("the guest does not see what is in its RAM file")
+		t.Error("got other memory in the guest, want the pattern from its RAM file")
 	}
 	b.ordinary(before, s)
 	if again := b.copyOf(s.Name); !bytes.Equal(again.ram[again.main()][at:][:len(pattern)], pattern) {
-		t.Error("the restored guest's next replica is not like it")
+		t.Error("got other memory in the next checkpoint, want the pattern from the RAM file")
 	}
 	b.sameCPU(before, s.Name)
 	if n := b.ownPages(s.PID); n > 0 {
-		t.Errorf("%d KiB of the restored guest's memory exist twice", n)
+		t.Errorf("got %d KiB of private copies of the guest's memory, want none", n)
 	}
 	b.must(s.Discard())
 	if i := b.look(s.Name); i.State != "running" {
-		t.Errorf("%s after Discard of a standby that was let run", i.State)
+		t.Errorf("got the state %s after Discard of an activated standby, want running", i.State)
 	}
 	b.must(b.h.Destroy(b.ctx, s.Name))
 	b.persists(s)
@@ -78,7 +78,7 @@ func (b *bench) undefineAll() {
 	}))
 }
 
-// fill gives a standby the guest's memory.
+// fill writes the guest's memory to a standby's RAM file.
 func (b *bench) fill(s *standby.Standby, c *copied) {
 	b.Helper()
 	ram, err := os.OpenFile(s.RAMPath, os.O_RDWR, 0)
@@ -87,7 +87,7 @@ func (b *bench) fill(s *standby.Standby, c *copied) {
 	b.must(errors.Join(err, ram.Close()))
 }
 
-// swapOut has the kernel swap out what is in a RAM file, where there is swap.
+// swapOut makes the kernel swap out a RAM file, if the host has swap.
 func (b *bench) swapOut(path string) {
 	b.Helper()
 	f, err := os.Open(path)
@@ -100,7 +100,7 @@ func (b *bench) swapOut(path string) {
 	defer unix.Munmap(m)
 	sum := 0
 	for at := 0; at < len(m); at += 4096 {
-		sum += int(m[at]) // the kernel looks at pages that are mapped here
+		sum += int(m[at]) // MADV_PAGEOUT affects only the pages that this process has mapped.
 	}
 	b.must(unix.Madvise(m, unix.MADV_PAGEOUT))
 	swaps, err := os.ReadFile("/proc/swaps")
@@ -108,7 +108,7 @@ func (b *bench) swapOut(path string) {
 	b.Logf("swapped out (%d):\n%s", sum, swaps)
 }
 
-// ownPages are the KiB of a process's RAM that are not the file's (proc_pid_smaps(5)).
+// ownPages returns how many KiB of a QEMU's guest memory are private copies; see proc_pid_smaps(5).
 func (b *bench) ownPages(pid int) (kib int) {
 	b.Helper()
 	smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid))
@@ -127,7 +127,7 @@ func (b *bench) ownPages(pid int) (kib int) {
 	return kib
 }
 
-// quietWhileWaiting: a waiting standby does not write to its memory, and its XML and state can be had.
+// quietWhileWaiting checks that a waiting standby does not write to its memory, and that it can be inspected.
 func (b *bench) quietWhileWaiting(s *standby.Standby) {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, 20*time.Second)
@@ -137,14 +137,14 @@ func (b *bench) quietWhileWaiting(s *standby.Standby) {
 	b.must(err)
 	b.Logf("looked up in %s: %s (%s), PID %d", time.Since(start).Round(time.Microsecond), i.State, i.Reason, i.PID)
 	if i.State != "waiting" || i.Running() || i.PID != s.PID {
-		b.Errorf("a waiting standby is %s, PID %d", i.State, i.PID)
+		b.Errorf("got the state %s and the PID %d, want waiting and %d", i.State, i.PID, s.PID)
 	}
 	if ram, err := os.ReadFile(s.RAMPath); err != nil || len(bytes.Trim(ram, "\x00")) > 0 {
-		b.Errorf("the standby has written to its memory (%v)", err)
+		b.Errorf("got data in the standby's memory (%v), want only zeros", err)
 	}
 	for i, n := range s.NICs { // The owner has named the second tap.
 		if n.Bridge != "br0" || !strings.HasPrefix(n.Tap, []string{hostnet.TapPrefix, "uplink7"}[i]) {
-			b.Errorf("interface %+v", n)
+			b.Errorf("got the interface %+v, want it on br0 with the expected tap name", n)
 		}
 	}
 }
@@ -153,15 +153,15 @@ func (b *bench) ordinary(before virt.Info, s *standby.Standby) {
 	b.Helper()
 	i := b.look(s.Name)
 	if i.State != "running" || i.UUID != before.UUID || i.QEMUVersion == "" || i.PID != s.PID || len(i.NICs) != 2 {
-		b.Errorf("after Activate: %+v", i)
+		b.Errorf("got %+v after Activate, want the same running guest with two interfaces", i)
 	}
 	if p := preflight.ProtectionProblems(b.ctx, b.h, i); len(p) > 0 {
-		b.Errorf("cannot be protected again: %q", p)
+		b.Errorf("got the problems %q for the restored guest, want none", p)
 	}
 	for _, n := range i.NICs {
 		for line := range strings.Lines(b.links()) {
 			if strings.HasPrefix(line, n.Tap) && !strings.Contains(line, "UP") {
-				b.Errorf("not up: %s", line)
+				b.Errorf("got the link %s, want it to be up", line)
 			}
 		}
 	}
@@ -170,24 +170,24 @@ func (b *bench) ordinary(before virt.Info, s *standby.Standby) {
 	b.userWords(plain)
 }
 
-// userWords checks a definition against firmwareGuest.
+// userWords checks that a definition has the settings of firmwareGuest, without hamgr's changes.
 func (b *bench) userWords(xml string) {
 	b.Helper()
 	d, err := guestxml.Parse(xml)
 	b.must(err)
 	if d.Metadata != nil || d.MemoryBacking != nil {
-		b.Errorf("hamgr's words are left: %s", xml)
+		b.Errorf("got %s, want neither hamgr's metadata nor its memory backing", xml)
 	}
 	if d.CPU == nil || d.CPU.Mode != "host-model" || len(d.CPU.Features) > 0 {
-		b.Errorf("the CPU is not in the user's words: %s", xml)
+		b.Errorf("got %s, want a host-model CPU without features", xml)
 	}
 	n := d.Devices.Interfaces
 	if n[1].Target == nil || n[1].Target.Dev != "uplink7" || n[0].Target != nil {
-		b.Errorf("names of taps: %+v, %+v", n[0].Target, n[1].Target)
+		b.Errorf("got the taps %+v and %+v, want no name and uplink7", n[0].Target, n[1].Target)
 	}
 }
 
-// sameCPU checks that a domain has the very CPU of a guest.
+// sameCPU checks that a domain has exactly the same CPU as a guest.
 func (b *bench) sameCPU(guest virt.Info, name string) {
 	b.Helper()
 	i, err := b.h.Inspect(b.ctx, name)
@@ -197,12 +197,13 @@ func (b *bench) sameCPU(guest virt.Info, name string) {
 	want, err := xml.Marshal(guest.Domain.CPU)
 	b.must(err)
 	if !bytes.Equal(is, want) {
-		b.Errorf("%s has the CPU\n%s, and the guest had\n%s", name, is, want)
+		b.Errorf("%s: got the CPU\n%s\nwant\n%s", name, is, want)
 	}
 }
 
-// TestLibvirtCPUStays: a guest keeps the CPU that QEMU gave it, whatever its XML says: another host would make something
-// else of host-model, and a named model may lack features here. Its name is one that libvirt writes in its own way in places.
+// TestLibvirtCPUStays checks that a standby gets the CPU that QEMU gave the guest. Another host would expand
+// host-model differently, and a named model may lack features here. The guest's name contains characters that libvirt
+// escapes in some places.
 func TestLibvirtCPUStays(t *testing.T) {
 	b := newBench(t)
 	for _, cpu := range []libvirtxml.DomainCPU{
@@ -212,10 +213,10 @@ func TestLibvirtCPUStays(t *testing.T) {
 		const name = `R&D's <"cpu">`
 		before := b.start(name, b.changed(firmwareGuest(t, name), func(d *libvirtxml.Domain) { d.CPU, d.Clock = &cpu, &libvirtxml.DomainClock{Offset: "localtime"} }))
 		if !strings.Contains(before.XML, `<clock offset="timezone" timezone="`) {
-			t.Errorf("other hosts start it with its clock in another time zone: %s", before.XML)
+			t.Errorf("got %s, want a clock with an explicit time zone", before.XML)
 		}
 		if cpu := before.Domain.CPU; cpu.Check != "full" || len(cpu.Features) == 0 {
-			t.Errorf("libvirt does not say what CPU the guest has: %+v", cpu)
+			t.Errorf("got the CPU %+v from libvirt, want an expanded one with check=full", cpu)
 		}
 		needs, err := preflight.NeedsOf(b.ctx, b.h, before, false)
 		b.must(err)
@@ -224,7 +225,7 @@ func TestLibvirtCPUStays(t *testing.T) {
 			b.must(err)
 			list, err := preflight.CheckCPU(c, d, "")
 			if len(list) > 0 {
-				t.Errorf("its own host does not fit: %q", list)
+				t.Errorf("got the findings %q about the guest's own host, want none", list)
 			}
 			return err
 		}))
@@ -235,7 +236,7 @@ func TestLibvirtCPUStays(t *testing.T) {
 		own, err := before.Definition()
 		b.must(err)
 		if d, err := guestxml.Parse(own); err != nil || d.CPU.Mode != cpu.Mode || d.CPU.Check == "full" || len(d.CPU.Features) > 0 {
-			t.Errorf("the definition is not in the user's words: %+v, %v", d.CPU, err)
+			t.Errorf("got the CPU %+v (%v) in the definition, want the user's %+v", d.CPU, err, cpu)
 		}
 	}
 }
@@ -243,9 +244,9 @@ func TestLibvirtCPUStays(t *testing.T) {
 func (b *bench) persists(s *standby.Standby) {
 	b.Helper()
 	i := b.look(s.Name)
-	// How it ended is libvirt's to word: a standby ended in mid-restore has "failed".
+	// The reason varies: libvirt reports "failed" for a standby that was stopped during a restore.
 	if i.State != "shut off" {
-		b.Errorf("%s, end %d", i.State, i.End)
+		b.Errorf("got the state %s (end %d), want shut off", i.State, i.End)
 	}
 	b.userWords(i.XML)
 	b.undefine(s.Name)
@@ -255,11 +256,11 @@ func (b *bench) undefine(name string) {
 	b.Helper()
 	b.must(b.h.WithDomain(b.ctx, name, "undefine", func(d *libvirt.Domain) error { return d.Undefine() }))
 	if _, err := b.h.Lookup(b.ctx, name); !errors.Is(err, virt.ErrNoDomain) {
-		b.Errorf("after undefine: %v", err)
+		b.Errorf("got %v after undefining the guest, want ErrNoDomain", err)
 	}
 }
 
-// TestLibvirtDiscard: nothing of a standby is left, and the user's definition is.
+// TestLibvirtDiscard checks that Discard removes the standby completely, and keeps the user's definition.
 func TestLibvirtDiscard(t *testing.T) {
 	b := newBench(t)
 	before := b.guest("dom-discard")
@@ -274,8 +275,8 @@ func TestLibvirtDiscard(t *testing.T) {
 	b.persists(s)
 }
 
-// TestLibvirtBadStream: a stream that QEMU does not take, or that breaks off, is an error
-// with libvirt's reason, and nothing is left.
+// TestLibvirtBadStream checks that an invalid or truncated stream makes Activate fail, and that Discard then removes
+// the standby.
 func TestLibvirtBadStream(t *testing.T) {
 	b := newBench(t)
 	before := b.guest("dom-bad")
@@ -290,17 +291,18 @@ func TestLibvirtBadStream(t *testing.T) {
 		err := s.Activate(b.ctx, write)
 		t.Logf("%s: %v", name, err)
 		if err == nil || name == "broken" && !errors.Is(err, broken) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want an error, which wraps that of the writer if there is one", name, err)
 		}
 		b.must(s.Discard())
 		b.nothingLeft(s)
 	}
 	if _, err := b.h.Lookup(b.ctx, before.Name); !errors.Is(err, virt.ErrNoDomain) {
-		t.Errorf("left: %v", err)
+		t.Errorf("got %v after Discard, want ErrNoDomain", err)
 	}
 }
 
-// TestLibvirtCleanStale: what waits is ended, and nothing else. A guest of the user's that runs is not touched.
+// TestLibvirtCleanStale checks that CleanStale destroys waiting standbys and trials, and leaves a user's running guest
+// alone.
 func TestLibvirtCleanStale(t *testing.T) {
 	b := newBench(t)
 	before := b.guest("dom-stale")
@@ -308,7 +310,7 @@ func TestLibvirtCleanStale(t *testing.T) {
 	b.must(b.h.Destroy(b.ctx, before.Name))
 	s := b.standby(before.XML)
 	if _, err := standby.Prepare(b.ctx, b.h, standby.Spec{XML: user.XML}); !errors.Is(err, virt.ErrBusy) {
-		t.Errorf("a standby of a guest that runs here: %v", err)
+		t.Errorf("got %v for the standby of a guest that runs here, want ErrBusy", err)
 	}
 	tried := strings.Replace(before.XML, before.UUID, "0d1f2a3b-98f6-40c2-bc7a-8ceeb54e746e", 1)
 	trial, err := guestxml.ReadTree(b.changed(tried, func(d *libvirtxml.Domain) { d.Name, d.Devices.Interfaces = "dom-tried", nil }))
@@ -317,16 +319,16 @@ func TestLibvirtCleanStale(t *testing.T) {
 	b.must(b.h.CreatePaused(b.ctx, "dom-tried", "trial", trial.String()))
 	b.must(standby.CleanStale(b.ctx, b.h))
 	if _, err := b.h.Lookup(b.ctx, "dom-tried"); !errors.Is(err, virt.ErrNoDomain) {
-		t.Errorf("a trial whose process has ended is left: %v", err)
+		t.Errorf("got %v for the trial of an earlier daemon, want ErrNoDomain", err)
 	}
 	select {
 	case <-s.Ended():
 	case <-time.After(patience):
-		t.Fatal("the standby lives on")
+		t.Fatal("the standby is still waiting, want it to be destroyed")
 	}
 	b.nothingLeft(s)
 	if i := b.look(user.Name); i.PID != user.PID || i.State != "running" {
-		t.Errorf("the user's guest: %+v", i)
+		t.Errorf("got %+v, want the user's guest to keep running with the PID %d", i, user.PID)
 	}
 	b.must(s.Discard())
 }
@@ -337,8 +339,8 @@ func (b *bench) guestLike(i virt.Info, name string) virt.Info {
 	return b.start(name, b.changed(i.XML, func(d *libvirtxml.Domain) { d.Name, d.UUID, d.Devices.Interfaces = name, "", nil }))
 }
 
-// TestLibvirtSpanningTree: a standby hears nothing while it waits. When it is let run, it has its network at once, also
-// at a bridge that makes new ports wait.
+// TestLibvirtSpanningTree checks that a waiting standby receives no frames, and that the restored guest receives them
+// immediately, even on a bridge that blocks new ports at first.
 func TestLibvirtSpanningTree(t *testing.T) {
 	b := newBench(t)
 	b.spanningTree("br0")
@@ -349,7 +351,7 @@ func TestLibvirtSpanningTree(t *testing.T) {
 	for _, n := range s.NICs {
 		b.awaitForwarding(n.Tap)
 		if b.hears(n.Tap) {
-			t.Errorf("%s hears what is sent, while the standby waits", n.Tap)
+			t.Errorf("%s received a frame, want none while the standby waits", n.Tap)
 		}
 	}
 	b.fill(s, c)
@@ -357,22 +359,22 @@ func TestLibvirtSpanningTree(t *testing.T) {
 	for _, n := range s.NICs {
 		b.must(input.Clear([]string{n.Tap}))
 		if state := portState(n.Tap); state != forwarding {
-			t.Errorf("the guest runs, and its port %s is in state %d", n.Tap, state)
+			t.Errorf("port %s: got the state %d, want forwarding", n.Tap, state)
 		}
 		if !b.hears(n.Tap) {
-			t.Errorf("the guest runs, and %s hears nothing", n.Tap)
+			t.Errorf("%s received no frame, want one once the guest runs", n.Tap)
 		}
 	}
 	b.must(b.h.Destroy(b.ctx, s.Name))
 }
 
-// spanningTree turns it on, with the shortest wait that the kernel has: two seconds, twice.
+// spanningTree enables STP with the kernel's shortest forward delay, which blocks a new port for 4 s.
 func (b *bench) spanningTree(bridge string) {
 	b.Helper()
 	set := func(on string) {
 		out, err := exec.Command("ip", "link", "set", bridge, "type", "bridge", "forward_delay", "200", "stp_state", on).CombinedOutput()
 		if err != nil {
-			b.Errorf("%v: %s", err, out)
+			b.Errorf("configure the spanning tree: %v: %s", err, out)
 		}
 	}
 	set("1")
@@ -381,7 +383,7 @@ func (b *bench) spanningTree(bridge string) {
 
 const forwarding = 3 // BR_STATE_FORWARDING, include/uapi/linux/if_bridge.h
 
-// awaitForwarding looks at a port whenever the kernel tells of a change of any link.
+// awaitForwarding waits until a port forwards. It checks the port whenever the kernel reports a change of a link.
 func (b *bench) awaitForwarding(tap string) {
 	b.Helper()
 	changed, done := make(chan netlink.LinkUpdate, 1), make(chan struct{})
@@ -391,15 +393,15 @@ func (b *bench) awaitForwarding(tap string) {
 		select {
 		case <-changed:
 		case <-b.ctx.Done():
-			b.Fatalf("%s is still no forwarding port, but in state %d", tap, portState(tap))
+			b.Fatalf("port %s: got the state %d, want forwarding", tap, portState(tap))
 		}
 	}
 }
 
 func portState(tap string) uint64 { return sysfile.Number("/sys/class/net/"+tap+"/brport", "state") }
 
-// hears sends a frame to everybody on br0, and says whether it came to the tap. The kernel delivers it before the call
-// returns.
+// hears broadcasts a frame on br0, and reports whether it has reached the tap. The kernel delivers the frame before
+// the write returns.
 func (b *bench) hears(tap string) bool {
 	b.Helper()
 	open := func(dev string, protocol uint16) int {

@@ -17,8 +17,8 @@ import (
 
 var named = regexp.MustCompile(`<([a-zA-Z]+)/?>`)
 
-// TestLibvirtAdvice: a guest without the elements that the reasons name can be protected. libvirt puts some elements back as long as
-// there are others.
+// TestLibvirtAdvice checks that a guest can be protected once the elements that the findings name are removed. That
+// needs a real libvirt, which adds some elements again.
 func TestLibvirtAdvice(t *testing.T) {
 	b := newBench(t)
 	const name = "dom-advice"
@@ -37,27 +37,28 @@ func TestLibvirtAdvice(t *testing.T) {
 		text = strings.Replace(text, change[0], change[1], 1)
 		text, problems := define(text)
 		if len(problems) == 0 {
-			t.Errorf("%s: there is nothing wrong with %s", what, text)
+			t.Errorf("%s: got no problem, want one for %s", what, text)
 		}
 		t.Logf("%s: %q", what, problems)
 		for _, element := range named.FindAllStringSubmatch(strings.Join(problems, " "), -1) {
 			text = regexp.MustCompile(`(?s)<`+element[1]+`(\s[^>]*)?(/>|>.*?</`+element[1]+`>)`).ReplaceAllString(text, "")
 		}
 		if text, problems = define(text); len(problems) > 0 {
-			t.Errorf("%s: the advice was followed, and: %q\n%s", what, problems, text)
+			t.Errorf("%s: got the problems %q after following the advice, want none:\n%s", what, problems, text)
 		}
 	}
 }
 
-// TestLibvirtTry: what only libvirt and QEMU know keeps a guest from being promised a backup, or a boot there. A trial takes no huge pages, and leaves nothing.
+// TestLibvirtTry checks that trials find the problems that only libvirt and QEMU can detect. A trial must use no huge
+// pages, and leave no domain behind.
 func TestLibvirtTry(t *testing.T) {
 	b := newBench(t)
 	guest := b.guest("dom-try")
 	blocks := preflight.RAMBlocks(b.ctx, b.h, guest.Name)
 	if len(blocks) < 2 {
-		t.Errorf("QEMU has %v", blocks)
+		t.Errorf("got the RAM blocks %v, want at least two", blocks)
 	}
-	b.must(b.h.Destroy(b.ctx, guest.Name)) // here is the other host
+	b.must(b.h.Destroy(b.ctx, guest.Name)) // From now on, this host plays the backup host.
 	serial := func(to libvirtxml.DomainChardevSource) func(*libvirtxml.Domain) {
 		return func(d *libvirtxml.Domain) { d.Devices.Serials = []libvirtxml.DomainSerial{{Source: &to}} }
 	}
@@ -74,7 +75,7 @@ func TestLibvirtTry(t *testing.T) {
 		name   string
 		try    func(standby.Spec) error
 		change func(d *libvirtxml.Domain)
-		want   string // part of the reason; empty: it starts
+		want   string // part of the error; empty if the trial succeeds
 	}{
 		{"as it is", replica, func(*libvirtxml.Domain) {}, ""},
 		{"another host's address", replica, serial(libvirtxml.DomainChardevSource{
@@ -104,12 +105,12 @@ func TestLibvirtTry(t *testing.T) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 		if _, err := b.h.Inspect(b.ctx, guest.Name); err == nil {
-			t.Errorf("%s: the trial is left", c.name)
+			t.Errorf("%s: the trial still exists, want it to be removed", c.name)
 		}
 	}
 }
 
-// TestLibvirtMisfits: a host can take its own guest back, and says what it lacks for others.
+// TestLibvirtMisfits checks that a host accepts its own guest, and reports what it lacks for modified ones.
 func TestLibvirtMisfits(t *testing.T) {
 	b := newBench(t)
 	guest := b.guest("dom-fit")
@@ -142,7 +143,7 @@ func TestLibvirtMisfits(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(d *libvirtxml.Domain, n *preflight.Needs)
-		want   string // part of the only reason; empty: it fits
+		want   string // part of the only finding; empty if there is none
 	}{
 		{"as it is", func(*libvirtxml.Domain, *preflight.Needs) {}, ""},
 		{"started anew", func(_ *libvirtxml.Domain, n *preflight.Needs) { n.QEMUVersion = "" }, ""},
@@ -203,8 +204,8 @@ func TestLibvirtMisfits(t *testing.T) {
 	}
 }
 
-// TestLibvirtCPU compares CPUs as with KVM, which this host has not: with what QEMU emulates, and with the
-// host's own.
+// TestLibvirtCPU compares a guest's CPU with QEMU's emulated CPU and with the physical one, because the lab has no
+// KVM.
 func TestLibvirtCPU(t *testing.T) {
 	b := newBench(t)
 	cpu, err := preflight.HostCPU(b.ctx, b.h)

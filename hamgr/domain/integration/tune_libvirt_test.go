@@ -18,7 +18,8 @@ import (
 //go:embed testdata/virt-install.xml
 var byVirtInstall string
 
-// ofDebian is a guest as virt-install makes it of a Debian, with 64 MiB, and without SPICE, of which QEMU lacks the module in the lab.
+// ofDebian returns the definition that virt-install creates for Debian, with 64 MiB. It omits SPICE, because the lab's
+// QEMU lacks that module.
 func ofDebian(name string) string {
 	return strings.NewReplacer("<name>debian</name>", "<name>"+name+`</name><memory unit='MiB'>64</memory>
     <metadata><libosinfo:libosinfo xmlns:libosinfo="http://libosinfo.org/xmlns/libvirt/domain/1.0"><libosinfo:os id="http://debian.org/debian/13"/></libosinfo:libosinfo></metadata>
@@ -46,35 +47,37 @@ func (b *bench) defineFor(t *testing.T, name, text string) (defined func() strin
 	}
 }
 
-// TestLibvirtTune: libvirt takes the better definition and starts the guest with it, says the same of it as hamgr has written, and has the former one after --undo.
+// TestLibvirtTune checks that libvirt accepts a tuned definition, starts the guest with it, and has the original
+// definition again after an undo.
 func TestLibvirtTune(t *testing.T) {
 	b := newBench(t)
 	const name = "debian"
 	defined := b.defineFor(t, name, ofDebian(name))
 	before := defined()
 	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TunePreview, standby.TryTuned); err != nil || len(got.Changes) != 6 || got.Done || defined() != before {
-		t.Fatalf("only looked at: %+v, %v", got, err)
+		t.Fatalf("got %+v (%v) from the preview, want 6 changes and an unchanged definition", got, err)
 	}
 	if got, percent, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil || len(got.Changes) != 6 || len(got.LeftOut) > 0 || !got.Done || percent != 50 {
-		t.Fatalf("tuned: %+v, %d, %v", got, percent, err)
+		t.Fatalf("got %+v and %d%% (%v), want 6 applied changes and 50%%", got, percent, err)
 	}
 	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil || len(got.Changes) > 0 || got.Done {
-		t.Errorf("tuned again: %+v, %v", got, err)
+		t.Errorf("got %+v (%v) from a second tuning, want no changes", got, err)
 	}
 	b.must(b.h.StartDomain(b.ctx, name, libvirt.DOMAIN_NONE, nil))
 	if slow := guestxml.SlowDevices(b.look(name).Domain); len(slow) > 0 {
-		t.Errorf("it runs with %+v", slow)
+		t.Errorf("got the slow devices %+v, want none", slow)
 	}
 	b.must(b.h.Destroy(b.ctx, name))
 	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneUndo, standby.TryTuned); err != nil || len(got.Changes) != 6 || len(got.Left) > 0 || !got.Done {
-		t.Errorf("taken back: %+v, %v", got, err)
+		t.Errorf("got %+v (%v) from the undo, want 6 reverted changes", got, err)
 	}
 	if after := defined(); after != before {
-		t.Errorf("it was\n%s\nand is\n%s", before, after)
+		t.Errorf("got after the undo:\n%s\nwant:\n%s", after, before)
 	}
 }
 
-// TestLibvirtTuneOtherQEMU: the first and the last change, which this QEMU refuses, are left out, and the guest starts. It runs while its definition is tried.
+// TestLibvirtTuneOtherQEMU checks that the changes that QEMU rejects are left out, so that the guest still starts. The
+// guest is running during the trials.
 func TestLibvirtTuneOtherQEMU(t *testing.T) {
 	b := newBench(t)
 	const name = "dom-other"
@@ -88,13 +91,13 @@ exec /usr/bin/qemu-system-x86_64 "$@"
 	b.must(b.h.StartDomain(b.ctx, name, libvirt.DOMAIN_NONE, nil))
 	got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned)
 	if err != nil || !got.Done || len(got.Changes) != 4 || len(got.LeftOut) != 2 || !strings.Contains(got.LeftOut[0].Why, "max_ports' not found") || !strings.Contains(got.LeftOut[1].Why, "disable-modern' not found") {
-		t.Errorf("tuned: %+v, %v", got, err)
+		t.Errorf("got %+v (%v), want 4 applied changes, without max_ports and disable-modern", got, err)
 	}
 	if strings.Contains(defined(), "disable-modern") {
-		t.Errorf("it would not start: %s", defined())
+		t.Errorf("got %s, want no disable-modern, which this QEMU rejects", defined())
 	}
 	if running, err := b.h.Running(b.ctx); err != nil || len(running) != 1 {
-		t.Errorf("%q run, %v", running, err)
+		t.Errorf("got the running domains %q (%v), want only the guest", running, err)
 	}
 	b.must(b.h.Destroy(b.ctx, name))
 	b.must(b.h.StartDomain(b.ctx, name, libvirt.DOMAIN_NONE, nil))

@@ -33,7 +33,7 @@ func TestMissingFirmwareConfigFile(t *testing.T) {
 	}
 }
 
-// fakeSys is a host's /sys with these files.
+// fakeSys returns a sysfs tree with the given files.
 func fakeSys(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -45,7 +45,8 @@ func fakeSys(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// TestDevicesToStart: the device at the same place has to be the same, and nobody's.
+// TestDevicesToStart checks that a PCI device must have the same address and model on this host, and must not be in
+// use.
 func TestDevicesToStart(t *testing.T) {
 	const gpu = "0000:41:00.0"
 	sys := fakeSys(t, map[string]string{"bus/pci/devices/" + gpu + "/vendor": "0x10de", "bus/pci/devices/" + gpu + "/device": "0x20f1"})
@@ -58,7 +59,7 @@ func TestDevicesToStart(t *testing.T) {
 		want       string
 	}{
 		{sys, "10de:20f1", nil, "[]"},
-		{sys, "", nil, "[]"}, // a host of an older version does not say it
+		{sys, "", nil, "[]"}, // An older host does not send the model.
 		{sys, "10de:1eb8", nil, "[its PCI device " + gpu + " is 10de:20f1, but the guest uses 10de:1eb8]"},
 		{sys, "10de:20f1", map[string]string{gpu: "web1"}, "[its domain web1 is using PCI device " + gpu + ", which the guest needs]"},
 		{t.TempDir(), "10de:20f1", nil, "[it has no PCI device " + gpu + ", which the guest uses]"},
@@ -69,7 +70,8 @@ func TestDevicesToStart(t *testing.T) {
 	}
 }
 
-// TestStartsFromCopies: a backup needs the files that a guest reads, and not its disks where its host has them. A guest that runs nowhere needs these, too.
+// TestStartsFromCopies checks that a backup host needs the files that a guest only reads, but not its writable disks.
+// A guest that runs nowhere needs those too.
 func TestStartsFromCopies(t *testing.T) {
 	i := virt.Info{Domain: domainFromXML(t, "<devices>"+bootedDisk+"</devices>")}
 	for _, c := range []struct {
@@ -77,12 +79,12 @@ func TestStartsFromCopies(t *testing.T) {
 		want  int
 	}{{i.StartNeeds("h1"), 0}, {Needs{XML: i.XML}, 1}} {
 		if list, err := checkFiles(t.Context(), &virt.Host{}, i.Domain, c.needs); err != nil || len(list) != c.want {
-			t.Errorf("%q, %v", list, err)
+			t.Errorf("got the findings %q (%v), want %d", list, err, c.want)
 		}
 	}
 }
 
-// TestUSBDevices: a host can boot a guest only if it has the USB devices that the guest has to have.
+// TestUSBDevices checks that a host can boot a guest only if it has the guest's mandatory USB devices.
 func TestUSBDevices(t *testing.T) {
 	const dev = "bus/usb/devices/1-2/"
 	sys := fakeSys(t, map[string]string{dev + "idVendor": "0951", dev + "idProduct": "16ae", dev + "busnum": "1", dev + "devnum": "4"})
@@ -101,7 +103,7 @@ func TestUSBDevices(t *testing.T) {
 	}
 }
 
-// TestSameFile compares a file with that of another host, of which a File is all that is known.
+// TestSameFile compares a local file with another host's description of it.
 func TestSameFile(t *testing.T) {
 	const large = checksumPieces*checksumPieceSize + 12345
 	write := func(name, text string, at int64) string {
@@ -137,15 +139,15 @@ func TestSameFile(t *testing.T) {
 		{"not read in time there", File{Size: 9, Inode: 1, Modified: 1}, small, true},
 	} {
 		if same, err := s.same(c.there, c.here); same != c.same || err != nil {
-			t.Errorf("%s: %v, %v", c.name, same, err)
+			t.Errorf("%s: got same = %v (%v), want %v", c.name, same, err, c.same)
 		}
 	}
 	if _, err := s.same(File{}, small+".none"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a file that is missing: %v", err)
+		t.Errorf("got %v for a missing file, want fs.ErrNotExist", err)
 	}
 }
 
-// TestReadOnce: a file is read again when it has changed, and not before.
+// TestReadOnce checks that a file is read again only after it has changed.
 func TestReadOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "seed.iso")
 	var s checksumCache
@@ -158,19 +160,18 @@ func TestReadOnce(t *testing.T) {
 		return f.Sum
 	}
 	first := sum("one")
-	s.byVersion(func(key, _ any) bool {
+	for key := range s.byVersion {
 		s.byVersion[key] = func() (string, error) { return "remembered", nil }
-		return true
-	})
+	}
 	if again := sum(""); again != "remembered" {
-		t.Errorf("read again: %s, before %s", again, first)
+		t.Errorf("got the checksum %s for an unchanged file, want the cached one", again)
 	}
 	if changed := sum("three"); changed == "remembered" || changed == first {
-		t.Errorf("it has changed, and its sum is %s", changed)
+		t.Errorf("got the checksum %s for a changed file, want a new one", changed)
 	}
 }
 
-// TestWithoutFile: what helps a guest that runs when a file is gone depends on what it is for.
+// TestWithoutFile checks that the advice about a deleted file depends on how the running guest uses it.
 func TestWithoutFile(t *testing.T) {
 	d, err := guestxml.Parse(`<domain><name>g 1</name><os><kernel>/srv/vmlinuz</kernel></os><devices>
 		<disk type="file" device="cdrom"><source file="/srv/seed.iso"/><target dev="hda"/></disk>
@@ -182,7 +183,7 @@ func TestWithoutFile(t *testing.T) {
 		"/srv/vmlinuz":  "restore the file, or remove it from the guest's definition (virsh edit) and restart the guest",
 	} {
 		if got := detachAdvice(d, path); got != want {
-			t.Errorf("%s: %s", path, got)
+			t.Errorf("%s: got %q, want %q", path, got, want)
 		}
 	}
 	here := filepath.Join(t.TempDir(), "data.raw")
@@ -190,6 +191,6 @@ func TestWithoutFile(t *testing.T) {
 	d.OS.Kernel, d.Devices.Disks[1].Source.File.File = "", here
 	gone := MissingFiles(t.Context(), virt.Info{Domain: d})
 	if len(gone) != 1 || gone[0] != "/srv/seed.iso, which the guest uses, no longer exists; eject it: virsh change-media 'g 1' hda --eject" {
-		t.Errorf("gone: %q", gone)
+		t.Errorf("got the warnings %q, want one with the advice to eject /srv/seed.iso", gone)
 	}
 }

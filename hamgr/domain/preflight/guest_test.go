@@ -2,7 +2,7 @@ package preflight
 
 import "testing"
 
-// TestEndJob: the job's name says which command ends it.
+// TestEndJob checks that the command to abort a block job is derived from the job's name.
 func TestEndJob(t *testing.T) {
 	for job, want := range map[string]string{
 		"copy-vda-libvirt-1-format":   "virsh blockjob web1 vda --abort",

@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// TestMemoryToStart: a guest needs its memory in pages of its kind, on the NUMA nodes that it is bound to.
+// TestMemoryToStart checks that a guest needs free pages of its own size, on the NUMA nodes that it is bound to.
 func TestMemoryToStart(t *testing.T) {
 	sys := fakeSys(t, map[string]string{
 		"kernel/mm/hugepages/hugepages-2048kB/free_hugepages":                    "600",

@@ -7,7 +7,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// TestBlocksOfOtherSizes: a standby whose firmware has another size could not be restored.
+// TestBlocksOfOtherSizes checks that a standby is refused if its firmware has another size, because the restore would
+// fail.
 func TestBlocksOfOtherSizes(t *testing.T) {
 	here := parseBlocks(`              Block Name    PSize              Offset               Used              Total                HVA  RO
                   pc.ram    4 KiB  0x0000000000000000 0x0000000008000000 0x0000000008000000 0x00007f2b3be00000  rw
@@ -16,7 +17,7 @@ func TestBlocksOfOtherSizes(t *testing.T) {
                             4 KiB  0x0000000008000000 0x0000000000040000 0x0000000000040000 0x00007f2b5be00000  ro
 `)
 	if len(here) != 3 {
-		t.Fatalf("%+v", here)
+		t.Fatalf("got the blocks %+v, want three", here)
 	}
 	if got, want := here["pc.ram"].Address, uint64(0x7f2b3be00000); got != want {
 		t.Errorf("got address %#x, want %#x", got, want)
@@ -34,7 +35,7 @@ func TestBlocksOfOtherSizes(t *testing.T) {
 	} {
 		err := compareBlocks([]apiv1.Block{{Name: c.name, Size: c.size}}, here)
 		if fits := err == nil; fits != c.fits || !fits && !strings.Contains(err.Error(), c.name) {
-			t.Errorf("%s of %d KiB: %v", c.name, c.size>>10, err)
+			t.Errorf("%s of %d KiB: got %v, want fits = %v", c.name, c.size>>10, err, c.fits)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestUnsuited: files as people save them.
+// TestUnsuited checks that risky settings are found in the forms in which people write them.
 func TestUnsuited(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "", "# lock_manager = \"lockd\"\n": "", "#lock_manager = \"lockd\" ; lock_manager = \"lockd\"\n": "", "lock_manager = \"nop\"": "",
@@ -27,10 +27,10 @@ func TestUnsuited(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, confFiles[len(text)%len(confFiles)]), []byte(text), 0o600))
 		list, err := checkLibvirtSettings(dir)
 		if got := fmt.Sprint(list); err != nil || len(list) > 1 || (len(list) == 0) != (want == "") || !strings.Contains(got, want) {
-			t.Errorf("%q: %s, %v", text, got, err)
+			t.Errorf("%q: got %s (%v), want %q", text, got, err, want)
 		}
 	}
 	if list, err := checkLibvirtSettings(t.TempDir()); len(list) > 0 || err != nil {
-		t.Errorf("without a file: %q, %v", list, err)
+		t.Errorf("got %q (%v) without a file, want no warning", list, err)
 	}
 }

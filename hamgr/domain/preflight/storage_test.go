@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
-// TestCheckDiskDir: a directory has to have room, and QEMU has to reach it.
+// TestCheckDiskDir checks that disk_dir must have enough free space, and that QEMU's user must be able to reach it.
 func TestCheckDiskDir(t *testing.T) {
 	home, err := os.MkdirTemp("/var/tmp", "disks")
 	must(t, err)
@@ -32,9 +32,9 @@ func TestCheckDiskDir(t *testing.T) {
 		}
 	}
 	if left, err := os.ReadDir(home + "/of/hamgr"); err != nil || len(left) > 0 {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("got the files %v (%v) after the check, want none", left, err)
 	}
 	if list, err := CheckDiskDir(t.Context(), "/proc/none", "", nil); err != nil || len(list) > 0 {
-		t.Errorf("a guest without disks: %q, %v", list, err)
+		t.Errorf("got %q (%v) for a guest without disks, want no finding", list, err)
 	}
 }

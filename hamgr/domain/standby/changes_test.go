@@ -15,7 +15,8 @@ const beforeChanges = `<domain><name>g1</name><title>web</title><cputune><shares
 <channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0' state='disconnected'/></channel>
 </devices></domain>`
 
-// TestChanges: what a standby has otherwise than its guest is found, and whether it can be changed in a QEMU that waits.
+// TestChanges checks that each difference between a standby and its guest is found, and whether a waiting QEMU can
+// follow it.
 func TestChanges(t *testing.T) {
 	for what, c := range map[string]struct{ was, is, follows, lacks string }{
 		"nothing":                     {"", "", "", ""},
@@ -47,7 +48,8 @@ func TestChanges(t *testing.T) {
 			}
 		}
 		if strings.Join(follows, ", ") != c.follows || strings.Join(lacks, ", ") != c.lacks {
-			t.Errorf("%s: follows %q, lacks %q", what, follows, lacks)
+			t.Errorf("%s: got the applicable changes %q and the others %q, want %q and %q",
+				what, follows, lacks, c.follows, c.lacks)
 		}
 	}
 }

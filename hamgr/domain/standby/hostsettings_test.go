@@ -106,16 +106,16 @@ func TestParametersOfHostSettings(t *testing.T) {
 			return nil
 		}, schedulerParameter(tag), value)
 		if got != want || (err != nil) != (want == libvirt.DomainSchedulerParameters{}) {
-			t.Errorf("%s: got %+v, %v", setting, got, err)
+			t.Errorf("%s: got %+v (%v), want %+v", setting, got, err, want)
 		}
 	}
 	tree, err := guestxml.ReadTree("<device><path>/dev/sda</path><read_bytes_sec>900</read_bytes_sec></device>")
 	must(t, err)
 	if p := deviceLimits(tree.Element); p.DeviceReadBps != "/dev/sda,900" || p.DeviceWriteIops != "/dev/sda,0" {
-		t.Errorf("got the limits %+v", p)
+		t.Errorf("got the limits %+v, want a read rate of 900, and zero for the others", p)
 	}
 	if p := deviceLimits(withoutLimit(tree.Element)); p.DeviceReadBps != "/dev/sda,0" {
-		t.Errorf("after their removal, got the limits %+v", p)
+		t.Errorf("got the limits %+v after their removal, want a read rate of 0", p)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestParametersOfDiskLimits(t *testing.T) {
 	tree, err := guestxml.ReadTree("<iotune><read_iops_sec>90</read_iops_sec><group_name>slow</group_name></iotune>")
 	must(t, err)
 	if p := ioTuneParameters(tree.Element); p.ReadIopsSec != 90 || p.GroupName != "slow" || !p.GroupNameSet || !p.WriteIopsSecSet {
-		t.Errorf("got the limits %+v", p)
+		t.Errorf("got the limits %+v, want 90 reads per second in the group slow", p)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestRejectedHostSettingsAreReported(t *testing.T) {
 		s.failed = nil
 		lacks, err := s.Follow(t.Context(), before, before, testDomain("rejected", setting, ""))
 		if tag, _, _ := strings.Cut(setting[1:], ">"); err != nil || len(lacks) != 1 || !strings.HasPrefix(lacks[0], tag) {
-			t.Errorf("%s: the standby lacks %q (%v)", setting, lacks, err)
+			t.Errorf("%s: got the unapplied changes %q (%v), want this setting", setting, lacks, err)
 		}
 	}
 }

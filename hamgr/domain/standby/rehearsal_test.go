@@ -21,7 +21,8 @@ const wellConnected = `<domain type="kvm"><name>web1</name><uuid>11111111-2222-3
 <vsock model="virtio"><cid auto="no" address="5901"/></vsock>
 </devices><future>kept</future></domain>`
 
-// TestRehearsalSharesNothing: all that belongs to the guest is called own here, and none of it is left.
+// TestRehearsalSharesNothing checks that a rehearsal uses none of the guest's resources. Their names all contain
+// "own".
 func TestRehearsalSharesNothing(t *testing.T) {
 	for _, boot := range []bool{false, true} {
 		spec := RehearsalSpec{Spec: Spec{XML: wellConnected, Disks: map[string]image.Image{"vda": {Path: "/r/vda", Format: "qcow2"}}}, Boot: boot, Socket: "/r/nbd", Dir: "/r"}
@@ -32,17 +33,17 @@ func TestRehearsalSharesNothing(t *testing.T) {
 		text := strings.Replace(tree.String(), "[hamgr test of web1, do not use]", "", 1)
 		for _, word := range []string{"own", "web1", "11111111", "5901", "openvswitch"} {
 			if strings.Contains(text, word) {
-				t.Errorf("%q is left in %s", word, text)
+				t.Errorf("want no %q in %s", word, text)
 			}
 		}
 		for _, word := range []string{"52:54:00:00:00:01", "guest_agent", "<future>kept", `socket="/r/nbd"`, `rehearsal="true"`} {
 			if !strings.Contains(text, word) {
-				t.Errorf("%q is missing in %s", word, text)
+				t.Errorf("want %q in %s", word, text)
 			}
 		}
 		spec.XML = strings.Replace(wellConnected, "</domain>", `<commandline xmlns="http://libvirt.org/schemas/domain/qemu/1.0"><arg value="-netdev"/></commandline></domain>`, 1)
 		if _, err := rehearsalTree(t.Context(), nil, spec, "token"); !errors.Is(err, ErrNotIsolated) {
-			t.Errorf("with a network of QEMU's own: %v", err)
+			t.Errorf("got %v with QEMU's own networking, want ErrNotIsolated", err)
 		}
 	}
 }

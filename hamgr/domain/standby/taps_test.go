@@ -23,7 +23,7 @@ func TestTapsKeepTheirNamesIfThoseAreFree(t *testing.T) {
 	_, moved, err := render(standbyTree(t.Context(), Spec{XML: guest}, "token")) // It has had generated names before.
 	must(t, err)
 	if names, err := freeTapNames(t.Context(), h, Spec{XML: moved, trial: true}); err != nil || len(names) > 0 {
-		t.Errorf("a trial got the names %v (%v)", names, err)
+		t.Errorf("got the names %v (%v) for a trial, want none", names, err)
 	}
 	if _, err := freeTapNames(t.Context(), h, Spec{XML: "<domain"}); err == nil {
 		t.Error("got no error for a broken definition")
@@ -36,7 +36,7 @@ func TestTapsKeepTheirNamesIfThoseAreFree(t *testing.T) {
 	must(t, err)
 	for i, nic := range d.Devices.Interfaces {
 		if generated := strings.HasPrefix(nic.Target.Dev, "hs"); generated == (i == 2) {
-			t.Errorf("interface %d has the tap %s", i, nic.Target.Dev)
+			t.Errorf("interface %d: got the tap %s, want the owner's name only for interface 2", i, nic.Target.Dev)
 		}
 	}
 }

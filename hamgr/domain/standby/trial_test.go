@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
-// TestTrialOverFile: QEMU opens what an overlay lies over as a file if it is one, also in a trial.
+// TestTrialOverFile checks that a trial also opens a regular backing image as a file.
 func TestTrialOverFile(t *testing.T) {
 	shared := filepath.Join(t.TempDir(), "vda.raw")
 	must(t, os.WriteFile(shared, make([]byte, 512), 0o600))
@@ -19,14 +19,15 @@ func TestTrialOverFile(t *testing.T) {
 	}, "token")
 	must(t, err)
 	if s := d.Devices.Disks[0].BackingStore.Source; s.File == nil || s.File.File != shared {
-		t.Errorf("%+v", s)
+		t.Errorf("got the backing source %+v, want the file %s", s, shared)
 	}
 }
 
-// TestTrialKeepsLogs: QEMU would empty the file that a guest's console was written to when it ran here.
+// TestTrialKeepsLogs checks that a copy appends to the console log. QEMU would otherwise erase what the guest wrote
+// when it ran on this host.
 func TestTrialKeepsLogs(t *testing.T) {
 	spec := Spec{XML: "<domain><name>g1</name><devices><serial type='file'><source path='/srv/g1.log'/></serial></devices></domain>", trial: true}
 	if _, text, err := render(standbyTree(t.Context(), spec, "token")); err != nil || !strings.Contains(text, `append="on"`) {
-		t.Errorf("%s, %v", text, err)
+		t.Errorf("got %s (%v), want append=on", text, err)
 	}
 }

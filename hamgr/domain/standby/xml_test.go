@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// TestWithLiveCPU: the XML for another host has the guest's CPU, and the user's words can be had again. So it is with a guest that
-// has a mark already: of this version, or of one that kept no CPU there.
+// TestWithLiveCPU checks that the XML for other hosts has the guest's actual CPU, and that the user's definition can
+// be recovered from it. The guest may already have a mark, also from a version that did not keep the CPU there.
 func TestWithLiveCPU(t *testing.T) {
 	const (
 		user  = `<cpu mode='host-model' check='partial'/>`
@@ -37,7 +37,7 @@ func TestWithLiveCPU(t *testing.T) {
 			continue
 		}
 		if strings.Contains(c.live, shown) != strings.Contains(got, shown) || strings.Contains(c.text, note) != strings.Contains(got, note) {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("%s: got %s, want the live CPU and the other tool's metadata", name, got)
 		}
 		_, standby, err := render(standbyTree(t.Context(), Spec{XML: got}, "next"))
 		if err != nil {
@@ -52,36 +52,38 @@ func TestWithLiveCPU(t *testing.T) {
 			}
 			d, err := guestxml.Parse(plain)
 			if strings.Contains(plain, virt.MarkNamespace) {
-				t.Errorf("%s: hamgr's words are left: %s", name, plain)
+				t.Errorf("%s: got %s, want no mark", name, plain)
 			}
 			if err != nil || d.CPU == nil != (c.want == "") || d.CPU != nil && d.CPU.Mode != c.want || d.Devices.Interfaces[0].Target.Dev != "uplink7" {
-				t.Errorf("%s: the user's words are %s, %v", name, plain, err)
+				t.Errorf("%s: got the definition %s (%v), want the CPU mode %q and the tap uplink7",
+					name, plain, err, c.want)
 			}
 		}
 	}
 }
 
-// TestMoveXML: a guest that moves with its memory has that as its user wants it, and its QEMU waits. Afterwards nothing of hamgr's is left.
+// TestMoveXML checks that the destination of a live migration has the user's memory settings and waits for its state,
+// and that UserXML removes hamgr's changes.
 func TestMoveXML(t *testing.T) {
 	text := "<domain type='kvm' id='7'><name>g1</name><memoryBacking><hugepages/><locked/></memoryBacking><devices>" + bootedDisk + "</devices></domain>"
 	_, got, err := render(standbyTree(t.Context(), Spec{XML: text, Moves: true, Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}}, "token"))
 	must(t, err)
 	for _, part := range []string{`file="/copies/vda.raw"`, "<hugepages/>", "<locked/>", `value="-incoming"`, `moves="true"`} {
 		if !strings.Contains(got, part) {
-			t.Errorf("it lacks %s:\n%s", part, got)
+			t.Errorf("want %s in:\n%s", part, got)
 		}
 	}
 	if strings.Contains(got, "memfd") {
-		t.Errorf("its memory is in a file, which only checkpoints need:\n%s", got)
+		t.Errorf("got a memfd, which only checkpoints need, want none:\n%s", got)
 	}
 	plain, err := virt.UserXML(got)
 	if err != nil || !strings.Contains(plain, "<hugepages/>") || strings.Contains(plain, "incoming") || strings.Contains(plain, virt.MarkNamespace) {
-		t.Errorf("its definition: %v\n%s", err, plain)
+		t.Errorf("got the error %v, want the user's huge pages without hamgr's changes in:\n%s", err, plain)
 	}
 }
 
-// TestUnknownTravels: libvirt has new elements each month. They go with the guest to another host, by a failover, a boot there or a move, through hamgr tune and back,
-// wherever they are. The guest's disk has here the name that its copy has there, so all else has to be as it was.
+// TestUnknownTravels checks that elements which hamgr does not know survive a failover, a boot, a move, and a tuning
+// with its undo. The replica has the same path as the guest's disk, so the XML must not change at all.
 func TestUnknownTravels(t *testing.T) {
 	const disk = `<devices><disk type='file' device='disk'><driver name='qemu' type='raw' cache='none' discard='unmap'/><source file='/copies/vda.raw'/><target dev='vda' bus='virtio'/></disk>`
 	byVirtInstall, err := os.ReadFile("../guestxml/testdata/virt-install.xml")
@@ -95,7 +97,7 @@ func TestUnknownTravels(t *testing.T) {
 		all := before.FindElements("//*")
 		for range 5 {
 			e := all[random.IntN(len(all))]
-			if e.Tag == "source" && e.Parent().Tag == "disk" { // what is said of an image goes with it
+			if e.Tag == "source" && e.Parent().Tag == "disk" { // The details of an image are replaced with it.
 				continue
 			}
 			e.CreateAttr("flux", fmt.Sprint(random.IntN(9)))
@@ -116,7 +118,7 @@ func TestUnknownTravels(t *testing.T) {
 				must(t, err)
 				back, _, left, err := guestxml.UntunedXML(tuned)
 				if len(left) > 0 {
-					t.Errorf("%q was not taken back", left)
+					t.Errorf("got the kept changes %q, want all to be undone", left)
 				}
 				return back, err
 			},
@@ -126,7 +128,7 @@ func TestUnknownTravels(t *testing.T) {
 			at = forOthersOf(t, at)
 		}
 		if at, err = virt.UserXML(at); err != nil || sorted(t, at) != sorted(t, before.String()) {
-			t.Fatalf("%v\n%s\nwas\n%s", err, sorted(t, at), sorted(t, before.String()))
+			t.Fatalf("got the error %v and\n%s\nwant\n%s", err, sorted(t, at), sorted(t, before.String()))
 		}
 	}
 }
@@ -136,7 +138,7 @@ func withXML(spec Spec, text string) Spec {
 	return spec
 }
 
-// forOthersOf is what a host says of a guest that has the CPU model EPYC there.
+// forOthersOf returns the portable XML of a guest that runs with the CPU model EPYC.
 func forOthersOf(t *testing.T, text string) string {
 	live, err := guestxml.ReadTree(text)
 	must(t, err)
@@ -146,7 +148,7 @@ func forOthersOf(t *testing.T, text string) string {
 	return out
 }
 
-// sorted is a definition without what its order and its white space say, which is nothing.
+// sorted returns a definition in a form that does not depend on the order of elements or on white space.
 func sorted(t *testing.T, text string) string {
 	d, err := guestxml.ReadTree(text)
 	must(t, err)
@@ -163,7 +165,7 @@ func sorted(t *testing.T, text string) string {
 	return strings.Join(list, "\n")
 }
 
-// TestUseReplicas: the standby has the replica's files, and the guest sees the disks that it had.
+// TestUseReplicas checks that a standby uses the replica's files, and that the guest sees the same disks as before.
 func TestUseReplicas(t *testing.T) {
 	const xml = `<disk type='block' device='disk'>
 			<driver name='qemu' type='qcow2' cache='writethrough' io='native' copy_on_read='on' discard='ignore' iothread='1' queues='4'><metadata_cache><max_size unit='bytes'>1000</max_size></metadata_cache></driver>
@@ -173,7 +175,7 @@ func TestUseReplicas(t *testing.T) {
 		<disk type='file' device='cdrom'><source file='/srv/debian.iso'/><target dev='sda' bus='sata'/><readonly/></disk>`
 	tree := treeWith(t, xml)
 	if err := useReplicas(t.Context(), tree, Spec{Disks: map[string]image.Image{"sda": {Path: "/disks/sda.raw", Format: "raw"}}}); err == nil || !strings.Contains(err.Error(), "disk vda of g1 has no replica") {
-		t.Errorf("without a replica: %v", err)
+		t.Errorf("got %v, want an error about the missing replica of vda", err)
 	}
 	must(t, useReplicas(t.Context(), tree, Spec{Disks: map[string]image.Image{"vda": {Path: "/disks/vda.raw", Format: "raw"}}}))
 	d, err := tree.Domain()
@@ -188,10 +190,10 @@ func TestUseReplicas(t *testing.T) {
   <boot order="1"></boot>
 </disk>`
 	if got != want {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want %s", got, want)
 	}
 	if cd := d.Devices.Disks[1]; cd.Source.File.File != "/srv/debian.iso" {
-		t.Errorf("the CD-ROM is %+v", cd.Source)
+		t.Errorf("got the CD-ROM %+v, want /srv/debian.iso", cd.Source)
 	}
 }
 
@@ -205,7 +207,7 @@ func TestOnlyARollbackRenewsTheGenerationID(t *testing.T) {
 		must(t, err)
 		for _, got := range []string{booted, resumed} {
 			if !strings.Contains(got, "<genid>") || strings.Contains(got, id) == rollsBack {
-				t.Errorf("rollback %v: got %s", rollsBack, got)
+				t.Errorf("rollback %v: got %s, want a new generation ID only after a rollback", rollsBack, got)
 			}
 		}
 	}

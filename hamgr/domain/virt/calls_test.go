@@ -15,7 +15,7 @@ func TestDomainThatDisappearsIsSkipped(t *testing.T) {
 	for code, fails := range map[libvirt.ErrorNumber]bool{libvirt.ERR_NO_DOMAIN: false, libvirt.ERR_RPC: true} {
 		err := ForEachDomain(c, 0, func(*libvirt.Domain) error { return libvirt.Error{Code: code} })
 		if (err != nil) != fails {
-			t.Errorf("got %v for the code %d", err, code)
+			t.Errorf("code %d: got %v, want an error = %v", code, err, fails)
 		}
 	}
 }

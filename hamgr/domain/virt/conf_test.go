@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// FuzzSettings: whatever is in a file, comments in front of it change nothing, and what is read can be read again.
+// FuzzSettings checks that leading comments do not change the result, and that the parsed settings can be parsed
+// again.
 func FuzzSettings(f *testing.F) {
 	f.Add("a = 1\nb = \"x\" # c\r\nc = [\n 'y', 2\n]\n\ufeffd=\"\"\"\n\"\"\"")
 	f.Fuzz(func(t *testing.T, text string) {
@@ -16,7 +17,7 @@ func FuzzSettings(f *testing.F) {
 			again.WriteString("# " + name + "\n\t" + name + "=" + value + "\r\n")
 		}
 		if second := ParseConf(again.String()); !maps.Equal(got, second) {
-			t.Errorf("%q, and then %q", got, second)
+			t.Errorf("got %q from the parsed settings, want %q", second, got)
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// TestStays: a device of the host does not move.
+// TestStays checks that a host device blocks a live migration.
 func TestStays(t *testing.T) {
 	for devices, stays := range map[string]bool{bootedDisk: false, bootedDisk + pciDevice("0x01"): true} {
 		var i Info
@@ -14,7 +14,7 @@ func TestStays(t *testing.T) {
 		must(t, err)
 		i.Domain = d
 		if got := i.Stays(); (got != "") != stays {
-			t.Errorf("%s: %q", devices, got)
+			t.Errorf("%s: got the blocker %q, want one = %v", devices, got, stays)
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestPauseWhile: a pause that libvirt has ignored is repeated. One that has had an effect is not, although the
-// guest's user lets it run again a moment later.
+// TestPauseWhile checks that a pause is repeated only if libvirt has ignored it, even if the user resumes the guest a
+// moment later.
 func TestPauseWhile(t *testing.T) {
 	for ignored := range 3 {
 		synctest.Test(t, func(t *testing.T) {
@@ -20,7 +20,8 @@ func TestPauseWhile(t *testing.T) {
 				return nil
 			})
 			if time.Sleep(time.Second); err != nil || pauses != ignored+1 || !running() {
-				t.Errorf("%d ignored, %d pauses; it runs: %v; %v", ignored, pauses, running(), err)
+				t.Errorf("%d ignored: got %d pauses and running = %v (%v), want %d pauses and a running guest",
+					ignored, pauses, running(), err, ignored+1)
 			}
 		})
 	}

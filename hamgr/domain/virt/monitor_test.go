@@ -2,7 +2,7 @@ package virt
 
 import "testing"
 
-// TestRepeatable: what has an effect of its own each time is not sent again when libvirtd was restarted.
+// TestRepeatable checks that only idempotent commands are sent again after a restart of libvirtd.
 func TestRepeatable(t *testing.T) {
 	for line, want := range map[string]bool{
 		`{"execute":"query-status"}`: true, `{ "execute": "qom-get", "arguments": {}}`: true,
@@ -10,7 +10,7 @@ func TestRepeatable(t *testing.T) {
 		`{"execute":"cont"}`: false, `{"execute":"migrate","arguments":{"uri":"query-"}}`: false, `{"execute":"drive-mirror","arguments":{"execute":"stop"}}`: false,
 	} {
 		if got := idempotentCommand.MatchString(line); got != want {
-			t.Errorf("%s: %v", line, got)
+			t.Errorf("%s: got idempotent = %v, want %v", line, got, want)
 		}
 	}
 }

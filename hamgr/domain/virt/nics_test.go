@@ -48,13 +48,13 @@ func TestLinkThatIsDefinedAsDown(t *testing.T) {
 		check.Must(t, h.StartDomain(t.Context(), "nics", libvirt.DOMAIN_NONE, nil))
 		check.Must(t, h.Define(t.Context(), withInterface(c.defined)))
 		if got, err := h.ConnectedNICs(t.Context(), "nics"); err != nil || len(got) != c.want {
-			t.Errorf("%+v: got %v (%v)", c, got, err)
+			t.Errorf("%+v: got %v (%v), want %d interfaces", c, got, err, c.want)
 		}
 		check.Must(t, h.Destroy(t.Context(), "nics"))
 	}
 }
 
-// TestNICs: what libvirt does to a tap besides is known from the domain's XML.
+// TestNICs checks that the settings which libvirt applies to a tap are read from the domain's XML.
 func TestNICs(t *testing.T) {
 	var d libvirtxml.Domain
 	err := d.Unmarshal(`<domain type='kvm'><name>g1</name><devices>
@@ -71,6 +71,6 @@ func TestNICs(t *testing.T) {
 		{Tap: "vnet2", MAC: "52:54:00:00:00:03", Bridge: "br0", Network: "br0", Filtered: true},
 	}
 	if got := NICsOf(&d); !slices.Equal(got, want) {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

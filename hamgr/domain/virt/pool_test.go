@@ -10,7 +10,8 @@ import (
 	"libvirt.org/go/libvirt"
 )
 
-// TestTurns: a QEMU is asked one thing at a time. Who gives up before its turn has asked nothing, and others do not wait.
+// TestTurns checks that a QEMU gets one call at a time, that a waiting call can be cancelled, and that other QEMUs do
+// not wait.
 func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newPool("")
@@ -19,15 +20,15 @@ func TestTurns(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := c.lockQEMU(ctx, "hung"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("two at a time: %v", err)
+			t.Errorf("got %v from a second call, want a timeout", err)
 		}
 		began := time.Now()
 		if _, err := c.lockQEMU(t.Context(), "hung"); err == nil || time.Since(began) != callTimeout {
-			t.Errorf("waited for %v: %v", time.Since(began), err)
+			t.Errorf("got %v after %v, want an error after %v", err, time.Since(began), callTimeout)
 		}
 		other, err := c.lockQEMU(ctx, "other")
 		if err == nil {
-			t.Error("a turn after the end of its context")
+			t.Error("got the lock although the context had ended, want an error")
 			other()
 		}
 		other, err = c.lockQEMU(t.Context(), "other")

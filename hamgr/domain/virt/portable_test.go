@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// TestClockInLocalTime: wherever the guest is started, its clock is in the zone that it has here.
+// TestClockInLocalTime checks that a guest's clock keeps this host's time zone on any other host.
 func TestClockInLocalTime(t *testing.T) {
 	link, copied := filepath.Join(t.TempDir(), "link"), filepath.Join(t.TempDir(), "copy")
 	must(t, os.Symlink("../usr/share/zoneinfo/Europe/Berlin", link))
@@ -24,7 +24,7 @@ func TestClockInLocalTime(t *testing.T) {
 		tree, err := guestxml.ReadTree("<domain>" + c.clock + "</domain>")
 		must(t, err)
 		if err := pinTimeZone(tree, c.file, 7200); err != nil || tree.String() != "<domain>"+c.want+"</domain>" {
-			t.Errorf("%s, %s: %s, %v", c.clock, c.file, tree, err)
+			t.Errorf("%s with %s: got %s (%v), want %s", c.clock, c.file, tree, err, c.want)
 		}
 	}
 }

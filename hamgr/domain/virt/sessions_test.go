@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestUserWith: a guest of a user's own session is found while it runs, and when it is only defined.
+// TestUserWith checks that a guest in a user's private session is found, whether it is running or only defined.
 func TestUserWith(t *testing.T) {
 	root := t.TempDir()
 	for _, file := range []string{"run/user/4294967/libvirt/qemu/run/runs.xml", "home/ann/.config/libvirt/qemu/off.xml", "run/user/0/secret.xml"} {
@@ -20,7 +20,7 @@ func TestUserWith(t *testing.T) {
 	}
 	for name, want := range map[string]string{"runs": "4294967", "off": "ann", "nobody": "", "": "", "../../../secret": ""} {
 		if got := sessionOwner(root, name); got != want {
-			t.Errorf("%q is of %q, not %q", name, got, want)
+			t.Errorf("%q: got the owner %q, want %q", name, got, want)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"libvirt.org/go/libvirt"
 )
 
-// TestEndOf: only what somebody asked for ends a protection.
+// TestEndOf checks that only a deliberate stop counts as EndByRequest.
 func TestEndOf(t *testing.T) {
 	for _, c := range []struct {
 		state  libvirt.DomainState
@@ -19,16 +19,16 @@ func TestEndOf(t *testing.T) {
 		{libvirt.DOMAIN_SHUTOFF, libvirt.DOMAIN_SHUTOFF_CRASHED, EndCrash},
 		{libvirt.DOMAIN_SHUTOFF, libvirt.DOMAIN_SHUTOFF_FAILED, EndCrash},
 		{libvirt.DOMAIN_SHUTOFF, libvirt.DOMAIN_SHUTOFF_UNKNOWN, EndCrash},
-		{libvirt.DOMAIN_SHUTOFF, libvirt.DOMAIN_SHUTOFF_DAEMON, EndCrash}, // a hung one, as libvirtd was restarted
+		{libvirt.DOMAIN_SHUTOFF, libvirt.DOMAIN_SHUTOFF_DAEMON, EndCrash}, // libvirtd killed a hung QEMU when it restarted.
 		{libvirt.DOMAIN_CRASHED, 0, EndCrash},
 	} {
 		if got := (domainState{c.state, int(c.reason)}).end(); got != c.want {
-			t.Errorf("state %d, reason %d: %d", c.state, c.reason, got)
+			t.Errorf("state %d, reason %d: got %d, want %d", c.state, c.reason, got, c.want)
 		}
 	}
 }
 
-// TestNeverRan: a guest that was lost with its host is as libvirt finds it when the host has booted.
+// TestNeverRan checks that a guest which was lost with its host is recognized after the host has booted.
 func TestNeverRan(t *testing.T) {
 	for reason, want := range map[libvirt.DomainShutoffReason]bool{
 		libvirt.DOMAIN_SHUTOFF_UNKNOWN: true, libvirt.DOMAIN_SHUTOFF_FAILED: true, libvirt.DOMAIN_SHUTOFF_SHUTDOWN: false,
@@ -36,10 +36,10 @@ func TestNeverRan(t *testing.T) {
 	} {
 		i := Info{State: stateNames[libvirt.DOMAIN_SHUTOFF], Reason: domainState{libvirt.DOMAIN_SHUTOFF, int(reason)}.reasonName()}
 		if i.NeverRan() != want {
-			t.Errorf("%q: %v", i.Reason, !want)
+			t.Errorf("reason %q: got %v, want %v", i.Reason, !want, want)
 		}
 	}
 	if (Info{State: stateRunning}).NeverRan() {
-		t.Error("it runs")
+		t.Error("got true for a running guest, want false")
 	}
 }

@@ -2,7 +2,7 @@ package virt
 
 import "testing"
 
-// TestPauseReason: a guest that stands still for a checkpoint is none that somebody has suspended.
+// TestPauseReason checks that the pause for a checkpoint is not mistaken for a suspend.
 func TestPauseReason(t *testing.T) {
 	for text, want := range map[string]string{
 		"<!--\nWARNING: ...\n-->\n\n<domstatus state='paused' reason='user' pid='73'>": PausedByUser,
@@ -14,17 +14,17 @@ func TestPauseReason(t *testing.T) {
 		"<domstatus state='paused' reas":                                               "",
 	} {
 		if got := parsePauseReason([]byte(text)); got != want {
-			t.Errorf("%s: %q", text, got)
+			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 	}
 }
 
-// TestSwitchedOff: what libvirt notes of a link that was switched off for the guest.
+// TestSwitchedOff checks that a link which a user has set down is found in libvirt's status file.
 func TestSwitchedOff(t *testing.T) {
 	off := parseDisabledLinks([]byte(`<domstatus state='running' reason='booted' pid='42'><domain type='kvm' id='1'><devices>
   <interface type='bridge'><target dev='vnet0'/><link state='down'/></interface>
   <interface type='bridge'><target dev='vnet1'/></interface></devices></domain></domstatus>`))
 	if !off["vnet0"] || off["vnet1"] {
-		t.Errorf("%v", off)
+		t.Errorf("got the disabled links %v, want only vnet0", off)
 	}
 }

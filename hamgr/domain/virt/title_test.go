@@ -67,7 +67,7 @@ func TestLabelLeavesAReplicasTitleAlone(t *testing.T) {
 			running, defined, err := LiveAndPersistent(d)
 			check.Must(t, err)
 			if running.Title != c.wantRunning || c.defined != "-" && defined.Title != c.wantDefined {
-				t.Errorf("%+v: got the titles %q and %q", c, running.Title, defined.Title)
+				t.Errorf("got the titles %q and %q, want those of %+v", running.Title, defined.Title, c)
 			}
 			return nil
 		}))
