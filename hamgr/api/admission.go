@@ -134,10 +134,13 @@ func (s *Server) tryProbe(ctx context.Context, p core.Protection) error {
 	}
 	err := s.host(p.Primary).Probe(ctx, q)
 	if isCode(err, apiv1.CodeRefused) && q.Agent {
-		return apiv1.Failure(apiv1.CodeRefused, "install qemu-guest-agent in the guest", "the probe of %s failed: %v", p.Domain, err)
+		return apiv1.Failure(apiv1.CodeRefused, "install qemu-guest-agent in the guest",
+			"the probe of %s failed: %v", p.Domain, err)
 	}
 	if isCode(err, apiv1.CodeRefused) {
-		return apiv1.Failure(apiv1.CodeRefused, "check that the service is running, and that "+p.Primary+" can reach the guest's network", "the probe of %s from %s failed: %v", p.Domain, p.Primary, err)
+		return apiv1.Failure(apiv1.CodeRefused,
+			"check that the service is running, and that "+p.Primary+" can reach the guest's network",
+			"the probe of %s from %s failed: %v", p.Domain, p.Primary, err)
 	}
 	return err
 }
@@ -157,7 +160,8 @@ func checkNewestDisks(st core.State, g apiv1.GuestDisks, loseNewer bool) error {
 	}
 	if !loseNewer {
 		advice := g.Advice() + ". To continue from the older disks, pass --lose-newer-writes; the newest disks are kept"
-		return apiv1.Failure(apiv1.CodeOlderDisks, advice, "%s on %s would use outdated disks: %s", g.Domain, g.Node, g.Problem())
+		return apiv1.Failure(apiv1.CodeOlderDisks, advice,
+			"%s on %s would use outdated disks: %s", g.Domain, g.Node, g.Problem())
 	}
 	return st.Understood(core.Command{LeavesNewer: true}) // An older release would delete the newest disks.
 }

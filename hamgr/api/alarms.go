@@ -139,6 +139,7 @@ func (s *Server) testAlarms(r *http.Request, in json.RawMessage) (any, error) {
 	if n, known := st.Nodes[leader]; known && n.Level() < ownAlarmTestLevel {
 		return s.lead(true, s.testOwnAlarms)(r, in)
 	}
+
 	managers := st.Voters()
 	if len(managers) == 0 {
 		managers = []string{s.Node}
@@ -146,6 +147,7 @@ func (s *Server) testAlarms(r *http.Request, in json.RawMessage) (any, error) {
 	results := hosts.Ask(managers, func(name string) ([]apiv1.AlarmTest, error) {
 		return s.testFrom(r, name, st.Managers[name]), nil
 	})
+
 	receivers := s.receiversOf(st)
 	list := []apiv1.AlarmTest{}
 	for _, name := range managers {

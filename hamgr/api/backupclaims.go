@@ -45,6 +45,7 @@ func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, 
 	if q.Run.IsZero() || len(q.Dir) > maxPathLength {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "a claim needs the start time of its run, and a valid path")
 	}
+
 	replica := p.Backup
 	if p.Phase == core.Off {
 		replica = p.Spare.Node
@@ -52,6 +53,7 @@ func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, 
 	if s.stateOf(replica) != alive {
 		replica = ""
 	}
+
 	last := p.Backups.Claim
 	q.LacksNewest = q.LacksNewest && s.stateOf(last.Node) == alive
 	next := core.BackupClaim{
@@ -61,6 +63,7 @@ func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, 
 	if err := st.Understood(c); err != nil {
 		return nil, olderHost(err)
 	}
+
 	turn := backupTurn(last, q, replica, time.Now())
 	for _, written := range p.BackupDirs { // A timer for another directory may have replaced that claim.
 		if earlier := backupTurn(written, q, replica, time.Now()); written.Dir == q.Dir && last.Dir != q.Dir && earlier.Skip {
@@ -70,6 +73,7 @@ func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, 
 	if !turn.Granted {
 		return turn, nil
 	}
+
 	err = s.agree(r.Context(), c)
 	if errors.Is(err, core.ErrStaleGeneration) && r.Context().Err() == nil {
 		return s.claimBackup(r, q) // Another request or a failover came first, so decide again.
@@ -87,6 +91,7 @@ func backupTurn(last core.BackupClaim, q apiv1.BackupClaimRequest, replica strin
 	attempted := last.Dir == q.Dir && !last.Run.Before(q.Since) && last.Run.Sub(now) < maxClockSkew // in this period
 	repeats := q.Repeat && last.Node == q.Node
 	writtenElsewhere := last.Done && last.Dir == q.Dir && last.Node != q.Node
+
 	headStart, first := replicaHeadStart, replica+" has its replica"
 	switch {
 	case !attempted && q.LacksNewest && writtenElsewhere: // Keep the backups on one host.
@@ -96,6 +101,7 @@ func backupTurn(last core.BackupClaim, q apiv1.BackupClaimRequest, replica strin
 	case last.Node == replica && last.Dir == q.Dir:
 		headStart = knownTimerHeadStart
 	}
+
 	switch {
 	case own && last.Running:
 		return granted

@@ -118,6 +118,7 @@ func (s *Server) beginChaos(r *http.Request, q apiv1.ChaosOrder) (any, error) {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "",
 			"the duration of %s must be between %v and %v, got %v", q.Fault, list[i].Lasts[0], list[i].Lasts[1], lasts)
 	}
+
 	affected := []string{q.Guest}
 	if !list[i].Guest {
 		if affected, err = s.affectedGuests(r.Context()); err != nil {
@@ -130,6 +131,7 @@ func (s *Server) beginChaos(r *http.Request, q apiv1.ChaosOrder) (any, error) {
 			"include these guests in the campaign, or move them to another host",
 			"%s on %s would also affect %s", q.Fault, s.Node, strings.Join(others, ", "))
 	}
+
 	if err := s.claim.take(apiv1.ChaosClaim{Campaign: q.Campaign}, s.user(r)); err != nil {
 		return nil, err
 	}

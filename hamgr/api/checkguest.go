@@ -17,7 +17,8 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 	ctx, cancel := context.WithTimeout(request, preflightTimeout)
 	defer cancel()
 	if domain == "" {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list", "check: the guest's name is empty")
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list",
+			"check: the guest's name is empty")
 	}
 	st, err := s.caughtUp(ctx)
 	if err != nil {
@@ -54,6 +55,7 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 		rows = append(rows, apiv1.CheckResult{Name: name, OK: ok, Detail: detail, Advice: advice})
 	}
 	info, node, name := a.info, a.p.Primary, shell.Arg(a.p.Domain)
+
 	blockers := findingsOf(info).Checkpoints
 	if refusal != nil && len(blockers) == 0 { // Otherwise the refusal only repeats the blockers.
 		e := apiv1.AsError(refusal)
@@ -63,6 +65,7 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 	for _, f := range blockers {
 		add("protection", harmless, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
 	}
+
 	if info.OnlyCopied && !a.p.CopyShared && (refusal == nil || len(blockers) > 0) {
 		add("disks", true, "QEMU accesses these disks over the network: "+strings.Join(info.SharedDisks, ", "),
 			"use hamgr protect --copy-shared to replicate them to local storage on the backup host")
@@ -71,12 +74,14 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 		add("network", true, "a failover drops connections through the libvirt network "+strings.Join(info.OwnNetworks, ", "),
 			"attach the guest to a bridge to keep them")
 	}
+
 	for _, f := range a.warnings() {
 		add("protection", true, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
 	}
 	for _, d := range a.differences(ctx) {
 		rows = append(rows, apiv1.CheckResult{Name: "differs: " + d.Code, OK: true, Detail: d.Effect, Advice: d.Advice, Note: !d.Warning})
 	}
+
 	for _, d := range info.SlowDevices {
 		add(d.Name, true, d.Cost, d.Better)
 	}
@@ -90,6 +95,7 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 			add("pauses", true, t.Gain, advice)
 		}
 	}
+
 	if len(blockers)+len(info.SlowDevices) > 0 {
 		advice := "after editing, shut the guest down and start it"
 		if a.p.Phase != "" && !a.st.Knows(core.ShutDown) {

@@ -47,7 +47,8 @@ func (s *Server) guestDisks(r *http.Request, q *apiv1.DisksRequest) (apiv1.Guest
 
 func (s *Server) moveDisks(r *http.Request, q apiv1.DiskMoveRequest) (any, error) {
 	if q.Disk+q.Format != "" && s.Cluster.State().Level() < core.Since["Request.only_disk"] {
-		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first", "older nodes would ignore the disk and the format")
+		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first",
+			"older nodes would ignore the disk and the format")
 	}
 	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.DiskMove, error) {
 		return h.MoveDisks(ctx, name, q)

@@ -50,10 +50,12 @@ func parseHostEvents(in json.RawMessage, now time.Time) ([]hostEvent, error) {
 	} else if err := decode(in, &list); err != nil {
 		return nil, err
 	}
+
 	if len(list) > maxEventsPerRequest {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "send them in several requests",
 			"%d events are too many: the limit is %d per request", len(list), maxEventsPerRequest)
 	}
+
 	var out []hostEvent
 	for i, e := range list {
 		report, err := parseReport(e, now)

@@ -61,6 +61,7 @@ func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEve
 	if e.Host == "" {
 		return s.reportUnknownHost(r, st, e, text)
 	}
+
 	done = apiv1.EventNoted
 	if policy := s.settings().HostEvents.For(e.Type); policy != config.Warn && !e.Over {
 		reason := s.mustStay(ctx, st, e, now)
@@ -74,6 +75,7 @@ func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEve
 			done, text = apiv1.EventDead, text+"; its guests fail over"
 		}
 	}
+
 	e.Drains = done != apiv1.EventNoted
 	err = s.proposeReport(r, e, text)
 	if errors.Is(err, core.ErrNodeBusy) { // Another host has just been drained, so decide again.

@@ -53,12 +53,16 @@ func (s *Server) awaitSpare(ctx context.Context, p core.Protection) core.Protect
 func (s *Server) bootSpare(p core.Protection, q apiv1.FailoverRequest) (c core.Command, err error) {
 	switch advice, explain := p.SpareAdvice(), "see hamgr explain "+shell.Arg(p.Domain); {
 	case !q.LoseNewer && (advice == "" || p.Spare.NotBooted == ""):
-		return c, apiv1.Failure(apiv1.CodeConflict, cmp.Or(advice, explain), "%s is lost, and its newest copy is on %s, which is %s", p.Domain, p.Primary, stateName(s.Liveness()[p.Primary]))
+		return c, apiv1.Failure(apiv1.CodeConflict, cmp.Or(advice, explain),
+			"%s is lost, and its newest copy is on %s, which is %s", p.Domain, p.Primary,
+			stateName(s.Liveness()[p.Primary]))
 	case advice == "":
-		return c, apiv1.Failure(apiv1.CodeConflict, explain, "%s is %s, and has no stale replica to boot from", p.Domain, p.Phase)
+		return c, apiv1.Failure(apiv1.CodeConflict, explain,
+			"%s is %s, and has no stale replica to boot from", p.Domain, p.Phase)
 	}
 	if state := s.stateOf(p.Spare.Node); state != alive {
-		return c, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list", "%s has the stale replica of %s, but is %s", p.Spare.Node, p.Domain, state)
+		return c, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list",
+			"%s has the stale replica of %s, but is %s", p.Spare.Node, p.Domain, state)
 	}
 	c = core.Command{Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node}
 	if p.Former == p.Spare.Node {

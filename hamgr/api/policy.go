@@ -38,7 +38,8 @@ func (s *Server) policyOf(q apiv1.ProtectRequest, st core.State) (core.Protectio
 	p.Input = q.Input == nil || *q.Input
 	p.Epoch, p.MaxPause = s.epochs(q.EpochMS, q.MaxPause)
 	if q.Domain == "" {
-		return p, apiv1.Failure(apiv1.CodeBadRequest, "use the guest's name from virsh list", "protect: the guest's name is missing")
+		return p, apiv1.Failure(apiv1.CodeBadRequest, "use the guest's name from virsh list",
+			"protect: the guest's name is missing")
 	}
 	old, protected := st.Protections[q.Domain]
 	if protected && old.Phase == core.Lost {
@@ -77,16 +78,22 @@ func (s *Server) epochs(ms, pause int) (epoch time.Duration, maxPause int) {
 func checkOptions(p core.Protection) error {
 	switch {
 	case p.Epoch < minEpoch || p.Epoch > maxEpoch:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms", "invalid epoch of %d ms: it must be between %s and %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms",
+			"invalid epoch of %d ms: it must be between %s and %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
 	case p.MaxPause < 0 || p.MaxPause > mostPause:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 50", "invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 50",
+			"invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
 	case p.Mode != core.Buffer && p.Mode != core.Checkpoint && p.Mode != core.ModeRestart:
 		return apiv1.Failure(apiv1.CodeBadRequest, "buffer holds output until the checkpoint is committed; checkpoint does not, so a failover can roll back what clients saw; restart replicates only the disks",
 			"unknown mode %q: use %s, %s or %s", p.Mode, core.Buffer, core.Checkpoint, core.ModeRestart)
 	case p.OnLoss != "" && p.OnLoss != core.OnLossStop && p.OnLoss != core.OnLossRestart:
-		return apiv1.Failure(apiv1.CodeBadRequest, "stop leaves a lost guest off until you start it; restart boots it automatically", "unknown on-loss policy %q: use %s or %s", p.OnLoss, core.OnLossStop, core.OnLossRestart)
+		return apiv1.Failure(apiv1.CodeBadRequest,
+			"stop leaves a lost guest off until you start it; restart boots it automatically",
+			"unknown on-loss policy %q: use %s or %s", p.OnLoss, core.OnLossStop, core.OnLossRestart)
 	case len(p.AntiAffinity) > maxGroup || strings.ContainsFunc(p.AntiAffinity, notPrinted):
-		return apiv1.Failure(apiv1.CodeBadRequest, "use a short name such as web", "invalid anti-affinity group %.80q: use at most %d letters, digits and punctuation marks", p.AntiAffinity, maxGroup)
+		return apiv1.Failure(apiv1.CodeBadRequest, "use a short name such as web",
+			"invalid anti-affinity group %.80q: use at most %d letters, digits and punctuation marks", p.AntiAffinity,
+			maxGroup)
 	}
 	return checkAfterLimit(p.AfterLimit)
 }
@@ -113,7 +120,9 @@ func probeOf(q *apiv1.ProbeRequest, epoch time.Duration) (core.Probe, error) {
 		p.Restarts = cmp.Or(q.Restarts, apiv1.RestartsPerHour)
 	case "", "alarm":
 	default:
-		return p, apiv1.Failure(apiv1.CodeBadRequest, "alarm only reports a failing probe; restart also resets the guest", "unknown policy %.80q for a failed probe: use alarm or restart", q.OnFailure)
+		return p, apiv1.Failure(apiv1.CodeBadRequest,
+			"alarm only reports a failing probe; restart also resets the guest",
+			"unknown policy %.80q for a failed probe: use alarm or restart", q.OnFailure)
 	}
 	return p, checkProbe(p, epoch)
 }
@@ -124,17 +133,25 @@ func checkProbe(p core.Probe, epoch time.Duration) error {
 	switch {
 	case p.URL == "":
 	case p.Interval < minProbeInterval || p.Interval > maxProbeInterval:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 2s", "invalid probe interval %v: it must be between %v and %v", p.Interval, minProbeInterval, maxProbeInterval)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 2s",
+			"invalid probe interval %v: it must be between %v and %v", p.Interval, minProbeInterval, maxProbeInterval)
 	case least > maxProbeTimeout:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms", "an epoch of %v is too long for a probe: the guest's response would be buffered beyond the maximum probe timeout of %v", epoch, maxProbeTimeout)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms",
+			"an epoch of %v is too long for a probe: the guest's response would be buffered beyond the maximum probe timeout of %v",
+			epoch, maxProbeTimeout)
 	case p.Timeout < least || p.Timeout > maxProbeTimeout:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 1s", "invalid probe timeout %v: it must be at least %v, because responses are buffered for epochs of %v, and at most %v", p.Timeout, least, epoch, maxProbeTimeout)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 1s",
+			"invalid probe timeout %v: it must be at least %v, because responses are buffered for epochs of %v, and at most %v",
+			p.Timeout, least, epoch, maxProbeTimeout)
 	case p.Failures < 1 || p.Failures > maxProbeFailures:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3", "invalid probe failure count %d: it must be between 1 and %d", p.Failures, maxProbeFailures)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3",
+			"invalid probe failure count %d: it must be between 1 and %d", p.Failures, maxProbeFailures)
 	case p.Restarts < 0 || p.Restarts > maxRestarts:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3", "invalid limit of %d restarts per hour: it must be between 1 and %d", p.Restarts, maxRestarts)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3",
+			"invalid limit of %d restarts per hour: it must be between 1 and %d", p.Restarts, maxRestarts)
 	case p.Restarts > 0 && p.RestartAfter < time.Second:
-		return apiv1.Failure(apiv1.CodeBadRequest, "allow enough time for the guest to reboot; the default is 2m", "invalid restart delay %v: it must be at least 1s", p.RestartAfter)
+		return apiv1.Failure(apiv1.CodeBadRequest, "allow enough time for the guest to reboot; the default is 2m",
+			"invalid restart delay %v: it must be at least 1s", p.RestartAfter)
 	}
 	return nil
 }

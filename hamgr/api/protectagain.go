@@ -30,6 +30,7 @@ func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Pr
 	if err := s.acceptOlderDisks(r, p, q.LoseNewer); err != nil {
 		return nil, err
 	}
+
 	change := apiv1.ChangeRequest{
 		EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS,
 	}
@@ -51,12 +52,14 @@ func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Pr
 	if !p.Alone.IsZero() {
 		change.SoloSeconds = new(0)
 	}
+
 	if change != (apiv1.ChangeRequest{}) {
 		r.SetPathValue("domain", p.Domain)
 		if _, err := s.change(r, change); err != nil {
 			return nil, err
 		}
 	}
+
 	p = s.awaitBackup(r.Context(), p)
 	if p.Backup == "" && p.Phase != core.Off {
 		e, _ := core.Explain(s.Cluster.State(), s.View(), p.Domain)

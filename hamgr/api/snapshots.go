@@ -21,11 +21,13 @@ func (s *Server) snapshot(r *http.Request, q apiv1.SnapshotRequest) (any, error)
 	if most := int(apiv1.MaxFreezeTimeout.Seconds()); q.FreezeTimeoutS < 0 || q.FreezeTimeoutS > most {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the freeze timeout must be between 1 and %d seconds", most)
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), q.Timeout())
 	defer cancel()
 	if r.URL.Query().Has("here") {
 		return s.Host.Snapshot(ctx, r.PathValue("domain"), q)
 	}
+
 	p, err := s.protection(r)
 	if err != nil {
 		return nil, err
@@ -33,6 +35,7 @@ func (s *Server) snapshot(r *http.Request, q apiv1.SnapshotRequest) (any, error)
 	if err := s.Cluster.State().Understood(core.Command{Kind: core.Freezing}); err != nil {
 		return nil, s.outcome(ctx, err)
 	}
+
 	var snapshot apiv1.Snapshot
 	switch name := shell.Arg(p.Domain); {
 	case !p.Disks:

@@ -18,6 +18,7 @@ func (s *Server) verify(r *http.Request, q apiv1.VerifyRequest) (any, error) {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "",
 			"the rate of %d MiB/s is above the limit of %d", q.MiBPerSecond, maxVerifyRate)
 	}
+
 	if q.Node == "" {
 		p, err := s.protection(r)
 		if err != nil {
@@ -39,6 +40,7 @@ func (s *Server) verify(r *http.Request, q apiv1.VerifyRequest) (any, error) {
 		}
 		q.Node = p.Primary
 	}
+
 	if _, known := state.Nodes[q.Node]; !known && q.Node != s.Node {
 		return nil, unknownNode(q.Node)
 	}

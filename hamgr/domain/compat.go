@@ -587,6 +587,7 @@ func (h *Host) DefineRestored(ctx context.Context, xml string, firmware wire.Fir
 	if err != nil {
 		return fmt.Errorf("find the restored images of %s: %w", d.Name, err)
 	}
+
 	from := definition.FromBackup{Name: d.Name, UUID: d.UUID, XML: xml, Firmware: firmware, KeepDir: beforeRestoreDir}
 	for target := range images {
 		from.Targets = append(from.Targets, target)
@@ -598,6 +599,7 @@ func (h *Host) DefineRestored(ctx context.Context, xml string, firmware wire.Fir
 	if len(plan.Privileges) > 0 {
 		return fmt.Errorf("the definition would give %s access to the host: %q", d.Name, plan.Privileges)
 	}
+
 	lock, err := plan.Lock()
 	if err != nil {
 		return err

@@ -67,6 +67,7 @@ func digestDomain(d *libvirtxml.Domain) (string, error) {
 		d.Metadata.XML = blankLines.ReplaceAllString(d.Metadata.XML, "\n")
 	}
 	d.SecLabel = slices.DeleteFunc(d.SecLabel, func(l libvirtxml.DomainSecLabel) bool { return l.Type == "dynamic" })
+
 	devices := guestxml.Devices(d)
 	devices.Controllers = slices.DeleteFunc(devices.Controllers, func(c libvirtxml.DomainController) bool {
 		defaultUSB := c.Type == "usb" && (c.Model == "" || c.Model == "piix3-uhci")
@@ -86,6 +87,7 @@ func digestDomain(d *libvirtxml.Domain) (string, error) {
 			disk.Source.Index = 0
 		}
 	}
+
 	text, err := d.Marshal()
 	if err != nil {
 		return "", fmt.Errorf("encode the definition of %s: %w", d.Name, err)

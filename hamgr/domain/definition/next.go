@@ -108,6 +108,7 @@ func mergeNext(hello wire.Hello, local guestxml.Tree) (next guestxml.Tree, unrep
 	if err != nil {
 		return next, nil, err
 	}
+
 	textOf := func(t guestxml.Tree, tag string) string { return t.SelectElement(tag).NotNil().Text() }
 	if textOf(next, "name") != textOf(local, "name") || textOf(next, "uuid") != textOf(local, "uuid") {
 		return next, nil, errors.New("the definition belongs to a different guest")
@@ -115,6 +116,7 @@ func mergeNext(hello wire.Hello, local guestxml.Tree) (next guestxml.Tree, unrep
 	if id := textOf(local, "genid"); id != textOf(previous, "genid") {
 		next.SelectElement("genid").NotNil().SetText(id)
 	}
+
 	// A disk is recognized by its image first, because a change of its bus also changes its target. A disk with a known
 	// target and another image gets the replica too, because that image may be outdated.
 	sameTarget := func(a, b *etree.Element) bool { return virt.TargetDev(a) == virt.TargetDev(b) }

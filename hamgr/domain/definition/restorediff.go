@@ -40,6 +40,7 @@ func settingsOf(t guestxml.Tree) map[string]string {
 	settings["memory"] = memory.Text() + " " + memory.SelectAttrValue("unit", "KiB")
 	settings["machine type"] = t.FindElement("os/type").NotNil().SelectAttrValue("machine", "")
 	settings["CPU"] = cmp.Or(cpu.SelectElement("model").NotNil().Text(), cpu.SelectAttrValue("mode", ""))
+
 	for _, disk := range t.Devices("disk") {
 		description := "attached"
 		if disk.SelectElement("readonly") != nil {
@@ -47,6 +48,7 @@ func settingsOf(t guestxml.Tree) map[string]string {
 		}
 		settings["disk "+virt.TargetDev(disk)] = description
 	}
+
 	for _, nic := range t.Devices("interface") {
 		source := nic.SelectElement("source")
 		description := cmp.Or(attributes(source, "network", "portgroup"), attributes(source, "bridge", "dev"), "attached")
@@ -55,6 +57,7 @@ func settingsOf(t guestxml.Tree) map[string]string {
 		}
 		settings["interface "+nic.SelectElement("mac").NotNil().SelectAttrValue("address", "")] = description
 	}
+
 	for _, kind := range []string{"hostdev", "filesystem", "tpm", "graphics", "watchdog", "channel", "rng", "memory"} {
 		if count := len(t.Devices(kind)); count > 0 {
 			settings["<"+kind+"> devices"] = fmt.Sprint(count)

@@ -85,6 +85,7 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 	if err := p.undoTPM(); err != nil {
 		return r, fmt.Errorf("undo an interrupted restore: %w", err)
 	}
+
 	files := maps.Clone(images)
 	defer func() {
 		if err != nil && !errors.Is(err, ErrOutcomeUnknown) {
@@ -99,6 +100,7 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 		}
 	}
 	p.variables = files[image.NVRAMTarget]
+
 	text, err := p.Definition(files)
 	if err != nil {
 		return r, err
@@ -110,6 +112,7 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 	if err := p.host.ChownToQEMU(ctx, d, slices.Collect(maps.Values(files))); err != nil {
 		return r, err
 	}
+
 	if p.from.Firmware.TPM != nil {
 		r.TPMPath = guestxml.TPMFile(p.tpmDir, d)
 	}
@@ -119,6 +122,7 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 	if err := p.replaceTPM(r); err != nil {
 		return r, fmt.Errorf("write the TPM state: %w", err)
 	}
+
 	if err := p.define(ctx, text); err != nil {
 		return r, err
 	}

@@ -76,6 +76,7 @@ func planRestore(
 	if err != nil {
 		return nil, err
 	}
+
 	var granted []guestxml.Access
 	currentVariables := ""
 	p.Replaces = p.current != ""
@@ -95,6 +96,7 @@ func planRestore(
 	if currentVariables != "" {
 		p.nvramDir = filepath.Dir(currentVariables)
 	}
+
 	// The path in the backup is never used. Without a path, libvirt creates new variables in its own directory.
 	p.tree.SetNVRAMPath(currentVariables)
 	p.detachAbsent(ctx)
@@ -125,6 +127,7 @@ func readRestored(from FromBackup) (guestxml.Tree, error) {
 	if err != nil {
 		return t, err
 	}
+
 	for _, path := range []string{"name", "uuid", "os", "devices", "os/nvram"} {
 		if len(t.FindElements(path)) > 1 {
 			return t, fmt.Errorf("it contains more than one <%s>", filepath.Base(path))
@@ -143,6 +146,7 @@ func readRestored(from FromBackup) (guestxml.Tree, error) {
 			return t, fmt.Errorf("it contains disk %s %d times", target, count)
 		}
 	}
+
 	_, err = t.Domain()
 	return t, err
 }

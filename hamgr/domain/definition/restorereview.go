@@ -24,6 +24,7 @@ func (p *RestorePlan) review(ctx context.Context, granted []guestxml.Access) err
 	if p.from.Firmware.Variables != nil {
 		files[image.NVRAMTarget] = placeholder
 	}
+
 	text, err := p.Definition(files)
 	if err != nil {
 		return err
@@ -33,6 +34,7 @@ func (p *RestorePlan) review(ctx context.Context, granted []guestxml.Access) err
 		return err
 	}
 	_ = image.ResolveTree(ctx, p.host, t) // A volume that is not resolved counts as a privilege.
+
 	currentVariables := p.tree.FindElement("os/nvram").NotNil().Text()
 	for _, a := range t.HostAccess(placeholder) {
 		switch {

@@ -121,6 +121,7 @@ func dropUnsupported(ctx context.Context, h *virt.Host, original string, result 
 		wanted = append(wanted, c.What)
 	}
 	wanted = slices.Compact(wanted)
+
 	var refusal error // QEMU's error for the first n+1 changes
 	for n := len(wanted); ; {
 		inPrefix := func(what string) bool { return slices.Contains(wanted[:n], what) }

@@ -18,6 +18,7 @@ func WithImages(xml string, files map[string]string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	t.RemoveAttr("id")
 	t.RenewGenerationID()
 	for _, disk := range t.Devices("disk") {
@@ -35,6 +36,7 @@ func WithImages(xml string, files map[string]string) (string, error) {
 			}
 		}
 	}
+
 	if path := files[image.NVRAMTarget]; path != "" {
 		t.SetNVRAMPath(path)
 	}

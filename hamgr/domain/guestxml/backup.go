@@ -28,6 +28,7 @@ func (t Tree) Missing(has Contents) (missing []string) {
 			add("the libvirt secret of the encrypted disk %s", targetOf(disk))
 		}
 	}
+
 	for _, name := range []string{"kernel", "initrd", "shim", "dtb"} {
 		if e := t.FindElement("os/" + name); e != nil {
 			add("%s (%s)", name, textOf(e))
@@ -36,6 +37,7 @@ func (t Tree) Missing(has Contents) (missing []string) {
 	if t.FindElement("os/varstore") != nil || t.FindElement("os/nvram") != nil && !has.Variables {
 		add("the UEFI variables")
 	}
+
 	for _, tpm := range t.Devices("tpm") {
 		if !has.TPM || tpm.FindElement("backend[@type='emulator']/source") != nil {
 			add("the TPM state")
@@ -43,6 +45,7 @@ func (t Tree) Missing(has Contents) (missing []string) {
 			add("the libvirt secret that decrypts the TPM state")
 		}
 	}
+
 	for _, path := range t.FindElements("devices/memory/source/path") {
 		add("the persistent memory in %s", textOf(path))
 	}

@@ -128,7 +128,8 @@ func checkDisks(c *checker) {
 		case disk.Encryption != nil || s.Encryption != nil:
 			refuse("is encrypted by QEMU, but its replica would not be", "encrypt it inside the guest instead")
 		case slices.ContainsFunc(Chain(disk), func(s *libvirtxml.DomainDiskSource) bool { return s.Encryption != nil }):
-			refuse("has a backing image that is encrypted by QEMU, but its replica would not be", "encrypt it inside the guest instead")
+			refuse("has a backing image that is encrypted by QEMU, but its replica would not be",
+				"encrypt it inside the guest instead")
 		case s.File == nil && s.Network == nil && s.Block == nil && s.Volume == nil:
 			refuse("is not a file, a block device or a network image", "move it to one of these")
 		}
@@ -174,10 +175,12 @@ func CheckCards(d *libvirtxml.Domain, classOf func(address string) string) findi
 
 func checkDevices(c *checker) {
 	v := Devices(c.d)
-	c.refuse(len(v.Hostdevs) > 0, finding.Device, "it uses host devices (hostdev), whose state cannot be checkpointed", "detach them")
+	c.refuse(len(v.Hostdevs) > 0, finding.Device, "it uses host devices (hostdev), whose state cannot be checkpointed",
+		"detach them")
 	c.refuse(len(v.Filesystems) > 0, finding.Device,
 		"it shares directories with the host (filesystem), which cannot be checkpointed", "detach them")
-	c.refuse(len(v.Shmems) > 0, finding.Device, "it shares memory with other processes (shmem), which cannot be rolled back", "detach it")
+	c.refuse(len(v.Shmems) > 0, finding.Device,
+		"it shares memory with other processes (shmem), which cannot be rolled back", "detach it")
 	c.refuse(slices.ContainsFunc(v.Videos, usesHostGPU), finding.Device,
 		"its graphics card uses the host's GPU, whose state cannot be checkpointed", "remove accel3d='yes' from <acceleration>")
 	c.refuse(slices.ContainsFunc(v.TPMs, isExternalTPM), finding.TPM,

@@ -78,6 +78,7 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 		}
 		list = append(list, slowPart{core.SlowDevice{Name: name, Cost: cost, Better: advice}, percent, changes})
 	}
+
 	for i, c := range d.Devices.Controllers {
 		if needed := portsNeeded(d, c); hasDefaultPorts(c) && needed < defaultPorts {
 			add("serial controller", serialPercent, 2*(defaultPorts+1),
@@ -85,6 +86,7 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 				fmt.Sprintf("ports='%d' in <controller type='virtio-serial'>", needed), fewerPorts(i, needed))
 		}
 	}
+
 	for i, card := range d.Devices.Videos {
 		advice := "<model type='vga'/> in <video>"
 		if i > 0 { // libvirt allows VGA only for the first card.
@@ -97,6 +99,7 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 			add("graphics card", 0, 0, "QXL adds its whole screen to every checkpoint, 8 MB at 1920x1080", advice)
 		}
 	}
+
 	if b := d.Devices.MemBalloon; b != nil && isVirtio(b.Model) {
 		add("memory balloon", balloonPercent, 3, allQueues,
 			"<memballoon model='none'/>, unless you resize the guest's memory while it runs", withoutBalloon(d)...)
@@ -107,11 +110,13 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 				"remove <rng>, if /proc/cpuinfo in the guest lists rdrand", withoutRNG(i, r)...)
 		}
 	}
+
 	// virt-v2v adds a vsock to every guest that has a driver for it. One with a fixed address is probably in use.
 	if v := d.Devices.VSock; v != nil && (v.CID == nil || v.CID.Auto == "yes") {
 		add("vsock", 0, 0, "only restart mode can protect a guest that has one", "remove <vsock>",
 			change{what: "no vsock device", kind: "vsock"})
 	}
+
 	changes, legacy := fewerQueues(d)
 	if legacy {
 		add("virtio 1.0", modernPercent, 0,

@@ -35,6 +35,7 @@ func TunedXML(text string, takes func(what string) bool) (string, []apiv1.Change
 	if err != nil {
 		return "", nil, err
 	}
+
 	devices := map[string][]*etree.Element{} // by kind, as they were numbered before any of them was removed
 	list := []apiv1.Change{}
 	for _, s := range findSlowParts(d) {
@@ -53,6 +54,7 @@ func TunedXML(text string, takes func(what string) bool) (string, []apiv1.Change
 			list = append(list, c)
 		}
 	}
+
 	if len(list) == 0 {
 		return text, list, nil
 	}
@@ -106,6 +108,7 @@ func (t Tree) undo(c apiv1.Change) bool {
 		t.restoreRootPorts(c.Was)
 		return true
 	}
+
 	original, tuned := parseElement(c.Was), parseElement(c.Is)
 	either := cmp.Or(original, tuned)
 	if either == nil {
@@ -115,6 +118,7 @@ func (t Tree) undo(c apiv1.Change) bool {
 	if isDevice(either) {
 		parent = t.SelectElement("devices").NotNil()
 	}
+
 	current := parent.SelectElements(either.Tag)
 	if tuned == nil { // The change removed the device.
 		if len(current) > 0 { // The user has added another one since.
@@ -123,6 +127,7 @@ func (t Tree) undo(c apiv1.Change) bool {
 		parent.AddChild(t.withoutTakenAddress(original, nil))
 		return true
 	}
+
 	for _, e := range current {
 		if comparableXML(e) != comparableXML(tuned) {
 			continue

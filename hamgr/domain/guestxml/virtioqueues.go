@@ -37,6 +37,7 @@ func fewerQueues(d *libvirtxml.Domain) (changes []change, legacy bool) {
 		}
 		changes = append(changes, c)
 	}
+
 	counts := countVirtioDevices(d)
 	legacy = canUseLegacyVirtio(d, counts)
 	if legacy {
@@ -46,6 +47,7 @@ func fewerQueues(d *libvirtxml.Domain) (changes []change, legacy bool) {
 		}
 		add("virtio 0.9 instead of 1.0", properties...)
 	}
+
 	if d.Type != "kvm" {
 		return changes, legacy
 	}

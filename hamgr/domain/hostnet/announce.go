@@ -143,12 +143,14 @@ func announce(ctx context.Context, n NIC, arrived time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	attached, sender := bridge.Attrs().Name != n.Tap, bridge.Attrs().Name
 	if attached && isBridge(bridge) {
 		if err := updateBridge(n.Tap, guest); err != nil {
 			return err
 		}
 	}
+
 	if n.OpenVSwitch {
 		sender = n.Bridge
 	}
@@ -168,6 +170,7 @@ func announce(ctx context.Context, n NIC, arrived time.Time) error {
 		}
 		defer asGuest.Close()
 	}
+
 	requests, gateways := n.Port.inEachVLAN(rarpFrame(guest)), gatewayFrames(device)
 	return repeatAnnouncement(ctx, arrived, func() error {
 		return errors.Join(writeFrames(asGuest, requests), writeFrames(asHost, gateways))

@@ -28,6 +28,7 @@ func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List,
 	if err != nil {
 		return nil, err
 	}
+
 	for _, remote := range q.Bridges {
 		name := cmp.Or(remote.Local, remote.Name)
 		local, err := links.segmentOf(ctx, NIC{Bridge: name, Port: Port{VLAN: remote.VLAN}})
@@ -37,6 +38,7 @@ func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List,
 		if q.Hear && !q.Backup && (!local.canListen(remote) || local.uplinkProblem() != "") {
 			return nil, errCannotListen
 		}
+
 		if local != nil && !q.Hear {
 			differences, err := compareSettings(ctx, local.bridge, remote, q.Host)
 			if err != nil {
@@ -44,6 +46,7 @@ func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List,
 			}
 			found = append(found, differences...)
 		}
+
 		var problem string
 		switch {
 		case local == nil && q.Backup:

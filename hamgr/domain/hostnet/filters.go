@@ -112,6 +112,7 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 	if err != nil || delay > maxForwardDelay {
 		return nil, err
 	}
+
 	sender, _, err := addTestPort(link)
 	if err != nil {
 		return nil, err
@@ -122,6 +123,7 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 		return nil, err
 	}
 	defer receiver.Close()
+
 	// These are not the ports' own addresses, because a bridge does not forward frames to those. The bridge is told
 	// where the destination is, so it does not flood the frames, and nothing leaves the host.
 	source, destination := net.HardwareAddr{2, 'h', 'a', 'm', 'g', 1}, net.HardwareAddr{2, 'h', 'a', 'm', 'g', 2}
@@ -133,6 +135,7 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 	if err := netlink.NeighSet(static); err != nil {
 		return nil, err
 	}
+
 	testCtx, cancel := context.WithTimeout(ctx, 2*delay+testTimeout)
 	defer cancel()
 	defer context.AfterFunc(testCtx, func() { _ = receiver.SetReadDeadline(time.Now()) })()
@@ -145,6 +148,7 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 			_ = wait.Sleep(testCtx, roundInterval)
 		}
 	}()
+
 	dropped = slices.Clone(testPackets)
 	frame := make([]byte, 1<<16)
 	for rounds := 0; len(dropped) > 0 && rounds < requiredRounds; {

@@ -106,6 +106,7 @@ func (n *Isolated) Dial(ctx context.Context, network, address string) (conn net.
 	if len(n.taps) == 0 {
 		return nil, errors.New("it has no network card")
 	}
+
 	attempt := int(n.dials.Add(1) - 1)
 	guest, tapName := addrs[attempt/len(n.taps)%len(addrs)].Unmap(), n.taps[attempt%len(n.taps)]
 	local := neighbourAddress(guest).AsSlice()
@@ -121,6 +122,7 @@ func (n *Isolated) Dial(ctx context.Context, network, address string) (conn net.
 	if err != nil {
 		return nil, err
 	}
+
 	err = runOnOwnThread(func() error {
 		if err := netns.Set(n.namespace); err != nil {
 			return err

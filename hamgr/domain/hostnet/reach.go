@@ -27,6 +27,7 @@ func (r *Reach) Look(ctx context.Context, disabled map[string]bool) (string, err
 	if err != nil {
 		return "", err
 	}
+
 	var problems []string
 	report := func(tap, problem string) {
 		if problem != "" {
@@ -44,6 +45,7 @@ func (r *Reach) Look(ctx context.Context, disabled map[string]bool) (string, err
 		}
 		report(n.Tap, problem)
 	}
+
 	if len(problems) > 0 {
 		r.Close() // Counting starts again after the repair, which may change the ports.
 	} else if r.monitors == nil {
@@ -71,6 +73,7 @@ func attachmentProblem(ctx context.Context, n NIC, links linkList) (string, erro
 	case n.Bridge == "":
 		return "", nil
 	}
+
 	s, err := links.segmentOf(ctx, n)
 	switch {
 	case err != nil:
@@ -86,6 +89,7 @@ func attachmentProblem(ctx context.Context, n NIC, links linkList) (string, erro
 	case isBridge(s.bridge) && s.bridge.Attrs().Flags&net.FlagUp == 0:
 		return fmt.Sprintf("its bridge is down; run ip link set %s up", s.name()), nil
 	}
+
 	if len(s.uplinks) == 0 { // That is normal for libvirt's own bridges, and for a bridge that the host routes to.
 		routed, err := s.routed()
 		if err != nil || routed || n.HostLocal || strings.HasPrefix(s.name(), "virbr") {

@@ -68,6 +68,7 @@ func (m *tapMonitor) check(ctx context.Context) (string, error) {
 		m.problem = ""
 		return "", nil
 	}
+
 	if time.Since(m.testedAt) < retestInterval {
 		return m.problem, nil
 	}
@@ -75,6 +76,7 @@ func (m *tapMonitor) check(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	switch {
 	case problem != "":
 		m.filtered = true

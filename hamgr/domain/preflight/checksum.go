@@ -47,6 +47,7 @@ func (c *checksumCache) describe(f File, path string, withChecksum bool) (File, 
 		return f, err
 	}
 	defer file.Close()
+
 	var st unix.Stat_t
 	if err := unix.Fstat(int(file.Fd()), &st); err != nil {
 		return f, &os.PathError{Op: "stat", Path: path, Err: err}
@@ -59,6 +60,7 @@ func (c *checksumCache) describe(f File, path string, withChecksum bool) (File, 
 	if regular {
 		f.Inode, f.Modified = st.Ino, st.Mtim.Nano()
 	}
+
 	switch {
 	case !withChecksum || f.Template:
 	case regular:

@@ -41,6 +41,7 @@ func requiredFiles(d *libvirtxml.Domain, withWritable bool) (files []File) {
 			files = append(files, f)
 		}
 	}
+
 	if boot := d.OS; boot != nil {
 		for _, path := range []string{boot.Kernel, boot.Initrd, boot.DTB, boot.Shim} {
 			add(File{Path: path})
@@ -57,6 +58,7 @@ func requiredFiles(d *libvirtxml.Domain, withWritable bool) (files []File) {
 			}
 		}
 	}
+
 	for _, path := range guestxml.FirmwareConfigFiles(d) {
 		add(File{Path: path})
 	}
@@ -66,6 +68,7 @@ func requiredFiles(d *libvirtxml.Domain, withWritable bool) (files []File) {
 			add(File{Path: *nic.ROM.File})
 		}
 	}
+
 	writable := guestxml.WritableDisks(d)
 	for i := range devices.Disks {
 		disk := &devices.Disks[i]
@@ -135,12 +138,14 @@ func checkFiles(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, n Needs
 	willBoot := n.QEMUVersion == ""
 	// A guest that runs nowhere brings no replicas, so its writable disks must be here too.
 	runsNowhere := willBoot && len(n.Disks) == 0 && n.Host == ""
+
 	files := slices.Clone(n.Files) // This is empty if the guest's host has an older hamgr.
 	for _, f := range requiredFiles(d, runsNowhere) {
 		if !slices.ContainsFunc(files, func(listed File) bool { return listed.Path == f.Path }) {
 			files = append(files, f)
 		}
 	}
+
 	for _, f := range files {
 		at, err := volume.Locate(ctx, h, f.Path)
 		if err != nil {

@@ -31,6 +31,7 @@ func checkEmulator(c *libvirt.Connect, d *libvirtxml.Domain, guestVersion string
 	case err != nil:
 		return nil, err
 	}
+
 	if wanted == "" || wanted == standard {
 		installed, err := c.GetVersion()
 		if err != nil {
@@ -40,6 +41,7 @@ func checkEmulator(c *libvirt.Connect, d *libvirtxml.Domain, guestVersion string
 			return finding.List{finding.Block(finding.QEMUVersion, "%v", err).Advise("update QEMU on that host")}, nil
 		}
 	}
+
 	_, err = virt.FindEmulator(c, cmp.Or(wanted, standard), machine.Arch, machine.Machine, d.Type)
 	if virt.HasCode(err, libvirt.ERR_INVALID_ARG) {
 		return finding.List{finding.Block(finding.MachineType,

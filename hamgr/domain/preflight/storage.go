@@ -43,11 +43,13 @@ func checkDiskDir(dir, oldReplicas string, needed uint64) (found finding.List, e
 			"survive a storage failure and hosts would overwrite each other's files", dir, shared).
 			Advise("set disk_dir to a local disk")}, nil
 	}
+
 	if free := storage.Room(dir) + image.UsageOn(storage.FileSystemOf(dir), oldReplicas); free < needed {
 		found = append(found, finding.Block(finding.DiskSpace,
 			"the guest's disks need %d MiB, but %s has only %d MiB free", needed>>20, dir, free>>20).
 			Advise("free some space, or set disk_dir to a larger file system"))
 	}
+
 	direct, err := supportsDirectIO(dir)
 	if err != nil {
 		return nil, fmt.Errorf("directory for disks: %w", err)
@@ -57,6 +59,7 @@ func checkDiskDir(dir, oldReplicas string, needed uint64) (found finding.List, e
 			"the file system of %s does not support direct I/O (O_DIRECT)", dir).
 			Advise("set disk_dir to one that does, such as ext4 or XFS"))
 	}
+
 	closed, err := definition.ClosedDir(dir)
 	if closed != "" {
 		found = append(found, finding.Block(finding.DiskDir, "QEMU's user has no permission to traverse %s", closed).

@@ -28,6 +28,7 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 	if err := prepareDisks(ctx, h, d, spec); err != nil {
 		return nil, err
 	}
+
 	_, err = h.Inspect(ctx, d.Name)
 	isNew := errors.Is(err, virt.ErrNoDomain)
 	if err != nil && !isNew {
@@ -39,6 +40,7 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 	if err := installFirmware(ctx, h, d, spec); err != nil {
 		return nil, err
 	}
+
 	err = definition.ColdBoot(ctx, h, d.Name)
 	if virt.HasCode(err, libvirt.ERR_OPERATION_INVALID) { // Somebody else has just started it.
 		return nil, fmt.Errorf("%w: %w", virt.ErrBusy, err)
@@ -46,11 +48,13 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 	if err != nil {
 		return nil, explainStartError(err)
 	}
+
 	// The record lets hamgr undefine the domain after the guest has left this host. If it cannot be written, an unused
 	// definition is left behind, which is no reason to fail the boot.
 	_ = h.WithDomain(ctx, d.Name, "record the definition of", func(started *libvirt.Domain) error {
 		return definition.RecordDomain(h, started, isNew)
 	})
+
 	var info virt.Info
 	inspected := func() bool {
 		info, err = h.Inspect(ctx, d.Name)

@@ -85,6 +85,7 @@ func deviceChanges(what string, was, is *etree.Element) (list []change) {
 	if guestxml.Text(was) == guestxml.Text(is) {
 		return list
 	}
+
 	update := func(d *libvirt.Domain) error {
 		return d.UpdateDeviceFlags(guestxml.Text(is),
 			libvirt.DOMAIN_DEVICE_MODIFY_LIVE|libvirt.DOMAIN_DEVICE_MODIFY_FORCE)
@@ -96,6 +97,7 @@ func deviceChanges(what string, was, is *etree.Element) (list []change) {
 	default:
 		return append(list, change{what: what})
 	}
+
 	target := virt.TargetDev(is)
 	if image.IsRemovable(is) {
 		return []change{{"the medium in " + target, update, is}}
@@ -142,6 +144,7 @@ func metadataChanges(was, is guestxml.Tree) (list []change) {
 			return err
 		}})
 	}
+
 	for tag, kind := range map[string]libvirt.DomainMetadataType{
 		"title": libvirt.DOMAIN_METADATA_TITLE, "description": libvirt.DOMAIN_METADATA_DESCRIPTION,
 	} {
@@ -149,6 +152,7 @@ func metadataChanges(was, is guestxml.Tree) (list []change) {
 			set("its "+tag, kind, now, "", "")
 		}
 	}
+
 	spaces := map[string]bool{}
 	for _, t := range []guestxml.Tree{was, is} {
 		for _, e := range t.SelectElement("metadata").NotNil().ChildElements() {

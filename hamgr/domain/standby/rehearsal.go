@@ -120,11 +120,13 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 	if err != nil {
 		return t, err
 	}
+
 	makeRehearsal(t, token, rehearsalName, rehearsalUUID)
 	t.FindElement("on_crash").NotNil().SetText("destroy")
 	if t.FindElement("hwuuid") == nil { // libvirt requires this entry to match <hwuuid>, or else <uuid>.
 		t.FindElement("sysinfo/system/entry[@name='uuid']").NotNil().SetText(rehearsalUUID)
 	}
+
 	t.SetNVRAMPath(filepath.Join(spec.Dir, "variables"))
 	t.FindElement("os/varstore").NotNil().CreateAttr("path", filepath.Join(spec.Dir, "variables.json"))
 	for _, disk := range t.Devices("disk") {
@@ -132,6 +134,7 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 			guestxml.Put(disk, "backingStore", nbdBackingStore(spec.Socket, target))
 		}
 	}
+
 	t.DoNotAwaitState() // isolate would refuse the standby's arguments.
 	if err := isolate(t); err != nil {
 		return t, err

@@ -35,6 +35,7 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	for _, s := range list {
 		state, err := h.RunState(ctx, s.name)

@@ -40,6 +40,7 @@ func freeTapNames(ctx context.Context, h *virt.Host, spec Spec) (map[int]string,
 	if err != nil || spec.trial {
 		return nil, err
 	}
+
 	chosen := map[int]string{}
 	for i, nic := range guestxml.Devices(guest).Interfaces {
 		if nic.Target == nil || nic.Target.Dev == "" {
@@ -52,6 +53,7 @@ func freeTapNames(ctx context.Context, h *virt.Host, spec Spec) (map[int]string,
 	if len(chosen) == 0 {
 		return nil, nil
 	}
+
 	return virt.Query(ctx, h, "list the names of taps", func(c *libvirt.Connect) (map[int]string, error) {
 		return chosen, virt.ForEachDomain(c, libvirt.CONNECT_LIST_DOMAINS_PERSISTENT, func(d *libvirt.Domain) error {
 			other, err := virt.ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE)

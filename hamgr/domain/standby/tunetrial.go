@@ -56,6 +56,7 @@ func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error
 	if err != nil {
 		return nil, "", err
 	}
+
 	titleAsTest(t)
 	removeAll(t.Element,
 		"name", "uuid", "memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo")
@@ -64,9 +65,11 @@ func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error
 	t.CreateElement("uuid").SetText(id)
 	t.SetOwn(virt.MarkNamespace, temporaryMark(token).Element())
 	useOnDemandMemory(t)
+
 	firmware := t.SelectElement("os").NotNil() // The trial does not boot.
 	firmware.RemoveAttr("firmware")
 	keepChildren(firmware, "type")
+
 	keepChildren(t.SelectElement("devices").NotNil(),
 		"emulator", "controller", "video", "memballoon", "rng", "disk", "interface")
 	for _, disk := range t.Devices("disk") {

@@ -61,6 +61,7 @@ func (h *Host) ensureEventConn() error {
 	if h.pool.closed.Load() { // The Host was closed while this attempt waited for the lock.
 		return ErrClosed
 	}
+
 	c, err := connect(h.pool.uri)
 	if err != nil {
 		return err
@@ -68,6 +69,7 @@ func (h *Host) ensureEventConn() error {
 	// This fails for in-process drivers such as test:///, which cannot be disconnected.
 	_ = c.RegisterCloseCallback(func(*libvirt.Connect, libvirt.ConnectCloseReason) { wait.Notify(h.disconnected) })
 	h.eventConn = c
+
 	for _, register := range []func() (int, error){
 		func() (int, error) { return c.DomainEventLifecycleRegister(nil, h.onLifecycle) },
 		func() (int, error) { return c.DomainEventWatchdogRegister(nil, h.onWatchdog) },
