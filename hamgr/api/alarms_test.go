@@ -108,3 +108,14 @@ func TestAlarms(t *testing.T) {
 		t.Errorf("got the alarms %+v (%v), want only that of the leader h3", list, err)
 	}
 }
+
+// alarmsOf is the Alarms of a node, which has active alarms only while it is the leader.
+type alarmsOf struct{ *node }
+
+func (a alarmsOf) Active() ([]apiv1.Alarm, bool) {
+	return []apiv1.Alarm{{ID: a.name}}, a.IsLeader()
+}
+
+func (a alarmsOf) Test(_ context.Context, cause string) []apiv1.AlarmTest {
+	return []apiv1.AlarmTest{{Receiver: a.name, Problem: cause}}
+}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"errors"
+	"net/http"
 	"reflect"
 	"strings"
 	"testing"
@@ -109,4 +110,10 @@ func TestSolo(t *testing.T) {
 	if p, err = w.change(t, apiv1.ChangeRequest{SoloSeconds: new(int)}); err != nil || !p.Alone.IsZero() {
 		t.Errorf("%v, %v", p.Alone, err)
 	}
+}
+
+func (w *world) change(t *testing.T, q apiv1.ChangeRequest) (p core.Protection, err error) {
+	t.Helper()
+	err = w.client("h2").Do(t.Context(), http.MethodPatch, "/v1/protections/web1", q, &p)
+	return p, err
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
-// TestChaosIsTheHostsOwn checks that any node forwards a fault to its host, which injects it only if the request names
+// TestHostDecidesAboutAFault checks that any node forwards a fault to its host, which injects it only if the request names
 // all affected guests.
-func TestChaosIsTheHostsOwn(t *testing.T) {
+func TestHostDecidesAboutAFault(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	w.must(t, core.Command{Kind: core.Protect, Domain: "web1", Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h2"}}})
 	w.nodes["h2"].agent.seen = []core.GuestReport{{Domain: "db7", Running: true}, {Domain: "gone"}}

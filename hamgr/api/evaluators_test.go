@@ -10,8 +10,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestJudgements checks that a long poll returns as soon as its result changes, also on a node that is not a manager.
-func TestJudgements(t *testing.T) {
+// TestLongPollsReturnOnChange checks that a long poll returns as soon as its result changes, also on a node that is not a manager.
+func TestLongPollsReturnOnChange(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3", "h4")
 	w.manage("h1", "h2", "h4")
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})

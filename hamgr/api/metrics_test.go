@@ -53,3 +53,6 @@ func TestAlerts(t *testing.T) {
 		}
 	}
 }
+
+// monitoring has the alerts and the dashboard that are installed with hamgr.
+const monitoring = "../../cmd/hamgr/package/monitoring/"

@@ -1,29 +1,13 @@
 package api
 
 import (
-	"context"
 	"io"
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
-
-// monitoring has the alerts and the dashboard that are installed with hamgr.
-const monitoring = "../../cmd/hamgr/package/monitoring/"
-
-// alarmsOf is the Alarms of a node, which has active alarms only while it is the leader.
-type alarmsOf struct{ *node }
-
-func (a alarmsOf) Active() ([]apiv1.Alarm, bool) {
-	return []apiv1.Alarm{{ID: a.name}}, a.IsLeader()
-}
-
-func (a alarmsOf) Test(_ context.Context, cause string) []apiv1.AlarmTest {
-	return []apiv1.AlarmTest{{Receiver: a.name, Problem: cause}}
-}
 
 // TestReady checks that a node is ready only when it has joined the cluster and knows a leader.
 func TestReady(t *testing.T) {

@@ -5,16 +5,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
-
-func (w *world) change(t *testing.T, q apiv1.ChangeRequest) (p core.Protection, err error) {
-	t.Helper()
-	err = w.client("h2").Do(t.Context(), http.MethodPatch, "/v1/protections/web1", q, &p)
-	return p, err
-}
 
 // A daemon that is stopped before it has acted on the end of a protection leaves the guest's output held.
 func TestUnprotectWaitsForThePrimary(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TestPutBeside checks that a booted guest gets its replicated UEFI variables, in the format that its definition
+// TestInstallFirmwareFiles checks that a booted guest gets its replicated UEFI variables, in the format that its definition
 // names, and its TPM state. Older state on this host is replaced.
-func TestPutBeside(t *testing.T) {
+func TestInstallFirmwareFiles(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	write := func(path string, data []byte) {

@@ -11,9 +11,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// TestKeepVariables checks that the UEFI variables of an older copy of a guest are preserved once, unless they are
+// TestPreserveNVRAM checks that the UEFI variables of an older copy of a guest are preserved once, unless they are
 // from the protected guest itself or from its standby.
-func TestKeepVariables(t *testing.T) {
+func TestPreserveNVRAM(t *testing.T) {
 	const uuid = "6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"
 	for _, c := range []struct {
 		note record

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestUnheld checks that a port which bypasses the taps gets one warning, and that the usual guest agent and console
+// TestUnbufferedPorts checks that a port which bypasses the taps gets one warning, and that the usual guest agent and console
 // get none.
-func TestUnheld(t *testing.T) {
+func TestUnbufferedPorts(t *testing.T) {
 	const agent = `<channel type='unix'><source mode='bind' path='/run/x'/><target type='virtio' name='org.qemu.guest_agent.0'/></channel>`
 	for devices, want := range map[string]string{
 		agent + `<serial type='pty'/><console type='pty'/>`: "",

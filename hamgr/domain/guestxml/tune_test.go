@@ -95,9 +95,9 @@ func canonical(t *testing.T, text string) string {
 	return text
 }
 
-// TestTuneBackAfterEdit checks that an undo keeps later edits, and that a restored device does not take another
+// TestUndoKeepsLaterEdits checks that an undo keeps later edits, and that a restored device does not take another
 // device's address.
-func TestTuneBackAfterEdit(t *testing.T) {
+func TestUndoKeepsLaterEdits(t *testing.T) {
 	tuned, _, err := TunedXML(ofSystem(debian), all)
 	must(t, err)
 	const taken = `<address type="pci" domain="0x0000" bus="0x05" slot="0x00" function="0x0"/>` // the balloon's former address
@@ -121,9 +121,9 @@ func TestTuneBackAfterEdit(t *testing.T) {
 // the USB and PCI controllers, are left out.
 var byVirtInstall string
 
-// TestTuneBackOldNotes checks that the changes which an earlier release has recorded can be undone, in the form in
+// TestUndoOfAnEarlierRelease checks that the changes which an earlier release has recorded can be undone, in the form in
 // which libvirt has stored them.
-func TestTuneBackOldNotes(t *testing.T) {
+func TestUndoOfAnEarlierRelease(t *testing.T) {
 	const old = `<domain type='kvm'><name>g1</name><metadata>
     <tuned xmlns="urn:hamgr:tuned:1">
       <change><what>video: VGA instead of virtio</what><was>&lt;video&gt;&lt;model type="virtio" heads="1" primary="yes"&gt;&lt;/model&gt;&lt;/video&gt;</was><is>&lt;video&gt;&lt;model type="vga" heads="1" vram="16384" primary="yes"&gt;&lt;/model&gt;&lt;/video&gt;</is></change>
@@ -181,8 +181,8 @@ func TestTuneLeavesUnknown(t *testing.T) {
 	}
 }
 
-// TestTuneTakes checks that a change which QEMU rejects can be left out without the others.
-func TestTuneTakes(t *testing.T) {
+// TestTuneOmitsRejectedChanges checks that a change which QEMU rejects can be left out without the others.
+func TestTuneOmitsRejectedChanges(t *testing.T) {
 	text := strings.NewReplacer("'qemu'", "'kvm'", "<memballoon model='virtio'>", "<memballoon model='virtio'><stats period='5'/>").Replace(byVirtInstall)
 	const refused = "queues: no ioeventfd for the memory balloon"
 	_, changes, err := TunedXML(text, all)

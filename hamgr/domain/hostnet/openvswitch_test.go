@@ -1,8 +1,15 @@
 package hostnet
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/lab"
 )
 
 func TestOpenVSwitch(t *testing.T) {
@@ -47,4 +54,30 @@ func FuzzParseOpenVSwitch(f *testing.F) {
 			t.Errorf("got both %v and %v", list, err)
 		}
 	})
+}
+
+// startOpenVSwitch returns a new host on which Open vSwitch runs.
+func startOpenVSwitch(t *testing.T) (host bridge.Host, stopDatabase func()) {
+	ovs, err := lab.PrepareOpenVSwitch(t.Context(), os.Stderr)
+	check.Must(t, err)
+	dir := t.TempDir()
+	for name, value := range ovs.Env(os.Getenv("PATH"), dir) {
+		t.Setenv(name, value)
+	}
+	host = bridge.NewHost(t)
+	start := func(name string, args ...string) (stop func()) {
+		c := exec.Command(name, args...)
+		host.Must(c.Start())
+		stop = func() { c.Process.Kill(); c.Wait() }
+		t.Cleanup(stop)
+		return stop
+	}
+	runScript(host, "ovsdb-tool create")
+	stopDatabase = start("ovsdb-server", "--remote=punix:"+filepath.Join(dir, "db.sock"))
+	check.Until(t, "the database runs", func() bool {
+		_, err := vsctl(t.Context(), "--no-wait", "init")
+		return err == nil
+	})
+	start("ovs-vswitchd")
+	return host, stopDatabase
 }

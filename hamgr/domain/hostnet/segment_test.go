@@ -5,47 +5,16 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/lab"
 )
-
-// awaitFrame calls send repeatedly, because a new port may not forward yet, until a device sees a matching frame.
-func awaitFrame(host bridge.Host, device, what string, send func(), matches func([]byte) bool) {
-	host.Helper()
-	c, err := packet.Listen(&net.Interface{Index: host.Link(device).Attrs().Index}, packet.Raw, unix.ETH_P_ALL, nil)
-	host.Must(err)
-	defer c.Close()
-	check.Until(host, what, func() bool {
-		send()
-		host.Must(c.SetReadDeadline(time.Now().Add(300 * time.Millisecond)))
-		for frame := make([]byte, 2000); ; {
-			n, _, err := c.ReadFrom(frame)
-			if err != nil || matches(frame[:n]) {
-				return err == nil
-			}
-		}
-	})
-}
-
-func runScript(host bridge.Host, script string) {
-	host.Helper()
-	if out, err := exec.CommandContext(host.Context(), "sh", "-ec", script).CombinedOutput(); err != nil {
-		host.Fatalf("%s: %v: %s", script, err, out)
-	}
-}
 
 // bridgeKind has the commands for one kind of bridge with VLANs.
 type bridgeKind struct {
@@ -123,32 +92,6 @@ func TestBackupHostNeedsAnUplinkOnlyIfTheGuestHasOne(t *testing.T) {
 	host.Bridge("br0")
 	wantBackupProblem(host, apiv1.Bridge{Name: "br0"}, "has no uplink")
 	wantBackupProblem(host, apiv1.Bridge{Name: "br0", Routed: true}, "")
-}
-
-// startOpenVSwitch returns a new host on which Open vSwitch runs.
-func startOpenVSwitch(t *testing.T) (host bridge.Host, stopDatabase func()) {
-	ovs, err := lab.PrepareOpenVSwitch(t.Context(), os.Stderr)
-	check.Must(t, err)
-	dir := t.TempDir()
-	for name, value := range ovs.Env(os.Getenv("PATH"), dir) {
-		t.Setenv(name, value)
-	}
-	host = bridge.NewHost(t)
-	start := func(name string, args ...string) (stop func()) {
-		c := exec.Command(name, args...)
-		host.Must(c.Start())
-		stop = func() { c.Process.Kill(); c.Wait() }
-		t.Cleanup(stop)
-		return stop
-	}
-	runScript(host, "ovsdb-tool create")
-	stopDatabase = start("ovsdb-server", "--remote=punix:"+filepath.Join(dir, "db.sock"))
-	check.Until(t, "the database runs", func() bool {
-		_, err := vsctl(t.Context(), "--no-wait", "init")
-		return err == nil
-	})
-	start("ovs-vswitchd")
-	return host, stopDatabase
 }
 
 func TestReplugKeepsAGuestOutOfTheWrongVLAN(t *testing.T) {

@@ -2,8 +2,8 @@ package image
 
 import "testing"
 
-// TestWithoutDenial uses the rules that libvirt 11.3 writes for a guest with an overlay.
-func TestWithoutDenial(t *testing.T) {
+// TestRemoveDenyRule uses the rules that libvirt 11.3 writes for a guest with an overlay.
+func TestRemoveDenyRule(t *testing.T) {
 	const before, denial, after = `  "/var/lib/hamgr/disks/g1/10/vda.qcow2" rwk,
   "/srv/vms/g1.raw" rk,
   # don't audit writes to readonly files

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/asuser"
@@ -51,10 +50,4 @@ func TestNewFileBelongsToQEMUExceptInAStickyDirectory(t *testing.T) {
 			t.Errorf("%v: got the owner %v, want %v", mode, got, want)
 		}
 	}
-}
-
-// slowCall returns a function whose calls all return at the same time, after the delay.
-func slowCall(delay time.Duration) func() (any, error) {
-	ready := time.Now().Add(delay)
-	return func() (any, error) { return <-time.After(time.Until(ready)), nil }
 }

@@ -2,9 +2,9 @@ package image
 
 import "testing"
 
-// TestAliasIn checks that both of QEMU's names for a drive lead to its alias: the device's ID, and the path of a part
+// TestDeviceAlias checks that both of QEMU's names for a drive lead to its alias: the device's ID, and the path of a part
 // of it.
-func TestAliasIn(t *testing.T) {
+func TestDeviceAlias(t *testing.T) {
 	for device, want := range map[string]string{
 		"/machine/peripheral/virtio-disk0/virtio-backend":     "virtio-disk0",
 		"/machine/peripheral/usb-disk1/usb-disk1.0/legacy[0]": "usb-disk1",

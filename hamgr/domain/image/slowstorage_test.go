@@ -29,3 +29,9 @@ func TestSlowStorageIsAwaitedButStalledStorageIsNot(t *testing.T) {
 		})
 	}
 }
+
+// slowCall returns a function whose calls all return at the same time, after the delay.
+func slowCall(delay time.Duration) func() (any, error) {
+	ready := time.Now().Add(delay)
+	return func() (any, error) { return <-time.After(time.Until(ready)), nil }
+}

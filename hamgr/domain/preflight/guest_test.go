@@ -2,8 +2,8 @@ package preflight
 
 import "testing"
 
-// TestEndJob checks that the command to abort a block job is derived from the job's name.
-func TestEndJob(t *testing.T) {
+// TestAbortCommand checks that the command to abort a block job is derived from the job's name.
+func TestAbortCommand(t *testing.T) {
 	for job, want := range map[string]string{
 		"copy-vda-libvirt-1-format":   "virsh blockjob web1 vda --abort",
 		"commit-sdb-libvirt-2-format": "virsh blockjob web1 sdb --abort",

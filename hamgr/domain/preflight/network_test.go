@@ -1,7 +1,6 @@
 package preflight
 
 import (
-	"strings"
 	"testing"
 
 	"libvirt.org/go/libvirt"
@@ -34,23 +33,6 @@ func TestBridgeOfNetwork(t *testing.T) {
 	for name, want := range map[string]string{"lan": "br0", "unknown": ""} {
 		if got, err := BridgeOfNetwork(t.Context(), h, name); got != want || err != nil {
 			t.Errorf("%s: got %q (%v), want %q", name, got, err, want)
-		}
-	}
-}
-
-func TestHostLocalNetworkIsFoundByEveryName(t *testing.T) {
-	h := hostWithNetworks(t)
-	for nic, want := range map[string]string{
-		"type='network'><source network='default'/>": "default",
-		"type='bridge'><source bridge='virbr0'/>":    "default",
-		"type='network'><source network='alias'/>":   "default",
-		"type='network'><source network='lan'/>":     "",
-		"type='bridge'><source bridge='br0'/>":       "",
-	} {
-		d := domainFromXML(t, "<devices><interface "+nic+"</interface></devices>")
-		names, err := HostLocalNetworks(t.Context(), h, virt.Info{Domain: d})
-		if got := strings.Join(names, ","); got != want || err != nil {
-			t.Errorf("%s: got %q (%v), want %q", nic, got, err, want)
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestUnsuited checks that risky settings are found in the forms in which people write them.
-func TestUnsuited(t *testing.T) {
+// TestUnsuitableSettings checks that risky settings are found in the forms in which people write them.
+func TestUnsuitableSettings(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "", "# lock_manager = \"lockd\"\n": "", "#lock_manager = \"lockd\" ; lock_manager = \"lockd\"\n": "", "lock_manager = \"nop\"": "",
 		"lock_manager = \"lockd\"\n":                                   `lock_manager = "lockd"`,

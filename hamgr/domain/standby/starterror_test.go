@@ -7,8 +7,8 @@ import (
 	"libvirt.org/go/libvirt"
 )
 
-// TestPlainReason checks that only the cause remains of the message that libvirt passes on from QEMU.
-func TestPlainReason(t *testing.T) {
+// TestExtractReason checks that only the cause remains of the message that libvirt passes on from QEMU.
+func TestExtractReason(t *testing.T) {
 	const message = `internal error: QEMU unexpectedly closed the monitor (vm='g1'): 2026-12-20T21:29:00.602871Z qemu-system-x86_64: -mon mode=control: warning: '-mon' is deprecated
 2026-12-20T21:29:00.602871Z qemu-system-x86_64: -spice port=5900: There is no option group 'spice'
 2026-12-20T21:29:00.602872Z qemu-system-x86_64: -spice port=5900: Perhaps you want to install qemu-system-modules-spice package?`

@@ -82,9 +82,9 @@ func TestMoveXML(t *testing.T) {
 	}
 }
 
-// TestUnknownTravels checks that elements which hamgr does not know survive a failover, a boot, a move, and a tuning
+// TestUnknownElementsArePreserved checks that elements which hamgr does not know survive a failover, a boot, a move, and a tuning
 // with its undo. The replica has the same path as the guest's disk, so the XML must not change at all.
-func TestUnknownTravels(t *testing.T) {
+func TestUnknownElementsArePreserved(t *testing.T) {
 	const disk = `<devices><disk type='file' device='disk'><driver name='qemu' type='raw' cache='none' discard='unmap'/><source file='/copies/vda.raw'/><target dev='vda' bus='virtio'/></disk>`
 	byVirtInstall, err := os.ReadFile("../guestxml/testdata/virt-install.xml")
 	must(t, err)

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestPauseWhile checks that a pause is repeated only if libvirt has ignored it, even if the user resumes the guest a
+// TestPauseUntilStopped checks that a pause is repeated only if libvirt has ignored it, even if the user resumes the guest a
 // moment later.
-func TestPauseWhile(t *testing.T) {
+func TestPauseUntilStopped(t *testing.T) {
 	for ignored := range 3 {
 		synctest.Test(t, func(t *testing.T) {
 			resumed, pauses := time.Now(), 0

@@ -2,8 +2,8 @@ package virt
 
 import "testing"
 
-// TestRepeatable checks that only idempotent commands are sent again after a restart of libvirtd.
-func TestRepeatable(t *testing.T) {
+// TestIdempotentCommand checks that only idempotent commands are sent again after a restart of libvirtd.
+func TestIdempotentCommand(t *testing.T) {
 	for line, want := range map[string]bool{
 		`{"execute":"query-status"}`: true, `{ "execute": "qom-get", "arguments": {}}`: true,
 		`{"execute":"stop"}`: true, `{"execute":"migrate-set-parameters","arguments":{"max-bandwidth":1}}`: true,

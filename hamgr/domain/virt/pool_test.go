@@ -10,9 +10,9 @@ import (
 	"libvirt.org/go/libvirt"
 )
 
-// TestTurns checks that a QEMU gets one call at a time, that a waiting call can be cancelled, and that other QEMUs do
+// TestOneCallPerQEMU checks that a QEMU gets one call at a time, that a waiting call can be cancelled, and that other QEMUs do
 // not wait.
-func TestTurns(t *testing.T) {
+func TestOneCallPerQEMU(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newPool("")
 		end, err := c.lockQEMU(t.Context(), "hung")

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestUserWith checks that a guest in a user's private session is found, whether it is running or only defined.
-func TestUserWith(t *testing.T) {
+// TestSessionOwner checks that a guest in a user's private session is found, whether it is running or only defined.
+func TestSessionOwner(t *testing.T) {
 	root := t.TempDir()
 	for _, file := range []string{"run/user/4294967/libvirt/qemu/run/runs.xml", "home/ann/.config/libvirt/qemu/off.xml", "run/user/0/secret.xml"} {
 		path := filepath.Join(root, file)

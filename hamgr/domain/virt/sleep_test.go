@@ -2,9 +2,9 @@ package virt
 
 import "testing"
 
-// TestSleepOrdered uses QEMU's output for a running guest, for one that is asleep or about to be, and for an unused
+// TestParseSleepRequest uses QEMU's output for a running guest, for one that is asleep or about to be, and for an unused
 // port.
-func TestSleepOrdered(t *testing.T) {
+func TestParseSleepRequest(t *testing.T) {
 	for text, want := range map[string]bool{
 		"portw[0x0604] = 0x0001\r\n": false, "portw[0x0604] = 0x0401\r\n": true, "portw[0xb004] = 0xffff\r\n": false, "unknown command: 'i'\r\n": false, "": false,
 	} {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestWordsOf checks that a digest ignores what libvirt adds to a definition, and changes with the user's edits.
-func TestWordsOf(t *testing.T) {
+// TestDigestXML checks that a digest ignores what libvirt adds to a definition, and changes with the user's edits.
+func TestDigestXML(t *testing.T) {
 	running, err := digestXML(runningWords)
 	must(t, err)
 	for _, c := range []struct {
