@@ -23,10 +23,9 @@ func TestUnknownNodeIsNotCached(t *testing.T) {
 			t.Errorf("got %v, want not found", err)
 		}
 	}
-	w.nodes["h1"].server.copies.hosts.Range(func(name, _ any) bool {
+	for name := range w.nodes["h1"].server.copies.hosts {
 		t.Errorf("got a cache entry for %v, want none", name)
-		return true
-	})
+	}
 }
 
 func TestOversizedRequestsOfAViewer(t *testing.T) {

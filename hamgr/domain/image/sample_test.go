@@ -21,7 +21,7 @@ import (
 func TestNetworkDisksAreSampledOnlyWhenNecessary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const guest, fails = "sampled", 0
-		defer samplesByGuest.Delete(guest)
+		defer delete(samplesByGuest.byName, guest)
 		for _, step := range []struct {
 			name           string
 			pid            int
