@@ -21,6 +21,7 @@ func TestAdmissionDropsNoAnswer(t *testing.T) {
 		}
 	}
 	broken := errors.New("libvirt is busy")
+
 	for want, prepare := range map[string]func(*world){
 		"cannot compare h2 with h1: libvirt is busy": assessing(nil, broken),
 		"h2 has a; b; copy it if web1 needs it":      assessing(finding.List{finding.Warn(finding.SetupDiffers, "has a; b")}, nil),

@@ -77,6 +77,7 @@ func TestHostsAnswerAlike(t *testing.T) {
 	a.scale, a.room, a.differs, a.bridge = map[string]apiv1.ScaleStats{name: {Flows: 7}}, &apiv1.Room{DiskFree: 7}, []string{"lacks a hook"}, " is not that of "
 	a.stats = func() map[string]apiv1.Stats { return map[string]apiv1.Stats{name: {Epochs: 7}} }
 	a.hour.Note(time.Now().Add(-5*history.Step), map[string]history.Sample{name: {Rate: 7}})
+
 	limit := time.Now().Add(20 * time.Second)
 	alike := func(what, name string) {
 		t.Helper()
@@ -102,6 +103,7 @@ func TestHostsAnswerAlike(t *testing.T) {
 			}
 		}
 	}
+
 	alike("all is well", name)
 	alike("no such guest", "nobody")
 	a.trial, a.probe = errors.New("QEMU has no SPICE"), errors.New("connection refused")

@@ -33,6 +33,7 @@ func TestBackupTurn(t *testing.T) {
 	type request = apiv1.BackupClaimRequest
 	now := tonight.Add(time.Hour)
 	earlier, yesterday := tonight.Add(-time.Minute), tonight.Add(-24*time.Hour)
+
 	for _, c := range []struct {
 		name    string
 		last    claim

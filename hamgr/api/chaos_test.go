@@ -27,10 +27,12 @@ func TestHostDecidesAboutAFault(t *testing.T) {
 				return nil
 			}}
 	}
+
 	var c apiv1.Chaos
 	if err := w.client("h3").Do(t.Context(), http.MethodGet, "/v1/nodes/h2/chaos", nil, &c); err != nil || c.Node != "h2" || !slices.Equal(c.Guests, []string{"db7", "web1"}) || c.Fault != "reboot" {
 		t.Errorf("got %+v (%v), want the fault reboot on h2, with db7 and web1", c, err)
 	}
+
 	for _, x := range []struct {
 		order apiv1.ChaosOrder
 		want  string // part of the error
@@ -54,6 +56,7 @@ func TestHostDecidesAboutAFault(t *testing.T) {
 	if want := []string{"h2 qemu-killed web1 0s 10.0.0.2", "h2 management-network-cut  2s 10.0.0.2"}; !slices.Equal(began, want) {
 		t.Errorf("got the faults %q, want %q", began, want)
 	}
+
 	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/nodes/h9/chaos", nil, nil); !isCode(err, apiv1.CodeNotFound) {
 		t.Errorf("got %v for an unknown host, want not found", err)
 	}

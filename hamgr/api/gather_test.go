@@ -96,6 +96,7 @@ func TestRoom(t *testing.T) {
 	}
 	w.nodes["h3"].older(t, "/v1/agent/room")
 	w.set(func() { w.live["h4"] = "silent" })
+
 	s, err := w.client("h1").Status(t.Context())
 	for limit := time.Now().Add(20 * time.Second); err == nil && s.Nodes[1].Room == nil && time.Now().Before(limit); { // A busy host may respond too late.
 		s, err = w.client("h1").Status(t.Context())
@@ -107,6 +108,7 @@ func TestRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, list := range [][]apiv1.NodeStatus{s.Nodes, nodes} {
 		if r := list[0].Room; r == nil || !reflect.DeepEqual(*r, apiv1.Room{MemoryTotal: 100, MemoryFree: 1, DiskTotal: 1000, DiskFree: 10}) {
 			t.Errorf("got %+v for the local host h1, want its memory and its disk space", r)
@@ -140,12 +142,14 @@ func TestGuests(t *testing.T) {
 	}
 	w.nodes["h3"].agent.guests = []apiv1.HostGuest{guest("hidden", "h3", "u-3", true, false)}
 	w.nodes["h3"].older(t, "/v1/agent/guests")
+
 	want := []apiv1.HostGuest{
 		guest("db1", "h1", "u-db1", true, false),
 		guest("off", "h1", "u-off", false, false),
 		guest("off", "h2", "u-other", false, false),
 		guest("web1", "h1", p.UUID, true, true),
 	}
+
 	var got []apiv1.HostGuest
 	for limit := time.Now().Add(20 * time.Second); !slices.Equal(got, want) && time.Now().Before(limit); { // A busy host may respond too late.
 		got = nil

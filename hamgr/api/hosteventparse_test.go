@@ -16,6 +16,7 @@ import (
 func TestBadHostEvents(t *testing.T) {
 	w := newMonitored(t, nil)
 	good := `{"type": "t", "details": {"hostname": "h2"}}`
+
 	for in, want := range map[string]string{
 		`nonsense`:             "the request is not JSON",
 		`"x"`:                  "cannot unmarshal string",
@@ -39,6 +40,7 @@ func TestBadHostEvents(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
+
 	if list := w.reports(); len(list) > 0 {
 		t.Errorf("got the reports %+v, want none", list)
 	}

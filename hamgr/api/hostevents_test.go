@@ -53,6 +53,7 @@ func (w *world) reports() (list []core.Event) {
 func TestHostEvents(t *testing.T) {
 	w := newMonitored(t, config.HostEvents{"link.down": config.Ignore})
 	w.set(func() { w.live["h2"] = alive })
+
 	for i, c := range []struct {
 		what      string
 		e         apiv1.HostEvent
@@ -81,6 +82,7 @@ func TestHostEvents(t *testing.T) {
 			t.Errorf("%d, %s: got %d new reports, want one only for a new event", i, c.what, more)
 		}
 	}
+
 	if e := w.reports()[0]; e.Node != "h2" || e.Cause != "compute.host.down from monitor_sample (operator on h1)" {
 		t.Errorf("got the report %+v, want one about h2 that names the monitor and the user", e)
 	}
@@ -105,6 +107,7 @@ func TestEventsDrain(t *testing.T) {
 			t.Errorf("%s: got %+v and %+v, want a drain unless there is this reason against it: %q", host, got, n, why)
 		}
 	}
+
 	w.set(func() { w.live["h2"] = "deaf" })
 	down("h1", "h2 is deaf")
 	w.set(func() { w.live["h2"] = alive })
@@ -116,6 +119,7 @@ func TestEventsDrain(t *testing.T) {
 	if got, n := w.tell(t, doctors("h1", "up", "", 0)), w.nodes["h3"].State().Nodes["h1"]; n.Drained || got.Done != apiv1.EventUndrained {
 		t.Errorf("got %+v and %+v after the recovery, want an undrained host", got, n)
 	}
+
 	n := w.agreed.Nodes["h1"]
 	n.Started = uint64(time.Now().Add(-time.Second).UnixNano())
 	w.must(t, core.Command{Kind: core.RegisterNode, Node: &n})
@@ -149,6 +153,7 @@ func TestDeadHost(t *testing.T) {
 		}
 	}
 	w.must(t, core.Command{Kind: core.Degraded, Domain: "deaf", Generation: w.agreed.Protections["deaf"].Generation, Cause: "its input is not copied"})
+
 	if got := w.tell(t, doctors("h1", "down", "1", 0)); got.Done != apiv1.EventDead || got.Why != "" {
 		t.Fatalf("got %+v, want the host to be declared dead", got)
 	}

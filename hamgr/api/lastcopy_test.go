@@ -56,6 +56,7 @@ func TestKeepCopy(t *testing.T) {
 func TestNoCopyIsStrandedSilently(t *testing.T) {
 	solo, lost := core.Command{Kind: core.GoSolo}, core.Command{Kind: core.MarkLost}
 	notBooted := core.Command{Kind: core.GiveBack, Stopped: true, Spare: &core.Spare{Node: "h3", NotBooted: "no memory"}}
+
 	for name, c := range map[string]struct {
 		commands []core.Command
 		hostDown bool

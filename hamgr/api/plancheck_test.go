@@ -21,6 +21,7 @@ func TestPlanCheck(t *testing.T) {
 	protect := func(q apiv1.ProtectRequest, reserved map[string]uint64) apiv1.PlanStep {
 		return apiv1.PlanStep{Guest: q.Domain, Protect: &q, Reserved: reserved}
 	}
+
 	before := w.agreed.Index
 	for name, c := range map[string]struct {
 		step apiv1.PlanStep
@@ -41,6 +42,7 @@ func TestPlanCheck(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}
+
 	if w.agreed.Index != before {
 		t.Errorf("got the events %v, want an unchanged state", w.agreed.Events)
 	}

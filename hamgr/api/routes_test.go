@@ -33,6 +33,7 @@ func TestRoles(t *testing.T) {
 		viewers[request], operators[request], monitors[request] = 403, 400, 400 // The request has no events.
 	}
 	operators["POST /v1/nodes/h1/drain"], operators["DELETE /v1/protections/web1"], operators["POST /v1/protections"] = 200, 404, 400
+
 	for c, wants := range map[caller]map[string]int{{apiv1.Viewer, ""}: viewers, {apiv1.Viewer, "alice"}: viewers, {apiv1.Operator, "bob"}: operators, {apiv1.Monitor, "zabbix"}: monitors, {"root", "eve"}: {"GET /v1/status": 403, "POST /v1/protections": 403}} {
 		srv := httptest.NewUnstartedServer(w.nodes["h1"].http.Config.Handler)
 		srv.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context { return context.WithValue(ctx, callerKey{}, c) }
@@ -55,6 +56,7 @@ func TestRoles(t *testing.T) {
 			}
 		}
 	}
+
 	events := w.nodes["h1"].server.Cluster.State().Events
 	if e := events[len(events)-1]; e.Cause != "asked by bob on h1" {
 		t.Errorf("got the last event %+v, want it to be asked by bob on h1", e)

@@ -75,6 +75,7 @@ func TestScaleRefused(t *testing.T) {
 	w := firewalls(t)
 	second := 0
 	before := w.agreed.Index
+
 	for _, c := range []struct {
 		q     apiv1.ScaleCreateRequest
 		code  string
@@ -105,6 +106,7 @@ func TestScaleRefused(t *testing.T) {
 		_, err := w.scale(t, http.MethodPost, "/v1/scale-groups", c.q)
 		wantError(t, err, c.code, c.exit, c.words...)
 	}
+
 	if len(w.agreed.ScaleGroups) > 0 || w.agreed.Index > before+1 { // One request reaches the log, where core refuses it.
 		t.Errorf("got the groups %+v, want none", w.agreed.ScaleGroups)
 	}

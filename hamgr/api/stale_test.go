@@ -38,6 +38,7 @@ func TestReadsWithoutLeader(t *testing.T) {
 	w.must(t, core.Command{Kind: core.AddUser, Node: &core.Node{Name: "viewer/alice"}, Certificate: "c"})
 	h1 := w.nodes["h1"]
 	h1.server.Cluster, h1.server.Alarms = restarted{h1, w.agreed}, configured{alarmsOf: alarmsOf{h1}}
+
 	for path, want := range map[string][]string{
 		"/v1/status":                  {`"domain":"web"`, `"index":0`, `"stale":{"reason":"no leader; start h2 or h3"`},
 		"/v1/nodes":                   {`"name":"h3"`, `"stale":true`},
@@ -60,6 +61,7 @@ func TestReadsWithoutLeader(t *testing.T) {
 			t.Errorf("%s: got the warning %q, want the reason", path, warning)
 		}
 	}
+
 	// These need the cluster. They must not claim that the guest is unknown.
 	for _, path := range []string{"/v1/check?domain=web", "/v1/guests/web/disks", "/v1/protections/db/explain"} {
 		err := w.client("h1").Do(t.Context(), http.MethodGet, path, nil, nil)

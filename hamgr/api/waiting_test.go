@@ -23,6 +23,7 @@ func TestWaitingGuest(t *testing.T) {
 		v.HostSilence = func(string) time.Duration { return time.Minute }
 		return v
 	}
+
 	c := w.client("h3")
 	status, err := c.Status(t.Context())
 	check.Must(t, err)
@@ -40,6 +41,7 @@ func TestWaitingGuest(t *testing.T) {
 	if metrics, err := client.Get[apiv1.Octets](t.Context(), c, "/metrics"); !strings.Contains(string(metrics), `domain="web",phase="recovering"`) {
 		t.Errorf("metrics: got %s, %v, want web as recovering", metrics, err)
 	}
+
 	var started core.Protection
 	check.Must(t, c.Do(t.Context(), http.MethodPost, "/v1/protections/web/failover", apiv1.FailoverRequest{}, &started))
 	if started.Phase != core.Recovering || started.Primary != "h2" {

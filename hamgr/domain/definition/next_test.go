@@ -81,14 +81,17 @@ func TestInstallNext(t *testing.T) {
 	xml := func(memory, disks string) string {
 		return complete.Replace(domainWithDisks("<memory>"+memory+"</memory>", disks))
 	}
+
 	check.Must(t, h.Define(t.Context(), xml("1024", "vda=/overlay")))
 	hello := wire.Hello{Domain: "next", UUID: uuid, DomainXML: xml("1024", "vda=/a"), Disks: []wire.Disk{{Target: "vda"}}}
 	if hello.NextXML = xml("invalid", "vda=/a"); InstallNext(t.Context(), h, hello) == nil {
 		t.Error("got no error for a definition that libvirt rejects")
 	}
+
 	h.Images.Shared = []string{"/missing", "/dev/null"}
 	hello.NextXML = xml("2048", "vda=/a vdb=/missing vdc=/dev/null vdd=/dev/null/unreadable")
 	check.Must(t, InstallNext(t.Context(), h, hello))
+
 	got, err := h.PersistentDefinition(t.Context(), "next")
 	check.Must(t, err)
 	for _, want := range []string{

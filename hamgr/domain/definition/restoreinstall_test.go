@@ -17,12 +17,14 @@ func TestRestoreKeepsThePreviousState(t *testing.T) {
 	unrelated := filepath.Join(b.dir, "unrelated")
 	check.Must(t, os.WriteFile(unrelated, []byte("unrelated"), 0o600))
 	b.from.XML, b.from.Autostart = b.xml(unrelated, ""), new(true)
+
 	p := b.plan()
 	if !p.Replaces || !p.ReplacesTPM || len(p.Privileges)+len(p.Reads) > 0 {
 		t.Errorf("got the plan %+v, want a replacement without new access", p)
 	}
 	kept, err := b.install(p)
 	check.Must(t, err)
+
 	d, err := guestxml.Parse(b.definition())
 	check.Must(t, err)
 	b.wantFile(guestxml.VariablesFile(d), "Monday's variables")

@@ -11,6 +11,7 @@ import (
 
 func TestMissingMediaUnderAnyName(t *testing.T) {
 	const below = "<backingStore type='volume'><format type='raw'/><source pool='POOL' volume='gone'/></backingStore>"
+
 	for name, c := range map[string]struct {
 		kind, source   string
 		inactive, kept bool

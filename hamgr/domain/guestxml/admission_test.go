@@ -22,6 +22,7 @@ func TestAdmission(t *testing.T) {
 		return "<os><loader type='pflash' " + attributes + ">/OVMF.fd</loader>" + nvram + "</os>"
 	}
 	encrypted := "<backingStore type='file'>" + luks
+
 	for name, c := range map[string]struct{ elements, devices, buffer, restart, tuned string }{
 		"a snapshot":              {devices: on(plain)},
 		"a snapshot of LUKS":      {"", on(encrypted), "encrypted", "encrypted", "encrypted"},

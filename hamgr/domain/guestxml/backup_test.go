@@ -21,6 +21,7 @@ func TestForBackup(t *testing.T) {
 	vda, vdb := fileDisk("vda", "/a", ""), fileDisk("vdb", "/b", "")
 	replicated, larger := withDevices("", vda), withDevices("<memory>2</memory>", vda)
 	overlay := withDevices("", fileDisk("vda", "/overlay", "<backingStore><source file='/a'/></backingStore>"))
+
 	for _, c := range []struct {
 		name, replicated, persistent string
 		off, wantPersistent          bool

@@ -17,6 +17,7 @@ func TestHostAccess(t *testing.T) {
 		<console type='pty' tty='/dev/pts/3'><source path='/dev/pts/3'/>
 		<log file='/var/log/libvirt/qemu/web1-serial.log'/></console>
 		<channel type='unix'><source path='/run/libvirt/qemu/channel/1-web1/org.qemu.guest_agent.0'/></channel>`)
+
 	for _, c := range []struct{ xml, want string }{
 		{ordinary, ""},
 		{withDevices("", fileDisk("vdb", "/srv/db1.raw", "")), "disk vdb: /srv/db1.raw"},

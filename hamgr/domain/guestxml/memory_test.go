@@ -31,6 +31,7 @@ func domainWith(t *testing.T, elements string) (string, *libvirtxml.Domain) {
 
 func TestMemoryByKind(t *testing.T) {
 	type sizes = map[MemoryKind]uint64
+
 	for _, c := range []struct {
 		name, elements string
 		want           sizes

@@ -34,6 +34,7 @@ func hostDevice(bus string) string {
 // buffer their output nor replicate their state.
 func TestBootProblems(t *testing.T) {
 	const file, vdb = "<source file='/x'/>", "<target dev='vdb'/>"
+
 	for _, c := range []struct{ about, before, devices, want string }{
 		{"nothing", "", ownDisk, ""},
 		{"cells", `<cpu><numa><cell id='0' cpus='0' memory='65536'/></numa></cpu>`, ownDisk, ""},

@@ -11,6 +11,7 @@ import (
 func TestSlowDevices(t *testing.T) {
 	const serial, video, balloon = "serial controller", "graphics card", "memory balloon"
 	change := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(byVirtInstall) }
+
 	for _, c := range []struct {
 		what, xml string
 		want      []string // pairs of a device's name and a part of its advice

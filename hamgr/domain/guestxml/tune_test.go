@@ -43,6 +43,7 @@ func TestTune(t *testing.T) {
 	)
 	change := func(text string, pairs ...string) string { return strings.NewReplacer(pairs...).Replace(text) }
 	ofDebian := ofSystem(debian)
+
 	for _, c := range []struct {
 		what, xml string
 		want      []string

@@ -24,11 +24,13 @@ func TestCheckBridges(t *testing.T) {
 	backup.Enter()
 	must(netlink.LinkSetUp(named("eth1")))
 	must(bridge.PlugIn("br0", "eth1"))
+
 	primary.Enter()
 	theirs, err := Bridges(t.Context(), []NIC{{Tap: "vnet0", Bridge: "br0"}})
 	if err != nil || len(theirs) != 1 || theirs[0].MAC == "" || theirs[0].Filters != "" {
 		t.Fatalf("got the bridges %+v (%v), want one that sends probes and has no filters", theirs, err)
 	}
+
 	backup.Enter()
 	hears := func(what string, want int) {
 		t.Helper()
@@ -37,6 +39,7 @@ func TestCheckBridges(t *testing.T) {
 		}
 	}
 	hears("the same network", 0)
+
 	for _, c := range []struct {
 		what string
 		do   func()

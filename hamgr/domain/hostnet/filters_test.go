@@ -22,6 +22,7 @@ func TestFilters(t *testing.T) {
 			t.Errorf("%s: got %q (%v), want %q", what, got, err, want)
 		}
 	}
+
 	try("no firewall", "")
 	for _, c := range []struct {
 		what    string
@@ -50,6 +51,7 @@ func TestFilters(t *testing.T) {
 		forward(t, c.family, "accept")
 		try(c.what+", accepted", "")
 	}
+
 	if after, err := bridge.Traces(); err != nil || after != before {
 		t.Errorf("got the network state %s (%v) after the test, want %s", after, err, before)
 	}

@@ -26,6 +26,7 @@ func TestUnreachable(t *testing.T) {
 	must(netlink.LinkSetHardwareAddr(link("named-by-owner"), []byte{0xfe, 0x54, 0, 1, 2, 3}))
 	address, err := netlink.ParseAddr("192.0.2.1/24")
 	must(err)
+
 	n := NIC{Tap: "vnet0", Bridge: "br0"}
 	for _, c := range []struct {
 		what string

@@ -26,6 +26,7 @@ func TestIsReply(t *testing.T) {
 	options.Options = []layers.IPv4Option{{OptionType: 7, OptionLength: 7, OptionData: make([]byte, 5)}, {}}
 	udp4.Protocol = layers.IPProtocolUDP
 	ip6 := &layers.IPv6{Version: 6, NextHeader: layers.IPProtocolTCP, SrcIP: net.IPv6loopback, DstIP: net.IPv6loopback}
+
 	for name, c := range map[string]struct {
 		frame []gopacket.SerializableLayer
 		want  bool

@@ -30,6 +30,7 @@ func TestPackets(t *testing.T) {
 	out, err := packet.Listen(network, packet.Raw, unix.ETH_P_ALL, nil)
 	must(err)
 	defer out.Close()
+
 	guest, client := net.HardwareAddr{2, 0, 0, 0, 0, 1}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
 	arrive := func() {
 		for range minDropped {
@@ -37,11 +38,13 @@ func TestPackets(t *testing.T) {
 			must(err)
 		}
 	}
+
 	call := "/proc/sys/net/bridge/bridge-nf-call-iptables"
 	if _, err := os.Stat(call); err != nil {
 		t.Skip("this kernel has no br_netfilter:", err)
 	}
 	must(os.WriteFile(call, []byte("1"), 0))
+
 	reach := Reach{Guest: "g1", NICs: []NIC{{Tap: "vnet0", MAC: guest.String(), Bridge: "br0"}}}
 	defer reach.Close()
 	for _, c := range []struct {

@@ -100,6 +100,7 @@ func (s *jobSteps) Release(context.Context) error             { return s.step("r
 
 func TestBlockJobContinuesOnlyWhatIsProven(t *testing.T) {
 	const copying, merging = libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY, libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT
+
 	for name, c := range map[string]struct {
 		kind  libvirt.DomainBlockJobType
 		guest jobSteps

@@ -28,6 +28,7 @@ func TestDisksAreRecognizedUnderOtherTargets(t *testing.T) {
 		}
 		return all
 	}
+
 	for disks, wantProblem := range map[string]bool{
 		"sda=b sdb=a": false, "sdb=a": false, "sda=b": false, "sda=b sdb=a sdc=old": false,
 		"sda=old sdb=b": true, "sda=old sdb=a": true, "sda=old sdb=b sdc=a": true, "sdb=a sdc=old": true,

@@ -20,6 +20,7 @@ func TestSharedStorageUnderAnotherName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		name, entry, path string
 		shared            bool

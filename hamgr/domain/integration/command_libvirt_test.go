@@ -168,15 +168,18 @@ func TestLibvirtStray(t *testing.T) {
 		}
 		return n
 	}
+
 	b.must(s.CutOff())
 	b.must(s.CutOff())
 	if cut, err := virt.IsolatedGuests(); err != nil || !cut[g.UUID] || down() != 2 {
 		t.Errorf("got the isolated guests %v (%v), want this one with both taps down:\n%s", cut, err, b.links())
 	}
+
 	b.must(virt.Reconnect(g.UUID))
 	if cut, err := virt.IsolatedGuests(); err != nil || len(cut) != 0 || down() != 0 {
 		t.Errorf("got the isolated guests %v (%v), want none, and no tap down:\n%s", cut, err, b.links())
 	}
+
 	xml := g.XML
 	b.must(b.h.Destroy(b.ctx, "stray"))
 	b.must(s.CutOff()) // The taps no longer exist.
@@ -198,6 +201,7 @@ func TestLibvirtHungGuest(t *testing.T) {
 	other := b.guestLike(hung, "dom-other")
 	b.must(unix.Kill(hung.PID, unix.SIGSTOP))
 	defer unix.Kill(hung.PID, unix.SIGCONT)
+
 	var asking sync.WaitGroup
 	for range 24 { // libvirtd has at most 20 workers.
 		asking.Go(func() {
@@ -212,6 +216,7 @@ func TestLibvirtHungGuest(t *testing.T) {
 		})
 	}
 	asking.Wait()
+
 	b.quick("the hung guest's state", func(ctx context.Context) error {
 		_, err := b.h.Inspect(ctx, hung.Name)
 		return err
@@ -290,6 +295,7 @@ func TestLibvirtRestart(t *testing.T) {
 			}
 		}
 	}
+
 	c := b.copyOf(before.Name)
 	b.must(b.h.Destroy(b.ctx, before.Name))
 	soon := time.AfterFunc(100*time.Millisecond, b.restart)
@@ -303,6 +309,7 @@ func TestLibvirtRestart(t *testing.T) {
 	b.restart()
 	b.must(s.Settle(b.ctx))
 	defer b.h.Destroy(b.ctx, s.Name)
+
 	if i := b.look(s.Name); !i.Running() || i.PID != s.PID {
 		t.Errorf("got %+v, want a running guest with the standby's PID %d", i, s.PID)
 	}

@@ -346,6 +346,7 @@ func (b *bench) configure(settings string) {
 func TestLibvirtBeside(t *testing.T) {
 	b := newBench(t)
 	variables := bytes.Repeat([]byte("boots from the disk "), 1<<15)[:540672]
+
 	for _, format := range []string{"raw", "qcow2"} {
 		name, file := "dom-beside-"+format, filepath.Join(b.dir, "nvram."+format)
 		d, err := guestxml.Parse(firmwareGuest(t, name))

@@ -15,11 +15,13 @@ func TestLibvirtFollow(t *testing.T) {
 		t.Fatalf("create a bridge: %v: %s", err, out)
 	}
 	defer exec.Command("ip", "link", "del", "br7").Run()
+
 	const name = "dom-follow"
 	iso := b.image("tools.iso", 1<<20)
 	was := b.start(name, b.changed(firmwareGuest(t, name), func(d *libvirtxml.Domain) { d.Devices.Disks = []libvirtxml.DomainDisk{cd(iso)} })).XML
 	b.must(b.h.Destroy(b.ctx, name))
 	s := b.standby(was)
+
 	is := b.changed(was, func(d *libvirtxml.Domain) {
 		d.Title = "shop"
 		d.Devices.Disks[0].Source = nil
@@ -33,6 +35,7 @@ func TestLibvirtFollow(t *testing.T) {
 		text, _ := d.Marshal()
 		t.Errorf("got this standby, want the new title, an empty drive and the bridge br7:\n%s", text)
 	}
+
 	if lacks, err := s.Follow(b.ctx, was, is, b.changed(was, func(d *libvirtxml.Domain) { d.Devices.Disks = nil })); err != nil || !strings.HasPrefix(strings.Join(lacks, ", "), "its devices of type disk (run hamgr solo") {
 		t.Errorf("got the unapplied changes %q (%v), want the removed drive", lacks, err)
 	}

@@ -59,6 +59,7 @@ func TestLibvirtTry(t *testing.T) {
 		t.Errorf("got the RAM blocks %v, want at least two", blocks)
 	}
 	b.must(b.h.Destroy(b.ctx, guest.Name)) // From now on, this host plays the backup host.
+
 	serial := func(to libvirtxml.DomainChardevSource) func(*libvirtxml.Domain) {
 		return func(d *libvirtxml.Domain) { d.Devices.Serials = []libvirtxml.DomainSerial{{Source: &to}} }
 	}
@@ -71,6 +72,7 @@ func TestLibvirtTry(t *testing.T) {
 		return standby.Try(b.ctx, b.h, spec, blocks)
 	}
 	boot := func(spec standby.Spec) error { return standby.TryBoot(b.ctx, b.h, spec) }
+
 	for _, c := range []struct {
 		name   string
 		try    func(standby.Spec) error
@@ -132,6 +134,7 @@ func TestLibvirtMisfits(t *testing.T) {
 			d.Devices.Interfaces[0].Source = &libvirtxml.DomainInterfaceSource{Network: &libvirtxml.DomainInterfaceSourceNetwork{Network: network, PortGroup: group}}
 		}
 	}
+
 	var lan8 *libvirt.Network
 	b.must(b.h.WithConnectionUnbounded(func(c *libvirt.Connect) (err error) {
 		lan8, err = c.NetworkDefineXML("<network><name>lan8</name><forward mode='bridge'/><bridge name='br0'/></network>")
@@ -140,6 +143,7 @@ func TestLibvirtMisfits(t *testing.T) {
 	defer lan8.Free()
 	defer lan8.Undefine()
 	defer lan8.Destroy()
+
 	for _, c := range []struct {
 		name   string
 		change func(d *libvirtxml.Domain, n *preflight.Needs)
@@ -218,6 +222,7 @@ func TestLibvirtCPU(t *testing.T) {
 		}
 		return text + "</cpu>"
 	}
+
 	for _, c := range []struct{ name, kind, guest, host, want string }{
 		{"as QEMU has it", "qemu", "<cpu mode='custom' match='exact'><model>kvm64</model></cpu>", cpu, ""},
 		{"more than that", "qemu", "<cpu mode='custom' match='exact'><model>kvm64</model><feature policy='require' name='intel-pt'/></cpu>", cpu, "intel-pt"},

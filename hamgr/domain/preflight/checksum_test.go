@@ -39,6 +39,7 @@ func TestSameFile(t *testing.T) {
 	}
 	var s checksumCache
 	small := write("seed.iso", "user-data", 0)
+
 	for _, c := range []struct {
 		name  string
 		there File
@@ -58,6 +59,7 @@ func TestSameFile(t *testing.T) {
 			t.Errorf("%s: got same = %v (%v), want %v", c.name, same, err, c.same)
 		}
 	}
+
 	if _, err := s.same(File{}, small+".none"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v for a missing file, want fs.ErrNotExist", err)
 	}

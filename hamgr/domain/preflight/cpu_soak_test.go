@@ -41,6 +41,7 @@ func TestPartialCheckCombinesQEMUAndThePhysicalCPU(t *testing.T) {
 		check.Must(t, err)
 		return problem == ""
 	}
+
 	candidates := []string{"pcid", "tsc-deadline", "tsc_adjust", "osvw"}
 	i := slices.IndexFunc(candidates, func(f string) bool { return !accepts("full", f) && accepts("partial", f) })
 	if i < 0 {

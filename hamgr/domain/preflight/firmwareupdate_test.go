@@ -12,6 +12,7 @@ func TestAllowFirmwareUpdate(t *testing.T) {
 		loader = `<os><loader type="pflash" readonly="yes">%s</loader></os>`
 		rom    = `<devices><interface type="ethernet"><rom file="%s"/></interface></devices>`
 	)
+
 	for _, c := range []struct{ xml, path, want string }{
 		{loader, "/usr/share/OVMF/OVMF_CODE_4M.fd", "size"},
 		{`<os><loader type="rom">%s</loader></os>`, "/usr/share/seabios/bios.bin", "size"},

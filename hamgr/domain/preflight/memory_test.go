@@ -21,6 +21,7 @@ func TestMemoryToStart(t *testing.T) {
 		huge  = "<memoryBacking><hugepages/></memoryBacking>"
 		cells = "<cpu><numa><cell id='0' cpus='0' memory='512' unit='MiB'/><cell id='1' cpus='1' memory='512' unit='MiB'/></numa></cpu>"
 	)
+
 	for _, c := range []struct{ what, xml, want string }{
 		{"ordinary memory", "", ""},
 		{"too much of it", "<memory unit='MiB'>2049</memory>", "booting it needs 2049 MiB of memory, but only 2048 MiB are free"},

@@ -25,6 +25,7 @@ func TestBlocksOfOtherSizes(t *testing.T) {
 	if got := parseBlocks("pc.ram    4 KiB  0x00 0x1000 0x1000\n")["pc.ram"]; got != (RAMBlock{Size: 4096, MaxSize: 4096}) {
 		t.Errorf("got %+v from the table of QEMU 7.2, want a block of 4096 bytes without an address", got)
 	}
+
 	for _, c := range []struct {
 		name string
 		size uint64

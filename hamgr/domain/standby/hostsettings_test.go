@@ -51,6 +51,7 @@ func (s *Standby) liveTree(t *testing.T) guestxml.Tree {
 
 func TestHostSettingsFollowAndRevert(t *testing.T) {
 	const balloon = "<memballoon model='virtio'>%s</memballoon>"
+
 	for _, c := range []struct{ before, after, path string }{
 		{"", "<memtune><soft_limit unit='KiB'>4096</soft_limit></memtune>", "memtune/soft_limit[text()='4096']"},
 		{"<on_crash>destroy</on_crash>", "<on_crash>restart</on_crash>", "on_crash[text()='restart']"},

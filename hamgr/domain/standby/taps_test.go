@@ -20,6 +20,7 @@ func TestTapsKeepTheirNamesIfThoseAreFree(t *testing.T) {
 		must(t, h.Define(t.Context(), xml))
 		defer h.WithDomain(t.Context(), name, "undefine", (*libvirt.Domain).Undefine)
 	}
+
 	_, moved, err := render(standbyTree(t.Context(), Spec{XML: guest}, "token")) // It has had generated names before.
 	must(t, err)
 	if names, err := freeTapNames(t.Context(), h, Spec{XML: moved, trial: true}); err != nil || len(names) > 0 {
@@ -28,10 +29,12 @@ func TestTapsKeepTheirNamesIfThoseAreFree(t *testing.T) {
 	if _, err := freeTapNames(t.Context(), h, Spec{XML: "<domain"}); err == nil {
 		t.Error("got no error for a broken definition")
 	}
+
 	names, err := freeTapNames(t.Context(), h, Spec{XML: moved})
 	if want := map[int]string{2: "router-wan"}; err != nil || !maps.Equal(names, want) {
 		t.Fatalf("got the names %v (%v), want %v", names, err, want)
 	}
+
 	d, _, err := render(standbyTree(t.Context(), Spec{XML: moved, taps: names}, "token"))
 	must(t, err)
 	for i, nic := range d.Devices.Interfaces {

@@ -23,6 +23,7 @@ func TestWithLiveCPU(t *testing.T) {
 	)
 	head := func(metadata string) string { return "<domain type='kvm'><name>R&amp;D</name>" + metadata }
 	const note = `<mine:note xmlns:mine="urn:mine">a &amp; b</mine:note>`
+
 	for name, c := range map[string]struct{ text, live, want string }{
 		"no mark":           {head("") + user + tail, head("") + shown + tail, "host-model"},
 		"others' metadata":  {head("<metadata>"+note+"</metadata>") + user + tail, head("") + shown + tail, "host-model"},
@@ -90,6 +91,7 @@ func TestUnknownElementsArePreserved(t *testing.T) {
 	must(t, err)
 	text := strings.NewReplacer("<devices>", "<uuid>fa634761-98f6-40c2-bc7a-8ceeb54e746e</uuid><memoryBacking><locked/></memoryBacking><cpu mode='host-model'><topology cores='2'/></cpu><clock offset='utc'/>"+disk, " id='1'", "").Replace(string(byVirtInstall))
 	spec := Spec{Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}}
+
 	random := rand.New(rand.NewPCG(45, 12))
 	for range 200 {
 		before, err := guestxml.ReadTree(text)
@@ -177,6 +179,7 @@ func TestUseReplicas(t *testing.T) {
 	if err := useReplicas(t.Context(), tree, Spec{Disks: map[string]image.Image{"sda": {Path: "/disks/sda.raw", Format: "raw"}}}); err == nil || !strings.Contains(err.Error(), "disk vda of g1 has no replica") {
 		t.Errorf("got %v, want an error about the missing replica of vda", err)
 	}
+
 	must(t, useReplicas(t.Context(), tree, Spec{Disks: map[string]image.Image{"vda": {Path: "/disks/vda.raw", Format: "raw"}}}))
 	d, err := tree.Domain()
 	must(t, err)

@@ -43,6 +43,7 @@ func TestLabelLeavesAReplicasTitleAlone(t *testing.T) {
 		return "<domain type='test'><name>labelled</name><uuid>699f9ef2-133d-48f6-abb1-be1f57c88a07</uuid><title>" + title +
 			"</title><memory>65536</memory><os><type>hvm</type></os></domain>"
 	}
+
 	for _, c := range []struct {
 		running, defined string // "-" means that there is no definition
 		elsewhere        bool
