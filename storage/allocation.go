@@ -3,7 +3,6 @@ package storage
 import (
 	"fmt"
 	"io"
-	"iter"
 	"os"
 
 	"github.com/hamgr/hamgr/internal/sparse"
@@ -119,34 +118,4 @@ func (d *Disks) NextLeftover(q wire.Sums) (uint64, error) {
 	}
 	next := nextBlock(d.files[q.Disk].File, disk, q.Offset/Block)
 	return min(next, divideUp(disk.Size, Block)) * Block, nil
-}
-
-// zeroStep is how much of a write of zeroes is applied before effective looks for holes again, in bytes.
-const zeroStep = 4 << 20
-
-// effective yields the parts of a write that can change a disk which consists of these files, with its image first. It
-// omits zeroes that fall into holes, because guests discard their whole free space at once.
-func effective(w wire.DiskWrite, files ...*diskFile) iter.Seq[wire.DiskWrite] {
-	return func(yield func(wire.DiskWrite) bool) {
-		if w.Data != nil || files[0].overlay != nil {
-			yield(w)
-			return
-		}
-		for at, end := w.Offset, w.Offset+w.Length; at < end; {
-			next := divideUp(end, Block)
-			for _, f := range files {
-				next = min(next, sparse.InFile(f.File, uint64(f.place(0)), Block, at/Block))
-			}
-			start := max(at, next*Block)
-			at = min(end, next*Block+zeroStep)
-			if start < at && !yield(wire.DiskWrite{Disk: w.Disk, Offset: start, Length: at - start}) {
-				return
-			}
-		}
-	}
-}
-
-// nextTable returns the first L2 table at or after from that an overlay has ever written to, or the number of tables.
-func (f *diskFile) nextTable(from uint64) uint64 {
-	return min(sparse.InFile(f.File, f.overlay.l2*cluster, cluster, from), f.overlay.tables)
 }

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -65,21 +64,6 @@ func TestImageOfADetachedDiskIsRemovedByAFlush(t *testing.T) {
 	}
 }
 
-func TestPromotionIsRepeatedAfterAFailedFlush(t *testing.T) {
-	l := newLife(t, (*life).protect)
-	if err := l.failing("flush guest/1", unix.EIO, l.Sync); !errors.Is(err, unix.EIO) {
-		t.Errorf("got %v, want EIO", err)
-	}
-	check.Must(t, l.failing("rename .*", unix.EIO, l.Sync))
-	l.wantExists(true, promotedMark)
-}
-
-func TestGuestWithoutDisksIsPromoted(t *testing.T) {
-	d, err := CreateDisks(t.TempDir()+"/1", "a", nil)
-	check.Must(t, err)
-	check.Must(t, errors.Join(d.Sync(), d.Close()))
-}
-
 func TestFailoverDoesNotMergeAnUncommittedResync(t *testing.T) {
 	l := newLife(t, (*life).begin)
 	check.Must(t, errors.Join(l.fill(1, 'b'), l.Freeze(2)))
@@ -87,10 +71,4 @@ func TestFailoverDoesNotMergeAnUncommittedResync(t *testing.T) {
 		t.Error("the old copy was given up for a session that has ended")
 	}
 	l.wantBootable()
-}
-
-func TestHelloReplacesThatOfAnAbandonedResync(t *testing.T) {
-	l := newLife(t, (*life).protect)
-	check.Must(t, errors.Join(helloIn(l.dir, stagingSuffix).Store(wire.Hello{Session: "b"}), l.describe()))
-	l.wantExists(false, helloName+stagingSuffix)
 }

@@ -6,9 +6,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/hamgr/hamgr/internal/sparse"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // This file merges the staging overlays of a resync into the replica's images, while commits continue. staging.go
@@ -218,58 +215,5 @@ func (d *Disks) endMerge() error {
 		return err
 	}
 	overlays = d.endStaging()
-	return nil
-}
-
-// copyTo copies up to mergeStepSize clusters of an overlay, starting at cluster first, to another file of the same
-// disk. Adjacent discarded clusters count as one. It returns the cluster to continue with and the number that it
-// copied, even after an error.
-func (f *diskFile) copyTo(to *diskFile, size, first uint64) (next uint64, copied int, err error) {
-	const allSectors = 1<<(cluster/sector) - 1
-	end := min(first+atOnce, divideUp(size, cluster))
-	entries, buf := make([]byte, (end-first)*tableEntry), make([]byte, cluster)
-	if _, err := f.ReadAt(entries, int64(f.overlay.l2*cluster+first*tableEntry)); err != nil {
-		return first, 0, err
-	}
-	covered := func(i uint64) uint64 { return be.Uint64(entries[(i-first)*tableEntry+8:]) }
-	for next = first; next < end && copied < mergeStepSize; next++ {
-		if covered(next) == 0 {
-			continue
-		}
-		from, holeEnd := next, min(end, sparse.InFile(f.File, uint64(f.place(0)), cluster, next))
-		for next < holeEnd && covered(next) == allSectors {
-			next++
-		}
-		start := from * cluster
-		if data := buf[:min(cluster, size-start)]; next > from {
-			err = to.write(wire.DiskWrite{Offset: start, Length: next*cluster - start})
-			next--
-		} else if _, err = f.ReadAt(data, f.place(start)); err == nil {
-			err = to.writeSectors(start, data, covered(from))
-		}
-		if err != nil {
-			return from, copied, err
-		}
-		copied++
-	}
-	return next, copied, nil
-}
-
-// writeSectors writes those sectors of a cluster whose bits are set in which.
-func (f *diskFile) writeSectors(start uint64, data []byte, which uint64) error {
-	count := uint64(len(data)) / sector
-	for s := uint64(0); s < count; s++ {
-		begin := s
-		for s < count && which>>s&1 == 1 {
-			s++
-		}
-		w := wire.DiskWrite{Offset: start + begin*sector, Length: (s - begin) * sector}
-		if run := data[begin*sector : s*sector]; !wire.IsZero(run) {
-			w.Data = run
-		}
-		if err := f.write(w); err != nil {
-			return err
-		}
-	}
 	return nil
 }

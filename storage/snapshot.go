@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -48,10 +47,6 @@ type Snapshot struct {
 	has   []map[uint64]sectors // for each disk, the blocks that were saved
 	ended error
 }
-
-// sectors has a bit for each sector of a block. It is set if an overlay holds the sector, and clear if the sector comes
-// from the backing image.
-type sectors [Block / cluster]uint32
 
 // Snapshot takes a snapshot of the last commit. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
 func (d *Disks) Snapshot() (*Snapshot, error) {
@@ -145,8 +140,6 @@ func (s *Snapshot) save(write wire.DiskWrite, deadline time.Time) error {
 	return nil
 }
 
-var blockPool = sync.Pool{New: func() any { return new([Block]byte) }}
-
 func (s *Snapshot) saveBlock(disk int, block uint64, deadline time.Time) error {
 	if time.Now().After(deadline) {
 		return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v", saveLimit)
@@ -203,58 +196,12 @@ func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.Reade
 	return data, fillIn(data, has, under, int64(block*Block))
 }
 
-// fillIn reads the sectors that an overlay lacks from its backing image.
-func fillIn(data []byte, has sectors, under io.ReaderAt, at int64) error {
-	buf := blockPool.Get().(*[Block]byte)
-	defer blockPool.Put(buf)
-	n, err := under.ReadAt(buf[:len(data)], at)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	clear(buf[n:])
-	for i := 0; i*sector < len(data); i++ {
-		if has[i/32]>>(i%32)&1 == 0 {
-			copy(data[i*sector:], buf[i*sector:][:sector])
-		}
-	}
-	return nil
-}
-
-// readBlock reads a block of a disk's file with readAt. For an overlay, it also returns which sectors the overlay holds.
-func readBlock(readAt func([]byte, int64) error, disk wire.Disk, block uint64, data []byte) (has sectors, err error) {
-	if disk.Backing == nil {
-		return has, readAt(data, int64(block*Block))
-	}
-	l, entries := layoutOf(disk.Size), make([]byte, divideUp(uint64(len(data)), cluster)*tableEntry)
-	if err := readAt(entries, int64(l.l2*cluster+block*uint64(len(has))*tableEntry)); err != nil {
-		return has, err
-	}
-	for i := range len(entries) / tableEntry {
-		has[i] = uint32(be.Uint64(entries[i*tableEntry+8:]))
-	}
-	return has, readAt(data, int64(l.data*cluster+block*Block))
-}
-
 // readLive reads a block of the replica into buf. The last block of a disk may be shorter.
 func (s *Snapshot) readLive(buf *[Block]byte, disk int, block uint64) (data []byte, has sectors, err error) {
 	data = buf[:min(Block, s.of.disks[disk].Size-block*Block)]
 	readAt := func(p []byte, at int64) error { return readSparse(s.live[disk].File, p, at) }
 	has, err = readBlock(readAt, s.of.disks[disk], block, data)
 	return data, has, err
-}
-
-// readSparse is like ReadAt, but skips holes, because reading them would fill the page cache with zeroes.
-func readSparse(f *os.File, data []byte, at int64) error {
-	if sparse.InFile(f, uint64(at), Block, 0) > 0 {
-		clear(data)
-		return nil
-	}
-	n, err := f.ReadAt(data, at)
-	if errors.Is(err, io.EOF) {
-		clear(data[n:])
-		return nil
-	}
-	return err
 }
 
 // end makes all further reads fail with the given cause, and frees the saved blocks.

@@ -314,14 +314,6 @@ func TestClaimFreesOnlyWhatItCan(t *testing.T) {
 	wantEvicted(t, true, seed)
 }
 
-func TestWhereOverwritingTakesSpace(t *testing.T) {
-	for kind, want := range map[int64]bool{unix.BTRFS_SUPER_MAGIC: true, 0x2fc12fc1: true, unix.EXT4_SUPER_MAGIC: false} {
-		if got := (capacity{Statfs_t: unix.Statfs_t{Type: kind}}).copiesOnWrite(); got != want {
-			t.Errorf("got %t for the file system type %#x, want %t", got, kind, want)
-		}
-	}
-}
-
 func TestCopyIsPromotedOnlyAfterItsMerge(t *testing.T) {
 	f := newShared(t).resumed()
 	check.Must(t, errors.Join(f.KeepOlder(nil), f.send(1, 0, Block, 'b')))
@@ -333,13 +325,6 @@ func TestCopyIsPromotedOnlyAfterItsMerge(t *testing.T) {
 	check.Must(t, errors.Join(f.Freeze(2), Promote(f.path)))
 	if got := Inspect(f.path).Role; got != RolePrimary {
 		t.Errorf("got role %s after the merge, want %s", got, RolePrimary)
-	}
-}
-
-func TestShort(t *testing.T) {
-	dir := smallFileSystem(t, "20m")
-	if Short(dir, 19*mib) || !Short(dir, 19*mib+1) {
-		t.Errorf("got a limit other than %d bytes, which is all but the reserve", 19*mib)
 	}
 }
 

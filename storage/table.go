@@ -152,3 +152,8 @@ func (f *diskFile) restoreTable() error {
 	}
 	return nil
 }
+
+// nextTable returns the first L2 table at or after from that an overlay has ever written to, or the number of tables.
+func (f *diskFile) nextTable(from uint64) uint64 {
+	return min(sparse.InFile(f.File, f.overlay.l2*cluster, cluster, from), f.overlay.tables)
+}

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"github.com/klauspost/compress/s2"
 )
@@ -69,36 +68,6 @@ func decompress(payload []byte, buf *[]byte) (Type, []byte, error) {
 		return 0, nil, fmt.Errorf("%w: decompress a frame: %w", ErrCorrupt, err)
 	}
 	return t, *buf, nil
-}
-
-// pageEncoder turns slabs of page records into frames. One goroutine at a time may use it.
-type pageEncoder struct {
-	compressor
-	cache           *pageCache    // nil if deltas are disabled
-	encoded         atomic.Uint64 // bytes of all slabs so far; any goroutine may read it
-	records, output []byte        // buffers that each call reuses
-}
-
-// frames returns the frames for slabs of a checkpoint, or of the first copy if epoch is 0. They are valid until the
-// next call. The first copy bypasses the cache, because most of its pages never change again.
-func (e *pageEncoder) frames(slabs [][]byte, epoch uint64) [][]byte {
-	e.encoded.Add(uint64(totalSize(slabs)))
-	if !e.enabled {
-		for _, slab := range slabs {
-			putHeader(slab, TypePages)
-		}
-		return slices.Clone(slabs) // Writing net.Buffers modifies the slice.
-	}
-	e.output = e.output[:0]
-	for _, slab := range slabs {
-		payload := slab[headerSize:]
-		if e.cache != nil && epoch > 0 {
-			e.records = e.cache.encode(e.records[:0], payload, epoch)
-			payload = e.records
-		}
-		e.output = e.appendFrame(e.output, TypePages, payload)
-	}
-	return [][]byte{e.output}
 }
 
 // Compact makes the sender compress pages and disk writes, and send pages as deltas against a cache of cacheBytes. It

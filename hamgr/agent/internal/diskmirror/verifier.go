@@ -4,20 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/qmp/mirror"
 )
 
 const (
@@ -27,8 +21,6 @@ const (
 	verifyCheckEvery = time.Minute
 	// verifyReportTimeout bounds the attempts to record a result in the cluster.
 	verifyReportTimeout = 20 * time.Second
-	// emptyDiscount is how much less an empty block that had to be read counts towards the rate limit.
-	emptyDiscount = 16
 )
 
 var (
@@ -53,16 +45,6 @@ type Verifier struct {
 func (t *Tracker) NewVerifier(ctx context.Context, policy func() (*core.Protection, <-chan struct{})) *Verifier {
 	return &Verifier{lifetime: ctx, node: t.node, domain: t.domain, log: t.log, synced: t.Synced, current: policy}
 }
-
-// verification is one run. It continues when nobody asks for its progress.
-type verification struct {
-	*verifyJob
-	policy core.Protection
-	mirror *Mirror
-	rate   uint64 // in bytes per second; 0 means the configured rate
-}
-
-type verifyJob = jobs.Job[apiv1.Verification]
 
 // Verify starts, follows or stops a verification of the guest's replica. Any goroutine may call it.
 func (v *Verifier) Verify(ctx context.Context, q apiv1.VerifyRequest) (apiv1.Verification, error) {
@@ -121,168 +103,6 @@ func (v *Verifier) start(rate uint64) (*verifyJob, error) {
 		return nil, notReady
 	}
 	return job, nil
-}
-
-// interrupt stops a run as soon as its session ends or the guest is to move, because both need QEMU's block layer.
-func (v *Verifier) interrupt(ctx context.Context, run *verification) {
-	defer run.Cancel(errVerifyInterrupted)
-	for {
-		o, changed := v.current()
-		if o == nil || o.Moving || o.Generation != run.policy.Generation {
-			return
-		}
-		select {
-		case <-changed:
-		case <-run.mirror.ctx.Done():
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (v *Verifier) run(ctx context.Context, run *verification) {
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	watcher.Go(func() { v.interrupt(ctx, run) })
-	v.log.Info("verifying the replica", "backup", run.policy.Backup)
-	err := v.compare(ctx, run)
-	if err != nil {
-		err = cmp.Or(context.Cause(ctx), err)
-	}
-	run.Cancel(nil)
-	if errors.Is(err, verify.ErrNotRepaired) {
-		v.failReplica(run)
-	}
-	result := run.Update(func(p *apiv1.Verification) {
-		p.Time = time.Now()
-		if err != nil {
-			p.Incomplete = err.Error()
-		}
-	})
-	v.log.Info("verification ended", "result", result.String())
-	v.report(run, result.Verification)
-}
-
-// compare has QEMU export the guest's disks, and compares one after another.
-func (v *Verifier) compare(ctx context.Context, run *verification) error {
-	defer v.closeReplica(run)
-	stall := time.AfterFunc(verifyStepTimeout, func() { run.Cancel(errVerifyStalled) })
-	defer stall.Stop()
-	run.mirror.exporting.Lock()
-	defer run.mirror.exporting.Unlock()
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	if err := image.CheckResponding(ctx, v.node.Libvirt, run.mirror.session.Info.Domain); err != nil {
-		return err // A checkpoint would have to wait for the reads.
-	}
-	volumes := run.mirror.session.Volumes
-	return mirror.ReadChanges(ctx, run.mirror.monitor(), mirrored(volumes, 0), "", func(conns []net.Conn) error {
-		var disks []verifiedDisk
-		for i, conn := range conns { // QEMU closes a connection whose handshake does not start within 10 s.
-			defer context.AfterFunc(ctx, func() { conn.Close() })()
-			read, err := run.mirror.drains.open(conn, volumes[i].Target)
-			if err != nil {
-				return err
-			}
-			disks = append(disks, verifiedDisk{
-				v.node, run.policy, volumes, run.mirror.queue, run.mirror.checkRead, i, read, stall,
-			})
-		}
-		for i, disk := range disks {
-			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, i))
-			run.Update(func(p *apiv1.Verification) { p.Repaired += repaired })
-			if err != nil {
-				return fmt.Errorf("disk %s: %w", volumes[i].Target, err)
-			}
-		}
-		return nil
-	})
-}
-
-// observer counts progress and limits the rate. It reports the first mismatch before the repair, so that the alarm is
-// raised even if this process ends.
-func (v *Verifier) observer(ctx context.Context, run *verification, disk int) verify.Observer {
-	target, stepBegan := run.mirror.session.Volumes[disk].Target, time.Now()
-	return verify.Observer{
-		Compared: func(bytes, used uint64) error {
-			run.Update(func(p *apiv1.Verification) { p.Bytes += bytes })
-			cost := time.Duration(used + (bytes-used)/emptyDiscount)
-			rate := cmp.Or(run.rate, v.node.Rates().VerifyRate, 1)
-			err := wait.Sleep(ctx, cost*time.Second/time.Duration(rate)-time.Since(stepBegan))
-			stepBegan = time.Now()
-			return err
-		},
-		Skipped: func(bytes uint64) { run.Update(func(p *apiv1.Verification) { p.Bytes += bytes }) },
-		Mismatched: func(blocks []uint64) error {
-			v.log.Warn("the replica differs from the guest's disk", "backup", run.policy.Backup, "disk", target,
-				"first_offset", blocks[0]*verify.BlockSize, "blocks", len(blocks))
-			now := run.Update(func(p *apiv1.Verification) { p.Mismatched += len(blocks) })
-			if now.Mismatched == len(blocks) {
-				now.Time, now.Incomplete = time.Now(), "it has not finished yet"
-				v.report(run, now.Verification)
-			}
-			return v.saveBlocks(ctx, run, disk, blocks)
-		},
-	}
-}
-
-// ask sends a request about a run's replica to the backup host.
-func (v *Verifier) ask(
-	ctx context.Context, run *verification, limit time.Duration, q apiv1.ChecksumRequest,
-) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	q.Generation = run.policy.Generation
-	return v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup]).ReplicaChecksums(ctx, v.domain, q)
-}
-
-// saveBlocks has the backup host save the blocks that a repair is about to overwrite.
-func (v *Verifier) saveBlocks(ctx context.Context, run *verification, disk int, blocks []uint64) error {
-	dir, err := v.ask(ctx, run, verifyStepTimeout, apiv1.ChecksumRequest{Disk: disk, Save: &blocks})
-	if err != nil {
-		return fmt.Errorf("save the replica's blocks on %s before the repair: %w", run.policy.Backup, err)
-	}
-	if len(dir) == 0 {
-		v.log.Warn("the backup host is too old to save blocks before a repair", "backup", run.policy.Backup)
-	}
-	run.Update(func(p *apiv1.Verification) { p.Saved = string(dir) })
-	return nil
-}
-
-// closeReplica lets the backup host close its files now. Otherwise it does so when their lease expires.
-func (v *Verifier) closeReplica(run *verification) {
-	_, _ = v.ask(v.lifetime, run, verifyAnswerAfter, apiv1.ChecksumRequest{End: true})
-}
-
-// failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica
-// as failed, and the guest gets a new one. If the request fails, the alarm stays, and the next verification tries
-// again.
-func (v *Verifier) failReplica(run *verification) {
-	if _, err := v.ask(v.lifetime, run, verifyReportTimeout, apiv1.ChecksumRequest{Damaged: true}); err != nil {
-		v.log.Warn("could not mark the damaged replica as failed", "backup", run.policy.Backup, "err", err)
-	}
-}
-
-// report records a result in the cluster. It uses the current generation, which changes when a session ends.
-func (v *Verifier) report(run *verification, result core.Verification) {
-	ctx, cancel := context.WithTimeout(v.lifetime, verifyReportTimeout)
-	defer cancel()
-	for {
-		p := v.node.Cluster.State().Protections[v.domain]
-		if p.UUID != run.policy.UUID {
-			return
-		}
-		err := v.node.Tell(ctx, result.Report(p))
-		if err == nil {
-			return
-		}
-		if !errors.Is(err, core.ErrStaleGeneration) || wait.Sleep(ctx, node.Pause) != nil {
-			v.log.Warn("could not record the result of a verification", "result", result.String(), "err", err)
-			return
-		}
-	}
 }
 
 // Run starts a verification whenever one is due, for one guest of the host at a time. It returns when ctx has

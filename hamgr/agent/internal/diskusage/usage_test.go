@@ -8,8 +8,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"libvirt.org/go/libvirtxml"
-
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -77,19 +75,6 @@ func TestUsageFollowsTheGuest(t *testing.T) {
 	})
 }
 
-func TestImages(t *testing.T) {
-	var d libvirtxml.Domain
-	check.Must(t, d.Unmarshal(`<domain><devices>
-		<disk type="file"><source file="/top"/><backingStore type="file"><source file="/base"/></backingStore></disk>
-		<disk type="block"><source dev="/dev/lv"/><readonly/></disk>
-		<disk type="network"><source protocol="rbd" name="a/b"/></disk>
-		<disk type="file" device="cdrom"><source file="/cd"/></disk>
-		<disk type="file" device="floppy"><source file="/floppy"/></disk></devices></domain>`))
-	if got, want := Images(&d), []string{"/top", "/base", "/dev/lv"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
 type fixedCluster struct {
 	node.Cluster
 	state core.State
@@ -127,21 +112,5 @@ func TestFilesOfAnEmptyReplica(t *testing.T) {
 	c.Dir = "/2"
 	if got, want := replicaFiles(core.Protection{}, []diskstore.Copy{c}), []string{"/2"}; !slices.Equal(got, want) {
 		t.Errorf("without a Hello: got %q, want %q", got, want)
-	}
-}
-
-func TestImagesOfAnUnknownGuest(t *testing.T) {
-	libvirt, err := virt.Open(t.Context(), "test:///default")
-	check.Must(t, err)
-	defer libvirt.Close()
-	h := host{new(node.Node)}
-	h.Libvirt = libvirt
-
-	namesake := core.Protection{Order: core.Order{Domain: "test", UUID: "other"}}
-	if got, err := h.guestImages(t.Context(), namesake); got != nil || err != nil {
-		t.Errorf("another UUID: got %q and %v, want nothing", got, err)
-	}
-	if got, err := h.guestImages(t.Context(), core.Protection{Order: core.Order{Domain: "undefined"}}); err == nil {
-		t.Errorf("no definition: got %q, want an error", got)
 	}
 }

@@ -6,12 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -138,29 +136,4 @@ func (r *Prober) cause(err error, took time.Duration) string {
 		return text + fmt.Sprintf("; check %s, as the guest is not reset for this", r.node)
 	}
 	return text + "; a failover would not help, because the replica is an exact copy"
-}
-
-// commitsPerProbe is how many commits a probe may have to wait for. An HTTP probe needs two round trips, and each reply
-// can wait for two commits.
-const commitsPerProbe = 4
-
-// Excuses are the circumstances in which a healthy guest can fail its probe.
-type Excuses struct {
-	Events *EventLog
-	// Unreachable returns why the guest may be cut off from its network, or "".
-	Unreachable func() string
-	// Delays returns the longest time for which replication has delayed the guest since the previous call, and whether
-	// it has throttled the guest.
-	Delays func() (longest time.Duration, throttled bool)
-}
-
-// Apply reports whether the probe that has just failed may have failed for another reason than a fault in the guest.
-func (e Excuses) Apply(o core.Protection) bool {
-	longest, throttled := e.Delays()
-	slowed := throttled || longest >= o.Probe.Timeout/commitsPerProbe || o.Phase == core.Syncing || o.Moving
-	unreachable := !o.Probe.Agent && e.Unreachable() != ""
-	rebooting := o.Power.InProgress(time.Now()) || time.Since(e.Events.History().reset) < o.Probe.Interval+o.Probe.Timeout
-	pauses := []string{virt.PausedBySleep, virt.PausedByUser, virt.PausedByDiskError}
-	paused := o.Frozen || slices.Contains(pauses, virt.PauseReason(o.Domain))
-	return slowed || unreachable || rebooting || paused
 }

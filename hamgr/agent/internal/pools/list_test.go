@@ -135,3 +135,10 @@ func TestWatchListsAfterAChangeOfHealth(t *testing.T) {
 		t.Errorf("got %+v, want the pool to be adopted", got)
 	}
 }
+
+func TestDescribeMissingDirectory(t *testing.T) {
+	h := newHost(t)
+	if got := Describe("", h.DiskDir+"/not/yet", 7); got.Total < 30*mib || got.Total > 64*mib || got.FileSystem != 7 {
+		t.Errorf("got %+v, want the file system that will contain the directory", got)
+	}
+}

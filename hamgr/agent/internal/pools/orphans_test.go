@@ -1,6 +1,7 @@
 package pools
 
 import (
+	"errors"
 	"os"
 	"slices"
 	"testing"
@@ -79,4 +80,25 @@ func TestUnmountedDiskDirMakesNoOrphans(t *testing.T) {
 
 	useFstab(t, "/dev/sdb "+b.DiskDir+" ext4 defaults 0 2\n")
 	b.wantOrphans()
+}
+
+func TestOrphans(t *testing.T) {
+	h := newHost(t)
+	ssd, dir := h.mount("ssd"), h.Disks().CopyDir(guest, 1)
+	list := []core.Pool{{Name: "ssd", Dir: ssd}}
+	disks, err := storage.CreateDisksIn(dir, "a", []wire.Disk{{Target: "vda"}}, storage.Pools{"vda": ssd + "/g1.hamgr"})
+	check.Must(t, errors.Join(err, os.WriteFile(ssd+"/own.raw", nil, 0o600), os.Symlink("gone", ssd+"/g1.hamgr/gone.raw")))
+	defer disks.Close()
+	if got := Orphans(h.Node, list); len(got) > 0 {
+		t.Errorf("got the orphans %v, want none", got)
+	}
+	data := storage.DataOf(disks.Path(0))
+	check.Must(t, errors.Join(os.WriteFile(data, make([]byte, mib), 0o600), os.RemoveAll(dir)))
+	if got := Orphans(h.Node, list); len(got) != 1 || got[0].Dir != data || got[0].Domain != "g1" || got[0].Bytes != mib {
+		t.Errorf("got the orphans %+v, want %s", got, data)
+	}
+	check.Must(t, os.RemoveAll(h.DiskDir))
+	if got := Orphans(h.Node, list); len(got) > 0 {
+		t.Errorf("got the orphans %v while disk_dir cannot be read, want none", got)
+	}
 }

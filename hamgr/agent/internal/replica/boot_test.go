@@ -145,13 +145,6 @@ func TestTrialBootsShareTheirDirectory(t *testing.T) {
 	}
 }
 
-func TestRestoredGuestBecomesPersistent(t *testing.T) {
-	c := newCluster(t, true)
-	c.protect()
-	c.decide(core.FailOver)
-	check.Receive(t, c.processes()[0].settled, "the guest is defined")
-}
-
 // Only an operator may accept the loss of writes. The older copy stays where an offer will find it.
 func TestFailoverLeavesAnOlderCopyAlone(t *testing.T) {
 	c, dirs := staleSite(t, "a")
@@ -180,4 +173,22 @@ func TestUnreadableCopyIsRereadForAMinute(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A power cut right after a resync's first commit leaves the stale replica, intact and in the new generation's directory.
+// If a failover was decided just before, it must not pass for the replica with every acknowledged write.
+func TestFailoverDoesNotBootTheCopyBeforeALostResync(t *testing.T) {
+	c, s := newSite(t)
+	c.apply(core.Command{Kind: core.GoSolo})
+	must(t, s.release(nil))
+
+	s = c.connect("b", 1<<20, wire.Moment{Session: "a", Epoch: 1})
+	c.apply(core.Command{Kind: core.Synced}, core.Command{Kind: core.FailOver}) // the commit never reaches the device
+	c.reboot(s)
+
+	c.wantStates(core.CopyOutdated)
+	if booted, _ := c.loadCopy(c.guest()); booted != nil {
+		booted.disks.Close()
+		t.Errorf("got a boot from session %q, want none without an operator's order", booted.hello.Session)
+	}
 }

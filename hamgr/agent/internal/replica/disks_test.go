@@ -3,12 +3,9 @@ package replica
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 
@@ -20,39 +17,6 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/inject"
 )
-
-// TestResyncWaitsForThePreviousMerge checks that an unfinished merge never leads to a resync in place.
-func TestResyncWaitsForThePreviousMerge(t *testing.T) {
-	config := node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
-	host := New(node.New(config, &managers{}), nil)
-	for name, c := range map[string]struct {
-		merging int  // the number of calls that do not finish the merge
-		wanted  bool // the cluster still wants the replica
-		calls   int  // 0 for any number
-		refused bool
-	}{
-		"the merge ends":       {merging: 3, wanted: true, calls: 4},
-		"the merge never ends": {merging: math.MaxInt, wanted: true, refused: true},
-		"the primary gives up": {merging: 3, calls: 1, refused: true},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			r := &replica{host: host, node: host.node, ctx: t.Context(), hello: wire.Hello{Domain: "g1"}}
-			if c.wanted {
-				r.admitted = math.MaxUint64 // The known state is too old to say otherwise.
-			}
-			calls := 0
-			err := r.stageResync(func(func()) error {
-				if calls++; calls <= c.merging {
-					return storage.ErrMerging
-				}
-				return nil
-			})
-			if (err != nil) != c.refused || c.calls != 0 && calls != c.calls {
-				t.Errorf("%s: got %v after %d calls", name, err, calls)
-			}
-		})
-	}
-}
 
 // staleSite returns a site whose guest runs alone on h1, and has left a stale replica of each session on h2.
 func staleSite(t *testing.T, sessions ...string) (c *site, dirs []string) {
@@ -185,16 +149,5 @@ func TestUnfinishedCopyIsContinuedOnlyIfThatLosesNothing(t *testing.T) {
 		if must(t, errors.Join(err, d.Close())); got != test.want {
 			t.Errorf("%s: got a %s resync, want %s", name, got, test.want)
 		}
-	}
-}
-
-func TestResyncInPlaceWithdrawsTheStaleReplica(t *testing.T) {
-	for name, keepOlder := range map[string]func(gone func()) error{
-		"no space for the overlays": func(func()) error { return unix.ENOSPC },
-		"no space later":            func(gone func()) error { gone(); return nil },
-	} {
-		c, _ := staleSite(t, "a")
-		r := newReplica(c.Host, c.nextHello())
-		t.Run(name, func(t *testing.T) { c.wantTold(func() { must(t, r.stageResync(keepOlder)) }, core.SpareGone) })
 	}
 }

@@ -16,22 +16,22 @@
 // one that cannot be opened is freed immediately.
 //
 //  1. Opening. A primary connects, and the cluster's state confirms that this is its backup host. The slot releases any
-//     older replica, opens the disks for the cheapest resync, and starts the standby (replica.go, disks.go).
+//     older replica, opens the disks for the cheapest resync, and starts the standby (open.go, disks.go).
 //  2. Receiving. The connection stages each checkpoint, commits it and acknowledges it (receiver.go). It owns nothing
 //     but its socket. Beside it, the disks are flushed regularly (flush.go), and a trial load proves that QEMU can load
 //     a checkpoint (trialload.go). The standby receives its firmware and video memory in advance (preload.go).
 //  3. Waiting. The end of the connection decides nothing, because the primary may have failed or merely given this
 //     replica up. The replica stays as it is until the managers have decided.
 //  4. Restoring. The managers have made this host the primary. A restore takes the replica over (restore.go). It
-//     resumes the guest from its memory, completes its live migration (move.go) or boots it, and hands it to the Owner.
-//     A restore that has begun is finished even if the daemon is stopping.
+//     resumes the guest from its memory, completes its live migration (move.go) or boots it (boot.go), and hands it to
+//     the Owner. A restore that has begun is finished even if the daemon is stopping.
 //  5. Releasing. The restore has ended, or the replica is of no more use: the cluster has moved on to a later
 //     generation, the standby has died, a guest that was shut down has sent its last writes, or the daemon is stopping.
 //     replica.release cancels the replica's users, waits for them, and frees everything that the replica holds.
 //
 // The disks outlive the replica as a copy in disk_dir, unless the guest was unprotected and has its own. The next session
 // resyncs that copy. If the guest has to be booted from it, the slot opens it without a connection, and goes from opening
-// to waiting (stale.go). Otherwise the janitor deletes it once it is superseded (retention.go).
+// to waiting (stale.go). Otherwise the janitor deletes it once it is superseded (janitor.go).
 //
 // Before planned work, the backup host copies the disks to the guest's next backup host (seed.go). On that host, the
 // slot is in the state seeding instead of empty, until the connection ends or the slot needs the disks.
@@ -41,8 +41,8 @@
 // Other goroutines borrow a replica with Host.borrow, or are started in replica.users. They must return when
 // replica.ctx ends. The users are the connection, the reservation of the memory, trial loads and rehearsals
 // (rehearsal.go), changes of the definition (follow.go), the preparation of a live migration, and the requests that open
-// a snapshot for a backup or a verification (snapshots.go). The flushes and the sender of seeds need only the
-// disks, so they are in replica.flushers, for which the release waits after it has freed the memory.
+// a snapshot for a backup (snapshots.go) or a verification (verify.go). The flushes and the sender of seeds need only
+// the disks, so they are in replica.flushers, for which the release waits after it has freed the memory.
 //
 // A restore waits for no user except the preparation of a migration, because one may hang on a stalled disk. It freezes
 // the memory and the disks instead, after which package storage refuses every write.

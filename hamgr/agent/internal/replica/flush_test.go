@@ -3,6 +3,7 @@ package replica
 import (
 	"log/slog"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,4 +49,29 @@ func TestOldReleaseIsNotToldWhatItDoesNotKnow(t *testing.T) {
 	c.apply(core.Command{Kind: core.FailOver}, core.Command{Kind: core.Restored})
 	c.runRelease(core.Since["Kind="+string(core.DisksNewest)] - 1)
 	c.wantTold(func() { r.reportAsPrimary("a write was lost", core.DisksNewest) })
+}
+
+func TestOnlyACopyWithoutFinalFlushIsUnclean(t *testing.T) {
+	for _, want := range []core.CopyState{core.CopyOutdated, core.CopyUnclean} {
+		t.Run(string(want), func(t *testing.T) {
+			c, s := newSite(t)
+			c.apply(core.Command{Kind: core.GoSolo})
+			if want == core.CopyOutdated {
+				must(t, s.release(nil))
+			}
+			c.reboot(s)
+			c.wantStates(want)
+			c.apply(core.Command{Kind: core.MarkLost})
+			c.round()
+			const warning = "not crash-consistent"
+			for _, text := range []string{c.guest().SpareAdvice(), c.guest().BootedSpare()} {
+				if text == "" || strings.Contains(text, warning) != (want == core.CopyUnclean) {
+					t.Errorf("got %q, want an offer of a copy that is %s", text, want)
+				}
+			}
+			if want == core.CopyUnclean {
+				c.wantEvent(core.SpareFound, warning)
+			}
+		})
+	}
 }

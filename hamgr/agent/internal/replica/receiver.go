@@ -7,14 +7,12 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/seed"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -192,69 +190,6 @@ func (c *receiver) reportFullDisk() {
 		return
 	}
 	c.wire.RefuseRest(&wire.RefusedError{Code: wire.CodeStandby, Text: cause})
-}
-
-// takeMemory handles a frame about the guest's memory, device state or input.
-func (c *receiver) takeMemory(f wire.Frame) error {
-	memory := c.replica.memory.Load()
-	switch {
-	case c.hello.Boot:
-		return fmt.Errorf("%w: unexpected frame type %d for a disk-only replica", wire.ErrCorrupt, f.Type)
-	case f.Type == wire.TypeLayout && memory == nil:
-		return c.openMemory(f.Layout)
-	case f.Type == wire.TypeLayout:
-		return fmt.Errorf("%w: the guest's memory is described twice", wire.ErrCorrupt)
-	case memory == nil:
-		return fmt.Errorf("%w: frame type %d before the guest's memory is described", wire.ErrCorrupt, f.Type)
-	case f.Type == wire.TypeBegin:
-		c.staging = true
-		return memory.Begin(c.hello.Generation, f.Epoch)
-	case f.Type == wire.TypePages && c.staging:
-		return memory.AddPages(f.Payload)
-	case f.Type == wire.TypePages:
-		return memory.WritePages(f.Payload)
-	case f.Type == wire.TypeDeviceState:
-		memory.KeepDeviceState(f.Payload)
-	case f.Type == wire.TypeForget && c.replica.recorder != nil:
-		c.replica.recorder.Forget(f.Taken)
-	}
-	return nil
-}
-
-// openMemory adds the guest's memory to the replica. It tells the primary if that fails.
-func (c *receiver) openMemory(layout wire.Layout) error {
-	r := c.replica
-	var blocks []apiv1.Block
-	for _, b := range layout.Blocks {
-		blocks = append(blocks, apiv1.Block(b))
-	}
-	if err := r.qemu.Takes(r.stream, blocks); err != nil {
-		_ = c.wire.Refuse(&wire.RefusedError{Code: wire.CodeStandby, Text: err.Error()})
-		return err
-	}
-	dir := filepath.Join(r.node.MemoryDir, "replicas", c.hello.Domain)
-	id := storage.Identity{Domain: c.hello.Domain, Generation: c.hello.Generation}
-	memory, err := storage.OpenReplica(dir, id, layout, r.standby.RAMFiles)
-	if err != nil {
-		_ = c.wire.Refuse(&wire.RefusedError{Code: wire.CodeNoMemory, Text: err.Error()})
-		return err
-	}
-	r.memory.Store(memory)
-	r.reserving.Store(true)
-	r.users.Go(func() { r.reserveMemory(memory) })
-	return memory.Attach(r.disks)
-}
-
-// reserveMemory allocates the memory beside the connection, which must keep reading because the guest's disk writes
-// wait for it. The guest does not count as protected until that is done.
-func (r *replica) reserveMemory(memory *storage.Replica) {
-	switch err := memory.Reserve(r.ctx); {
-	case err == nil:
-		r.reserving.Store(false)
-	case !errors.Is(err, storage.ErrReplicaEnded) && r.ctx.Err() == nil:
-		r.giveUp(r.ctx, fmt.Sprintf("%s could not reserve memory for the replica: %v", r.node.Name, err))
-		r.disconnect()
-	}
 }
 
 // Commit applies the staged memory and disk writes atomically.

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // crowdedOwner has another domain with the name of every guest.
@@ -24,4 +27,32 @@ func TestSessionFirstFreesTheGuestsName(t *testing.T) {
 	if got := len(c.processes()); got > 0 {
 		t.Errorf("got %d standbys, want none", got)
 	}
+}
+
+func TestCommitIsUnprovenUntilTrialAndMergeAreDone(t *testing.T) {
+	disks, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: 1 << 20}})
+	must(t, err)
+	defer disks.Close()
+	p := &replica{disks: disks}
+	c := &receiver{replica: p, hello: wire.Hello{AwaitsTrial: true}}
+	wantUnproven := func(when string, want bool) {
+		t.Helper()
+		if got := c.answer(1).Unproven; got != want {
+			t.Errorf("%s: got Unproven = %v, want %v", when, got, want)
+		}
+	}
+	p.trialLoad.pending = true
+	wantUnproven("during the trial load", true)
+	p.trialLoad.pending = false
+	p.reserving.Store(true)
+	wantUnproven("while the memory is reserved", true)
+	p.reserving.Store(false)
+	wantUnproven("after the trial load", false)
+
+	must(t, disks.KeepOlder(nil))
+	wantUnproven("before the merge", true)
+	disks.Expect(1, 0)
+	must(t, disks.Commit(1))
+	must(t, disks.Freeze(0)) // This waits for the merge.
+	wantUnproven("after the merge", false)
 }

@@ -2,12 +2,15 @@ package replica
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -88,5 +91,67 @@ func TestCopyInTwoPlacesIsKeptWhileItIsNeeded(t *testing.T) {
 			}
 			wantExists(t, true, r.disks.Path(0))
 		})
+	}
+}
+
+// failCopy marks a closed copy as one that has lost writes.
+func failCopy(t *testing.T, dir string) {
+	must(t, os.WriteFile(filepath.Join(dir, "replica.failed"), nil, 0o600))
+}
+
+func TestWhichFailedCopyIsDeletedForSpace(t *testing.T) {
+	type request struct {
+		on   storage.FileSystem
+		own  diskstore.Guest
+		open string
+	}
+	busy := func(c *site) { c.slots["g1"] = &slot{state: opening} }
+	for name, test := range map[string]struct {
+		change  func(c *site, r *request, dir string)
+		deleted bool
+	}{
+		"of an idle guest":             {func(*site, *request, string) {}, true},
+		"of a busy guest":              {func(c *site, _ *request, _ string) { busy(c) }, false},
+		"before a busy guest's latest": {func(c *site, _ *request, _ string) { c.connect("b", 1<<20); busy(c) }, true},
+		"of the claim's guest":         {func(c *site, r *request, _ string) { busy(c); r.own = g1 }, true},
+		"the claim's own":              {func(_ *site, r *request, dir string) { r.own, r.open = g1, dir }, false},
+		"on another file system":       {func(_ *site, r *request, _ string) { r.on++ }, false},
+		"of an unprotected guest":      {func(c *site, _ *request, _ string) { c.apply(core.Command{Kind: core.Unprotect}) }, false},
+		"of a released guest":          {func(c *site, _ *request, _ string) { c.release() }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, dirs := staleSite(t, "a")
+			failCopy(t, dirs[0])
+			r := request{on: storage.FileSystemOf(dirs[0])}
+			test.change(c, &r, dirs[0])
+			c.wantTold(func() {
+				if got := c.deleteUnbootable(r.on, storage.PriorityReplica, r.own, r.open); got != test.deleted {
+					t.Errorf("got deleted = %t, want %t", got, test.deleted)
+				}
+			})
+			wantExists(t, !test.deleted, dirs[0])
+		})
+	}
+}
+
+// The cluster counts on the disks that the guest has run from, until it hears that they are gone.
+func TestDeletionOfFailedPrimaryDisksIsReported(t *testing.T) {
+	for withOlderCopy, want := range map[bool][]core.Kind{false: {core.SpareGone}, true: nil} {
+		c, _ := staleSite(t)
+		if withOlderCopy {
+			c, _ = staleSite(t, "o")
+		}
+		dir := c.failOverHere(c.protectWith(1))
+		c.failOverToH1()
+		failCopy(t, dir)
+		c.wantTold(func() { c.deleteUnbootable(storage.FileSystemOf(dir), storage.PriorityReplica, g1, "") }, want...)
+		wantExists(t, false, dir)
+	}
+}
+
+func TestCopiesOfTheBackupHostRankAsResyncs(t *testing.T) {
+	c, _ := staleSite(t)
+	if got := c.rankOf(core.Protection{Owner: core.Owner{Backup: "h2"}}, false); got != storage.PriorityResync {
+		t.Errorf("got the priority %d, want %d", got, storage.PriorityResync)
 	}
 }

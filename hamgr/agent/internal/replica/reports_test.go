@@ -1,12 +1,17 @@
 package replica
 
 import (
+	"errors"
+	"os"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -45,5 +50,102 @@ func TestOnlyThePrimaryReportsAboutARestoredGuest(t *testing.T) {
 	c.work.Wait()
 	if events := c.State().Events[before:]; len(events) > 0 {
 		t.Errorf("got events %+v from the backup host, want none", events)
+	}
+}
+
+func TestFailedReplicaIsGivenUpAndReplaced(t *testing.T) {
+	c, s := newSite(t)
+	c.wantStates(core.CopyUpToDate)
+	c.loseWrite(s)
+	s.flushDisks() // returns when the replica has failed
+	c.work.Wait()
+	if p := c.guest(); p.Phase != core.Solo || p.Spare.Node != "" {
+		t.Fatalf("got phase %s and stale replica %+v, want solo and none", p.Phase, p.Spare)
+	}
+	c.wantEvent(core.GoSolo, "no space left on device")
+	must(t, s.release(nil))
+	c.wantStates(core.CopyFailed)
+
+	s = c.connect("b", 1<<20, wire.Moment{Session: "a", Epoch: 1})
+	if s.resync != protocol.ResyncChecksum {
+		t.Errorf("got a %s resync, want checksums", s.resync)
+	}
+	c.commit(s)
+	c.work.Wait()
+	c.wantStates(core.CopyFailed, core.CopyUpToDate) // the old copy stays until the new one is flushed
+	c.flush(s)
+	c.wantStates(core.CopyUpToDate)
+}
+
+// TestFailureSurvivesARemount has a file system that stops and is mounted again, without a reboot of the host.
+func TestFailureSurvivesARemount(t *testing.T) {
+	c, s := newSite(t)
+	c.node.Storage = nil // No worker runs here that would see the disk recover.
+	must(t, c.volume.CutPower())
+	s.flushDisks()
+	must(t, s.release(nil))
+	c.work.Wait()
+	must(t, c.volume.PowerOn())
+	c.wantStates(core.CopyFailed)
+	if s = c.connect("b", 1<<20, wire.Moment{Session: "a", Epoch: 1}); s.resync != protocol.ResyncChecksum {
+		t.Errorf("got a %s resync, want checksums", s.resync)
+	}
+}
+
+func TestFailureAfterTheStreamIsReported(t *testing.T) {
+	c, s := newSite(t)
+	c.apply(core.Command{Kind: core.GoSolo})
+	c.loseWrite(s)
+	must(t, s.release(nil))
+	c.work.Wait()
+	c.wantEvent(core.Trouble, "no space left on device")
+	c.wantEvent(core.SpareGone, "no space left on device")
+}
+
+func TestUnreportedFailureIsFoundLater(t *testing.T) {
+	c, s := newSite(t)
+	c.loseWrite(s)
+	must(t, s.disks.Close()) // the process ends
+	c.apply(core.Command{Kind: core.GoSolo}, core.Command{Kind: core.MarkLost})
+	c.round()
+	c.round()
+	if spare := c.guest().Spare; spare.Node != "" {
+		t.Errorf("got stale replica %+v, want none", spare)
+	}
+}
+
+// The guest is idle, so no commit notices that the file has gone.
+func TestReplicaWithADeletedImageIsReplaced(t *testing.T) {
+	c, s := newSite(t)
+	must(t, os.Remove(s.disks.Path(0)))
+	c.wantStates(core.CopyFailed)
+	s.flushDisks() // returns when the replica has failed
+	c.work.Wait()
+	c.wantEvent(core.GoSolo, "vda.raw was deleted")
+	if p := c.guest(); p.Phase != core.Solo || p.Spare.Node != "" {
+		t.Fatalf("got phase %s and stale replica %+v, want solo and none", p.Phase, p.Spare)
+	}
+	must(t, s.release(nil))
+	s = c.connect("b", 1<<20, wire.Moment{Session: "a", Epoch: 1})
+	c.commit(s)
+	c.flush(s)
+	c.wantStates(core.CopyUpToDate)
+}
+
+func TestWriteErrorFailsTheStorage(t *testing.T) {
+	for cause, want := range map[error]error{unix.EIO: diskhealth.ErrFailed, unix.ENOSPC: nil} {
+		c, r := protectedSite(t)
+		r.disks.Fail(cause)
+		r.startFailureReport()
+		if got := c.node.Storage.Failed(r.diskDir()); !errors.Is(got, want) {
+			t.Errorf("after %v: got %v, want %v", cause, got, want)
+		}
+	}
+}
+
+func TestWriteErrorOfAPooledReplicaDoesNotBlameDiskDir(t *testing.T) {
+	c, _ := pooledSite(t)
+	if got := c.protectWith(4).onlyPlace(); got != "" {
+		t.Errorf("got the directory %q to blame, want none", got)
 	}
 }

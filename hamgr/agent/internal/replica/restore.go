@@ -2,14 +2,12 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
-	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -17,7 +15,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
-	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -25,14 +22,8 @@ import (
 const (
 	// restoreTimeout detects a QEMU that hangs. It is long because many guests may be restored at the same time.
 	restoreTimeout = time.Minute
-	// settleInterval is the pause between two attempts to make a restored guest a persistent domain.
-	settleInterval = 5 * time.Second
 	// tellTimeout limits the report of a failed restore. The guest's job or the next process would report it too.
 	tellTimeout = 10 * time.Second
-	// moveFlushWait is how long a guest stays paused for the flush of its disks in a planned move.
-	moveFlushWait = time.Second
-	// afterStall is the time that QEMU has to finish a restore once a stalled disk responds again.
-	afterStall = 20 * time.Second
 )
 
 // restore is one attempt to run a guest from its replica, and implements protocol.Restorer. It runs in the slot's
@@ -189,187 +180,4 @@ func restoreImage(r *storage.Replica) colo.RestoreImage {
 		image.Blocks = append(image.Blocks, colo.Block{Name: b.Name, Size: b.Size})
 	}
 	return image
-}
-
-// startFromDisks resumes a guest that has arrived by live migration, and otherwise boots it.
-func (x *restore) startFromDisks() (from string, err error) {
-	start := time.Now()
-	x.host.endSnapshotsOf(x.hello.Domain)
-	epoch, err := x.disks.Committed()
-	if err == nil {
-		err = x.disks.Freeze(x.order.Generation)
-	}
-	if err != nil {
-		return "", err
-	}
-	switch migrated, err := x.arrived(); {
-	case err != nil:
-		return "", err
-	case migrated != nil:
-		if err := x.resumeMigrated(migrated); err != nil {
-			return "", err
-		}
-		from = "moved with its memory; it went on"
-	default:
-		x.promoted = true
-		if err := x.disks.Sync(); err != nil { // A guest that boots will only flush its own writes.
-			return "", err
-		}
-		from = fmt.Sprintf("booted from its disks as of epoch %d; they were durable after %d ms, and it began to boot",
-			epoch, time.Since(start).Milliseconds())
-		if x.order.BootsSpare(x.node.Name) {
-			from = x.order.BootedSpare() + "; it began to boot"
-		}
-		if err := x.boot(); err != nil {
-			return "", err
-		}
-	}
-	x.trace(trace.Restored, epoch)
-	return fmt.Sprintf("%s after %d ms", from, time.Since(start).Milliseconds()), nil
-}
-
-// boot starts the guest. The gate is up before its firmware has finished, and it has no connections to replay.
-func (x *restore) boot() (err error) {
-	ctx, cancel := x.untilDone(restoreTimeout + x.hello.AllocationTime())
-	defer cancel()
-	spec := specOf(x.current(), x.disks)
-	spec.RollsBack = rollsBack(x.order, x.node.Name)
-	x.nics, err = x.host.Boot(ctx, x.node.Libvirt, spec)
-	x.tried, x.booted = !errors.Is(err, virt.ErrBusy), err == nil
-	if err != nil {
-		return err
-	}
-	if protocol.Leased(x.order) && x.nics == nil {
-		return errors.New("libvirt did not report its tap devices")
-	}
-	if err := x.installGate(); err != nil {
-		return err
-	}
-	x.host.owner.Restoring(x.order, x.nics, nil)
-	return nil
-}
-
-// resumeMigrated connects a migrated guest to the network and resumes it.
-func (x *restore) resumeMigrated(d *standby.Standby) error {
-	if err := x.promote(true); err != nil {
-		return err
-	}
-	ctx, cancel := x.resumeContext()
-	defer cancel()
-	x.nics, x.guest = d.NICs, d
-	if err := x.installGate(); err != nil {
-		return err
-	}
-	x.host.owner.Restoring(x.order, x.nics, nil)
-	if err := input.Clear(node.Taps(x.nics)); err != nil {
-		return err
-	}
-	if err := d.Continue(ctx); err != nil || !x.order.Suspended {
-		return err
-	}
-	if err := x.node.Libvirt.Suspend(ctx, x.hello.Domain); err != nil {
-		x.log.Warn("failed to keep the guest suspended; it is running", "err", err)
-	}
-	return nil
-}
-
-// settle makes a guest that has been running since the given time an ordinary domain.
-func (x *restore) settle(since time.Time) {
-	if !x.hello.Boot {
-		if last := x.committed.Load(); last != nil {
-			x.host.owner.Stood(x.hello.Domain, since.Sub(*last))
-		}
-		x.log.Info("the guest is running", "took", fmt.Sprintf("%+v", x.standby.Timing))
-		if err := x.node.Libvirt.FinishSleep(x.ctx, x.hello.Domain); err != nil {
-			x.log.Warn("failed to complete the guest's suspend to RAM; if it hangs, run virsh reset", "err", err)
-		}
-	}
-	if x.guest != nil {
-		x.completePromotion() // This must precede the persistent definition, which lets libvirt boot from these disks.
-		x.makePersistent()
-	}
-	x.installNext()
-}
-
-// makePersistent defines the guest in libvirt, which would otherwise forget it when it shuts down, or would start it from
-// outdated disks. It therefore retries until this daemon stops, and the next one continues.
-func (x *restore) makePersistent() {
-	_ = wait.Until(x.ctx, settleInterval, func() bool {
-		err := x.guest.Settle(context.WithoutCancel(x.ctx))
-		if err == nil || errors.Is(err, virt.ErrNoDomain) {
-			return true
-		}
-		x.log.Warn("failed to make the restored guest a persistent domain; retrying", "err", err)
-		return false
-	})
-}
-
-// promote hands the frozen disks to a guest that is about to resume, without waiting for a slow device.
-// completePromotion makes that durable once the guest runs.
-//
-// A planned move first tries to flush the disks, because the previous host can take the guest back if that fails.
-func (x *restore) promote(planned bool) error {
-	if len(x.hello.Disks) == 0 {
-		return nil
-	}
-	if planned {
-		flushing, done := x.untilDone(moveFlushWait)
-		x.host.work.Go(func() {
-			defer done()
-			_, _ = x.disks.Flush() // Keep fails if data was lost.
-		})
-		seeding, cancel := context.WithTimeout(x.ctx, lastPassWait)
-		defer cancel()
-		x.seeder.Finish(seeding) // If that takes too long, the resync compares checksums.
-		<-flushing.Done()
-	}
-	if err := x.disks.Check(); err != nil {
-		return err
-	}
-	if err := x.node.Disks().PromotionOf(x.hello.Session).Store(true); err != nil {
-		x.log.Warn("failed to record the failover in run_dir; waiting for the disk instead", "err", err)
-		return x.disks.Sync()
-	}
-	x.node.Flushing.Store(x.hello.Domain, true)
-	return x.disks.Keep()
-}
-
-// completePromotion flushes the disks that the guest has resumed from. The guest flushes its own writes from then on.
-//
-// A failure raises an alarm and starts a new timeline, so that no host deletes its older but intact copy.
-func (x *restore) completePromotion() {
-	n := x.node
-	defer n.Flushing.Delete(x.hello.Domain)
-	err := x.disks.Sync()
-	if err == nil {
-		_ = n.Disks().PromotionOf(x.hello.Session).Remove() // A leftover record is still true.
-		return
-	}
-	x.log.Error("the restored guest's disks may have lost acknowledged writes", "err", err)
-	x.reportAsPrimary(fmt.Sprintf("its disks on %s may have lost acknowledged writes during the failover (%v). "+
-		"Check its file systems; older copies on other hosts are kept", n.Name, err), core.DisksNewest, core.Trouble)
-}
-
-// resumeContext limits the time that QEMU may take to resume the guest from promoted disks.
-func (x *restore) resumeContext() (context.Context, context.CancelFunc) {
-	restoring, cancel := context.WithCancel(context.WithoutCancel(x.ctx))
-	ctx, _ := timeoutAfterStall(restoring, func() {
-		_ = x.disks.Sync() // This only waits for the device. A failure is reported when the disks are closed.
-		x.newShareWait(restoring).run(restoring)
-	})
-	return ctx, cancel
-}
-
-// timeoutAfterStall returns a context that expires after restoreTimeout, plus the time that awaitDisk takes. QEMU opens
-// the disks during a restore, and giving up on it would destroy the only copy of the guest's memory.
-func timeoutAfterStall(parent context.Context, awaitDisk func()) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(parent)
-	go func() {
-		defer cancel(context.DeadlineExceeded)
-		if wait.Sleep(ctx, restoreTimeout-afterStall) == nil {
-			awaitDisk()
-			_ = wait.Sleep(ctx, afterStall) // The context ends either way.
-		}
-	}()
-	return ctx, func() { cancel(nil) }
 }

@@ -1,13 +1,20 @@
 package replica
 
 import (
+	"errors"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file decides whether an existing copy is in a good place for the next session or seed.
+// This file finds an existing copy that the next session or seed can continue, and opens it.
 
 // inPools returns the files in pools that some of the paths link to.
 func inPools(paths ...string) (files []string) {
@@ -50,4 +57,49 @@ func (h *Host) reusableCopies(hello wire.Hello, dir string) (reusable []diskstor
 		}
 	}
 	return reusable, nil
+}
+
+// reuseCopy moves a copy to the plan's directory and opens it. It prefers one that the primary can bring up to date
+// from a dirty bitmap, and otherwise continues the latest unfinished one. It returns no disks if a new copy is needed.
+func (h *Host) reuseCopy(p *plan) (*storage.Disks, protocol.Resync, error) {
+	hello, dir := p.hello, p.dir
+	dirs := h.dirsOf(hello.UUID)
+	dirs.Lock()
+	defer dirs.Unlock()
+	h.endSnapshotsOf(hello.Domain)
+	copies, err := h.reusableCopies(hello, dir)
+	if err != nil {
+		return nil, "", err
+	}
+	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool { return c.Role != core.RoleReplica || !p.reuses(c) })
+
+	resume := &storage.Resume{Known: hello.Known, Dir: dir}
+	for _, c := range slices.Backward(copies) {
+		if len(hello.Known) == 0 || c.State == core.CopyFailed || c.State == core.CopyUnknown {
+			continue
+		}
+		disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Resume: resume})
+		switch {
+		case err == nil && hello.Last:
+			return disks, protocol.ResyncTail, nil
+		case err == nil || errors.Is(err, unix.ENOSPC): // A new copy would replace one that only waits for space.
+			return disks, protocol.ResyncBitmap, err
+		}
+		h.node.Log.Info("a bitmap resync is not possible", "domain", hello.Domain, "cause", err)
+	}
+	if hello.Last {
+		return nil, "", errors.New("the replica that the guest's last writes belong to is no longer usable")
+	}
+
+	for _, c := range slices.Backward(copies) {
+		if c.State != core.CopyInconsistent || !protocol.MayDelete(c.Copy, p.known) || len(hello.Disks) == 0 {
+			continue
+		}
+		disks, err := storage.ContinueDisks(c.Dir, dir, hello.Session, hello.Disks)
+		if err == nil {
+			return disks, protocol.ResyncResume, nil
+		}
+		h.node.Log.Info("an unfinished copy cannot be continued", "domain", hello.Domain, "cause", err)
+	}
+	return nil, protocol.ResyncFull, nil
 }

@@ -2,16 +2,13 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/storage"
 )
 
 // state is the step of its life that a slot's replica is in. The package comment shows the transitions.
@@ -169,60 +166,6 @@ func (s *slot) open(c *receiver) error {
 	c.replica = r
 	s.become(receiving, r)
 	return nil
-}
-
-// maxRereads limits how often a failover tries again to read its copy, once a second.
-const maxRereads = 60
-
-// load opens the copy in disk_dir from which the guest is to be booted. After a failed read, and while its pool is not
-// mounted, the order stays in force, because the copy may have every acknowledged write.
-func (s *slot) load(o core.Protection) {
-	s.endSeed()
-	s.become(opening, nil)
-	r, err := s.host.loadCopy(o)
-	if r != nil {
-		s.become(waiting, r)
-		return
-	}
-	defer s.become(empty, nil)
-
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && s.awaitCopy(o, err) {
-		return
-	}
-	s.rereads = 0
-	s.finished.Store(o.Generation)
-}
-
-// awaitCopy waits before another attempt to read the copy, and returns false if there is to be none. The guest's events
-// say why it waits, and why it gives up.
-func (s *slot) awaitCopy(o core.Protection, cause error) (again bool) {
-	if s.rereadsOf != o.Generation {
-		s.rereadsOf, s.rereads = o.Generation, 0
-	}
-	s.rereads++
-
-	_, failedRead := errors.AsType[*fs.PathError](cause)
-	mayPass := storage.IsUnmounted(cause) || failedRead && !errors.Is(cause, storage.ErrBroken)
-	if !mayPass || s.rereads > maxRereads {
-		s.reportTrouble(o, fmt.Sprintf("%s cannot boot it from its copy: %v", o.Primary, cause))
-		return false
-	}
-	if s.rereads == 1 {
-		s.reportTrouble(o, fmt.Sprintf("%s waits up to %d s for its copy: %v", o.Primary, maxRereads, cause))
-	}
-	_ = wait.Sleep(s.host.ctx, time.Second) // The caller notices that the host is closed.
-	return true
-}
-
-// reportTrouble adds an event to the failover. It waits briefly, so that the event precedes the failover's result.
-func (s *slot) reportTrouble(o core.Protection, cause string) {
-	n := s.host.node
-	n.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "cause", cause)
-
-	ctx, cancel := context.WithTimeout(s.host.ctx, reportHeadStart)
-	defer cancel()
-	c := core.Command{Kind: core.Trouble, Domain: o.Domain, Generation: o.Generation, Cause: cause}
-	_ = n.Propose(ctx, c) // The log has the cause too.
 }
 
 // restore runs the guest from the replica. If that fails and the managers cannot be told, the order stays in force, and

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -115,30 +114,6 @@ func TestBusySlotDoesNotDelayAnotherGuest(t *testing.T) {
 	}
 }
 
-// The guest's disk writes share the connection with its memory, and the primary gives up when they have waited for 4 s.
-// The cancelled context stands for a reservation that takes minutes.
-func TestReservingMemoryDoesNotBlockDiskWrites(t *testing.T) {
-	c := newCluster(t, true)
-	c.dial()
-	must(t, c.sendHello())
-	stalled, cancel := context.WithCancel(t.Context())
-	cancel()
-	c.replicas()["g1"].ctx = stalled
-	must(t, c.sendLayout())
-	if answer, got := c.checkpoint(), c.processes()[0].allocated(); !answer.Unproven || got > 0 {
-		t.Errorf("got %+v with %d bytes allocated, want an unproven commit that has not waited for any", answer, got)
-	}
-}
-
-func TestGuestIsProtectedOnceItsMemoryIsReserved(t *testing.T) {
-	c := newCluster(t, true)
-	c.protect()
-	check.Until(t, "a proven commit", func() bool { return !c.checkpoint().Unproven })
-	if got := c.processes()[0].allocated(); got < guestMemory {
-		t.Errorf("got %d bytes allocated, want %d", got, guestMemory)
-	}
-}
-
 // If the disks still counted as a replica while the guest writes to them, hamgr could delete them.
 func TestDisksArePromotedBeforeTheGuestResumes(t *testing.T) {
 	c := newCluster(t, true)
@@ -162,18 +137,6 @@ func TestPrimaryLearnsWhyItsReplicaCannotBeOpened(t *testing.T) {
 	c.dial()
 	if refused, ok := errors.AsType[*wire.RefusedError](c.sendHello()); !ok || !strings.Contains(refused.Text, "last writes") {
 		t.Errorf("got the refusal %v, want one that names the cause", refused)
-	}
-}
-
-func TestPrimaryIsToldWhichBlocksAreMissing(t *testing.T) {
-	c := newCluster(t, true)
-	c.protect()
-	c.decide(core.GoSolo)
-	c.awaitState(empty)
-	c.dial()
-	must(t, errors.Join(c.sendHello(), c.primary.Sums(t.Context(), wire.Sums{Sums: []wire.Sum{{}, {1}}})))
-	if got, err := c.primary.Differ(t.Context()); !slices.Equal(got, []bool{false, true}) {
-		t.Errorf("got %v (%v), want only the block with other data", got, err)
 	}
 }
 

@@ -7,9 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/agent/jobs"
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -109,46 +110,44 @@ func TestRefusedSnapshotLeavesNothingOpen(t *testing.T) {
 	}
 }
 
-func TestChecksumsOfAReplicaThatIsNotReady(t *testing.T) {
-	c, r := protectedSite(t)
-	q := apiv1.ChecksumRequest{Generation: r.hello.Generation, Count: 1}
-	_, err := c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: q.Generation, End: true}) // None has begun.
-	must(t, errors.Join(err, r.disks.KeepOlder(nil)))
-	if _, err := c.Checksums(t.Context(), "g1", q); !isConflict(err) {
-		t.Errorf("got %v during a merge, want a conflict, after which the primary tries again", err)
-	}
-	must(t, os.Remove(r.disks.Path(0)))
-	if _, err := c.Checksums(t.Context(), "g1", q); err == nil || isConflict(err) {
-		t.Errorf("got %v from a failed replica, want a final error", err)
-	}
-}
+func TestFailedStorageIsNotBackedUp(t *testing.T) {
+	running, _ := protectedSite(t)
+	for _, c := range []*site{running, offSite(t)} {
+		s, err := c.Snapshot(c.guest())
+		must(t, err)
+		c.node.Storage.NoteFailure(c.node.DiskDir, "worn out")
+		c.wantSnapshot(s, false)
 
-func isConflict(err error) bool {
-	e, ok := errors.AsType[*apiv1.Error](err)
-	return ok && e.Code == apiv1.CodeConflict
-}
-
-func TestConcurrentRequestsShareAView(t *testing.T) {
-	c, r := protectedSite(t)
-	first, err := r.openView("key")
-	must(t, err)
-	open := c.openFiles()
-	if second, err := r.openView("key"); second != first || err != nil || c.openFiles() != open {
-		t.Errorf("got %p (%v) and %d open files, want %p and %d", second, err, c.openFiles(), first, open)
-	}
-	first.Stop()
-	c.views.Close()
-	if _, err := r.openView("key"); !errors.Is(err, jobs.ErrClosed) {
-		t.Errorf("got %v, want %v", err, jobs.ErrClosed)
-	}
-}
-
-func TestVerificationThatIsOpenCanFailTheReplica(t *testing.T) {
-	c, r := protectedSite(t)
-	for _, damaged := range []bool{false, true} {
-		_, err := c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: r.hello.Generation, Count: 1, Damaged: damaged})
-		if must(t, err); errors.Is(r.disks.Check(), errRepairLost) != damaged {
-			t.Errorf("got %v after a request with damaged = %t", r.disks.Check(), damaged)
+		c.endSnapshotsOf("g1")
+		if _, err := c.Snapshot(c.guest()); !errors.Is(err, diskhealth.ErrFailed) {
+			t.Errorf("%s: got %v, want %v", c.guest().Phase, err, diskhealth.ErrFailed)
 		}
+	}
+}
+
+func TestBackupAfterAFailedStart(t *testing.T) {
+	for _, complete := range []bool{false, true} {
+		c := offSite(t)
+		c.edit(func(p *core.Protection) {
+			p.Spare = core.Spare{Node: "h2", Complete: complete, CompleteAt: p.Generation + 1}
+			p.Generation += 2
+		})
+		if _, err := c.Snapshot(c.guest()); (err == nil) != complete {
+			t.Errorf("got %v, want success = %t", err, complete)
+		}
+	}
+}
+
+func TestOlderCopiesLackTheLastWrites(t *testing.T) {
+	copies := make([]diskstore.Copy, 2)
+	copies[0].Dir, copies[1].Dir = "older", "newest"
+	var p core.Protection
+	p.Generation, p.Spare.Complete = 3, true
+	if hasLastWrites(p, copies[1], copies) {
+		t.Error("got the last writes in an earlier generation, want that only after a failed start")
+	}
+	p.Spare.CompleteAt = 2
+	if hasLastWrites(p, copies[0], copies) {
+		t.Error("got the last writes in the older copy, want them only in the newest")
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -124,34 +124,6 @@ func wantExists(t *testing.T, want bool, paths ...string) {
 	}
 }
 
-// The guest has moved, and the last pass took longer than lastPassWait. Only the bitmap of the handover exists.
-func TestSeedWithoutLastPassIsContinued(t *testing.T) {
-	c := smallSite(t)
-	c.seedFromH3("a", vda(32, 30))
-	c.apply(core.Command{Kind: core.FailOver}, core.Command{Kind: core.Restored})
-	if r := c.openSession("b", vda(32, 30), wire.HandoverOf("a")); r.resync != protocol.ResyncResume {
-		t.Errorf("got a %s resync, want a comparison in place", r.resync)
-	}
-	c.wantStates(core.CopyInconsistent)
-}
-
-// A change of the disks interrupts the seed of a drain. There is no space for two seeds.
-func TestSeedReplacesTheEarlierOne(t *testing.T) {
-	for name, disks := range map[string][]wire.Disk{
-		"grown":    vda(40, 30),
-		"attached": append(vda(32, 30), wire.Disk{Target: "vdb", Size: unit}),
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := smallSite(t)
-			must(t, c.Propose(t.Context(), core.Command{Kind: core.Drain, Node: &core.Node{Name: "h1"}}))
-			c.seedFromH3("a", vda(32, 30))
-			c.apply(core.Command{Kind: core.GoSolo})
-			c.seedFromH3("b", disks)
-			c.wantStates(core.CopyInconsistent)
-		})
-	}
-}
-
 // A drain starts the seeds of all its guests at once. Each of them fits alone.
 func TestSeedsLeaveSpaceForReplicas(t *testing.T) {
 	c := smallSite(t)
@@ -263,27 +235,92 @@ func TestStaleReplicaIsDeletedOnlyIfThatHelps(t *testing.T) {
 	}
 }
 
-func TestSessionEndsTheSeed(t *testing.T) {
-	c := newCluster(t, true)
-	c.apply(core.Command{Kind: core.Assign, Backup: "h3"}, core.Command{Kind: core.Synced},
-		core.Command{Kind: core.Seed, Backup: "h2"})
-	near, far := check.Pipe()
-	defer near.Close()
-	hello, ended := c.hello, make(chan struct{})
-	hello.Seed, hello.Generation = true, c.guest().Generation
-	go func() {
-		defer close(ended)
-		in := &receiver{host: c.Host, conn: far, wire: wire.NewReceiver(far)}
-		in.hello, _ = in.wire.Hello()
-		in.receiveSeed("h3")
-	}()
-	sender := wire.NewSender(near)
-	_, err := sender.Hello(t.Context(), hello)
-	must(t, err)
-	c.decide(core.GoSolo)
-	c.protect()
-	check.Within(t, check.Patience/4, ended, "the seed has ended") // Its own timeout is longer.
-	c.checkpoint()
-	c.decide(core.GoSolo)
-	check.Until(t, "all copies are closed", func() bool { return c.openFiles() == 0 })
+// release records that the guest has run on this host without the cluster knowing.
+func (c *site) release() {
+	c.node.Releases = node.NewReleases(c.node.DataDir)
+	must(c.t, c.node.Releases.Add("u"))
+}
+
+func TestBootableCopiesGoOldestFirst(t *testing.T) {
+	const size = 4096 // of each copy
+	for name, test := range map[string]struct {
+		missing, elsewhere uint64
+		inTheWay, released bool
+		left               int
+	}{
+		"one is enough":                {missing: size, left: 1},
+		"both are needed":              {missing: size + 1, left: 0},
+		"the new copy would not fit":   {missing: 2*size + 1, left: 2},
+		"it would not fit in its pool": {missing: size, elsewhere: 1, left: 2},
+		"the new copy takes its place": {inTheWay: true, left: 1},
+		"the guest has been released":  {missing: 2 * size, released: true, left: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, dirs := staleSite(t, "a", "b")
+			hello, on, dir := c.nextHello(), storage.FileSystemOf(dirs[0]), ""
+			if test.inTheWay {
+				dir = dirs[0]
+			}
+			if test.released {
+				c.release()
+			}
+			told := c.toldDuring(func() {
+				must(t, c.makeSpace(hello, dir, map[storage.FileSystem]uint64{on: test.missing, on + 1: test.elsewhere}))
+			})
+			wantExists(t, false, dirs[:2-test.left]...)
+			wantExists(t, true, dirs[2-test.left:]...)
+			if (len(told) > 0) != (test.left == 0) {
+				t.Errorf("got the commands %+v with %d copies left", told, test.left)
+			}
+		})
+	}
+}
+
+// The older copy is on another timeline, so it may hold writes that exist nowhere else.
+func TestDivergedCopyDoesNotCountAsSpace(t *testing.T) {
+	c, dirs := staleSite(t, "a", "b")
+	hello := c.nextHello()
+	c.edit(func(p *core.Protection) { p.DisksSince = hello.Generation - 2 })
+	must(t, c.makeSpace(hello, "", map[storage.FileSystem]uint64{storage.FileSystemOf(dirs[0]): 4096}))
+	wantExists(t, true, dirs[0])
+	wantExists(t, false, dirs[1])
+}
+
+// The disk has gained data since the seed was interrupted.
+func TestContinuedSeedMustFit(t *testing.T) {
+	c := smallSite(t)
+	image := c.leaveSeed("g2", 14)
+	if _, err := c.openSeed("g2", vda(64, 60)); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+	wantExists(t, true, image)
+}
+
+func TestCopyIsNotDeletedForItsOwnWrites(t *testing.T) {
+	c := smallSite(t)
+	r := c.openSession("a", vda(64, 1))
+	if err := fillUnits(t, r.disks, 0, 0, 64); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+	must(t, r.disks.Reached(wire.Moment{Session: "a", Epoch: 1}))
+}
+
+func TestCopyThatFreesNothingStays(t *testing.T) {
+	c, dirs := staleSite(t, "a", "b")
+	must(t, errors.Join(os.Truncate(dirs[0]+"/vda.raw", 0), os.Truncate(dirs[0]+"/vda.raw", 1<<20)))
+	must(t, c.makeSpace(c.nextHello(), "", map[storage.FileSystem]uint64{storage.FileSystemOf(dirs[0]): 1}))
+	wantExists(t, true, dirs[0])
+	wantExists(t, false, dirs[1])
+}
+
+func TestSeedThatDoesNotFitIsRefused(t *testing.T) {
+	c := smallSite(t)
+	t.Cleanup(c.close)
+	c.apply(core.Command{Kind: core.Assign, Backup: "h3"}, core.Command{Kind: core.Synced}, core.Command{Kind: core.Seed, Backup: "h2"})
+	in := &receiver{host: c.Host, hello: wire.Hello{Seed: true, Domain: "g1", UUID: "u", Generation: c.guest().Generation, Disks: vda(64, 64)}}
+	seed := &incomingSeed{done: make(chan struct{})}
+	defer close(seed.done)
+	if err := in.writeSeed("h3", seed); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 // session is a backup's part in one of g1's, in which each write has the letter of the session.
@@ -269,4 +270,44 @@ func TestRestoredReplicaBootsOnlyOnRequest(t *testing.T) {
 		t.Fatalf("got %v for the offer %+v, want an unclean copy that boots", err, start.Spare)
 	}
 	must(t, r.disks.Close())
+}
+
+func TestFailedReplicaIsNotBooted(t *testing.T) {
+	c, s := newSite(t)
+	c.loseWrite(s)
+	c.apply(core.Command{Kind: core.FailOver})
+	enlist(s).restore(c.guest())
+	c.work.Wait()
+	if p := c.guest(); p.Primary != "h1" || p.Spare.Node != "" {
+		t.Errorf("got primary %s and stale replica %+v, want h1 and none", p.Primary, p.Spare)
+	}
+	c.wantStates(core.CopyFailed)
+}
+
+// The daemon has restarted, and cannot read the copy at first.
+func TestFailoverRetriesAnUnreadableCopy(t *testing.T) {
+	for name, heals := range map[string]bool{"the disk recovers": true, "it does not": false} {
+		t.Run(name, func(t *testing.T) {
+			c, r := newSite(t)
+			must(t, r.release(nil))
+			c.apply(core.Command{Kind: core.FailOver})
+			c.stop() // The retries then need not wait.
+			order, s := c.guest(), &slot{host: c.Host, name: "g1", cancelTrial: func() {}}
+			c.slots[s.name] = s
+			must(t, errors.Join(volume.Evict(filepath.Join(r.diskDir(), "replica")), c.volume.FailIO()))
+			for range maxRereads {
+				s.load(order)
+			}
+			if !c.TakeOver(order) {
+				t.Fatal("the failover has ended as if there were no replica")
+			}
+			if heals {
+				must(t, c.volume.Heal())
+			}
+			if s.load(order); (s.replica != nil) != heals || c.TakeOver(order) != heals {
+				t.Errorf("got the replica %v, and a failover that continues: %v", s.replica, c.TakeOver(order))
+			}
+			s.discard()
+		})
+	}
 }

@@ -2,12 +2,14 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskread"
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
@@ -77,6 +79,50 @@ func TestBlocksAreSavedBeforeTheirRepair(t *testing.T) {
 		paths, _ := filepath.Glob(string(dir) + "/*" + suffix)
 		if got, err := os.ReadFile(strings.Join(paths, " ")); !bytes.Equal(got, want[:storage.Block]) {
 			t.Errorf("got other content in %v (%v), want the replica's block", paths, err)
+		}
+	}
+}
+
+func TestChecksumsOfAReplicaThatIsNotReady(t *testing.T) {
+	c, r := protectedSite(t)
+	q := apiv1.ChecksumRequest{Generation: r.hello.Generation, Count: 1}
+	_, err := c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: q.Generation, End: true}) // None has begun.
+	must(t, errors.Join(err, r.disks.KeepOlder(nil)))
+	if _, err := c.Checksums(t.Context(), "g1", q); !isConflict(err) {
+		t.Errorf("got %v during a merge, want a conflict, after which the primary tries again", err)
+	}
+	must(t, os.Remove(r.disks.Path(0)))
+	if _, err := c.Checksums(t.Context(), "g1", q); err == nil || isConflict(err) {
+		t.Errorf("got %v from a failed replica, want a final error", err)
+	}
+}
+
+func isConflict(err error) bool {
+	e, ok := errors.AsType[*apiv1.Error](err)
+	return ok && e.Code == apiv1.CodeConflict
+}
+
+func TestConcurrentRequestsShareAView(t *testing.T) {
+	c, r := protectedSite(t)
+	first, err := r.openView("key")
+	must(t, err)
+	open := c.openFiles()
+	if second, err := r.openView("key"); second != first || err != nil || c.openFiles() != open {
+		t.Errorf("got %p (%v) and %d open files, want %p and %d", second, err, c.openFiles(), first, open)
+	}
+	first.Stop()
+	c.views.Close()
+	if _, err := r.openView("key"); !errors.Is(err, jobs.ErrClosed) {
+		t.Errorf("got %v, want %v", err, jobs.ErrClosed)
+	}
+}
+
+func TestVerificationThatIsOpenCanFailTheReplica(t *testing.T) {
+	c, r := protectedSite(t)
+	for _, damaged := range []bool{false, true} {
+		_, err := c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: r.hello.Generation, Count: 1, Damaged: damaged})
+		if must(t, err); errors.Is(r.disks.Check(), errRepairLost) != damaged {
+			t.Errorf("got %v after a request with damaged = %t", r.disks.Check(), damaged)
 		}
 	}
 }

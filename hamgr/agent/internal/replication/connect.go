@@ -3,23 +3,13 @@ package replication
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
-	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
-	"github.com/hamgr/hamgr/hamgr/agent/internal/diskfault"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
-	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
-	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -65,57 +55,6 @@ func (s *Session) Connect(notBefore time.Time) error {
 	return nil
 }
 
-// prepareGuest checks the guest, starts watching its QEMU, and returns the volumes to replicate.
-func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
-	g, l, o := s.guest, s.link, s.link.policy
-	if l.info, err = g.Node.Libvirt.Lookup(l.ctx, o.Domain); err != nil {
-		return nil, err
-	}
-	if err := checkGuest(l); err != nil {
-		return nil, err
-	}
-	s.suspension.pauseReason() // This records that the guest was running.
-	if err := g.QEMU.watch(l.info.PID); err != nil {
-		return nil, err
-	}
-	l.qemu = g.QEMU.Process()
-	l.workers.Go(func() { watchProcess(l, g.Events) })
-	pid, displays := l.info.PID, guestxml.Devices(l.info.Domain).Graphics
-	l.workers.Go(func() { console.WatchSPICE(l.ctx, l.log, pid, displays) })
-	l.workers.Go(func() { s.diskPauses().watch() })
-	if err := l.awaitTurn(); err != nil {
-		return nil, err
-	}
-	if volumes, err = findDisks(l); err != nil {
-		return nil, err
-	}
-	for _, v := range volumes { // The backup host must not give up an older copy for these.
-		if err := g.Node.Storage.Failed(v.Image.Path); err != nil {
-			return nil, fmt.Errorf("disk %s: %w", v.Target, err)
-		}
-	}
-	if err := s.faults.Start(&l.workers, g.Node.Libvirt, diskfault.Drives(l.info, volumes)); err != nil {
-		return nil, err
-	}
-	if err := keepDetached(l, volumes); err != nil {
-		return nil, err
-	}
-	pools.Name(l.ctx, g.Node.Libvirt, volumes, o.Origins)
-	s.reportSize(volumes)
-	if o.Mode == core.ModeRestart { // Without checkpoints, UEFI variables and TPM state are replicated as disks.
-		firmware, err := image.FirmwareDisks(l.ctx, g.Node.Libvirt, l.info)
-		if err != nil {
-			return nil, err
-		}
-		volumes = append(volumes, firmware...)
-	}
-	if err := g.Output.Attach(node.Taps(l.info.NICs)); err != nil {
-		return nil, err
-	}
-	g.QEMU.Recover(l.ctx, false)
-	return volumes, errors.Join(g.Node.Notes.Primary(o), g.Node.Changes.Copied(o))
-}
-
 // assemble creates the objects that need the connection.
 func (s *Session) assemble(id string, volumes []image.Disk) {
 	g, l := s.guest, s.link
@@ -141,108 +80,4 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 	c.hangs = s.newHangWatch()
 	s.mode = c
 	l.workers.Go(c.watchPanics)
-}
-
-// checkGuest returns an error if the guest cannot be replicated as it is now. It may have changed since it was
-// protected.
-func checkGuest(l *link) error {
-	o := l.policy
-	if problems := guestxml.Check(l.info.Domain, o.Mode); len(problems) > 0 {
-		return fmt.Errorf("%s cannot be protected in its current state: %s", o.Domain, problems)
-	}
-	if o.Mode != core.ModeRestart && !guestxml.HasPlainMemory(l.info.Domain) {
-		if err := l.node.Cluster.State().Nodes[o.Backup].CheckSpecialMemory(); err != nil {
-			return fmt.Errorf("backup host %s: %w", o.Backup, err)
-		}
-	}
-	last := image.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
-	disks, err := image.CheckNewest(l.ctx, l.node.Libvirt, o.Domain, last, l.node.Name, false)
-	if err != nil && !errors.Is(err, image.ErrNotRecorded) { // A full disk_dir must not prevent a replica.
-		return fmt.Errorf("check whether %s has its newest disks: %w", o.Domain, err)
-	}
-	if disks.RunsOlder() { // A replica of these disks would replace the newest copy.
-		return fmt.Errorf("%s would use outdated disks: %s; %s", o.Domain, disks.Problem(), disks.Advice())
-	}
-	return nil
-}
-
-// findDisks returns the guest's writable disks. It first puts an overlay on each disk on shared storage, so
-// that the backup host needs only a copy of the overlay.
-func findDisks(l *link) ([]image.Disk, error) {
-	host, o := l.node.Libvirt, l.policy
-	volumes, err := image.Disks(l.ctx, host, l.info)
-	if err != nil || o.CopyShared || !slices.ContainsFunc(volumes, image.Disk.TakesOverlay) {
-		return volumes, err
-	}
-	store, guest := l.node.Disks(), diskstore.Guest{Name: o.Domain, UUID: o.UUID}
-	if err := store.CheckFree(guest, o.Generation, l.node.Cluster.State()); err != nil {
-		return nil, err
-	}
-	if err := image.CreateOverlays(l.ctx, host, o.Domain, store.CopyDir(guest, o.Generation), volumes); err != nil {
-		return nil, err
-	}
-	if l.info, err = host.Lookup(l.ctx, o.Domain); err != nil {
-		return nil, err
-	}
-	return image.Disks(l.ctx, host, l.info)
-}
-
-// keepDetached ensures that this host keeps the guest's disks that the session does not replicate.
-func keepDetached(l *link, volumes []image.Disk) error {
-	var paths []string
-	for _, v := range volumes {
-		paths = append(paths, v.Image.Path)
-	}
-	guest := diskstore.Guest{Name: l.policy.Domain, UUID: l.policy.UUID}
-	detached, err := l.node.Disks().PrepareSession(guest, paths, l.node.Cluster.State())
-	if len(detached) > 0 {
-		l.log.Info("keeping detached disks until they are deleted manually", "files", detached)
-	}
-	return err
-}
-
-// reportSize updates the guest's memory and disks in the cluster state.
-func (s *Session) reportSize(volumes []image.Disk) {
-	state, o, info := s.guest.Node.Cluster.State(), s.link.policy, s.link.info
-	now := core.Order{Memory: info.MemoryBytes, Disks: len(volumes) > 0}
-	now.HugePages = state.AsHugePages(preflight.HugePagesOf(info.Domain))
-	changed := now.Memory != o.Memory || now.Disks != o.Disks || now.HugePages != o.HugePages
-	if state.KnowsPools() && now.Disks {
-		now.Pools, now.Origins = pools.Sizes(volumes), image.Origins(s.guest.Node.Libvirt, info)
-		now.Shared, now.LeftShared = pools.Shared(s.link.ctx, s.guest.Node.Libvirt, volumes, o.Shared)
-		changed = true
-	}
-	if changed && state.Knows(core.Resized) {
-		c := s.link.command(core.Resized, "")
-		c.Protection = &core.Protection{Order: now}
-		s.guest.Cluster.Report(c, nil)
-	}
-}
-
-// watchGeneration ends the session when the cluster moves on to another generation.
-func watchGeneration(l *link, cluster Cluster) {
-	for {
-		now, changed := cluster.Policy()
-		if now == nil || now.Generation != l.policy.Generation {
-			l.abort(fmt.Errorf("generation %d of %s has ended", l.policy.Generation, l.policy.Domain))
-			return
-		}
-		select {
-		case <-l.ctx.Done():
-			return
-		case <-changed:
-		}
-	}
-}
-
-// watchProcess ends the session as soon as QEMU dies. Waiting for an error from its monitor could take longer.
-func watchProcess(l *link, events *guestwatch.EventLog) {
-	select {
-	case <-l.ctx.Done():
-	case <-guestwatch.Exited(l.qemu):
-		// After an orderly exit, the last writes may still have to be committed.
-		if !events.ShutDownForMove(l.lifetime, l.qemu) {
-			l.abort(protocol.ErrDied)
-		}
-	}
 }

@@ -1,17 +1,12 @@
 package replication
 
 import (
-	"context"
-	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -41,48 +36,6 @@ func TestOutputNeedsTheBackupHost(t *testing.T) {
 	})
 }
 
-type bootingHost struct{ err error }
-
-func (h bootingHost) CanTake(context.Context, apiv1.GuestNeeds) error { return h.err }
-
-func TestUnbootableGuestIsReportedOnce(t *testing.T) {
-	f := newFixture(t, core.ModeRestart)
-	const first = "h2 could not boot it now: 100 huge pages are free"
-	for _, step := range []struct {
-		err  error
-		want string
-	}{
-		{errors.New("no answer"), ""},
-		{hosts.Refused(errors.New("100 huge pages are free")), first},
-		{hosts.Refused(errors.New("99 huge pages are free")), first},
-		{errors.New("no answer"), first},
-		{nil, ""},
-	} {
-		f.link.node.Host = func(core.Node) hosts.Host { return hosts.Local(bootingHost{step.err}) }
-		checkBootable(f.link, apiv1.GuestNeeds{Domain: "g1"}, f.writes.unbootable)
-		f.degraded.report(f.cluster.policy, "")
-		if got := f.degraded.unbootable.get(); got != step.want {
-			t.Errorf("%v: got %q, want %q", step.err, got, step.want)
-		}
-	}
-	if want := []core.Kind{core.Degraded, core.FullyProtected}; !slices.Equal(f.cluster.reported, want) {
-		t.Errorf("got reports %v, want %v", f.cluster.reported, want)
-	}
-}
-
-// A guest that shuts down before its first epoch has no replica to complete.
-func TestShutdownDuringTheInitialSync(t *testing.T) {
-	f := newFixture(t, core.ModeRestart)
-	commits := f.serve(gigabit, 0)
-	check.Must(t, f.guest.QEMU.watch(program(t, "qemu", "true")))
-	defer f.guest.QEMU.Close()
-	f.link.qemu = f.guest.QEMU.Process()
-	f.guest.Events.ShutdownRequested()
-	if f.Leave(); f.link.ctx.Err() == nil || commits.Load() != 0 {
-		t.Errorf("got %d commits, want the session ended without one", commits.Load())
-	}
-}
-
 // TestHandedOverWhenItStandsStill: a guest that is to move is served here until it stands still. Only the epoch that ends then is its last one here.
 func TestHandedOverWhenItStandsStill(t *testing.T) {
 	s := newFixture(t, core.ModeRestart).writes
@@ -105,18 +58,6 @@ func TestHandedOverWhenItStandsStill(t *testing.T) {
 	}
 	if err := s.Resume(); err == nil {
 		t.Error("the session goes on without mirrors")
-	}
-}
-
-// TestShutDownSaysWhy: the event log says why a guest was rebooted.
-func TestShutDownSaysWhy(t *testing.T) {
-	m, why := newMove(), "it uses devices of its host"
-	if err := m.shutdownCause(); !errors.Is(err, errShutDown) {
-		t.Error(err)
-	}
-	m.reboot.Store(&why)
-	if err := m.shutdownCause(); err.Error() != why {
-		t.Error(err)
 	}
 }
 

@@ -11,7 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/agent/internal/stall"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -234,4 +237,15 @@ func (h *hangWatch) limit() (context.Context, func()) {
 		timer.Stop()
 		cancel(nil)
 	}
+}
+
+// explainHang describes a QEMU that has stopped its checkpoints. swtpm writes a file next to the TPM's state in each
+// pause, and QEMU stays paused if that fails. tpmFile is "" for a guest without a TPM.
+func explainHang(tpmFile string) error {
+	const spaceForTPM = 128 << 10
+	err := fmt.Errorf("%w: it has not completed a checkpoint for %v", protocol.ErrHung, watchdogTick*watchdogTicks)
+	if fs := (unix.Statfs_t{}); unix.Statfs(tpmFile, &fs) == nil && fs.Bavail*uint64(fs.Bsize) < spaceForTPM {
+		return fmt.Errorf("%w, probably because the file system of its TPM state %s is full", err, tpmFile)
+	}
+	return err
 }

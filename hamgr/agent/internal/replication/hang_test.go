@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -193,5 +194,15 @@ func TestStoppedQEMUIsNotBlamedOnItsStorage(t *testing.T) {
 	h.link.info.PID = qemu.Process.Pid
 	if got := h.suspectNetwork([]stall.Image{cephImage}).cause; got != "" {
 		t.Errorf("got the cause %q, want none", got)
+	}
+}
+
+func TestHangNamesAFullFileSystemOfTheTPM(t *testing.T) {
+	// procfs has no free blocks.
+	for file, named := range map[string]bool{"/proc/version": true, os.TempDir(): false, "": false} {
+		err := explainHang(file)
+		if !errors.Is(err, protocol.ErrHung) || strings.Contains(err.Error(), "is full") != named {
+			t.Errorf("got %q for the TPM file %q", err, file)
+		}
 	}
 }

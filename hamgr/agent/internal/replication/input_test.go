@@ -3,9 +3,10 @@ package replication
 import (
 	"encoding/binary"
 	"errors"
+	"io"
+	"net"
+	"net/netip"
 	"os"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,7 +15,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/bridge"
@@ -99,33 +102,6 @@ func waiting(tap int) (packets int) {
 	}
 }
 
-// TestInputLoss: a blocked tunnel is a problem until ten seconds have gone well; a packet
-// now and then is none.
-func TestInputLoss(t *testing.T) {
-	now := time.Unix(1, 0)
-	var l inputLoss
-	see := func(after time.Duration, sent, lost uint64, problem string) {
-		t.Helper()
-		now = now.Add(after)
-		l.observe(now, sent, lost)
-		if (l.problem == "") != (problem == "") || !strings.HasSuffix(l.problem, problem) {
-			t.Errorf("%q, want %q", l.problem, problem)
-		}
-	}
-	see(0, 0, 0, "")
-	see(time.Second, 1000, 9, "")
-	see(time.Second/2, 1100, 109, "") // too early to say
-	see(time.Second/2, 2000, 1009, "1000 of 1000 lost in 1s")
-	for range calmWindows - 1 {
-		see(time.Second, 2000, 1009, "1000 of 1000 lost in 1s")
-	}
-	see(time.Second, 2000, 1009, "") // nothing sent, nothing lost
-	see(time.Second, 3000, 1019, "10 of 1000 lost in 1s")
-	see(time.Second, 4000, 1010, "10 of 1000 lost in 1s") // some were only late
-	l.stop(errors.New("no VXLAN"))
-	see(time.Minute, 5000, 1010, "no VXLAN")
-}
-
 // TestLateCopiesEnd: by themselves, or when they are stopped, and once.
 func TestLateCopiesEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -167,24 +143,95 @@ func TestMayOutlive(t *testing.T) {
 	}
 }
 
-// Copies are dropped soon after their replies have left, never earlier, and at most once between two checkpoints.
-func TestInputExpiry(t *testing.T) {
+// Only a sender whose acknowledgements wait for a commit repeats what a failover loses. A move should lose nothing.
+func TestBulkDataIsOmittedOnlyIfItsSenderRepeatsIt(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Tap("g0", "")
+	check.Must(t, os.WriteFile("/proc/sys/net/ipv6/conf/g0/disable_ipv6", []byte("1"), 0))
+	host.Up("lo", "g0")
+	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+	check.Must(t, err)
+	defer unix.Close(socket)
+	check.Must(t, unix.SetsockoptInt(socket, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1))
+
+	i := newFixture(t, core.Buffer).checkpoints.input
+	i.copies = true
+	check.Must(t, i.begin(input.MirrorConfig{
+		Name: "g1", Taps: []string{"g0"}, Ports: [][]uint16{{4000}},
+		From: netip.MustParseAddr("127.0.0.1"), To: netip.MustParseAddr("127.0.0.2"),
+	}))
+	defer i.removeMirror()
+	check.Must(t, i.mirror.Start())
+
+	mac := net.HardwareAddr{2, 0, 0, 0, 0, 1}
+	bulk := bridge.IPFrame(mac, mac, false, unix.IPPROTO_TCP, make([]byte, 9000), 1400, true)
+	tap := &unix.SockaddrLinklayer{Ifindex: host.Link("g0").Attrs().Index, Protocol: 0x0008} // IPv4, in network byte order
+	for _, c := range []struct {
+		mode           core.Mode
+		moving, copied bool
+	}{{core.Buffer, false, false}, {core.Checkpoint, false, true}, {core.Buffer, false, false}, {core.Buffer, true, true}} {
+		var e protocol.Epoch
+		e.Order.Mode, e.Order.Moving = c.mode, c.moving
+		before := i.mirror.Stats().Copied
+		check.Must(t, errors.Join(i.committed(&e), unix.Sendto(socket, bulk, 0, tap)))
+		if got := i.mirror.Stats().Copied > before; got != c.copied {
+			t.Errorf("mode %s, moving %t: got a copy: %t, want %t", c.mode, c.moving, got, c.copied)
+		}
+	}
+}
+
+// openDisplay returns a function that presses a key, and returns how long the key had to wait.
+func (f *fixture) openDisplay(t *testing.T) func() (time.Duration, error) {
+	qemu, device := net.Pipe()
+	go io.Copy(io.Discard, qemu)
+	consoles := &f.link.node.Consoles
+	id, err := consoles.Start(t.Context(), "g1", "root", device, false)
+	check.Must(t, err)
+	return func() (time.Duration, error) {
+		began := time.Now()
+		_, err := consoles.Exchange(t.Context(), "g1", apiv1.ConsoleRequest{ID: id, Input: []byte("k")})
+		return time.Since(began).Truncate(time.Second), err
+	}
+}
+
+func TestKeysWaitUntilTheGuestRunsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var x inputExpiry
-		for epoch, step := range []struct {
-			runs time.Duration // milliseconds from the commit to the next pause
-			want []uint64
-		}{{200, nil}, {200, []uint64{1}}, {15, nil}, {15, nil}, {200, []uint64{2}}, {200, []uint64{5}}, {5, nil}, {5, nil}} {
-			var got []uint64
-			check.Must(t, x.committed([]uint64{uint64(epoch)}, func(taken []uint64) error {
-				got = append(got, taken...)
-				return nil
-			}))
-			<-time.After(step.runs * time.Millisecond)
-			x.stopping()
-			if !slices.Equal(got, step.want) {
-				t.Errorf("epoch %d: got %v dropped, want %v", epoch, got, step.want)
-			}
+		f := newFixture(t, core.Buffer)
+		press := f.openDisplay(t)
+		f.serve(gigabit, 0)
+		f.source.runs = make(chan struct{})
+		check.Must(t, f.epoch())
+		time.AfterFunc(time.Second, func() { close(f.source.runs) })
+		if took, err := press(); err != nil || took != time.Second {
+			t.Errorf("got error %v after %v, want the key to wait for 1s", err, took)
 		}
 	})
+}
+
+func TestKeysPassAfterASessionUnlessTheGuestLeaves(t *testing.T) {
+	for failingOver, want := range map[bool]time.Duration{false: 0, true: captureTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, core.Buffer)
+			press := f.openDisplay(t)
+			f.Stopping(&protocol.Epoch{Order: f.cluster.policy})
+			f.input.close(failingOver)
+			if took, err := press(); err != nil || took != want {
+				t.Errorf("failing over %v: got error %v after %v, want a wait of %v", failingOver, err, took, want)
+			}
+		})
+	}
+}
+
+func TestOnlyTheLastCheckpointOfAMoveDisconnectsViewers(t *testing.T) {
+	for mode, disconnects := range map[core.Mode]bool{core.Buffer: true, core.ModeRestart: false} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, mode)
+			press := f.openDisplay(t)
+			f.cluster.policy.Moving = true
+			f.Stopping(&protocol.Epoch{Order: f.cluster.policy})
+			if took, err := press(); (err != nil) != disconnects || took > 0 {
+				t.Errorf("%s mode: got error %v after %v", mode, err, took)
+			}
+		})
+	}
 }

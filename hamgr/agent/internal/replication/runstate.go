@@ -27,10 +27,7 @@ const (
 	stateTimeout = 2 * time.Second
 )
 
-var (
-	errSuspended = errors.New("it was suspended")
-	errPanicked  = errors.New("its kernel panicked, and its on_crash action needs its memory")
-)
+var errSuspended = errors.New("it was suspended")
 
 func (c *checkpoints) moving() bool {
 	o, _ := c.cluster.Policy()
@@ -135,29 +132,4 @@ func (c *checkpoints) checkResumable() error {
 	}
 	_ = c.cluster.Propose(c.command(core.Suspended, "")) // After an error, the next session reports it.
 	return errSuspended
-}
-
-// watchPanics ends the session if the guest's kernel panics and its on_crash action needs its memory.
-func (c *checkpoints) watchPanics() {
-	for {
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-c.events.Panics():
-			var err error // on_crash may have changed during the session.
-			c.panicked, err = c.node.Libvirt.Inspect(c.ctx, c.policy.Domain)
-			if err == nil && c.panicked.KeepsMemory() {
-				c.abort(errPanicked)
-				return
-			}
-		}
-	}
-}
-
-// preserveMemory performs that action, which libvirt cannot do during a session.
-func (c *checkpoints) preserveMemory() {
-	c.cluster.Report(c.command(core.Trouble, errPanicked.Error()), nil)
-	if err := c.node.Libvirt.PreserveCrashMemory(c.lifetime, c.panicked); err != nil {
-		c.log.Warn("the guest's kernel panicked, and the memory for its on_crash action may be lost", "err", err)
-	}
 }

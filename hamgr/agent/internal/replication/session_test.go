@@ -104,27 +104,6 @@ func TestResumedGuestIsNotSuspendedAgain(t *testing.T) {
 	})
 }
 
-func TestDegradationIsReportedOncePerChange(t *testing.T) {
-	f := newFixture(t, core.Buffer)
-	for _, step := range []struct {
-		unreachable, loss string
-		want              []core.Kind
-	}{
-		{"", "", nil},
-		{"no uplink", "", []core.Kind{core.Degraded}},
-		{"no uplink", "3 of 70 lost", []core.Kind{core.Degraded}},
-		{"no uplink", "4 of 71 lost", nil},
-		{"", "", []core.Kind{core.FullyProtected}},
-	} {
-		f.cluster.reported, f.degraded.unreachable = nil, func() string { return step.unreachable }
-		f.degraded.report(f.cluster.policy, step.loss)
-		f.degraded.report(f.cluster.policy, step.loss)
-		if !slices.Equal(f.cluster.reported, step.want) {
-			t.Errorf("%q, %q: got %v, want %v", step.unreachable, step.loss, f.cluster.reported, step.want)
-		}
-	}
-}
-
 // TestMayStop: QEMU ends when a checkpoint meets a guest that sleeps, or one whose state has no way to "colo".
 func TestMayStop(t *testing.T) {
 	for _, c := range []struct {

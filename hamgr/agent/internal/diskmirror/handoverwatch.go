@@ -1,0 +1,140 @@
+package diskmirror
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
+)
+
+// handoverWatch observes the images of a session in case it ends with a planned move. Its zero value does nothing.
+type handoverWatch struct {
+	// files are the images and their backing files. They are open from the start of the session, because the kernel
+	// reports a write-back error only to descriptors that were open when it occurred.
+	files []*os.File
+
+	// paused has the versions of files at the final commit. It is nil if the guest may have run here since.
+	paused   []storage.FileVersion
+	pausedAt time.Time
+}
+
+// open starts to watch a session's images. It fails if a change to one of them could go unnoticed.
+func (w *handoverWatch) open(s Session) error {
+	w.close()
+	for _, disk := range guestxml.WritableDisks(s.Info.Domain) {
+		i := slices.IndexFunc(s.Volumes, func(v image.Disk) bool { return v.Target == disk.Target.Dev })
+		if err := w.openChain(s.Volumes[i], disk); err != nil {
+			w.close()
+			return fmt.Errorf("disk %s: %w", disk.Target.Dev, err)
+		}
+	}
+	return nil
+}
+
+func (w *handoverWatch) openChain(volume image.Disk, disk *libvirtxml.DomainDisk) error {
+	paths, err := filesOf(volume, disk)
+	if err != nil {
+		return err
+	}
+	if _, err := storage.VersionsOf(paths); err != nil {
+		return err
+	}
+	for _, path := range paths {
+		f, err := asuser.Read(path, os.Open)
+		if err != nil {
+			return err
+		}
+		w.files = append(w.files, f)
+		if formatOf(volume) == "raw" {
+			continue
+		}
+		if external, err := qcow2.HasDataFile(f); err != nil || external {
+			return errors.Join(fmt.Errorf("%s may have an external data file", path), err)
+		}
+	}
+	return nil
+}
+
+// filesOf returns the image of a disk and its backing files, if another QEMU would read the same disk from that image.
+func filesOf(volume image.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
+	switch format := formatOf(volume); {
+	case volume.Shared != "" || volume.Backing != nil:
+		return nil, errors.New("it is on shared storage")
+	case disk.Source.Slices != nil:
+		return nil, errors.New("it is a slice of a file")
+	case format == "raw":
+		return []string{volume.Image.Path}, nil
+	case format != "qcow2":
+		return nil, fmt.Errorf("its format is %s", format)
+	}
+	var opened []string
+	for b := disk.BackingStore; b != nil && b.Format != nil; b = b.BackingStore { // an empty element ends the chain
+		if b.Source == nil || b.Source.File == nil {
+			return nil, errors.New("one of its backing images is not a file")
+		}
+		opened = append(opened, b.Source.File.File)
+	}
+	chain, err := storage.BackingChain(volume.Image.Path)
+	if err != nil || !slices.EqualFunc(chain, opened, sameFile) {
+		return nil, errors.Join(errors.New("its definition overrides its backing chain"), err)
+	}
+	return append([]string{volume.Image.Path}, chain...), nil
+}
+
+// formatOf returns the format of a disk's image. Newer versions of libvirt open a raw image without a format driver.
+func formatOf(volume image.Disk) string {
+	if volume.Image.Format == "file" {
+		return "raw"
+	}
+	return volume.Image.Format
+}
+
+func sameFile(a, b string) bool {
+	first, errA := os.Stat(a)
+	second, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(first, second)
+}
+
+func (w *handoverWatch) versions() ([]storage.FileVersion, error) {
+	var paths []string
+	for _, f := range w.files {
+		paths = append(paths, f.Name())
+	}
+	return storage.VersionsOf(paths)
+}
+
+// pause is called after the final commit of a move, while the guest is paused.
+func (w *handoverWatch) pause() {
+	w.paused, _ = w.versions() // without them, the next resync compares checksums
+	w.pausedAt = time.Now()
+}
+
+// flush makes the images durable after QEMU has exited, and returns their final versions.
+func (w *handoverWatch) flush() ([]storage.FileVersion, error) {
+	for _, f := range w.files {
+		if err := f.Sync(); err != nil {
+			return nil, err
+		}
+	}
+	now, err := w.versions()
+	if err == nil && !slices.EqualFunc(w.paused, now, storage.FileVersion.SameWrites) {
+		return nil, errors.New("they were written after the last checkpoint")
+	}
+	return now, err
+}
+
+func (w *handoverWatch) close() {
+	for _, f := range w.files {
+		f.Close()
+	}
+	*w = handoverWatch{}
+}

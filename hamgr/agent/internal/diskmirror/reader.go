@@ -1,0 +1,157 @@
+package diskmirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const (
+	// largeRange is the length from which a dirty range is searched for holes.
+	largeRange = 16 << 20
+	// maxHole is the most that the backup host has to discard in one step, in bytes.
+	maxHole = 1 << 30
+)
+
+// reader reads an exported disk for a Mirror. The session ends if it is not used for stallTimeout.
+type reader struct {
+	export
+	stall  *time.Timer
+	mirror *Mirror
+	disk   int
+	size   uint64
+	sent   func(length uint64) // follows the progress of send; may be nil
+}
+
+// nextData is a sparse.Source.
+func (r *reader) nextData(offset uint64) (start, end uint64, err error) {
+	r.stall.Reset(stallTimeout)
+	return r.NextData(offset, offset+nbd.SearchAhead)
+}
+
+// used yields the ranges that may contain data, extended to whole blocks.
+func (r *reader) used(yield func(offset, length uint64) error) error {
+	for at := uint64(0); at < r.size; {
+		start, end, err := r.nextData(at)
+		if err != nil || start >= r.size {
+			return err
+		}
+		if start == end {
+			at = end
+			continue
+		}
+		at = min(blockStart(end+wire.SumBlock-1), r.size)
+		if err := yield(blockStart(start), at-blockStart(start)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// send sends a range to the backup host.
+func (r *reader) send(offset, length uint64) error {
+	m := r.mirror
+	for end := offset + length; offset < end; offset += nbd.MaxWrite {
+		n := min(end-offset, nbd.MaxWrite)
+		if err := m.queue.copy(&piece{disk: r.disk, offset: offset, data: make([]byte, n)}, r.Read); err != nil {
+			return err
+		}
+		if r.sent != nil {
+			r.sent(n)
+		}
+		if err := m.budget.total.Wait(m.ctx, int(n)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendSparse is like send, but does not read holes.
+func (r *reader) sendSparse(offset, length uint64) error {
+	for end := offset + length; offset < end; {
+		r.stall.Reset(stallTimeout)
+		n, err := r.mirror.queue.copyHole(&piece{disk: r.disk, offset: offset, hole: min(end-offset, maxHole)}, r)
+		if err == nil && n == 0 {
+			n = min(end-offset, largeRange)
+			err = r.send(offset, n)
+		} else if r.sent != nil {
+			r.sent(n)
+		}
+		if err != nil {
+			return err
+		}
+		offset += n
+	}
+	return nil
+}
+
+func (r *reader) Read(b []byte, offset uint64) error {
+	r.stall.Reset(stallTimeout)
+	return r.mirror.checkRead(r.disk, r.export.Read(b, offset))
+}
+
+var errCopyStall = errors.New("the disk sync has stalled; " +
+	"check that the backup host is reachable and that its disk is fast enough")
+
+// errExportStays means that the disks were read, so another way to read them would not help.
+var errExportStays = errors.New("QEMU did not stop exporting the disks")
+
+// openExport is a function such as nbd.Open.
+type openExport func(conn net.Conn, export, bitmap string) (*nbd.Client, error)
+
+// read makes QEMU export the disks together with a dirty bitmap, and passes them to use.
+func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error) (err error) {
+	complete := false
+	defer func() {
+		if err != nil && complete {
+			err = fmt.Errorf("%w: %w", errExportStays, err)
+		}
+	}()
+	m.exporting.Lock()
+	defer m.exporting.Unlock()
+	s := m.session
+	stall := time.AfterFunc(stallTimeout, func() { s.Abort(errCopyStall) })
+	defer stall.Stop()
+	return mirror.ReadChanges(m.ctx, m.monitor(), m.mirrored(), bitmap, func(conns []net.Conn) error {
+		var disks []*reader
+		for i, conn := range conns { // QEMU closes a connection whose handshake does not start within 10 s.
+			defer context.AfterFunc(m.ctx, func() { conn.Close() })()
+			client, err := open(conn, s.Volumes[i].Target, mirror.Changes)
+			if err != nil {
+				return err
+			}
+			disks = append(disks, &reader{export: client, stall: stall, mirror: m, disk: i, size: s.Volumes[i].Size})
+		}
+		err := use(disks)
+		complete = err == nil
+		return err
+	})
+}
+
+// eachDisk returns a function that calls use for one disk after another.
+func eachDisk(use func(*reader) error) func([]*reader) error {
+	return func(disks []*reader) error {
+		for _, from := range disks {
+			from.stall.Reset(stallTimeout)
+			if err := use(from); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// export is the part of *nbd.Client that a resync uses.
+type export interface {
+	Read(b []byte, offset uint64) error
+	Blocks(offset, length, size uint64) ([]nbd.Block, error)
+	NextData(offset, limit uint64) (start, end uint64, err error)
+	Dirty(each func(offset, length uint64) error) error
+	Top(progress func(), each func(offset, length uint64) error) error
+}

@@ -1,0 +1,37 @@
+package diskmirror
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+)
+
+// TestWriteback: the cache of an image is written out after a write to that disk, and of no other.
+func TestWriteback(t *testing.T) {
+	disks := []image.Disk{{Image: image.Image{Path: "rbd:a/b"}}}
+	for _, name := range []string{"idle", "busy"} {
+		f, err := os.Create(filepath.Join(t.TempDir(), name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		disks = append(disks, image.Disk{Image: image.Image{Path: f.Name()}})
+	}
+	var none *writeback
+	none.put(0)
+	w := newWriteback(len(disks))
+	w.put(0)
+	w.put(2)
+	ctx, cancel := context.WithCancel(t.Context())
+	var started []string
+	w.run(ctx, disks, func(f *os.File) {
+		started = append(started, filepath.Base(f.Name()))
+		cancel()
+	})
+	if len(started) != 1 || started[0] != "busy" {
+		t.Errorf("written out: %v", started)
+	}
+}

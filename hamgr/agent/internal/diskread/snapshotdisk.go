@@ -1,0 +1,40 @@
+package diskread
+
+import (
+	"cmp"
+	"io"
+
+	"github.com/hamgr/hamgr/storage"
+)
+
+// snapshotDisk is one disk of the snapshot.
+type snapshotDisk struct {
+	*Overlays
+	disk int
+}
+
+func (d snapshotDisk) ReadAt(p []byte, at int64) (n int, err error) {
+	s := &d.reader
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.Snapshot == nil {
+		clear(p)
+		return len(p), nil
+	}
+	under, err := s.backing(d.ctx, d.disk, 0, 0)
+	var buf [storage.Block]byte
+	for n < len(p) && err == nil {
+		var block []byte
+		next := uint64(at) + uint64(n)
+		block, err = s.Snapshot.Read(&buf, d.disk, next/storage.Block, under)
+		if err != nil {
+			break
+		}
+		if next%storage.Block >= uint64(len(block)) {
+			return n, io.EOF
+		}
+		n += copy(p[n:], block[next%storage.Block:])
+	}
+	d.err = cmp.Or(d.err, err)
+	return n, err
+}

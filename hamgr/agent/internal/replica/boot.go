@@ -1,0 +1,96 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/trace"
+)
+
+// startFromDisks resumes a guest that has arrived by live migration, and otherwise boots it.
+func (x *restore) startFromDisks() (from string, err error) {
+	start := time.Now()
+	x.host.endSnapshotsOf(x.hello.Domain)
+	epoch, err := x.disks.Committed()
+	if err == nil {
+		err = x.disks.Freeze(x.order.Generation)
+	}
+	if err != nil {
+		return "", err
+	}
+	switch migrated, err := x.arrived(); {
+	case err != nil:
+		return "", err
+	case migrated != nil:
+		if err := x.resumeMigrated(migrated); err != nil {
+			return "", err
+		}
+		from = "moved with its memory; it went on"
+	default:
+		x.promoted = true
+		if err := x.disks.Sync(); err != nil { // A guest that boots will only flush its own writes.
+			return "", err
+		}
+		from = fmt.Sprintf("booted from its disks as of epoch %d; they were durable after %d ms, and it began to boot",
+			epoch, time.Since(start).Milliseconds())
+		if x.order.BootsSpare(x.node.Name) {
+			from = x.order.BootedSpare() + "; it began to boot"
+		}
+		if err := x.boot(); err != nil {
+			return "", err
+		}
+	}
+	x.trace(trace.Restored, epoch)
+	return fmt.Sprintf("%s after %d ms", from, time.Since(start).Milliseconds()), nil
+}
+
+// boot starts the guest. The gate is up before its firmware has finished, and it has no connections to replay.
+func (x *restore) boot() (err error) {
+	ctx, cancel := x.untilDone(restoreTimeout + x.hello.AllocationTime())
+	defer cancel()
+	spec := specOf(x.current(), x.disks)
+	spec.RollsBack = rollsBack(x.order, x.node.Name)
+	x.nics, err = x.host.Boot(ctx, x.node.Libvirt, spec)
+	x.tried, x.booted = !errors.Is(err, virt.ErrBusy), err == nil
+	if err != nil {
+		return err
+	}
+	if protocol.Leased(x.order) && x.nics == nil {
+		return errors.New("libvirt did not report its tap devices")
+	}
+	if err := x.installGate(); err != nil {
+		return err
+	}
+	x.host.owner.Restoring(x.order, x.nics, nil)
+	return nil
+}
+
+// resumeMigrated connects a migrated guest to the network and resumes it.
+func (x *restore) resumeMigrated(d *standby.Standby) error {
+	if err := x.promote(true); err != nil {
+		return err
+	}
+	ctx, cancel := x.resumeContext()
+	defer cancel()
+	x.nics, x.guest = d.NICs, d
+	if err := x.installGate(); err != nil {
+		return err
+	}
+	x.host.owner.Restoring(x.order, x.nics, nil)
+	if err := input.Clear(node.Taps(x.nics)); err != nil {
+		return err
+	}
+	if err := d.Continue(ctx); err != nil || !x.order.Suspended {
+		return err
+	}
+	if err := x.node.Libvirt.Suspend(ctx, x.hello.Domain); err != nil {
+		x.log.Warn("failed to keep the guest suspended; it is running", "err", err)
+	}
+	return nil
+}

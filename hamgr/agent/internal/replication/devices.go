@@ -1,0 +1,23 @@
+package replication
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+)
+
+var errDevices = errors.New("a device or CPU was attached or detached; restarting the sync")
+
+// checkDevices returns errDevices if the guest's devices differ from those at the start of the session.
+func checkDevices(l *link) error {
+	now, err := l.node.Libvirt.Inspect(l.ctx, l.policy.Domain)
+	if err != nil {
+		return err
+	}
+	was, wasErr := l.info.Devices()
+	is, err := now.Devices()
+	if err := cmp.Or(wasErr, err); err != nil || slices.Equal(was, is) {
+		return err
+	}
+	return errDevices
+}

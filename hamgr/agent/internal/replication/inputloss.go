@@ -1,0 +1,47 @@
+package replication
+
+import (
+	"fmt"
+	"time"
+)
+
+const (
+	// lossWindow is the period over which the loss is measured.
+	lossWindow = time.Second
+	// lossPercent is more than a healthy network loses.
+	lossPercent = 1
+	// calmWindows is the number of good windows after which a problem is over. It keeps the alarm from flapping.
+	calmWindows = 10
+)
+
+// inputLoss decides from counters whether the copies of incoming packets reach the backup host.
+type inputLoss struct {
+	problem string // why a failover would lose packets now, or ""
+
+	since      time.Time // the start of the current window
+	sent, lost uint64    // the counters at that time
+	good       int       // consecutive windows without loss
+	stopped    bool      // nothing is copied any more
+}
+
+// stop records that nothing is copied for the rest of the session.
+func (l *inputLoss) stop(err error) {
+	l.problem, l.stopped = "incoming packets are not copied to the backup host: "+err.Error(), true
+}
+
+// observe takes the number of packets so far, and how many of their copies were not made, lost or dropped.
+func (l *inputLoss) observe(now time.Time, sent, lost uint64) {
+	if l.stopped || now.Sub(l.since) < lossWindow {
+		return
+	}
+	ds, dl := sent-l.sent, lost-min(lost, l.lost)
+	l.since, l.sent, l.lost = now, sent, lost
+	if l.good++; l.good >= calmWindows {
+		l.problem = ""
+	}
+	if dl > 0 && dl*100 >= lossPercent*ds {
+		l.good = 0
+		l.problem = fmt.Sprintf("copies of incoming packets are not reaching the backup host: %d of %d lost in %s",
+			dl, ds, lossWindow)
+	}
+}

@@ -1,0 +1,65 @@
+package storage
+
+import (
+	"cmp"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// maxReserve limits the host's reserve, which is 5% of a file system. The Raft log and the images of other guests may be
+// there too.
+const maxReserve = 1 << 30
+
+// FileSystem identifies a mounted file system.
+type FileSystem uint64
+
+// FileSystemOf returns the file system that contains a path, or would contain it.
+func FileSystemOf(path string) FileSystem {
+	v, _ := capacityAt(existingAncestor(path)) // Only the root directory cannot be examined then.
+	return v.id
+}
+
+func existingAncestor(path string) string {
+	for unix.Access(path, unix.F_OK) != nil && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+	}
+	return path
+}
+
+// capacity is the state of a file system at one moment.
+type capacity struct {
+	id FileSystem
+	unix.Statfs_t
+}
+
+func capacityAt(path string) (v capacity, err error) {
+	var stat unix.Stat_t
+	err = cmp.Or(unix.Stat(path, &stat), unix.Statfs(path, &v.Statfs_t))
+	v.id = FileSystem(stat.Dev)
+	return v, err
+}
+
+func (v capacity) reserve() int64 { return int64(min(v.Blocks*uint64(v.Bsize)/20, maxReserve)) }
+
+// room returns the free bytes beyond the host's reserve, which are negative if a part of the reserve is in use.
+func (v capacity) room() int64 { return int64(v.Bavail*uint64(v.Bsize)) - v.reserve() }
+
+// copiesOnWrite reports whether the file system writes all data to new blocks, and keeps the old ones if a clone or a
+// snapshot uses them.
+func (v capacity) copiesOnWrite() bool {
+	const zfsMagic = 0x2fc12fc1
+	return uint32(v.Type) == unix.BTRFS_SUPER_MAGIC || v.Type == zfsMagic
+}
+
+// Room returns the free bytes of a directory's file system beyond the host's reserve, or 0 if that is not known.
+func Room(dir string) uint64 {
+	v, _ := capacityAt(dir)
+	return uint64(max(v.room(), 0))
+}
+
+// Short reports whether Room is known to be less than need bytes.
+func Short(dir string, need uint64) bool {
+	v, err := capacityAt(dir)
+	return err == nil && need > uint64(max(v.room(), 0))
+}

@@ -1,0 +1,152 @@
+package storage
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// This file loads the metadata of a copy, and works out which commit and which state it describes.
+
+// metadata is the content of all metadata files of a copy.
+type metadata struct {
+	files     []string
+	role      Role
+	mark      *note // nil if it is missing or empty
+	markTime  time.Time
+	keepsMark bool // a promotion would have renamed the mark instead of removing it
+	flushed   flushRecord
+	failure   error
+	hellos    []wire.Hello
+}
+
+func (m *metadata) read(dir string) error {
+	role := RoleReplica
+	if _, err := os.Lstat(filepath.Join(dir, replicaMark)); errors.Is(err, fs.ErrNotExist) {
+		role = RolePrimary
+	} else if err != nil {
+		return err
+	}
+	if _, err := os.Stat(dir); err != nil { // the mark is also missing if the directory was moved
+		return err
+	}
+	m.role = role
+	c, err := readContents(dir)
+	if m.files = c.made; err != nil {
+		return err
+	}
+	for _, path := range m.files {
+		if err := checkMounted(path); err != nil {
+			return err
+		}
+	}
+	m.keepsMark = slices.Contains(c.entries, promotedMark)
+	if role == RoleReplica {
+		err = m.readMark(filepath.Join(dir, replicaMark))
+	} else if err = m.readMark(filepath.Join(dir, promotedMark)); errors.Is(err, fs.ErrNotExist) {
+		err = nil // an overlay on the primary, or promoted by an older version
+	}
+	if err != nil {
+		return err
+	}
+	if slices.Contains(m.files, filepath.Join(dir, failedName)) {
+		cause, _ := os.ReadFile(filepath.Join(dir, failedName)) // the existence of the file is what counts
+		m.failure = errors.New(cmp.Or(string(bytes.Trim(cause, "\x00\n")), "a write or flush failed"))
+	}
+	if m.flushed, _, err = flushRecordIn(dir).Load(); err != nil {
+		return err
+	}
+	for _, suffix := range []string{"", stagingSuffix} {
+		h, found, err := helloIn(dir, suffix).Load()
+		if err != nil {
+			return err
+		}
+		if found {
+			m.hellos = append(m.hellos, h)
+		}
+	}
+	return nil
+}
+
+func (m *metadata) readMark(path string) error {
+	var damaged error
+	for range 3 { // a read can overlap with the write of a commit
+		stat, err := os.Stat(path)
+		if err != nil {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		if err != nil || len(text) == 0 {
+			return err
+		}
+		// Older versions leave the end of a longer note behind the current one.
+		var n note
+		damaged = json.NewDecoder(bytes.NewReader(text)).Decode(&n)
+		if damaged == nil {
+			m.mark, m.markTime = &n, stat.ModTime()
+			return nil
+		}
+	}
+	return fmt.Errorf("parse %s: %w", path, damaged)
+}
+
+// describe fills in what is known about the session of a note.
+func (m *metadata) describe(info *Info, n note) {
+	info.note, info.Commit = n, n.Moment
+	if m.flushed.Session == n.Session {
+		info.FlushedAt, info.flushed = m.flushed.Until, m.flushed
+	}
+	if i := slices.IndexFunc(m.hellos, func(h wire.Hello) bool { return h.Session == n.Session }); i >= 0 {
+		info.Hello = &m.hellos[i]
+	}
+}
+
+func (m *metadata) describeReplica(info *Info) {
+	n, written := *m.mark, m.markTime
+	if n.Base != nil && !n.fits() && m.flushed.Session != n.Session { // the staged resync was lost in a power cut
+		n, written = *n.Base, time.Time{}
+	}
+	m.describe(info, n)
+	overwritten := info.Hello == nil && len(m.hellos) > 0 // this is how older versions record an in-place resync
+	switch {
+	case m.failure != nil || n.Session == "":
+		info.State, info.Err = Failed, cmp.Or(m.failure, errors.New("the replica was marked as unusable"))
+	case n.Partial || overwritten:
+		info.State, info.Err = Inconsistent, errors.New("a resync has not finished")
+	case n.fits():
+		info.State, info.Until = Consistent, latest(written, info.FlushedAt)
+	case !info.FlushedAt.IsZero():
+		info.State, info.Until = Unclean, info.FlushedAt
+	default:
+		info.State, info.Err = Inconsistent, errors.New("the host rebooted before the copy was flushed")
+	}
+}
+
+func (m *metadata) describePrimary(info *Info) {
+	n := note{Moment: wire.Moment{Session: m.flushed.Session}}
+	if m.mark != nil {
+		n = *m.mark
+	} else if m.keepsMark && m.hellos != nil { // The mark of a replica was deleted, so nothing is known about its images.
+		n, m.hellos = note{}, nil
+	}
+	m.describe(info, n)
+	switch {
+	case m.failure != nil:
+		info.State, info.Err = Failed, m.failure
+	case m.mark == nil || n.fits():
+		info.State, info.Until = Consistent, latest(m.markTime, info.FlushedAt)
+	default: // the host rebooted between the promotion and its flush
+		info.State, info.Until = Unclean, info.FlushedAt
+	}
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

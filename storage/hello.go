@@ -1,0 +1,53 @@
+package storage
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+func helloIn(dir, suffix string) durable.Record[wire.Hello] {
+	return durable.Record[wire.Hello](filepath.Join(dir, helloName+suffix))
+}
+
+// WriteHello stores the description of the guest, so that another process can boot it from this copy. While a resync is
+// staged, the description of the old copy stays as well.
+func (d *Disks) WriteHello(h wire.Hello) (err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.baseUnchanged() {
+		err = helloIn(d.dir, stagingSuffix).Store(h)
+	} else {
+		d.mu.Unlock() // A failover must not wait for these flushes.
+		if err = helloIn(d.dir, "").Store(h); err == nil {
+			err = helloIn(d.dir, stagingSuffix).Remove()
+		}
+		d.mu.Lock()
+	}
+	d.described, d.hello = d.described || err == nil, h
+	return err
+}
+
+// RemoveHello removes the description of a guest that libvirt now has a definition of.
+func (d *Disks) RemoveHello() error {
+	return errors.Join(helloIn(d.dir, stagingSuffix).Remove(), helloIn(d.dir, "").Remove())
+}
+
+// adoptHello replaces the description of the old copy by that of the resync, even if somebody has deleted the latter.
+func (d *Disks) adoptHello() error {
+	if _, err := os.Stat(string(helloIn(d.dir, stagingSuffix))); d.described && errors.Is(err, fs.ErrNotExist) {
+		return helloIn(d.dir, "").Store(d.hello)
+	}
+	return renameIfExists(d.dir, helloName+stagingSuffix, helloName)
+}
+
+func renameIfExists(dir, from, to string) error {
+	if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return durable.SyncDir(dir)
+}

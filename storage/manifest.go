@@ -1,0 +1,142 @@
+package storage
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/internal/durable"
+)
+
+// Users keep their own files beside a guest's disks: a backup, the disk of a clone, a snapshot's overlay. Their names
+// do not tell them from hamgr's. Each directory therefore has a list of the files that hamgr created, and hamgr removes
+// or moves only those.
+
+// manifestName is that list, with one name per line. It stays until the directory is otherwise empty.
+const manifestName = "made-by-hamgr"
+
+var (
+	// newerMetadata are the metadata files that older versions recognize only if they are listed.
+	newerMetadata = []string{promotedMark, failedName}
+	// metadataNames always belong to hamgr.
+	metadataNames = append([]string{replicaMark, flushedName, helloName}, newerMetadata...)
+	// legacyImageName matches the images of versions that kept no list.
+	legacyImageName = regexp.MustCompile(`^((fd|hd|sd|vd|xvd|ubd)[a-z]+\.(raw|qcow2)|(nvram|tpm)\.raw)$`)
+)
+
+// Record durably adds files to a directory's list. Call it before creating them.
+func Record(dir string, names ...string) error {
+	listed, _, err := readManifest(dir)
+	if err != nil {
+		return err
+	}
+	return writeManifest(dir, withNames(listed, names))
+}
+
+func withNames(entries, names []string) []string {
+	listed := func(name string) bool { return slices.Contains(entries, name) }
+	return append(entries, slices.DeleteFunc(slices.Clone(names), listed)...)
+}
+
+func writeManifest(dir string, entries []string) error {
+	return durable.Replace(filepath.Join(dir, manifestName), []byte(strings.Join(entries, "\n")+"\n"))
+}
+
+func readManifest(dir string) (names []string, found bool, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, manifestName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, false, nil
+	}
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' }), true, err
+}
+
+// upgradeManifest completes the list of a directory that an older version created.
+func upgradeManifest(dir string) error {
+	return editManifest(dir, func(entries []string) []string { return withNames(entries, newerMetadata) })
+}
+
+// contents are the paths in a directory, except for the list itself.
+type contents struct {
+	made, others []string
+	listed       bool     // the directory has a list
+	entries      []string // of the list, or the legacy images if there is none
+}
+
+// readContents returns empty contents for a directory that does not exist.
+func readContents(dir string) (c contents, err error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return c, nil
+	} else if err != nil {
+		return c, err
+	}
+	if c.entries, c.listed, err = readManifest(dir); err != nil {
+		return contents{}, err
+	}
+	if !c.listed {
+		c.entries = legacyImages(entries)
+	}
+	for _, entry := range entries {
+		if entry.Name() == manifestName {
+			continue
+		}
+		name, temporary := durable.Replaces(entry.Name())
+		if !temporary {
+			name = entry.Name()
+		}
+		name = strings.TrimSuffix(name, stagingSuffix)
+		path := filepath.Join(dir, entry.Name())
+		if name == manifestName || slices.Contains(metadataNames, name) || slices.Contains(c.entries, name) {
+			c.made = append(c.made, path)
+		} else {
+			c.others = append(c.others, path)
+		}
+	}
+	return c, nil
+}
+
+// legacyImages returns the images that a version without lists created. Such a version used one format for each disk.
+func legacyImages(entries []fs.DirEntry) (names []string) {
+	for _, entry := range entries {
+		disk, overlay := strings.CutSuffix(entry.Name(), ".qcow2")
+		hasRaw := overlay && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == disk+".raw" })
+		if legacyImageName.MatchString(entry.Name()) && !hasRaw {
+			names = append(names, entry.Name())
+		}
+	}
+	return names
+}
+
+// Files returns the paths of the files that hamgr created in a directory, except for the list itself.
+func Files(dir string) ([]string, error) {
+	c, err := readContents(dir)
+	return c.made, err
+}
+
+// Made is like Files, but returns nothing after an error. Do not decide on a deletion with it.
+func Made(dir string) []string {
+	files, _ := Files(dir)
+	return files
+}
+
+// Dependent returns a user's image in dir that is backed by one of hamgr's files there, or "" if there is none.
+func Dependent(dir string) (string, error) {
+	c, err := readContents(dir)
+	if err != nil {
+		return "", err
+	}
+	for _, path := range c.others {
+		chain, err := BackingChain(path)
+		if err != nil {
+			return "", err
+		}
+		if slices.ContainsFunc(chain, func(backing string) bool { return slices.Contains(c.made, backing) }) {
+			return path, nil
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,97 @@
+package storage
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/durable"
+)
+
+// promotionWait is how long Keep waits for the device. A healthy one needs less.
+const promotionWait = 20 * time.Millisecond
+
+// Keep promotes the replica to a primary copy. Call it before a guest runs from the files. It does not flush the
+// images.
+//
+// On a slow device, Keep returns before the promotion is durable. All later calls wait for the promotion, and Sync
+// reports whether it has succeeded. If the process or the host fails before that, the caller must use Promote.
+func (d *Disks) Keep() error {
+	d.mu.Lock()
+	if err := d.check(); err != nil {
+		d.mu.Unlock()
+		return err
+	}
+	done := make(chan error, 1)
+	go func() {
+		defer d.mu.Unlock()
+		done <- d.promote()
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(promotionWait):
+		return nil
+	}
+}
+
+// promote durably renames the mark. The caller holds d.mu.
+func (d *Disks) promote() error {
+	d.follower = nil // see Follower.check
+	return d.setKept(true)
+}
+
+// Promote completes an interrupted Keep for the copy in dir, which must not be open. It leaves the images as they are.
+func Promote(dir string) error {
+	if info := Inspect(dir); info.State == Unknown {
+		return info.Err
+	} else if info.note.Later != "" { // No guest runs before a merge has ended, and a primary copy would lose its overlays.
+		return nil
+	}
+	return renameIfExists(dir, replicaMark, promotedMark)
+}
+
+// Sync flushes the images and durably promotes the replica. After Keep, the guest may already be running.
+func (d *Disks) Sync() error {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
+	if err := d.syncFiles(); err != nil {
+		return err
+	}
+	// Without the seal the copy merely counts as Unclean after a reboot, which is no reason not to run the guest.
+	_ = d.seal()
+	d.removeDetached()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.check(); err != nil {
+		return err
+	}
+	return d.promote()
+}
+
+// Return demotes the copy to the replica that it was, after a guest has failed to start from it. A copy that an earlier
+// process promoted stays a primary copy, because the guest may have run.
+func (d *Disks) Return() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.kept || d.mark == nil {
+		return nil
+	}
+	return d.setKept(false)
+}
+
+// setKept durably gives the mark the name of a primary copy, or that of a replica. It can be repeated after an error.
+func (d *Disks) setKept(kept bool) error {
+	if len(d.disks) == 0 {
+		return nil
+	}
+	names := map[bool]string{false: filepath.Join(d.dir, replicaMark), true: filepath.Join(d.dir, promotedMark)}
+	if d.kept != kept {
+		if err := os.Rename(names[d.kept], names[kept]); err != nil {
+			return fmt.Errorf("storage: change the role of the copy: %w", err)
+		}
+	}
+	d.kept = kept
+	return durable.SyncDir(d.dir)
+}

@@ -1,0 +1,63 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"slices"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// reserve makes sure that writes will fit when they are applied, together with the bytes that are already staged. It
+// needs no lock. files are the images, optionally followed by their staging overlays.
+func (d *Disks) reserve(files []*diskFile, payload []byte, staged int, toOverlay, allocate bool) error {
+	for i, f := range files {
+		if slices.IndexFunc(files, f.isBeside) < i {
+			continue
+		}
+		if err := d.reserveBeside(f, files, payload, staged, toOverlay, allocate); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *diskFile) isBeside(other *diskFile) bool { return f.fileSystem() == other.fileSystem() }
+
+// reserveBeside is reserve for the writes to the file system of first. It allocates their blocks only if space is scarce,
+// because that takes longer than the writes.
+//
+// Overwriting a block takes space too if the block is shared with a clone, or if the write goes to a staging overlay.
+// Once the writes might not all fit, only those are accepted whose blocks could be allocated beforehand.
+func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte, staged int, toOverlay, allocate bool) error {
+	v, err := first.capacity()
+	before := d.space.Load().available(v)
+	if err != nil || before > plenty {
+		return err
+	}
+	tight, written := before < int64(staged+len(payload)), false
+	err = wire.ParseDisk(payload, func(w wire.DiskWrite) error {
+		if !first.isBeside(files[w.Disk]) {
+			return nil
+		}
+		if written = true; tight && (toOverlay || v.copiesOnWrite()) {
+			return errReserved(first)
+		}
+		for i := w.Disk; allocate && i < len(files); i += len(d.disks) {
+			if err, failed := errors.AsType[*os.PathError](files[i].reserve(w, tight)); failed { // Or it was closed.
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil || !written {
+		return err
+	}
+	v, err = first.capacity()
+	after := d.space.Load().available(v)
+	short := after < 0 || tight && after < int64(staged)
+	if err == nil && after < before && short {
+		return errReserved(first)
+	}
+	return err
+}

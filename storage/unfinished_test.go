@@ -1,0 +1,74 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
+)
+
+// newUnfinished returns an initial copy that has received the blocks 1, 2 and 3.
+func newUnfinished(t *testing.T) *faulty {
+	v := volume.ForTest(t, 256*mib)
+	f := &faulty{T: t, volume: v, path: v.Dir() + "/guest/1", layout: []wire.Disk{{Target: "vda", Size: 512 * mib}}}
+	var err error
+	f.Disks, err = CreateDisks(f.path, "a", f.layout)
+	check.Must(t, err)
+	t.Cleanup(func() { f.Close() })
+	f.KeepUnfinished()
+	check.Must(t, f.Add(1, payload(t, wire.DiskWrite{Length: 3 * wire.SumBlock, Data: filledBlocks(1, 2, 3)})))
+	return f
+}
+
+func TestInterruptedCopyContinues(t *testing.T) {
+	f := newUnfinished(t)
+	f.writeBack(f.Path(0))
+	check.Must(t, f.Close())
+	f.cutPower()
+	dir := f.volume.Dir() + "/guest/2"
+	if _, err := ContinueDisks(f.path, dir, "b", []wire.Disk{rawDisk}); err == nil {
+		t.Fatal("got no error for a resized disk, want one")
+	}
+	var err error
+	f.Disks, err = ContinueDisks(f.path, dir, "b", f.layout)
+	check.Must(t, err)
+	wantDiffer(t, f.Disks, sumsOf(filledBlocks(1, 7, 0, 4, 0)), false, true, false, true, false)
+	got := make([]byte, 3*wire.SumBlock)
+	if _, err := f.files[0].ReadAt(got, 0); err != nil || !bytes.Equal(got, filledBlocks(1, 2, 0)) {
+		t.Errorf("got other content (%v), want the first block kept and the third one cleared", err)
+	}
+}
+
+func TestUnfinishedCopyIsRemovedAfterAFault(t *testing.T) {
+	for name, fault := range map[string]func(*faulty){
+		"failed": func(f *faulty) { _ = f.Fail(syscall.EIO) },
+		"full": func(f *faulty) {
+			if err := f.send(1, 0, 300*mib, 'a'); !errors.Is(err, syscall.ENOSPC) {
+				f.Fatalf("got %v, want ENOSPC", err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newUnfinished(t)
+			fault(f)
+			check.Must(t, f.Close())
+			if _, err := os.Stat(f.path); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("got %v for the copy's directory, want it removed", err)
+			}
+		})
+	}
+}
+
+func TestCommittedCopyIsNotContinued(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	check.Must(t, f.Close())
+	if _, err := ContinueDisks(f.path, f.path, "b", f.layout); err == nil {
+		t.Error("got no error, want a bootable replica to be refused")
+	}
+	f.wantState(Consistent)
+}
