@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"sync"
@@ -22,7 +23,7 @@ func fillIn(data []byte, has sectors, under io.ReaderAt, at int64) error {
 	defer blockPool.Put(buf)
 	n, err := under.ReadAt(buf[:len(data)], at)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return err
+		return fmt.Errorf("read the backing image at offset %d: %w", at, err)
 	}
 	clear(buf[n:])
 	for i := 0; i*sector < len(data); i++ {

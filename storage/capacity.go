@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
@@ -35,8 +34,11 @@ type capacity struct {
 
 func capacityAt(path string) (v capacity, err error) {
 	var stat unix.Stat_t
-	err = cmp.Or(unix.Stat(path, &stat), unix.Statfs(path, &v.Statfs_t))
+	if err := unix.Stat(path, &stat); err != nil {
+		return v, err
+	}
 	v.id = FileSystem(stat.Dev)
+	err = unix.Statfs(path, &v.Statfs_t)
 	return v, err
 }
 

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 
@@ -99,7 +98,10 @@ func (c *comparison) touch(w wire.DiskWrite) {
 // Differ answers a checksum request. It writes each block that this host can supply into the replica, and returns true
 // for the other blocks, which the primary has to send.
 func (d *Disks) Differ(q wire.Sums) (missing []bool, err error) {
-	err = d.withSpace(func() error { missing, err = d.differ(q); return err })
+	err = d.withSpace(func() error {
+		missing, err = d.differ(q)
+		return err
+	})
 	return missing, err
 }
 
@@ -124,7 +126,10 @@ func (d *Disks) differ(q wire.Sums) ([]bool, error) {
 func (d *Disks) checkRequest(q wire.Sums) error {
 	inside := q.Offset%Block == 0 && d.checkRange(q.Disk, q.Offset/Block, uint64(len(q.Sums))) == nil
 	if d.compare == nil || d.copied || d.ended || !inside {
-		return cmp.Or(d.broken, fmt.Errorf("%w: unexpected checksum request", wire.ErrCorrupt))
+		if d.broken != nil {
+			return d.broken
+		}
+		return fmt.Errorf("%w: unexpected checksum request", wire.ErrCorrupt)
 	}
 	return nil
 }

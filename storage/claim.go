@@ -42,13 +42,19 @@ func (d *Disks) withSpace(write func() error) error {
 	deadline := time.Now().Add(mergeWait)
 	for {
 		merging := d.merging()
-		switch err := write(); {
-		case !isFull(err):
+		err := write()
+		if !isFull(err) {
 			return err
-		case d.space.Load().free(err):
-		case merging && time.Now().Before(deadline):
+		}
+
+		if d.space.Load().free(err) {
+			continue
+		}
+		if merging && time.Now().Before(deadline) {
 			time.Sleep(mergeWait / 100)
-		case merging || !d.lastResort(err):
+			continue
+		}
+		if merging || !d.lastResort(err) {
 			return err
 		}
 	}

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -30,7 +29,7 @@ func Demote(dir string, h wire.Hello, until time.Time) error {
 func (d *Disks) demote(h wire.Hello) (err error) {
 	info := Inspect(d.dir)
 	if info.Role != RolePrimary || info.State == Failed || info.State == Unknown {
-		return errors.Join(fmt.Errorf("it is a %s copy that is %s", info.Role, info.State), info.Err)
+		return info.withCause(fmt.Errorf("it is a %s copy that is %s", info.Role, info.State))
 	}
 	for i := range d.disks {
 		if err := d.checkReusable(i, info.Files, false); err != nil {

@@ -41,7 +41,8 @@ func (m *metadata) read(dir string) error {
 	}
 	m.role = role
 	c, err := readContents(dir)
-	if m.files = c.made; err != nil {
+	m.files = c.made
+	if err != nil {
 		return err
 	}
 	for _, path := range m.files {
@@ -50,14 +51,27 @@ func (m *metadata) read(dir string) error {
 		}
 	}
 	m.keepsMark = slices.Contains(c.entries, promotedMark)
-	if role == RoleReplica {
-		err = m.readMark(filepath.Join(dir, replicaMark))
-	} else if err = m.readMark(filepath.Join(dir, promotedMark)); errors.Is(err, fs.ErrNotExist) {
-		err = nil // an overlay on the primary, or promoted by an older version
-	}
-	if err != nil {
+
+	if err := m.readMarkOfRole(dir); err != nil {
 		return err
 	}
+	return m.readRecords(dir)
+}
+
+// readMarkOfRole reads the mark under the name that it has in the copy's role.
+func (m *metadata) readMarkOfRole(dir string) error {
+	if m.role == RoleReplica {
+		return m.readMark(filepath.Join(dir, replicaMark))
+	}
+	err := m.readMark(filepath.Join(dir, promotedMark))
+	if errors.Is(err, fs.ErrNotExist) { // It is an overlay on the primary, or an older version has promoted it.
+		return nil
+	}
+	return err
+}
+
+// readRecords reads the failure, the last flush and the descriptions of the guest.
+func (m *metadata) readRecords(dir string) (err error) {
 	if slices.Contains(m.files, filepath.Join(dir, failedName)) {
 		cause, _ := os.ReadFile(filepath.Join(dir, failedName)) // the existence of the file is what counts
 		m.failure = errors.New(cmp.Or(string(bytes.Trim(cause, "\x00\n")), "a write or flush failed"))

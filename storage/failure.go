@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -53,19 +52,18 @@ func (d *Disks) check() error {
 		if i >= len(d.disks) {
 			path, fail = path+stagingSuffix, d.failWrite
 		}
-		if err := cmp.Or(f.writeBackError(), checkPath(path, f.opened)); errors.Is(err, errUnmounted) {
+		if err := f.writeBackError(); err != nil {
+			return fail(err)
+		}
+		if err := checkPath(path, f.opened); errors.Is(err, errUnmounted) {
 			unmounted = err
 		} else if err != nil {
 			return fail(err)
 		}
 	}
-	if mark, err := d.mark.Stat(); err == nil && !d.kept { // Without the mark, a replica would pass for a primary copy.
-		if err := checkPath(filepath.Join(d.dir, replicaMark), mark); err != nil {
-			return d.fail(err)
-		}
-		if _, err := os.Stat(string(helloIn(d.dir, ""))); d.described && !d.baseUnchanged() && errors.Is(err, fs.ErrNotExist) {
-			return d.fail(err)
-		}
+
+	if err := d.checkMetadata(); err != nil {
+		return d.fail(err)
 	}
 	if unmounted != nil { // No guest could be started from the images now, but they keep their data.
 		d.setBroken(&FailedError{Cause: unmounted})
@@ -73,12 +71,33 @@ func (d *Disks) check() error {
 	return d.broken
 }
 
+// checkMetadata returns an error if the mark or the hello of an open replica has disappeared. Without the mark, a
+// replica would pass for a primary copy.
+func (d *Disks) checkMetadata() error {
+	mark, err := d.mark.Stat()
+	if err != nil || d.kept { // A mark that cannot be examined proves nothing.
+		return nil
+	}
+	if err := checkPath(filepath.Join(d.dir, replicaMark), mark); err != nil {
+		return err
+	}
+
+	_, err = os.Stat(string(helloIn(d.dir, "")))
+	if d.described && !d.baseUnchanged() && errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
 // checkPath returns an error if path no longer leads to the whole file. Writes to a deleted file succeed, but are lost
 // when it is closed. A path that cannot be examined proves nothing.
 func checkPath(path string, opened os.FileInfo) error {
 	switch now, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
-		return cmp.Or(checkMounted(path), fmt.Errorf("%s was deleted", DataOf(path)))
+		if err := checkMounted(path); err != nil {
+			return err
+		}
+		return fmt.Errorf("%s was deleted", DataOf(path))
 	case err == nil && (!os.SameFile(now, opened) || now.Size() < opened.Size()):
 		return fmt.Errorf("%s was replaced or truncated", DataOf(path))
 	}

@@ -1,9 +1,7 @@
 package storage
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -44,8 +42,12 @@ func (v FileVersion) SameWrites(other FileVersion) bool {
 // CheckVersions returns an error unless all files still have these versions.
 func CheckVersions(versions []FileVersion) error {
 	for _, v := range versions {
-		if now, err := VersionsOf([]string{v.Path}); !slices.Contains(now, v) {
-			return cmp.Or(err, fmt.Errorf("%s has changed", v.Path))
+		now, err := VersionsOf([]string{v.Path})
+		if err != nil {
+			return err
+		}
+		if now[0] != v {
+			return fmt.Errorf("%s has changed", v.Path)
 		}
 	}
 	return nil

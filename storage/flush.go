@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -21,7 +22,8 @@ func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
 	d.mu.Lock()
-	until, err := d.until, d.check()
+	until := d.until
+	err = d.check()
 	ready := d.copied && d.mark != nil && !d.kept && !d.baseUnchanged()
 	d.mu.Unlock()
 	if !ready || err != nil {
@@ -34,8 +36,10 @@ func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 		return false, d.Fail(err)
 	}
 	d.removeDetached()
-	err = d.recordFlush(d.session, until)
-	return err == nil, err
+	if err := d.recordFlush(d.session, until); err != nil {
+		return false, fmt.Errorf("record the flush: %w", err)
+	}
+	return true, nil
 }
 
 func (d *Disks) recordFlush(session string, until time.Time) error {

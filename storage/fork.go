@@ -104,8 +104,10 @@ func (f *fork) save(from *image, block int, first, end uint64) (pages uint64) {
 		return 0
 	}
 	data, at := f.buffer[:pages*wire.PageSize], int64(first*wire.PageSize)
-	if _, f.err = from.ReadAt(data, at); f.err == nil {
-		f.err = f.to.images[block].WriteAllAt([][]byte{data}, at)
+	_, f.err = from.ReadAt(data, at)
+	if f.err != nil {
+		return pages
 	}
+	f.err = f.to.images[block].WriteAllAt([][]byte{data}, at)
 	return pages
 }

@@ -23,13 +23,19 @@ func (d *Disks) WriteHello(h wire.Hello) (err error) {
 		err = helloIn(d.dir, stagingSuffix).Store(h)
 	} else {
 		d.mu.Unlock() // A failover must not wait for these flushes.
-		if err = helloIn(d.dir, "").Store(h); err == nil {
-			err = helloIn(d.dir, stagingSuffix).Remove()
-		}
+		err = replaceHello(d.dir, h)
 		d.mu.Lock()
 	}
 	d.described, d.hello = d.described || err == nil, h
 	return err
+}
+
+// replaceHello makes h the only description in dir.
+func replaceHello(dir string, h wire.Hello) error {
+	if err := helloIn(dir, "").Store(h); err != nil {
+		return err
+	}
+	return helloIn(dir, stagingSuffix).Remove()
 }
 
 // RemoveHello removes the description of a guest that libvirt now has a definition of.

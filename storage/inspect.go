@@ -68,6 +68,14 @@ type Info struct {
 	flushed flushRecord // of the session of Commit
 }
 
+// withCause adds the reason for the copy's state to an error, if there is one.
+func (i Info) withCause(err error) error {
+	if i.Err == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %w", err, i.Err)
+}
+
 // HasOverlay reports whether the copy depends on an image on shared storage.
 func (i Info) HasOverlay() bool {
 	return slices.ContainsFunc(i.Files, func(path string) bool { return filepath.Ext(path) == ".qcow2" })

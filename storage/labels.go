@@ -40,7 +40,10 @@ func ClusterOf(dir string) (string, error) { return labelIn(dir, clusterLabel) }
 
 func labelIn(dir, label string) (string, error) {
 	entries, _, err := readManifest(dir)
-	return cmp.Or(labelled(entries, label)...), err
+	if err != nil {
+		return "", err
+	}
+	return cmp.Or(labelled(entries, label)...), nil
 }
 
 // SetCluster durably records which cluster made the copy in dir.
@@ -72,12 +75,15 @@ func SetDetached(path string, detached bool) error {
 // Detached returns the paths of the detached images in dir.
 func Detached(dir string) (paths []string, err error) {
 	c, err := readContents(dir)
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range labelled(c.entries, detachedLabel) {
 		if path := filepath.Join(dir, name); slices.Contains(c.others, path) {
 			paths = append(paths, path)
 		}
 	}
-	return paths, err
+	return paths, nil
 }
 
 // labelled returns the values of the entries that have a label.

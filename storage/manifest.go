@@ -51,7 +51,10 @@ func readManifest(dir string) (names []string, found bool, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, false, nil
 	}
-	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' }), true, err
+	if err != nil {
+		return nil, false, err
+	}
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' }), true, nil
 }
 
 // upgradeManifest completes the list of a directory that an older version created.
@@ -71,7 +74,8 @@ func readContents(dir string) (c contents, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return c, err
 	}
 	if c.entries, c.listed, err = readManifest(dir); err != nil {

@@ -48,11 +48,13 @@ func (d *Disks) merging() bool {
 // has run out of space.
 func (d *Disks) merge() (over bool) {
 	for d.merging() {
-		switch err := d.mergeStep(); {
-		case err == nil || !d.merging():
-		case isReadError(err):
+		err := d.mergeStep()
+		if err == nil || !d.merging() {
+			continue
+		}
+		if isReadError(err) {
 			time.Sleep(mergeRetry)
-		case !d.space.Load().free(err):
+		} else if !d.space.Load().free(err) {
 			return false
 		}
 	}
@@ -122,9 +124,11 @@ func (d *Disks) recordStaging() error {
 	if err := errors.Join(syncAll(d.allFiles()), d.mark.Sync()); err != nil {
 		return err
 	}
-	if err := d.recordFlush(d.noted.Session, d.until); isFull(err) {
+	err := d.recordFlush(d.noted.Session, d.until)
+	if isFull(err) {
 		return errors.Join(errMergePaused, err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	d.staging.phase, d.staging.base = merging, nil
@@ -144,7 +148,8 @@ func (d *Disks) moveBatch(s *staging) error {
 	var moved []extent
 	for count := 0; count < mergeBatchSize && s.next < last; {
 		// A commit adds no table entries during the merge, so the search needs no lock.
-		if s.next = max(s.next, min(from.nextTable(s.next/perTable)*perTable, last)); s.next == last {
+		s.next = max(s.next, min(from.nextTable(s.next/perTable)*perTable, last))
+		if s.next == last {
 			break
 		}
 		next, n := s.next, 0
@@ -163,7 +168,8 @@ func (d *Disks) moveBatch(s *staging) error {
 		}
 		if isFull(err) { // Freeing the clusters so far makes space for the next ones.
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 	}

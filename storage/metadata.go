@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -120,9 +121,11 @@ func (d *Disks) catchUpMark() error {
 
 func (n note) writeTo(mark *os.File) error {
 	text, err := json.Marshal(n)
-	if err == nil {
-		_, err = mark.WriteAt(append(text, bytes.Repeat([]byte{' '}, max(0, markSize-len(text)))...), 0)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", mark.Name(), err)
 	}
+	padding := bytes.Repeat([]byte{' '}, max(0, markSize-len(text)))
+	_, err = mark.WriteAt(append(text, padding...), 0)
 	return err
 }
 
@@ -190,7 +193,8 @@ func withdrawClaims(dir string) error {
 	mark, err := os.OpenFile(filepath.Join(dir, replicaMark), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if isFull(err) && Inspect(dir).Role == RolePrimary { // A full disk must not prevent a deletion.
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	return errors.Join(mark.Sync(), mark.Close(), durable.SyncDir(dir)) // Images without a mark pass for a primary copy.

@@ -35,27 +35,8 @@ type Resume struct {
 
 // Open opens an existing copy. If the copy does not suit the options, Open fails and leaves it where it is.
 func Open(dir string, o OpenOptions) (*Disks, error) {
-	info := Inspect(dir)
 	d := newDisks(dir, o.Session, o.Disks)
-	var err error
-	switch {
-	case info.State == Unknown:
-		err = info.Err
-	case info.State == Failed:
-		err = fmt.Errorf("%w: %w", ErrBroken, info.Err)
-	case o.Resume != nil:
-		d.since, err = info.resumePoint(o.Resume.Known)
-	default:
-		err = info.bootable(o)
-	}
-	if err == nil && o.Resume != nil {
-		err = finishMerge(dir, &info, o.Disks)
-	}
-	if err == nil {
-		d.whole = true
-		err = d.open(info, o.Resume)
-	}
-	if err != nil {
+	if err := d.openIfSuitable(o); err != nil {
 		d.closeFiles()
 		return nil, fmt.Errorf("storage: open the copy in %s: %w", dir, err)
 	}
@@ -63,6 +44,33 @@ func Open(dir string, o OpenOptions) (*Disks, error) {
 		go d.mergeInBackground()
 	}
 	return d, nil
+}
+
+// openIfSuitable checks the copy against the options, and opens its files.
+func (d *Disks) openIfSuitable(o OpenOptions) (err error) {
+	info := Inspect(d.dir)
+	switch info.State {
+	case Unknown:
+		return info.Err
+	case Failed:
+		return fmt.Errorf("%w: %w", ErrBroken, info.Err)
+	}
+
+	if o.Resume == nil {
+		if err := info.bootable(o); err != nil {
+			return err
+		}
+	} else {
+		if d.since, err = info.resumePoint(o.Resume.Known); err != nil {
+			return err
+		}
+		if err := finishMerge(d.dir, &info, o.Disks); err != nil {
+			return fmt.Errorf("finish the merge of the previous resync: %w", err)
+		}
+	}
+
+	d.whole = true
+	return d.open(info, o.Resume)
 }
 
 // finishMerge completes the merge of an earlier resync, and updates info, if the guest's disks have changed since.
@@ -112,7 +120,7 @@ func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
 func (i Info) bootable(o OpenOptions) error {
 	switch {
 	case i.Until.IsZero() || o.Session == "" || i.Commit.Session != o.Session:
-		return errors.Join(ErrEmpty, i.Err)
+		return i.withCause(ErrEmpty)
 	case o.Stale:
 		return nil
 	case i.Role == RolePrimary:
@@ -151,7 +159,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	d.noted = d.unpinned(d.noted) // KeepOlder stores it before the first write.
 	for i, f := range d.files {
 		if err := f.growTo(d.disks[i].Size); err != nil {
-			return err
+			return fmt.Errorf("grow disk %s: %w", d.disks[i].Target, err)
 		}
 	}
 	if err := Move(d.dir, resume.Dir); err != nil {
@@ -184,7 +192,7 @@ func (d *Disks) openReplica(info Info) (err error) {
 		}
 		if info.State == Unclean && info.flushed.Tables {
 			if err := f.restoreTable(); err != nil {
-				return err
+				return fmt.Errorf("restore the flushed tables of %s: %w", f.Name(), err)
 			}
 		}
 	}

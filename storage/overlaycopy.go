@@ -28,8 +28,8 @@ func (f *diskFile) copyTo(to *diskFile, size, first uint64) (next uint64, copied
 		if data := buf[:min(cluster, size-start)]; next > from {
 			err = to.write(wire.DiskWrite{Offset: start, Length: next*cluster - start})
 			next--
-		} else if _, err = f.ReadAt(data, f.place(start)); err == nil {
-			err = to.writeSectors(start, data, covered(from))
+		} else {
+			err = f.copyCluster(to, start, data, covered(from))
 		}
 		if err != nil {
 			return from, copied, err
@@ -37,6 +37,14 @@ func (f *diskFile) copyTo(to *diskFile, size, first uint64) (next uint64, copied
 		copied++
 	}
 	return next, copied, nil
+}
+
+// copyCluster copies the sectors of a cluster whose bits are set in which. buf has the size of the cluster.
+func (f *diskFile) copyCluster(to *diskFile, start uint64, buf []byte, which uint64) error {
+	if _, err := f.ReadAt(buf, f.place(start)); err != nil {
+		return err
+	}
+	return to.writeSectors(start, buf, which)
 }
 
 // writeSectors writes those sectors of a cluster whose bits are set in which.

@@ -97,7 +97,10 @@ func poolIDFor(path, pool string) (string, error) {
 		return poolmarker.IDOf(DataOf(image)), nil
 	}
 	marker, _, err := poolmarker.Load(filepath.Dir(pool))
-	return marker.ID, err
+	if err != nil {
+		return "", err
+	}
+	return marker.ID, nil
 }
 
 // createImage creates an empty image, with its data in the directory pool unless that is "".

@@ -44,9 +44,11 @@ func (d *Disks) promote() error {
 
 // Promote completes an interrupted Keep for the copy in dir, which must not be open. It leaves the images as they are.
 func Promote(dir string) error {
-	if info := Inspect(dir); info.State == Unknown {
+	info := Inspect(dir)
+	if info.State == Unknown {
 		return info.Err
-	} else if info.note.Later != "" { // No guest runs before a merge has ended, and a primary copy would lose its overlays.
+	}
+	if info.note.Later != "" { // No guest runs before a merge has ended, and a primary copy would lose its overlays.
 		return nil
 	}
 	return renameIfExists(dir, replicaMark, promotedMark)

@@ -31,16 +31,21 @@ func (f *diskFile) isBeside(other *diskFile) bool { return f.fileSystem() == oth
 // Once the writes might not all fit, only those are accepted whose blocks could be allocated beforehand.
 func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte, staged int, toOverlay, allocate bool) error {
 	v, err := first.capacity()
-	before := d.space.Load().available(v)
-	if err != nil || before > plenty {
+	if err != nil {
 		return err
 	}
+	before := d.space.Load().available(v)
+	if before > plenty {
+		return nil
+	}
+
 	tight, written := before < int64(staged+len(payload)), false
 	err = wire.ParseDisk(payload, func(w wire.DiskWrite) error {
 		if !first.isBeside(files[w.Disk]) {
 			return nil
 		}
-		if written = true; tight && (toOverlay || v.copiesOnWrite()) {
+		written = true
+		if tight && (toOverlay || v.copiesOnWrite()) {
 			return errReserved(first)
 		}
 		for i := w.Disk; allocate && i < len(files); i += len(d.disks) {
@@ -53,11 +58,15 @@ func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte
 	if err != nil || !written {
 		return err
 	}
+
 	v, err = first.capacity()
+	if err != nil {
+		return err
+	}
 	after := d.space.Load().available(v)
 	short := after < 0 || tight && after < int64(staged)
-	if err == nil && after < before && short {
+	if after < before && short {
 		return errReserved(first)
 	}
-	return err
+	return nil
 }

@@ -1,8 +1,8 @@
 package storage
 
 import (
-	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/hamgr/hamgr/internal/sparse"
@@ -97,9 +97,13 @@ func (f *Follower) sendRange(disk int, at, end uint64, send func(wire.DiskWrite)
 			length = uint64(len(data))
 			_, err = file.ReadAt(data, int64(at))
 		}
-		if err := cmp.Or(f.check(), err); err != nil {
+		if err := f.check(); err != nil {
 			return err
 		}
+		if err != nil {
+			return fmt.Errorf("read disk %s at offset %d: %w", f.d.disks[disk].Target, at, err)
+		}
+
 		for _, w := range wire.SplitZeroes(wire.DiskWrite{Disk: disk, Offset: at, Length: length, Data: data}) {
 			if err := send(w); err != nil {
 				return err

@@ -51,10 +51,10 @@ type Snapshot struct {
 // Snapshot takes a snapshot of the last commit. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
 func (d *Disks) Snapshot() (*Snapshot, error) {
 	s, err := d.PrepareSnapshot()
-	if err == nil {
-		err = s.Begin()
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := s.Begin(); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -75,14 +75,19 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 		}
 		s.live, s.has = append(s.live, live), append(s.has, map[uint64]sectors{})
 		saved, err := createUnlinked(live.Name())
-		if s.saved = append(s.saved, saved); err != nil {
+		if err != nil {
 			s.closeFiles()
-			return nil, err
+			return nil, fmt.Errorf("create the snapshot file of disk %s: %w", disk.Target, err)
 		}
+		s.saved = append(s.saved, saved)
 		expendable[live.fileSystem()] = append(expendable[live.fileSystem()], saved)
 	}
 	s.space.update(func() {
-		s.space.expendable, s.space.end = expendable, func() { s.end(errEvicted); s.closeFiles() }
+		s.space.expendable = expendable
+		s.space.end = func() {
+			s.end(errEvicted)
+			s.closeFiles()
+		}
 	})
 	return s, nil
 }
@@ -90,12 +95,19 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 // createUnlinked creates a file without a name beside path.
 func createUnlinked(path string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Dir(path), os.O_RDWR|unix.O_TMPFILE, 0o600)
-	if errors.Is(err, errors.ErrUnsupported) {
-		if f, err = durable.CreateTemp(path); err == nil {
-			err = os.Remove(f.Name())
-		}
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return f, err
 	}
-	return f, err
+
+	f, err = durable.CreateTemp(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
 }
 
 // Begin fixes a prepared snapshot at the last commit.
@@ -129,10 +141,13 @@ func (s *Snapshot) save(write wire.DiskWrite, deadline time.Time) error {
 	for w := range effective(write, s.live[write.Disk]) {
 		for block := w.Offset / Block; w.Length > 0 && block <= (w.Offset+w.Length-1)/Block; block++ {
 			_, saved, err := s.lookUp(w.Disk, block)
-			if err == nil && !saved {
-				err = s.saveBlock(w.Disk, block, deadline)
-			}
 			if err != nil {
+				return err
+			}
+			if saved {
+				continue
+			}
+			if err := s.saveBlock(w.Disk, block, deadline); err != nil {
 				return err
 			}
 		}
@@ -147,17 +162,21 @@ func (s *Snapshot) saveBlock(disk int, block uint64, deadline time.Time) error {
 	buf := blockPool.Get().(*[Block]byte)
 	defer blockPool.Put(buf)
 	data, has, err := s.readLive(buf, disk, block)
-	if err == nil && !wire.IsZero(data) {
+	if err != nil {
+		return err
+	}
+
+	if !wire.IsZero(data) {
 		v, _ := s.live[disk].capacity()
 		if s.space.available(v) < Block {
 			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.saved[disk].Name(), unix.ENOSPC)
 		}
 		s.space.update(func() { s.space.used[v.id] += Block })
-		_, err = s.saved[disk].WriteAt(data, int64(block*Block))
+		if _, err := s.saved[disk].WriteAt(data, int64(block*Block)); err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return err
-	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.has[disk][block] = has
@@ -181,15 +200,21 @@ func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.Reade
 	if err := s.of.checkRange(disk, block, 1); err != nil {
 		return nil, err
 	}
+
+	// The block is looked up after the read. If it is still not saved, the read has seen its old content.
 	data, has, readErr := s.readLive(buf, disk, block)
-	before, saved, err := s.lookUp(disk, block) // if it is still not saved, the read saw its old content
-	if err == nil && saved {
-		has, readErr = before, readSparse(s.saved[disk], data, int64(block*Block))
-		_, _, err = s.lookUp(disk, block) // the saved blocks are freed if the snapshot ends meanwhile
-	}
+	before, saved, err := s.lookUp(disk, block)
 	if err != nil {
 		return nil, err
 	}
+	if saved {
+		has = before
+		readErr = readSparse(s.saved[disk], data, int64(block*Block))
+		if _, _, err := s.lookUp(disk, block); err != nil { // The saved blocks are freed if the snapshot ends meanwhile.
+			return nil, err
+		}
+	}
+
 	if readErr != nil || s.live[disk].overlay == nil {
 		return data, readErr
 	}

@@ -60,13 +60,13 @@ func (d *Disks) padToSectors(w wire.DiskWrite) (wire.DiskWrite, error) {
 	for _, at := range []uint64{start, end - sector} {
 		f := d.staging.files[w.Disk]
 		here, err := f.overlay.coversAny(f.File, at, sector)
+		if err != nil {
+			return w, err
+		}
 		if !here {
 			f = d.files[w.Disk]
 		}
-		if err == nil {
-			_, err = f.ReadAt(b[at-start:][:sector], f.place(at))
-		}
-		if err != nil {
+		if _, err := f.ReadAt(b[at-start:][:sector], f.place(at)); err != nil {
 			return w, err
 		}
 	}

@@ -105,7 +105,8 @@ func (d *Disks) beginStaging(s *staging, open func(path string, disk wire.Disk) 
 		disk.Backing = &wire.Image{File: filepath.Base(d.Path(i)), Format: d.Format(i)}
 		f, err := open(d.Path(i)+stagingSuffix, disk)
 		if err != nil {
-			if closeAll(d.endStaging()); d.noted.Later == "" { // A new overlay may be half created.
+			closeAll(d.endStaging())
+			if d.noted.Later == "" { // A new overlay may be half created.
 				_ = RemoveImage(d.Path(i) + stagingSuffix) // the next Open removes a leftover
 			}
 			return err

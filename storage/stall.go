@@ -49,14 +49,17 @@ func (f *diskFile) awaitPunch(w wire.DiskWrite) error {
 
 // commitTo runs the commit of an epoch between the steps that may wait for the device without delaying a failover.
 func commitTo(disks []Disk, epoch uint64, commit func() error) error {
-	each := func(step func(*Disks) error) (err error) {
+	each := func(step func(*Disks) error) error {
 		for _, disk := range disks {
-			if d, ok := disk.(*Disks); ok && err == nil {
-				err = step(d)
+			if d, ok := disk.(*Disks); ok {
+				if err := step(d); err != nil {
+					return err
+				}
 			}
 		}
-		return err
+		return nil
 	}
+
 	if err := each(func(d *Disks) error { return d.awaitWritable(epoch) }); err != nil {
 		return err
 	}

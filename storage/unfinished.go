@@ -53,7 +53,7 @@ func ContinueDisks(old, dir, session string, disks []wire.Disk) (*Disks, error) 
 func (d *Disks) continueIn(dir string) error {
 	info := Inspect(d.dir)
 	if info.State != Inconsistent {
-		return errors.Join(errors.New("it is not an unfinished replica"), info.Err)
+		return info.withCause(errors.New("it is not an unfinished replica"))
 	}
 	keep := []string{filepath.Join(d.dir, replicaMark)}
 	for i := range d.disks {
@@ -63,7 +63,7 @@ func (d *Disks) continueIn(dir string) error {
 		keep = append(keep, d.Path(i))
 	}
 	if err := removeFiles(d.dir, info.Files, keep...); err != nil {
-		return err
+		return fmt.Errorf("remove its outdated files: %w", err)
 	}
 	for i, disk := range d.disks {
 		if err := os.Truncate(d.Path(i), int64(disk.Size)); err != nil {

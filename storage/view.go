@@ -56,15 +56,19 @@ func (d *Disks) View() (*View, error) {
 
 // viewable returns an error unless the files contain the last commit.
 func (d *Disks) viewable() error {
-	_, err := d.Committed()
+	if _, err := d.Committed(); err != nil {
+		return err
+	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err == nil && d.staging != nil {
+	switch {
+	case d.staging != nil:
 		return ErrMerging
-	} else if err == nil && d.ended {
+	case d.ended:
 		return ErrReplicaEnded
 	}
-	return err
+	return nil
 }
 
 // Sums returns the checksums of consecutive blocks of a disk. For an overlay, backing is its backing image.
@@ -93,13 +97,7 @@ func (v *View) Blocks(disk int, first, count uint64, backing io.ReaderAt, visit 
 		return os.ErrClosed
 	}
 	for block := first; block < first+count; block++ {
-		data := v.buffer[:min(Block, d.Size-block*Block)]
-		has, err := readBlock(func(p []byte, at int64) error { return v.readAt(disk, p, at) }, d, block, data)
-		if errors.Is(err, unix.EIO) {
-			data, err = nil, nil
-		} else if err == nil && d.Backing != nil {
-			err = fillIn(data, has, backing, int64(block*Block))
-		}
+		data, err := v.read(disk, block, backing)
 		if err != nil {
 			return fmt.Errorf("read block %d of disk %s: %w", block, d.Target, err)
 		}
@@ -108,6 +106,24 @@ func (v *View) Blocks(disk int, first, count uint64, backing io.ReaderAt, visit 
 		}
 	}
 	return nil
+}
+
+// read returns a block in v.buffer, or nil if the device cannot read it. The caller holds v.mu.
+func (v *View) read(disk int, block uint64, backing io.ReaderAt) ([]byte, error) {
+	d := v.replica.disks[disk]
+	data := v.buffer[:min(Block, d.Size-block*Block)]
+	has, err := readBlock(func(p []byte, at int64) error { return v.readAt(disk, p, at) }, d, block, data)
+	if errors.Is(err, unix.EIO) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if d.Backing == nil {
+		return data, nil
+	}
+	return data, fillIn(data, has, backing, int64(block*Block))
 }
 
 func (v *View) check(disk int, first, count uint64) error {

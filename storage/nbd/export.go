@@ -60,22 +60,32 @@ type exporter struct {
 // default. A failed read is reported to the client as EIO.
 func ServeExports(conn io.ReadWriter, exports []Export) error {
 	s := &exporter{server: &server{conn: conn, in: bufio.NewReader(conn)}, exports: exports}
-	err := s.negotiate(s.takeOption)
-	for err == nil {
-		s.size = s.chosen.Size
-		var r request
-		r, err = s.next()
-		if err == nil && r.command == cmdDisc {
-			return nil
-		}
-		if err == nil {
-			err = s.takeRequest(r)
-		}
-	}
+	err := s.serve()
 	if errors.Is(err, errAborted) || errors.Is(err, io.EOF) {
 		return nil
 	}
 	return err
+}
+
+// serve negotiates an export, and answers requests until the client asks to disconnect.
+func (s *exporter) serve() error {
+	if err := s.negotiate(s.takeOption); err != nil {
+		return err
+	}
+	s.size = s.chosen.Size
+
+	for {
+		r, err := s.next()
+		if err != nil {
+			return err
+		}
+		if r.command == cmdDisc {
+			return nil
+		}
+		if err := s.takeRequest(r); err != nil {
+			return err
+		}
+	}
 }
 
 func (s *exporter) takeOption(option uint32, data []byte) (done bool, err error) {

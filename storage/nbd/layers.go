@@ -30,7 +30,7 @@ func (c *Client) Top(progress func(), yield func(offset, length uint64) error) e
 	for at := uint64(0); at < c.size; {
 		depths, _, err := c.status(at, min(c.size-at, statusPiece), 0)
 		if err != nil {
-			return err
+			return fmt.Errorf("find the ranges of the top image from offset %d: %w", at, err)
 		}
 		progress()
 		for _, e := range depths {

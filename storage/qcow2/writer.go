@@ -56,7 +56,7 @@ func (w *Writer) Write(number uint64, data []byte) error {
 	}
 	if w.l2 != nil && number/perTable != (w.next-1)/perTable {
 		if err := w.endTable(); err != nil {
-			return err
+			return fmt.Errorf("qcow2: write an L2 table: %w", err)
 		}
 	}
 	if w.l2 == nil {
@@ -66,7 +66,7 @@ func (w *Writer) Write(number uint64, data []byte) error {
 	if data != nil {
 		at, err := w.add(data)
 		if err != nil {
-			return err
+			return fmt.Errorf("qcow2: write cluster %d: %w", number, err)
 		}
 		entry = at | copied
 	}
@@ -98,16 +98,16 @@ func (w *Writer) add(data []byte) (at uint64, err error) {
 func (w *Writer) Close() error {
 	if w.l2 != nil {
 		if err := w.endTable(); err != nil {
-			return err
+			return fmt.Errorf("qcow2: write an L2 table: %w", err)
 		}
 	}
 	l1, err := w.add(w.l1)
 	if err != nil {
-		return err
+		return fmt.Errorf("qcow2: write the L1 table: %w", err)
 	}
 	counts, clusters, err := w.addRefcounts()
 	if err != nil {
-		return err
+		return fmt.Errorf("qcow2: write the reference counts: %w", err)
 	}
 	header := Header{
 		ClusterBits: clusterBits, Size: w.size,
@@ -115,8 +115,10 @@ func (w *Writer) Close() error {
 		RefcountTableOffset: counts, RefcountTableClusters: uint32(clusters),
 		BackingFile: w.backing, BackingFormat: "qcow2",
 	}
-	_, err = w.to.WriteAt(header.Bytes(), 0)
-	return err
+	if _, err := w.to.WriteAt(header.Bytes(), 0); err != nil {
+		return fmt.Errorf("qcow2: write the header: %w", err)
+	}
+	return nil
 }
 
 // addRefcounts appends refcount blocks that give every cluster of the file a count of one, followed by the refcount

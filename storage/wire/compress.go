@@ -57,13 +57,15 @@ func decompress(payload []byte, buf *[]byte) (Type, []byte, error) {
 		return 0, nil, fmt.Errorf("%w: a compressed frame contains type %d", ErrCorrupt, t)
 	}
 	size, err := s2.DecodedLen(payload[2:])
-	if err == nil && size > maxFrame {
+	if err != nil {
+		return 0, nil, fmt.Errorf("%w: read the size of a compressed frame: %w", ErrCorrupt, err)
+	}
+	if size > maxFrame {
 		return 0, nil, fmt.Errorf("%w: a compressed frame contains %d bytes, at most %d are allowed",
 			ErrTooLarge, size, maxFrame)
 	}
-	if err == nil {
-		*buf, err = s2.Decode(slices.Grow((*buf)[:0], size), payload[2:])
-	}
+
+	*buf, err = s2.Decode(slices.Grow((*buf)[:0], size), payload[2:])
 	if err != nil {
 		return 0, nil, fmt.Errorf("%w: decompress a frame: %w", ErrCorrupt, err)
 	}

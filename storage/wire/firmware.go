@@ -28,7 +28,7 @@ func (f *Firmware) Pack() (PackedFirmware, error) {
 	}
 	text, err := json.Marshal(f)
 	if err != nil {
-		return "", err
+		return "", fmt.Errorf("encode the UEFI variables and the TPM state: %w", err)
 	}
 	var zipped bytes.Buffer
 	w := gzip.NewWriter(&zipped)
@@ -47,16 +47,16 @@ func (p PackedFirmware) Unpack() (f *Firmware, err error) {
 	if p == "" {
 		return nil, nil
 	}
-	var text []byte
 	r, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(string(p))))
-	if err == nil {
-		text, err = io.ReadAll(io.LimitReader(r, maxUnpackedFirmware))
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &f)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("unpack the UEFI variables and the TPM state: %w", err)
+	}
+	text, err := io.ReadAll(io.LimitReader(r, maxUnpackedFirmware))
+	if err != nil {
+		return nil, fmt.Errorf("unpack the UEFI variables and the TPM state: %w", err)
+	}
+	if err := json.Unmarshal(text, &f); err != nil {
+		return nil, fmt.Errorf("parse the UEFI variables and the TPM state: %w", err)
 	}
 	return f, nil
 }

@@ -67,11 +67,16 @@ func (s *sessions) Remove() {
 		}
 	}
 	s.StopLateCopies()
-	taps, err := s.network.devices()
-	if err == nil {
-		err = input.Clear(taps)
-	}
-	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
+	if err := s.clearInput(); err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		g.Log.Warn("the input handler was not removed cleanly", "err", err)
 	}
+}
+
+// clearInput removes the handler of incoming packets from the guest's taps.
+func (s *sessions) clearInput() error {
+	taps, err := s.network.devices()
+	if err != nil {
+		return err
+	}
+	return input.Clear(taps)
 }

@@ -63,14 +63,14 @@ func (s *Sessions) Start(ctx context.Context, guest, user string, device Device,
 	}
 	state := session{device: device, user: user, arrived: make(chan struct{}, 1), fetched: make(chan struct{}, 1)}
 	job, err := s.open.Start(ctx, spec, state, collect)
-	if err == nil {
-		return job.ID, nil
+	if err != nil {
+		device.Close()
+		if errors.Is(err, jobs.ErrRunning) {
+			return "", apiv1.Failure(apiv1.CodeConflict, "", "the console of %s is in use by %s", guest, job.State().user)
+		}
+		return "", fmt.Errorf("open the console of %s: %w", guest, err)
 	}
-	device.Close()
-	if errors.Is(err, jobs.ErrRunning) {
-		err = apiv1.Failure(apiv1.CodeConflict, "", "the console of %s is in use by %s", guest, job.State().user)
-	}
-	return "", err
+	return job.ID, nil
 }
 
 // collect reads the device. If the client falls behind, it discards the oldest output of a serial port, because a port
@@ -89,7 +89,8 @@ func collect(ctx context.Context, job *jobs.Job[session]) error {
 			return err
 		}
 		now = job.Update(func(s *session) {
-			if s.output = append(s.output, buf[:n]...); serial {
+			s.output = append(s.output, buf[:n]...)
+			if serial {
 				s.output = s.output[max(0, len(s.output)-maxBuffered):]
 			}
 		})

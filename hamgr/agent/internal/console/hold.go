@@ -85,7 +85,8 @@ func (s *Sessions) admit(ctx context.Context, job *jobs.Job[session]) (admitted 
 		now := job.Update(func(state *session) {
 			until, held := s.held.Load(job.Guest)
 			paused := held && !isSerial(job) && time.Now().Before(until.(time.Time))
-			if admitted = !paused && !state.detached; admitted {
+			admitted = !paused && !state.detached
+			if admitted {
 				state.writers++
 			}
 		})

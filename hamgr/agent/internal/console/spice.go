@@ -57,7 +57,7 @@ func countWait(checks int, syscall string) int {
 func disconnectViewers(pid int, displays []libvirtxml.DomainGraphic) (n int, err error) {
 	process, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
-		return 0, err
+		return 0, fmt.Errorf("open QEMU's process %d: %w", pid, err)
 	}
 	defer unix.Close(process)
 	for _, theirs := range procEntries(pid, "fd", isSocket) {

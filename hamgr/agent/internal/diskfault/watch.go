@@ -125,19 +125,22 @@ func (w *Watch) answerQuestions(libvirt Libvirt, before map[string]uint64) {
 		now, err := libvirt.FailedRequests(w.ctx, w.guest.Name)
 		w.unknown.Store(err != nil)
 		if err == nil {
-			failed := slices.DeleteFunc(slices.Clone(w.drives), func(d Drive) bool {
-				return now[d.alias] <= before[d.alias]
-			})
-			if q.events || len(failed) > 0 {
-				_ = libvirt.FlushEvents(w.ctx) // Without its event, an error only lacks a reason.
-			}
-			w.addCounted(failed)
+			w.noteCounters(libvirt, q, before, now)
 			before = now
 		}
 		if q.answered != nil {
 			close(q.answered)
 		}
 	}
+}
+
+// noteCounters adds the faults that a new reading of the counters shows.
+func (w *Watch) noteCounters(libvirt Libvirt, q question, before, now map[string]uint64) {
+	failed := slices.DeleteFunc(slices.Clone(w.drives), func(d Drive) bool { return now[d.alias] <= before[d.alias] })
+	if q.events || len(failed) > 0 {
+		_ = libvirt.FlushEvents(w.ctx) // Without its event, an error only lacks a reason.
+	}
+	w.addCounted(failed)
 }
 
 func (w *Watch) nextQuestion() (q question) {

@@ -2,6 +2,7 @@ package diskmirror
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strconv"
@@ -79,7 +80,7 @@ func (b *bitmaps) listInherited(ctx context.Context) error {
 	}
 	marks, err := mirror.ListMarks(ctx, b.monitor)
 	if err != nil {
-		return err
+		return fmt.Errorf("list the dirty bitmaps: %w", err)
 	}
 	b.obsolete = slices.DeleteFunc(marks, func(m mirror.DiskMark) bool { return mirror.IsExported(m.Name) })
 	b.listed = true
@@ -112,21 +113,21 @@ func (b *bitmaps) rotate(ctx context.Context) error {
 		return err
 	}
 	if err := mirror.RemoveMarks(ctx, b.monitor, b.obsolete); err != nil {
-		return err
+		return fmt.Errorf("remove the old dirty bitmaps: %w", err)
 	}
 
 	b.obsolete = mirror.Unfinished(b.disks, "")
 	if err := mirror.StartMark(ctx, b.monitor, b.disks); err != nil {
-		return err
+		return fmt.Errorf("start a dirty bitmap: %w", err)
 	}
 	if err := b.awaitEarlierWrites(ctx); err != nil {
-		return err
+		return fmt.Errorf("wait for the writes before the new dirty bitmap: %w", err)
 	}
 
 	epoch := b.queue.open().epoch
 	b.obsolete = mirror.Unfinished(b.disks, b.name(epoch))
 	if err := mirror.NameMark(ctx, b.monitor, b.disks, b.name(epoch)); err != nil {
-		return err
+		return fmt.Errorf("name the dirty bitmap of epoch %d: %w", epoch, err)
 	}
 
 	b.obsolete = nil

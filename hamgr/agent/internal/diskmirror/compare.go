@@ -2,6 +2,7 @@ package diskmirror
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/hamgr/hamgr/internal/sparse"
@@ -39,11 +40,16 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 			err = errors.Join(err, unanswered)
 		}
 	}()
-	settle := func(keep int) (err error) {
-		for ; len(asked) > keep && err == nil; asked = asked[1:] {
-			err = m.sendDifferent(asked[0], from)
+
+	settle := func(keep int) error {
+		for len(asked) > keep {
+			q := asked[0]
+			asked = asked[1:]
+			if err := m.sendDifferent(q, from); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	}
 	nextData := sparse.Any(from.nextData, func(at uint64) (start, end uint64, err error) {
 		if err := settle(0); err != nil {
@@ -51,6 +57,7 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 		}
 		return sender.NextLeftover(m.ctx, from.disk, at)
 	})
+
 	for at := uint64(0); at < from.size; at += sumsAtOnce {
 		if at, err = nextData(at); err != nil {
 			return err
@@ -112,19 +119,28 @@ func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error)
 	return sums, nil
 }
 
+// sendDifferent waits for the answer to a checksum request, and sends the blocks that the backup host lacks.
 func (m *Mirror) sendDifferent(q wire.Sums, from *reader) error {
 	differ, err := m.session.Sender.Differ(m.ctx)
-	if err == nil && len(differ) != len(q.Sums) {
-		err = errors.New("the backup host compared a different range")
+	if err != nil {
+		return fmt.Errorf("wait for the backup host to compare checksums: %w", err)
 	}
-	for i := 0; i < len(differ) && err == nil; i++ {
+	if len(differ) != len(q.Sums) {
+		return errors.New("the backup host compared a different range")
+	}
+
+	for i := 0; i < len(differ); i++ {
 		first := i
 		for i < len(differ) && differ[i] {
 			i++
 		}
-		if start := q.Offset + uint64(first)*wire.SumBlock; i > first {
-			err = from.send(start, min(uint64(i-first)*wire.SumBlock, from.size-start))
+		if i == first {
+			continue
+		}
+		start := q.Offset + uint64(first)*wire.SumBlock
+		if err := from.send(start, min(uint64(i-first)*wire.SumBlock, from.size-start)); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

@@ -44,6 +44,16 @@ func findTPM(volumes []image.Disk) tpm {
 
 func (t *tpm) close() { t.sent.Close() } // This is safe for a nil file.
 
+// wasSent reports whether f is known to be the file that was sent last.
+func (t *tpm) wasSent(f *os.File) bool {
+	now, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	last, err := t.sent.Stat()
+	return err == nil && os.SameFile(now, last)
+}
+
 // send passes the state to put, unless the file is still the one that was sent last.
 func (t *tpm) send(put func(wire.DiskWrite) error) error {
 	if t.path == "" {
@@ -57,24 +67,26 @@ func (t *tpm) send(put func(wire.DiskWrite) error) error {
 		return fmt.Errorf("send the guest's TPM state: %w", err)
 	}
 	if t.sent != nil {
-		now, err := f.Stat()
-		last, lastErr := t.sent.Stat()
-		if errors.Join(err, lastErr) == nil && os.SameFile(now, last) {
+		if t.wasSent(f) {
 			return f.Close()
 		}
 		t.sent.Close()
 	}
 	t.sent = f
+
 	data, err := io.ReadAll(f)
 	if err != nil {
-		return err
+		return fmt.Errorf("send the guest's TPM state: %w", err)
 	}
 	t.version++
 	list, err := wire.FileWrites(t.disk, t.version, data)
+	if err != nil {
+		return fmt.Errorf("send the guest's TPM state: %w", err)
+	}
 	for _, w := range list {
-		if err == nil {
-			err = put(w)
+		if err := put(w); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

@@ -34,22 +34,26 @@ func (t *Tracker) recordHandover(ctx context.Context) {
 		w.close()
 		return
 	}
+
 	// On a host that shuts down, the daemon is stopped as soon as its last guest runs elsewhere.
-	ctx = context.WithoutCancel(ctx)
-	// Stopping the copy frees its memory, which takes long for a large guest.
-	stopping, cancel := context.WithTimeout(ctx, handoverTimeout+wire.Hello{MemoryBytes: p.Memory}.AllocationTime())
-	defer cancel()
-	err := t.stopPreviousCopy(stopping)
-	if err != nil {
-		w.close()
-	} else {
-		storing, cancel := context.WithTimeout(ctx, handoverTimeout)
-		defer cancel()
-		err = t.storeHandover(storing, &w)
-	}
-	if err != nil {
+	if err := t.stopAndStore(context.WithoutCancel(ctx), &w, p.Memory); err != nil {
 		t.log.Info("the disks on this host cannot be reused without comparing checksums", "cause", err)
 	}
+}
+
+// stopAndStore stops the previous QEMU of a guest with so much memory, records its disks, and closes w.
+func (t *Tracker) stopAndStore(ctx context.Context, w *handoverWatch, memory uint64) error {
+	// Stopping the copy frees its memory, which takes long for a large guest.
+	stopping, cancel := context.WithTimeout(ctx, handoverTimeout+wire.Hello{MemoryBytes: memory}.AllocationTime())
+	defer cancel()
+	if err := t.stopPreviousCopy(stopping); err != nil {
+		w.close()
+		return err
+	}
+
+	storing, cancel := context.WithTimeout(ctx, handoverTimeout)
+	defer cancel()
+	return t.storeHandover(storing, w)
 }
 
 // stopPreviousCopy returns when the QEMU of the last session has exited. The cluster has fenced it.
@@ -58,10 +62,13 @@ func (t *Tracker) stopPreviousCopy(ctx context.Context) (err error) {
 	if qemu != nil && !qemu.HasEnded() {
 		err = t.node.Libvirt.Destroy(ctx, t.domain)
 	}
-	if !guestwatch.ExitsWithin(ctx, qemu, guestwatch.ExitTimeout) {
-		return errors.Join(errors.New("the guest's previous QEMU may still write to them"), err)
+	if guestwatch.ExitsWithin(ctx, qemu, guestwatch.ExitTimeout) {
+		return nil
 	}
-	return nil
+	if err != nil {
+		return fmt.Errorf("the guest's previous QEMU may still write to them: %w", err)
+	}
+	return errors.New("the guest's previous QEMU may still write to them")
 }
 
 // storeHandover flushes the images, records them and closes w. It does not wait longer than ctx for hung storage.

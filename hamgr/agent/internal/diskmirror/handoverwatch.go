@@ -57,8 +57,12 @@ func (w *handoverWatch) openChain(volume image.Disk, disk *libvirtxml.DomainDisk
 		if formatOf(volume) == "raw" {
 			continue
 		}
-		if external, err := qcow2.HasDataFile(f); err != nil || external {
-			return errors.Join(fmt.Errorf("%s may have an external data file", path), err)
+		external, err := qcow2.HasDataFile(f)
+		if err != nil {
+			return fmt.Errorf("%s may have an external data file: %w", path, err)
+		}
+		if external {
+			return fmt.Errorf("%s has an external data file", path)
 		}
 	}
 	return nil
@@ -84,8 +88,11 @@ func filesOf(volume image.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
 		opened = append(opened, b.Source.File.File)
 	}
 	chain, err := storage.BackingChain(volume.Image.Path)
-	if err != nil || !slices.EqualFunc(chain, opened, sameFile) {
-		return nil, errors.Join(errors.New("its definition overrides its backing chain"), err)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.EqualFunc(chain, opened, sameFile) {
+		return nil, errors.New("its definition overrides its backing chain")
 	}
 	return append([]string{volume.Image.Path}, chain...), nil
 }
@@ -126,10 +133,13 @@ func (w *handoverWatch) flush() ([]storage.FileVersion, error) {
 		}
 	}
 	now, err := w.versions()
-	if err == nil && !slices.EqualFunc(w.paused, now, storage.FileVersion.SameWrites) {
+	if err != nil {
+		return nil, err
+	}
+	if !slices.EqualFunc(w.paused, now, storage.FileVersion.SameWrites) {
 		return nil, errors.New("they were written after the last checkpoint")
 	}
-	return now, err
+	return now, nil
 }
 
 func (w *handoverWatch) close() {

@@ -169,18 +169,23 @@ func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	disks, err := volumesOf(ctx, n.Libvirt, o)
-	if err == nil {
-		err = mirror.Mark(ctx, n.Libvirt.Monitor(o.Domain), mirrored(disks, 0), func() string {
-			if !slices.Equal(imagesOf(disks), note.Images) {
-				return "changed" // No session uses a bitmap with this name.
-			}
-			return wire.Moment{Session: note.Session, Epoch: 1}.Bitmap()
-		})
-	}
-	if err != nil {
+	if err := note.startBitmap(ctx, n.Libvirt, o); err != nil {
 		n.Log.Info("cannot track the guest's writes; the resync will compare checksums", "domain", o.Domain, "err", err)
 	}
+}
+
+// startBitmap starts a dirty bitmap, and names it after the note's session if the images still match the note.
+func (note imagesNote) startBitmap(ctx context.Context, host *virt.Host, o core.Protection) error {
+	disks, err := volumesOf(ctx, host, o)
+	if err != nil {
+		return err
+	}
+	return mirror.Mark(ctx, host.Monitor(o.Domain), mirrored(disks, 0), func() string {
+		if !slices.Equal(imagesOf(disks), note.Images) {
+			return "changed" // No session uses a bitmap with this name.
+		}
+		return wire.Moment{Session: note.Session, Epoch: 1}.Bitmap()
+	})
 }
 
 // volumesOf returns the volumes that a session of the guest replicates.
@@ -194,5 +199,8 @@ func volumesOf(ctx context.Context, host *virt.Host, o core.Protection) ([]image
 		return disks, err
 	}
 	beside, err := image.FirmwareDisks(ctx, host, info)
-	return append(disks, beside...), err
+	if err != nil {
+		return nil, err
+	}
+	return append(disks, beside...), nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"time"
@@ -89,15 +90,7 @@ func (t *Tracker) sendLastWrites(ctx context.Context, o *core.Protection) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lastWritesTimeout)
 	defer cancel()
-	note := imagesNote{Session: rand.Text(), Images: last.images, Certain: last.certain}
-	if !last.certain {
-		note.Images = imagesOf(last.of.Volumes)
-	}
-	err := note.save(t.node, o.UUID)
-	if err == nil {
-		err = last.send(ctx, t.node, *o, note.Session)
-	}
-	if err != nil {
+	if err := last.recordAndSend(ctx, t.node, *o); err != nil {
 		t.log.Warn("the replica lacks the guest's last writes until it runs again", "err", err)
 		return
 	}
@@ -109,6 +102,18 @@ func (t *Tracker) sendLastWrites(ctx context.Context, o *core.Protection) {
 			Spare: &core.Spare{Node: o.Keeper, Complete: true},
 		})
 	}
+}
+
+// recordAndSend records the state of the guest's images under a new session, and then sends the writes in it.
+func (l *lastWrites) recordAndSend(ctx context.Context, n *node.Node, o core.Protection) error {
+	note := imagesNote{Session: rand.Text(), Images: l.images, Certain: l.certain}
+	if !l.certain {
+		note.Images = imagesOf(l.of.Volumes)
+	}
+	if err := note.save(n, o.UUID); err != nil {
+		return fmt.Errorf("record the state of the images: %w", err)
+	}
+	return l.send(ctx, n, o, note.Session)
 }
 
 // send commits the writes on the backup host, as the only epoch of a new session.
@@ -131,19 +136,21 @@ func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, 
 	sender := wire.NewSender(conn)
 	defer sender.Close()
 	if _, err := sender.Hello(ctx, hello); err != nil {
-		return err
+		return fmt.Errorf("open a session with %s: %w", l.of.Policy.Backup, err)
 	}
 	if err := sender.Disk(ctx, 1, l.writes); err != nil {
-		return err
+		return fmt.Errorf("send the writes to %s: %w", l.of.Policy.Backup, err)
 	}
 	end := wire.NewCheckpoint()
 	end.Reset(1)
 	end.DiskWrites = uint64(len(l.writes))
 	if err := sender.End(ctx, end); err != nil {
-		return err
+		return fmt.Errorf("end the epoch on %s: %w", l.of.Policy.Backup, err)
 	}
-	_, err = sender.WaitCommit(ctx)
-	return err
+	if _, err := sender.WaitCommit(ctx); err != nil {
+		return fmt.Errorf("wait for the commit on %s: %w", l.of.Policy.Backup, err)
+	}
+	return nil
 }
 
 // definition returns the XML for the guest's next start. If that has different disks than the replica, it returns the

@@ -117,10 +117,13 @@ func (m *Mirror) CheckJobs(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	p, err := mirror.Query(ctx, m.monitor())
-	if err == nil && (p.Jobs < len(m.mirrored()) || !p.Synced) {
+	if err != nil {
+		return fmt.Errorf("check the mirror jobs: %w", err)
+	}
+	if p.Jobs < len(m.mirrored()) || !p.Synced {
 		return ErrStopped
 	}
-	return err
+	return nil
 }
 
 // AwaitSent waits until all writes of a closed epoch have been sent, or the session ends.

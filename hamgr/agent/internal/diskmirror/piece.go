@@ -27,11 +27,15 @@ func (q *queue) track(p *piece) (stop func()) {
 // queue but may be newer, so they are merged into it. Half of the queue stays free for the guest.
 func (q *queue) copy(p *piece, read func(data []byte, offset uint64) error) error {
 	defer q.track(p)()
-	err := read(p.data, p.offset)
-	for err == nil && len(p.data) > 0 {
-		err = q.add(2, p.take)
+	if err := read(p.data, p.offset); err != nil {
+		return err
 	}
-	return err
+	for len(p.data) > 0 {
+		if err := q.add(2, p.take); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // take removes the first part of the piece, which is either all zeroes or has data in every block. The backup host
@@ -41,7 +45,8 @@ func (p *piece) take() wire.DiskWrite {
 	for _, w := range p.newer {
 		from, to := max(w.Offset, p.offset), min(w.Offset+w.Length, p.offset+length)
 		there := p.data[from-p.offset : to-p.offset]
-		if clear(there); w.Data != nil {
+		clear(there)
+		if w.Data != nil {
 			copy(there, w.Data[from-w.Offset:])
 		}
 	}

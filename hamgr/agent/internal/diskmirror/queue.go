@@ -223,26 +223,35 @@ func (q *queue) fail(err error) { q.update(func() { q.failed = cmp.Or(q.failed, 
 // run sends the writes in order, until the session ends or the queue fails.
 func (q *queue) run(send func(ctx context.Context, epoch uint64, w []wire.DiskWrite) error) {
 	for {
-		epoch, writes, err := q.take()
-		began := time.Now()
-		if err == nil {
-			err = send(q.ctx, epoch, writes)
-		}
-		if err != nil {
+		if err := q.sendNext(send); err != nil {
 			q.fail(err)
 			q.abort(err)
 			return
 		}
-		q.mu.Lock()
-		before := q.queued
-		for _, w := range writes {
-			q.queued -= len(w.Data)
-		}
-		q.window.adjust(before, before-q.queued, time.Since(began))
-		q.sending = 0
-		q.broadcast()
-		q.mu.Unlock()
 	}
+}
+
+// sendNext waits for writes, sends the oldest ones, and frees their space in the queue.
+func (q *queue) sendNext(send func(ctx context.Context, epoch uint64, w []wire.DiskWrite) error) error {
+	epoch, writes, err := q.take()
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := send(q.ctx, epoch, writes); err != nil {
+		return err
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	before := q.queued
+	for _, w := range writes {
+		q.queued -= len(w.Data)
+	}
+	q.window.adjust(before, before-q.queued, time.Since(began))
+	q.sending = 0
+	q.broadcast()
+	return nil
 }
 
 // take waits for writes, and removes the oldest ones from the queue. They all belong to one epoch.

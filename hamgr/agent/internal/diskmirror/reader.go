@@ -77,14 +77,17 @@ func (r *reader) sendSparse(offset, length uint64) error {
 	for end := offset + length; offset < end; {
 		r.stall.Reset(stallTimeout)
 		n, err := r.mirror.queue.copyHole(&piece{disk: r.disk, offset: offset, hole: min(end-offset, maxHole)}, r)
-		if err == nil && n == 0 {
-			n = min(end-offset, largeRange)
-			err = r.send(offset, n)
-		} else if r.sent != nil {
-			r.sent(n)
-		}
 		if err != nil {
 			return err
+		}
+
+		if n == 0 { // There is no hole here.
+			n = min(end-offset, largeRange)
+			if err := r.send(offset, n); err != nil {
+				return err
+			}
+		} else if r.sent != nil {
+			r.sent(n)
 		}
 		offset += n
 	}
@@ -124,7 +127,7 @@ func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error)
 			defer context.AfterFunc(m.ctx, func() { conn.Close() })()
 			client, err := open(conn, s.Volumes[i].Target, mirror.Changes)
 			if err != nil {
-				return err
+				return fmt.Errorf("open the export of disk %s: %w", s.Volumes[i].Target, err)
 			}
 			disks = append(disks, &reader{export: client, stall: stall, mirror: m, disk: i, size: s.Volumes[i].Size})
 		}

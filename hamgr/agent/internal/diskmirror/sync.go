@@ -38,7 +38,7 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 		m.log.Info("a planned move will need a full or a checksum resync", "cause", err)
 	}
 	if err := m.stopJobs(m.ctx); err != nil { // An earlier session may have left some.
-		return 0, err
+		return 0, fmt.Errorf("stop the mirror jobs of an earlier session: %w", err)
 	}
 	m.sending.Go(func() { m.queue.run(s.Sender.Disk) })
 	if s.Policy.Mode != core.ModeRestart {
@@ -114,7 +114,7 @@ func (m *Mirror) copy() error {
 	for i, disk := range m.mirrored() {
 		disk.Rest = true
 		if err := m.startJob(i, disk); err != nil {
-			return err
+			return fmt.Errorf("mirror disk %s: %w", disk.Name, err)
 		}
 	}
 	if err := m.awaitCopy(); err != nil {

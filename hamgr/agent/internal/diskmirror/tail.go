@@ -63,10 +63,13 @@ func (q *queue) flush(ctx context.Context) error {
 		}
 		return committed || ctx.Err() != nil
 	})
-	if err == nil && !committed {
-		err = context.Cause(ctx)
+	if err != nil {
+		return err
 	}
-	return err
+	if !committed {
+		return context.Cause(ctx)
+	}
+	return nil
 }
 
 // uncommitted returns the tail. If ok is true, applying the writes to the last commit yields the guest's disks.

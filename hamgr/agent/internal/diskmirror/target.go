@@ -52,7 +52,8 @@ func (l lenientTarget) Discard(offset, length uint64) error {
 	if end != l.target.size {
 		end -= end % unit
 	}
-	if offset = (offset + unit - 1) / unit * unit; offset >= end {
+	offset = (offset + unit - 1) / unit * unit
+	if offset >= end {
 		return nil
 	}
 	return l.Zero(offset, end-offset)

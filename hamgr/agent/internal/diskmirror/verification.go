@@ -93,7 +93,7 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 			defer context.AfterFunc(ctx, func() { conn.Close() })()
 			read, err := run.mirror.drains.open(conn, volumes[i].Target)
 			if err != nil {
-				return err
+				return fmt.Errorf("open the export of disk %s: %w", volumes[i].Target, err)
 			}
 			disks = append(disks, verifiedDisk{
 				v.node, run.policy, volumes, run.mirror.queue, run.mirror.checkRead, i, read, stall,

@@ -72,18 +72,24 @@ func (d verifiedDisk) NextData(first uint64) (start, end uint64, err error) {
 
 func (d verifiedDisk) NextReplicaData(ctx context.Context, first uint64) (start, end uint64, err error) {
 	data, err := d.ask(ctx, apiv1.ChecksumRequest{First: first, NextData: true})
+	if err != nil {
+		return 0, 0, err
+	}
 	start, end = sparse.Decode(data, first)
-	return start, end, err
+	return start, end, nil
 }
 
 func (d verifiedDisk) ReplicaSums(ctx context.Context, first, count uint64) (sums []wire.Sum, err error) {
 	data, err := d.ask(ctx, apiv1.ChecksumRequest{First: first, Count: count})
+	if err != nil {
+		return nil, err
+	}
 	for part := range slices.Chunk(data, len(wire.Sum{})) {
 		if len(part) == len(wire.Sum{}) {
 			sums = append(sums, wire.Sum(part))
 		}
 	}
-	return sums, err
+	return sums, nil
 }
 
 func (d verifiedDisk) Watch(first, count uint64) func(uint64) bool {

@@ -31,11 +31,14 @@ func (r *Reader) Checksums(ctx context.Context, q apiv1.ChecksumRequest) (apiv1.
 		return sparse.Encode(next), err
 	}
 	sums, err := r.View.Sums(q.Disk, q.First, q.Count, under)
+	if err != nil {
+		return nil, err
+	}
 	var data apiv1.Octets
 	for _, sum := range sums {
 		data = append(data, sum[:]...)
 	}
-	return data, err
+	return data, nil
 }
 
 const (

@@ -3,6 +3,7 @@ package diskread
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -39,9 +40,16 @@ func NewOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *Overlays, 
 	o = &Overlays{dir: filepath.Join(n.DiskDir, RehearsalDir), reader: Reader{Node: n, Hello: h}}
 	o.ctx, o.stop = context.WithCancel(context.WithoutCancel(ctx))
 	// Only root can enter the directory until serve has set the mode of its socket.
-	if err := errors.Join(os.RemoveAll(o.dir), os.MkdirAll(n.DiskDir, 0o711), os.Mkdir(o.dir, 0o700)); err != nil {
+	if err := os.RemoveAll(o.dir); err != nil {
+		return o, fmt.Errorf("remove the files of an earlier rehearsal: %w", err)
+	}
+	if err := os.MkdirAll(n.DiskDir, 0o711); err != nil {
 		return o, err
 	}
+	if err := os.Mkdir(o.dir, 0o700); err != nil {
+		return o, err
+	}
+
 	var exports []nbd.Export
 	for i, d := range h.Disks {
 		if image.IsFirmwareTarget(d.Target) {
@@ -51,7 +59,7 @@ func NewOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *Overlays, 
 			Name: d.Target, Size: d.Size, Data: snapshotDisk{o, i}, Block: storage.Block,
 		})
 		if err := o.write(d.Target, func(f *os.File) error { return emptyImage(f, d.Size) }); err != nil {
-			return o, err
+			return o, fmt.Errorf("create the overlay of disk %s: %w", d.Target, err)
 		}
 	}
 	return o, o.serve(exports)
@@ -82,8 +90,10 @@ func (o *Overlays) serve(exports []nbd.Export) (err error) {
 	if err := os.Chmod(o.socket, 0o600); err != nil {
 		return err
 	}
-	go node.ServeEach(o.ctx, o.listener, func(conn net.Conn) { _ = nbd.ServeExports(conn, exports) }) // o.err has read errors.
-	return os.Chmod(o.dir, 0o711)                                                                     // QEMU's user must be able to traverse it.
+
+	// A failed read is kept in o.err, so the error of a connection adds nothing.
+	go node.ServeEach(o.ctx, o.listener, func(conn net.Conn) { _ = nbd.ServeExports(conn, exports) })
+	return os.Chmod(o.dir, 0o711) // QEMU's user must be able to traverse it.
 }
 
 // Over makes a snapshot of disks the backing data of the overlays. It shows the commit at which begin is called. Commits
@@ -93,10 +103,14 @@ func (o *Overlays) Over(disks *storage.Disks) (begin func() error, err error) {
 		return func() error { return nil }, nil
 	}
 	s, err := disks.PrepareSnapshot()
+	if err != nil {
+		return nil, err
+	}
+
 	o.reader.mu.Lock()
 	defer o.reader.mu.Unlock()
 	o.reader.Snapshot = s
-	return s.Begin, err
+	return s.Begin, nil
 }
 
 // CopyFirmware copies the UEFI variables and the TPM state from the snapshot, for a rehearsal that boots the guest.
@@ -110,7 +124,7 @@ func (o *Overlays) CopyFirmware() error {
 			return err
 		})
 		if err != nil {
-			return err
+			return fmt.Errorf("copy %s from the snapshot: %w", d.Target, err)
 		}
 	}
 	return nil

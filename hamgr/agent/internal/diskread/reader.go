@@ -4,6 +4,7 @@ package diskread
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"slices"
 	"sync"
@@ -49,7 +50,8 @@ func (r *Reader) Close() {
 		for _, image := range r.under {
 			image.Close()
 		}
-		if r.closed = true; r.View != nil {
+		r.closed = true
+		if r.View != nil {
 			r.View.Close()
 		}
 	}()
@@ -75,7 +77,7 @@ func (r *Reader) backing(ctx context.Context, disk int, sums uint64, blocks int)
 	images, err := image.Open(context.WithoutCancel(ctx), r.Node.Libvirt, backingReadLimit,
 		mirror.Image{Name: d.Target, Path: d.Backing.File, Format: d.Backing.Format})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("open the shared image of disk %s: %w", d.Target, err)
 	}
 	r.under[disk] = images[0]
 	return images[0], nil
@@ -92,36 +94,61 @@ func (r *Reader) Read(ctx context.Context, q apiv1.SnapshotRead) (data apiv1.Oct
 	if err := r.Node.Storage.Failed(r.Images...); err != nil {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot has ended, because %v", err)
 	}
-	s := r.Snapshot
-	var allocated []byte
-	switch {
-	case q.NextData:
-		var next uint64
-		next, err = s.NextData(q.Disk, q.First, under)
-		data = sparse.Encode(next)
-	case q.Allocation:
-		return s.Allocation(q.Disk, q.First, q.Sums, under)
-	case q.Sums > 0:
-		allocated, err = s.Allocation(q.Disk, q.First, q.Sums, under)
+	if q.Allocation && !q.NextData {
+		return r.Snapshot.Allocation(q.Disk, q.First, q.Sums, under)
 	}
-	var buf [storage.Block]byte
-	data = slices.Grow(data, len(q.Blocks)*storage.Block)
-	for i := 0; i < len(allocated) && err == nil; i++ {
-		var block []byte
-		if allocated[i] != 0 {
-			block, err = s.Read(&buf, q.Disk, q.First+uint64(i), under)
-		}
-		sum := wire.SumOf(block)
-		data = append(data, sum[:]...)
-	}
-	for i := 0; i < len(q.Blocks) && err == nil; i++ {
-		var block []byte
-		block, err = s.Read(&buf, q.Disk, q.Blocks[i], under)
-		data = append(data, block...)
-	}
+
+	data, err = r.readSnapshot(q, under)
 	if err != nil {
 		r.Node.Storage.NoteError("", err)
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot on %s has ended: %v", r.Node.Name, err)
 	}
 	return data, nil
+}
+
+// readSnapshot returns the position of the next data or the checksums, followed by the requested blocks.
+func (r *Reader) readSnapshot(q apiv1.SnapshotRead, under io.ReaderAt) (data []byte, err error) {
+	if q.NextData {
+		next, err := r.Snapshot.NextData(q.Disk, q.First, under)
+		if err != nil {
+			return nil, err
+		}
+		data = sparse.Encode(next)
+	} else if q.Sums > 0 {
+		if data, err = r.snapshotSums(q, under); err != nil {
+			return nil, err
+		}
+	}
+
+	var buf [storage.Block]byte
+	data = slices.Grow(data, len(q.Blocks)*storage.Block)
+	for _, number := range q.Blocks {
+		block, err := r.Snapshot.Read(&buf, q.Disk, number, under)
+		if err != nil {
+			return nil, err
+		}
+		data = append(data, block...)
+	}
+	return data, nil
+}
+
+// snapshotSums returns the requested checksums. It does not read blocks that are known to be empty.
+func (r *Reader) snapshotSums(q apiv1.SnapshotRead, under io.ReaderAt) (sums []byte, err error) {
+	allocated, err := r.Snapshot.Allocation(q.Disk, q.First, q.Sums, under)
+	if err != nil {
+		return nil, err
+	}
+
+	var buf [storage.Block]byte
+	for i := range allocated {
+		var block []byte
+		if allocated[i] != 0 {
+			if block, err = r.Snapshot.Read(&buf, q.Disk, q.First+uint64(i), under); err != nil {
+				return nil, err
+			}
+		}
+		sum := wire.SumOf(block)
+		sums = append(sums, sum[:]...)
+	}
+	return sums, nil
 }

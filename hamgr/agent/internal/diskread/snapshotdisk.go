@@ -1,7 +1,6 @@
 package diskread
 
 import (
-	"cmp"
 	"io"
 
 	"github.com/hamgr/hamgr/storage"
@@ -21,20 +20,30 @@ func (d snapshotDisk) ReadAt(p []byte, at int64) (n int, err error) {
 		clear(p)
 		return len(p), nil
 	}
+
 	under, err := s.backing(d.ctx, d.disk, 0, 0)
+	if err != nil {
+		return 0, d.fail(err)
+	}
 	var buf [storage.Block]byte
-	for n < len(p) && err == nil {
-		var block []byte
+	for n < len(p) {
 		next := uint64(at) + uint64(n)
-		block, err = s.Snapshot.Read(&buf, d.disk, next/storage.Block, under)
+		block, err := s.Snapshot.Read(&buf, d.disk, next/storage.Block, under)
 		if err != nil {
-			break
+			return n, d.fail(err)
 		}
 		if next%storage.Block >= uint64(len(block)) {
 			return n, io.EOF
 		}
 		n += copy(p[n:], block[next%storage.Block:])
 	}
-	d.err = cmp.Or(d.err, err)
-	return n, err
+	return n, nil
+}
+
+// fail keeps the first failed read for Overlays.Failure, and returns err. The caller holds the reader's lock.
+func (d snapshotDisk) fail(err error) error {
+	if d.err == nil {
+		d.err = err
+	}
+	return err
 }

@@ -125,10 +125,8 @@ func (c *Clock) round(ctx context.Context) {
 	if !c.due(now) || now.Before(c.nextAttempt) {
 		return
 	}
-	measured, err := c.read(ctx)
-	if err == nil {
-		err = c.correct(ctx, measured)
-	}
+	err := c.correct(ctx)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
@@ -143,7 +141,11 @@ func (c *Clock) round(ctx context.Context) {
 }
 
 // correct steps the guest's clock if it lags, unless the guest is still catching up after a failover.
-func (c *Clock) correct(ctx context.Context, measured virt.ClockOffset) error {
+func (c *Clock) correct(ctx context.Context) error {
+	measured, err := c.read(ctx)
+	if err != nil {
+		return err
+	}
 	behind, ahead := c.compare(measured)
 	c.postponed = false
 	if behind < minClockStep/2 {
@@ -158,11 +160,11 @@ func (c *Clock) correct(ctx context.Context, measured virt.ClockOffset) error {
 		return nil
 	}
 
-	err := c.set(ctx, ahead)
-	if err != nil {
+	if err := c.set(ctx, ahead); err != nil {
 		c.keepPending(behind)
+		return err
 	}
-	return err
+	return nil
 }
 
 // due adds up the recent pauses, and reports whether the clocks should be compared.

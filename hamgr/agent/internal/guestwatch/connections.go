@@ -101,11 +101,14 @@ func (c *Connections) openPorts(ctx context.Context, o core.Protection) {
 		if port := c.ports[nic.MAC]; port != nil {
 			ports[nic.MAC] = port
 			delete(c.ports, nic.MAC)
-		} else if port, err := tickle.Open(nic.Tap, hostnet.BridgeOf(nic.Tap)); err == nil {
-			ports[nic.MAC] = port
-		} else {
-			c.log.Info("could not list the guest's connections; clients will be slow to notice a reboot", "err", err)
+			continue
 		}
+		port, err := tickle.Open(nic.Tap, hostnet.BridgeOf(nic.Tap))
+		if err != nil {
+			c.log.Info("could not list the guest's connections; clients will be slow to notice a reboot", "err", err)
+			continue
+		}
+		ports[nic.MAC] = port
 	}
 	c.closePorts()
 	c.ports, c.generation = ports, o.Generation

@@ -76,14 +76,17 @@ func (f *freeze) begin(ctx context.Context, q apiv1.SnapshotRequest) error {
 		return err
 	}
 	if err := f.announce(); err != nil {
-		return err
+		return fmt.Errorf("record the freeze in the cluster: %w", err)
 	}
 	f.attempted = true
 	n, err := f.agent.Freeze(ctx, f.guest, q.FreezeTimeout())
-	if err == nil && n == 0 {
-		err = errors.New("its guest agent found no file system to freeze")
+	if err != nil {
+		return err
 	}
-	return err
+	if n == 0 {
+		return errors.New("its guest agent found no file system to freeze")
+	}
+	return nil
 }
 
 // end thaws the guest. If the guest was frozen, broken is the reason why the freeze may not have lasted.

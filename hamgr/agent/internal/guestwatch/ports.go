@@ -1,7 +1,6 @@
 package guestwatch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +62,8 @@ func (p *Ports) Run(ctx context.Context) {
 	var shared []apiv1.SourceAddress
 	for due := (time.Time{}); wait.Sleep(ctx, hostnet.PortInterval) == nil; {
 		o := p.node.Cluster.State().Protections[p.domain]
-		if o.Suspended = false; !runsOn(p.node.Name, o) { // A suspended guest keeps its ports.
+		o.Suspended = false
+		if !runsOn(p.node.Name, o) { // A suspended guest keeps its ports.
 			continue
 		}
 		if o.Generation != p.generation {
@@ -122,7 +122,7 @@ func (p *Ports) check(ctx context.Context, o core.Protection) bool {
 		p.mu.Unlock()
 	}
 	replica, askErr := p.ask(ctx, o)
-	return cmp.Or(err, askErr) == nil && own+replica == ""
+	return err == nil && askErr == nil && own == "" && replica == ""
 }
 
 // ask sends the addresses to the backup host, and returns why the replica's port is blocked, or "".
@@ -156,9 +156,11 @@ func (p *Ports) Await(ctx context.Context, o core.Protection) error {
 		switch {
 		case err == nil && why == "", mustLeave:
 			return nil
+		case waited >= hostnet.MaxBlocked && err != nil:
+			return err
 		case waited >= hostnet.MaxBlocked:
-			return cmp.Or(err, fmt.Errorf("it would be unreachable on %s, where %s even after %v; "+
-				"run hamgr check on that host for advice", o.Backup, why, hostnet.MaxBlocked))
+			return fmt.Errorf("it would be unreachable on %s, where %s even after %v; "+
+				"run hamgr check on that host for advice", o.Backup, why, hostnet.MaxBlocked)
 		}
 		if err := wait.Sleep(ctx, hostnet.PortInterval); err != nil {
 			return err

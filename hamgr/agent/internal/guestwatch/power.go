@@ -174,7 +174,8 @@ func (p *Power) ask(ctx context.Context, r core.Power, rebooted func() bool) (er
 	for end := time.Now().Add(ShutdownTimeout); ctx.Err() == nil && time.Now().Before(end) && !rebooted(); {
 		err = p.press(ctx, r)
 		p.pressed.Store(&pressResult{r, err})
-		if accepted = accepted || err == nil; accepted && r.Reboot {
+		accepted = accepted || err == nil
+		if accepted && r.Reboot {
 			break
 		}
 		pause := time.Second
@@ -197,7 +198,8 @@ func (p *Power) report(ctx context.Context, outcome error, r core.Power) {
 	}
 	for ctx.Err() == nil {
 		o, _ := p.state()
-		if c.Generation = o.Generation; p.propose(ctx, c) == nil {
+		c.Generation = o.Generation
+		if p.propose(ctx, c) == nil {
 			return
 		}
 		_ = wait.Sleep(ctx, time.Second)

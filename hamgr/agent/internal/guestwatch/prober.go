@@ -77,7 +77,8 @@ func (r *Prober) round(ctx context.Context, o core.Protection) {
 		c.Kind, c.Cause = core.ProbePassed, o.Probe.URL+" is responding again"
 	default:
 		r.restartIfDue(ctx, now, err)
-		if r.failed++; r.failed < o.Probe.Failures || o.ProbeFailed != "" {
+		r.failed++
+		if r.failed < o.Probe.Failures || o.ProbeFailed != "" {
 			return
 		}
 		c.Kind, c.Cause = core.ProbeFailed, r.cause(err, time.Since(began))

@@ -70,7 +70,8 @@ func (r *Reachability) Run(ctx context.Context) {
 		case now == last:
 			r.problem.Store(now)
 		}
-		if last = now; err == nil && now == "" { // Otherwise the probes would not leave this host.
+		last = now
+		if err == nil && now == "" { // Otherwise the probes would not leave this host.
 			r.checkBackupHost(ctx, o, w.NICs, time.Now())
 		}
 	}

@@ -60,7 +60,7 @@ func identify(ctx context.Context, n *node.Node, dir string, forCopy bool) (pool
 	m.Cluster, m.Host = n.ClusterID, n.Name
 	if m.ID != "" && (m.ID != s.marker.ID || !s.markedByThisHost()) {
 		if err := m.Store(dir); err != nil {
-			return poolmarker.Marker{}, err
+			return poolmarker.Marker{}, fmt.Errorf("mark the pool: %w", err)
 		}
 		n.Log.Info("marked a storage pool as this host's", "dir", dir, "id", m.ID, "replaces", m.Replaced)
 		_ = durable.MkdirAll(n.DiskDir, 0o711) // The record can be stored later.

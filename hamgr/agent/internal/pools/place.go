@@ -28,24 +28,38 @@ func Place(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Di
 	list := sync.OnceValues(func() (map[string]image.Pool, error) { return image.Pools(ctx, n.Libvirt) })
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
+	// take returns the pool for a disk and its directory, and counts the disk against the pool's space.
 	placed := map[storage.FileSystem][]image.Disk{}
+	take := func(d wire.Disk) (name, dir string, err error) {
+		all, err := list()
+		if err != nil {
+			return d.Pool, "", err
+		}
+		name = substitute(all, d.Pool)
+		pool, err := checkPool(ctx, n, all[name])
+		if err != nil {
+			return name, "", err
+		}
+
+		on := storage.FileSystem(pool.FileSystem)
+		together := append(slices.Clip(placed[on]), image.Disk{Allocated: d.Allocated})
+		if err := checkSpace(ctx, all[name].Dir, n.Disks().GuestDir(g), together); err != nil {
+			return name, "", err
+		}
+		placed[on] = together
+		return name, all[name].Dir, nil
+	}
+
 	for _, d := range disks {
 		place := apiv1.DiskPlace{Target: d.Target, Dir: n.DiskDir, Overlay: d.Backing != nil}
 		if d.Pool != "" && !place.Overlay {
-			all, err := list()
-			name, pool := substitute(all, d.Pool), core.Pool{}
-			if err == nil {
-				pool, err = checkPool(ctx, n, all[name])
-			}
-			on := storage.FileSystem(pool.FileSystem)
-			together := append(slices.Clip(placed[on]), image.Disk{Allocated: d.Allocated})
-			if err == nil {
-				err = checkSpace(ctx, all[name].Dir, n.Disks().GuestDir(g), together)
-			}
-			if place.Pool, place.Warning = name, err != nil && !errors.Is(err, errSameFileSystem); err != nil {
-				place.PassedOver = err.Error()
+			name, dir, err := take(d)
+			place.Pool = name
+			if err != nil {
+				place.PassedOver, place.Warning = err.Error(), !errors.Is(err, errSameFileSystem)
 			} else {
-				place.Dir, placed[on] = filepath.Join(all[name].Dir, g.Name+storage.PoolSuffix), together
+				place.Dir = filepath.Join(dir, g.Name+storage.PoolSuffix)
 			}
 		}
 		places = append(places, place)

@@ -18,15 +18,15 @@ func (x *restore) startFromDisks() (from string, err error) {
 	start := time.Now()
 	x.host.endSnapshotsOf(x.hello.Domain)
 	epoch, err := x.disks.Committed()
-	if err == nil {
-		err = x.disks.Freeze(x.order.Generation)
-	}
 	if err != nil {
+		return "", err
+	}
+	if err := x.disks.Freeze(x.order.Generation); err != nil {
 		return "", err
 	}
 	switch migrated, err := x.arrived(); {
 	case err != nil:
-		return "", err
+		return "", fmt.Errorf("stop the incomplete migration: %w", err)
 	case migrated != nil:
 		if err := x.resumeMigrated(migrated); err != nil {
 			return "", err
@@ -35,7 +35,7 @@ func (x *restore) startFromDisks() (from string, err error) {
 	default:
 		x.promoted = true
 		if err := x.disks.Sync(); err != nil { // A guest that boots will only flush its own writes.
-			return "", err
+			return "", fmt.Errorf("flush the disks: %w", err)
 		}
 		from = fmt.Sprintf("booted from its disks as of epoch %d; they were durable after %d ms, and it began to boot",
 			epoch, time.Since(start).Milliseconds())
@@ -84,7 +84,7 @@ func (x *restore) resumeMigrated(d *standby.Standby) error {
 	}
 	x.host.owner.Restoring(x.order, x.nics, nil)
 	if err := input.Clear(node.Taps(x.nics)); err != nil {
-		return err
+		return fmt.Errorf("let packets reach the guest: %w", err)
 	}
 	if err := d.Continue(ctx); err != nil || !x.order.Suspended {
 		return err

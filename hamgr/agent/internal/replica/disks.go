@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"cmp"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -51,7 +51,6 @@ func (r *replica) openDisks() (err error) {
 // returned with an error.
 func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol.Resync, err error) {
 	store, guest := h.node.Disks(), guestIn(hello)
-	dir := store.CopyDir(guest, hello.Generation)
 	if err := h.node.Storage.Failed(h.node.DiskDir); err != nil && len(hello.Disks) > 0 {
 		return nil, "", err
 	}
@@ -68,10 +67,12 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 	claim := storage.NewClaim(priority, func(on storage.FileSystem, p storage.Priority) bool {
 		return h.deleteUnbootable(on, p, guest, open)
 	})
-	var p *plan
-	if p, err = h.planFor(hello, claim, h.takeSetback(hello.UUID)); err == nil {
-		disks, resync, err = h.reuseCopy(p)
+	p, err := h.planFor(hello, claim, h.takeSetback(hello.UUID))
+	if err != nil {
+		claim.Release()
+		return nil, "", err
 	}
+	disks, resync, err = h.reuseCopy(p)
 	if err != nil {
 		claim.Release()
 		return nil, "", err
@@ -79,38 +80,57 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 
 	reused := disks != nil
 	claim.AskBeforeGivingUp(func(on storage.FileSystem) bool { return h.ranShort(hello, claim, on, reused) })
-	var places storage.Pools
 	if reused {
-		open, places = dir, disks.Pools()
-		disks.Use(claim)
-	} else {
-		places = h.placeNewCopy(p)
+		open = p.dir
+		return disks, resync, h.continueCopy(p, claim, disks)
 	}
-	if !reused || disks.Since() == nil { // The size of a bitmap resync is not known.
-		missing := claim.Promise(dir, hello.Disks, places)
-		if !hello.Seed {
-			missing = p.toFree(places, missing)
-		}
-		err = h.makeSpace(hello, dir, missing)
+
+	places := h.placeNewCopy(p)
+	if err := h.claimSpace(p, claim, places); err != nil {
+		claim.Release()
+		return nil, "", err
 	}
 
 	dirs := h.dirsOf(hello.UUID)
 	dirs.Lock()
 	defer dirs.Unlock()
-	if disks == nil {
-		if err == nil {
-			disks, err = storage.CreateDisksIn(dir, hello.Session, hello.Disks, places)
-		}
-		if err != nil {
-			claim.Release()
-			return nil, "", err
-		}
-		open = dir
-		disks.Use(claim)
-		disks.KeepUnfinished()
+	disks, err = storage.CreateDisksIn(p.dir, hello.Session, hello.Disks, places)
+	if err != nil {
+		claim.Release()
+		return nil, "", err
 	}
-	if err == nil && len(hello.Disks) > 0 {
-		err = cmp.Or(store.Claim(guest, hello.Generation), storage.SetPoolNames(dir, hello.Disks))
+	open = p.dir
+	disks.Use(claim)
+	disks.KeepUnfinished()
+	return disks, resync, h.labelCopy(p)
+}
+
+// continueCopy gives a reused copy its claim, and the space that its resync needs.
+func (h *Host) continueCopy(p *plan, claim *storage.Claim, disks *storage.Disks) error {
+	places := disks.Pools()
+	disks.Use(claim)
+	if disks.Since() == nil { // The size of a bitmap resync is not known.
+		if err := h.claimSpace(p, claim, places); err != nil {
+			return err
+		}
 	}
-	return disks, resync, err
+
+	dirs := h.dirsOf(p.hello.UUID)
+	dirs.Lock()
+	defer dirs.Unlock()
+	return h.labelCopy(p)
+}
+
+// labelCopy records the cluster and the pools of the copy that is written. The caller holds the guest's dirsOf.
+func (h *Host) labelCopy(p *plan) error {
+	if len(p.hello.Disks) == 0 {
+		return nil
+	}
+	if err := h.node.Disks().Claim(guestIn(p.hello), p.hello.Generation); err != nil {
+		return fmt.Errorf("record the cluster of the copy: %w", err)
+	}
+	if err := storage.SetPoolNames(p.dir, p.hello.Disks); err != nil {
+		return fmt.Errorf("record the pools of the copy: %w", err)
+	}
+	return nil
 }

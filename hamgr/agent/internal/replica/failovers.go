@@ -41,7 +41,10 @@ func (s *failoverHistory) add(f apiv1.Failover) error {
 // Failovers returns the recorded failovers of a guest to this host.
 func (h *Host) Failovers(domain string) ([]apiv1.Failover, error) {
 	list, _, err := h.history.Load()
-	return slices.DeleteFunc(list, func(f apiv1.Failover) bool { return f.Domain != domain }), err
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(list, func(f apiv1.Failover) bool { return f.Domain != domain }), nil
 }
 
 // record stores the failover of a guest that now runs here, and adds its first reply to a client when that is sent. The

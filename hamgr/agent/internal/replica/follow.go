@@ -35,10 +35,13 @@ func (h *Host) Follow(ctx context.Context, name string, c apiv1.GuestChange) (la
 		}
 	}
 	r.change.Store(&c)
-	if len(r.hello.Disks) > 0 {
-		err = r.disks.WriteHello(r.current())
+	if len(r.hello.Disks) == 0 {
+		return lacks, nil
 	}
-	return lacks, err
+	if err := r.disks.WriteHello(r.current()); err != nil {
+		return lacks, fmt.Errorf("store the definition of %s: %w", name, err)
+	}
+	return lacks, nil
 }
 
 // current returns the session's HELLO with the guest's current definition.

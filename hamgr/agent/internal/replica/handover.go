@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -40,18 +39,26 @@ func (r *replica) trackWrites(ctx context.Context) {
 // files must be unchanged, and the primary must still have the bitmap that began at the move. The primary lists the
 // starting points of its bitmaps in hello.Known, and Handover.Moment is the one of the move.
 func (r *replica) usableHandover() *node.Handover {
-	h, found, err := r.node.HandoverOf(r.hello.UUID).Load()
-	if err == nil && (!found || !slices.Contains(r.hello.Known, h.Moment())) {
-		return nil
-	}
-	if err == nil {
-		err = storage.CheckVersions(h.Files)
-	}
+	h, err := r.loadHandover()
 	if err != nil {
 		r.log.Info("the disks from before the move cannot be reused without comparing checksums", "cause", err)
-		return nil
 	}
-	return &h
+	return h
+}
+
+// loadHandover is usableHandover, but returns the reason if a record that applies cannot be used.
+func (r *replica) loadHandover() (*node.Handover, error) {
+	h, found, err := r.node.HandoverOf(r.hello.UUID).Load()
+	if err != nil {
+		return nil, err
+	}
+	if !found || !slices.Contains(r.hello.Known, h.Moment()) {
+		return nil, nil
+	}
+	if err := storage.CheckVersions(h.Files); err != nil {
+		return nil, err
+	}
+	return &h, nil
 }
 
 // holdsAll reports whether all images of a handover are at the paths that a replica in dir would use.
@@ -68,16 +75,28 @@ func holdsAll(dir string, h *node.Handover) bool {
 // overwrite it, so the conditions of a deletion apply: a newer copy must exist, and no guest or image may use this one.
 // The record of the move is removed first. If storage.Demote fails after that, the resync compares checksums.
 func (r *replica) demotePrevious(h *node.Handover) error {
+	if h == nil {
+		return nil
+	}
 	copies, err := r.host.copiesOf(guestIn(r.hello))
-	i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return h != nil && holdsAll(c.Dir, h) })
+	if err != nil {
+		return err
+	}
+
+	i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return holdsAll(c.Dir, h) })
 	// A disk with a backing image is an overlay on shared storage now, which a raw image cannot replicate.
 	sameDisk := func(a, b wire.Disk) bool { return a.Target == b.Target && a.Size == b.Size && b.Backing == nil }
 	if i < 0 || !slices.EqualFunc(h.Hello.Disks, r.hello.Disks, sameDisk) {
+		return nil
+	}
+
+	if err := r.node.Storage.Failed(copies[i].Dir); err != nil {
 		return err
 	}
-	if err := cmp.Or(r.node.Storage.Failed(copies[i].Dir), r.host.checkPools(copies[i])); err != nil {
+	if err := r.host.checkPools(copies[i]); err != nil {
 		return err
 	}
+
 	return r.node.Disks().Release(copies[i], r.host.deletion(r.ctx, copies[i], r.hello.UUID), func() error {
 		changed := storage.CheckVersions(h.Files) // The record is removed in either case.
 		if err := errors.Join(changed, r.node.HandoverOf(r.hello.UUID).Remove()); err != nil {

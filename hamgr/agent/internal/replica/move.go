@@ -40,12 +40,8 @@ func (h *Host) serveMove(conn net.Conn) {
 		h.node.Log.Warn("rejected an incoming live migration", "node", transport.PeerOf(conn), "reason", err)
 		return
 	}
-	r, err := h.borrowForMove(request, transport.PeerOf(conn))
-	var d *standby.Standby
-	if err == nil {
-		d, err = r.prepareMove(request.RunsOn)
-		r.users.Done() // The rest only uses QEMU, and ends when the release stops that.
-	}
+
+	r, d, err := h.acceptMove(request, transport.PeerOf(conn))
 	answer := node.MoveAnswer{Boots: errors.Is(err, standby.ErrBootsOnly)}
 	if err != nil {
 		h.node.Log.Warn("cannot receive the guest by live migration", "domain", request.Domain, "err", err)
@@ -64,14 +60,29 @@ func (h *Host) serveMove(conn net.Conn) {
 	}
 }
 
+// acceptMove starts the QEMU that receives the guest. The replica is no longer borrowed afterwards, because the
+// migration only uses that QEMU, and ends when the release stops it.
+func (h *Host) acceptMove(request node.MoveRequest, primary string) (*replica, *standby.Standby, error) {
+	r, err := h.borrowForMove(request, primary)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer r.users.Done()
+	d, err := r.prepareMove(request.RunsOn)
+	return r, d, err
+}
+
 // borrowForMove borrows the replica of the guest that a primary wants to migrate.
 func (h *Host) borrowForMove(request node.MoveRequest, primary string) (*replica, error) {
 	r, err := h.borrow(request.Domain, request.Generation)
-	if err == nil && (!r.hello.Boot || r.hello.Primary != primary) {
+	if err != nil {
+		return nil, err
+	}
+	if !r.hello.Boot || r.hello.Primary != primary {
 		r.users.Done()
 		return nil, fmt.Errorf("%s does not expect a live migration of %s from %s", h.node.Name, request.Domain, primary)
 	}
-	return r, err
+	return r, nil
 }
 
 // prepareMove starts the QEMU that receives the migration. It is cancelled if the replication of the disks ends.
@@ -91,7 +102,7 @@ func (r *replica) prepareMove(on preflight.RunsOn) (*standby.Standby, error) {
 		return nil, errors.New("the replica of its disks is no longer in use")
 	}
 	if err := m.discard(); err != nil { // An earlier attempt may have left one. The primary makes one at a time.
-		return nil, err
+		return nil, fmt.Errorf("stop the QEMU of an earlier migration: %w", err)
 	}
 	if err := r.node.CheckGuestMemory(r.stream, apiv1.Needs{XML: r.current().DomainXML}, r.hello.MemoryBytes); err != nil {
 		return nil, err
@@ -99,11 +110,12 @@ func (r *replica) prepareMove(on preflight.RunsOn) (*standby.Standby, error) {
 	ctx, stop := virt.WhileProgressing(r.stream, r.hello.Domain, standbyTimeout)
 	defer stop()
 	d, err := standby.PrepareMove(ctx, r.node.Libvirt, specOf(r.current(), r.disks), on)
-	if err == nil {
-		r.trackWrites(ctx)
-	}
 	m.domain = d
-	return d, err
+	if err != nil {
+		return d, err
+	}
+	r.trackWrites(ctx)
+	return d, nil
 }
 
 // cancelMove stops the QEMU of a migration that did not complete, unless the guest has been taken over meanwhile.
@@ -137,7 +149,8 @@ func (x *restore) arrived() (*standby.Standby, error) {
 	if whole, err := m.domain.Arrived(ctx); whole && err == nil {
 		return m.domain, nil
 	}
-	began, err := time.Now(), m.discard()
+	began := time.Now()
+	err := m.discard()
 	x.log.Info("the incoming migration did not complete", "discarded_in", time.Since(began), "err", err)
 	return nil, err
 }
@@ -150,12 +163,13 @@ func (m *arrival) close() error {
 	return m.discard()
 }
 
-func (m *arrival) discard() (err error) {
-	if m.domain != nil {
-		err = m.domain.Discard()
+func (m *arrival) discard() error {
+	if m.domain == nil {
+		return nil
 	}
-	if err == nil {
-		m.domain = nil
+	if err := m.domain.Discard(); err != nil {
+		return err
 	}
-	return err
+	m.domain = nil
+	return nil
 }

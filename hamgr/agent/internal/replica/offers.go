@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -117,9 +116,11 @@ func (h *Host) hasLostOwnDisks(ctx context.Context, p core.Protection, copies []
 	if slices.ContainsFunc(copies, func(c diskstore.Copy) bool { return c.Role == core.RolePrimary && protocol.Usable(c.State) }) {
 		return false
 	}
-	_, recorded, recordErr := h.node.HandoverOf(p.UUID).Load()
+	if _, recorded, err := h.node.HandoverOf(p.UUID).Load(); err != nil || recorded {
+		return false
+	}
 	defined, err := h.hasDefinedDisks(ctx, p)
-	return !recorded && !defined && errors.Join(recordErr, err) == nil
+	return err == nil && !defined
 }
 
 // findStale returns the best disks on this host for a lost guest: those that it last ran from here, or a replica.
@@ -140,23 +141,30 @@ func (h *Host) findStale(ctx context.Context, known core.State, p core.Protectio
 // hasDefinedDisks reports whether a guest is defined and stopped on this host, and whether its images still exist. A
 // definition can outlive the copy that it refers to.
 func (h *Host) hasDefinedDisks(ctx context.Context, p core.Protection) (bool, error) {
-	i, err := h.node.Libvirt.Inspect(ctx, p.Domain)
-	exist := err == nil && i.UUID == p.UUID
-	if exist && (i.Running() || i.Sleeps()) {
+	info, err := h.node.Libvirt.Inspect(ctx, p.Domain)
+	if errors.Is(err, virt.ErrNoDomain) || errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if info.UUID != p.UUID {
+		return false, nil
+	}
+	if info.Running() || info.Sleeps() {
 		return false, virt.ErrBusy // Its disks are known only when it has stopped.
 	}
-	if exist {
-		var images map[string]image.Image
-		images, err = image.Defined(ctx, h.node.Libvirt, p.Domain, p.UUID)
-		for _, disk := range images {
-			_, statErr := os.Stat(disk.Path)
-			err = errors.Join(err, statErr)
-		}
+
+	// One missing image settles the question, even if others cannot be examined.
+	images, err := image.Defined(ctx, h.node.Libvirt, p.Domain, p.UUID)
+	for _, disk := range images {
+		_, statErr := os.Stat(disk.Path)
+		err = errors.Join(err, statErr)
 	}
 	if errors.Is(err, virt.ErrNoDomain) || errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return exist && err == nil, err
+	return err == nil, err
 }
 
 // tryStale does a trial start, and returns the reason if the guest still cannot be booted on this host.
@@ -166,11 +174,19 @@ func (h *Host) tryStale(ctx context.Context, p core.Protection) error {
 		return err
 	}
 	hello := *c.Info.Hello
-	free, memoryErr := node.FreeMemory()
-	list, err := preflight.CheckBootCapacity(ctx, h.node.Libvirt, preflight.Needs{XML: hello.DomainXML}, nil, free)
-	if err := cmp.Or(memoryErr, err, list.Err()); err != nil {
+
+	free, err := node.FreeMemory()
+	if err != nil {
 		return err
 	}
+	list, err := preflight.CheckBootCapacity(ctx, h.node.Libvirt, preflight.Needs{XML: hello.DomainXML}, nil, free)
+	if err != nil {
+		return err
+	}
+	if err := list.Err(); err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
 	defer cancel()
 	return h.trial(ctx, p.Domain, func(ctx context.Context, _ *replica) error { return h.startBoot(ctx, hello, c.Dir) })

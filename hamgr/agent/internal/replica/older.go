@@ -41,7 +41,8 @@ func (r *replica) takeFromOlder() {
 		r.disks.TakeUnchanged(older, new(h.Moment()), h.Files)
 		r.resync = protocol.ResyncLocal
 	default:
-		if r.disks.TakeFrom(older); r.resync == protocol.ResyncFull {
+		r.disks.TakeFrom(older)
+		if r.resync == protocol.ResyncFull {
 			r.resync = protocol.ResyncChecksum
 		}
 	}

@@ -34,24 +34,29 @@ func (r *replica) open() error {
 	if err := r.openDisks(); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(r.ctx, standbyTimeout+h.AllocationTime())
 	defer cancel()
-	var err error
 	if !h.Boot {
-		err = r.prepareStandby(ctx)
+		if err := r.prepareStandby(ctx); err != nil {
+			return err
+		}
 	} else if !h.Last {
-		err = r.tryBoot(ctx)
+		if err := r.tryBoot(ctx); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		err = r.prepareDisks()
+	if err := r.prepareDisks(); err != nil {
+		return err
 	}
-	if err == nil && len(h.Disks) > 0 {
+
+	if len(h.Disks) > 0 {
 		r.log.Info("receiving the guest's disks", "resync", r.resync, "generation", h.Generation)
 		r.flushers.Go(r.flushDisks)
 		r.seeder = seed.NewSender(r.node, h, r.disks, r.log)
 		r.flushers.Go(func() { r.seeder.Run(r.ctx) })
 	}
-	return err
+	return nil
 }
 
 // prepareStandby starts the paused QEMU, and begins to record the guest's input. Each checkpoint is written directly into

@@ -51,21 +51,31 @@ type receiver struct {
 func (h *Host) serveSession(conn net.Conn) {
 	c := &receiver{host: h, conn: conn, wire: wire.NewReceiver(conn)}
 	conn.SetReadDeadline(time.Now().Add(helloTimeout))
-	hello, err := c.wire.Hello()
 	peer := transport.PeerOf(conn)
-	if err == nil && peer != hello.Primary && !hello.Seed {
-		err = fmt.Errorf("it identifies itself as %s", hello.Primary)
-	}
+	hello, err := c.readHello(peer)
 	if err != nil {
 		h.node.Log.Warn("rejected checkpoint connection", "node", peer, "from", conn.RemoteAddr(), "reason", err)
 		return
 	}
 	conn.SetReadDeadline(time.Time{})
-	if c.hello = hello; hello.Seed {
+	c.hello = hello
+	if hello.Seed {
 		c.receiveSeed(peer)
 	} else {
 		c.run()
 	}
+}
+
+// readHello reads the first message, and checks that a session comes from the primary that it names.
+func (c *receiver) readHello(peer string) (wire.Hello, error) {
+	hello, err := c.wire.Hello()
+	if err != nil {
+		return wire.Hello{}, err
+	}
+	if peer != hello.Primary && !hello.Seed {
+		return wire.Hello{}, fmt.Errorf("it identifies itself as %s", hello.Primary)
+	}
+	return hello, nil
 }
 
 // run receives checkpoints until the connection ends. The replica stays in its slot afterwards.
@@ -131,7 +141,7 @@ func (c *receiver) Prepare() error {
 	}
 	note := core.Note{UUID: h.UUID, Generation: h.Generation, Primary: h.Primary, Backup: n.Name}
 	if err := n.Notes.Write(h.Domain, note); err != nil {
-		return err
+		return fmt.Errorf("record that %s is the backup host: %w", n.Name, err)
 	}
 	host.cancelTrial(h.Domain)
 	// The slot may still be freeing the memory of an earlier replica, which takes longer for a large guest.
@@ -193,31 +203,51 @@ func (c *receiver) reportFullDisk() {
 }
 
 // Commit applies the staged memory and disk writes atomically.
-func (c *receiver) Commit(epoch uint64) (err error) {
+func (c *receiver) Commit(epoch uint64) error {
 	if mutant.Is(mutant.AckBeforeApply) {
 		_ = c.wire.Commit(c.answer(epoch))
 	}
-	r, began := c.replica, time.Now()
-	switch memory := r.memory.Load(); {
-	case c.hello.Boot:
-		if err = r.disks.Commit(epoch); err == nil && c.hello.Last {
-			err = r.disks.Seal()
-		}
-	case memory == nil:
-		err = fmt.Errorf("%w: a checkpoint before the guest's memory is described", wire.ErrCorrupt)
-	default:
-		if err = memory.Commit(c.hello.Generation, epoch, c.records); err == nil {
-			r.committed.Store(new(time.Now()))
-			r.startPreload(memory)
-			err = c.advanceTrialLoad()
-		}
+
+	began := time.Now()
+	commit := c.commitCheckpoint
+	if c.hello.Boot {
+		commit = c.commitDisks
 	}
-	if err == nil {
-		r.trace(trace.Committed, epoch)
-		r.seeder.Committed(time.Since(began), c.staged)
-		c.staged = 0
+	if err := commit(epoch); err != nil {
+		return err
 	}
-	return err
+
+	c.replica.trace(trace.Committed, epoch)
+	c.replica.seeder.Committed(time.Since(began), c.staged)
+	c.staged = 0
+	return nil
+}
+
+// commitDisks commits an epoch in restart mode. The last writes of a guest that has shut down are also flushed.
+func (c *receiver) commitDisks(epoch uint64) error {
+	if err := c.replica.disks.Commit(epoch); err != nil {
+		return err
+	}
+	if c.hello.Last {
+		return c.replica.disks.Seal()
+	}
+	return nil
+}
+
+// commitCheckpoint commits the memory together with the disks, and starts the work that needs a first checkpoint.
+func (c *receiver) commitCheckpoint(epoch uint64) error {
+	r := c.replica
+	memory := r.memory.Load()
+	if memory == nil {
+		return fmt.Errorf("%w: a checkpoint before the guest's memory is described", wire.ErrCorrupt)
+	}
+	if err := memory.Commit(c.hello.Generation, epoch, c.records); err != nil {
+		return err
+	}
+
+	r.committed.Store(new(time.Now()))
+	r.startPreload(memory)
+	return c.advanceTrialLoad()
 }
 
 func (r *replica) trace(kind trace.Kind, epoch uint64) {

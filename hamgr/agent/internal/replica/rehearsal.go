@@ -92,10 +92,11 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err
 	}
 	if hello.Boot {
 		snapshot, err := x.overlays.Over(x.disks)
-		if err == nil {
-			r.Of, err = time.Now(), snapshot()
-		}
 		if err != nil {
+			return nil, err
+		}
+		r.Of = time.Now()
+		if err := snapshot(); err != nil {
 			return nil, err
 		}
 		if err := x.overlays.CopyFirmware(); err != nil {
@@ -151,14 +152,20 @@ var errRejected = errors.New("its checkpoint did not load")
 // awaitProbe repeats the probe until it passes. Without a probe, the copy only has to keep running for minRunTime.
 func (x *rehearsal) awaitProbe(ctx context.Context, q core.Probe, timeout time.Duration) error {
 	if q.URL == "" {
-		return cmp.Or(wait.Sleep(ctx, minRunTime), x.checkRunning(ctx))
+		if err := wait.Sleep(ctx, minRunTime); err != nil {
+			return err
+		}
+		return x.checkRunning(ctx)
 	}
 	for end := time.Now().Add(timeout); ; {
 		err := x.probeOnce(ctx, q)
 		if err == nil {
 			return nil
 		}
-		if err := cmp.Or(x.checkRunning(ctx), wait.Sleep(ctx, probeInterval)); err != nil {
+		if err := x.checkRunning(ctx); err != nil {
+			return err
+		}
+		if err := wait.Sleep(ctx, probeInterval); err != nil {
 			return err
 		}
 		if time.Now().After(end) {

@@ -108,5 +108,8 @@ func (r *replica) disconnect() {
 func until(ctx, replica context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(replica, func() { cancel(storage.ErrReplicaEnded) })
-	return ctx, func() { stop(); cancel(nil) }
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
 }

@@ -86,14 +86,16 @@ func (r *replica) reportFailure(cause string) {
 		r.host.withdrawStale(ctx, guestIn(h), cause)
 	}
 	if !alarmed { // the replica was given up for another reason first
-		r.host.tell(ctx, guestIn(r.hello), core.Command{Kind: core.Trouble, Cause: cause}, func(core.Protection) bool { return true })
+		always := func(core.Protection) bool { return true }
+		r.host.tell(ctx, guestIn(h), core.Command{Kind: core.Trouble, Cause: cause}, always)
 	}
 }
 
 // giveUp tells the managers that the guest cannot be restored from this replica. It reports whether they accepted that.
 func (r *replica) giveUp(ctx context.Context, cause string) bool {
 	r.log.Warn(cause, "generation", r.hello.Generation)
-	return r.host.tell(ctx, guestIn(r.hello), core.Command{Kind: core.GoSolo, Backup: r.node.Name, Cause: cause}, func(p core.Protection) bool {
+	c := core.Command{Kind: core.GoSolo, Backup: r.node.Name, Cause: cause}
+	return r.host.tell(ctx, guestIn(r.hello), c, func(p core.Protection) bool {
 		return p.Backup == r.node.Name && p.Generation == r.hello.Generation
 	})
 }
@@ -105,7 +107,9 @@ func (r *replica) reportAsPrimary(cause string, kinds ...core.Kind) {
 		defer cancel()
 		for _, kind := range kinds {
 			c := core.Command{Kind: kind, Cause: cause, LeavesNewer: kind == core.DisksNewest}
-			r.host.tell(ctx, guestIn(r.hello), c, func(p core.Protection) bool { return p.Primary == r.node.Name && r.node.Cluster.State().Knows(kind) })
+			r.host.tell(ctx, guestIn(r.hello), c, func(p core.Protection) bool {
+				return p.Primary == r.node.Name && r.node.Cluster.State().Knows(kind)
+			})
 		}
 	})
 }

@@ -128,10 +128,14 @@ func (x *restore) End() (err error) {
 
 // installGate puts a gate before the guest's taps if its output depends on a lease.
 func (x *restore) installGate() (err error) {
-	if protocol.Leased(x.order) {
-		x.gate, err = bufferqdisc.NewGate(x.hello.Domain, node.Taps(x.nics), x.node.LeaseOf(x.hello.Domain))
+	if !protocol.Leased(x.order) {
+		return nil
 	}
-	return err
+	x.gate, err = bufferqdisc.NewGate(x.hello.Domain, node.Taps(x.nics), x.node.LeaseOf(x.hello.Domain))
+	if err != nil {
+		return fmt.Errorf("put the guest's output under its lease: %w", err)
+	}
+	return nil
 }
 
 // resume loads the last checkpoint into the standby. The gate is installed before the taps come up.

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -31,14 +30,7 @@ func (h *Host) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	dirs := h.dirsOf(p.UUID)
 	dirs.Lock() // keeps a new session from opening the replica before this snapshot is registered
 	defer dirs.Unlock()
-	var job *jobs.Job[*diskread.Reader]
-	err := h.takeSnapshot(p, s)
-	if err == nil {
-		err = h.node.Storage.Failed(s.Images...)
-	}
-	if err == nil {
-		job, err = h.snapshots.Start(h.ctx, jobs.Spec{Guest: anyGuest, Lease: apiv1.SnapshotLease}, s, keepOpen)
-	}
+	job, err := h.startSnapshot(p, s)
 	if err != nil {
 		s.Close()
 		return out, err
@@ -53,6 +45,17 @@ func (h *Host) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	}
 	out.ID, out.XML, out.Firmware = job.ID, s.Hello.DomainXML, (*apiv1.Firmware)(s.Hello.Firmware)
 	return out, nil
+}
+
+// startSnapshot fills s, and starts the job that keeps it open.
+func (h *Host) startSnapshot(p core.Protection, s *diskread.Reader) (*jobs.Job[*diskread.Reader], error) {
+	if err := h.takeSnapshot(p, s); err != nil {
+		return nil, err
+	}
+	if err := h.node.Storage.Failed(s.Images...); err != nil {
+		return nil, err
+	}
+	return h.snapshots.Start(h.ctx, jobs.Spec{Guest: anyGuest, Lease: apiv1.SnapshotLease}, s, keepOpen)
 }
 
 // takeSnapshot fills s from the guest's replica, or from the copy of a guest that is off.
@@ -71,15 +74,22 @@ func (h *Host) takeSnapshot(p core.Protection, s *diskread.Reader) error {
 	if p.Phase != core.Off || !h.idle(p.Domain) {
 		return fmt.Errorf("%s has no complete replica of %s now", h.node.Name, p.Domain)
 	}
+
 	c, copies, err := h.newestBootable(p)
-	if err != nil || !hasLastWrites(p, c, copies) {
-		return errors.Join(fmt.Errorf("%s does not have the disks of %s as of its shutdown", h.node.Name, p.Domain), err)
+	if err != nil {
+		return fmt.Errorf("%s does not have the disks of %s as of its shutdown: %w", h.node.Name, p.Domain, err)
 	}
+	if !hasLastWrites(p, c, copies) {
+		return fmt.Errorf("%s does not have the disks of %s as of its shutdown", h.node.Name, p.Domain)
+	}
+
 	s.Hello = *c.Info.Hello
-	if s.Own, err = storage.Open(c.Dir, storage.OpenOptions{Session: s.Hello.Session, Disks: s.Hello.Disks}); err == nil {
-		s.Images = node.ImagesOf(s.Own, s.Hello)
-		s.Snapshot, err = s.Own.Snapshot()
+	s.Own, err = storage.Open(c.Dir, storage.OpenOptions{Session: s.Hello.Session, Disks: s.Hello.Disks})
+	if err != nil {
+		return err
 	}
+	s.Images = node.ImagesOf(s.Own, s.Hello)
+	s.Snapshot, err = s.Own.Snapshot()
 	return err
 }
 

@@ -38,6 +38,15 @@ func (h *Host) ranShort(hello wire.Hello, claim *storage.Claim, on storage.FileS
 	return false
 }
 
+// claimSpace sets the space for a whole copy in places aside, and frees what is missing.
+func (h *Host) claimSpace(p *plan, claim *storage.Claim, places storage.Pools) error {
+	missing := claim.Promise(p.dir, p.hello.Disks, places)
+	if !p.hello.Seed {
+		missing = p.toFree(places, missing)
+	}
+	return h.makeSpace(p.hello, p.dir, missing)
+}
+
 // makeSpace frees the bytes that are missing for a whole copy in dir. Only a session deletes the guest's bootable copies
 // for that, oldest first, and only if the new copy fits then. A bootable copy that it could not resume in dir is deleted
 // in any case.
@@ -48,9 +57,13 @@ func (h *Host) makeSpace(hello wire.Hello, dir string, missing map[storage.FileS
 	g := guestIn(hello)
 	known := h.node.Cluster.State().DiskCopies(g.Name, g.UUID)
 	copies, err := h.copiesOf(g)
+	if err != nil {
+		return err
+	}
 	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool {
 		return c.Diverged || !protocol.Usable(c.State) || h.checkPools(c) != nil
 	})
+
 	fits, wanted := true, map[string]bool{}
 	for on, bytes := range missing {
 		for _, c := range copies {
@@ -60,10 +73,16 @@ func (h *Host) makeSpace(hello wire.Hello, dir string, missing map[storage.FileS
 		}
 		fits = fits && bytes == 0
 	}
+
 	for i, c := range copies {
-		if inTheWay := c.Dir == dir || fits && wanted[c.Dir]; inTheWay && h.deleteCopy(h.ctx, c, c.UUID) && i == len(copies)-1 {
+		inTheWay := c.Dir == dir || fits && wanted[c.Dir]
+		if !inTheWay {
+			continue
+		}
+		deleted := h.deleteCopy(h.ctx, c, c.UUID)
+		if deleted && i == len(copies)-1 {
 			h.reportStaleLost(g, "its stale replica was deleted to make space for a new copy")
 		}
 	}
-	return err
+	return nil
 }

@@ -24,7 +24,10 @@ func (r *replica) prepareDisks() error {
 	if len(r.hello.Disks) == 0 && !r.hello.Boot {
 		return nil
 	}
-	return r.disks.WriteHello(r.hello)
+	if err := r.disks.WriteHello(r.hello); err != nil {
+		return fmt.Errorf("store the guest's definition: %w", err)
+	}
+	return nil
 }
 
 // stageResync calls keepOlder until the merge of the previous resync is over, because a resync in place would spoil the

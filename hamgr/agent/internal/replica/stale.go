@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,11 +20,15 @@ import (
 
 func guestOf(p core.Protection) diskstore.Guest { return diskstore.Guest{Name: p.Domain, UUID: p.UUID} }
 
-// newestBootable also returns all of the guest's copies.
+// newestBootable returns the copy from which this host would boot a guest, and all of the guest's copies. It also
+// returns the list if none of them can be booted.
 func (h *Host) newestBootable(p core.Protection) (diskstore.Copy, []diskstore.Copy, error) {
-	copies, listErr := h.copiesOf(guestOf(p))
+	copies, err := h.copiesOf(guestOf(p))
+	if err != nil {
+		return diskstore.Copy{}, nil, err
+	}
 	c, err := diskstore.NewestBootable(copies)
-	return c, copies, cmp.Or(listErr, err)
+	return c, copies, err
 }
 
 // reportStaleLost calls withdrawStale in the background.
@@ -89,8 +92,11 @@ func (h *Host) moveStale(o core.Protection, to string) error {
 	defer dirs.Unlock()
 	h.endSnapshotsOf(o.Domain)
 	c, copies, err := h.newestBootable(o)
-	if err != nil || o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) {
-		return err // A primary copy is started from its definition.
+	if err != nil {
+		return err
+	}
+	if o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) {
+		return nil // A primary copy is started from its definition.
 	}
 	newerFailed := slices.ContainsFunc(copies, func(newer diskstore.Copy) bool {
 		return newer.State == core.CopyFailed && newer.DirGeneration > c.DirGeneration

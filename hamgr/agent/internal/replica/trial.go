@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"time"
 
@@ -69,7 +70,7 @@ func (h *Host) cancelTrial(name string) {
 func try(dir string, h wire.Hello, start func(standby.Spec) error) error {
 	dir = filepath.Join(dir, diskstore.TrialDir)
 	if _, err := storage.Remove(dir); err != nil { // left by an earlier process
-		return err
+		return fmt.Errorf("remove the disks of an earlier trial start: %w", err)
 	}
 	disks, err := storage.CreateDisks(dir, "", h.Disks)
 	if err != nil {
@@ -88,11 +89,11 @@ const bootableFor = 110 * time.Second
 
 // tryBoot test-starts the guest of a replica in restart mode, with the guest's current definition.
 func (r *replica) tryBoot(ctx context.Context) error {
-	err := r.host.startBoot(ctx, r.current(), r.diskDir())
-	if err == nil {
-		r.bootable = time.Now()
+	if err := r.host.startBoot(ctx, r.current(), r.diskDir()); err != nil {
+		return err
 	}
-	return err
+	r.bootable = time.Now()
+	return nil
 }
 
 // startBoot starts a paused guest from empty disks below dir, and terminates it.

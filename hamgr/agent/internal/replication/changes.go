@@ -35,9 +35,9 @@ func (c *Changes) pending() bool { return c.served.Load() != c.requested.Load() 
 // serve calls send, which must read the guest's definitions again. If that succeeds, earlier calls of Flush return.
 func (c *Changes) serve(send func() error) error {
 	request := c.requested.Load()
-	err := send()
-	if err == nil {
-		c.served.Store(request)
+	if err := send(); err != nil {
+		return err
 	}
-	return err
+	c.served.Store(request)
+	return nil
 }

@@ -123,17 +123,22 @@ func (c *checkpoints) Run() error {
 	if sent := c.timer.firstOutput; !sent.IsZero() {
 		c.stats.output(time.Since(sent))
 	}
-	guest := <-c.running
-	err := guest.err
-	if err == nil {
-		c.beginEpoch(guest.at)
-		err = c.awaitEnd()
-	}
-	if err == nil {
-		err = c.awaitCapturable()
-	}
+	err := c.runEpoch()
 	c.seen, _ = c.cluster.Policy()
 	return c.rootCause(err)
+}
+
+// runEpoch waits for the start of the epoch, for its end, and for a guest that can be captured.
+func (c *checkpoints) runEpoch() error {
+	guest := <-c.running
+	if guest.err != nil {
+		return guest.err
+	}
+	c.beginEpoch(guest.at)
+	if err := c.awaitEnd(); err != nil {
+		return err
+	}
+	return c.awaitCapturable()
 }
 
 // beginEpoch accounts for the previous checkpoint, whose pause ended at the given time.

@@ -82,10 +82,11 @@ func (s coloSource) Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped,
 		return err
 	}
 	state, err := s.CaptureEarly(ctx, onStopped, saved, checkpointSink{c, s.variables, s.limit})
-	if err == nil {
-		c.SetDeviceState(state)
+	if err != nil {
+		return err
 	}
-	return err
+	c.SetDeviceState(state)
+	return nil
 }
 
 type copySink struct{ *memoryCopy }

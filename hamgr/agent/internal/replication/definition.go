@@ -45,9 +45,12 @@ func newDefinitionWatcher(l *link, changes *Changes, problem *cause, hasDisks bo
 	}
 	w.modified.Store(new(virt.DefinitionModified(l.info.Name)))
 	next, err := l.node.Libvirt.PersistentDefinition(l.ctx, l.info.Name)
+	if err != nil {
+		return nil, err
+	}
 	w.sent = apiv1.GuestChange{Generation: l.policy.Generation, XML: l.info.XML, NextXML: next}
 	w.sent.Firmware = string(w.firmware.read())
-	return w, err
+	return w, nil
 }
 
 func (w *definitionWatcher) run() {

@@ -60,7 +60,8 @@ func (d *delayLimit) end() {
 	d.cancel()
 	if !d.deadline.IsZero() {
 		d.deadline = time.Time{}
-		if d.allowance.End(time.Now(), d.throttled); d.renewed {
+		d.allowance.End(time.Now(), d.throttled)
+		if d.renewed {
 			d.allowance = pacing.Allowance{}
 		}
 		d.stats.delayEnds(d.throttled)

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 )
@@ -14,10 +13,17 @@ func checkDevices(l *link) error {
 	if err != nil {
 		return err
 	}
-	was, wasErr := l.info.Devices()
-	is, err := now.Devices()
-	if err := cmp.Or(wasErr, err); err != nil || slices.Equal(was, is) {
+	was, err := l.info.Devices()
+	if err != nil {
 		return err
 	}
-	return errDevices
+	is, err := now.Devices()
+	if err != nil {
+		return err
+	}
+
+	if !slices.Equal(was, is) {
+		return errDevices
+	}
+	return nil
 }

@@ -82,14 +82,21 @@ func (w *diskWrites) Run() error {
 		w.seen = policy
 		return w.rootCause(w.ctx.Err())
 	}
+
 	sent, err := w.awaitOutput(w.began.Add(confirmInterval), changed, w.disks.Written())
-	if err == nil && !sent && w.disks.PendingWrites() > 0 {
+	if err != nil {
+		return w.rootCause(err)
+	}
+	if !sent && w.disks.PendingWrites() > 0 {
 		sent, err = w.awaitOutput(w.began.Add(commitInterval), changed, w.disks.CommitDue())
+		if err != nil {
+			return w.rootCause(err)
+		}
 	}
 	if sent {
 		w.sent = time.Now()
 	}
-	return w.rootCause(err)
+	return nil
 }
 
 // awaitOutput returns true when the guest has sent a packet. It returns false at the deadline, when one of the channels
@@ -102,14 +109,18 @@ func (w *diskWrites) awaitOutput(until time.Time, changed, disks <-chan struct{}
 	ctx, end := wait.WithEvents(w.ctx, changed, disks, paused, guestwatch.Exited(w.qemu))
 	defer end()
 	sent, err := w.output.AwaitOutput(ctx, until)
-	if err == nil {
-		err = w.ctx.Err()
+	if err != nil {
+		return sent, err
 	}
+	if err := w.ctx.Err(); err != nil {
+		return sent, err
+	}
+
 	ended := w.qemu != nil && w.qemu.HasEnded()
-	if err == nil && !sent && ended && w.shutDownForMove() {
-		err = w.move.shutdownCause()
+	if !sent && ended && w.shutDownForMove() {
+		return false, w.move.shutdownCause()
 	}
-	return sent, err
+	return sent, nil
 }
 
 // Capture ends the epoch without pausing the guest. It also starts and stops requested moves.

@@ -49,20 +49,29 @@ func (f *firmwareFiles) changed() bool {
 // It does the same if a file has disappeared, which happens when a transient guest stops.
 func (f *firmwareFiles) read() wire.PackedFirmware {
 	f.modified = f.modificationTimes()
-	state, err := image.ReadFirmwareFiles(f.variables, f.tpm)
-	incomplete := state == nil || f.tpm != "" && state.TPM == nil
-	if err == nil && f.packed != "" && incomplete {
-		return f.packed
-	}
-	var packed wire.PackedFirmware
-	if err == nil {
-		packed, err = state.Pack()
-	}
-	if err == nil {
-		f.packed = packed
-	} else if !f.failing {
+	err := f.refresh()
+	if err != nil && !f.failing {
 		f.log.Warn("a guest that is booted from this replica may lack recent firmware state", "err", err)
 	}
 	f.failing = err != nil
 	return f.packed
+}
+
+// refresh replaces packed by the content of the files.
+func (f *firmwareFiles) refresh() error {
+	state, err := image.ReadFirmwareFiles(f.variables, f.tpm)
+	if err != nil {
+		return err
+	}
+	incomplete := state == nil || f.tpm != "" && state.TPM == nil
+	if f.packed != "" && incomplete {
+		return nil
+	}
+
+	packed, err := state.Pack()
+	if err != nil {
+		return err
+	}
+	f.packed = packed
+	return nil
 }

@@ -114,7 +114,8 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 		f.rate += (measured - f.rate) / 4
 	}
 	sliced := f.slice > 0
-	if f.slice = 0; held {
+	f.slice = 0
+	if held {
 		f.slice = f.nextSlice(bytes, ran, transfer)
 	}
 	if !sliced {

@@ -70,17 +70,25 @@ func (i *inputCopies) open() {
 		i.fail(err)
 		return
 	}
-	if err = checkTapsOutliveQEMU(l.info.NICs); err == nil {
-		err = i.mirror.KeepTaps()
-	}
+
+	err = i.keepTaps()
 	if err != nil {
 		l.log.Warn("if QEMU crashes, packets sent to the guest before it is restored will be lost", "err", err)
 	}
 	i.stats.Update(func(now *apiv1.Stats) {
-		if now.InputLapse = ""; err != nil {
+		now.InputLapse = ""
+		if err != nil {
 			now.InputLapse = err.Error()
 		}
 	})
+}
+
+// keepTaps makes the guest's taps go on receiving packets if QEMU crashes.
+func (i *inputCopies) keepTaps() error {
+	if err := checkTapsOutliveQEMU(i.link.info.NICs); err != nil {
+		return err
+	}
+	return i.mirror.KeepTaps()
 }
 
 // checkTapsOutliveQEMU returns the reason why a guest's taps stop receiving packets when QEMU exits, if there is one.
@@ -116,10 +124,11 @@ func (i *inputCopies) onlyHold() {
 }
 
 func (i *inputCopies) begin(c input.MirrorConfig) (err error) {
-	if i.mirror, err = input.NewMirror(c); err == nil {
-		err = i.mirror.Count()
+	i.mirror, err = input.NewMirror(c)
+	if err != nil {
+		return err
 	}
-	return err
+	return i.mirror.Count()
 }
 
 func (i *inputCopies) removeMirror() {
@@ -162,7 +171,8 @@ func (i *inputCopies) pause(limit time.Duration) (queued bool) {
 		return false
 	}
 	err := i.mirror.Pause(limit)
-	if queued = err != nil; queued {
+	queued = err != nil
+	if queued {
 		i.link.log.Debug("QEMU may drop a packet", "err", err)
 	}
 	if i.copies {

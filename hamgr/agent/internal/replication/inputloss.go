@@ -36,7 +36,8 @@ func (l *inputLoss) observe(now time.Time, sent, lost uint64) {
 	}
 	ds, dl := sent-l.sent, lost-min(lost, l.lost)
 	l.since, l.sent, l.lost = now, sent, lost
-	if l.good++; l.good >= calmWindows {
+	l.good++
+	if l.good >= calmWindows {
 		l.problem = ""
 	}
 	if dl > 0 && dl*100 >= lossPercent*ds {

@@ -102,11 +102,12 @@ func (l *link) awaitCommit(c *wire.Checkpoint, epoch uint64) (wire.Committed, er
 	if mutant.Is(mutant.IgnoreFailedCommit) {
 		return got, nil
 	}
-	if err == nil && got.Epoch != epoch {
-		err = fmt.Errorf("it committed epoch %d", got.Epoch)
-	}
 	if err != nil {
 		return got, fmt.Errorf("backup host %s did not commit epoch %d: %w", l.policy.Backup, epoch, err)
+	}
+	if got.Epoch != epoch {
+		return got, fmt.Errorf("backup host %s did not commit epoch %d: it committed epoch %d",
+			l.policy.Backup, epoch, got.Epoch)
 	}
 	l.node.Trace.Write(l.event(trace.Acked, epoch))
 	return got, nil

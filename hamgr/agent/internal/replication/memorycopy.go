@@ -59,7 +59,7 @@ func (c *checkpoints) copyMemory() (err error) {
 	}
 	c.stats.sync(to.total, to.total)
 	if err := to.flush(); err != nil {
-		return err
+		return fmt.Errorf("send the last pages to %s: %w", c.policy.Backup, err)
 	}
 	if err := c.checkResumable(); err != nil {
 		return err

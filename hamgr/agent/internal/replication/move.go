@@ -119,9 +119,11 @@ func (w *diskWrites) migrate(m *move) error {
 	if why := virt.PauseReason(name); why != "" && why != virt.PausedByUser {
 		return fmt.Errorf("it is not running (%s); move it when it resumes", why)
 	}
-	if why, err := preflight.WhyNotMigratable(w.ctx, w.node.Libvirt, w.info); why != "" {
+	why, err := preflight.WhyNotMigratable(w.ctx, w.node.Libvirt, w.info)
+	if why != "" {
 		return needsRebootError{why}
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	conn, err := w.dialDestination()
@@ -189,23 +191,32 @@ func (w *diskWrites) dialDestination() (conn transport.Conn, err error) {
 	defer context.AfterFunc(w.ctx, func() { c.Close() })()
 	merge, _ := node.DiskTime(w.hello.Disks)
 	c.SetDeadline(time.Now().Add(expectTimeout + merge + w.hello.AllocationTime()))
-	var answer node.MoveAnswer
-	err = json.NewEncoder(c).Encode(node.MoveRequest{Domain: o.Domain, Generation: o.Generation, RunsOn: on})
-	if err == nil {
-		err = json.NewDecoder(c).Decode(&answer)
-	}
-	switch {
-	case err != nil:
-		err = fmt.Errorf("%s did not confirm that it accepts the guest: %w", o.Backup, err)
-	case answer.Boots:
-		err = needsRebootError{answer.Refused}
-	case answer.Refused != "":
-		err = errors.New(answer.Refused)
-	}
-	if err != nil {
-		return conn, errors.Join(err, c.Close())
+	if err := w.requestMove(c, on); err != nil {
+		c.Close()
+		return conn, err
 	}
 	return c.(transport.Conn), c.SetDeadline(time.Time{})
+}
+
+// requestMove returns nil if the backup host at the other end of conn accepts the migration.
+func (w *diskWrites) requestMove(conn net.Conn, on preflight.RunsOn) error {
+	o := w.policy
+	request := node.MoveRequest{Domain: o.Domain, Generation: o.Generation, RunsOn: on}
+	if err := json.NewEncoder(conn).Encode(request); err != nil {
+		return fmt.Errorf("ask %s to accept the guest: %w", o.Backup, err)
+	}
+
+	var answer node.MoveAnswer
+	if err := json.NewDecoder(conn).Decode(&answer); err != nil {
+		return fmt.Errorf("%s did not confirm that it accepts the guest: %w", o.Backup, err)
+	}
+	switch {
+	case answer.Boots:
+		return needsRebootError{answer.Refused}
+	case answer.Refused != "":
+		return errors.New(answer.Refused)
+	}
+	return nil
 }
 
 // switchOver completes the migration. The guest must be paused, and its last writes must be committed.
@@ -216,7 +227,7 @@ func (w *diskWrites) switchOver() error {
 	}
 	w.switching.Store(true)
 	if err := w.disks.ReleaseImages(w.ctx); err != nil {
-		return err
+		return fmt.Errorf("stop the mirror jobs: %w", err)
 	}
 	mirrored := time.Now()
 	err := w.move.source.Switch(w.ctx)

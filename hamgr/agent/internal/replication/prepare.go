@@ -27,7 +27,7 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	}
 	s.suspension.pauseReason() // This records that the guest was running.
 	if err := g.QEMU.watch(l.info.PID); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("watch the guest's QEMU: %w", err)
 	}
 	l.qemu = g.QEMU.Process()
 	l.workers.Go(func() { watchProcess(l, g.Events) })
@@ -49,7 +49,7 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 		return nil, err
 	}
 	if err := keepDetached(l, volumes); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("keep the detached disks: %w", err)
 	}
 	pools.Name(l.ctx, g.Node.Libvirt, volumes, o.Origins)
 	s.reportSize(volumes)

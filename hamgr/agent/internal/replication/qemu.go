@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -54,7 +55,8 @@ func (q *QEMU) Close() {
 // It retries until ctx ends. If once is set, it retries only for a guest that sleeps.
 func (q *QEMU) Recover(ctx context.Context, once bool) {
 	for {
-		pause, err := node.Pause, q.recoverOnce(ctx)
+		pause := node.Pause
+		err := q.recoverOnce(ctx)
 		if errors.Is(err, errCannotDisarm) {
 			pause = sleepInterval
 		} else if err == nil || once {
@@ -89,15 +91,17 @@ func (q *QEMU) recoverOnce(ctx context.Context) error {
 func RecoverGuest(ctx context.Context, host *virt.Host, name string) error {
 	suspended, _ := host.IsPaused(ctx, name)
 	suspended = suspended && virt.PauseReason(name) != virt.PausedBySleep
-	err := recoverSource(ctx, host.Monitor(name))
-	if err == nil {
-		err = migration.Recover(ctx, host.Monitor(name))
+
+	if err := recoverSource(ctx, host.Monitor(name)); err != nil {
+		return fmt.Errorf("stop the checkpoints: %w", err)
 	}
-	if err == nil && suspended { // This comes first, because a retry would see a running guest.
-		err = host.Suspend(ctx, name)
+	if err := migration.Recover(ctx, host.Monitor(name)); err != nil {
+		return fmt.Errorf("cancel the migration: %w", err)
 	}
-	if err == nil {
-		err = host.RestorePanicAction(ctx, name)
+	if suspended { // This comes first, because a retry would see a running guest.
+		if err := host.Suspend(ctx, name); err != nil {
+			return err
+		}
 	}
-	return err
+	return host.RestorePanicAction(ctx, name)
 }

@@ -46,13 +46,13 @@ const errAsleep = failoverError("it is in sleep mode, and was taken over from it
 // awaitCapturable waits until the guest runs. A suspended guest that is being moved is captured as it is. In both cases,
 // the cluster must know first, or a failover could suspend a guest whose output clients have seen.
 func (c *checkpoints) awaitCapturable() error {
-	err := c.awaitReboot()
-	if err == nil {
-		err = c.awaitAwake()
-	}
-	if err != nil {
+	if err := c.awaitReboot(); err != nil {
 		return err
 	}
+	if err := c.awaitAwake(); err != nil {
+		return err
+	}
+
 	return wait.Poll(c.ctx, pausedInterval, func() (bool, error) {
 		why, moving := c.suspension.pauseReason(), c.moving()
 		switch {

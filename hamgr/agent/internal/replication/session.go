@@ -114,7 +114,8 @@ func (s *Session) Stopping(e *protocol.Epoch) {
 // Stopped closes the epoch of the disks. If a mirror has failed, the epoch must not be committed, unless the mirror
 // ended because the guest was shut down for a move.
 func (s *Session) Stopped(e *protocol.Epoch) (err error) {
-	if e.DiskWrites, err = s.disks.EndEpoch(); mutant.Is(mutant.IgnoreFailedMirror) {
+	e.DiskWrites, err = s.disks.EndEpoch()
+	if mutant.Is(mutant.IgnoreFailedMirror) {
 		return nil
 	}
 	if err != nil {

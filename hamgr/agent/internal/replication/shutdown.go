@@ -54,24 +54,30 @@ func (w *diskWrites) shutDown() error {
 func (w *diskWrites) commitRest() {
 	w.limit.begin()
 	w.limit.enforce()
-	open := w.disks.Epoch()
-	var err error
-	if open > w.epoch { // The backup host may not have committed the previous epoch yet.
-		_, err = w.requestCommit()
-	}
-	if err == nil {
-		w.checkpoint.Reset(open)
-		w.epoch = open
-		w.checkpoint.DiskWrites, err = w.disks.EndEpoch()
-	}
-	if err == nil {
-		err = w.disks.AwaitSent(open)
-	}
-	if err == nil {
-		_, err = w.requestCommit()
-	}
-	if err != nil {
+	if err := w.commitOpenEpoch(); err != nil {
 		w.log.Warn("the guest was shut down to move, and its last writes may be missing on the new host; "+
 			"they were never acknowledged to clients", "err", err)
 	}
+}
+
+// commitOpenEpoch ends the open epoch of the disks, and waits for its commit.
+func (w *diskWrites) commitOpenEpoch() (err error) {
+	open := w.disks.Epoch()
+	if open > w.epoch { // The backup host may not have committed the previous epoch yet.
+		if _, err := w.requestCommit(); err != nil {
+			return err
+		}
+	}
+
+	w.checkpoint.Reset(open)
+	w.epoch = open
+	w.checkpoint.DiskWrites, err = w.disks.EndEpoch()
+	if err != nil {
+		return fmt.Errorf("end epoch %d: %w", open, err)
+	}
+	if err := w.disks.AwaitSent(open); err != nil {
+		return fmt.Errorf("send the writes of epoch %d: %w", open, err)
+	}
+	_, err = w.requestCommit()
+	return err
 }

@@ -78,7 +78,8 @@ func (s *Stats) epoch(pause, commit time.Duration, idle bool, c *wire.Checkpoint
 func (s *Stats) session(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.now.Session = on; on {
+	s.now.Session = on
+	if on {
 		s.sessions++
 	} else {
 		s.now.SyncPercent = 0

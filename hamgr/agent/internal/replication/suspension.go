@@ -30,7 +30,8 @@ func (s *suspension) pauseReason() string {
 	if why == virt.PausedByPanic {
 		why = ""
 	}
-	if s.seenRunning = s.seenRunning || why == ""; !s.seenRunning {
+	s.seenRunning = s.seenRunning || why == ""
+	if !s.seenRunning {
 		return ""
 	}
 	return why

@@ -27,15 +27,19 @@ func Admit(n *node.Node, h wire.Hello, peer string) error {
 
 // Receive accepts a seed and writes it to disks, until the connection ends or a write fails.
 func Receive(conn net.Conn, r *wire.Receiver, h wire.Hello, disks *storage.Disks) error {
-	err := r.Accept(disks.Offer())
-	for err == nil {
+	if err := r.Accept(disks.Offer()); err != nil {
+		return fmt.Errorf("accept the seed: %w", err)
+	}
+	for {
 		conn.SetDeadline(time.Now().Add(silenceTimeout))
-		var f wire.Frame
-		if f, err = r.Next(); err == nil {
-			err = handle(r, h, disks, f)
+		f, err := r.Next()
+		if err != nil {
+			return err
+		}
+		if err := handle(r, h, disks, f); err != nil {
+			return err
 		}
 	}
-	return err
 }
 
 func handle(r *wire.Receiver, h wire.Hello, disks *storage.Disks, f wire.Frame) (err error) {

@@ -1,7 +1,6 @@
 package seed
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -163,7 +162,8 @@ func (s *stream) write(w wire.DiskWrite) error {
 	if s.pace == (pace{}) { // the first pass
 		s.advance(uint64(len(w.Data)))
 	}
-	if s.unconfirmed += uint64(len(w.Data)); s.unconfirmed >= confirmEvery {
+	s.unconfirmed += uint64(len(w.Data))
+	if s.unconfirmed >= confirmEvery {
 		return s.confirm(noEpoch)
 	}
 	return nil
@@ -183,8 +183,11 @@ func (s *stream) missing(w wire.DiskWrite) (writes []wire.DiskWrite, err error) 
 		return nil, err
 	}
 	differ, err := s.wire.Differ(s.ctx)
-	if err != nil || len(differ) != len(blocks) {
-		return nil, cmp.Or(err, errors.New("the other host compared a different range"))
+	if err != nil {
+		return nil, err
+	}
+	if len(differ) != len(blocks) {
+		return nil, errors.New("the other host compared a different range")
 	}
 	for i, block := range blocks {
 		if at := w.Offset + uint64(i)*wire.SumBlock; differ[i] {
