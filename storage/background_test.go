@@ -99,7 +99,7 @@ func TestGentleWorkLeavesTheCPUToABusyGuest(t *testing.T) {
 				return done == steps, nil
 			}))
 			if share := float64(steps*yieldInterval) / float64(time.Since(began)); share < 0.1 != c.slow {
-				t.Errorf("%+v: got a share of %.2f", c, share)
+				t.Errorf("%+v: got a share of %.2f, want less than 0.1 only for slow work", c, share)
 			}
 		})
 	}

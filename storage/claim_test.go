@@ -57,7 +57,7 @@ func TestUnfinishedCopyIsKeptOnlyOnRequestAndWithData(t *testing.T) {
 		}
 		check.Must(t, f.Close())
 		if _, err := os.Stat(f.path); (err == nil) != c.want {
-			t.Errorf("%+v: got %v for its directory", c, err)
+			t.Errorf("%+v: got %v for its directory, want it to exist = %t", c, err, c.want)
 		}
 	}
 }
@@ -72,7 +72,8 @@ func TestStaleReplicaIsGivenUpOnlyIfTheClaimAgrees(t *testing.T) {
 
 		err := f.send(1, 0, 7*mib+mib/2, 'b') // The overlay needs more than the 7 MiB that are left.
 		if bootable := Inspect(f.path).State == Consistent; gone != agrees || bootable == agrees || !agrees && !isFull(err) {
-			t.Errorf("agrees = %t: got %v, gone = %t and bootable = %t", agrees, err, gone, bootable)
+			t.Errorf("agrees = %t: got %v, gone = %t and bootable = %t, want the stale replica given up only with the claim's consent",
+				agrees, err, gone, bootable)
 		}
 	}
 }

@@ -95,6 +95,6 @@ func TestSmallerImageIsNotDemoted(t *testing.T) {
 	l := newLife(t, (*life).protect, (*life).Sync, (*life).Close)
 	l.layout[1].Size += Block
 	if err := Demote(l.dir, wire.Hello{Session: "x", Disks: l.layout}, time.Now()); err == nil {
-		t.Error("got no error")
+		t.Error("got no error from the demotion, want one")
 	}
 }

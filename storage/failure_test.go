@@ -140,7 +140,7 @@ func TestCopyIsNotClosedDuringAFlush(t *testing.T) {
 func TestInterruptedRemovalLeavesAnUnfinishedReplica(t *testing.T) {
 	l := newLife(t, (*life).protect, (*life).Sync, (*life).Close, (*life).RemoveHello)
 	if l.failing("remove vdb.raw", unix.EIO, l.remove) == nil {
-		t.Error("got no error")
+		t.Error("got no error from the interrupted removal, want one")
 	}
 	if info := l.wantState(Inconsistent); info.Role != RoleReplica || info.Commit.Epoch != 0 {
 		t.Errorf("got a %s copy of %v, want a replica without a commit", info.Role, info.Commit)
@@ -154,7 +154,7 @@ func TestFullDiskPreventsARemovalOnlyIfItKeepsTheMarkValid(t *testing.T) {
 	} {
 		l := newLife(t, steps...)
 		if err := l.failing("open "+replicaMark, unix.ENOSPC, l.remove); (err == nil) != (role == RolePrimary) {
-			t.Errorf("got %v for a %s copy", err, role)
+			t.Errorf("got %v for a %s copy, want success only for a primary copy", err, role)
 		}
 		l.wantExists(role == RoleReplica, "vdb.raw")
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// between has something happen after a fork has begun, and before it copies its first page.
+// between runs a function after a fork has begun, and before it copies its first page.
 type between struct {
 	context.Context
 	once func()
@@ -36,12 +36,13 @@ func forkOf(t *testing.T, r *Replica, meanwhile func()) (*Replica, string, error
 	return to, ram, r.Fork(&between{t.Context(), meanwhile}, to, func() error { return nil })
 }
 
-// TestFork: a fork has the commit at which it began, whatever is committed meanwhile. A failover ends it.
+// TestFork checks that a fork contains the commit at which it began, despite later commits, and that a failover ends
+// it.
 func TestFork(t *testing.T) {
 	r, ram := newReplica(t)
 	s, _, _ := connect(t, r, nil)
 	if _, _, err := forkOf(t, r, nil); !errors.Is(err, ErrEmpty) {
-		t.Errorf("before the first commit: %v", err)
+		t.Errorf("before the first commit: got %v, want ErrEmpty", err)
 	}
 	check.Must(t, ship(t.Context(), s, checkpoint(1, map[int]byte{0: 1, 1: 2})))
 	before, err := os.ReadFile(ram)
@@ -52,12 +53,12 @@ func TestFork(t *testing.T) {
 	got, err := os.ReadFile(copied)
 	check.Must(t, err)
 	if !bytes.Equal(got, before) || !bytes.Equal(to.DeviceState(), state) {
-		t.Error("the fork is not the first commit")
+		t.Error("got a fork with other content, want that of the first commit")
 	}
 	if now, err := os.ReadFile(ram); err != nil || now[wire.PageSize] != 7 {
-		t.Errorf("the replica lacks the second commit; %v", err)
+		t.Errorf("got a replica without the second commit (%v), want that commit in its memory", err)
 	}
 	if _, _, err := forkOf(t, r, func() { check.Must(t, r.Freeze(r.id.Generation+1)) }); !errors.Is(err, ErrReplicaEnded) {
-		t.Errorf("with a failover: %v", err)
+		t.Errorf("after a failover: got %v, want ErrReplicaEnded", err)
 	}
 }

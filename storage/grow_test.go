@@ -34,7 +34,7 @@ func TestInterruptedGrowthLeavesABootableCopy(t *testing.T) {
 	f.cutPower()
 	larger := []wire.Disk{{Target: "vda", Size: 2 * rawDisk.Size, GrowsEmpty: true}}
 	if d, err := Open(f.path, OpenOptions{Session: "a", Disks: larger, Stale: true}); err == nil {
-		t.Errorf("got a bootable copy (%v) that is smaller than its disk", d.Close())
+		t.Errorf("got a bootable copy (%v) that is smaller than its disk, want an error", d.Close())
 	}
 	f.layout = []wire.Disk{rawDisk}
 	f.wantAll(f.boot()[:2*mib], 'a')

@@ -72,7 +72,7 @@ func TestHotPages(t *testing.T) {
 	}
 	got := make([]byte, len(want))
 	if _, err := f.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("the file differs from what was written (error: %v)", err)
+		t.Errorf("got other content (%v), want what was written", err)
 	}
 }
 
@@ -109,7 +109,8 @@ func TestHotPagesNeedNoSystemCall(t *testing.T) {
 		_, readErr := h.ReadAt(data[:tc.length], tc.off)
 		writeErr := h.WriteAllAt([][]byte{data[:tc.length]}, tc.off)
 		if (readErr == nil) != tc.mapped || (writeErr == nil) != tc.mapped {
-			t.Errorf("%+v: got %v from reading and %v from writing", tc, readErr, writeErr)
+			t.Errorf("%+v: got %v from reading and %v from writing, want success only for a mapped page",
+				tc, readErr, writeErr)
 		}
 	}
 }
@@ -138,10 +139,10 @@ func TestHotPagesWithoutMemory(t *testing.T) {
 	for _, state := range []string{"without memory", "closed"} {
 		for _, off := range []int64{0, wire.PageSize} {
 			if _, err := h.ReadAt(page, off); err == nil {
-				t.Errorf("%s: got no error from reading at %d", state, off)
+				t.Errorf("%s: got no error from reading at %d, want one", state, off)
 			}
 			if err := h.WriteAllAt([][]byte{page}, off); err == nil {
-				t.Errorf("%s: got no error from writing at %d", state, off)
+				t.Errorf("%s: got no error from writing at %d, want one", state, off)
 			}
 		}
 		h.Close()

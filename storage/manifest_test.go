@@ -9,8 +9,9 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// somebodys are files as people keep them beside disks: copies, the disk of a clone, one that was detached, and a disk in another format.
-var somebodys = []string{"vda.raw.before-upgrade", "vda-clone.raw", "vdz.raw", "vda.qcow2"}
+// userFiles are files that users keep beside disks: backups, the disk of a clone, a detached disk, and a disk in
+// another format.
+var userFiles = []string{"vda.raw.before-upgrade", "vda-clone.raw", "vdz.raw", "vda.qcow2"}
 
 func put(t *testing.T, dir string, names ...string) {
 	t.Helper()
@@ -35,8 +36,8 @@ func hasOnly(t *testing.T, what, dir string, names ...string) {
 	}
 }
 
-// TestWhatIsSomebodys: whatever becomes of a guest's disks, what people have put beside them stays where it is.
-func TestWhatIsSomebodys(t *testing.T) {
+// TestUserFilesStay checks that no operation on a copy moves or removes a user's files.
+func TestUserFilesStay(t *testing.T) {
 	known := []wire.Moment{{Session: "s1", Epoch: 2}}
 	for _, c := range []struct {
 		what string
@@ -51,29 +52,29 @@ func TestWhatIsSomebodys(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "7")
 		left(t, dir)
-		put(t, dir, somebodys...)
+		put(t, dir, userFiles...)
 		if err := c.end(dir); err != nil {
 			t.Error(err)
 		}
-		hasOnly(t, c.what, dir, append(somebodys, manifestName)...)
+		hasOnly(t, c.what, dir, append(userFiles, manifestName)...)
 	}
 	dir := filepath.Join(t.TempDir(), "7")
 	d := makeDisks(t, dir)
-	put(t, dir, somebodys...)
+	put(t, dir, userFiles...)
 	if err := d.Discard(); err != nil {
 		t.Error(err)
 	}
-	hasOnly(t, "the session came to nothing", dir, append(somebodys, manifestName)...)
+	hasOnly(t, "the session came to nothing", dir, append(userFiles, manifestName)...)
 
 	left(t, dir+"1")
 	put(t, dir+"1", "hello", flushedName, "."+flushedName+".new1")
 	if stays, err := Remove(dir + "1"); err != nil || len(stays) > 0 {
-		t.Errorf("%q, %v", stays, err)
+		t.Errorf("got the remaining files %q (%v), want none", stays, err)
 	}
 	hasOnly(t, "nothing is somebody's", filepath.Dir(dir), "7")
 }
 
-// TestNeededBy: a disk stays while somebody's image lies over it, also over others.
+// TestNeededBy checks that a disk counts as needed while it is anywhere in the backing chain of a user's image.
 func TestNeededBy(t *testing.T) {
 	dir := t.TempDir()
 	put(t, dir, "notes")
@@ -103,8 +104,9 @@ func TestNeededBy(t *testing.T) {
 	}
 }
 
-// TestFormerVersion: what a version without lists has left can still be removed, and nothing that takes its names later.
-func TestFormerVersion(t *testing.T) {
+// TestCopyWithoutAManifest checks that the files of a version without manifests can be removed, but not later files
+// with the same names.
+func TestCopyWithoutAManifest(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "7")
 	put(t, dir, "vda.raw", "vdb.qcow2", "nvram.raw", "hello", "hello.later", "replica", "vda.qcow2", "vda.raw.before-upgrade", "copy.raw")
 	for range 2 {

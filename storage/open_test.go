@@ -172,7 +172,8 @@ func TestForgetSeedLeavesOtherCopiesAlone(t *testing.T) {
 	} {
 		l := newLife(t, steps...)
 		if err := ForgetSeed(l.dir); err != nil || (Inspect(l.dir).Commit.Epoch == 0) != (name == "seed") {
-			t.Errorf("%s: got %v and the commit %v", name, err, Inspect(l.dir).Commit)
+			t.Errorf("%s: got %v and the commit %v, want the commit withdrawn only from a seed",
+				name, err, Inspect(l.dir).Commit)
 		}
 	}
 }

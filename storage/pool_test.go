@@ -107,7 +107,7 @@ func TestUsersLinkIsNotFollowed(t *testing.T) {
 	for i, target := range []string{dir + "/own.raw", "guest" + PoolSuffix + "/own.raw"} {
 		link := fmt.Sprint(dir, "/link", i)
 		if check.Must(t, os.Symlink(target, link)); DataOf(link) != link {
-			t.Errorf("the link to %s counts as hamgr's", target)
+			t.Errorf("got the link to %s followed, want it treated as a user's", target)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestLegacyCopyIsNotRemovedUntilItIsListed(t *testing.T) {
 	check.Must(t, os.MkdirAll(l.at("1"), 0o700))
 	put(t, l.at("1"), "vda.raw", "vda.qcow2")
 	if l.failing("rename "+manifestName, unix.EIO, func() error { _, err := Remove(l.at("1")); return err }) == nil {
-		t.Error("got no error")
+		t.Error("got no error from the removal, want one")
 	}
 	hasOnly(t, "the copy", l.at("1"), "vda.qcow2", "vda.raw")
 }

@@ -103,7 +103,7 @@ func TestBitmapResyncCompletesASeed(t *testing.T) {
 		}
 		d, err := Open(s.seed.dir, OpenOptions{Session: "b", Disks: s.disks, Resume: resume})
 		if (err == nil) != reached {
-			t.Fatalf("seed %d: got %v, but completed a pass: %v", random, err, reached)
+			t.Fatalf("seed %d: got %v, want success = %v", random, err, reached)
 		}
 		if !reached {
 			continue
@@ -117,11 +117,11 @@ func TestBitmapResyncCompletesASeed(t *testing.T) {
 		got, err := os.ReadFile(d.Path(0))
 		check.Must(t, errors.Join(err, d.Discard()))
 		if !bytes.Equal(got, s.guest) {
-			t.Fatalf("seed %d: the resynced copy differs from the guest's disk", random)
+			t.Fatalf("seed %d: got a resynced copy that differs, want the guest's disk", random)
 		}
 	}
 	if resumed < 10 || resumed == 30 {
-		t.Errorf("%d of 30 seeds were resumed, so one of the cases was hardly tested", resumed)
+		t.Errorf("got %d resumed seeds of 30, want 10 to 29 so that both cases are tested", resumed)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestSeedIsContinuedWithOtherDisks(t *testing.T) {
 		t.Errorf("got %v with %d bytes, want one image of %d", images, size, grown[0].Size)
 	}
 	if got := Inspect(dir).Commit; got.Epoch > 0 {
-		t.Errorf("got a copy at %v, which a bitmap resync would trust", got)
+		t.Errorf("got a copy at %v, want no commit that a bitmap resync would trust", got)
 	}
 }
 

@@ -30,8 +30,8 @@ func (c *committer) commit(t *testing.T, writes ...wire.DiskWrite) {
 	check.Must(t, c.Commit(c.epoch))
 }
 
-// TestSnapshotsStayAsTheyBegan: whatever is committed later, each snapshot reads as a plain copy of the disk that was made with it.
-func TestSnapshotsStayAsTheyBegan(t *testing.T) {
+// TestSnapshotsIgnoreLaterCommits compares each snapshot with a plain copy of the disk that was made at the same time.
+func TestSnapshotsIgnoreLaterCommits(t *testing.T) {
 	const size = 3*Block + 5*sector
 	rapid.Check(t, func(r *rapid.T) {
 		disk, now := wire.Disk{Target: "vda", Size: size}, make([]byte, size)
@@ -68,22 +68,24 @@ func TestSnapshotsStayAsTheyBegan(t *testing.T) {
 	})
 }
 
-// TestSnapshotEndsWithItsReplica: a guest that runs from the files writes past the snapshot.
+// TestSnapshotEndsWithItsReplica checks that a failover ends a snapshot, because the guest's own writes would bypass
+// it.
 func TestSnapshotEndsWithItsReplica(t *testing.T) {
 	c := committer{Disks: makeDisks(t, t.TempDir())}
 	if _, err := c.Snapshot(); !errors.Is(err, ErrEmpty) {
-		t.Errorf("before the first commit: %v", err)
+		t.Errorf("before the first commit: got %v, want ErrEmpty", err)
 	}
 	c.commit(t, data(0, 0, 1, 512))
 	s, err := c.Snapshot()
 	check.Must(t, err)
 	check.Must(t, c.Freeze(2))
 	if _, err := s.Read(new([Block]byte), 0, 0, nil); !errors.Is(err, ErrReplicaEnded) {
-		t.Errorf("after a failover: %v", err)
+		t.Errorf("after a failover: got %v, want ErrReplicaEnded", err)
 	}
 }
 
-// TestSealedDisksOutliveABoot: until the next session writes to them.
+// TestSealedDisksOutliveABoot checks that a sealed copy stays usable across a reboot, until the next session writes to
+// it.
 func TestSealedDisksOutliveABoot(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "1")
 	c := committer{Disks: makeDisks(t, dir)}
@@ -95,7 +97,7 @@ func TestSealedDisksOutliveABoot(t *testing.T) {
 		next := filepath.Join(filepath.Dir(dir), boot)
 		d, _ := ReopenDisks(dir, next, "s2", twoDisks, []wire.Moment{{Session: "s1", Epoch: 1}})
 		if (d != nil) != (boot == "second") {
-			t.Fatalf("after the %s boot, the disks are reopened: %v", boot, d != nil)
+			t.Fatalf("after the %s boot: got reopened = %v, want true only after the second", boot, d != nil)
 		}
 		if dir = next; d != nil {
 			check.Must(t, errors.Join(d.Add(0, payload(t, data(0, 0, 2, 512))), d.Close()))
@@ -108,7 +110,7 @@ func TestSnapshotWithoutSupportForUnnamedFiles(t *testing.T) {
 	const unnamed = "open (guest/1|pool/guest.hamgr)"
 	for _, also := range []string{"open .vdb.raw.new", "remove .vdb.raw.new"} {
 		if l.failing(unnamed+"|"+also, unix.EOPNOTSUPP, l.takeSnapshot) == nil {
-			t.Errorf("got no error after a failure of %q", also)
+			t.Errorf("got no error after a failure of %q, want one", also)
 		}
 	}
 	before := Made(l.dir)

@@ -364,7 +364,7 @@ func TestUnknownFreeSpaceEvictsNothing(t *testing.T) {
 	defer claim.Release()
 	check.Must(t, l.failing("stat .*", unix.EIO, func() error {
 		if missing := claim.Promise(l.root, []wire.Disk{{Allocated: 100 * mib}}, nil); len(missing) > 0 {
-			t.Errorf("got %v missing", missing)
+			t.Errorf("got %v missing, want nothing", missing)
 		}
 		return l.readSnapshot()
 	}))

@@ -15,19 +15,19 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// resync is a session that goes on with the copies of two disks.
+// resync is a session that continues an existing copy of two disks.
 type resync struct {
 	*testing.T
 	*Disks
 	random *rand.Rand
-	now    [2][]byte // what the disks have
+	now    [2][]byte // the content of the disks
 }
 
 const resyncSize = 5 << 20
 
 var resyncDisks = []wire.Disk{{Target: "vda", Size: resyncSize}, {Target: "vdb", Size: resyncSize}}
 
-// write has some of the disks change in an epoch.
+// write changes some ranges of the disks in an epoch.
 func (r *resync) write(epoch uint64, times int) {
 	r.Helper()
 	for range times {
@@ -65,7 +65,8 @@ func (r *resync) must(errs ...error) {
 	}
 }
 
-// TestOlderCopyStays: until a session has brought all that whole copies lack, they are as they were. Afterwards they have it all, whenever the process ends.
+// TestOlderCopyStays checks that a stale replica is unchanged until the first commit of its resync, and complete
+// afterwards, whenever the process exits.
 func TestOlderCopyStays(t *testing.T) {
 	root := t.TempDir()
 	dir := func(name string) string { return filepath.Join(root, name) }
@@ -79,9 +80,9 @@ func TestOlderCopyStays(t *testing.T) {
 	known := []wire.Moment{{Session: "s1", Epoch: 1}}
 
 	if r.Disks, _ = ReopenDisks(dir("1"), dir("3"), "s2", resyncDisks, known); r.Disks == nil {
-		t.Fatal("the copies are of no use")
+		t.Fatal("got no resumable copy, want one")
 	}
-	r.must(r.KeepOlder(func() { t.Error("there is room") }))
+	r.must(r.KeepOlder(func() { t.Error("got a report of a lack of space, want none") }))
 	r.write(0, 50)
 	r.is(dir("3"), old, "in the middle of a session")
 	r.must(r.Close())
@@ -89,14 +90,14 @@ func TestOlderCopyStays(t *testing.T) {
 
 	r.now = [2][]byte{bytes.Clone(old[0]), bytes.Clone(old[1])}
 	if r.Disks, _ = ReopenDisks(dir("3"), dir("5"), "s3", resyncDisks, known); r.Disks == nil {
-		t.Fatal("the copies are of no use after a session that came to nothing")
+		t.Fatal("got no resumable copy after an unfinished resync, want one")
 	}
 	r.must(r.KeepOlder(nil))
 	r.write(0, 40)
 	r.write(1, 10)
 	r.Expect(1, 10)
 	r.must(r.Commit(1))
-	for epoch := uint64(2); epoch < 10; epoch++ { // while the rest is put into the copies
+	for epoch := uint64(2); epoch < 10; epoch++ { // during the merge
 		r.write(epoch, 3)
 		r.must(r.Commit(epoch))
 	}
@@ -108,11 +109,12 @@ func TestOlderCopyStays(t *testing.T) {
 	r.is(dir("5"), r.now, "when a guest is to run from the copies")
 	r.must(r.Close())
 	if left, _ := filepath.Glob(dir("5/*" + stagingSuffix)); len(left) > 0 {
-		t.Errorf("%v are left", left)
+		t.Errorf("got the staging overlays %v, want none", left)
 	}
 }
 
-// TestNoRoomForOlderCopy: the copies change at once then, and that is said before. They have everything in the end.
+// TestNoRoomForOlderCopy checks that a resync without space for its overlays reports that, continues in place, and ends
+// with a complete copy.
 func TestNoRoomForOlderCopy(t *testing.T) {
 	root := t.TempDir()
 	r := &resync{T: t, random: rand.New(rand.NewPCG(3, 4)), now: [2][]byte{make([]byte, resyncSize), make([]byte, resyncSize)}}
@@ -123,7 +125,7 @@ func TestNoRoomForOlderCopy(t *testing.T) {
 	r.must(r.Commit(1), r.Close())
 	old, dir := [2][]byte{bytes.Clone(r.now[0]), bytes.Clone(r.now[1])}, filepath.Join(root, "3")
 	if r.Disks, _ = ReopenDisks(filepath.Join(root, "1"), dir, "s2", resyncDisks, []wire.Moment{{Session: "s1", Epoch: 1}}); r.Disks == nil {
-		t.Fatal("the copies are of no use")
+		t.Fatal("got no resumable copy, want one")
 	}
 	said := 0
 	r.must(r.KeepOlder(func() { said++; r.is(dir, old, "when it is said that there is no room") }))
@@ -134,7 +136,7 @@ func TestNoRoomForOlderCopy(t *testing.T) {
 	r.must(r.Commit(1), r.Freeze(4), r.Sync(), r.Close())
 	r.is(dir, r.now, "without room for older copies")
 	if said != 1 {
-		t.Errorf("that there is no room was said %d times", said)
+		t.Errorf("got %d reports of the lack of space, want 1", said)
 	}
 }
 
@@ -164,7 +166,7 @@ func TestFailedStagingLeavesNoOverlays(t *testing.T) {
 	} {
 		l := newLife(t, (*life).protect, (*life).Close, (*life).resume)
 		if stage(l) == nil {
-			t.Errorf("%s: got no error", name)
+			t.Errorf("%s: got no error, want one", name)
 		}
 		l.wantExists(false, "vda.raw.later", "vdb.raw.later")
 		l.wantBootable()

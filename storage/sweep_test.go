@@ -108,7 +108,7 @@ func sweepLast(t *testing.T, root string, steps []step, wasBootable bool) bool {
 		}
 		unaffected := readOnly.MatchString(o.failed) && slices.Equal(o.changes, usual.changes) && o.bootable == usual.bootable
 		if o.err == nil && !unaffected && !optional.MatchString(o.failed) {
-			t.Errorf("%s: got no error after a failure of call %d, %q", s.name, failing, o.failed)
+			t.Errorf("%s: got no error after a failure of call %d, %q, want one", s.name, failing, o.failed)
 		}
 		lost, reported := wasBootable && usual.bootable && !o.bootable, o.broken || errors.Is(o.err, ErrBroken)
 		if lost && !reported {

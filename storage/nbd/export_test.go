@@ -30,22 +30,22 @@ func TestExports(t *testing.T) {
 	check.Must(t, err)
 	got := make([]byte, 5)
 	if err := c.Read(got, 3579); err != nil || string(got) != "23456" || c.Read(got, 3580) == nil {
-		t.Errorf("the end of the disk: %q, %v", got, err)
+		t.Errorf("got %q (%v) at the end of the disk, want 23456 and no read beyond it", got, err)
 	}
 	c, err = openExport(t, "vdb", "since")
 	check.Must(t, err)
 	var dirty []uint64
 	check.Must(t, c.Dirty(func(offset, length uint64) error { dirty = append(dirty, offset, length); return nil }))
 	if !slices.Equal(dirty, []uint64{1024, 1024, 3072, 512}) {
-		t.Errorf("dirty: %v", dirty)
+		t.Errorf("got the dirty ranges %v, want [1024 1024 3072 512]", dirty)
 	}
 	if _, err := openExport(t, "vdc", ""); err == nil {
-		t.Error("a disk that is not there was opened")
+		t.Error("got no error for an unknown export, want one")
 	}
 	c, err = openExport(t, "vda", "")
 	check.Must(t, err)
 	if c.Read(got, 0) == nil {
-		t.Error("a read that failed was answered with data")
+		t.Error("got data from a failed read, want an error")
 	}
 }
 

@@ -41,7 +41,7 @@ func TestTopFailsUnlessItIsComplete(t *testing.T) {
 	withBitmap.contexts[1] = bitmaps + "a"
 	for name, c := range map[string]*Client{"a server that ends": longer, "another context": withBitmap} {
 		if err := c.Top(func() {}, func(_, _ uint64) error { return nil }); err == nil {
-			t.Errorf("got no error with %s", name)
+			t.Errorf("got no error with %s, want one", name)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func TestOpenLayeredNeedsTheDepth(t *testing.T) {
 		ours, theirs := pair(t)
 		go func() { _ = ServeExports(ours, exports()) }() // It ends with the connection.
 		if _, err := OpenLayered(theirs, name); err == nil {
-			t.Errorf("got no error for export %s of a server that reports no depths", name)
+			t.Errorf("got no error for export %s of a server that reports no depths, want one", name)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func TestParkLeavesNothingToCopy(t *testing.T) {
 	check.Must(t, mirror.SetSpeed(d.ctx, d.qemu, 1<<30))
 	check.Must(t, mirror.Park(d.ctx, d.qemu))
 	if got := d.received.Load(); got != busyDiskData {
-		t.Errorf("the server has %d bytes of %d", got, busyDiskData)
+		t.Errorf("got %d bytes on the server, want %d", got, busyDiskData)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestQEMUSurvivesTheEndOfAMirror(t *testing.T) {
 		d := newBusyDisk(t, false)
 		d.startWrites()
 		if p := d.progress(); p.Jobs != 1 || p.Synced {
-			t.Fatalf("the job is not copying: %+v", p)
+			t.Fatalf("got %+v, want one job that is still copying", p)
 		}
 		d.stop()
 	})

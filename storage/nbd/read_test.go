@@ -67,7 +67,7 @@ func TestUnexpectedRequestEndsTheMirror(t *testing.T) {
 		_, client, ended := serve(t, &disk{b: make([]byte, c.size)})
 		send(t, client, c.request)
 		if err := check.Receive(t, ended, "the server ends after "+name); err == nil {
-			t.Errorf("got no error after %s", name)
+			t.Errorf("got no error after %s, want one", name)
 		}
 	}
 }

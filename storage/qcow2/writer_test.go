@@ -47,7 +47,7 @@ func TestImage(t *testing.T) {
 	}
 	check.Must(t, w.Write(size/Cluster, []byte("last")))
 	if w.Write(7, nil) == nil || w.Write(size/Cluster+1, nil) == nil {
-		t.Error("a cluster out of order was taken")
+		t.Error("got no error for a cluster out of order, want one")
 	}
 	check.Must(t, w.Close())
 
@@ -56,16 +56,16 @@ func TestImage(t *testing.T) {
 	}
 	for i := uint64(2); i < many+2; i++ {
 		if got := f.u64(f.entry(i) &^ copied); got != i {
-			t.Fatalf("cluster %d has the data of %d", i, got)
+			t.Fatalf("cluster %d: got the data of cluster %d, want its own", i, got)
 		}
 	}
 	for i := range uint64(len(f)) + 1 {
 		count := be.Uint16(f.bytes(f.u64(f.u64(48)+i/32768*8)+i%32768*2, 2))
 		if _, used := f[i]; used != (count == 1) {
-			t.Fatalf("cluster %d of %d in the file is counted %d times", i, len(f), count)
+			t.Fatalf("cluster %d of %d: got the reference count %d, want 1 exactly if it is used", i, len(f), count)
 		}
 	}
 	if name := f.bytes(f.u64(8), uint64(be.Uint32(f.bytes(16, 4)))); string(name) != "../last/vda.qcow2" {
-		t.Errorf("the backing file is %q", name)
+		t.Errorf("got the backing file %q, want ../last/vda.qcow2", name)
 	}
 }

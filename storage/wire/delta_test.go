@@ -143,7 +143,8 @@ func TestCompactIsNegotiated(t *testing.T) {
 		check.Must(t, err)
 		sent := int(l.sender.Sent() - before)
 		if small := sent < c.Pages.Bytes()/50; small != offered || !offered && sent < c.Pages.Bytes() {
-			t.Errorf("offered %v: sent %d bytes for %d bytes of pages", offered, sent, c.Pages.Bytes())
+			t.Errorf("offered = %v: got %d bytes for %d bytes of pages, want less than 2%% only if deltas were offered",
+				offered, sent, c.Pages.Bytes())
 		}
 		if c.Bytes() != sent {
 			t.Errorf("offered %v: Bytes returned %d, want %d", offered, c.Bytes(), sent)
@@ -191,7 +192,7 @@ func FuzzExpandPages(f *testing.F) {
 			t.Errorf("got %v, want ErrCorrupt or no error", err)
 		}
 		if uint64(len(out)) > records*(recordSize+PageSize) {
-			t.Errorf("got %d bytes from %d records", len(out), records)
+			t.Errorf("got %d bytes from %d records, want at most a page for each", len(out), records)
 		}
 	})
 }

@@ -12,7 +12,8 @@ func TestPackedFirmware(t *testing.T) {
 		packed, err := f.Pack()
 		got, unpackErr := packed.Unpack()
 		if err != nil || unpackErr != nil || !reflect.DeepEqual(got, f) || len(packed) > 8<<10 {
-			t.Errorf("got other content or %d bytes (%v, %v)", len(packed), err, unpackErr)
+			t.Errorf("got other content or %d bytes (%v, %v), want the same content in at most 8 KiB",
+				len(packed), err, unpackErr)
 		}
 	}
 	noise := make([]byte, 1<<20)

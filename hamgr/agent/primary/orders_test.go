@@ -53,7 +53,7 @@ func TestMoveIsHiddenUntilThePortForwards(t *testing.T) {
 		waiting := j.Order()
 		j.Update(core.State{}, o)
 		if waiting.Moving || j.Order() != waiting {
-			t.Errorf("got the orders %+v and %+v while the port is blocked", waiting, j.Order())
+			t.Errorf("got the orders %+v and %+v while the port is blocked, want one that hides the move", waiting, j.Order())
 		}
 		if status, alarm := j.Stats().BlockedPort, j.backupNetworkProblem("h2"); !strings.Contains(status, "h2") || alarm != "" {
 			t.Errorf("got the status %q and the alarm %q, want only a status", status, alarm)
@@ -96,7 +96,7 @@ func TestWithdrawnMoveIsNotApproved(t *testing.T) {
 		o.Moving = false
 		j.Update(core.State{}, o)
 		if pending, _ := j.orders.pendingMove(); pending != nil {
-			t.Errorf("got the request %+v after its withdrawal", pending)
+			t.Errorf("got the request %+v after its withdrawal, want none", pending)
 		}
 		j.orders.approveMove(request)
 		simulate(time.Hour)

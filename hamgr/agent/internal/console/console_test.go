@@ -50,7 +50,7 @@ func TestOpenConsolesAreLimited(t *testing.T) {
 		}
 		guest, _, err := start(t, &s, false)
 		if err == nil {
-			t.Fatalf("more than %d consoles were opened", maxOpen)
+			t.Fatalf("got no error for console %d, want a refusal", maxOpen+1)
 		}
 		if _, err := guest.Write([]byte("x")); !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("got %v, want the refused device to be closed", err)
@@ -76,7 +76,7 @@ func TestDisplayLosesNothing(t *testing.T) {
 			synctest.Wait()
 			part, err := s.Exchange(t.Context(), "g1", q)
 			if got = append(got, part...); err != nil || len(part) > 2*maxBuffered {
-				t.Fatalf("got %d bytes at once and error %v", len(part), err)
+				t.Fatalf("got %d bytes at once and error %v, want at most %d bytes and no error", len(part), err, 2*maxBuffered)
 			}
 		}
 		if !bytes.Equal(got, want) {

@@ -51,7 +51,7 @@ func TestInputWaitsDuringAPause(t *testing.T) {
 				t.Errorf("%s: got error %v after %v, want a wait of %v", name, err, took, c.want)
 			}
 			if state := s.open.Running()[0].State(); state.hasUnreadInput() {
-				t.Errorf("%s: the next pause would wait for %d writers", name, state.writers)
+				t.Errorf("%s: got unread input and %d writers, want none", name, state.writers)
 			}
 		})
 	}
@@ -98,7 +98,7 @@ func TestStalledViewerDoesNotDelayAPause(t *testing.T) {
 		synctest.Wait()
 		began := time.Now()
 		if s.HoldInput("g1", time.Minute); time.Since(began) > 0 {
-			t.Errorf("the pause was delayed by %v", time.Since(began))
+			t.Errorf("got a pause that was delayed by %v, want no delay", time.Since(began))
 		}
 	})
 }
@@ -125,7 +125,7 @@ func TestMoveDisconnectsOnlyTheGuestsDisplays(t *testing.T) {
 			t.Error("QEMU had no time to release the keys")
 		}
 		if took := check.Receive(t, polled, "the request for output ends"); took > 0 {
-			t.Errorf("the client was woken after %v", took)
+			t.Errorf("got the response after %v, want it immediately", took)
 		}
 		if _, err := guest.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("QEMU got %v, want the end of the connection", err)

@@ -72,12 +72,12 @@ func TestOnlySPICEViewersAreDisconnected(t *testing.T) {
 	}
 	for i, viewer := range []net.Conn{plainViewer, secureViewer, plainViewer6, secureViewer4, localViewer} {
 		if isConnected(viewer) {
-			t.Errorf("viewer %d is still connected", i)
+			t.Errorf("got viewer %d connected, want it disconnected", i)
 		}
 	}
 	for i, other := range []net.Conn{vncViewer, serialPort, monitor} {
 		if !isConnected(other) {
-			t.Errorf("connection %d was shut down", i)
+			t.Errorf("got connection %d shut down, want it open", i)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func TestSocketPairOfLibvirtIsAViewer(t *testing.T) {
 			t.Errorf("got %v for a socket of type %d, want %v", got, kind, want)
 		}
 		if isViewer(pair[0], nil, os.Getppid(), os.Getpid()) {
-			t.Errorf("hamgr's own socket pair of type %d counts as a viewer", kind)
+			t.Errorf("got isViewer = true for hamgr's own socket pair of type %d, want false", kind)
 		}
 		unix.Close(pair[0])
 		unix.Close(pair[1])

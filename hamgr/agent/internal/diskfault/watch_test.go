@@ -227,7 +227,8 @@ func TestPauseWithoutAnEventIsCalledFullOnlyIfItIs(t *testing.T) {
 			h.health = map[string]core.Health{"/ssd/b": health}
 			got, full := h.watch(t, vda, sda).ExplainPause()
 			if full != wantFull || strings.Contains(got, "full") != wantFull || !strings.Contains(got, "sda") {
-				t.Errorf("got %q and %v for a disk sda that is %s", got, full, health)
+				t.Errorf("got %q and %v for a disk sda that is %s, want the disk's name and full = %t",
+					got, full, health, wantFull)
 			}
 		})
 	}

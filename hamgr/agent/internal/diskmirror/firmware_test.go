@@ -13,9 +13,9 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TestTPMIsOfTheEpoch: what a guest's TPM has kept before its output of an epoch was cut is among the epoch's writes, once. That holds also if the
-// new file is as old and as long as the last one, and has the inode of one before.
-func TestTPMIsOfTheEpoch(t *testing.T) {
+// TestTPMStateIsSentWithItsEpoch checks that an epoch contains the TPM state from before its end, once. A change must
+// be noticed even if the new file has the same time and size as the last one, and reuses an earlier inode.
+func TestTPMStateIsSentWithItsEpoch(t *testing.T) {
 	path, old := filepath.Join(t.TempDir(), "tpm2-00.permall"), time.Unix(1, 0)
 	replace := func(text string) {
 		t.Helper()
@@ -27,7 +27,7 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 	d.tpm = findTPM([]image.Disk{{Target: "vda"}, {Target: image.TPMTarget, Image: image.Image{Path: path}}})
 	defer d.tpm.close()
 	if _, err := d.EndEpoch(); err == nil {
-		t.Error("a TPM without a state is taken for one")
+		t.Error("got no error for a TPM without a state file, want one")
 	}
 	disk := make([]byte, wire.FileDisk)
 	for n := range 50 {
@@ -42,7 +42,7 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 		}
 		changed := n%3 > 0 || n == 0
 		if has := count > 0; has != changed {
-			t.Fatalf("epoch %d: changed %v, and sent %v", n, changed, has)
+			t.Fatalf("epoch %d: got sent = %t, want %t", n, has, changed)
 		}
 		if !changed {
 			continue
@@ -53,12 +53,12 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 		}
 		for _, w := range writes {
 			if clear(disk[w.Offset:][:w.Length]); w.Disk != 1 {
-				t.Fatalf("the state was written to disk %d", w.Disk)
+				t.Fatalf("got a write to disk %d, want disk 1", w.Disk)
 			}
 			copy(disk[w.Offset:], w.Data)
 		}
 		if got, err := wire.ReadFile(bytes.NewReader(disk)); err != nil || string(got) != fmt.Sprintf("state %02d", n) {
-			t.Fatalf("epoch %d has %q, %v", n, got, err)
+			t.Fatalf("epoch %d: got %q (%v), want \"state %02[1]d\"", n, got, err)
 		}
 	}
 	if err := os.Remove(path); err != nil {
@@ -69,8 +69,9 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 	}
 }
 
-// TestOlderBackup: one that would drop what is no disk is refused.
-func TestOlderBackup(t *testing.T) {
+// TestOldBackupHostIsRefusedForFirmware checks that no session starts with a backup host that would drop the NVRAM and
+// the TPM state.
+func TestOldBackupHostIsRefusedForFirmware(t *testing.T) {
 	s := Session{}
 	s.Volumes = []image.Disk{{Target: "vda"}}
 	if err := s.backupTakesFirmware(); err != nil {
@@ -78,9 +79,9 @@ func TestOlderBackup(t *testing.T) {
 	}
 	s.Volumes = append(s.Volumes, image.Disk{Target: image.NVRAMTarget})
 	if s.backupTakesFirmware() == nil {
-		t.Error("the firmware's variables would be dropped")
+		t.Error("got no error for a backup host that would drop the firmware state, want one")
 	}
 	if s.Accepted.Beside = true; s.backupTakesFirmware() != nil {
-		t.Error("a backup that knows them is refused")
+		t.Error("got an error for a backup host that supports firmware state, want none")
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TestCopyWhileTheGuestWrites: whenever the guest writes to a part of a disk that is being read for the backup, the backup
-// ends up with what the disk has.
+// TestCopyWhileTheGuestWrites checks that the replica equals the disk, whenever the guest writes to a range that is
+// being copied.
 func TestCopyWhileTheGuestWrites(t *testing.T) {
 	const size, step = 64, 16
 	rapid.Check(t, func(rt *rapid.T) {
@@ -66,19 +66,19 @@ func apply(disks [][]byte, w wire.DiskWrite) {
 	copy(b, w.Data)
 }
 
-// TestCopyEndsWithTheSession: neither a disk that cannot be read nor a backup that takes nothing keeps it waiting.
+// TestCopyEndsWithTheSession checks that a copy returns after a failed read, and when a session with a full queue ends.
 func TestCopyEndsWithTheSession(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	q := newQueue(ctx, func(error) {})
 	broken := errors.New("broken")
 	if err := q.copy(&piece{data: make([]byte, 1)}, func([]byte, uint64) error { return broken }); !errors.Is(err, broken) || q.reading != nil {
-		t.Errorf("%v, reading %v", err, q.reading)
+		t.Errorf("got %v with the piece %v, want the read error and no piece", err, q.reading)
 	}
 	if err := q.put(wire.DiskWrite{Length: maxQueued, Data: make([]byte, maxQueued)}); err != nil {
 		t.Fatal(err)
 	}
 	err := q.copy(&piece{data: make([]byte, 1)}, func([]byte, uint64) error { cancel(); return nil })
 	if !errors.Is(err, context.Canceled) || q.reading != nil {
-		t.Errorf("%v, reading %v", err, q.reading)
+		t.Errorf("got %v with the piece %v, want a cancellation and no piece", err, q.reading)
 	}
 }

@@ -109,7 +109,8 @@ func TestEpochsFollowTheBackupHostsDisk(t *testing.T) {
 				q.committed(epoch)
 				took := time.Since(began)
 				if previous+took > pacing.MaxDelay {
-					t.Fatalf("%d B/s: got commits of %v and %v in epoch %d", rate, previous, took, epoch)
+					t.Fatalf("%d B/s: got commits of %v and %v in epoch %d, want at most %v together",
+						rate, previous, took, epoch, pacing.MaxDelay)
 				}
 				previous = took
 			}

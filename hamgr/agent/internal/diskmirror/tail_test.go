@@ -8,12 +8,13 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestTail: it has the writes after the last commit, unless the guest has made one that is not in it.
+// TestTail checks that the tail contains the writes since the last commit, and counts as incomplete after a refused
+// write.
 func TestTail(t *testing.T) {
 	q := newQueue(t.Context(), func(error) {})
 	for epoch := range uint64(4) {
 		if _, _, ok := q.uncommitted(); ok {
-			t.Fatal("a replica without a commit counts")
+			t.Fatal("got a complete tail before the first commit, want an incomplete one")
 		}
 		check.Must(t, q.put(wire.DiskWrite{Offset: epoch + 1}))
 		_, err := q.endEpoch()
@@ -21,7 +22,8 @@ func TestTail(t *testing.T) {
 	}
 	q.committed(2)
 	if since, writes, ok := q.uncommitted(); !ok || since != 2 || len(writes) != 2 || writes[0].Offset != 3 {
-		t.Errorf("since %d: %v, %v", since, writes, ok)
+		t.Errorf("got the writes since epoch %d: %v (complete: %v), want 2 writes since epoch 2, from offset 3",
+			since, writes, ok)
 	}
 	flushed := make(chan error, 1)
 	go func() { flushed <- q.flush(t.Context()) }()
@@ -36,6 +38,6 @@ func TestTail(t *testing.T) {
 		t.Error(err)
 	}
 	if _, _, ok := q.uncommitted(); ok {
-		t.Error("a write was refused, and the tail counts")
+		t.Error("got a complete tail after a refused write, want an incomplete one")
 	}
 }

@@ -28,7 +28,7 @@ func TestDiscardZeroesWholeClusters(t *testing.T) {
 		var to nbd.Discarder = lenientTarget{&target{queue: q, cluster: c.cluster, size: 9216}}
 		check.Must(t, to.Discard(c.offset, c.length))
 		if got := q.open().writes; !reflect.DeepEqual(got, c.want) {
-			t.Errorf("%+v: got %v", c, got)
+			t.Errorf("%+v: got %v, want %v", c, got, c.want)
 		}
 	}
 }
@@ -48,15 +48,16 @@ func TestRefusedWriteEndsTheCommits(t *testing.T) {
 			t.Errorf("%s: QEMU is told %v", name, err)
 		}
 		if _, err := q.endEpoch(); err == nil {
-			t.Errorf("%s: an epoch ended without the write", name)
+			t.Errorf("%s: got no error from endEpoch, want one for the refused write", name)
 		}
 		if _, _, complete := q.uncommitted(); complete {
-			t.Errorf("%s: the last writes count as complete", name)
+			t.Errorf("%s: got complete last writes, want incomplete ones", name)
 		}
 	}
 }
 
-// TestFirstCopyWithoutZeroes: QEMU sends all of a thin volume, and the backup has room for what is in use. A guest's own writes stay as they are.
+// TestFirstCopyWithoutZeroes checks that zeroes become holes during the initial sync, because QEMU sends all of a thin
+// volume. Later writes are passed on unchanged.
 func TestFirstCopyWithoutZeroes(t *testing.T) {
 	const block = wire.SumBlock
 	q := newQueue(t.Context(), func(error) {})
@@ -68,11 +69,12 @@ func TestFirstCopyWithoutZeroes(t *testing.T) {
 	}
 	_, writes, err := q.take()
 	if err != nil || len(writes) != 3 {
-		t.Fatalf("%d writes, %v", len(writes), err)
+		t.Fatalf("got %d writes (%v), want 3", len(writes), err)
 	}
 	for i, want := range []wire.DiskWrite{{Offset: block, Length: block}, {Offset: 2 * block, Length: 2 * block, Data: data[block : 3*block]}, {Offset: 4 * block, Length: block + 512}} {
 		if got := writes[i]; got.Offset != want.Offset || got.Length != want.Length || !bytes.Equal(got.Data, want.Data) {
-			t.Errorf("write %d: %d bytes at %d, %d of them sent", i, got.Length, got.Offset, len(got.Data))
+			t.Errorf("write %d: got %d bytes at %d with %d of data, want %d at %d with %d",
+				i, got.Length, got.Offset, len(got.Data), want.Length, want.Offset, len(want.Data))
 		}
 	}
 	if _, err := q.endEpoch(); err != nil {
@@ -82,6 +84,6 @@ func TestFirstCopyWithoutZeroes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, writes, err = q.take(); err != nil || len(writes) != 1 || writes[0].Data == nil {
-		t.Errorf("zeroes that the guest writes: %d writes, %v", len(writes), err)
+		t.Errorf("got %d writes (%v) for the guest's own zeroes, want one with data", len(writes), err)
 	}
 }

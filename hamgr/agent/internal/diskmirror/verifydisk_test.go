@@ -23,7 +23,7 @@ func TestVerificationWaitsLongerForALargerMerge(t *testing.T) {
 				return nil, ctx.Err()
 			})
 			if (err == nil) != waits {
-				t.Errorf("with %d GiB and a merge of ten minutes, the result is %v", allocated>>30, err)
+				t.Errorf("%d GiB and a merge of ten minutes: got %v, want success = %t", allocated>>30, err, waits)
 			}
 		})
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
-// TestWriteback: the cache of an image is written out after a write to that disk, and of no other.
+// TestWriteback checks that only the images which have been written to are written back.
 func TestWriteback(t *testing.T) {
 	disks := []image.Disk{{Image: image.Image{Path: "rbd:a/b"}}}
 	for _, name := range []string{"idle", "busy"} {
@@ -32,6 +32,6 @@ func TestWriteback(t *testing.T) {
 		cancel()
 	})
 	if len(started) != 1 || started[0] != "busy" {
-		t.Errorf("written out: %v", started)
+		t.Errorf("got write-backs of %v, want only the busy disk", started)
 	}
 }

@@ -41,7 +41,7 @@ func TestBackupHostLacksANetwork(t *testing.T) {
 		r.node.Host = func(core.Node) hosts.Host {
 			return hosts.Local(&other{hears: func(q apiv1.BridgeCheck) ([]string, error) {
 				if !q.Backup || len(q.Bridges) != 1 || q.Bridges[0].Network != "lan" {
-					t.Errorf("%s: the host was asked %+v", step.what, q)
+					t.Errorf("%s: got the request %+v, want one for the backup host's network lan", step.what, q)
 				}
 				return step.findings, step.err
 			}})

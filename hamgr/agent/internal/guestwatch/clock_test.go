@@ -16,7 +16,7 @@ import (
 
 // fakeClock is a guest's clock that loses a share of its time to checkpoints. Its agent takes 2 ms to answer.
 type fakeClock struct {
-	ahead   time.Duration // of the host's clock, but for the pauses
+	ahead   time.Duration // the offset from the host's clock, without the pauses
 	pending time.Duration
 	share   float64
 	sets    []time.Duration // by how much the guest's clock was moved
@@ -43,7 +43,7 @@ func (d *fakeClock) set(_ context.Context, ahead time.Duration) error {
 	return d.err
 }
 
-// corrector looks after the clock of d.
+// corrector returns a Clock that corrects d.
 func (d *fakeClock) corrector() *Clock {
 	return &Clock{log: slog.New(slog.NewTextHandler(io.Discard, nil)), began: time.Now(), read: d.read, set: d.set,
 		paused: func() (time.Duration, uint64) { return d.pending, 1 }}
@@ -57,7 +57,7 @@ func (c *Clock) runFor(t *testing.T, d *fakeClock, during time.Duration) {
 	}
 }
 
-// wantNear: a guest's clock is where it is to be, but for what it loses between two steps.
+// wantNear checks that the guest's clock has the wanted offset, apart from the lag between two steps.
 func wantNear(t *testing.T, d *fakeClock, want time.Duration) {
 	t.Helper()
 	most := time.Duration(d.share*float64(minStepInterval+2*clockTick)) + minClockStep + 10*time.Millisecond
@@ -66,7 +66,8 @@ func wantNear(t *testing.T, d *fakeClock, want time.Duration) {
 	}
 }
 
-// TestGuestClock: a guest gets back what its pauses have taken, in small steps forward that are not too many, and keeps a time of its own.
+// TestGuestClock checks that the time lost in pauses is restored by a limited number of small forward steps, and that
+// the guest keeps its own offset.
 func TestGuestClock(t *testing.T) {
 	for name, d := range map[string]*fakeClock{
 		"busy": {share: 0.041}, "very busy": {share: 0.1}, "at the limit": {share: 0.55}, "throttled": {share: 0.95},
@@ -80,11 +81,11 @@ func TestGuestClock(t *testing.T) {
 					wantNear(t, d, want)
 				}
 				if len(d.sets) < 50 || len(d.sets) > max(int(time.Hour/minStepInterval), int(2*d.pending/urgentLag)) {
-					t.Errorf("%d steps", len(d.sets))
+					t.Errorf("got %d steps, want at least 50, and no more than the interval and the lag call for", len(d.sets))
 				}
 				for _, by := range d.sets {
 					if by <= 0 || by >= time.Second {
-						t.Fatalf("a step of %v", by)
+						t.Fatalf("got a step of %v, want one forward by less than a second", by)
 					}
 				}
 			})
@@ -92,8 +93,8 @@ func TestGuestClock(t *testing.T) {
 	}
 }
 
-// TestGuestClockOfOthers: a clock that somebody else sets, or corrects, stays as it was set.
-func TestGuestClockOfOthers(t *testing.T) {
+// TestGuestClockSetByOthers checks that hamgr keeps a time that another program has set or corrected.
+func TestGuestClockSetByOthers(t *testing.T) {
 	for name, by := range map[string]time.Duration{"forward": time.Hour, "a little forward": 300 * time.Millisecond, "back": -time.Hour, "two seconds back": -2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -107,7 +108,7 @@ func TestGuestClockOfOthers(t *testing.T) {
 				wantNear(t, d, want)
 				for _, step := range d.sets[steps:] {
 					if step > time.Second {
-						t.Errorf("a step of %v", step)
+						t.Errorf("got a step of %v, want at most a second", step)
 					}
 				}
 			})
@@ -121,13 +122,14 @@ func TestGuestClockOfOthers(t *testing.T) {
 			d.ahead = d.pending
 			c.round(t.Context())
 		}
-		if len(d.sets) > 1 { // one before that is known
-			t.Errorf("steps: %v", d.sets)
+		if len(d.sets) > 1 { // One step is made before hamgr notices that.
+			t.Errorf("got the steps %v, want at most one", d.sets)
 		}
 	})
 }
 
-// TestGuestClockAfterFailover: a restored guest gets back what the failover has taken, once, and only if its agent answers soon.
+// TestGuestClockAfterFailover checks that the downtime of a failover is corrected once, and only if the guest agent
+// responds soon.
 func TestGuestClockAfterFailover(t *testing.T) {
 	for after, want := range map[time.Duration]time.Duration{0: 0, 5 * time.Second: 0, time.Minute: -700 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
@@ -138,13 +140,14 @@ func TestGuestClockAfterFailover(t *testing.T) {
 			d.err = nil
 			c.runFor(t, d, 2*time.Minute)
 			if wantNear(t, d, want); len(d.sets) > 1 {
-				t.Errorf("steps: %v", d.sets)
+				t.Errorf("got the steps %v, want at most one", d.sets)
 			}
 		})
 	}
 }
 
-// TestGuestClockWithoutAgent: an agent that does not answer is asked ever more seldom. Status says why the clock is not kept.
+// TestGuestClockWithoutAgent checks that requests to an unresponsive agent back off, and that the statistics give the
+// reason.
 func TestGuestClockWithoutAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, asked := &fakeClock{share: 0.041, err: errors.New("it hangs")}, 0
@@ -153,16 +156,16 @@ func TestGuestClockWithoutAgent(t *testing.T) {
 		c.runFor(t, d, time.Hour)
 		var x apiv1.Stats
 		if c.Describe(&x); asked > 40 || x.ClockKept || x.ClockProblem != "it hangs" {
-			t.Errorf("asked %d times; %+v", asked, x)
+			t.Errorf("got %d requests and %+v, want at most 40 and the agent's error", asked, x)
 		}
 		d.err = nil
 		was := d.now()
 		c.runFor(t, d, time.Hour)
 		if lost := was - d.now(); lost > time.Duration(d.share*float64(maxClockRetry+time.Minute)) {
-			t.Errorf("%v lost with an agent", lost)
+			t.Errorf("got a loss of %v, want no more than accrues until the next retry", lost)
 		}
 		if c.Describe(&x); !x.ClockKept || x.ClockProblem != "" {
-			t.Errorf("%+v", x)
+			t.Errorf("got %+v, want a clock that is kept", x)
 		}
 	})
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestHowEnded: where libvirt says that a process has crashed, only one that calls its own end a
-// success has not. Whatever was killed has crashed.
+// TestHowEnded checks that a successful exit status overrules libvirt's report of a crash, and that a killed process
+// counts as crashed.
 func TestHowEnded(t *testing.T) {
 	for script, want := range map[string]protocol.Guest{
 		"exit 0": protocol.Ended, "exit 1": protocol.Crashed, "kill -KILL $$": protocol.Crashed, "kill -ABRT $$": protocol.Crashed,
@@ -31,7 +31,7 @@ func TestHowEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := HowEnded(virt.EndCrash, p); got != protocol.Crashed {
-			t.Errorf("%s: while it lives, %v", script, got)
+			t.Errorf("%s: got %v while the process runs, want Crashed", script, got)
 		}
 		in.Close()
 		check.Receive(t, p.Ended(), "the end of the process")
@@ -39,22 +39,23 @@ func TestHowEnded(t *testing.T) {
 			t.Errorf("%s: %v, want %v", script, got, want)
 		}
 		if got := HowEnded(virt.EndPanic, p); got != protocol.Panicked {
-			t.Errorf("%s: a panic is %v", script, got)
+			t.Errorf("%s: got %v after a panic, want Panicked", script, got)
 		}
 		cmd.Wait()
 		p.Close()
 	}
 	if got := HowEnded(virt.EndCrash, nil); got != protocol.Crashed {
-		t.Errorf("of no process: %v", got)
+		t.Errorf("got %v without a process, want Crashed", got)
 	}
 }
 
-// TestPanicIsForgotten when the guest boots again: a later end of its QEMU is a crash, after which its backup has it.
+// TestPanicIsForgotten checks that a reboot clears a kernel panic, so that a later exit of QEMU counts as a crash and
+// causes a failover.
 func TestPanicIsForgotten(t *testing.T) {
 	panicked, reset, ended := virt.Event{Kind: virt.EventPanicked}, virt.Event{Kind: virt.EventReset}, virt.Event{Kind: virt.EventCrashed, End: virt.EndCrash}
 	for _, c := range []struct {
 		events []virt.Event
-		later  time.Duration // when the last one comes
+		later  time.Duration // the time of the last event
 		want   virt.End
 	}{
 		{[]virt.Event{ended}, 0, virt.EndCrash},
@@ -73,10 +74,10 @@ func TestPanicIsForgotten(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 			if got := l.History().LastEnd(); got != c.want {
-				t.Errorf("%+v: %v", c, got)
+				t.Errorf("%+v: got %v, want %v", c, got, c.want)
 			}
 			if len(l.panics) > 0 {
-				t.Error("a session that begins later would end with an old panic")
+				t.Error("got a queued panic, want none that could end a later session")
 			}
 		})
 	}
@@ -91,14 +92,14 @@ func TestWasRebooting(t *testing.T) {
 			return l.History().RebootFailed()
 		}
 		if ends(virt.EventShutDown) {
-			t.Error("without a reset")
+			t.Error("got a failed reboot without a reset, want none")
 		}
 		l.Record(virt.Event{Kind: virt.EventReset})
 		if !l.History().Rebooting() || !ends(virt.EventShutDown) || ends(virt.EventDestroyed) {
-			t.Error("a moment after a reset")
+			t.Error("got another verdict right after a reset, want a failed reboot only for a shutdown")
 		}
 		if time.Sleep(DestroyDelay); l.History().Rebooting() || ends(virt.EventShutDown) {
-			t.Error("long after a reset")
+			t.Error("got a failed reboot long after a reset, want none")
 		}
 	})
 }

@@ -151,7 +151,7 @@ func TestBlockedReplicaIsReported(t *testing.T) {
 			asked := w.pass(step.lasts, step.change)
 			status, alarm := w.ReplicaProblem(0), w.ReplicaProblem(hostnet.MaxBlocked)
 			if asked != step.asked || strings.Contains(status, listening) != step.status || (alarm != "") != step.alarms {
-				t.Errorf("%s: got %d requests, the status %q and the alarm %q", step.what, asked, status, alarm)
+				t.Errorf("%s: got %d requests, the status %q and the alarm %q, want %+v", step.what, asked, status, alarm, step)
 			}
 		}
 	})
@@ -213,6 +213,6 @@ func TestOwnBlockedPort(t *testing.T) {
 	}
 	w.guest.Phase = core.Off
 	if got := w.OwnProblem(); got != "" {
-		t.Errorf("got %q for a guest that is off", got)
+		t.Errorf("got %q for a guest that is off, want no problem", got)
 	}
 }

@@ -236,7 +236,7 @@ func TestPendingStopExcusesTheProbe(t *testing.T) {
 	o := core.Protection{Order: core.Order{Domain: "g1", Probe: core.Probe{Timeout: time.Second}}}
 	for _, done := range []bool{false, true} {
 		if o.Power = (core.Power{Time: time.Now(), Done: done}); e.Apply(o) == done {
-			t.Errorf("%+v: got excused: %v", o.Power, done)
+			t.Errorf("%+v: got excused = %t, want %t", o.Power, done, !done)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 var errRefused = errors.New("connection refused")
 
-// service is a prober at work with a cluster that is one protection, under a clock of its own.
+// service is a running Prober in simulated time, with a cluster that has one protection.
 type service struct {
 	*Prober
 	mu     sync.Mutex // guards the rest
@@ -28,7 +28,7 @@ type service struct {
 	away   bool // the managers
 }
 
-// startProber starts the prober of a protected guest, once a second, three failures.
+// startProber starts the prober of a protected guest. It probes once a second, and reports three failures in a row.
 func startProber(t *testing.T) *service {
 	s := &service{now: core.Protection{Order: core.Order{Domain: "g1", Probe: core.Probe{URL: "tcp://10.0.0.5:80", Interval: time.Second, Timeout: time.Second, Failures: 3}}, Owner: core.Owner{Primary: "h1", Generation: 7, Phase: core.Protected}}}
 	s.Prober = &Prober{node: "h1",
@@ -66,7 +66,7 @@ func (s *service) set(f func()) {
 	f()
 }
 
-// rounds lets so many intervals pass.
+// rounds lets a number of probe intervals pass.
 func (s *service) rounds(n int) {
 	time.Sleep(time.Duration(n)*time.Second + time.Millisecond)
 	synctest.Wait()
@@ -81,7 +81,7 @@ func (s *service) expect(t *testing.T, tries int, told ...string) {
 	}
 }
 
-// failed is why the managers think that it fails.
+// failed returns the cause of the probe's failure, as the managers have recorded it.
 func (s *service) failed() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +94,7 @@ func TestProbeFailsAndPasses(t *testing.T) {
 		s.rounds(2)
 		s.set(func() { s.answer = errRefused })
 		s.rounds(2)
-		s.set(func() { s.answer = nil }) // two are not three
+		s.set(func() { s.answer = nil }) // Two failures are below the threshold.
 		s.rounds(1)
 		s.set(func() { s.answer = errRefused })
 		s.rounds(2)
@@ -110,8 +110,8 @@ func TestProbeFailsAndPasses(t *testing.T) {
 	})
 }
 
-// TestProbeFromAHostWithoutAWay: a new primary may have no way into the guest's network.
-func TestProbeFromAHostWithoutAWay(t *testing.T) {
+// TestProbeFromAHostWithoutARoute checks the report of a new primary that has never reached the guest's network.
+func TestProbeFromAHostWithoutARoute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startProber(t)
 		s.set(func() { s.answer = errRefused })
@@ -122,7 +122,7 @@ func TestProbeFromAHostWithoutAWay(t *testing.T) {
 	})
 }
 
-// TestProbeOfANewPrimary goes on where the last one was: what is known is not told again.
+// TestProbeOfANewPrimary checks that a new primary does not repeat a result that the cluster already has.
 func TestProbeOfANewPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startProber(t)
@@ -146,8 +146,8 @@ func TestProbeUntilItIsTold(t *testing.T) {
 	})
 }
 
-// TestProbeOnlyWhereTheGuestRuns: not while it is restored, nor another node's, nor without
-// an order to.
+// TestProbeOnlyWhereTheGuestRuns checks that no probe is sent during a restore, for another host's guest, or if none is
+// configured.
 func TestProbeOnlyWhereTheGuestRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startProber(t)
@@ -166,7 +166,7 @@ func TestProbeOnlyWhereTheGuestRuns(t *testing.T) {
 	})
 }
 
-// TestProbeIsChanged: failures of the former probe do not count for the new one.
+// TestProbeIsChanged checks that failures of the previous probe do not count for the new one.
 func TestProbeIsChanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startProber(t)
@@ -180,8 +180,8 @@ func TestProbeIsChanged(t *testing.T) {
 	})
 }
 
-// TestProbeAsksWithinItsTime: the service is a listener whose queue nobody serves.
-func TestProbeAsksWithinItsTime(t *testing.T) {
+// TestProbeTimesOut probes a listener that never accepts its connections.
+func TestProbeTimesOut(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -193,11 +193,12 @@ func TestProbeAsksWithinItsTime(t *testing.T) {
 	}
 	q.URL, q.Timeout = "http://"+l.Addr().String(), 50*time.Millisecond
 	if err := Probe(t.Context(), q); err == nil {
-		t.Error("a web server that says nothing answers")
+		t.Error("got a successful probe of a web server that never responds, want an error")
 	}
 }
 
-// TestProbeResets: only after the time that was ordered, and not while the guest has an excuse or has used up its resets.
+// TestProbeResets checks that a guest is reset only after the configured time, and not while it is excused or has
+// reached its limit of resets.
 func TestProbeResets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, excusedUntil := startProber(t), time.Now().Add(60*time.Second+time.Millisecond)

@@ -53,7 +53,7 @@ func TestAskOthers(t *testing.T) {
 				case host.Name == "h3":
 					return nil, c.h3
 				case host.Name != "h2" || !q.Hear || len(q.Bridges) != 1:
-					t.Errorf("%s was asked %+v", host.Name, q)
+					t.Errorf("got a request to %s: %+v, want h2 to listen on one bridge", host.Name, q)
 				case c.what == "nobody knows":
 					return nil, c.h3
 				}
@@ -62,7 +62,7 @@ func TestAskOthers(t *testing.T) {
 		}
 		confirmed, why := r.testBroadcasts(t.Context(), []virt.NIC{{Tap: "vnet0", Bridge: "br0"}})
 		if confirmed != c.confirmed || !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
-			t.Errorf("%s: %v, %q", c.what, confirmed, why)
+			t.Errorf("%s: got %v and %q, want %v and %q", c.what, confirmed, why, c.confirmed, c.want)
 		}
 	}
 }
@@ -88,7 +88,8 @@ func TestFailedCheckRaisesDoubtButNoAlarm(t *testing.T) {
 	before := r.Doubt()
 	_, err = r.checkReach(t.Context(), new(reachWatch), 1)
 	if before != "" || r.Doubt() == "" || r.Problem() != "" {
-		t.Errorf("got the doubts %q and %q, and the problem %q, after: %v", before, r.Doubt(), r.Problem(), err)
+		t.Errorf("got the doubts %q and %q and the problem %q after %v, want only the second doubt",
+			before, r.Doubt(), r.Problem(), err)
 	}
 }
 

@@ -37,7 +37,7 @@ func TestKernel(t *testing.T) {
 			t.Errorf("%v: got %q, want %q", c.files, got, c.want)
 		}
 		if c.want == "kernel" && len(Kernel(root, false)) > 0 {
-			t.Errorf("%v: got a warning without KVM", c.files)
+			t.Errorf("%v: got a warning without KVM, want none", c.files)
 		}
 	}
 	if rows := Kernel(fstest.MapFS{swapsFile + "/a-directory": {}}, false); len(rows) != 1 || !rows[0].Unknown {

@@ -15,6 +15,6 @@ func TestPoolThatDoesNotRespond(t *testing.T) {
 	}
 	cancel()
 	if err := checkSpace(ctx, dir, "", disks); err == nil || err.Error() != dir+" does not respond" {
-		t.Errorf("got %v after the time limit", err)
+		t.Errorf("got %v after the time limit, want that the pool does not respond", err)
 	}
 }

@@ -35,7 +35,7 @@ func TestOtherHostsDiskIsNoOrphan(t *testing.T) {
 			other := b.neighbour(id[0], id[1])
 			other.wantOrphans()
 			if got := ForNewCopy(t.Context(), other.Node, guest, inSSD); len(got) > 0 {
-				t.Errorf("the other host puts the replica into the same directory, %s", got["vda"])
+				t.Errorf("got %s for the other host's replica, want no pool", got["vda"])
 			}
 			other.wantRefused(reason)
 		})

@@ -45,7 +45,7 @@ func TestOnlyAnOrderBootsFromACopy(t *testing.T) {
 		order := c.edit(change)
 		r, err := c.loadCopy(order)
 		if (r != nil) != (name == "") || err != nil || bootsFromCopy(order, "h2") != (name == "") {
-			t.Errorf("%q: got the replica %v and %v", name, r, err)
+			t.Errorf("%q: got the replica %v and %v, want a replica only for the unchanged order", name, r, err)
 		}
 		if r != nil {
 			must(t, r.disks.Close())
@@ -73,7 +73,8 @@ func TestCopyThatCannotBeBootedEndsTheFailover(t *testing.T) {
 		damage(c, dir)
 		s := &slot{host: c.Host, name: "g1"}
 		if s.load(c.guest()); s.finished.Load() != c.guest().Generation || s.state != empty {
-			t.Errorf("%s: got the state %d, and generation %d finished", name, s.state, s.finished.Load())
+			t.Errorf("%s: got the state %d, and generation %d finished, want an empty slot that has finished the order",
+				name, s.state, s.finished.Load())
 		}
 	}
 }

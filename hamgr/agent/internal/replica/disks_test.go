@@ -52,7 +52,8 @@ func TestNewCopyRecordsItsClusterAndPool(t *testing.T) {
 	cluster, clusterErr := storage.ClusterOf(r.diskDir())
 	name, err := storage.PoolName(r.diskDir(), "vda")
 	if cluster != "ours" || name != "ssd" || r.disks.Pools()["vda"] != pool {
-		t.Errorf("got the cluster %q (%v) and the pool %q (%v) at %v", cluster, clusterErr, name, err, r.disks.Pools())
+		t.Errorf("got the cluster %q (%v) and the pool %q (%v) at %v, want ours and ssd",
+			cluster, clusterErr, name, err, r.disks.Pools())
 	}
 }
 
@@ -80,7 +81,7 @@ func TestSessionIsRefusedWhileItsCopiesAreInDoubt(t *testing.T) {
 		hello := c.nextHello()
 		must(t, prepare(c.node.Disks().CopyDir(g1, hello.Generation)))
 		if d, _, err := c.openCopy(hello); err == nil {
-			t.Errorf("%s: got a new copy (%v)", name, d.Close())
+			t.Errorf("%s: got a new copy (%v), want an error", name, d.Close())
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestFailoverHistory(t *testing.T) {
 		return list
 	}
 	if list := of("web1"); len(list) != 0 {
-		t.Errorf("%+v", list)
+		t.Errorf("got %+v, want no failovers", list)
 	}
 	s := &New(n, nil).history
 	for n := range uint64(failoversKept + 1) {
@@ -55,11 +55,11 @@ func TestFailoverHistory(t *testing.T) {
 		must(t, s.add(apiv1.Failover{Domain: domain, Generation: n}))
 	}
 	if list := of("db1"); len(list) != failoversKept/2 || list[0].Generation != 2 {
-		t.Errorf("%d are kept: %+v", len(list), list[0])
+		t.Errorf("got %d failovers from %+v on, want %d from generation 2", len(list), list[0], failoversKept/2)
 	}
 	must(t, os.WriteFile(string(s.Record), []byte("[{"), 0o600))
 	must(t, s.add(apiv1.Failover{Domain: "web1", Generation: 9}))
 	if list := of("web1"); len(list) != 1 || list[0].Generation != 9 {
-		t.Errorf("%+v", list)
+		t.Errorf("got %+v, want only generation 9", list)
 	}
 }

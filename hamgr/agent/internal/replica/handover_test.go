@@ -105,7 +105,7 @@ func TestChangedCopyIsNotDemoted(t *testing.T) {
 	path := h.Images["vda"].Path
 	must(t, os.Chtimes(path, time.Time{}, time.Unix(1, 1)))
 	if err := newReplica(c.Host, wire.Hello{Domain: "g1", UUID: "u", Disks: vda(64, 1)}).demotePrevious(&h); err == nil {
-		t.Error("got no error")
+		t.Error("got no error from the demotion of a changed copy, want one")
 	}
 	wantRole(t, storage.Inspect(filepath.Dir(path)), storage.RolePrimary)
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// managers record what they are told.
+// managers record the commands that they receive.
 type managers struct{ told []core.Kind }
 
 func (m *managers) State() core.State                { return core.State{} }
@@ -56,7 +56,8 @@ func TestFailedRestoreIsReportedWhileStopping(t *testing.T) {
 	check.Until(t, "the guest is given back", func() bool { return c.guest().Primary == "h1" })
 }
 
-// newerPrimary speaks version 2, and gets its answer although it sends more than the backup reads of it.
+// newerPrimary connects with version 2 of the protocol. It must receive the refusal, although the backup host does not
+// read its whole message.
 func newerPrimary(t *testing.T, h1 *transport.Endpoint, backup string) {
 	t.Helper()
 	conn, err := h1.Dial(t.Context(), transport.Checkpoint, backup)
@@ -67,15 +68,16 @@ func newerPrimary(t *testing.T, h1 *transport.Endpoint, backup string) {
 	}
 	header := make([]byte, 16)
 	if _, err := io.ReadFull(conn, header); err != nil || header[1] != byte(wire.TypeRefuse) {
-		t.Fatalf("answer %x, %v", header, err)
+		t.Fatalf("got the header %x (%v), want a refusal", header, err)
 	}
 	var refused wire.RefusedError
 	if err := json.NewDecoder(conn).Decode(&refused); err != nil || refused.Code != wire.CodeVersion {
-		t.Errorf("%v, %v", &refused, err)
+		t.Errorf("got %v (%v), want a refusal of the version", &refused, err)
 	}
 }
 
-// TestRejected: a node can have its own guests protected here, and no others, and only if both speak the same version.
+// TestRejected checks that a host accepts a session only from the guest's primary, and only in its own protocol
+// version.
 func TestRejected(t *testing.T) {
 	authority, err := identity.NewAuthority("test")
 	must(t, err)
@@ -96,7 +98,7 @@ func TestRejected(t *testing.T) {
 		check.Receive(t, served, "the server ends")
 		for _, reason := range []string{"it identifies itself as h3", "upgrade hamgr on the host of the backup"} {
 			if !regexp.MustCompile(`"rejected checkpoint connection" .*node=h1 .*` + reason).MatchString(log.String()) {
-				t.Errorf("the log should say %q:\n%s", reason, &log)
+				t.Errorf("got the log\n%s\nwant the reason %q", &log, reason)
 			}
 		}
 	}()
@@ -108,14 +110,15 @@ func TestRejected(t *testing.T) {
 		_, err = s.Hello(t.Context(), wire.Hello{Domain: "g1", Primary: primary, Generation: 1})
 		var refused *wire.RefusedError // there is no such protection
 		if errors.As(err, &refused) != answered {
-			t.Errorf("as %s: %v", primary, err)
+			t.Errorf("as %s: got %v, want a refusal = %t", primary, err, answered)
 		}
 		s.Close()
 	}
 }
 
-// TestMovesFromItsPrimary: only the host that sends the disks of a guest, as its primary, can send the rest of it.
-func TestMovesFromItsPrimary(t *testing.T) {
+// TestOnlyThePrimaryMayMigrateAGuest checks that a live migration is accepted only from the host that replicates the
+// guest's disks.
+func TestOnlyThePrimaryMayMigrateAGuest(t *testing.T) {
 	b := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{}), nil)
 	for name, boot := range map[string]bool{"g1": true, "g2": false} {
 		enlist(newReplica(b, wire.Hello{Domain: name, Primary: "h1", Generation: 4, Boot: boot}))
@@ -130,7 +133,7 @@ func TestMovesFromItsPrimary(t *testing.T) {
 	} {
 		g, err := b.borrowForMove(node.MoveRequest{Domain: c.domain, Generation: c.generation}, c.from)
 		if (g != nil) != c.want || (err == nil) != c.want {
-			t.Errorf("%+v: %v, %v", c, g != nil, err)
+			t.Errorf("%+v: got a replica = %t (%v), want %t", c, g != nil, err, c.want)
 		}
 	}
 }

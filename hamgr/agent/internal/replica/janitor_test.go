@@ -28,7 +28,7 @@ func TestLostGuestGetsAJanitorWithoutCopies(t *testing.T) {
 		c.state.Protections[p.Domain] = p
 		c.round()
 		if _, got := c.janitors.Load(guestOf(p)); got != want {
-			t.Errorf("got a janitor = %t for a guest that is %s", got, phase)
+			t.Errorf("got a janitor = %t for a guest that is %s, want %t", got, phase, want)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func TestPortsOfALiveMigration(t *testing.T) {
 	for _, d := range []*standby.Standby{nil, {NICs: []virt.NIC{{Tap: "tap0"}}}, nil} {
 		r.arrival.domain = d
 		if why, err := backup.PreparePorts(t.Context(), "g1", c.hello.Generation, nil); err != nil || (why == "") != (d == nil) {
-			t.Errorf("got %q (%v) with the destination %v", why, err, d)
+			t.Errorf("got %q (%v) with the destination %v, want a blocked port only if there is a destination", why, err, d)
 		}
 	}
 }

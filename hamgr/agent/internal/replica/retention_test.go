@@ -84,7 +84,7 @@ func TestOnlyAnUnfinishedReplicaIsSupersededWithoutAsking(t *testing.T) {
 		}
 		c.apply(core.Command{Kind: core.Unprotect})
 		if got := s.superseded(); got != unfinished {
-			t.Errorf("got superseded = %t for a replica with unfinished = %t", got, unfinished)
+			t.Errorf("got superseded = %t, want %t", got, unfinished)
 		}
 	}
 }
@@ -228,7 +228,7 @@ func TestSafetyNewClusterFindsTheNewestDisks(t *testing.T) {
 			c.failOverToH1()
 			c.protectAgain(history)
 			if got, err := c.node.RestoredDisks(c.guest()); got != "" {
-				t.Errorf("got %s (%v) as the guest's newest disks, although it runs elsewhere", got, err)
+				t.Errorf("got %s (%v) as the guest's newest disks, although it runs elsewhere, want none", got, err)
 			}
 			want := c.failOverHere(c.replicate("c"))
 			if got, err := c.node.RestoredDisks(c.guest()); got != want {

@@ -170,7 +170,8 @@ func TestFailoverWaitsForThePool(t *testing.T) {
 			s.load(order)
 			defer s.discard()
 			if (s.replica != nil) != returns || c.TakeOver(order) != returns {
-				t.Errorf("got the replica %v, and a failover that continues: %t", s.replica, c.TakeOver(order))
+				t.Errorf("got the replica %v, and a failover that continues: %t, want both = %t",
+					s.replica, c.TakeOver(order), returns)
 			}
 			if !returns {
 				c.wantEvent(core.Trouble, "h2 cannot boot it from its copy: "+dir)

@@ -104,7 +104,7 @@ func TestRefusedSnapshotLeavesNothingOpen(t *testing.T) {
 		c := offSite(t)
 		refuse(c)
 		if _, err := c.Snapshot(c.guest()); err == nil {
-			t.Errorf("%s: got a snapshot", name)
+			t.Errorf("%s: got a snapshot, want an error", name)
 		}
 		check.Until(t, "the files are closed", func() bool { return c.openFiles() == 0 })
 	}

@@ -230,7 +230,7 @@ func TestStaleReplicaIsDeletedOnlyIfThatHelps(t *testing.T) {
 		c.openSession("b", vda(64, allocated))
 		wantExists(t, want, r.diskDir())
 		if got := c.guest().Spare; (got.Node == "h2") != want {
-			t.Errorf("got the stale replica %+v beside a copy of %d units", got, allocated)
+			t.Errorf("got the stale replica %+v beside a copy of %d units, want it on h2 = %t", got, allocated, want)
 		}
 	}
 }
@@ -270,7 +270,7 @@ func TestBootableCopiesGoOldestFirst(t *testing.T) {
 			wantExists(t, false, dirs[:2-test.left]...)
 			wantExists(t, true, dirs[2-test.left:]...)
 			if (len(told) > 0) != (test.left == 0) {
-				t.Errorf("got the commands %+v with %d copies left", told, test.left)
+				t.Errorf("got the commands %+v with %d copies left, want commands only if none is left", told, test.left)
 			}
 		})
 	}

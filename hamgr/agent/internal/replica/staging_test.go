@@ -66,7 +66,7 @@ func TestResyncWaitsForThePreviousMerge(t *testing.T) {
 				return nil
 			})
 			if (err != nil) != c.refused || c.calls != 0 && calls != c.calls {
-				t.Errorf("%s: got %v after %d calls", name, err, calls)
+				t.Errorf("%s: got %v after %d calls, want refused = %t after %d", name, err, calls, c.refused, c.calls)
 			}
 		})
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/hamgr/hamgr/test/volume"
 )
 
-// session is a backup's part in one of g1's, in which each write has the letter of the session.
+// session is the backup host's side of a session of g1. Its writes are filled with the session's letter.
 func session(t *testing.T, b *Host, generation uint64, letter string, known ...wire.Moment) *replica {
 	t.Helper()
 	s := newReplica(b, wire.Hello{Domain: "g1", UUID: "u", Generation: generation, Session: letter, Known: known, Boot: true, Disks: []wire.Disk{{Target: "vda", Size: 1 << 20}}})
@@ -49,7 +49,8 @@ func write(t *testing.T, s *replica) {
 	must(t, err)
 }
 
-// TestOlderCopyIsBooted: the disks of a session that came to nothing are booted as they were before it, unless they have changed since.
+// TestOlderCopyIsBooted checks that a stale replica can still be booted after an unfinished resync, unless that resync
+// has overwritten it.
 func TestOlderCopyIsBooted(t *testing.T) {
 	for _, room := range []bool{true, false} {
 		n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{})
@@ -60,7 +61,7 @@ func TestOlderCopyIsBooted(t *testing.T) {
 		s.disks.Close()
 		s = session(t, b, 3, "b", wire.Moment{Session: "a", Epoch: 1})
 		if s.disks.Since() == nil {
-			t.Fatal("the disks of the first session are of no use")
+			t.Fatal("got no resumable copy of the first session, want one")
 		}
 		s.disks.Close()
 		if !room { // the next session resyncs in place
@@ -73,20 +74,21 @@ func TestOlderCopyIsBooted(t *testing.T) {
 		o := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 5}, Remarks: core.Remarks{Spare: core.Spare{Node: "h2"}, Former: "h1"}}
 		s, _ = b.loadCopy(o)
 		if (s != nil) != room {
-			t.Fatalf("room for both: %v, and to be booted: %v", room, s)
+			t.Fatalf("got the bootable copy %v, want one = %t", s, room)
 		}
 		if s == nil {
 			continue
 		}
 		must(t, s.disks.Freeze(o.Generation))
 		if text, err := os.ReadFile(s.disks.Path(0)); err != nil || text[0] != 'a' {
-			t.Errorf("the disk has %q of the later session, %v", text[:1], err)
+			t.Errorf("got %q on the disk (%v), want the data of session a", text[:1], err)
 		}
 		s.disks.Close()
 	}
 }
 
-// TestDisksAfterAPowerCut: a host that has booted offers the copies that it had flushed, and boots a guest from them only if somebody orders that.
+// TestDisksAfterAPowerCut checks that a host offers its flushed copies after a reboot, and boots a guest from them only
+// on request.
 func TestDisksAfterAPowerCut(t *testing.T) {
 	n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{})
 	b := New(n, nil)
@@ -106,20 +108,20 @@ func TestDisksAfterAPowerCut(t *testing.T) {
 	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Phase: core.Lost, Generation: 2}}
 	found := b.findStale(t.Context(), core.State{}, p)
 	if found.Node != "h2" || found.Of.IsZero() || !p.LacksSpare(found) {
-		t.Fatalf("found: %+v", found)
+		t.Fatalf("got %+v, want a dated copy on h2 that the cluster lacks", found)
 	}
 	p.Primary, p.Phase, p.Generation, p.Mode = "h2", core.Recovering, 2, core.ModeRestart
 	if s, _ := b.loadCopy(p); s != nil {
-		t.Error("nobody has ordered it, and the guest is booted from disks that may lack something")
+		t.Error("got a boot from a stale replica without a request, want none")
 	}
 	p.Spare, p.Generation, p.Mode = found, 5, core.Buffer
 	if s, _ = b.loadCopy(p); s == nil {
-		t.Fatal("ordered, and not booted")
+		t.Fatal("got no boot after the request, want one")
 	}
 	s.disks.Close()
 }
 
-// TestHasOverlay: the directory has the guest's name, which may look like a pattern.
+// TestHasOverlay uses a guest whose name looks like a glob pattern, because the directory is named after it.
 func TestHasOverlay(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "web[1]*.uuid", "7")
 	must(t, os.MkdirAll(dir, 0o700))
@@ -134,9 +136,9 @@ func TestHasOverlay(t *testing.T) {
 	}
 }
 
-// TestNoRoom: the primary hears why a backup takes no more of the disks, although it sends more than the backup looks at. The managers are not told:
-// the replica is good until the primary gives it up.
-func TestNoRoom(t *testing.T) {
+// TestPrimaryIsToldOfAFullDisk checks that the refusal arrives although the primary keeps sending. The managers are not
+// told, because the replica is valid until the primary gives it up.
+func TestPrimaryIsToldOfAFullDisk(t *testing.T) {
 	m := &managers{}
 	s := session(t, New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, m), nil), 1, "a")
 	defer s.disks.Close()
@@ -160,13 +162,13 @@ func TestNoRoom(t *testing.T) {
 	}
 	var refused *wire.RefusedError
 	if _, err := sender.WaitCommit(t.Context()); !errors.As(err, &refused) || !strings.Contains(refused.Text, "h2 has no space left") || len(m.told) > 0 {
-		t.Errorf("the primary hears %v, and the managers %v", err, m.told)
+		t.Errorf("got the refusal %v and the commands %v, want a refusal for lack of space and no commands", err, m.told)
 	}
 }
 
-// TestBesideIsNoDisk: the guest does not get its firmware's variables and its TPM's state as disks. Nor do they keep its disks of former times, which had
-// none of these beside them, from being used.
-func TestBesideIsNoDisk(t *testing.T) {
+// TestFirmwareIsNotAttachedAsADisk checks that the UEFI variables and the TPM state do not become disks of the guest,
+// and that an older copy without them can still be used.
+func TestFirmwareIsNotAttachedAsADisk(t *testing.T) {
 	s := &replica{hello: wire.Hello{Disks: []wire.Disk{{Target: "vda", Size: 4096}, {Target: image.NVRAMTarget, Size: 4096}, {Target: image.TPMTarget, Size: wire.FileDisk}}}}
 	dir := filepath.Join(t.TempDir(), "7")
 	disks, err := storage.CreateDisks(dir, "", s.hello.Disks)
@@ -174,18 +176,19 @@ func TestBesideIsNoDisk(t *testing.T) {
 	defer disks.Close()
 	spec := specOf(s.hello, disks)
 	if len(spec.Disks) != 1 || spec.Disks["vda"].Path == "" || spec.Beside[image.NVRAMTarget] != disks.Path(1) || spec.Beside[image.TPMTarget] != disks.Path(2) {
-		t.Errorf("it would have %+v, and beside them %v", spec.Disks, spec.Beside)
+		t.Errorf("got the disks %+v and the firmware %v, want vda, and the NVRAM and the TPM as firmware",
+			spec.Disks, spec.Beside)
 	}
 	for _, name := range []string{image.NVRAMTarget, image.TPMTarget} {
 		must(t, os.Remove(filepath.Join(dir, name+".raw")))
 	}
 	older, err := s.openImages(spec.Disks)
 	if err != nil || len(older) != len(s.hello.Disks) {
-		t.Fatalf("%d disks of former times, %v", len(older), err)
+		t.Fatalf("got %d older disks (%v), want %d", len(older), err, len(s.hello.Disks))
 	}
 	for i, want := range []int{4096, 0, 0} {
 		if n, err := older[i].ReadAt(make([]byte, 4096), 0); n != want || err != nil && !errors.Is(err, io.EOF) {
-			t.Errorf("disk %s: %d bytes, %v", s.hello.Disks[i].Target, n, err)
+			t.Errorf("disk %s: got %d bytes (%v), want %d", s.hello.Disks[i].Target, n, err, want)
 		}
 		older[i].Close()
 	}
@@ -305,7 +308,8 @@ func TestFailoverRetriesAnUnreadableCopy(t *testing.T) {
 				must(t, c.volume.Heal())
 			}
 			if s.load(order); (s.replica != nil) != heals || c.TakeOver(order) != heals {
-				t.Errorf("got the replica %v, and a failover that continues: %v", s.replica, c.TakeOver(order))
+				t.Errorf("got the replica %v, and a failover that continues: %v, want both = %t",
+					s.replica, c.TakeOver(order), heals)
 			}
 			s.discard()
 		})

@@ -122,7 +122,8 @@ func TestVerificationThatIsOpenCanFailTheReplica(t *testing.T) {
 	for _, damaged := range []bool{false, true} {
 		_, err := c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: r.hello.Generation, Count: 1, Damaged: damaged})
 		if must(t, err); errors.Is(r.disks.Check(), errRepairLost) != damaged {
-			t.Errorf("got %v after a request with damaged = %t", r.disks.Check(), damaged)
+			t.Errorf("got %v after a request with damaged = %t, want a failure only for a damaged replica",
+				r.disks.Check(), damaged)
 		}
 	}
 }

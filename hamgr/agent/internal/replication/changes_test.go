@@ -34,7 +34,7 @@ func TestFlushWaitsForAnUpdateThatStartsAfterIt(t *testing.T) {
 		start = time.Now()
 		c.Flush(t.Context())
 		if got := time.Since(start); got != flushChangesLimit || !c.pending() {
-			t.Errorf("without a session, returned after %v", got)
+			t.Errorf("without a session: got a return after %v, want %v and a pending change", got, flushChangesLimit)
 		}
 	})
 }
@@ -77,15 +77,16 @@ func TestMoveIncludesTheLastLiveChange(t *testing.T) {
 	backup.lacks = nil
 	backup.mu.Unlock()
 	if got := w.missing(0); !strings.Contains(received, "just now") || got != "the replica on h2 lacks changes to its CD" {
-		t.Errorf("the move would report %q, and the backup host has %s", got, received)
+		t.Errorf("got the report %q and the definition %s, want a report about the CD and the latest definition",
+			got, received)
 	}
 	f.guest.Changes.Flush(ctx)
 	if got := w.missing(0); got != "" {
-		t.Errorf("after a fix on the backup host, the move would report %q", got)
+		t.Errorf("after a fix on the backup host: got the report %q, want none", got)
 	}
 	l.close()
 	f.guest.Changes.Flush(l.ctx)
 	if got := w.missing(0); !strings.Contains(got, "may not have reached h2") {
-		t.Errorf("without an update, the move would report %q", got)
+		t.Errorf("without an update: got the report %q, want one about changes that may not have reached h2", got)
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// TestCopyLimit: a first copy has all the time that it needs, while it gets on.
+// TestCopyLimit checks that the initial copy may take any time while it makes progress.
 func TestCopyLimit(t *testing.T) {
 	for name, c := range map[string]struct {
-		pages uint64        // one a minute, of 1000
-		took  time.Duration // until it was given up
+		pages uint64        // one value per minute, out of 1000
+		took  time.Duration // the time until the copy is cancelled
 		why   error
 	}{
 		"stalled": {900, 900*time.Minute + stallTimeout, errStalled},
-		"endless": {3000, 2000 * time.Minute, errEndless}, // as long again as the memory took once
+		"endless": {3000, 2000 * time.Minute, errEndless}, // the same time again as the first pass took
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
@@ -28,7 +28,7 @@ func TestCopyLimit(t *testing.T) {
 			}
 			<-ctx.Done()
 			if took := time.Since(began); took < c.took || took > c.took+time.Minute || !errors.Is(context.Cause(ctx), c.why) {
-				t.Errorf("%s: given up after %v: %v", name, took, context.Cause(ctx))
+				t.Errorf("%s: got the end after %v with %v, want %v and %v", name, took, context.Cause(ctx), c.took, c.why)
 			}
 		})
 	}

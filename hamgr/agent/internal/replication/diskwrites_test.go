@@ -36,8 +36,9 @@ func TestOutputNeedsTheBackupHost(t *testing.T) {
 	})
 }
 
-// TestHandedOverWhenItStandsStill: a guest that is to move is served here until it stands still. Only the epoch that ends then is its last one here.
-func TestHandedOverWhenItStandsStill(t *testing.T) {
+// TestGuestIsHandedOverOnlyWhenPaused checks that a moving guest is replicated as usual until it is paused. Only the
+// epoch that ends then is its last one on this host.
+func TestGuestIsHandedOverOnlyWhenPaused(t *testing.T) {
 	s := newFixture(t, core.ModeRestart).writes
 	s.move, s.moveRequested = newMove(), true
 	ended := 0
@@ -47,21 +48,22 @@ func TestHandedOverWhenItStandsStill(t *testing.T) {
 		return e.Order.Moving, err
 	}
 	if last, err := capture(true); err != nil || last || ended != 1 {
-		t.Errorf("while it runs: last %v, %v; %d epochs have ended", last, err, ended)
+		t.Errorf("while the guest runs: got last = %v (%v) and %d ended epochs, want false and 1", last, err, ended)
 	}
 	close(s.move.paused)
 	if last, err := capture(true); err != nil || !last || ended != 2 {
-		t.Errorf("when it stands still: last %v, %v; %d epochs have ended", last, err, ended)
+		t.Errorf("once it is paused: got last = %v (%v) and %d ended epochs, want true and 2", last, err, ended)
 	}
 	if _, err := capture(false); err == nil || ended != 2 {
-		t.Errorf("it stands still and is not to move any more: %v; %d epochs have ended", err, ended)
+		t.Errorf("after the move is withdrawn: got %v and %d ended epochs, want an error and 2", err, ended)
 	}
 	if err := s.Resume(); err == nil {
-		t.Error("the session goes on without mirrors")
+		t.Error("got no error from Resume, want the end of a session without mirrors")
 	}
 }
 
-// TestLeaveWaitsForTheMove: the end of a session does not overtake an attempt to move, which could stop the guest after that.
+// TestLeaveWaitsForTheMove checks that a session ends only after its attempt to move, which could otherwise pause the
+// guest later.
 func TestLeaveWaitsForTheMove(t *testing.T) {
 	s := newFixture(t, core.ModeRestart).writes
 	s.move = newMove()
@@ -70,7 +72,7 @@ func TestLeaveWaitsForTheMove(t *testing.T) {
 	<-s.ctx.Done()
 	select {
 	case <-left:
-		t.Error("it has left")
+		t.Error("got a return from leave during the move, want it to wait")
 	case <-time.After(10 * time.Millisecond):
 	}
 	close(s.move.over)

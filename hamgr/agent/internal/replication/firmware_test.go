@@ -24,7 +24,7 @@ func TestFirmwareFilesAreFollowed(t *testing.T) {
 			t.Errorf("%s: got %q (%v), want %s and %s", when, got, err, variables, tpm)
 		}
 		if !noticed || f.changed() {
-			t.Errorf("%s: got a change %v before the read and %v after it", when, noticed, f.changed())
+			t.Errorf("%s: got a change %v before the read and %v after it, want true and false", when, noticed, f.changed())
 		}
 	}
 	write(f.variables, "boot order", 1)

@@ -65,7 +65,7 @@ func TestSliceAfterAStalledCommitIsShort(t *testing.T) {
 	f.committed(time.Now(), 1<<20, 25*time.Millisecond, stall, false)
 	f.committed(time.Now(), 4<<20, stall, 40*time.Millisecond, f.holds(4<<20, stall))
 	if f.slice > throttleAbove {
-		t.Errorf("got a slice of %v, for which the output would be held", f.slice)
+		t.Errorf("got a slice of %v, want at most %v", f.slice, throttleAbove)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestCompressibleGuestIsReleased(t *testing.T) {
 	l := &simulatedLink{rate: 2000e6, now: time.Unix(1e9, 0), held: true}
 	l.flow = flowControl{rate: l.rate, peak: 400e6, slice: throttleAbove}
 	if l.run(1000e6, time.Minute); l.held || l.flow.lasting(l.now) {
-		t.Errorf("got a guest that is still throttled, with a slice of %v", l.flow.slice)
+		t.Errorf("got a slice of %v, want a guest that is no longer throttled", l.flow.slice)
 	}
 }
 

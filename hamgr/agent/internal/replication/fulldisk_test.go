@@ -11,8 +11,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestWaitsForRoom: a guest waits as long as its disk is full, also between two attempts to let it run, and not for ever.
-func TestWaitsForRoom(t *testing.T) {
+// TestGuestWaitsForFreeSpace checks that a guest counts as waiting between two attempts to resume it, and that the wait
+// has a limit.
+func TestGuestWaitsForFreeSpace(t *testing.T) {
 	var f fullDisk
 	start := time.Date(2026, 12, 22, 3, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
@@ -22,15 +23,15 @@ func TestWaitsForRoom(t *testing.T) {
 	}{
 		{0, false, false, false},
 		{time.Second, true, true, false},
-		{2 * time.Second, false, true, false}, // let run, and about to be paused again
+		{2 * time.Second, false, true, false}, // resumed, and about to be paused again
 		{3 * time.Second, true, true, false},
-		{9 * time.Second, false, false, false}, // there is room
+		{9 * time.Second, false, false, false}, // space has been freed
 		{time.Minute, true, true, false},
 		{time.Minute + diskFullTimeout/2, true, true, false},
 		{time.Minute + diskFullTimeout + time.Second, true, true, true},
 	} {
 		if waits, tooLong := f.waits(start.Add(c.after), c.full); waits != c.waits || tooLong != c.tooLong {
-			t.Errorf("after %s: waits %v, too long %v", c.after, waits, tooLong)
+			t.Errorf("after %s: got waits = %v and tooLong = %v, want %v and %v", c.after, waits, tooLong, c.waits, c.tooLong)
 		}
 	}
 }

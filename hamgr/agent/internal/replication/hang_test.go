@@ -202,7 +202,7 @@ func TestHangNamesAFullFileSystemOfTheTPM(t *testing.T) {
 	for file, named := range map[string]bool{"/proc/version": true, os.TempDir(): false, "": false} {
 		err := explainHang(file)
 		if !errors.Is(err, protocol.ErrHung) || strings.Contains(err.Error(), "is full") != named {
-			t.Errorf("got %q for the TPM file %q", err, file)
+			t.Errorf("got %q for the TPM file %q, want a hang that names a full file system = %t", err, file, named)
 		}
 	}
 }

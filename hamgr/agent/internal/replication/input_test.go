@@ -24,9 +24,9 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestNothingComesBeforeTheGuestRuns: QEMU throws away what it takes from a tap before the guest runs. So nothing may be
-// there from the stop until QEMU has let the guest run, which is later than when it was told to; also where nothing is copied.
-func TestNothingComesBeforeTheGuestRuns(t *testing.T) {
+// TestPacketsWaitUntilTheGuestRuns checks that packets are held until QEMU has really resumed the guest, because it
+// drops those that it reads earlier. That also applies if packets are not copied.
+func TestPacketsWaitUntilTheGuestRuns(t *testing.T) {
 	host := bridge.NewHost(t)
 	host.Up("lo")
 	tap := host.Tap("g0", "")
@@ -52,14 +52,14 @@ func TestNothingComesBeforeTheGuestRuns(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := waiting(tap); got != 0 {
-				t.Errorf("%s: %d packets came while the guest stood still", what, got)
+				t.Errorf("%s: got %d packets while the guest was paused, want 0", what, got)
 			}
 			close(runs)
 			if guest := check.Receive(t, f.checkpoints.running, "the guest's next request"); guest.err != nil {
 				t.Fatal(guest.err)
 			}
 			if got := waiting(tap); got != 1 {
-				t.Errorf("%s: the guest runs, and got %d packets of one", what, got)
+				t.Errorf("%s: got %d packets once the guest runs, want 1", what, got)
 			}
 		}
 		f.Over(false)
@@ -69,7 +69,7 @@ func TestNothingComesBeforeTheGuestRuns(t *testing.T) {
 // anyType is an EtherType for experiments (IEEE 802).
 const anyType = 0x88b6
 
-// packetsTo returns what sends one packet to a tap's guest.
+// packetsTo returns a function that sends one packet to a tap's guest.
 func packetsTo(t *testing.T, tap string) func() {
 	l, err := netlink.LinkByName(tap)
 	if err == nil {
@@ -102,7 +102,7 @@ func waiting(tap int) (packets int) {
 	}
 }
 
-// TestLateCopiesEnd: by themselves, or when they are stopped, and once.
+// TestLateCopiesEnd checks that late copies end exactly once, either at their limit or when they are stopped.
 func TestLateCopiesEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ends atomic.Int32
@@ -110,11 +110,11 @@ func TestLateCopiesEnd(t *testing.T) {
 		i := &inputCopies{late: copyUntilStopped(end)}
 		time.Sleep(LateLimit - time.Millisecond)
 		if synctest.Wait(); ends.Load() != 0 {
-			t.Errorf("ended before %v", time.Since(begin))
+			t.Errorf("got the end of the copies after %v, want it at LateLimit", time.Since(begin))
 		}
 		time.Sleep(time.Millisecond)
 		if synctest.Wait(); ends.Load() != 1 {
-			t.Errorf("ended %d times after %v", ends.Load(), time.Since(begin))
+			t.Errorf("got %d ends after %v, want 1", ends.Load(), time.Since(begin))
 		}
 		i.stopLate()
 		i.late = copyUntilStopped(end)
@@ -122,13 +122,13 @@ func TestLateCopiesEnd(t *testing.T) {
 		i.stopLate()
 		time.Sleep(2 * LateLimit)
 		if synctest.Wait(); ends.Load() != 2 || i.late != nil {
-			t.Errorf("ended %d times", ends.Load())
+			t.Errorf("got %d ends, want 2", ends.Load())
 		}
 	})
 }
 
-// TestMayOutlive: a tap is of no use without its QEMU where libvirt does something to it then.
-func TestMayOutlive(t *testing.T) {
+// TestWhichTapsOutliveQEMU checks that a tap is not kept if libvirt removes its filters or its port when QEMU exits.
+func TestWhichTapsOutliveQEMU(t *testing.T) {
 	plain := virt.NIC{Tap: "vnet0"}
 	for _, tc := range []struct {
 		nics []virt.NIC
@@ -138,7 +138,7 @@ func TestMayOutlive(t *testing.T) {
 		{[]virt.NIC{plain, {Tap: "vnet1", Filtered: true}}, false}, {[]virt.NIC{{Tap: "vnet1", OpenVSwitch: true}}, false},
 	} {
 		if err := checkTapsOutliveQEMU(tc.nics); (err == nil) != tc.want {
-			t.Errorf("%+v: %v", tc.nics, err)
+			t.Errorf("%+v: got %v, want success = %t", tc.nics, err, tc.want)
 		}
 	}
 }
@@ -230,7 +230,7 @@ func TestOnlyTheLastCheckpointOfAMoveDisconnectsViewers(t *testing.T) {
 			f.cluster.policy.Moving = true
 			f.Stopping(&protocol.Epoch{Order: f.cluster.policy})
 			if took, err := press(); (err != nil) != disconnects || took > 0 {
-				t.Errorf("%s mode: got error %v after %v", mode, err, took)
+				t.Errorf("%s mode: got error %v after %v, want no delay, and an error = %t", mode, err, took, disconnects)
 			}
 		})
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestInputLoss: a blocked tunnel is a problem until ten seconds have gone well; a packet
-// now and then is none.
+// TestInputLoss checks that a blocked tunnel is reported until ten seconds have passed without loss, and that an
+// occasional lost packet is not.
 func TestInputLoss(t *testing.T) {
 	now := time.Unix(1, 0)
 	var l inputLoss

@@ -6,7 +6,7 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TestLastPart: the end of the first copy is announced once, with so much of it to come.
+// TestLastPart checks that the end of the initial copy is announced once, when the expected amount is left.
 func TestLastPart(t *testing.T) {
 	var page [wire.PageSize]byte
 	for last, want := range map[uint64]int{10: 90, 100: 1, 0: 100} {

@@ -50,7 +50,8 @@ func TestEarlyResume(t *testing.T) {
 			return nil
 		})
 		if !errors.Is(err, f.source.err) || !closedWhilePaused || f.source.paused != moving || f.checkpoints.running != nil {
-			t.Errorf("moving %v: got %v, paused: %v", moving, err, f.source.paused)
+			t.Errorf("moving %v: got %v, paused: %v, want the source's error, and a pause only for a move",
+				moving, err, f.source.paused)
 		}
 	}
 }
@@ -104,25 +105,26 @@ func TestResumedGuestIsNotSuspendedAgain(t *testing.T) {
 	})
 }
 
-// TestMayStop: QEMU ends when a checkpoint meets a guest that sleeps, or one whose state has no way to "colo".
-func TestMayStop(t *testing.T) {
+// TestJudgeRunState covers the run states in which a checkpoint would abort QEMU: sleep, and those without a transition
+// to "colo".
+func TestJudgeRunState(t *testing.T) {
 	for _, c := range []struct {
 		is            string
 		moving        bool
-		sleeps, taken bool // it is waited for, or its backup takes it over
+		sleeps, taken bool // the session waits, or the guest fails over
 	}{
 		{is: "running"}, {is: "running", moving: true}, {is: "paused"}, {is: "paused", moving: true}, {is: "watchdog"}, {is: "shutdown", sleeps: true},
 		{is: "suspended", sleeps: true}, {is: "suspended", moving: true, sleeps: true, taken: true},
 		{is: "internal-error", taken: true}, {is: "prelaunch"}, {is: "prelaunch", moving: true, taken: true},
 	} {
 		if sleeps, err := judgeRunState(c.is, c.moving); sleeps != c.sleeps || errors.Is(err, protocol.ErrHung) != c.taken {
-			t.Errorf("%+v: sleeps %v, %v", c, sleeps, err)
+			t.Errorf("got sleeps = %v and %v, want %+v", sleeps, err, c)
 		}
 	}
 }
 
-// TestWatchdog: a QEMU that takes part in checkpoints, slowly, is not given up; one that does not is,
-// once; and a session's waits for its backup do not count.
+// TestWatchdog checks that a slow QEMU does not count as hung, that an unresponsive one is reported once, and that
+// waits for the backup host do not count.
 func TestWatchdog(t *testing.T) {
 	for name, c := range map[string]struct {
 		session func(ctx context.Context, w *wait.Watchdog)
@@ -149,7 +151,7 @@ func TestWatchdog(t *testing.T) {
 					cancel()
 				}
 				if (hung == 1) != c.hung {
-					t.Errorf("given up %d times", hung)
+					t.Errorf("got %d hangs, want one = %t", hung, c.hung)
 				}
 				synctest.Wait()
 			})

@@ -21,7 +21,7 @@ func TestShutdownDuringTheInitialSync(t *testing.T) {
 	}
 }
 
-// TestShutDownSaysWhy: the event log says why a guest was rebooted.
+// TestShutDownSaysWhy checks that the event log gives the reason for a reboot.
 func TestShutDownSaysWhy(t *testing.T) {
 	m, why := newMove(), "it uses devices of its host"
 	if err := m.shutdownCause(); !errors.Is(err, errShutDown) {

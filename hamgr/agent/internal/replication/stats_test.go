@@ -9,16 +9,16 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TestEpochsAreCounted: a thaw is reported some epochs after it.
+// TestEpochsAreCounted checks the counter on which the report of a thaw depends.
 func TestEpochsAreCounted(t *testing.T) {
 	s := NewStats()
 	s.epoch(time.Millisecond, time.Millisecond, false, &wire.Checkpoint{})
 	if n := s.Epochs(); n != 1 {
-		t.Errorf("%d epochs", n)
+		t.Errorf("got %d epochs, want 1", n)
 	}
 }
 
-// TestSample: each look has what was measured since the one before.
+// TestSample checks that each sample covers the time since the previous one.
 func TestSample(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewStats()

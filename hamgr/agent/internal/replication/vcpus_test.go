@@ -34,7 +34,7 @@ func program(t *testing.T, name, path string, args ...string) (pid int) {
 	return c.Process.Pid
 }
 
-// TestVCPUsWait: a guest has nothing to do when all of its processors sleep, and only if they are known.
+// TestVCPUsWait checks that a guest counts as idle only if its vCPU threads are known and all of them sleep.
 func TestVCPUsWait(t *testing.T) {
 	asleep := findVCPUs(program(t, "CPU 0 KVM", "sleep", "1h"))
 	defer asleep.close()
@@ -43,11 +43,11 @@ func TestVCPUsWait(t *testing.T) {
 	defer busy.close()
 	other := findVCPUs(program(t, "worker", "sleep", "1h"))
 	if len(busy) != 1 || len(other) != 0 {
-		t.Fatalf("%d and %d processors", len(busy), len(other))
+		t.Fatalf("got %d and %d vCPUs, want 1 and 0", len(busy), len(other))
 	}
 	for range 100 {
 		if busy.idle() || other.idle() || slices.Concat(asleep, busy).idle() {
-			t.Fatal("one has something to do, or is not known")
+			t.Fatal("got an idle guest with a busy or unknown vCPU, want a busy one")
 		}
 	}
 }

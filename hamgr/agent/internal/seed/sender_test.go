@@ -268,7 +268,7 @@ func TestInterruptedSeedIsResumed(t *testing.T) {
 	s.request(core.Seed)
 	s.wantHandover()
 	if got := s.received.Load(); got > 27*mib {
-		t.Errorf("%d MiB were sent for 24 MiB of data", got/mib)
+		t.Errorf("got %d MiB for 24 MiB of data, want at most 27", got/mib)
 	}
 }
 
@@ -301,7 +301,7 @@ func TestFinishDoesNotWaitForAStalledHost(t *testing.T) {
 	defer cancel()
 	s.sender.Finish(ctx)
 	if got := storage.Inspect(s.dir()).Commit; got.IsHandover() {
-		t.Errorf("got %v for a seed that lacks its last pass", got)
+		t.Errorf("got %v for a seed that lacks its last pass, want no handover", got)
 	}
 }
 
@@ -313,7 +313,7 @@ func TestSeedOnFailingDisk(t *testing.T) {
 		s.request(core.Seed)
 		s.awaitProblem("h3 does not have enough free space")
 		if got := s.received.Load(); got > mib {
-			t.Errorf("%d bytes were sent to a host without space", got)
+			t.Errorf("got %d bytes on a host without space, want at most 1 MiB", got)
 		}
 		check.Must(t, os.Remove(filepath.Join(s.h3.DiskDir, "filler")))
 		s.wantHandover()
@@ -348,7 +348,7 @@ func TestFinishSkipsASeedThatIsNotReady(t *testing.T) {
 		j.state.Store(state)
 		s.job.Store(j)
 		if s.Finish(t.Context()); wait.IsClosed(j.finish) {
-			t.Errorf("the guest is kept paused for a seed in the state %+v", state)
+			t.Errorf("got a last pass for a seed in the state %+v, want none", state)
 		}
 	}
 }
@@ -358,7 +358,7 @@ func TestCommitsAreMeasuredDuringASeed(t *testing.T) {
 	s.node.SyncBudget = syncbudget.New(mib)
 	s.job.Store(new(job))
 	if s.Committed(time.Second, mib); s.baseline == (syncbudget.Baseline{}) {
-		t.Error("the budget was not told")
+		t.Error("got no report of the commit to the budget, want one")
 	}
 }
 

@@ -12,7 +12,7 @@ func TestRepeatedFailureIsNoRecovery(t *testing.T) {
 	s.ended(badBlock)
 	s.ended(badBlock + mib)
 	if s.passed(badBlock) || !s.passed(2*badBlock) {
-		t.Errorf("after three failures at one place, %+v does not require getting past it", s)
+		t.Errorf("got %+v after three failures at one place, want progress only beyond that place", s)
 	}
 	if s.ended(2 * badBlock); !s.passed(mib) {
 		t.Error("a failure at a later place counts as a repetition")
