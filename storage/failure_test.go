@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -158,4 +159,146 @@ func TestFullDiskPreventsARemovalOnlyIfItKeepsTheMarkValid(t *testing.T) {
 		}
 		l.wantExists(role == RoleReplica, "vdb.raw")
 	}
+}
+
+func TestWriteBackErrorIsFinal(t *testing.T) {
+	operations := map[string]func(*faulty) error{
+		"flush":  func(f *faulty) error { _, err := f.Flush(); return err },
+		"commit": func(f *faulty) error { return f.commit(3, 0, 512, 'c') },
+		"discard": func(f *faulty) error {
+			err := f.Add(3, payload(f.T, wire.DiskWrite{Length: 4096}))
+			f.Expect(3, 1)
+			return errors.Join(err, f.Commit(3))
+		},
+		"repeated commit": func(f *faulty) error { return f.Commit(2) },
+		"failover":        func(f *faulty) error { return f.Freeze(2) },
+		"promotion":       func(f *faulty) error { return f.Keep() },
+		"boot":            func(f *faulty) error { return f.Sync() },
+		"seal":            func(f *faulty) error { return f.Seal() },
+		"close":           func(f *faulty) error { return errors.Join(f.Close(), f.Check()) },
+	}
+	for faultName, fault := range deviceFaults {
+		for name, operation := range operations {
+			t.Run(faultName+"/"+name, func(t *testing.T) {
+				f := newFaulty(t, rawDisk, 4096)
+				check.Must(t, f.commit(2, mib, mib, 'b'))
+				check.Must(t, fault(f.volume))
+				f.writeBack(f.Path(0))
+				check.Must(t, f.volume.Heal())
+				for range 2 {
+					if err := operation(f); !errors.Is(err, ErrBroken) {
+						t.Fatalf("got %v, want ErrBroken", err)
+					}
+				}
+				if info := f.wantState(Failed); !strings.Contains(info.Err.Error(), "vda.raw") {
+					t.Errorf("got cause %q, want one that names the file", info.Err)
+				}
+			})
+		}
+	}
+}
+
+// TestFailureSurvivesAPowerCut fails the flush itself, on a device that does not recover before the power cut.
+func TestFailureSurvivesAPowerCut(t *testing.T) {
+	for name, fault := range deviceFaults {
+		t.Run(name, func(t *testing.T) {
+			f := newFaulty(t, rawDisk, 4096)
+			check.Must(t, f.commit(2, mib, mib, 'b'))
+			check.Must(t, fault(f.volume))
+			if _, err := f.Flush(); !errors.Is(err, ErrBroken) {
+				t.Fatalf("got %v, want ErrBroken", err)
+			}
+			check.Receive(t, f.Failed(), "the failure is signalled")
+			f.cutPower()
+			f.wantState(Failed)
+			resume := &Resume{Known: []wire.Moment{{Session: "a", Epoch: 1}}, Dir: f.path}
+			for _, o := range []OpenOptions{{Session: "a", Stale: true}, {Session: "b", Resume: resume}} {
+				if _, err := Open(f.path, o); !errors.Is(err, ErrBroken) {
+					t.Errorf("got Open(%+v) = %v, want ErrBroken", o, err)
+				}
+			}
+		})
+	}
+}
+
+func TestWriteBackErrorInMerge(t *testing.T) {
+	f := newFaulty(t, rawDisk, 4096)
+	f.resync(4 * mib)
+	f.commitWithoutMerge()
+	f.mergeBatch() // records the overlay
+	check.Must(t, f.volume.FillPool())
+	f.merge()
+	check.Must(t, f.volume.Heal())
+	if _, err := f.Flush(); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+	f.wantState(Failed)
+}
+
+func TestWriteBackErrorInStagingSparesTheOldCopy(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	f.resync(mib)
+	check.Must(t, f.volume.FillPool())
+	f.writeBack(f.Path(0) + stagingSuffix)
+	check.Must(t, f.volume.Heal())
+	if err := f.Commit(1); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+	check.Must(t, f.Close())
+	f.wantState(Consistent)
+	f.wantAll(f.boot()[:mib], 'a')
+}
+
+func TestLostImageFailsTheCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		lose       func(path string) error
+		onlyIfOpen bool
+	}{
+		"deleted":   {lose: os.Remove},
+		"renamed":   {lose: func(path string) error { return os.Rename(path, path+".old") }},
+		"truncated": {lose: func(path string) error { return os.Truncate(path, mib-1) }},
+		"replaced": {onlyIfOpen: true, lose: func(path string) error {
+			return errors.Join(os.Remove(path), os.WriteFile(path, make([]byte, mib), 0o600))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFaulty(t, wire.Disk{Target: "vda", Size: mib}, 4096)
+			check.Must(t, errors.Join(f.WriteHello(wire.Hello{Session: "a", Disks: f.layout}), c.lose(f.Path(0))))
+			if !c.onlyIfOpen && !f.wantState(Failed).Until.IsZero() {
+				t.Error("got a time as of which the copy can be booted")
+			}
+			if err := f.commit(2, 0, 4096, 'b'); !errors.Is(err, ErrBroken) {
+				t.Errorf("got %v from a commit, want ErrBroken", err)
+			}
+			f.wantState(Failed)
+		})
+	}
+}
+
+func TestDeletedMarkFailsTheReplica(t *testing.T) {
+	f := newFaulty(t, rawDisk, 4096)
+	check.Must(t, os.Remove(filepath.Join(f.path, replicaMark)))
+	if err := f.Check(); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+	f.wantState(Failed)
+}
+
+func TestImageThatCannotBeExaminedIsNotLost(t *testing.T) {
+	f := newFaulty(t, rawDisk, 4096)
+	check.Must(t, f.WriteHello(wire.Hello{Session: "a", Disks: f.layout}))
+	check.Must(t, errors.Join(os.Rename(f.Path(0), f.path+"/away"), os.Symlink("vda.raw", f.Path(0)))) // This gives ELOOP.
+	check.Must(t, f.Check())
+	f.wantState(Unknown)
+}
+
+func TestDeletedStagingOverlayKeepsTheOldCopy(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	f.resync(mib)
+	check.Must(t, os.Remove(f.Path(0)+stagingSuffix))
+	if err := f.Commit(1); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+	check.Must(t, f.Close())
+	f.wantAll(f.boot()[:mib], 'a')
 }

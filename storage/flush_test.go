@@ -72,3 +72,33 @@ func TestFailoverDoesNotMergeAnUncommittedResync(t *testing.T) {
 	}
 	l.wantBootable()
 }
+
+func TestPowerCutKeepsTheLastFlush(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	flushed := Inspect(f.path).FlushedAt
+	check.Must(t, f.commit(2, 2*mib, mib, 'b'))
+	f.cutPower()
+	if info := f.wantState(Unclean); !info.Until.Equal(flushed) {
+		t.Errorf("got a copy as of %v, want %v", info.Until, flushed)
+	}
+	if _, err := Open(f.path, OpenOptions{Session: "a", Disks: f.layout}); err == nil {
+		t.Error("got an unclean copy without asking for a stale one, want an error")
+	}
+
+	d, err := Open(f.path, OpenOptions{Session: "a", Disks: f.layout, Stale: true})
+	check.Must(t, err)
+	check.Must(t, errors.Join(d.Freeze(2), d.Sync(), d.Return(), d.Seal(), d.Close()))
+	if info := f.wantState(Unclean); !info.Until.Equal(flushed) {
+		t.Errorf("after a failed boot: got a copy as of %v, want %v", info.Until, flushed)
+	}
+	f.wantAll(f.boot()[:mib], 'a')
+}
+
+func TestSealedCopyIsCleanAfterAPowerCut(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	check.Must(t, f.commit(2, 0, 2*mib, 'b'))
+	check.Must(t, f.Seal())
+	f.cutPower()
+	f.wantState(Consistent)
+	f.wantAll(f.boot()[:2*mib], 'b')
+}

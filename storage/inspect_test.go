@@ -5,12 +5,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 // described returns a replica of session s1 that can be booted.
@@ -69,5 +71,24 @@ func TestUnfinishedCopyWithoutAnImageStaysUnfinished(t *testing.T) {
 	check.Must(t, errors.Join(f.Reached(wire.Moment{Session: "s1", Epoch: 1}), os.Remove(f.Path(0))))
 	if got := Inspect(f.path); got.State != Inconsistent {
 		t.Errorf("got state %s and error %v, want %s", got.State, got.Err, Inconsistent)
+	}
+}
+
+// TestUnreadableMetadata makes each metadata file unreadable in turn.
+func TestUnreadableMetadata(t *testing.T) {
+	for _, name := range []string{replicaMark, flushedName, helloName, manifestName} {
+		t.Run(name, func(t *testing.T) {
+			f := newFaulty(t, rawDisk, 4096)
+			check.Must(t, errors.Join(f.Close(), f.volume.Sync(), volume.Evict(filepath.Join(f.path, name))))
+			check.Must(t, f.volume.FailIO())
+			if info := f.wantState(Unknown); !errors.Is(info.Err, syscall.EIO) {
+				t.Errorf("got cause %v, want EIO", info.Err)
+			}
+			if _, err := CreateDisks(f.path, "b", f.layout); err == nil {
+				t.Error("got a new replica in place of one that cannot be read, want an error")
+			}
+			check.Must(t, f.volume.Heal())
+			f.wantState(Consistent)
+		})
 	}
 }

@@ -126,21 +126,3 @@ func Made(dir string) []string {
 	files, _ := Files(dir)
 	return files
 }
-
-// Dependent returns a user's image in dir that is backed by one of hamgr's files there, or "" if there is none.
-func Dependent(dir string) (string, error) {
-	c, err := readContents(dir)
-	if err != nil {
-		return "", err
-	}
-	for _, path := range c.others {
-		chain, err := BackingChain(path)
-		if err != nil {
-			return "", err
-		}
-		if slices.ContainsFunc(chain, func(backing string) bool { return slices.Contains(c.made, backing) }) {
-			return path, nil
-		}
-	}
-	return "", nil
-}

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"os"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -22,4 +23,27 @@ func TestGuestWithoutDisksIsPromoted(t *testing.T) {
 	d, err := CreateDisks(t.TempDir()+"/1", "a", nil)
 	check.Must(t, err)
 	check.Must(t, errors.Join(d.Sync(), d.Close()))
+}
+
+func TestPromotionSurvivesAPowerCut(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	check.Must(t, errors.Join(f.Freeze(2), f.Keep(), f.Check())) // Check waits for a slow promotion.
+	f.cutPower()
+	if info := f.wantState(Unclean); info.Role != RolePrimary {
+		t.Errorf("got role %q, want primary", info.Role)
+	}
+}
+
+func TestDemotionNeedsNoSpace(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	check.Must(t, errors.Join(f.Freeze(2), f.Sync()))
+	fillUp(t, f.volume.Dir())
+	if os.WriteFile(f.volume.Dir()+"/probe", []byte("x"), 0o600) == nil {
+		t.Fatal("got free space, want a full file system")
+	}
+	check.Must(t, errors.Join(f.Return(), f.Close()))
+	if info := f.wantState(Consistent); info.Role != RoleReplica {
+		t.Errorf("got role %q, want replica", info.Role)
+	}
+	f.wantAll(f.boot()[:mib], 'a')
 }

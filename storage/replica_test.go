@@ -3,13 +3,17 @@ package storage
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"golang.org/x/sys/unix"
+	"hash/crc32"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -442,4 +446,95 @@ func TestDiskThatFails(t *testing.T) {
 			t.Errorf("%s: the other disk is not fenced: %q", refuse, first.said)
 		}
 	}
+}
+
+// deltaRecord sets the first word of the first page, and claims that the result is want.
+func deltaRecord(word [8]byte, want []byte) []byte {
+	record := binary.BigEndian.AppendUint32([]byte{0, 0, 2, 0}, crc32.Checksum(want, crc32.MakeTable(crc32.Castagnoli)))
+	record = binary.BigEndian.AppendUint64(record, 0) // offset
+	record = binary.BigEndian.AppendUint64(record, 1) // lines
+	return append(append(record, 1), word[:]...)
+}
+
+// TestWrongDeltaNeverCommits checks that a page with a wrong checksum leaves the last commit as it was.
+func TestWrongDeltaNeverCommits(t *testing.T) {
+	dir, layout := t.TempDir(), wire.Layout{Blocks: []wire.Block{{Name: "ram", Size: wire.PageSize}}}
+	r, err := Create(dir, Identity{"g1", 1}, layout, filepath.Join(dir, "ram"), "ram")
+	check.Must(t, err)
+	defer r.Discard()
+	page := make([]byte, wire.PageSize)
+	page[0] = 7
+	check.Must(t, r.Begin(1, 1))
+	check.Must(t, r.AddPages(deltaRecord([8]byte{7}, page)))
+	r.SetDeviceState([]byte{1})
+	check.Must(t, r.Commit(1, 1, 1))
+
+	check.Must(t, r.Begin(1, 2))
+	if err := r.AddPages(deltaRecord([8]byte{8}, page)); !errors.Is(err, wire.ErrCorrupt) {
+		t.Errorf("AddPages: got %v, want ErrCorrupt", err)
+	}
+	r.SetDeviceState([]byte{2})
+	for records := range uint64(2) {
+		if err := r.Commit(1, 2, records); !errors.Is(err, ErrIncomplete) {
+			t.Errorf("Commit of %d records: got %v, want ErrIncomplete", records, err)
+		}
+	}
+	check.Must(t, r.readCommitted(wire.Page{Data: page}))
+	if epoch, ok := r.Committed(); epoch != 1 || !ok || page[0] != 7 {
+		t.Errorf("got epoch %d (usable: %v) with byte %d, want epoch 1 with byte 7", epoch, ok, page[0])
+	}
+}
+
+var numaLayout = wire.Layout{Blocks: []wire.Block{
+	{Name: "ram-node0", Size: pages * wire.PageSize},
+	{Name: "vga", Size: wire.PageSize},
+	{Name: "ram-node1", Size: pages * wire.PageSize},
+}}
+
+// Each shared block is written to its own file, and only the others are left for the restore stream.
+func TestReplicaWithSeveralSharedBlocks(t *testing.T) {
+	dir := t.TempDir()
+	shared := map[string]string{"ram-node0": filepath.Join(dir, "0"), "ram-node1": filepath.Join(dir, "1")}
+	r, err := NewReplica(filepath.Join(dir, "replica"), Identity{"g1", 7}, numaLayout, shared)
+	check.Must(t, err)
+	s, _, _ := connect(t, r, nil)
+	c := checkpoint(1, nil)
+	for block := range numaLayout.Blocks {
+		c.AddFill(block, 0, byte(10+block))
+	}
+	check.Must(t, ship(t.Context(), s, c))
+
+	var streamed []byte
+	check.Must(t, r.OtherPages(func(_ int, _ uint64, data []byte) error {
+		streamed = append(streamed, data[0])
+		return nil
+	}))
+	if want := []byte{11}; !slices.Equal(streamed, want) {
+		t.Errorf("got pages %v in the restore stream, want %v", streamed, want)
+	}
+	check.Must(t, r.Discard())
+	for name, want := range map[string]byte{"ram-node0": 10, "ram-node1": 12} {
+		if got := content(t, shared[name])[0]; got != want {
+			t.Errorf("got %d in block %s, want %d", got, name, want)
+		}
+	}
+}
+
+func TestReplicaRefusesUnknownSharedBlock(t *testing.T) {
+	dir := t.TempDir()
+	_, err := NewReplica(dir, Identity{"g1", 7}, numaLayout, map[string]string{"memdimm0": filepath.Join(dir, "0")})
+	if want := `no RAM block "memdimm0"`; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+func TestDiscardRemovesItsOwnBlocks(t *testing.T) {
+	l := &life{t: t, root: t.TempDir()}
+	r, err := OpenReplica(l.at("1"), Identity{Domain: "g1"}, wire.Layout{Blocks: []wire.Block{{Name: "rom", Size: wire.PageSize}}}, nil)
+	check.Must(t, err)
+	if err := l.failing("remove block-0", unix.EIO, r.Discard); !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+	check.Must(t, r.Discard())
+	hasOnly(t, "the memory directory", l.at(""))
 }

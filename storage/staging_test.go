@@ -215,3 +215,56 @@ func TestMergeIsContinuedWithoutBeingRecordedAgain(t *testing.T) {
 	check.Must(t, l.failing("flush .*", unix.EIO, l.reopen))
 	l.wantBootable()
 }
+
+// TestPowerCutInResync cuts the power after each step of a resync. The copy is always the old one or the new one.
+func TestPowerCutInResync(t *testing.T) {
+	const size = 17 * mib // two batches
+	for steps, more := -1, true; more; steps++ {
+		f := newFaulty(t, rawDisk, size)
+		check.Must(t, f.Seal())
+		f.resync(size)
+		if steps >= 0 {
+			f.commitWithoutMerge()
+		}
+		for range steps {
+			f.mergeBatch()
+		}
+		merged, err := f.Merged()
+		check.Must(t, err)
+		more = !merged
+		if steps > 0 { // this write may be lost, but must not uncover the old copy
+			check.Must(t, f.commit(2, size-4096, 4096, 'b'))
+		}
+		f.writeBack(filepath.Join(f.path, replicaMark))
+		f.cutPower()
+		state, content := Unclean, byte('b')
+		if steps <= 0 {
+			state, content = Consistent, 'a'
+		}
+		f.wantState(state)
+		f.wantAll(f.boot()[:size], content)
+		f.volume.Close()
+	}
+}
+
+func TestProcessExitInResyncKeepsTheNewCopy(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	f.resync(mib)
+	f.commitWithoutMerge()
+	check.Must(t, f.Close())
+	f.wantState(Consistent)
+	f.wantAll(f.boot()[:mib], 'b')
+}
+
+func TestPowerCutInResyncInPlace(t *testing.T) {
+	f := newFaulty(t, rawDisk, 2*mib)
+	check.Must(t, f.Seal())
+	f.resync(mib)
+	f.staging.gone = func() {}
+	f.giveUpOlder()
+	f.merge()
+	f.cutPower()
+	if info := f.wantState(Inconsistent); !info.Until.IsZero() {
+		t.Errorf("got a copy as of %v, want one that cannot be booted", info.Until)
+	}
+}

@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
@@ -67,46 +65,6 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 
 // startsEmpty reports whether the backup host has no older copy of the disks.
 func (s Session) startsEmpty() bool { return s.Accepted.Since == nil && !s.Accepted.Older }
-
-// startOver lets the mirror jobs copy the whole disks. That needs no NBD server in QEMU, but they also send every hole.
-func (m *Mirror) startOver() error {
-	if err := m.stopJobs(m.ctx); err != nil {
-		return err
-	}
-	m.disconnect()
-	// The copy overwrites the backup host's disks, so no later session may rely on the old bitmaps.
-	if err := RemoveBitmaps(m.ctx, m.libvirt, m.session.Policy.Domain); err != nil {
-		return err
-	}
-	for i, disk := range m.mirrored() {
-		if err := m.startCopy(i, disk); err != nil {
-			return fmt.Errorf("copy disk %s: %w", disk.Name, err)
-		}
-	}
-	return m.awaitCopy()
-}
-
-// startCopy starts a mirror job that also copies the disk's old data.
-func (m *Mirror) startCopy(i int, disk mirror.Disk) error {
-	ctx, cancel := context.WithTimeout(m.ctx, stallTimeout)
-	defer cancel()
-	defer m.queue.widen()() // QEMU waits for the guest's writes when it reopens an image.
-	return m.copyJob(disk).Start(ctx, func() error { return m.startJob(i, disk) })
-}
-
-// copyJob describes the job of startCopy.
-func (m *Mirror) copyJob(disk mirror.Disk) jobscan.Job {
-	job := jobscan.Job{Monitor: m.monitor(), Kind: jobscan.FullCopy, ID: mirror.JobOf(disk), Node: disk.Node}
-	if disk.Top {
-		job.Kind = jobscan.TopCopy
-	}
-	for _, defined := range guestxml.WritableDisks(m.session.Info.Domain) {
-		if defined.Target.Dev == disk.Name {
-			job.Driver = defined.Driver
-		}
-	}
-	return job
-}
 
 // copy starts mirroring the guest's writes, and then sends the data from before. A job may miss the writes that complete
 // before it is in sync, so the disks are read only after that.

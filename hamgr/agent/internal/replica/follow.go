@@ -7,10 +7,7 @@ import (
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -68,15 +65,4 @@ func (r *replica) unreplicatedDisks(text string) (list []string, err error) {
 		}
 	}
 	return list, nil
-}
-
-// installNext gives a restored guest the changes that were waiting for its next start.
-func (x *restore) installNext() {
-	ctx, cancel := x.untilDone(restoreTimeout)
-	defer cancel()
-	if err := definition.InstallNext(ctx, x.node.Libvirt, x.current()); err != nil && !errors.Is(err, virt.ErrNoDomain) {
-		cause := fmt.Sprintf("the changes for its next start could not be applied on %s (%v); repeat them there", x.node.Name, err)
-		x.log.Warn(cause)
-		x.reportAsPrimary(cause, core.Trouble)
-	}
 }

@@ -191,3 +191,16 @@ func (h *Host) tryStale(ctx context.Context, p core.Protection) error {
 	defer cancel()
 	return h.trial(ctx, p.Domain, func(ctx context.Context, _ *replica) error { return h.startBoot(ctx, hello, c.Dir) })
 }
+
+// reportStaleLost calls withdrawStale in the background.
+func (h *Host) reportStaleLost(g diskstore.Guest, why string) {
+	h.work.Go(func() { h.withdrawStale(h.ctx, g, why) })
+}
+
+// withdrawStale tells the cluster that this host no longer has a stale replica of a guest, if the cluster counts on one.
+func (h *Host) withdrawStale(ctx context.Context, g diskstore.Guest, why string) {
+	c := core.Command{Kind: core.SpareGone, Backup: h.node.Name, Cause: why}
+	if h.tell(ctx, g, c, func(p core.Protection) bool { return p.Spare.Node == h.node.Name }) {
+		h.node.Log.Warn("the guest can no longer be booted from a stale replica on this host", "domain", g.Name, "cause", why)
+	}
+}

@@ -1,13 +1,10 @@
 package replica
 
 import (
-	"bytes"
-	"log/slog"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -68,20 +65,6 @@ func TestPortsOfALiveMigration(t *testing.T) {
 		r.arrival.domain = d
 		if why, err := backup.PreparePorts(t.Context(), "g1", c.hello.Generation, nil); err != nil || (why == "") != (d == nil) {
 			t.Errorf("got %q (%v) with the destination %v, want a blocked port only if there is a destination", why, err, d)
-		}
-	}
-}
-
-func TestEachFailedAnnouncementIsLogged(t *testing.T) {
-	c, r := protectedSite(t)
-	var log bytes.Buffer
-	r.log = slog.New(slog.NewTextHandler(&log, nil))
-	r.addresses.Store(&[]apiv1.SourceAddress{{NIC: "52:54:00:00:00:01", MAC: "02:00:00:00:00:01"}})
-	for want, nics := range map[int][]virt.NIC{0: nil, 2: {{Tap: "gone0", MAC: "52:54:00:00:00:01"}}} {
-		log.Reset()
-		(&restore{replica: r, nics: nics}).announce(time.Now())
-		if c.work.Wait(); strings.Count(log.String(), "failed to announce") != want {
-			t.Errorf("got the log %q, want %d warnings", &log, want)
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -42,4 +44,15 @@ func (x *restore) makePersistent() {
 		x.log.Warn("failed to make the restored guest a persistent domain; retrying", "err", err)
 		return false
 	})
+}
+
+// installNext gives a restored guest the changes that were waiting for its next start.
+func (x *restore) installNext() {
+	ctx, cancel := x.untilDone(restoreTimeout)
+	defer cancel()
+	if err := definition.InstallNext(ctx, x.node.Libvirt, x.current()); err != nil && !errors.Is(err, virt.ErrNoDomain) {
+		cause := fmt.Sprintf("the changes for its next start could not be applied on %s (%v); repeat them there", x.node.Name, err)
+		x.log.Warn(cause)
+		x.reportAsPrimary(cause, core.Trouble)
+	}
 }

@@ -31,19 +31,6 @@ func (h *Host) newestBootable(p core.Protection) (diskstore.Copy, []diskstore.Co
 	return c, copies, err
 }
 
-// reportStaleLost calls withdrawStale in the background.
-func (h *Host) reportStaleLost(g diskstore.Guest, why string) {
-	h.work.Go(func() { h.withdrawStale(h.ctx, g, why) })
-}
-
-// withdrawStale tells the cluster that this host no longer has a stale replica of a guest, if the cluster counts on one.
-func (h *Host) withdrawStale(ctx context.Context, g diskstore.Guest, why string) {
-	c := core.Command{Kind: core.SpareGone, Backup: h.node.Name, Cause: why}
-	if h.tell(ctx, g, c, func(p core.Protection) bool { return p.Spare.Node == h.node.Name }) {
-		h.node.Log.Warn("the guest can no longer be booted from a stale replica on this host", "domain", g.Name, "cause", why)
-	}
-}
-
 // bootsFromCopy reports whether a host is to boot a guest from a copy in disk_dir if it has no open replica.
 func bootsFromCopy(o core.Protection, host string) bool {
 	ordered := o.Primary == host && o.Phase == core.Recovering && !o.ColdStart && o.Generation > 0
