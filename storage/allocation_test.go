@@ -172,6 +172,7 @@ func TestOverlayIsEmptyOnlyWhereItsBackingImageIs(t *testing.T) {
 	v, err := c.View()
 	check.Must(t, err)
 	defer v.Close()
+
 	for _, find := range []nextData{s.NextData, v.NextData} {
 		wantUsed(t, find, mappedImage{block: 900}, 7, 900)
 		if next, err := find(0, 8, bytes.NewReader(nil)); next != 8 || err != nil {

@@ -72,6 +72,7 @@ func TestTrialLoadDoesNotStarveCommits(t *testing.T) {
 		if want := int(staged/maxYield) * forkStep * wire.PageSize; copied != want {
 			t.Errorf("got %d KiB copied while a checkpoint arrived, want the minimum of %d", copied>>10, want>>10)
 		}
+
 		r.mu.Unlock()
 		began := time.Now()
 		commitFills(t, r, 1, 2)

@@ -44,6 +44,7 @@ func (c changes) extents(yield func(extent) bool) {
 			}
 		}
 	}
+
 	if run.length > 0 {
 		yield(run)
 	}

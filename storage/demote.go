@@ -31,11 +31,13 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 	if info.Role != RolePrimary || info.State == Failed || info.State == Unknown {
 		return info.withCause(fmt.Errorf("it is a %s copy that is %s", info.Role, info.State))
 	}
+
 	for i := range d.disks {
 		if err := d.checkReusable(i, info.Files, false); err != nil {
 			return err
 		}
 	}
+
 	if err := upgradeManifest(d.dir); err != nil {
 		return err
 	}
@@ -48,6 +50,7 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 	if d.mark, err = os.OpenFile(filepath.Join(d.dir, promotedMark), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return err
 	}
+
 	if err := d.syncMark(note{Moment: wire.Moment{Session: d.session, Epoch: 1}, Sealed: true}); err != nil {
 		return err
 	}

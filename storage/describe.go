@@ -129,6 +129,7 @@ func (m *metadata) describeReplica(info *Info) {
 	if n.Base != nil && !n.fits() && m.flushed.Session != n.Session { // the staged resync was lost in a power cut
 		n, written = *n.Base, time.Time{}
 	}
+
 	m.describe(info, n)
 	overwritten := info.Hello == nil && len(m.hellos) > 0 // this is how older versions record an in-place resync
 	switch {

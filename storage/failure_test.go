@@ -177,6 +177,7 @@ func TestWriteBackErrorIsFinal(t *testing.T) {
 		"seal":            func(f *faulty) error { return f.Seal() },
 		"close":           func(f *faulty) error { return errors.Join(f.Close(), f.Check()) },
 	}
+
 	for faultName, fault := range deviceFaults {
 		for name, operation := range operations {
 			t.Run(faultName+"/"+name, func(t *testing.T) {

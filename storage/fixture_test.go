@@ -105,6 +105,7 @@ func (f *faulty) boot() []byte {
 	if info.Hello == nil {
 		f.Fatalf("got a copy that is %s (%v), want a bootable one", info.State, info.Err)
 	}
+
 	d, err := Open(f.path, OpenOptions{Session: info.Hello.Session, Disks: f.layout, Stale: true})
 	check.Must(f.T, err)
 	check.Must(f.T, errors.Join(d.Freeze(9), d.Sync(), d.Close()))
@@ -113,6 +114,7 @@ func (f *faulty) boot() []byte {
 	if d.Format(0) == "raw" {
 		return file
 	}
+
 	disk := bytes.Repeat([]byte{'o'}, int(f.layout[0].Size)) // stands for the backing image
 	for at := 0; at < len(disk); at += sector {
 		copy(disk[at:], qcow2Image{f.T, file}.read(uint64(at)))

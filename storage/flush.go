@@ -21,6 +21,7 @@ func (d *Disks) Flush() (done bool, err error) {
 func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
+
 	d.mu.Lock()
 	until := d.until
 	err = d.check()
@@ -32,6 +33,7 @@ func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 	if err := d.syncFiles(); err != nil {
 		return false, err
 	}
+
 	if err := syncMark(); err != nil {
 		return false, d.Fail(err)
 	}

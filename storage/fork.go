@@ -41,6 +41,7 @@ func (r *Replica) ForkGently(ctx context.Context, to *Replica, gentle func() boo
 		defer r.mu.Unlock()
 		r.forks = slices.DeleteFunc(r.forks, func(other *fork) bool { return other == f })
 	}()
+
 	for block := range r.layout.Blocks {
 		var next uint64
 		err := r.inBackground(ctx, gentle, func() (done bool, err error) {
@@ -58,12 +59,14 @@ func (r *Replica) ForkGently(ctx context.Context, to *Replica, gentle func() boo
 func (r *Replica) beginFork(to *Replica, atCommit func() error) (*fork, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.frozen != r.id.Generation {
 		return nil, ErrReplicaEnded
 	}
 	if err := r.usable(); err != nil {
 		return nil, err
 	}
+
 	f := &fork{to: to}
 	for block, i := range r.images {
 		pending := slices.Clone(i.written)
@@ -72,6 +75,7 @@ func (r *Replica) beginFork(to *Replica, atCommit func() error) (*fork, error) {
 		}
 		f.pending = append(f.pending, pending)
 	}
+
 	to.committed, to.device = r.committed, bytes.Clone(r.device)
 	if err := atCommit(); err != nil {
 		return nil, err

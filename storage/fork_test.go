@@ -44,6 +44,7 @@ func TestFork(t *testing.T) {
 	if _, _, err := forkOf(t, r, nil); !errors.Is(err, ErrEmpty) {
 		t.Errorf("before the first commit: got %v, want ErrEmpty", err)
 	}
+
 	check.Must(t, ship(t.Context(), s, checkpoint(1, map[int]byte{0: 1, 1: 2})))
 	before, err := os.ReadFile(ram)
 	check.Must(t, err)
@@ -55,6 +56,7 @@ func TestFork(t *testing.T) {
 	if !bytes.Equal(got, before) || !bytes.Equal(to.DeviceState(), state) {
 		t.Error("got a fork with other content, want that of the first commit")
 	}
+
 	if now, err := os.ReadFile(ram); err != nil || now[wire.PageSize] != 7 {
 		t.Errorf("got a replica without the second commit (%v), want that commit in its memory", err)
 	}

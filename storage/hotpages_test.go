@@ -57,10 +57,12 @@ func TestHotPages(t *testing.T) {
 		if _, err := h.ReadAt(page, off); err != nil || !bytes.Equal(page, want[off:][:wire.PageSize]) {
 			t.Fatalf("step %d: got a page of %d and error %v, want a page of %d", step, page[0], err, want[off])
 		}
+
 		var pieces [][]byte
 		for i := range 1 + random.IntN(3) {
 			pieces = append(pieces, bytes.Repeat([]byte{byte(step + i)}, wire.PageSize))
 		}
+
 		check.Must(t, h.WriteAllAt(pieces, off))
 		copy(want[off:], bytes.Join(pieces, nil))
 		if step%200 != 0 {
@@ -70,6 +72,7 @@ func TestHotPages(t *testing.T) {
 			t.Fatalf("step %d: got %d resident pages, want at most %d", step, got, pages/hotShare)
 		}
 	}
+
 	got := make([]byte, len(want))
 	if _, err := f.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("got other content (%v), want what was written", err)
@@ -136,6 +139,7 @@ func TestHotPagesWithoutMemory(t *testing.T) {
 	check.Must(t, f.Truncate(0))
 	_, err = unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_GROW)
 	check.Must(t, err)
+
 	for _, state := range []string{"without memory", "closed"} {
 		for _, off := range []int64{0, wire.PageSize} {
 			if _, err := h.ReadAt(page, off); err == nil {

@@ -98,6 +98,7 @@ func Inspect(dir string) Info {
 	if err := m.read(dir); err != nil {
 		return Info{Role: m.role, State: Unknown, Err: err, Files: m.files}
 	}
+
 	info := Info{Role: m.role, Files: m.files}
 	switch {
 	case m.role == RolePrimary:
@@ -110,6 +111,7 @@ func Inspect(dir string) Info {
 		info.State = Unknown
 		info.Err = fmt.Errorf("%s is empty, although the copy was flushed", filepath.Join(dir, replicaMark))
 	}
+
 	if info.Hello != nil && !info.Until.IsZero() {
 		info.checkImages(dir)
 	}

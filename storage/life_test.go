@@ -145,6 +145,7 @@ func (l *life) checkContent(dir string, h *wire.Hello) error {
 		return err
 	}
 	defer d.Close()
+
 	if err := d.Freeze(0); err != nil {
 		return err
 	}

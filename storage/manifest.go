@@ -84,6 +84,7 @@ func readContents(dir string) (c contents, err error) {
 	if !c.listed {
 		c.entries = legacyImages(entries)
 	}
+
 	for _, entry := range entries {
 		if entry.Name() == manifestName {
 			continue

@@ -94,10 +94,12 @@ func TestNeededBy(t *testing.T) {
 	if by := NeededBy(filepath.Join(dir, "7")); by != "" {
 		t.Error(by)
 	}
+
 	over("7/vda.monday", "file:"+filepath.Join(dir, "7/vda.raw"))
 	if by := NeededBy(filepath.Join(dir, "7")); filepath.Base(by) != "vda.monday" {
 		t.Error(by)
 	}
+
 	over("7/vda.tuesday", "vda.monday")
 	if under := Under(filepath.Join(dir, "7/vda.tuesday")); !slices.Equal(under, []string{filepath.Join(dir, "7/vda.monday"), filepath.Join(dir, "7/vda.raw")}) {
 		t.Error(under)

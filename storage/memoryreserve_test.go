@@ -68,6 +68,7 @@ func TestAllocatedMemoryIsOverwritten(t *testing.T) {
 		return ram, openInMemory(t, ram, pages*wire.PageSize)
 	}
 	ram, r := used()
+
 	for page := range uint64(pages) {
 		check.Must(t, r.WritePages(fillRecord(page, 0)))
 	}

@@ -73,6 +73,7 @@ func (d *Disks) mergeBatch() (more bool) { return d.merging() && d.mergeStep() =
 func (d *Disks) mergeStep() (err error) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
+
 	if !d.merging() {
 		return nil
 	}
@@ -86,6 +87,7 @@ func (d *Disks) mergeStep() (err error) {
 			return err
 		}
 	}
+
 	if err != nil && !errors.Is(err, errMergePaused) {
 		_ = d.Fail(fmt.Errorf("merge the resync: %w", err)) // Check reports it
 	}
@@ -115,6 +117,7 @@ func (d *Disks) recordStaging() error {
 			break
 		}
 	}
+
 	// Commits wait from here on. They could otherwise add table entries that reach the device before their data.
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -124,6 +127,7 @@ func (d *Disks) recordStaging() error {
 	if err := errors.Join(syncAll(d.allFiles()), d.mark.Sync()); err != nil {
 		return err
 	}
+
 	err := d.recordFlush(d.noted.Session, d.until)
 	if isFull(err) {
 		return errors.Join(errMergePaused, err)
@@ -131,6 +135,7 @@ func (d *Disks) recordStaging() error {
 	if err != nil {
 		return err
 	}
+
 	d.staging.phase, d.staging.base = merging, nil
 	n := d.noted
 	n.Base = nil
@@ -152,6 +157,7 @@ func (d *Disks) moveBatch(s *staging) error {
 		if s.next == last {
 			break
 		}
+
 		next, n := s.next, 0
 		d.mu.Lock()
 		err := d.unlessEvicted(s.disk, func() (err error) {
@@ -162,6 +168,7 @@ func (d *Disks) moveBatch(s *staging) error {
 		if n > 0 {
 			moved = append(moved, extent{s.next * cluster, (next - s.next) * cluster})
 		}
+
 		s.next, count = next, count+n
 		if isFull(err) && count == 0 {
 			return errors.Join(errMergePaused, err)
@@ -173,6 +180,7 @@ func (d *Disks) moveBatch(s *staging) error {
 			return err
 		}
 	}
+
 	if s.next == last {
 		s.disk, s.next = s.disk+1, 0
 	}
@@ -195,6 +203,7 @@ func (d *Disks) free(staged *diskFile, moved []extent) error {
 			return err
 		}
 	}
+
 	if err := staged.sync(); err != nil { // a hole that is still covered would read as zeroes
 		return err
 	}

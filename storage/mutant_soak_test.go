@@ -21,6 +21,7 @@ func TestDurabilityMutants(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the mutant: %v\n%s", err, out)
 	}
+
 	catches := map[mutant.Mistake]string{
 		mutant.IgnoreFlushError: "TestFailureSurvivesAPowerCut",
 		mutant.SkipFlush:        "TestPowerCutKeepsTheLastFlush",

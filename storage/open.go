@@ -104,6 +104,7 @@ func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
 	if i.note.Sealed && slices.ContainsFunc(i.flushed.Images, changedSince) {
 		return nil, errors.New("an image has changed in its pool since the copy was closed")
 	}
+
 	var since *wire.Moment
 	for _, m := range known {
 		contained := m.Session == i.Commit.Session && m.Epoch <= i.Commit.Epoch
@@ -111,6 +112,7 @@ func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
 			since = &m
 		}
 	}
+
 	if since == nil {
 		return nil, errors.New("the primary has not tracked the writes since its last commit")
 	}
@@ -143,6 +145,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		}
 		d.files = append(d.files, f)
 	}
+
 	if !d.kept {
 		if err := d.openReplica(info); err != nil {
 			return err
@@ -156,12 +159,14 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	if d.baseUnchanged() { // The new session would overwrite the description of the previous one.
 		return errMergePaused
 	}
+
 	d.noted = d.unpinned(d.noted) // KeepOlder stores it before the first write.
 	for i, f := range d.files {
 		if err := f.growTo(d.disks[i].Size); err != nil {
 			return fmt.Errorf("grow disk %s: %w", d.disks[i].Target, err)
 		}
 	}
+
 	if err := Move(d.dir, resume.Dir); err != nil {
 		return err
 	}
@@ -181,11 +186,13 @@ func (d *Disks) openReplica(info Info) (err error) {
 	if err := upgradeManifest(d.dir); err != nil {
 		return err
 	}
+
 	for _, path := range Made(d.dir) {
 		if _, temporary := durable.Replaces(path); temporary {
 			_ = os.Remove(path) // It was left by a process that was killed, and is never read.
 		}
 	}
+
 	for _, f := range d.files {
 		if err := f.trackTable(0); err != nil {
 			return err
@@ -196,6 +203,7 @@ func (d *Disks) openReplica(info Info) (err error) {
 			}
 		}
 	}
+
 	if err := d.openStaging(); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ func (f *diskFile) copyTo(to *diskFile, size, first uint64) (next uint64, copied
 	if _, err := f.ReadAt(entries, int64(f.overlay.l2*cluster+first*tableEntry)); err != nil {
 		return first, 0, err
 	}
+
 	covered := func(i uint64) uint64 { return be.Uint64(entries[(i-first)*tableEntry+8:]) }
 	for next = first; next < end && copied < mergeStepSize; next++ {
 		if covered(next) == 0 {
@@ -24,6 +25,7 @@ func (f *diskFile) copyTo(to *diskFile, size, first uint64) (next uint64, copied
 		for next < holeEnd && covered(next) == allSectors {
 			next++
 		}
+
 		start := from * cluster
 		if data := buf[:min(cluster, size-start)]; next > from {
 			err = to.write(wire.DiskWrite{Offset: start, Length: next*cluster - start})

@@ -139,6 +139,7 @@ func RemoveImage(path string) error {
 	if data == path {
 		return removeIfExists(path)
 	}
+
 	pool, guestDir := filepath.Dir(data), filepath.Dir(filepath.Dir(path))
 	if err := checkMounted(path); err != nil {
 		return err
@@ -149,6 +150,7 @@ func RemoveImage(path string) error {
 	if err := durable.SyncDir(pool); err != nil && !errors.Is(err, fs.ErrNotExist) { // The pool may have been replaced.
 		return err
 	}
+
 	if err := durable.Remove(path); err != nil {
 		return err
 	}

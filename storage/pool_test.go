@@ -60,10 +60,12 @@ func TestPooledResyncSurvivesPowerCuts(t *testing.T) {
 		if steps >= 0 {
 			p.commitWithoutMerge()
 		}
+
 		for range steps {
 			p.mergeBatch()
 			want = 'b'
 		}
+
 		check.Must(t, p.pool.CutPower())
 		p.cutPower()
 		check.Must(t, p.pool.PowerOn())

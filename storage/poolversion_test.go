@@ -97,6 +97,7 @@ func TestChangesToAClosedImage(t *testing.T) {
 			c.change(p)
 			p.wantState(c.sealed)
 		})
+
 		t.Run(name+" after a crash", func(t *testing.T) {
 			p := usedForAnHour(t)
 			check.Must(t, p.Close())

@@ -85,6 +85,7 @@ func (r release) testUpgrade(t *testing.T) {
 			t.Errorf("%s: got %s and %s (%v), want %s and %s", action, got.Role, got.State, got.Err, want.Role, want.State)
 		}
 	}
+
 	resume := &Resume{Known: []wire.Moment{{Session: "a", Epoch: 1}}, Dir: filepath.Join(root, "resumed")}
 	d, err := Open(filepath.Join(root, "committed"), OpenOptions{Session: "b", Disks: releaseDisks, Resume: resume})
 	check.Must(t, err)

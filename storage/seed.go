@@ -66,6 +66,7 @@ func (f *Follower) Pass(send func(wire.DiskWrite) error) (epoch uint64, err erro
 	for i := range fresh {
 		fresh[i] = changes{}
 	}
+
 	f.d.mu.Lock()
 	changed, epoch := f.changed, f.d.committed
 	f.changed = fresh

@@ -96,11 +96,13 @@ func TestBitmapResyncCompletesASeed(t *testing.T) {
 		if state := Inspect(s.seed.dir).State; state != Inconsistent {
 			t.Fatalf("seed %d: got a copy that is %s, want %s", random, state, Inconsistent)
 		}
+
 		check.Must(t, s.seed.Close())
 		resume := &Resume{Dir: filepath.Join(filepath.Dir(s.seed.dir), "3")}
 		for epoch := range s.epochs {
 			resume.Known = append(resume.Known, wire.Moment{Session: "a", Epoch: uint64(epoch)})
 		}
+
 		d, err := Open(s.seed.dir, OpenOptions{Session: "b", Disks: s.disks, Resume: resume})
 		if (err == nil) != reached {
 			t.Fatalf("seed %d: got %v, want success = %v", random, err, reached)
@@ -108,18 +110,21 @@ func TestBitmapResyncCompletesASeed(t *testing.T) {
 		if !reached {
 			continue
 		}
+
 		resumed++
 		check.Must(t, d.KeepOlder(nil)) // A seed is not staged, so the file below has all writes.
 		for _, w := range slices.Concat(s.epochs[d.Since().Epoch+1:]...) {
 			w.Data = s.guest[w.Offset:][:w.Length]
 			check.Must(t, d.Add(1, payload(t, w)))
 		}
+
 		got, err := os.ReadFile(d.Path(0))
 		check.Must(t, errors.Join(err, d.Discard()))
 		if !bytes.Equal(got, s.guest) {
 			t.Fatalf("seed %d: got a resynced copy that differs, want the guest's disk", random)
 		}
 	}
+
 	if resumed < 10 || resumed == 30 {
 		t.Errorf("got %d resumed seeds of 30, want 10 to 29 so that both cases are tested", resumed)
 	}
@@ -144,6 +149,7 @@ func TestFollowerDoesNotReadHoles(t *testing.T) {
 	d, err := CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: size}})
 	check.Must(t, err)
 	defer d.Discard()
+
 	check.Must(t, d.Add(1, payload(t, data(0, size/2, 1, 4096))))
 	d.Expect(1, 1)
 	check.Must(t, d.Commit(1))
@@ -156,6 +162,7 @@ func TestFollowerDoesNotReadHoles(t *testing.T) {
 			return nil
 		})
 	})
+
 	if err != nil || covered != size || sent != wire.SumBlock {
 		t.Errorf("got %v, %d bytes covered and %d sent, want the whole disk and one block", err, covered, sent)
 	}

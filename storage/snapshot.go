@@ -82,6 +82,7 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 		s.saved = append(s.saved, saved)
 		expendable[live.fileSystem()] = append(expendable[live.fileSystem()], saved)
 	}
+
 	s.space.update(func() {
 		s.space.expendable = expendable
 		s.space.end = func() {

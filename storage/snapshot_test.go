@@ -38,10 +38,12 @@ func TestSnapshotsIgnoreLaterCommits(t *testing.T) {
 		if rapid.Bool().Draw(r, "overlay") {
 			disk.Backing, now = &wire.Image{File: "/srv/vda.img", Format: "raw"}, bytes.Repeat([]byte{9}, size)
 		}
+
 		under := bytes.NewReader(bytes.Clone(now))
 		d, err := CreateDisks(filepath.Join(t.TempDir(), "1"), "s1", []wire.Disk{disk})
 		check.Must(t, err)
 		defer d.Discard()
+
 		c, copies := committer{Disks: d}, map[*Snapshot][]byte{}
 		for range rapid.IntRange(1, 8).Draw(r, "epochs") {
 			at := rapid.IntRange(0, size/sector-1).Draw(r, "sector") * sector
@@ -54,6 +56,7 @@ func TestSnapshotsIgnoreLaterCommits(t *testing.T) {
 			check.Must(t, err)
 			copies[s] = bytes.Clone(now)
 		}
+
 		for s, want := range copies {
 			var got []byte
 			for block := range divideUp(size, Block) {

@@ -56,6 +56,7 @@ func (d *Disks) padToSectors(w wire.DiskWrite) (wire.DiskWrite, error) {
 	if start == w.Offset && end == w.Offset+w.Length {
 		return w, nil
 	}
+
 	b := make([]byte, end-start)
 	for _, at := range []uint64{start, end - sector} {
 		f := d.staging.files[w.Disk]
@@ -70,6 +71,7 @@ func (d *Disks) padToSectors(w wire.DiskWrite) (wire.DiskWrite, error) {
 			return w, err
 		}
 	}
+
 	part := b[w.Offset-start:][:w.Length]
 	clear(part)
 	copy(part, w.Data)

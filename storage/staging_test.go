@@ -127,6 +127,7 @@ func TestNoRoomForOlderCopy(t *testing.T) {
 	if r.Disks, _ = ReopenDisks(filepath.Join(root, "1"), dir, "s2", resyncDisks, []wire.Moment{{Session: "s1", Epoch: 1}}); r.Disks == nil {
 		t.Fatal("got no resumable copy, want one")
 	}
+
 	said := 0
 	r.must(r.KeepOlder(func() { said++; r.is(dir, old, "when it is said that there is no room") }))
 	r.write(0, 30)
@@ -226,6 +227,7 @@ func TestPowerCutInResync(t *testing.T) {
 		if steps >= 0 {
 			f.commitWithoutMerge()
 		}
+
 		for range steps {
 			f.mergeBatch()
 		}
@@ -235,12 +237,14 @@ func TestPowerCutInResync(t *testing.T) {
 		if steps > 0 { // this write may be lost, but must not uncover the old copy
 			check.Must(t, f.commit(2, size-4096, 4096, 'b'))
 		}
+
 		f.writeBack(filepath.Join(f.path, replicaMark))
 		f.cutPower()
 		state, content := Unclean, byte('b')
 		if steps <= 0 {
 			state, content = Consistent, 'a'
 		}
+
 		f.wantState(state)
 		f.wantAll(f.boot()[:size], content)
 		f.volume.Close()

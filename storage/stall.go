@@ -22,6 +22,7 @@ func (d *Disks) awaitWritable(epoch uint64) error {
 	if e := d.epochs[epoch]; e != nil && len(e.frames) > 0 && d.copied {
 		frames, d.markBehind = e.frames, true // Rewriting the mark probes the journal.
 	}
+
 	d.mu.Unlock()
 	var probed []*diskFile
 	for _, payload := range frames {

@@ -157,6 +157,7 @@ func (r *sumRequest) copy(from, to int) error {
 			r.broken[r.q.Disk] = true
 			return nil
 		}
+
 		for i := from; i < end; i++ {
 			at, size := r.span(i, i+1)
 			block := buf[at-start:][:size]

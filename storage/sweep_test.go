@@ -53,6 +53,7 @@ func play(t *testing.T, root string, steps []step, failing int) (o outcome) {
 	for _, s := range steps[:len(steps)-1] {
 		check.Must(t, s.run(l))
 	}
+
 	calls := 0
 	check.Must(t, inject.Files(root, func(c inject.Call) unix.Errno {
 		if _, err := os.Lstat(filepath.Join(root, c.Path)); c.Name == "remove" && err != nil {
@@ -68,6 +69,7 @@ func play(t *testing.T, root string, steps []step, failing int) (o outcome) {
 		o.failed = call
 		return unix.EIO
 	}, func() { o.err = steps[len(steps)-1].run(l) }))
+
 	o.broken = l.Disks != nil && errors.Is(l.Check(), ErrBroken)
 	var err error
 	if o.bootable, err = l.end(); err != nil {
@@ -100,6 +102,7 @@ func sweepLast(t *testing.T, root string, steps []step, wasBootable bool) bool {
 	if usual.err != nil || got != want {
 		t.Errorf("%s: got the error %v and the changes\n%s\nwant\n%s", s.name, usual.err, got, want)
 	}
+
 	optional := regexp.MustCompile("^(" + s.optional + ")$")
 	for failing := 0; ; failing++ {
 		o := play(t, root, steps, failing)

@@ -45,10 +45,12 @@ func (f *diskFile) trackTable(flags int) error {
 			return err
 		}
 	}
+
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|flags, 0o600)
 	if err != nil {
 		return err
 	}
+
 	f.table = &flushedTable{file: file, dirty: makeBits(f.overlay.tables)}
 	if flags&os.O_TRUNC == 0 { // An earlier process may have changed any table.
 		for i := f.nextTable(0); i < f.overlay.tables; i = f.nextTable(i + 1) {
@@ -83,6 +85,7 @@ func (f *diskFile) syncWithTable() error {
 				changed[next] = table
 			}
 		}
+
 		if err := f.syncData(); err != nil {
 			return err
 		}
@@ -92,6 +95,7 @@ func (f *diskFile) syncWithTable() error {
 			}
 		}
 	}
+
 	if err := t.file.Sync(); err != nil || t.complete {
 		return err
 	}
@@ -133,6 +137,7 @@ func (f *diskFile) restoreTable() error {
 	if complete[0] == 0 {
 		return nil
 	}
+
 	flushed, current := make([]byte, cluster), make([]byte, cluster)
 	next := func(from uint64) uint64 { return min(f.nextTable(from), sparse.InFile(f.table.file, 0, cluster, from)) }
 	for i := next(0); i < f.overlay.tables; i = next(i + 1) {

@@ -55,6 +55,7 @@ func (d *Disks) continueIn(dir string) error {
 	if info.State != Inconsistent {
 		return info.withCause(errors.New("it is not an unfinished replica"))
 	}
+
 	keep := []string{filepath.Join(d.dir, replicaMark)}
 	for i := range d.disks {
 		if err := d.checkReusable(i, info.Files, true); err != nil {
@@ -62,6 +63,7 @@ func (d *Disks) continueIn(dir string) error {
 		}
 		keep = append(keep, d.Path(i))
 	}
+
 	if err := removeFiles(d.dir, info.Files, keep...); err != nil {
 		return fmt.Errorf("remove its outdated files: %w", err)
 	}

@@ -39,6 +39,7 @@ func (d *Disks) View() (*View, error) {
 	if err != nil {
 		return nil, fmt.Errorf("allocate a buffer for direct reads: %w", err)
 	}
+
 	v := &View{replica: d, buffer: buffer}
 	for i := range d.disks {
 		f, err := os.OpenFile(d.Path(i), os.O_RDONLY|unix.O_DIRECT, 0)
@@ -96,6 +97,7 @@ func (v *View) Blocks(disk int, first, count uint64, backing io.ReaderAt, visit 
 	if v.buffer == nil {
 		return os.ErrClosed
 	}
+
 	for block := first; block < first+count; block++ {
 		data, err := v.read(disk, block, backing)
 		if err != nil {

@@ -22,15 +22,18 @@ func TestViewFollowsCommits(t *testing.T) {
 		if rapid.Bool().Draw(r, "overlay") {
 			disk.Backing, now = &wire.Image{File: "/srv/vda.img", Format: "raw"}, bytes.Repeat([]byte{9}, size)
 		}
+
 		under := bytes.NewReader(bytes.Clone(now))
 		d, err := CreateDisks(filepath.Join(t.TempDir(), "1"), "s1", []wire.Disk{disk})
 		check.Must(t, err)
 		defer d.Discard()
+
 		c := committer{Disks: d}
 		c.commit(t, wire.DiskWrite{})
 		v, err := d.View()
 		check.Must(t, err)
 		defer v.Close()
+
 		for range rapid.IntRange(1, 4).Draw(r, "epochs") {
 			at := rapid.IntRange(0, size/sector-1).Draw(r, "sector") * sector
 			length := rapid.IntRange(1, (size-at)/sector).Draw(r, "sectors") * sector
@@ -55,6 +58,7 @@ func TestViewErrors(t *testing.T) {
 	if _, err := d.View(); !errors.Is(err, ErrEmpty) {
 		t.Errorf("before the first commit: got %v, want ErrEmpty", err)
 	}
+
 	(&committer{Disks: d}).commit(t, data(0, 0, 1, sector))
 	v, err := d.View()
 	check.Must(t, err)
@@ -66,10 +70,12 @@ func TestViewErrors(t *testing.T) {
 			t.Errorf("request %+v: got no error, want one", q)
 		}
 	}
+
 	v.Close()
 	if _, err := v.Sums(0, 0, 1, nil); !errors.Is(err, os.ErrClosed) {
 		t.Errorf("after Close: got %v, want ErrClosed", err)
 	}
+
 	check.Must(t, d.Freeze(0))
 	if _, err := v.Sums(0, 0, 1, nil); !errors.Is(err, ErrReplicaEnded) {
 		t.Errorf("after a failover: got %v, want ErrReplicaEnded", err)

@@ -130,6 +130,7 @@ func (s *exporter) selectContexts(option uint32, e Export, data []byte) error {
 	for query, rest, ok := cutText(data[4:]); ok; query, rest, ok = cutText(rest) {
 		queries = append(queries, query)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(e.Contexts)) {
 		isPrefix := func(query string) bool { return strings.HasPrefix(name, query) }
 		listed := len(queries) == 0 || slices.ContainsFunc(queries, isPrefix)
@@ -141,6 +142,7 @@ func (s *exporter) selectContexts(option uint32, e Export, data []byte) error {
 			found = append(found, name)
 		}
 	}
+
 	if option == optMetaContext {
 		s.contexts = found
 	}
@@ -211,10 +213,12 @@ func (s *exporter) extents(r request, flagsOf func(uint64) (uint32, error)) (lis
 		if err != nil {
 			return nil, err
 		}
+
 		next := at/size + 1
 		if s.chosen.NextData != nil {
 			next = max(next, min(s.chosen.NextData(at/size), end/size))
 		}
+
 		length := uint32(min(end, next*size) - at)
 		at += uint64(length)
 		switch last := len(list) - 8; {

@@ -32,6 +32,7 @@ func TestExports(t *testing.T) {
 	if err := c.Read(got, 3579); err != nil || string(got) != "23456" || c.Read(got, 3580) == nil {
 		t.Errorf("got %q (%v) at the end of the disk, want 23456 and no read beyond it", got, err)
 	}
+
 	c, err = openExport(t, "vdb", "since")
 	check.Must(t, err)
 	var dirty []uint64
@@ -42,6 +43,7 @@ func TestExports(t *testing.T) {
 	if _, err := openExport(t, "vdc", ""); err == nil {
 		t.Error("got no error for an unknown export, want one")
 	}
+
 	c, err = openExport(t, "vda", "")
 	check.Must(t, err)
 	if c.Read(got, 0) == nil {

@@ -53,16 +53,19 @@ func newBusyDisk(t *testing.T, inSync bool) *busyDisk {
 	execute(d.ctx, t, d.qemu, "object-add", map[string]any{"qom-type": "throttle-group", "id": "limit", "limits": limits}, nil)
 	d.command("drive_add 0 if=none,id=slow,node-name=vdb,driver=throttle,throttle-group=limit," +
 		"file.driver=file,file.filename=/dev/fdset/1,file.locking=off,file.auto-read-only=off")
+
 	disk := mirror.Disk{Name: "vdb", Node: "vdb", Rest: inSync, Speed: 1}
 	check.Must(t, mirror.Start(d.ctx, d.qemu, disk, func(conn *net.UnixConn) {
 		d.conn = conn
 		go func() { _ = Serve(conn, busyDiskSize, d) }() // The tests close the socket under it.
 	}))
+
 	t.Cleanup(func() { _ = d.conn.Close() })
 	check.Until(t, "the job has made enough progress", func() bool {
 		p := d.progress()
 		return p.Synced || !inSync && p.Done > 0
 	})
+
 	if inSync {
 		check.Must(t, mirror.Park(d.ctx, d.qemu))
 	}
@@ -122,6 +125,7 @@ func TestQEMUSurvivesTheEndOfAMirror(t *testing.T) {
 		d.startWrites()
 		d.stop()
 	})
+
 	t.Run("still copying", func(t *testing.T) {
 		d := newBusyDisk(t, false)
 		d.startWrites()
@@ -130,6 +134,7 @@ func TestQEMUSurvivesTheEndOfAMirror(t *testing.T) {
 		}
 		d.stop()
 	})
+
 	t.Run("its server dies", func(t *testing.T) {
 		d := newBusyDisk(t, true)
 		d.startWrites()
@@ -157,6 +162,7 @@ func TestRealMirrorOfASmallDisk(t *testing.T) {
 			_ = Serve(conn, size, target) // It ends when QEMU is killed.
 		}()
 	}))
+
 	check.Until(t, "the job is in sync", func() bool {
 		p, err := mirror.Query(ctx, qemu)
 		check.Must(t, err)
@@ -165,8 +171,10 @@ func TestRealMirrorOfASmallDisk(t *testing.T) {
 		}
 		return p.Synced
 	})
+
 	target.mu.Lock()
 	defer target.mu.Unlock()
+
 	if !bytes.Equal(target.b, make([]byte, size)) {
 		t.Error("the target has not received the zeroes of the source")
 	}

@@ -48,6 +48,7 @@ func (h Header) Bytes() []byte {
 	if h.BackingFile == "" {
 		return b
 	}
+
 	format := make([]byte, divideUp(uint64(len(h.BackingFormat)), 8)*8)
 	copy(format, h.BackingFormat)
 	b = be.AppendUint32(b, backingFormat)

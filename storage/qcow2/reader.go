@@ -49,6 +49,7 @@ func NewReader(from io.ReaderAt) (*Reader, error) {
 	if err := checkHeader(h); err != nil {
 		return nil, err
 	}
+
 	r.header, r.Size = h, be.Uint64(h[24:])
 	if at, n := be.Uint64(h[8:]), uint64(be.Uint32(h[16:])); at != 0 {
 		if n > MaxBackingName || at > Cluster-n {
@@ -56,6 +57,7 @@ func NewReader(from io.ReaderAt) (*Reader, error) {
 		}
 		r.Backing = string(h[at : at+n])
 	}
+
 	entries := uint64(be.Uint32(h[36:]))
 	if entries > maxTable/8 || entries*perTable*Cluster < r.Size {
 		return nil, fmt.Errorf("qcow2: an L1 table of %d entries does not fit a disk of %d bytes", entries, r.Size)

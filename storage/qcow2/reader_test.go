@@ -92,6 +92,7 @@ func TestHasDataFile(t *testing.T) {
 			t.Errorf("%s: got %t and %v, want %t", name, got, err, c.want)
 		}
 	}
+
 	if _, err := HasDataFile(bytes.NewReader(nil)); err == nil {
 		t.Error("got no error from a failed read")
 	}
@@ -113,6 +114,7 @@ func FuzzReader(f *testing.F) {
 		if mapped := uint64(len(r.l1)/8) * perTable * Cluster; r.Size > mapped {
 			t.Errorf("got a disk of %d bytes, want at most %d", r.Size, mapped)
 		}
+
 		_ = r.WriteMetadata(io.Discard)
 		table, _ := r.Table(0)
 		for _, e := range table {

@@ -62,6 +62,7 @@ func (w *Writer) Write(number uint64, data []byte) error {
 	if w.l2 == nil {
 		w.l2 = make([]byte, Cluster)
 	}
+
 	entry := uint64(readsAsZero)
 	if data != nil {
 		at, err := w.add(data)
@@ -70,6 +71,7 @@ func (w *Writer) Write(number uint64, data []byte) error {
 		}
 		entry = at | copied
 	}
+
 	be.PutUint64(w.l2[number%perTable*8:], entry)
 	w.next = number + 1
 	return nil
@@ -101,14 +103,17 @@ func (w *Writer) Close() error {
 			return fmt.Errorf("qcow2: write an L2 table: %w", err)
 		}
 	}
+
 	l1, err := w.add(w.l1)
 	if err != nil {
 		return fmt.Errorf("qcow2: write the L1 table: %w", err)
 	}
+
 	counts, clusters, err := w.addRefcounts()
 	if err != nil {
 		return fmt.Errorf("qcow2: write the reference counts: %w", err)
 	}
+
 	header := Header{
 		ClusterBits: clusterBits, Size: w.size,
 		L1Offset: l1, L1Entries: uint32(len(w.l1) / 8),

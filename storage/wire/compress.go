@@ -32,6 +32,7 @@ func (c *compressor) appendFrame(out []byte, t Type, payload []byte) []byte {
 		c.skip--
 		return appendFrame(out, t, payload)
 	}
+
 	start, body := len(out), len(out)+headerSize+2
 	out = slices.Grow(out, headerSize+2+s2.MaxEncodedLen(len(payload)))
 	size := len(s2.Encode(out[body:cap(out)], payload))
@@ -40,6 +41,7 @@ func (c *compressor) appendFrame(out []byte, t Type, payload []byte) []byte {
 		c.skip = c.backoff
 		return appendFrame(out, t, payload)
 	}
+
 	c.backoff = 0
 	out = out[:body+size]
 	binary.BigEndian.PutUint16(out[start+headerSize:], uint16(t))

@@ -31,6 +31,7 @@ func appendDelta(out []byte, block int, offset uint64, old, page *[PageSize]byte
 	if *old == *page {
 		return out, true
 	}
+
 	var lines uint64
 	for line := range PageSize / lineSize {
 		was, is := (*[lineSize]byte)(old[line*lineSize:]), (*[lineSize]byte)(page[line*lineSize:])
@@ -49,6 +50,7 @@ func appendDelta(out []byte, block int, offset uint64, old, page *[PageSize]byte
 		}
 		*was = *is
 	}
+
 	if len(out)-start > recordSize+PageSize {
 		return out[:start], false
 	}
@@ -113,6 +115,7 @@ func expandDelta(out, payload []byte, read func(Page) error) (expanded, rest []b
 	if p.Offset%PageSize != 0 {
 		return nil, nil, fmt.Errorf("%w: page offset %#x", ErrCorrupt, p.Offset)
 	}
+
 	start := len(out)
 	out = appendRecord(out, p.Block, pageData, 0, p.Offset)
 	out = slices.Grow(out, PageSize)[:len(out)+PageSize]
@@ -120,6 +123,7 @@ func expandDelta(out, payload []byte, read func(Page) error) (expanded, rest []b
 	if err := read(p); err != nil {
 		return nil, nil, err
 	}
+
 	rest, changed, err := applyDelta(p.Data, payload[recordSize:])
 	if err != nil {
 		return nil, nil, err

@@ -59,6 +59,7 @@ func (c *pageCache) encodePage(out []byte, p Page, epoch uint64) []byte {
 	if !cached {
 		i = c.replace(key)
 	}
+
 	s, old := &c.slots[i], (*[PageSize]byte)(c.memory[i*PageSize:])
 	// The backup host applies a delta to the last committed page, so a second version within an epoch is sent whole.
 	committed := cached && s.epoch != epoch

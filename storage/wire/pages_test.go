@@ -15,6 +15,7 @@ func TestLargeCheckpointIsFreed(t *testing.T) {
 		return int64(m.HeapAlloc)
 	}
 	before, c, page := heap(), NewCheckpoint(), make([]byte, PageSize)
+
 	for at := uint64(0); at < burst; at += PageSize {
 		c.Add(0, at, page)
 	}
@@ -22,6 +23,7 @@ func TestLargeCheckpointIsFreed(t *testing.T) {
 		c.Reset(epoch)
 		c.Add(0, 0, page)
 	}
+
 	if kept := heap() - before; kept > burst/4 {
 		t.Errorf("got %d MiB kept after 1000 checkpoints of one page, want most of the burst freed", kept>>20)
 	}

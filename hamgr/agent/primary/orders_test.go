@@ -58,6 +58,7 @@ func TestMoveIsHiddenUntilThePortForwards(t *testing.T) {
 		if status, alarm := j.Stats().BlockedPort, j.backupNetworkProblem("h2"); !strings.Contains(status, "h2") || alarm != "" {
 			t.Errorf("got the status %q and the alarm %q, want only a status", status, alarm)
 		}
+
 		if simulate(2 * time.Second); j.Order().Moving {
 			t.Error("the move does not wait for the guest's last changes")
 		}

@@ -57,10 +57,12 @@ func (s *Sessions) Start(ctx context.Context, guest, user string, device Device,
 		device.Close()
 		return "", apiv1.Failure(apiv1.CodeRefused, "close one first", "the guest's host has %d open consoles", maxOpen)
 	}
+
 	spec := jobs.Spec{Guest: guest, Lease: leaseTime}
 	if serial {
 		spec.Key = guest
 	}
+
 	state := session{device: device, user: user, arrived: make(chan struct{}, 1), fetched: make(chan struct{}, 1)}
 	job, err := s.open.Start(ctx, spec, state, collect)
 	if err != nil {
@@ -88,6 +90,7 @@ func collect(ctx context.Context, job *jobs.Job[session]) error {
 			}
 			return err
 		}
+
 		now = job.Update(func(s *session) {
 			s.output = append(s.output, buf[:n]...)
 			if serial {
@@ -110,6 +113,7 @@ func (s *Sessions) Exchange(ctx context.Context, guest string, q apiv1.ConsoleRe
 	if job == nil {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the console of %s was closed", guest)
 	}
+
 	job.Renew()
 	now := job.State()
 	switch {
@@ -133,12 +137,14 @@ func (s *Sessions) Exchange(ctx context.Context, guest string, q apiv1.ConsoleRe
 			return nil, ctx.Err()
 		}
 	}
+
 	if job.State().detached {
 		return nil, apiv1.Failure(apiv1.CodeMoving, "", "%s is moving to another host; connect the viewer again", guest)
 	}
 	if len(q.Input) > 0 {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s is paused, and has not received the input", guest)
 	}
+
 	job.Update(func(s *session) { output, s.output = s.output, nil })
 	wait.Notify(now.fetched)
 	return output, nil

@@ -48,6 +48,7 @@ func TestOpenConsolesAreLimited(t *testing.T) {
 			check.Must(t, err)
 			last = q
 		}
+
 		guest, _, err := start(t, &s, false)
 		if err == nil {
 			t.Fatalf("got no error for console %d, want a refusal", maxOpen+1)
@@ -55,6 +56,7 @@ func TestOpenConsolesAreLimited(t *testing.T) {
 		if _, err := guest.Write([]byte("x")); !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("got %v, want the refused device to be closed", err)
 		}
+
 		last.Close = true
 		_, err = s.Exchange(t.Context(), "g1", last)
 		check.Must(t, err)
@@ -72,6 +74,7 @@ func TestDisplayLosesNothing(t *testing.T) {
 		want := bytes.Repeat([]byte("pixel"), maxBuffered)
 		go guest.Write(want)
 		var got []byte
+
 		for range 10 {
 			synctest.Wait()
 			part, err := s.Exchange(t.Context(), "g1", q)
@@ -79,6 +82,7 @@ func TestDisplayLosesNothing(t *testing.T) {
 				t.Fatalf("got %d bytes at once and error %v, want at most %d bytes and no error", len(part), err, 2*maxBuffered)
 			}
 		}
+
 		if !bytes.Equal(got, want) {
 			t.Errorf("got %d bytes, want the %d that were sent", len(got), len(want))
 		}

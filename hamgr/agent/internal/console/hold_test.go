@@ -113,6 +113,7 @@ func TestMoveDisconnectsOnlyTheGuestsDisplays(t *testing.T) {
 		if s.Detach("g2", time.Minute); time.Since(began) > 0 {
 			t.Error("the move of a guest without a viewer was delayed")
 		}
+
 		polled := make(chan time.Duration, 1)
 		go func() {
 			if _, err := s.Exchange(t.Context(), "g1", q); err == nil {
@@ -120,6 +121,7 @@ func TestMoveDisconnectsOnlyTheGuestsDisplays(t *testing.T) {
 			}
 			polled <- time.Since(began)
 		}()
+
 		synctest.Wait()
 		if s.Detach("g1", time.Minute); time.Since(began) < keyQueueTime {
 			t.Error("QEMU had no time to release the keys")
@@ -130,6 +132,7 @@ func TestMoveDisconnectsOnlyTheGuestsDisplays(t *testing.T) {
 		if _, err := guest.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("QEMU got %v, want the end of the connection", err)
 		}
+
 		s.ResumeInput("g1")
 		began = time.Now()
 		_, outputErr := s.Exchange(t.Context(), "g1", q)

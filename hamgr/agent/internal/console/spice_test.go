@@ -57,6 +57,7 @@ func TestOnlySPICEViewersAreDisconnected(t *testing.T) {
 	check.Must(t, err)
 	defer unix.Close(pair[0])
 	defer unix.Close(pair[1])
+
 	n, _ := disconnectViewers(os.Getpid(), []libvirtxml.DomainGraphic{ // Closing sockets may cause errors.
 		{VNC: &libvirtxml.DomainGraphicVNC{Port: port(vnc)}},
 		{Spice: &libvirtxml.DomainGraphicSpice{Port: port(plain6), TLSPort: port(secure4)}},
@@ -70,11 +71,13 @@ func TestOnlySPICEViewersAreDisconnected(t *testing.T) {
 	if n != 5 {
 		t.Errorf("got %d disconnections, want 5", n)
 	}
+
 	for i, viewer := range []net.Conn{plainViewer, secureViewer, plainViewer6, secureViewer4, localViewer} {
 		if isConnected(viewer) {
 			t.Errorf("got viewer %d connected, want it disconnected", i)
 		}
 	}
+
 	for i, other := range []net.Conn{vncViewer, serialPort, monitor} {
 		if !isConnected(other) {
 			t.Errorf("got connection %d shut down, want it open", i)

@@ -22,6 +22,7 @@ func (w *world) check() {
 		w.checkOwnImages(g)
 		w.checkLoss(g, now)
 	}
+
 	for _, f := range w.failures {
 		w.checkFailure(f)
 	}
@@ -60,6 +61,7 @@ func (w *world) checkCopy(g *guest, c listedCopy) {
 	if !c.Bootable() || c.Info.Altered || c.Role == core.RolePrimary && c.Dir == g.dir {
 		return
 	}
+
 	at := c.Info.Commit
 	commits := g.commits[at.Session]
 	if at.Epoch == 0 || at.Epoch > uint64(len(commits)) {
@@ -71,10 +73,12 @@ func (w *world) checkCopy(g *guest, c listedCopy) {
 	if c.State == core.CopyUpToDate && c.Role == core.RoleReplica && at.Session != g.session {
 		failf("%v is not from the guest's last session, %s", c, g.session)
 	}
+
 	version := fmt.Sprint(c, c.changed, len(c.Info.Files))
 	if w.verified[version] {
 		return
 	}
+
 	got, err := w.read(c)
 	if err != nil {
 		failf("%v is listed as bootable: %w", c, err)
@@ -191,6 +195,7 @@ func (w *world) finishFailover(g *guest) {
 	if g.order = nil; order == nil {
 		return
 	}
+
 	pending := func() bool { return w.runsHere(g) && w.managers.of(g).Phase == core.Recovering }
 	for waited := time.Duration(0); pending() && w.daemon.takesOver(w.managers.of(g)); waited += time.Second {
 		if waited > time.Minute {
@@ -198,6 +203,7 @@ func (w *world) finishFailover(g *guest) {
 		}
 		w.pass(time.Second)
 	}
+
 	if w.runsHere(g) && w.managers.of(g).Phase == core.Solo {
 		w.adopt(g, order)
 		return
@@ -208,6 +214,7 @@ func (w *world) finishFailover(g *guest) {
 	if pending() {
 		w.managers.decide(g, core.Command{Kind: core.GiveBack, Stopped: true})
 	}
+
 	w.stopDomain(g, false)
 	g.bitmaps = nil
 	w.managers.decide(g, core.Command{Kind: core.Restored})

@@ -63,15 +63,18 @@ func (w *world) startDaemon() {
 	d.node.Storage = nil // No worker would notice the end of a fault.
 	d.host = replica.New(d.node, d)
 	d.host.Boot, d.host.TryBoot = bootDomain, func(context.Context, *virt.Host, standby.Spec) error { return nil }
+
 	for _, g := range w.guests {
 		if w.managers.of(g).Phase == core.Recovering { // The previous process has not reported its boot.
 			w.stopDomain(g, false)
 		}
 	}
+
 	d.register(here, storage.BootID())
 	if err := d.node.Disks().FinishPromotions(d.State()); err != nil {
 		w.log.Warn("failed to finish promotions", "err", err)
 	}
+
 	var ctx context.Context
 	ctx, d.cancel = context.WithCancel(context.Background())
 	d.running.Go(func() { d.host.Serve(ctx, d.listener) })

@@ -42,6 +42,7 @@ func (w *world) arm() {
 			f.Calls = changes
 		}
 	}
+
 	switch w.fault.kind {
 	case "kill", "powerCut":
 		f.Kill = true
@@ -88,6 +89,7 @@ func (w *world) endFault(g *guest) {
 		w.disk.Kill()
 		w.stopDaemon()
 	}
+
 	w.disk.Inject(faultfs.Fault{})
 	switch f.kind {
 	case "":
@@ -121,6 +123,7 @@ func (w *world) endFault(g *guest) {
 		}
 		w.pass(reportTime)
 	}
+
 	w.struck, w.harmed = true, w.harmed || f.destroysData()
 	for _, g := range w.guests {
 		if g.link != nil && !f.spares(g) {
@@ -142,6 +145,7 @@ func (w *world) damage(g *guest) bool {
 			files = slices.Concat(files, c.Info.Files, c.images(), c.images())
 		}
 	}
+
 	if len(files) == 0 {
 		return false
 	}
@@ -149,11 +153,13 @@ func (w *world) damage(g *guest) bool {
 	if w.fault.after%4 > 0 { // Otherwise it is the link to a file in the pool.
 		path = storage.DataOf(path)
 	}
+
 	w.log.Info("DAMAGE " + path)
 	stat, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return false
 	}
+
 	must(errors.Join(err, os.Remove(path)))
 	g.damaged = true
 	if w.fault.kind == "replace" {

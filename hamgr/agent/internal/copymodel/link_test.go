@@ -60,6 +60,7 @@ func (w *world) connect(g *guest, why purpose, peer string) bool {
 		l.hello.DomainXML, l.hello.Boot, l.hello.Known, l.hello.Last = g.xml(), true, g.tracked(), why == lastWrites
 		l.epoch, g.session = 1, l.hello.Session
 	}
+
 	g.link, g.lastLink = l, l
 	g.displaced = g.displaced || !w.poolIsFit(l)
 	handover := g.handover
@@ -71,6 +72,7 @@ func (w *world) connect(g *guest, why purpose, peer string) bool {
 		}
 		return false
 	}
+
 	if since := l.accepted.Since; since != nil {
 		l.unsent = g.writtenSince(*since)
 	}

@@ -82,12 +82,14 @@ func (w *world) read(c listedCopy) (content, error) {
 	for _, disk := range c.Info.Hello.Disks {
 		targets = append(targets, disk.Target)
 	}
+
 	if !c.isStaged() {
 		return readImages(c.Dir, targets)
 	}
 	dir := filepath.Join(w.scratch.Dir(), "duplicate")
 	must(os.Mkdir(dir, 0o700))
 	defer os.RemoveAll(dir)
+
 	entries, err := os.ReadDir(c.Dir)
 	must(err)
 	for _, entry := range entries {
@@ -98,6 +100,7 @@ func (w *world) read(c listedCopy) (content, error) {
 			}
 		}
 	}
+
 	if err := c.prepareBoot(dir); err != nil {
 		return nil, err
 	}

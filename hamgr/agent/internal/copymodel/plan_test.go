@@ -97,12 +97,14 @@ func drawPlan(t *rapid.T) plan {
 	if rapid.Bool().Draw(t, "pool") {
 		p.pooled = rapid.SliceOfN(uniform(3), len(p.guests), len(p.guests)).Draw(t, "pooled")
 	}
+
 	actions, faults := append(drawSubset(t, actionNames), "sync", "resync"), append(drawSubset(t, faultNames), "kill")
 	most := 7
 	if i := uniform(2*len(openings)).Draw(t, "opening") - len(openings); i >= 0 {
 		openings[i](&p, uniform(64).Draw(t, "n"), uniform(64).Draw(t, "m"))
 		most = 4
 	}
+
 	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step { return drawStep(t, len(p.guests), actions, faults) }), 0, most)
 	for range 3 { // Several short lists make a long plan that can still shrink to nothing.
 		p.steps = append(p.steps, steps.Draw(t, "steps")...)

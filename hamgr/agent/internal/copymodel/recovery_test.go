@@ -115,6 +115,7 @@ func (w *world) checkLeftovers() {
 			replicas = append(replicas, path, manifestIn(filepath.Dir(path)))
 		}
 	}
+
 	for _, path := range replicas {
 		replicas = append(replicas, storage.DataOf(path))
 	}

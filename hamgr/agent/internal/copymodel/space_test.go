@@ -45,6 +45,7 @@ func (l *link) needIn(placeOf func(target string) place, p place) int64 {
 			bytes, used = bytes+size, true
 		}
 	}
+
 	switch {
 	case !used && p == pool:
 		return 0
@@ -106,6 +107,7 @@ func (w *world) unoccupied(l *link, at place) int64 {
 	if l.purpose == seeding { // A seed leaves as much again for the replicas' next checkpoints.
 		space -= w.capacity/20 + w.unnamed(at)
 	}
+
 	for _, g := range w.guests {
 		other := g.lastLink
 		rival := other != nil && other != l && other.purpose >= l.purpose

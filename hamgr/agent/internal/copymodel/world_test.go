@@ -107,6 +107,7 @@ func (m machine) run(t *testing.T, p plan, log slog.Handler) (err error) {
 			}
 			err = errors.Join(err, w.close())
 		}()
+
 		w.start(p)
 		for i, s := range p.steps {
 			position = fmt.Sprintf("step %d, %v", i+1, s)
@@ -155,11 +156,13 @@ func (w *world) take(s step) {
 		}
 		g.redundant = p.Primary == here || p.Phase == core.Protected && p.Backup != here
 	}
+
 	w.sleep(time.Millisecond)
 	synctest.Wait()
 	if !s.fault.late {
 		w.arm()
 	}
+
 	actions[s.action](w, g, s.n, s.m)
 	w.settle()
 	w.measure()

@@ -90,6 +90,7 @@ func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error)
 	if err != nil {
 		return nil, err
 	}
+
 	mustRead := func(b nbd.Block) bool { return b.HasData && (b.Dirty || !onlyDirty) }
 	sums := make([]wire.Sum, 0, len(blocks))
 	var buf []byte
@@ -99,6 +100,7 @@ func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error)
 		for n < min(len(rest), nbd.MaxWrite/wire.SumBlock) && mustRead(rest[n]) {
 			n++
 		}
+
 		switch {
 		case !rest[0].HasData:
 			sums = append(sums, wire.Sum{})

@@ -64,10 +64,12 @@ func answerSums(r *wire.Receiver, replica blocks, old bool, requests int) error 
 		if err != nil {
 			return err
 		}
+
 		var differ []bool
 		for i, sum := range f.Sums.Sums {
 			differ = append(differ, sum != replica.sum(f.Sums.Offset+uint64(i)*block))
 		}
+
 		if len(differ) == 0 && !old {
 			err = r.NextLeftover(replica.next(f.Sums.Offset))
 		} else {

@@ -26,6 +26,7 @@ func TestTPMStateIsSentWithItsEpoch(t *testing.T) {
 	d := &Mirror{queue: newQueue(t.Context(), func(error) {})}
 	d.tpm = findTPM([]image.Disk{{Target: "vda"}, {Target: image.TPMTarget, Image: image.Image{Path: path}}})
 	defer d.tpm.close()
+
 	if _, err := d.EndEpoch(); err == nil {
 		t.Error("got no error for a TPM without a state file, want one")
 	}
@@ -36,10 +37,12 @@ func TestTPMStateIsSentWithItsEpoch(t *testing.T) {
 		} else if n == 0 {
 			replace("state 00")
 		}
+
 		count, err := d.EndEpoch()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		changed := n%3 > 0 || n == 0
 		if has := count > 0; has != changed {
 			t.Fatalf("epoch %d: got sent = %t, want %t", n, has, changed)
@@ -47,20 +50,24 @@ func TestTPMStateIsSentWithItsEpoch(t *testing.T) {
 		if !changed {
 			continue
 		}
+
 		_, writes, err := d.queue.take()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, w := range writes {
 			if clear(disk[w.Offset:][:w.Length]); w.Disk != 1 {
 				t.Fatalf("got a write to disk %d, want disk 1", w.Disk)
 			}
 			copy(disk[w.Offset:], w.Data)
 		}
+
 		if got, err := wire.ReadFile(bytes.NewReader(disk)); err != nil || string(got) != fmt.Sprintf("state %02d", n) {
 			t.Fatalf("epoch %d: got %q (%v), want \"state %02[1]d\"", n, got, err)
 		}
 	}
+
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}

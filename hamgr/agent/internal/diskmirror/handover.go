@@ -80,11 +80,13 @@ func (t *Tracker) storeHandover(ctx context.Context, w *handoverWatch) error {
 		DomainXML: s.Info.XML, MemoryBytes: s.Info.MemoryBytes, Disks: node.WireDisks(s.Volumes),
 		Boot: s.Policy.Mode == core.ModeRestart, Session: wire.HandoverOf(s.ID).Session,
 	}
+
 	for _, volume := range s.Volumes {
 		if !image.IsFirmwareTarget(volume.Target) {
 			h.Images[volume.Target] = image.Image{Path: volume.Image.Path, Format: formatOf(volume)}
 		}
 	}
+
 	store := func() (err error) {
 		defer w.close()
 		if h.Hello.Firmware, err = image.ReadFirmware(s.Info.Domain); err != nil {
@@ -97,6 +99,7 @@ func (t *Tracker) storeHandover(ctx context.Context, w *handoverWatch) error {
 	}
 	stored := make(chan error, 1)
 	go func() { stored <- store() }()
+
 	select {
 	case err := <-stored:
 		return err

@@ -48,6 +48,7 @@ func (w *handoverWatch) openChain(volume image.Disk, disk *libvirtxml.DomainDisk
 	if _, err := storage.VersionsOf(paths); err != nil {
 		return err
 	}
+
 	for _, path := range paths {
 		f, err := asuser.Read(path, os.Open)
 		if err != nil {
@@ -80,6 +81,7 @@ func filesOf(volume image.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
 	case format != "qcow2":
 		return nil, fmt.Errorf("its format is %s", format)
 	}
+
 	var opened []string
 	for b := disk.BackingStore; b != nil && b.Format != nil; b = b.BackingStore { // an empty element ends the chain
 		if b.Source == nil || b.Source.File == nil {
@@ -87,6 +89,7 @@ func filesOf(volume image.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
 		}
 		opened = append(opened, b.Source.File.File)
 	}
+
 	chain, err := storage.BackingChain(volume.Image.Path)
 	if err != nil {
 		return nil, err

@@ -21,6 +21,7 @@ func TestHandshakeExcludesDrains(t *testing.T) {
 			_, err := m.drains.open(conn, "vda")
 			result <- err
 		}()
+
 		synctest.Wait()
 		if m.drains.checkpoint.TryLock() || m.drains.rotation.TryLock() {
 			t.Fatal("a drain can start during a handshake")
@@ -32,6 +33,7 @@ func TestHandshakeExcludesDrains(t *testing.T) {
 			t.Errorf("got %v on QEMU's side, want a closed connection", err)
 		}
 		defer m.BlockHandshakes()()
+
 		if m.drains.checkpoint.TryLock() {
 			t.Error("a handshake can start during a checkpoint")
 		}

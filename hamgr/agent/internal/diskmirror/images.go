@@ -107,17 +107,20 @@ func lostWithImages(n *node.Node, o core.Protection, loadErr error) bool {
 func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
 	imagesNoteMu.Lock()
 	defer imagesNoteMu.Unlock()
+
 	record := imagesRecord(n, o.UUID)
 	note, _, _ := record.Load() // an unreadable note is not used for a resync either
 	if !note.Certain {
 		return nil
 	}
+
 	var ctimes []int64
 	for _, i := range note.Images {
 		var st unix.Stat_t
 		_ = unix.Stat(i.Path, &st) // an error counts as a change
 		ctimes = append(ctimes, st.Ctim.Nano())
 	}
+
 	if slices.Equal(ctimes, note.Ctimes) || !isOff() {
 		return nil
 	}

@@ -45,6 +45,7 @@ func TestImageChangedBehindItsModificationTime(t *testing.T) {
 					return ctime() != before
 				})
 			}
+
 			check.Must(t, WatchImages(n, o, func() bool { return c.off }))
 			if note, ok := takeImagesNote(n, o.UUID); !ok || note.Certain != c.certain {
 				t.Errorf("got %+v, want a note that is certain: %v", note, c.certain)

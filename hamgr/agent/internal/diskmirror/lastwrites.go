@@ -88,12 +88,15 @@ func (t *Tracker) sendLastWrites(ctx context.Context, o *core.Protection) {
 	if o == nil || last == nil || o.Phase != core.Off || o.Generation != last.of.Policy.Generation+1 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, lastWritesTimeout)
 	defer cancel()
+
 	if err := last.recordAndSend(ctx, t.node, *o); err != nil {
 		t.log.Warn("the replica lacks the guest's last writes until it runs again", "err", err)
 		return
 	}
+
 	t.log.Info("the backup host has the guest's last writes", "writes", len(last.writes))
 	// The replica is still incomplete if the guest has been started in the meantime, or its next start attaches a disk.
 	if info, err := t.node.Libvirt.Inspect(ctx, t.domain); err == nil && info.IsOff() && !DisksRedefined(t.node, *o, info) {
@@ -129,18 +132,22 @@ func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, 
 	if hello.Firmware, err = image.ReadFirmware(l.of.Info.Domain); err != nil {
 		return err
 	}
+
 	conn, err := n.Endpoint.Dial(ctx, transport.Checkpoint, state.Nodes[l.of.Policy.Backup].Addr)
 	if err != nil {
 		return err
 	}
+
 	sender := wire.NewSender(conn)
 	defer sender.Close()
+
 	if _, err := sender.Hello(ctx, hello); err != nil {
 		return fmt.Errorf("open a session with %s: %w", l.of.Policy.Backup, err)
 	}
 	if err := sender.Disk(ctx, 1, l.writes); err != nil {
 		return fmt.Errorf("send the writes to %s: %w", l.of.Policy.Backup, err)
 	}
+
 	end := wire.NewCheckpoint()
 	end.Reset(1)
 	end.DiskWrites = uint64(len(l.writes))

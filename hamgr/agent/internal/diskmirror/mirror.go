@@ -161,6 +161,7 @@ func (m *Mirror) Close(failingOver bool) {
 	if !failingOver && !exited && len(m.session.Volumes) > 0 {
 		m.leaveQEMU()
 	}
+
 	m.disconnect()
 	m.sending.Wait()
 	if exited {

@@ -31,6 +31,7 @@ func TestCopyWhileTheGuestWrites(t *testing.T) {
 				}
 			}
 		}
+
 		for disk := range disks {
 			for at := uint64(0); at < size; at += step {
 				guest()
@@ -45,12 +46,14 @@ func TestCopyWhileTheGuestWrites(t *testing.T) {
 				}
 			}
 		}
+
 		guest()
 		backup := [][]byte{make([]byte, size), make([]byte, size)}
 		_, writes, err := q.take()
 		if err != nil {
 			rt.Fatal(err)
 		}
+
 		for _, w := range writes {
 			apply(backup, w)
 		}

@@ -108,6 +108,7 @@ func (q *queue) add(share int, next func() wire.DiskWrite) error {
 			q.waits++
 			return false
 		}
+
 		w, open := next(), &q.batches[len(q.batches)-1]
 		open.writes = append(open.writes, w)
 		q.tail.add(open.epoch, w)
@@ -117,6 +118,7 @@ func (q *queue) add(share int, next func() wire.DiskWrite) error {
 		if len(open.writes) == 1 { // run may wait for it
 			q.broadcast()
 		}
+
 		wait.Notify(q.wrote)
 		if open.bytes >= int(q.epochs) {
 			wait.Notify(q.full)
@@ -266,6 +268,7 @@ func (q *queue) take() (epoch uint64, writes []wire.DiskWrite, err error) {
 	if more {
 		wait.Precisely(gatherTime)
 	}
+
 	err = q.await(func() bool {
 		first := &q.batches[0]
 		if len(first.writes) == 0 {

@@ -99,6 +99,7 @@ func TestEpochsFollowTheBackupHostsDisk(t *testing.T) {
 			q.committed(1)
 			go writeForever(q)
 			var previous time.Duration
+
 			for epoch := uint64(2); epoch < 20; epoch++ {
 				check.Receive(t, q.full, "the epoch is full")
 				synctest.Wait() // The guest writes on until the epoch has ended.
@@ -114,8 +115,10 @@ func TestEpochsFollowTheBackupHostsDisk(t *testing.T) {
 				}
 				previous = took
 			}
+
 			q.mu.Lock()
 			defer q.mu.Unlock()
+
 			if q.epochs > want+want/4 || q.epochs < want-want/4 {
 				t.Errorf("%d B/s: got epochs of %d MiB, want about %d", rate, q.epochs>>20, want>>20)
 			}

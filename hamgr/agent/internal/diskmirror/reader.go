@@ -116,8 +116,10 @@ func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error)
 			err = fmt.Errorf("%w: %w", errExportStays, err)
 		}
 	}()
+
 	m.exporting.Lock()
 	defer m.exporting.Unlock()
+
 	s := m.session
 	stall := time.AfterFunc(stallTimeout, func() { s.Abort(errCopyStall) })
 	defer stall.Stop()

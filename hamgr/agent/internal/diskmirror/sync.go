@@ -35,6 +35,7 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 	if err := m.handover.open(s); err != nil {
 		m.log.Info("a planned move will need a full or a checksum resync", "cause", err)
 	}
+
 	if err := m.stopJobs(m.ctx); err != nil { // An earlier session may have left some.
 		return 0, fmt.Errorf("stop the mirror jobs of an earlier session: %w", err)
 	}
@@ -43,6 +44,7 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 		m.cache = newWriteback(len(s.Volumes))
 		go m.cache.run(m.ctx, s.Volumes, startWriteback)
 	}
+
 	err = m.copy()
 	if err != nil && m.mayStartOver(err) {
 		m.log.Warn("could not read the disks from QEMU's NBD server; QEMU sends the whole disks instead", "err", err)
@@ -51,10 +53,12 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	m.tpm = findTPM(s.Volumes)
 	if err := m.tpm.send(m.queue.put); err != nil {
 		return 0, err
 	}
+
 	copied = uint64(m.queue.open().bytes)
 	m.log.Info("the disk sync is complete", "sent", copied, "all", s.startsEmpty())
 	m.bitmaps = m.newBitmaps()
@@ -132,11 +136,13 @@ func (m *Mirror) awaitCopy() error {
 			return fmt.Errorf("the initial disk sync has stalled at %d of %d MiB; "+
 				"check that the backup host is reachable and that its disk is fast enough", p.Done>>20, p.Total>>20)
 		}
+
 		if err := pacer.update(m, c); errors.Is(err, qmp.ErrUnknownCommand) {
 			return err
 		} else if err != nil {
 			m.log.Debug("could not adjust the speed of the disk sync", "err", err)
 		}
+
 		m.session.Progress(p.Done, p.Total)
 		if err := wait.Sleep(ctx, progressInterval); err != nil {
 			return err

@@ -250,6 +250,7 @@ func (g *busyGuest) startWriting(seed uint64) {
 		}
 		done <- err
 	}()
+
 	g.stopWriting = func() {
 		stop.Store(true)
 		check.Must(g.t, check.Receive(g.t, done, "the guest stops writing"))

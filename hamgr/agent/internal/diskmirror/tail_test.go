@@ -20,17 +20,20 @@ func TestTail(t *testing.T) {
 		_, err := q.endEpoch()
 		check.Must(t, err)
 	}
+
 	q.committed(2)
 	if since, writes, ok := q.uncommitted(); !ok || since != 2 || len(writes) != 2 || writes[0].Offset != 3 {
 		t.Errorf("got the writes since epoch %d: %v (complete: %v), want 2 writes since epoch 2, from offset 3",
 			since, writes, ok)
 	}
+
 	flushed := make(chan error, 1)
 	go func() { flushed <- q.flush(t.Context()) }()
 	check.Receive(t, q.full, "a flush ends the epoch")
 	if q.committed(3); len(flushed) > 0 {
 		t.Error("a flush has not waited for epoch 4")
 	}
+
 	q.committed(4)
 	check.Must(t, check.Receive(t, flushed, "the flush ends"))
 	q.fail(errClosed)

@@ -67,16 +67,19 @@ func TestFirstCopyWithoutZeroes(t *testing.T) {
 	if err := to.Write(block, data); err != nil {
 		t.Fatal(err)
 	}
+
 	_, writes, err := q.take()
 	if err != nil || len(writes) != 3 {
 		t.Fatalf("got %d writes (%v), want 3", len(writes), err)
 	}
+
 	for i, want := range []wire.DiskWrite{{Offset: block, Length: block}, {Offset: 2 * block, Length: 2 * block, Data: data[block : 3*block]}, {Offset: 4 * block, Length: block + 512}} {
 		if got := writes[i]; got.Offset != want.Offset || got.Length != want.Length || !bytes.Equal(got.Data, want.Data) {
 			t.Errorf("write %d: got %d bytes at %d with %d of data, want %d at %d with %d",
 				i, got.Length, got.Offset, len(got.Data), want.Length, want.Offset, len(want.Data))
 		}
 	}
+
 	if _, err := q.endEpoch(); err != nil {
 		t.Fatal(err)
 	}

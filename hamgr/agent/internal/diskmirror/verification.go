@@ -53,16 +53,19 @@ func (v *Verifier) interrupt(ctx context.Context, run *verification) {
 func (v *Verifier) run(ctx context.Context, run *verification) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
+
 	watcher.Go(func() { v.interrupt(ctx, run) })
 	v.log.Info("verifying the replica", "backup", run.policy.Backup)
 	err := v.compare(ctx, run)
 	if err != nil {
 		err = cmp.Or(context.Cause(ctx), err)
 	}
+
 	run.Cancel(nil)
 	if errors.Is(err, verify.ErrNotRepaired) {
 		v.failReplica(run)
 	}
+
 	result := run.Update(func(p *apiv1.Verification) {
 		p.Time = time.Now()
 		if err != nil {
@@ -86,6 +89,7 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 	if err := image.CheckResponding(ctx, v.node.Libvirt, run.mirror.session.Info.Domain); err != nil {
 		return err // A checkpoint would have to wait for the reads.
 	}
+
 	volumes := run.mirror.session.Volumes
 	return mirror.ReadChanges(ctx, run.mirror.monitor(), mirrored(volumes, 0), "", func(conns []net.Conn) error {
 		var disks []verifiedDisk
@@ -99,6 +103,7 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 				v.node, run.policy, volumes, run.mirror.queue, run.mirror.checkRead, i, read, stall,
 			})
 		}
+
 		for i, disk := range disks {
 			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, i))
 			run.Update(func(p *apiv1.Verification) { p.Repaired += repaired })

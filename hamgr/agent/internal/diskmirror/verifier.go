@@ -89,11 +89,13 @@ func (v *Verifier) start(rate uint64) (*verifyJob, error) {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "move the guest to its replica",
 			"%s cannot be verified: %v", v.domain, err)
 	}
+
 	progress := apiv1.Verification{Domain: v.domain, Node: v.node.Name}
 	progress.Backup = o.Backup
 	for i := range mirrored(m.session.Volumes, 0) {
 		progress.Total += m.session.Volumes[i].Size
 	}
+
 	job, err := v.runs.Start(v.lifetime, jobs.Spec{Guest: v.domain, Key: v.domain}, progress,
 		func(ctx context.Context, job *verifyJob) error {
 			v.run(ctx, &verification{job, *o, m, rate})

@@ -45,6 +45,7 @@ func (w *writeback) run(ctx context.Context, disks []image.Disk, start func(*os.
 			defer files[i].Close()                           // this is safe for a nil file
 		}
 	}
+
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():

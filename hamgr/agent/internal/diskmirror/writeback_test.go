@@ -20,6 +20,7 @@ func TestWriteback(t *testing.T) {
 		defer f.Close()
 		disks = append(disks, image.Disk{Image: image.Image{Path: f.Name()}})
 	}
+
 	var none *writeback
 	none.put(0)
 	w := newWriteback(len(disks))
@@ -31,6 +32,7 @@ func TestWriteback(t *testing.T) {
 		started = append(started, filepath.Base(f.Name()))
 		cancel()
 	})
+
 	if len(started) != 1 || started[0] != "busy" {
 		t.Errorf("got write-backs of %v, want only the busy disk", started)
 	}

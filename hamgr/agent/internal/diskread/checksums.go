@@ -18,6 +18,7 @@ import (
 func (r *Reader) Checksums(ctx context.Context, q apiv1.ChecksumRequest) (apiv1.Octets, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	under, err := r.backing(ctx, q.Disk, q.Count, 0)
 	if err != nil {
 		return nil, err
@@ -30,10 +31,12 @@ func (r *Reader) Checksums(ctx context.Context, q apiv1.ChecksumRequest) (apiv1.
 		next, err := r.View.NextData(q.Disk, q.First, under)
 		return sparse.Encode(next), err
 	}
+
 	sums, err := r.View.Sums(q.Disk, q.First, q.Count, under)
 	if err != nil {
 		return nil, err
 	}
+
 	var data apiv1.Octets
 	for _, sum := range sums {
 		data = append(data, sum[:]...)
@@ -55,6 +58,7 @@ func (r *Reader) saveBlocks(q apiv1.ChecksumRequest, under io.ReaderAt) (string,
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
+
 	switch saved, err := os.ReadDir(dir); {
 	case err != nil:
 		return "", err
@@ -63,6 +67,7 @@ func (r *Reader) saveBlocks(q apiv1.ChecksumRequest, under io.ReaderAt) (string,
 	case storage.Short(dir, uint64(len(*q.Save))*storage.Block):
 		return "", fmt.Errorf("not enough free space in %s", dir)
 	}
+
 	prefix := time.Now().UTC().Format("20060102T150405.000Z") + "-" + r.Hello.Disks[q.Disk].Target
 	for _, block := range *q.Save {
 		err := r.View.Blocks(q.Disk, block, 1, under, func(data []byte) error {

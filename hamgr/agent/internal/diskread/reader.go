@@ -73,6 +73,7 @@ func (r *Reader) backing(ctx context.Context, disk int, sums uint64, blocks int)
 	case r.under == nil:
 		r.under = map[int]*image.Reader{}
 	}
+
 	d := r.Hello.Disks[disk]
 	images, err := image.Open(context.WithoutCancel(ctx), r.Node.Libvirt, backingReadLimit,
 		mirror.Image{Name: d.Target, Path: d.Backing.File, Format: d.Backing.Format})

@@ -57,12 +57,14 @@ func (r *Reachability) checkBackupHost(ctx context.Context, o core.Protection, c
 		b.last = backupFinding{host: o.Backup}
 		b.reported.Store(nil)
 	}
+
 	b.next = now.Add(backupNetworkInterval)
 	problems, err := r.probeBackupHost(ctx, o.Backup, connected)
 	if err != nil {
 		r.log.Debug("could not check the networks of the backup host", "err", err)
 		return
 	}
+
 	found := backupFinding{o.Backup, strings.Join(problems, "; it also ")}
 	switch {
 	case found.problem == "":

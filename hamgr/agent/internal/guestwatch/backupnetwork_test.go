@@ -23,6 +23,7 @@ func TestBackupHostLacksANetwork(t *testing.T) {
 	r.namedNICs = func(context.Context) ([]virt.NIC, error) { return []virt.NIC{nic}, nil }
 	lacks, down := []string{"would make it unreachable"}, errors.New("the host is down")
 	now := time.Now()
+
 	for _, step := range []struct {
 		what, backup string
 		after        time.Duration

@@ -179,11 +179,13 @@ func (c *Clock) due(now time.Time) bool {
 	if sessions != c.sessions {
 		c.slack = startSlack
 	}
+
 	c.counted, c.sessions = paused, sessions
 	c.measureLoss(now)
 	if c.postponed { // The offset was measured immediately, before the guest could correct it itself.
 		return now.Sub(c.resumed) >= catchUpTime
 	}
+
 	elapsed := now.Sub(c.compared)
 	lagsSoon := c.pending.Seconds()*(1+stepDelay.Seconds()/elapsed.Seconds()) >= 1 // by a second, at the current rate
 	worthAStep := c.pending >= minClockStep && (lagsSoon || elapsed >= minStepInterval)
@@ -207,6 +209,7 @@ func (c *Clock) measureLoss(now time.Time) {
 func (c *Clock) compare(measured virt.ClockOffset) (behind, ahead time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !c.known {
 		c.known, c.ahead = true, measured.From+c.pending
 	}
@@ -214,6 +217,7 @@ func (c *Clock) compare(measured virt.ClockOffset) (behind, ahead time.Duration)
 	pending, maxExplained := c.pending, c.pending+c.pending/4+c.slack+clockSlack
 	c.pending, c.slack, c.compared = 0, 0, time.Now()
 	c.keepsTime = (c.ahead - measured.From).Abs() < pending/20
+
 	switch {
 	case measured.From > c.ahead, behind > maxExplained: // Something else has set the clock.
 		c.ahead = measured.From

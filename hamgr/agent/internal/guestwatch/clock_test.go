@@ -114,6 +114,7 @@ func TestGuestClockSetByOthers(t *testing.T) {
 			})
 		})
 	}
+
 	synctest.Test(t, func(t *testing.T) { // something in the guest makes up for the pauses, as chrony does
 		d := &fakeClock{share: 0.041}
 		c := d.corrector()
@@ -158,6 +159,7 @@ func TestGuestClockWithoutAgent(t *testing.T) {
 		if c.Describe(&x); asked > 40 || x.ClockKept || x.ClockProblem != "it hangs" {
 			t.Errorf("got %d requests and %+v, want at most 40 and the agent's error", asked, x)
 		}
+
 		d.err = nil
 		was := d.now()
 		c.runFor(t, d, time.Hour)

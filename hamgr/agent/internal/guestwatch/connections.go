@@ -58,6 +58,7 @@ func (c *Connections) Booted() { c.booted.Store(true) }
 func (c *Connections) Run(ctx context.Context) {
 	c.table = tickle.NewTable(c.node.Connections(c.uuid), time.Now())
 	defer c.closePorts()
+
 	for wait.Sleep(ctx, connectionsInterval) == nil {
 		o, runs := runsHere(c.node, c.domain)
 		if !runs {
@@ -92,10 +93,12 @@ func (c *Connections) read(ctx context.Context, o core.Protection) {
 func (c *Connections) openPorts(ctx context.Context, o core.Protection) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	info, err := c.node.Libvirt.Inspect(ctx, c.domain)
 	if err != nil || !info.Lives() {
 		return
 	}
+
 	ports := map[string]*tickle.Port{}
 	for _, nic := range info.NICs {
 		if port := c.ports[nic.MAC]; port != nil {
@@ -128,6 +131,7 @@ func (c *Connections) share(ctx context.Context, o core.Protection) {
 	if o.OnLoss == core.OnLossRestart && !o.Disks { // Any host may boot the guest.
 		with = s.Hosts()
 	}
+
 	with = slices.DeleteFunc(with, func(host string) bool { return host == "" || host == o.Primary })
 	sorted := slices.SortedFunc(slices.Values(list), func(a, b apiv1.Connection) int {
 		return cmp.Or(a.Peer.Compare(b.Peer), a.Guest.Compare(b.Guest))
@@ -137,6 +141,7 @@ func (c *Connections) share(ctx context.Context, o core.Protection) {
 	if same && age < resendInterval || age < time.Duration(len(list))*time.Millisecond {
 		return
 	}
+
 	c.shared, c.sharedWith, c.sharedAt = sorted, with, time.Now()
 	c.node.PutConnections(o.UUID, list)
 	ctx, cancel := context.WithTimeout(ctx, connectionsInterval)

@@ -26,6 +26,7 @@ func TestHowEnded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p, err := detector.WatchProcess(cmd.Process.Pid)
 		if err != nil {
 			t.Fatal(err)
@@ -33,6 +34,7 @@ func TestHowEnded(t *testing.T) {
 		if got := HowEnded(virt.EndCrash, p); got != protocol.Crashed {
 			t.Errorf("%s: got %v while the process runs, want Crashed", script, got)
 		}
+
 		in.Close()
 		check.Receive(t, p.Ended(), "the end of the process")
 		if got := HowEnded(virt.EndCrash, p); got != want {
@@ -44,6 +46,7 @@ func TestHowEnded(t *testing.T) {
 		cmd.Wait()
 		p.Close()
 	}
+
 	if got := HowEnded(virt.EndCrash, nil); got != protocol.Crashed {
 		t.Errorf("got %v without a process, want Crashed", got)
 	}

@@ -29,6 +29,7 @@ func TestOnlyTheGuestsOwnFailuresAreEvidence(t *testing.T) {
 	check.Must(t, seen.judgeAgent(nil))
 	neverSeen := probeTarget{node: seen.node, uuid: "without one"}
 	timeout := context.DeadlineExceeded
+
 	for name, c := range map[string]struct {
 		verdict  error
 		evidence bool
@@ -65,6 +66,7 @@ func TestResetNeedsAnUnbrokenRunOfEvidence(t *testing.T) {
 				return nil
 			}
 		})
+
 		for i, step := range []struct {
 			answer          error
 			elsewhere, away bool
@@ -113,6 +115,7 @@ func TestSafetyThrottledGuestIsNotReset(t *testing.T) {
 					return nil
 				}
 			})
+
 			if s.rounds(130); reset != c.wantReset {
 				t.Errorf("%s: got a reset: %v, want %v", name, reset, c.wantReset)
 			}

@@ -40,6 +40,7 @@ func (f *freeze) around(
 	if notFrozen == nil || q.Freeze != apiv1.FreezeOn {
 		s, err = take(notFrozen == nil)
 	}
+
 	warning, broken := f.end(context.WithoutCancel(ctx), notFrozen == nil)
 	if notFrozen == nil {
 		notFrozen = broken
@@ -47,6 +48,7 @@ func (f *freeze) around(
 	if warning != "" {
 		s.Warnings = append(s.Warnings, warning)
 	}
+
 	switch {
 	case notFrozen == nil:
 		s.Consistency, s.FrozenMS = apiv1.Frozen, float64(time.Since(began).Milliseconds())
@@ -66,6 +68,7 @@ func (f *freeze) begin(ctx context.Context, q apiv1.SnapshotRequest) error {
 	if f.impossible != nil {
 		return f.impossible
 	}
+
 	frozen, err := f.agent.Frozen(ctx, f.guest)
 	switch {
 	case errors.Is(err, virt.ErrNoAgent):
@@ -75,6 +78,7 @@ func (f *freeze) begin(ctx context.Context, q apiv1.SnapshotRequest) error {
 	case frozen || err != nil:
 		return err
 	}
+
 	if err := f.announce(); err != nil {
 		return fmt.Errorf("record the freeze in the cluster: %w", err)
 	}
@@ -99,12 +103,14 @@ func (f *freeze) end(ctx context.Context, wasFrozen bool) (warning string, broke
 		}
 		return "", nil
 	}
+
 	n, thawed, agentErr := thaw(ctx, f.agent, f.guest)
 	if thawed {
 		f.thawed()
 	} else {
 		warning = fmt.Sprintf("the guest may still be frozen, and hamgr keeps trying to thaw it: %v", agentErr)
 	}
+
 	switch {
 	case !wasFrozen:
 	case agentErr == nil && n == 0:

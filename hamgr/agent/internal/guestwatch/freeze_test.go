@@ -65,6 +65,7 @@ func TestFreezeReportsTheRealState(t *testing.T) {
 			if wantErr := mode == apiv1.FreezeOn && c.notFrozen != ""; (err != nil) != wantErr || thawed != c.thawed {
 				t.Errorf("%s, %s: got error %v and thawed %v, want %v and %v", c.name, mode, err, thawed, wantErr, c.thawed)
 			}
+
 			frozen := s.Consistency == apiv1.Frozen
 			if err == nil && (frozen != (c.notFrozen == "") || !strings.Contains(s.NotFrozen, c.notFrozen)) {
 				t.Errorf("%s: got %s because %q, want the reason %q", c.name, s.Consistency, s.NotFrozen, c.notFrozen)

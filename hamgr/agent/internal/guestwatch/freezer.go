@@ -53,14 +53,17 @@ func (f *Freezer) Snapshot(
 ) (apiv1.Snapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	info, err := f.node.Libvirt.Inspect(ctx, f.domain)
 	if err != nil {
 		return apiv1.Snapshot{}, err
 	}
+
 	persistent, err := f.node.Libvirt.PersistentDefinition(ctx, f.domain)
 	if err != nil {
 		return apiv1.Snapshot{}, err
 	}
+
 	attempt := freeze{
 		agent: f.node.Libvirt, guest: f.domain, windows: guestxml.IsWindows(info.Domain),
 		announce: func() error { return f.announceFreeze(ctx, o) }, thawed: f.noteThawed,
@@ -68,6 +71,7 @@ func (f *Freezer) Snapshot(
 	if now, _ := runsHere(f.node, f.domain); now.Frozen && !f.thawed {
 		attempt.impossible = errors.New("it has not been thawed yet after an earlier backup")
 	}
+
 	s, err := attempt.around(ctx, q, func(frozen bool) (s apiv1.Snapshot, err error) {
 		ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 		defer cancel()
@@ -99,6 +103,7 @@ func (f *Freezer) noteThawed() { f.thawed, f.thawedIn = true, f.epochs() }
 func (f *Freezer) Run(ctx context.Context) {
 	changed, stop := f.node.Cluster.Watch()
 	defer stop()
+
 	for failures, pause := 0, thawCheckInterval; wait.Sleep(ctx, pause) == nil; {
 		if o, runs := runsHere(f.node, f.domain); !runs || !o.Frozen {
 			failures, pause = 0, thawCheckInterval
@@ -112,6 +117,7 @@ func (f *Freezer) Run(ctx context.Context) {
 		if !f.mu.TryLock() {
 			continue
 		}
+
 		o, _ := runsHere(f.node, f.domain)
 		err := f.finishThaw(ctx, o)
 		f.mu.Unlock()
@@ -119,6 +125,7 @@ func (f *Freezer) Run(ctx context.Context) {
 			failures, pause = 0, thawCheckInterval
 			continue
 		}
+
 		failures++
 		if failures == thawTries {
 			pause = thawRetry

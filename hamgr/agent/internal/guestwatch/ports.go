@@ -162,6 +162,7 @@ func (p *Ports) Await(ctx context.Context, o core.Protection) error {
 			return fmt.Errorf("it would be unreachable on %s, where %s even after %v; "+
 				"run hamgr check on that host for advice", o.Backup, why, hostnet.MaxBlocked)
 		}
+
 		if err := wait.Sleep(ctx, hostnet.PortInterval); err != nil {
 			return err
 		}

@@ -186,6 +186,7 @@ func TestAddressesReachTheBackupHost(t *testing.T) {
 			_, err := unix.Write(qemu, bridge.Frame([]byte{2, 0, 0, 0, 0, 2}, []byte{2, 0, 0, 0, 0, 9}, 0x88b5, 0, 60))
 			check.Must(t, err)
 		}, inherited, added)
+
 		want("there is another replica", func() { w.guest.Generation++ }, inherited, added)
 		last := w.addresses
 		stop()
@@ -206,11 +207,13 @@ func TestOwnBlockedPort(t *testing.T) {
 	if w.check(t.Context(), w.guest) || !strings.Contains(w.OwnProblem(), "unreachable on h1 while the spanning tree of br0") {
 		t.Errorf("got %q, want the blocked port", w.OwnProblem())
 	}
+
 	t.Setenv("PATH", "")
 	w.nics[0].OpenVSwitch = true
 	if w.check(t.Context(), w.guest) || w.OwnProblem() == "" {
 		t.Error("a failed check has cleared the problem")
 	}
+
 	w.guest.Phase = core.Off
 	if got := w.OwnProblem(); got != "" {
 		t.Errorf("got %q for a guest that is off, want no problem", got)

@@ -146,6 +146,7 @@ func (p *Power) carryOut(ctx context.Context, r core.Power) error {
 		fmt.Errorf("hamgr did not see the guest %s within an hour", r.Action()))
 	defer cancel()
 	rebooted := func() bool { return r.Reboot && p.bootedSince(r) }
+
 	// An earlier process may have missed the reset, so a second request could reboot the guest twice.
 	switch alreadyAsked := r.Reboot && r.Is(p.inherited); {
 	case alreadyAsked && r.Force: // Otherwise the guest's next host would press the button again.
@@ -155,9 +156,11 @@ func (p *Power) carryOut(ctx context.Context, r core.Power) error {
 			return err
 		}
 	}
+
 	if err := wait.Until(ctx, powerPollInterval, rebooted); err != nil {
 		return err
 	}
+
 	// Until a later checkpoint is committed, a failover would return to a guest that is still shutting down. The epoch
 	// in progress may have ended before the reset. An initial sync that continues will end after it.
 	epoch, reset := p.epochs(), time.Now()
@@ -184,6 +187,7 @@ func (p *Power) ask(ctx context.Context, r core.Power, rebooted func() bool) (er
 		}
 		_ = wait.Sleep(ctx, pause)
 	}
+
 	if accepted || rebooted() {
 		return nil
 	}

@@ -118,6 +118,7 @@ func TestRebootFollowsTheGuest(t *testing.T) {
 		if time.Sleep(time.Minute); !b.outcome().Pending() {
 			t.Fatal("the reboot counts as done although the replica is still shutting down")
 		}
+
 		b.cutOff.Store(true)
 		b.committed.Add(3)
 		time.Sleep(time.Minute)
@@ -179,11 +180,13 @@ func TestIgnoredStopExpires(t *testing.T) {
 		if time.Sleep(core.PowerLimit - time.Minute); !b.outcome().Pending() || b.staysOn.Load() != 0 {
 			t.Errorf("got %+v, want the stop still pending", b.outcome())
 		}
+
 		b.wantPresses(int32(ShutdownTimeout / ShutdownRetryInterval))
 		time.Sleep(time.Minute)
 		if !strings.Contains(b.outcome().Abandoned, "within an hour") || b.staysOn.Load() != 1 {
 			t.Errorf("got %+v, want the stop abandoned and on_poweroff restored", b.outcome())
 		}
+
 		b.events.ShutdownRequested()
 		if got := b.events.History().Attribute(protocol.Ended); got != protocol.Left {
 			t.Errorf("got %v, want a later move to work", got)

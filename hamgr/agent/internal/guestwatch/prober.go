@@ -66,6 +66,7 @@ func (r *Prober) round(ctx context.Context, o core.Protection) {
 	began := time.Now()
 	err := r.try(ctx, o.Probe)
 	now, _ := r.state()
+
 	switch {
 	case ctx.Err() != nil, now.Probe != o.Probe: // The probe was changed in the meantime.
 		return
@@ -83,6 +84,7 @@ func (r *Prober) round(ctx context.Context, o core.Protection) {
 		}
 		c.Kind, c.Cause = core.ProbeFailed, r.cause(err, time.Since(began))
 	}
+
 	if err := r.propose(ctx, c); err == nil {
 		r.failed = 0
 	}
@@ -101,11 +103,13 @@ func (r *Prober) restartIfDue(ctx context.Context, o core.Protection, why error)
 	if r.failingSince.IsZero() {
 		r.failingSince, r.proven = time.Now(), 0
 	}
+
 	r.proven++
 	done, silence := len(o.RecentResets(time.Now())), time.Since(r.failingSince)
 	if silence < o.Probe.RestartAfter || r.proven < o.Probe.Failures || o.ProbeFailed == "" || done >= o.Probe.Restarts {
 		return
 	}
+
 	r.failingSince, r.proven = time.Now(), 0 // whatever happens now, the next reset needs a new run
 	if r.reachedElsewhere != nil && r.reachedElsewhere(ctx, o) {
 		return
@@ -113,6 +117,7 @@ func (r *Prober) restartIfDue(ctx context.Context, o core.Protection, why error)
 	if now, runs := r.state(); !runs || r.excused(now) { // Asking the other hosts has taken time.
 		return
 	}
+
 	c := core.Command{Kind: core.Reset, Domain: o.Domain, Generation: o.Generation,
 		Cause: fmt.Sprintf("the guest has not responded for %v: %v; reset %d of %d within an hour",
 			silence.Round(time.Second), why, done+1, o.Probe.Restarts)}

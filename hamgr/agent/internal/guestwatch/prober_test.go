@@ -104,6 +104,7 @@ func TestProbeFailsAndPasses(t *testing.T) {
 		if why := s.failed(); !strings.Contains(why, "has failed 3 times") || !strings.Contains(why, "connection refused; a failover would not help") {
 			t.Error(why)
 		}
+
 		s.set(func() { s.answer = nil })
 		s.rounds(5)
 		s.expect(t, 32, "probe-failed", "probe-passed")

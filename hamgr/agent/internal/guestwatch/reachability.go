@@ -55,6 +55,7 @@ func NewReachability(host *node.Node, guest string, log *slog.Logger) *Reachabil
 func (r *Reachability) Run(ctx context.Context) {
 	var w reachWatch
 	defer w.close()
+
 	for last := ""; wait.Sleep(ctx, reachInterval) == nil; {
 		o, runs := runsHere(r.node, r.domain)
 		if !runs || r.hostFault(r.node.Name) != "" {
@@ -63,6 +64,7 @@ func (r *Reachability) Run(ctx context.Context) {
 			last = ""
 			continue
 		}
+
 		now, err := r.checkReach(ctx, &w, o.Generation)
 		switch {
 		case err != nil:
@@ -70,6 +72,7 @@ func (r *Reachability) Run(ctx context.Context) {
 		case now == last:
 			r.problem.Store(now)
 		}
+
 		last = now
 		if err == nil && now == "" { // Otherwise the probes would not leave this host.
 			r.checkBackupHost(ctx, o, w.NICs, time.Now())
@@ -111,6 +114,7 @@ func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation
 		}
 		w.generation, w.disabled = generation, disabled
 	}
+
 	now, err := w.Look(ctx, disabled)
 	w.failing = now != ""
 	switch {

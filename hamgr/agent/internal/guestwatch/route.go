@@ -27,12 +27,15 @@ func routeTo(ctx context.Context, q core.Probe) (route, error) {
 	if err != nil {
 		return route{}, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
 	defer cancel()
+
 	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", t.Host())
 	if err != nil {
 		return route{}, err
 	}
+
 	slices.SortFunc(addresses, netip.Addr.Compare) // DNS servers rotate them
 	for _, address := range addresses {
 		var r route
@@ -51,15 +54,18 @@ func lookUpRoute(target netip.Addr) (route, error) {
 	if len(routes) == 0 {
 		return route{}, fmt.Errorf("there is no route to %s", target)
 	}
+
 	r := routes[0]
 	found := route{target, r.LinkIndex, r.Src.String(), r.Gw.String()}
 	if r.Gw == nil {
 		return found, nil
 	}
+
 	neighbours, err := rtnl.NeighList(r.LinkIndex)
 	if err != nil {
 		return route{}, fmt.Errorf("look up the gateway %s: %w", r.Gw, err)
 	}
+
 	down := func(n netlink.Neigh) bool {
 		return n.IP.Equal(r.Gw) && n.State&(netlink.NUD_FAILED|netlink.NUD_INCOMPLETE) != 0
 	}

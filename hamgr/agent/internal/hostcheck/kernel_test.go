@@ -40,6 +40,7 @@ func TestKernel(t *testing.T) {
 			t.Errorf("%v: got a warning without KVM, want none", c.files)
 		}
 	}
+
 	if rows := Kernel(fstest.MapFS{swapsFile + "/a-directory": {}}, false); len(rows) != 1 || !rows[0].Unknown {
 		t.Errorf("unreadable file: got %+v, want an unknown result", rows)
 	}

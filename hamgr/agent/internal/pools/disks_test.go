@@ -22,6 +22,7 @@ func TestName(t *testing.T) {
 	h.addPool("nas", "netfs", "/nas")
 	check.Must(t, errors.Join(os.MkdirAll(copyDir, 0o700), os.Mkdir(ssd, 0o700), os.WriteFile(ssd+"/a", nil, 0o600),
 		os.Symlink(ssd, h.dir+"/alias"), storage.SetPoolNames(copyDir, []wire.Disk{{Target: "vda", Pool: "elsewhere"}})))
+
 	origins := map[string]core.Origin{"vda": {Path: ssd + "/a"}, "vdb": {Path: ssd + "/b"}}
 	for _, c := range [][3]string{
 		{"vda", ssd + "/a", "ssd"}, {"vda", ssd + "/inner/a", "inner"}, {"vda", ssd + "2/a", ""}, {"vda", h.dir + "/alias/a", "ssd"},

@@ -89,6 +89,7 @@ func TestOrphans(t *testing.T) {
 	disks, err := storage.CreateDisksIn(dir, "a", []wire.Disk{{Target: "vda"}}, storage.Pools{"vda": ssd + "/g1.hamgr"})
 	check.Must(t, errors.Join(err, os.WriteFile(ssd+"/own.raw", nil, 0o600), os.Symlink("gone", ssd+"/g1.hamgr/gone.raw")))
 	defer disks.Close()
+
 	if got := Orphans(h.Node, list); len(got) > 0 {
 		t.Errorf("got the orphans %v, want none", got)
 	}
@@ -97,6 +98,7 @@ func TestOrphans(t *testing.T) {
 	if got := Orphans(h.Node, list); len(got) != 1 || got[0].Dir != data || got[0].Domain != "g1" || got[0].Bytes != mib {
 		t.Errorf("got the orphans %+v, want %s", got, data)
 	}
+
 	check.Must(t, os.RemoveAll(h.DiskDir))
 	if got := Orphans(h.Node, list); len(got) > 0 {
 		t.Errorf("got the orphans %v while disk_dir cannot be read, want none", got)

@@ -74,6 +74,7 @@ func TestPlace(t *testing.T) {
 	h.Libvirt.Images.Shared = []string{other + "/shared"}
 	check.Must(t, errors.Join(os.Mkdir(ssd+"/more", 0o755), os.Mkdir(other+"/shared", 0o755),
 		os.Mkdir(other+"/out", 0o755), os.Mkdir(h.DiskDir, 0o755)))
+
 	for _, p := range [][3]string{
 		{"ssd", "dir", ssd}, {"more", "dir", ssd + "/more"}, {"vg-hamgr", "dir", other}, {"nas", "netfs", "/nas"},
 		{"beside", "dir", h.dir + "/home"}, {"root", "dir", "/etc"}, {"listed", "dir", other + "/shared"},
@@ -81,6 +82,7 @@ func TestPlace(t *testing.T) {
 	} {
 		h.addPool(p[0], p[1], p[2])
 	}
+
 	cases := []struct {
 		disk            wire.Disk
 		dir, passedOver string
@@ -101,15 +103,18 @@ func TestPlace(t *testing.T) {
 		{disk: wire.Disk{Pool: "root"}, passedOver: "root file system", warning: true},
 	}
 	var disks []wire.Disk
+
 	for i, c := range cases {
 		c.disk.Target = fmt.Sprint("vd", i)
 		disks = append(disks, c.disk)
 	}
+
 	dirs := ForNewCopy(t.Context(), h.Node, guest, disks)
 	places := Place(t.Context(), h.Node, guest, disks)
 	if len(places) != len(disks) || len(dirs) != 3 {
 		t.Fatalf("got %d places and the pools %v, want %d places and three pools", len(places), dirs, len(disks))
 	}
+
 	for i, got := range places {
 		c, want := cases[i], h.DiskDir
 		if c.dir != "" {
@@ -120,12 +125,14 @@ func TestPlace(t *testing.T) {
 			t.Errorf("got %+v and %q, want %+v", got, dirs[got.Target], c)
 		}
 	}
+
 	var listed []string
 	for _, p := range List(t.Context(), h.Node) {
 		if listed = append(listed, p.Name); p.Free < 30*mib || p.Total < p.Free || p.Total > 64*mib {
 			t.Errorf("got %+v, want an empty file system of 64 MiB", p)
 		}
 	}
+
 	if want := []string{"more", "ssd", "vg-hamgr"}; !slices.Equal(listed, want) {
 		t.Errorf("got the pools %v, want %v", listed, want)
 	}

@@ -24,6 +24,7 @@ func (x *restore) startFromDisks() (from string, err error) {
 	if err := x.disks.Freeze(x.order.Generation); err != nil {
 		return "", err
 	}
+
 	switch migrated, err := x.arrived(); {
 	case err != nil:
 		return "", fmt.Errorf("stop the incomplete migration: %w", err)
@@ -82,6 +83,7 @@ func (x *restore) resumeMigrated(d *standby.Standby) error {
 	if err := x.installGate(); err != nil {
 		return err
 	}
+
 	x.host.owner.Restoring(x.order, x.nics, nil)
 	if err := input.Clear(node.Taps(x.nics)); err != nil {
 		return fmt.Errorf("let packets reach the guest: %w", err)

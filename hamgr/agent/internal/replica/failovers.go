@@ -56,6 +56,7 @@ func (x *restore) record(received time.Time, c core.Command) {
 			f = known
 		}
 	}
+
 	f.Result = c.Cause
 	f.Add(apiv1.Received, received)
 	f.Add(apiv1.Loaded, x.loaded)
@@ -64,6 +65,7 @@ func (x *restore) record(received time.Time, c core.Command) {
 	err := x.host.history.add(f)
 	ctx, stop := context.WithTimeout(x.host.ctx, replyLimit)
 	defer stop()
+
 	if at := x.replies.First(ctx); !at.IsZero() {
 		f.Add(apiv1.Replied, at)
 		err = x.host.history.add(f)

@@ -22,6 +22,7 @@ func TestRestoreIsRecorded(t *testing.T) {
 		list, _ = c.Failovers("g1")
 		return len(list) > 0
 	})
+
 	if f := list[0]; f.From != "h1" || f.To != "h2" || !strings.HasPrefix(f.Result, "restored epoch 1 ") {
 		t.Errorf("got %+v, want a failover from h1 to h2 at epoch 1", f)
 	}
@@ -29,6 +30,7 @@ func TestRestoreIsRecorded(t *testing.T) {
 	for _, m := range list[0].Moments {
 		got = append(got, m.What)
 	}
+
 	if want := []string{apiv1.LastHeartbeat, apiv1.Decided, apiv1.Received, apiv1.Loaded, apiv1.Running}; !slices.Equal(got, want) {
 		t.Errorf("got the steps %q, want %q", got, want)
 	}
@@ -46,6 +48,7 @@ func TestFailoverHistory(t *testing.T) {
 	if list := of("web1"); len(list) != 0 {
 		t.Errorf("got %+v, want no failovers", list)
 	}
+
 	s := &New(n, nil).history
 	for n := range uint64(failoversKept + 1) {
 		domain := "web1"
@@ -54,6 +57,7 @@ func TestFailoverHistory(t *testing.T) {
 		}
 		must(t, s.add(apiv1.Failover{Domain: domain, Generation: n}))
 	}
+
 	if list := of("db1"); len(list) != failoversKept/2 || list[0].Generation != 2 {
 		t.Errorf("got %d failovers from %+v on, want %d from generation 2", len(list), list[0], failoversKept/2)
 	}

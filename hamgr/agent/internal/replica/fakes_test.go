@@ -66,6 +66,7 @@ func newCluster(t *testing.T, withDisk bool) *cluster {
 	if withDisk {
 		c.hello.Disks = []wire.Disk{{Target: "vda", Size: 1 << 20}}
 	}
+
 	var err error
 	c.listener, err = net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -219,10 +220,12 @@ func (c *cluster) startQEMU(context.Context, *virt.Host, standby.Spec) (*standby
 	if err != nil {
 		return nil, nil, err
 	}
+
 	s, command := &standby.Standby{Name: "g1"}, exec.Command("sleep", "600")
 	command.ExtraFiles = []*os.File{os.NewFile(uintptr(fd), guestRAM)}
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	defer command.ExtraFiles[0].Close()
+
 	if c.hello.InputNICs > 0 {
 		s.NICs = []virt.NIC{{Tap: "tap0", MAC: "52:54:00:00:00:01"}}
 		if fd, err = bridge.OpenTAP("tap0"); err != nil {
@@ -234,6 +237,7 @@ func (c *cluster) startQEMU(context.Context, *virt.Host, standby.Spec) (*standby
 	if err := command.Start(); err != nil {
 		return nil, nil, err
 	}
+
 	q := &fakeQEMU{cluster: c, process: command.Process, exited: make(chan struct{}), ended: make(chan struct{})}
 	q.settled = make(chan struct{}, 1)
 	q.end = sync.OnceFunc(func() { close(q.ended) })
@@ -243,6 +247,7 @@ func (c *cluster) startQEMU(context.Context, *virt.Host, standby.Spec) (*standby
 		close(q.exited)
 		q.end()
 	}()
+
 	c.started.Lock()
 	defer c.started.Unlock()
 	c.qemus = append(c.qemus, q)
@@ -438,6 +443,7 @@ func emptySite(t *testing.T, mode core.Mode, diskDir string) *site {
 	for _, name := range []string{"h1", "h2", "h3"} {
 		c.state.Nodes[name] = core.Node{Name: name, ID: name, Addr: name, RunID: core.NewRunID(name)}
 	}
+
 	config := node.Config{
 		Name: "h2", RunDir: t.TempDir(), DataDir: t.TempDir(), MemoryDir: t.TempDir(), DiskDir: diskDir,
 		Log: slog.New(slog.DiscardHandler),

@@ -59,6 +59,7 @@ func TestOnlyACopyWithoutFinalFlushIsUnclean(t *testing.T) {
 			if want == core.CopyOutdated {
 				must(t, s.release(nil))
 			}
+
 			c.reboot(s)
 			c.wantStates(want)
 			c.apply(core.Command{Kind: core.MarkLost})
@@ -69,6 +70,7 @@ func TestOnlyACopyWithoutFinalFlushIsUnclean(t *testing.T) {
 					t.Errorf("got %q, want an offer of a copy that is %s", text, want)
 				}
 			}
+
 			if want == core.CopyUnclean {
 				c.wantEvent(core.SpareFound, warning)
 			}

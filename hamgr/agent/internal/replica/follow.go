@@ -19,10 +19,13 @@ func (h *Host) Follow(ctx context.Context, name string, c apiv1.GuestChange) (la
 		return nil, err
 	}
 	defer r.users.Done()
+
 	ctx, cancel := until(ctx, r.ctx)
 	defer cancel()
+
 	r.following.Lock()
 	defer r.following.Unlock()
+
 	if extra, err := r.unreplicatedDisks(c.XML); err != nil || len(extra) > 0 {
 		return extra, err
 	}
@@ -31,6 +34,7 @@ func (h *Host) Follow(ctx context.Context, name string, c apiv1.GuestChange) (la
 			return lacks, err
 		}
 	}
+
 	r.change.Store(&c)
 	if len(r.hello.Disks) == 0 {
 		return lacks, nil

@@ -79,11 +79,13 @@ func TestResyncAfterAMove(t *testing.T) {
 				must(t, os.WriteFile(path, bytes.Repeat([]byte{'o'}, storage.Block), 0o600))
 				h, want = handoverOf(t, path), 'o'
 			}
+
 			must(t, c.node.HandoverOf("u").Store(h))
 			var known []wire.Moment
 			if test.bitmap {
 				known = append(known, h.Moment())
 			}
+
 			r := c.openSession("b", test.disks, known...)
 			if _, recorded, err := c.node.HandoverOf("u").Load(); r.resync != test.want || recorded == (r.resync == protocol.ResyncBitmap) {
 				t.Fatalf("got a %s resync and a record = %t (%v), want %s", r.resync, recorded, err, test.want)

@@ -138,6 +138,7 @@ func (h *Host) Update(known core.State) {
 func (h *Host) TakeOver(o core.Protection) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	s, name := h.slots[o.Domain], h.node.Name
 	switch {
 	case s != nil && s.replica != nil:
@@ -149,6 +150,7 @@ func (h *Host) TakeOver(o core.Protection) bool {
 	case !bootsFromCopy(o, name), s != nil && s.finished.Load() == o.Generation:
 		return false
 	}
+
 	if s = h.slotLocked(o.Domain); s != nil {
 		s.order = &o
 		s.cancelTrial()

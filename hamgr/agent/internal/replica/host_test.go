@@ -102,6 +102,7 @@ func TestRejected(t *testing.T) {
 			}
 		}
 	}()
+
 	newerPrimary(t, h1, h2.Addr)
 	for primary, answered := range map[string]bool{"h1": true, "h3": false} {
 		conn, err := h1.Dial(t.Context(), transport.Checkpoint, h2.Addr)

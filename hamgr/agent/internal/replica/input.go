@@ -27,11 +27,13 @@ func (r *replica) recordInput() {
 	if r.node.EncryptInput {
 		c.ESPPort = r.node.Port
 	}
+
 	var err error
 	if r.recorder, err = input.NewRecorder(c); err != nil {
 		r.log.Warn("cannot record the guest's incoming packets", "err", err)
 		return
 	}
+
 	var taps []input.Tap
 	for _, n := range r.standby.NICs {
 		t := input.Tap{Name: n.Tap, MAC: n.MAC}
@@ -40,6 +42,7 @@ func (r *replica) recordInput() {
 		}
 		taps = append(taps, t)
 	}
+
 	if err := r.recorder.PrepareTaps(taps); err != nil {
 		r.log.Warn("after a failover, new packets may reach the guest before the replayed ones", "err", err)
 	}

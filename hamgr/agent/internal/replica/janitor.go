@@ -52,6 +52,7 @@ func (h *Host) startRounds(known core.State) error {
 			guests = append(guests, guestOf(p))
 		}
 	}
+
 	for _, g := range guests {
 		h.janitors.LoadOrStore(g, &janitor{Host: h, guest: g, unwanted: map[string]time.Time{}})
 	}
@@ -80,18 +81,22 @@ func (j *janitor) tidy(ctx context.Context) {
 	if time.Now().Before(j.pauseEnd) || !idle && !renew {
 		return
 	}
+
 	var kept []apiv1.KeptDisks
 	state := j.node.Cluster.State()
+
 	// A primary creates the directory for its overlays without the lock.
 	if p, dirs := state.Protections[j.guest.Name], j.dirsOf(j.guest.UUID); p.Primary != j.node.Name || p.Phase == core.Protected {
 		dirs.Lock()
 		j.node.Disks().RemoveEmpty(j.guest)
 		dirs.Unlock()
 	}
+
 	copies, err := j.node.Disks().Copies(j.guest, state)
 	if renew && err != nil {
 		j.node.Log.Warn("failed to list the guest's copies; they are kept", "domain", j.guest.Name, "err", err)
 	}
+
 	for _, c := range copies {
 		if idle && !j.expire(ctx, c, retention(c, copies, state), state) {
 			j.pauseEnd = time.Now().Add(time.Minute)
@@ -102,6 +107,7 @@ func (j *janitor) tidy(ctx context.Context) {
 			}
 		}
 	}
+
 	if renew {
 		j.kept.Store(&kept)
 		j.keptAt = time.Now()

@@ -81,6 +81,7 @@ func TestOnlyUnusedCopiesWithUniqueWritesAreListedAsKept(t *testing.T) {
 			if test.libvirtDown {
 				cancel()
 			}
+
 			j := c.janitor()
 			if j.tidy(ctx); len(*j.kept.Load()) != test.want {
 				t.Errorf("got %+v, want %d copies", *j.kept.Load(), test.want)
@@ -110,6 +111,7 @@ func TestCopyOfAnUnprotectedGuestExpiresOnlyIfItsHostHasTheDisks(t *testing.T) {
 			if test.used {
 				c.defineGuestOn(dirs[0] + "/vda.raw")
 			}
+
 			copies, err := c.copiesOf(g1)
 			must(t, err)
 			j := c.janitor()

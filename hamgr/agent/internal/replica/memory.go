@@ -44,10 +44,12 @@ func (c *receiver) openMemory(layout wire.Layout) error {
 	for _, b := range layout.Blocks {
 		blocks = append(blocks, apiv1.Block(b))
 	}
+
 	if err := r.qemu.Takes(r.stream, blocks); err != nil {
 		_ = c.wire.Refuse(&wire.RefusedError{Code: wire.CodeStandby, Text: err.Error()})
 		return err
 	}
+
 	dir := filepath.Join(r.node.MemoryDir, "replicas", c.hello.Domain)
 	id := storage.Identity{Domain: c.hello.Domain, Generation: c.hello.Generation}
 	memory, err := storage.OpenReplica(dir, id, layout, r.standby.RAMFiles)
@@ -55,6 +57,7 @@ func (c *receiver) openMemory(layout wire.Layout) error {
 		_ = c.wire.Refuse(&wire.RefusedError{Code: wire.CodeNoMemory, Text: err.Error()})
 		return err
 	}
+
 	r.memory.Store(memory)
 	r.reserving.Store(true)
 	r.users.Go(func() { r.reserveMemory(memory) })

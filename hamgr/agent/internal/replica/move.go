@@ -95,6 +95,7 @@ func (r *replica) prepareMove(on preflight.RunsOn) (*standby.Standby, error) {
 	if err := wait.Poll(merging, node.Pause, r.disks.Merged); err != nil {
 		return nil, err
 	}
+
 	m := &r.arrival
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -107,8 +108,10 @@ func (r *replica) prepareMove(on preflight.RunsOn) (*standby.Standby, error) {
 	if err := r.node.CheckGuestMemory(r.stream, apiv1.Needs{XML: r.current().DomainXML}, r.hello.MemoryBytes); err != nil {
 		return nil, err
 	}
+
 	ctx, stop := virt.WhileProgressing(r.stream, r.hello.Domain, standbyTimeout)
 	defer stop()
+
 	d, err := standby.PrepareMove(ctx, r.node.Libvirt, specOf(r.current(), r.disks), on)
 	m.domain = d
 	if err != nil {

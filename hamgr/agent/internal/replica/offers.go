@@ -33,6 +33,7 @@ func (j *janitor) offerStale(ctx context.Context, known core.State, p core.Prote
 	if p.Phase != core.Lost || p.Primary == j.node.Name || !j.idle(p.Domain) {
 		return
 	}
+
 	var c core.Command
 	if p.Spare.Node == j.node.Name && p.Spare.NotBooted != "" {
 		c = j.retryStale(ctx, p)
@@ -77,6 +78,7 @@ func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdr
 	if !errors.Is(err, diskstore.ErrNoCopy) {
 		return false
 	}
+
 	cause := "its stale replica on " + h.node.Name + " no longer exists"
 	if i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return c.State == core.CopyFailed }); i >= 0 {
 		cause = failureCause(h.node.Name, copies[i].Info.Err)
@@ -84,6 +86,7 @@ func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdr
 	if p.Spare.Ran && !h.hasLostOwnDisks(ctx, p, copies) {
 		return false
 	}
+
 	_ = h.node.Propose(ctx, core.Command{ // after an error, the next call tries again
 		Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: h.node.Name, Cause: cause,
 	})

@@ -34,6 +34,7 @@ func (r *replica) takeFromOlder() {
 			return
 		}
 	}
+
 	switch older, err := r.openImages(images); {
 	case err != nil:
 		r.log.Info("no older copy can be used for a checksum resync", "cause", cmp.Or(unlisted, err))

@@ -97,6 +97,7 @@ func specOf(h wire.Hello, disks *storage.Disks) standby.Spec {
 	if spec.Firmware == nil {
 		spec.Firmware, _ = h.BootFirmware.Unpack() // A boot with new firmware state is better than none.
 	}
+
 	for i, d := range h.Disks {
 		if image.IsFirmwareTarget(d.Target) {
 			spec.Beside[d.Target] = disks.Path(i)

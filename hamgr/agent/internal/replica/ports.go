@@ -16,6 +16,7 @@ func (h *Host) PreparePorts(ctx context.Context, name string, generation uint64,
 		return "", err
 	}
 	defer r.users.Done()
+
 	used = used[:min(len(used), hostnet.MaxAddresses)]
 	r.addresses.Store(&used)
 	waiting := r.standby
@@ -26,6 +27,7 @@ func (h *Host) PreparePorts(ctx context.Context, name string, generation uint64,
 	case waiting == nil:
 		return "", errors.New("its QEMU is still starting")
 	}
+
 	if waiting == nil { // In restart mode, there are no ports before a migration.
 		return "", nil
 	}

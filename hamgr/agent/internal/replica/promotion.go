@@ -35,6 +35,7 @@ func (x *restore) promote(planned bool) error {
 		x.seeder.Finish(seeding) // If that takes too long, the resync compares checksums.
 		<-flushing.Done()
 	}
+
 	if err := x.disks.Check(); err != nil {
 		return err
 	}

@@ -31,6 +31,7 @@ func TestPromotionOnAStalledDisk(t *testing.T) {
 			if dir, err := c.node.RestoredDisks(c.guest()); dir != s.diskDir() {
 				t.Errorf("got %q (%v) as the guest's disks, want %s", dir, err, s.diskDir())
 			}
+
 			_, before := c.node.Flushing.Load("g1")
 			thaw()
 			(&restore{replica: s}).completePromotion()

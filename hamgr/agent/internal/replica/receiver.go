@@ -139,16 +139,19 @@ func (c *receiver) Prepare() error {
 			return err
 		}
 	}
+
 	note := core.Note{UUID: h.UUID, Generation: h.Generation, Primary: h.Primary, Backup: n.Name}
 	if err := n.Notes.Write(h.Domain, note); err != nil {
 		return fmt.Errorf("record that %s is the backup host: %w", n.Name, err)
 	}
+
 	host.cancelTrial(h.Domain)
 	// The slot may still be freeing the memory of an earlier replica, which takes longer for a large guest.
 	limit := releaseTimeout + time.Duration(h.MemoryBytes>>30)*time.Second
 	if err := host.call(host.ctx, h.Domain, limit, func(s *slot) error { return s.open(c) }); err != nil {
 		return err
 	}
+
 	a := c.replica.disks.Offer()
 	a.Beside = h.Boot
 	if k := c.replica.recorder; k != nil {
@@ -168,6 +171,7 @@ func (c *receiver) Receive() (epoch uint64, err error) {
 		if err != nil {
 			return 0, err
 		}
+
 		c.staged += uint64(len(f.Payload))
 		switch f.Type {
 		case wire.TypeDisk:
@@ -181,6 +185,7 @@ func (c *receiver) Receive() (epoch uint64, err error) {
 		default:
 			err = c.takeMemory(f)
 		}
+
 		if (f.Type == wire.TypeDisk || f.Type == wire.TypeSums) && errors.Is(err, unix.ENOSPC) {
 			c.reportFullDisk()
 		}
@@ -267,6 +272,7 @@ func (c *receiver) answer(epoch uint64) wire.Committed {
 	if c.hello.Boot {
 		return a
 	}
+
 	// A failover has to wait for the merge of a resync, and a commit can fail until the memory is reserved. The guest
 	// does not count as protected before both are done.
 	merged, _ := r.disks.Merged() // The next commit reports a failure.

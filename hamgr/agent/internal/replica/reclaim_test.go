@@ -105,6 +105,7 @@ func TestWhichFailedCopyIsDeletedForSpace(t *testing.T) {
 		own  diskstore.Guest
 		open string
 	}
+
 	busy := func(c *site) { c.slots["g1"] = &slot{state: opening} }
 	for name, test := range map[string]struct {
 		change  func(c *site, r *request, dir string)

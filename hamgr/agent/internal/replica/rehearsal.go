@@ -60,17 +60,21 @@ func (h *Host) rehearse(
 		return nil, err
 	}
 	defer source.users.Done()
+
 	ctx, cancel := until(ctx, source.stream) // A failover needs the memory and the CPUs.
 	defer cancel()
+
 	if err := h.rehearsing.Acquire(ctx, 1); err != nil {
 		return nil, fmt.Errorf("wait for another rehearsal to end: %w", err)
 	}
 	defer h.rehearsing.Release(1)
+
 	if err := h.node.CheckMemory(p.Memory); err != nil {
 		return nil, fmt.Errorf("not enough free space for a second copy: %w", err)
 	}
 	x := &rehearsal{replica: source}
 	defer x.end()
+
 	failure, err = x.start(ctx, r)
 	if err == nil && failure == nil {
 		began := time.Now()
@@ -85,6 +89,7 @@ func (h *Host) rehearse(
 func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err error) {
 	starting, cancel := context.WithTimeout(ctx, qemuTimeout)
 	defer cancel()
+
 	hello := x.current()
 	x.overlays, err = diskread.NewOverlays(ctx, x.node, hello)
 	if err != nil {
@@ -103,6 +108,7 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err
 			return nil, err
 		}
 	}
+
 	x.instance, err = standby.Rehearse(starting, x.node.Libvirt, x.overlays.Spec())
 	switch {
 	case errors.Is(err, standby.ErrNotIsolated), errors.Is(err, virt.ErrBusy):
@@ -112,6 +118,7 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err
 	case hello.Boot:
 		return x.instance.Run(starting), nil
 	}
+
 	snapshot, err := x.overlays.Over(x.disks)
 	if err != nil {
 		return nil, err
@@ -127,18 +134,22 @@ func (x *rehearsal) restore(ctx context.Context, snapshot func() error) (failure
 	if from == nil {
 		return nil, storage.ErrEmpty
 	}
+
 	dir := filepath.Join(x.node.MemoryDir, diskread.RehearsalDir)
 	fork, err := storage.OpenReplica(dir, from.Identity(), from.Layout(), x.instance.RAMFiles)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = fork.Discard() }() // The RAM files stay, because they belong to QEMU.
+
 	unhurried := func() bool { return x.host.hurried.Load() == 0 }
 	if err := from.ForkGently(ctx, fork, unhurried, snapshot); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, qemuTimeout)
 	defer cancel()
+
 	write := func(w io.Writer) error { return colo.WriteRestore(w, restoreImage(fork)) }
 	if err := x.instance.Activate(ctx, write); err != nil {
 		return fmt.Errorf("%w: %w", errRejected, err), ctx.Err() // A timeout says nothing about the state.
@@ -157,6 +168,7 @@ func (x *rehearsal) awaitProbe(ctx context.Context, q core.Probe, timeout time.D
 		}
 		return x.checkRunning(ctx)
 	}
+
 	for end := time.Now().Add(timeout); ; {
 		err := x.probeOnce(ctx, q)
 		if err == nil {

@@ -22,10 +22,12 @@ func (r *replica) release(notStopped error) error {
 	if !r.restored && r.qemu != nil {
 		err = errors.Join(err, r.qemu.Discard())
 	}
+
 	r.preload.finish()
 	if memory := r.memory.Swap(nil); memory != nil {
 		_ = memory.Discard() // It frees the memory in any case, and the next replica replaces leftover files.
 	}
+
 	r.closeRecorder()
 	r.flushers.Wait()
 	if r.disks != nil {

@@ -97,11 +97,13 @@ func TestEndedSessionLeavesNothing(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
+
 	acquired, encrypts := []string{"process"}, input.ProbeESP() == nil
 	if encrypts { // TestOnADistributionsKernel covers this on a machine whose kernel has no ESP.
 		acquired = append(acquired, "IPsec state", "IPsec policy")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A finalizer would close a forgotten file.
+
 	random := rand.New(rand.NewPCG(*randomSeed, 0))
 	for last, step := range life {
 		for _, ending := range endings {
@@ -116,6 +118,7 @@ func TestEndedSessionLeavesNothing(t *testing.T) {
 					for _, earlier := range life[:last] {
 						must(t, earlier.take(c))
 					}
+
 					taken := make(chan error, 1)
 					if when == "during" {
 						go func() { taken <- step.take(c) }()
@@ -125,6 +128,7 @@ func TestEndedSessionLeavesNothing(t *testing.T) {
 						close(taken)
 						c.wantResources(acquired...)
 					}
+
 					ending.end(c)
 					check.Receive(t, taken, "the step ends")
 					c.finish()
@@ -167,6 +171,7 @@ func (c *cluster) resources() (list []string) {
 			list = append(list, "descriptor "+target)
 		}
 	}
+
 	mappings, err := os.ReadFile("/proc/self/maps")
 	must(c.t, err)
 	for line := range strings.Lines(string(mappings)) {
@@ -174,27 +179,33 @@ func (c *cluster) resources() (list []string) {
 			list = append(list, "mapping "+line)
 		}
 	}
+
 	files, _ := filepath.Glob(c.node.MemoryDir + "/*/*")
 	for _, file := range files {
 		list = append(list, "memory file "+file)
 	}
+
 	for _, q := range c.processes() {
 		if !wait.IsClosed(q.exited) {
 			list = append(list, fmt.Sprint("process ", q.process.Pid))
 		}
 	}
+
 	states, err := netlink.XfrmStateList(netlink.FAMILY_ALL)
 	must(c.t, err)
 	for _, s := range states {
 		list = append(list, fmt.Sprint("IPsec state ", s.Spi))
 	}
+
 	policies, err := netlink.XfrmPolicyList(netlink.FAMILY_ALL)
 	must(c.t, err)
 	for _, p := range policies {
 		list = append(list, fmt.Sprint("IPsec policy ", p.DstPort))
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for name := range c.slots {
 		list = append(list, "slot "+name)
 	}

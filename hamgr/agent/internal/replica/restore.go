@@ -59,15 +59,18 @@ func (x *restore) run() (reported bool) {
 	x.running = make(chan struct{})
 	x.replay, x.stopReplay = context.WithCancel(context.WithoutCancel(x.ctx))
 	defer x.stopReplay()
+
 	c := protocol.Restore(o, x)
 	c.Time = time.Now()
 	if c.Kind != core.Restored {
 		return x.reportFailed(c)
 	}
+
 	x.restored = true
 	x.watchReplies()
 	close(x.running)
 	defer time.AfterFunc(restoreTimeout, x.stopReplay).Stop()
+
 	x.node.Addresses.Store(x.hello.Domain, x.usedAddresses())
 	x.host.owner.Restored(o, x.gate, c)
 	x.log.Info(c.Cause, "generation", o.Generation)
@@ -147,29 +150,36 @@ func (x *restore) resume() (from string, err error) {
 	if err := x.installGate(); err != nil {
 		return "", err
 	}
+
 	memory := x.memory.Load()
 	if memory == nil {
 		return "", storage.ErrEmpty
 	}
+
 	x.qemu.MakeEssential()
 	if err := memory.Freeze(x.order.Generation); err != nil {
 		return "", err
 	}
+
 	epoch, _ := memory.Committed()
 	if err := x.promote(x.moving.Load()); err != nil {
 		return "", err
 	}
+
 	ctx, cancel := x.resumeContext()
 	defer cancel()
+
 	if x.order.Suspended {
 		if err := x.qemu.StaySuspended(ctx); err != nil {
 			x.log.Warn("failed to keep the guest suspended; it will run", "err", err)
 		}
 	}
+
 	activated := time.Now()
 	if err := x.qemu.Activate(ctx, func(w io.Writer) error { return x.preload.writeRest(w, memory) }); err != nil {
 		return "", err
 	}
+
 	x.guest, x.loaded = x.qemu, activated.Add(x.standby.Timing.Taps+x.standby.Timing.Stream)
 	x.trace(trace.Restored, epoch)
 	return fmt.Sprintf("restored epoch %d in %d ms", epoch, time.Since(start).Milliseconds()), nil

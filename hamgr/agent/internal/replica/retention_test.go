@@ -55,6 +55,7 @@ func TestGuestsOwnDisksReplaceAnOlderReplica(t *testing.T) {
 	old, own := copyOf(3, core.RoleReplica, core.CopyOutdated), copyOf(5, core.RolePrimary, core.CopyUpToDate)
 	diverged := old
 	diverged.Diverged = true
+
 	for name, c := range map[string]struct {
 		copies []diskstore.Copy
 		phase  core.Phase

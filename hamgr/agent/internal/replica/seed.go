@@ -32,6 +32,7 @@ func (c *receiver) writeSeed(peer string, in *incomingSeed) error {
 	if _, err := c.CatchUp(); err != nil {
 		return err
 	}
+
 	err := host.call(host.ctx, h.Domain, releaseTimeout, func(s *slot) error {
 		if s.replica != nil {
 			return fmt.Errorf("%s is still busy with an earlier replica of %s", host.node.Name, h.Domain)
@@ -47,6 +48,7 @@ func (c *receiver) writeSeed(peer string, in *incomingSeed) error {
 	if err != nil {
 		return err
 	}
+
 	disks, _, err := host.openCopy(h)
 	if disks != nil {
 		defer disks.Close()

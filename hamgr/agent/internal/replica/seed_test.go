@@ -43,6 +43,7 @@ func TestSessionEndsTheSeed(t *testing.T) {
 		core.Command{Kind: core.Seed, Backup: "h2"})
 	near, far := check.Pipe()
 	defer near.Close()
+
 	hello, ended := c.hello, make(chan struct{})
 	hello.Seed, hello.Generation = true, c.guest().Generation
 	go func() {
@@ -51,6 +52,7 @@ func TestSessionEndsTheSeed(t *testing.T) {
 		in.hello, _ = in.wire.Hello()
 		in.receiveSeed("h3")
 	}()
+
 	sender := wire.NewSender(near)
 	_, err := sender.Hello(t.Context(), hello)
 	must(t, err)

@@ -53,10 +53,12 @@ func (h *Host) call(ctx context.Context, name string, limit time.Duration, f fun
 		h.mu.Unlock()
 		return h.ctx.Err()
 	}
+
 	s.callers.Add(1)
 	h.mu.Unlock()
 	defer wait.Notify(s.changed)
 	defer s.callers.Add(-1)
+
 	result := make(chan error, 1)
 	select {
 	case s.requests <- func() { result <- f(s) }:
@@ -74,12 +76,14 @@ func (s *slot) run() {
 		if s.seed != nil {
 			seeded = s.seed.done
 		}
+
 		switch s.state {
 		case receiving:
 			disconnected = s.replica.stream.Done()
 		case waiting: // A merge continues without a connection.
 			failed = s.replica.disks.Failed()
 		}
+
 		if s.replica != nil && s.replica.qemu != nil {
 			died = s.replica.qemu.Ended()
 		}
@@ -162,6 +166,7 @@ func (s *slot) open(c *receiver) error {
 		s.become(empty, nil)
 		return err
 	}
+
 	r.users.Add(1)
 	c.replica = r
 	s.become(receiving, r)

@@ -49,6 +49,7 @@ func TestKilledStandbyIsReleasedWithoutADecision(t *testing.T) {
 				c.hangUp()
 				c.awaitState(waiting)
 			}
+
 			c.processes()[0].kill()
 			c.awaitState(empty)
 			if left, _ := filepath.Glob(c.node.MemoryDir + "/*/*"); len(left) > 0 {

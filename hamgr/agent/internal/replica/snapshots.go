@@ -27,6 +27,7 @@ func (h *Host) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	if len(h.snapshots.Running()) >= maxSnapshots {
 		return out, fmt.Errorf("%d backups are already reading from %s", maxSnapshots, h.node.Name)
 	}
+
 	dirs := h.dirsOf(p.UUID)
 	dirs.Lock() // keeps a new session from opening the replica before this snapshot is registered
 	defer dirs.Unlock()
@@ -38,6 +39,7 @@ func (h *Host) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	if s.Own != nil {
 		out.Consistency = apiv1.WasOff
 	}
+
 	for _, d := range s.Hello.Disks {
 		if !image.IsFirmwareTarget(d.Target) { // firmware comes last, so the disks keep their indexes
 			out.Disks = append(out.Disks, apiv1.SnapshotDisk{Target: d.Target, Size: d.Size})

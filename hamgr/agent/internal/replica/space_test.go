@@ -264,6 +264,7 @@ func TestBootableCopiesGoOldestFirst(t *testing.T) {
 			if test.released {
 				c.release()
 			}
+
 			told := c.toldDuring(func() {
 				must(t, c.makeSpace(hello, dir, map[storage.FileSystem]uint64{on: test.missing, on + 1: test.elsewhere}))
 			})

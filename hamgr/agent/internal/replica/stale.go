@@ -49,20 +49,24 @@ func (h *Host) loadCopy(o core.Protection) (*replica, error) {
 			return nil, err
 		}
 	}
+
 	info := h.node.Disks().Inspect(dir)
 	accepted := info.Altered && stale && o.Spare.Unclean // The operator knows that it may be corrupt.
 	if info.Err != nil && !accepted || info.Hello == nil {
 		return nil, info.Err
 	}
+
 	hello := *info.Hello
 	if !stale && (!hello.Boot || hello.Generation != o.Generation-1) {
 		return nil, nil // A power cut can leave the copy from before a resync here.
 	}
+
 	hello.Boot, hello.Generation = true, o.Generation-1
 	disks, err := storage.Open(dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Stale: stale})
 	if err != nil {
 		return nil, err
 	}
+
 	r := newReplica(h, hello)
 	r.disks = disks
 	return r, nil
@@ -85,6 +89,7 @@ func (h *Host) moveStale(o core.Protection, to string) error {
 	if o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) {
 		return nil // A primary copy is started from its definition.
 	}
+
 	newerFailed := slices.ContainsFunc(copies, func(newer diskstore.Copy) bool {
 		return newer.State == core.CopyFailed && newer.DirGeneration > c.DirGeneration
 	})

@@ -98,22 +98,26 @@ func TestDisksAfterAPowerCut(t *testing.T) {
 	if done, err := s.disks.Flush(); !done || err != nil {
 		t.Fatal(done, err)
 	}
+
 	s.disks.Close()
 	mark := filepath.Join(s.diskDir(), "replica")
 	text, err := os.ReadFile(mark)
 	if err == nil {
 		err = os.WriteFile(mark, bytes.ReplaceAll(text, []byte(storage.BootID()), []byte("another")), 0o600)
 	}
+
 	must(t, err)
 	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Phase: core.Lost, Generation: 2}}
 	found := b.findStale(t.Context(), core.State{}, p)
 	if found.Node != "h2" || found.Of.IsZero() || !p.LacksSpare(found) {
 		t.Fatalf("got %+v, want a dated copy on h2 that the cluster lacks", found)
 	}
+
 	p.Primary, p.Phase, p.Generation, p.Mode = "h2", core.Recovering, 2, core.ModeRestart
 	if s, _ := b.loadCopy(p); s != nil {
 		t.Error("got a boot from a stale replica without a request, want none")
 	}
+
 	p.Spare, p.Generation, p.Mode = found, 5, core.Buffer
 	if s, _ = b.loadCopy(p); s == nil {
 		t.Fatal("got no boot after the request, want one")
@@ -147,6 +151,7 @@ func TestPrimaryIsToldOfAFullDisk(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer ln.Close()
+
 	primary, err := net.Dial("tcp", ln.Addr().String())
 	must(t, err)
 	backup, err := ln.Accept()
@@ -155,8 +160,10 @@ func TestPrimaryIsToldOfAFullDisk(t *testing.T) {
 		defer backup.Close()
 		(&receiver{replica: s, wire: wire.NewReceiver(backup)}).reportFullDisk()
 	}()
+
 	sender := wire.NewSender(primary)
 	defer sender.Close()
+
 	for range 32 {
 		must(t, sender.Disk(t.Context(), 2, []wire.DiskWrite{{Length: 1 << 20, Data: make([]byte, 1<<20)}}))
 	}
@@ -174,11 +181,13 @@ func TestFirmwareIsNotAttachedAsADisk(t *testing.T) {
 	disks, err := storage.CreateDisks(dir, "", s.hello.Disks)
 	must(t, err)
 	defer disks.Close()
+
 	spec := specOf(s.hello, disks)
 	if len(spec.Disks) != 1 || spec.Disks["vda"].Path == "" || spec.Beside[image.NVRAMTarget] != disks.Path(1) || spec.Beside[image.TPMTarget] != disks.Path(2) {
 		t.Errorf("got the disks %+v and the firmware %v, want vda, and the NVRAM and the TPM as firmware",
 			spec.Disks, spec.Beside)
 	}
+
 	for _, name := range []string{image.NVRAMTarget, image.TPMTarget} {
 		must(t, os.Remove(filepath.Join(dir, name+".raw")))
 	}
@@ -186,6 +195,7 @@ func TestFirmwareIsNotAttachedAsADisk(t *testing.T) {
 	if err != nil || len(older) != len(s.hello.Disks) {
 		t.Fatalf("got %d older disks (%v), want %d", len(older), err, len(s.hello.Disks))
 	}
+
 	for i, want := range []int{4096, 0, 0} {
 		if n, err := older[i].ReadAt(make([]byte, 4096), 0); n != want || err != nil && !errors.Is(err, io.EOF) {
 			t.Errorf("disk %s: got %d bytes (%v), want %d", s.hello.Disks[i].Target, n, err, want)
@@ -298,6 +308,7 @@ func TestFailoverRetriesAnUnreadableCopy(t *testing.T) {
 			order, s := c.guest(), &slot{host: c.Host, name: "g1", cancelTrial: func() {}}
 			c.slots[s.name] = s
 			must(t, errors.Join(volume.Evict(filepath.Join(r.diskDir(), "replica")), c.volume.FailIO()))
+
 			for range maxRereads {
 				s.load(order)
 			}
@@ -307,6 +318,7 @@ func TestFailoverRetriesAnUnreadableCopy(t *testing.T) {
 			if heals {
 				must(t, c.volume.Heal())
 			}
+
 			if s.load(order); (s.replica != nil) != heals || c.TakeOver(order) != heals {
 				t.Errorf("got the replica %v, and a failover that continues: %v, want both = %t",
 					s.replica, c.TakeOver(order), heals)

@@ -24,6 +24,7 @@ func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 	if proven(h.replicas()[g.Domain]) {
 		return nil
 	}
+
 	return h.trial(ctx, g.Domain, func(ctx context.Context, r *replica) error {
 		switch {
 		case proven(r), r != nil && time.Since(r.bootable) < bootableFor:

@@ -83,6 +83,7 @@ func (c *receiver) advanceTrialLoad() error {
 	if merged, _ := r.disks.Merged(); !merged || r.reserving.Load() { // The next commit reports a failure of the disks.
 		return nil
 	}
+
 	run := r.runRoutineTrialLoad
 	if r.trialLoad.pending {
 		run = func() error {
@@ -90,10 +91,12 @@ func (c *receiver) advanceTrialLoad() error {
 			return r.runTrialLoad(r.ctx)
 		}
 	}
+
 	err := r.trialLoad.advance(r.users.Go, run)
 	if err == nil {
 		return nil
 	}
+
 	err = fmt.Errorf("QEMU %s on %s did not pass a trial load of the guest, which runs on QEMU %s: %w",
 		r.standby.QEMUVersion, r.node.Name, r.hello.QEMUVersion, err)
 	_ = c.wire.Refuse(&wire.RefusedError{Code: wire.CodeStandby, Text: err.Error()})

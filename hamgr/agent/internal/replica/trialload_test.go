@@ -25,6 +25,7 @@ func TestTrialLoadIsPendingUntilItPasses(t *testing.T) {
 				t.Fatalf("while it runs: got %v and pending = %v, want nil and true", err, trial.pending)
 			}
 		}
+
 		if len(started) != 1 {
 			t.Fatalf("got %d trials, want 1", len(started))
 		}

@@ -35,6 +35,7 @@ func TestUnbootableGuestIsReportedOnce(t *testing.T) {
 			t.Errorf("%v: got %q, want %q", step.err, got, step.want)
 		}
 	}
+
 	if want := []core.Kind{core.Degraded, core.FullyProtected}; !slices.Equal(f.cluster.reported, want) {
 		t.Errorf("got reports %v, want %v", f.cluster.reported, want)
 	}

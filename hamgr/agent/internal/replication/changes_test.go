@@ -26,11 +26,13 @@ func TestFlushWaitsForAnUpdateThatStartsAfterIt(t *testing.T) {
 				_ = c.serve(func() error { time.Sleep(time.Second); return err })
 			}
 		}()
+
 		synctest.Wait()
 		c.Flush(t.Context())
 		if got := time.Since(start).Round(time.Second); got != 3*time.Second || c.pending() {
 			t.Errorf("returned after %v, want the end of the third update", got)
 		}
+
 		start = time.Now()
 		c.Flush(t.Context())
 		if got := time.Since(start); got != flushChangesLimit || !c.pending() {

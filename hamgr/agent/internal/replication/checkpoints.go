@@ -174,6 +174,7 @@ func (c *checkpoints) awaitEnd() error {
 func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	ctx, cancel := c.hangs.limit()
 	defer cancel()
+
 	unblock := c.disks.BlockHandshakes()
 	c.checkpoint.Reset(e.Number)
 	c.sender.Begin(c.checkpoint)
@@ -202,10 +203,12 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	} else {
 		unblock()
 	}
+
 	c.suspension.restore(suspended)
 	if err != nil {
 		return c.rootCause(err)
 	}
+
 	c.limit.throttled = c.staysPaused
 	c.timer.follow(e.Order)
 	boundary.Asked, boundary.Queued = c.stopped, e.InputQueued
@@ -228,10 +231,12 @@ func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 	if err := c.sender.Ship(c.ctx, c.checkpoint); err != nil {
 		return fmt.Errorf("backup host %s: %w", c.policy.Backup, err)
 	}
+
 	releaseEarly(c.output)
 	if e.Answer, err = c.awaitCommit(c.checkpoint, e.Number); err != nil {
 		return err
 	}
+
 	now := time.Now()
 	c.commitTime, c.keptInput = now.Sub(began), e.Answer.Kept
 	transfer := now.Sub(c.stopped) - c.stalled
@@ -271,6 +276,7 @@ func (c *checkpoints) releaseDeadline(ctx context.Context, expired bool) (until 
 	if !expired && c.recentlyConfirmed() {
 		return c.confirmed.Add(confirmedFor), nil
 	}
+
 	silent := time.Since(c.confirmed)
 	if silent >= cmp.Or(c.node.Patience, pacing.MaxDelay) && !c.cluster.ConfirmOwner(ctx) {
 		return until, fmt.Errorf("the commit from backup host %s was %v late, "+
@@ -279,6 +285,7 @@ func (c *checkpoints) releaseDeadline(ctx context.Context, expired bool) (until 
 	if err := wait.Sleep(ctx, closeDelay); err != nil {
 		return until, err
 	}
+
 	now := time.Now()
 	if transport.ClosedByPeer(c.conn) {
 		return until, fmt.Errorf("backup host %s disconnected after its commit %v ago",

@@ -67,6 +67,7 @@ func (f *fixture) runGuest(t *testing.T, g *busyGuest) {
 	c.timer.pacer = pacing.Pacer{Epoch: core.DefaultEpoch, MaxQuiet: time.Second}
 	c.timer.pacer.Start(time.Now())
 	c.expectResumption(func() {})
+
 	for busyEpochs := 0; busyEpochs < 8; {
 		err := c.awaitEndOfEpoch()
 		if err == nil {

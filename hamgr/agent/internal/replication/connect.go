@@ -24,11 +24,13 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if err := wait.Sleep(l.ctx, time.Until(notBefore)); err != nil {
 		return err
 	}
+
 	// Setting up a mirror drains the guest's disk requests, which stops the whole guest while its device is stalled.
 	wait.Within(l.ctx, flushLimit, node.Pause, func() bool {
 		_, flushing := s.guest.Node.Flushing.Load(l.policy.Domain)
 		return !flushing
 	})
+
 	if err := context.Cause(l.ctx); err != nil {
 		return err
 	}
@@ -36,6 +38,7 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if err != nil {
 		return l.rootCause(err)
 	}
+
 	hello := wire.Hello{Disks: node.WireDisks(volumes), Boot: l.policy.Mode == core.ModeRestart, AwaitsTrial: true}
 	if len(volumes) > 0 {
 		hello.Session, hello.Known = rand.Text(), s.guest.Disks.TrackedSince(l.ctx, volumes)
@@ -46,10 +49,12 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if s.definitions, err = newDefinitionWatcher(l, s.guest.Changes, &s.degraded.outdated, len(volumes) > 0); err != nil {
 		return l.rootCause(err)
 	}
+
 	hello.NextXML, hello.BootFirmware = s.definitions.sent.NextXML, wire.PackedFirmware(s.definitions.sent.Firmware)
 	if err := l.dial(hello); err != nil {
 		return l.rootCause(fmt.Errorf("backup host %s: %w", l.policy.Backup, err))
 	}
+
 	s.assemble(hello.Session, volumes)
 	l.workers.Go(s.definitions.run)
 	return nil
@@ -75,6 +80,7 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 		s.mode = &diskWrites{modeBase: base, changes: g.Changes, unbootable: &s.degraded.unbootable, awaitPorts: g.AwaitPorts}
 		return
 	}
+
 	memory = l.info.MemoryBytes
 	c := &checkpoints{modeBase: base, input: s.input, throttled: &s.degraded.throttled, timer: epochTimer{output: g.Output}}
 	c.hangs = s.newHangWatch()

@@ -112,6 +112,7 @@ func (w *definitionWatcher) update() error {
 		}
 		w.problem.set(outdated(l.policy.Backup, lacks))
 	}
+
 	w.sent = change
 	w.modified.Store(&modified)
 	follows := l.node.Cluster.State().Level() >= core.Since["Request.next_xml"] // An older host ignores NextXML.

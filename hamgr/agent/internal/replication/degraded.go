@@ -56,6 +56,7 @@ func (d *degradation) report(o core.Protection, loss string) {
 	if o.Phase != core.Protected || o.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
 		return
 	}
+
 	c := core.Command{
 		Kind: core.FullyProtected, Domain: o.Domain, Generation: o.Generation, Cause: d.reported.resolved(o.Backup),
 	}

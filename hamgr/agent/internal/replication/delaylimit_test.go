@@ -28,6 +28,7 @@ func TestSafetyThrottledPauseIsBounded(t *testing.T) {
 		if !errors.Is(err, pacing.ErrTooSlow) || !f.TooSlow() || !f.source.paused {
 			t.Fatalf("got %v, paused: %v; want the replica of a throttled guest given up", err, f.source.paused)
 		}
+
 		f.source.libvirtDown = true
 		f.Leave()
 		took := time.Since(began)
@@ -35,6 +36,7 @@ func TestSafetyThrottledPauseIsBounded(t *testing.T) {
 			t.Errorf("after %v: got paused %v and %d releases, want a running guest whose output is still held",
 				took, f.source.paused, f.output.released)
 		}
+
 		paused, _ := f.guest.Stats.Paused()
 		if delay, _ := f.guest.Stats.Delays(); delay != took || paused != took {
 			t.Errorf("got %v for the prober and %v for the clock, want %v", delay, paused, took)
@@ -99,10 +101,12 @@ func TestLastPassIsBounded(t *testing.T) {
 				check.Must(t, wait.Sleep(f.link.ctx, time.Second))
 				p.running()
 			}
+
 			began := time.Now()
 			if hold > 0 {
 				p.holdInput()
 			}
+
 			<-time.After(time.Second)
 			p.running()
 			err := wait.Sleep(f.link.ctx, time.Hour)

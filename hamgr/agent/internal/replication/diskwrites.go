@@ -151,10 +151,12 @@ func (w *diskWrites) Commit(e *protocol.Epoch) error {
 	if err := w.disks.AwaitSent(e.Number); err != nil {
 		return err
 	}
+
 	var err error
 	if e.Answer, err = w.requestCommit(); err != nil {
 		return err
 	}
+
 	w.stats.epoch(0, time.Since(w.began), true, w.checkpoint)
 	if e.Order.Moving {
 		return w.switchOver()

@@ -28,6 +28,7 @@ func TestOutputNeedsTheBackupHost(t *testing.T) {
 				t.Errorf("step %d: got %d commits, deadline %v and error %v, want %d", i, got, until, err, step.commits)
 			}
 		}
+
 		f.backup.Close()
 		<-time.After(time.Second)
 		if err := f.Release(&protocol.Epoch{}); err == nil {
@@ -50,6 +51,7 @@ func TestGuestIsHandedOverOnlyWhenPaused(t *testing.T) {
 	if last, err := capture(true); err != nil || last || ended != 1 {
 		t.Errorf("while the guest runs: got last = %v (%v) and %d ended epochs, want false and 1", last, err, ended)
 	}
+
 	close(s.move.paused)
 	if last, err := capture(true); err != nil || !last || ended != 2 {
 		t.Errorf("once it is paused: got last = %v (%v) and %d ended epochs, want true and 2", last, err, ended)

@@ -44,6 +44,7 @@ func (t *epochTimer) await(ctx context.Context) error {
 		_ = wait.Sleep(ctx, time.Until(t.pacer.End(false)))
 		return nil
 	}
+
 	interval := min(loadInterval, cmp.Or(t.pacer.MaxBusy/2, loadInterval))
 	for busy := 0; ctx.Err() == nil; {
 		left := time.Until(t.pacer.End(busy < 2))

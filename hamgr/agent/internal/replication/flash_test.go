@@ -15,6 +15,7 @@ func TestFlashChangesAreCollected(t *testing.T) {
 	if none := new(flashTracker); f.owns(0) || none.owns(0) || none.collect(nil) != nil {
 		t.Fatal("the guest's main memory is treated as flash")
 	}
+
 	replica := bytes.Repeat([]byte{0xff}, len(flash))
 	for _, step := range []struct {
 		value byte
@@ -31,6 +32,7 @@ func TestFlashChangesAreCollected(t *testing.T) {
 			t.Errorf("got %d pages, want %d that make the replica equal", pages, step.pages)
 		}
 	}
+
 	f.flash = io.NewSectionReader(bytes.NewReader(nil), 0, int64(len(flash)))
 	if err := f.collect(nil); err == nil {
 		t.Error("got no error for unreadable variables")

@@ -113,6 +113,7 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 		}
 		f.rate += (measured - f.rate) / 4
 	}
+
 	sliced := f.slice > 0
 	f.slice = 0
 	if held {
@@ -121,6 +122,7 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	if !sliced {
 		f.previous = bytes
 	}
+
 	// A single short pause is only a precaution, which the operator need not hear of.
 	long := transfer > throttleAbove || sliced && transfer > transferTarget/2
 	if held && long && transfer > ran {

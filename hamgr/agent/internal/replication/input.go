@@ -170,6 +170,7 @@ func (i *inputCopies) pause(limit time.Duration) (queued bool) {
 	if i.mirror == nil {
 		return false
 	}
+
 	err := i.mirror.Pause(limit)
 	queued = err != nil
 	if queued {

@@ -40,6 +40,7 @@ func TestPacketsWaitUntilTheGuestRuns(t *testing.T) {
 		if err := f.Ready(o); err != nil {
 			t.Fatal(err)
 		}
+
 		e := &protocol.Epoch{Order: o}
 		for range 3 {
 			f.Stopping(e)
@@ -54,6 +55,7 @@ func TestPacketsWaitUntilTheGuestRuns(t *testing.T) {
 			if got := waiting(tap); got != 0 {
 				t.Errorf("%s: got %d packets while the guest was paused, want 0", what, got)
 			}
+
 			close(runs)
 			if guest := check.Receive(t, f.checkpoints.running, "the guest's next request"); guest.err != nil {
 				t.Fatal(guest.err)
@@ -78,10 +80,12 @@ func packetsTo(t *testing.T, tap string) func() {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { unix.Close(fd) })
 	frame := make([]byte, 60)
 	binary.BigEndian.PutUint16(frame[12:], anyType)
@@ -112,10 +116,12 @@ func TestLateCopiesEnd(t *testing.T) {
 		if synctest.Wait(); ends.Load() != 0 {
 			t.Errorf("got the end of the copies after %v, want it at LateLimit", time.Since(begin))
 		}
+
 		time.Sleep(time.Millisecond)
 		if synctest.Wait(); ends.Load() != 1 {
 			t.Errorf("got %d ends after %v, want 1", ends.Load(), time.Since(begin))
 		}
+
 		i.stopLate()
 		i.late = copyUntilStopped(end)
 		i.stopLate()

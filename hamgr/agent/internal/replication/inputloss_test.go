@@ -24,6 +24,7 @@ func TestInputLoss(t *testing.T) {
 	see(time.Second, 1000, 9, "")
 	see(time.Second/2, 1100, 109, "") // too early to say
 	see(time.Second/2, 2000, 1009, "1000 of 1000 lost in 1s")
+
 	for range calmWindows - 1 {
 		see(time.Second, 2000, 1009, "1000 of 1000 lost in 1s")
 	}

@@ -77,6 +77,7 @@ func (l *link) dial(hello wire.Hello) (err error) {
 	if err != nil {
 		return err
 	}
+
 	l.sender = wire.NewSender(l.conn)
 	hello.Primary, hello.Generation, hello.RaftIndex = l.policy.Primary, l.policy.Generation, state.Index
 	hello.Domain, hello.UUID, hello.DomainXML = l.info.Name, l.info.UUID, l.info.XML
@@ -88,6 +89,7 @@ func (l *link) dial(hello wire.Hello) (err error) {
 	if l.accepted, err = l.sender.Hello(ctx, hello); err != nil {
 		return err
 	}
+
 	var cache uint64
 	if !hello.Boot {
 		cache = min(l.node.DeltaCache, l.info.MemoryBytes/8)

@@ -24,13 +24,16 @@ const (
 func (c *checkpoints) copyMemory() (err error) {
 	ctx, limit := limitCopy(c.ctx)
 	defer limit.end()
+
 	pause := &lastPass{limit: c.limit, input: c.input}
 	defer func() { c.stats.otherPause(pause.end()) }()
+
 	bandwidth, pacer := c.node.Rates().SyncBandwidth, newMemoryPacer(c.link, c.stats)
 	to := &memoryCopy{ctx: ctx, sender: c.sender, pacer: pacer, last: lastPartOf(bandwidth)}
 	if to.variables.flash, err = image.OpenFlash(c.ctx, c.node.Libvirt, c.info); err != nil {
 		return err
 	}
+
 	sampled, sent := time.Now(), c.sender.Sent()
 	to.onProgress = func() {
 		if now := c.sender.Sent(); now-sent >= rateSample {
@@ -48,6 +51,7 @@ func (c *checkpoints) copyMemory() (err error) {
 	if !c.info.KVM { // An emulated guest is paused soon after the first pass. With KVM, the time is unpredictable.
 		to.onNearEnd = pause.holdInput
 	}
+
 	c.source, err = armSource(c.node.Libvirt.Monitor(c.policy.Domain), bandwidth, to, pause)
 	pacer.onThrottle(0) // QEMU has lifted the throttle.
 	if err != nil {
@@ -57,6 +61,7 @@ func (c *checkpoints) copyMemory() (err error) {
 	if pacer.throttled { // The guest outruns the sync, so the link may be slower than flow control would assume.
 		c.flow.rate = c.flow.peak
 	}
+
 	c.stats.sync(to.total, to.total)
 	if err := to.flush(); err != nil {
 		return fmt.Errorf("send the last pages to %s: %w", c.policy.Backup, err)

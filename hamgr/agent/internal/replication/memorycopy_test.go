@@ -21,6 +21,7 @@ func TestLastPart(t *testing.T) {
 			t.Errorf("the last %d of 100 pages were announced at page %d, not %d", last, announced, want)
 		}
 	}
+
 	for bandwidth, want := range map[uint64]uint64{0: maxLastPart, 1 << 20: minLastPart, 200 << 20: 20 << 20, 10 << 30: maxLastPart} {
 		if got := lastPartOf(bandwidth); got != want {
 			t.Errorf("of a copy bound to %d bytes/s it is %d, not %d", bandwidth, got, want)

@@ -108,6 +108,7 @@ func (w *diskWrites) afterMigrationFailed(m *move, err error) {
 		}
 		failure.Cause = fmt.Sprintf("%v; live migration is not possible: %s", err, reboot.why)
 	}
+
 	if w.ctx.Err() == nil && !wait.IsClosed(m.withdrawn) {
 		w.cluster.Report(failure, nil)
 	}
@@ -148,6 +149,7 @@ func (w *diskWrites) migrateTo(m *move, conn migrationConn) error {
 		conn.Close()
 		return err
 	}
+
 	m.begun = true
 	options := migration.Options{Bandwidth: w.node.Rates().SyncBandwidth, Downtime: downtime}
 	source, ours, err := migration.Start(w.ctx, w.node.Libvirt.Monitor(name), options)
@@ -159,16 +161,19 @@ func (w *diskWrites) migrateTo(m *move, conn migrationConn) error {
 		}
 		return err
 	}
+
 	w.workers.Go(func() {
 		closeBoth := func() { _ = errors.Join(conn.Close(), ours.Close()) }
 		defer closeBoth()
 		defer context.AfterFunc(w.ctx, closeBoth)()
 		node.Relay(conn, ours)
 	})
+
 	m.source = source
 	if err := source.AwaitSwitch(requested); err != nil {
 		return err
 	}
+
 	m.since = time.Now()
 	close(m.paused)
 	return nil
@@ -181,6 +186,7 @@ func (w *diskWrites) dialDestination() (conn transport.Conn, err error) {
 	if err != nil {
 		return conn, err
 	}
+
 	c, err := n.Endpoint.Dial(w.ctx, transport.Move, n.Cluster.State().Nodes[o.Backup].Addr)
 	if errors.Is(err, transport.ErrNoService) {
 		return conn, needsRebootError{"hamgr on " + o.Backup + " is too old to accept a live migration"}
@@ -189,6 +195,7 @@ func (w *diskWrites) dialDestination() (conn transport.Conn, err error) {
 		return conn, err
 	}
 	defer context.AfterFunc(w.ctx, func() { c.Close() })()
+
 	merge, _ := node.DiskTime(w.hello.Disks)
 	c.SetDeadline(time.Now().Add(expectTimeout + merge + w.hello.AllocationTime()))
 	if err := w.requestMove(c, on); err != nil {

@@ -25,10 +25,12 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	if err := checkGuest(l); err != nil {
 		return nil, err
 	}
+
 	s.suspension.pauseReason() // This records that the guest was running.
 	if err := g.QEMU.watch(l.info.PID); err != nil {
 		return nil, fmt.Errorf("watch the guest's QEMU: %w", err)
 	}
+
 	l.qemu = g.QEMU.Process()
 	l.workers.Go(func() { watchProcess(l, g.Events) })
 	pid, displays := l.info.PID, guestxml.Devices(l.info.Domain).Graphics
@@ -40,17 +42,20 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	if volumes, err = findDisks(l); err != nil {
 		return nil, err
 	}
+
 	for _, v := range volumes { // The backup host must not give up an older copy for these.
 		if err := g.Node.Storage.Failed(v.Image.Path); err != nil {
 			return nil, fmt.Errorf("disk %s: %w", v.Target, err)
 		}
 	}
+
 	if err := s.faults.Start(&l.workers, g.Node.Libvirt, diskfault.Drives(l.info, volumes)); err != nil {
 		return nil, err
 	}
 	if err := keepDetached(l, volumes); err != nil {
 		return nil, fmt.Errorf("keep the detached disks: %w", err)
 	}
+
 	pools.Name(l.ctx, g.Node.Libvirt, volumes, o.Origins)
 	s.reportSize(volumes)
 	if o.Mode == core.ModeRestart { // Without checkpoints, UEFI variables and TPM state are replicated as disks.
@@ -79,6 +84,7 @@ func checkGuest(l *link) error {
 			return fmt.Errorf("backup host %s: %w", o.Backup, err)
 		}
 	}
+
 	last := image.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
 	disks, err := image.CheckNewest(l.ctx, l.node.Libvirt, o.Domain, last, l.node.Name, false)
 	if err != nil && !errors.Is(err, image.ErrNotRecorded) { // A full disk_dir must not prevent a replica.

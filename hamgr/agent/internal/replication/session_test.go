@@ -24,11 +24,13 @@ func TestInitialSyncsTakeTurns(t *testing.T) {
 			l = newLink(t.Context(), n, waiting.log, waiting.policy)
 			check.Must(t, l.awaitTurn())
 		}
+
 		over := errors.New("the generation is over")
 		time.AfterFunc(time.Second, func() { waiting.abort(over) })
 		if err := waiting.awaitTurn(); !errors.Is(err, over) {
 			t.Errorf("got %v, want to wait until the session ends", err)
 		}
+
 		waiting.endTurn()
 		l.close()
 		l.endTurn()
@@ -69,11 +71,13 @@ func TestLateCommit(t *testing.T) {
 	if until, err := f.releaseDeadline(t.Context(), false); err != nil || time.Until(until) > closeDelay {
 		t.Errorf("got %v and error %v, want at most %v", time.Until(until), err, closeDelay)
 	}
+
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := f.releaseDeadline(over, true); err == nil {
 		t.Error("got a deadline after the end of the session, want an error")
 	}
+
 	for _, c := range []struct {
 		name        string
 		age         time.Duration

@@ -32,8 +32,10 @@ func (w *diskWrites) shutDown() error {
 	if w.qemu == nil {
 		return errors.New("cannot find the guest's QEMU process")
 	}
+
 	ctx, cancel := context.WithTimeout(w.ctx, guestwatch.ShutdownTimeout)
 	defer cancel()
+
 	for ctx.Err() == nil {
 		w.events.ShutdownRequested()
 		if err := w.node.Libvirt.Shutdown(ctx, name); err != nil && !w.shutDownForMove() {
@@ -43,6 +45,7 @@ func (w *diskWrites) shutDown() error {
 			return nil
 		}
 	}
+
 	if err := w.node.Libvirt.StayOn(w.ctx, name); err != nil {
 		w.log.Warn("the guest will stay off when it shuts down, even if its on_poweroff is restart", "err", err)
 	}

@@ -34,12 +34,14 @@ func TestMemoryPacer(t *testing.T) {
 						p.running(0)
 					}
 				}()
+
 				began := time.Now()
 				for range 10 {
 					if err := p.pace(t.Context(), 1<<20, tc.nearEnd); err != nil {
 						t.Fatal(err)
 					}
 				}
+
 				if got := time.Since(began).Round(time.Millisecond); got != tc.want || class != tc.wantClass {
 					t.Errorf("got %v in class %+v, want %v in class %+v", got, class, tc.want, tc.wantClass)
 				}

@@ -18,14 +18,17 @@ func program(t *testing.T, name, path string, args ...string) (pid int) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	named := filepath.Join(t.TempDir(), name)
 	if err := os.Symlink(path, named); err != nil {
 		t.Fatal(err)
 	}
+
 	c := exec.Command(named, args...)
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = c.Process.Kill(); _ = c.Wait() })
 	check.Until(t, "the program has its name", func() bool { // the kernel may set it after Start has returned
 		comm, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", c.Process.Pid))

@@ -57,6 +57,7 @@ func handle(r *wire.Receiver, h wire.Hello, disks *storage.Disks, f wire.Frame) 
 	default:
 		err = disks.Reached(wire.Moment{Session: h.Session, Epoch: f.Epoch})
 	}
+
 	if err != nil {
 		return err
 	}

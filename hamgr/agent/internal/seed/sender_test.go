@@ -88,6 +88,7 @@ func newSite(t *testing.T, dir string) *site {
 	s.h3 = host("h3", "127.0.24.3", dir)
 	s.replica, err = storage.CreateDisks(h2.DiskDir, "a", s.hello.Disks)
 	check.Must(t, err)
+
 	for i := range uint64(24) {
 		s.commit(i*mib, s.noise(mib))
 	}
@@ -150,11 +151,13 @@ func (s *site) serve(ln net.Listener) {
 		if err != nil {
 			return
 		}
+
 		r := wire.NewReceiver(watchedConn{conn, s})
 		h, err := r.Hello()
 		if err == nil {
 			err = Admit(s.h3, h, transport.PeerOf(conn))
 		}
+
 		var disks *storage.Disks
 		if err == nil {
 			disks, err = s.open(h)
@@ -318,6 +321,7 @@ func TestSeedOnFailingDisk(t *testing.T) {
 		check.Must(t, os.Remove(filepath.Join(s.h3.DiskDir, "filler")))
 		s.wantHandover()
 	})
+
 	t.Run("full later", func(t *testing.T) {
 		s := newSite(t, volume.ForTest(t, 64*mib).Dir())
 		s.after(2*mib, func() bool { return fill(s.h3.DiskDir) == nil })
@@ -326,6 +330,7 @@ func TestSeedOnFailingDisk(t *testing.T) {
 		check.Must(t, os.Remove(filepath.Join(s.h3.DiskDir, "filler")))
 		s.wantHandover()
 	})
+
 	t.Run("I/O error", func(t *testing.T) {
 		v := volume.ForTest(t, 64*mib)
 		s := newSite(t, v.Dir())

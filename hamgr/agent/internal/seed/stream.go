@@ -63,19 +63,24 @@ func (j *job) send(ctx context.Context) error {
 	if err := j.node.Storage.Failed(images...); err != nil {
 		return err
 	}
+
 	follower, err := j.disks.Follow()
 	if err != nil {
 		return err
 	}
 	defer follower.Close()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	s := &stream{job: j, ctx: ctx, stall: time.AfterFunc(stallTimeout, func() { cancel(errStalled) })}
 	defer s.stall.Stop()
+
 	conn, err := j.node.Endpoint.Dial(ctx, transport.Checkpoint, j.node.Cluster.State().Nodes[j.host].Addr)
 	if err != nil {
 		return err
 	}
+
 	_ = qos.Set(conn, qos.Bulk) // The seed also works without a low priority.
 	s.wire = wire.NewSender(conn)
 	defer s.wire.Close()
@@ -100,12 +105,14 @@ func (s *stream) greet() error {
 		h.Disks[i].Allocated = uint64(stat.Blocks) * 512
 		s.total += h.Disks[i].Allocated
 	}
+
 	_, remove := node.DiskTime(h.Disks)
 	s.stall.Reset(stallTimeout + remove)
 	accepted, err := s.wire.Hello(s.ctx, h)
 	if err != nil {
 		return err
 	}
+
 	s.began, s.compare = time.Now(), accepted.Older
 	s.log.Info("seeding the replica's disks", "to", s.host, "bytes", s.total, "resumed", s.compare)
 	return s.wire.Compact(accepted, 0)
@@ -125,6 +132,7 @@ func (s *stream) sendPasses(follower *storage.Follower, images []string) error {
 		if last {
 			return s.confirm(handoverEpoch)
 		}
+
 		if err := s.confirm(epoch); err != nil {
 			return err
 		}
@@ -132,6 +140,7 @@ func (s *stream) sendPasses(follower *storage.Follower, images []string) error {
 		s.compare = false
 		s.progress.Store(&apiv1.SeedProgress{Percent: 99, RemainingSeconds: int(took.Seconds())})
 		s.become(s.pace.next(took))
+
 		select {
 		case <-s.finish:
 		case <-time.After(passInterval):
@@ -151,6 +160,7 @@ func (s *stream) write(w wire.DiskWrite) error {
 	if err := s.wire.Disk(s.ctx, 0, writes); err != nil {
 		return err
 	}
+
 	for _, sent := range writes {
 		s.unpaid += len(sent.Data)
 	}
@@ -162,6 +172,7 @@ func (s *stream) write(w wire.DiskWrite) error {
 	if s.pace == (pace{}) { // the first pass
 		s.advance(uint64(len(w.Data)))
 	}
+
 	s.unconfirmed += uint64(len(w.Data))
 	if s.unconfirmed >= confirmEvery {
 		return s.confirm(noEpoch)
@@ -179,6 +190,7 @@ func (s *stream) missing(w wire.DiskWrite) (writes []wire.DiskWrite, err error) 
 	for _, block := range blocks {
 		q.Sums = append(q.Sums, wire.SumOf(block))
 	}
+
 	if err := s.wire.Sums(s.ctx, q); err != nil {
 		return nil, err
 	}
@@ -189,6 +201,7 @@ func (s *stream) missing(w wire.DiskWrite) (writes []wire.DiskWrite, err error) 
 	if len(differ) != len(blocks) {
 		return nil, errors.New("the other host compared a different range")
 	}
+
 	for i, block := range blocks {
 		if at := w.Offset + uint64(i)*wire.SumBlock; differ[i] {
 			writes = append(writes, wire.DiskWrite{Disk: w.Disk, Offset: at, Length: uint64(len(block)), Data: block})
