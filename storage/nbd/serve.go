@@ -197,7 +197,7 @@ func Alive(conn *net.UnixConn) error {
 		}
 	})
 	if err = errors.Join(controlErr, err); err != nil {
-		return fmt.Errorf("nbd: is the mirror alive: %w", err)
+		return fmt.Errorf("nbd: check the mirror: %w", err)
 	}
 	if p[0].Revents&(unix.POLLRDHUP|unix.POLLHUP|unix.POLLERR|unix.POLLNVAL) != 0 {
 		return ErrGone

@@ -98,7 +98,7 @@ func (d *busyDisk) stop() {
 	check.Must(d.t, mirror.StopServed(d.ctx, d.qemu, func() { _ = d.conn.Close() }))
 	check.Must(d.t, mirror.Drain(d.ctx, d.qemu))
 	if p := d.progress(); p.Jobs != 0 {
-		d.t.Errorf("%d jobs are left", p.Jobs)
+		d.t.Errorf("got %d jobs, want 0", p.Jobs)
 	}
 }
 

@@ -32,7 +32,7 @@ func (x *restore) startFromDisks() (from string, err error) {
 		if err := x.resumeMigrated(migrated); err != nil {
 			return "", err
 		}
-		from = "moved with its memory; it went on"
+		from = "moved with its memory and resumed"
 	default:
 		x.promoted = true
 		if err := x.disks.Sync(); err != nil { // A guest that boots will only flush its own writes.

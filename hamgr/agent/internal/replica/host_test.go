@@ -117,9 +117,9 @@ func TestRejected(t *testing.T) {
 	}
 }
 
-// TestOnlyThePrimaryMayMigrateAGuest checks that a live migration is accepted only from the host that replicates the
+// TestMovesFromItsPrimary checks that a live migration is accepted only from the host that replicates the
 // guest's disks.
-func TestOnlyThePrimaryMayMigrateAGuest(t *testing.T) {
+func TestMovesFromItsPrimary(t *testing.T) {
 	b := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{}), nil)
 	for name, boot := range map[string]bool{"g1": true, "g2": false} {
 		enlist(newReplica(b, wire.Hello{Domain: name, Primary: "h1", Generation: 4, Boot: boot}))
