@@ -201,3 +201,11 @@ func TestPreviousHostIsTheResyncSource(t *testing.T) {
 		}
 	}
 }
+
+func TestEachHostIsAskedOnceAboutAGuest(t *testing.T) {
+	first, second := Command{Domain: "db", Backup: "h2"}, Command{Domain: "db", Backup: "h3"}
+	pl := placement{questions: []Command{first, second, first}}
+	if got := pl.distinctQuestions(); len(got) != 2 || got[0].Backup != "h2" || got[1].Backup != "h3" {
+		t.Errorf("got %+v, want one question for h2 and one for h3", got)
+	}
+}

@@ -177,3 +177,18 @@ func TestNoStartFromANamesakeBelowAnEmptyMountPoint(t *testing.T) {
 		})
 	}
 }
+
+func TestStartLeavesARunningGuestAlone(t *testing.T) {
+	g := newStoppedGuest(t)
+	g.define(rbdDiskXML("vda", "a"))
+	_, _, err := g.prepare()
+	must(t, err)
+
+	g.define(rbdDiskXML("vda", "b"))
+	must(t, g.h.WithDomain(t.Context(), "g1", "start", (*libvirt.Domain).Create))
+	defer func() { must(t, g.h.Destroy(t.Context(), "g1")) }()
+	definition, corrected, err := g.prepare()
+	if corrected != "" || err != nil || !strings.Contains(definition, "vms/b") {
+		t.Errorf("got %q, %v and %s, want no change", corrected, err, definition)
+	}
+}
