@@ -109,8 +109,11 @@ func examine(ctx context.Context, n *node.Node, info virt.Info, c promotedCopy) 
 		return found, nil
 	}
 
-	if found.Unedited, err = definition.IsRemovable(ctx, n.Libvirt, info.Name, info.UUID); err != nil {
-		return found, err
+	// Without a record of the disks or a description, the definition may as well have been recorded after the takeover.
+	if seenIn > 0 || found.Described {
+		if found.Unedited, err = definition.IsRemovable(ctx, n.Libvirt, info.Name, info.UUID); err != nil {
+			return found, err
+		}
 	}
 
 	var former []string

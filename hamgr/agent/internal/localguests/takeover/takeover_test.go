@@ -299,7 +299,12 @@ func interruptedSite(t *testing.T, arrange func(*site), change func(*wire.Hello)
 func TestDisksAreRepairedWithoutADescription(t *testing.T) {
 	s := interruptedSite(t, nil, nil)
 	check.Must(t, s.replica.RemoveHello()) // libvirt has lost the new definition in the power cut.
-	image.PruneRecords(s.node.Libvirt, nil)
+
+	// Images that may have been exchanged are not in LastSeen, so only the unedited definition shows that they are outdated.
+	last := image.LastRun{Host: "h2", UUID: uuid, Generation: 3}
+	_, err := image.CheckNewest(t.Context(), s.node.Libvirt, "g1", last, "h2", true)
+	check.Must(t, err)
+
 	check.Must(t, s.start())
 	s.wantDefinition(formerMemory, s.replica.Path(0))
 }
@@ -444,4 +449,24 @@ func TestPathFromAnotherHostIsNeverDefined(t *testing.T) {
 		t.Errorf("got %v, want an error that names the missing disk", err)
 	}
 	s.wantDefinition(formerMemory, s.formerImage)
+}
+
+func TestImagesThatTheGuestHasMovedToAreKept(t *testing.T) {
+	for name, lost := range map[string]bool{"with the record of its disks": false, "without it": true} {
+		t.Run(name, func(t *testing.T) {
+			s := interruptedSite(t, nil, nil)
+			check.Must(t, s.replica.RemoveHello())
+			moved := filepath.Join(t.TempDir(), "moved.raw") // by virsh blockcopy, long after the takeover
+			check.Must(t, os.WriteFile(moved, nil, 0o600))
+			s.define(currentMemory, moved)
+			check.Must(t, definition.Record(t.Context(), s.node.Libvirt, "g1"))
+			s.recordDisks(6)
+
+			if lost {
+				image.PruneRecords(s.node.Libvirt, nil)
+			}
+			s.complete()
+			s.wantDefinition(currentMemory, moved)
+		})
+	}
 }
