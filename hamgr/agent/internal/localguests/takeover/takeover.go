@@ -12,8 +12,9 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"sync"
 
-	"golang.org/x/sync/singleflight"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -28,8 +29,10 @@ import (
 // libvirtDefinitions is where libvirt stores the definitions of its domains.
 const libvirtDefinitions = "/etc/libvirt/qemu"
 
-// completing makes a job wait for the reconciler's repair of the same guest, which must not continue after the start.
-var completing singleflight.Group
+// completing has a *semaphore.Weighted for each guest's directory. It makes a job wait for the reconciler's repair, which
+// must not continue after the start. The job then looks for itself, because that repair may have been for an earlier
+// generation.
+var completing sync.Map
 
 // Complete repairs the definition of a guest whose primary is this host, if hamgr has left it outdated. It does nothing
 // while the guest has a QEMU, and can be repeated after an error.
@@ -37,8 +40,15 @@ func Complete(ctx context.Context, n *node.Node, p core.Protection) error {
 	if !p.Disks || p.Primary != n.Name {
 		return nil
 	}
-	_, err, _ := completing.Do(n.DisksOf(p.Domain, p.UUID), func() (any, error) { return nil, complete(ctx, n, p) })
-	if err != nil {
+
+	entry, _ := completing.LoadOrStore(n.DisksOf(p.Domain, p.UUID), semaphore.NewWeighted(1))
+	lock := entry.(*semaphore.Weighted)
+	if err := lock.Acquire(ctx, 1); err != nil {
+		return fmt.Errorf("wait for the check of the guest's definition: %w", err)
+	}
+	defer lock.Release(1)
+
+	if err := complete(ctx, n, p); err != nil {
 		return fmt.Errorf("update the definition after an interrupted failover or move: %w", err)
 	}
 	return nil

@@ -9,7 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"libvirt.org/go/libvirt"
@@ -20,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -38,6 +41,8 @@ type site struct {
 	t     *testing.T
 	node  *node.Node
 	state core.State
+
+	onState func() // is called before the state is read; may be nil
 
 	extraXML    string // part of every definition
 	formerImage string // that g1 ran from on h2
@@ -68,7 +73,13 @@ func newSite(t *testing.T, diskDir string) *site {
 	return s
 }
 
-func (s *site) State() core.State                           { return s.state }
+func (s *site) State() core.State {
+	if s.onState != nil {
+		s.onState()
+	}
+	return s.state
+}
+
 func (s *site) Watch() (<-chan struct{}, func())            { return nil, func() {} }
 func (s *site) Propose(context.Context, core.Command) error { return nil }
 func (s *site) guest() core.Protection                      { return s.state.Protections["g1"] }
@@ -467,6 +478,41 @@ func TestImagesThatTheGuestHasMovedToAreKept(t *testing.T) {
 			}
 			s.complete()
 			s.wantDefinition(currentMemory, moved)
+		})
+	}
+}
+
+// The job starts a lost guest in a new generation, while the reconciler may still be examining the previous one.
+func TestStartDoesNotRelyOnAnOutdatedRepair(t *testing.T) {
+	for name, overlaps := range map[string]bool{"one after the other": false, "at the same time": true} {
+		t.Run(name, func(t *testing.T) {
+			s := interruptedSite(t, nil, nil)
+			outdated := s.guest()
+			outdated.Generation--
+
+			synctest.Test(t, func(t *testing.T) {
+				var calls sync.WaitGroup
+				slow, resume := context.WithCancel(t.Context())
+				defer resume()
+				complete := func(p core.Protection) {
+					calls.Go(func() {
+						if err := Complete(t.Context(), s.node, p); err != nil {
+							t.Errorf("got %v, want no error", err)
+						}
+					})
+					synctest.Wait()
+				}
+				if overlaps {
+					s.onState = func() { _ = wait.Sleep(slow, time.Hour) }
+				}
+
+				complete(outdated)
+				complete(s.guest())
+				resume()
+				calls.Wait()
+			})
+			s.onState = nil
+			s.wantDefinition(currentMemory, s.replica.Path(0))
 		})
 	}
 }
