@@ -17,6 +17,9 @@ func TestRepairOfAnExistingDefinition(t *testing.T) {
 		{Takeover{Described: true}, RepairNothing},
 		{Takeover{Unedited: true, Described: true, UsesCopy: true}, RepairNothing},
 		{Takeover{Unedited: true, Described: true, SeenOnCopy: true}, RepairNothing},
+		{Takeover{Unfinished: true, UsesCopy: true}, RepairDisks},
+		{Takeover{Unfinished: true, UsesCopy: true, SeenOnCopy: true}, RepairNothing},
+		{Takeover{Unfinished: true}, RepairNothing},
 	} {
 		c.found.Defined = true
 		if got := RepairOf(core.Protection{}, c.found); got != c.want {

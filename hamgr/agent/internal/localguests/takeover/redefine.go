@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// redefine carries out a repair. The definition is replaced last, so that an interrupted repair is found again.
+// redefine carries out a repair. An existing definition is replaced last, so that an interrupted repair is found again.
 func redefine(ctx context.Context, n *node.Node, p core.Protection, c promotedCopy, repair protocol.Repair, defined bool) error {
 	h := n.Libvirt
 	if !defined { // Without a definition, the firmware's files could be mistaken for leftovers and removed.

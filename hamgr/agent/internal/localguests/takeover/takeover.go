@@ -64,7 +64,13 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 		return nil
 	}
 
-	found := protocol.Takeover{Described: c.hello != nil}
+	// Each takeover is repaired once. Whatever the definition contains after that is the user's choice.
+	last, _, recordErr := progressOf(n, p).Load()
+	if last == (progress{Dir: dir, Done: true}) {
+		return nil
+	}
+
+	found := protocol.Takeover{Described: c.hello != nil, Unfinished: last.Dir == dir}
 	switch info, err := n.Libvirt.Inspect(ctx, p.Domain); {
 	case errors.Is(err, virt.ErrNoDomain):
 	case err != nil:
@@ -72,7 +78,7 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 	case info.UUID != p.UUID || !info.IsOff():
 		return nil
 	default:
-		if found, err = examine(ctx, n, info, c); err != nil {
+		if found, err = examine(ctx, n, info, c, found.Unfinished); err != nil {
 			return err
 		}
 	}
@@ -83,28 +89,44 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 		return nil
 	}
 
-	// Each takeover is repaired once. Whatever the definition contains after that is the user's choice.
-	record := durable.Record[string](n.NoteOf("repairs", p.UUID))
-	if repaired, _, err := record.Load(); err != nil || repaired == dir {
-		return err
+	if recordErr != nil {
+		return recordErr
+	}
+	if !found.Defined { // The first step defines the guest, and would make the repair look complete.
+		recordProgress(n, p, progress{Dir: dir})
 	}
 	if err := redefine(ctx, n, p, c, repair, found.Defined); err != nil {
 		return err
 	}
 	n.Log.Warn("repaired the guest's definition after an interrupted failover or move", "domain", p.Domain, "disks", dir)
 
-	_ = durable.SyncDir(libvirtDefinitions) // libvirt flushes a definition, but not its directory.
-	if err := record.Store(dir); err != nil {
-		n.Log.Warn("could not record the repair of the guest's definition", "domain", p.Domain, "err", err)
-	}
+	recordProgress(n, p, progress{Dir: dir, Done: true})
 	return nil
 }
 
+// progress is the stored state of a guest's latest takeover.
+type progress struct {
+	Dir  string `json:"dir"` // of the promoted copy
+	Done bool   `json:"done"`
+}
+
+func progressOf(n *node.Node, p core.Protection) durable.Record[progress] {
+	return durable.Record[progress](n.NoteOf("repairs", p.UUID))
+}
+
+// recordProgress only logs an error, because a full disk must not keep the guest from starting.
+func recordProgress(n *node.Node, p core.Protection, now progress) {
+	_ = durable.SyncDir(libvirtDefinitions) // libvirt flushes a definition, but not its directory.
+	if err := progressOf(n, p).Store(now); err != nil {
+		n.Log.Warn("could not record the state of the guest's takeover", "domain", p.Domain, "err", err)
+	}
+}
+
 // examine compares the existing definition of a guest that is off with its promoted copy.
-func examine(ctx context.Context, n *node.Node, info virt.Info, c promotedCopy) (protocol.Takeover, error) {
-	found := protocol.Takeover{Defined: true, Described: c.hello != nil}
+func examine(ctx context.Context, n *node.Node, info virt.Info, c promotedCopy, unfinished bool) (protocol.Takeover, error) {
+	found := protocol.Takeover{Defined: true, Described: c.hello != nil, Unfinished: unfinished}
 	domain, resolveErr := image.Resolved(ctx, n.Libvirt, info.Domain)
-	if found.UsesCopy = image.HasDiskIn(domain, c.dir); found.UsesCopy {
+	if found.UsesCopy = image.HasDiskIn(domain, c.dir); found.UsesCopy && !unfinished {
 		return found, nil
 	}
 
@@ -115,7 +137,7 @@ func examine(ctx context.Context, n *node.Node, info virt.Info, c promotedCopy) 
 	generation := virt.GenerationOf(n.DiskDir, filepath.Join(c.dir, "disk"))
 	inCopy := func(i image.Image) bool { return filepath.Dir(i.Path) == c.dir }
 	found.SeenOnCopy = seenIn > generation || slices.ContainsFunc(slices.Collect(maps.Values(lastSeen)), inCopy)
-	if found.SeenOnCopy {
+	if found.SeenOnCopy || found.UsesCopy {
 		return found, nil
 	}
 

@@ -516,3 +516,46 @@ func TestStartDoesNotRelyOnAnOutdatedRepair(t *testing.T) {
 		})
 	}
 }
+
+// firmwareSite returns an interrupted site that has no definition of its guest, which has UEFI variables.
+func firmwareSite(t *testing.T, nvram string) *site {
+	s := newSite(t, t.TempDir())
+	s.extraXML = `<os><type arch="x86_64">hvm</type><loader readonly="yes" type="pflash">/CODE.fd</loader>` +
+		`<nvram>` + nvram + `</nvram></os>`
+	s.receiveReplica(func(h *wire.Hello) { h.Firmware = &wire.Firmware{Variables: []byte("replicated")} })
+	s.failOverUntilDefine()
+	return s
+}
+
+func wantVariables(t *testing.T, nvram, want string) {
+	t.Helper()
+	if got, err := os.ReadFile(nvram); string(got) != want {
+		t.Errorf("got the UEFI variables %q (%v), want %q", got, err, want)
+	}
+}
+
+func TestRepairOfAMissingDefinitionIsResumed(t *testing.T) {
+	for name, fails := range map[string]bool{"at once": false, "after a failure": true} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "nvram")
+			nvram := filepath.Join(dir, "VARS.fd")
+			s := firmwareSite(t, nvram)
+			if fails {
+				check.Must(t, os.WriteFile(dir, nil, 0o600))
+				if err := Complete(t.Context(), s.node, s.guest()); err == nil {
+					t.Fatal("got no error, want one, because the UEFI variables cannot be written")
+				}
+				check.Must(t, os.Remove(dir))
+			}
+
+			s.complete()
+			s.wantDefinition(currentMemory, s.replica.Path(0))
+			wantVariables(t, nvram, "replicated")
+
+			check.Must(t, os.MkdirAll(dir, 0o700))
+			check.Must(t, os.WriteFile(nvram, []byte("newer"), 0o600))
+			s.complete()
+			wantVariables(t, nvram, "newer")
+		})
+	}
+}
