@@ -83,8 +83,13 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 		}
 	}
 
-	// libvirt may have answered so slowly that the guest has moved on.
+	// The copy may keep its description for good, and that must not bring back a definition that the user removes later.
 	repair := protocol.RepairOf(p, found)
+	if repair == protocol.RepairNothing && (found.UsesCopy || found.SeenOnCopy) {
+		recordProgress(n, p, progress{Dir: dir, Done: true})
+	}
+
+	// libvirt may have answered so slowly that the guest has moved on.
 	if repair == protocol.RepairNothing || n.Cluster.State().Protections[p.Domain].Generation != p.Generation {
 		return nil
 	}

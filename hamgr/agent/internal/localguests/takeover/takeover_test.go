@@ -559,3 +559,27 @@ func TestRepairOfAMissingDefinitionIsResumed(t *testing.T) {
 		})
 	}
 }
+
+// A power cut after the new definition leaves the description in the copy for good.
+func TestCompleteTakeoverIsNotRepeatedFromItsDescription(t *testing.T) {
+	for name, undefines := range map[string]bool{"still defined": false, "undefined by its owner": true} {
+		t.Run(name, func(t *testing.T) {
+			nvram := filepath.Join(t.TempDir(), "VARS.fd")
+			s := firmwareSite(t, nvram)
+			s.define(currentMemory, s.replica.Path(0))
+			check.Must(t, s.start())
+			check.Must(t, os.WriteFile(nvram, []byte("newer"), 0o600))
+			s.recordDisks(6)
+			check.Must(t, s.onDomain((*libvirt.Domain).Destroy))
+
+			if undefines {
+				s.undefine()
+			}
+			s.complete()
+			wantVariables(t, nvram, "newer")
+			if _, err := s.node.Libvirt.Inspect(t.Context(), "g1"); errors.Is(err, virt.ErrNoDomain) != undefines {
+				t.Errorf("got %v from libvirt, want the guest undefined = %v", err, undefines)
+			}
+		})
+	}
+}
