@@ -65,7 +65,7 @@ func (r *Reconciler) startDefinitions(ctx context.Context, v view) {
 			// The steps are independent, so each one runs even if another has failed.
 			labelErr := r.labelDefinition(ctx, v.state, name, d, memo)
 			recordErr := r.recordDefinition(ctx, v.state, name, d, memo)
-			return errors.Join(labelErr, recordErr, r.tryRemoval(ctx, v.state, name, d, memo))
+			return errors.Join(labelErr, recordErr, r.tryRemoval(ctx, name, d, memo))
 		})
 	}
 	r.definitions = memos
@@ -114,11 +114,13 @@ func (r *Reconciler) recordDefinition(ctx context.Context, s core.State, name st
 }
 
 // tryRemoval calls RemoveStaleDefinition, unless that has failed recently. An unreachable owner is not worth a warning.
-func (r *Reconciler) tryRemoval(ctx context.Context, s core.State, name string, d virt.Summary, memo *definitionMemo) error {
+func (r *Reconciler) tryRemoval(ctx context.Context, name string, d virt.Summary, memo *definitionMemo) error {
 	if time.Now().Before(memo.retryRemoval) {
 		return nil
 	}
-	_, err := r.RemoveStaleDefinition(ctx, s, name, d.UUID)
+
+	// The guest may have returned to this host while the task was waiting for a slot or for libvirt.
+	_, err := r.RemoveStaleDefinition(ctx, r.agent.State(), name, d.UUID)
 	if err != nil {
 		memo.retryRemoval = time.Now().Add(removalRetry)
 	}

@@ -88,3 +88,25 @@ func TestDuplicateIsNotRecorded(t *testing.T) {
 		}
 	})
 }
+
+func TestDefinitionOfAGuestThatHasReturnedIsKept(t *testing.T) {
+	for name, slow := range map[string]bool{"prompt libvirt": false, "slow libvirt": true} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.define("web1", guest{state: off, recorded: true})
+				w.protect("web1", "h2", core.Protected)
+				if slow {
+					w.hang("LabelDefinition web1")
+					w.pass(roundInterval)
+				}
+
+				w.protect("web1", "h1", core.Off, func(p *core.Protection) { p.Generation = 6 })
+				w.heal()
+				w.pass(2 * roundInterval)
+				if g := w.guest("web1"); g.state != off || w.told(core.Unprotect) {
+					w.t.Errorf("got %+v (unprotected: %v), want it defined and protected", g, w.told(core.Unprotect))
+				}
+			})
+		})
+	}
+}
