@@ -54,7 +54,8 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 					return err
 				}
 			}
-			if !check {
+			// No repair is made for an outdated generation.
+			if !check || r.node.Cluster.State().Protections[name].Generation != p.Generation {
 				return nil
 			}
 			return r.ReportDisks(ctx, s, name)

@@ -111,3 +111,21 @@ func TestLastRun(t *testing.T) {
 		}
 	}
 }
+
+// takeover.Complete does nothing for an outdated generation, so the definition may still be outdated.
+func TestDisksAreNotCheckedAfterASkippedRepair(t *testing.T) {
+	for generation, want := range map[uint64]int{3: 1, 4: 0} {
+		inWorld(t, func(w *world) {
+			w.hang("CompleteTakeover web1")
+			situations["interrupted failover"].arrange(w, "web1")
+			w.pass(roundInterval)
+
+			w.protect("web1", "h1", core.Lost, func(p *core.Protection) { p.Generation = generation })
+			w.heal()
+			w.pass(0)
+			if got := w.count("CheckNewest web1"); got != want {
+				w.t.Errorf("generation %d: got %d checks, want %d", generation, got, want)
+			}
+		})
+	}
+}
