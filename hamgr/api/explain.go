@@ -21,7 +21,13 @@ func (s *Server) explain(r *http.Request, p core.Protection) (core.Explanation, 
 		e.Network = s.Network.Faults()
 		return e, err
 	}
-	reached := s.askCandidates(r.Context(), s.Cluster.State(), p)
+
+	ctx, cancel := context.WithTimeout(r.Context(), explainTimeout)
+	defer cancel()
+	trials, cancelTrials := context.WithTimeout(ctx, trialTimeout)
+	defer cancelTrials()
+
+	reached := s.askCandidates(ctx, s.Cluster.State(), p)
 	v := s.View()
 	tried := map[string]trial{}
 	v.Unfit = func(q core.Protection, node string) (string, bool) {
@@ -39,7 +45,7 @@ func (s *Server) explain(r *http.Request, p core.Protection) (core.Explanation, 
 		if slices.Contains(reached, p.Backup) {
 			candidates = append(candidates, p.Backup)
 		}
-		if s.tryStandbys(r.Context(), p, candidates, tried) {
+		if s.tryStandbys(trials, p, candidates, tried) {
 			continue
 		}
 		for _, node := range candidates {
@@ -47,7 +53,7 @@ func (s *Server) explain(r *http.Request, p core.Protection) (core.Explanation, 
 				e.Differ = append(e.Differ, core.Unfit{Node: node, Why: what})
 			}
 		}
-		e.Differ = append(e.Differ, s.bridgesDiffer(r.Context(), s.Cluster.State(), p, candidates...)...)
+		e.Differ = append(e.Differ, s.bridgesDiffer(ctx, s.Cluster.State(), p, candidates...)...)
 		e.Network = s.Network.Faults()
 		return e, nil
 	}
@@ -59,9 +65,15 @@ func (s *Server) ifDead(*http.Request, json.RawMessage) (any, error) {
 	return core.IfHostsDie(s.Cluster.State(), s.View()), nil
 }
 
-// trialTimeout limits the wait for hosts that start a test standby. A timeout does not disqualify a host, because a
-// slow host can still be a good backup host.
-const trialTimeout = 20 * time.Second
+const (
+	// explainTimeout limits all the steps of explain, so that the leader answers before a node that has forwarded the
+	// request gives up.
+	explainTimeout = forwardTimeout - 2*time.Second
+
+	// trialTimeout limits the wait for all hosts that start a test standby, and leaves time to compare the bridges. A
+	// timeout does not disqualify a host, because a slow host can still be a good backup host.
+	trialTimeout = explainTimeout - 3*time.Second
+)
 
 // trial is the result of starting a test standby on a host. Only explain needs trials: a real sync also starts with a
 // standby, and moves on to the next host if that fails.
@@ -73,8 +85,6 @@ type trial struct {
 // tryStandbys concurrently runs a trial on each named host that is not in tried, and adds the results to tried. It
 // reports whether it has added any.
 func (s *Server) tryStandbys(ctx context.Context, p core.Protection, names []string, tried map[string]trial) bool {
-	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
-	defer cancel()
 	needs, err := hosts.Wanted(ctx, s.host(p.Primary), s.Cluster.State(), p)
 	if err != nil { // askCandidates has already recorded this error for each host.
 		return false

@@ -298,7 +298,8 @@ func (n *node) Faults() []core.Unfit {
 
 // fakeAgent knows domains by name; broken is what it says to everything else.
 type fakeAgent struct {
-	awaited *atomic.Uint64 // if set, it receives the index of each call to Domain
+	trialLimit *atomic.Int64  // if set, it receives the time limit of each test standby
+	awaited    *atomic.Uint64 // if set, it receives the index of each call to Domain
 
 	older   string // the file from which guests run instead of their newest
 	scale   map[string]apiv1.ScaleStats
@@ -419,6 +420,9 @@ func (a *fakeAgent) Needs(_ context.Context, name string, copyShared bool) (apiv
 }
 
 func (a *fakeAgent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
+	if deadline, limited := ctx.Deadline(); limited && a.trialLimit != nil {
+		a.trialLimit.Store(int64(time.Until(deadline)))
+	}
 	return a.differs, a.CanTake(ctx, g)
 }
 
