@@ -79,6 +79,7 @@ func (a *ansible) inventory(hosts []string, pack string) error {
 // would wait for 15 minutes on a shared connection to a host that has lost power.
 func (a *ansible) write(group string, entries []string, pack string) error {
 	pack, err := filepath.Abs(pack)
+	// The hosts use this machine's kernel, so ProbeESP answers for them too.
 	text := fmt.Sprintf(`%s:
   hosts:
     %s
@@ -88,7 +89,6 @@ func (a *ansible) write(group string, entries []string, pack string) error {
     ansible_ssh_common_args: -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o ServerAliveInterval=5 -o ServerAliveCountMax=6
     hamgr_package: %s
     hamgr_settings: '{"inspector_url": "http://10.77.0.100:12345", "encrypt_input": %v, "shared_storage": ["%s"]}'
-// The hosts use this machine's kernel.
 `, group, strings.Join(entries, "\n    "), a.dir, pack, input.ProbeESP() == nil, testbed.SharedStorage)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(a.dir, "hosts.yml"), []byte(text), 0o600)
