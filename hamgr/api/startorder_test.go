@@ -33,5 +33,5 @@ func TestStartOrderAndHome(t *testing.T) {
 		t.Errorf("got %+v, want h1 as the preferred host of web1, and none for db1", s.Protections)
 	}
 	err := c.Do(t.Context(), http.MethodPatch, "/v1/protections/db1", apiv1.ChangeRequest{After: &[]string{"web1"}}, nil)
-	wantError(t, err, apiv1.CodeBadRequest, 2, "a circle: db1 after web1 after db1")
+	wantError(t, err, apiv1.CodeBadRequest, 2, "a circular dependency: db1 after web1 after db1")
 }

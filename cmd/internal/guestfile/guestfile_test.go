@@ -88,7 +88,7 @@ var files = []struct{ text, want string }{
 	{"guests: {web1: {backup: h1, input: off, copy_shared: yes}}", // after a failover
 		`{"max_pause_percent":50,"mode":"buffer","on_loss":"stop","probe":{"url":""},"anti_affinity":"","after":[],"after_timeout_ms":300000,"prefer":""}`},
 	{"guests: {web1: {}}", "backup cannot be changed while it is protected"},
-	{"guests: {db1: {after: web1}}", "a circle: db1 after web1 after db1"},
+	{"guests: {db1: {after: web1}}", "a circular dependency: db1 after web1 after db1"},
 	{"guests: {db1: {after: db2}}", `"db2" is not in the file`},
 	{"guests: {db1: {prefer: h9}}", `there is no host "h9"`},
 	{"guests:\n  db1:\n    anti-affinity: db\n", "line 3: there is no key anti-affinity; do you mean anti_affinity?"},
