@@ -186,16 +186,3 @@ func (b Backup) unmodified() error {
 	}
 	return nil
 }
-
-// resolve returns the absolute path of dir without symbolic links. The directory need not exist yet.
-func resolve(dir string) (string, error) {
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return "", err
-	}
-	if exists(dir) || dir == filepath.Dir(dir) {
-		return evalSymlinks(dir)
-	}
-	parent, err := resolve(filepath.Dir(dir))
-	return filepath.Join(parent, filepath.Base(dir)), err
-}

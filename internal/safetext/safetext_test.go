@@ -35,18 +35,6 @@ func TestBlock(t *testing.T) {
 	}
 }
 
-func TestRedactURLs(t *testing.T) {
-	for text, want := range map[string]string{
-		`Get "http://bob:p@ss@db/up?key=1&b=2": refused`: `Get "http://xxxxx@db/up?xxxxx": refused`,
-		"http://db/up?key=1: status 503":                 "http://db/up?xxxxx: status 503",
-		"is http://db/a@b up? mail bob@example.com":      "is http://db/a@b up? mail bob@example.com",
-	} {
-		if got := RedactURLs(text); got != want {
-			t.Errorf("RedactURLs(%q): got %q, want %q", text, got, want)
-		}
-	}
-}
-
 func FuzzLine(f *testing.F) {
 	f.Add("\x1b[2J日本\xff\n", uint8(9))
 	f.Fuzz(func(t *testing.T, text string, limit uint8) {

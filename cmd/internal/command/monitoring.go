@@ -3,10 +3,8 @@ package command
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"log"
 	"net/http"
 	"time"
 
@@ -114,65 +112,4 @@ func describeEventResult(r apiv1.HostEventResult) string {
 		text += "; " + r.Why
 	}
 	return text
-}
-
-func (a *App) relayEvents() *cobra.Command {
-	var listen string
-	c := &cobra.Command{
-		Use: "relay", Short: "Forward events from monitors that have no client certificate", Args: cobra.NoArgs,
-		Long: `Accept events over plain HTTP from monitors on this machine, such as those of OPNFV Doctor, and forward
-them to the cluster. Configure the printed URL as their inspector. The monitors must run as root or as the same user as
-this command. Press Ctrl-C to stop.`,
-		Example: "  hamgr-client monitor relay",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ln, err := listenLocal(listen, "127.0.0.1:12345", apiv1.Failure(apiv1.CodeBadRequest,
-				"run hamgr-client monitor relay where the monitor runs",
-				"anybody on the network of %s could report hosts", listen))
-			if err != nil {
-				return err
-			}
-			url := "http://" + ln.Addr().String()
-			if err := a.Printf(map[string]string{"url": url}, "%s\nPress Ctrl-C to stop.\n", url); err != nil {
-				return err
-			}
-			relay, m := a.relay(), http.NewServeMux()
-			m.HandleFunc("PUT /events", relay)
-			m.HandleFunc("POST /events", relay)
-			return a.serveHTTP(cmd.Context(), ln, "monitor relay", http.NewCrossOriginProtection().Handler(m))
-		},
-	}
-
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:12345",
-		"loopback address and port to listen on; port 0 selects a free port")
-	return c
-}
-
-// relay returns a handler that forwards events to the cluster. It also logs each result, because many monitors ignore
-// the response.
-func (a *App) relay() http.HandlerFunc {
-	logger := log.New(a.ErrOut, "", log.LstdFlags)
-	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
-		if err == nil && !json.Valid(in) {
-			err = apiv1.Failure(apiv1.CodeBadRequest, "", "the events are not JSON: %.80q", in)
-		}
-
-		var results []apiv1.HostEventResult
-		if err == nil {
-			results, err = a.postEvents(r.Context(), json.RawMessage(in))
-		}
-		if err != nil {
-			e := apiv1.AsError(err)
-			logger.Println(e)
-			w.WriteHeader(e.Status())
-			_ = json.NewEncoder(w).Encode(map[string]any{"error": e})
-			return
-		}
-
-		for _, x := range results {
-			logger.Println(describeEventResult(x))
-		}
-		_ = json.NewEncoder(w).Encode(results)
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
-	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -45,12 +44,4 @@ func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
 // DisksRedefined reports whether the definition of a guest that is off has a disk that its replica lacks.
 func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
 	return diskmirror.DisksRedefined(n, o, info)
-}
-
-// Probe asks a service once, from this host.
-func Probe(ctx context.Context, q core.Probe) error { return guestwatch.Probe(ctx, q) }
-
-// ProbeFrom returns a Probe for one guest, which can also ask its agent.
-func ProbeFrom(n *node.Node, guest string) func(context.Context, core.Probe) error {
-	return func(ctx context.Context, q core.Probe) error { return guestwatch.ProbeGuest(ctx, n, guest, q) }
 }

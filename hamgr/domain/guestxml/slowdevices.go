@@ -2,13 +2,13 @@ package guestxml
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/beevik/etree"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // MoreInFlight is advice for guests that serve downloads. A TCP sender waits for a checkpoint whenever its send buffer,
@@ -213,19 +213,4 @@ func withoutRNG(index int, r libvirtxml.DomainRNG) []change {
 		return nil
 	}
 	return []change{{what: "no random number device", kind: "rng", index: index}}
-}
-
-var osIDPattern = regexp.MustCompile(`<(?:\w+:)?os\s[^>]*\bid=["']([^"']+)`)
-
-// osID returns libosinfo's identifier of the guest's operating system, or "" if the metadata has none.
-func osID(d *libvirtxml.Domain) string {
-	if match := osIDPattern.FindStringSubmatch(valueOrZero(d.Metadata).XML); match != nil {
-		return match[1]
-	}
-	return ""
-}
-
-// IsWindows reports whether the metadata names Windows, or the guest has Hyper-V features, which only Windows uses.
-func IsWindows(d *libvirtxml.Domain) bool {
-	return strings.Contains(osID(d), "microsoft.com") || d.Features != nil && d.Features.HyperV != nil
 }

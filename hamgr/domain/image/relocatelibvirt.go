@@ -1,0 +1,106 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// libvirtDisk is the guestDisk of a real guest.
+type libvirtDisk struct {
+	host          *virt.Host
+	guest, target string
+	progress      func(done, total uint64)
+}
+
+func (l libvirtDisk) state(ctx context.Context) (diskState, error) {
+	var state diskState
+	err := l.host.WithDomain(ctx, l.guest, "inspect disk "+l.target+" of", func(d *libvirt.Domain) error {
+		// libvirt answers this only after the calls of an earlier daemon, whereas it returns the XML at any time.
+		if _, err := d.GetBlockJobInfo(l.target, 0); err != nil && !meansNoJob(err) {
+			return err
+		}
+		run, err := virt.RunOf(d, l.guest)
+		if err != nil {
+			return err
+		}
+		domain, err := virt.ParseDomain(d, 0)
+		if err != nil {
+			return err
+		}
+
+		state = stateOfDisk(domain, l.target)
+		state.run = run.ID
+		return nil
+	})
+	switch {
+	case errors.Is(err, virt.ErrNoDomain):
+		return diskState{}, nil
+	case err != nil:
+		return diskState{}, err
+	}
+	return state, nil
+}
+
+// meansNoJob reports whether an error says that the guest is off, lacks the disk, or cannot have block jobs.
+func meansNoJob(err error) bool {
+	codes := []libvirt.ErrorNumber{libvirt.ERR_OPERATION_INVALID, libvirt.ERR_INVALID_ARG, libvirt.ERR_NO_SUPPORT}
+	return slices.ContainsFunc(codes, func(code libvirt.ErrorNumber) bool { return virt.HasCode(err, code) })
+}
+
+func stateOfDisk(d *libvirtxml.Domain, target string) diskState {
+	state := diskState{domain: d}
+	for _, disk := range guestxml.WritableDisks(d) {
+		if disk.Target.Dev != target {
+			continue
+		}
+		state.source = SourceID(disk.Source)
+		if disk.Mirror != nil && disk.Mirror.Source != nil {
+			state.copyTo = SourceID(disk.Mirror.Source)
+		}
+	}
+	return state
+}
+
+func (l libvirtDisk) copy(ctx context.Context, to newImage, format string, beforePivot func() error) error {
+	return runBlockJob(ctx, l.host, l.guest, blockJob{
+		operation:   "copy disk " + l.target + " of",
+		disk:        l.target,
+		kind:        libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY,
+		progress:    l.progress,
+		beforePivot: beforePivot,
+		start: func(d *libvirt.Domain) error {
+			dest, flags, err := to.copyArguments(format)
+			if err != nil {
+				return err
+			}
+			return d.BlockCopy(l.target, dest, &libvirt.DomainBlockCopyParameters{}, flags)
+		},
+	})
+}
+
+// copyArguments returns the XML and the flags for a block copy to the image.
+func (i newImage) copyArguments(format string) (string, libvirt.DomainBlockCopyFlags, error) {
+	if i.source == nil { // The copy that was to be continued has ended.
+		return "", 0, errBlockJobGone
+	}
+
+	flags := libvirt.DOMAIN_BLOCK_COPY_TRANSIENT_JOB
+	if i.formatted {
+		flags |= libvirt.DOMAIN_BLOCK_COPY_REUSE_EXT
+	}
+	dest, err := (&libvirtxml.DomainDisk{Driver: &libvirtxml.DomainDiskDriver{Type: format}, Source: i.source}).Marshal()
+	return dest, flags, err
+}
+
+func (l libvirtDisk) abort(ctx context.Context) error {
+	return l.host.WithDomain(ctx, l.guest, "abort the disk copy of", func(d *libvirt.Domain) error {
+		return d.BlockJobAbort(l.target, 0)
+	})
+}
