@@ -77,10 +77,12 @@ func TestChangesToAClosedImage(t *testing.T) {
 		change           func(pooled)
 		sealed, unsealed State
 	}{
-		"none":                      {func(pooled) {}, Consistent, Consistent},
-		"another owner":             {func(p pooled) { check.Must(p.T, os.Chown(p.Path(0), 1, 1)) }, Consistent, Consistent},
-		"copied with its time":      {replace(time.Time.UTC), Consistent, Consistent},
-		"copied with seconds":       {replace(func(t time.Time) time.Time { return t.Truncate(time.Second) }), Consistent, Consistent},
+		"none":                 {func(pooled) {}, Consistent, Consistent},
+		"another owner":        {func(p pooled) { check.Must(p.T, os.Chown(p.Path(0), 1, 1)) }, Consistent, Consistent},
+		"copied with its time": {replace(time.Time.UTC), Consistent, Consistent},
+		"copied with seconds": {
+			replace(func(t time.Time) time.Time { return t.Truncate(time.Second) }), Consistent, Consistent,
+		},
 		"replaced":                  {replace(func(t time.Time) time.Time { return t.Add(time.Hour) }), Unclean, Unclean},
 		"written in place":          {shift(time.Hour), Unclean, Consistent},
 		"rolled back in place":      {shift(-time.Minute), Unclean, Unclean},
@@ -104,7 +106,8 @@ func TestChangesToAClosedImage(t *testing.T) {
 			c.change(p)
 			if info := p.wantState(c.unsealed); info.Altered {
 				resume := &Resume{Known: []wire.Moment{{Session: "a", Epoch: 1}}, Dir: p.path}
-				if _, err := Open(p.path, OpenOptions{Session: "b", Disks: p.layout, Resume: resume}); !errors.Is(err, errAltered) {
+				_, err := Open(p.path, OpenOptions{Session: "b", Disks: p.layout, Resume: resume})
+				if !errors.Is(err, errAltered) {
 					t.Errorf("got %v, want no bitmap resync", err)
 				}
 			}
@@ -135,7 +138,9 @@ func TestSealedImageSurvivesAPowerCut(t *testing.T) {
 }
 
 func TestCrashBetweenTheSealAndItsRecord(t *testing.T) {
-	for name, release := range map[string]func(*note){"this release": func(*note) {}, "an older one": func(n *note) { n.Unpinned = false }} {
+	for name, release := range map[string]func(*note){
+		"this release": func(*note) {}, "an older one": func(n *note) { n.Unpinned = false },
+	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPooled(t, mib)
 			if name != "this release" { // It can only be told from a restore if there was another commit.

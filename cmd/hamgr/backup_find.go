@@ -31,7 +31,8 @@ func (j *backupJob) warnIfOutdated(ctx context.Context) {
 	status, _ := j.Client().Status(ctx) // These commands also work without a cluster.
 	p, _ := status.Guest(j.guest)
 	newest := p.Backups.Newest
-	if last, err := archive.Last(j.dir, j.guest, false); err == nil && newest.Path != "" && last.Name() < filepath.Base(newest.Path) {
+	last, err := archive.Last(j.dir, j.guest, false)
+	if err == nil && newest.Path != "" && last.Name() < filepath.Base(newest.Path) {
 		j.warn("%s has only older backups of %s here, which no other host prunes; the newest is %s on %s",
 			j.dir, j.guest, newest.Path, newest.Node)
 	}

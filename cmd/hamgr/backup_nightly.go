@@ -22,7 +22,8 @@ var unitDir = "/etc/systemd/system"
 // runNightly backs up the guest, and then enables the package's timer for it on this host.
 func (j *backupJob) runNightly(cmd *cobra.Command) (err error) {
 	if _, err := exec.LookPath("systemctl"); err != nil {
-		return apiv1.Failure(apiv1.CodeRefused, "schedule hamgr backup with --overdue-after in another way", "--nightly needs systemd: %v", err)
+		return apiv1.Failure(apiv1.CodeRefused, "schedule hamgr backup with --overdue-after in another way",
+			"--nightly needs systemd: %v", err)
 	}
 	if j.dir, err = filepath.Abs(j.dir); err != nil {
 		return err

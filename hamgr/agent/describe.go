@@ -39,8 +39,9 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 		return d, err
 	}
 	d = apiv1.DomainInfo{
-		Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
-		HugePages: preflight.HugePagesOf(i.Domain), Origins: image.Origins(a.node.Libvirt, i),
+		Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State,
+		MemoryBytes: i.MemoryBytes,
+		HugePages:   preflight.HugePagesOf(i.Domain), Origins: image.Origins(a.node.Libvirt, i),
 		SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain),
 		WhenResynced: &apiv1.OffProblems{
 			Problems: guestxml.Check(i.Domain, core.Buffer).Texts(), ForBoot: guestxml.Check(i.Domain, core.ModeRestart).Texts(),
@@ -59,7 +60,8 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 	}
 
 	f := d.Findings
-	if g := (apiv1.HostGuest{Domain: name, Node: a.node.Name, Snapshots: a.node.Libvirt.CountSnapshots(ctx, name)}); g.Snapshots > 0 {
+	if snapshots := a.node.Libvirt.CountSnapshots(ctx, name); snapshots > 0 {
+		g := apiv1.HostGuest{Domain: name, Node: a.node.Name, Snapshots: snapshots}
 		f.Warnings = append(f.Warnings, finding.Warn(finding.Snapshots, "%s", g.SnapshotWarning()))
 	}
 
@@ -100,7 +102,9 @@ func (a *Agent) lookup(ctx context.Context, name string) (virt.Info, error) {
 
 // atCheckpoint reports whether hamgr has paused the guest for a checkpoint. libvirt shows no reason for such a pause.
 func (a *Agent) atCheckpoint(i virt.Info) bool {
-	return i.Running() && i.Reason == "" && slices.ContainsFunc(a.jobs(), func(j *primary.Job) bool { return j.Domain() == i.Name })
+	return i.Running() && i.Reason == "" && slices.ContainsFunc(a.jobs(), func(j *primary.Job) bool {
+		return j.Domain() == i.Name
+	})
 }
 
 // describeRunning adds what only a running guest shows: its images, its networks, and whether its QEMU supports checkpoints.
@@ -134,7 +138,8 @@ func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.Domai
 	for n := range spanning {
 		spanning[n].Message = a.node.Name + " " + spanning[n].Message
 	}
-	f.Warnings = slices.Concat(guestxml.UnbufferedPorts(i.Domain), preflight.CheckOwnFiles(ctx, i), a.checkEncryption(), settings, spanning)
+	f.Warnings = slices.Concat(guestxml.UnbufferedPorts(i.Domain), preflight.CheckOwnFiles(ctx, i), a.checkEncryption(),
+		settings, spanning)
 	for _, text := range image.SparseVolumeWarnings(disks) {
 		f.Warnings = append(f.Warnings, finding.Warn(finding.Disk, "%s", text))
 	}
@@ -155,7 +160,8 @@ func describeOff(ctx context.Context, h *virt.Host, i virt.Info, d *apiv1.Domain
 		}
 	}
 	f := d.Findings
-	f.Checkpoints, f.Restart = guestxml.CheckNew(i.XML, i.Domain, core.Buffer), guestxml.CheckNew(i.XML, i.Domain, core.ModeRestart)
+	f.Checkpoints = guestxml.CheckNew(i.XML, i.Domain, core.Buffer)
+	f.Restart = guestxml.CheckNew(i.XML, i.Domain, core.ModeRestart)
 	d.WhenOff = &apiv1.OffProblems{Problems: f.Checkpoints.Texts(), ForBoot: append([]string{}, f.Restart.Texts()...)}
 	return nil
 }

@@ -42,7 +42,8 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 	for _, k := range a.orphans(ctx, pools.List(ctx, a.node)) {
 		if k.Domain == name {
 			detached = append(detached, apiv1.DiskCopy{
-				DiskCopy: detachedOn(a.node.Name), Detached: true, Orphaned: true, Files: []string{k.Dir}, Bytes: k.Bytes, Written: k.Written,
+				DiskCopy: detachedOn(a.node.Name), Detached: true, Orphaned: true, Files: []string{k.Dir},
+				Bytes: k.Bytes, Written: k.Written,
 			})
 		}
 	}
@@ -78,7 +79,9 @@ func detachedDisks(store diskstore.Store, name string, s core.State, inUse func(
 	for _, g := range slices.DeleteFunc(guests, func(g diskstore.Guest) bool { return g.Name != name }) {
 		paths, _ := store.Detached(g) // A directory that cannot be read is listed as an unknown copy.
 		for _, path := range paths {
-			disk := apiv1.DiskCopy{DiskCopy: detachedOn(store.Host), Detached: true, Files: []string{path}, InPools: inPools(path)}
+			disk := apiv1.DiskCopy{
+				DiskCopy: detachedOn(store.Host), Detached: true, Files: []string{path}, InPools: inPools(path),
+			}
 			var stat unix.Stat_t
 			used, useErr := inUse(path, g.UUID)
 			defined, defineErr := inUse(path, "")

@@ -102,7 +102,9 @@ func (a *Agent) traceOrders(s core.State) {
 	for name, o := range a.orders {
 		if _, ok := s.Protections[name]; !ok {
 			delete(a.orders, name)
-			a.node.Trace.Write(trace.Event{Kind: trace.Order, Index: s.Index, Domain: name, Generation: o.Generation, Phase: trace.Gone})
+			a.node.Trace.Write(trace.Event{
+				Kind: trace.Order, Index: s.Index, Domain: name, Generation: o.Generation, Phase: trace.Gone,
+			})
 		}
 	}
 }

@@ -91,5 +91,6 @@ func (a *Agent) nameConflict(guest string, d namesake, cause error) error {
 	if d.Active {
 		return fmt.Errorf("%s, and that domain is running; shut it down, then remove it or %s", what, keep)
 	}
-	return fmt.Errorf("%s; if it is not needed, run virsh undefine --nvram %s on %s, otherwise %s", what, d.UUID, a.node.Name, keep)
+	return fmt.Errorf("%s; if it is not needed, run virsh undefine --nvram %s on %s, otherwise %s", what, d.UUID,
+		a.node.Name, keep)
 }

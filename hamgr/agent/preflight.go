@@ -124,7 +124,8 @@ func (a *Agent) checkNetwork(ctx context.Context) []apiv1.CheckResult {
 
 	if a.node.EncryptInput {
 		advice := hostcheck.ESPAdvice(os.DirFS("/")) + "; or, on a trusted network, on every host set encrypt_input: false"
-		list = append(list, checkResult("encryption", input.ProbeESP(), "packet copies can be encrypted (ESP)", advice+config.InFile))
+		list = append(list,
+			checkResult("encryption", input.ProbeESP(), "packet copies can be encrypted (ESP)", advice+config.InFile))
 	}
 	if len(a.node.Switches) > 0 {
 		list = append(list, checkResult("switches", a.node.Switches.Check(ctx, switches.Rules{}),
@@ -150,7 +151,9 @@ func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 		}
 		spanning, _ := hostnet.SpanningTrees(ctx, hostnet.NIC{Bridge: b}) // The bridge has just been removed.
 		for _, f := range spanning {
-			list = append(list, apiv1.CheckResult{Name: "bridge " + b, OK: true, Detail: "this host " + f.Message, Advice: f.Advice})
+			list = append(list, apiv1.CheckResult{
+				Name: "bridge " + b, OK: true, Detail: "this host " + f.Message, Advice: f.Advice,
+			})
 		}
 	}
 	return list

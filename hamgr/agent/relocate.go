@@ -54,7 +54,8 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 	if !q.Plan {
 		p, protected := s.Protections[name]
 		if protected && (p.Phase != core.Solo || !p.Alone.After(time.Now()) || a.Stats()[name].Session) {
-			advice := fmt.Sprintf("run hamgr solo %s first, or hamgr unprotect %[1]s --disks %s", shell.Arg(name), shell.Arg(q.Dir))
+			advice := fmt.Sprintf("run hamgr solo %s first, or hamgr unprotect %[1]s --disks %s", shell.Arg(name),
+				shell.Arg(q.Dir))
 			return m, apiv1.Failure(apiv1.CodeConflict, advice, "cannot move the disks of %s while it is protected", name)
 		}
 		if job := a.openMove(name, target); job != nil {

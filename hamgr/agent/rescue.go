@@ -23,7 +23,8 @@ func Rescue(ctx context.Context, host *virt.Host, log *slog.Logger) {
 	for _, name := range names {
 		all.Go(func() {
 			if err := primary.Free(ctx, host, name); err != nil {
-				log.Warn("could not check whether a guest is still paused by an earlier replication session", "domain", name, "err", err)
+				log.Warn("could not check whether a guest is still paused by an earlier replication session",
+					"domain", name, "err", err)
 			}
 		})
 	}

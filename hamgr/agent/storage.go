@@ -79,7 +79,8 @@ func (a *Agent) checkDiskSpace(ctx context.Context, g apiv1.GuestNeeds) (finding
 		if p.InPool() {
 			rest[i].Allocated = 0
 		} else if p.Warning {
-			passedOver = append(passedOver, finding.Block(finding.DiskSpace, "pool %s cannot hold %s: %s", p.Pool, p.Target, p.PassedOver))
+			passedOver = append(passedOver,
+				finding.Block(finding.DiskSpace, "pool %s cannot hold %s: %s", p.Pool, p.Target, p.PassedOver))
 		}
 	}
 

@@ -190,8 +190,9 @@ func (a *admission) place(ctx context.Context) error {
 
 	found, err := a.assess(ctx, backup)
 	if err != nil { // The host has accepted the guest, so only its warnings are unknown.
-		a.onBackup = append(a.onBackup, finding.Warn(finding.CheckFailed, "cannot compare %s with %s: %v", backup, a.p.Primary, err).
-			Advise("run hamgr explain %s to try again", shell.Arg(a.p.Domain)))
+		a.onBackup = append(a.onBackup,
+			finding.Warn(finding.CheckFailed, "cannot compare %s with %s: %v", backup, a.p.Primary, err).
+				Advise("run hamgr explain %s to try again", shell.Arg(a.p.Domain)))
 	}
 	if err := found.Err(); err != nil {
 		return a.noBackupHost(backup + " cannot take it: " + err.Error())

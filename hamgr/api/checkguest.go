@@ -79,7 +79,9 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 		add("protection", true, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
 	}
 	for _, d := range a.differences(ctx) {
-		rows = append(rows, apiv1.CheckResult{Name: "differs: " + d.Code, OK: true, Detail: d.Effect, Advice: d.Advice, Note: !d.Warning})
+		rows = append(rows, apiv1.CheckResult{
+			Name: "differs: " + d.Code, OK: true, Detail: d.Effect, Advice: d.Advice, Note: !d.Warning,
+		})
 	}
 
 	for _, d := range info.SlowDevices {

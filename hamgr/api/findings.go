@@ -20,7 +20,9 @@ func findingsOf(info apiv1.DomainInfo) (found apiv1.GuestFindings) {
 		return list
 	}
 	problems := cmp.Or(info.WhenOff, &apiv1.OffProblems{Problems: info.Problems, ForBoot: info.ForBoot})
-	return apiv1.GuestFindings{Checkpoints: parse(problems.Problems), Restart: parse(problems.ForBoot), Warnings: parse(info.Warnings)}
+	return apiv1.GuestFindings{
+		Checkpoints: parse(problems.Problems), Restart: parse(problems.ForBoot), Warnings: parse(info.Warnings),
+	}
 }
 
 // fromText splits a finding that a host has sent in the form "cause; advice".

@@ -63,22 +63,43 @@ func TestHostEvents(t *testing.T) {
 		{"it comes again", doctors("h2", "down", "1", 0), apiv1.EventIgnored, "already reported at"},
 		{"one that was late", doctors("h2", "down", "0", time.Minute), apiv1.EventIgnored, "a newer event"},
 		{"another one", doctors("10.0.0.2", "down", "2", 0), apiv1.EventNoted, ""},
-		{"somebody else says that it is over", apiv1.HostEvent{Type: "compute.host.down", Details: apiv1.HostEventDetails{Hostname: "h2", Status: "up", Monitor: "me"}}, apiv1.EventIgnored, "--monitor monitor_sample"},
+		{
+			"somebody else says that it is over",
+			apiv1.HostEvent{
+				Type: "compute.host.down", Details: apiv1.HostEventDetails{Hostname: "h2", Status: "up", Monitor: "me"},
+			},
+			apiv1.EventIgnored, "--monitor monitor_sample",
+		},
 		{"its end", doctors("H2", "up", "2", 0), apiv1.EventNoted, ""},
 		{"the end again", doctors("h2", "up", "3", 0), apiv1.EventIgnored, "no active report"},
 		{"it begins again, with the same name", doctors("h2", "down", "2", 0), apiv1.EventNoted, ""},
 		{"of somebody else's host", doctors("compute7", "down", "3", 0), apiv1.EventStranger, "there is no host compute7"},
 		{"of another one", doctors("compute8", "down", "4", 0), apiv1.EventStranger, "there is no host compute8"},
-		{"hamgr's own alarm", apiv1.HostEvent{Type: "hamgr.host.reported", Details: apiv1.HostEventDetails{Hostname: "h2"}}, apiv1.EventIgnored, "hamgr's own"},
-		{"another of its own", apiv1.HostEvent{Type: "compute.host.down", Details: apiv1.HostEventDetails{Hostname: "h2", Monitor: "vitrage", ID: "hamgr-17"}}, apiv1.EventIgnored, "hamgr's own"},
-		{"what nobody wants to know", apiv1.HostEvent{Type: "link.down", Details: apiv1.HostEventDetails{Hostname: "h2"}}, apiv1.EventIgnored, "host_events"},
+		{
+			"hamgr's own alarm",
+			apiv1.HostEvent{Type: "hamgr.host.reported", Details: apiv1.HostEventDetails{Hostname: "h2"}},
+			apiv1.EventIgnored, "hamgr's own",
+		},
+		{
+			"another of its own",
+			apiv1.HostEvent{
+				Type: "compute.host.down", Details: apiv1.HostEventDetails{Hostname: "h2", Monitor: "vitrage", ID: "hamgr-17"},
+			},
+			apiv1.EventIgnored, "hamgr's own",
+		},
+		{
+			"what nobody wants to know",
+			apiv1.HostEvent{Type: "link.down", Details: apiv1.HostEventDetails{Hostname: "h2"}}, apiv1.EventIgnored,
+			"host_events",
+		},
 	} {
 		before := len(w.reports())
 		got := w.tell(t, c.e)
 		if got.Done != c.done || !strings.Contains(got.Why, c.why) || (got.Why == "") != (c.why == "") {
 			t.Errorf("%d, %s: got %+v, want %q and the reason %q", i, c.what, got, c.done, c.why)
 		}
-		if more := len(w.reports()) - before; (more == 1) != (c.done == apiv1.EventNoted || strings.Contains(got.Why, "compute7")) || more > 1 {
+		wantReport := c.done == apiv1.EventNoted || strings.Contains(got.Why, "compute7")
+		if more := len(w.reports()) - before; (more == 1) != wantReport || more > 1 {
 			t.Errorf("%d, %s: got %d new reports, want one only for a new event", i, c.what, more)
 		}
 	}
@@ -87,7 +108,8 @@ func TestHostEvents(t *testing.T) {
 		t.Errorf("got the report %+v, want one about h2 that names the monitor and the user", e)
 	}
 	w.set(func() { w.live["h1"] = silent })
-	if got := w.tell(t, doctors("h1", "down", "9", 0)); got.Done != apiv1.EventIgnored || !strings.Contains(got.Why, "h1 is unreachable") {
+	if got := w.tell(t, doctors("h1", "down", "9", 0)); got.Done != apiv1.EventIgnored ||
+		!strings.Contains(got.Why, "h1 is unreachable") {
 		t.Errorf("got %+v, want the event to be ignored because h1 is unreachable", got)
 	}
 }
@@ -103,7 +125,8 @@ func TestEventsDrain(t *testing.T) {
 		id++
 		got := w.tell(t, doctors(host, "down", fmt.Sprint(id), 0))
 		n := w.nodes["h3"].State().Nodes[host]
-		if want := why == ""; n.Drained != want || (got.Done == apiv1.EventDrained) != want || !strings.Contains(got.Why, why) || want && got.Why != "" {
+		if want := why == ""; n.Drained != want || (got.Done == apiv1.EventDrained) != want ||
+			!strings.Contains(got.Why, why) || want && got.Why != "" {
 			t.Errorf("%s: got %+v and %+v, want a drain unless there is this reason against it: %q", host, got, n, why)
 		}
 	}
@@ -116,7 +139,8 @@ func TestEventsDrain(t *testing.T) {
 	w.nodes["h3"].agent.backup = nil
 	down("h1", "")
 	down("h2", "h1 is drained")
-	if got, n := w.tell(t, doctors("h1", "up", "", 0)), w.nodes["h3"].State().Nodes["h1"]; n.Drained || got.Done != apiv1.EventUndrained {
+	if got, n := w.tell(t, doctors("h1", "up", "", 0)), w.nodes["h3"].State().Nodes["h1"]; n.Drained ||
+		got.Done != apiv1.EventUndrained {
 		t.Errorf("got %+v and %+v after the recovery, want an undrained host", got, n)
 	}
 
@@ -125,7 +149,8 @@ func TestEventsDrain(t *testing.T) {
 	w.must(t, core.Command{Kind: core.RegisterNode, Node: &n})
 	before := doctors("h1", "down", "1", 2*time.Second)
 	before.Details.Monitor = "vitrage"
-	if got := w.tell(t, before); got.Done != apiv1.EventNoted || got.Why != "its guests are not moved: hamgr on h1 has restarted since the event" {
+	if got := w.tell(t, before); got.Done != apiv1.EventNoted ||
+		got.Why != "its guests are not moved: hamgr on h1 has restarted since the event" {
 		t.Errorf("got %+v, want no drain for an event from before the restart", got)
 	}
 	late := doctors("h1", "down", "1", 2*freshFor)
@@ -139,7 +164,13 @@ func TestEventsDrain(t *testing.T) {
 func TestDeadHost(t *testing.T) {
 	w := newMonitored(t, config.HostEvents{"*": config.Dead})
 	guest := func(name string, mode core.Mode, primary, backup string) {
-		w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: name, UUID: name, Mode: mode, Disks: true}, Owner: core.Owner{Primary: primary, Backup: backup}}})
+		w.must(t, core.Command{
+			Kind: core.Protect,
+			Protection: &core.Protection{
+				Order: core.Order{Domain: name, UUID: name, Mode: mode, Disks: true},
+				Owner: core.Owner{Primary: primary, Backup: backup},
+			},
+		})
 	}
 	guest("web1", core.Buffer, "h1", "h2")
 	guest("fast", core.Checkpoint, "h1", "h2")
@@ -152,7 +183,10 @@ func TestDeadHost(t *testing.T) {
 			w.must(t, core.Command{Kind: core.Synced, Domain: name, Generation: p.Generation})
 		}
 	}
-	w.must(t, core.Command{Kind: core.Degraded, Domain: "deaf", Generation: w.agreed.Protections["deaf"].Generation, Cause: "its input is not copied"})
+	w.must(t, core.Command{
+		Kind: core.Degraded, Domain: "deaf", Generation: w.agreed.Protections["deaf"].Generation,
+		Cause: "its input is not copied",
+	})
 
 	if got := w.tell(t, doctors("h1", "down", "1", 0)); got.Done != apiv1.EventDead || got.Why != "" {
 		t.Fatalf("got %+v, want the host to be declared dead", got)

@@ -47,7 +47,9 @@ func (s *Server) policyOf(q apiv1.ProtectRequest, st core.State) (core.Protectio
 			"%s was lost on %s, and is protected again when it runs", q.Domain, old.Primary)
 	}
 	if protected {
-		return p, apiv1.Failure("already-protected", "run hamgr protect with options to change its policy, or hamgr unprotect "+shell.Arg(q.Domain)+" to stop protecting it",
+		return p, apiv1.Failure("already-protected",
+			"run hamgr protect with options to change its policy, or hamgr unprotect "+shell.Arg(q.Domain)+
+				" to stop protecting it",
 			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary, cmp.Or(old.Backup, "no backup host"))
 	}
 
@@ -84,7 +86,9 @@ func checkOptions(p core.Protection) error {
 		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 50",
 			"invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
 	case p.Mode != core.Buffer && p.Mode != core.Checkpoint && p.Mode != core.ModeRestart:
-		return apiv1.Failure(apiv1.CodeBadRequest, "buffer holds output until the checkpoint is committed; checkpoint does not, so a failover can roll back what clients saw; restart replicates only the disks",
+		return apiv1.Failure(apiv1.CodeBadRequest,
+			"buffer holds output until the checkpoint is committed; checkpoint does not, "+
+				"so a failover can roll back what clients saw; restart replicates only the disks",
 			"unknown mode %q: use %s, %s or %s", p.Mode, core.Buffer, core.Checkpoint, core.ModeRestart)
 	case p.OnLoss != "" && p.OnLoss != core.OnLossStop && p.OnLoss != core.OnLossRestart:
 		return apiv1.Failure(apiv1.CodeBadRequest,
@@ -107,7 +111,9 @@ func probeOf(q *apiv1.ProbeRequest, epoch time.Duration) (core.Probe, error) {
 	}
 	agent := q.URL == core.AgentProbe
 	if _, err := probe.Parse(q.URL); err != nil && !agent {
-		return core.Probe{}, apiv1.Failure(apiv1.CodeBadRequest, "use tcp://10.0.0.5:80, agent, or a URL such as http://10.0.0.5/ready that returns a status below 400", "probe %.80q: %v", q.URL, err)
+		return core.Probe{}, apiv1.Failure(apiv1.CodeBadRequest,
+			"use tcp://10.0.0.5:80, agent, or a URL such as http://10.0.0.5/ready that returns a status below 400",
+			"probe %.80q: %v", q.URL, err)
 	}
 	p := core.Probe{
 		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), apiv1.ProbeInterval),
@@ -137,7 +143,8 @@ func checkProbe(p core.Probe, epoch time.Duration) error {
 			"invalid probe interval %v: it must be between %v and %v", p.Interval, minProbeInterval, maxProbeInterval)
 	case least > maxProbeTimeout:
 		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms",
-			"an epoch of %v is too long for a probe: the guest's response would be buffered beyond the maximum probe timeout of %v",
+			"an epoch of %v is too long for a probe: the guest's response would be buffered beyond the "+
+				"maximum probe timeout of %v",
 			epoch, maxProbeTimeout)
 	case p.Timeout < least || p.Timeout > maxProbeTimeout:
 		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 1s",

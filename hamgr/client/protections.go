@@ -17,7 +17,9 @@ func (c *Client) Protect(ctx context.Context, q apiv1.ProtectRequest, keepRoom b
 }
 
 // Change changes a guest's policy. With keepProtectable, it refuses to suspend replication if that could not resume.
-func (c *Client) Change(ctx context.Context, domain string, q apiv1.ChangeRequest, keepProtectable bool) (core.Protection, error) {
+func (c *Client) Change(
+	ctx context.Context, domain string, q apiv1.ChangeRequest, keepProtectable bool,
+) (core.Protection, error) {
 	return send[core.Protection](ctx, c, http.MethodPatch, protectionPath(domain)+flag("keep-protectable", keepProtectable), q)
 }
 

@@ -88,7 +88,8 @@ func (pl *placement) lacksMemory(p Protection, node string, needed memory) strin
 	const noPages = "has %d free huge pages of %s, but %d are needed"
 	switch {
 	case left.ordinary < needed.ordinary:
-		return fmt.Sprintf("has %d MiB of memory free for replicas, but %d MiB are needed", left.ordinary>>20, needed.ordinary>>20)
+		return fmt.Sprintf("has %d MiB of memory free for replicas, but %d MiB are needed", left.ordinary>>20,
+			needed.ordinary>>20)
 	case !knowsHuge:
 	case left.huge.Size2M < needed.huge.Size2M:
 		return fmt.Sprintf(noPages, left.huge.Size2M, "2 MiB", needed.huge.Size2M)

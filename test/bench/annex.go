@@ -22,7 +22,10 @@ var published = struct {
 	loss                                 map[annex.Function]float64
 	vmLoss                               float64    // %: "an order of magnitude" (A.4)
 	replay                               [2]float64 // ms (A.5)
-}{5.6, 10, 10, 50, 70, 100, 8570, 50070, map[annex.Function]float64{annex.NAT: 12.5, annex.Monitor: 22, annex.Balancer: 30}, 90, [2]float64{10, 270}}
+}{
+	5.6, 10, 10, 50, 70, 100, 8570, 50070,
+	map[annex.Function]float64{annex.NAT: 12.5, annex.Monitor: 22, annex.Balancer: 30}, 90, [2]float64{10, 270},
+}
 
 // annexResult holds the measurements that the picture shows.
 type annexResult struct {
@@ -38,7 +41,9 @@ func measureAnnex(ctx context.Context, r *run) error {
 	if err := os.MkdirAll(r.out, 0o755); err != nil {
 		return err
 	}
-	a := &annexResult{vmLoss: map[annex.Function]float64{}, loss: map[annex.Function]float64{}, replay: map[annex.Function][]float64{}}
+	a := &annexResult{
+		vmLoss: map[annex.Function]float64{}, loss: map[annex.Function]float64{}, replay: map[annex.Function][]float64{},
+	}
 	for _, step := range []func(context.Context, *run) error{a.divide, a.functions, a.replays, a.guests} {
 		if err := errors.Join(step(ctx, r), ctx.Err()); err != nil {
 			return err
@@ -59,13 +64,30 @@ func (a *annexResult) divide(_ context.Context, r *run) (err error) {
 	}
 	const how = "2,000 new flows a second, 10,000 at a time, through real taps, bridges and hamgr's programs; in the place of each guest a process that keeps a state for each flow"
 	return errors.Join(
-		r.Add(Figure{Name: "A.1: time until the loads differ by less than 10 %", Value: d.Converge.Seconds(), Unit: "s", Target: AtMost(d.Possible.Seconds() + 1), Samples: d.Flows,
-			Parts: map[string]float64{"possible": d.Possible.Seconds(), "published": published.converge}, How: how + "; possible: what the lengths of the flows allow"}),
-		r.Add(Figure{Name: "A.1: difference of the loads after that", Value: 100 * d.Imbalance, Unit: "%", Target: AtMost(published.imbalance), Samples: len(d.Moments), How: how}),
-		r.Add(Figure{Name: "A.1: packets that reached an instance without the state of their flow", Value: float64(d.Wrong), Target: AtMost(0), Samples: d.Packets, How: how}),
-		r.Add(Figure{Name: "A.2: latency of the detour", Value: us(d.Detour - d.Direct), Unit: "µs", Target: AtMost(published.detour), Samples: d.Trips,
-			Parts: map[string]float64{"direct": us(d.Direct), "detour": us(d.Detour)}, How: "medians of round trips to one instance, by the other one's host and directly, by turns"}),
-		r.Add(Figure{Name: "A.2: more traffic between the hosts, at most", Value: most, Unit: "%", Target: AtMost(published.traffic), Samples: len(d.Moments), How: how + "; of the clients' packets, in one second"}))
+		r.Add(Figure{
+			Name: "A.1: time until the loads differ by less than 10 %", Value: d.Converge.Seconds(), Unit: "s",
+			Target: AtMost(d.Possible.Seconds() + 1), Samples: d.Flows,
+			Parts: map[string]float64{"possible": d.Possible.Seconds(), "published": published.converge},
+			How:   how + "; possible: what the lengths of the flows allow",
+		}),
+		r.Add(Figure{
+			Name: "A.1: difference of the loads after that", Value: 100 * d.Imbalance, Unit: "%",
+			Target: AtMost(published.imbalance), Samples: len(d.Moments), How: how,
+		}),
+		r.Add(Figure{
+			Name: "A.1: packets that reached an instance without the state of their flow", Value: float64(d.Wrong),
+			Target: AtMost(0), Samples: d.Packets, How: how,
+		}),
+		r.Add(Figure{
+			Name: "A.2: latency of the detour", Value: us(d.Detour - d.Direct), Unit: "µs",
+			Target: AtMost(published.detour), Samples: d.Trips,
+			Parts: map[string]float64{"direct": us(d.Direct), "detour": us(d.Detour)},
+			How:   "medians of round trips to one instance, by the other one's host and directly, by turns",
+		}),
+		r.Add(Figure{
+			Name: "A.2: more traffic between the hosts, at most", Value: most, Unit: "%",
+			Target: AtMost(published.traffic), Samples: len(d.Moments), How: how + "; of the clients' packets, in one second",
+		}))
 }
 
 // functions measures Figures A.3 and A.4. The variants take turns in short rounds, so that other load on the machine
@@ -106,9 +128,16 @@ func (a *annexResult) latency(ctx context.Context, r *run, p *annex.Pair, f anne
 	var errs []error
 	for _, by := range []annex.Protection{annex.Replay, annex.Buffer} {
 		l := trips[by]
-		errs = append(errs, r.Add(Figure{Name: fmt.Sprintf("A.3: added latency of a %v, %v, median", f, by), Value: median(l) - median(plain), Unit: "µs", Target: AtMost(published.ftmb - published.plain), Samples: len(l),
-			Parts: map[string]float64{"unprotected": median(plain), "protected": median(l), "unprotected_p99": quantile(plain, 0.99), "protected_p99": quantile(l, 0.99), "echo_between_hosts": median(echo)},
-			How:   "of packets that begin a flow: those that change no state wait for nothing. echo_between_hosts is the round trip of 64 bytes between the two processes, without a function"}))
+		errs = append(errs, r.Add(Figure{
+			Name: fmt.Sprintf("A.3: added latency of a %v, %v, median", f, by), Value: median(l) - median(plain),
+			Unit: "µs", Target: AtMost(published.ftmb - published.plain), Samples: len(l),
+			Parts: map[string]float64{
+				"unprotected": median(plain), "protected": median(l), "unprotected_p99": quantile(plain, 0.99),
+				"protected_p99": quantile(l, 0.99), "echo_between_hosts": median(echo),
+			},
+			How: "of packets that begin a flow: those that change no state wait for nothing. " +
+				"echo_between_hosts is the round trip of 64 bytes between the two processes, without a function",
+		}))
 	}
 	return errors.Join(errs...)
 }
@@ -142,9 +171,15 @@ func (a *annexResult) speed(ctx context.Context, r *run, p *annex.Pair) error {
 			if by == annex.Replay {
 				a.loss[f] = median(less)
 			}
-			errs = append(errs, r.Add(Figure{Name: fmt.Sprintf("A.4: less throughput of a %v, %v", f, by), Value: median(less), Unit: "%", Target: AtMost(published.loss[f]), Samples: rounds,
+			errs = append(errs, r.Add(Figure{
+				Name: fmt.Sprintf("A.4: less throughput of a %v, %v", f, by), Value: median(less), Unit: "%",
+				Target: AtMost(published.loss[f]), Samples: rounds,
 				Parts: map[string]float64{"unprotected_us": median(each[annex.None]), "protected_us": median(each[by])},
-				How:   fmt.Sprintf("packets that a core handles, by the processor time of the function's process, under as much load as it can take; compared with a program that does the same with ordinary maps; the median of %d rounds of %v", rounds, window)}))
+				How: fmt.Sprintf(
+					"packets that a core handles, by the processor time of the function's process, "+
+						"under as much load as it can take; compared with a program that does the same with "+
+						"ordinary maps; the median of %d rounds of %v", rounds, window),
+			}))
 		}
 	}
 	return errors.Join(errs...)
@@ -171,8 +206,13 @@ func (a *annexResult) replays(ctx context.Context, r *run) error {
 			a.replay[f] = append(a.replay[f], median(took[i]))
 			parts[fmt.Sprint("log_of_", interval)] = median(took[i])
 		}
-		errs = append(errs, r.Add(Figure{Name: fmt.Sprintf("A.5: replay of %v, %v", annex.Intervals[len(took)-1], f), Value: median(took[len(took)-1]), Unit: "ms", Target: AtMost(published.replay[1]), Samples: times, Parts: parts,
-			How: fmt.Sprintf("from when the backup gets a log that was kept back, of %d packets a second, until it has handled it; without that it is always up to date", annex.PerSecond)}))
+		errs = append(errs, r.Add(Figure{
+			Name:  fmt.Sprintf("A.5: replay of %v, %v", annex.Intervals[len(took)-1], f),
+			Value: median(took[len(took)-1]), Unit: "ms", Target: AtMost(published.replay[1]), Samples: times, Parts: parts,
+			How: fmt.Sprintf(
+				"from when the backup gets a log that was kept back, of %d packets a second, "+
+					"until it has handled it; without that it is always up to date", annex.PerSecond),
+		}))
 	}
 	return errors.Join(errs...)
 }

@@ -34,7 +34,8 @@ func (a axis) marks(p *picture, top, bottom float64, names map[float64]string) {
 
 // curve draws a line through points whose heights range from 0 to 1.
 func (p *picture) curve(colour string, points []string) {
-	p.add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2.5" stroke-linejoin="round"/>`, strings.Join(points, " "), colour)
+	p.add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2.5" stroke-linejoin="round"/>`,
+		strings.Join(points, " "), colour)
 }
 
 // draw makes one picture of all figures.
@@ -72,7 +73,10 @@ func (a *annexResult) drawLoads(p *picture) {
 	for _, m := range []struct {
 		name, colour, anchor string
 		after, gap           float64
-	}{{"balanced with hamgr", blue, "start", a.division.Converge.Seconds(), 6}, {"published", pale, "end", published.converge, -6}} {
+	}{
+		{"balanced with hamgr", blue, "start", a.division.Converge.Seconds(), 6},
+		{"published", pale, "end", published.converge, -6},
+	} {
 		at := x.place(balanced + m.after)
 		p.add(`<path d="M%.1f %.0fV%.0f" stroke="%s" stroke-dasharray="4 3"/>`, at, top, bottom, m.colour)
 		p.text(at+m.gap, top+10, m.anchor, m.colour, "%s", m.name)
@@ -93,11 +97,15 @@ func (a *annexResult) drawLatency(p *picture) {
 	for _, c := range []struct {
 		name, colour string
 		values       []float64
-	}{{"unprotected", ink, a.packets[annex.None]}, {"", lightBlue, a.packets[annex.Buffer]}, {"on two hosts", blue, a.packets[annex.Replay]}, {"whole VM", red, a.guest}} {
+	}{
+		{"unprotected", ink, a.packets[annex.None]}, {"", lightBlue, a.packets[annex.Buffer]},
+		{"on two hosts", blue, a.packets[annex.Replay]}, {"whole VM", red, a.guest},
+	} {
 		var line []string
 		sorted := slices.Sorted(slices.Values(c.values))
 		for share := 0.0; share <= 100; share += 0.5 {
-			line = append(line, fmt.Sprintf("%.1f,%.1f", x.place(sorted[int(share/100*float64(len(sorted)-1))]), bottom-(bottom-top)*share/100))
+			line = append(line, fmt.Sprintf("%.1f,%.1f", x.place(sorted[int(share/100*float64(len(sorted)-1))]),
+				bottom-(bottom-top)*share/100))
 		}
 		p.curve(c.colour, line)
 		at := x.place(median(c.values))
@@ -113,7 +121,10 @@ func (a *annexResult) drawLatency(p *picture) {
 	for _, m := range []struct {
 		name, anchor string
 		at           float64
-	}{{"unprotected", "end", published.plain}, {"FTMB: replay", "start", published.ftmb}, {"Pico: application", "end", published.pico}, {"Remus: whole VM", "end", published.remus}} {
+	}{
+		{"unprotected", "end", published.plain}, {"FTMB: replay", "start", published.ftmb},
+		{"Pico: application", "end", published.pico}, {"Remus: whole VM", "end", published.remus},
+	} {
 		at := x.place(m.at)
 		p.add(`<circle cx="%.1f" cy="%.0f" r="4.5" fill="#ffffff" stroke="%s" stroke-width="2"/>`, at, bottom+48, pale)
 		p.text(at+map[string]float64{"start": 10, "end": -10}[m.anchor], bottom+52, m.anchor, "#6b7280", "%s", m.name)

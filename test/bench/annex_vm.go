@@ -18,7 +18,9 @@ import (
 // Debian guest from virt-install.
 func (a *annexResult) guests(ctx context.Context, r *run) error {
 	r.say("a lab of three hosts, and a Debian guest of virt-install's")
-	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/annex/guestfunctions"}, Progress: io.Discard})
+	bed, err := testbed.Up(ctx, testbed.Options{
+		Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/annex/guestfunctions"}, Progress: io.Discard,
+	})
 	if err != nil {
 		return err
 	}
@@ -30,7 +32,9 @@ func (a *annexResult) guests(ctx context.Context, r *run) error {
 	if _, err := client.Exec(ctx, "sh", "-c", bed.CopyToDebian("/opt/hamgr/bin/guestfunctions", "/root/functions")); err != nil {
 		return err
 	}
-	if _, err := bed.InDebian(ctx, "systemd-run -q /root/functions ${SSH_CLIENT%% *} && until [ $(ss -Hun | wc -l) -ge 3 ]; do sleep 0.2; done"); err != nil {
+	if _, err := bed.InDebian(ctx,
+		"systemd-run -q /root/functions ${SSH_CLIENT%% *} && until [ $(ss -Hun | wc -l) -ge 3 ]; "+
+			"do sleep 0.2; done"); err != nil {
 		return err
 	}
 	vm := &annex.VM{Addr: net.ParseIP(lab.DebianIP), InClient: func(f func() error) error { return netspace.Of(client.Pid(), f) }}
@@ -49,10 +53,23 @@ func (a *annexResult) guests(ctx context.Context, r *run) error {
 		without, with := plain[f], protected[f]
 		a.vmLoss[f] = 100 * (1 - median(with.rates)/median(without.rates))
 		err = errors.Join(err,
-			r.Add(Figure{Name: fmt.Sprintf("A.3: added latency of a %v, whole VM, median", f), Value: (median(with.trips) - median(without.trips)) / 1000, Unit: "ms", Target: AtMost((published.remus - published.plain) / 1000),
-				Samples: len(with.trips), Parts: map[string]float64{"unprotected": median(without.trips) / 1000, "protected": median(with.trips) / 1000, "protected_p99": quantile(with.trips, 0.99) / 1000}, How: how}),
-			r.Add(Figure{Name: fmt.Sprintf("A.4: less throughput of a %v, whole VM", f), Value: a.vmLoss[f], Unit: "%", Target: AtMost(published.vmLoss), Samples: len(with.rates),
-				Parts: map[string]float64{"unprotected_pps": median(without.rates), "protected_pps": median(with.rates)}, How: how + "; packets that come back under full load, by the wall clock"}))
+			r.Add(Figure{
+				Name:  fmt.Sprintf("A.3: added latency of a %v, whole VM, median", f),
+				Value: (median(with.trips) - median(without.trips)) / 1000, Unit: "ms",
+				Target:  AtMost((published.remus - published.plain) / 1000),
+				Samples: len(with.trips),
+				Parts: map[string]float64{
+					"unprotected": median(without.trips) / 1000, "protected": median(with.trips) / 1000,
+					"protected_p99": quantile(with.trips, 0.99) / 1000,
+				},
+				How: how,
+			}),
+			r.Add(Figure{
+				Name: fmt.Sprintf("A.4: less throughput of a %v, whole VM", f), Value: a.vmLoss[f], Unit: "%",
+				Target: AtMost(published.vmLoss), Samples: len(with.rates),
+				Parts: map[string]float64{"unprotected_pps": median(without.rates), "protected_pps": median(with.rates)},
+				How:   how + "; packets that come back under full load, by the wall clock",
+			}))
 	}
 	return err
 }

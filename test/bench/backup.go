@@ -39,14 +39,21 @@ type backupLab struct {
 
 func measureBackups(ctx context.Context, r *run) error {
 	r.say("a lab of three hosts, and a Debian guest of virt-install's with %d GiB more", *backupGiB)
-	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"}, Progress: io.Discard, Config: "sync_mib_per_s: 2000\n"})
+	bed, err := testbed.Up(ctx, testbed.Options{
+		Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"},
+		Progress: io.Discard, Config: "sync_mib_per_s: 2000\n",
+	})
 	if err != nil {
 		return err
 	}
 	defer bed.Down()
 	b := backupLab{run: r, Bed: bed}
-	fill := fmt.Sprintf("cd /var/lib/libvirt/images && head -c 64M /dev/urandom >noise && for i in $(seq %d); do cat noise; done >data.raw && sync data.raw && virsh -q attach-disk debian $PWD/data.raw vdb --config", *backupGiB*16)
-	if err := b.StartDebian(ctx, func(what string) { r.say("%s", what) }, append([]string{fill}, testbed.Tune...)...); err != nil {
+	fill := fmt.Sprintf(
+		"cd /var/lib/libvirt/images && head -c 64M /dev/urandom >noise && for i in $(seq %d); do cat noise; "+
+			"done >data.raw && sync data.raw && virsh -q attach-disk debian $PWD/data.raw vdb --config",
+		*backupGiB*16)
+	if err := b.StartDebian(ctx, func(what string) { r.say("%s", what) },
+		append([]string{fill}, testbed.Tune...)...); err != nil {
 		return err
 	}
 	if b.client, err = startWorkload(ctx, bed, 2*time.Second); err != nil {
@@ -58,7 +65,8 @@ func measureBackups(ctx context.Context, r *run) error {
 	if text, err := b.Protect(ctx, "h1", "debian", "--backup", "h2"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
-	return b.compare(ctx, "hamgr", "hamgr backup on the host with the replica, with protection", "h2", "hamgr backup debian "+backupDir)
+	return b.compare(ctx, "hamgr", "hamgr backup on the host with the replica, with protection", "h2",
+		"hamgr backup debian "+backupDir)
 }
 
 // samplesWithout is the number of samples before a backup, and also after it.
@@ -102,10 +110,16 @@ func (b backupLab) compare(ctx context.Context, name, how, host, script string) 
 	}
 	return errors.Join(
 		b.Add(Figure{Name: name + "_time", Value: took.Seconds(), Unit: "s", Samples: 1, How: how}),
-		b.Add(Figure{Name: name + "_latency", Value: median(with.latency) - median(without.latency), Unit: "ms more", Samples: len(with.latency),
-			Parts: parts("ms", without.latency, with.latency), How: "GET from nginx over one connection, 20 a second: median"}),
-		b.Add(Figure{Name: name + "_random_writes", Value: median(with.writes) / median(without.writes), Unit: "of those without a backup", Samples: len(with.writes),
-			Parts: parts("per_s", without.writes, with.writes), How: "4 KiB each, 16 at a time, past the guest's cache"}))
+		b.Add(Figure{
+			Name: name + "_latency", Value: median(with.latency) - median(without.latency), Unit: "ms more",
+			Samples: len(with.latency),
+			Parts:   parts("ms", without.latency, with.latency), How: "GET from nginx over one connection, 20 a second: median",
+		}),
+		b.Add(Figure{
+			Name: name + "_random_writes", Value: median(with.writes) / median(without.writes),
+			Unit: "of those without a backup", Samples: len(with.writes),
+			Parts: parts("per_s", without.writes, with.writes), How: "4 KiB each, 16 at a time, past the guest's cache",
+		}))
 }
 
 // backupSamples holds one value for each measurement of the guest.

@@ -31,7 +31,9 @@ func measureDensity(ctx context.Context, r *run) error {
 			return fmt.Errorf("%d guests: %w", guests, err)
 		}
 		add := func(name, unit string, value float64, target *Target, how string) error {
-			return r.Add(Figure{Name: fmt.Sprint(guests, ".", name), Unit: unit, Value: value, Target: target, Samples: 1, How: how})
+			return r.Add(Figure{
+				Name: fmt.Sprint(guests, ".", name), Unit: unit, Value: value, Target: target, Samples: 1, How: how,
+			})
 		}
 		err = errors.Join(
 			add("cpu_per_guest", "%", cost.cpu, nil, "hamgr, libvirtd and QEMU on all hosts, minus the same without protection"),

@@ -91,8 +91,14 @@ func (r *run) measureExposure(ctx context.Context, gib int) (seconds []float64, 
 	const how = "the largest factor between an estimate and the measured time"
 	return seconds, errors.Join(
 		r.Add(medianOf(fmt.Sprintf("exposure_%d_gib", gib), "s", "without a replica in a drain", seconds)),
-		r.Add(Figure{Name: fmt.Sprintf("estimate, drain, %d GiB", gib), Value: slices.Max(errs), Target: AtMost(2), Samples: len(errs), How: how}),
-		r.Add(Figure{Name: fmt.Sprintf("estimate, first move, %d GiB", gib), Value: first["g1"].factor(), Target: AtMost(2), Samples: 1, How: how}),
+		r.Add(Figure{
+			Name: fmt.Sprintf("estimate, drain, %d GiB", gib), Value: slices.Max(errs), Target: AtMost(2),
+			Samples: len(errs), How: how,
+		}),
+		r.Add(Figure{
+			Name: fmt.Sprintf("estimate, first move, %d GiB", gib), Value: first["g1"].factor(), Target: AtMost(2),
+			Samples: 1, How: how,
+		}),
 	)
 }
 
@@ -194,7 +200,9 @@ func expose(ctx context.Context, bed *testbed.Bed, args ...string) (map[string]e
 	exposed := map[string]exposure{}
 	for _, plan := range plans {
 		p, _ := before.Guest(plan.Domain)
-		events := slices.DeleteFunc(slices.Clone(all), func(e core.Event) bool { return e.Domain != p.Domain || e.Generation <= p.Generation })
+		events := slices.DeleteFunc(slices.Clone(all), func(e core.Event) bool {
+			return e.Domain != p.Domain || e.Generation <= p.Generation
+		})
 		for _, e := range events {
 			if e.Kind == core.Synced {
 				exposed[p.Domain] = exposure{e.Time.Sub(events[0].Time).Seconds(), float64(plan.ExposedSeconds)}
@@ -209,9 +217,12 @@ func expose(ctx context.Context, bed *testbed.Bed, args ...string) (map[string]e
 
 // awaitReplicas waits until all guests are protected, and their hosts have reported enough for an estimate.
 func awaitReplicas(ctx context.Context, bed *testbed.Bed) error {
-	_, err := bed.WaitStatus(ctx, "h1", 5*time.Minute, "the size of each replica", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
-		return !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Phase != core.Protected || p.SyncTime(true) == 0 })
-	})
+	_, err := bed.WaitStatus(ctx, "h1", 5*time.Minute, "the size of each replica",
+		func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			return !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool {
+				return p.Phase != core.Protected || p.SyncTime(true) == 0
+			})
+		})
 	return err
 }
 

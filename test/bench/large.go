@@ -56,7 +56,9 @@ func measureLarge(ctx context.Context, r *run) error {
 	return r.compareLarge(now, before)
 }
 
-func (r *run) measureLargeVersion(ctx context.Context, v variant, program string, size large.Size) (results largeResults, err error) {
+func (r *run) measureLargeVersion(
+	ctx context.Context, v variant, program string, size large.Size,
+) (results largeResults, err error) {
 	r.say("%s: %v", v.name, size)
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: 3, Kind: lab.Stock, Out: filepath.Join(r.out, v.name), Program: program, Progress: io.Discard,
@@ -82,7 +84,9 @@ func (r *run) measureLargeVersion(ctx context.Context, v variant, program string
 }
 
 // measureLargeSteps starts each step immediately after the previous one, before a trial load is due.
-func (r *run) measureLargeSteps(ctx context.Context, guest *testbed.LargeGuest, size large.Size, v variant) (results largeResults, err error) {
+func (r *run) measureLargeSteps(
+	ctx context.Context, guest *testbed.LargeGuest, size large.Size, v variant,
+) (results largeResults, err error) {
 	copyTime := size.CopyTime(config.Default().SyncMiB).Seconds()
 	for _, step := range largeSteps {
 		name := func(figure string) string { return step.name + "." + figure + "." + v.name }

@@ -110,7 +110,9 @@ func (r results) summarize(report *Report, chosen selection) error {
 			}
 			c := relativeTo(released, w.name, m, nil)
 			higher, compared := worseIfHigher[m]
-			hasTarget := slices.ContainsFunc(comparisons, func(other comparison) bool { return other.of == c.of && other.to == c.to })
+			hasTarget := slices.ContainsFunc(comparisons, func(other comparison) bool {
+				return other.of == c.of && other.to == c.to
+			})
 			if compared && !hasTarget && len(r[c.of]) > 0 && len(r[c.to]) > 0 {
 				againstRelease = append(againstRelease, notClearlyWorse(c.String(), r[c.of], r[c.to], higher))
 			}

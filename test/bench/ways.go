@@ -49,8 +49,10 @@ func (s subject) released(ctx context.Context) error {
 	return s.until(ctx, "QEMU runs the guest alone", func() (bool, error) {
 		var checkpoints, state struct{ Status string }
 		var mirrors []any
-		err := errors.Join(s.qmp(ctx, "query-migrate", &checkpoints), s.qmp(ctx, "query-status", &state), s.qmp(ctx, "query-block-jobs", &mirrors))
-		return (checkpoints.Status == "" || checkpoints.Status == "completed") && state.Status == "running" && len(mirrors) == 0, err
+		err := errors.Join(s.qmp(ctx, "query-migrate", &checkpoints), s.qmp(ctx, "query-status", &state),
+			s.qmp(ctx, "query-block-jobs", &mirrors))
+		return (checkpoints.Status == "" || checkpoints.Status == "completed") && state.Status == "running" &&
+			len(mirrors) == 0, err
 	})
 }
 

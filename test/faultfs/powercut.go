@@ -159,7 +159,8 @@ func (c powerCut) restoreDir(path string, dir inode, present map[string]inode) (
 			err = errors.Join(err, os.MkdirAll(child, 0o711), c.restoreDir(child, node, now.entries))
 		case node.kind == unix.DT_REG:
 			if kept := c.mix(node); present[name] != node || !bytes.Equal(kept.data, now.data) {
-				err = errors.Join(err, WriteSparse(child, kept.data), unix.UtimesNano(child, []unix.Timespec{kept.modified, kept.modified}))
+				err = errors.Join(err, WriteSparse(child, kept.data),
+					unix.UtimesNano(child, []unix.Timespec{kept.modified, kept.modified}))
 			}
 		case present[name] != node:
 			err = errors.Join(err, os.Symlink(string(node.flushed().data), child))

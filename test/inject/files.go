@@ -101,7 +101,8 @@ func (n Notification) StringAt(address uint64) string {
 	local := unix.Iovec{Base: &text[0]}
 	local.SetLen(len(text))
 	// The read is short if the string is near the end of its mapping.
-	length, _ := unix.ProcessVMReadv(int(n.Thread), []unix.Iovec{local}, []unix.RemoteIovec{{Base: uintptr(address), Len: len(text)}}, 0)
+	length, _ := unix.ProcessVMReadv(int(n.Thread), []unix.Iovec{local},
+		[]unix.RemoteIovec{{Base: uintptr(address), Len: len(text)}}, 0)
 	text, _, _ = bytes.Cut(text[:max(length, 0)], []byte{0})
 	return string(text)
 }

@@ -69,7 +69,10 @@ func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err er
 	say("six guests, and hamgr_guests in the inventory")
 	homes = map[string]string{}
 	for i := range 6 {
-		g := image.Guest{Name: fmt.Sprint("g", i+1), MemoryMiB: 128, MAC: fmt.Sprintf("52:54:00:78:00:%02x", i+1), IP: fmt.Sprintf("10.78.0.%d/24", 201+i), Disks: []image.Disk{{}}}
+		g := image.Guest{
+			Name: fmt.Sprint("g", i+1), MemoryMiB: 128, MAC: fmt.Sprintf("52:54:00:78:00:%02x", i+1),
+			IP: fmt.Sprintf("10.78.0.%d/24", 201+i), Disks: []image.Disk{{}},
+		}
 		homes[g.Name] = a.Nodes()[i%3]
 		if err := a.Start(ctx, homes[g.Name], g); err != nil {
 			return nil, err
@@ -97,11 +100,14 @@ func rebooted(ctx context.Context, a *ansible, homes map[string]string) error {
 	}
 	for _, p := range s.Protections {
 		if p.Phase != core.Protected || p.Primary != homes[p.Domain] || p.HomeHost() != p.Primary {
-			return fmt.Errorf("%s is %s on %s with the home %s, and ran on %s", p.Domain, p.Phase, p.Primary, p.HomeHost(), homes[p.Domain])
+			return fmt.Errorf("%s is %s on %s with the home %s, and ran on %s", p.Domain, p.Phase, p.Primary,
+				p.HomeHost(), homes[p.Domain])
 		}
 	}
 	for _, h := range a.Nodes() {
-		if _, err := (reader{ctx, a.Bed}).run(h, "test ! -e /run/before-reboot && dpkg-query -W news | grep -q '2$' && ! dpkg-query -W qemu-system-x86 | grep 9:99"); err != nil {
+		if _, err := (reader{ctx, a.Bed}).run(h,
+			"test ! -e /run/before-reboot && dpkg-query -W news | grep -q '2$' && "+
+				"! dpkg-query -W qemu-system-x86 | grep 9:99"); err != nil {
 			return err
 		}
 	}

@@ -34,15 +34,16 @@ func withWitness(ctx context.Context, out, pack, witness string) error {
 	if err := o.install(ctx, pack); err != nil {
 		return err
 	}
-	if _, err := o.WaitStatus(ctx, "h3", time.Minute, "h3 a witness that decides with two hosts", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
-		managers := 0
-		for _, n := range s.Nodes {
-			if n.Manager && n.Witness == (n.Name == "h3") {
-				managers++
+	if _, err := o.WaitStatus(ctx, "h3", time.Minute, "h3 a witness that decides with two hosts",
+		func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			managers := 0
+			for _, n := range s.Nodes {
+				if n.Manager && n.Witness == (n.Name == "h3") {
+					managers++
+				}
 			}
-		}
-		return managers == 3 && s.Warning == ""
-	}); err != nil {
+			return managers == 3 && s.Warning == ""
+		}); err != nil {
 		return err
 	}
 	if err := b.StartGuest(ctx, "h1", 128); err != nil {

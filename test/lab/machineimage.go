@@ -18,10 +18,14 @@ var slowclock string
 // GB. The disk is a copy of the root file system inside, and the QEMU in outside emulates the machine. The returned
 // bind mount makes the files visible to hosts.
 func PrepareKVM(ctx context.Context, outside, inside Paths, progress io.Writer) (Bind, error) {
-	recipe := machineRecipe + "gcc -shared -fPIC -O2 -Wall -Werror -o \"$out/slowclock.so\" -x c - <<'SOURCE'\n" + slowclock + "SOURCE\n"
-	t := tree{name: "machine", what: "a host with KVM, which boots once (a few minutes, 3 GB)", recipe: recipe, below: inside.Root, finish: func(ctx context.Context, dir, logs string) error {
-		return bootOnce(ctx, outside.Root, dir, logs)
-	}}
+	recipe := machineRecipe + "gcc -shared -fPIC -O2 -Wall -Werror -o \"$out/slowclock.so\" -x c - <<'SOURCE'\n" +
+		slowclock + "SOURCE\n"
+	t := tree{
+		name: "machine", what: "a host with KVM, which boots once (a few minutes, 3 GB)", recipe: recipe,
+		below: inside.Root, finish: func(ctx context.Context, dir, logs string) error {
+			return bootOnce(ctx, outside.Root, dir, logs)
+		},
+	}
 	dir, err := t.get(ctx, progress)
 	return Bind{From: dir, To: machineDir}, err
 }

@@ -15,12 +15,16 @@ func (s hostSpec) machineCommand(first bool) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
-	args := []string{"-name", s.Name, "-machine", "pc,usb=off", "-accel", "tcg,thread=multi,tb-size=512", "-cpu", "EPYC", "-m", fmt.Sprint(machineMemory),
+	args := []string{
+		"-name", s.Name, "-machine", "pc,usb=off", "-accel", "tcg,thread=multi,tb-size=512", "-cpu", "EPYC",
+		"-m", fmt.Sprint(machineMemory),
 		"-nodefaults", "-display", "none", "-monitor", "stdio",
 		"-chardev", "file,id=console,path=/var/log/lab/console.log,append=on", "-serial", "chardev:console",
 		"-kernel", machineDir + "/vmlinuz", "-initrd", machineDir + "/initrd",
 		"-append", "root=/dev/vda rw console=ttyS0 quiet mitigations=off tsc=reliable nowatchdog net.ifnames=0",
-		"-device", "virtio-rng-pci", "-fsdev", "local,id=lab,path=/,security_model=none,multidevs=remap", "-device", "virtio-9p-pci,fsdev=lab,mount_tag=lab"}
+		"-device", "virtio-rng-pci", "-fsdev", "local,id=lab,path=/,security_model=none,multidevs=remap",
+		"-device", "virtio-9p-pci,fsdev=lab,mount_tag=lab",
+	}
 	disk, format := machineDisk, "qcow2"
 	if first {
 		disk, format = machineDir+"/disk", "raw"
@@ -36,7 +40,8 @@ func (s hostSpec) machineCommand(first bool) (*exec.Cmd, error) {
 	}
 	args = append(args, "-drive", "file="+disk+",if=virtio,format="+format+",cache=unsafe")
 	for i, tap := range []string{"tap0", "tap1", controlDevice} {
-		args = append(args, "-netdev", fmt.Sprintf("tap,id=n%d,ifname=%s,script=no,downscript=no", i, tap), "-device", fmt.Sprintf("virtio-net-pci,netdev=n%d,romfile=", i))
+		args = append(args, "-netdev", fmt.Sprintf("tap,id=n%d,ifname=%s,script=no,downscript=no", i, tap),
+			"-device", fmt.Sprintf("virtio-net-pci,netdev=n%d,romfile=", i))
 	}
 	cmd := exec.Command("qemu-system-x86_64", args...)
 	cmd.Env = []string{"PATH=" + searchPath, "LD_PRELOAD=" + machineDir + "/slowclock.so", fmt.Sprint("LAB_SLOW=", Slow)}

@@ -10,8 +10,10 @@ import (
 )
 
 // enterMachine mounts the container's file system in the machine, and starts this program from it.
-const enterMachine = "mkdir -p " + machineShare + "; mountpoint -q " + machineShare + " || mount -t 9p -o trans=virtio,version=9p2000.L,msize=524288,cache=mmap lab " + machineShare + " && " +
-	"systemd-run -q --no-block --unit=lab -p KillMode=process -p StandardError=append:" + machineShare + "/var/log/lab/agent.log " +
+const enterMachine = "mkdir -p " + machineShare + "; mountpoint -q " + machineShare +
+	" || mount -t 9p -o trans=virtio,version=9p2000.L,msize=524288,cache=mmap lab " + machineShare + " && " +
+	"systemd-run -q --no-block --unit=lab -p KillMode=process -p StandardError=append:" + machineShare +
+	"/var/log/lab/agent.log " +
 	"bash -c 'exec -a " + machineInitName + " " + machineShare + kernelInitPath + "' && echo entered"
 
 // orderMachine repeats a command in the machine's shell until its output contains want.

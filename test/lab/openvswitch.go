@@ -35,6 +35,7 @@ func (o OpenVSwitch) Env(path, dir string) map[string]string {
 	return map[string]string{
 		"PATH":            in("usr/bin") + ":" + in("usr/sbin") + ":" + in("usr/lib/openvswitch-switch") + ":" + path,
 		"LD_LIBRARY_PATH": in("usr/lib/x86_64-linux-gnu"),
-		"OVS_RUNDIR":      dir, "OVS_LOGDIR": dir, "OVS_DBDIR": dir, "OVS_SYSCONFDIR": dir, "OVS_PKGDATADIR": in("usr/share/openvswitch"),
+		"OVS_RUNDIR":      dir, "OVS_LOGDIR": dir, "OVS_DBDIR": dir, "OVS_SYSCONFDIR": dir,
+		"OVS_PKGDATADIR": in("usr/share/openvswitch"),
 	}
 }

@@ -219,7 +219,9 @@ func (c *cluster) disturbBackup(ctx context.Context, g *guest, disturbance strin
 					return true
 				default:
 					entries, _ := os.ReadDir(dir)
-					return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), ".hamgr-partial-") })
+					return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+						return strings.HasPrefix(e.Name(), ".hamgr-partial-")
+					})
 				}
 			})
 		},

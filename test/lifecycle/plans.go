@@ -16,7 +16,8 @@ func (c *cluster) expectPlans(plans []core.GuestPlan) error {
 		for _, g := range c.guests {
 			switch {
 			case g.name != plan.Domain:
-			case plan.Stays != "" || plan.To != g.host || plan.Reboot != "" || (plan.NoReplica != "") != (c.pair && plan.Backup == ""):
+			case plan.Stays != "" || plan.To != g.host || plan.Reboot != "" ||
+				(plan.NoReplica != "") != (c.pair && plan.Backup == ""):
 				return fmt.Errorf("got the plan %+v, want a live move to %s", plan, g.host)
 			default:
 				g.nextBackup = plan.Backup

@@ -81,7 +81,8 @@ func configure(name string, network int, route bool, numbers ...int) error {
 			}
 		}
 		if route {
-			if err := netlink.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: net.ParseIP(fmt.Sprintf(format, network, 1))}); err != nil {
+			gateway := net.ParseIP(fmt.Sprintf(format, network, 1))
+			if err := netlink.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: gateway}); err != nil {
 				return err
 			}
 		}

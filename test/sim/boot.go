@@ -24,7 +24,10 @@ type disks struct {
 // newer ones are unreachable.
 func (g *vm) fromDisks(h *host, o core.Protection) {
 	d := &h.disks[g.id]
-	if why := g.lacks(&d.replica); why != "" && !(o.BootsSpare(h.name) && !slices.ContainsFunc(g.w.hosts, func(x *host) bool { return x.up && !x.disks[g.id].of.IsZero() && g.lacks(&x.disks[g.id].replica) == "" })) {
+	hasNewest := func(x *host) bool {
+		return x.up && !x.disks[g.id].of.IsZero() && g.lacks(&x.disks[g.id].replica) == ""
+	}
+	if why := g.lacks(&d.replica); why != "" && (!o.BootsSpare(h.name) || slices.ContainsFunc(g.w.hosts, hasNewest)) {
 		g.w.harmed("I1", "%s is started on %s from disks with %s", domains[g.id], h.name, why)
 	}
 	d.left, d.booted = false, o.Generation
@@ -54,7 +57,9 @@ func (a *agent) findSpare(i int, o *core.Protection) {
 	if o == nil || !o.BootsSpare(a.p.name) || o.Spare.Ran || d.of.IsZero() || a.backups[i] != nil || a.jobs[i] != nil {
 		return
 	}
-	a.backups[i] = &backup{a: a, vm: i, gen: o.Generation - 1, stream: &stream{closed: [2]bool{true, true}}, replica: d.replica, committed: d.of}
+	a.backups[i] = &backup{
+		a: a, vm: i, gen: o.Generation - 1, stream: &stream{closed: [2]bool{true, true}}, replica: d.replica, committed: d.of,
+	}
 	a.backups[i].takeOver(o)
 }
 

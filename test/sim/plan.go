@@ -14,7 +14,8 @@ func (w *World) predict(c core.Command) {
 	}
 	s := w.ledger.newest().s
 	planner := core.NewPlanner(s, core.View{
-		Alive: s.Hosts(), Dead: func(string) (bool, string) { return false, "" }, HostSilence: func(string) time.Duration { return 0 },
+		Alive: s.Hosts(), Dead: func(string) (bool, string) { return false, "" },
+		HostSilence: func(string) time.Duration { return 0 },
 	})
 	planner.CopiedInFull = map[string]bool{} // The simulated hosts keep no disks after a move.
 	for name := range s.Protections {
@@ -33,7 +34,8 @@ func (w *World) followsPlan() bool {
 	s := w.ledger.newest().s
 	for _, plan := range w.plans {
 		p := s.Protections[plan.Domain]
-		ended := p.Phase == core.Protected && !p.Moving && p.Destination == "" && !w.drains(p) || p.Phase == core.Solo && plan.NoReplica != ""
+		ended := p.Phase == core.Protected && !p.Moving && p.Destination == "" && !w.drains(p) ||
+			p.Phase == core.Solo && plan.NoReplica != ""
 		if !ended {
 			return false
 		}

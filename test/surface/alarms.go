@@ -20,7 +20,10 @@ func (l *list) alarms() {
 		if !ok || !types.Identical(c.Type(), kind) {
 			continue
 		}
-		e := core.Event{Index: 1, Time: time.Now(), Kind: core.Kind(constant.StringVal(c.Val())), Domain: "d", Node: "n", Target: "t", Generation: 1, Cause: "c", GuestEnded: true}
+		e := core.Event{
+			Index: 1, Time: time.Now(), Kind: core.Kind(constant.StringVal(c.Val())), Domain: "d", Node: "n",
+			Target: "t", Generation: 1, Cause: "c", GuestEnded: true,
+		}
 		for _, e.HostDown = range []bool{false, e.Kind == core.FailOver} {
 			if a, ok := alarm.From(e); ok {
 				l.alarm(e, a)

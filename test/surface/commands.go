@@ -39,7 +39,8 @@ func (l *list) commands() error {
 		return err
 	}
 	bin := filepath.Join(tmp, "bin") + "/"
-	if _, err := command(l.dir, "go", "build", tags, "-ldflags=-s -w", "-overlay", filepath.Join(tmp, "overlay.json"), "-o", bin, "./cmd/..."); err != nil {
+	if _, err := command(l.dir, "go", "build", tags, "-ldflags=-s -w", "-overlay", filepath.Join(tmp, "overlay.json"),
+		"-o", bin, "./cmd/..."); err != nil {
 		return err
 	}
 	built, err := os.ReadDir(bin)
@@ -96,7 +97,8 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 	ast.Inspect(f, func(n ast.Node) bool {
 		if call, ok := n.(*ast.CallExpr); ok {
 			if m, ok := call.Fun.(*ast.SelectorExpr); ok && (m.Sel.Name == "ExecuteContext" || m.Sel.Name == "ExecuteContextC") {
-				from, to, root := l.offset(call.Pos()), l.offset(call.End()), string(text[l.offset(m.X.Pos()):l.offset(m.X.End())])
+				from, to := l.offset(call.Pos()), l.offset(call.End())
+				root := string(text[l.offset(m.X.Pos()):l.offset(m.X.End())])
 				ctx := string(text[l.offset(call.Args[0].Pos()):l.offset(call.Args[0].End())])
 				instead := "inside.Commands(" + ctx + ", " + root + ")"
 				if m.Sel.Name == "ExecuteContextC" { // This variant also returns the command that was executed.

@@ -46,7 +46,8 @@ type function struct {
 
 // load reads hamgr's packages from their sources, and all others from the compiler's cache.
 func load(dir string) (*tree, error) {
-	all, err := packages(dir, "-deps", "./cmd/...", "./hamgr/...", "./internal/...", "./qmp/...", "./bufferqdisc/...", "./detector/...", "./storage/...")
+	all, err := packages(dir, "-deps", "./cmd/...", "./hamgr/...", "./internal/...", "./qmp/...", "./bufferqdisc/...",
+		"./detector/...", "./storage/...")
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +72,12 @@ func load(dir string) (*tree, error) {
 		if !p.ours() {
 			continue
 		}
-		s := &source{Info: types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{}}}
+		s := &source{
+			Info: types.Info{
+				Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{},
+				Uses: map[*ast.Ident]types.Object{},
+			},
+		}
 		for _, name := range p.GoFiles {
 			f, err := parser.ParseFile(t.fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution|parser.ParseComments)
 			if err != nil {

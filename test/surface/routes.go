@@ -50,7 +50,8 @@ func (l *list) route(s *source, pattern string, entry ast.Node) {
 			l.answers(pattern, s, s.TypeOf(n), n.Body)
 		case *ast.CallExpr:
 			f, ok := s.TypeOf(n.Fun).(*types.Signature)
-			if ok && f.Params().Len() == 2 && f.Params().At(0).Type().String() == "encoding/json.RawMessage" && types.IsInterface(f.Params().At(1).Type()) {
+			if ok && f.Params().Len() == 2 && f.Params().At(0).Type().String() == "encoding/json.RawMessage" &&
+				types.IsInterface(f.Params().At(1).Type()) {
 				l.written("request "+pattern, s, n.Args[1].(*ast.UnaryExpr).X)
 			}
 			if q := lastParameter(s, n, "onGuest"); q != nil && q.String() != "encoding/json.RawMessage" {
@@ -64,7 +65,8 @@ func (l *list) route(s *source, pattern string, entry ast.Node) {
 			if ok && h.Results().Len() > 0 && !types.IsInterface(h.Results().At(0).Type()) {
 				l.json("answer "+pattern, "", h.Results().At(0).Type())
 			}
-			if ok && h.Params().Len() == 2 && h.Params().At(0).Type().String() == "*net/http.Request" && h.Params().At(1).Type().String() != "encoding/json.RawMessage" {
+			if ok && h.Params().Len() == 2 && h.Params().At(0).Type().String() == "*net/http.Request" &&
+				h.Params().At(1).Type().String() != "encoding/json.RawMessage" {
 				l.json("request "+pattern, "", h.Params().At(1).Type())
 			}
 		}

@@ -30,10 +30,11 @@ func (b *Bed) Tell(ctx context.Context, host string, args ...string) (text strin
 		case try > 0 && strings.Contains(text, " is not protected"): // The first unprotect succeeded.
 			return text, nil
 		case try > 0 && strings.Contains(text, " is already protected"): // The first protect succeeded.
-			_, err = b.WaitStatus(ctx, host, 40*time.Second, args[1]+" protected", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
-				p, _ := s.Guest(args[1])
-				return p.Phase == core.Protected
-			})
+			_, err = b.WaitStatus(ctx, host, 40*time.Second, args[1]+" protected",
+				func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+					p, _ := s.Guest(args[1])
+					return p.Phase == core.Protected
+				})
 			return text, err
 		case exitStatus(err) != outcomeUnknown:
 			return text, err

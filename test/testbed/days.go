@@ -57,7 +57,9 @@ func (d *Days) Run(ctx context.Context) error {
 // rehearse probes a copy of the guest through its agent, and then over the network.
 func (d *Days) rehearse(ctx context.Context) error {
 	const rehearse = " --probe-timeout 10s && hamgr rehearse debian --timeout 2m && "
-	_, err := d.run(ctx, "h1", "hamgr protect debian --probe agent"+rehearse+"hamgr protect debian --probe http://"+lab.DebianIP+"/"+rehearse+"hamgr protect debian --probe ''")
+	_, err := d.run(ctx, "h1",
+		"hamgr protect debian --probe agent"+rehearse+"hamgr protect debian --probe http://"+lab.DebianIP+"/"+rehearse+
+			"hamgr protect debian --probe ''")
 	return err
 }
 
@@ -70,9 +72,10 @@ func (d *Days) run(ctx context.Context, host, command string) (string, error) {
 
 // backUp makes an incremental backup, or the first one in a directory. It runs on the host that has the replica.
 func (d *Days) backUp(ctx context.Context, dir string) (b archive.Backup, err error) {
-	s, err := d.WaitStatus(ctx, "h3", 10*time.Minute, "the Debian guest has a replica", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && (g.Phase == core.Protected || g.Spare.Complete)
-	})
+	s, err := d.WaitStatus(ctx, "h3", 10*time.Minute, "the Debian guest has a replica",
+		func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+			return g != nil && (g.Phase == core.Protected || g.Spare.Complete)
+		})
 	if err != nil {
 		return b, err
 	}
@@ -86,7 +89,8 @@ func (d *Days) backUp(ctx context.Context, dir string) (b archive.Backup, err er
 		err = json.Unmarshal([]byte(manifest), &b)
 	}
 	if b.Dir = path; err == nil {
-		_, err = d.WaitStatus(ctx, host, time.Minute, "the cluster knows of the thaw", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && !g.Frozen })
+		_, err = d.WaitStatus(ctx, host, time.Minute, "the cluster knows of the thaw",
+			func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && !g.Frozen })
 	}
 	return b, err
 }
@@ -117,9 +121,10 @@ func (d *Days) shutDown(ctx context.Context) (apiv1.ProtectionStatus, error) {
 	if _, err := d.InDebian(ctx, "(sleep 1; systemctl poweroff) >/dev/null 2>&1 &"); err != nil {
 		return apiv1.ProtectionStatus{}, err
 	}
-	s, err := d.WaitStatus(ctx, "h3", 5*time.Minute, "the Debian guest is off, and its replica has every write", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Phase == core.Off && g.Spare.Complete
-	})
+	s, err := d.WaitStatus(ctx, "h3", 5*time.Minute, "the Debian guest is off, and its replica has every write",
+		func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+			return g != nil && g.Phase == core.Off && g.Spare.Complete
+		})
 	if err != nil {
 		return apiv1.ProtectionStatus{}, err
 	}
@@ -142,12 +147,15 @@ func (d *Days) compareBackups(ctx context.Context) error {
 		return err
 	}
 	own := `$(virsh domblklist debian | awk '$1 == "vda" {print $2}')`
-	_, err = d.run(ctx, s.Protections[0].Primary, fmt.Sprintf("qemu-img check -q %[1]s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %[3]s", chain.Dir, full.Dir, own))
+	_, err = d.run(ctx, s.Protections[0].Primary,
+		fmt.Sprintf("qemu-img check -q %[1]s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %[3]s", chain.Dir, full.Dir, own))
 	if err != nil {
 		return err
 	}
 	d.Say("a backup program reads the same over NBD")
-	_, err = d.run(ctx, s.Protections[0].Spare.Node, "hamgr backup debian "+backups+"-nbd --nbd /run/debian.sock -- qemu-img compare 'nbd+unix:///vda?socket=/run/debian.sock' "+full.Dir+"/vda.qcow2")
+	_, err = d.run(ctx, s.Protections[0].Spare.Node,
+		"hamgr backup debian "+backups+
+			"-nbd --nbd /run/debian.sock -- qemu-img compare 'nbd+unix:///vda?socket=/run/debian.sock' "+full.Dir+"/vda.qcow2")
 	return err
 }
 
@@ -164,7 +172,8 @@ func (d *Days) start(ctx context.Context, off apiv1.ProtectionStatus) error {
 	if p.Stats != nil {
 		copied = fmt.Sprintf("; %d MiB of its disk were copied", p.Stats.DiskCopied>>20)
 	}
-	d.Say(fmt.Sprintf("protected again after %.0f s, without a command: %s -> %s%s", time.Since(began).Seconds(), p.Primary, p.Backup, copied))
+	d.Say(fmt.Sprintf("protected again after %.0f s, without a command: %s -> %s%s", time.Since(began).Seconds(),
+		p.Primary, p.Backup, copied))
 	return nil
 }
 

@@ -16,7 +16,8 @@ func (b *Bed) inGuest(ctx context.Context, host, guest string, args ...string) (
 	ctx, cancel := context.WithTimeout(ctx, inGuestMost)
 	defer cancel()
 	var begun struct{ Pid int }
-	if err := b.askAgent(ctx, host, guest, "guest-exec", map[string]any{"path": args[0], "arg": args[1:], "capture-output": true}, &begun); err != nil {
+	request := map[string]any{"path": args[0], "arg": args[1:], "capture-output": true}
+	if err := b.askAgent(ctx, host, guest, "guest-exec", request, &begun); err != nil {
 		return "", err
 	}
 	for {

@@ -23,7 +23,9 @@ type Release struct {
 }
 
 // ErrNoRelease means that the repository lacks the commit, for example because it is a shallow clone.
-var ErrNoRelease = errors.New("this clone does not have the commit of that release: git fetch --unshallow gets it. Until then, upgrades begin with this very source")
+var ErrNoRelease = errors.New(
+	"this clone does not have the commit of that release: git fetch --unshallow gets it. Until then, " +
+		"upgrades begin with this very source")
 
 // Released builds a release from its commit, and keeps it in the lab's cache.
 func Released(ctx context.Context, commit string) (r Release, err error) {

@@ -29,7 +29,8 @@ func FirewallOptions(o Options) Options {
 
 // firewallInstall creates a firewall guest with the given name.
 func firewallInstall(name string) string {
-	return "virt-install --osinfo debian13 --memory 1024 --vcpus 1 --import --disk /var/lib/libvirt/images/" + name + ".qcow2 --network bridge=br0 --network bridge=br1 --noautoconsole --name " + name
+	return "virt-install --osinfo debian13 --memory 1024 --vcpus 1 --import --disk /var/lib/libvirt/images/" + name +
+		".qcow2 --network bridge=br0 --network bridge=br1 --noautoconsole --name " + name
 }
 
 // StartFirewall creates fw1 on h1, and waits until it forwards packets. Its copy is defined on h2, but not started.
@@ -41,7 +42,11 @@ func (b *Bed) StartFirewall(ctx context.Context, say func(what string)) error {
 	const disk = "cp " + lab.DebianDisk + " /var/lib/libvirt/images/"
 	for _, on := range []struct{ host, script string }{
 		{"h1", disk + Firewall + ".qcow2 && " + firewallInstall(Firewall)},
-		{"h2", disk + FirewallCopy + ".qcow2 && " + firewallInstall(FirewallCopy) + " --print-xml > /tmp/copy.xml && virsh -q define /tmp/copy.xml"},
+		{
+			"h2",
+			disk + FirewallCopy + ".qcow2 && " + firewallInstall(FirewallCopy) +
+				" --print-xml > /tmp/copy.xml && virsh -q define /tmp/copy.xml",
+		},
 		{"client", "ip route add 10.79.0.0/24 via " + lab.DebianIP},
 		{lab.Server, "ip route add 10.78.0.0/24 via 10.79.0.202"},
 	} {

@@ -28,7 +28,9 @@ const (
 
 // ReplaceFirewall replaces fw1 with fw2 under load, and waits until fw1 is off. It calls meanwhile when new flows go to
 // fw2 and fw1 still has old ones.
-func (b *Bed) ReplaceFirewall(ctx context.Context, l traffic.Load, say, show func(string), meanwhile func() error) (r Replacement, err error) {
+func (b *Bed) ReplaceFirewall(
+	ctx context.Context, l traffic.Load, say, show func(string), meanwhile func() error,
+) (r Replacement, err error) {
 	talk, err := b.Talk(ctx, l)
 	if err != nil {
 		return r, err
@@ -36,7 +38,8 @@ func (b *Bed) ReplaceFirewall(ctx context.Context, l traffic.Load, say, show fun
 	say(fmt.Sprintf("%d clients talk through %s", l.Flows, Firewall))
 	create := []string{"scale", "create", FirewallGroup, Firewall, FirewallCopy, "--watch", scaleWatch}
 	if b.nat {
-		create = append(create, "--nat", "br0", "--own", Firewall+"="+outside[Firewall], "--own", FirewallCopy+"="+outside[FirewallCopy])
+		create = append(create, "--nat", "br0", "--own", Firewall+"="+outside[Firewall],
+			"--own", FirewallCopy+"="+outside[FirewallCopy])
 	}
 	say("hamgr " + strings.Join(create, " "))
 	if err := b.follow(ctx, control, show, create...); err != nil {

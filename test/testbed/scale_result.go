@@ -32,7 +32,9 @@ type FirewallMoment struct {
 // Verdict returns nil if no client was disturbed, and no packet reached the wrong firewall.
 func (r Replacement) Verdict() error {
 	if r.Clients.Lost() > 0 || r.Wrong > 0 {
-		return fmt.Errorf("%d connections broken, %d not made, %d datagrams without an answer, %d packets at a firewall that did not know their flow: %s",
+		return fmt.Errorf(
+			"%d connections broken, %d not made, %d datagrams without an answer, "+
+				"%d packets at a firewall that did not know their flow: %s",
 			r.Clients.Broken, r.Clients.NotMade, r.Clients.Unanswered, r.Wrong, r.Clients.Why)
 	}
 	return nil

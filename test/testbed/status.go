@@ -36,7 +36,9 @@ func (b *Bed) json(ctx context.Context, out any, host string, args ...string) er
 }
 
 // WaitStatus polls a host until ok likes what it sees; ok gets g1, or nil.
-func (b *Bed) WaitStatus(ctx context.Context, host string, limit time.Duration, what string, ok func(apiv1.Status, *apiv1.ProtectionStatus) bool) (apiv1.Status, error) {
+func (b *Bed) WaitStatus(
+	ctx context.Context, host string, limit time.Duration, what string, ok func(apiv1.Status, *apiv1.ProtectionStatus) bool,
+) (apiv1.Status, error) {
 	return b.AwaitStatus(ctx, host, limit, what, func(s apiv1.Status) bool {
 		if len(s.Protections) == 0 {
 			return ok(s, nil)
@@ -50,14 +52,15 @@ func (b *Bed) WaitCluster(ctx context.Context) error { return b.WaitNodes(ctx, l
 
 // WaitNodes waits until so many nodes are alive and a leader is known.
 func (b *Bed) WaitNodes(ctx context.Context, want int) error {
-	_, err := b.WaitStatus(ctx, "h1", 5*time.Minute, fmt.Sprint(want, " nodes alive"), func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
-		n := 0
-		for _, x := range s.Nodes {
-			if x.State == "alive" {
-				n++
+	_, err := b.WaitStatus(ctx, "h1", 5*time.Minute, fmt.Sprint(want, " nodes alive"),
+		func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			n := 0
+			for _, x := range s.Nodes {
+				if x.State == "alive" {
+					n++
+				}
 			}
-		}
-		return s.Leader != "" && n == want
-	})
+			return s.Leader != "" && n == want
+		})
 	return err
 }

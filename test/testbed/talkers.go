@@ -28,7 +28,8 @@ func (b *Bed) Talk(ctx context.Context, l traffic.Load) (*Talkers, error) {
 	const program = "/opt/hamgr/bin/talk"
 	address := lab.ServerIP + ":7000"
 	t := &Talkers{ended: make(chan struct{}), server: b.Host(lab.Server).Command(ctx, program, "-serve", address)}
-	t.client = b.Host("client").Command(ctx, program, "-to", address, "-flows", fmt.Sprint(l.Flows), "-life", l.Life.String(), "-again", l.Again.String(), "-seed", fmt.Sprint(l.Seed))
+	t.client = b.Host("client").Command(ctx, program, "-to", address, "-flows", fmt.Sprint(l.Flows),
+		"-life", l.Life.String(), "-again", l.Again.String(), "-seed", fmt.Sprint(l.Seed))
 	t.client.Stderr = &t.errs
 	out, err := t.client.StdoutPipe()
 	if err != nil {

@@ -70,7 +70,8 @@ func (b *Bed) End(ctx context.Context, tell string, guests []Ordered) error {
 	}
 	for _, host := range b.hosts {
 		for _, g := range guests {
-			script := "virsh -q destroy " + g.Name + "; virsh -q undefine " + g.Name + "; rm -rf /var/lib/hamgr/disks/" + g.Name + ".*; true"
+			script := "virsh -q destroy " + g.Name + "; virsh -q undefine " + g.Name +
+				"; rm -rf /var/lib/hamgr/disks/" + g.Name + ".*; true"
 			if text, err := b.Run(ctx, host, script); err != nil {
 				return fmt.Errorf("%s: %w: %s", host, err, text)
 			}
@@ -83,7 +84,8 @@ func (b *Bed) End(ctx context.Context, tell string, guests []Ordered) error {
 func (b *Bed) Orders(ctx context.Context, host string) (list []string, err error) {
 	s, err := b.Status(ctx, host)
 	for _, p := range s.Protections {
-		list = append(list, fmt.Sprintln(p.Domain, p.UUID, p.Mode, p.Input, p.Epoch, p.MaxPause, p.Memory, p.Disks, p.Shared, p.CopyShared, p.OnLoss, p.AntiAffinity, p.Probe,
+		list = append(list, fmt.Sprintln(p.Domain, p.UUID, p.Mode, p.Input, p.Epoch, p.MaxPause, p.Memory, p.Disks,
+			p.Shared, p.CopyShared, p.OnLoss, p.AntiAffinity, p.Probe,
 			p.Pinned != "")) // The two hosts of a pinned pair swap their roles.
 	}
 	return list, err

@@ -20,8 +20,11 @@ func (s *scenario) defineGuest(ctx context.Context) error {
 	if s.updateFrom != "" { // An update of ovmf replaces a file that the guest uses.
 		firmware = "firmware=efi,firmware.feature0.name=secure-boot,firmware.feature0.enabled=no,"
 	}
-	_, err := s.run(ctx, s.at, fmt.Sprintf("virt-install --name g1 --osinfo debian11 --memory %d --vcpus 1 --disk size=0.25 --network bridge=br0,mac=%s "+
-		"--boot '%[5]skernel=%[3]s/vmlinuz,initrd=%[3]s/initrd,kernel_args=\"%s\"' --memballoon virtio,stats.period=10 --import --noautoconsole --noreboot", g.MemoryMiB, g.MAC, shared, cmdline, firmware))
+	_, err := s.run(ctx, s.at, fmt.Sprintf(
+		"virt-install --name g1 --osinfo debian11 --memory %d --vcpus 1 --disk size=0.25 --network bridge=br0,mac=%s "+
+			"--boot '%[5]skernel=%[3]s/vmlinuz,initrd=%[3]s/initrd,kernel_args=\"%s\"' --memballoon "+
+			"virtio,stats.period=10 --import --noautoconsole --noreboot",
+		g.MemoryMiB, g.MAC, shared, cmdline, firmware))
 	return err
 }
 

@@ -50,15 +50,19 @@ func (s *scenario) installWithAnsible(ctx context.Context) error {
 	if err := os.WriteFile(filepath.Join(s.Out, "guest", "hosts.yml"), fmt.Appendf(nil, inventory, hasESP), 0o644); err != nil {
 		return err
 	}
-	if _, err := s.Run(ctx, "client", "ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 && cp /root/.ssh/id_ed25519.pub "+shared); err != nil {
+	if _, err := s.Run(ctx, "client",
+		"ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 && cp /root/.ssh/id_ed25519.pub "+shared); err != nil {
 		return err
 	}
 	for _, h := range s.Nodes() {
-		if _, err := s.Run(ctx, h, "install -D "+shared+"/id_ed25519.pub /root/.ssh/authorized_keys && systemctl start ssh"); err != nil {
+		if _, err := s.Run(ctx, h,
+			"install -D "+shared+"/id_ed25519.pub /root/.ssh/authorized_keys && systemctl start ssh"); err != nil {
 			return err
 		}
 	}
-	for _, command := range []string{"ansible-galaxy collection install --offline ./ansible", "ansible-playbook -i hosts.yml hamgr.hamgr.site"} {
+	for _, command := range []string{
+		"ansible-galaxy collection install --offline ./ansible", "ansible-playbook -i hosts.yml hamgr.hamgr.site",
+	} {
 		if _, err := s.ansible(ctx, command); err != nil {
 			return err
 		}
@@ -82,7 +86,8 @@ func (s *scenario) installByHand(ctx context.Context) error {
 			}
 			_, command, _ = strings.Cut(strings.TrimSpace(invitation), "\n")
 		}
-		if _, err := s.run(ctx, h, "dpkg --force-unsafe-io -i "+shared+"/hamgr.deb && "+strings.TrimSpace(command)+" && systemctl enable --now hamgr"); err != nil {
+		if _, err := s.run(ctx, h, "dpkg --force-unsafe-io -i "+shared+"/hamgr.deb && "+strings.TrimSpace(command)+
+			" && systemctl enable --now hamgr"); err != nil {
 			return err
 		}
 		if h == "h1" {

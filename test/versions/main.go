@@ -48,7 +48,8 @@ func main() {
 	var s sources
 	flag.StringVar(&s.pack, "package", "", "hamgr's .deb")
 	flag.StringVar(&s.collection, "collection", "ansible", "directory of the Ansible collection")
-	only := flag.String("only", "", "regular expression for the names of targets: 12, 13, 13-backports, testing, qemu-update, 12-kvm, 13-kvm")
+	only := flag.String("only", "",
+		"regular expression for the names of targets: 12, 13, 13-backports, testing, qemu-update, 12-kvm, 13-kvm")
 	out := flag.String("out", "out/versions", "directory for the table and the logs")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -85,7 +86,8 @@ func run(ctx context.Context, s sources, only, out string) error {
 	}
 	text := table(rows, time.Now())
 	fmt.Print("\n", text)
-	return errors.Join(append(failures, os.MkdirAll(out, 0o755), os.WriteFile(filepath.Join(out, "table.md"), []byte(text), 0o644))...)
+	return errors.Join(append(failures, os.MkdirAll(out, 0o755),
+		os.WriteFile(filepath.Join(out, "table.md"), []byte(text), 0o644))...)
 }
 
 func choose(only string) (chosen []target, err error) {

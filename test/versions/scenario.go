@@ -34,7 +34,9 @@ func test(ctx context.Context, t target, from sources, out string) ([]row, error
 	s := &scenario{target: t, began: time.Now(), at: "h1"}
 	s.say("three hosts of " + t.title + ", kind " + string(t.kind))
 	var err error
-	if s.Bed, err = testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: t.kind, Distribution: &t.Distribution, Empty: true, Out: out, Progress: os.Stdout}); err != nil {
+	if s.Bed, err = testbed.Up(ctx, testbed.Options{
+		Hosts: 3, Kind: t.kind, Distribution: &t.Distribution, Empty: true, Out: out, Progress: os.Stdout,
+	}); err != nil {
 		return nil, err
 	}
 	defer s.Down()
@@ -50,7 +52,9 @@ func test(ctx context.Context, t target, from sources, out string) ([]row, error
 	case t.kind == lab.KVM:
 		steps = []func(context.Context) error{s.installByHand, s.awaitManagers, s.defineGuest, s.tune, s.kvmMode}
 	case t.updateFrom != "":
-		steps = []func(context.Context) error{s.installWithAnsible, s.awaitManagers, s.offerUpdates, s.defineGuest, s.tune, s.rollingUpdate}
+		steps = []func(context.Context) error{
+			s.installWithAnsible, s.awaitManagers, s.offerUpdates, s.defineGuest, s.tune, s.rollingUpdate,
+		}
 	case t.Backports == lab.Downloaded:
 		steps = append(steps, s.upgrade)
 	}
@@ -80,15 +84,16 @@ func (s *scenario) run(ctx context.Context, host, command string) (string, error
 
 // awaitManagers waits until the cluster survives the loss of any host.
 func (s *scenario) awaitManagers(ctx context.Context) error {
-	_, err := s.WaitStatus(ctx, "h1", 3*time.Minute, "three managers are alive", func(st apiv1.Status, _ *apiv1.ProtectionStatus) bool {
-		alive := 0
-		for _, n := range st.Nodes {
-			if n.Manager && n.State == "alive" {
-				alive++
+	_, err := s.WaitStatus(ctx, "h1", 3*time.Minute, "three managers are alive",
+		func(st apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			alive := 0
+			for _, n := range st.Nodes {
+				if n.Manager && n.State == "alive" {
+					alive++
+				}
 			}
-		}
-		return alive == 3
-	})
+			return alive == 3
+		})
 	return err
 }
 

@@ -15,7 +15,9 @@ type row struct {
 
 func table(rows []row, day time.Time) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Tested on %s with `make test-versions`:\n\n| hosts | QEMU | libvirt | ansible-core | modes |\n|---|---|---|---|---|\n", day.Format(time.DateOnly))
+	fmt.Fprintf(&b,
+		"Tested on %s with `make test-versions`:\n\n| hosts | QEMU | libvirt | ansible-core | modes |\n"+
+			"|---|---|---|---|---|\n", day.Format(time.DateOnly))
 	for _, r := range rows {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.hosts, r.qemu, r.libvirt, r.ansible, strings.Join(r.modes, ", "))
 	}
@@ -32,7 +34,9 @@ func (s *scenario) version(ctx context.Context, pack string) (string, error) {
 // row describes the hosts as they are now.
 func (s *scenario) row(ctx context.Context) (r row, err error) {
 	r.hosts = s.title
-	for pack, version := range map[string]*string{"qemu-system-x86": &r.qemu, "libvirt0": &r.libvirt, "ansible-core": &r.ansible} {
+	for pack, version := range map[string]*string{
+		"qemu-system-x86": &r.qemu, "libvirt0": &r.libvirt, "ansible-core": &r.ansible,
+	} {
 		if *version, err = s.version(ctx, pack); err != nil {
 			return r, err
 		}

@@ -14,14 +14,16 @@ func (s *scenario) upgrade(ctx context.Context) error {
 	if err := s.protected(ctx, core.ModeRestart, s.upgradeEach("qemu-system-x86"), s.powerOff); err != nil {
 		return err
 	}
-	if err := s.protected(ctx, core.Buffer, s.upgradeEach("libvirt-daemon-system libvirt-clients"), s.newReplica, s.powerOff); err != nil {
+	if err := s.protected(ctx, core.Buffer, s.upgradeEach("libvirt-daemon-system libvirt-clients"), s.newReplica,
+		s.powerOff); err != nil {
 		return err
 	}
 	r, err := s.row(ctx)
 	if err != nil {
 		return err
 	}
-	r.hosts, r.ansible, r.modes = r.hosts+", upgraded to its backports under a protected guest", "-", []string{"`restart`", "`buffer`"}
+	r.hosts += ", upgraded to its backports under a protected guest"
+	r.ansible, r.modes = "-", []string{"`restart`", "`buffer`"}
 	s.passed = append(s.passed, r)
 	return nil
 }
@@ -30,7 +32,9 @@ func (s *scenario) upgrade(ctx context.Context) error {
 func (s *scenario) upgradeEach(packages string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for _, h := range s.Nodes() {
-			if _, err := s.run(ctx, h, "DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-download --no-install-recommends -t "+s.Suite+"-backports "+packages); err != nil {
+			if _, err := s.run(ctx, h,
+				"DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-download --no-install-recommends -t "+s.Suite+
+					"-backports "+packages); err != nil {
 				return err
 			}
 			if _, err := s.awaitProtected(ctx, h, 0); err != nil {

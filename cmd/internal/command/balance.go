@@ -92,7 +92,8 @@ func (a *App) planBalance(
 	ctx context.Context, s apiv1.Status, names []string, o balanceOptions,
 ) ([]core.PlannedMove, []core.GuestPlan, error) {
 	if s.Stale != nil {
-		return nil, nil, apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader", "%s", s.Stale.Reason)
+		return nil, nil, apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader",
+			"%s", s.Stale.Reason)
 	}
 	for _, name := range names {
 		if _, err := s.Guest(name); err != nil {
@@ -110,7 +111,9 @@ func (a *App) planBalance(
 	}
 	moves := []core.PlannedMove{}
 	for _, p := range plans {
-		moves = append(moves, core.PlannedMove{Domain: p.Domain, From: p.From, To: p.To, Reboots: p.Reboot != "", Obstacle: p.Stays})
+		moves = append(moves, core.PlannedMove{
+			Domain: p.Domain, From: p.From, To: p.To, Reboots: p.Reboot != "", Obstacle: p.Stays,
+		})
 	}
 	return moves, plans, nil
 }
@@ -203,7 +206,8 @@ func (a *App) moveToPreferred(ctx context.Context, move core.PlannedMove, o bala
 
 // awaitProtected waits until a guest is off, or has a replica and is not moving.
 func (a *App) awaitProtected(ctx context.Context, guest string) error {
-	_, err := a.watchGuest(guest).until(ctx, func(apiv1.Guest) error { return context.Cause(ctx) }, func(p apiv1.Guest) (bool, error) {
+	cause := func(apiv1.Guest) error { return context.Cause(ctx) }
+	_, err := a.watchGuest(guest).until(ctx, cause, func(p apiv1.Guest) (bool, error) {
 		if p.Phase == core.Lost {
 			return true, apiv1.Failure(apiv1.CodeFailed, "see hamgr events", "%s was lost: %s", guest, p.Reason)
 		}

@@ -29,9 +29,10 @@ func (o *allowance) addFlags(a *App, c *cobra.Command) {
 	f.BoolVar(&o.only, "only-allowed", false,
 		"accept only the harm that the --allow flags name, whatever the plan announces")
 	for _, name := range []string{"allow-reboot", "allow-no-replica"} {
-		_ = c.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-			return a.completeOneProtected(cmd, nil, prefix)
-		}) // It fails only for an unknown flag.
+		_ = c.RegisterFlagCompletionFunc(name,
+			func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+				return a.completeOneProtected(cmd, nil, prefix)
+			}) // It fails only for an unknown flag.
 	}
 }
 

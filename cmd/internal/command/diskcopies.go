@@ -157,7 +157,8 @@ func (a *App) waitForSwitch(ctx context.Context, p core.Protection, host string)
 	defer cancel()
 	explain := "run " + a.name() + " explain " + shell.Arg(p.Domain)
 	return a.awaitGuest(ctx, p, func(p core.Protection) error {
-		return apiv1.Failure(apiv1.CodeFailed, explain, "%s does not run on %s yet; the switch continues in the background", p.Domain, host)
+		return apiv1.Failure(apiv1.CodeFailed, explain,
+			"%s does not run on %s yet; the switch continues in the background", p.Domain, host)
 	}, func(now apiv1.ProtectionStatus) (bool, error) {
 		switch {
 		case now.Generation != p.Generation && now.Primary == host && (now.Phase == core.Off || now.Phase == core.Lost):

@@ -125,7 +125,8 @@ func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Pro
 			narrate(p.Domain + ": " + cmp.Or(p.Seeding(), fmt.Sprintf("copying %s from %s to %s", p.Mode.Copies(), from, to)))
 		case to != "" && p.Primary != to && p.Backup != to:
 			return true, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
-				p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], a.whyNotMoved(ctx, p.Protection, cmp.Or(seedFailure, to+" rejected it"))))
+				p.Domain, p.Phase, p.Primary,
+				cmp.Or(p.Refused[to], a.whyNotMoved(ctx, p.Protection, cmp.Or(seedFailure, to+" rejected it"))))
 		case p.Primary == from && !p.Moving:
 			return true, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s stays on %s: %s", p.Domain, from,
 				a.whyNotMoved(ctx, p.Protection, "the handover failed; use hamgr failover --now to fail over without a handover"))

@@ -66,7 +66,8 @@ func describePlan(p core.GuestPlan) string {
 		if p.CopyBytes > 0 {
 			text += fmt.Sprintf("hamgr copies %d MiB, and ", p.CopyBytes>>20)
 		}
-		text += fmt.Sprintf("it runs without a replica for %s %s", bound, apiv1.Roughly(time.Duration(p.ExposedSeconds)*time.Second))
+		text += fmt.Sprintf("it runs without a replica for %s %s", bound,
+			apiv1.Roughly(time.Duration(p.ExposedSeconds)*time.Second))
 	}
 
 	return text

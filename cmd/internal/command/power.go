@@ -138,7 +138,8 @@ func (a *App) requestPower(ctx context.Context, guest string, o powerOptions) (p
 			return true, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest),
 				"the %s of %s was replaced by a later request to %s it", o.action, guest, p.Power.Action())
 		case p.Power.Abandoned != "":
-			return true, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest), "the %s of %s was abandoned: %s", o.action, guest, p.Power.Abandoned)
+			return true, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest),
+				"the %s of %s was abandoned: %s", o.action, guest, p.Power.Abandoned)
 		}
 		return p.Power.Done, nil // A guest that was stopped may have been started again since.
 	})

@@ -17,7 +17,8 @@ import (
 func TestEventRelay(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/events"] = []any{
-		[]apiv1.HostEventResult{{Hostname: "h2", Done: apiv1.EventDrained}}, apiv1.Failure(apiv1.CodeBadRequest, "", "event 1 of 1: type is missing"),
+		[]apiv1.HostEventResult{{Hostname: "h2", Done: apiv1.EventDrained}},
+		apiv1.Failure(apiv1.CodeBadRequest, "", "event 1 of 1: type is missing"),
 	}
 	n.Want(t, 2, "", "anybody on the network of 192.0.2.1:1 could report hosts", "event", "relay", "--listen", "192.0.2.1:1")
 	ctx, stop := context.WithCancel(t.Context())
@@ -37,7 +38,8 @@ func TestEventRelay(t *testing.T) {
 		body, origin, want string
 		status             int
 	}{
-		{list, "", `"done":"drained"`, 200}, {"[{}]", "", "type is missing", 400}, {"down!", "", "not JSON", 400}, {list, "http://elsewhere.example", "cross-origin", 403},
+		{list, "", `"done":"drained"`, 200}, {"[{}]", "", "type is missing", 400}, {"down!", "", "not JSON", 400},
+		{list, "http://elsewhere.example", "cross-origin", 403},
 	} {
 		q, err := http.NewRequestWithContext(t.Context(), http.MethodPut, inspector.URL+"/events", strings.NewReader(c.body))
 		if err != nil {
@@ -58,7 +60,8 @@ func TestEventRelay(t *testing.T) {
 	}
 
 	stop()
-	if code := check.Receive(t, ended, "the end of the command"); code != 0 || n.Count("POST /v1/events "+list) != 1 || !strings.Contains(said.String(), "h2 is drained\n") || !strings.Contains(said.String(), "type is missing\n") {
+	if code := check.Receive(t, ended, "the end of the command"); code != 0 || n.Count("POST /v1/events "+list) != 1 ||
+		!strings.Contains(said.String(), "h2 is drained\n") || !strings.Contains(said.String(), "type is missing\n") {
 		t.Errorf("got exit code %d, %q and the requests %q, want one forwarded list and both results logged",
 			code, said.String(), n.Asked)
 	}

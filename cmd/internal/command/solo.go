@@ -95,7 +95,8 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 	ctx, cancel := context.WithTimeout(ctx, soloTimeout)
 	defer cancel()
 	return a.awaitGuest(ctx, p, func(core.Protection) error {
-		return apiv1.Failure(apiv1.CodeFailed, seeExplain(p.Domain), "%s still has a replica, or its host is not responding", p.Domain)
+		return apiv1.Failure(apiv1.CodeFailed, seeExplain(p.Domain),
+			"%s still has a replica, or its host is not responding", p.Domain)
 	}, func(p apiv1.ProtectionStatus) (bool, error) {
 		return p.Phase == core.Solo && p.Stats != nil && !p.Stats.Session || p.Phase == core.Off, nil
 	})

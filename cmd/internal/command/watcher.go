@@ -131,10 +131,11 @@ func (a *App) awaitGuest(
 	if finished, err := done(apiv1.ProtectionStatus{Protection: p}); finished || err != nil {
 		return p, err
 	}
-	_, err := a.watchGuest(p.Domain).until(ctx, func(apiv1.Guest) error { return unfinished(p) }, func(g apiv1.Guest) (bool, error) {
-		p = g.Protection
-		return done(g.ProtectionStatus)
-	})
+	_, err := a.watchGuest(p.Domain).until(ctx, func(apiv1.Guest) error { return unfinished(p) },
+		func(g apiv1.Guest) (bool, error) {
+			p = g.Protection
+			return done(g.ProtectionStatus)
+		})
 	return p, err
 }
 

@@ -18,10 +18,18 @@ func site() (s apiv1.Status) {
 	}
 	for _, o := range []core.Order{
 		{Domain: "db1", Mode: core.Buffer, Input: true, Epoch: core.DefaultEpoch, MaxPause: 50},
-		{Domain: "web1", Mode: core.Checkpoint, Epoch: 200 * time.Millisecond, Pinned: "h2", OnLoss: core.OnLossRestart, CopyShared: true, AntiAffinity: "web", Prefer: "h1",
-			After: []string{"db1"}, AfterLimit: time.Minute, Probe: core.Probe{URL: "agent", Interval: time.Second, Timeout: 3 * time.Second, Failures: 5, RestartAfter: time.Hour, Restarts: 1}},
+		{
+			Domain: "web1", Mode: core.Checkpoint, Epoch: 200 * time.Millisecond, Pinned: "h2",
+			OnLoss: core.OnLossRestart, CopyShared: true, AntiAffinity: "web", Prefer: "h1",
+			After: []string{"db1"}, AfterLimit: time.Minute,
+			Probe: core.Probe{
+				URL: "agent", Interval: time.Second, Timeout: 3 * time.Second, Failures: 5, RestartAfter: time.Hour, Restarts: 1,
+			},
+		},
 	} {
-		s.Protections = append(s.Protections, apiv1.ProtectionStatus{Protection: core.Protection{Order: o, Owner: core.Owner{Primary: "h1"}}})
+		s.Protections = append(s.Protections, apiv1.ProtectionStatus{
+			Protection: core.Protection{Order: o, Owner: core.Owner{Primary: "h1"}},
+		})
 	}
 	return s
 }

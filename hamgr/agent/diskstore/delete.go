@@ -88,7 +88,8 @@ func (s Store) Release(c Copy, d Deletion, dispose func() error) error {
 	defer d.Lock.Unlock()
 	state := d.State()
 	now := s.inspect(Guest{Name: c.Domain, UUID: c.UUID}, c.DirGeneration, state)
-	if !mayDelete(now, state) || now.Role != c.Role || now.Info.State != c.Info.State || !slices.Equal(now.Info.Files, c.Info.Files) {
+	if !mayDelete(now, state) || now.Role != c.Role || now.Info.State != c.Info.State ||
+		!slices.Equal(now.Info.Files, c.Info.Files) {
 		return ErrNeeded
 	}
 	return dispose()

@@ -54,6 +54,7 @@ func checkTPMLocation(c *checker) {
 func checkFirmware(c *checker) {
 	os := valueOrZero(c.d.OS)
 	loader := valueOrZero(os.Loader)
-	c.refuse(os.NVRam == nil && loader.Type == "pflash" && loader.Readonly != "yes" && loader.Stateless != "yes", finding.Firmware,
+	c.refuse(os.NVRam == nil && loader.Type == "pflash" && loader.Readonly != "yes" && loader.Stateless != "yes",
+		finding.Firmware,
 		"its UEFI firmware writes to its own image, which hamgr cannot replicate", "use <loader readonly='yes'> with <nvram>")
 }

@@ -168,7 +168,8 @@ func CheckCards(d *libvirtxml.Domain, classOf func(address string) string) findi
 	var c checker
 	for _, address := range PCIDevices(d) {
 		c.refuse(strings.HasPrefix(classOf(address), "0x02"), finding.Interface,
-			fmt.Sprintf("host device %s is a network card, whose packets hamgr cannot buffer", address), "attach the guest to a bridge")
+			fmt.Sprintf("host device %s is a network card, whose packets hamgr cannot buffer", address),
+			"attach the guest to a bridge")
 	}
 	return c.found
 }

@@ -37,7 +37,8 @@ func BlockedPort(ctx context.Context, nics []NIC) (string, error) {
 			return "", fmt.Errorf("read the state of port %s: %w", n.Tap, err)
 		}
 		if state != "" && state != "forwarding" {
-			return fmt.Sprintf("the spanning tree of %s blocks port %s (%s)", cmp.Or(n.Bridge, BridgeOf(n.Tap)), n.Tap, state), nil
+			return fmt.Sprintf("the spanning tree of %s blocks port %s (%s)", cmp.Or(n.Bridge, BridgeOf(n.Tap)),
+				n.Tap, state), nil
 		}
 	}
 	return "", nil

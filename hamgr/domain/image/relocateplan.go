@@ -30,7 +30,9 @@ func Origins(h *virt.Host, i virt.Info) map[string]core.Origin {
 }
 
 // PlanRelocation is PlanMove for all disks and their original formats.
-func PlanRelocation(ctx context.Context, h *virt.Host, name, dir string, origins map[string]core.Origin) ([]apiv1.MovedDisk, error) {
+func PlanRelocation(
+	ctx context.Context, h *virt.Host, name, dir string, origins map[string]core.Origin,
+) ([]apiv1.MovedDisk, error) {
 	return PlanMove(ctx, h, name, apiv1.DiskMoveRequest{Dir: dir}, origins)
 }
 

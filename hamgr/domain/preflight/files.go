@@ -117,8 +117,9 @@ func CheckOwnFiles(ctx context.Context, i virt.Info) finding.List {
 	warnings, _ := virt.Bounded(ctx, "look for the files of "+i.Name, func() (warnings finding.List, _ error) {
 		for _, f := range requiredFiles(i.Domain, false) {
 			if filepath.IsAbs(f.Path) && !f.Optional && !f.Template && isMissing(f.Path) {
-				warnings = append(warnings, finding.Warn(finding.FileMissing, "%s, which the guest uses, no longer exists", f.Path).
-					Advise("%s", detachAdvice(i.Domain, f.Path)))
+				warnings = append(warnings,
+					finding.Warn(finding.FileMissing, "%s, which the guest uses, no longer exists", f.Path).
+						Advise("%s", detachAdvice(i.Domain, f.Path)))
 			}
 		}
 		return warnings, nil

@@ -84,7 +84,8 @@ func (s *site) watch(begin time.Time, length time.Duration) (list []Moment, err 
 		}
 		before := all[max(0, len(all)-int(time.Second/every))]
 		all = append(all, now)
-		m := Moment{At: at, Detoured: float64(now.detoured-before.detoured) / max(float64(now.direct+now.detoured-before.direct-before.detoured), 1)}
+		packets := float64(now.direct + now.detoured - before.direct - before.detoured)
+		m := Moment{At: at, Detoured: float64(now.detoured-before.detoured) / max(packets, 1)}
 		for n, i := range s.instances {
 			m.Flows[n], _ = i.load()
 		}

@@ -44,7 +44,9 @@ type host struct {
 
 // Init must be called early in a program that uses NewPair. If the process was started as a host, Init runs that host.
 func Init() {
-	serve, ok := map[string]func() error{fmt.Sprint(masters): serveMasters, fmt.Sprint(backups): serveBackups}[os.Getenv(variable)]
+	serve, ok := map[string]func() error{
+		fmt.Sprint(masters): serveMasters, fmt.Sprint(backups): serveBackups,
+	}[os.Getenv(variable)]
 	if !ok {
 		return
 	}

@@ -48,7 +48,8 @@ func (s *site) build() (err error) {
 	for n := range s.instances {
 		host, uplink := fmt.Sprint("host", n), fmt.Sprint("uplink", n)
 		i := &instance{number: byte(n), tap: fmt.Sprint("tap", n), flows: map[uint32]bool{}}
-		if err := errors.Join(makeBridge(host), netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named(uplink), PeerName: fmt.Sprint("port", n)})); err != nil {
+		veth := &netlink.Veth{LinkAttrs: bridge.Named(uplink), PeerName: fmt.Sprint("port", n)}
+		if err := errors.Join(makeBridge(host), netlink.LinkAdd(veth)); err != nil {
 			return err
 		}
 		if i.card, err = openTap(i.tap, host); err != nil {

@@ -53,7 +53,8 @@ func teams(_ *Receiver, body []byte) ([]map[string]any, error) {
 		return nil, errors.Join(err, errors.New("it is no message with a card"))
 	}
 	card := v.Attachments[0]
-	if card.ContentType != "application/vnd.microsoft.card.adaptive" || card.Content["type"] != "AdaptiveCard" || text(card.Content["version"]) > "1.4" {
+	if card.ContentType != "application/vnd.microsoft.card.adaptive" || card.Content["type"] != "AdaptiveCard" ||
+		text(card.Content["version"]) > "1.4" {
 		err = errors.New("it is no Adaptive Card")
 	}
 	return []map[string]any{card.Content}, err
@@ -122,7 +123,8 @@ func masakari(r *Receiver, body []byte) ([]map[string]any, error) {
 	n := v.Notification
 	payload, _ := n["payload"].(map[string]any)
 	_, wrongTime := time.Parse("2006-01-02T15:04:05", text(n["generated_time"]))
-	err = errors.Join(only(n, "type", "hostname", "generated_time", "payload"), only(payload, "event", "host_status", "cluster_status"), wrongTime)
+	err = errors.Join(only(n, "type", "hostname", "generated_time", "payload"),
+		only(payload, "event", "host_status", "cluster_status"), wrongTime)
 	for _, c := range []struct {
 		value   any
 		allowed []string

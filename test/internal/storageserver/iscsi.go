@@ -43,6 +43,8 @@ tgtadm --lld iscsi --mode logicalunit --op new --tid 1 --lun %[2]d --backing-sto
 		Protocol: "iscsi",
 		Name:     fmt.Sprintf("%s/%d", Target, number),
 		Hosts:    []libvirtxml.DomainDiskSourceHost{{Name: Address, Port: "3260"}},
-		Auth:     &libvirtxml.DomainDiskAuth{Username: chapUser, Secret: &libvirtxml.DomainDiskSecret{Type: "iscsi", UUID: chapID}},
+		Auth: &libvirtxml.DomainDiskAuth{
+			Username: chapUser, Secret: &libvirtxml.DomainDiskSecret{Type: "iscsi", UUID: chapID},
+		},
 	}}, nil
 }

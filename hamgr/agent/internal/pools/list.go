@@ -66,5 +66,7 @@ func Describe(name, dir string, on storage.FileSystem) core.Pool {
 	for at := dir; errors.Is(unix.Statfs(at, &st), unix.ENOENT) && at != filepath.Dir(at); {
 		at = filepath.Dir(at) // disk_dir is created for the first replica.
 	}
-	return core.Pool{Name: name, Dir: dir, FileSystem: uint64(on), Total: st.Blocks * uint64(st.Bsize), Free: st.Bavail * uint64(st.Bsize)}
+	return core.Pool{
+		Name: name, Dir: dir, FileSystem: uint64(on), Total: st.Blocks * uint64(st.Bsize), Free: st.Bavail * uint64(st.Bsize),
+	}
 }

@@ -116,7 +116,8 @@ func (h *Host) withdrawCompleteness(ctx context.Context, p core.Protection) {
 // hasLostOwnDisks reports whether the disks that a guest ran from on this host are known to have been deleted, overwritten
 // or damaged. They may also be the user's own images, which are not among the copies.
 func (h *Host) hasLostOwnDisks(ctx context.Context, p core.Protection, copies []diskstore.Copy) bool {
-	if slices.ContainsFunc(copies, func(c diskstore.Copy) bool { return c.Role == core.RolePrimary && protocol.Usable(c.State) }) {
+	usablePrimary := func(c diskstore.Copy) bool { return c.Role == core.RolePrimary && protocol.Usable(c.State) }
+	if slices.ContainsFunc(copies, usablePrimary) {
 		return false
 	}
 	if _, recorded, err := h.node.HandoverOf(p.UUID).Load(); err != nil || recorded {

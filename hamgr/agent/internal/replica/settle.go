@@ -51,7 +51,8 @@ func (x *restore) installNext() {
 	ctx, cancel := x.untilDone(restoreTimeout)
 	defer cancel()
 	if err := definition.InstallNext(ctx, x.node.Libvirt, x.current()); err != nil && !errors.Is(err, virt.ErrNoDomain) {
-		cause := fmt.Sprintf("the changes for its next start could not be applied on %s (%v); repeat them there", x.node.Name, err)
+		cause := fmt.Sprintf("the changes for its next start could not be applied on %s (%v); repeat them there",
+			x.node.Name, err)
 		x.log.Warn(cause)
 		x.reportAsPrimary(cause, core.Trouble)
 	}

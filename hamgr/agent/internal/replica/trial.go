@@ -40,7 +40,9 @@ func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 		if g.Boot {
 			return h.startBoot(ctx, hello, h.node.DiskDir)
 		}
-		return try(h.node.DiskDir, hello, func(spec standby.Spec) error { return standby.Try(ctx, h.node.Libvirt, spec, g.Blocks) })
+		return try(h.node.DiskDir, hello, func(spec standby.Spec) error {
+			return standby.Try(ctx, h.node.Libvirt, spec, g.Blocks)
+		})
 	})
 }
 
