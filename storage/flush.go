@@ -75,7 +75,7 @@ func (d *Disks) seal() error {
 		return nil
 	}
 	n.Sealed = true
-	return d.syncMark(d.unpinned(n)) // The versions of its images are recorded only afterwards.
+	return d.syncMark(d.withUnpinned(n)) // The versions of its images are recorded only afterwards.
 }
 
 // syncFiles flushes the images. The caller holds d.syncing. A failure is final, because the kernel drops the pages that

@@ -28,7 +28,7 @@ const (
 // State says what a copy is good for, as far as its own metadata can tell.
 type State string
 
-// The states.
+// The states that Inspect reports.
 const (
 	// Inconsistent is a copy whose initial copy or in-place resync is unfinished, or was lost in a power cut.
 	Inconsistent State = "inconsistent"

@@ -160,7 +160,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		return errMergePaused
 	}
 
-	d.noted = d.unpinned(d.noted) // KeepOlder stores it before the first write.
+	d.noted = d.withUnpinned(d.noted) // KeepOlder stores it before the first write.
 	for i, f := range d.files {
 		if err := f.growTo(d.disks[i].Size); err != nil {
 			return fmt.Errorf("grow disk %s: %w", d.disks[i].Target, err)

@@ -21,7 +21,7 @@ import (
 
 var errAltered = errors.New("was changed by another program, and may have been restored from a backup")
 
-// noBoot is the ID of a boot that never was. A note that has it is never true again.
+// noBoot matches no boot ID, so note.fits rejects an unsealed note that contains it.
 const noBoot = "none"
 
 // imagesInPools returns the files in pools that have the data of the images.
@@ -43,13 +43,14 @@ func (d *Disks) poolVersions() (versions []FileVersion) {
 	return versions
 }
 
+// changedSince reports whether a file differs from its recorded version, or cannot be examined.
 func changedSince(then FileVersion) bool {
 	now, err := VersionsOf([]string{then.Path})
 	return err != nil || !now[0].SameWrites(then)
 }
 
 // pin makes the recorded versions of a sealed replica binding, if its images still have them. The caller holds d.mu,
-// and nothing may touch the images any more. The mark is true in either form, so it is not flushed.
+// and nothing may touch the images any more. The mark is not flushed, because the unpinned one is still valid.
 func (d *Disks) pin() error {
 	n := d.noted
 	if d.mark == nil || !n.Unpinned || d.kept || d.broken != nil {
@@ -64,8 +65,8 @@ func (d *Disks) pin() error {
 	return d.rewriteMark(n)
 }
 
-// unpinned returns a note that allows hamgr to touch sealed images in pools, as a reservation of space does.
-func (d *Disks) unpinned(n note) note {
+// withUnpinned returns a copy of n that allows hamgr to touch sealed images in pools, for example to reserve space.
+func (d *Disks) withUnpinned(n note) note {
 	n.Unpinned = n.Sealed && len(d.imagesInPools()) > 0
 	return n
 }
@@ -86,20 +87,22 @@ func (i *Info) checkVersions(markTime time.Time) {
 	for _, path := range i.Files {
 		data := DataOf(path)
 		same := func(v FileVersion) bool { return filepath.Base(v.Path) == filepath.Base(data) }
-		n := slices.IndexFunc(i.flushed.Images, same)
-		if n < 0 {
+		index := slices.IndexFunc(i.flushed.Images, same)
+		if index < 0 {
 			continue
 		}
 		var now unix.Statx_t
 		if err := unix.Statx(unix.AT_FDCWD, data, 0, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &now); err != nil {
-			i.State, i.Err, i.Until = Unknown, &fs.PathError{Op: "stat", Path: data, Err: err}, time.Time{}
+			i.State, i.Until = Unknown, time.Time{}
+			i.Err = &fs.PathError{Op: "stat", Path: data, Err: err}
 			return
 		}
-		if !isAltered(i.flushed.Images[n], now, pinned) {
+		if !isAltered(i.flushed.Images[index], now, pinned) {
 			continue
 		}
 
-		i.State, i.Altered, i.Err = Unclean, true, fmt.Errorf("%s %w", data, errAltered)
+		i.State, i.Altered = Unclean, true
+		i.Err = fmt.Errorf("%s %w", data, errAltered)
 		i.FlushedAt = slices.MinFunc([]time.Time{i.FlushedAt, timeOf(now.Mtime)}, time.Time.Compare)
 		i.Until = i.FlushedAt
 	}

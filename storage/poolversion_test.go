@@ -73,7 +73,7 @@ func TestChangesToAClosedImage(t *testing.T) {
 	replace := func(modified func(time.Time) time.Time) func(pooled) {
 		return func(p pooled) { p.replaceImage(content(p.T, p.Path(0)), modified(p.modified())) }
 	}
-	for name, c := range map[string]struct {
+	tests := map[string]struct {
 		change           func(pooled)
 		sealed, unsealed State
 	}{
@@ -92,7 +92,8 @@ func TestChangesToAClosedImage(t *testing.T) {
 			check.Must(p.T, os.Truncate(p.Path(0), 41*mib))
 			p.setModified(later)
 		}, Consistent, Consistent},
-	} {
+	}
+	for name, c := range tests {
 		t.Run(name+" after a seal", func(t *testing.T) {
 			p := usedForAnHour(t)
 			p.sealAndClose()
@@ -138,18 +139,18 @@ func TestSealedImageSurvivesAPowerCut(t *testing.T) {
 }
 
 func TestCrashBetweenTheSealAndItsRecord(t *testing.T) {
-	for name, release := range map[string]func(*note){
-		"this release": func(*note) {}, "an older one": func(n *note) { n.Unpinned = false },
-	} {
+	for name, olderRelease := range map[string]bool{"this release": false, "an older one": true} {
 		t.Run(name, func(t *testing.T) {
 			p := newPooled(t, mib)
-			if name != "this release" { // It can only be told from a restore if there was another commit.
+			if olderRelease { // It can only be told from a restore if there was another commit.
 				check.Must(t, p.commit(2, 0, mib, 'b'))
 			}
 			p.setModified(p.modified().Add(time.Hour))
 			check.Must(t, p.seal())
 			n := p.noted
-			release(&n)
+			if olderRelease {
+				n.Unpinned = false
+			}
 			check.Must(t, errors.Join(p.syncMark(n), p.Close()))
 			p.wantState(Consistent)
 		})
@@ -157,10 +158,14 @@ func TestCrashBetweenTheSealAndItsRecord(t *testing.T) {
 }
 
 func TestInterruptedResyncKeepsTheCopyConsistent(t *testing.T) {
-	for name, c := range map[string]struct {
+	tests := map[string]struct {
 		closedFirst bool
 		want        State
-	}{"its own allocation": {false, Consistent}, "a later restore": {true, Unclean}} {
+	}{
+		"its own allocation": {closedFirst: false, want: Consistent},
+		"a later restore":    {closedFirst: true, want: Unclean},
+	}
+	for name, c := range tests {
 		t.Run(name, func(t *testing.T) {
 			p := newPooled(t, mib)
 			check.Must(t, p.Seal())

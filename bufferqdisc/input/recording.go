@@ -154,7 +154,7 @@ func readPackets(fd, limit int, buf []byte, take func([]byte)) (more bool) {
 	for range limit {
 		n, err := unix.Read(fd, buf)
 		switch {
-		case err == unix.EINTR:
+		case err == unix.EINTR: // Read again.
 		case err != nil: // EAGAIN, or the device is gone, which the next poll reports
 			return false
 		default:

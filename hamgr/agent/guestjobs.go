@@ -59,15 +59,15 @@ func (a *Agent) watchDomains(ctx context.Context) {
 
 // Restored starts the job of a guest that has just been restored here. The cluster may have decided something else about
 // the guest meanwhile.
-func (a *Agent) Restored(o core.Protection, gate *bufferqdisc.Gate, c core.Command) {
+func (a *Agent) Restored(p core.Protection, gate *bufferqdisc.Gate, c core.Command) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	job := primary.New(a.node, a.told, o, false)
+	job := primary.New(a.node, a.told, p, false)
 	job.Restored(gate, c)
 	job.Start(a.ctx)
-	a.guests[o.Domain] = job
+	a.guests[p.Domain] = job
 	a.publishJobs() // Lease renewal reads the gate, so this must follow job.Restored.
-	if now, protected := a.told.Protections[o.Domain]; protected {
+	if now, protected := a.told.Protections[p.Domain]; protected {
 		job.Update(a.told, now)
 	} else {
 		job.End(a.told)
@@ -75,8 +75,8 @@ func (a *Agent) Restored(o core.Protection, gate *bufferqdisc.Gate, c core.Comma
 }
 
 // Restoring is called before a restored guest is connected to its network.
-func (a *Agent) Restoring(o core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort) {
-	a.Restores(o, nics, ended)
+func (a *Agent) Restoring(p core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort) {
+	a.Restores(p, nics, ended)
 }
 
 // Delivered records which packets were replayed to a restored guest.

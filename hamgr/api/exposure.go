@@ -15,10 +15,11 @@ var exposedDesc = desc("protection_exposed_seconds_total",
 // that begin and end between two scrapes. The zero value is ready to use.
 type exposure struct {
 	mu     sync.Mutex
-	index  uint64 // of the state that was counted last
+	index  uint64 // the log index of the state that was counted last
 	guests map[string]exposedTime
 }
 
+// exposedTime is how long one guest has run without a replica.
 type exposedTime struct {
 	total   time.Duration
 	until   time.Time // total covers the time before this
@@ -50,13 +51,16 @@ func (x *exposure) count(st core.State, now time.Time) map[string]exposedTime {
 	if x.guests == nil {
 		x.guests = map[string]exposedTime{}
 	}
-	events, _ := st.EventsAfter(x.index) // If some are missing, the phase below corrects the rest.
+
+	// Old events may have been discarded. The second loop therefore takes each guest's exposure from its phase.
+	events, _ := st.EventsAfter(x.index)
 	for _, e := range events {
 		if exposed, known := exposedAfter[e.Kind]; known && x.index > 0 {
 			x.guests[e.Domain] = x.guests[e.Domain].advance(e.Time, exposed)
 		}
 	}
 	x.index = max(x.index, st.Index)
+
 	maps.DeleteFunc(x.guests, func(name string, _ exposedTime) bool { return st.Protections[name].Domain == "" })
 	for name, p := range st.Protections {
 		t := x.guests[name]

@@ -18,10 +18,10 @@ func TestExposureCountsBetweenScrapes(t *testing.T) {
 		}
 		check.Must(t, core.Apply(&st, st.Index+1, c))
 	}
-	want := func(second int64, total time.Duration) {
+	want := func(second, totalSeconds int64) {
 		t.Helper()
-		if got := x.count(st, time.Unix(second, 0))["web1"].total; got != total*time.Second {
-			t.Errorf("at %d s: got %v, want %d s", second, got, total)
+		if got := x.count(st, time.Unix(second, 0))["web1"].total; got != time.Duration(totalSeconds)*time.Second {
+			t.Errorf("at %d s: got %v, want %d s", second, got, totalSeconds)
 		}
 	}
 	want(100, 0)

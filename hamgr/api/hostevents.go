@@ -40,20 +40,21 @@ func (s *Server) takeHostEvents(r *http.Request, in json.RawMessage) (any, error
 	defer cancel()
 	out := []apiv1.HostEventResult{}
 	for _, e := range events {
-		done, why, err := s.handleHostEvent(ctx, r, e)
+		outcome, why, err := s.handleHostEvent(ctx, r, e)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, apiv1.HostEventResult{Type: e.Type, Hostname: e.hostname, Done: done, Why: why})
+		out = append(out, apiv1.HostEventResult{Type: e.Type, Hostname: e.hostname, Done: outcome, Why: why})
 	}
 	return out, nil
 }
 
 // handleHostEvent applies the configured policy to one event, and returns the fields of its apiv1.HostEventResult. It
 // is safe to repeat, which happens if the leader changes during the request.
-func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEvent) (done, why string, err error) {
+func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEvent) (outcome, why string, err error) {
 	st, now := s.Cluster.State(), time.Now()
-	e.Host, e.Taken = resolveNode(e.hostname, st), now.UTC()
+	e.Host = resolveNode(e.hostname, st)
+	e.Taken = now.UTC()
 	if why := s.ignoreReason(st, e, now); why != "" {
 		return apiv1.EventIgnored, why, nil
 	}
@@ -62,7 +63,7 @@ func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEve
 		return s.reportUnknownHost(r, st, e, text)
 	}
 
-	done = apiv1.EventNoted
+	outcome = apiv1.EventNoted
 	if policy := s.settings().HostEvents.For(e.Type); policy != config.Warn && !e.Over {
 		reason := s.mustStay(ctx, st, e, now)
 		switch {
@@ -70,25 +71,30 @@ func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEve
 			why = "its guests are not moved: " + reason
 			text += "; " + why
 		case policy == config.Move:
-			done, text = apiv1.EventDrained, text+"; its guests are moving to other hosts"
+			outcome = apiv1.EventDrained
+			text += "; its guests are moving to other hosts"
 		default:
-			done, text = apiv1.EventDead, text+"; its guests fail over"
+			outcome = apiv1.EventDead
+			text += "; its guests fail over"
 		}
 	}
 
-	e.Drains = done != apiv1.EventNoted
+	e.Drains = outcome != apiv1.EventNoted
 	err = s.proposeReport(r, e, text)
 	if errors.Is(err, core.ErrNodeBusy) { // Another host has just been drained, so decide again.
 		return s.handleHostEvent(ctx, r, e)
 	}
+	if err != nil {
+		return outcome, why, err
+	}
+
 	switch {
-	case err != nil:
-	case done == apiv1.EventDead:
+	case outcome == apiv1.EventDead:
 		s.failOverFrom(r.Context(), e.Host, e.describe(s.user(r)))
 	case st.Nodes[e.Host].Reported && !s.Cluster.State().Nodes[e.Host].Reported:
-		done = apiv1.EventUndrained
+		outcome = apiv1.EventUndrained
 	}
-	return done, why, err
+	return outcome, why, nil
 }
 
 func (s *Server) proposeReport(r *http.Request, e hostEvent, text string) error {
@@ -103,10 +109,11 @@ func (s *Server) proposeReport(r *http.Request, e hostEvent, text string) error 
 // only notified occasionally, because the monitor may watch many unrelated hosts.
 func (s *Server) reportUnknownHost(
 	r *http.Request, st core.State, e hostEvent, text string,
-) (done, why string, err error) {
+) (outcome, why string, err error) {
 	why = fmt.Sprintf("there is no host %s in this cluster; see hamgr node list", e.hostname)
 	last, known := st.LastReport(e.Report)
-	if !e.Over && (!known || time.Since(last.Taken).Abs() >= unknownHostInterval) {
+	due := !known || time.Since(last.Taken).Abs() >= unknownHostInterval
+	if due && !e.Over {
 		err = s.proposeReport(r, e, text+"; "+why)
 	}
 	return apiv1.EventStranger, why, err
@@ -116,15 +123,16 @@ func (s *Server) reportUnknownHost(
 func (s *Server) ignoreReason(st core.State, e hostEvent, now time.Time) string {
 	last, known := st.LastReport(e.Report)
 	recent := known && now.Sub(last.Taken).Abs() < duplicateWindow // An earlier leader's clock may differ.
+	endsDrain := e.Over && st.Nodes[e.Host].Drained
 	switch {
 	case isOwnAlarm(e):
 		return "it is one of hamgr's own alarms"
 	case s.settings().HostEvents.For(e.Type) == config.Ignore:
 		return "host_events in the configuration ignores this type"
-	case recentReports(st, now) >= maxEventsPerMinute && (!e.Over || !st.Nodes[e.Host].Drained):
+	case recentReports(st, now) >= maxEventsPerMinute && !endsDrain:
 		// The recovery of a drained host is exempt, because that host would otherwise stay drained.
 		return fmt.Sprintf("rate limit reached: %d events in the last minute", maxEventsPerMinute)
-	case e.Host == "":
+	case e.Host == "": // The remaining rules apply only to hosts of this cluster.
 	case e.Over && (!known || last.Over):
 		if r, failing := st.Failing(e.Host, now); failing && r.Monitor != "" {
 			return fmt.Sprintf("the report came from %s; "+

@@ -147,7 +147,7 @@ func (c *Chain) CanExtend(dir string, limit int) error {
 		return fmt.Errorf("the chain has reached its maximum length of %d", len(c.all))
 	}
 
-	dir, err := resolve(dir)
+	dir, err := realPath(dir)
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (c *Chain) CanExtend(dir string, limit int) error {
 
 	length := max(len(dir), dirAllowance) + 2*len(c.Name()) + len(since)
 	for i, b := range c.all {
-		if err := b.unmodified(); err != nil {
+		if err := b.checkUnmodified(); err != nil {
 			return err
 		}
 		if b.hasParent() && b.path(b.Since) != c.all[i+1].Dir {
@@ -173,8 +173,9 @@ func (c *Chain) CanExtend(dir string, limit int) error {
 	return nil
 }
 
-// unmodified detects images that were written to after the backup, for example by a guest that was booted from them.
-func (b Backup) unmodified() error {
+// checkUnmodified returns an error if an image was written to after the backup, for example by a guest that was booted
+// from it.
+func (b Backup) checkUnmodified() error {
 	for _, d := range b.Disks {
 		st, err := lstat(b.path(d.imageName()))
 		if err != nil {

@@ -101,8 +101,8 @@ func describeFile(path string, isSums bool) (File, error) {
 	return File{Name: filepath.Base(path), Size: st.Size(), SHA256: hex.EncodeToString(hash.Sum(nil))}, nil
 }
 
-// resolve returns the absolute path of dir without symbolic links. The directory need not exist yet.
-func resolve(dir string) (string, error) {
+// realPath returns the absolute path of dir without symbolic links. The directory need not exist yet.
+func realPath(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return "", err
@@ -110,6 +110,6 @@ func resolve(dir string) (string, error) {
 	if exists(dir) || dir == filepath.Dir(dir) {
 		return evalSymlinks(dir)
 	}
-	parent, err := resolve(filepath.Dir(dir))
+	parent, err := realPath(filepath.Dir(dir))
 	return filepath.Join(parent, filepath.Base(dir)), err
 }

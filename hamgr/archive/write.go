@@ -89,7 +89,7 @@ func prepare(dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU runs as its own user and must be able to pass
 		return "", err
 	}
-	dir, err := resolve(dir)
+	dir, err := realPath(dir)
 	if err != nil {
 		return "", err
 	}

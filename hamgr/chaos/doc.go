@@ -4,7 +4,9 @@
 //	workload.go  simulates clients of a guest's service, from the host that runs the command
 //	view.go      a snapshot of the cluster, and the rules for which faults are safe
 //	plan.go      the options, and the order of the faults
-//	campaign.go  injects each fault once the cluster has recovered from the previous one
+//	campaign.go  starts each step once the cluster has recovered from the previous one
+//	step.go      injects one fault, and waits for the recovery
+//	claim.go     claims the hosts for the duration of a campaign
 //	report.go    the results, as text and JSON
 //	page.go      the results as an HTML page
 //

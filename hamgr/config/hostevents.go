@@ -11,7 +11,7 @@ import (
 // Policy is the response when an external monitoring system reports that a host is failing.
 type Policy string
 
-// The policies.
+// The policies, from the weakest response to the strongest.
 const (
 	Ignore Policy = "ignore"
 	Warn   Policy = "warn" // raise an alarm

@@ -8,7 +8,7 @@ import (
 // CopyRole says whether a guest has ever run from a copy of its disks.
 type CopyRole string
 
-// The roles.
+// The roles that a copy of the disks can have.
 const (
 	RolePrimary CopyRole = "primary" // the guest runs or has run from it
 	RoleReplica CopyRole = "replica" // the guest has never run from it

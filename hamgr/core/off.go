@@ -43,7 +43,9 @@ func shutDown(s State, p *Protection, c Command) (Event, error) {
 		p.Keeper, p.Spare = was.Backup, Spare{Node: was.Backup, Of: c.Time}
 	}
 	p.Power.afterShutDown(c)
-	p.WasOff, p.OutputFenced, p.Suspended, p.ProbeFailed = true, false, false, ""
+	p.WasOff = true
+	p.OutputFenced, p.Suspended = false, false
+	p.ProbeFailed = ""
 	return Event{Node: p.Primary}, nil
 }
 
@@ -67,6 +69,7 @@ func start(_ State, p *Protection, c Command) (Event, error) {
 	return Event{Node: p.Primary}, nil
 }
 
+// started applies Started, which reports that the guest runs again.
 func started(_ State, p *Protection, _ Command) (Event, error) {
 	p.forgetRefusals()
 	return Event{Node: p.Primary}, nil

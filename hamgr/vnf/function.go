@@ -28,7 +28,7 @@ type Handler interface {
 // Mode selects how the master replicates a packet that has changed the state.
 type Mode string
 
-// The modes.
+// The modes of replication.
 const (
 	Buffer Mode = "buffer" // send the changed entries; the handler need not be deterministic
 	Replay Mode = "replay" // send the packet, which the backup handles again

@@ -47,7 +47,7 @@ func (f *Function) log(kind byte, body []byte) {
 
 func (f *Function) logChanges(t *turn) {
 	switch {
-	case f.link == nil || len(t.changes) == 0:
+	case f.link == nil || len(t.changes) == 0: // There is no backup, or nothing to send to it.
 	case len(t.changes) > maxRecord: // a turn cannot be split across records
 		f.last++
 		f.link.end(fmt.Errorf("a turn changed %d bytes of entries; the limit is %d", len(t.changes), maxRecord))

@@ -14,7 +14,7 @@ import (
 // Role is the role of an instance.
 type Role string
 
-// The roles.
+// The roles that an Order can assign.
 const (
 	Master Role = "master" // serves clients
 	Backup Role = "backup" // holds a copy of the entries

@@ -3,7 +3,7 @@ package vnf
 // Event is the type of a Report.
 type Event string
 
-// The events.
+// The events that an instance reports to its program.
 const (
 	Serving Event = "serving" // this instance is now the master, and the program may claim the service address
 	Copied  Event = "copied"  // the backup has all entries, and can become the master

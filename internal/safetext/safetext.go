@@ -1,5 +1,6 @@
 // Package safetext makes untrusted text safe to store and to display. Text is untrusted when it comes from a guest,
-// a monitor, a user or another program: it can be very long, and it can contain terminal escape sequences.
+// a monitor, a user or another program: it can be very long, and it can contain terminal escape sequences. The
+// package also hides the secrets in URLs.
 //
 // The package has no goroutines and imports nothing from hamgr.
 package safetext

@@ -12,6 +12,7 @@ import (
 	"time"
 )
 
+// verdict is the result of running the tests against one mutation.
 type verdict string
 
 const (
@@ -19,6 +20,12 @@ const (
 	survived verdict = "survived"
 	timedOut verdict = "timed out"
 	invalid  verdict = "did not compile"
+)
+
+// A mutation's tests may take allowedSlowdown times as long as without it, plus allowedDelay.
+const (
+	allowedSlowdown = 3
+	allowedDelay    = 10 * time.Second
 )
 
 // isolation runs a command in its own namespaces. Mutated code may skip any check or cleanup, so it gets only a
@@ -34,6 +41,7 @@ type tester struct {
 	limits map[string]time.Duration // for the packages whose tests have passed without a mutation
 }
 
+// try builds the mutated package and runs its tests. Any failure of that build counts as an invalid mutation.
 func (t *tester) try(ctx context.Context, m mutation) (verdict, error) {
 	pkg := "./" + filepath.Dir(m.file)
 	if t.limits[pkg] == 0 {
@@ -41,15 +49,15 @@ func (t *tester) try(ctx context.Context, m mutation) (verdict, error) {
 			return "", fmt.Errorf("the tests of %s fail without a mutation: %w", pkg, err)
 		}
 	}
-	mutated, overlay := filepath.Join(t.dir, "mutated.go"), filepath.Join(t.dir, "overlay.json")
-	replace, err := json.Marshal(map[string]any{"Replace": map[string]string{m.file: mutated}})
-	err = errors.Join(err, os.WriteFile(mutated, []byte(m.apply()), 0o600), os.WriteFile(overlay, replace, 0o600))
+
+	overlay, err := t.writeOverlay(m)
 	if err != nil {
 		return "", err
 	}
 	if t.build(ctx, pkg, overlay) != nil {
 		return invalid, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, t.limits[pkg])
 	defer cancel()
 	switch {
@@ -61,6 +69,20 @@ func (t *tester) try(ctx context.Context, m mutation) (verdict, error) {
 	return caught, nil
 }
 
+// writeOverlay writes the mutated source, and returns the path of the file for go test's -overlay.
+func (t *tester) writeOverlay(m mutation) (string, error) {
+	mutated := filepath.Join(t.dir, "mutated.go")
+	if err := os.WriteFile(mutated, []byte(m.apply()), 0o600); err != nil {
+		return "", err
+	}
+	replace, err := json.Marshal(map[string]any{"Replace": map[string]string{m.file: mutated}})
+	if err != nil {
+		return "", err
+	}
+	overlay := filepath.Join(t.dir, "overlay.json")
+	return overlay, os.WriteFile(overlay, replace, 0o600)
+}
+
 // baseline runs the tests without a mutation, and derives their time limit from that run.
 func (t *tester) baseline(ctx context.Context, pkg string) error {
 	if err := t.build(ctx, pkg, ""); err != nil {
@@ -68,7 +90,7 @@ func (t *tester) baseline(ctx context.Context, pkg string) error {
 	}
 	start := time.Now()
 	err := t.test(ctx, pkg)
-	t.limits[pkg] = 3*time.Since(start) + 10*time.Second
+	t.limits[pkg] = allowedSlowdown*time.Since(start) + allowedDelay
 	return err
 }
 

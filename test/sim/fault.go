@@ -363,7 +363,7 @@ func (h *host) hasSettled(vm int) bool {
 
 // undrain is the operator, at any host that runs, about all that are drained.
 func (w *World) undrain() {
-	if !w.followsPlan() {
+	if !w.checkEndedPlans() {
 		return
 	}
 	for i, h := range w.hosts {

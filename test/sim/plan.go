@@ -29,14 +29,15 @@ func (w *World) predict(c core.Command) {
 	}
 }
 
-// followsPlan reports whether the planned work has ended. It then compares the guests' hosts with the plan.
-func (w *World) followsPlan() bool {
+// checkEndedPlans reports whether the planned work has ended. If so, it records each guest that is not on its planned
+// hosts as harmed.
+func (w *World) checkEndedPlans() bool {
 	s := w.ledger.newest().s
 	for _, plan := range w.plans {
 		p := s.Protections[plan.Domain]
-		ended := p.Phase == core.Protected && !p.Moving && p.Destination == "" && !w.drains(p) ||
-			p.Phase == core.Solo && plan.NoReplica != ""
-		if !ended {
+		settled := p.Phase == core.Protected && !p.Moving && p.Destination == "" && !w.drains(p)
+		soloAsPlanned := p.Phase == core.Solo && plan.NoReplica != ""
+		if !settled && !soloAsPlanned {
 			return false
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// alarms lists the alarm that an inspector receives for each kind of event.
+// alarms lists the alarm that hamgr sends to a monitoring system for each kind of event.
 func (l *list) alarms() {
 	i := slices.IndexFunc(l.packages, func(s *source) bool { return s.Path() == module+"/hamgr/core" })
 	scope := l.packages[i].Scope()
@@ -24,7 +24,8 @@ func (l *list) alarms() {
 			Index: 1, Time: time.Now(), Kind: core.Kind(constant.StringVal(c.Val())), Domain: "d", Node: "n",
 			Target: "t", Generation: 1, Cause: "c", GuestEnded: true,
 		}
-		for _, e.HostDown = range []bool{false, e.Kind == core.FailOver} {
+		for _, hostDown := range []bool{false, e.Kind == core.FailOver} {
+			e.HostDown = hostDown
 			if a, ok := alarm.From(e); ok {
 				l.alarm(e, a)
 			}

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// gone returns the lines of an old surface that a new one lacks. The text after the colon in a line is the type. An
-// optional value may become a required one.
-func gone(old, now []string) (list []string) {
+// goneOrChanged returns the lines of an old surface that a new one lacks. The text after the colon in a line is the
+// type. An optional value may become a required one.
+func goneOrChanged(old, now []string) (list []string) {
 	for _, line := range old {
 		if slices.Contains(now, line) || slices.Contains(now, strings.TrimSuffix(line, " optional")) {
 			continue

@@ -21,7 +21,7 @@ func TestGone(t *testing.T) {
 		"gone: metric hamgr_leader",
 		"changed: answer GET /v1/nodes [].addr: string, now string optional",
 	}
-	if got := gone(old, now); !slices.Equal(got, want) {
+	if got := goneOrChanged(old, now); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -32,7 +32,7 @@ func TestNothingIsGone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if list := gone(strings.Split(strings.TrimSpace(promised), "\n"), now); len(list) > 0 {
+	if list := goneOrChanged(strings.Split(strings.TrimSpace(promised), "\n"), now); len(list) > 0 {
 		t.Errorf("These items of the last release have changed, and users may depend on them. See CONTRIBUTING.md.\n%s",
 			strings.Join(list, "\n"))
 	}

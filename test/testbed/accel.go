@@ -47,27 +47,34 @@ func wantsKVM(kind lab.Kind) (bool, error) {
 // probeKVM boots a small guest, and removes it again. Some virtual machines have a /dev/kvm that creates guests but
 // cannot run Linux in them.
 func (b *Bed) probeKVM(ctx context.Context) error {
-	const name, advice = "kvm-probe", "omit ACCEL to emulate the guests"
+	const (
+		name    = "kvm-probe"
+		address = "10.78.0.250"
+		advice  = "omit ACCEL to emulate the guests"
+	)
+
 	host := b.Host("h1")
 	if err := host.Ready(ctx); err != nil {
 		return err
 	}
-	if err := b.WriteDomain(image.Guest{Name: name, MemoryMiB: 128, IP: "10.78.0.250/24"}); err != nil {
+	if err := b.WriteDomain(image.Guest{Name: name, MemoryMiB: 128, IP: address + "/24"}); err != nil {
 		return err
 	}
 	if _, err := host.Exec(ctx, "virsh", "-q", "create", "/opt/hamgr/guest/"+name+".xml"); err != nil {
 		return fmt.Errorf("%w: libvirt cannot start a guest with KVM on this machine; %s: %w", ErrNoKVM, advice, err)
 	}
+
 	boot, cancel := context.WithTimeout(ctx, kvmBootLimit)
 	defer cancel()
-	if b.WaitPing(boot, "10.78.0.250") == nil {
+	if b.WaitPing(boot, address) == nil {
 		_, err := host.Exec(ctx, "virsh", "-q", "destroy", name)
 		return err
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	state, _ := host.Exec(ctx, "virsh", "-q", "domstate", "--reason", name)
+
+	state, _ := host.Exec(ctx, "virsh", "-q", "domstate", "--reason", name) // This fails if the guest has exited.
 	return fmt.Errorf("%w: KVM on this machine did not boot the test guest within %v, which is common with nested "+
 		"virtualization; %s\n  guest state: %s\n  console: %s", ErrNoKVM, kvmBootLimit, advice,
 		cmp.Or(strings.TrimSpace(state), "exited"), filepath.Join(b.Out, "logs", "h1", name+"-console.log"))

@@ -16,7 +16,7 @@ import (
 // Action is what a step does to a guest.
 type Action string
 
-// The actions.
+// The actions that hamgr apply can take for a guest.
 const (
 	Protect   Action = "protect"
 	Change    Action = "change"

@@ -63,11 +63,11 @@ func (c *Changes) Follow(node string, s core.State) error {
 
 // Copied records that a guest may run on another host from now on, because that host is about to receive a copy or may
 // start the guest.
-func (c *Changes) Copied(o core.Protection) error {
+func (c *Changes) Copied(p core.Protection) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next := maps.Clone(c.all)
-	next[o.Domain] = protocol.Change{UUID: o.UUID, Autostart: o.Autostart, Copied: true}
+	next[p.Domain] = protocol.Change{UUID: p.UUID, Autostart: p.Autostart, Copied: true}
 	return c.saveLocked(next)
 }
 

@@ -13,7 +13,7 @@ import (
 
 // These functions work on a guest that has no Job.
 
-// Free ends a session that an earlier process has left in a guest's QEMU, so that the guest runs on.
+// Free ends a session that an earlier process has left in a guest's QEMU, so that the guest keeps running.
 func Free(ctx context.Context, host *virt.Host, name string) error {
 	if err := replication.RecoverGuest(ctx, host, name); err != nil {
 		return err
@@ -29,19 +29,20 @@ func Unmark(ctx context.Context, host *virt.Host, name string) error {
 }
 
 // TrackWrites creates a dirty bitmap for a guest that has just started.
-func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
-	diskmirror.TrackWrites(ctx, n, o)
+func TrackWrites(ctx context.Context, n *node.Node, p core.Protection) {
+	diskmirror.TrackWrites(ctx, n, p)
 }
 
 // ImagesChanged reports whether somebody may have written to the images of a guest that is off.
-func ImagesChanged(n *node.Node, o core.Protection) bool { return diskmirror.ImagesChanged(n, o) }
+func ImagesChanged(n *node.Node, p core.Protection) bool { return diskmirror.ImagesChanged(n, p) }
 
-// WatchImages notices changes to those images that preserve their modification time. isOff must ask libvirt afresh.
-func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
-	return diskmirror.WatchImages(n, o, isOff)
+// WatchImages watches the images of a guest that is off for changes that preserve their modification time. isOff must
+// query libvirt on each call.
+func WatchImages(n *node.Node, p core.Protection, isOff func() bool) error {
+	return diskmirror.WatchImages(n, p, isOff)
 }
 
 // DisksRedefined reports whether the definition of a guest that is off has a disk that its replica lacks.
-func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
-	return diskmirror.DisksRedefined(n, o, info)
+func DisksRedefined(n *node.Node, p core.Protection, info virt.Info) bool {
+	return diskmirror.DisksRedefined(n, p, info)
 }

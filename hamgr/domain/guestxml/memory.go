@@ -22,7 +22,7 @@ type MemoryKind struct {
 // defaultHugePage is the page size for a guest that asks for huge pages without naming a size.
 func MemoryByKind(d *libvirtxml.Domain, defaultHugePage uint64) map[MemoryKind]uint64 {
 	kindOf := func(cell uint) MemoryKind {
-		return MemoryKind{cellPageSize(d, cell, defaultHugePage), cellNodes(d, cell)}
+		return MemoryKind{PageSize: cellPageSize(d, cell, defaultHugePage), Nodes: cellNodes(d, cell)}
 	}
 	if len(Cells(d)) == 0 {
 		return map[MemoryKind]uint64{kindOf(0): MemoryOf(d)}
@@ -73,6 +73,8 @@ func HasPlainMemory(d *libvirtxml.Domain) bool {
 	return len(Cells(d)) == 0 && !locked && HugePages(d, core.HugePage2M).Bytes() == 0
 }
 
+// cellPageSize returns the size of a cell's huge pages, or 0 for ordinary pages. An entry that lists the cell overrides
+// one that lists no cells.
 func cellPageSize(d *libvirtxml.Domain, cell uint, defaultHugePage uint64) (size uint64) {
 	if d.MemoryBacking == nil || d.MemoryBacking.MemoryHugePages == nil {
 		return 0
@@ -82,7 +84,8 @@ func cellPageSize(d *libvirtxml.Domain, cell uint, defaultHugePage uint64) (size
 		return defaultHugePage
 	}
 	for _, p := range pages {
-		if p.Nodeset == "" && size == 0 || slices.Contains(ParseSet(p.Nodeset), cell) {
+		isDefault := p.Nodeset == "" && size == 0
+		if isDefault || slices.Contains(ParseSet(p.Nodeset), cell) {
 			size = uint64(p.Size) * Unit(p.Unit)
 		}
 	}

@@ -46,24 +46,24 @@ func parseBlocks(table string) map[string]RAMBlock {
 	all := map[string]RAMBlock{}
 	for line := range strings.Lines(table) {
 		if row := blockLine.FindStringSubmatch(line); row != nil {
-			all[row[1]] = RAMBlock{hex(row[2]), hex(row[3]), hex(row[4])}
+			all[row[1]] = RAMBlock{Size: hex(row[2]), MaxSize: hex(row[3]), Address: hex(row[4])}
 		}
 	}
 	return all
 }
 
-// RAMBlocks returns the RAM blocks of a running guest, sorted by name. It returns nil if QEMU does not list them. The
-// backup host then sees them only in the first copy.
+// RAMBlocks returns the RAM blocks of a running guest, sorted by name. It returns nil if the query fails or QEMU does
+// not list them. The backup host then sees them only in the first copy.
 func RAMBlocks(ctx context.Context, h *virt.Host, name string) (list []apiv1.Block) {
 	all, _ := QueryRAMBlocks(ctx, h, name)
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		list = append(list, apiv1.Block{Name: name, Size: all[name].Size})
+	for _, block := range slices.Sorted(maps.Keys(all)) {
+		list = append(list, apiv1.Block{Name: block, Size: all[block].Size})
 	}
 	return list
 }
 
 // CheckRAMBlocks returns an error if the QEMU of the named domain could not load a guest with these RAM blocks. It
-// returns nil if QEMU does not list its blocks.
+// returns nil if the query fails or QEMU does not list its blocks.
 func CheckRAMBlocks(ctx context.Context, h *virt.Host, name string, guest []apiv1.Block) error {
 	here, err := QueryRAMBlocks(ctx, h, name)
 	if err != nil || len(here) == 0 {
@@ -77,8 +77,8 @@ func CheckRAMBlocks(ctx context.Context, h *virt.Host, name string, guest []apiv
 func compareBlocks(guest []apiv1.Block, here map[string]RAMBlock) error {
 	for _, b := range guest {
 		local, exists := here[b.Name]
-		resizable := local.Size < local.MaxSize
-		if exists && (b.Size == local.Size || resizable && b.Size <= local.MaxSize) {
+		fitsAfterResize := local.Size < local.MaxSize && b.Size <= local.MaxSize
+		if exists && (b.Size == local.Size || fitsAfterResize) {
 			continue
 		}
 		if !exists && b.Name == guestxml.MainRAM {

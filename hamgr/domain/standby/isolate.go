@@ -123,7 +123,7 @@ func isolateSmartcard(e *etree.Element) error {
 // depend on them.
 func isolateDisplay(e *etree.Element) error {
 	switch typeOf(e) {
-	case "egl-headless":
+	case "egl-headless": // It only renders, and accepts no connections.
 	case "spice", "vnc":
 		for _, name := range []string{"port", "tlsPort", "websocket", "autoport", "listen", "socket"} {
 			e.RemoveAttr(name)

@@ -17,10 +17,12 @@ import (
 func logsOf(t guestxml.Tree) map[string][]*etree.Element {
 	logs := map[string][]*etree.Element{}
 	for _, e := range t.FindElements("devices/*/log") {
-		logs[e.SelectAttrValue("file", "")] = append(logs[e.SelectAttrValue("file", "")], e)
+		path := e.SelectAttrValue("file", "")
+		logs[path] = append(logs[path], e)
 	}
 	for _, e := range t.FindElements("devices/*[@type='file']/source[@path]") {
-		logs[e.SelectAttrValue("path", "")] = append(logs[e.SelectAttrValue("path", "")], e)
+		path := e.SelectAttrValue("path", "")
+		logs[path] = append(logs[path], e)
 	}
 	return logs
 }
@@ -50,9 +52,12 @@ func SpareOutputFiles(t guestxml.Tree, original *etree.Element) {
 func restoreOutputFiles(t guestxml.Tree, original *etree.Element) {
 	logs := logsOf(t)
 	for _, record := range original.SelectElements("log") {
+		mode := record.SelectAttrValue("append", "")
 		for _, e := range logs[record.SelectAttrValue("path", "")] {
-			if e.CreateAttr("append", record.SelectAttrValue("append", "")).Value == "" {
+			if mode == "" {
 				e.RemoveAttr("append")
+			} else {
+				e.CreateAttr("append", mode)
 			}
 		}
 	}

@@ -30,7 +30,7 @@ const (
 	payload = 16
 )
 
-// The flags.
+// The flags of a test packet.
 const (
 	first       = 1 << iota // the first packet of its flow
 	last                    // the last packet of its flow

@@ -57,7 +57,7 @@ func Start(ctx context.Context, n *node.Node, p core.Protection, boot func() err
 	}
 
 	switch host := n.Cluster.State().HealthyCopy(p); {
-	case host == "":
+	case host == "": // No host has a healthy copy.
 	case !p.StartsBesideCompleteReplica(): // The failure of this start makes the cluster turn to that copy.
 		return fmt.Errorf("%w; %s has a healthy copy", loss, host)
 	case changedWhileOff(ctx, n, p, info):

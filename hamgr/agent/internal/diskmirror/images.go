@@ -76,10 +76,10 @@ func (note imagesNote) save(n *node.Node, uuid string) error {
 }
 
 // ImagesChanged reports whether somebody may have written to the images of a guest that is off.
-func ImagesChanged(n *node.Node, o core.Protection) bool {
-	note, found, err := imagesRecord(n, o.UUID).Load()
+func ImagesChanged(n *node.Node, p core.Protection) bool {
+	note, found, err := imagesRecord(n, p.UUID).Load()
 	if !found {
-		return !lostWithImages(n, o, err)
+		return !lostWithImages(n, p, err)
 	}
 	return slices.ContainsFunc(note.Images, func(i imageStat) bool {
 		return imageAt(i.Target, i.Path) != i && !isLost(i.Path)
@@ -94,21 +94,21 @@ func isLost(path string) bool {
 
 // lostWithImages reports whether a note is unreadable because the disk with the guest's images has failed. Otherwise a
 // missing note means that the images may have changed.
-func lostWithImages(n *node.Node, o core.Protection, loadErr error) bool {
+func lostWithImages(n *node.Node, p core.Protection, loadErr error) bool {
 	if loadErr == nil {
 		return false
 	}
 	part := n.Storage.Check(context.Background(), n.DataDir)
-	return part.Health == core.HealthFailed && slices.Contains(part.Guests, o.Domain)
+	return part.Health == core.HealthFailed && slices.Contains(part.Guests, p.Domain)
 }
 
 // WatchImages notices when an image of a guest that is off was changed and its modification time restored, as rsync and
 // cp -p do. The next resync then compares checksums. isOff must ask libvirt afresh.
-func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
+func WatchImages(n *node.Node, p core.Protection, isOff func() bool) error {
 	imagesNoteMu.Lock()
 	defer imagesNoteMu.Unlock()
 
-	record := imagesRecord(n, o.UUID)
+	record := imagesRecord(n, p.UUID)
 	note, _, _ := record.Load() // an unreadable note is not used for a resync either
 	if !note.Certain {
 		return nil
@@ -142,9 +142,9 @@ func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
 
 // DisksRedefined reports whether the definition of a guest that is off has a writable disk that the guest did not
 // have at its shutdown, and that its replica therefore lacks.
-func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
-	note, _, err := imagesRecord(n, o.UUID).Load() // without a note, every disk counts as new
-	if lostWithImages(n, o, err) {
+func DisksRedefined(n *node.Node, p core.Protection, info virt.Info) bool {
+	note, _, err := imagesRecord(n, p.UUID).Load() // without a note, every disk counts as new
+	if lostWithImages(n, p, err) {
 		return false
 	}
 	// After an error, volumes are compared at the next call.
@@ -165,25 +165,25 @@ func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
 // TrackWrites creates a dirty bitmap for a guest that has just started. If the images are still unchanged at that
 // point, the next session uses the bitmap as the list of all writes since the shutdown. Only the first call after a
 // shutdown has an effect.
-func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
-	note, ok := takeImagesNote(n, o.UUID)
+func TrackWrites(ctx context.Context, n *node.Node, p core.Protection) {
+	note, ok := takeImagesNote(n, p.UUID)
 	if !ok || !note.Certain || slices.ContainsFunc(note.Images, func(i imageStat) bool { return i.Inode == 0 }) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	if err := note.startBitmap(ctx, n.Libvirt, o); err != nil {
-		n.Log.Info("cannot track the guest's writes; the resync will compare checksums", "domain", o.Domain, "err", err)
+	if err := note.startBitmap(ctx, n.Libvirt, p); err != nil {
+		n.Log.Info("cannot track the guest's writes; the resync will compare checksums", "domain", p.Domain, "err", err)
 	}
 }
 
 // startBitmap starts a dirty bitmap, and names it after the note's session if the images still match the note.
-func (note imagesNote) startBitmap(ctx context.Context, host *virt.Host, o core.Protection) error {
-	disks, err := volumesOf(ctx, host, o)
+func (note imagesNote) startBitmap(ctx context.Context, host *virt.Host, p core.Protection) error {
+	disks, err := volumesOf(ctx, host, p)
 	if err != nil {
 		return err
 	}
-	return mirror.Mark(ctx, host.Monitor(o.Domain), mirrored(disks, 0), func() string {
+	return mirror.Mark(ctx, host.Monitor(p.Domain), mirrored(disks, 0), func() string {
 		if !slices.Equal(imagesOf(disks), note.Images) {
 			return "changed" // No session uses a bitmap with this name.
 		}
@@ -192,13 +192,13 @@ func (note imagesNote) startBitmap(ctx context.Context, host *virt.Host, o core.
 }
 
 // volumesOf returns the volumes that a session of the guest replicates.
-func volumesOf(ctx context.Context, host *virt.Host, o core.Protection) ([]image.Disk, error) {
-	info, err := host.Inspect(ctx, o.Domain)
+func volumesOf(ctx context.Context, host *virt.Host, p core.Protection) ([]image.Disk, error) {
+	info, err := host.Inspect(ctx, p.Domain)
 	if err != nil {
 		return nil, err
 	}
 	disks, err := image.Disks(ctx, host, info)
-	if err != nil || o.Mode != core.ModeRestart {
+	if err != nil || p.Mode != core.ModeRestart {
 		return disks, err
 	}
 	beside, err := image.FirmwareDisks(ctx, host, info)

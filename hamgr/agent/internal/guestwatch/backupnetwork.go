@@ -43,29 +43,29 @@ func (r *Reachability) BackupProblem(host string) string {
 
 // checkBackupHost runs a test if one is due. A problem is reported when a second test has confirmed it, and a test
 // without a result changes nothing.
-func (r *Reachability) checkBackupHost(ctx context.Context, o core.Protection, connected []virt.NIC, now time.Time) {
+func (r *Reachability) checkBackupHost(ctx context.Context, p core.Protection, connected []virt.NIC, now time.Time) {
 	b := &r.backup
-	if r.hostFault(o.Backup) != "" { // No finding may outlive the repair.
+	if r.hostFault(p.Backup) != "" { // No finding may outlive the repair.
 		b.last = backupFinding{}
 		b.reported.Store(nil)
 		return
 	}
-	if o.Phase != core.Protected || o.Backup == b.last.host && now.Before(b.next) {
+	if p.Phase != core.Protected || p.Backup == b.last.host && now.Before(b.next) {
 		return
 	}
-	if o.Backup != b.last.host {
-		b.last = backupFinding{host: o.Backup}
+	if p.Backup != b.last.host {
+		b.last = backupFinding{host: p.Backup}
 		b.reported.Store(nil)
 	}
 
 	b.next = now.Add(backupNetworkInterval)
-	problems, err := r.probeBackupHost(ctx, o.Backup, connected)
+	problems, err := r.probeBackupHost(ctx, p.Backup, connected)
 	if err != nil {
 		r.log.Debug("could not check the networks of the backup host", "err", err)
 		return
 	}
 
-	found := backupFinding{o.Backup, strings.Join(problems, "; it also ")}
+	found := backupFinding{p.Backup, strings.Join(problems, "; it also ")}
 	switch {
 	case found.problem == "":
 		b.reported.Store(nil)

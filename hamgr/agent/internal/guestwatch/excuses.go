@@ -23,12 +23,12 @@ type Excuses struct {
 }
 
 // Apply reports whether the probe that has just failed may have failed for another reason than a fault in the guest.
-func (e Excuses) Apply(o core.Protection) bool {
+func (e Excuses) Apply(p core.Protection) bool {
 	longest, throttled := e.Delays()
-	slowed := throttled || longest >= o.Probe.Timeout/commitsPerProbe || o.Phase == core.Syncing || o.Moving
-	unreachable := !o.Probe.Agent && e.Unreachable() != ""
-	rebooting := o.Power.InProgress(time.Now()) || time.Since(e.Events.History().reset) < o.Probe.Interval+o.Probe.Timeout
+	slowed := throttled || longest >= p.Probe.Timeout/commitsPerProbe || p.Phase == core.Syncing || p.Moving
+	unreachable := !p.Probe.Agent && e.Unreachable() != ""
+	rebooting := p.Power.InProgress(time.Now()) || time.Since(e.Events.History().reset) < p.Probe.Interval+p.Probe.Timeout
 	pauses := []string{virt.PausedBySleep, virt.PausedByUser, virt.PausedByDiskError}
-	paused := o.Frozen || slices.Contains(pauses, virt.PauseReason(o.Domain))
+	paused := p.Frozen || slices.Contains(pauses, virt.PauseReason(p.Domain))
 	return slowed || unreachable || rebooting || paused
 }

@@ -19,14 +19,14 @@ import (
 const inspectTimeout = 10 * time.Second
 
 // runsHere returns a guest's protection from the latest cluster state, and whether the guest runs on this host.
-func runsHere(n *node.Node, guest string) (o core.Protection, runs bool) {
-	o = n.Cluster.State().Protections[guest]
-	return o, runsOn(n.Name, o)
+func runsHere(n *node.Node, guest string) (p core.Protection, runs bool) {
+	p = n.Cluster.State().Protections[guest]
+	return p, runsOn(n.Name, p)
 }
 
-func runsOn(host string, o core.Protection) bool {
-	running := o.Phase == core.Solo || o.Phase == core.Syncing || o.Phase == core.Protected
-	return o.Primary == host && running && !o.Suspended
+func runsOn(host string, p core.Protection) bool {
+	running := p.Phase == core.Solo || p.Phase == core.Syncing || p.Phase == core.Protected
+	return p.Primary == host && running && !p.Suspended
 }
 
 // askOtherHosts is hosts.Ask for all nodes except this one and the witnesses.

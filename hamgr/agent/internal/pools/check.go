@@ -21,7 +21,7 @@ func checkPool(ctx context.Context, n *node.Node, p image.Pool) (core.Pool, erro
 	switch p.Type {
 	case "":
 		return core.Pool{}, errors.New("no active pool has that name")
-	case "dir", "fs":
+	case "dir", "fs": // These are local directories.
 	default:
 		return core.Pool{}, fmt.Errorf("it has the type %s, and copies need a local directory", p.Type)
 	}

@@ -81,11 +81,11 @@ func (r *replica) prepareStandby(ctx context.Context) error {
 //
 // A standby gets its VM generation ID when it starts, before a failover can be told from a planned move. In checkpoint
 // mode, both therefore count as a rollback.
-func rollsBack(o core.Protection, host string) bool {
-	if o.BootsSpare(host) {
-		return o.Spare.LacksWrites()
+func rollsBack(p core.Protection, host string) bool {
+	if p.BootsSpare(host) {
+		return p.Spare.LacksWrites()
 	}
-	return o.Mode == core.Checkpoint || o.WantedMode == core.Checkpoint
+	return p.Mode == core.Checkpoint || p.WantedMode == core.Checkpoint
 }
 
 // specOf describes the domain that runs a guest from the given disks.

@@ -175,10 +175,10 @@ func (s *slot) open(c *receiver) error {
 
 // restore runs the guest from the replica. If that fails and the managers cannot be told, the order stays in force, and
 // a guest that boots is tried again.
-func (s *slot) restore(o core.Protection) {
+func (s *slot) restore(p core.Protection) {
 	s.become(restoring, s.replica)
-	if reported := (&restore{replica: s.replica, slot: s, order: o}).run(); reported {
-		s.finished.Store(o.Generation)
+	if reported := (&restore{replica: s.replica, slot: s, order: p}).run(); reported {
+		s.finished.Store(p.Generation)
 	}
 	s.discard()
 }

@@ -32,36 +32,36 @@ func (h *Host) newestBootable(p core.Protection) (diskstore.Copy, []diskstore.Co
 }
 
 // bootsFromCopy reports whether a host is to boot a guest from a copy in disk_dir if it has no open replica.
-func bootsFromCopy(o core.Protection, host string) bool {
-	ordered := o.Primary == host && o.Phase == core.Recovering && !o.ColdStart && o.Generation > 0
-	return ordered && (o.Mode == core.ModeRestart || o.BootsSpare(host))
+func bootsFromCopy(p core.Protection, host string) bool {
+	ordered := p.Primary == host && p.Phase == core.Recovering && !p.ColdStart && p.Generation > 0
+	return ordered && (p.Mode == core.ModeRestart || p.BootsSpare(host))
 }
 
 // loadCopy opens the copy from which a guest is to be booted, and returns nil if there is none. Unless it is a stale
 // replica, an earlier process has kept it. It then has every acknowledged write, because output waited for its commits.
-func (h *Host) loadCopy(o core.Protection) (*replica, error) {
-	if !bootsFromCopy(o, h.node.Name) {
+func (h *Host) loadCopy(p core.Protection) (*replica, error) {
+	if !bootsFromCopy(p, h.node.Name) {
 		return nil, nil
 	}
-	dir, stale := h.node.Disks().CopyDir(guestOf(o), o.Generation-1), o.BootsSpare(h.node.Name)
+	dir, stale := h.node.Disks().CopyDir(guestOf(p), p.Generation-1), p.BootsSpare(h.node.Name)
 	if stale {
-		if err := h.moveStale(o, dir); err != nil {
+		if err := h.moveStale(p, dir); err != nil {
 			return nil, err
 		}
 	}
 
 	info := h.node.Disks().Inspect(dir)
-	accepted := info.Altered && stale && o.Spare.Unclean // The operator knows that it may be corrupt.
+	accepted := info.Altered && stale && p.Spare.Unclean // The operator knows that it may be corrupt.
 	if info.Err != nil && !accepted || info.Hello == nil {
 		return nil, info.Err
 	}
 
 	hello := *info.Hello
-	if !stale && (!hello.Boot || hello.Generation != o.Generation-1) {
+	if !stale && (!hello.Boot || hello.Generation != p.Generation-1) {
 		return nil, nil // A power cut can leave the copy from before a resync here.
 	}
 
-	hello.Boot, hello.Generation = true, o.Generation-1
+	hello.Boot, hello.Generation = true, p.Generation-1
 	disks, err := storage.Open(dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Stale: stale})
 	if err != nil {
 		return nil, err
@@ -74,19 +74,19 @@ func (h *Host) loadCopy(o core.Protection) (*replica, error) {
 
 // moveStale moves the copy that the cluster counts on to the directory of the guest's previous generation. If only a
 // worse one is left, it withdraws the offer, and offerStale makes a new one for the operator to accept.
-func (h *Host) moveStale(o core.Protection, to string) error {
+func (h *Host) moveStale(p core.Protection, to string) error {
 	if _, err := os.Lstat(to); err == nil {
 		return storage.Move(to, to) // This makes an earlier move durable.
 	}
-	dirs := h.dirsOf(o.UUID)
+	dirs := h.dirsOf(p.UUID)
 	dirs.Lock()
 	defer dirs.Unlock()
-	h.endSnapshotsOf(o.Domain)
-	c, copies, err := h.newestBootable(o)
+	h.endSnapshotsOf(p.Domain)
+	c, copies, err := h.newestBootable(p)
 	if err != nil {
 		return err
 	}
-	if o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) {
+	if p.Spare.Ran && !replacesPrimaryCopy(c, p.Spare) {
 		return nil // A primary copy is started from its definition.
 	}
 
@@ -94,8 +94,8 @@ func (h *Host) moveStale(o core.Protection, to string) error {
 		return newer.State == core.CopyFailed && newer.DirGeneration > c.DirGeneration
 	})
 	unclean := c.State == core.CopyUnclean && h.node.Cluster.State().Level() >= core.Since["Spare.unclean"]
-	if unclean && !o.Spare.Unclean || newerFailed && c.Info.Until.Before(o.Spare.Of) {
-		h.reportStaleLost(guestOf(o), errWorseCopy.Error())
+	if unclean && !p.Spare.Unclean || newerFailed && c.Info.Until.Before(p.Spare.Of) {
+		h.reportStaleLost(guestOf(p), errWorseCopy.Error())
 		return errWorseCopy
 	}
 	return storage.Move(c.Dir, to)
@@ -113,51 +113,51 @@ const maxRereads = 60
 
 // load opens the copy in disk_dir from which the guest is to be booted. After a failed read, and while its pool is not
 // mounted, the order stays in force, because the copy may have every acknowledged write.
-func (s *slot) load(o core.Protection) {
+func (s *slot) load(p core.Protection) {
 	s.endSeed()
 	s.become(opening, nil)
-	r, err := s.host.loadCopy(o)
+	r, err := s.host.loadCopy(p)
 	if r != nil {
 		s.become(waiting, r)
 		return
 	}
 	defer s.become(empty, nil)
 
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && s.awaitCopy(o, err) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && s.awaitCopy(p, err) {
 		return
 	}
 	s.rereads = 0
-	s.finished.Store(o.Generation)
+	s.finished.Store(p.Generation)
 }
 
 // awaitCopy waits before another attempt to read the copy, and returns false if there is to be none. The guest's events
 // say why it waits, and why it gives up.
-func (s *slot) awaitCopy(o core.Protection, cause error) (again bool) {
-	if s.rereadsOf != o.Generation {
-		s.rereadsOf, s.rereads = o.Generation, 0
+func (s *slot) awaitCopy(p core.Protection, cause error) (again bool) {
+	if s.rereadsOf != p.Generation {
+		s.rereadsOf, s.rereads = p.Generation, 0
 	}
 	s.rereads++
 
 	_, failedRead := errors.AsType[*fs.PathError](cause)
 	mayPass := storage.IsUnmounted(cause) || failedRead && !errors.Is(cause, storage.ErrBroken)
 	if !mayPass || s.rereads > maxRereads {
-		s.reportTrouble(o, fmt.Sprintf("%s cannot boot it from its copy: %v", o.Primary, cause))
+		s.reportTrouble(p, fmt.Sprintf("%s cannot boot it from its copy: %v", p.Primary, cause))
 		return false
 	}
 	if s.rereads == 1 {
-		s.reportTrouble(o, fmt.Sprintf("%s waits up to %d s for its copy: %v", o.Primary, maxRereads, cause))
+		s.reportTrouble(p, fmt.Sprintf("%s waits up to %d s for its copy: %v", p.Primary, maxRereads, cause))
 	}
 	_ = wait.Sleep(s.host.ctx, time.Second) // The caller notices that the host is closed.
 	return true
 }
 
 // reportTrouble adds an event to the failover. It waits briefly, so that the event precedes the failover's result.
-func (s *slot) reportTrouble(o core.Protection, cause string) {
+func (s *slot) reportTrouble(p core.Protection, cause string) {
 	n := s.host.node
-	n.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "cause", cause)
+	n.Log.Warn("the guest cannot be booted from this host's copy", "domain", p.Domain, "cause", cause)
 
 	ctx, cancel := context.WithTimeout(s.host.ctx, reportHeadStart)
 	defer cancel()
-	c := core.Command{Kind: core.Trouble, Domain: o.Domain, Generation: o.Generation, Cause: cause}
+	c := core.Command{Kind: core.Trouble, Domain: p.Domain, Generation: p.Generation, Cause: cause}
 	_ = n.Propose(ctx, c) // The log has the cause too.
 }

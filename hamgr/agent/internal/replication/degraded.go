@@ -45,20 +45,20 @@ type problems struct {
 }
 
 // report sends any change to the cluster. loss describes lost copies of incoming packets, if there are any.
-func (d *degradation) report(o core.Protection, loss string) {
+func (d *degradation) report(p core.Protection, loss string) {
 	now := problems{
 		unreachable: d.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(),
-		network: d.network(o.Backup), losesInput: loss != "", diskPause: d.diskPause.get(),
+		network: d.network(p.Backup), losesInput: loss != "", diskPause: d.diskPause.get(),
 	}
 	if d.throttled.Load() {
 		now.throttled = throttledCause
 	}
-	if o.Phase != core.Protected || o.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
+	if p.Phase != core.Protected || p.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
 		return
 	}
 
 	c := core.Command{
-		Kind: core.FullyProtected, Domain: o.Domain, Generation: o.Generation, Cause: d.reported.resolved(o.Backup),
+		Kind: core.FullyProtected, Domain: p.Domain, Generation: p.Generation, Cause: d.reported.resolved(p.Backup),
 	}
 	d.reported = now
 	if now != (problems{}) {

@@ -25,10 +25,10 @@ type epochTimer struct {
 }
 
 // follow applies a policy to the next epoch. Only output that is held is worth an early checkpoint.
-func (t *epochTimer) follow(o core.Protection) {
-	t.pacer.Epoch, t.pacer.MaxPause = o.Epoch, 0
+func (t *epochTimer) follow(p core.Protection) {
+	t.pacer.Epoch, t.pacer.MaxPause = p.Epoch, 0
 	if t.output.Held() {
-		t.pacer.MaxPause = o.MaxPause
+		t.pacer.MaxPause = p.MaxPause
 	}
 }
 

@@ -64,8 +64,8 @@ type link struct {
 	confirmed time.Time // the backup host had not taken over at this time
 }
 
-func newLink(lifetime context.Context, n *node.Node, log *slog.Logger, o core.Protection) *link {
-	l := &link{lifetime: lifetime, node: n, log: log, policy: o}
+func newLink(lifetime context.Context, n *node.Node, log *slog.Logger, p core.Protection) *link {
+	l := &link{lifetime: lifetime, node: n, log: log, policy: p}
 	l.ctx, l.abort = context.WithCancelCause(lifetime)
 	return l
 }

@@ -72,14 +72,14 @@ type Session struct {
 	definitions *definitionWatcher
 }
 
-// NewSession returns a session for the generation of o. ctx must last for as long as the guest is on this host.
-func NewSession(ctx context.Context, g Guest, o core.Protection) *Session {
-	l := newLink(ctx, g.Node, g.Log, o)
+// NewSession returns a session for the generation of p. ctx must last for as long as the guest is on this host.
+func NewSession(ctx context.Context, g Guest, p core.Protection) *Session {
+	l := newLink(ctx, g.Node, g.Log, p)
 	g.Stats.session(true)
 	return &Session{
 		guest: g, link: l, limit: &delayLimit{link: l, stats: g.Stats},
-		faults:     diskfault.NewWatch(l.ctx, l.abort, diskfault.GuestOn(g.Node, o.Domain)),
-		suspension: &suspension{link: l, cluster: g.Cluster, reported: o.Suspended},
+		faults:     diskfault.NewWatch(l.ctx, l.abort, diskfault.GuestOn(g.Node, p.Domain)),
+		suspension: &suspension{link: l, cluster: g.Cluster, reported: p.Suspended},
 		degraded:   &degradation{cluster: g.Cluster, log: g.Log, unreachable: g.Unreachable, network: g.BackupNetwork},
 	}
 }

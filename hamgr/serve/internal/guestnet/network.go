@@ -57,7 +57,8 @@ func networksOf(nics []hostnet.NIC) (names []string) {
 			n = network{name: nic.LibvirtNetwork, libvirt: true}
 		}
 		vlans := nic.Port.VLANs()
-		for _, n.vlan = range vlans[:min(len(vlans), maxTrunkVLANs)] {
+		for _, vlan := range vlans[:min(len(vlans), maxTrunkVLANs)] {
+			n.vlan = vlan
 			names = append(names, n.String())
 		}
 	}
