@@ -15,7 +15,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
-	"github.com/hamgr/hamgr/hamgr/probe"
 )
 
 // errInconclusive marks a failed probe that says nothing about the guest, because the fault may lie with its host,
@@ -34,33 +33,6 @@ type probeTarget struct {
 	node         *node.Node
 	domain, uuid string
 	log          *slog.Logger
-}
-
-// Probe asks a service once, from this host.
-func Probe(ctx context.Context, q core.Probe) error {
-	t, err := probe.Parse(q.URL)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
-	defer cancel()
-	return t.Try(ctx)
-}
-
-// ProbeGuest runs a guest's probe once, and remembers a success as proof that the probe can work on this host.
-func ProbeGuest(ctx context.Context, n *node.Node, guest string, q core.Probe) error {
-	if !q.Agent {
-		return probeNetwork(ctx, n, q)
-	}
-	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
-	defer cancel()
-	if err := n.Libvirt.PingAgent(ctx, guest); err != nil {
-		return err
-	}
-	if info, err := n.Libvirt.Inspect(ctx, guest); err == nil {
-		n.Reached.Store(agentOf(info.UUID), true)
-	}
-	return nil
 }
 
 // probe asks the guest once, and classifies a failure.
@@ -122,17 +94,6 @@ func judgeNetwork(failure error, working, current route, routeErr error) error {
 		return inconclusive(fmt.Errorf("%w (the route has changed since the last success)", failure))
 	}
 	return failure
-}
-
-// probeNetwork asks a service, and remembers the route by which it answered.
-func probeNetwork(ctx context.Context, n *node.Node, q core.Probe) error {
-	if err := Probe(ctx, q); err != nil {
-		return err
-	}
-	if working, err := routeTo(ctx, q); err == nil {
-		n.Reached.Store(q.URL, working)
-	}
-	return nil
 }
 
 // reachedElsewhere asks the other hosts to probe the service. An answer to one of them shows that the fault lies with

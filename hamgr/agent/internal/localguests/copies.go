@@ -130,29 +130,10 @@ func (r *Reconciler) switchAutostart(ctx context.Context, name string, p core.Pr
 	return nil
 }
 
-var changesTask = &kind{failure: "cannot revert local changes without the cluster"}
-
-// recordChanges updates the record that hamgr release uses. The lock keeps an older state from overwriting a newer one.
-func (r *Reconciler) recordChanges(context.Context) error {
-	r.recording.Lock()
-	defer r.recording.Unlock()
-	return r.node.Changes.Follow(r.node.Name, r.agent.State())
-}
-
 func (r *Reconciler) reportCopy(ctx context.Context, s core.State, name string, kind core.Kind) error {
 	if kind == core.CopyFound {
 		r.node.Log.Warn("isolated a duplicate of a protected guest from the network", "domain", name)
 	}
 	_, err := r.propose(ctx, protocol.CareCommand(r.node.Name, name, s, kind))
 	return err
-}
-
-// propose reports whether the cluster has accepted a command. A refusal is no error: it means that the state has changed,
-// and the next round decides again.
-func (r *Reconciler) propose(ctx context.Context, c core.Command) (accepted bool, err error) {
-	err = r.node.Propose(ctx, c)
-	if err != nil && !core.Refused(err) {
-		return false, fmt.Errorf("report %s to the managers: %w", c.Kind, err)
-	}
-	return err == nil, nil
 }

@@ -3,8 +3,6 @@ package localguests
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -22,12 +20,11 @@ import (
 // defined or started, and after a block job.
 const diskCheckInterval = 10 * time.Second
 
-var (
-	diskTask = &kind{
-		failure: "could not check whether the guest has its newest disks; retrying", interval: diskCheckInterval, limited: true,
-	}
-	pruneTask = &kind{interval: diskCheckInterval}
-)
+var diskTask = &kind{
+	failure:  "could not check whether the guest has its newest disks; retrying",
+	interval: diskCheckInterval,
+	limited:  true,
+}
 
 func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 	if r.disksDue.Swap(false) {
@@ -35,11 +32,7 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 	}
 
 	s := v.state
-	names := slices.Collect(maps.Keys(v.domains))
-	names = slices.AppendSeq(names, maps.Keys(s.Protections))
-	names = slices.AppendSeq(names, maps.Keys(s.Ended))
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	for _, name := range names {
+	for _, name := range v.names() {
 		d, p := v.domains[name], s.Protections[name]
 		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && !d.Active && !r.agent.HasReplica(name)
 		check := protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active)
@@ -61,12 +54,6 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 			return r.ReportDisks(ctx, s, name)
 		})
 	}
-
-	r.tasks.start(ctx, task{kind: pruneTask}, func(context.Context) error {
-		r.host.PruneDiskRecords(names)
-		r.node.ForgetNotes(r.agent.State())
-		return nil
-	})
 }
 
 // ReportDisks checks one guest's disks, and tells the cluster if the result differs from its state.

@@ -3,6 +3,8 @@ package localguests
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -106,6 +108,14 @@ type view struct {
 	isolated map[string]bool         // by UUID
 }
 
+// names returns the sorted names of this host's domains, and of the guests that are or were protected.
+func (v view) names() []string {
+	names := slices.Collect(maps.Keys(v.domains))
+	names = slices.AppendSeq(names, maps.Keys(v.state.Protections))
+	names = slices.AppendSeq(names, maps.Keys(v.state.Ended))
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
 // round starts the tasks of all guests. It does not wait for them.
 func (r *Reconciler) round(ctx context.Context) error {
 	r.tasks.start(ctx, task{kind: changesTask}, r.recordChanges)
@@ -121,6 +131,7 @@ func (r *Reconciler) round(ctx context.Context) error {
 	}
 	r.startDefinitions(ctx, v)
 	r.startDiskChecks(ctx, v)
+	r.startPruning(ctx, v)
 
 	if v.isolated, err = r.host.IsolatedGuests(); err != nil {
 		return fmt.Errorf("list the isolated guests: %w", err)
@@ -133,4 +144,14 @@ func (r *Reconciler) round(ctx context.Context) error {
 // cluster's state is known.
 func (r *Reconciler) idle(name string) bool {
 	return r.agent.State().Index > 0 && !r.HasLeftover(name) && !r.agent.HasJob(name)
+}
+
+// propose reports whether the cluster has accepted a command. A refusal is no error: it means that the state has changed,
+// and the next round decides again.
+func (r *Reconciler) propose(ctx context.Context, c core.Command) (accepted bool, err error) {
+	err = r.node.Propose(ctx, c)
+	if err != nil && !core.Refused(err) {
+		return false, fmt.Errorf("report %s to the managers: %w", c.Kind, err)
+	}
+	return err == nil, nil
 }

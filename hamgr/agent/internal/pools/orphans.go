@@ -2,8 +2,6 @@ package pools
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -60,31 +58,4 @@ func ownImages(ctx context.Context, n *node.Node, dir string) (images []apiv1.Ke
 		}
 	}
 	return images, nil
-}
-
-// linkedFiles is like walkLinks, but accepts a host that has no disk_dir yet, and tries again if a copy has moved.
-func linkedFiles(diskDir string) (files []string, err error) {
-	if _, err := os.Stat(diskDir); errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	for range 3 {
-		if files, err = walkLinks(diskDir); !errors.Is(err, fs.ErrNotExist) {
-			break
-		}
-	}
-	return files, err
-}
-
-// walkLinks returns the files in pools that the copies in disk_dir link to.
-func walkLinks(diskDir string) (files []string, err error) {
-	err = filepath.WalkDir(diskDir+"/", func(path string, _ fs.DirEntry, err error) error {
-		if data := storage.DataOf(path); data != path {
-			files = append(files, data)
-		}
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list the links into pools: %w", err)
-	}
-	return files, nil
 }

@@ -3,30 +3,11 @@ package replica
 import (
 	"fmt"
 	"slices"
-	"sync"
 
-	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
-
-func guestIn(h wire.Hello) diskstore.Guest { return diskstore.Guest{Name: h.Domain, UUID: h.UUID} }
-
-func (r *replica) diskDir() string {
-	return r.node.Disks().CopyDir(guestIn(r.hello), r.hello.Generation)
-}
-
-func (h *Host) copiesOf(g diskstore.Guest) ([]diskstore.Copy, error) {
-	return h.node.Disks().Copies(g, h.node.Cluster.State())
-}
-
-// dirsOf returns the lock that is held while the copies of a guest are opened, moved or removed. That can take long, so
-// each guest has its own.
-func (h *Host) dirsOf(uuid string) *sync.Mutex {
-	lock, _ := h.dirs.LoadOrStore(uuid, new(sync.Mutex))
-	return lock.(*sync.Mutex)
-}
 
 // openDisks opens the disks for the cheapest resync that this host's copies allow.
 func (r *replica) openDisks() (err error) {

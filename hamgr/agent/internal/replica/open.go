@@ -6,12 +6,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/seed"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/storage"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // standbyTimeout limits the start of a QEMU, apart from the allocation of its memory.
@@ -75,38 +71,4 @@ func (r *replica) prepareStandby(ctx context.Context) error {
 	r.recordInput()
 	r.trackWrites(ctx)
 	return nil
-}
-
-// rollsBack reports whether a guest that runs from the replica on a host may have forgotten what it told others.
-//
-// A standby gets its VM generation ID when it starts, before a failover can be told from a planned move. In checkpoint
-// mode, both therefore count as a rollback.
-func rollsBack(p core.Protection, host string) bool {
-	if p.BootsSpare(host) {
-		return p.Spare.LacksWrites()
-	}
-	return p.Mode == core.Checkpoint || p.WantedMode == core.Checkpoint
-}
-
-// specOf describes the domain that runs a guest from the given disks.
-func specOf(h wire.Hello, disks *storage.Disks) standby.Spec {
-	spec := standby.Spec{
-		XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Firmware: h.Firmware,
-		Disks: map[string]image.Image{}, Under: map[string]image.Image{}, Beside: map[string]string{},
-	}
-	if spec.Firmware == nil {
-		spec.Firmware, _ = h.BootFirmware.Unpack() // A boot with new firmware state is better than none.
-	}
-
-	for i, d := range h.Disks {
-		if image.IsFirmwareTarget(d.Target) {
-			spec.Beside[d.Target] = disks.Path(i)
-			continue
-		}
-		spec.Disks[d.Target] = image.Image{Path: disks.Path(i), Format: disks.Format(i)}
-		if d.Backing != nil {
-			spec.Under[d.Target] = image.Image{Path: d.Backing.File, Format: d.Backing.Format}
-		}
-	}
-	return spec
 }

@@ -255,10 +255,6 @@ func (c *receiver) commitCheckpoint(epoch uint64) error {
 	return c.advanceTrialLoad()
 }
 
-func (r *replica) trace(kind trace.Kind, epoch uint64) {
-	r.node.Trace.Write(trace.Event{Kind: kind, Domain: r.hello.Domain, Generation: r.hello.Generation, Epoch: epoch})
-}
-
 // Acknowledge reports a commit to the primary.
 func (c *receiver) Acknowledge(epoch uint64) error {
 	if mutant.Is(mutant.AckBeforeApply) {

@@ -225,3 +225,9 @@ func (x *rehearsal) end() {
 	}
 	x.overlays.Close()
 }
+
+// hurry records that an operator or an unprotected guest waits for a rehearsal or a trial load, until done is called.
+func (h *Host) hurry() (done func()) {
+	h.hurried.Add(1)
+	return func() { h.hurried.Add(-1) }
+}

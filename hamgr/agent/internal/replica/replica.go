@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -112,4 +113,8 @@ func until(ctx, replica context.Context) (context.Context, context.CancelFunc) {
 		stop()
 		cancel(nil)
 	}
+}
+
+func (r *replica) trace(kind trace.Kind, epoch uint64) {
+	r.node.Trace.Write(trace.Event{Kind: kind, Domain: r.hello.Domain, Generation: r.hello.Generation, Epoch: epoch})
 }

@@ -7,7 +7,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
-	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
@@ -15,29 +14,6 @@ import (
 )
 
 // This file finds an existing copy that the next session or seed can continue, and opens it.
-
-// inPools returns the files in pools that some of the paths link to.
-func inPools(paths ...string) (files []string) {
-	for _, path := range paths {
-		if data := storage.DataOf(path); data != path {
-			files = append(files, data)
-		}
-	}
-	return files
-}
-
-// checkPools returns an error if a part of a copy is in a pool that has failed or is stalled.
-func (h *Host) checkPools(c diskstore.Copy) error {
-	return pools.CheckHealth(h.node, inPools(c.Info.Files...)...)
-}
-
-// checkSource returns an error if an image is on storage that has failed or is stalled.
-func (h *Host) checkSource(path string) error {
-	if err := pools.CheckHealth(h.node, path); err != nil { // Even reading a link could hang there.
-		return err
-	}
-	return pools.CheckHealth(h.node, inPools(path)...)
-}
 
 // reusableCopies returns the guest's copies that may be continued in dir. The others stay as they are.
 func (h *Host) reusableCopies(hello wire.Hello, dir string) (reusable []diskstore.Copy, _ error) {

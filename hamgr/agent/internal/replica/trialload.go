@@ -182,9 +182,3 @@ func (r *replica) runTrialLoad(ctx context.Context) error {
 		"from", r.hello.QEMUVersion, "to", r.standby.QEMUVersion, "took", time.Since(started))
 	return nil
 }
-
-// hurry records that an operator or an unprotected guest waits for a rehearsal or a trial load, until done is called.
-func (h *Host) hurry() (done func()) {
-	h.hurried.Add(1)
-	return func() { h.hurried.Add(-1) }
-}

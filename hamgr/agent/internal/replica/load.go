@@ -18,19 +18,6 @@ import (
 // A host that no longer receives a guest's writes has a stale replica (core.Spare). It stays bootable during a resync,
 // and an operator can boot the guest from it if nothing newer is left.
 
-func guestOf(p core.Protection) diskstore.Guest { return diskstore.Guest{Name: p.Domain, UUID: p.UUID} }
-
-// newestBootable returns the copy from which this host would boot a guest, and all of the guest's copies. It also
-// returns the list if none of them can be booted.
-func (h *Host) newestBootable(p core.Protection) (diskstore.Copy, []diskstore.Copy, error) {
-	copies, err := h.copiesOf(guestOf(p))
-	if err != nil {
-		return diskstore.Copy{}, nil, err
-	}
-	c, err := diskstore.NewestBootable(copies)
-	return c, copies, err
-}
-
 // bootsFromCopy reports whether a host is to boot a guest from a copy in disk_dir if it has no open replica.
 func bootsFromCopy(p core.Protection, host string) bool {
 	ordered := p.Primary == host && p.Phase == core.Recovering && !p.ColdStart && p.Generation > 0

@@ -1,0 +1,71 @@
+package localguests
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// observeOff examines a guest of this host that the cluster considers off. It asks libvirt again, because the round's list
+// of domains may predate the shutdown. A start must not be reported while the job of the previous run is still sending
+// writes, so the guest is skipped until then.
+func (r *Reconciler) observeOff(ctx context.Context, p core.Protection, here *protocol.Local) (skip bool, err error) {
+	info, err := r.inspect(ctx, p.Domain)
+	if err != nil {
+		return true, err
+	}
+	if info.Reason == "starting up" { // If this start fails, the guest has not run, and its replica is still complete.
+		return true, nil
+	}
+	here.UUID, here.Stray = info.UUID, info.Lives()
+
+	booted := r.node.Notes.List()[p.Domain].UUID != p.UUID && (info.NeverRan() || info.Reason == "saved")
+	here.Booted = booted && p.Autostart
+	if booted && !p.Autostart { // If autostart is enabled later, it must only take effect at the next boot.
+		r.node.Notes.Alone(p)
+	}
+
+	if info.UUID == p.UUID {
+		if skip, err := r.followWrites(ctx, p, info); skip || err != nil {
+			return true, err
+		}
+	}
+	return !r.idle(p.Domain), nil
+}
+
+// followWrites keeps track of the changes to a guest's disks since its shutdown, which its replica lacks.
+func (r *Reconciler) followWrites(ctx context.Context, p core.Protection, info virt.Info) (skip bool, err error) {
+	if info.Lives() {
+		r.host.TrackWrites(ctx, p)
+		return false, nil
+	}
+
+	if p.Spare.Complete && r.host.DisksChanged(p, info) {
+		return r.propose(ctx, core.Command{ // The replica is no longer complete.
+			Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: p.Spare.Node},
+		})
+	}
+
+	isOff := func() bool {
+		now, err := r.host.Inspect(ctx, p.Domain)
+		return err == nil && now.IsOff()
+	}
+	if err := r.host.WatchImages(p, isOff); err != nil {
+		return true, fmt.Errorf("record the state of the guest's images: %w", err)
+	}
+	return false, nil
+}
+
+// NoteOffGuests writes a note for each guest that has just been protected while it is off. Without a note, the Reconciler
+// would assume that the host has just booted, and autostart the guest. Call it before Agent.State returns the new state.
+func (r *Reconciler) NoteOffGuests(before, now core.State) {
+	for name, p := range now.Protections {
+		isNew := before.Index > 0 && before.Protections[name].UUID != p.UUID
+		if isNew && p.Phase == core.Off && p.Primary == r.node.Name {
+			r.node.Notes.Alone(p)
+		}
+	}
+}
