@@ -2,13 +2,11 @@ package alarm
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -121,62 +119,5 @@ func (a *Alarms) lead(ctx context.Context) {
 			group.start(ctx)
 		}
 		l.follow(state)
-	}
-}
-
-// senders creates a sender with an empty queue for each current receiver.
-func (a *Alarms) senders() []*sender { return a.sendersOf(*a.receivers.Load()) }
-
-func (a *Alarms) sendersOf(receivers []config.Receiver) (out []*sender) {
-	for _, r := range receivers {
-		for _, one := range perRecipient(r) {
-			s := newSender(destination{
-				Receiver: one, Cluster: a.config.Cluster, Node: a.config.Node, allRecipients: r.To,
-			}, a.log)
-			s.outcome = func(err error) { a.failures.Store(s.key(), describe(err)) }
-			a.tune(s)
-			out = append(out, s)
-		}
-	}
-	return out
-}
-
-// writeMemos stores the delivery progress in the cluster state whenever it has changed.
-func (a *Alarms) writeMemos(ctx context.Context, l *leader) {
-	for wait.Sleep(ctx, a.memoInterval) == nil {
-		m, needed := l.nextMemo(a.cluster.State())
-		if !needed {
-			continue
-		}
-		text, err := json.Marshal(m)
-		if err == nil {
-			limited, cancel := context.WithTimeout(ctx, clusterTimeout)
-			err = a.cluster.Propose(limited, core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
-			cancel()
-		}
-		if err != nil { // the proposal also fails while a host runs an older hamgr
-			l.markDirty()
-		}
-	}
-}
-
-// Active returns the alarms that have not ended, oldest first. ok is false unless this node is the leader.
-func (a *Alarms) Active() (list []apiv1.Alarm, ok bool) {
-	l := a.leader.Load()
-	if l == nil {
-		return nil, false
-	}
-	for _, n := range l.lasting() {
-		list = append(list, n.listed())
-	}
-	return list, true
-}
-
-func (n Notice) listed() apiv1.Alarm {
-	if n.Type == HostDown { // the notice comes from the failover of one of the host's guests
-		n.Guest = ""
-	}
-	return apiv1.Alarm{
-		ID: n.ID, Type: n.Type, Severity: n.Severity, Since: n.Time, Host: n.Host, Guest: n.Guest, Cause: n.Cause,
 	}
 }

@@ -3,51 +3,11 @@ package alarm
 import (
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 )
-
-const (
-	// repeatEvery is how often active alarms are resent to Alertmanager.
-	repeatEvery = 20 * time.Second
-	// alertLifetime is how long Alertmanager keeps an alert that is not resent.
-	alertLifetime = 4 * time.Minute
-	// endedFor is how long a resolved alarm is resent. If Alertmanager's clock is behind, it ignores the resolution at
-	// first, because the time is in its future.
-	endedFor = 15 * time.Minute
-)
-
-// alert is an alert of Prometheus Alertmanager. Its labels identify it, so they must not change while it is active.
-type alert struct {
-	Labels      map[string]string `json:"labels"`
-	Annotations map[string]string `json:"annotations"`
-	StartsAt    time.Time         `json:"startsAt,omitzero"`
-	EndsAt      time.Time         `json:"endsAt"`
-}
-
-func alertmanager(n Notice, s destination) any {
-	a := alert{
-		Labels: map[string]string{
-			"alertname": n.Type, "severity": strings.ToLower(n.Severity), "cluster": s.Cluster,
-		},
-		Annotations: map[string]string{"summary": n.text()},
-		StartsAt:    n.Time, EndsAt: time.Now().Add(alertLifetime),
-	}
-	for _, part := range n.subject() {
-		a.Labels[part[0]] = part[1]
-	}
-	for key, value := range map[string]string{"host": n.Host, "target": n.Target, "cause": n.Cause} {
-		if value != "" && a.Labels[key] == "" {
-			a.Annotations[key] = value
-		}
-	}
-	if n.Stage == Ends { // Alertmanager remembers the start
-		a.StartsAt, a.EndsAt = time.Time{}, n.Time
-	}
-	return a
-}
 
 // cloudEvent formats a notice as CloudEvents 1.0 in structured mode. The id is stable, so that receivers can detect
 // duplicates.
@@ -139,4 +99,31 @@ func webhook(n Notice, s destination) any {
 		clusterNotice
 		Text string `json:"text"`
 	}{clusterNotice{s.Cluster, n}, chatText(n, s, slackEscapes)}
+}
+
+// format describes the HTTP requests for one type of receiver.
+type format struct {
+	method      string // defaults to POST
+	path        string
+	contentType string // defaults to JSON
+	tokenHeader string // defaults to Authorization
+	list        bool   // the request body is a list of alarms
+	acts        bool   // the receiver takes a failed host out of service, so it must not get an outdated host alarm
+	perHost     bool   // the receiver keeps one alarm per type and host, not one per guest
+
+	// body converts a notice. It returns nil if the receiver has no use for the notice.
+	body func(Notice, destination) any
+}
+
+var formats = map[string]format{
+	"doctor":            {method: http.MethodPut, path: "/events", list: true, acts: true, body: doctor},
+	"doctor-southbound": {path: "/events", acts: true, body: southbound},
+	"vitrage":           {path: "/v1/event", tokenHeader: "X-Auth-Token", perHost: true, body: vitrage},
+	"masakari":          {path: "/v1/notifications", tokenHeader: "X-Auth-Token", acts: true, body: masakari},
+	"alertmanager":      {path: "/api/v2/alerts", list: true, body: alertmanager},
+	"cloudevents":       {contentType: "application/cloudevents+json", body: cloudEvent},
+	"webhook":           {body: webhook},
+	"chat":              {body: chat},
+	"discord":           {body: discord},
+	"teams":             {body: teams},
 }

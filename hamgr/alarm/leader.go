@@ -125,17 +125,6 @@ func (l *leader) follow(s core.State) {
 	}
 }
 
-// NetworkFaults returns the network faults of the active alarms in the last memo.
-func NetworkFaults(s core.State) (faults []core.Unfit) {
-	m, _ := readMemo(s)
-	for _, n := range m.Lasting {
-		if n.Type == Network {
-			faults = append(faults, core.Unfit{Node: n.Host, Why: n.Cause})
-		}
-	}
-	return faults
-}
-
 // tell updates the active alarms with a notice, and queues the notice for all receivers. If the alarm has moved to
 // another host, receivers that keep their alarms by host first get a resolution for the old host.
 func (l *leader) tell(n Notice) {

@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"net/url"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // nextMemo returns a new memo if the last one is out of date.
@@ -78,4 +80,23 @@ func (l *leader) memo(s core.State) memo {
 
 	m.Lasting = sorted(lasting)
 	return m
+}
+
+// writeMemos stores the delivery progress in the cluster state whenever it has changed.
+func (a *Alarms) writeMemos(ctx context.Context, l *leader) {
+	for wait.Sleep(ctx, a.memoInterval) == nil {
+		m, needed := l.nextMemo(a.cluster.State())
+		if !needed {
+			continue
+		}
+		text, err := json.Marshal(m)
+		if err == nil {
+			limited, cancel := context.WithTimeout(ctx, clusterTimeout)
+			err = a.cluster.Propose(limited, core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
+			cancel()
+		}
+		if err != nil { // the proposal also fails while a host runs an older hamgr
+			l.markDirty()
+		}
+	}
 }

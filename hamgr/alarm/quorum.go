@@ -5,8 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -76,20 +74,4 @@ func (a *Alarms) quorumAlarms() []Notice {
 		return []Notice{*n}
 	}
 	return nil
-}
-
-// LastKnown returns the alarms for a node without a leader: those that the last leader noted in s, marked as stale,
-// and this node's quorum alarm.
-func (a *Alarms) LastKnown(s core.State) []apiv1.Alarm {
-	list := []apiv1.Alarm{}
-	m, _ := readMemo(s)
-	for _, n := range m.Lasting {
-		noted := n.listed()
-		noted.Stale = true
-		list = append(list, noted)
-	}
-	for _, n := range a.quorumAlarms() {
-		list = append(list, n.listed())
-	}
-	return list
 }

@@ -1,16 +1,9 @@
 package alarm
 
 import (
-	"context"
-	"sync"
-	"time"
-
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
-
-// testTimeout is how long a receiver may take to accept a test.
-const testTimeout = 5 * time.Second
 
 // describe sanitizes an error for display, because it may quote the receiver's response. It returns "" for nil.
 func describe(err error) string {
@@ -45,24 +38,4 @@ func (a *Alarms) Receivers() []apiv1.AlarmReceiver {
 		list = append(list, apiv1.AlarmReceiver{Name: s.label(), Audience: s.audience(), Problem: problem})
 	}
 	return list
-}
-
-// Test sends a harmless alarm from this node to all of its receivers in parallel, and reports which ones accepted it.
-func (a *Alarms) Test(ctx context.Context, cause string) []apiv1.AlarmTest {
-	n := Notice{Type: Test, Stage: Message, Time: time.Now().UTC(), Host: a.config.Node, Cause: cause}.identified()
-	senders := a.senders()
-	out := make([]apiv1.AlarmTest, len(senders))
-	var wg sync.WaitGroup
-	for i, s := range senders {
-		s.tryTimeout = testTimeout
-		wg.Go(func() {
-			err := s.try(ctx, n)
-			out[i] = apiv1.AlarmTest{Node: a.config.Node, Receiver: s.label(), Problem: describe(err)}
-			if ctx.Err() == nil {
-				s.outcome(err)
-			}
-		})
-	}
-	wg.Wait()
-	return out
 }

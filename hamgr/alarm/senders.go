@@ -93,3 +93,20 @@ func (g *senderGroup) update(active func() []Notice, delivered func()) bool {
 	g.configured, g.senders = list, wanted
 	return true
 }
+
+// senders creates a sender with an empty queue for each current receiver.
+func (a *Alarms) senders() []*sender { return a.sendersOf(*a.receivers.Load()) }
+
+func (a *Alarms) sendersOf(receivers []config.Receiver) (out []*sender) {
+	for _, r := range receivers {
+		for _, one := range perRecipient(r) {
+			s := newSender(destination{
+				Receiver: one, Cluster: a.config.Cluster, Node: a.config.Node, allRecipients: r.To,
+			}, a.log)
+			s.outcome = func(err error) { a.failures.Store(s.key(), describe(err)) }
+			a.tune(s)
+			out = append(out, s)
+		}
+	}
+	return out
+}

@@ -3,13 +3,10 @@ package archive
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -93,71 +90,6 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 	return nil
 }
 
-// storeSums stores the checksums of consecutive blocks. The calls must be in ascending order.
-type storeSums func(first uint64, list []sum) error
-
-// writeSums creates the checksum file of a disk from what fill stores. Other blocks are empty, and remain holes.
-func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
-	f, err := os.OpenFile(p.path(d.sumsName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-
-	var done uint64 // bytes of the disk
-	err = fill(func(first uint64, list []sum) error {
-		end := first*blockSize + d.bytesIn(first, len(list))
-		p.progress.add(end - done)
-		done = end
-		if !slices.ContainsFunc(list, func(s sum) bool { return s != sum{} }) {
-			return nil
-		}
-		data := make([]byte, 0, len(list)*int(sumSize))
-		for _, s := range list {
-			data = append(data, s[:]...)
-		}
-		if err := CheckSpace(p.Dir, uint64(len(data))); err != nil {
-			return err
-		}
-		_, err := f.WriteAt(data, int64(first*sumSize))
-		return err
-	})
-	if err != nil {
-		return err
-	}
-
-	p.progress.add(d.Size - done)
-	if err := f.Truncate(int64(d.blocks() * sumSize)); err != nil {
-		return err
-	}
-	return f.Sync()
-}
-
-// eachUsed calls visit for ranges of blocks that cover all data of a disk in the snapshot and in parent.
-func (from Source) eachUsed(disk int, parent *sums, visit func(first uint64, n int) error) error {
-	nextData := sparse.Any(
-		func(first uint64) (start, end uint64, err error) {
-			start = parent.nextData(first)
-			return start, start, nil
-		},
-		func(first uint64) (start, end uint64, err error) {
-			answer, err := from.Read(apiv1.SnapshotRead{Disk: disk, First: first, NextData: true})
-			start, end = sparse.Decode(answer, first)
-			return start, end, err
-		})
-	total := Disk{Size: from.Disks[disk].Size}.blocks()
-	for first := uint64(0); first < total; first += surveyBlocks {
-		var err error
-		if first, err = nextData(first); err != nil || first >= total {
-			return err
-		}
-		if err := visit(first, int(min(surveyBlocks, total-first))); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // writeTo adds the blocks that differ from the parent to an image.
 func (b *batch) writeTo(out *image, d *Disk) error {
 	for i, now := range b.now {
@@ -238,17 +170,6 @@ func (c *copier) survey(first uint64, n int) (now []sum, allocated []byte, err e
 	}
 	now, err = readSums(c.from, c.index, first, n)
 	return now, make([]byte, n), err
-}
-
-func readSums(from Source, disk int, first uint64, n int) ([]sum, error) {
-	data, err := from.Read(apiv1.SnapshotRead{Disk: disk, First: first, Sums: uint64(n)})
-	if err != nil {
-		return nil, err
-	}
-	if uint64(len(data)) != uint64(n)*sumSize {
-		return nil, fmt.Errorf("received %d bytes for %d checksums of disk %s", len(data), n, from.Disks[disk].Target)
-	}
-	return parseSums(data), nil
 }
 
 // start queues a batch and fetches it in the background. It blocks while batchesAhead batches are queued.

@@ -1,19 +1,15 @@
 package archive
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/asuser"
-	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
 // On a share with root_squash, root may have no rights in a backup directory. Functions that read therefore fall back to
@@ -70,35 +66,6 @@ func readSmall(path string) ([]byte, error) {
 // read what is on the disk.
 func dropCache(f *os.File) {
 	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // only advice
-}
-
-// describeFile computes the manifest entry of a file, for Backup.Sums or for Backup.Files.
-func describeFile(path string, isSums bool) (File, error) {
-	f, err := openRegular(path, os.O_RDONLY)
-	if err != nil {
-		return File{}, err
-	}
-	defer f.Close()
-	st, err := f.Stat()
-	if err != nil {
-		return File{}, err
-	}
-	hash := sha256.New()
-	switch {
-	case isSums:
-		err = writePages(hash, f, st.Size())
-	case strings.HasSuffix(path, imageSuffix):
-		var image *qcow2.Reader
-		if image, err = qcow2.NewReader(f); err == nil {
-			err = image.WriteMetadata(hash)
-		}
-	default:
-		_, err = io.Copy(hash, f)
-	}
-	if err != nil {
-		return File{}, fmt.Errorf("read %s: %w", path, err)
-	}
-	return File{Name: filepath.Base(path), Size: st.Size(), SHA256: hex.EncodeToString(hash.Sum(nil))}, nil
 }
 
 // realPath returns the absolute path of dir without symbolic links. The directory need not exist yet.

@@ -1,13 +1,10 @@
 package archive
 
 import (
-	"context"
 	"fmt"
-	"io"
-	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/internal/sparse"
 )
 
 // Source is a snapshot of a guest and the means to read it.
@@ -16,55 +13,38 @@ type Source struct {
 	Read func(apiv1.SnapshotRead) ([]byte, error) // must be safe for concurrent use
 }
 
-// contexts describes a disk by its checksums. Without a parent, every block counts as changed.
-func contexts(before, now *sums) map[string]func(uint64) (uint32, error) {
-	return map[string]func(uint64) (uint32, error){
-		nbd.Allocation: func(block uint64) (uint32, error) {
-			list, err := now.read(block, 1)
-			if err != nil || list[0] != (sum{}) {
-				return 0, err
-			}
-			return nbd.Hole, nil
+// eachUsed calls visit for ranges of blocks that cover all data of a disk in the snapshot and in parent.
+func (from Source) eachUsed(disk int, parent *sums, visit func(first uint64, n int) error) error {
+	nextData := sparse.Any(
+		func(first uint64) (start, end uint64, err error) {
+			start = parent.nextData(first)
+			return start, start, nil
 		},
-		nbd.Bitmap + SinceBitmap: func(block uint64) (uint32, error) {
-			list, err := now.read(block, 1)
-			if err != nil || before == nil {
-				return nbd.Dirty, err
-			}
-			if old, err := before.read(block, 1); err != nil || old[0] != list[0] {
-				return nbd.Dirty, err
-			}
-			return 0, nil
-		},
-	}
-}
-
-// remote is a disk of a snapshot. It is safe for concurrent use.
-type remote struct {
-	from  Source
-	index int
-	fail  context.CancelCauseFunc // records the first error
-}
-
-// ReadAt reads a range that lies within the disk.
-func (r *remote) ReadAt(b []byte, at int64) (n int, err error) {
-	var blocks []uint64
-	for block := uint64(at) / blockSize; block*blockSize < uint64(at)+uint64(len(b)); block++ {
-		blocks = append(blocks, block)
-	}
-	skip := int(at % blockSize)
-	for chunk := range slices.Chunk(blocks, apiv1.MaxBlocks) {
-		var data []byte
-		if data, err = r.from.Read(apiv1.SnapshotRead{Disk: r.index, Blocks: chunk}); err != nil {
-			break
+		func(first uint64) (start, end uint64, err error) {
+			answer, err := from.Read(apiv1.SnapshotRead{Disk: disk, First: first, NextData: true})
+			start, end = sparse.Decode(answer, first)
+			return start, end, err
+		})
+	total := Disk{Size: from.Disks[disk].Size}.blocks()
+	for first := uint64(0); first < total; first += surveyBlocks {
+		var err error
+		if first, err = nextData(first); err != nil || first >= total {
+			return err
 		}
-		n, skip = n+copy(b[n:], data[min(skip, len(data)):]), 0
+		if err := visit(first, int(min(surveyBlocks, total-first))); err != nil {
+			return err
+		}
 	}
-	if err == nil && n < len(b) {
-		err = fmt.Errorf("disk %s: %w", r.from.Disks[r.index].Target, io.ErrUnexpectedEOF)
-	}
+	return nil
+}
+
+func readSums(from Source, disk int, first uint64, n int) ([]sum, error) {
+	data, err := from.Read(apiv1.SnapshotRead{Disk: disk, First: first, Sums: uint64(n)})
 	if err != nil {
-		r.fail(err)
+		return nil, err
 	}
-	return n, err
+	if uint64(len(data)) != uint64(n)*sumSize {
+		return nil, fmt.Errorf("received %d bytes for %d checksums of disk %s", len(data), n, from.Disks[disk].Target)
+	}
+	return parseSums(data), nil
 }

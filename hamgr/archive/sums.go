@@ -1,10 +1,8 @@
 package archive
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 
@@ -31,28 +29,6 @@ func (d Disk) lengthOf(block uint64) uint64 { return d.bytesIn(block, 1) }
 // bytesIn returns the length of n blocks that start at first.
 func (d Disk) bytesIn(first uint64, n int) uint64 {
 	return min(uint64(n)*blockSize, d.Size-first*blockSize)
-}
-
-// writePages writes the pages of a file that are not all zeroes, each after its number. The result does not depend on
-// which zeroes are stored as holes.
-func writePages(w io.Writer, f *os.File, size int64) error {
-	const page, atOnce = 4096, 16
-	buf, pages := make([]byte, atOnce*page), uint64(size+page-1)/page
-	for n := sparse.InFile(f, 0, page, 0); n < pages; n = sparse.InFile(f, 0, page, n) {
-		data := buf[:min(int64(len(buf)), size-int64(n*page))]
-		if _, err := f.ReadAt(data, int64(n*page)); err != nil {
-			return err
-		}
-		for part := range slices.Chunk(data, page) {
-			if !wire.IsZero(part) {
-				if _, err := w.Write(append(binary.BigEndian.AppendUint64(nil, n), part...)); err != nil {
-					return err
-				}
-			}
-			n++
-		}
-	}
-	return nil
 }
 
 func parseSums(data []byte) []sum {
@@ -100,4 +76,44 @@ func (s *sums) read(first uint64, n int) ([]sum, error) {
 		}
 	}
 	return parseSums(data), nil
+}
+
+// storeSums stores the checksums of consecutive blocks. The calls must be in ascending order.
+type storeSums func(first uint64, list []sum) error
+
+// writeSums creates the checksum file of a disk from what fill stores. Other blocks are empty, and remain holes.
+func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
+	f, err := os.OpenFile(p.path(d.sumsName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+
+	var done uint64 // bytes of the disk
+	err = fill(func(first uint64, list []sum) error {
+		end := first*blockSize + d.bytesIn(first, len(list))
+		p.progress.add(end - done)
+		done = end
+		if !slices.ContainsFunc(list, func(s sum) bool { return s != sum{} }) {
+			return nil
+		}
+		data := make([]byte, 0, len(list)*int(sumSize))
+		for _, s := range list {
+			data = append(data, s[:]...)
+		}
+		if err := CheckSpace(p.Dir, uint64(len(data))); err != nil {
+			return err
+		}
+		_, err := f.WriteAt(data, int64(first*sumSize))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	p.progress.add(d.Size - done)
+	if err := f.Truncate(int64(d.blocks() * sumSize)); err != nil {
+		return err
+	}
+	return f.Sync()
 }
