@@ -145,38 +145,6 @@ func (s *Server) tryProbe(ctx context.Context, p core.Protection) error {
 	return err
 }
 
-// disksOf asks a guest's host which disks it runs from. The result is empty if that host cannot tell.
-func (s *Server) disksOf(ctx context.Context, st core.State, node string, info apiv1.DomainInfo) (apiv1.GuestDisks, error) {
-	if !info.Disks || info.Function || st.Nodes[node].Level() < core.Since["Protection.disks_since"] {
-		return apiv1.GuestDisks{}, nil
-	}
-	return s.host(node).Disks(ctx, info.Name, nil)
-}
-
-// checkNewestDisks refuses outdated disks, unless loseNewer is set.
-func checkNewestDisks(st core.State, g apiv1.GuestDisks, loseNewer bool) error {
-	if !g.RunsOlder() {
-		return nil
-	}
-	if !loseNewer {
-		advice := g.Advice() + ". To continue from the older disks, pass --lose-newer-writes; the newest disks are kept"
-		return apiv1.Failure(apiv1.CodeOlderDisks, advice,
-			"%s on %s would use outdated disks: %s", g.Domain, g.Node, g.Problem())
-	}
-	return st.Understood(core.Command{LeavesNewer: true}) // An older release would delete the newest disks.
-}
-
-// newestDisks returns the disks that a guest runs from, if they pass checkNewestDisks.
-func (s *Server) newestDisks(
-	ctx context.Context, st core.State, node string, info apiv1.DomainInfo, loseNewer bool,
-) (apiv1.GuestDisks, error) {
-	g, err := s.disksOf(ctx, st, node, info)
-	if err != nil {
-		return g, err
-	}
-	return g, checkNewestDisks(st, g, loseNewer)
-}
-
 // place asks the other hosts whether they can take the guest, and applies the placement rules. A guest that is off gets its
 // backup host when it starts, because only its QEMU can tell what it needs.
 func (a *admission) place(ctx context.Context) error {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // The same backup timer may run on every host. This file decides which of them backs up a guest. The others wait until
@@ -117,24 +116,4 @@ func backupTurn(last core.BackupClaim, q apiv1.BackupClaimRequest, replica strin
 		return wait("%s, and gets the first chance", first)
 	}
 	return granted
-}
-
-// reportBackup records the result of a backup in the cluster state.
-func (s *Server) reportBackup(r *http.Request, p core.Protection, q apiv1.BackupReport) (any, error) {
-	overdueAfter := p.Backups.OverdueAfter
-	if seconds := q.OverdueAfterS; seconds != nil {
-		if *seconds < 0 || *seconds > int64(core.MaxOverdueAfter.Seconds()) {
-			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "overdue_after_s must be between 0 and one year")
-		}
-		overdueAfter = time.Duration(*seconds) * time.Second
-	}
-	c := core.Command{
-		Kind: core.BackupSucceeded, Domain: p.Domain, Generation: p.Generation, OverdueAfter: overdueAfter,
-	}
-	if q.Error != "" {
-		c.Kind, c.Cause = core.BackupFailed, safetext.Line(q.Error, safetext.MaxCause)
-	} else if s.Cluster.State().Knows(core.BackupClaimed) {
-		c.BackupPlace = core.BackupPlace{Node: core.CleanText(q.Node), Path: safetext.Line(q.Path, maxPathLength)}
-	}
-	return nil, s.agree(r.Context(), c)
 }

@@ -8,27 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
-	"github.com/hamgr/hamgr/internal/shell"
 )
-
-func (s *Server) grow(r *http.Request, q apiv1.GrowRequest) (any, error) {
-	p, err := s.runningGuest(r)
-	if p.Phase == core.Off {
-		return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+shell.Arg(p.Domain)+", and then grow the disk",
-			"%s is not running: it is off", p.Domain)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if p.Suspended || p.Moving { // A suspended guest would get no new replica.
-		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it runs", "%s is suspended or being moved", p.Domain)
-	}
-	if !q.DryRun && p.Phase != core.Solo {
-		return nil, apiv1.Failure(apiv1.CodeConflict, "use hamgr grow, which suspends the replication",
-			"QEMU cannot resize a disk of %s while it is %s", p.Domain, p.Phase)
-	}
-	return s.host(p.Primary).Grow(r.Context(), p.Domain, s.user(r), q)
-}
 
 // disks returns the files that a guest last ran from. changeDisks chooses those for its next start.
 func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {

@@ -59,14 +59,3 @@ func checkPinned(st core.State, p core.Protection) error {
 }
 
 func stateName(l NodeLiveness) string { return cmp.Or(l.State, "not reachable yet") }
-
-// checkPrefer validates a guest's preferred host. An empty name means that there is no preference.
-func checkPrefer(st core.State, host string) error {
-	switch n, known := st.Nodes[host]; {
-	case host != "" && !known:
-		return unknownNode(host)
-	case n.Witness:
-		return apiv1.Failure(apiv1.CodeConflict, "choose a host", "%s is a witness, and cannot host guests", host)
-	}
-	return nil
-}

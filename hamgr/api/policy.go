@@ -167,3 +167,14 @@ func checkProbe(p core.Probe, epoch time.Duration) error {
 func milliseconds(n int) time.Duration {
 	return time.Duration(max(min(n, math.MaxInt32), math.MinInt32)) * time.Millisecond
 }
+
+// checkPrefer validates a guest's preferred host. An empty name means that there is no preference.
+func checkPrefer(st core.State, host string) error {
+	switch n, known := st.Nodes[host]; {
+	case host != "" && !known:
+		return unknownNode(host)
+	case n.Witness:
+		return apiv1.Failure(apiv1.CodeConflict, "choose a host", "%s is a witness, and cannot host guests", host)
+	}
+	return nil
+}

@@ -1,7 +1,6 @@
 package apiv1
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -116,8 +115,14 @@ func (p ProtectionStatus) remaining(node string) string {
 	return fmt.Sprintf("%s is %s", p.Domain, p.Phase)
 }
 
-// IsCopy reports whether a host may still run a copy of a guest, given the results of Client.Domain. Any error other
-// than ErrNoDomain counts as a copy.
-func IsCopy(d DomainInfo, err error) bool {
-	return !errors.Is(err, ErrNoDomain) && d.State != "shut off" && d.State != "crashed"
+// DrainRequest moves all protected guests off a host.
+type DrainRequest struct {
+	// UntilRestart returns the host to service when hamgr restarts on it. Otherwise it stays drained until hamgr
+	// undrain.
+	UntilRestart bool `json:"until_restart,omitempty"`
+	// NoSeed gives replicas up at once, so that guests are unprotected while their disks are copied to other hosts.
+	NoSeed bool `json:"no_seed,omitempty"`
+	// Consent limits the harm that the drain may do, and adds to that of earlier requests for the same drain. A guest that
+	// would suffer more stays on the host. A request without it lifts all limits.
+	Consent *core.Consent `json:"consent,omitempty"`
 }

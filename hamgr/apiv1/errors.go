@@ -107,3 +107,6 @@ func AsError(err error) *Error {
 	}
 	return Failure(CodeFailed, "", "%v", err)
 }
+
+// ErrNoDomain means that libvirt on a host has no guest with the given name.
+var ErrNoDomain = errors.New("no such domain")

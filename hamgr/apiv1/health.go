@@ -72,16 +72,6 @@ func (s Status) Health(domain string) (Health, error) {
 	return h, nil
 }
 
-// LimitsOf returns the failures that a guest would not survive.
-func (s Status) LimitsOf(domain string) (list []core.Limit) {
-	for _, l := range s.Limits {
-		if one, ok := l.About(domain); ok {
-			list = append(list, one)
-		}
-	}
-	return list
-}
-
 // WatchHealth returns a function that evaluates successive statuses like Status.Health, and also sets Health.Settled
 // once nothing has been missing for settledAfter. A single guest is settled as soon as it is protected.
 func WatchHealth(domain string, settledAfter time.Duration) func(Status) (Health, error) {
@@ -98,36 +88,3 @@ func WatchHealth(domain string, settledAfter time.Duration) func(Status) (Health
 		return h, err
 	}
 }
-
-// Known returns an error if the responding node has not loaded the cluster state yet. The absence of a guest from such
-// a status means nothing.
-func (s Status) Known() error {
-	if s.Index > 0 {
-		return nil
-	}
-	if s.Stale != nil && s.Leader == "" {
-		return Failure(CodeUnreachable, "hamgr status shows the last known state", "%s", s.Stale.Reason)
-	}
-	return Failure(CodeUnreachable, "try again in a moment", "hamgr on %s has not loaded the cluster state yet", s.Node)
-}
-
-// Condition describes the node's State in words that complete the sentence "h2 is ...".
-func (n NodeStatus) Condition() string {
-	switch n.State {
-	case "alive":
-		return "up"
-	case "silent":
-		return "unreachable"
-	case "deaf":
-		return "not receiving heartbeats"
-	case "second-path":
-		return "reachable only on its second network"
-	case "process-down":
-		return "up, but its hamgr daemon is not running"
-	}
-	return n.State
-}
-
-// isDown reports whether the node is known to have a fault. The state "unknown" only means that the responding node
-// does not monitor it.
-func (n NodeStatus) isDown() bool { return n.State != "alive" && n.State != "unknown" }

@@ -1,6 +1,8 @@
 package apiv1
 
 import (
+	"errors"
+
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -81,19 +83,6 @@ func (g HostGuest) SnapshotWarning() string {
 		"and cannot be used on another host (hamgr backup and hamgr rollback work on all hosts)"
 }
 
-// LogStatus describes a node's copy of the Raft log.
-type LogStatus struct {
-	Last     uint64            `json:"last"`     // the last index; 0 without a log, 1 right after bootstrap
-	Applied  uint64            `json:"applied"`  // the last index that it has applied
-	Managers map[string]string `json:"managers"` // the managers in its configuration file
-
-	LastTerm uint64            `json:"last_term,omitempty"` // of the last log entry
-	Voters   map[string]string `json:"voters,omitempty"`    // the managers at the end of its log, with their addresses
-	Leader   string            `json:"leader,omitempty"`    // the leader that it follows
-
-	Unwritable bool `json:"unwritable,omitempty"` // it cannot store its log
-}
-
 // Wake returns the virsh command that makes a guest run, given its DomainInfo.State.
 func Wake(guest, state string) string {
 	do := "start"
@@ -106,11 +95,18 @@ func Wake(guest, state string) string {
 	return "virsh " + do + " " + shell.Arg(guest)
 }
 
-// Reloaded is the result of reloading a node's configuration file.
-type Reloaded struct {
-	Node string `json:"node"`
-	// Applied lists the keys whose new values are now in effect.
-	Applied []string `json:"applied"`
-	// NeedRestart lists the changed keys that take effect only when hamgr is restarted.
-	NeedRestart []string `json:"need_restart"`
+// IsCopy reports whether a host may still run a copy of a guest, given the results of Client.Domain. Any error other
+// than ErrNoDomain counts as a copy.
+func IsCopy(d DomainInfo, err error) bool {
+	return !errors.Is(err, ErrNoDomain) && d.State != "shut off" && d.State != "crashed"
+}
+
+// GuestChange updates a replica after the guest's configuration has changed.
+type GuestChange struct {
+	Generation uint64 `json:"generation"` // of the replica
+	XML        string `json:"xml"`        // as in Needs
+
+	NextXML string `json:"next_xml,omitempty"` // the definition for the guest's next start
+
+	Firmware string `json:"firmware,omitempty"` // the compressed UEFI variables and TPM state; empty in restart mode
 }

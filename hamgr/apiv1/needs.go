@@ -2,13 +2,9 @@ package apiv1
 
 import (
 	"encoding/json"
-	"errors"
 
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
-
-// ErrNoDomain means that libvirt on a host has no guest with the given name.
-var ErrNoDomain = errors.New("no such domain")
 
 // GuestNeeds describes what a guest requires from its backup host. Hosts send it to each other.
 type GuestNeeds struct {
@@ -50,16 +46,6 @@ type Needs struct {
 	SpecialMemory bool   `json:"special_memory,omitempty"` // it has NUMA cells, DIMMs, huge pages or locked memory
 	HugePageSize  uint64 `json:"huge_page_size,omitempty"` // the default of its host in bytes, with SpecialMemory
 	PinnedCPUs    []uint `json:"pinned_cpus,omitempty"`    // the CPUs of its host that it is pinned to
-}
-
-// GuestChange updates a replica after the guest's configuration has changed.
-type GuestChange struct {
-	Generation uint64 `json:"generation"` // of the replica
-	XML        string `json:"xml"`        // as in Needs
-
-	NextXML string `json:"next_xml,omitempty"` // the definition for the guest's next start
-
-	Firmware string `json:"firmware,omitempty"` // the compressed UEFI variables and TPM state; empty in restart mode
 }
 
 // Block is one RAM block of a guest. The field names are also its JSON keys.
@@ -113,28 +99,4 @@ type File struct {
 	Sum      string `json:"sum,omitempty"`      // a checksum of the contents; empty if unknown or irrelevant
 
 	Template bool `json:"-"` // each guest gets its own copy, so only the size must match
-}
-
-// Bridge describes a bridge on a guest's host, as that host has just tested it.
-type Bridge struct {
-	Name    string `json:"name"`
-	MTU     int    `json:"mtu"`
-	Filters string `json:"filters,omitempty"` // the traffic that the host drops on this bridge
-	MAC     string `json:"mac,omitempty"`     // the source address of its probes; empty if it sends none
-	Routed  bool   `json:"routed,omitempty"`  // the bridge has no uplink port
-	VLAN    int    `json:"vlan,omitempty"`    // the guest's VLAN on the bridge
-
-	Trunk   string `json:"trunk,omitempty"`   // the guest's further VLANs that the uplinks carry, separated by commas
-	Network string `json:"network,omitempty"` // the libvirt network, which may have another bridge on each host
-	Local   string `json:"-"`                 // that network's bridge on the host that compares
-}
-
-// BridgeCheck asks a host to compare its bridges with those of a guest's host, which are currently sending probes.
-type BridgeCheck struct {
-	Host    string   `json:"host"`
-	Bridges []Bridge `json:"bridges"`
-	Hear    bool     `json:"hear,omitempty"` // only check whether the probes arrive
-
-	// Backup adds to Hear that a missing bridge, uplink or VLAN is a finding instead of an error.
-	Backup bool `json:"backup,omitempty"`
 }

@@ -64,10 +64,3 @@ type ScaleMember struct {
 	Share int         `json:"share_percent"` // its share of the new flows
 	Stats *ScaleStats `json:"stats,omitempty"`
 }
-
-// FunctionMeeting is what the primary and the backup of a network function exchange through their hosts.
-type FunctionMeeting struct {
-	Generation  uint64 `json:"generation"`
-	Certificate string `json:"certificate"`    // the fingerprint of the sender's certificate
-	Port        uint16 `json:"port,omitempty"` // on which the backup listens
-}

@@ -109,6 +109,3 @@ const (
 	MaxBlocks = 128
 	MaxSums   = 4096
 )
-
-// Octets is a binary response: its bytes are sent as they are, not as JSON.
-type Octets []byte

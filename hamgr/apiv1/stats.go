@@ -1,7 +1,5 @@
 package apiv1
 
-import "time"
-
 // Stats contains a primary's measurements of one guest since its job started. Times are in milliseconds.
 type Stats struct {
 	Epochs    uint64  `json:"epochs"`
@@ -71,25 +69,4 @@ type Stats struct {
 	QEMUReplaced bool   `json:"qemu_replaced,omitempty"` // its host's QEMU was updated after that process started
 
 	Function *FunctionStats `json:"function,omitempty"` // set for a network function, which has no checkpoints
-}
-
-// FunctionStats contains the measurements of a network function's program since it was started.
-type FunctionStats struct {
-	Address string  `json:"address,omitempty"` // the service address
-	Problem string  `json:"problem,omitempty"` // what is wrong with that address
-	Entries int     `json:"entries"`           // the current number of table entries
-	Bytes   int     `json:"bytes"`             // the size of those entries
-	Turns   uint64  `json:"turns"`             // the requests and packets handled
-	DelayMS float64 `json:"delay_ms"`          // how long the backup took for its last acknowledgement
-}
-
-// History contains the measurements of the last hour, one per step and oldest first. A step without a measurement is
-// nil. For several guests, it has the maximum of Output and Stood, and the sum of Rate.
-type History struct {
-	End  time.Time `json:"end"` // the end of the last step
-	Step int       `json:"step_s"`
-	// Output is how long outgoing packets were held, or the commit latency if that is not measured.
-	Output []*float64 `json:"output_ms"`
-	Stood  []*float64 `json:"stood_percent"` // the share of time paused for checkpoints
-	Rate   []*float64 `json:"bytes_per_s"`   // the network traffic of the checkpoints
 }

@@ -89,29 +89,3 @@ type ChangeRequest struct {
 	AfterTimeoutMS int       `json:"after_timeout_ms,omitempty"`
 	Prefer         *string   `json:"prefer,omitempty"` // an empty string removes the preference
 }
-
-// FailoverRequest moves a guest to another host.
-type FailoverRequest struct {
-	// To is the destination, by default the backup host. Any other host receives a replica first.
-	To  string `json:"to,omitempty"`
-	Now bool   `json:"now,omitempty"` // resume from the last checkpoint without waiting for the primary
-	// LoseNewer boots a lost guest from a stale replica (core.Spare). All later writes are lost.
-	LoseNewer bool `json:"lose_newer_writes,omitempty"`
-	// NoSeed gives the replica up at once, so that the guest is unprotected while its disks are copied to To.
-	NoSeed bool `json:"no_seed,omitempty"`
-	// Consent limits the harm that the move may do. Without it, the move may reboot the guest, or leave it without a
-	// replica. It needs all nodes to be upgraded; see Status.EnforcesConsent.
-	Consent *core.Consent `json:"consent,omitempty"`
-}
-
-// DrainRequest moves all protected guests off a host.
-type DrainRequest struct {
-	// UntilRestart returns the host to service when hamgr restarts on it. Otherwise it stays drained until hamgr
-	// undrain.
-	UntilRestart bool `json:"until_restart,omitempty"`
-	// NoSeed gives replicas up at once, so that guests are unprotected while their disks are copied to other hosts.
-	NoSeed bool `json:"no_seed,omitempty"`
-	// Consent limits the harm that the drain may do, and adds to that of earlier requests for the same drain. A guest that
-	// would suffer more stays on the host. A request without it lifts all limits.
-	Consent *core.Consent `json:"consent,omitempty"`
-}

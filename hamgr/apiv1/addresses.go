@@ -1,0 +1,18 @@
+package apiv1
+
+import "net/netip"
+
+// Connection is a TCP connection of a guest.
+type Connection struct {
+	Guest netip.AddrPort `json:"guest"`
+	Peer  netip.AddrPort `json:"peer"`
+	MAC   string         `json:"mac"` // the Ethernet address of the guest's interface
+	Via   string         `json:"via"` // the Ethernet address of the peer, or of the router
+}
+
+// SourceAddress is a MAC address from which a guest has sent frames, such as that of a container.
+type SourceAddress struct {
+	NIC  string `json:"nic"` // the MAC address of the guest's interface
+	MAC  string `json:"mac"`
+	VLAN int    `json:"vlan,omitempty"` // the tag that the guest gave the frames
+}

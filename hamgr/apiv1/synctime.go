@@ -1,0 +1,44 @@
+package apiv1
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// Roughly formats an estimated duration.
+func Roughly(d time.Duration) string {
+	switch {
+	case d < 100*time.Second:
+		return fmt.Sprintf("%.0f s", max(d.Seconds(), 1))
+	case d < 100*time.Minute:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	}
+	return fmt.Sprintf("%.1f h", d.Hours())
+}
+
+const (
+	// unlimitedSyncRate is the assumed rate of a sync without a limit, in bytes per second.
+	unlimitedSyncRate = 1 << 30
+	// syncStartup is the usual time that a sync takes before and after it copies data.
+	syncStartup = 2 * time.Second
+)
+
+// SyncTime estimates how long the guest is without a replica during one sync, with or without a copy of its disks. It
+// returns 0 if the guest's backup host has not reported what it holds.
+func (p ProtectionStatus) SyncTime(withDisks bool) time.Duration {
+	if p.Stats == nil || p.Disks && p.Stats.ReplicaDisk == 0 {
+		return 0
+	}
+	var bytes uint64
+	if p.Mode != core.ModeRestart {
+		bytes = p.Memory
+	}
+	if withDisks {
+		bytes += p.Stats.ReplicaDisk
+	}
+	seconds := float64(bytes) / float64(cmp.Or(p.Stats.SyncLimit, unlimitedSyncRate))
+	return syncStartup + time.Duration(seconds*float64(time.Second))
+}
