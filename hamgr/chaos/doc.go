@@ -2,8 +2,11 @@
 // counts the requests and connections that the guests' clients lose.
 //
 //	workload.go  simulates clients of a guest's service, from the host that runs the command
-//	view.go      a snapshot of the cluster, and the rules for which faults are safe
-//	plan.go      the options, and the order of the faults
+//	view.go      a snapshot of the cluster
+//	safety.go    the rules for which faults are safe
+//	options.go   the options
+//	deck.go      the order of the faults
+//	plan.go      what a dry run shows
 //	campaign.go  starts each step once the cluster has recovered from the previous one
 //	step.go      injects one fault, and waits for the recovery
 //	claim.go     claims the hosts for the duration of a campaign

@@ -140,27 +140,6 @@ func (r *Report) Write(w io.Writer) {
 	}
 }
 
-// Write prints the plan as text.
-func (p Plan) Write(w io.Writer, o Options) {
-	if p.Unwell != "" {
-		fmt.Fprintf(w, "It is not safe to inject faults now: %s\n\n", p.Unwell)
-	}
-	if len(p.Steps) > 0 {
-		fmt.Fprintf(w, "These faults would be injected one at a time, each after the cluster has recovered, "+
-			"for %s (seed %d):\n", span(o.For), o.Seed)
-	} else {
-		fmt.Fprintln(w, "No fault would be injected.")
-	}
-	for _, s := range p.Steps {
-		fmt.Fprintf(w, "  %-60s  %s\n", s, s.What)
-	}
-	writeSkipped(w, p.Left)
-	fmt.Fprintln(w, "\nWhat could go wrong:")
-	for _, risk := range p.Risks {
-		fmt.Fprintln(w, " ", strings.ReplaceAll(risk, "\n", " "))
-	}
-}
-
 func writeSkipped(w io.Writer, list []Skipped) {
 	if len(list) > 0 {
 		fmt.Fprintln(w, "\nSkipped as unsafe or impossible:")

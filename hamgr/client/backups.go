@@ -24,14 +24,6 @@ func (c *Client) SnapshotHere(
 // snapshotMargin lets the server's timeout expire first, because its error is more specific.
 const snapshotMargin = 5 * time.Second
 
-// withTimeout returns a copy of the client whose calls may take longer.
-func (c *Client) withTimeout(limit time.Duration) *Client {
-	copied, httpClient := *c, *c.http
-	httpClient.Timeout = limit
-	copied.http = &httpClient
-	return &copied
-}
-
 var guestSnapshot = guestResource[apiv1.SnapshotRequest, apiv1.Snapshot]{
 	command: "backup", path: "/snapshots", verb: "back up",
 }

@@ -2,11 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -69,33 +67,6 @@ func (c *Client) ReportLostLog(ctx context.Context, n core.Node) error {
 }
 
 func managerPath(node string) string { return "/v1/managers/" + url.PathEscape(node) }
-
-// ErrCannotCheckPlan means that the leader runs an older version, or that the caller has read-only access.
-var ErrCannotCheckPlan = errors.New("the cluster cannot check the plan")
-
-// CheckPlanStep returns the error with which a step would fail now, or ErrCannotCheckPlan. It changes nothing.
-func (c *Client) CheckPlanStep(ctx context.Context, step apiv1.PlanStep) (result apiv1.PlanStepResult, err error) {
-	const path = "/v1/plan-check"
-	err = c.Do(ctx, http.MethodPost, path, step, &result)
-	e, ok := errors.AsType[*apiv1.Error](err)
-	if ok && (e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeNotFound && strings.Contains(e.Message, "POST "+path)) {
-		return result, ErrCannotCheckPlan
-	}
-	return result, err
-}
-
-// ScaleGroups lists all scale groups.
-func (c *Client) ScaleGroups(ctx context.Context) ([]apiv1.ScaleGroup, error) {
-	return Get[[]apiv1.ScaleGroup](ctx, c, "/v1/scale-groups")
-}
-
-// ScaleGroup returns the scale group with the given name.
-func (c *Client) ScaleGroup(ctx context.Context, name string) (apiv1.ScaleGroup, error) {
-	return Get[apiv1.ScaleGroup](ctx, c, ScalePath(name))
-}
-
-// ScalePath returns the URL path of a scale group.
-func ScalePath(name string) string { return "/v1/scale-groups/" + url.PathEscape(name) }
 
 // Reload makes the responding node apply its configuration file.
 func (c *Client) Reload(ctx context.Context) (apiv1.Reloaded, error) {

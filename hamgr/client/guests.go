@@ -2,50 +2,13 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
-
-// guestResource is a route below /v1/guests/NAME, with requests of type Q and responses of type A.
-type guestResource[Q, A any] struct {
-	command string // the hamgr command that uses the resource, for error messages
-	path    string // follows /v1/guests/NAME
-	verb    string // completes "too old to ... a guest"
-}
-
-// ask posts q to the resource, or gets the resource if q is nil.
-func (p guestResource[Q, A]) ask(ctx context.Context, c *Client, domain, query string, q *Q) (answer A, err error) {
-	if domain == "" {
-		return answer, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list",
-			"%s: the guest's name is empty", p.command)
-	}
-	method := http.MethodGet
-	if q != nil {
-		method = http.MethodPost
-	}
-	err = c.Do(ctx, method, "/v1/guests/"+url.PathEscape(domain)+p.path+query, q, &answer)
-	e, ok := errors.AsType[*apiv1.Error](err)
-	if ok && e.Code == apiv1.CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
-		err = c.tooOld(ctx, p.verb)
-	}
-	return answer, err
-}
-
-// tooOld returns the error for a node that does not know a request.
-func (c *Client) tooOld(ctx context.Context, verb string) error {
-	s, err := c.Status(ctx)
-	if err != nil {
-		return err
-	}
-	return apiv1.Failure(apiv1.CodeFailed, "upgrade hamgr on "+s.Node+" first",
-		"hamgr on %s is too old to %s a guest", s.Node, verb)
-}
 
 // KeepCopy makes a guest with diverged disks continue from the copy on host. The switch continues in the background.
 func (c *Client) KeepCopy(ctx context.Context, domain, host string) (core.Protection, error) {
@@ -109,5 +72,3 @@ var guestTuning = guestResource[apiv1.TuneRequest, apiv1.Tuning]{command: "tune"
 func (c *Client) Verify(ctx context.Context, domain string, q apiv1.VerifyRequest) (apiv1.Verification, error) {
 	return send[apiv1.Verification](ctx, c, http.MethodPost, protectionPath(domain)+"/verification", q)
 }
-
-func protectionPath(domain string) string { return "/v1/protections/" + url.PathEscape(domain) }

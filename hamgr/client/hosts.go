@@ -194,17 +194,3 @@ func hostSpecific(path string) bool {
 	}
 	return slices.Contains([]string{"/v1/recover", "/v1/hand-over", "/v1/log-status"}, u.Path)
 }
-
-// noResponseError returns an error with NoResponse set. Unlike an error that a host has reported, it makes a client
-// with several hosts switch to the next one.
-func noResponseError(code, advice, format string, args ...any) *apiv1.Error {
-	e := apiv1.Failure(code, advice, format, args...)
-	e.NoResponse = true
-	return e
-}
-
-// NotRunning reports whether err means that no connection to the daemon could be made.
-func NotRunning(err error) bool {
-	e, ok := errors.AsType[*apiv1.Error](err)
-	return ok && e.NoResponse && e.Code == apiv1.CodeUnreachable
-}

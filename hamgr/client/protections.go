@@ -53,14 +53,11 @@ func (c *Client) Undrain(ctx context.Context, node string) error {
 	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/undrain", nil, nil)
 }
 
-// Plan predicts what planned work would do to each guest, and changes nothing. An older leader fails with apiv1.CodeNotFound.
-func (c *Client) Plan(ctx context.Context, w apiv1.Work) ([]core.GuestPlan, error) {
-	return send[[]core.GuestPlan](ctx, c, http.MethodPost, "/v1/plan", w)
-}
-
 func flag(name string, set bool) string {
 	if set {
 		return "?" + name
 	}
 	return ""
 }
+
+func protectionPath(domain string) string { return "/v1/protections/" + url.PathEscape(domain) }

@@ -17,7 +17,6 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
-	"golang.org/x/sys/unix"
 )
 
 // Sizes in a segment file, in bytes.
@@ -31,22 +30,6 @@ const (
 func openSegments(dir string, meta *metadb.BoltMetaDB) (*segment.Filer, error) {
 	segments := segment.NewFiler(dir, segmentFS{fs.New()})
 	return segments, finishRotation(dir, segments, meta)
-}
-
-// segmentFS creates segment files even when the disk is nearly full. raft-wal preallocates a whole segment, and rejects
-// all further entries if that fails once. Without preallocation, only the entries that do not fit fail.
-type segmentFS struct{ types.VFS }
-
-// Create implements types.VFS.
-func (f segmentFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	file, err := f.VFS.Create(dir, name, size)
-	if !errors.Is(err, unix.ENOSPC) {
-		return file, err
-	}
-	if err := f.Delete(dir, name); err != nil {
-		return nil, err
-	}
-	return f.VFS.Create(dir, name, 0)
 }
 
 // finishRotation adds a new segment if the last one is sealed. That happens when a process exits, or cannot write,

@@ -9,45 +9,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// leaseExpired reports whether a node's lease has certainly expired. That is so if this node has led the current
-// managers for LeaseWait, and has had no heartbeat from the node for as long.
-func (m *Manager) leaseExpired(sight Sight, node string, now time.Time) bool {
-	unheard := m.sinceHeartbeat(sight, node)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	l := &m.leadership
-	leads := l.ready && l.term == m.raft.Term() && l.managersIndex == m.raft.State().ManagersIndex
-	return leads && now.Sub(l.since) >= m.LeaseWait && unheard >= m.LeaseWait
-}
-
-// StillExpired reports whether c may still be proposed. A command that relies on an expired lease may not, if the host
-// has sent a heartbeat since the decision and may have got a new lease. Call WithholdLease first.
-func (m *Manager) StillExpired(sight Sight, c core.Command, now time.Time) bool {
-	return !c.CannotEmit || m.leaseExpired(sight, m.raft.State().Protections[c.Domain].Primary, now)
-}
-
-// WithholdLease stops this leader from granting leases to the primary of c's guest, if c gives the guest a new owner.
-// Call it before proposing c, and call settle afterwards with whether the outcome is known. A rejection by Raft is a
-// known outcome. After an unknown one, leases are withheld for the rest of the term.
-func (m *Manager) WithholdLease(c core.Command) (settle func(known bool)) {
-	p, ok := m.raft.State().Protections[c.Domain]
-	if !ok || !c.Kind.NewOwner() {
-		return func(bool) {}
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	l := m.currentTermLocked()
-	l.addPending(p.Primary, 1)
-	term := l.term
-	return func(known bool) {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		if known && m.leadership.term == term {
-			m.leadership.addPending(p.Primary, -1)
-		}
-	}
-}
-
 // View returns the input for core.Decide as this node sees it now. The caller adds which hosts can take each guest.
 func (m *Manager) View(sight Sight, now time.Time) core.View {
 	s, status := m.raft.State(), sight.Status()

@@ -1,0 +1,46 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+// guestResource is a route below /v1/guests/NAME, with requests of type Q and responses of type A.
+type guestResource[Q, A any] struct {
+	command string // the hamgr command that uses the resource, for error messages
+	path    string // follows /v1/guests/NAME
+	verb    string // completes "too old to ... a guest"
+}
+
+// ask posts q to the resource, or gets the resource if q is nil.
+func (p guestResource[Q, A]) ask(ctx context.Context, c *Client, domain, query string, q *Q) (answer A, err error) {
+	if domain == "" {
+		return answer, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list",
+			"%s: the guest's name is empty", p.command)
+	}
+	method := http.MethodGet
+	if q != nil {
+		method = http.MethodPost
+	}
+	err = c.Do(ctx, method, "/v1/guests/"+url.PathEscape(domain)+p.path+query, q, &answer)
+	e, ok := errors.AsType[*apiv1.Error](err)
+	if ok && e.Code == apiv1.CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
+		err = c.tooOld(ctx, p.verb)
+	}
+	return answer, err
+}
+
+// tooOld returns the error for a node that does not know a request.
+func (c *Client) tooOld(ctx context.Context, verb string) error {
+	s, err := c.Status(ctx)
+	if err != nil {
+		return err
+	}
+	return apiv1.Failure(apiv1.CodeFailed, "upgrade hamgr on "+s.Node+" first",
+		"hamgr on %s is too old to %s a guest", s.Node, verb)
+}
