@@ -1,12 +1,6 @@
 package core
 
-import (
-	"cmp"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // This file decides when a guest gives up its replica for a drain. It keeps the replica until another host can take the
 // next one, and until it has its turn (turns.go). A host that is shutting down or failing does not wait.
@@ -124,8 +118,6 @@ func (s State) hasThirdHost(p Protection) bool {
 // urgent reports whether a host is shutting down or failing.
 func (n Node) urgent() bool { return n.Leaving || n.failing() }
 
-func (s SeedState) copying() bool { return s.Host != "" && !s.Ready && s.Problem == "" }
-
 // backupCannotRun says which memory the backup host lacks to run a guest that a drain has to move, or returns "". Only
 // a replica in restart mode does not have that memory already.
 func (d *decider) backupCannotRun(p Protection) string {
@@ -168,74 +160,4 @@ func (d *decider) otherDestination(p Protection) (string, bool) {
 		return d.placement.lacksMemoryToRun(p, host) == "" && d.state.WhyNotMoveTo(p, host) == ""
 	})
 	return d.placement.best(p, tooSmall...)
-}
-
-// Stays says which guests and replicas cannot leave a drained host, and why. A host that has not been asked yet counts as
-// suitable.
-func Stays(s State, v View, host string) (list []string) {
-	d := newInspector(s, v)
-	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
-		if why := d.whyStays(s.Protections[name], host); why != "" {
-			list = append(list, why)
-		}
-	}
-	return list
-}
-
-func (d *decider) whyStays(p Protection, host string) string {
-	switch {
-	case p.Primary != host && p.Backup != host:
-		return ""
-	case p.Seed.copying(), p.Moving && p.Primary == host:
-		return ""
-	case p.Seed.Problem != "":
-		return p.Domain + " stays protected, but " + p.Seed.Failure()
-	}
-
-	why := d.whyNoHost(p, host)
-	if h, held := d.hold(p); held {
-		return cmp.Or(why, p.Domain+" stays, because "+h.Why) + "; to continue anyway, run " + h.Command()
-	}
-	return why
-}
-
-// whyNoHost says why no other host can take what a drained host has of a guest, or returns "".
-func (d *decider) whyNoHost(p Protection, host string) string {
-	if lack := d.backupCannotRun(p); lack != "" && p.Phase == Protected {
-		if _, found := d.otherDestination(p); !found {
-			return fmt.Sprintf("no other host can run %s: %s %s", p.Domain, p.Backup, lack)
-		}
-	}
-
-	var what string
-	switch {
-	case p.Phase == Solo:
-		what = p.Domain
-	case !d.state.needsNextHost(p) || d.mayGoWithout(p):
-		return ""
-	case p.Backup == host:
-		what = "the replica of " + p.Domain
-	case p.Phase == Protected:
-		what = "the next replica of " + p.Domain
-	default:
-		return ""
-	}
-	if next, _ := d.nextHost(p); next != "" {
-		return ""
-	}
-	return fmt.Sprintf("no other host can take %s: %s", what, d.whyNoNextHost(p))
-}
-
-// whyNone says why each other host cannot take the next replica of a guest.
-func (pl *placement) whyNone(s State, p Protection) string {
-	if _, known := s.Nodes[p.Pinned]; p.Pinned != "" && !known {
-		return fmt.Sprintf("its pinned backup host %s was removed; add it again, or %s", p.Pinned, unpinAdvice(p.Domain))
-	}
-	var list []string
-	for _, n := range s.Hosts() {
-		if n != p.Primary && n != p.Backup {
-			list = append(list, n+" "+pl.explain(p, n))
-		}
-	}
-	return cmp.Or(strings.Join(list, "; "), "the cluster has no other host")
 }

@@ -151,18 +151,6 @@ func (m *Planner) whyNotMove(p Protection, to string) string {
 	return ""
 }
 
-// MoveCommand returns the command that starts the move of a protected guest. If that is a Seed, the leader proposes MoveTo
-// once the seed is ready.
-func (s State) MoveCommand(p Protection, to string, noSeed bool) Command {
-	switch {
-	case to == p.Backup:
-		return propose(p, Command{Kind: Move}).Command
-	case s.CanSeed(p) && !noSeed:
-		return propose(p, Command{Kind: Seed, Backup: to, Planned: true}).Command
-	}
-	return propose(p, Command{Kind: MoveTo, Backup: to}).Command
-}
-
 func (m *Planner) outcome(guest string) GuestPlan {
 	plan, p := *m.plans[guest], m.guest(guest)
 	plan.To, plan.Backup = p.Primary, p.Backup

@@ -157,32 +157,6 @@ func (g *ScaleGroup) progress(now time.Time) {
 	}
 }
 
-// Settled returns the group as if no slot had a previous owner.
-func (g ScaleGroup) Settled() ScaleGroup {
-	g.Before = g.Slots
-	return g
-}
-
-// explain describes a member's role in the group.
-func (g ScaleGroup) explain(number int) string {
-	m, gets := g.Members[number], 0
-	for _, owner := range g.Slots {
-		if owner == number {
-			gets++
-		}
-	}
-	text := fmt.Sprintf("it is in scale group %s, and receives %d%% of the new flows", g.Name, 100*gets/ScaleSlots)
-	switch {
-	case m.Leaving:
-		return text + "; it will be shut down when its old flows have ended"
-	case m.Draining:
-		return text + "; it still serves old flows that would now go to other members"
-	case number != g.Heard:
-		return text + "; " + g.Members[g.Heard].Domain + " answers for the group's addresses"
-	}
-	return text
-}
-
 // reassignFromOffMembers moves the slots and the visibility of members that are off to a running member, preferably an
 // active one.
 func (g *ScaleGroup) reassignFromOffMembers() {
@@ -235,10 +209,4 @@ func (g ScaleGroup) replacementDone() bool {
 	}
 	missing := slices.ContainsFunc(g.Members, func(m ScaleMember) bool { return m.Missing })
 	return g.running() == 1 && !missing && g.Members[g.Heard].Phase == MemberRuns
-}
-
-func (g ScaleGroup) clone() ScaleGroup {
-	g.Members, g.Serve = slices.Clone(g.Members), slices.Clone(g.Serve)
-	g.Slots, g.Before = slices.Clone(g.Slots), slices.Clone(g.Before)
-	return g
 }

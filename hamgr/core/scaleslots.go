@@ -6,15 +6,6 @@ import (
 	"time"
 )
 
-func (g ScaleGroup) running() (n int) {
-	for _, m := range g.Members {
-		if m.Phase != MemberOff {
-			n++
-		}
-	}
-	return n
-}
-
 // whyNotSplit says why ScaleSplit cannot be applied now, or returns "" if it can.
 func (g ScaleGroup) whyNotSplit() string {
 	for _, i := range g.Serve {

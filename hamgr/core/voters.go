@@ -2,7 +2,6 @@ package core
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 )
@@ -138,27 +137,4 @@ func (e electorate) surplusVoter(d *decider) string {
 func noteManagers(s *State, c Command) (Event, bool, error) {
 	s.AutoManagers = c.Kind == ManagersAuto
 	return Event{}, false, nil
-}
-
-// witnesses reports a witness that has become unreachable, or is back. A failed host is visible through its guests, but
-// a failed witness would go unnoticed until the next failure.
-func (d *decider) witnesses() {
-	for _, name := range slices.Sorted(maps.Keys(d.state.Nodes)) {
-		if !d.state.Nodes[name].Witness {
-			continue
-		}
-		w := d.host(name)
-		c := Command{Node: &Node{Name: name}, Cause: w.cause}
-		switch {
-		case !w.Silent && w.dead && d.view.sinceHeartbeat(name) >= LostAfter: // a shorter silence may be a restart
-			c.Kind = WitnessSilent
-		case w.Silent && !w.dead:
-			c.Kind = WitnessHeard
-		default:
-			continue
-		}
-		if d.state.Understood(c) == nil { // a host may have been downgraded
-			d.out = append(d.out, c)
-		}
-	}
 }

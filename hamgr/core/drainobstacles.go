@@ -1,0 +1,119 @@
+package core
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Stays says which guests and replicas cannot leave a drained host, and why. A host that has not been asked yet counts as
+// suitable.
+func Stays(s State, v View, host string) (list []string) {
+	d := newInspector(s, v)
+	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
+		if why := d.whyStays(s.Protections[name], host); why != "" {
+			list = append(list, why)
+		}
+	}
+	return list
+}
+
+func (d *decider) whyStays(p Protection, host string) string {
+	switch {
+	case p.Primary != host && p.Backup != host:
+		return ""
+	case p.Seed.copying(), p.Moving && p.Primary == host:
+		return ""
+	case p.Seed.Problem != "":
+		return p.Domain + " stays protected, but " + p.Seed.Failure()
+	}
+
+	why := d.whyNoHost(p, host)
+	if h, held := d.hold(p); held {
+		return cmp.Or(why, p.Domain+" stays, because "+h.Why) + "; to continue anyway, run " + h.Command()
+	}
+	return why
+}
+
+// whyNoHost says why no other host can take what a drained host has of a guest, or returns "".
+func (d *decider) whyNoHost(p Protection, host string) string {
+	if lack := d.backupCannotRun(p); lack != "" && p.Phase == Protected {
+		if _, found := d.otherDestination(p); !found {
+			return fmt.Sprintf("no other host can run %s: %s %s", p.Domain, p.Backup, lack)
+		}
+	}
+
+	var what string
+	switch {
+	case p.Phase == Solo:
+		what = p.Domain
+	case !d.state.needsNextHost(p) || d.mayGoWithout(p):
+		return ""
+	case p.Backup == host:
+		what = "the replica of " + p.Domain
+	case p.Phase == Protected:
+		what = "the next replica of " + p.Domain
+	default:
+		return ""
+	}
+	if next, _ := d.nextHost(p); next != "" {
+		return ""
+	}
+	return fmt.Sprintf("no other host can take %s: %s", what, d.whyNoNextHost(p))
+}
+
+// whyNone says why each other host cannot take the next replica of a guest.
+func (pl *placement) whyNone(s State, p Protection) string {
+	if _, known := s.Nodes[p.Pinned]; p.Pinned != "" && !known {
+		return fmt.Sprintf("its pinned backup host %s was removed; add it again, or %s", p.Pinned, unpinAdvice(p.Domain))
+	}
+	var list []string
+	for _, n := range s.Hosts() {
+		if n != p.Primary && n != p.Backup {
+			list = append(list, n+" "+pl.explain(p, n))
+		}
+	}
+	return cmp.Or(strings.Join(list, "; "), "the cluster has no other host")
+}
+
+// WhyNotDrained names a guest that would have no replica if host were drained, with the reasons. It returns "" if all
+// guests would have one. A host for which v.Unfit has no answer counts as unfit.
+func WhyNotDrained(s State, v View, host string) string {
+	n := s.Nodes[host]
+	n.Drained = true
+	s.Nodes = with(s.Nodes, host, n)
+
+	pl := newPlacement(s, v, groupsOf(s, v.Now))
+	pl.view.Unfit = func(p Protection, node string) (string, bool) {
+		if len(pl.space[node]) > 0 && pl.fitDisks(p, node).short { // The node cannot know what is promised to others.
+			return "it lacks the disk space", true
+		}
+		return v.unfit(p, node)
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
+		p := s.Protections[name]
+		if p.Phase != Protected || p.Primary != host && p.Backup != host {
+			continue
+		}
+		if p.Primary == host {
+			p.giveTo(p.Backup)
+		}
+
+		p.Phase, p.Backup = Solo, ""
+		if _, ok := pl.choose(p); ok {
+			continue
+		}
+		why := name + " would have no replica"
+		for _, other := range s.Hosts() {
+			if other != host && other != p.Primary {
+				why += ", because " + other + " " + pl.explain(p, other)
+			}
+		}
+		return why
+	}
+
+	return ""
+}

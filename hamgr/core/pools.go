@@ -1,0 +1,16 @@
+package core
+
+// SubstituteSuffix ends the name of a pool that takes the copies which belong into another, such as a volume group.
+const SubstituteSuffix = "-hamgr"
+
+// Pool is a storage pool of libvirt in which a host keeps copies of disks. The one without a name is disk_dir.
+type Pool struct {
+	Name       string `json:"name"`
+	Dir        string `json:"dir"`
+	FileSystem uint64 `json:"file_system"` // the same for all pools of a host that share their space
+	Total      uint64 `json:"total_bytes"`
+	Free       uint64 `json:"free_bytes"`
+}
+
+// KnowsPools reports whether all nodes understand Order.Pools and Order.LeftShared.
+func (s State) KnowsPools() bool { return s.Level() >= Since["Protection.pools"] }
