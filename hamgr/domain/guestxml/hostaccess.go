@@ -150,10 +150,6 @@ func onlyGlobalProperties(commandline *etree.Element) bool {
 	return true
 }
 
-func targetOf(device *etree.Element) string {
-	return device.SelectElement("target").NotNil().SelectAttrValue("dev", "")
-}
-
 // textOf returns an element's text. For an element that holds a path, libvirt includes the text of its children.
 func textOf(e *etree.Element) string {
 	var text strings.Builder

@@ -129,3 +129,7 @@ func Text(e *etree.Element) string {
 	e.WriteTo(&out, &etree.WriteSettings{CanonicalText: true, CanonicalAttrVal: true})
 	return out.String()
 }
+
+func targetOf(device *etree.Element) string {
+	return device.SelectElement("target").NotNil().SelectAttrValue("dev", "")
+}

@@ -1,14 +1,11 @@
 package hostnet
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
 	"net"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
@@ -69,24 +66,6 @@ func Probe(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) 
 		bridges = append(bridges, b)
 	}
 	return bridges, nil
-}
-
-// checkTrunk returns those VLANs of a list, other than the segment's own, that the uplinks of its bridge carry. problem
-// describes the first one that they do not.
-func (links linkList) checkTrunk(ctx context.Context, s *segment, vlans string) (carried, problem string, err error) {
-	var found []string
-	for _, id := range slices.DeleteFunc(parseVLANs(vlans), func(id int) bool { return id == s.vlan }) {
-		other, err := links.segmentOf(ctx, NIC{Bridge: s.name(), Port: Port{VLAN: id}})
-		if err != nil {
-			return "", "", err
-		}
-		why := other.uplinkProblem()
-		problem = cmp.Or(problem, why)
-		if why == "" {
-			found = append(found, strconv.Itoa(id))
-		}
-	}
-	return strings.Join(found, ","), problem, nil
 }
 
 // startProbes broadcasts RARP requests in an interface's segment. It returns their source address, or "" if it sends

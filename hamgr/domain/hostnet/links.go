@@ -62,10 +62,6 @@ func filtersVLANs(link netlink.Link) bool {
 	return ok && b.VlanFiltering != nil && *b.VlanFiltering
 }
 
-func noUplinkMessage(bridge string) string {
-	return fmt.Sprintf("its bridge %s has no uplink; run ip link set DEVICE master %s", bridge, bridge)
-}
-
 // GuestBridges returns the names of the bridges that guests use or could use. It omits bridges that have no ports, or
 // only the veth devices of containers.
 func GuestBridges() (names []string) {
@@ -83,3 +79,20 @@ func GuestBridges() (names []string) {
 	}
 	return names
 }
+
+// BridgeOf returns the name of the bridge that a device is attached to, or "" if there is none.
+func BridgeOf(dev string) string {
+	link, err := netlink.LinkByName(dev)
+	if err != nil || link.Attrs().MasterIndex == 0 {
+		return ""
+	}
+	bridge, err := netlink.LinkByIndex(link.Attrs().MasterIndex)
+	if err != nil {
+		return ""
+	}
+	return bridge.Attrs().Name
+}
+
+// isPlain reports whether a frame that the host sends on a bridge's own device reaches the networks of all its guests.
+// On any other bridge, the frame must enter at the guest's tap (input.Inject), which takes longer to set up.
+func isPlain(bridge netlink.Link) bool { return isBridge(bridge) && !filtersVLANs(bridge) }

@@ -1,9 +1,11 @@
 package hostnet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -122,4 +124,26 @@ func (s *segment) listCommand() string {
 		return "bridge -d link, bridge vlan"
 	}
 	return "ovs-vsctl show"
+}
+
+// checkTrunk returns those VLANs of a list, other than the segment's own, that the uplinks of its bridge carry. problem
+// describes the first one that they do not.
+func (links linkList) checkTrunk(ctx context.Context, s *segment, vlans string) (carried, problem string, err error) {
+	var found []string
+	for _, id := range slices.DeleteFunc(parseVLANs(vlans), func(id int) bool { return id == s.vlan }) {
+		other, err := links.segmentOf(ctx, NIC{Bridge: s.name(), Port: Port{VLAN: id}})
+		if err != nil {
+			return "", "", err
+		}
+		why := other.uplinkProblem()
+		problem = cmp.Or(problem, why)
+		if why == "" {
+			found = append(found, strconv.Itoa(id))
+		}
+	}
+	return strings.Join(found, ","), problem, nil
+}
+
+func noUplinkMessage(bridge string) string {
+	return fmt.Sprintf("its bridge %s has no uplink; run ip link set DEVICE master %s", bridge, bridge)
 }

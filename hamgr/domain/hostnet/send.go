@@ -4,7 +4,6 @@ import (
 	"io"
 
 	"github.com/mdlayher/packet"
-	"github.com/vishvananda/netlink"
 
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
@@ -45,7 +44,3 @@ func writeFrames(w io.Writer, frames [][]byte) error {
 	}
 	return nil
 }
-
-// isPlain reports whether a frame that the host sends on a bridge's own device reaches the networks of all its guests.
-// On any other bridge, the frame must enter at the guest's tap (input.Inject), which takes longer to set up.
-func isPlain(bridge netlink.Link) bool { return isBridge(bridge) && !filtersVLANs(bridge) }

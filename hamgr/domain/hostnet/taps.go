@@ -111,16 +111,3 @@ func Exist(nics []NIC) bool {
 		return err == nil
 	})
 }
-
-// BridgeOf returns the name of the bridge that a device is attached to, or "" if there is none.
-func BridgeOf(dev string) string {
-	link, err := netlink.LinkByName(dev)
-	if err != nil || link.Attrs().MasterIndex == 0 {
-		return ""
-	}
-	bridge, err := netlink.LinkByIndex(link.Attrs().MasterIndex)
-	if err != nil {
-		return ""
-	}
-	return bridge.Attrs().Name
-}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/storage"
 )
 
 // After a failover or a move, a guest runs from copies of its disks, and hamgr updates its definition accordingly. A
@@ -29,22 +28,6 @@ type LastRun struct {
 	// Released means that the guest was running when its protection ended. Its overlays were then merged, so its
 	// images on shared storage are up to date.
 	Released bool
-}
-
-// HasLeft reports whether a guest has been seen running without any of the files of a copy in disk_dir, since the copy was
-// made. That happens after virsh blockcopy, and the copy is outdated from then on.
-func HasLeft(diskDir, name string, generation uint64, files []string) (bool, error) {
-	r, err := loadRecord(recordPathIn(diskDir, name))
-	if err != nil || r.Run == "" || r.Generation <= generation {
-		return false, err
-	}
-	for _, image := range r.Disks {
-		linksToIt := func(file string) bool { return storage.DataOf(file) == image.Path }
-		if virt.GenerationOf(diskDir, image.Path) == generation || slices.ContainsFunc(files, linksToIt) {
-			return false, nil
-		}
-	}
-	return true, nil
 }
 
 // ErrNotRecorded means that the report of CheckNewest is valid, but that the record could not be updated.
@@ -118,24 +101,6 @@ func hasNoCopies(diskDir, uuid string) bool {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == "."+uuid })
-}
-
-// prepareRollback renews the VM generation ID of a guest that is off and will start from outdated images.
-func prepareRollback(ctx context.Context, h *virt.Host, name string, last LastRun, thisHost string) error {
-	report, err := CheckNewest(ctx, h, name, last, thisHost, false)
-	if err != nil || report.Running || report.Problem() == "" {
-		return err
-	}
-	return RenewGenerationID(ctx, h, name)
-}
-
-// RenewGenerationID gives a guest's definition a new VM generation ID, if it has one.
-func RenewGenerationID(ctx context.Context, h *virt.Host, name string) error {
-	text, t, err := h.ReadDefinition(ctx, name)
-	if err != nil || !t.RenewGenerationID() {
-		return err
-	}
-	return h.Redefine(ctx, name, text, t.String())
 }
 
 // allShared reports whether there are images, and all of them are known to be on shared storage.

@@ -3,7 +3,6 @@ package image
 import (
 	"context"
 	"encoding/xml"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -109,63 +108,4 @@ func createOverlayFiles(ctx context.Context, h *virt.Host, name, dir string, pat
 		return err
 	}
 	return h.ChownToQEMU(ctx, i.Domain, paths)
-}
-
-// MergeOverlays commits the overlays of a running guest into their shared images, and switches the guest back to those
-// images. That can take long; the guest keeps running. It returns the overlays that are no longer needed, even together
-// with an error. It can be called again after an error or an interruption, and does nothing if the guest is not
-// running.
-func MergeOverlays(ctx context.Context, h *virt.Host, name, uuid string) (merged []string, err error) {
-	return MergeOverlaysWithProgress(ctx, h, name, uuid, func() {})
-}
-
-// MergeOverlaysWithProgress is MergeOverlays, but calls advanced whenever more data has been merged.
-func MergeOverlaysWithProgress(ctx context.Context, h *virt.Host, name, uuid string, advanced func(),
-) (merged []string, err error) {
-	i, err := h.Inspect(ctx, name)
-	if errors.Is(err, virt.ErrNoDomain) {
-		return nil, nil
-	}
-	if err != nil || i.UUID != uuid || !i.Running() {
-		return nil, err
-	}
-	disks, err := Disks(ctx, h, i)
-	if err != nil {
-		return nil, err
-	}
-	for _, d := range disks {
-		if d.Backing == nil {
-			continue
-		}
-		if err := allowWritesInAppArmor(ctx, uuid, d.Backing.Path); err != nil {
-			return merged, fmt.Errorf("allow %s to write to %s: %w", name, d.Backing.Path, err)
-		}
-		if err := mergeOverlay(ctx, h, name, d.Target, advanced); err != nil {
-			return merged, fmt.Errorf("%s still lacks the guest's changes: %w", d.Backing.Path, err)
-		}
-		merged = append(merged, d.Image.Path)
-	}
-	return merged, nil
-}
-
-func mergeOverlay(ctx context.Context, h *virt.Host, name, target string, advanced func()) error {
-	const flags = libvirt.DOMAIN_BLOCK_COMMIT_ACTIVE | libvirt.DOMAIN_BLOCK_COMMIT_SHALLOW
-	return runBlockJob(ctx, h, name, blockJob{
-		operation: "merge disk " + target + " of",
-		disk:      target,
-		kind:      libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT,
-		start:     func(d *libvirt.Domain) error { return d.BlockCommit(target, "", "", 0, flags) },
-		progress:  onAdvance(advanced),
-	})
-}
-
-// onAdvance returns a progress function that calls advanced if the job has copied more than at the previous call.
-func onAdvance(advanced func()) func(done, total uint64) {
-	var before uint64
-	return func(done, _ uint64) {
-		if done > before {
-			advanced()
-		}
-		before = done
-	}
 }

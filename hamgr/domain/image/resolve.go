@@ -1,7 +1,6 @@
 package image
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -78,21 +77,4 @@ func setPath(source *etree.Element, path string, block bool) {
 	}
 	source.Parent().CreateAttr("type", kind)
 	source.CreateAttr(attribute, path)
-}
-
-// nameOf is SourceName for a <source> element.
-func nameOf(source *etree.Element) string {
-	get := func(attribute string) string { return source.SelectAttrValue(attribute, "") }
-	if get("pool") != "" {
-		return get("pool") + "/" + get("volume")
-	}
-	return cmp.Or(get("file"), get("dev"), get("dir"))
-}
-
-// sourcesOf returns all images of all disks of a domain.
-func sourcesOf(d *libvirtxml.Domain) (all []*libvirtxml.DomainDiskSource) {
-	for _, disk := range guestxml.Devices(d).Disks {
-		all = append(all, guestxml.Chain(&disk)...)
-	}
-	return all
 }

@@ -3,8 +3,6 @@ package image
 import (
 	"context"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"syscall"
 
@@ -81,15 +79,4 @@ func FillInode(ctx context.Context, i *Image) error {
 		i.Inode = info.Sys().(*syscall.Stat_t).Ino
 	}
 	return nil
-}
-
-// statImage is os.Stat for an image whose storage may not respond, or may deny access to root.
-func statImage(ctx context.Context, path string) (fs.FileInfo, error) {
-	return presence.Call(ctx, path, func() (info fs.FileInfo, err error) {
-		err = asuser.OrOwner(path, func() (err error) {
-			info, err = os.Stat(path)
-			return err
-		})
-		return info, err
-	})
 }

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -41,4 +44,15 @@ func changeStorage(ctx context.Context, path string, f func() error) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%s: %w", path, context.Cause(ctx))
 	}
+}
+
+// statImage is os.Stat for an image whose storage may not respond, or may deny access to root.
+func statImage(ctx context.Context, path string) (fs.FileInfo, error) {
+	return presence.Call(ctx, path, func() (info fs.FileInfo, err error) {
+		err = asuser.OrOwner(path, func() (err error) {
+			info, err = os.Stat(path)
+			return err
+		})
+		return info, err
+	})
 }

@@ -104,11 +104,3 @@ func (c comparison) identitiesFor(updated diskRecord) map[string]presence.ID {
 	}
 	return nilIfEmpty(ids)
 }
-
-// nilIfEmpty returns the map as it will be after it has been stored and loaded.
-func nilIfEmpty[V any](m map[string]V) map[string]V {
-	if len(m) == 0 {
-		return nil
-	}
-	return m
-}

@@ -1,6 +1,9 @@
 package image
 
 import (
+	"cmp"
+
+	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -72,4 +75,21 @@ func referencedPaths(domains ...*libvirtxml.Domain) (paths []string) {
 		}
 	}
 	return paths
+}
+
+// nameOf is SourceName for a <source> element.
+func nameOf(source *etree.Element) string {
+	get := func(attribute string) string { return source.SelectAttrValue(attribute, "") }
+	if get("pool") != "" {
+		return get("pool") + "/" + get("volume")
+	}
+	return cmp.Or(get("file"), get("dev"), get("dir"))
+}
+
+// sourcesOf returns all images of all disks of a domain.
+func sourcesOf(d *libvirtxml.Domain) (all []*libvirtxml.DomainDiskSource) {
+	for _, disk := range guestxml.Devices(d).Disks {
+		all = append(all, guestxml.Chain(&disk)...)
+	}
+	return all
 }

@@ -1,13 +1,16 @@
 package preflight
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
@@ -75,4 +78,18 @@ func MemoryInfo(name string) (uint64, error) {
 		}
 	}
 	return 0, fmt.Errorf("/proc/meminfo has no %s", name)
+}
+
+// DefaultHugePageSize returns the size of this host's huge pages for a guest that names no size, in bytes.
+func DefaultHugePageSize() uint64 {
+	size, _ := MemoryInfo("Hugepagesize") // A kernel without huge pages has no free ones of any size.
+	return cmp.Or(size, core.HugePage2M)
+}
+
+// FreeHugePages returns the huge pages that this host can give to replicas.
+func FreeHugePages() core.HugePages {
+	return core.HugePages{
+		Size2M: freeHugePages(virt.Sysfs, guestxml.MemoryKind{PageSize: core.HugePage2M}),
+		Size1G: freeHugePages(virt.Sysfs, guestxml.MemoryKind{PageSize: core.HugePage1G}),
+	}
 }

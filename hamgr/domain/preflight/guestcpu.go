@@ -12,7 +12,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
 // With host-passthrough, a guest's XML does not list its CPU features. Equal physical CPUs are not enough, because the
@@ -97,56 +96,6 @@ func disableMentioned(features []libvirtxml.DomainCPUFeature, message string) (c
 		}
 	}
 	return changed
-}
-
-// disablePhysical disables every feature that the physical CPU has, so that a comparison requires only the others.
-func disablePhysical(
-	c *libvirt.Connect, features []libvirtxml.DomainCPUFeature, physical *libvirtxml.CapsHostCPU,
-) ([]libvirtxml.DomainCPUFeature, error) {
-	if physical == nil || physical.Model == "" {
-		return features, nil
-	}
-
-	host := guestxml.Text(guestxml.Build("cpu", physical))
-	text, err := c.BaselineCPU([]string{host}, libvirt.CONNECT_BASELINE_CPU_EXPAND_FEATURES)
-	if err != nil {
-		return nil, fmt.Errorf("list the features of the host's CPU: %w", err)
-	}
-	var expanded libvirtxml.DomainCPU
-	if err := xml.Unmarshal([]byte(text), &expanded); err != nil {
-		return nil, fmt.Errorf("parse the features of the host's CPU: %w", err)
-	}
-
-	for _, f := range expanded.Features {
-		if f.Policy == "require" {
-			features = slices.DeleteFunc(features, func(own libvirtxml.DomainCPUFeature) bool { return own.Name == f.Name })
-			features = append(features, libvirtxml.DomainCPUFeature{Policy: "disable", Name: f.Name})
-		}
-	}
-	return features, nil
-}
-
-// checkRunningCPU is CheckCPU, but compares the result of requiredCPU if the guest's host has sent one.
-func checkRunningCPU(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU, required string) (finding.List, error) {
-	if required == "" || usesHostCPU(d) {
-		if found, err := CheckCPU(c, d, hostCPU); err != nil || len(found) > 0 || required == "" {
-			return found, err
-		}
-	}
-	explicit := libvirtxml.Domain{Type: d.Type, OS: d.OS, Devices: d.Devices}
-	if err := xml.Unmarshal([]byte(required), &explicit.CPU); err != nil {
-		return nil, fmt.Errorf("parse the guest's CPU: %w", err)
-	}
-	return CheckCPU(c, &explicit, "")
-}
-
-// bootsWithAnyCPU reports whether a guest will be booted, and will then derive its CPU from that of its new host.
-func bootsWithAnyCPU(n Needs) bool {
-	d, err := virt.ParseUserXML(n.XML)
-	if err != nil || n.QEMUVersion != "" {
-		return false
-	}
-	return usesHostCPU(d) || d.CPU != nil && d.CPU.Mode == "host-model"
 }
 
 // OfferedCPU returns a <cpu> element with all that this host offers to guests of a domain type.

@@ -24,23 +24,9 @@ func (needs memoryNeeds) add(d *libvirtxml.Domain) {
 	}
 }
 
-// DefaultHugePageSize returns the size of this host's huge pages for a guest that names no size, in bytes.
-func DefaultHugePageSize() uint64 {
-	size, _ := MemoryInfo("Hugepagesize") // A kernel without huge pages has no free ones of any size.
-	return cmp.Or(size, core.HugePage2M)
-}
-
 // HugePagesOf returns the huge pages that a guest uses on this host.
 func HugePagesOf(d *libvirtxml.Domain) core.HugePages {
 	return guestxml.HugePages(d, DefaultHugePageSize())
-}
-
-// FreeHugePages returns the huge pages that this host can give to replicas.
-func FreeHugePages() core.HugePages {
-	return core.HugePages{
-		Size2M: freeHugePages(virt.Sysfs, guestxml.MemoryKind{PageSize: core.HugePage2M}),
-		Size1G: freeHugePages(virt.Sysfs, guestxml.MemoryKind{PageSize: core.HugePage1G}),
-	}
 }
 
 // CheckMemoryPools returns the reasons why this host lacks the huge pages, or the memory on specific NUMA nodes, for a

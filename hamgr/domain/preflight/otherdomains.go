@@ -56,16 +56,3 @@ func otherActiveDomains(c *libvirt.Connect, exceptUUID string) (others []*libvir
 	})
 	return others, err
 }
-
-// localBridge returns the bridge that an interface would be attached to on this host, or "" if that is unknown.
-func localBridge(c *libvirt.Connect, source *libvirtxml.DomainInterfaceSource) string {
-	switch {
-	case source != nil && source.Bridge != nil:
-		return source.Bridge.Bridge
-	case source != nil && source.Network != nil:
-		if network, _, err := lookupNetwork(c, source.Network.Network); err == nil && network.Bridge != nil {
-			return network.Bridge.Name
-		}
-	}
-	return ""
-}

@@ -1,0 +1,55 @@
+package image
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// driveInfo is the medium in a drive, as QEMU's query-block reports it.
+type driveInfo struct {
+	Node  string `json:"node-name"`
+	Image imageInfo
+}
+
+// imageInfo is one image in a backing chain, as QEMU's query-block reports it.
+type imageInfo struct {
+	File          string     `json:"filename"`
+	Format        string     `json:"format"`
+	Size          uint64     `json:"virtual-size"`
+	Actual        uint64     `json:"actual-size"` // the space that the file occupies
+	Cluster       uint64     `json:"cluster-size"`
+	Backing       *imageInfo `json:"backing-image"`
+	BackingFile   string     `json:"backing-filename"`
+	BackingFormat string     `json:"backing-filename-format"`
+}
+
+// queryDrives returns the media in a guest's drives, by libvirt's alias of the drive. It omits empty drives.
+func queryDrives(ctx context.Context, h *virt.Host, name string) (map[string]*driveInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
+	defer cancel()
+	var reply []struct {
+		Device   string `json:"qdev"`
+		Inserted *driveInfo
+	}
+	if err := h.Monitor(name).Execute(ctx, "query-block", nil, &reply); err != nil {
+		return nil, err
+	}
+	drives := map[string]*driveInfo{}
+	for _, d := range reply {
+		if d.Inserted != nil {
+			drives[deviceAlias(d.Device)] = d.Inserted
+		}
+	}
+	return drives, nil
+}
+
+// deviceAlias extracts libvirt's alias from QEMU's name of a device. That name is either the alias itself
+// (scsi0-0-0-0) or a path (/machine/peripheral/virtio-disk0/virtio-backend). QEMU's built-in devices have no alias, and
+// their names are returned unchanged.
+func deviceAlias(device string) string {
+	alias, _, _ := strings.Cut(strings.TrimPrefix(device, "/machine/peripheral/"), "/")
+	return cmp.Or(alias, device)
+}

@@ -1,0 +1,70 @@
+package image
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// Defined returns the writable image files in a guest's definition, by target. It returns nil if the guest is active,
+// or if the domain with that name has another UUID.
+func Defined(ctx context.Context, h *virt.Host, name, uuid string) (map[string]Image, error) {
+	i, err := h.Inspect(ctx, name)
+	if err != nil || i.UUID != uuid || i.PID != 0 {
+		return nil, err
+	}
+	d, err := Resolved(ctx, h, i.Domain)
+	if err != nil {
+		return nil, err
+	}
+	images := map[string]Image{}
+	for _, disk := range guestxml.WritableDisks(d) {
+		if disk.Source.File != nil && disk.Driver != nil && disk.Driver.Type != "" {
+			images[disk.Target.Dev] = Image{Path: disk.Source.File.File, Format: disk.Driver.Type}
+		}
+	}
+	return images, nil
+}
+
+// GuestImages lists the images that a guest runs from, or would be started from, on this host.
+type GuestImages struct {
+	UUID    string
+	Running bool
+	Paths   []string // ordered by target; empty if libvirt has only a standby of the guest
+}
+
+// OfGuest returns the writable images of a guest. Errors: virt.ErrNoDomain.
+func OfGuest(ctx context.Context, h *virt.Host, name string) (g GuestImages, err error) {
+	err = h.WithDomain(ctx, name, "list the disks of", func(d *libvirt.Domain) error {
+		live, guest, err := resolvedXML(ctx, h, d)
+		if err != nil {
+			return err
+		}
+		if live != nil && !virt.IsStandby(live) {
+			guest, g.Running = live, true
+		}
+		if guest == nil || virt.IsStandby(guest) {
+			return nil
+		}
+		images := writableImages(guest)
+		for _, target := range slices.Sorted(maps.Keys(images)) {
+			g.Paths = append(g.Paths, images[target].Path)
+		}
+		g.UUID = guest.UUID
+		return nil
+	})
+	return g, err
+}
+
+// Generation returns the highest generation among the guest's images in disk_dir, or 0 if it has none there.
+func Generation(h *virt.Host, i virt.Info) (generation uint64) {
+	for _, image := range writableImages(i.Domain) {
+		generation = max(generation, virt.GenerationOf(h.Images.Own, image.Path))
+	}
+	return generation
+}
