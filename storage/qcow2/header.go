@@ -85,3 +85,12 @@ func HasDataFile(image io.ReaderAt) (bool, error) {
 	isVersion3 := string(b[:len(magic)]) == magic && be.Uint32(b[4:]) >= version
 	return isVersion3 && be.Uint64(b[72:])&externalData != 0, nil
 }
+
+// RefersToFiles reports whether data is a qcow2 image that would make QEMU open a backing file or an external data
+// file. It accepts any version and cluster size.
+func RefersToFiles(data []byte) bool {
+	if len(data) < headerSize || string(data[:4]) != magic {
+		return false
+	}
+	return be.Uint64(data[8:]) != 0 || be.Uint32(data[4:]) >= 3 && be.Uint64(data[72:])&externalData != 0
+}

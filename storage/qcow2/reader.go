@@ -82,15 +82,6 @@ func checkHeader(h []byte) error {
 	return nil
 }
 
-// RefersToFiles reports whether data is a qcow2 image that would make QEMU open a backing file or an external data
-// file. It accepts any version and cluster size.
-func RefersToFiles(data []byte) bool {
-	if len(data) < headerSize || string(data[:4]) != magic {
-		return false
-	}
-	return be.Uint64(data[8:]) != 0 || be.Uint32(data[4:]) >= 3 && be.Uint64(data[72:])&externalData != 0
-}
-
 func (r *Reader) load(what string, at, length uint64) ([]byte, error) {
 	data := make([]byte, length)
 	return data, r.readAt(what, data, at)
