@@ -216,12 +216,3 @@ func (a *annexResult) replays(ctx context.Context, r *run) error {
 	}
 	return errors.Join(errs...)
 }
-
-func us(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-
-func all(list []time.Duration) (out []float64) {
-	for _, d := range list {
-		out = append(out, us(d))
-	}
-	return out
-}

@@ -29,33 +29,3 @@ func startWorkload(ctx context.Context, bed *testbed.Bed, each time.Duration) (l
 		return netspace.Dial(ctx, host.Pid(), "tcp", net.JoinHostPort(lab.DebianIP, port))
 	}}, err
 }
-
-// createDatabase runs on the client host. Its tables and its transaction follow those of pgbench at scale 8, but with
-// only 20,000 accounts, which an emulated guest creates in seconds.
-const createDatabase = `set -e
-psql -q -v ON_ERROR_STOP=1 -h ` + lab.DebianIP + ` -U postgres <<'END'
-alter system set autovacuum = off;
-alter system set checkpoint_timeout = '1h';
-select pg_reload_conf();
-create table account (id int primary key, sum int, pad char(84));
-create table teller (id int primary key, sum int);
-create table branch (id int primary key, sum int);
-create table journal (account int, amount int, at timestamp);
-insert into account select generate_series(1, 20000), 0, '';
-insert into teller select generate_series(1, 80), 0;
-insert into branch select generate_series(1, 8), 0;
-vacuum analyze account, teller, branch;
-checkpoint;
-END
-cat > /tmp/transfer.sql <<'END'
-\set a random(1, 20000)
-\set t random(1, 80)
-\set b random(1, 8)
-begin;
-update account set sum = sum + :t where id = :a;
-select sum from account where id = :a;
-update teller set sum = sum + :t where id = :t;
-update branch set sum = sum + :t where id = :b;
-insert into journal values (:a, :t, now());
-commit;
-END`

@@ -77,14 +77,3 @@ func (p *guestLab) awaitAllAlive(ctx context.Context, host string) error {
 	})
 	return err
 }
-
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
-
-func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -25,23 +25,6 @@ var (
 // turnLimit bounds one turn, including its initial sync.
 const turnLimit = 5 * time.Minute
 
-// variant is one way to run the guest.
-type variant struct {
-	name   string
-	mode   way
-	commit *string // The hosts run this commit instead of the current source.
-	extra  bool    // The variant is measured only in rounds with the extra workloads.
-}
-
-var (
-	bare       = variant{name: "unprotected", mode: unprotected}
-	current    = variant{name: "current", mode: buffer}
-	released   = variant{name: "release", mode: buffer, commit: against}
-	baseline   = variant{name: "baseline", mode: buffer, commit: baselineCommit}
-	restarting = variant{name: "restart", mode: restart, extra: true}
-	variants   = []variant{bare, current, released, baseline, restarting}
-)
-
 func measureOverhead(ctx context.Context, r *run) error {
 	if *overheadRounds < 1 || *overheadSeconds < 1 {
 		return errors.New("-rounds and -seconds must be at least 1")

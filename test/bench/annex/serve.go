@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"time"
 
 	"golang.org/x/net/ipv4"
 
@@ -95,4 +96,18 @@ func serveBackups() error {
 		}
 	}()
 	return nil
+}
+
+// await returns when a side reports an event.
+func await(reports chan vnf.Report, e vnf.Event) error {
+	for limit := time.After(patience); ; {
+		select {
+		case r := <-reports:
+			if r.Event == e || r.Err != nil {
+				return r.Err
+			}
+		case <-limit:
+			return errors.New("nobody reports: " + string(e))
+		}
+	}
 }

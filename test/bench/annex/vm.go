@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"golang.org/x/net/ipv4"
-	"golang.org/x/sys/unix"
 )
 
 // vmWindow is the number of packets in flight to a VM. Its replies wait for a checkpoint, so saturating it takes more
@@ -64,28 +63,4 @@ func (v *VM) Rate(f Function, d time.Duration) (float64, error) {
 		packets, underWay = packets+n, underWay-n
 	}
 	return float64(packets) / time.Since(begin).Seconds(), nil
-}
-
-// connect opens a socket to a function, with the same port at both ends. Its buffer can hold all packets in flight.
-func connect(peer net.IP, port int) (*net.UDPConn, error) {
-	c, err := net.DialUDP("udp", &net.UDPAddr{Port: port}, &net.UDPAddr{IP: peer, Port: port})
-	if err != nil {
-		return nil, err
-	}
-	raw, err := c.SyscallConn()
-	if err == nil {
-		_ = raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 4<<20) })
-	}
-	if err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	return c, nil
-}
-
-func dial(in func(func() error) error, peer net.IP, port int) (c *net.UDPConn, err error) {
-	err = in(func() (err error) {
-		c, err = connect(peer, port)
-		return err
-	})
-	return c, err
 }

@@ -1,70 +1,17 @@
-// Package load puts a guest under load. It takes all times on the client, because a guest's clock stops during
-// checkpoints.
 package load
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/wait"
 )
-
-const (
-	// warmUp precedes each measurement.
-	warmUp = 400 * time.Millisecond
-	// patience is how long a connection may outlast its measurement.
-	patience = 20 * time.Second
-)
-
-// Client measures one guest.
-type Client struct {
-	Dial     func(ctx context.Context, port string) (net.Conn, error)
-	Duration time.Duration // of each measurement
-	Seed     uint64        // of the arrival times
-	Period   *Period       // if set, it replaces the warm-up of Latencies, and Duration is only an upper limit
-}
-
-// Period is the time for which a measurement counts. Each channel is closed at its event.
-type Period struct {
-	Started, Ended <-chan struct{}
-}
-
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
-// connection is a buffered connection that ends with its context.
-type connection struct {
-	net.Conn
-	in *bufio.Reader
-}
-
-// bound returns the context of one measurement.
-func (c Client) bound(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, c.Duration+patience)
-}
-
-func (c Client) connect(ctx context.Context, port string) (connection, error) {
-	conn, err := c.Dial(ctx, port)
-	if err != nil {
-		return connection{}, err
-	}
-	context.AfterFunc(ctx, func() { conn.Close() })
-	return connection{conn, bufio.NewReader(conn)}, nil
-}
 
 // Latencies sends HTTP requests at a fixed rate per second, and returns their latencies in milliseconds. Each request
 // is due at a random time within its interval, and takes any free connection. Its latency includes the wait for that

@@ -8,17 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/testbed"
-)
-
-// way is the mode in which a guest is protected, if it is.
-type way string
-
-const (
-	unprotected way = "unprotected"
-	buffer          = way(core.Buffer)
-	restart         = way(core.ModeRestart)
 )
 
 // programs lists the processes whose CPU time a guest's protection adds to.
