@@ -64,16 +64,6 @@ func (d done) kindFor(story []standing) availability.Kind {
 	return cmp.Or(availability.Kind(d.fault.Limit[then.roleOf(d.Host)]), availability.Unrelated)
 }
 
-func (s standing) roleOf(host string) catalogue.Role {
-	switch host {
-	case s.Primary:
-		return primary
-	case s.Backup:
-		return backup
-	}
-	return other
-}
-
 // boots returns the periods in which a rebooted guest was booting: from its start by hamgr or by its user until its
 // first response.
 func (f *fate) boots(from time.Time) (periods []period) {

@@ -194,13 +194,3 @@ func (f *fate) checkReachable(list []departure, faults []done) {
 		f.disturbed("it left %s, but did not respond within %v of %s", d.Host, d.Within, faults[0].Fault)
 	}
 }
-
-// standingAt returns the entry of a story that was in effect at a time.
-func standingAt(story []standing, at time.Time) (then standing) {
-	for _, s := range story {
-		if !s.Time.After(at) {
-			then = s
-		}
-	}
-	return then
-}

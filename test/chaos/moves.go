@@ -44,8 +44,3 @@ func (f *fate) failedParts(faults []done, host string, by time.Time) (parts []st
 	}
 	return parts
 }
-
-// hits reports whether the failed part is one that the guest would use on the host.
-func (d done) hits(guest, host string) bool {
-	return d.Host == host && (!d.fault.Pool || d.Guest == guest)
-}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/ledger/server"
 )
 
 // check waits until all guests are protected, and compares the cluster with the model.
@@ -29,63 +29,6 @@ func (c *cluster) check(ctx context.Context) error {
 				inParallel(c.bed.Nodes(), func(host string) error { return c.checkHost(ctx, host) }))
 		}),
 	)
-}
-
-// finish unprotects all guests. It checks that the daemons then hold no more than at their start, and that the memory
-// of the large guest is intact.
-func (c *cluster) finish(ctx context.Context) error {
-	err := c.eachGuest(ctx, func(ctx context.Context, g *guest) error {
-		if err := c.sh(ctx, g.host, "hamgr unprotect %s", g.name); err != nil || !g.large {
-			return err
-		}
-		return c.bed.VerifyLarge(ctx, g.addr, c.large)
-	})
-	if err != nil {
-		return err
-	}
-	now, err := c.bed.AwaitFootprints(ctx, c.footprints)
-	fmt.Printf("the daemons held %v, and now hold %v\n", c.footprints, now)
-	return err
-}
-
-// settle waits until all guests are protected on the expected hosts.
-func (c *cluster) settle(ctx context.Context) error {
-	return c.eventually(ctx, func() error {
-		_, err := c.checkPlacement(ctx)
-		return err
-	})
-}
-
-// settleWithoutHost is settle for the time in which a host is down or drained. With two hosts, the guests have no replica then.
-func (c *cluster) settleWithoutHost(ctx context.Context) error {
-	c.alone = c.pair
-	defer func() { c.alone = false }()
-	return c.settle(ctx)
-}
-
-func (c *cluster) checkPlacement(ctx context.Context) (apiv1.Status, error) {
-	status, err := query[apiv1.Status](ctx, c, c.anyHost(), "status")
-	if err != nil || status.Stale != nil {
-		return status, cmp.Or(err, errors.New("the status is stale"))
-	}
-	want := map[bool]core.Phase{false: core.Protected, true: core.Solo}[c.alone]
-	for _, g := range c.guests {
-		p, err := status.Guest(g.name)
-		switch {
-		case err != nil:
-			return status, err
-		case p.Phase != want || p.Moving || p.Mode != cmp.Or(g.mode, p.Mode):
-			return status, fmt.Errorf("%s is %s in %s mode: %s", g.name, p.Phase, p.Mode, p.Reason)
-		case p.Primary != cmp.Or(g.host, p.Primary):
-			return status, fmt.Errorf("%s runs on %s, want %s", g.name, p.Primary, g.host)
-		case p.Backup != cmp.Or(g.nextBackup, p.Backup):
-			return status, fmt.Errorf("%s has its replica on %s, but hamgr has predicted %s",
-				g.name, p.Backup, g.nextBackup)
-		}
-		g.host, g.backup, g.mode, g.nextBackup = p.Primary, p.Backup, p.Mode, ""
-		g.data.runsOn(g.host)
-	}
-	return status, nil
 }
 
 // checkHealth fails if the status shows a problem, or an alarm has not ended.
@@ -161,6 +104,34 @@ func (c *cluster) checkDefinition(ctx context.Context, g *guest) error {
 ! virsh 'desc --title %[1]s; desc --title --config %[1]s' | grep replica`, g.name, g.memory<<10))
 	if err == nil && g.mode != core.ModeRestart {
 		_, err = c.output(ctx, g.backup, "virsh desc --title "+g.name+" | grep replica")
+	}
+	return err
+}
+
+// checkData compares the guest's disks, memory and UEFI variables with the model.
+func (c *cluster) checkData(ctx context.Context, g *guest) error {
+	var state server.DiskState
+	if err := c.load(ctx, g); err != nil {
+		return err
+	}
+	for _, path := range []string{"/disk/check", "/disk/records"} {
+		if err := c.ask(ctx, g, path, &state); err != nil {
+			return err
+		}
+	}
+	if err := c.checkLabels(ctx, g, state.Boot != g.lastBoot); err != nil {
+		return err
+	}
+	g.lastBoot = state.Boot
+	// The variable is written first, so after a rollback it may be ahead of the disks.
+	newest := g.records
+	if err := errors.Join(g.observe(state), g.disconnect()); err != nil || !g.uefi || g.records == 0 {
+		return err
+	}
+	var value string
+	err := c.ask(ctx, g, counterVariable, &value)
+	if want := counterValue(g.records); err == nil && value != want && value != counterValue(newest) {
+		return fmt.Errorf("its UEFI variable is %s, want %s", value, want)
 	}
 	return err
 }

@@ -6,11 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // output runs a shell script on a host, and returns its standard output.
@@ -41,19 +39,6 @@ func (c *cluster) api(host string) *client.Client {
 	return client.NewSocketClient(fmt.Sprintf("/proc/%d/root/run/hamgr/hamgr.sock", c.bed.Host(host).Pid()))
 }
 
-// eventually repeats a check until it passes, and returns its last error if the time runs out.
-func (c *cluster) eventually(ctx context.Context, check func() error) (err error) {
-	reported := ""
-	wait.Within(ctx, c.patience, 300*time.Millisecond, func() bool {
-		if err = check(); err != nil && err.Error() != reported {
-			reported = err.Error()
-			c.log.Print("waiting: ", reported)
-		}
-		return err == nil
-	})
-	return err
-}
-
 func (c *cluster) onAllHosts(ctx context.Context, script string) error {
 	return inParallel(c.bed.Nodes(), func(host string) error { return c.sh(ctx, host, "%s", script) })
 }
@@ -72,4 +57,9 @@ func (c *cluster) protection(ctx context.Context, g *guest) (apiv1.ProtectionSta
 		return apiv1.ProtectionStatus{}, err
 	}
 	return status.Guest(g.name)
+}
+
+// remotely runs a script on a host that has neither the guest nor its replica.
+func (c *cluster) remotely(ctx context.Context, g *guest, format string, args ...any) error {
+	return c.sh(ctx, c.hostOf(g, "other"), format, args...)
 }

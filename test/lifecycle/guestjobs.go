@@ -11,11 +11,6 @@ import (
 
 // This file contains the procedures that concern one guest.
 
-// remotely runs a script on a host that has neither the guest nor its replica.
-func (c *cluster) remotely(ctx context.Context, g *guest, format string, args ...any) error {
-	return c.sh(ctx, c.hostOf(g, "other"), format, args...)
-}
-
 func (c *cluster) protect(ctx context.Context, g *guest) error {
 	return c.remotely(ctx, g, "hamgr protect %s --mode %s", g.name, g.mode)
 }

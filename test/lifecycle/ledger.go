@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/test/guest/client"
-	"github.com/hamgr/hamgr/test/guest/ledger/server"
 	"github.com/hamgr/hamgr/test/netspace"
 )
 
@@ -109,32 +108,4 @@ func (c *cluster) load(ctx context.Context, g *guest) error {
 		return err
 	}
 	return c.bed.LoadLarge(ctx, g.addr, c.large)
-}
-
-// checkData compares the guest's disks, memory and UEFI variables with the model.
-func (c *cluster) checkData(ctx context.Context, g *guest) error {
-	var state server.DiskState
-	if err := c.load(ctx, g); err != nil {
-		return err
-	}
-	for _, path := range []string{"/disk/check", "/disk/records"} {
-		if err := c.ask(ctx, g, path, &state); err != nil {
-			return err
-		}
-	}
-	if err := c.checkLabels(ctx, g, state.Boot != g.lastBoot); err != nil {
-		return err
-	}
-	g.lastBoot = state.Boot
-	// The variable is written first, so after a rollback it may be ahead of the disks.
-	newest := g.records
-	if err := errors.Join(g.observe(state), g.disconnect()); err != nil || !g.uefi || g.records == 0 {
-		return err
-	}
-	var value string
-	err := c.ask(ctx, g, counterVariable, &value)
-	if want := counterValue(g.records); err == nil && value != want && value != counterValue(newest) {
-		return fmt.Errorf("its UEFI variable is %s, want %s", value, want)
-	}
-	return err
 }

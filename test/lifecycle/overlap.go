@@ -7,11 +7,9 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // This file contains the procedures in which something happens to a guest or its host during a command.
@@ -158,14 +156,6 @@ func (c *cluster) disturbGrow(ctx context.Context, g *guest, disturbance string)
 		},
 		func() error { return c.sh(ctx, other, "%s", grow) },
 	)
-}
-
-// soon polls as often as it can, to catch a state that lasts only for a moment.
-func (c *cluster) soon(ctx context.Context, what string, happened func() bool) error {
-	if !wait.Within(ctx, c.patience, 5*time.Millisecond, happened) {
-		return fmt.Errorf("timed out waiting for %s", what)
-	}
-	return nil
 }
 
 // disturbRollback disturbs a rollback on the guest's host while it waits for the guest to shut down.

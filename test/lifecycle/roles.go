@@ -1,9 +1,7 @@
 package main
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -37,12 +35,4 @@ func (c *cluster) hostOf(g *guest, role string) string {
 		return g.backup
 	}
 	return others[g.records%len(others)]
-}
-
-func (c *cluster) placement() string {
-	var list []string
-	for _, g := range c.guests {
-		list = append(list, fmt.Sprintf("%s %s -> %s (%s)", g.name, g.host, g.backup, g.mode))
-	}
-	return strings.Join(list, ", ")
 }

@@ -1,9 +1,6 @@
 package sim
 
 import (
-	"maps"
-	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -12,11 +9,6 @@ import (
 
 // Unavailable is the check that a fault disturbs no guest more than the manual allows.
 const Unavailable = "unavailable"
-
-const (
-	timedEvery = 10              // one seed in this many draws a timed schedule
-	warmUp     = 2 * time.Second // until all guests of a timed schedule are protected
-)
 
 // limits declares the limit of each fault for the guests that run on its target, and for those whose replica is there.
 // It omits changes of configuration, storms, and panics that leave the guest stopped.
@@ -48,40 +40,6 @@ var limits = map[FaultKind]struct{ primary, backup availability.Kind }{
 	LossyLink:    {availability.BadLink, availability.BadLink},
 	ReplicaStall: {availability.PrimaryDiskFails, availability.BackupDiskStalls},
 	OutOfMemory:  {availability.MemoryShort, availability.MemoryShort},
-}
-
-// mustBeDetected lists faults that usually end before their limit. Some of them last for the time outlasting instead,
-// so that only hamgr's own reaction can meet the limit.
-var mustBeDetected = []FaultKind{HangQEMU, StopHamgr, KillHamgr, StandStill, CutOff, Deaf, Mute, CutPair, DeafTo}
-
-const outlasting = 25 * time.Second
-
-// timedKinds is what drawTimed chooses from. Degradations are rare in other schedules, so they get more weight.
-var timedKinds = slices.Concat(slices.Sorted(maps.Keys(limits)), degradations, degradations)
-
-// drawTimed draws a healthy cluster and one fault. A stalled replica is followed by the failure of its primary.
-func drawTimed(seed uint64) Schedule {
-	r := rand.New(rand.NewPCG(seed, 0x74696d6564))
-	s := Schedule{
-		Seed: seed, Timed: true, Hosts: 3 + r.IntN(2), Managers: 3, Second: true, Seasoned: r.IntN(2) == 0,
-		Latency: 100 * time.Microsecond, Jitter: time.Millisecond,
-	}
-	s.drawVMs(r)
-	kind := timedKinds[r.IntN(len(timedKinds))]
-	f := Fault{Kind: kind, For: kind.drawDuration(r), Target: s.drawTarget(r), Peer: s.drawTarget(r)}
-	f.At = warmUp + time.Duration(r.IntN(200))*time.Millisecond
-	if slices.Contains(mustBeDetected, kind) && r.IntN(3) == 0 {
-		f.For = outlasting
-	}
-	if kind == ClockJump {
-		f.Jump = time.Duration(r.IntN(40)-20) * time.Second
-	}
-	s.Faults, s.Calm = []Fault{f}, f.At+f.For+time.Second
-	if kind == ReplicaStall {
-		s.Faults[0].Target = Backup
-		s.Faults = append(s.Faults, Fault{Kind: PowerOff, At: f.At + shortest, For: f.For, Target: Primary})
-	}
-	return s
 }
 
 // watch is the state of the availability check for one guest.

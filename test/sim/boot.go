@@ -1,11 +1,9 @@
 package sim
 
 import (
-	"errors"
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -77,69 +75,4 @@ func (w *World) bootSpare(g *vm) {
 		c.Spare = &p.Spare
 	}
 	w.operator(c)
-}
-
-// writes is a stream of disk writes, like primary.writes. It does not pause the guest.
-type writes struct {
-	*session
-	leaving bool
-	attempt *attempt // nil while no move is requested
-}
-
-var errLeft = errors.New("the guest was shut down to be booted on its backup")
-
-// Run ends the epoch of a guest that shuts down with its QEMU.
-func (s *writes) Run() error {
-	if !s.leaving {
-		return s.session.Run()
-	}
-	if _, err := s.during(s.j.a.p.w.between(50*time.Millisecond, 500*time.Millisecond), nil); err != nil {
-		return err
-	}
-	s.take(s.committed + 1)
-	s.j.a.p.disks[s.j.vm].left = true
-	s.c.die()
-	return errLeft
-}
-
-// Capture collects the latest writes without pausing the guest.
-func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
-	s.leaving, e.Order.Moving = s.shutsDown(e.Order.Moving), false
-	if err := stopped(); err != nil {
-		return err
-	}
-	s.take(e.Number)
-	now := s.j.a.p.clock()
-	s.deadline = s.allowance.Begin(now)
-	s.pacer.Next(now, 0, false)
-	return nil
-}
-
-func (s *writes) take(epoch uint64) {
-	s.ckpt = frame{to: 1, epoch: epoch, branch: s.c.branch, count: s.c.count, mem: s.c.pages, has: s.c.dirty}
-	s.c.dirty = [pages]bool{}
-}
-
-// Leave sends the last writes to the backup host.
-func (s *writes) Leave() {
-	if s.generation != 0 && s.j.a.p.disks[s.j.vm].left && s.hungUp == "" {
-		s.send()
-		s.j.t.wait(commitTimeout, func() bool { return s.committed == s.ckpt.epoch || s.hungUp != "" })
-		return
-	}
-	s.session.Leave()
-}
-
-// streams chooses a kind of stream, as primary.streams does.
-type streams struct {
-	protocol.Stream
-	j *job
-}
-
-// Connect starts a session.
-func (s *streams) Connect(o core.Protection) error {
-	if s.Stream = &s.j.session; o.Mode == core.ModeRestart {
-		s.Stream = &writes{session: &s.j.session}
-	}
-	return s.Stream.Connect(o)
 }

@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"cmp"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -20,23 +18,6 @@ const (
 	// A checkpoint of 64 KiB to 8 MiB takes this long at 4 Mbit/s.
 	fastestSlowCheckpoint, slowestSlowCheckpoint = 130 * time.Millisecond, 17 * time.Second
 )
-
-// addDegradation adds one such fault to a random schedule.
-func (s *Schedule) addDegradation(r *rand.Rand, at time.Duration) {
-	kind := degradations[r.IntN(len(degradations))]
-	s.Faults = append(s.Faults, Fault{Kind: kind, At: at, For: kind.drawDuration(r), Target: s.drawTarget(r)})
-	slices.SortStableFunc(s.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
-}
-
-// drawDuration returns the longest duration of the kind, a third of it or a ninth.
-func (k FaultKind) drawDuration(r *rand.Rand) time.Duration {
-	for _, f := range faults {
-		if f.kind == k {
-			return f.longest / []time.Duration{1, 1, 3, 9}[r.IntN(4)]
-		}
-	}
-	return 0
-}
 
 // degrade starts a fault if by is 1, and ends it if by is -1.
 func (w *World) degrade(a *active, k FaultKind, by int) {

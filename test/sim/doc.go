@@ -46,7 +46,7 @@
 //	primary.go, session.go, output.go, backup.go
 //	                        a host that carries out package protocol: libvirt, QEMU, the buffer
 //	                        and its gate, the replica. task.go runs the protocol in simulated time
-//	boot.go                 mode restart: a guest whose life is on its disks
+//	boot.go, writes.go      mode restart: a guest whose life is on its disks
 //	guest.go                a guest that counts, its memory, and what stands between it and the
 //	                        network: the kernel's, so it outlives hamgr
 //	net.go, stream.go       datagrams that are lost, late, doubled, reordered; TCP that is not

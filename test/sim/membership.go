@@ -2,49 +2,11 @@ package sim
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
-	"time"
 )
 
 // Leaderless is the check that a live majority of the managers elects a leader, and that every live host follows it.
 const Leaderless = "leaderless"
-
-// membershipEvery is the number of seeds among which one uses drawMembership.
-const membershipEvery = 10
-
-// drawMembership returns a schedule in which the managers change while a host is down. The host returns at the moment
-// when the leader fails, so it cannot learn of the changes first.
-func drawMembership(seed uint64) Schedule {
-	r := rand.New(rand.NewPCG(seed, 0x6d656d62657273))
-	ms := func(lo, hi int) time.Duration { return time.Duration(lo+r.IntN(hi-lo)) * time.Millisecond }
-	s := Schedule{
-		Seed: seed, Hosts: 4 + r.IntN(2), Managers: 3, Chosen: r.IntN(3) > 0, Outage: true,
-		Latency: 100 * time.Microsecond, Jitter: time.Duration(r.IntN(2000)) * time.Microsecond,
-	}
-	s.drawVMs(r)
-	s.Calm = quiet + ms(300, 2*int(replaceAfter/time.Millisecond)+1000)
-	during := func() time.Duration { return quiet + time.Duration(r.Int64N(int64(s.Calm-quiet))) }
-	add := func(kind FaultKind, at, length time.Duration, target int) {
-		s.Faults = append(s.Faults, Fault{Kind: kind, At: at, For: length, Target: Target(target)})
-	}
-	absence := []FaultKind{PowerOff, CutOff, KillHamgr, Deaf}
-	add(absence[r.IntN(len(absence))], quiet+ms(0, 300), s.Calm, r.IntN(s.Managers))
-	for range r.IntN(3) { // other hosts leave and return in between
-		add(absence[r.IntN(len(absence))], during(), ms(100, 3000), r.IntN(s.Hosts))
-	}
-	for range 1 + r.IntN(3) {
-		at := during()
-		if s.Chosen {
-			add(AskDrain, at, s.Calm, r.IntN(s.Hosts))
-			continue
-		}
-		add(AskManager, at, 0, s.Managers+r.IntN(s.Hosts-s.Managers))
-		add(AskDismiss, at+ms(50, 400), 0, r.IntN(s.Managers))
-	}
-	slices.SortStableFunc(s.Faults, func(a, b Fault) int { return int(a.At - b.At) })
-	return s
-}
 
 // beginOutage switches off the leader, and then as many other hosts as the managers can tolerate.
 func (w *World) beginOutage() {

@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"cmp"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -11,9 +9,6 @@ import (
 
 // This file models the failing parts of hosts, and the hosts' reports about them. The leader's reaction is real. A dead
 // disk is only reported: the lab's tests cover what QEMU and the guest make of its errors.
-
-// partsEvery is the number of seeds among which one draws a schedule with failing parts.
-const partsEvery = 50
 
 // partFaults are the faults that break one part of a host.
 var partFaults = []FaultKind{DeadDisk, BrokenCable}
@@ -30,43 +25,6 @@ func (h *host) part(k FaultKind) *condition {
 		return &h.guestDisk
 	}
 	return &h.cable
-}
-
-// drawParts draws failed parts, flapping cables or a rebooting switch. A third of the schedules add other faults.
-func drawParts(seed uint64) Schedule {
-	r := rand.New(rand.NewPCG(seed, 0x7061727473))
-	s := Schedule{Seed: seed, Parts: true, Hosts: 3 + r.IntN(2), Managers: 3, Latency: 100 * time.Microsecond}
-	s.drawVMs(r)
-	upTo := func(d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
-	add := func(k FaultKind, host Target, at, length time.Duration) {
-		s.Faults = append(s.Faults, Fault{Kind: k, Target: host, At: warmUp + at, For: length})
-		s.Calm = max(s.Calm, warmUp+at+length+2*time.Second)
-	}
-
-	switch r.IntN(5) {
-	case 0: // The switch reboots.
-		for host := range s.Hosts {
-			add(BrokenCable, Target(host), upTo(time.Second), 8*time.Second+upTo(6*time.Second))
-		}
-	case 1: // All cables flap, each at its own pace.
-		for host := range s.Hosts {
-			for at := upTo(20 * time.Second); at < 40*time.Second; at += 10*time.Second + upTo(20*time.Second) {
-				add(BrokenCable, Target(host), at, time.Second+upTo(9*time.Second))
-			}
-		}
-	default:
-		for range 1 + r.IntN(2) {
-			add(partFaults[r.IntN(len(partFaults))], s.drawTarget(r), upTo(5*time.Second), rescueLimit+2*time.Second)
-		}
-	}
-
-	if r.IntN(3) == 0 {
-		for range 1 + r.IntN(3) {
-			s.Faults = append(s.Faults, s.drawFault(r, warmUp+upTo(10*time.Second)))
-		}
-	}
-	slices.SortStableFunc(s.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
-	return s
 }
 
 // breakPart starts a fault if by is 1, and ends it if by is -1.

@@ -1,10 +1,7 @@
 package sim
 
 import (
-	"math/rand/v2"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -17,33 +14,6 @@ const (
 	plannedEvery = 10 // one in this many random seeds draws a schedule with planned work
 	seedLooks    = 2  // the number of an agent's regular looks that a seed takes
 )
-
-// drawPlanned drains a host or moves a guest to a third one, and adds up to two faults while the disks are seeded.
-func drawPlanned(seed uint64) Schedule {
-	r := rand.New(rand.NewPCG(seed, 0x73656564))
-	s := Schedule{Seed: seed, Planned: true, Hosts: 3 + r.IntN(3), Managers: 3, Latency: 100 * time.Microsecond}
-	s.drawVMs(r)
-	work := Fault{Kind: AskDrain, At: quiet, For: time.Second, Target: []Target{Primary, Backup}[r.IntN(2)]}
-	if r.IntN(4) == 0 {
-		work = Fault{Kind: AskMove, At: quiet, Target: Target(r.IntN(s.Hosts))}
-	}
-	s.Faults, s.Calm = []Fault{work}, quiet+5*time.Second
-	for range r.IntN(3) {
-		if f := s.drawFault(r, quiet+time.Duration(r.IntN(4000))*time.Millisecond); f.Kind != AskDrain {
-			s.Faults = append(s.Faults, f)
-		}
-	}
-	slices.SortStableFunc(s.Faults, func(a, b Fault) int { return int(a.At - b.At) })
-	return s
-}
-
-// runID is the ID of a process. Only schedules with planned work or failing parts use the current level of the state.
-func (w *World) runID(id string) string {
-	if w.schedule.Planned || w.schedule.Parts {
-		return core.NewRunID(id)
-	}
-	return id
-}
 
 // sendSeed continues the seed of a replica, and reports its state if the cluster knows another one.
 func (b *backup) sendSeed() {
@@ -65,23 +35,6 @@ func (b *backup) sendSeed() {
 	if o.Seed.Ready != (c.Kind == core.Seeded) || o.Seed.Problem != c.Cause {
 		p.ask(c, func(outcome) {})
 	}
-}
-
-// draining reports whether the operator still waits for a host to become empty.
-func (w *World) draining(host string) bool {
-	return w.schedule.Planned && slices.ContainsFunc(w.vms, func(g *vm) bool {
-		p := g.agreed()
-		if p != nil && w.schedule.Consent {
-			return w.mustLeave(g.id, *p, host)
-		}
-		return p != nil && p.Phase == core.Protected && p.Pinned == "" && (p.Primary == host || p.Backup == host)
-	})
-}
-
-// drains reports whether a protected guest is still on a drained host.
-func (w *World) drains(p core.Protection) bool {
-	nodes := w.ledger.newest().s.Nodes
-	return w.schedule.Planned && (nodes[p.Primary].Drained || nodes[p.Backup].Drained)
 }
 
 // checkSeed checks that a drain gives up a replica only after a seed, and that the host of that replica keeps it until the
