@@ -1,7 +1,6 @@
 package inject
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -93,16 +92,4 @@ func pathOf(n Notification) string {
 	}
 	path, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", int32(n.Args[0])))
 	return path
-}
-
-// StringAt returns a path in the caller's memory, or "" if that cannot be read.
-func (n Notification) StringAt(address uint64) string {
-	text := make([]byte, unix.PathMax)
-	local := unix.Iovec{Base: &text[0]}
-	local.SetLen(len(text))
-	// The read is short if the string is near the end of its mapping.
-	length, _ := unix.ProcessVMReadv(int(n.Thread), []unix.Iovec{local},
-		[]unix.RemoteIovec{{Base: uintptr(address), Len: len(text)}}, 0)
-	text, _, _ = bytes.Cut(text[:max(length, 0)], []byte{0})
-	return string(text)
 }

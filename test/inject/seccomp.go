@@ -1,6 +1,7 @@
 package inject
 
 import (
+	"bytes"
 	"errors"
 	"unsafe"
 
@@ -84,4 +85,16 @@ func (l Listener) Answer(n Notification, errno unix.Errno) {
 func (l Listener) ioctl(request uintptr, argument unsafe.Pointer) unix.Errno {
 	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(l), request, uintptr(argument))
 	return errno
+}
+
+// StringAt returns a path in the caller's memory, or "" if that cannot be read.
+func (n Notification) StringAt(address uint64) string {
+	text := make([]byte, unix.PathMax)
+	local := unix.Iovec{Base: &text[0]}
+	local.SetLen(len(text))
+	// The read is short if the string is near the end of its mapping.
+	length, _ := unix.ProcessVMReadv(int(n.Thread), []unix.Iovec{local},
+		[]unix.RemoteIovec{{Base: uintptr(address), Len: len(text)}}, 0)
+	text, _, _ = bytes.Cut(text[:max(length, 0)], []byte{0})
+	return string(text)
 }

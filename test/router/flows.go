@@ -3,6 +3,7 @@ package router
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"strings"
 )
 
@@ -46,4 +47,23 @@ func (r *Router) Excuse(flows []Flow) error {
 	return r.Do(func() error {
 		return nft("add element inet f excused { " + strings.TrimSuffix(b.String(), ", ") + " }")
 	})
+}
+
+// Stateless returns how many packets of unknown flows the router has dropped, apart from excused ones. It also lists
+// those flows by protocol and ports.
+func (r *Router) Stateless() (count int, which string, err error) {
+	err = r.Do(func() error {
+		out, err := exec.Command("nft", "list", "table", "inet", "f").CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("nft: %w: %s", err, out)
+		}
+		_, rest, _ := strings.Cut(string(out), "counter stateless {")
+		_, rest, _ = strings.Cut(rest, "packets ")
+		_, which, _ = strings.Cut(rest, "set which {")
+		_, which, _ = strings.Cut(which, "elements = {")
+		which, _, _ = strings.Cut(which, "}")
+		_, err = fmt.Sscan(rest, &count)
+		return err
+	})
+	return count, strings.Join(strings.Fields(which), " "), err
 }

@@ -100,17 +100,6 @@ func nft(text string) error {
 	return nil
 }
 
-// pump forwards frames until the tap is closed.
-func pump(from *os.File, to func(frame []byte)) {
-	for b := make([]byte, 70000); ; {
-		n, err := from.Read(b)
-		if err != nil {
-			return
-		}
-		to(b[:n])
-	}
-}
-
 // Close removes the router and its state.
 func (r *Router) Close() error {
 	r.taps.Store(nil)
@@ -121,23 +110,4 @@ func (r *Router) Close() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// Stateless returns how many packets of unknown flows the router has dropped, apart from excused ones. It also lists
-// those flows by protocol and ports.
-func (r *Router) Stateless() (count int, which string, err error) {
-	err = r.Do(func() error {
-		out, err := exec.Command("nft", "list", "table", "inet", "f").CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("nft: %w: %s", err, out)
-		}
-		_, rest, _ := strings.Cut(string(out), "counter stateless {")
-		_, rest, _ = strings.Cut(rest, "packets ")
-		_, which, _ = strings.Cut(rest, "set which {")
-		_, which, _ = strings.Cut(which, "elements = {")
-		which, _, _ = strings.Cut(which, "}")
-		_, err = fmt.Sscan(rest, &count)
-		return err
-	})
-	return count, strings.Join(strings.Fields(which), " "), err
 }

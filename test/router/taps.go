@@ -87,3 +87,14 @@ func empty(f *os.File) error {
 	}
 	return errors.Join(err, fault)
 }
+
+// pump forwards frames until the tap is closed.
+func pump(from *os.File, to func(frame []byte)) {
+	for b := make([]byte, 70000); ; {
+		n, err := from.Read(b)
+		if err != nil {
+			return
+		}
+		to(b[:n])
+	}
+}

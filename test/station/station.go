@@ -7,7 +7,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -17,7 +16,6 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/hamgr/hamgr/hamgr/vnf"
-	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/router"
 )
@@ -26,79 +24,6 @@ const (
 	variable = "HAMGR_TEST_STATION" // contains the configuration in a host's process
 	logPort  = 7500
 )
-
-// Main must be called from TestMain. In a host's process, it runs the program with its configuration, and does not
-// return.
-func Main(run func(config string, start func(state any, c vnf.Config) (*vnf.Function, error)) error) {
-	if config := os.Getenv(variable); config != "" {
-		fmt.Println(run(config, start))
-		os.Exit(1)
-	}
-}
-
-func start(state any, c vnf.Config) (*vnf.Function, error) {
-	ln, err := net.Listen("tcp4", fmt.Sprint(":", logPort))
-	if err != nil {
-		return nil, err
-	}
-	c.Listener, c.Report = ln, func(r vnf.Report) {
-		if r.Event == vnf.Serving {
-			if err := AddAddress(c.Address.String()); err != nil {
-				r.Event = vnf.Event(err.Error())
-			}
-		}
-		fmt.Println(r.Event)
-	}
-	f := vnf.New(state, c)
-	go func() {
-		for in := bufio.NewScanner(os.Stdin); in.Scan(); {
-			var o vnf.Order
-			_, _ = fmt.Sscan(in.Text(), &o.Generation, &o.Role, &o.Backup) // A master may have no backup.
-			if err := f.Obey(o); err != nil || o.Role == vnf.Backup {
-				fmt.Println(err)
-			}
-		}
-		os.Exit(0)
-	}()
-	fmt.Println("ready")
-	return f, nil
-}
-
-// AddAddress adds an address in the calling thread's namespace.
-func AddAddress(prefix string) error {
-	link, err := netlink.LinkByName("eth0")
-	if err != nil {
-		return err
-	}
-	a, err := netlink.ParseAddr(prefix)
-	if err != nil {
-		return err
-	}
-	return netlink.AddrReplace(link, a)
-}
-
-// wire is the machines' network, 10.9.0.0/24.
-const wire = 9
-
-// NewWire moves the test's thread to a new network namespace, which ends with the test.
-func NewWire(t *testing.T) {
-	t.Helper()
-	bridge.NewHost(t).Bridge("br0")
-}
-
-// NewMachine creates a machine at 10.9.0.number, whose gateway is 10.9.0.1.
-func NewMachine(t *testing.T, number int) *router.Machine {
-	t.Helper()
-	m, err := router.NewMachine()
-	if err == nil {
-		t.Cleanup(func() { m.Close() })
-		err = m.Station("br0", wire, number)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return m
-}
 
 // Station is a host that runs a network function.
 type Station struct {

@@ -146,25 +146,3 @@ func command(dir, name string, args ...string) ([]byte, error) {
 	}
 	return out, nil
 }
-
-// reach calls visit for each node of some code, and of the functions that it refers to, if follow accepts them.
-func (t *tree) reach(in *source, code ast.Node, follow func(*source) bool, visit func(*source, ast.Node)) {
-	seen := map[types.Object]bool{}
-	var walk func(*source, ast.Node)
-	walk = func(s *source, code ast.Node) {
-		ast.Inspect(code, func(n ast.Node) bool {
-			if n != nil {
-				visit(s, n)
-			}
-			if id, ok := n.(*ast.Ident); ok {
-				used := s.Uses[id]
-				if f := t.funcs[used]; f != nil && f.decl.Body != nil && !seen[used] && follow(f.source) {
-					seen[used] = true
-					walk(f.source, f.decl)
-				}
-			}
-			return true
-		})
-	}
-	walk(in, code)
-}

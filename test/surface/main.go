@@ -13,12 +13,9 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/hamgr/hamgr/test/internal/release"
-	"github.com/hamgr/hamgr/test/surface/inside"
 )
 
 // header is the first line of released.txt.
@@ -48,39 +45,4 @@ func main() {
 	if err := l.writeReference(); err != nil {
 		log.Fatal(err)
 	}
-}
-
-// list is the surface of a tree, as far as it is known.
-type list struct {
-	*tree
-	lines map[string]bool
-
-	programs map[string]inside.Report // what each program reported about itself, by the name of its binary
-	rows     []routeRow               // the rows of the API's route tables
-}
-
-func (l *list) add(format string, args ...any) { l.lines[fmt.Sprintf(format, args...)] = true }
-
-// sorted returns the lines in the order of released.txt.
-func (l *list) sorted() []string { return slices.Sorted(maps.Keys(l.lines)) }
-
-// collect reads the surface of the hamgr whose go.mod is in dir.
-func collect(dir string) (*list, error) {
-	t, err := load(dir)
-	if err != nil {
-		return nil, err
-	}
-	l := &list{tree: t, lines: map[string]bool{}, programs: map[string]inside.Report{}}
-	if err := l.commands(); err != nil {
-		return nil, err
-	}
-	l.routes()
-	l.hostRequests()
-	l.configuration()
-	l.alarms()
-	l.names()
-	if err := l.ansible(); err != nil {
-		return nil, err
-	}
-	return l, nil
 }

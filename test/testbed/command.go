@@ -1,9 +1,12 @@
 package testbed
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os/exec"
 	"strings"
 	"time"
@@ -74,4 +77,36 @@ func (b *Bed) Check(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// follow runs hamgr on a host, and prints each line of its output.
+func (b *Bed) follow(ctx context.Context, host string, show func(string), args ...string) error {
+	cmd := b.Host(host).Command(ctx, append([]string{"/opt/hamgr/bin/hamgr"}, args...)...)
+	out, in := io.Pipe()
+	cmd.Stdout, cmd.Stderr = in, in
+	said := make(chan string)
+	go func() {
+		var all strings.Builder
+		for lines := bufio.NewScanner(out); lines.Scan(); {
+			show(lines.Text() + "\n")
+			fmt.Fprintln(&all, lines.Text())
+		}
+		said <- all.String()
+	}()
+	err := cmd.Run()
+	in.Close()
+	if text := <-said; err != nil {
+		return fmt.Errorf("hamgr %s: %w: %s", strings.Join(args, " "), err, text)
+	}
+	return nil
+}
+
+func (b *Bed) json(ctx context.Context, out any, host string, args ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, b.patience*answerLimit)
+	defer cancel()
+	text, err := b.Host(host).Command(ctx, append([]string{"/opt/hamgr/bin/hamgr"}, args...)...).Output()
+	if err != nil {
+		return fmt.Errorf("hamgr %v on %s: %w", args, host, err)
+	}
+	return json.Unmarshal(text, out)
 }

@@ -1,11 +1,9 @@
 package testbed
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -111,28 +109,6 @@ func (b *Bed) onlyCopyRuns(ctx context.Context) error {
 	}
 	if !slices.Equal(all, []string{FirewallCopy}) {
 		return fmt.Errorf("%s was replaced, and these run: %v", Firewall, all)
-	}
-	return nil
-}
-
-// follow runs hamgr on a host, and prints each line of its output.
-func (b *Bed) follow(ctx context.Context, host string, show func(string), args ...string) error {
-	cmd := b.Host(host).Command(ctx, append([]string{"/opt/hamgr/bin/hamgr"}, args...)...)
-	out, in := io.Pipe()
-	cmd.Stdout, cmd.Stderr = in, in
-	said := make(chan string)
-	go func() {
-		var all strings.Builder
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			show(lines.Text() + "\n")
-			fmt.Fprintln(&all, lines.Text())
-		}
-		said <- all.String()
-	}()
-	err := cmd.Run()
-	in.Close()
-	if text := <-said; err != nil {
-		return fmt.Errorf("hamgr %s: %w: %s", strings.Join(args, " "), err, text)
 	}
 	return nil
 }

@@ -1,38 +1,15 @@
 package testbed
 
 import (
+	"context"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 
-	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/test/lab"
 )
-
-// slowHosts is the configuration on hosts with kernels of their own, all on the few cores
-// of this machine: one may have to wait that long for its turn.
-const slowHosts = `heartbeat: {interval: 100ms, timeout: 1s, second_path_timeout: 4s, restart_grace: 20s}
-election_timeout: 1s
-`
-
-// SharedStorage is a directory that all hosts have, and can write to.
-const SharedStorage = "/opt/hamgr/guest/shared"
-
-// configure writes the hosts' /etc/hamgr.
-func configure(dir string, o Options) error {
-	text := "shared_storage: [" + SharedStorage + "]\n" + o.Config
-	if o.Kind != lab.KVM {
-		text += "data_dir: " + DataDir + "\n" // for commands that run without the daemon
-	}
-	if o.Kind == lab.UML {
-		text += slowHosts
-	} else if o.Kind != lab.KVM && input.ProbeESP() != nil { // The hosts use this machine's kernel.
-		text += "encrypt_input: false\n"
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(dir, "hamgr.yaml"), []byte(text), 0o644)
-}
 
 // DataDir is hamgr's on every host. The directory of a host's logs outlives a loss of power,
 // as disks do; its root file system does not. A host with a kernel of its own has a file
@@ -73,4 +50,14 @@ func services(kind lab.Kind, host, managers, unit string, serve func([]string) [
 		args = append([]string{"/bin/sh", "-c", withDisk, "disk"}, args...)
 	}
 	return []lab.Service{{Name: "hamgr", Args: args, Unit: unit}}
+}
+
+// packaged returns the contents of a file in hamgr's package.
+func packaged(ctx context.Context, name string) (string, error) {
+	dir, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/hamgr/hamgr").Output()
+	if err != nil {
+		return "", fmt.Errorf("where hamgr's source is: %w", err)
+	}
+	text, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "cmd/hamgr/package", name))
+	return string(text), err
 }

@@ -2,7 +2,6 @@ package testbed
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -23,16 +22,6 @@ func (b *Bed) Status(ctx context.Context, host string) (s apiv1.Status, err erro
 func (b *Bed) Events(ctx context.Context, host string) (e []core.Event, err error) {
 	err = b.json(ctx, &e, host, "events", "-o", "json")
 	return e, err
-}
-
-func (b *Bed) json(ctx context.Context, out any, host string, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, b.patience*answerLimit)
-	defer cancel()
-	text, err := b.Host(host).Command(ctx, append([]string{"/opt/hamgr/bin/hamgr"}, args...)...).Output()
-	if err != nil {
-		return fmt.Errorf("hamgr %v on %s: %w", args, host, err)
-	}
-	return json.Unmarshal(text, out)
 }
 
 // WaitStatus polls a host until ok likes what it sees; ok gets g1, or nil.

@@ -1,0 +1,35 @@
+package testbed
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+// slowHosts is the configuration on hosts with kernels of their own, all on the few cores
+// of this machine: one may have to wait that long for its turn.
+const slowHosts = `heartbeat: {interval: 100ms, timeout: 1s, second_path_timeout: 4s, restart_grace: 20s}
+election_timeout: 1s
+`
+
+// SharedStorage is a directory that all hosts have, and can write to.
+const SharedStorage = "/opt/hamgr/guest/shared"
+
+// configure writes the hosts' /etc/hamgr.
+func configure(dir string, o Options) error {
+	text := "shared_storage: [" + SharedStorage + "]\n" + o.Config
+	if o.Kind != lab.KVM {
+		text += "data_dir: " + DataDir + "\n" // for commands that run without the daemon
+	}
+	if o.Kind == lab.UML {
+		text += slowHosts
+	} else if o.Kind != lab.KVM && input.ProbeESP() != nil { // The hosts use this machine's kernel.
+		text += "encrypt_input: false\n"
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "hamgr.yaml"), []byte(text), 0o644)
+}

@@ -1,0 +1,49 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// mount creates a mount that is not attached anywhere, with one option.
+func mount(fsType, key, value string) (*os.File, error) {
+	context, err := unix.Fsopen(fsType, unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return nil, fmt.Errorf("mount %s: %w", fsType, err)
+	}
+	defer unix.Close(context)
+	if err := errors.Join(unix.FsconfigSetString(context, key, value), unix.FsconfigCreate(context)); err != nil {
+		return nil, fmt.Errorf("mount %s with %s=%s: %w", fsType, key, value, err)
+	}
+	fd, err := unix.Fsmount(context, unix.FSMOUNT_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("mount %s: %w", fsType, err)
+	}
+	return os.NewFile(uintptr(fd), fsType), nil
+}
+
+func reconfigure(mount *os.File, key, value string) error {
+	context, err := unix.Fspick(int(mount.Fd()), "", unix.FSPICK_CLOEXEC|unix.FSPICK_EMPTY_PATH)
+	if err == nil {
+		defer unix.Close(context)
+		err = errors.Join(unix.FsconfigSetString(context, key, value), unix.FsconfigReconfigure(context))
+	}
+	if err != nil {
+		return fmt.Errorf("remount %s with %s=%s: %w", mount.Name(), key, value, err)
+	}
+	return nil
+}
+
+func pathOf(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()) }
+
+// Attach makes a mount visible at dir. Call it only in a private mount namespace, which takes the mount with it when
+// its last process exits.
+func Attach(mount *os.File, dir string) error {
+	if err := unix.MoveMount(int(mount.Fd()), "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH); err != nil {
+		return fmt.Errorf("attach volume at %s: %w", dir, err)
+	}
+	return nil
+}
