@@ -4,10 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"os"
 	"sync"
-	"syscall"
 
 	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
@@ -57,65 +55,12 @@ type standbyTap struct {
 	teachBridge func() error // tells the bridge that the guest is on this tap; nil without listeners
 }
 
-// openSocket opens a tunnel socket on a free port. It accepts only datagrams from the same port number at the address
-// from, which is the primary's.
-func openSocket(listen, from netip.Addr) (*net.UDPConn, error) {
-	c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(listen, 0)))
-	if err != nil {
-		return nil, err
-	}
-	var peer unix.Sockaddr = &unix.SockaddrInet6{Addr: from.As16(), Port: int(portOf(c))}
-	if from.Is4() {
-		peer = &unix.SockaddrInet4{Addr: from.As4(), Port: int(portOf(c))}
-	}
-
-	raw, err := c.SyscallConn()
-	if err == nil {
-		controlErr := raw.Control(func(fd uintptr) {
-			err = errors.Join(
-				unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, socketBuffer),
-				unix.Connect(int(fd), peer),
-			)
-		})
-		err = errors.Join(controlErr, err)
-	}
-	if err != nil {
-		c.Close()
-		return nil, fmt.Errorf("UDP socket on %s for %s: %w", listen, from, err)
-	}
-	return c, nil
-}
-
-func portOf(c *net.UDPConn) uint16 { return c.LocalAddr().(*net.UDPAddr).AddrPort().Port() }
-
 // record starts reading the tunnel sockets. It first discards what is queued, which cannot belong to this session.
 func (n *recording) record() {
 	for _, s := range n.sockets {
 		_ = drain(s, func(fd, limit int) bool { return readPackets(fd, limit, n.buf, func([]byte) {}) })
 		n.readers.Go(func() { readAll(s, n.readCopies) })
 	}
-}
-
-// readAll calls read for one batch at a time, whenever packets are ready, until the socket or file is closed.
-func readAll(from syscall.Conn, read func(fd, limit int) (more bool)) {
-	raw, err := from.SyscallConn()
-	if err != nil {
-		return
-	}
-	_ = raw.Read(func(fd uintptr) bool {
-		for read(int(fd), batch) {
-		}
-		return false
-	})
-}
-
-// drain reads the packets that are queued now, without waiting for more.
-func drain(from syscall.Conn, read func(fd, limit int) bool) error {
-	raw, err := from.SyscallConn()
-	if err != nil {
-		return err
-	}
-	return raw.Control(func(fd uintptr) { read(int(fd), drainLimit) })
 }
 
 // readCopies reads up to limit datagrams from the tunnel, and reports whether there may be more.
@@ -147,21 +92,6 @@ func (n *recording) readUnnumbered(fd, limit int, log *packetLog) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return readPackets(fd, limit, n.buf, func(packet []byte) { log.put(log.newest+1, packet) })
-}
-
-// readPackets passes up to limit packets from a non-blocking descriptor to take, and reports whether there may be more.
-func readPackets(fd, limit int, buf []byte, take func([]byte)) (more bool) {
-	for range limit {
-		n, err := unix.Read(fd, buf)
-		switch {
-		case err == unix.EINTR: // Read again.
-		case err != nil: // EAGAIN, or the device is gone, which the next poll reports
-			return false
-		default:
-			take(buf[:n])
-		}
-	}
-	return true
 }
 
 // forget drops the copies up to the sequence number taken, which the checkpoint contains. It also drops the frames that

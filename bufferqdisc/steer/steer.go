@@ -20,7 +20,7 @@
 // The kernel keeps the programs and tables for as long as the tap exists. They work without a process, and a new
 // process finds them with Open. The package has no goroutines.
 //
-// The programs are in steer.c. program.go loads them, and tables.go describes their BPF maps.
+// The programs are in steer.c. program.go loads them, and bpfmaps.go describes their BPF maps.
 package steer
 
 import (

@@ -18,9 +18,7 @@ package reach
 import (
 	"cmp"
 	"context"
-	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -70,30 +68,6 @@ type Result struct {
 	Device string // the local network device
 	MTU    int    // its MTU; or Most, if a router reports a smaller MTU, to which TCP adapts
 	Most   int    // the size of the largest probe that was answered, or 0 if none was
-}
-
-// Is reports whether a datagram is a probe.
-func Is(datagram []byte) bool {
-	return len(datagram) >= messageLength && string(datagram[:len(probeMagic)]) == probeMagic
-}
-
-// Answer returns the reply to a probe, or nil if the datagram is not an authentic probe. The datagram may be truncated
-// after its first 42 bytes.
-func Answer(datagram, key []byte) []byte {
-	if !Is(datagram) || !authentic(datagram, key) {
-		return nil
-	}
-	return appendMAC(append([]byte(replyMagic), datagram[len(probeMagic):macOffset]...), key)
-}
-
-func appendMAC(b, key []byte) []byte {
-	h := hmac.New(sha256.New, key)
-	h.Write(b)
-	return append(b, h.Sum(nil)[:macLength]...)
-}
-
-func authentic(b, key []byte) bool {
-	return len(b) >= messageLength && hmac.Equal(b[:messageLength], appendMAC(slices.Clone(b[:macOffset]), key))
 }
 
 // Ask probes the path from a local address to a node. It takes a few milliseconds if full-size packets arrive, and up to
