@@ -1,13 +1,8 @@
 package main
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"net"
 	"net/netip"
-	"strings"
-	"unicode"
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
 
@@ -24,14 +19,6 @@ type Server struct {
 	config *Config
 }
 
-// request is a client's message, with what the server has derived from it.
-type request struct {
-	*dhcpv4.DHCPv4
-	client client
-	subnet *Subnet
-	probed netip.Addr // the last address that was probed for this request, which is not probed again
-}
-
 // verdict is the server's decision about a request.
 type verdict struct {
 	reply    dhcpv4.MessageType // MessageTypeNone if the server does not reply
@@ -40,47 +27,6 @@ type verdict struct {
 	conflict bool               // the address in probe counts as in use, so no ping is needed
 	reason   string             // for the log, and for the message of a NAK
 }
-
-// parseRequest validates a message and identifies its client and subnet. The subnet is that of the relay, or, if the
-// message was not relayed, the one that contains the address network.
-func (s *Server) parseRequest(m *dhcpv4.DHCPv4, network netip.Addr) (*request, error) {
-	if relay := addr(m.GatewayIPAddr); !relay.IsUnspecified() {
-		network = relay
-	}
-	r := &request{DHCPv4: m, subnet: s.config.subnetOf(network)}
-	switch {
-	case m.OpCode != dhcpv4.OpcodeBootRequest || m.MessageType() == dhcpv4.MessageTypeNone:
-		return nil, errors.New("not a DHCP request")
-	case r.subnet == nil:
-		return nil, fmt.Errorf("no configured subnet contains %s, the network of client %s", network, m.ClientHWAddr)
-	}
-	r.client = client{
-		id:   idFromMAC(byte(m.HWType), string(m.ClientHWAddr)),
-		mac:  m.ClientHWAddr.String(),
-		host: strings.Map(printable, m.HostName()),
-	}
-	r.client.reserved = r.subnet.reserved[r.client.id].IsValid()
-	if id := m.GetOneOption(dhcpv4.OptionClientIdentifier); len(id) > 1 && !r.client.reserved {
-		r.client.id = string(id)
-	}
-	r.client.cloneID = r.client.id + r.client.mac
-	if len(r.client.id) < 2 {
-		return nil, errors.New("the request does not identify its client")
-	}
-	return r, nil
-}
-
-// printable is a mapping for strings.Map that drops characters that could confuse a terminal.
-func printable(r rune) rune {
-	if unicode.IsPrint(r) {
-		return r
-	}
-	return -1
-}
-
-// idFromMAC returns the identifier of a client that does not send one. Many clients send this same value (RFC 2132,
-// section 9.14).
-func idFromMAC(hardwareType byte, mac string) string { return string([]byte{hardwareType}) + mac }
 
 // decide handles a request within one transaction (RFC 2131, section 4.3).
 func (s *Server) decide(tx vnf.Turn, r *request) verdict {
@@ -193,43 +139,4 @@ func (s *Server) lease(tx vnf.Turn, r *request) verdict {
 		s.release(tx, a)
 	}
 	return verdict{reply: dhcpv4.MessageTypeNak, reason: reason}
-}
-
-func (s *Server) buildReply(r *request, v verdict) (*dhcpv4.DHCPv4, error) {
-	m, err := dhcpv4.NewReplyFromRequest(r.DHCPv4, dhcpv4.WithMessageType(v.reply),
-		dhcpv4.WithOption(dhcpv4.OptServerIdentifier(s.config.Address.Value.Addr().AsSlice())))
-	switch {
-	case err != nil:
-		return nil, err
-	case v.reply == dhcpv4.MessageTypeNak:
-		m.SetBroadcast() // even a relay cannot reach the client at the refused address
-		m.UpdateOption(dhcpv4.OptMessage(v.reason))
-		return m, nil
-	case v.addr.IsValid():
-		m.YourIPAddr = v.addr.AsSlice()
-		m.UpdateOption(dhcpv4.OptIPAddressLeaseTime(r.subnet.Lease.Value))
-	}
-	n := r.subnet
-	m.ClientIPAddr = r.ClientIPAddr
-	m.UpdateOption(dhcpv4.OptSubnetMask(net.CIDRMask(n.Net.Value.Bits(), 32)))
-	if n.Router.Value.IsValid() {
-		m.UpdateOption(dhcpv4.OptRouter(n.Router.Value.AsSlice()))
-	}
-	if len(n.DNS) > 0 {
-		var servers []net.IP
-		for _, a := range n.DNS {
-			servers = append(servers, a.Value.AsSlice())
-		}
-		m.UpdateOption(dhcpv4.OptDNS(servers...))
-	}
-	if n.Domain != "" {
-		m.UpdateOption(dhcpv4.OptDomainName(n.Domain))
-	}
-	return m, nil
-}
-
-// addr converts an IPv4 address. It returns 0.0.0.0 if ip is missing or is not IPv4.
-func addr(ip net.IP) netip.Addr {
-	a, _ := netip.AddrFromSlice(ip.To4())
-	return cmp.Or(a, netip.IPv4Unspecified())
 }

@@ -152,19 +152,3 @@ func (s *Server) answer(do func(func(vnf.Turn)) error, m *dhcpv4.DHCPv4, network
 	}
 	return s.buildReply(r, v)
 }
-
-// send delivers a reply (RFC 2131, section 4.1): through the relay if there is one, or else to the client's address.
-// It is broadcast if the client has no address, or if it is a NAK for a client on the local network.
-func (s *Server) send(socket *ipv4.PacketConn, m *dhcpv4.DHCPv4, client netip.Addr) error {
-	to := &net.UDPAddr{IP: net.IPv4bcast, Port: dhcpv4.ClientPort}
-	relay := addr(m.GatewayIPAddr)
-	localNak := m.MessageType() == dhcpv4.MessageTypeNak && s.config.Address.Value.Contains(client)
-	switch {
-	case !relay.IsUnspecified():
-		to = &net.UDPAddr{IP: relay.AsSlice(), Port: dhcpv4.ServerPort}
-	case !client.IsUnspecified() && !localNak:
-		to.IP = client.AsSlice()
-	}
-	_, err := socket.WriteTo(m.ToBytes(), &ipv4.ControlMessage{Src: s.config.Address.Value.Addr().AsSlice()}, to)
-	return err
-}

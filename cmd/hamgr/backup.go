@@ -4,18 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // backupJob holds the arguments and flags of hamgr backup and its subcommands.
@@ -92,45 +88,6 @@ func (a *app) backup() *cobra.Command {
 	return c
 }
 
-// addFlags defines the flags of all backup commands.
-func (j *backupJob) addFlags(c *cobra.Command) {
-	f := c.Flags()
-	f.StringVar(&j.since, "since", "",
-		`write only the changes since this backup; "last" uses the newest one, or makes a full backup if necessary`)
-	f.IntVar(&j.maxChain, "max-chain", 0,
-		"start a new chain after this many backups (default 100, or 7 with a --keep flag)")
-	f.BoolVar(&j.verifyChain, "verify-chain", false,
-		"read all data of the earlier backups before building on them, instead of a part")
-	f.StringVar(&j.freeze, "freeze", apiv1.FreezeAuto,
-		"freeze the file systems: auto (if possible), on (fail otherwise) or off")
-	f.DurationVar(&j.freezeTimeout, "freeze-timeout", apiv1.DefaultFreezeTimeout,
-		"how long the guest agent may take to freeze the file systems")
-	f.DurationVar(&j.overdueAfter, "overdue-after", 0,
-		"raise an alarm if no further backup succeeds within this time; remains in effect until set to 0")
-	f.BoolVarP(&j.all, "all", "a", false, "back up all protected guests that have disks")
-	f.DurationVar(&j.oncePer, "once-per", 0,
-		"share the work with other hosts, so that a guest gets one backup in each such period, such as 24h")
-	f.BoolVar(&j.nightly, "nightly", false, "repeat this backup every night, incrementally, with a systemd timer on this host")
-	f.StringVar(&j.socket, "nbd", "", "serve the disks on this Unix socket while the program runs")
-	f.BoolVar(&j.escaped, "systemd-instance", false, `decode \xNN sequences in the guest's name`)
-
-	f.IntVar(&j.policy.Last, "keep-last", 0, "prune, but keep this many of the newest backups")
-	f.IntVar(&j.policy.Daily, "keep-daily", 0, "prune, keeping the newest backup of each of the last N days")
-	f.IntVar(&j.policy.Weekly, "keep-weekly", 0, "prune, keeping the newest backup of each of the last N weeks")
-	f.IntVar(&j.policy.Monthly, "keep-monthly", 0, "prune, keeping the newest backup of each of the last N months")
-
-	f.BoolVar(&j.restore, "restore", false, `restore the guest, like "hamgr restore"`)
-	j.addRestoreFlags(c)
-	for _, name := range []string{"systemd-instance", "trust-definition", "skip-firmware"} {
-		_ = f.MarkHidden(name)
-	}
-	for _, other := range []string{"since", "freeze", "nbd", "all", "once-per", "nightly"} {
-		c.MarkFlagsMutuallyExclusive("restore", other)
-	}
-	c.MarkFlagsMutuallyExclusive("all", "nbd", "nightly")
-	command.CompleteFlag(c, "freeze", apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff)
-}
-
 // subcommand makes c a subcommand of hamgr backup that calls run and shows only the flags in visibleFlags.
 //
 // Earlier releases had no subcommands, so "hamgr backup list DIR" backed up a guest named list. To keep that working, a
@@ -180,47 +137,6 @@ func (j *backupJob) subcommand(
 	return c
 }
 
-func argsBeforeDash(cmd *cobra.Command, args []string) []string {
-	if n := cmd.ArgsLenAtDash(); n >= 0 {
-		return args[:n]
-	}
-	return args
-}
-
-func checkGuestAndDirectory(args []string) error {
-	if len(args) != 2 || args[0] == "" || args[1] == "" {
-		return errors.New("expected two arguments: the guest and the backup directory")
-	}
-	return nil
-}
-
-func (j *backupJob) checkArguments(cmd *cobra.Command, args []string) error {
-	if err := j.checkProgram(cmd, args); err != nil {
-		return err
-	}
-	if !j.all {
-		return checkGuestAndDirectory(argsBeforeDash(cmd, args))
-	}
-	if len(args) != 1 || args[0] == "" {
-		return errors.New("with --all, the only argument is the backup directory")
-	}
-	return nil
-}
-
-func (j *backupJob) checkProgram(cmd *cobra.Command, args []string) error {
-	if hasProgram := len(argsBeforeDash(cmd, args)) < len(args); hasProgram != (j.socket != "") {
-		return errors.New("--nbd and a program after -- must be used together")
-	}
-	return nil
-}
-
-func (j *backupJob) complete(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 || j.all {
-		return nil, cobra.ShellCompDirectiveFilterDirs
-	}
-	return j.CompleteProtected(cmd, args, text)
-}
-
 func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
 	if j.all {
 		j.dir = args[0]
@@ -248,29 +164,6 @@ func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
 		return j.runScheduled(cmd)
 	}
 	return j.printResult(j.createAndPrune(cmd))
-}
-
-var escapedByte = regexp.MustCompile(`\\x[0-9a-f]{2}`)
-
-// unescapeInstance decodes the instance name of a systemd unit. Unlike systemd's %I, it leaves dashes as they are.
-func unescapeInstance(name string) string {
-	return escapedByte.ReplaceAllStringFunc(name, func(sequence string) string {
-		value, _ := strconv.ParseUint(sequence[2:], 16, 8) // the pattern admits only valid numbers
-		return string([]byte{byte(value)})
-	})
-}
-
-// warn prints a warning. The text may come from a backup or a guest.
-func (j *backupJob) warn(format string, args ...any) {
-	fmt.Fprintln(j.ErrOut, "warning:", printable(fmt.Sprintf(format, args...)))
-}
-
-// printable makes text from a backup safe for a terminal.
-func printable(text string) string { return safetext.Line(text, safetext.MaxCause) }
-
-// progress starts a progress bar whose text begins with the guest's name.
-func (j *backupJob) progress(format string, args ...any) *command.Progress {
-	return j.Progress(printable(j.guest + ": " + fmt.Sprintf(format, args...)))
 }
 
 // cleanupContext returns a context for a last request that must be made even if the command was interrupted.

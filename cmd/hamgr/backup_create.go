@@ -1,22 +1,17 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -42,35 +37,6 @@ type backupResult struct {
 	isWindows bool // the guest runs Windows
 }
 
-func (j *backupJob) checkBackupFlags(cmd *cobra.Command) error {
-	invalid := func(format string, args ...any) error {
-		return apiv1.Failure(apiv1.CodeBadRequest, "", format, args...)
-	}
-	for _, name := range []string{"disks", "trust-definition", "skip-firmware"} {
-		if cmd.Flags().Changed(name) {
-			return invalid("--%s can be used only for a restore", name)
-		}
-	}
-	switch {
-	case j.freeze != apiv1.FreezeAuto && j.freeze != apiv1.FreezeOn && j.freeze != apiv1.FreezeOff && j.freeze != "":
-		return invalid("--freeze must be auto, on or off, not %.40q", j.freeze)
-	case j.freezeTimeout < time.Second || j.freezeTimeout > apiv1.MaxFreezeTimeout:
-		return invalid("--freeze-timeout must be between 1s and 1h")
-	case j.overdueAfter != 0 && (j.overdueAfter < time.Second || j.overdueAfter > core.MaxOverdueAfter):
-		return invalid("--overdue-after must be 0, or between one second and one year")
-	case j.oncePer != 0 && (j.oncePer < time.Minute || j.oncePer > day):
-		return invalid("--once-per must be 0, or between 1m and 24h")
-	case j.all && j.since != "" && !j.sinceLast():
-		return invalid(`with --all, --since must be "last"`)
-	case cmd.Flags().Changed("max-chain") && (j.maxChain < 1 || j.maxChain > archive.MaxChain):
-		return invalid("--max-chain must be between 1 and %d", archive.MaxChain)
-	case j.prunes(cmd):
-		j.maxChain = cmp.Or(j.maxChain, maxChainWhenPruning)
-		return j.checkPolicy()
-	}
-	return nil
-}
-
 // createAndPrune backs up one guest and reports the result. If only the pruning fails, it returns both values.
 func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 	ctx := cmd.Context()
@@ -93,48 +59,6 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 	err = errors.Join(j.misplaced, err)
 	j.report(cmd, r.Dir, err)
 	return &r, err
-}
-
-// printResult prints the backup, if there is one, and returns err.
-func (j *backupJob) printResult(r *backupResult, err error) error {
-	if r == nil {
-		return err
-	}
-	if r.External { // with --nbd, standard output belongs to the user's program
-		j.Out = j.ErrOut
-	}
-	printErr := j.Print(r, r.describe)
-	return cmp.Or(err, printErr)
-}
-
-// report tells the cluster the result, so that it raises or clears the alarm. An interruption is not a failure.
-func (j *backupJob) report(cmd *cobra.Command, path string, failure error) {
-	if failure != nil && cmd.Context().Err() != nil {
-		return
-	}
-	var r apiv1.BackupReport
-	if failure != nil {
-		r.Error = failure.Error()
-	} else {
-		r.Node = j.nodeName(cmd.Context())
-		r.Path, _ = filepath.Abs(path) // The place is only informational.
-	}
-	if cmd.Flags().Changed("overdue-after") {
-		r.OverdueAfterS = new(int64(j.overdueAfter.Seconds()))
-	}
-	ctx, cancel := cleanupContext(cmd.Context())
-	defer cancel()
-	if err := j.Client().ReportBackup(ctx, j.guest, r); err != nil && failure == nil {
-		j.warn("the cluster has not recorded this backup, so its backup alarm may be wrong: %v", err)
-	}
-}
-
-// nodeName returns this host's name in the cluster, or an empty string if the daemon does not respond.
-func (j *backupJob) nodeName(ctx context.Context) string {
-	ctx, cancel := cleanupContext(ctx)
-	defer cancel()
-	status, _ := j.Client().Status(ctx)
-	return status.Node
 }
 
 func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
@@ -223,38 +147,6 @@ func (j *backupJob) write(ctx context.Context, source archive.Source, parent *ar
 		bar.End()
 		return j.serveNBD(ctx, disks)
 	})
-}
-
-func (r backupResult) describe(w io.Writer) {
-	what := fmt.Sprintf("%d MiB", r.Stored()>>20)
-	if r.External {
-		what = "read over NBD"
-	}
-	if r.Since != "" {
-		what += ", the changes since " + filepath.Base(r.Since)
-	}
-	fmt.Fprintf(w, "%s is backed up in %s: %s, in %.1f s\n", r.Domain, r.Dir, what, r.Seconds)
-	switch r.Consistency {
-	case apiv1.Frozen:
-		fmt.Fprintf(w, "Its file systems were frozen for %.0f ms.\n", r.FrozenMS)
-	case apiv1.CrashConsistent:
-		fmt.Fprintf(w, "Its file systems were not frozen (%s), so the backup is crash-consistent.\n",
-			printable(r.NotFrozen))
-	}
-	if r.Consistency == apiv1.Frozen && r.isWindows {
-		fmt.Fprintln(w, "Windows treats the freeze as a full VSS backup, which breaks the differential backups of "+
-			"SQL Server. To prevent that, set VssOption to 5 for the QEMU guest agent; see docs/backups.md.")
-	}
-	describeMissing(w, r.Missing)
-	if len(r.Pruned) > 0 {
-		fmt.Fprintf(w, "Pruned %s.\n", countBackups(len(r.Pruned)))
-	}
-}
-
-func describeMissing(w io.Writer, missing []string) {
-	if len(missing) > 0 {
-		fmt.Fprintf(w, "The backup does not contain: %s\n", printable(strings.Join(missing, "; ")))
-	}
 }
 
 // snapshot starts a snapshot of the replica, and renews its lease until release is called.

@@ -190,19 +190,6 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 	return errors.Join(errs...)
 }
 
-// warnAboutCopies names the guests of other hosts that may depend on a copy on this host, which is about to leave.
-func (r *releaser) warnAboutCopies(s apiv1.Status) {
-	for _, p := range s.Protections {
-		alive := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
-			return n.Name == p.Primary && n.State == "alive"
-		})
-		if what := p.NeedsCopyOn(s.Node, alive); what != "" {
-			fmt.Fprintf(r.app.ErrOut, "warning: this host holds %s. Its files stay in %s, but the cluster cannot use "+
-				"them until hamgr runs here again.\n", what, r.cfg.DiskDir)
-		}
-	}
-}
-
 // awaitNetwork waits until the local daemon has removed its filters from the guest's network interfaces.
 func (r *releaser) awaitNetwork(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, networkTimeout)
@@ -215,28 +202,5 @@ func (r *releaser) awaitNetwork(ctx context.Context, name string) error {
 		return apiv1.Failure(apiv1.CodeFailed, "see its log: journalctl -u hamgr",
 			"hamgr has not restored the network of %s yet", name)
 	}
-	return nil
-}
-
-// leave gives up this host's vote, so that the other managers keep their quorum without it. Removing a manager by hand
-// normally turns off the automatic selection of managers. To avoid that, the host is first marked as shutting down.
-func (r *releaser) leave(ctx context.Context, s apiv1.Status) error {
-	managers := slices.DeleteFunc(slices.Clone(s.Nodes), func(n apiv1.NodeStatus) bool { return !n.Manager })
-	// There is nothing to do if this host is the only manager, or is not a manager.
-	if len(managers) < 2 || !slices.ContainsFunc(managers, func(n apiv1.NodeStatus) bool { return n.Name == s.Node }) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
-	defer cancel()
-	c := r.app.Client()
-	if err := c.Drain(ctx, s.Node, apiv1.DrainRequest{UntilRestart: true}); err != nil {
-		return err
-	}
-	if _, err := c.RemoveManager(ctx, s.Node); err != nil {
-		return err
-	}
-
-	fmt.Fprintf(r.app.ErrOut, "%s no longer votes in the cluster. If it does not come back, run on another host: "+
-		"hamgr node remove %[1]s\n", s.Node)
 	return nil
 }

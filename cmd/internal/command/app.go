@@ -5,13 +5,10 @@ package command
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -43,20 +40,6 @@ type App struct {
 	as      string               // the value of --as, a client certificate file
 	format  string               // the value of --output
 	wide    bool                 // tables include all columns, as scripts expect
-}
-
-// The exit codes that this package tests for, to recognize kinds of errors. The help text exitCodes lists all of them.
-const (
-	exitNotFound    = 3
-	exitUnreachable = 5
-)
-
-// exitCode returns the exit code for an error from the API, and 1 for any other value.
-func exitCode(err error) int {
-	if e, ok := errors.AsType[*apiv1.Error](err); ok {
-		return e.ExitCode()
-	}
-	return 1
 }
 
 // Run executes a command line, prints any error, and returns the exit code. root is the result of Root, with the
@@ -93,56 +76,4 @@ func (a *App) Main(root *cobra.Command) {
 	code := a.Run(ctx, root, os.Args[1:])
 	stop()
 	os.Exit(code)
-}
-
-// exitStatus is an error that sets a specific exit code. If the embedded error is nil, nothing is printed.
-type exitStatus struct {
-	status int
-	error
-}
-
-func (e *exitStatus) Error() string {
-	if e.error == nil {
-		return fmt.Sprint("exit status ", e.status)
-	}
-	return e.error.Error()
-}
-
-// fail prints an error on one line and its advice on the next, and returns the exit code.
-func (a *App) fail(err error, command string) int {
-	if exit, ok := errors.AsType[*exitStatus](err); ok {
-		if exit.error != nil {
-			a.fail(exit.error, command)
-		}
-		return exit.status
-	}
-	err = a.explainNotRunning(a.explainNotFound(err))
-	e, isAPIError := errors.AsType[*apiv1.Error](err)
-	if errors.Is(err, context.Canceled) {
-		fmt.Fprintln(a.ErrOut, a.name()+": interrupted")
-		return 1
-	}
-	fmt.Fprintln(a.ErrOut, a.name()+":", a.withProgramName(localizeTimes(oneLine(err.Error()))))
-	switch {
-	case isAPIError && e.Advice != "":
-		fmt.Fprintln(a.ErrOut, "  "+a.withProgramName(localizeTimes(e.Advice)))
-	case a.running == nil:
-		fmt.Fprintf(a.ErrOut, "  run '%s --help' for usage\n", command)
-	}
-	switch {
-	case isAPIError:
-		return e.ExitCode()
-	case a.running != nil:
-		return 1
-	}
-	return 2
-}
-
-// oneLine joins the lines of an error with semicolons.
-func oneLine(text string) string {
-	lines := strings.FieldsFunc(text, func(c rune) bool { return c == '\n' })
-	for i := range lines {
-		lines[i] = strings.TrimSpace(lines[i])
-	}
-	return strings.Join(lines, "; ")
 }

@@ -168,19 +168,3 @@ func (a *App) runStep(cmd *cobra.Command, step guestfile.Step, limit time.Durati
 	}
 	return err
 }
-
-// showYAML implements hamgr status -o yaml. guests is empty, or names the one guest to show.
-func (a *App) showYAML(cmd *cobra.Command, guests []string) error {
-	s, err := a.loadedStatus(cmd.Context())
-	if err != nil {
-		return err
-	}
-	if len(guests) > 0 {
-		p, err := s.Guest(guests[0])
-		if err != nil {
-			return err
-		}
-		s.Protections = []apiv1.ProtectionStatus{p}
-	}
-	return guestfile.FromStatus(s).Write(a.Out)
-}

@@ -2,21 +2,14 @@ package command
 
 import (
 	"context"
-	"errors"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/hamgr/config"
 )
-
-const createClusterAdvice = "run hamgr cluster init on the first host, and hamgr join on the others"
 
 func (a *App) check() *cobra.Command {
 	var options client.CheckOptions
@@ -72,36 +65,6 @@ func (a *App) checkHost(ctx context.Context) ([]apiv1.CheckResult, error) {
 	return append(results, apiv1.CheckResult{
 		Name: "cluster", OK: true, Detail: "this host is not in a cluster yet", Advice: createClusterAdvice,
 	}), err
-}
-
-// configPath is the configuration file of this host. Tests replace it.
-var configPath = config.DefaultPath
-
-// beforeCluster reports whether a request failed because this host has never created or joined a cluster. It returns
-// false when in doubt, because hamgr cluster init is harmful advice for a host that is in one.
-func (a *App) beforeCluster(err error) bool {
-	if !a.Local() || !client.NotRunning(err) {
-		return false
-	}
-	cfg, err := config.Load(configPath, "")
-	if err != nil {
-		return false
-	}
-	return isEmptyDir(cfg.Identity) && isEmptyDir(filepath.Join(cfg.DataDir, "raft"))
-}
-
-// isEmptyDir reports whether a directory is known to be empty or missing.
-func isEmptyDir(dir string) bool {
-	files, err := os.ReadDir(dir)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0
-}
-
-// explainNotRunning replaces the connection error of a host that is not in a cluster yet.
-func (a *App) explainNotRunning(err error) error {
-	if a.beforeCluster(err) {
-		return apiv1.Failure(apiv1.CodeUnreachable, createClusterAdvice, "this host is not in a cluster yet")
-	}
-	return err
 }
 
 func showChecks(w io.Writer, results []apiv1.CheckResult) {

@@ -124,3 +124,6 @@ func invokingUser() string {
 	}
 	return ""
 }
+
+// configPath is the configuration file of this host. Tests replace it.
+var configPath = config.DefaultPath

@@ -38,8 +38,6 @@ func (u *unsentInput) record(data []byte, err error) {
 	}
 }
 
-func hasCode(err error, code string) bool { return err != nil && apiv1.AsError(err).Code == code }
-
 // follow delivers the rest of a viewer's input to the guest's next host. The old host refuses it.
 func (r remoteConsole) follow(ctx context.Context, in <-chan []byte) (err error) {
 	var session apiv1.Console

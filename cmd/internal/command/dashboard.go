@@ -3,18 +3,12 @@ package command
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
-	"os/user"
 	"runtime"
-	"strconv"
-	"strings"
 	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -84,6 +78,23 @@ The printed URL contains an access key. Anyone who has the key can act with your
 	return c
 }
 
+// openBrowser opens a URL in the user's browser. It does nothing on Linux for root or without a graphical session.
+func openBrowser(url string) {
+	open := []string{"xdg-open", url}
+	switch {
+	case runtime.GOOS == "darwin":
+		open[0] = "open"
+	case runtime.GOOS == "windows":
+		open = []string{"rundll32", "url.dll,FileProtocolHandler", url}
+	case os.Geteuid() == 0 || os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "":
+		return
+	}
+	c := exec.Command(open[0], open[1:]...)
+	if c.Start() == nil { // otherwise the user can open the printed URL
+		go func() { _ = c.Wait() }()
+	}
+}
+
 // listenLocal listens on a TCP address. If notLoopback is not nil, it is the error for an address that other machines
 // can reach. example is the address that an error message suggests.
 func listenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener, error) {
@@ -101,57 +112,4 @@ func listenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener
 			"cannot listen on %s: %v", listen, err)
 	}
 	return ln, nil
-}
-
-// reportRejected returns a callback for dashboard.RestrictLocalUsers. It prints one message for each rejected user.
-func (a *App) reportRejected(command string) func(id int) {
-	reported := map[int]bool{}
-	return func(id int) {
-		if reported[id] {
-			return
-		}
-		reported[id] = true
-		name := strconv.Itoa(id)
-		if u, err := user.LookupId(name); err == nil {
-			name = u.Username
-		}
-		fmt.Fprintf(a.ErrOut, "%s: rejected a connection from local user %s, who must run their own %[1]s %[3]s\n",
-			a.name(), name, command)
-	}
-}
-
-// serveHTTP serves until ctx ends, which is the normal way to stop and not an error. Other local users are rejected.
-func (a *App) serveHTTP(ctx context.Context, ln net.Listener, command string, h http.Handler) error {
-	// The user may have several IDs: the current one, the one before sudo, and the login ID.
-	login, _ := os.ReadFile("/proc/self/loginuid")
-	users := []int{os.Getuid()}
-	for _, text := range []string{os.Getenv("SUDO_UID"), strings.TrimSpace(string(login))} {
-		if id, err := strconv.Atoi(text); err == nil {
-			users = append(users, id)
-		}
-	}
-	ln = dashboard.RestrictLocalUsers(ln, users, a.reportRejected(command))
-	s := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second}
-	defer context.AfterFunc(ctx, func() { s.Close() })()
-	if err := s.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
-}
-
-// openBrowser opens a URL in the user's browser. It does nothing on Linux for root or without a graphical session.
-func openBrowser(url string) {
-	open := []string{"xdg-open", url}
-	switch {
-	case runtime.GOOS == "darwin":
-		open[0] = "open"
-	case runtime.GOOS == "windows":
-		open = []string{"rundll32", "url.dll,FileProtocolHandler", url}
-	case os.Geteuid() == 0 || os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "":
-		return
-	}
-	c := exec.Command(open[0], open[1:]...)
-	if c.Start() == nil { // otherwise the user can open the printed URL
-		go func() { _ = c.Wait() }()
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -94,22 +93,5 @@ func showMoved(w io.Writer, m apiv1.DiskMove) {
 		if d.Kept {
 			fmt.Fprintf(w, "Its previous image, %s, is outdated now, and stays until you delete it.\n", d.From)
 		}
-	}
-}
-
-// showDisksInDiskDir lists the guest's disks in disk_dir. It prints nothing if the host does not respond in time.
-func (a *App) showDisksInDiskDir(ctx context.Context, w io.Writer, guest string) {
-	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
-	defer cancel()
-	g, _ := a.Client().Disks(ctx, guest, nil)
-	// Keep only the raw images that hamgr has created (Own). Its other files are overlays of images on shared storage,
-	// and are merged into those images.
-	images := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" })
-	for _, d := range images {
-		fmt.Fprintf(w, "Its disk %s is %s on %s.\n", d.Target, d.Newest, g.Node)
-	}
-	if len(images) > 0 {
-		fmt.Fprintf(w, "To move its disks elsewhere in their original format, run hamgr disks %s --move POOL.\n",
-			shell.Arg(guest))
 	}
 }

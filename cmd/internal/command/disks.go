@@ -2,7 +2,6 @@ package command
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 
@@ -65,18 +64,6 @@ and formats. A protected guest has no replica meanwhile. With --disk, it also mo
 	c.MarkFlagsMutuallyExclusive("keep", "use-newest", "keep-older", "move")
 	_ = c.RegisterFlagCompletionFunc("keep", a.CompleteNodes)
 	return WithYesFlag(c)
-}
-
-// confirmOlderDisks handles the error err of a request. If the request was rejected because the guest would run from
-// outdated disks, and there is a terminal, it asks whether that is intended. It returns true if the user agrees.
-// Otherwise it returns the error to report, which is err unless the user has declined.
-func confirmOlderDisks(cmd *cobra.Command, err error) (bool, error) {
-	e, ok := errors.AsType[*apiv1.Error](err)
-	if !ok || e.Code != apiv1.CodeOlderDisks || !interactive(cmd) {
-		return false, err
-	}
-	err = Confirm(cmd, "%s.\n%s.\nThe guest will continue from the older disks.", e.Message, e.Advice)
-	return err == nil, err
 }
 
 func showDisks(w io.Writer, g apiv1.GuestDisks) {

@@ -1,15 +1,18 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // backupGrace is how long the cluster may take to choose a new backup host before drain stops waiting for one.
@@ -89,4 +92,42 @@ func (a *App) leftoverCopies(ctx context.Context, s apiv1.Status, node string) (
 		}
 	}
 	return left
+}
+
+// checkReplicas warns about each affected guest that is not protected. With await, it first waits for as long as any of
+// them is getting a new replica. It gives up if no host could hold one, or if none has been started for backupGrace.
+func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) error {
+	shown, progressAt := "", time.Now()
+	for {
+		s, err := a.loadedStatus(ctx)
+		if err != nil && !await {
+			a.warnf("cannot check whether the guests are protected again: %v", err)
+			return nil
+		}
+		if err == nil {
+			r.Stopped = s.StoppedOn(r.Node)
+		}
+		pending := r.pending(s)
+		if slices.ContainsFunc(pending, gettingReplica) {
+			progressAt = time.Now()
+		}
+		replicaPossible := slices.ContainsFunc(pending, func(p apiv1.ProtectionStatus) bool {
+			return gettingReplica(p) || mayGetReplica(s, p)
+		})
+		giveUp := !replicaPossible || time.Since(progressAt) > backupGrace
+		switch names := strings.Join(protectedNames(pending), ", "); {
+		case err == nil && (giveUp || !await):
+			a.warnUnprotected(r, pending)
+			return nil
+		case err == nil && names != shown:
+			shown = names
+			fmt.Fprintf(a.ErrOut, "%s is drained; waiting for new replicas of %s\n", r.Node, shown)
+		case err != nil && ctx.Err() == nil && time.Since(progressAt) > backupGrace:
+			return fmt.Errorf("%s is drained, but cannot check whether its guests are protected again: %w", r.Node, err)
+		}
+		if wait.Sleep(ctx, 2*pollInterval) != nil {
+			return apiv1.Failure(apiv1.CodeFailed, "run hamgr status --wait before you take another host down",
+				"%s is drained, but not all guests are protected again yet: %s", r.Node, cmp.Or(shown, "status unknown"))
+		}
+	}
 }

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"errors"
 	"math"
 	"net/http"
 	"regexp"
@@ -66,14 +65,6 @@ func (j *soloJob) grow(cmd *cobra.Command, q apiv1.GrowRequest) (g apiv1.Growth,
 	q = apiv1.GrowRequest{Disk: q.Disk, Bytes: g.NewBytes}
 	err = j.during(ctx, p.Protection, send)
 	return g, withoutSoloStatus(err)
-}
-
-// withoutSoloStatus removes the exit code from an error of soloJob.during, because that belongs to hamgr solo.
-func withoutSoloStatus(err error) error {
-	if notRun, ok := errors.AsType[*exitStatus](err); ok {
-		return notRun.error
-	}
-	return err
 }
 
 var sizePattern = regexp.MustCompile(`^(\+?)(\d{1,7}(?:\.\d{1,3})?) ?([MGT])(?:I?B)?$`)

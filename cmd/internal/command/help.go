@@ -5,27 +5,12 @@ import (
 	"go/doc/comment"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 )
-
-// AliasFlag adds a hidden alias for a flag, so that its former name keeps working.
-func AliasFlag(c *cobra.Command, former, name string) {
-	f := *c.Flags().Lookup(name)
-	f.Name, f.Shorthand, f.Hidden = former, "", true
-	c.Flags().AddFlag(&f)
-}
-
-// Group makes c the parent of the given subcommands, and returns it. Without a subcommand, c prints its help.
-func Group(c *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
-	c.Args, c.RunE = cobra.NoArgs, func(c *cobra.Command, _ []string) error { return c.Help() }
-	c.AddCommand(subcommands...)
-	return c
-}
 
 // tasks lists the commands of all programs, in the order of the help text.
 var tasks = []struct{ title, commands string }{
@@ -73,34 +58,4 @@ func setUpHelp(root *cobra.Command, out io.Writer) {
 		c.Long = string(text.Text(new(comment.Parser).Parse(c.Long)))
 		show(c, args)
 	})
-}
-
-// name returns the name of the program.
-func (a *App) name() string {
-	if a.ClientOnly {
-		return "hamgr-client"
-	}
-	return "hamgr"
-}
-
-// clientCommand matches the mention of a hamgr command that hamgr-client also has.
-var clientCommand = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|unprotect|move|migrate|start|` +
-	`stop|reboot|console|grow|` +
-	`failover|drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|monitor|event|events|alarm|check|` +
-	`tune|disks|verify|dashboard|version)\b`)
-
-// withProgramName rewrites the commands in a text to use this program's name, so that they can be typed as shown.
-func (a *App) withProgramName(text string) string {
-	if !a.ClientOnly {
-		return text
-	}
-	return clientCommand.ReplaceAllString(text, a.name()+" $1")
-}
-
-// adaptHelp applies withProgramName to the help of c and all its subcommands.
-func (a *App) adaptHelp(c *cobra.Command) {
-	c.Long, c.Example = a.withProgramName(c.Long), a.withProgramName(c.Example)
-	for _, sub := range c.Commands() {
-		a.adaptHelp(sub)
-	}
 }

@@ -145,24 +145,3 @@ func (a *App) warnAboutSnapshots(ctx context.Context, p core.Protection) {
 		}
 	}
 }
-
-// whyNotMoved explains a move that has ended without its guest: it was cancelled, failed or was rejected.
-func (a *App) whyNotMoved(ctx context.Context, p core.Protection, otherwise string) string {
-	events, _ := a.Client().Events(ctx, 0, 0) // Without them, the explanation is less precise.
-	events = slices.DeleteFunc(events, func(e core.Event) bool { return e.Domain != p.Domain })
-	for _, e := range slices.Backward(events) {
-		if e.Kind == core.MoveFailed && e.Time.Equal(p.MoveFailedAt) {
-			return e.Cause
-		}
-		if e.Kind == core.MoveCancelled || e.Kind == core.SeedCancelled {
-			return "the move was cancelled: " + e.Cause
-		}
-		if e.Kind == core.Move || e.Kind == core.MoveTo || e.Kind == core.Seed {
-			break
-		}
-	}
-	for node, why := range p.Refused { // Any one of the rejections will do.
-		return fmt.Sprintf("%s rejected it: %s", node, why)
-	}
-	return otherwise
-}

@@ -6,36 +6,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 	"text/tabwriter"
-	"time"
 	"unicode"
 	"unicode/utf16"
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
-
-// Tables show times in the local time zone, and name that zone because the hosts may use another. JSON uses RFC 3339.
-const (
-	timeLayout = "2006-01-02 15:04:05 MST"
-	// preciseTimeLayout is for events, many of which can occur within a second.
-	preciseTimeLayout = "2006-01-02 15:04:05.000 MST"
-)
-
-var rfc3339Time = regexp.MustCompile(`\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)`)
-
-// localizeTimes converts the RFC 3339 timestamps in a text to the local time zone.
-func localizeTimes(text string) string {
-	return rfc3339Time.ReplaceAllStringFunc(text, func(s string) string {
-		t, err := time.Parse(time.RFC3339, s)
-		if err != nil {
-			return s
-		}
-		return t.Local().Format(timeLayout)
-	})
-}
 
 // Print prints the result of a command: v with -o json, and otherwise what table writes. The text is made safe for a
 // terminal, and its timestamps and command names are adapted to this machine.

@@ -5,7 +5,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -164,60 +163,3 @@ func epochCell(p apiv1.ProtectionStatus) string {
 	}
 	return p.Epoch.String()
 }
-
-// phaseCell returns a guest's phase, with the progress of a sync.
-func phaseCell(p apiv1.ProtectionStatus) string {
-	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncThrottle > 0 {
-		return fmt.Sprintf("%s, guest throttled by %d%%", p.Phase, p.Stats.SyncThrottle)
-	}
-	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent > 0 {
-		return fmt.Sprintf("%s %d%%", p.Phase, p.Stats.SyncPercent)
-	}
-	if p.Stats != nil && p.Stats.Seed != nil {
-		return fmt.Sprintf("%s (seeding %d%%)", p.Phase, p.Stats.Seed.Percent)
-	}
-	return string(p.Phase)
-}
-
-// marks qualifies the phase of each guest that is down, would not survive the next failure, or has another fault.
-func marks(s apiv1.Status) map[string]string {
-	faults, marked := map[string]string{}, map[string]string{}
-	for _, p := range s.AllProblems() {
-		if p.Degrades {
-			faults[p.Guest] = "degraded"
-		}
-	}
-
-	for _, l := range s.Limits {
-		for _, guest := range l.Guests {
-			faults[guest] = "at risk"
-		}
-	}
-
-	for _, p := range s.Protections {
-		switch {
-		case p.Waiting != "":
-			marked[p.Domain] = "waiting"
-		case p.Phase == core.Protected && (s.Leader == "" || s.Known() != nil):
-			marked[p.Domain] = "at risk"
-		case p.Phase == core.Protected:
-			marked[p.Domain] = faults[p.Domain]
-		}
-	}
-
-	return marked
-}
-
-// markedPhase returns a guest's phase with its mark.
-func markedPhase(p apiv1.ProtectionStatus, m string) string {
-	switch {
-	case p.Waiting != "":
-		return "down (" + m + ")"
-	case m != "":
-		return phaseCell(p) + " (" + m + ")"
-	}
-	return phaseCell(p)
-}
-
-// since formats the time that has passed since t. The result is never negative, even if t is from a faster clock.
-func since(t time.Time) string { return max(0, time.Since(t)).Round(time.Second).String() }

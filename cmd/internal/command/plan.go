@@ -7,19 +7,12 @@ import (
 	"io"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // This file renders the leader's plan for a drain, a move or a balance. Only for a leader that makes no
 // plans do the commands predict anything themselves (olderleader.go).
-
-func addNoSeedFlag(c *cobra.Command, noSeed *bool) {
-	c.Flags().BoolVar(noSeed, "no-seed", false,
-		"give up the replica before copying the disks; a guest is unprotected during that copy")
-}
 
 // errNoPlanner means that the leader is too old to make a plan.
 var errNoPlanner = errors.New("the leader is too old to predict the effects")

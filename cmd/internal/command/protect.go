@@ -224,3 +224,15 @@ func resetsOption(cmd *cobra.Command, q apiv1.ProtectRequest, p core.Protection)
 	}
 	return false
 }
+
+// confirmOlderDisks handles the error err of a request. If the request was rejected because the guest would run from
+// outdated disks, and there is a terminal, it asks whether that is intended. It returns true if the user agrees.
+// Otherwise it returns the error to report, which is err unless the user has declined.
+func confirmOlderDisks(cmd *cobra.Command, err error) (bool, error) {
+	e, ok := errors.AsType[*apiv1.Error](err)
+	if !ok || e.Code != apiv1.CodeOlderDisks || !interactive(cmd) {
+		return false, err
+	}
+	err = Confirm(cmd, "%s.\n%s.\nThe guest will continue from the older disks.", e.Message, e.Advice)
+	return err == nil, err
+}

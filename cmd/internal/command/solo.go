@@ -117,14 +117,3 @@ func (a *App) endSolo(ctx context.Context, domain string, o waitOptions) (core.P
 	now, err := a.guestStatus(ctx, domain)
 	return now.Protection, err
 }
-
-// describeReplica returns a line that says whether the guest is protected yet.
-func describeReplica(p core.Protection) string {
-	if p.Phase == core.Protected {
-		return fmt.Sprintf("%s is %s: %s -> %s\n", p.Domain, p.Phase, p.Primary, p.Backup)
-	}
-	if p.Phase == core.Off {
-		return fmt.Sprintf("%s is off on %s, and is protected when it starts\n", p.Domain, p.Primary)
-	}
-	return p.Domain + " is getting a new replica\n"
-}

@@ -2,9 +2,8 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -82,43 +81,6 @@ func (j *soloJob) during(ctx context.Context, now core.Protection, work func() e
 	return work()
 }
 
-// checkDisks refuses to run the command if it would find outdated disks of the guest. It warns if it might.
-func (j *soloJob) checkDisks(ctx context.Context, node string, p core.Protection) error {
-	const override = ", or pass --ignore-outdated-disks"
-	if p.OlderDisks != "" {
-		return apiv1.Failure(apiv1.CodeConflict, "see hamgr disks "+shell.Arg(p.Domain)+override,
-			"the command could see outdated disks of %s: %s", p.Domain, p.OlderDisks)
-	}
-	if p.Shared != "" && !p.CopyShared {
-		fmt.Fprintf(j.ErrOut, "warning: the shared images of %s lack all writes since it was protected, which are in "+
-			"overlays on %s; virsh domblklist shows the current files\n", p.Domain, p.Primary)
-	}
-	// Local files matter only on a cluster host other than the guest's own, and only if the guest has writable disks.
-	if j.ClientOnly || j.url != "" || node == p.Primary || !p.Disks {
-		return nil
-	}
-	outdated, err := j.outdatedCopy(ctx, node, p)
-	if err != nil || outdated == "" {
-		return err
-	}
-	return apiv1.Failure(apiv1.CodeConflict, "run the command on "+p.Primary+override,
-		"%s is on %s, and the command would see %s on this host", p.Domain, p.Primary, outdated)
-}
-
-// outdatedCopy describes what a guest that runs elsewhere has left on this host. It is empty if there is nothing.
-func (j *soloJob) outdatedCopy(ctx context.Context, node string, p core.Protection) (string, error) {
-	for _, origin := range p.Origins {
-		if _, err := os.Stat(origin.Path); err == nil && (p.Shared == "" || p.CopyShared) {
-			return "its outdated image " + origin.Path, nil
-		}
-	}
-	guests, err := j.allGuests(ctx)
-	if slices.ContainsFunc(guests, func(g apiv1.HostGuest) bool { return g.Node == node && g.UUID == p.UUID }) {
-		return "its outdated definition", nil
-	}
-	return "", err
-}
-
 // renewUntilDone renews the period until ctx ends. It also starts a new one if somebody has ended it.
 func (j *soloJob) renewUntilDone(ctx context.Context) {
 	for warned := false; wait.Sleep(ctx, min(soloPoll, j.period/4)) == nil; {
@@ -190,4 +152,12 @@ func (j *soloJob) finish(ctx context.Context) {
 		fmt.Fprintf(j.ErrOut, "%s: %s is not protected again yet: %v; see hamgr explain %s\n",
 			j.name(), j.guest, err, shell.Arg(j.guest))
 	}
+}
+
+// withoutSoloStatus removes the exit code from an error of soloJob.during, because that belongs to hamgr solo.
+func withoutSoloStatus(err error) error {
+	if notRun, ok := errors.AsType[*exitStatus](err); ok {
+		return notRun.error
+	}
+	return err
 }

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"io"
 	"slices"
 	"strings"
@@ -9,11 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/cmd/internal/guestfile"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/internal/wait"
 )
-
-const watchInterval = time.Second
 
 func (a *App) status() *cobra.Command {
 	var watch, check, all bool
@@ -78,18 +75,6 @@ host. If you name a guest, --check and --wait consider only that guest.`,
 	return c
 }
 
-// repeatIf calls show once, or, with watch, every second until ctx ends.
-func repeatIf(ctx context.Context, watch bool, show func() error) error {
-	for {
-		if err := show(); err != nil || !watch {
-			return err
-		}
-		if wait.Sleep(ctx, watchInterval) != nil {
-			return nil
-		}
-	}
-}
-
 // statusResult is the JSON output of hamgr status. Guests is filled in only with --all.
 type statusResult struct {
 	apiv1.Status
@@ -147,4 +132,20 @@ func lastKnown(s apiv1.Status, guest string) (apiv1.ProtectionStatus, error) {
 			"cannot tell whether %s is protected: %s", guest, s.Stale.Reason)
 	}
 	return s.Protections[i], nil
+}
+
+// showYAML implements hamgr status -o yaml. guests is empty, or names the one guest to show.
+func (a *App) showYAML(cmd *cobra.Command, guests []string) error {
+	s, err := a.loadedStatus(cmd.Context())
+	if err != nil {
+		return err
+	}
+	if len(guests) > 0 {
+		p, err := s.Guest(guests[0])
+		if err != nil {
+			return err
+		}
+		s.Protections = []apiv1.ProtectionStatus{p}
+	}
+	return guestfile.FromStatus(s).Write(a.Out)
 }

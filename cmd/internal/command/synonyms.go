@@ -70,7 +70,3 @@ func synonymHint(c *cobra.Command, verb string) string {
 	}
 	return ""
 }
-
-// destructive lists the commands that can discard data or disturb a guest. They are suggested only for a near miss of
-// their own name, and never because another word resembles them.
-var destructive = []string{"restore", "rollback", "release", "failover", "chaos", "recover", "remove", "revoke", "prune"}

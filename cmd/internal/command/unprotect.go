@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) unprotect() *cobra.Command {
@@ -79,4 +81,21 @@ Existing files are never overwritten.`,
 func (a *App) isLost(ctx context.Context, name string) bool {
 	p, err := a.guestStatus(ctx, name)
 	return err == nil && p.Phase == core.Lost
+}
+
+// showDisksInDiskDir lists the guest's disks in disk_dir. It prints nothing if the host does not respond in time.
+func (a *App) showDisksInDiskDir(ctx context.Context, w io.Writer, guest string) {
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	g, _ := a.Client().Disks(ctx, guest, nil)
+	// Keep only the raw images that hamgr has created (Own). Its other files are overlays of images on shared storage,
+	// and are merged into those images.
+	images := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" })
+	for _, d := range images {
+		fmt.Fprintf(w, "Its disk %s is %s on %s.\n", d.Target, d.Newest, g.Node)
+	}
+	if len(images) > 0 {
+		fmt.Fprintf(w, "To move its disks elsewhere in their original format, run hamgr disks %s --move POOL.\n",
+			shell.Arg(guest))
+	}
 }

@@ -3,11 +3,9 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -137,17 +135,4 @@ func (a *App) awaitGuest(
 			return done(g.ProtectionStatus)
 		})
 	return p, err
-}
-
-// newNarrator returns a function that prints a line of progress, unless that is empty or was printed recently.
-func (a *App) newNarrator() func(lines ...string) {
-	var shown []string
-	return func(lines ...string) {
-		for _, line := range lines {
-			if line != "" && !slices.Contains(shown, line) {
-				fmt.Fprintln(a.ErrOut, localizeTimes(line))
-				shown = append(shown[max(len(shown)-100, 0):], line)
-			}
-		}
-	}
 }

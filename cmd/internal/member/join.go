@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/hamgr/transport"
 )
 
@@ -152,4 +154,29 @@ func ReadToken(arg string, stdin io.Reader) (identity.Token, error) {
 	// The line may be the whole command that hamgr token create prints, or start with a byte order mark.
 	line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
 	return identity.ParseToken(strings.TrimPrefix(line, "hamgr join "))
+}
+
+// CheckNotMember returns an error if this machine is a node of a cluster, or still has the Raft log of one.
+func CheckNotMember(cfg config.Config) error {
+	raftDir := serve.RaftDir(cfg.DataDir)
+	if identity.Exists(cfg.Identity) {
+		return apiv1.Failure(apiv1.CodeConflict,
+			"to join another cluster, stop hamgr and remove "+cfg.Identity+" and "+raftDir,
+			"this host is already part of a cluster")
+	}
+	if _, err := os.Stat(raftDir); err == nil {
+		return apiv1.Failure(apiv1.CodeConflict,
+			"remove "+raftDir+"; to keep its protection policies, first run hamgr state save --data "+
+				cfg.DataDir+" FILE",
+			"this host still has the Raft log of an earlier cluster")
+	}
+	return nil
+}
+
+// nextStep returns the advice for a user who has just added a node.
+func nextStep(s apiv1.Status) string {
+	if len(s.Nodes) < 3 {
+		return "Next: run hamgr join on a third host, or on a witness. Failover needs at least three nodes."
+	}
+	return "Next: hamgr protect GUEST, on any host. Run hamgr check to verify this host's setup."
 }

@@ -73,14 +73,6 @@ func awaitVotes(ctx context.Context, s apiv1.Status, status func(context.Context
 	}
 }
 
-// nextStep returns the advice for a user who has just added a node.
-func nextStep(s apiv1.Status) string {
-	if len(s.Nodes) < 3 {
-		return "Next: run hamgr join on a third host, or on a witness. Failover needs at least three nodes."
-	}
-	return "Next: hamgr protect GUEST, on any host. Run hamgr check to verify this host's setup."
-}
-
 // WarnOfFailedChecks prints the requirements that the service did not meet after Start.
 func (l *Local) WarnOfFailedChecks(w io.Writer) {
 	for _, r := range l.failedChecks {

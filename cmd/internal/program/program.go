@@ -12,8 +12,6 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-
-	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
 // New returns a program's root command, with the subcommands serve and check. load reads the configuration file,
@@ -65,13 +63,4 @@ func Main(root *cobra.Command) {
 		fmt.Fprintf(os.Stderr, "%s: %s\n", root.Name(), strings.ReplaceAll(err.Error(), "\n", "; "))
 		os.Exit(1)
 	}
-}
-
-// StartFunc starts replicating the vnf.Table fields of the struct that state points to. The programs use ViaDaemon, and
-// tests use a function that needs no hamgr daemon.
-type StartFunc = func(state any, c vnf.Config) (*vnf.Function, error)
-
-// ViaDaemon returns a StartFunc that registers the function with the local hamgr daemon under the given name.
-func ViaDaemon(name string) StartFunc {
-	return func(state any, c vnf.Config) (*vnf.Function, error) { return vnf.Join(name, state, c) }
 }

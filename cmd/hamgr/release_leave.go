@@ -1,0 +1,45 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+// warnAboutCopies names the guests of other hosts that may depend on a copy on this host, which is about to leave.
+func (r *releaser) warnAboutCopies(s apiv1.Status) {
+	for _, p := range s.Protections {
+		alive := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
+			return n.Name == p.Primary && n.State == "alive"
+		})
+		if what := p.NeedsCopyOn(s.Node, alive); what != "" {
+			fmt.Fprintf(r.app.ErrOut, "warning: this host holds %s. Its files stay in %s, but the cluster cannot use "+
+				"them until hamgr runs here again.\n", what, r.cfg.DiskDir)
+		}
+	}
+}
+
+// leave gives up this host's vote, so that the other managers keep their quorum without it. Removing a manager by hand
+// normally turns off the automatic selection of managers. To avoid that, the host is first marked as shutting down.
+func (r *releaser) leave(ctx context.Context, s apiv1.Status) error {
+	managers := slices.DeleteFunc(slices.Clone(s.Nodes), func(n apiv1.NodeStatus) bool { return !n.Manager })
+	// There is nothing to do if this host is the only manager, or is not a manager.
+	if len(managers) < 2 || !slices.ContainsFunc(managers, func(n apiv1.NodeStatus) bool { return n.Name == s.Node }) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	c := r.app.Client()
+	if err := c.Drain(ctx, s.Node, apiv1.DrainRequest{UntilRestart: true}); err != nil {
+		return err
+	}
+	if _, err := c.RemoveManager(ctx, s.Node); err != nil {
+		return err
+	}
+
+	fmt.Fprintf(r.app.ErrOut, "%s no longer votes in the cluster. If it does not come back, run on another host: "+
+		"hamgr node remove %[1]s\n", s.Node)
+	return nil
+}

@@ -1,0 +1,41 @@
+package command
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/config"
+)
+
+const createClusterAdvice = "run hamgr cluster init on the first host, and hamgr join on the others"
+
+// beforeCluster reports whether a request failed because this host has never created or joined a cluster. It returns
+// false when in doubt, because hamgr cluster init is harmful advice for a host that is in one.
+func (a *App) beforeCluster(err error) bool {
+	if !a.Local() || !client.NotRunning(err) {
+		return false
+	}
+	cfg, err := config.Load(configPath, "")
+	if err != nil {
+		return false
+	}
+	return isEmptyDir(cfg.Identity) && isEmptyDir(filepath.Join(cfg.DataDir, "raft"))
+}
+
+// isEmptyDir reports whether a directory is known to be empty or missing.
+func isEmptyDir(dir string) bool {
+	files, err := os.ReadDir(dir)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0
+}
+
+// explainNotRunning replaces the connection error of a host that is not in a cluster yet.
+func (a *App) explainNotRunning(err error) error {
+	if a.beforeCluster(err) {
+		return apiv1.Failure(apiv1.CodeUnreachable, createClusterAdvice, "this host is not in a cluster yet")
+	}
+	return err
+}
