@@ -14,7 +14,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // moveTarget describes what a move of a guest's disks is meant to do. It matches a request without an ID to its job.
@@ -144,25 +143,4 @@ func (a *Agent) relocateDisk(ctx context.Context, guest string, d apiv1.MovedDis
 	}
 	image.RemoveRelocated(ctx, a.node.Libvirt, d)
 	return nil
-}
-
-// abandonedMovesInterval is how often the agent looks for images that failed moves have left behind.
-const abandonedMovesInterval = time.Minute
-
-// removeAbandonedMoves cleans up after the moves that could not do so themselves, because their storage had stalled or
-// the daemon was restarted.
-func (a *Agent) removeAbandonedMoves(ctx context.Context) {
-	_ = wait.Until(ctx, abandonedMovesInterval, func() bool {
-		if err := image.RemoveAbandoned(ctx, a.node.Libvirt, a.isMoving); err != nil && ctx.Err() == nil {
-			a.node.Log.Warn("could not delete the destination of an interrupted disk move", "err", err)
-		}
-		return false
-	})
-}
-
-// isMoving reports whether a move of the guest's disks is running.
-func (a *Agent) isMoving(guest string) bool {
-	return slices.ContainsFunc(a.moves.All(), func(job *moveJob) bool {
-		return job.Guest == guest && !wait.IsClosed(job.Done())
-	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -155,4 +156,13 @@ func (m *Mirror) park() error {
 	defer cancel()
 	defer m.queue.widen()()
 	return mirror.Park(ctx, m.monitor())
+}
+
+// backupTakesFirmware returns an error if the backup host is too old to restore the guest's NVRAM and TPM state.
+func (s Session) backupTakesFirmware() error {
+	isFirmware := func(d image.Disk) bool { return image.IsFirmwareTarget(d.Target) }
+	if s.Accepted.Beside || !slices.ContainsFunc(s.Volumes, isFirmware) {
+		return nil
+	}
+	return fmt.Errorf("hamgr on %s is too old to replicate UEFI variables and TPM state; upgrade it", s.Policy.Backup)
 }

@@ -6,20 +6,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage/wire"
 )
-
-// backupTakesFirmware returns an error if the backup host is too old to restore the guest's NVRAM and TPM state.
-func (s Session) backupTakesFirmware() error {
-	isFirmware := func(d image.Disk) bool { return image.IsFirmwareTarget(d.Target) }
-	if s.Accepted.Beside || !slices.ContainsFunc(s.Volumes, isFirmware) {
-		return nil
-	}
-	return fmt.Errorf("hamgr on %s is too old to replicate UEFI variables and TPM state; upgrade it", s.Policy.Backup)
-}
 
 // tpm replicates the state file of the guest's emulated TPM as a pseudo disk.
 //
