@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"fmt"
 	"io"
 	"os"
 
@@ -37,17 +36,6 @@ func backingData(disk wire.Disk, under io.ReaderAt) sparse.Source {
 		start, end, err = mapped.NextData(from * Block)
 		return start / Block, end / Block, err
 	}
-}
-
-// checkRange returns an error unless a disk exists and contains n blocks from first on.
-func (d *Disks) checkRange(disk int, first, n uint64) error {
-	if disk < 0 || disk >= len(d.disks) {
-		return fmt.Errorf("the replica has no disk %d", disk)
-	}
-	if total := divideUp(d.disks[disk].Size, Block); first > total || n > total-first {
-		return fmt.Errorf("%d blocks from block %d are beyond the end of disk %s", n, first, d.disks[disk].Target)
-	}
-	return nil
 }
 
 // NextData returns a block at or after first, such that all blocks in between are empty. It may be beyond the end of

@@ -62,3 +62,14 @@ func readSparse(f *os.File, data []byte, at int64) error {
 	}
 	return err
 }
+
+// checkRange returns an error unless a disk exists and contains n blocks from first on.
+func (d *Disks) checkRange(disk int, first, n uint64) error {
+	if disk < 0 || disk >= len(d.disks) {
+		return fmt.Errorf("the replica has no disk %d", disk)
+	}
+	if total := divideUp(d.disks[disk].Size, Block); first > total || n > total-first {
+		return fmt.Errorf("%d blocks from block %d are beyond the end of disk %s", n, first, d.disks[disk].Target)
+	}
+	return nil
+}

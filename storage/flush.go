@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This file makes a copy durable while commits continue, and seals it at its end.
+// This file makes a copy durable while commits continue.
 
 // Flush makes all commits so far durable and records that, while further commits continue. It does nothing, and returns
 // false, before the session's first commit. If the data cannot be flushed, the copy has failed and the error is
@@ -48,36 +48,6 @@ func (d *Disks) recordFlush(session string, until time.Time) error {
 	return flushRecordIn(d.dir).Store(flushRecord{Session: session, Until: until, Tables: true, Images: d.poolVersions()})
 }
 
-// Seal freezes the copy and flushes it for the last time, so that it is still Consistent after a reboot. It returns
-// ErrIncomplete if the session has had no commit.
-func (d *Disks) Seal() error {
-	if err := d.Freeze(0); err != nil {
-		return err
-	}
-	done, err := d.flushWith(d.seal)
-	if err != nil {
-		return err
-	}
-	if !done {
-		return ErrIncomplete
-	}
-
-	defer d.lockBoth()()
-	return d.pin()
-}
-
-// seal records that the images were flushed completely. An Unclean copy stays Unclean.
-func (d *Disks) seal() error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	n := d.noted
-	if !n.fits() || d.staging != nil || d.broken != nil {
-		return nil
-	}
-	n.Sealed = true
-	return d.syncMark(d.withUnpinned(n)) // The versions of its images are recorded only afterwards.
-}
-
 // syncFiles flushes the images. The caller holds d.syncing. A failure is final, because the kernel drops the pages that
 // it could not write, and a second attempt would succeed without them.
 func (d *Disks) syncFiles() error {
@@ -112,4 +82,13 @@ func syncAll(files []*diskFile) error {
 		}
 	}
 	return nil
+}
+
+// WriteBack makes the kernel start writing the files, so that the next flush has little left to do. It does not wait.
+func (d *Disks) WriteBack() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, f := range d.files {
+		f.writeBack()
+	}
 }

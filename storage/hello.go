@@ -50,10 +50,3 @@ func (d *Disks) adoptHello() error {
 	}
 	return renameIfExists(d.dir, helloName+stagingSuffix, helloName)
 }
-
-func renameIfExists(dir, from, to string) error {
-	if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return durable.SyncDir(dir)
-}

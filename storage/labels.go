@@ -100,15 +100,3 @@ func labelled(entries []string, label string) (values []string) {
 func detachedLabels(entries []string) []string {
 	return slices.DeleteFunc(slices.Clone(entries), func(e string) bool { return !strings.HasPrefix(e, detachedLabel) })
 }
-
-// editManifest writes the manifest only if edit has changed it. A directory without one starts with its legacy images.
-func editManifest(dir string, edit func(entries []string) []string) error {
-	c, err := readContents(dir)
-	if err != nil {
-		return err
-	}
-	if entries := edit(slices.Clone(c.entries)); !slices.Equal(entries, c.entries) {
-		return writeManifest(dir, entries)
-	}
-	return nil
-}

@@ -127,3 +127,15 @@ func Made(dir string) []string {
 	files, _ := Files(dir)
 	return files
 }
+
+// editManifest writes the manifest only if edit has changed it. A directory without one starts with its legacy images.
+func editManifest(dir string, edit func(entries []string) []string) error {
+	c, err := readContents(dir)
+	if err != nil {
+		return err
+	}
+	if entries := edit(slices.Clone(c.entries)); !slices.Equal(entries, c.entries) {
+		return writeManifest(dir, entries)
+	}
+	return nil
+}

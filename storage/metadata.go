@@ -199,3 +199,15 @@ func withdrawClaims(dir string) error {
 	}
 	return errors.Join(mark.Sync(), mark.Close(), durable.SyncDir(dir)) // Images without a mark pass for a primary copy.
 }
+
+// Reached records that a seed has every write up to m. The claim holds until this host reboots.
+func (d *Disks) Reached(m wire.Moment) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.check(); err != nil {
+		return err
+	}
+	d.endComparison()
+	d.space.Load().fulfil(PrioritySeed)
+	return d.writeMark(note{Moment: m, Boot: BootID(), Partial: true})
+}

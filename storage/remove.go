@@ -1,8 +1,6 @@
 package storage
 
 import (
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -53,13 +51,6 @@ func removeFiles(dir string, paths []string, keep ...string) error {
 		}
 	}
 	return durable.SyncDir(dir)
-}
-
-func removeIfExists(path string) error {
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 // RemoveEmpty removes a directory that contains nothing, or only the list.

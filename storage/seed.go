@@ -125,24 +125,3 @@ func (f *Follower) check() error {
 	}
 	return f.d.broken
 }
-
-// Reached records that a seed has every write up to m. The claim holds until this host reboots.
-func (d *Disks) Reached(m wire.Moment) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if err := d.check(); err != nil {
-		return err
-	}
-	d.endComparison()
-	d.space.Load().fulfil(PrioritySeed)
-	return d.writeMark(note{Moment: m, Boot: BootID(), Partial: true})
-}
-
-// WriteBack makes the kernel start writing the files, so that the next flush has little left to do. It does not wait.
-func (d *Disks) WriteBack() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, f := range d.files {
-		f.writeBack()
-	}
-}

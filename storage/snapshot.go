@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -91,24 +89,6 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 		}
 	})
 	return s, nil
-}
-
-// createUnlinked creates a file without a name beside path.
-func createUnlinked(path string) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Dir(path), os.O_RDWR|unix.O_TMPFILE, 0o600)
-	if !errors.Is(err, errors.ErrUnsupported) {
-		return f, err
-	}
-
-	f, err = durable.CreateTemp(path)
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		f.Close()
-		return nil, err
-	}
-	return f, nil
 }
 
 // Begin fixes a prepared snapshot at the last commit.

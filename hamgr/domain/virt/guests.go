@@ -101,10 +101,3 @@ func (h *Host) List(ctx context.Context) (map[string]Summary, error) {
 		return all, add(libvirt.CONNECT_LIST_DOMAINS_AUTOSTART, true)
 	})
 }
-
-// CountSnapshots returns the number of a guest's libvirt snapshots for a warning, or 0 if it is unknown.
-func (h *Host) CountSnapshots(ctx context.Context, name string) int {
-	count, _ := queryDomain(ctx, h, name, "count the snapshots of "+name, alwaysRetry,
-		func(d *libvirt.Domain) (int, error) { return d.SnapshotNum(0) })
-	return count
-}

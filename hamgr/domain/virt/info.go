@@ -149,3 +149,10 @@ func transferableXML(d *libvirt.Domain, state domainState, live string) (string,
 	}
 	return PortableXML(migratable, live)
 }
+
+// CountSnapshots returns the number of a guest's libvirt snapshots for a warning, or 0 if it is unknown.
+func (h *Host) CountSnapshots(ctx context.Context, name string) int {
+	count, _ := queryDomain(ctx, h, name, "count the snapshots of "+name, alwaysRetry,
+		func(d *libvirt.Domain) (int, error) { return d.SnapshotNum(0) })
+	return count
+}

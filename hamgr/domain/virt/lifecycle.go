@@ -119,10 +119,3 @@ func (h *Host) StayOn(ctx context.Context, name string) error {
 func setOnPoweroff(d *libvirt.Domain, action libvirt.DomainLifecycleAction) error {
 	return d.SetLifecycleAction(libvirt.DOMAIN_LIFECYCLE_POWEROFF, action, uint32(libvirt.DOMAIN_AFFECT_LIVE))
 }
-
-// AnnounceItself asks the guest to announce its addresses on its networks. That needs support in the guest's virtio
-// driver, which Linux has. Errors: ErrNoDomain.
-func (h *Host) AnnounceItself(ctx context.Context, name string) error {
-	timing := map[string]int{"initial": 50, "max": 550, "rounds": 3, "step": 100} // delays in milliseconds
-	return h.Monitor(name).Execute(ctx, "announce-self", timing, nil)
-}

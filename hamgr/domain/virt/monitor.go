@@ -51,3 +51,17 @@ func (m monitorTransport) RunContext(ctx context.Context, command []byte, files 
 	})
 	return []byte(reply), err
 }
+
+// RunState returns the guest's state according to QEMU (RunState in the QAPI schema). libvirt handles QEMU's events and
+// replies in order, so after RunState has returned, PauseReason reflects all earlier events.
+func (h *Host) RunState(ctx context.Context, name string) (string, error) {
+	var reply struct{ Status string }
+	err := h.Monitor(name).Execute(ctx, "query-status", nil, &reply)
+	return reply.Status, err
+}
+
+// humanMonitorCommand runs a command of QEMU's human monitor (HMP), and returns its output.
+func (h *Host) humanMonitorCommand(ctx context.Context, name, command string) (output string, err error) {
+	err = h.Monitor(name).Execute(ctx, "human-monitor-command", map[string]string{"command-line": command}, &output)
+	return output, err
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -146,20 +145,4 @@ func (p *pool) lockQEMU(ctx context.Context, name string) (unlock func(), err er
 		return nil, fmt.Errorf("its QEMU has not responded to an earlier command: %w", err)
 	}
 	return unlock, nil
-}
-
-// domainLocks has one lock for each domain name. The locks are semaphores, so that waiting for one can be cancelled.
-type domainLocks struct{ byName sync.Map }
-
-func (l *domainLocks) of(name string) *semaphore.Weighted {
-	lock, _ := l.byName.LoadOrStore(name, semaphore.NewWeighted(1))
-	return lock.(*semaphore.Weighted)
-}
-
-// acquire takes one unit of a semaphore. It always fails if ctx is already done.
-func acquire(ctx context.Context, s *semaphore.Weighted) (release func(), err error) {
-	if s.Acquire(ctx, 1) != nil {
-		return nil, context.Cause(ctx)
-	}
-	return func() { s.Release(1) }, nil
 }

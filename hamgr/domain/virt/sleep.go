@@ -6,12 +6,6 @@ import (
 	"strings"
 )
 
-// humanMonitorCommand runs a command of QEMU's human monitor (HMP), and returns its output.
-func (h *Host) humanMonitorCommand(ctx context.Context, name, command string) (output string, err error) {
-	err = h.Monitor(name).Execute(ctx, "human-monitor-command", map[string]string{"command-line": command}, &output)
-	return output, err
-}
-
 // pm1ControlPorts are the I/O ports at which SeaBIOS and OVMF place PM1_CNT, the ACPI register that a guest writes to
 // enter a sleep state.
 var pm1ControlPorts = []int{0x604, 0xb004}

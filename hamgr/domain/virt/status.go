@@ -87,14 +87,6 @@ func (h *Host) IsPaused(ctx context.Context, name string) (bool, error) {
 	return err == nil && state != "running", err
 }
 
-// RunState returns the guest's state according to QEMU (RunState in the QAPI schema). libvirt handles QEMU's events and
-// replies in order, so after RunState has returned, PauseReason reflects all earlier events.
-func (h *Host) RunState(ctx context.Context, name string) (string, error) {
-	var reply struct{ Status string }
-	err := h.Monitor(name).Execute(ctx, "query-status", nil, &reply)
-	return reply.Status, err
-}
-
 // DisabledLinks maps each tap of a guest to whether a user has set its link down (virsh domif-setlink).
 func DisabledLinks(name string) map[string]bool {
 	status, err := os.ReadFile(statusFile(name))
