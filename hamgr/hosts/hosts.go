@@ -18,15 +18,11 @@ package hosts
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"reflect"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/internal/hostcall"
-	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -89,46 +85,4 @@ func Refused(why error) error {
 		return nil
 	}
 	return apiv1.Failure(apiv1.CodeRefused, "", "%v", why)
-}
-
-// At returns the Host for a node. Its methods are the ones that cluster.Candidates needs to find a backup host.
-type At func(core.Node) Host
-
-// Needs returns the result of [Wanted] as JSON. It passes on a remote primary's response unchanged, so that fields
-// from a newer version reach the candidates.
-func (at At) Needs(ctx context.Context, s core.State, p core.Protection) (json.RawMessage, error) {
-	g, err := Wanted(ctx, at(s.Nodes[p.Primary]), s, p)
-	if err != nil || g.Sent != nil {
-		return g.Sent, err
-	}
-	return json.Marshal(g)
-}
-
-// CanTake asks n whether it can be the backup host of a guest with the given needs.
-func (at At) CanTake(ctx context.Context, n core.Node, needs json.RawMessage) error {
-	g := apiv1.GuestNeeds{Sent: needs}
-	if err := json.Unmarshal(needs, &g); err != nil {
-		return fmt.Errorf("decode the guest's requirements for %s: %w", n.Name, err)
-	}
-	if err := n.CheckSpecialMemory(); err != nil && g.SpecialMemory && !g.Boot {
-		return err
-	}
-	return at(n).CanTake(ctx, g)
-}
-
-// Wanted asks the primary what a protected guest requires from another host. A lost guest runs nowhere, so its
-// requirements come from the definition in the cluster state.
-func Wanted(ctx context.Context, primary Host, s core.State, p core.Protection) (apiv1.GuestNeeds, error) {
-	switch {
-	case p.Phase == core.Lost && p.Function:
-		return apiv1.GuestNeeds{Domain: p.Domain, UUID: p.UUID, Function: &talk.Function{}}, nil
-	case p.Phase == core.Lost:
-		needs := apiv1.Needs{XML: s.Definitions[p.Domain]}
-		return apiv1.GuestNeeds{Domain: p.Domain, UUID: p.UUID, MemoryBytes: p.Memory, Needs: needs}, nil
-	}
-	g, err := primary.Needs(ctx, p.Domain, p.CopyShared)
-	if p.Mode == core.ModeRestart {
-		g = g.Booted()
-	}
-	return g, err
 }

@@ -2,12 +2,14 @@
 // each node. A node that has none is a stranger: package transport does not talk to it.
 //
 //	identity.go   what a node is known by, for TLS and for heartbeats
+//	credential.go what a certificate says about its owner
 //	standing.go   how far a certificate is trusted
 //	authority.go  the cluster's own authority
 //	expiry.go     when certificates expire
 //	token.go      how a host becomes a node
 //	invitations.go listing and revoking tokens
 //	seal.go       encryption that hides guest definitions from witnesses
+//	hostkey.go    the key for that encryption
 //
 // Everything is in one directory that only root reads. The package has no goroutines.
 package identity

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/config"
-	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/address"
 	"github.com/hamgr/hamgr/internal/durable"
@@ -35,22 +34,6 @@ const (
 	keptAdvice = "; hamgr keeps it for cluster traffic. " +
 		"To switch to the new address, run hamgr node set-address on that host"
 )
-
-// useCertificateAddress replaces the configured address with the one in the node's certificate, which is where the
-// other nodes expect it. If the two differ, it returns a warning for the user.
-func useCertificateAddress(cfg *config.Config, id *identity.Identity) (problem string) {
-	if id.CheckAddr(cfg.Addr) == nil || id.Addr() == "" {
-		return ""
-	}
-	problem = fmt.Sprintf("its settings contain the address %s, but hamgr uses %s, at which the cluster knows it; "+
-		"remove addr from the settings and use hamgr node set-address", cfg.Addr, id.Addr())
-	cfg.Addr = id.Addr()
-	if cfg.Managers[cfg.Node] != "" {
-		cfg.Managers = maps.Clone(cfg.Managers)
-		cfg.Managers[cfg.Node] = cfg.Addr
-	}
-	return problem
-}
 
 // addressKeeper keeps this node reachable at its cluster address. If the host loses the address, for example to a new
 // DHCP lease, the keeper adds it back for cluster traffic (see package address). Such an address is called "kept".
@@ -76,27 +59,6 @@ func newAddressKeeper(cfg config.Config, log *slog.Logger) *addressKeeper {
 		log.Warn("failed to read the last known interface of this host's address", "err", err)
 	}
 	return a
-}
-
-// admitMachine returns ErrClone if this machine is a clone of the node. Otherwise, if it has the node's address, it
-// records the machine's description for the next start.
-func (a *addressKeeper) admitMachine(ctx context.Context, hasAddress bool) error {
-	a.guard.current = thisMachine()
-	previous, err := a.guard.recorded()
-	if err != nil {
-		a.log.Warn("cannot check whether this machine is a clone", "err", err)
-	}
-	if err := a.guard.check(previous, hasAddress); err != nil {
-		_ = wait.Sleep(ctx, clonePause) // the refusal stands if ctx ends first
-		return err
-	}
-	if !hasAddress {
-		return nil
-	}
-	if err := a.guard.record(previous); err != nil {
-		a.log.Warn("a clone of this machine may not be recognised", "err", err)
-	}
-	return nil
 }
 
 // await waits until the node's address is usable, and adds it after addressGrace if the host has lost it. It returns
@@ -133,17 +95,6 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 			return err
 		}
 	}
-}
-
-// awaitSecond waits up to addressGrace for the node's second address, if one is configured. If the host does not get
-// it, the result is a warning for the user.
-func awaitSecond(ctx context.Context, second string) (problem string) {
-	addr, err := netip.ParseAddr(second)
-	usable := func() bool { return transport.Usable(addr) == nil }
-	if err != nil || wait.Within(ctx, addressGrace, addressInterval, usable) || ctx.Err() != nil {
-		return ""
-	}
-	return fmt.Sprintf("this host does not have its second_addr %s: correct that, and restart hamgr", second)
 }
 
 // resume is called at startup. If the host does not have the address, because an earlier process has kept it, resume

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // ErrClone means that the data directory was copied from another machine. The guests that it mentions belong to the
@@ -119,6 +121,27 @@ func (g cloneGuard) record(previous machine) error {
 	}
 	if err := durable.ReplaceYAML(g.file(), g.current); err != nil {
 		return fmt.Errorf("write %s: %w", g.file(), err)
+	}
+	return nil
+}
+
+// admitMachine returns ErrClone if this machine is a clone of the node. Otherwise, if it has the node's address, it
+// records the machine's description for the next start.
+func (a *addressKeeper) admitMachine(ctx context.Context, hasAddress bool) error {
+	a.guard.current = thisMachine()
+	previous, err := a.guard.recorded()
+	if err != nil {
+		a.log.Warn("cannot check whether this machine is a clone", "err", err)
+	}
+	if err := a.guard.check(previous, hasAddress); err != nil {
+		_ = wait.Sleep(ctx, clonePause) // the refusal stands if ctx ends first
+		return err
+	}
+	if !hasAddress {
+		return nil
+	}
+	if err := a.guard.record(previous); err != nil {
+		a.log.Warn("a clone of this machine may not be recognised", "err", err)
 	}
 	return nil
 }

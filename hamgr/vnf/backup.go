@@ -240,14 +240,6 @@ func (f *Function) describe(change []byte) string {
 	return f.tables[change[0]].describe(change[1], change[2:])
 }
 
-func (f *Function) size() (entries, bytes int) {
-	for _, t := range f.tables {
-		n, size := t.size()
-		entries, bytes = entries+n, bytes+size
-	}
-	return entries, bytes
-}
-
 // disconnectMaster interrupts the goroutine that reads the log, which then tells the master the reason.
 func (f *Function) disconnectMaster() {
 	if f.masterConn != nil {

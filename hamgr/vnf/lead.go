@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 )
 
@@ -94,4 +95,12 @@ func (f *Function) fence(why error) {
 	f.cancel()
 	f.stop(fmt.Errorf("%w: %w", ErrNotServing, why))
 	f.master = master{}
+}
+
+// closeNow closes a connection without sending the TLS close alert, which could block.
+func closeNow(c net.Conn) {
+	if over, ok := c.(interface{ NetConn() net.Conn }); ok {
+		c = over.NetConn()
+	}
+	c.Close()
 }

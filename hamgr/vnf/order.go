@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -125,23 +124,3 @@ func (f *Function) serve() {
 
 // hasFullState reports whether this instance has a complete copy, or has been the master. The caller holds mu.
 func (f *Function) hasFullState() bool { return !f.partial && (f.led || f.completeGen > 0) }
-
-// closeNow closes a connection without sending the TLS close alert, which could block.
-func closeNow(c net.Conn) {
-	if over, ok := c.(interface{ NetConn() net.Conn }); ok {
-		c = over.NetConn()
-	}
-	c.Close()
-}
-
-// Close stops this instance. Calls of Do that are still waiting return an error.
-func (f *Function) Close() {
-	f.close()
-	if f.config.Listener != nil {
-		f.config.Listener.Close()
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.disconnectMaster()
-	f.stop(fmt.Errorf("%w: it is closed", ErrNotServing))
-}

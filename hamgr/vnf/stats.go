@@ -51,3 +51,11 @@ func (f *Function) stats() Stats {
 		Bytes:      bytes,
 	}
 }
+
+func (f *Function) size() (entries, bytes int) {
+	for _, t := range f.tables {
+		n, size := t.size()
+		entries, bytes = entries+n, bytes+size
+	}
+	return entries, bytes
+}

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -108,4 +110,34 @@ func (p serviceAddress) find(h *rtnl.Handle) (at netlink.Link, had bool, err err
 			"specify the interface (vnf.Config.Device)", p.prefix)
 	}
 	return nil, false, err
+}
+
+// reconcileAddress keeps the service address on this host for as long as the function is serving here. The caller holds
+// mu.
+func (f *Functions) reconcileAddress(s core.State, name string, x *instance, p program, work *sync.WaitGroup) {
+	want := serviceAddress{p.Address, p.Device}
+	if !p.serves() {
+		want = serviceAddress{}
+	}
+	upToDate := want == x.address && (want == serviceAddress{} || time.Since(x.addressSetAt) < reconcileInterval)
+	if x.addressBusy || upToDate {
+		return
+	}
+
+	x.addressBusy = true
+	old, forever := x.address, s.Protections[name].Backup == ""
+	work.Go(func() {
+		err := moveAddress(old, want, forever)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		x.addressBusy, x.address, x.addressSetAt = false, want, time.Now()
+		before := x.problem
+		x.problem = ""
+		if err != nil {
+			x.problem = err.Error()
+		}
+		if err != nil && x.problem != before {
+			f.node.Log.Error("could not update the address of a network function", "function", name, "err", err)
+		}
+	})
 }

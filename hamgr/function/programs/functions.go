@@ -4,6 +4,7 @@
 //	functions.go  the reconcile loop
 //	instance.go   a program on this host, and the connection to it
 //	queries.go    answers host queries about functions
+//	stats.go      reports their statistics
 //	duty.go       pure functions that decide what to order and what to report
 //	peer.go       connects the two instances of a function
 //	address.go    adds and removes service addresses
@@ -14,9 +15,6 @@ package programs
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -70,72 +68,6 @@ func New(n *node.Node, guests hosts.Host) *Functions {
 
 // wake makes Run start its next round.
 func (f *Functions) wake() { wait.Notify(f.changed) }
-
-// ErrTwice is returned when a second program for the same function connects on one host.
-var ErrTwice = errors.New("a program for this function is already connected")
-
-// ServeFunction reads the status messages of a local program until its connection ends.
-func (f *Functions) ServeFunction(name string, c io.ReadWriteCloser) (err error) {
-	defer func() {
-		f.node.Log.Warn("the program of a network function disconnected", "function", name, "err", err)
-	}()
-	f.mu.Lock()
-	x := f.instance(name)
-	if x.conn != nil {
-		f.mu.Unlock()
-		return ErrTwice
-	}
-	x.conn, x.last, x.sent, x.greeted = &conn{c, make(chan talk.Host, 1)}, talk.Function{}, talk.Host{}, false
-	x.justConnected = true
-	go x.conn.writeOrders()
-	f.mu.Unlock()
-	defer f.disconnect(x)
-	for in := json.NewDecoder(c); ; {
-		var said talk.Function
-		if err := in.Decode(&said); err != nil {
-			return err
-		}
-		f.updateStatus(x, said)
-	}
-}
-
-// updateStatus stores a status message, and wakes Run unless only the statistics have changed.
-func (f *Functions) updateStatus(x *instance, said talk.Function) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch {
-	case !said.Waits:
-		x.blockedSince = time.Time{}
-	case x.blockedSince.IsZero():
-		x.blockedSince = time.Now()
-	}
-	old, first := x.last, !x.known
-	x.last, x.known = said, true
-	progressed := said.Generation != old.Generation || said.Event != old.Event || said.Error != old.Error
-	switched := said.Serves != old.Serves || said.Peer != old.Peer || said.Waits != old.Waits
-	if first || progressed || switched {
-		f.wake()
-	}
-}
-
-func (f *Functions) disconnect(x *instance) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	x.conn.Close()
-	close(x.conn.orders)
-	x.conn, x.disconnectedAt = nil, time.Now()
-	f.wake()
-}
-
-// instance returns a function's instance, and creates it if necessary. The caller holds mu.
-func (f *Functions) instance(name string) *instance {
-	x := f.all[name]
-	if x == nil {
-		x = &instance{disconnectedAt: f.began}
-		f.all[name] = x
-	}
-	return x
-}
 
 // Run manages the functions until ctx ends. Their programs keep running afterwards.
 func (f *Functions) Run(ctx context.Context) {
@@ -269,34 +201,4 @@ func (f *Functions) sendOrder(
 	}
 	x.conn.send(h)
 	return false
-}
-
-// reconcileAddress keeps the service address on this host for as long as the function is serving here. The caller holds
-// mu.
-func (f *Functions) reconcileAddress(s core.State, name string, x *instance, p program, work *sync.WaitGroup) {
-	want := serviceAddress{p.Address, p.Device}
-	if !p.serves() {
-		want = serviceAddress{}
-	}
-	upToDate := want == x.address && (want == serviceAddress{} || time.Since(x.addressSetAt) < reconcileInterval)
-	if x.addressBusy || upToDate {
-		return
-	}
-
-	x.addressBusy = true
-	old, forever := x.address, s.Protections[name].Backup == ""
-	work.Go(func() {
-		err := moveAddress(old, want, forever)
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		x.addressBusy, x.address, x.addressSetAt = false, want, time.Now()
-		before := x.problem
-		x.problem = ""
-		if err != nil {
-			x.problem = err.Error()
-		}
-		if err != nil && x.problem != before {
-			f.node.Log.Error("could not update the address of a network function", "function", name, "err", err)
-		}
-	})
 }

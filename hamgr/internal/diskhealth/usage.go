@@ -169,3 +169,20 @@ func (m *Monitor) remove(name string) {
 	}
 	m.table.Remove(core.StoragePart, name)
 }
+
+// ReplicaPaths returns the watched files and directories of a guest's replica on this host.
+func (m *Monitor) ReplicaPaths(guest string) (paths []string) {
+	if m == nil {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for _, part := range m.parts {
+		part.mu.Lock()
+		paths = append(paths, part.users.replicas[guest]...)
+		part.mu.Unlock()
+	}
+	slices.Sort(paths)
+	return paths
+}

@@ -3,7 +3,6 @@ package hostcall
 import (
 	"context"
 	"errors"
-	"net/http"
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -17,17 +16,6 @@ func (p placement) Assess(ctx context.Context, g apiv1.GuestNeeds) (found findin
 		return FindingsOf(p.Differences(ctx, g))
 	}
 	return found, err
-}
-
-// post sends a guest's requirements.
-func (p placement) post(ctx context.Context, path string, g apiv1.GuestNeeds, response any) error {
-	if g.Try {
-		path += "?try"
-	}
-	if g.Sent != nil {
-		return p.client.Do(ctx, http.MethodPost, path, g.Sent, response)
-	}
-	return p.client.Do(ctx, http.MethodPost, path, g, response)
 }
 
 // FindingsOf converts the results of hosts.Host.Differences to those of hosts.Host.Assess.

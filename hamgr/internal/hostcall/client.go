@@ -2,9 +2,7 @@ package hostcall
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/url"
 	"reflect"
 	"strings"
@@ -92,35 +90,4 @@ func (q Request) encode(args []reflect.Value) (target string, body any) {
 		}
 	}
 	return strings.TrimSuffix(target+"?"+query.Encode(), "?"), body
-}
-
-// placement implements the requests that find a backup host. They pass a guest's requirements on as raw JSON, so that
-// an older leader drops no fields between two newer hosts.
-type placement struct{ client Client }
-
-// Needs implements hosts.Host.Needs.
-func (p placement) Needs(ctx context.Context, name string, copyShared bool) (g apiv1.GuestNeeds, err error) {
-	path := "/v1/agent/domains/" + url.PathEscape(name) + "/needs"
-	if copyShared {
-		path += "?copy-shared"
-	}
-	if err := p.client.Do(ctx, http.MethodGet, path, nil, &g.Sent); err != nil {
-		return g, err
-	}
-	err = json.Unmarshal(g.Sent, &g)
-	return g, err
-}
-
-// CanTake implements hosts.Host.CanTake.
-func (p placement) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
-	_, err := p.Differences(ctx, g)
-	return err
-}
-
-// Differences implements hosts.Host.Differences.
-func (p placement) Differences(ctx context.Context, g apiv1.GuestNeeds) (list []string, err error) {
-	var response json.RawMessage
-	err = p.post(ctx, "/v1/agent/backup-check", g, &response)
-	_ = json.Unmarshal(response, &list) // The first release responds with {}, which means no differences.
-	return list, err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/wait"
@@ -94,22 +93,6 @@ func hasData(image export) bool {
 
 func isZero(data []byte) bool { return len(bytes.TrimLeft(data, "\x00")) == 0 }
 
-// withExports makes QEMU serve images, together with the bitmaps of a mark.
-func (j Job) withExports(ctx context.Context, disks []mirror.Disk, mark string, use func([]export) error) error {
-	return mirror.ReadChanges(ctx, j.Monitor, disks, mark, func(conns []net.Conn) error {
-		var exports []export
-		for i, conn := range conns {
-			defer context.AfterFunc(ctx, func() { conn.Close() })()
-			e, err := openExport(patientConn{conn}, disks[i].Name)
-			if err != nil {
-				return err
-			}
-			exports = append(exports, e)
-		}
-		return use(exports)
-	})
-}
-
 // awaitPause waits until the job has no request in flight.
 func (j Job) awaitPause(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
@@ -118,89 +101,4 @@ func (j Job) awaitPause(ctx context.Context) error {
 		state, err := j.state(ctx)
 		return state.Status == "paused" || state.Status == "standby", err
 	})
-}
-
-// export is the part of nbd.Client that a repair uses.
-type export interface {
-	Size() uint64
-	Dirty(yield func(offset, length uint64) error) error
-	NextData(offset, limit uint64) (start, end uint64, err error)
-	Read(b []byte, offset uint64) error
-	Write(offset uint64, data []byte) error
-	Zero(offset, length uint64) error
-}
-
-// openExport is replaced in tests.
-var openExport = func(conn net.Conn, name string) (export, error) { return nbd.OpenMapped(conn, name, mirror.Changes) }
-
-// patientConn allows stallTimeout for each request and its reply.
-type patientConn struct{ net.Conn }
-
-func (c patientConn) Write(b []byte) (int, error) {
-	if err := c.SetDeadline(time.Now().Add(stallTimeout)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(b)
-}
-
-// copier copies from an overlay to its backing image.
-type copier struct {
-	from, to  export
-	wroteData bool // it has written something other than zeroes
-}
-
-// copyMissed copies the ranges that the guest has written to the overlay, but the job has not written to the backing
-// image.
-func (c *copier) copyMissed() error {
-	type span struct{ start, end uint64 }
-	var done []span
-	err := c.to.Dirty(func(offset, length uint64) error {
-		done = append(done, span{offset, offset + length})
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-
-	return c.from.Dirty(func(offset, length uint64) error {
-		limit := offset + length
-		for ; len(done) > 0 && done[0].start < limit; done = done[1:] {
-			if err := c.copyRange(offset, done[0].start); err != nil {
-				return err
-			}
-			if offset = max(offset, done[0].end); offset > limit {
-				break // The span may also overlap the next range.
-			}
-		}
-		return c.copyRange(offset, limit)
-	})
-}
-
-// copyRange copies the bytes from offset up to limit, if there are any. It does not read holes, which can be huge after
-// a discard.
-func (c *copier) copyRange(offset, limit uint64) error {
-	for offset < limit {
-		start, end, err := c.from.NextData(offset, limit)
-		if err != nil {
-			return err
-		}
-		if start = min(start, limit); start > offset {
-			if err := c.to.Zero(offset, start-offset); err != nil {
-				return err
-			}
-		}
-
-		for offset, end = start, min(end, limit); offset < end; {
-			data := make([]byte, min(end-offset, nbd.MaxWrite))
-			if err := c.from.Read(data, offset); err != nil {
-				return err
-			}
-			if err := c.to.Write(offset, data); err != nil {
-				return err
-			}
-			c.wroteData = c.wroteData || !isZero(data)
-			offset += uint64(len(data))
-		}
-	}
-	return nil
 }

@@ -9,6 +9,8 @@
 //	members.go    the reconcile loop, which runs at most one goroutine per member
 //	duty.go       decides without side effects what to do for a member, and what to report to the managers
 //	reconcile.go  carries out those decisions
+//	tables.go     maintains a member's programs and tables
+//	cleanup.go    removes those of guests that are no longer members
 //	ready.go      checks that a started member responds before it receives flows
 //	switches.go   programs switches to send new flows directly to their member
 //	handover.go   orders the steps that change a switch's rules

@@ -1,13 +1,9 @@
 package members
 
 import (
-	"fmt"
-	"net"
 	"slices"
 
-	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // role is this host's relation to a member.
@@ -27,23 +23,6 @@ func roleOf(host string, s core.State, m core.ScaleMember) role {
 		return standby
 	}
 	return none
-}
-
-// splitFor returns the flow distribution for a member's taps.
-func splitFor(g core.ScaleGroup, member int, r role) (s steer.Split) {
-	for i := range s.Owner {
-		s.Owner[i], s.Prev[i] = uint8(g.Slots[i]), uint8(g.Before[i])
-	}
-	s.Hidden = g.Heard != member
-	s.Asleep = r == standby
-	s.Silent = g.Watch
-	return s
-}
-
-// informed returns the new value of steer.Split.Informed. A host knows the flows of all members if its own member was
-// visible until now, or if it was informed and the slots have not moved since.
-func informed(is, want steer.Split) bool {
-	return want.Hidden && !is.Hidden && !is.Asleep || is.Informed && is.Owner == want.Owner
 }
 
 // duty lists the steps to take for a member. They run in the order of the fields, until one fails.
@@ -120,35 +99,4 @@ func reportOf(g core.ScaleGroup, number int, found measured) core.Command {
 
 func command(g core.ScaleGroup, kind core.Kind, cause string, step core.ScaleStep) core.Command {
 	return core.Command{Kind: kind, Domain: g.Name, Generation: g.Version, Cause: cause, Scale: &step}
-}
-
-// steerGuest describes a member for package steer.
-func steerGuest(g core.ScaleGroup, member int, host byte, nics []virt.NIC) (steer.Guest, error) {
-	m := g.Members[member]
-	out := steer.Guest{Member: member, ByClient: g.ClientSide != "", Host: host}
-	if len(nics) != len(m.MACs) {
-		return out, fmt.Errorf("%s has %d interfaces with a tap, and had %d when %s was created",
-			m.Domain, len(nics), len(m.MACs), g.Name)
-	}
-
-	own, err := addresses(m.Own)
-	if err != nil {
-		return out, err
-	}
-	for i, n := range nics {
-		one := steer.NIC{Tap: n.Tap, Own: own, Divided: g.ClientSide == "" || g.ClientSide == n.Network}
-		for number, other := range g.Members {
-			mac, err := net.ParseMAC(other.MACs[i])
-			if err != nil {
-				return out, err
-			}
-			one.Members = append(one.Members, mac)
-			if number == member {
-				one.MAC = mac
-			}
-		}
-		out.NICs = append(out.NICs, one)
-	}
-
-	return out, nil
 }

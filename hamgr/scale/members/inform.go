@@ -103,3 +103,34 @@ func (x *member) forget(t *steer.Tables, g core.ScaleGroup, number int) error {
 	}
 	return nil
 }
+
+// inform makes a member's host import the flows of all other members.
+func (c *reconciler) inform(ctx context.Context, member int) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if member == c.number {
+		return c.importFlows(ctx)
+	}
+	one := c.g.Members[member]
+	if err := c.hostOf(one).Inform(ctx, one.Domain, c.g.Version); err != nil {
+		return fmt.Errorf("%s has not learned the old flows: %w", c.s.MemberNode(one), err)
+	}
+	return nil
+}
+
+// Flows returns the flows of a member that runs on this host.
+func (m *Members) Flows(ctx context.Context, name string) ([]steer.Known, error) {
+	nics, err := m.nics(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	flows := []steer.Known{}
+	err = withTables(nics, func(t *steer.Tables) (err error) {
+		flows, err = t.Flows(maxTCPIdle)
+		return err
+	})
+	if errors.Is(err, steer.ErrNone) {
+		err = nil
+	}
+	return flows, err
+}

@@ -1,8 +1,6 @@
 package members
 
 import (
-	"maps"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -95,20 +93,4 @@ func (m *Members) ScaleStats() map[string]apiv1.ScaleStats {
 		}
 	}
 	return all
-}
-
-// hostNumber returns a number that is unique to the host, for steer.Guest.Host.
-func hostNumber(name string, s core.State) byte {
-	return byte(slices.Index(slices.Sorted(maps.Keys(s.Nodes)), name))
-}
-
-func addresses(texts []string) (out []netip.Addr, err error) {
-	for _, text := range texts {
-		a, err := netip.ParseAddr(text)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, a)
-	}
-	return out, nil
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -148,65 +147,6 @@ func (c *reconciler) report(ctx context.Context, news core.Command) error {
 		return err
 	}
 	return nil
-}
-
-// attach attaches the BPF programs to the member's taps.
-func (c *reconciler) attach(info virt.Info) error {
-	one, err := steerGuest(c.g, c.number, hostNumber(c.node.Name, c.s), info.NICs)
-	if err != nil {
-		return err
-	}
-	return steer.Attach(one, splitFor(c.effectiveGroup(), c.number, c.role))
-}
-
-// apply writes the group's flow distribution to the member's tables. It attaches the programs if they are missing, as
-// they are after a failover or a restart of the guest.
-//
-// The programs hide a visible guest when they see another member announce its addresses. That means that this host has
-// been cut off, so the guest stays hidden until the host has a lease again.
-func (c *reconciler) apply(ctx context.Context) error {
-	want, yielded := splitFor(c.effectiveGroup(), c.number, c.role), false
-	err := c.updateSplit(func(is steer.Split) steer.Split {
-		want.Informed = informed(is, want)
-		yielded = is.Hidden && !want.Hidden && !is.Asleep && c.g.Announced
-		if yielded && !c.node.Leased(c.s) {
-			want.Hidden = true
-		}
-		return want
-	})
-	if errors.Is(err, steer.ErrNone) {
-		return c.attach(c.info)
-	}
-	if err == nil && yielded && !want.Hidden {
-		return c.announce(ctx)
-	}
-	return err
-}
-
-// updateSplit atomically replaces the member's flow distribution with the result of to, if that differs.
-func (c *reconciler) updateSplit(to func(is steer.Split) steer.Split) error {
-	return withTables(c.info.NICs, func(t *steer.Tables) error {
-		c.splitMu.Lock()
-		defer c.splitMu.Unlock()
-		is, err := t.Split()
-		if err != nil {
-			return err
-		}
-		if want := to(is); want != is {
-			return t.Set(want)
-		}
-		return nil
-	})
-}
-
-// withTables opens a guest's tables and calls do. It returns steer.ErrNone if the guest has no programs.
-func withTables(nics []virt.NIC, do func(*steer.Tables) error) error {
-	t, err := steer.Open(node.Taps(nics))
-	if err != nil {
-		return err
-	}
-	defer t.Close()
-	return do(t)
 }
 
 // announce tells the guest's networks that the addresses which it has claimed now belong to its MACs.

@@ -111,20 +111,3 @@ func (c *reconciler) catchUpAfterRestore(ctx context.Context, x *member) error {
 	x.needsFlows = false
 	return nil
 }
-
-// Flows returns the flows of a member that runs on this host.
-func (m *Members) Flows(ctx context.Context, name string) ([]steer.Known, error) {
-	nics, err := m.nics(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	flows := []steer.Known{}
-	err = withTables(nics, func(t *steer.Tables) (err error) {
-		flows, err = t.Flows(maxTCPIdle)
-		return err
-	})
-	if errors.Is(err, steer.ErrNone) {
-		err = nil
-	}
-	return flows, err
-}

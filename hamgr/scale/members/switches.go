@@ -48,20 +48,6 @@ func (c *reconciler) reconcileWithSwitches(ctx context.Context, x *member) error
 	}, want)
 }
 
-// inform makes a member's host import the flows of all other members.
-func (c *reconciler) inform(ctx context.Context, member int) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	if member == c.number {
-		return c.importFlows(ctx)
-	}
-	one := c.g.Members[member]
-	if err := c.hostOf(one).Inform(ctx, one.Domain, c.g.Version); err != nil {
-		return fmt.Errorf("%s has not learned the old flows: %w", c.s.MemberNode(one), err)
-	}
-	return nil
-}
-
 // switchGroupName returns a name for the group that is unique even if several clusters share a switch.
 func switchGroupName(g core.ScaleGroup) string { return g.Name + " of " + g.Members[0].UUID }
 

@@ -1,0 +1,52 @@
+package hostcall
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+// placement implements the requests that find a backup host. They pass a guest's requirements on as raw JSON, so that
+// an older leader drops no fields between two newer hosts.
+type placement struct{ client Client }
+
+// Needs implements hosts.Host.Needs.
+func (p placement) Needs(ctx context.Context, name string, copyShared bool) (g apiv1.GuestNeeds, err error) {
+	path := "/v1/agent/domains/" + url.PathEscape(name) + "/needs"
+	if copyShared {
+		path += "?copy-shared"
+	}
+	if err := p.client.Do(ctx, http.MethodGet, path, nil, &g.Sent); err != nil {
+		return g, err
+	}
+	err = json.Unmarshal(g.Sent, &g)
+	return g, err
+}
+
+// CanTake implements hosts.Host.CanTake.
+func (p placement) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
+	_, err := p.Differences(ctx, g)
+	return err
+}
+
+// Differences implements hosts.Host.Differences.
+func (p placement) Differences(ctx context.Context, g apiv1.GuestNeeds) (list []string, err error) {
+	var response json.RawMessage
+	err = p.post(ctx, "/v1/agent/backup-check", g, &response)
+	_ = json.Unmarshal(response, &list) // The first release responds with {}, which means no differences.
+	return list, err
+}
+
+// post sends a guest's requirements.
+func (p placement) post(ctx context.Context, path string, g apiv1.GuestNeeds, response any) error {
+	if g.Try {
+		path += "?try"
+	}
+	if g.Sent != nil {
+		return p.client.Do(ctx, http.MethodPost, path, g.Sent, response)
+	}
+	return p.client.Do(ctx, http.MethodPost, path, g, response)
+}
