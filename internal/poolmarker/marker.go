@@ -15,7 +15,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/hamgr/hamgr/internal/durable"
 )
@@ -75,21 +74,4 @@ func (m Marker) Store(dir string) error {
 // Owns reports whether an image in the pool is known to have been created by the pool's host.
 func (m Marker) Owns(image string) bool {
 	return m.ID != "" && IDOf(image) == m.ID || slices.Contains(m.Adopted, filepath.Base(image))
-}
-
-// ImageName turns a name such as vda.raw into a unique one for the pool with an ID. The ID is "" for an unmarked pool.
-func ImageName(name, id string) string {
-	unique := rand.Text()[:10]
-	if id != "" {
-		unique = id + "-" + unique
-	}
-	return strings.Replace(name, ".", "."+unique+".", 1)
-}
-
-// IDOf returns the ID of the pool in which an image was created, or "" if that pool had no marker.
-func IDOf(image string) string {
-	if match := idInImage.FindStringSubmatch(filepath.Base(image)); match != nil {
-		return match[1]
-	}
-	return ""
 }

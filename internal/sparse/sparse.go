@@ -4,7 +4,6 @@
 package sparse
 
 import (
-	"encoding/binary"
 	"errors"
 	"math"
 	"os"
@@ -51,17 +50,4 @@ func InFile(f *os.File, base, size, from uint64) uint64 {
 		return from
 	}
 	return (uint64(next) - base) / size
-}
-
-// Encode returns the answer to another host that has asked for the next data.
-func Encode(next uint64) []byte { return binary.BigEndian.AppendUint64(nil, next) }
-
-// Decode turns such an answer into the result of a Source. A host that does not know the question sends an empty
-// answer, and everything then counts as data.
-func Decode(answer []byte, from uint64) (start, end uint64) {
-	if len(answer) != 8 {
-		return from, None
-	}
-	start = max(binary.BigEndian.Uint64(answer), from)
-	return start, start
 }

@@ -4,7 +4,6 @@ package wait
 
 import (
 	"context"
-	"sync"
 	"time"
 )
 
@@ -43,43 +42,4 @@ func Within(ctx context.Context, limit, interval time.Duration, condition func()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return Until(ctx, interval, condition) == nil
-}
-
-// Backoff produces delays that start at Min, which must be positive, and double up to Max. It is not safe for
-// concurrent use.
-type Backoff struct {
-	Min, Max time.Duration
-
-	last time.Duration // the previous delay, or zero before the first
-}
-
-// Next returns the next delay.
-func (b *Backoff) Next() time.Duration {
-	b.last = min(max(2*b.last, b.Min), b.Max)
-	return b.last
-}
-
-// Reset makes the next delay Min again.
-func (b *Backoff) Reset() { b.last = 0 }
-
-// All calls ask for all names concurrently. It returns the answers of the calls that succeeded, and the errors of the
-// others, both by name.
-func All[T any](names []string, ask func(name string) (T, error)) (answers map[string]T, failed map[string]error) {
-	var mu sync.Mutex // guards the results
-	var all sync.WaitGroup
-	answers, failed = map[string]T{}, map[string]error{}
-	for _, name := range names {
-		all.Go(func() {
-			a, err := ask(name)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				failed[name] = err
-			} else {
-				answers[name] = a
-			}
-		})
-	}
-	all.Wait()
-	return answers, failed
 }
