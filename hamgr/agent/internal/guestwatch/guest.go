@@ -7,12 +7,10 @@
 package guestwatch
 
 import (
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
 // inspectTimeout limits the wait for libvirt's description of a guest.
@@ -27,11 +25,4 @@ func runsHere(n *node.Node, guest string) (p core.Protection, runs bool) {
 func runsOn(host string, p core.Protection) bool {
 	running := p.Phase == core.Solo || p.Phase == core.Syncing || p.Phase == core.Protected
 	return p.Primary == host && running && !p.Suspended
-}
-
-// askOtherHosts is hosts.Ask for all nodes except this one and the witnesses.
-func askOtherHosts[T any](self *node.Node, ask func(hosts.Host) (T, error)) map[string]T {
-	s := self.Cluster.State()
-	others := slices.DeleteFunc(s.Hosts(), func(name string) bool { return name == self.Name })
-	return hosts.Ask(others, func(name string) (T, error) { return ask(self.Host(s.Nodes[name])) })
 }
