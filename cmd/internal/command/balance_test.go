@@ -87,3 +87,18 @@ func TestBalanceWithoutAPlanFails(t *testing.T) {
 	n.Want(t, 5, "", "cannot predict the effects", "balance", "--yes")
 	wantMoveRequests(t, n, "")
 }
+
+func TestBalanceRefusesAnUnknownGuest(t *testing.T) {
+	n, _ := awayFromHome(t, 8<<30)
+	n.Want(t, 3, "", "nobody", "balance", "nobody")
+	wantMoveRequests(t, n, "")
+}
+
+func TestRecheckOfAMoveNeedsTheStatus(t *testing.T) {
+	n, _ := awayFromHome(t, 8<<30)
+	n.Answers["GET /v1/status"] = []any{failedPlan}
+	err := (&App{url: n.URL}).recheckMove(t.Context(), core.PlannedMove{Domain: "a"}, balanceOptions{})
+	if err == nil || !strings.Contains(err.Error(), "it took too long") {
+		t.Errorf("got %v, want the error of the request", err)
+	}
+}

@@ -201,3 +201,72 @@ func TestMoveThatNeedsARebootNamesTheCommand(t *testing.T) {
 		n.Want(t, 0, "The move was cancelled", "", "move", "web1", "h1")
 	}
 }
+
+func TestConsentListsOnlyGuestsWithMoreHarm(t *testing.T) {
+	s := largeGuest(func(*apiv1.ProtectionStatus) {})
+	if got := (allowance{}).consentTo(s, harmlessPlan); !reflect.DeepEqual(got, &core.Consent{All: core.Harm{Sync: true}}) {
+		t.Errorf("got %+v for a harmless plan, want no entry for a guest", got)
+	}
+	if got := (allowance{}).consent(); got.Guests != nil {
+		t.Errorf("got %#v without flags, want the zero value", got)
+	}
+}
+
+func TestQuestionsNameOnlyTheAskedHarm(t *testing.T) {
+	plans := []core.GuestPlan{{Domain: "web1", Reboot: "VMDK", NoReplica: "no host"}, {Domain: "harmless"}}
+	for asked, want := range map[core.Harm]string{
+		{}: "", {Reboot: true}: "web1 will be rebooted.", {NoReplica: true}: "web1 will have no replica.",
+	} {
+		if got := strings.Join(allowance{}.questions(plans, asked), " "); got != want {
+			t.Errorf("%+v: got %q, want %q", asked, got, want)
+		}
+	}
+}
+
+func TestOnlyMovingGuestsInRestartModeMayBeRebooted(t *testing.T) {
+	for _, c := range []struct {
+		mode  core.Mode
+		moves bool
+		want  int
+	}{{core.ModeRestart, true, 1}, {core.ModeRestart, false, 0}, {core.Buffer, true, 0}} {
+		s := largeGuest(func(p *apiv1.ProtectionStatus) { p.Mode = c.mode })
+		s.Nodes[2].RunID = "h3/8"
+		if got := (allowance{}).unknownReboots(s, func(core.Protection) bool { return c.moves }); len(got) != c.want {
+			t.Errorf("%+v: got the questions %q", c, got)
+		}
+	}
+}
+
+func TestWarningsAboutLimitsOnlyIfThereAreAny(t *testing.T) {
+	var warnings strings.Builder
+	(&App{ErrOut: &warnings}).warnAboutLimits(largeGuest(func(*apiv1.ProtectionStatus) {}), nil)
+	if warnings.Len() > 0 {
+		t.Errorf("got %q, want no warning", &warnings)
+	}
+}
+
+func TestAllowFlagsCompleteGuests(t *testing.T) {
+	drain := (&App{}).drain()
+	for _, flag := range []string{"allow-reboot", "allow-no-replica"} {
+		if _, found := drain.GetFlagCompletionFunc(flag); !found {
+			t.Errorf("got no completion for --%s, want one", flag)
+		}
+	}
+}
+
+func TestDrainUntilRestartIsLimitedIfSomebodyReadsItsPlan(t *testing.T) {
+	if code, shown := declineOnATerminal(t, "drain h1 --until-restart", rebootPlan, false); code == 0 {
+		t.Errorf("got exit code 0 and %q, want a refusal", shown)
+	}
+
+	n := newNode(t)
+	answerWork(n, rebootPlan, false)
+	n.Want(t, 0, `"consent"`, "", "drain", "h1", "--until-restart", "--dry-run", "-o", "json")
+}
+
+func TestDrainOfAnUnnamedHostAsksFirst(t *testing.T) {
+	const want = "All protected guests and replicas will be moved off h1. Continue?"
+	if code, shown := declineOnATerminal(t, "drain", harmlessPlan, false); code == 0 || !strings.Contains(shown, want) {
+		t.Errorf("got exit code %d and %q, want the question %q", code, shown, want)
+	}
+}

@@ -142,3 +142,15 @@ func TestOnlyProgressExtendsTheTimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyARunningSeedIsACopy(t *testing.T) {
+	for seed, want := range map[core.SeedState]int{
+		{}: 0, {Host: "h3"}: 1, {Host: "h3", Ready: true}: 0, {Host: "h3", Problem: "it is full"}: 0,
+	} {
+		s := largeGuest(func(p *apiv1.ProtectionStatus) { p.Seed = seed })
+		progress := copyProgress{guests: map[string]*guestProgress{}}
+		if got := progress.advancing(s, "web1"); len(got) != want {
+			t.Errorf("%+v: got the copies %v, want %d", seed, got, want)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package command
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -94,6 +95,102 @@ func TestOlderNodes(t *testing.T) {
 	for i, want := range []string{"1.0 (older)", "1.2", "1.3"} {
 		if got := versionCell(nodes[i], nodes); got != want {
 			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestWhichGuestsADrainEstimates(t *testing.T) {
+	const memory, both = 165, 2787 // seconds
+	for name, c := range map[string]struct {
+		change func(*apiv1.Status)
+		want   map[string]int
+	}{
+		"a seed":                    {func(*apiv1.Status) {}, map[string]int{"web1": memory}},
+		"an older host":             {func(s *apiv1.Status) { s.Nodes[0].RunID = "h1/2" }, map[string]int{"web1": both}},
+		"an overlay":                {func(s *apiv1.Status) { s.Protections[0].Shared = "vda" }, map[string]int{"web1": both}},
+		"a pinned backup host":      {func(s *apiv1.Status) { s.Protections[0].Pinned = "h2" }, nil},
+		"the third host is drained": {func(s *apiv1.Status) { s.Nodes[2].Drained = true }, nil},
+		"it is syncing":             {func(s *apiv1.Status) { s.Protections[0].Phase = core.Syncing }, nil},
+		"no measurements":           {func(s *apiv1.Status) { s.Protections[0].Stats = nil }, nil},
+	} {
+		s := largeGuest(func(*apiv1.ProtectionStatus) {})
+		c.change(&s)
+		if got := estimateDrain(s, apiv1.Work{Drain: "h1"}); !maps.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestEstimateOfAMoveWithoutASeed(t *testing.T) {
+	for name, change := range map[string]func(*apiv1.Status){
+		"an older host": func(s *apiv1.Status) { s.Nodes[0].RunID = "h1/2" },
+		"an overlay":    func(s *apiv1.Status) { s.Protections[0].Shared = "vda" },
+	} {
+		s := largeGuest(func(*apiv1.ProtectionStatus) {})
+		change(&s)
+		if got := estimateMove(s, s.Protections[0], apiv1.FailoverRequest{To: "h3"}); got.ExposedSeconds != 2953 || got.Reboot != "" {
+			t.Errorf("%s: got %+v, want 2953 s and no reboot", name, got)
+		}
+	}
+}
+
+func TestEstimateOfABalanceAsksOnlyAboutNewHosts(t *testing.T) {
+	n, s := awayFromHome(t, 8<<30)
+	s.Protections[0].Backup, s.Protections[1].Phase = "h3", core.Syncing
+	explain := "GET " + protectionPath("c") + "/explain"
+	n.Answers[explain] = []any{core.Explanation{Unfit: []core.Unfit{{Node: "h4", Why: "no space"}}}}
+	moves, err := (&App{url: n.URL}).estimateBalance(t.Context(), *s, nil)
+	if err != nil || moves[2].Obstacle != "" || !slices.Equal(n.Asked, []string{explain}) {
+		t.Errorf("got %+v (%v) after the requests %q, want c to move after one request", moves, err, n.Asked)
+	}
+
+	n, s = awayFromHome(t, 8<<30)
+	n.Answers[explain] = []any{failedPlan}
+	if _, err := (&App{url: n.URL}).estimateBalance(t.Context(), *s, nil); err == nil {
+		t.Error("got no error, want that of the request")
+	}
+}
+
+func TestWhyAPreferredHostIsOutOfService(t *testing.T) {
+	n, s := awayFromHome(t, 8<<30)
+	s.Nodes[2].State = "silent"
+	moves, err := (&App{url: n.URL}).estimateBalance(t.Context(), *s, []string{"a"})
+	if want := "h3 is " + s.Nodes[2].Condition(); err != nil || moves[0].Obstacle != want {
+		t.Errorf("got %+v (%v), want the obstacle %q", moves, err, want)
+	}
+}
+
+func TestWhichMoveExceedsTheMemory(t *testing.T) {
+	empty := &apiv1.Room{MemoryTotal: 8 << 30}
+	guests := map[string]core.Protection{}
+	for name, mode := range map[string]core.Mode{"buffers": core.Buffer, "restarts": core.ModeRestart, "last": core.Buffer} {
+		guests[name] = core.Protection{Order: core.Order{Mode: mode, Memory: 1 << 30}, Owner: core.Owner{Backup: "backup"}}
+	}
+	guests["last"] = core.Protection{Order: guests["last"].Order}
+	nodes := []apiv1.NodeStatus{
+		{Node: core.Node{Name: "full"}, Room: empty}, {Node: core.Node{Name: "backup"}, Room: empty},
+		{Node: core.Node{Name: "silent"}}, {Node: core.Node{Name: "older"}, Room: &apiv1.Room{}},
+	}
+	move := func(guest, from, to string) core.PlannedMove {
+		return core.PlannedMove{Domain: guest, From: from, To: to}
+	}
+	for name, c := range map[string]struct {
+		moves []core.PlannedMove
+		want  string
+	}{
+		"a full host":             {[]core.PlannedMove{move("last", "", "full")}, "last"},
+		"a move that is refused":  {[]core.PlannedMove{{Domain: "last", To: "full", Obstacle: "no"}}, ""},
+		"unknown memory":          {[]core.PlannedMove{move("last", "", "silent"), move("last", "", "older")}, ""},
+		"it stays unknown":        {[]core.PlannedMove{move("buffers", "silent", "older"), move("last", "", "silent"), move("last", "", "silent")}, ""},
+		"a guest has left":        {[]core.PlannedMove{move("buffers", "full", "silent"), move("last", "", "full")}, ""},
+		"a replica has left":      {[]core.PlannedMove{move("buffers", "", "silent"), move("last", "", "backup")}, ""},
+		"a replica is the guest":  {[]core.PlannedMove{move("buffers", "", "backup"), move("last", "", "backup")}, "last"},
+		"restart mode frees none": {[]core.PlannedMove{move("restarts", "", "silent"), move("last", "", "backup")}, "last"},
+		"restart mode needs some": {[]core.PlannedMove{move("restarts", "", "backup")}, "restarts"},
+	} {
+		plan := balancePlan{status: apiv1.Status{Nodes: nodes}, guests: guests}
+		if got, why := plan.findMemoryShortage(c.moves); got != c.want {
+			t.Errorf("%s: got %q (%s), want %q", name, got, why, c.want)
 		}
 	}
 }
