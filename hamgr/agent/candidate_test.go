@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -96,5 +98,39 @@ func TestUnreportedReleaseRefusesReplica(t *testing.T) {
 	err := a.CanTake(t.Context(), apiv1.GuestNeeds{Domain: "g1", UUID: "u"})
 	if err == nil || !strings.Contains(err.Error(), "outside the cluster's control") {
 		t.Errorf("got %v, want a refusal that names the release", err)
+	}
+}
+
+func TestHostThatHasNotStartedAssessesNothing(t *testing.T) {
+	a := newAgent(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, assessed := a.Assess(ctx, apiv1.GuestNeeds{})
+	_, differs := a.Differences(ctx, apiv1.GuestNeeds{})
+	for _, err := range []error{assessed, differs, a.CanTake(ctx, apiv1.GuestNeeds{})} {
+		if want := a.notStarted().Error(); err == nil || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
+
+func TestWrappedBlockerKeepsItsExplanation(t *testing.T) {
+	err := fmt.Errorf("a trial copy: %w", finding.List{finding.Block(finding.HugePages, "it has none")}.Err())
+	want := finding.List{finding.Block(finding.Memory, "%v", err)}
+	if got := asBlockers(finding.Memory, err); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestOnlyACompleteReplicaNeedsNoMemory(t *testing.T) {
+	b := newBench(t)
+	p := protectedOn("h2", oldUUID).Protections["released"]
+	guest := apiv1.GuestNeeds{Domain: p.Domain, UUID: oldUUID, MemoryBytes: 1 << 50}
+	for backup, fits := range map[string]bool{"h1": true, "h3": false} {
+		p.Backup = backup
+		b.a.told = core.State{Protections: map[string]core.Protection{p.Domain: p}}
+		if err := b.a.checkMemory(t.Context(), guest); (err == nil) != fits {
+			t.Errorf("with the replica on %s: got %v, want it to fit: %t", backup, err, fits)
+		}
 	}
 }

@@ -1,13 +1,16 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // definitions describes the domains of the host, and hamgr's records of them.
@@ -88,5 +91,54 @@ func TestFormerGuest(t *testing.T) {
 				t.Errorf("got the domains %+v, want web1 to stay only after a refusal", all)
 			}
 		})
+	}
+}
+
+func TestFreeNameRecordsTheGuestsOwnDefinition(t *testing.T) {
+	for name, defined := range map[string]bool{"no definition": false, "a definition": true} {
+		t.Run(name, func(t *testing.T) {
+			b, log := newBench(t), &strings.Builder{}
+			b.a.node.Log = slog.New(slog.NewTextHandler(log, nil))
+			xml := ""
+			if defined {
+				b.ranHere("web1")
+				b.must(definition.Forget(b.a.node.Libvirt, oldUUID))
+				here, err := b.a.node.Libvirt.Inspect(t.Context(), "web1")
+				b.must(err)
+				xml = here.XML
+			}
+
+			b.must(b.a.FreeName(t.Context(), "web1", oldUUID, xml))
+			if got, _ := definition.IsRecorded(b.a.node.Libvirt, oldUUID); got != defined || log.Len() > 0 {
+				t.Errorf("got recorded = %t and the log %q, want %t and no entry", got, log, defined)
+			}
+		})
+	}
+}
+
+func TestNameConflictSaysWhatToDo(t *testing.T) {
+	a := newAgent(t)
+	const remove = "; if it is not needed, run virsh undefine --nvram u on h1, otherwise "
+	for _, c := range []struct {
+		name  string
+		cause error
+		want  string
+	}{
+		{"web1", nil, "h1 has another domain named web1 (UUID u)" + remove + "rename it (virsh domrename)"},
+		{"old", nil, "h1 has web1 under another name, old (UUID u)" + remove + "redefine it without its <uuid>"},
+		{"web1", errors.New("busy"), "h1 has another domain named web1 (UUID u), which hamgr cannot remove (busy);"},
+	} {
+		got := a.nameConflict("web1", namesake{virt.Summary{UUID: "u"}, c.name}, c.cause)
+		if !strings.HasPrefix(got.Error(), c.want) {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}
+
+func TestAgreedStateKeepsTheGuestThatIsLeftOut(t *testing.T) {
+	a := newAgent(t)
+	a.told = core.State{Index: 7, Protections: map[string]core.Protection{"web1": {}, "web2": {}}}
+	if got := a.agreedWithout("web1"); len(got.Protections) != 1 || len(a.told.Protections) != 2 {
+		t.Errorf("got %v and the agreed guests %v, want one and two", got.Protections, a.told.Protections)
 	}
 }
