@@ -255,3 +255,147 @@ func TestResizedRecordsTheStorage(t *testing.T) {
 		t.Errorf("got %+v for a guest without disks", p.Order)
 	}
 }
+
+// hasDisks gives a guest some bytes in the pool ssd.
+func hasDisks(guest string, bytes uint64) edit {
+	return editGuest(guest, func(p *Protection) { p.Pools = map[string]uint64{"ssd": bytes} })
+}
+
+// poolsHave gives each host the pool ssd on file system 1, and a disk_dir that is full.
+func poolsHave(free uint64) edit {
+	return func(s *situation) {
+		s.Pools = func(string) []Pool { return []Pool{{}, {Name: "ssd", FileSystem: 1, Free: free}} }
+	}
+}
+
+func TestCopiesTakeDiskSpaceOnce(t *testing.T) {
+	for name, c := range map[string]struct {
+		edit          edit
+		space, copies string
+	}{
+		"a complete replica": {inPhase(Protected), "map[]", "map[]"},
+		"a sync":             {inPhase(Syncing), "map[h2:map[1:10]]", "map[{g1 h2}:true]"},
+		"a seed":             {withSeed(SeedState{Host: "h3"}), "map[h3:map[1:10]]", "map[{g1 h3}:true]"},
+		"a complete seed":    {withSeed(SeedState{Host: "h3", Ready: true}), "map[]", "map[{g1 h3}:true]"},
+	} {
+		d, p := deciderAfter(t, hasDisks("g1", 10), poolsHave(100), c.edit)
+		for range 2 {
+			wantEqual(t, name, fmt.Sprint(d.placement.space), c.space)
+			wantEqual(t, name, fmt.Sprint(d.placement.hasSpace), c.copies)
+			d.placement.tallyDisks(p)
+		}
+	}
+}
+
+func TestCopiesGetDiskSpaceInTheOrderOfTheirNames(t *testing.T) {
+	edits := []edit{poolsHave(11), otherGuest("a", "h1", "h3", Syncing), hasDisks("a", 7)}
+	for i := range 200 {
+		name := fmt.Sprint("b", i)
+		edits = append(edits, otherGuest(name, "h1", "h3", Syncing), hasDisks(name, 3))
+	}
+	d, _ := deciderAfter(t, edits...)
+	wantEqual(t, "the promised bytes", d.placement.space["h3"][1], 7+3)
+}
+
+func TestWhereDisksWouldGo(t *testing.T) {
+	const nothing = "{map[] 0 false}"
+	needs := func(pools map[string]uint64) edit { return editG1(func(p *Protection) { p.Pools = pools }) }
+	diskDirHas := func(free uint64) edit {
+		return func(s *situation) { s.Pools = func(string) []Pool { return []Pool{{Free: free}} } }
+	}
+	for name, c := range map[string]struct {
+		host  string
+		edits []edit
+		want  string
+	}{
+		"the primary":         {"h1", nil, nothing},
+		"a complete replica":  {"h2", nil, nothing},
+		"the resync source":   {"h3", []edit{editG1(func(p *Protection) { p.Keeper = "h3" })}, nothing},
+		"a former replica":    {"h2", []edit{inPhase(Recovering)}, "{map[1:10] 0 false}"},
+		"another host":        {"h3", nil, "{map[1:10] 0 false}"},
+		"a full pool":         {"h3", []edit{poolsHave(9)}, "{map[] 1 true}"},
+		"no report":           {"h3", []edit{func(s *situation) { s.Pools = nil }}, "{map[] 1 false}"},
+		"a disk without pool": {"h3", []edit{needs(map[string]uint64{"": 5}), diskDirHas(5)}, "{map[0:5] 1 false}"},
+		"only the last fits":  {"h3", []edit{needs(map[string]uint64{"a": 9, "b": 5}), diskDirHas(5)}, "{map[0:5] 2 true}"},
+		"only the first fits": {"h3", []edit{needs(map[string]uint64{"a": 4, "b": 5}), diskDirHas(5)}, "{map[0:4] 2 true}"},
+	} {
+		d, p := deciderAfter(t, append([]edit{hasDisks("g1", 10), poolsHave(100)}, c.edits...)...)
+		wantEqual(t, name, fmt.Sprint(d.placement.fitDisks(p, c.host)), c.want)
+	}
+}
+
+func TestPoolsAreNotReadForAGuestWithoutDisks(t *testing.T) {
+	d, p := deciderAfter(t, func(s *situation) {
+		s.Pools = func(host string) []Pool {
+			t.Errorf("got a request for the pools of %s, want none", host)
+			return nil
+		}
+	})
+	wantEqual(t, "short", d.placement.fitDisks(p, "h3").short, false)
+}
+
+func TestOrderOfDiskFits(t *testing.T) {
+	bestFirst := []diskFit{{}, {outside: 2}, {outside: 1, short: true}, {outside: 2, short: true}}
+	for i, a := range bestFirst {
+		for j, b := range bestFirst {
+			wantEqual(t, fmt.Sprint(a, b), a.compare(b), max(-1, min(i-j, 1)))
+		}
+	}
+}
+
+func TestWhenTheEstimateOfDiskSpaceCounts(t *testing.T) {
+	answers := func(s *situation) { s.Unfit = everyHostAccepts }
+	for name, c := range map[string]struct {
+		edits []edit
+		lacks bool
+	}{
+		"no host is asked":    {[]edit{func(s *situation) { s.Unfit = nil }}, true},
+		"the host is asked":   {[]edit{answers}, false},
+		"it is only assumed":  {[]edit{func(s *situation) { s.View = s.assumingFit().assumingFit() }}, true},
+		"space is promised":   {[]edit{answers, otherGuest("g2", "h1", "h3", Syncing), hasDisks("g2", 1)}, true},
+		"the guest recovers":  {[]edit{inPhase(Recovering)}, false},
+		"its host is failing": {[]edit{isFailing("h1")}, false},
+		"there is enough":     {[]edit{poolsHave(10)}, false},
+	} {
+		d, p := deciderAfter(t, append([]edit{hasDisks("g1", 10), poolsHave(9)}, c.edits...)...)
+		wantEqual(t, name, d.placement.lacksCapacity(p, "h3") != "", c.lacks)
+	}
+}
+
+func TestMemoryThatAGuestCannotHave(t *testing.T) {
+	others := []edit{
+		withMemory(1), otherGuest("syncs", "h1", "h3", Syncing), editGuest("syncs", func(p *Protection) { p.Memory = 10 }),
+		otherGuest("seeds", "h1", "h2", Protected), editGuest("seeds", func(p *Protection) { p.Memory, p.Seed.Host = 100, "h3" }),
+	}
+	for name, c := range map[string]struct {
+		edit edit
+		want uint64
+	}{
+		"planned work": {inPhase(Protected), 110},
+		"its own seed": {withSeed(SeedState{Host: "h3"}), 110},
+		"it is solo":   {inPhase(Solo), 10},
+		"it is lost":   {inPhase(Lost), 10},
+	} {
+		d, p := deciderAfter(t, append(slices.Clone(others), c.edit)...)
+		wantEqual(t, name, d.placement.reservedFrom(p, "h3").ordinary, c.want)
+	}
+}
+
+func TestWhichHugePagesAHostLacks(t *testing.T) {
+	free := func(pages HugePages, known bool) func(string) (HugePages, bool) {
+		return func(string) (HugePages, bool) { return pages, known }
+	}
+	for name, c := range map[string]struct {
+		free func(string) (HugePages, bool)
+		want string
+	}{
+		"no reports":  {nil, ""},
+		"no report":   {free(HugePages{}, false), ""},
+		"enough":      {free(HugePages{Size2M: 2, Size1G: 3}, true), ""},
+		"small pages": {free(HugePages{Size2M: 1, Size1G: 3}, true), "has 1 free huge pages of 2 MiB, but 2 are needed"},
+		"large pages": {free(HugePages{Size2M: 2, Size1G: 2}, true), "has 2 free huge pages of 1 GiB, but 3 are needed"},
+	} {
+		d, p := deciderAfter(t, func(s *situation) { s.MemoryFree, s.HugePagesFree = map[string]uint64{"h3": 0}, c.free })
+		wantEqual(t, name, d.placement.lacksMemory(p, "h3", memory{huge: HugePages{Size2M: 2, Size1G: 3}}), c.want)
+	}
+}

@@ -46,3 +46,39 @@ func TestConsentCoversOnlyWhatAPlanAnnounces(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+func TestHarmAddsUp(t *testing.T) {
+	for _, harm := range []Harm{{}, {Sync: true}, {NoReplica: true}, {Reboot: true}} {
+		wantEqual(t, "with no harm", harm.With(Harm{}), harm)
+		wantEqual(t, "added to no harm", Harm{}.With(harm), harm)
+		wantEqual(t, "beyond no consent", harm.Beyond(Harm{}), harm)
+	}
+}
+
+func TestSumOfConsentsKeepsAllGuests(t *testing.T) {
+	a, b := map[string]Harm{"a": {Reboot: true}}, map[string]Harm{"b": {Sync: true}}
+	for _, c := range []struct{ first, second, want map[string]Harm }{
+		{nil, nil, nil}, {a, nil, a}, {nil, b, b}, {a, b, map[string]Harm{"a": a["a"], "b": b["b"]}},
+	} {
+		if got := (Consent{Guests: c.first}).With(Consent{Guests: c.second}).Guests; !reflect.DeepEqual(got, c.want) {
+			t.Errorf("got %#v, want %#v", got, c.want)
+		}
+	}
+}
+
+func TestWhatLiftsTheLimitsOfADrain(t *testing.T) {
+	for name, c := range map[string]struct {
+		edit    edit
+		limited bool
+	}{
+		"nothing":                {isDrained("h2"), true},
+		"the host shuts down":    {editNode("h2", func(n *Node) { n.Stopping = true }), false},
+		"the host is reported":   {isFailing("h2"), false},
+		"the host is failing":    {editNode("h2", func(n *Node) { n.Failing = true }), false},
+		"the primary is failing": {isFailing("h1"), false},
+	} {
+		s := situationAfter(t, accepts("h2", onlySync), c.edit)
+		_, limited := s.acceptedFor(s.Protections["g1"], "h2")
+		wantEqual(t, name, limited, c.limited)
+	}
+}

@@ -439,3 +439,161 @@ func TestSuspendedGuestKeepsItsReplica(t *testing.T) {
 		t.Errorf("the guest is %s: %s", p.Phase, next(c.State, allUp, p))
 	}
 }
+
+func TestWhenADrainGivesUpAReplicaWithoutANextHost(t *testing.T) {
+	loss := Harm{NoReplica: true}
+	for name, c := range map[string]struct {
+		edits []edit
+		want  bool
+	}{
+		"accepted for the primary":     {[]edit{isDrained("h1"), accepts("h1", loss)}, true},
+		"accepted for the backup host": {[]edit{isDrained("h2"), accepts("h2", loss)}, true},
+		"both hosts are drained":       {[]edit{isDrained("h1"), isDrained("h2"), accepts("h2", loss)}, false},
+		"no limit, with three hosts":   {[]edit{isDrained("h2")}, false},
+		"no limit, with two hosts":     {[]edit{isDrained("h2"), withoutH3}, true},
+		"a limit, with two hosts":      {[]edit{isDrained("h2"), withoutH3, accepts("h2", onlySync)}, false},
+	} {
+		d, p := deciderAfter(t, c.edits...)
+		wantEqual(t, name, d.mayGoWithout(p), c.want)
+	}
+}
+
+func TestWhenAReplicaLeavesItsDrainedHost(t *testing.T) {
+	loss := accepts("h2", Harm{NoReplica: true})
+	for name, c := range map[string]struct {
+		edits            []edit
+		leaves, reserves bool
+	}{
+		"h3 takes it":              {nil, true, true},
+		"no sync is accepted":      {[]edit{accepts("h2", Harm{})}, false, false},
+		"h3 refuses it":            {[]edit{withUnfitH3}, false, false},
+		"its loss is accepted":     {[]edit{withUnfitH3, loss}, true, false},
+		"h3 has not answered":      {[]edit{hostsHaveNotAnswered, loss}, false, false},
+		"no answer is needed":      {[]edit{hostsHaveNotAnswered, editNode("h3", func(n *Node) { n.Witness = true })}, true, false},
+		"it is suspended, and may": {[]edit{userSuspends, loss}, true, false},
+	} {
+		d, p := deciderAfter(t, append(c.edits, isDrained("h2"))...)
+		wantEqual(t, name, d.replicaLeavesDrained(p), c.leaves)
+		wantEqual(t, name+": reserved", d.placement.reserved["g1"], c.reserves)
+	}
+}
+
+func TestOnlyALimitedDrainReservesTheNextHost(t *testing.T) {
+	for name, c := range map[string]struct {
+		edits []edit
+		want  bool
+	}{
+		"a limit":      {[]edit{accepts("h1", onlySync)}, true},
+		"no limit":     {nil, false},
+		"no next host": {[]edit{accepts("h1", onlySync), withUnfitH3}, false},
+	} {
+		d, p := deciderAfter(t, append(c.edits, isDrained("h1"))...)
+		d.reserveNextHost(p, "h1")
+		wantEqual(t, name, d.placement.reserved["g1"], c.want)
+	}
+}
+
+func TestWhenADrainSeedsAgain(t *testing.T) {
+	ready := withSeed(SeedState{Host: "h4", Ready: true})
+	for name, c := range map[string]struct {
+		edits []edit
+		want  bool
+	}{
+		"the seed's host is gone": {[]edit{ready}, true},
+		"the seed is on h3":       {[]edit{withSeed(SeedState{Host: "h3", Ready: true})}, false},
+		"it has no seed":          {nil, false},
+		"the drain has no seeds":  {[]edit{ready, editNode("h1", func(n *Node) { n.NoSeed = true })}, false},
+	} {
+		d, p := deciderAfter(t, append(c.edits, isDrained("h1"))...)
+		next, decided := d.awaitTurn(p)
+		wantEqual(t, name, decided && describeDecision(next) == "seed h3", c.want)
+		wantEqual(t, name+": reserved", d.placement.reserved["g1"], c.want)
+	}
+}
+
+func TestWhenTheMemoryOfTheBackupHostStopsADrain(t *testing.T) {
+	for name, c := range map[string]struct {
+		edits []edit
+		want  bool
+	}{
+		"the primary is drained":     {[]edit{isDrained("h1")}, true},
+		"the replica has the memory": {[]edit{isDrained("h1"), inMode(Buffer)}, false},
+		"a move was requested":       {[]edit{isDrained("h1"), movingTo("h3")}, false},
+		"the backup host is drained": {[]edit{isDrained("h2")}, false},
+		"the primary is failing":     {[]edit{isFailing("h1")}, false},
+	} {
+		d, p := deciderAfter(t, append([]edit{backupIsTooSmall}, c.edits...)...)
+		wantEqual(t, name, d.backupCannotRun(p) != "", c.want)
+	}
+}
+
+func TestMoveElsewhereNamesItsCauseAndReservesItsHost(t *testing.T) {
+	for _, limited := range []bool{false, true} {
+		d, p := deciderAfter(t, backupIsTooSmall, isDrained("h1"))
+		want := (*Consent)(nil)
+		if limited {
+			d.state.Consents = map[string]Consent{"h1": {All: Harm{Sync: true, Reboot: true}}}
+			want = &Consent{All: onlySync}
+		}
+
+		next := d.protected(p)
+		wantEqual(t, "the command", describeDecision(next)+", "+next.Cause+", "+next.Home, "seed h3, h1 is drained, h1")
+		wantEqual(t, "the consent", fmt.Sprint(next.Consent), fmt.Sprint(want))
+		wantEqual(t, "reserved", d.placement.reserved["g1"], true)
+	}
+}
+
+func TestGuestIsNotMovedElsewhereToAFailedPart(t *testing.T) {
+	d, p := deciderAfter(t, backupIsTooSmall, isDrained("h1"), fails(stateDisk, "h3"))
+	if to, found := d.otherDestination(p); found {
+		t.Errorf("got the destination %s, want none", to)
+	}
+}
+
+func TestNextStepOfAGuestOnADrainedHost(t *testing.T) {
+	const awaitsSync = "it stays protected until an operator accepts that it would have no replica until"
+	stoppingH1 := []edit{isLeaving("h1"), editG1(func(p *Protection) { p.MoveFailedAt = time.Unix(1000, 0) })}
+	for name, c := range map[string]struct {
+		edits []edit
+		want  string
+	}{
+		"the backup host shuts down": {[]edit{isLeaving("h2")}, "solo "},
+		"it lacks consent for that":  {[]edit{isLeaving("h2"), accepts("h2", Harm{})}, awaitsSync},
+		"no other host takes it":     {[]edit{isFailing("h2"), withUnfitH3}, "nothing to do"},
+		"the primary has to wait":    {append(stoppingH1, movingTo("h2")), "nothing to do"},
+		"replication is paused":      {[]edit{isDrained("h1"), backupIsTooSmall, pausesReplica}, "solo "},
+		"a move needs a reboot":      {[]edit{limitedMove, cannotMigrate}, "it stays protected until an operator"},
+	} {
+		d, p := deciderAfter(t, c.edits...)
+		got := describeDecision(d.protected(p))
+		if c.want == "nothing to do" {
+			c.want = d.protectedReason(p)()
+		}
+		if !strings.HasPrefix(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestWhyNoHostTakesAGuest(t *testing.T) {
+	small := func(s *situation) { s.MemoryFree["h3"] = 0 }
+	for name, c := range map[string]struct {
+		host  string
+		edits []edit
+		want  string
+	}{
+		"no host can run it":      {"h1", []edit{backupIsTooSmall, small}, "no other host can run g1"},
+		"it is still syncing":     {"h1", []edit{backupIsTooSmall, small, inPhase(Syncing)}, ""},
+		"its loss is accepted":    {"h1", []edit{withUnfitH3, accepts("h1", Harm{NoReplica: true})}, ""},
+		"there is no third host":  {"h1", []edit{withoutH3, accepts("h1", onlySync)}, "g1 stays, because it would be left without a replica (the cluster has no other host)"},
+		"it moves to the host":    {"h2", []edit{withUnfitH3, handsOver}, "no other host can take the replica of g1: h3 is"},
+		"its pinned host is gone": {"h1", []edit{otherGuest("g1", "h1", "", Solo), editG1(func(p *Protection) { p.Pinned = "h9" })}, "no other host can take g1: its pinned"},
+		"its pinned host refuses": {"h1", []edit{otherGuest("g1", "h1", "", Solo), withUnfitH3, editG1(func(p *Protection) { p.Pinned = "h3" })}, "no other host can take g1: h2 is excluded"},
+	} {
+		s := situationAfter(t, append(c.edits, isDrained(c.host))...)
+		got := strings.Join(Stays(s.State, s.View, c.host), "")
+		if !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -132,3 +132,53 @@ func (c *runningCluster) count(guest string, kind Kind) (n int) {
 	}
 	return n
 }
+
+// deciderAfter returns the leader's decider for an edited cluster, and g1.
+func deciderAfter(t *testing.T, edits ...edit) (*decider, Protection) {
+	s := situationAfter(t, edits...)
+	d := &decider{state: s.State, view: s.View, nodes: map[string]*host{}}
+	d.placement = newPlacement(s.State, s.View, d.grouped())
+	return d, s.Protections["g1"]
+}
+
+// accepts limits the drain of a host to some harm.
+func accepts(host string, harm Harm) edit {
+	return func(s *situation) { s.Consents = with(s.Consents, host, Consent{All: harm}) }
+}
+
+func inPhase(phase Phase) edit     { return editG1(func(p *Protection) { p.Phase = phase }) }
+func withSeed(seed SeedState) edit { return editG1(func(p *Protection) { p.Seed = seed }) }
+func withMemory(bytes uint64) edit { return editG1(func(p *Protection) { p.Memory = bytes }) }
+func movingTo(host string) edit    { return editG1(func(p *Protection) { p.Destination = host }) }
+func handsOver(s *situation)       { editG1(func(p *Protection) { p.Moving = true })(s) }
+func limitedMove(s *situation)     { editG1(func(p *Protection) { p.Move.Limited = true })(s) }
+func cannotMigrate(s *situation)   { editG1(func(p *Protection) { p.NeedsReboot = "a device" })(s) }
+func pausesReplica(s *situation)   { editG1(func(p *Protection) { p.Alone = s.Now.Add(time.Minute) })(s) }
+
+func hostsHaveNotAnswered(s *situation) {
+	s.Unfit = func(Protection, string) (string, bool) { return "", false }
+}
+
+// backupIsTooSmall puts g1 into restart mode, with more memory than h2 has.
+func backupIsTooSmall(s *situation) {
+	editG1(func(p *Protection) { p.Mode, p.Memory = ModeRestart, 1<<30 })(s)
+	s.MemoryFree = map[string]uint64{"h2": 0}
+}
+
+// describeDecision returns the command with its target, or else the reason why there is none.
+func describeDecision(next decision) string {
+	switch {
+	case next.Kind != "":
+		return string(next.Kind) + " " + next.Backup
+	case next.why != nil:
+		return next.why()
+	}
+	return ""
+}
+
+func wantEqual[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
+	}
+}

@@ -274,3 +274,116 @@ func TestDrainRunsThePlanThatItShows(t *testing.T) {
 		t.Errorf("got the plan %+v and the guest %+v, want a seed in both", shown, c.guest())
 	}
 }
+
+func TestWhichWorkAGuestIsHeldFor(t *testing.T) {
+	const drainH1, drainH2, move = "hamgr drain h1", "hamgr drain h2", "hamgr move g1 h2 --allow-reboot"
+	h1, h2 := []edit{isDrained("h1"), accepts("h1", Harm{})}, []edit{isDrained("h2"), accepts("h2", Harm{})}
+	reboots := []edit{limitedMove, cannotMigrate}
+	for name, c := range map[string]struct {
+		edits []edit
+		want  string
+	}{
+		"its drain":                   {h1, drainH1},
+		"it is syncing":               {slices.Concat(h1, []edit{inPhase(Syncing), withUnfitH3}), ""},
+		"its handover has begun":      {slices.Concat(h1, []edit{handsOver}), ""},
+		"replication is paused":       {slices.Concat(h1, []edit{pausesReplica}), ""},
+		"both drains":                 {slices.Concat(h1, h2), drainH2},
+		"the primary shuts down":      {slices.Concat(h1, h2, []edit{isLeaving("h1")}), drainH1},
+		"both hosts shut down":        {slices.Concat(h1, h2, []edit{isLeaving("h1"), isLeaving("h2")}), drainH2},
+		"a reboot of the replica":     {slices.Concat(h2, []edit{cannotMigrate}), drainH2},
+		"a move":                      {reboots, move},
+		"a move off a drained host":   {slices.Concat(h1, reboots, []edit{movingTo("h2")}), move},
+		"a move to a drained host":    {slices.Concat(h2, reboots, []edit{movingTo("h2")}), drainH2},
+		"a move that has not arrived": {[]edit{limitedMove, movingTo("h3"), userSuspends}, ""},
+	} {
+		s, got := situationAfter(t, c.edits...), ""
+		for _, h := range Holds(s.State, s.View) {
+			got += h.Command()
+		}
+		wantEqual(t, name, got, c.want)
+	}
+}
+
+// Every request for the status lists the holds.
+func TestHoldsLookAtEachHostAtMostOnce(t *testing.T) {
+	for want, change := range map[int]edit{0: inPhase(Protected), 2: accepts("h3", Harm{})} {
+		s, looks := situationAfter(t, otherGuest("g2", "h1", "h2", Protected), change), 0
+		s.Dead = func(string) (bool, string) {
+			looks++
+			return false, ""
+		}
+		wantEqual(t, "the holds", len(Holds(s.State, s.View)), 0)
+		wantEqual(t, "the looks", looks, want)
+	}
+}
+
+func TestHarmThatAMoveNeeds(t *testing.T) {
+	noHost := []edit{limitedMove, withUnfitH3}
+	for name, c := range map[string]struct {
+		edits []edit
+		want  Harm
+	}{
+		"a reboot":                 {[]edit{limitedMove, cannotMigrate}, Harm{Reboot: true}},
+		"no limit":                 {[]edit{cannotMigrate}, Harm{}},
+		"a failing primary":        {[]edit{limitedMove, cannotMigrate, isFailing("h1")}, Harm{}},
+		"the primary takes it":     {noHost, Harm{}},
+		"the primary is drained":   {slices.Concat(noHost, []edit{isDrained("h1")}), Harm{NoReplica: true}},
+		"the third host takes it":  {[]edit{limitedMove, isDrained("h1")}, Harm{}},
+		"no host can take it, yet": {[]edit{userSuspends, limitedMove}, Harm{NoReplica: true}},
+	} {
+		d, p := deciderAfter(t, c.edits...)
+		wantEqual(t, name, d.moveNeeds(p), c.want)
+	}
+}
+
+func TestSyncingGuestLosesNoReplicaToADrain(t *testing.T) {
+	d, p := deciderAfter(t, inPhase(Syncing), isDrained("h2"), accepts("h2", Harm{}))
+	wantEqual(t, "the harm", d.drainNeeds(p, "h2"), Harm{})
+}
+
+func TestWhichGuestsAreUnderWay(t *testing.T) {
+	recent := editG1(func(p *Protection) { p.Since = time.Unix(1000, 0) })
+	for name, c := range map[string]struct {
+		edits []edit
+		want  bool
+	}{
+		"it leaves a drained host": {[]edit{isDrained("h1"), handsOver}, true},
+		"its seed is counted":      {[]edit{isDrained("h1"), handsOver, withSeed(SeedState{Host: "h3"})}, false},
+		"it swaps its hosts":       {[]edit{handsOver}, false},
+		"it waits for its turn":    {[]edit{isDrained("h1"), recent}, false},
+		"it recovers":              {[]edit{inPhase(Recovering)}, true},
+		"it has just gone solo":    {[]edit{inPhase(Solo), recent}, true},
+		"it stays solo":            {[]edit{inPhase(Solo)}, false},
+	} {
+		d, _ := deciderAfter(t, c.edits...)
+		d.reserveForGuestsUnderWay()
+		wantEqual(t, name, d.placement.reserved["g1"], c.want)
+	}
+}
+
+func TestGuestsUnderWayAreReservedOnceAndByName(t *testing.T) {
+	edits := []edit{inPhase(Recovering), withMemory(1), func(s *situation) { s.MemoryFree = map[string]uint64{"h3": 11} }}
+	for i := range 100 {
+		name := fmt.Sprint("web", i)
+		edits = append(edits, otherGuest(name, "h1", "h2", Recovering), editGuest(name, func(p *Protection) { p.Memory = 10 }))
+	}
+	d, p := deciderAfter(t, edits...)
+	d.placement.reserve(p, "h3")
+	d.reserveForGuestsUnderWay()
+	wantEqual(t, "the reserved guests", fmt.Sprint(d.placement.reserved), "map[g1:true web0:true]")
+
+	d.view.MemoryFree["h3"] = 100
+	d.reserveForGuestsUnderWay()
+	wantEqual(t, "the promised memory", d.placement.promised["h3"].ordinary, 11)
+}
+
+func TestHarmIsDescribed(t *testing.T) {
+	d, p := deciderAfter(t, cannotMigrate, withoutH3)
+	for harm, want := range map[Harm]string{
+		{Reboot: true}:                "it would be rebooted (a device)",
+		{Sync: true}:                  "it would have no replica until the next one is copied",
+		{Sync: true, NoReplica: true}: "it would be left without a replica (the cluster has no other host)",
+	} {
+		wantEqual(t, "the description", d.describeHarm(p, harm), want)
+	}
+}

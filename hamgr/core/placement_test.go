@@ -209,3 +209,68 @@ func TestEachHostIsAskedOnceAboutAGuest(t *testing.T) {
 		t.Errorf("got %+v, want one question for h2 and one for h3", got)
 	}
 }
+
+// describeCounts returns the replicas, the promised and the planned memory of h2 and h3, and the seeds.
+func describeCounts(pl *placement) string {
+	of := func(host string) string {
+		return fmt.Sprint(pl.replicas[host], pl.promised[host].ordinary, pl.planned[host].ordinary)
+	}
+	return fmt.Sprintf("%s, %s, %v", of("h2"), of("h3"), pl.seeds)
+}
+
+func TestPlacementCountsReplicasAndSeeds(t *testing.T) {
+	for want, change := range map[string]edit{
+		"1 0 0, 0 0 0, map[]":      inPhase(Protected),
+		"1 4 0, 0 0 0, map[]":      inPhase(Syncing),
+		"1 0 0, 1 0 4, map[g1:h3]": withSeed(SeedState{Host: "h3"}),
+		"0 0 0, 0 0 0, map[]":      otherGuest("g1", "h1", "", Solo),
+	} {
+		d, p := deciderAfter(t, withMemory(4), change)
+		wantEqual(t, "the counts", describeCounts(d.placement), want)
+		wantEqual(t, "the replicas without a host", d.placement.replicas[""], 0)
+
+		d.placement.tally(p, -1)
+		wantEqual(t, "the counts without the guest", describeCounts(d.placement), "0 0 0, 0 0 0, map[]")
+	}
+}
+
+func TestReservationCountsAReplicaOnce(t *testing.T) {
+	inGroup := editG1(func(p *Protection) { p.AntiAffinity = "web" })
+	for _, seed := range []SeedState{{}, {Host: "h3"}} {
+		d, p := deciderAfter(t, withMemory(4), hasDisks("g1", 10), poolsHave(100), inGroup, withSeed(seed))
+		pl := d.placement
+		pl.reserve(p, "h3")
+		wantEqual(t, "the counts", describeCounts(pl), "1 0 0, 1 4 0, map[]")
+		wantEqual(t, "the disk space", fmt.Sprint(pl.space), "map[h3:map[1:10]]")
+		wantEqual(t, "reserved", pl.reserved["g1"], true)
+		wantEqual(t, "the group's replicas on h3", fmt.Sprint(pl.groups[groupKey{"web", "", "h3"}]), "[g1]")
+	}
+}
+
+func TestOnlyTheLeaderReservesAHostForARestart(t *testing.T) {
+	for inspects, want := range map[bool]string{false: "[g1] true", true: "[] false"} {
+		d, p := deciderAfter(t, otherGuest("g1", "h1", "", Lost), editG1(func(p *Protection) { p.AntiAffinity = "web" }))
+		pl := d.placement
+		pl.inspects = inspects
+		host, _ := pl.chooseForRestart(p)
+		wantEqual(t, "the host", host, "h2")
+		wantEqual(t, "the reservation", fmt.Sprint(pl.groups[groupKey{"web", "h2", ""}], pl.reserved["g1"]), want)
+	}
+}
+
+func TestLikelyHostIsReservedWithoutAQuestion(t *testing.T) {
+	const onH3, nowhere = "1 0 0, 1 4 0, map[]", "1 0 0, 0 0 0, map[]"
+	for name, c := range map[string]struct {
+		edit edit
+		want string
+	}{
+		"h3 has not answered": {hostsHaveNotAnswered, onH3},
+		"h3 has refused":      {withUnfitH3, nowhere},
+		"h3 lacks the memory": {func(s *situation) { s.MemoryFree = map[string]uint64{"h3": 3} }, nowhere},
+	} {
+		d, p := deciderAfter(t, withMemory(4), c.edit)
+		d.placement.reserveLikely(p)
+		wantEqual(t, name, describeCounts(d.placement), c.want)
+		wantEqual(t, name+": the questions", len(d.placement.questions), 0)
+	}
+}

@@ -334,3 +334,97 @@ func TestPlannerKeepsItsCountsUpToDate(t *testing.T) {
 		}
 	}
 }
+
+func TestPlannerChangesNeitherStateNorView(t *testing.T) {
+	s := situationAfter(t, withMemory(4), editG1(func(p *Protection) { p.Since = time.Unix(999, 0) }))
+	s.MemoryFree = map[string]uint64{"h1": 10, "h2": 10, "h3": 10}
+	before := fmt.Sprint(s.State, s.MemoryFree)
+	m := NewPlanner(s.State, s.View)
+	wantEqual(t, "the time of the last change", m.guest("g1").Since, time.Time{})
+	wantEqual(t, "the time of the last failure", m.guest("g1").MoveFailedAt, time.Time{})
+
+	m.Move("g1", "h3", false)
+	wantEqual(t, "the planned memory", fmt.Sprint(m.leader.view.MemoryFree), "map[h1:10 h2:14 h3:6]")
+	wantEqual(t, "the arguments", fmt.Sprint(s.State, s.MemoryFree), before)
+}
+
+func TestFirstPlannedMoveFollowsThePendingWork(t *testing.T) {
+	c := newRunningCluster(t)
+	c.startSync(Order{Domain: "g2"}, "h2", "h3")
+	m := NewPlanner(c.State, c.view)
+	m.Move("g1", "h2", false)
+	wantEqual(t, "the phase of the other guest", m.guest("g2").Phase, Protected)
+	wantEqual(t, "settled", m.settled, true)
+}
+
+func TestRefusedMoveChangesNoPlan(t *testing.T) {
+	s := situationAfter(t, withUnfitH3)
+	m := NewPlanner(s.State, s.View)
+	wantEqual(t, "the copies", len(m.Move("g1", "h3", false).Copies), 0)
+	wantEqual(t, "the generation", m.guest("g1").Generation, s.Protections["g1"].Generation)
+}
+
+func TestPlanRefusesAMoveToAFailedPart(t *testing.T) {
+	s := situationAfter(t, fails(stateDisk, "h2"))
+	p := s.Protections["g1"]
+	if got, want := NewPlanner(s.State, s.View).whyNotMove(p, "h2"), s.WhyNotMoveTo(p, "h2"); got != want || got == "" {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestPlanSaysWhatAGuestWaitsFor(t *testing.T) {
+	down := func(s *situation) { s.View = timelineView("h1", 0); s.Released = nil }
+	for want, edits := range map[string][]edit{
+		"waiting for h1, where the guest may still be running": {otherGuest("g1", "h1", "", Solo), down},
+		"h1 is handing it over to h2":                          {handsOver},
+		"it cannot move now":                                   {down},
+	} {
+		s := situationAfter(t, edits...)
+		if got := NewPlanner(s.State, s.View).waitsFor(s.Protections["g1"]); !strings.HasPrefix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestWhichPlannedStepsNeedNoTurn(t *testing.T) {
+	noSeed := editNode("h1", func(n *Node) { n.Drained, n.NoSeed = true, true })
+	for name, c := range map[string]struct {
+		edits []edit
+		want  bool
+	}{
+		"a seed":           {[]edit{isDrained("h1")}, true},
+		"a move":           {[]edit{noSeed}, false},
+		"a move elsewhere": {[]edit{isDrained("h1"), backupIsTooSmall}, false},
+		"an urgent move":   {[]edit{isFailing("h1")}, true},
+		"a lost replica":   {[]edit{editG1(func(p *Protection) { p.BackupRunID = "old" }), isFailing("h1")}, true},
+		"nothing":          {nil, false},
+	} {
+		s := situationAfter(t, c.edits...)
+		wantEqual(t, name, NewPlanner(s.State, s.View).startOutOfTurn("g1"), c.want)
+	}
+}
+
+func TestPlannerAppliesOnlyWhatMatters(t *testing.T) {
+	s := situationAfter(t)
+	m, p := NewPlanner(s.State, s.View), s.Protections["g1"]
+	for _, c := range []Command{{}, {Kind: Together, Cause: "g2"}, {Kind: Restored}} {
+		wantEqual(t, "applying "+string(c.Kind), m.apply(propose(p, c).Command), false)
+	}
+	wantEqual(t, "steps for an idle guest", m.complete("g1"), false)
+
+	wantEqual(t, "applying a move", m.apply(m.leader.state.MoveCommand(p, "h2", false)), true)
+	wantEqual(t, "steps for a moving guest", m.complete("g1"), true)
+	wantEqual(t, "its hosts", m.guest("g1").Primary+" "+m.guest("g1").Backup, "h2 h1")
+}
+
+func TestChangeIsAppliedToEachGuest(t *testing.T) {
+	for changes, want := range map[string]bool{"a": true, "b": true, "none": false} {
+		visited := ""
+		got := applyToEach([]string{"a", "b"}, func(guest string) bool {
+			visited += guest
+			return guest == changes
+		})
+		wantEqual(t, "a change of "+changes, got, want)
+		wantEqual(t, "the visited guests", visited, "ab")
+	}
+}

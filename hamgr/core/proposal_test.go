@@ -73,3 +73,21 @@ func TestHandoversThatCannotBeCancelled(t *testing.T) {
 		}
 	}
 }
+
+func TestCancelledHandoverNamesItsCause(t *testing.T) {
+	s := situationAfter(t, handsOver, editG1(func(p *Protection) { p.Move.Home = "h3" }))
+	got, err := s.Proposal(Command{Kind: MoveCancelled, Domain: "g1", Cause: "by root"})
+	if err != nil || got.Kind != MoveFailed || got.Cause != "cancelled by root" || got.Home != "h3" {
+		t.Errorf("got %+v (%v), want a failed move with the cause and the preferred host h3", got, err)
+	}
+}
+
+func TestProposalsThatNeedNoRefusal(t *testing.T) {
+	pinned := editG1(func(p *Protection) { p.Pinned = "h2" })
+	s := situationAfter(t, pinned, limitedMove, cannotMigrate, fails(stateDisk, "h1"))
+	for _, c := range []Command{{Kind: MoveCancelled, Domain: "g1"}, {Kind: RemoveNode}, {Kind: Drain, Node: &Node{Name: "h2"}}} {
+		if _, err := s.Proposal(c); err != nil {
+			t.Errorf("%s: got %v, want no error", c.Kind, err)
+		}
+	}
+}

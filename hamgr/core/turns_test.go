@@ -1,6 +1,7 @@
 package core
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -119,4 +120,37 @@ func TestProbedFailureHurriesADrain(t *testing.T) {
 	c.Parts = map[string][]PartRecord{"h1": {{Part: Part{Kind: StatePart, Health: HealthFailed}}}}
 	c.pass(time.Minute)
 	c.wantMoved()
+}
+
+func TestWhichDecisionsTakeATurn(t *testing.T) {
+	failed := editG1(func(p *Protection) { p.MoveFailedAt = time.Unix(900, 0) })
+	for name, c := range map[string]struct {
+		kind  Kind
+		edits []edit
+		want  string
+	}{
+		"a move":                  {Move, nil, "map[:[g1]]"},
+		"a repeated move":         {Move, []edit{failed}, "map[/:[g1]]"},
+		"a repeated, urgent move": {Move, []edit{failed, isFailing("h1")}, "map[:[g1]]"},
+		"a seed":                  {Seed, []edit{failed}, "map[:[g1]]"},
+		"a report":                {Together, nil, "map[]"},
+	} {
+		d, p := deciderAfter(t, c.edits...)
+		d.takeTurn(p, c.kind)
+		wantEqual(t, name, fmt.Sprint(d.busy()), c.want)
+	}
+}
+
+func TestTransfersNameTheFirstOtherGuest(t *testing.T) {
+	busy := transfers{}
+	for _, guest := range []string{"d", "b", "b", "c"} {
+		busy.add(guest, "h1")
+	}
+	busy.add("a", "h2")
+	wantEqual(t, "the transfers", fmt.Sprint(busy), "map[h1:[b c] h2:[a]]")
+
+	b := Protection{Order: Order{Domain: "b"}}
+	wantEqual(t, "on h1", busy.other(b, "h1"), "c")
+	wantEqual(t, "on h1 and h2", busy.other(b, "h1", "h2"), "a")
+	wantEqual(t, "on h2 and h1", busy.other(b, "h2", "h1"), "a")
 }

@@ -213,3 +213,97 @@ func TestDowngradeLeavesNoFieldOfPlannedWork(t *testing.T) {
 		t.Errorf("got the earlier snapshot changed to %s, want %s", after, before)
 	}
 }
+
+func TestTermsAfterACommand(t *testing.T) {
+	guest := func(change func(*Protection)) Protection {
+		p := Protection{Order: Order{Domain: "g1", Home: "h1"}}
+		change(&p)
+		return p
+	}
+	idle, moving := guest(func(*Protection) {}), guest(func(p *Protection) { p.Moving = true })
+	seeding, next := guest(func(p *Protection) { p.Destination = "h3" }), guest(func(p *Protection) { p.Generation++ })
+	limited, reboot := PendingMove{Limited: true, Home: "h1"}, Harm{Reboot: true}
+	held, live := Terms{Move: limited, NeedsReboot: "a device"}, Terms{Move: limited, LiveOnly: true}
+	for name, c := range map[string]struct {
+		before  Terms
+		command Command
+		was, is Protection
+		want    Terms
+	}{
+		"a move without consent": {Terms{}, Command{Kind: Move}, idle, moving, Terms{Move: PendingMove{Home: "h1"}}},
+		"a live move":            {Terms{}, Command{Kind: Move, Consent: &Consent{}}, idle, moving, live},
+		"a move that may reboot": {
+			held, Command{Kind: Move, Consent: &Consent{All: reboot}}, idle, moving,
+			Terms{Move: PendingMove{Limited: true, Accepted: reboot, Home: "h1"}},
+		},
+		"a sync for a move":     {Terms{}, Command{Kind: MoveTo, Consent: &Consent{}}, idle, seeding, Terms{Move: limited}},
+		"the seed of a drain":   {Terms{Move: limited}, Command{Kind: Seed}, seeding, seeding, Terms{Move: limited}},
+		"a planned failover":    {live, Command{Kind: FailOver, Planned: true}, moving, moving, live},
+		"a reboot is needed":    {live, Command{Kind: MoveFailed, NeedsReboot: true, Cause: "a device"}, moving, idle, held},
+		"a reboot was allowed":  {Terms{Move: limited}, Command{Kind: MoveFailed, NeedsReboot: true}, moving, idle, Terms{}},
+		"another failure":       {live, Command{Kind: MoveFailed}, moving, idle, Terms{}},
+		"a failure ends a hold": {held, Command{Kind: MoveFailed}, idle, idle, Terms{}},
+		"another command":       {live, Command{Kind: Suspended, NeedsReboot: true}, moving, moving, live},
+		"a hold lasts":          {held, Command{Kind: Suspended}, idle, idle, held},
+		"a new generation":      {held, Command{Kind: GoSolo}, idle, next, Terms{}},
+		"a drain's hold":        {Terms{Move: PendingMove{Home: "h1"}, NeedsReboot: "a device"}, Command{}, idle, idle, Terms{NeedsReboot: "a device"}},
+		"the same home":         {Terms{Move: limited}, Command{Kind: MoveCancelled}, seeding, idle, Terms{}},
+		"another home":          {Terms{Move: PendingMove{Home: "h2"}}, Command{Kind: MoveCancelled}, seeding, idle, Terms{KeptHome: "h2"}},
+		"a kept home lasts":     {Terms{KeptHome: "h2"}, Command{Kind: Synced}, idle, idle, Terms{KeptHome: "h2"}},
+	} {
+		wantEqual(t, name, c.before.after(c.command, c.was, c.is), c.want)
+	}
+}
+
+func TestWhichCommandsRetryALiveMigration(t *testing.T) {
+	h1, h2 := &Node{Name: "h1"}, &Node{Name: "h2"}
+	for name, c := range map[string]struct {
+		command Command
+		retries bool
+	}{
+		"a drain":              {Command{Kind: Drain, Node: h1}, true},
+		"an undrain":           {Command{Kind: Undrain, Node: h1}, true},
+		"another host's drain": {Command{Kind: Drain, Node: h2}, false},
+		"a report":             {Command{Kind: HostReported, Report: &Report{Host: "h1", Type: "fan"}}, false},
+	} {
+		pending := editGuest("g2", func(p *Protection) { p.Destination, p.Move.Limited = "h3", true })
+		s := situationAfter(t, limitedMove, cannotMigrate, otherGuest("g2", "h1", "h2", Protected), pending)
+		before := s.State
+		check.Must(t, Apply(&s.State, s.Index+1, c.command))
+		wantEqual(t, name, s.Protections["g1"].Terms == Terms{}, c.retries)
+		wantEqual(t, name+": the other move", s.Protections["g2"].Move.Limited, true)
+		wantEqual(t, name+": the earlier state", before.Protections["g1"].NeedsReboot, "a device")
+	}
+}
+
+func TestHostIsStoppingUntilItRestarts(t *testing.T) {
+	shutdown := Command{Kind: Drain, Node: &Node{Name: "h3", Leaving: true}}
+	for name, c := range map[string]struct {
+		commands []Command
+		want     bool
+	}{
+		"a shutdown":           {[]Command{shutdown}, true},
+		"a drain with consent": {[]Command{{Kind: Drain, Node: shutdown.Node, Consent: &Consent{}}}, false},
+		"the same run":         {[]Command{shutdown, registerAt("h3", NewRunID("h3"))}, true},
+		"a restart":            {[]Command{shutdown, registerAt("h3", NewRunID("again"))}, false},
+	} {
+		cluster := newTimelineCluster(t, Buffer)
+		cluster.do(c.commands...)
+		wantEqual(t, name, cluster.Nodes["h3"].Stopping, c.want)
+	}
+}
+
+func TestReportFromBeforeAnUpgradeKeepsAHostFailing(t *testing.T) {
+	c := newTimelineCluster(t, Buffer)
+	c.do(Command{Kind: HostReported, Report: &Report{Host: "h1", Type: "fan", Drains: true}})
+	c.forgetWork()
+	c.drain(Node{Name: "h1"})
+	wantEqual(t, "failing", c.Nodes["h1"].Failing, true)
+}
+
+func TestReportsOfOtherHostsKeepNoHostFailing(t *testing.T) {
+	s := situationAfter(t, editNode("h1", func(n *Node) { n.Drained, n.Failing = true, true }))
+	s.Reports = []Report{{Host: "h2", Type: "fan"}, {Host: "h1", Type: "fan", Over: true}}
+	s.trackHost(s.State, "h1", Command{Kind: RegisterNode})
+	wantEqual(t, "failing", s.Nodes["h1"].Failing, false)
+}
