@@ -60,3 +60,17 @@ func TestOversizedCommandIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaderKeepsAPinnedBackupHost(t *testing.T) {
+	l := newLab(t, noTimeouts)
+	h1 := l.ledByH1("h1", "h2", "h3")
+	l.must(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: "h4", ID: "h4", Addr: "h4"}})
+	l.must(core.Command{Kind: core.Protect, Protection: &core.Protection{
+		Order: core.Order{Domain: "g1", UUID: "u", Pinned: "h4"}, Owner: core.Owner{Primary: "h1"},
+	}})
+
+	err := h1.Propose(t.Context(), core.Command{Kind: core.RemoveNode, Node: &core.Node{Name: "h4"}})
+	if _, kept := l.settled().Nodes["h4"]; !errors.Is(err, core.ErrNodeBusy) || !kept {
+		t.Errorf("got %v and kept = %t, want a refusal that keeps h4", err, kept)
+	}
+}
