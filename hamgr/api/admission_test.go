@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -115,5 +116,103 @@ func TestDifferencesAreThoseOfTheMode(t *testing.T) {
 	check.Must(t, post(t, w.client("h2"), "/v1/protections", apiv1.ProtectRequest{Domain: "web1", Mode: core.ModeRestart}, &p))
 	if len(p.Differences) != 1 || p.Differences[0].Code != "list" {
 		t.Errorf("got the differences %+v in restart mode, want only list", p.Differences)
+	}
+}
+
+func TestOlderHostsCauseNoWarningAboutBridges(t *testing.T) {
+	unknown := apiv1.Failure(apiv1.CodeNotFound, "", "there is no such route")
+	for name, c := range map[string]struct {
+		function         bool
+		bridges          []apiv1.Bridge
+		listing, compare error
+	}{
+		"a network function": {function: true, listing: errors.New("it has no bridges")},
+		"no bridges":         {compare: errors.New("nothing to compare")},
+		"an older primary":   {listing: unknown},
+		"an older backup":    {bridges: []apiv1.Bridge{{Name: "br0"}}, compare: unknown},
+	} {
+		w := newWorld(t, "h1", "h1")
+		s, p := w.nodes["h1"].server, core.Protection{Order: core.Order{Function: c.function}, Owner: core.Owner{Primary: "h1"}}
+		s.Host.Bridges = func(context.Context, string) ([]apiv1.Bridge, error) { return c.bridges, c.listing }
+		s.Host.CompareBridges = func(context.Context, apiv1.BridgeCheck) ([]string, error) { return nil, c.compare }
+		if got := s.bridgesDiffer(t.Context(), w.agreed, p, "h1"); got != nil {
+			t.Errorf("%s: got %+v, want no warning", name, got)
+		}
+	}
+}
+
+func TestOnlyGuestsWithDisksAreAskedForThem(t *testing.T) {
+	for name, c := range map[string]struct {
+		info            apiv1.DomainInfo
+		upgraded, asked bool
+	}{
+		"a guest":            {apiv1.DomainInfo{Disks: true}, true, true},
+		"no disks":           {apiv1.DomainInfo{}, true, false},
+		"a network function": {apiv1.DomainInfo{Disks: true, Function: true}, true, false},
+		"an older host":      {apiv1.DomainInfo{Disks: true}, false, false},
+	} {
+		w := newWorld(t, "h1", "h1")
+		if c.upgraded {
+			w.upgrade(t)
+		}
+		_, err := w.nodes["h1"].server.newestDisks(t.Context(), w.agreed, "h1", c.info, false)
+		if asked := errors.Is(err, apiv1.ErrNoDomain); asked != c.asked { // The host does not have the guest.
+			t.Errorf("%s: got %v, want a request: %t", name, err, c.asked)
+		}
+	}
+}
+
+func TestFailedRequestToTheGuestsHostEndsProtect(t *testing.T) {
+	broken := errors.New("libvirt is busy")
+	failDisks := func(changes bool) func(*Server) {
+		return func(s *Server) {
+			disks := s.Host.Disks
+			s.Host.Disks = func(ctx context.Context, name string, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
+				if (q != nil) == changes {
+					return apiv1.GuestDisks{}, broken
+				}
+				return disks(ctx, name, q)
+			}
+		}
+	}
+	for name, fail := range map[string]func(*Server){
+		"listing the disks": failDisks(false),
+		"keeping the disks": failDisks(true),
+		"the definition": func(s *Server) {
+			s.Host.Definition = func(context.Context, string) (string, error) { return "", broken }
+		},
+	} {
+		w := newWorld(t, "h1", "h1", "h2")
+		w.upgrade(t)
+		info := running("web1")
+		info.Disks = true
+		w.nodes["h1"].agent.domains["web1"], w.nodes["h1"].agent.older = info, "/old.raw"
+		fail(w.nodes["h1"].server)
+
+		q := apiv1.ProtectRequest{Domain: "web1", LoseNewer: true, OnLoss: core.OnLossRestart}
+		if _, err := w.client("h1").Protect(t.Context(), q, false); err == nil || !strings.Contains(err.Error(), "busy") {
+			t.Errorf("%s: got %v, want %v", name, err, broken)
+		}
+	}
+}
+
+func TestAssessmentNeedsTheGuestsDescription(t *testing.T) {
+	w, broken := newWorld(t, "h1", "h1", "h2"), errors.New("libvirt is busy")
+	w.nodes["h1"].agent.broken = broken
+	a := admission{Server: w.nodes["h1"].server, st: w.agreed, p: core.Protection{Owner: core.Owner{Primary: "h1"}}}
+	if _, err := a.assess(t.Context(), "h2"); !errors.Is(err, broken) {
+		t.Errorf("got %v, want %v", err, broken)
+	}
+}
+
+func TestAssessmentStartsATrialOnRequest(t *testing.T) {
+	w := newWorld(t, "h1", "h1")
+	w.nodes["h1"].agent.trial = errors.New("QEMU has crashed")
+	for path, tries := range map[string]bool{"/v1/agent/assessment": false, "/v1/agent/assessment?try": true} {
+		var found finding.List
+		err := post(t, w.client("h1"), path, apiv1.GuestNeeds{Domain: "web1"}, &found)
+		if got := fmt.Sprint(found, err); strings.Contains(got, "QEMU has crashed") != tries {
+			t.Errorf("%s: got %s, want a trial: %t", path, got, tries)
+		}
 	}
 }

@@ -2,6 +2,8 @@ package api
 
 import (
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -71,6 +73,42 @@ func TestDrainWithoutSeeds(t *testing.T) {
 		check.Must(t, post(t, w.client("h1"), "/v1/nodes/h2/drain", apiv1.DrainRequest{NoSeed: true}, &n))
 		if !n.Drained || n.NoSeed != upgraded {
 			t.Errorf("upgraded %v: got %+v, want a drained host, with NoSeed only after the upgrade", upgraded, n)
+		}
+	}
+}
+
+func TestDrainRecordsItsOptionsAndCause(t *testing.T) {
+	for _, set := range []bool{false, true} {
+		w := newPlanWorld(t, core.Order{}, "web1")
+		check.Must(t, w.client("h1").Drain(t.Context(), "h2", apiv1.DrainRequest{UntilRestart: set, NoSeed: set}))
+		cause := w.agreed.Events[len(w.agreed.Events)-1].Cause
+		if !strings.Contains(cause, "by ") || strings.HasPrefix(cause, "until its daemon restarts") != set {
+			t.Errorf("until the restart = %t: got the cause %q", set, cause)
+		}
+
+		check.Must(t, w.client("h1").Drain(t.Context(), "h3", apiv1.DrainRequest{NoSeed: set}))
+		if got := w.agreed.Nodes["h3"].NoSeed; got != set {
+			t.Errorf("got NoSeed = %t, want %t", got, set)
+		}
+	}
+}
+
+func TestDrainIgnoresNoSeedWhileNoHostSeeds(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	check.Must(t, w.client("h1").Drain(t.Context(), "h2", apiv1.DrainRequest{NoSeed: true}))
+	if got := w.agreed.Nodes["h2"]; !got.Drained || got.NoSeed {
+		t.Errorf("got %+v, want an ordinary drain", got)
+	}
+}
+
+func TestStatusListsAGuestThatWaitsForConsent(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: "h1"}, Consent: &core.Consent{}})
+	w.manage("h1", "h2")
+	for host, want := range map[string]bool{"h1": true, "h3": false} { // Only a manager knows which hosts are up.
+		got := fmt.Sprint(w.nodes[host].server.ownStatus().Problems)
+		if strings.Contains(got, "until the next one is copied") != want {
+			t.Errorf("%s: got the problems %s, want the guest listed: %t", host, got, want)
 		}
 	}
 }

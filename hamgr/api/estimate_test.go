@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -39,5 +40,40 @@ func TestEstimateRepeatsTheLastSync(t *testing.T) {
 				t.Errorf("got %+v, want %d s, and %v for a lower bound", got, c.want, c.atLeast)
 			}
 		})
+	}
+}
+
+func TestOnlyTheSyncOfTheCurrentReplicaCounts(t *testing.T) {
+	for name, c := range map[string]struct {
+		kinds []core.Kind // one second apart
+		want  string
+	}{
+		"the first sync":        {[]core.Kind{core.Protect, core.Suspended, core.Synced, core.Resumed}, "map[web1:2s]"},
+		"a later sync":          {[]core.Kind{core.Protect, core.Synced, core.Assign, core.Synced}, "map[web1:1s]"},
+		"a running sync":        {[]core.Kind{core.Protect, core.Synced, core.Assign, core.Suspended}, "map[]"},
+		"its start is unknown":  {[]core.Kind{core.Synced}, "map[]"},
+		"a sync without a host": {[]core.Kind{core.Assign, core.Synced, core.Synced}, "map[web1:1s]"},
+	} {
+		var st core.State
+		for i, kind := range c.kinds {
+			st.Events = append(st.Events, core.Event{Kind: kind, Domain: "web1", Time: time.Unix(int64(i), 0)})
+		}
+		if got := fmt.Sprint(lastSyncs(st)); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestOneUnmeasuredSyncMakesALowerBound(t *testing.T) {
+	p := apiv1.ProtectionStatus{Stats: &apiv1.Stats{ReplicaDisk: 1 << 40}}
+	p.Memory = 1 << 30
+	w := planning{
+		guests: map[string]apiv1.ProtectionStatus{"web1": p}, syncs: map[string]time.Duration{"web1": time.Minute},
+		previews: map[string]preview{"web1": {MovePreview: apiv1.MovePreview{OwnImages: true}}},
+	}
+	plan := core.GuestPlan{Domain: "web1", From: "h1", Copies: []core.PlannedCopy{{Host: "h1"}, {Host: "h3"}}}
+	w.addCosts(&plan)
+	if !plan.ExposureAtLeast || !plan.Copies[0].Disks || plan.Copies[1].Disks {
+		t.Errorf("got %+v, want a lower bound, and the disks to be copied only to h1", plan)
 	}
 }

@@ -104,3 +104,27 @@ func TestMoveThatLosesTheReplicaNeedsConsent(t *testing.T) {
 		}
 	}
 }
+
+func TestMoveToThePrimaryWithdrawsAHandover(t *testing.T) {
+	for _, held := range []bool{false, true} {
+		w := newPlanWorld(t, core.Order{}, "web1")
+		w.must(t, core.Command{Kind: core.Move, Domain: "web1", Generation: 1, Consent: &core.Consent{}})
+		if held {
+			w.must(t, core.Command{Kind: core.MoveFailed, Domain: "web1", Generation: 1, NeedsReboot: true})
+		}
+
+		_, err := w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h1"}, false)
+		if got := w.agreed.Protections["web1"]; err != nil || got.Moving || got.Terms != (core.Terms{}) {
+			t.Errorf("held %t: got moving = %t and %+v (%v), want no move", held, got.Moving, got.Terms, err)
+		}
+	}
+}
+
+func TestConsentIsCheckedAgainstAPlan(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	server, p := w.nodes["h1"].server, w.agreed.Protections["web1"]
+	if err := server.checkConsent(t.Context(), p, "h9", apiv1.FailoverRequest{Consent: &core.Consent{}}); err == nil {
+		t.Error("got no error without a plan, want that of the plan")
+	}
+	check.Must(t, server.checkConsent(t.Context(), p, "h9", apiv1.FailoverRequest{Consent: &core.Consent{}, Now: true}))
+}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -196,5 +197,87 @@ func TestMoveIsRefusedIfItsPlanSaysThatTheGuestStays(t *testing.T) {
 			_, err = w.client("h2").Failover(t.Context(), "web1", apiv1.FailoverRequest{Consent: &core.Consent{}}, false)
 			check.Must(t, err)
 		})
+	}
+}
+
+// recordPreviews returns a function that lists the moves about which h1 was asked.
+func (w *world) recordPreviews() func() string {
+	var asked []string
+	w.nodes["h1"].server.Host.PreviewMove = func(_ context.Context, guest, to string) (apiv1.MovePreview, error) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		asked = append(asked, guest+">"+to)
+		return apiv1.MovePreview{}, nil
+	}
+	return func() string {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return strings.Join(asked, " ")
+	}
+}
+
+func TestWhichMovesAPlanPreviews(t *testing.T) {
+	same := func(*core.Protection) {}
+	for name, c := range map[string]struct {
+		work   apiv1.Work
+		change func(*core.Protection)
+		want   string
+	}{
+		"a drain":           {apiv1.Work{Drain: "h1"}, same, "web1>h2"},
+		"its replica":       {apiv1.Work{Drain: "h2"}, same, ""},
+		"another host":      {apiv1.Work{Drain: "h3"}, same, ""},
+		"it is off":         {apiv1.Work{Move: "web1", To: "h3"}, func(p *core.Protection) { p.Phase = core.Off }, ""},
+		"it is lost":        {apiv1.Work{Move: "web1", To: "h3"}, func(p *core.Protection) { p.Phase = core.Lost }, ""},
+		"it has no disks":   {apiv1.Work{Drain: "h1"}, func(p *core.Protection) { p.Disks = false }, ""},
+		"it may reboot":     {apiv1.Work{Drain: "h1"}, func(p *core.Protection) { p.Disks, p.Mode = false, core.ModeRestart }, "web1>h2"},
+		"it has no replica": {apiv1.Work{Drain: "h1"}, func(p *core.Protection) { p.Phase, p.Backup = core.Solo, "" }, "web1>h1 web1>h2"},
+	} {
+		w := newPlanWorld(t, core.Order{}, "web1")
+		w.set(func() {
+			p := w.agreed.Protections["web1"]
+			c.change(&p)
+			w.agreed.Protections = map[string]core.Protection{"web1": p}
+		})
+		previews := w.recordPreviews()
+		w.plan(t, c.work)
+		if got := previews(); got != c.want {
+			t.Errorf("%s: got the previews %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestPlanAsksTheHostsAboutItsGuests(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	w.nodes["h3"].agent.backup = errors.New("it has no bridge")
+	if got := w.plan(t, apiv1.Work{Drain: "h2"})[0]; !strings.Contains(got.Stays, "it has no bridge") {
+		t.Errorf("got %+v, want the refusal of h3", got)
+	}
+}
+
+func TestPlanCopiesADeviceInFull(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	w.nodes["h1"].agent.preview.FromDevice = true
+	if got := w.plan(t, apiv1.Work{Move: "web1"})[0]; got.CopyBytes != 1088<<30 {
+		t.Errorf("got %+v, want the memory and the disks to be copied", got)
+	}
+}
+
+func TestOlderHostsIgnoreTheAllowedHarm(t *testing.T) {
+	w := newPlanWorld(t, core.Order{}, "web1")
+	older := w.agreed.Nodes["h3"]
+	older.RunID = "h3/8"
+	w.must(t, core.Command{Kind: core.RegisterNode, Node: &older})
+	w.set(func() { w.live["h3"] = "silent" })
+	if got := w.plan(t, apiv1.Work{Drain: "h1", Allowed: core.Consent{All: core.Harm{NoReplica: true}}})[0]; got.Stays == "" {
+		t.Errorf("got %+v, want the guest to stay", got)
+	}
+}
+
+func TestOnlyAGuestThatLeavesIsRebooted(t *testing.T) {
+	w := planning{previews: map[string]preview{"": {MovePreview: apiv1.MovePreview{Reboot: "a device"}}}}
+	for _, plan := range []core.GuestPlan{{From: "h1", To: "h1"}, {From: "h1", To: "h2", Stays: "h2 is full"}} {
+		if w.addReboot(&plan); plan.Reboot != "" {
+			t.Errorf("got %+v, want no reboot", plan)
+		}
 	}
 }
