@@ -27,16 +27,21 @@ func PrepareStart(ctx context.Context, h *virt.Host, name string, last LastRun, 
 	if err != nil && !errors.Is(err, ErrNotRecorded) {
 		return "", fmt.Errorf("check whether %s has its newest disks: %w", name, err)
 	}
+	return correctDefinition(ctx, h, report)
+}
+
+// correctDefinition is PrepareStart for a guest whose disks have been checked.
+func correctDefinition(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) (corrected string, err error) {
 	if report.Running {
 		return "", nil
 	}
 
-	record, err := loadRecord(recordPath(h, name))
+	record, err := loadRecord(recordPath(h, report.Domain))
 	if err != nil {
 		return "", err
 	}
 	if report.Problem() == "" {
-		return "", checkNoNamesake(ctx, record, name)
+		return "", checkNoNamesake(ctx, record, report.Domain)
 	}
 	if err := checkCorrectable(record, report); err != nil {
 		return "", err

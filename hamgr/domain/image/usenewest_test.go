@@ -185,10 +185,88 @@ func TestStartLeavesARunningGuestAlone(t *testing.T) {
 	must(t, err)
 
 	g.define(rbdDiskXML("vda", "b"))
-	must(t, g.h.WithDomain(t.Context(), "g1", "start", (*libvirt.Domain).Create))
-	defer func() { must(t, g.h.Destroy(t.Context(), "g1")) }()
-	definition, corrected, err := g.prepare()
+	report, err := CheckNewest(t.Context(), g.h, "g1", LastRun{Host: "h1", Generation: 4}, "h1", false)
+	must(t, err)
+	report.Running = true // The test driver's guests have no QEMU, so they never count as running.
+
+	corrected, err := correctDefinition(t.Context(), g.h, report)
+	definition, unread := g.h.PersistentDefinition(t.Context(), "g1")
+	must(t, unread)
 	if corrected != "" || err != nil || !strings.Contains(definition, "vms/b") {
 		t.Errorf("got %q, %v and %s, want no change", corrected, err, definition)
+	}
+}
+
+func TestStartOfAnUnknownGuestIsRefused(t *testing.T) {
+	h := moveHost(t)
+	if _, err := PrepareStart(t.Context(), h, "none", LastRun{}, "h1"); !errors.Is(err, virt.ErrNoDomain) {
+		t.Errorf("got %v from PrepareStart, want %v", err, virt.ErrNoDomain)
+	}
+	if err := UseNewest(t.Context(), h, apiv1.GuestDisks{Domain: "none"}); !errors.Is(err, virt.ErrNoDomain) {
+		t.Errorf("got %v from UseNewest, want %v", err, virt.ErrNoDomain)
+	}
+}
+
+func TestOnlyTheDisksToCorrectMustBeAvailable(t *testing.T) {
+	for name, c := range map[string]struct {
+		disk apiv1.DiskFile
+		want string
+	}{
+		"available":           {apiv1.DiskFile{Defined: "/old"}, ""},
+		"gone":                {apiv1.DiskFile{Defined: "/old", Gone: true}, "(it no longer exists)"},
+		"unreachable":         {apiv1.DiskFile{Defined: "/old", Error: "no answer"}, "(no answer)"},
+		"gone, but unchanged": {apiv1.DiskFile{Gone: true}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			report := apiv1.GuestDisks{Domain: "g1", Disks: []apiv1.DiskFile{c.disk}}
+			wantError(t, checkCorrectable(diskRecord{AllKinds: true}, report), c.want)
+		})
+	}
+}
+
+func TestUseNewestChangesOnlyOutdatedDisks(t *testing.T) {
+	g := newStoppedGuest(t)
+	g.define(fileDisk("vda", "/a"), fileDisk("vdb", "/old"), fileDisk("vdc", "/c"))
+	report := apiv1.GuestDisks{Domain: "g1", Disks: []apiv1.DiskFile{
+		{Target: "vda", Newest: "/c", Format: "raw"},
+		{Target: "vdb", Newest: "/dev/vg/new", Format: "raw", Defined: "/old"},
+	}}
+	must(t, UseNewest(t.Context(), g.h, report))
+
+	got, err := g.h.PersistentDefinition(t.Context(), "g1")
+	must(t, err)
+	for _, want := range []string{"<source file='/a'/>", "<source dev='/dev/vg/new'/>", "<source file='/c'/>"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got %s, want it to contain %s", got, want)
+		}
+	}
+
+	must(t, os.MkdirAll(recordPath(g.h, "g1"), 0o700))
+	wantError(t, UseNewest(t.Context(), g.h, report), "is a directory")
+	_, err = correctDefinition(t.Context(), g.h, apiv1.GuestDisks{Domain: "g1"})
+	wantError(t, err, "is a directory")
+}
+
+func TestMissingImageBelowAnEmptyMountPointPreventsNoStart(t *testing.T) {
+	path := newFile(t, t.TempDir()+"/vms/a.raw")
+	c := afterRun(t, t.TempDir(), path)
+	unmount(c, path)
+	wantError(t, checkNoNamesake(t.Context(), c.record, "g1"), "another file has that path")
+
+	must(t, os.Remove(path))
+	wantError(t, checkNoNamesake(t.Context(), c.record, "g1"), "")
+}
+
+func TestRecordKeepsOnlyTheSourcesOfItsDisks(t *testing.T) {
+	c := comparison{
+		sources: map[string]string{"p/a": "new", "p/unused": "new"},
+		record:  diskRecord{Sources: map[string]string{"p/a": "old", "p/b": "old"}},
+	}
+	got := c.sourcesFor(diskRecord{Disks: map[string]Image{"vda": {Path: "p/a"}, "vdb": {Path: "p/b"}, "vdc": {Path: "/c"}}})
+	if want := "map[p/a:new p/b:old]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+	if got := c.sourcesFor(diskRecord{Disks: onVDA("/c")}); got != nil {
+		t.Errorf("got %#v for a file, want nil", got)
 	}
 }
