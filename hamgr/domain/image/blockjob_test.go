@@ -8,6 +8,7 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
 )
 
@@ -157,5 +158,14 @@ func TestBlockJobIsDescribedAsQEMUSeesIt(t *testing.T) {
 		if got, found := c.job.describe(d, drives); got != c.want || found != (c.want.Node != "") {
 			t.Errorf("%s: got %+v, %v, want %+v", c.job.disk, got, found, c.want)
 		}
+	}
+}
+
+func TestBlockJobIsNotStartedWithoutItsDescription(t *testing.T) {
+	h := moveHost(t)
+	startGuest(t, h, fileDisk("vda", "/a.raw"))
+	job := blockJob{disk: "vda"}
+	for guest, want := range map[string]string{"none": virt.ErrNoDomain.Error(), "mover": "virDomainQemuMonitorCommand"} {
+		wantError(t, runBlockJob(t.Context(), h, guest, job), want)
 	}
 }

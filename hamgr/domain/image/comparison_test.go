@@ -171,3 +171,34 @@ func TestUnrecordedNetworkDiskIsAdoptedUnlessThereAreCopies(t *testing.T) {
 		}
 	}
 }
+
+func TestCreationTimeOfOnlyARegularFileCounts(t *testing.T) {
+	dir := t.TempDir()
+	file, longAgo := newFile(t, dir+"/a.raw"), time.Unix(1, 0)
+	for _, path := range []string{dir, dir + "/missing"} {
+		if createdAfter(path, longAgo) {
+			t.Errorf("got a creation time for %s, want none", path)
+		}
+	}
+	if createdAfter(file, time.Now().AddDate(1, 0, 0)) {
+		t.Errorf("got a creation time in the future for %s", file)
+	}
+}
+
+func TestOlderImagesStayOutdated(t *testing.T) {
+	dir := t.TempDir()
+	newest, other := newFile(t, dir+"/newest.raw"), newFile(t, dir+"/other.raw")
+	must(t, os.Chtimes(newest, time.Time{}, time.Unix(1, 0)))
+	must(t, os.Symlink(newest, dir+"/link"))
+	c := comparison{record: diskRecord{AllKinds: true}, diskDir: "/own", run: virt.Run{ID: "first"}}
+	for path, want := range map[string]freshness{other: writtenLater, dir + "/link": upToDate, dir + "/missing": outdated} {
+		if got := c.freshness(newest, path, time.Time{}); got != want {
+			t.Errorf("%s: got %d, want %d", path, got, want)
+		}
+	}
+
+	c.record.Older = []string{other}
+	if got := c.freshness(newest, other, time.Time{}); got != outdated {
+		t.Errorf("got %d for an image that was rolled back to, want %d", got, outdated)
+	}
+}

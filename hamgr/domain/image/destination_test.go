@@ -1,14 +1,18 @@
 package image
 
 import (
+	"context"
 	"errors"
 	"math"
+	"os"
 	"testing"
 
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 )
 
 const (
@@ -83,6 +87,44 @@ func TestUnusedPathSkipsExistingAndChosenNames(t *testing.T) {
 	for _, want := range []string{"/data-2.raw", "/data-3.raw"} {
 		if got := unusedPath(dir, "data.raw", chosen); got != dir+want {
 			t.Errorf("got %s, want %s", got, dir+want)
+		}
+	}
+}
+
+func TestDestinationMustBeAbsoluteAndNoDirectoryOfCopies(t *testing.T) {
+	copies := t.TempDir() + "/g1" + storage.PoolSuffix
+	must(t, os.Mkdir(copies, 0o700))
+	for dir, want := range map[string]string{"./": "there is no directory", copies: "choose its parent"} {
+		_, err := checkDestination(dir, "/own", "g1")
+		wantError(t, err, want)
+	}
+}
+
+func TestUnavailablePoolIsNoDestination(t *testing.T) {
+	h := moveHost(t)
+	pool := startPool(t, h, cephPool)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := findDestination(ctx, h, "g1", apiv1.DiskMoveRequest{Dir: "vms"})
+	wantError(t, err, "canceled")
+
+	must(t, pool.Destroy())
+	_, err = destination{}.withVolumesOf(pool)
+	wantError(t, err, "not active")
+}
+
+func TestNamesOfNewImages(t *testing.T) {
+	dir := t.TempDir()
+	for _, c := range []struct{ path, format, file, volume string }{
+		{"/vms/web.img", "raw", "web.img", "g_1-vda"},
+		{"/vms/web.vmdk", "vmdk", "g 1-vda.qcow2", "g_1-vda"},
+		{"/dev/vg/web", "raw", "g 1-vda.raw", "web"},
+		{"rbd://m/vms/web", "raw", "g 1-vda.raw", "g_1-vda"},
+	} {
+		origin := core.Origin{Path: c.path, Format: c.format}
+		file, _ := chooseFile(dir, "g 1-vda", origin, map[string]bool{})
+		if volume := volumeName("g 1-vda", origin); file != dir+"/"+c.file || volume != c.volume {
+			t.Errorf("%s: got %s and %s, want %s and %s", c.path, file, volume, c.file, c.volume)
 		}
 	}
 }

@@ -51,3 +51,14 @@ func TestNewFileBelongsToQEMUExceptInAStickyDirectory(t *testing.T) {
 		}
 	}
 }
+
+func TestFileIsNotReservedTwiceOrInAMissingDirectory(t *testing.T) {
+	dir := t.TempDir()
+	must(t, reserveFile(dir+"/vda.raw", asuser.Self))
+	wantError(t, reserveFile(dir+"/vda.raw", asuser.Self), "repeat the command")
+
+	err := reserveFile(dir+"/missing/vda.raw", asuser.Self)
+	if want := "open " + dir + "/missing/vda.raw: no such file or directory"; fmt.Sprint(err) != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/presence"
@@ -67,4 +68,39 @@ func TestRoundedVolumeEndsWithTheDisk(t *testing.T) {
 	if got := deviceSource("/dev/vg/a", 512, false).Slices; got == nil || got.Slices[0].Size != 512 {
 		t.Errorf("got %+v, want a slice of 512 bytes", got)
 	}
+}
+
+func TestOnlyDevicesAndNetworkImagesInPoolsAreVolumes(t *testing.T) {
+	for _, c := range []struct {
+		pool, to string
+		want     bool
+	}{
+		{"vg", "/dev/vg/a", true},
+		{"vms", "rbd://m/vms/a", true},
+		{"ssd", "/ssd/a.raw", false},
+		{"", "/dev/vg/a", false},
+	} {
+		if got := isVolume(apiv1.MovedDisk{Pool: c.pool, To: c.to}); got != c.want {
+			t.Errorf("%s in the pool %q: got %v, want %v", c.to, c.pool, got, c.want)
+		}
+	}
+}
+
+func TestCephPoolWithoutASecretNeedsNoCredentials(t *testing.T) {
+	for _, auth := range []*libvirtxml.StoragePoolSourceAuth{nil, {Username: "libvirt"}} {
+		if got := rbdSource(&libvirtxml.StoragePoolSource{Name: "rbd", Auth: auth}, "a").Network.Auth; got != nil {
+			t.Errorf("%+v: got the credentials %+v, want none", auth, got)
+		}
+	}
+}
+
+func TestVolumeErrorsNameTheirCause(t *testing.T) {
+	h := moveHost(t)
+	startPool(t, h, logicalPool)
+	store, move := volumeStore{h, "vg"}, apiv1.MovedDisk{To: "/dev/vg/a", Total: 512}
+	wantError(t, store.remove(t.Context(), presence.ID{Name: move.To}), "no storage vol with matching name")
+
+	createVolume(t, h, "vg", "a")
+	_, err := store.create(t.Context(), move, nil)
+	wantError(t, err, "already exists")
 }

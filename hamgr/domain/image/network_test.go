@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"testing"
 
 	"libvirt.org/go/libvirt"
@@ -90,6 +91,28 @@ func TestVolumesOfNetworkPoolsAreShared(t *testing.T) {
 		}
 		if want := c.shared != ""; got.Network != want || got.File {
 			t.Errorf("%s: got network = %v and file = %v, want %v and false", c.source, got.Network, got.File, want)
+		}
+	}
+}
+
+func TestProtocolOfAVolume(t *testing.T) {
+	h := moveHost(t)
+	startPool(t, h, cephPool)
+	source := &libvirtxml.DomainDiskSource{Volume: &libvirtxml.DomainDiskSourceVolume{Pool: "vms", Volume: "a", Mode: "direct"}}
+	if got, err := NetworkProtocol(t.Context(), h, source); got != "rbd" || err != nil {
+		t.Errorf("got %q and %v, want rbd", got, err)
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := NetworkProtocol(ctx, h, source)
+	wantError(t, err, "canceled")
+}
+
+func TestOnlyURLsAreNetworkIDs(t *testing.T) {
+	for id, want := range map[string]bool{"rbd://m/vms/a": true, "name": false, "pool/a": false, "/x://m/a": false} {
+		if got := isNetworkID(id); got != want {
+			t.Errorf("%s: got %v, want %v", id, got, want)
 		}
 	}
 }

@@ -1,7 +1,11 @@
 package image
 
 import (
+	"context"
+	"os"
 	"testing"
+
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 func (f *fakeMove) sweep(moving bool) error {
@@ -74,4 +78,46 @@ func TestRemoveAbandonedReportsOnlyUnreadableClaims(t *testing.T) {
 
 	writeImage(t, claimDir(h)+"/damaged")
 	wantError(t, RemoveAbandoned(t.Context(), h, idle), "invalid character")
+}
+
+func TestClaimWithoutARunProvesNothing(t *testing.T) {
+	for run, want := range map[string]bool{"first": true, "": false} {
+		c := claim{Run: run, From: "/old.raw", ID: presence.ID{Name: "rbd://m/vms/a", Label: "vms/a"}}
+		if got := c.provesUnused(diskState{run: run, source: "/old.raw"}); got != want {
+			t.Errorf("the run %q: got %v, want %v", run, got, want)
+		}
+	}
+}
+
+func TestClaimStaysWhileItsUsersAreUnknown(t *testing.T) {
+	f := interruptedMove(t, "file")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := removeAbandoned(ctx, f.host, func(string) bool { return false }, func(claim) guestDisk { return f })
+	wantError(t, err, "is in use")
+	f.want(claimed)
+}
+
+func TestDamagedClaimDoesNotHideTheOthers(t *testing.T) {
+	f := interruptedMove(t, "file")
+	damaged := writeImage(t, claimDir(f.host)+"/0")
+	wantError(t, f.sweep(false), "invalid character")
+	must(t, os.Remove(damaged))
+	f.want(deleted)
+}
+
+func TestUnreadableClaimDirectoryIsReported(t *testing.T) {
+	f := newFakeMove(t, "file")
+	writeImage(t, claimDir(f.host))
+	wantError(t, f.sweep(false), "not a directory")
+}
+
+func TestDamagedClaimIsNotAskedAbout(t *testing.T) {
+	h := moveHost(t)
+	writeImage(t, claimDir(h)+"/damaged")
+	err := removeAbandoned(t.Context(), h, func(string) bool { return false }, func(c claim) guestDisk {
+		t.Fatalf("got a question about %+v, want none", c)
+		return nil
+	})
+	wantError(t, err, "invalid character")
 }

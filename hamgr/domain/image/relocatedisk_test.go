@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
+
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -264,5 +267,88 @@ func TestRelocateDeletesTheFileOfARefusedCopy(t *testing.T) {
 func TestEndedCopyIsNotStartedAgain(t *testing.T) {
 	if _, _, err := (newImage{}).copyArguments("raw"); !errors.Is(err, errBlockJobGone) {
 		t.Errorf("got %v, want %v", err, errBlockJobGone)
+	}
+}
+
+func TestStateOfARunningGuest(t *testing.T) {
+	h := moveHost(t)
+	d := startGuest(t, h, fileDisk("vda", "/a.raw")+fileDisk("vdb", "/b.raw"))
+	run, err := virt.RunOf(d, "mover")
+	must(t, err)
+
+	disk := libvirtDisk{host: h, guest: "mover", target: "vda"}
+	got, err := disk.state(t.Context())
+	must(t, err)
+	if want := (diskState{domain: got.domain, run: run.ID, source: "/a.raw"}); got != want || got.domain == nil {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	wantError(t, disk.abort(t.Context()), "not supported")
+
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if got, err := disk.state(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %+v and %v without an answer, want a cancellation", got, err)
+	}
+}
+
+func TestMirrorWithoutASourceHasNoDestination(t *testing.T) {
+	d := domainFromXML(t, `<devices><disk type='file'><source file='/a'/><target dev='vda'/><mirror job='copy'/></disk></devices>`)
+	d.Devices.Disks[0].Mirror.Source = nil
+	if got, want := stateOfDisk(d, "vda"), (diskState{domain: d, source: "/a"}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestTimeoutDoesNotMeanThatThereIsNoJob(t *testing.T) {
+	for code, want := range map[libvirt.ErrorNumber]bool{
+		libvirt.ERR_OPERATION_INVALID: true, libvirt.ERR_INVALID_ARG: true, libvirt.ERR_OPERATION_TIMEOUT: false,
+	} {
+		if got := meansNoJob(libvirt.Error{Code: code}); got != want {
+			t.Errorf("code %d: got %v, want %v", code, got, want)
+		}
+	}
+}
+
+func TestLibvirtFormatsANewFile(t *testing.T) {
+	got, flags, err := newImage{source: fileSource("/new")}.copyArguments("qcow2")
+	must(t, err)
+	if flags != libvirt.DOMAIN_BLOCK_COPY_TRANSIENT_JOB || !strings.Contains(got, `type="qcow2"`) {
+		t.Errorf("got %s with the flags %b, want a qcow2 image that is not reused", got, flags)
+	}
+}
+
+func TestDamagedClaimIsWithdrawnBeforeThePivot(t *testing.T) {
+	f := newFakeMove(t, "file")
+	wantError(t, f.run((*fakeMove).interrupt), "canceled")
+	writeImage(t, string(claim{Guest: "mover", Target: "vda", To: f.move.To}.record(f.host)))
+	wantError(t, f.run((*fakeMove).pivot), "")
+	f.want(kept)
+}
+
+func TestUnclaimedCopyToAVolumeIsCompleted(t *testing.T) {
+	f := newFakeMove(t, "RBD")
+	f.now.copyTo = f.move.To
+	wantError(t, f.run((*fakeMove).pivot), "")
+	if f.now.source != f.move.To {
+		t.Errorf("got the guest on %s, want %s", f.now.source, f.move.To)
+	}
+}
+
+func TestPivotIsVerifiedEvenIfTheDaemonStops(t *testing.T) {
+	f := newFakeMove(t, "RBD")
+	wantError(t, f.run(func(f *fakeMove) error {
+		defer f.stopDaemon()
+		defer func() { f.stalled = true }()
+		return f.pivot()
+	}), "both are kept")
+	f.want(kept)
+}
+
+func TestAnotherJobIsNotAborted(t *testing.T) {
+	f := newFakeMove(t, "file")
+	f.now.copyTo = "/other.raw"
+	got, err := (&relocation{move: f.move, disk: f}).stopCopy(t.Context())
+	if got.copyTo != "/other.raw" || err != nil {
+		t.Errorf("got %+v and %v, want the other job to continue", got, err)
 	}
 }

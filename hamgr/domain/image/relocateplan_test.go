@@ -3,6 +3,7 @@ package image
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -88,4 +89,50 @@ func TestMovePlan(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMovePlanChoosesAmongSeveralDisks(t *testing.T) {
+	dir := t.TempDir()
+	disks := []Disk{
+		{Target: "vda", Size: 1, Allocated: 1, Image: Image{Path: "/own/g1.u/3/vda.raw", Format: "raw"}},
+		{Target: "vdb", Size: 2, Allocated: 1, Image: Image{Path: "/own/g1.u/3/vdb.raw", Format: "raw"}},
+		{Target: "vdc", Size: 3, Allocated: 1, Image: Image{Path: "/vms/data.img", Format: "raw"}},
+		{Target: "vdd", Image: Image{Path: "/own/g1.u/3/vdd.qcow2", Format: "qcow2"}, Backing: &Image{Path: "/nas/d"}},
+	}
+	var devices string
+	for _, d := range disks {
+		devices += fileDisk(d.Target, d.Image.Path)
+	}
+	moves := []apiv1.MovedDisk{
+		{Target: "vda", From: disks[0].Image.Path, To: dir + "/web.img", Format: "raw", Total: 1, Pool: "ssd"},
+		{Target: "vdb", From: disks[1].Image.Path, To: dir + "/g1-vdb.raw", Format: "raw", Total: 2, Pool: "ssd"},
+		{Target: "vdc", From: disks[2].Image.Path, To: dir + "/data.img", Format: "raw", Total: 3, Pool: "ssd", Kept: true},
+	}
+
+	for disk, want := range map[string][]apiv1.MovedDisk{"": moves[:2], "vdb": moves[1:2], "vdc": moves[2:], "vdd": nil} {
+		got, err := movePlanner{
+			guest:   domainFromXML(t, "<devices>"+devices+"</devices>"),
+			images:  virt.Images{Own: "/own"},
+			request: apiv1.DiskMoveRequest{Disk: disk, Format: "raw"},
+			origins: map[string]core.Origin{"vda": {Path: "/vms/web.img", Format: "raw"}},
+			to:      destination{dir: dir, pool: "ssd", free: 2, taken: map[string]bool{}},
+		}.plan(disks)
+		if !slices.Equal(got, want) || (err != nil) != (want == nil) {
+			t.Errorf("disk %q: got %+v and %v, want %+v", disk, got, err, want)
+		}
+	}
+}
+
+func TestMoveIsPlannedOnlyForARunningGuestAndAKnownDestination(t *testing.T) {
+	h := moveHost(t)
+	d := startGuest(t, h, fileDisk("vda", "/a.raw"))
+	plan := func(guest, dir string) error {
+		_, err := PlanMove(t.Context(), h, guest, apiv1.DiskMoveRequest{Dir: dir}, nil)
+		return err
+	}
+	wantError(t, plan("none", t.TempDir()), virt.ErrNoDomain.Error())
+	wantError(t, plan("mover", "missing"), "no active pool")
+	wantError(t, plan("mover", t.TempDir()), "not supported") // The test driver has no QEMU.
+	must(t, d.Destroy())
+	wantError(t, plan("mover", t.TempDir()), "only while it is running")
 }

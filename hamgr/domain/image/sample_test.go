@@ -113,3 +113,19 @@ func TestSampleExports(t *testing.T) {
 		t.Error("got no error from a silent server")
 	}
 }
+
+func TestExpiryOfSamplesLastsUntilTheyAreTaken(t *testing.T) {
+	const guest = "expired"
+	defer delete(samplesByGuest.byName, guest)
+	var taken uint64
+	disk := &Disk{Node: "a"}
+	measure := func() ([]uint64, error) { taken++; return []uint64{taken}, nil }
+
+	samplesOf(guest).fill(0, []*Disk{disk}, measure)
+	ExpireSamples(guest, 0)
+	ExpireSamples(guest, time.Hour)
+	samplesOf(guest).fill(0, []*Disk{disk}, measure)
+	if disk.Allocated != 2 {
+		t.Errorf("got the result of sampling number %d, want 2", disk.Allocated)
+	}
+}

@@ -2,8 +2,10 @@ package image
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -41,6 +43,44 @@ func TestSharedStorageUnderAnotherName(t *testing.T) {
 		h := &virt.Host{Images: virt.Images{Shared: []string{c.entry}}}
 		if got, err := SharedOn(t.Context(), h, c.path); got != want || err != nil {
 			t.Errorf("%s: got %q and error %v, want %q", c.name, got, err, want)
+		}
+	}
+}
+
+func TestSharedStorageOfImagesThatCannotBeExamined(t *testing.T) {
+	dir := t.TempDir()
+	h := &virt.Host{Images: virt.Images{Shared: []string{dir + "/share/"}}}
+	for _, c := range []struct {
+		path, want string
+		err        error
+	}{
+		{"pool/volume", "", nil},
+		{dir + "/share/missing", dir + "/share", nil},
+		{dir + "/missing", "", fs.ErrNotExist},
+	} {
+		if got, err := SharedOn(t.Context(), h, c.path); got != c.want || !errors.Is(err, c.err) {
+			t.Errorf("%s: got %q and %v, want %q and %v", c.path, got, err, c.want, c.err)
+		}
+	}
+}
+
+func TestOnlyRegularFilesGetAnInode(t *testing.T) {
+	file := writeImage(t, t.TempDir()+"/a.raw")
+	var stat syscall.Stat_t
+	must(t, syscall.Stat(file, &stat))
+	for _, c := range []struct {
+		path string
+		want uint64
+		err  error
+	}{
+		{file, stat.Ino, nil},
+		{"/dev/null", 0, nil},
+		{"rbd://m/vms/a", 0, nil},
+		{file + ".missing", 0, fs.ErrNotExist},
+	} {
+		image := Image{Path: c.path}
+		if err := FillInode(t.Context(), &image); image.Inode != c.want || !errors.Is(err, c.err) {
+			t.Errorf("%s: got %d and %v, want %d and %v", c.path, image.Inode, err, c.want, c.err)
 		}
 	}
 }

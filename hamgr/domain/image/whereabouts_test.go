@@ -116,3 +116,44 @@ func TestStartFromAnotherFileSystemKeepsTheCopies(t *testing.T) {
 		}
 	}
 }
+
+func TestImageThatCannotBeExaminedIsUnreachable(t *testing.T) {
+	path := newFile(t, t.TempDir()+"/a.raw")
+	c := afterRun(t, t.TempDir(), path)
+	must(t, os.Remove(path))
+	must(t, os.Symlink(path, path))
+
+	_, got := c.examine(path)
+	if _, want := os.Stat(path); got.State != presence.Unreachable || got.Err.Error() != want.Error() {
+		t.Errorf("got %+v, want an unreachable image with the error %v", got, want)
+	}
+}
+
+func TestEachRunIdentifiesItsImagesOnce(t *testing.T) {
+	path := newFile(t, t.TempDir()+"/a.raw")
+	c := afterRun(t, t.TempDir(), path)
+	old := c.record.Identities[path]
+	must(t, os.Rename(newFile(t, path+".new"), path))
+	replaced, err := presence.Identify(t.Context(), path)
+	must(t, err)
+
+	wantID := func(run string, want presence.ID) {
+		t.Helper()
+		if got := c.identitiesFor(diskRecord{Disks: onVDA(path), Run: run})[path]; got != want {
+			t.Errorf("the %s run: got %+v, want %+v", run, got, want)
+		}
+	}
+	wantID("first", old)
+	wantID("second", replaced)
+	must(t, os.Remove(path))
+	wantID("second", old)
+
+	c.record.Identities = nil
+	if got := c.identitiesFor(diskRecord{Disks: onVDA(path), Run: "first"}); got != nil {
+		t.Errorf("got %#v for a missing image, want nil", got)
+	}
+	must(t, os.WriteFile(path, nil, 0o600))
+	if got := c.identitiesFor(diskRecord{Disks: onVDA(path), Run: "first"}); len(got) != 1 {
+		t.Errorf("got %+v for an image that has returned, want its identity", got)
+	}
+}
