@@ -80,3 +80,9 @@ func TestCredentialHasTheGroupsOfTheAccount(t *testing.T) {
 		t.Errorf("got %+v, want user %d with the groups 7 and %d", got, uid, gid)
 	}
 }
+
+func TestUserWithoutAnAccountHasOneGroup(t *testing.T) {
+	if got, want := stranger.Credential().Groups, []uint32{uint32(stranger.GID)}; !slices.Equal(got, want) {
+		t.Errorf("got the groups %v, want %v", got, want)
+	}
+}

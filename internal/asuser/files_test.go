@@ -68,3 +68,24 @@ func TestOrOwnerReachesIntoAPrivateDirectory(t *testing.T) {
 		check.Must(t, asuser.OrOwner(path, func() error { return os.Remove(path) }))
 	})
 }
+
+func TestOrOwnerRepeatsOnlyWhatWasDenied(t *testing.T) {
+	check.NeedRoot(t)
+	for first, want := range map[error]int{nil: 1, fs.ErrNotExist: 1, fs.ErrPermission: 2} {
+		calls := 0
+		err := asuser.OrOwner(t.TempDir(), func() error { calls++; return first })
+		if calls != want || !errors.Is(err, first) {
+			t.Errorf("%v: got %d calls and %v, want %d and that error", first, calls, err, want)
+		}
+	}
+}
+
+func TestGiveNeedsNoAccessAfterItHasChangedTheOwner(t *testing.T) {
+	check.NeedRoot(t)
+	path := t.TempDir() + "/vda.raw"
+	check.Must(t, os.WriteFile(path, nil, 0))
+	check.Must(t, squash.QEMU.Give(path))
+	if err := squash.QEMU.Give(path + ".missing"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v for a missing file, want %v", err, fs.ErrNotExist)
+	}
+}

@@ -163,3 +163,44 @@ func TestEqualInodesNeedMoreEvidence(t *testing.T) {
 		})
 	}
 }
+
+func TestMatchNeedsBothTimesOfBirthOrTheSameMount(t *testing.T) {
+	born, unknown := Node{Inode: 12, Born: 1}, Node{Inode: 12}
+	for name, c := range map[string]struct {
+		recorded, found ID
+		want            bool
+	}{
+		"another inode":     {ID{File: born}, ID{File: Node{Inode: 13, Born: 1}}, false},
+		"no recorded birth": {ID{File: unknown, Mount: "/a"}, ID{File: born, Mount: "/b"}, false},
+		"no birth now":      {ID{File: born, Mount: "/a"}, ID{File: unknown, Mount: "/b"}, false},
+		"the same mount":    {ID{File: born, Mount: "/a"}, ID{File: unknown, Mount: "/a"}, true},
+	} {
+		if got := c.recorded.matches(c.found); got != c.want {
+			t.Errorf("%s: got a match: %v, want %v", name, got, c.want)
+		}
+	}
+	if id := (ID{Label: "a"}); !id.Distinct() {
+		t.Errorf("got %+v as not distinct, want a label to be enough", id)
+	}
+}
+
+func TestNothingIsGoneBelowAnUnreadableDirectory(t *testing.T) {
+	dir := t.TempDir()
+	loop := dir + "/loop"
+	check.Must(t, os.Symlink(loop, loop))
+	missing := func(context.Context, string) (ID, error) { return ID{}, fs.ErrNotExist }
+
+	below := stored(t, dir)
+	below.Name = loop + "/vda.raw"
+	for _, id := range []ID{below, {Name: below.Name, Mount: loop}} {
+		got := ResolveWith(t.Context(), id, missing)
+		if expect(t, got, Unreachable, nil); errors.Is(got.Err, ErrUnmounted) {
+			t.Errorf("got %v, want the error of the directory", got.Err)
+		}
+	}
+}
+
+func TestFailedLookupMatchesNothing(t *testing.T) {
+	missing := func(context.Context, string) (ID, error) { return ID{}, fs.ErrNotExist }
+	expect(t, ResolveWith(t.Context(), ID{Name: "vms/a"}, missing), Gone, fs.ErrNotExist)
+}
