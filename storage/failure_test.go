@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -302,4 +303,23 @@ func TestDeletedStagingOverlayKeepsTheOldCopy(t *testing.T) {
 	}
 	check.Must(t, f.Close())
 	f.wantAll(f.boot()[:mib], 'a')
+}
+
+func TestReadErrorIsFinalExceptDuringAStagedResync(t *testing.T) {
+	cause := &fs.PathError{Op: "read", Path: "vda.raw", Err: unix.EIO}
+	for name, c := range map[string]struct {
+		prepare func(*life) error
+		failed  bool
+	}{
+		"replicating": {(*life).protect, true},
+		"staging":     {(*life).stage, false},
+	} {
+		l := newLife(t, c.prepare)
+		if err := l.Fail(cause); !errors.Is(err, ErrBroken) {
+			t.Errorf("%s: got %v, want ErrBroken", name, err)
+		}
+		if got := Inspect(l.dir).State; (got == Failed) != c.failed {
+			t.Errorf("%s: got the state %v, want a failed copy: %t", name, got, c.failed)
+		}
+	}
 }
