@@ -129,3 +129,28 @@ func TestListMarksOmitsForeignBitmaps(t *testing.T) {
 		t.Errorf("got %v and %v, want %v", got, err, want)
 	}
 }
+
+func TestEachRefusedStepOfAMarkIsReported(t *testing.T) {
+	list := func(c *qmp.Client) error { _, err := ListMarks(t.Context(), c); return err }
+	start := func(c *qmp.Client) error { return StartMark(t.Context(), c, twoDisks) }
+	name := func(c *qmp.Client) error { return NameMark(t.Context(), c, twoDisks, "m") }
+	for _, c := range []struct {
+		call    func(*qmp.Client) error
+		command string
+	}{
+		{list, "query-named-block-nodes"}, {start, "block-dirty-bitmap-add"},
+		{name, "block-dirty-bitmap-add"}, {name, "block-dirty-bitmap-merge"}, {name, "block-dirty-bitmap-remove"},
+	} {
+		q := &fakeJob{refusals: map[string]error{c.command: errors.New("refused")}}
+		err := c.call(q.client())
+		if got, ok := errors.AsType[*qmp.CommandError](err); !ok || got.Command != c.command {
+			t.Errorf("got %v, want the refusal of %s", err, c.command)
+		}
+	}
+}
+
+func TestMarkWithoutANameLeavesOnlyTheNamelessBitmaps(t *testing.T) {
+	if got, want := Unfinished(twoDisks, ""), OnDisks(twoDisks, nameless); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

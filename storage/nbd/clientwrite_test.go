@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"io"
 	"net"
 	"syscall"
 	"testing"
@@ -69,6 +70,24 @@ func TestOnlyAProperReplyConfirmsAWrite(t *testing.T) {
 	} {
 		if err := replaying(c.reply).Write(0, []byte{1}); (err == nil) != c.confirmed {
 			t.Errorf("%s: got %v, want confirmed = %v", name, err, c.confirmed)
+		}
+	}
+}
+
+type brokenConn struct{ net.Conn }
+
+func (brokenConn) Write([]byte) (int, error) { return 0, syscall.EPIPE }
+
+func TestWriteReportsHowItsConnectionHasFailed(t *testing.T) {
+	unsent := replaying(replyChunk(1, lastChunk, 0))
+	unsent.conn = brokenConn{}
+	for want, c := range map[error]*Client{
+		syscall.EPIPE:       unsent,
+		io.EOF:              replaying(),
+		io.ErrUnexpectedEOF: replaying(be.AppendUint32(nil, responseMagic)),
+	} {
+		if err := c.Write(0, []byte{1}); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
 		}
 	}
 }

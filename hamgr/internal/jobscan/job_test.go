@@ -362,3 +362,81 @@ func TestUnexpectedGraphIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedCommandIsTheError(t *testing.T) {
+	for _, command := range []string{
+		"query-named-block-nodes", "query-blockstats", "block-dirty-bitmap-add", "query-block-jobs", "job-pause", "job-resume",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			useExports(t, &memoryExport{}, &memoryExport{})
+			q := newFakeQEMU("qcow2/file", "raw/file")
+			q.writes, q.refuse = true, command
+			err := q.job(Merge).Start(t.Context(), q.start)
+			if got, ok := errors.AsType[*qmp.CommandError](err); !ok || got.Command != command {
+				t.Errorf("got %v, want the refusal of %s", err, command)
+			}
+		})
+	}
+}
+
+// QEMU refuses one command, and answers the later ones.
+func TestNoRefusalOfAQueryIsOverlooked(t *testing.T) {
+	for kind, images := range map[Kind][]string{FullCopy: {"qcow2/file"}, Merge: {"qcow2/file", "raw/file"}} {
+		synctest.Test(t, func(t *testing.T) {
+			useExports(t, &memoryExport{}, &memoryExport{})
+			for refused := 1; ; refused++ {
+				q, queries := newFakeQEMU(images...), 0
+				q.writes = true
+				job := q.job(kind)
+				job.Monitor = qmp.New(qmptest.NewMonitor(func(command string, args json.RawMessage, files []*os.File) (any, error) {
+					optional := command == "query-block-exports" || q.exported != "" && !q.running // See mayBeBlank.
+					if strings.HasPrefix(command, "query-") && !optional {
+						if queries++; queries == refused {
+							return nil, errors.New("not now")
+						}
+					}
+					return q.answer(command, args, files)
+				}))
+
+				err := job.Start(t.Context(), q.start)
+				if queries < refused {
+					check.Must(t, err)
+					return
+				}
+				if err == nil || !strings.Contains(err.Error(), "not now") {
+					t.Errorf("query %d was refused: got %v, want that refusal", refused, err)
+				}
+			}
+		})
+	}
+}
+
+func TestIncompleteGraph(t *testing.T) {
+	replies := map[string]string{
+		"query-named-block-nodes": `[{"node-name": "top", "drv": "raw"}]`,
+		"query-blockstats":        `[{"node-name": "top", "backing": {"node-name": "new"}}, {"node-name": "new", "parent": {}}]`,
+	}
+	monitor := qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
+		return json.RawMessage(replies[command]), nil
+	})
+	_, err := Job{Monitor: qmp.New(monitor), Node: "top"}.MayComplete(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "did not report block node new") {
+		t.Errorf("got %v, want an error that names the missing node", err)
+	}
+
+	if got, found := (*node)(nil).bitmap(seal); found {
+		t.Errorf("got the bitmap %+v of a missing node, want none", got)
+	}
+	if (&node{Driver: "raw"}).allocatedEverywhere() {
+		t.Error("got a raw image on unknown storage as allocated everywhere, want a precaution")
+	}
+}
+
+func TestSealGoesOnTheFilterOfTheJob(t *testing.T) {
+	q := newFakeQEMU("raw/file")
+	check.Must(t, q.start())
+	q.filter.Driver = "throttle"
+	if got, err := q.job(FullCopy).filter(t.Context(), q.chain); !errors.Is(err, errJobEnded) {
+		t.Errorf("got %+v and %v beside another filter, want %v", got, err, errJobEnded)
+	}
+}

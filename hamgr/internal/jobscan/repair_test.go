@@ -187,3 +187,30 @@ func TestRequestToAStalledImageTimesOut(t *testing.T) {
 		}
 	})
 }
+
+func TestCopierRemembersDataBeforeZeroes(t *testing.T) {
+	c := copier{from: &memoryExport{data: []byte{1, 0}, stored: 2}, to: &memoryExport{data: make([]byte, 2)}}
+	if err := errors.Join(c.copyRange(0, 1), c.copyRange(1, 2)); err != nil || !c.wroteData {
+		t.Errorf("got %v and wroteData = %v, want true", err, c.wroteData)
+	}
+}
+
+func TestFailureBeforeARangeThatTheJobHasCopiedIsReported(t *testing.T) {
+	c := copier{
+		from: &memoryExport{data: []byte{1, 1}, dirty: [][2]uint64{{0, 2}}},
+		to:   &memoryExport{data: make([]byte, 2), dirty: [][2]uint64{{1, 1}}, failing: "Write"},
+	}
+	if err := c.copyMissed(); !errors.Is(err, errExport) {
+		t.Errorf("got %v, want %v", err, errExport)
+	}
+}
+
+func TestRepairAcceptsAJobOnStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newFakeQEMU("qcow2/file", "raw/file")
+		q.running, q.status = true, "standby"
+		if err := q.job(Merge).awaitPause(t.Context()); err != nil {
+			t.Errorf("got %v, want no error", err)
+		}
+	})
+}
