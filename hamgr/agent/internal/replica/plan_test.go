@@ -350,3 +350,75 @@ func TestHowMuchIsDeletedForANewCopy(t *testing.T) {
 		"the last attempt was smaller": {0, 22, func(s *sketch) { s.last = setback{on: onPool, had: 20} }, 0},
 	})
 }
+
+func TestWhatAFailedAttemptLearns(t *testing.T) {
+	writing := func(s *sketch) { s.dir = "/pool/stale" }
+	checkSketches(t, func(s *sketch) setback { return s.shortfall(onPool, true) }, map[string]sketchCase[setback]{
+		"its copy and the rest":    {0, 3, writing, setback{on: onPool, had: 19, reused: true}},
+		"the reserve is in use":    {0, -2, writing, setback{on: onPool, had: 16, reused: true}},
+		"it has written elsewhere": {0, 3, nil, setback{}},
+		"the space is unknown":     {0, 3, func(s *sketch) { writing(s); s.broken = onPool }, setback{}},
+	})
+}
+
+func TestSetbackAppliesOnlyToTheSameKindOfAttempt(t *testing.T) {
+	for last, want := range map[setback]bool{
+		{on: onPool, had: 16}: true, {on: onPool}: false, {on: onHome, had: 16}: false, {on: onPool, had: 16, reused: true}: false,
+	} {
+		if got := (&plan{last: last}).tooSmall(onPool, 0, false); got != want {
+			t.Errorf("after %+v: got %t, want %t", last, got, want)
+		}
+	}
+}
+
+func TestOnlyAnUnfinishedCountOutlivesItsSetback(t *testing.T) {
+	for unstaged, want := range map[int]bool{0: false, maxUnstaged - 1: true, maxUnstaged: false} {
+		var h Host
+		last := setback{had: 1, unstaged: unstaged}
+		h.setbacks.Store("u", last)
+		got := h.takeSetback("u")
+		if rest, kept := h.setbacks.Load("u"); got != last || kept != want || kept && rest != (setback{unstaged: unstaged}) {
+			t.Errorf("got %+v and then %+v, want %+v and then only the count: %t", got, rest, last, want)
+		}
+	}
+}
+
+func TestWhetherANewCopyFitsInsteadOfTheOthers(t *testing.T) {
+	second := func(s *sketch) {
+		s.hello.Disks = append(s.hello.Disks, wire.Disk{Target: "vdb", Allocated: 5})
+		s.preferred = func() storage.Pools { return storage.Pools{"vda": "/pool", "vdb": "/pool"} }
+	}
+	checkSketches(t, (*sketch).fitsInstead, map[string]sketchCase[bool]{
+		"it fits":                 {0, 4, nil, true},
+		"it does not":             {0, 3, nil, false},
+		"the space is unknown":    {0, 4, func(s *sketch) { s.broken = onPool }, false},
+		"two disks fit":           {0, 9, second, true},
+		"each of them fits alone": {0, 8, second, false},
+	})
+}
+
+func TestWhatIsNeverGivenUp(t *testing.T) {
+	checkSketches(t, func(s *sketch) bool { return s.givesUp(s.copies[0]) }, map[string]sketchCase[bool]{
+		"an unbootable copy":          {19, 4, func(s *sketch) { s.copies[0].State = core.CopyFailed }, false},
+		"disk_dir cannot be examined": {19, 4, func(s *sketch) { s.broken = onHome }, false},
+		"it does not count twice":     {19, 3, func(s *sketch) { s.hello.Last = true }, false},
+	})
+}
+
+func TestUnfinishedCopyIsReusedWithoutStagingOrAnEarlierSize(t *testing.T) {
+	unfinished := func(s *sketch) { s.copies[0].State, s.copies[0].Info.Commit = core.CopyInconsistent, wire.Moment{} }
+	checkSketches(t, func(s *sketch) bool { return s.reuses(s.copies[0]) }, map[string]sketchCase[bool]{
+		"staging has failed":       {20, 4, func(s *sketch) { unfinished(s); s.last.unstaged = maxUnstaged }, true},
+		"its hello does not count": {20, 3, func(s *sketch) { unfinished(s); s.copies[0].Info.Hello.Disks[0].Allocated = 20 }, false},
+		"its own space is in use":  {20, 3, unfinished, false},
+		"a copy without a hello":   {20, 4, func(s *sketch) { s.copies[0].Info.Hello = nil }, true},
+	})
+}
+
+func TestDeletionMayMakeSpaceForTheMetadata(t *testing.T) {
+	inHome := func(s *sketch) uint64 { return s.toFree(nil, map[storage.FileSystem]uint64{onHome: 5})[onHome] }
+	checkSketches(t, inHome, map[string]sketchCase[uint64]{
+		"disk_dir is full":             {0, 0, func(s *sketch) { s.home.Free = 0 }, 5},
+		"the last attempt has run out": {0, 0, func(s *sketch) { s.last = setback{on: onHome, had: 20} }, 5},
+	})
+}

@@ -156,3 +156,23 @@ func TestCopiesOfTheBackupHostRankAsResyncs(t *testing.T) {
 		t.Errorf("got the priority %d, want %d", got, storage.PriorityResync)
 	}
 }
+
+func TestRanksOfOtherCopies(t *testing.T) {
+	c, _ := staleSite(t)
+	var keeper, seed core.Protection
+	keeper.Keeper, seed.Seed.Host = "h2", "h2"
+	for name, test := range map[string]struct {
+		guest core.Protection
+		open  bool
+		want  storage.Priority
+	}{
+		"the keeper's":        {keeper, false, storage.PriorityResync},
+		"a seed":              {seed, false, storage.PrioritySeed},
+		"beside an open copy": {keeper, true, storage.PriorityNone},
+		"without a role":      {core.Protection{}, false, storage.PriorityNone},
+	} {
+		if got := c.rankOf(test.guest, test.open); got != test.want {
+			t.Errorf("%s: got the priority %d, want %d", name, got, test.want)
+		}
+	}
+}

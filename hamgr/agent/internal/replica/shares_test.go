@@ -66,3 +66,22 @@ func TestRestoreWaitsForAStalledShare(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitForAShareIsReportedUntilTheClusterKnows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		attempts := 0
+		shareWait{
+			storage: stalledUntil(time.Now().Add(time.Minute)), images: []stall.Image{{Target: "hda", Name: "/nfs/cd"}},
+			state: func() core.State { return core.State{} },
+			tell: func(context.Context, core.Command) error {
+				if attempts++; attempts < 3 {
+					return errors.New("no leader")
+				}
+				return nil
+			},
+		}.run(t.Context())
+		if attempts != 3 {
+			t.Errorf("got %d attempts, want 3", attempts)
+		}
+	})
+}
