@@ -206,3 +206,70 @@ func TestHangNamesAFullFileSystemOfTheTPM(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatTheBackupHostsAnswerMeans(t *testing.T) {
+	for name, c := range map[string]struct {
+		stalled []core.Part
+		err     error
+		useless string
+		grace   int
+	}{
+		"healthy":      {grace: suspectTicks},
+		"too old":      {err: apiv1.ErrNoDomain, grace: suspectTicks},
+		"no answer":    {err: context.DeadlineExceeded, useless: "is not known to work", grace: suspectTicks},
+		"a local disk": {stalled: []core.Part{localDisk}, useless: "/ssd on h2", grace: suspectTicks},
+		"a share":      {stalled: []core.Part{localDisk, share}, useless: "would not help", grace: recoveryTicks},
+	} {
+		got := diagnosis{}.withBackup("h2", c.stalled, c.err)
+		if (got.useless == "") != (c.useless == "") || !strings.Contains(got.useless, c.useless) || got.grace() != c.grace {
+			t.Errorf("%s: got %q for %d ticks, want %q for %d", name, got.useless, got.grace(), c.useless, c.grace)
+		}
+	}
+}
+
+func TestDiagnosisBelongsToItsCall(t *testing.T) {
+	var h hangWatch
+	call, _ := h.calls.Calls()
+	for _, c := range []struct {
+		last *diagnosis
+		want bool
+	}{{nil, false}, {&diagnosis{call: call}, true}, {&diagnosis{call: call + 1}, false}} {
+		h.last.Store(c.last)
+		if got := h.stallOfCall(); (got != nil) != c.want {
+			t.Errorf("%+v: got %+v for call %d, want a diagnosis: %t", c.last, got, call, c.want)
+		}
+	}
+}
+
+func TestLimitOfACheckpointWaitsForTheWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newFixture(t, core.Buffer).checkpoints.hangs
+		h.following.Store(true)
+		ctx, cancel := h.limit()
+		check.Must(t, wait.Sleep(ctx, 2*captureTimeout))
+
+		if cancel(); !errors.Is(context.Cause(ctx), context.Canceled) {
+			t.Errorf("got %v after the checkpoint, want a cancellation", context.Cause(ctx))
+		}
+	})
+}
+
+func TestBackupHostIsInDoubtOnlyUntilItsFirstAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &outage{image: ownImage, part: &localDisk, here: time.Hour, began: time.Now()}
+		h := &hangWatch{link: &link{}, storage: o, askBackup: o.askBackup}
+		h.images = func(context.Context) []stall.Image { return []stall.Image{o.image} }
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		var doubts []bool
+		h.examine(ctx, func(d *diagnosis) {
+			if doubts = append(doubts, d.useless != ""); len(doubts) == 3 {
+				cancel()
+			}
+		})
+		if want := []bool{true, false, false}; !slices.Equal(doubts, want) {
+			t.Errorf("got the doubts %v, want %v", doubts, want)
+		}
+	})
+}

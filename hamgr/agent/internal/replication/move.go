@@ -131,7 +131,7 @@ func (w *diskWrites) migrate(m *move) error {
 	if err != nil {
 		return err
 	}
-	return w.migrateTo(m, conn)
+	return w.migrateTo(m, w.node.Libvirt.Monitor(name), conn)
 }
 
 // migrationConn is the connection to the destination's QEMU.
@@ -141,8 +141,7 @@ type migrationConn interface {
 }
 
 // migrateTo sends the guest to a destination that has accepted it, once the destination's ports forward.
-func (w *diskWrites) migrateTo(m *move, conn migrationConn) error {
-	name := w.policy.Domain
+func (w *diskWrites) migrateTo(m *move, monitor *qmp.Client, conn migrationConn) error {
 	requested, cancel := wait.WithEvents(w.ctx, m.withdrawn)
 	defer cancel()
 	if err := w.awaitPorts(requested, w.policy); err != nil {
@@ -152,7 +151,7 @@ func (w *diskWrites) migrateTo(m *move, conn migrationConn) error {
 
 	m.begun = true
 	options := migration.Options{Bandwidth: w.node.Rates().SyncBandwidth, Downtime: downtime}
-	source, ours, err := migration.Start(w.ctx, w.node.Libvirt.Monitor(name), options)
+	source, ours, err := migration.Start(w.ctx, monitor, options)
 	if err != nil {
 		conn.Close()
 		refused, ok := errors.AsType[*qmp.CommandError](err)

@@ -2,15 +2,19 @@ package replication
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/qmptest"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -83,7 +87,7 @@ func TestMigrationWaitsForItsPortUntilItIsCancelled(t *testing.T) {
 	defer close(m.over)
 	w.move, w.moveRequested = m, true
 	ours, destination := tcpPair(t)
-	go func() { result <- w.migrateTo(m, ours.(*net.TCPConn)) }()
+	go func() { result <- w.migrateTo(m, nil, ours.(*net.TCPConn)) }()
 
 	check.Receive(t, waiting, "the wait for the port")
 	w.followRequest(false)
@@ -109,5 +113,54 @@ func TestRepeatedMoveWaitsForTheCancelledAttempt(t *testing.T) {
 	close(first.over)
 	if w.followRequest(true); w.move != first {
 		t.Error("got a second attempt for a guest that is paused for its switchover")
+	}
+}
+
+func TestMoveIsPausedOnlyWhenQEMUWaitsForTheSwitch(t *testing.T) {
+	for name, c := range map[string]struct {
+		status, refused   string // of the migration, and a command
+		withdrawn, reboot bool
+		err               string
+	}{
+		"paused":             {status: "pre-switchover"},
+		"failed":             {status: "failed", err: "stopped the migration"},
+		"cancelled":          {status: "active", withdrawn: true, err: "canceled"},
+		"migration refused":  {refused: "migrate", reboot: true, err: "not now"},
+		"parameters refused": {refused: "migrate-set-parameters", err: "not now"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, m := newFixture(t, core.ModeRestart).writes, newMove()
+			w.awaitPorts = func(context.Context, core.Protection) error { return nil }
+			monitor := qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
+				switch command {
+				case c.refused:
+					return nil, errors.New("not now")
+				case "query-migrate-capabilities":
+					return []any{}, nil
+				case "query-migrate":
+					if c.withdrawn && !wait.IsClosed(m.withdrawn) {
+						close(m.withdrawn)
+					}
+					return map[string]string{"status": c.status}, nil
+				}
+				return nil, nil
+			})
+			ours, destination := tcpPair(t)
+
+			err := w.migrateTo(m, qmp.New(monitor), ours.(*net.TCPConn))
+			_, reboot := errors.AsType[needsRebootError](err)
+			if (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
+				t.Errorf("got %v, want the error %q", err, c.err)
+			}
+			got := [5]bool{m.begun, m.source != nil, wait.IsClosed(m.paused), !m.since.IsZero(), reboot}
+			if want := [5]bool{true, c.refused == "", c.err == "", c.err == "", c.reboot}; got != want {
+				t.Errorf("got %v for the beginning, the source, the pause, its time and a reboot, want %v", got, want)
+			}
+			if c.refused != "" {
+				if _, err := destination.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+					t.Errorf("got %v at the destination, want a closed connection", err)
+				}
+			}
+		})
 	}
 }
