@@ -2,6 +2,8 @@ package pools
 
 import (
 	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -369,5 +371,77 @@ func TestHalfWrittenMarkerLeavesADiskEmpty(t *testing.T) {
 				t.Errorf("got %v and %v, want %v", got, err, want)
 			}
 		})
+	}
+}
+
+func TestDirectoryWithManyLeftoversOrWithoutAnAnswerIsNotEmpty(t *testing.T) {
+	dir := t.TempDir()
+	for i := range maxLeftovers + 1 {
+		check.Must(t, os.WriteFile(fmt.Sprintf("%s/.%s.new%d", dir, poolmarker.Name, i), nil, 0o600))
+	}
+	for path, want := range map[string]error{
+		dir: nil, dir + "/missing": fs.ErrNotExist, dir + "/." + poolmarker.Name + ".new0": unix.ENOTDIR,
+	} {
+		if got, err := isEmpty(path); got || !errors.Is(err, want) {
+			t.Errorf("%s: got %v and %v, want false and %v", path, got, err, want)
+		}
+	}
+}
+
+func TestNewMarkerNamesEachReplacedPoolOnce(t *testing.T) {
+	in := func(id string) string { return "/ssd/g1.hamgr/" + poolmarker.ImageName("vda.raw", id) }
+	older := in("")
+	s := survey{
+		known:   record{ID: "BBBBBBBB"},
+		present: []string{in("AAAAAAAA"), older},
+		missing: []string{in("AAAAAAAA"), in("BBBBBBBB"), in("CCCCCCCC"), in("")},
+	}
+	got := s.newMarker()
+	want := poolmarker.Marker{ID: "AAAAAAAA", Adopted: []string{filepath.Base(older)}, Replaced: []string{"BBBBBBBB", "CCCCCCCC"}}
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestUnmarkedPoolThatCannotBeExaminedIsRefused(t *testing.T) {
+	dir := t.TempDir()
+	check.Must(t, os.Symlink(dir+"/loop", dir+"/loop"))
+	useFstab(t, "")
+
+	unreachable := survey{dir: dir}
+	unreachable.known.Dir.Name, unreachable.known.Dir.Mount = dir+"/loop", "/"
+	if err := unreachable.checkUnmarked(t.Context()); err == nil || !strings.Contains(err.Error(), "too many links") {
+		t.Errorf("got %v, want the error of the known directory", err)
+	}
+
+	unreadable := survey{dir: dir + "/loop", known: record{ID: "AAAAAAAA"}}
+	if err := unreadable.checkUnmarked(t.Context()); !errors.Is(err, unix.ELOOP) {
+		t.Errorf("got %v, want %v", err, unix.ELOOP)
+	}
+}
+
+func TestUnreadableDiskDirDecidesNothing(t *testing.T) {
+	s := survey{node: &node.Node{}, dir: t.TempDir()}
+	s.node.DiskDir = s.dir + "/loop"
+	check.Must(t, os.Symlink(s.node.DiskDir, s.node.DiskDir))
+	if got, err := s.recognize(t.Context(), true); !errors.Is(err, unix.ELOOP) {
+		t.Errorf("got %+v and %v, want %v", got, err, unix.ELOOP)
+	}
+}
+
+func TestRecordIsKeptWhileItsDirectoryIsMissing(t *testing.T) {
+	s := survey{node: &node.Node{}, dir: t.TempDir() + "/missing", known: record{ID: "AAAAAAAA", Failed: true}}
+	s.node.DiskDir, s.known.Dir.Name = t.TempDir(), s.dir
+	s.remember(t.Context(), "BBBBBBBB")
+	got, err := loadRecord(s.node, s.dir)
+	if want := (record{ID: "BBBBBBBB", Dir: s.known.Dir}); got != want || err != nil {
+		t.Errorf("got %+v and %v, want %+v", got, err, want)
+	}
+
+	s.known = got
+	check.Must(t, os.Remove(recordPath(s.node, s.dir)))
+	s.remember(t.Context(), "BBBBBBBB")
+	if _, err := os.Stat(recordPath(s.node, s.dir)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v, want no write of an unchanged record", err)
 	}
 }
