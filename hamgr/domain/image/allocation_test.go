@@ -105,3 +105,31 @@ func TestEstimateAllocated(t *testing.T) {
 		t.Errorf("got %d bytes (%v) for an empty device, want 0", got, err)
 	}
 }
+
+func TestLocalDisksAreNotSampledThroughQEMU(t *testing.T) {
+	disks := []Disk{{Backing: &Image{}, Allocated: 7}}
+	fillAllocated(t.Context(), disks, []imageInfo{{File: "json:{}"}}, func(remote []*Disk) {
+		t.Errorf("got a sampling of %d disks, want none", len(remote))
+	})
+	if got := disks[0].Allocated; got != 7 {
+		t.Errorf("got %d bytes for an overlay, want its own 7", got)
+	}
+}
+
+func TestWhichImagesHaveAnUnknownUsage(t *testing.T) {
+	remote := imageInfo{File: "json:{}"}
+	for name, c := range map[string]struct {
+		image imageInfo
+		want  bool
+	}{
+		"a device":                   {imageInfo{File: "/dev/vg/a"}, false},
+		"a network image":            {remote, true},
+		"one that reports its usage": {imageInfo{File: "json:{}", Actual: 1}, false},
+		"a file above one":           {imageInfo{File: "/a", Backing: &remote}, true},
+		"a file above a file":        {imageInfo{File: "/a", Backing: &imageInfo{File: "/b"}}, false},
+	} {
+		if got := c.image.hasUnknownUsage(); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}

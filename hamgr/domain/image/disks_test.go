@@ -1,6 +1,13 @@
 package image
 
-import "testing"
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
 
 // TestDeviceAlias checks that both of QEMU's names for a drive lead to its alias: the device's ID, and the path of a part
 // of it.
@@ -15,4 +22,39 @@ func TestDeviceAlias(t *testing.T) {
 			t.Errorf("%s: %s, want %s", device, got, want)
 		}
 	}
+}
+
+func TestDescriptionOfALocalDisk(t *testing.T) {
+	h, dir := moveHost(t), t.TempDir()
+	h.Images = virt.Images{Own: dir + "/own", Shared: []string{dir + "/nas"}}
+	local := writeImage(t, dir+"/a.raw")
+	for name, c := range map[string]struct {
+		source, shared string
+		isFile               bool
+		err                  error
+	}{
+		"a file":             {source: "<source file='" + local + "'/>", isFile: true},
+		"a shared file":      {source: "<source file='" + dir + "/nas/a'/>", shared: dir + "/nas", isFile: true},
+		"a device as a file": {source: "<source file='/dev/null'/>"},
+		"a missing file":     {source: "<source file='" + dir + "/missing'/>", isFile: true, err: fs.ErrNotExist},
+	} {
+		d := domainFromXML(t, "<devices><disk type='file'>"+c.source+"<target dev='vda'/></disk></devices>")
+		got, err := describeDisk(t.Context(), h, &d.Devices.Disks[0], &driveInfo{})
+		if got.File != c.isFile || got.Shared != c.shared || got.Backing != nil || !errors.Is(err, c.err) {
+			t.Errorf("%s: got %+v and %v, want %+v", name, got, err, c)
+		}
+	}
+
+	d := domainFromXML(t, "<devices><disk type='block'><source dev='"+local+"'/><target dev='vda'/></disk></devices>")
+	if got, err := describeDisk(t.Context(), h, &d.Devices.Disks[0], &driveInfo{}); got.File || err != nil {
+		t.Errorf("got %+v and %v for a device outside /dev, want no file", got, err)
+	}
+}
+
+func TestVolumeOfAnUnknownKindIsNotDescribed(t *testing.T) {
+	d := domainFromXML(t, "<devices><disk type='volume'><source pool='p' volume='a'/><target dev='vda'/></disk></devices>")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := describeDisk(ctx, moveHost(t), &d.Devices.Disks[0], &driveInfo{})
+	wantError(t, err, "canceled")
 }

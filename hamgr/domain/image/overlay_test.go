@@ -1,6 +1,8 @@
 package image
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestMergeAdvancesOnlyWhenItCopiesMore(t *testing.T) {
 	advances := 0
@@ -14,4 +16,12 @@ func TestMergeAdvancesOnlyWhenItCopiesMore(t *testing.T) {
 			t.Errorf("step %d: got %d advances, want %d", i, advances, step.want)
 		}
 	}
+}
+
+func TestUnknownGuestHasNothingToMerge(t *testing.T) {
+	h := moveHost(t)
+	if merged, err := MergeOverlays(t.Context(), h, "none", "u"); merged != nil || err != nil {
+		t.Errorf("got %q and %v, want nothing", merged, err)
+	}
+	wantError(t, mergeOverlay(t.Context(), h, "none", "vda", func() {}), "none")
 }

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"os"
 	"slices"
 	"testing"
@@ -48,5 +49,20 @@ func TestPrivateImagesAreReadByTheirOwner(t *testing.T) {
 		if got, err := backingChains([]string{private}); !slices.Contains(got, base) || err != nil {
 			t.Errorf("got the backing files %q and %v, want %s", got, err, base)
 		}
+	})
+}
+
+func TestReaderIsTheUserOfTheFirstPrivateImage(t *testing.T) {
+	squash.Run(t, func(share string) {
+		images := []mirror.Image{{Path: writeImage(t, share+"/root.raw")}, {Path: squash.File(t, share+"/private.raw", nil)}}
+		h := moveHost(t)
+		if got, err := readerOfAll(t.Context(), h, images); got != squash.QEMU || err != nil {
+			t.Errorf("got %v and %v, want %v", got, err, squash.QEMU)
+		}
+
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, err := readerOfAll(ctx, h, nil)
+		wantError(t, err, "canceled")
 	})
 }
