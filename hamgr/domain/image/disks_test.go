@@ -30,8 +30,8 @@ func TestDescriptionOfALocalDisk(t *testing.T) {
 	local := writeImage(t, dir+"/a.raw")
 	for name, c := range map[string]struct {
 		source, shared string
-		isFile               bool
-		err                  error
+		isFile         bool
+		err            error
 	}{
 		"a file":             {source: "<source file='" + local + "'/>", isFile: true},
 		"a shared file":      {source: "<source file='" + dir + "/nas/a'/>", shared: dir + "/nas", isFile: true},
