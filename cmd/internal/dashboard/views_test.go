@@ -148,9 +148,10 @@ var kindCases = map[string]kindCase{
 			s.setNode(core.Node{Name: "h1", Drained: true})
 			s.state.Consents, p.NeedsReboot = map[string]core.Consent{"h1": {}}, "it uses a device of its host"
 		}},
-	"start-failed": {text: "it failed to start: no bridge", guest: "web1", alarm: "hamgr.guest.start-failed/web1",
+	"start-failed": {text: "it failed to start on h1: no bridge", guest: "web1", alarm: "hamgr.guest.start-failed/web1",
 		cause: func(_ *fixture, p *core.Protection) {
-			p.Phase, p.Backup, p.Refused, p.RefusedAt = core.Off, "", map[string]string{p.Primary: "no bridge"}, p.Since
+			p.Phase, p.Backup = core.Off, ""
+			p.Refused, p.RefusedAt = map[string]string{p.Primary: "it failed to start on h1: no bridge"}, p.Since
 		}},
 	"unreachable": {text: "vnet0 is in no bridge", guest: "web1", alarm: "hamgr.protection.solo/web1",
 		cause: func(s *fixture, p *core.Protection) {
