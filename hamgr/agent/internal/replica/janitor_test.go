@@ -70,8 +70,6 @@ func TestOnlyUnusedCopiesWithUniqueWritesAreListedAsKept(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, dirs := staleSite(t, "a")
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
 			if test.diverged {
 				c.edit(func(p *core.Protection) { p.DisksSince = p.Generation })
 			}
@@ -79,11 +77,11 @@ func TestOnlyUnusedCopiesWithUniqueWritesAreListedAsKept(t *testing.T) {
 				c.defineGuestOn(dirs[0] + "/vda.raw")
 			}
 			if test.libvirtDown {
-				cancel()
+				must(t, c.node.Libvirt.Close())
 			}
 
 			j := c.janitor()
-			if j.tidy(ctx); len(*j.kept.Load()) != test.want {
+			if j.tidy(t.Context()); len(*j.kept.Load()) != test.want {
 				t.Errorf("got %+v, want %d copies", *j.kept.Load(), test.want)
 			}
 		})
