@@ -1,7 +1,6 @@
 package guestxml
 
 import (
-	_ "embed"
 	"slices"
 	"strings"
 	"testing"

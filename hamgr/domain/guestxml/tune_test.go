@@ -120,6 +120,8 @@ func TestUndoKeepsLaterEdits(t *testing.T) {
 
 // byVirtInstall has the devices of a running guest that virt-install 5 has created with its defaults. The disk, and
 // the USB and PCI controllers, are left out.
+//
+//go:embed testdata/virt-install.xml
 var byVirtInstall string
 
 // TestUndoOfAnEarlierRelease checks that the changes which an earlier release has recorded can be undone, in the form in
