@@ -35,7 +35,7 @@ func (f *flock) apply(c Command) {
 
 func (f *flock) view() View {
 	v := View{Now: f.now, Dead: func(n string) (bool, string) { return f.dead[n], n + " is dead" },
-		HostSilence: func(n string) time.Duration { return 2 * LostAfter }, LeaseExpired: func(n string) bool { return f.dead[n] }}
+		HostSilence: func(_ string) time.Duration { return 2 * LostAfter }, LeaseExpired: func(n string) bool { return f.dead[n] }}
 	for _, h := range f.hosts {
 		if !f.dead[h] {
 			v.Alive = append(v.Alive, h)
