@@ -77,7 +77,7 @@ func (f *faulty) resync(length uint64) {
 	d, err := Open(f.path, OpenOptions{Session: "b", Disks: f.layout, Resume: resume})
 	check.Must(f.T, err)
 	f.Disks, f.path = d, resume.Dir
-	check.Must(f.T, f.KeepOlder(func() { f.Error("got no room for the old copy, want room") }))
+	check.Must(f.T, f.KeepOlder(func() { f.Error("the old copy was given up for lack of space, want it kept") }))
 	check.Must(f.T, f.WriteHello(wire.Hello{Session: "b"}))
 	check.Must(f.T, f.send(1, 0, length, 'b'))
 }

@@ -261,7 +261,7 @@ func TestNetworkAlarm(t *testing.T) {
 	known, faults = false, nil
 	expect("a new leader", both)
 	known, faults = true, []core.Unfit{{Node: "h1", Why: "UDP is closed"}}
-	expect("one is mended", "hamgr.host.network/h1: UDP is closed\n")
+	expect("one is repaired", "hamgr.host.network/h1: UDP is closed\n")
 	faults = nil
 	expect("both are", "")
 }

@@ -64,7 +64,7 @@ func TestPackets(t *testing.T) {
 		}, ""},
 		{"the firewall drops what is sent", arrive, "vnet0: the firewall drops IPv4 packets that br0 forwards"},
 		{"it does still", func() { reach.monitors[0].testedAt = time.Time{} }, "the firewall drops"},
-		{"the firewall is mended, and nobody sends anything", func() { forward(t, "ip", "accept"); reach.monitors[0].testedAt = time.Time{} }, ""},
+		{"the firewall is repaired, and there is no traffic", func() { forward(t, "ip", "accept"); reach.monitors[0].testedAt = time.Time{} }, ""},
 		{"the ports are isolated", func() {
 			for _, name := range []string{"eth1", "vnet0"} {
 				link, err := netlink.LinkByName(name)
