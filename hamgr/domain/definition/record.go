@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 
 	"libvirt.org/go/libvirt"
-	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
@@ -112,21 +111,6 @@ func RecordLegacy(ctx context.Context, h *virt.Host, name, remoteXML string) err
 		}
 		return saveRecord(h, uuid, record{Digest: digest})
 	})
-}
-
-// RecordNVRAM must be called before a standby is started. If libvirt is about to create the file for the UEFI
-// variables, it records the path, so that CleanUp can remove the file.
-func RecordNVRAM(h *virt.Host, d *libvirtxml.Domain) error {
-	path := nvramPath(d)
-	if !filepath.IsAbs(path) {
-		return nil
-	}
-	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
-		return err // An existing file is the guest's own, from when it ran here.
-	}
-	r := loadRecord(h, d.UUID)
-	r.NVRAM = path
-	return saveRecord(h, d.UUID, r)
 }
 
 // Forget deletes the record of a guest, so that hamgr will not remove its definition.

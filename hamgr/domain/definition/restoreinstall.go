@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -35,32 +34,6 @@ type Replaced struct {
 	Definition string `json:"definition,omitempty"` // a copy, which refers to the previous images and UEFI variables
 	TPM        string `json:"tpm,omitempty"`        // a copy
 	TPMPath    string `json:"tpm_path,omitempty"`   // where the copy belongs
-}
-
-// Lock keeps other restores of the guest on this host out until the returned file is closed.
-func (p *RestorePlan) Lock() (*os.File, error) {
-	if err := os.MkdirAll(p.from.KeepDir, 0o700); err != nil {
-		return nil, err
-	}
-	f, err := os.OpenFile(p.keepPath(".lock"), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	if err := p.lockFile(f); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
-func (p *RestorePlan) lockFile(f *os.File) error {
-	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		return fmt.Errorf("another restore of %s is in progress", p.from.Name)
-	}
-	if err != nil {
-		return fmt.Errorf("lock %s: %w", f.Name(), err)
-	}
-	return nil
 }
 
 func (p *RestorePlan) keepPath(suffix string) string {

@@ -3,9 +3,6 @@ package guestxml
 import (
 	"fmt"
 	"slices"
-	"strings"
-
-	"github.com/beevik/etree"
 )
 
 // Contents says which parts of a guest a backup contains.
@@ -55,17 +52,6 @@ func (t Tree) Missing(has Contents) (missing []string) {
 	return missing
 }
 
-// DiskSource returns the path or the name of the storage behind a disk element. It is empty for an empty drive.
-func DiskSource(disk *etree.Element) string {
-	var parts []string
-	for _, name := range []string{"protocol", "pool", "file", "dev", "dir", "volume", "name"} {
-		if value := disk.SelectElement("source").NotNil().SelectAttrValue(name, ""); value != "" {
-			parts = append(parts, value)
-		}
-	}
-	return strings.Join(parts, ":")
-}
-
 // AddedDisks describes the writable disks of the definition that an earlier definition does not use, either as a
 // disk or as a backing file.
 func (t Tree) AddedDisks(earlier Tree) (added []string) {
@@ -82,12 +68,6 @@ func (t Tree) AddedDisks(earlier Tree) (added []string) {
 		}
 	}
 	return added
-}
-
-// IsWritableElement reports whether a disk element has storage that the guest can write to.
-func IsWritableElement(disk *etree.Element) bool {
-	readOnly := disk.SelectElement("readonly") != nil || disk.SelectAttrValue("device", "") == "cdrom"
-	return !readOnly && DiskSource(disk) != ""
 }
 
 // ForBackup chooses the definition to store in a backup, and lists what the backup then lacks. replicated is the

@@ -3,6 +3,7 @@ package guestxml
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -113,3 +114,21 @@ func cellNodes(d *libvirtxml.Domain, cell uint) string {
 	}
 	return nodes
 }
+
+// MainRAM is the name of the RAM block that holds the memory of a guest without NUMA cells.
+const MainRAM = "pc.ram"
+
+// MemoryOf returns the size of a guest's memory, including its DIMMs, in bytes.
+func MemoryOf(d *libvirtxml.Domain) uint64 {
+	memory := valueOrZero(d.Memory)
+	return uint64(memory.Value) * Unit(memory.Unit)
+}
+
+// units are the units that libvirt accepts for memory sizes, apart from the default.
+var units = map[string]uint64{
+	"b": 1, "byte": 1, "bytes": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9,
+	"m": 1 << 20, "mib": 1 << 20, "g": 1 << 30, "gib": 1 << 30, "t": 1 << 40, "tib": 1 << 40,
+}
+
+// Unit returns the number of bytes in a unit of memory. The default is KiB.
+func Unit(name string) uint64 { return cmp.Or(units[strings.ToLower(name)], 1<<10) }

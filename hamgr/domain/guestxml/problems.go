@@ -44,19 +44,6 @@ func (c *checker) refuse(condition bool, code finding.Code, cause, advice string
 	}
 }
 
-// UnbufferedPorts returns a warning for each kind of port that sends output to the network without passing a tap device.
-// Local sockets, such as the guest agent's, are harmless, because their peers fail together with the host.
-func UnbufferedPorts(d *libvirtxml.Domain) (found finding.List) {
-	for _, p := range Ports(d) {
-		if p.Name != "" && (p.To.TCP != nil || p.To.UDP != nil) {
-			found = append(found, finding.Warn(finding.Device,
-				"output to its %s is not buffered, so a failover can roll back what was already sent", p.Name).
-				Advise("connect the port to a pty or a file if this matters"))
-		}
-	}
-	return slices.Compact(found)
-}
-
 func checkType(c *checker) {
 	c.refuse(!slices.Contains([]string{"kvm", "qemu", ""}, c.d.Type), finding.Platform,
 		"its domain type is "+c.d.Type, "hamgr supports kvm and qemu")

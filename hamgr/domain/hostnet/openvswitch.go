@@ -124,31 +124,3 @@ func (s *segment) readOpenVSwitch(ctx context.Context, links linkList) error {
 	}
 	return nil
 }
-
-// addPortArgs returns the arguments with which ovs-vsctl adds a tap to its bridge, in the right VLANs.
-func addPortArgs(n NIC) []string {
-	args, p := []string{"add-port", n.Bridge, n.Tap}, n.Port
-	if p.VLAN != 0 {
-		args = append(args, fmt.Sprint("tag=", p.VLAN))
-	}
-	switch {
-	case p.Trunk == "":
-		return args
-	case slices.Contains(parseVLANs(p.Trunk), p.VLAN):
-		args = append(args, "vlan_mode=native-tagged")
-	case p.VLAN != 0:
-		args = append(args, "vlan_mode=native-untagged")
-	}
-	return append(args, "trunks="+p.Trunk)
-}
-
-// attachToOpenVSwitch adds a tap to its bridge as libvirt does, unless it is a port already.
-func attachToOpenVSwitch(n NIC) error {
-	args := slices.Concat([]string{"--may-exist"}, addPortArgs(n), []string{"--", "set", "Interface", n.Tap,
-		"external-ids:iface-status=active", fmt.Sprintf("external-ids:attached-mac=%q", n.MAC)})
-	if n.Port.Interface != "" {
-		args = append(args, fmt.Sprintf("external-ids:iface-id=%q", n.Port.Interface))
-	}
-	_, err := vsctl(context.Background(), args...)
-	return err
-}

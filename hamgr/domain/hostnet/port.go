@@ -2,15 +2,9 @@ package hostnet
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/vishvananda/netlink"
-
-	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
 // Port is how libvirt configures the bridge port of a tap. The settings come from the guest's definition, its libvirt
@@ -49,62 +43,6 @@ func (p Port) inEachVLAN(frames ...[]byte) [][]byte {
 // withTag inserts an IEEE 802.1Q tag into a copy of a frame.
 func withTag(frame []byte, vlan int) []byte {
 	return slices.Concat(frame[:etherTypeOffset], []byte{0x81, 0, byte(vlan >> 8), byte(vlan)}, frame[etherTypeOffset:])
-}
-
-// attach adds a tap to a Linux bridge. If the port cannot be configured, the tap stays detached, because the guest
-// would be in the wrong network.
-func (p Port) attach(tap netlink.Link, bridgeName string) error {
-	bridge, err := netlink.LinkByName(bridgeName)
-	if err != nil {
-		return err
-	}
-	if p.mainVLAN() != 0 && !filtersVLANs(bridge) {
-		return fmt.Errorf("the guest is in VLAN %d, but vlan_filtering is off", p.mainVLAN())
-	}
-	if err := netlink.LinkSetMaster(tap, bridge); err != nil {
-		return err
-	}
-	if err := p.configure(tap); err != nil {
-		return errors.Join(err, netlink.LinkSetNoMaster(tap))
-	}
-	return nil
-}
-
-func (p Port) configure(tap netlink.Link) error {
-	if p.mainVLAN() != 0 {
-		if err := p.setVLANs(tap); err != nil {
-			return err
-		}
-	}
-	if p.Isolated {
-		return netlink.LinkSetIsolated(tap, true)
-	}
-	return nil
-}
-
-// setVLANs replaces the default VLAN of a new port.
-func (p Port) setVLANs(tap netlink.Link) error {
-	current, err := rtnl.BridgeVlanList()
-	if err != nil {
-		return fmt.Errorf("list the VLANs: %w", err)
-	}
-	for _, v := range current[int32(tap.Attrs().Index)] {
-		if err := netlink.BridgeVlanDel(tap, v.Vid, false, false, false, true); err != nil {
-			return fmt.Errorf("remove VLAN %d: %w", v.Vid, err)
-		}
-	}
-
-	if p.VLAN != 0 {
-		if err := netlink.BridgeVlanAdd(tap, uint16(p.VLAN), true, true, false, true); err != nil {
-			return fmt.Errorf("add VLAN %d: %w", p.VLAN, err)
-		}
-	}
-	for _, id := range parseVLANs(p.Trunk) {
-		if err := netlink.BridgeVlanAdd(tap, uint16(id), id == p.VLAN, false, false, true); err != nil {
-			return fmt.Errorf("add VLAN %d to the trunk: %w", id, err)
-		}
-	}
-	return nil
 }
 
 // VLANs returns the VLANs that the port is in. It returns only 0 for a port without VLANs.

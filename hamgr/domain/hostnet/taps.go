@@ -1,6 +1,3 @@
-// Package hostnet manages the part of the host's network that guests use. It controls the taps of standbys, announces a
-// guest that has arrived on this host, tests bridges, and detects guests that other hosts cannot reach. It does not
-// depend on libvirt.
 package hostnet
 
 import (
@@ -12,27 +9,6 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 )
-
-// NIC is a network interface of a domain that has a tap device.
-type NIC struct {
-	Tap     string `json:"tap"`
-	MAC     string `json:"mac"`
-	Bridge  string `json:"bridge,omitempty"`  // the bridge that the tap is attached to
-	Network string `json:"network,omitempty"` // the name of the libvirt network, or else of the bridge
-
-	Filtered    bool `json:"filtered,omitempty"`     // the interface has a libvirt network filter
-	OpenVSwitch bool `json:"open_vswitch,omitempty"` // the bridge is an Open vSwitch
-	Configured  bool `json:"configured,omitempty"`   // libvirt sets VLANs or isolation on the bridge port
-
-	Port      Port `json:"-"`
-	HostLocal bool `json:"-"` // libvirt has created the bridge for a NATed, routed or isolated network
-
-	// LibvirtNetwork is the network that the guest's definition names. Only virt.Info.NamedNICs sets it.
-	LibvirtNetwork string `json:"-"`
-}
-
-// TapPrefix starts the name of every tap that hamgr creates.
-const TapPrefix = "hs"
 
 // Mute blocks all traffic to a waiting standby, using input.Cut. It skips taps that do not exist yet or are in muted,
 // and adds the others to muted.
@@ -71,38 +47,6 @@ func SetTaps(nics []NIC, set func(netlink.Link) error) error {
 	}
 	return nil
 }
-
-// Replug reattaches taps that are no longer in their bridges. A restart of the host's network may recreate the bridges
-// without the ports that libvirt added. A tap whose port cannot be configured as before stays detached.
-func Replug(nics []NIC) error {
-	var errs []error
-	for _, n := range nics {
-		if err := replug(n); err != nil {
-			errs = append(errs, fmt.Errorf("reattach %s to %s: %w", n.Tap, n.Bridge, err))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-func replug(n NIC) error {
-	if n.Bridge == "" || BridgeOf(n.Tap) == n.Bridge {
-		return nil
-	}
-	tap, err := netlink.LinkByName(n.Tap)
-	switch {
-	case err != nil:
-		return err
-	case n.OpenVSwitch && tap.Attrs().MasterIndex != 0: // All ports have the kernel's datapath as their master.
-		return nil
-	case n.Configured && n.Port == Port{}:
-		return errors.New("the settings of its port are unknown; " + reattachAdvice)
-	case n.OpenVSwitch:
-		return attachToOpenVSwitch(n)
-	}
-	return n.Port.attach(tap, n.Bridge)
-}
-
-const reattachAdvice = "detach and reattach the interface, or restart the guest"
 
 // Exist reports whether any of the taps exists.
 func Exist(nics []NIC) bool {

@@ -2,18 +2,10 @@ package image
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"strings"
-
-	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -55,54 +47,4 @@ func FirmwareDisks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk
 		})
 	}
 	return disks, nil
-}
-
-// ReadFirmware reads the UEFI variables and the TPM state of a guest on this host. It returns nil if it has neither.
-func ReadFirmware(d *libvirtxml.Domain) (*wire.Firmware, error) {
-	return ReadFirmwareFiles(guestxml.VariablesFile(d), guestxml.TPMFile(guestxml.TPMDir, d))
-}
-
-// ReadFirmwareFiles is ReadFirmware for the given paths, which may be empty.
-func ReadFirmwareFiles(variablesPath, tpmPath string) (*wire.Firmware, error) {
-	variables, err := ReadStateFile(variablesPath)
-	if err != nil {
-		return nil, fmt.Errorf("read the UEFI variables: %w", err)
-	}
-	tpm, err := ReadStateFile(tpmPath)
-	if err != nil {
-		return nil, fmt.Errorf("read the TPM state: %w", err)
-	}
-	if variables == nil && tpm == nil {
-		return nil, nil
-	}
-	return &wire.Firmware{Variables: variables, TPM: tpm}, nil
-}
-
-// ReadStateFile reads UEFI variables or a TPM state. It returns nil if path is empty or the file does not exist.
-func ReadStateFile(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return data, err
-}
-
-// WriteStateFile atomically replaces a file with UEFI variables or a TPM state, and creates its directory if necessary.
-func WriteStateFile(path string, data []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil { // QEMU and swtpm run as other users.
-		return err
-	}
-	return durable.Replace(path, data)
-}
-
-// WriteTPMState replaces the permanent state of a TPM. It also removes the two files in which swtpm keeps the volatile
-// state of a suspended TPM, because they belong to the old state.
-func WriteTPMState(path string, data []byte) error {
-	for _, extension := range []string{"volatilestate", "savestate"} {
-		err := os.Remove(strings.TrimSuffix(path, "permall") + extension)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return WriteStateFile(path, data)
 }

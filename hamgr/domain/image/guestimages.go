@@ -7,6 +7,7 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -67,4 +68,16 @@ func Generation(h *virt.Host, i virt.Info) (generation uint64) {
 		generation = max(generation, virt.GenerationOf(h.Images.Own, image.Path))
 	}
 	return generation
+}
+
+// Origins returns the guest's images that hamgr has not created, by target. A later relocation reuses their names and
+// formats.
+func Origins(h *virt.Host, i virt.Info) map[string]core.Origin {
+	origins := map[string]core.Origin{}
+	for target, image := range writableImages(i.Domain) {
+		if !h.Images.Owns(image.Path) {
+			origins[target] = core.Origin{Path: image.Path, Format: image.Format}
+		}
+	}
+	return origins
 }

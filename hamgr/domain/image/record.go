@@ -9,16 +9,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 
-	"libvirt.org/go/libvirtxml"
-
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/presence"
-	"github.com/hamgr/hamgr/storage"
 )
 
 // diskRecord is the stored record of one guest's newest images. Records are keyed by the guest's name, because a tool
@@ -114,66 +109,6 @@ func PruneRecords(h *virt.Host, keepNames []string) {
 			_ = os.Remove(path)
 		}
 	}
-}
-
-// LastSeen returns the images that CheckNewest last saw a guest use on this host, by target, and the guest's generation
-// at that time. It returns no images if somebody may have exchanged them since. It changes nothing.
-func LastSeen(ctx context.Context, h *virt.Host, name string) (images map[string]Image, generation uint64, err error) {
-	r, err := loadRecord(recordPath(h, name))
-	if err != nil {
-		return nil, 0, fmt.Errorf("read the record of the newest disks of %s: %w", name, err)
-	}
-	if r.Replaced {
-		return nil, r.Generation, nil
-	}
-	if err := r.resolve(ctx, h); err != nil {
-		return nil, 0, fmt.Errorf("locate the newest disks of %s: %w", name, err)
-	}
-	return r.Disks, r.Generation, nil
-}
-
-// HasLeft reports whether a guest has been seen running without any of the files of a copy in disk_dir, since the copy was
-// made. That happens after virsh blockcopy, and the copy is outdated from then on.
-func HasLeft(diskDir, name string, generation uint64, files []string) (bool, error) {
-	r, err := loadRecord(recordPathIn(diskDir, name))
-	if err != nil || r.Run == "" || r.Generation <= generation {
-		return false, err
-	}
-	for _, image := range r.Disks {
-		linksToIt := func(file string) bool { return storage.DataOf(file) == image.Path }
-		if virt.GenerationOf(diskDir, image.Path) == generation || slices.ContainsFunc(files, linksToIt) {
-			return false, nil
-		}
-	}
-	return true, nil
-}
-
-// pathlessSources returns entries for diskRecord.Sources. Later domains take precedence, and a domain may be nil. The XML
-// refers to secrets, but does not contain them.
-func pathlessSources(domains ...*libvirtxml.Domain) map[string]string {
-	sources := map[string]string{}
-	for _, d := range domains {
-		for _, disk := range guestxml.WritableDisks(d) {
-			if id := SourceID(disk.Source); !filepath.IsAbs(id) {
-				source := *disk.Source
-				source.Index = 0 // It is valid only during one run.
-				access := &libvirtxml.DomainDisk{Source: &source, Auth: disk.Auth, Encryption: disk.Encryption}
-				sources[id] = guestxml.Text(guestxml.Build("disk", access))
-			}
-		}
-	}
-	return sources
-}
-
-// sourcesFor returns the Sources of an updated record.
-func (c comparison) sourcesFor(updated diskRecord) map[string]string {
-	sources := map[string]string{}
-	for _, image := range updated.Disks {
-		if source := cmp.Or(c.sources[image.Path], c.record.Sources[image.Path]); source != "" {
-			sources[image.Path] = source
-		}
-	}
-	return nilIfEmpty(sources)
 }
 
 // nilIfEmpty returns the map as it will be after it has been stored and loaded.

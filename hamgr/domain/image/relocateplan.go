@@ -17,18 +17,6 @@ import (
 // After a failover, a guest runs from its replicas, which are raw files. Relocation moves them to storage of the user's
 // choice while the guest runs, using libvirt's block copy. The destination is always a new file or volume.
 
-// Origins returns the guest's images that hamgr has not created, by target. A later relocation reuses their names and
-// formats.
-func Origins(h *virt.Host, i virt.Info) map[string]core.Origin {
-	origins := map[string]core.Origin{}
-	for target, image := range writableImages(i.Domain) {
-		if !h.Images.Owns(image.Path) {
-			origins[target] = core.Origin{Path: image.Path, Format: image.Format}
-		}
-	}
-	return origins
-}
-
 // PlanRelocation is PlanMove for all disks and their original formats.
 func PlanRelocation(
 	ctx context.Context, h *virt.Host, name, dir string, origins map[string]core.Origin,

@@ -1,7 +1,6 @@
 package preflight
 
 import (
-	"context"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -18,18 +17,6 @@ import (
 // usesHostCPU reports whether a guest gets its host's CPU model, whichever that is. That applies only with KVM.
 func usesHostCPU(d *libvirtxml.Domain) bool {
 	return d.Type == "kvm" && d.CPU != nil && (d.CPU.Mode == "host-passthrough" || d.CPU.Mode == "maximum")
-}
-
-// HostCPU returns libvirt's XML description of this host's CPU.
-func HostCPU(ctx context.Context, h *virt.Host) (string, error) {
-	return virt.Query(ctx, h, "get the host's CPU model", func(c *libvirt.Connect) (string, error) {
-		caps, err := virt.Capabilities(c)
-		if err != nil {
-			return "", err
-		}
-		cpu, err := xml.Marshal(caps.Host.CPU)
-		return string(cpu), err
-	})
 }
 
 // CheckCPU checks that this host's CPU has every feature that the guest uses. For a running guest, d lists those

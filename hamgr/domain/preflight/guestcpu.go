@@ -98,14 +98,14 @@ func disableMentioned(features []libvirtxml.DomainCPUFeature, message string) (c
 	return changed
 }
 
-// OfferedCPU returns a <cpu> element with all that this host offers to guests of a domain type.
-func OfferedCPU(ctx context.Context, h *virt.Host, domainType string) (string, error) {
-	return guestCPU(ctx, h, &libvirtxml.Domain{Name: "this host", Type: domainType, CPU: &libvirtxml.DomainCPU{}})
-}
-
-// SharedCPU returns a <cpu> element with the migratable features that all results of OfferedCPU have.
-func SharedCPU(ctx context.Context, h *virt.Host, domainType string, offered []string) (string, error) {
-	return virt.Query(ctx, h, "compute a shared CPU model", func(c *libvirt.Connect) (string, error) {
-		return c.BaselineHypervisorCPU("", "", "", domainType, offered, libvirt.CONNECT_BASELINE_CPU_MIGRATABLE)
+// HostCPU returns libvirt's XML description of this host's CPU.
+func HostCPU(ctx context.Context, h *virt.Host) (string, error) {
+	return virt.Query(ctx, h, "get the host's CPU model", func(c *libvirt.Connect) (string, error) {
+		caps, err := virt.Capabilities(c)
+		if err != nil {
+			return "", err
+		}
+		cpu, err := xml.Marshal(caps.Host.CPU)
+		return string(cpu), err
 	})
 }

@@ -68,24 +68,3 @@ func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared 
 	}
 	return disks, nil
 }
-
-// RunsOn describes the QEMU and the CPU under a guest, for the destination of a live migration.
-type RunsOn struct {
-	QEMUVersion string `json:"qemu_version"`
-	HostCPU     string `json:"host_cpu,omitempty"`  // the result of HostCPU, if the guest uses its host's CPU model
-	GuestCPU    string `json:"guest_cpu,omitempty"` // the XML of the CPU that the guest requires, with KVM
-}
-
-// Platform returns the RunsOn of a guest that runs on this host.
-func Platform(ctx context.Context, h *virt.Host, i virt.Info) (on RunsOn, err error) {
-	on.QEMUVersion = i.QEMUVersion
-	if usesHostCPU(i.Domain) {
-		if on.HostCPU, err = HostCPU(ctx, h); err != nil {
-			return on, err
-		}
-	}
-	if i.Domain.Type == "kvm" && i.Domain.CPU != nil {
-		on.GuestCPU, err = requiredCPU(ctx, h, i.Domain)
-	}
-	return on, err
-}

@@ -2,8 +2,6 @@ package preflight
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -11,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -60,35 +57,4 @@ func RAMBlocks(ctx context.Context, h *virt.Host, name string) (list []apiv1.Blo
 		list = append(list, apiv1.Block{Name: block, Size: all[block].Size})
 	}
 	return list
-}
-
-// CheckRAMBlocks returns an error if the QEMU of the named domain could not load a guest with these RAM blocks. It
-// returns nil if the query fails or QEMU does not list its blocks.
-func CheckRAMBlocks(ctx context.Context, h *virt.Host, name string, guest []apiv1.Block) error {
-	here, err := QueryRAMBlocks(ctx, h, name)
-	if err != nil || len(here) == 0 {
-		return nil
-	}
-	return compareBlocks(guest, here)
-}
-
-// compareBlocks applies QEMU's rule that each block must keep its size, unless it is resizable. The size of a ROM is
-// that of its file, which can differ between versions of a firmware package.
-func compareBlocks(guest []apiv1.Block, here map[string]RAMBlock) error {
-	for _, b := range guest {
-		local, exists := here[b.Name]
-		fitsAfterResize := local.Size < local.MaxSize && b.Size <= local.MaxSize
-		if exists && (b.Size == local.Size || fitsAfterResize) {
-			continue
-		}
-		if !exists && b.Name == guestxml.MainRAM {
-			return errors.New("the guest's machine type keeps all of its NUMA cells in one RAM block, " +
-				"which cannot be replicated; choose a machine type of version 5.1 or newer (virsh edit), " +
-				"and restart the guest")
-		}
-		return fmt.Errorf("QEMU allocates %d KiB for %s, but the guest has %d KiB; install the same QEMU and firmware "+
-			"packages (such as ovmf, seabios, ipxe-qemu) on both hosts, "+
-			"and restart the guest if it predates the upgrade", local.Size>>10, b.Name, b.Size>>10)
-	}
-	return nil
 }

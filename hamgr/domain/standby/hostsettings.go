@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -154,51 +153,4 @@ func lifecycleSetter(e *etree.Element) func(*libvirt.Domain) error {
 		return nil
 	}
 	return func(d *libvirt.Domain) error { return d.SetLifecycleAction(event, action, uint32(live)) }
-}
-
-// ioTuneParameters converts an <iotune> element, which may be nil. The basic limits are always set, because only an
-// explicit zero removes a limit.
-func ioTuneParameters(limits *etree.Element) *libvirt.DomainBlockIoTuneParameters {
-	p := &libvirt.DomainBlockIoTuneParameters{
-		TotalBytesSecSet: true, ReadBytesSecSet: true, WriteBytesSecSet: true,
-		TotalIopsSecSet: true, ReadIopsSecSet: true, WriteIopsSecSet: true,
-	}
-	for _, e := range limits.NotNil().ChildElements() {
-		setField(p, e.Tag, e.Text())
-	}
-	return p
-}
-
-// setParameter calls one of libvirt's setters with a single parameter.
-func setParameter[P any](set func(*P, libvirt.DomainModificationImpact) error, name, value string) error {
-	p := new(P)
-	if !setField(p, name, value) {
-		return fmt.Errorf("libvirt cannot set %s to %q in a running guest", name, value)
-	}
-	return set(p, live)
-}
-
-// setField sets a field in one of libvirt's parameter structs, and reports whether the field exists and the value fits
-// it. The name total_bytes_sec, for example, sets TotalBytesSec and TotalBytesSecSet.
-func setField(parameters any, name, value string) bool {
-	name = strings.ReplaceAll(name, "_", "")
-	field := func(name string) reflect.Value {
-		return reflect.ValueOf(parameters).Elem().FieldByNameFunc(func(f string) bool { return strings.EqualFold(f, name) })
-	}
-	f, isSet := field(name), field(name+"Set")
-	if !isSet.IsValid() {
-		return false
-	}
-	switch f.Kind() {
-	case reflect.String:
-		f.SetString(value)
-	case reflect.Bool:
-		f.SetBool(value == "yes")
-	default:
-		if _, err := fmt.Sscan(value, f.Addr().Interface()); err != nil {
-			return false
-		}
-	}
-	isSet.SetBool(true)
-	return true
 }

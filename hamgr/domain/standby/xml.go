@@ -3,7 +3,6 @@ package standby
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
@@ -96,24 +95,4 @@ func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 func titleAsTest(t guestxml.Tree) {
 	guest := t.SelectElement("name").NotNil().Text()
 	virt.Retitle(t, func(string) string { return "[hamgr test of " + guest + ", do not use]" })
-}
-
-func typeOf(e *etree.Element) string { return e.SelectAttrValue("type", "") }
-
-// removeAll removes the elements at the given paths below parent.
-func removeAll(parent *etree.Element, paths ...string) {
-	for _, path := range paths {
-		for _, e := range parent.FindElements(path) {
-			e.Remove()
-		}
-	}
-}
-
-// keepChildren removes all children except those with the given names.
-func keepChildren(parent *etree.Element, names ...string) {
-	for _, e := range parent.ChildElements() {
-		if !slices.Contains(names, e.Tag) {
-			e.Remove()
-		}
-	}
 }

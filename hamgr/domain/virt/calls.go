@@ -20,37 +20,6 @@ const (
 	PollInterval = 5 * time.Millisecond
 )
 
-// Bounded runs a function that cannot be interrupted, such as a call into libvirt or I/O on a network file system. It
-// stops waiting when ctx is done or after callTimeout; f then continues in the background until it returns.
-func Bounded[T any](ctx context.Context, op string, f func() (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	return await(ctx, "libvirt did not respond in time ("+op+")", f)
-}
-
-// await runs f in a goroutine and returns its result, or an error with the given message if ctx is done first.
-func await[T any](ctx context.Context, timeoutMessage string, f func() (T, error)) (zero T, _ error) {
-	var value T
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		value, err = f()
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return value, withoutCodes(err)
-	case <-ctx.Done():
-		return zero, fmt.Errorf("%s: %w", timeoutMessage, context.Cause(ctx))
-	}
-}
-
-// boundedCall is Bounded for a function without a result.
-func boundedCall(ctx context.Context, op string, f func() error) error {
-	_, err := Bounded(ctx, op, func() (struct{}, error) { return struct{}{}, f() })
-	return err
-}
-
 // WithConnection runs f with a connection to libvirt. f must not wait for a QEMU, and must be idempotent, because it
 // runs again if libvirtd restarts during the call.
 func (h *Host) WithConnection(ctx context.Context, op string, f func(*libvirt.Connect) error) error {
@@ -118,14 +87,6 @@ func (h *Host) withDomainLong(ctx context.Context, name, op string, progress fun
 	})
 }
 
-// patientCall is boundedCall, but callTimeout starts again whenever the result of progress changes.
-func patientCall(ctx context.Context, op string, progress func() string, f func() error) error {
-	ctx, cancel := untilStalled(ctx, callTimeout, progress)
-	defer cancel()
-	_, err := await(ctx, "libvirt did not respond in time ("+op+")", func() (any, error) { return nil, f() })
-	return err
-}
-
 // withDomainUnlocked is WithDomain for an idempotent f that does not wait for QEMU, except for its exit. It does not
 // queue behind other calls, so it also works while the QEMU hangs.
 func (h *Host) withDomainUnlocked(ctx context.Context, name, op string, f func(*libvirt.Domain) error) error {
@@ -153,60 +114,4 @@ func describing(op string, f func(*libvirt.Domain) error) func(*libvirt.Domain) 
 		}
 		return nil
 	}
-}
-
-// WithNamedDomain looks up a domain on a connection, runs f, and frees the domain. Errors: ErrNoDomain.
-func WithNamedDomain(c *libvirt.Connect, name string, f func(*libvirt.Domain) error) error {
-	return withDomainOf(c, name, describing("guest "+name, f))
-}
-
-// withDomainOf is WithNamedDomain, but does not add the guest's name to the errors of f.
-func withDomainOf(c *libvirt.Connect, name string, f func(*libvirt.Domain) error) error {
-	d, err := c.LookupDomainByName(name)
-	if HasCode(err, libvirt.ERR_NO_DOMAIN) {
-		return fmt.Errorf("%w: %q", ErrNoDomain, name)
-	}
-	if err != nil {
-		return fmt.Errorf("look up %s: %w", name, withoutCodes(err))
-	}
-	defer d.Free()
-
-	return withoutCodes(f(d))
-}
-
-// ForEachDomain calls f for each domain that matches the filter, and stops at the first error. 0 matches all domains.
-// It skips a domain that disappears meanwhile.
-func ForEachDomain(c *libvirt.Connect, filter libvirt.ConnectListAllDomainsFlags, f func(*libvirt.Domain) error) error {
-	all, err := c.ListAllDomains(filter)
-	if err != nil {
-		return fmt.Errorf("list the domains: %w", withoutCodes(err))
-	}
-	defer func() {
-		for i := range all {
-			all[i].Free()
-		}
-	}()
-
-	for i := range all {
-		if err := f(&all[i]); err != nil && !HasCode(err, libvirt.ERR_NO_DOMAIN) {
-			return withoutCodes(err)
-		}
-	}
-	return nil
-}
-
-// CollectDomains returns the results of f for the domains that match the filter. f returns false to skip a domain, for
-// example one that has stopped since it was listed.
-func CollectDomains[T any](ctx context.Context, h *Host, filter libvirt.ConnectListAllDomainsFlags,
-	f func(*libvirt.Domain) (result T, ok bool),
-) ([]T, error) {
-	return Query(ctx, h, "list the domains", func(c *libvirt.Connect) (results []T, err error) {
-		err = ForEachDomain(c, filter, func(d *libvirt.Domain) error {
-			if result, ok := f(d); ok {
-				results = append(results, result)
-			}
-			return nil
-		})
-		return results, err
-	})
 }

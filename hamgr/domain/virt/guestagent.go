@@ -41,58 +41,6 @@ var ErrNoAgent = errors.New("its guest agent is not responding")
 // ErrAgentNotConfigured is the ErrNoAgent of a guest whose definition has no channel for an agent.
 var ErrAgentNotConfigured = fmt.Errorf("%w", ErrNoAgent)
 
-// PingAgent returns nil if the guest's agent responds. Errors: ErrNoAgent.
-func (h *Host) PingAgent(ctx context.Context, name string) error {
-	_, err := callAgent(ctx, h, name, agentSlots, agentCallTimeout, func(d *libvirt.Domain) (struct{}, error) {
-		return agentCommand[struct{}](d, agentReplyTimeout, `{"execute":"guest-ping"}`)
-	})
-	return err
-}
-
-// ProbeAgent gives the guest's agent the given time to respond, and then waits for libvirt's verdict. Unlike a deadline
-// in ctx, this distinguishes an unresponsive agent from a slow libvirt. Errors: ErrNoAgent.
-func (h *Host) ProbeAgent(ctx context.Context, name string, timeout time.Duration) error {
-	_, err := callAgent(ctx, h, name, agentSlots, timeout+agentCallTimeout, func(d *libvirt.Domain) (struct{}, error) {
-		// The checkpoints of a busy guest can outlast the retries of agentCommand.
-		for deadline := time.Now().Add(timeout); ; {
-			reply, err := agentCommand[struct{}](d, timeout, `{"execute":"guest-ping"}`)
-			if !HasCode(err, libvirt.ERR_OPERATION_INVALID) || time.Now().After(deadline) {
-				return reply, err
-			}
-		}
-	})
-	return err
-}
-
-// Frozen reports whether the guest's file systems are frozen. Errors: ErrNoAgent.
-func (h *Host) Frozen(ctx context.Context, name string) (bool, error) {
-	return callAgent(ctx, h, name, nil, 2*agentCallTimeout, func(d *libvirt.Domain) (bool, error) {
-		status, err := agentCommand[string](d, agentReplyTimeout, `{"execute":"guest-fsfreeze-status"}`)
-		return status == "frozen", err
-	})
-}
-
-// Freeze asks the guest's agent to flush and freeze the file systems, and returns their number. After an error they
-// may still become frozen.
-func (h *Host) Freeze(ctx context.Context, name string, timeout time.Duration) (int, error) {
-	return callAgent(ctx, h, name, freezeSlots, timeout+agentCallTimeout, func(d *libvirt.Domain) (int, error) {
-		start := time.Now()
-		count, err := agentCommand[int](d, timeout, `{"execute":"guest-fsfreeze-freeze"}`)
-		if errors.Is(err, ErrNoAgent) && time.Since(start) >= timeout {
-			err = fmt.Errorf("the freeze did not finish within %v; see --freeze-timeout", timeout)
-		}
-		return count, err
-	})
-}
-
-// Thaw ends a freeze, and returns the number of file systems that were frozen. The agent runs the guest's thaw hook
-// each time, and may report an error although the file systems are thawed.
-func (h *Host) Thaw(ctx context.Context, name string, timeout time.Duration) (int, error) {
-	return callAgent(ctx, h, name, nil, timeout+agentCallTimeout, func(d *libvirt.Domain) (int, error) {
-		return agentCommand[int](d, timeout, `{"execute":"guest-fsfreeze-thaw"}`)
-	})
-}
-
 // callAgent runs f once the guest's earlier calls have returned and one of the slots, if not nil, is free. f has its
 // own connection, because libvirt handles only a few requests of one client at a time. A call that is abandoned after
 // the timeout keeps its lock and its slot until libvirt returns.

@@ -21,9 +21,6 @@ var (
 )
 
 const (
-	// A connection is dropped after keepAliveCount unanswered probes, which takes 20 s.
-	keepAliveSeconds = 5
-	keepAliveCount   = 3
 	// eventLoopTickMillis is how often libvirt's event loop is woken.
 	eventLoopTickMillis = 100
 	// reconnectDelay is the pause between attempts to connect to a libvirtd that is down.
@@ -98,24 +95,4 @@ func (h *Host) closeConnections() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.closeEventConnLocked()
-}
-
-// loadQEMULibrary forces libvirt-qemu.so to be loaded, by making a call that has no effect. That library works only
-// with the same version of libvirt.so, so loading it on demand would fail after libvirt has been upgraded.
-var loadQEMULibrary = sync.OnceFunc(func() { _ = new(libvirt.Connect).DomainQemuEventDeregister(-1) })
-
-// connect opens a connection with keepalives, so that its loss is noticed even while it is idle.
-func connect(uri string) (*libvirt.Connect, error) {
-	c, err := libvirt.NewConnect(uri)
-	loadQEMULibrary()
-	if err != nil {
-		return nil, withoutCodes(err)
-	}
-	_ = c.SetKeepAlive(keepAliveSeconds, keepAliveCount) // In-process drivers do not support keepalives.
-	return c, nil
-}
-
-func isAlive(c *libvirt.Connect) bool {
-	ok, err := c.IsAlive()
-	return ok && err == nil
 }

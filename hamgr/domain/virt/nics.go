@@ -1,12 +1,10 @@
 package virt
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
-	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -75,40 +73,10 @@ func portOf(n libvirtxml.DomainInterface) hostnet.Port {
 	return p
 }
 
-// ConnectedNICs returns the interfaces through which a running guest is meant to be reachable. It omits those whose
-// link is down both now and in the guest's definition. Errors: ErrNoDomain.
-func (h *Host) ConnectedNICs(ctx context.Context, name string) ([]NIC, error) {
-	op := "list the interfaces of " + name
-	return Bounded(ctx, op, func() ([]NIC, error) {
-		return runOnDomain(h, name, op, alwaysRetry, func(d *libvirt.Domain) ([]NIC, error) {
-			live, persistent, err := LiveAndPersistent(d)
-			if err != nil {
-				return nil, err
-			}
-			return slices.DeleteFunc(NICsOf(live), func(n NIC) bool {
-				return linkIsDown(live, n.MAC) && linkIsDown(persistent, n.MAC)
-			}), nil
-		})
-	})
-}
-
-func linkIsDown(d *libvirtxml.Domain, mac string) bool {
-	return slices.ContainsFunc(guestxml.Devices(d).Interfaces, func(n libvirtxml.DomainInterface) bool {
-		return n.MAC != nil && n.MAC.Address == mac && n.Link != nil && n.Link.State == "down"
-	})
-}
-
 // deviceName returns the name of the host's network device for an interface, or "" if it has none.
 func deviceName(n libvirtxml.DomainInterface) string {
 	if n.Target == nil {
 		return ""
 	}
 	return n.Target.Dev
-}
-
-// AnnounceItself asks the guest to announce its addresses on its networks. That needs support in the guest's virtio
-// driver, which Linux has. Errors: ErrNoDomain.
-func (h *Host) AnnounceItself(ctx context.Context, name string) error {
-	timing := map[string]int{"initial": 50, "max": 550, "rounds": 3, "step": 100} // delays in milliseconds
-	return h.Monitor(name).Execute(ctx, "announce-self", timing, nil)
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -32,25 +31,6 @@ func TestPortSettings(t *testing.T) {
 		if got := NICsOf(d)[0].Port; got != want {
 			t.Errorf("%s: got %+v, want %+v", settings, got, want)
 		}
-	}
-}
-
-func TestLinkThatIsDefinedAsDown(t *testing.T) {
-	h, err := Open(t.Context(), "test:///default")
-	check.Must(t, err)
-	defer h.Close()
-	const down = "<link state='down'/>"
-	for _, c := range []struct {
-		live, defined string
-		want          int
-	}{{down, down, 0}, {down, "", 1}, {"", down, 1}} {
-		check.Must(t, h.Define(t.Context(), withInterface(c.live)))
-		check.Must(t, h.StartDomain(t.Context(), "nics", libvirt.DOMAIN_NONE, nil))
-		check.Must(t, h.Define(t.Context(), withInterface(c.defined)))
-		if got, err := h.ConnectedNICs(t.Context(), "nics"); err != nil || len(got) != c.want {
-			t.Errorf("%+v: got %v (%v), want %d interfaces", c, got, err, c.want)
-		}
-		check.Must(t, h.Destroy(t.Context(), "nics"))
 	}
 }
 

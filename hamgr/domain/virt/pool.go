@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +22,9 @@ const (
 	maxStarts = 5
 	// restartTimeout is how long a call waits for a libvirtd that is restarting.
 	restartTimeout = 15 * time.Second
+	// A connection is dropped after keepAliveCount unanswered probes, which takes 20 s.
+	keepAliveSeconds = 5
+	keepAliveCount   = 3
 )
 
 // pool provides the connections for calls into libvirt, and limits how many calls are in progress.
@@ -145,4 +149,24 @@ func (p *pool) lockQEMU(ctx context.Context, name string) (unlock func(), err er
 		return nil, fmt.Errorf("its QEMU has not responded to an earlier command: %w", err)
 	}
 	return unlock, nil
+}
+
+// loadQEMULibrary forces libvirt-qemu.so to be loaded, by making a call that has no effect. That library works only
+// with the same version of libvirt.so, so loading it on demand would fail after libvirt has been upgraded.
+var loadQEMULibrary = sync.OnceFunc(func() { _ = new(libvirt.Connect).DomainQemuEventDeregister(-1) })
+
+// connect opens a connection with keepalives, so that its loss is noticed even while it is idle.
+func connect(uri string) (*libvirt.Connect, error) {
+	c, err := libvirt.NewConnect(uri)
+	loadQEMULibrary()
+	if err != nil {
+		return nil, withoutCodes(err)
+	}
+	_ = c.SetKeepAlive(keepAliveSeconds, keepAliveCount) // In-process drivers do not support keepalives.
+	return c, nil
+}
+
+func isAlive(c *libvirt.Connect) bool {
+	ok, err := c.IsAlive()
+	return ok && err == nil
 }

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
 // libvirt rewrites a status file for each active domain whenever its state changes. Reading that file is cheap enough
@@ -85,23 +83,4 @@ func (h *Host) IsPaused(ctx context.Context, name string) (bool, error) {
 	}
 	state, err := h.RunState(ctx, name)
 	return err == nil && state != "running", err
-}
-
-// DisabledLinks maps each tap of a guest to whether a user has set its link down (virsh domif-setlink).
-func DisabledLinks(name string) map[string]bool {
-	status, err := os.ReadFile(statusFile(name))
-	if err != nil {
-		return nil
-	}
-	return parseDisabledLinks(status)
-}
-
-func parseDisabledLinks(status []byte) map[string]bool {
-	down := map[string]bool{}
-	if t, err := guestxml.ReadTree(string(status)); err == nil {
-		for _, nic := range t.FindElements("domain/devices/interface") {
-			down[TargetDev(nic)] = nic.FindElement("link[@state='down']") != nil
-		}
-	}
-	return down
 }

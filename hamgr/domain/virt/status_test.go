@@ -18,13 +18,3 @@ func TestPauseReason(t *testing.T) {
 		}
 	}
 }
-
-// TestDisabledLinks checks that a link which a user has set down is found in libvirt's status file.
-func TestDisabledLinks(t *testing.T) {
-	off := parseDisabledLinks([]byte(`<domstatus state='running' reason='booted' pid='42'><domain type='kvm' id='1'><devices>
-  <interface type='bridge'><target dev='vnet0'/><link state='down'/></interface>
-  <interface type='bridge'><target dev='vnet1'/></interface></devices></domain></domstatus>`))
-	if !off["vnet0"] || off["vnet1"] {
-		t.Errorf("got the disabled links %v, want only vnet0", off)
-	}
-}

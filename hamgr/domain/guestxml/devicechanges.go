@@ -1,0 +1,63 @@
+package guestxml
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/beevik/etree"
+	"libvirt.org/go/libvirtxml"
+)
+
+func fewerPorts(index int, needed uint) change {
+	return change{
+		what: fmt.Sprintf("serial controller: %d ports instead of %d", needed, defaultPorts),
+		kind: "controller", index: index,
+		edit: func(c *etree.Element) *etree.Element {
+			c.CreateAttr("ports", fmt.Sprint(needed))
+			return c
+		},
+	}
+}
+
+// plainVideo replaces a virtio graphics card with VGA. It keeps a card that the user has configured, for example with
+// a second screen or 3D, and that of a Windows guest, which would detect new hardware.
+func plainVideo(d *libvirtxml.Domain) []change {
+	card := d.Devices.Videos[0]
+	m := card.Model
+	accelerated := m.Accel != nil || m.Blob != "" || slices.ContainsFunc(d.Devices.Graphics, usesGL)
+	configured := len(d.Devices.Videos) > 1 || m.Heads > 1 || m.Resolution != nil || card.Driver != nil
+	if accelerated || configured || IsWindows(d) {
+		return nil
+	}
+	return []change{{what: "video: VGA instead of virtio", kind: "video", edit: func(e *etree.Element) *etree.Element {
+		// These are libvirt's defaults. With them, libvirt stores the element unchanged.
+		Put(e, "model", Build("model", libvirtxml.DomainVideoModel{Type: "vga", VRam: 16384, Heads: 1, Primary: "yes"}))
+		return e
+	}}}
+}
+
+func usesGL(g libvirtxml.DomainGraphic) bool {
+	return g.EGLHeadless != nil ||
+		valueOrZero(valueOrZero(g.Spice).GL).Enable == "yes" ||
+		valueOrZero(valueOrZero(g.SDL).GL).Enable == "yes"
+}
+
+// withoutBalloon removes the memory balloon, unless the user has configured it or it is inflated.
+func withoutBalloon(d *libvirtxml.Domain) []change {
+	b, current := d.Devices.MemBalloon, d.CurrentMemory
+	configured := b.AutoDeflate != "" || b.FreePageReporting != "" || b.Driver != nil || b.Stats != nil
+	if configured || current != nil && uint64(current.Value)*Unit(current.Unit) < MemoryOf(d) {
+		return nil
+	}
+	return []change{{what: "no memory balloon", kind: "memballoon", edit: func(*etree.Element) *etree.Element {
+		return Build("memballoon", libvirtxml.DomainMemBalloon{Model: "none"})
+	}}}
+}
+
+// withoutRNG removes a random number device, unless the user has configured it.
+func withoutRNG(index int, r libvirtxml.DomainRNG) []change {
+	if r.Rate != nil || r.Driver != nil || valueOrZero(valueOrZero(r.Backend).Random).Device != "/dev/urandom" {
+		return nil
+	}
+	return []change{{what: "no random number device", kind: "rng", index: index}}
+}

@@ -1,0 +1,45 @@
+package virt
+
+import (
+	"context"
+	"fmt"
+)
+
+// Bounded runs a function that cannot be interrupted, such as a call into libvirt or I/O on a network file system. It
+// stops waiting when ctx is done or after callTimeout; f then continues in the background until it returns.
+func Bounded[T any](ctx context.Context, op string, f func() (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return await(ctx, "libvirt did not respond in time ("+op+")", f)
+}
+
+// await runs f in a goroutine and returns its result, or an error with the given message if ctx is done first.
+func await[T any](ctx context.Context, timeoutMessage string, f func() (T, error)) (zero T, _ error) {
+	var value T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, err = f()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return value, withoutCodes(err)
+	case <-ctx.Done():
+		return zero, fmt.Errorf("%s: %w", timeoutMessage, context.Cause(ctx))
+	}
+}
+
+// boundedCall is Bounded for a function without a result.
+func boundedCall(ctx context.Context, op string, f func() error) error {
+	_, err := Bounded(ctx, op, func() (struct{}, error) { return struct{}{}, f() })
+	return err
+}
+
+// patientCall is boundedCall, but callTimeout starts again whenever the result of progress changes.
+func patientCall(ctx context.Context, op string, progress func() string, f func() error) error {
+	ctx, cancel := untilStalled(ctx, callTimeout, progress)
+	defer cancel()
+	_, err := await(ctx, "libvirt did not respond in time ("+op+")", func() (any, error) { return nil, f() })
+	return err
+}
