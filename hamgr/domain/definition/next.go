@@ -54,8 +54,8 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 	return nil
 }
 
-// leaveOutUnavailable removes the disks that may be foreign from their definition, and describes them. It makes a disk
-// optional whose image is missing on this host.
+// leaveOutUnavailable removes the disks that may hold another guest's data from their definition, and describes them.
+// It marks a disk as optional if its image is missing on this host.
 func leaveOutUnavailable(ctx context.Context, h *virt.Host, name string, disks []*etree.Element) (leftOut []string) {
 	for _, disk := range disks {
 		if path, foreign := mayBeForeign(ctx, h, disk); foreign {

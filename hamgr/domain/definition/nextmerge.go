@@ -34,7 +34,8 @@ func mergeNext(hello wire.Hello, local guestxml.Tree) (next guestxml.Tree, unrep
 	// A disk is recognized by its image first, because a change of its bus also changes its target. A disk with a known
 	// target and another image gets the replica too, because that image may be outdated.
 	sameTarget := func(a, b *etree.Element) bool { return virt.TargetDev(a) == virt.TargetDev(b) }
-	unreplicated, unmatched := next.Devices("disk"), slices.Clone(hello.Disks)
+	unreplicated = next.Devices("disk")
+	unmatched := slices.Clone(hello.Disks)
 	for _, same := range []func(a, b *etree.Element) bool{sameImage, sameTarget} {
 		unmatched = slices.DeleteFunc(unmatched, func(d wire.Disk) bool {
 			was, is := disksAt(previous, d.Target), disksAt(local, d.Target)
@@ -53,7 +54,9 @@ func mergeNext(hello wire.Hello, local guestxml.Tree) (next guestxml.Tree, unrep
 
 // disksAt returns the disks with a target. A valid definition has at most one.
 func disksAt(t guestxml.Tree, target string) []*etree.Element {
-	return slices.DeleteFunc(t.Devices("disk"), func(disk *etree.Element) bool { return virt.TargetDev(disk) != target })
+	return slices.DeleteFunc(t.Devices("disk"), func(disk *etree.Element) bool {
+		return virt.TargetDev(disk) != target
+	})
 }
 
 func sameImage(a, b *etree.Element) bool {

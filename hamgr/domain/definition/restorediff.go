@@ -21,7 +21,8 @@ func differences(current, restored guestxml.Tree) (list []string) {
 	maps.Copy(all, after)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if before[name] != after[name] {
-			list = append(list, fmt.Sprintf("%s: %s -> %s", name, cmp.Or(before[name], "none"), cmp.Or(after[name], "none")))
+			from, to := cmp.Or(before[name], "none"), cmp.Or(after[name], "none")
+			list = append(list, fmt.Sprintf("%s: %s -> %s", name, from, to))
 		}
 	}
 	return list
@@ -32,7 +33,8 @@ func settingsOf(t guestxml.Tree) map[string]string {
 	settings := map[string]string{}
 	for name, path := range map[string]string{
 		"vCPUs": "vcpu", "firmware": "os/loader", "kernel": "os/kernel", "initrd": "os/initrd",
-		"kernel command line": "os/cmdline", "on_reboot": "on_reboot", "on_poweroff": "on_poweroff", "on_crash": "on_crash",
+		"kernel command line": "os/cmdline",
+		"on_reboot":           "on_reboot", "on_poweroff": "on_poweroff", "on_crash": "on_crash",
 	} {
 		settings[name] = t.FindElement(path).NotNil().Text()
 	}
@@ -44,14 +46,16 @@ func settingsOf(t guestxml.Tree) map[string]string {
 	for _, disk := range t.Devices("disk") {
 		description := "attached"
 		if disk.SelectElement("readonly") != nil {
-			description = cmp.Or(attributes(disk.SelectElement("source"), "file", "dev", "pool", "volume", "name"), "empty")
+			source := attributes(disk.SelectElement("source"), "file", "dev", "pool", "volume", "name")
+			description = cmp.Or(source, "empty")
 		}
 		settings["disk "+virt.TargetDev(disk)] = description
 	}
 
 	for _, nic := range t.Devices("interface") {
 		source := nic.SelectElement("source")
-		description := cmp.Or(attributes(source, "network", "portgroup"), attributes(source, "bridge", "dev"), "attached")
+		network, bridge := attributes(source, "network", "portgroup"), attributes(source, "bridge", "dev")
+		description := cmp.Or(network, bridge, "attached")
 		for _, tag := range nic.FindElements("vlan/tag") {
 			description += ", VLAN " + tag.SelectAttrValue("id", "")
 		}

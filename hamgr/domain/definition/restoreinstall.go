@@ -60,7 +60,8 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 	if err != nil {
 		return r, err
 	}
-	// After hamgr unprotect, the daemon removes a definition that the guest has left behind here, or the warning in its title.
+	// After hamgr unprotect, the daemon removes a definition that the guest has left behind here, or the warning in its
+	// title.
 	if current != "" && titleLine.ReplaceAllString(current, "") != titleLine.ReplaceAllString(p.current, "") {
 		return r, errors.New("the guest's definition was changed while its disks were being restored")
 	}

@@ -58,7 +58,7 @@ func checkUsesNewest(ctx context.Context, h *virt.Host, guest virt.Info, newestD
 		return nil
 	}
 	resolved, err := image.Resolved(ctx, h, guest.Domain)
-	if image.HasDiskIn(resolved, newestDir) { // An error then concerns another disk, which libvirt reports at the start.
+	if image.HasDiskIn(resolved, newestDir) { // Any error concerns another disk, and libvirt will report it.
 		return nil
 	}
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
-// CheckNew returns the reasons to refuse a new protection. It is stricter than Check: earlier releases accepted some guests
-// that are now refused, and those stay protected, because an incomplete replica is better than none. text is the definition
-// that d was parsed from, which is needed for the elements that libvirtxml does not know.
+// CheckNew returns the reasons to refuse a new protection. It is stricter than Check: earlier releases accepted some
+// guests that are now refused, and those stay protected, because an incomplete replica is better than none. text is the
+// definition that d was parsed from, which is needed for the elements that libvirtxml does not know.
 func CheckNew(text string, d *libvirtxml.Domain, mode core.Mode) finding.List {
 	c := checker{found: Check(d, mode)}
 	if mode != core.ModeRestart {
@@ -28,15 +28,15 @@ func CheckNew(text string, d *libvirtxml.Domain, mode core.Mode) finding.List {
 	return c.found
 }
 
-// checkVSock does not apply to mode restart: the device's peers are on the guest's host, and a reboot ends all connections
-// to them.
+// checkVSock does not apply to mode restart: the device's peers are on the guest's host, and a reboot ends all
+// connections to them.
 func checkVSock(c *checker) {
 	c.refuse(Devices(c.d).VSock != nil, finding.Device, "it has a vsock device, whose output hamgr cannot buffer",
 		"remove <vsock> (hamgr tune does, unless it has a fixed address), or use --mode restart")
 }
 
-// checkHyperV refuses re-enlightenment without a fixed TSC frequency. Once the guest has enabled it, QEMU still saves the
-// guest's state, but refuses to load it on any host.
+// checkHyperV refuses re-enlightenment without a fixed TSC frequency. Once the guest has enabled it, QEMU still saves
+// the guest's state, but refuses to load it on any host.
 func checkHyperV(c *checker) {
 	enabled := valueOrZero(valueOrZero(valueOrZero(c.d.Features).HyperV).ReEnlightenment).State == "on"
 	c.refuse(enabled && !hasTSCFrequency(c.d), finding.Platform,
@@ -56,5 +56,6 @@ func checkFirmware(c *checker) {
 	loader := valueOrZero(os.Loader)
 	c.refuse(os.NVRam == nil && loader.Type == "pflash" && loader.Readonly != "yes" && loader.Stateless != "yes",
 		finding.Firmware,
-		"its UEFI firmware writes to its own image, which hamgr cannot replicate", "use <loader readonly='yes'> with <nvram>")
+		"its UEFI firmware writes to its own image, which hamgr cannot replicate",
+		"use <loader readonly='yes'> with <nvram>")
 }

@@ -36,8 +36,8 @@ func Ports(d *libvirtxml.Domain) (list []Port) {
 	return slices.DeleteFunc(list, func(p Port) bool { return p.To == nil })
 }
 
-// UnbufferedPorts returns a warning for each kind of port that sends output to the network without passing a tap device.
-// Local sockets, such as the guest agent's, are harmless, because their peers fail together with the host.
+// UnbufferedPorts returns a warning for each kind of port that sends output to the network without passing a tap
+// device. Local sockets, such as the guest agent's, are harmless, because their peers fail together with the host.
 func UnbufferedPorts(d *libvirtxml.Domain) (found finding.List) {
 	for _, p := range Ports(d) {
 		if p.Name != "" && (p.To.TCP != nil || p.To.UDP != nil) {

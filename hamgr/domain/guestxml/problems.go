@@ -26,6 +26,7 @@ type checker struct {
 	found finding.List
 }
 
+// run returns the findings of the checks, without consecutive duplicates. d may be nil.
 func run(d *libvirtxml.Domain, checks ...func(*checker)) finding.List {
 	if d == nil {
 		return nil
@@ -40,7 +41,8 @@ func run(d *libvirtxml.Domain, checks ...func(*checker)) finding.List {
 // refuse adds a blocker if the condition holds.
 func (c *checker) refuse(condition bool, code finding.Code, cause, advice string) {
 	if condition {
-		c.found = append(c.found, finding.Finding{Code: code, Severity: finding.Blocker, Message: cause, Advice: advice})
+		blocker := finding.Finding{Code: code, Severity: finding.Blocker, Message: cause, Advice: advice}
+		c.found = append(c.found, blocker)
 	}
 }
 
@@ -66,9 +68,11 @@ func checkMachine(c *checker) {
 // replica would miss writes to the other blocks. KVM does not use these TLBs.
 func checkMemory(c *checker) {
 	c.refuse(c.d.Type == "qemu" && len(Cells(c.d))+len(Devices(c.d).Memorydevs) > 1, finding.Memory,
-		"it is emulated and has several NUMA cells or DIMMs, in which QEMU's checkpoints miss writes", "run it with KVM")
+		"it is emulated and has several NUMA cells or DIMMs, in which QEMU's checkpoints miss writes",
+		"run it with KVM")
 	for _, m := range Devices(c.d).Memorydevs {
-		c.refuse(m.Model != "dimm", finding.Memory, "it has a memory device of model "+m.Model+", which cannot be checkpointed",
+		c.refuse(m.Model != "dimm", finding.Memory,
+			"it has a memory device of model "+m.Model+", which cannot be checkpointed",
 			"replace it with <memory model='dimm'> or a disk")
 	}
 }
@@ -149,8 +153,8 @@ func checkInterfaces(c *checker) {
 	}
 }
 
-// CheckCards refuses the passed-through PCI devices that are network cards. classOf returns the PCI class of a device of
-// the host, such as 0x020000.
+// CheckCards refuses the passed-through PCI devices that are network cards. classOf returns the PCI class of a device
+// of the host, such as 0x020000.
 func CheckCards(d *libvirtxml.Domain, classOf func(address string) string) finding.List {
 	var c checker
 	for _, address := range PCIDevices(d) {
@@ -170,10 +174,12 @@ func checkDevices(c *checker) {
 	c.refuse(len(v.Shmems) > 0, finding.Device,
 		"it shares memory with other processes (shmem), which cannot be rolled back", "detach it")
 	c.refuse(slices.ContainsFunc(v.Videos, usesHostGPU), finding.Device,
-		"its graphics card uses the host's GPU, whose state cannot be checkpointed", "remove accel3d='yes' from <acceleration>")
+		"its graphics card uses the host's GPU, whose state cannot be checkpointed",
+		"remove accel3d='yes' from <acceleration>")
 	c.refuse(slices.ContainsFunc(v.TPMs, isExternalTPM), finding.TPM,
 		"its TPM is not emulated, so its state cannot be checkpointed", "use <backend type='emulator'/>")
-	c.refuse(slices.ContainsFunc(v.Inputs, isHostInput), finding.Device, "it uses an input device of the host", "detach it")
+	c.refuse(slices.ContainsFunc(v.Inputs, isHostInput), finding.Device,
+		"it uses an input device of the host", "detach it")
 	c.refuse(slices.ContainsFunc(v.RedirDevs, hasFixedPeer), finding.Device,
 		"it has a USB device redirected over the network", "detach redirdev")
 }
@@ -200,7 +206,8 @@ func hasFixedPeer(r libvirtxml.DomainRedirDev) bool {
 func checkBootFromDisks(c *checker) {
 	v := Devices(c.d)
 	c.refuse(valueOrZero(c.d.OS).NVRam != nil && VariablesFile(c.d) == "", finding.Firmware,
-		"its UEFI variables are not stored in a file, so this mode cannot replicate them", "store them in a file (<nvram>)")
+		"its UEFI variables are not stored in a file, so this mode cannot replicate them",
+		"store them in a file (<nvram>)")
 	checkFirmware(c)
 	c.refuse(slices.ContainsFunc(v.TPMs, isExternalTPM), finding.TPM,
 		"its TPM is not emulated, so its state cannot be replicated", "use <backend type='emulator'/>")

@@ -54,7 +54,8 @@ func SlowDevices(d *libvirtxml.Domain) []core.SlowDevice {
 func Better(d *libvirtxml.Domain) (changes, percent int) {
 	for _, s := range findSlowParts(d) {
 		if len(s.changes) > 0 {
-			changes, percent = changes+len(s.changes), percent+s.percent
+			changes += len(s.changes)
+			percent += s.percent
 		}
 	}
 	return changes, percent
@@ -92,7 +93,8 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 		}
 		switch card.Model.Type {
 		case "virtio":
-			add("graphics card", videoPercent, 0, "its framebuffer is part of every checkpoint", advice, plainVideo(d)...)
+			add("graphics card", videoPercent, 0, "its framebuffer is part of every checkpoint",
+				advice, plainVideo(d)...)
 		case "qxl": // The guest's driver may depend on the card, so hamgr tune keeps it.
 			add("graphics card", 0, 0, "QXL adds its whole screen to every checkpoint, 8 MB at 1920x1080", advice)
 		}

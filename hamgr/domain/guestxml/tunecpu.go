@@ -13,13 +13,15 @@ func (t Tree) CPUFollowsHost() bool {
 	return t.SelectElement("cpu").NotNil().SelectAttrValue("mode", "custom") != "custom"
 }
 
-// UseCPU gives such a guest the model and the features of shared, which is a <cpu> element, in a way that UntunedXML
-// can undo. It keeps the topology, the NUMA cells and the features that the user has listed.
+// UseCPU replaces a CPU that follows the host with the model and the features of shared, which is a <cpu> element.
+// UntunedXML can undo that. It keeps the topology, the NUMA cells and the features that the user has listed.
 func (t Tree) UseCPU(shared string) (model string, c apiv1.Change) {
 	old, from := t.SelectElement("cpu"), parseElement(shared).NotNil()
 	cpu := parseElement(`<cpu mode="custom" match="exact" check="none"/>`)
 	for _, e := range from.ChildElements() {
-		isListed := func(own *etree.Element) bool { return own.SelectAttrValue("name", "") == e.SelectAttrValue("name", "") }
+		isListed := func(own *etree.Element) bool {
+			return own.SelectAttrValue("name", "") == e.SelectAttrValue("name", "")
+		}
 		if !slices.ContainsFunc(old.SelectElements("feature"), isListed) {
 			cpu.AddChild(e)
 		}

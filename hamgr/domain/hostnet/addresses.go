@@ -45,7 +45,12 @@ type source struct {
 
 // WatchAddresses starts recording. It begins with the known addresses, and with those that the bridges have learned.
 func WatchAddresses(nics []NIC, known []apiv1.SourceAddress) (*Addresses, error) {
-	lastUsed, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Hash, KeySize: 12, ValueSize: 8, MaxEntries: 4 * MaxAddresses})
+	lastUsed, err := ebpf.NewMap(&ebpf.MapSpec{
+		Type:       ebpf.Hash,
+		KeySize:    12, // a source
+		ValueSize:  8,  // a time.Duration
+		MaxEntries: 4 * MaxAddresses,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("create a map for the guest's MAC addresses: %w", err)
 	}
@@ -77,7 +82,8 @@ func (a *Addresses) watch(n NIC, known []apiv1.SourceAddress) error {
 			e.Vlan = 0 // The bridge has added the tag.
 		}
 		if e.State&netlink.NUD_PERMANENT == 0 {
-			known = append(slices.Clip(known), apiv1.SourceAddress{NIC: n.MAC, MAC: e.HardwareAddr.String(), VLAN: e.Vlan})
+			address := apiv1.SourceAddress{NIC: n.MAC, MAC: e.HardwareAddr.String(), VLAN: e.Vlan}
+			known = append(slices.Clip(known), address)
 		}
 	}
 	for mac, vlan := range sourcesOf(n, known) {
@@ -109,11 +115,14 @@ func monotonicNow() time.Duration {
 func (a *Addresses) List() ([]apiv1.SourceAddress, error) { return a.listAt(monotonicNow()) }
 
 func (a *Addresses) listAt(now time.Duration) (list []apiv1.SourceAddress, err error) {
-	used, entries := map[source]time.Duration{}, a.lastUsed.Iterate()
+	used := map[source]time.Duration{}
+	entries := a.lastUsed.Iterate()
 	for key, at := (source{}), time.Duration(0); entries.Next(&key, &at); {
 		used[key] = at
 	}
-	for _, s := range slices.SortedFunc(maps.Keys(used), func(a, b source) int { return cmp.Compare(used[b], used[a]) }) {
+
+	newestFirst := func(a, b source) int { return cmp.Compare(used[b], used[a]) }
+	for _, s := range slices.SortedFunc(maps.Keys(used), newestFirst) {
 		address := apiv1.SourceAddress{NIC: a.nics[s.Tap], MAC: net.HardwareAddr(s.MAC[:]).String(), VLAN: int(s.VLAN)}
 		switch {
 		case used[s] == 0, now-used[s] > addressLifetime, len(list) == MaxAddresses:

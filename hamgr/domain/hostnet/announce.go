@@ -134,6 +134,8 @@ func Announce(ctx context.Context, dev, mac string, arrived time.Time) error {
 	return nil
 }
 
+// announce implements Announce for one interface, in each of its VLANs. It also announces the host's own addresses on
+// the bridge; see gatewayFrames.
 func announce(ctx context.Context, n NIC, arrived time.Time) error {
 	guest, err := net.ParseMAC(n.MAC)
 	if err != nil {
@@ -144,7 +146,8 @@ func announce(ctx context.Context, n NIC, arrived time.Time) error {
 		return err
 	}
 
-	attached, sender := bridge.Attrs().Name != n.Tap, bridge.Attrs().Name
+	sender := bridge.Attrs().Name
+	attached := sender != n.Tap
 	if attached && isBridge(bridge) {
 		if err := updateBridge(n.Tap, guest); err != nil {
 			return err

@@ -70,8 +70,8 @@ func Filters(ctx context.Context, bridge string) (string, error) {
 	return found.String(), err
 }
 
-// CheckFilters tests a bridge, and returns which protocols the host's firewall drops on it. It finds nothing if spanning
-// tree would block the test ports for too long.
+// CheckFilters tests a bridge, and returns which protocols the host's firewall drops on it. It finds nothing if
+// spanning tree would block the test ports for too long.
 func CheckFilters(ctx context.Context, bridge string) (finding.List, error) {
 	if link, err := netlink.LinkByName(bridge); err == nil && isOpenVSwitch(link) {
 		return nil, nil // Its frames bypass the firewall.
@@ -94,8 +94,9 @@ func CheckFilters(ctx context.Context, bridge string) (finding.List, error) {
 	case protocols == "":
 		return nil, nil
 	case len(sysctls) < len(dropped): // br_netfilter cannot explain all of the losses.
-		return finding.List{finding.Warn(finding.BridgeFilters, "a bridge filter (nft list ruleset bridge, ebtables -L) "+
-			"drops %s packets that %s forwards", protocols, bridge).Advise("add a rule that accepts them")}, nil
+		return finding.List{finding.Warn(finding.BridgeFilters,
+			"a bridge filter (nft list ruleset bridge, ebtables -L) drops %s packets that %s forwards",
+			protocols, bridge).Advise("add a rule that accepts them")}, nil
 	}
 	return finding.List{finding.Warn(finding.BridgeFilters, "the firewall drops %s packets that %s forwards "+
 		"(br_netfilter passes them to iptables and nftables)", protocols, bridge).

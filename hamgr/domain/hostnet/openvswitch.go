@@ -97,6 +97,7 @@ func ovsVLANs(mode, tag, trunks string) []int {
 	return parseVLANs(tag + " " + trunks)
 }
 
+// readOpenVSwitch classifies the ports of the segment's bridge, according to the database of Open vSwitch.
 func (s *segment) readOpenVSwitch(ctx context.Context, links linkList) error {
 	all, err := listOpenVSwitch(ctx)
 	if err != nil {
@@ -110,7 +111,8 @@ func (s *segment) readOpenVSwitch(ctx context.Context, links linkList) error {
 		}
 	}
 	for _, i := range all {
-		link, member := links.named(i.name), s.vlan == 0 || slices.Contains(i.vlans, s.vlan)
+		link := links.named(i.name)
+		member := s.vlan == 0 || slices.Contains(i.vlans, s.vlan)
 		switch {
 		case i.bridge != bridge:
 		case !slices.Contains([]string{"", "system", "internal"}, i.kind):

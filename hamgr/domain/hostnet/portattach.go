@@ -69,7 +69,8 @@ func (p Port) setVLANs(tap netlink.Link) error {
 
 // addPortArgs returns the arguments with which ovs-vsctl adds a tap to its bridge, in the right VLANs.
 func addPortArgs(n NIC) []string {
-	args, p := []string{"add-port", n.Bridge, n.Tap}, n.Port
+	p := n.Port
+	args := []string{"add-port", n.Bridge, n.Tap}
 	if p.VLAN != 0 {
 		args = append(args, fmt.Sprint("tag=", p.VLAN))
 	}

@@ -7,6 +7,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
+// reattachAdvice is the remedy for a port that only libvirt can configure.
+const reattachAdvice = "detach and reattach the interface, or restart the guest"
+
 // Replug reattaches taps that are no longer in their bridges. A restart of the host's network may recreate the bridges
 // without the ports that libvirt added. A tap whose port cannot be configured as before stays detached.
 func Replug(nics []NIC) error {
@@ -36,5 +39,3 @@ func replug(n NIC) error {
 	}
 	return n.Port.attach(tap, n.Bridge)
 }
-
-const reattachAdvice = "detach and reattach the interface, or restart the guest"

@@ -43,6 +43,7 @@ func (links linkList) segmentOf(ctx context.Context, n NIC) (*segment, error) {
 
 func (s *segment) name() string { return s.bridge.Attrs().Name }
 
+// readLinuxBridge classifies the ports of the segment's bridge, and finds the host's own devices in the segment.
 func (s *segment) readLinuxBridge(links linkList) (err error) {
 	var vlans map[int32][]*nl.BridgeVlanInfo
 	if s.vlan != 0 {

@@ -36,7 +36,8 @@ func SpanningTrees(ctx context.Context, nics ...NIC) (found finding.List, err er
 		}
 		if delay > minForwardDelay {
 			found = append(found, finding.Warn(finding.BridgeSpanningTree, "has a spanning tree on %s, so a guest is "+
-				"unreachable for up to %v after a boot or an early failover, and a move may wait as long", s.name(), 2*delay).
+				"unreachable for up to %v after a boot or an early failover, and a move may wait as long",
+				s.name(), 2*delay).
 				Advise("to turn it off, run %s", command))
 		}
 	}

@@ -121,7 +121,8 @@ func (m *tapMonitor) droppedProtocols() (names []string, err error) {
 // diagnose explains the loss of frames in a bridge that has no packet filter.
 func (m *tapMonitor) diagnose(ctx context.Context, protocols string) string {
 	tap, bridge := m.tap.Attrs().Name, m.bridge.Attrs().Name
-	if blocked, _ := BlockedPort(ctx, []NIC{{Tap: tap, Bridge: bridge, OpenVSwitch: !isBridge(m.bridge)}}); blocked != "" {
+	nic := NIC{Tap: tap, Bridge: bridge, OpenVSwitch: !isBridge(m.bridge)}
+	if blocked, _ := BlockedPort(ctx, []NIC{nic}); blocked != "" {
 		return blocked + "; run hamgr check on that host for advice"
 	}
 	isolated := func(l netlink.Link) bool {

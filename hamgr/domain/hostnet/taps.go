@@ -24,9 +24,9 @@ func Mute(nics []NIC, muted map[string]bool) error {
 		if err != nil {
 			return fmt.Errorf("find tap %s: %w", n.Tap, err)
 		}
-		if input.Cut([]string{n.Tap}) != nil {
+		if cutErr := input.Cut([]string{n.Tap}); cutErr != nil {
 			if err := netlink.LinkSetDown(link); err != nil {
-				return fmt.Errorf("mute tap %s: %w", n.Tap, err)
+				return fmt.Errorf("mute tap %s: %w; take it down instead: %w", n.Tap, cutErr, err)
 			}
 		}
 		muted[n.Tap] = true
@@ -48,7 +48,7 @@ func SetTaps(nics []NIC, set func(netlink.Link) error) error {
 	return nil
 }
 
-// Exist reports whether any of the taps exists.
+// Exist reports whether at least one of the taps exists. A tap that cannot be looked up counts as absent.
 func Exist(nics []NIC) bool {
 	return slices.ContainsFunc(nics, func(n NIC) bool {
 		_, err := netlink.LinkByName(n.Tap)

@@ -15,8 +15,8 @@ import (
 )
 
 // Symbolic links and bind mounts give a directory several names. This file finds out whether an image lies in a
-// directory under any of them. The directory may be on a share whose server is down. A guest that does not use that share
-// must not wait for it, so the search asks only the kernel's caches and its mount table about other file systems.
+// directory under any of them. The directory may be on a share whose server is down. A guest that does not use that
+// share must not wait for it, so the search asks only the kernel's caches and its mount table about other file systems.
 
 // inode identifies a file while its file system is mounted.
 type inode struct{ device, number uint64 }
@@ -65,7 +65,9 @@ func (p place) within(ctx context.Context, entry string) bool {
 		if slices.Contains(p.lineage, node) {
 			return true, nil
 		}
-		onShare := slices.ContainsFunc(p.mounts, func(m *mountinfo.Info) bool { return deviceOf(m) == node.device && isShare(m) })
+		onShare := slices.ContainsFunc(p.mounts, func(m *mountinfo.Info) bool {
+			return deviceOf(m) == node.device && isShare(m)
+		})
 		return p.isDevice && !onShare && containsName(entry, p.lineage[0]), nil
 	})
 	return found
@@ -73,7 +75,8 @@ func (p place) within(ctx context.Context, entry string) bool {
 
 // isOtherShare reports whether a mount depends on a server, and holds no part of the image's path. m may be nil.
 func (p place) isOtherShare(m *mountinfo.Info) bool {
-	return m != nil && isShare(m) && !slices.ContainsFunc(p.lineage, func(i inode) bool { return i.device == deviceOf(m) })
+	onMount := func(i inode) bool { return i.device == deviceOf(m) }
+	return m != nil && isShare(m) && !slices.ContainsFunc(p.lineage, onMount)
 }
 
 func isShare(m *mountinfo.Info) bool {

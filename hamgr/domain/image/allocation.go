@@ -33,8 +33,8 @@ const (
 	slowSyncBytes = 128 << 30
 )
 
-// fillAllocated sets the Allocated of the disks that are not overlays. tops has their images. sampleRemote does that for
-// the disks with an image that only QEMU can read.
+// fillAllocated sets the Allocated of the disks that are not overlays. tops has their images. sampleRemote does that
+// for the disks with an image that only QEMU can read.
 func fillAllocated(ctx context.Context, disks []Disk, tops []imageInfo, sampleRemote func([]*Disk)) {
 	estimate := func(path string) (uint64, error) { return estimateAllocated(ctx, path) }
 	var sampling sync.WaitGroup // Each disk may take sampleTime, and other hosts are waiting for the result.

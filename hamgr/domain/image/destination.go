@@ -22,8 +22,8 @@ type destination struct {
 	dir, pool string
 	volumes   bool                          // each disk gets a volume instead of a file
 	ceph      *libvirtxml.StoragePoolSource // of an RBD pool, which has no directory
-	free      uint64
-	taken     map[string]bool // names that are not available, although no file may have them
+	free      uint64                        // in bytes
+	taken     map[string]bool               // names that are not available, although no file may have them
 }
 
 // nameOf returns the path or the SourceID of a file or a volume in the destination.
@@ -43,7 +43,9 @@ func (to destination) spaceFor(d Disk) uint64 {
 }
 
 // findDestination resolves and checks the directory or the storage pool of a request.
-func findDestination(ctx context.Context, h *virt.Host, guest string, q apiv1.DiskMoveRequest) (to destination, err error) {
+func findDestination(
+	ctx context.Context, h *virt.Host, guest string, q apiv1.DiskMoveRequest,
+) (to destination, err error) {
 	if q.Format != "" && q.Format != "raw" && q.Format != "qcow2" {
 		return to, fmt.Errorf("the format must be raw or qcow2, not %.40q", q.Format)
 	}
@@ -55,7 +57,8 @@ func findDestination(ctx context.Context, h *virt.Host, guest string, q apiv1.Di
 		}
 		pool, to.pool = all[q.Dir], q.Dir
 		if pool.Type == "" {
-			return to, fmt.Errorf("there is no directory %s on the guest's host, and no active pool with that name", q.Dir)
+			return to, fmt.Errorf("there is no directory %s on the guest's host, and no active pool with that name",
+				q.Dir)
 		}
 	}
 
@@ -63,7 +66,9 @@ func findDestination(ctx context.Context, h *virt.Host, guest string, q apiv1.Di
 	switch pool.Type {
 	case "dir", "fs", "netfs":
 		dir := to.dir
-		to.free, err = readStorage(ctx, dir, func() (uint64, error) { return checkDestination(dir, h.Images.Own, guest) })
+		to.free, err = readStorage(ctx, dir, func() (uint64, error) {
+			return checkDestination(dir, h.Images.Own, guest)
+		})
 		return to, err
 	case "logical", "zfs", "rbd":
 		if q.Format == "qcow2" {

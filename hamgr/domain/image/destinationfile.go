@@ -40,8 +40,8 @@ func (s fileStore) create(ctx context.Context, m apiv1.MovedDisk, guest *libvirt
 	return image, err
 }
 
-// errPrivateDirectory means that root cannot search a directory. libvirt refuses an existing destination there, so it has
-// to create the file itself, and hamgr will never delete that.
+// errPrivateDirectory means that root cannot search a directory. libvirt refuses an existing destination there, so it
+// has to create the file itself, and hamgr will never delete that.
 var errPrivateDirectory = errors.New("only QEMU's user can search the directory")
 
 // reserveFile exclusively creates an empty file for QEMU, which libvirt accepts as the destination of a copy.
@@ -62,7 +62,8 @@ func reserveFile(path string, qemu asuser.User) error {
 		}
 		defer f.Close()
 
-		// libvirt opens the file with O_CREAT, which fs.protected_regular forbids for others' files in a sticky directory.
+		// libvirt opens the file with O_CREAT, which fs.protected_regular forbids for others' files in a sticky
+		// directory.
 		if stat.Mode&unix.S_ISVTX == 0 {
 			_ = f.Chown(qemu.UID, qemu.GID) // libvirt tries too, and reports it if QEMU cannot open the file.
 		}

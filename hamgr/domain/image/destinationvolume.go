@@ -28,7 +28,8 @@ func isVolume(m apiv1.MovedDisk) bool {
 // create relies on the storage to refuse a name that exists.
 func (s volumeStore) create(ctx context.Context, m apiv1.MovedDisk, _ *libvirtxml.Domain) (newImage, error) {
 	name := filepath.Base(m.To)
-	text, err := (&libvirtxml.StorageVolume{Name: name, Capacity: &libvirtxml.StorageVolumeSize{Value: m.Total}}).Marshal()
+	wanted := &libvirtxml.StorageVolume{Name: name, Capacity: &libvirtxml.StorageVolumeSize{Value: m.Total}}
+	text, err := wanted.Marshal()
 	if err != nil {
 		return newImage{}, err
 	}
@@ -61,7 +62,8 @@ func (s volumeStore) create(ctx context.Context, m apiv1.MovedDisk, _ *libvirtxm
 func deviceSource(path string, size uint64, exact bool) *libvirtxml.DomainDiskSource {
 	source := &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: path}}
 	if !exact {
-		source.Slices = &libvirtxml.DomainDiskSlices{Slices: []libvirtxml.DomainDiskSlice{{Type: "storage", Size: uint(size)}}}
+		slice := libvirtxml.DomainDiskSlice{Type: "storage", Size: uint(size)}
+		source.Slices = &libvirtxml.DomainDiskSlices{Slices: []libvirtxml.DomainDiskSlice{slice}}
 	}
 	return source
 }

@@ -58,7 +58,8 @@ func openMemory(ctx context.Context, h *virt.Host, i virt.Info, physical uint64)
 	return f, at, err
 }
 
-// hostAddress translates the guest's address of the flash into QEMU's. QEMU refuses while the guest writes to the flash.
+// hostAddress translates the guest's address of the flash into QEMU's. QEMU refuses while the guest writes to the
+// flash.
 func hostAddress(ctx context.Context, h *virt.Host, name string, physical uint64) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
 	defer cancel()

@@ -55,7 +55,9 @@ func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID strin
 // hasNetworkImage reports whether one of the domains uses the network disk with this SourceID.
 func hasNetworkImage(domains []*libvirtxml.Domain, id string) bool {
 	isImage := func(s *libvirtxml.DomainDiskSource) bool { return s.Network != nil && SameImage(SourceID(s), id) }
-	return slices.ContainsFunc(domains, func(d *libvirtxml.Domain) bool { return slices.ContainsFunc(sourcesOf(d), isImage) })
+	return slices.ContainsFunc(domains, func(d *libvirtxml.Domain) bool {
+		return slices.ContainsFunc(sourcesOf(d), isImage)
+	})
 }
 
 // HasDiskIn reports whether one of the domain's images or their backing files is in dir.

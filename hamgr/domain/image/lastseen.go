@@ -25,8 +25,8 @@ func LastSeen(ctx context.Context, h *virt.Host, name string) (images map[string
 	return r.Disks, r.Generation, nil
 }
 
-// HasLeft reports whether a guest has been seen running without any of the files of a copy in disk_dir, since the copy was
-// made. That happens after virsh blockcopy, and the copy is outdated from then on.
+// HasLeft reports whether a guest has been seen running without any of the files of a copy in disk_dir, since the copy
+// was made. That happens after virsh blockcopy, and the copy is outdated from then on.
 func HasLeft(diskDir, name string, generation uint64, files []string) (bool, error) {
 	r, err := loadRecord(recordPathIn(diskDir, name))
 	if err != nil || r.Run == "" || r.Generation <= generation {

@@ -16,8 +16,14 @@ import (
 // QEMU reaches some images over the network, so they have no path. This file gives them names that can be stored,
 // compared and shown to users.
 
-// defaultPorts has the ports that a definition may omit, by protocol. libvirt adds some of them to a running guest's XML.
-var defaultPorts = map[string][]string{"rbd": {"3300", "6789"}, "iscsi": {"3260"}, "nbd": {"10809"}, "gluster": {"24007"}}
+// defaultPorts has the ports that a definition may omit, by protocol. libvirt adds some of them to a running guest's
+// XML.
+var defaultPorts = map[string][]string{
+	"rbd":     {"3300", "6789"},
+	"iscsi":   {"3260"},
+	"nbd":     {"10809"},
+	"gluster": {"24007"},
+}
 
 // SourceID is like SourceName, but also names a network disk, as in rbd://mon1,mon2/vms/web1. That name contains no
 // credentials. Compare two results with SameImage.

@@ -76,7 +76,9 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 			c.sharedAndCurrent = last.Released && allShared(ctx, h, c.running)
 		}
 		if acceptCurrent {
-			c.record = diskRecord{Disks: c.running, Run: run.ID, Generation: last.Generation, Replaced: true, AllKinds: true}
+			c.record = diskRecord{
+				Disks: c.running, Run: run.ID, Generation: last.Generation, Replaced: true, AllKinds: true,
+			}
 			if run.ID == "" {
 				c.record.Disks = c.defined
 			}

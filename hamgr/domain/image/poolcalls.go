@@ -18,12 +18,16 @@ func definitionOf(pool *libvirt.StoragePool) (def libvirtxml.StoragePool, err er
 	return def, err
 }
 
+// withPool looks up a storage pool, runs f, and frees the pool.
 func withPool(ctx context.Context, h *virt.Host, name string, f func(*libvirt.StoragePool) error) error {
 	_, err := queryPool(ctx, h, name, func(pool *libvirt.StoragePool) (any, error) { return nil, f(pool) })
 	return err
 }
 
-func queryPool[T any](ctx context.Context, h *virt.Host, name string, f func(*libvirt.StoragePool) (T, error)) (T, error) {
+// queryPool is withPool for a function with a result.
+func queryPool[T any](
+	ctx context.Context, h *virt.Host, name string, f func(*libvirt.StoragePool) (T, error),
+) (T, error) {
 	return virt.Query(ctx, h, "use the storage pool "+name, func(c *libvirt.Connect) (none T, _ error) {
 		pool, err := c.LookupStoragePoolByName(name)
 		if err != nil {

@@ -37,7 +37,8 @@ func Pools(ctx context.Context, h *virt.Host) (map[string]Pool, error) {
 			active, err := c.ListAllStoragePools(libvirt.CONNECT_LIST_STORAGE_POOLS_ACTIVE)
 			for _, pool := range active {
 				def := libvirtxml.StoragePool{Target: new(libvirtxml.StoragePoolTarget)}
-				if text, err := pool.GetXMLDesc(0); err == nil && def.Unmarshal(text) == nil { // Or it was just stopped.
+				// This fails for a pool that has just been stopped.
+				if text, err := pool.GetXMLDesc(0); err == nil && def.Unmarshal(text) == nil {
 					found[def.Name] = Pool{Type: def.Type, Dir: def.Target.Path}
 				}
 				pool.Free()

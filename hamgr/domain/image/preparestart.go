@@ -12,9 +12,11 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// PrepareStart makes the definition of a guest that is off use its newest images. If it had to change the definition, it
-// returns the problem that it has corrected. After an error, starting the guest could roll it back.
-func PrepareStart(ctx context.Context, h *virt.Host, name string, last LastRun, thisHost string) (corrected string, err error) {
+// PrepareStart makes the definition of a guest that is off use its newest images. If it had to change the definition,
+// it returns the problem that it has corrected. After an error, starting the guest could roll it back.
+func PrepareStart(
+	ctx context.Context, h *virt.Host, name string, last LastRun, thisHost string,
+) (corrected string, err error) {
 	report, err := CheckNewest(ctx, h, name, last, thisHost, false)
 	if err != nil && !errors.Is(err, ErrNotRecorded) {
 		return "", fmt.Errorf("check whether %s has its newest disks: %w", name, err)
@@ -69,8 +71,9 @@ func checkCorrectable(record diskRecord, report apiv1.GuestDisks) error {
 			return fmt.Errorf("%s, which is not available (%s); make it available, or run hamgr disks %s --keep-older",
 				report.Problem(), cmp.Or(d.Error, "it no longer exists"), name)
 		case record.mayHaveMissed(d.Defined):
-			return fmt.Errorf("an earlier hamgr did not record whether %s last ran from %s or from %s; run hamgr disks %s "+
-				"with --use-newest for the first, or with --keep-older for the second", report.Domain, d.Newest, d.Defined, name)
+			return fmt.Errorf("an earlier hamgr did not record whether %s last ran from %s or from %s; "+
+				"run hamgr disks %s with --use-newest for the first, or with --keep-older for the second",
+				report.Domain, d.Newest, d.Defined, name)
 		}
 	}
 	return nil

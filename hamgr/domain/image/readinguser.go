@@ -20,7 +20,9 @@ func readerOfAll(ctx context.Context, h *virt.Host, images []mirror.Image) (asus
 	}
 
 	for _, image := range images {
-		user, err := readStorage(ctx, image.Path, func() (asuser.User, error) { return readerOf(image.Path, qemu), nil })
+		user, err := readStorage(ctx, image.Path, func() (asuser.User, error) {
+			return readerOf(image.Path, qemu), nil
+		})
 		if err != nil || user != asuser.Self {
 			return user, err
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// pathlessSources returns entries for diskRecord.Sources. Later domains take precedence, and a domain may be nil. The XML
-// refers to secrets, but does not contain them.
+// pathlessSources returns entries for diskRecord.Sources. Later domains take precedence, and a domain may be nil. The
+// XML refers to secrets, but does not contain them.
 func pathlessSources(domains ...*libvirtxml.Domain) map[string]string {
 	sources := map[string]string{}
 	for _, d := range domains {

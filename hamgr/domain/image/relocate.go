@@ -11,7 +11,9 @@ import (
 
 // Relocate copies one disk, and switches the guest and its definition to the copy. After an error the old image must be
 // kept. If ctx is done, the copy continues in QEMU, and a later call completes it.
-func Relocate(ctx context.Context, h *virt.Host, name string, m apiv1.MovedDisk, progress func(done, total uint64)) error {
+func Relocate(
+	ctx context.Context, h *virt.Host, name string, m apiv1.MovedDisk, progress func(done, total uint64),
+) error {
 	r := relocation{host: h, guest: name, move: m, disk: libvirtDisk{h, name, m.Target, progress}}
 	err := r.run(ctx)
 	if m.Pool != "" && !isVolume(m) { // Then libvirt's tools show the new file.

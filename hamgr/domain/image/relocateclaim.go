@@ -114,7 +114,9 @@ func RemoveAbandoned(ctx context.Context, h *virt.Host, isMoving func(guest stri
 	})
 }
 
-func removeAbandoned(ctx context.Context, h *virt.Host, isMoving func(string) bool, diskOf func(claim) guestDisk) error {
+func removeAbandoned(
+	ctx context.Context, h *virt.Host, isMoving func(string) bool, diskOf func(claim) guestDisk,
+) error {
 	entries, err := os.ReadDir(claimDir(h))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -17,7 +17,8 @@ import (
 )
 
 // RemoveRelocated deletes the old image of a relocated disk once a guest runs from the new one, unless it is the user's
-// or may still be in use. After the last disk it also deletes the directory. Whatever remains is listed by hamgr status.
+// or may still be in use. After the last disk it also deletes the directory. Whatever remains is listed by hamgr
+// status.
 func RemoveRelocated(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
 	dir := filepath.Dir(m.From)
 	if m.Kept || !slices.Contains(storage.Made(dir), m.From) || !runsFromNewImage(ctx, h, m) {
@@ -43,7 +44,8 @@ func RemoveRelocated(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
 
 // runsFromNewImage reports whether a guest is known to run from m.To, and that image would survive a power cut.
 func runsFromNewImage(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) bool {
-	users, err := virt.CollectDomains(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (_ any, uses bool) {
+	const active = libvirt.CONNECT_LIST_DOMAINS_ACTIVE
+	users, err := virt.CollectDomains(ctx, h, active, func(d *libvirt.Domain) (_ any, uses bool) {
 		live, err := virt.ParseDomain(d, 0)
 		return nil, err == nil && SameImage(stateOfDisk(live, m.Target).source, m.To)
 	})

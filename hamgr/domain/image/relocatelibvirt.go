@@ -95,7 +95,8 @@ func (i newImage) copyArguments(format string) (string, libvirt.DomainBlockCopyF
 	if i.formatted {
 		flags |= libvirt.DOMAIN_BLOCK_COPY_REUSE_EXT
 	}
-	dest, err := (&libvirtxml.DomainDisk{Driver: &libvirtxml.DomainDiskDriver{Type: format}, Source: i.source}).Marshal()
+	disk := &libvirtxml.DomainDisk{Driver: &libvirtxml.DomainDiskDriver{Type: format}, Source: i.source}
+	dest, err := disk.Marshal()
 	return dest, flags, err
 }
 

@@ -24,8 +24,8 @@ func PlanRelocation(
 	return PlanMove(ctx, h, name, apiv1.DiskMoveRequest{Dir: dir}, origins)
 }
 
-// PlanMove chooses a new file or volume for the requested disk, or else for each disk that hamgr has created, and checks
-// that they fit. It never chooses an existing one, except to continue a copy that is already in progress.
+// PlanMove chooses a new file or volume for the requested disk, or else for each disk that hamgr has created, and
+// checks that they fit. It never chooses an existing one, except to continue a copy that is already in progress.
 func PlanMove(ctx context.Context, h *virt.Host, name string, q apiv1.DiskMoveRequest, origins map[string]core.Origin,
 ) (plan []apiv1.MovedDisk, err error) {
 	i, err := h.Inspect(ctx, name)
@@ -55,6 +55,8 @@ type movePlanner struct {
 	to      destination
 }
 
+// plan chooses the destination of each disk that is to be moved. disks are the guest's writable disks, in the order of
+// its XML.
 func (p movePlanner) plan(disks []Disk) (plan []apiv1.MovedDisk, err error) {
 	q, name := p.request, p.guest.Name
 	var needed uint64
@@ -87,7 +89,8 @@ func (p movePlanner) plan(disks []Disk) (plan []apiv1.MovedDisk, err error) {
 	case q.Disk != "" && len(plan) == 0:
 		return nil, fmt.Errorf("%s has no writable disk %q, or that is an overlay on shared storage", name, q.Disk)
 	case needed > p.to.free:
-		return nil, fmt.Errorf("the disks of %s need %d MiB, and %s has %d MiB free", name, needed>>20, q.Dir, p.to.free>>20)
+		return nil, fmt.Errorf("the disks of %s need %d MiB, and %s has %d MiB free",
+			name, needed>>20, q.Dir, p.to.free>>20)
 	}
 	return plan, nil
 }

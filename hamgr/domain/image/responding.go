@@ -12,9 +12,9 @@ import (
 	"github.com/hamgr/hamgr/internal/presence"
 )
 
-// CheckResponding returns an error if the file system of one of a guest's images is stalled. It must precede the commands
-// for which QEMU examines all images, such as query-block. QEMU would stop the whole guest until the storage responds,
-// even for a CD that the guest never reads. Errors: presence.ErrStalled.
+// CheckResponding returns an error if the file system of one of a guest's images is stalled. It must precede the
+// commands for which QEMU examines all images, such as query-block. QEMU would stop the whole guest until the storage
+// responds, even for a CD that the guest never reads. Errors: presence.ErrStalled.
 func CheckResponding(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) error {
 	d, _ = Resolved(ctx, h, d) // QEMU can use a volume whose pool is inactive.
 	return checkResponding(ctx, d, func(path string) {

@@ -64,8 +64,8 @@ func ExpireSamples(guest string, maxAge time.Duration) {
 	s.expired = s.expired || time.Since(s.taken) >= maxAge
 }
 
-// fill sets the Allocated of the disks, and calls measure if necessary. If that fails, a disk keeps its previous estimate,
-// or else counts as full.
+// fill sets the Allocated of the disks, and calls measure if necessary. If that fails, a disk keeps its previous
+// estimate, or else counts as full.
 func (s *samples) fill(pid int, disks []*Disk, measure func() ([]uint64, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -33,7 +33,9 @@ func (c comparison) examine(path string) (fs.FileInfo, presence.Answer) {
 
 // explainAbsence tells a deleted image from one whose storage is not available. notFound is the error of its stat.
 func (c comparison) explainAbsence(ctx context.Context, path string, notFound error) presence.Answer {
-	unreachable := presence.Answer{State: presence.Unreachable, Err: fmt.Errorf("%w; its storage may not be mounted", notFound)}
+	unreachable := presence.Answer{
+		State: presence.Unreachable, Err: fmt.Errorf("%w; its storage may not be mounted", notFound),
+	}
 
 	// disk_dir is available, because it contains the record. A link that remains there leads into a pool.
 	if virt.GenerationOf(c.diskDir, path) > 0 {
@@ -87,8 +89,8 @@ func (c comparison) wasRenamed(newest, other string) bool {
 	return id.Distinct() && presence.Resolve(context.Background(), id).State == presence.Present
 }
 
-// identitiesFor returns the Identities of an updated record. Each run identifies its images once, and an image that cannot
-// be examined keeps its identity.
+// identitiesFor returns the Identities of an updated record. Each run identifies its images once, and an image that
+// cannot be examined keeps its identity.
 func (c comparison) identitiesFor(updated diskRecord) map[string]presence.ID {
 	ids := map[string]presence.ID{}
 	for _, image := range updated.Disks {

@@ -114,7 +114,8 @@ func disablePhysical(
 
 	for _, f := range expanded.Features {
 		if f.Policy == "require" {
-			features = slices.DeleteFunc(features, func(own libvirtxml.DomainCPUFeature) bool { return own.Name == f.Name })
+			sameName := func(own libvirtxml.DomainCPUFeature) bool { return own.Name == f.Name }
+			features = slices.DeleteFunc(features, sameName)
 			features = append(features, libvirtxml.DomainCPUFeature{Policy: "disable", Name: f.Name})
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/hamgr/hamgr/qmp/migration"
 )
 
-// CheckGuest returns the reasons why a guest on this host cannot be protected in a mode. Some follow from its XML. Others
-// are known only to QEMU, such as a device that cannot be migrated.
+// CheckGuest returns the reasons why a guest on this host cannot be protected in a mode. Some follow from its XML.
+// Others are known only to QEMU, such as a device that cannot be migrated.
 func CheckGuest(ctx context.Context, h *virt.Host, i virt.Info, mode core.Mode) finding.List {
 	found := guestxml.CheckNew(i.XML, i.Domain, mode)
 	if mode == core.ModeRestart {

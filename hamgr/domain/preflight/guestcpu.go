@@ -17,7 +17,8 @@ import (
 // With host-passthrough, a guest's XML does not list its CPU features. Equal physical CPUs are not enough, because the
 // features also depend on the host's kernel and on options of KVM, such as nested.
 
-// guestCPU returns a <cpu> element with the features that this host gives such a guest, or "" if libvirt cannot tell.
+// guestCPU returns a <cpu> element with the features that this host gives a guest with host-passthrough, or "" if
+// libvirt cannot tell.
 func guestCPU(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (string, error) {
 	return virt.Query(ctx, h, "get the CPU features of "+d.Name, func(c *libvirt.Connect) (string, error) {
 		text, err := c.GetDomainCapabilities("", guestxml.Machine(d).Arch, "", d.Type, 0)

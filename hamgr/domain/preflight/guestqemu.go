@@ -43,7 +43,8 @@ func migrationBlockers(ctx context.Context, h *virt.Host, i virt.Info) (problems
 	for _, reason := range reasons {
 		f := finding.Block(finding.Device, "QEMU cannot checkpoint it: %s", reason).Advise("detach that device")
 		if strings.Contains(reason, " format used by node ") { // such as VMDK, VHD or VDI
-			f.Code, f.Advice = finding.ImageFormat, "shut the guest down, and convert the image with qemu-img convert -O qcow2"
+			f.Code = finding.ImageFormat
+			f.Advice = "shut the guest down, and convert the image with qemu-img convert -O qcow2"
 		}
 		problems = append(problems, f)
 	}

@@ -42,7 +42,8 @@ func networksOf(c *libvirt.Connect, source *libvirtxml.DomainInterfaceSource) (f
 		names = []string{source.Network.Network}
 	case source != nil && source.Bridge != nil:
 		// libvirt may have been installed without its network driver.
-		if names, err = c.ListNetworks(); err != nil && !virt.HasCode(err, libvirt.ERR_NO_SUPPORT) && !noNetworkDaemon(err) {
+		names, err = c.ListNetworks()
+		if err != nil && !virt.HasCode(err, libvirt.ERR_NO_SUPPORT) && !noNetworkDaemon(err) {
 			return nil, fmt.Errorf("list the networks: %w", err)
 		}
 	}
@@ -52,14 +53,18 @@ func networksOf(c *libvirt.Connect, source *libvirtxml.DomainInterfaceSource) (f
 		case source.Bridge != nil && virt.HasCode(err, libvirt.ERR_NO_NETWORK): // It has just been removed.
 		case err != nil:
 			return nil, fmt.Errorf("read network %s: %w", name, err)
-		case source.Bridge == nil && network.Forward != nil && network.Forward.Mode == "bridge" && network.Bridge != nil:
-			bridge := libvirtxml.DomainInterfaceSourceBridge{Bridge: network.Bridge.Name} // It may be another network's.
+		case source.Bridge == nil && forwardsToBridge(network): // The bridge may belong to another network.
+			bridge := libvirtxml.DomainInterfaceSourceBridge{Bridge: network.Bridge.Name}
 			return networksOf(c, &libvirtxml.DomainInterfaceSource{Bridge: &bridge})
 		case source.Bridge == nil, network.Bridge != nil && network.Bridge.Name == source.Bridge.Bridge:
 			found = append(found, network)
 		}
 	}
 	return found, nil
+}
+
+func forwardsToBridge(n libvirtxml.Network) bool {
+	return n.Forward != nil && n.Forward.Mode == "bridge" && n.Bridge != nil
 }
 
 // noNetworkDaemon reports whether a modular libvirt could not connect to virtnetworkd, which bridges do not need.

@@ -17,8 +17,8 @@ import (
 // MissingFiles returns the result of CheckOwnFiles as texts.
 func MissingFiles(ctx context.Context, i virt.Info) []string { return CheckOwnFiles(ctx, i).Texts() }
 
-// CheckOwnFiles returns a warning for each file that a guest on this host uses but that has been deleted. The guest could
-// not be started again.
+// CheckOwnFiles returns a warning for each file that a guest on this host uses but that has been deleted. The guest
+// could not be started again.
 func CheckOwnFiles(ctx context.Context, i virt.Info) finding.List {
 	warnings, _ := virt.Bounded(ctx, "look for the files of "+i.Name, func() (warnings finding.List, _ error) {
 		for _, f := range requiredFiles(i.Domain, false) {

@@ -17,9 +17,9 @@ const (
 	balloonTimeout = 3 * time.Second
 )
 
-// refreshBalloon corrects libvirt's idea of a restored guest's current memory. libvirt asked for the size of the balloon
-// while the standby was empty, and afterwards only listens to QEMU's events. The guest therefore gets a little more
-// memory for a moment, which causes such an event.
+// refreshBalloon corrects libvirt's idea of a restored guest's current memory. libvirt asked for the size of the
+// balloon while the standby was empty, and afterwards only listens to QEMU's events. The guest therefore gets a little
+// more memory for a moment, which causes such an event.
 func refreshBalloon(ctx context.Context, d *libvirt.Domain) error {
 	stats, err := d.MemoryStats(uint32(libvirt.DOMAIN_MEMORY_STAT_NR), 0)
 	if err != nil {

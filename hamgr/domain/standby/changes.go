@@ -24,7 +24,8 @@ type change struct {
 // ignoredElements are not compared as a whole. They either have their own comparison, differ without a change by the
 // user, or differ in every standby. The guest itself changes its clock, and checkpoints contain that change.
 var ignoredElements = []string{
-	"devices", "metadata", "seclabel", "currentMemory", "memoryBacking", "cpu", "resource", "title", "description", "clock",
+	"devices", "metadata", "seclabel", "currentMemory", "memoryBacking", "cpu", "resource",
+	"title", "description", "clock",
 }
 
 // changes compares two definitions of a guest.
@@ -134,7 +135,8 @@ func guestVisiblePart(disk *etree.Element) string {
 func metadataChanges(was, is guestxml.Tree) (list []change) {
 	set := func(what string, kind libvirt.DomainMetadataType, text, key, space string) {
 		list = append(list, change{what: what, apply: func(d *libvirt.Domain) error {
-			if m, _ := virt.LiveMark(d); kind == libvirt.DOMAIN_METADATA_TITLE && m != nil && m.State == virt.MarkWaiting {
+			m, _ := virt.LiveMark(d)
+			if kind == libvirt.DOMAIN_METADATA_TITLE && m != nil && m.State == virt.MarkWaiting {
 				text = virt.StandbyTitle(is.SelectElement("name").NotNil().Text(), text)
 			}
 			err := d.SetMetadata(kind, text, key, space, libvirt.DOMAIN_AFFECT_LIVE)

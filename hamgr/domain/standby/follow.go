@@ -58,7 +58,8 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 }
 
 // applyAll applies changes, and describes those that have failed. A failed change is tried again if a later one has
-// succeeded, because it may depend on that. For example, libvirt keeps hard_limit below swap_hard_limit after each call.
+// succeeded, because it may depend on that. For example, libvirt keeps hard_limit below swap_hard_limit after each
+// call.
 func (s *Standby) applyAll(ctx context.Context, all []change) (lacks []string) {
 	s.failed = nil
 	var remaining []change

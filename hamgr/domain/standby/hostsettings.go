@@ -142,7 +142,9 @@ func deviceLimits(e *etree.Element) *libvirt.DomainBlkioParameters {
 // These lists are in the order of libvirt's enumerations virDomainLifecycle and virDomainLifecycleAction.
 var (
 	lifecycleEvents  = []string{"on_poweroff", "on_reboot", "on_crash"}
-	lifecycleActions = []string{"destroy", "restart", "rename-restart", "preserve", "coredump-destroy", "coredump-restart"}
+	lifecycleActions = []string{
+		"destroy", "restart", "rename-restart", "preserve", "coredump-destroy", "coredump-restart",
+	}
 )
 
 // lifecycleSetter returns the function that applies an element such as <on_crash>, or nil for any other element.

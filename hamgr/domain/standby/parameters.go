@@ -36,7 +36,8 @@ func setParameter[P any](set func(*P, libvirt.DomainModificationImpact) error, n
 func setField(parameters any, name, value string) bool {
 	name = strings.ReplaceAll(name, "_", "")
 	field := func(name string) reflect.Value {
-		return reflect.ValueOf(parameters).Elem().FieldByNameFunc(func(f string) bool { return strings.EqualFold(f, name) })
+		matches := func(f string) bool { return strings.EqualFold(f, name) }
+		return reflect.ValueOf(parameters).Elem().FieldByNameFunc(matches)
 	}
 	f, isSet := field(name), field(name+"Set")
 	if !isSet.IsValid() {

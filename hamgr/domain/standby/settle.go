@@ -25,10 +25,12 @@ func settle(ctx context.Context, h *virt.Host, name, token string) error {
 			m.State = virt.MarkActive
 			if title, err := d.GetMetadata(libvirt.DOMAIN_METADATA_TITLE, "", libvirt.DOMAIN_AFFECT_LIVE); err == nil {
 				// A wrong title is no reason to leave the guest without a definition.
-				_ = d.SetMetadata(libvirt.DOMAIN_METADATA_TITLE, virt.GuestTitle(title), "", "", libvirt.DOMAIN_AFFECT_LIVE)
+				title = virt.GuestTitle(title)
+				_ = d.SetMetadata(libvirt.DOMAIN_METADATA_TITLE, title, "", "", libvirt.DOMAIN_AFFECT_LIVE)
 			}
 
-			// Each step is tried even if an earlier one has failed, because the guest is running and needs a definition.
+			// Each step is tried even if an earlier one has failed, because the guest is running and needs a
+			// definition.
 			wasDefined, queryErr := d.IsPersistent()
 			markErr := d.SetMetadata(libvirt.DOMAIN_METADATA_ELEMENT, guestxml.Text(m.Element()),
 				"hamgr", virt.MarkNamespace, libvirt.DOMAIN_AFFECT_LIVE)

@@ -61,7 +61,9 @@ func freeTapNames(ctx context.Context, h *virt.Host, spec Spec) (map[int]string,
 				clear(chosen)
 			} else if other.UUID != guest.UUID {
 				for _, nic := range guestxml.Devices(other).Interfaces {
-					maps.DeleteFunc(chosen, func(_ int, name string) bool { return nic.Target != nil && nic.Target.Dev == name })
+					maps.DeleteFunc(chosen, func(_ int, name string) bool {
+						return nic.Target != nil && nic.Target.Dev == name
+					})
 				}
 			}
 			return nil

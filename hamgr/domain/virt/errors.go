@@ -53,7 +53,8 @@ func libvirtErrors(err error) (all []libvirt.Error) {
 	return all
 }
 
-// describeBare puts op in front of an error that consists only of libvirt's message. Other errors already say what failed.
+// describeBare puts op in front of an error that consists only of libvirt's message. Other errors already say what
+// failed.
 func describeBare(op string, err error) error {
 	cause, ok := errors.AsType[libvirt.Error](err)
 	if !ok || withoutCodes(err).Error() != withoutCodes(cause).Error() {

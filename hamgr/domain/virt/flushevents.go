@@ -28,8 +28,8 @@ func (h *Host) FlushEvents(ctx context.Context) error {
 	}
 }
 
-// turnTimer waits for libvirt's event loop. The client delivers events from a timer, which runs before one that is armed
-// later. The process has a single turnTimer, because the bindings never free a timer's callback.
+// turnTimer waits for libvirt's event loop. The client delivers events from a timer, which runs before one that is
+// armed later. The process has a single turnTimer, because the bindings never free a timer's callback.
 type turnTimer struct {
 	mu   sync.Mutex
 	id   *int          // nil until the timer exists

@@ -25,8 +25,8 @@ const (
 )
 
 // An agent that hangs keeps one of libvirtd's 20 workers busy until the call times out, so calls are limited. Each
-// guest has at most one call in progress, and can therefore not use up the slots of the others. Freezes and shutdowns take
-// long and have their own slots. A thaw never waits for another guest.
+// guest has at most one call in progress, and can therefore not use up the slots of the others. Freezes and shutdowns
+// take long and have their own slots. A thaw never waits for another guest.
 var (
 	agentSlots    = semaphore.NewWeighted(6)
 	freezeSlots   = semaphore.NewWeighted(3)

@@ -36,7 +36,8 @@ func GuestTitle(title string) string { return anyLabel.ReplaceAllString(title, "
 // Retitle applies a change, such as GuestTitle, to the title in a definition.
 func Retitle(t guestxml.Tree, change func(string) string) {
 	e := etree.NewElement("title")
-	if e.SetText(change(t.SelectElement("title").NotNil().Text())); e.Text() == "" {
+	e.SetText(change(t.SelectElement("title").NotNil().Text()))
+	if e.Text() == "" {
 		e = nil
 	}
 	guestxml.Put(t.Element, "title", e)
@@ -50,7 +51,8 @@ func (h *Host) LabelDefinition(ctx context.Context, name string, elsewhere bool)
 			return err
 		}
 		if elsewhere {
-			return changeTitle(d, libvirt.DOMAIN_AFFECT_CONFIG, func(title string) string { return labelled(formerLabel, title) })
+			label := func(title string) string { return labelled(formerLabel, title) }
+			return changeTitle(d, libvirt.DOMAIN_AFFECT_CONFIG, label)
 		}
 		unlabel := func(title string) string {
 			if strings.HasPrefix(title, formerLabel) {
