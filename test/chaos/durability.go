@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
 // offeredUntil returns the time up to which hamgr promises that the guest's stale replica has every acknowledged write.
@@ -37,5 +38,17 @@ func (f *fate) guaranteedUntil() time.Time {
 func (w *world) mayLoseUnsynced(v *verdict) bool {
 	return w.volumes && slices.ContainsFunc(v.Faults, func(d done) bool {
 		return d.Missed == "" && (d.fault.Power || d.damagesStorage())
+	})
+}
+
+// damagesStorage reports whether the fault is a storage fault that can lose data.
+func (d done) damagesStorage() bool {
+	return d.fault.Storage != "" && d.fault.Storage != catalogue.StorageStall
+}
+
+// hitStorage reports whether a storage fault that can lose data silently was injected in the run.
+func (v *verdict) hitStorage() bool {
+	return slices.ContainsFunc(v.Faults, func(d done) bool {
+		return d.Missed == "" && d.damagesStorage() && d.fault.Leave == 0
 	})
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -171,4 +172,14 @@ func sleep(ctx context.Context, d time.Duration) error {
 	case <-time.After(d):
 		return nil
 	}
+}
+
+// onlyParts reports whether each of the faults hits a part of a host, and leaves the rest running.
+func onlyParts(faults []done) bool {
+	return !slices.ContainsFunc(faults, func(d done) bool { return d.fault.Part == "" })
+}
+
+// hits reports whether the failed part is one that the guest would use on the host.
+func (d done) hits(guest, host string) bool {
+	return d.Host == host && (!d.fault.Pool || d.Guest == guest)
 }

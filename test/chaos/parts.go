@@ -79,13 +79,3 @@ func (w *world) endProbations(ctx context.Context) (partRecords, error) {
 	}
 	return w.healthyParts(ctx)
 }
-
-// onlyParts reports whether each of the faults hits a part of a host, and leaves the rest running.
-func onlyParts(faults []done) bool {
-	return !slices.ContainsFunc(faults, func(d done) bool { return d.fault.Part == "" })
-}
-
-// hits reports whether the failed part is one that the guest would use on the host.
-func (d done) hits(guest, host string) bool {
-	return d.Host == host && (!d.fault.Pool || d.Guest == guest)
-}

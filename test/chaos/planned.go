@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/internal/secondcopy"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -29,16 +28,4 @@ func (w *world) watchPlannedWork(ctx context.Context, steps []step) (end func() 
 		hosts = append(hosts, w.Host(name))
 	}
 	return secondcopy.Watch(ctx, hosts, guests)
-}
-
-// undrain returns the drained hosts to service, in case another fault has kept them from doing that themselves.
-func (w *world) undrain(ctx context.Context, faults []done) {
-	for _, d := range faults {
-		if d.Fault == hostDrained && d.Host != "" {
-			wait.Within(ctx, w.bound, settle, func() bool {
-				_, err := w.Hamgr(ctx, w.awake(), "undrain", d.Host)
-				return err == nil
-			})
-		}
-	}
 }

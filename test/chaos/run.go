@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/internal/catalogue"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/commit/load"
 )
 
@@ -376,4 +377,16 @@ func (w *world) keep(v verdict, dir string) (err error) {
 		}
 	}
 	return err
+}
+
+// undrain returns the drained hosts to service, in case another fault has kept them from doing that themselves.
+func (w *world) undrain(ctx context.Context, faults []done) {
+	for _, d := range faults {
+		if d.Fault == hostDrained && d.Host != "" {
+			wait.Within(ctx, w.bound, settle, func() bool {
+				_, err := w.Hamgr(ctx, w.awake(), "undrain", d.Host)
+				return err == nil
+			})
+		}
+	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/test/testbed"
@@ -68,16 +67,4 @@ func (w *world) failVolume(ctx context.Context, d done, dir string) (func() erro
 		return func() error { return disk.Replace(ctx) }, v.Die()
 	}
 	return v.Heal, v.FillPool()
-}
-
-// damagesStorage reports whether the fault is a storage fault that can lose data.
-func (d done) damagesStorage() bool {
-	return d.fault.Storage != "" && d.fault.Storage != catalogue.StorageStall
-}
-
-// hitStorage reports whether a storage fault that can lose data silently was injected in the run.
-func (v *verdict) hitStorage() bool {
-	return slices.ContainsFunc(v.Faults, func(d done) bool {
-		return d.Missed == "" && d.damagesStorage() && d.fault.Leave == 0
-	})
 }

@@ -183,3 +183,8 @@ func (g *guest) mode() core.Mode {
 
 // rollsBack reports whether a failover may undo acknowledged requests, because output is not held or the guest reboots.
 func (g *guest) rollsBack() bool { return g.mode() != core.Buffer }
+
+func (g *guest) address() string {
+	address, _, _ := strings.Cut(g.IP, "/")
+	return address
+}

@@ -1,11 +1,7 @@
 package faultfs
 
-// #include "trap.h"
-import "C"
-
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"io/fs"
 	"maps"
@@ -13,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -21,62 +16,6 @@ import (
 )
 
 // Only a flush of a file makes its content durable, and only a flush of a directory makes its entries durable.
-
-const pageSize = 4096
-
-// inode identifies a file, a directory or a symbolic link. A tmpfs does not reuse the numbers.
-type inode struct {
-	device, number uint64
-	kind           byte // such as unix.DT_DIR
-}
-
-func inodeOf(stat unix.Stat_t) inode {
-	return inode{stat.Dev, stat.Ino, byte(stat.Mode & unix.S_IFMT >> 12)}
-}
-
-// version is the content of an inode at some time.
-type version struct {
-	data     []byte
-	modified unix.Timespec
-	entries  map[string]inode
-}
-
-// page returns the part of a page that is within size. Anything beyond the version's own end reads as zeroes.
-func (v version) page(at, size int) []byte {
-	length := min(pageSize, size-at)
-	if at+length <= len(v.data) {
-		return v.data[at : at+length]
-	}
-	page := make([]byte, length)
-	copy(page, v.data[min(at, len(v.data)):])
-	return page
-}
-
-// flushed returns the durable version, whose data is valid until the next flush.
-func (n inode) flushed() (v version) {
-	f := C.faultfs_flushed(C.uint64_t(n.device), C.uint64_t(n.number))
-	if f == nil {
-		return v
-	}
-	v.data = unsafe.Slice((*byte)(unsafe.Pointer(f.data)), f.length)
-	v.modified = unix.Timespec{Sec: int64(f.modified.tv_sec), Nsec: int64(f.modified.tv_nsec)}
-	if n.kind == unix.DT_DIR {
-		v.entries = parseEntries(n.device, v.data)
-	}
-	return v
-}
-
-// parseEntries decodes the output of getdents64.
-func parseEntries(device uint64, data []byte) map[string]inode {
-	var d unix.Dirent
-	entries := map[string]inode{}
-	for ; len(data) > 0; data = data[binary.NativeEndian.Uint16(data[unsafe.Offsetof(d.Reclen):]):] {
-		if name := unix.ByteSliceToString(data[unsafe.Offsetof(d.Name):]); name != "." && name != ".." {
-			entries[name] = inode{device, binary.NativeEndian.Uint64(data), data[unsafe.Offsetof(d.Type)]}
-		}
-	}
-	return entries
-}
 
 // CutPower leaves what a device could contain after a power cut. Each directory, each file's size and each page either
 // keeps its content or returns to its last flush. survival is the probability of the former. Nothing may use the file
@@ -180,20 +119,4 @@ func (c powerCut) mix(node inode) version {
 		}
 	}
 	return kept
-}
-
-// WriteSparse is like os.WriteFile, but leaves holes for pages of zeroes.
-func WriteSparse(path string, data []byte) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	var zeroes [pageSize]byte
-	for at := 0; at < len(data) && err == nil; at += pageSize {
-		if page := data[at:min(at+pageSize, len(data))]; !bytes.Equal(page, zeroes[:len(page)]) {
-			_, err = unix.Pwritev(int(file.Fd()), [][]byte{page}, int64(at)) // Unlike pwrite, this is not intercepted.
-		}
-	}
-	return errors.Join(err, file.Truncate(int64(len(data))))
 }

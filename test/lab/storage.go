@@ -16,9 +16,6 @@ type Volume struct {
 	Size int64  // in bytes
 }
 
-// firstVolumeFD is the descriptor at which a host's init receives the mount of its first volume.
-const firstVolumeFD = 4
-
 // volumes holds the volumes of one host, in the order of hostSpec.Volumes.
 type volumes struct {
 	mu   sync.Mutex
@@ -91,18 +88,4 @@ func (vs *volumes) close() {
 		v.Close()
 	}
 	vs.list = nil
-}
-
-// attachVolumes runs in a host's init. It attaches the inherited mounts below root.
-func (s hostSpec) attachVolumes(root string) error {
-	for i, v := range s.Volumes {
-		if err := os.MkdirAll(root+v.Dir, 0o755); err != nil {
-			return err
-		}
-		mount := os.NewFile(uintptr(firstVolumeFD+i), v.Dir)
-		if err := errors.Join(volume.Attach(mount, root+v.Dir), mount.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
 }

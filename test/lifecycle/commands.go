@@ -43,14 +43,6 @@ func (c *cluster) onAllHosts(ctx context.Context, script string) error {
 	return inParallel(c.bed.Nodes(), func(host string) error { return c.sh(ctx, host, "%s", script) })
 }
 
-// recordState adds to the transcript what an operator would look at after a failure.
-func (c *cluster) recordState(ctx context.Context) {
-	_ = c.sh(ctx, c.anyHost(), "set +e; hamgr status; hamgr node list; hamgr alarm list; hamgr events | tail -n 30")
-	for _, g := range c.guests {
-		_ = c.sh(ctx, c.anyHost(), "hamgr disks %s", g.name)
-	}
-}
-
 func (c *cluster) protection(ctx context.Context, g *guest) (apiv1.ProtectionStatus, error) {
 	status, err := query[apiv1.Status](ctx, c, c.anyHost(), "status")
 	if err != nil {

@@ -4,26 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
 )
-
-func (c *cluster) writeLabels(ctx context.Context, g *guest) error {
-	for i := range g.data.list {
-		if d := &g.data.list[i]; d.live {
-			d.write++
-			q := url.Values{"serial": {d.serial}, "text": {d.label()}}
-			if err := c.ask(ctx, g, "/disk/labels?"+q.Encode(), new(any)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
 
 // checkLabels repeats the comparison, because the guest needs a moment to notice a new disk.
 func (c *cluster) checkLabels(ctx context.Context, g *guest, booted bool) error {

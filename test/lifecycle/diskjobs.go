@@ -76,3 +76,8 @@ func (c *cluster) detachDisk(ctx context.Context, g *guest, d *dataDisk, live, n
 	g.data.retire()
 	return c.changeDisks(ctx, g, scope, command)
 }
+
+// moveDisk moves the guest's first disk to a pool.
+func (c *cluster) moveDisk(ctx context.Context, g *guest, pool string) error {
+	return c.sh(ctx, c.anyHost(), "hamgr disks %s --move %s --disk vda", g.name, pool)
+}

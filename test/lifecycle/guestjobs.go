@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
 )
 
@@ -136,5 +138,32 @@ func (c *cluster) reprotect(ctx context.Context, g *guest, variant string) error
 		func() error { return c.sh(ctx, g.host, "%s", script) },
 		func() error { return c.write(ctx, g) },
 		func() error { return c.protect(ctx, g) },
+	)
+}
+
+// stopSlowly stops a guest that needs longer to shut down than its probe allows, like one that installs updates.
+func (c *cluster) stopSlowly(ctx context.Context, g *guest, _ string) error {
+	const (
+		probe = "hamgr protect %s --probe tcp://%s:7080 --probe-interval 500ms --on-failure restart --restart-after 3s"
+		delay = 8 * time.Second
+	)
+	err := inOrder(
+		func() error { return c.remotely(ctx, g, probe, g.name, g.addr) },
+		func() error { return wait.Sleep(ctx, 2*time.Second) }, // A probe that has never succeeded resets nothing.
+		func() error { return c.linger(ctx, g) },
+		func() error { return c.remotely(ctx, g, "hamgr stop %s --wait=false", g.name) },
+		func() error { return c.awaitShutdown(ctx, g) },
+		func() error { return wait.Sleep(ctx, delay) },
+		func() error {
+			if p, err := c.protection(ctx, g); err != nil || len(p.RecentResets(time.Now())) == 0 {
+				return err
+			}
+			return fmt.Errorf("hamgr has reset %s during the shutdown that it had requested", g.name)
+		},
+	)
+	return inOrder(
+		func() error { return errors.Join(err, c.remotely(ctx, g, "hamgr protect %s --probe ''", g.name)) },
+		func() error { return c.finishShutdown(ctx, g, false) },
+		func() error { return c.start(ctx, g) },
 	)
 }

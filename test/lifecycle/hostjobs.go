@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -44,34 +43,6 @@ func (c *cluster) whileOff(ctx context.Context, host string, calls ...func() err
 	err := inOrder(calls...)
 	c.log.Print("powering on ", host)
 	return errors.Join(err, h.Start(), h.Ready(ctx))
-}
-
-// predict updates the model for the failure of a host, and fails if hamgr explain disagrees with it.
-func (c *cluster) predict(ctx context.Context, g *guest, host string) error {
-	explained, err := query[core.Explanation](ctx, c, c.anyHost(), "explain", g.name)
-	if err != nil || explained.Phase == core.Off {
-		return err
-	}
-	want := "not affected"
-	switch {
-	case host == g.backup:
-		want = "keeps running on " + g.host
-	case host != g.host:
-	case g.mode == core.ModeRestart:
-		want, err = "reboots on "+g.backup, g.expectBoot()
-	case g.mode == core.Checkpoint:
-		want, g.mayLose, err = "continues on "+g.backup+" from its last checkpoint", 1, g.disconnect()
-	default:
-		want = "continues on " + g.backup + " with no data loss"
-	}
-	i := slices.IndexFunc(explained.IfDead, func(d core.Death) bool { return d.Node == host })
-	if i < 0 || !strings.HasPrefix(explained.IfDead[i].Outcome, want) {
-		return fmt.Errorf("hamgr explain predicts %+v, want %q for %s", explained.IfDead, want, host)
-	}
-	if g.nextBackup = explained.IfDead[i].Backup; host == g.host {
-		g.host = g.backup
-	}
-	return err
 }
 
 // evacuate drains a host, and checks that it is empty.

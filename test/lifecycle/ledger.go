@@ -6,12 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/url"
 	"time"
 
-	"github.com/hamgr/hamgr/test/guest/client"
 	"github.com/hamgr/hamgr/test/netspace"
 )
 
@@ -74,38 +73,23 @@ func counterValue(n int) string {
 	return attributes + header + description + path + fmt.Sprintf("%04x", n)
 }
 
-// connect starts a client that checks the ledger's answers on one TCP connection, and waits for the first answer.
-func (c *cluster) connect(ctx context.Context, g *guest) {
-	ctx, stop := context.WithCancel(ctx)
-	connecting, connected := context.WithCancel(ctx)
-	result := make(chan client.Result, 1)
-	go func() {
-		defer connected()
-		result <- client.Run(ctx, client.Options{
-			Dial: c.dial, Addr: g.addr + ":7000", Name: fmt.Sprint("client", rand.Uint32()),
-			Interval: 500 * time.Millisecond, Patience: c.patience, Each: func(client.Sample) { connected() },
-		})
-	}()
-	<-connecting.Done()
-	g.hangUp = func() client.Result { stop(); return <-result }
-}
-
-// disconnect stops the client, and fails if its connection broke or an answer contradicted an earlier one.
-func (g *guest) disconnect() error {
-	if g.hangUp == nil {
-		return nil
-	}
-	result := g.hangUp()
-	if g.hangUp = nil; result.Error != "" {
-		return fmt.Errorf("the client of %s failed: %s", g.name, result.Error)
-	}
-	return nil
-}
-
 // load sets the guest's load again, because it may have rebooted.
 func (c *cluster) load(ctx context.Context, g *guest) error {
 	if err := c.ask(ctx, g, "/disk?writes_per_s=2", new(any)); err != nil || !g.large {
 		return err
 	}
 	return c.bed.LoadLarge(ctx, g.addr, c.large)
+}
+
+func (c *cluster) writeLabels(ctx context.Context, g *guest) error {
+	for i := range g.data.list {
+		if d := &g.data.list[i]; d.live {
+			d.write++
+			q := url.Values{"serial": {d.serial}, "text": {d.label()}}
+			if err := c.ask(ctx, g, "/disk/labels?"+q.Encode(), new(any)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -41,21 +41,3 @@ func (c *cluster) watchSecondCopies(ctx context.Context) (end func() error) {
 	}
 	return secondcopy.Watch(ctx, hosts, guests)
 }
-
-// resetModel accepts the guests' hosts and data as they are, so that one fault does not fail all later steps.
-func (c *cluster) resetModel(ctx context.Context) error {
-	for _, g := range c.guests {
-		g.host, g.mode, g.nextBackup, g.mayLose = "", "", "", g.records
-		g.copies.diverged = nil
-		g.copies.newTimeline()
-		g.data.forgive()
-		_ = g.expectBoot()
-	}
-	if err := errors.Join(c.eachGuest(ctx, c.revive), ctx.Err()); err != nil {
-		return err
-	}
-	if err := c.settle(ctx); err != nil {
-		return err
-	}
-	return errors.Join(c.eachGuest(ctx, c.checkData), ctx.Err())
-}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -45,4 +47,32 @@ func (c *cluster) planMove(ctx context.Context, g *guest) error {
 		return fmt.Errorf("got the plans %+v, want one", plans)
 	}
 	return cmp.Or(err, c.expectPlans(plans))
+}
+
+// predict updates the model for the failure of a host, and fails if hamgr explain disagrees with it.
+func (c *cluster) predict(ctx context.Context, g *guest, host string) error {
+	explained, err := query[core.Explanation](ctx, c, c.anyHost(), "explain", g.name)
+	if err != nil || explained.Phase == core.Off {
+		return err
+	}
+	want := "not affected"
+	switch {
+	case host == g.backup:
+		want = "keeps running on " + g.host
+	case host != g.host:
+	case g.mode == core.ModeRestart:
+		want, err = "reboots on "+g.backup, g.expectBoot()
+	case g.mode == core.Checkpoint:
+		want, g.mayLose, err = "continues on "+g.backup+" from its last checkpoint", 1, g.disconnect()
+	default:
+		want = "continues on " + g.backup + " with no data loss"
+	}
+	i := slices.IndexFunc(explained.IfDead, func(d core.Death) bool { return d.Node == host })
+	if i < 0 || !strings.HasPrefix(explained.IfDead[i].Outcome, want) {
+		return fmt.Errorf("hamgr explain predicts %+v, want %q for %s", explained.IfDead, want, host)
+	}
+	if g.nextBackup = explained.IfDead[i].Backup; host == g.host {
+		g.host = g.backup
+	}
+	return err
 }

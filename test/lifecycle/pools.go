@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -36,9 +35,4 @@ func (c *cluster) checkPools(g *guest, disks apiv1.GuestDisks) error {
 		}
 	}
 	return nil
-}
-
-// moveDisk moves the guest's first disk to a pool.
-func (c *cluster) moveDisk(ctx context.Context, g *guest, pool string) error {
-	return c.sh(ctx, c.anyHost(), "hamgr disks %s --move %s --disk vda", g.name, pool)
 }

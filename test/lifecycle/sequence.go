@@ -8,22 +8,6 @@ import (
 	"strings"
 )
 
-type step struct {
-	procedure
-	guest   int // an index into cluster.guests
-	variant string
-}
-
-func (s step) String() string {
-	return strings.TrimSuffix(s.name+":"+guestName(s.guest)+":"+s.variant, ":")
-}
-
-// isPlanned reports whether the step is planned work. A disturbance is planned too, unless it is a power failure.
-func (s step) isPlanned() bool {
-	disturbed := strings.HasPrefix(s.name, "during-") && s.name != "during-rollback"
-	return s.kind == planned || disturbed && s.variant != "power-off"
-}
-
 func (o options) sequence() (steps []step, err error) {
 	if o.guests < 1 || o.guests > 9 || o.steps < 1 {
 		return nil, errors.New("a run needs 1 to 9 guests and at least one step")

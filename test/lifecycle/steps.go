@@ -1,6 +1,9 @@
 package main
 
-import "context"
+import (
+	"context"
+	"strings"
+)
 
 // procedure is a job from the manual.
 type procedure struct {
@@ -60,3 +63,19 @@ var procedures = []procedure{
 
 // needThirdHost lists the procedures that keep the guests protected while one host is out of the cluster.
 var needThirdHost = []string{"rejoin", "downgrade"}
+
+type step struct {
+	procedure
+	guest   int // an index into cluster.guests
+	variant string
+}
+
+func (s step) String() string {
+	return strings.TrimSuffix(s.name+":"+guestName(s.guest)+":"+s.variant, ":")
+}
+
+// isPlanned reports whether the step is planned work. A disturbance is planned too, unless it is a power failure.
+func (s step) isPlanned() bool {
+	disturbed := strings.HasPrefix(s.name, "during-") && s.name != "during-rollback"
+	return s.kind == planned || disturbed && s.variant != "power-off"
+}

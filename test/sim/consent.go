@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,6 @@ import (
 // move, even while others keep failing. A simulated guest in restart mode can only move by a reboot.
 
 const (
-	consentEvery = 50 // one seed in this many draws a schedule with consent
 	// stuckFor is how long an attempt to move a stuck guest takes. It outlasts the leader's backoff, so that two such guests
 	// could take turns for ever.
 	stuckFor = 6 * time.Second
@@ -32,23 +30,6 @@ func (w *World) withConsent(c core.Command) core.Command {
 		c.Consent.Guests[domains[i]] = g.Accepts
 	}
 	return c
-}
-
-// asLeaderSees returns the state on which a leader decides, or what a mutant makes of it.
-func (w *World) asLeaderSees(s core.State, now time.Time) core.State {
-	switch w.mutant {
-	case ConsentIgnored:
-		s.Consents = nil
-	case FailedMovesForgotten:
-		s.Protections = maps.Clone(s.Protections)
-		for name, p := range s.Protections {
-			if now.Sub(p.MoveFailedAt) > 5*time.Second {
-				p.MoveFailedAt = time.Time{}
-				s.Protections[name] = p
-			}
-		}
-	}
-	return s
 }
 
 // checkConsent checks the commands with which a drain takes a guest's replica away.

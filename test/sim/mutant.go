@@ -1,5 +1,12 @@
 package sim
 
+import (
+	"maps"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
 // Mutant is a mistake built into the model on purpose, to see that the checkers find it.
 type Mutant string
 
@@ -48,3 +55,20 @@ var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, Rele
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
 	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,
 	ConsentIgnored}
+
+// asLeaderSees returns the state on which a leader decides, or what a mutant makes of it.
+func (w *World) asLeaderSees(s core.State, now time.Time) core.State {
+	switch w.mutant {
+	case ConsentIgnored:
+		s.Consents = nil
+	case FailedMovesForgotten:
+		s.Protections = maps.Clone(s.Protections)
+		for name, p := range s.Protections {
+			if now.Sub(p.MoveFailedAt) > 5*time.Second {
+				p.MoveFailedAt = time.Time{}
+				s.Protections[name] = p
+			}
+		}
+	}
+	return s
+}

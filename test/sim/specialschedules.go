@@ -49,6 +49,9 @@ func drawTimed(seed uint64) Schedule {
 	return s
 }
 
+// consentEvery is the number of seeds among which one uses drawConsent.
+const consentEvery = 50
+
 // drawConsent drains a host or moves a guest with limited consent, and adds one or two faults.
 func drawConsent(seed uint64) Schedule {
 	r := rand.New(rand.NewPCG(seed, 0x636f6e73))
@@ -160,6 +163,9 @@ func drawParts(seed uint64) Schedule {
 	return s
 }
 
+// plannedEvery is the number of seeds among which one uses drawPlanned.
+const plannedEvery = 10
+
 // drawPlanned drains a host or moves a guest to a third one, and adds up to two faults while the disks are seeded.
 func drawPlanned(seed uint64) Schedule {
 	r := rand.New(rand.NewPCG(seed, 0x73656564))
@@ -177,14 +183,6 @@ func drawPlanned(seed uint64) Schedule {
 	}
 	slices.SortStableFunc(s.Faults, func(a, b Fault) int { return int(a.At - b.At) })
 	return s
-}
-
-// runID is the ID of a process. Only schedules with planned work or failing parts use the current level of the state.
-func (w *World) runID(id string) string {
-	if w.schedule.Planned || w.schedule.Parts {
-		return core.NewRunID(id)
-	}
-	return id
 }
 
 // addDegradation adds one such fault to a random schedule.

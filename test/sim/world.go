@@ -170,3 +170,11 @@ func hostOf(name string) int {
 }
 
 func vmOf(domain string) int { return hostOf(domain) }
+
+// runID is the ID of a process. Only schedules with planned work or failing parts use the current level of the state.
+func (w *World) runID(id string) string {
+	if w.schedule.Planned || w.schedule.Parts {
+		return core.NewRunID(id)
+	}
+	return id
+}

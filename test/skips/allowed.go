@@ -1,5 +1,10 @@
 package main
 
+import (
+	"regexp"
+	"strings"
+)
+
 const (
 	inLab = "make test: the package's TestInLab runs them on a test host"
 	onUML = "make soak: the package's TestOnADistributionsKernel runs them on Debian's kernel"
@@ -26,4 +31,17 @@ var allowed = []rule{
 
 	// Ubuntu has no package of Chromium. On Debian, make test installs it or fails.
 	{"cmd/internal/dashboard", ".*", "there is no Chromium", "make test on Debian"},
+}
+
+// A rule allows some tests to be skipped for one reason.
+type rule struct {
+	pkg    string
+	tests  string // a regular expression for the whole name
+	reason string // a part of the message that the test passes to Skip
+	runsIn string // where the tests do run
+}
+
+func (r rule) allows(pkg, test, output string) bool {
+	named := regexp.MustCompile("^(" + r.tests + ")$").MatchString(test)
+	return r.pkg == pkg && named && strings.Contains(output, r.reason)
 }

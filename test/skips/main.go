@@ -14,19 +14,6 @@ import (
 
 const module = "github.com/hamgr/hamgr/"
 
-// A rule allows some tests to be skipped for one reason.
-type rule struct {
-	pkg    string
-	tests  string // a regular expression for the whole name
-	reason string // a part of the message that the test passes to Skip
-	runsIn string // where the tests do run
-}
-
-func (r rule) allows(pkg, test, output string) bool {
-	named := regexp.MustCompile("^(" + r.tests + ")$").MatchString(test)
-	return r.pkg == pkg && named && strings.Contains(output, r.reason)
-}
-
 func main() {
 	log.SetFlags(0)
 	skips, err := unlisted(os.Stdin, allowed)

@@ -150,3 +150,7 @@ func goTest(k kind, name string, args ...string) *job {
 		return append([]string{"go", "test", "-v", "-vet=off"}, args...)
 	}}
 }
+
+var punctuation = regexp.MustCompile(`\W+`)
+
+func fileName(name string) string { return strings.Trim(punctuation.ReplaceAllString(name, "-"), "-") }

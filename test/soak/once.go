@@ -8,9 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 )
 
 // progress is the result of a job's latest run. With -once, it is stored as the extension of the job's log.
@@ -23,10 +21,6 @@ const (
 )
 
 var extensions = [...]string{pending: ".running", failed: ".failed", passed: ".passed"}
-
-var punctuation = regexp.MustCompile(`\W+`)
-
-func fileName(name string) string { return strings.Trim(punctuation.ReplaceAllString(name, "-"), "-") }
 
 func (s *soak) onceLog(j *job, p progress) string {
 	return filepath.Join(s.out, "once", fileName(j.name)+extensions[p])

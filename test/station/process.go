@@ -6,8 +6,6 @@ import (
 	"net"
 	"os"
 
-	"github.com/vishvananda/netlink"
-
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
@@ -46,17 +44,4 @@ func start(state any, c vnf.Config) (*vnf.Function, error) {
 	}()
 	fmt.Println("ready")
 	return f, nil
-}
-
-// AddAddress adds an address in the calling thread's namespace.
-func AddAddress(prefix string) error {
-	link, err := netlink.LinkByName("eth0")
-	if err != nil {
-		return err
-	}
-	a, err := netlink.ParseAddr(prefix)
-	if err != nil {
-		return err
-	}
-	return netlink.AddrReplace(link, a)
 }

@@ -3,6 +3,8 @@ package station
 import (
 	"testing"
 
+	"github.com/vishvananda/netlink"
+
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/router"
 )
@@ -28,4 +30,17 @@ func NewMachine(t *testing.T, number int) *router.Machine {
 		t.Fatal(err)
 	}
 	return m
+}
+
+// AddAddress adds an address in the calling thread's namespace.
+func AddAddress(prefix string) error {
+	link, err := netlink.LinkByName("eth0")
+	if err != nil {
+		return err
+	}
+	a, err := netlink.ParseAddr(prefix)
+	if err != nil {
+		return err
+	}
+	return netlink.AddrReplace(link, a)
 }

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"go/types"
 	"log"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -15,9 +12,6 @@ import (
 )
 
 const apidiff = "golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f"
-
-// harmless matches apidiff's messages about the test infrastructure, and about constants that contain a sentence.
-var harmless = regexp.MustCompile(`^(\.|package ` + module + `)/test/|: value changed from "[^" ]+ [^" ]+ `)
 
 // compareAPI fails if the Go API in dir is incompatible with that of a commit, or has a new importable package.
 func compareAPI(dir, commit string) error {
@@ -76,43 +70,6 @@ func newPackages(before, now []listed) (list []string) {
 		existed := slices.ContainsFunc(before, func(old listed) bool { return old.ImportPath == p.ImportPath })
 		if !existed && len(p.GoFiles) > 0 && importable(p.ImportPath, p.Name) {
 			list = append(list, "package "+p.ImportPath+": added outside an internal directory")
-		}
-	}
-	return list
-}
-
-// aliases maps the full name of every type to the full name of the type that it denotes.
-func (t *tree) aliases() map[string]string {
-	all := map[string]string{}
-	for _, s := range t.packages {
-		for _, name := range s.Scope().Names() {
-			if o, ok := s.Scope().Lookup(name).(*types.TypeName); ok {
-				all[s.Path()+"."+name] = types.Unalias(o.Type()).String()
-			}
-		}
-	}
-	return all
-}
-
-var (
-	typeChange = regexp.MustCompile(`^\.(/[^.]+)\.\S+: changed from (.+) to (.+)$`)
-	typeName   = regexp.MustCompile(`\w[\w./-]*`)
-)
-
-// breaks filters apidiff's report. apidiff mistakes a type that has moved behind an alias for a different type, and
-// does not look inside it. TestNothingIsGone checks the fields and methods of such types.
-func breaks(report string, aliases map[string]string) (list []string) {
-	resolve := func(pkg, text string) string {
-		return typeName.ReplaceAllStringFunc(text, func(name string) string {
-			return cmp.Or(aliases[name], aliases[module+pkg+"."+name], name)
-		})
-	}
-	for line := range strings.Lines(report) {
-		line, isChange := strings.CutPrefix(strings.TrimSpace(line), "- ")
-		m := typeChange.FindStringSubmatch(line)
-		moved := m != nil && resolve(m[1], m[2]) == resolve(m[1], m[3])
-		if isChange && !moved && !harmless.MatchString(line) {
-			list = append(list, line)
 		}
 	}
 	return list

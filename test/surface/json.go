@@ -1,13 +1,9 @@
 package main
 
 import (
-	"cmp"
-	"go/ast"
 	"go/constant"
 	"go/types"
-	"reflect"
 	"slices"
-	"strings"
 )
 
 // json lists each value in the JSON of a type, with its path and type. "optional" says that it may be missing.
@@ -96,90 +92,4 @@ func basic(b *types.Basic) string {
 		return "boolean"
 	}
 	return b.String()
-}
-
-type member struct {
-	name     string
-	typ      types.Type
-	optional bool
-}
-
-// members returns the fields of a struct as encoding/json and yaml.v3 see them. They include the fields of embedded
-// structs, unless an outer field has the same name.
-func members(s *types.Struct, kind string) (list []member) {
-	seen := map[string]bool{}
-	for level := []*types.Struct{s}; len(level) > 0; {
-		var below []*types.Struct
-		for _, s := range level {
-			for i := range s.NumFields() {
-				f := s.Field(i)
-				name, options, _ := strings.Cut(reflect.StructTag(s.Tag(i)).Get(kind), ",")
-				if f.Embedded() && (name == "" || strings.Contains(options, "inline")) {
-					t := types.Unalias(f.Type())
-					if p, ok := t.(*types.Pointer); ok {
-						t = p.Elem()
-					}
-					if inner, ok := t.Underlying().(*types.Struct); ok {
-						below = append(below, inner)
-						continue
-					}
-				}
-				name = cmp.Or(name, f.Name())
-				if name == "-" || !f.Exported() || seen[name] {
-					continue
-				}
-				seen[name] = true
-				list = append(list, member{name, f.Type(), strings.Contains(options, "omit")})
-			}
-		}
-		level = below
-	}
-	return list
-}
-
-// written lists the JSON of an expression. It finds the keys of a map where that map is created.
-func (l *list) written(what string, s *source, e ast.Expr) {
-	typ := s.TypeOf(e)
-	if results, ok := typ.(*types.Tuple); ok {
-		typ = results.At(0).Type()
-	}
-	_, isMap := typ.Underlying().(*types.Map)
-	made := []ast.Expr{e}
-	if id, ok := e.(*ast.Ident); ok && (isMap || types.IsInterface(typ)) {
-		made = s.assigned(s.Uses[id])
-	}
-	keys := false
-	for _, e := range made {
-		literal, ok := e.(*ast.CompositeLit)
-		if _, isMap := s.TypeOf(e).Underlying().(*types.Map); !ok || !isMap {
-			continue
-		}
-		for _, pair := range literal.Elts {
-			pair := pair.(*ast.KeyValueExpr)
-			if key := s.Types[pair.Key].Value; key != nil {
-				l.json(what, "."+constant.StringVal(key), s.TypeOf(pair.Value))
-				keys = true
-			}
-		}
-	}
-	if !keys && !types.IsInterface(typ) && typ != types.Typ[types.UntypedNil] {
-		l.json(what, "", typ)
-	}
-}
-
-// assigned returns the values that are assigned directly to a variable.
-func (s *source) assigned(variable types.Object) (list []ast.Expr) {
-	for _, f := range s.files {
-		ast.Inspect(f, func(n ast.Node) bool {
-			if a, ok := n.(*ast.AssignStmt); ok && len(a.Lhs) == len(a.Rhs) {
-				for i, left := range a.Lhs {
-					if id, ok := left.(*ast.Ident); ok && variable != nil && (s.Defs[id] == variable || s.Uses[id] == variable) {
-						list = append(list, a.Rhs[i])
-					}
-				}
-			}
-			return true
-		})
-	}
-	return list
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hamgr/hamgr/test/internal/release"
 	"github.com/hamgr/hamgr/test/surface/inside"
 )
 
@@ -42,3 +43,6 @@ func collect(dir string) (*list, error) {
 	}
 	return l, nil
 }
+
+// header is the first line of released.txt.
+const header = "# The interfaces of the releases up to " + release.Newest + "\n"

@@ -1,10 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"go/ast"
 	"go/importer"
 	"go/parser"
@@ -12,9 +8,7 @@ import (
 	"go/types"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 )
 
 const (
@@ -107,42 +101,7 @@ func load(dir string) (*tree, error) {
 	return t, nil
 }
 
-// listed is a package in the output of "go list".
-type listed struct {
-	ImportPath, Name, Dir, Export string
-	GoFiles                       []string
-}
-
-func (p listed) ours() bool { return strings.HasPrefix(p.ImportPath, module+"/") }
-
-func packages(dir string, args ...string) (all []listed, err error) {
-	args = append([]string{"list", tags, "-json=ImportPath,Name,Dir,GoFiles,Export"}, args...)
-	out, err := command(dir, "go", args...)
-	for in := json.NewDecoder(bytes.NewReader(out)); err == nil; {
-		var p listed
-		if err = in.Decode(&p); err == nil {
-			all = append(all, p)
-		}
-	}
-	if !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	return all, nil
-}
-
 type importing func(path string) (*types.Package, error)
 
 // Import implements types.Importer.
 func (i importing) Import(path string) (*types.Package, error) { return i(path) }
-
-func command(dir, name string, args ...string) ([]byte, error) {
-	c := exec.Command(name, args...)
-	c.Dir, c.Env = dir, append(os.Environ(), "GOFLAGS=-trimpath "+tags) // shares the Makefile's build cache
-	var errOut bytes.Buffer
-	c.Stderr = &errOut
-	out, err := c.Output()
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w\n%s", strings.Join(c.Args, " "), err, errOut.Bytes())
-	}
-	return out, nil
-}

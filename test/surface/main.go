@@ -18,9 +18,6 @@ import (
 	"github.com/hamgr/hamgr/test/internal/release"
 )
 
-// header is the first line of released.txt.
-const header = "# The interfaces of the releases up to " + release.Newest + "\n"
-
 func main() {
 	reference := flag.Bool("reference", false, "regenerate "+referenceDir)
 	compare := flag.Bool("apidiff", false, "compare the Go API with that of a release")

@@ -3,10 +3,8 @@ package testbed
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 )
 
@@ -45,11 +43,4 @@ func distinctAlarms(received []Alarm) (list []Alarm) {
 		seen[key] = true
 	}
 	return list
-}
-
-// describeAlarm returns the demo's line for an alarm.
-func describeAlarm(a Alarm) string {
-	d := a.Event.Details
-	hosts := strings.TrimSuffix(d["hostname"]+" -> "+d["target"], " -> ")
-	return fmt.Sprintf("  inspector: %-28s %s\n", a.Event.Type, strings.TrimSuffix(hosts+": "+d["cause"], ": "))
 }

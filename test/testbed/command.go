@@ -60,25 +60,6 @@ func exitStatus(err error) int {
 	return e.ExitCode()
 }
 
-// Check waits until hamgr check passes on each host. It retries, because QEMU may start more slowly than hamgr allows.
-func (b *Bed) Check(ctx context.Context) error {
-	for _, h := range b.hosts {
-		for end := time.Now().Add(b.patience * time.Minute); ; time.Sleep(time.Second) {
-			text, err := b.Hamgr(ctx, h, "check")
-			if err == nil && !strings.Contains(text, "supports COLO") { // hamgr only warns about this.
-				err = fmt.Errorf("QEMU on %s did not pass the COLO probe: %s", h, text)
-			}
-			if err == nil {
-				break
-			}
-			if time.Now().After(end) || ctx.Err() != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 // follow runs hamgr on a host, and prints each line of its output.
 func (b *Bed) follow(ctx context.Context, host string, show func(string), args ...string) error {
 	cmd := b.Host(host).Command(ctx, append([]string{"/opt/hamgr/bin/hamgr"}, args...)...)

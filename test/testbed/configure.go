@@ -14,9 +14,6 @@ const slowHosts = `heartbeat: {interval: 100ms, timeout: 1s, second_path_timeout
 election_timeout: 1s
 `
 
-// SharedStorage is a directory that all hosts have, and can write to.
-const SharedStorage = "/opt/hamgr/guest/shared"
-
 // configure writes the hosts' /etc/hamgr.
 func configure(dir string, o Options) error {
 	text := "shared_storage: [" + SharedStorage + "]\n" + o.Config

@@ -3,25 +3,7 @@ package testbed
 import (
 	"fmt"
 	"reflect"
-	"strings"
 )
-
-// only removes the fields that knows rejects. It keeps the fields of agreed itself, which begin with a capital letter.
-func only(v any, knows func(string) bool) any {
-	switch v := v.(type) {
-	case map[string]any:
-		for key := range v {
-			if v[key] = only(v[key], knows); strings.ToLower(key) == key && !knows(key) {
-				delete(v, key)
-			}
-		}
-	case []any:
-		for i := range v {
-			v[i] = only(v[i], knows)
-		}
-	}
-	return v
-}
 
 // difference describes the first difference between two values.
 func difference(at string, a, b any) string {

@@ -14,9 +14,6 @@ import (
 
 const guestAddr = "10.78.0.201"
 
-// LedgerHTTP is the address of the HTTP server in the guest g1.
-const LedgerHTTP = guestAddr + ":7080"
-
 // G1 is the guest that most tests use.
 func G1(memoryMiB uint) image.Guest {
 	return image.Guest{Name: "g1", MemoryMiB: memoryMiB, MAC: "52:54:00:78:00:01", IP: guestAddr + "/24", IP6: "fd78::201/64"}
@@ -95,9 +92,4 @@ func (b *Bed) WaitPing(ctx context.Context, addr string) error {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-}
-
-// Get asks the guest's web server, from the client host.
-func (b *Bed) Get(ctx context.Context, path string) (string, error) {
-	return b.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", "http://"+LedgerHTTP+path)
 }

@@ -64,3 +64,11 @@ func (b *Bed) askWithin(ctx context.Context, limit time.Duration, addr, path str
 	}
 	return json.Unmarshal(body, out)
 }
+
+// LedgerHTTP is the address of the HTTP server in the guest g1.
+const LedgerHTTP = guestAddr + ":7080"
+
+// Get asks the guest's web server, from the client host.
+func (b *Bed) Get(ctx context.Context, path string) (string, error) {
+	return b.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", "http://"+LedgerHTTP+path)
+}

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -68,4 +69,14 @@ func build(ctx context.Context, out string, p lab.Paths, o Options) error {
 		}
 	}
 	return image.Build(ctx, p.Vmlinuz, p.Modules, filepath.Join(out, "guest"))
+}
+
+// packaged returns the contents of a file in hamgr's package.
+func packaged(ctx context.Context, name string) (string, error) {
+	dir, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/hamgr/hamgr").Output()
+	if err != nil {
+		return "", fmt.Errorf("where hamgr's source is: %w", err)
+	}
+	text, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "cmd/hamgr/package", name))
+	return string(text), err
 }

@@ -2,10 +2,6 @@ package testbed
 
 import (
 	"context"
-	"fmt"
-	"regexp"
-	"strconv"
-	"strings"
 
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -55,57 +51,4 @@ func (b *Bed) StartFirewall(ctx context.Context, say func(what string)) error {
 		}
 	}
 	return b.WaitPing(ctx, lab.ServerIP)
-}
-
-// outside contains the firewalls' addresses on the server's network, which they use for NAT.
-var outside = map[string]string{Firewall: "10.79.0.202", FirewallCopy: "10.79.0.203"}
-
-// HideClients enables NAT on fw1 now, and on its copy once that runs. The server loses its route to the clients.
-func (b *Bed) HideClients(ctx context.Context) error {
-	b.nat = true
-	if _, err := b.Host(lab.Server).Exec(ctx, "ip", "route", "del", "10.78.0.0/24"); err != nil {
-		return err
-	}
-	if err := b.masquerade(ctx, "h1", Firewall); err != nil {
-		return err
-	}
-	return b.WaitPing(ctx, lab.ServerIP)
-}
-
-// masquerade configures NAT in a guest, as its administrator would on the console. A copied disk still has the
-// original's outside address.
-func (b *Bed) masquerade(ctx context.Context, host, guest string) error {
-	const file = "/etc/systemd/network/a.network"
-	script := fmt.Sprintf("sed -i 's|^Address=.*|Address=%s/24|' %s && networkctl reload && ", outside[guest], file) +
-		"nft 'table ip nat { chain out { type nat hook postrouting priority srcnat; oifname enp2s0 masquerade; }; }' && " +
-		fmt.Sprintf("until ip -4 -o address show enp2s0 | grep -q ' %s/'; do sleep 1; done && ip -4 -o address show enp2s0", outside[guest])
-	said, err := b.inGuest(ctx, host, guest, "/usr/bin/sh", "-c", script)
-	if err == nil && strings.Count(said, "inet ") != 1 {
-		err = fmt.Errorf("%s has other outside addresses, too: %s", guest, said)
-	}
-	return err
-}
-
-var counted = regexp.MustCompile(`packets (\d+)`)
-
-// Stateless returns how many packets a firewall has dropped because it did not know their flow.
-func (b *Bed) Stateless(ctx context.Context, host, guest string) (int, error) {
-	text, err := b.inGuest(ctx, host, guest, "/usr/sbin/nft", "list", "counter", "inet", "firewall", "stateless")
-	if err != nil {
-		return 0, err
-	}
-	found := counted.FindStringSubmatch(text)
-	if found == nil {
-		return 0, fmt.Errorf("no counter of %s in %q", guest, text)
-	}
-	return strconv.Atoi(found[1])
-}
-
-// Tracked returns how many flows a firewall tracks.
-func (b *Bed) Tracked(ctx context.Context, host, guest string) (int, error) {
-	text, err := b.inGuest(ctx, host, guest, "/usr/bin/cat", "/proc/sys/net/netfilter/nf_conntrack_count")
-	if err != nil {
-		return 0, err
-	}
-	return strconv.Atoi(strings.TrimSpace(text))
 }

@@ -303,3 +303,10 @@ func Median(samples []client.Sample, from, to time.Time) float64 {
 }
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+
+// describeAlarm returns the demo's line for an alarm.
+func describeAlarm(a Alarm) string {
+	d := a.Event.Details
+	hosts := strings.TrimSuffix(d["hostname"]+" -> "+d["target"], " -> ")
+	return fmt.Sprintf("  inspector: %-28s %s\n", a.Event.Type, strings.TrimSuffix(hosts+": "+d["cause"], ": "))
+}

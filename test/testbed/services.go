@@ -1,23 +1,6 @@
 package testbed
 
-import (
-	"context"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
-
-	"github.com/hamgr/hamgr/test/lab"
-)
-
-// DataDir is hamgr's on every host. The directory of a host's logs outlives a loss of power,
-// as disks do; its root file system does not. A host with a kernel of its own has a file
-// system of its own there.
-const DataDir = "/var/log/lab/data"
-
-// localData is hamgr's data directory on a host that boots from its own disk.
-const localData = "/var/lib/hamgr"
+import "github.com/hamgr/hamgr/test/lab"
 
 // withDisk runs a program once DataDir is a disk.
 const withDisk = `set -e
@@ -50,14 +33,4 @@ func services(kind lab.Kind, host, managers, unit string, serve func([]string) [
 		args = append([]string{"/bin/sh", "-c", withDisk, "disk"}, args...)
 	}
 	return []lab.Service{{Name: "hamgr", Args: args, Unit: unit}}
-}
-
-// packaged returns the contents of a file in hamgr's package.
-func packaged(ctx context.Context, name string) (string, error) {
-	dir, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/hamgr/hamgr").Output()
-	if err != nil {
-		return "", fmt.Errorf("where hamgr's source is: %w", err)
-	}
-	text, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "cmd/hamgr/package", name))
-	return string(text), err
 }

@@ -33,3 +33,20 @@ func fields(ctx context.Context, commit ...string) ([]string, error) {
 	}
 	return strings.Fields(strings.ReplaceAll(string(text), `json:"`, "")), nil
 }
+
+// only removes the fields that knows rejects. It keeps the fields of agreed itself, which begin with a capital letter.
+func only(v any, knows func(string) bool) any {
+	switch v := v.(type) {
+	case map[string]any:
+		for key := range v {
+			if v[key] = only(v[key], knows); strings.ToLower(key) == key && !knows(key) {
+				delete(v, key)
+			}
+		}
+	case []any:
+		for i := range v {
+			v[i] = only(v[i], knows)
+		}
+	}
+	return v
+}

@@ -28,3 +28,14 @@ func PoolScript(name string) string {
 	return fmt.Sprintf("mkdir -p %s && virsh -q 'pool-define-as %s dir --target %[1]s; pool-autostart %[2]s; pool-start %[2]s'",
 		PoolDir(name), name)
 }
+
+// DataDir is hamgr's on every host. The directory of a host's logs outlives a loss of power,
+// as disks do; its root file system does not. A host with a kernel of its own has a file
+// system of its own there.
+const DataDir = "/var/log/lab/data"
+
+// localData is hamgr's data directory on a host that boots from its own disk.
+const localData = "/var/lib/hamgr"
+
+// SharedStorage is a directory that all hosts have, and can write to.
+const SharedStorage = "/opt/hamgr/guest/shared"

@@ -4,26 +4,11 @@ package footprint
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 )
-
-// A process without a leak still grows by these amounts.
-const (
-	spareKiB          = 64 << 10 // The Go runtime keeps free memory.
-	spareMappings     = 32       // It never unmaps its heap.
-	mappingsPerThread = 4        // It keeps its threads, and each has a stack, a malloc arena and their guards.
-	// Raft pools three connections in each direction with each of two peers, and a leader adds a pipeline to each. Two
-	// more local sockets are opened on first use.
-	spareSockets = 3*2*2 + 2 + 2
-)
-
-// spareDescriptors lists the kinds of descriptors whose number also varies in a daemon that never had a guest.
-var spareDescriptors = map[string]int{"anon_inode:[eventfd]": 4}
 
 // Footprint is what a process holds.
 type Footprint struct {
@@ -85,29 +70,6 @@ func (f Footprint) String() string {
 		descriptors += n
 	}
 	return fmt.Sprintf("%d MiB, %d mappings, %d descriptors", f.MemoryKiB>>10, f.Mappings, descriptors)
-}
-
-// Leaks returns an error that lists what the process holds in addition to an earlier footprint.
-func (f Footprint) Leaks(before Footprint) error {
-	var leaks []string
-	grown := func(what string, now, then, spare int) {
-		if now > then+spare {
-			leaks = append(leaks, fmt.Sprintf("%s: %d, was %d", what, now, then))
-		}
-	}
-	grown("MiB of memory", f.MemoryKiB>>10, before.MemoryKiB>>10, spareKiB>>10)
-	grown("mappings", f.Mappings, before.Mappings, spareMappings+mappingsPerThread*max(0, f.Threads-before.Threads))
-	grown("sockets", f.Sockets, before.Sockets, spareSockets)
-	for _, name := range slices.Sorted(maps.Keys(f.Shared)) {
-		grown("mappings of "+name, f.Shared[name], before.Shared[name], 0)
-	}
-	for _, name := range slices.Sorted(maps.Keys(f.Descriptors)) {
-		grown("descriptors of "+name, f.Descriptors[name], before.Descriptors[name], spareDescriptors[name])
-	}
-	if leaks == nil {
-		return nil
-	}
-	return errors.New(strings.Join(leaks, "; "))
 }
 
 // isShared excludes the caches that the C library maps on first use and then keeps.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -94,18 +93,4 @@ func (c costs) remove(f file, length int64) delay {
 		return c.free(f, length)
 	}
 	return delayFor("delete", length, c.diskScale, deleteTime)
-}
-
-// dirtyBytes returns how much of a file has yet to be written back, or 0 if the kernel cannot tell.
-func dirtyBytes(f file) int64 {
-	open, err := os.Open(f.path)
-	if err != nil {
-		return 0
-	}
-	defer open.Close()
-	var cache unix.Cachestat_t
-	if unix.Cachestat(uint(open.Fd()), &unix.CachestatRange{}, &cache, 0) != nil {
-		return 0
-	}
-	return int64(cache.Dirty) * int64(os.Getpagesize())
 }

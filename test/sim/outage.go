@@ -1,0 +1,49 @@
+package sim
+
+import "slices"
+
+// beginOutage switches off the leader, and then as many other hosts as the managers can tolerate.
+func (w *World) beginOutage() {
+	order := w.rng.Perm(len(w.hosts))
+	if leader := w.resolve(Leader); leader >= 0 {
+		order = slices.Insert(order, 0, leader)
+	}
+	for _, i := range order {
+		if with := w.outage | 1<<i; with != w.outage && w.tolerates(with) {
+			w.outage = with
+			w.hosts[i].powerOff()
+			if w.say != nil {
+				w.tell("FAULT", "%s has no power until the other hosts have a leader", names[i])
+			}
+		}
+	}
+}
+
+// tolerates reports whether a majority of the managers is up without some hosts. Raft uses a membership as soon as it
+// is in a log, so this must also hold for memberships that are not committed.
+func (w *World) tolerates(down hostSet) bool {
+	committed := w.ledger.newest()
+	memberships := []hostSet{committed.managers}
+	for id, h := range w.hosts {
+		for i, e := range h.disk.log {
+			agreed := i < committed.index && w.ledger.chain[i+1].order == e.order
+			if e.order.managers != 0 && !agreed {
+				memberships = append(memberships, e.order.managers)
+				// The model lacks blocksElection, which hamgr/cluster tests with the real library. Without it, a host
+				// that has its own demotion may neither vote nor stand.
+				down |= 1 << id &^ e.order.managers
+			}
+		}
+	}
+	return !slices.ContainsFunc(memberships, func(m hostSet) bool { return (m &^ down).count() <= m.count()/2 })
+}
+
+// endOutage switches the hosts on again.
+func (w *World) endOutage() {
+	for i, h := range w.hosts {
+		if w.outage.has(i) {
+			h.powerOn()
+		}
+	}
+	w.outage, w.healed = 0, w.now
+}
