@@ -108,9 +108,10 @@ func Payload(f []byte) []byte {
 }
 
 // Frame returns a vnet header and an Ethernet header, followed by a sequence number. Nothing on its path parses the
-// payload.
+// payload. The frame is padded with zeroes to size bytes, not counting the vnet header.
 func Frame(src, dst net.HardwareAddr, etherType uint16, seq uint32, size int) []byte {
-	p := make([]byte, VnetHeader, VnetHeader+max(size, 60))
+	const minSize = 60 // Ethernet's minimum, without the checksum
+	p := make([]byte, VnetHeader, VnetHeader+max(size, minSize))
 	p = append(append(p, dst...), src...)
 	p = binary.BigEndian.AppendUint16(p, etherType)
 	p = binary.BigEndian.AppendUint32(p, seq)

@@ -10,7 +10,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// Socket opens a packet socket with vnet headers on a device, and closes it when the test ends. Receiving is optional.
+// Socket opens a packet socket with vnet headers on a device, and closes it when the test ends. It receives
+// frames only if receives is set.
 func Socket(t testing.TB, device string, receives bool) int {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)

@@ -38,10 +38,12 @@ func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, 
 	for _, d := range faults {
 		// A fault whose script failed counts too, because it may have taken effect in part.
 		if d.Host != "" && (!d.fault.Guest || d.Guest == f.Guest) {
-			kinds, active = append(kinds, d.kindFor(f.story)), append(active, period{d.From, d.Until})
+			kinds = append(kinds, d.kindFor(f.story))
+			active = append(active, period{d.From, d.Until})
 		}
 	}
-	limit, excused := availability.For(mode, kinds...), f.boots(from)
+	limit := availability.For(mode, kinds...)
+	excused := f.boots(from)
 	limit.Silence *= time.Duration(slowdown)
 	if limit.PlusDuration {
 		excused = append(excused, active...)
@@ -72,7 +74,8 @@ func (f *fate) boots(from time.Time) (periods []period) {
 	}
 	add := func(start time.Time) {
 		end := start.Add(guestBoot)
-		if i := slices.IndexFunc(f.asks, func(x load.Exchange) bool { return x.Err == nil && x.Got.After(start) }); i >= 0 {
+		answered := func(x load.Exchange) bool { return x.Err == nil && x.Got.After(start) }
+		if i := slices.IndexFunc(f.asks, answered); i >= 0 {
 			end = earlier(end, f.asks[i].Got)
 		}
 		periods = append(periods, period{start, end})

@@ -46,6 +46,7 @@ func plugIn(h *lab.Host) error {
 	return nil
 }
 
+// flap takes the link of a host down and up repeatedly, until heal is called.
 func flap(ctx context.Context, h *lab.Host) (heal func() error, err error) {
 	if err := unplug(h); err != nil {
 		return nil, err

@@ -27,6 +27,7 @@ func (w *world) failingDirs(f catalogue.Fault) []string {
 	return []string{imageDir, w.site.Disks}
 }
 
+// failStorage starts a fault on each volume that it hits, and returns the function that ends it.
 func (w *world) failStorage(ctx context.Context, d done) (func() error, error) {
 	var heals []func() error
 	healAll := func() (err error) {

@@ -15,8 +15,8 @@ import (
 // attachDir is hidden by Attach, in this process only. Every user may traverse it.
 const attachDir = "/mnt"
 
-// Attach gives both file systems ordinary paths, for code that resolves symbolic links or reads the mount table. It needs
-// Isolate.
+// Attach gives both file systems ordinary paths, for code that resolves symbolic links or reads the mount table. It
+// needs Isolate.
 func (f *FS) Attach() error {
 	if !isolated() {
 		return fmt.Errorf("attach the file systems: the process shares %s with others", attachDir)

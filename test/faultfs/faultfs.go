@@ -1,9 +1,9 @@
-// Package faultfs is a file system for tests that can fail at any single system call, and that can lose power. It is much
-// faster than package volume, and its faults are repeatable.
+// Package faultfs is a file system for tests that can fail at any single system call, and that can lose power. It is
+// much faster than package volume, and its faults are repeatable.
 //
-// The files are on a tmpfs. The process intercepts its own file operations (trap.c), injects the faults, and records what
-// each flush has made durable. That lasts until it exits, and it cannot start other programs meanwhile, so a test needs a
-// package of its own. The package needs root.
+// The files are on a tmpfs. The process intercepts its own file operations (trap.c), injects the faults, and records
+// what each flush has made durable. That lasts until it exits, and it cannot start other programs meanwhile, so a test
+// needs a package of its own. The package needs root.
 package faultfs
 
 // #include "trap.h"
@@ -43,7 +43,8 @@ type Fault struct {
 	Fill bool
 }
 
-// FS is the file system, and a second one that shares its faults. A process can have only one. It is safe for concurrent use.
+// FS is the file system, and a second one that shares its faults. A process can have only one. It is safe for
+// concurrent use.
 type FS struct {
 	*Tmpfs
 	Second *Tmpfs

@@ -26,6 +26,7 @@ func (f *FS) CutPower(survival float64, seed uint64) error {
 	return errors.Join(c.cut(f.Tmpfs), c.cut(f.Second))
 }
 
+// cut applies the power cut to one file system, and makes the result durable.
 func (c powerCut) cut(f *Tmpfs) error {
 	root, err := c.readTree(f.dir + "/")
 	if err != nil {
@@ -47,12 +48,14 @@ func (c powerCut) cut(f *Tmpfs) error {
 	return errors.Join(filepath.WalkDir(f.dir+"/", flush), f.Resize(size))
 }
 
+// powerCut is the state of one call of CutPower.
 type powerCut struct {
 	cached   map[inode]version // of the inodes that have a name
 	survival float64
 	random   *rand.Rand
 }
 
+// readTree records the current version of every inode at or below path, and returns the inode of path.
 func (c powerCut) readTree(path string) (inode, error) {
 	var stat unix.Stat_t
 	err := unix.Lstat(path, &stat)

@@ -28,19 +28,19 @@ func main() {
 
 // report describes the tests that hung. It returns "" if all packages finished in time.
 func report(events io.Reader) string {
-	said := map[string]string{}
+	output := map[string]string{}
 	for d := json.NewDecoder(events); ; {
 		var e struct{ Package, Output string }
 		if d.Decode(&e) != nil { // The input has ended, or the run was interrupted.
 			break
 		}
-		if strings.Contains(e.Output, timedOut) || said[e.Package] != "" {
-			said[e.Package] += e.Output
+		if strings.Contains(e.Output, timedOut) || output[e.Package] != "" {
+			output[e.Package] += e.Output
 		}
 	}
 	var all strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(said)) {
-		fmt.Fprintf(&all, "%s was stopped: %s", strings.TrimPrefix(name, module), waits(said[name]))
+	for _, name := range slices.Sorted(maps.Keys(output)) {
+		fmt.Fprintf(&all, "%s was stopped: %s", strings.TrimPrefix(name, module), waits(output[name]))
 	}
 	return all.String()
 }
@@ -51,12 +51,12 @@ const timedOut = "panic: test timed out after "
 // "\t/src/test/lab/lab.go:7 +0x1e".
 var frame = regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(module) + `([\w/-]+)\.(\S+)\(.*\n\t.*/(\S+:\d+)`)
 
-// framesMost is enough frames to show a test's own line, and the helpers that it has called.
-const framesMost = 6
+// maxFrames is enough frames to show a test's own line, and the helpers that it has called.
+const maxFrames = 6
 
 // waits reduces the output of go test to the running tests and their stacks.
-func waits(said string) string {
-	running, stacks, _ := strings.Cut(said[strings.Index(said, timedOut)+len("panic: "):], "\n\n")
+func waits(output string) string {
+	running, stacks, _ := strings.Cut(output[strings.Index(output, timedOut)+len("panic: "):], "\n\n")
 	var b strings.Builder
 	fmt.Fprintln(&b, running)
 	for _, one := range strings.Split(stacks, "\n\n") {
@@ -68,7 +68,7 @@ func waits(said string) string {
 		_, state, _ = strings.Cut(state, "[")
 		fmt.Fprintf(&b, "\tin %s at\n", strings.TrimSuffix(state, "]:"))
 		found := frame.FindAllStringSubmatch(stack, -1)
-		for _, f := range found[max(0, len(found)-framesMost):] {
+		for _, f := range found[max(0, len(found)-maxFrames):] {
 			fmt.Fprintf(&b, "\t\t%s/%s  %s\n", f[1], f[3], f[2])
 		}
 	}

@@ -18,9 +18,9 @@ type Call struct {
 
 func (c Call) String() string { return c.Name + " " + c.Path }
 
-// fileCalls has a name for each call that is intercepted, and the index of the argument with its path. The first argument
-// is a descriptor if that index is 0. The list lacks read and write, because Go's runtime calls them at moments when it
-// cannot run the goroutine that would answer.
+// fileCalls has a name for each call that is intercepted, and the index of the argument with its path. The first
+// argument is a descriptor if that index is 0. The list lacks read and write, because Go's runtime calls them at
+// moments when it cannot run the goroutine that would answer.
 var fileCalls = map[int32]struct {
 	name string
 	path int

@@ -33,15 +33,16 @@ type response struct {
 // Listener receives the system calls that a filter selects. It is a file descriptor.
 type Listener int
 
-// Install applies a classic BPF program to the calling thread, which must be locked. Only a fatal signal interrupts a call
-// that the listener has received.
+// Install applies a classic BPF program to the calling thread, which must be locked. Only a fatal signal interrupts a
+// call that the listener has received.
 func Install(filter []unix.SockFilter) (Listener, error) {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, err
 	}
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	const flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
-	listener, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&program)))
+	listener, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags,
+		uintptr(unsafe.Pointer(&program)))
 	if errno != 0 {
 		return 0, errno
 	}

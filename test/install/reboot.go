@@ -23,7 +23,8 @@ rm -f /etc/apt/sources.list.d/* && echo 'deb [trusted=yes] file:/srv/updates ./'
 // holdQEMU keeps the playbook from installing the empty QEMU package of offerUpdates. test/versions updates a real one.
 var holdQEMU = []string{"-e", "hamgr_update_qemu=false"}
 
-// rollingReboot updates and reboots three hosts with two guests each. No client may lose its connection, and each guest has to return.
+// rollingReboot updates and reboots three hosts with two guests each. No client may lose its connection, and each guest
+// has to return.
 func rollingReboot(ctx context.Context, out, pack string) error {
 	b, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Empty: true, Out: out, Progress: os.Stdout})
 	if err != nil {
@@ -31,10 +32,10 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 	}
 	defer b.Down()
 	a, err := newAnsible(ctx, b, out)
-	if err == nil {
-		err = a.inventory(b.Nodes(), pack)
-	}
 	if err != nil {
+		return err
+	}
+	if err := a.inventory(b.Nodes(), pack); err != nil {
 		return err
 	}
 	homes, err := sixGuests(ctx, a)
@@ -47,7 +48,8 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 	}
 	var clients []*testbed.Client
 	for i := range len(homes) {
-		clients = append(clients, b.StartClientOf(ctx, fmt.Sprint("10.78.0.", 201+i), 100*time.Millisecond, uint64(i+1)))
+		clients = append(clients,
+			b.StartClientOf(ctx, fmt.Sprint("10.78.0.", 201+i), 100*time.Millisecond, uint64(i+1)))
 	}
 	say("ansible-playbook hamgr.hamgr.reboot")
 	_, err = a.play(ctx, "reboot", holdQEMU...)
@@ -93,6 +95,8 @@ func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err er
 	return homes, nil
 }
 
+// rebooted checks that the hosts were updated and rebooted, and that each guest is back on its host. It then checks
+// that a second run changes nothing, and that an unprotected guest stops the playbook.
 func rebooted(ctx context.Context, a *ansible, homes map[string]string) error {
 	s, err := a.Status(ctx, "h1")
 	if err != nil || len(s.Protections) != len(homes) {

@@ -27,7 +27,7 @@ const (
 	machineShell    = "23"
 	clockPort       = "37"
 	machineShare    = "/run/lab/host" // the container's root file system, in the machine
-	machineMemory   = 2048
+	machineMemory   = 2048            // in MiB
 	// machineBootLimit allows for a boot from disk on a busy machine.
 	machineBootLimit = 20 * time.Minute
 )

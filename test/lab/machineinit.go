@@ -27,7 +27,7 @@ func runInMachine() error {
 	if err := os.Setenv("PATH", searchPath); err != nil {
 		return err
 	}
-	if err := s.beOneself(); err != nil {
+	if err := s.personalize(); err != nil {
 		return err
 	}
 	if err := s.network(); err != nil {
@@ -68,8 +68,8 @@ func setClock() error {
 	return unix.Settimeofday(&t)
 }
 
-// beOneself gives a restored machine the current time, and its own host name, MAC addresses and random seed.
-func (s hostSpec) beOneself() error {
+// personalize gives a restored machine the current time, and its own host name, MAC addresses and random seed.
+func (s hostSpec) personalize() error {
 	if err := setClock(); err != nil {
 		return fmt.Errorf("the lab's time: %w", err)
 	}

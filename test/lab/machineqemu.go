@@ -10,8 +10,10 @@ import (
 // machineDisk is the host's own disk, which survives a power failure.
 const machineDisk = "/var/log/lab/machine.qcow2"
 
+// machineCommand returns the QEMU that emulates the host. If first is set, it boots the initial disk. Otherwise, it
+// resumes the saved machine on a new disk, or boots from the host's own disk if that exists.
 func (s hostSpec) machineCommand(first bool) (*exec.Cmd, error) {
-	said, err := os.OpenFile("/var/log/lab/qemu.log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	qemuLog, err := os.OpenFile("/var/log/lab/qemu.log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +46,9 @@ func (s hostSpec) machineCommand(first bool) (*exec.Cmd, error) {
 			"-device", fmt.Sprintf("virtio-net-pci,netdev=n%d,romfile=", i))
 	}
 	cmd := exec.Command("qemu-system-x86_64", args...)
-	cmd.Env = []string{"PATH=" + searchPath, "LD_PRELOAD=" + machineDir + "/slowclock.so", fmt.Sprint("LAB_SLOW=", Slow)}
-	cmd.Stdout, cmd.Stderr = said, said
+	cmd.Env = []string{
+		"PATH=" + searchPath, "LD_PRELOAD=" + machineDir + "/slowclock.so", fmt.Sprint("LAB_SLOW=", Slow),
+	}
+	cmd.Stdout, cmd.Stderr = qemuLog, qemuLog
 	return cmd, nil
 }

@@ -20,17 +20,18 @@ const enterMachine = "mkdir -p " + machineShare + "; mountpoint -q " + machineSh
 func orderMachine(line, want string) error {
 	limit := time.Now().Add(machineBootLimit)
 	for {
-		said, err := tellMachine(line)
-		if err == nil && strings.Contains(said, want) {
+		output, err := tellMachine(line)
+		if err == nil && strings.Contains(output, want) {
 			return nil
 		}
 		if time.Now().After(limit) {
-			return fmt.Errorf("run %q in the machine's shell: %s %w", line, said, err)
+			return fmt.Errorf("run %q in the machine's shell: %s %w", line, output, err)
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
 }
 
+// tellMachine runs a command in the machine's shell once, and returns its output.
 func tellMachine(line string) (string, error) {
 	conn, err := net.DialTimeout("tcp", net.JoinHostPort(controlInside, machineShell), time.Second)
 	if err != nil {
@@ -40,6 +41,6 @@ func tellMachine(line string) (string, error) {
 	if _, err := fmt.Fprintln(conn, line); err != nil {
 		return "", err
 	}
-	said, err := io.ReadAll(bufio.NewReader(conn))
-	return string(said), err
+	output, err := io.ReadAll(bufio.NewReader(conn))
+	return string(output), err
 }

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// PrepareCockpit is Prepare for stock hosts that also have NetworkManager, and Cockpit with its page for virtual machines.
+// PrepareCockpit is Prepare for stock hosts that also have NetworkManager, and Cockpit with its page for virtual
+// machines.
 func PrepareCockpit(ctx context.Context, progress io.Writer) (Paths, error) {
 	return prepareWith(ctx, progress, "cockpit", "hosts with NetworkManager and Cockpit, once (about two minutes)",
 		"network-manager cockpit-ws cockpit-system cockpit-machines")
@@ -15,7 +16,8 @@ func PrepareCockpit(ctx context.Context, progress io.Writer) (Paths, error) {
 
 // PrepareLVM is Prepare for hosts that also have LVM, and libvirt's pools of logical volumes.
 func PrepareLVM(ctx context.Context, progress io.Writer) (Paths, error) {
-	return prepareWith(ctx, progress, "lvm", "hosts with LVM, once (a few seconds)", "lvm2 libvirt-daemon-driver-storage-logical")
+	return prepareWith(ctx, progress, "lvm", "hosts with LVM, once (a few seconds)",
+		"lvm2 libvirt-daemon-driver-storage-logical")
 }
 
 func prepareWith(ctx context.Context, progress io.Writer, name, what, packages string) (Paths, error) {

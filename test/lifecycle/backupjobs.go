@@ -13,13 +13,15 @@ import (
 
 func (c *cluster) backUp(ctx context.Context, g *guest, variant string) error {
 	saved, err := c.expectedBackup(ctx, g)
-	if err == nil {
-		saved.dir, err = c.runBackup(ctx, c.hostOf(g, "other"), g, variant)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		g.backups = append(g.backups, saved)
+	saved.dir, err = c.runBackup(ctx, c.hostOf(g, "other"), g, variant)
+	if err != nil {
+		return err
 	}
-	return err
+	g.backups = append(g.backups, saved)
+	return nil
 }
 
 func (c *cluster) runBackup(ctx context.Context, host string, g *guest, variant string) (dir string, err error) {
@@ -55,6 +57,7 @@ func (c *cluster) needBackup(ctx context.Context, g *guest) error {
 	return errors.Join(c.backUp(ctx, g, "full"), c.write(ctx, g))
 }
 
+// prune keeps the last count backups. It checks that they are intact, and that only their bases remain besides them.
 func (c *cluster) prune(ctx context.Context, g *guest, count string) error {
 	if err := c.needBackup(ctx, g); err != nil {
 		return err

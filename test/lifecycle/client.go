@@ -31,7 +31,8 @@ func (g *guest) disconnect() error {
 		return nil
 	}
 	result := g.hangUp()
-	if g.hangUp = nil; result.Error != "" {
+	g.hangUp = nil
+	if result.Error != "" {
 		return fmt.Errorf("the client of %s failed: %s", g.name, result.Error)
 	}
 	return nil

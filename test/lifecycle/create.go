@@ -44,6 +44,7 @@ func (c *cluster) create(ctx context.Context, g *guest) error {
 		g.name, text)
 }
 
+// createDisk creates a disk of a kind on the guest's host, and points the definition of the disk at it.
 func (c *cluster) createDisk(ctx context.Context, g *guest, kind diskKind, disk *libvirtxml.DomainDisk) error {
 	name := g.name + "-" + disk.Target.Dev
 	path := disk.Source.File.File

@@ -31,8 +31,8 @@ type dataDisk struct {
 	write          int  // the number in its label
 	live           bool // attached to the running guest
 	next           bool // in the definition for the next start
-	// host has the only image of a disk that is not live. Once the guest has left that host, the disk is optional: hamgr
-	// may drop it from the definition.
+	// host has the only image of a disk that is not live. Once the guest has left that host, the disk is optional:
+	// hamgr may drop it from the definition.
 	host     string
 	optional bool
 }

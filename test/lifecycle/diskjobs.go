@@ -42,7 +42,8 @@ func (c *cluster) attach(ctx context.Context, g *guest, scope string) error {
 		func() error { return c.sh(ctx, g.host, create, d.label(), path, dataDiskMiB) },
 		func() error { return c.sh(ctx, g.backup, create, foreign.label(), path, dataDiskMiB) },
 		func() error {
-			return c.changeDisks(ctx, g, scope, fmt.Sprintf("attach-disk %s %s %s --serial %s", g.name, path, d.target, d.serial))
+			return c.changeDisks(ctx, g, scope,
+				fmt.Sprintf("attach-disk %s %s %s --serial %s", g.name, path, d.target, d.serial))
 		},
 	)
 }

@@ -113,7 +113,8 @@ func (c *cluster) solo(ctx context.Context, g *guest, _ string) error {
 }
 
 func (c *cluster) resize(ctx context.Context, g *guest, variant string) error {
-	if g.size++; variant != "virsh" {
+	g.size++
+	if variant != "virsh" {
 		return c.sh(ctx, c.hostOf(g, variant), "hamgr grow %s vda +1M", g.name)
 	}
 	return c.sh(ctx, g.host, "hamgr solo %s -- virsh blockresize %[1]s vda %dMiB", g.name, g.size)

@@ -47,7 +47,8 @@ func (o options) randomGuests() (guests []*guest) {
 	}
 	if o.large.MemoryMiB > 0 {
 		g := guests[0]
-		g.large, g.memory, g.mode = true, o.large.MemoryMiB, core.Buffer // In restart mode, its memory would not be copied.
+		// In restart mode, its memory would not be copied.
+		g.large, g.memory, g.mode = true, o.large.MemoryMiB, core.Buffer
 		g.disks = append(g.disks, slices.Repeat([]diskKind{thinFile}, o.large.ThinDisks)...)
 	}
 	return guests

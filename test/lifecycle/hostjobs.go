@@ -19,7 +19,9 @@ func (c *cluster) powerOff(ctx context.Context, g *guest, role string) error {
 // withoutHost cuts a host's power and calls meanwhile. It boots the host once the guests have recovered in the way that
 // hamgr explain has predicted.
 func (c *cluster) withoutHost(ctx context.Context, host string, meanwhile func() error) error {
-	competing := slices.DeleteFunc(slices.Clone(c.guests), func(g *guest) bool { return g.host != host && g.backup != host })
+	competing := slices.DeleteFunc(slices.Clone(c.guests), func(g *guest) bool {
+		return g.host != host && g.backup != host
+	})
 	err := c.eachGuest(ctx, func(ctx context.Context, g *guest) error { return c.predict(ctx, g, host) })
 	if err != nil {
 		return err

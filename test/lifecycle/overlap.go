@@ -39,7 +39,8 @@ func (c *cluster) overlap(
 		case "restart":
 			return c.restartDaemon(ctx, host)
 		}
-		if g.host = backup; c.sh(ctx, other, "hamgr move %s %s", g.name, backup) != nil {
+		g.host = backup
+		if c.sh(ctx, other, "hamgr move %s %s", g.name, backup) != nil {
 			g.host = "" // hamgr may refuse to move a guest that is busy.
 		}
 		return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// disturbStop disturbs hamgr stop while the guest shuts down.
 func (c *cluster) disturbStop(ctx context.Context, g *guest, disturbance string) error {
 	if err := c.linger(ctx, g); err != nil {
 		return err
@@ -27,6 +28,7 @@ func (c *cluster) disturbStop(ctx context.Context, g *guest, disturbance string)
 	return c.sh(ctx, other, "hamgr start %s", g.name)
 }
 
+// disturbReboot disturbs hamgr reboot while the guest shuts down.
 func (c *cluster) disturbReboot(ctx context.Context, g *guest, disturbance string) error {
 	if err := c.linger(ctx, g); err != nil {
 		return err
@@ -37,7 +39,8 @@ func (c *cluster) disturbReboot(ctx context.Context, g *guest, disturbance strin
 		func() error { return c.awaitShutdown(ctx, g) },
 		func() error {
 			return c.eventually(ctx, func() error {
-				if _ = c.knock(ctx, g, "x"); c.hasBooted(ctx, g) {
+				_ = c.knock(ctx, g, "x")
+				if c.hasBooted(ctx, g) {
 					return nil
 				}
 				p, err := c.protection(ctx, g)
@@ -48,9 +51,11 @@ func (c *cluster) disturbReboot(ctx context.Context, g *guest, disturbance strin
 	return errors.Join(err, rebootErr)
 }
 
+// disturbGrow disturbs hamgr grow while replication is suspended, and repeats the command if it fails.
 func (c *cluster) disturbGrow(ctx context.Context, g *guest, disturbance string) error {
 	g.size++
-	host, other, grow := g.host, c.hostOf(g, "other"), fmt.Sprintf("hamgr grow %s vda %dM", g.name, g.size)
+	host, other := g.host, c.hostOf(g, "other")
+	grow := fmt.Sprintf("hamgr grow %s vda %dM", g.name, g.size)
 	before, err := c.protection(ctx, g)
 	if err != nil {
 		return err
@@ -132,6 +137,7 @@ func (c *cluster) disturbRollback(ctx context.Context, g *guest, disturbance str
 	return c.abandonOldCopies(ctx, g)
 }
 
+// disturbBackup disturbs a full backup. If that fails, the next incremental backup must succeed.
 func (c *cluster) disturbBackup(ctx context.Context, g *guest, disturbance string) error {
 	saved, err := c.expectedBackup(ctx, g)
 	if err != nil {

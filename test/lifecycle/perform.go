@@ -10,7 +10,8 @@ import (
 
 // perform runs one step and all checks. Each guest acknowledges a write immediately before the step.
 func (c *cluster) perform(ctx context.Context, s step) error {
-	ctx, cancel := context.WithTimeout(ctx, stepLimit+4*c.large.Allowance()) // A step may sync and refill the guest several times.
+	// A step may sync and refill the guest several times.
+	ctx, cancel := context.WithTimeout(ctx, stepLimit+4*c.large.Allowance())
 	defer cancel()
 	if err := c.eachGuest(ctx, c.write); err != nil {
 		return err

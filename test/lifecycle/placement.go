@@ -19,19 +19,24 @@ func (c *cluster) settle(ctx context.Context) error {
 	})
 }
 
-// settleWithoutHost is settle for the time in which a host is down or drained. With two hosts, the guests have no replica then.
+// settleWithoutHost is settle for the time in which a host is down or drained. With two hosts, the guests have no
+// replica then.
 func (c *cluster) settleWithoutHost(ctx context.Context) error {
 	c.alone = c.pair
 	defer func() { c.alone = false }()
 	return c.settle(ctx)
 }
 
+// checkPlacement compares each guest's hosts and mode with the model, and fills in what the model has left open.
 func (c *cluster) checkPlacement(ctx context.Context) (apiv1.Status, error) {
 	status, err := query[apiv1.Status](ctx, c, c.anyHost(), "status")
 	if err != nil || status.Stale != nil {
 		return status, cmp.Or(err, errors.New("the status is stale"))
 	}
-	want := map[bool]core.Phase{false: core.Protected, true: core.Solo}[c.alone]
+	want := core.Protected
+	if c.alone {
+		want = core.Solo
+	}
 	for _, g := range c.guests {
 		p, err := status.Guest(g.name)
 		switch {

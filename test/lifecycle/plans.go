@@ -10,8 +10,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// expectPlans records the leader's predictions in the model. The checks after the step then compare them with the hosts,
-// and with the guests' boots.
+// expectPlans records the leader's predictions in the model. The checks after the step then compare them with the
+// hosts, and with the guests' boots.
 func (c *cluster) expectPlans(plans []core.GuestPlan) error {
 	c.log.Printf("the plan is %+v", plans)
 	for _, plan := range plans {
@@ -61,9 +61,12 @@ func (c *cluster) predict(ctx context.Context, g *guest, host string) error {
 		want = "keeps running on " + g.host
 	case host != g.host:
 	case g.mode == core.ModeRestart:
-		want, err = "reboots on "+g.backup, g.expectBoot()
+		want = "reboots on " + g.backup
+		err = g.expectBoot()
 	case g.mode == core.Checkpoint:
-		want, g.mayLose, err = "continues on "+g.backup+" from its last checkpoint", 1, g.disconnect()
+		want = "continues on " + g.backup + " from its last checkpoint"
+		g.mayLose = 1
+		err = g.disconnect()
 	default:
 		want = "continues on " + g.backup + " with no data loss"
 	}
@@ -71,7 +74,8 @@ func (c *cluster) predict(ctx context.Context, g *guest, host string) error {
 	if i < 0 || !strings.HasPrefix(explained.IfDead[i].Outcome, want) {
 		return fmt.Errorf("hamgr explain predicts %+v, want %q for %s", explained.IfDead, want, host)
 	}
-	if g.nextBackup = explained.IfDead[i].Backup; host == g.host {
+	g.nextBackup = explained.IfDead[i].Backup
+	if host == g.host {
 		g.host = g.backup
 	}
 	return err

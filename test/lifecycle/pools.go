@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// checkPools checks that each disk which the guest has in a pool has its replica in the same pool, and that no file in a
-// pool is orphaned.
+// checkPools checks that each disk which the guest has in a pool has its replica in the same pool, and that no file in
+// a pool is orphaned.
 func (c *cluster) checkPools(g *guest, disks apiv1.GuestDisks) error {
 	if c.downgraded {
 		return nil
@@ -30,7 +30,8 @@ func (c *cluster) checkPools(g *guest, disks apiv1.GuestDisks) error {
 	}
 	for _, pool := range []string{volumePool, filePool} {
 		outside := func(path string) bool { return !strings.HasPrefix(path, testbed.PoolDir(pool)+"/") }
-		if len(slices.DeleteFunc(slices.Clone(replica), outside)) < len(slices.DeleteFunc(slices.Clone(running), outside)) {
+		inPool := func(paths []string) int { return len(slices.DeleteFunc(slices.Clone(paths), outside)) }
+		if inPool(replica) < inPool(running) {
 			return fmt.Errorf("it runs from %v, but its replica has only %v in pools", running, replica)
 		}
 	}

@@ -58,7 +58,9 @@ func (c *cluster) rollBack(ctx context.Context, g *guest, role string) error {
 // abandonOldCopies is for the copies that a rollback's move and shutdown have created on the old timeline.
 func (c *cluster) abandonOldCopies(ctx context.Context, g *guest) error {
 	disks, err := query[apiv1.GuestDisks](ctx, c, g.host, "disks", g.name)
-	g.copies.remember(slices.DeleteFunc(disks.Copies, func(c apiv1.DiskCopy) bool { return c.State == core.CopyUpToDate }))
+	g.copies.remember(slices.DeleteFunc(disks.Copies, func(c apiv1.DiskCopy) bool {
+		return c.State == core.CopyUpToDate
+	}))
 	g.copies.newTimeline()
 	return err
 }

@@ -6,11 +6,19 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-func (o options) nodeCount() int { return map[bool]int{false: hostCount, true: 3}[o.pair] }
+func (o options) nodeCount() int {
+	if o.pair {
+		return len(o.hosts()) + 1 // the witness
+	}
+	return hostCount
+}
 
 // hosts lists the nodes that can run guests.
 func (o options) hosts() []string {
-	return []string{"h1", "h2", "h3", "h4"}[:map[bool]int{false: hostCount, true: 2}[o.pair]]
+	if o.pair {
+		return []string{"h1", "h2"}
+	}
+	return []string{"h1", "h2", "h3", "h4"}
 }
 
 // hostsExcept lists the running hosts, apart from the given ones.

@@ -7,6 +7,7 @@ import (
 	"time"
 )
 
+// run sets up the cluster and performs the steps. If any fail, its error says how to replay them.
 func run(ctx context.Context, o options) error {
 	steps, err := o.sequence()
 	if err != nil {
@@ -44,7 +45,7 @@ func run(ctx context.Context, o options) error {
 	if failures > 0 {
 		return fmt.Errorf("%d of %d steps failed; see %s. To replay them, run:\n"+
 			"make lifecycle SEED=%d GUESTS=%d %sREPLAY=%s",
-			failures, len(done), o.out, o.seed, o.guests, o.largeVariables(), strings.Join(done, ","))
+			failures, len(done), o.out, o.seed, o.guests, o.replayVariables(), strings.Join(done, ","))
 	}
 	if err := c.finish(ctx); err != nil {
 		return fmt.Errorf("after the last step of seed %d: %w", o.seed, err)
@@ -53,8 +54,8 @@ func run(ctx context.Context, o options) error {
 	return nil
 }
 
-// largeVariables returns what make needs to create the same cluster and the same large guest again.
-func (o options) largeVariables() string {
+// replayVariables returns what make needs to create the same cluster and the same large guest again.
+func (o options) replayVariables() string {
 	if o.pair {
 		return "ARGS=-pair "
 	}

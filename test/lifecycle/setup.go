@@ -41,7 +41,9 @@ func startHosts(ctx context.Context, o options) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	binds := []lab.Bind{{From: packageDir, To: "/opt/hamgr/package"}, {From: filepath.Dir(previous.Program), To: previousDir}}
+	binds := []lab.Bind{
+		{From: packageDir, To: "/opt/hamgr/package"}, {From: filepath.Dir(previous.Program), To: previousDir},
+	}
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: o.nodeCount(), Kind: lab.Stock, Debian: true, Empty: true, Out: o.out, Progress: io.Discard,
 		Binds: binds, Program: built.Program,
@@ -71,7 +73,8 @@ func (c *cluster) close() {
 func (c *cluster) setUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, setupLimit+2*c.large.Allowance())
 	defer cancel()
-	if err := c.onAllHosts(ctx, installScript+"\n"+testbed.PoolScript(volumePool)+"\n"+testbed.PoolScript(filePool)); err != nil {
+	if err := c.onAllHosts(ctx,
+		installScript+"\n"+testbed.PoolScript(volumePool)+"\n"+testbed.PoolScript(filePool)); err != nil {
 		return err
 	}
 	for _, g := range c.guests {

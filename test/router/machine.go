@@ -62,10 +62,10 @@ func (m *Machine) Station(to string, network int, numbers ...int) error {
 // configure gives a link the addresses for these numbers, and optionally a route through host 1.
 func configure(name string, network int, route bool, numbers ...int) error {
 	link, err := netlink.LinkByName(name)
-	if err == nil {
-		err = netlink.LinkSetUp(link)
-	}
 	if err != nil {
+		return err
+	}
+	if err := netlink.LinkSetUp(link); err != nil {
 		return err
 	}
 	for _, format := range []string{"10.%d.0.%d", "fd0%d::%d"} {

@@ -57,13 +57,13 @@ func New(macs [Cards]net.HardwareAddr) (*Router, error) {
 				return err
 			}
 			link, err := netlink.LinkByName(name)
-			if err == nil {
-				err = netlink.LinkSetHardwareAddr(link, macs[i])
-			}
-			if err == nil {
-				err = configure(name, i+1, false, 1)
-			}
 			if err != nil {
+				return err
+			}
+			if err := netlink.LinkSetHardwareAddr(link, macs[i]); err != nil {
+				return err
+			}
+			if err := configure(name, i+1, false, 1); err != nil {
 				return err
 			}
 		}

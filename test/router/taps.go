@@ -9,6 +9,9 @@ import (
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
+// frameBufferSize leaves room for a 64 KiB packet with its headers.
+const frameBufferSize = 70000
+
 // Taps is the host's side of a router's network cards.
 type Taps struct {
 	Names [Cards]string
@@ -53,7 +56,7 @@ func (t *Taps) Close() error {
 // PlugIn connects a router to unused taps. It discards the frames that they have already received.
 func (r *Router) PlugIn(t *Taps) error {
 	for i, f := range t.files {
-		if err := empty(f); err != nil {
+		if err := discardFrames(f); err != nil {
 			return err
 		}
 		go pump(f, func(frame []byte) {
@@ -69,15 +72,15 @@ func (r *Router) PlugIn(t *Taps) error {
 // Unplug disconnects the router from its taps.
 func (r *Router) Unplug() { r.taps.Store(nil) }
 
-// empty discards the frames that are waiting on a tap.
-func empty(f *os.File) error {
+// discardFrames discards the frames that are waiting on a tap.
+func discardFrames(f *os.File) error {
 	c, err := f.SyscallConn()
 	if err != nil {
 		return err
 	}
 	var fault error
 	err = c.Read(func(fd uintptr) bool {
-		for b := make([]byte, 70000); fault == nil; {
+		for b := make([]byte, frameBufferSize); fault == nil; {
 			_, fault = unix.Read(int(fd), b)
 		}
 		return true
@@ -90,7 +93,7 @@ func empty(f *os.File) error {
 
 // pump forwards frames until the tap is closed.
 func pump(from *os.File, to func(frame []byte)) {
-	for b := make([]byte, 70000); ; {
+	for b := make([]byte, frameBufferSize); ; {
 		n, err := from.Read(b)
 		if err != nil {
 			return

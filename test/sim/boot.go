@@ -45,7 +45,9 @@ func (a *agent) tellSpare(i int) {
 	p := a.p.raft.state.s.Protections[domains[i]]
 	found := core.Spare{Node: a.p.name, Of: a.p.disks[i].of}
 	if p.Disks && !found.Of.IsZero() && a.p.copies[i] == nil && p.LacksSpare(found) {
-		a.p.ask(core.Command{Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &found}, func(outcome) {})
+		a.p.ask(core.Command{
+			Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &found,
+		}, func(outcome) {})
 	}
 }
 
@@ -56,7 +58,8 @@ func (a *agent) findSpare(i int, o *core.Protection) {
 		return
 	}
 	a.backups[i] = &backup{
-		a: a, vm: i, gen: o.Generation - 1, stream: &stream{closed: [2]bool{true, true}}, replica: d.replica, committed: d.of,
+		a: a, vm: i, gen: o.Generation - 1, stream: &stream{closed: [2]bool{true, true}}, replica: d.replica,
+		committed: d.of,
 	}
 	a.backups[i].takeOver(o)
 }

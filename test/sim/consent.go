@@ -8,12 +8,12 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// This file checks that planned work stays within the operator's consent, and that a drain moves every guest that it may
-// move, even while others keep failing. A simulated guest in restart mode can only move by a reboot.
+// This file checks that planned work stays within the operator's consent, and that a drain moves every guest that it
+// may move, even while others keep failing. A simulated guest in restart mode can only move by a reboot.
 
 const (
-	// stuckFor is how long an attempt to move a stuck guest takes. It outlasts the leader's backoff, so that two such guests
-	// could take turns for ever.
+	// stuckFor is how long an attempt to move a stuck guest takes. It outlasts the leader's backoff, so that two such
+	// guests could take turns for ever.
 	stuckFor = 6 * time.Second
 )
 

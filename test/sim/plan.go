@@ -46,7 +46,8 @@ func (w *World) checkEndedPlans() bool {
 			plan.To = plan.From
 		}
 		if p := s.Protections[plan.Domain]; p.Primary != plan.To || p.Backup != plan.Backup {
-			w.harmed("harm", "%s runs on %s with its replica on %q, but the plan was %+v", p.Domain, p.Primary, p.Backup, plan)
+			w.harmed("harm", "%s runs on %s with its replica on %q, but the plan was %+v", p.Domain, p.Primary,
+				p.Backup, plan)
 		}
 		w.stats.Plans++
 	}

@@ -48,7 +48,8 @@ func (w *World) checkStranded() {
 		canBeCopied := primary.guestDisk.failedAt == 0 && p.Pinned == ""
 		for _, h := range w.hosts {
 			if h.neverFailed() && (h.name == p.Backup || canBeCopied) {
-				w.harmed(Misplaced, "%s stays on a failed part of %s, although %s is healthy", p.Domain, p.Primary, h.name)
+				w.harmed(Misplaced, "%s stays on a failed part of %s, although %s is healthy", p.Domain,
+					p.Primary, h.name)
 			}
 		}
 	}
@@ -61,8 +62,10 @@ func (w *World) checkRescue(g *vm, was, is *core.Protection, kind core.Kind) {
 	}
 	from, to := w.hosts[hostOf(was.Primary)], w.hosts[hostOf(is.Primary)]
 	if kind == core.Assign {
-		if from.guestDisk.failedFor(reportDelay, w.now) || w.hosts[hostOf(is.Backup)].guestDisk.failedFor(reportDelay, w.now) {
-			w.harmed(Misplaced, "%s is copied from %s to %s, although one has a dead disk", is.Domain, from.name, is.Backup)
+		if from.guestDisk.failedFor(reportDelay, w.now) ||
+			w.hosts[hostOf(is.Backup)].guestDisk.failedFor(reportDelay, w.now) {
+			w.harmed(Misplaced, "%s is copied from %s to %s, although one has a dead disk", is.Domain,
+				from.name, is.Backup)
 		}
 		return
 	}

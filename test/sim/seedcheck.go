@@ -7,8 +7,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// checkSeed checks that a drain gives up a replica only after a seed, and that the host of that replica keeps it until the
-// guest has another one. A guest with a pinned backup host has no host to seed.
+// checkSeed checks that a drain gives up a replica only after a seed, and that the host of that replica keeps it until
+// the guest has another one. A guest with a pinned backup host has no host to seed.
 func (w *World) checkSeed(g *vm, was, is *core.Protection, now *state) {
 	if !w.schedule.Planned || was == nil || is == nil {
 		return

@@ -55,7 +55,9 @@ const consentEvery = 50
 // drawConsent drains a host or moves a guest with limited consent, and adds one or two faults.
 func drawConsent(seed uint64) Schedule {
 	r := rand.New(rand.NewPCG(seed, 0x636f6e73))
-	s := Schedule{Seed: seed, Planned: true, Consent: true, Hosts: 3 + r.IntN(2), Managers: 3, Latency: 100 * time.Microsecond}
+	s := Schedule{
+		Seed: seed, Planned: true, Consent: true, Hosts: 3 + r.IntN(2), Managers: 3, Latency: 100 * time.Microsecond,
+	}
 	s.drawVMs(r)
 	for i := range s.VMs {
 		g := &s.VMs[i]
@@ -65,12 +67,16 @@ func drawConsent(seed uint64) Schedule {
 		}
 	}
 
-	work := Fault{Kind: AskDrain, At: quiet, For: 4 * time.Second, Target: []Target{Primary, Primary, Backup}[r.IntN(3)]}
+	work := Fault{
+		Kind: AskDrain, At: quiet, For: 4 * time.Second, Target: []Target{Primary, Primary, Backup}[r.IntN(3)],
+	}
 	switch r.IntN(10) {
 	case 0, 1:
 		work = Fault{Kind: AskMove, At: quiet, Target: Target(r.IntN(s.Hosts))}
 	case 2: // The two guests whose names come first can never be moved.
-		healthy := VM{Pinned: -1, Mode: core.Buffer, Epoch: 200 * time.Millisecond, Accepts: core.Harm{Sync: true, Reboot: true}}
+		healthy := VM{
+			Pinned: -1, Mode: core.Buffer, Epoch: 200 * time.Millisecond, Accepts: core.Harm{Sync: true, Reboot: true},
+		}
 		stuck := healthy
 		stuck.Mode, stuck.Stuck = core.ModeRestart, true
 		s.VMs, work.Target = []VM{stuck, stuck, healthy}, Primary
@@ -79,7 +85,8 @@ func drawConsent(seed uint64) Schedule {
 	s.Faults, s.Calm = []Fault{work}, quiet+4*time.Second
 	for want := 2 + r.IntN(2); len(s.Faults) < want; {
 		f := s.drawFault(r, quiet+time.Duration(r.IntN(3500))*time.Millisecond)
-		if !slices.Contains([]FaultKind{AskDrain, AskMove, AskEnd, AskBegin}, f.Kind) { // These would need other consent.
+		// These would need other consent.
+		if !slices.Contains([]FaultKind{AskDrain, AskMove, AskEnd, AskBegin}, f.Kind) {
 			s.Faults = append(s.Faults, f)
 		}
 	}

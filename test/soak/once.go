@@ -48,7 +48,8 @@ func (s *soak) remaining(ctx context.Context, jobs []*job) ([]*job, error) {
 		left = slices.DeleteFunc(left, func(j *job) bool { return staleness[j] == 0 && state[j] != failed })
 	}
 	slices.SortStableFunc(left, func(a, b *job) int {
-		return cmp.Or(cmp.Compare(state[a], state[b]), cmp.Compare(staleness[b], staleness[a]), cmp.Compare(a.cost, b.cost))
+		return cmp.Or(cmp.Compare(state[a], state[b]), cmp.Compare(staleness[b], staleness[a]),
+			cmp.Compare(a.cost, b.cost))
 	})
 	return left, nil
 }

@@ -66,5 +66,7 @@ func (c campaign) job(s size) *job {
 	args := func(seed uint32) []string {
 		return strings.Fields(fmt.Sprintf("make -s %s %s SEED=%d", c.target, variables, seed))
 	}
-	return &job{name: "make " + c.target, kind: "campaign", cost: inSlowLab, args: args, results: program, lock: program}
+	return &job{
+		name: "make " + c.target, kind: "campaign", cost: inSlowLab, args: args, results: program, lock: program,
+	}
 }

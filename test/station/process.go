@@ -18,6 +18,7 @@ func Main(run func(config string, start func(state any, c vnf.Config) (*vnf.Func
 	}
 }
 
+// start creates the network function. It reads the test's commands from standard input, and prints each event.
 func start(state any, c vnf.Config) (*vnf.Function, error) {
 	ln, err := net.Listen("tcp4", fmt.Sprint(":", logPort))
 	if err != nil {

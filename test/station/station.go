@@ -88,15 +88,9 @@ func (s *Station) Replug(t *testing.T, address string) {
 		}
 		return netlink.LinkDel(link)
 	})
-	if err == nil {
-		err = s.machine.Station("br0", wire, s.number)
-	}
-	if err == nil {
-		err = s.machine.Do(func() error { return AddAddress(address) })
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	check.Must(t, err)
+	check.Must(t, s.machine.Station("br0", wire, s.number))
+	check.Must(t, s.machine.Do(func() error { return AddAddress(address) }))
 }
 
 // Kill sends SIGKILL to the host, which also removes its network.

@@ -12,8 +12,8 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// ansible lists the playbooks and roles of the collection, the variables that its roles document, and those that anything
-// in it reads from the inventory or the command line.
+// ansible lists the playbooks and roles of the collection, the variables that its roles document, and those that
+// anything in it reads from the inventory or the command line.
 func (l *list) ansible() error {
 	v := variables{read: map[string]bool{}, set: map[string]bool{}}
 	root := filepath.Join(l.dir, "ansible")
@@ -61,6 +61,7 @@ func (l *list) ansible() error {
 	return err
 }
 
+// arguments lists the entry points and options in a role's argument_specs.yml.
 func (l *list) arguments(role string, text []byte) error {
 	var specs struct {
 		Entries map[string]struct {

@@ -18,7 +18,8 @@ var (
 	other = regexp.MustCompile(`'[^']*'|"[^"]*"|[.|]\s*\w+|\bis\s+(not\s+)?\w+|\w+\s*\(|\w+=`)
 	name  = regexp.MustCompile(`\b[a-z]\w*`)
 	// given lists Jinja's keywords, and the variables that Ansible itself provides.
-	given = regexp.MustCompile(`^(if|else|elif|endif|for|endfor|in|not|and|or|true|false|item|groups|hostvars|inventory_.*|ansible_(facts|check_mode|play_hosts|failed_result|managed))$`)
+	given = regexp.MustCompile(`^(if|else|elif|endif|for|endfor|in|not|and|or|true|false|` +
+		`item|groups|hostvars|inventory_.*|ansible_(facts|check_mode|play_hosts|failed_result|managed))$`)
 	// conditions are keys whose values are expressions without braces.
 	conditions = []string{"when", "that", "until", "failed_when", "changed_when"}
 )

@@ -26,10 +26,10 @@ func (l *list) commands() error {
 		}
 	}
 	text, err := json.Marshal(map[string]any{"Replace": overlay})
-	if err == nil {
-		err = os.WriteFile(filepath.Join(tmp, "overlay.json"), text, 0o600)
-	}
 	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(tmp, "overlay.json"), text, 0o600); err != nil {
 		return err
 	}
 	bin := filepath.Join(tmp, "bin") + "/"

@@ -8,6 +8,7 @@ import (
 	"strings"
 )
 
+// command runs a program in dir with hamgr's build flags, and returns its standard output.
 func command(dir, name string, args ...string) ([]byte, error) {
 	c := exec.Command(name, args...)
 	c.Dir, c.Env = dir, append(os.Environ(), "GOFLAGS=-trimpath "+tags) // shares the Makefile's build cache

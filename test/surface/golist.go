@@ -16,6 +16,7 @@ type listed struct {
 
 func (p listed) ours() bool { return strings.HasPrefix(p.ImportPath, module+"/") }
 
+// packages runs "go list" in dir with the given arguments.
 func packages(dir string, args ...string) (all []listed, err error) {
 	args = append([]string{"list", tags, "-json=ImportPath,Name,Dir,GoFiles,Export"}, args...)
 	out, err := command(dir, "go", args...)

@@ -9,6 +9,8 @@ import (
 // json lists each value in the JSON of a type, with its path and type. "optional" says that it may be missing.
 func (l *list) json(what, path string, t types.Type) { l.walkJSON(what, path, "", t, nil) }
 
+// walkJSON lists the values at and below path, with note appended to each. outer holds the enclosing named types, so
+// that a recursive type ends the walk.
 func (l *list) walkJSON(what, path, note string, t types.Type, outer []types.Type) {
 	t = types.Unalias(t)
 	if p, ok := t.(*types.Pointer); ok {
@@ -58,7 +60,8 @@ func (l *list) values(n *types.Named) {
 	}
 	scope := n.Obj().Pkg().Scope()
 	for _, name := range scope.Names() {
-		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Val().Kind() == constant.String && types.Identical(c.Type(), n) {
+		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Val().Kind() == constant.String &&
+			types.Identical(c.Type(), n) {
 			l.add("value of a %s %s", n.Obj().Name(), constant.StringVal(c.Val()))
 		}
 	}
@@ -72,7 +75,9 @@ func special(n *types.Named) string {
 	case "encoding/json.RawMessage":
 		return "anything"
 	}
-	for method, name := range map[string]string{"MarshalJSON": "written by " + n.Obj().Name(), "MarshalText": "string"} {
+	for method, name := range map[string]string{
+		"MarshalJSON": "written by " + n.Obj().Name(), "MarshalText": "string",
+	} {
 		if m, _, _ := types.LookupFieldOrMethod(types.NewPointer(n), true, n.Obj().Pkg(), method); m != nil {
 			return name
 		}

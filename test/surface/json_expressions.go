@@ -42,7 +42,8 @@ func (s *source) assigned(variable types.Object) (list []ast.Expr) {
 		ast.Inspect(f, func(n ast.Node) bool {
 			if a, ok := n.(*ast.AssignStmt); ok && len(a.Lhs) == len(a.Rhs) {
 				for i, left := range a.Lhs {
-					if id, ok := left.(*ast.Ident); ok && variable != nil && (s.Defs[id] == variable || s.Uses[id] == variable) {
+					if id, ok := left.(*ast.Ident); ok && variable != nil &&
+						(s.Defs[id] == variable || s.Uses[id] == variable) {
 						list = append(list, a.Rhs[i])
 					}
 				}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/hamgr/hamgr/test/internal/release"
 	"github.com/hamgr/hamgr/test/surface/inside"
@@ -46,3 +47,13 @@ func collect(dir string) (*list, error) {
 
 // header is the first line of released.txt.
 const header = "# The interfaces of the releases up to " + release.Newest + "\n"
+
+// printSurface prints the surface of the hamgr in dir, in the format of released.txt.
+func printSurface(dir string) error {
+	l, err := collect(dir)
+	if err != nil {
+		return err
+	}
+	fmt.Println(header + strings.Join(l.sorted(), "\n"))
+	return nil
+}

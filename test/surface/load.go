@@ -61,7 +61,9 @@ func load(dir string) (*tree, error) {
 	}
 	t := &tree{dir: dir, fset: token.NewFileSet(), funcs: map[types.Object]*function{}}
 	t.spelled = map[string]types.Type{}
-	outside := importer.ForCompiler(t.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	outside := importer.ForCompiler(t.fset, "gc", func(path string) (io.ReadCloser, error) {
+		return os.Open(exports[path])
+	})
 	for _, p := range all {
 		if !p.ours() {
 			continue
@@ -73,7 +75,8 @@ func load(dir string) (*tree, error) {
 			},
 		}
 		for _, name := range p.GoFiles {
-			f, err := parser.ParseFile(t.fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution|parser.ParseComments)
+			f, err := parser.ParseFile(t.fset, filepath.Join(p.Dir, name), nil,
+				parser.SkipObjectResolution|parser.ParseComments)
 			if err != nil {
 				return nil, err
 			}

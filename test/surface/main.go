@@ -1,6 +1,6 @@
-// Command surface lists everything that people build on: commands, flags, exit codes, JSON, routes, metrics, keys of the
-// configuration, variables of the Ansible collection, alarms, and the exported names of importable packages. It reads
-// the sources and asks the commands, and prints one item in a line.
+// Command surface lists everything that people build on: commands, flags, exit codes, JSON, routes, metrics, keys of
+// the configuration, variables of the Ansible collection, alarms, and the exported names of importable packages. It
+// reads the sources and asks the commands, and prints one item in a line.
 //
 // released.txt is that list for the releases so far. The test of this package fails when something in it is gone.
 //
@@ -11,9 +11,7 @@ package main
 import (
 	"cmp"
 	"flag"
-	"fmt"
 	"log"
-	"strings"
 
 	"github.com/hamgr/hamgr/test/internal/release"
 )
@@ -25,21 +23,17 @@ func main() {
 	flag.Parse()
 	log.SetFlags(0)
 	dir := cmp.Or(flag.Arg(0), ".")
-	if *compare {
-		if err := compareAPI(dir, *against); err != nil {
-			log.Fatal(err)
-		}
-		return
+
+	var err error
+	switch {
+	case *compare:
+		err = compareAPI(dir, *against)
+	case *reference:
+		err = generateReference(dir)
+	default:
+		err = printSurface(dir)
 	}
-	l, err := collect(dir)
 	if err != nil {
-		log.Fatal(err)
-	}
-	if !*reference {
-		fmt.Println(header + strings.Join(l.sorted(), "\n"))
-		return
-	}
-	if err := l.writeReference(); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -25,7 +25,9 @@ func (l *list) isAt(s *source, n ast.Node, position string) bool {
 // output lists what a command prints with -o json. Its code is the function at the position.
 func (l *list) output(path, position string) {
 	ofCommands := func(s *source) bool {
-		return slices.ContainsFunc(s.Imports(), func(p *types.Package) bool { return p.Path() == "github.com/spf13/cobra" })
+		return slices.ContainsFunc(s.Imports(), func(p *types.Package) bool {
+			return p.Path() == "github.com/spf13/cobra"
+		})
 	}
 	for _, s := range l.packages {
 		for _, f := range s.files {
@@ -53,7 +55,8 @@ func prints(s *source, call *ast.CallExpr) bool {
 		return false
 	}
 	m, ok := call.Fun.(*ast.SelectorExpr)
-	if ok && slices.Contains([]string{"finish", "Printf", "printJSON"}, m.Sel.Name) { // These methods of App encode their argument.
+	// These methods of App encode their argument.
+	if ok && slices.Contains([]string{"finish", "Printf", "printJSON"}, m.Sel.Name) {
 		return true
 	}
 	return f.Params().Len() == 2 && f.Params().At(1).Type().String() == "func(io.Writer)" ||

@@ -40,7 +40,8 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 	old := len(text)
 	ast.Inspect(f, func(n ast.Node) bool {
 		if call, ok := n.(*ast.CallExpr); ok {
-			if m, ok := call.Fun.(*ast.SelectorExpr); ok && (m.Sel.Name == "ExecuteContext" || m.Sel.Name == "ExecuteContextC") {
+			if m, ok := call.Fun.(*ast.SelectorExpr); ok &&
+				(m.Sel.Name == "ExecuteContext" || m.Sel.Name == "ExecuteContextC") {
 				from, to := l.offset(call.Pos()), l.offset(call.End())
 				root := string(text[l.offset(m.X.Pos()):l.offset(m.X.End())])
 				ctx := string(text[l.offset(call.Args[0].Pos()):l.offset(call.Args[0].End())])

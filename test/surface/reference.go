@@ -41,3 +41,12 @@ func (l *list) writeReference() error {
 	}
 	return incomplete
 }
+
+// generateReference rewrites docs/reference for the hamgr in dir.
+func generateReference(dir string) error {
+	l, err := collect(dir)
+	if err != nil {
+		return err
+	}
+	return l.writeReference()
+}

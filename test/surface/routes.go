@@ -33,6 +33,7 @@ func (l *list) routes() {
 	}
 }
 
+// route lists one route. It finds the types of its request and response in the code that entry refers to.
 func (l *list) route(s *source, pattern string, entry ast.Node) {
 	within := func(other *source) bool { return other == s }
 	l.reach(s, entry, within, func(s *source, n ast.Node) {

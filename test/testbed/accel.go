@@ -34,7 +34,8 @@ func wantsKVM(kind lab.Kind) (bool, error) {
 	case Accel() != "kvm":
 		return false, fmt.Errorf("unknown accelerator ACCEL=%q; use kvm or tcg", Accel())
 	case kind == lab.UML || kind == lab.KVM:
-		return false, fmt.Errorf("%w: HOSTS=%s has kernels of its own, which cannot use this machine's KVM", ErrNoKVM, kind)
+		return false, fmt.Errorf("%w: HOSTS=%s has kernels of its own, which cannot use this machine's KVM",
+			ErrNoKVM, kind)
 	}
 	device, err := os.OpenFile("/dev/kvm", os.O_RDWR, 0)
 	if err != nil {

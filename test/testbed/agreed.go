@@ -78,7 +78,8 @@ func (b *Bed) differ(ctx context.Context, knows func(string) bool, hosts []strin
 		if err := json.Unmarshal(text, &shown); err != nil {
 			return err
 		}
-		if shown = only(shown, knows); i == 0 {
+		shown = only(shown, knows)
+		if i == 0 {
 			first = shown
 		} else if what := difference("", first, shown); what != "" {
 			return fmt.Errorf("%s and %s have different states: %s", hosts[0], host, what)

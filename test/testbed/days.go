@@ -84,14 +84,17 @@ func (d *Days) backUp(ctx context.Context, dir string) (b archive.Backup, err er
 		return b, err
 	}
 	text, err := d.Bed.Run(ctx, host, `cd "$(ls -d `+dir+`/debian-* | tail -n 1)" && pwd && cat backup.json`)
+	if err != nil {
+		return b, err
+	}
 	path, manifest, _ := strings.Cut(text, "\n")
-	if err == nil {
-		err = json.Unmarshal([]byte(manifest), &b)
+	if err := json.Unmarshal([]byte(manifest), &b); err != nil {
+		return b, err
 	}
-	if b.Dir = path; err == nil {
-		_, err = d.WaitStatus(ctx, host, time.Minute, "the cluster knows of the thaw",
-			func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && !g.Frozen })
-	}
+	b.Dir = path
+
+	_, err = d.WaitStatus(ctx, host, time.Minute, "the cluster knows of the thaw",
+		func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && !g.Frozen })
 	return b, err
 }
 
@@ -148,14 +151,16 @@ func (d *Days) compareBackups(ctx context.Context) error {
 	}
 	own := `$(virsh domblklist debian | awk '$1 == "vda" {print $2}')`
 	_, err = d.run(ctx, s.Protections[0].Primary,
-		fmt.Sprintf("qemu-img check -q %[1]s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %[3]s", chain.Dir, full.Dir, own))
+		fmt.Sprintf("qemu-img check -q %[1]s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %s/vda.qcow2 && "+
+			"qemu-img compare %[1]s/vda.qcow2 %[3]s", chain.Dir, full.Dir, own))
 	if err != nil {
 		return err
 	}
 	d.Say("a backup program reads the same over NBD")
 	_, err = d.run(ctx, s.Protections[0].Spare.Node,
 		"hamgr backup debian "+backups+
-			"-nbd --nbd /run/debian.sock -- qemu-img compare 'nbd+unix:///vda?socket=/run/debian.sock' "+full.Dir+"/vda.qcow2")
+			"-nbd --nbd /run/debian.sock -- qemu-img compare 'nbd+unix:///vda?socket=/run/debian.sock' "+
+			full.Dir+"/vda.qcow2")
 	return err
 }
 
@@ -186,7 +191,8 @@ func (d *Days) BootBackup(ctx context.Context) error {
 	if _, err := d.run(ctx, p.Primary, "hamgr unprotect debian && virsh destroy debian"); err != nil {
 		return err
 	}
-	if _, err := d.run(ctx, p.Primary, "hamgr backup debian "+d.loaded.Dir+" --restore --yes && virsh start debian"); err != nil {
+	if _, err := d.run(ctx, p.Primary,
+		"hamgr backup debian "+d.loaded.Dir+" --restore --yes && virsh start debian"); err != nil {
 		return err
 	}
 	if err := d.waitSSH(ctx, "pg_isready -q"); err != nil {

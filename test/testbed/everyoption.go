@@ -16,7 +16,10 @@ func EveryOption() []Ordered {
 	}
 	shared := func(name string) image.Disk { return image.Disk{File: filepath.Join(SharedStorage, name), SizeMiB: 8} }
 	return []Ordered{
-		{guest(1), []string{"--epoch", "200ms", "--mode", "checkpoint", "--on-loss", "restart", "--anti-affinity", "web"}},
+		{
+			guest(1),
+			[]string{"--epoch", "200ms", "--mode", "checkpoint", "--on-loss", "restart", "--anti-affinity", "web"},
+		},
 		{guest(2, image.Disk{SizeMiB: 8}), []string{"--backup", "h2", "--input", "off", "--anti-affinity", "web"}},
 		{guest(3, shared("o3.raw")), []string{"--max-pause", "20"}},
 		{guest(4, shared("o4.raw")), []string{"--copy-shared", "--on-loss", "stop"}},

@@ -16,7 +16,9 @@ const guestAddr = "10.78.0.201"
 
 // G1 is the guest that most tests use.
 func G1(memoryMiB uint) image.Guest {
-	return image.Guest{Name: "g1", MemoryMiB: memoryMiB, MAC: "52:54:00:78:00:01", IP: guestAddr + "/24", IP6: "fd78::201/64"}
+	return image.Guest{
+		Name: "g1", MemoryMiB: memoryMiB, MAC: "52:54:00:78:00:01", IP: guestAddr + "/24", IP6: "fd78::201/64",
+	}
 }
 
 // StartGuest defines and starts g1 on a host and waits until its ledger answers.

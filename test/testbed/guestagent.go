@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// inGuestMost is how long a command in a guest may take.
-const inGuestMost = 5 * time.Minute
+// guestCommandLimit is how long a command in a guest may take.
+const guestCommandLimit = 5 * time.Minute
 
 // inGuest runs a command through a guest's agent, because SSH cannot reach a copy that is still isolated.
 func (b *Bed) inGuest(ctx context.Context, host, guest string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, inGuestMost)
+	ctx, cancel := context.WithTimeout(ctx, guestCommandLimit)
 	defer cancel()
 	var begun struct{ Pid int }
 	request := map[string]any{"path": args[0], "arg": args[1:], "capture-output": true}
@@ -27,7 +27,8 @@ func (b *Bed) inGuest(ctx context.Context, host, guest string, args ...string) (
 			Out      string `json:"out-data"`
 			Err      string `json:"err-data"`
 		}
-		if err := b.askAgent(ctx, host, guest, "guest-exec-status", map[string]any{"pid": begun.Pid}, &status); err != nil {
+		if err := b.askAgent(ctx, host, guest, "guest-exec-status", map[string]any{"pid": begun.Pid},
+			&status); err != nil {
 			return "", err
 		}
 		if !status.Exited {
@@ -43,8 +44,8 @@ func (b *Bed) inGuest(ctx context.Context, host, guest string, args ...string) (
 	}
 }
 
-// agentMost is how long a guest's agent may take to start.
-const agentMost = time.Minute
+// agentStartLimit is how long a guest's agent may take to start.
+const agentStartLimit = time.Minute
 
 // askAgent repeats a request that was lost. libvirt does not forward requests while a guest is paused for a checkpoint.
 func (b *Bed) askAgent(ctx context.Context, host, guest, command string, args map[string]any, answer any) error {
@@ -52,7 +53,7 @@ func (b *Bed) askAgent(ctx context.Context, host, guest, command string, args ma
 	if err != nil {
 		return err
 	}
-	for limit := time.Now().Add(agentMost); ; time.Sleep(50 * time.Millisecond) {
+	for limit := time.Now().Add(agentStartLimit); ; time.Sleep(50 * time.Millisecond) {
 		text, err := b.Host(host).Exec(ctx, "virsh", "-q", "qemu-agent-command", guest, string(question))
 		if err == nil {
 			return json.Unmarshal([]byte(text), &struct{ Return any }{answer})

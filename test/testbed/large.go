@@ -157,7 +157,8 @@ func (l *LargeGuest) Unprotect(ctx context.Context) error {
 		_, err := l.bed.Host(host).Exec(ctx, "pgrep", "qemu-system")
 		return host != l.primary && err == nil
 	}
-	if !poll.Within(ctx, l.SyncLimit, time.Second, func() bool { return !slices.ContainsFunc(l.bed.hosts, standbyRuns) }) {
+	exited := func() bool { return !slices.ContainsFunc(l.bed.hosts, standbyRuns) }
+	if !poll.Within(ctx, l.SyncLimit, time.Second, exited) {
 		return fmt.Errorf("a standby still runs %v after hamgr unprotect", l.SyncLimit)
 	}
 	_, _ = l.newEvents(ctx) // They concern the protection that has ended.

@@ -39,7 +39,8 @@ func (b *Bed) daemonDir(host string) (string, error) {
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/root/proc/[0-9]*/cmdline", b.Host(host).Pid()))
 	for _, file := range files {
 		text, _ := os.ReadFile(file) // The process may have exited.
-		if args := strings.Split(string(text), "\x00"); len(args) > 1 && filepath.Base(args[0]) == "hamgr" && args[1] == "serve" {
+		if args := strings.Split(string(text), "\x00"); len(args) > 1 && filepath.Base(args[0]) == "hamgr" &&
+			args[1] == "serve" {
 			return filepath.Dir(file), nil
 		}
 	}

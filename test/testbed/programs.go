@@ -59,7 +59,8 @@ func copyFiles(from, to string) error {
 func build(ctx context.Context, out string, p lab.Paths, o Options) error {
 	static := []string{"test/inspector", "test/guest/cmd/ledgerclient"}
 	for _, pkg := range slices.Concat([]string{"cmd/hamgr"}, o.Programs, static) {
-		cmd := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-buildvcs=false", "-tags", "libvirt_dlopen,"+o.Tags,
+		cmd := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-buildvcs=false",
+			"-tags", "libvirt_dlopen,"+o.Tags,
 			"-o", filepath.Join(out, "bin", filepath.Base(pkg)), "github.com/hamgr/hamgr/"+pkg)
 		if slices.Contains(static, pkg) {
 			cmd.Env = append(os.Environ(), "CGO_ENABLED=0")

@@ -44,7 +44,8 @@ cd "$2/source"
 env -u MAKEFLAGS -u MAKELEVEL make -s package VERSION="$3"
 mv out/package/hamgr out/*.deb ..
 rm -r "$2/source"`
-		if text, err := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, dir, r.Version).CombinedOutput(); err != nil {
+		cmd := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, dir, r.Version)
+		if text, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("make the package of release %.7s: %w: %s", commit, err, text)
 		}
 		return nil

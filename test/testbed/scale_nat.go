@@ -29,7 +29,8 @@ func (b *Bed) masquerade(ctx context.Context, host, guest string) error {
 	const file = "/etc/systemd/network/a.network"
 	script := fmt.Sprintf("sed -i 's|^Address=.*|Address=%s/24|' %s && networkctl reload && ", outside[guest], file) +
 		"nft 'table ip nat { chain out { type nat hook postrouting priority srcnat; oifname enp2s0 masquerade; }; }' && " +
-		fmt.Sprintf("until ip -4 -o address show enp2s0 | grep -q ' %s/'; do sleep 1; done && ip -4 -o address show enp2s0", outside[guest])
+		fmt.Sprintf("until ip -4 -o address show enp2s0 | grep -q ' %s/'; do sleep 1; done && ", outside[guest]) +
+		"ip -4 -o address show enp2s0"
 	said, err := b.inGuest(ctx, host, guest, "/usr/bin/sh", "-c", script)
 	if err == nil && strings.Count(said, "inet ") != 1 {
 		err = fmt.Errorf("%s has other outside addresses, too: %s", guest, said)

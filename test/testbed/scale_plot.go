@@ -16,7 +16,8 @@ func (r Replacement) Draw(path string) error {
 	}
 	most := 0
 	p := plot.New()
-	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = "flows of a firewall and of the copy that replaces it", "seconds", "flows"
+	p.Title.Text = "flows of a firewall and of the copy that replaces it"
+	p.X.Label.Text, p.Y.Label.Text = "seconds", "flows"
 	for i, name := range []string{Firewall, FirewallCopy} {
 		var points plotter.XYs
 		for _, m := range r.Moments {
@@ -31,7 +32,9 @@ func (r Replacement) Draw(path string) error {
 		p.Add(line)
 		p.Legend.Add(name, line)
 	}
-	for _, m := range []Mark{{"new flows go to " + FirewallCopy, r.Split}, {Firewall + " is off", r.Split.Add(r.Took)}} {
+	for _, m := range []Mark{
+		{"new flows go to " + FirewallCopy, r.Split}, {Firewall + " is off", r.Split.Add(r.Took)},
+	} {
 		if err := addMark(p, m, r.Split, 1.05*float64(most)); err != nil {
 			return err
 		}

@@ -17,11 +17,15 @@ func services(kind lab.Kind, host, managers, unit string, serve func([]string) [
 	case lab.Server:
 		return nil
 	case "client":
-		return []lab.Service{{Name: "inspector", Args: []string{"/opt/hamgr/bin/inspector", "/var/log/lab/alarms.jsonl"}}}
+		return []lab.Service{
+			{Name: "inspector", Args: []string{"/opt/hamgr/bin/inspector", "/var/log/lab/alarms.jsonl"}},
+		}
 	}
 	args := []string{
-		"/opt/hamgr/bin/hamgr", "serve", "--node", host, "--addr", "10.77.0." + host[1:], "--second-addr", "10.78.0." + host[1:],
-		"--managers", managers, "--inspector", "http://10.77.0.100:12345", "--data", DataDir, "--identity", identityDir + host,
+		"/opt/hamgr/bin/hamgr", "serve", "--node", host, "--addr", "10.77.0." + host[1:],
+		"--second-addr", "10.78.0." + host[1:],
+		"--managers", managers, "--inspector", "http://10.77.0.100:12345", "--data", DataDir,
+		"--identity", identityDir + host,
 	}
 	if kind == lab.KVM {
 		args = append(args, "--data", localData)

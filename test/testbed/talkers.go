@@ -79,15 +79,15 @@ func (t *Talkers) Now() (c traffic.Counts) {
 	return c
 }
 
-// stopMost is how long a connection may wait for its last response.
-const stopMost = 90 * time.Second
+// talkersStopLimit is how long a connection may wait for its last response.
+const talkersStopLimit = 90 * time.Second
 
 // Stop sends a last request on each flow, and closes them all.
 func (t *Talkers) Stop() (traffic.Counts, error) {
 	t.client.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-t.ended:
-	case <-time.After(stopMost):
+	case <-time.After(talkersStopLimit):
 		t.client.Process.Kill()
 		return t.Now(), fmt.Errorf("the clients do not end: %s", &t.errs)
 	}

@@ -25,7 +25,8 @@ func PoolVolume(name string, size int64) lab.Volume {
 
 // PoolScript returns the commands that define and start a storage pool on a host.
 func PoolScript(name string) string {
-	return fmt.Sprintf("mkdir -p %s && virsh -q 'pool-define-as %s dir --target %[1]s; pool-autostart %[2]s; pool-start %[2]s'",
+	return fmt.Sprintf(
+		"mkdir -p %s && virsh -q 'pool-define-as %s dir --target %[1]s; pool-autostart %[2]s; pool-start %[2]s'",
 		PoolDir(name), name)
 }
 

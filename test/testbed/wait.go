@@ -11,7 +11,8 @@ import (
 
 // WaitStatus polls a host until ok likes what it sees; ok gets g1, or nil.
 func (b *Bed) WaitStatus(
-	ctx context.Context, host string, limit time.Duration, what string, ok func(apiv1.Status, *apiv1.ProtectionStatus) bool,
+	ctx context.Context, host string, limit time.Duration, what string,
+	ok func(apiv1.Status, *apiv1.ProtectionStatus) bool,
 ) (apiv1.Status, error) {
 	return b.AwaitStatus(ctx, host, limit, what, func(s apiv1.Status) bool {
 		if len(s.Protections) == 0 {

@@ -56,14 +56,15 @@ func message(random *rand.Rand, first bool) []byte {
 	for i := range b {
 		b[i] = byte(random.Uint32())
 	}
-	if b[0] = 0; first {
+	b[0] = 0
+	if first {
 		b[0] = 1
 	}
 	return b
 }
 
-// wrong counts a flow's failure.
-func (t *talker) wrong(conn net.Conn, err error, count *int) {
+// countFailure counts a flow's failure.
+func (t *talker) countFailure(conn net.Conn, err error, count *int) {
 	if err == nil || t.Excused != nil && t.Excused(conn.LocalAddr()) {
 		return
 	}
@@ -85,7 +86,7 @@ func (t *talker) ask(conn net.Conn, sent []byte) bool {
 		err = errors.New("the answer is another one")
 	}
 	t.count(func(c *Counts) { c.SlowestMS = max(c.SlowestMS, float64(time.Since(from).Microseconds())/1000) })
-	t.wrong(conn, err, &t.counts.Broken)
+	t.countFailure(conn, err, &t.counts.Broken)
 	return err == nil
 }
 
@@ -104,7 +105,7 @@ func (t *talker) send(conn net.Conn, sent []byte) bool {
 		}
 		time.Sleep(time.Until(limit)) // The network may report a refusal immediately.
 		if try == tries-1 {
-			t.wrong(conn, err, &t.counts.Unanswered)
+			t.countFailure(conn, err, &t.counts.Unanswered)
 		} else {
 			t.count(func(c *Counts) { c.Resent++ })
 		}

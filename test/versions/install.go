@@ -21,7 +21,8 @@ func (s *scenario) provide(ctx context.Context, from sources) error {
 		return err
 	}
 	for file, name := range map[string]string{from.pack: "hamgr.deb", from.collection: "ansible"} {
-		if text, err := exec.CommandContext(ctx, "cp", "-r", file, filepath.Join(dir, name)).CombinedOutput(); err != nil {
+		cmd := exec.CommandContext(ctx, "cp", "-r", file, filepath.Join(dir, name))
+		if text, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, text)
 		}
 	}
@@ -47,7 +48,8 @@ const inventory = `hamgr:
 // installWithAnsible runs the commands of README.md on the client, which has the same release as the hosts.
 func (s *scenario) installWithAnsible(ctx context.Context) error {
 	hasESP := input.ProbeESP() == nil // The hosts use this machine's kernel.
-	if err := os.WriteFile(filepath.Join(s.Out, "guest", "hosts.yml"), fmt.Appendf(nil, inventory, hasESP), 0o644); err != nil {
+	hosts := fmt.Appendf(nil, inventory, hasESP)
+	if err := os.WriteFile(filepath.Join(s.Out, "guest", "hosts.yml"), hosts, 0o644); err != nil {
 		return err
 	}
 	if _, err := s.Run(ctx, "client",

@@ -36,7 +36,8 @@ func (s *scenario) previewUpdate(ctx context.Context) error {
 		return err
 	}
 	if strings.Contains(text, "no update is pending") {
-		return fmt.Errorf("%s has the same QEMU package as %s; try again when Debian has a newer one", s.updateFrom, s.Suite)
+		return fmt.Errorf("%s has the same QEMU package as %s; try again when Debian has a newer one",
+			s.updateFrom, s.Suite)
 	}
 	for _, want := range []string{`"order": "h1, h2, h3"`, `"warnings": "none`} {
 		if !strings.Contains(text, want) {
@@ -63,7 +64,8 @@ func (s *scenario) updateHosts(ctx context.Context) error {
 		return err
 	}
 	if after.Primary != before.Primary || after.OutdatedQEMU != "" {
-		return fmt.Errorf("g1 runs on %s with the note %q, want %s and none", after.Primary, after.OutdatedQEMU, before.Primary)
+		return fmt.Errorf("g1 runs on %s with the note %q, want %s and none", after.Primary, after.OutdatedQEMU,
+			before.Primary)
 	}
 	const current = `virsh qemu-monitor-command g1 '{"execute":"query-version"}' | ` +
 		`grep -F "$(dpkg-deb -f ` + shared + `/updates/new/qemu-system-x86.deb Version)"`

@@ -47,7 +47,9 @@ func test(ctx context.Context, t target, from sources, out string) ([]row, error
 	if err := s.provide(ctx, from); err != nil {
 		return nil, err
 	}
-	steps := []func(context.Context) error{s.installWithAnsible, s.awaitManagers, s.defineGuest, s.tune, s.emulatedModes}
+	steps := []func(context.Context) error{
+		s.installWithAnsible, s.awaitManagers, s.defineGuest, s.tune, s.emulatedModes,
+	}
 	switch {
 	case t.kind == lab.KVM:
 		steps = []func(context.Context) error{s.installByHand, s.awaitManagers, s.defineGuest, s.tune, s.kvmMode}

@@ -18,7 +18,8 @@ func table(rows []row, day time.Time) string {
 		"Tested on %s with `make test-versions`:\n\n| hosts | QEMU | libvirt | ansible-core | modes |\n"+
 			"|---|---|---|---|---|\n", day.Format(time.DateOnly))
 	for _, r := range rows {
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.hosts, r.qemu, r.libvirt, r.ansible, strings.Join(r.modes, ", "))
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.hosts, r.qemu, r.libvirt, r.ansible,
+			strings.Join(r.modes, ", "))
 	}
 	return b.String()
 }

@@ -20,7 +20,10 @@ type target struct {
 var targets = []target{
 	{"12", "Debian 12", lab.Distribution{Suite: "bookworm"}, lab.Stock, ""},
 	{"13", "Debian 13", lab.Distribution{Suite: "trixie", Backports: lab.Downloaded}, lab.Stock, ""},
-	{"13-backports", "Debian 13 with all backports", lab.Distribution{Suite: "trixie", Backports: lab.Installed}, lab.Stock, ""},
+	{
+		"13-backports", "Debian 13 with all backports", lab.Distribution{Suite: "trixie", Backports: lab.Installed},
+		lab.Stock, "",
+	},
 	{"testing", "Debian testing", lab.Distribution{Suite: "testing"}, lab.Stock, ""},
 	{"qemu-update", "Debian testing", lab.Distribution{Suite: "testing"}, lab.Stock, "unstable"},
 	{"12-kvm", "Debian 12", lab.Distribution{Suite: "bookworm"}, lab.KVM, ""},

@@ -47,7 +47,8 @@ func (s *scenario) offerUpdates(ctx context.Context) error {
 	}
 	err = lab.Kept(ctx, "updates", func(dir string) error {
 		out := filepath.Join(s.Out, "guest", "updates")
-		cmd := exec.CommandContext(ctx, "sh", "-c", downloadUpdates, "download", out, hosts.Root, usual.Root, s.updateFrom)
+		cmd := exec.CommandContext(ctx, "sh", "-c", downloadUpdates, "download", out, hosts.Root,
+			usual.Root, s.updateFrom)
 		cmd.Dir, cmd.Stdout, cmd.Stderr = dir, s.transcript, s.transcript
 		return cmd.Run()
 	})

@@ -23,7 +23,8 @@ const (
 // stallTimeout limits the wait for a stall to take effect.
 const stallTimeout = 30 * time.Second
 
-// Stall blocks all writes to the device until resume is called. Writes to the page cache still succeed, but fsync waits.
+// Stall blocks all writes to the device until resume is called. Writes to the page cache still succeed, but fsync
+// waits.
 //
 // It holds the lock of the image file with a write from a page that userfaultfd withholds. Unlike a frozen file system,
 // this ends when the process is killed.

@@ -17,14 +17,18 @@ func lingers() bool {
 // awaitRelease accepts connections on TCP port 7081, and returns when one of them sends a byte.
 func awaitRelease() error {
 	ln, err := net.Listen("tcp", ":7081")
-	for err == nil {
-		var c net.Conn
-		if c, err = ln.Accept(); err == nil {
-			n, _ := c.Read(make([]byte, 1))
-			if c.Close(); n > 0 {
-				return nil
-			}
+	if err != nil {
+		return err
+	}
+	for {
+		c, err := ln.Accept()
+		if err != nil {
+			return err
+		}
+		n, _ := c.Read(make([]byte, 1))
+		c.Close()
+		if n > 0 {
+			return nil
 		}
 	}
-	return err
 }

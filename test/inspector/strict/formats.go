@@ -17,7 +17,8 @@ func decode[T any](body []byte) (v T, err error) {
 	return v, d.Decode(&v)
 }
 
-func one(_ *Receiver, body []byte) ([]map[string]any, error) {
+// anyObject accepts any single JSON object.
+func anyObject(_ *Receiver, body []byte) ([]map[string]any, error) {
 	v, err := decode[map[string]any](body)
 	return []map[string]any{v}, err
 }
@@ -25,7 +26,7 @@ func one(_ *Receiver, body []byte) ([]map[string]any, error) {
 // chat validates like Google Chat, which rejects all fields but the text. Mattermost would misread other fields, such
 // as "type".
 func chat(r *Receiver, body []byte) ([]map[string]any, error) {
-	list, err := one(r, body)
+	list, err := anyObject(r, body)
 	if err == nil {
 		err = only(list[0], "text")
 	}
@@ -33,7 +34,7 @@ func chat(r *Receiver, body []byte) ([]map[string]any, error) {
 }
 
 func discord(r *Receiver, body []byte) ([]map[string]any, error) {
-	list, err := one(r, body)
+	list, err := anyObject(r, body)
 	if err == nil && (text(list[0]["content"]) == "" || len([]rune(text(list[0]["content"]))) > 2000) {
 		err = errors.New("its content is empty, or too long")
 	}
@@ -106,13 +107,14 @@ func southbound(_ *Receiver, body []byte) ([]map[string]any, error) {
 }
 
 func vitrage(r *Receiver, body []byte) ([]map[string]any, error) {
-	list, err := one(r, body)
+	list, err := anyObject(r, body)
 	if err == nil {
 		err = event(list[0])
 	}
 	return list, err
 }
 
+// masakari validates a host notification. Like Masakari, it rejects one that it has already accepted.
 func masakari(r *Receiver, body []byte) ([]map[string]any, error) {
 	v, err := decode[struct {
 		Notification map[string]any
@@ -130,7 +132,8 @@ func masakari(r *Receiver, body []byte) ([]map[string]any, error) {
 		allowed []string
 	}{
 		{n["type"], []string{"COMPUTE_HOST"}}, {payload["event"], []string{"STARTED", "STOPPED"}},
-		{payload["host_status"], []string{"NORMAL", "UNKNOWN"}}, {payload["cluster_status"], []string{"ONLINE", "OFFLINE"}},
+		{payload["host_status"], []string{"NORMAL", "UNKNOWN"}},
+		{payload["cluster_status"], []string{"ONLINE", "OFFLINE"}},
 	} {
 		if !slices.Contains(c.allowed, text(c.value)) {
 			err = errors.Join(err, fmt.Errorf("%v is none of %v", c.value, c.allowed))
@@ -146,6 +149,7 @@ func masakari(r *Receiver, body []byte) ([]map[string]any, error) {
 
 var labelName = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_]*$`)
 
+// alerts validates like Alertmanager's API.
 func alerts(_ *Receiver, body []byte) ([]map[string]any, error) {
 	type alert struct {
 		Labels, Annotations map[string]string
@@ -174,7 +178,7 @@ func alerts(_ *Receiver, body []byte) ([]map[string]any, error) {
 var attribute = regexp.MustCompile(`^[a-z0-9]+$`)
 
 func cloudEvent(r *Receiver, body []byte) ([]map[string]any, error) {
-	list, err := one(r, body)
+	list, err := anyObject(r, body)
 	if err != nil {
 		return nil, err
 	}

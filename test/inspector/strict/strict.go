@@ -34,14 +34,18 @@ func New(kind string) *Receiver {
 	return map[string]*Receiver{
 		"doctor":            {method: "PUT", path: "/events", status: 200, refused: 500, parse: doctor},
 		"doctor-southbound": {method: "POST", path: "/events", status: 200, refused: 400, parse: southbound},
-		"vitrage":           {method: "POST", path: "/v1/event", token: true, status: 200, refused: 400, parse: vitrage},
-		"masakari":          {method: "POST", path: "/v1/notifications", token: true, status: 202, refused: 400, parse: masakari},
-		"alertmanager":      {method: "POST", path: "/api/v2/alerts", status: 200, refused: 400, parse: alerts},
-		"cloudevents":       {method: "POST", path: "/", status: 204, refused: 400, parse: cloudEvent},
-		"webhook":           {method: "POST", path: "/", status: 200, refused: 400, parse: one},
-		"chat":              {method: "POST", path: "/", status: 200, refused: 400, parse: chat},
-		"discord":           {method: "POST", path: "/", status: 204, refused: 400, parse: discord},
-		"teams":             {method: "POST", path: "/", status: 202, refused: 400, parse: teams},
+		"vitrage": {
+			method: "POST", path: "/v1/event", token: true, status: 200, refused: 400, parse: vitrage,
+		},
+		"masakari": {
+			method: "POST", path: "/v1/notifications", token: true, status: 202, refused: 400, parse: masakari,
+		},
+		"alertmanager": {method: "POST", path: "/api/v2/alerts", status: 200, refused: 400, parse: alerts},
+		"cloudevents":  {method: "POST", path: "/", status: 204, refused: 400, parse: cloudEvent},
+		"webhook":      {method: "POST", path: "/", status: 200, refused: 400, parse: anyObject},
+		"chat":         {method: "POST", path: "/", status: 200, refused: 400, parse: chat},
+		"discord":      {method: "POST", path: "/", status: 204, refused: 400, parse: discord},
+		"teams":        {method: "POST", path: "/", status: 202, refused: 400, parse: teams},
 	}[kind]
 }
 

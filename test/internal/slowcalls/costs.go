@@ -71,7 +71,8 @@ func (c costs) of(n inject.Notification) delay {
 // isMemory reports whether a file holds the guest's RAM. Its ROMs and video memory do not grow with it.
 func (c costs) isMemory(f file) bool {
 	var fs unix.Statfs_t
-	return f.Size >= c.memoryMiB<<20/2 && f.Size < minDisk && unix.Statfs(f.path, &fs) == nil && fs.Type == unix.TMPFS_MAGIC
+	return f.Size >= c.memoryMiB<<20/2 && f.Size < minDisk && unix.Statfs(f.path, &fs) == nil &&
+		fs.Type == unix.TMPFS_MAGIC
 }
 
 func (c costs) allocate(f file, length int64) delay {

@@ -17,8 +17,8 @@ const (
 	cephKey = "AQAAAAAAAAAAABAAb25seSBmb3IgdGhlIGxhYg=="
 )
 
-// The cluster has one monitor, and one OSD that keeps its objects in memory. With the default read lease, an OSD can stay
-// stuck after a stall.
+// The cluster has one monitor, and one OSD that keeps its objects in memory. With the default read lease, an OSD can
+// stay stuck after a stall.
 var ceph = server{
 	process: "osd",
 	start: `mkdir -p /srv/ceph/{mon,osd} /run/ceph
@@ -59,7 +59,8 @@ rbd pool init ` + RBDPool,
 
 	connect: `secret ` + cephID + ` "<usage type='ceph'><name>libvirt</name></usage>" ` + cephKey + `
 virsh -q pool-uuid ` + RBDPool + ` >/dev/null 2>&1 || virsh -q pool-define-as ` + RBDPool + ` rbd \
-  --source-host ` + Address + ` --source-name ` + RBDPool + ` --auth-type ceph --auth-username libvirt --secret-uuid ` + cephID + `
+  --source-host ` + Address + ` --source-name ` + RBDPool +
+		` --auth-type ceph --auth-username libvirt --secret-uuid ` + cephID + `
 virsh -q pool-list --name | grep -qw ` + RBDPool + ` || virsh -q pool-start ` + RBDPool,
 }
 
@@ -74,6 +75,8 @@ func NewRBDImage(ctx context.Context, l *lab.Lab, name string, sizeMiB int) (*li
 		Protocol: "rbd",
 		Name:     name,
 		Hosts:    []libvirtxml.DomainDiskSourceHost{{Name: Address, Port: "6789"}},
-		Auth:     &libvirtxml.DomainDiskAuth{Username: "libvirt", Secret: &libvirtxml.DomainDiskSecret{Type: "ceph", UUID: cephID}},
+		Auth: &libvirtxml.DomainDiskAuth{
+			Username: "libvirt", Secret: &libvirtxml.DomainDiskSecret{Type: "ceph", UUID: cephID},
+		},
 	}}, nil
 }

@@ -28,7 +28,8 @@ tgtadm --lld iscsi --mode account --op new --user ` + chapUser + ` --password ` 
 tgtadm --lld iscsi --mode account --op bind --tid 1 --user ` + chapUser + `
 tgtadm --lld iscsi --mode target --op bind --tid 1 --initiator-address 10.77.0.0/24`,
 
-	connect: `secret ` + chapID + ` "<usage type='iscsi'><target>lab</target></usage>" $(printf ` + chapPassword + ` | base64)`,
+	connect: `secret ` + chapID + ` "<usage type='iscsi'><target>lab</target></usage>" $(printf ` +
+		chapPassword + ` | base64)`,
 }
 
 // NewLUN adds an empty logical unit to the target, and returns it as the source of a disk. Numbers start at 1.

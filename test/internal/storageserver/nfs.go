@@ -35,6 +35,7 @@ test ! -e $delegations || echo N >$delegations
 own=$(ip -4 -o addr show eth0 | awk '{sub("/.*", "", $4); print $4}')
 for dir in ` + Trusting + ` ` + Squashed + `; do
   mkdir -p $dir
-  mountpoint -q $dir || mount -i -t nfs4 -o vers=4.2,addr=` + Address + `,clientaddr=$own ` + Address + `:/${dir##*/} $dir
+  mountpoint -q $dir || mount -i -t nfs4 -o vers=4.2,addr=` + Address + `,clientaddr=$own ` + Address +
+		`:/${dir##*/} $dir
 done`,
 }

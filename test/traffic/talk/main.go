@@ -27,7 +27,8 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	if *to == "" {
 		err := traffic.Serve(ctx, *serve, func() { fmt.Println("ready") })
-		if stop(); err != nil {
+		stop()
+		if err != nil {
 			fmt.Fprintln(os.Stderr, "talk:", err)
 			os.Exit(1)
 		}

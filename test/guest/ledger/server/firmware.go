@@ -7,12 +7,13 @@ import (
 	"path/filepath"
 )
 
-// Variables is where the kernel shows those of the firmware (UEFI).
+// Variables is the directory in which the kernel exposes the UEFI variables.
 const Variables = "/sys/firmware/efi/efivars"
 
-// global is the vendor of those that say what to boot.
+// global is the vendor GUID of the boot variables, as the suffix of a file name.
 const global = "-8be4df61-93ca-11d2-aa0d-00e098032b8c"
 
+// variable returns a UEFI variable in hexadecimal, or writes it if the query has a value.
 func variable(q url.Values) (any, error) {
 	path := filepath.Join(Variables, filepath.Base(q.Get("name"))+global)
 	if !q.Has("value") {
@@ -20,8 +21,8 @@ func variable(q url.Values) (any, error) {
 		return hex.EncodeToString(data), err
 	}
 	data, err := hex.DecodeString(q.Get("value"))
-	if err == nil {
-		err = os.WriteFile(path, data, 0o644)
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	return nil, os.WriteFile(path, data, 0o644)
 }

@@ -7,6 +7,7 @@ import (
 	"syscall"
 )
 
+// askTPM sends the query's command to the TPM, and returns the response. Both are hexadecimal.
 func askTPM(q url.Values) (any, error) {
 	command, err := hex.DecodeString(q.Get("command"))
 	if err != nil {
