@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -168,33 +167,4 @@ func (v *Verifier) saveBlocks(ctx context.Context, run *verification, disk int, 
 // closeReplica lets the backup host close its files now. Otherwise it does so when their lease expires.
 func (v *Verifier) closeReplica(run *verification) {
 	_, _ = v.ask(v.lifetime, run, verifyAnswerAfter, apiv1.ChecksumRequest{End: true})
-}
-
-// failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica
-// as failed, and the guest gets a new one. If the request fails, the alarm stays, and the next verification tries
-// again.
-func (v *Verifier) failReplica(run *verification) {
-	if _, err := v.ask(v.lifetime, run, verifyReportTimeout, apiv1.ChecksumRequest{Damaged: true}); err != nil {
-		v.log.Warn("could not mark the damaged replica as failed", "backup", run.policy.Backup, "err", err)
-	}
-}
-
-// report records a result in the cluster. It uses the current generation, which changes when a session ends.
-func (v *Verifier) report(run *verification, result core.Verification) {
-	ctx, cancel := context.WithTimeout(v.lifetime, verifyReportTimeout)
-	defer cancel()
-	for {
-		p := v.node.Cluster.State().Protections[v.domain]
-		if p.UUID != run.policy.UUID {
-			return
-		}
-		err := v.node.Tell(ctx, result.Report(p))
-		if err == nil {
-			return
-		}
-		if !errors.Is(err, core.ErrStaleGeneration) || wait.Sleep(ctx, node.Pause) != nil {
-			v.log.Warn("could not record the result of a verification", "result", result.String(), "err", err)
-			return
-		}
-	}
 }

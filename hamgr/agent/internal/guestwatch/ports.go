@@ -155,3 +155,6 @@ func (p *Ports) ReplicaProblem(atLeast time.Duration) string {
 	}
 	return "it would be unreachable on " + o.Backup + " while " + p.replica.why
 }
+
+// inspectTimeout limits the wait for libvirt's description of a guest.
+const inspectTimeout = 10 * time.Second

@@ -3,7 +3,6 @@ package localguests
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -15,46 +14,6 @@ import (
 // This file detects guests that use outdated disks. After a failover, a guest's newest data is in the former replica in
 // disk_dir. A definition that still refers to the original images would silently undo all later writes.
 // If hamgr itself has left that definition, package takeover repairs it.
-
-// diskCheckInterval is the time between two checks of a guest's disks. They are checked sooner after any domain has been
-// defined or started, and after a block job.
-const diskCheckInterval = 10 * time.Second
-
-var diskTask = &kind{
-	failure:  "could not check whether the guest has its newest disks; retrying",
-	interval: diskCheckInterval,
-	limited:  true,
-}
-
-func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
-	if r.disksDue.Swap(false) {
-		r.tasks.makeDue()
-	}
-
-	s := v.state
-	for _, name := range v.names() {
-		d, p := v.domains[name], s.Protections[name]
-		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && !d.Active && !r.agent.HasReplica(name)
-		check := protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active)
-		if !repair && !check {
-			continue
-		}
-
-		r.tasks.start(ctx, task{diskTask, name}, func(ctx context.Context) error {
-			// The check must not see a definition that hamgr has left outdated, or it could accept its disks as the newest.
-			if repair {
-				if err := r.host.CompleteTakeover(ctx, p); err != nil {
-					return err
-				}
-			}
-			// No repair is made for an outdated generation.
-			if !check || r.node.Cluster.State().Protections[name].Generation != p.Generation {
-				return nil
-			}
-			return r.ReportDisks(ctx, s, name)
-		})
-	}
-}
 
 // ReportDisks checks one guest's disks, and tells the cluster if the result differs from its state.
 func (r *Reconciler) ReportDisks(ctx context.Context, s core.State, name string) error {

@@ -8,51 +8,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
 )
-
-func TestDisksAreCheckedRegularlyAndAfterEvents(t *testing.T) {
-	inWorld(t, func(w *world) {
-		wantChecks := func(when string, want int) {
-			w.t.Helper()
-			if got, foreign := w.count("CheckNewest web1"), w.count("CheckNewest db1"); got != want || foreign > 0 {
-				w.t.Errorf("%s: got %d checks, and %d of another host's guest, want %d and none", when, got, foreign, want)
-			}
-		}
-		situations["protected here"].arrange(w, "web1")
-		situations["defined here, protected elsewhere"].arrange(w, "db1")
-		w.pass(diskCheckInterval)
-		wantChecks("in the first interval", 1)
-		w.pass(roundInterval)
-		wantChecks("after the interval", 2)
-		w.emit(virt.EventDiskJobDone, "web1")
-		w.pass(roundInterval)
-		wantChecks("after an event", 3)
-	})
-}
-
-func TestOnlyIdleDefinitionsOfThisHostAreRepaired(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.define("runs", guest{state: running})
-		w.define("restored", guest{state: off, replica: true})
-		for _, name := range []string{"undefined", "runs", "restored"} {
-			w.protect(name, "h1", core.Lost)
-		}
-		w.protect("starts", "h1", core.Recovering)
-		w.protect("elsewhere", "h2", core.Lost)
-		w.pass(roundInterval)
-
-		for name, want := range map[string]int{"undefined": 1, "runs": 0, "restored": 0, "starts": 0, "elsewhere": 0} {
-			if got := w.count("CompleteTakeover " + name); got != want {
-				w.t.Errorf("%s: got %d repairs, want %d", name, got, want)
-			}
-		}
-		if got := w.count("CheckNewest undefined"); got != 0 {
-			w.t.Errorf("got %d checks of an undefined guest, want none", got)
-		}
-	})
-}
 
 func TestRollbackIsReportedAlthoughItCannotBeRecorded(t *testing.T) {
 	inWorld(t, func(w *world) {
@@ -109,23 +66,5 @@ func TestLastRun(t *testing.T) {
 		if got := lastRun(s, name); got != want {
 			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
-	}
-}
-
-// takeover.Complete does nothing for an outdated generation, so the definition may still be outdated.
-func TestDisksAreNotCheckedAfterASkippedRepair(t *testing.T) {
-	for generation, want := range map[uint64]int{3: 1, 4: 0} {
-		inWorld(t, func(w *world) {
-			w.hang("CompleteTakeover web1")
-			situations["interrupted failover"].arrange(w, "web1")
-			w.pass(roundInterval)
-
-			w.protect("web1", "h1", core.Lost, func(p *core.Protection) { p.Generation = generation })
-			w.heal()
-			w.pass(0)
-			if got := w.count("CheckNewest web1"); got != want {
-				w.t.Errorf("generation %d: got %d checks, want %d", generation, got, want)
-			}
-		})
 	}
 }

@@ -1,14 +1,12 @@
 package replica
 
 import (
-	"context"
 	"errors"
 	"path/filepath"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -23,17 +21,6 @@ import (
 //   - A user's own images are never written to. Their unchanged blocks are cloned or copied into a new replica.
 //
 // If the bitmap or the record is missing, or a file has changed, the resync compares checksums instead.
-
-// trackWrites starts the dirty bitmap of a standby whose QEMU is waiting for the guest.
-func (r *replica) trackWrites(ctx context.Context) {
-	if len(r.hello.Disks) == 0 {
-		return
-	}
-	monitor := r.node.Libvirt.Monitor(r.hello.Domain)
-	if err := mirror.MarkAll(ctx, monitor, wire.HandoverOf(r.hello.Session).Bitmap()); err != nil {
-		r.log.Info("the standby cannot track writes; the resync after a move will compare checksums", "err", err)
-	}
-}
 
 // usableHandover returns the record of the disks that the guest has left here, or nil if they cannot be reused. Their
 // files must be unchanged, and the primary must still have the bitmap that began at the move. The primary lists the

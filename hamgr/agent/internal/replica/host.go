@@ -22,7 +22,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
@@ -176,32 +175,6 @@ func (h *Host) slotLocked(name string) *slot {
 	return h.slots[name]
 }
 
-// Has reports whether this host has a replica of a guest, even if that is being restored or released.
-func (h *Host) Has(name string) bool { return h.replicas()[name] != nil }
-
-// Empty reports whether this host has no replicas.
-func (h *Host) Empty() bool { return len(h.replicas()) == 0 }
-
-// idle reports whether the slot of a guest leaves its copies in disk_dir alone.
-func (h *Host) idle(name string) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.slots[name] == nil || h.slots[name].state == empty
-}
-
-// replicas returns all replicas by guest. They are not borrowed, so the caller may only read their descriptions.
-func (h *Host) replicas() map[string]*replica {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	all := map[string]*replica{}
-	for name, s := range h.slots {
-		if s.replica != nil {
-			all[name] = s.replica
-		}
-	}
-	return all
-}
-
 // borrow returns the replica of a guest in a generation. It is not released before the caller calls users.Done.
 func (h *Host) borrow(name string, generation uint64) (*replica, error) {
 	h.mu.Lock()
@@ -212,23 +185,4 @@ func (h *Host) borrow(name string, generation uint64) (*replica, error) {
 	}
 	s.replica.users.Add(1)
 	return s.replica, nil
-}
-
-// BootedWith returns the XML of the other guests that this host would boot if the given primary host failed.
-func (h *Host) BootedWith(domain, primary string) (list []string) {
-	for name, r := range h.replicas() {
-		if r.hello.Boot && r.hello.Primary == primary && name != domain {
-			list = append(list, r.current().DomainXML)
-		}
-	}
-	return list
-}
-
-// Stats returns the size of each replica's disks, and the progress of its seed.
-func (h *Host) Stats() map[string]apiv1.Stats {
-	stats := map[string]apiv1.Stats{}
-	for name, r := range h.replicas() {
-		stats[name] = apiv1.Stats{ReplicaDisk: image.Usage(r.diskDir()), Seed: r.seeder.Progress()}
-	}
-	return stats
 }

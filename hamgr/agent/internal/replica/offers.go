@@ -5,20 +5,14 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // knowsStale reports whether all nodes understand the commands about stale replicas.
 func knowsStale(s core.State) bool { return s.Level() >= core.Since["Kind="+string(core.SpareFound)] }
-
-// retryEvery is the interval between two attempts to boot a guest whose boot has failed on this host.
-const retryEvery = time.Minute
 
 // offerStale tells the cluster if a lost guest could be booted from this host's disks. The cluster may have forgotten
 // that when the hosts lost power. It also retries a guest that failed to boot here after a failover.
@@ -44,22 +38,6 @@ func (j *janitor) offerStale(ctx context.Context, known core.State, p core.Prote
 		c.Domain, c.Generation = p.Domain, p.Generation
 		_ = j.node.Propose(ctx, c) // The next round tries again.
 	}
-}
-
-// retryStale checks whether a guest that failed to boot here would boot now, and returns the command that reports the
-// result. It returns no command if the last check was recent.
-func (j *janitor) retryStale(ctx context.Context, p core.Protection) core.Command {
-	if time.Since(j.retried) < retryEvery {
-		return core.Command{}
-	}
-	j.retried = time.Now()
-	c := core.Command{
-		Kind: core.BootSpare, Backup: j.node.Name, Cause: "what it lacked on " + j.node.Name + " is there",
-	}
-	if err := j.tryStale(ctx, p); err != nil {
-		c.Kind, c.Spare = core.SpareFound, &core.Spare{Node: j.node.Name, Of: p.Spare.Of, NotBooted: err.Error()}
-	}
-	return c
 }
 
 // findStale returns the best disks on this host for a lost guest: those that it last ran from here, or a replica.
@@ -104,29 +82,4 @@ func (h *Host) hasDefinedDisks(ctx context.Context, p core.Protection) (bool, er
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// tryStale does a trial start, and returns the reason if the guest still cannot be booted on this host.
-func (h *Host) tryStale(ctx context.Context, p core.Protection) error {
-	c, _, err := h.newestBootable(p)
-	if err != nil {
-		return err
-	}
-	hello := *c.Info.Hello
-
-	free, err := node.FreeMemory()
-	if err != nil {
-		return err
-	}
-	list, err := preflight.CheckBootCapacity(ctx, h.node.Libvirt, preflight.Needs{XML: hello.DomainXML}, nil, free)
-	if err != nil {
-		return err
-	}
-	if err := list.Err(); err != nil {
-		return err
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
-	defer cancel()
-	return h.trial(ctx, p.Domain, func(ctx context.Context, _ *replica) error { return h.startBoot(ctx, hello, c.Dir) })
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // standbyTimeout limits the start of a QEMU, apart from the allocation of its memory.
@@ -71,4 +73,15 @@ func (r *replica) prepareStandby(ctx context.Context) error {
 	r.recordInput()
 	r.trackWrites(ctx)
 	return nil
+}
+
+// trackWrites starts the dirty bitmap of a standby whose QEMU is waiting for the guest.
+func (r *replica) trackWrites(ctx context.Context) {
+	if len(r.hello.Disks) == 0 {
+		return
+	}
+	monitor := r.node.Libvirt.Monitor(r.hello.Domain)
+	if err := mirror.MarkAll(ctx, monitor, wire.HandoverOf(r.hello.Session).Bitmap()); err != nil {
+		r.log.Info("the standby cannot track writes; the resync after a move will compare checksums", "err", err)
+	}
 }

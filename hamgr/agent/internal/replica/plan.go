@@ -28,18 +28,6 @@ import (
 // metadataSpace is enough for the files that describe a session, in bytes.
 const metadataSpace = 16 << 10
 
-// setback is what a guest's failed attempt has learned for the next one. A hello does not tell how large a resync is.
-type setback struct {
-	on     storage.FileSystem // where the attempt has run out of space
-	had    int64              // the bytes there that were not enough for its copy; 0 if it has not run out
-	reused bool               // it has continued an existing copy
-
-	unstaged int // the number of attempts in a row that could not create or merge the staging overlays
-}
-
-// maxUnstaged is the number of such attempts after which a copy is no longer reused. It may have a bad sector.
-const maxUnstaged = 2
-
 // plan holds what the decisions about one hello are based on.
 type plan struct {
 	hello     wire.Hello
@@ -67,16 +55,6 @@ func (h *Host) planFor(hello wire.Hello, claim *storage.Claim, last setback) (*p
 		preferred: sync.OnceValue(func() storage.Pools { return h.Place(h.ctx, h.node, g, hello.Disks) }),
 		space:     claim.Space, usage: storage.Info.Usage, freeing: h.reclaims.pendingOn,
 	}, nil
-}
-
-// takeSetback returns the setback of a guest's last attempt. It forgets all but a count that has not reached its limit.
-func (h *Host) takeSetback(uuid string) setback {
-	value, _ := h.setbacks.LoadAndDelete(uuid)
-	last, _ := value.(setback)
-	if last.unstaged > 0 && last.unstaged < maxUnstaged {
-		h.setbacks.Store(uuid, setback{unstaged: last.unstaged})
-	}
-	return last
 }
 
 // demand is the size of a guest's disks on one file system.
@@ -119,12 +97,6 @@ func (p *plan) freeable(on storage.FileSystem, bootable bool, except string) (by
 		}
 	}
 	return bytes
-}
-
-// tooSmall reports whether the last attempt has shown that some bytes are not enough. The margin keeps small changes of
-// the free space from causing the same attempt again.
-func (p *plan) tooSmall(on storage.FileSystem, bytes int64, reused bool) bool {
-	return p.last.had > 0 && p.last.on == on && p.last.reused == reused && bytes <= p.last.had+p.last.had/16
 }
 
 // reuses reports whether a copy is to be continued, if the primary allows that.
@@ -247,17 +219,6 @@ func (p *plan) givesUp(c diskstore.Copy) bool {
 	}
 	_, elsewhere := p.beside()
 	return !elsewhere
-}
-
-// shortfall returns the setback of an attempt that has run out of space on a file system.
-func (p *plan) shortfall(on storage.FileSystem, reused bool) setback {
-	c := p.current()
-	demands, _ := p.demands(p.hello.Disks, p.placesOf(c))
-	i := slices.IndexFunc(demands, func(d demand) bool { return d.On == on })
-	if i < 0 {
-		return setback{}
-	}
-	return setback{on: on, had: int64(p.usage(c.Info, on)) + max(demands[i].Available, 0), reused: reused}
 }
 
 // toFree returns the bytes that deleting bootable copies should free for a copy in places. missing is what its claim

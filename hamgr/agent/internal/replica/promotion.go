@@ -86,3 +86,6 @@ func timeoutAfterStall(parent context.Context, awaitDisk func()) (context.Contex
 	}()
 	return ctx, func() { cancel(nil) }
 }
+
+// lastPassWait is how long a moving guest stays paused for the last pass of its seed.
+const lastPassWait = 300 * time.Millisecond

@@ -3,13 +3,9 @@ package replica
 import (
 	"fmt"
 	"net"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/seed"
 )
-
-// lastPassWait is how long a moving guest stays paused for the last pass of its seed.
-const lastPassWait = 300 * time.Millisecond
 
 // incomingSeed is a connection from a guest's backup host, which copies its replica's disks to this host. The
 // connection's goroutine owns those disks.

@@ -5,15 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/qemuversion"
-	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -23,13 +19,6 @@ import (
 // Usually the trial load runs after the guest is protected, and only a state that QEMU rejects ends the session. If
 // there is reason for doubt, because the standby has a newer QEMU or an earlier trial has failed, the trial must pass
 // first. Commits are marked as unproven until then, and the primary does not report the guest as protected.
-
-// A routine trial load waits for trialLoadDelay before each attempt. Each interrupted attempt multiplies that by
-// trialLoadBackoff, also for the guest's later sessions, because the trial itself may have cost it the replica.
-const (
-	trialLoadDelay, maxTrialLoadDelay = 10 * time.Second, time.Hour
-	trialLoadBackoff                  = 4
-)
 
 // trialLoad tracks the trial load of one replica. Only the goroutine of the replica's connection uses it.
 type trialLoad struct {
@@ -101,68 +90,6 @@ func (c *receiver) advanceTrialLoad() error {
 		r.standby.QEMUVersion, r.node.Name, r.hello.QEMUVersion, err)
 	_ = c.wire.Refuse(&wire.RefusedError{Code: wire.CodeStandby, Text: err.Error()})
 	return err
-}
-
-// runRoutineTrialLoad returns an error only if QEMU has rejected two checkpoints. The first copy may have been killed
-// for lack of memory, and a trial that could not run is no reason to give up a replica.
-func (r *replica) runRoutineTrialLoad() error {
-	attempt := func(ctx context.Context) error { return r.host.recordTrial(r.hello.UUID, r.runTrialLoad(ctx)) }
-	for rejected := false; ; {
-		if wait.Sleep(r.stream, r.host.trialDelay(r.hello.UUID)) != nil {
-			return nil
-		}
-		switch err := whileQuiet(r.ctx, r.node.Name, r.node.Cluster.State, attempt); {
-		case err == nil, errors.Is(err, storage.ErrReplicaEnded):
-			return nil
-		case errors.Is(err, errNotQuiet):
-		case !errors.Is(err, errRejected):
-			r.log.Warn("could not run a trial load of the guest's checkpoint; the replica is kept", "err", err)
-			return nil
-		case rejected:
-			r.host.trialLoads.Store(r.hello.UUID, r.trialResult(false))
-			return err
-		default:
-			rejected = true
-		}
-	}
-}
-
-// trialDelay returns the wait before the next routine trial load of a guest.
-func (h *Host) trialDelay(uuid string) time.Duration {
-	stored, _ := h.trialDelays.Load(uuid)
-	delay, _ := stored.(time.Duration)
-	return max(delay, trialLoadDelay)
-}
-
-// recordTrial adjusts the guest's trialDelay to the result of an attempt, and returns that result.
-func (h *Host) recordTrial(uuid string, result error) error {
-	if errors.Is(result, storage.ErrReplicaEnded) || errors.Is(result, errNotQuiet) {
-		h.trialDelays.Store(uuid, min(trialLoadBackoff*h.trialDelay(uuid), maxTrialLoadDelay))
-	} else {
-		h.trialDelays.Delete(uuid)
-	}
-	return result
-}
-
-var errNotQuiet = errors.New("other guests need this host's CPUs and memory first")
-
-// whileQuiet calls work unless a guest is syncing to or from host. It cancels work as soon as any guest gets another
-// host or loses its replica.
-func whileQuiet(ctx context.Context, host string, state func() core.State, work func(context.Context) error) error {
-	before := state().Protections
-	for _, p := range before {
-		if p.Phase == core.Syncing && (p.Primary == host || p.Backup == host) {
-			return errNotQuiet
-		}
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() {
-		same := func(a, b core.Protection) bool { return a.Generation == b.Generation }
-		_ = wait.Until(ctx, node.Pause, func() bool { return !maps.EqualFunc(before, state().Protections, same) })
-		cancel(errNotQuiet)
-	}()
-	return work(ctx)
 }
 
 // runTrialLoad restores the last checkpoint in an isolated copy, and verifies that the copy keeps running.

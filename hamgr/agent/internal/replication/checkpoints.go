@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,8 +12,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
-	"github.com/hamgr/hamgr/hamgr/transport"
-	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/internal/pacing"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -265,36 +262,6 @@ func (c *checkpoints) resume(suspendedByUser bool) error {
 	return err
 }
 
-// releaseDeadline keeps output from here from mixing with that of a restored guest (invariant I2). After a late commit
-// or a pause of this process, it checks that the backup host has not closed the connection, as it does when it takes
-// over. After a silence that is long enough for a failover, the managers must also confirm the owner. A gap of one
-// network delay remains.
-func (c *checkpoints) releaseDeadline(ctx context.Context, expired bool) (until time.Time, err error) {
-	if mutant.Is(mutant.IgnoreFailedCommit) {
-		return time.Now().Add(time.Hour), nil
-	}
-	if !expired && c.recentlyConfirmed() {
-		return c.confirmed.Add(confirmedFor), nil
-	}
-
-	silent := time.Since(c.confirmed)
-	if silent >= cmp.Or(c.node.Patience, pacing.MaxDelay) && !c.cluster.ConfirmOwner(ctx) {
-		return until, fmt.Errorf("the commit from backup host %s was %v late, "+
-			"and the managers have not confirmed who owns the guest", c.policy.Backup, silent.Round(time.Millisecond))
-	}
-	if err := wait.Sleep(ctx, closeDelay); err != nil {
-		return until, err
-	}
-
-	now := time.Now()
-	if transport.ClosedByPeer(c.conn) {
-		return until, fmt.Errorf("backup host %s disconnected after its commit %v ago",
-			c.policy.Backup, now.Sub(c.confirmed).Round(time.Millisecond))
-	}
-	c.confirmed = now
-	return now.Add(closeDelay), nil
-}
-
 // leave stops QEMU's checkpoints, which resumes a paused guest.
 func (c *checkpoints) leave() {
 	c.abort(nil)
@@ -324,4 +291,9 @@ func (c *checkpoints) disarm() {
 		c.stats.otherPause(time.Since(c.stopped))
 	}
 	c.suspension.restore(suspended)
+}
+
+func (c *checkpoints) moving() bool {
+	o, _ := c.cluster.Policy()
+	return o != nil && o.Moving
 }

@@ -88,3 +88,7 @@ func (s problems) resolved(backup string) string {
 	}
 	return "incoming packets are being copied to the backup host again"
 }
+
+// throttledCause is the text for status and the alarm.
+const throttledCause = "it is being throttled because it changes its memory faster than the link to its backup host " +
+	"can carry, or than the hosts can process; check the link and the load on both hosts, or reduce the guest's load"

@@ -173,14 +173,6 @@ func (w *diskWrites) requestCommit() (wire.Committed, error) {
 	return w.awaitCommit(w.checkpoint, w.epoch)
 }
 
-// releaseDeadline asks the backup host again, unless it has answered very recently.
-func (w *diskWrites) releaseDeadline(_ context.Context, expired bool) (until time.Time, err error) {
-	if expired || !w.recentlyConfirmed() {
-		_, err = w.requestCommit()
-	}
-	return w.confirmed.Add(confirmedFor), err
-}
-
 // leave commits the last writes of a guest that was shut down to move, or cancels a migration.
 func (w *diskWrites) leave() {
 	if w.epoch > 0 && w.ctx.Err() == nil && w.shutDownForMove() {

@@ -147,7 +147,3 @@ func (f *flowControl) nextSlice(bytes int, ran, transfer time.Duration) time.Dur
 func (f *flowControl) lasting(now time.Time) bool {
 	return !f.last.IsZero() && f.last.Sub(f.since) >= throttledAfter && now.Sub(f.last) < throttledAfter
 }
-
-// throttledCause is the text for status and the alarm.
-const throttledCause = "it is being throttled because it changes its memory faster than the link to its backup host " +
-	"can carry, or than the hosts can process; check the link and the load on both hosts, or reduce the guest's load"

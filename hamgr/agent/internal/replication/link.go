@@ -115,13 +115,6 @@ func (l *link) awaitCommit(c *wire.Checkpoint, epoch uint64) (wire.Committed, er
 	return got, nil
 }
 
-// releaseEarly is a deliberate bug that tests the checkers. It does nothing in a normal build.
-func releaseEarly(out Output) {
-	if mutant.Is(mutant.ReleaseWhenWritten) && out.Held() {
-		_ = out.ReleaseUntil(time.Now().Add(time.Hour))
-	}
-}
-
 // recentlyConfirmed reports whether the last acknowledgement still leaves time to release output.
 func (l *link) recentlyConfirmed() bool { return time.Since(l.confirmed) < confirmedFor-closeDelay }
 

@@ -29,11 +29,6 @@ const (
 
 var errSuspended = errors.New("it was suspended")
 
-func (c *checkpoints) moving() bool {
-	o, _ := c.cluster.Policy()
-	return o != nil && o.Moving
-}
-
 // failoverError ends a session in which QEMU can take no further checkpoint. The guest fails over to its last one.
 type failoverError string
 

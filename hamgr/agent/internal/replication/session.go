@@ -3,16 +3,13 @@ package replication
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
-	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskfault"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/internal/pacing"
 	"github.com/hamgr/hamgr/internal/qos"
@@ -108,25 +105,6 @@ func (s *Session) Commit(e *protocol.Epoch) error {
 	}
 	s.limit.enforce()
 	return s.link.rootCause(s.mode.Commit(e))
-}
-
-// Release sends the output of a committed epoch. This process may be stopped between any two packets, so the kernel
-// enforces a deadline, which is renewed for as long as the backup host cannot have taken over.
-func (s *Session) Release(e *protocol.Epoch) error {
-	l := s.link
-	for expired := false; ; expired = true {
-		deadline, err := s.releaseDeadline(l.ctx, expired)
-		if err != nil {
-			return l.rootCause(err)
-		}
-		if err = s.guest.Output.ReleaseUntil(deadline); err == nil {
-			l.node.Trace.Write(l.event(trace.Released, e.Number))
-			return nil
-		}
-		if !errors.Is(err, bufferqdisc.ErrLate) || l.ctx.Err() != nil {
-			return l.rootCause(fmt.Errorf("output buffer: %w", err))
-		}
-	}
 }
 
 // Committed completes an epoch whose output has been released.

@@ -1,0 +1,49 @@
+package localguests
+
+import (
+	"context"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// diskCheckInterval is the time between two checks of a guest's disks. They are checked sooner after any domain has been
+// defined or started, and after a block job.
+const diskCheckInterval = 10 * time.Second
+
+var diskTask = &kind{
+	failure:  "could not check whether the guest has its newest disks; retrying",
+	interval: diskCheckInterval,
+	limited:  true,
+}
+
+func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
+	if r.disksDue.Swap(false) {
+		r.tasks.makeDue()
+	}
+
+	s := v.state
+	for _, name := range v.names() {
+		d, p := v.domains[name], s.Protections[name]
+		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && !d.Active && !r.agent.HasReplica(name)
+		check := protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active)
+		if !repair && !check {
+			continue
+		}
+
+		r.tasks.start(ctx, task{diskTask, name}, func(ctx context.Context) error {
+			// The check must not see a definition that hamgr has left outdated, or it could accept its disks as the newest.
+			if repair {
+				if err := r.host.CompleteTakeover(ctx, p); err != nil {
+					return err
+				}
+			}
+			// No repair is made for an outdated generation.
+			if !check || r.node.Cluster.State().Protections[name].Generation != p.Generation {
+				return nil
+			}
+			return r.ReportDisks(ctx, s, name)
+		})
+	}
+}
