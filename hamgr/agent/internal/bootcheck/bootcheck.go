@@ -149,7 +149,8 @@ func checkReplica(ctx context.Context, n *node.Node, p core.Protection) error {
 	}
 
 	intact := func(c apiv1.DiskCopy) bool { // It is listed as outdated while the guest is being started.
-		return c.Role == core.RoleReplica && !c.Diverged && (c.State == core.CopyUpToDate || c.State == core.CopyOutdated)
+		return c.Role == core.RoleReplica && !c.Diverged &&
+			(c.State == core.CopyUpToDate || c.State == core.CopyOutdated)
 	}
 	if !slices.ContainsFunc(copies, intact) {
 		return fmt.Errorf("%s cannot read its replica", p.Spare.Node)

@@ -68,7 +68,8 @@ func (s *Sessions) Start(ctx context.Context, guest, user string, device Device,
 	if err != nil {
 		device.Close()
 		if errors.Is(err, jobs.ErrRunning) {
-			return "", apiv1.Failure(apiv1.CodeConflict, "", "the console of %s is in use by %s", guest, job.State().user)
+			return "", apiv1.Failure(apiv1.CodeConflict, "",
+				"the console of %s is in use by %s", guest, job.State().user)
 		}
 		return "", fmt.Errorf("open the console of %s: %w", guest, err)
 	}

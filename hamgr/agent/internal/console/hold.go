@@ -25,7 +25,8 @@ const (
 	keyQueueTime = 200 * time.Millisecond
 	// keyTime is how long an event occupies that queue: 10 ms of the guest's clock, which stops during checkpoints.
 	keyTime = 20 * time.Millisecond
-	// maxKeyBacklog is how long a running guest takes to receive a full queue of 341 events. QEMU drops any further ones.
+	// maxKeyBacklog is how long a running guest takes to receive a full queue of 341 events. QEMU drops any further
+	// ones.
 	maxKeyBacklog = 3500 * time.Millisecond
 )
 

@@ -34,7 +34,9 @@ func faultOf(drives []Drive, e virt.DiskError) fault {
 
 // hasReason reports whether an event is about one of the errors. libvirt runs QEMU in the C locale.
 func hasReason(e virt.DiskError, list ...syscall.Errno) bool {
-	return slices.ContainsFunc(list, func(errno syscall.Errno) bool { return strings.EqualFold(e.Reason, errno.Error()) })
+	return slices.ContainsFunc(list, func(errno syscall.Errno) bool {
+		return strings.EqualFold(e.Reason, errno.Error())
+	})
 }
 
 // provesFailure reports whether only the storage can have caused the fault. QEMU also reports EIO for a queued SATA

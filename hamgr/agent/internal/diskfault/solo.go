@@ -14,9 +14,9 @@ import (
 const verdictTimeout = 5 * time.Second
 
 // KeepReplica takes the command that reports the end of a session, and returns the one to propose. A guest on failed
-// storage fails over instead of giving up its only good copy. The session may also have ended because the backup host is
-// down, so that needs the leader's request to move the guest there. local lists this host's parts, which the cluster may
-// not know yet.
+// storage fails over instead of giving up its only good copy. The session may also have ended because the backup host
+// is down, so that needs the leader's request to move the guest there. local lists this host's parts, which the cluster
+// may not know yet.
 func (g Guest) KeepReplica(ctx context.Context, c core.Command, local []core.Part) core.Command {
 	if c.Kind != core.GoSolo {
 		return c
@@ -41,7 +41,8 @@ func (g Guest) KeepReplica(ctx context.Context, c core.Command, local []core.Par
 		return c
 	}
 	return core.Command{
-		Kind: core.FailOver, Domain: c.Domain, Generation: c.Generation, CannotEmit: true, Cause: record.Describe(g.Host),
+		Kind: core.FailOver, Domain: c.Domain, Generation: c.Generation, CannotEmit: true,
+		Cause: record.Describe(g.Host),
 	}
 }
 

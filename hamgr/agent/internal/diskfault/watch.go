@@ -4,8 +4,9 @@
 // checkpoint that follows the error is never committed. The guest fails over to the one before, and repeats its request
 // on the backup host's disk. Its output since then is still buffered, so no client can tell.
 //
-// QEMU's events arrive through libvirt, and a checkpoint can overtake them. So before a checkpoint is committed, a Watch
-// asks QEMU for its counters of failed requests, unless the checkpoint shows that the guest has not used its disks.
+// QEMU's events arrive through libvirt, and a checkpoint can overtake them. So before a checkpoint is committed, a
+// Watch asks QEMU for its counters of failed requests, unless the checkpoint shows that the guest has not used its
+// disks.
 //
 // A Watch has one goroutine that asks QEMU, and one that reacts to events even while QEMU does not respond.
 package diskfault

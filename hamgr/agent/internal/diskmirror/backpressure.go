@@ -11,7 +11,8 @@ const (
 	maxQueued     = 16 << 20
 	// drainTarget is how long the link should need for a full queue. Every commit waits for that long.
 	drainTarget = 250 * time.Millisecond
-	// maxBlocked is how long a write may wait. It exceeds pacing.MaxDelay, because writes continue without the managers.
+	// maxBlocked is how long a write may wait. It exceeds pacing.MaxDelay, because writes continue without the
+	// managers.
 	maxBlocked = 4 * time.Second
 	// widening is the factor by which queue.widen enlarges the window.
 	widening = 4

@@ -82,8 +82,8 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 	return settle(0)
 }
 
-// sums returns the checksums of a range. It does not read blocks that QEMU knows to be empty, and with onlyDirty it does
-// not read unchanged blocks either.
+// sums returns the checksums of a range. It does not read blocks that QEMU knows to be empty, and with onlyDirty it
+// does not read unchanged blocks either.
 func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error) {
 	r.stall.Reset(stallTimeout)
 	blocks, err := r.Blocks(offset, length, wire.SumBlock)

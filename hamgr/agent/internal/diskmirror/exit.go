@@ -14,8 +14,9 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// qemuExited reports whether QEMU has exited during this session. If QEMU has closed all mirrors, it waits briefly for the
-// exit. QEMU also closes a mirror after a refused write. The guest's output is still held then, so there is no wait.
+// qemuExited reports whether QEMU has exited during this session. If QEMU has closed all mirrors, it waits briefly for
+// the exit. QEMU also closes a mirror after a refused write. The guest's output is still held then, so there is no
+// wait.
 func (m *Mirror) qemuExited() bool {
 	qemu := m.session.QEMU
 	if qemu == nil || m.atExit == nil {
@@ -23,7 +24,8 @@ func (m *Mirror) qemuExited() bool {
 	}
 	_, _, complete := m.queue.uncommitted()
 	closed := complete && !slices.ContainsFunc(m.conns, func(c *net.UnixConn) bool { return nbd.Alive(c) == nil })
-	return qemu.HasEnded() || closed && guestwatch.ExitsWithin(context.WithoutCancel(m.ctx), qemu, guestwatch.ExitTimeout)
+	return qemu.HasEnded() ||
+		closed && guestwatch.ExitsWithin(context.WithoutCancel(m.ctx), qemu, guestwatch.ExitTimeout)
 }
 
 // watchExit reads the metadata of the guest's images as soon as QEMU has exited. It delivers the result only if libvirt

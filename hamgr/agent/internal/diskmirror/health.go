@@ -26,8 +26,9 @@ func (m *Mirror) CheckStorage() error {
 	return nil
 }
 
-// checkRead takes the result of a read from QEMU's export of a disk, and returns an error unless the data can be trusted.
-// It records an I/O error in the health of the storage, unless the shared image below an overlay may have caused it.
+// checkRead takes the result of a read from QEMU's export of a disk, and returns an error unless the data can be
+// trusted. It records an I/O error in the health of the storage, unless the shared image below an overlay may have
+// caused it.
 func (m *Mirror) checkRead(disk int, err error) error {
 	if err == nil {
 		return m.CheckStorage()
@@ -38,7 +39,8 @@ func (m *Mirror) checkRead(disk int, err error) error {
 
 	v := m.session.Volumes[disk]
 	if v.Backing == nil && filepath.IsAbs(v.Image.Path) {
-		m.health.NoteFailure(v.Image.Path, "reading disk "+v.Target+" of "+m.session.Policy.Domain+" returned an I/O error")
+		m.health.NoteFailure(v.Image.Path,
+			"reading disk "+v.Target+" of "+m.session.Policy.Domain+" returned an I/O error")
 	}
 	return fmt.Errorf("I/O error on disk %s (%s): %w", v.Target, v.Image.Path, err)
 }

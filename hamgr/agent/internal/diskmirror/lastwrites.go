@@ -49,7 +49,8 @@ func (t *Tracker) sendLastWrites(ctx context.Context, o *core.Protection) {
 
 	t.log.Info("the backup host has the guest's last writes", "writes", len(last.writes))
 	// The replica is still incomplete if the guest has been started in the meantime, or its next start attaches a disk.
-	if info, err := t.node.Libvirt.Inspect(ctx, t.domain); err == nil && info.IsOff() && !DisksRedefined(t.node, *o, info) {
+	info, err := t.node.Libvirt.Inspect(ctx, t.domain)
+	if err == nil && info.IsOff() && !DisksRedefined(t.node, *o, info) {
 		_ = t.node.Tell(ctx, core.Command{
 			Kind: core.SpareFound, Domain: o.Domain, Generation: o.Generation,
 			Spare: &core.Spare{Node: o.Keeper, Complete: true},

@@ -152,8 +152,8 @@ func (q *queue) awaitCalm(ctx context.Context) error {
 // awaitsCommit reports whether writes must wait because too many are uncommitted. The first epoch is exempt, because
 // the backup host does not keep it in memory. The caller holds mu.
 //
-// Normally they wait only for the commit of the previous epoch, which does not depend on QEMU. The end of the open epoch
-// does, and QEMU may itself be waiting for a write.
+// Normally they wait only for the commit of the previous epoch, which does not depend on QEMU. The end of the open
+// epoch does, and QEMU may itself be waiting for a write.
 func (q *queue) awaitsCommit() bool {
 	open := q.batches[len(q.batches)-1]
 	if q.tail.committed+1 < open.epoch && open.bytes >= int(q.epochs) {

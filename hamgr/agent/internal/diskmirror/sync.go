@@ -71,8 +71,8 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 // startsEmpty reports whether the backup host has no older copy of the disks.
 func (s Session) startsEmpty() bool { return s.Accepted.Since == nil && !s.Accepted.Older }
 
-// copy starts mirroring the guest's writes, and then sends the data from before. A job may miss the writes that complete
-// before it is in sync, so the disks are read only after that.
+// copy starts mirroring the guest's writes, and then sends the data from before. A job may miss the writes that
+// complete before it is in sync, so the disks are read only after that.
 func (m *Mirror) copy() error {
 	for i, disk := range m.mirrored() {
 		disk.Rest = true

@@ -82,7 +82,8 @@ func momentOf(name string) (m wire.Moment, ok bool) {
 	return wire.Moment{Session: session, Epoch: n}, ok && err == nil
 }
 
-// RemoveBitmaps removes all of hamgr's dirty bitmaps from a guest's QEMU, and any mirror jobs that a dead process has left.
+// RemoveBitmaps removes all of hamgr's dirty bitmaps from a guest's QEMU, and any mirror jobs that a dead process has
+// left.
 func RemoveBitmaps(ctx context.Context, host *virt.Host, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()

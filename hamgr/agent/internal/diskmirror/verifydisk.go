@@ -50,7 +50,9 @@ func (d verifiedDisk) ask(ctx context.Context, q apiv1.ChecksumRequest) ([]byte,
 }
 
 // afterMerge repeats a request while the backup host is merging a resync, for as long as these volumes may need.
-func afterMerge(ctx context.Context, volumes []image.Disk, request func(context.Context) ([]byte, error)) ([]byte, error) {
+func afterMerge(
+	ctx context.Context, volumes []image.Disk, request func(context.Context) ([]byte, error),
+) ([]byte, error) {
 	merge, _ := node.DiskTime(node.WireDisks(volumes))
 	for deadline := time.Now().Add(node.MergeMost + merge); ; {
 		attempt, cancel := context.WithTimeout(ctx, verifyStepTimeout)

@@ -96,8 +96,8 @@ func (o *Overlays) serve(exports []nbd.Export) (err error) {
 	return os.Chmod(o.dir, 0o711) // QEMU's user must be able to traverse it.
 }
 
-// Over makes a snapshot of disks the backing data of the overlays. It shows the commit at which begin is called. Commits
-// and failovers may wait for begin, which therefore does no I/O.
+// Over makes a snapshot of disks the backing data of the overlays. It shows the commit at which begin is called.
+// Commits and failovers may wait for begin, which therefore does no I/O.
 func (o *Overlays) Over(disks *storage.Disks) (begin func() error, err error) {
 	if len(o.reader.Hello.Disks) == 0 {
 		return func() error { return nil }, nil

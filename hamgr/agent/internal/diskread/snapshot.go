@@ -11,7 +11,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Read returns the requested checksums of the snapshot followed by the requested blocks, or else which blocks are in use.
+// Read returns the requested checksums of the snapshot followed by the requested blocks, or else which blocks are in
+// use.
 func (r *Reader) Read(ctx context.Context, q apiv1.SnapshotRead) (data apiv1.Octets, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

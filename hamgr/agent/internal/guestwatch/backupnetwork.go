@@ -87,8 +87,10 @@ func (r *Reachability) probeBackupHost(ctx context.Context, backup string, conne
 		return nil, err
 	}
 	bridges, err := hostnet.Probe(ctx, slices.DeleteFunc(nics, func(n virt.NIC) bool {
-		movedByHook := !n.OpenVSwitch && hostnet.BridgeOf(n.Tap) != n.Bridge // The other host's hook may choose differently.
-		return n.HostLocal || movedByHook || !slices.ContainsFunc(connected, func(c virt.NIC) bool { return c.Tap == n.Tap })
+		// The other host's hook may choose a different bridge.
+		movedByHook := !n.OpenVSwitch && hostnet.BridgeOf(n.Tap) != n.Bridge
+		isConnected := slices.ContainsFunc(connected, func(c virt.NIC) bool { return c.Tap == n.Tap })
+		return n.HostLocal || movedByHook || !isConnected
 	}))
 	if err != nil || len(bridges) == 0 {
 		return nil, err

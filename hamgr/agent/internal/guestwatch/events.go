@@ -12,7 +12,7 @@ import (
 )
 
 // When a guest stops, hamgr must tell a crash, which causes a failover, from a shutdown or a kernel panic, which do
-// not. This file collects the evidence from libvirt's events and QEMU's exit status.
+// not. This file records libvirt's events, and stopcause.go interprets them.
 
 // History records the events since the guest's start that help to tell why it stopped.
 type History struct {

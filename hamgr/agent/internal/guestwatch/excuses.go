@@ -27,7 +27,8 @@ func (e Excuses) Apply(p core.Protection) bool {
 	longest, throttled := e.Delays()
 	slowed := throttled || longest >= p.Probe.Timeout/commitsPerProbe || p.Phase == core.Syncing || p.Moving
 	unreachable := !p.Probe.Agent && e.Unreachable() != ""
-	rebooting := p.Power.InProgress(time.Now()) || time.Since(e.Events.History().reset) < p.Probe.Interval+p.Probe.Timeout
+	rebooting := p.Power.InProgress(time.Now()) ||
+		time.Since(e.Events.History().reset) < p.Probe.Interval+p.Probe.Timeout
 	pauses := []string{virt.PausedBySleep, virt.PausedByUser, virt.PausedByDiskError}
 	paused := p.Frozen || slices.Contains(pauses, virt.PauseReason(p.Domain))
 	return slowed || unreachable || rebooting || paused

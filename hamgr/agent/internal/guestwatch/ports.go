@@ -24,8 +24,8 @@ const (
 	leavingWait = 35 * time.Second
 )
 
-// Ports follows the bridge ports of a guest and of its replica, which a spanning tree blocks while they are new. It also
-// tells the backup host which MAC addresses to announce after a takeover.
+// Ports follows the bridge ports of a guest and of its replica, which a spanning tree blocks while they are new. It
+// also tells the backup host which MAC addresses to announce after a takeover.
 type Ports struct {
 	node    *node.Node
 	domain  string

@@ -106,7 +106,8 @@ func (r *Prober) restartIfDue(ctx context.Context, o core.Protection, why error)
 
 	r.proven++
 	done, silence := len(o.RecentResets(time.Now())), time.Since(r.failingSince)
-	if silence < o.Probe.RestartAfter || r.proven < o.Probe.Failures || o.ProbeFailed == "" || done >= o.Probe.Restarts {
+	tooEarly := silence < o.Probe.RestartAfter || r.proven < o.Probe.Failures
+	if tooEarly || o.ProbeFailed == "" || done >= o.Probe.Restarts {
 		return
 	}
 
@@ -132,7 +133,8 @@ func (r *Prober) restartIfDue(ctx context.Context, o core.Protection, why error)
 }
 
 func (r *Prober) cause(err error, took time.Duration) string {
-	text := fmt.Sprintf("its probe has failed %d times, most recently after %v: %v", r.failed, took.Round(time.Millisecond), err)
+	text := fmt.Sprintf("its probe has failed %d times, most recently after %v: %v",
+		r.failed, took.Round(time.Millisecond), err)
 	switch {
 	case !r.succeeded && !r.current.Agent:
 		return text + fmt.Sprintf("; it has never succeeded from %s, which may have no route to the guest", r.node)

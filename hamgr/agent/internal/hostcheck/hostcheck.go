@@ -8,8 +8,8 @@ import (
 	"github.com/hamgr/hamgr/qmp/colo"
 )
 
-// QEMU returns the result for a probe of QEMU. A QEMU that starts but cannot take checkpoints is only a warning, because
-// it supports restart mode.
+// QEMU returns the result for a probe of QEMU. A QEMU that starts but cannot take checkpoints is only a warning,
+// because it supports restart mode.
 func QEMU(r colo.Report, err error, kvm bool) apiv1.CheckResult {
 	row := apiv1.CheckResult{Name: "qemu"}
 	switch {

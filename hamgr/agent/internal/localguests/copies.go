@@ -37,9 +37,12 @@ func (r *Reconciler) startCopies(ctx context.Context, v view) {
 	start := func(k *kind, name string) {
 		d := v.domains[name]
 		here := protocol.Local{
-			UUID: d.UUID, Stray: d.Active && !r.agent.HasReplica(name), CutOff: v.isolated[d.UUID], Autostart: d.Autostart,
+			UUID: d.UUID, Stray: d.Active && !r.agent.HasReplica(name), CutOff: v.isolated[d.UUID],
+			Autostart: d.Autostart,
 		}
-		r.tasks.start(ctx, task{k, name}, func(ctx context.Context) error { return r.reconcileCopy(ctx, v.state, name, here) })
+		r.tasks.start(ctx, task{k, name}, func(ctx context.Context) error {
+			return r.reconcileCopy(ctx, v.state, name, here)
+		})
 	}
 
 	for name, p := range v.state.Protections {
@@ -87,9 +90,11 @@ func (r *Reconciler) reconcileCopy(ctx context.Context, s core.State, name strin
 	return r.reportCopy(ctx, s, name, care.Tell)
 }
 
-// isolate disconnects a duplicate from the network, and records in here whether it still runs. It reports whether to skip
-// the guest, because the running domain is not a duplicate after all.
-func (r *Reconciler) isolate(ctx context.Context, name string, p core.Protection, here *protocol.Local) (skip bool, err error) {
+// isolate disconnects a duplicate from the network, and records in here whether it still runs. It reports whether to
+// skip the guest, because the running domain is not a duplicate after all.
+func (r *Reconciler) isolate(
+	ctx context.Context, name string, p core.Protection, here *protocol.Local,
+) (skip bool, err error) {
 	stray, runs, err := r.host.Stray(ctx, name)
 	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		return true, fmt.Errorf("inspect the duplicate: %w", err)
@@ -109,9 +114,9 @@ func (r *Reconciler) isolate(ctx context.Context, name string, p core.Protection
 	return false, nil
 }
 
-// isManaged reports whether hamgr itself is dealing with the running copy, or whether the cluster has changed the guest's
-// hosts since p. A restored guest has a job before it looks like an ordinary domain. The previous primary has a job too,
-// but only for the blocked copy that it keeps, which CareOf never isolates.
+// isManaged reports whether hamgr itself is dealing with the running copy, or whether the cluster has changed the
+// guest's hosts since p. A restored guest has a job before it looks like an ordinary domain. The previous primary has a
+// job too, but only for the blocked copy that it keeps, which CareOf never isolates.
 func (r *Reconciler) isManaged(name string, p core.Protection) bool {
 	outdated := r.node.Cluster.State().Protections[name].Generation != p.Generation
 	hasJob := r.agent.HasJob(name) && p.Former != r.node.Name

@@ -11,9 +11,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// This file removes the libvirt definitions that guests leave behind when they move to another host, so that each guest
-// is defined only where it runs. While a protected guest runs here, hamgr records its definition (definition.Record). Only
-// recorded definitions are ever removed. A guest's owner is the host that has it now.
+// This file tracks the libvirt definitions that guests leave behind when they move to another host, so that
+// staledefinitions.go can remove them. While a protected guest runs here, hamgr records its definition
+// (definition.Record). Only recorded definitions are ever removed. A guest's owner is the host that has it now.
 
 var (
 	definitionTask = &kind{failure: "could not update the definition of a guest; retrying", limited: true}
@@ -62,9 +62,11 @@ func (r *Reconciler) startDefinitions(ctx context.Context, v view) {
 	r.tasks.start(ctx, task{kind: cleanUpTask}, func(ctx context.Context) error { return r.cleanUpRecords(ctx, v) })
 }
 
-// labelDefinition puts a warning into the title of a definition whose guest is protected on another host, and removes it
-// from any other.
-func (r *Reconciler) labelDefinition(ctx context.Context, s core.State, name string, d virt.Summary, memo *definitionMemo) error {
+// labelDefinition puts a warning into the title of a definition whose guest is protected on another host, and removes
+// it from any other.
+func (r *Reconciler) labelDefinition(
+	ctx context.Context, s core.State, name string, d virt.Summary, memo *definitionMemo,
+) error {
 	p := s.Protections[name]
 	want := label{domain: d, elsewhere: p.UUID == d.UUID && p.Primary != r.node.Name}
 	if memo.labelled == want {
@@ -85,7 +87,9 @@ func (r *Reconciler) labelDefinition(ctx context.Context, s core.State, name str
 
 // recordDefinition records the definition of a guest that runs here. It does so again for each generation and phase,
 // because hamgr itself changes the disks when it starts protecting a guest.
-func (r *Reconciler) recordDefinition(ctx context.Context, s core.State, name string, d virt.Summary, memo *definitionMemo) error {
+func (r *Reconciler) recordDefinition(
+	ctx context.Context, s core.State, name string, d virt.Summary, memo *definitionMemo,
+) error {
 	p, protected := s.Protections[name]
 	now := protectionVersion{p.UUID, p.Generation, p.Phase}
 	if !protected || !d.Active || memo.recorded == now {

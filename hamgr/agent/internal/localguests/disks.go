@@ -13,11 +13,11 @@ import (
 
 // This file detects guests that use outdated disks. After a failover, a guest's newest data is in the former replica in
 // disk_dir. A definition that still refers to the original images would silently undo all later writes.
-// If hamgr itself has left that definition, package takeover repairs it.
 
 // ReportDisks checks one guest's disks, and tells the cluster if the result differs from its state.
 func (r *Reconciler) ReportDisks(ctx context.Context, s core.State, name string) error {
-	disks, err := r.CheckDisks(ctx, s, name, false)
+	const keepOlder = false
+	disks, err := r.CheckDisks(ctx, s, name, keepOlder)
 	switch {
 	case errors.Is(err, virt.ErrNoDomain): // A deleted guest has no outdated disks.
 	case errors.Is(err, image.ErrNotRecorded) && disks.Problem() != "": // A full disk_dir must not hide a rollback.
@@ -41,9 +41,11 @@ func (r *Reconciler) ReportDisks(ctx context.Context, s core.State, name string)
 	return r.host.AcknowledgeReplaced(ctx, name)
 }
 
-// CheckDisks compares a guest's disks with those of its last run that the cluster knows of. With keepOlder, it accepts the
-// current disks as the newest.
-func (r *Reconciler) CheckDisks(ctx context.Context, s core.State, name string, keepOlder bool) (apiv1.GuestDisks, error) {
+// CheckDisks compares a guest's disks with those of its last run that the cluster knows of. With keepOlder, it also
+// changes this host's record, so that the current disks count as the newest from then on.
+func (r *Reconciler) CheckDisks(
+	ctx context.Context, s core.State, name string, keepOlder bool,
+) (apiv1.GuestDisks, error) {
 	return r.host.CheckNewest(ctx, name, lastRun(s, name), keepOlder)
 }
 

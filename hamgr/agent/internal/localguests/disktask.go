@@ -8,8 +8,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// diskCheckInterval is the time between two checks of a guest's disks. They are checked sooner after any domain has been
-// defined or started, and after a block job.
+// diskCheckInterval is the time between two checks of a guest's disks. They are checked sooner after any domain has
+// been defined or started, and after a block job.
 const diskCheckInterval = 10 * time.Second
 
 var diskTask = &kind{
@@ -18,6 +18,8 @@ var diskTask = &kind{
 	limited:  true,
 }
 
+// startDiskChecks schedules the diskTask of each guest that needs one. The task lets package takeover complete an
+// interrupted failover, and then calls ReportDisks.
 func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 	if r.disksDue.Swap(false) {
 		r.tasks.makeDue()
@@ -33,7 +35,8 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 		}
 
 		r.tasks.start(ctx, task{diskTask, name}, func(ctx context.Context) error {
-			// The check must not see a definition that hamgr has left outdated, or it could accept its disks as the newest.
+			// The check must not see a definition that hamgr has left outdated, or it could accept its disks as the
+			// newest.
 			if repair {
 				if err := r.host.CompleteTakeover(ctx, p); err != nil {
 					return err

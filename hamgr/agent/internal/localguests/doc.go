@@ -1,15 +1,15 @@
 // Package localguests reconciles libvirt's domains on this host with the cluster's state. A guest's job looks after the
-// copy that hamgr runs. This package looks after everything else, and so enforces invariant I2 against copies that users,
-// libvirt or an earlier daemon have started.
+// copy that hamgr runs. This package looks after everything else, and so enforces invariant I2 against copies that
+// users, libvirt or an earlier daemon have started.
 //
 // The Reconciler lists the domains once a second, and after libvirt's events. It then starts the tasks that each guest
-// needs. A task observes the guest, lets package protocol decide, and acts. Every step can be repeated, so a failed task
-// simply runs again in a later round.
+// needs. A task observes the guest, lets package protocol decide, and acts. Every step can be repeated, so a failed
+// task simply runs again in a later round.
 //
 //	Task            Decision               Purpose
 //	leftovers.go    protocol.LeftoverDuty  release or stop a copy that an earlier daemon has left blocked
 //	copies.go       protocol.CareOf        isolate duplicates, manage autostart, report starts and suspensions
-//	definitions.go  protocol.DefinitionOf  label, record and remove the definitions of guests that have moved
+//	definitions.go  protocol.DefinitionOf  label and record definitions; staledefinitions.go removes them
 //	disks.go        protocol.DiskReport    report a guest that uses outdated disks
 //	takeover/       protocol.RepairOf      repair a definition that an interrupted failover has left outdated
 //

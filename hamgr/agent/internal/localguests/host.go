@@ -142,7 +142,9 @@ func (h realHost) CompleteTakeover(ctx context.Context, p core.Protection) error
 	return takeover.Complete(ctx, h.n, p)
 }
 
-func (h realHost) CheckNewest(ctx context.Context, name string, last image.LastRun, keepOlder bool) (apiv1.GuestDisks, error) {
+func (h realHost) CheckNewest(
+	ctx context.Context, name string, last image.LastRun, keepOlder bool,
+) (apiv1.GuestDisks, error) {
 	return image.CheckNewest(ctx, h.n.Libvirt, name, last, h.n.Name, keepOlder)
 }
 

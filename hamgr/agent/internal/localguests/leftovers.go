@@ -14,7 +14,9 @@ import (
 // A leftover is a copy of a guest that an earlier daemon has left running, with its output blocked. The guest has been
 // unprotected or has failed over since, so no job looks after that copy.
 
-var leftoverTask = &kind{failure: "could not clean up after an earlier process; the guest's output may stay blocked; retrying"}
+var leftoverTask = &kind{
+	failure: "could not clean up after an earlier process; the guest's output may stay blocked; retrying",
+}
 
 // leftover is the progress with a guest that may have a leftover.
 type leftover struct {
@@ -54,7 +56,9 @@ func (r *Reconciler) startLeftovers(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name := range r.leftovers {
-		r.tasks.start(ctx, task{leftoverTask, name}, func(ctx context.Context) error { return r.tryLeftover(ctx, name) })
+		r.tasks.start(ctx, task{leftoverTask, name}, func(ctx context.Context) error {
+			return r.tryLeftover(ctx, name)
+		})
 	}
 }
 

@@ -20,7 +20,9 @@ import (
 const pauseTimeout = 5 * time.Second
 
 // observe adds the facts that matter in the guest's phase to here. It reports whether to skip the guest in this round.
-func (r *Reconciler) observe(ctx context.Context, name string, p core.Protection, here *protocol.Local) (skip bool, err error) {
+func (r *Reconciler) observe(
+	ctx context.Context, name string, p core.Protection, here *protocol.Local,
+) (skip bool, err error) {
 	own := p.Primary == r.node.Name
 	switch {
 	case own && p.Phase == core.Solo:

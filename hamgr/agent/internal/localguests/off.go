@@ -9,9 +9,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// observeOff examines a guest of this host that the cluster considers off. It asks libvirt again, because the round's list
-// of domains may predate the shutdown. A start must not be reported while the job of the previous run is still sending
-// writes, so the guest is skipped until then.
+// observeOff examines a guest of this host that the cluster considers off. It asks libvirt again, because the round's
+// list of domains may predate the shutdown. A start must not be reported while the job of the previous run is still
+// sending writes, so the guest is skipped until then.
 func (r *Reconciler) observeOff(ctx context.Context, p core.Protection, here *protocol.Local) (skip bool, err error) {
 	info, err := r.inspect(ctx, p.Domain)
 	if err != nil {
@@ -59,8 +59,9 @@ func (r *Reconciler) followWrites(ctx context.Context, p core.Protection, info v
 	return false, nil
 }
 
-// NoteOffGuests writes a note for each guest that has just been protected while it is off. Without a note, the Reconciler
-// would assume that the host has just booted, and autostart the guest. Call it before Agent.State returns the new state.
+// NoteOffGuests writes a note for each guest that has just been protected while it is off. Without a note, the
+// Reconciler would assume that the host has just booted, and autostart the guest. Call it before Agent.State returns
+// the new state.
 func (r *Reconciler) NoteOffGuests(before, now core.State) {
 	for name, p := range now.Protections {
 		isNew := before.Index > 0 && before.Protections[name].UUID != p.UUID

@@ -62,7 +62,8 @@ func (r *Reconciler) Run(ctx context.Context) {
 	tick := time.NewTicker(roundInterval)
 	defer tick.Stop()
 
-	// Rounds have their own goroutine, so that a slow listing delays neither leftovers nor guests that have just started.
+	// Rounds have their own goroutine, so that a slow listing delays neither leftovers nor guests that have just
+	// started.
 	roundDue := make(chan struct{}, 1)
 	var rounds sync.WaitGroup
 	defer rounds.Wait()
@@ -146,8 +147,8 @@ func (r *Reconciler) idle(name string) bool {
 	return r.agent.State().Index > 0 && !r.HasLeftover(name) && !r.agent.HasJob(name)
 }
 
-// propose reports whether the cluster has accepted a command. A refusal is no error: it means that the state has changed,
-// and the next round decides again.
+// propose reports whether the cluster has accepted a command. A refusal is no error: it means that the state has
+// changed, and the next round decides again.
 func (r *Reconciler) propose(ctx context.Context, c core.Command) (accepted bool, err error) {
 	err = r.node.Propose(ctx, c)
 	if err != nil && !core.Refused(err) {

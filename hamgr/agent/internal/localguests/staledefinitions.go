@@ -41,7 +41,9 @@ func (r *Reconciler) tryRemoval(ctx context.Context, name string, d virt.Summary
 
 // RemoveStaleDefinition removes a recorded definition if the guest now belongs to another host, and reports whether the
 // definition is gone.
-func (r *Reconciler) RemoveStaleDefinition(ctx context.Context, s core.State, name, uuid string) (gone bool, err error) {
+func (r *Reconciler) RemoveStaleDefinition(
+	ctx context.Context, s core.State, name, uuid string,
+) (gone bool, err error) {
 	fate, err := r.fateOfDefinition(ctx, s, name, uuid)
 	if fate == protocol.ItsUsers {
 		return false, r.host.ForgetDefinition(uuid)
@@ -57,8 +59,8 @@ func (r *Reconciler) RemoveStaleDefinition(ctx context.Context, s core.State, na
 	return gone, err
 }
 
-// IsStaleDefinition reports whether RemoveStaleDefinition would remove a definition. It changes nothing, and returns false
-// with any error.
+// IsStaleDefinition reports whether RemoveStaleDefinition would remove a definition. It changes nothing, and returns
+// false with any error.
 func (r *Reconciler) IsStaleDefinition(ctx context.Context, s core.State, name, uuid string) (bool, error) {
 	fate, err := r.fateOfDefinition(ctx, s, name, uuid)
 	if err != nil || fate != protocol.RemoveIt {
@@ -68,7 +70,9 @@ func (r *Reconciler) IsStaleDefinition(ctx context.Context, s core.State, name, 
 }
 
 // fateOfDefinition returns RemoveIt if a definition is stale, ItsUsers if hamgr must forget it, and otherwise LeaveIt.
-func (r *Reconciler) fateOfDefinition(ctx context.Context, s core.State, name, uuid string) (protocol.Definition, error) {
+func (r *Reconciler) fateOfDefinition(
+	ctx context.Context, s core.State, name, uuid string,
+) (protocol.Definition, error) {
 	recorded, made := r.host.IsDefinitionRecorded(uuid)
 	if !recorded || r.mayHaveDiverged(uuid) {
 		return protocol.LeaveIt, nil

@@ -41,7 +41,8 @@ func checkPool(ctx context.Context, n *node.Node, p image.Pool) (core.Pool, erro
 		return core.Pool{}, fmt.Errorf("%s is on shared storage", p.Dir)
 	}
 
-	// examine can write a marker after the call has failed. It does so under the pool's lock, so the marker is still right.
+	// examine can write a marker after the call has failed. It does so under the pool's lock, so the marker is still
+	// right.
 	return presence.Call(ctx, callName(p.Dir), func() (core.Pool, error) {
 		return examine(context.WithoutCancel(ctx), n, p.Dir)
 	})
@@ -50,8 +51,8 @@ func checkPool(ctx context.Context, n *node.Node, p image.Pool) (core.Pool, erro
 // callName names a pool for presence.Call. It differs from the path, which presence.Identify uses inside such a call.
 func callName(dir string) string { return "the pool in " + dir }
 
-// examine is the part of checkPool that may never return. It rejects the root file system, because the pool's own may not
-// be mounted.
+// examine is the part of checkPool that may never return. It rejects the root file system, because the pool's own may
+// not be mounted.
 func examine(ctx context.Context, n *node.Node, dir string) (core.Pool, error) {
 	on := storage.FileSystemOf(dir)
 	switch on {

@@ -12,8 +12,8 @@ import (
 )
 
 // Name sets the Pool of each disk. A copy that hamgr has made keeps the pool of its original, even on a host that lacks
-// that pool. origins are the guest's original images. A disk whose pool cannot be determined now is replicated to disk_dir,
-// and gets its pool from origins later.
+// that pool. origins are the guest's original images. A disk whose pool cannot be determined now is replicated to
+// disk_dir, and gets its pool from origins later.
 func Name(ctx context.Context, h *virt.Host, disks []image.Disk, origins map[string]core.Origin) {
 	list := sync.OnceValues(func() (map[string]image.Pool, error) { return image.Pools(ctx, h) })
 	for i, d := range disks {

@@ -41,8 +41,8 @@ type survey struct {
 	present, missing []string // the images that copies link to; set by findImages
 }
 
-// identify returns the marker of a pool, or the reason why the directory must not take copies. A pool that has never had
-// a copy is marked only if forCopy is set. identify may never return.
+// identify returns the marker of a pool, or the reason why the directory must not take copies. A pool that has never
+// had a copy is marked only if forCopy is set. identify may never return.
 func identify(ctx context.Context, n *node.Node, dir string, forCopy bool) (poolmarker.Marker, error) {
 	lock, _ := identifying.LoadOrStore(dir, new(sync.Mutex))
 	lock.(*sync.Mutex).Lock()

@@ -31,7 +31,8 @@ func List(ctx context.Context, n *node.Node) []core.Pool {
 		defer cancel()
 	}
 
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return substitute(all, name) != name })
+	hasSubstitute := func(name string) bool { return substitute(all, name) != name }
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), hasSubstitute)
 	list := make([]core.Pool, len(names))
 	var checks sync.WaitGroup
 	for i, name := range names {
@@ -67,6 +68,7 @@ func Describe(name, dir string, on storage.FileSystem) core.Pool {
 		at = filepath.Dir(at) // disk_dir is created for the first replica.
 	}
 	return core.Pool{
-		Name: name, Dir: dir, FileSystem: uint64(on), Total: st.Blocks * uint64(st.Bsize), Free: st.Bavail * uint64(st.Bsize),
+		Name: name, Dir: dir, FileSystem: uint64(on), Total: st.Blocks * uint64(st.Bsize),
+		Free: st.Bavail * uint64(st.Bsize),
 	}
 }

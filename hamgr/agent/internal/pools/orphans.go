@@ -16,8 +16,8 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// Orphans returns the files in the pools that this host is known to have created, and that no copy links to any more. An
-// older release leaves them behind, and so does a user who deletes a copy's directory. It returns nothing if a copy
+// Orphans returns the files in the pools that this host is known to have created, and that no copy links to any more.
+// An older release leaves them behind, and so does a user who deletes a copy's directory. It returns nothing if a copy
 // cannot be read.
 func Orphans(n *node.Node, pools []core.Pool) (orphans []apiv1.KeptDisks) {
 	ctx := context.Background()
@@ -35,11 +35,16 @@ func Orphans(n *node.Node, pools []core.Pool) (orphans []apiv1.KeptDisks) {
 		}
 		// A pool can be reached by several paths, but the name of an image is unique.
 		orphans = slices.DeleteFunc(orphans, func(k apiv1.KeptDisks) bool {
-			return slices.ContainsFunc(linked, func(path string) bool { return filepath.Base(path) == filepath.Base(k.Dir) })
+			return slices.ContainsFunc(linked, func(path string) bool {
+				return filepath.Base(path) == filepath.Base(k.Dir)
+			})
 		})
 	}
 	return orphans
 }
+
+// statBlockSize is the unit of st_blocks, in bytes.
+const statBlockSize = 512
 
 // ownImages lists the images in a pool that this host has created.
 func ownImages(ctx context.Context, n *node.Node, dir string) (images []apiv1.KeptDisks, err error) {
@@ -53,7 +58,7 @@ func ownImages(ctx context.Context, n *node.Node, dir string) (images []apiv1.Ke
 		path := filepath.Join(dir, name)
 		if stat, err := os.Stat(path); err == nil && marker.Owns(path) {
 			guest := strings.TrimSuffix(filepath.Dir(name), storage.PoolSuffix)
-			bytes := uint64(stat.Sys().(*syscall.Stat_t).Blocks) * 512
+			bytes := uint64(stat.Sys().(*syscall.Stat_t).Blocks) * statBlockSize
 			images = append(images, apiv1.KeptDisks{Domain: guest, Dir: path, Bytes: bytes, Written: stat.ModTime()})
 		}
 	}

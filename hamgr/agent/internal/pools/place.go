@@ -1,6 +1,6 @@
-// Package pools keeps the copies of a guest's disks in the storage that its owner has chosen. The primary names libvirt's
-// storage pool of each disk, and the backup host uses its own pool of that name. Package storage knows how a copy refers
-// to a file in a pool, and identity.go how a host recognizes its pools.
+// Package pools keeps the copies of a guest's disks in the storage that its owner has chosen. The primary names
+// libvirt's storage pool of each disk, and the backup host uses its own pool of that name. Package storage knows how a
+// copy refers to a file in a pool, and identity.go how a host recognizes its pools.
 package pools
 
 import (
@@ -23,7 +23,8 @@ import (
 // checkTimeout limits the checks of all pools of a copy, which may be frozen.
 const checkTimeout = 2 * time.Second
 
-// Place decides where this host would keep each disk of a new copy. The space of the guest's older copies counts as free.
+// Place decides where this host would keep each disk of a new copy. The space of the guest's older copies counts as
+// free.
 func Place(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Disk) (places []apiv1.DiskPlace) {
 	list := sync.OnceValues(func() (map[string]image.Pool, error) { return image.Pools(ctx, n.Libvirt) })
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)

@@ -15,7 +15,8 @@ import (
 	"github.com/hamgr/hamgr/internal/presence"
 )
 
-// record is what a host remembers about the directory of a pool. It is stored in disk_dir, beside the links into the pool.
+// record is what a host remembers about the directory of a pool. It is stored in disk_dir, beside the links into the
+// pool.
 type record struct {
 	ID     string      `json:"id,omitempty"` // of the marker; empty until the pool has one
 	Dir    presence.ID `json:"dir"`

@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// Shared returns core.Order.Shared and LeftShared for a guest's disks. A disk that runs from one of hamgr's copies keeps
-// its entry in the previous value, because its original is still on that storage.
+// Shared returns core.Order.Shared and LeftShared for a guest's disks. A disk that runs from one of hamgr's copies
+// keeps its entry in the previous value, because its original is still on that storage.
 func Shared(ctx context.Context, h *virt.Host, disks []image.Disk, previous string) (shared string, left bool) {
 	var entries []string
 	before := strings.Split(previous, ", ")

@@ -59,11 +59,16 @@ func (c *receiver) refuse(refused protocol.Refusal, err error) {
 	n, h := c.host.node, c.hello
 	switch refused {
 	case protocol.NotMine:
-		err = &wire.RefusedError{Code: wire.CodeNotMine, Text: fmt.Sprintf("%s is not the backup of %s", n.Name, h.Domain)}
+		err = &wire.RefusedError{
+			Code: wire.CodeNotMine, Text: fmt.Sprintf("%s is not the backup of %s", n.Name, h.Domain),
+		}
 	case protocol.Stale:
-		err = &wire.RefusedError{Code: wire.CodeStale, Text: fmt.Sprintf("generation %d of %s has ended", h.Generation, h.Domain)}
+		err = &wire.RefusedError{
+			Code: wire.CodeStale, Text: fmt.Sprintf("generation %d of %s has ended", h.Generation, h.Domain),
+		}
 	}
-	n.Log.Warn("refused", "domain", h.Domain, "side", "backup", "primary", h.Primary, "generation", h.Generation, "err", err)
+	n.Log.Warn("refused", "domain", h.Domain, "side", "backup",
+		"primary", h.Primary, "generation", h.Generation, "err", err)
 	refusal := &wire.RefusedError{Code: wire.CodeStandby, Text: err.Error()}
 	errors.As(err, &refusal)
 	_ = c.wire.Refuse(refusal) // The connection is closed in any case.

@@ -39,10 +39,12 @@ func (h *Host) deleteCopy(ctx context.Context, c diskstore.Copy, former string) 
 	return err == nil
 }
 
+// deletion returns what diskstore needs to check whether a copy may go. former is as in deleteCopy.
 func (h *Host) deletion(ctx context.Context, c diskstore.Copy, former string) diskstore.Deletion {
-	return diskstore.Deletion{State: h.node.Cluster.State, Lock: h.dirsOf(c.UUID), InUse: func(files []string) (bool, error) {
+	inUse := func(files []string) (bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 		return image.InUse(ctx, h.node.Libvirt, files, former)
-	}}
+	}
+	return diskstore.Deletion{State: h.node.Cluster.State, Lock: h.dirsOf(c.UUID), InUse: inUse}
 }

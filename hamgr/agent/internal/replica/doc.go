@@ -6,7 +6,8 @@
 //
 // A replica is a copy of a guest's disks as of its last commit. It also has the guest's memory, inside a paused QEMU
 // called the standby, and copies of the guest's incoming packets. In restart mode it has only the disks, and a failover
-// boots the guest. A replica belongs to one generation, a number that the cluster raises whenever a guest's hosts change.
+// boots the guest. A replica belongs to one generation, a number that the cluster raises whenever a guest's hosts
+// change.
 //
 // Each guest has a slot (slot.go). The slot's goroutine owns the guest's replica, and is in one of these states:
 //
@@ -16,7 +17,7 @@
 // one that cannot be opened is freed immediately.
 //
 //  1. Opening. A primary connects, and the cluster's state confirms that this is its backup host. The slot releases any
-//     older replica, opens the disks for the cheapest resync, and starts the standby (open.go, disks.go).
+//     older replica, opens the disks for the cheapest resync, and starts the standby (admission.go, open.go).
 //  2. Receiving. The connection stages each checkpoint, commits it and acknowledges it (receiver.go). It owns nothing
 //     but its socket. Beside it, the disks are flushed regularly (flush.go), and a trial load proves that QEMU can load
 //     a checkpoint (trialload.go). The standby receives its firmware and video memory in advance (preload.go).
@@ -29,9 +30,9 @@
 //     generation, the standby has died, a guest that was shut down has sent its last writes, or the daemon is stopping.
 //     replica.release cancels the replica's users, waits for them, and frees everything that the replica holds.
 //
-// The disks outlive the replica as a copy in disk_dir, unless the guest was unprotected and has its own. The next session
-// resyncs that copy. If the guest has to be booted from it, the slot opens it without a connection, and goes from opening
-// to waiting (load.go). Otherwise the janitor deletes it once it is superseded (janitor.go).
+// The disks outlive the replica as a copy in disk_dir, unless the guest was unprotected and has its own. The next
+// session resyncs that copy. If the guest has to be booted from it, the slot opens it without a connection, and goes
+// from opening to waiting (load.go). Otherwise the janitor deletes it once it is superseded (janitor.go).
 //
 // Before planned work, the backup host copies the disks to the guest's next backup host (seed.go). On that host, the
 // slot is in the state seeding instead of empty, until the connection ends or the slot needs the disks.
@@ -40,9 +41,9 @@
 //
 // Other goroutines borrow a replica with Host.borrow, or are started in replica.users. They must return when
 // replica.ctx ends. The users are the connection, the reservation of the memory, trial loads and rehearsals
-// (rehearsal.go), changes of the definition (follow.go), the preparation of a live migration, and the requests that open
-// a snapshot for a backup (snapshots.go) or a verification (verify.go). The flushes and the sender of seeds need only
-// the disks, so they are in replica.flushers, for which the release waits after it has freed the memory.
+// (rehearsal.go), changes of the definition (follow.go), the preparation of a live migration, and the requests that
+// open a snapshot for a backup (snapshots.go) or a verification (verify.go). The flushes and the sender of seeds need
+// only the disks, so they are in replica.flushers, for which the release waits after it has freed the memory.
 //
 // A restore waits for no user except the preparation of a migration, because one may hang on a stalled disk. It freezes
 // the memory and the disks instead, after which package storage refuses every write.
@@ -53,6 +54,6 @@
 // # Isolation
 //
 // No guest can delay the checkpoints or the failover of another. Host.TakeOver, Host.Update and Host.Has never block:
-// they only take Host.mu, which is never held during I/O or a call to libvirt or QEMU. Everything that can block runs in
-// a goroutine of its own guest. Only trials and rehearsals wait for each other, because a host runs one at a time.
+// they only take Host.mu, which is never held during I/O or a call to libvirt or QEMU. Everything that can block runs
+// in a goroutine of its own guest. Only trials and rehearsals wait for each other, because a host runs one at a time.
 package replica

@@ -10,7 +10,8 @@ import (
 const (
 	// flushEvery bounds the age of the writes that a replica can lose in a power cut.
 	flushEvery = 30 * time.Second
-	// checkEvery is how often a replica is checked for write-back errors and deleted files, apart from the check at each commit.
+	// checkEvery is how often a replica is checked for write-back errors and deleted files, apart from the check at
+	// each commit.
 	checkEvery = time.Second
 )
 

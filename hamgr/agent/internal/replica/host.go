@@ -92,8 +92,8 @@ func New(n *node.Node, o Owner) *Host {
 	return h
 }
 
-// Serve accepts the connections of primaries and runs the janitors, until the listener is closed. When it returns, every
-// restore has finished and every replica has been released.
+// Serve accepts the connections of primaries and runs the janitors, until the listener is closed. When it returns,
+// every restore has finished and every replica has been released.
 func (h *Host) Serve(ctx context.Context, ln net.Listener) {
 	defer context.AfterFunc(ctx, h.stop)()
 	defer h.close()

@@ -5,8 +5,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 )
 
-// The primary sends copies of the guest's incoming packets, and the replica keeps them until a checkpoint contains them.
-// A restored guest receives these copies before any new packets.
+// The primary sends copies of the guest's incoming packets, and the replica keeps them until a checkpoint contains
+// them. A restored guest receives these copies before any new packets.
 
 // recordInput starts to keep the copies, and prepares the standby's taps so that live traffic can wait for them.
 func (r *replica) recordInput() {
@@ -14,7 +14,8 @@ func (r *replica) recordInput() {
 		return
 	}
 	c := input.RecorderConfig{
-		Name: r.hello.Domain, Listen: node.IP(r.conn.LocalAddr()), From: node.IP(r.conn.RemoteAddr()), NICs: r.hello.InputNICs,
+		Name: r.hello.Domain, Listen: node.IP(r.conn.LocalAddr()), From: node.IP(r.conn.RemoteAddr()),
+		NICs: r.hello.InputNICs,
 	}
 	if r.node.EncryptInput {
 		c.ESPPort = r.node.Port

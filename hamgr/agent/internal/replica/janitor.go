@@ -80,7 +80,8 @@ func (j *janitor) tidy(ctx context.Context) {
 	state := j.node.Cluster.State()
 
 	// A primary creates the directory for its overlays without the lock.
-	if p, dirs := state.Protections[j.guest.Name], j.dirsOf(j.guest.UUID); p.Primary != j.node.Name || p.Phase == core.Protected {
+	if p := state.Protections[j.guest.Name]; p.Primary != j.node.Name || p.Phase == core.Protected {
+		dirs := j.dirsOf(j.guest.UUID)
 		dirs.Lock()
 		j.node.Disks().RemoveEmpty(j.guest)
 		dirs.Unlock()

@@ -80,7 +80,8 @@ func (h *Host) borrowForMove(request node.MoveRequest, primary string) (*replica
 	}
 	if !r.hello.Boot || r.hello.Primary != primary {
 		r.users.Done()
-		return nil, fmt.Errorf("%s does not expect a live migration of %s from %s", h.node.Name, request.Domain, primary)
+		return nil, fmt.Errorf("%s does not expect a live migration of %s from %s",
+			h.node.Name, request.Domain, primary)
 	}
 	return r, nil
 }
@@ -105,7 +106,8 @@ func (r *replica) prepareMove(on preflight.RunsOn) (*standby.Standby, error) {
 	if err := m.discard(); err != nil { // An earlier attempt may have left one. The primary makes one at a time.
 		return nil, fmt.Errorf("stop the QEMU of an earlier migration: %w", err)
 	}
-	if err := r.node.CheckGuestMemory(r.stream, apiv1.Needs{XML: r.current().DomainXML}, r.hello.MemoryBytes); err != nil {
+	needs := apiv1.Needs{XML: r.current().DomainXML}
+	if err := r.node.CheckGuestMemory(r.stream, needs, r.hello.MemoryBytes); err != nil {
 		return nil, err
 	}
 

@@ -57,8 +57,8 @@ func (r *replica) open() error {
 	return nil
 }
 
-// prepareStandby starts the paused QEMU, and begins to record the guest's input. Each checkpoint is written directly into
-// that QEMU's RAM files, so that a failover only has to load the device state.
+// prepareStandby starts the paused QEMU, and begins to record the guest's input. Each checkpoint is written directly
+// into that QEMU's RAM files, so that a failover only has to load the device state.
 func (r *replica) prepareStandby(ctx context.Context) error {
 	spec := specOf(r.hello, r.disks)
 	spec.RollsBack = rollsBack(r.node.Cluster.State().Protections[r.hello.Domain], r.node.Name)

@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file decides where a session or a seed writes, and whether a bootable copy is given up for it. It takes the first
-// of these choices that fits:
+// This file decides where a session or a seed writes, and whether a bootable copy is given up for it. It takes the
+// first of these choices that fits:
 //
 //  1. Continue an existing copy where it is.
 //  2. Create a new copy beside the bootable ones, in disk_dir if its pool is too small for both.
@@ -22,8 +22,8 @@ import (
 //  4. Give up a bootable copy, by a resync in place or by deleting it.
 //
 // The last choice has the conditions of the admission: the places of pools.Place, with the guest's older copies counted
-// as free. A host that has accepted a guest therefore does not refuse it forever. If no choice fits, the attempt is made
-// without giving anything up, because the sizes in a hello are only upper bounds.
+// as free. A host that has accepted a guest therefore does not refuse it forever. If no choice fits, the attempt is
+// made without giving anything up, because the sizes in a hello are only upper bounds.
 
 // metadataSpace is enough for the files that describe a session, in bytes.
 const metadataSpace = 16 << 10
@@ -120,7 +120,8 @@ func (p *plan) hasRoomIn(c diskstore.Copy) bool {
 	places := p.placesOf(c)
 	demands, _ := p.demands(p.hello.Disks, places) // Unknown space is no reason to leave a copy.
 	var earlier []demand
-	if protocol.Usable(c.State) && c.Info.Hello != nil { // The size of a block device, for example, is always overestimated.
+	// The size of a block device, for example, is always overestimated.
+	if protocol.Usable(c.State) && c.Info.Hello != nil {
 		earlier, _ = p.demands(c.Info.Hello.Disks, places)
 	}
 

@@ -10,7 +10,9 @@ import (
 
 // PreparePorts stores the addresses that the guest has used, and describes a bridge port of its waiting QEMU that does
 // not forward. It reattaches detached taps now, because a spanning tree would block them if the restore did that.
-func (h *Host) PreparePorts(ctx context.Context, name string, generation uint64, used []apiv1.SourceAddress) (string, error) {
+func (h *Host) PreparePorts(
+	ctx context.Context, name string, generation uint64, used []apiv1.SourceAddress,
+) (string, error) {
 	r, err := h.borrow(name, generation)
 	if err != nil {
 		return "", err

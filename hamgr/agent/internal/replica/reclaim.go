@@ -85,8 +85,8 @@ func (r *reclaims) pendingOn(on storage.FileSystem) bool {
 	return false
 }
 
-// deleteUnbootable deletes one unfinished or failed copy on a file system that a claim outranks. own is the claim's guest,
-// and open is the directory of the copy that it writes to, if there is one yet.
+// deleteUnbootable deletes one unfinished or failed copy on a file system that a claim outranks. own is the claim's
+// guest, and open is the directory of the copy that it writes to, if there is one yet.
 func (h *Host) deleteUnbootable(on storage.FileSystem, claim storage.Priority, own diskstore.Guest, open string) bool {
 	state, deadline := h.node.Cluster.State(), time.Now().Add(reclaimLimit)
 	guests, _ := h.node.Disks().Guests(state) // What cannot be listed stays.
@@ -107,7 +107,9 @@ func (h *Host) deleteUnbootable(on storage.FileSystem, claim storage.Priority, o
 }
 
 // deleteUnbootableOf is deleteUnbootable for the copies of one guest, whose protection is p.
-func (h *Host) deleteUnbootableOf(g diskstore.Guest, p core.Protection, on storage.FileSystem, own bool, open string) bool {
+func (h *Host) deleteUnbootableOf(
+	g diskstore.Guest, p core.Protection, on storage.FileSystem, own bool, open string,
+) bool {
 	copies, _ := h.copiesOf(g) // What cannot be listed stays.
 	for i, c := range copies {
 		useless := c.Unfinished() || p.UUID == g.UUID && !protocol.Usable(c.State)
@@ -143,7 +145,8 @@ func (h *Host) deleteFrom(c diskstore.Copy, on storage.FileSystem) bool {
 			if (storage.Info{Files: []string{path}}).Usage(on) == 0 {
 				continue
 			}
-			if fd, err := unix.Open(storage.DataOf(path), unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0); err == nil {
+			fd, openErr := unix.Open(storage.DataOf(path), unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+			if openErr == nil {
 				open = append(open, fd)
 			}
 			err = errors.Join(err, storage.RemoveImage(path))

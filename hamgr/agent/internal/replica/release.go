@@ -39,8 +39,8 @@ func (r *replica) release(notStopped error) error {
 	return err
 }
 
-// closeDisks flushes and keeps the copy, unless the guest was unprotected and its own disks supersede it. The flush keeps
-// it crash-consistent across a reboot. An unfinished merge is left to the next session, because it can take long.
+// closeDisks flushes and keeps the copy, unless the guest was unprotected and its own disks supersede it. The flush
+// keeps it crash-consistent across a reboot. An unfinished merge is left to the next session, because it can take long.
 func (r *replica) closeDisks(qemuStopped bool) error {
 	if r.restored { // libvirt has the guest's definition now.
 		return errors.Join(r.disks.Close(), r.disks.RemoveHello())

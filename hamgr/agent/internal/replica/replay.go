@@ -13,8 +13,8 @@ import (
 // third announcement of the guest's new location (hostnet.Announce).
 const lateFor = 300 * time.Millisecond
 
-// holdInput makes new packets wait for the copies, and starts their delivery, which waits until the guest runs. If there
-// are no copies, it lets new packets reach the guest immediately.
+// holdInput makes new packets wait for the copies, and starts their delivery, which waits until the guest runs. If
+// there are no copies, it lets new packets reach the guest immediately.
 func (x *restore) holdInput() {
 	x.host.owner.Restoring(x.order, x.nics, x.recorder.Ended())
 	var err error

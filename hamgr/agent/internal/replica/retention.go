@@ -11,9 +11,9 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// This file deletes old copies of guests' disks from disk_dir. protocol.MayDelete decides whether a copy may go, and
-// protocol.DisksStay how long it is kept nevertheless. Copies that may hold the only version of some writes are never
-// deleted, and are listed for hamgr status.
+// This file decides how long old copies of guests' disks stay in disk_dir. protocol.MayDelete decides whether a copy
+// may go, and protocol.DisksStay how long it is kept nevertheless. Copies that may hold the only version of some writes
+// are never deleted, and are listed for hamgr status.
 
 // askTimeout limits the wait for libvirt or another host before a deletion.
 const askTimeout = 20 * time.Second
@@ -22,9 +22,11 @@ const askTimeout = 20 * time.Second
 // older ones, but the guest may have moved here before that.
 func retention(c diskstore.Copy, copies []diskstore.Copy, s core.State) time.Duration {
 	replaced := c.Role == core.RoleReplica && slices.ContainsFunc(copies, func(other diskstore.Copy) bool {
-		return other.Role == core.RolePrimary && other.State == core.CopyUpToDate && other.DirGeneration > c.DirGeneration
+		return other.Role == core.RolePrimary && other.State == core.CopyUpToDate &&
+			other.DirGeneration > c.DirGeneration
 	})
-	if replaced && s.Protections[c.Domain].Phase == core.Protected && protocol.MayDelete(c.Copy, s.DiskCopies(c.Domain, c.UUID)) {
+	protected := s.Protections[c.Domain].Phase == core.Protected
+	if replaced && protected && protocol.MayDelete(c.Copy, s.DiskCopies(c.Domain, c.UUID)) {
 		return 0
 	}
 	return protocol.DisksStay(c.Copy, s)
@@ -35,7 +37,8 @@ func retention(c diskstore.Copy, copies []diskstore.Copy, s core.State) time.Dur
 func (r *replica) superseded() bool {
 	n, name := r.node, r.hello.Domain
 	state := n.Cluster.State()
-	if _, protected := state.Protections[name]; protected || !n.Disks().MayDelete(guestIn(r.hello), r.hello.Generation, state) {
+	_, protected := state.Protections[name]
+	if protected || !n.Disks().MayDelete(guestIn(r.hello), r.hello.Generation, state) {
 		return false
 	}
 	unfinished := n.Disks().Inspect(r.diskDir()).State == storage.Inconsistent

@@ -47,14 +47,17 @@ func (h *Host) reuseCopy(p *plan) (*storage.Disks, protocol.Resync, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool { return c.Role != core.RoleReplica || !p.reuses(c) })
+	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool {
+		return c.Role != core.RoleReplica || !p.reuses(c)
+	})
 
 	resume := &storage.Resume{Known: hello.Known, Dir: dir}
 	for _, c := range slices.Backward(copies) {
 		if len(hello.Known) == 0 || c.State == core.CopyFailed || c.State == core.CopyUnknown {
 			continue
 		}
-		disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Resume: resume})
+		options := storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Resume: resume}
+		disks, err := storage.Open(c.Dir, options)
 		switch {
 		case err == nil && hello.Last:
 			return disks, protocol.ResyncTail, nil

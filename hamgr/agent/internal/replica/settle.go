@@ -33,8 +33,8 @@ func (x *restore) settle(since time.Time) {
 	x.installNext()
 }
 
-// makePersistent defines the guest in libvirt, which would otherwise forget it when it shuts down, or would start it from
-// outdated disks. It therefore retries until this daemon stops, and the next one continues.
+// makePersistent defines the guest in libvirt, which would otherwise forget it when it shuts down, or would start it
+// from outdated disks. It therefore retries until this daemon stops, and the next one continues.
 func (x *restore) makePersistent() {
 	_ = wait.Until(x.ctx, settleInterval, func() bool {
 		err := x.guest.Settle(context.WithoutCancel(x.ctx))
@@ -50,7 +50,8 @@ func (x *restore) makePersistent() {
 func (x *restore) installNext() {
 	ctx, cancel := x.untilDone(restoreTimeout)
 	defer cancel()
-	if err := definition.InstallNext(ctx, x.node.Libvirt, x.current()); err != nil && !errors.Is(err, virt.ErrNoDomain) {
+	err := definition.InstallNext(ctx, x.node.Libvirt, x.current())
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		cause := fmt.Sprintf("the changes for its next start could not be applied on %s (%v); repeat them there",
 			x.node.Name, err)
 		x.log.Warn(cause)

@@ -24,8 +24,8 @@ const (
 	seeding                // there is no replica, but the guest's backup host is copying its disks here
 )
 
-// slot owns the replica of one guest. Only its goroutine opens, restores and releases that replica, so these steps never
-// overlap. The goroutine exits when the slot is empty and nobody needs it.
+// slot owns the replica of one guest. Only its goroutine opens, restores and releases that replica, so these steps
+// never overlap. The goroutine exits when the slot is empty and nobody needs it.
 type slot struct {
 	host      *Host
 	name      string
@@ -44,8 +44,8 @@ type slot struct {
 	cancelTrial func()           // interrupts the trial start that the goroutine is running, if any
 }
 
-// call runs f in the goroutine of a guest's slot, and returns its error. It gives up if the slot is busy for longer than
-// limit, but always waits for an f that has started.
+// call runs f in the goroutine of a guest's slot, and returns its error. It gives up if the slot is busy for longer
+// than limit, but always waits for an f that has started.
 func (h *Host) call(ctx context.Context, name string, limit time.Duration, f func(*slot) error) error {
 	h.mu.Lock()
 	s := h.slotLocked(name)
@@ -183,9 +183,9 @@ func (s *slot) restore(p core.Protection) {
 	s.discard()
 }
 
-// standbyDied releases the replica without waiting for the managers. If the OOM killer chose the standby, it gains little
-// while this process has the RAM files open, and would go on to kill a guest. The managers are told, because the primary
-// only notices at its next checkpoint, and its QEMU may hang.
+// standbyDied releases the replica without waiting for the managers. If the OOM killer chose the standby, it gains
+// little while this process has the RAM files open, and would go on to kill a guest. The managers are told, because the
+// primary only notices at its next checkpoint, and its QEMU may hang.
 func (s *slot) standbyDied() {
 	h, r := s.host, s.replica
 	if r.stream.Err() == nil {

@@ -24,8 +24,8 @@ func (h *Host) placeNewCopy(p *plan) storage.Pools {
 	return places
 }
 
-// ranShort is called when a copy lacks space before its first commit. It reports whether a stale replica under that copy
-// is to be overwritten, and otherwise leaves a setback for the next attempt.
+// ranShort is called when a copy lacks space before its first commit. It reports whether a stale replica under that
+// copy is to be overwritten, and otherwise leaves a setback for the next attempt.
 func (h *Host) ranShort(hello wire.Hello, claim *storage.Claim, on storage.FileSystem, reused bool) (givesUp bool) {
 	p, err := h.planFor(hello, claim, setback{})
 	if err != nil {
@@ -47,9 +47,9 @@ func (h *Host) claimSpace(p *plan, claim *storage.Claim, places storage.Pools) e
 	return h.makeSpace(p.hello, p.dir, missing)
 }
 
-// makeSpace frees the bytes that are missing for a whole copy in dir. Only a session deletes the guest's bootable copies
-// for that, oldest first, and only if the new copy fits then. A bootable copy that it could not resume in dir is deleted
-// in any case.
+// makeSpace frees the bytes that are missing for a whole copy in dir. Only a session deletes the guest's bootable
+// copies for that, oldest first, and only if the new copy fits then. A bootable copy that it could not resume in dir is
+// deleted in any case.
 func (h *Host) makeSpace(hello wire.Hello, dir string, missing map[storage.FileSystem]uint64) error {
 	if hello.Seed && len(missing) > 0 {
 		return unix.ENOSPC

@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// prepareDisks makes the copy bootable. It stores the guest's definition with it, which is needed if this host loses the
-// memory. If there is space, a resync leaves the old contents intact until its first commit.
+// prepareDisks makes the copy bootable. It stores the guest's definition with it, which is needed if this host loses
+// the memory. If there is space, a resync leaves the old contents intact until its first commit.
 func (r *replica) prepareDisks() error {
 	if r.disks.Since() != nil {
 		if err := r.stageResync(r.disks.KeepOlder); err != nil {
@@ -31,8 +31,8 @@ func (r *replica) prepareDisks() error {
 }
 
 // stageResync calls keepOlder until the merge of the previous resync is over, because a resync in place would spoil the
-// only second copy. If the primary gives up first, its next session continues the merge. The last writes of a guest that
-// has shut down do not wait, because they are few and are not offered again.
+// only second copy. If the primary gives up first, its next session continues the merge. The last writes of a guest
+// that has shut down do not wait, because they are few and are not offered again.
 func (r *replica) stageResync(keepOlder func(gone func()) error) error {
 	lost := func(why string) { r.host.reportStaleLost(guestIn(r.hello), why) }
 	merge, _ := node.DiskTime(r.hello.Disks)

@@ -36,7 +36,9 @@ func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 			return err
 		}
 		defer h.trying.Release(1)
-		hello := wire.Hello{Domain: g.Domain, DomainXML: g.XML, QEMUVersion: g.QEMUVersion, Disks: node.WireDisks(g.Disks)}
+		hello := wire.Hello{
+			Domain: g.Domain, DomainXML: g.XML, QEMUVersion: g.QEMUVersion, Disks: node.WireDisks(g.Disks),
+		}
 		if g.Boot {
 			return h.startBoot(ctx, hello, h.node.DiskDir)
 		}

@@ -58,8 +58,8 @@ func (h *Host) withdrawCompleteness(ctx context.Context, p core.Protection) {
 	})
 }
 
-// hasLostOwnDisks reports whether the disks that a guest ran from on this host are known to have been deleted, overwritten
-// or damaged. They may also be the user's own images, which are not among the copies.
+// hasLostOwnDisks reports whether the disks that a guest ran from on this host are known to have been deleted,
+// overwritten or damaged. They may also be the user's own images, which are not among the copies.
 func (h *Host) hasLostOwnDisks(ctx context.Context, p core.Protection, copies []diskstore.Copy) bool {
 	usablePrimary := func(c diskstore.Copy) bool { return c.Role == core.RolePrimary && protocol.Usable(c.State) }
 	if slices.ContainsFunc(copies, usablePrimary) {
@@ -77,10 +77,12 @@ func (h *Host) reportStaleLost(g diskstore.Guest, why string) {
 	h.work.Go(func() { h.withdrawStale(h.ctx, g, why) })
 }
 
-// withdrawStale tells the cluster that this host no longer has a stale replica of a guest, if the cluster counts on one.
+// withdrawStale tells the cluster that this host no longer has a stale replica of a guest, if the cluster counts on
+// one.
 func (h *Host) withdrawStale(ctx context.Context, g diskstore.Guest, why string) {
 	c := core.Command{Kind: core.SpareGone, Backup: h.node.Name, Cause: why}
 	if h.tell(ctx, g, c, func(p core.Protection) bool { return p.Spare.Node == h.node.Name }) {
-		h.node.Log.Warn("the guest can no longer be booted from a stale replica on this host", "domain", g.Name, "cause", why)
+		h.node.Log.Warn("the guest can no longer be booted from a stale replica on this host", "domain", g.Name,
+			"cause", why)
 	}
 }

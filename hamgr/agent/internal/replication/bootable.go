@@ -15,8 +15,8 @@ const (
 	bootCheckTimeout = 20 * time.Second
 )
 
-// watchBootable marks the guest as degraded while the backup host could not boot it. That can change at any time, because
-// nothing is reserved for the guest there.
+// watchBootable marks the guest as degraded while the backup host could not boot it. That can change at any time,
+// because nothing is reserved for the guest there.
 func watchBootable(l *link, problem *cause) {
 	for wait.Sleep(l.ctx, bootCheckInterval) == nil {
 		info, err := l.node.Libvirt.Inspect(l.ctx, l.info.Name)
@@ -30,8 +30,8 @@ func watchBootable(l *link, problem *cause) {
 	}
 }
 
-// checkBootable asks the backup host once. It keeps the first reason until the problem is gone, because the figures in the
-// reason change constantly. If the host does not answer, nothing changes.
+// checkBootable asks the backup host once. It keeps the first reason until the problem is gone, because the figures in
+// the reason change constantly. If the host does not answer, nothing changes.
 func checkBootable(l *link, needs apiv1.GuestNeeds, problem *cause) {
 	ctx, cancel := context.WithTimeout(l.ctx, bootCheckTimeout)
 	defer cancel()

@@ -9,8 +9,8 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// flushChangesLimit is how long a planned move waits for the guest's last changes. The move then continues without them,
-// because its host may be about to shut down.
+// flushChangesLimit is how long a planned move waits for the guest's last changes. The move then continues without
+// them, because its host may be about to shut down.
 const flushChangesLimit = 10 * time.Second
 
 // Changes lets a planned move wait until the backup host has what the user has changed with virsh, which sessions

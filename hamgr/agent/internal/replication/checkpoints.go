@@ -86,8 +86,8 @@ func (c *checkpoints) watchHangs() {
 	}
 }
 
-// noteStall accounts for storage that has delayed the start of a checkpoint. It counts like a slow link, unless the backup
-// host has waited for storage too: the guest has then sat out the stall in order to keep its replica.
+// noteStall accounts for storage that has delayed the start of a checkpoint. It counts like a slow link, unless the
+// backup host has waited for storage too: the guest has then sat out the stall in order to keep its replica.
 func (c *checkpoints) noteStall() {
 	d := c.hangs.stallOfCall()
 	if d == nil {

@@ -46,7 +46,8 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if l.policy.Input && !hello.Boot {
 		hello.InputNICs = len(l.info.NICs)
 	}
-	if s.definitions, err = newDefinitionWatcher(l, s.guest.Changes, &s.degraded.outdated, len(volumes) > 0); err != nil {
+	s.definitions, err = newDefinitionWatcher(l, s.guest.Changes, &s.degraded.outdated, len(volumes) > 0)
+	if err != nil {
 		return l.rootCause(err)
 	}
 
@@ -77,12 +78,16 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 		disks:  s.disks, limit: s.limit, suspension: s.suspension, seen: seen, checkpoint: wire.NewCheckpoint(),
 	}
 	if l.policy.Mode == core.ModeRestart {
-		s.mode = &diskWrites{modeBase: base, changes: g.Changes, unbootable: &s.degraded.unbootable, awaitPorts: g.AwaitPorts}
+		s.mode = &diskWrites{
+			modeBase: base, changes: g.Changes, unbootable: &s.degraded.unbootable, awaitPorts: g.AwaitPorts,
+		}
 		return
 	}
 
 	memory = l.info.MemoryBytes
-	c := &checkpoints{modeBase: base, input: s.input, throttled: &s.degraded.throttled, timer: epochTimer{output: g.Output}}
+	c := &checkpoints{
+		modeBase: base, input: s.input, throttled: &s.degraded.throttled, timer: epochTimer{output: g.Output},
+	}
 	c.hangs = s.newHangWatch()
 	s.mode = c
 	l.workers.Go(c.watchPanics)

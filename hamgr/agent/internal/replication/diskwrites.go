@@ -17,8 +17,8 @@ import (
 const (
 	// commitInterval is the length of an epoch with disk writes, if no output is waiting for its commit.
 	commitInterval = 10 * time.Millisecond
-	// confirmInterval is the interval at which an idle guest's backup host is asked for a sign of life, and at which QEMU's
-	// mirror jobs are checked.
+	// confirmInterval is the interval at which an idle guest's backup host is asked for a sign of life, and at which
+	// QEMU's mirror jobs are checked.
 	confirmInterval = time.Second
 )
 
@@ -51,9 +51,9 @@ func (w *diskWrites) Copy() error {
 	return nil
 }
 
-// watchCompleteness ends the session if the replica would become incomplete. That happens when somebody cancels a mirror job,
-// because QEMU then stops mirroring before it closes the socket. It also happens when a disk or a network interface is
-// attached, because that would be neither replicated nor buffered.
+// watchCompleteness ends the session if the replica would become incomplete. That happens when somebody cancels a
+// mirror job, because QEMU then stops mirroring before it closes the socket. It also happens when a disk or a network
+// interface is attached, because that would be neither replicated nor buffered.
 func (w *diskWrites) watchCompleteness() {
 	for wait.Sleep(w.ctx, confirmInterval) == nil {
 		err := w.disks.CheckJobs(w.ctx)

@@ -20,9 +20,9 @@
 //	Over       stops the disk mirror and the packet copies
 //	Close      disconnects, after the managers have been told why the session ended
 //
-// The guest is protected once the backup host has a commit that it can restore. In a planned move, the guest stays paused
-// at its last Capture, and HandOver follows Committed. Leave is skipped while the backup host takes the guest over, and
-// follows Close if that fails.
+// The guest is protected once the backup host has a commit that it can restore. In a planned move, the guest stays
+// paused at its last Capture, and HandOver follows Committed. Leave is skipped while the backup host takes the guest
+// over, and follows Close if that fails.
 //
 // The end of a session never releases output. The managers decide what happens next, and raise the guest's generation,
 // a counter that invalidates all earlier commands. When they have assigned a backup host again, package primary starts

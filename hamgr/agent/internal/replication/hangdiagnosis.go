@@ -70,7 +70,8 @@ func (h *hangWatch) examine(ctx context.Context, publish func(*diagnosis)) {
 // withBackup adds the answer of the backup host.
 func (d diagnosis) withBackup(host string, stalled []core.Part, err error) *diagnosis {
 	switch {
-	case errors.Is(err, apiv1.ErrNoDomain): // Its version cannot tell, so the guest fails over as it does in that version.
+	case errors.Is(err, apiv1.ErrNoDomain):
+		// Its version cannot tell, so the guest fails over as it does in that version.
 	case err != nil:
 		d.useless = "it does not fail over, because the storage of " + host + " is not known to work"
 	case len(stalled) > 0:

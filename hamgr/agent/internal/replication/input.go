@@ -57,7 +57,8 @@ func (i *inputCopies) open() {
 	case len(a.InputPorts) == 0:
 		err = fmt.Errorf("%s does not accept packet copies; run hamgr check there to find the cause", o.Backup)
 	case len(a.InputSecret) == 0 && l.node.EncryptInput:
-		err = fmt.Errorf("%s does not accept encrypted packet copies: encrypt_input differs between the hosts", o.Backup)
+		err = fmt.Errorf("%s does not accept encrypted packet copies: encrypt_input differs between the hosts",
+			o.Backup)
 	default:
 		err = i.begin(input.MirrorConfig{
 			Name: o.Domain, Taps: node.Taps(l.info.NICs),
@@ -119,7 +120,8 @@ func (i *inputCopies) onlyHold() {
 	config := input.MirrorConfig{Name: l.policy.Domain, Taps: node.Taps(l.info.NICs), Ended: guestwatch.Exited(l.qemu)}
 	if err := i.begin(config); err != nil {
 		i.removeMirror()
-		l.log.Warn("cannot hold incoming packets while the guest is paused; packets may be lost at checkpoints", "err", err)
+		l.log.Warn("cannot hold incoming packets while the guest is paused; packets may be lost at checkpoints",
+			"err", err)
 	}
 }
 

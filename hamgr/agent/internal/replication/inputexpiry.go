@@ -5,8 +5,8 @@ import "time"
 // departureTime is how long released packets may need to leave the host.
 const departureTime = 20 * time.Millisecond
 
-// inputExpiry decides when the backup host may drop its copies of incoming packets: once a committed checkpoint contains
-// them, and the replies have left this host. If the host fails earlier, the restored guest replies again.
+// inputExpiry decides when the backup host may drop its copies of incoming packets: once a committed checkpoint
+// contains them, and the replies have left this host. If the host fails earlier, the restored guest replies again.
 //
 // The backup host relies on at most one such message between a commit and the next pause. If epochs are short, it is
 // sent at a later commit. If they are long, a timer sends it, so that a failover does not replay old packets.

@@ -103,7 +103,8 @@ func (w *diskWrites) afterMigrationFailed(m *move, err error) {
 	case needsReboot:
 		w.log.Info("shutting the guest down to boot it on its backup host", "why", reboot.why)
 		m.reboot.Store(&reboot.why)
-		if err = w.shutDown(); err == nil { // A cancellation cannot take this back, so the guest boots on the backup host.
+		// A cancellation cannot take this back, so the guest boots on the backup host.
+		if err = w.shutDown(); err == nil {
 			return
 		}
 		failure.Cause = fmt.Sprintf("%v; live migration is not possible: %s", err, reboot.why)
@@ -178,7 +179,8 @@ func (w *diskWrites) migrateTo(m *move, monitor *qmp.Client, conn migrationConn)
 	return nil
 }
 
-// dialDestination asks the backup host to start a QEMU for the guest, and returns the connection for the migration stream.
+// dialDestination asks the backup host to start a QEMU for the guest, and returns the connection for the migration
+// stream.
 func (w *diskWrites) dialDestination() (conn transport.Conn, err error) {
 	n, o := w.node, w.policy
 	on, err := preflight.Platform(w.ctx, n.Libvirt, w.info)

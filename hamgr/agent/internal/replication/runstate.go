@@ -38,8 +38,8 @@ func (e failoverError) Is(target error) bool { return target == protocol.ErrHung
 
 const errAsleep = failoverError("it is in sleep mode, and was taken over from its last checkpoint")
 
-// awaitCapturable waits until the guest runs. A suspended guest that is being moved is captured as it is. In both cases,
-// the cluster must know first, or a failover could suspend a guest whose output clients have seen.
+// awaitCapturable waits until the guest runs. A suspended guest that is being moved is captured as it is. In both
+// cases, the cluster must know first, or a failover could suspend a guest whose output clients have seen.
 func (c *checkpoints) awaitCapturable() error {
 	if err := c.awaitReboot(); err != nil {
 		return err
@@ -64,7 +64,9 @@ func (c *checkpoints) awaitCapturable() error {
 // awaitReboot gives libvirt the time to resume a guest that it is rebooting.
 func (c *checkpoints) awaitReboot() error {
 	end := time.Now().Add(guestwatch.DestroyDelay)
-	return wait.Until(c.ctx, pausedInterval, func() bool { return !c.events.History().Rebooting() || time.Now().After(end) })
+	return wait.Until(c.ctx, pausedInterval, func() bool {
+		return !c.events.History().Rebooting() || time.Now().After(end)
+	})
 }
 
 // awaitAwake waits while the guest sleeps, because QEMU would abort at a checkpoint. libvirt's event comes too late, so

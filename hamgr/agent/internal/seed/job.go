@@ -20,8 +20,9 @@ type job struct {
 	finish chan struct{} // closed to request the last pass
 	done   chan struct{}
 
-	state    atomic.Pointer[core.SeedState] // what the cluster should know; nil before the first connection has a result
-	setbacks setbacks                       // only run uses it
+	// state is what the cluster should know. It is nil before the first connection has a result.
+	state    atomic.Pointer[core.SeedState]
+	setbacks setbacks // only run uses it
 }
 
 // run connects again after each error, until the seed is cancelled or the replica's generation is over.

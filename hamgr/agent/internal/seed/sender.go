@@ -83,7 +83,8 @@ func (s *Sender) report(ctx context.Context, known core.SeedState) {
 		return
 	}
 	c := core.Command{
-		Kind: core.SeedResumed, Domain: s.hello.Domain, Generation: s.hello.Generation, Backup: j.host, Cause: now.Problem,
+		Kind: core.SeedResumed, Domain: s.hello.Domain, Generation: s.hello.Generation, Backup: j.host,
+		Cause: now.Problem,
 	}
 	if now.Ready {
 		c.Kind = core.Seeded
@@ -104,9 +105,9 @@ func (s *Sender) Committed(took time.Duration, bytes uint64) {
 	}
 }
 
-// Finish sends the last writes to a seed that is ready, and returns at the latest when ctx ends. The seed then equals the
-// disks from which a moving guest continues here. Otherwise the next resync compares checksums. The disks must be frozen,
-// and Finish must only be called once.
+// Finish sends the last writes to a seed that is ready, and returns at the latest when ctx ends. The seed then equals
+// the disks from which a moving guest continues here. Otherwise the next resync compares checksums. The disks must be
+// frozen, and Finish must only be called once.
 func (s *Sender) Finish(ctx context.Context) {
 	j := s.job.Load()
 	if j == nil || j.state.Load() == nil || !j.state.Load().Ready {

@@ -94,15 +94,16 @@ func (j *job) send(ctx context.Context) error {
 // greet describes the disks, with the space that they take now.
 func (s *stream) greet() error {
 	h := wire.Hello{
-		Seed: true, Domain: s.hello.Domain, UUID: s.hello.UUID, Primary: s.hello.Primary, Generation: s.hello.Generation,
-		RaftIndex: s.node.Cluster.State().Index, Session: s.hello.Session, Disks: slices.Clone(s.hello.Disks),
+		Seed: true, Domain: s.hello.Domain, UUID: s.hello.UUID, Primary: s.hello.Primary,
+		Generation: s.hello.Generation,
+		RaftIndex:  s.node.Cluster.State().Index, Session: s.hello.Session, Disks: slices.Clone(s.hello.Disks),
 	}
 	for i := range h.Disks {
 		var stat unix.Stat_t
 		if err := unix.Stat(s.disks.Path(i), &stat); err != nil {
 			return fmt.Errorf("stat %s: %w", s.disks.Path(i), err)
 		}
-		h.Disks[i].Allocated = uint64(stat.Blocks) * 512
+		h.Disks[i].Allocated = uint64(stat.Blocks) * 512 // st_blocks counts units of 512 bytes.
 		s.total += h.Disks[i].Allocated
 	}
 

@@ -15,7 +15,9 @@ import (
 )
 
 // examine compares the existing definition of a guest that is off with its promoted copy.
-func examine(ctx context.Context, n *node.Node, info virt.Info, c promotedCopy, unfinished bool) (protocol.Takeover, error) {
+func examine(
+	ctx context.Context, n *node.Node, info virt.Info, c promotedCopy, unfinished bool,
+) (protocol.Takeover, error) {
 	found := protocol.Takeover{Defined: true, Described: c.hello != nil, Unfinished: unfinished}
 	domain, resolveErr := image.Resolved(ctx, n.Libvirt, info.Domain)
 	if found.UsesCopy = image.HasDiskIn(domain, c.dir); found.UsesCopy && !unfinished {
@@ -43,7 +45,8 @@ func examine(ctx context.Context, n *node.Node, info virt.Info, c promotedCopy, 
 	var former []string
 	for _, disk := range guestxml.WritableDisks(domain) {
 		target, source := disk.Target.Dev, image.SourceID(disk.Source)
-		olderCopy := filepath.Dir(filepath.Dir(source)) == filepath.Dir(c.dir) && virt.GenerationOf(n.DiskDir, source) < generation
+		olderCopy := filepath.Dir(filepath.Dir(source)) == filepath.Dir(c.dir) &&
+			virt.GenerationOf(n.DiskDir, source) < generation
 		if found.Unedited || olderCopy || image.SameImage(source, lastSeen[target].Path) {
 			former = append(former, target)
 		}

@@ -14,7 +14,9 @@ import (
 )
 
 // redefine carries out a repair. An existing definition is replaced last, so that an interrupted repair is found again.
-func redefine(ctx context.Context, n *node.Node, p core.Protection, c promotedCopy, repair protocol.Repair, defined bool) error {
+func redefine(
+	ctx context.Context, n *node.Node, p core.Protection, c promotedCopy, repair protocol.Repair, defined bool,
+) error {
 	h := n.Libvirt
 	if !defined { // Without a definition, the firmware's files could be mistaken for leftovers and removed.
 		t, err := c.previousDefinition(ctx)
@@ -26,7 +28,8 @@ func redefine(ctx context.Context, n *node.Node, p core.Protection, c promotedCo
 		}
 	}
 
-	// The reconciler also removes the label, and could otherwise change the definition between reading and replacing it.
+	// The reconciler also removes the label, and could otherwise change the definition between reading and replacing
+	// it.
 	if err := h.LabelDefinition(ctx, p.Domain, false); err != nil {
 		return err
 	}
@@ -79,8 +82,8 @@ func discardSavedMemory(ctx context.Context, h *virt.Host, name string) error {
 	})
 }
 
-// prepareFiles gives the images to QEMU's user, and installs the UEFI variables and the TPM state that belong to them. A
-// copy without a description has completed that step.
+// prepareFiles gives the images to QEMU's user, and installs the UEFI variables and the TPM state that belong to them.
+// A copy without a description has completed that step.
 func (c promotedCopy) prepareFiles(ctx context.Context, h *virt.Host, t guestxml.Tree) error {
 	if c.hello == nil {
 		return nil

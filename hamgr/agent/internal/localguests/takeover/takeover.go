@@ -1,8 +1,8 @@
 // Package takeover repairs the definition of a guest whose failover or move was interrupted by a power cut.
 //
-// The guest's newest disks are then in a promoted copy in disk_dir, but libvirt still has the definition from the guest's
-// earlier stay on this host, or none. protocol.RepairOf decides what to do. The reconciler calls Complete regularly, and
-// the guest's job calls it before a start.
+// The guest's newest disks are then in a promoted copy in disk_dir, but libvirt still has the definition from the
+// guest's earlier stay on this host, or none. protocol.RepairOf decides what to do. The reconciler calls Complete
+// regularly, and the guest's job calls it before a start.
 package takeover
 
 import (
@@ -23,9 +23,9 @@ import (
 // libvirtDefinitions is where libvirt stores the definitions of its domains.
 const libvirtDefinitions = "/etc/libvirt/qemu"
 
-// completing has a *semaphore.Weighted for each guest's directory. It makes a job wait for the reconciler's repair, which
-// must not continue after the start. The job then looks for itself, because that repair may have been for an earlier
-// generation.
+// completing has a *semaphore.Weighted for each guest's directory. It makes a job wait for the reconciler's repair,
+// which must not continue after the start. The job then looks for itself, because that repair may have been for an
+// earlier generation.
 var completing sync.Map
 
 // Complete repairs the definition of a guest whose primary is this host, if hamgr has left it outdated. It does nothing
@@ -77,7 +77,8 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 		}
 	}
 
-	// The copy may keep its description for good, and that must not bring back a definition that the user removes later.
+	// The copy may keep its description for good, and that must not bring back a definition that the user removes
+	// later.
 	repair := protocol.RepairOf(p, found)
 	if repair == protocol.RepairNothing && (found.UsesCopy || found.SeenOnCopy) {
 		recordProgress(n, p, progress{Dir: dir, Done: true})
@@ -97,7 +98,8 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 	if err := redefine(ctx, n, p, c, repair, found.Defined); err != nil {
 		return err
 	}
-	n.Log.Warn("repaired the guest's definition after an interrupted failover or move", "domain", p.Domain, "disks", dir)
+	n.Log.Warn("repaired the guest's definition after an interrupted failover or move",
+		"domain", p.Domain, "disks", dir)
 
 	recordProgress(n, p, progress{Dir: dir, Done: true})
 	return nil
