@@ -3,8 +3,6 @@ package diskmirror
 import (
 	"context"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -58,44 +56,4 @@ func volumesOf(ctx context.Context, host *virt.Host, p core.Protection) ([]image
 		return nil, err
 	}
 	return append(disks, beside...), nil
-}
-
-// TrackedSince returns the moments since which QEMU knows all writes to the volumes.
-func (t *Tracker) TrackedSince(ctx context.Context, volumes []image.Disk) (list []wire.Moment) {
-	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
-	defer cancel()
-	names, err := mirror.Marks(ctx, t.node.Libvirt.Monitor(t.domain), mirrored(volumes, 0))
-	if err != nil {
-		t.log.Info("could not determine which blocks changed since the last sync", "err", err)
-	}
-	for _, name := range names {
-		if moment, ok := momentOf(name); ok {
-			list = append(list, moment)
-		}
-	}
-	return list
-}
-
-func momentOf(name string) (m wire.Moment, ok bool) {
-	session, epoch, ok := strings.Cut(name, "-")
-	n, err := strconv.ParseUint(epoch, 10, 64)
-	return wire.Moment{Session: session, Epoch: n}, ok && err == nil
-}
-
-// RemoveBitmaps removes all of hamgr's dirty bitmaps from a guest's QEMU, and any mirror jobs that a dead process has
-// left.
-func RemoveBitmaps(ctx context.Context, host *virt.Host, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
-	defer cancel()
-	if err := mirror.Stop(ctx, host.Monitor(name)); err != nil {
-		return err
-	}
-	info, err := host.Inspect(ctx, name)
-	if err != nil {
-		return err
-	}
-	if err := image.CheckResponding(ctx, host, info.Domain); err != nil { // Unmark examines every image.
-		return err
-	}
-	return mirror.Unmark(ctx, host.Monitor(name), func(string) bool { return false })
 }

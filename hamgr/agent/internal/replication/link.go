@@ -155,25 +155,6 @@ func (l *link) event(k trace.Kind, epoch uint64) trace.Event {
 	return trace.Event{Kind: k, Domain: l.policy.Domain, Generation: l.policy.Generation, Epoch: epoch}
 }
 
-// awaitTurn waits for one of this host's limited slots for initial syncs.
-func (l *link) awaitTurn() error {
-	select {
-	case l.node.Copies <- struct{}{}:
-		l.hasTurn = true
-		return nil
-	case <-l.ctx.Done():
-		return context.Cause(l.ctx)
-	}
-}
-
-// endTurn releases the slot of awaitTurn, if the session holds one.
-func (l *link) endTurn() {
-	if l.hasTurn {
-		l.hasTurn = false
-		<-l.node.Copies
-	}
-}
-
 // setClass sets the traffic class of the connection to the backup host. Replication also works without one.
 func (l *link) setClass(class qos.Class) {
 	if err := qos.Set(l.conn, class); err != nil {

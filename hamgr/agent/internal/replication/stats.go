@@ -4,8 +4,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
@@ -167,30 +165,4 @@ func (s *Stats) otherPause(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.other += d
-}
-
-func (s *Stats) delayBegins() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.delayed = time.Now()
-}
-
-func (s *Stats) delayEnds(throttled bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.longestDelay, s.throttled = max(s.longestDelay, time.Since(s.delayed)), s.throttled || throttled
-	s.delayed = time.Time{}
-}
-
-// Delays returns the longest delay since its previous call, including one in progress, and whether the guest was
-// throttled in that time.
-func (s *Stats) Delays() (longest time.Duration, throttled bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	longest, throttled = s.longestDelay, s.throttled
-	if !s.delayed.IsZero() {
-		longest = max(longest, time.Since(s.delayed))
-	}
-	s.longestDelay, s.throttled = 0, false
-	return longest, throttled
 }

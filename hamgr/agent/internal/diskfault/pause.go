@@ -1,0 +1,42 @@
+package diskfault
+
+import (
+	"context"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// ExplainPause says why QEMU has paused the guest after a disk error. mayBeFull is false if the cause is known to be
+// another one; the Watch has then already decided about a failover.
+func (w *Watch) ExplainPause() (cause string, mayBeFull bool) {
+	q := question{events: true, answered: make(chan struct{})}
+	select {
+	case w.questions <- q:
+		w.await(q.answered)
+	default:
+	}
+	w.judge()
+
+	w.mu.Lock()
+	last, drives := w.last, w.drives
+	w.mu.Unlock()
+	if last == nil {
+		return w.explainByProbes(drives)
+	}
+	return last.describe(w.guest.Host), last.event.NoSpace
+}
+
+// explainByProbes is ExplainPause for a pause whose event was lost, or precedes the session.
+func (w *Watch) explainByProbes(drives []Drive) (cause string, mayBeFull bool) {
+	ctx, cancel := context.WithTimeout(w.ctx, answerTimeout)
+	defer cancel()
+
+	for _, d := range drives {
+		if health := w.guest.health(ctx, d.Image.Path); health.Faulty() {
+			full := health == core.HealthFull
+			return fault{drive: d, event: virt.DiskError{NoSpace: full}}.describe(w.guest.Host), full
+		}
+	}
+	return "a request to one of its disks has failed on " + w.guest.Host + ", and QEMU's reason is not known", true
+}
