@@ -200,40 +200,6 @@ func TestHungLibvirtDelaysOneCommit(t *testing.T) {
 	})
 }
 
-func TestExplainPause(t *testing.T) {
-	for want, c := range map[string]struct {
-		events    []virt.DiskError
-		mayBeFull bool
-	}{
-		"reason is not known":               {nil, true},
-		"(/ssd/a) on h1 is full":            {[]virt.DiskError{noSpace}, true},
-		"(/ssd/a) had an I/O error":         {[]virt.DiskError{writeError}, false},
-		"read-only drives had an I/O error": {[]virt.DiskError{{Alias: "cd"}}, false},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			h := newHost()
-			h.events = c.events
-			if got, full := h.watch(t, vda).ExplainPause(); !strings.Contains(got, want) || full != c.mayBeFull {
-				t.Errorf("got %q and %v, want %q and %v", got, full, want, c.mayBeFull)
-			}
-		})
-	}
-}
-
-func TestPauseWithoutAnEventIsCalledFullOnlyIfItIs(t *testing.T) {
-	for health, wantFull := range map[core.Health]bool{core.HealthFull: true, core.HealthStalled: false} {
-		synctest.Test(t, func(t *testing.T) {
-			h := newHost()
-			h.health = map[string]core.Health{"/ssd/b": health}
-			got, full := h.watch(t, vda, sda).ExplainPause()
-			if full != wantFull || strings.Contains(got, "full") != wantFull || !strings.Contains(got, "sda") {
-				t.Errorf("got %q and %v for a disk sda that is %s, want the disk's name and full = %t",
-					got, full, health, wantFull)
-			}
-		})
-	}
-}
-
 func TestCommitWaitsForTheCountersOnlyAfterARequest(t *testing.T) {
 	for wrote, want := range map[bool]time.Duration{false: 0, true: answerTimeout} {
 		synctest.Test(t, func(t *testing.T) {

@@ -32,7 +32,7 @@
 //
 // The disks outlive the replica as a copy in disk_dir, unless the guest was unprotected and has its own. The next
 // session resyncs that copy. If the guest has to be booted from it, the slot opens it without a connection, and goes
-// from opening to waiting (load.go). Otherwise the janitor deletes it once it is superseded (janitor.go).
+// from opening to waiting (load.go). Otherwise the janitor deletes it once it is superseded (tidy.go).
 //
 // Before planned work, the backup host copies the disks to the guest's next backup host (seed.go). On that host, the
 // slot is in the state seeding instead of empty, until the connection ends or the slot needs the disks.

@@ -1,0 +1,51 @@
+package diskfault
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestNoteErrors(t *testing.T) {
+	for phase, want := range map[core.Phase]int{core.Solo: 1, core.Protected: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			h.change(func(p *core.Protection) { p.Phase = phase })
+			go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, nil })
+			synctest.Wait()
+			for range 3 {
+				h.report(writeError)
+			}
+			synctest.Wait()
+			if len(h.noted) != want {
+				t.Errorf("%s: got the failures %v, want %d", phase, h.noted, want)
+			}
+		})
+	}
+}
+
+func TestNoteErrorsOutlastsAFailedListing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, results := newHost(), make(chan error, 1)
+		h.change(func(p *core.Protection) { p.Phase = core.Solo })
+		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) {
+			return []Drive{vda}, check.Receive(t, results, "a result")
+		})
+		synctest.Wait()
+
+		for want, err := range []error{virt.ErrClosed, nil} {
+			check.Send(t, results, err, "the previous listing")
+			h.report(writeError)
+			time.Sleep(pollInterval)
+			synctest.Wait()
+			if len(h.noted) != want {
+				t.Errorf("after the result %v: got the failures %v, want %d", err, h.noted, want)
+			}
+		}
+	})
+}
