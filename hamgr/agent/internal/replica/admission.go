@@ -85,7 +85,8 @@ func (c *receiver) CatchUp() (core.State, error) {
 			return known, nil
 		}
 	}
-	return core.State{}, &wire.RefusedError{Code: wire.CodeNotMine, Text: n.Name + " is out of contact with the managers"}
+	text := n.Name + " is out of contact with the managers"
+	return core.State{}, &wire.RefusedError{Code: wire.CodeNotMine, Text: text}
 }
 
 // NameFreer is an Owner that manages the domains of this host.
