@@ -19,13 +19,14 @@ import (
 func (a *annexResult) guests(ctx context.Context, r *run) error {
 	r.say("a lab of three hosts, and a Debian guest of virt-install's")
 	bed, err := testbed.Up(ctx, testbed.Options{
-		Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/annex/guestfunctions"}, Progress: io.Discard,
+		Hosts: 3, Debian: true, Out: r.out, Progress: io.Discard,
+		Programs: []string{tuneTool, "test/bench/annex/guestfunctions"},
 	})
 	if err != nil {
 		return err
 	}
 	defer bed.Down()
-	if err := bed.StartDebian(ctx, func(what string) { r.say("%s", what) }, testbed.Tune...); err != nil {
+	if err := r.startTunedDebian(ctx, bed); err != nil {
 		return err
 	}
 	client := bed.Host("client")

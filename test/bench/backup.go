@@ -40,7 +40,7 @@ type backupLab struct {
 func measureBackups(ctx context.Context, r *run) error {
 	r.say("a lab of three hosts, and a Debian guest of virt-install's with %d GiB more", *backupGiB)
 	bed, err := testbed.Up(ctx, testbed.Options{
-		Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"},
+		Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Programs: []string{tuneTool, workloadTool},
 		Progress: io.Discard, Config: "sync_mib_per_s: 2000\n",
 	})
 	if err != nil {
@@ -52,8 +52,7 @@ func measureBackups(ctx context.Context, r *run) error {
 		"cd /var/lib/libvirt/images && head -c 64M /dev/urandom >noise && for i in $(seq %d); do cat noise; "+
 			"done >data.raw && sync data.raw && virsh -q attach-disk debian $PWD/data.raw vdb --config",
 		*backupGiB*16)
-	if err := b.StartDebian(ctx, func(what string) { r.say("%s", what) },
-		append([]string{fill}, testbed.Tune...)...); err != nil {
+	if err := r.startTunedDebian(ctx, bed, fill); err != nil {
 		return err
 	}
 	if b.client, err = startWorkload(ctx, bed, 2*time.Second); err != nil {

@@ -20,8 +20,7 @@ type database struct {
 }
 
 func (d *database) prepare(ctx context.Context) error {
-	d.say("booting a tuned Debian guest")
-	if err := d.StartDebian(ctx, func(string) {}, append(testbed.Tune, debianBooted)...); err != nil {
+	if err := d.startTunedDebian(ctx, d.Bed); err != nil {
 		return err
 	}
 	if _, err := d.Run(ctx, "client", createDatabase); err != nil {

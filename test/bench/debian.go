@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/test/bench/internal/load"
@@ -12,8 +13,24 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// debianBooted polls the database, which slows the boot less than SSH logins do.
-const debianBooted = "until pg_isready -q -t 30 -U postgres -h " + lab.DebianIP + "; do sleep 2; done"
+// Options.Programs must list these packages for startTunedDebian and startWorkload.
+const (
+	tuneTool     = "test/bench/internal/kvmtune"
+	workloadTool = "test/bench/workload"
+)
+
+// startTunedDebian boots the Debian guest on h1, with the tuning that hamgr tune gives a KVM guest. The scripts run on
+// h1 before the tuning.
+func (r *run) startTunedDebian(ctx context.Context, bed *testbed.Bed, scripts ...string) error {
+	const tune = "virsh -q dumpxml --inactive --security-info debian | /opt/hamgr/bin/kvmtune >/tmp/tuned.xml && " +
+		"virsh -q define /tmp/tuned.xml && virsh -q destroy debian && virsh -q start debian"
+	// Polling the database slows the boot less than SSH logins do.
+	const awaitBoot = "until pg_isready -q -t 30 -U postgres -h " + lab.DebianIP + "; do sleep 2; done"
+
+	r.say("booting a Debian guest with the tuning for KVM")
+	say := func(what string) { r.say("%s", what) }
+	return bed.StartDebian(ctx, say, slices.Concat(scripts, []string{tune, awaitBoot})...)
+}
 
 // startWorkload starts test/bench/workload in the Debian guest, and returns a client for it on the client host.
 func startWorkload(ctx context.Context, bed *testbed.Bed, each time.Duration) (load.Client, error) {

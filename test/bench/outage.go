@@ -182,6 +182,7 @@ func (p *guestLab) restartThirdManager(ctx context.Context, g apiv1.ProtectionSt
 func debianOutages(ctx context.Context, r *run, measured timings) error {
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: 3, Kind: lab.Stock, Debian: true, Out: filepath.Join(r.out, "debian"), Progress: io.Discard,
+		Programs: []string{tuneTool},
 	})
 	if err != nil {
 		return err

@@ -42,7 +42,7 @@ func newOverheadLab(ctx context.Context, r *run, chosen selection) (*overheadLab
 		}
 	}
 	bed, err := testbed.Up(ctx, testbed.Options{
-		Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"}, Progress: io.Discard,
+		Hosts: 3, Debian: true, Out: r.out, Programs: []string{tuneTool, workloadTool}, Progress: io.Discard,
 		Config: "sync_mib_per_s: 4000\n",
 		Serve: func(args []string) []string {
 			return append([]string{"/bin/sh", "-c", `echo $$ > ` + daemonPID + `; exec "$@"`, "sh"}, args...)
@@ -70,8 +70,7 @@ func (l *overheadLab) program(name string) string { return filepath.Join(l.Out, 
 func (l *overheadLab) guest() subject { return subject{l.Bed, "h1", "debian"} }
 
 func (l *overheadLab) prepare(ctx context.Context) (err error) {
-	l.say("booting a tuned Debian guest")
-	if err := l.StartDebian(ctx, func(string) {}, append(testbed.Tune, debianBooted)...); err != nil {
+	if err := l.startTunedDebian(ctx, l.Bed); err != nil {
 		return err
 	}
 	l.say("installing the workloads")

@@ -33,7 +33,9 @@ const (
 )
 
 func measureSustained(ctx context.Context, r *run) error {
-	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Progress: io.Discard})
+	bed, err := testbed.Up(ctx, testbed.Options{
+		Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Programs: []string{tuneTool}, Progress: io.Discard,
+	})
 	if err != nil {
 		return err
 	}
