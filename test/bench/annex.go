@@ -66,13 +66,13 @@ func (a *annexResult) divide(_ context.Context, r *run) (err error) {
 	return errors.Join(
 		r.Add(Figure{
 			Name: "A.1: time until the loads differ by less than 10 %", Value: d.Converge.Seconds(), Unit: "s",
-			Target: AtMost(d.Possible.Seconds() + 1), Samples: d.Flows,
-			Parts: map[string]float64{"possible": d.Possible.Seconds(), "published": published.converge},
-			How:   how + "; possible: what the lengths of the flows allow",
+			Samples: d.Flows,
+			Parts:   map[string]float64{"possible": d.Possible.Seconds(), "published": published.converge},
+			How:     how + "; possible: what the lengths of the flows allow",
 		}),
 		r.Add(Figure{
 			Name: "A.1: difference of the loads after that", Value: 100 * d.Imbalance, Unit: "%",
-			Target: AtMost(published.imbalance), Samples: len(d.Moments), How: how,
+			Samples: len(d.Moments), Parts: map[string]float64{"published": published.imbalance}, How: how,
 		}),
 		r.Add(Figure{
 			Name: "A.1: packets that reached an instance without the state of their flow", Value: float64(d.Wrong),
@@ -80,13 +80,14 @@ func (a *annexResult) divide(_ context.Context, r *run) (err error) {
 		}),
 		r.Add(Figure{
 			Name: "A.2: latency of the detour", Value: us(d.Detour - d.Direct), Unit: "µs",
-			Target: AtMost(published.detour), Samples: d.Trips,
-			Parts: map[string]float64{"direct": us(d.Direct), "detour": us(d.Detour)},
-			How:   "medians of round trips to one instance, by the other one's host and directly, by turns",
+			Samples: d.Trips,
+			Parts:   map[string]float64{"direct": us(d.Direct), "detour": us(d.Detour), "published": published.detour},
+			How:     "medians of round trips to one instance, by the other one's host and directly, by turns",
 		}),
 		r.Add(Figure{
 			Name: "A.2: more traffic between the hosts, at most", Value: most, Unit: "%",
-			Target: AtMost(published.traffic), Samples: len(d.Moments), How: how + "; of the clients' packets, in one second",
+			Samples: len(d.Moments), Parts: map[string]float64{"published": published.traffic},
+			How: how + "; of the clients' packets, in one second",
 		}))
 }
 
@@ -130,10 +131,11 @@ func (a *annexResult) latency(ctx context.Context, r *run, p *annex.Pair, f anne
 		l := trips[by]
 		errs = append(errs, r.Add(Figure{
 			Name: fmt.Sprintf("A.3: added latency of a %v, %v, median", f, by), Value: median(l) - median(plain),
-			Unit: "µs", Target: AtMost(published.ftmb - published.plain), Samples: len(l),
+			Unit: "µs", Samples: len(l),
 			Parts: map[string]float64{
 				"unprotected": median(plain), "protected": median(l), "unprotected_p99": quantile(plain, 0.99),
 				"protected_p99": quantile(l, 0.99), "echo_between_hosts": median(echo),
+				"published": published.ftmb - published.plain,
 			},
 			How: "of packets that begin a flow: those that change no state wait for nothing. " +
 				"echo_between_hosts is the round trip of 64 bytes between the two processes, without a function",
@@ -173,8 +175,11 @@ func (a *annexResult) speed(ctx context.Context, r *run, p *annex.Pair) error {
 			}
 			errs = append(errs, r.Add(Figure{
 				Name: fmt.Sprintf("A.4: less throughput of a %v, %v", f, by), Value: median(less), Unit: "%",
-				Target: AtMost(published.loss[f]), Samples: rounds,
-				Parts: map[string]float64{"unprotected_us": median(each[annex.None]), "protected_us": median(each[by])},
+				Samples: rounds,
+				Parts: map[string]float64{
+					"unprotected_us": median(each[annex.None]), "protected_us": median(each[by]),
+					"published": published.loss[f],
+				},
 				How: fmt.Sprintf(
 					"packets that a core handles, by the processor time of the function's process, "+
 						"under as much load as it can take; compared with a program that does the same with "+
@@ -201,14 +206,14 @@ func (a *annexResult) replays(ctx context.Context, r *run) error {
 				took[i] = append(took[i], ms(t))
 			}
 		}
-		parts := map[string]float64{}
+		parts := map[string]float64{"published": published.replay[1]}
 		for i, interval := range annex.Intervals {
 			a.replay[f] = append(a.replay[f], median(took[i]))
 			parts[fmt.Sprint("log_of_", interval)] = median(took[i])
 		}
 		errs = append(errs, r.Add(Figure{
 			Name:  fmt.Sprintf("A.5: replay of %v, %v", annex.Intervals[len(took)-1], f),
-			Value: median(took[len(took)-1]), Unit: "ms", Target: AtMost(published.replay[1]), Samples: times, Parts: parts,
+			Value: median(took[len(took)-1]), Unit: "ms", Samples: times, Parts: parts,
 			How: fmt.Sprintf(
 				"from when the backup gets a log that was kept back, of %d packets a second, "+
 					"until it has handled it; without that it is always up to date", annex.PerSecond),

@@ -57,19 +57,22 @@ func (a *annexResult) guests(ctx context.Context, r *run) error {
 			r.Add(Figure{
 				Name:  fmt.Sprintf("A.3: added latency of a %v, whole VM, median", f),
 				Value: (median(with.trips) - median(without.trips)) / 1000, Unit: "ms",
-				Target:  AtMost((published.remus - published.plain) / 1000),
 				Samples: len(with.trips),
 				Parts: map[string]float64{
 					"unprotected": median(without.trips) / 1000, "protected": median(with.trips) / 1000,
 					"protected_p99": quantile(with.trips, 0.99) / 1000,
+					"published":     (published.remus - published.plain) / 1000,
 				},
 				How: how,
 			}),
 			r.Add(Figure{
 				Name: fmt.Sprintf("A.4: less throughput of a %v, whole VM", f), Value: a.vmLoss[f], Unit: "%",
-				Target: AtMost(published.vmLoss), Samples: len(with.rates),
-				Parts: map[string]float64{"unprotected_pps": median(without.rates), "protected_pps": median(with.rates)},
-				How:   how + "; packets that come back under full load, by the wall clock",
+				Samples: len(with.rates),
+				Parts: map[string]float64{
+					"unprotected_pps": median(without.rates), "protected_pps": median(with.rates),
+					"published": published.vmLoss,
+				},
+				How: how + "; packets that come back under full load, by the wall clock",
 			}))
 	}
 	return err

@@ -2,47 +2,26 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
-	"fmt"
 	"path/filepath"
 	"time"
 )
 
-// decision compares the time from a power-off to the managers' decision with that of the release.
-var decision = section{name: "decision", limit: 30 * time.Minute, run: measureDecision}
+// decision compares the managers' decision after a power failure, and the later steps of the failover, with the
+// release's.
+var decision = section{name: "decision", limit: 40 * time.Minute, run: measureDecision}
 
-var powerOffs = flag.Int("power-offs", 5, "section decision: power-offs in each of its four labs")
+var powerOffs = flag.Int("power-offs", 5, "sections decision and upload: power failures in each lab")
 
 func measureDecision(ctx context.Context, r *run) error {
-	release, err := r.release(ctx)
-	if err != nil {
-		return err
-	}
-	var errs []error
-	times := map[variant][]float64{}
-	// This order cancels out a steady drift in the machine's speed.
-	for i, v := range []variant{current, released, released, current} {
-		if ctx.Err() != nil {
-			break
-		}
-		program := ""
-		if v == released {
-			program = release.Program
-		}
-		measured, err := r.decisions(ctx, fmt.Sprint(i+1, "-", v.name), program)
-		times[v], errs = append(times[v], measured...), append(errs, err)
-	}
-	const how = "from a power-off to the time in the failover's Raft entry, with default settings"
-	return errors.Join(errors.Join(errs...),
-		r.Add(medianOf("decision.current", "ms", how, times[current])),
-		r.Add(medianOf("decision.release", "ms", how, times[released])),
-		r.Add(ratioOf("decision.current / decision.release", times[current], times[released], AtMost(1.1))))
+	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) {
+		return r.failoverCosts(ctx, v, program)
+	})
 }
 
-// decisions measures the power-offs of one lab, in milliseconds. After an error, it returns the earlier results.
-func (r *run) decisions(ctx context.Context, name, program string) (times []float64, err error) {
-	p, err := r.labOf(ctx, program, filepath.Join(r.out, name), 128)
+// failoverCosts returns the median time of each step over the power failures of one lab.
+func (r *run) failoverCosts(ctx context.Context, v variant, program string) ([]cost, error) {
+	p, err := r.labOf(ctx, program, filepath.Join(r.out, v.name), 128)
 	if err != nil {
 		return nil, err
 	}
@@ -50,13 +29,21 @@ func (r *run) decisions(ctx context.Context, name, program string) (times []floa
 	if _, err := p.Protect(ctx, "h1", "g1"); err != nil {
 		return nil, err
 	}
+
+	measured := timings{}
 	for range *powerOffs {
 		o, err := p.minimal().losePower(ctx, known)
 		if err != nil {
-			return times, fmt.Errorf("%s: %w", name, err)
+			return nil, err
 		}
-		r.say("%s: decision after %.1f ms, response after %.0f ms (leader lost: %v)", name, o.detect, o.first, o.leader)
-		times = append(times, o.detect)
+		r.say("%s: decision after %.1f ms, response after %.0f ms (leader lost: %v)", v.name, o.detect, o.first, o.leader)
+		measured.addSteps(o)
+		measured.add(firstResponse, o.first)
 	}
-	return times, nil
+
+	var costs []cost
+	for _, step := range []timing{untilDecision, untilResume, firstResponse} {
+		costs = append(costs, cost{name: step.name, unit: "ms", how: step.how, value: median(measured[step])})
+	}
+	return costs, nil
 }

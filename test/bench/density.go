@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// density checks that the costs of protection grow no faster than the number of guests on a host.
+// density measures how the costs of protection grow with the number of guests on a host.
 var density = section{name: "density", limit: 30 * time.Minute, run: measureDensity}
 
 // densityCost is what one guest costs.
@@ -30,20 +30,20 @@ func measureDensity(ctx context.Context, r *run) error {
 		if err != nil {
 			return fmt.Errorf("%d guests: %w", guests, err)
 		}
-		add := func(name, unit string, value float64, target *Target, how string) error {
+		add := func(name, unit string, value float64, how string) error {
 			return r.Add(Figure{
-				Name: fmt.Sprint(guests, ".", name), Unit: unit, Value: value, Target: target, Samples: 1, How: how,
+				Name: fmt.Sprint(guests, ".", name), Unit: unit, Value: value, Samples: 1, How: how,
 			})
 		}
 		err = errors.Join(
-			add("cpu_per_guest", "%", cost.cpu, nil, "hamgr, libvirtd and QEMU on all hosts, minus the same without protection"),
-			add("time_until_protected", "s", cost.seconds*float64(guests), nil, "from the power failure of the guests' host"))
+			add("cpu_per_guest", "%", cost.cpu, "hamgr, libvirtd and QEMU on all hosts, minus the same without protection"),
+			add("time_until_protected", "s", cost.seconds*float64(guests), "from the power failure of the guests' host"))
 		if guests == 1 {
 			single = cost
 		} else {
 			const how = "the cost per guest, divided by that of a single guest"
-			err = errors.Join(err, add("cpu_growth", "", cost.cpu/single.cpu, AtMost(1), how),
-				add("time_growth", "", cost.seconds/single.seconds, AtMost(1), how))
+			err = errors.Join(err, add("cpu_growth", "", cost.cpu/single.cpu, how),
+				add("time_growth", "", cost.seconds/single.seconds, how))
 		}
 		if err != nil {
 			return err

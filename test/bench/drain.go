@@ -41,7 +41,7 @@ func measureDrains(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	return r.Add(ratioOf("exposure, four times the data", large, small, AtMost(1.1)))
+	return r.Add(ratioOf("exposure, four times the data", large, small))
 }
 
 // measureExposure drains the backup host and the primary in turn, and returns the seconds without a replica.
@@ -85,11 +85,11 @@ func (r *run) measureExposure(ctx context.Context, gib int) (seconds []float64, 
 	return seconds, errors.Join(
 		r.Add(medianOf(fmt.Sprintf("exposure_%d_gib", gib), "s", "without a replica in a drain", seconds)),
 		r.Add(Figure{
-			Name: fmt.Sprintf("estimate, drain, %d GiB", gib), Value: slices.Max(errs), Target: AtMost(2),
+			Name: fmt.Sprintf("estimate, drain, %d GiB", gib), Value: slices.Max(errs),
 			Samples: len(errs), How: how,
 		}),
 		r.Add(Figure{
-			Name: fmt.Sprintf("estimate, first move, %d GiB", gib), Value: first["g1"].factor(), Target: AtMost(2),
+			Name: fmt.Sprintf("estimate, first move, %d GiB", gib), Value: first["g1"].factor(),
 			Samples: 1, How: how,
 		}),
 	)

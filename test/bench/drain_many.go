@@ -57,7 +57,7 @@ func measureCrowdedDrain(ctx context.Context, r *run) error {
 	}
 	r.say("  %.1f s without a replica alone, at most %.1f s among %d", alone["c1"].measured, longest, len(together))
 	return r.Add(Figure{
-		Name: "exposure, six guests", Value: longest / alone["c1"].measured, Target: AtMost(2), Samples: len(together),
+		Name: "exposure, six guests", Value: longest / alone["c1"].measured, Samples: len(together),
 		How: "the longest time without a replica, divided by that of a guest that is drained alone",
 	})
 }

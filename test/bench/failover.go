@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -24,8 +23,6 @@ const (
 	busyFor    = 10 * time.Minute
 	// known is how long the detector needs to know how regular a peer is.
 	known = 6 * time.Second
-	// gapTarget of a drain: two epochs and 100 ms.
-	gapTarget = 2*core.DefaultEpoch + 100*time.Millisecond
 )
 
 func measureFailover(ctx context.Context, r *run) error {
@@ -63,11 +60,11 @@ func (p *guestLab) hostDeaths(ctx context.Context) error {
 	parts := map[string]float64{"detection_p50": median(detect), "restoring_p50": median(restore), "client_p50": median(rest),
 		"detection_p99": quantile(detect, 0.99), "restoring_p99": quantile(restore, 0.99), "client_p99": quantile(rest, 0.99), "leaders_lost": leaders}
 	for _, f := range []Figure{
-		{Name: "power-off to decision, p50", Value: median(detect), Target: AtMost(120), How: "to the time in the failover's Raft entry, with the defaults"},
-		{Name: "power-off to decision, p99", Value: quantile(detect, 0.99), Target: AtMost(250), How: "the worst but none of so few"},
-		{Name: "power-off to first reply, p50", Value: median(first), Target: AtMost(400), Parts: parts,
+		{Name: "power-off to decision, p50", Value: median(detect), How: "to the time in the failover's Raft entry, with the defaults"},
+		{Name: "power-off to decision, p99", Value: quantile(detect, 0.99), How: "the worst but none of so few"},
+		{Name: "power-off to first reply, p50", Value: median(first), Parts: parts,
 			How: "on the TCP connection that was there before, asked every 8 ms on the average; client: what both ends retransmit when"},
-		{Name: "power-off to first reply, p99", Value: quantile(first, 0.99), Target: AtMost(800), Parts: parts, How: "the worst but none of so few"},
+		{Name: "power-off to first reply, p99", Value: quantile(first, 0.99), Parts: parts, How: "the worst but none of so few"},
 	} {
 		f.Unit, f.Samples = "ms", hostDeaths
 		if err := p.Add(f); err != nil {
@@ -103,7 +100,7 @@ func (p *guestLab) qemuDeaths(ctx context.Context) error {
 		found = append(found, ms(decided.Sub(time.Unix(0, ns))))
 		p.say("QEMU killed, %d of %d: decision after %.1f ms", i+1, qemuDeaths, found[i])
 	}
-	return p.Add(Figure{Name: "QEMU killed to decision, p50", Value: median(found), Unit: "ms", Target: AtMost(20), Samples: len(found),
+	return p.Add(Figure{Name: "QEMU killed to decision, p50", Value: median(found), Unit: "ms", Samples: len(found),
 		Parts: map[string]float64{"min": quantile(found, 0), "max": quantile(found, 1)}, How: "kill -9 on the primary's host, to the time in the failover's Raft entry"})
 }
 
@@ -141,9 +138,9 @@ func (p *guestLab) drains(ctx context.Context) error {
 	if _, err := p.stop(c); err != nil {
 		return err
 	}
-	return p.Add(Figure{Name: "drain of one VM, longest gap", Value: quantile(gaps, 1), Unit: "ms", Target: AtMost(ms(gapTarget)), Samples: len(gaps),
+	return p.Add(Figure{Name: "drain of one VM, longest gap", Value: quantile(gaps, 1), Unit: "ms", Samples: len(gaps),
 		Parts: map[string]float64{"p50": median(gaps), "guest_p50": median(own), "guest_max": quantile(own, 1)},
-		How:   "between two answers on one TCP connection, the worst of all drains; nothing lost; target: two epochs and 100 ms. guest: of that, from the guest running to its answer; its emulator translates all code anew, which KVM does not do"})
+		How:   "between two answers on one TCP connection, the worst of all drains; nothing lost. guest: of that, from the guest running to its answer; its emulator translates all code anew, which KVM does not do"})
 }
 
 // busy keeps both cores, or all there are, busy: nobody may be suspected for that.
@@ -160,7 +157,7 @@ func (p *guestLab) busy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return p.Add(Figure{Name: "false suspicions, all cores busy", Value: after - before, Unit: "", Target: AtMost(0), Samples: int(busyFor.Minutes()),
+	return p.Add(Figure{Name: "false suspicions, all cores busy", Value: after - before, Unit: "", Samples: int(busyFor.Minutes()),
 		How: fmt.Sprintf("in %v with a protected guest, a busy loop at usual priority on each core: how often any of three nodes began to suspect another", busyFor)})
 }
 

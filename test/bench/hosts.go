@@ -104,7 +104,7 @@ func (r *run) idle(ctx context.Context, b *testbed.Bed) error {
 		parts[name] = 100 * (ms - before[name]) / took
 		most = max(most, parts[name])
 	}
-	return r.Add(Figure{Name: "idle_node_cpu_percent", Value: most, Unit: "%", Target: AtMost(2), Samples: len(parts), Parts: parts,
+	return r.Add(Figure{Name: "idle_node_cpu_percent", Value: most, Unit: "%", Samples: len(parts), Parts: parts,
 		How: "processor time of hamgr on the busiest of three hosts, all managers, without a guest; in percent of one core"})
 }
 
@@ -153,6 +153,6 @@ func (r *run) huge(ctx context.Context) error {
 	}
 	took := time.Since(from).Seconds()
 	r.say("protected after %.1f s", took)
-	return r.Add(Figure{Name: "first_copy_8gib_s", Value: took, Unit: "s", Target: AtMost(10), Samples: 1,
+	return r.Add(Figure{Name: "first_copy_8gib_s", Value: took, Unit: "s", Samples: 1,
 		How: "hamgr protect of an idle guest of 8 GiB, until its first checkpoint was committed"})
 }

@@ -11,26 +11,15 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// idleGuests measures the CPU time that protection costs for many idle guests, with an earlier release and then with
-// the current source.
-var idleGuests = section{name: "idle", limit: 20 * time.Minute, run: measureIdleGuests}
+// idleGuests compares the CPU time that protection costs for many idle guests with the release's.
+var idleGuests = section{name: "idle", limit: time.Hour, run: measureIdleGuests}
 
 func measureIdleGuests(ctx context.Context, r *run) error {
-	release, err := r.release(ctx)
-	if err != nil {
-		return err
-	}
-	before, err := r.idleGuestsCPU(ctx, "release", release.Program)
-	if err != nil {
-		return err
-	}
-	now, err := r.idleGuestsCPU(ctx, "current", "")
-	if err != nil {
-		return err
-	}
-	return r.Add(Figure{
-		Name: "idle_guests_cpu", Value: now / before, Unit: "of the release's", Target: AtMost(1.1), Samples: 1,
-		How: "the ratio of the two figures above",
+	how := fmt.Sprintf("CPU time of hamgr, libvirtd and QEMU for %d idle guests with protection, minus that "+
+		"without; in percent of one core", crowdSize)
+	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) {
+		percent, err := r.idleGuestsCPU(ctx, v.name, program)
+		return []cost{{name: "idle_guests_cpu", unit: "%", how: how, value: percent}}, err
 	})
 }
 
@@ -62,10 +51,6 @@ func (r *run) idleGuestsCPU(ctx context.Context, version, program string) (float
 	if err != nil {
 		return 0, err
 	}
-	return with - without, r.Add(Figure{
-		Name: "idle_guests_cpu_percent_" + version, Value: with - without, Unit: "%", Samples: 1,
-		Parts: map[string]float64{"protected": with, "unprotected": without},
-		How: fmt.Sprintf("CPU time of hamgr, libvirtd and QEMU for %d idle guests with protection, minus that "+
-			"without; in percent of one core", crowdSize),
-	})
+	r.say("  %.1f%% of a core with protection, %.1f%% without", with, without)
+	return with - without, nil
 }

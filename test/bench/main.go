@@ -1,6 +1,6 @@
 // Command bench measures what the README promises: sections of figures, each from real
 // runs in a lab, written to out/bench/<section>.json and shown as a table. A figure that
-// could not be measured is an error, a target that was missed the exit status.
+// could not be measured is an error. So are lost data, and a regression against the release.
 package main
 
 import (

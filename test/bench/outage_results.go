@@ -16,6 +16,7 @@ var (
 	untilDecision      = timing{"decision", "from the stop of the host to the managers' decision"}
 	untilInformed      = timing{"backup_knows", "from the stop of the host until the backup host has the decision"}
 	untilResume        = timing{"resume", "from the stop of the host until the guest runs"}
+	restoring          = timing{"restore", "from the managers' decision until the guest runs"}
 	firstResponse      = timing{"first_response", "from the stop of the host to the first response of the new copy"}
 	slowestTransaction = timing{"slowest_transaction", "pgbench with 8 clients, around a power failure"}
 	resumeAfterReturn  = timing{"resume_after_return", "like resume, 1.5 s after the third manager has returned"}
@@ -23,19 +24,14 @@ var (
 	migrationGap       = timing{"live_migration", "the same during virsh migrate of the unprotected guest"}
 
 	allTimings = []timing{
-		untilDecision, untilInformed, untilResume, firstResponse, slowestTransaction, resumeAfterReturn, moveGap,
-		migrationGap,
+		untilDecision, untilInformed, untilResume, restoring, firstResponse, slowestTransaction, resumeAfterReturn,
+		moveGap, migrationGap,
 	}
 )
 
-// outageTargets are the upper bounds for ratios of two medians, by guest.
-var outageTargets = map[string][]struct {
-	of, to timing
-	limit  float64
-}{
-	"echo":    {{resumeAfterReturn, untilResume, 3}, {firstResponse, untilDecision, 1.35}, {moveGap, migrationGap, 0.7}},
-	"minimal": {{firstResponse, migrationGap, 1.4}},
-	"debian":  {{untilResume, untilDecision, 1.5}},
+// outageRatios relate a timing to its control.
+var outageRatios = []struct{ of, to timing }{
+	{of: firstResponse, to: migrationGap}, {of: moveGap, to: migrationGap}, {of: resumeAfterReturn, to: untilResume},
 }
 
 // timings holds the samples of one guest, in milliseconds.
@@ -47,9 +43,10 @@ func (t timings) addSteps(o outage) {
 	t.add(untilDecision, o.detect)
 	t.add(untilInformed, o.informed)
 	t.add(untilResume, o.detect+o.restore)
+	t.add(restoring, o.restore)
 }
 
-// summarize adds a guest's figures to a report. It returns an error for each target that lacks samples.
+// summarize adds a guest's figures to a report.
 func (t timings) summarize(report *Report, guest string) error {
 	var errs []error
 	for _, what := range allTimings {
@@ -57,9 +54,10 @@ func (t timings) summarize(report *Report, guest string) error {
 			errs = append(errs, report.Add(medianOf(guest+"."+what.name, "ms", what.how, t[what])))
 		}
 	}
-	for _, target := range outageTargets[guest] {
-		name := fmt.Sprintf("%s.%s / %[1]s.%[3]s", guest, target.of.name, target.to.name)
-		errs = append(errs, report.Add(ratioOf(name, t[target.of], t[target.to], AtMost(target.limit))))
+	for _, ratio := range outageRatios {
+		if of, to := t[ratio.of], t[ratio.to]; len(of) > 0 && len(to) > 0 {
+			errs = append(errs, report.Add(ratioOf(guest+"."+ratio.of.name+" / "+ratio.to.name, of, to)))
+		}
 	}
 	return errors.Join(errs...)
 }

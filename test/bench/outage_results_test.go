@@ -1,7 +1,7 @@
 package main
 
 import (
-	"strings"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,17 +25,23 @@ func TestOutageCountsFromTheStopOfTheHost(t *testing.T) {
 	}
 }
 
-func TestOutageTargets(t *testing.T) {
-	measured, report := timings{}, NewReport("x")
-	measured.addSteps(outage{detect: 100, restore: 60})
-	if err := measured.summarize(report, "debian"); err != nil {
-		t.Fatal(err)
+func TestStepsAreReportedBesideALiveMigration(t *testing.T) {
+	measured := timings{firstResponse: {900}, migrationGap: {300}}
+	measured.addSteps(outage{detect: 100, informed: 105, restore: 60})
+	var report Report
+	must(t, measured.summarize(&report, "echo"))
+
+	want := []string{
+		"echo.decision 100 ms 1",
+		"echo.backup_knows 105 ms 1",
+		"echo.resume 160 ms 1",
+		"echo.restore 60 ms 1",
+		"echo.first_response 900 ms 1",
+		"echo.live_migration 300 ms 1",
+		"echo.first_response / live_migration 3 1",
 	}
-	want := "debian.resume / debian.decision is 1.6"
-	if err := report.missed(); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("got %v, want %q", err, want)
+	if got := tableOf(&report); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
-	if measured.summarize(report, "minimal") == nil {
-		t.Error("got no error for a target without samples, want one")
-	}
+	must(t, report.missed())
 }

@@ -15,11 +15,11 @@ import (
 var overhead = section{name: "overhead", limit: 2 * time.Hour, run: measureOverhead}
 
 var (
-	overheadRounds  = flag.Int("rounds", 3, "section overhead: number of rounds")
-	overheadSeconds = flag.Int("seconds", 3, "section overhead: duration of each workload")
-	overheadWithin  = flag.Duration("within", 15*time.Minute,
-		"section overhead: omit the extra workloads from later rounds, if that is necessary to finish in this time")
-	baselineCommit = flag.String("baseline", "87524ade", "section overhead: the commit to compare the throughput of nginx with")
+	overheadRounds = flag.Int("rounds", 6, "section overhead: number of rounds; a verdict needs 5, and all intervals 6")
+	extraRounds    = flag.Int("extra-rounds", 6,
+		"section overhead: the most rounds with restart mode, slow links, disk writes and large TCP buffers")
+	overheadSeconds = flag.Int("seconds", 3, "section overhead: duration of each workload, except for wrk")
+	wrkSeconds      = flag.Int("wrk-seconds", 10, "section overhead: least duration of the rows nginx_8 and nginx_64")
 )
 
 // turnLimit bounds one turn, including its initial sync.
@@ -42,20 +42,10 @@ func measureOverhead(ctx context.Context, r *run) error {
 		return err
 	}
 	l.warmUp(ctx)
-	began, extraRounds := time.Now(), 0
-	for round := 0; round < *overheadRounds && ctx.Err() == nil; round++ {
-		extra := round == 0
-		if !extra {
-			perRound := (time.Since(began) - l.extraTime) / time.Duration(round)
-			needed := perRound*time.Duration(*overheadRounds-round) + l.extraTime/time.Duration(extraRounds)
-			extra = time.Since(r.began)+needed <= *overheadWithin
-		}
-		if extra {
-			extraRounds++
-		}
-		l.round(ctx, round+1, extra)
+	for round := 1; round <= *overheadRounds && ctx.Err() == nil; round++ {
+		l.round(ctx, round, round <= *extraRounds)
 	}
-	return errors.Join(append(l.failures, ctx.Err(), l.results.summarize(r.Report, chosen))...)
+	return errors.Join(append(l.failures, ctx.Err())...)
 }
 
 // round gives each variant one turn, and saves the results after each. A failed turn does not end the benchmark.
@@ -67,12 +57,8 @@ func (l *overheadLab) round(ctx context.Context, round int, extra bool) {
 			continue
 		}
 		l.say("round %d of %d: %s", round, *overheadRounds, v.name)
-		began := time.Now()
 		l.fail(v.name, l.turn(ctx, v, extra))
-		if v.extra {
-			l.extraTime += time.Since(began)
-		}
-		_ = l.results.summarize(l.Report, l.chosen) // Missing figures are an error only at the end.
+		l.fail("summarize the results", l.results.summarize(l.Report))
 		l.fail("save the results", l.Write(filepath.Dir(l.out)))
 	}
 }
@@ -118,14 +104,10 @@ func (l *overheadLab) measureSteadyState(ctx context.Context, v variant, extra b
 	if !extra {
 		return nil
 	}
-	began := time.Now()
 	if v.mode == buffer {
 		l.measureAll(ctx, v, linkWorkloads)
 	}
 	l.measureAll(ctx, v, ioWorkloads)
-	if !v.extra {
-		l.extraTime += time.Since(began)
-	}
 	return nil
 }
 

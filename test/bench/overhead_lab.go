@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -17,30 +19,24 @@ import (
 type overheadLab struct {
 	*run
 	*testbed.Bed
-	client    load.Client
-	chosen    selection
-	results   results
-	failures  []error
-	extraTime time.Duration // spent on the extra workloads and variants
+	client   load.Client
+	chosen   selection
+	results  results
+	failures []error
 }
 
 const daemonPID = "/run/bench-daemon.pid"
 
 // newOverheadLab starts hosts that have the hamgr of each chosen variant.
 func newOverheadLab(ctx context.Context, r *run, chosen selection) (*overheadLab, error) {
-	older := map[string][]byte{}
-	for _, v := range variants {
-		if v.commit == nil || !chosen.hasVariant(v.name) {
-			continue
-		}
-		built, err := r.build(ctx, v.name, *v.commit)
-		if err != nil {
-			return nil, err
-		}
-		if older[v.name], err = os.ReadFile(built.Program); err != nil {
+	var releaseProgram string
+	if chosen.hasVariant(released.name) {
+		var err error
+		if releaseProgram, err = r.releaseProgram(ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: 3, Debian: true, Out: r.out, Programs: []string{tuneTool, workloadTool}, Progress: io.Discard,
 		Config: "sync_mib_per_s: 4000\n",
@@ -51,18 +47,30 @@ func newOverheadLab(ctx context.Context, r *run, chosen selection) (*overheadLab
 	if err != nil {
 		return nil, err
 	}
+
 	l := &overheadLab{run: r, Bed: bed, chosen: chosen, results: results{}}
-	os.Remove(l.program(current.name)) // of an earlier run
-	err = os.Link(l.program("hamgr"), l.program(current.name))
-	for name, program := range older {
-		os.Remove(l.program(name))
-		err = errors.Join(err, os.WriteFile(l.program(name), program, 0o755))
-	}
-	if err != nil {
+	if err := l.storeVersions(releaseProgram); err != nil {
 		bed.Down()
-		return nil, err
+		return nil, fmt.Errorf("store the versions of hamgr: %w", err)
 	}
 	return l, nil
+}
+
+// storeVersions puts the current source's hamgr and the release's where resetCluster finds them. An empty
+// releaseProgram is the current source.
+func (l *overheadLab) storeVersions(releaseProgram string) error {
+	built := l.program("hamgr")
+	for name, path := range map[string]string{current.name: built, released.name: cmp.Or(releaseProgram, built)} {
+		program, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		os.Remove(l.program(name)) // An earlier run may have left it as a link to another program.
+		if err := os.WriteFile(l.program(name), program, 0o755); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (l *overheadLab) program(name string) string { return filepath.Join(l.Out, "bin", name) }
@@ -111,7 +119,7 @@ func (l *overheadLab) resetCluster(ctx context.Context, v variant) error {
 		}
 	}
 	version := current.name
-	if v.commit != nil {
+	if v == released {
 		version = v.name
 	}
 	if err := errors.Join(append(errs, os.Link(l.program(version), l.program("hamgr")))...); err != nil {

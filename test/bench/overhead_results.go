@@ -2,8 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -65,69 +63,76 @@ func (r results) add(workload, variant string, s sample) {
 	}
 }
 
-// comparison is the ratio of two medians.
-type comparison struct {
-	of, to series
-	target *Target
+// compared lists the metrics in which the current source must not regress.
+var compared = map[metric]direction{
+	latency: lowerIsBetter, throughput: higherIsBetter, bandwidth: higherIsBetter, loopSpeed: higherIsBetter,
 }
 
-func (c comparison) String() string { return fmt.Sprint(c.of, " / ", c.to) }
+// summarize replaces the figures of a report.
+func (r results) summarize(report *Report) error {
+	figures := r.medians()
+	figures = append(figures, r.trialEffects()...)
+	for _, other := range []variant{bare, released, control} {
+		figures = append(figures, r.ratiosTo(other)...)
+	}
 
-func relativeTo(v variant, workload string, m metric, target *Target) comparison {
-	return comparison{series{workload, m, current.name}, series{workload, m, v.name}, target}
-}
-
-// trialEffect compares the latency during a trial load with that in the steady state.
-func trialEffect(v variant, target *Target) comparison {
-	return comparison{series{trialWorkload.name, latency, v.name}, series{steadyWorkload.name, latency, v.name}, target}
-}
-
-var comparisons = []comparison{
-	trialEffect(current, AtMost(1.25)),
-	trialEffect(released, nil),
-	relativeTo(baseline, "nginx_8", throughput, AtLeast(0.95)),
-	relativeTo(baseline, "nginx_64", throughput, AtLeast(0.95)),
-}
-
-// worseIfHigher lists the metrics that are compared with the release's.
-var worseIfHigher = map[metric]bool{latency: true, throughput: false, bandwidth: false, loopSpeed: false}
-
-// summarize replaces the figures of a report. It returns an error for each chosen target that lacks results.
-func (r results) summarize(report *Report, chosen selection) error {
 	report.Figures = nil
 	var errs []error
-	var againstRelease []Figure
-	names := []string{bare.name, current.name, released.name, baseline.name, restarting.name}
+	for _, f := range figures {
+		errs = append(errs, report.Add(f))
+	}
+	return errors.Join(errs...)
+}
+
+// medians returns a figure for each series that has values.
+func (r results) medians() (figures []Figure) {
 	for _, w := range allWorkloads() {
 		for _, m := range metrics {
-			for _, name := range names {
-				key := series{w.name, m, name}
+			for _, v := range variants {
+				key := series{w.name, m, v.name}
 				if values := r.values(key); len(values) > 0 {
 					f := medianOf(key.String(), m.unit, w.how, values)
 					f.Detail = m.detail
-					errs = append(errs, report.Add(f))
+					figures = append(figures, f)
 				}
 			}
-			c := relativeTo(released, w.name, m, nil)
-			higher, compared := worseIfHigher[m]
-			hasTarget := slices.ContainsFunc(comparisons, func(other comparison) bool {
-				return other.of == c.of && other.to == c.to
-			})
-			if compared && !hasTarget && len(r[c.of]) > 0 && len(r[c.to]) > 0 {
-				againstRelease = append(againstRelease, notClearlyWorse(c.String(), r[c.of], r[c.to], higher))
+		}
+	}
+	return figures
+}
+
+// trialEffects returns the ratios of the latency during a trial load to that in the steady state.
+func (r results) trialEffects() (figures []Figure) {
+	for _, v := range variants {
+		during, steady := series{trialWorkload.name, latency, v.name}, series{steadyWorkload.name, latency, v.name}
+		if len(r[during]) > 0 && len(r[steady]) > 0 {
+			figures = append(figures, ratioOf(during.String()+" / "+steadyWorkload.name, r[during], r[steady]))
+		}
+	}
+	return figures
+}
+
+// ratiosTo compares the current source with another variant. The ratios to an unprotected guest have no verdict,
+// because they are the overhead itself.
+func (r results) ratiosTo(other variant) (figures []Figure) {
+	for _, w := range allWorkloads() {
+		for _, m := range metrics {
+			key := series{w.name, m, current.name}
+			of, to := r[key], r[series{w.name, m, other.name}]
+			d, ok := compared[m]
+			if !ok || len(of) == 0 || len(to) == 0 {
+				continue
+			}
+
+			name := key.String() + " / " + other.name
+			if other == bare {
+				figures = append(figures, ratioOf(name, of, to))
+			} else {
+				figures = append(figures, compareVersions(name, of, to, d))
 			}
 		}
 	}
-	for _, f := range againstRelease {
-		errs = append(errs, report.Add(f))
-	}
-	for _, c := range comparisons {
-		err := report.Add(ratioOf(c.String(), r[c.of], r[c.to], c.target))
-		if c.target != nil && chosen.hasSeries(c.of) && chosen.hasSeries(c.to) {
-			errs = append(errs, err)
-		}
-	}
-	return errors.Join(errs...)
+	return figures
 }
 
 // values returns a series. It derives the added latency of the current source.

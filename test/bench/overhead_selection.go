@@ -10,8 +10,8 @@ import (
 var (
 	overheadRows = flag.String("rows", "",
 		"section overhead: rows, separated by commas (default: all): "+strings.Join(rowNames(allWorkloads()), ", "))
-	overheadVariants = flag.String("variants", "",
-		"section overhead: variants, separated by commas (default: all): "+strings.Join(variantNames(), ", "))
+	overheadVariants = flag.String("variants", "unprotected,current,release,restart",
+		"section overhead: variants, separated by commas: "+strings.Join(variantNames(), ", "))
 )
 
 // selection is the part of the section overhead that a run measures. A nil list selects everything.
@@ -61,17 +61,9 @@ func (s selection) hasVariant(name string) bool {
 	return s.variants == nil || slices.Contains(s.variants, name)
 }
 
-// hasSeries reports whether a series is measured. The baseline runs only the rows that it has a target for.
-func (s selection) hasSeries(key series) bool {
-	if key.variant == baseline.name && key.workload != "nginx_8" && key.workload != "nginx_64" {
-		return false
-	}
-	return s.hasRow(key.workload) && s.hasVariant(key.variant)
-}
-
 // filter returns the workloads that are measured for a variant.
 func (s selection) filter(v variant, workloads []workload) []workload {
 	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool {
-		return !s.hasSeries(series{workload: w.name, variant: v.name})
+		return !s.hasRow(w.name) || !s.hasVariant(v.name)
 	})
 }

@@ -6,11 +6,12 @@ import (
 )
 
 func TestSelection(t *testing.T) {
-	chosen, err := parseSelection("trial_rate_150,nginx_8", "current,baseline")
+	chosen, err := parseSelection("trial_rate_150,nginx_8", "current,control")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for v, want := range map[variant]string{current: "rate_150 nginx_8 trial_rate_150", baseline: "nginx_8", released: ""} {
+	const rows = "rate_150 nginx_8 trial_rate_150"
+	for v, want := range map[variant]string{current: rows, control: rows, released: ""} {
 		if got := strings.Join(rowNames(chosen.filter(v, allWorkloads())), " "); got != want {
 			t.Errorf("%s: got the rows %q, want %q", v.name, got, want)
 		}

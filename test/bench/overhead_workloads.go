@@ -39,8 +39,8 @@ var (
 		idleWorkload,
 		{"all_busy", "nginx, 20 requests/s over 4 connections, two busy vCPUs", busy(2, requests(4, sparseRate))},
 		steadyWorkload,
-		{"nginx_8", "wrk, 8 clients", lasting(10*time.Second, wrk(8))},
-		{"nginx_64", "wrk, 64 clients", lasting(10*time.Second, wrk(64))},
+		{"nginx_8", "wrk, 8 clients", longer(wrk(8))},
+		{"nginx_64", "wrk, 64 clients", longer(wrk(64))},
 		{"download", "one connection, default TCP buffers", transfer(load.Client.Download, 0)},
 		{"upload", "one connection, default TCP buffers", transfer(load.Client.Upload, 0)},
 		{"pgbench", "pgbench, 8 clients, 20,000 accounts", pgbench},
@@ -62,11 +62,11 @@ func allWorkloads() []workload {
 	return slices.Concat(mainWorkloads, []workload{trialWorkload}, linkWorkloads, ioWorkloads)
 }
 
-// lasting gives a measurement a minimum duration, unless it is only a warm-up.
-func lasting(least time.Duration, m measurement) measurement {
+// longer gives a measurement at least the duration of -wrk-seconds, unless it is only a warm-up.
+func longer(m measurement) measurement {
 	return func(ctx context.Context, bed *testbed.Bed, c load.Client) (sample, error) {
 		if c.Duration > warmUpTime {
-			c.Duration = max(c.Duration, least)
+			c.Duration = max(c.Duration, time.Duration(*wrkSeconds)*time.Second)
 		}
 		return m(ctx, bed, c)
 	}

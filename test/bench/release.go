@@ -8,16 +8,20 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-var against = flag.String("against", release.Newest, "the commit of the release to compare with")
+// againstSelf is the value of -against that compares the current source with itself.
+const againstSelf = "self"
 
-// release returns the release to compare with, and names it in the report.
-func (r *run) release(ctx context.Context) (testbed.Release, error) {
-	return r.build(ctx, released.name, *against)
-}
+var against = flag.String("against", release.Newest,
+	"the commit of the release to compare with, or "+againstSelf+" for the current source")
 
-// build returns the hamgr of a commit, and lists it in the report under the given name.
-func (r *run) build(ctx context.Context, name, commit string) (testbed.Release, error) {
-	built, err := testbed.BuildCommit(ctx, commit)
-	r.Versions[name] = built.Commit
-	return built, err
+// releaseProgram returns the path of the hamgr to compare with, and names its version in the report. As in
+// testbed.Options, an empty path is the current source.
+func (r *run) releaseProgram(ctx context.Context) (string, error) {
+	if *against == againstSelf {
+		r.Versions[released.name] = againstSelf
+		return "", nil
+	}
+	built, err := testbed.BuildCommit(ctx, *against)
+	r.Versions[released.name] = built.Commit
+	return built.Program, err
 }

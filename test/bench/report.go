@@ -35,16 +35,19 @@ type Figure struct {
 	Value   float64            `json:"value"`
 	Outcome string             `json:"outcome,omitempty"` // replaces the value, if there is none
 	Unit    string             `json:"unit"`
-	Target  *Target            `json:"target,omitempty"`       // nil if the figure is only reported
-	OK      *bool              `json:"ok,omitempty"`           // whether the target was reached, if there is one
-	Noise   bool               `json:"within_noise,omitempty"` // The compared ranges overlap, so the target counts as reached.
-	Samples int                `json:"samples"`                // the number of samples behind Value; How describes them
-	Parts   map[string]float64 `json:"parts,omitempty"`        // its components, in the same unit unless their names give another
+	Target  *Target            `json:"target,omitempty"` // nil if the figure is only reported
+	OK      *bool              `json:"ok,omitempty"`     // whether the target was reached, if there is one
+	Samples int                `json:"samples"`          // the number of samples behind Value; How describes them
+	Parts   map[string]float64 `json:"parts,omitempty"`  // its components, in the same unit unless their names give another
 	How     string             `json:"how"`
 	Detail  bool               `json:"-"` // The figure is left out of the table.
+
+	Interval *Interval `json:"interval,omitempty"` // of Value; nil if there are too few samples
+	Verdict  Verdict   `json:"verdict,omitempty"`  // only for a comparison of two versions
 }
 
-// Target is a bound that a value must keep.
+// Target is a bound that a value must keep on any machine, such as no lost transactions. Speeds and times have no
+// target: they are compared with the release's.
 type Target struct {
 	AtMost  *float64 `json:"at_most,omitempty"`
 	AtLeast *float64 `json:"at_least,omitempty"`
@@ -84,7 +87,7 @@ func (r *Report) Add(f Figure) error {
 		return fmt.Errorf("%s: not measured (%v from %d samples)", f.Name, f.Value, f.Samples)
 	}
 	if f.Target != nil {
-		ok := f.Target.met(f.Value) || f.Noise
+		ok := f.Target.met(f.Value)
 		f.OK = &ok
 	}
 	r.Figures = append(r.Figures, f)
@@ -118,11 +121,11 @@ func (r *Report) Write(dir string) error {
 func (r *Report) Table(w io.Writer) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	defer t.Flush()
-	fmt.Fprintf(t, "FIGURE\tVALUE\tRANGE\tTARGET\tSAMPLES\n")
+	fmt.Fprintf(t, "FIGURE\tVALUE\tINTERVAL\tRANGE\tSAMPLES\tVERDICT\n")
 	for _, f := range r.Figures {
 		if !f.Detail {
-			fmt.Fprintf(t, "%s\t%s %s\t%s\t%s%s\t%d\n",
-				f.Name, cmp.Or(f.Outcome, number(f.Value)), f.Unit, spread(f), f.Target, verdict(f), f.Samples)
+			fmt.Fprintf(t, "%s\t%s %s\t%s\t%s\t%d\t%s%s\n",
+				f.Name, cmp.Or(f.Outcome, number(f.Value)), f.Unit, f.Interval, spread(f), f.Samples, f.Target, verdict(f))
 		}
 	}
 }
@@ -137,11 +140,8 @@ func spread(f Figure) string {
 }
 
 func verdict(f Figure) string {
-	if f.Noise {
-		return "  (ranges overlap)"
-	}
 	if f.OK == nil || *f.OK {
-		return ""
+		return string(f.Verdict)
 	}
 	return "  MISSED"
 }
@@ -154,16 +154,19 @@ func number(v float64) string {
 	return fmt.Sprintf("%.3g", v)
 }
 
-// missed names the targets that were not reached.
+// missed names the targets that were not reached, and the regressions.
 func (r *Report) missed() error {
 	var list []string
 	for _, f := range r.Figures {
 		if f.OK != nil && !*f.OK {
 			list = append(list, fmt.Sprintf("%s is %s %s, %s", f.Name, number(f.Value), f.Unit, f.Target))
 		}
+		if f.Verdict == regression {
+			list = append(list, fmt.Sprintf("%s is %s, a regression: %s", f.Name, number(f.Value), f.Interval))
+		}
 	}
 	if list == nil {
 		return nil
 	}
-	return fmt.Errorf("targets missed: %s", strings.Join(list, "; "))
+	return fmt.Errorf("failed: %s", strings.Join(list, "; "))
 }

@@ -40,7 +40,7 @@ func TestTargets(t *testing.T) {
 	} {
 		must(t, r.Add(f))
 	}
-	want := "targets missed: above is 1.31 x, at most 1.3; below is 40 %, at least 50"
+	want := "failed: above is 1.31 x, at most 1.3; below is 40 %, at least 50"
 	if err := r.missed(); err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}

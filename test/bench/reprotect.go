@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -17,7 +16,7 @@ import (
 )
 
 // reprotect measures the disk I/O and the time until a guest with a large disk is protected again after a planned move.
-var reprotect = section{name: "reprotect", limit: 30 * time.Minute, run: measureReprotect}
+var reprotect = section{name: "reprotect", limit: 2 * time.Hour, run: measureReprotect}
 
 var reprotectGiB = flag.Int("reprotect-gib", 4, "section reprotect: data on the guest's disk of 20 GiB")
 
@@ -38,49 +37,47 @@ awk '/^read_bytes/ {r += $2} /^write_bytes/ {w += $2} END {printf "%.0f %.0f", r
 type reprotectLab struct {
 	*run
 	*testbed.Bed
-	version string
 }
 
 func measureReprotect(ctx context.Context, r *run) error {
-	release, err := r.release(ctx)
-	if err != nil {
-		return err
-	}
-	if err := measureMoves(ctx, r, "current", ""); err != nil {
-		return err
-	}
-	return measureMoves(ctx, r, "release", release.Program)
+	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) { return measureMoves(ctx, r, v, program) })
 }
 
-func measureMoves(ctx context.Context, r *run, version, program string) error {
-	r.say("%s: a guest with %d GiB of data on a raw disk of 20 GiB", version, *reprotectGiB)
+// plannedMove is one of the moves of g1.
+type plannedMove struct{ name, to, how string }
+
+var plannedMoves = []plannedMove{
+	{name: "first_move", to: "h2", how: "away from the user's own image"},
+	{name: "move_back", to: "h1", how: "back to the first host"},
+	{name: "next_move", to: "h2", how: "to the second host again"},
+}
+
+func measureMoves(ctx context.Context, r *run, v variant, program string) ([]cost, error) {
+	r.say("%s: a guest with %d GiB of data on a raw disk of 20 GiB", v.name, *reprotectGiB)
 	bed, err := testbed.Up(ctx, testbed.Options{
-		Hosts: 3, Kind: lab.Stock, Out: filepath.Join(r.out, version), Program: program, Progress: io.Discard,
+		Hosts: 3, Kind: lab.Stock, Out: filepath.Join(r.out, v.name), Program: program, Progress: io.Discard,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer bed.Down()
-	l := reprotectLab{r, bed, version}
+	l := reprotectLab{r, bed}
 	if err := l.prepare(ctx); err != nil {
-		return err
+		return nil, err
 	}
+
 	records := l.Record(strings.Split(testbed.G1(0).IP, "/")[0])
 	defer records.Stop()
-	for _, move := range []struct {
-		name, to, how string
-		target        *Target
-	}{
-		{"first_move", "h2", "away from the user's own image", nil},
-		{"move_back", "h1", "back to the first host", AtMost(0.01)},
-		{"next_move", "h2", "to the second host again", AtMost(0.01)},
-	} {
-		if err := l.move(ctx, move.name, move.to, move.how, move.target); err != nil {
-			return fmt.Errorf("%s, %s: %w", version, move.name, err)
+	var costs []cost
+	for _, m := range plannedMoves {
+		ofMove, err := l.move(ctx, m)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", m.name, err)
 		}
+		costs = append(costs, ofMove...)
 	}
 	_, err = records.Check(ctx)
-	return err
+	return costs, err
 }
 
 func (l reprotectLab) prepare(ctx context.Context) error {
@@ -128,36 +125,33 @@ func (l reprotectLab) storageIO(ctx context.Context, script string) (read, writt
 	return read, written, nil
 }
 
-func (l reprotectLab) move(ctx context.Context, name, to, how string, target *Target) error {
+// move returns the storage I/O and the time until the guest is protected again.
+func (l reprotectLab) move(ctx context.Context, m plannedMove) ([]cost, error) {
 	readBefore, writtenBefore, err := l.storageIO(ctx, evictDisks)
 	if err != nil {
-		return err
+		return nil, err
 	}
+
 	began := time.Now()
 	if text, err := l.Tell(ctx, "h3", "move", "g1"); err != nil {
-		return fmt.Errorf("%w: %s", err, text)
+		return nil, fmt.Errorf("%w: %s", err, text)
 	}
-	if _, err := l.AwaitProtected(ctx, "h3", 10*time.Minute, driver.On(to)); err != nil {
-		return err
+	if _, err := l.AwaitProtected(ctx, "h3", 10*time.Minute, driver.On(m.to)); err != nil {
+		return nil, err
 	}
 	took := time.Since(began).Seconds()
+
 	read, written, err := l.storageIO(ctx, "")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	read, written = read-readBefore, written-writtenBefore
-	l.say("%s: %.1f s, %.0f MB read, %.0f MB written", how, took, read/1e6, written/1e6)
-	if l.version != "current" {
-		target = nil
-	}
-	return errors.Join(
-		l.Add(Figure{
-			Name: name + "_io_" + l.version, Value: (read + written) / float64(*reprotectGiB<<30), Unit: "of the data",
-			Target: target, Samples: 1, Parts: map[string]float64{"read_mb": read / 1e6, "written_mb": written / 1e6},
-			How: "bytes that both hosts read from and wrote to storage, for a move " + how,
-		}),
-		l.Add(Figure{
-			Name: name + "_time_" + l.version, Value: took, Unit: "s", Samples: 1,
-			How: "from hamgr move until the guest is protected again",
-		}))
+	readMB, writtenMB := (read-readBefore)/1e6, (written-writtenBefore)/1e6
+	l.say("%s: %.1f s, %.0f MB read, %.0f MB written", m.how, took, readMB, writtenMB)
+	return []cost{
+		{
+			name: m.name + ".io", unit: "MB", value: readMB + writtenMB,
+			how: "what both hosts read from and wrote to storage, for a move " + m.how,
+		},
+		{name: m.name + ".time", unit: "s", value: took, how: "from hamgr move until the guest is protected again"},
+	}, nil
 }

@@ -16,20 +16,14 @@ import (
 var uploadRecovery = section{name: "upload", limit: 20 * time.Minute, run: measureUploadRecovery}
 
 func measureUploadRecovery(ctx context.Context, r *run) error {
-	release, err := r.release(ctx)
-	if err != nil {
-		return err
-	}
-	now, err := r.uploadStalls(ctx, current, "")
-	if err != nil {
-		return err
-	}
-	before, err := r.uploadStalls(ctx, released, release.Program)
-	const how = "the longest time without progress around a power failure"
-	return errors.Join(err, r.Add(medianOf("stall.current", "ms", how, now)), r.Add(medianOf("stall.release", "ms", how, before)),
-		r.Add(ratioOf("stall.current / stall.release", now, before, nil)))
+	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) {
+		const how = "the longest time without progress around a power failure"
+		stalls, err := r.uploadStalls(ctx, v, program)
+		return []cost{{name: "stall", unit: "ms", how: how, value: median(stalls)}}, err
+	})
 }
 
+// uploadStalls returns the stall of each power failure in one lab, in milliseconds.
 func (r *run) uploadStalls(ctx context.Context, v variant, program string) (stalls []float64, err error) {
 	p, err := r.labOf(ctx, program, filepath.Join(r.out, v.name), 128)
 	if err != nil {

@@ -13,17 +13,16 @@ const (
 
 // variant is one way to run the guest.
 type variant struct {
-	name   string
-	mode   way
-	commit *string // The hosts run this commit instead of the current source.
-	extra  bool    // The variant is measured only in rounds with the extra workloads.
+	name  string
+	mode  way
+	extra bool // The variant is measured only in rounds with the extra workloads.
 }
 
 var (
 	bare       = variant{name: "unprotected", mode: unprotected}
 	current    = variant{name: "current", mode: buffer}
-	released   = variant{name: "release", mode: buffer, commit: against}
-	baseline   = variant{name: "baseline", mode: buffer, commit: baselineCommit}
+	released   = variant{name: "release", mode: buffer} // the only variant that does not run the current source
+	control    = variant{name: "control", mode: buffer} // differs from current only by noise
 	restarting = variant{name: "restart", mode: restart, extra: true}
-	variants   = []variant{bare, current, released, baseline, restarting}
+	variants   = []variant{bare, current, released, control, restarting}
 )
