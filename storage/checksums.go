@@ -133,3 +133,19 @@ func (d *Disks) checkRequest(q wire.Sums) error {
 	}
 	return nil
 }
+
+// NextLeftover answers a checksum request without checksums. It returns the offset of the next block in which an
+// interrupted copy may have left data. The primary need not send checksums for its empty blocks before that.
+func (d *Disks) NextLeftover(q wire.Sums) (uint64, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.checkRequest(q); err != nil {
+		return 0, err
+	}
+	disk := d.disks[q.Disk]
+	if !d.compare.continued {
+		return disk.Size, nil
+	}
+	next := nextBlock(d.files[q.Disk].File, disk, q.Offset/Block)
+	return min(next, divideUp(disk.Size, Block)) * Block, nil
+}

@@ -1,14 +1,8 @@
 package storage
 
-import (
-	"syscall"
-	"time"
-)
+import "syscall"
 
 // This file connects an open copy to the accounts of its file systems (see space.go).
-
-// mergeWait is how long a write waits for a merge to free space. The primary gives up after 4 s.
-const mergeWait = 2 * time.Second
 
 // Use makes a claim the copy's own, and Close releases it. The first commit raises it to PriorityReplica. Until then, a
 // claim with a higher priority can evict the copy, which fails it.
@@ -35,36 +29,4 @@ func (d *Disks) noteUsage() {
 			c.expendable = expendable
 		}
 	})
-}
-
-// withSpace calls write again after a lack of space, for as long as space can be freed.
-func (d *Disks) withSpace(write func() error) error {
-	deadline := time.Now().Add(mergeWait)
-	for {
-		merging := d.merging()
-		err := write()
-		if !isFull(err) {
-			return err
-		}
-
-		if d.space.Load().free(err) {
-			continue
-		}
-		if merging && time.Now().Before(deadline) {
-			time.Sleep(mergeWait / 100)
-			continue
-		}
-		if merging || !d.lastResort(err) {
-			return err
-		}
-	}
-}
-
-// lastResort continues a checksum resync without its source, or a staged resync in place. It reports whether the write
-// that has failed should be tried again.
-func (d *Disks) lastResort(full error) bool {
-	d.mu.Lock()
-	closed, syncing := d.compare.closeOlder(), !d.copied
-	d.mu.Unlock()
-	return closed || syncing && d.space.Load().mayGiveUp(full) && d.giveUpOlder()
 }

@@ -42,3 +42,9 @@ func createUnlinked(path string) (*os.File, error) {
 	}
 	return f, nil
 }
+
+func closeAll(files []*diskFile) {
+	for _, f := range files {
+		f.Close()
+	}
+}

@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -66,13 +65,6 @@ func (d *Disks) syncFiles() error {
 		return d.Fail(err)
 	}
 	return nil
-}
-
-func (d *Disks) allFiles() []*diskFile {
-	if d.staging == nil {
-		return d.files
-	}
-	return slices.Concat(d.files, d.staging.files)
 }
 
 func syncAll(files []*diskFile) error {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -74,4 +75,21 @@ func (d *Disks) removeDetached() {
 			_ = RemoveImage(path) // The next flush tries again.
 		}
 	}
+}
+
+// withdrawClaims turns a copy into an unfinished replica, before its images are replaced or removed.
+func withdrawClaims(dir string) error {
+	for _, name := range []string{helloName + stagingSuffix, helloName, flushedName} {
+		if err := durable.Remove(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	mark, err := os.OpenFile(filepath.Join(dir, replicaMark), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if isFull(err) && Inspect(dir).Role == RolePrimary { // A full disk must not prevent a deletion.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(mark.Sync(), mark.Close(), durable.SyncDir(dir)) // Images without a mark pass for a primary copy.
 }

@@ -70,3 +70,6 @@ func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte
 	}
 	return nil
 }
+
+// plenty is more than all replicas of a host write between two checks of the free space, in bytes.
+const plenty = 4 << 30

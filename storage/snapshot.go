@@ -7,9 +7,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -19,9 +16,6 @@ import (
 
 // Block is the unit in which snapshots are saved and read, in bytes.
 const Block = wire.SumBlock
-
-// saveLimit limits the time that snapshots add to one commit, because the guest's output waits for it.
-const saveLimit = time.Second
 
 // Errors of snapshots.
 var (
@@ -101,66 +95,6 @@ func (s *Snapshot) Begin() error {
 		return ErrReplicaEnded
 	}
 	s.Epoch, d.snapshots = d.committed, append(d.snapshots, s)
-	return nil
-}
-
-// saveForSnapshots saves the blocks that an epoch is about to overwrite, and ends the snapshots for which that fails.
-func (d *Disks) saveForSnapshots(frames [][]byte) {
-	deadline := time.Now().Add(saveLimit)
-	d.snapshots = slices.DeleteFunc(d.snapshots, func(s *Snapshot) bool {
-		for _, payload := range frames {
-			if err := wire.ParseDisk(payload, func(w wire.DiskWrite) error { return s.save(w, deadline) }); err != nil {
-				s.end(err)
-				return true
-			}
-		}
-		return false
-	})
-}
-
-func (s *Snapshot) save(write wire.DiskWrite, deadline time.Time) error {
-	for w := range effective(write, s.live[write.Disk]) {
-		for block := w.Offset / Block; w.Length > 0 && block <= (w.Offset+w.Length-1)/Block; block++ {
-			_, saved, err := s.lookUp(w.Disk, block)
-			if err != nil {
-				return err
-			}
-			if saved {
-				continue
-			}
-			if err := s.saveBlock(w.Disk, block, deadline); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (s *Snapshot) saveBlock(disk int, block uint64, deadline time.Time) error {
-	if time.Now().After(deadline) {
-		return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v", saveLimit)
-	}
-	buf := blockPool.Get().(*[Block]byte)
-	defer blockPool.Put(buf)
-	data, has, err := s.readLive(buf, disk, block)
-	if err != nil {
-		return err
-	}
-
-	if !wire.IsZero(data) {
-		v, _ := s.live[disk].capacity()
-		if s.space.available(v) < Block {
-			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.saved[disk].Name(), unix.ENOSPC)
-		}
-		s.space.update(func() { s.space.used[v.id] += Block })
-		if _, err := s.saved[disk].WriteAt(data, int64(block*Block)); err != nil {
-			return err
-		}
-	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.has[disk][block] = has
 	return nil
 }
 

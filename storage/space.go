@@ -2,15 +2,11 @@ package storage
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -18,9 +14,6 @@ import (
 // Each writer has a claim, which has an entry in the account of each file system that it writes to. It may use the free
 // space there, less the host's reserve and less what is still promised to the claims ahead of it. Claims are ranked by
 // priority, and then by age. A writer that runs short takes space back from those with a lower priority.
-
-// plenty is more than all replicas of a host write between two checks of the free space, in bytes.
-const plenty = 4 << 30
 
 // Priority ranks the users of a file system.
 type Priority int32
@@ -159,41 +152,3 @@ func (c *Claim) spaceIn(v capacity) Space {
 }
 
 func (c *Claim) available(v capacity) int64 { return c.spaceIn(v).Available }
-
-// free is freeOn for the file system on which a write has failed.
-func (c *Claim) free(full error) bool {
-	on, known := fileSystemOfError(full)
-	return known && c.freeOn(on)
-}
-
-// mayGiveUp reports whether the claim's owner may give up its stale replica after a write has failed.
-func (c *Claim) mayGiveUp(full error) bool {
-	if c.giveUp == nil {
-		return true
-	}
-	on, known := fileSystemOfError(full)
-	return known && c.giveUp(on)
-}
-
-func fileSystemOfError(err error) (on FileSystem, known bool) {
-	failed, known := errors.AsType[*fs.PathError](err)
-	if !known {
-		return 0, false
-	}
-	return FileSystemOf(failed.Path), true
-}
-
-// freeOn deletes a copy that is not open, or else evicts a claim. It reports whether there was anything to free. The
-// caller must hold no lock of a copy.
-func (c *Claim) freeOn(on FileSystem) bool {
-	var own Priority
-	c.update(func() { own = c.priority })
-	return c.reclaim != nil && c.reclaim(on, own) || c.evictOn(on)
-}
-
-func errReserved(f *diskFile) error {
-	return &fs.PathError{Op: "write", Path: f.Name(), Err: fmt.Errorf("%w: the rest is reserved for the host", unix.ENOSPC)}
-}
-
-// isFull reports whether a write was rejected for lack of space, without harm to the copy.
-func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) && !errors.Is(err, ErrBroken) }

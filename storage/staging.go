@@ -126,12 +126,6 @@ func (d *Disks) endStaging() (files []*diskFile) {
 	return files
 }
 
-func closeAll(files []*diskFile) {
-	for _, f := range files {
-		f.Close()
-	}
-}
-
 // openStaging opens the overlays that the mark refers to, or removes those of a resync that did not finish.
 func (d *Disks) openStaging() (err error) {
 	switch {
@@ -173,4 +167,11 @@ func (d *Disks) commitStaging() {
 		d.staging.phase = committed
 		go d.mergeInBackground()
 	}
+}
+
+func (d *Disks) allFiles() []*diskFile {
+	if d.staging == nil {
+		return d.files
+	}
+	return slices.Concat(d.files, d.staging.files)
 }

@@ -3,7 +3,6 @@ package scale
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/netip"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/internal/addon"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -83,109 +81,5 @@ func ownAddresses(name string, list []string) (out []string, err error) {
 	return out, nil
 }
 
-// findMember locates a guest and returns its interfaces. The guest must be running on exactly one host or, unless
-// mustRun is set, be defined on exactly one.
-func (s server) findMember(
-	ctx context.Context, st core.State, name string, mustRun bool,
-) (m core.ScaleMember, cards []core.NetworkCard, err error) {
-	if mustRun {
-		host, info, err := s.Find(ctx, st, name)
-		return core.ScaleMember{Domain: name, UUID: info.UUID, Node: host}, info.Cards, err
-	}
-	all, unknown := s.Ask(ctx, st, name)
-	var here []addon.Found
-	for _, f := range all {
-		if f.Err == nil {
-			here = append(here, f)
-		} else if apiv1.AsError(f.Err).Code != apiv1.CodeNotFound {
-			unknown = append(unknown, f.Node+": "+f.Err.Error())
-		}
-	}
-	running := slices.DeleteFunc(slices.Clone(here), func(f addon.Found) bool { return !f.Info.Running })
-	if len(running) > 0 {
-		here = running
-	}
-	switch {
-	case len(here) > 1:
-		return m, nil, apiv1.Failure(apiv1.CodeConflict, "rename or undefine one of them",
-			"%s is defined on both %s and %s", name, here[0].Node, here[1].Node)
-	case len(here) == 0 && len(unknown) > 0:
-		return m, nil, apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list",
-			"guest %q was not found; these hosts could not be checked: %s", name, strings.Join(unknown, "; "))
-	case len(here) == 0:
-		return m, nil, apiv1.Failure(apiv1.CodeNotFound, "clone the active guest on any host, with the same IP "+
-			"addresses and different MAC addresses (virt-clone does that)",
-			"guest %q was not found on %s", name, strings.Join(st.Hosts(), ", "))
-	}
-	return core.ScaleMember{Domain: name, UUID: here[0].Info.UUID, Node: here[0].Node}, here[0].Info.Cards, nil
-}
-
-// checkInterfaces rejects network configurations that would lose packets, and fills in the members' MACs. cards holds
-// the interfaces of each member.
-func checkInterfaces(g core.ScaleGroup, cards [][]core.NetworkCard) error {
-	first, macs := g.Members[0], map[string]string{}
-	for i := range g.Members {
-		m := &g.Members[i]
-		if len(cards[i]) == 0 {
-			return apiv1.Failure(apiv1.CodeRefused, "it needs one on each network of "+first.Domain,
-				"%s has no network card, or its host runs an older hamgr", m.Domain)
-		}
-		if slices.ContainsFunc(g.Members[:i], func(other core.ScaleMember) bool { return other.UUID == m.UUID }) {
-			return apiv1.Failure(apiv1.CodeConflict, "list each guest once", "%s is listed twice", m.Domain)
-		}
-
-		for k, card := range cards[i] {
-			mac := strings.ToLower(card.MAC)
-			switch other := macs[mac]; {
-			case card.Network == "":
-				return apiv1.Failure(apiv1.CodeRefused, "attach it to a bridge or a libvirt network",
-					"%s has a network card (%s) that bypasses the host's kernel, as macvtap, SR-IOV and vhost-user do",
-					m.Domain, card.MAC)
-			case other != "":
-				return apiv1.Failure(apiv1.CodeRefused, "give the clone its own MAC addresses (virt-clone does that)",
-					"%s and %s have the same MAC address, %s", other, m.Domain, card.MAC)
-			case len(cards[i]) != len(cards[0]) || card.Network != cards[0][k].Network:
-				return apiv1.Failure(apiv1.CodeRefused, "both need the same networks in the same order",
-					"%s is on %s, and %s on %s", first.Domain, networks(cards[0]), m.Domain, networks(cards[i]))
-			}
-			macs[mac] = m.Domain
-			m.MACs = append(m.MACs, mac)
-		}
-	}
-
-	onClientSide := func(c core.NetworkCard) bool { return c.Network == g.ClientSide }
-	if g.ClientSide != "" && !slices.ContainsFunc(cards[0], onClientSide) {
-		return apiv1.Failure(apiv1.CodeBadRequest, "choose one of its networks: "+networks(cards[0]),
-			"%s is not on %s", first.Domain, g.ClientSide)
-	}
-	return checkOwnAddresses(g)
-}
-
-// checkOwnAddresses rejects an own address that two members share, and a NAT member without one. A hidden member is
-// reachable only at its own addresses, so servers could not reply to it.
-func checkOwnAddresses(g core.ScaleGroup) error {
-	owner := map[string]string{}
-	for _, m := range g.Members {
-		for _, a := range m.Own {
-			if other := owner[a]; other != "" {
-				return apiv1.Failure(apiv1.CodeBadRequest, "give each member a different address",
-					"%s is given as an own address of both %s and %s", a, other, m.Domain)
-			}
-			owner[a] = m.Domain
-		}
-		if g.ClientSide != "" && len(m.Own) == 0 {
-			return apiv1.Failure(apiv1.CodeBadRequest,
-				fmt.Sprintf("add --own %s=ADDRESS, and the same for each other guest", shell.Arg(m.Domain)),
-				"%s uses NAT, and hamgr does not know the outside address to which servers reply", m.Domain)
-		}
-	}
-	return nil
-}
-
-func networks(cards []core.NetworkCard) string {
-	var names []string
-	for _, c := range cards {
-		names = append(names, cmp.Or(c.Network, "none"))
-	}
-	return strings.Join(names, ", ")
-}
+// checksTimeout limits all the queries to hosts before a group is created.
+const checksTimeout = 15 * time.Second

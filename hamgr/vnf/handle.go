@@ -129,12 +129,6 @@ func (f *Function) queueOutput(t *turn, done chan error) {
 	f.out.add(needs, t.packets, done)
 }
 
-// stop makes this instance stop serving, and drops all held output.
-func (f *Function) stop(why error) {
-	f.stopped = why
-	f.out.drop(why)
-}
-
 // pump sends the pending log to the backup, and releases the output that no longer has to wait.
 func (f *Function) pump() {
 	f.flush()

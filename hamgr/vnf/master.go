@@ -2,9 +2,6 @@ package vnf
 
 import (
 	"context"
-	"encoding/binary"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -98,105 +95,4 @@ func (f *Function) solo() {
 // blockedOnBackup reports whether output is held for a backup that has disconnected. The caller holds mu.
 func (f *Function) blockedOnBackup() bool {
 	return f.stopped == nil && f.syncedAt > 0 && f.link.Err() != nil
-}
-
-// attach runs the initial sync of all tables to a backup. Turns continue meanwhile, and their output is not held until
-// the last entry has been logged. attach returns nil once the backup has acknowledged everything.
-func (f *Function) attach(l *link, o Order) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if l.Err() != nil { // a new order has arrived
-		return context.Cause(l)
-	}
-
-	f.master = master{link: l}
-	f.out.reset(0, 0)
-	f.last++
-	h := hello{
-		Protocol: protocolVersion, Generation: o.Generation, Lease: o.Lease, Version: f.config.Version, Records: f.last,
-	}
-
-	for _, t := range f.tables {
-		h.Tables = append(h.Tables, t.schema())
-	}
-	f.pending = jsonRecord(recordHello, h)
-	for _, t := range f.tables {
-		err := t.copyTo(func(changes []byte) error {
-			f.log(recordChanges, changes)
-			return f.await(l)
-		})
-		if err != nil {
-			return err
-		}
-	}
-
-	f.log(recordCopied, nil)
-	f.syncedAt = f.last
-	return f.await(l)
-}
-
-// await waits until the backup has acknowledged all records so far. The caller holds mu, which await releases while it
-// waits.
-func (f *Function) await(l *link) error {
-	record := f.last
-	f.mu.Unlock()
-	f.pump()
-	for l.Err() == nil && !f.out.has(record) {
-		select {
-		case <-l.acks:
-		case <-l.Done():
-		}
-	}
-	f.mu.Lock()
-	return context.Cause(l) // nil while the link is up
-}
-
-// readReplies processes the backup's records until the connection ends or the backup rejects the log.
-func (f *Function) readReplies(l *link) error {
-	in := newRecordReader(l.conn)
-	for {
-		kind, body, err := in.next()
-		if err != nil {
-			return fmt.Errorf("the connection was closed: %w", err)
-		}
-		switch kind {
-		case recordWelcome:
-			var w welcome
-			if err := json.Unmarshal(body, &w); err != nil {
-				return err
-			}
-			f.mu.Lock()
-			l.replay = w.Replay
-			f.mu.Unlock()
-		case recordAck:
-			if len(body) != 8 || !f.acknowledged(l, binary.LittleEndian.Uint64(body)) {
-				return errors.New("the backup acknowledged records that were not sent")
-			}
-			f.pump()
-			notify(l.acks)
-		case recordRefused:
-			var r refusal
-			if err := json.Unmarshal(body, &r); err != nil {
-				return err
-			}
-			return &r
-		}
-	}
-}
-
-// acknowledged processes an acknowledgement, and reports whether it is valid. The lease counts from when the batch was
-// sent, which is earlier than the backup starts counting.
-func (f *Function) acknowledged(l *link, record uint64) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.link != l || record > f.last {
-		return false
-	}
-	until := time.Duration(0)
-	if record >= f.sent && f.sent > 0 {
-		f.counters.delay.Store(int64(f.out.now() - f.sentAt))
-		until, f.sent = f.sentAt+l.lease, 0
-	}
-	f.out.acknowledge(record, until)
-	return true
 }

@@ -124,3 +124,9 @@ func (f *Function) serve() {
 
 // hasFullState reports whether this instance has a complete copy, or has been the master. The caller holds mu.
 func (f *Function) hasFullState() bool { return !f.partial && (f.led || f.completeGen > 0) }
+
+// stop makes this instance stop serving, and drops all held output.
+func (f *Function) stop(why error) {
+	f.stopped = why
+	f.out.drop(why)
+}

@@ -27,12 +27,6 @@ type entry[V any] struct {
 	record uint64 // the log record that wrote the value
 }
 
-// Operations. A change is encoded as the table's ID, the operation, the key and, for opPut, the value.
-const (
-	opPut byte = iota
-	opDelete
-)
-
 // table is the interface of all Table types.
 type table interface {
 	apply(op byte, change []byte, record uint64) (rest []byte, err error)
@@ -44,9 +38,6 @@ type table interface {
 	describe(op byte, change []byte) string
 	size() (entries, bytes int)
 }
-
-// decoder applies the change at the start of a buffer, whose table ID and operation have already been consumed.
-type decoder func(op byte, change []byte, record uint64) (rest []byte, err error)
 
 // schema identifies a table and its types. A backup accepts a table only if it knows its schema.
 type schema struct{ Name, Key, Value string }
@@ -154,67 +145,11 @@ func (t *Table[K, V]) indirectSize(k K, v V) int {
 	return t.key.size(unsafe.Pointer(&k)) + t.value.size(unsafe.Pointer(&v))
 }
 
-func (t *Table[K, V]) appendPut(to []byte, k *K, v *V) []byte {
-	return t.value.write(t.key.write(append(to, t.id, opPut), unsafe.Pointer(k)), unsafe.Pointer(v))
-}
-
-func (t *Table[K, V]) apply(op byte, b []byte, record uint64) ([]byte, error) {
-	k, v, rest, err := decode[K, V](&t.key, &t.value, op, b)
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("table %s: %w", t.name, err)
-	case op == opDelete:
-		t.delete(k, record)
-	default:
-		t.put(k, v, record)
-	}
-	return rest, nil
-}
-
-func decode[K, V any](key, value *layout, op byte, b []byte) (k K, v V, rest []byte, err error) {
-	if op > opDelete {
-		return k, v, nil, fmt.Errorf("unknown change type %d", op)
-	}
-	if rest, err = key.read(b, unsafe.Pointer(&k)); err == nil && op == opPut {
-		rest, err = value.read(rest, unsafe.Pointer(&v))
-	}
-	return k, v, rest, err
-}
-
-const copyChunk = 16 << 10
-
-// copyTo passes all entries to emit, in chunks. emit may let other turns run. That is safe, because they log their own
-// changes, and a Go map may be modified during iteration.
-func (t *Table[K, V]) copyTo(emit func(changes []byte) error) error {
-	var buf []byte
-	for k, e := range t.entries {
-		buf = t.appendPut(buf, &k, &e.value)
-		if len(buf) >= copyChunk {
-			if err := emit(buf); err != nil {
-				return err
-			}
-			buf = buf[:0]
-		}
-	}
-	return emit(buf)
-}
-
 func (t *Table[K, V]) reset() {
 	t.entries, t.indirectBytes, t.deleted, t.changed = map[K]entry[V]{}, 0, 0, 0
 }
 
 func (t *Table[K, V]) adopt(other table) { t.entries = other.(*Table[K, V]).entries }
-
-func (t *Table[K, V]) describe(op byte, change []byte) string {
-	k, v, _, err := decode[K, V](&t.key, &t.value, op, change)
-	switch {
-	case err != nil:
-		return err.Error()
-	case op == opDelete:
-		return fmt.Sprintf("table %s, key %v: deleted", t.name, k)
-	}
-	return fmt.Sprintf("table %s, key %v: %v", t.name, k, v)
-}
 
 // size returns the number of entries and an estimate of their memory.
 func (t *Table[K, V]) size() (entries, bytes int) {

@@ -28,3 +28,6 @@ func (f *Function) watch() {
 		f.mu.Unlock()
 	}
 }
+
+// stallTimeout is the limit for steps that normally take milliseconds.
+const stallTimeout = 10 * time.Second

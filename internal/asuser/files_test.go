@@ -35,30 +35,6 @@ func TestUsersForNewFilesOnAShare(t *testing.T) {
 	})
 }
 
-func TestRootCreatesAndGivesLocalFiles(t *testing.T) {
-	check.NeedRoot(t)
-	dir := t.TempDir()
-	if got := squash.QEMU.Creator(dir); got != asuser.Self {
-		t.Errorf("got the creator %v, want root", got)
-	}
-
-	check.Must(t, squash.QEMU.Give(dir))
-	if got := asuser.OwnerOf(dir); got != squash.QEMU {
-		t.Errorf("got the owner %v, want %v", got, squash.QEMU)
-	}
-}
-
-func TestGiveAcceptsAFileThatTheUserCanWrite(t *testing.T) {
-	squash.Run(t, func(share string) {
-		check.Must(t, squash.QEMU.Give(squash.File(t, share+"/own", nil)))
-
-		check.Must(t, os.WriteFile(share+"/root", nil, 0o644))
-		if err := squash.QEMU.Give(share + "/root"); !errors.Is(err, fs.ErrPermission) {
-			t.Errorf("got %v for a file that stays root's, want %v", err, fs.ErrPermission)
-		}
-	})
-}
-
 func TestOrOwnerReachesIntoAPrivateDirectory(t *testing.T) {
 	squash.Run(t, func(share string) {
 		path := squash.File(t, squash.Directory(t, share+"/vms", 0o700)+"/vda.raw", nil)
@@ -77,15 +53,5 @@ func TestOrOwnerRepeatsOnlyWhatWasDenied(t *testing.T) {
 		if calls != want || !errors.Is(err, first) {
 			t.Errorf("%v: got %d calls and %v, want %d and that error", first, calls, err, want)
 		}
-	}
-}
-
-func TestGiveNeedsNoAccessAfterItHasChangedTheOwner(t *testing.T) {
-	check.NeedRoot(t)
-	path := t.TempDir() + "/vda.raw"
-	check.Must(t, os.WriteFile(path, nil, 0))
-	check.Must(t, squash.QEMU.Give(path))
-	if err := squash.QEMU.Give(path + ".missing"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v for a missing file, want %v", err, fs.ErrNotExist)
 	}
 }

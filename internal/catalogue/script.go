@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Site holds the facts about a guest and its host that the scripts need.
@@ -58,3 +59,33 @@ func Quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + 
 
 // Indent indents every line of a script with a tab.
 func Indent(s string) string { return "\t" + strings.ReplaceAll(strings.TrimSpace(s), "\n", "\n\t") }
+
+// doScript returns the script that the unit runs. It writes its output to $dir/says, followed by a line that is either
+// "done" or "failed".
+func (f Fault) doScript(s Site, lasts time.Duration) string {
+	const script = `%sexec >$dir/says 2>&1
+act() {
+%s
+}
+sleep %.3f
+act || { echo failed; exit 1; }
+echo done
+sleep %.3f
+`
+	return fmt.Sprintf(script, f.Prelude(s, unitDir), Indent(f.Do), replyDelay.Seconds(), lasts.Seconds())
+}
+
+// undoScript returns the script that runs when the unit stops. It appends its output to $dir/says, followed by a line
+// that is either "undone" or "stuck".
+func (f Fault) undoScript(s Site) string {
+	if f.Undo == "" {
+		return ""
+	}
+	const script = `%sexec >>$dir/says 2>&1
+undo() {
+%s
+}
+if undo; then echo undone; else echo stuck; fi
+`
+	return fmt.Sprintf(script, f.Prelude(s, unitDir), Indent(f.Undo))
+}

@@ -14,28 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Node identifies a file or a directory within its file system. It has no device number, which a reboot can change.
-type Node struct {
-	Inode uint64 `json:"inode"`
-
-	// File systems reuse the numbers of deleted inodes. One of these fields tells their users apart.
-	Born   int64  `json:"born_ns,omitempty"`
-	Handle string `json:"handle,omitempty"` // from name_to_handle_at(2); only if the time of birth is unknown, as on NFS
-}
-
-func (n Node) matches(found Node) bool {
-	return agree(n.Inode, found.Inode) && agree(n.Born, found.Born) && agree(n.Handle, found.Handle)
-}
-
-// agree reports whether two values are equal, or one is unknown.
-func agree[T comparable](a, b T) bool {
-	var unknown T
-	return a == b || a == unknown || b == unknown
-}
-
-// unique reports whether a node on another file system is unlikely to match. mkfs sets times in whole seconds.
-func (n Node) unique() bool { return n.Born%1e9 != 0 }
-
 // Identify returns the ID of the file, directory or block device that a path leads to. It is a Lookup.
 func Identify(ctx context.Context, path string) (ID, error) {
 	if !filepath.IsAbs(path) {
@@ -112,15 +90,4 @@ func mountPointOf(path string) (string, error) {
 		}
 	}
 	return point, nil
-}
-
-// nearestExisting identifies a path, or else the nearest directory above it that exists.
-func nearestExisting(ctx context.Context, path string) (ID, error) {
-	for {
-		id, err := Identify(ctx, path)
-		if !errors.Is(err, fs.ErrNotExist) || path == "/" {
-			return id, err
-		}
-		path = filepath.Dir(path)
-	}
 }

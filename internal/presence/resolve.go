@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 )
 
 // State says what has become of an object.
@@ -29,24 +30,6 @@ type Answer struct {
 	State State
 	Err   error // explains every state except Present, and names the object
 }
-
-// ID identifies an object. It is stored, and stays valid across reboots. A field that the storage cannot provide is
-// empty, and is not compared. An ID with only a Name therefore stands for whatever has that name.
-type ID struct {
-	Name string `json:"name"` // an absolute path, or the name of a network disk
-
-	// Label is an identifier that the object carries, such as the UUID of a volume or the marker in a pool. It outranks
-	// the other fields, because it survives when the object is copied.
-	Label string `json:"label,omitempty"`
-
-	File       Node   `json:"file,omitzero"`        // of a file or a directory
-	Mount      string `json:"mount,omitempty"`      // the mount point above a file or a directory
-	FileSystem Node   `json:"file_system,omitzero"` // the directory that was mounted there
-}
-
-// Distinct reports whether the ID tells its object from a later one with the same name. Nothing may be deleted on the
-// evidence of an ID that is not distinct.
-func (id ID) Distinct() bool { return id.Label != "" || id.File.Inode != 0 }
 
 // Lookup returns the ID of the object that has a name now. Its error matches fs.ErrNotExist only if the storage has
 // answered that there is none.
@@ -83,21 +66,6 @@ func ResolveWith(ctx context.Context, recorded ID, lookup Lookup) Answer {
 	return Answer{Changed, fmt.Errorf("%s has been replaced", recorded.Name)}
 }
 
-func (id ID) matches(found ID) bool {
-	if id.Label != "" {
-		return id.Label == found.Label
-	}
-	if !id.File.matches(found.File) {
-		return false
-	}
-	// The roots of most file systems have the same inode number, and so do their first files.
-	return id.File.unique() && found.File.unique() || id.Mount == "" || id.onFileSystemOf(found)
-}
-
-func (id ID) onFileSystemOf(found ID) bool {
-	return id.Mount == found.Mount && id.FileSystem.matches(found.FileSystem)
-}
-
 // ErrUnmounted is the cause of an Unreachable object whose mount point is empty.
 var ErrUnmounted = errors.New("not mounted")
 
@@ -125,4 +93,15 @@ func resolveMount(ctx context.Context, recorded ID) Answer {
 		return Answer{Changed, fmt.Errorf("%s now leads to %s, where %w", recorded.Name, above.Mount, ErrOtherFileSystem)}
 	}
 	return Answer{State: Present}
+}
+
+// nearestExisting identifies a path, or else the nearest directory above it that exists.
+func nearestExisting(ctx context.Context, path string) (ID, error) {
+	for {
+		id, err := Identify(ctx, path)
+		if !errors.Is(err, fs.ErrNotExist) || path == "/" {
+			return id, err
+		}
+		path = filepath.Dir(path)
+	}
 }

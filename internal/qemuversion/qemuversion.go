@@ -3,11 +3,7 @@
 // QEMU loads the state of an older QEMU if it still has the guest's machine type. It does not promise the reverse.
 package qemuversion
 
-import (
-	"fmt"
-	"os"
-	"strings"
-)
+import "fmt"
 
 // Format formats a version that libvirt has encoded as major*1000000 + minor*1000 + micro.
 func Format(number uint32) string {
@@ -46,11 +42,4 @@ func CheckPrimary(host, guest string, awaitsTrial bool) error {
 	}
 	return fmt.Errorf("QEMU is version %s, but the guest runs on %s; "+
 		"to replicate to a newer QEMU, upgrade hamgr on the guest's host", host, guest)
-}
-
-// Replaced reports whether the executable of a process has been replaced or removed since the process started. Unlike
-// the version number, this also reveals a distribution's security updates. It fails if the process has exited.
-func Replaced(pid int) (bool, error) {
-	path, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-	return strings.HasSuffix(path, " (deleted)"), err
 }

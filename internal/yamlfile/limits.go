@@ -1,11 +1,7 @@
 package yamlfile
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 
 	"gopkg.in/yaml.v3"
 )
@@ -24,56 +20,6 @@ const (
 	bytesPerValue = 32
 	maxDepth      = 32
 )
-
-// Read reads up to MaxSize bytes, and returns an error if there are more.
-func Read(from io.Reader) ([]byte, error) {
-	text, err := io.ReadAll(io.LimitReader(from, MaxSize+1))
-	if err == nil && len(text) > MaxSize {
-		return nil, errTooLarge
-	}
-	return text, err
-}
-
-var errTooLarge = fmt.Errorf("the file is larger than the limit of %d MiB", MaxSize>>20)
-
-// ReadFile is like Read, for the file at path.
-func ReadFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := Read(f)
-	if errors.Is(err, errTooLarge) {
-		err = fmt.Errorf("%s: %w", path, err)
-	}
-	return text, err
-}
-
-// parse returns the only document in text, or nil if there is none.
-func parse(text []byte) (root *yaml.Node, err error) {
-	if len(text) > MaxSize {
-		return nil, errTooLarge
-	}
-	if countEntries(text) > MaxEntries {
-		return nil, fmt.Errorf("the file has more than the limit of %d keys and list items", MaxEntries)
-	}
-	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var doc yaml.Node
-		err := d.Decode(&doc)
-		switch {
-		case errors.Is(err, io.EOF):
-			return root, checkExpansion(root)
-		case err != nil:
-			return nil, err
-		case len(doc.Content) == 0 || isNull(doc.Content[0]):
-		case root != nil:
-			return nil, fmt.Errorf("line %d: a second YAML document starts here; merge it into the first one", doc.Line)
-		default:
-			root = doc.Content[0]
-		}
-	}
-}
 
 // countEntries returns an upper bound for the number of keys and list items, without parsing. The parser needs about a
 // hundred times the size of a dense file in memory, so that has to be known beforehand.

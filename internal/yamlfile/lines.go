@@ -1,12 +1,6 @@
 package yamlfile
 
-import (
-	"errors"
-	"fmt"
-	"reflect"
-
-	"gopkg.in/yaml.v3"
-)
+import "gopkg.in/yaml.v3"
 
 // Lines returns the line number of each key in a YAML text. Nested keys are joined with dots, as in "outer.inner".
 func Lines(text []byte) map[string]int {
@@ -26,28 +20,4 @@ func collectLines(n *yaml.Node, outer string, out map[string]int) {
 		out[key] = n.Content[i].Line
 		collectLines(n.Content[i+1], key+".", out)
 	}
-}
-
-// Line is a value together with its line number, so that later validation can point to the line.
-type Line[T any] struct {
-	Value  T
-	Number int
-}
-
-// UnmarshalYAML implements yaml.Unmarshaler. It adds the line number to errors that lack one, such as those from
-// parsing an address.
-func (l *Line[T]) UnmarshalYAML(n *yaml.Node) error {
-	l.Number = n.Line
-	err := n.Decode(&l.Value)
-	if _, hasLine := errors.AsType[*yaml.TypeError](err); err == nil || hasLine {
-		return err
-	}
-	return l.Errorf("%w", err)
-}
-
-func (*Line[T]) wrapped() reflect.Type { return reflect.TypeFor[T]() }
-
-// Errorf formats an error that starts with the line number.
-func (l *Line[T]) Errorf(format string, args ...any) error {
-	return fmt.Errorf("line %d: "+format, append([]any{l.Number}, args...)...)
 }

@@ -1,7 +1,5 @@
 package qcow2
 
-import "io"
-
 const (
 	magic         = "QFI\xfb"
 	version       = 3
@@ -58,39 +56,4 @@ func (h Header) Bytes() []byte {
 	be.PutUint64(b[8:], uint64(len(b)))
 	be.PutUint32(b[16:], uint32(len(h.BackingFile)))
 	return append(b, h.BackingFile...)
-}
-
-// BackingFile returns the name of an image's backing file. It is empty if there is none, or if the file is not qcow2.
-func BackingFile(image io.ReaderAt) (string, error) {
-	b := make([]byte, 20)
-	if _, err := image.ReadAt(b, 0); err != nil || string(b[:len(magic)]) != magic {
-		return "", err
-	}
-	name := make([]byte, min(be.Uint32(b[16:]), MaxBackingName))
-	if _, err := image.ReadAt(name, int64(be.Uint64(b[8:]))); err != nil {
-		return "", err
-	}
-	return string(name), nil
-}
-
-// externalData is the incompatible feature that keeps the guest's data in a separate file.
-const externalData = 1 << 2
-
-// HasDataFile reports whether a qcow2 image keeps its data in an external file. It returns false for other formats.
-func HasDataFile(image io.ReaderAt) (bool, error) {
-	b := make([]byte, 80)
-	if _, err := image.ReadAt(b, 0); err != nil {
-		return false, err
-	}
-	isVersion3 := string(b[:len(magic)]) == magic && be.Uint32(b[4:]) >= version
-	return isVersion3 && be.Uint64(b[72:])&externalData != 0, nil
-}
-
-// RefersToFiles reports whether data is a qcow2 image that would make QEMU open a backing file or an external data
-// file. It accepts any version and cluster size.
-func RefersToFiles(data []byte) bool {
-	if len(data) < headerSize || string(data[:4]) != magic {
-		return false
-	}
-	return be.Uint64(data[8:]) != 0 || be.Uint32(data[4:]) >= 3 && be.Uint64(data[72:])&externalData != 0
 }

@@ -73,16 +73,3 @@ func decompress(payload []byte, buf *[]byte) (Type, []byte, error) {
 	}
 	return t, *buf, nil
 }
-
-// Compact makes the sender compress pages and disk writes, and send pages as deltas against a cache of cacheBytes. It
-// does nothing unless the backup host has offered this in a. Call it before the first page is sent.
-func (s *Sender) Compact(a Accepted, cacheBytes uint64) (err error) {
-	if !a.Compact {
-		return nil
-	}
-	s.pages.enabled, s.diskCompressor.enabled = true, true
-	if cacheBytes >= PageSize {
-		s.pages.cache, err = newPageCache(int(cacheBytes / PageSize))
-	}
-	return err
-}

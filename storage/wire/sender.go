@@ -281,3 +281,16 @@ func (s *Sender) Forget(ctx context.Context, taken []uint64) error {
 	}
 	return s.during(ctx, func() error { return s.out.write(appendFrame(nil, TypeForget, p)) })
 }
+
+// Compact makes the sender compress pages and disk writes, and send pages as deltas against a cache of cacheBytes. It
+// does nothing unless the backup host has offered this in a. Call it before the first page is sent.
+func (s *Sender) Compact(a Accepted, cacheBytes uint64) (err error) {
+	if !a.Compact {
+		return nil
+	}
+	s.pages.enabled, s.diskCompressor.enabled = true, true
+	if cacheBytes >= PageSize {
+		s.pages.cache, err = newPageCache(int(cacheBytes / PageSize))
+	}
+	return err
+}

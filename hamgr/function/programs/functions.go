@@ -20,8 +20,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -30,12 +28,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 	"github.com/hamgr/hamgr/internal/wait"
 )
-
-// uuidSpace is the namespace for the UUIDs of functions.
-var uuidSpace = uuid.MustParse("7c0e2f3a-5b64-4a8e-9a3b-0f5f6b1f1c55")
-
-// UUID derives a function's UUID from its name, so that it is the same on all hosts.
-func UUID(name string) string { return uuid.NewSHA1(uuidSpace, []byte(name)).String() }
 
 const (
 	reconcileInterval = time.Second

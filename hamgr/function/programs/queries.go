@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/google/uuid"
+
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/finding"
@@ -91,16 +93,6 @@ func (f *Functions) checkProgram(name string, other talk.Function) error {
 	return nil
 }
 
-// status returns a copy of the latest status of a function's local program, or nil if it is not connected.
-func (f *Functions) status(name string) *talk.Function {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if x := f.all[name]; x != nil && x.connected() {
-		return new(x.last)
-	}
-	return nil
-}
-
 // Sightings reports the guests and functions on this host, for restoring a lost cluster state. It omits functions that
 // are not serving, because their copy may be outdated.
 func (f *Functions) Sightings(ctx context.Context) ([]core.GuestReport, error) {
@@ -119,3 +111,9 @@ func (f *Functions) Sightings(ctx context.Context) ([]core.GuestReport, error) {
 	slices.SortFunc(seen, func(x, y core.GuestReport) int { return cmp.Compare(x.Domain, y.Domain) })
 	return seen, nil
 }
+
+// uuidSpace is the namespace for the UUIDs of functions.
+var uuidSpace = uuid.MustParse("7c0e2f3a-5b64-4a8e-9a3b-0f5f6b1f1c55")
+
+// UUID derives a function's UUID from its name, so that it is the same on all hosts.
+func UUID(name string) string { return uuid.NewSHA1(uuidSpace, []byte(name)).String() }

@@ -81,16 +81,3 @@ func tally(flows []steer.Known, g core.ScaleGroup, number int) (s apiv1.ScaleSta
 	}
 	return s
 }
-
-// ScaleStats returns the statistics of the members on this host, by guest name.
-func (m *Members) ScaleStats() map[string]apiv1.ScaleStats {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	all := map[string]apiv1.ScaleStats{}
-	for _, x := range m.byUUID {
-		if x.domain != "" {
-			all[x.domain] = x.stats
-		}
-	}
-	return all
-}

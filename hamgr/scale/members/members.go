@@ -3,7 +3,6 @@ package members
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -70,17 +69,6 @@ func New(n *node.Node) *Members {
 func (m *Members) Begin(g Guests) {
 	m.guests = g
 	close(m.ready)
-}
-
-// nics returns a guest's network interfaces, for a query from another host. It waits for Begin.
-func (m *Members) nics(ctx context.Context, name string) ([]virt.NIC, error) {
-	select {
-	case <-m.ready:
-		info, err := m.guests.Inspect(ctx, name)
-		return info.NICs, err
-	case <-ctx.Done():
-		return nil, fmt.Errorf("%s is not connected to libvirt yet; is libvirtd running there?", m.node.Name)
-	}
 }
 
 // Run manages the members on this host until ctx ends. They keep running afterwards.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // probeAfter is how long after its start a guest may be sent ARP probes. Before that, it may be probing for its own
@@ -74,25 +73,4 @@ func addressesOfNIC(all [][]netip.Addr, i int) []netip.Addr {
 		return nil
 	}
 	return all[i]
-}
-
-// claimedAddresses returns, by interface, the addresses that a guest has claimed in ARP or neighbour discovery.
-func claimedAddresses(nics []virt.NIC) (has [][]netip.Addr, err error) {
-	err = withTables(nics, func(t *steer.Tables) error {
-		all, err := t.Addresses()
-		for _, n := range nics {
-			has = append(has, all[n.Tap])
-		}
-		return err
-	})
-	return has, err
-}
-
-// Addresses returns, by interface, the addresses that a member on this host has claimed.
-func (m *Members) Addresses(ctx context.Context, name string) ([][]netip.Addr, error) {
-	nics, err := m.nics(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	return claimedAddresses(nics)
 }

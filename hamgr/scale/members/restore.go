@@ -1,0 +1,78 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/hamgr/hamgr/bufferqdisc/steer"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// Restoring activates the programs of a guest that is being restored on this host. Call it before the guest receives
+// packets. Only the guest's own flows are known here so far, so mid-flow packets of unknown flows go to the slot's
+// owner instead of its previous owner. ended lists the TCP connections that have closed since the flows were imported.
+func (m *Members) Restoring(p core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort) {
+	s := m.node.Cluster.State()
+	g, number, ok := s.MemberOf(p.UUID)
+	if !ok {
+		return
+	}
+
+	m.mu.Lock()
+	x := m.byUUID[p.UUID]
+	if x == nil {
+		x = &member{group: g.Name, domain: p.Domain, attachedFor: groupFingerprint(g)}
+		m.byUUID[p.UUID] = x
+	}
+
+	x.needsFlows, x.restoredSlots = true, g.Slots
+	m.mu.Unlock()
+	err := withTables(nics, func(t *steer.Tables) error { return t.End(ended) })
+	if err != nil && !errors.Is(err, steer.ErrNone) {
+		m.node.Log.Warn("closed connections may be counted as old flows for hours",
+			"group", g.Name, "domain", p.Domain, "err", err)
+	}
+
+	c := reconciler{Members: m, s: s, g: g.Settled(), number: number, role: active, info: virt.Info{NICs: nics}}
+	if err := c.apply(context.Background()); err != nil {
+		m.node.Log.Error("a restored member of a scale group will receive other members' flows until this is fixed",
+			"group", g.Name, "domain", p.Domain, "err", err)
+	}
+}
+
+// effectiveGroup returns the group as the member's taps must see it. After a restore, this host does not know the flows
+// that the guest received last, so unknown flows go to their slot's owner until the slots change. That applies only to
+// the visible member, because its host tracks the flows of the hidden ones.
+func (c *reconciler) effectiveGroup() core.ScaleGroup {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	x := c.byUUID[c.self().UUID]
+	if x != nil && !slices.Equal(x.restoredSlots, c.g.Slots) {
+		x.restoredSlots = nil
+	}
+	if x == nil || x.restoredSlots == nil || c.g.Heard != c.number {
+		return c.g
+	}
+	return c.g.Settled()
+}
+
+// catchUpAfterRestore imports the other members' flows once after a restore, because this host has not seen them.
+func (c *reconciler) catchUpAfterRestore(ctx context.Context, x *member) error {
+	c.mu.Lock()
+	deaf := x.needsFlows
+	c.mu.Unlock()
+	if !deaf {
+		return nil
+	}
+	if err := c.importFlows(ctx); err != nil {
+		return fmt.Errorf("%s has not learned the other members' flows yet: %w", c.self().Domain, err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	x.needsFlows = false
+	return nil
+}

@@ -1,0 +1,46 @@
+package asuser_test
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"testing"
+
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/asuser/squash"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestRootCreatesAndGivesLocalFiles(t *testing.T) {
+	check.NeedRoot(t)
+	dir := t.TempDir()
+	if got := squash.QEMU.Creator(dir); got != asuser.Self {
+		t.Errorf("got the creator %v, want root", got)
+	}
+
+	check.Must(t, squash.QEMU.Give(dir))
+	if got := asuser.OwnerOf(dir); got != squash.QEMU {
+		t.Errorf("got the owner %v, want %v", got, squash.QEMU)
+	}
+}
+
+func TestGiveAcceptsAFileThatTheUserCanWrite(t *testing.T) {
+	squash.Run(t, func(share string) {
+		check.Must(t, squash.QEMU.Give(squash.File(t, share+"/own", nil)))
+
+		check.Must(t, os.WriteFile(share+"/root", nil, 0o644))
+		if err := squash.QEMU.Give(share + "/root"); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("got %v for a file that stays root's, want %v", err, fs.ErrPermission)
+		}
+	})
+}
+
+func TestGiveNeedsNoAccessAfterItHasChangedTheOwner(t *testing.T) {
+	check.NeedRoot(t)
+	path := t.TempDir() + "/vda.raw"
+	check.Must(t, os.WriteFile(path, nil, 0))
+	check.Must(t, squash.QEMU.Give(path))
+	if err := squash.QEMU.Give(path + ".missing"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v for a missing file, want %v", err, fs.ErrNotExist)
+	}
+}

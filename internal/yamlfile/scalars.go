@@ -1,0 +1,67 @@
+package yamlfile
+
+import (
+	"math"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/hamgr/hamgr/internal/days"
+)
+
+func (c *checker) checkScalar(n *yaml.Node, t reflect.Type, key string) {
+	if !c.expect(n, yaml.ScalarNode, key) {
+		return
+	}
+	text, zero := strings.TrimSpace(n.Value), reflect.Zero(t)
+	switch {
+	case t == reflect.TypeFor[time.Duration]():
+		if _, err := days.ParseDuration(text); err != nil {
+			c.problemf(n, "`%.40s` is not a time such as 30s or 12h", n.Value)
+		}
+		retag(n, "!!str", days.Expand(text))
+	case t.Kind() == reflect.Bool:
+		value, known := booleans[strings.ToLower(text)]
+		if !known {
+			c.problemf(n, "%.80s must be true or false, not %.40q", key, n.Value)
+		}
+		retag(n, "!!bool", strconv.FormatBool(value))
+	case zero.CanInt(), zero.CanUint():
+		value, ok := wholeNumber(text)
+		switch {
+		case !ok:
+			c.problemf(n, "%.80s must be a whole number, not %.40q", key, n.Value)
+		case overflows(zero, value):
+			c.problemf(n, "%.80s is out of range: %d", key, value)
+		}
+		retag(n, "!!int", strconv.FormatInt(value, 10))
+	}
+}
+
+var booleans = map[string]bool{
+	"true": true, "yes": true, "y": true, "on": true, "false": false, "no": false, "n": false, "off": false,
+}
+
+func retag(n *yaml.Node, tag, value string) { n.Tag, n.Value, n.Style = tag, value, 0 }
+
+func overflows(zero reflect.Value, value int64) bool {
+	if zero.CanInt() {
+		return zero.OverflowInt(value)
+	}
+	return value < 0 || zero.OverflowUint(uint64(value))
+}
+
+// wholeNumber parses an integer. Unlike the decoder, it does not read 010 as octal, and does not truncate 2.5.
+func wholeNumber(text string) (int64, bool) {
+	text = strings.ReplaceAll(text, "_", "")
+	for _, base := range []int{10, 0} {
+		if n, err := strconv.ParseInt(text, base, 64); err == nil {
+			return n, true
+		}
+	}
+	f, err := strconv.ParseFloat(text, 64)
+	return int64(f), err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53
+}
