@@ -16,7 +16,8 @@ var errAltered = errors.New("was changed by another program, and may have been r
 // checkVersions makes a Consistent replica Unclean if another program has changed an image in a pool. markTime is the
 // modification time of its mark.
 func (i *Info) checkVersions(markTime time.Time) {
-	// Older releases do not unpin a copy. If they were interrupted after a seal, the record is that of an earlier commit.
+	// Older releases do not unpin a copy. If they were interrupted after a seal, the record is that of an earlier
+	// commit.
 	pinned := i.note.Sealed && !i.note.Unpinned && markTime.Sub(i.flushed.Until) <= time.Microsecond
 
 	for _, path := range i.Files {

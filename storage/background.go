@@ -11,7 +11,8 @@ import (
 // between checkpoints.
 
 const (
-	// yieldInterval is how often background work looks for a gap. The stream counts as busy for that long after a write.
+	// yieldInterval is how often background work looks for a gap. The stream counts as busy for that long after a
+	// write.
 	yieldInterval = time.Millisecond
 	// maxYield is the longest wait for a gap, so that the work also completes under a stream that has none.
 	maxYield = 20 * time.Millisecond

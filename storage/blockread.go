@@ -34,7 +34,8 @@ func fillIn(data []byte, has sectors, under io.ReaderAt, at int64) error {
 	return nil
 }
 
-// readBlock reads a block of a disk's file with readAt. For an overlay, it also returns which sectors the overlay holds.
+// readBlock reads a block of a disk's file with readAt. For an overlay, it also returns which sectors the overlay
+// holds.
 func readBlock(readAt func([]byte, int64) error, disk wire.Disk, block uint64, data []byte) (has sectors, err error) {
 	if disk.Backing == nil {
 		return has, readAt(data, int64(block*Block))

@@ -6,9 +6,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxReserve limits the host's reserve, which is 5% of a file system. The Raft log and the images of other guests may be
-// there too.
+// maxReserve limits the host's reserve, which is 5% of a file system. The Raft log and the images of other guests may
+// be there too.
 const maxReserve = 1 << 30
+
+// statBlock is the unit of the block count that stat(2) returns, in bytes.
+const statBlock = 512
 
 // FileSystem identifies a mounted file system.
 type FileSystem uint64

@@ -14,11 +14,12 @@ func (d *Disks) Use(c *Claim) {
 	d.noteUsage()
 }
 
+// noteUsage tells the copy's claim how much space the files use, and which may be evicted. The caller holds d.mu.
 func (d *Disks) noteUsage() {
 	c, used := d.space.Load(), map[FileSystem]int64{}
 	for _, f := range d.allFiles() {
 		if stat, err := f.Stat(); err == nil {
-			used[f.fileSystem()] += stat.Sys().(*syscall.Stat_t).Blocks * 512
+			used[f.fileSystem()] += stat.Sys().(*syscall.Stat_t).Blocks * statBlock
 		}
 	}
 

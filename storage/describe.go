@@ -22,6 +22,7 @@ func (m *metadata) describe(info *Info, n note) {
 	}
 }
 
+// describeReplica fills in the commit and the state of a replica whose mark is not empty.
 func (m *metadata) describeReplica(info *Info) {
 	n, written := *m.mark, m.markTime
 	if n.Base != nil && !n.fits() && m.flushed.Session != n.Session { // the staged resync was lost in a power cut
@@ -44,11 +45,13 @@ func (m *metadata) describeReplica(info *Info) {
 	}
 }
 
+// describePrimary fills in the commit and the state of a copy that a guest has run from.
 func (m *metadata) describePrimary(info *Info) {
 	n := note{Moment: wire.Moment{Session: m.flushed.Session}}
 	if m.mark != nil {
 		n = *m.mark
-	} else if m.keepsMark && m.hellos != nil { // The mark of a replica was deleted, so nothing is known about its images.
+	} else if m.keepsMark && m.hellos != nil {
+		// The mark of a replica was deleted, so nothing is known about its images.
 		n, m.hellos = note{}, nil
 	}
 	m.describe(info, n)

@@ -2,8 +2,8 @@ package storage
 
 import "os"
 
-// unlessEvicted runs a write to a disk's image or to its staging overlay. An image that an eviction has emptied must not
-// regain its size, because it would then pass for an unfinished copy that can be resumed. The caller holds d.mu.
+// unlessEvicted runs a write to a disk's image or to its staging overlay. An image that an eviction has emptied must
+// not regain its size, because it would then pass for an unfinished copy that can be resumed. The caller holds d.mu.
 func (d *Disks) unlessEvicted(disk int, write func() error) error {
 	if d.copied {
 		return write()

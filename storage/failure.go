@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file handles I/O errors of a replica. The first failed write or flush is final, because the kernel may have
+// This file records the I/O errors of a replica. The first failed write or flush is final, because the kernel may have
 // dropped the data. The error is kept in Disks.broken, and all later operations return it. It is also recorded on disk,
 // so that nobody boots the guest from these files. A failed read loses nothing, and is not recorded.
 
@@ -45,7 +45,8 @@ func (d *Disks) Fail(cause error) error {
 func (d *Disks) fail(cause error) error {
 	d.noteEviction()
 	switch {
-	case d.broken == nil && d.staging != nil && isReadError(cause): // The files are as a killed process would leave them.
+	case d.broken == nil && d.staging != nil && isReadError(cause):
+		// The files are as a killed process would leave them.
 		d.setBroken(&FailedError{Cause: cause})
 	case d.broken == nil:
 		d.setBroken(&FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)})

@@ -12,7 +12,8 @@ import (
 )
 
 func renameIfExists(dir, from, to string) error {
-	if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return durable.SyncDir(dir)

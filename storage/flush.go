@@ -15,8 +15,8 @@ func (d *Disks) Flush() (done bool, err error) {
 	return d.flushWith(func() error { return d.mark.Sync() })
 }
 
-// flushWith flushes the images, lets syncMark flush the mark, and records the time of the last commit. A later time would
-// claim too much, because the primary may have given this replica up without it knowing.
+// flushWith flushes the images, lets syncMark flush the mark, and records the time of the last commit. A later time
+// would claim too much, because the primary may have given this replica up without it knowing.
 func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
@@ -44,7 +44,8 @@ func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 }
 
 func (d *Disks) recordFlush(session string, until time.Time) error {
-	return flushRecordIn(d.dir).Store(flushRecord{Session: session, Until: until, Tables: true, Images: d.poolVersions()})
+	record := flushRecord{Session: session, Until: until, Tables: true, Images: d.poolVersions()}
+	return flushRecordIn(d.dir).Store(record)
 }
 
 // syncFiles flushes the images. The caller holds d.syncing. A failure is final, because the kernel drops the pages that

@@ -8,8 +8,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// QEMU's dirty bitmaps grow with their disk, so a replica can be resumed after the guest's disk has grown. Its raw image
-// only needs a hole at the end.
+// QEMU's dirty bitmaps grow with their disk, so a replica can be resumed after the guest's disk has grown. Its raw
+// image only needs a hole at the end.
 
 // storedDisk returns disk with the size of the raw image at path, if growth explains the difference. An image that is
 // resumed may be smaller. One that is booted may be larger, because a resync has grown it and was then interrupted.

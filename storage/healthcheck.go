@@ -16,6 +16,7 @@ func (d *Disks) Check() error {
 	return d.check()
 }
 
+// check is Check for a caller that holds d.mu. It fails the copy if it finds a problem.
 func (d *Disks) check() error {
 	d.noteEviction()
 	if d.broken != nil {

@@ -79,9 +79,12 @@ func (i Info) HasOverlay() bool {
 // Usage returns the bytes that the copy's images take on a file system.
 func (i Info) Usage(on FileSystem) (bytes uint64) {
 	for _, path := range i.Files {
+		if slices.Contains(metadataNames, filepath.Base(path)) {
+			continue
+		}
 		var stat unix.Stat_t
-		if !slices.Contains(metadataNames, filepath.Base(path)) && unix.Stat(path, &stat) == nil && FileSystem(stat.Dev) == on {
-			bytes += uint64(stat.Blocks) * 512
+		if unix.Stat(path, &stat) == nil && FileSystem(stat.Dev) == on {
+			bytes += uint64(stat.Blocks) * statBlock
 		}
 	}
 	return bytes

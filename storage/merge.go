@@ -70,6 +70,8 @@ func (d *Disks) mergeInBackground() {
 // mergeBatch does the next step of the merge, and reports whether there may be another one.
 func (d *Disks) mergeBatch() (more bool) { return d.merging() && d.mergeStep() == nil }
 
+// mergeStep records the switch to the new copy, moves one batch, or ends the merge. An error fails the copy, unless it
+// is errMergePaused or a failed read that is worth repeating.
 func (d *Disks) mergeStep() (err error) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
@@ -193,6 +195,7 @@ func (d *Disks) moveBatch(s *staging) error {
 	return d.free(from, moved)
 }
 
+// free durably removes merged ranges from a staging overlay's tables, and then frees their blocks.
 func (d *Disks) free(staged *diskFile, moved []extent) error {
 	uncover := func(here, sectors uint64) uint64 { return here &^ sectors }
 	for _, e := range moved {

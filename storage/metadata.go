@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file reads and writes the metadata of a copy. The mark is rewritten at every commit without a flush, so it is
+// This file defines the metadata files of a copy. The mark is rewritten at every commit without a flush, so it is
 // trusted after a reboot only if it was sealed.
 
 // The metadata files of a copy. Two rules keep them true: flush data before recording a claim about it, and durably

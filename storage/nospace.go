@@ -76,7 +76,8 @@ func (c *Claim) freeOn(on FileSystem) bool {
 }
 
 func errReserved(f *diskFile) error {
-	return &fs.PathError{Op: "write", Path: f.Name(), Err: fmt.Errorf("%w: the rest is reserved for the host", unix.ENOSPC)}
+	cause := fmt.Errorf("%w: the rest is reserved for the host", unix.ENOSPC)
+	return &fs.PathError{Op: "write", Path: f.Name(), Err: cause}
 }
 
 // isFull reports whether a write was rejected for lack of space, without harm to the copy.

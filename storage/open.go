@@ -119,6 +119,7 @@ func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
 	return since, nil
 }
 
+// bootable returns an error unless the options allow a guest to boot from the copy.
 func (i Info) bootable(o OpenOptions) error {
 	switch {
 	case i.Until.IsZero() || o.Session == "" || i.Commit.Session != o.Session:
@@ -135,6 +136,7 @@ func (i Info) bootable(o OpenOptions) error {
 	return nil
 }
 
+// open opens the files of the copy that info describes. With resume, it also grows the images and moves the copy.
 func (d *Disks) open(info Info, resume *Resume) error {
 	d.noted, d.until = info.note, info.Until
 	d.kept = info.Role == RolePrimary
@@ -174,6 +176,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	return nil
 }
 
+// openReplica opens the mark and the staging overlays, and completes what an earlier process has left unfinished.
 func (d *Disks) openReplica(info Info) (err error) {
 	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
 		return err

@@ -43,7 +43,8 @@ func checkMounted(path string) error {
 }
 
 func unmountedError(path string) error {
-	return fmt.Errorf("%s is missing, perhaps because %w; if it is gone for good, delete %s", DataOf(path), errUnmounted, path)
+	return fmt.Errorf("%s is missing, perhaps because %w; if it is gone for good, delete %s",
+		DataOf(path), errUnmounted, path)
 }
 
 // IsUnmounted reports whether a copy cannot be read because one of its pools is not mounted.

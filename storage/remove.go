@@ -24,7 +24,8 @@ func Remove(dir string) (stays []string, err error) {
 		}
 	}
 	if len(c.made) > 0 {
-		mark := filepath.Join(dir, replicaMark) // It goes last, because images without it would pass for a primary copy.
+		// It goes last, because images without it would pass for a primary copy.
+		mark := filepath.Join(dir, replicaMark)
 		if err := removeFiles(dir, c.made, mark); err != nil {
 			return c.others, err
 		}
@@ -91,5 +92,6 @@ func withdrawClaims(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(mark.Sync(), mark.Close(), durable.SyncDir(dir)) // Images without a mark pass for a primary copy.
+	// Images without a mark pass for a primary copy.
+	return errors.Join(mark.Sync(), mark.Close(), durable.SyncDir(dir))
 }

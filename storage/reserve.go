@@ -24,12 +24,14 @@ func (d *Disks) reserve(files []*diskFile, payload []byte, staged int, toOverlay
 
 func (f *diskFile) isBeside(other *diskFile) bool { return f.fileSystem() == other.fileSystem() }
 
-// reserveBeside is reserve for the writes to the file system of first. It allocates their blocks only if space is scarce,
-// because that takes longer than the writes.
+// reserveBeside is reserve for the writes to the file system of first. It allocates their blocks only if space is
+// scarce, because that takes longer than the writes.
 //
 // Overwriting a block takes space too if the block is shared with a clone, or if the write goes to a staging overlay.
 // Once the writes might not all fit, only those are accepted whose blocks could be allocated beforehand.
-func (d *Disks) reserveBeside(first *diskFile, files []*diskFile, payload []byte, staged int, toOverlay, allocate bool) error {
+func (d *Disks) reserveBeside(
+	first *diskFile, files []*diskFile, payload []byte, staged int, toOverlay, allocate bool,
+) error {
 	v, err := first.capacity()
 	if err != nil {
 		return err

@@ -115,8 +115,8 @@ func (f *Follower) sendRange(disk int, at, end uint64, send func(wire.DiskWrite)
 	return nil
 }
 
-// check must follow every read. A guest that runs from the files writes data that its previous primary never had. If the
-// guest is given back to that host, none of its bitmaps would repair a seed that has received such data.
+// check must follow every read. A guest that runs from the files writes data that its previous primary never had. If
+// the guest is given back to that host, none of its bitmaps would repair a seed that has received such data.
 func (f *Follower) check() error {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()

@@ -125,7 +125,8 @@ func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.Reade
 	if saved {
 		has = before
 		readErr = readSparse(s.saved[disk], data, int64(block*Block))
-		if _, _, err := s.lookUp(disk, block); err != nil { // The saved blocks are freed if the snapshot ends meanwhile.
+		// The saved blocks are freed if the snapshot ends meanwhile.
+		if _, _, err := s.lookUp(disk, block); err != nil {
 			return nil, err
 		}
 	}

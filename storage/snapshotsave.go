@@ -47,7 +47,8 @@ func (s *Snapshot) save(write wire.DiskWrite, deadline time.Time) error {
 
 func (s *Snapshot) saveBlock(disk int, block uint64, deadline time.Time) error {
 	if time.Now().After(deadline) {
-		return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v", saveLimit)
+		return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v",
+			saveLimit)
 	}
 	buf := blockPool.Get().(*[Block]byte)
 	defer blockPool.Put(buf)
@@ -59,7 +60,8 @@ func (s *Snapshot) saveBlock(disk int, block uint64, deadline time.Time) error {
 	if !wire.IsZero(data) {
 		v, _ := s.live[disk].capacity()
 		if s.space.available(v) < Block {
-			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.saved[disk].Name(), unix.ENOSPC)
+			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w",
+				s.saved[disk].Name(), unix.ENOSPC)
 		}
 		s.space.update(func() { s.space.used[v.id] += Block })
 		if _, err := s.saved[disk].WriteAt(data, int64(block*Block)); err != nil {

@@ -42,13 +42,13 @@ type Claim struct {
 	priority       Priority
 	promised, used map[FileSystem]int64       // the size that the owner is expected to reach, and its present size
 	expendable     map[FileSystem][]*os.File  // the files that an eviction may empty
-	end            func()                     // ends an evicted owner, and releases the claim; nil if it cannot be evicted
+	end            func()                     // ends an evicted owner and releases the claim; nil if exempt
 	gates          map[FileSystem]*sync.Mutex // see gate
 }
 
 // NewClaim returns a claim without space. When space is short, it calls reclaim with its priority. reclaim deletes one
-// copy on that file system that is not open and has a lower priority, and reports whether it has found one. It may be nil.
-// The caller must release the claim, or pass it to Disks.Use.
+// copy on that file system that is not open and has a lower priority, and reports whether it has found one. It may be
+// nil. The caller must release the claim, or pass it to Disks.Use.
 func NewClaim(p Priority, reclaim func(FileSystem, Priority) bool) *Claim {
 	c := unlistedClaim(p)
 	c.reclaim = reclaim
@@ -56,18 +56,22 @@ func NewClaim(p Priority, reclaim func(FileSystem, Priority) bool) *Claim {
 	return c
 }
 
-// AskBeforeGivingUp sets the function that a copy calls when it runs out of space before its first commit, and nothing is
-// left to free on that file system. A staged resync gives up its stale replica only if ask returns true. Without such a
-// function it always does. Call AskBeforeGivingUp before Disks.Use.
+// AskBeforeGivingUp sets the function that a copy calls when it runs out of space before its first commit, and nothing
+// is left to free on that file system. A staged resync gives up its stale replica only if ask returns true. Without
+// such a function it always does. Call AskBeforeGivingUp before Disks.Use.
 func (c *Claim) AskBeforeGivingUp(ask func(FileSystem) bool) { c.giveUp = ask }
 
 // unlistedClaim returns a claim that is promised nothing, cannot be evicted, and need not be released.
 func unlistedClaim(p Priority) *Claim {
 	return &Claim{
-		priority: p, promised: map[FileSystem]int64{}, used: map[FileSystem]int64{}, gates: map[FileSystem]*sync.Mutex{},
+		priority: p,
+		promised: map[FileSystem]int64{},
+		used:     map[FileSystem]int64{},
+		gates:    map[FileSystem]*sync.Mutex{},
 	}
 }
 
+// update runs change while the accounts are locked.
 func (*Claim) update(change func()) {
 	accounts.Lock()
 	defer accounts.Unlock()
@@ -106,7 +110,12 @@ func (c *Claim) Promise(dir string, disks []wire.Disk, pools Pools) (missing map
 }
 
 // fulfil records that the owner has reached its full size, and sets its priority.
-func (c *Claim) fulfil(p Priority) { c.update(func() { clear(c.promised); c.priority = p }) }
+func (c *Claim) fulfil(p Priority) {
+	c.update(func() {
+		clear(c.promised)
+		c.priority = p
+	})
+}
 
 func (c *Claim) outstanding(on FileSystem) int64 { return max(0, c.promised[on]-c.used[on]) }
 
@@ -136,7 +145,8 @@ func (c *Claim) Space(path string) (Space, error) {
 func (c *Claim) spaceIn(v capacity) Space {
 	accounts.Lock()
 	defer accounts.Unlock()
-	s, older := Space{On: v.id, Free: v.room() + v.reserve(), CopiesOnWrite: v.copiesOnWrite()}, true
+	s := Space{On: v.id, Free: v.room() + v.reserve(), CopiesOnWrite: v.copiesOnWrite()}
+	older := true // the loop has not reached c yet
 	for _, other := range accounts.claims {
 		older = older && other != c
 		if other.priority > c.priority || other.priority == c.priority && older {

@@ -32,6 +32,7 @@ func (d *Disks) putParts(w wire.DiskWrite) error {
 	return nil
 }
 
+// putStaged applies a write of whole sectors while the copy has staging overlays.
 func (d *Disks) putStaged(w wire.DiskWrite) error {
 	staged := d.staging.files[w.Disk]
 	if d.baseUnchanged() {

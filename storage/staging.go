@@ -86,7 +86,8 @@ func (d *Disks) createStaging(gone func()) error {
 	}
 
 	defer d.noteUsage()
-	return d.beginStaging(&staging{gone: gone, base: new(d.noted)}, func(path string, disk wire.Disk) (*diskFile, error) {
+	s := &staging{gone: gone, base: new(d.noted)}
+	return d.beginStaging(s, func(path string, disk wire.Disk) (*diskFile, error) {
 		f, err := newDiskFile(path, poolOf(strings.TrimSuffix(path, stagingSuffix)), disk)
 		if err != nil {
 			return nil, err

@@ -22,14 +22,16 @@ func (d *Disks) awaitWritable(epoch uint64) error {
 	if e := d.epochs[epoch]; e != nil && len(e.frames) > 0 && d.copied {
 		frames, d.markBehind = e.frames, true // Rewriting the mark probes the journal.
 	}
-
 	d.mu.Unlock()
+
 	var probed []*diskFile
 	for _, payload := range frames {
 		err := wire.ParseDisk(payload, func(w wire.DiskWrite) error {
-			if f := files[w.Disk]; f.pool != "" && !slices.Contains(probed, f) { // A pool has another journal than the mark.
+			// A pool has another journal than the mark.
+			if f := files[w.Disk]; f.pool != "" && !slices.Contains(probed, f) {
 				probed = append(probed, f)
-				_ = f.control("touch", func(fd int) error { return unix.Futimes(fd, nil) }) // The commit reports errors.
+				// The commit reports errors.
+				_ = f.control("touch", func(fd int) error { return unix.Futimes(fd, nil) })
 			}
 			return files[w.Disk].awaitPunch(w)
 		})

@@ -22,6 +22,7 @@ type sumRequest struct {
 	missing []bool // the block is not known to be right yet
 }
 
+// answer supplies every block that this host has, and leaves the others marked in r.missing.
 func (r *sumRequest) answer() error {
 	r.missing = slices.Repeat([]bool{true}, len(r.q.Sums))
 	if err := r.supplyZeroes(); err != nil {

@@ -16,6 +16,9 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
+// maxWatchSeconds is the longest time for which an idle flow may count as in use.
+const maxWatchSeconds = 24 * 60 * 60
+
 // groupName matches names that are easy to type, and cannot be mistaken for flags.
 var groupName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
@@ -30,7 +33,7 @@ func (s server) create(r *http.Request, q apiv1.ScaleCreateRequest) (any, error)
 	watch := *cmp.Or(q.WatchSeconds, new(apiv1.DefaultScaleWatch))
 	g.Watch = time.Duration(watch) * time.Second
 	switch {
-	case watch < 1 || watch > 86400:
+	case watch < 1 || watch > maxWatchSeconds:
 		return nil, apiv1.Failure(apiv1.CodeBadRequest,
 			"the default is 5m, because Linux tracks an idle UDP flow for 2 minutes",
 			"invalid watch time of %d s: it must be between 1 second and 1 day", watch)

@@ -22,6 +22,7 @@ func (s server) get(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.statusUnless(g.Name, err)
 }
 
+// statusUnless returns the status of a group, or err if that is not nil.
 func (s server) statusUnless(name string, err error) (apiv1.ScaleGroup, error) {
 	if err != nil {
 		return apiv1.ScaleGroup{}, err

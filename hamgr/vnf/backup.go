@@ -52,15 +52,7 @@ func (f *Function) follow(c net.Conn) {
 		return // not a master
 	}
 
-	answer, err := f.acceptMaster(c, h)
-	if err == nil {
-		_, err = c.Write(jsonRecord(recordWelcome, answer))
-		_ = c.SetDeadline(time.Time{})
-	}
-	if err == nil {
-		err = f.readLog(c, in, h.Generation)
-	}
-
+	err = f.receiveLog(c, in, h)
 	refused, report := f.unfollow(c, h.Generation, err)
 	if refused != nil {
 		_ = c.SetDeadline(time.Now().Add(stallTimeout))
@@ -70,6 +62,20 @@ func (f *Function) follow(c net.Conn) {
 		}
 	}
 	f.report(report)
+}
+
+// receiveLog answers a master's hello, and reads its log. It returns the reason why the log has ended.
+func (f *Function) receiveLog(c net.Conn, in *recordReader, h hello) error {
+	answer, err := f.acceptMaster(c, h)
+	if err != nil {
+		return err
+	}
+	_, err = c.Write(jsonRecord(recordWelcome, answer))
+	_ = c.SetDeadline(time.Time{})
+	if err != nil {
+		return err
+	}
+	return f.readLog(c, in, h.Generation)
 }
 
 // acceptMaster decides whether to accept a master's log. Accepting clears the tables, so it requires an order to be the

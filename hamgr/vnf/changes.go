@@ -41,6 +41,7 @@ func decode[K, V any](key, value *layout, op byte, b []byte) (k K, v V, rest []b
 	return k, v, rest, err
 }
 
+// copyChunk is the size in bytes at which copyTo emits the changes that it has collected.
 const copyChunk = 16 << 10
 
 // copyTo passes all entries to emit, in chunks. emit may let other turns run. That is safe, because they log their own

@@ -74,6 +74,10 @@ func New(state any, c Config) *Function {
 	return f
 }
 
+// maxTables is the number of table IDs, which are one byte long.
+const maxTables = 256
+
+// prepare finds the tables in state, and validates the configuration against them.
 func (f *Function) prepare(state any) error {
 	v := reflect.ValueOf(state)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
@@ -82,8 +86,8 @@ func (f *Function) prepare(state any) error {
 	if err := f.findTables(v.Elem(), ""); err != nil {
 		return err
 	}
-	if len(f.tables) == 0 || len(f.tables) > 256 {
-		return fmt.Errorf("it has %d tables, but 1 to 256 are supported", len(f.tables))
+	if len(f.tables) == 0 || len(f.tables) > maxTables {
+		return fmt.Errorf("it has %d tables, but 1 to %d are supported", len(f.tables), maxTables)
 	}
 	switch {
 	case f.config.Mode == Replay && f.handler == nil:

@@ -9,8 +9,8 @@ import (
 )
 
 // This file is the sending side of replication. The master appends the changes of each turn (transaction) to a log, a
-// stream of records; see log.go. The backup acknowledges them. Each acknowledgement releases held output, and renews
-// the lease during which the backup promises not to take over.
+// stream of records; see log.go. The backup acknowledges them; see acks.go. Each acknowledgement releases held output,
+// and renews the lease during which the backup promises not to take over.
 
 // master is the replication state of an instance that sends a log. Function.mu guards it.
 type master struct {

@@ -117,6 +117,7 @@ func (f *Function) applyOrder(o Order) {
 	go f.lead(ctx, o, wait)
 }
 
+// serve lets turns run, without a backup so far. The caller holds mu.
 func (f *Function) serve() {
 	f.solo()
 	f.stopped, f.backup, f.led = nil, backup{}, true

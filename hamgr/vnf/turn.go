@@ -57,6 +57,7 @@ func (t Turn) Send(packet []byte) {
 	s.packets = append(s.packets, s.sendBuffer[at:len(s.sendBuffer):len(s.sendBuffer)])
 }
 
+// begin starts a turn at a Unix time in nanoseconds. The caller holds mu.
 func (f *Function) begin(time int64, seed uint64) Turn {
 	t := &f.turn
 	t.number++
@@ -67,6 +68,7 @@ func (f *Function) begin(time int64, seed uint64) Turn {
 
 func (t *turn) end() { t.number++ }
 
+// change returns the encoding of the turn's change number i.
 func (t *turn) change(i int) []byte {
 	from := 0
 	if i > 0 {

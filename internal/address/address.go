@@ -13,22 +13,14 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-const (
-	// lifetime is how many seconds a kept address stays valid. Every call of Keep renews it.
-	lifetime = 30
-	// probeTimeout is how long another machine has to answer the ARP probes for an address (RFC 5227, 2.1).
-	probeTimeout = time.Second
-	probeCount   = 3
-	// minFrameSize is the size of the shortest Ethernet frame, without its checksum.
-	minFrameSize = 60
-)
+// lifetime is how many seconds a kept address stays valid. Every call of Keep renews it.
+const lifetime = 30
 
 // ErrTaken means that another machine is using the address.
 var ErrTaken = errors.New("another machine is using it")

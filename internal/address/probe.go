@@ -19,6 +19,14 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
+const (
+	// probeTimeout is how long another machine has to answer the ARP probes for an address (RFC 5227, 2.1).
+	probeTimeout = time.Second
+	probeCount   = 3
+	// minFrameSize is the size of the shortest Ethernet frame, without its checksum.
+	minFrameSize = 60
+)
+
 // probeOwner sends ARP probes for addr on a device, and returns the MAC of the other machine that answers. It returns
 // "" if none does, and an error if that could not be determined.
 func probeOwner(ctx context.Context, dev string, addr netip.Addr) (string, error) {
@@ -87,8 +95,9 @@ func probe(
 
 // arpSender returns the sender's MAC and IP address from an ARP frame.
 func arpSender(frame []byte) (net.HardwareAddr, netip.Addr) {
-	if len(frame) < 42 {
+	const senderMAC, senderIP, targetMAC, end = 22, 28, 32, 42 // offsets in the frame
+	if len(frame) < end {
 		return nil, netip.Addr{}
 	}
-	return net.HardwareAddr(frame[22:28]), netip.AddrFrom4([4]byte(frame[28:32]))
+	return net.HardwareAddr(frame[senderMAC:senderIP]), netip.AddrFrom4([4]byte(frame[senderIP:targetMAC]))
 }

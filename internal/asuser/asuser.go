@@ -22,8 +22,8 @@ type User struct{ UID, GID int }
 // Self stands for the rights of this process.
 var Self User
 
-// Do runs f with the user's rights on files. It affects neither the caller nor the goroutines that f starts. Files that f
-// opens keep their rights afterwards.
+// Do runs f with the user's rights on files. It affects neither the caller nor the goroutines that f starts. Files that
+// f opens keep their rights afterwards.
 func (u User) Do(f func() error) (err error) {
 	done := make(chan struct{})
 	go func() { // The caller's thread may be acting as another user.
@@ -108,8 +108,8 @@ func (u User) Credential() *syscall.Credential {
 	return c
 }
 
-// First runs f as Self, and then as each of the users for as long as it fails with fs.ErrPermission. It returns the user
-// who was not denied and the result of f. If all were denied, it returns Self and the first error.
+// First runs f as Self, and then as each of the users for as long as it fails with fs.ErrPermission. It returns the
+// user who was not denied and the result of f. If all were denied, it returns Self and the first error.
 func First(f func() error, users ...User) (User, error) {
 	denied := Self.Do(f)
 	if !errors.Is(denied, fs.ErrPermission) {

@@ -39,8 +39,8 @@ func Read[T any](path string, f func(path string) (T, error)) (result T, err err
 	return result, err
 }
 
-// ForDirectory returns the user who can create files in a directory, which need not exist yet. That is Self, unless only
-// the directory's owner can.
+// ForDirectory returns the user who can create files in a directory, which need not exist yet. That is Self, unless
+// only the directory's owner can.
 func ForDirectory(dir string) User {
 	dir, _ = nearestVisible(dir)
 	canWrite := func() error { return unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK|unix.X_OK, unix.AT_EACCESS) }

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Creator returns the user who has to create the files in dir that are to belong to u. That is Self, unless this process
-// cannot create files there or cannot give them away, and u can. The directory need not exist yet.
+// Creator returns the user who has to create the files in dir that are to belong to u. That is Self, unless this
+// process cannot create files there or cannot give them away, and u can. The directory need not exist yet.
 func (u User) Creator(dir string) User {
 	dir, _ = nearestVisible(dir)
 	creator, _ := First(func() error { return u.tryNewFile(dir) }, u) // The caller's next operation reports the error.

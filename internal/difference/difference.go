@@ -1,5 +1,5 @@
-// Package difference lists the ways in which a protected guest behaves differently from an unprotected one. hamgr check,
-// hamgr protect and the manual's page of differences are all made from Table.
+// Package difference lists the ways in which a protected guest behaves differently from an unprotected one. hamgr
+// check, hamgr protect and the manual's page of differences are all made from Table.
 package difference
 
 import (

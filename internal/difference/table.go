@@ -44,8 +44,8 @@ var Table = []Difference{
 			"log settings in its live XML, and libvirt calls it tainted",
 	}, {
 		Code: "disks", Modes: allModes, Guests: "with a writable disk", applies: hasWritableDisk,
-		Effect: "after a move or a failover, the disks are raw files with direct I/O, in their pools or in disk_dir, and the original " +
-			"images are outdated",
+		Effect: "after a move or a failover, the disks are raw files with direct I/O, in their pools or in " +
+			"disk_dir, and the original images are outdated",
 		Advice: "hamgr disks shows the current files",
 	}, {
 		Code: "discards", Modes: allModes, Guests: "with discard='unmap'",

@@ -8,15 +8,19 @@ import (
 	"time"
 )
 
-// LongWait is how long output waits at most for the sake of Pacer.MaxPause, in multiples of Pacer.Epoch.
+// LongWait limits how long an epoch with waiting output may be extended to satisfy Pacer.MaxPause. Its unit is
+// Pacer.Epoch.
 const LongWait = 4
 
+// A typical pause is the median time for which the latest checkpoints have paused the guest.
 const (
 	// batchPauses is how long output waits for further output at most, in typical pauses.
 	batchPauses = 6
-	// Output that starts only after sparsePauses typical pauses shows that no requests are queued in the guest, and
-	// that checkpoints are too rare to slow it much. Further output is then awaited for only 1/sparseQuiet of a pause.
-	sparsePauses, sparseQuiet = 2, 8
+	// sparsePauses defines sparse output: its first packet comes at least this many typical pauses into the epoch. Such
+	// a guest has no queued requests, and its checkpoints are too rare to slow it much.
+	sparsePauses = 2
+	// sparseQuiet divides the time for which sparse output waits for further packets, which is otherwise one pause.
+	sparseQuiet = 8
 	// afterOutput is the length of an epoch without output that follows one with output.
 	afterOutput = 200 * time.Millisecond
 	// busyPauses is how long a guest that sends nothing may be busy, in typical pauses. It keeps the first checkpoint
@@ -48,45 +52,83 @@ type Pacer struct {
 }
 
 // Start starts the first epoch.
-func (p *Pacer) Start(now time.Time) { p.began, p.length = now, p.Epoch }
+func (p *Pacer) Start(now time.Time) {
+	p.began = now
+	p.length = p.Epoch
+}
 
 // Output records that the guest has sent a packet.
 func (p *Pacer) Output(now time.Time) {
 	p.firstOutput, p.lastOutput = cmp.Or(p.firstOutput, now), now
 }
 
-// End returns the end of the current epoch, which may be in the past. idle says whether the guest has nothing to do.
+// End computes when the current epoch should end, which may be in the past. It changes nothing; Next ends the epoch.
+// idle says whether the guest has nothing to do.
 func (p *Pacer) End(idle bool) time.Time {
-	waiting, longest := !p.firstOutput.IsZero(), LongWait*p.Epoch
+	waiting := !p.firstOutput.IsZero()
 	switch {
 	case p.MaxPause == 0, idle && !waiting:
 		return p.began.Add(p.length)
 	case idle: // A pause costs an idle guest nothing.
 		return p.firstOutput
 	}
-	shortest := min(p.pause*time.Duration(100-p.MaxPause)/time.Duration(p.MaxPause), longest)
+
+	length := p.busyLength()
+	if waiting {
+		length = p.batchLength()
+	}
+
+	// The guest must run long enough for a typical pause to take at most MaxPause percent of its time.
+	shortest := p.pause * time.Duration(100-p.MaxPause) / time.Duration(p.MaxPause)
+	shortest = min(shortest, LongWait*p.Epoch)
+	return p.began.Add(max(length, shortest))
+}
+
+// busyLength returns the length of the current epoch for a busy guest without output.
+func (p *Pacer) busyLength() time.Duration {
 	length := min(p.length, max(busyPauses*p.pause, afterOutput))
 	if p.MaxBusy > 0 {
-		length = min(length, p.MaxBusy)
+		return min(length, p.MaxBusy)
 	}
-	if waiting {
-		first, last := p.firstOutput.Sub(p.began), p.lastOutput.Sub(p.began)
-		quiet := p.pause
-		if first >= sparsePauses*p.pause {
-			quiet /= sparseQuiet
-		}
-		length = min(last+quiet, first+batchPauses*p.pause, longest)
+	return length
+}
+
+// batchLength returns the length of the current epoch for a busy guest whose output is waiting for further output.
+func (p *Pacer) batchLength() time.Duration {
+	first, last := p.firstOutput.Sub(p.began), p.lastOutput.Sub(p.began)
+	quiet := p.pause
+	if first >= sparsePauses*p.pause {
+		quiet /= sparseQuiet
 	}
-	return p.began.Add(max(length, shortest))
+	return min(last+quiet, first+batchPauses*p.pause, LongWait*p.Epoch)
 }
 
 // Next starts the next epoch after a pause. costly means that the checkpoint was slow because of its size.
 func (p *Pacer) Next(now time.Time, paused time.Duration, costly bool) {
+	p.recordPause(paused)
+	p.length = p.nextLength(now, costly)
+	p.began = now
+	p.firstOutput, p.lastOutput = time.Time{}, time.Time{}
+}
+
+// recordPause updates the typical pause.
+func (p *Pacer) recordPause(paused time.Duration) {
 	copy(p.pauses[1:], p.pauses[:])
 	p.pauses[0] = paused
 	sorted := p.pauses
 	slices.Sort(sorted[:])
 	p.pause = sorted[len(sorted)/2]
+}
+
+// nextLength returns the length of the epoch that starts now, for the case that it has no output. The length doubles
+// after a cheap checkpoint, and is halved after a costly one.
+func (p *Pacer) nextLength(now time.Time, costly bool) time.Duration {
+	if p.MaxPause == 0 { // Fixed epochs keep to their schedule, unless they are far behind it.
+		if late := now.Sub(p.began) - p.length; late > 0 && late < p.Epoch/2 {
+			return p.Epoch - late
+		}
+		return p.Epoch
+	}
 
 	length := 2 * p.length
 	if costly {
@@ -95,12 +137,5 @@ func (p *Pacer) Next(now time.Time, paused time.Duration, costly bool) {
 	if !p.firstOutput.IsZero() && (!costly || length > afterOutput) {
 		length = afterOutput
 	}
-	length = max(min(length, p.MaxQuiet), p.Epoch)
-	if p.MaxPause == 0 { // Fixed epochs keep to their schedule, unless they are far behind it.
-		length = p.Epoch
-		if late := now.Sub(p.began) - p.length; late > 0 && late < p.Epoch/2 {
-			length -= late
-		}
-	}
-	p.began, p.length, p.firstOutput, p.lastOutput = now, length, time.Time{}, time.Time{}
+	return max(min(length, p.MaxQuiet), p.Epoch)
 }

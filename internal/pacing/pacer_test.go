@@ -23,29 +23,51 @@ func settled(maxPause int, pause time.Duration) *Pacer {
 func TestEndOfEpoch(t *testing.T) {
 	for name, c := range map[string]struct {
 		maxPause int
-		pause    time.Duration // this and the other times are in milliseconds
-		output   []time.Duration
+		pause    time.Duration
+		output   []time.Duration // when the guest sends packets, from the start of the epoch
 		idle     bool
 		want     time.Duration
 	}{
-		"an idle guest is not kept waiting":    {10, 5, []time.Duration{1}, true, 1},
-		"output is quiet for one pause":        {50, 5, []time.Duration{9, 13}, false, 18},
-		"sparse output hardly waits":           {50, 8, []time.Duration{16, 17}, false, 18},
-		"output has waited for six pauses":     {50, 5, []time.Duration{9, 38}, false, 39},
-		"long pauses":                          {50, 60, []time.Duration{10, 90}, false, 100},
-		"an administrator's limit":             {10, 5, []time.Duration{1}, false, 45},
-		"the limit yields to the longest wait": {1, 5, []time.Duration{1}, false, 100},
-		"idle without output":                  {50, 5, nil, true, 1000},
-		"busy without output":                  {50, 5, nil, false, 200},
-		"busy without output, long pauses":     {50, 30, nil, false, 600},
-		"fixed epochs ignore output":           {0, 5, []time.Duration{1}, true, 25},
+		"an idle guest is not kept waiting": {
+			maxPause: 10, pause: 5 * ms, output: []time.Duration{1 * ms}, idle: true, want: 1 * ms,
+		},
+		"output is quiet for one pause": {
+			maxPause: 50, pause: 5 * ms, output: []time.Duration{9 * ms, 13 * ms}, want: 18 * ms,
+		},
+		"sparse output hardly waits": {
+			maxPause: 50, pause: 8 * ms, output: []time.Duration{16 * ms, 17 * ms}, want: 18 * ms,
+		},
+		"output has waited for six pauses": {
+			maxPause: 50, pause: 5 * ms, output: []time.Duration{9 * ms, 38 * ms}, want: 39 * ms,
+		},
+		"long pauses": {
+			maxPause: 50, pause: 60 * ms, output: []time.Duration{10 * ms, 90 * ms}, want: 100 * ms,
+		},
+		"an administrator's limit": {
+			maxPause: 10, pause: 5 * ms, output: []time.Duration{1 * ms}, want: 45 * ms,
+		},
+		"the limit yields to the longest wait": {
+			maxPause: 1, pause: 5 * ms, output: []time.Duration{1 * ms}, want: 100 * ms,
+		},
+		"idle without output": {
+			maxPause: 50, pause: 5 * ms, idle: true, want: 1000 * ms,
+		},
+		"busy without output": {
+			maxPause: 50, pause: 5 * ms, want: 200 * ms,
+		},
+		"busy without output, long pauses": {
+			maxPause: 50, pause: 30 * ms, want: 600 * ms,
+		},
+		"fixed epochs ignore output": {
+			maxPause: 0, pause: 5 * ms, output: []time.Duration{1 * ms}, idle: true, want: 25 * ms,
+		},
 	} {
-		p := settled(c.maxPause, c.pause*ms)
+		p := settled(c.maxPause, c.pause)
 		for _, at := range c.output {
-			p.Output(start.Add(at * ms))
+			p.Output(start.Add(at))
 		}
-		if got := p.End(c.idle).Sub(start); got != c.want*ms {
-			t.Errorf("%s: got an epoch of %v, want %v", name, got, c.want*ms)
+		if got := p.End(c.idle).Sub(start); got != c.want {
+			t.Errorf("%s: got an epoch of %v, want %v", name, got, c.want)
 		}
 	}
 }
@@ -56,21 +78,30 @@ func TestEpochsWithoutOutput(t *testing.T) {
 	for i, step := range []struct {
 		costly bool
 		want   time.Duration
-	}{{false, 200}, {false, 400}, {true, 200}, {true, 100}, {true, 50}, {true, 25}, {true, 25}, {false, 50}} {
+	}{
+		{costly: false, want: 200 * ms},
+		{costly: false, want: 400 * ms},
+		{costly: true, want: 200 * ms},
+		{costly: true, want: 100 * ms},
+		{costly: true, want: 50 * ms},
+		{costly: true, want: 25 * ms},
+		{costly: true, want: 25 * ms},
+		{costly: false, want: 50 * ms},
+	} {
 		now := p.End(true)
 		p.Next(now, ms, step.costly)
-		if got := p.End(true).Sub(now); got != step.want*ms {
-			t.Errorf("epoch %d: got %v, want %v", i, got, step.want*ms)
+		if got := p.End(true).Sub(now); got != step.want {
+			t.Errorf("epoch %d: got %v, want %v", i, got, step.want)
 		}
 	}
 }
 
 func TestFixedEpochsKeepTheirSchedule(t *testing.T) {
-	for resumed, want := range map[time.Duration]time.Duration{30: 50, 45: 70, 10: 35} {
+	for resumed, want := range map[time.Duration]time.Duration{30 * ms: 50 * ms, 45 * ms: 70 * ms, 10 * ms: 35 * ms} {
 		p := settled(0, ms)
-		p.Next(start.Add(resumed*ms), ms, false)
-		if got := p.End(false).Sub(start); got != want*ms {
-			t.Errorf("resumed after %v: got the next end at %v, want %v", resumed*ms, got, want*ms)
+		p.Next(start.Add(resumed), ms, false)
+		if got := p.End(false).Sub(start); got != want {
+			t.Errorf("resumed after %v: got the next end at %v, want %v", resumed, got, want)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package poolmarker
 import (
 	"crypto/rand"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -14,6 +15,9 @@ func ImageName(name, id string) string {
 	}
 	return strings.Replace(name, ".", "."+unique+".", 1)
 }
+
+// idInImage matches the part of a name that ImageName inserts, and captures the pool's ID.
+var idInImage = regexp.MustCompile(`\.([A-Z2-7]{8})-[A-Z2-7]{10}\.`)
 
 // IDOf returns the ID of the pool in which an image was created, or "" if that pool had no marker.
 func IDOf(image string) string {

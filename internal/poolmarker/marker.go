@@ -38,10 +38,7 @@ type Marker struct {
 	Replaced []string `json:"replaced,omitempty"`
 }
 
-var (
-	validID   = regexp.MustCompile(`^[A-Z2-7]{8}$`)
-	idInImage = regexp.MustCompile(`\.([A-Z2-7]{8})-[A-Z2-7]{10}\.`)
-)
+var validID = regexp.MustCompile(`^[A-Z2-7]{8}$`)
 
 // NewID returns a random ID for a pool.
 func NewID() string { return rand.Text()[:8] }

@@ -25,8 +25,9 @@ var calls = struct {
 	byName map[string]*call
 }{byName: map[string]*call{}}
 
-// Call runs f, which examines the named object and may never return. It waits for at most Patience. While an earlier call
-// for that name is overdue, it fails immediately, so dead storage costs one thread for each name and no further waiting.
+// Call runs f, which examines the named object and may never return. It waits for at most Patience. While an earlier
+// call for that name is overdue, it fails immediately, so dead storage costs one thread for each name and no further
+// waiting.
 //
 // f must only read, because it can finish after Call has failed. It must not use Call with the same name.
 func Call[T any](ctx context.Context, name string, f func() (T, error)) (T, error) {

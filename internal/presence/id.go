@@ -38,8 +38,9 @@ type Node struct {
 	Inode uint64 `json:"inode"`
 
 	// File systems reuse the numbers of deleted inodes. One of these fields tells their users apart.
-	Born   int64  `json:"born_ns,omitempty"`
-	Handle string `json:"handle,omitempty"` // from name_to_handle_at(2); only if the time of birth is unknown, as on NFS
+	Born int64 `json:"born_ns,omitempty"`
+	// Handle comes from name_to_handle_at(2). It is set only if the time of birth is unknown, as on NFS
+	Handle string `json:"handle,omitempty"`
 }
 
 func (n Node) matches(found Node) bool {

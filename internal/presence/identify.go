@@ -57,7 +57,8 @@ func nodeOf(path string) (Node, unix.Statx_t, error) {
 	node := Node{Inode: stat.Ino}
 	if stat.Mask&unix.STATX_BTIME != 0 {
 		node.Born = stat.Btime.Sec*1e9 + int64(stat.Btime.Nsec)
-	} else if handle, _, err := unix.NameToHandleAt(unix.AT_FDCWD, path, 0); err == nil { // Not all file systems have one.
+	} else if handle, _, err := unix.NameToHandleAt(unix.AT_FDCWD, path, 0); err == nil {
+		// Not all file systems have one.
 		node.Handle = hex.EncodeToString(handle.Bytes())
 	}
 	return node, stat, nil

@@ -81,7 +81,8 @@ func resolveMount(ctx context.Context, recorded ID) Answer {
 	case err != nil:
 		return Answer{Unreachable, err}
 	case !recorded.onFileSystemOf(root):
-		return Answer{Changed, fmt.Errorf("%s was on %s, where %w now", recorded.Name, recorded.Mount, ErrOtherFileSystem)}
+		cause := fmt.Errorf("%s was on %s, where %w now", recorded.Name, recorded.Mount, ErrOtherFileSystem)
+		return Answer{Changed, cause}
 	}
 
 	// A file system that was mounted later, further down, can hide the object.
@@ -90,7 +91,8 @@ func resolveMount(ctx context.Context, recorded ID) Answer {
 		return Answer{Unreachable, err}
 	}
 	if above.Mount != recorded.Mount {
-		return Answer{Changed, fmt.Errorf("%s now leads to %s, where %w", recorded.Name, above.Mount, ErrOtherFileSystem)}
+		cause := fmt.Errorf("%s now leads to %s, where %w", recorded.Name, above.Mount, ErrOtherFileSystem)
+		return Answer{Changed, cause}
 	}
 	return Answer{State: Present}
 }

@@ -42,8 +42,11 @@ func IsClosed(c <-chan struct{}) bool {
 	}
 }
 
-// Changes yields at once, after each signal of a subscription, and at the given interval unless that is 0. It ends with ctx.
-func Changes(ctx context.Context, subscribe func() (<-chan struct{}, func()), interval time.Duration) func(func() bool) {
+// Changes yields immediately, after each signal of a subscription, and at the given interval unless that is 0. It ends
+// with ctx.
+func Changes(
+	ctx context.Context, subscribe func() (<-chan struct{}, func()), interval time.Duration,
+) func(func() bool) {
 	return func(yield func() bool) {
 		changed, stop := subscribe()
 		defer stop()

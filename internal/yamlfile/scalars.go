@@ -12,30 +12,32 @@ import (
 	"github.com/hamgr/hamgr/internal/days"
 )
 
-func (c *checker) checkScalar(n *yaml.Node, t reflect.Type, key string) {
-	if !c.expect(n, yaml.ScalarNode, key) {
+// normalizeScalar converts a duration, boolean or integer to the spelling that the decoder expects for the type t. This
+// accepts values that are clear but that the decoder would refuse, such as a quoted number.
+func (z *normalizer) normalizeScalar(n *yaml.Node, t reflect.Type, key string) {
+	if !z.expect(n, yaml.ScalarNode, key) {
 		return
 	}
 	text, zero := strings.TrimSpace(n.Value), reflect.Zero(t)
 	switch {
 	case t == reflect.TypeFor[time.Duration]():
 		if _, err := days.ParseDuration(text); err != nil {
-			c.problemf(n, "`%.40s` is not a time such as 30s or 12h", n.Value)
+			z.problemf(n, "`%.40s` is not a time such as 30s or 12h", n.Value)
 		}
 		retag(n, "!!str", days.Expand(text))
 	case t.Kind() == reflect.Bool:
 		value, known := booleans[strings.ToLower(text)]
 		if !known {
-			c.problemf(n, "%.80s must be true or false, not %.40q", key, n.Value)
+			z.problemf(n, "%.80s must be true or false, not %.40q", key, n.Value)
 		}
 		retag(n, "!!bool", strconv.FormatBool(value))
 	case zero.CanInt(), zero.CanUint():
 		value, ok := wholeNumber(text)
 		switch {
 		case !ok:
-			c.problemf(n, "%.80s must be a whole number, not %.40q", key, n.Value)
+			z.problemf(n, "%.80s must be a whole number, not %.40q", key, n.Value)
 		case overflows(zero, value):
-			c.problemf(n, "%.80s is out of range: %d", key, value)
+			z.problemf(n, "%.80s is out of range: %d", key, value)
 		}
 		retag(n, "!!int", strconv.FormatInt(value, 10))
 	}

@@ -19,10 +19,10 @@ func Load(path string, to any, check func() error) error {
 	if err != nil {
 		return fmt.Errorf("configuration: %w", err)
 	}
-	if err = Decode(text, to); err == nil {
-		err = check()
+	if err := Decode(text, to); err != nil {
+		return fmt.Errorf("configuration %s: %w", path, err)
 	}
-	if err != nil {
+	if err := check(); err != nil {
 		return fmt.Errorf("configuration %s: %w", path, err)
 	}
 	return nil
@@ -35,16 +35,7 @@ const maxError = 1000
 // unknown or repeated key, a second document and a value of the wrong kind are errors, and so is a text beyond the
 // limits. An error is one line, and names the line of the text.
 func Decode(text []byte, to any) error {
-	root, err := parse(text)
-	if err == nil && root != nil {
-		var c checker
-		c.check(root, reflect.TypeOf(to), "the file")
-		if len(c.problems) > 0 {
-			err = errors.New(strings.Join(c.problems, "; "))
-		} else {
-			err = root.Decode(to)
-		}
-	}
+	err := decodeStrictly(text, to)
 	if err == nil {
 		return nil
 	}
@@ -52,4 +43,19 @@ func Decode(text []byte, to any) error {
 		err = errors.New(strings.Join(several.Errors, "; "))
 	}
 	return errors.New(safetext.Line(err.Error()+encodingHint(text), maxError))
+}
+
+// decodeStrictly is Decode without the formatting of its error.
+func decodeStrictly(text []byte, to any) error {
+	root, err := parse(text)
+	if err != nil || root == nil {
+		return err
+	}
+
+	var z normalizer
+	z.normalize(root, reflect.TypeOf(to), "the file")
+	if len(z.problems) > 0 {
+		return errors.New(strings.Join(z.problems, "; "))
+	}
+	return root.Decode(to)
 }

@@ -20,8 +20,14 @@ type progress struct {
 	stoppedAt      time.Time
 }
 
-// pausedTimeout limits how long a guest that AwaitSwitch has paused waits for its remaining pages.
-const pausedTimeout = 3 * time.Second
+const (
+	// stallTimeout bounds the time without progress.
+	stallTimeout = time.Minute
+	// convergeTimeout bounds the time after the first pass, unless that pass took longer.
+	convergeTimeout = 5 * time.Minute
+	// pausedTimeout limits how long a guest that AwaitSwitch has paused waits for its remaining pages.
+	pausedTimeout = 3 * time.Second
+)
 
 var (
 	errStalled       = errors.New("the migration has stalled; is the backup host reachable?")

@@ -22,10 +22,6 @@ const (
 	// any delay then adds to its downtime.
 	pollInterval     = 20 * time.Millisecond
 	fastPollInterval = 2 * time.Millisecond
-	// stallTimeout bounds the time without progress.
-	stallTimeout = time.Minute
-	// convergeTimeout bounds the time after the first pass, unless that pass took longer.
-	convergeTimeout = 5 * time.Minute
 	// noLimit is a bandwidth that is practically unlimited, in bytes per second.
 	noLimit = 10 << 30
 )

@@ -10,8 +10,8 @@ import (
 )
 
 // A transaction waits for all disk requests, and query-named-block-nodes examines every image, including that of an
-// unused CD. Both stop the whole guest for as long as any of its storage is stalled. Except for ListMarks, the functions
-// in this file send only commands that touch no storage, so they are safe to call regularly.
+// unused CD. Both stop the whole guest for as long as any of its storage is stalled. Except for ListMarks, the
+// functions in this file send only commands that touch no storage, so they are safe to call regularly.
 
 // DiskMark is the dirty bitmap of one mark on one block node.
 type DiskMark struct{ Node, Name string }
@@ -40,8 +40,8 @@ func ListMarks(ctx context.Context, c *qmp.Client) (marks []DiskMark, err error)
 	return marks, nil
 }
 
-// StartMark starts a mark that has no name yet. It covers every write that reaches one of the disks from now on. A write
-// that has reached its disk already may still be on its way to a mirror's server.
+// StartMark starts a mark that has no name yet. It covers every write that reaches one of the disks from now on. A
+// write that has reached its disk already may still be on its way to a mirror's server.
 func StartMark(ctx context.Context, c *qmp.Client, disks []Disk) error {
 	for _, d := range disks {
 		if err := newBitmap(d, nameless).run(ctx, c); err != nil {
@@ -53,8 +53,9 @@ func StartMark(ctx context.Context, c *qmp.Client, disks []Disk) error {
 
 // NameMark names the mark that StartMark has started.
 //
-// QEMU cannot rename a bitmap, so each is merged into a new one. If that is interrupted, the new bitmap lacks writes that
-// only the nameless one has. ReadChanges therefore completes the merge, and RemoveMarks removes the nameless one last.
+// QEMU cannot rename a bitmap, so each is merged into a new one. If that is interrupted, the new bitmap lacks writes
+// that only the nameless one has. ReadChanges therefore completes the merge, and RemoveMarks removes the nameless one
+// last.
 func NameMark(ctx context.Context, c *qmp.Client, disks []Disk, name string) error {
 	for _, d := range disks {
 		for _, a := range []action{newBitmap(d, name), merge(d, nameless, name), removal(d.Node, nameless)} {

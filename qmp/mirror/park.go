@@ -11,9 +11,10 @@ import (
 
 // Park pauses jobs that are in sync, so that they do not end by themselves if their server dies.
 //
-// A write that began while a job was starting is not mirrored, and can mark its block in the job's bitmap even after the
-// job has reported that it is in sync. QEMU does not mirror small writes to a marked block, and a paused job would never
-// clear the mark. So Park lets the jobs run until their bitmaps are empty. It waits for the guest's writes, like Drain.
+// A write that began while a job was starting is not mirrored, and can mark its block in the job's bitmap even after
+// the job has reported that it is in sync. QEMU does not mirror small writes to a marked block, and a paused job would
+// never clear the mark. So Park lets the jobs run until their bitmaps are empty. It waits for the guest's writes, like
+// Drain.
 func Park(ctx context.Context, c *qmp.Client) error {
 	for {
 		if err := tryAll(ctx, c, "job-pause"); err != nil {

@@ -11,9 +11,10 @@ import (
 	"github.com/hamgr/hamgr/qmp"
 )
 
-// A mirror job that fails, or is cancelled by force, frees its bitmaps without waiting for the guest's writes that it is
-// mirroring (mirror_run in block/mirror.c, read in QEMU 11.1.4). Those writes then corrupt QEMU's heap, and the guest can
-// die at once or much later. This file ends jobs at moments when no such write exists. It relies on three facts:
+// A mirror job that fails, or is cancelled by force, frees its bitmaps without waiting for the guest's writes that it
+// is mirroring (mirror_run in block/mirror.c, read in QEMU 11.1.4). Those writes then corrupt QEMU's heap, and the
+// guest can die at once or much later. This file ends jobs at moments when no such write exists. It relies on three
+// facts:
 //
 //   - A job that is in sync waits for the guest's writes if it is cancelled without force.
 //   - A paused job still mirrors the guest's writes, but does not end when one of them fails.
@@ -38,12 +39,14 @@ func StopServed(ctx context.Context, c *qmp.Client, hangUp func()) error {
 		}
 		return errors.Join(j.try(ctx, c, "job-resume"), j.cancel(ctx, c, false))
 	})
-	if err == nil && remain {
-		hangUp()
-		err = cancelPaused(ctx, c)
-	}
 	if err != nil {
 		return err
+	}
+	if remain {
+		hangUp()
+		if err := cancelPaused(ctx, c); err != nil {
+			return err
+		}
 	}
 	return stopReading(ctx, c)
 }

@@ -19,9 +19,9 @@ func (f *Functions) MeetFunction(ctx context.Context, name string, q apiv1.Funct
 	if generation >= x.peer.generation {
 		x.peer = peerInfo{generation: generation, certificate: peer}
 	}
-
 	f.mu.Unlock()
 	f.wake()
+
 	for {
 		here := f.status(name)
 		switch {

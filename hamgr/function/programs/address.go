@@ -34,12 +34,14 @@ func moveAddress(from, to serviceAddress, forever bool) error {
 	}
 	defer h.Close()
 	if from != to && from.prefix.IsValid() {
-		err = removeAddress(h, from)
+		if err := removeAddress(h, from); err != nil {
+			return err
+		}
 	}
-	if err == nil && to.prefix.IsValid() {
-		err = addAddress(h, to, forever)
+	if !to.prefix.IsValid() {
+		return nil
 	}
-	return err
+	return addAddress(h, to, forever)
 }
 
 // addAddress adds or renews an address, and announces it to the network if it is new on this host.

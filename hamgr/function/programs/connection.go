@@ -48,34 +48,36 @@ func (f *Functions) ServeFunction(name string, c io.ReadWriteCloser) (err error)
 		f.mu.Unlock()
 		return ErrTwice
 	}
-	x.conn, x.last, x.sent, x.greeted = &conn{c, make(chan talk.Host, 1)}, talk.Function{}, talk.Host{}, false
+	x.conn = &conn{c, make(chan talk.Host, 1)}
+	x.last, x.sent = talk.Function{}, talk.Host{}
+	x.greeted = false
 	x.justConnected = true
 	go x.conn.writeOrders()
 	f.mu.Unlock()
 	defer f.disconnect(x)
 	for in := json.NewDecoder(c); ; {
-		var said talk.Function
-		if err := in.Decode(&said); err != nil {
+		var status talk.Function
+		if err := in.Decode(&status); err != nil {
 			return err
 		}
-		f.updateStatus(x, said)
+		f.updateStatus(x, status)
 	}
 }
 
 // updateStatus stores a status message, and wakes Run unless only the statistics have changed.
-func (f *Functions) updateStatus(x *instance, said talk.Function) {
+func (f *Functions) updateStatus(x *instance, status talk.Function) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case !said.Waits:
+	case !status.Waits:
 		x.blockedSince = time.Time{}
 	case x.blockedSince.IsZero():
 		x.blockedSince = time.Now()
 	}
 	old, first := x.last, !x.known
-	x.last, x.known = said, true
-	progressed := said.Generation != old.Generation || said.Event != old.Event || said.Error != old.Error
-	switched := said.Serves != old.Serves || said.Peer != old.Peer || said.Waits != old.Waits
+	x.last, x.known = status, true
+	progressed := status.Generation != old.Generation || status.Event != old.Event || status.Error != old.Error
+	switched := status.Serves != old.Serves || status.Peer != old.Peer || status.Waits != old.Waits
 	if first || progressed || switched {
 		f.wake()
 	}

@@ -1,13 +1,16 @@
 // Package programs manages the network functions on this host. It compares the cluster state with the status that each
 // function's program reports, sends the program its orders, and keeps the service address on the host that is serving.
 //
-//	functions.go  the reconcile loop
-//	instance.go   a program on this host, and the connection to it
-//	queries.go    answers host queries about functions
-//	stats.go      reports their statistics
-//	duty.go       pure functions that decide what to order and what to report
-//	peer.go       connects the two instances of a function
-//	address.go    adds and removes service addresses
+//	functions.go   the reconcile loop
+//	instance.go    the state of a program on this host
+//	connection.go  exchanges orders and status messages with it
+//	queries.go     answers host queries about functions
+//	stats.go       reports their statistics
+//	history.go     records their recent overhead
+//	duty.go        pure functions that decide what to order and what to report
+//	peer.go        asks the backup host for its instance's port and certificate
+//	acceptpeer.go  answers that request
+//	address.go     adds and removes service addresses
 //
 // One goroutine follows the cluster state, and one records the history. Each program's connection has a reader and a
 // writer. Reports to the managers, requests to the peer and address changes run in short-lived goroutines.

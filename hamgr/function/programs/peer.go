@@ -12,8 +12,8 @@ import (
 )
 
 // The master and the backup of a network function replicate over TLS with self-signed certificates. Before each
-// generation, their hosts exchange the fingerprints and the backup's port. This file implements both ends of that
-// request.
+// generation, their hosts exchange the fingerprints and the backup's port. This file sends that request, and
+// acceptpeer.go answers it.
 
 // peerInfo identifies a function's instance on the other host, for one generation. Functions.mu guards it.
 type peerInfo struct {

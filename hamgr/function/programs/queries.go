@@ -56,7 +56,8 @@ func (f *Functions) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 	return hosts.Refused(f.checkProgram(g.Domain, *g.Function))
 }
 
-// Assess returns what keeps this host from being the backup host of a guest or function, or else what would differ here.
+// Assess returns what keeps this host from being the backup host of a guest or function, or else what would differ
+// here.
 func (f *Functions) Assess(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
 	if g.Function == nil {
 		return f.agent.Assess(ctx, g)

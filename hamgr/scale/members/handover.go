@@ -104,7 +104,8 @@ func (h *handover) install(ctx context.Context, now time.Time, a handoverEnv, wa
 }
 
 func (h *handover) replace(ctx context.Context, now time.Time, a handoverEnv, r switches.Rules) {
-	h.lastRequest, h.installed, h.err = now, &r, a.switches.Replace(ctx, a.group, r)
+	h.err = a.switches.Replace(ctx, a.group, r)
+	h.lastRequest, h.installed = now, &r
 	if h.err != nil {
 		h.installed = nil
 	}

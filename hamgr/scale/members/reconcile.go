@@ -61,7 +61,8 @@ func (c *reconciler) reconcile(ctx context.Context, x *member) (err error) {
 	return c.perform(ctx, x, dutyOf(c.g, c.number, running))
 }
 
-func (c *reconciler) perform(ctx context.Context, x *member, d duty) (err error) {
+// perform takes the steps of a duty in order, and stops at the first one that fails.
+func (c *reconciler) perform(ctx context.Context, x *member, d duty) error {
 	if d.stop && time.Since(x.shutdownAt) < shutdownInterval {
 		return nil
 	}
@@ -78,22 +79,28 @@ func (c *reconciler) perform(ctx context.Context, x *member, d duty) (err error)
 				"group", c.g.Name, "domain", c.self().Domain, "err", err)
 		}
 	}
+
 	if d.apply {
-		err = c.apply(ctx)
+		if err := c.apply(ctx); err != nil {
+			return err
+		}
 	}
-	if err == nil && d.answer {
-		err = c.checkReady(ctx)
+	if d.answer {
+		if err := c.checkReady(ctx); err != nil {
+			return err
+		}
 	}
-	if err == nil && d.announce {
-		err = c.announce(ctx)
+	if d.announce {
+		if err := c.announce(ctx); err != nil {
+			return err
+		}
 	}
-	if err == nil && d.measure {
-		var found measured
-		found, err = c.measure(x)
+	if d.measure {
+		found, err := c.measure(x)
+		if err != nil {
+			return err
+		}
 		d.report = reportOf(c.g, c.number, found)
-	}
-	if err != nil {
-		return err
 	}
 	return c.report(ctx, d.report)
 }

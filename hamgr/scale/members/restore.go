@@ -28,9 +28,9 @@ func (m *Members) Restoring(p core.Protection, nics []virt.NIC, ended [][2]netip
 		x = &member{group: g.Name, domain: p.Domain, attachedFor: groupFingerprint(g)}
 		m.byUUID[p.UUID] = x
 	}
-
 	x.needsFlows, x.restoredSlots = true, g.Slots
 	m.mu.Unlock()
+
 	err := withTables(nics, func(t *steer.Tables) error { return t.End(ended) })
 	if err != nil && !errors.Is(err, steer.ErrNone) {
 		m.node.Log.Warn("closed connections may be counted as old flows for hours",
@@ -63,9 +63,9 @@ func (c *reconciler) effectiveGroup() core.ScaleGroup {
 // catchUpAfterRestore imports the other members' flows once after a restore, because this host has not seen them.
 func (c *reconciler) catchUpAfterRestore(ctx context.Context, x *member) error {
 	c.mu.Lock()
-	deaf := x.needsFlows
+	needsFlows := x.needsFlows
 	c.mu.Unlock()
-	if !deaf {
+	if !needsFlows {
 		return nil
 	}
 	if err := c.importFlows(ctx); err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // This file keeps the flows of a protected member alive across a failover. Its backup host copies the flow tables
-// (package steer) to the taps of the standby, and activates them when the guest is restored. Flows are hashed into
+// (package steer) to the taps of the standby, and restore.go activates them. Flows are hashed into
 // slots, and a packet of an unknown flow goes to its slot's current or previous owner.
 
 // prepareStandby attaches inactive programs to the taps of a member's standby, and imports the member's flows. After a

@@ -20,8 +20,8 @@ var QEMU = asuser.User{UID: 64055, GID: 64056}
 
 const shareVariable = "HAMGR_TEST_SQUASHED_SHARE"
 
-// Run repeats the calling top-level test in a process that lacks root's rights on files, and calls test there. Everybody
-// may create files in share.
+// Run repeats the calling top-level test in a process that lacks root's rights on files, and calls test there.
+// Everybody may create files in share.
 func Run(t *testing.T, test func(share string)) {
 	t.Helper()
 	if share := os.Getenv(shareVariable); share != "" {
