@@ -20,8 +20,6 @@ const (
 	hostUpAfter = 10 * time.Second
 	// maxEventAge limits which past events the cluster's first leader sends, since it has no memo to start from.
 	maxEventAge = 30 * time.Second
-	// maxEventsPerMemo forces a new memo after that many events, because the state keeps only a few hundred.
-	maxEventsPerMemo = 100
 )
 
 // leader derives alarms from the cluster state while this node is the leader. The methods due, tell,

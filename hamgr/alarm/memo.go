@@ -2,26 +2,15 @@ package alarm
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"maps"
-	"net/url"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// nextMemo returns a new memo if the last one is out of date.
-func (l *leader) nextMemo(s core.State) (m memo, needed bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if events, _ := s.EventsAfter(l.memoIndex); !l.dirty && len(events) < maxEventsPerMemo {
-		return m, false
-	}
-	l.dirty, l.memoIndex = false, l.index
-	return l.memo(s), true
-}
+// maxEventsPerMemo forces a new memo after that many events, because the state keeps only a few hundred.
+const maxEventsPerMemo = 100
 
 // memo is the delivery progress that a leader stores in core.State.Alarms for its successor.
 type memo struct {
@@ -37,22 +26,15 @@ func readMemo(s core.State) (m memo, ok bool) {
 	return m, len(s.Alarms) > 0 && json.Unmarshal([]byte(s.Alarms), &m) == nil
 }
 
-// key identifies a receiver without revealing its URL, which may contain a secret. The password is not hashed, because
-// it could be recovered by brute force.
-func (s destination) key() string {
-	at := s.URL
-	if u, err := url.Parse(at); err == nil && u.User != nil {
-		u.User = nil
-		at = u.String()
+// nextMemo returns a new memo if the last one is out of date.
+func (l *leader) nextMemo(s core.State) (m memo, needed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if events, _ := s.EventsAfter(l.memoIndex); !l.dirty && len(events) < maxEventsPerMemo {
+		return m, false
 	}
-	sum := sha256.Sum256([]byte(s.Type + " " + at + s.To))
-	return hex.EncodeToString(sum[:8])
-}
-
-// sharedKey is the single key that older releases use for all recipients of a mail receiver.
-func (s destination) sharedKey() string {
-	s.To = s.allRecipients
-	return s.key()
+	l.dirty, l.memoIndex = false, l.index
+	return l.memo(s), true
 }
 
 // memo returns the current delivery progress.

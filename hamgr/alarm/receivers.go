@@ -1,6 +1,10 @@
 package alarm
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"net/url"
+
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
@@ -38,4 +42,22 @@ func (a *Alarms) Receivers() []apiv1.AlarmReceiver {
 		list = append(list, apiv1.AlarmReceiver{Name: s.label(), Audience: s.audience(), Problem: problem})
 	}
 	return list
+}
+
+// key identifies a receiver without revealing its URL, which may contain a secret. The password is not hashed, because
+// it could be recovered by brute force.
+func (s destination) key() string {
+	at := s.URL
+	if u, err := url.Parse(at); err == nil && u.User != nil {
+		u.User = nil
+		at = u.String()
+	}
+	sum := sha256.Sum256([]byte(s.Type + " " + at + s.To))
+	return hex.EncodeToString(sum[:8])
+}
+
+// sharedKey is the single key that older releases use for all recipients of a mail receiver.
+func (s destination) sharedKey() string {
+	s.To = s.allRecipients
+	return s.key()
 }

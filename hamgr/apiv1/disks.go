@@ -1,12 +1,10 @@
 package apiv1
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // GuestDisks lists the files that a guest last ran from, and shows whether the guest or its definition uses older ones.
@@ -66,49 +64,4 @@ func (g GuestDisks) RunsOlder() bool {
 func (g GuestDisks) Whole() bool {
 	gone := slices.ContainsFunc(g.Disks, func(d DiskFile) bool { return d.Gone || d.Error != "" })
 	return len(g.Disks) > 0 && !gone && !g.RunsOlder() && !g.Replaced
-}
-
-// Problem explains to the user that the guest runs from outdated disks, or will after its next start. It returns an
-// empty string if neither is the case.
-func (g GuestDisks) Problem() string {
-	if g.Elsewhere != "" {
-		return fmt.Sprintf("it is running from outdated disks: its newest disks are on %s, where it last ran",
-			g.Elsewhere)
-	}
-	for _, d := range g.Disks {
-		since := ""
-		if !d.Written.IsZero() {
-			since = ", last written at " + d.Written.UTC().Format(time.RFC3339)
-		}
-		switch {
-		case d.Runs != "":
-			return fmt.Sprintf("it is running from a different disk than before: "+
-				"%s is %s, but its newest data is in %s%s", d.Target, d.Runs, d.Newest, since)
-		case d.Defined != "" && g.Running:
-			return fmt.Sprintf("its definition points to a different disk than the one in use: "+
-				"at its next start, %s would be %s, without the newest data in %s",
-				d.Target, d.Defined, d.Newest)
-		case d.Defined != "":
-			return fmt.Sprintf("its definition points to a different disk than the one it last used: "+
-				"%s would be %s, but its newest data is in %s%s", d.Target, d.Defined, d.Newest, since)
-		}
-	}
-
-	return ""
-}
-
-// Advice tells the user how to fix the Problem.
-func (g GuestDisks) Advice() string {
-	name := shell.Arg(g.Domain)
-	switch {
-	case g.Elsewhere != "":
-		return fmt.Sprintf("shut it down, and start it on %s", g.Elsewhere)
-	case g.Reverted:
-		return fmt.Sprintf("it was reverted to a snapshot, so run hamgr disks %s --keep-older to confirm that", name)
-	case g.RunsOlder():
-		return fmt.Sprintf("if that is intended, as after a snapshot revert, run hamgr disks %s --keep-older; "+
-			"otherwise run hamgr disks %[1]s --use-newest to correct its definition, then shut it down and start it", name)
-	}
-	return fmt.Sprintf("run hamgr disks %s --use-newest to correct its definition, "+
-		"or --keep-older to accept the older disks", name)
 }

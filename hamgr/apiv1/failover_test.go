@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/detector/judge"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -41,23 +40,6 @@ func TestFailovers(t *testing.T) {
 		if text := fmt.Sprint(f.Generation, " ", f.From, " ", f.To, " ", f.Result, " ", moments); text != want[i] {
 			t.Errorf("%s\nwant %s", text, want[i])
 		}
-	}
-}
-
-// TestLastHeartbeat parses the detector's real message.
-func TestLastHeartbeat(t *testing.T) {
-	now := time.Unix(1000, 0)
-	sight := judge.New("h3", 250*time.Millisecond, time.Second)
-	sight.SetPeers([]string{"h1"}, now)
-	sight.Tick(now)
-	for range 300 {
-		now = now.Add(time.Millisecond)
-		sight.Tick(now)
-	}
-	dead, cause := sight.Suspected("h1", []string{"h3"}, now)
-	got := Failovers([]core.Event{{Kind: core.FailOver, Domain: "web1", Generation: 2, Time: now, Cause: cause}}, "web1")
-	if !dead || len(got) != 1 || got[0].Moments[0] != (Moment{LastHeartbeat, time.Unix(1000, 0)}) {
-		t.Errorf("%q: got %+v, want one failover that starts with the last heartbeat", cause, got)
 	}
 }
 

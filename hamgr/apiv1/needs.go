@@ -100,3 +100,13 @@ type File struct {
 
 	Template bool `json:"-"` // each guest gets its own copy, so only the size must match
 }
+
+// GuestChange updates a replica after the guest's configuration has changed.
+type GuestChange struct {
+	Generation uint64 `json:"generation"` // of the replica
+	XML        string `json:"xml"`        // as in Needs
+
+	NextXML string `json:"next_xml,omitempty"` // the definition for the guest's next start
+
+	Firmware string `json:"firmware,omitempty"` // the compressed UEFI variables and TPM state; empty in restart mode
+}

@@ -1,7 +1,6 @@
 package apiv1
 
 import (
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -95,62 +94,4 @@ func (s Status) AllProblems() []Problem {
 		state.Ended[o.Domain] = e
 	}
 	return s.Evaluate(state, time.Now())
-}
-
-// ProblemsOf returns the problems that affect one guest: its own, those of the devices that it uses, the lack of a
-// leader, and the failures that it would not survive.
-func (s Status) ProblemsOf(domain string) []Problem {
-	guest, _ := s.Guest(domain) // An unknown guest uses no device.
-	own := slices.DeleteFunc(slices.Clone(s.AllProblems()), func(p Problem) bool {
-		if problem.Affects(p, guest.Protection, s.Parts[p.Host]) {
-			return false
-		}
-		affectsAll := p.Kind == problem.NoLeader || p.Kind == problem.Starting
-		return !affectsAll && (p.Guest != domain || p.Kind == problem.MemberDown)
-	})
-	return append(own, problem.OfLimits(s.LimitsOf(domain))...)
-}
-
-// DescribeProblems returns one line for each problem, with its advice. Hosts that share a problem share a line.
-func DescribeProblems(list []Problem) []string {
-	lines := []string{}
-	for _, p := range list {
-		lines = append(lines, p.String())
-	}
-	return slices.Compact(lines)
-}
-
-// NodeProblems lists the problems of hosts that still work, but need an operator's attention.
-func (s Status) NodeProblems() (list []string) {
-	for _, p := range s.AllProblems() {
-		if p.Kind == problem.HostProblem {
-			list = append(list, p.String())
-		}
-	}
-	return list
-}
-
-// Remarks lists what needs attention, even if the guest is protected.
-func (p ProtectionStatus) Remarks() (list []string) {
-	for _, found := range problem.OfGuest(p.Protection, p.facts(), time.Now()) {
-		if !found.Missing && !found.Advisory {
-			list = append(list, found.String())
-		}
-	}
-	return list
-}
-
-// Problems returns the faults of a guest that its phase does not show.
-func (p ProtectionStatus) Problems() (list []string) {
-	for _, found := range problem.OfGuest(p.Protection, p.facts(), time.Now()) {
-		if found.Degrades {
-			list = append(list, found.Cause)
-		}
-	}
-	return list
-}
-
-// String warns a user who may assume that the guest is still protected.
-func (u Unprotected) String() string {
-	return problem.OfUnprotected(u.Domain, u.Node, u.ShutDown).String()
 }

@@ -6,11 +6,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// RecoverRequest recovers a cluster that has lost its quorum. Without lists the nodes that are permanently lost.
-type RecoverRequest struct {
-	Without []string `json:"without"`
-}
-
 // RestoreRequest restores the protections of a saved state, in a cluster that protects nothing.
 type RestoreRequest struct {
 	File    json.RawMessage `json:"file"`              // in the format of package saved

@@ -1,7 +1,6 @@
 package apiv1
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -99,16 +98,6 @@ type OlderDisks struct {
 	Problem string `json:"problem"`
 }
 
-// String describes the problem to an operator.
-func (o OlderDisks) String() string { return fmt.Sprintf("%s on %s: %s", o.Domain, o.Node, o.Problem) }
-
-// String tells an operator what uses the space, and how to free it.
-func (k KeptDisks) String() string {
-	return fmt.Sprintf("holds unused disks of %s that may contain data found nowhere else (%d MiB, last written %s); "+
-		"if you do not need them, remove %s",
-		k.Domain, k.Bytes>>20, k.Written.UTC().Format(time.RFC3339), k.Dir)
-}
-
 // Managers lists the nodes that vote in the cluster.
 type Managers struct {
 	Managers []NodeStatus `json:"managers"`
@@ -140,23 +129,6 @@ func (s Status) Known() error {
 		return Failure(CodeUnreachable, "hamgr status shows the last known state", "%s", s.Stale.Reason)
 	}
 	return Failure(CodeUnreachable, "try again in a moment", "hamgr on %s has not loaded the cluster state yet", s.Node)
-}
-
-// Condition describes the node's State in words that complete the sentence "h2 is ...".
-func (n NodeStatus) Condition() string {
-	switch n.State {
-	case "alive":
-		return "up"
-	case "silent":
-		return "unreachable"
-	case "deaf":
-		return "not receiving heartbeats"
-	case "second-path":
-		return "reachable only on its second network"
-	case "process-down":
-		return "up, but its hamgr daemon is not running"
-	}
-	return n.State
 }
 
 // isDown reports whether the node is known to have a fault. The state "unknown" only means that the responding node

@@ -2,22 +2,10 @@ package apiv1
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 )
-
-// Roughly formats an estimated duration.
-func Roughly(d time.Duration) string {
-	switch {
-	case d < 100*time.Second:
-		return fmt.Sprintf("%.0f s", max(d.Seconds(), 1))
-	case d < 100*time.Minute:
-		return fmt.Sprintf("%.0f min", d.Minutes())
-	}
-	return fmt.Sprintf("%.1f h", d.Hours())
-}
 
 const (
 	// unlimitedSyncRate is the assumed rate of a sync without a limit, in bytes per second.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -17,12 +16,6 @@ import (
 const (
 	// MaxChain is the largest number of backups in a chain. libvirt opens at most 200 images on top of each other.
 	MaxChain = 100
-
-	// QEMU appends each relative backing file name to the directory of the image above it and never removes "..",
-	// so the path grows with every backup in a chain. maxPath stays below PATH_MAX, and dirAllowance is reserved
-	// for the directory, so that the chain still opens after it was moved.
-	maxPath      = 4000
-	dirAllowance = 1024
 
 	// lockTimeout limits how long a reader waits for a prune that has locked a backup.
 	lockTimeout = time.Minute
@@ -84,106 +77,4 @@ func (c *Chain) Close() {
 		f.Close()
 	}
 	c.locks = nil
-}
-
-// hasParent reports whether the backup needs another one. An external backup only records what it was compared with.
-func (b Backup) hasParent() bool { return b.Since != "" && !b.External }
-
-// parent opens the backup that b builds on.
-func (b Backup) parent() (Backup, error) {
-	// Earlier releases computed Since without resolving symbolic links, so both paths are tried.
-	p, err := Open(filepath.Join(b.named, b.Since))
-	if direct := b.path(b.Since); exists(direct) {
-		p, err = Open(direct)
-	}
-	// They also mistook a link such as "latest" for a backup. It pointed to the preceding backup at the time.
-	viaLink := b.Legacy() && !backupName.MatchString(filepath.Base(b.Since))
-	if viaLink && (err != nil || !p.Time.Before(b.Time)) {
-		if previous, ok := b.preceding(); ok {
-			return previous, nil
-		}
-	}
-	if err == nil && (p.Domain != b.Domain || p.External) {
-		err = fmt.Errorf("%s contains no images of %s", p.Dir, b.Domain)
-	}
-	if err != nil {
-		return p, damage(fmt.Errorf("%s needs the earlier backup %s: %w", b.Name(), filepath.Base(b.Since), err))
-	}
-	return p, nil
-}
-
-// preceding returns the newest backup with images that is older than b and in the same directory.
-func (b Backup) preceding() (previous Backup, ok bool) {
-	l, _ := List(filepath.Dir(b.Dir), b.Domain) // the caller reports the missing parent
-	for _, o := range l.Backups {
-		if !o.External && o.Time.Before(b.Time) {
-			previous, ok = o, true
-		}
-	}
-	return previous, ok
-}
-
-// Problem returns what is known to be wrong with the chain without reading its data: a missing or truncated file, or
-// damage that an earlier verification found.
-func (c *Chain) Problem() error {
-	for _, b := range c.all {
-		if err := b.knownDamage(); err != nil {
-			return err
-		}
-	}
-	return c.broken
-}
-
-// CanExtend returns the reason why no incremental backup in dir may build on the chain. limit is the largest number
-// of backups that the chain may then contain.
-func (c *Chain) CanExtend(dir string, limit int) error {
-	if c.External {
-		return fmt.Errorf("%s was read over NBD and contains no images", c.Dir)
-	}
-	if err := c.Problem(); err != nil {
-		return err
-	}
-	if len(c.all) >= min(limit, MaxChain) {
-		return fmt.Errorf("the chain has reached its maximum length of %d", len(c.all))
-	}
-
-	dir, err := realPath(dir)
-	if err != nil {
-		return err
-	}
-	since, err := filepath.Rel(filepath.Join(dir, c.Name()), c.Dir)
-	if err != nil {
-		return err
-	}
-
-	length := max(len(dir), dirAllowance) + 2*len(c.Name()) + len(since)
-	for i, b := range c.all {
-		if err := b.checkUnmodified(); err != nil {
-			return err
-		}
-		if b.hasParent() && b.path(b.Since) != c.all[i+1].Dir {
-			return fmt.Errorf("%s refers to its parent through a symbolic link", b.Dir)
-		}
-		length += len(b.Since) + 1
-	}
-
-	if length > maxPath {
-		return fmt.Errorf("QEMU could not open a chain of more than %d backups with names of this length", len(c.all))
-	}
-	return nil
-}
-
-// checkUnmodified returns an error if an image was written to after the backup, for example by a guest that was booted
-// from it.
-func (b Backup) checkUnmodified() error {
-	for _, d := range b.Disks {
-		st, err := lstat(b.path(d.imageName()))
-		if err != nil {
-			return err
-		}
-		if st.ModTime().UnixNano() != d.Modified {
-			return fmt.Errorf("%s was changed after the backup", b.path(d.imageName()))
-		}
-	}
-	return nil
 }

@@ -49,6 +49,10 @@ func openRegular(path string, flag int) (*os.File, error) {
 	return f, nil
 }
 
+// maxSmallFile limits the files that are read into memory. The largest UEFI variable store has 64 MiB.
+const maxSmallFile = 64 << 20
+
+// readSmall returns the content of a regular file of at most maxSmallFile bytes.
 func readSmall(path string) ([]byte, error) {
 	f, err := openRegular(path, os.O_RDONLY)
 	if err != nil {

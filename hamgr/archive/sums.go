@@ -15,21 +15,9 @@ import (
 type sum = wire.Sum
 
 const (
-	blockSize   = qcow2.Cluster // equal to wire.SumBlock
-	sumSize     = uint64(len(sum{}))
-	imageSuffix = ".qcow2"
-
-	// maxSmallFile limits the files that are read into memory. The largest UEFI variable store has 64 MiB.
-	maxSmallFile = 64 << 20
+	blockSize = qcow2.Cluster // equal to wire.SumBlock
+	sumSize   = uint64(len(sum{}))
 )
-
-func (d Disk) blocks() uint64               { return (d.Size + blockSize - 1) / blockSize }
-func (d Disk) lengthOf(block uint64) uint64 { return d.bytesIn(block, 1) }
-
-// bytesIn returns the length of n blocks that start at first.
-func (d Disk) bytesIn(first uint64, n int) uint64 {
-	return min(uint64(n)*blockSize, d.Size-first*blockSize)
-}
 
 func parseSums(data []byte) []sum {
 	list := make([]sum, 0, len(data)/int(sumSize))
@@ -76,44 +64,4 @@ func (s *sums) read(first uint64, n int) ([]sum, error) {
 		}
 	}
 	return parseSums(data), nil
-}
-
-// storeSums stores the checksums of consecutive blocks. The calls must be in ascending order.
-type storeSums func(first uint64, list []sum) error
-
-// writeSums creates the checksum file of a disk from what fill stores. Other blocks are empty, and remain holes.
-func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
-	f, err := os.OpenFile(p.path(d.sumsName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-
-	var done uint64 // bytes of the disk
-	err = fill(func(first uint64, list []sum) error {
-		end := first*blockSize + d.bytesIn(first, len(list))
-		p.progress.add(end - done)
-		done = end
-		if !slices.ContainsFunc(list, func(s sum) bool { return s != sum{} }) {
-			return nil
-		}
-		data := make([]byte, 0, len(list)*int(sumSize))
-		for _, s := range list {
-			data = append(data, s[:]...)
-		}
-		if err := CheckSpace(p.Dir, uint64(len(data))); err != nil {
-			return err
-		}
-		_, err := f.WriteAt(data, int64(first*sumSize))
-		return err
-	})
-	if err != nil {
-		return err
-	}
-
-	p.progress.add(d.Size - done)
-	if err := f.Truncate(int64(d.blocks() * sumSize)); err != nil {
-		return err
-	}
-	return f.Sync()
 }

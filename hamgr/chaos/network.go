@@ -1,9 +1,7 @@
 package chaos
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -46,23 +44,4 @@ func (v view) refuseNetworkCut(s Step, o Options) *refusal {
 		return &refusal{Why: "a guest network on " + host + " has failed recently"}
 	}
 	return nil
-}
-
-// networkRisks names everything that the steps would disconnect.
-func (v view) networkRisks(steps []Step) (list []string) {
-	for _, n := range v.Nodes {
-		i := slices.IndexFunc(steps, func(s Step) bool { return s.cutsGuestNetwork() && s.Host == n.Name })
-		if i < 0 {
-			continue
-		}
-		text := fmt.Sprintf("%s on %s affects %s. The guests that run there are unreachable until they have moved, "+
-			"and the replicas there may be rebuilt elsewhere.",
-			steps[i].Fault, n.Name, strings.Join(v.hosts[n.Name].Guests, ", "))
-		if n.Second != "" {
-			text += fmt.Sprintf(" If the host's second address, %s, is on a bridge with guests, all of its addresses "+
-				"on that bridge are disconnected too.", n.Second)
-		}
-		list = append(list, text)
-	}
-	return list
 }

@@ -26,26 +26,3 @@ func (r *Report) Page(w io.Writer, picture func(apiv1.Failover) string) error {
 	}
 	return t.Execute(w, r)
 }
-
-// Worst returns the longest outage of any guest.
-func (r *Report) Worst() (worst time.Duration) {
-	for _, g := range r.Guests {
-		worst = max(worst, g.Worst)
-	}
-	return worst
-}
-
-// Happened reports whether any fault was injected.
-func (r *Report) Happened() bool { return len(r.done()) > 0 }
-
-// Slowest returns the longest outage that involved a failover, or 0 if there was none. The page expands that failover.
-func (r *Report) Slowest() (slowest time.Duration) {
-	for _, d := range r.Failures {
-		for _, f := range d.Felt {
-			if len(f.Failovers) > 0 {
-				slowest = max(slowest, f.Outage)
-			}
-		}
-	}
-	return slowest
-}

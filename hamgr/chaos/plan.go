@@ -2,7 +2,6 @@ package chaos
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 )
@@ -65,23 +64,21 @@ func (v view) risks(guests []string) []string {
 	return list
 }
 
-// Write prints the plan as text.
-func (p Plan) Write(w io.Writer, o Options) {
-	if p.Unwell != "" {
-		fmt.Fprintf(w, "It is not safe to inject faults now: %s\n\n", p.Unwell)
+// networkRisks names everything that the steps would disconnect.
+func (v view) networkRisks(steps []Step) (list []string) {
+	for _, n := range v.Nodes {
+		i := slices.IndexFunc(steps, func(s Step) bool { return s.cutsGuestNetwork() && s.Host == n.Name })
+		if i < 0 {
+			continue
+		}
+		text := fmt.Sprintf("%s on %s affects %s. The guests that run there are unreachable until they have moved, "+
+			"and the replicas there may be rebuilt elsewhere.",
+			steps[i].Fault, n.Name, strings.Join(v.hosts[n.Name].Guests, ", "))
+		if n.Second != "" {
+			text += fmt.Sprintf(" If the host's second address, %s, is on a bridge with guests, all of its addresses "+
+				"on that bridge are disconnected too.", n.Second)
+		}
+		list = append(list, text)
 	}
-	if len(p.Steps) > 0 {
-		fmt.Fprintf(w, "These faults would be injected one at a time, each after the cluster has recovered, "+
-			"for %s (seed %d):\n", span(o.For), o.Seed)
-	} else {
-		fmt.Fprintln(w, "No fault would be injected.")
-	}
-	for _, s := range p.Steps {
-		fmt.Fprintf(w, "  %-60s  %s\n", s, s.What)
-	}
-	writeSkipped(w, p.Left)
-	fmt.Fprintln(w, "\nWhat could go wrong:")
-	for _, risk := range p.Risks {
-		fmt.Fprintln(w, " ", strings.ReplaceAll(risk, "\n", " "))
-	}
+	return list
 }

@@ -1,10 +1,9 @@
 package chaos
 
 import (
+	_ "embed"
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -79,76 +78,30 @@ func (r *Report) summary(g Guest) Guest {
 	return g
 }
 
-func count(n uint64, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
-
-func seconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
-
-func span(d time.Duration) string {
-	if d < 2*time.Minute {
-		return fmt.Sprintf("%.0f s", d.Seconds())
-	}
-	return fmt.Sprintf("%.0f min", d.Minutes())
-}
-
-// line formats the result of a step as a line of progress.
-func (d Done) line() string {
-	text := d.Began.Local().Format(time.TimeOnly) + "  " + d.String()
-	if d.Missed != "" {
-		return text + ": skipped: " + d.Missed
-	}
-	for _, f := range d.Felt {
-		text += fmt.Sprintf("; %s: outage %s", f.Guest, seconds(f.Outage))
-		if f.Lost+f.Broken > 0 {
-			text += fmt.Sprintf(", %s lost, %s broken", count(f.Lost, "request"), count(f.Broken, "connection"))
-		}
-	}
-	switch {
-	case d.Problem != "":
-		return text + "; did not recover: " + d.Problem
-	case d.Interrupted:
-		return text + "; interrupted and reverted"
-	}
-	return text + fmt.Sprintf("; recovered after %.0f s", d.Took.Seconds())
-}
-
 // OK reports whether no request or connection was lost, and the cluster always recovered in time.
 func (r *Report) OK() bool {
 	return r.Problem == "" && !slices.ContainsFunc(r.Guests, func(g Guest) bool { return g.Lost+g.Broken > 0 })
 }
 
-// Write prints the report as text.
-func (r *Report) Write(w io.Writer) {
+// Worst returns the longest outage of any guest.
+func (r *Report) Worst() (worst time.Duration) {
 	for _, g := range r.Guests {
-		fmt.Fprintln(w, g.Text)
-		fmt.Fprintf(w, "  Between faults, the longest time without a response was %s.\n", seconds(g.Usual))
-		if g.Calm > 0 {
-			fmt.Fprintf(w, "  The service also failed %d times between faults, "+
-				"so some of the errors may be unrelated to them.\n", g.Calm)
-		}
+		worst = max(worst, g.Worst)
 	}
-	writeSkipped(w, r.Left)
-	switch {
-	case r.Interrupted:
-		fmt.Fprintln(w, "The campaign was interrupted.")
-	case r.Problem != "":
-		fmt.Fprintln(w, "The campaign ended early:", r.Problem)
-	}
+	return worst
 }
 
-func writeSkipped(w io.Writer, list []Skipped) {
-	if len(list) > 0 {
-		fmt.Fprintln(w, "\nSkipped as unsafe or impossible:")
-	}
-	for _, s := range list {
-		text := s.Why
-		if s.Help != "" {
-			text += " (" + s.Help + ")"
+// Happened reports whether any fault was injected.
+func (r *Report) Happened() bool { return len(r.done()) > 0 }
+
+// Slowest returns the longest outage that involved a failover, or 0 if there was none. The page expands that failover.
+func (r *Report) Slowest() (slowest time.Duration) {
+	for _, d := range r.Failures {
+		for _, f := range d.Felt {
+			if len(f.Failovers) > 0 {
+				slowest = max(slowest, f.Outage)
+			}
 		}
-		fmt.Fprintf(w, "  %-60s  %s\n", s, strings.ReplaceAll(text, "\n", " "))
 	}
+	return slowest
 }

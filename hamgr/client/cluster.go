@@ -36,26 +36,6 @@ func (c *Client) Events(ctx context.Context, since uint64, wait time.Duration) (
 	return Get[[]core.Event](ctx, c, path)
 }
 
-// Managers lists the nodes that vote.
-func (c *Client) Managers(ctx context.Context) (apiv1.Managers, error) {
-	return Get[apiv1.Managers](ctx, c, "/v1/managers")
-}
-
-// AddManager gives a node a vote, and returns the new set of managers.
-func (c *Client) AddManager(ctx context.Context, node string) (apiv1.Managers, error) {
-	return send[apiv1.Managers](ctx, c, http.MethodPost, managerPath(node), nil)
-}
-
-// RemoveManager takes a node's vote away, and returns the new set of managers.
-func (c *Client) RemoveManager(ctx context.Context, node string) (apiv1.Managers, error) {
-	return send[apiv1.Managers](ctx, c, http.MethodDelete, managerPath(node), nil)
-}
-
-// ChooseManagers lets the cluster choose its managers automatically, until one is added or removed manually.
-func (c *Client) ChooseManagers(ctx context.Context) (apiv1.Managers, error) {
-	return send[apiv1.Managers](ctx, c, http.MethodPost, "/v1/managers", nil)
-}
-
 // LogStatus returns the state of the responding node's Raft log.
 func (c *Client) LogStatus(ctx context.Context) (apiv1.LogStatus, error) {
 	return Get[apiv1.LogStatus](ctx, c, "/v1/log-status")
@@ -65,8 +45,6 @@ func (c *Client) LogStatus(ctx context.Context) (apiv1.LogStatus, error) {
 func (c *Client) ReportLostLog(ctx context.Context, n core.Node) error {
 	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(n.Name)+"/lost-log", n, nil)
 }
-
-func managerPath(node string) string { return "/v1/managers/" + url.PathEscape(node) }
 
 // Reload makes the responding node apply its configuration file.
 func (c *Client) Reload(ctx context.Context) (apiv1.Reloaded, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// The calls from Protect to Undrain return once the cluster has accepted the request. The work continues in the background.
+// These calls return once the cluster has accepted the request. The work continues in the background.
 
 // Protect protects a guest. With keepRoom, it fails with apiv1.CodeNoRoom if the cluster would lose its N+1 capacity.
 func (c *Client) Protect(ctx context.Context, q apiv1.ProtectRequest, keepRoom bool) (apiv1.Protected, error) {
@@ -41,16 +41,6 @@ func (c *Client) CancelMove(ctx context.Context, domain string) (core.Protection
 // CancelPower withdraws a pending stop or reboot.
 func (c *Client) CancelPower(ctx context.Context, domain string) (core.Protection, error) {
 	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+"/power", nil)
-}
-
-// Drain moves all protected guests and replicas off a host.
-func (c *Client) Drain(ctx context.Context, node string, q apiv1.DrainRequest) error {
-	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/drain", q, nil)
-}
-
-// Undrain returns a host to service, which also cancels its drain.
-func (c *Client) Undrain(ctx context.Context, node string) error {
-	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/undrain", nil, nil)
 }
 
 func flag(name string, set bool) string {

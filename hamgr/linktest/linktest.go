@@ -6,20 +6,7 @@
 // end in a socket buffer. The traffic is marked as bulk, and a server runs one test at a time.
 package linktest
 
-import (
-	"context"
-	"encoding/binary"
-	"errors"
-	"fmt"
-	"io"
-	"net"
-	"os"
-	"slices"
-	"sync"
-	"time"
-
-	"github.com/hamgr/hamgr/internal/qos"
-)
+import "time"
 
 const (
 	pings = 5
@@ -30,92 +17,8 @@ const (
 	timeout = 5 * time.Second
 )
 
-// Result is the outcome of a test.
-type Result struct {
-	RoundTrip      time.Duration // the median
-	BytesPerSecond uint64
-}
-
 // report is the server's last message.
 type report struct {
 	Bytes   int64
 	Elapsed time.Duration
-}
-
-// Measure runs a test against Serve, and closes the connection.
-func Measure(ctx context.Context, conn net.Conn) (Result, error) {
-	var sender sync.WaitGroup
-	defer sender.Wait()
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	_ = conn.SetDeadline(time.Now().Add(timeout))
-
-	roundTrip, err := ping(conn)
-	if err != nil {
-		return Result{}, fmt.Errorf("measure the round-trip time: %w", err)
-	}
-	_ = qos.Set(conn, qos.Bulk) // An unmarked test is bounded, too.
-	sender.Go(func() {
-		chunk := make([]byte, 256<<10)
-		for range maxBytes / len(chunk) {
-			if _, err := conn.Write(chunk); err != nil {
-				return
-			}
-		}
-	})
-	var r report
-	if err := binary.Read(conn, binary.BigEndian, &r); err != nil {
-		return Result{}, fmt.Errorf("measure the bandwidth: %w", err)
-	}
-	if r.Bytes <= 0 || r.Elapsed <= 0 {
-		return Result{}, errors.New("measure the bandwidth: no data arrived; check the MTU with hamgr check")
-	}
-	return Result{RoundTrip: roundTrip, BytesPerSecond: uint64(float64(r.Bytes) / r.Elapsed.Seconds())}, nil
-}
-
-func ping(conn net.Conn) (median time.Duration, err error) {
-	var times []time.Duration
-	for range pings {
-		began, b := time.Now(), []byte{0}
-		if _, err := conn.Write(b); err != nil {
-			return 0, err
-		}
-		if _, err := io.ReadFull(conn, b); err != nil {
-			return 0, err
-		}
-		times = append(times, time.Since(began))
-	}
-	slices.Sort(times)
-	return times[pings/2], nil
-}
-
-// Serve answers tests, one at a time, until the listener is closed. Cancelling ctx interrupts the current test.
-func Serve(ctx context.Context, listener net.Listener) {
-	for {
-		conn, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		answer(ctx, conn)
-	}
-}
-
-// answer serves one test. It ignores errors, because the client notices and reports them.
-func answer(ctx context.Context, conn net.Conn) {
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	_ = conn.SetDeadline(time.Now().Add(timeout))
-	if _, err := io.CopyN(conn, conn, pings); err != nil {
-		return
-	}
-	began := time.Now()
-	_ = conn.SetReadDeadline(began.Add(maxDuration))
-	n, err := io.CopyN(io.Discard, conn, maxBytes)
-	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		return
-	}
-	_ = binary.Write(conn, binary.BigEndian, report{Bytes: n, Elapsed: time.Since(began)})
-	// Closing a socket with unread data resets the connection, which could discard the report.
-	_ = conn.SetReadDeadline(time.Now().Add(maxDuration / 4))
-	_, _ = io.CopyN(io.Discard, conn, maxBytes)
 }

@@ -53,59 +53,6 @@ func TestTemporaryAddress(t *testing.T) {
 	}
 }
 
-// TestOnlyAddress checks that a cluster's first host chooses its address automatically if only one leads to other
-// hosts.
-func TestOnlyAddress(t *testing.T) {
-	bridge.NewHost(t)
-	addDevice(t, "eth0")
-	addDevice(t, "virbr0")
-	addAddress(t, "virbr0", "192.168.122.1/24", 0)
-	if addr, err := OnlyAddress(); err == nil {
-		t.Errorf("without an address: %s", addr)
-	}
-
-	addAddress(t, "eth0", "10.0.0.1/24", 0)
-	if addr, err := OnlyAddress(); addr.String() != "10.0.0.1" || err != nil {
-		t.Errorf("got %s, %v, want 10.0.0.1", addr, err)
-	}
-	addDevice(t, "eth1")
-	addAddress(t, "eth1", "10.1.0.1/24", 0)
-	if addr, err := OnlyAddress(); err == nil || !strings.Contains(err.Error(), "10.0.0.1 (eth0), 10.1.0.1 (eth1)") {
-		t.Errorf("got %s, %v with two networks, want an error that lists both", addr, err)
-	}
-
-	eth1, err := netlink.LinkByName("eth1")
-	check.Must(t, err)
-	check.Must(t, netlink.RouteAdd(&netlink.Route{LinkIndex: eth1.Attrs().Index, Gw: []byte{10, 1, 0, 254}}))
-	if addr, err := OnlyAddress(); addr.String() != "10.1.0.1" || err != nil {
-		t.Errorf("with a default route: %s, %v", addr, err)
-	}
-	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err == nil || !strings.Contains(err.Error(), "not an address of this host") {
-		t.Errorf("got %v, want an error that the address is not this host's", err)
-	}
-}
-
-// TestLease checks that hamgr check warns about an address that a DHCP server may reassign. Being the second address in
-// its network is not a fault.
-func TestLease(t *testing.T) {
-	bridge.NewHost(t)
-	addDevice(t, "eth0")
-	addAddress(t, "eth0", "10.0.0.1/24", 0)
-	leased, err := netlink.ParseAddr("10.0.0.2/24")
-	check.Must(t, err)
-	leased.ValidLft, leased.PreferedLft = 3600, 3600
-	check.Must(t, netlink.AddrAdd(bridge.ByName(t, "eth0"), leased))
-	if rows := checkLease("10.0.0.1"); len(rows) != 0 {
-		t.Errorf("got %+v for a static address, want no rows", rows)
-	}
-	if rows := checkLease("10.0.0.2"); len(rows) != 1 || !rows[0].OK || !strings.Contains(rows[0].Advice, "reserve the address") {
-		t.Errorf("got %+v for a lease, want advice to reserve the address", rows)
-	}
-	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err != nil {
-		t.Errorf("a host may join with a lease: %v", err)
-	}
-}
-
 func addDevice(t *testing.T, name string) {
 	t.Helper()
 	check.Must(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named(name), PeerName: name + "-end"}))

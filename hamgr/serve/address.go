@@ -5,13 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/netip"
 	"path/filepath"
-	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/address"
@@ -26,8 +23,6 @@ const (
 	addressTimeout = time.Minute
 	// addressInterval is the time between two checks of the address.
 	addressInterval = time.Second
-	// clonePause keeps systemd from restarting a refused clone in a tight loop.
-	clonePause = 5 * time.Second
 	// renewInterval is the time between two renewals of a kept address. It is well below the address's lifetime.
 	renewInterval = 10 * time.Second
 
@@ -154,25 +149,6 @@ func (a *addressKeeper) describeLoss() string {
 	return text
 }
 
-// routeToPeers adds direct routes to unreachable nodes that are on the same link but in another subnet, and renews the
-// routes that it added before. It does so at most once per renewInterval.
-func (a *addressKeeper) routeToPeers(ctx context.Context, unreachable []netip.Addr) {
-	if a.kept || time.Since(a.lastSearch) < renewInterval {
-		return
-	}
-	a.lastSearch = time.Now()
-	for _, peer := range slices.AppendSeq(unreachable, maps.Keys(a.onLinkPeers)) {
-		ok, err := a.place.RouteToPeer(ctx, a.addr, peer)
-		if err != nil && ctx.Err() == nil {
-			a.log.Warn("failed to set up a route to another node", "addr", peer, "err", err)
-		}
-		delete(a.onLinkPeers, peer)
-		if ok {
-			a.onLinkPeers[peer] = true
-		}
-	}
-}
-
 // run maintains the address and the routes until ctx ends. After each check it reports the current problem, or "".
 func (a *addressKeeper) run(
 	ctx context.Context, nodes func() (all, unreachable []netip.Addr), report func(problem string),
@@ -192,32 +168,7 @@ func (a *addressKeeper) run(
 	}
 }
 
-// addresses returns the addresses of all nodes, and of those from which this node receives no heartbeats.
-func (n *Node) addresses() (all, unreachable []netip.Addr) {
-	settings, down := n.known(), map[string]string{}
-	for _, nodes := range []map[string]string{settings.Managers, settings.Others} {
-		for name, addr := range nodes {
-			if name != n.Config.Node && n.detector.Status()[name].State != detector.Alive {
-				down[name] = addr
-			}
-		}
-	}
-	return parseAddresses(settings.Managers, settings.Others), parseAddresses(down)
-}
-
 // OtherAddresses lists, for the user, the current addresses of the interface that last had the node's address.
 func OtherAddresses(cfg config.Config) string {
 	return newAddressKeeper(cfg, Log(cfg)).place.HostAddresses()
-}
-
-// parseAddresses parses the values of maps from node names to addresses, and skips those that are not IP addresses.
-func parseAddresses(all ...map[string]string) (list []netip.Addr) {
-	for _, nodes := range all {
-		for _, text := range nodes {
-			if a, err := netip.ParseAddr(text); err == nil {
-				list = append(list, a)
-			}
-		}
-	}
-	return list
 }

@@ -3,11 +3,9 @@ package serve
 import (
 	"context"
 	"errors"
-	"fmt"
 	"syscall"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/hamgr/internal/health"
@@ -79,10 +77,4 @@ func (n *failureStreak) confirm(h core.Health) core.Health {
 		return core.HealthStalled
 	}
 	return h
-}
-
-// stateAfter implements cluster.Config.StateAfter.
-func (n *Node) stateAfter(ctx context.Context, addr string, index uint64) (core.State, error) {
-	path := fmt.Sprintf("/v1/log-state?after=%d", index)
-	return client.Get[core.State](ctx, client.NewPeerClient(n.Endpoint, addr), path)
 }

@@ -6,7 +6,8 @@
 // reconnects. A tickle ACK does no harm to a live connection.
 //
 //	table.go   tracks a guest's connections and decides which to tickle; uses no clock or network
-//	segment.go captures and parses segments
+//	filter.go  selects the segments to capture
+//	segment.go parses them
 //	frame.go   builds tickle ACKs
 //	port.go    the sockets on a guest's tap device
 //

@@ -2,14 +2,11 @@ package transport
 
 import (
 	"errors"
-	"math"
 	"net"
 	"os"
 	"os/user"
 	"path/filepath"
 	"strconv"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/sockets"
 )
@@ -45,22 +42,4 @@ func allowGroup(path string) error {
 		return err
 	}
 	return errors.Join(os.Chown(path, 0, id), os.Chmod(path, 0o660))
-}
-
-// UserOf returns the ID of the user at the other end of a connection (SO_PEERCRED in unix(7)). local is false if the
-// connection is not a Unix socket.
-func UserOf(conn net.Conn) (id uint32, local bool) {
-	c, ok := conn.(*net.UnixConn)
-	if !ok {
-		return 0, false
-	}
-	id = math.MaxUint32 // an unprivileged ID, in case the credentials cannot be read
-	_ = sockets.ControlConn(c, func(fd int) error {
-		cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
-		if err == nil {
-			id = cred.Uid
-		}
-		return err
-	})
-	return id, true
 }

@@ -91,3 +91,6 @@ func (q Request) encode(args []reflect.Value) (target string, body any) {
 	}
 	return strings.TrimSuffix(target+"?"+query.Encode(), "?"), body
 }
+
+// QuickTimeout limits a call that has neither a context nor a timeout tag.
+const QuickTimeout = 300 * time.Millisecond

@@ -8,11 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
-
-// QuickTimeout limits a call that has neither a context nor a timeout tag.
-const QuickTimeout = 300 * time.Millisecond
 
 // Request is a field of hosts.Host that has a route tag.
 type Request struct {

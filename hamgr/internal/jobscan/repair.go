@@ -1,7 +1,6 @@
 package jobscan
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
-	"github.com/hamgr/hamgr/storage/nbd"
 )
 
 // Since QEMU 10.1, a job remembers which blocks of its destination are zero, and does not zero them again. It would not
@@ -19,12 +17,8 @@ import (
 //   - The job has zeroed the block itself. A repair skips the blocks that the job has written, which are correct anyway.
 //   - The whole destination was blank at the start. The job is then started again, now that there is data.
 
-const (
-	// stallTimeout limits each step of a repair, such as one write to the shared image.
-	stallTimeout = 2 * time.Minute
-	// blankLimit is the number of stored zeroes from which an image does not count as blank. QEMU's limit is 128 KiB.
-	blankLimit = 16 << 20
-)
+// stallTimeout limits each step of a repair, such as one write to the shared image.
+const stallTimeout = 2 * time.Minute
 
 // repair copies the blocks that the guest wrote during a merge's scan from the overlay to its backing image. It reports
 // whether it has written anything but zeroes.
@@ -59,39 +53,6 @@ func (j Job) repair(ctx context.Context, overlay, backing *node, granularity uin
 	}
 	return wroteData, nil
 }
-
-// mayBeBlank reports whether QEMU could find an image to be all zeroes. QEMU reads at most a small part of it to find
-// out, and otherwise relies on its holes.
-func (j Job) mayBeBlank(ctx context.Context, image *node) bool {
-	blank := true
-	_ = j.withExports(ctx, []mirror.Disk{{Name: "backing", Node: image.Name}}, "", func(exports []export) error {
-		blank = !hasData(exports[0]) // After an error, the answer is the cautious one.
-		return nil
-	})
-	return blank
-}
-
-// hasData reports whether an image is known to contain a byte that is not zero, or more than blankLimit besides holes.
-func hasData(image export) bool {
-	var offset, read uint64
-	for offset < image.Size() {
-		start, end, err := image.NextData(offset, image.Size())
-		if err != nil || start >= image.Size() {
-			return false
-		}
-		data := make([]byte, min(end-start, nbd.MaxWrite))
-		if image.Read(data, start) != nil {
-			return false
-		}
-		if read += uint64(len(data)); read > blankLimit || !isZero(data) {
-			return true
-		}
-		offset = start + uint64(len(data))
-	}
-	return false
-}
-
-func isZero(data []byte) bool { return len(bytes.TrimLeft(data, "\x00")) == 0 }
 
 // awaitPause waits until the job has no request in flight.
 func (j Job) awaitPause(ctx context.Context) error {

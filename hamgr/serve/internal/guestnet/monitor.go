@@ -4,10 +4,13 @@
 //
 //	network.go  names the networks
 //	users.go    decides which networks to follow, and which guests use them
+//	inspect.go  asks libvirt for the networks of the local guests
 //	worker.go   samples the link of one network, and publishes its health
 //	probes.go   exchanges frames with other hosts, to find a port that has a link but does not forward
 //	socket.go   sends and counts those frames
 //	clients.go  notices that clients still reach the guests, although probes are lost
+//	acks.go     captures the TCP acknowledgements that prove that
+//	rawread.go  reads raw sockets without blocking
 //	judge.go    turns samples and probes into a health, without I/O
 //
 // Monitor.Run owns all goroutines. Links, probes and calls to libvirt have separate ones, so that neither a slow host nor

@@ -1,24 +1,3 @@
-// Package archive stores backups of guests in a directory. Each backup is a subdirectory, which receives its final
-// name only when it is complete:
-//
-//	web1-20261225T213400Z/
-//	    backup.json   the manifest: a Backup, including a checksum of every other file
-//	    domain.xml    the guest's definition, with the images in this directory as its disks
-//	    original.xml  the guest's definition, with its original paths
-//	    vda.qcow2     the disk, or only its changes, with the parent backup's image as the backing file
-//	    vda.sums      16 bytes for each 64 KiB block: the first half of its SHA-256, or a hole for an empty block
-//	    nvram, tpm    the UEFI variables and the TPM state, if the guest has them
-//	    damaged       the reason, if a verification found damage
-//	    needed-by-*   the path of a backup in another directory that builds on this one
-//
-// Changed blocks are found by comparing checksums, so an incremental backup needs no state on the hosts and works
-// across failovers.
-//
-// Everything in a backup directory is untrusted input. The package reads images itself instead of passing them to
-// QEMU, follows no symbolic link inside a backup, and compares every block with its checksum.
-//
-// Readers hold a shared lock on each manifest of their chain, and Prune needs an exclusive lock to delete a backup.
-// No goroutine outlives the call that has started it. The package knows neither libvirt nor the network.
 package archive
 
 import (
@@ -37,6 +16,7 @@ const (
 	nvramFile    = "nvram"
 	tpmFile      = "tpm"
 	damagedFile  = "damaged"
+	imageSuffix  = ".qcow2"
 
 	// maxWholeSums is the largest disk whose .sums file is listed in Backup.Files.
 	maxWholeSums = 64 << 30
@@ -92,7 +72,8 @@ type File struct {
 }
 
 func (d Disk) imageName() string { return d.Target + imageSuffix }
-func (d Disk) sumsName() string  { return d.Target + ".sums" }
+
+func (d Disk) sumsName() string { return d.Target + ".sums" }
 
 func (b Backup) path(name string) string { return filepath.Join(b.Dir, name) }
 
@@ -124,4 +105,39 @@ func (b Backup) Legacy() bool { return b.Checksum == "" }
 // has reports whether b contains a disk with the same target and size as d.
 func (b Backup) has(d Disk) bool {
 	return slices.ContainsFunc(b.Disks, func(o Disk) bool { return o.Target == d.Target && o.Size == d.Size })
+}
+
+// requiredFiles returns the names of the files that the backup must contain, apart from the manifest.
+func (b Backup) requiredFiles() (names []string) {
+	for _, f := range b.listed() {
+		names = append(names, f.Name)
+	}
+	if !b.Legacy() {
+		return names
+	}
+	for _, d := range b.Disks {
+		names = append(names, d.sumsName())
+		if !b.External {
+			names = append(names, d.imageName())
+		}
+	}
+	return append(names, originalFile)
+}
+
+func (b Backup) file(name string) (File, bool) {
+	files := b.listed()
+	i := slices.IndexFunc(files, func(f File) bool { return f.Name == name })
+	if i < 0 {
+		return File{}, false
+	}
+	return files[i], true
+}
+
+func (d Disk) blocks() uint64 { return (d.Size + blockSize - 1) / blockSize }
+
+func (d Disk) lengthOf(block uint64) uint64 { return d.bytesIn(block, 1) }
+
+// bytesIn returns the length of n blocks that start at first.
+func (d Disk) bytesIn(first uint64, n int) uint64 {
+	return min(uint64(n)*blockSize, d.Size-first*blockSize)
 }

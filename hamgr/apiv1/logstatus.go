@@ -12,12 +12,3 @@ type LogStatus struct {
 
 	Unwritable bool `json:"unwritable,omitempty"` // it cannot store its log
 }
-
-// Reloaded is the result of reloading a node's configuration file.
-type Reloaded struct {
-	Node string `json:"node"`
-	// Applied lists the keys whose new values are now in effect.
-	Applied []string `json:"applied"`
-	// NeedRestart lists the changed keys that take effect only when hamgr is restarted.
-	NeedRestart []string `json:"need_restart"`
-}

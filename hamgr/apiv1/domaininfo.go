@@ -1,11 +1,8 @@
 package apiv1
 
 import (
-	"errors"
-
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // DomainInfo is a host's description of one of its guests, which the managers need in order to protect it.
@@ -61,52 +58,4 @@ const NoESPWarning = "the guest will be degraded, because ESP encryption is unav
 type OffProblems struct {
 	Problems []string `json:"problems"`
 	ForBoot  []string `json:"problems_for_restart"`
-}
-
-// HostGuest is a guest on one host, whether it is protected or not.
-type HostGuest struct {
-	Domain      string `json:"domain"`
-	Node        string `json:"node"`
-	UUID        string `json:"uuid"`
-	MemoryBytes uint64 `json:"memory_bytes"`
-	Running     bool   `json:"running"` // also true while it is paused
-	Protected   bool   `json:"protected"`
-	Snapshots   int    `json:"snapshots,omitempty"` // the number of its libvirt snapshots on this host
-}
-
-// SnapshotWarning says what a move or a failover does to the guest's libvirt snapshots. It is empty if there are none.
-func (g HostGuest) SnapshotWarning() string {
-	if g.Snapshots == 0 {
-		return ""
-	}
-	return "the libvirt snapshots of " + g.Domain + " stay on " + g.Node + " with its current images, " +
-		"and cannot be used on another host (hamgr backup and hamgr rollback work on all hosts)"
-}
-
-// Wake returns the virsh command that makes a guest run, given its DomainInfo.State.
-func Wake(guest, state string) string {
-	do := "start"
-	switch state {
-	case "paused":
-		do = "resume"
-	case "suspended by the guest":
-		do = "dompmwakeup"
-	}
-	return "virsh " + do + " " + shell.Arg(guest)
-}
-
-// IsCopy reports whether a host may still run a copy of a guest, given the results of Client.Domain. Any error other
-// than ErrNoDomain counts as a copy.
-func IsCopy(d DomainInfo, err error) bool {
-	return !errors.Is(err, ErrNoDomain) && d.State != "shut off" && d.State != "crashed"
-}
-
-// GuestChange updates a replica after the guest's configuration has changed.
-type GuestChange struct {
-	Generation uint64 `json:"generation"` // of the replica
-	XML        string `json:"xml"`        // as in Needs
-
-	NextXML string `json:"next_xml,omitempty"` // the definition for the guest's next start
-
-	Firmware string `json:"firmware,omitempty"` // the compressed UEFI variables and TPM state; empty in restart mode
 }

@@ -1,0 +1,105 @@
+package alarm
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/problem"
+)
+
+const (
+	// neededAfter delays the alarms about quorum and capacity, because another host may only be restarting.
+	neededAfter = 30 * time.Second
+	// awayAfter is how long a host without protected guests must be unreachable before an alarm is raised.
+	awayAfter = 2 * time.Minute
+	// rebootedAfter replaces awayAfter for a host that was shut down cleanly, as it is for a reboot.
+	rebootedAfter = 15 * time.Minute
+	// waitingAfter is how long a guest may be down and wait for another guest before an alarm is raised.
+	waitingAfter = 10 * time.Second
+	// stuckAfter is how long a seed may fail, and a guest that was started may lack a backup host.
+	stuckAfter = time.Minute
+)
+
+// observe returns this leader's observations, and the alarm types for which it has none yet.
+func (l *leader) observe(s core.State) (f problem.Facts, unknown []string) {
+	f = problem.Facts{Now: time.Now(), Down: map[string]string{}, Guests: map[string]problem.GuestFacts{}}
+	for name, n := range s.Nodes {
+		if !n.Witness && !l.alive(name) { // the state records a silent witness
+			f.Down[name] = "unreachable"
+		}
+	}
+
+	if l.limits != nil {
+		f.Limits = l.limits(s)
+	}
+	checked := false
+	if l.network != nil {
+		f.Network, checked = l.network()
+	}
+	if !checked {
+		unknown = append(unknown, Network)
+	}
+	if l.shortages == nil {
+		unknown = append(unknown, Room)
+	} else {
+		f.Shortages = l.shortages(s)
+	}
+	if l.waits == nil {
+		return f, append(unknown, Waiting)
+	}
+	for name, w := range l.waits(s) {
+		if w.For != "" { // a guest that waits for a host is covered by that host's alarm
+			f.Guests[name] = problem.GuestFacts{Waiting: w.Why}
+		}
+	}
+	return f, unknown
+}
+
+// due returns the alarms that should be active now, by ID. It keeps the active alarms that this leader cannot evaluate
+// yet. The caller must hold the lock.
+func (l *leader) due(s core.State) map[string]Notice {
+	facts, unknown := l.observe(s)
+	all, due, since := notices(s, facts), map[string]Notice{}, map[string]time.Time{}
+	witnessDown := false
+	for _, n := range all {
+		witnessDown = witnessDown || n.Type == Witness
+	}
+
+	for id, n := range l.active {
+		if slices.Contains(unknown, n.Type) {
+			due[id] = n
+		}
+	}
+	for id, n := range all {
+		_, failedOver := l.active[Notice{Type: HostDown, Host: n.Host}.identified().ID]
+		if n.Type == Away && failedOver || n.Type == Needed && witnessDown { // the other alarm implies this one
+			continue
+		}
+		since[id] = cmp.Or(l.since[id], facts.Now)
+		if _, active := l.active[id]; active || facts.Now.Sub(since[id]) >= delay(n, s) {
+			due[id] = n
+		}
+	}
+
+	l.since = since
+	return due
+}
+
+// delay returns how long a problem must last before its alarm is raised.
+func delay(n Notice, s core.State) time.Duration {
+	switch {
+	case n.Type == Needed, n.Type == Room:
+		return neededAfter
+	case n.Type == Seed:
+		return stuckAfter
+	case n.Type == Waiting:
+		return waitingAfter
+	case n.Type == Away && s.Nodes[n.Host].Leaving:
+		return rebootedAfter
+	case n.Type == Away:
+		return awayAfter
+	}
+	return 0
+}

@@ -1,0 +1,53 @@
+package apiv1
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// Problem explains to the user that the guest runs from outdated disks, or will after its next start. It returns an
+// empty string if neither is the case.
+func (g GuestDisks) Problem() string {
+	if g.Elsewhere != "" {
+		return fmt.Sprintf("it is running from outdated disks: its newest disks are on %s, where it last ran",
+			g.Elsewhere)
+	}
+	for _, d := range g.Disks {
+		since := ""
+		if !d.Written.IsZero() {
+			since = ", last written at " + d.Written.UTC().Format(time.RFC3339)
+		}
+		switch {
+		case d.Runs != "":
+			return fmt.Sprintf("it is running from a different disk than before: "+
+				"%s is %s, but its newest data is in %s%s", d.Target, d.Runs, d.Newest, since)
+		case d.Defined != "" && g.Running:
+			return fmt.Sprintf("its definition points to a different disk than the one in use: "+
+				"at its next start, %s would be %s, without the newest data in %s",
+				d.Target, d.Defined, d.Newest)
+		case d.Defined != "":
+			return fmt.Sprintf("its definition points to a different disk than the one it last used: "+
+				"%s would be %s, but its newest data is in %s%s", d.Target, d.Defined, d.Newest, since)
+		}
+	}
+
+	return ""
+}
+
+// Advice tells the user how to fix the Problem.
+func (g GuestDisks) Advice() string {
+	name := shell.Arg(g.Domain)
+	switch {
+	case g.Elsewhere != "":
+		return fmt.Sprintf("shut it down, and start it on %s", g.Elsewhere)
+	case g.Reverted:
+		return fmt.Sprintf("it was reverted to a snapshot, so run hamgr disks %s --keep-older to confirm that", name)
+	case g.RunsOlder():
+		return fmt.Sprintf("if that is intended, as after a snapshot revert, run hamgr disks %s --keep-older; "+
+			"otherwise run hamgr disks %[1]s --use-newest to correct its definition, then shut it down and start it", name)
+	}
+	return fmt.Sprintf("run hamgr disks %s --use-newest to correct its definition, "+
+		"or --keep-older to accept the older disks", name)
+}

@@ -1,0 +1,94 @@
+package apiv1
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// WatchDrained returns a function that evaluates the drain of a node in successive statuses. That function fails if
+// Status.Known does. If stops is set, the node is about to shut down, so it must also give up the leadership and
+// terminate its copies of guests that have moved. copies lists those, and is only called when nothing else is left.
+func WatchDrained(node string, stops bool, copies func(Status) []string) func(Status) (Drained, error) {
+	var blocked stopwatch
+	return func(s Status) (Drained, error) {
+		if err := s.Known(); err != nil {
+			return Drained{}, err
+		}
+		left, moves := s.leftOn(node, stops)
+		if len(left) == 0 && stops {
+			left = copies(s)
+		}
+
+		d := Drained{Node: node, Empty: len(left) == 0, Left: append([]string{}, left...)}
+		i := slices.IndexFunc(s.Nodes, func(n NodeStatus) bool { return n.Name == node })
+		if i >= 0 {
+			d.Stays, d.InService = s.Nodes[i].Stays, s.Nodes[i].Usable()
+		}
+
+		d.Stopped = s.StoppedOn(node)
+		var steps []int
+		for _, p := range s.Protections {
+			if p.Seed.Host != "" && p.Seed.Problem == "" && (p.Primary == node || p.Backup == node) {
+				d.Seeds, steps = append(d.Seeds, p.Domain+": "+p.Seeding()), append(steps, p.seedStep())
+			}
+		}
+
+		d.AsOf = digest(left, d.InService, d.Stays, d.Stopped, steps)
+		d.Stuck = blocked.atLeast(StuckAfter, stops && !d.Empty && !moves)
+		if d.Stuck {
+			d.AsOf = "stuck"
+		}
+		return d, nil
+	}
+}
+
+// leftOn lists what is still on a drained node. moves reports whether any of that is moving, or can be soon.
+func (s Status) leftOn(node string, stops bool) (left []string, moves bool) {
+	for _, p := range s.Protections {
+		if p.Phase == core.Off { // A guest that is off is not moved.
+			continue
+		}
+		if p.Phase != core.Lost && (p.Primary == node || p.Backup == node) || p.Former == node {
+			left = append(left, p.remaining(node))
+			moves = moves || p.Phase != core.Solo && p.Phase != core.Lost
+		}
+	}
+	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(n NodeStatus) bool {
+		return n.Name == node || n.State != "alive" || !n.Usable()
+	})
+	if stops && s.Leader == node && slices.ContainsFunc(others, func(n NodeStatus) bool { return n.Manager }) {
+		left, moves = append(left, "transferring cluster leadership"), true
+	}
+	return left, moves && len(others) > 0
+}
+
+// StoppedOn describes the guests that are off or lost, and that are on a node or have a replica there.
+func (s Status) StoppedOn(node string) (list []string) {
+	for _, p := range s.Protections {
+		switch {
+		case p.Phase != core.Off && p.Phase != core.Lost:
+		case p.Primary == node:
+			list = append(list, fmt.Sprintf("%s (%s)", p.Domain, p.Phase))
+		case p.Spare.Node == node, p.Keeper == node:
+			list = append(list, fmt.Sprintf("the replica of %s (%s)", p.Domain, p.Phase))
+		}
+	}
+	return list
+}
+
+// remaining describes the part of the guest that is still on node.
+func (p ProtectionStatus) remaining(node string) string {
+	switch {
+	case p.Backup == node:
+		return "replica of " + p.Domain
+	case p.Phase == core.Lost: // The node is the former primary, and the guest may not run anywhere else.
+		return "the last copy of " + p.Domain
+	case p.Moving, p.Former == node:
+		return p.Domain + " is moving"
+	case p.Phase == core.Protected:
+		return p.Domain + " is waiting to move"
+	}
+	return fmt.Sprintf("%s is %s", p.Domain, p.Phase)
+}

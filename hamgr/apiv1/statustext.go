@@ -1,0 +1,40 @@
+package apiv1
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/internal/problem"
+)
+
+// String describes the problem to an operator.
+func (o OlderDisks) String() string { return fmt.Sprintf("%s on %s: %s", o.Domain, o.Node, o.Problem) }
+
+// String tells an operator what uses the space, and how to free it.
+func (k KeptDisks) String() string {
+	return fmt.Sprintf("holds unused disks of %s that may contain data found nowhere else (%d MiB, last written %s); "+
+		"if you do not need them, remove %s",
+		k.Domain, k.Bytes>>20, k.Written.UTC().Format(time.RFC3339), k.Dir)
+}
+
+// Condition describes the node's State in words that complete the sentence "h2 is ...".
+func (n NodeStatus) Condition() string {
+	switch n.State {
+	case "alive":
+		return "up"
+	case "silent":
+		return "unreachable"
+	case "deaf":
+		return "not receiving heartbeats"
+	case "second-path":
+		return "reachable only on its second network"
+	case "process-down":
+		return "up, but its hamgr daemon is not running"
+	}
+	return n.State
+}
+
+// String warns a user who may assume that the guest is still protected.
+func (u Unprotected) String() string {
+	return problem.OfUnprotected(u.Domain, u.Node, u.ShutDown).String()
+}
