@@ -22,8 +22,8 @@ const (
 	maxEventAge = 30 * time.Second
 )
 
-// leader derives alarms from the cluster state while this node is the leader. The methods due, tell,
-// hostIsBack and memo, require the lock.
+// leader derives alarms from the cluster state while this node is the leader. The callers of due, tell,
+// hostIsBack and memo must hold the lock.
 type leader struct {
 	senders []*sender
 	alive   func(host string) bool

@@ -71,14 +71,18 @@ func (a *Alarms) writeMemos(ctx context.Context, l *leader) {
 		if !needed {
 			continue
 		}
-		text, err := json.Marshal(m)
-		if err == nil {
-			limited, cancel := context.WithTimeout(ctx, clusterTimeout)
-			err = a.cluster.Propose(limited, core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
-			cancel()
-		}
-		if err != nil { // the proposal also fails while a host runs an older hamgr
+		if err := a.proposeMemo(ctx, m); err != nil { // the proposal also fails while a host runs an older hamgr
 			l.markDirty()
 		}
 	}
+}
+
+func (a *Alarms) proposeMemo(ctx context.Context, m memo) error {
+	text, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
+	defer cancel()
+	return a.cluster.Propose(ctx, core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
 }

@@ -7,8 +7,8 @@ func (n Notice) aboutDevice() bool {
 	return n.Type == Storage || n.Type == StateDisk || n.Type == GuestNetwork
 }
 
-// supersedes reports whether an active alarm has changed enough to be sent again. A disk that stalls and then fails
-// has, but not one that another guest has left.
+// supersedes reports whether an active alarm has changed enough to be sent again. That is the case when a stalled
+// disk fails, but not when only the list of affected guests changes.
 func (n Notice) supersedes(old Notice) bool {
 	if n.aboutDevice() {
 		return problem.WithoutUsers(n.Cause) != problem.WithoutUsers(old.Cause)

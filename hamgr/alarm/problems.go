@@ -2,7 +2,6 @@ package alarm
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/problem"
@@ -18,8 +17,9 @@ var typeOf = map[problem.Kind]string{
 	problem.Lost: Lost, problem.Waiting: Waiting, problem.Solo: Solo, problem.Syncing: Solo, problem.Recovering: Solo,
 	problem.Diverged: Diverged, problem.Duplicate: Copy, problem.OlderDisks: OlderDisks, problem.Degraded: Degraded,
 	problem.ProbeFailed: Service, problem.Rehearsal: Rehearsal, problem.Mismatch: Mismatch, problem.Backup: Backup,
-	problem.Together: Together, problem.StaleShare: StaleShare, problem.SeedFailed: Seed, problem.StartFailed: StartFailed,
-	problem.Storage: Storage, problem.StateDisk: StateDisk, problem.GuestNetwork: GuestNetwork,
+	problem.Together: Together, problem.StaleShare: StaleShare, problem.SeedFailed: Seed,
+	problem.StartFailed: StartFailed,
+	problem.Storage:     Storage, problem.StateDisk: StateDisk, problem.GuestNetwork: GuestNetwork,
 }
 
 // notices returns the alarms for the cluster's problems, by ID.

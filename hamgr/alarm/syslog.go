@@ -18,6 +18,11 @@ import (
 // syslogSeverities maps alarm severities to those of RFC 5424.
 var syslogSeverities = map[string]int{"CRITICAL": 2, "MAJOR": 3, "MINOR": 4, "WARNING": 4}
 
+const (
+	syslogNotice = 5     // the severity "notice"
+	syslogDaemon = 3 * 8 // the share of the facility "daemon" in a priority value
+)
+
 // closeWait is how long to wait for the server to close the connection, which confirms the delivery. Not all servers
 // close it.
 const closeWait = time.Second
@@ -26,9 +31,9 @@ const closeWait = time.Second
 func (s destination) syslogLine(n Notice) string {
 	severity, known := syslogSeverities[n.Severity]
 	if n.Stage == Ends || !known {
-		severity = 5 // notice
+		severity = syslogNotice
 	}
-	return fmt.Sprintf("<%d>1 %s %s hamgr - %s - %s", 3*8+severity,
+	return fmt.Sprintf("<%d>1 %s %s hamgr - %s - %s", syslogDaemon+severity,
 		n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), s.Node, n.Type, safetext.Line(n.text(), safetext.MaxCause))
 }
 

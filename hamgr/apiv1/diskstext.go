@@ -46,7 +46,8 @@ func (g GuestDisks) Advice() string {
 		return fmt.Sprintf("it was reverted to a snapshot, so run hamgr disks %s --keep-older to confirm that", name)
 	case g.RunsOlder():
 		return fmt.Sprintf("if that is intended, as after a snapshot revert, run hamgr disks %s --keep-older; "+
-			"otherwise run hamgr disks %[1]s --use-newest to correct its definition, then shut it down and start it", name)
+			"otherwise run hamgr disks %[1]s --use-newest to correct its definition, "+
+			"then shut it down and start it", name)
 	}
 	return fmt.Sprintf("run hamgr disks %s --use-newest to correct its definition, "+
 		"or --keep-older to accept the older disks", name)

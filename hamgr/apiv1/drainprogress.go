@@ -31,7 +31,8 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 		var steps []int
 		for _, p := range s.Protections {
 			if p.Seed.Host != "" && p.Seed.Problem == "" && (p.Primary == node || p.Backup == node) {
-				d.Seeds, steps = append(d.Seeds, p.Domain+": "+p.Seeding()), append(steps, p.seedStep())
+				d.Seeds = append(d.Seeds, p.Domain+": "+p.Seeding())
+				steps = append(steps, p.seedStep())
 			}
 		}
 

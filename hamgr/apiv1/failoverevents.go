@@ -49,11 +49,11 @@ func lastHeartbeat(e core.Event) time.Time {
 		return time.Time{}
 	}
 	silent, err := time.ParseDuration(found[1])
-	if second, e := time.ParseDuration(found[2]); e == nil {
-		silent = min(silent, second)
-	}
 	if err != nil {
 		return time.Time{}
+	}
+	if second, err := time.ParseDuration(found[2]); err == nil {
+		silent = min(silent, second)
 	}
 	return e.Time.Add(-silent)
 }

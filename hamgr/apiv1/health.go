@@ -53,7 +53,8 @@ func (s Status) Health(domain string) (Health, error) {
 		}
 	}
 
-	h.OK, h.AsOf = len(h.Problems) == 0, digest(h.Missing)
+	h.OK = len(h.Problems) == 0
+	h.AsOf = digest(h.Missing)
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
 	if h.OK {
 		isOff := func(p ProtectionStatus) bool { return p.Phase == core.Off }

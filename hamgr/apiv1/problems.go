@@ -54,7 +54,8 @@ func (p ProtectionStatus) facts() problem.GuestFacts {
 	if p.Stats == nil {
 		return f
 	}
-	f.Asleep, f.Panicked, f.Copied = p.Stats.Asleep, p.Stats.Panicked, min(p.Stats.SyncPercent, 99)/SyncStep*SyncStep
+	f.Asleep, f.Panicked = p.Stats.Asleep, p.Stats.Panicked
+	f.Copied = min(p.Stats.SyncPercent, 99) / SyncStep * SyncStep
 	f.ClockLoss, f.BlockedPort = p.Stats.ClockLoss, p.Stats.BlockedPort
 	if p.Stats.Function != nil {
 		f.Unreachable = p.Stats.Function.Problem

@@ -12,8 +12,8 @@ import (
 	"github.com/hamgr/hamgr/internal/asuser"
 )
 
-// On a share with root_squash, root may have no rights in a backup directory. Functions that read therefore fall back to
-// the owner of each file, and those that write act as asuser.ForDirectory.
+// On a share with root_squash, root may have no rights in a backup directory. Functions that read therefore fall back
+// to the owner of each file, and those that write act as asuser.ForDirectory.
 
 func lstat(path string) (os.FileInfo, error)    { return asuser.Read(path, os.Lstat) }
 func readDir(dir string) ([]os.DirEntry, error) { return asuser.Read(dir, os.ReadDir) }

@@ -60,12 +60,18 @@ func (b Backup) readFirmware(name string, expected bool, plausible func([]byte) 
 // checkVariables detects a truncated UEFI variable store. A raw store is a whole number of flash sectors, and its
 // firmware volume header states its length.
 func checkVariables(data []byte) error {
-	const sector = 4096
-	if len(data) >= sector && string(data[:4]) == "QFI\xfb" {
+	const (
+		sector          = 4096
+		lengthOffset    = 32 // in the firmware volume header
+		signatureOffset = 40
+		qcow2Magic      = "QFI\xfb"
+	)
+	if len(data) >= sector && string(data[:4]) == qcow2Magic {
 		return nil
 	}
 	whole := len(data) >= sector && len(data)%sector == 0
-	if !whole || string(data[40:44]) == "_FVH" && binary.LittleEndian.Uint64(data[32:]) > uint64(len(data)) {
+	hasHeader := whole && string(data[signatureOffset:][:4]) == "_FVH"
+	if !whole || hasHeader && binary.LittleEndian.Uint64(data[lengthOffset:]) > uint64(len(data)) {
 		return fmt.Errorf("it is truncated to %d bytes", len(data))
 	}
 	return nil

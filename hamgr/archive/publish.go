@@ -53,10 +53,12 @@ func (p *partial) writeSmallFiles(final string) error {
 	for _, d := range p.Disks {
 		if d.Size <= maxWholeSums {
 			names = append(names, d.sumsName())
-		} else if f, err := describeFile(p.path(d.sumsName()), true); err == nil {
-			p.Sums = append(p.Sums, f)
 		} else {
-			return err
+			f, err := describeFile(p.path(d.sumsName()), true)
+			if err != nil {
+				return err
+			}
+			p.Sums = append(p.Sums, f)
 		}
 		if !p.External {
 			names = append(names, d.imageName())

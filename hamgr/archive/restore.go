@@ -42,7 +42,9 @@ func (c *Chain) Extract(ctx context.Context, dir string, report Progress) (map[s
 
 // ExtractFor is Extract for images that the given user is to own. If root cannot give files away in dir, that user
 // creates them.
-func (c *Chain) ExtractFor(ctx context.Context, owner asuser.User, dir string, report Progress) (map[string]string, error) {
+func (c *Chain) ExtractFor(
+	ctx context.Context, owner asuser.User, dir string, report Progress,
+) (map[string]string, error) {
 	return asuser.Get(owner.Creator(dir), func() (map[string]string, error) { return c.extract(ctx, dir, report) })
 }
 

@@ -18,13 +18,15 @@ func (c *Client) CheckPlanStep(ctx context.Context, step apiv1.PlanStep) (result
 	const path = "/v1/plan-check"
 	err = c.Do(ctx, http.MethodPost, path, step, &result)
 	e, ok := errors.AsType[*apiv1.Error](err)
-	if ok && (e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeNotFound && strings.Contains(e.Message, "POST "+path)) {
+	if ok && (e.Code == apiv1.CodeForbidden ||
+		e.Code == apiv1.CodeNotFound && strings.Contains(e.Message, "POST "+path)) {
 		return result, ErrCannotCheckPlan
 	}
 	return result, err
 }
 
-// Plan predicts what planned work would do to each guest, and changes nothing. An older leader fails with apiv1.CodeNotFound.
+// Plan predicts what planned work would do to each guest, and changes nothing. An older leader fails with
+// apiv1.CodeNotFound.
 func (c *Client) Plan(ctx context.Context, w apiv1.Work) ([]core.GuestPlan, error) {
 	return send[[]core.GuestPlan](ctx, c, http.MethodPost, "/v1/plan", w)
 }

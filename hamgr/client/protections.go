@@ -20,7 +20,8 @@ func (c *Client) Protect(ctx context.Context, q apiv1.ProtectRequest, keepRoom b
 func (c *Client) Change(
 	ctx context.Context, domain string, q apiv1.ChangeRequest, keepProtectable bool,
 ) (core.Protection, error) {
-	return send[core.Protection](ctx, c, http.MethodPatch, protectionPath(domain)+flag("keep-protectable", keepProtectable), q)
+	path := protectionPath(domain) + flag("keep-protectable", keepProtectable)
+	return send[core.Protection](ctx, c, http.MethodPatch, path, q)
 }
 
 // Unprotect ends a guest's protection. Without force, it fails if the replica may be the guest's last copy.
@@ -29,7 +30,9 @@ func (c *Client) Unprotect(ctx context.Context, domain string, force bool) (core
 }
 
 // Failover moves a guest, fails it over or starts it. With prefer, the destination becomes its preferred host.
-func (c *Client) Failover(ctx context.Context, domain string, q apiv1.FailoverRequest, prefer bool) (core.Protection, error) {
+func (c *Client) Failover(
+	ctx context.Context, domain string, q apiv1.FailoverRequest, prefer bool,
+) (core.Protection, error) {
 	return send[core.Protection](ctx, c, http.MethodPost, protectionPath(domain)+"/failover"+flag("home", prefer), q)
 }
 
@@ -43,6 +46,7 @@ func (c *Client) CancelPower(ctx context.Context, domain string) (core.Protectio
 	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+"/power", nil)
 }
 
+// flag returns a query string that consists of name, or "" if set is false.
 func flag(name string, set bool) string {
 	if set {
 		return "?" + name

@@ -27,15 +27,15 @@ func Run(
 		return l
 	}
 
-	text, err := readText(path) // load reports any error in more detail.
+	text, readErr := readText(path) // load reports any error in more detail.
 	c, failure := load(path)
 	if failure == nil {
 		started := false
 		c.Live = live(c, text)
 		c.Works = func() error {
 			started = true
-			if err != nil {
-				return err
+			if readErr != nil {
+				return readErr
 			}
 			return c.Live.works()
 		}

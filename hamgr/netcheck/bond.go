@@ -110,9 +110,10 @@ func linkDetectionTime(sys fs.FS, bond string) (time.Duration, error) {
 		if _, optional := options[name]; optional && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err == nil {
-			options[name], err = strconv.Atoi(strings.TrimSpace(string(text)))
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", name, err)
 		}
+		options[name], err = strconv.Atoi(strings.TrimSpace(string(text)))
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", name, err)
 		}

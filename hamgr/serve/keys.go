@@ -69,7 +69,8 @@ func (n *Node) reconcileKeys(ctx context.Context, s core.State) error {
 	if err != nil && !errors.Is(err, identity.ErrNoAuthority) {
 		return err
 	}
-	hasCAKey, needsCAKey := err == nil, !n.witness && s.Managers[n.Config.Node] != ""
+	hasCAKey := err == nil
+	needsCAKey := !n.witness && s.Managers[n.Config.Node] != ""
 	switch {
 	case needsCAKey && !hasCAKey:
 		if err := n.fetchCAKey(ctx, s); err != nil {

@@ -22,6 +22,7 @@ func (p place) kernelName() string {
 	return name
 }
 
+// completed implements device. A working ZFS pool has no counters, so it gets a new random value each time.
 func (p place) completed() string {
 	if zfsWorks("/proc/spl/kstat/zfs", p.device) {
 		return rand.Text()

@@ -42,7 +42,8 @@ type watched struct {
 // NewMonitor returns a Monitor that stores its results in table. It probes nothing before the first call of Watch.
 func NewMonitor(host string, table *health.Table) *Monitor {
 	return &Monitor{
-		host: host, table: table, readMounts: readMounts, readlink: os.Readlink, open: func(p place) device { return p },
+		host: host, table: table, readMounts: readMounts, readlink: os.Readlink,
+		open:    func(p place) device { return p },
 		lookups: map[string]*lookup{}, parts: map[string]*watched{},
 	}
 }

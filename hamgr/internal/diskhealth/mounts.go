@@ -60,7 +60,8 @@ func (t mounts) locate(path, target string, declared []string) place {
 		return place{name: path, device: target, volume: true, shared: entry >= 0}
 	}
 
-	p := place{name: m.Mountpoint, device: m.Source, number: numberOf(m), shared: slices.Contains(sharedTypes, m.FSType)}
+	p := place{name: m.Mountpoint, device: m.Source, number: numberOf(m)}
+	p.shared = slices.Contains(sharedTypes, m.FSType)
 	switch {
 	case p.shared:
 	case entry >= 0:

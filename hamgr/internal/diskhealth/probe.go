@@ -32,7 +32,8 @@ type device interface {
 	probe(paths []string, flush bool) error
 	// read reads a piece of a file past the page cache. It returns the offset of the next one, or io.EOF.
 	read(path string, offset int64) (next int64, err error)
-	// completed returns a value that changes whenever the part completes anybody's request. It is "" if that is not known.
+	// completed returns a value that changes whenever the part completes anybody's request. It is "" if that is not
+	// known.
 	completed() string
 }
 

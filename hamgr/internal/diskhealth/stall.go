@@ -15,8 +15,8 @@ import (
 const answerTimeout = time.Second
 
 // Stalled probes the parts with the paths, and returns those that do not answer within a second, by path. It is for
-// callers whose requests are waiting already, and who cannot wait for a worker's verdict. It also probes parts that have
-// no worker, such as a share with only a CD on it. It changes no report, and returns nothing once ctx has ended.
+// callers whose requests are waiting already, and who cannot wait for a worker's verdict. It also probes parts that
+// have no worker, such as a share with only a CD on it. It changes no report, and returns nothing once ctx has ended.
 func (m *Monitor) Stalled(ctx context.Context, paths ...string) map[string]core.Part {
 	if m == nil {
 		return nil

@@ -1,7 +1,7 @@
 // Package health holds the last known condition of this node's parts, and reports it to the cluster.
 //
-// One worker probes each part and stores its result in the Table. Everybody else reads the Table instead of touching the
-// part, because a call to a broken disk may never return. Report is the package's only goroutine.
+// One worker probes each part and stores its result in the Table. Everybody else reads the Table instead of touching
+// the part, because a call to a broken disk may never return. Report is the package's only goroutine.
 package health
 
 import (

@@ -26,6 +26,7 @@ type argument struct {
 	name  string // of the wildcard or the query parameter
 }
 
+// place is the part of an HTTP request that carries an argument.
 type place int
 
 const (

@@ -1,12 +1,13 @@
 // Package jobscan starts QEMU's mirror and commit jobs so that they miss none of the guest's writes.
 //
-// Such a job first scans its source, and marks the allocated clusters for copying. QEMU 8.0 to 10.2.1 tracks the guest's
-// writes only from the end of that scan, unless it has the fix for QEMU issue 3273. A write that allocates a cluster
-// behind the scan therefore never reaches the destination. Distributions backport fixes, so this package ignores the
-// version. It never pauses the guest, and uses the first of these methods that applies:
+// Such a job first scans its source, and marks the allocated clusters for copying. QEMU 8.0 to 10.2.1 tracks the
+// guest's writes only from the end of that scan, unless it has the fix for QEMU issue 3273. A write that allocates a
+// cluster behind the scan therefore never reaches the destination. Distributions backport fixes, so this package
+// ignores the version. It never pauses the guest, and uses the first of these methods that applies:
 //
 //   - A raw image counts as allocated everywhere, so a full copy of it needs no precaution.
-//   - For a full copy, a qcow2 image gets a backing image of zeroes during the scan, which has the same effect (cover.go).
+//   - For a full copy, a qcow2 image gets a backing image of zeroes during the scan, which has the same effect
+//     (cover.go).
 //   - Otherwise, a dirty bitmap records the writes during the scan. A merge copies them itself (repair.go). Any other
 //     job fails if there were any, because QEMU lets nobody else write to its destination.
 //
@@ -37,8 +38,8 @@ const (
 )
 
 // ErrMissedWrites means that the job must be cancelled, because its destination may lack writes.
-var ErrMissedWrites = errors.New("the guest wrote to the disk while QEMU was scanning it, and some QEMU versions lose " +
-	"such writes; try again while the guest is idle or suspended")
+var ErrMissedWrites = errors.New("the guest wrote to the disk while QEMU was scanning it, " +
+	"and some QEMU versions lose such writes; try again while the guest is idle or suspended")
 
 // ErrStartAgain means that a merge into a blank image must be cancelled. The next attempt does not have that problem.
 var ErrStartAgain = errors.New("the merge has to start again, because the shared image was empty")

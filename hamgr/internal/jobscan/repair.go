@@ -14,7 +14,8 @@ import (
 // know that a repair has put data there, and would leave that data if the guest zeroed the block later. The job has
 // two sources for that knowledge, and a repair avoids both:
 //
-//   - The job has zeroed the block itself. A repair skips the blocks that the job has written, which are correct anyway.
+//   - The job has zeroed the block itself. A repair skips the blocks that the job has written, which are correct
+//     anyway.
 //   - The whole destination was blank at the start. The job is then started again, now that there is data.
 
 // stallTimeout limits each step of a repair, such as one write to the shared image.
@@ -23,8 +24,8 @@ const stallTimeout = 2 * time.Minute
 // repair copies the blocks that the guest wrote during a merge's scan from the overlay to its backing image. It reports
 // whether it has written anything but zeroes.
 //
-// The job is paused meanwhile, so that it cannot write a newer version of a block before an older one arrives from here.
-// The guest keeps running. A paused job still notes its writes, and copies those blocks again when it is resumed.
+// The job is paused meanwhile, so that it cannot write a newer version of a block before an older one arrives from
+// here. The guest keeps running. A paused job still notes its writes, and copies those blocks again when it is resumed.
 func (j Job) repair(ctx context.Context, overlay, backing *node, granularity uint64) (wroteData bool, err error) {
 	state, err := j.state(ctx)
 	if err != nil {
@@ -34,7 +35,9 @@ func (j Job) repair(ctx context.Context, overlay, backing *node, granularity uin
 	if err := j.Monitor.Execute(ctx, "job-pause", id, nil); err != nil {
 		return false, err
 	}
-	defer cleanUp(ctx, func(ctx context.Context) { err = errors.Join(err, j.Monitor.Execute(ctx, "job-resume", id, nil)) })
+	defer cleanUp(ctx, func(ctx context.Context) {
+		err = errors.Join(err, j.Monitor.Execute(ctx, "job-resume", id, nil))
+	})
 	if err := j.awaitPause(ctx); err != nil {
 		return false, fmt.Errorf("pause the block job: %w", err)
 	}

@@ -76,7 +76,8 @@ func (j Job) scanWatched(ctx context.Context, chain chain, start func() error) e
 		return ErrMissedWrites
 	}
 
-	// By default, a bitmap has the granularity in which a job writes to that node. Without the bitmap, the repair fails.
+	// By default, a bitmap has the granularity in which a job writes to that node. Without the bitmap, the repair
+	// fails.
 	copied, _ := nodes[watched[1].Name].bitmap(name)
 	wroteData, err := j.repair(ctx, watched[0], watched[1], copied.Granularity)
 	if wroteData && blank {

@@ -104,7 +104,8 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 
 	backedUp := p.Backups.OverdueAfter > 0 && !p.Backups.Succeeded.IsZero() && p.Backups.Problem(now) == ""
 	if p.Shared != "" && (!p.CopyShared || p.LeftShared) && !backedUp {
-		cause := "its images on shared storage are outdated, and so are the storage server's backups of them: " + p.Shared
+		cause := "its images on shared storage are outdated, and so are the storage server's backups of them: " +
+			p.Shared
 		list = append(list, StaleShare.about(p.Domain, "", p.Domain, cause).advising(scheduleAdvice(p)))
 	}
 	return list

@@ -9,7 +9,8 @@ func OfHolds(holds []core.Hold) (list []Problem) {
 		if h.Drain == "" {
 			headline = h.Domain + " waits to move to " + h.To
 		}
-		list = append(list, NeedsConsent.about(h.Domain, h.Drain, headline, h.Why).advising("to allow that, run "+h.Command()))
+		p := NeedsConsent.about(h.Domain, h.Drain, headline, h.Why)
+		list = append(list, p.advising("to allow that, run "+h.Command()))
 	}
 	return list
 }

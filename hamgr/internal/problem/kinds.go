@@ -55,7 +55,7 @@ const (
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
 	PortBlocked  Kind = "port-blocked"  // a spanning tree blocks its bridge port, or that of its replica
 	ClockDrift   Kind = "clock-drift"   // its clock loses time, and no guest agent corrects that
-	StaleShare   Kind = "stale-share"   // its images on shared storage lack its writes, and no scheduled backup has them
+	StaleShare   Kind = "stale-share"   // its images on shared storage lack its writes, and so do its backups
 )
 
 // The severities are those of ITU-T X.733, which alarms use too.

@@ -26,7 +26,9 @@ func ofParts(s core.State, host string) (list []Problem) {
 		if !r.Health.Faulty() {
 			continue
 		}
-		sameDevice := func(parts []core.Part) bool { return parts[0].Kind == r.Kind && device(parts[0]) == device(r.Part) }
+		sameDevice := func(parts []core.Part) bool {
+			return parts[0].Kind == r.Kind && device(parts[0]) == device(r.Part)
+		}
 		if i := slices.IndexFunc(devices, sameDevice); i >= 0 {
 			devices[i] = append(devices[i], r.Part)
 		} else {
@@ -90,7 +92,8 @@ func uses(p core.Protection, host string, part core.Part) bool {
 // problem's host.
 func Affects(p Problem, guest core.Protection, parts []core.PartRecord) bool {
 	return slices.ContainsFunc(parts, func(r core.PartRecord) bool {
-		return r.Health.Faulty() && ofPartKind[r.Kind] == p.Kind && device(r.Part) == p.Device && uses(guest, p.Host, r.Part)
+		return r.Health.Faulty() && ofPartKind[r.Kind] == p.Kind && device(r.Part) == p.Device &&
+			uses(guest, p.Host, r.Part)
 	})
 }
 

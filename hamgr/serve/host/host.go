@@ -95,7 +95,9 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 	hostAgent, scaleMembers := agent.New(localNode), members.New(localNode)
 	functions := programs.New(localNode, hosts.Local(hostAgent))
 	hostAgent.Restores = scaleMembers.Restoring
-	networks := guestnet.New(guestnet.Config{Node: h.cfg.Node, State: n.State, Host: n.Host, Health: &n.Health, Log: h.log})
+	networks := guestnet.New(guestnet.Config{
+		Node: h.cfg.Node, State: n.State, Host: n.Host, Health: &n.Health, Log: h.log,
+	})
 	runTask("agent", func(ctx context.Context) error {
 		connectCtx, cancel := context.WithTimeout(ctx, libvirtTimeout)
 		defer cancel()

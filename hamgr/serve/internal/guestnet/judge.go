@@ -14,8 +14,8 @@ const (
 	// rewordAfter is how long another problem must last before it replaces the cause of a failure.
 	rewordAfter = 10 * time.Second
 
-	// stableAfter is how long a network must work before its failure ends. It is so short that no guest moves because of
-	// one brief interruption.
+	// stableAfter is how long a network must work before its failure ends. It is so short that no guest moves because
+	// of one brief interruption.
 	stableAfter = 2 * time.Second
 	// flappingStableAfter replaces stableAfter if the interruption began within flappingWindow of the previous one.
 	flappingStableAfter, flappingWindow = 15 * time.Second, time.Minute

@@ -13,8 +13,8 @@
 //	rawread.go  reads raw sockets without blocking
 //	judge.go    turns samples and probes into a health, without I/O
 //
-// Monitor.Run owns all goroutines. Links, probes and calls to libvirt have separate ones, so that neither a slow host nor
-// a hung libvirt delays the report of a lost link.
+// Monitor.Run owns all goroutines. Links, probes and calls to libvirt have separate ones, so that neither a slow host
+// nor a hung libvirt delays the report of a lost link.
 package guestnet
 
 import (

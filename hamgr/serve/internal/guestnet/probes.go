@@ -12,8 +12,9 @@ import (
 )
 
 // While all is well, a round is one echo request to one other host. A missing reply proves nothing, because that host
-// may be down or slow. The worker then surveys all hosts instead: it sends each a probe, and asks it over the management
-// network to count the probes that have arrived and to send one back. A loss counts only between two such answers.
+// may be down or slow. The worker then surveys all hosts instead: it sends each a probe, and asks it over the
+// management network to count the probes that have arrived and to send one back. A loss counts only between two such
+// answers.
 
 const (
 	roundInterval = time.Second
