@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -158,19 +160,6 @@ func (a *Agent) holdsMemoryOf(g apiv1.GuestNeeds) bool {
 	return p.UUID == g.UUID && p.Backup == a.node.Name && p.Phase == core.Protected && p.Mode != core.ModeRestart
 }
 
-// CheckMigration says why a running guest could only be booted on this host, or returns "".
-func (a *Agent) CheckMigration(ctx context.Context, n apiv1.Needs) (string, error) {
-	if err := a.up(ctx); err != nil {
-		return "", err
-	}
-	on := preflight.RunsOn{QEMUVersion: n.QEMUVersion, HostCPU: n.HostCPU, GuestCPU: n.GuestCPU}
-	found, err := preflight.CheckLiveMigration(ctx, a.node.Libvirt, n.XML, on)
-	if err != nil || len(found) == 0 {
-		return "", err
-	}
-	return a.node.Name + " cannot receive it live: " + found.String(), nil
-}
-
 // checkNewerQEMU returns why this host cannot hold a replica of a guest whose QEMU is older than the host's. It runs
 // before any replica is given up or copied, and has no effect if the versions are equal.
 func (a *Agent) checkNewerQEMU(ctx context.Context, g apiv1.GuestNeeds) error {
@@ -186,4 +175,24 @@ func (a *Agent) checkNewerQEMU(ctx context.Context, g apiv1.GuestNeeds) error {
 			"the replica: %w", here, err)
 	}
 	return nil
+}
+
+// checkDiskSpace checks disk_dir, which must hold the disks that go to no pool.
+func (a *Agent) checkDiskSpace(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
+	guest, rest := diskstore.Guest{Name: g.Domain, UUID: g.UUID}, slices.Clone(g.Disks)
+	var passedOver finding.List
+	for i, p := range pools.Place(ctx, a.node, guest, node.WireDisks(g.Disks)) {
+		if p.InPool() {
+			rest[i].Allocated = 0
+		} else if p.Warning {
+			passedOver = append(passedOver,
+				finding.Block(finding.DiskSpace, "pool %s cannot hold %s: %s", p.Pool, p.Target, p.PassedOver))
+		}
+	}
+
+	found, err := preflight.CheckDiskDir(ctx, a.node.DiskDir, a.node.Disks().GuestDir(guest), rest)
+	if slices.ContainsFunc(found, func(f finding.Finding) bool { return f.Code == finding.DiskSpace }) {
+		found = append(passedOver, found...)
+	}
+	return found, err
 }

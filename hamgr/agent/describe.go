@@ -2,10 +2,8 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
@@ -17,7 +15,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // This file answers the leader's questions about a guest on this host. None of them changes the guest.
@@ -86,20 +83,6 @@ func (a *Agent) describeDetails(ctx context.Context, i virt.Info, d *apiv1.Domai
 	return a.describeRunning(ctx, i, d)
 }
 
-// lookup finds a guest of this host. Its error says so if a user's private session has the guest.
-func (a *Agent) lookup(ctx context.Context, name string) (virt.Info, error) {
-	if err := a.up(ctx); err != nil {
-		return virt.Info{}, err
-	}
-	i, err := a.node.Libvirt.Lookup(ctx, name)
-	if user := virt.SessionOwner(name); user != "" && errors.Is(err, virt.ErrNoDomain) {
-		advice := "hamgr protects only guests of qemu:///system, which root sees in virsh list; define the guest there. " +
-			"As " + user + ", virsh -c qemu:///session dumpxml " + shell.Arg(name) + " prints its definition"
-		err = apiv1.Failure(apiv1.CodeNotFound, advice, "%s is in the private libvirt session of the user %s", name, user)
-	}
-	return i, err
-}
-
 // atCheckpoint reports whether hamgr has paused the guest for a checkpoint. libvirt shows no reason for such a pause.
 func (a *Agent) atCheckpoint(i virt.Info) bool {
 	return i.Running() && i.Reason == "" && slices.ContainsFunc(a.jobs(), func(j *primary.Job) bool {
@@ -164,44 +147,4 @@ func describeOff(ctx context.Context, h *virt.Host, i virt.Info, d *apiv1.Domain
 	f.Restart = guestxml.CheckNew(i.XML, i.Domain, core.ModeRestart)
 	d.WhenOff = &apiv1.OffProblems{Problems: f.Checkpoints.Texts(), ForBoot: append([]string{}, f.Restart.Texts()...)}
 	return nil
-}
-
-// The estimated usage of a network disk is renewed for a user's command, but only rarely for the leader. It asks again
-// and again while a guest has no backup host, and the guest's storage may be stalled.
-const (
-	sampleAgeForUsers  = 10 * time.Second
-	sampleAgeForLeader = time.Hour
-)
-
-// expireSamples has a guest's network disks sampled again, unless its session may need QEMU's only NBD server.
-func (a *Agent) expireSamples(name string, maxAge time.Duration) {
-	if !slices.ContainsFunc(a.jobs(), func(j *primary.Job) bool { return j.Domain() == name && j.Stats().Session }) {
-		image.ExpireSamples(name, maxAge)
-	}
-}
-
-// Needs returns what a running guest requires of its backup host. Without copyShared, its disks on shared storage need
-// only overlays.
-func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
-	i, err := a.lookup(ctx, name)
-	if err != nil {
-		return apiv1.GuestNeeds{}, err
-	}
-	if !i.Running() && !i.Sleeps() { // The version of its QEMU would be unknown.
-		return apiv1.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
-	}
-	a.expireSamples(name, sampleAgeForLeader)
-	n, err := preflight.NeedsOf(ctx, a.node.Libvirt, i, copyShared)
-	pools.Name(ctx, a.node.Libvirt, n.Disks, a.node.Cluster.State().OriginsOf(name))
-	n.Host = a.node.Name
-	return apiv1.GuestNeeds{Domain: i.Name, UUID: i.UUID, MemoryBytes: i.MemoryBytes, Needs: n}, err
-}
-
-// Definition returns the XML with which another host can start the guest. It includes secrets.
-func (a *Agent) Definition(ctx context.Context, name string) (string, error) {
-	i, err := a.lookup(ctx, name)
-	if err != nil {
-		return "", err
-	}
-	return i.Definition()
 }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"time"
@@ -8,8 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
 func detachedOn(host string) core.DiskCopy {
@@ -42,4 +45,12 @@ func detachedDisks(store diskstore.Store, name string, s core.State, inUse func(
 		}
 	}
 	return disks, err
+}
+
+// orphans returns the files in the pools that belong to no copy, and that no guest is known to use.
+func (a *Agent) orphans(ctx context.Context, list []core.Pool) []apiv1.KeptDisks {
+	return slices.DeleteFunc(pools.Orphans(a.node, list), func(k apiv1.KeptDisks) bool {
+		used, err := image.InUse(ctx, a.node.Libvirt, []string{k.Dir}, "")
+		return used || err != nil
+	})
 }

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"maps"
 	"slices"
 
@@ -35,19 +34,4 @@ func (a *Agent) job(name string) *primary.Job {
 func (a *Agent) hasJob(name string) bool {
 	job := a.job(name)
 	return job != nil && !job.Over()
-}
-
-// watchDomains passes libvirt's events to the guests' jobs.
-func (a *Agent) watchDomains(ctx context.Context) {
-	events := a.node.Libvirt.Events(ctx)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case e := <-events:
-			if job := a.job(e.Domain); job != nil {
-				job.Event(e)
-			}
-		}
-	}
 }

@@ -2,20 +2,15 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 
-	"github.com/hamgr/hamgr/hamgr/agent/internal/replica"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // libvirt cannot start a guest or its standby while another domain has its name or its UUID. If that is a definition
 // which hamgr has left behind, the host counts as suitable, and removes the definition when it receives a replica.
-
-var _ replica.NameFreer = (*Agent)(nil)
 
 // namesake is a domain of this host that has either the name or the UUID of a guest.
 type namesake struct {
@@ -50,30 +45,6 @@ func (a *Agent) agreedWithout(guest string) core.State {
 	s.Protections = maps.Clone(s.Protections)
 	delete(s.Protections, guest)
 	return s
-}
-
-// FreeName removes the stale definitions that have the name or the UUID of a guest, before this host receives its replica.
-// It fails if any other domain has them. xml is the guest's definition on its primary.
-func (a *Agent) FreeName(ctx context.Context, guest, uuid, xml string) error {
-	stale, err := a.staleNamesakes(ctx, guest, uuid)
-	if err != nil {
-		return err
-	}
-	for _, d := range stale {
-		if gone, err := a.local.RemoveStaleDefinition(ctx, a.agreedWithout(guest), d.name, d.UUID); !gone {
-			return a.nameConflict(guest, d, err)
-		}
-	}
-
-	// The guest's own definition may date from a version of hamgr that kept no records.
-	here, err := a.node.Libvirt.Inspect(ctx, guest)
-	if err == nil && here.PID == 0 {
-		err = definition.RecordLegacy(ctx, a.node.Libvirt, guest, xml)
-	}
-	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
-		a.node.Log.Info("could not record the definition of a guest that runs on another host", "domain", guest, "err", err)
-	}
-	return nil
 }
 
 // nameConflict describes a namesake that stays. cause may be nil.

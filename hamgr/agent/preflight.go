@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"time"
@@ -157,4 +158,12 @@ func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 		}
 	}
 	return list
+}
+
+// findEmulator returns the path of QEMU. libvirt is nil if there is no connection.
+func findEmulator(ctx context.Context, libvirt *virt.Host, kvm bool) (string, error) {
+	if libvirt == nil {
+		return "", errors.New("QEMU cannot be checked without a connection to libvirt")
+	}
+	return libvirt.Emulator(ctx, kvm)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
@@ -34,12 +33,4 @@ func (a *Agent) Room() *apiv1.Room {
 		r.Pools, r.Kept = slices.Concat(list, []core.Pool{own}), append(r.Kept, a.orphans(ctx, list)...)
 	}
 	return r
-}
-
-// orphans returns the files in the pools that belong to no copy, and that no guest is known to use.
-func (a *Agent) orphans(ctx context.Context, list []core.Pool) []apiv1.KeptDisks {
-	return slices.DeleteFunc(pools.Orphans(a.node, list), func(k apiv1.KeptDisks) bool {
-		used, err := image.InUse(ctx, a.node.Libvirt, []string{k.Dir}, "")
-		return used || err != nil
-	})
 }

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -30,12 +29,4 @@ func (a *Agent) notStarted() error {
 		return fmt.Errorf("%s has not joined the cluster since hamgr started; see hamgr status there", a.node.Name)
 	}
 	return fmt.Errorf("%s has no connection to libvirt yet; is libvirtd running there?", a.node.Name)
-}
-
-// findEmulator returns the path of QEMU. libvirt is nil if there is no connection.
-func findEmulator(ctx context.Context, libvirt *virt.Host, kvm bool) (string, error) {
-	if libvirt == nil {
-		return "", errors.New("QEMU cannot be checked without a connection to libvirt")
-	}
-	return libvirt.Emulator(ctx, kvm)
 }

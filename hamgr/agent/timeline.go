@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -69,30 +68,4 @@ func (t *timelines) pass(ctx context.Context, s core.State) error {
 		}
 	}
 	return errors.Join(append(errs, node.SaveSecondAddrs(t.node.DataDir, s))...)
-}
-
-func protectionOf(s core.State, uuid string) (core.Protection, bool) {
-	for _, p := range s.Protections {
-		if p.UUID == uuid {
-			return p, true
-		}
-	}
-	return core.Protection{}, false
-}
-
-// stop powers off the copy that an operator has rejected. An orderly shutdown would let it acknowledge more writes.
-func (t *timelines) stop(ctx context.Context, name string, p core.Protection) error {
-	guest, runs, err := t.libvirt.Stray(ctx, name)
-	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
-		return fmt.Errorf("stop the rejected copy: %w", err)
-	}
-	if !runs || guest.UUID != p.UUID {
-		return nil
-	}
-
-	t.node.Log.Warn("stopping the guest because the operator chose another copy", "domain", name, "host", p.Chosen)
-	if err := t.libvirt.Destroy(ctx, name); err != nil && !errors.Is(err, virt.ErrNoDomain) {
-		return fmt.Errorf("stop the rejected copy: %w", err)
-	}
-	return nil
 }

@@ -78,3 +78,12 @@ func (t *timelines) disksSince(ctx context.Context, c core.Command) uint64 {
 	}
 	return image.Generation(t.libvirt, info) + 1
 }
+
+func protectionOf(s core.State, uuid string) (core.Protection, bool) {
+	for _, p := range s.Protections {
+		if p.UUID == uuid {
+			return p, true
+		}
+	}
+	return core.Protection{}, false
+}

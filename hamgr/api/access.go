@@ -2,7 +2,6 @@ package api
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
-	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // This file decides which requests another node may make. docs/contributing/access-control.md lists the same
@@ -25,29 +23,6 @@ const (
 	definitionRoute = "GET /v1/agent/domains/{name}/definition"
 	consoleRoute    = "POST /v1/protections/{domain}/console"
 )
-
-// credentialKey is the context key of the identity.Credential of a remote caller.
-type credentialKey struct{}
-
-// credential returns the certificate of the node or remote user that makes a request.
-func credential(ctx context.Context) (who identity.Credential, remote bool) {
-	who, remote = ctx.Value(credentialKey{}).(identity.Credential)
-	return who, remote
-}
-
-// standing returns how far the owner of a certificate is trusted at this moment.
-func (s *Server) standing(who identity.Credential) identity.Standing {
-	if s.Standing == nil {
-		return identity.Member
-	}
-	return s.Standing(who)
-}
-
-// fromWitness reports whether a witness has sent the request.
-func (s *Server) fromWitness(ctx context.Context) bool {
-	who, remote := credential(ctx)
-	return remote && s.standing(who) == identity.Witness
-}
 
 // authorizePeer checks a request that came with a certificate. The standing can change while a connection is open, so
 // it is checked for every request.
@@ -170,16 +145,4 @@ func (s *Server) checkRegistration(n core.Node, witnessCertificate bool) error {
 func WitnessAsHost(node string) error {
 	return fmt.Errorf("%s is a witness and cannot run as a host; start it with hamgr witness, "+
 		"or run hamgr node remove %s and join it again with a new token", node, node)
-}
-
-// logDenied logs a forbidden request, at most once a minute for each caller and route.
-func (s *Server) logDenied(r *http.Request, pattern string, err error) {
-	name := "a local user"
-	if who, remote := credential(r.Context()); remote {
-		name = who.Name
-	}
-	if s.Log != nil && s.denials.Allow(name+" "+pattern) {
-		request := safetext.Line(r.Method+" "+r.URL.Path, safetext.MaxForeign)
-		s.Log.Warn("denied a request", "caller", name, "request", request, "reason", err)
-	}
 }

@@ -1,10 +1,8 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -120,31 +118,6 @@ func (a *admission) describe(ctx context.Context) (err error) {
 	return nil
 }
 
-// tryProbe runs a guest's health probe once from its host, so that a mistake in it does not become an alarm later.
-func (s *Server) tryProbe(ctx context.Context, p core.Protection) error {
-	if p.Probe.URL == "" || p.Phase == core.Off {
-		return nil
-	}
-	if err := s.Cluster.State().Understood(core.Command{Options: &core.Options{Probe: &p.Probe}}); err != nil {
-		return s.outcome(ctx, err)
-	}
-	q := p.Probe
-	if q.Agent {
-		q.URL += ":" + p.Domain
-	}
-	err := s.host(p.Primary).Probe(ctx, q)
-	if isCode(err, apiv1.CodeRefused) && q.Agent {
-		return apiv1.Failure(apiv1.CodeRefused, "install qemu-guest-agent in the guest",
-			"the probe of %s failed: %v", p.Domain, err)
-	}
-	if isCode(err, apiv1.CodeRefused) {
-		return apiv1.Failure(apiv1.CodeRefused,
-			"check that the service is running, and that "+p.Primary+" can reach the guest's network",
-			"the probe of %s from %s failed: %v", p.Domain, p.Primary, err)
-	}
-	return err
-}
-
 // place asks the other hosts whether they can take the guest, and applies the placement rules. A guest that is off gets its
 // backup host when it starts, because only its QEMU can tell what it needs.
 func (a *admission) place(ctx context.Context) error {
@@ -190,23 +163,4 @@ func (a *admission) assess(ctx context.Context, host string) (finding.List, erro
 func (a *admission) noBackupHost(why string) error {
 	return apiv1.Failure(apiv1.CodeRefused, "fix one of these problems, then run hamgr protect "+shell.Arg(a.p.Domain)+" again",
 		"no backup host for %s: %s", a.p.Domain, why)
-}
-
-// warnings returns the drawbacks that the guest's two hosts have found. A lack of IPsec (ESP) is listed once, and only
-// if the guest's incoming packets are copied, which it would encrypt.
-func (a *admission) warnings() finding.List {
-	wanted := a.p.Input && a.p.Mode != core.ModeRestart
-	return slices.DeleteFunc(slices.Concat(findingsOf(a.info).Warnings, a.onBackup), func(f finding.Finding) bool {
-		drop := f.Code == finding.NoESP && !wanted
-		wanted = wanted && f.Code != finding.NoESP
-		return drop
-	})
-}
-
-// differences returns how protection changes the guest's behaviour in its mode, and where its disks will be after a move.
-func (a *admission) differences(ctx context.Context) []apiv1.Difference {
-	inMode := slices.DeleteFunc(slices.Clone(a.info.Differences), func(d apiv1.Difference) bool {
-		return !slices.Contains(d.Modes, string(cmp.Or(a.p.Mode, core.Buffer)))
-	})
-	return append(inMode, a.diskDifferences(ctx, a.st, a.p, a.info)...)
 }

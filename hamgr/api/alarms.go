@@ -37,3 +37,14 @@ func (s *Server) staleAlarms(_ *http.Request, st core.State, stale *apiv1.Stale)
 	}
 	return nil, s.noLeader(stale.Reason)
 }
+
+func (s *Server) ownReceivers() []apiv1.AlarmReceiver {
+	if local, ok := s.Alarms.(localAlarms); ok {
+		return local.Receivers()
+	}
+	return nil
+}
+
+func (s *Server) listReceivers(*http.Request, json.RawMessage) (any, error) {
+	return s.ownReceivers(), nil
+}

@@ -16,9 +16,6 @@ import (
 // This file serves hamgr chaos, which tests a cluster by injecting faults from package catalogue. One run of that
 // command is a campaign.
 
-// chaosTimeout limits each chaos request, including the injection of a fault.
-const chaosTimeout = 10 * time.Second
-
 // injector injects the catalogue's faults on this host, and reports the active one. Tests replace it.
 type injector struct {
 	begin func(ctx context.Context, f catalogue.Fault, s catalogue.Site, lasts time.Duration) error
@@ -31,27 +28,6 @@ var realInjector = injector{
 		return f.Begin(ctx, s, lasts)
 	},
 	now: catalogue.CurrentState,
-}
-
-// atNode runs h on the node that the request's path names. If that is another node, it forwards the request.
-func (s *Server) atNode(h handler) http.HandlerFunc {
-	return answer(func(r *http.Request, in json.RawMessage) (any, error) {
-		name := r.PathValue("node")
-		ctx, cancel := context.WithTimeout(r.Context(), chaosTimeout)
-		defer cancel()
-		if name == s.Node {
-			return h(r.WithContext(ctx), in)
-		}
-		n, ok := s.Cluster.State().Nodes[name]
-		if !ok || r.Header.Get(apiv1.Forwarded) != "" {
-			return nil, unknownNode(name)
-		}
-		peer := s.peer(n.Addr)
-		peer.User = s.user(r)
-		var out json.RawMessage
-		_, err := peer.SendOn(ctx, r.Method, r.URL.RequestURI(), in, &out)
-		return out, err
-	})
 }
 
 // chaos reports this host's active fault, the guests that a fault would affect, and the unsupported faults.

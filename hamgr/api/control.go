@@ -1,14 +1,11 @@
 package api
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -36,29 +33,4 @@ func (s *Server) runningDefinition(r *http.Request, p core.Protection, _ json.Ra
 
 func (s *Server) console(r *http.Request, p core.Protection, q apiv1.ConsoleRequest) (any, error) {
 	return s.host(p.Primary).Console(r.Context(), p.Domain, s.user(r), q)
-}
-
-// trialsTimeout leaves hamgr tune time to start QEMU several times. Clients wait a little longer.
-const trialsTimeout = 40 * time.Second
-
-// onItsHost calls ask with the host that has the guest in the request's path. With ?here, that is this host.
-func onItsHost[A any](
-	s *Server, r *http.Request, ask func(context.Context, hosts.Host, string) (A, error),
-) (zero A, _ error) {
-	ctx, cancel := context.WithTimeout(r.Context(), trialsTimeout)
-	defer cancel()
-	name := r.PathValue("domain")
-	if r.URL.Query().Has("here") {
-		return ask(ctx, s.host(s.Node), name)
-	}
-
-	st, err := s.caughtUp(ctx)
-	if err != nil {
-		return zero, err
-	}
-	node, err := s.hostOf(ctx, st, name)
-	if err != nil {
-		return zero, err
-	}
-	return ask(ctx, s.host(node), name)
 }

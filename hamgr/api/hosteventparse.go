@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -114,12 +114,24 @@ func eventTime(text string, now time.Time) (time.Time, error) {
 	return utc, nil
 }
 
-// printable removes the characters that could manipulate a terminal.
-func printable(text string) string {
-	return strings.Map(func(c rune) rune {
-		if c == unicode.ReplacementChar || !unicode.IsPrint(c) {
-			return -1
+// resolveNode returns the name of the node with the given name, DNS name or address, or an empty string.
+func resolveNode(name string, st core.State) string {
+	if addr, err := netip.ParseAddr(name); err == nil {
+		for _, n := range st.Nodes {
+			if text := addr.Unmap().String(); text == n.Addr || text == n.Second {
+				return n.Name
+			}
 		}
-		return c
-	}, text)
+		return ""
+	}
+	short, _, _ := strings.Cut(name, ".")
+	if _, known := st.Nodes[short]; known {
+		return short
+	}
+	for other := range st.Nodes {
+		if strings.EqualFold(other, short) {
+			return other
+		}
+	}
+	return ""
 }

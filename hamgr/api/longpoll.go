@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -24,17 +22,6 @@ const (
 	// slightly longer than the status is cached.
 	pollInterval = cacheTime + cacheTime/4
 )
-
-// recentStatus returns the response to GET /v1/status from a short-lived cache, which all waiting requests share.
-func (s *Server) recentStatus() apiv1.Status {
-	return s.looks.get(s.Cluster.State().Index, func() apiv1.Status {
-		ctx, cancel := context.WithTimeout(context.Background(), lookTimeout+hosts.QuickTimeout)
-		defer cancel()
-		r := http.Request{Method: http.MethodGet, URL: &url.URL{Path: "/v1/status"}, Header: http.Header{}}
-		out, _ := s.status(r.WithContext(ctx), nil)
-		return out.(apiv1.Status)
-	})
-}
 
 // waitQuery returns the duration in the parameter wait, up to waitLimit. It returns waitLimit if the parameter has no
 // value, and 0 if it is absent.

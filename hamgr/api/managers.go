@@ -330,3 +330,9 @@ func (s *Server) handOver(r *http.Request, _ json.RawMessage) (any, error) {
 	}
 	return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr manager list", "%s could not transfer its leadership to another manager (%v)", s.Node, last)
 }
+
+// voters returns the managers' addresses by name, after a majority has confirmed that the state is current.
+func (s *Server) voters(r *http.Request, _ json.RawMessage) (any, error) {
+	st, err := s.latestState(r.Context())
+	return st.Managers, err
+}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -37,4 +38,25 @@ func (s *Server) newestDisks(
 		return g, err
 	}
 	return g, checkNewestDisks(st, g, loseNewer)
+}
+
+// acceptOlderDisks refuses a guest that was started from outdated disks, unless loseNewer is set. In that case it
+// records those disks as the newest.
+func (s *Server) acceptOlderDisks(r *http.Request, p core.Protection, loseNewer bool) error {
+	if p.Phase == core.Protected || s.stateOf(p.Primary) != alive {
+		return nil
+	}
+	info := apiv1.DomainInfo{Name: p.Domain, Disks: p.Disks}
+	disks, err := s.newestDisks(r.Context(), s.Cluster.State(), p.Primary, info, loseNewer)
+	if err != nil || !disks.RunsOlder() {
+		return err
+	}
+	c := core.Command{
+		Kind: core.DisksNewest, Domain: p.Domain, Generation: p.Generation, LeavesNewer: true, Cause: s.byUser(r),
+	}
+	if err := s.agree(r.Context(), c); err != nil { // This comes first, so that no host deletes the newer disks.
+		return err
+	}
+	_, err = s.host(p.Primary).Disks(r.Context(), p.Domain, &apiv1.DisksRequest{KeepOlder: true})
+	return err
 }

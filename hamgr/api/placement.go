@@ -1,14 +1,10 @@
 package api
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -36,26 +32,3 @@ func (s *Server) askCandidates(ctx context.Context, st core.State, p core.Protec
 	}))
 	return nodes
 }
-
-// checkPinned validates the backup host that the user has chosen, if any.
-func checkPinned(st core.State, p core.Protection) error {
-	if p.Pinned == "" {
-		return nil
-	}
-	if _, ok := st.Nodes[p.Pinned]; !ok {
-		names := slices.Sorted(maps.Keys(st.Nodes))
-		return apiv1.Failure(apiv1.CodeNotFound, "known nodes: "+strings.Join(names, ", "),
-			"cannot use %q as the backup host of %s: no such host", p.Pinned, p.Domain)
-	}
-	if st.Nodes[p.Pinned].Witness {
-		return apiv1.Failure(apiv1.CodeConflict, "choose a host, or omit --backup",
-			"%s is a witness, and cannot host guests", p.Pinned)
-	}
-	if p.Pinned == p.Primary {
-		return apiv1.Failure(apiv1.CodeConflict, "choose another host, or omit --backup",
-			"%s runs on %s, so its backup host must be a different one", p.Domain, p.Pinned)
-	}
-	return nil
-}
-
-func stateName(l NodeLiveness) string { return cmp.Or(l.State, "not reachable yet") }

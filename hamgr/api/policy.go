@@ -2,14 +2,15 @@ package api
 
 import (
 	"cmp"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/probe"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -104,65 +105,6 @@ func checkOptions(p core.Protection) error {
 
 func notPrinted(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) }
 
-// probeOf returns the requested probe. Its default timeout depends on the epoch.
-func probeOf(q *apiv1.ProbeRequest, epoch time.Duration) (core.Probe, error) {
-	if q == nil {
-		return core.Probe{}, nil
-	}
-	agent := q.URL == core.AgentProbe
-	if _, err := probe.Parse(q.URL); err != nil && !agent {
-		return core.Probe{}, apiv1.Failure(apiv1.CodeBadRequest,
-			"use tcp://10.0.0.5:80, agent, or a URL such as http://10.0.0.5/ready that returns a status below 400",
-			"probe %.80q: %v", q.URL, err)
-	}
-	p := core.Probe{
-		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), apiv1.ProbeInterval),
-		Timeout:  cmp.Or(milliseconds(q.TimeoutMS), apiv1.ProbeTimeout(epoch)),
-		Failures: cmp.Or(q.Failures, apiv1.ProbeFailures), Agent: agent,
-	}
-	switch q.OnFailure {
-	case "restart":
-		p.RestartAfter = cmp.Or(milliseconds(q.RestartAfterMS), apiv1.RestartAfter)
-		p.Restarts = cmp.Or(q.Restarts, apiv1.RestartsPerHour)
-	case "", "alarm":
-	default:
-		return p, apiv1.Failure(apiv1.CodeBadRequest,
-			"alarm only reports a failing probe; restart also resets the guest",
-			"unknown policy %.80q for a failed probe: use alarm or restart", q.OnFailure)
-	}
-	return p, checkProbe(p, epoch)
-}
-
-// checkProbe validates a new probe, or an existing one with a new epoch.
-func checkProbe(p core.Probe, epoch time.Duration) error {
-	least := apiv1.ProbeEpochs * epoch
-	switch {
-	case p.URL == "":
-	case p.Interval < minProbeInterval || p.Interval > maxProbeInterval:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 2s",
-			"invalid probe interval %v: it must be between %v and %v", p.Interval, minProbeInterval, maxProbeInterval)
-	case least > maxProbeTimeout:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms",
-			"an epoch of %v is too long for a probe: the guest's response would be buffered beyond the "+
-				"maximum probe timeout of %v",
-			epoch, maxProbeTimeout)
-	case p.Timeout < least || p.Timeout > maxProbeTimeout:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 1s",
-			"invalid probe timeout %v: it must be at least %v, because responses are buffered for epochs of %v, and at most %v",
-			p.Timeout, least, epoch, maxProbeTimeout)
-	case p.Failures < 1 || p.Failures > maxProbeFailures:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3",
-			"invalid probe failure count %d: it must be between 1 and %d", p.Failures, maxProbeFailures)
-	case p.Restarts < 0 || p.Restarts > maxRestarts:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3",
-			"invalid limit of %d restarts per hour: it must be between 1 and %d", p.Restarts, maxRestarts)
-	case p.Restarts > 0 && p.RestartAfter < time.Second:
-		return apiv1.Failure(apiv1.CodeBadRequest, "allow enough time for the guest to reboot; the default is 2m",
-			"invalid restart delay %v: it must be at least 1s", p.RestartAfter)
-	}
-	return nil
-}
-
 // milliseconds converts a number without overflowing, so that a value that is too large is still rejected.
 func milliseconds(n int) time.Duration {
 	return time.Duration(max(min(n, math.MaxInt32), math.MinInt32)) * time.Millisecond
@@ -175,6 +117,27 @@ func checkPrefer(st core.State, host string) error {
 		return unknownNode(host)
 	case n.Witness:
 		return apiv1.Failure(apiv1.CodeConflict, "choose a host", "%s is a witness, and cannot host guests", host)
+	}
+	return nil
+}
+
+// checkPinned validates the backup host that the user has chosen, if any.
+func checkPinned(st core.State, p core.Protection) error {
+	if p.Pinned == "" {
+		return nil
+	}
+	if _, ok := st.Nodes[p.Pinned]; !ok {
+		names := slices.Sorted(maps.Keys(st.Nodes))
+		return apiv1.Failure(apiv1.CodeNotFound, "known nodes: "+strings.Join(names, ", "),
+			"cannot use %q as the backup host of %s: no such host", p.Pinned, p.Domain)
+	}
+	if st.Nodes[p.Pinned].Witness {
+		return apiv1.Failure(apiv1.CodeConflict, "choose a host, or omit --backup",
+			"%s is a witness, and cannot host guests", p.Pinned)
+	}
+	if p.Pinned == p.Primary {
+		return apiv1.Failure(apiv1.CodeConflict, "choose another host, or omit --backup",
+			"%s runs on %s, so its backup host must be a different one", p.Domain, p.Pinned)
 	}
 	return nil
 }

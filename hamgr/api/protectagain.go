@@ -69,27 +69,6 @@ func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Pr
 	return apiv1.Protected{Protection: p}, nil
 }
 
-// acceptOlderDisks refuses a guest that was started from outdated disks, unless loseNewer is set. In that case it
-// records those disks as the newest.
-func (s *Server) acceptOlderDisks(r *http.Request, p core.Protection, loseNewer bool) error {
-	if p.Phase == core.Protected || s.stateOf(p.Primary) != alive {
-		return nil
-	}
-	info := apiv1.DomainInfo{Name: p.Domain, Disks: p.Disks}
-	disks, err := s.newestDisks(r.Context(), s.Cluster.State(), p.Primary, info, loseNewer)
-	if err != nil || !disks.RunsOlder() {
-		return err
-	}
-	c := core.Command{
-		Kind: core.DisksNewest, Domain: p.Domain, Generation: p.Generation, LeavesNewer: true, Cause: s.byUser(r),
-	}
-	if err := s.agree(r.Context(), c); err != nil { // This comes first, so that no host deletes the newer disks.
-		return err
-	}
-	_, err = s.host(p.Primary).Disks(r.Context(), p.Domain, &apiv1.DisksRequest{KeepOlder: true})
-	return err
-}
-
 // awaitBackup waits until the guest has a backup host, and returns its protection. It does not wait if the guest is
 // off.
 func (s *Server) awaitBackup(ctx context.Context, p core.Protection) core.Protection {

@@ -2,10 +2,8 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -26,17 +24,6 @@ const (
 	// ownAlarmTestLevel is the first level (core.Node.Level) at which a node sends a test without being the leader.
 	ownAlarmTestLevel = 5
 )
-
-func (s *Server) ownReceivers() []apiv1.AlarmReceiver {
-	if local, ok := s.Alarms.(localAlarms); ok {
-		return local.Receivers()
-	}
-	return nil
-}
-
-func (s *Server) listReceivers(*http.Request, json.RawMessage) (any, error) {
-	return s.ownReceivers(), nil
-}
 
 // receiversOf asks the managers that are alive for their receivers. A manager that does not answer, or that runs an
 // older release, is left out.

@@ -6,47 +6,8 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
-
-// lastKnownCluster is a Cluster that can report its last known state while it has no leader.
-type lastKnownCluster interface {
-	LastKnown() core.State
-	Stale() *apiv1.Stale
-}
-
-var _ lastKnownCluster = (*cluster.Cluster)(nil)
-
-// stale says why this node has no current state. It returns nil if the state is current.
-func (s *Server) stale() *apiv1.Stale {
-	if c, ok := s.Cluster.(lastKnownCluster); ok {
-		return c.Stale()
-	}
-	return nil
-}
-
-// leaderless is stale while this node knows no leader, and nil otherwise.
-func (s *Server) leaderless() *apiv1.Stale {
-	if leader, _ := s.Cluster.Leader(); leader != "" {
-		return nil
-	}
-	return s.stale()
-}
-
-// lastKnown returns the state for read requests. Without a leader it may be outdated, so no decision may rely on it.
-func (s *Server) lastKnown() core.State {
-	if c, ok := s.Cluster.(lastKnownCluster); ok {
-		return c.LastKnown()
-	}
-	return s.Cluster.State()
-}
-
-// seesAll reports whether View can be used: this node is a manager, and has caught up since it started.
-func (s *Server) seesAll() bool {
-	_, manager := s.Cluster.State().Managers[s.Node]
-	return manager
-}
 
 // markingStale adds apiv1.StaleHeader to the answers of all read routes while there is no leader.
 func (s *Server) markingStale(routes []route) []route {
@@ -118,13 +79,4 @@ func (s *Server) noLeader(why string) error {
 		advice = "more than half of the managers must run and reach each other: " + stale.StartAdvice()
 	}
 	return apiv1.Failure(apiv1.CodeUnreachable, advice, "%s", why)
-}
-
-// lastKnownNodes lists the nodes of the last known state, and marks them if it is stale.
-func (s *Server) lastKnownNodes(st core.State, stale *apiv1.Stale) []apiv1.NodeStatus {
-	list := s.nodeList(st)
-	for i := range list {
-		list[i].Stale = stale != nil
-	}
-	return list
 }

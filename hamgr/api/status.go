@@ -2,15 +2,18 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/problem"
 )
 
@@ -160,3 +163,16 @@ func (s *Server) events(r *http.Request, _ json.RawMessage) (any, error) {
 	})
 	return list, err
 }
+
+// recentStatus returns the response to GET /v1/status from a short-lived cache, which all waiting requests share.
+func (s *Server) recentStatus() apiv1.Status {
+	return s.looks.get(s.Cluster.State().Index, func() apiv1.Status {
+		ctx, cancel := context.WithTimeout(context.Background(), lookTimeout+hosts.QuickTimeout)
+		defer cancel()
+		r := http.Request{Method: http.MethodGet, URL: &url.URL{Path: "/v1/status"}, Header: http.Header{}}
+		out, _ := s.status(r.WithContext(ctx), nil)
+		return out.(apiv1.Status)
+	})
+}
+
+func stateName(l NodeLiveness) string { return cmp.Or(l.State, "not reachable yet") }

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
 	"github.com/hamgr/hamgr/internal/wait"
@@ -79,33 +78,4 @@ func (c *Cluster) watchDisk() {
 		}
 		return stay
 	})
-}
-
-// StoreLogs implements raft.LogStore.
-func (d *watchedLog) StoreLogs(logs []*raft.Log) error {
-	return d.write(func() error {
-		err := d.WAL.StoreLogs(logs)
-		d.noteAppend(err)
-		return err
-	})
-}
-
-// DeleteRange implements raft.LogStore.
-func (d *watchedLog) DeleteRange(first, last uint64) error {
-	return d.write(func() error { return d.WAL.DeleteRange(first, last) })
-}
-
-// Set implements raft.StableStore.
-func (d *watchedLog) Set(key, value []byte) error {
-	return d.write(func() error { return d.WAL.Set(key, value) })
-}
-
-// SetUint64 implements raft.StableStore.
-func (d *watchedLog) SetUint64(key []byte, value uint64) error {
-	err := d.write(func() error { return d.WAL.SetUint64(key, value) })
-	if err != nil && string(key) == termKey {
-		d.postponeTerm(value)
-		return nil
-	}
-	return err
 }

@@ -11,14 +11,3 @@ func noteAlarms(s *State, c Command) (Event, bool, error) {
 	s.Alarms = c.Alarms
 	return Event{}, false, nil
 }
-
-// EventsAfter returns the entries of State.Events that follow a log index. all is false if some that follow it may
-// already have been discarded.
-func (s State) EventsAfter(index uint64) (list []Event, all bool) {
-	for i, e := range s.Events {
-		if e.Index > index {
-			return s.Events[i:], i > 0 || len(s.Events) < eventsKept
-		}
-	}
-	return nil, true
-}

@@ -5,22 +5,6 @@ import (
 	"testing"
 )
 
-// TestEventsAfter checks that a caller learns when the requested events have been discarded.
-func TestEventsAfter(t *testing.T) {
-	var s State
-	for i := range uint64(eventsKept + 5) {
-		s.Events = appended(s.Events, Event{Index: 10 + i})
-	}
-	for index, want := range map[uint64]struct {
-		n   int
-		all bool
-	}{3: {eventsKept, false}, 14: {eventsKept, false}, 15: {eventsKept - 1, true}, 400: {0, true}} {
-		if list, all := s.EventsAfter(index); len(list) != want.n || all != want.all {
-			t.Errorf("after %d: %d events, all: %t; want %+v", index, len(list), all, want)
-		}
-	}
-}
-
 // TestAlarmsTold checks that the memo is stored without creating an event.
 func TestAlarmsTold(t *testing.T) {
 	var s State

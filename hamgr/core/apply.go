@@ -342,3 +342,14 @@ func with[V any](m map[string]V, key string, value V) map[string]V {
 func appended(events []Event, e Event) []Event {
 	return slices.Concat(events[max(0, len(events)+1-eventsKept):], []Event{e})
 }
+
+// withoutKey returns m without one entry, and leaves m unchanged. It returns nil instead of an empty map, as a snapshot
+// does.
+func withoutKey[V any](m map[string]V, key string) map[string]V {
+	m = maps.Clone(m)
+	delete(m, key)
+	if len(m) == 0 {
+		return nil
+	}
+	return m
+}

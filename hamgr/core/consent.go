@@ -83,9 +83,6 @@ func (s State) hasNodeWithoutConsent() bool {
 // MayReboot reports whether the primary may shut the guest down to move it. It must ask immediately before it does so.
 func (p Protection) MayReboot() bool { return p.Moving && !p.LiveOnly }
 
-// failing reports whether a monitor says that the drained host is failing.
-func (n Node) failing() bool { return n.Failing || n.Reported }
-
 // acceptedFor returns the harm that the drain of a host may do to a guest. If limited is false, it may do any.
 func (s State) acceptedFor(p Protection, host string) (accepted Harm, limited bool) {
 	consent, limited := s.Consents[host]

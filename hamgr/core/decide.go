@@ -425,3 +425,17 @@ func (d *decider) restart(p Protection) decision {
 func waitForLastHost(p Protection) decision {
 	return wait("waiting for its last host, %s, to boot it", p.Primary)
 }
+
+// newInspector returns a decider that answers questions about single guests. It reserves nothing and asks no host.
+func newInspector(s State, v View) *decider {
+	d := &decider{state: s, view: v.assumingFit(), nodes: map[string]*host{}, transfers: transfers{}}
+	d.placement = newPlacement(s, d.view, d.grouped())
+	d.placement.inspects = true
+	return d
+}
+
+// within reports whether at is less than d away from now. The two may come from different clocks. A time far in the
+// future does not count, or else setting a clock back would exclude a host for that long.
+func within(d time.Duration, at, now time.Time) bool {
+	return !at.IsZero() && now.Sub(at).Abs() < d
+}

@@ -131,19 +131,6 @@ func (r Spare) diskCopy() DiskCopy {
 	return c
 }
 
-func (r Spare) uncleanCopy() string {
-	return "an unclean copy of its disks, which is not crash-consistent: it contains all writes until " + moment(r.Of) +
-		" and an arbitrary part of the later ones, so file systems and databases on it may be corrupt"
-}
-
-// Warning returns a clause that describes an unclean stale replica, or "" if the replica is crash-consistent.
-func (r Spare) Warning() string {
-	if !r.Unclean {
-		return ""
-	}
-	return r.Node + " has " + r.uncleanCopy()
-}
-
 // CopyDiverged reports whether a host's copy, in the directory of a generation, is off the guest's current timeline. A
 // high generation alone proves nothing, because somebody may have started the guest from old disks. A copy of a guest
 // that the cluster does not know is on no known timeline, and counts as diverged.
@@ -172,4 +159,12 @@ func (s State) LastGeneration(name, uuid string) uint64 {
 		return e.Generation
 	}
 	return 0
+}
+
+// OriginsOf returns the original images of a guest that is protected or once was.
+func (s State) OriginsOf(name string) map[string]Origin {
+	if p, protected := s.Protections[name]; protected {
+		return p.Origins
+	}
+	return s.Ended[name].Origins
 }

@@ -60,11 +60,3 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 	s.Protections = with(s.Protections, p.Domain, p)
 	return Event{Domain: p.Domain, Node: p.Primary, Generation: p.Generation}, changed, nil
 }
-
-// OriginsOf returns the original images of a guest that is protected or once was.
-func (s State) OriginsOf(name string) map[string]Origin {
-	if p, protected := s.Protections[name]; protected {
-		return p.Origins
-	}
-	return s.Ended[name].Origins
-}

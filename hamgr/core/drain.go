@@ -1,7 +1,5 @@
 package core
 
-import "slices"
-
 // This file decides when a guest gives up its replica for a drain. It keeps the replica until another host can take the
 // next one, and until it has its turn (turns.go). A host that is shutting down or failing does not wait.
 
@@ -118,46 +116,25 @@ func (s State) hasThirdHost(p Protection) bool {
 // urgent reports whether a host is shutting down or failing.
 func (n Node) urgent() bool { return n.Leaving || n.failing() }
 
-// backupCannotRun says which memory the backup host lacks to run a guest that a drain has to move, or returns "". Only
-// a replica in restart mode does not have that memory already.
-func (d *decider) backupCannotRun(p Protection) string {
-	if p.Mode != ModeRestart || p.Destination != "" || d.drainedHost(p) != p.Primary || d.state.pressing(p) {
-		return ""
+// drainedHost returns the host that the guest or its replica has to leave next, or "".
+func (d *decider) drainedHost(p Protection) string {
+	switch primary, backup := d.host(p.Primary), d.host(p.Backup); {
+	case backup.Leaving, backup.Drained && !primary.Leaving:
+		return p.Backup
+	case !primary.Usable():
+		return p.Primary
 	}
-	return d.placement.lacksMemoryToRun(p, p.Backup)
+	return ""
 }
 
-// moveElsewhere drains a guest that its backup host cannot run, by a move to another host.
-func (d *decider) moveElsewhere(p Protection, lack string) decision {
-	stays := wait("it stays on %s, because %s %s, and no other host can take it", p.Primary, p.Backup, lack)
-	if p.Suspended || p.turnedDown(d.view.Now) { // Every attempt would cost it its replica.
-		return stays
-	}
-	to, found := d.otherDestination(p)
-	if !found {
-		return stays
-	}
+// leaveDrained moves a guest off its drained host, within the consent to that drain.
+func (d *decider) leaveDrained(p Protection, cause string) decision {
 	if needs := d.drainNeeds(p, p.Primary); needs != (Harm{}) {
 		return d.awaitConsent(p, needs)
 	}
-	if waiting, waits := d.awaitCopies(p, p.Primary, p.Backup, to); waits {
-		return waiting
-	}
-
-	c := d.state.MoveCommand(p, to, false)
-	c.Cause, c.Home = p.Primary+" is drained", d.homeAfterEvacuation(p)
-	if accepted, limited := d.state.acceptedFor(p, p.Primary); limited {
-		accepted.Reboot = false // The move outlives an undrain, so only leaveDrained may order a reboot.
-		c.Consent = &Consent{All: accepted}
-	}
-	d.placement.reserve(p, to)
-	return decision{Command: c}
-}
-
-// otherDestination returns the best host that can take the guest's replica, and then run the guest.
-func (d *decider) otherDestination(p Protection) (string, bool) {
-	tooSmall := slices.DeleteFunc(slices.Clone(d.placement.nodes), func(host string) bool {
-		return d.placement.lacksMemoryToRun(p, host) == "" && d.state.WhyNotMoveTo(p, host) == ""
-	})
-	return d.placement.best(p, tooSmall...)
+	next := d.evacuate(p, cause)
+	accepted, limited := d.state.acceptedFor(p, p.Primary)
+	next.LiveOnly = limited && !accepted.Reboot
+	d.reserveNextHost(p, p.Primary)
+	return next
 }

@@ -166,3 +166,23 @@ func doing(c Command, p Protection) string {
 	}
 	return string(c.Kind)
 }
+
+// explain describes a member's role in the group.
+func (g ScaleGroup) explain(number int) string {
+	m, gets := g.Members[number], 0
+	for _, owner := range g.Slots {
+		if owner == number {
+			gets++
+		}
+	}
+	text := fmt.Sprintf("it is in scale group %s, and receives %d%% of the new flows", g.Name, 100*gets/ScaleSlots)
+	switch {
+	case m.Leaving:
+		return text + "; it will be shut down when its old flows have ended"
+	case m.Draining:
+		return text + "; it still serves old flows that would now go to other members"
+	case number != g.Heard:
+		return text + "; " + g.Members[g.Heard].Domain + " answers for the group's addresses"
+	}
+	return text
+}

@@ -1,39 +1,8 @@
 package core
 
-import (
-	"fmt"
-	"slices"
-	"time"
-)
+import "slices"
 
 // This file says how fit a host is for one guest, given the health of the parts that the guest needs there.
-
-// A part that has recovered is on probation, and no guest is sent to it to escape another fault.
-const (
-	// probation covers the ports of a rebooted switch, which come back one after the other.
-	probation = 15 * time.Second
-	// returnProbation applies to the guests that the failure has disrupted, so that none moves back and forth.
-	returnProbation = time.Minute
-	// Each failure within returnProbation doubles both periods, up to maxProbationDoublings times.
-	maxProbationDoublings = 4
-)
-
-// scaled returns a probation period, extended for the part's relapses.
-func (r PartRecord) scaled(period time.Duration) time.Duration {
-	return period << min(r.Relapses, maxProbationDoublings)
-}
-
-// ProbationEnds returns the time from which hamgr trusts a recovered part with the guest again.
-func (r PartRecord) ProbationEnds(guest string) time.Time {
-	if slices.Contains(r.Disrupted, guest) {
-		return r.Recovered.Add(r.scaled(returnProbation))
-	}
-	return r.Recovered.Add(r.scaled(probation))
-}
-
-func (r PartRecord) onProbation(guest string, now time.Time) bool {
-	return within(r.ProbationEnds(guest).Sub(r.Recovered), r.Recovered, now)
-}
 
 // common reports whether the part is a host's access to something that the other hosts use too.
 func (p Part) common() bool { return p.Kind == NetworkPart || p.Shared }
@@ -142,63 +111,4 @@ func (s State) storageStalls(p Protection) bool {
 	return slices.ContainsFunc(s.Parts[p.Primary], func(r PartRecord) bool {
 		return r.Health == HealthStalled && slices.Contains(r.Guests, p.Domain)
 	})
-}
-
-// unprovenPart returns a network or share of the guest whose condition is known on its primary, but not on another host.
-// It ignores parts whose failure would do less harm than atLeast.
-func (s State) unprovenPart(p Protection, host string, atLeast harm) (Part, bool) {
-	for _, here := range s.Parts[p.Primary] {
-		matters := here.common() && here.Health.known() && here.Kind.harm() >= atLeast
-		if !matters || !s.needsPart(p, host, here.Part) {
-			continue
-		}
-		if there, _ := s.record(host, here.Part); !there.Health.known() {
-			return here.Part, true
-		}
-	}
-	return Part{}, false
-}
-
-// whyNoBetter says why a host is not known to be a better place for the guest than one with the given fault. It returns
-// "" if the host is better.
-func (s State) whyNoBetter(p Protection, host string, fault Part, now time.Time) string {
-	deadDisk := fault.harm() == withoutDisk && !fault.Shared // Any disk that is not known to be faulty is better.
-	if part, unproven := s.unprovenPart(p, host, fault.harm()); unproven && !deadDisk {
-		return fmt.Sprintf("the %s %s is not known to work on %s", part.Kind, part.Name, host)
-	}
-
-	for _, r := range s.Parts[host] {
-		switch {
-		case r.Kind.harm() < fault.harm() || !s.needsPart(p, host, r.Part):
-		case r.Health == HealthFailed || r.Health == HealthStalled:
-			return r.Describe(host)
-		case r.onProbation(p.Domain, now) && !deadDisk:
-			return fmt.Sprintf("the %s %s on %s has failed recently, and is not trusted until %s, "+
-				"unless you run hamgr undrain %[3]s", r.Kind, r.Name, host, moment(r.ProbationEnds(p.Domain)))
-		}
-	}
-	return ""
-}
-
-// handicap ranks the hosts that could take a guest's replica by the health of their parts. The lowest is the best.
-func (s State) handicap(p Protection, host string, now time.Time) int {
-	if worst, failed := s.FailedPart(p, host); failed {
-		return 2 + int(worst.harm())
-	}
-	// A guest on a failed part needs its replica where it could go.
-	if fault, failed := s.FailedPart(p, p.Primary); failed && s.whyNoBetter(p, host, fault.Part, now) != "" {
-		return 2
-	}
-
-	wanted := func(pool string) bool {
-		_, inPool := p.Pools[pool]
-		return inPool || pool == "" && p.Disks
-	}
-	for _, r := range s.Parts[host] {
-		doubtful := r.Health.Faulty() || r.onProbation(p.Domain, now)
-		if doubtful && (slices.ContainsFunc(r.Pools, wanted) || s.needsPart(p, host, r.Part)) {
-			return 1
-		}
-	}
-	return 0
 }

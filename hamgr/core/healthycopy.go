@@ -1,11 +1,6 @@
 package core
 
-import (
-	"fmt"
-	"time"
-
-	"github.com/hamgr/hamgr/internal/shell"
-)
+import "time"
 
 // A guest whose disks have failed is started from its replica, if that loses nothing. The start always goes to the primary
 // first, because only that host knows that the guest is still off (invariant I2), and whether its images are usable and
@@ -60,17 +55,4 @@ func (s State) AwaitsFinalWrites(p Protection, now time.Time) bool {
 	}
 	probed := len(s.Parts[p.Primary]) > 0
 	return probed && within(probePatience, p.Spare.Of, now)
-}
-
-// LostDisksAdvice says what to do about a guest whose disks on its primary cannot be used.
-func (p Protection) LostDisksAdvice() string {
-	switch repair := "repair or mount the storage on " + p.Primary; {
-	case p.Spare.Node == "" || p.Spare.Node == p.Primary:
-		return repair + ", or restore a backup; no other host has its disks"
-	case !p.Spare.stale() || p.StartsBesideCompleteReplica():
-		return fmt.Sprintf("%s, or run hamgr start %s when the replica on %s is available",
-			repair, shell.Arg(p.Domain), p.Spare.Node)
-	default:
-		return repair + ", or " + p.OffAdvice()
-	}
 }

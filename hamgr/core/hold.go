@@ -3,9 +3,6 @@ package core
 import (
 	"maps"
 	"slices"
-	"strings"
-
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // This file enforces consent: the leader takes no step of planned work that would harm a guest more than was accepted.
@@ -17,21 +14,6 @@ type Hold struct {
 	To     string `json:"to,omitempty"`    // the destination of that move
 	Needs  Harm   `json:"needs"`           // the harm that has not been accepted
 	Why    string `json:"why"`             // what would happen to the guest, and why
-}
-
-// Command returns the command with which an operator accepts the harm.
-func (h Hold) Command() string {
-	command, guest := "hamgr drain "+shell.Arg(h.Drain), " "+shell.Arg(h.Domain)
-	if h.Drain == "" {
-		command, guest = "hamgr move "+shell.Arg(h.Domain)+" "+shell.Arg(h.To), ""
-	}
-	if h.Needs.Reboot {
-		command += " --allow-reboot" + guest
-	}
-	if h.Needs.NoReplica {
-		command += " --allow-no-replica" + guest
-	}
-	return command
 }
 
 // Holds returns the guests that wait for consent, by name. A host that has not been asked yet counts as suitable.
@@ -50,14 +32,6 @@ func Holds(s State, v View) (list []Hold) {
 		}
 	}
 	return list
-}
-
-// newInspector returns a decider that answers questions about single guests. It reserves nothing and asks no host.
-func newInspector(s State, v View) *decider {
-	d := &decider{state: s, view: v.assumingFit(), nodes: map[string]*host{}, transfers: transfers{}}
-	d.placement = newPlacement(s, d.view, d.grouped())
-	d.placement.inspects = true
-	return d
 }
 
 // hold returns the consent that the next step of planned work for a guest lacks.
@@ -80,17 +54,6 @@ func (d *decider) hold(p Protection) (h Hold, held bool) {
 	}
 	h.Why = d.describeHarm(p, h.Needs)
 	return h, true
-}
-
-// drainedHost returns the host that the guest or its replica has to leave next, or "".
-func (d *decider) drainedHost(p Protection) string {
-	switch primary, backup := d.host(p.Primary), d.host(p.Backup); {
-	case backup.Leaving, backup.Drained && !primary.Leaving:
-		return p.Backup
-	case !primary.Usable():
-		return p.Primary
-	}
-	return ""
 }
 
 // drainNeeds returns the harm beyond the drain's consent that the guest would suffer if it left a host now, or if its
@@ -142,36 +105,11 @@ func (d *decider) moveNeeds(p Protection) Harm {
 	return harm.Beyond(p.Move.Accepted)
 }
 
-func (d *decider) describeHarm(p Protection, h Harm) string {
-	var list []string
-	if h.Reboot {
-		list = append(list, "it would be rebooted ("+p.NeedsReboot+")")
-	}
-	if h.NoReplica {
-		list = append(list, "it would be left without a replica ("+d.whyNoNextHost(p)+")")
-	} else if h.Sync {
-		list = append(list, "it would have no replica until the next one is copied")
-	}
-	return strings.Join(list, ", and ")
-}
-
 // awaitConsent is the decision for a guest whose next step needs harm that has not been accepted.
 func (d *decider) awaitConsent(p Protection, needs Harm) decision {
 	return decision{why: func() string {
 		return "it stays protected until an operator accepts that " + d.describeHarm(p, needs)
 	}}
-}
-
-// leaveDrained moves a guest off its drained host, within the consent to that drain.
-func (d *decider) leaveDrained(p Protection, cause string) decision {
-	if needs := d.drainNeeds(p, p.Primary); needs != (Harm{}) {
-		return d.awaitConsent(p, needs)
-	}
-	next := d.evacuate(p, cause)
-	accepted, limited := d.state.acceptedFor(p, p.Primary)
-	next.LiveOnly = limited && !accepted.Reboot
-	d.reserveNextHost(p, p.Primary)
-	return next
 }
 
 // handOver continues a requested move whose destination has the replica.

@@ -1,10 +1,8 @@
 package core
 
 import (
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Limit describes a single failure that the cluster would not survive, although its guests are protected. The cluster
@@ -64,29 +62,6 @@ func unreachableGuests(s State, node string) (guests []string) {
 	return guests
 }
 
-// OneMoreVote is the advice for a cluster of two hosts. Without a third vote, a host that loses contact cannot tell
-// whether the other has failed or it is cut off itself.
-const OneMoreVote = "add a witness (any small machine with the hamgr-witness package) or a third host; " +
-	"hamgr token create NAME prints the command to run on it"
-
-// quorumAdvice says how to make the cluster survive the failure of one more manager.
-func quorumAdvice(s State, v View) string {
-	e := (&decider{state: s, view: v}).electorate()
-	away := slices.DeleteFunc(e.voters, func(name string) bool { return slices.Contains(v.Alive, name) })
-	switch {
-	case len(s.Nodes) == 2 && len(s.Hosts()) == 2:
-		return OneMoreVote
-	case len(e.candidates) > 0 && !s.AutoManagers:
-		return "run hamgr manager auto to let the cluster choose other managers"
-	case len(away) > 0:
-		return "start " + strings.Join(away, " and ")
-	}
-	if faulty := slices.DeleteFunc(s.Voters(), s.StoresLog); len(faulty) > 0 {
-		return "repair the disk with hamgr's state on " + strings.Join(faulty, " and ")
-	}
-	return ""
-}
-
 // mergeLimit adds l to list, or adds its nodes to an entry that has the same effect.
 func mergeLimit(list []Limit, l Limit) []Limit {
 	i := slices.IndexFunc(list, func(o Limit) bool { return o.Why == l.Why && slices.Equal(o.Guests, l.Guests) })
@@ -95,27 +70,6 @@ func mergeLimit(list []Limit, l Limit) []Limit {
 	}
 	list[i].Nodes = append(list[i].Nodes, l.Nodes...)
 	return list
-}
-
-// namesMost is the number of guests that Limit.String lists by name.
-const namesMost = 3
-
-// String describes the limit and its remedy in one line.
-func (l Limit) String() string {
-	if l.Do != "" {
-		l.Why += "; " + l.Do
-	}
-	failure := "the failure of " + strings.Join(l.Nodes, " or ")
-	guests := strings.Join(l.Guests, " and ")
-	switch more := len(l.Guests) - namesMost; {
-	case len(l.Guests) == 0:
-		return fmt.Sprintf("%s would make failover impossible: %s", failure, l.Why)
-	case more == 1:
-		guests = strings.Join(l.Guests[:namesMost], ", ") + " and 1 more guest"
-	case more > 0:
-		guests = fmt.Sprintf("%s and %d more guests", strings.Join(l.Guests[:namesMost], ", "), more)
-	}
-	return fmt.Sprintf("%s would not survive %s: %s", guests, failure, l.Why)
 }
 
 // About returns the limit restricted to one guest, and whether it affects that guest.

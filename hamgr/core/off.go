@@ -1,10 +1,6 @@
 package core
 
-import (
-	"fmt"
-
-	"github.com/hamgr/hamgr/internal/shell"
-)
+import "fmt"
 
 // A protection stays in place when its guest is shut down.
 //
@@ -73,53 +69,4 @@ func start(_ State, p *Protection, c Command) (Event, error) {
 func started(_ State, p *Protection, _ Command) (Event, error) {
 	p.forgetRefusals()
 	return Event{Node: p.Primary}, nil
-}
-
-// off decides for a guest that is off. It is started to complete a reboot, or after its host has booted if it has
-// autostart. Otherwise it waits for its user.
-func (d *decider) off(p Protection) decision {
-	switch primary := d.host(p.Primary); {
-	case primary.dead:
-		return wait("waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
-	case (p.Power.Pending() || p.Booted) && d.state.AwaitsFinalWrites(p, d.view.Now):
-		return wait("waiting for %s to receive its last writes before it starts", p.Spare.Node)
-	case p.Power.Pending() && d.view.alive(p.Primary):
-		return propose(p, d.state.StartCommand(p, "it powered off during a requested reboot"))
-	case p.Power.Pending():
-		return wait("waiting for %s to start it", p.Primary)
-	case !p.Booted:
-		return wait("nothing to do: it is off, and will be protected when it starts; run hamgr start %s to start it",
-			shell.Arg(p.Domain))
-	case p.refusedBy(p.Primary, d.view.Now) || !d.view.alive(p.Primary):
-		return wait("it is set to autostart; hamgr will retry shortly")
-	}
-	return propose(p, d.state.StartCommand(p, p.Primary+" has booted, and the guest is set to autostart"))
-}
-
-// startFailure says why a guest that should run is still off, or returns "".
-func (p Protection) startFailure() string {
-	if p.Phase != Off || p.Refused[p.Primary] == "" || !p.RefusedAt.Equal(p.Since) {
-		return ""
-	}
-	return "it is off, because " + p.Refused[p.Primary]
-}
-
-// OffAdvice says how a guest that is off can be started while its host is down.
-func (p Protection) OffAdvice() string {
-	switch name := shell.Arg(p.Domain); {
-	case p.Spare.Complete:
-		return fmt.Sprintf("run hamgr start %s to boot it on %s with no data loss", name, p.Spare.Node)
-	case p.Spare.Node != "":
-		return fmt.Sprintf("run hamgr start --lose-newer-writes %s to boot it on %s from its disks as of %s",
-			name, p.Spare.Node, moment(p.Spare.Of))
-	}
-	return "no other host has its disks"
-}
-
-// deathWhileOff returns the effect of a node's failure on a guest that is off.
-func (p Protection) deathWhileOff(node string) Death {
-	if node != p.Primary {
-		return Death{Node: node, Outcome: "it is off, and can be started on " + p.Primary, Survives: true}
-	}
-	return Death{Node: node, Outcome: "it is off; " + p.OffAdvice(), Survives: p.Spare.Complete}
 }

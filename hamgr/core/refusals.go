@@ -32,9 +32,3 @@ func (p Protection) refusalsCount(now time.Time) bool {
 	rounds := max(0, p.Refusals-1) / max(1, len(p.Refused))
 	return within(refusalBackoff<<min(rounds, maxBackoffDoublings), p.RefusedAt, now)
 }
-
-// within reports whether at is less than d away from now. The two may come from different clocks. A time far in the
-// future does not count, or else setting a clock back would exclude a host for that long.
-func within(d time.Duration, at, now time.Time) bool {
-	return !at.IsZero() && now.Sub(at).Abs() < d
-}

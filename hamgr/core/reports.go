@@ -123,3 +123,6 @@ func (s State) autoDrainedHost() string {
 	}
 	return ""
 }
+
+// failing reports whether a monitor says that the drained host is failing.
+func (n Node) failing() bool { return n.Failing || n.Reported }

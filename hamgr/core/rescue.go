@@ -160,17 +160,3 @@ func (d *decider) rescueReplica(p Protection) (next decision, leaves bool) {
 	d.placement.reserve(p, host)
 	return propose(p, Command{Kind: GoSolo, Cause: cause}), true
 }
-
-// WhyNotMoveTo names the failed part that rules out a planned move to a host, or returns "". Either the guest would be
-// worse off there, or the move would replace its replica by a copy of a failed disk.
-func (s State) WhyNotMoveTo(p Protection, host string) string {
-	here, _ := s.FailedPart(p, p.Primary)
-	there, _ := s.FailedPart(p, host)
-	switch {
-	case there.harm() > here.harm():
-		return there.Describe(host)
-	case here.harm() == withoutDisk && host != p.Backup:
-		return here.Describe(p.Primary)
-	}
-	return ""
-}

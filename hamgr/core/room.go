@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Shortage is a lack of N+1 capacity. If Node failed, Guests would keep running, but no host would have the memory or the
@@ -113,18 +112,4 @@ func NewShortagesOnHosts(s State, v View, p Protection) []Shortage {
 			return was.Node == now.Node && len(was.Guests) >= len(now.Guests)
 		})
 	})
-}
-
-// String describes the shortage in one line.
-func (s Shortage) String() string {
-	names := strings.Join(s.Guests[:min(len(s.Guests), namesMost)], ", ")
-	if more := len(s.Guests) - namesMost; more > 0 {
-		names += fmt.Sprintf(" and %d more", more)
-	}
-	if s.Unfit != "" {
-		return fmt.Sprintf("after a failure of %s, no host could take a new replica of %s (%s)",
-			s.Node, names, s.Unfit)
-	}
-	return fmt.Sprintf("after a failure of %s, no host would have memory for a new replica of %s (%d MiB)",
-		s.Node, names, s.Memory>>20)
 }

@@ -3,9 +3,6 @@ package core
 import (
 	"fmt"
 	"slices"
-	"strings"
-
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // A guest that runs outside the cluster's control, for example after hamgr release, starts a new timeline: it
@@ -136,72 +133,4 @@ func withoutHost(hosts []string, host string) []string {
 		return nil
 	}
 	return left
-}
-
-// timeline returns the decision for a guest that was released on an unreachable host, or whose copy an operator has
-// chosen. If ok is true, that decision replaces all others, in particular a failover.
-func (d *decider) timeline(p *Protection, primary *host) (next decision, ok bool) {
-	if primary.dead && d.view.Released != nil && d.view.Released(p.Primary, p.UUID) {
-		return d.releasedOnPrimary(*p)
-	}
-	stopped := p.Phase == Off || p.Phase == Lost && p.Stopped
-	switch {
-	case p.Chosen == p.Primary && p.runs():
-		return propose(*p, Command{Kind: CopyChosen, Backup: p.Primary, Cause: "it runs from the chosen copy"}), true
-	case p.Chosen == "" || p.Chosen == p.Primary || !stopped:
-		return decision{}, false
-	case !d.view.alive(p.Chosen):
-		return wait("waiting for %s, which has the chosen copy", p.Chosen), true
-	}
-	cause := "the operator chose the copy on " + p.Chosen
-	return propose(*p, Command{Kind: CopySwitched, Backup: p.Chosen, Cause: cause}), true
-}
-
-func (d *decider) releasedOnPrimary(p Protection) (next decision, ok bool) {
-	switch {
-	case p.trustsReplica() && d.state.Knows(Released):
-		return propose(p, Command{Kind: Released, Cause: ReleasedCause(p.Primary)}), true
-	case p.trustsReplica() || d.view.HostSilence(p.Primary) == 0:
-		return wait("waiting for %s to rejoin the cluster: %s", p.Primary, ReleasedCause(p.Primary)), true
-	}
-	return decision{}, false
-}
-
-// ReleasedCause is the cause of the command Released.
-func ReleasedCause(host string) string {
-	return "it ran on " + host + " outside the cluster's control, so no replica has its latest writes"
-}
-
-// MustStopOn reports whether host has to stop the guest, because an operator has chosen another host's copy.
-func (p Protection) MustStopOn(host string) bool {
-	return p.runs() && p.Primary == host && p.Chosen != "" && p.Chosen != host
-}
-
-// Divergence describes the guest's diverged copies and how to choose one. It is empty if there are none.
-func (p Protection) Divergence() string {
-	if len(p.Diverged) == 0 {
-		return ""
-	}
-	if p.Chosen != "" && p.Chosen != p.Primary {
-		return fmt.Sprintf("it is switching from the copy on %s to the copy on %s", p.Primary, p.Chosen)
-	}
-	var choices []string
-	for _, host := range append([]string{p.Primary}, p.Diverged...) {
-		choices = append(choices, fmt.Sprintf("hamgr disks %s --keep %s", shell.Arg(p.Domain), shell.Arg(host)))
-	}
-	return fmt.Sprintf("its disks have diverged (split brain): the copies on %s and %s may each have writes that the "+
-		"other lacks; choose one with %s", p.Primary, strings.Join(p.Diverged, " and "), strings.Join(choices, " or "))
-}
-
-// NeedsCopyOn describes a copy on host that the guest does not run from, but whose loss could lose data. It is empty if
-// there is none.
-func (p Protection) NeedsCopyOn(host string, primaryAlive bool) string {
-	standsIn := p.Spare.Node == host || p.Backup == host && p.Phase == Protected
-	switch {
-	case slices.Contains(p.Diverged, host):
-		return "a diverged copy of " + p.Domain + ", with writes that no other host has"
-	case standsIn && (!primaryAlive || p.Phase == Lost || p.Spare.NotBooted != ""):
-		return "what may be the only usable copy of " + p.Domain
-	}
-	return ""
 }

@@ -118,3 +118,17 @@ func (t transfers) other(p Protection, hosts ...string) (first string) {
 	}
 	return first
 }
+
+// pressing reports whether a guest needs a host because something has failed or is about to stop. Neither an estimate nor
+// the reservations of planned work keep such a guest from a host.
+func (s State) pressing(p Protection) bool {
+	if p.Phase == Solo || p.Phase == Lost {
+		return true
+	}
+	for _, host := range [...]string{p.Primary, p.Backup} {
+		if _, failed := s.FailedPart(p, host); failed || s.Nodes[host].urgent() {
+			return true
+		}
+	}
+	return false
+}

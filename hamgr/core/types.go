@@ -405,3 +405,5 @@ func (s State) Guests() State {
 	}
 	return s
 }
+
+func (p Protection) runs() bool { return p.Phase == Solo || p.Phase == Syncing || p.Phase == Protected }

@@ -73,3 +73,35 @@ func (v View) unfit(p Protection, node string) (why string, known bool) {
 	}
 	return v.Unfit(p, node)
 }
+
+// without returns v as it will be once node has been down for longer than all timeouts.
+func (v View) without(node string) View {
+	out := v.assumingFit()
+	out.forecast = true
+	out.Dead = func(n string) (bool, string) {
+		if n == node {
+			return true, node + " is down"
+		}
+		return v.Dead(n)
+	}
+	out.HostSilence = func(n string) time.Duration {
+		if n == node {
+			return LostAfter
+		}
+		return v.HostSilence(n)
+	}
+	out.LeaseExpired = func(n string) bool { return n == node || v.leaseExpired(n) }
+	out.Alive = slices.DeleteFunc(slices.Clone(v.Alive), func(n string) bool { return n == node })
+	return out
+}
+
+// assumingFit returns a view in which a host that was not asked can take every guest.
+func (v View) assumingFit() View {
+	asked := v
+	v.unasked = v.unasked || v.Unfit == nil
+	v.Unfit = func(p Protection, n string) (string, bool) {
+		why, _ := asked.unfit(p, n)
+		return why, true
+	}
+	return v
+}

@@ -163,14 +163,3 @@ func (s *State) forgetWork() {
 		s.Protections[name] = p
 	}
 }
-
-// withoutKey returns m without one entry, and leaves m unchanged. It returns nil instead of an empty map, as a snapshot
-// does.
-func withoutKey[V any](m map[string]V, key string) map[string]V {
-	m = maps.Clone(m)
-	delete(m, key)
-	if len(m) == 0 {
-		return nil
-	}
-	return m
-}

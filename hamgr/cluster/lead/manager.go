@@ -5,22 +5,11 @@
 package lead
 
 import (
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/core"
-)
-
-const (
-	// These limit the proposals of one round, so that the next round starts soon. The limit for failovers is higher so
-	// that all guests of a failed host fit into one round: rounds get slower once guests are being restored.
-	maxFailoversPerRound = 32
-	maxOthersPerRound    = 16
-	// refusedPause is how long no decision is proposed for a guest after one was rejected.
-	refusedPause = time.Second
 )
 
 // Raft is a Manager's view of the local Raft node. Every method returns the current value.
@@ -106,42 +95,4 @@ func (m *Manager) Step(sight Sight, now time.Time, do Actions) {
 		do.Decide()
 		m.yieldLeadership(sight, status, now, do)
 	}
-}
-
-// Due filters commands in place, and returns those to propose in this round. It keeps all core.Ask commands, which are
-// queries and are never proposed.
-func (m *Manager) Due(commands []core.Command, now time.Time) []core.Command {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	maps.DeleteFunc(m.paused, func(_ string, until time.Time) bool { return now.After(until) })
-	failovers, others := 0, 0
-	return slices.DeleteFunc(commands, func(c core.Command) bool {
-		if c.Kind == core.Ask {
-			return false
-		}
-		if _, paused := m.paused[c.Domain]; paused || VoteChange(c) && m.raft.Changing() {
-			return true
-		}
-		if c.Kind == core.FailOver {
-			failovers++
-			return failovers > maxFailoversPerRound
-		}
-		others++
-		return others > maxOthersPerRound
-	})
-}
-
-// VoteChange reports whether a command is a Raft membership change, instead of an entry for core.Apply.
-func VoteChange(c core.Command) bool {
-	return c.Kind == core.ManagerAdded || c.Kind == core.ManagerRemoved
-}
-
-// NotDone records that a decision for a guest was not carried out. If it was refused, decisions for that guest pause.
-func (m *Manager) NotDone(domain string, refused bool, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if refused {
-		now = now.Add(refusedPause)
-	}
-	m.paused[domain] = now
 }

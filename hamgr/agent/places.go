@@ -4,14 +4,11 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain/preflight"
-	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -36,24 +33,4 @@ func (a *Agent) Places(ctx context.Context, name, uuid string, disks []apiv1.Dis
 		}
 	}
 	return places, nil
-}
-
-// checkDiskSpace checks disk_dir, which must hold the disks that go to no pool.
-func (a *Agent) checkDiskSpace(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
-	guest, rest := diskstore.Guest{Name: g.Domain, UUID: g.UUID}, slices.Clone(g.Disks)
-	var passedOver finding.List
-	for i, p := range pools.Place(ctx, a.node, guest, node.WireDisks(g.Disks)) {
-		if p.InPool() {
-			rest[i].Allocated = 0
-		} else if p.Warning {
-			passedOver = append(passedOver,
-				finding.Block(finding.DiskSpace, "pool %s cannot hold %s: %s", p.Pool, p.Target, p.PassedOver))
-		}
-	}
-
-	found, err := preflight.CheckDiskDir(ctx, a.node.DiskDir, a.node.Disks().GuestDir(guest), rest)
-	if slices.ContainsFunc(found, func(f finding.Finding) bool { return f.Code == finding.DiskSpace }) {
-		found = append(passedOver, found...)
-	}
-	return found, err
 }

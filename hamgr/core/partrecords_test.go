@@ -50,13 +50,6 @@ func removes(part Part, host string) edit {
 
 func undrains(host string) edit { return applies(Command{Kind: Undrain, Node: &Node{Name: host}}) }
 
-func TestUndrainKeepsTheRecordOfAFailedPart(t *testing.T) {
-	s := situationAfter(t, fails(cable, "h1"), undrains("h1"), undrains("h2"))
-	if got := s.Parts; len(got) != 1 || len(got["h1"][0].Disrupted) != 1 {
-		t.Errorf("got %+v, want only the cable of h1, with its disrupted guest", got)
-	}
-}
-
 func TestOnlyFaultsOfPartsAreEvents(t *testing.T) {
 	s := situationAfter(t, func(s *situation) { s.Events = nil },
 		reports(ssd, HealthUnknown, "h1"), works(ssd, "h1"), works(cable, "h1"), removes(cable, "h1"), removes(nas, "h1"),
@@ -79,25 +72,6 @@ func TestUnknownHealthDoesNotEndAFault(t *testing.T) {
 	s := situationAfter(t, fails(ssd, "h1"), passes(time.Minute), reports(ssd, HealthUnknown, "h1"))
 	if got := s.Parts["h1"][0]; got.Health != HealthFailed || s.Now.Sub(got.Since) != time.Minute || got.Relapses != 0 {
 		t.Errorf("got %+v, want the failure that began a minute ago", got)
-	}
-}
-
-func TestProbationGrowsWithRelapses(t *testing.T) {
-	s := situationAfter(t)
-	for i, step := range []struct{ healthyFor, want time.Duration }{
-		{time.Hour, time.Minute}, {59 * time.Second, 2 * time.Minute}, {90 * time.Second, 4 * time.Minute},
-		{0, 8 * time.Minute}, {0, 16 * time.Minute}, {0, 16 * time.Minute}, {16 * time.Minute, time.Minute},
-	} {
-		for _, change := range []edit{passes(step.healthyFor), fails(cable, "h1"), fails(cable, "h1"), works(cable, "h1")} {
-			change(&s)
-		}
-		r := s.Parts["h1"][0]
-		if got := r.ProbationEnds("g1").Sub(s.Now); got != step.want {
-			t.Errorf("failure %d: got a probation of %v for the disrupted guest, want %v", i, got, step.want)
-		}
-		if got := r.ProbationEnds("g2").Sub(s.Now); got != step.want/4 {
-			t.Errorf("failure %d: got a probation of %v for another guest, want %v", i, got, step.want/4)
-		}
 	}
 }
 
@@ -147,18 +121,6 @@ func TestBadReportsAboutParts(t *testing.T) {
 	const escape = "a\x1b[2J"
 	if got := (Part{Name: escape, Device: escape, Cause: escape}).Report("h1").Sanitised(); strings.Contains(fmt.Sprint(*got.Part), "\x1b") {
 		t.Errorf("got the part %#v, want no control characters", *got.Part)
-	}
-}
-
-func TestDescribePart(t *testing.T) {
-	for want, part := range map[string]Part{
-		"the network br0 on h1 (eth1) has failed: no link": {Kind: NetworkPart, Name: "br0", Device: "eth1", Health: HealthFailed, Cause: "no link"},
-		"the storage /dev/sdb on h1 could not be examined": {Kind: StoragePart, Name: "/dev/sdb", Device: "/dev/sdb", Health: HealthUnknown},
-		"the disk with hamgr's state in /v on h1 is full":  {Kind: StatePart, Name: "/v", Health: HealthFull},
-	} {
-		if got := part.Describe("h1"); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
 	}
 }
 

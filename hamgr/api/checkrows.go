@@ -1,0 +1,70 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// rows returns one result for each finding, each difference and each device that slows the checkpoints down.
+func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.CheckResult) {
+	add := func(name string, ok bool, detail, advice string) {
+		rows = append(rows, apiv1.CheckResult{Name: name, OK: ok, Detail: detail, Advice: advice})
+	}
+	info, node, name := a.info, a.p.Primary, shell.Arg(a.p.Domain)
+
+	blockers := findingsOf(info).Checkpoints
+	if refusal != nil && len(blockers) == 0 { // Otherwise the refusal only repeats the blockers.
+		e := apiv1.AsError(refusal)
+		add("protection", false, e.Message, e.Advice)
+	}
+	harmless := a.p.Mode == core.ModeRestart && len(findingsOf(info).Restart) == 0 // They only rule out the other modes.
+	for _, f := range blockers {
+		add("protection", harmless, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
+	}
+
+	if info.OnlyCopied && !a.p.CopyShared && (refusal == nil || len(blockers) > 0) {
+		add("disks", true, "QEMU accesses these disks over the network: "+strings.Join(info.SharedDisks, ", "),
+			"use hamgr protect --copy-shared to replicate them to local storage on the backup host")
+	}
+	if len(info.OwnNetworks) > 0 {
+		add("network", true, "a failover drops connections through the libvirt network "+strings.Join(info.OwnNetworks, ", "),
+			"attach the guest to a bridge to keep them")
+	}
+
+	for _, f := range a.warnings() {
+		add("protection", true, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
+	}
+	for _, d := range a.differences(ctx) {
+		rows = append(rows, apiv1.CheckResult{
+			Name: "differs: " + d.Code, OK: true, Detail: d.Effect, Advice: d.Advice, Note: !d.Warning,
+		})
+	}
+
+	for _, d := range info.SlowDevices {
+		add(d.Name, true, d.Cost, d.Better)
+	}
+	if info.SlowDevices == nil {
+		add("checkpoints", true, "hamgr on "+node+" is too old to detect slow devices", "upgrade hamgr on "+node)
+	} else if len(info.SlowDevices) > 0 {
+		advice := "run hamgr tune " + name + " to preview the changes"
+		if t, err := a.host(node).Tune(ctx, a.p.Domain, nil); err != nil {
+			add("pauses", true, "cannot tell what other devices would gain: "+err.Error(), advice)
+		} else if t.Gain != "" {
+			add("pauses", true, t.Gain, advice)
+		}
+	}
+
+	if len(blockers)+len(info.SlowDevices) > 0 {
+		advice := "after editing, shut the guest down and start it"
+		if a.p.Phase != "" && !a.st.Knows(core.ShutDown) {
+			advice += "; then run hamgr protect again, because a shutdown removes the protection"
+		}
+		add("definition", true, "changes made with virsh edit "+name+" on "+node+" take effect at the next start", advice)
+	}
+	return rows
+}

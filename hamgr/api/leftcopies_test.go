@@ -1,0 +1,39 @@
+package api
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// TestCopiesOfAStoppingNode checks that a drain waits for former copies, which libvirt would shut down as if they were
+// the guest.
+func TestCopiesOfAStoppingNode(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
+	for _, c := range []struct {
+		agent  fakeAgent
+		live   string
+		copies string
+	}{
+		{fakeAgent{domains: map[string]apiv1.DomainInfo{"web1": {State: "paused"}}}, alive, "[a copy of web1]"},
+		{fakeAgent{domains: map[string]apiv1.DomainInfo{"web1": {State: "shut off"}}}, alive, "[]"},
+		{fakeAgent{}, alive, "[]"},
+		{fakeAgent{behind: true}, alive, "[a copy of web1]"},
+		{fakeAgent{behind: true}, silent, "[]"},
+	} {
+		*w.nodes["h3"].agent = c.agent
+		w.set(func() { w.live["h3"] = c.live })
+		for _, asked := range []string{"h1", "h3"} {
+			st, err := w.client("h1").Status(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := fmt.Sprint(w.nodes[asked].server.copiesOn("h3", st)); got != c.copies && (asked == "h1" || c.live == alive) {
+				t.Errorf("%+v, asked on %s: got the copies %s, want %s", c, asked, got, c.copies)
+			}
+		}
+	}
+}

@@ -1,0 +1,33 @@
+package core
+
+import "fmt"
+
+// describe returns the value that Protection.Together should have. It stays unchanged while p is between replicas.
+func (g groups) describe(p Protection) string {
+	switch {
+	case p.Phase == Syncing || p.Phase == Recovering:
+		return p.Together
+	case p.AntiAffinity == "" || p.Phase == Lost || p.Phase == Off:
+		return ""
+	}
+	if other := g.other(p, p.Primary, ""); other != "" {
+		return fmt.Sprintf("%s of its group %s runs on %s, too", other, p.AntiAffinity, p.Primary)
+	}
+	if how, other := g.near(p, p.Backup); how == afterOneFailure {
+		return fmt.Sprintf("should %s fail, it would run on %s with %s of its group %s",
+			p.Primary, p.Backup, other, p.AntiAffinity)
+	}
+	return ""
+}
+
+// reportTogether returns the command that updates Protection.Together, or a zero Command if it is up to date.
+func (d *decider) reportTogether(p Protection) Command {
+	switch now := d.groups.describe(p); now {
+	case p.Together:
+		return Command{}
+	case "":
+		return propose(p, Command{Kind: Apart}).Command
+	default:
+		return propose(p, Command{Kind: Together, Cause: now}).Command
+	}
+}

@@ -1,0 +1,96 @@
+package core
+
+import "fmt"
+
+func (f forecast) forGuest(domain string) Death {
+	before, after := f.before.Protections[domain], f.after.Protections[domain]
+	if before.Phase == Off {
+		return before.deathWhileOff(f.node)
+	}
+	d := Death{Node: f.node}
+	if f.undecided != "" {
+		d.Outcome = "no failover is possible: " + f.undecided + outcomeWithoutDecisions(before, f.node)
+		d.Survives = outcomeWithoutDecisions(before, f.node) == keepsRunning
+		return d
+	}
+
+	d.Outcome = describeOutcome(before, after, f.node)
+	stopped := after.Phase == Lost || after.Primary == f.node
+	if other := f.groups.other(after, after.Primary, ""); other != "" && !stopped {
+		d.Outcome += fmt.Sprintf("; %s of its anti-affinity group runs there too", other)
+	}
+
+	lost := before.Phase == Lost || after.Phase == Lost
+	d.Survives = !lost && (f.node != before.Primary || after.Primary != before.Primary)
+	if f.rebooted[domain] && before.Phase != Lost {
+		d.Outcome = fmt.Sprintf("its memory is lost; restarted on %s%s", after.Primary, newReplicaClause(after))
+		d.Survives = false
+	}
+	if fault, failed := f.before.FailedPart(before, after.Primary); failed && after.Primary != before.Primary {
+		d.Outcome += "; however, " + fault.Describe(after.Primary)
+		d.Survives = d.Survives && fault.harm() == endangered
+	}
+	if after.Backup != before.Backup {
+		d.Backup = after.Backup
+	}
+	return d
+}
+
+// outcomeWithoutDecisions returns a clause for what happens to a guest if node fails and the cluster cannot decide.
+// That depends on whether the guest's output needs commits from the backup host, a lease, or neither.
+func outcomeWithoutDecisions(p Protection, node string) string {
+	buffered := p.Phase == Protected && p.buffersOutput()
+	gated := p.OnLoss == OnLossRestart || p.Mode == Checkpoint && p.Phase != Solo
+	leased := gated && !buffered && !p.Function
+	switch {
+	case p.Phase == Lost:
+		return ""
+	case node == p.Primary:
+		return "; the guest stays down"
+	case leased || buffered && node == p.Backup:
+		return "; the guest keeps running, but is unreachable"
+	}
+	return keepsRunning
+}
+
+const keepsRunning = "; the guest keeps running"
+
+func newReplicaClause(after Protection) string {
+	if after.Backup == "" {
+		return "; no other host could take a new replica"
+	}
+	return fmt.Sprintf("; then protected again on %s", after.Backup)
+}
+
+func describeOutcome(before, after Protection, node string) string {
+	reprotection := newReplicaClause(after)
+	switch {
+	case before.Phase == Lost:
+		return "it is already lost"
+	case after.SpareAdvice() != "":
+		return fmt.Sprintf("waits for %s; hamgr start could boot it on %s from its disks as of %s",
+			after.Primary, after.Spare.Node, moment(after.Spare.Of)) + but(after.Spare.Warning())
+	case after.Phase == Lost:
+		return fmt.Sprintf("lost: %s has its only copy", before.Primary)
+	case after.Primary != before.Primary && before.Mode == Checkpoint:
+		return fmt.Sprintf("continues on %s from its last checkpoint; changes that clients saw after it may be "+
+			"rolled back%s", after.Primary, reprotection)
+	case after.Primary != before.Primary && before.Mode == ModeRestart:
+		return fmt.Sprintf("reboots on %s from its disks, with all acknowledged writes%s", after.Primary, reprotection)
+	case after.Primary != before.Primary:
+		return fmt.Sprintf("continues on %s with no data loss%s", after.Primary, reprotection)
+	case node == before.Primary:
+		return "no failover is possible: its other host is also down"
+	case node == before.Backup:
+		return fmt.Sprintf("keeps running on %s without a replica%s", after.Primary, reprotection)
+	}
+	return "not affected"
+}
+
+// deathWhileOff returns the effect of a node's failure on a guest that is off.
+func (p Protection) deathWhileOff(node string) Death {
+	if node != p.Primary {
+		return Death{Node: node, Outcome: "it is off, and can be started on " + p.Primary, Survives: true}
+	}
+	return Death{Node: node, Outcome: "it is off; " + p.OffAdvice(), Survives: p.Spare.Complete}
+}

@@ -1,0 +1,40 @@
+package core
+
+import (
+	"fmt"
+
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// startFailure says why a guest that should run is still off, or returns "".
+func (p Protection) startFailure() string {
+	if p.Phase != Off || p.Refused[p.Primary] == "" || !p.RefusedAt.Equal(p.Since) {
+		return ""
+	}
+	return "it is off, because " + p.Refused[p.Primary]
+}
+
+// OffAdvice says how a guest that is off can be started while its host is down.
+func (p Protection) OffAdvice() string {
+	switch name := shell.Arg(p.Domain); {
+	case p.Spare.Complete:
+		return fmt.Sprintf("run hamgr start %s to boot it on %s with no data loss", name, p.Spare.Node)
+	case p.Spare.Node != "":
+		return fmt.Sprintf("run hamgr start --lose-newer-writes %s to boot it on %s from its disks as of %s",
+			name, p.Spare.Node, moment(p.Spare.Of))
+	}
+	return "no other host has its disks"
+}
+
+// LostDisksAdvice says what to do about a guest whose disks on its primary cannot be used.
+func (p Protection) LostDisksAdvice() string {
+	switch repair := "repair or mount the storage on " + p.Primary; {
+	case p.Spare.Node == "" || p.Spare.Node == p.Primary:
+		return repair + ", or restore a backup; no other host has its disks"
+	case !p.Spare.stale() || p.StartsBesideCompleteReplica():
+		return fmt.Sprintf("%s, or run hamgr start %s when the replica on %s is available",
+			repair, shell.Arg(p.Domain), p.Spare.Node)
+	default:
+		return repair + ", or " + p.OffAdvice()
+	}
+}

@@ -1,0 +1,38 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// Divergence describes the guest's diverged copies and how to choose one. It is empty if there are none.
+func (p Protection) Divergence() string {
+	if len(p.Diverged) == 0 {
+		return ""
+	}
+	if p.Chosen != "" && p.Chosen != p.Primary {
+		return fmt.Sprintf("it is switching from the copy on %s to the copy on %s", p.Primary, p.Chosen)
+	}
+	var choices []string
+	for _, host := range append([]string{p.Primary}, p.Diverged...) {
+		choices = append(choices, fmt.Sprintf("hamgr disks %s --keep %s", shell.Arg(p.Domain), shell.Arg(host)))
+	}
+	return fmt.Sprintf("its disks have diverged (split brain): the copies on %s and %s may each have writes that the "+
+		"other lacks; choose one with %s", p.Primary, strings.Join(p.Diverged, " and "), strings.Join(choices, " or "))
+}
+
+// NeedsCopyOn describes a copy on host that the guest does not run from, but whose loss could lose data. It is empty if
+// there is none.
+func (p Protection) NeedsCopyOn(host string, primaryAlive bool) string {
+	standsIn := p.Spare.Node == host || p.Backup == host && p.Phase == Protected
+	switch {
+	case slices.Contains(p.Diverged, host):
+		return "a diverged copy of " + p.Domain + ", with writes that no other host has"
+	case standsIn && (!primaryAlive || p.Phase == Lost || p.Spare.NotBooted != ""):
+		return "what may be the only usable copy of " + p.Domain
+	}
+	return ""
+}
