@@ -20,8 +20,8 @@ import (
 
 // This file answers the leader's questions about a guest that runs elsewhere, and that this host is a candidate for.
 
-// Assess returns what keeps this host from being the guest's backup host. If nothing does, it returns warnings about what
-// would differ for the guest here. It changes nothing.
+// Assess returns what keeps this host from being the guest's backup host. If nothing does, it returns warnings about
+// what would differ for the guest here. It changes nothing.
 func (a *Agent) Assess(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
 	if err := a.up(ctx); err != nil {
 		return nil, err

@@ -17,15 +17,17 @@ import (
 	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
-// This file answers the leader's questions about a guest on this host. None of them changes the guest.
+// This file describes a guest on this host for the leader. Nothing in it changes the guest.
 
-// Domain describes a guest, and lists what prevents its protection. If index is not 0, it first waits until this host has
-// acted on the cluster's decisions up to that index, because a leftover copy could otherwise be mistaken for the guest.
+// Domain describes a guest, and lists what prevents its protection. If index is not 0, it first waits until this host
+// has acted on the cluster's decisions up to that index, because a leftover copy could otherwise be mistaken for the
+// guest.
 func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.DomainInfo, err error) {
 	if err := a.up(ctx); err != nil {
 		return d, err
 	}
-	if index > 0 && virt.PauseReason(name) != virt.PausedBySleep { // A sleeping guest leaves its old session only when it wakes.
+	// A sleeping guest leaves its old session only when it wakes.
+	if index > 0 && virt.PauseReason(name) != virt.PausedBySleep {
 		if err := a.awaitSettled(ctx, name, index); err != nil {
 			return d, err
 		}
@@ -41,7 +43,8 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 		HugePages:   preflight.HugePagesOf(i.Domain), Origins: image.Origins(a.node.Libvirt, i),
 		SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain),
 		WhenResynced: &apiv1.OffProblems{
-			Problems: guestxml.Check(i.Domain, core.Buffer).Texts(), ForBoot: guestxml.Check(i.Domain, core.ModeRestart).Texts(),
+			Problems: guestxml.Check(i.Domain, core.Buffer).Texts(),
+			ForBoot:  guestxml.Check(i.Domain, core.ModeRestart).Texts(),
 		},
 		Findings: &apiv1.GuestFindings{
 			Checkpoints: preflight.CheckGuest(ctx, a.node.Libvirt, i, core.Buffer),
@@ -49,7 +52,8 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 		},
 	}
 
-	if err := a.describeDetails(ctx, i, &d); err != nil { // A block job may have just replaced an image, and deleted the old one.
+	// A block job may have just replaced an image, and deleted the old one.
+	if err := a.describeDetails(ctx, i, &d); err != nil {
 		if now, unknown := a.node.Libvirt.Inspect(ctx, name); unknown == nil && now.XML != i.XML {
 			return a.Domain(ctx, name, index)
 		}
@@ -63,7 +67,8 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 	}
 
 	// Older leaders read only these texts. To them, a missing ForBoot means that it was not checked.
-	d.Problems, d.ForBoot, d.Warnings = f.Checkpoints.Texts(), append([]string{}, f.Restart.Texts()...), f.Warnings.Texts()
+	d.Problems, d.Warnings = f.Checkpoints.Texts(), f.Warnings.Texts()
+	d.ForBoot = append([]string{}, f.Restart.Texts()...)
 	if i.IsOff() {
 		err = describeOff(ctx, a.node.Libvirt, i, &d)
 	}
@@ -90,7 +95,8 @@ func (a *Agent) atCheckpoint(i virt.Info) bool {
 	})
 }
 
-// describeRunning adds what only a running guest shows: its images, its networks, and whether its QEMU supports checkpoints.
+// describeRunning adds what only a running guest shows: its images, its networks, and whether its QEMU supports
+// checkpoints.
 func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.DomainInfo) error {
 	h, f := a.node.Libvirt, d.Findings
 	a.expireSamples(i.Name, sampleAgeForUsers)
@@ -112,7 +118,8 @@ func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.Domai
 	}
 	qemu, err := a.probes.probe(ctx, i.Emulator, i.KVM)
 	if !qemu.OK {
-		f.Checkpoints = append(f.Checkpoints, finding.Block(finding.QEMUVersion, "%s", qemu.Missing).Advise("%s", qemu.Advice))
+		f.Checkpoints = append(f.Checkpoints,
+			finding.Block(finding.QEMUVersion, "%s", qemu.Missing).Advise("%s", qemu.Advice))
 	}
 
 	i.Domain, _ = image.Resolved(ctx, h, i.Domain)       // After an error, only the paths are checked.

@@ -64,6 +64,7 @@ func inPools(paths ...string) (files []string) {
 	return files
 }
 
+// completeCopies lists the copies in disk_dir, and the one that the guest's definition refers to.
 func (a *Agent) completeCopies(ctx context.Context, name string, s core.State) ([]apiv1.DiskCopy, error) {
 	copies, err := a.storedCopies(name, s)
 	if err != nil {
@@ -121,7 +122,8 @@ func (a *Agent) storedCopies(name string, s core.State) (copies []apiv1.DiskCopy
 		}
 		for _, c := range stored {
 			copies = append(copies, apiv1.DiskCopy{
-				DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir, InPools: inPools(c.Info.Files...),
+				DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir,
+				InPools: inPools(c.Info.Files...),
 			})
 		}
 	}

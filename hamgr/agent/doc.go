@@ -1,5 +1,6 @@
-// Package agent makes one host match the cluster's state, and answers requests about that host. It decides nothing about
-// who may run a guest: package core makes those decisions, and package protocol derives each host's steps from them.
+// Package agent makes one host match the cluster's state, and answers requests about that host. It decides nothing
+// about who may run a guest: package core makes those decisions, and package protocol derives each host's steps from
+// them.
 //
 // Start with follow.go. It passes each new state to the three parts that act on it:
 //
@@ -11,9 +12,9 @@
 //
 // Package node gives these parts access to libvirt, the managers and this host's records.
 //
-// Run, in agent.go, starts the goroutines. Besides those of the three parts, one follows the state, one renews the leases
-// (leases.go), one passes libvirt's events to the jobs (guestjobs.go), and a few do background work, such as merging
-// overlays (overlays.go). WatchTimelines (timeline.go) runs even before the host has joined the cluster.
+// Run, in agent.go, starts the goroutines. Besides those of the three parts, one follows the state, one renews the
+// leases (leases.go), one passes libvirt's events to the jobs (domainevents.go), and a few do background work, such as
+// merging overlays (overlays.go). WatchTimelines (timeline.go) runs even before the host has joined the cluster.
 //
 // Most other files implement the requests of package hosts, such as the questions of admission (describe.go,
 // candidate.go). release.go and rescue.go work without a running agent.

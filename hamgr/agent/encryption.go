@@ -28,7 +28,9 @@ func (a *Agent) checkEncryption() finding.List {
 		return nil
 	}
 	return finding.List{
-		finding.Warn(finding.NoESP, "%s on %s, so a failover would lose incoming packets", apiv1.NoESPWarning, a.node.Name).
-			Advise("%s, use --input=off, or on a trusted network set encrypt_input: false", hostcheck.ESPAdvice(os.DirFS("/"))),
+		finding.Warn(finding.NoESP, "%s on %s, so a failover would lose incoming packets", apiv1.NoESPWarning,
+			a.node.Name).
+			Advise("%s, use --input=off, or on a trusted network set encrypt_input: false",
+				hostcheck.ESPAdvice(os.DirFS("/"))),
 	}
 }

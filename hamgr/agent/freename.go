@@ -11,8 +11,8 @@ import (
 
 var _ replica.NameFreer = (*Agent)(nil)
 
-// FreeName removes the stale definitions that have the name or the UUID of a guest, before this host receives its replica.
-// It fails if any other domain has them. xml is the guest's definition on its primary.
+// FreeName removes the stale definitions that have the name or the UUID of a guest, before this host receives its
+// replica. It fails if any other domain has them. xml is the guest's definition on its primary.
 func (a *Agent) FreeName(ctx context.Context, guest, uuid, xml string) error {
 	stale, err := a.staleNamesakes(ctx, guest, uuid)
 	if err != nil {
@@ -30,7 +30,8 @@ func (a *Agent) FreeName(ctx context.Context, guest, uuid, xml string) error {
 		err = definition.RecordLegacy(ctx, a.node.Libvirt, guest, xml)
 	}
 	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
-		a.node.Log.Info("could not record the definition of a guest that runs on another host", "domain", guest, "err", err)
+		a.node.Log.Info("could not record the definition of a guest that runs on another host",
+			"domain", guest, "err", err)
 	}
 	return nil
 }

@@ -42,8 +42,8 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 	return g, err
 }
 
-// checkNewestUsable returns an error if correcting a definition would point it at an image that is missing or unreachable.
-// A running guest proves that its images work.
+// checkNewestUsable returns an error if correcting a definition would point it at an image that is missing or
+// unreachable. A running guest proves that its images work.
 func checkNewestUsable(g apiv1.GuestDisks) error {
 	for _, d := range g.Disks {
 		inUse := g.Running && d.Runs == ""

@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// This file keeps the jobs of the guests that this host runs, and passes on what concerns them.
+// This file keeps the jobs of the guests that this host runs.
 
 // jobs returns the jobs of all guests without taking a lock. The caller must not modify the result.
 func (a *Agent) jobs() []*primary.Job { return *a.published.Load() }

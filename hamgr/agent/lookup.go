@@ -16,9 +16,11 @@ func (a *Agent) lookup(ctx context.Context, name string) (virt.Info, error) {
 	}
 	i, err := a.node.Libvirt.Lookup(ctx, name)
 	if user := virt.SessionOwner(name); user != "" && errors.Is(err, virt.ErrNoDomain) {
-		advice := "hamgr protects only guests of qemu:///system, which root sees in virsh list; define the guest there. " +
+		advice := "hamgr protects only guests of qemu:///system, which root sees in virsh list; " +
+			"define the guest there. " +
 			"As " + user + ", virsh -c qemu:///session dumpxml " + shell.Arg(name) + " prints its definition"
-		err = apiv1.Failure(apiv1.CodeNotFound, advice, "%s is in the private libvirt session of the user %s", name, user)
+		err = apiv1.Failure(apiv1.CodeNotFound, advice,
+			"%s is in the private libvirt session of the user %s", name, user)
 	}
 	return i, err
 }

@@ -31,9 +31,11 @@ func (m *merger) setBlocked(name string, cause error) {
 		return
 	}
 	m.blocked[name] = true
-	m.report("merge of "+name, fmt.Sprintf("%s depends on this host until its overlays are merged into the shared images, "+
-		"and that merge is blocked (%v); check that the storage responds, has free space and is not locked by another host",
-		name, cause))
+	m.report("merge of "+name,
+		fmt.Sprintf("%s depends on this host until its overlays are merged into the shared images, "+
+			"and that merge is blocked (%v); check that the storage responds, has free space "+
+			"and is not locked by another host",
+			name, cause))
 }
 
 // forgetOthers withdraws the reports about all but these guests.

@@ -18,8 +18,8 @@ type namesake struct {
 	name string
 }
 
-// staleNamesakes returns the namesakes of a guest, or an error with advice unless hamgr may remove all of them. It changes
-// nothing.
+// staleNamesakes returns the namesakes of a guest, or an error with advice unless hamgr may remove all of them. It
+// changes nothing.
 func (a *Agent) staleNamesakes(ctx context.Context, guest, uuid string) (stale []namesake, err error) {
 	here, err := a.node.Libvirt.List(ctx)
 	if err != nil {

@@ -29,7 +29,8 @@ func (a *Agent) Places(ctx context.Context, name, uuid string, disks []apiv1.Dis
 		if data := storage.DataOf(path); data != path {
 			places[i] = apiv1.DiskPlace{Target: planned.Target, Pool: planned.Pool, Dir: filepath.Dir(data)}
 		} else if planned.InPool() {
-			places[i].Dir, places[i].PassedOver, places[i].Warning = a.node.DiskDir, "the existing replica stays where it is", true
+			places[i].Dir = a.node.DiskDir
+			places[i].PassedOver, places[i].Warning = "the existing replica stays where it is", true
 		}
 	}
 	return places, nil

@@ -89,7 +89,8 @@ func (a *Agent) canComeBack(ctx context.Context, name string, reboot bool) error
 		return err
 	}
 	if text == "" {
-		return apiv1.Failure(apiv1.CodeRefused, "make it persistent with virsh define, or stop it with virsh on "+a.node.Name,
+		return apiv1.Failure(apiv1.CodeRefused,
+			"make it persistent with virsh define, or stop it with virsh on "+a.node.Name,
 			"%s is a transient domain, so it could not be started again", name)
 	}
 	return nil

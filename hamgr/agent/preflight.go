@@ -50,7 +50,8 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 		[]apiv1.CheckResult{
 			checkResult("memory", a.node.CheckMemory(64<<20), "memory is available for replicas",
 				"free some memory, and make sure that "+a.node.MemoryDir+" is on a tmpfs"),
-			checkResult("disks", a.checkDisks(ctx), a.node.DiskDir+" can store replica disks", "set disk_dir"+config.InFile),
+			checkResult("disks", a.checkDisks(ctx), a.node.DiskDir+" can store replica disks",
+				"set disk_dir"+config.InFile),
 		},
 	)
 }
@@ -83,7 +84,8 @@ func (a *Agent) checkLibvirt(ctx context.Context) (*virt.Host, apiv1.CheckResult
 func checkSettings() (list []apiv1.CheckResult) {
 	settings, err := preflight.UnsuitableSettings()
 	if err != nil || len(settings) == 0 {
-		list = append(list, checkResult("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr"))
+		list = append(list,
+			checkResult("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr"))
 	}
 	for _, s := range settings {
 		list = append(list, apiv1.CheckResult{Name: "settings", OK: true, Detail: s.Message, Advice: s.Advice})
@@ -124,7 +126,8 @@ func (a *Agent) checkNetwork(ctx context.Context) []apiv1.CheckResult {
 	}
 
 	if a.node.EncryptInput {
-		advice := hostcheck.ESPAdvice(os.DirFS("/")) + "; or, on a trusted network, on every host set encrypt_input: false"
+		advice := hostcheck.ESPAdvice(os.DirFS("/")) +
+			"; or, on a trusted network, on every host set encrypt_input: false"
 		list = append(list,
 			checkResult("encryption", input.ProbeESP(), "packet copies can be encrypted (ESP)", advice+config.InFile))
 	}

@@ -17,7 +17,8 @@ func (a *Agent) PreviewMove(ctx context.Context, name, to string) (m apiv1.MoveP
 		return m, err
 	}
 	for _, own := range image.Origins(a.node.Libvirt, i) {
-		m.OwnImages, m.FromDevice = true, m.FromDevice || strings.HasPrefix(own.Path, "/dev/")
+		m.OwnImages = true
+		m.FromDevice = m.FromDevice || strings.HasPrefix(own.Path, "/dev/")
 	}
 
 	s := a.node.Cluster.State()

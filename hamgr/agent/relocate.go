@@ -18,8 +18,9 @@ import (
 
 // moveTarget describes what a move of a guest's disks is meant to do. It matches a request without an ID to its job.
 type moveTarget struct {
-	request    apiv1.DiskMoveRequest // without an ID
-	protection uint64                // Ended.Index of the guest's last protection; a later one can put its disks back into disk_dir
+	request apiv1.DiskMoveRequest // without an ID
+	// Ended.Index of the guest's last protection; a later one can put its disks back into disk_dir
+	protection uint64
 }
 
 // move is the state of a job that moves one guest's disks out of disk_dir.
@@ -55,7 +56,8 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 		if protected && (p.Phase != core.Solo || !p.Alone.After(time.Now()) || a.Stats()[name].Session) {
 			advice := fmt.Sprintf("run hamgr solo %s first, or hamgr unprotect %[1]s --disks %s", shell.Arg(name),
 				shell.Arg(q.Dir))
-			return m, apiv1.Failure(apiv1.CodeConflict, advice, "cannot move the disks of %s while it is protected", name)
+			return m, apiv1.Failure(apiv1.CodeConflict, advice,
+				"cannot move the disks of %s while it is protected", name)
 		}
 		if job := a.openMove(name, target); job != nil {
 			return a.followMove(job, target)
@@ -100,7 +102,8 @@ func (a *Agent) openMove(name string, target moveTarget) *moveJob {
 // followMove answers a request without an ID. It refuses the request if the job has another target.
 func (a *Agent) followMove(job *moveJob, target moveTarget) (apiv1.DiskMove, error) {
 	if other := job.State().target; other != target {
-		advice := fmt.Sprintf("run hamgr disks %s %s to wait for that move", shell.Arg(job.Guest), other.request.Flags())
+		advice := fmt.Sprintf("run hamgr disks %s %s to wait for that move", shell.Arg(job.Guest),
+			other.request.Flags())
 		return apiv1.DiskMove{}, apiv1.Failure(apiv1.CodeConflict, advice,
 			"the disks of %s are already being moved to %s", job.Guest, other.request.Dir)
 	}
@@ -133,7 +136,9 @@ func (a *Agent) relocate(ctx context.Context, job *moveJob) error {
 }
 
 // relocateDisk removes the old image only once neither the guest nor its definition uses it.
-func (a *Agent) relocateDisk(ctx context.Context, guest string, d apiv1.MovedDisk, progress func(done, total uint64)) error {
+func (a *Agent) relocateDisk(
+	ctx context.Context, guest string, d apiv1.MovedDisk, progress func(done, total uint64),
+) error {
 	if err := image.Relocate(ctx, a.node.Libvirt, guest, d, progress); err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// Rescue ends the replication sessions that a dead daemon has left in this host's guests. It needs no cluster: resuming a
-// guest that was paused for a checkpoint is safe, because its output stays buffered (invariant I6).
+// Rescue ends the replication sessions that a dead daemon has left in this host's guests. It needs no cluster: resuming
+// a guest that was paused for a checkpoint is safe, because its output stays buffered (invariant I6).
 func Rescue(ctx context.Context, host *virt.Host, log *slog.Logger) {
 	names, err := host.Running(ctx)
 	if err != nil {

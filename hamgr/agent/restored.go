@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// Restored starts the job of a guest that has just been restored here. The cluster may have decided something else about
-// the guest meanwhile.
+// Restored starts the job of a guest that has just been restored here. The cluster may have decided something else
+// about the guest meanwhile.
 func (a *Agent) Restored(p core.Protection, gate *bufferqdisc.Gate, c core.Command) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -30,7 +30,8 @@ func (a *Agent) Room() *apiv1.Room {
 	ctx, cancel := context.WithTimeout(context.Background(), roomTimeout)
 	defer cancel()
 	if list := pools.List(ctx, a.node); ctx.Err() == nil {
-		r.Pools, r.Kept = slices.Concat(list, []core.Pool{own}), append(r.Kept, a.orphans(ctx, list)...)
+		r.Pools = slices.Concat(list, []core.Pool{own})
+		r.Kept = append(r.Kept, a.orphans(ctx, list)...)
 	}
 	return r
 }

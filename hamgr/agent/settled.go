@@ -45,7 +45,8 @@ func (a *Agent) awaitSettled(ctx context.Context, name string, index uint64) err
 	ctx, cancel := context.WithTimeout(ctx, a.settleLimit(name))
 	defer cancel()
 	if wait.Until(ctx, 10*time.Millisecond, func() bool { return a.settled(name, index) }) != nil {
-		return fmt.Errorf("%s is still cleaning up an earlier protection of %s; try again in a moment", a.node.Name, name)
+		return fmt.Errorf("%s is still cleaning up an earlier protection of %s; try again in a moment",
+			a.node.Name, name)
 	}
 	return nil
 }

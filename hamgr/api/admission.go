@@ -12,9 +12,9 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// admission decides whether a guest can be protected, and where. hamgr protect, hamgr check and hamgr apply all use it, so
-// they cannot disagree. It describes the guest, checks it, and places its replica. None of these steps changes anything,
-// here or on a host. Only Server.protect commits the result.
+// admission decides whether a guest can be protected, and where. hamgr protect, hamgr check and hamgr apply all use it,
+// so they cannot disagree. It describes the guest, checks it, and places its replica. None of these steps changes
+// anything, here or on a host. Only Server.protect commits the result.
 type admission struct {
 	*Server
 	st   core.State
@@ -73,10 +73,12 @@ func (a *admission) checkBlockers(context.Context) error {
 	advice := "changes made with virsh edit " + name + " take effect after a full shutdown and start; " +
 		"to check the host, run hamgr check on " + a.p.Primary
 	if len(found.Restart) == 0 && a.info.ForBoot != nil { // The first release does not check mode restart.
-		advice = "run hamgr protect " + name + " --mode restart to protect it unchanged: after a failure it reboots on " +
+		advice = "run hamgr protect " + name +
+			" --mode restart to protect it unchanged: after a failure it reboots on " +
 			"another host with all acknowledged writes. If you want to keep its memory too, " + advice
 	}
-	return apiv1.Failure(apiv1.CodeRefused, advice, "%s on %s cannot be protected: %s", a.p.Domain, a.p.Primary, blockers)
+	return apiv1.Failure(apiv1.CodeRefused, advice, "%s on %s cannot be protected: %s", a.p.Domain,
+		a.p.Primary, blockers)
 }
 
 // checkNetworkDisks requires --copy-shared for images such as Ceph RBD, which cannot have an overlay.
@@ -85,8 +87,9 @@ func (a *admission) checkNetworkDisks(context.Context) error {
 		return nil
 	}
 	return apiv1.Failure(apiv1.CodeRefused, "pass --copy-shared to replicate them anyway",
-		"%s on %s has network disks: %s; hamgr would copy them to the backup host's local storage, and after a failover "+
-			"the guest would write only to that copy", a.p.Domain, a.p.Primary, strings.Join(a.info.SharedDisks, ", "))
+		"%s on %s has network disks: %s; hamgr would copy them to the backup host's local storage, "+
+			"and after a failover the guest would write only to that copy",
+		a.p.Domain, a.p.Primary, strings.Join(a.info.SharedDisks, ", "))
 }
 
 // describe copies the guest's size and storage into the protection, as far as all nodes understand these fields. The
@@ -118,8 +121,8 @@ func (a *admission) describe(ctx context.Context) (err error) {
 	return nil
 }
 
-// place asks the other hosts whether they can take the guest, and applies the placement rules. A guest that is off gets its
-// backup host when it starts, because only its QEMU can tell what it needs.
+// place asks the other hosts whether they can take the guest, and applies the placement rules. A guest that is off gets
+// its backup host when it starts, because only its QEMU can tell what it needs.
 func (a *admission) place(ctx context.Context) error {
 	if err := checkPinned(a.st, a.p); err != nil || a.p.Phase == core.Off {
 		return err
@@ -161,6 +164,7 @@ func (a *admission) assess(ctx context.Context, host string) (finding.List, erro
 }
 
 func (a *admission) noBackupHost(why string) error {
-	return apiv1.Failure(apiv1.CodeRefused, "fix one of these problems, then run hamgr protect "+shell.Arg(a.p.Domain)+" again",
+	return apiv1.Failure(apiv1.CodeRefused,
+		"fix one of these problems, then run hamgr protect "+shell.Arg(a.p.Domain)+" again",
 		"no backup host for %s: %s", a.p.Domain, why)
 }

@@ -21,7 +21,8 @@ func (a *admission) warnings() finding.List {
 	})
 }
 
-// differences returns how protection changes the guest's behaviour in its mode, and where its disks will be after a move.
+// differences returns how protection changes the guest's behaviour in its mode, and where its disks will be after a
+// move.
 func (a *admission) differences(ctx context.Context) []apiv1.Difference {
 	inMode := slices.DeleteFunc(slices.Clone(a.info.Differences), func(d apiv1.Difference) bool {
 		return !slices.Contains(d.Modes, string(cmp.Or(a.p.Mode, core.Buffer)))

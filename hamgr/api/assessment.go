@@ -28,8 +28,8 @@ func (s *Server) sealedBackupCheck(r *http.Request, q apiv1.GuestNeeds) (any, er
 	return s.Host.Differences(r.Context(), q)
 }
 
-// checkVouched only accepts a definition from a witness if a host has vouched for it, because a check may start QEMU with
-// that definition.
+// checkVouched only accepts a definition from a witness if a host has vouched for it, because a check may start QEMU
+// with that definition.
 func (s *Server) checkVouched(r *http.Request, q apiv1.GuestNeeds) error {
 	st := s.Cluster.State()
 	vouched := q.XML == "" || identity.IsSealed(q.XML) || q.XML == st.Definitions[q.Domain]

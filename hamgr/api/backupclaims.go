@@ -12,6 +12,9 @@ import (
 // The same backup timer may run on every host. This file decides which of them backs up a guest. The others wait until
 // that backup exists, and take over if it fails or its claim expires.
 
+// maxPathLength limits the path of a backup, in bytes.
+const maxPathLength = 4096
+
 // claimBackup grants, renews or ends the claim to a scheduled backup.
 func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, error) {
 	st, err := s.caughtUp(r.Context())
@@ -49,7 +52,8 @@ func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, 
 
 	turn := backupTurn(last, q, replica, time.Now())
 	for _, written := range p.BackupDirs { // A timer for another directory may have replaced that claim.
-		if earlier := backupTurn(written, q, replica, time.Now()); written.Dir == q.Dir && last.Dir != q.Dir && earlier.Skip {
+		earlier := backupTurn(written, q, replica, time.Now())
+		if written.Dir == q.Dir && last.Dir != q.Dir && earlier.Skip {
 			turn = earlier
 		}
 	}

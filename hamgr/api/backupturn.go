@@ -19,8 +19,7 @@ const (
 	knownTimerHeadStart = 65 * time.Minute
 
 	// maxClockSkew tells a claim from another host's clock from one that was made while a clock was wrong.
-	maxClockSkew  = time.Hour
-	maxPathLength = 4096
+	maxClockSkew = time.Hour
 )
 
 // backupTurn decides a request, given the last claim. replica is the host with the guest's replica, if that is up.
@@ -53,7 +52,8 @@ func backupTurn(last core.BackupClaim, q apiv1.BackupClaimRequest, replica strin
 		return wait("%s is backing it up", last.Node)
 	case attempted && last.Done && !repeats:
 		return apiv1.BackupTurn{
-			Skip: true, Reason: fmt.Sprintf("%s backed it up at %s", last.Node, last.Renewed.UTC().Format(time.RFC3339)),
+			Skip:   true,
+			Reason: fmt.Sprintf("%s backed it up at %s", last.Node, last.Renewed.UTC().Format(time.RFC3339)),
 		}
 	case q.WaitedS < int64(headStart.Seconds()):
 		return wait("%s, and gets the first chance", first)

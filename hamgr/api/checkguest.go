@@ -38,7 +38,8 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 	} else if refusal = a.run(ctx); refusal == nil {
 		summary += ", can be replicated to " + a.p.Backup
 	}
-	rows := append([]apiv1.CheckResult{{Name: apiv1.GuestRow(domain), OK: true, Detail: summary}}, a.rows(ctx, refusal)...)
+	rows := append([]apiv1.CheckResult{{Name: apiv1.GuestRow(domain), OK: true, Detail: summary}},
+		a.rows(ctx, refusal)...)
 	if measure && !protected && refusal == nil && a.p.Backup != "" {
 		rows = append(rows, s.predictOverhead(request, a.p.Primary, a.p)...)
 	}

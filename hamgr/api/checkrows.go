@@ -22,7 +22,8 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 		e := apiv1.AsError(refusal)
 		add("protection", false, e.Message, e.Advice)
 	}
-	harmless := a.p.Mode == core.ModeRestart && len(findingsOf(info).Restart) == 0 // They only rule out the other modes.
+	// They only rule out the other modes.
+	harmless := a.p.Mode == core.ModeRestart && len(findingsOf(info).Restart) == 0
 	for _, f := range blockers {
 		add("protection", harmless, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
 	}
@@ -32,7 +33,8 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 			"use hamgr protect --copy-shared to replicate them to local storage on the backup host")
 	}
 	if len(info.OwnNetworks) > 0 {
-		add("network", true, "a failover drops connections through the libvirt network "+strings.Join(info.OwnNetworks, ", "),
+		add("network", true,
+			"a failover drops connections through the libvirt network "+strings.Join(info.OwnNetworks, ", "),
 			"attach the guest to a bridge to keep them")
 	}
 
@@ -64,7 +66,8 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 		if a.p.Phase != "" && !a.st.Knows(core.ShutDown) {
 			advice += "; then run hamgr protect again, because a shutdown removes the protection"
 		}
-		add("definition", true, "changes made with virsh edit "+name+" on "+node+" take effect at the next start", advice)
+		add("definition", true,
+			"changes made with virsh edit "+name+" on "+node+" take effect at the next start", advice)
 	}
 	return rows
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// diskDifferences says where each disk of a guest will be after a move to its backup host. It returns nothing if the guest
-// has none, or if that host is too old to tell.
+// diskDifferences says where each disk of a guest will be after a move to its backup host. It returns nothing if the
+// guest has none, or if that host is too old to tell.
 func (s *Server) diskDifferences(
 	ctx context.Context, st core.State, p core.Protection, info apiv1.DomainInfo,
 ) (list []apiv1.Difference) {
@@ -49,13 +49,15 @@ func describePlace(p core.Protection, place apiv1.DiskPlace, own core.Origin) ap
 	d := diskDifference(p)
 	if place.Overlay {
 		d.Warning = true
-		d.Effect = fmt.Sprintf("%s stays on shared storage, but its writes go to an overlay in %s", place.Target, place.Dir)
+		d.Effect = fmt.Sprintf("%s stays on shared storage, but its writes go to an overlay in %s",
+			place.Target, place.Dir)
 		d.Advice = "snapshots and backups of the share will lack these writes, so schedule hamgr backup --nightly"
 		return d
 	}
 
 	d.Warning = place.Warning
-	d.Effect = fmt.Sprintf("after a move or a failover, %s is a raw file in %s on %s", place.Target, place.Dir, p.Backup)
+	d.Effect = fmt.Sprintf("after a move or a failover, %s is a raw file in %s on %s", place.Target,
+		place.Dir, p.Backup)
 	if place.PassedOver != "" {
 		d.Effect += fmt.Sprintf(", not in pool %s (%s)", place.Pool, place.PassedOver)
 	}

@@ -8,7 +8,7 @@
 // docs/reference/openapi.yaml describes every route, its required role and its schemas. "make reference" generates
 // that file from the table in routes.go and from the fields of hosts.Host.
 //
-// A node-only route is closed to witnesses unless its row allows them, with anyNode in routes.go or with a witness tag
-// in hosts.Host. docs/contributing/access-control.md also lists such routes, and a test compares the two. If the cluster
-// has a witness, guest definitions are encrypted before they enter Raft (sealing.go).
+// A node-only route is closed to witnesses unless its row allows them, with anyNode (route.go) or with a witness tag
+// in hosts.Host. docs/contributing/access-control.md also lists such routes, and a test compares the two. If the
+// cluster has a witness, guest definitions are encrypted before they enter Raft (sealing.go).
 package api

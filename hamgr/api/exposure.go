@@ -28,8 +28,9 @@ type exposedTime struct {
 
 // exposedAfter lists the events that can change whether a guest runs without a replica.
 var exposedAfter = map[core.Kind]bool{
-	core.Protect: true, core.GoSolo: true, core.MoveTo: true, core.Restored: true, core.Started: true, core.Released: true,
-	core.Synced: false, core.ShutDown: false, core.MarkLost: false,
+	core.Protect: true, core.GoSolo: true, core.MoveTo: true, core.Restored: true, core.Started: true,
+	core.Released: true,
+	core.Synced:   false, core.ShutDown: false, core.MarkLost: false,
 }
 
 // advance counts the time until at. The hosts' clocks may differ, so it ignores a time that is already counted.

@@ -8,6 +8,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
+// grow passes a request to enlarge a disk on to the guest's host. Except in a dry run, the guest must be solo.
 func (s *Server) grow(r *http.Request, q apiv1.GrowRequest) (any, error) {
 	p, err := s.runningGuest(r)
 	if p.Phase == core.Off {
@@ -18,7 +19,8 @@ func (s *Server) grow(r *http.Request, q apiv1.GrowRequest) (any, error) {
 		return nil, err
 	}
 	if p.Suspended || p.Moving { // A suspended guest would get no new replica.
-		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it runs", "%s is suspended or being moved", p.Domain)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it runs",
+			"%s is suspended or being moved", p.Domain)
 	}
 	if !q.DryRun && p.Phase != core.Solo {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "use hamgr grow, which suspends the replication",

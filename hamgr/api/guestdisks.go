@@ -10,11 +10,12 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
-// disks returns the files that a guest last ran from. changeDisks chooses those for its next start.
+// disks returns the files that a guest last ran from.
 func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.disksWithCopies(r)
 }
 
+// changeDisks chooses the files for a guest's next start.
 func (s *Server) changeDisks(r *http.Request, q apiv1.DisksRequest) (any, error) {
 	return s.guestDisks(r, &q)
 }

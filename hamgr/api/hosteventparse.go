@@ -67,6 +67,7 @@ func parseHostEvents(in json.RawMessage, now time.Time) ([]hostEvent, error) {
 	return out, nil
 }
 
+// parseReport validates one event, and converts it to a report without Host and Taken.
 func parseReport(e apiv1.HostEvent, now time.Time) (r core.Report, err error) {
 	d := e.Details
 	fields := []struct{ key, text string }{

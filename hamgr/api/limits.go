@@ -19,7 +19,8 @@ const (
 	maxUserConnections = maxWaiting + 64
 	// maxNodeConnections applies to each node, and to root on the local socket.
 	maxNodeConnections = 4096
-	// maxReadOnlyBody applies to GET requests of users, and to all requests of viewers. For GET, hamgr's client sends "null".
+	// maxReadOnlyBody applies to GET requests of users, and to all requests of viewers. For GET, hamgr's client sends
+	// "null".
 	maxReadOnlyBody = 1 << 10
 )
 

@@ -35,7 +35,8 @@ func (s *Server) startLost(r *http.Request, p core.Protection, q apiv1.FailoverR
 	return s.ordered(r, c)
 }
 
-// awaitSpare waits until a guest on a dead host counts as lost and its stale replica is known, which takes a few seconds.
+// awaitSpare waits until a guest on a dead host counts as lost and its stale replica is known, which takes a few
+// seconds.
 func (s *Server) awaitSpare(ctx context.Context, p core.Protection) core.Protection {
 	ctx, cancel := context.WithTimeout(ctx, core.LostAfter+5*time.Second)
 	defer cancel()
@@ -48,8 +49,8 @@ func (s *Server) awaitSpare(ctx context.Context, p core.Protection) core.Protect
 	}
 }
 
-// bootSpare returns the command that boots a lost guest from a stale replica. The user must have accepted the loss of the
-// newer writes, unless there are none.
+// bootSpare returns the command that boots a lost guest from a stale replica. The user must have accepted the loss of
+// the newer writes, unless there are none.
 func (s *Server) bootSpare(p core.Protection, q apiv1.FailoverRequest) (c core.Command, err error) {
 	switch advice, explain := p.SpareAdvice(), "see hamgr explain "+shell.Arg(p.Domain); {
 	case !q.LoseNewer && (advice == "" || p.Spare.NotBooted == ""):

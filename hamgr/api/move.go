@@ -13,13 +13,14 @@ import (
 
 // This file handles hamgr move and hamgr failover. hamgr start uses the same route; see off.go and lost.go.
 
-// failover handles all three commands. A move lets the primary hand the guest over at a checkpoint, so that nothing is lost.
-// With q.Now, the backup host resumes the guest from the last checkpoint instead.
+// failover handles all three commands. A move lets the primary hand the guest over at a checkpoint, so that nothing is
+// lost. With q.Now, the backup host resumes the guest from the last checkpoint instead.
 func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
 	switch {
 	case p.Phase == core.Off:
 		return s.start(r, p, q)
-	case q == (apiv1.FailoverRequest{Consent: q.Consent}) && s.waitsForDependency(p): // Its primary is dead, and cannot hand it over.
+	case q == (apiv1.FailoverRequest{Consent: q.Consent}) && s.waitsForDependency(p):
+		// Its primary is dead, and cannot hand it over.
 		return s.ordered(r, core.Command{Kind: core.FailOver, Domain: p.Domain, Generation: p.Generation})
 	case q.LoseNewer || p.Phase == core.Lost:
 		return s.startLost(r, p, q)

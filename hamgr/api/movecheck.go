@@ -31,7 +31,8 @@ func (s *Server) checkConsent(ctx context.Context, p core.Protection, to string,
 		"%s stays on %s, because it would have no replica on %s: %s", p.Domain, p.Primary, to, plans[0].NoReplica)
 }
 
-// checkDestination refuses a move that cannot work. A host without the replica is asked before that replica is given up.
+// checkDestination refuses a move that cannot work. A host without the replica is asked before that replica is given
+// up.
 func (s *Server) checkDestination(ctx context.Context, p core.Protection, to string, now bool) error {
 	if why := s.Cluster.State().WhyNotMoveTo(p, to); why != "" {
 		return apiv1.Failure(apiv1.CodeRefused, "repair it, or choose another host",

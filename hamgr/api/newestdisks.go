@@ -9,7 +9,9 @@ import (
 )
 
 // disksOf asks a guest's host which disks it runs from. The result is empty if that host cannot tell.
-func (s *Server) disksOf(ctx context.Context, st core.State, node string, info apiv1.DomainInfo) (apiv1.GuestDisks, error) {
+func (s *Server) disksOf(
+	ctx context.Context, st core.State, node string, info apiv1.DomainInfo,
+) (apiv1.GuestDisks, error) {
 	if !info.Disks || info.Function || st.Nodes[node].Level() < core.Since["Protection.disks_since"] {
 		return apiv1.GuestDisks{}, nil
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
-// planning predicts a drain, a move or a balance on the leader. It asks the hosts the questions that the leader will ask,
-// and lets core.Planner run the leader's rules on their answers. It changes nothing.
+// planning predicts a drain, a move or a balance on the leader. It asks the hosts the questions that the leader will
+// ask, and lets core.Planner run the leader's rules on their answers. It changes nothing.
 type planning struct {
 	apiv1.Work
 	st       core.State
@@ -37,6 +37,7 @@ func (s *Server) plan(r *http.Request, q apiv1.Work) (any, error) {
 	return s.predict(ctx, q)
 }
 
+// predict returns what the work would do to each guest that it affects.
 func (s *Server) predict(ctx context.Context, q apiv1.Work) ([]core.GuestPlan, error) {
 	st, err := s.caughtUp(ctx)
 	if err != nil {
@@ -141,8 +142,8 @@ func (w *planning) run() []core.GuestPlan {
 	return w.balance()
 }
 
-// balance plans the moves to the preferred hosts. If a member of an anti-affinity group turns out to stay, it plans again,
-// because that guest may keep another member from moving.
+// balance plans the moves to the preferred hosts. If a member of an anti-affinity group turns out to stay, it plans
+// again, because that guest may keep another member from moving.
 func (w *planning) balance() (plans []core.GuestPlan) {
 	var guests []core.Protection
 	for _, p := range w.status.Protections {

@@ -21,12 +21,6 @@ const (
 	maxEpoch  = 10 * time.Second
 	maxGroup  = 64
 	mostPause = 50 // percent of a guest's time
-
-	maxRestarts      = 60
-	minProbeInterval = 100 * time.Millisecond
-	maxProbeInterval = time.Hour
-	maxProbeTimeout  = 10 * time.Second // It must fit into preflightTimeout.
-	maxProbeFailures = 100
 )
 
 // policyOf returns the protection that a request asks for, without its hosts.
@@ -44,14 +38,16 @@ func (s *Server) policyOf(q apiv1.ProtectRequest, st core.State) (core.Protectio
 	}
 	old, protected := st.Protections[q.Domain]
 	if protected && old.Phase == core.Lost {
-		return p, apiv1.Failure("already-protected", "run hamgr explain "+shell.Arg(q.Domain)+" to see how to recover it",
+		return p, apiv1.Failure("already-protected",
+			"run hamgr explain "+shell.Arg(q.Domain)+" to see how to recover it",
 			"%s was lost on %s, and is protected again when it runs", q.Domain, old.Primary)
 	}
 	if protected {
 		return p, apiv1.Failure("already-protected",
 			"run hamgr protect with options to change its policy, or hamgr unprotect "+shell.Arg(q.Domain)+
 				" to stop protecting it",
-			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary, cmp.Or(old.Backup, "no backup host"))
+			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary,
+			cmp.Or(old.Backup, "no backup host"))
 	}
 
 	if err := checkOptions(p); err != nil {

@@ -11,9 +11,12 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// power returns the handler for a stop, or for a reboot if reboot is set. The guest's host carries the request out. A
+// stop of a guest that is already off succeeds without effect.
 func (s *Server) power(reboot bool) handler {
 	return taking(func(r *http.Request, q apiv1.PowerRequest) (any, error) {
-		p, err := s.runningGuest(r)
+		// runningGuest also returns the protection of a guest that is off, which has two special cases.
+		p, notRunning := s.runningGuest(r)
 		if p.Phase == core.Off && p.Power.Pending() {
 			return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it runs, or cancel the reboot with --cancel",
 				"%s is about to be started to complete a reboot", p.Domain)
@@ -23,8 +26,8 @@ func (s *Server) power(reboot bool) handler {
 				return p, err
 			}
 		}
-		if err != nil {
-			return nil, err
+		if notRunning != nil {
+			return nil, notRunning
 		}
 		if p.Moving {
 			return nil, apiv1.Failure(apiv1.CodeConflict, "try again afterwards", "%s is being moved", p.Domain)

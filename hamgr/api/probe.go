@@ -10,6 +10,15 @@ import (
 	"github.com/hamgr/hamgr/hamgr/probe"
 )
 
+// The limits of a probe's settings.
+const (
+	maxRestarts      = 60
+	minProbeInterval = 100 * time.Millisecond
+	maxProbeInterval = time.Hour
+	maxProbeTimeout  = 10 * time.Second // It must fit into preflightTimeout.
+	maxProbeFailures = 100
+)
+
 // probeOf returns the requested probe. Its default timeout depends on the epoch.
 func probeOf(q *apiv1.ProbeRequest, epoch time.Duration) (core.Probe, error) {
 	if q == nil {
@@ -54,7 +63,8 @@ func checkProbe(p core.Probe, epoch time.Duration) error {
 			epoch, maxProbeTimeout)
 	case p.Timeout < least || p.Timeout > maxProbeTimeout:
 		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 1s",
-			"invalid probe timeout %v: it must be at least %v, because responses are buffered for epochs of %v, and at most %v",
+			"invalid probe timeout %v: it must be at least %v, because responses are buffered for epochs of %v, "+
+				"and at most %v",
 			p.Timeout, least, epoch, maxProbeTimeout)
 	case p.Failures < 1 || p.Failures > maxProbeFailures:
 		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3",

@@ -19,10 +19,6 @@ const (
 	receiversLast = 2 * time.Second
 	// receiversTimeout limits the request for those lists, which delays hamgr status.
 	receiversTimeout = time.Second
-	// alarmTestTimeout is longer than a manager waits for its receivers.
-	alarmTestTimeout = 8 * time.Second
-	// ownAlarmTestLevel is the first level (core.Node.Level) at which a node sends a test without being the leader.
-	ownAlarmTestLevel = 5
 )
 
 // receiversOf asks the managers that are alive for their receivers. A manager that does not answer, or that runs an

@@ -28,7 +28,8 @@ func (s *Server) routes() []route {
 		{"GET /v1/if-dead", apiv1.Viewer, s.orStale(s.ifDead, s.noForecast),
 			"[]core.HostDeath: Predict how the failure of each host would affect its guests."},
 		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(taking(s.plan)),
-			"Work -> []core.GuestPlan: Predict what a drain, a move or a balance would do to each guest. Nothing is changed."},
+			"Work -> []core.GuestPlan: Predict what a drain, a move or a balance would do to each guest. " +
+				"Nothing is changed."},
 		{"GET /v1/history", apiv1.Viewer, answer(s.history),
 			"History: Get the last hour of measurements, for all guests combined. ?domain=NAME: Return only this " +
 				"guest."},
@@ -85,7 +86,8 @@ func (s *Server) routes() []route {
 				"Nothing is changed."},
 		{"PATCH /v1/protections/{domain}", apiv1.Operator, s.onAnyLeader(taking(s.change)),
 			"ChangeRequest -> core.Protection: Change a guest's protection policy. A mode change continues in the " +
-				"background. ?keep-protectable: Refuse to suspend replication if the guest could not get a new replica."},
+				"background. ?keep-protectable: Refuse to suspend replication if the guest could not get a new " +
+				"replica."},
 		{"DELETE /v1/protections/{domain}", apiv1.Operator, s.onLeader(onGuest(s.protection, s.unprotect)),
 			"core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
 		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(onGuest(s.protection, s.failover)),

@@ -5,9 +5,17 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+)
+
+const (
+	// alarmTestTimeout is longer than a manager waits for its receivers.
+	alarmTestTimeout = 8 * time.Second
+	// ownAlarmTestLevel is the first level (core.Node.Level) at which a node sends a test without being the leader.
+	ownAlarmTestLevel = 5
 )
 
 // testOwnAlarms sends a test from this node on behalf of another one.

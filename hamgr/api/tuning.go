@@ -18,7 +18,8 @@ func (s *Server) tuning(r *http.Request, _ json.RawMessage) (any, error) {
 // tune applies those changes to the guest's definition, or reverts them.
 func (s *Server) tune(r *http.Request, q apiv1.TuneRequest) (any, error) {
 	if q.CPU && s.Cluster.State().Level() < core.Since["Request.cpu"] { // An older host would tune the devices instead.
-		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first", "older nodes cannot tune the CPU")
+		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first",
+			"older nodes cannot tune the CPU")
 	}
 	return s.guestTuning(r, &q)
 }

@@ -45,9 +45,13 @@ func (p position) before(q position) bool {
 
 func (s *store) readFloor() (floor position, err error) {
 	data, err := s.wal.Get([]byte(floorKey))
-	if err == nil && len(data) > 0 {
-		err = json.Unmarshal(data, &floor)
+	if err != nil {
+		return floor, err
 	}
+	if len(data) == 0 {
+		return floor, nil
+	}
+	err = json.Unmarshal(data, &floor)
 	return floor, err
 }
 

@@ -253,7 +253,7 @@ type peers struct {
 	*raft.NetworkTransport
 	absent atomic.Pointer[absent] // nil, but during Recover
 
-	incoming chan raft.RPC             // see votes.go
+	incoming chan raft.RPC             // see incoming.go
 	raft     atomic.Pointer[raft.Raft] // nil until Raft has started
 	floor    atomic.Pointer[position]  // see floor.go
 	log      *watchedLog

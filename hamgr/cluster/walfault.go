@@ -17,9 +17,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// A daemon must outlive the disk with its log: it could not start again, and its guests need it to leave the host. After
-// a failed write, the log is therefore suspended until a test write succeeds. Meanwhile the node neither votes nor
-// stores entries (abstain.go), and learns decisions from the leader (borrow.go).
+// A daemon must outlive the disk with its log: it could not start again, and its guests need it to leave the host.
+// After a failed write, the log is therefore suspended until a test write succeeds. Meanwhile the node neither votes
+// nor stores entries (abstain.go), and learns decisions from the leader (borrow.go).
 
 const (
 	// termKey is the key of the current term in Raft's stable store.

@@ -1,7 +1,7 @@
 package cluster
 
 // This is the only file that knows raft-wal's private file format. It repairs a log that was interrupted while it
-// switched to a new segment file, which raft-wal cannot do itself. walformat_test.go fails if the format changes.
+// switched to a new segment file, which raft-wal cannot do itself. walrepair_test.go fails if the format changes.
 //
 // A segment is a file header followed by frames (see raft-wal's segment/format.go). Each write appends one frame per
 // log entry, an index frame if the write fills the segment, and a commit frame. A segment with an index is "sealed".
@@ -36,26 +36,36 @@ func openSegments(dir string, meta *metadb.BoltMetaDB) (*segment.Filer, error) {
 // between sealing a segment and recording the next one. raft-wal would reject all entries for such a log.
 func finishRotation(dir string, segments *segment.Filer, meta *metadb.BoltMetaDB) error {
 	state, err := meta.Load(dir)
-	if err != nil || len(state.Segments) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(state.Segments) == 0 {
+		return nil
 	}
 	last := &state.Segments[len(state.Segments)-1]
 	w, err := segments.RecoverTail(*last)
 	if errors.Is(err, os.ErrNotExist) { // raft-wal creates the file
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	defer w.Close()
 
 	sealed, indexOffset, err := w.Sealed()
-	if err != nil || !sealed {
+	if err != nil {
 		return err
+	}
+	if !sealed {
+		return nil
 	}
 	file := filepath.Join(dir, segment.FileName(*last))
 	committed, err := dropUncommittedIndex(file, w.(*segment.Writer), indexOffset)
-	if err != nil || !committed {
+	if err != nil {
 		return err
+	}
+	if !committed {
+		return nil
 	}
 
 	now := time.Now()

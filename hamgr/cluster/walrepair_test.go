@@ -16,7 +16,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// If this test fails after an update of raft-wal, the library has changed its file format. Adapt walformat.go, and
+// If this test fails after an update of raft-wal, the library has changed its file format. Adapt walrepair.go, and
 // check that the logs of earlier releases still open.
 func TestSegmentFormatIsUnchanged(t *testing.T) {
 	dir := t.TempDir()

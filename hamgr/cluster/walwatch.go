@@ -40,8 +40,8 @@ type watchedLog struct {
 
 var errLogHangs = fmt.Errorf("the disk of the Raft log hangs: %w", os.ErrDeadlineExceeded)
 
-// hangs reports whether the process is still waiting for such a write. A leader must not contact its followers then,
-// so that they elect another one.
+// hangs reports whether the process is still waiting for a write that has stalled. A leader must not contact its
+// followers then, so that they elect another one.
 func (d *watchedLog) hangs() bool {
 	begun, pending := d.writes.Calls()
 	return pending > 0 && begun == d.hung.Load()
@@ -74,7 +74,8 @@ func (c *Cluster) watchDisk() {
 	c.store.wal.watch(c.down, time.Tick(hangTick), func() bool {
 		stay := c.cfg.Indispensable != nil && c.cfg.Indispensable(c.State())
 		if stay {
-			go c.log.Error("the disk of the Raft log hangs; hamgr waits for it, because it may have the last copy of a guest")
+			go c.log.Error("the disk of the Raft log hangs; hamgr waits for it, " +
+				"because it may have the last copy of a guest")
 		}
 		return stay
 	})

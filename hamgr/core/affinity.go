@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Guests in one anti-affinity group should not run on the same host, even after a failover. This file rates backup
-// hosts by that goal, moves replicas that violate it, and reports guests that have ended up together.
+// Guests in one anti-affinity group should not run on the same host, even after a failover. This file moves the
+// replicas that violate that goal.
 
 // separationRetry is how long a replica stays next to others of its anti-affinity group after a better host has refused
 // it. Every attempt to move it leaves the guest unprotected for the duration of an initial sync.

@@ -32,7 +32,8 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 	groupOf, members := map[string]string{}, map[string][]Protection{}
 	for _, p := range guests {
 		if p.AntiAffinity != "" {
-			groupOf[p.Domain], members[p.AntiAffinity] = p.AntiAffinity, append(members[p.AntiAffinity], p)
+			groupOf[p.Domain] = p.AntiAffinity
+			members[p.AntiAffinity] = append(members[p.AntiAffinity], p)
 		}
 		if home := p.HomeHost(); home != "" && home != p.Primary {
 			h := PlannedMove{
@@ -52,7 +53,8 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 			return o.Domain != h.Domain && o.runs() && cmp.Or(moves[o.Domain], o.Primary) == h.To
 		})
 		if h.Obstacle == "" && near >= 0 {
-			list[i].Obstacle = fmt.Sprintf("%s of its anti-affinity group would be on the same host", group[near].Domain)
+			list[i].Obstacle = fmt.Sprintf("%s of its anti-affinity group would be on the same host",
+				group[near].Domain)
 			delete(moves, h.Domain)
 		}
 		list[i].Stays = list[i].Obstacle

@@ -2,8 +2,8 @@ package core
 
 import "fmt"
 
-// This file decides whether a guest fits on a host. Drains, moves, balancing and N+1 capacity all add up memory and disk
-// space here.
+// This file decides whether a guest fits on a host. Drains, moves, balancing and N+1 capacity all use it.
+// capacitymemory.go adds up the memory, and capacitydisks.go the disk space.
 
 // lacksCapacity says what a node lacks for the replica of p, or returns "".
 func (pl *placement) lacksCapacity(p Protection, node string) string {

@@ -74,8 +74,8 @@ func (pl *placement) promiseDisks(node string, p Protection) {
 	pl.hasSpace[guestOn{p.Domain, node}] = true
 }
 
-// tallyDisks sets aside the space for a copy of the guest that is being made. A complete copy needs none, because its host
-// no longer reports that space as free.
+// tallyDisks sets aside the space for a copy of the guest that is being made. A complete copy needs none, because its
+// host no longer reports that space as free.
 func (pl *placement) tallyDisks(p Protection) {
 	switch {
 	case p.Phase == Syncing:

@@ -28,7 +28,10 @@ func (m memory) plus(other memory, sign int) memory {
 	}
 	return memory{
 		ordinary: add(m.ordinary, other.ordinary),
-		huge:     HugePages{Size2M: add(m.huge.Size2M, other.huge.Size2M), Size1G: add(m.huge.Size1G, other.huge.Size1G)},
+		huge: HugePages{
+			Size2M: add(m.huge.Size2M, other.huge.Size2M),
+			Size1G: add(m.huge.Size1G, other.huge.Size1G),
+		},
 	}
 }
 

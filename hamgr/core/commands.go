@@ -70,8 +70,10 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		FailOver: {urgency: 1, newOwner: true, step: step{
 			from: []Phase{Protected}, to: Recovering, raises: true, change: failOver,
 		}},
-		Move:           {urgency: 11, step: step{from: []Phase{Protected}, to: Protected, change: move}},
-		MoveTo:         {urgency: 11, since: 4, step: step{from: []Phase{Protected}, to: Solo, raises: true, change: moveTo}},
+		Move: {urgency: 11, step: step{from: []Phase{Protected}, to: Protected, change: move}},
+		MoveTo: {urgency: 11, since: 4, step: step{
+			from: []Phase{Protected}, to: Solo, raises: true, change: moveTo,
+		}},
 		MoveCancelled:  {apply: ofGuest(cancelMove), since: 8},
 		MoveFailed:     {step: step{from: []Phase{Protected}, to: Protected, change: moveFailed}},
 		Degraded:       {step: step{from: []Phase{Protected}, to: Protected, change: degraded}},

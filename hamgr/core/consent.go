@@ -77,7 +77,8 @@ func (s State) KnowsConsent() bool { return s.Level() >= consentLevel }
 
 // hasNodeWithoutConsent is the opposite of KnowsConsent for Apply. It does not depend on the level of this build.
 func (s State) hasNodeWithoutConsent() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)), func(n Node) bool { return n.Level() < consentLevel })
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)),
+		func(n Node) bool { return n.Level() < consentLevel })
 }
 
 // MayReboot reports whether the primary may shut the guest down to move it. It must ask immediately before it does so.

@@ -2,7 +2,7 @@ package core
 
 // A guest is rolled back when its definition names other disks than the ones that it last ran from, for example because
 // a configuration management tool has redefined it. Its hosts detect this and report DisksOlder. From then on, no copy
-// that has writes which the guest lacks may be deleted (protocol.Superseded).
+// that has writes which the guest lacks may be deleted (protocol.MayDelete).
 
 // DisksSince returns the initial Protection.DisksSince for a guest that is about to be protected. same means that the
 // guest runs from the disks that it had at the end of its previous protection.

@@ -37,7 +37,8 @@ func (d *decider) awaitCopies(p Protection, hosts ...string) (decision, bool) {
 	return next, other != ""
 }
 
-// nextHost returns the host that would take the guest's next replica, or "". known is false while hosts are being asked.
+// nextHost returns the host that would take the guest's next replica, or "". known is false while hosts are being
+// asked.
 func (d *decider) nextHost(p Protection) (host string, known bool) {
 	if p.Suspended { // QEMU copies only a guest that runs.
 		return "", true
@@ -49,8 +50,8 @@ func (d *decider) nextHost(p Protection) (host string, known bool) {
 	return "", len(d.placement.questions) == asked
 }
 
-// reserveNextHost keeps other guests from counting on the capacity that the guest's next replica needs, if the consent to
-// a host's drain depends on it.
+// reserveNextHost keeps other guests from counting on the capacity that the guest's next replica needs, if the consent
+// to a host's drain depends on it.
 func (d *decider) reserveNextHost(p Protection, drained string) {
 	if _, limited := d.state.acceptedFor(p, drained); !limited {
 		return

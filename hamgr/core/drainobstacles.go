@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Stays says which guests and replicas cannot leave a drained host, and why. A host that has not been asked yet counts as
-// suitable.
+// Stays says which guests and replicas cannot leave a drained host, and why. A host that has not been asked yet counts
+// as suitable.
 func Stays(s State, v View, host string) (list []string) {
 	d := newInspector(s, v)
 	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
@@ -20,6 +20,7 @@ func Stays(s State, v View, host string) (list []string) {
 	return list
 }
 
+// whyStays says why a guest or its replica cannot leave a drained host, or returns "".
 func (d *decider) whyStays(p Protection, host string) string {
 	switch {
 	case p.Primary != host && p.Backup != host:
@@ -67,7 +68,8 @@ func (d *decider) whyNoHost(p Protection, host string) string {
 // whyNone says why each other host cannot take the next replica of a guest.
 func (pl *placement) whyNone(s State, p Protection) string {
 	if _, known := s.Nodes[p.Pinned]; p.Pinned != "" && !known {
-		return fmt.Sprintf("its pinned backup host %s was removed; add it again, or %s", p.Pinned, unpinAdvice(p.Domain))
+		return fmt.Sprintf("its pinned backup host %s was removed; add it again, or %s", p.Pinned,
+			unpinAdvice(p.Domain))
 	}
 	var list []string
 	for _, n := range s.Hosts() {

@@ -34,7 +34,8 @@ func (p Part) harm() harm {
 	return p.Kind.harm()
 }
 
-// needsPart reports whether the guest or its replica depends on a part of a host, or would do so if it were placed there.
+// needsPart reports whether the guest or its replica depends on a part of a host, or would do so if it were placed
+// there.
 func (s State) needsPart(p Protection, host string, part Part) bool {
 	switch {
 	case p.Function: // A network function has no disks, and cannot be moved like a guest.
@@ -103,10 +104,12 @@ func (s State) HasSoundReplica(p Protection) bool {
 // StoresLog reports whether a node can write to its Raft log, as far as the cluster knows. A manager that cannot do so
 // does not count towards the quorum.
 func (s State) StoresLog(node string) bool {
-	return !slices.ContainsFunc(s.Parts[node], func(r PartRecord) bool { return r.Kind == StatePart && r.Health.Faulty() })
+	return !slices.ContainsFunc(s.Parts[node],
+		func(r PartRecord) bool { return r.Kind == StatePart && r.Health.Faulty() })
 }
 
-// storageStalls reports whether requests to the guest's own disks are waiting, as they do before a disk counts as failed.
+// storageStalls reports whether requests to the guest's own disks are waiting, as they do before a disk counts as
+// failed.
 func (s State) storageStalls(p Protection) bool {
 	return slices.ContainsFunc(s.Parts[p.Primary], func(r PartRecord) bool {
 		return r.Health == HealthStalled && slices.Contains(r.Guests, p.Domain)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// unprovenPart returns a network or share of the guest whose condition is known on its primary, but not on another host.
-// It ignores parts whose failure would do less harm than atLeast.
+// unprovenPart returns a network or share of the guest whose condition is known on its primary, but not on another
+// host. It ignores parts whose failure would do less harm than atLeast.
 func (s State) unprovenPart(p Protection, host string, atLeast harm) (Part, bool) {
 	for _, here := range s.Parts[p.Primary] {
 		matters := here.common() && here.Health.known() && here.Kind.harm() >= atLeast

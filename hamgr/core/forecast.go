@@ -41,6 +41,9 @@ type forecast struct {
 	undecided string          // why the cluster could not decide anything; empty if it could
 }
 
+// maxForecastRounds limits the rounds of decisions that a forecast simulates.
+const maxForecastRounds = 4
+
 // forecastFailure simulates a few rounds of decisions after node has failed, and assumes that every restore succeeds.
 // It includes all guests, because their new replicas compete for the same memory.
 func forecastFailure(s State, v View, node string) forecast {
@@ -48,13 +51,14 @@ func forecastFailure(s State, v View, node string) forecast {
 	v = v.without(node)
 	f.undecided = whyNoDecisions(s, v, node)
 	s.Protections = maps.Clone(s.Protections)
-	for round, done := 0, false; round < 4 && !done && f.undecided == ""; round++ {
+	for round, done := 0, false; round < maxForecastRounds && !done && f.undecided == ""; round++ {
 		done = true
 		for _, c := range Decide(s, v) {
 			if c.Domain == "" || c.Kind == Ask || c.Kind.onlyReports() || !applyInPlace(&s, c) {
 				continue
 			}
-			done, f.rebooted[c.Domain] = false, f.rebooted[c.Domain] || c.Kind == Restart
+			done = false
+			f.rebooted[c.Domain] = f.rebooted[c.Domain] || c.Kind == Restart
 			if p := s.Protections[c.Domain]; p.Phase == Recovering {
 				applyInPlace(&s, Command{Kind: Restored, Domain: c.Domain, Generation: p.Generation})
 			}

@@ -2,6 +2,7 @@ package core
 
 import "fmt"
 
+// forGuest describes what the simulated failure has done to one guest.
 func (f forecast) forGuest(domain string) Death {
 	before, after := f.before.Protections[domain], f.after.Protections[domain]
 	if before.Phase == Off {

@@ -2,9 +2,9 @@ package core
 
 import "time"
 
-// A guest whose disks have failed is started from its replica, if that loses nothing. The start always goes to the primary
-// first, because only that host knows that the guest is still off (invariant I2), and whether its images are usable and
-// unchanged. If they are lost, it passes the start on with BootSpare.
+// A guest whose disks have failed is started from its replica, if that loses nothing. The start always goes to the
+// primary first, because only that host knows that the guest is still off (invariant I2), and whether its images are
+// usable and unchanged. If they are lost, it passes the start on with BootSpare.
 
 // These limit how long after a shutdown a start waits for the replica to receive the guest's final writes.
 const (

@@ -10,13 +10,13 @@ import (
 // events that an operator looks for afterwards are therefore also copied to State.Failures or State.Moves. There are
 // two lists so that planned moves cannot push out a failure.
 
-// memorable lists the kinds of events that are kept in the long-term history.
-var memorable = []Kind{FailOver, GiveBack, MarkLost, Restart, BootSpare, Reset, RestoreState}
+// historyKinds lists the kinds of events that are kept in the long-term history.
+var historyKinds = []Kind{FailOver, GiveBack, MarkLost, Restart, BootSpare, Reset, RestoreState}
 
-// WithHistory returns the command as the leader proposes it. The flag that keeps its event is left out while any
-// node runs an older release, which would ignore the flag and compute a different state.
+// WithHistory sets Command.Keep if the command's event belongs in the long-term history. It never does so while a node
+// runs an older release, because that node would ignore the flag and compute a different state.
 func (s State) WithHistory(c Command) Command {
-	c.Keep = slices.Contains(memorable, c.Kind) && s.Level() >= Since["Command.keep"]
+	c.Keep = slices.Contains(historyKinds, c.Kind) && s.Level() >= Since["Command.keep"]
 	return c
 }
 
@@ -44,8 +44,8 @@ func (s State) HistoryAfter(index uint64) []Event {
 	return slices.DeleteFunc(s.History(), func(e Event) bool { return e.Index <= index })
 }
 
-// EventsSince returns the time before which routine events have been discarded. It is zero while there is room for
-// all events.
+// EventsSince returns a time, not events: that of the oldest entry in State.Events. Routine events before it have been
+// discarded. The result is zero until State.Events is full.
 func (s State) EventsSince() time.Time {
 	if len(s.Events) < eventsKept {
 		return time.Time{}

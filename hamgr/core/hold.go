@@ -69,8 +69,8 @@ func (d *decider) drainNeeds(p Protection, host string) Harm {
 	return harm.Beyond(accepted)
 }
 
-// reserveForGuestsUnderWay sets aside the capacity for the guests that are about to get a backup host. Another guest must
-// not give up its replica because it counts on the same capacity.
+// reserveForGuestsUnderWay sets aside the capacity for the guests that are about to get a backup host. Another guest
+// must not give up its replica because it counts on the same capacity.
 func (d *decider) reserveForGuestsUnderWay() {
 	if d.underWay {
 		return

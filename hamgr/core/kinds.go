@@ -162,8 +162,8 @@ const (
 	ScaleShrink    Kind = "scale-shrunk"    // deactivates one member
 	ScaleRemove    Kind = "scale-removed"
 
-	// These commands record in the event log that an operator is about to act on a guest. A stop or a reboot is also kept in
-	// the state; see power.go.
+	// These commands record in the event log that an operator is about to act on a guest. A stop or a reboot is also
+	// kept in the state; see power.go.
 	StopRequested   Kind = "stop-requested"
 	RebootRequested Kind = "reboot-requested"
 	GrowRequested   Kind = "grow-requested"

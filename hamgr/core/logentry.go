@@ -77,10 +77,11 @@ type Command struct {
 
 	Home string `json:"home,omitempty"` // Move, MoveTo, Seed: the new Order.Home; empty leaves it unchanged
 
-	// Consent limits the work that Drain, Move, MoveTo or a planned Seed requests. That of a drain adds to what has been
-	// accepted for the same drain before. Without it, the work is not limited.
+	// Consent limits the work that Drain, Move, MoveTo or a planned Seed requests. That of a drain adds to what has
+	// been accepted for the same drain before. Without it, the work is not limited.
 	Consent *Consent `json:"consent,omitempty"`
-	// LiveOnly, for the Move of a drain, forbids a reboot. NeedsReboot, for MoveFailed, means that only this was in the way.
+	// LiveOnly, for the Move of a drain, forbids a reboot. NeedsReboot, for MoveFailed, means that only this was in the
+	// way.
 	LiveOnly    bool `json:"live_only,omitempty"`
 	NeedsReboot bool `json:"needs_reboot,omitempty"`
 

@@ -18,8 +18,8 @@ func cancelMove(_ *State, p *Protection, _ Command) (Event, bool, error) {
 	return e, true, nil
 }
 
-// MoveCommand returns the command that starts the move of a protected guest. If that is a Seed, the leader proposes MoveTo
-// once the seed is ready.
+// MoveCommand returns the command that starts the move of a protected guest. If that is a Seed, the leader proposes
+// MoveTo once the seed is ready.
 func (s State) MoveCommand(p Protection, to string, noSeed bool) Command {
 	switch {
 	case to == p.Backup:

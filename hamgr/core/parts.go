@@ -3,7 +3,8 @@ package core
 import "cmp"
 
 // A host can fail in part, and keep sending heartbeats. Each host therefore reports the health of its parts. This file
-// stores those reports, fitness.go says what they mean for a guest, and rescue.go acts on them.
+// defines those reports, partrecords.go stores them, fitness.go says what they mean for a guest, and rescue.go acts on
+// them.
 
 // PartKind says what a part of a host is used for.
 type PartKind string

@@ -42,12 +42,12 @@ type PlannedCopy struct {
 type Planner struct {
 	// CopiedInFull names the guests whose disks their previous host cannot reuse after a move.
 	CopiedInFull map[string]bool
-	// Allowed is harm that the operator accepts in advance. A guest with NoReplica leaves a drained host even if it would
-	// otherwise wait there for a host that can take its next replica.
+	// Allowed is harm that the operator accepts in advance. A guest with NoReplica leaves a drained host even if it
+	// would otherwise wait there for a host that can take its next replica.
 	Allowed Consent
 
-	// The leader decides for one guest at a time, and its placement is updated after each command. The cost of a plan is
-	// therefore proportional to the number of guests.
+	// The leader decides for one guest at a time, and its placement is updated after each command. The cost of a plan
+	// is therefore proportional to the number of guests.
 	leader  *decider
 	free    map[string]uint64 // View.MemoryFree plus the memory of the guests and replicas
 	inUse   map[string]memory // the memory that guests and complete replicas take on each host
@@ -84,8 +84,8 @@ func NewPlanner(s State, v View) *Planner {
 	return m
 }
 
-// Drain predicts a drain for the running guests that the host has, or has a replica of. It uses the host's Name, Leaving
-// and NoSeed. If the host is already drained, the plan includes what was accepted for that drain.
+// Drain predicts a drain for the running guests that the host has, or has a replica of. It uses the host's Name,
+// Leaving and NoSeed. If the host is already drained, the plan includes what was accepted for that drain.
 func (m *Planner) Drain(host Node) (plans []GuestPlan) {
 	s := m.leader.state
 	for name, p := range s.Protections {
@@ -94,7 +94,8 @@ func (m *Planner) Drain(host Node) (plans []GuestPlan) {
 		}
 	}
 
-	allowed, space, hasSpace := m.Allowed.With(s.Consents[host.Name]), m.leader.placement.space, m.leader.placement.hasSpace
+	allowed := m.Allowed.With(s.Consents[host.Name])
+	space, hasSpace := m.leader.placement.space, m.leader.placement.hasSpace
 	applyInPlace(&s, Command{Kind: Drain, Node: &host})
 	m.leader = newInspector(s, m.leader.view)
 	m.leader.allowed, m.leader.placement.space, m.leader.placement.hasSpace = allowed, space, hasSpace
@@ -132,6 +133,7 @@ func (m *Planner) Move(guest, to string, noSeed bool) GuestPlan {
 
 func (m *Planner) guest(name string) Protection { return m.leader.state.Protections[name] }
 
+// whyNotMove says why a move of the guest to a host would be refused, or returns "".
 func (m *Planner) whyNotMove(p Protection, to string) string {
 	s, v, pl := m.leader.state, m.leader.view, m.leader.placement
 	unfit, _ := v.unfit(p, to)

@@ -75,7 +75,8 @@ func (m *Planner) reply(p Protection) (c Command) {
 	case p.Phase == Syncing:
 		c.Kind = Synced
 	case p.Moving:
-		c = Command{Kind: FailOver, Planned: true, CannotEmit: true, KeepsDisks: p.Seedable() && !m.CopiedInFull[p.Domain]}
+		keepsDisks := p.Seedable() && !m.CopiedInFull[p.Domain]
+		c = Command{Kind: FailOver, Planned: true, CannotEmit: true, KeepsDisks: keepsDisks}
 	case p.Seed.copying() && m.leader.view.alive(p.Seed.Host):
 		c = Command{Kind: Seeded, Backup: p.Seed.Host}
 	}
@@ -97,8 +98,8 @@ func (m *Planner) apply(c Command) bool {
 	return true
 }
 
-// recount updates the leader's placement after a guest has changed. Disk space is not returned, because hosts keep their
-// copies for a while.
+// recount updates the leader's placement after a guest has changed. Disk space is not returned, because hosts keep
+// their copies for a while.
 func (m *Planner) recount(was, is Protection) {
 	pl := m.leader.placement
 	pl.groups.remove(was)

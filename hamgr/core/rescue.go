@@ -118,8 +118,8 @@ func (d *decider) moveIsOverdue(p Protection, fault PartRecord) bool {
 	return p.Moving && !within(patience, fault.Since, d.view.Now) && !slices.ContainsFunc(d.state.Events, recent)
 }
 
-// rescueReplica gives up a replica that depends on a failed part, or that offers its guest no way off one. Unless its own
-// disks are gone, such a replica is better than none, so it stays until a better host can take the next one.
+// rescueReplica gives up a replica that depends on a failed part, or that offers its guest no way off one. Unless its
+// own disks are gone, such a replica is better than none, so it stays until a better host can take the next one.
 func (d *decider) rescueReplica(p Protection) (next decision, leaves bool) {
 	primary := d.host(p.Primary)
 	mayBeNeeded := p.Moving || primary.Leaving || !d.view.alive(p.Primary) || d.state.storageStalls(p)

@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// This file restores a saved cluster state after most managers have lost their disks. Guests may have kept running
-// meanwhile, and a guest can have isolated leftover copies on other hosts, so the hosts are asked what they run.
+// This file plans the restore of a saved cluster state after most managers have lost their disks. Guests may have kept
+// running meanwhile, and a guest can have isolated leftover copies on other hosts, so the hosts are asked what they
+// run.
 //
 // A protection is the cluster's record of one protected guest. Its generation is a counter that increases whenever the
 // guest's primary or backup host changes, and a session is the replication between those hosts in one generation.

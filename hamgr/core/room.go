@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// Shortage is a lack of N+1 capacity. If Node failed, Guests would keep running, but no host would have the memory or the
-// disk space for their new replicas.
+// Shortage is a lack of N+1 capacity. If Node failed, Guests would keep running, but no host would have the memory or
+// the disk space for their new replicas.
 type Shortage struct {
 	Node   string   `json:"node"`
 	Guests []string `json:"guests"`
 	Memory uint64   `json:"memory_bytes"` // the total of Guests
-	// Unfit names a host that has enough memory, but lacks disk space for one of the guests or cannot run it, and says why.
+	// Unfit names a host that has enough memory, but lacks disk space for one of the guests or cannot run it, and says
+	// why.
 	Unfit string `json:"unfit,omitempty"`
 }
 

@@ -45,6 +45,7 @@ func scale(s *State, c Command) (Event, error) {
 	return event, nil
 }
 
+// createGroup applies ScaleCreate. The first member starts with all slots.
 func createGroup(s *State, c Command) (Event, error) {
 	if g := c.Scale.Group; g == nil || g.Name == "" || len(g.Members) == 0 || len(g.Members) > ScaleMembersMost {
 		return Event{}, fmt.Errorf("%w: a scale group needs a name and 1 to %d members",

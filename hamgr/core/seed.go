@@ -45,7 +45,8 @@ func startSeed(s State, p *Protection, c Command) (Event, error) {
 		return Event{}, err
 	}
 	if c.Backup == p.Backup || p.Moving {
-		return Event{}, fmt.Errorf("%w: %q is moving, or already has its replica on %s", ErrWrongPhase, p.Domain, c.Backup)
+		return Event{}, fmt.Errorf("%w: %q is moving, or already has its replica on %s", ErrWrongPhase,
+			p.Domain, c.Backup)
 	}
 	if p.Seed.Host != c.Backup {
 		p.dropSeed()

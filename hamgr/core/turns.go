@@ -53,6 +53,7 @@ const (
 	retrying = "/" // their moves have failed before, and hold up only each other; no host has this name
 )
 
+// busy returns the copies that hold a turn. It computes them once for each decider.
 func (d *decider) busy() transfers {
 	if d.transfers != nil {
 		return d.transfers
@@ -119,8 +120,8 @@ func (t transfers) other(p Protection, hosts ...string) (first string) {
 	return first
 }
 
-// pressing reports whether a guest needs a host because something has failed or is about to stop. Neither an estimate nor
-// the reservations of planned work keep such a guest from a host.
+// pressing reports whether a guest needs a host because something has failed or is about to stop. Neither an estimate
+// nor the reservations of planned work keep such a guest from a host.
 func (s State) pressing(p Protection) bool {
 	if p.Phase == Solo || p.Phase == Lost {
 		return true

@@ -123,7 +123,8 @@ func (s *State) trackHost(before State, host string, c Command) {
 
 	reported := n.Failing || before.Nodes[host].Reported || c.Kind == HostReported && c.Report.Drains
 	unresolved := slices.ContainsFunc(s.Reports, func(r Report) bool { return r.Host == host && !r.Over })
-	if c.Kind == ReportOver { // Some monitors never resolve their reports, so expired ones must not outweigh a recovery.
+	// Some monitors never resolve their reports, so expired ones must not outweigh a recovery.
+	if c.Kind == ReportOver {
 		_, unresolved = s.Failing(host, c.Time)
 	}
 	n.Failing, n.Stopping = n.Drained && reported && unresolved, n.Stopping && n.Leaving

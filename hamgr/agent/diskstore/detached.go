@@ -50,10 +50,10 @@ func (s Store) sortDisks(c Copy, replicated []string) (detached []string, err er
 	disks := slices.DeleteFunc(files, func(path string) bool { return !image.IsDiskFile(path) })
 	for _, path := range slices.Concat(disks, earlier) {
 		attached, err := isAmong(path, replicated)
-		if err == nil {
-			err = storage.SetDetached(path, !attached)
-		}
 		if err != nil {
+			return detached, err
+		}
+		if err := storage.SetDetached(path, !attached); err != nil {
 			return detached, err
 		}
 		if !attached && !slices.Contains(earlier, path) {

@@ -40,6 +40,7 @@ func (s Store) Inspect(dir string) storage.Info {
 	return info
 }
 
+// inspect classifies the copy in a generation's directory by its metadata and its timeline.
 func (s Store) inspect(g Guest, generation uint64, state core.State) Copy {
 	dir := s.CopyDir(g, generation)
 	info := s.Inspect(dir)

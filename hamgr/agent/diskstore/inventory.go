@@ -6,6 +6,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// highestPlausible keeps a user's directory with a long numeric name from using up the generations.
+const highestPlausible = 1 << 48
+
 // HighestGeneration returns the highest generation of any copy. A new cluster starts counting above it. After an error,
 // the result covers the guests whose directories could be read.
 func (s Store) HighestGeneration() (highest uint64, err error) {
@@ -22,7 +25,8 @@ func (s Store) Inventory() (copies core.Inventory, highest uint64, err error) {
 		err = errors.Join(err, unread)
 		for _, generation := range generations {
 			if generation <= highestPlausible {
-				copies[g.UUID], highest = append(copies[g.UUID], generation), max(highest, generation)
+				copies[g.UUID] = append(copies[g.UUID], generation)
+				highest = max(highest, generation)
 			}
 		}
 	}

@@ -12,12 +12,8 @@ import (
 // the CA is replaced. Each copy therefore records which cluster made it. A copy from another cluster is foreign. It
 // counts as diverged and as older than this cluster's copies, whatever its number is.
 
-const (
-	// earlierCluster is recorded for a copy whose generation this cluster has not issued.
-	earlierCluster = "earlier"
-	// highestPlausible keeps a user's directory with a long numeric name from using up the generations.
-	highestPlausible = 1 << 48
-)
+// earlierCluster is recorded for a copy whose generation this cluster has not issued.
+const earlierCluster = "earlier"
 
 // isForeign reports whether another cluster made the copy in a generation's directory.
 func (s Store) isForeign(g Guest, generation uint64, state core.State) (bool, error) {

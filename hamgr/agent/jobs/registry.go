@@ -59,8 +59,8 @@ func (r *Registry[S]) Start(
 	return j, nil
 }
 
-// forgetLater drops a result after KeepResult. The timer must not keep the registry alive, because that is usually a field
-// of something much larger, such as a guest's job with its buffers.
+// forgetLater drops a result after KeepResult. The timer must not keep the registry alive, because that is usually a
+// field of something much larger, such as a guest's job with its buffers.
 func (r *Registry[S]) forgetLater(id string) {
 	registry := weak.Make(r)
 	time.AfterFunc(KeepResult, func() {

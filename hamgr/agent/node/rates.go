@@ -4,9 +4,9 @@ import "time"
 
 // Rates are the settings of Config that can change while the node runs.
 type Rates struct {
-	SyncBandwidth  uint64
-	VerifyInterval time.Duration
-	VerifyRate     uint64
+	SyncBandwidth  uint64        // bytes per second, for all initial syncs together
+	VerifyInterval time.Duration // between two automatic verifications of a replica; 0 means never
+	VerifyRate     uint64        // bytes per second
 }
 
 // Rates returns the rates that are in effect. The fields of Config have only their initial values.

@@ -32,9 +32,9 @@ func (r *orders) lease() time.Time {
 	return r.node.Lease(r.known)
 }
 
-// ConfirmOwner waits a limited time for the managers to confirm that this host owns the guest. The confirmation is a lease in
-// reply to a heartbeat that was sent after the call. The reply may have been delayed, so the lease must also still be
-// valid.
+// ConfirmOwner waits a limited time for the managers to confirm that this host owns the guest. The confirmation is a
+// lease in reply to a heartbeat that was sent after the call. The reply may have been delayed, so the lease must also
+// still be valid.
 func (r *orders) ConfirmOwner(ctx context.Context) bool {
 	newest := time.Now().Add(lease.Length(r.node.Patience))
 	return wait.Within(ctx, 4*r.node.Patience, leasePollInterval, func() bool {

@@ -81,7 +81,8 @@ func (r *orders) publish(o *core.Protection) {
 	r.changed = make(chan struct{})
 }
 
-// pendingMove returns the request to move that the order hides, or nil, and a channel that is closed at the next change.
+// pendingMove returns the request to move that the order hides, or nil, and a channel that is closed at the next
+// change.
 func (r *orders) pendingMove() (request *core.Protection, changed <-chan struct{}) {
 	r.orderMu.Lock()
 	defer r.orderMu.Unlock()

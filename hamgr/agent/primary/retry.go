@@ -10,6 +10,9 @@ const (
 	stableAfter = time.Minute
 )
 
+// restoreDelay is how long a restored guest may work off its waiting requests before its memory is copied again.
+const restoreDelay = 400 * time.Millisecond
+
 // retrySchedule decides when the next session may start. The zero value lets it start immediately.
 type retrySchedule struct {
 	notBefore time.Time

@@ -2,15 +2,11 @@ package primary
 
 import (
 	"context"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/mutant"
 )
-
-// restoreDelay is how long a restored guest may work off its waiting requests before its memory is copied again.
-const restoreDelay = 400 * time.Millisecond
 
 // sessions presents a sequence of replication sessions to package protocol, as one Stream and one Part.
 type sessions struct {

@@ -41,7 +41,8 @@ func DiskReport(node, name string, s core.State, found DiskFinding) (c core.Comm
 
 	c = core.Command{
 		Kind: core.DisksNewest, Domain: name, Generation: generation, Node: &core.Node{Name: node},
-		Cause: "its definition points to its newest disks", LeavesNewer: found.Replaced || found.RunsOlder && !newerKept,
+		Cause:       "its definition points to its newest disks",
+		LeavesNewer: found.Replaced || found.RunsOlder && !newerKept,
 	}
 	if found.Warning != "" {
 		c.Kind, c.Cause = core.DisksOlder, found.Warning

@@ -15,7 +15,8 @@ type Takeover struct {
 	Unedited   bool // the definition is as hamgr recorded it when the guest last ran here
 	// Unfinished means that a repair has defined the guest, and was interrupted before it had installed the firmware.
 	Unfinished bool
-	// FormerImages means that for each disk of the copy, the definition has the image from an earlier stay on this host.
+	// FormerImages means that for each disk of the copy, the definition has the image from an earlier stay on this
+	// host.
 	FormerImages bool
 }
 

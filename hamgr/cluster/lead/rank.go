@@ -49,7 +49,8 @@ func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatu
 	least := rank(m.Node)
 	if m.leaving() || !m.raft.CaughtUp(s) || !s.StoresLog(m.Node) {
 		least = math.MaxInt
-	} else if least >= misjudgesHost { // Two managers with incomplete views must not pass the leadership back and forth.
+	} else if least >= misjudgesHost {
+		// Two managers with incomplete views must not pass the leadership back and forth.
 		least -= least % misjudgesHost
 	}
 
