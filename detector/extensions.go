@@ -28,3 +28,26 @@ func (p *packet) parseExtensions(b []byte) {
 		p.Minimum = time.Duration(binary.BigEndian.Uint32(b[hugePagesLength:])) * time.Millisecond
 	}
 }
+
+// A node that has a minimum timeout announces it, because it is the other nodes that have to honour it. Heartbeats on
+// the first path carry it after the huge pages, as a 32-bit number of milliseconds. Older versions ignore it.
+const minimumLength = 4
+
+const hugePagesLength = 8
+
+// appendHugePages appends this node's huge pages to a heartbeat that ends with appendReleased, if they fit. A node
+// without huge pages writes zeros if its minimum timeout has to follow.
+func (d *Detector) appendHugePages(b []byte, released []string) []byte {
+	if d.cfg.HugePagesFree == nil && d.cfg.MinTimeout == 0 || len(b)+1+hugePagesLength > maxPacket-sealLength {
+		return b
+	}
+	if len(released) == 0 {
+		b = append(b, 0)
+	}
+	var free HugePages
+	if d.cfg.HugePagesFree != nil {
+		free = d.cfg.HugePagesFree()
+	}
+	b = binary.BigEndian.AppendUint32(b, uint32(free.Size2M))
+	return binary.BigEndian.AppendUint32(b, uint32(free.Size1G))
+}

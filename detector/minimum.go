@@ -7,10 +7,6 @@ import (
 	"github.com/hamgr/hamgr/detector/lease"
 )
 
-// A node that has a minimum timeout announces it, because it is the other nodes that have to honour it. Heartbeats on
-// the first path carry it after the huge pages, as a 32-bit number of milliseconds. Older versions ignore it.
-const minimumLength = 4
-
 // minimum returns the silence that the administrator wants to be tolerated, or 0 if the timeout may adapt freely.
 func (c Config) minimum() time.Duration {
 	if c.MinTimeout == 0 && c.Floor == 0 && c.Timeout > DefaultTimeout {

@@ -1,13 +1,6 @@
 package detector
 
-import (
-	"errors"
-	"net"
-	"syscall"
-	"time"
-
-	"golang.org/x/sys/unix"
-)
+import "time"
 
 // Each direction of each path is a UDP flow of its own. A stateful firewall considers a flow established only after it
 // has seen a reply, and firewalld drops all other flows while it reloads. The receiver of heartbeats therefore replies
@@ -35,17 +28,4 @@ func (r replies) due(p packet, now time.Time) bool {
 	}
 	r[p.Sender] = lastReply{max(p.Incarnation, last.incarnation), now}
 	return true
-}
-
-// discardReply removes one reply from a sending socket without blocking, so that the host does not count receive buffer
-// overflows. Reading also clears the socket's pending error, so it reports whether a heartbeat was refused.
-func discardReply(conn net.Conn) (refused bool) {
-	raw, err := conn.(syscall.Conn).SyscallConn()
-	if err != nil {
-		return false
-	}
-	_ = raw.Control(func(fd uintptr) { // This fails only if the socket is closed.
-		_, err = unix.Read(int(fd), make([]byte, 1))
-	})
-	return errors.Is(err, unix.ECONNREFUSED)
 }

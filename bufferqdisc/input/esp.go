@@ -182,3 +182,17 @@ func ProbeESP() error {
 	e, err := encrypt(h, netlink.XFRM_DIR_OUT, nobody, nobody, ESP{1, newSecret()}, [][]uint16{{9}})
 	return errors.Join(err, e.close(h))
 }
+
+func (e *encryption) uninstall(h *rtnl.Handle) (err error) {
+	for _, p := range e.policies {
+		err = errors.Join(err, unlessRemoved(e.table(h).XfrmPolicyDel(p)))
+	}
+	return errors.Join(err, unlessRemoved(h.XfrmStateDel(e.state)))
+}
+
+func (e *encryption) table(main *rtnl.Handle) policyTable {
+	if e.guard == nil {
+		return e.socket
+	}
+	return main
+}

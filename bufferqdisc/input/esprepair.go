@@ -116,20 +116,6 @@ func (k *espKeeper) reinstall() error {
 	return k.check()
 }
 
-func (e *encryption) uninstall(h *rtnl.Handle) (err error) {
-	for _, p := range e.policies {
-		err = errors.Join(err, unlessRemoved(e.table(h).XfrmPolicyDel(p)))
-	}
-	return errors.Join(err, unlessRemoved(h.XfrmStateDel(e.state)))
-}
-
-func (e *encryption) table(main *rtnl.Handle) policyTable {
-	if e.guard == nil {
-		return e.socket
-	}
-	return main
-}
-
 // skipSequence advances the outgoing sequence number in a struct xfrm_replay_state_esn.
 func skipSequence(esn []byte) {
 	low, high, order := esn[4:], esn[12:], binary.NativeEndian

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -164,10 +163,4 @@ func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
 		return j.runScheduled(cmd)
 	}
 	return j.printResult(j.createAndPrune(cmd))
-}
-
-// cleanupContext returns a context for a last request that must be made even if the command was interrupted.
-func cleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	const limit = 10 * time.Second
-	return context.WithTimeout(context.WithoutCancel(ctx), limit)
 }

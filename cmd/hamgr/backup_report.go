@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -37,4 +38,10 @@ func (j *backupJob) nodeName(ctx context.Context) string {
 	defer cancel()
 	status, _ := j.Client().Status(ctx)
 	return status.Node
+}
+
+// cleanupContext returns a context for a last request that must be made even if the command was interrupted.
+func cleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	const limit = 10 * time.Second
+	return context.WithTimeout(context.WithoutCancel(ctx), limit)
 }

@@ -3,11 +3,7 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"time"
 
-	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/archive"
 )
 
@@ -53,22 +49,4 @@ func (j *backupJob) checkAll(check func(archive.Backup) error) ([]backupStatus, 
 		all = append(all, statusOf(archive.Backup{Dir: u.Dir, Domain: j.guest}, u.Err))
 	}
 	return all, nil
-}
-
-func describeBackups(w io.Writer, all []backupStatus) {
-	var rows [][]string
-	for _, s := range all {
-		row := []string{printable(s.Name()), "", "", "", "", s.Status}
-		if !s.Time.IsZero() { // otherwise its manifest is unreadable
-			row[1], row[2] = s.Time.Local().Format(time.DateTime+" MST"), kindOf(s.Backup)
-			row[3], row[4] = fmt.Sprintf("%d MiB", s.Stored()>>20), printable(s.Consistency)
-		}
-		rows = append(rows, row)
-	}
-	command.Table(w, "BACKUP\tTIME\tTYPE\tSTORED\tCONSISTENCY\tSTATUS", rows)
-	for _, s := range all {
-		if s.Problem != "" {
-			fmt.Fprintln(w, printable(s.Name()+": "+s.Problem))
-		}
-	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -58,17 +57,4 @@ func rescueGuests(ctx context.Context, cfg config.Config, cause error) error {
 func modifiedGuests(cfg config.Config) []string {
 	changes, _ := node.ReadChanges(cfg.DataDir)
 	return slices.Sorted(maps.Keys(changes))
-}
-
-// adviseOnWaitingGuests explains how to release this host's guests, if its daemon is down or cannot reach a leader.
-func (a *app) adviseOnWaitingGuests() {
-	ctx, cancel := context.WithTimeout(context.Background(), recheckTimeout)
-	defer cancel()
-	if s, err := a.Client().Status(ctx); err == nil && s.Leader != "" { // the problem was temporary
-		return
-	}
-	cfg, _ := config.Load(config.DefaultPath, "")
-	if names := modifiedGuests(cfg); len(names) > 0 {
-		fmt.Fprintln(a.ErrOut, "  journalctl -u hamgr shows the cause. Until it is fixed, "+agent.ReleaseAdvice(names))
-	}
 }

@@ -9,14 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
-
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
-	hostchecks "github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -36,29 +32,6 @@ type rollback struct {
 	stopping bool                    // the guest was running, and was asked to shut down
 }
 
-func (a *app) rollback() *cobra.Command {
-	j := &backupJob{app: a}
-	j.rollback = &rollback{backupJob: j}
-	c := j.withRestore(&cobra.Command{
-		Use: "rollback <guest> <directory>", Short: "Return a protected guest to a backup",
-		Long: `Return a protected guest to a backup. Name one backup, or the directory that contains the backups to use the
-newest one. Run the command on a host that has the directory.
-
-hamgr lists how the definition in the backup differs from the current one, and asks for confirmation. While the guest
-still runs, it copies and verifies the disks, and tests that the result can start on this host. Only then does it move
-the guest here, shut it down, start it from the copies, and wait until it is protected with its previous options.
-
-If the start fails, the guest returns to its previous definition and disks. Otherwise the replaced disks are kept until
-you delete them. If the command is interrupted, run it again.`,
-		Example: "  hamgr rollback web1 /srv/backups\n" +
-			"  hamgr rollback web1 /srv/backups/web1-20261226T013045Z --force --yes",
-	})
-	c.Flags().BoolVar(&j.rollback.force, "force", false, "cut the guest's power instead of shutting it down")
-	c.Flags().DurationVar(&j.rollback.timeout, "timeout", 10*time.Minute,
-		"how long to wait for each of the move, the shutdown and the protection")
-	return c
-}
-
 // locate returns the guest's protection and the name of this host.
 func (r *rollback) locate(ctx context.Context) (p apiv1.ProtectionStatus, here string, err error) {
 	status, err := r.Client().Status(ctx)
@@ -72,76 +45,6 @@ func (r *rollback) locate(ctx context.Context) (p apiv1.ProtectionStatus, here s
 		err = apiv1.Failure(e.Code, "for an unprotected guest, use hamgr restore", "%s", e.Message)
 	}
 	return p, status.Node, err
-}
-
-// checkGuest checks that the guest is the one in the backup, and that it is on this host or can be moved here.
-func (r *rollback) checkGuest(ctx context.Context, b archive.Backup) error {
-	canWrite := func() error { return unix.Faccessat(unix.AT_FDCWD, r.disks+"/.", unix.W_OK, unix.AT_EACCESS) }
-	if err := asuser.OrOwner(r.disks, canWrite); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("--disks %s: %w", r.disks, err)
-	}
-	p, here, err := r.locate(ctx)
-	switch {
-	case err != nil:
-		return err
-	case p.UUID != b.UUID:
-		return apiv1.Failure(apiv1.CodeConflict, "choose another backup from hamgr backup list",
-			"the backup is of an earlier guest named %s", r.guest)
-	case !r.Local():
-		return apiv1.Failure(apiv1.CodeBadRequest, "leave out --url", "a rollback needs the daemon of this host")
-	case p.Phase == core.Lost:
-		return apiv1.Failure(apiv1.CodeConflict, "see hamgr explain "+shell.Arg(r.guest)+
-			"; to give up its disks, use hamgr unprotect and hamgr restore", "%s is lost", r.guest)
-	case p.Primary != here && p.Phase == core.Off:
-		return apiv1.Failure(apiv1.CodeConflict, "run this command there, or start the guest first",
-			"%s is off on %s", r.guest, p.Primary)
-	case p.Primary != here:
-		r.moveTo = here
-	}
-	return nil
-}
-
-// preview plans the restore wherever the guest runs, and checks that this host has what the result needs.
-func (r *rollback) preview(ctx context.Context, from definition.FromBackup) (plan *definition.RestorePlan, err error) {
-	r.from = from
-	var xml string
-	if r.moveTo == "" {
-		plan, err = definition.PlanRestore(ctx, r.host, from)
-	} else if xml, err = r.GuestDefinition(ctx, r.guest); err == nil {
-		plan, err = definition.PreviewRestore(ctx, r.host, from, xml)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if xml, err = plan.Definition(nil); err != nil {
-		return nil, err
-	}
-	found, err := hostchecks.CheckBoot(ctx, r.host, xml)
-	if err == nil && found.Err() != nil {
-		err = r.cannotStart(found.Err())
-	}
-	return plan, err
-}
-
-func (r *rollback) cannotStart(why error) error {
-	return apiv1.Failure(apiv1.CodeRefused, "the guest is unchanged; fix this, or choose another backup",
-		"%s was not rolled back, because the backup could not start on this host: %s", r.guest, printable(why.Error()))
-}
-
-// question prints what the rollback would change in the guest's definition, and returns the text to confirm.
-func (r *rollback) question(b archive.Backup, plan *definition.RestorePlan) string {
-	if differences := plan.Differences(); len(differences) > 0 {
-		fmt.Fprintf(r.ErrOut, "The rollback also changes the definition of %s:\n", r.guest)
-		for _, line := range differences {
-			fmt.Fprintln(r.ErrOut, " ", printable(line))
-		}
-	}
-	move := ""
-	if r.moveTo != "" {
-		move = "move to " + r.moveTo + ", "
-	}
-	return fmt.Sprintf("%s will %sshut down and go back to %s. Its current disks are kept.",
-		r.guest, move, b.Time.Format(time.RFC3339))
 }
 
 // prepare tests the confirmed plan with the restored images. It then brings the guest to this host, shuts it down, and

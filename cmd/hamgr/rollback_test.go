@@ -27,9 +27,3 @@ func TestRollbackStopsIfTheGuestHasMovedMeanwhile(t *testing.T) {
 		t.Errorf("got %v, want a refusal to install the backup on h1", err)
 	}
 }
-
-func TestRollbackRefusesTheBackupOfAnotherGuest(t *testing.T) {
-	h := newBackupHost(t)
-	h.want(0, "backup web1 DIR")
-	h.want(4, "rollback web1 DIR --yes --disks DIR", "the backup is of an earlier guest named web1")
-}

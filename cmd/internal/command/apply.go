@@ -1,26 +1,15 @@
 package command
 
 import (
-	"cmp"
-	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/guestfile"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 )
-
-// applyResult is the JSON output of hamgr apply.
-type applyResult struct {
-	Steps  []guestfile.Step `json:"steps"`
-	Others []string         `json:"others,omitempty"` // protected guests that are not in the file
-	DryRun bool             `json:"dry_run,omitempty"`
-}
 
 func (a *App) apply() *cobra.Command {
 	var out applyResult
@@ -95,76 +84,4 @@ func (a *App) planApply(cmd *cobra.Command, path string, prune bool) ([]guestfil
 		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "nothing was changed", "%s: %v", path, err)
 	}
 	return steps, others, nil
-}
-
-func showSteps(w io.Writer, plan applyResult) {
-	signs := map[guestfile.Action]string{guestfile.Protect: "+", guestfile.Change: "~", guestfile.Unprotect: "-"}
-	for _, step := range plan.Steps {
-		fmt.Fprintln(w, signs[step.Action], step.Action, step.Guest)
-		for _, d := range step.Differences {
-			if step.Action == guestfile.Protect {
-				fmt.Fprintf(w, "    %s: %s\n", d.Key, optionValue(d.To))
-			} else {
-				fmt.Fprintf(w, "    %s: %s -> %s\n", d.Key, optionValue(d.From), optionValue(d.To))
-			}
-		}
-	}
-	if len(plan.Steps) == 0 {
-		fmt.Fprintln(w, "nothing differs")
-	}
-	if len(plan.Others) > 0 {
-		fmt.Fprintf(w, "Protected but not in the file: %s. Use --prune to unprotect them.\n",
-			strings.Join(plan.Others, ", "))
-	}
-}
-
-// optionValue formats the value of an option for a terminal or a CI log.
-func optionValue(value string) string { return cmp.Or(core.CleanText(value), "(default)") }
-
-// runSteps carries out a plan. It continues after a failure, and returns the exit code of the first one. It unprotects
-// no guest after a failure, because the failed step may have been meant to replace that guest.
-func (a *App) runSteps(cmd *cobra.Command, steps []guestfile.Step, limit time.Duration) (status int) {
-	stepApp := *a // a copy, so that the output of the steps can be redirected
-	if a.JSON() { // only the final result is printed
-		stepApp.Out = io.Discard
-	}
-	var incomplete bool // a guest could not be protected or changed
-	for i, step := range steps {
-		if incomplete && step.Action == guestfile.Unprotect {
-			steps[i].Skipped = true
-			a.printText(func(w io.Writer) {
-				fmt.Fprintf(w, "%s stays protected, because an earlier step failed\n", step.Guest)
-			})
-		} else if err := stepApp.runStep(cmd, step, limit); err != nil {
-			steps[i].Failed, status = err.Error(), cmp.Or(status, a.fail(err, cmd.CommandPath()))
-			incomplete = incomplete || step.Action != guestfile.Unprotect
-		}
-		if cmd.Context().Err() != nil {
-			return 1
-		}
-	}
-	return status
-}
-
-// runStep carries out one step and prints its result. limit is how long it waits for an initial sync.
-func (a *App) runStep(cmd *cobra.Command, step guestfile.Step, limit time.Duration) (err error) {
-	ctx, done := cmd.Context(), step.Guest+" is no longer protected"
-	switch step.Action {
-	case guestfile.Protect:
-		return a.protectOne(cmd, step.ProtectRequest(), waitOptions{wait: true, timeout: limit})
-	case guestfile.Unprotect:
-		_, err = a.Client().Unprotect(ctx, step.Guest, false)
-	default:
-		var p core.Protection
-		q := step.ChangeRequest()
-		p, err = a.Client().Change(ctx, step.Guest, q, false)
-		if err == nil && q.Mode != "" {
-			_, err = a.waitForMode(ctx, p, q.Mode, modeTimeout)
-		}
-		done = step.Guest + ": options updated"
-	}
-	if err == nil {
-		a.printText(func(w io.Writer) { fmt.Fprintln(w, done) })
-	}
-	return err
 }

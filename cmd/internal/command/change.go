@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -71,4 +72,22 @@ func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 		return err
 	}
 	return a.Printf(p, "%s: options updated\n", p.Domain)
+}
+
+// resetsOption reports whether a flag resets an option of an existing protection to its default. That needs a separate
+// request, because a protect request does not distinguish the default from an omitted option.
+func resetsOption(cmd *cobra.Command, q apiv1.ProtectRequest, p core.Protection) bool {
+	for flag, differs := range map[string]bool{
+		"mode":          q.Mode == core.Buffer && p.Mode != core.Buffer,
+		"on-loss":       q.OnLoss == core.OnLossStop && p.OnLoss == core.OnLossRestart,
+		"probe":         q.Probe == nil && p.Probe.URL != "",
+		"after":         len(q.After) == 0 && len(p.After) > 0,
+		"prefer":        q.Prefer == "" && p.Prefer != "",
+		"anti-affinity": q.AntiAffinity == "" && p.AntiAffinity != "",
+	} {
+		if differs && cmd.Flags().Changed(flag) {
+			return true
+		}
+	}
+	return false
 }

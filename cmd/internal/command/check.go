@@ -66,26 +66,3 @@ func (a *App) checkHost(ctx context.Context) ([]apiv1.CheckResult, error) {
 		Name: "cluster", OK: true, Detail: "this host is not in a cluster yet", Advice: createClusterAdvice,
 	}), err
 }
-
-func showChecks(w io.Writer, results []apiv1.CheckResult) {
-	var rows [][]string
-	for _, r := range results {
-		rows = append(rows, []string{r.Name, checkVerdict(r), r.Detail, r.Advice})
-	}
-	Table(w, "CHECK\tRESULT\tDETAIL\tDO", rows)
-}
-
-// checkVerdict returns the text for the RESULT column.
-func checkVerdict(r apiv1.CheckResult) string {
-	switch {
-	case !r.OK:
-		return "FAILED"
-	case r.Unknown:
-		return "unknown"
-	case r.Note:
-		return "note"
-	case r.Advice != "":
-		return "warning"
-	}
-	return "ok"
-}

@@ -2,13 +2,9 @@ package command
 
 import (
 	"cmp"
-	"net"
-	"net/netip"
-	"net/url"
+	"context"
 	"os"
 	"os/user"
-	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -69,30 +65,6 @@ func failingClient(err error) *client.Client {
 	return client.NewClient("https://none", func() (*identity.Identity, error) { return nil, err })
 }
 
-// parseURLs parses the comma-separated value of --url. The scheme defaults to https and the port to hamgr's own.
-func parseURLs(list string) (urls []string, err error) {
-	for given := range strings.SplitSeq(list, ",") {
-		text := strings.TrimSpace(given)
-		if addr, err := netip.ParseAddr(text); err == nil && addr.Is6() {
-			text = "[" + text + "]"
-		}
-		if !strings.Contains(text, "://") {
-			text = "https://" + text
-		}
-		u, err := url.Parse(text)
-		if err != nil || u.Hostname() == "" || u.Scheme != "https" && u.Scheme != "http" {
-			return nil, apiv1.Failure(apiv1.CodeBadRequest,
-				"use an address such as 10.0.0.1 or https://10.0.0.1:7400",
-				"invalid --url %q", given)
-		}
-		if u.Scheme == "https" && u.Port() == "" {
-			u.Host = net.JoinHostPort(u.Hostname(), strconv.Itoa(config.Default().Port))
-		}
-		urls = append(urls, strings.TrimSuffix(u.String(), "/"))
-	}
-	return urls, nil
-}
-
 // identity loads the client certificate, or on a host the node's own certificate.
 func (a *App) identity() (i *identity.Identity, err error) {
 	if a.as != "" {
@@ -127,3 +99,12 @@ func invokingUser() string {
 
 // configPath is the configuration file of this host. Tests replace it.
 var configPath = config.DefaultPath
+
+// statusOfThisHost asks the host that the user has connected to, and never switches to another one.
+func (a *App) statusOfThisHost(ctx context.Context) (apiv1.Status, error) {
+	if a.ClientOnly {
+		return apiv1.Status{}, apiv1.Failure(apiv1.CodeBadRequest, "run hamgr node list to see the hosts",
+			"specify the host: this machine is not part of the cluster")
+	}
+	return a.Client().Pinned().Status(ctx)
+}

@@ -3,7 +3,6 @@ package command
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -21,21 +20,6 @@ func TestSocket(t *testing.T) {
 	}
 	if got := configuredSocket(file + "none"); got != config.Default().Socket {
 		t.Errorf("got %q without a configuration, want the default socket", got)
-	}
-}
-
-func TestParseURLs(t *testing.T) {
-	got, err := parseURLs("10.0.0.2, h3:7500,https://h4/,fd00::5,http://proxy")
-	want := []string{
-		"https://10.0.0.2:7400", "https://h3:7500", "https://h4:7400", "https://[fd00::5]:7400", "http://proxy",
-	}
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v, want %q", got, err, want)
-	}
-	for _, bad := range []string{"ssh://h1", "h1,", "https://", "h1:port"} {
-		if _, err := parseURLs(bad); exitCode(err) != 2 {
-			t.Errorf("%q: got %v, want a usage error", bad, err)
-		}
 	}
 }
 

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"io"
@@ -13,9 +12,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 )
-
-// chunkSize is the most input that one request carries, in bytes.
-const chunkSize = 1024
 
 // remoteConsole turns the API's console requests into a stream.
 type remoteConsole struct {
@@ -93,32 +89,4 @@ func (r remoteConsole) relay(ctx context.Context, id string, in <-chan []byte, o
 			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
-}
-
-// readChunks delivers the input until it ends. If onEscape is set, it is called for consoleEscape, and some input is
-// buffered so that the key also works while the console is reconnecting.
-func readChunks(ctx context.Context, in io.Reader, onEscape func()) <-chan []byte {
-	chunks := make(chan []byte) // The socket of a viewer merges its events while a request is in progress.
-	if onEscape != nil {
-		chunks = make(chan []byte, 256)
-	}
-	go func() {
-		defer close(chunks)
-		for buf := make([]byte, chunkSize); ctx.Err() == nil; {
-			n, err := in.Read(buf)
-			if onEscape != nil && bytes.IndexByte(buf[:n], consoleEscape) >= 0 {
-				onEscape()
-			} else if n > 0 {
-				select {
-				case chunks <- bytes.Clone(buf[:n]):
-				case <-ctx.Done():
-				}
-			}
-			if err != nil {
-				return
-			}
-		}
-	}()
-
-	return chunks
 }

@@ -5,9 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"runtime"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -76,40 +73,4 @@ The printed URL contains an access key. Anyone who has the key can act with your
 		"allow a --listen address that other machines can reach; traffic and access key are not encrypted")
 	c.Flags().BoolVar(&noBrowser, "no-browser", false, "print the URL without opening a browser")
 	return c
-}
-
-// openBrowser opens a URL in the user's browser. It does nothing on Linux for root or without a graphical session.
-func openBrowser(url string) {
-	open := []string{"xdg-open", url}
-	switch {
-	case runtime.GOOS == "darwin":
-		open[0] = "open"
-	case runtime.GOOS == "windows":
-		open = []string{"rundll32", "url.dll,FileProtocolHandler", url}
-	case os.Geteuid() == 0 || os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "":
-		return
-	}
-	c := exec.Command(open[0], open[1:]...)
-	if c.Start() == nil { // otherwise the user can open the printed URL
-		go func() { _ = c.Wait() }()
-	}
-}
-
-// listenLocal listens on a TCP address. If notLoopback is not nil, it is the error for an address that other machines
-// can reach. example is the address that an error message suggests.
-func listenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener, error) {
-	addr, err := net.ResolveTCPAddr("tcp", listen)
-	if err != nil {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "specify an address and a port, such as --listen "+example,
-			"invalid --listen %s: %v", listen, err)
-	}
-	if !addr.IP.IsLoopback() && notLoopback != nil {
-		return nil, notLoopback
-	}
-	ln, err := net.ListenTCP("tcp", addr)
-	if err != nil {
-		return nil, apiv1.Failure(apiv1.CodeFailed, "use --listen 127.0.0.1:0 to pick a free port",
-			"cannot listen on %s: %v", listen, err)
-	}
-	return ln, nil
 }

@@ -2,34 +2,12 @@ package command
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
-
-// addMoveFlags defines the flags that move a guest's disks. destination is the name of the main one.
-func addMoveFlags(c *cobra.Command, destination string, q *apiv1.DiskMoveRequest) {
-	c.Flags().StringVar(&q.Dir, destination, "", "move the guest's disks to this storage pool or `directory` on its host")
-	c.Flags().StringVar(&q.Disk, "disk", "", "move only this `disk`, such as vda")
-	c.Flags().StringVar(&q.Format, "format", "", "the `format` of the moved disks: raw or qcow2 (default: the original one)")
-	c.Flags().BoolVar(&q.Decrypt, "decrypt", false, "allow an unencrypted copy of the encrypted disk that --disk names")
-	CompleteFlag(c, "format", "raw", "qcow2")
-	c.PreRunE = func(*cobra.Command, []string) error {
-		if q.Dir == "" && q.Disk+q.Format != "" {
-			return apiv1.Failure(apiv1.CodeBadRequest, "", "--disk and --format can be used only with --%s", destination)
-		}
-		if q.Decrypt && q.Disk == "" {
-			return apiv1.Failure(apiv1.CodeBadRequest, "", "--decrypt can be used only with --disk")
-		}
-		return nil
-	}
-}
 
 // planMove validates a move of disks, so that a mistake does not cost the guest its replica.
 func (a *App) planMove(ctx context.Context, guest string, q apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {
@@ -82,16 +60,4 @@ func (a *App) moveDisks(ctx context.Context, guest string, q apiv1.DiskMoveReque
 	}
 
 	return m, err
-}
-
-func showMoved(w io.Writer, m apiv1.DiskMove) {
-	if len(m.Disks) == 0 {
-		fmt.Fprintf(w, "%s has no disk in hamgr's disk_dir; use --disk to move one of your own images\n", m.Domain)
-	}
-	for _, d := range m.Disks {
-		fmt.Fprintf(w, "%s of %s is %s on %s (%s)\n", d.Target, m.Domain, d.To, m.Node, d.Format)
-		if d.Kept {
-			fmt.Fprintf(w, "Its previous image, %s, is outdated now, and stays until you delete it.\n", d.From)
-		}
-	}
 }

@@ -1,14 +1,11 @@
 package command
 
 import (
-	"cmp"
-	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) disks() *cobra.Command {
@@ -64,34 +61,4 @@ and formats. A protected guest has no replica meanwhile. With --disk, it also mo
 	c.MarkFlagsMutuallyExclusive("keep", "use-newest", "keep-older", "move")
 	_ = c.RegisterFlagCompletionFunc("keep", a.CompleteNodes)
 	return WithYesFlag(c)
-}
-
-func showDisks(w io.Writer, g apiv1.GuestDisks) {
-	var rows [][]string
-	for _, d := range g.Disks {
-		rows = append(rows, []string{d.Target, d.Newest, cmp.Or(g.Origins[d.Target].Path, "-")})
-	}
-	switch {
-	case len(rows) > 0:
-		Table(w, "DISK\tNEWEST ON "+g.Node+"\tORIGINAL IMAGE", rows)
-	case len(g.Copies)+len(g.Detached) == 0:
-		fmt.Fprintf(w, "hamgr on %s has no record of any disk of %s\n", g.Node, g.Domain)
-	}
-	if len(g.Copies) > 0 {
-		if len(rows) > 0 {
-			fmt.Fprintln(w)
-		}
-		showCopies(w, g.Copies)
-	}
-	showDetachedDisks(w, g)
-	if g.Changed {
-		fmt.Fprintf(w, "the definition of %s points to its newest disks again\n", g.Domain)
-	}
-	switch {
-	case g.Changed && g.RunsOlder():
-		fmt.Fprintf(w, "it is still running from the older disks; shut it down (virsh shutdown %s) "+
-			"and start it again\n", shell.Arg(g.Domain))
-	case g.Problem() != "":
-		fmt.Fprintf(w, "%s\n%s\n", g.Problem(), g.Advice())
-	}
 }

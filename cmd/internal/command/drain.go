@@ -1,10 +1,8 @@
 package command
 
 import (
-	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -125,46 +123,4 @@ limited to its plan, unless you pass --only-allowed or an --allow flag.`,
 	addNoSeedFlag(c, &q.NoSeed)
 	allowed.addFlags(a, c)
 	return WithYesFlag(c)
-}
-
-// statusOfThisHost asks the host that the user has connected to, and never switches to another one.
-func (a *App) statusOfThisHost(ctx context.Context) (apiv1.Status, error) {
-	if a.ClientOnly {
-		return apiv1.Status{}, apiv1.Failure(apiv1.CodeBadRequest, "run hamgr node list to see the hosts",
-			"specify the host: this machine is not part of the cluster")
-	}
-	return a.Client().Pinned().Status(ctx)
-}
-
-// findDrained determines the host to drain, and what it holds.
-func (a *App) findDrained(ctx context.Context, args []string) (s apiv1.Status, r drainResult, err error) {
-	status := a.Client().Status
-	if len(args) == 0 {
-		status = a.statusOfThisHost
-	}
-	if s, err = status(ctx); err != nil {
-		return s, r, err
-	}
-	r.Node, r.State = s.Node, "in use"
-	if len(args) > 0 {
-		r.Node = args[0]
-	}
-	i := slices.IndexFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == r.Node })
-	switch {
-	case i >= 0 && s.Nodes[i].Drained:
-		r.State = "drained"
-	case i < 0 && len(s.Nodes) > 0 && s.Known() == nil: // the list of nodes is complete, and lacks this one
-		return s, r, s.NoSuchHost(r.Node)
-	}
-	r.Stopped = s.StoppedOn(r.Node)
-	for _, p := range s.Protections {
-		switch {
-		case p.Phase == core.Off || p.Phase == core.Lost:
-		case p.Primary == r.Node:
-			r.Guests = append(r.Guests, p.Domain)
-		case p.Backup == r.Node:
-			r.Replicas = append(r.Replicas, p.Domain)
-		}
-	}
-	return s, r, nil
 }

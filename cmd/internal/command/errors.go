@@ -10,33 +10,6 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// The exit codes that this package tests for, to recognize kinds of errors. The help text exitCodes lists all of them.
-const (
-	exitNotFound    = 3
-	exitUnreachable = 5
-)
-
-// exitCode returns the exit code for an error from the API, and 1 for any other value.
-func exitCode(err error) int {
-	if e, ok := errors.AsType[*apiv1.Error](err); ok {
-		return e.ExitCode()
-	}
-	return 1
-}
-
-// exitStatus is an error that sets a specific exit code. If the embedded error is nil, nothing is printed.
-type exitStatus struct {
-	status int
-	error
-}
-
-func (e *exitStatus) Error() string {
-	if e.error == nil {
-		return fmt.Sprint("exit status ", e.status)
-	}
-	return e.error.Error()
-}
-
 // fail prints an error on one line and its advice on the next, and returns the exit code.
 func (a *App) fail(err error, command string) int {
 	if exit, ok := errors.AsType[*exitStatus](err); ok {
@@ -75,8 +48,6 @@ func oneLine(text string) string {
 	}
 	return strings.Join(lines, "; ")
 }
-
-func hasCode(err error, code string) bool { return err != nil && apiv1.AsError(err).Code == code }
 
 // seeEvents is the advice for failures whose cause is in the event log.
 const seeEvents = "run hamgr events for details"

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,9 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/days"
 )
 
 const (
@@ -22,18 +19,6 @@ const (
 	// eventRowFormat has columns of fixed width, so that the rows that --follow adds later are aligned.
 	eventRowFormat = "%-28s  %-12s  %-16s  %4s  %s\n"
 )
-
-// eventFilter selects the events that hamgr events shows.
-type eventFilter struct {
-	guest string    // Empty for all guests and hosts.
-	since time.Time // Zero for all times.
-}
-
-func (f eventFilter) apply(list []core.Event) []core.Event {
-	return slices.DeleteFunc(slices.Clone(list), func(e core.Event) bool {
-		return (f.guest != "" && e.Domain != f.guest) || e.Time.Before(f.since)
-	})
-}
 
 func (a *App) events() *cobra.Command {
 	var follow bool
@@ -77,23 +62,6 @@ With a guest name, show only the events of that guest.`,
 	c.Flags().StringVar(&since, "since", "",
 		"show events newer than a duration (30m, 2h, 7d) or a time (2026-03-01 08:00)")
 	return c
-}
-
-// parseSince parses the value of --since. A time without a zone is local time.
-func parseSince(text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	if d, err := days.ParseDuration(text); err == nil && d >= 0 {
-		return now.Add(-d), nil
-	}
-	for _, layout := range []string{time.RFC3339, timeLayout, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return t, nil
-		}
-	}
-	return time.Time{}, apiv1.Failure(apiv1.CodeBadRequest,
-		`use a duration such as 30m, 2h or 7d, or a time such as "2026-03-01 08:00"`, "invalid --since %q", text)
 }
 
 // noteDiscardedEvents tells the user if the cluster has discarded events that are newer than since.
@@ -144,37 +112,4 @@ func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventF
 			return err
 		}
 	}
-}
-
-func showEventHeader(w io.Writer) {
-	fmt.Fprintf(w, eventRowFormat, "TIME", "DOMAIN", "WHAT", "GEN", "WHERE AND WHY")
-}
-
-func showEventRows(w io.Writer, list ...core.Event) {
-	for _, e := range list {
-		generation := "-"
-		if e.Generation > 0 {
-			generation = fmt.Sprint(e.Generation)
-		}
-		if e.Kind == core.FailOver && strings.HasPrefix(e.Cause, "handed over by ") {
-			e.Kind = "planned-move" // The stored kind, which scripts and alarms see, is the same for both.
-		}
-		fmt.Fprintf(w, eventRowFormat, e.Time.Local().Format(preciseTimeLayout),
-			singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describeEvent(e))
-	}
-}
-
-// describeEvent returns the hosts and the cause of an event.
-func describeEvent(e core.Event) string {
-	text := e.Node
-	if e.Target != "" {
-		text += " -> " + e.Target
-	}
-	if e.Kind == core.GoSolo { // the guest has not moved; e.Node is the backup host that it has lost
-		text = e.Target + " without " + e.Node
-	}
-	if text != "" && e.Cause != "" {
-		text += ": "
-	}
-	return singleLine(text + localizeTimes(e.Cause))
 }

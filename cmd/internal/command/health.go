@@ -3,8 +3,6 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"net/url"
 	"strings"
 	"time"
@@ -22,22 +20,6 @@ func (a *App) watchHealth(domain string) *watcher[apiv1.Health] {
 		w.query = url.Values{"domain": {domain}}
 	}
 	return w
-}
-
-// checkStatus implements hamgr status --check. An unreachable cluster is reported as unhealthy.
-func (a *App) checkStatus(ctx context.Context, domain string) error {
-	h, err := a.watchHealth(domain).fetch(ctx, 0)
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	if err != nil {
-		h = apiv1.Health{Text: singleLine(a.explainNotFound(err).Error())}
-	}
-	answer := map[string]any{"ok": h.OK, "text": localizeTimes(h.Text)}
-	if err := a.Print(answer, func(w io.Writer) { fmt.Fprintln(w, h.Text) }); err != nil || h.OK {
-		return err
-	}
-	return &exitStatus{1, nil} // the problem is already on standard output, where monitors like Nagios read it
 }
 
 // waitProtected waits until one guest is protected. If domain is empty, it waits until all guests are protected and

@@ -59,3 +59,10 @@ func setUpHelp(root *cobra.Command, out io.Writer) {
 		show(c, args)
 	})
 }
+
+// Group makes c the parent of the given subcommands, and returns it. Without a subcommand, c prints its help.
+func Group(c *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
+	c.Args, c.RunE = cobra.NoArgs, func(c *cobra.Command, _ []string) error { return c.Help() }
+	c.AddCommand(subcommands...)
+	return c
+}

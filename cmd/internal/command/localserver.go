@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/cmd/internal/dashboard"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // reportRejected returns a callback for dashboard.RestrictLocalUsers. It prints one message for each rejected user.
@@ -49,4 +50,23 @@ func (a *App) serveHTTP(ctx context.Context, ln net.Listener, command string, h 
 		return err
 	}
 	return nil
+}
+
+// listenLocal listens on a TCP address. If notLoopback is not nil, it is the error for an address that other machines
+// can reach. example is the address that an error message suggests.
+func listenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener, error) {
+	addr, err := net.ResolveTCPAddr("tcp", listen)
+	if err != nil {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "specify an address and a port, such as --listen "+example,
+			"invalid --listen %s: %v", listen, err)
+	}
+	if !addr.IP.IsLoopback() && notLoopback != nil {
+		return nil, notLoopback
+	}
+	ln, err := net.ListenTCP("tcp", addr)
+	if err != nil {
+		return nil, apiv1.Failure(apiv1.CodeFailed, "use --listen 127.0.0.1:0 to pick a free port",
+			"cannot listen on %s: %v", listen, err)
+	}
+	return ln, nil
 }

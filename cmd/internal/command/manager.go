@@ -2,8 +2,6 @@ package command
 
 import (
 	"context"
-	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -72,29 +70,4 @@ func (a *App) managerChange(verb, short, long, example string, do managerCall, d
 			return a.PrintManagers(m, args[0]+" "+done)
 		},
 	}
-}
-
-// PrintManagers prints the message done, if there is one, followed by the table of managers and any warning.
-func (a *App) PrintManagers(m apiv1.Managers, done string) error {
-	err := a.Print(m, func(w io.Writer) {
-		if done != "" {
-			fmt.Fprintln(w, done)
-		}
-		var rows [][]string
-		for _, n := range m.Managers {
-			rows = append(rows, []string{n.Name, n.Addr, n.State, heardCell(n), roleCell(n)})
-		}
-		Table(w, "MANAGER\tADDRESS\tSTATE\tHEARD\tROLE", rows)
-	})
-	if err == nil && done == "" && !a.JSON() { // not on standard output, where scripts count the rows
-		note := "Managers are selected manually. Run hamgr manager auto to let the cluster select them."
-		if m.Automatic {
-			note = "Managers are selected automatically."
-		}
-		fmt.Fprintln(a.ErrOut, a.withProgramName(note))
-	}
-	if err == nil && m.Warning != "" {
-		fmt.Fprintln(a.ErrOut, "warning:", m.Warning)
-	}
-	return err
 }

@@ -1,18 +1,12 @@
 package command
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"io"
-	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) move() *cobra.Command {
@@ -73,75 +67,4 @@ func (a *App) cancelMove(ctx context.Context, guest string) error {
 		return err
 	}
 	return a.Printf(p, "The move was cancelled, and %s stays on %s.\n", p.Domain, p.Primary)
-}
-
-// printMovePlan is the dry run of a move.
-func (a *App) printMovePlan(ctx context.Context, s apiv1.Status, p apiv1.ProtectionStatus, q apiv1.FailoverRequest) error {
-	plans, err := a.askForPlan(ctx, apiv1.Work{Move: p.Domain, To: q.To, NoSeed: q.NoSeed})
-	if errors.Is(err, errNoPlanner) {
-		a.warnf("%v, so this is an estimate", err)
-		plans = []core.GuestPlan{estimateMove(s, p, q)}
-	} else if err != nil {
-		return err
-	}
-	return a.Print(plans, func(w io.Writer) { showPlans(w, plans) })
-}
-
-// confirmMove prints the plan of a move, asks about any harm beyond allowed, and returns the user's consent.
-func (a *App) confirmMove(cmd *cobra.Command, s apiv1.Status, w apiv1.Work, allowed core.Harm) (*core.Consent, error) {
-	var flags allowance
-	if allowed.Reboot {
-		flags.reboot = []string{w.Move}
-	}
-	if allowed.NoReplica {
-		flags.noReplica = []string{w.Move}
-	}
-
-	plans, noPlan := a.askForPlan(cmd.Context(), w)
-	plans = slices.DeleteFunc(plans, func(p core.GuestPlan) bool { return p.Stays != "" }) // The request's error says why.
-	showPlans(a.ErrOut, plans)
-	a.warnAboutLimits(s, noPlan)
-
-	questions := flags.questions(plans, core.Harm{Reboot: true, NoReplica: true})
-	if len(plans) == 0 {
-		questions = flags.unknownReboots(s, func(p core.Protection) bool { return p.Domain == w.Move })
-	}
-	return flags.consentTo(s, plans), confirmHarm(cmd, questions, "")
-}
-
-// checkMove returns the guest of hamgr move, and puts the destination into q unless that is its backup host.
-func checkMove(s apiv1.Status, args []string, q *apiv1.FailoverRequest) (apiv1.ProtectionStatus, error) {
-	p, err := s.Guest(args[0])
-	if len(args) > 1 && args[1] != p.Backup {
-		q.To = args[1]
-	}
-	isTarget := func(n apiv1.NodeStatus) bool { return n.Name == q.To }
-	// An older node would ignore the target, and move the guest to its backup host.
-	ignoresTarget := func(n apiv1.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }
-	switch start := "run hamgr start " + shell.Arg(args[0]) + " to start it"; {
-	case err != nil:
-	case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, isTarget):
-		err = s.NoSuchHost(q.To)
-	case p.Phase == core.Lost:
-		err = apiv1.Failure(apiv1.CodeConflict, start, "cannot move %s: it is lost and not running", p.Domain)
-	case p.Phase == core.Off:
-		err = apiv1.Failure(apiv1.CodeConflict, start, "cannot move %s: it is off", p.Domain)
-	case q.To != "" && slices.ContainsFunc(s.Nodes, ignoresTarget):
-		err = apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all hosts first",
-			"cannot move %s from %s to %s: older hosts can only move a guest to its backup host (%s)",
-			p.Domain, p.Primary, q.To, cmp.Or(p.Backup, "none"))
-	}
-	return p, err
-}
-
-// warnAboutSnapshots prints nothing if the hosts do not respond in time.
-func (a *App) warnAboutSnapshots(ctx context.Context, p core.Protection) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	guests, _ := a.allGuests(ctx)
-	for _, g := range guests {
-		if g.UUID == p.UUID && g.Node == p.Primary && g.Snapshots > 0 {
-			fmt.Fprintln(a.ErrOut, "warning:", g.SnapshotWarning())
-		}
-	}
 }

@@ -3,7 +3,6 @@ package command
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -48,18 +47,5 @@ func (p *Progress) End() {
 	if p.open {
 		p.open = false
 		fmt.Fprintln(p.out)
-	}
-}
-
-// newNarrator returns a function that prints a line of progress, unless that is empty or was printed recently.
-func (a *App) newNarrator() func(lines ...string) {
-	var shown []string
-	return func(lines ...string) {
-		for _, line := range lines {
-			if line != "" && !slices.Contains(shown, line) {
-				fmt.Fprintln(a.ErrOut, localizeTimes(line))
-				shown = append(shown[max(len(shown)-100, 0):], line)
-			}
-		}
 	}
 }

@@ -73,10 +73,3 @@ create on a manager. hamgr-client remembers the cluster's other hosts, and switc
 	exitCodes = `
 Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 conflict, 5 cluster unreachable.`
 )
-
-// Group makes c the parent of the given subcommands, and returns it. Without a subcommand, c prints its help.
-func Group(c *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
-	c.Args, c.RunE = cobra.NoArgs, func(c *cobra.Command, _ []string) error { return c.Help() }
-	c.AddCommand(subcommands...)
-	return c
-}

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"context"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -148,4 +150,20 @@ func (a *App) showYAML(cmd *cobra.Command, guests []string) error {
 		s.Protections = []apiv1.ProtectionStatus{p}
 	}
 	return guestfile.FromStatus(s).Write(a.Out)
+}
+
+// checkStatus implements hamgr status --check. An unreachable cluster is reported as unhealthy.
+func (a *App) checkStatus(ctx context.Context, domain string) error {
+	h, err := a.watchHealth(domain).fetch(ctx, 0)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		h = apiv1.Health{Text: singleLine(a.explainNotFound(err).Error())}
+	}
+	answer := map[string]any{"ok": h.OK, "text": localizeTimes(h.Text)}
+	if err := a.Print(answer, func(w io.Writer) { fmt.Fprintln(w, h.Text) }); err != nil || h.OK {
+		return err
+	}
+	return &exitStatus{1, nil} // the problem is already on standard output, where monitors like Nagios read it
 }

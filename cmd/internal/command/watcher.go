@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -95,15 +94,6 @@ func (w *watcher[T]) next(ctx context.Context) (answer T, err error) {
 	}
 }
 
-// watchGuest returns a watcher for the state of a protected guest.
-func (a *App) watchGuest(domain string) *watcher[apiv1.Guest] {
-	fromStatus := func(s apiv1.Status) (apiv1.Guest, error) {
-		p, err := s.Guest(domain)
-		return apiv1.GuestOf(p), err
-	}
-	return &watcher[apiv1.Guest]{app: a, path: protectionPath(domain), fromStatus: fromStatus}
-}
-
 // until is the wait loop of all commands. It passes each answer to done, until that returns true or an error, and returns
 // the last answer. If ctx ends first, the error is that of unfinished.
 func (w *watcher[T]) until(ctx context.Context, unfinished func(last T) error, done func(T) (bool, error)) (last T, _ error) {
@@ -120,19 +110,4 @@ func (w *watcher[T]) until(ctx context.Context, unfinished func(last T) error, d
 			return last, err
 		}
 	}
-}
-
-// awaitGuest is watcher.until for a guest. It starts with p, the response to the request that the command waits for.
-func (a *App) awaitGuest(
-	ctx context.Context, p core.Protection, unfinished func(core.Protection) error, done func(apiv1.ProtectionStatus) (bool, error),
-) (core.Protection, error) {
-	if finished, err := done(apiv1.ProtectionStatus{Protection: p}); finished || err != nil {
-		return p, err
-	}
-	_, err := a.watchGuest(p.Domain).until(ctx, func(apiv1.Guest) error { return unfinished(p) },
-		func(g apiv1.Guest) (bool, error) {
-			p = g.Protection
-			return done(g.ProtectionStatus)
-		})
-	return p, err
 }

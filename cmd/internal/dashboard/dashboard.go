@@ -16,8 +16,6 @@ import (
 	"cmp"
 	"embed"
 	"encoding/json"
-	"errors"
-	"io"
 	"io/fs"
 	"net/http"
 
@@ -27,9 +25,6 @@ import (
 
 //go:embed page
 var files embed.FS
-
-// maxRequest limits the body of a request. It is far more than any valid request needs.
-const maxRequest = 1 << 20
 
 // Handler serves the dashboard, and proxies its /v1/ requests through c. A browser gains access by opening /?key=KEY
 // once.
@@ -54,37 +49,6 @@ func Handler(c *client.Client, key string) http.Handler {
 		m.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { proxy(c, w, r) })
 	}
 	return guarded(m, key)
-}
-
-// proxy forwards a request to the node. It does not stream, because even a long poll has only one response.
-func proxy(c *client.Client, w http.ResponseWriter, r *http.Request) {
-	in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
-	if err != nil {
-		writeError(w, apiv1.Failure(apiv1.CodeBadRequest, "", "cannot read the request: %v", err))
-		return
-	}
-	if len(in) == 0 { // the body is forwarded as a JSON value, which cannot be empty
-		in = []byte("null")
-	}
-	if !json.Valid(in) {
-		writeError(w, apiv1.Failure(apiv1.CodeBadRequest, "", "the request is not JSON: %.80q", in))
-		return
-	}
-
-	var out json.RawMessage
-	if err := c.Do(r.Context(), r.Method, r.URL.RequestURI(), json.RawMessage(in), &out); err != nil {
-		// An API error is forwarded unchanged. apiv1.AsError is only for other errors, because it would replace a code
-		// that this program does not know, such as one from a newer node.
-		e, ok := errors.AsType[*apiv1.Error](err)
-		if !ok {
-			e = apiv1.AsError(err)
-		}
-		writeError(w, e)
-		return
-	}
-
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(out) // fails only if the browser has disconnected
 }
 
 // writeError sends an error in the API's format.

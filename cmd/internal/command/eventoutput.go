@@ -1,0 +1,43 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func showEventHeader(w io.Writer) {
+	fmt.Fprintf(w, eventRowFormat, "TIME", "DOMAIN", "WHAT", "GEN", "WHERE AND WHY")
+}
+
+func showEventRows(w io.Writer, list ...core.Event) {
+	for _, e := range list {
+		generation := "-"
+		if e.Generation > 0 {
+			generation = fmt.Sprint(e.Generation)
+		}
+		if e.Kind == core.FailOver && strings.HasPrefix(e.Cause, "handed over by ") {
+			e.Kind = "planned-move" // The stored kind, which scripts and alarms see, is the same for both.
+		}
+		fmt.Fprintf(w, eventRowFormat, e.Time.Local().Format(preciseTimeLayout),
+			singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describeEvent(e))
+	}
+}
+
+// describeEvent returns the hosts and the cause of an event.
+func describeEvent(e core.Event) string {
+	text := e.Node
+	if e.Target != "" {
+		text += " -> " + e.Target
+	}
+	if e.Kind == core.GoSolo { // the guest has not moved; e.Node is the backup host that it has lost
+		text = e.Target + " without " + e.Node
+	}
+	if text != "" && e.Cause != "" {
+		text += ": "
+	}
+	return singleLine(text + localizeTimes(e.Cause))
+}

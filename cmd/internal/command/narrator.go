@@ -1,0 +1,19 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+)
+
+// newNarrator returns a function that prints a line of progress, unless that is empty or was printed recently.
+func (a *App) newNarrator() func(lines ...string) {
+	var shown []string
+	return func(lines ...string) {
+		for _, line := range lines {
+			if line != "" && !slices.Contains(shown, line) {
+				fmt.Fprintln(a.ErrOut, localizeTimes(line))
+				shown = append(shown[max(len(shown)-100, 0):], line)
+			}
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package command
+
+import (
+	"context"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// soloTimeout is how long a command waits for a guest's checkpoints to stop.
+const soloTimeout = 30 * time.Second
+
+// waitForSolo waits until the guest's checkpoints have stopped, so that QEMU accepts all operations again.
+func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protection, error) {
+	ctx, cancel := context.WithTimeout(ctx, soloTimeout)
+	defer cancel()
+	return a.awaitGuest(ctx, p, func(core.Protection) error {
+		return apiv1.Failure(apiv1.CodeFailed, seeExplain(p.Domain),
+			"%s still has a replica, or its host is not responding", p.Domain)
+	}, func(p apiv1.ProtectionStatus) (bool, error) {
+		return p.Phase == core.Solo && p.Stats != nil && !p.Stats.Session || p.Phase == core.Off, nil
+	})
+}
+
+// endSolo ends a guest's solo period early. With o.wait, it returns when the guest is protected again.
+func (a *App) endSolo(ctx context.Context, domain string, o waitOptions) (core.Protection, error) {
+	// The request is sent even after an interruption, because the period would otherwise outlast the command.
+	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
+	defer cancel()
+	p, err := a.Client().Change(requestCtx, domain, apiv1.ChangeRequest{SoloSeconds: new(0)}, false)
+	if err != nil || !o.wait || p.Phase == core.Off {
+		return p, err
+	}
+	if err := a.waitProtected(ctx, domain, o.timeout); err != nil {
+		return p, err
+	}
+	now, err := a.guestStatus(ctx, domain)
+	return now.Protection, err
+}
