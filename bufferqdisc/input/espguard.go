@@ -59,14 +59,16 @@ func newGuard(name string, direction netlink.Dir, to netip.Addr, ports []uint16)
 				loadEncrypted, nftEquals(0), drop)))
 	}
 
+	const unsupported = "this kernel cannot block unencrypted packet copies (modprobe nf_tables): %w"
 	socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
-	if err == nil {
-		if err = nftCommit(socket, batch); err == nil {
-			return &guard{socket}, nil
-		}
-		unix.Close(socket)
+	if err != nil {
+		return nil, fmt.Errorf(unsupported, err)
 	}
-	return nil, fmt.Errorf("this kernel cannot block unencrypted packet copies (modprobe nf_tables): %w", err)
+	if err := nftCommit(socket, batch); err != nil {
+		unix.Close(socket)
+		return nil, fmt.Errorf(unsupported, err)
+	}
+	return &guard{socket}, nil
 }
 
 // close removes the table. It may be called on nil.

@@ -43,10 +43,11 @@ func (e *encryption) keepInstalled() (err error) {
 		running.Wait()
 		k.kernel.Close()
 	}
-	if err = k.check(); err == nil {
-		running.Go(func() { k.run(ctx) })
+	if err := k.check(); err != nil {
+		return err
 	}
-	return err
+	running.Go(func() { k.run(ctx) })
+	return nil
 }
 
 func (k *espKeeper) run(ctx context.Context) {

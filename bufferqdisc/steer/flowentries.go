@@ -7,6 +7,8 @@ import (
 	"time"
 )
 
+// This file converts between flows and the entries of the BPF maps, whose key is a name and whose value is a record.
+
 func (k Known) flags() (f uint8) {
 	if k.Closed {
 		f |= closed

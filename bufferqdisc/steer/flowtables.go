@@ -44,7 +44,8 @@ func Open(taps []string) (*Tables, error) {
 			return nil, err
 		}
 		if tap != nil {
-			there, t.taps[uint32(tap.Index)] = append(there, tap), name
+			there = append(there, tap)
+			t.taps[uint32(tap.Index)] = name
 		}
 	}
 

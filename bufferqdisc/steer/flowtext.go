@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+// This file defines the text in which hosts send flows to each other.
+
 // errMalformedFlow means that a text was not written by MarshalText.
 var errMalformedFlow = errors.New("not a known flow")
 

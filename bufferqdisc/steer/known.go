@@ -9,9 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file converts flows between three forms: entries of the BPF maps (the key name and the value record), the type
-// Known, and the text in which hosts send flows to each other.
-
 // Flow identifies both directions of a flow. It does not record which end started the flow.
 type Flow struct {
 	Proto uint8 // the IP protocol number

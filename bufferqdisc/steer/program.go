@@ -64,7 +64,8 @@ func load(a attachment) (p programs, err error) {
 	spec.Maps["own"].MaxEntries = uint32(max(1, len(a.Own)))
 	tables := map[string]*ebpf.Map{}
 	for name, one := range a.maps.byName() {
-		tables[name], spec.Maps[name].MaxEntries = *one, (*one).MaxEntries()
+		tables[name] = *one
+		spec.Maps[name].MaxEntries = (*one).MaxEntries()
 	}
 
 	if err := spec.LoadAndAssign(&p, &ebpf.CollectionOptions{MapReplacements: tables}); err != nil {

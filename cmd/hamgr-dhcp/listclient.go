@@ -1,16 +1,14 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"text/tabwriter"
 	"time"
 )
 
+// fetchLeaseList asks the server at the Unix socket path for its leases.
 func fetchLeaseList(path string) ([]Row, error) {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {
@@ -26,14 +24,4 @@ func fetchLeaseList(path string) ([]Row, error) {
 		return nil, errors.New(l.Error)
 	}
 	return l.Leases, nil
-}
-
-func printRows(w io.Writer, rows []Row) {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "ADDRESS\tCLIENT\tHOST\tSTATE\tUNTIL")
-	for _, r := range rows {
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", r.Address, cmp.Or(r.MAC, "-"), cmp.Or(r.Host, "-"), r.State,
-			r.Until.Local().Format("2006-01-02 15:04:05 MST"))
-	}
-	t.Flush()
 }

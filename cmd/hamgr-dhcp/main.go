@@ -7,10 +7,7 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-
-	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/program"
 	"github.com/hamgr/hamgr/hamgr/vnf"
@@ -25,30 +22,7 @@ func main() {
 		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.ViaDaemon(c.Name)) })
 
 	// program.New has defined the subcommands serve and check. This adds a third.
-	format := "table"
-	leases := &cobra.Command{Use: "leases", Short: "List the leases", Args: cobra.NoArgs}
-	leases.Flags().StringVarP(&format, "output", "o", format, "output format: table or json")
-	leases.RunE = func(cmd *cobra.Command, _ []string) error {
-		if format != "table" && format != "json" {
-			return fmt.Errorf("unknown output %q: use -o table or -o json", format)
-		}
-		c, err := loadConfig(program.ConfigPath(cmd))
-		if err != nil {
-			return err
-		}
-		rows, err := fetchLeaseList(c.Socket)
-		if err != nil {
-			return err
-		}
-		if format == "json" {
-			e := json.NewEncoder(cmd.OutOrStdout())
-			e.SetIndent("", "  ")
-			return e.Encode(rows)
-		}
-		printRows(cmd.OutOrStdout(), rows)
-		return nil
-	}
-	root.AddCommand(leases)
+	root.AddCommand(leasesCommand())
 	program.Main(root)
 }
 

@@ -12,6 +12,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// maxTurnWait limits the wait for another host, so that the command has exited when its timer fires again.
+const maxTurnWait = 12 * time.Hour
+
 // maxClaimHold is how long a host renews a claim, so that another host takes over if this one's storage hangs.
 var maxClaimHold = 6 * time.Hour
 
@@ -105,10 +108,12 @@ func (r *backupRun) ask(ctx context.Context, guest string) (apiv1.BackupTurn, er
 	q.WaitedS = int64(time.Since(q.Run).Seconds())
 	_, q.LacksNewest = r.newest(guest)
 	turn, err := r.cluster.ClaimBackup(ctx, guest, q)
-	if e, ok := errors.AsType[*apiv1.Error](err); ok && (e.Code == apiv1.CodeUnreachable || e.Code == apiv1.CodeUnknown) {
+	if e, ok := errors.AsType[*apiv1.Error](err); ok &&
+		(e.Code == apiv1.CodeUnreachable || e.Code == apiv1.CodeUnknown) {
 		return apiv1.BackupTurn{Reason: e.Message, AgainMS: 2000}, nil // The cluster may be electing a leader.
 	}
-	// During an upgrade, a second backup is better than none. If it is the guest that was not found, the backup says so.
+	// During an upgrade, a second backup is better than none. If it is the guest that was not found, the backup says
+	// so.
 	if err != nil && (errors.Is(err, core.ErrOlderHost) || apiv1.AsError(err).Code == apiv1.CodeNotFound) {
 		return unconditional, nil
 	}

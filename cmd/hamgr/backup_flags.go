@@ -30,7 +30,8 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 	f.BoolVarP(&j.all, "all", "a", false, "back up all protected guests that have disks")
 	f.DurationVar(&j.oncePer, "once-per", 0,
 		"share the work with other hosts, so that a guest gets one backup in each such period, such as 24h")
-	f.BoolVar(&j.nightly, "nightly", false, "repeat this backup every night, incrementally, with a systemd timer on this host")
+	f.BoolVar(&j.nightly, "nightly", false,
+		"repeat this backup every night, incrementally, with a systemd timer on this host")
 	f.StringVar(&j.socket, "nbd", "", "serve the disks on this Unix socket while the program runs")
 	f.BoolVar(&j.escaped, "systemd-instance", false, `decode \xNN sequences in the guest's name`)
 

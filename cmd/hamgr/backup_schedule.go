@@ -18,11 +18,8 @@ import (
 // This file implements --all and --once-per. Each guest has a goroutine, which waits until the cluster grants this host
 // the backup or another host has made it. The goroutines take turns, so a command writes one backup at a time.
 
-const (
-	day = 24 * time.Hour
-	// maxTurnWait limits the wait for another host, so that the command has exited when its timer fires again.
-	maxTurnWait = 12 * time.Hour
-)
+// day is the longest period of --once-per.
+const day = 24 * time.Hour
 
 // backupRun is one execution of hamgr backup --all or --once-per.
 type backupRun struct {

@@ -15,16 +15,18 @@ import (
 )
 
 // This file notices that a scheduled backup lands beside a share that is not mounted. The sign is that the guest's
-// previous backup is missing. That also happens after a backup disk was swapped, so each directory reports the loss only
-// once, unless systemd knows a file system that belongs there.
+// previous backup is missing. That also happens after a backup disk was swapped, so each directory reports the loss
+// only once, unless systemd knows a file system that belongs there.
 
-// errMisplaced means that a backup has probably landed beside a share that is not mounted. Another host then repeats it.
+// errMisplaced means that a backup has probably landed beside a share that is not mounted. Another host then repeats
+// it.
 var errMisplaced = errors.New("this host no longer finds the previous backup")
 
 // mountUnitDirs contain the mount units of the administrator, and those that systemd generates from /etc/fstab.
 var mountUnitDirs = []string{unitDir, "/run/systemd/generator"}
 
-// newest returns where the guest's newest backup is, and whether the directory should have it, but lacks it on this host.
+// newest returns where the guest's newest backup is, and whether the directory should have it, but lacks it on this
+// host.
 func (r *backupRun) newest(guest string) (place core.BackupPlace, lacks bool) {
 	p, _ := r.status.Guest(guest) // An unprotected guest has no known backup.
 	_, err := os.Stat(p.Backups.Newest.Path)
@@ -42,8 +44,8 @@ func (r *backupRun) checkPlace(guest string) error {
 		return fmt.Errorf("%w, because %s is not mounted", misplaced, point)
 	}
 
-	// Each host may have a directory of its own. Another host's backup is therefore only missed after a failure, which may
-	// have had the same cause. The status is read again, because this host may have waited for that failure.
+	// Each host may have a directory of its own. Another host's backup is therefore only missed after a failure, which
+	// may have had the same cause. The status is read again, because this host may have waited for that failure.
 	if newest.Node != r.claim.Node && !r.hasFailed(guest) {
 		return nil
 	}

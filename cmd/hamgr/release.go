@@ -23,10 +23,6 @@ import (
 const (
 	// leaderTimeout is how long the command waits for a leader before it proceeds without the cluster.
 	leaderTimeout = 10 * time.Second
-	// networkTimeout is how long the local daemon may take to restore the network of an unprotected guest.
-	networkTimeout = 20 * time.Second
-	// leaveTimeout is how long the other managers may take to remove this host's vote. They may be leaving too.
-	leaveTimeout = 15 * time.Second
 	// releaseTimeout limits the whole command.
 	releaseTimeout = 2 * time.Minute
 )

@@ -13,9 +13,13 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// networkTimeout is how long the local daemon may take to restore the network of an unprotected guest.
+const networkTimeout = 20 * time.Second
+
 // unprotect asks the cluster to unprotect this host's guests, and waits until their network is restored.
 func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
-	names, errs := r.names, []error(nil)
+	var errs []error
+	names := r.names
 	if len(names) == 0 {
 		held, err := agent.Held(ctx, r.host)
 		if err != nil {
@@ -33,32 +37,39 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 		}
 	}
 	for _, name := range names {
-		p, err := s.Guest(name)
-		switch {
-		case err != nil:
-		case p.Primary != s.Node:
-			err = apiv1.Failure(apiv1.CodeConflict,
-				"run this command on that host, or run hamgr unprotect "+shell.Arg(name),
-				"%s runs on %s", name, p.Primary)
-		case p.Phase == core.Lost:
-			err = apiv1.Failure(apiv1.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it",
-				"%s is not running", name)
-		default:
-			_, err = r.app.Client().Unprotect(ctx, name, false)
-		}
-		if err == nil {
-			err = r.awaitNetwork(ctx, name)
-		}
-		if err == nil && p.Autostart { // the daemon would also do this, but only a moment later
-			err = r.host.SetAutostart(ctx, name, true)
-		}
-		if err == nil {
-			r.released = append(r.released, releasedGuest{name, p.Autostart})
-		}
-		errs = append(errs, err)
+		errs = append(errs, r.unprotectOne(ctx, s, name))
+	}
+	return errors.Join(errs...)
+}
+
+// unprotectOne ends the protection of a guest that runs on this host, and adds it to r.released.
+func (r *releaser) unprotectOne(ctx context.Context, s apiv1.Status, name string) error {
+	p, err := s.Guest(name)
+	switch {
+	case err != nil:
+		return err
+	case p.Primary != s.Node:
+		return apiv1.Failure(apiv1.CodeConflict,
+			"run this command on that host, or run hamgr unprotect "+shell.Arg(name),
+			"%s runs on %s", name, p.Primary)
+	case p.Phase == core.Lost:
+		return apiv1.Failure(apiv1.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it",
+			"%s is not running", name)
 	}
 
-	return errors.Join(errs...)
+	if _, err := r.app.Client().Unprotect(ctx, name, false); err != nil {
+		return err
+	}
+	if err := r.awaitNetwork(ctx, name); err != nil {
+		return err
+	}
+	if p.Autostart { // the daemon would also do this, but only a moment later
+		if err := r.host.SetAutostart(ctx, name, true); err != nil {
+			return err
+		}
+	}
+	r.released = append(r.released, releasedGuest{name, p.Autostart})
+	return nil
 }
 
 // awaitNetwork waits until the local daemon has removed its filters from the guest's network interfaces.

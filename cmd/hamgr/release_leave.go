@@ -4,9 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
+
+// leaveTimeout is how long the other managers may take to remove this host's vote. They may be leaving too.
+const leaveTimeout = 15 * time.Second
 
 // warnAboutCopies names the guests of other hosts that may depend on a copy on this host, which is about to leave.
 func (r *releaser) warnAboutCopies(s apiv1.Status) {

@@ -82,14 +82,15 @@ func (r *releaser) undoChanges(ctx context.Context, names []string, changes map[
 		if !recorded || change.Copied { // otherwise no other host has a copy that could replace this one
 			r.recordTimeline(ctx, name)
 		}
-		err := agent.Release(ctx, r.host, name, change, len(r.names) > 0)
-		if err == nil {
-			err = node.ForgetChange(r.cfg.DataDir, name)
+		if err := agent.Release(ctx, r.host, name, change, len(r.names) > 0); err != nil {
+			errs = append(errs, err)
+			continue
 		}
-		if err == nil {
-			r.released = append(r.released, releasedGuest{name, change.Autostart})
+		if err := node.ForgetChange(r.cfg.DataDir, name); err != nil {
+			errs = append(errs, err)
+			continue
 		}
-		errs = append(errs, err)
+		r.released = append(r.released, releasedGuest{name, change.Autostart})
 	}
 
 	if slices.ContainsFunc(r.released, func(g releasedGuest) bool { return changes[g.Guest].Copied }) {

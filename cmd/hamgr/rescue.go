@@ -25,8 +25,6 @@ const (
 	rescueTimeout = 20 * time.Second
 	// restartPause delays that exit, and so the next attempt.
 	restartPause = time.Second
-	// recheckTimeout limits a second request to a daemon that did not respond or had no leader.
-	recheckTimeout = 2 * time.Second
 )
 
 // rescueGuests is called when the daemon exits with the error cause. It releases the guests that cannot be running on

@@ -3,10 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
+
+// recheckTimeout limits a second request to a daemon that did not respond or had no leader.
+const recheckTimeout = 2 * time.Second
 
 // adviseOnWaitingGuests explains how to release this host's guests, if its daemon is down or cannot reach a leader.
 func (a *app) adviseOnWaitingGuests() {

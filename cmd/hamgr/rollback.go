@@ -117,7 +117,8 @@ func (r *rollback) abort(ctx context.Context) {
 		r.warn("%s was started again with its current disks", r.guest)
 		return
 	}
-	r.warn("%s was asked to shut down; if it is off, repeat the rollback or run hamgr start %s", r.guest, shell.Arg(r.guest))
+	r.warn("%s was asked to shut down; if it is off, repeat the rollback or run hamgr start %s", r.guest,
+		shell.Arg(r.guest))
 }
 
 // start starts the restored guest. refused is true only if this host has confirmed that this attempt failed.
@@ -142,7 +143,8 @@ func (r *rollback) undo(ctx context.Context, result restoreResult, why error) er
 			"%s did not start from the backup (%v), and its previous state was not restored: %v", r.guest, why, err)
 	}
 	if _, err := r.Client().DisksHere(ctx, r.guest, &apiv1.DisksRequest{KeepOlder: true}); err != nil {
-		return apiv1.Failure(apiv1.CodeFailed, "run hamgr disks "+shell.Arg(r.guest)+" --keep-older before you start it",
+		return apiv1.Failure(apiv1.CodeFailed,
+			"run hamgr disks "+shell.Arg(r.guest)+" --keep-older before you start it",
 			"%s did not start from the backup (%v), and has its previous definition again: %v", r.guest, why, err)
 	}
 	if err := archive.RemoveImages(result.Images); err != nil {

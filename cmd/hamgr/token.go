@@ -1,22 +1,12 @@
 package main
 
 import (
-	"time"
-
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/cmd/internal/member"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
-)
-
-const (
-	// defaultTokenTTL is the default of hamgr token create --ttl, and maxTokenTTL is its limit.
-	defaultTokenTTL = time.Hour
-	maxTokenTTL     = 365 * 24 * time.Hour
-	// dateLayout shows when a token or a certificate expires.
-	dateLayout = "2006-01-02 15:04"
 )
 
 func (a *app) token() *cobra.Command {

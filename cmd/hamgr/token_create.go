@@ -75,3 +75,9 @@ func (a *app) createToken() *cobra.Command {
 	command.AliasFlag(c, "lasts", "ttl")
 	return c
 }
+
+const (
+	// defaultTokenTTL is the default of hamgr token create --ttl, and maxTokenTTL is its limit.
+	defaultTokenTTL = time.Hour
+	maxTokenTTL     = 365 * 24 * time.Hour
+)

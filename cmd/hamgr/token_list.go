@@ -39,3 +39,6 @@ func (a *app) listTokens() *cobra.Command {
 	l.Add(c)
 	return c
 }
+
+// dateLayout shows when a token or a certificate expires.
+const dateLayout = "2006-01-02 15:04"

@@ -56,7 +56,7 @@ type prober struct {
 	id       [16]byte
 	header   int  // size of the IP and UDP headers
 	most     int  // the local device's MTU
-	reported bool // p router has reported that a packet was too large
+	reported bool // a router has reported that a packet was too large
 }
 
 // send sends a probe of the given packet size. It ignores errors: they either concern an earlier probe, or result in a

@@ -64,8 +64,8 @@ type Result struct {
 	Most   int    // the size of the largest probe that was answered, or 0 if none was
 }
 
-// Ask probes the path from a local address to a node. It takes a few milliseconds if full-size packets arrive, and up to
-// 2.25 s otherwise. If it returns an error, Result.Most says nothing about the path's MTU.
+// Ask probes the path from a local address to a node. It takes a few milliseconds if full-size packets arrive, and up
+// to 2.25 s otherwise. If it returns an error, Result.Most says nothing about the path's MTU.
 func Ask(ctx context.Context, from netip.Addr, to netip.AddrPort, key []byte) (r Result, err error) {
 	if r.Device, r.MTU, err = deviceTo(to.Addr()); err != nil {
 		return r, err

@@ -9,6 +9,14 @@ const (
 	udp  = 17
 )
 
+// The layout of an IPv4 header (RFC 791), in bytes.
+const (
+	ipProtocolOffset = 9
+	ipChecksumOffset = 10
+	ipAddressOffset  = 12 // the source, followed by the destination
+	minIPHeaderLen   = 20
+)
+
 // The two ends of a packet, for End and SetEnd.
 const (
 	Source      = 0
@@ -34,16 +42,19 @@ var checksumOffset = map[uint8]int{icmp: 2, tcp: 16, udp: 6}
 // OK reports whether the packet is TCP, UDP, or an ICMP echo request or reply. It rejects fragments, because only the
 // first one contains the ports.
 func (p Packet) OK() bool {
-	if len(p) < 20 || p[0]>>4 != 4 || p.headerLen() < 20 || p.isFragment() {
+	if len(p) < minIPHeaderLen || p[0]>>4 != 4 || p.headerLen() < minIPHeaderLen || p.isFragment() {
 		return false
 	}
 	least, known := minHeaderLen[p.proto()]
-	return known && len(p) >= p.headerLen()+least && (p.proto() != icmp || p.isEcho())
+	if !known || len(p) < p.headerLen()+least {
+		return false
+	}
+	return p.proto() != icmp || p.isEcho()
 }
 
 func (p Packet) headerLen() int { return int(p[0]&15) * 4 }
 
-func (p Packet) proto() uint8 { return p[9] }
+func (p Packet) proto() uint8 { return p[ipProtocolOffset] }
 
 // isFragment checks the more-fragments flag and the fragment offset.
 func (p Packet) isFragment() bool { return p[6]&0x3f|p[7] != 0 }
@@ -51,8 +62,9 @@ func (p Packet) isFragment() bool { return p[6]&0x3f|p[7] != 0 }
 // isEcho reports whether the ICMP type is 8 (echo request) or 0 (echo reply).
 func (p Packet) isEcho() bool { return p[p.headerLen()]&^8 == 0 }
 
-func (p Packet) addr(which int) []byte { return p[12+4*which:][:4] }
+func (p Packet) addr(which int) []byte { return p[ipAddressOffset+4*which:][:4] }
 
+// port returns the bytes of the Source or Destination port, or of the identifier of an ICMP echo.
 func (p Packet) port(which int) []byte {
 	if p.proto() == icmp {
 		return p[p.headerLen()+4:][:2]
@@ -67,9 +79,10 @@ func (p Packet) End(which int) Endpoint {
 
 // SetEnd rewrites the packet's Source or Destination, and updates the checksums.
 func (p Packet) SetEnd(which int, e Endpoint) {
-	addr, port, checksum := p.addr(which), p.port(which), p[p.headerLen()+checksumOffset[p.proto()]:]
+	addr, port := p.addr(which), p.port(which)
+	checksum := p[p.headerLen()+checksumOffset[p.proto()]:]
 	oldSum, newSum := wordSum(addr), wordSum(e.Addr[:])
-	updateChecksum(p[10:], oldSum, newSum)
+	updateChecksum(p[ipChecksumOffset:], oldSum, newSum)
 	if p.proto() == icmp { // the ICMP checksum does not cover the addresses
 		oldSum, newSum = 0, 0
 	}

@@ -32,7 +32,8 @@ the check.`,
 			case len(args) > 0:
 				results, err = a.Client().CheckGuestWith(cmd.Context(), args[0], options)
 			case options.CopyShared:
-				err = apiv1.Failure(apiv1.CodeBadRequest, "run hamgr check GUEST --copy-shared", "--copy-shared needs a guest")
+				err = apiv1.Failure(apiv1.CodeBadRequest, "run hamgr check GUEST --copy-shared",
+					"--copy-shared needs a guest")
 			default:
 				results, err = a.checkHost(cmd.Context())
 			}
@@ -50,7 +51,8 @@ the check.`,
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&options.Measure, "measure", true, "measure an unprotected guest and its link, and predict the overhead")
+	c.Flags().BoolVar(&options.Measure, "measure", true,
+		"measure an unprotected guest and its link, and predict the overhead")
 	c.Flags().BoolVar(&options.CopyShared, "copy-shared", false, "check as for hamgr protect --copy-shared")
 	return c
 }

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// minStall is how long the figures of a copy may stand still. A large guest gets longer, because they are percentages.
+	// minStall is how long the figures of a copy may stand still. A large guest gets longer, because they are
+	// percentages.
 	minStall = 10 * time.Minute
 	// maxGenerations limits the generations of a guest that count as progress. A drain or a move needs at most five, so
 	// further ones are repeated attempts.

@@ -29,7 +29,8 @@ func showDetachedDisks(w io.Writer, g apiv1.GuestDisks) {
 		if d.Orphaned {
 			what = "an orphaned file that belongs to no copy"
 		} else if now, ok := successorOf(path, g); ok {
-			what, remark = fmt.Sprintf("a detached disk that %s has replaced as %s", now.Newest, now.Target), "  # outdated"
+			what, remark = fmt.Sprintf("a detached disk that %s has replaced as %s", now.Newest,
+				now.Target), "  # outdated"
 		}
 
 		fmt.Fprintf(w, "\n%s keeps %s (%d MiB, last written %s). If you do not need its data, run on %s:\n",
@@ -40,8 +41,8 @@ func showDetachedDisks(w io.Writer, g apiv1.GuestDisks) {
 	}
 }
 
-// successorOf returns the disk that now has the target of a detached image, as it does after virsh blockcopy. hamgr names
-// its images after their targets.
+// successorOf returns the disk that now has the target of a detached image, as it does after virsh blockcopy. hamgr
+// names its images after their targets.
 func successorOf(path string, g apiv1.GuestDisks) (apiv1.DiskFile, bool) {
 	target := strings.TrimSuffix(filepath.Base(path), filepath.Ext(path))
 	for _, d := range g.Disks {

@@ -82,7 +82,8 @@ func (a *App) waitForSwitch(ctx context.Context, p core.Protection, host string)
 	}, func(now apiv1.ProtectionStatus) (bool, error) {
 		switch {
 		case now.Generation != p.Generation && now.Primary == host && (now.Phase == core.Off || now.Phase == core.Lost):
-			return true, apiv1.Failure(apiv1.CodeFailed, explain, "%s did not start on %s: %s", p.Domain, host, now.Reason)
+			return true, apiv1.Failure(apiv1.CodeFailed, explain, "%s did not start on %s: %s", p.Domain,
+				host, now.Reason)
 		case now.Chosen != host && now.Primary != host:
 			return true, apiv1.Failure(apiv1.CodeConflict, explain, "another copy of %s was chosen meanwhile", p.Domain)
 		}

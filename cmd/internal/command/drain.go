@@ -76,7 +76,9 @@ limited to its plan, unless you pass --only-allowed or an --allow flag.`,
 
 			// A drain during shutdown runs unattended. It needs no confirmation, because the guests must leave anyway.
 			unattended := q.UntilRestart && !dryRun && !interactive(cmd) && !allowed.isSet()
-			work := apiv1.Work{Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, Allowed: allowed.consent()}
+			work := apiv1.Work{
+				Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, Allowed: allowed.consent(),
+			}
 			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended)
 			if !unattended {
 				r.Consent = allowed.consentTo(s, r.Plan)

@@ -37,7 +37,9 @@ func (a *App) confirmDrain(cmd *cobra.Command, r drainResult, s apiv1.Status, al
 	questions := allowed.questions(r.Plan, core.Harm{Reboot: true})
 	if noPlan != nil {
 		a.showEstimates(r)
-		questions = allowed.unknownReboots(s, func(p core.Protection) bool { return slices.Contains(r.Guests, p.Domain) })
+		questions = allowed.unknownReboots(s, func(p core.Protection) bool {
+			return slices.Contains(r.Guests, p.Domain)
+		})
 	}
 	if noPlan != nil || len(r.Plan) > 0 {
 		a.warnAboutLimits(s, noPlan)

@@ -10,7 +10,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// planDrain adds the leader's plan to r, or returns why there is none. With brief, it waits only a moment for the leader.
+// planDrain adds the leader's plan to r, or returns why there is none. With brief, it waits only a moment for the
+// leader.
 func (a *App) planDrain(ctx context.Context, r *drainResult, s apiv1.Status, w apiv1.Work, brief bool) (err error) {
 	if len(r.Guests)+len(r.Replicas) == 0 && s.Known() == nil {
 		return nil

@@ -76,7 +76,8 @@ func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 		}
 		if wait.Sleep(ctx, 2*pollInterval) != nil {
 			return apiv1.Failure(apiv1.CodeFailed, "run hamgr status --wait before you take another host down",
-				"%s is drained, but not all guests are protected again yet: %s", r.Node, cmp.Or(shown, "status unknown"))
+				"%s is drained, but not all guests are protected again yet: %s", r.Node,
+				cmp.Or(shown, "status unknown"))
 		}
 	}
 }

@@ -19,7 +19,9 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool
 	}
 	w.fromStatus = apiv1.WatchDrained(node, shuttingDown,
 		func(s apiv1.Status) []string { return a.leftoverCopies(ctx, s, node) })
-	narrate, undrain, begun := a.newNarrator(), "hamgr undrain "+shell.Arg(node), false
+	narrate := a.newNarrator()
+	undrain := "hamgr undrain " + shell.Arg(node)
+	begun := false
 	_, err := w.until(ctx, func(last apiv1.Drained) error {
 		return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, or cancel the drain with "+undrain,
 			"%s is not empty yet: %s", node, strings.Join(last.Left, ", "))

@@ -9,6 +9,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// eventRowFormat has columns of fixed width, so that the rows that --follow adds later are aligned.
+const eventRowFormat = "%-28s  %-12s  %-16s  %4s  %s\n"
+
 func showEventHeader(w io.Writer) {
 	fmt.Fprintf(w, eventRowFormat, "TIME", "DOMAIN", "WHAT", "GEN", "WHERE AND WHY")
 }

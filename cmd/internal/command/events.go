@@ -13,12 +13,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-const (
-	// pollWait is how long one request of --follow stays open.
-	pollWait = 20 * time.Second
-	// eventRowFormat has columns of fixed width, so that the rows that --follow adds later are aligned.
-	eventRowFormat = "%-28s  %-12s  %-16s  %4s  %s\n"
-)
+// pollWait is how long one request of --follow stays open.
+const pollWait = 20 * time.Second
 
 func (a *App) events() *cobra.Command {
 	var follow bool

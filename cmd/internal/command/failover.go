@@ -7,7 +7,7 @@ import (
 )
 
 // This file implements hamgr failover. The commands move and start send the same request, and share the code that waits
-// for its result (failoverrequest.go). A guest's primary is the host that runs it, and its backup host has its replica.
+// for its result (failoverwait.go). A guest's primary is the host that runs it, and its backup host has its replica.
 
 func (a *App) failover() *cobra.Command {
 	var q apiv1.FailoverRequest

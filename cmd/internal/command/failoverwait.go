@@ -11,9 +11,12 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// waitUntilRunning waits until a guest runs on another host, or has been started again. p is the response to the request.
+// waitUntilRunning waits until a guest runs on another host, or has been started again. p is the response to the
+// request.
 func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Protection, error) {
-	from, to, narrate, seedFailure := p.Primary, p.Destination, a.newNarrator(), ""
+	var seedFailure string
+	narrate := a.newNarrator()
+	from, to := p.Primary, p.Destination
 	if p.ColdStart { // The guest may start on the host where it last ran.
 		from = ""
 	} else if to == "" && !p.Moving { // The failover is already decided, so p.Primary is the new host.
@@ -22,10 +25,12 @@ func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Pro
 
 	return a.awaitGuest(ctx, p, func(p core.Protection) error {
 		if p.Destination != "" {
-			return apiv1.Failure(apiv1.CodeFailed, "it will move when the copy completes, unless you run hamgr move --cancel "+
-				shell.Arg(p.Domain), "%s is still being copied to %s", p.Domain, p.Destination)
+			return apiv1.Failure(apiv1.CodeFailed,
+				"it will move when the copy completes, unless you run hamgr move --cancel "+
+					shell.Arg(p.Domain), "%s is still being copied to %s", p.Domain, p.Destination)
 		}
-		return apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
+		return apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s has not moved yet: it is %s on %s", p.Domain,
+			p.Phase, p.Primary)
 	}, func(p apiv1.ProtectionStatus) (bool, error) {
 		switch {
 		case p.Phase == core.Lost:
@@ -34,19 +39,22 @@ func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Pro
 			return true, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s is off: %s", p.Domain, p.Reason)
 		case p.Primary == from && !p.Moving && p.NeedsReboot != "":
 			return true, apiv1.Failure(apiv1.CodeRefused,
-				fmt.Sprintf("to accept that, run hamgr move %s %s --allow-reboot; otherwise, run hamgr move --cancel %[1]s",
+				fmt.Sprintf("to accept that, run hamgr move %s %s --allow-reboot; "+
+					"otherwise, run hamgr move --cancel %[1]s",
 					shell.Arg(p.Domain), p.Backup),
 				"%s stays on %s, because it would be rebooted: %s", p.Domain, from, p.NeedsReboot)
 		case to != "" && p.Destination == to:
 			seedFailure = p.Seed.Failure()
-			narrate(p.Domain + ": " + cmp.Or(p.Seeding(), fmt.Sprintf("copying %s from %s to %s", p.Mode.Copies(), from, to)))
+			narrate(p.Domain + ": " +
+				cmp.Or(p.Seeding(), fmt.Sprintf("copying %s from %s to %s", p.Mode.Copies(), from, to)))
 		case to != "" && p.Primary != to && p.Backup != to:
 			return true, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
 				p.Domain, p.Phase, p.Primary,
 				cmp.Or(p.Refused[to], a.whyNotMoved(ctx, p.Protection, cmp.Or(seedFailure, to+" rejected it"))))
 		case p.Primary == from && !p.Moving:
 			return true, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s stays on %s: %s", p.Domain, from,
-				a.whyNotMoved(ctx, p.Protection, "the handover failed; use hamgr failover --now to fail over without a handover"))
+				a.whyNotMoved(ctx, p.Protection,
+					"the handover failed; use hamgr failover --now to fail over without a handover"))
 		case p.Moving && blockedPort(p) != "":
 			narrate(p.Domain + ": waiting, because " + blockedPort(p))
 		}

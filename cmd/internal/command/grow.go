@@ -53,7 +53,8 @@ func (j *soloJob) grow(cmd *cobra.Command, q apiv1.GrowRequest) (g apiv1.Growth,
 	}
 	p, err := j.guestStatus(ctx, j.guest)
 	if err == nil && g.OldBytes < ext4Limit && g.NewBytes >= ext4Limit {
-		err = ConfirmOrYes(cmd, "pass --yes to confirm", "A backup host with ext4 cannot hold a disk of 16 TiB or more.")
+		err = ConfirmOrYes(cmd, "pass --yes to confirm",
+			"A backup host with ext4 cannot hold a disk of 16 TiB or more.")
 	}
 	if err != nil {
 		return g, err

@@ -46,7 +46,8 @@ func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
 			}
 			return c.State != apiv1.Copying, nil
 		})
-		if bar.End(); err != nil {
+		bar.End()
+		if err != nil {
 			return f.guest, f.explainRemoval(ctx, err)
 		}
 		switch progress.State {

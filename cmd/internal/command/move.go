@@ -45,13 +45,15 @@ guest is without a replica only while its memory is copied. Until the handover, 
 		if dryRun {
 			return a.printMovePlan(cmd.Context(), s, p, q)
 		}
-		if q.Consent, err = a.confirmMove(cmd, s, apiv1.Work{Move: p.Domain, To: q.To, NoSeed: q.NoSeed}, allowed); err != nil {
+		work := apiv1.Work{Move: p.Domain, To: q.To, NoSeed: q.NoSeed}
+		if q.Consent, err = a.confirmMove(cmd, s, work, allowed); err != nil {
 			return err
 		}
 		return move(cmd, args)
 	}
 	c.Flags().BoolVar(&allowed.Reboot, "allow-reboot", false, "reboot the guest if it cannot be migrated live")
-	c.Flags().BoolVar(&allowed.NoReplica, "allow-no-replica", false, "move the guest even if it is left without a replica")
+	c.Flags().BoolVar(&allowed.NoReplica, "allow-no-replica", false,
+		"move the guest even if it is left without a replica")
 	c.Flags().Bool("keep-home", false, "keep the guest's preferred host, so that hamgr balance moves it back")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen, without moving the guest")
 	c.Flags().BoolVar(&cancel, "cancel", false, "withdraw a move that has not handed the guest over yet")

@@ -13,7 +13,9 @@ import (
 )
 
 // printMovePlan is the dry run of a move.
-func (a *App) printMovePlan(ctx context.Context, s apiv1.Status, p apiv1.ProtectionStatus, q apiv1.FailoverRequest) error {
+func (a *App) printMovePlan(
+	ctx context.Context, s apiv1.Status, p apiv1.ProtectionStatus, q apiv1.FailoverRequest,
+) error {
 	plans, err := a.askForPlan(ctx, apiv1.Work{Move: p.Domain, To: q.To, NoSeed: q.NoSeed})
 	if errors.Is(err, errNoPlanner) {
 		a.warnf("%v, so this is an estimate", err)
@@ -35,7 +37,8 @@ func (a *App) confirmMove(cmd *cobra.Command, s apiv1.Status, w apiv1.Work, allo
 	}
 
 	plans, noPlan := a.askForPlan(cmd.Context(), w)
-	plans = slices.DeleteFunc(plans, func(p core.GuestPlan) bool { return p.Stays != "" }) // The request's error says why.
+	// If the guest has to stay, the error of the move request says why.
+	plans = slices.DeleteFunc(plans, func(p core.GuestPlan) bool { return p.Stays != "" })
 	showPlans(a.ErrOut, plans)
 	a.warnAboutLimits(s, noPlan)
 

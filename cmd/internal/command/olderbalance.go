@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// estimateBalance returns a move for each of the named guests, or of all guests, that is not on its preferred host. A move
-// that cannot work remains in the list, with the reason in Obstacle.
+// estimateBalance returns a move for each of the named guests, or of all guests, that is not on its preferred host. A
+// move that cannot work remains in the list, with the reason in Obstacle.
 func (a *App) estimateBalance(ctx context.Context, status apiv1.Status, names []string) ([]core.PlannedMove, error) {
 	plan := balancePlan{status: status, guests: map[string]core.Protection{}, refused: map[string]string{}}
 	for _, g := range status.Protections {

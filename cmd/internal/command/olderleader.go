@@ -7,8 +7,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// During an upgrade, the leader may be too old to make plans. This file then predicts drains, moves and balances from
-// the status, as the commands of that release do.
+// During an upgrade, the leader may be too old to make plans. This file then predicts drains and moves from
+// the status, as the commands of that release do. olderbalance.go does the same for a balance.
 
 // estimateDrain returns the seconds for which each guest has no replica, if there is an estimate.
 func estimateDrain(s apiv1.Status, w apiv1.Work) map[string]int {

@@ -8,8 +8,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// This file renders the leader's plan for a drain, a move or a balance. Only for a leader that makes no
-// plans do the commands predict anything themselves (olderleader.go).
+// This file requests the leader's plan for a drain, a move or a balance. Only for a leader that makes no
+// plans do the commands predict anything themselves (olderleader.go and olderbalance.go).
 
 // errNoPlanner means that the leader is too old to make a plan.
 var errNoPlanner = errors.New("the leader is too old to predict the effects")

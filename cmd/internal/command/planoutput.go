@@ -12,7 +12,8 @@ import (
 // describePlan returns a sentence about a guest's plan.
 func describePlan(p core.GuestPlan) string {
 	if p.Stays != "" && p.Reboot != "" {
-		return fmt.Sprintf("%s stays on %s: %s; once it can leave, it will be rebooted (%s)", p.Domain, p.From, p.Stays, p.Reboot)
+		return fmt.Sprintf("%s stays on %s: %s; once it can leave, it will be rebooted (%s)", p.Domain, p.From,
+			p.Stays, p.Reboot)
 	}
 	if p.Stays != "" {
 		return p.Domain + " stays on " + p.From + ": " + p.Stays

@@ -60,7 +60,8 @@ func (a *App) powerCommand(o *powerOptions, c *cobra.Command) *cobra.Command {
 		case o.cancel:
 			return a.cancelPower(cmd.Context(), args[0])
 		case o.force:
-			if err := Confirm(cmd, "A forced %s loses everything that %s has not saved.", o.action, args[0]); err != nil {
+			err := Confirm(cmd, "A forced %s loses everything that %s has not saved.", o.action, args[0])
+			if err != nil {
 				return err
 			}
 		}

@@ -29,7 +29,8 @@ func (o powerOptions) done(p core.Protection, request core.Power) bool {
 
 // requestPower sends the request, and waits for its outcome if o says so.
 func (a *App) requestPower(ctx context.Context, guest string, o powerOptions) (p core.Protection, err error) {
-	err = a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/"+o.action, apiv1.PowerRequest{Force: o.force}, &p)
+	err = a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/"+o.action,
+		apiv1.PowerRequest{Force: o.force}, &p)
 	request := p.Power // zero if the cluster could not keep it
 	if err != nil || !o.wait || o.done(p, request) {
 		return p, err

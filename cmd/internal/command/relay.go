@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"log"
@@ -9,6 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+const (
+	defaultRelayAddress = "127.0.0.1:12345"
+	maxRelayBody        = 1 << 20 // bytes
 )
 
 func (a *App) relayEvents() *cobra.Command {
@@ -20,7 +26,7 @@ them to the cluster. Configure the printed URL as their inspector. The monitors 
 this command. Press Ctrl-C to stop.`,
 		Example: "  hamgr-client monitor relay",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ln, err := listenLocal(listen, "127.0.0.1:12345", apiv1.Failure(apiv1.CodeBadRequest,
+			ln, err := listenLocal(listen, defaultRelayAddress, apiv1.Failure(apiv1.CodeBadRequest,
 				"run hamgr-client monitor relay where the monitor runs",
 				"anybody on the network of %s could report hosts", listen))
 			if err != nil {
@@ -30,14 +36,15 @@ this command. Press Ctrl-C to stop.`,
 			if err := a.Printf(map[string]string{"url": url}, "%s\nPress Ctrl-C to stop.\n", url); err != nil {
 				return err
 			}
-			relay, m := a.relay(), http.NewServeMux()
+			relay := a.relay()
+			m := http.NewServeMux()
 			m.HandleFunc("PUT /events", relay)
 			m.HandleFunc("POST /events", relay)
 			return a.serveHTTP(cmd.Context(), ln, "monitor relay", http.NewCrossOriginProtection().Handler(m))
 		},
 	}
 
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:12345",
+	c.Flags().StringVar(&listen, "listen", defaultRelayAddress,
 		"loopback address and port to listen on; port 0 selects a free port")
 	return c
 }
@@ -48,15 +55,7 @@ func (a *App) relay() http.HandlerFunc {
 	logger := log.New(a.ErrOut, "", log.LstdFlags)
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
-		if err == nil && !json.Valid(in) {
-			err = apiv1.Failure(apiv1.CodeBadRequest, "", "the events are not JSON: %.80q", in)
-		}
-
-		var results []apiv1.HostEventResult
-		if err == nil {
-			results, err = a.postEvents(r.Context(), json.RawMessage(in))
-		}
+		results, err := a.forwardEvents(r.Context(), http.MaxBytesReader(w, r.Body, maxRelayBody))
 		if err != nil {
 			e := apiv1.AsError(err)
 			logger.Println(e)
@@ -70,4 +69,16 @@ func (a *App) relay() http.HandlerFunc {
 		}
 		_ = json.NewEncoder(w).Encode(results)
 	}
+}
+
+// forwardEvents sends the events in a request's body to the cluster, and returns what it did about each.
+func (a *App) forwardEvents(ctx context.Context, body io.Reader) ([]apiv1.HostEventResult, error) {
+	in, err := io.ReadAll(body)
+	if err != nil {
+		return nil, err
+	}
+	if !json.Valid(in) {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the events are not JSON: %.80q", in)
+	}
+	return a.postEvents(ctx, json.RawMessage(in))
 }

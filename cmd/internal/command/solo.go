@@ -12,9 +12,6 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// A solo period is a time in which a guest deliberately runs without a replica. The cluster stores its end in
-// Protection.Alone, and protects the guest again at that time.
-
 func (a *App) solo() *cobra.Command {
 	job := soloJob{App: a}
 	var force bool

@@ -22,7 +22,8 @@ func (j *soloJob) checkVirsh(ctx context.Context, node string, p core.Protection
 		at = 1
 	}
 	words := strings.FieldsFunc(strings.Join(command, " "), func(c rune) bool { return strings.ContainsRune(" =;", c) })
-	namesGuest := slices.Contains(words, p.Domain) || slices.Contains(command, p.Domain) || slices.Contains(words, p.UUID)
+	namesGuest := slices.Contains(words, p.Domain) || slices.Contains(command, p.Domain) ||
+		slices.Contains(words, p.UUID)
 	if filepath.Base(command[at]) != "virsh" || !namesGuest {
 		return nil
 	}

@@ -8,6 +8,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// A solo period is a time in which a guest deliberately runs without a replica. The cluster stores its end in
+// Protection.Alone, and protects the guest again at that time.
+
 // soloTimeout is how long a command waits for a guest's checkpoints to stop.
 const soloTimeout = 30 * time.Second
 

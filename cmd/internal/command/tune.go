@@ -43,7 +43,8 @@ can change. --cpu gives it a named model that all hosts support, and changes not
 	f := c.Flags()
 	f.BoolVarP(&yes, "yes", "y", false, "apply the changes")
 	f.Bool("dry-run", false, "show the changes without applying them (the default without --yes, --cpu or --undo)")
-	f.BoolVar(&undo, "undo", false, "revert the changes made by --yes or --cpu, except for parts that were edited later")
+	f.BoolVar(&undo, "undo", false,
+		"revert the changes made by --yes or --cpu, except for parts that were edited later")
 	f.BoolVar(&cpu, "cpu", false, "replace the host's CPU model with one that all hosts support")
 	f.BoolVar(&diff, "diff", false, "show the changes as XML")
 	c.MarkFlagsMutuallyExclusive("yes", "undo")

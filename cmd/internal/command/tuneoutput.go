@@ -77,7 +77,8 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 func showCPUOffer(w io.Writer, t apiv1.Tuning) {
 	if t.SharedCPU != "" && !t.Done {
 		fmt.Fprintf(w, "%s uses its host's CPU model, so a microcode update can leave it without a backup host. "+
-			"To use %s, which all hosts support, run: hamgr tune %s --cpu\n", t.Domain, t.SharedCPU, shell.Arg(t.Domain))
+			"To use %s, which all hosts support, run: hamgr tune %s --cpu\n", t.Domain, t.SharedCPU,
+			shell.Arg(t.Domain))
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 )
 
 func (a *App) unprotect() *cobra.Command {
-	force, move := false, apiv1.DiskMoveRequest{}
+	var force bool
+	var move apiv1.DiskMoveRequest
 	cmd := &cobra.Command{
 		Use: "unprotect <guest>", Short: "Stop protecting a guest", Args: cobra.ExactArgs(1),
 		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
@@ -65,8 +66,9 @@ Existing files are never overwritten.`,
 				if p.Shared != "" && !p.CopyShared { // its writes to shared storage went to overlays
 					fmt.Fprintf(w, "Its writes to %s are being merged into the shared images. "+
 						"Keep its host running until virsh domblklist shows those images again.\n", p.Shared)
-					fmt.Fprintln(w, "The merge waits while the storage is unreachable, or while another host holds a lock "+
-						"on the images. hamgr status shows a warning in that case.")
+					fmt.Fprintln(w,
+						"The merge waits while the storage is unreachable, or while another host holds a lock "+
+							"on the images. hamgr status shows a warning in that case.")
 				}
 			})
 		},

@@ -89,7 +89,9 @@ func unknownWord(c *cobra.Command, quoted string) error {
 	}
 	word := strings.Trim(quoted, `"`)
 	hint := cmp.Or(synonymHint(c, word), apiv1.DidYouMean(word, names))
-	similar := slices.DeleteFunc(c.SuggestionsFor(word), func(name string) bool { return slices.Contains(destructive, name) })
+	similar := slices.DeleteFunc(c.SuggestionsFor(word), func(name string) bool {
+		return slices.Contains(destructive, name)
+	})
 	if len(similar) > 0 {
 		hint = cmp.Or(hint, "did you mean "+strings.Join(similar, " or ")+"?")
 	}
@@ -121,4 +123,6 @@ func rootCause(err error) error {
 
 // destructive lists the commands that can discard data or disturb a guest. They are suggested only for a near miss of
 // their own name, and never because another word resembles them.
-var destructive = []string{"restore", "rollback", "release", "failover", "chaos", "recover", "remove", "revoke", "prune"}
+var destructive = []string{
+	"restore", "rollback", "release", "failover", "chaos", "recover", "remove", "revoke", "prune",
+}

@@ -94,9 +94,11 @@ func (w *watcher[T]) next(ctx context.Context) (answer T, err error) {
 	}
 }
 
-// until is the wait loop of all commands. It passes each answer to done, until that returns true or an error, and returns
-// the last answer. If ctx ends first, the error is that of unfinished.
-func (w *watcher[T]) until(ctx context.Context, unfinished func(last T) error, done func(T) (bool, error)) (last T, _ error) {
+// until is the wait loop of all commands. It passes each answer to done, until that returns true or an error, and
+// returns the last answer. If ctx ends first, the error is that of unfinished.
+func (w *watcher[T]) until(
+	ctx context.Context, unfinished func(last T) error, done func(T) (bool, error),
+) (last T, _ error) {
 	for {
 		answer, err := w.next(ctx)
 		if ctx.Err() != nil {

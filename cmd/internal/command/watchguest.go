@@ -18,7 +18,8 @@ func (a *App) watchGuest(domain string) *watcher[apiv1.Guest] {
 
 // awaitGuest is watcher.until for a guest. It starts with p, the response to the request that the command waits for.
 func (a *App) awaitGuest(
-	ctx context.Context, p core.Protection, unfinished func(core.Protection) error, done func(apiv1.ProtectionStatus) (bool, error),
+	ctx context.Context, p core.Protection,
+	unfinished func(core.Protection) error, done func(apiv1.ProtectionStatus) (bool, error),
 ) (core.Protection, error) {
 	if finished, err := done(apiv1.ProtectionStatus{Protection: p}); finished || err != nil {
 		return p, err

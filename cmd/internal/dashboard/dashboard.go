@@ -1,8 +1,11 @@
 // Package dashboard serves the web dashboard to a browser, and proxies the dashboard's API requests to a node.
 //
 //	dashboard.go   the handler for static files and API requests
-//	guard.go       protection against other websites: access key, CSRF and DNS rebinding
+//	proxy.go       the forwarding of an API request to a node
+//	guard.go       protection against other websites: access key and CSRF
+//	knownhost.go   protection against DNS rebinding
 //	localusers.go  protection against other users of this machine
+//	socketowner.go the lookup of the user who owns a TCP socket
 //	routes.go      the API routes that are proxied
 //	page/          the HTML, CSS and JavaScript, which need no build step
 //

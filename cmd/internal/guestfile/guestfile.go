@@ -60,10 +60,10 @@ func (n *Names) UnmarshalYAML(node *yaml.Node) error {
 // Read parses a file, and validates it as far as that is possible without a cluster. Its errors are single lines.
 func Read(from io.Reader) (f File, err error) {
 	text, err := yamlfile.Read(from)
-	if err == nil {
-		err = yamlfile.Decode(text, &f)
-	}
 	if err != nil {
+		return f, err
+	}
+	if err := yamlfile.Decode(text, &f); err != nil {
 		return f, err
 	}
 	if f.Guests == nil { // with --prune, a truncated file would unprotect all guests

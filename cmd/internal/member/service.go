@@ -54,7 +54,8 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, m
 		s, _ = c.Status(ctx)
 		if s.Leader != "" && slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == s.Node }) {
 			awaitVotes(ctx, s, c.Status)
-			results, _ := client.Get[[]apiv1.CheckResult](ctx, c, "/v1/check") // After an error, hamgr check says so later.
+			// After an error, hamgr check says so later.
+			results, _ := client.Get[[]apiv1.CheckResult](ctx, c, "/v1/check")
 			l.failedChecks = slices.DeleteFunc(results, func(r apiv1.CheckResult) bool { return r.OK })
 			return s, ""
 		}

@@ -14,6 +14,12 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
+// The limits of what a program contributes.
+const (
+	maxLogLines = 20_000
+	maxOutput   = 32 << 20 // bytes
+)
+
 // source produces one file of the bundle.
 type source struct {
 	name    string

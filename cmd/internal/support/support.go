@@ -1,7 +1,8 @@
 // Package support writes a support bundle: an archive with what is needed to diagnose a problem on one node.
 //
-// The bundle only contains the sources that are listed here, never keys, the Raft log or guest definitions. All text
-// passes through a redactor as well. Each source is collected on its own goroutine, which ends before Write returns.
+// The bundle only contains the sources that are listed in sources.go, never keys, the Raft log or guest definitions.
+// All text passes through a redactor as well. Each source is collected on its own goroutine, which ends before Write
+// returns.
 package support
 
 import (
@@ -18,13 +19,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/config"
 )
 
-const (
-	// sourceTimeout limits each source, so that a bundle can be made while the daemon or libvirt hangs.
-	sourceTimeout = 30 * time.Second
-	// maxLogLines and maxOutput limit what a program contributes.
-	maxLogLines = 20_000
-	maxOutput   = 32 << 20
-)
+// sourceTimeout limits each source, so that a bundle can be made while the daemon or libvirt hangs.
+const sourceTimeout = 30 * time.Second
 
 // Bundle describes what to collect.
 type Bundle struct {
