@@ -27,9 +27,6 @@ const (
 	// drainSyncMiB is low enough that the memory copy does not depend on the speed of the machine.
 	drainSyncMiB = 150
 	drainRounds  = 2
-	drainCrowd   = 6
-	// crowdSyncMiB makes the copies of these small guests long enough to overlap, unless they take turns.
-	crowdSyncMiB = 20
 )
 
 func measureDrains(ctx context.Context, r *run) error {

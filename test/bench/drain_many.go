@@ -14,6 +14,12 @@ import (
 // crowdedDrain compares that time for one guest and for several.
 var crowdedDrain = section{name: "drain-many", limit: 15 * time.Minute, run: measureCrowdedDrain}
 
+const (
+	drainCrowd = 6
+	// crowdSyncMiB makes the copies of these small guests long enough to overlap, unless they take turns.
+	crowdSyncMiB = 20
+)
+
 // measureCrowdedDrain drains a host with one protected guest, and then with several.
 func measureCrowdedDrain(ctx context.Context, r *run) error {
 	r.say("%d small guests", drainCrowd)

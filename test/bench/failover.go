@@ -2,15 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
-
-	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // failover is how soon a cluster acts, and that it does not act without need.
@@ -21,8 +16,6 @@ const (
 	qemuDeaths = 20
 	drains     = 10
 	busyFor    = 10 * time.Minute
-	// known is how long the detector needs to know how regular a peer is.
-	known = 6 * time.Second
 )
 
 func measureFailover(ctx context.Context, r *run) error {
@@ -102,93 +95,4 @@ func (p *guestLab) qemuDeaths(ctx context.Context) error {
 	}
 	return p.Add(Figure{Name: "QEMU killed to decision, p50", Value: median(found), Unit: "ms", Samples: len(found),
 		Parts: map[string]float64{"min": quantile(found, 0), "max": quantile(found, 1)}, How: "kill -9 on the primary's host, to the time in the failover's Raft entry"})
-}
-
-// drains empties the guest's host, again and again.
-func (p *guestLab) drains(ctx context.Context) error {
-	c := p.StartClient(ctx, askEvery, 300)
-	var gaps, own []float64
-	for i := range drains {
-		g, err := p.protectedAgain(ctx, "h1", 0)
-		if err != nil {
-			return err
-		}
-		if err := wait(ctx, settle); err != nil {
-			return err
-		}
-		from := time.Now()
-		if text, err := p.Hamgr(ctx, "h1", "drain", g.Primary); err != nil {
-			return fmt.Errorf("%w: %s", err, text)
-		}
-		to := time.Now()
-		if _, err := p.Hamgr(ctx, "h1", "undrain", g.Primary); err != nil {
-			return err
-		}
-		if err := wait(ctx, settle); err != nil {
-			return err
-		}
-		_, running, err := p.LastFailover(ctx, "h1")
-		if err != nil {
-			return err
-		}
-		gaps = append(gaps, ms(testbed.LongestGap(c.Samples(), from, to.Add(time.Second))))
-		own = append(own, ms(firstAfter(c.Samples(), running).Sub(running)))
-		p.say("drain %d of %d: longest gap %.0f ms, %.0f of it from the guest running to its answer", i+1, drains, gaps[i], own[i])
-	}
-	if _, err := p.stop(c); err != nil {
-		return err
-	}
-	return p.Add(Figure{Name: "drain of one VM, longest gap", Value: quantile(gaps, 1), Unit: "ms", Samples: len(gaps),
-		Parts: map[string]float64{"p50": median(gaps), "guest_p50": median(own), "guest_max": quantile(own, 1)},
-		How:   "between two answers on one TCP connection, the worst of all drains; nothing lost. guest: of that, from the guest running to its answer; its emulator translates all code anew, which KVM does not do"})
-}
-
-// busy keeps both cores, or all there are, busy: nobody may be suspected for that.
-func (p *guestLab) busy(ctx context.Context) error {
-	before, err := p.suspicions(ctx)
-	if err != nil {
-		return err
-	}
-	p.say("all cores are busy for %v", busyFor)
-	if err := burn(ctx, busyFor); err != nil {
-		return err
-	}
-	after, err := p.suspicions(ctx)
-	if err != nil {
-		return err
-	}
-	return p.Add(Figure{Name: "false suspicions, all cores busy", Value: after - before, Unit: "", Samples: int(busyFor.Minutes()),
-		How: fmt.Sprintf("in %v with a protected guest, a busy loop at usual priority on each core: how often any of three nodes began to suspect another", busyFor)})
-}
-
-// suspicions is how often any node has begun to suspect another.
-func (p *guestLab) suspicions(ctx context.Context) (n float64, err error) {
-	for _, h := range []string{"h1", "h2", "h3"} {
-		s, err := p.Status(ctx, h)
-		if err != nil {
-			return 0, err
-		}
-		for _, x := range s.Nodes {
-			n += float64(x.Suspicions)
-		}
-	}
-	return n, nil
-}
-
-// burn keeps every core busy for d.
-func burn(ctx context.Context, d time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, d)
-	defer cancel()
-	var all sync.WaitGroup
-	for range runtime.NumCPU() {
-		all.Go(func() {
-			for ctx.Err() == nil {
-			}
-		})
-	}
-	all.Wait()
-	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return ctx.Err()
-	}
-	return nil
 }

@@ -1,13 +1,6 @@
 package main
 
-import (
-	"errors"
-	"fmt"
-	"time"
-
-	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/test/guest/client"
-)
+import "errors"
 
 // timing is a duration that the section outage measures.
 type timing struct{ name, how string }
@@ -60,25 +53,4 @@ func (t timings) summarize(report *Report, guest string) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// outageOf relates a trace and a client's responses to the moment at which the host stopped.
-func outageOf(trace apiv1.Failover, stopped time.Time, samples []client.Sample) (outage, error) {
-	at := map[string]time.Time{}
-	for _, m := range trace.Moments {
-		at[m.What] = m.Time
-	}
-	for _, step := range []string{apiv1.Decided, apiv1.Received, apiv1.Running} {
-		if !at[step].After(stopped) {
-			return outage{}, fmt.Errorf("the trace has no step %q after the power failure: %+v", step, trace)
-		}
-	}
-
-	return outage{
-		detect:   ms(at[apiv1.Decided].Sub(stopped)),
-		informed: ms(at[apiv1.Received].Sub(stopped)),
-		restore:  ms(at[apiv1.Running].Sub(at[apiv1.Decided])),
-		// The guest can respond before its host has recorded that it runs.
-		first: ms(firstAfter(samples, at[apiv1.Received]).Sub(stopped)),
-	}, nil
 }

@@ -3,9 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/hamgr/hamgr/test/bench/internal/load"
@@ -37,30 +34,6 @@ func (l *overheadLab) counters(ctx context.Context) (c counters, err error) {
 	}
 	c.backupCPU, err = daemonCPU(l.Host("h2").Pid())
 	return c, err
-}
-
-// daemonCPU returns the CPU time of a host's daemon in milliseconds. It starts no process, which would disturb the
-// measurement.
-func daemonCPU(hostPID int) (total float64, err error) {
-	root := fmt.Sprintf("/proc/%d/root", hostPID)
-	pid, err := firstNumber(root + daemonPID)
-	if err != nil {
-		return 0, err
-	}
-	threads, err := filepath.Glob(fmt.Sprintf("%s/proc/%d/task/*/schedstat", root, pid))
-	for _, thread := range threads {
-		ns, _ := firstNumber(thread) // The thread may have exited.
-		total += ms(time.Duration(ns))
-	}
-	return total, err
-}
-
-func firstNumber(path string) (n int64, err error) {
-	text, err := os.ReadFile(path)
-	if err == nil {
-		_, err = fmt.Sscan(string(text), &n)
-	}
-	return n, err
 }
 
 // measure runs a workload, and adds what its checkpoints have cost. A guest that was not protected throughout is an

@@ -1,48 +1,6 @@
 package main
 
-import (
-	"errors"
-	"strings"
-)
-
-// metric is a quantity that a workload yields.
-type metric struct {
-	name, unit string
-	detail     bool // It explains other results, and is left out of the table.
-}
-
-var (
-	latency      = metric{"latency", "ms", false}
-	addedLatency = metric{"added_latency", "ms", false}
-	throughput   = metric{"throughput", "/s", false}
-	bandwidth    = metric{"bandwidth", "MB/s", false}
-	loopSpeed    = metric{"loop", "/s", false}
-	trialTime    = metric{"sampled", "s", false}
-	latencyP90   = metric{"latency_p90", "ms", true}
-	checkpoints  = metric{"checkpoints", "/s", true}
-	pause        = metric{"pause", "ms", true}
-	traffic      = metric{"traffic", "MB/s", true}
-	primaryCPU   = metric{"primary_cpu", "ms per checkpoint", true}
-	backupCPU    = metric{"backup_cpu", "ms per checkpoint", true}
-
-	metrics = []metric{
-		latency, addedLatency, throughput, bandwidth, loopSpeed, trialTime,
-		latencyP90, checkpoints, pause, traffic, primaryCPU, backupCPU,
-	}
-)
-
-// sample is the result of one workload in one turn.
-type sample map[metric]float64
-
-func (s sample) String() string {
-	var list []string
-	for _, m := range metrics {
-		if value, ok := s[m]; ok {
-			list = append(list, m.name+"="+number(value))
-		}
-	}
-	return strings.Join(list, " ")
-}
+import "errors"
 
 // series identifies the values that the rounds have in common.
 type series struct {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"flag"
-	"fmt"
 	"slices"
 	"strings"
 )
@@ -26,19 +25,6 @@ func parseSelection(rows, variants string) (s selection, err error) {
 	}
 	s.variants, err = parseNames("variant", variants, variantNames())
 	return s, err
-}
-
-func parseNames(kind, list string, known []string) ([]string, error) {
-	if list == "" {
-		return nil, nil
-	}
-	names := strings.Split(list, ",")
-	for _, name := range names {
-		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("unknown %s %q; choose from %s", kind, name, strings.Join(known, ", "))
-		}
-	}
-	return names, nil
 }
 
 func rowNames(workloads []workload) (names []string) {

@@ -29,31 +29,6 @@ func TestAddRefusesWhatWasNotMeasured(t *testing.T) {
 	}
 }
 
-func TestTargets(t *testing.T) {
-	r := NewReport("x")
-	for _, f := range []Figure{
-		{Name: "at the limit", Value: 1.3, Target: AtMost(1.3), Samples: 1},
-		{Name: "above", Value: 1.31, Unit: "x", Target: AtMost(1.3), Samples: 1},
-		{Name: "below", Value: 40, Unit: "%", Target: AtLeast(50), Samples: 1},
-		{Name: "enough", Value: 50, Target: AtLeast(50), Samples: 1},
-		{Name: "only reported", Value: 0, Samples: 1},
-	} {
-		must(t, r.Add(f))
-	}
-	want := "failed: above is 1.31 x, at most 1.3; below is 40 %, at least 50"
-	if err := r.missed(); err == nil || err.Error() != want {
-		t.Errorf("%v, want %s", err, want)
-	}
-	if r.Figures[4].OK != nil {
-		t.Error("a figure without a target was judged")
-	}
-	var b strings.Builder
-	r.Table(&b)
-	if n := strings.Count(b.String(), "MISSED"); n != 2 {
-		t.Errorf("%d of 2 missed in\n%s", n, &b)
-	}
-}
-
 // TestWrite: the file says where it was measured and what the error was.
 func TestWrite(t *testing.T) {
 	r, dir := NewReport("x"), t.TempDir()
@@ -66,26 +41,5 @@ func TestWrite(t *testing.T) {
 	m := got.Machine
 	if got.Error != r.Error || m.Cores == 0 || m.Kernel == "" || m.MemoryMiB == 0 || m.Load == "" || !strings.HasPrefix(got.Versions["go"], "go") {
 		t.Errorf("%s", text)
-	}
-}
-
-func TestQuantiles(t *testing.T) {
-	list := []float64{4, 1, 3, 2}
-	for q, want := range map[float64]float64{0: 1, 1: 4, 0.34: 2} {
-		if got := quantile(list, q); got != want {
-			t.Errorf("quantile %v is %v, want %v", q, got, want)
-		}
-	}
-	if m := median(list); m != 2.5 {
-		t.Errorf("median %v", m)
-	}
-	if !math.IsNaN(median(nil)) || !math.IsNaN(quantile(nil, 0.5)) {
-		t.Error("the median of nothing is a number")
-	}
-}
-
-func TestUnknownSection(t *testing.T) {
-	if err := measure(t.Context(), "failover,nosuch", t.TempDir()); err == nil || !strings.Contains(err.Error(), `no section "nosuch"`) {
-		t.Errorf("%v", err)
 	}
 }

@@ -20,19 +20,6 @@ var reprotect = section{name: "reprotect", limit: 2 * time.Hour, run: measureRep
 
 var reprotectGiB = flag.Int("reprotect-gib", 4, "section reprotect: data on the guest's disk of 20 GiB")
 
-const (
-	reprotectDiskMiB = 20 << 10
-	reprotectImage   = "/var/lib/libvirt/images/g1-vda.raw"
-
-	// evictDisks removes the guest's disks from the page cache, so that every read of them is counted.
-	evictDisks = `for f in ` + reprotectImage + ` ` + testbed.DiskDir + `/*/*/*.raw; do
-[ ! -e $f ] || { sync $f && dd if=$f iflag=nocache count=0 status=none; } || exit; done`
-	// countIO prints the bytes that all processes have read from and written to storage. The kernel adds the counts of a
-	// process that has exited to those of its parent.
-	countIO = `cat /proc/[0-9]*/io 2>/dev/null |
-awk '/^read_bytes/ {r += $2} /^write_bytes/ {w += $2} END {printf "%.0f %.0f", r, w}'`
-)
-
 // reprotectLab has the guest g1, which moves between h1 and h2.
 type reprotectLab struct {
 	*run
@@ -96,33 +83,6 @@ func (l reprotectLab) prepare(ctx context.Context) error {
 		return fmt.Errorf("%w: %s", err, text)
 	}
 	return nil
-}
-
-// fillDisk writes data to the end of the disk of g1, which the guest does not use.
-func fillDisk(ctx context.Context, bed *testbed.Bed, gib int) error {
-	fill := fmt.Sprintf(`head -c 64M /dev/urandom >/tmp/noise && for i in $(seq %d); do cat /tmp/noise; done |
-dd of=%s bs=1M seek=%d conv=notrunc iflag=fullblock oflag=direct status=none`,
-		gib*16, reprotectImage, reprotectDiskMiB-gib<<10)
-	if text, err := bed.Run(ctx, "h1", fill); err != nil {
-		return fmt.Errorf("fill the disk: %w: %s", err, text)
-	}
-	return nil
-}
-
-// storageIO returns the sum of the counters of both hosts, after running a script on each.
-func (l reprotectLab) storageIO(ctx context.Context, script string) (read, written float64, err error) {
-	for _, host := range []string{"h1", "h2"} {
-		text, err := l.Run(ctx, host, script+"\n"+countIO)
-		var r, w float64
-		if err == nil {
-			_, err = fmt.Sscan(text, &r, &w)
-		}
-		if err != nil {
-			return 0, 0, fmt.Errorf("count the I/O of %s: %w: %s", host, err, text)
-		}
-		read, written = read+r, written+w
-	}
-	return read, written, nil
 }
 
 // move returns the storage I/O and the time until the guest is protected again.

@@ -11,9 +11,6 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// programs lists the processes whose CPU time a guest's protection adds to.
-var programs = []string{"hamgr", "qemu-system", "libvirtd"}
-
 // subject is a guest on a host.
 type subject struct {
 	*testbed.Bed

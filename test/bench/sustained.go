@@ -11,7 +11,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -23,13 +22,6 @@ var sustained = section{name: "sustained", limit: 2 * time.Hour, run: measureSus
 var (
 	sustainedFor       = flag.Duration("sustained-for", 5*time.Minute, "section sustained: duration of each mode")
 	sustainedFailovers = flag.Int("sustained-failovers", 10, "section sustained: number of power failures")
-)
-
-const (
-	// Around each power failure, the load runs for loadBefore and loadAfter.
-	loadBefore, loadAfter = 6 * time.Second, 5 * time.Second
-	// databaseDefaults turns PostgreSQL's own checkpoints and its autovacuum on again.
-	databaseDefaults = `-c 'alter system reset autovacuum' -c 'alter system reset checkpoint_timeout' -c 'select pg_reload_conf()'`
 )
 
 func measureSustained(ctx context.Context, r *run) error {
@@ -64,14 +56,6 @@ func measureSustained(ctx context.Context, r *run) error {
 		r.Add(medianOf("failover.time_until_protected", "s", "from the power failure to the next replica", syncs)))
 }
 
-// databaseProtectLimit is how long the Debian guest may take to be protected.
-const databaseProtectLimit = 10 * time.Minute
-
-// protected returns the guest's status once it is protected in the wanted mode.
-func (d *database) protected(ctx context.Context) (apiv1.ProtectionStatus, error) {
-	return d.AwaitProtected(ctx, "h1", databaseProtectLimit, driver.InWantedMode(), driver.After(0))
-}
-
 func (d *database) measureMode(ctx context.Context, mode way) error {
 	var before apiv1.ProtectionStatus
 	if mode != unprotected {
@@ -100,28 +84,4 @@ func (d *database) measureMode(ctx context.Context, mode way) error {
 	}
 	return errors.Join(add("throughput", "/s", perSecond), add("median", "ms", median(all)),
 		add("p99", "ms", quantile(all, 0.99)), add("longest_wait", "ms", slices.Max(all)))
-}
-
-// failOver cuts the power of the guest's host under load, and starts that host again when the load has ended.
-func (d *database) failOver(ctx context.Context) (longestMS float64, untilProtected time.Duration, err error) {
-	p, err := d.protected(ctx)
-	if err != nil {
-		return 0, 0, err
-	}
-	var off time.Time
-	cut := make(chan error, 1)
-	time.AfterFunc(loadBefore, func() {
-		var err error
-		off, err = d.Host(p.Primary).LosePower()
-		cut <- err
-	})
-	all, err := d.pgbench(ctx, loadBefore+loadAfter)
-	if err := errors.Join(err, <-cut); err != nil {
-		return 0, 0, err
-	}
-	_, err = d.FailPrimary(ctx, p, databaseProtectLimit, driver.InWantedMode(), driver.After(p.Generation))
-	if err != nil {
-		return 0, 0, err
-	}
-	return slices.Max(all), time.Since(off), (&guestLab{d.run, d.Bed}).startAgain(ctx, p.Primary)
 }

@@ -3,11 +3,9 @@ package annex
 import (
 	"fmt"
 	"net"
-	"os"
 	"time"
 
 	"golang.org/x/net/ipv4"
-	"golang.org/x/sys/unix"
 )
 
 // Latency sends the first packet of a new flow each millisecond, and returns the round-trip times. Each packet changes
@@ -81,11 +79,4 @@ func (p *Pair) Speed(f Function, by Protection, d time.Duration) (each time.Dura
 		left -= n
 	}
 	return (after - before) / time.Duration(max(packets, 1)), err
-}
-
-// processorTime returns the CPU time that the host's process has used.
-func (h *host) processorTime() (time.Duration, error) {
-	var now unix.Timespec
-	err := unix.ClockGettime(int32(^h.process.Process.Pid<<3|2), &now) // clock_getcpuclockid computes the same ID.
-	return time.Duration(now.Nano()), os.NewSyscallError("clock_gettime", err)
 }

@@ -60,3 +60,11 @@ func (f *flows) send(c *ipv4.PacketConn, out []ipv4.Message) error {
 	}
 	return nil
 }
+
+func messages() []ipv4.Message {
+	list := make([]ipv4.Message, batchSize)
+	for i := range list {
+		list[i].Buffers = [][]byte{make([]byte, packetSize)}
+	}
+	return list
+}

@@ -82,23 +82,6 @@ func (s *site) close() error {
 	return errors.Join(errs...)
 }
 
-func makeBridge(name string) error {
-	if err := bridge.Make(name); err != nil {
-		return err
-	}
-	l, err := netlink.LinkByName(name)
-	return errors.Join(err, netlink.LinkSetUp(l))
-}
-
-func openTap(name, to string) (*os.File, error) {
-	fd, err := bridge.OpenTAP(name)
-	if err != nil {
-		return nil, err
-	}
-	l, err := netlink.LinkByName(name)
-	return os.NewFile(uintptr(fd), name), errors.Join(err, netlink.LinkSetTxQLen(l, 10000), bridge.PlugIn(to, name))
-}
-
 // owners assigns the upper half of the slots to an instance, and the rest to the first instance.
 func owners(upper uint8) (s steer.Split) {
 	for i := steer.Slots / 2; i < steer.Slots; i++ {

@@ -6,7 +6,6 @@ import (
 	"net"
 	"time"
 
-	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 )
 
@@ -43,12 +42,4 @@ func roundTrip(c net.Conn, packet []byte) (time.Duration, error) {
 	}
 	_, err := io.ReadFull(c, packet)
 	return time.Since(sent), err
-}
-
-func messages() []ipv4.Message {
-	list := make([]ipv4.Message, batchSize)
-	for i := range list {
-		list[i].Buffers = [][]byte{make([]byte, packetSize)}
-	}
-	return list
 }

@@ -24,20 +24,6 @@ type Client struct {
 	Period   *Period       // if set, it replaces the warm-up of Latencies, and Duration is only an upper limit
 }
 
-// Period is the time for which a measurement counts. Each channel is closed at its event.
-type Period struct {
-	Started, Ended <-chan struct{}
-}
-
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // connection is a buffered connection that ends with its context.
 type connection struct {
 	net.Conn

@@ -22,23 +22,6 @@ const (
 	interval = time.Second // between two packets of a flow
 )
 
-// A packet's payload contains the number of its flow, its flags, and the time at which it was sent.
-const (
-	atData  = 14 + 20 + 8
-	atFlags = 4
-	atSent  = 8
-	payload = 16
-)
-
-// The flags of a test packet.
-const (
-	first       = 1 << iota // the first packet of its flow
-	last                    // the last packet of its flow
-	wantsAnswer             // the instance must reply
-	detoured                // in a reply: the request came through the other instance's host
-	measured                // its round-trip time is recorded
-)
-
 // clientMAC is the address of the clients' router.
 var clientMAC = net.HardwareAddr{0x52, 0x54, 0, 0, 0xcc, 1}
 

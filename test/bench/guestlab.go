@@ -13,10 +13,8 @@ import (
 )
 
 const (
-	// settle is the pause between two failures, so that the recovery from one does not overlap with the next.
-	settle = 2 * time.Second
-	// askEvery is the average time between the requests of a client that measures an outage.
-	askEvery = 8 * time.Millisecond
+	// known is how long the detector needs to know how regular a peer is.
+	known = 6 * time.Second
 	// protectLimit is how long the small guest may take to be protected.
 	protectLimit = time.Minute
 )

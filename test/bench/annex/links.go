@@ -1,0 +1,27 @@
+package annex
+
+import (
+	"errors"
+	"os"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/hamgr/hamgr/test/bridge"
+)
+
+func makeBridge(name string) error {
+	if err := bridge.Make(name); err != nil {
+		return err
+	}
+	l, err := netlink.LinkByName(name)
+	return errors.Join(err, netlink.LinkSetUp(l))
+}
+
+func openTap(name, to string) (*os.File, error) {
+	fd, err := bridge.OpenTAP(name)
+	if err != nil {
+		return nil, err
+	}
+	l, err := netlink.LinkByName(name)
+	return os.NewFile(uintptr(fd), name), errors.Join(err, netlink.LinkSetTxQLen(l, 10000), bridge.PlugIn(to, name))
+}

@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/hamgr/hamgr/test/bench/internal/load"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/testbed"
+)
+
+// pgbenchWarmUp is the time in which the server starts its processes and fills their caches, in seconds.
+const pgbenchWarmUp = 3
+
+func pgbench(ctx context.Context, bed *testbed.Bed, c load.Client) (sample, error) {
+	// pgbench may exit before it reports its last second.
+	command := fmt.Sprintf("env PGSSLMODE=disable /opt/debian/pgbench -n -f /tmp/transfer.sql --random-seed %d "+
+		"-h %s -U postgres -c 8 -P 1 -T %.0f postgres", c.Seed, lab.DebianIP, pgbenchWarmUp+c.Duration.Seconds()+1)
+	text, err := onClient(ctx, bed, c, command)
+	if err != nil {
+		return nil, err
+	}
+	return steadyTransactions(text)
+}
+
+// steadyTransactions returns the throughput after the warm-up, from the progress reports of pgbench.
+func steadyTransactions(text string) (sample, error) {
+	var last, seconds, transactions float64
+	for line := range strings.Lines(text) {
+		var at, perSecond float64
+		if _, err := fmt.Sscanf(line, "progress: %f s, %f tps", &at, &perSecond); err != nil {
+			continue
+		}
+		if last >= pgbenchWarmUp {
+			seconds, transactions = seconds+at-last, transactions+perSecond*(at-last)
+		}
+		last = at
+	}
+	if seconds == 0 {
+		return nil, fmt.Errorf("pgbench reported no progress after its warm-up: %s", text)
+	}
+	return sample{throughput: transactions / seconds}, nil
+}
