@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"slices"
 
@@ -11,7 +10,9 @@ import (
 // draw makes one picture of all figures.
 func (a *annexResult) draw(path string) error {
 	p := &picture{}
-	p.add(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 900 830" font-family="system-ui, -apple-system, 'Segoe UI', 'DejaVu Sans', sans-serif" font-size="13" fill="%s" role="img">`, ink)
+	p.add(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 900 830" `+
+		`font-family="system-ui, -apple-system, 'Segoe UI', 'DejaVu Sans', sans-serif" `+
+		`font-size="13" fill="%s" role="img">`, ink)
 	p.add(`<title>hamgr and the published results of ETSI GS NFV-REL 002, Annex A</title>`)
 	p.add(`<rect x="1" y="1" width="898" height="828" rx="12" fill="#ffffff" stroke="#d1d5db"/>`)
 	a.drawLoads(p)
@@ -25,16 +26,17 @@ func (a *annexResult) draw(path string) error {
 func (a *annexResult) drawLoads(p *picture) {
 	const top, bottom = 60.0, 200.0
 	p.title(30, 34, "Flow balancing", "flows per instance; the second instance starts after 2 s")
-	x, most := axis{from: 1, to: 16, at: 140, size: 730}, 0
+	x := axis{from: 1, to: 16, at: 140, size: 730}
+	most := 0
 	for _, m := range a.division.Moments {
 		most = max(most, m.Flows[0], m.Flows[1])
 	}
-	x.marks(p, top, bottom, map[float64]string{2: "2 s", 4: "4 s", 8: "8 s", 12: "12 s", 16: "16 s"})
+	x.drawGrid(p, top, bottom, map[float64]string{2: "2 s", 4: "4 s", 8: "8 s", 12: "12 s", 16: "16 s"})
 	for i, colour := range []string{lightBlue, blue} {
-		var line []string
+		var line []point
 		for _, m := range a.division.Moments {
 			if at := m.At.Seconds(); at >= x.from { // By then, the number of flows is steady.
-				line = append(line, fmt.Sprintf("%.1f,%.1f", x.place(at), bottom-(bottom-top)*float64(m.Flows[i])/float64(most)))
+				line = append(line, point{x.place(at), bottom - (bottom-top)*float64(m.Flows[i])/float64(most)})
 			}
 		}
 		p.curve(colour, line)
@@ -59,7 +61,7 @@ func (a *annexResult) drawLatency(p *picture) {
 	const top, bottom = 290.0, 480.0
 	x := axis{from: 20, to: 200_000, at: 140, size: 730, logarithmic: true}
 	p.title(30, 264, "Latency", "cumulative distribution of round-trip times")
-	x.marks(p, top, bottom+64, map[float64]string{100: "100 µs", 1000: "1 ms", 10_000: "10 ms", 100_000: "100 ms"})
+	x.drawGrid(p, top, bottom+64, map[float64]string{100: "100 µs", 1000: "1 ms", 10_000: "10 ms", 100_000: "100 ms"})
 	for _, share := range []float64{0, 50, 100} {
 		p.text(x.at-8, bottom-(bottom-top)*share/100+4, "end", ink, "%.0f %%", share)
 	}
@@ -71,23 +73,24 @@ func (a *annexResult) drawLatency(p *picture) {
 		{"unprotected", ink, a.packets[annex.None]}, {"", lightBlue, a.packets[annex.Buffer]},
 		{"on two hosts", blue, a.packets[annex.Replay]}, {"whole VM", red, a.guest},
 	} {
-		var line []string
+		var line []point
 		sorted := slices.Sorted(slices.Values(c.values))
 		for share := 0.0; share <= 100; share += 0.5 {
-			line = append(line, fmt.Sprintf("%.1f,%.1f", x.place(sorted[int(share/100*float64(len(sorted)-1))]),
-				bottom-(bottom-top)*share/100))
+			value := sorted[int(share/100*float64(len(sorted)-1))]
+			line = append(line, point{x.place(value), bottom - (bottom-top)*share/100})
 		}
 		p.curve(c.colour, line)
 		at := x.place(median(c.values))
 		p.add(`<circle cx="%.1f" cy="%.0f" r="5" fill="%s"/>`, at, bottom+24, c.colour)
-		if rightmost = max(rightmost, at); c.name == "unprotected" {
+		rightmost = max(rightmost, at)
+		if c.name == "unprotected" {
 			p.text(at-10, bottom+28, "end", c.colour, "%s", c.name)
 		} else {
 			p.text(rightmost+10, bottom+28, "start", c.colour, "%s", c.name)
 		}
 	}
 	p.text(30, bottom+28, "start", ink, "medians")
-	p.text(30, bottom+52, "start", "#6b7280", "published")
+	p.text(30, bottom+52, "start", grey, "published")
 	for _, m := range []struct {
 		name, anchor string
 		at           float64
@@ -97,7 +100,7 @@ func (a *annexResult) drawLatency(p *picture) {
 	} {
 		at := x.place(m.at)
 		p.add(`<circle cx="%.1f" cy="%.0f" r="4.5" fill="#ffffff" stroke="%s" stroke-width="2"/>`, at, bottom+48, pale)
-		p.text(at+map[string]float64{"start": 10, "end": -10}[m.anchor], bottom+52, m.anchor, "#6b7280", "%s", m.name)
+		p.text(at+map[string]float64{"start": 10, "end": -10}[m.anchor], bottom+52, m.anchor, grey, "%s", m.name)
 	}
 }
 
@@ -105,7 +108,7 @@ func (a *annexResult) drawThroughput(p *picture) {
 	const top = 640.0
 	x := axis{to: 100, at: 140, size: 260}
 	p.title(30, 610, "Throughput", "replay, published, whole VM")
-	x.marks(p, top-12, top+150, map[float64]string{0: "0 %", 50: "50 %", 100: "100 %"})
+	x.drawGrid(p, top-12, top+150, map[float64]string{0: "0 %", 50: "50 %", 100: "100 %"})
 	for i, f := range annex.Functions {
 		y := top + 54*float64(i)
 		p.text(x.at-8, y+18, "end", ink, "%v", f)
@@ -119,12 +122,12 @@ func (a *annexResult) drawReplay(p *picture) {
 	const top = 640.0
 	x := axis{from: 0.1, to: 1000, at: 580, size: 290, logarithmic: true}
 	p.title(460, 610, "Replay", "of a log of 20 to 200 ms")
-	x.marks(p, top-12, top+150, map[float64]string{0.1: "0.1 ms", 1: "1 ms", 10: "10 ms", 100: "100 ms"})
+	x.drawGrid(p, top-12, top+150, map[float64]string{0.1: "0.1 ms", 1: "1 ms", 10: "10 ms", 100: "100 ms"})
 	for i, f := range annex.Functions {
 		y := top + 8 + 36*float64(i)
 		p.text(x.at-8, y+4, "end", ink, "%v", f)
 		p.bar(x.place(slices.Min(a.replay[f])), x.place(slices.Max(a.replay[f])), y, blue)
 	}
-	p.text(x.at-8, top+120, "end", "#6b7280", "published")
+	p.text(x.at-8, top+120, "end", grey, "published")
 	p.bar(x.place(published.replay[0]), x.place(published.replay[1]), top+116, pale)
 }
