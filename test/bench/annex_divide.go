@@ -14,11 +14,13 @@ func (a *annexResult) divide(_ context.Context, r *run) (err error) {
 	if a.division, err = annex.Divide(16*time.Second, 10_000); err != nil {
 		return err
 	}
-	d, most := a.division, 0.0
+	d := a.division
+	most := 0.0
 	for _, m := range d.Moments {
 		most = max(most, 100*m.Detoured)
 	}
-	const how = "2,000 new flows a second, 10,000 at a time, through real taps, bridges and hamgr's programs; in the place of each guest a process that keeps a state for each flow"
+	const how = "2,000 new flows a second, 10,000 at a time, through real taps, bridges and hamgr's programs; " +
+		"each guest is replaced by a process that keeps state for each flow"
 	return errors.Join(
 		r.Add(Figure{
 			Name: "A.1: time until the loads differ by less than 10 %", Value: d.Converge.Seconds(), Unit: "s",

@@ -40,7 +40,7 @@ func (a *annexResult) latency(ctx context.Context, r *run, p *annex.Pair, f anne
 			if err := errors.Join(err, ctx.Err()); err != nil {
 				return err
 			}
-			trips[by], echo = append(trips[by], all(took)...), append(echo, all(back)...)
+			trips[by], echo = append(trips[by], microseconds(took)...), append(echo, microseconds(back)...)
 		}
 	}
 	plain := trips[annex.None]

@@ -30,7 +30,8 @@ func (a *annexResult) guests(ctx context.Context, r *run) error {
 		return err
 	}
 	client := bed.Host("client")
-	if _, err := client.Exec(ctx, "sh", "-c", bed.CopyToDebian("/opt/hamgr/bin/guestfunctions", "/root/functions")); err != nil {
+	install := bed.CopyToDebian("/opt/hamgr/bin/guestfunctions", "/root/functions")
+	if _, err := client.Exec(ctx, "sh", "-c", install); err != nil {
 		return err
 	}
 	if _, err := bed.InDebian(ctx,
@@ -38,17 +39,21 @@ func (a *annexResult) guests(ctx context.Context, r *run) error {
 			"do sleep 0.2; done"); err != nil {
 		return err
 	}
-	vm := &annex.VM{Addr: net.ParseIP(lab.DebianIP), InClient: func(f func() error) error { return netspace.Of(client.Pid(), f) }}
+
+	inClient := func(f func() error) error { return netspace.Of(client.Pid(), f) }
+	vm := &annex.VM{Addr: net.ParseIP(lab.DebianIP), InClient: inClient}
+	guest := guestOnHost{bed, "h1", "debian"}
 	plain, protected := vmSamples{}, vmSamples{}
 	for range 2 {
 		if err := plain.take(vm); err != nil {
 			return err
 		}
-		if err := (subject{bed, "h1", "debian"}).while(ctx, buffer, func() error { return protected.take(vm) }); err != nil {
+		if err := guest.whileProtected(ctx, buffer, func() error { return protected.take(vm) }); err != nil {
 			return err
 		}
 	}
-	const how = "the function with ordinary maps in an emulated Debian of virt-install's, after `hamgr tune`; with and without `hamgr protect` by turns"
+	const how = "the function with ordinary maps in an emulated Debian of virt-install's, tuned as for KVM; " +
+		"with and without `hamgr protect` by turns"
 	a.guest = protected[annex.NAT].trips
 	for _, f := range annex.Functions {
 		without, with := plain[f], protected[f]
@@ -88,7 +93,7 @@ func (s vmSamples) take(vm *annex.VM) error {
 		if err != nil {
 			return fmt.Errorf("latency of a %v in the VM: %w", f, err)
 		}
-		of.trips = append(of.trips, all(trips)...)
+		of.trips = append(of.trips, microseconds(trips)...)
 		for range 3 {
 			rate, err := vm.Rate(f, 1500*time.Millisecond)
 			if err != nil {

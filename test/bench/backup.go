@@ -27,10 +27,12 @@ const libvirtBackup = `cat >/tmp/backup.xml <<END
 <disk name='vdb' type='file'><target file='` + backupDir + `/vdb.qcow2'/></disk>
 </disks></domainbackup>
 END
-virsh -q backup-begin debian /tmp/backup.xml && while virsh domjobinfo debian | grep -q Backup; do sleep 0.2; done && virsh domjobinfo debian --completed | grep -q Completed`
+virsh -q backup-begin debian /tmp/backup.xml &&
+while virsh domjobinfo debian | grep -q Backup; do sleep 0.2; done &&
+virsh domjobinfo debian --completed | grep -q Completed`
 
-// backupLab has that guest on h1, and its replica on h2. It uses stock hosts, because other kinds keep their files in
-// memory.
+// backupLab has the Debian guest on h1, and its replica on h2. It uses stock hosts, because other kinds keep
+// their files in memory.
 type backupLab struct {
 	*run
 	*testbed.Bed
@@ -79,7 +81,8 @@ func (b backupLab) compare(ctx context.Context, name, how, host, script string) 
 		return err
 	}
 	b.say("%s", how)
-	began, ended := time.Now(), make(chan error, 1)
+	began := time.Now()
+	ended := make(chan error, 1)
 	var took time.Duration
 	go func() {
 		_, err := b.Run(ctx, host, "mkdir -p "+backupDir+" && "+script)
@@ -112,7 +115,8 @@ func (b backupLab) compare(ctx context.Context, name, how, host, script string) 
 		b.Add(Figure{
 			Name: name + "_latency", Value: median(with.latency) - median(without.latency), Unit: "ms more",
 			Samples: len(with.latency),
-			Parts:   parts("ms", without.latency, with.latency), How: "GET from nginx over one connection, 20 a second: median",
+			Parts:   parts("ms", without.latency, with.latency),
+			How:     "GET from nginx over one connection, 20 a second: median",
 		}),
 		b.Add(Figure{
 			Name: name + "_random_writes", Value: median(with.writes) / median(without.writes),
@@ -124,6 +128,7 @@ func (b backupLab) compare(ctx context.Context, name, how, host, script string) 
 // backupSamples holds one value for each measurement of the guest.
 type backupSamples struct{ latency, writes []float64 }
 
+// take measures the guest n times.
 func (s *backupSamples) take(ctx context.Context, b backupLab, n int) error {
 	for range n {
 		latencies, err := b.client.Latencies(ctx, 1, sparseRate)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -32,7 +33,7 @@ func share(ctx context.Context, hosts ...*lab.Host) (percent float64, err error)
 		return all
 	}
 	from, before := time.Now(), used()
-	err = errors.Join(err, wait(ctx, idleTime))
+	err = errors.Join(err, wait.Sleep(ctx, idleTime))
 	return 100 * (used() - before) / float64(time.Since(from).Milliseconds()), err
 }
 
@@ -70,8 +71,9 @@ func daemonCPU(hostPID int) (total float64, err error) {
 
 func firstNumber(path string) (n int64, err error) {
 	text, err := os.ReadFile(path)
-	if err == nil {
-		_, err = fmt.Sscan(string(text), &n)
+	if err != nil {
+		return 0, err
 	}
+	_, err = fmt.Sscan(string(text), &n)
 	return n, err
 }

@@ -82,4 +82,5 @@ commit;
 END`
 
 // databaseDefaults turns PostgreSQL's own checkpoints and its autovacuum on again.
-const databaseDefaults = `-c 'alter system reset autovacuum' -c 'alter system reset checkpoint_timeout' -c 'select pg_reload_conf()'`
+const databaseDefaults = `-c 'alter system reset autovacuum' -c 'alter system reset checkpoint_timeout' ` +
+	`-c 'select pg_reload_conf()'`

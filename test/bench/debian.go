@@ -36,7 +36,8 @@ func (r *run) startTunedDebian(ctx context.Context, bed *testbed.Bed, scripts ..
 func startWorkload(ctx context.Context, bed *testbed.Bed, each time.Duration) (load.Client, error) {
 	host := bed.Host("client")
 	// A guest that is still booting on a busy machine may be too slow for an SSH login.
-	install := "for try in 1 2 3 4 5; do " + bed.CopyToDebian("/opt/hamgr/bin/workload", "/root/workload") + " && exit; done"
+	install := "for try in 1 2 3 4 5; do " + bed.CopyToDebian("/opt/hamgr/bin/workload", "/root/workload") +
+		" && exit; done"
 	if _, err := host.Exec(ctx, "sh", "-c", install); err != nil {
 		return load.Client{}, err
 	}

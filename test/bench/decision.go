@@ -36,7 +36,8 @@ func (r *run) failoverCosts(ctx context.Context, v variant, program string) ([]c
 		if err != nil {
 			return nil, err
 		}
-		r.say("%s: decision after %.1f ms, response after %.0f ms (leader lost: %v)", v.name, o.detect, o.first, o.leader)
+		r.say("%s: decision after %.1f ms, response after %.0f ms (leader lost: %v)",
+			v.name, o.detect, o.first, o.leader)
 		measured.addSteps(o)
 		measured.add(firstResponse, o.first)
 	}

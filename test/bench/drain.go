@@ -54,7 +54,13 @@ func (r *run) measureExposure(ctx context.Context, gib int) (seconds []float64, 
 	defer bed.Down()
 	g := testbed.G1(drainMemoryMiB)
 	g.Disks = []image.Disk{{SizeMiB: reprotectDiskMiB}}
-	if err := errors.Join(bed.WaitCluster(ctx), bed.Start(ctx, "h1", g), fillDisk(ctx, bed, gib)); err != nil {
+	if err := bed.WaitCluster(ctx); err != nil {
+		return nil, err
+	}
+	if err := bed.Start(ctx, "h1", g); err != nil {
+		return nil, err
+	}
+	if err := fillDisk(ctx, bed, gib); err != nil {
 		return nil, err
 	}
 	if _, err := bed.Get(ctx, fmt.Sprintf("/alloc?mb=%d", drainUsedMiB)); err != nil {
@@ -63,12 +69,13 @@ func (r *run) measureExposure(ctx context.Context, gib int) (seconds []float64, 
 	if text, err := bed.Protect(ctx, "h1", "g1"); err != nil {
 		return nil, fmt.Errorf("%w: %s", err, text)
 	}
-	first, err := expose(ctx, bed, "move", "g1")
+
+	first, err := exposuresDuring(ctx, bed, "move", "g1")
 	if err != nil {
 		return nil, err
 	}
 	r.say("  first move: %.1f s without a replica, estimated %.0f s", first["g1"].measured, first["g1"].estimated)
-	var errs []float64
+	var factors []float64
 	for i := range 2 * drainRounds {
 		exposed, err := drainOnce(ctx, bed, "g1", i%2 == 1)
 		if err != nil {
@@ -76,14 +83,16 @@ func (r *run) measureExposure(ctx context.Context, gib int) (seconds []float64, 
 		}
 		g1 := exposed["g1"]
 		r.say("  %.1f s without a replica, estimated %.0f s", g1.measured, g1.estimated)
-		seconds, errs = append(seconds, g1.measured), append(errs, g1.factor())
+		seconds = append(seconds, g1.measured)
+		factors = append(factors, g1.factor())
 	}
+
 	const how = "the largest factor between an estimate and the measured time"
 	return seconds, errors.Join(
 		r.Add(medianOf(fmt.Sprintf("exposure_%d_gib", gib), "s", "without a replica in a drain", seconds)),
 		r.Add(Figure{
-			Name: fmt.Sprintf("estimate, drain, %d GiB", gib), Value: slices.Max(errs),
-			Samples: len(errs), How: how,
+			Name: fmt.Sprintf("estimate, drain, %d GiB", gib), Value: slices.Max(factors),
+			Samples: len(factors), How: how,
 		}),
 		r.Add(Figure{
 			Name: fmt.Sprintf("estimate, first move, %d GiB", gib), Value: first["g1"].factor(),

@@ -16,6 +16,7 @@ import (
 // exposure is a guest's time without a replica, in seconds.
 type exposure struct{ measured, estimated float64 }
 
+// factor returns by how much the estimate was too high or too low. It is at least 1.
 func (e exposure) factor() float64 { return max(e.measured/e.estimated, e.estimated/e.measured) }
 
 // drainOnce drains and undrains one of the hosts of a guest.
@@ -32,16 +33,17 @@ func drainOnce(ctx context.Context, bed *testbed.Bed, guest string, primary bool
 	if primary {
 		host = p.Primary
 	}
-	exposed, err := expose(ctx, bed, "drain", host)
-	if err == nil {
-		_, err = bed.Tell(ctx, "h1", "undrain", host)
+	exposed, err := exposuresDuring(ctx, bed, "drain", host)
+	if err != nil {
+		return nil, err
 	}
+	_, err = bed.Tell(ctx, "h1", "undrain", host)
 	return exposed, err
 }
 
-// expose runs a drain or a move. For each guest in its plan, it returns the time between the end of its replica and its
-// last sync.
-func expose(ctx context.Context, bed *testbed.Bed, args ...string) (map[string]exposure, error) {
+// exposuresDuring runs a drain or a move. For each guest in its plan, it returns the time between the end of its
+// replica and its last sync.
+func exposuresDuring(ctx context.Context, bed *testbed.Bed, args ...string) (map[string]exposure, error) {
 	plans, err := dryRun(ctx, bed, args)
 	if err != nil {
 		return nil, err
@@ -60,9 +62,13 @@ func expose(ctx context.Context, bed *testbed.Bed, args ...string) (map[string]e
 	if err != nil {
 		return nil, err
 	}
+
 	exposed := map[string]exposure{}
 	for _, plan := range plans {
-		p, _ := before.Guest(plan.Domain)
+		p, err := before.Guest(plan.Domain)
+		if err != nil {
+			return nil, err
+		}
 		events := slices.DeleteFunc(slices.Clone(all), func(e core.Event) bool {
 			return e.Domain != p.Domain || e.Generation <= p.Generation
 		})

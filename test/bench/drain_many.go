@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// crowdedDrain compares that time for one guest and for several.
+// crowdedDrain compares the time without a replica in a drain of one guest, and in a drain of several.
 var crowdedDrain = section{name: "drain-many", limit: 15 * time.Minute, run: measureCrowdedDrain}
 
 const (
@@ -45,7 +45,7 @@ func measureCrowdedDrain(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	if _, err := expose(ctx, bed, "move", "c1", "h1"); err != nil {
+	if _, err := exposuresDuring(ctx, bed, "move", "c1", "h1"); err != nil {
 		return err
 	}
 	for _, g := range crowd.Guests[1:] {

@@ -5,27 +5,28 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/guest/client"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
 const (
-	// settle is the pause between two failures, so that the recovery from one does not overlap with the next.
-	settle = 2 * time.Second
-	// askEvery is the average time between the requests of a client that measures an outage.
-	askEvery = 8 * time.Millisecond
+	// drainPause is the pause between two drains, so that the recovery from one does not overlap with the next.
+	drainPause = 2 * time.Second
+	// requestInterval is the average time between the requests of a client that measures an outage.
+	requestInterval = 8 * time.Millisecond
 )
 
 // drains empties the guest's host, again and again.
 func (p *guestLab) drains(ctx context.Context) error {
-	c := p.StartClient(ctx, askEvery, 300)
+	c := p.StartClient(ctx, requestInterval, 300)
 	var gaps, own []float64
 	for i := range drains {
 		g, err := p.protectedAgain(ctx, "h1", 0)
 		if err != nil {
 			return err
 		}
-		if err := wait(ctx, settle); err != nil {
+		if err := wait.Sleep(ctx, drainPause); err != nil {
 			return err
 		}
 		from := time.Now()
@@ -36,7 +37,7 @@ func (p *guestLab) drains(ctx context.Context) error {
 		if _, err := p.Hamgr(ctx, "h1", "undrain", g.Primary); err != nil {
 			return err
 		}
-		if err := wait(ctx, settle); err != nil {
+		if err := wait.Sleep(ctx, drainPause); err != nil {
 			return err
 		}
 		_, running, err := p.LastFailover(ctx, "h1")

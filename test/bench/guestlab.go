@@ -39,14 +39,19 @@ func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint) (*
 	if err != nil {
 		return nil, err
 	}
-	if err = bed.WaitCluster(ctx); err == nil {
-		err = bed.Start(ctx, "h1", testbed.G1(memoryMiB))
-	}
-	if err != nil {
+	p := &guestLab{run: r, Bed: bed}
+	if err := p.startGuest(ctx, memoryMiB); err != nil {
 		bed.Down()
 		return nil, fmt.Errorf("%w; logs are in %s/logs", err, bed.Out)
 	}
-	return &guestLab{run: r, Bed: bed}, nil
+	return p, nil
+}
+
+func (p *guestLab) startGuest(ctx context.Context, memoryMiB uint) error {
+	if err := p.WaitCluster(ctx); err != nil {
+		return err
+	}
+	return p.Start(ctx, "h1", testbed.G1(memoryMiB))
 }
 
 // protectedAgain waits until g1 is protected in a generation after the given one.
@@ -64,7 +69,7 @@ func (p *guestLab) startAgain(ctx context.Context, host string) error {
 
 // awaitAllAlive waits until a host reports a leader and three live nodes.
 func (p *guestLab) awaitAllAlive(ctx context.Context, host string) error {
-	_, err := p.WaitStatus(ctx, host, time.Minute, "all nodes alive", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+	allAlive := func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		alive := 0
 		for _, n := range s.Nodes {
 			if n.State == "alive" {
@@ -72,6 +77,7 @@ func (p *guestLab) awaitAllAlive(ctx context.Context, host string) error {
 			}
 		}
 		return s.Leader != "" && alive == len(s.Nodes) && alive == 3
-	})
+	}
+	_, err := p.WaitStatus(ctx, host, time.Minute, "all nodes alive", allAlive)
 	return err
 }

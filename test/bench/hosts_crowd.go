@@ -5,6 +5,7 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -30,7 +31,7 @@ func (r *run) crowd(ctx context.Context) error {
 	if err := c.Protect(ctx, "h1", "--backup", "h2"); err != nil {
 		return err
 	}
-	if err := wait(ctx, idleRest); err != nil {
+	if err := wait.Sleep(ctx, idleRest); err != nil {
 		return err
 	}
 	o, err := c.LoseHost(ctx, "h1", "h2")

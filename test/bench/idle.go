@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -44,7 +45,7 @@ func (r *run) idleGuestsCPU(ctx context.Context, version, program string) (float
 	if err != nil {
 		return 0, err
 	}
-	if err := errors.Join(crowd.Protect(ctx, "h1", "--backup", "h2"), wait(ctx, idleRest)); err != nil {
+	if err := errors.Join(crowd.Protect(ctx, "h1", "--backup", "h2"), wait.Sleep(ctx, idleRest)); err != nil {
 		return 0, err
 	}
 	with, err := share(ctx, bed.Host("h1"))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -87,7 +88,7 @@ func (p *guestLab) restartThirdManager(ctx context.Context, g apiv1.ProtectionSt
 	if _, err := p.Host(third).PowerOff(); err != nil {
 		return err
 	}
-	if err := wait(ctx, absence); err != nil {
+	if err := wait.Sleep(ctx, absence); err != nil {
 		return err
 	}
 

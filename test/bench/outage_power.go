@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/guest/client"
 	"github.com/hamgr/hamgr/test/internal/driver"
 )
@@ -44,7 +45,7 @@ func (g watchedGuest) failHost(ctx context.Context, p apiv1.ProtectionStatus, af
 		if _, err := g.Host(p.Primary).LosePower(); err != nil {
 			return err
 		}
-		if err := wait(ctx, quietTime); err != nil {
+		if err := wait.Sleep(ctx, quietTime); err != nil {
 			return err
 		}
 		_, err = g.protectedAgain(ctx, p.Backup, p.Generation)

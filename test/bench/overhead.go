@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // overhead measures what protection costs a tuned Debian guest. In each round, the variants take turns on that one
@@ -79,7 +81,9 @@ func (l *overheadLab) turn(ctx context.Context, v variant, extra bool) error {
 }
 
 // inNewCluster calls measure while the guest runs as the variant requires.
-func (l *overheadLab) inNewCluster(ctx context.Context, v variant, measure func(context.Context, trialLoad) error) error {
+func (l *overheadLab) inNewCluster(
+	ctx context.Context, v variant, measure func(context.Context, trialLoad) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, turnLimit)
 	defer cancel()
 	if err := l.resetCluster(ctx, v); err != nil {
@@ -89,7 +93,7 @@ func (l *overheadLab) inNewCluster(ctx context.Context, v variant, measure func(
 	if v.mode == unprotected {
 		return measure(ctx, trial)
 	}
-	err := l.guest().while(ctx, v.mode, func() error { return measure(ctx, trial) }, "--backup", "h2")
+	err := l.guest().whileProtected(ctx, v.mode, func() error { return measure(ctx, trial) }, "--backup", "h2")
 	if err != nil {
 		l.abandonTurn(ctx)
 	}
@@ -97,7 +101,8 @@ func (l *overheadLab) inNewCluster(ctx context.Context, v variant, measure func(
 }
 
 func (l *overheadLab) measureSteadyState(ctx context.Context, v variant, extra bool) error {
-	if err := wait(ctx, time.Second); err != nil { // The guest catches up after its initial sync or the trial load.
+	// The guest catches up after its initial sync or the trial load.
+	if err := wait.Sleep(ctx, time.Second); err != nil {
 		return err
 	}
 	l.measureAll(ctx, v, mainWorkloads)

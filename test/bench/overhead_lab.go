@@ -75,7 +75,7 @@ func (l *overheadLab) storeVersions(releaseProgram string) error {
 
 func (l *overheadLab) program(name string) string { return filepath.Join(l.Out, "bin", name) }
 
-func (l *overheadLab) guest() subject { return subject{l.Bed, "h1", "debian"} }
+func (l *overheadLab) guest() guestOnHost { return guestOnHost{l.Bed, "h1", "debian"} }
 
 func (l *overheadLab) prepare(ctx context.Context) (err error) {
 	if err := l.startTunedDebian(ctx, l.Bed); err != nil {
@@ -136,5 +136,5 @@ func (l *overheadLab) abandonTurn(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 	defer cancel()
 	_, _ = l.Tell(ctx, "h1", "unprotect", "debian") // This fails if the guest was never protected.
-	l.fail("release the guest", l.guest().released(ctx))
+	l.fail("release the guest", l.guest().awaitUnreplicated(ctx))
 }

@@ -68,7 +68,7 @@ func TestShareOfFailingRuns(t *testing.T) {
 		atLeast, atMost float64
 	}{
 		{name: "same version", run: simulatedRun{rounds: 6, noise: 0.25, slowdown: 1}, atMost: 0.02},
-		{name: "same version, stalls", run: simulatedRun{rounds: 6, noise: 0.25, stalls: 0.1, slowdown: 1}, atMost: 0.02},
+		{name: "with stalls", run: simulatedRun{rounds: 6, noise: 0.25, stalls: 0.1, slowdown: 1}, atMost: 0.02},
 		{name: "same version, twice the noise", run: simulatedRun{rounds: 6, noise: 0.5, slowdown: 1}, atMost: 0.04},
 		{name: "same version, quiet", run: simulatedRun{rounds: 6, noise: 0.05, slowdown: 1}},
 		{name: "same version, three rounds", run: simulatedRun{rounds: 3, noise: 0.25, slowdown: 1}},

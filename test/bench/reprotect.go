@@ -27,7 +27,9 @@ type reprotectLab struct {
 }
 
 func measureReprotect(ctx context.Context, r *run) error {
-	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) { return measureMoves(ctx, r, v, program) })
+	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) {
+		return measureMoves(ctx, r, v, program)
+	})
 }
 
 // plannedMove is one of the moves of g1.

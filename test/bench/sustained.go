@@ -37,7 +37,7 @@ func measureSustained(ctx context.Context, r *run) error {
 		return err
 	}
 	// The last two modes share a replica, which the failovers then use.
-	for _, mode := range []way{unprotected, restart, way(core.Checkpoint), buffer} {
+	for _, mode := range []protectionMode{unprotected, restart, protectionMode(core.Checkpoint), buffer} {
 		if err := d.measureMode(ctx, mode); err != nil {
 			return fmt.Errorf("%s: %w", mode, err)
 		}
@@ -56,26 +56,32 @@ func measureSustained(ctx context.Context, r *run) error {
 		r.Add(medianOf("failover.time_until_protected", "s", "from the power failure to the next replica", syncs)))
 }
 
-func (d *database) measureMode(ctx context.Context, mode way) error {
+func (d *database) measureMode(ctx context.Context, mode protectionMode) error {
 	var before apiv1.ProtectionStatus
 	if mode != unprotected {
 		text, err := d.Protect(ctx, "h1", "debian", "--mode", string(mode))
-		if err == nil {
-			before, err = d.protected(ctx)
-		}
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, text)
 		}
+		if before, err = d.protected(ctx); err != nil {
+			return err
+		}
 	}
+
 	all, err := d.pgbench(ctx, *sustainedFor)
 	if err != nil {
 		return err
 	}
 	if mode != unprotected {
-		if after, err := d.protected(ctx); err != nil || after.Generation != before.Generation || way(after.Mode) != mode {
-			return errors.Join(errors.New("the guest was not protected in this mode throughout"), err)
+		after, err := d.protected(ctx)
+		if err != nil {
+			return err
+		}
+		if after.Generation != before.Generation || protectionMode(after.Mode) != mode {
+			return errors.New("the guest was not protected in this mode throughout")
 		}
 	}
+
 	perSecond := float64(len(all)) / sustainedFor.Seconds()
 	d.say("%s: %.1f transactions/s, median %.0f ms, longest %.0f ms", mode, perSecond, median(all), slices.Max(all))
 	add := func(name, unit string, value float64) error {

@@ -16,7 +16,8 @@ func (r *Report) Table(w io.Writer) {
 	for _, f := range r.Figures {
 		if !f.Detail {
 			fmt.Fprintf(t, "%s\t%s %s\t%s\t%s\t%d\t%s%s\n",
-				f.Name, cmp.Or(f.Outcome, number(f.Value)), f.Unit, f.Interval, spread(f), f.Samples, f.Target, verdict(f))
+				f.Name, cmp.Or(f.Outcome, number(f.Value)), f.Unit, f.Interval,
+				spread(f), f.Samples, f.Target, verdict(f))
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	poll "github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -45,7 +45,7 @@ func (t trialLoad) passes() int {
 func (t trialLoad) passed() bool { return t.passes() > t.passedBefore }
 
 func (t trialLoad) awaitPass(ctx context.Context) error {
-	if !poll.Within(ctx, trialPassLimit, 10*trialPoll, t.passed) {
+	if !wait.Within(ctx, trialPassLimit, 10*trialPoll, t.passed) {
 		return fmt.Errorf("the trial load did not pass within %v; see %s", trialPassLimit, t.log)
 	}
 	return nil
@@ -55,12 +55,12 @@ func (t trialLoad) awaitPass(ctx context.Context) error {
 // case.
 func (t trialLoad) follow(ctx context.Context, started, ended chan<- struct{}) (time.Duration, error) {
 	defer close(ended)
-	seen := poll.Within(ctx, trialStartLimit, trialPoll, t.running)
+	seen := wait.Within(ctx, trialStartLimit, trialPoll, t.running)
 	close(started)
 	if !seen {
 		return 0, fmt.Errorf("no trial load started within %v; see %s", trialStartLimit, t.log)
 	}
 	began := time.Now()
-	poll.Within(ctx, *trialSample, trialPoll, func() bool { return !t.running() })
+	wait.Within(ctx, *trialSample, trialPoll, func() bool { return !t.running() })
 	return time.Since(began), nil
 }

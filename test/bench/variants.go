@@ -2,19 +2,19 @@ package main
 
 import "github.com/hamgr/hamgr/hamgr/core"
 
-// way is the mode in which a guest is protected, if it is.
-type way string
+// protectionMode is the mode in which a guest is protected, if it is.
+type protectionMode string
 
 const (
-	unprotected way = "unprotected"
-	buffer          = way(core.Buffer)
-	restart         = way(core.ModeRestart)
+	unprotected protectionMode = "unprotected"
+	buffer                     = protectionMode(core.Buffer)
+	restart                    = protectionMode(core.ModeRestart)
 )
 
 // variant is one way to run the guest.
 type variant struct {
 	name  string
-	mode  way
+	mode  protectionMode
 	extra bool // The variant is measured only in rounds with the extra workloads.
 }
 

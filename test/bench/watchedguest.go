@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/guest/client"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -57,13 +58,13 @@ func (g watchedGuest) responses(
 	ctx context.Context, before time.Duration, disrupt func() error,
 ) (samples []client.Sample, err error) {
 	out, err := g.withTool(ctx, "client", g.client, func() error {
-		if err := wait(ctx, before); err != nil {
+		if err := wait.Sleep(ctx, before); err != nil {
 			return err
 		}
 		if err := disrupt(); err != nil {
 			return err
 		}
-		return wait(ctx, quietTime)
+		return wait.Sleep(ctx, quietTime)
 	})
 	if err != nil {
 		return nil, err

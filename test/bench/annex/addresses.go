@@ -8,9 +8,9 @@ const (
 	masters      = 2
 	backups      = 3
 	clientNumber = 4
-	echoes       = 7100 // TCP port of the backup
+	echoPort     = 7100 // TCP port of the backup
 )
 
-func at(host, port int) string { return fmt.Sprintf("10.%d.0.%d:%d", network, host, port) }
+func address(host, port int) string { return fmt.Sprintf("10.%d.0.%d:%d", network, host, port) }
 
 func portOf(f Function, p Protection) int { return 7000 + 10*int(f) + int(p) }

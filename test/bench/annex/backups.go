@@ -10,7 +10,7 @@ import (
 func serveBackups() error {
 	for _, f := range Functions {
 		for _, by := range []Protection{Buffer, Replay} {
-			ln, err := net.Listen("tcp", at(backups, portOf(f, by)))
+			ln, err := net.Listen("tcp", address(backups, portOf(f, by)))
 			if err != nil {
 				return err
 			}
@@ -20,7 +20,7 @@ func serveBackups() error {
 			}
 		}
 	}
-	ln, err := net.Listen("tcp", at(backups, echoes))
+	ln, err := net.Listen("tcp", address(backups, echoPort))
 	if err != nil {
 		return err
 	}

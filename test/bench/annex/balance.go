@@ -31,8 +31,8 @@ func (m Moment) imbalance() float64 {
 func balanced(list []Moment) time.Duration {
 	at := SplitAt
 	for _, m := range list {
-		if m.At >= SplitAt && m.imbalance() >= even {
-			at = m.At + every
+		if m.At >= SplitAt && m.imbalance() >= balancedBelow {
+			at = m.At + sampleInterval
 		}
 	}
 	return at - SplitAt

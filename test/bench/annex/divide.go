@@ -12,8 +12,8 @@ import (
 const SplitAt = 2 * time.Second
 
 const (
-	every = 100 * time.Millisecond // the interval between samples of the loads
-	even  = 0.1                    // loads that differ by less are balanced
+	sampleInterval = 100 * time.Millisecond // the interval between samples of the loads
+	balancedBelow  = 0.1                    // loads that differ by less are balanced
 )
 
 // Moment is one sample of the instances' loads.
@@ -54,7 +54,7 @@ func Divide(length time.Duration, trips int) (d Division, err error) {
 	t.compare(trips)
 	s.clients.Close()
 	<-listened
-	d.Direct, d.Detour = middle(t.took[0]), middle(t.took[1])
+	d.Direct, d.Detour = medianDuration(t.took[0]), medianDuration(t.took[1])
 	for _, i := range s.instances {
 		_, wrong := i.load()
 		d.Wrong += wrong
@@ -67,7 +67,7 @@ func Divide(length time.Duration, trips int) (d Division, err error) {
 func (s *site) watch(begin time.Time, length time.Duration) (list []Moment, err error) {
 	type passed struct{ direct, detoured uint64 }
 	all := []passed{{}}
-	for at := every; at < length; at += every {
+	for at := sampleInterval; at < length; at += sampleInterval {
 		time.Sleep(time.Until(begin.Add(at)))
 		if at == SplitAt { // The instance that will receive the flows is configured first.
 			for _, n := range []int{1, 0} {
@@ -82,7 +82,7 @@ func (s *site) watch(begin time.Time, length time.Duration) (list []Moment, err 
 		if err != nil {
 			return nil, err
 		}
-		before := all[max(0, len(all)-int(time.Second/every))]
+		before := all[max(0, len(all)-int(time.Second/sampleInterval))]
 		all = append(all, now)
 		packets := float64(now.direct + now.detoured - before.direct - before.detoured)
 		m := Moment{At: at, Detoured: float64(now.detoured-before.detoured) / max(packets, 1)}
@@ -94,8 +94,8 @@ func (s *site) watch(begin time.Time, length time.Duration) (list []Moment, err 
 	return list, nil
 }
 
-// middle returns the median, or 0 for an empty list.
-func middle(list []time.Duration) time.Duration {
+// medianDuration returns the median, or 0 for an empty list.
+func medianDuration(list []time.Duration) time.Duration {
 	if len(list) == 0 {
 		return 0
 	}

@@ -11,8 +11,14 @@ func TestDivide(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if end := d.Moments[len(d.Moments)-1]; d.Wrong > 0 || end.Flows[1] < 300 || end.Detoured == 0 || d.Direct == 0 || d.Detour == 0 {
-		t.Errorf("got %d misrouted packets, round trips of %v and %v, and %+v at the end; "+
-			"want none, both round trips, and flows on both instances", d.Wrong, d.Direct, d.Detour, end)
+
+	if d.Wrong > 0 {
+		t.Errorf("got %d misrouted packets, want none", d.Wrong)
+	}
+	if d.Direct == 0 || d.Detour == 0 {
+		t.Errorf("got round trips of %v and %v, want both to be measured", d.Direct, d.Detour)
+	}
+	if end := d.Moments[len(d.Moments)-1]; end.Flows[1] < 300 || end.Detoured == 0 {
+		t.Errorf("got %+v at the end, want flows on both instances", end)
 	}
 }

@@ -26,7 +26,9 @@ var (
 	outside = [4]byte{198, 51, 100, 7}
 	inside  = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	servers = []nat.Endpoint{
-		{Addr: [4]byte{10, 1, 0, 1}, Port: 80}, {Addr: [4]byte{10, 1, 0, 2}, Port: 80}, {Addr: [4]byte{10, 1, 0, 3}, Port: 80},
+		{Addr: [4]byte{10, 1, 0, 1}, Port: 80},
+		{Addr: [4]byte{10, 1, 0, 2}, Port: 80},
+		{Addr: [4]byte{10, 1, 0, 3}, Port: 80},
 	}
 )
 

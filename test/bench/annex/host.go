@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/test/router"
 )
 
-// variable is the environment variable that tells a process which host it is.
-const variable = "HAMGR_ANNEX_HOST"
+// hostVariable is the environment variable that tells a process which host it is.
+const hostVariable = "HAMGR_ANNEX_HOST"
 
 type host struct {
 	*router.Machine
@@ -26,7 +26,7 @@ type host struct {
 func Init() {
 	serve, ok := map[string]func() error{
 		fmt.Sprint(masters): serveMasters, fmt.Sprint(backups): serveBackups,
-	}[os.Getenv(variable)]
+	}[os.Getenv(hostVariable)]
 	if !ok {
 		return
 	}
@@ -42,7 +42,7 @@ func Init() {
 func (h *host) start(number int) error {
 	c := h.process
 	// Each host gets one core, because Go would look for work on all of them.
-	c.Env = append(os.Environ(), fmt.Sprint(variable, "=", number), "GOMAXPROCS=1")
+	c.Env = append(os.Environ(), fmt.Sprint(hostVariable, "=", number), "GOMAXPROCS=1")
 	c.Stderr = os.Stderr
 	in, err := c.StdinPipe()
 	if err != nil {
@@ -57,7 +57,7 @@ func (h *host) start(number int) error {
 	}
 	h.in = in
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
-		return fmt.Errorf("it does not start: %q, %w", line, err)
+		return fmt.Errorf("the process printed %q instead of starting: %w", line, err)
 	}
 	return nil
 }

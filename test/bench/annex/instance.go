@@ -25,8 +25,8 @@ type instance struct {
 	wrong int // packets without their flow's state
 }
 
-// hello makes the switch learn the instance's port, as a guest's first ARP message would.
-func (i *instance) hello() error {
+// announce makes the switch learn the instance's port, as a guest's first ARP message would.
+func (i *instance) announce() error {
 	f := append(make([]byte, bridge.VnetHeader), 255, 255, 255, 255, 255, 255)
 	f = append(append(f, mac(i.number)...), 8, 6)
 	_, err := i.card.Write(append(f, make([]byte, 46)...))
@@ -45,7 +45,7 @@ func (i *instance) serve() {
 			continue
 		}
 		data := f[atData:]
-		i.note(binary.BigEndian.Uint32(data), data[atFlags])
+		i.track(binary.BigEndian.Uint32(data), data[atFlags])
 		if data[atFlags]&wantsAnswer == 0 {
 			continue
 		}
@@ -54,7 +54,7 @@ func (i *instance) serve() {
 		}
 		copy(f, clientMAC)
 		copy(f[6:], mac(i.number))
-		p := nat.Packet(f[14:])
+		p := nat.Packet(f[ethernetHeader:])
 		from, to := p.End(nat.Source), p.End(nat.Destination)
 		p.SetEnd(nat.Source, to)
 		p.SetEnd(nat.Destination, from)
@@ -62,7 +62,7 @@ func (i *instance) serve() {
 	}
 }
 
-func (i *instance) note(flow uint32, flags byte) {
+func (i *instance) track(flow uint32, flags byte) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	switch {

@@ -14,7 +14,10 @@ func makeBridge(name string) error {
 		return err
 	}
 	l, err := netlink.LinkByName(name)
-	return errors.Join(err, netlink.LinkSetUp(l))
+	if err != nil {
+		return err
+	}
+	return netlink.LinkSetUp(l)
 }
 
 func openTap(name, to string) (*os.File, error) {
@@ -22,6 +25,10 @@ func openTap(name, to string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	tap := os.NewFile(uintptr(fd), name)
 	l, err := netlink.LinkByName(name)
-	return os.NewFile(uintptr(fd), name), errors.Join(err, netlink.LinkSetTxQLen(l, 10000), bridge.PlugIn(to, name))
+	if err != nil {
+		return nil, errors.Join(err, tap.Close())
+	}
+	return tap, errors.Join(netlink.LinkSetTxQLen(l, 10000), bridge.PlugIn(to, name))
 }

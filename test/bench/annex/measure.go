@@ -18,7 +18,7 @@ func (p *Pair) Latency(f Function, by Protection, packets int) (took, echo []tim
 	defer c.Close()
 	var between net.Conn
 	if err := p.hosts[1].Do(func() (err error) {
-		between, err = net.DialTimeout("tcp", at(backups, echoes), patience)
+		between, err = net.DialTimeout("tcp", address(backups, echoPort), patience)
 		return err
 	}); err != nil {
 		return nil, nil, err

@@ -6,13 +6,13 @@ import (
 )
 
 type monitor struct {
-	networks vnf.Table[[3]byte, traffic3]
+	networks vnf.Table[[3]byte, networkTraffic]
 }
 
-// traffic3 counts the traffic from a network of 256 addresses.
-type traffic3 struct{ Packets, Bytes uint64 }
+// networkTraffic counts the traffic from a network of 256 addresses.
+type networkTraffic struct{ Packets, Bytes uint64 }
 
-func (c *traffic3) count(b []byte) {
+func (c *networkTraffic) count(b []byte) {
 	c.Packets++
 	c.Bytes += uint64(len(b))
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"golang.org/x/net/ipv4"
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/cmd/hamgr-nat/nat"
 	"github.com/hamgr/hamgr/test/bridge"
@@ -22,13 +23,16 @@ const (
 	speedFlows  = 30_000
 )
 
-// packetOf is the template for all packets. It begins after the Ethernet header.
-var packetOf = bridge.IPFrame(clientMAC, clientMAC, false, 17, make([]byte, packetSize-28), 0, false)[bridge.VnetHeader+14:]
+// packetTemplate is the template for all packets. It begins after the Ethernet header.
+var packetTemplate = bridge.IPFrame(
+	clientMAC, clientMAC, false, unix.IPPROTO_UDP, make([]byte, packetSize-ipAndUDPHeaders), 0, false,
+)[bridge.VnetHeader+ethernetHeader:]
 
-// write makes b a packet of a flow.
-func write(b []byte, flow uint32) {
-	copy(b, packetOf)
-	nat.Packet(b).SetEnd(nat.Source, nat.Endpoint{Addr: [4]byte{10, byte(flow >> 16), byte(flow >> 8), byte(flow)}, Port: 5000})
+// fillPacket makes b a packet of a flow.
+func fillPacket(b []byte, flow uint32) {
+	copy(b, packetTemplate)
+	client := [4]byte{10, byte(flow >> 16), byte(flow >> 8), byte(flow)}
+	nat.Packet(b).SetEnd(nat.Source, nat.Endpoint{Addr: client, Port: 5000})
 }
 
 // flows generates a client's packets.
@@ -40,7 +44,7 @@ type flows struct {
 // newFlow returns the first packet of a flow, which changes the state of each function.
 func (f *flows) newFlow() []byte {
 	b := make([]byte, packetSize)
-	write(b, 1<<20+f.begun)
+	fillPacket(b, 1<<20+f.begun)
 	f.begun++
 	return b
 }
@@ -48,7 +52,7 @@ func (f *flows) newFlow() []byte {
 // send sends one packet of an active flow in each of the messages.
 func (f *flows) send(c *ipv4.PacketConn, out []ipv4.Message) error {
 	for _, m := range out {
-		write(m.Buffers[0], f.sent/flowLength%speedFlows+rand.Uint32N(activeFlows))
+		fillPacket(m.Buffers[0], f.sent/flowLength%speedFlows+rand.Uint32N(activeFlows))
 		f.sent++
 	}
 	for len(out) > 0 {

@@ -1,8 +1,14 @@
 package annex
 
+// These are the sizes of the headers in bytes.
+const (
+	ethernetHeader  = 14
+	ipAndUDPHeaders = 20 + 8
+)
+
 // A packet's payload contains the number of its flow, its flags, and the time at which it was sent.
 const (
-	atData  = 14 + 20 + 8
+	atData  = ethernetHeader + ipAndUDPHeaders
 	atFlags = 4
 	atSent  = 8
 	payload = 16

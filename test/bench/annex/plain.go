@@ -12,7 +12,7 @@ import (
 func (f Function) plain() func(p nat.Packet) {
 	var mu sync.Mutex
 	ports, owners := map[nat.Endpoint]uint16{}, map[uint16]nat.Endpoint{}
-	networks, flows := map[[3]byte]traffic3{}, map[nat.Endpoint]nat.Endpoint{}
+	networks, flows := map[[3]byte]networkTraffic{}, map[nat.Endpoint]nat.Endpoint{}
 	do := map[Function]func(p nat.Packet){
 		NAT: func(p nat.Packet) {
 			from := p.End(nat.Source)

@@ -15,7 +15,9 @@ import (
 const PerSecond = 100_000
 
 // Intervals lists the published times between two checkpoints.
-var Intervals = []time.Duration{20 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond}
+var Intervals = []time.Duration{
+	20 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond,
+}
 
 // ReplayTime measures how long a backup takes to replay the log of each of the Intervals. In package vnf, backups are
 // always up to date, so a failover has nothing to replay. This measurement therefore holds the log back for one
@@ -27,7 +29,11 @@ func ReplayTime(f Function) (took []time.Duration, err error) {
 	}
 	backup := vnf.New(f.handler(), vnf.Config{Mode: vnf.Replay, Listener: ln})
 	defer backup.Close()
-	state, reports, log, out := f.handler(), make(chan vnf.Report, 10), &gate{}, &counter{reached: make(chan bool, 1)}
+
+	state := f.handler()
+	reports := make(chan vnf.Report, 10)
+	log := &gate{}
+	out := &counter{reached: make(chan bool, 1)}
 	master := vnf.New(state, vnf.Config{Mode: vnf.Replay, Out: out, Report: func(r vnf.Report) { reports <- r },
 		Dial: func(ctx context.Context, network, addr string) (c net.Conn, err error) {
 			log.Conn, err = new(net.Dialer).DialContext(ctx, network, addr)
@@ -41,11 +47,13 @@ func ReplayTime(f Function) (took []time.Duration, err error) {
 	if err := errors.Join(await(reports, vnf.Copied), configure(master, state)); err != nil {
 		return nil, err
 	}
-	b, sent := make([]byte, packetSize), uint32(0)
+
+	b := make([]byte, packetSize)
+	var sent uint32
 	handle := func(packets int) {
 		out.expect(packets)
 		for range packets {
-			write(b, sent/flowLength+sent%activeFlows)
+			fillPacket(b, sent/flowLength+sent%activeFlows)
 			sent++
 			master.Handle(b)
 		}
@@ -64,6 +72,7 @@ func ReplayTime(f Function) (took []time.Duration, err error) {
 			return 0, errors.New("the backup does not acknowledge the log")
 		}
 	}
+
 	if _, err := replay(PerSecond / 10); err != nil { // This round creates most of the flows.
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func Serve(client net.IP, protections ...Protection) error {
 			if err != nil {
 				return err
 			}
-			handle, err := f.begin(by, socket)
+			handle, err := f.start(by, socket)
 			if err != nil {
 				return fmt.Errorf("%v, %v: %w", f, by, err)
 			}
@@ -49,8 +49,8 @@ func receive(socket *net.UDPConn, handle func(...[]byte)) {
 	}
 }
 
-// begin returns a function's packet handler once its backup has a copy of the state.
-func (f Function) begin(by Protection, out io.Writer) (handle func(...[]byte), err error) {
+// start returns a function's packet handler once its backup has a copy of the state.
+func (f Function) start(by Protection, out io.Writer) (handle func(...[]byte), err error) {
 	if by == None {
 		plain := f.plain()
 		return func(packets ...[]byte) {
@@ -60,9 +60,13 @@ func (f Function) begin(by Protection, out io.Writer) (handle func(...[]byte), e
 			}
 		}, nil
 	}
-	reports, state := make(chan vnf.Report, 10), f.handler()
-	side := vnf.New(state, vnf.Config{Mode: vnf.Mode(by.String()), Out: out, Report: func(r vnf.Report) { reports <- r }})
-	if err := side.Obey(vnf.Order{Generation: 1, Role: vnf.Master, Backup: at(backups, portOf(f, by))}); err != nil {
+	reports := make(chan vnf.Report, 10)
+	state := f.handler()
+	side := vnf.New(state, vnf.Config{
+		Mode: vnf.Mode(by.String()), Out: out, Report: func(r vnf.Report) { reports <- r },
+	})
+	order := vnf.Order{Generation: 1, Role: vnf.Master, Backup: address(backups, portOf(f, by))}
+	if err := side.Obey(order); err != nil {
 		return nil, err
 	}
 	return side.Handle, errors.Join(await(reports, vnf.Copied), configure(side, state))
@@ -77,7 +81,7 @@ func await(reports chan vnf.Report, e vnf.Event) error {
 				return r.Err
 			}
 		case <-limit:
-			return errors.New("nobody reports: " + string(e))
+			return errors.New("timed out waiting for the event " + string(e))
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (s *site) build() (err error) {
 			return err
 		}
 		go i.serve()
-		if err := i.hello(); err != nil {
+		if err := i.announce(); err != nil {
 			return err
 		}
 	}

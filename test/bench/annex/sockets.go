@@ -15,16 +15,26 @@ func connect(peer net.IP, port int) (*net.UDPConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	raw, err := c.SyscallConn()
-	if err == nil {
-		_ = raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 4<<20) })
-	}
-	if err != nil {
+	if err := enlargeBuffer(c); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
 }
 
+// enlargeBuffer gives a socket a receive buffer of 4 MiB, whatever the system's limit is.
+func enlargeBuffer(c *net.UDPConn) error {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var optionErr error
+	err = raw.Control(func(fd uintptr) {
+		optionErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 4<<20)
+	})
+	return errors.Join(err, optionErr)
+}
+
+// dial calls connect through in, which runs it in the client's network.
 func dial(in func(func() error) error, peer net.IP, port int) (c *net.UDPConn, err error) {
 	err = in(func() (err error) {
 		c, err = connect(peer, port)

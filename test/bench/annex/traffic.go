@@ -10,16 +10,18 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/cmd/hamgr-nat/nat"
 	"github.com/hamgr/hamgr/test/bridge"
 )
 
 const (
-	perTick  = 2 // new flows per tick
-	tick     = time.Millisecond
-	meanLife = 5 * time.Second
-	interval = time.Second // between two packets of a flow
+	flowsPerTick = 2 // new flows per tick
+	tick         = time.Millisecond
+	meanLife     = 5 * time.Second
+	interval     = time.Second // between two packets of a flow
 )
 
 // clientMAC is the address of the clients' router.
@@ -51,16 +53,24 @@ const serverPort = 2000 // the port that bridge.IPFrame uses
 
 // newTraffic starts with as many active flows as the steady state has.
 func newTraffic(card *os.File, length time.Duration) *traffic {
-	before, ticks := int(perTick*meanLife/tick), int(length/tick)
-	t := &traffic{card: card, packet: bridge.IPFrame(clientMAC, mac(0), false, 17, make([]byte, payload), 0, false),
-		random: rand.New(rand.NewPCG(1, 0)), wheel: make([][]int32, ticks), flows: make([]flow, before+ticks*perTick+100)}
+	before, ticks := int(flowsPerTick*meanLife/tick), int(length/tick)
+	const spareFlows = 100 // for compare
+	t := &traffic{
+		card:   card,
+		packet: bridge.IPFrame(clientMAC, mac(0), false, unix.IPPROTO_UDP, make([]byte, payload), 0, false),
+		random: rand.New(rand.NewPCG(1, 0)),
+		wheel:  make([][]int32, ticks),
+		flows:  make([]flow, before+ticks*flowsPerTick+spareFlows),
+	}
 	copy(t.packet[bridge.VnetHeader+atData-2:], []byte{0, 0}) // UDP needs no checksum.
 
 	// These flows are partly over, and long ones are more likely to be active.
 	for range before {
-		t.add(time.Duration(t.random.Int64N(int64(interval))), time.Duration(t.random.Int64N(int64(max(t.life(), t.life())+1))))
+		start := time.Duration(t.random.Int64N(int64(interval)))
+		remaining := time.Duration(t.random.Int64N(int64(max(t.life(), t.life()) + 1)))
+		t.add(start, remaining)
 	}
-	t.begin = time.Now().Add(every)
+	t.begin = time.Now().Add(sampleInterval)
 	return t
 }
 
@@ -76,6 +86,7 @@ func (t *traffic) add(at, lasts time.Duration) (number int32) {
 	return number
 }
 
+// next schedules the next packet of a flow, unless the traffic ends before that.
 func (t *traffic) next(number int32, at time.Duration) {
 	if n := int(at / tick); n < len(t.wheel) {
 		t.wheel[n] = append(t.wheel[n], number)
@@ -87,7 +98,7 @@ func (t *traffic) run() {
 	for n := range t.wheel {
 		now := time.Duration(n) * tick
 		time.Sleep(time.Until(t.begin.Add(now)))
-		for range perTick {
+		for range flowsPerTick {
 			t.add(now, t.life())
 		}
 		for _, number := range t.wheel[n] {
@@ -112,7 +123,7 @@ func (t *traffic) send(to byte, number int32, flags byte) {
 	f := b[bridge.VnetHeader:]
 	copy(f, mac(to))
 	client := [4]byte{10, byte(number >> 16), byte(number >> 8), byte(number)}
-	nat.Packet(f[14:]).SetEnd(nat.Source, nat.Endpoint{Addr: client, Port: t.flows[number].port})
+	nat.Packet(f[ethernetHeader:]).SetEnd(nat.Source, nat.Endpoint{Addr: client, Port: t.flows[number].port})
 	data := f[atData:]
 	binary.BigEndian.PutUint32(data, uint32(number))
 	data[atFlags] = flags
@@ -155,7 +166,7 @@ func (t *traffic) compare(trips int) {
 		t.send(byte(i%2), number, flags)
 		time.Sleep(200 * time.Microsecond)
 	}
-	time.Sleep(every)
+	time.Sleep(sampleInterval)
 }
 
 // ideal returns how many flows each instance would have if new flows were divided immediately, and old flows stayed.

@@ -12,8 +12,8 @@ import (
 func main() {
 	runtime.GOMAXPROCS(runtime.NumCPU() + 1) // Busy loops on all CPUs must not delay the responses.
 	listener, err := net.Listen("tcp", ":"+load.Port)
-	if err == nil {
-		err = load.Serve(listener)
+	if err != nil {
+		log.Fatal(err)
 	}
-	log.Fatal(err)
+	log.Fatal(load.Serve(listener))
 }

@@ -1,5 +1,5 @@
-// Command guestfunctions runs the benchmark's network functions inside a guest, with ordinary maps: checkpoints of the whole VM
-// protect their state. Its argument is the client's address.
+// Command guestfunctions runs the benchmark's network functions inside a guest, with ordinary maps: checkpoints of
+// the whole VM protect their state. Its argument is the client's address.
 package main
 
 import (

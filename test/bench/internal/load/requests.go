@@ -25,14 +25,17 @@ func (c Client) Latencies(ctx context.Context, connections, rate int) ([]float64
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	interval := time.Second / time.Duration(rate)
 	skipped := int(warmUp / interval)
 	latencies := make([]float64, skipped+int(c.Duration/interval))
 	if c.Period != nil {
 		skipped = 0
 	}
+
 	sent := 0
-	began, random := time.Now(), rand.New(rand.NewPCG(c.Seed, 0))
+	random := rand.New(rand.NewPCG(c.Seed, 0))
+	began := time.Now()
 	var requests sync.WaitGroup
 	for i := range latencies {
 		due := began.Add(time.Duration((float64(i) + random.Float64()) * float64(interval)))
@@ -42,7 +45,8 @@ func (c Client) Latencies(ctx context.Context, connections, rate int) ([]float64
 		if c.Period != nil && closed(c.Period.Ended) {
 			break
 		}
-		if sent++; c.Period != nil && !closed(c.Period.Started) {
+		sent++
+		if c.Period != nil && !closed(c.Period.Started) {
 			skipped = sent
 		}
 		arrived := time.Now() // The lateness of this process's timer is not the server's latency.
@@ -61,7 +65,8 @@ func (c Client) Latencies(ctx context.Context, connections, rate int) ([]float64
 
 // pool opens connections to the web server concurrently, and waits until it has responded on each.
 func (c Client) pool(ctx context.Context, size int) (chan connection, error) {
-	free, errs := make(chan connection, size), make([]error, size)
+	free := make(chan connection, size)
+	errs := make([]error, size)
 	var dialing sync.WaitGroup
 	for i := range size {
 		dialing.Go(func() {

@@ -10,9 +10,10 @@ import (
 // start asks the guest to run a task until ctx ends.
 func (c Client) start(ctx context.Context, task string, argument int) (connection, error) {
 	conn, err := c.connect(ctx, Port)
-	if err == nil {
-		_, err = fmt.Fprintln(conn, task, argument)
+	if err != nil {
+		return connection{}, err
 	}
+	_, err = fmt.Fprintln(conn, task, argument)
 	return conn, err
 }
 
@@ -59,8 +60,9 @@ func (c Client) LimitBuffers(ctx context.Context, bytes int) error {
 	ctx, cancel := c.bound(ctx)
 	defer cancel()
 	conn, err := c.start(ctx, taskBuffers, bytes)
-	if err == nil {
-		_, err = conn.count()
+	if err != nil {
+		return err
 	}
+	_, err = conn.count() // The response confirms the change.
 	return err
 }

@@ -47,10 +47,11 @@ func (c Client) transfer(ctx context.Context, task string, move func(net.Conn, [
 func (c connection) transferred() (bytes float64, err error) {
 	err = c.control(func(fd int) error {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err == nil {
-			bytes = float64(info.Bytes_acked + info.Bytes_received)
+		if err != nil {
+			return err
 		}
-		return err
+		bytes = float64(info.Bytes_acked + info.Bytes_received)
+		return nil
 	})
 	return bytes, err
 }
