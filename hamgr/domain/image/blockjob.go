@@ -51,7 +51,7 @@ type blockJob struct {
 
 // runBlockJob starts the job, unless an earlier call has left it running, and returns after the pivot. If ctx ends, the
 // job continues in QEMU. It may also continue after an error.
-func runBlockJob(ctx context.Context, h *virt.Host, name string, job blockJob) error {
+func runBlockJob(ctx context.Context, h guestHost, name string, job blockJob) error {
 	scan, err := job.scanOf(ctx, h, name)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func runBlockJob(ctx context.Context, h *virt.Host, name string, job blockJob) e
 }
 
 // scanOf describes the job as QEMU sees it.
-func (job blockJob) scanOf(ctx context.Context, h *virt.Host, name string) (jobscan.Job, error) {
+func (job blockJob) scanOf(ctx context.Context, h guestHost, name string) (jobscan.Job, error) {
 	i, err := h.Inspect(ctx, name)
 	if err != nil {
 		return jobscan.Job{}, err

@@ -81,7 +81,7 @@ func findDestination(
 }
 
 // withVolumesOf completes a destination that is a pool of volumes.
-func (to destination) withVolumesOf(pool *libvirt.StoragePool) (destination, error) {
+func (to destination) withVolumesOf(pool storagePool) (destination, error) {
 	_ = pool.Refresh(0) // Otherwise the free space and the names may be outdated.
 	def, err := definitionOf(pool)
 	if err != nil {

@@ -27,34 +27,36 @@ func isVolume(m apiv1.MovedDisk) bool {
 
 // create relies on the storage to refuse a name that exists.
 func (s volumeStore) create(ctx context.Context, m apiv1.MovedDisk, _ *libvirtxml.Domain) (newImage, error) {
+	return queryPool(ctx, s.host, s.pool, func(pool storagePool) (newImage, error) { return newVolume(pool, m) })
+}
+
+func newVolume(pool storagePool, m apiv1.MovedDisk) (image newImage, _ error) {
 	name := filepath.Base(m.To)
 	wanted := &libvirtxml.StorageVolume{Name: name, Capacity: &libvirtxml.StorageVolumeSize{Value: m.Total}}
 	text, err := wanted.Marshal()
 	if err != nil {
-		return newImage{}, err
+		return image, err
 	}
 
-	return queryPool(ctx, s.host, s.pool, func(pool *libvirt.StoragePool) (image newImage, _ error) {
-		def, err := definitionOf(pool)
-		if err != nil {
-			return image, err
-		}
-		volume, err := pool.StorageVolCreateXML(text, 0)
-		if err != nil {
-			return image, err
-		}
-		defer volume.Free()
-
-		image.formatted = true // libvirt would create an RBD image again, and refuses to create a slice of a volume.
-		if def.Type == "rbd" {
-			image.source = rbdSource(def.Source, name)
-		} else {
-			info, err := volume.GetInfo()
-			image.source = deviceSource(m.To, m.Total, err == nil && info.Capacity == m.Total)
-		}
-		image.id, err = identifyVolume(volume, m.To)
+	def, err := definitionOf(pool)
+	if err != nil {
 		return image, err
-	})
+	}
+	volume, err := pool.StorageVolCreateXML(text, 0)
+	if err != nil {
+		return image, err
+	}
+	defer volume.Free()
+
+	image.formatted = true // libvirt would create an RBD image again, and refuses to create a slice of a volume.
+	if def.Type == "rbd" {
+		image.source = rbdSource(def.Source, name)
+	} else {
+		info, err := volume.GetInfo()
+		image.source = deviceSource(m.To, m.Total, err == nil && info.Capacity == m.Total)
+	}
+	image.id, err = identifyVolume(volume, m.To)
+	return image, err
 }
 
 // deviceSource returns a source that ends with the disk, because LVM rounds the size of a volume up, and QEMU refuses a
@@ -101,24 +103,26 @@ func (s volumeStore) resolve(ctx context.Context, id presence.ID) presence.Answe
 
 // lookup is a presence.Lookup.
 func (s volumeStore) lookup(ctx context.Context, name string) (presence.ID, error) {
-	return queryPool(ctx, s.host, s.pool, func(pool *libvirt.StoragePool) (none presence.ID, _ error) {
-		if err := pool.Refresh(0); err != nil { // libvirt does not notice the changes of other programs.
-			return none, err
-		}
-		volume, err := pool.LookupStorageVolByName(filepath.Base(name))
-		if virt.HasCode(err, libvirt.ERR_NO_STORAGE_VOL) {
-			return none, fmt.Errorf("volume %s: %w", name, fs.ErrNotExist)
-		}
-		if err != nil {
-			return none, err
-		}
-		defer volume.Free()
-		return identifyVolume(volume, name)
-	})
+	return queryPool(ctx, s.host, s.pool, func(pool storagePool) (presence.ID, error) { return findVolume(pool, name) })
+}
+
+func findVolume(pool storagePool, name string) (none presence.ID, _ error) {
+	if err := pool.Refresh(0); err != nil { // libvirt does not notice the changes of other programs.
+		return none, err
+	}
+	volume, err := pool.LookupStorageVolByName(filepath.Base(name))
+	if virt.HasCode(err, libvirt.ERR_NO_STORAGE_VOL) {
+		return none, fmt.Errorf("volume %s: %w", name, fs.ErrNotExist)
+	}
+	if err != nil {
+		return none, err
+	}
+	defer volume.Free()
+	return identifyVolume(volume, name)
 }
 
 func (s volumeStore) remove(ctx context.Context, id presence.ID) error {
-	return withPool(ctx, s.host, s.pool, func(pool *libvirt.StoragePool) error {
+	return withPool(ctx, s.host, s.pool, func(pool storagePool) error {
 		volume, err := pool.LookupStorageVolByName(filepath.Base(id.Name))
 		if err != nil {
 			return err

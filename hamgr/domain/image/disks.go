@@ -23,8 +23,7 @@ type (
 
 // Disks returns the writable disks of a guest that runs on this host, in the order of its XML.
 func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err error) {
-	writable := guestxml.WritableDisks(i.Domain)
-	if len(writable) == 0 {
+	if len(guestxml.WritableDisks(i.Domain)) == 0 {
 		return nil, nil
 	}
 	if err := CheckResponding(ctx, h, i.Domain); err != nil {
@@ -34,8 +33,15 @@ func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err er
 	if err != nil {
 		return nil, err
 	}
+	return describeDisks(ctx, h, i, drives)
+}
+
+// describeDisks is Disks for a guest whose drives have been queried.
+func describeDisks(
+	ctx context.Context, h *virt.Host, i virt.Info, drives map[string]*driveInfo,
+) (disks []Disk, err error) {
 	var tops []imageInfo
-	for _, disk := range writable {
+	for _, disk := range guestxml.WritableDisks(i.Domain) {
 		var drive *driveInfo
 		if disk.Alias != nil {
 			drive = drives[disk.Alias.Name]

@@ -5,8 +5,18 @@ import (
 	"context"
 	"strings"
 
+	"libvirt.org/go/libvirt"
+
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/qmp"
 )
+
+// guestHost is the part of virt.Host that reaches a guest and its QEMU.
+type guestHost interface {
+	Inspect(ctx context.Context, name string) (virt.Info, error)
+	Monitor(name string) *qmp.Client
+	WithDomain(ctx context.Context, name, op string, f func(*libvirt.Domain) error) error
+}
 
 // driveInfo is the medium in a drive, as QEMU's query-block reports it.
 type driveInfo struct {
@@ -27,7 +37,7 @@ type imageInfo struct {
 }
 
 // queryDrives returns the media in a guest's drives, by libvirt's alias of the drive. It omits empty drives.
-func queryDrives(ctx context.Context, h *virt.Host, name string) (map[string]*driveInfo, error) {
+func queryDrives(ctx context.Context, h guestHost, name string) (map[string]*driveInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
 	defer cancel()
 	var reply []struct {

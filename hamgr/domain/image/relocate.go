@@ -3,8 +3,6 @@ package image
 import (
 	"context"
 
-	"libvirt.org/go/libvirt"
-
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -17,7 +15,7 @@ func Relocate(
 	r := relocation{host: h, guest: name, move: m, disk: libvirtDisk{h, name, m.Target, progress}}
 	err := r.run(ctx)
 	if m.Pool != "" && !isVolume(m) { // Then libvirt's tools show the new file.
-		_ = withPool(ctx, h, m.Pool, func(p *libvirt.StoragePool) error { return p.Refresh(0) })
+		_ = withPool(ctx, h, m.Pool, func(p storagePool) error { return p.Refresh(0) })
 	}
 	return err
 }

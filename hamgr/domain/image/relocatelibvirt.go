@@ -14,7 +14,7 @@ import (
 
 // libvirtDisk is the guestDisk of a real guest.
 type libvirtDisk struct {
-	host          *virt.Host
+	host          guestHost
 	guest, target string
 	progress      func(done, total uint64)
 }
