@@ -3,6 +3,8 @@ package image
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/moby/sys/mountinfo"
@@ -11,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // deadShare returns a directory whose server never answers, like a hard NFS mount. It is attached nowhere.
@@ -93,4 +96,54 @@ func TestOtherSharesAreNotExamined(t *testing.T) {
 	if p := placeOf(t.Context(), dir); len(p.mounts) == 0 {
 		t.Error("got no mount table")
 	}
+}
+
+func TestLinkToAFileDoesNotPutItInTheDirectory(t *testing.T) {
+	path, links := newFile(t, t.TempDir()+"/a.raw"), t.TempDir()
+	must(t, os.Symlink(path, links+"/a.raw"))
+	if placeOf(t.Context(), path).within(t.Context(), links) {
+		t.Errorf("got %s within %s, want that only for a device", path, links)
+	}
+}
+
+func TestSearchForAnAliasExaminesOnlyWhatItNeeds(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		dir := t.TempDir()
+		for name, c := range map[string]struct {
+			path   string
+			shared []string
+		}{
+			"a missing image":   {path: dir + "/missing", shared: []string{t.TempDir()}},
+			"no shared storage": {path: newFile(t, dir+"/a.raw")},
+		} {
+			h := &virt.Host{Images: virt.Images{Shared: c.shared}}
+			if got := calls.pathsOf(t, "statx", func() { sharedByAlias(t.Context(), h, c.path) }); len(got) > 0 {
+				t.Errorf("%s: got an examination of %q, want none", name, got)
+			}
+		}
+	})
+}
+
+func TestDirectoryThatCannotBeExaminedContainsNothing(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		links := t.TempDir()
+		must(t, os.Symlink("/dev/null", links+"/lv"))
+		calls.failing(t, inject.Call{Name: "statx", Path: links}, func() {
+			if placeOf(t.Context(), "/dev/null").within(t.Context(), links) {
+				t.Errorf("got the device within %s, want no match after an I/O error", links)
+			}
+		})
+	})
+}
+
+func TestLineageOmitsADirectoryThatCannotBeExamined(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		path := newFile(t, realTempDir(t)+"/a.raw")
+		want := slices.Delete(placeOf(t.Context(), path).lineage, 1, 2)
+		calls.failing(t, inject.Call{Name: "statx", Path: filepath.Dir(path)}, func() {
+			if got := placeOf(t.Context(), path).lineage; !slices.Equal(got, want) {
+				t.Errorf("got %v, want %v", got, want)
+			}
+		})
+	})
 }

@@ -169,3 +169,9 @@ func TestBlockJobIsNotStartedWithoutItsDescription(t *testing.T) {
 		wantError(t, runBlockJob(t.Context(), h, guest, job), want)
 	}
 }
+
+func TestUnprovenCopyTellsTheUserToStartAgain(t *testing.T) {
+	s := &jobSteps{running: libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY}
+	withDisks := func(f func(blockDevices) error) error { return f(s) }
+	wantError(t, blockJob{kind: s.running}.begin(t.Context(), s, withDisks, nil), "run the command again")
+}

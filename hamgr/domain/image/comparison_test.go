@@ -189,3 +189,35 @@ func TestOlderImagesStayOutdated(t *testing.T) {
 		t.Errorf("got %d for an image that was rolled back to, want %d", got, outdated)
 	}
 }
+
+func TestDefinitionThatMissedABlockCopyIsReported(t *testing.T) {
+	c := comparison{
+		record: diskRecord{Disks: onVDA(cephB), Run: "first", AllKinds: true}, run: virt.Run{ID: "first"},
+		running: onVDA(cephA), defined: onVDA(cephB),
+	}
+	var report apiv1.GuestDisks
+	c.evaluate(&report)
+	if got := report.Disks[0].Defined; got != cephB {
+		t.Errorf("got %q as the outdated image in the definition, want %s", got, cephB)
+	}
+}
+
+func TestReplacementIsRememberedAcrossARestart(t *testing.T) {
+	c := comparison{
+		record: diskRecord{Disks: onVDA(cephA), Run: "first", Replaced: true}, run: virt.Run{ID: "second"},
+		running: onVDA(cephA), defined: onVDA(cephA),
+	}
+	if got := c.evaluate(new(apiv1.GuestDisks)); !got.Replaced {
+		t.Errorf("got %+v, want the disks still marked as replaced", got)
+	}
+}
+
+func TestReportSaysWhenTheNewestFileWasWritten(t *testing.T) {
+	path, want := newFile(t, t.TempDir()+"/a.raw"), time.Unix(1_000_000, 0)
+	must(t, os.Chtimes(path, time.Time{}, want))
+	var report apiv1.GuestDisks
+	afterRun(t, t.TempDir(), path).evaluate(&report)
+	if got := report.Disks[0].Written; !got.Equal(want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

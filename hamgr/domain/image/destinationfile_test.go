@@ -3,12 +3,14 @@ package image
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestNewFileOnAShareWithRootSquash(t *testing.T) {
@@ -61,4 +63,35 @@ func TestFileIsNotReservedTwiceOrInAMissingDirectory(t *testing.T) {
 	if want := "open " + dir + "/missing/vda.raw: no such file or directory"; fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
+}
+
+func TestNoFileIsCreatedForAnUnknownUser(t *testing.T) {
+	guest := domainFromXML(t, `<seclabel type='dynamic' model='dac'><label>no-group</label></seclabel>`)
+	path := t.TempDir() + "/vda.raw"
+	_, err := fileStore{moveHost(t)}.create(t.Context(), apiv1.MovedDisk{To: path}, guest)
+	wantError(t, err, "QEMU runs as")
+	wantError(t, lookFor(path), "no such file")
+}
+
+func TestReservedFileIsClosed(t *testing.T) {
+	path := realTempDir(t) + "/vda.raw"
+	must(t, reserveFile(path, asuser.Self))
+
+	descriptors, err := filepath.Glob("/proc/self/fd/*")
+	must(t, err)
+	for _, fd := range descriptors {
+		if target, _ := os.Readlink(fd); target == path {
+			t.Errorf("got %s open as %s, want it closed", path, fd)
+		}
+	}
+}
+
+func TestFileThatIsNotDurableIsNotReserved(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		dir := realTempDir(t)
+		calls.failing(t, inject.Call{Name: "flush", Path: dir}, func() {
+			wantError(t, reserveFile(dir+"/vda.raw", asuser.Self), "input/output error")
+		})
+		wantError(t, lookFor(dir+"/vda.raw"), "no such file")
+	})
 }

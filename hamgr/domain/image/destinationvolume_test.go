@@ -8,6 +8,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/presence"
 )
 
@@ -103,4 +104,64 @@ func TestVolumeErrorsNameTheirCause(t *testing.T) {
 	createVolume(t, h, "vg", "a")
 	_, err := store.create(t.Context(), move, nil)
 	wantError(t, err, "already exists")
+}
+
+// Each handle of a pool or a volume keeps its connection open.
+func TestVolumeStoreFreesItsHandles(t *testing.T) {
+	startPool(t, moveHost(t), logicalPool)
+	h, err := virt.Open(t.Context(), "test:///default")
+	must(t, err)
+	var conn *libvirt.Connect // The Host reuses it for consecutive calls.
+	must(t, h.WithConnection(t.Context(), "keep the connection", func(c *libvirt.Connect) error {
+		conn = c
+		return c.Ref()
+	}))
+
+	store := volumeStore{h, "vg"}
+	created, err := store.create(t.Context(), apiv1.MovedDisk{To: "/dev/vg/a", Total: 512}, nil)
+	must(t, err)
+	must(t, store.resolve(t.Context(), created.id).Err)
+	must(t, store.remove(t.Context(), created.id))
+	must(t, h.Close())
+
+	references, err := conn.Close()
+	must(t, err)
+	if references != 0 {
+		t.Error("got a connection that is still referenced, want all handles freed")
+	}
+}
+
+// inexactPool creates volumes with another size than requested, or volumes whose size cannot be read.
+type inexactPool struct {
+	storagePool
+	size       string
+	unreadable bool
+}
+
+func (p inexactPool) StorageVolCreateXML(xml string, flags libvirt.StorageVolCreateFlags) (*libvirt.StorageVol, error) {
+	volume, err := p.storagePool.StorageVolCreateXML(strings.Replace(xml, ">512<", ">"+p.size+"<", 1), flags)
+	if err != nil || !p.unreadable {
+		return volume, err
+	}
+	return volume, volume.Delete(0)
+}
+
+func TestVolumeIsSlicedUnlessItHasTheSizeOfTheDisk(t *testing.T) {
+	for name, c := range map[string]struct {
+		pool   inexactPool
+		sliced bool
+	}{
+		"exact":        {pool: inexactPool{size: "512"}},
+		"rounded up":   {pool: inexactPool{size: "4194304"}, sliced: true},
+		"unknown size": {pool: inexactPool{size: "512", unreadable: true}, sliced: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.pool.storagePool = startPool(t, moveHost(t), logicalPool)
+			created, err := newVolume(c.pool, apiv1.MovedDisk{To: "/dev/vg/a", Total: 512})
+			must(t, err)
+			if got := created.source.Slices != nil; got != c.sliced {
+				t.Errorf("got sliced = %v, want %v", got, c.sliced)
+			}
+		})
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"reflect"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -57,4 +58,51 @@ func TestVolumeOfAnUnknownKindIsNotDescribed(t *testing.T) {
 	cancel()
 	_, err := describeDisk(ctx, moveHost(t), &d.Devices.Disks[0], &driveInfo{})
 	wantError(t, err, "canceled")
+}
+
+func TestQEMUIsNotAskedAboutStalledDisks(t *testing.T) {
+	ctx, path := stalledImage(t)
+	i := virt.Info{Name: "g1", Domain: domainFromXML(t, "<devices>"+fileDisk("vda", path)+"</devices>")}
+	_, err := Disks(ctx, moveHost(t), i)
+	wantError(t, err, "check the images of g1")
+}
+
+func TestAllocationOfEachKindOfDisk(t *testing.T) {
+	h := moveHost(t)
+	local, overlay := newFile(t, t.TempDir()+"/a.raw"), h.Images.Own+"/g1.u/3/vda.qcow2"
+	for name, c := range map[string]struct {
+		kind, source string
+		top          imageInfo
+		allocated    uint64
+		backing      *Image
+	}{
+		"a sparse file": {
+			kind: "file", source: "file='" + local + "'", top: imageInfo{File: local, Size: 100, Actual: 10}, allocated: 10,
+		},
+		"an overlay": {
+			kind: "file", source: "file='" + overlay + "'",
+			top: imageInfo{
+				File: overlay, Size: 100, Actual: 20,
+				Backing: &imageInfo{File: "/nas/a", Size: 100, Actual: 50}, BackingFile: "/nas/a", BackingFormat: "raw",
+			},
+			allocated: 20, backing: &Image{Path: "/nas/a", Format: "raw"},
+		},
+		"a network disk that cannot be sampled": {
+			kind: "network", source: "protocol='rbd' name='vms/a'", top: imageInfo{File: "json:{}", Size: 100}, allocated: 100,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer delete(samplesByGuest.byName, "g1")
+			i := virt.Info{Name: "g1", Domain: domainFromXML(t, "<devices><disk type='"+c.kind+"'><source "+c.source+"/>"+
+				"<target dev='vda'/><alias name='a'/></disk></devices>")}
+			disks, err := describeDisks(t.Context(), h, i, map[string]*driveInfo{"a": {Node: "top", Image: c.top}})
+			must(t, err)
+			if got := disks[0].Allocated; got != c.allocated {
+				t.Errorf("got %d allocated bytes, want %d", got, c.allocated)
+			}
+			if got := disks[0].Backing; !reflect.DeepEqual(got, c.backing) {
+				t.Errorf("got the backing image %+v, want %+v", got, c.backing)
+			}
+		})
+	}
 }

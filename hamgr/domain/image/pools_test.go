@@ -16,3 +16,21 @@ func TestPoolOf(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyLocalPoolsAreFoundUnderAnotherName(t *testing.T) {
+	dir, link := t.TempDir(), t.TempDir()+"/link"
+	must(t, os.Symlink(dir, link))
+	path := newFile(t, dir+"/a.raw")
+	for name, c := range map[string]struct {
+		pool       Pool
+		path, want string
+	}{
+		"a link to a directory":       {pool: Pool{Type: "dir", Dir: link}, path: path, want: "p"},
+		"a link to a share":           {pool: Pool{Type: "netfs", Dir: link}, path: path},
+		"a missing file in its place": {pool: Pool{Type: "dir", Dir: dir}, path: dir + "/missing", want: "p"},
+	} {
+		if got := PoolOf(t.Context(), map[string]Pool{"p": c.pool}, c.path); got != c.want {
+			t.Errorf("%s: got the pool %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"libvirt.org/go/libvirt"
@@ -14,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func moveHost(t *testing.T) *virt.Host {
@@ -87,5 +89,63 @@ func TestStalledMoveKeepsOneImage(t *testing.T) {
 	RemoveRelocated(t.Context(), h, apiv1.MovedDisk{Target: "vda", From: dir + "/vda.raw", To: t.TempDir() + "/deleted.raw"})
 	if _, err := os.Stat(dir + "/vda.raw"); err != nil {
 		t.Errorf("the old image was removed, although the new one does not exist: %v", err)
+	}
+}
+
+// countRefreshes returns how often do has refreshed a pool. It stops the pool, whose event then follows all others.
+func countRefreshes(t *testing.T, name string, do func()) int32 {
+	t.Helper()
+	conn, err := libvirt.NewConnect("test:///default")
+	must(t, err)
+	defer conn.Close()
+	pool, err := conn.LookupStoragePoolByName(name)
+	must(t, err)
+	defer pool.Free()
+
+	var refreshes atomic.Int32
+	onRefresh, err := conn.StoragePoolEventRefreshRegister(pool, func(*libvirt.Connect, *libvirt.StoragePool) {
+		refreshes.Add(1)
+	})
+	must(t, err)
+	defer conn.StoragePoolEventDeregister(onRefresh)
+
+	stopped := make(chan struct{})
+	onStop, err := conn.StoragePoolEventLifecycleRegister(pool,
+		func(_ *libvirt.Connect, _ *libvirt.StoragePool, e *libvirt.StoragePoolEventLifecycle) {
+			if e.Event == libvirt.STORAGE_POOL_EVENT_STOPPED {
+				close(stopped)
+			}
+		})
+	must(t, err)
+	defer conn.StoragePoolEventDeregister(onStop)
+
+	do()
+	must(t, pool.Destroy())
+	check.Receive(t, stopped, "the event of the stopped pool")
+	return refreshes.Load()
+}
+
+func TestMoveRefreshesOnlyAPoolOfFiles(t *testing.T) {
+	for name, c := range map[string]struct {
+		xml  string
+		move apiv1.MovedDisk
+		want int32
+	}{
+		"a file": {
+			xml:  `<pool type='dir'><name>ssd</name><target><path>/ssd</path></target></pool>`,
+			move: apiv1.MovedDisk{Pool: "ssd", To: "/ssd/a.raw"}, want: 1,
+		},
+		"a volume": {xml: logicalPool, move: apiv1.MovedDisk{Pool: "vg", To: "/dev/vg/a"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := moveHost(t)
+			startPool(t, h, c.xml)
+			got := countRefreshes(t, c.move.Pool, func() {
+				wantError(t, Relocate(t.Context(), h, "none", c.move, nil), virt.ErrNoDomain.Error())
+			})
+			if got != c.want {
+				t.Errorf("got %d refreshes, want %d", got, c.want)
+			}
+		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func (f *fakeMove) sweep(moving bool) error {
@@ -120,4 +121,41 @@ func TestDamagedClaimIsNotAskedAbout(t *testing.T) {
 		return nil
 	})
 	wantError(t, err, "invalid character")
+}
+
+func TestClaimStaysUntilItsImageIsDeleted(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		f := interruptedMove(t, "file")
+		calls.failing(t, inject.Call{Name: "remove", Path: f.move.To}, func() {
+			wantError(t, f.sweep(false), "delete "+f.move.To)
+		})
+		f.want(claimed)
+
+		must(t, f.sweep(false))
+		f.want(deleted)
+	})
+}
+
+func TestFileThatLibvirtCreatedIsReportedOnce(t *testing.T) {
+	f := newFakeMove(t, "file")
+	c := claim{Guest: "mover", Target: "vda", To: writeImage(t, f.move.To)}
+	must(t, c.record(f.host).Store(c))
+
+	wantError(t, f.sweep(false), "may be left over")
+	f.want(kept)
+}
+
+func TestEntriesThatAreNoClaimsAreSkipped(t *testing.T) {
+	for name, create := range map[string]func(dir string) error{
+		"a claim that is being written": func(dir string) error { return os.WriteFile(dir+"/.a.new1", []byte("{"), 0o600) },
+		"a claim that has just gone":    func(dir string) error { return os.Symlink("missing", dir+"/a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFakeMove(t, "file")
+			must(t, os.Mkdir(claimDir(f.host), 0o700))
+			must(t, create(claimDir(f.host)))
+			f.stalled = true // Any question about a disk would fail.
+			wantError(t, f.sweep(false), "")
+		})
+	}
 }

@@ -6,7 +6,10 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestOldImageIsRemovedOnlyOnceTheGuestRunsFromTheNewOne(t *testing.T) {
@@ -63,4 +66,64 @@ func TestOldImageIsRemovedAfterAMoveToCeph(t *testing.T) {
 	if RemoveRelocated(t.Context(), h, m); lookFor(m.From) == nil {
 		t.Error("the old image still exists")
 	}
+}
+
+// completedMove returns the move of a guest's only disk, after the guest has switched to the new image.
+func completedMove(t *testing.T, h *virt.Host, otherDisks string) apiv1.MovedDisk {
+	t.Helper()
+	m := apiv1.MovedDisk{
+		Target: "vda", From: writeImage(t, h.Images.Own+"/g1.u/3/vda.raw"), To: writeImage(t, realTempDir(t)+"/new.raw"),
+	}
+	must(t, storage.Record(filepath.Dir(m.From), "vda.raw"))
+	startGuest(t, h, fileDisk("vda", m.To)+otherDisks)
+	return m
+}
+
+func TestOldImageIsKeptIfItMayBeABackingFile(t *testing.T) {
+	const unreadable = "/proc/self/mem" // Reading its first page fails with EIO.
+	for name, c := range map[string]struct {
+		otherDisks string
+		beside     func(t *testing.T, path, old string) // creates a user's file in the directory of the old image
+		removed    bool
+	}{
+		"an unrelated file beside it":  {beside: func(t *testing.T, path, _ string) { writeQcow2(t, path, "") }, removed: true},
+		"an overlay beside it":         {beside: writeQcow2},
+		"an unreadable file beside it": {beside: func(t *testing.T, path, _ string) { must(t, os.Symlink(unreadable, path)) }},
+		"a guest's unreadable disk":    {otherDisks: fileDisk("vdb", unreadable)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := moveHost(t)
+			m := completedMove(t, h, c.otherDisks)
+			if c.beside != nil {
+				c.beside(t, filepath.Dir(m.From)+"/snapshot", m.From)
+			}
+
+			RemoveRelocated(t.Context(), h, m)
+			if got := lookFor(m.From) != nil; got != c.removed {
+				t.Errorf("got removed = %v, want %v", got, c.removed)
+			}
+		})
+	}
+}
+
+func writeQcow2(t *testing.T, path, backing string) {
+	t.Helper()
+	f, err := os.Create(path)
+	must(t, err)
+	defer f.Close()
+	w, err := qcow2.NewWriter(f, 1<<20, backing)
+	must(t, err)
+	must(t, w.Close())
+}
+
+func TestOldImageIsKeptUntilTheNewOneIsDurable(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		h := moveHost(t)
+		m := completedMove(t, h, "")
+		calls.failing(t, inject.Call{Name: "flush", Path: filepath.Dir(m.To)}, func() { RemoveRelocated(t.Context(), h, m) })
+		wantError(t, lookFor(m.From), "")
+
+		RemoveRelocated(t.Context(), h, m)
+		wantError(t, lookFor(m.From), "no such file")
+	})
 }

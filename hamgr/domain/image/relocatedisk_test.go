@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 var (
@@ -351,4 +352,16 @@ func TestAnotherJobIsNotAborted(t *testing.T) {
 	if got.copyTo != "/other.raw" || err != nil {
 		t.Errorf("got %+v and %v, want the other job to continue", got, err)
 	}
+}
+
+// A claim that has its name but counts as not stored would survive the pivot.
+func TestClaimThatIsNotDurableIsWithdrawn(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		f := newFakeMove(t, "file")
+		f.host.Images.Own = realTempDir(t)
+		calls.failing(t, inject.Call{Name: "flush", Path: claimDir(f.host)}, func() {
+			wantError(t, f.run((*fakeMove).pivot), "")
+		})
+		f.want(kept)
+	})
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -135,4 +137,27 @@ func TestMoveIsPlannedOnlyForARunningGuestAndAKnownDestination(t *testing.T) {
 	wantError(t, plan("mover", t.TempDir()), "not supported") // The test driver has no QEMU.
 	must(t, d.Destroy())
 	wantError(t, plan("mover", t.TempDir()), "only while it is running")
+}
+
+func TestIncompleteMirrorIsNoCopyInProgress(t *testing.T) {
+	dir := t.TempDir()
+	for name, job := range map[string]*libvirtxml.DomainDiskMirror{
+		"no source": {Format: &libvirtxml.DomainDiskFormat{Type: "raw"}},
+		"no format": {Source: fileSource(dir + "/b")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			guest := domainFromXML(t, "<devices>"+fileDisk("vda", "/a")+"</devices>")
+			guest.Devices.Disks[0].Mirror = job
+			got, err := movePlanner{
+				guest: guest, images: virt.Images{Own: "/own"}, request: apiv1.DiskMoveRequest{Disk: "vda"},
+				to: destination{dir: dir, taken: map[string]bool{}},
+			}.plan([]Disk{{Target: "vda", Image: Image{Path: "/a", Format: "raw"}}})
+			must(t, err)
+
+			want := []apiv1.MovedDisk{{Target: "vda", From: "/a", To: dir + "/a", Format: "raw", Kept: true}}
+			if !slices.Equal(got, want) {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		})
+	}
 }

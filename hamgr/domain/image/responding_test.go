@@ -2,6 +2,7 @@ package image
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -28,6 +29,21 @@ func TestStalledCDIsFoundBeforeQEMUExaminesIt(t *testing.T) {
 		})
 		if !errors.Is(err, presence.ErrStalled) || !strings.Contains(err.Error(), "/missing/cd") {
 			t.Errorf("got %v, want a stall of /missing/cd", err)
+		}
+	})
+}
+
+func TestFileSystemOfEachImageIsAsked(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		h, dir := moveHost(t), t.TempDir()
+		startPool(t, h, `<pool type='dir'><name>ssd</name><target><path>`+dir+`</path></target></pool>`)
+		d := domainFromXML(t, "<devices>"+fileDisk("vda", dir+"/file.raw")+rbdDiskXML("vdb", "a")+
+			"<disk type='volume'><source pool='ssd' volume='volume.raw'/><target dev='vdc'/></disk></devices>")
+
+		got := calls.pathsOf(t, "statfs", func() { must(t, CheckResponding(t.Context(), h, d)) })
+		got = slices.DeleteFunc(got, func(path string) bool { return !strings.HasPrefix(path, dir) }) // libvirt's own
+		if want := []string{dir + "/file.raw", dir + "/volume.raw"}; !slices.Equal(got, want) {
+			t.Errorf("got statfs calls for %q, want %q", got, want)
 		}
 	})
 }

@@ -129,3 +129,56 @@ func TestExpiryOfSamplesLastsUntilTheyAreTaken(t *testing.T) {
 		t.Errorf("got the result of sampling number %d, want 2", disk.Allocated)
 	}
 }
+
+// exportingQEMU answers the commands with which a QEMU serves one block node over NBD.
+type exportingQEMU struct {
+	nodes    map[string][]byte
+	listener net.Listener
+}
+
+func (q *exportingQEMU) answer(command string, args json.RawMessage, files []*os.File) (_ any, err error) {
+	switch command {
+	case "query-block-exports", "query-blockstats":
+		return []any{}, nil
+	case "getfd":
+		q.listener, err = net.FileListener(files[0])
+	case "block-export-add":
+		err = q.export(args)
+	}
+	return nil, err
+}
+
+func (q *exportingQEMU) export(args json.RawMessage) error {
+	defer q.listener.Close()
+	var export struct {
+		Name string `json:"name"`
+		Node string `json:"node-name"`
+	}
+	if err := json.Unmarshal(args, &export); err != nil {
+		return err
+	}
+	conn, err := q.listener.Accept() // The client has connected already.
+	if err != nil {
+		return err
+	}
+
+	data := q.nodes[export.Node]
+	go func() {
+		defer conn.Close()
+		// The client sees the consequence of any error.
+		_ = nbd.ServeExports(conn, []nbd.Export{{Name: export.Name, Size: uint64(len(data)), Data: bytes.NewReader(data)}})
+	}()
+	return nil
+}
+
+func TestNetworkDiskIsSampledThroughItsBlockNode(t *testing.T) {
+	const half = 256 << 10
+	q := &exportingQEMU{nodes: map[string][]byte{"top": append(bytes.Repeat([]byte{1}, half), make([]byte, half)...)}}
+	monitor := qmp.New(qmptest.NewMonitor(q.answer))
+
+	got, err := sampleThroughQEMU(t.Context(), monitor, []*Disk{{Target: "vda", Node: "top", Size: 2 * half}})
+	must(t, err)
+	if want := []uint64{half}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -98,4 +99,45 @@ func TestUseNewestChangesOnlyOutdatedDisks(t *testing.T) {
 	wantError(t, UseNewest(t.Context(), g.h, report), "is a directory")
 	_, err = correctDefinition(t.Context(), g.h, apiv1.GuestDisks{Domain: "g1"})
 	wantError(t, err, "is a directory")
+}
+
+func TestNewestImageIsAttachedWithItsFormat(t *testing.T) {
+	const damaged = "rbd://m1/vms/damaged"
+	record := diskRecord{Sources: map[string]string{damaged: "<disk type='network'><source"}}
+	for name, c := range map[string]struct {
+		path, err string
+	}{
+		"a file":           {path: "/new.qcow2"},
+		"a damaged source": {path: damaged, err: "no record of how to connect"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tree, err := guestxml.ReadTree("<domain><devices>" + fileDiskXML("/old.raw") + "</devices></domain>")
+			must(t, err)
+			disk := tree.Devices("disk")[0]
+
+			wantError(t, record.attach(disk, Image{Path: c.path, Format: "qcow2"}), c.err)
+			if got := disk.SelectElement("driver").SelectAttrValue("type", ""); c.err == "" && got != "qcow2" {
+				t.Errorf("got the format %q, want qcow2", got)
+			}
+		})
+	}
+}
+
+func TestNewestImageMustNotHaveAnotherTarget(t *testing.T) {
+	report := apiv1.GuestDisks{Disks: []apiv1.DiskFile{{Target: "vda", Newest: "/new", Defined: "/old"}}}
+	for name, c := range map[string]struct {
+		disk, err string
+	}{
+		"its own target":        {disk: fileDisk("vda", "/new")},
+		"another target":        {disk: fileDisk("vdb", "/new"), err: "already attached"},
+		"another image":         {disk: fileDisk("vdb", "/other")},
+		"no target":             {disk: "<disk type='file'><source file='/new'/></disk>"},
+		"an invalid definition": {disk: "<disk type='file'><boot order='first'/></disk>", err: "parse domain XML"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tree, err := guestxml.ReadTree("<domain><devices>" + c.disk + "</devices></domain>")
+			must(t, err)
+			wantError(t, checkAttachedOnce(tree, report), c.err)
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -155,5 +156,31 @@ func TestEachRunIdentifiesItsImagesOnce(t *testing.T) {
 	must(t, os.WriteFile(path, nil, 0o600))
 	if got := c.identitiesFor(diskRecord{Disks: onVDA(path), Run: "first"}); len(got) != 1 {
 		t.Errorf("got %+v for an image that has returned, want its identity", got)
+	}
+}
+
+func TestNamesakeOnAnotherFileSystemIsUnreachable(t *testing.T) {
+	path := newFile(t, t.TempDir()+"/a.raw")
+	c := afterRun(t, t.TempDir(), path)
+	id := c.record.Identities[path]
+	id.File.Inode++
+	id.FileSystem.Inode++
+	c.record.Identities[path] = id
+
+	if _, got := c.examine(path); !errors.Is(got.Err, presence.ErrOtherFileSystem) {
+		t.Errorf("got %+v, want the error %v", got, presence.ErrOtherFileSystem)
+	}
+}
+
+func TestImageThatIsMissingFromAnotherFileSystemIsUnreachable(t *testing.T) {
+	path := newFile(t, t.TempDir()+"/a.raw")
+	c := afterRun(t, t.TempDir(), path)
+	id := c.record.Identities[path]
+	id.FileSystem.Inode++
+	c.record.Identities[path] = id
+	must(t, os.Remove(path))
+
+	if _, got := c.examine(path); got.State != presence.Unreachable {
+		t.Errorf("got %+v, want an unreachable image", got)
 	}
 }
