@@ -8,13 +8,21 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/qmp"
 )
 
 // CheckRAMBlocks returns an error if the QEMU of the named domain could not load a guest with these RAM blocks. It
-// returns nil if the query fails or QEMU does not list its blocks.
+// also fails if QEMU does not answer. It returns nil if QEMU lacks the query, or lists its blocks in an unknown format.
 func CheckRAMBlocks(ctx context.Context, h *virt.Host, name string, guest []apiv1.Block) error {
-	here, err := QueryRAMBlocks(ctx, h, name)
-	if err != nil || len(here) == 0 {
+	return checkRAMBlocks(ctx, h.Monitor(name), guest)
+}
+
+func checkRAMBlocks(ctx context.Context, monitor *qmp.Client, guest []apiv1.Block) error {
+	here, err := queryRAMBlocks(ctx, monitor)
+	if err != nil && !errors.Is(err, qmp.ErrUnknownCommand) {
+		return fmt.Errorf("list QEMU's RAM blocks: %w", err)
+	}
+	if len(here) == 0 {
 		return nil
 	}
 	return compareBlocks(guest, here)

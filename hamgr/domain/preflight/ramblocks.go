@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/qmp"
 )
 
 // RAMBlock is one of QEMU's memory regions: a NUMA cell, a DIMM, a framebuffer or a ROM.
@@ -26,10 +27,14 @@ var blockLine = regexp.MustCompile(
 // QueryRAMBlocks returns the RAM blocks of a domain, by name. QEMU lists them only in a table for people to read. The
 // result is empty if that table has an unknown format.
 func QueryRAMBlocks(ctx context.Context, h *virt.Host, name string) (map[string]RAMBlock, error) {
+	return queryRAMBlocks(ctx, h.Monitor(name))
+}
+
+func queryRAMBlocks(ctx context.Context, monitor *qmp.Client) (map[string]RAMBlock, error) {
 	var table struct {
 		Text string `json:"human-readable-text"`
 	}
-	if err := h.Monitor(name).Execute(ctx, "x-query-ramblock", nil, &table); err != nil {
+	if err := monitor.Execute(ctx, "x-query-ramblock", nil, &table); err != nil {
 		return nil, err
 	}
 	return parseBlocks(table.Text), nil
