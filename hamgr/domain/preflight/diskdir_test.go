@@ -1,12 +1,17 @@
 package preflight
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // TestCheckDiskDir checks that disk_dir must have enough free space, and that QEMU's user must be able to reach it.
@@ -37,4 +42,61 @@ func TestCheckDiskDir(t *testing.T) {
 	if list, err := CheckDiskDir(t.Context(), "/proc/none", "", nil); err != nil || len(list) > 0 {
 		t.Errorf("got %q (%v) for a guest without disks, want no finding", list, err)
 	}
+}
+
+func TestUnlinkedFileGetsANameOnlyIfNecessary(t *testing.T) {
+	for name, c := range map[string]struct {
+		unnamed, named, remove unix.Errno // the results of these calls
+		want                   error
+		open, left             int
+	}{
+		"with O_TMPFILE":             {named: unix.EACCES, open: 1},
+		"an I/O error":               {unnamed: unix.EIO, want: unix.EIO},
+		"without O_TMPFILE":          {unnamed: unix.EOPNOTSUPP, open: 1},
+		"no space for a name":        {unnamed: unix.EOPNOTSUPP, named: unix.ENOSPC, want: unix.ENOSPC},
+		"the name cannot be removed": {unnamed: unix.EOPNOTSUPP, remove: unix.EIO, want: unix.EIO, left: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, err := filepath.EvalSymlinks(t.TempDir())
+			must(t, err)
+			decide := func(call inject.Call) unix.Errno {
+				switch {
+				case call == inject.Call{Name: "open", Path: "."}:
+					return c.unnamed
+				case call.Name == "open":
+					return c.named
+				case call.Name == "remove":
+					return c.remove
+				}
+				return 0
+			}
+
+			var f *os.File
+			must(t, inject.Files(dir, decide, func() { f, err = createUnlinked(dir) }))
+			defer f.Close()
+			if !errors.Is(err, c.want) {
+				t.Errorf("got the error %v, want %v", err, c.want)
+			}
+			if got := openFilesIn(t, dir); got != c.open {
+				t.Errorf("got %d open files, want %d", got, c.open)
+			}
+			left, err := os.ReadDir(dir)
+			must(t, err)
+			if len(left) != c.left {
+				t.Errorf("got the files %v, want %d", left, c.left)
+			}
+		})
+	}
+}
+
+func openFilesIn(t *testing.T, dir string) (count int) {
+	t.Helper()
+	descriptors, err := filepath.Glob("/proc/self/fd/*")
+	must(t, err)
+	for _, fd := range descriptors {
+		if target, _ := os.Readlink(fd); strings.HasPrefix(target, dir+"/") {
+			count++
+		}
+	}
+	return count
 }
