@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
@@ -26,6 +27,7 @@ import (
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 	"github.com/hamgr/hamgr/test/volume"
 )
 
@@ -61,6 +63,10 @@ func newSite(t *testing.T, diskDir string) *site {
 	s.node = node.New(node.Config{
 		Name: "h2", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: diskDir, Log: slog.New(slog.DiscardHandler),
 	}, s)
+
+	before := libvirtDefinitions
+	libvirtDefinitions = t.TempDir()
+	t.Cleanup(func() { libvirtDefinitions = before })
 
 	var err error
 	s.node.Libvirt, err = virt.Open(t.Context(), "test:///default")
@@ -419,8 +425,7 @@ func TestFirmwareStateAndPendingChangesFollow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			nvram := filepath.Join(t.TempDir(), "VARS.fd")
 			s := interruptedSite(t, func(s *site) {
-				s.extraXML = `<os><type arch="x86_64">hvm</type><loader readonly="yes" type="pflash">/CODE.fd</loader>` +
-					`<nvram>` + nvram + `</nvram></os>`
+				s.extraXML = uefiSettings(nvram)
 			}, func(h *wire.Hello) {
 				h.NextXML = strings.Replace(h.DomainXML, fmt.Sprint(">", currentMemory, "<"), fmt.Sprint(">", editedMemory, "<"), 1)
 				if beside {
@@ -517,11 +522,15 @@ func TestStartDoesNotRelyOnAnOutdatedRepair(t *testing.T) {
 	}
 }
 
+func uefiSettings(nvram string) string {
+	return `<os><type arch="x86_64">hvm</type><loader readonly="yes" type="pflash">/CODE.fd</loader>` +
+		`<nvram>` + nvram + `</nvram></os>`
+}
+
 // firmwareSite returns an interrupted site that has no definition of its guest, which has UEFI variables.
 func firmwareSite(t *testing.T, nvram string) *site {
 	s := newSite(t, t.TempDir())
-	s.extraXML = `<os><type arch="x86_64">hvm</type><loader readonly="yes" type="pflash">/CODE.fd</loader>` +
-		`<nvram>` + nvram + `</nvram></os>`
+	s.extraXML = uefiSettings(nvram)
 	s.receiveReplica(func(h *wire.Hello) { h.Firmware = &wire.Firmware{Variables: []byte("replicated")} })
 	s.failOverUntilDefine()
 	return s
@@ -579,6 +588,40 @@ func TestCompleteTakeoverIsNotRepeatedFromItsDescription(t *testing.T) {
 			wantVariables(t, nvram, "newer")
 			if _, err := s.node.Libvirt.Inspect(t.Context(), "g1"); errors.Is(err, virt.ErrNoDomain) != undefines {
 				t.Errorf("got %v from libvirt, want the guest undefined = %v", err, undefines)
+			}
+		})
+	}
+}
+
+func TestRepairIsRepeatedIfItsDefinitionWasNotFlushed(t *testing.T) {
+	for name, c := range map[string]struct {
+		call         string // on libvirt's directory
+		errno        unix.Errno
+		wantRepeated bool
+	}{
+		"flushed":                    {},
+		"I/O error":                  {call: "flush", errno: unix.EIO, wantRepeated: true},
+		"libvirt uses another place": {call: "open", errno: unix.ENOENT},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := interruptedSite(t, nil, nil)
+			decide := func(call inject.Call) unix.Errno {
+				if call.Name == c.call {
+					return c.errno
+				}
+				return 0
+			}
+			var err error
+			check.Must(t, inject.Files(libvirtDefinitions, decide, func() { err = Complete(t.Context(), s.node, s.guest()) }))
+			check.Must(t, err)
+			s.wantDefinition(currentMemory, s.replica.Path(0))
+
+			s.define(formerMemory, s.formerImage) // by a power cut, or by the owner if the repair was durable
+			s.complete()
+			if c.wantRepeated {
+				s.wantDefinition(currentMemory, s.replica.Path(0))
+			} else {
+				s.wantDefinition(formerMemory, s.formerImage)
 			}
 		})
 	}
