@@ -13,7 +13,7 @@ type Takeover struct {
 	SeenOnCopy bool // the guest has been seen on this host since the takeover
 	Described  bool // the copy still has the guest's definition from its previous host
 	Unedited   bool // the definition is as hamgr recorded it when the guest last ran here
-	// Unfinished means that a repair has defined the guest, and was interrupted before it had installed the firmware.
+	// Unfinished means that a boot or a repair has defined the guest, but has not installed its firmware state.
 	Unfinished bool
 	// FormerImages means that for each disk of the copy, the definition has the image from an earlier stay on this
 	// host.

@@ -34,10 +34,7 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 	if err != nil && !isNew {
 		return nil, err
 	}
-	if err := h.Define(ctx, text); err != nil {
-		return nil, err
-	}
-	if err := installFirmware(ctx, h, d, spec); err != nil {
+	if err := defineWithFirmware(ctx, h, d, text, spec, isNew); err != nil {
 		return nil, err
 	}
 
@@ -64,6 +61,25 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 		return nil, nil
 	}
 	return append([]virt.NIC{}, info.NICs...), nil // not nil even without interfaces, because nil means unknown
+}
+
+// defineWithFirmware stores a guest's definition and its firmware state, in an order that lets the agent notice a power
+// cut in between. An existing definition is replaced last, and stays outdated until then. A new one comes first,
+// because the firmware's files need a definition, and their absence then shows the interruption.
+func defineWithFirmware(
+	ctx context.Context, h *virt.Host, d *libvirtxml.Domain, text string, spec Spec, isNew bool,
+) error {
+	if isNew {
+		if err := h.Define(ctx, text); err != nil {
+			return err
+		}
+		return installFirmware(ctx, h, d, spec)
+	}
+
+	if err := installFirmware(ctx, h, d, spec); err != nil {
+		return err
+	}
+	return h.Define(ctx, text)
 }
 
 // installFirmware puts the guest's UEFI variables and TPM state where libvirt expects them. It takes them from

@@ -2,9 +2,14 @@ package takeover
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
+
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -18,9 +23,10 @@ import (
 func examine(
 	ctx context.Context, n *node.Node, info virt.Info, c promotedCopy, unfinished bool,
 ) (protocol.Takeover, error) {
-	found := protocol.Takeover{Defined: true, Described: c.hello != nil, Unfinished: unfinished}
+	found := protocol.Takeover{Defined: true, Described: c.hello != nil}
+	found.Unfinished = unfinished || c.awaitsFirmware(info.Domain)
 	domain, resolveErr := image.Resolved(ctx, n.Libvirt, info.Domain)
-	if found.UsesCopy = image.HasDiskIn(domain, c.dir); found.UsesCopy && !unfinished {
+	if found.UsesCopy = image.HasDiskIn(domain, c.dir); found.UsesCopy && !found.Unfinished {
 		return found, nil
 	}
 
@@ -61,4 +67,17 @@ func examine(
 		return found, resolveErr
 	}
 	return found, nil
+}
+
+// awaitsFirmware reports whether a guest that was to boot from the copy lacks the file with its UEFI variables or its
+// TPM state. libvirt creates both at a start, so the guest has not run with this definition.
+func (c promotedCopy) awaitsFirmware(d *libvirtxml.Domain) bool {
+	if c.hello == nil || !c.hello.Boot {
+		return false
+	}
+	isMissing := func(path string) bool {
+		_, err := os.Stat(path)
+		return path != "" && errors.Is(err, fs.ErrNotExist)
+	}
+	return slices.ContainsFunc([]string{guestxml.VariablesFile(d), guestxml.TPMFile(guestxml.TPMDir, d)}, isMissing)
 }
