@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -443,5 +444,134 @@ func TestRecordIsKeptWhileItsDirectoryIsMissing(t *testing.T) {
 	s.remember(t.Context(), "BBBBBBBB")
 	if _, err := os.Stat(recordPath(s.node, s.dir)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v, want no write of an unchanged record", err)
+	}
+}
+
+// wantUntouched fails the test if do replaces a file.
+func wantUntouched(t *testing.T, path string, do func()) {
+	t.Helper()
+	f, err := os.Open(path) // No other file can get its inode while it is open.
+	check.Must(t, err)
+	defer f.Close()
+	before, err := f.Stat()
+	check.Must(t, err)
+
+	do()
+	after, err := os.Stat(path)
+	check.Must(t, err)
+	if !os.SameFile(before, after) {
+		t.Errorf("got a new %s, want the file to stay as it is", path)
+	}
+}
+
+// bareBay returns a host whose pool is an ordinary directory, which is enough for identify.
+func bareBay(t *testing.T) bay {
+	n := &node.Node{Config: node.Config{Name: "h1", DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}}
+	useFstab(t, "")
+	return bay{host: host{Node: n, t: t}, pool: t.TempDir()}
+}
+
+func (b bay) mustIdentify(forCopy bool) {
+	b.t.Helper()
+	_, err := identify(b.t.Context(), b.Node, b.pool, forCopy)
+	check.Must(b.t, err)
+}
+
+func (b bay) record() record {
+	r, err := loadRecord(b.Node, b.pool)
+	check.Must(b.t, err)
+	return r
+}
+
+func TestKnownPoolIsNotMarkedAgain(t *testing.T) {
+	b := bareBay(t)
+	b.mustIdentify(true)
+	wantUntouched(t, filepath.Join(b.pool, poolmarker.Name), func() { b.mustIdentify(true) })
+}
+
+func TestPoolOfUnknownHealthHasNotFailed(t *testing.T) {
+	b := bareBay(t)
+	b.mustIdentify(true)
+	b.mustIdentify(false)
+	if got := b.record(); got.Failed {
+		t.Errorf("got the record %+v, want no failure", got)
+	}
+}
+
+func TestFailureIsForgottenOnceAProbeSucceeds(t *testing.T) {
+	b := newBay(t)
+	b.mustIdentify(true)
+	noteFailure(t.Context(), b.Node, b.pool)
+	b.mustIdentify(false)
+	if got := b.record(); !got.Failed {
+		t.Fatalf("got the record %+v before a probe, want the failure", got)
+	}
+
+	b.watchPool()
+	b.mustIdentify(false)
+	if got := b.record(); got.Failed {
+		t.Errorf("got the record %+v after a probe, want no failure", got)
+	}
+}
+
+// The marker may be intact, so the operator is not told to empty it.
+func TestUnreadableMarkerGetsNoAdvice(t *testing.T) {
+	b := bareBay(t)
+	check.Must(t, os.Mkdir(filepath.Join(b.pool, poolmarker.Name), 0o700))
+	_, err := identify(t.Context(), b.Node, b.pool, false)
+	if !errors.Is(err, unix.EISDIR) {
+		t.Fatalf("got %v, want %v", err, unix.EISDIR)
+	}
+	if strings.Contains(err.Error(), "truncate") {
+		t.Errorf("got %q, want no advice", err)
+	}
+}
+
+func TestPoolThatHasLostItsCopies(t *testing.T) {
+	for name, c := range map[string]struct {
+		failed, wantUsed bool
+	}{
+		"without a failure": {},
+		"after a failure":   {failed: true, wantUsed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := bareBay(t)
+			b.mustIdentify(false)
+			check.Must(t, os.RemoveAll(filepath.Dir(b.olderReplica(1))))
+			if c.failed {
+				noteFailure(t.Context(), b.Node, b.pool)
+			}
+
+			_, err := identify(t.Context(), b.Node, b.pool, false)
+			if (err == nil) != c.wantUsed {
+				t.Errorf("got the error %v, want the pool to be used: %t", err, c.wantUsed)
+			}
+			if got := b.marker(); (got.ID != "") != c.wantUsed {
+				t.Errorf("got the marker %+v, want one with an ID: %t", got, c.wantUsed)
+			}
+		})
+	}
+}
+
+func TestDirectoryWithoutEntriesIsEmpty(t *testing.T) {
+	got, err := isEmpty(t.TempDir())
+	check.Must(t, err)
+	if !got {
+		t.Error("got false, want true")
+	}
+}
+
+// An open directory would keep the operator from unmounting the pool.
+func TestIsEmptyClosesTheDirectory(t *testing.T) {
+	dir := t.TempDir()
+	_, err := isEmpty(dir)
+	check.Must(t, err)
+
+	descriptors, err := filepath.Glob("/proc/self/fd/*")
+	check.Must(t, err)
+	for _, fd := range descriptors {
+		if path, _ := os.Readlink(fd); path == dir {
+			t.Errorf("got the descriptor %s for %s, want none", fd, dir)
+		}
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"os"
 	"runtime/pprof"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -141,4 +143,25 @@ func TestDescribeMissingDirectory(t *testing.T) {
 	if got := Describe("", h.DiskDir+"/not/yet", 7); got.Total < 30*mib || got.Total > 64*mib || got.FileSystem != 7 {
 		t.Errorf("got %+v, want the file system that will contain the directory", got)
 	}
+}
+
+func TestWatchWaitsBetweenListings(t *testing.T) {
+	b := newBay(t)
+	synctest.Test(t, func(t *testing.T) {
+		var got []bool
+		listed := func() { got = append(got, os.Remove(recordPath(b.Node, b.pool)) == nil) } // A listing stores it.
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		b.Cluster = &steps{stop: cancel, next: []func(*core.State){
+			func(*core.State) {},
+			func(*core.State) { listed(); time.Sleep(watchInterval - 1) },
+			func(*core.State) { listed(); time.Sleep(1) },
+			func(*core.State) { listed() },
+		}}
+
+		Watch(ctx, b.Node)
+		if want := []bool{true, false, true}; !slices.Equal(got, want) {
+			t.Errorf("got the listings %v at the start, just before the interval and after it, want %v", got, want)
+		}
+	})
 }

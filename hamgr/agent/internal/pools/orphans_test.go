@@ -6,11 +6,14 @@ import (
 	"slices"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/poolmarker"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func (b bay) wantOrphans(want ...string) {
@@ -102,5 +105,39 @@ func TestOrphans(t *testing.T) {
 	check.Must(t, os.RemoveAll(h.DiskDir))
 	if got := Orphans(h.Node, list); len(got) > 0 {
 		t.Errorf("got the orphans %v while disk_dir cannot be read, want none", got)
+	}
+}
+
+func TestDiskDirIsNotWalkedWithoutImagesInPools(t *testing.T) {
+	b := bareBay(t)
+	var calls []inject.Call
+	check.Must(t, inject.Files(b.DiskDir, func(call inject.Call) unix.Errno {
+		calls = append(calls, call)
+		return 0
+	}, func() { Orphans(b.Node, nil) }))
+	if len(calls) > 0 {
+		t.Errorf("got the calls %v, want none", calls)
+	}
+}
+
+func TestImageThatHasVanishedIsNotListed(t *testing.T) {
+	b := bareBay(t)
+	b.mustIdentify(true)
+	dir := b.pool + "/g1" + storage.PoolSuffix
+	check.Must(t, os.Mkdir(dir, 0o700))
+	check.Must(t, os.Symlink("gone", dir+"/"+poolmarker.ImageName("vda.raw", b.marker().ID)))
+
+	got, err := ownImages(t.Context(), b.Node, b.pool)
+	check.Must(t, err)
+	if len(got) > 0 {
+		t.Errorf("got the images %v, want none", got)
+	}
+}
+
+func TestImagesOfAnUnidentifiedPoolAreUnknown(t *testing.T) {
+	b := bareBay(t)
+	check.Must(t, os.WriteFile(b.pool+"/"+poolmarker.Name, []byte("{"), 0o600))
+	if _, err := ownImages(t.Context(), b.Node, b.pool); !errors.Is(err, poolmarker.ErrDamaged) {
+		t.Errorf("got %v, want %v", err, poolmarker.ErrDamaged)
 	}
 }

@@ -17,8 +17,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 	"github.com/hamgr/hamgr/test/volume"
 )
 
@@ -153,5 +155,38 @@ func TestForNewCopyWarnsOnlyOfUnexpectedPlaces(t *testing.T) {
 	ForNewCopy(t.Context(), h.Node, guest, []wire.Disk{{Target: "vda"}, {Target: "vdb", Pool: "missing"}})
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "disk=vdb pool=missing") {
 		t.Errorf("got the log %q, want one warning about vdb", got)
+	}
+}
+
+func TestForNewCopyUsesOnlyAPoolThatItCanMark(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault       unix.Errno
+		wantUsed    bool
+		wantWarning string
+	}{
+		"the marker is stored": {wantUsed: true},
+		"it cannot be stored":  {fault: unix.EIO, wantWarning: `disk=vda pool=ssd cause="mark the pool`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, log := newHost(t), &strings.Builder{}
+			h.Log = slog.New(slog.NewTextHandler(log, nil))
+			b := bay{host: h, pool: h.mount("ssd")}
+			h.addPool("ssd", "dir", b.pool)
+
+			var dirs storage.Pools
+			check.Must(t, inject.Files(b.pool, func(call inject.Call) unix.Errno {
+				return map[string]unix.Errno{"rename": c.fault}[call.Name]
+			}, func() { dirs = ForNewCopy(t.Context(), h.Node, guest, inSSD) }))
+
+			if (len(dirs) > 0) != c.wantUsed {
+				t.Errorf("got the pools %v, want the pool to be used: %t", dirs, c.wantUsed)
+			}
+			if got := b.marker(); (got.ID != "") != c.wantUsed {
+				t.Errorf("got the marker %+v, want one with an ID: %t", got, c.wantUsed)
+			}
+			if got := log.String(); !strings.Contains(got, c.wantWarning) {
+				t.Errorf("got the log %q, want %q in it", got, c.wantWarning)
+			}
+		})
 	}
 }

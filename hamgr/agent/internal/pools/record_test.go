@@ -27,3 +27,11 @@ func TestDamagedRecordIsNotUsedInPart(t *testing.T) {
 		t.Errorf("got %+v and %v, want an empty record", got, err)
 	}
 }
+
+// Every listing notes the failure again.
+func TestFailureIsStoredOnce(t *testing.T) {
+	b := bareBay(t)
+	b.mustIdentify(true)
+	noteFailure(t.Context(), b.Node, b.pool)
+	wantUntouched(t, recordPath(b.Node, b.pool), func() { noteFailure(t.Context(), b.Node, b.pool) })
+}

@@ -477,3 +477,15 @@ func enlist(r *replica) *slot {
 	r.host.slots[s.name] = s
 	return s
 }
+
+// loggedDuring returns what the host logs because of do.
+func (c *site) loggedDuring(do func()) string {
+	c.work.Wait()
+	var log strings.Builder
+	before := c.node.Log
+	c.node.Log = slog.New(slog.NewTextHandler(&log, nil))
+	do()
+	c.work.Wait()
+	c.node.Log = before
+	return log.String()
+}

@@ -422,3 +422,72 @@ func TestDeletionMayMakeSpaceForTheMetadata(t *testing.T) {
 		"the last attempt has run out": {0, 0, func(s *sketch) { s.last = setback{on: onHome, had: 20} }, 5},
 	})
 }
+
+func TestPlanOmitsCopiesInAFailedPool(t *testing.T) {
+	for name, test := range map[string]struct {
+		failed     bool
+		wantCopies int
+	}{
+		"a healthy pool": {wantCopies: 1},
+		"a failed pool":  {failed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, pool := pooledSite(t)
+			c.endSession(c.protectWith(1))
+			if test.failed {
+				c.node.Storage.NoteFailure(pool, "worn out")
+			}
+
+			p, err := c.planFor(c.nextHello(), new(storage.Claim), setback{})
+			must(t, err)
+			if got := len(p.copies); got != test.wantCopies {
+				t.Errorf("got %d copies, want %d", got, test.wantCopies)
+			}
+		})
+	}
+}
+
+func TestNothingIsDecidedWithoutAListOfTheCopies(t *testing.T) {
+	c, _ := staleSite(t)
+	dir, hello := c.node.Disks().GuestDir(g1), c.nextHello()
+	must(t, os.Symlink(dir, dir))
+
+	if _, err := c.planFor(hello, new(storage.Claim), setback{}); !errors.Is(err, unix.ELOOP) {
+		t.Errorf("got %v, want %v", err, unix.ELOOP)
+	}
+	if c.ranShort(hello, new(storage.Claim), storage.FileSystemOf(c.node.DiskDir), true) {
+		t.Error("got a stale replica that is given up, want it kept")
+	}
+}
+
+func TestDemandsAreSummedForEachFileSystem(t *testing.T) {
+	s := newSketch(1, 2)
+	disks := []wire.Disk{{Target: "vda", Allocated: 20}, {Target: "vdb", Allocated: 5}, {Target: "vdc", Allocated: 1}}
+	got, _ := s.demands(disks, storage.Pools{"vda": "/pool", "vdc": "/pool"})
+	if want := []demand{{Space: s.pool, bytes: 21}, {Space: s.home, bytes: 5}}; !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// The size of each disk is overstated, and neither has grown since the stale replica was written.
+func TestGrowthIsComputedForEachFileSystem(t *testing.T) {
+	s, dir := newSketch(1, 1), t.TempDir()
+	must(t, os.Symlink("/pool/g1"+storage.PoolSuffix+"/vda.raw", dir+"/vda.raw"))
+	s.hello.Disks = []wire.Disk{{Target: "vdb", Allocated: 5}, {Target: "vda", Allocated: 20}}
+	c := s.copies[0]
+	c.Dir, c.Info.Hello = dir, &s.hello
+	if !s.hasRoomIn(c) {
+		t.Error("got no room for the resync, want enough")
+	}
+}
+
+func TestDiskWithoutAUsablePoolGoesToDiskDir(t *testing.T) {
+	checkSketches(t, func(s *sketch) int { return len(s.places()) }, map[string]sketchCase[int]{
+		"it has no pool": {
+			home: 20, pool: 20, change: func(s *sketch) { s.preferred = func() storage.Pools { return nil } },
+		},
+		"it is empty, and its pool cannot be examined": {
+			home: 20, pool: 20, change: func(s *sketch) { s.hello.Disks[0].Allocated, s.broken = 0, onPool },
+		},
+	})
+}

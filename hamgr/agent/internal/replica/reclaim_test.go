@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -174,5 +175,125 @@ func TestRanksOfOtherCopies(t *testing.T) {
 		if got := c.rankOf(test.guest, test.open); got != test.want {
 			t.Errorf("%s: got the priority %d, want %d", name, got, test.want)
 		}
+	}
+}
+
+// beginReclaim registers a deletion that does not end by itself.
+func (c *site) beginReclaim(g diskstore.Guest, began time.Time) {
+	if c.reclaims.running == nil {
+		c.reclaims.running = map[diskstore.Guest]*reclaim{}
+	}
+	c.reclaims.running[g] = &reclaim{began: began, done: make(chan struct{})}
+}
+
+func TestReclaimsOfSeveralGuestsRunAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all reclaims
+		var work sync.WaitGroup
+		defer work.Wait()
+		for i, guest := range []string{"g1", "g2"} {
+			all.try(&work, diskstore.Guest{Name: guest}, storage.FileSystem(i), time.Now(), func() bool {
+				time.Sleep(time.Hour)
+				return false
+			})
+		}
+		for on := range storage.FileSystem(2) {
+			if !all.pendingOn(on) {
+				t.Errorf("got no pending deletion on file system %d, want one", on)
+			}
+		}
+	})
+}
+
+// Another writer has begun to delete a copy of g1, and its storage does not respond.
+func TestWriterWaitsOnlyForTheDeletionsOfOtherGuests(t *testing.T) {
+	for name, test := range map[string]struct {
+		own      diskstore.Guest
+		wantWait time.Duration
+	}{
+		"another guest's writer": {own: diskstore.Guest{Name: "g2", UUID: "g2"}, wantWait: reclaimWait},
+		"the guest's own writer": {own: g1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, dirs := staleSite(t, "a")
+			failCopy(t, dirs[0])
+			open := map[diskstore.Guest]string{g1: dirs[0]}[test.own]
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				c.beginReclaim(g1, began)
+				if c.deleteUnbootable(storage.FileSystemOf(dirs[0]), storage.PriorityReplica, test.own, open) {
+					t.Error("got a deletion, want none")
+				}
+				if got := time.Since(began); got != test.wantWait {
+					t.Errorf("got a wait of %v, want %v", got, test.wantWait)
+				}
+			})
+		})
+	}
+}
+
+// The deletion of each of three guests begins just when the writer has given up on the one before.
+func TestNoDeletionBeginsAfterTheLimit(t *testing.T) {
+	c, _ := staleSite(t)
+	stalled := []string{"g2", "g3", "g4"}
+	for _, name := range stalled {
+		c.leaveSeed(name, 1)
+	}
+	last := c.leaveSeed("g5", 1)
+
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		for i, name := range stalled {
+			c.beginReclaim(diskstore.Guest{Name: name, UUID: name}, began.Add(time.Duration(i)*reclaimWait))
+		}
+		c.deleteUnbootable(storage.FileSystemOf(last), storage.PriorityReplica, g1, "")
+		if got := time.Since(began); got != reclaimLimit {
+			t.Errorf("got a wait of %v, want %v", got, reclaimLimit)
+		}
+		c.work.Wait()
+	})
+	wantExists(t, true, last)
+}
+
+func TestFailedCopyInOnePoolIsDeletedWhole(t *testing.T) {
+	for name, test := range map[string]struct {
+		poolFailed, wantDeleted bool
+	}{
+		"a healthy pool": {wantDeleted: true},
+		"a failed pool":  {poolFailed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, pool := pooledSite(t)
+			r := c.protectWith(1)
+			c.endSession(r)
+			failCopy(t, r.diskDir())
+			if test.poolFailed {
+				c.node.Storage.NoteFailure(pool, "worn out")
+			}
+
+			copies, err := c.copiesOf(g1)
+			must(t, err)
+			if got := c.deleteFrom(copies[0], storage.FileSystemOf(pool)); got != test.wantDeleted {
+				t.Errorf("got deleted = %t, want %t", got, test.wantDeleted)
+			}
+			wantExists(t, !test.wantDeleted, r.diskDir())
+		})
+	}
+}
+
+func TestReasonForKeepingACopyInTwoPlacesIsLogged(t *testing.T) {
+	c, _ := pooledSite(t)
+	r := c.openSession("a", []wire.Disk{{Target: "vdb", Size: 8 * unit}, {Target: "vda", Size: unit}})
+	write(t, r)
+	c.commit(r)
+	c.endSession(r)
+	failCopy(t, r.diskDir())
+	delete(c.state.Protections, "g1")
+
+	copies, err := c.copiesOf(g1)
+	must(t, err)
+	got := c.loggedDuring(func() { c.deleteFrom(copies[0], storage.FileSystemOf(c.node.DiskDir)) })
+	if want := diskstore.ErrNeeded.Error(); !strings.Contains(got, want) {
+		t.Errorf("got the log %q, want %q in it", got, want)
 	}
 }

@@ -91,3 +91,47 @@ func TestSourceOnFailedStorageIsRejected(t *testing.T) {
 		t.Errorf("got the files %v in pools, want none for a path that is no link", got)
 	}
 }
+
+// Only the records in run_dir tell that these copies may have lost writes. Their own metadata is intact.
+func TestCopyThatIsInDoubtIsNotResynced(t *testing.T) {
+	for name, test := range map[string]struct {
+		doubt func(*site) error
+		state core.CopyState
+	}{
+		"it has failed": {
+			doubt: func(c *site) error { return c.node.Disks().RememberFailure("a", unix.EROFS) },
+			state: core.CopyFailed,
+		},
+		"the records cannot be read": {
+			doubt: func(c *site) error { return os.MkdirAll(string(c.node.Disks().PromotionOf("a")), 0o700) },
+			state: core.CopyUnknown,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, _ := staleSite(t, "a")
+			must(t, test.doubt(c))
+			c.wantStates(test.state)
+
+			d, got, err := c.openCopy(c.nextHello())
+			must(t, err)
+			defer d.Close()
+			if got != protocol.ResyncFull {
+				t.Errorf("got a %s resync, want %s", got, protocol.ResyncFull)
+			}
+		})
+	}
+}
+
+func TestSessionWithoutABitmapDoesNotTryTheStaleReplica(t *testing.T) {
+	c, _ := staleSite(t, "a")
+	hello := c.nextHello()
+	hello.Known = nil
+	got := c.loggedDuring(func() {
+		d, _, err := c.openCopy(hello)
+		must(t, err)
+		must(t, d.Close())
+	})
+	if got != "" {
+		t.Errorf("got the log %q, want no failed attempt", got)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -323,5 +324,25 @@ func TestSeedThatDoesNotFitIsRefused(t *testing.T) {
 	defer close(seed.done)
 	if err := in.writeSeed("h3", seed); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("got %v, want ENOSPC", err)
+	}
+}
+
+func TestPoolThatIsPassedOverIsLogged(t *testing.T) {
+	const warning = `disk=vda cause="/pool has no space`
+	for name, test := range map[string]struct {
+		inPool      int64
+		wantWarning bool
+	}{
+		"the disk fits into its pool": {inPool: 20},
+		"it fits only into disk_dir":  {inPool: 19, wantWarning: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, _ := staleSite(t)
+			s := newSketch(20, test.inPool)
+			s.preferred = func() storage.Pools { return storage.Pools{"vda": "/pool/g1" + storage.PoolSuffix} }
+			if got := c.loggedDuring(func() { c.placeNewCopy(&s.plan) }); strings.Contains(got, warning) != test.wantWarning {
+				t.Errorf("got the log %q, want %q in it: %t", got, warning, test.wantWarning)
+			}
+		})
 	}
 }
