@@ -78,13 +78,10 @@ func (c *call) end(name string) {
 
 // wait returns nil once the call has ended. It gives up at the caller's deadline, or at that of the call.
 func (c *call) wait(ctx context.Context, name string, deadline time.Time) error {
-	timer := time.NewTimer(min(time.Until(deadline), time.Until(c.deadline)))
-	defer timer.Stop()
-
 	select {
 	case <-c.done:
 		return nil
-	case <-timer.C:
+	case <-time.After(min(time.Until(deadline), time.Until(c.deadline))):
 		return fmt.Errorf("examine %s: %w", name, ErrStalled)
 	case <-ctx.Done():
 		return fmt.Errorf("examine %s: %w", name, ctx.Err())
