@@ -55,3 +55,13 @@ func TestOrOwnerRepeatsOnlyWhatWasDenied(t *testing.T) {
 		}
 	}
 }
+
+func TestRelativePathInAPrivateDirectoryHasNoVisibleOwner(t *testing.T) {
+	squash.Run(t, func(share string) {
+		private := squash.Directory(t, share+"/private", 0o700)
+		check.Must(t, squash.QEMU.Do(func() error { return os.Chdir(private) }))
+		if got := asuser.OwnerOf("vms/vda.raw"); got != asuser.Self {
+			t.Errorf("got the owner %v, want %v", got, asuser.Self)
+		}
+	})
+}

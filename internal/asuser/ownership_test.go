@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/internal/asuser"
@@ -42,5 +44,19 @@ func TestGiveNeedsNoAccessAfterItHasChangedTheOwner(t *testing.T) {
 	check.Must(t, squash.QEMU.Give(path))
 	if err := squash.QEMU.Give(path + ".missing"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v for a missing file, want %v", err, fs.ErrNotExist)
+	}
+}
+
+func TestCreatorLeavesNoFileOpen(t *testing.T) {
+	check.NeedRoot(t)
+	dir := t.TempDir()
+	squash.QEMU.Creator(dir)
+
+	descriptors, err := filepath.Glob("/proc/self/fd/*")
+	check.Must(t, err)
+	for _, fd := range descriptors {
+		if path, _ := os.Readlink(fd); strings.HasPrefix(path, dir+"/") {
+			t.Errorf("got the open file %s, want none", path)
+		}
 	}
 }
