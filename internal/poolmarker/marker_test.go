@@ -65,3 +65,11 @@ func TestOwns(t *testing.T) {
 		t.Error("got an owner for an image in an unmarked pool, want none")
 	}
 }
+
+func TestValidIDDoesNotExcuseOtherDamage(t *testing.T) {
+	dir := t.TempDir()
+	check.Must(t, os.WriteFile(filepath.Join(dir, Name), []byte(`{"id":"AAAAAAAA","adopted":1}`), 0o600))
+	if m, _, err := Load(dir); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %+v and %v, want %v", m, err, ErrDamaged)
+	}
+}

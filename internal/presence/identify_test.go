@@ -1,14 +1,20 @@
 package presence
 
 import (
+	"encoding/hex"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestLabelOfABlockDevice(t *testing.T) {
@@ -72,5 +78,86 @@ func TestBlockDeviceIsNotIdentifiedByItsNode(t *testing.T) {
 	check.Must(t, unix.Mknod(path, unix.S_IFBLK|0o600, int(unix.Mkdev(4095, 1)))) // No driver has this number.
 	if got, want := stored(t, path), (ID{Name: path}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// withoutStatx runs do on a thread on which statx(2) returns errno and reports nothing.
+func withoutStatx(t *testing.T, errno unix.Errno, do func()) {
+	t.Helper()
+	var err error
+	var running sync.WaitGroup
+	running.Go(func() {
+		runtime.LockOSThread() // The thread ends with the goroutine.
+		var listener inject.Listener
+		listener, err = inject.Install([]unix.SockFilter{
+			{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS},
+			{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_STATX, Jf: 1},
+			{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ERRNO | uint32(errno)},
+			{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
+		})
+		if err == nil {
+			defer unix.Close(int(listener))
+			do()
+		}
+	})
+	running.Wait()
+	check.Must(t, err)
+}
+
+func TestNodeWithoutATimeOfBirthHasTheHandleOfItsFile(t *testing.T) {
+	path := create(t, t.TempDir()+"/vda.raw")
+	var want Node
+	if handle, _, err := unix.NameToHandleAt(unix.AT_FDCWD, path, 0); err == nil { // Not all file systems have one.
+		want.Handle = hex.EncodeToString(handle.Bytes())
+	}
+
+	withoutStatx(t, 0, func() {
+		if got, _, err := nodeOf(path); got != want || err != nil {
+			t.Errorf("got %+v and %v, want %+v", got, err, want)
+		}
+	})
+}
+
+func TestFileThatCannotBeExaminedIsNamed(t *testing.T) {
+	path, err := filepath.EvalSymlinks(create(t, t.TempDir()+"/vda.raw"))
+	check.Must(t, err)
+	withoutStatx(t, unix.EIO, func() { _, err = identify(path) })
+	if want := "stat " + path + ": input/output error"; fmt.Sprint(err) != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+func TestNothingIsIdentifiedWithoutTheMountTable(t *testing.T) {
+	path := create(t, t.TempDir()+"/vda.raw")
+	check.Must(t, inject.Files("/proc", func(inject.Call) unix.Errno { return unix.EIO }, func() {
+		if got, err := identify(path); !errors.Is(err, unix.EIO) {
+			t.Errorf("got %+v and %v, want EIO", got, err)
+		}
+	}))
+}
+
+// The kernel has the file wwid for every SCSI disk, and fails with ENXIO if the disk has no identifier.
+func TestDeviceThatCannotReportALabelHasNone(t *testing.T) {
+	dir := t.TempDir()
+	check.Must(t, inject.Files(dir, func(inject.Call) unix.Errno { return unix.ENXIO }, func() {
+		if got, err := labelOf(dir); got != "" || err != nil {
+			t.Errorf("got %q and %v, want no label and no error", got, err)
+		}
+	}))
+}
+
+// A file system that was moved keeps its place in the mount table, which may be before that of its new parent.
+func TestInnermostMountPointNeedNotBeTheLast(t *testing.T) {
+	check.NeedRoot(t)
+	dir := t.TempDir()
+	mount(t, "tmpfs", dir, "tmpfs", 0)
+	check.Must(t, unix.Mount("", dir, "", unix.MS_PRIVATE, ""))
+	mount(t, "tmpfs", dir+"/first", "tmpfs", 0)
+	mount(t, "tmpfs", dir+"/outer", "tmpfs", 0)
+	want := dir + "/outer/inner"
+	mount(t, dir+"/first", want, "", unix.MS_MOVE)
+
+	if got, err := mountPointOf(want + "/vda.raw"); got != want {
+		t.Errorf("got %q and %v, want %s", got, err, want)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -203,4 +204,29 @@ func TestNothingIsGoneBelowAnUnreadableDirectory(t *testing.T) {
 func TestFailedLookupMatchesNothing(t *testing.T) {
 	missing := func(context.Context, string) (ID, error) { return ID{}, fs.ErrNotExist }
 	expect(t, ResolveWith(t.Context(), ID{Name: "vms/a"}, missing), Gone, fs.ErrNotExist)
+}
+
+func TestAnswerExplainsWhatHasHappenedToTheMount(t *testing.T) {
+	dir := t.TempDir()
+	onOther := stored(t, dir)
+	onOther.Name, onOther.FileSystem.Inode = dir+"/vda.raw", onOther.FileSystem.Inode+1
+	for name, c := range map[string]struct {
+		recorded ID
+		want     string
+	}{
+		"empty mount point": {
+			recorded: ID{Name: dir + "/vda.raw", Mount: dir},
+			want:     dir + "/vda.raw is on " + dir + ", which is not mounted",
+		},
+		"another file system": {
+			recorded: onOther,
+			want:     dir + "/vda.raw was on " + onOther.Mount + ", where another file system is mounted now",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got := Resolve(t.Context(), c.recorded).Err; fmt.Sprint(got) != c.want {
+				t.Errorf("got %v, want %s", got, c.want)
+			}
+		})
+	}
 }
