@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -106,5 +107,43 @@ func TestReadChangesWaitsForASlowQEMUToStop(t *testing.T) {
 				time.Sleep(c.perNode) // The last command may still be running.
 			})
 		})
+	}
+}
+
+func TestMarkIsNamedOnlyAfterItHasBegun(t *testing.T) {
+	for name, c := range map[string]struct {
+		disks   []Disk
+		refused string // a command
+	}{
+		"no disks":         {},
+		"refused bitmap":   {disks: twoDisks, refused: "block-dirty-bitmap-add"},
+		"refused draining": {disks: twoDisks, refused: "transaction"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			q := &fakeJob{refusals: map[string]error{c.refused: errors.New("refused")}}
+			err := Mark(t.Context(), q.client(), c.disks, func() string {
+				t.Error("got a request for the name, want none")
+				return "m"
+			})
+			if wantErr := c.refused != ""; (err != nil) != wantErr {
+				t.Errorf("got %v, want an error: %t", err, wantErr)
+			}
+		})
+	}
+}
+
+func TestUnmarkSparesKeptAndForeignBitmaps(t *testing.T) {
+	var got struct{ Actions []action }
+	monitor := qmptest.NewMonitor(func(command string, args json.RawMessage, _ []*os.File) (any, error) {
+		if command == "transaction" {
+			return nil, json.Unmarshal(args, &got)
+		}
+		return []node{{Name: "a", Bitmaps: []bitmap{{Name: "foreign"}, {Name: jobs + "kept"}, {Name: jobs + "old"}}}}, nil
+	})
+
+	check.Must(t, Unmark(t.Context(), qmp.New(monitor), func(name string) bool { return name == "kept" }))
+	want := []action{{Type: "block-dirty-bitmap-remove", Data: map[string]any{"node": "a", "name": jobs + "old"}}}
+	if !reflect.DeepEqual(got.Actions, want) {
+		t.Errorf("got the actions %v, want %v", got.Actions, want)
 	}
 }

@@ -77,6 +77,7 @@ func TestUnknownCommandIsAnError(t *testing.T) {
 		resumesNeeded int
 	}{
 		{"job-pause", Park, 0},
+		{"transaction", Park, 0},
 		{"query-named-block-nodes", Park, 0},
 		{"job-resume", Park, 1},
 		{"job-resume", Stop, 0},

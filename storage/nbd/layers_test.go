@@ -55,3 +55,24 @@ func TestOpenLayeredNeedsTheDepth(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenLayeredReadsTheDepthsOfAServer(t *testing.T) {
+	depth := func(block uint64) (uint32, error) { return uint32(block), nil }
+	export := Export{
+		Name: "vda", Size: 3 * 512, Block: 512,
+		Contexts: map[string]func(uint64) (uint32, error){allocationDepth: depth},
+	}
+	ours, theirs := pair(t)
+	go func() { _ = ServeExports(ours, []Export{export}) }() // It ends with the connection.
+
+	c, err := OpenLayered(theirs, export.Name)
+	check.Must(t, err)
+	var got []uint64
+	check.Must(t, c.Top(func() {}, func(offset, length uint64) error {
+		got = append(got, offset, length)
+		return nil
+	}))
+	if want := []uint64{512, 512}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
