@@ -82,3 +82,39 @@ func TestChangesToAClosedImage(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyAConsistentReplicaIsCheckedForChanges(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(*life) error
+		want    State
+	}{
+		"a replica":      {prepare: (*life).Seal, want: Unclean},
+		"a primary copy": {prepare: (*life).Sync, want: Consistent},
+		"a failed replica": {
+			prepare: func(l *life) error { return os.WriteFile(l.at("1/"+failedName), nil, 0o600) }, want: Failed,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).protect, c.prepare, (*life).Close, (*life).restoreImage)
+			l.wantState(c.want)
+		})
+	}
+}
+
+// restoreImage replaces the image in the pool with an old file that has the same content.
+func (l *life) restoreImage() error {
+	file := DataOf(l.Path(0))
+	return errors.Join(os.WriteFile(file+".new", content(l.t, file), 0o600), os.Rename(file+".new", file),
+		os.Chtimes(file, time.Time{}, time.Unix(1, 1)))
+}
+
+func TestImageWhoseVersionCannotBeReadIsUnknown(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	info := l.wantState(Consistent)
+	check.Must(t, os.Remove(DataOf(l.Path(0))))
+
+	info.checkVersions(time.Time{})
+	if info.State != Unknown {
+		t.Errorf("got the state %s (%v), want %s", info.State, info.Err, Unknown)
+	}
+}

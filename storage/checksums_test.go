@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/volume"
@@ -114,5 +116,19 @@ func TestEqualBlocksAreShared(t *testing.T) {
 	wantDiffer(t, d, sumsOf(disk), make([]bool, 256)...)
 	if used := int64(before) - int64(Room(d.dir)); used > mib || !bytes.Equal(content(t, d.Path(0)), disk) {
 		t.Errorf("got %d more bytes in use, want the same content in less than 1 MiB", used)
+	}
+}
+
+func TestFailedComparisonFailsTheCopy(t *testing.T) {
+	l := newLife(t)
+	check.Must(t, errors.Join(l.create(nil), l.fill(0, 'a'), l.Reached(wire.Moment{Session: "a", Epoch: 1}), l.Close()))
+	check.Must(t, l.adopt(ContinueDisks(l.dir, l.at("3"), "b", l.layout)))
+
+	err := l.failing("(read|write|allocate) vda.raw", unix.EIO, func() error {
+		_, err := l.Differ(sumsOf(filledBlocks('a', 0)))
+		return err
+	})
+	if !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
 	}
 }

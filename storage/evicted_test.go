@@ -4,6 +4,9 @@ import (
 	"errors"
 	"os"
 	"testing"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // The goroutine that ends the victim has not had its turn yet.
@@ -30,4 +33,49 @@ func TestEvictedCopyAcceptsNothing(t *testing.T) {
 			l.wantBootable()
 		})
 	}
+}
+
+func TestOverlaysWithACommitAreNotExpendable(t *testing.T) {
+	if got := newLife(t, (*life).stage).expendable(); len(got) > 0 {
+		t.Errorf("got the expendable files %v, want none", got)
+	}
+}
+
+// A standby has the image open, so its removal alone would free nothing.
+func TestEvictionEmptiesOnlyImagesThatCannotBeBooted(t *testing.T) {
+	seed := func(l *life) error {
+		return errors.Join(l.create(nil), l.fill(0, 'a'), l.Reached(wire.Moment{Session: "a", Epoch: 1}))
+	}
+	for name, c := range map[string]struct {
+		prepare  func(*life) error
+		wantSize int64
+	}{
+		"a seed":          {prepare: seed},
+		"a staged resync": {prepare: (*life).begin, wantSize: 2 * Block},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, c.prepare)
+			standby, err := os.Open(l.Path(0))
+			check.Must(t, err)
+			defer standby.Close()
+
+			l.evict()
+			stat, err := standby.Stat()
+			check.Must(t, err)
+			if stat.Size() != c.wantSize {
+				t.Errorf("got an image of %d bytes, want %d", stat.Size(), c.wantSize)
+			}
+		})
+	}
+}
+
+func TestWriteKeepsAnEvictionOutOfItsFileSystem(t *testing.T) {
+	l := newLife(t, (*life).begin)
+	check.Must(t, l.unlessEvicted(0, func() error {
+		if gate := l.space.Load().gate(l.files[0].fileSystem()); gate.TryLock() {
+			gate.Unlock()
+			t.Error("got an open gate during a write, want a closed one")
+		}
+		return nil
+	}))
 }

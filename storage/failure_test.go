@@ -251,3 +251,45 @@ func TestReadErrorIsFinalExceptDuringAStagedResync(t *testing.T) {
 		}
 	}
 }
+
+func TestIsReadError(t *testing.T) {
+	for name, c := range map[string]struct {
+		err  error
+		want bool
+	}{
+		"no error":     {},
+		"no file":      {err: unix.EIO},
+		"read":         {err: &fs.PathError{Op: "read", Err: unix.EIO}, want: true},
+		"open":         {err: &fs.PathError{Op: "open", Err: unix.EIO}, want: true},
+		"write":        {err: &fs.PathError{Op: "write", Err: unix.EIO}},
+		"missing file": {err: &fs.PathError{Op: "open", Err: unix.ENOENT}},
+	} {
+		if got := isReadError(c.err); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestSecondFailureIsRecordedOnlyIfItHasLostData(t *testing.T) {
+	read, flush := &fs.PathError{Op: "read", Err: unix.EIO}, &fs.PathError{Op: "flush", Err: unix.EIO}
+	failRead := func(l *life) { l.Fail(read) }
+	for name, c := range map[string]struct {
+		first  func(*life)
+		second error
+		want   State
+	}{
+		"a flush after a read":      {first: failRead, second: flush, want: Failed},
+		"a read after a read":       {first: failRead, second: read, want: Consistent},
+		"a flush after the closing": {first: func(l *life) { failRead(l); l.Close() }, second: flush, want: Consistent},
+		"a flush after a write to an overlay": {
+			first: func(l *life) { l.failWrite(unix.EIO) }, second: flush, want: Consistent,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).begin)
+			c.first(l)
+			l.Fail(c.second)
+			l.wantState(c.want)
+		})
+	}
+}

@@ -317,3 +317,10 @@ func TestFailedReadDuringAMergeLeavesTheCopyBootable(t *testing.T) {
 	_ = l.Fail(unix.EIO) // A flush that had begun earlier has failed.
 	l.wantState(Failed)
 }
+
+func TestMergeDoesNotRepeatAFailedWrite(t *testing.T) {
+	l := newLife(t, (*life).stage, (*life).mergeOnce)
+	if err := l.failing("write vda.raw", unix.EIO, l.mergeOnce); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+}

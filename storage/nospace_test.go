@@ -64,3 +64,21 @@ func TestProtectedReplicaDoesNotAskItsClaim(t *testing.T) {
 		t.Errorf("got %v, want ENOSPC", err)
 	}
 }
+
+func TestStaleReplicaIsKeptIfTheFullFileSystemIsUnknown(t *testing.T) {
+	c := unlistedClaim(PriorityResync)
+	c.AskBeforeGivingUp(func(FileSystem) bool { return true })
+	if c.mayGiveUp(unix.ENOSPC) {
+		t.Error("got consent for an error that names no file, want none")
+	}
+}
+
+func TestClosedCopiesAreDeletedWithThePresentPriority(t *testing.T) {
+	var got Priority
+	c := NewClaim(PriorityResync, func(_ FileSystem, p Priority) bool { got = p; return true })
+	defer c.Release()
+	c.fulfil(PriorityReplica)
+	if c.freeOn(1); got != PriorityReplica {
+		t.Errorf("got the priority %d, want %d", got, PriorityReplica)
+	}
+}

@@ -177,3 +177,14 @@ func TestForgetSeedLeavesOtherCopiesAlone(t *testing.T) {
 		}
 	}
 }
+
+// The next flush would record the restored image as hamgr's own.
+func TestAlteredCopyIsNotOpenedUntilItIsMarkedUnclean(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close, (*life).restoreImage)
+	err := l.failing("write "+replicaMark, unix.EIO, func() error {
+		return l.adopt(Open(l.dir, OpenOptions{Session: "a", Disks: l.layout, Stale: true}))
+	})
+	if !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"os"
 	"testing"
 
@@ -25,5 +26,13 @@ func TestFailedCheckRemovesNoImage(t *testing.T) {
 	err := l.failing("stat pool/guest.hamgr", unix.EIO, func() error { return RemoveImage(l.Path(0)) })
 	if _, statErr := os.Stat(data); err == nil || statErr != nil {
 		t.Errorf("got %v, and %v for the image, want an error and the image", err, statErr)
+	}
+}
+
+func TestNoImageIsCreatedInAPoolWithADamagedMarker(t *testing.T) {
+	l := lifeIn(t, t.TempDir())
+	check.Must(t, os.WriteFile(l.root+"/pool/"+poolmarker.Name, []byte("{"), 0o600))
+	if err := l.create(nil); !errors.Is(err, poolmarker.ErrDamaged) {
+		t.Errorf("got %v, want a damaged marker", err)
 	}
 }

@@ -71,3 +71,9 @@ func TestMissingImageInAMarkedPool(t *testing.T) {
 		})
 	}
 }
+
+func TestMissingImageInNoPoolIsGone(t *testing.T) {
+	if err := checkMounted(t.TempDir() + "/deleted/vda.raw"); err != nil {
+		t.Errorf("got %v, want no error", err)
+	}
+}

@@ -3,8 +3,11 @@ package storage
 import (
 	"errors"
 	"os"
+	"slices"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -117,4 +120,76 @@ func TestDemotedImageIsWatched(t *testing.T) {
 	p.wantState(Consistent)
 	p.setModified(p.modified().Add(time.Hour))
 	p.wantState(Unclean)
+}
+
+func TestFlushRecordsOnlyTheImagesInPools(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	want, err := VersionsOf([]string{DataOf(l.Path(0))})
+	check.Must(t, err)
+	if got := Inspect(l.dir).flushed.Images; !slices.Equal(got, want) {
+		t.Errorf("got the versions %+v, want %+v", got, want)
+	}
+}
+
+func TestOnlyASealedCopyInAPoolIsUnpinned(t *testing.T) {
+	for name, c := range map[string]struct {
+		backing      *wire.Image // An overlay is in no pool.
+		sealed, want bool
+	}{
+		"sealed in a pool":   {sealed: true, want: true},
+		"unsealed in a pool": {},
+		"sealed in no pool":  {backing: &wire.Image{File: "base", Format: "raw"}, sealed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, func(l *life) error { return l.create(c.backing) })
+			if got := l.withUnpinned(note{Sealed: c.sealed}).Unpinned; got != c.want {
+				t.Errorf("got unpinned = %t, want %t", got, c.want)
+			}
+		})
+	}
+}
+
+// sealUnpinned leaves the state that Seal has just before it pins the copy.
+func (l *life) sealUnpinned() error {
+	_, err := l.flushWith(l.seal)
+	return err
+}
+
+func TestOnlyAnUntouchedReplicaIsPinned(t *testing.T) {
+	for name, c := range map[string]struct {
+		change     func(*life) error
+		wantPinned bool
+	}{
+		"untouched":      {change: (*life).Check, wantPinned: true},
+		"restored image": {change: (*life).restoreImage},
+		"deleted image":  {change: func(l *life) error { return os.Remove(DataOf(l.Path(0))) }},
+		"promoted":       {change: func(l *life) error { l.kept = true; return nil }},
+		"failed":         {change: func(l *life) error { l.setBroken(&FailedError{Cause: unix.EIO}); return nil }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).protect, (*life).sealUnpinned, c.change)
+			check.Must(t, l.pin())
+			if got := !l.noted.Unpinned; got != c.wantPinned {
+				t.Errorf("got pinned = %t, want %t", got, c.wantPinned)
+			}
+		})
+	}
+}
+
+func TestPinReadsTheFlushRecordOnlyIfItNeedsIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(*life) error
+		want    error
+	}{
+		"unpinned": {prepare: (*life).sealUnpinned, want: unix.EIO},
+		"pinned":   {prepare: (*life).Seal},
+		"closed":   {prepare: func(l *life) error { return errors.Join(l.sealUnpinned(), l.close()) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).protect, c.prepare)
+			if err := l.failing("open "+flushedName, unix.EIO, l.pin); !errors.Is(err, c.want) {
+				t.Errorf("got %v, want %v", err, c.want)
+			}
+		})
+	}
 }

@@ -38,3 +38,10 @@ func TestLegacyCopyIsNotRemovedUntilItIsListed(t *testing.T) {
 	}
 	hasOnly(t, "the copy", l.at("1"), "vda.qcow2", "vda.raw")
 }
+
+func TestRemovalReportsWhyTheMarkCannotBeEmptied(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	if err := l.failing("open "+replicaMark, unix.EIO, l.remove); !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+}

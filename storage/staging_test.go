@@ -272,3 +272,11 @@ func TestPowerCutInResyncInPlace(t *testing.T) {
 		t.Errorf("got a copy as of %v, want one that cannot be booted", info.Until)
 	}
 }
+
+func TestIsStagingOverlay(t *testing.T) {
+	for path, want := range map[string]bool{"/g/1/vda.raw.later": true, "/g/1/vda.raw": false, "/g.later/1/vda": false} {
+		if got := IsStagingOverlay(path); got != want {
+			t.Errorf("%s: got %t, want %t", path, got, want)
+		}
+	}
+}

@@ -89,3 +89,13 @@ func TestFailoverSkipsACommitThatWaitsForTheDevice(t *testing.T) {
 		})
 	}
 }
+
+// The commit also covers the guest's memory, which must not get ahead of its disks.
+func TestCommitDoesNotBeginAfterAnEviction(t *testing.T) {
+	l := newLife(t, (*life).begin)
+	l.space.Load().evicted.Store(true)
+	err := commitTo([]Disk{l.Disks}, 1, func() error { return errors.New("the commit has begun") })
+	if !errors.Is(err, errEvicted) {
+		t.Errorf("got %v, want %v", err, errEvicted)
+	}
+}

@@ -1,0 +1,26 @@
+package storage
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestSealIsWithdrawnBeforeAChange(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Seal, (*life).Close, (*life).reopen)
+	check.Must(t, l.beforeChange())
+	want := note{Moment: wire.Moment{Session: "a", Epoch: 1}, Boot: BootID()}
+	if got := Inspect(l.dir).note; got != want {
+		t.Errorf("got the mark %+v, want %+v", got, want)
+	}
+}
+
+func TestGuestWithoutDisksHasNoMarkToFlush(t *testing.T) {
+	d, err := CreateDisks(t.TempDir()+"/1", "a", nil)
+	check.Must(t, err)
+	defer d.Close()
+	if err := d.KeepOlder(nil); err != nil {
+		t.Errorf("got %v, want no error", err)
+	}
+}
