@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestChain(t *testing.T) {
@@ -64,4 +67,27 @@ func TestSymbolicLinks(t *testing.T) {
 		t.Errorf("the kernel cannot follow the backing file: %v", err)
 	}
 	wantRestored(t, b, g.disks[0])
+}
+
+func TestBackupThatIsPrunedWhileItIsOpenedIsGone(t *testing.T) {
+	b := newGuest().night(t, t.TempDir(), 1)
+	var err error
+	check.Must(t, inject.Files(b.Dir, func(c inject.Call) unix.Errno {
+		if c.Name == "stat" && c.Path == manifestFile && isLocked(t, b) {
+			return unix.ENOENT
+		}
+		return 0
+	}, func() { _, err = b.OpenChain(t.Context()) }))
+	wantError(t, "open", err, "has just been pruned")
+}
+
+// isLocked reports whether a chain keeps a backup from being pruned.
+func isLocked(t *testing.T, b Backup) bool {
+	f, err := os.Open(b.path(manifestFile))
+	if err != nil {
+		t.Error(err)
+		return false
+	}
+	defer f.Close()
+	return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil
 }

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 	"github.com/hamgr/hamgr/test/volume"
 )
 
@@ -58,6 +60,55 @@ func TestDamageIsMarkedOnAFullFileSystem(t *testing.T) {
 	if err := unix.Fallocate(int(filler.Fd()), 0, 0, volume.MinSize); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("got %v, want a full file system", err)
 	}
-	b.record(damage(unix.EIO))
+	found := damage(unix.EIO)
+	if err := b.record(found); fmt.Sprint(err) != found.Error() {
+		t.Errorf("got %v, want only %v", err, found)
+	}
 	wantError(t, "list", b.knownDamage(), "marked as damaged: the reason could not be stored")
+}
+
+func TestDamageIsMarkedWithItsReason(t *testing.T) {
+	b, found := Backup{Dir: t.TempDir()}, damage(unix.EIO)
+	if err := b.record(found); fmt.Sprint(err) != found.Error() {
+		t.Errorf("got %v, want only %v", err, found)
+	}
+	wantError(t, "list", b.knownDamage(), "marked as damaged: "+found.Error())
+}
+
+func TestDamageThatCannotBeMarkedSaysSo(t *testing.T) {
+	err := Backup{Dir: t.TempDir() + "/missing"}.record(damage(unix.EIO))
+	if wantError(t, "record", err, "could not be marked as damaged"); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v, want ErrDamaged", err)
+	}
+}
+
+func TestMarkThatCannotBeRemovedIsReported(t *testing.T) {
+	for name, c := range map[string]struct {
+		errno unix.Errno
+		want  error
+	}{
+		"I/O error":                  {errno: unix.EIO, want: unix.EIO},
+		"removed by another program": {errno: unix.ENOENT},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newGuest().night(t, t.TempDir(), 1)
+			b.record(damage(errors.New("the share was not mounted")))
+			err := failing(t, b.Dir, "remove", c.errno, func() error { return new(Verifier).Verify(t.Context(), b) })
+			if !errors.Is(err, c.want) {
+				t.Errorf("got %v, want %v", err, c.want)
+			}
+		})
+	}
+}
+
+// failing returns the result of do while its calls of one kind fail below dir.
+func failing(t *testing.T, dir, call string, errno unix.Errno, do func() error) (err error) {
+	t.Helper()
+	check.Must(t, inject.Files(dir, func(c inject.Call) unix.Errno {
+		if c.Name == call {
+			return errno
+		}
+		return 0
+	}, func() { err = do() }))
+	return err
 }

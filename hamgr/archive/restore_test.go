@@ -36,3 +36,13 @@ func TestRestoreCanBeRepeated(t *testing.T) {
 	}
 	wantEntries(t, to, 2)
 }
+
+func TestRemoveImagesContinuesAfterAnError(t *testing.T) {
+	dir := t.TempDir()
+	images := map[string]string{"vda": dir + "/missing", "vdb": dir + "/image"}
+	check.Must(t, os.WriteFile(images["vdb"], nil, 0o600))
+	if err := RemoveImages(images); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want the error of the missing image", err)
+	}
+	wantEntries(t, dir, 0)
+}

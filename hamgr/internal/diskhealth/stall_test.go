@@ -51,9 +51,9 @@ func TestStalledFindsAShareWithoutAWorker(t *testing.T) {
 
 func TestReplicaPaths(t *testing.T) {
 	onFakeHost(t, func(t *testing.T, h *fakeHost) {
-		h.usage.Replicas = map[string][]string{"g2": {"/ssd/copy", "/nfs/base"}, "g3": {"/ssd/other"}}
+		h.usage.Replicas = map[string][]string{"g2": {"/ssd/copy", "/nfs/base", "/ssd/b"}, "g3": {"/ssd/other"}}
 		h.Watch(t.Context(), h.usage)
-		if got, want := h.ReplicaPaths("g2"), []string{"/nfs/base", "/ssd/copy"}; !slices.Equal(got, want) {
+		if got, want := h.ReplicaPaths("g2"), []string{"/nfs/base", "/ssd/b", "/ssd/copy"}; !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	})
@@ -64,4 +64,13 @@ func TestNilMonitorKnowsNoStall(t *testing.T) {
 	if stalled, paths := m.Stalled(t.Context(), "/a"), m.ReplicaPaths("g1"); len(stalled)+len(paths) > 0 {
 		t.Errorf("got %v and %v, want nothing", stalled, paths)
 	}
+}
+
+func TestStalledProbesNothingForANetworkDisk(t *testing.T) {
+	onFakeHost(t, func(t *testing.T, h *fakeHost) {
+		h.Stalled(t.Context(), "rbd://mon/vms/a")
+		if len(h.disks) > 0 {
+			t.Errorf("got probes of %v, want none", h.disks)
+		}
+	})
 }

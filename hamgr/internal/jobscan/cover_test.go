@@ -20,6 +20,11 @@ func TestCoverKeepsTheOptionsOfTheImage(t *testing.T) {
 			`{"backing":%s,"cache":{"direct":true,"no-flush":false},"detect-zeroes":"off","driver":"qcow2",` +
 				`"file":"second-file","node-name":"second","read-only":true}`,
 		},
+		"cache without a size": {
+			`<driver><metadata_cache/></driver>`, "/images/a",
+			`{"backing":%s,"cache":{"direct":true,"no-flush":false},"detect-zeroes":"off","driver":"qcow2",` +
+				`"file":"second-file","node-name":"second","read-only":true}`,
+		},
 		"tuned and encrypted": {
 			`<driver discard='unmap' discard_no_unref='on'><metadata_cache><max_size unit='bytes'>99</max_size>` +
 				`</metadata_cache></driver>`,
@@ -44,5 +49,13 @@ func TestCoverKeepsTheOptionsOfTheImage(t *testing.T) {
 				t.Errorf("got the options\n%s\nwant\n%s", q.reopened, want)
 			}
 		})
+	}
+}
+
+func TestImageIsNotReopenedIfTheZeroesMayBeMissing(t *testing.T) {
+	q := newFakeQEMU("qcow2/file")
+	q.failAt = 1
+	if err := q.job(FullCopy).cover(t.Context(), q.chain[0]); err == nil {
+		t.Errorf("got the steps %q and no error, want an error", q.steps)
 	}
 }

@@ -440,3 +440,12 @@ func TestSealGoesOnTheFilterOfTheJob(t *testing.T) {
 		t.Errorf("got %+v and %v beside another filter, want %v", got, err, errJobEnded)
 	}
 }
+
+func TestForeignBitmapIsNoSeal(t *testing.T) {
+	q := newFakeQEMU("qcow2/file")
+	check.Must(t, q.start())
+	q.filter.Bitmaps = []bitmap{{Name: "backup"}}
+	if got, err := q.job(FullCopy).MayComplete(t.Context()); got || err != nil {
+		t.Errorf("got %t and %v, want a job that must not be completed", got, err)
+	}
+}

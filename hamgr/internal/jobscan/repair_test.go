@@ -70,6 +70,9 @@ func (e *memoryExport) Write(offset uint64, data []byte) error {
 }
 
 func (e *memoryExport) Zero(offset, length uint64) error {
+	if length == 0 {
+		return errors.New("the range is empty")
+	}
 	clear(e.data[offset : offset+length])
 	return e.result("Zero")
 }
@@ -213,4 +216,13 @@ func TestRepairAcceptsAJobOnStandby(t *testing.T) {
 			t.Errorf("got %v, want no error", err)
 		}
 	})
+}
+
+func TestMergeThatHasToStartAgainIsNotSealed(t *testing.T) {
+	q, _, backing, _ := newMerge(t)
+	clear(backing.data)
+	err := q.job(Merge).Start(t.Context(), q.start)
+	if got := q.filter.Bitmaps; len(got) > 0 {
+		t.Errorf("got %v and the bitmaps %+v, want no seal", err, got)
+	}
 }
