@@ -67,7 +67,8 @@ func TestUnchangedBlocksComeFromTheImage(t *testing.T) {
 	wantDiffer(t, d, q, false, true, true, false, false, false)
 
 	got := content(t, d.Path(0))
-	if !bytes.Equal(got[:wire.SumBlock], filledBlocks(1)) || !bytes.Equal(got[3*wire.SumBlock:], append(filledBlocks(0, 5), 6, 6, 6)) {
+	head, tail := got[:wire.SumBlock], got[3*wire.SumBlock:]
+	if !bytes.Equal(head, filledBlocks(1)) || !bytes.Equal(tail, append(filledBlocks(0, 5), 6, 6, 6)) {
 		t.Error("got other content in the blocks that do not differ, want the primary's")
 	}
 	if !bytes.Equal(content(t, image), old) {

@@ -38,7 +38,7 @@ func TestStaleReplicaIsGivenUpOnlyIfTheClaimAgrees(t *testing.T) {
 
 		err := f.send(1, 0, 7*mib+mib/2, 'b') // The overlay needs more than the 7 MiB that are left.
 		if bootable := Inspect(f.path).State == Consistent; gone != agrees || bootable == agrees || !agrees && !isFull(err) {
-			t.Errorf("agrees = %t: got %v, gone = %t and bootable = %t, want the stale replica given up only with the claim's consent",
+			t.Errorf("agrees = %t: got %v, gone = %t and bootable = %t, want it given up only with consent",
 				agrees, err, gone, bootable)
 		}
 	}

@@ -31,7 +31,11 @@ var resyncDisks = []wire.Disk{{Target: "vda", Size: resyncSize}, {Target: "vdb",
 func (r *resync) write(epoch uint64, times int) {
 	r.Helper()
 	for range times {
-		w := wire.DiskWrite{Disk: r.random.IntN(2), Offset: r.random.Uint64N(resyncSize/512) * 512, Length: (r.random.Uint64N(200) + 1) * 512}
+		w := wire.DiskWrite{
+			Disk:   r.random.IntN(2),
+			Offset: r.random.Uint64N(resyncSize/512) * 512,
+			Length: (r.random.Uint64N(200) + 1) * 512,
+		}
 		if r.random.IntN(4) == 0 {
 			w.Offset, w.Length = w.Offset+r.random.Uint64N(512), w.Length+r.random.Uint64N(512)
 		}
@@ -124,7 +128,8 @@ func TestNoRoomForOlderCopy(t *testing.T) {
 	r.write(1, 50)
 	r.must(r.Commit(1), r.Close())
 	old, dir := [2][]byte{bytes.Clone(r.now[0]), bytes.Clone(r.now[1])}, filepath.Join(root, "3")
-	if r.Disks, _ = ReopenDisks(filepath.Join(root, "1"), dir, "s2", resyncDisks, []wire.Moment{{Session: "s1", Epoch: 1}}); r.Disks == nil {
+	known := []wire.Moment{{Session: "s1", Epoch: 1}}
+	if r.Disks, _ = ReopenDisks(filepath.Join(root, "1"), dir, "s2", resyncDisks, known); r.Disks == nil {
 		t.Fatal("got no resumable copy, want one")
 	}
 

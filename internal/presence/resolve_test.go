@@ -53,7 +53,9 @@ func TestResolveFile(t *testing.T) {
 		"deleted":           {os.Remove, Gone},
 		"directory deleted": {func(path string) error { return os.RemoveAll(filepath.Dir(path)) }, Gone},
 		"restored":          {func(path string) error { return os.Rename(create(t, path+".new"), path) }, Changed},
-		"unreadable":        {func(path string) error { return errors.Join(os.Remove(path), os.Symlink(path, path)) }, Unreachable},
+		"unreadable": {
+			func(path string) error { return errors.Join(os.Remove(path), os.Symlink(path, path)) }, Unreachable,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := create(t, t.TempDir()+"/images/vda.raw")

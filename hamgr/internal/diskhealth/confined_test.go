@@ -26,16 +26,16 @@ func TestErrorInOneFileSparesItsNeighbours(t *testing.T) {
 		for _, path := range []string{"/ssd/a", "/ssd/3/vda", "/ssd/3/vdb", "/ssd/4"} {
 			h.NoteError(path, unix.EIO)
 		}
-		h.want("/ssd /dev/sdb failed [] [g1] [g3 g4]")
+		h.want("/ssd /dev/sdb failed guests=g1 replicas=g3,g4")
 		wantConfined(true)
 
 		disk.fail(unix.EIO)
 		h.NoteError("/ssd/a", unix.EIO)
 		wantConfined(false)
-		h.want("/ssd /dev/sdb failed [] [g1 g2] [g3 g4 g5]")
+		h.want("/ssd /dev/sdb failed guests=g1,g2 replicas=g3,g4,g5")
 
 		disk.fail(nil)
-		h.want("/ssd /dev/sdb failed [] [g1] [g3 g4]")
+		h.want("/ssd /dev/sdb failed guests=g1 replicas=g3,g4")
 	})
 }
 

@@ -55,6 +55,8 @@ func (m *Monitor) Of(path string) core.Part {
 	return w.partFor(target)
 }
 
+// workerOf returns the worker of the part with a path, and the path without links. The worker is nil if that part is
+// not watched. A nil worker reports a part of unknown health.
 func (m *Monitor) workerOf(path string) (w *Worker, target string) {
 	if m == nil {
 		return nil, ""

@@ -76,7 +76,8 @@ func (h *fakeHost) want(want ...string) {
 	}
 	var got []string
 	for _, p := range h.table.Parts() {
-		line := fmt.Sprint(p.Name, " ", p.Device, " ", p.Health, " ", p.Pools, p.Guests, p.Replicas)
+		line := fmt.Sprint(p.Name, " ", p.Device, " ", p.Health)
+		line += labelled("pools", p.Pools) + labelled("guests", p.Guests) + labelled("replicas", p.Replicas)
 		if p.Shared {
 			line += " shared"
 		}
@@ -85,6 +86,14 @@ func (h *fakeHost) want(want ...string) {
 	if !slices.Equal(got, want) {
 		h.t.Fatalf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
+}
+
+// labelled formats a list of a part's users, unless it is empty.
+func labelled(label string, names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return " " + label + "=" + strings.Join(names, ",")
 }
 
 func TestPathsAreGroupedByPart(t *testing.T) {
@@ -96,17 +105,19 @@ func TestPathsAreGroupedByPart(t *testing.T) {
 		h.usage = Usage{
 			Pools: map[string]string{"slow": "/ssd2", "fast": "/var/fast", "devices": "/dev/vg"},
 			Guests: map[string][]string{
-				"g1": {"/ssd/a", "/b/c", "/nfs/base"}, "g2": {"/dev/vg/lv", "/b/d", "rbd:x"}, "g3": {"/san/a", "/dev/lun"},
+				"g1": {"/ssd/a", "/b/c", "/nfs/base"},
+				"g2": {"/dev/vg/lv", "/b/d", "rbd:x"},
+				"g3": {"/san/a", "/dev/lun"},
 			},
 			Replicas: map[string][]string{"g4": {"/var/loop", "/var/copy", "/ssd/e"}},
 			Shared:   []string{"/san", "/dev/lun"},
 		}
-		h.want("/ /dev/sda healthy [slow] [] [g4]",
-			"/dev/lun /dev/lun healthy [] [g3] [] shared",
-			"/dev/vg/lv /dev/dm-1 healthy [] [g2] []",
-			"/nfs nas:/vm healthy [] [g1] [] shared",
-			"/san /dev/sda healthy [] [g3] [] shared",
-			"/ssd /dev/sdb healthy [fast] [g1 g2] [g4]")
+		h.want("/ /dev/sda healthy pools=slow replicas=g4",
+			"/dev/lun /dev/lun healthy guests=g3 shared",
+			"/dev/vg/lv /dev/dm-1 healthy guests=g2",
+			"/nfs nas:/vm healthy guests=g1 shared",
+			"/san /dev/sda healthy guests=g3 shared",
+			"/ssd /dev/sdb healthy pools=fast guests=g1,g2 replicas=g4")
 		if got := h.Of("/var/fast/new/file").Name; got != "/ssd" {
 			t.Errorf("got the part %q below a linked pool, want /ssd", got)
 		}
@@ -131,9 +142,9 @@ func TestFaultLastsUntilThePartWorksOrIsGone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onFakeHost(t, func(t *testing.T, h *fakeHost) {
 				h.disk("/dev/sdb").fail(unix.EIO)
-				h.want("/ssd /dev/sdb failed [] [g1] []")
+				h.want("/ssd /dev/sdb failed guests=g1")
 				h.usage = Usage{}
-				h.want("/ssd /dev/sdb failed [] [] []")
+				h.want("/ssd /dev/sdb failed")
 				if got, want := h.disk("/dev/sdb").paths, []string{"/ssd/a", "/ssd"}; !slices.Equal(got, want) {
 					t.Errorf("got probes of %q, want %q", got, want)
 				}
@@ -158,7 +169,7 @@ func TestNextProcessContinuesTheFaults(t *testing.T) {
 			h.table.Set(p)
 			h.usage.Reported["h1"] = append(h.usage.Reported["h1"], core.PartRecord{Part: p})
 		}
-		h.want("/ state failed [] [] []", "/ssd /dev/sdb failed [] [] []")
+		h.want("/ state failed", "/ssd /dev/sdb failed")
 	})
 }
 
@@ -170,7 +181,7 @@ func TestSharesOfOtherHostsAreWatched(t *testing.T) {
 			{Part: core.Part{Name: "/not-mounted", Shared: true, Guests: g}},
 			{Part: core.Part{Name: "/ssd", Guests: g}},
 		}}}
-		h.want("/nfs nas:/vm healthy [] [] [] shared")
+		h.want("/nfs nas:/vm healthy shared")
 		h.usage.Reported["h2"][0].Guests = nil
 		h.want()
 	})
@@ -178,16 +189,16 @@ func TestSharesOfOtherHostsAreWatched(t *testing.T) {
 
 func TestVanishedDiskDoesNotFailTheOneBelow(t *testing.T) {
 	onFakeHost(t, func(_ *testing.T, h *fakeHost) {
-		h.want("/ssd /dev/sdb healthy [] [g1] []")
+		h.want("/ssd /dev/sdb healthy guests=g1")
 		h.mounted = h.mounted[:3]
 		h.files.Store("/ssd/a", unix.ENOENT)
 		h.disk("/dev/sdb").fail(errNotMounted)
-		h.want("/ssd /dev/sdb unknown [] [g1] []")
+		h.want("/ssd /dev/sdb unknown guests=g1")
 		h.NoteError("/ssd/a", unix.EIO)
-		h.want("/ssd /dev/sdb failed [] [g1] []")
+		h.want("/ssd /dev/sdb failed guests=g1")
 
 		h.mounted = append(h.mounted, &mountinfo.Info{Mountpoint: "/ssd", Minor: 5, Source: "/dev/sdc"})
-		h.want("/ssd /dev/sdc healthy [] [g1] []")
+		h.want("/ssd /dev/sdc healthy guests=g1")
 	})
 }
 
@@ -201,9 +212,9 @@ func TestLinksSurviveTheirDisks(t *testing.T) {
 		})
 		h.files.Store("/ssd/b", "/nfs/b")
 		h.usage.Guests["g2"] = []string{"/ssd/b"}
-		h.want("/nfs nas:/vm healthy [] [g1 g2] [] shared")
+		h.want("/nfs nas:/vm healthy guests=g1,g2 shared")
 		h.files.Store("/ssd/b", unix.EIO)
-		h.want("/nfs nas:/vm healthy [] [g1 g2] [] shared")
+		h.want("/nfs nas:/vm healthy guests=g1,g2 shared")
 		if got := hung.Load(); got != 1 {
 			t.Errorf("got %d hung lookups, want 1", got)
 		}
@@ -212,7 +223,7 @@ func TestLinksSurviveTheirDisks(t *testing.T) {
 
 func TestCheckProbesImmediately(t *testing.T) {
 	onFakeHost(t, func(t *testing.T, h *fakeHost) {
-		h.want("/ssd /dev/sdb healthy [] [g1] []")
+		h.want("/ssd /dev/sdb healthy guests=g1")
 		h.files.Store("/link", "/ssd/a")
 		h.disk("/dev/sdb").fail(unix.EIO)
 		start := time.Now()
@@ -246,10 +257,10 @@ func TestNilKnowsNothing(t *testing.T) {
 
 func TestLateResultOfARetiredWorkerIsDiscarded(t *testing.T) {
 	onFakeHost(t, func(t *testing.T, h *fakeHost) {
-		h.want("/ssd /dev/sdb healthy [] [g1] []")
+		h.want("/ssd /dev/sdb healthy guests=g1")
 		old, _ := h.workerOf("/ssd/a")
 		h.mounted = append(h.mounted, &mountinfo.Info{Mountpoint: "/ssd", Minor: 5, Source: "/dev/sdc"})
-		h.want("/ssd /dev/sdc healthy [] [g1] []")
+		h.want("/ssd /dev/sdc healthy guests=g1")
 
 		old.NoteError(unix.EIO)
 		if got := h.table.Parts()[0]; got.Device != "/dev/sdc" || got.Health != core.HealthOK {

@@ -388,7 +388,7 @@ func TestNoRefusalOfAQueryIsOverlooked(t *testing.T) {
 				q, queries := newFakeQEMU(images...), 0
 				q.writes = true
 				job := q.job(kind)
-				job.Monitor = qmp.New(qmptest.NewMonitor(func(command string, args json.RawMessage, files []*os.File) (any, error) {
+				answer := func(command string, args json.RawMessage, files []*os.File) (any, error) {
 					optional := command == "query-block-exports" || q.exported != "" && !q.running // See mayBeBlank.
 					if strings.HasPrefix(command, "query-") && !optional {
 						if queries++; queries == refused {
@@ -396,7 +396,8 @@ func TestNoRefusalOfAQueryIsOverlooked(t *testing.T) {
 						}
 					}
 					return q.answer(command, args, files)
-				}))
+				}
+				job.Monitor = qmp.New(qmptest.NewMonitor(answer))
 
 				err := job.Start(t.Context(), q.start)
 				if queries < refused {
