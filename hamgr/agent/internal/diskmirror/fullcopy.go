@@ -18,7 +18,7 @@ func (m *Mirror) startOver() error {
 	}
 	m.disconnect()
 	// The copy overwrites the backup host's disks, so no later session may rely on the old bitmaps.
-	if err := RemoveBitmaps(m.ctx, m.libvirt, m.session.Policy.Domain); err != nil {
+	if err := removeBitmaps(m.ctx, m.libvirt, m.monitor(), m.session.Policy.Domain); err != nil {
 		return err
 	}
 	for i, disk := range m.mirrored() {

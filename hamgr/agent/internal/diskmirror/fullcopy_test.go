@@ -6,6 +6,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -16,15 +17,13 @@ func TestCopyJobDescribesItsDisk(t *testing.T) {
 <disk device='disk'><driver discard='unmap'/><source file='/a'/><target dev='vda'/></disk>
 <disk device='disk'><driver discard='ignore'/><source file='/b'/><target dev='vdb'/></disk></devices></domain>`))
 	a, b := d.Devices.Disks[0].Driver, d.Devices.Disks[1].Driver
-	var m Mirror
+	m := Mirror{monitor: func() *qmp.Client { return nil }}
 	m.session.Info.Domain = &d
 	for disk, want := range map[mirror.Disk]jobscan.Job{
 		{Name: "vda", Node: "a"}:            {Kind: jobscan.FullCopy, ID: "hamgr-vda", Node: "a", Driver: a},
 		{Name: "vdb", Node: "b", Top: true}: {Kind: jobscan.TopCopy, ID: "hamgr-vdb", Node: "b", Driver: b},
 	} {
-		got := m.copyJob(disk)
-		want.Monitor = got.Monitor
-		if got != want {
+		if got := m.copyJob(disk); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}

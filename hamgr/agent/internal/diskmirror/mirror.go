@@ -50,6 +50,7 @@ type Mirror struct {
 	ctx       context.Context // ends with the session
 	session   Session
 	libvirt   *virt.Host
+	monitor   func() *qmp.Client // returns a client for the guest's QEMU
 	log       *slog.Logger
 	health    storageHealth
 	budget    budgetShare
@@ -70,8 +71,6 @@ type Mirror struct {
 	lastWrites *lastWrites // nil unless QEMU exited during the session
 	handover   handoverWatch
 }
-
-func (m *Mirror) monitor() *qmp.Client { return m.libvirt.Monitor(m.session.Policy.Domain) }
 
 // LiftLimit lets writes into a full queue until RestoreLimit is called. It must precede a checkpoint, because QEMU
 // pauses a guest only when all of its writes are complete.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -36,9 +37,13 @@ func momentOf(name string) (m wire.Moment, ok bool) {
 // RemoveBitmaps removes all of hamgr's dirty bitmaps from a guest's QEMU, and any mirror jobs that a dead process has
 // left.
 func RemoveBitmaps(ctx context.Context, host *virt.Host, name string) error {
+	return removeBitmaps(ctx, host, host.Monitor(name), name)
+}
+
+func removeBitmaps(ctx context.Context, host *virt.Host, monitor *qmp.Client, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	if err := mirror.Stop(ctx, host.Monitor(name)); err != nil {
+	if err := mirror.Stop(ctx, monitor); err != nil {
 		return err
 	}
 	info, err := host.Inspect(ctx, name)
@@ -48,5 +53,5 @@ func RemoveBitmaps(ctx context.Context, host *virt.Host, name string) error {
 	if err := image.CheckResponding(ctx, host, info.Domain); err != nil { // Unmark examines every image.
 		return err
 	}
-	return mirror.Unmark(ctx, host.Monitor(name), func(string) bool { return false })
+	return mirror.Unmark(ctx, monitor, func(string) bool { return false })
 }

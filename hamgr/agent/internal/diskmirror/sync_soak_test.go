@@ -361,6 +361,7 @@ func (g *busyGuest) sync() string {
 	m := &Mirror{
 		ctx: ctx, libvirt: g.host, log: slog.New(slog.DiscardHandler), health: fakeHealth{}, queue: newQueue(ctx, abort),
 		synced: new(atomic.Pointer[Mirror]), exporting: new(sync.Mutex),
+		monitor: func() *qmp.Client { return g.host.Monitor(g.info.Name) },
 		session: Session{
 			ID: "a", Policy: policy, Info: g.info,
 			Volumes: volumes, Sender: sender, Abort: abort, Progress: func(_, _ uint64) {},

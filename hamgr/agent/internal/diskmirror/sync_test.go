@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -20,6 +21,7 @@ func mirrorWithoutQEMU(t *testing.T, volumes ...image.Disk) *Mirror {
 	t.Cleanup(func() { h.Close() })
 	m := &Mirror{ctx: t.Context(), libvirt: h, exporting: new(sync.Mutex), queue: newQueue(t.Context(), func(error) {})}
 	m.session.Policy.Domain, m.session.Info.Domain, m.session.Volumes = "test", &libvirtxml.Domain{}, volumes
+	m.monitor = func() *qmp.Client { return h.Monitor("test") }
 	m.log = slog.New(slog.DiscardHandler)
 	t.Cleanup(m.disconnect)
 	return m

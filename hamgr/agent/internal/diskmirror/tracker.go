@@ -23,6 +23,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/qmp"
 )
 
 // Tracker holds what outlives the sessions of one guest.
@@ -53,6 +54,7 @@ func (t *Tracker) NewMirror(ctx context.Context, s Session) *Mirror {
 		ctx: ctx, session: s, libvirt: t.node.Libvirt, log: t.log, synced: &t.synced, exporting: &t.exporting,
 		budget: budgetShare{t.node.SyncBudget, t.node.Rates().SyncBandwidth, t.node.Copies},
 		queue:  newQueue(ctx, s.Abort), health: t.node.Storage,
+		monitor: func() *qmp.Client { return t.node.Libvirt.Monitor(s.Policy.Domain) },
 	}
 	return t.last
 }
