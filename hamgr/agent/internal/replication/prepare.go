@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskfault"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -86,6 +87,11 @@ func checkGuest(l *link) error {
 
 	last := image.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
 	disks, err := image.CheckNewest(l.ctx, l.node.Libvirt, o.Domain, last, l.node.Name, false)
+	return refuseOutdated(o, disks, err)
+}
+
+// refuseOutdated takes the results of image.CheckNewest, and returns an error unless the disks may be replicated.
+func refuseOutdated(o core.Protection, disks apiv1.GuestDisks, err error) error {
 	if err != nil && !errors.Is(err, image.ErrNotRecorded) { // A full disk_dir must not prevent a replica.
 		return fmt.Errorf("check whether %s has its newest disks: %w", o.Domain, err)
 	}
