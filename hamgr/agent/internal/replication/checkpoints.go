@@ -38,12 +38,12 @@ type checkpoints struct {
 	input     *inputCopies
 	throttled *atomic.Bool // receives whether the operator should be told about flow control
 
-	source   source            // nil until the memory has been copied
-	hangs    *hangWatch        // covers the waits for source
-	running  <-chan resumption // see expectResumption
-	timer    epochTimer
-	flow     flowControl
-	panicked virt.Info // see watchPanics
+	source      source            // nil until the memory has been copied
+	hangs       *hangWatch        // covers the waits for source
+	running     <-chan resumption // see expectResumption
+	timer       epochTimer
+	flow        flowControl
+	infoAtPanic virt.Info // see panicNeedsMemory
 
 	resumed     time.Time     // when the guest started running in the latest epoch
 	stopped     time.Time     // when QEMU was asked for the latest checkpoint; zero before the first

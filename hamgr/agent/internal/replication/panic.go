@@ -15,9 +15,7 @@ func (c *checkpoints) watchPanics() {
 		case <-c.ctx.Done():
 			return
 		case <-c.events.Panics():
-			var err error // on_crash may have changed during the session.
-			c.panicked, err = c.node.Libvirt.Inspect(c.ctx, c.policy.Domain)
-			if err == nil && c.panicked.KeepsMemory() {
+			if c.panicNeedsMemory() {
 				c.abort(errPanicked)
 				return
 			}
@@ -25,10 +23,18 @@ func (c *checkpoints) watchPanics() {
 	}
 }
 
-// preserveMemory performs that action, which libvirt cannot do during a session.
+// panicNeedsMemory reports whether the guest's on_crash action needs its memory. It reads the definition again, because
+// that action may have changed during the session, and keeps it in infoAtPanic for preserveMemory.
+func (c *checkpoints) panicNeedsMemory() bool {
+	info, err := c.node.Libvirt.Inspect(c.ctx, c.policy.Domain)
+	c.infoAtPanic = info
+	return err == nil && info.KeepsMemory()
+}
+
+// preserveMemory performs the guest's on_crash action, which libvirt cannot do during a session.
 func (c *checkpoints) preserveMemory() {
 	c.cluster.Report(c.command(core.Trouble, errPanicked.Error()), nil)
-	if err := c.node.Libvirt.PreserveCrashMemory(c.lifetime, c.panicked); err != nil {
+	if err := c.node.Libvirt.PreserveCrashMemory(c.lifetime, c.infoAtPanic); err != nil {
 		c.log.Warn("the guest's kernel panicked, and the memory for its on_crash action may be lost", "err", err)
 	}
 }

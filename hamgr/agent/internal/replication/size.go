@@ -9,18 +9,22 @@ import (
 
 // reportSize updates the guest's memory and disks in the cluster state.
 func (s *Session) reportSize(volumes []image.Disk) {
-	state, o, info := s.guest.Node.Cluster.State(), s.link.policy, s.link.info
-	now := core.Order{Memory: info.MemoryBytes, Disks: len(volumes) > 0}
-	now.HugePages = state.AsHugePages(preflight.HugePagesOf(info.Domain))
-	changed := now.Memory != o.Memory || now.Disks != o.Disks || now.HugePages != o.HugePages
-	if state.KnowsPools() && now.Disks {
-		now.Pools, now.Origins = pools.Sizes(volumes), image.Origins(s.guest.Node.Libvirt, info)
-		now.Shared, now.LeftShared = pools.Shared(s.link.ctx, s.guest.Node.Libvirt, volumes, o.Shared)
-		changed = true
+	state, libvirt := s.guest.Node.Cluster.State(), s.guest.Node.Libvirt
+	known, info := s.link.policy.Order, s.link.info
+	size := core.Order{Memory: info.MemoryBytes, Disks: len(volumes) > 0}
+	size.HugePages = state.AsHugePages(preflight.HugePagesOf(info.Domain))
+	due := size.Memory != known.Memory || size.Disks != known.Disks || size.HugePages != known.HugePages
+
+	if state.KnowsPools() && size.Disks {
+		size.Pools = pools.Sizes(volumes)
+		size.Origins = image.Origins(libvirt, info)
+		size.Shared, size.LeftShared = pools.Shared(s.link.ctx, libvirt, volumes, s.link.policy.Shared)
+		due = true // Every session reports the details of its disks.
 	}
-	if changed && state.Knows(core.Resized) {
+
+	if due && state.Knows(core.Resized) {
 		c := s.link.command(core.Resized, "")
-		c.Protection = &core.Protection{Order: now}
+		c.Protection = &core.Protection{Order: size}
 		s.guest.Cluster.Report(c, nil)
 	}
 }
