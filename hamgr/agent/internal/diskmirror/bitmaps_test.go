@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/qmp/qmptest"
@@ -177,4 +178,81 @@ func TestQueueIsNotCalmAfterABriefWait(t *testing.T) {
 			t.Error("got a calm queue, want the wait to start again after the write")
 		}
 	})
+}
+
+func TestSessionListsInheritedBitmapsAtItsStart(t *testing.T) {
+	m, _ := mirrorOnFakeQEMU(t, nil)
+	b := m.newBitmaps()
+	defer b.cancel()
+	if want := []mirror.DiskMark{{Node: "disk", Name: "earlier-7"}}; !slices.Equal(b.obsolete, want) {
+		t.Errorf("got the obsolete bitmaps %v, want %v", b.obsolete, want)
+	}
+}
+
+func TestBitmapsAreNotListedWhileAnImageIsStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		qemu := &fakeQEMU{}
+		m := &Mirror{ctx: t.Context(), monitor: qemu.monitor, queue: newQueue(t.Context(), func(error) {})}
+		m.session.Info.Domain, _ = guestWithStalledCD(t)
+		b := m.newBitmaps()
+		defer b.cancel()
+
+		if err := b.rotate(t.Context()); !errors.Is(err, presence.ErrStalled) {
+			t.Errorf("got %v, want %v", err, presence.ErrStalled)
+		}
+		if len(qemu.commands) > 0 {
+			t.Errorf("got the commands %v, want none", qemu.commands)
+		}
+	})
+}
+
+func TestRotationStopsAtTheFirstLostReply(t *testing.T) {
+	b, healthy := newRotation(t, false)
+	check.Must(t, b.rotate(t.Context()))
+	for i, command := range healthy.commands {
+		b, qemu := newRotation(t, false)
+		qemu.failAt = i + 1
+		if err := b.rotate(t.Context()); !errors.Is(err, qmptest.ErrHangup) {
+			t.Errorf("%s: got %v, want the error of the command", command, err)
+		}
+		if want := healthy.commands[:i+1]; !slices.Equal(qemu.commands, want) {
+			t.Errorf("%s: got the commands %v, want %v", command, qemu.commands, want)
+		}
+	}
+}
+
+func TestFirstRotationLeavesNothingToRemove(t *testing.T) {
+	b, _ := newRotation(t, true)
+	check.Must(t, b.rotate(t.Context()))
+	if len(b.obsolete) > 0 {
+		t.Errorf("got the obsolete bitmaps %v, want none", b.obsolete)
+	}
+}
+
+func TestOnlyAFailedRotationOfALiveSessionIsLogged(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		failAt        int
+		ended, logged bool
+	}{
+		{name: "success"},
+		{name: "failure", failAt: 1, logged: true},
+		{name: "the session has ended", failAt: 1, ended: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var log strings.Builder
+			b, qemu := newRotation(t, true)
+			b.log, qemu.failAt = slog.New(slog.NewTextHandler(&log, nil)), c.failAt
+			b.ctx, b.stop = context.WithCancel(t.Context())
+			defer b.cancel()
+			if c.ended {
+				b.cancel()
+			}
+
+			commitDuring(t, b, 2, 1)
+			if got := log.Len() > 0; got != c.logged {
+				t.Errorf("got the log %q, want an entry: %t", log.String(), c.logged)
+			}
+		})
+	}
 }

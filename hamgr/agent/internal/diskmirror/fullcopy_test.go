@@ -1,6 +1,7 @@
 package diskmirror
 
 import (
+	"slices"
 	"testing"
 
 	"libvirt.org/go/libvirtxml"
@@ -27,4 +28,45 @@ func TestCopyJobDescribesItsDisk(t *testing.T) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
+}
+
+// afterFailedRead returns a mirror whose job runs, but which has not sent the old data.
+func afterFailedRead(t *testing.T) (*Mirror, *fakeQEMU) {
+	m, qemu := mirrorOnFakeQEMU(t, nil)
+	disk := m.mirrored()[0]
+	disk.Rest = true
+	check.Must(t, m.startJob(0, disk))
+	qemu.commands = nil
+	return m, qemu
+}
+
+func TestStartOverReplacesTheJobByAFullCopy(t *testing.T) {
+	m, qemu := afterFailedRead(t)
+	var capacity int
+	qemu.before = func(command string) {
+		if command == "drive-mirror" {
+			m.queue.update(func() { capacity = m.queue.capacity() })
+		}
+	}
+	check.Must(t, m.startOver())
+
+	if qemu.job != "full" {
+		t.Errorf("got a job with sync=%q, want a full copy", qemu.job)
+	}
+	if len(qemu.bitmaps) > 0 {
+		t.Errorf("got the bitmaps %v, want none that a later session could rely on", qemu.bitmaps)
+	}
+	if !slices.Contains(qemu.commands, "job-pause") {
+		t.Errorf("got the commands %v, want the job parked once it is in sync", qemu.commands)
+	}
+	if want := widening * initialQueued; capacity != want {
+		t.Errorf("got a queue of %d bytes while the job started, want %d", capacity, want)
+	}
+	if got := m.queue.capacity(); got != initialQueued {
+		t.Errorf("got a queue of %d bytes afterwards, want %d", got, initialQueued)
+	}
+}
+
+func TestStartOverFailsWithAnyCommand(t *testing.T) {
+	failEachCommand(t, afterFailedRead, (*Mirror).startOver)
 }

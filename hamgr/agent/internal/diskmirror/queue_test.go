@@ -139,3 +139,29 @@ func TestUncommittedWritesAreLimited(t *testing.T) {
 		}
 	})
 }
+
+func TestWhichWritesEnterTheQueue(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*queue)
+		enters bool
+	}{
+		{name: "empty", change: func(*queue) {}, enters: true},
+		{name: "full", change: func(q *queue) { q.queued = initialQueued }},
+		{name: "full, but lifted", change: func(q *queue) { q.queued, q.lifted = initialQueued, 1 }, enters: true},
+		{name: "failed", change: func(q *queue) { q.failed = errClosed }},
+		{name: "an overdue commit", change: func(q *queue) { q.batches = []batch{{epoch: 3, bytes: int(q.epochs)}} }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			ended, cancel := context.WithCancel(t.Context()) // A write that has to wait fails immediately.
+			cancel()
+			q := newQueue(ended, func(error) {})
+			c.change(q)
+
+			err := q.put(wire.DiskWrite{Length: 512})
+			if got := q.open().count > 0; got != c.enters {
+				t.Errorf("got a queued write: %t (%v), want %t", got, err, c.enters)
+			}
+		})
+	}
+}

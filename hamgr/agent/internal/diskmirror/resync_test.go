@@ -7,9 +7,11 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -188,4 +190,52 @@ func TestFullSyncOfAnOverlaySendsOnlyItsTopImage(t *testing.T) {
 	if want := uint64(block + 4<<30); e.read != block || done != want || total != want {
 		t.Errorf("read %d bytes with the progress %d of %d, want one block and %d", e.read, done, total, want)
 	}
+}
+
+// slowOverlay is an overlay whose search answers regularly, but takes longer than stallTimeout in total.
+type slowOverlay struct {
+	export
+	step func() error
+}
+
+func (e slowOverlay) Top(progress func(), _ func(offset, length uint64) error) error {
+	for range 4 {
+		if err := e.step(); err != nil {
+			return err
+		}
+		progress()
+	}
+	return nil
+}
+
+func TestLongSearchOfAnOverlayIsNoStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := newThinReader(t, thinSize, blocks{})
+		r.mirror.session.Volumes[0].Backing = &image.Image{}
+		r.export = slowOverlay{step: func() error { return wait.Sleep(t.Context(), stallTimeout/2) }}
+		r.stall = time.AfterFunc(stallTimeout, func() { t.Error("got a stall, want none while the search advances") })
+		defer r.stall.Stop()
+
+		check.Must(t, new(overlayRanges).add(r))
+	})
+}
+
+func TestFullSyncEndsAtTheFirstFailure(t *testing.T) {
+	t.Run("while it adds up the used blocks", func(t *testing.T) {
+		r, e := newThinReader(t, thinSize, blocks{0: 1})
+		e.searched = func() error {
+			e.searched = nil
+			return syscall.EIO
+		}
+		if err := r.mirror.copyUsed([]*reader{r}, nil); !errors.Is(err, syscall.EIO) {
+			t.Errorf("got %v, want the error of the search", err)
+		}
+	})
+	t.Run("while it sends them", func(t *testing.T) {
+		r, _ := newThinReader(t, thinSize, blocks{0: 1})
+		r.mirror.queue.fail(errClosed)
+		if err := r.mirror.copyUsed([]*reader{r}, nil); !errors.Is(err, errClosed) {
+			t.Errorf("got %v, want the error of the queue", err)
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -44,5 +45,58 @@ func TestJobThatCannotStartEndsTheCopy(t *testing.T) {
 	m = mirrorWithoutQEMU(t, m.session.Volumes...)
 	if err := m.startCopy(0, m.mirrored()[0]); err == nil || len(m.conns) > 0 {
 		t.Errorf("got %v and %d connections, want an error and none", err, len(m.conns))
+	}
+}
+
+func TestCopySendsWhatTheBackupHostLacks(t *testing.T) {
+	const stale, far = 7, largeRange + 4*block // The replica's stale blocks show what was left alone.
+	second := func(offset uint64) bool { return offset == block }
+	since := wire.Accepted{Since: &wire.Moment{Session: "earlier", Epoch: 7}}
+	for _, c := range []struct {
+		name       string
+		accepted   wire.Accepted
+		backing    *image.Image
+		dirty, top func(offset uint64) bool
+		want       blocks
+		exports    int
+	}{
+		{name: "a whole disk", want: blocks{0: 1, block: 2, far: 3, far + block: stale}, exports: 1},
+		{
+			name: "an overlay", backing: &image.Image{}, top: second,
+			want: blocks{0: stale, block: 2, far + block: stale}, exports: 2,
+		},
+		{
+			name: "a small change", accepted: since, dirty: second,
+			want: blocks{0: stale, block: 2, far + block: stale}, exports: 1,
+		},
+		{
+			name: "a large change", accepted: since, dirty: func(offset uint64) bool { return offset >= largeRange },
+			want: blocks{0: stale, far: 3}, exports: 2,
+		},
+	} {
+		setUp := func(t *testing.T) (*Mirror, *fakeQEMU) {
+			m, qemu := mirrorOnFakeQEMU(t, blocks{0: 1, block: 2, far: 3})
+			m.session.Accepted, m.session.Volumes[0].Backing = c.accepted, c.backing
+			if c.dirty != nil {
+				qemu.dirty = c.dirty
+			}
+			if c.top != nil {
+				qemu.top = c.top
+			}
+			return m, qemu
+		}
+		t.Run(c.name, func(t *testing.T) {
+			m, qemu := setUp(t)
+			check.Must(t, m.copy())
+
+			wantReplica(t, &reader{mirror: m}, blocks{0: stale, far + block: stale}, c.want)
+			if qemu.job != "none" {
+				t.Errorf("got a job with sync=%q, want one that mirrors only new writes", qemu.job)
+			}
+			if got := qemu.count("nbd-server-start"); got != c.exports {
+				t.Errorf("got %d exports, want %d", got, c.exports)
+			}
+		})
+		t.Run(c.name+" with a failure", func(t *testing.T) { failEachCommand(t, setUp, (*Mirror).copy) })
 	}
 }

@@ -2,6 +2,7 @@ package diskmirror
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -28,12 +29,17 @@ func TestWriteback(t *testing.T) {
 	w.put(2)
 	ctx, cancel := context.WithCancel(t.Context())
 	var started []string
+	var opened *os.File
 	w.run(ctx, disks, func(f *os.File) {
 		started = append(started, filepath.Base(f.Name()))
+		opened = f
 		cancel()
 	})
 
 	if len(started) != 1 || started[0] != "busy" {
 		t.Errorf("got write-backs of %v, want only the busy disk", started)
+	}
+	if err := opened.Close(); !errors.Is(err, os.ErrClosed) {
+		t.Errorf("got %v from closing the image again, want %v", err, os.ErrClosed)
 	}
 }
