@@ -7,10 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os/exec"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/stall"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/pacing"
@@ -152,5 +155,43 @@ func TestCheckpointContainsTheUEFIVariables(t *testing.T) {
 	check.Must(t, s.Checkpoint(t.Context(), c, func() error { return nil }, nil))
 	if c.Count() != 2 {
 		t.Errorf("got %d pages, want the two of the variables", c.Count())
+	}
+}
+
+// A failover would revive a guest that has shut down.
+func TestQEMUThatHasExitedIsNotHung(t *testing.T) {
+	process := exec.CommandContext(t.Context(), "true")
+	check.Must(t, process.Start())
+	qemu, err := detector.WatchProcess(process.Process.Pid)
+	check.Must(t, err)
+	defer qemu.Close()
+	check.Receive(t, qemu.Ended(), "the exit")
+	check.Must(t, process.Wait())
+
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Buffer)
+		f.link.qemu = qemu
+		h := f.checkpoints.hangs
+		h.storage, h.images = &outage{}, func(context.Context) []stall.Image { return nil }
+		f.link.workers.Go(func() { _ = h.calls.During(func() error { return wait.Sleep(f.link.ctx, time.Hour) }) })
+
+		f.checkpoints.watchHangs()
+		if cause := context.Cause(f.link.ctx); cause != nil {
+			t.Errorf("got the end of the session with %v, want it left to the exit", cause)
+		}
+	})
+}
+
+// brokenStream is a QEMU that never confirms that it has resumed its guest.
+type brokenStream struct{ source }
+
+func (brokenStream) WaitRequest(context.Context) error { return io.ErrUnexpectedEOF }
+
+func TestEpochDoesNotBeginWithoutAResumption(t *testing.T) {
+	c := newFixture(t, core.Buffer).checkpoints
+	c.source = brokenStream{}
+	c.expectResumption(func() {})
+	if got := check.Receive(t, c.running, "the resumption"); !errors.Is(got.err, io.ErrUnexpectedEOF) {
+		t.Errorf("got %v, want the error of the stream", got.err)
 	}
 }

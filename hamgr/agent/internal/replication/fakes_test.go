@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -151,6 +152,16 @@ func newFixture(t *testing.T, m core.Mode) *fixture {
 	}
 	t.Cleanup(f.Close)
 	return f
+}
+
+// useTestDriver connects the host to libvirt's test driver, which does not have the guest.
+func (f *fixture) useTestDriver(t *testing.T) *virt.Host {
+	host, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	t.Cleanup(func() { host.Close() })
+	host.Images.Own = t.TempDir()
+	f.link.node.Libvirt = host
+	return host
 }
 
 // serve commits every epoch that arrives over a link of rate bytes per second, and counts the commits.

@@ -129,15 +129,20 @@ func TestStallThatOnlyThePrimaryHasCausesAFailover(t *testing.T) {
 
 func TestStallThatTheBackupHostSharesCostsNoReplica(t *testing.T) {
 	const long = 10 * time.Minute
+	trouble := []core.Kind{core.Trouble}
 	for name, c := range map[string]struct {
 		outage
 		reports []core.Kind
 	}{
-		"a brief one":                     {outage{here: long, there: long, qemu: pacing.MaxDelay + 100*time.Millisecond}, nil},
-		"a long one":                      {outage{here: long, there: long, qemu: long}, []core.Kind{core.Trouble}},
-		"the backup host recovers first":  {outage{here: long, there: long - 10*time.Second, qemu: long}, []core.Kind{core.Trouble}},
-		"QEMU recovers last":              {outage{here: long, there: long, qemu: long + 10*time.Second}, []core.Kind{core.Trouble}},
-		"the backup host does not answer": {outage{here: long, qemu: long, backupErr: errors.New("timeout")}, []core.Kind{core.Trouble}},
+		"a brief one": {outage: outage{here: long, there: long, qemu: pacing.MaxDelay + 100*time.Millisecond}},
+		"a long one":  {outage: outage{here: long, there: long, qemu: long}, reports: trouble},
+		"the backup host recovers first": {
+			outage: outage{here: long, there: long - 10*time.Second, qemu: long}, reports: trouble,
+		},
+		"QEMU recovers last": {outage: outage{here: long, there: long, qemu: long + 10*time.Second}, reports: trouble},
+		"the backup host does not answer": {
+			outage: outage{here: long, qemu: long, backupErr: errors.New("timeout")}, reports: trouble,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -149,6 +154,9 @@ func TestStallThatTheBackupHostSharesCostsNoReplica(t *testing.T) {
 				}
 				if got := f.checkpoints.flow.rate; got < gigabit/2 {
 					t.Errorf("got a rate of %.0f bytes per second, want the stall left out of it", got)
+				}
+				if got := f.checkpoints.flow.peak; got < gigabit/2 {
+					t.Errorf("got a peak of %.0f bytes per second, want the stall left out of it", got)
 				}
 
 				f.source.takes = 0
@@ -271,5 +279,52 @@ func TestBackupHostIsInDoubtOnlyUntilItsFirstAnswer(t *testing.T) {
 		if want := []bool{true, false, false}; !slices.Equal(doubts, want) {
 			t.Errorf("got the doubts %v, want %v", doubts, want)
 		}
+	})
+}
+
+func TestOverdueCallIsFollowedOnlyUntilItEnds(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		pending     bool
+		earlier     bool // another call has begun since
+		wantPending bool
+	}{
+		{name: "pending", pending: true, wantPending: true},
+		{name: "returned"},
+		{name: "replaced by the next call", pending: true, earlier: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			h, ticks := &hangWatch{link: &link{ctx: t.Context()}}, time.Tick(time.Nanosecond)
+			compare := func() error {
+				call, _ := h.calls.Calls()
+				if c.earlier {
+					call--
+				}
+				if got := h.stillPending(ticks, call); got != c.wantPending {
+					t.Errorf("got pending = %t, want %t", got, c.wantPending)
+				}
+				return nil
+			}
+			if c.pending {
+				check.Must(t, h.calls.During(compare))
+			} else {
+				check.Must(t, compare())
+			}
+		})
+	}
+}
+
+func TestSlowCheckpointWithHealthyStorageIsNoStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := outage{image: ownImage, qemu: watchdogTick * (watchdogTicks - 2)}
+		f := o.strike(t)
+		check.Must(t, f.epoch())
+		if got := f.checkpoints.stalled; got != 0 {
+			t.Errorf("got a stall of %v, want none", got)
+		}
+
+		ctx, cancel := f.checkpoints.hangs.limit()
+		defer cancel()
+		check.Within(t, captureTimeout+time.Second, ctx.Done(), "the limit of a later checkpoint")
 	})
 }

@@ -1,12 +1,14 @@
 package replication
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
 	"net"
 	"net/netip"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/pacing"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -240,4 +243,20 @@ func TestOnlyTheLastCheckpointOfAMoveDisconnectsViewers(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBackupHostThatDoesNotReadAnExpiryEndsTheSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, began := newFixture(t, core.Buffer), time.Now()
+		if err := f.input.forget([]uint64{1}); err == nil {
+			t.Fatal("got no error, want one from a backup host that reads nothing")
+		}
+
+		if took := time.Since(began); took != pacing.MaxDelay {
+			t.Errorf("got a wait of %v, want %v", took, pacing.MaxDelay)
+		}
+		if cause := context.Cause(f.link.ctx); !f.TooSlow() || !strings.Contains(cause.Error(), "backup host h2; check") {
+			t.Errorf("got the cause %v, want a delay that is blamed on the backup host", cause)
+		}
+	})
 }

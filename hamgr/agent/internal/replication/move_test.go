@@ -5,12 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"log/slog"
+	"math"
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
@@ -160,6 +166,65 @@ func TestMoveIsPausedOnlyWhenQEMUWaitsForTheSwitch(t *testing.T) {
 				if _, err := destination.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 					t.Errorf("got %v at the destination, want a closed connection", err)
 				}
+			}
+		})
+	}
+}
+
+// The fixture has no QEMU, so each attempt fails.
+func TestEachRequestStartsOneAttemptToMove(t *testing.T) {
+	f, reports := newFixture(t, core.ModeRestart), &reportLog{}
+	f.useTestDriver(t)
+	w := f.writes
+	w.cluster, w.node.Cluster = reports, guestState{guest: core.Protection{Remarks: core.Remarks{Moving: true}}}
+	w.info.Name, w.info.Domain = "g1", &libvirtxml.Domain{}
+	w.changes.served.Store(math.MaxUint64) // The backup host has all changes.
+
+	for _, step := range []struct {
+		name     string
+		moving   bool
+		failures int
+	}{
+		{name: "no request"},
+		{name: "a request", moving: true, failures: 1},
+		{name: "the same request", moving: true, failures: 1},
+		{name: "its end", failures: 1},
+		{name: "another request", moving: true, failures: 2},
+	} {
+		e := &protocol.Epoch{Order: core.Protection{Remarks: core.Remarks{Moving: step.moving}}}
+		check.Must(t, w.Capture(e, func() error { return nil }))
+		if w.move != nil {
+			check.Receive(t, w.move.over, "the end of the attempt")
+		}
+		if got := len(reports.commands); got != step.failures {
+			t.Fatalf("%s: got %d failed attempts, want %d", step.name, got, step.failures)
+		}
+	}
+}
+
+// onWrite calls itself for each write.
+type onWrite func()
+
+func (f onWrite) Write(b []byte) (int, error) {
+	f()
+	return len(b), nil
+}
+
+// A late report could end the next move.
+func TestFailedShutdownIsNotReportedAfterTheMoveHasEnded(t *testing.T) {
+	for name, end := range map[string]func(*diskWrites, *move){
+		"the session ends":      func(w *diskWrites, _ *move) { w.abort(nil) },
+		"the move is cancelled": func(_ *diskWrites, m *move) { close(m.withdrawn) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, reports, m := newFixture(t, core.ModeRestart).writes, &reportLog{}, newMove()
+			w.cluster, w.node.Cluster = reports, guestState{guest: core.Protection{Remarks: core.Remarks{Moving: true}}}
+			atShutdown := sync.OnceFunc(func() { end(w, m) }) // The first log entry announces the shutdown.
+			w.log = slog.New(slog.NewTextHandler(onWrite(atShutdown), nil))
+
+			w.afterMigrationFailed(m, needsRebootError{"it has a device"})
+			if len(reports.commands) > 0 {
+				t.Errorf("got the reports %+v, want none", reports.commands)
 			}
 		})
 	}

@@ -1,0 +1,43 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+func TestOnlyTheNewestDisksAreReplicated(t *testing.T) {
+	notRecorded, outdated := fmt.Errorf("%w: no space", image.ErrNotRecorded), apiv1.GuestDisks{Elsewhere: "h2"}
+	for _, c := range []struct {
+		name    string
+		disks   apiv1.GuestDisks
+		err     error
+		refused bool
+	}{
+		{name: "newest"},
+		{name: "newest, but not recorded", err: notRecorded},
+		{name: "unknown", err: io.ErrUnexpectedEOF, refused: true},
+		{name: "outdated", disks: outdated, refused: true},
+		{name: "outdated, and not recorded", disks: outdated, err: notRecorded, refused: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if err := refuseOutdated(core.Protection{}, c.disks, c.err); (err != nil) != c.refused {
+				t.Errorf("got %v, want a refusal: %t", err, c.refused)
+			}
+		})
+	}
+}
+
+func TestGuestWhoseDisksCannotBeCheckedIsRefused(t *testing.T) {
+	f := newFixture(t, core.ModeRestart)
+	f.useTestDriver(t)
+	if err := checkGuest(f.link); !errors.Is(err, virt.ErrNoDomain) {
+		t.Errorf("got %v, want %v", err, virt.ErrNoDomain)
+	}
+}
