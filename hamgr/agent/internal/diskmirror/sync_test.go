@@ -49,7 +49,7 @@ func TestJobThatCannotStartEndsTheCopy(t *testing.T) {
 }
 
 func TestCopySendsWhatTheBackupHostLacks(t *testing.T) {
-	const stale, far = 7, largeRange + 4*block // The replica's stale blocks show what was left alone.
+	const stale, far = 7, fakeSize - 2*block // The replica's stale blocks show what was left alone.
 	second := func(offset uint64) bool { return offset == block }
 	since := wire.Accepted{Since: &wire.Moment{Session: "earlier", Epoch: 7}}
 	for _, c := range []struct {
