@@ -73,3 +73,14 @@ func TestChangeIsAppliedToEachGuest(t *testing.T) {
 		wantEqual(t, "the visited guests", visited, "ab")
 	}
 }
+
+// h3 has the memory for one replica.
+func TestPlanServesARecoveringGuestBeforeADrain(t *testing.T) {
+	s := situationAfter(t, withMemory(8), otherGuest("g2", "h2", "", Recovering),
+		editGuest("g2", func(p *Protection) { p.Memory = 8 }))
+	s.MemoryFree = map[string]uint64{"h3": 12}
+	m := NewPlanner(s.State, s.View)
+
+	wantEqual(t, "the copies of the drain", len(m.Drain(Node{Name: "h1"})[0].Copies), 0)
+	wantEqual(t, "the backup host of the recovering guest", m.guest("g2").Backup, "h3")
+}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // sees returns a host's report about g1: whether a copy runs there and can send, and the host's note.
@@ -116,4 +118,15 @@ func TestReinstateIsRefused(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRestoreKeepsThePreferredHostOfACancelledMove(t *testing.T) {
+	saved, now := savedState(), State{Nodes: savedState().Nodes}
+	p := saved.Protections["g1"]
+	p.Home, p.KeptHome = "h1", "h3"
+	saved.Protections["g1"] = p
+
+	cmd, _ := PlanRestore(saved, now, []GuestReport{sees("h1", "speaks", 0, "", "")})
+	check.Must(t, Apply(&now, 1, cmd))
+	wantEqual(t, "the preferred host", now.Protections["g1"].HomeHost(), "h3")
 }

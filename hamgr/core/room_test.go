@@ -98,3 +98,31 @@ func TestShortagesOnHosts(t *testing.T) {
 		t.Errorf("a guest boots on the spare host: got %v, want a shortage after a failure of h1", got)
 	}
 }
+
+func TestWhichMemoryIsTakenAfterAFailure(t *testing.T) {
+	free := func(host string, bytes uint64) edit {
+		return func(s *situation) { s.MemoryFree = map[string]uint64{host: bytes} }
+	}
+	large := editGuest("g2", func(p *Protection) { p.Memory = 4 })
+	boots := []edit{inMode(ModeRestart), otherGuest("g2", "h3", "h1", Protected), large}
+	seeds := editGuest("g2", func(p *Protection) { p.Seed.Host = "h3" })
+	for _, c := range []struct {
+		name  string
+		edits []edit
+		want  string // the guests that get no replica if h1 fails
+	}{
+		{name: "g1 boots on the only host for g2", edits: append([]edit{free("h2", 7)}, boots...), want: "g2"},
+		{name: "that host has memory for both", edits: append([]edit{free("h2", 8)}, boots...)},
+		{name: "a seed gives way", edits: []edit{free("h3", 7), otherGuest("g2", "h4", "h5", Protected), large, seeds}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s, got := situationAfter(t, append(c.edits, withMemory(4))...), ""
+			for _, short := range Shortages(s.State, s.View) {
+				if short.Node == "h1" {
+					got = strings.Join(short.Guests, " ")
+				}
+			}
+			wantEqual(t, "the guests", got, c.want)
+		})
+	}
+}

@@ -223,3 +223,21 @@ func TestDrainStopsChangingItsSeedHost(t *testing.T) {
 	}
 	t.Errorf("the seed was started on %v, and nothing ends that", hosts)
 }
+
+func TestWhenPlannedWorkBeginsWithASeed(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		edit edit
+		want bool
+	}{
+		{name: "a drain", edit: isDrained("h1"), want: true},
+		{name: "a guest without disks", edit: editG1(func(p *Protection) { p.Disks = false })},
+		{name: "the primary shuts down", edit: isLeaving("h1")},
+		{name: "the backup host is failing", edit: isFailing("h2")},
+		{name: "a drain without seeds", edit: editNode("h2", func(n *Node) { n.Drained, n.NoSeed = true, true })},
+		{name: "an older host", edit: editNode("h3", func(n *Node) { n.RunID = "h3/6" })},
+	} {
+		s := situationAfter(t, c.edit)
+		wantEqual(t, c.name, s.CanSeed(s.Protections["g1"]), c.want)
+	}
+}

@@ -307,3 +307,25 @@ func TestReportsOfOtherHostsKeepNoHostFailing(t *testing.T) {
 	s.trackHost(s.State, "h1", Command{Kind: RegisterNode})
 	wantEqual(t, "failing", s.Nodes["h1"].Failing, false)
 }
+
+// Most commands concern no planned work, and copying a map takes time in proportion to the cluster.
+func TestUnchangedTermsCopyNothing(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		runID string // of h3
+	}{
+		{name: "all hosts know consent", runID: NewRunID("h3")},
+		{name: "one host is older", runID: "h3/8"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			before := situationAfter(t, editNode("h3", func(n *Node) { n.RunID = c.runID })).State
+			s := before
+			s.trackWork(before, Command{Kind: Suspended, Domain: "g1"})
+			s.trackWork(before, Command{Kind: PartRemoved, Node: &Node{Name: "h1"}})
+
+			same := func(a, b any) bool { return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer() }
+			wantEqual(t, "the same guests", same(s.Protections, before.Protections), true)
+			wantEqual(t, "the same hosts", same(s.Nodes, before.Nodes), true)
+		})
+	}
+}

@@ -1,0 +1,36 @@
+package core
+
+import "testing"
+
+func TestWhenAReplicaMustGo(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		edits    []edit
+		want     string
+		reserves bool
+	}{
+		{name: "nothing is drained"},
+		{name: "its host is drained", edits: []edit{isDrained("h2")}, want: "h2 is drained", reserves: true},
+		{name: "no other host takes it", edits: []edit{isDrained("h2"), withUnfitH3}},
+		{name: "the guest is about to need it", edits: []edit{isDrained("h2"), isLeaving("h1")}},
+		{name: "its host shuts down", edits: []edit{isLeaving("h2")}, want: "h2 is shutting down"},
+		{
+			name: "its host shuts down with consent", edits: []edit{isLeaving("h2"), accepts("h2", onlySync)},
+			want: "h2 is shutting down", reserves: true,
+		},
+		{name: "its host shuts down without consent", edits: []edit{isLeaving("h2"), accepts("h2", Harm{})}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			d, p := deciderAfter(t, c.edits...)
+			wantEqual(t, "the cause", d.replicaMustGo(p), c.want)
+			wantEqual(t, "reserved", d.placement.reserved["g1"], c.reserves)
+		})
+	}
+}
+
+func TestInspectorReservesNothing(t *testing.T) {
+	s := situationAfter(t, otherGuest("g1", "h1", "", Solo))
+	d := newInspector(s.State, s.View)
+	wantEqual(t, "the decision", describeDecision(d.maintain(s.Protections["g1"])), "assign-backup h2")
+	wantEqual(t, "the replicas on h2", d.placement.replicas["h2"], 0)
+}
