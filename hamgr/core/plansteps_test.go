@@ -16,7 +16,8 @@ func TestPlannerKeepsItsCountsUpToDate(t *testing.T) {
 	got, want := m.leader.placement, newInspector(m.leader.state, c.view).placement
 	for _, groups := range []groups{got.groups, want.groups} {
 		for key := range groups {
-			if a, b := slices.Sorted(slices.Values(got.groups[key])), slices.Sorted(slices.Values(want.groups[key])); !slices.Equal(a, b) {
+			a, b := slices.Sorted(slices.Values(got.groups[key])), slices.Sorted(slices.Values(want.groups[key]))
+			if !slices.Equal(a, b) {
 				t.Errorf("%+v: got the guests %v, want %v", key, a, b)
 			}
 		}

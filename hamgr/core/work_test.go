@@ -55,7 +55,8 @@ func TestWhenADrainedHostIsFailing(t *testing.T) {
 	report := func(kind Kind, problem string, drains bool) Command {
 		return Command{Kind: kind, Report: &Report{Host: "h1", Type: problem, Drains: drains, Over: kind == ReportOver}}
 	}
-	fan, fanOver, drain := report(HostReported, "fan", true), report(ReportOver, "fan", false), Command{Kind: Drain, Node: &Node{Name: "h1"}}
+	fan, fanOver := report(HostReported, "fan", true), report(ReportOver, "fan", false)
+	drain := Command{Kind: Drain, Node: &Node{Name: "h1"}}
 	restart := Command{Kind: RegisterNode, Node: &Node{Name: "h1", ID: "h1", Addr: "h1", RunID: NewRunID("again")}}
 	for name, c := range map[string]struct {
 		commands         []Command
@@ -104,8 +105,10 @@ func TestWhenConsentEnds(t *testing.T) {
 		"the end of a drain":        {untilRestart: true, commands: []Command{restart}},
 		"a reboot during a drain":   {commands: []Command{shutdown, restart}, limited: true, accepted: Harm{Reboot: true}},
 		"the end of the protection": {commands: []Command{{Kind: Unprotect}}, limited: true},
-		"the drain of another host": {commands: []Command{{Kind: Drain, Node: &Node{Name: "h2"}}}, limited: true, accepted: Harm{Reboot: true}},
-		"a downgrade":               {commands: []Command{registerAt("h2", "old/8")}},
+		"the drain of another host": {
+			commands: []Command{{Kind: Drain, Node: &Node{Name: "h2"}}}, limited: true, accepted: Harm{Reboot: true},
+		},
+		"a downgrade": {commands: []Command{registerAt("h2", "old/8")}},
 	} {
 		cluster := newTimelineCluster(t, Buffer)
 		p, consent := cluster.guest(), &Consent{Guests: map[string]Harm{"g1": {Reboot: true}}}
@@ -132,7 +135,8 @@ func plannedWork(r *rand.Rand, s State) Command {
 	case 2, 3:
 		return Command{Kind: Undrain, Node: &Node{Name: host}}
 	case 4:
-		return Command{Kind: HostReported, Report: &Report{Host: host, Type: "fan", Drains: toss(), ID: moment(time.Unix(r.Int64N(99), 0))}}
+		report := Report{Host: host, Type: "fan", Drains: toss(), ID: moment(time.Unix(r.Int64N(99), 0))}
+		return Command{Kind: HostReported, Report: &report}
 	case 5:
 		return Command{Kind: ReportOver, Report: &Report{Host: host, Type: "fan", Over: true}}
 	case 6:
@@ -246,10 +250,14 @@ func TestTermsAfterACommand(t *testing.T) {
 		"another command":       {live, Command{Kind: Suspended, NeedsReboot: true}, moving, moving, live},
 		"a hold lasts":          {held, Command{Kind: Suspended}, idle, idle, held},
 		"a new generation":      {held, Command{Kind: GoSolo}, idle, next, Terms{}},
-		"a drain's hold":        {Terms{Move: PendingMove{Home: "h1"}, NeedsReboot: "a device"}, Command{}, idle, idle, Terms{NeedsReboot: "a device"}},
-		"the same home":         {Terms{Move: limited}, Command{Kind: MoveCancelled}, seeding, idle, Terms{}},
-		"another home":          {Terms{Move: PendingMove{Home: "h2"}}, Command{Kind: MoveCancelled}, seeding, idle, Terms{KeptHome: "h2"}},
-		"a kept home lasts":     {Terms{KeptHome: "h2"}, Command{Kind: Synced}, idle, idle, Terms{KeptHome: "h2"}},
+		"a drain's hold": {
+			Terms{Move: PendingMove{Home: "h1"}, NeedsReboot: "a device"}, Command{}, idle, idle, Terms{NeedsReboot: "a device"},
+		},
+		"the same home": {Terms{Move: limited}, Command{Kind: MoveCancelled}, seeding, idle, Terms{}},
+		"another home": {
+			Terms{Move: PendingMove{Home: "h2"}}, Command{Kind: MoveCancelled}, seeding, idle, Terms{KeptHome: "h2"},
+		},
+		"a kept home lasts": {Terms{KeptHome: "h2"}, Command{Kind: Synced}, idle, idle, Terms{KeptHome: "h2"}},
 	} {
 		wantEqual(t, name, c.before.after(c.command, c.was, c.is), c.want)
 	}

@@ -35,8 +35,10 @@ func TestPacketsWaitUntilTheGuestRuns(t *testing.T) {
 	tap := host.Tap("g0", "")
 	send := packetsTo(t, "g0")
 	for what, o := range map[string]core.Protection{
-		"without copies":             {Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}},
-		"copies could not be set up": {Order: core.Order{Domain: "g1", Input: true}, Owner: core.Owner{Primary: "h1", Backup: "h2"}},
+		"without copies": {Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}},
+		"copies could not be set up": {
+			Order: core.Order{Domain: "g1", Input: true}, Owner: core.Owner{Primary: "h1", Backup: "h2"},
+		},
 	} {
 		f := newFixture(t, core.Buffer)
 		f.link.policy, f.link.info.NICs = o, []virt.NIC{{Tap: "g0"}}
