@@ -12,12 +12,13 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// A newer copy supersedes an older one only for the disks that both contain. A guest leaves a host only through a
-// replication session, so the host knows which disks continue elsewhere: those of the session. Before each session, it
-// takes all other disks out of its copy. They are then detached, and only their user deletes them.
+// A user can detach a disk from a guest that runs from one of hamgr's copies. That disk is no longer replicated, so
+// hamgr must not delete its image together with the copy when a newer copy exists on another host.
 //
-// A replica needs no such care. Each of its disks has a newer version on the primary, which is either replicated
-// further or kept there.
+// A guest leaves a host only through a replication session. Before each session, the host therefore marks the images
+// that the session does not replicate as detached. hamgr never deletes a detached image.
+//
+// The images of a replica are not marked, because the primary has a newer version of each.
 
 // PrepareSession must succeed before this host replicates a guest. replicated lists the images of the session. A
 // detached image that is among them becomes part of its copy again. The result lists the newly detached images.
@@ -29,9 +30,13 @@ func (s Store) PrepareSession(g Guest, replicated []string, state core.State) (d
 	thisStay := true // The earlier copies were dealt with before the guest last left this host.
 	for _, c := range slices.Backward(copies) {
 		if thisStay && c.Role != core.RoleReplica && !c.Diverged { // A diverged copy is kept as a whole.
-			found, err := s.sortDisks(c, replicated)
-			if detached = append(detached, found...); err != nil {
+			found, err := markDetached(c, replicated)
+			detached = append(detached, found...)
+			if err != nil {
 				return detached, fmt.Errorf("record which disks in %s are attached: %w", c.Dir, err)
+			}
+			if len(c.Info.Files) > 0 { // A new overlay has no record of its cluster yet.
+				_ = s.Claim(Guest{Name: c.Domain, UUID: c.UUID}, c.DirGeneration) // The next session tries again.
 			}
 		}
 		arrivedHere := c.Role == core.RolePrimary && c.Info.Commit.Session != ""
@@ -40,8 +45,8 @@ func (s Store) PrepareSession(g Guest, replicated []string, state core.State) (d
 	return detached, nil
 }
 
-// sortDisks makes the replicated images the only disks of a primary copy, and returns those that it has detached.
-func (s Store) sortDisks(c Copy, replicated []string) (detached []string, err error) {
+// markDetached makes the replicated images the only disks of a primary copy, and returns those that it has detached.
+func markDetached(c Copy, replicated []string) (detached []string, err error) {
 	files, filesErr := storage.Files(c.Dir)
 	earlier, earlierErr := storage.Detached(c.Dir)
 	if err := errors.Join(filesErr, earlierErr); err != nil {
@@ -59,9 +64,6 @@ func (s Store) sortDisks(c Copy, replicated []string) (detached []string, err er
 		if !attached && !slices.Contains(earlier, path) {
 			detached = append(detached, path)
 		}
-	}
-	if len(c.Info.Files) > 0 { // It may be a new overlay. After an error, the next session tries again.
-		_ = s.Claim(Guest{Name: c.Domain, UUID: c.UUID}, c.DirGeneration)
 	}
 	return detached, nil
 }
@@ -85,8 +87,9 @@ func isAmong(file string, paths []string) (bool, error) {
 func (s Store) Detached(g Guest) (paths []string, err error) {
 	generations, err := s.generations(g)
 	for _, generation := range generations {
-		found, unread := storage.Detached(s.CopyDir(g, generation))
-		paths, err = append(paths, found...), errors.Join(err, unread)
+		found, readErr := storage.Detached(s.CopyDir(g, generation))
+		paths = append(paths, found...)
+		err = errors.Join(err, readErr)
 	}
 	return paths, err
 }

@@ -1,11 +1,14 @@
 package diskstore
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
@@ -14,12 +17,14 @@ import (
 
 // ranFrom is a copy with two disks and UEFI variables that a guest has run from.
 var ranFrom = files{
-	"replica.promoted": mark, "vdb.raw": "data", "nvram.raw": "variables", "made-by-hamgr": "vda.raw\nvdb.raw\nnvram.raw\n",
+	"replica.promoted": mark, "vdb.raw": "data", "nvram.raw": "variables",
+	"made-by-hamgr": "vda.raw\nvdb.raw\nnvram.raw\n",
 }
 
 func (s Store) prepare(t *testing.T, replicated ...string) []string {
 	t.Helper()
-	detached, err := s.PrepareSession(guest, replicated, protectedOn(s.Host, "h1", 8))
+	const generation = 8 // later than that of every copy
+	detached, err := s.PrepareSession(guest, replicated, protectedOn(s.Host, "h1", generation))
 	check.Must(t, err)
 	return detached
 }
@@ -68,7 +73,8 @@ func TestOnlyCopyOfADiskIsKept(t *testing.T) {
 			for _, names := range c.sessions {
 				s.prepare(t, inDir(names)...)
 			}
-			left := s.tidy(t, protectedOn("h1", "h3", 12))
+			const later = 12 // In this generation, the guest has left h2.
+			left := s.tidy(t, protectedOn("h1", "h3", later))
 			listed, err := s.Detached(guest)
 			if want := inDir(c.kept); !slices.Equal(left, want) || !slices.Equal(listed, want) || err != nil {
 				t.Errorf("got %v left and %v listed (%v), want %v", left, listed, err, want)
@@ -87,7 +93,8 @@ func TestDetachedDiskStaysWhenItsCopyMoves(t *testing.T) {
 		t.Fatalf("got %v (%v), want %v", got, err, want)
 	}
 	check.Must(t, os.Remove(want[0]))
-	if s.RemoveEmpty(guest); !isGone(dir) {
+	s.RemoveEmpty(guest)
+	if !isGone(dir) {
 		t.Error("the directory stays after its user has deleted the disk")
 	}
 }
@@ -98,7 +105,8 @@ func TestOnlyTheLatestStayHasDetachedDisks(t *testing.T) {
 	dir := s.put(t, 5, ranFrom)
 	overlay := s.put(t, 6, files{"made-by-hamgr": list})
 	s.put(t, 7, files{"replica": mark, "hello": hello})
-	if got, want := s.prepare(t, dir+"/vda.raw"), []string{overlay + "/vda.raw", dir + "/vdb.raw"}; !slices.Equal(got, want) {
+	got := s.prepare(t, dir+"/vda.raw")
+	if want := []string{overlay + "/vda.raw", dir + "/vdb.raw"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
@@ -106,8 +114,11 @@ func TestOnlyTheLatestStayHasDetachedDisks(t *testing.T) {
 func TestDivergedCopyStaysWhole(t *testing.T) {
 	s := Store{Host: "h2", Dir: t.TempDir(), Cluster: "new"}
 	check.Must(t, storage.SetCluster(s.put(t, 5, ranFrom), "old"))
-	if got := s.prepare(t, "/images/restored.qcow2"); len(got) > 0 || !s.list(t, protectedOn("h2", "h1", 8))[0].Diverged {
-		t.Errorf("got %v detached, want a complete diverged copy", got)
+	if got := s.prepare(t, "/images/restored.qcow2"); len(got) > 0 {
+		t.Errorf("got %v detached, want none", got)
+	}
+	if got := s.list(t, protectedOn("h2", "h1", 8))[0]; !got.Diverged {
+		t.Errorf("got %+v, want a diverged copy", got)
 	}
 }
 
@@ -115,8 +126,9 @@ func TestNoSessionUntilDetachedDisksAreRecorded(t *testing.T) {
 	s := Store{Host: "h2", Dir: t.TempDir()}
 	dir := s.put(t, 5, files{"vdb.raw": "data"})
 	check.Must(t, os.Mkdir(dir+"/made-by-hamgr", 0o700)) // It can be neither read nor replaced.
-	if _, err := s.PrepareSession(guest, []string{dir + "/vda.raw"}, protectedOn("h2", "h1", 8)); err == nil {
-		t.Error("got no error")
+	_, err := s.PrepareSession(guest, []string{dir + "/vda.raw"}, protectedOn("h2", "h1", 8))
+	if !errors.Is(err, unix.EISDIR) {
+		t.Errorf("got %v, want %v", err, unix.EISDIR)
 	}
 }
 
@@ -125,7 +137,7 @@ func TestNoSessionBesideAnUnreadableCopy(t *testing.T) {
 	s := Store{Host: "h2", Dir: t.TempDir()}
 	s.put(t, 5, files{"replica": mark, "hello": hello})
 	check.Must(t, os.Symlink("6", s.CopyDir(guest, 6))) // Every access fails with ELOOP.
-	if _, err := s.PrepareSession(guest, nil, protectedOn("h2", "h1", 8)); err == nil {
-		t.Error("got no error")
+	if _, err := s.PrepareSession(guest, nil, protectedOn("h2", "h1", 8)); !errors.Is(err, unix.ELOOP) {
+		t.Errorf("got %v, want %v", err, unix.ELOOP)
 	}
 }

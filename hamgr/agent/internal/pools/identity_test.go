@@ -364,7 +364,9 @@ func TestCopiesInOtherPoolsAreIgnored(t *testing.T) {
 }
 
 func TestHalfWrittenMarkerLeavesADiskEmpty(t *testing.T) {
-	for name, want := range map[string]bool{"lost+found": true, "." + poolmarker.Name + ".new123": true, ".a.raw.new1": false, "a.raw": false} {
+	for name, want := range map[string]bool{
+		"lost+found": true, "." + poolmarker.Name + ".new123": true, ".a.raw.new1": false, "a.raw": false,
+	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			check.Must(t, os.WriteFile(dir+"/"+name, nil, 0o600))

@@ -214,10 +214,15 @@ func sketchOn(path string) storage.FileSystem {
 
 // newSketch returns a plan with a stale replica of 16 bytes in the pool.
 func newSketch(home, pool int64) *sketch {
-	s := &sketch{home: storage.Space{On: onHome, Available: home, Free: metadataSpace}, pool: storage.Space{On: onPool, Available: pool}}
+	s := &sketch{
+		home: storage.Space{On: onHome, Available: home, Free: metadataSpace},
+		pool: storage.Space{On: onPool, Available: pool},
+	}
 	s.plan = plan{
 		hello: wire.Hello{Disks: []wire.Disk{{Target: "vda", Allocated: 20}}}, dir: "/home/new",
-		known:     []core.DiskCopy{{Host: "h1", Role: core.RolePrimary, State: core.CopyUpToDate, Position: core.Position{Generation: 9}}},
+		known: []core.DiskCopy{
+			{Host: "h1", Role: core.RolePrimary, State: core.CopyUpToDate, Position: core.Position{Generation: 9}},
+		},
 		preferred: func() storage.Pools { return storage.Pools{"vda": "/pool"} },
 		freeing:   func(on storage.FileSystem) bool { return on == s.deleting },
 		space: func(dir string) (storage.Space, error) {
@@ -227,7 +232,8 @@ func newSketch(home, pool int64) *sketch {
 			return map[storage.FileSystem]storage.Space{onHome: s.home, onPool: s.pool}[sketchOn(dir)], nil
 		},
 		usage: func(info storage.Info, on storage.FileSystem) uint64 {
-			return uint64(len(slices.DeleteFunc(slices.Clone(info.Files), func(path string) bool { return sketchOn(path) != on })))
+			elsewhere := func(path string) bool { return sketchOn(path) != on }
+			return uint64(len(slices.DeleteFunc(slices.Clone(info.Files), elsewhere)))
 		},
 	}
 	s.add("/pool/stale", core.CopyOutdated, 16)
@@ -363,7 +369,8 @@ func TestWhatAFailedAttemptLearns(t *testing.T) {
 
 func TestSetbackAppliesOnlyToTheSameKindOfAttempt(t *testing.T) {
 	for last, want := range map[setback]bool{
-		{on: onPool, had: 16}: true, {on: onPool}: false, {on: onHome, had: 16}: false, {on: onPool, had: 16, reused: true}: false,
+		{on: onPool, had: 16}: true, {on: onPool}: false,
+		{on: onHome, had: 16}: false, {on: onPool, had: 16, reused: true}: false,
 	} {
 		if got := (&plan{last: last}).tooSmall(onPool, 0, false); got != want {
 			t.Errorf("after %+v: got %t, want %t", last, got, want)
@@ -408,10 +415,12 @@ func TestWhatIsNeverGivenUp(t *testing.T) {
 func TestUnfinishedCopyIsReusedWithoutStagingOrAnEarlierSize(t *testing.T) {
 	unfinished := func(s *sketch) { s.copies[0].State, s.copies[0].Info.Commit = core.CopyInconsistent, wire.Moment{} }
 	checkSketches(t, func(s *sketch) bool { return s.reuses(s.copies[0]) }, map[string]sketchCase[bool]{
-		"staging has failed":       {20, 4, func(s *sketch) { unfinished(s); s.last.unstaged = maxUnstaged }, true},
-		"its hello does not count": {20, 3, func(s *sketch) { unfinished(s); s.copies[0].Info.Hello.Disks[0].Allocated = 20 }, false},
-		"its own space is in use":  {20, 3, unfinished, false},
-		"a copy without a hello":   {20, 4, func(s *sketch) { s.copies[0].Info.Hello = nil }, true},
+		"staging has failed": {20, 4, func(s *sketch) { unfinished(s); s.last.unstaged = maxUnstaged }, true},
+		"its hello does not count": {
+			20, 3, func(s *sketch) { unfinished(s); s.copies[0].Info.Hello.Disks[0].Allocated = 20 }, false,
+		},
+		"its own space is in use": {20, 3, unfinished, false},
+		"a copy without a hello":  {20, 4, func(s *sketch) { s.copies[0].Info.Hello = nil }, true},
 	})
 }
 

@@ -118,8 +118,10 @@ func TestWhichFailedCopyIsDeletedForSpace(t *testing.T) {
 		"of the claim's guest":         {func(c *site, r *request, _ string) { busy(c); r.own = g1 }, true},
 		"the claim's own":              {func(_ *site, r *request, dir string) { r.own, r.open = g1, dir }, false},
 		"on another file system":       {func(_ *site, r *request, _ string) { r.on++ }, false},
-		"of an unprotected guest":      {func(c *site, _ *request, _ string) { c.apply(core.Command{Kind: core.Unprotect}) }, false},
-		"of a released guest":          {func(c *site, _ *request, _ string) { c.release() }, false},
+		"of an unprotected guest": {
+			func(c *site, _ *request, _ string) { c.apply(core.Command{Kind: core.Unprotect}) }, false,
+		},
+		"of a released guest": {func(c *site, _ *request, _ string) { c.release() }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, dirs := staleSite(t, "a")

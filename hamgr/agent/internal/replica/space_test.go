@@ -318,8 +318,11 @@ func TestCopyThatFreesNothingStays(t *testing.T) {
 func TestSeedThatDoesNotFitIsRefused(t *testing.T) {
 	c := smallSite(t)
 	t.Cleanup(c.close)
-	c.apply(core.Command{Kind: core.Assign, Backup: "h3"}, core.Command{Kind: core.Synced}, core.Command{Kind: core.Seed, Backup: "h2"})
-	in := &receiver{host: c.Host, hello: wire.Hello{Seed: true, Domain: "g1", UUID: "u", Generation: c.guest().Generation, Disks: vda(64, 64)}}
+	c.apply(core.Command{Kind: core.Assign, Backup: "h3"}, core.Command{Kind: core.Synced},
+		core.Command{Kind: core.Seed, Backup: "h2"})
+	in := &receiver{host: c.Host, hello: wire.Hello{
+		Seed: true, Domain: "g1", UUID: "u", Generation: c.guest().Generation, Disks: vda(64, 64),
+	}}
 	seed := &incomingSeed{done: make(chan struct{})}
 	defer close(seed.done)
 	if err := in.writeSeed("h3", seed); !errors.Is(err, unix.ENOSPC) {
