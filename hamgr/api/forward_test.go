@@ -106,9 +106,20 @@ func TestLeaderDiesInTheMiddle(t *testing.T) {
 
 func TestFormerLeaderStillAnswers(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
+	looks := make(chan struct{}, 1) // h2 has noticed the new leader, and looks whether h1 is alive
+	w.nodes["h2"].server.Liveness = func() map[string]NodeLiveness {
+		if leader, _ := w.nodes["h2"].Leader(); leader == "h3" {
+			select {
+			case looks <- struct{}{}:
+			default:
+			}
+		}
+		return w.liveness()
+	}
 	former := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
 		w.set(func() { w.leader = "h3" })
-		time.Sleep(10 * leaderPoll) // The forwarding node notices the new leader meanwhile.
+		check.Receive(t, looks, "h2 notices the new leader")
+		check.Receive(t, looks, "h2 keeps waiting for the former leader")
 		reply(out, struct{}{}, nil)
 	}))
 	defer former.Close()
