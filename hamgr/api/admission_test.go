@@ -216,3 +216,16 @@ func TestAssessmentStartsATrialOnRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyADifferenceInSetupGetsTheAdviceToCopyIt(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.nodes["h1"].agent.domains["web1"] = running("web1")
+	want := finding.List{finding.Warn(finding.Memory, "its memory is nearly full")}
+	w.nodes["h2"].server.Host.Assess = func(context.Context, apiv1.GuestNeeds) (finding.List, error) { return want, nil }
+
+	a, err := w.nodes["h1"].server.admit(t.Context(), w.agreed, apiv1.ProtectRequest{Domain: "web1"})
+	check.Must(t, err)
+	if !reflect.DeepEqual(a.onBackup, want) {
+		t.Errorf("got the findings %+v, want %+v", a.onBackup, want)
+	}
+}

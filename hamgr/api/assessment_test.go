@@ -55,3 +55,28 @@ func TestAssessmentDecryptsTheDefinitionFirst(t *testing.T) {
 		t.Errorf("got %v without the key, want ErrNoHostKey", err)
 	}
 }
+
+func TestBackupCheckDecryptsTheDefinitionFirst(t *testing.T) {
+	host := UnsealingHost(hosts.Local(&fakeAgent{}), nil)
+	var q apiv1.GuestNeeds
+	q.XML = sealedXML
+
+	if err := host.CanTake(t.Context(), q); !errors.Is(err, identity.ErrNoHostKey) {
+		t.Errorf("got %v from CanTake without the key, want ErrNoHostKey", err)
+	}
+	if _, err := host.Differences(t.Context(), q); !errors.Is(err, identity.ErrNoHostKey) {
+		t.Errorf("got %v from Differences without the key, want ErrNoHostKey", err)
+	}
+}
+
+func TestBackupCheckStartsATrialOnRequest(t *testing.T) {
+	w := newWorld(t, "h1", "h1")
+	w.nodes["h1"].agent.trial = errors.New("QEMU has crashed")
+	for target, wantTrial := range map[string]bool{"/": false, "/?try": true} {
+		r := httptest.NewRequestWithContext(t.Context(), "POST", target, nil)
+		_, err := w.nodes["h1"].server.sealedBackupCheck(r, apiv1.GuestNeeds{Domain: "web1"})
+		if tried := err != nil; tried != wantTrial {
+			t.Errorf("%s: got %v, want a failed trial: %t", target, err, wantTrial)
+		}
+	}
+}

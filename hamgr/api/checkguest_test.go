@@ -195,3 +195,10 @@ func TestCheckKnowsTheGuestsPolicy(t *testing.T) {
 		t.Errorf("got %+v, %v, want the vsock as a remark, and no advice about --copy-shared", rows, err)
 	}
 }
+
+func TestCheckRefusesAnInvalidPolicy(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.nodes["h1"].agent.domains["web1"] = running("web1")
+	_, err := w.nodes["h1"].server.checkGuest(t.Context(), apiv1.ProtectRequest{Domain: "web1", MaxPause: 99}, false)
+	wantError(t, err, apiv1.CodeBadRequest, 2, "99")
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -110,5 +111,38 @@ func TestStatusListsAGuestThatWaitsForConsent(t *testing.T) {
 		if strings.Contains(got, "until the next one is copied") != want {
 			t.Errorf("%s: got the problems %s, want the guest listed: %t", host, got, want)
 		}
+	}
+}
+
+func TestDrainFailsIfTheManagersDoNotConfirmIt(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.nodes["h1"].server.leaderWait = time.Nanosecond // It does not wait for another leader.
+	w.set(func() { w.quorum = errors.New("leadership lost") })
+	err := w.client("h1").Drain(t.Context(), "h2", apiv1.DrainRequest{})
+	wantError(t, err, apiv1.CodeUnreachable, 5, "leadership lost")
+}
+
+func TestWhyAReportedHostKeepsItsGuests(t *testing.T) {
+	for name, c := range map[string]struct {
+		upgraded bool
+		drained  string
+		want     string
+	}{
+		"the report hurries its drain":     {upgraded: true, drained: "h2"},
+		"older hosts cannot hurry a drain": {drained: "h2", want: "h2 is already drained"},
+		"another host is drained":          {upgraded: true, drained: "h3", want: "h3 is drained or shutting down"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, now := newWorld(t, "h1", "h1", "h2", "h3"), time.Now()
+			if c.upgraded {
+				w.upgrade(t)
+			}
+			w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: c.drained}})
+
+			e := hostEvent{Report: core.Report{Host: "h2", Time: now}}
+			if got := w.nodes["h1"].server.mustStay(t.Context(), w.agreed, e, now); got != c.want {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
 	}
 }

@@ -77,3 +77,15 @@ func TestOneUnmeasuredSyncMakesALowerBound(t *testing.T) {
 		t.Errorf("got %+v, want a lower bound, and the disks to be copied only to h1", plan)
 	}
 }
+
+func TestGuestThatGetsNoReplicaHasNoEstimate(t *testing.T) {
+	p := apiv1.ProtectionStatus{Stats: &apiv1.Stats{SyncLimit: 400 << 20}}
+	p.Memory = 64 << 30
+	w := planning{guests: map[string]apiv1.ProtectionStatus{"web1": p}}
+	plan := core.GuestPlan{Domain: "web1", NoReplica: "no host", Copies: []core.PlannedCopy{{Host: "h3"}}}
+
+	w.addCosts(&plan)
+	if plan.ExposedSeconds != 0 {
+		t.Errorf("got %d s without a replica, want no estimate", plan.ExposedSeconds)
+	}
+}

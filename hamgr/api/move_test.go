@@ -97,3 +97,8 @@ func TestMoveToThePrimaryWithdrawsAHandover(t *testing.T) {
 		}
 	}
 }
+
+func TestMoveToThePrimaryIsRefusedWithoutAPendingMove(t *testing.T) {
+	_, err := newSeedWorld(t, true).client("h1").Failover(t.Context(), "web1", apiv1.FailoverRequest{To: "h1"}, false)
+	wantError(t, err, apiv1.CodeConflict, 4, "web1 is already running on h1")
+}

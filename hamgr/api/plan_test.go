@@ -159,8 +159,12 @@ func TestPlanFollowsTheAllowedHarm(t *testing.T) {
 func TestBalanceIsPlannedAgainForAnAntiAffinityGroup(t *testing.T) {
 	w := newPlanWorld(t, core.Order{Prefer: "h3", AntiAffinity: "web"}, "a", "b")
 	w.must(t, core.Command{Kind: core.Suspended, Domain: "b", Generation: 1})
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{ // It is planned last, and is in no group.
+		Order: core.Order{Domain: "c", UUID: "c", Prefer: "h3"}, Owner: core.Owner{Primary: "h1", Backup: "h2"},
+	}})
+	w.must(t, core.Command{Kind: core.Synced, Domain: "c", Generation: 1})
 	if got := w.plan(t, apiv1.Work{Balance: true}); got[0].Stays != "" || got[1].Stays == "" {
-		t.Errorf("got %+v, want only a to move", got)
+		t.Errorf("got %+v, want a to move and b to stay", got)
 	}
 }
 

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func contains(s, part string) bool { return strings.Contains(s, part) }
@@ -359,4 +361,44 @@ func TestProtectOlderDisks(t *testing.T) {
 	if err != nil || older.DisksSince <= first.DisksSince || at.older != "" {
 		t.Errorf("on somebody's order: %+v, %v", older, err)
 	}
+}
+
+func TestProtectStoresTheDefinitionOnlyForARestart(t *testing.T) {
+	for name, c := range map[string]struct {
+		request apiv1.ProtectRequest
+		want    string
+	}{
+		"by default": {request: apiv1.ProtectRequest{Domain: "web1"}},
+		"restart after a loss": {
+			request: apiv1.ProtectRequest{Domain: "web1", OnLoss: core.OnLossRestart},
+			want:    "<domain><name>web1</name></domain>",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, "h1", "h1", "h2")
+			w.upgrade(t)
+			w.nodes["h1"].agent.domains["web1"] = running("web1")
+
+			_, err := w.client("h1").Protect(t.Context(), c.request, false)
+			check.Must(t, err)
+			if got := w.agreed.Definitions["web1"]; got != c.want {
+				t.Errorf("got the definition %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestProtectAsksForNoMoreThanItNeeds(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.nodes["h1"].agent.domains["web1"] = running("web1")
+	host := &w.nodes["h1"].server.Host
+	host.Definition = func(context.Context, string) (string, error) {
+		return "", errors.New("the guest is not restarted after a loss")
+	}
+	host.Disks = func(context.Context, string, *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
+		return apiv1.GuestDisks{}, errors.New("the guest has no disks")
+	}
+
+	_, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
+	check.Must(t, err)
 }
