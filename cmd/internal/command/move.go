@@ -38,7 +38,7 @@ guest is without a replica only while its memory is copied. Until the handover, 
 		}
 		pending := p.Destination != "" || p.Moving || p.NeedsReboot != ""
 		if cancel || q.To == p.Primary && pending && !dryRun {
-			return a.cancelMove(cmd.Context(), p.Domain)
+			return a.cancelMove(cmd.Context(), p.Protection)
 		}
 
 		a.warnAboutSnapshots(cmd.Context(), p.Protection)
@@ -63,10 +63,16 @@ guest is without a replica only while its memory is copied. Until the handover, 
 	return c
 }
 
-func (a *App) cancelMove(ctx context.Context, guest string) error {
-	p, err := a.Client().CancelMove(ctx, guest)
+// cancelMove withdraws the move of a guest. Its host cannot take back a shutdown for a reboot, and the cluster does not
+// know whether one has begun.
+func (a *App) cancelMove(ctx context.Context, before core.Protection) error {
+	p, err := a.Client().CancelMove(ctx, before.Domain)
 	if err != nil {
 		return err
+	}
+	if before.Moving && before.Mode == core.ModeRestart {
+		return a.Printf(p, "The move was cancelled, and %s stays on %s, unless it is already shutting down for a "+
+			"reboot. In that case, it still boots on %s.\n", p.Domain, p.Primary, p.Backup)
 	}
 	return a.Printf(p, "The move was cancelled, and %s stays on %s.\n", p.Domain, p.Primary)
 }

@@ -34,3 +34,40 @@ func TestMoveAndStart(t *testing.T) {
 		t.Errorf("got the requests %q, want the bodies %q", n.Asked, want)
 	}
 }
+
+func TestMoveWarnsAboutSnapshots(t *testing.T) {
+	n := newNode(t)
+	answerWork(n, harmlessPlan, false)
+	var guest apiv1.HostGuest
+	guest.Domain, guest.UUID, guest.Node, guest.Snapshots = "web1", "u-1", "h1", 2
+	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{guest}}
+
+	n.Want(t, 0, "", "warning: the libvirt snapshots of web1 stay on h1", "move", "web1", "--dry-run")
+}
+
+func TestCancellationPromisesOnlyWhatItCanKeep(t *testing.T) {
+	const stays = "The move was cancelled, and web1 stays on h1.\n"
+	for name, c := range map[string]struct {
+		mode   core.Mode
+		moving bool
+		want   string
+	}{
+		"a copy in restart mode":    {mode: core.ModeRestart, want: stays},
+		"a handover in buffer mode": {mode: core.Buffer, moving: true, want: stays},
+		"a handover in restart mode": {
+			mode: core.ModeRestart, moving: true,
+			want: "The move was cancelled, and web1 stays on h1, unless it is already shutting down for a reboot. " +
+				"In that case, it still boots on h2.\n",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			before := largeGuest(func(p *apiv1.ProtectionStatus) { p.Mode, p.Moving = c.mode, c.moving })
+			after := largeGuest(func(p *apiv1.ProtectionStatus) { p.Mode = c.mode })
+			n.Answers["GET /v1/status"] = []any{before}
+			n.Answers["DELETE /v1/protections/web1/failover"] = []any{after.Protections[0].Protection}
+
+			n.Want(t, 0, c.want, "", "move", "web1", "--cancel")
+		})
+	}
+}
