@@ -60,7 +60,8 @@ With a guest name, show only the events of that guest.`,
 	return c
 }
 
-// noteDiscardedEvents tells the user if the cluster has discarded events that are newer than since.
+// noteDiscardedEvents tells the user if the cluster has discarded events that are newer than since. The note is
+// only a hint, so it is left out if the status is not available.
 func (a *App) noteDiscardedEvents(ctx context.Context, since time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -70,7 +71,8 @@ func (a *App) noteDiscardedEvents(ctx context.Context, since time.Time) {
 	}
 }
 
-// checkEventSubject returns an error if a guest has no events and does not exist either.
+// checkEventSubject returns an error if a guest has no events and does not exist either. If the guests cannot be
+// listed, it may exist, and its empty list of events is no error.
 func (a *App) checkEventSubject(ctx context.Context, guest string, list []core.Event) error {
 	if guest == "" || len(eventFilter{guest: guest}.apply(list)) > 0 {
 		return nil
