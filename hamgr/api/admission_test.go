@@ -25,13 +25,16 @@ func TestAdmissionDropsNoAnswer(t *testing.T) {
 
 	for want, prepare := range map[string]func(*world){
 		"cannot compare h2 with h1: libvirt is busy": assessing(nil, broken),
-		"h2 has a; b; copy it if web1 needs it":      assessing(finding.List{finding.Warn(finding.SetupDiffers, "has a; b")}, nil),
-		"h2 cannot take it: it is full":              assessing(finding.List{finding.Block(finding.Memory, "it is full")}, nil),
+		"h2 has a; b; copy it if web1 needs it": assessing(
+			finding.List{finding.Warn(finding.SetupDiffers, "has a; b")}, nil),
+		"h2 cannot take it: it is full": assessing(finding.List{finding.Block(finding.Memory, "it is full")}, nil),
 		"h1 cannot examine the guest's bridges: libvirt is busy": func(w *world) {
 			w.nodes["h1"].server.Host.Bridges = func(context.Context, string) ([]apiv1.Bridge, error) { return nil, broken }
 		},
 		"h2 cannot compare its bridges with those of h1: ": func(w *world) {
-			w.nodes["h2"].server.Host.CompareBridges = func(context.Context, apiv1.BridgeCheck) ([]string, error) { return nil, broken }
+			w.nodes["h2"].server.Host.CompareBridges = func(context.Context, apiv1.BridgeCheck) ([]string, error) {
+				return nil, broken
+			}
 			w.nodes["h2"].http.Config.Handler = w.nodes["h2"].server.Handler()
 		},
 	} {

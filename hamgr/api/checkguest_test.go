@@ -23,7 +23,8 @@ func TestCheckOfNetworkDisksFollowsCopyShared(t *testing.T) {
 
 	for _, copyShared := range []bool{false, true} {
 		rows, err := w.client("h2").CheckGuestWith(t.Context(), "web1", client.CheckOptions{CopyShared: copyShared})
-		if fails := slices.ContainsFunc(rows, func(r apiv1.CheckResult) bool { return !r.OK }); err != nil || fails == copyShared {
+		fails := slices.ContainsFunc(rows, func(r apiv1.CheckResult) bool { return !r.OK })
+		if err != nil || fails == copyShared {
 			t.Errorf("copy-shared %v: got %+v (%v), want a failed row only without it", copyShared, rows, err)
 		}
 	}
@@ -54,7 +55,10 @@ func TestCheckGuest(t *testing.T) {
 	fast.SlowDevices = []core.SlowDevice{}
 	slow.SlowDevices = []core.SlowDevice{{Name: "graphics card", Cost: "a fifth", Better: "vga"}}
 	slow.OwnNetworks = []string{"default"}
-	slow.Warnings = []string{"lock_manager = sanlock: nothing refuses a second start; take it out", "output to its console goes to the network at once: attach that to a pty"}
+	slow.Warnings = []string{
+		"lock_manager = sanlock: nothing refuses a second start; take it out",
+		"output to its console goes to the network at once: attach that to a pty",
+	}
 	bad.SlowDevices, bad.Problems = fast.SlowDevices, []string{"it has a vsock; take <vsock> out"}
 	bad.OnlyCopied, bad.SharedDisks = true, []string{"vda (rbd)"}
 	w.nodes["h2"].agent.domains = map[string]apiv1.DomainInfo{"fast": fast, "slow": slow, "bad": bad, "old": old}
@@ -62,18 +66,24 @@ func TestCheckGuest(t *testing.T) {
 		"fast": {"guest fast, true: running on h2, can be replicated to h1 | "},
 		"slow": {
 			"guest slow, true: running on h2, can be replicated to h1 | ",
-			"network, true: a failover drops connections through the libvirt network default | attach the guest to a bridge to keep them",
+			"network, true: a failover drops connections through the libvirt network default | " +
+				"attach the guest to a bridge to keep them",
 			"protection, true: lock_manager = sanlock: nothing refuses a second start | take it out",
-			"protection, true: output to its console goes to the network at once: attach that to a pty | see hamgr protect --help",
+			"protection, true: output to its console goes to the network at once: attach that to a pty | " +
+				"see hamgr protect --help",
 			"graphics card, true: a fifth | vga",
-			"pauses, true: hamgr tune slow would shorten its pauses from 10.0 to about 8 ms | run hamgr tune slow to preview the changes",
-			"definition, true: changes made with virsh edit slow on h2 take effect at the next start | after editing, shut the guest down and start it",
+			"pauses, true: hamgr tune slow would shorten its pauses from 10.0 to about 8 ms | " +
+				"run hamgr tune slow to preview the changes",
+			"definition, true: changes made with virsh edit slow on h2 take effect at the next start | " +
+				"after editing, shut the guest down and start it",
 		},
 		"bad": {
 			"guest bad, true: running on h2 | ",
 			"protection, false: it has a vsock | take <vsock> out",
-			"disks, true: QEMU accesses these disks over the network: vda (rbd) | use hamgr protect --copy-shared to replicate them to local storage on the backup host",
-			"definition, true: changes made with virsh edit bad on h2 take effect at the next start | after editing, shut the guest down and start it",
+			"disks, true: QEMU accesses these disks over the network: vda (rbd) | " +
+				"use hamgr protect --copy-shared to replicate them to local storage on the backup host",
+			"definition, true: changes made with virsh edit bad on h2 take effect at the next start | " +
+				"after editing, shut the guest down and start it",
 		},
 		"old": {
 			"guest old, true: running on h2, can be replicated to h1 | ",
@@ -94,10 +104,14 @@ func TestCheckGuest(t *testing.T) {
 	cluster := running("cluster")
 	cluster.OnlyCopied, cluster.SharedDisks = true, []string{"vda (rbd)"}
 	w.nodes["h2"].agent.domains["cluster"] = cluster
-	for name, want := range map[string]string{"fast": "no backup host for fast: h1 is unsuitable: it has no bridge br0; h3 is unsuitable: its QEMU is older", "cluster": "has network disks: vda (rbd)"} {
+	for name, want := range map[string]string{
+		"fast":    "no backup host for fast: h1 is unsuitable: it has no bridge br0; h3 is unsuitable: its QEMU is older",
+		"cluster": "has network disks: vda (rbd)",
+	} {
 		rows, err := w.client("h3").CheckGuest(t.Context(), name)
 		refused := post(t, w.client("h3"), "/v1/protections", apiv1.ProtectRequest{Domain: name}, nil)
-		if err != nil || len(rows) < 2 || rows[1].OK || !strings.Contains(rows[1].Detail, want) || refused == nil || refused.Error() != rows[1].Detail {
+		if err != nil || len(rows) < 2 || rows[1].OK || !strings.Contains(rows[1].Detail, want) ||
+			refused == nil || refused.Error() != rows[1].Detail {
 			t.Errorf("%s: got %+v (%v) from check and %v from protect, want %q from both", name, rows, err, refused, want)
 		}
 	}
@@ -106,16 +120,21 @@ func TestCheckGuest(t *testing.T) {
 	}
 	_, err := w.client("h3").CheckGuest(t.Context(), "nobody")
 	wantError(t, err, apiv1.CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
-	w.nodes["h2"].agent.broken = apiv1.Failure(apiv1.CodeNotFound, "define it there", "annsvm is in the private libvirt session of the user ann")
+	w.nodes["h2"].agent.broken = apiv1.Failure(apiv1.CodeNotFound, "define it there",
+		"annsvm is in the private libvirt session of the user ann")
 	_, err = w.client("h3").CheckGuest(t.Context(), "annsvm")
 	wantError(t, err, apiv1.CodeNotFound, 3, "h2: annsvm is in the private libvirt session of the user ann", "define it there")
 	w.nodes["h2"].agent.broken = nil
 	_, err = w.client("h3").CheckGuest(t.Context(), "")
 	wantError(t, err, apiv1.CodeBadRequest, 2, "name is empty")
 
-	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "slow", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h1"}}})
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
+		Order: core.Order{Domain: "slow", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h1"},
+	}})
 	got, err := w.client("h1").CheckGuest(t.Context(), "slow")
-	if err != nil || got[0].Detail != "running on h2, syncing" || got[len(got)-1].Advice != "after editing, shut the guest down and start it; then run hamgr protect again, because a shutdown removes the protection" {
+	const advice = "after editing, shut the guest down and start it; " +
+		"then run hamgr protect again, because a shutdown removes the protection"
+	if err != nil || got[0].Detail != "running on h2, syncing" || got[len(got)-1].Advice != advice {
 		t.Errorf("got %+v (%v), want a syncing guest, and the advice to protect it again after a shutdown", got, err)
 	}
 }
@@ -127,7 +146,8 @@ func TestCheckGuestProtectedAgain(t *testing.T) {
 	at := w.nodes["h2"].agent
 	at.domains["web1"] = running("web1")
 	for range 2 {
-		if err := post(t, w.client("h1"), "/v1/protections", apiv1.ProtectRequest{Domain: "web1", Backup: "h3"}, nil); err != nil {
+		q := apiv1.ProtectRequest{Domain: "web1", Backup: "h3"}
+		if err := post(t, w.client("h1"), "/v1/protections", q, nil); err != nil {
 			t.Fatal(err)
 		}
 		at.behind, w.nodes["h3"].agent.domains["web1"] = true, apiv1.DomainInfo{State: "waiting"}
@@ -139,7 +159,9 @@ func TestCheckGuestProtectedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "off", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h3"}}})
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
+		Order: core.Order{Domain: "off", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h3"},
+	}})
 	at.domains["off"] = apiv1.DomainInfo{State: "shut off"}
 	_, err := w.client("h1").CheckGuest(t.Context(), "off")
 	wantError(t, err, apiv1.CodeConflict, 4, "off is syncing, and libvirt on h2 reports it as shut off", "hamgr explain off")
@@ -185,13 +207,16 @@ func TestCheckKnowsTheGuestsPolicy(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	w.upgrade(t)
 	g := running("g")
-	g.SlowDevices, g.Problems, g.ForBoot, g.OnlyCopied = []core.SlowDevice{}, []string{"it has a vsock; take it out"}, []string{}, true
+	g.SlowDevices, g.OnlyCopied = []core.SlowDevice{}, true
+	g.Problems, g.ForBoot = []string{"it has a vsock; take it out"}, []string{}
 	w.nodes["h2"].agent.domains = map[string]apiv1.DomainInfo{"g": g}
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
-		Order: core.Order{Domain: "g", UUID: g.UUID, Mode: core.ModeRestart, CopyShared: true, Disks: true}, Owner: core.Owner{Primary: "h2", Backup: "h3"},
+		Order: core.Order{Domain: "g", UUID: g.UUID, Mode: core.ModeRestart, CopyShared: true, Disks: true},
+		Owner: core.Owner{Primary: "h2", Backup: "h3"},
 	}})
 	rows, err := w.client("h3").CheckGuest(t.Context(), "g")
-	if err != nil || len(rows) < 2 || slices.ContainsFunc(rows, func(r apiv1.CheckResult) bool { return !r.OK || r.Name == "disks" }) {
+	unwanted := func(r apiv1.CheckResult) bool { return !r.OK || r.Name == "disks" }
+	if err != nil || len(rows) < 2 || slices.ContainsFunc(rows, unwanted) {
 		t.Errorf("got %+v, %v, want the vsock as a remark, and no advice about --copy-shared", rows, err)
 	}
 }

@@ -27,7 +27,9 @@ func TestEstimateRepeatsTheLastSync(t *testing.T) {
 			w := newPlanWorld(t, core.Order{}, "web1")
 			began := time.Now().Add(-2 * time.Hour)
 			for _, cmd := range []core.Command{
-				{Kind: core.GoSolo, Time: began}, {Kind: core.Assign, Backup: "h2", Time: began}, {Kind: core.Synced, Time: began.Add(c.took)},
+				{Kind: core.GoSolo, Time: began},
+				{Kind: core.Assign, Backup: "h2", Time: began},
+				{Kind: core.Synced, Time: began.Add(c.took)},
 			} {
 				cmd.Domain, cmd.Generation = "web1", w.agreed.Protections["web1"].Generation
 				w.must(t, cmd)

@@ -19,7 +19,9 @@ func newPlanWorld(t *testing.T, policy core.Order, names ...string) *world {
 	stats := map[string]apiv1.Stats{}
 	for _, name := range names {
 		policy.Domain, policy.UUID, policy.Disks, policy.Memory = name, name, true, 64<<30
-		w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: policy, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
+		w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
+			Order: policy, Owner: core.Owner{Primary: "h1", Backup: "h2"},
+		}})
 		w.must(t, core.Command{Kind: core.Synced, Domain: name, Generation: 1})
 		w.nodes["h1"].agent.domains[name] = running(name)
 		stats[name] = apiv1.Stats{ReplicaDisk: 1 << 40, SyncLimit: 400 << 20}
@@ -54,7 +56,8 @@ func TestPlanEstimates(t *testing.T) {
 		w := newPlanWorld(t, core.Order{}, "web1")
 		w.nodes["h1"].agent.preview = c.preview
 		before := w.agreed.Index
-		if got := w.plan(t, c.work)[0]; got.ExposedSeconds != c.seconds || got.CopyBytes != uint64(c.gib)<<30 || w.agreed.Index != before {
+		got := w.plan(t, c.work)[0]
+		if got.ExposedSeconds != c.seconds || got.CopyBytes != uint64(c.gib)<<30 || w.agreed.Index != before {
 			t.Errorf("%+v: got %+v, want %d s and %d GiB", c.work, got, c.seconds, c.gib)
 		}
 	}
@@ -63,7 +66,9 @@ func TestPlanEstimates(t *testing.T) {
 func TestPlanAnnouncesAReboot(t *testing.T) {
 	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart}, "web1")
 	w.nodes["h1"].agent.preview.Reboot = "it has a VMDK image"
-	for work, want := range map[*apiv1.Work]string{{Move: "web1"}: "it has a VMDK image", {Drain: "h1"}: "it has a VMDK image", {Drain: "h2"}: ""} {
+	for work, want := range map[*apiv1.Work]string{
+		{Move: "web1"}: "it has a VMDK image", {Drain: "h1"}: "it has a VMDK image", {Drain: "h2"}: "",
+	} {
 		if got := w.plan(t, *work)[0]; got.Reboot != want || got.CopyBytes&(64<<30) != 0 {
 			t.Errorf("%+v: got %+v, want the reboot %q, and no memory to copy", work, got, want)
 		}
@@ -75,7 +80,8 @@ func TestPlanKnowsThatAGuestGetsANewerQEMU(t *testing.T) {
 	for host, version := range map[string]string{"h1": "10.0.0", "h2": "11.1.0", "h3": "10.0.0"} {
 		w.nodes[host].agent.room = &apiv1.Room{QEMUVersion: version}
 	}
-	if got := w.plan(t, apiv1.Work{Move: "web1"})[0]; !strings.Contains(got.NoReplica, "older than that of h2") || got.ExposedSeconds != 0 {
+	got := w.plan(t, apiv1.Work{Move: "web1"})[0]
+	if !strings.Contains(got.NoReplica, "older than that of h2") || got.ExposedSeconds != 0 {
 		t.Errorf("got %+v, want no replica on the hosts with the older QEMU", got)
 	}
 }
@@ -227,14 +233,18 @@ func TestWhichMovesAPlanPreviews(t *testing.T) {
 		change func(*core.Protection)
 		want   string
 	}{
-		"a drain":           {apiv1.Work{Drain: "h1"}, same, "web1>h2"},
-		"its replica":       {apiv1.Work{Drain: "h2"}, same, ""},
-		"another host":      {apiv1.Work{Drain: "h3"}, same, ""},
-		"it is off":         {apiv1.Work{Move: "web1", To: "h3"}, func(p *core.Protection) { p.Phase = core.Off }, ""},
-		"it is lost":        {apiv1.Work{Move: "web1", To: "h3"}, func(p *core.Protection) { p.Phase = core.Lost }, ""},
-		"it has no disks":   {apiv1.Work{Drain: "h1"}, func(p *core.Protection) { p.Disks = false }, ""},
-		"it may reboot":     {apiv1.Work{Drain: "h1"}, func(p *core.Protection) { p.Disks, p.Mode = false, core.ModeRestart }, "web1>h2"},
-		"it has no replica": {apiv1.Work{Drain: "h1"}, func(p *core.Protection) { p.Phase, p.Backup = core.Solo, "" }, "web1>h1 web1>h2"},
+		"a drain":         {apiv1.Work{Drain: "h1"}, same, "web1>h2"},
+		"its replica":     {apiv1.Work{Drain: "h2"}, same, ""},
+		"another host":    {apiv1.Work{Drain: "h3"}, same, ""},
+		"it is off":       {apiv1.Work{Move: "web1", To: "h3"}, func(p *core.Protection) { p.Phase = core.Off }, ""},
+		"it is lost":      {apiv1.Work{Move: "web1", To: "h3"}, func(p *core.Protection) { p.Phase = core.Lost }, ""},
+		"it has no disks": {apiv1.Work{Drain: "h1"}, func(p *core.Protection) { p.Disks = false }, ""},
+		"it may reboot": {apiv1.Work{Drain: "h1"}, func(p *core.Protection) {
+			p.Disks, p.Mode = false, core.ModeRestart
+		}, "web1>h2"},
+		"it has no replica": {apiv1.Work{Drain: "h1"}, func(p *core.Protection) {
+			p.Phase, p.Backup = core.Solo, ""
+		}, "web1>h1 web1>h2"},
 	} {
 		w := newPlanWorld(t, core.Order{}, "web1")
 		w.set(func() {

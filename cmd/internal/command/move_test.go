@@ -11,13 +11,16 @@ import (
 // TestMoveAndStart checks that both commands explain why they do not apply to a guest, before they change anything.
 func TestMoveAndStart(t *testing.T) {
 	n := newNode(t)
-	n.Answers["POST /v1/protections/web1/failover"] = []any{core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Generation: 2}}}
+	n.Answers["POST /v1/protections/web1/failover"] = []any{core.Protection{
+		Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Generation: 2},
+	}}
 	there := protection(core.Protected, 1, nil)
 	there.Nodes = []apiv1.NodeStatus{{Node: core.Node{Name: "h3"}}}
 	n.Answers["GET /v1/status"] = []any{there}
 	n.Want(t, 3, "", "no host named \"h9\"\n", "move", "web1", "h9")
 	n.Want(t, 3, "", "Web1 is not protected\n  did you mean web1? Names are case-sensitive.\n", "status", "Web1")
-	n.Want(t, 4, "", "cannot move web1 from h1 to h3: older hosts can only move a guest to its backup host (h2)\n  upgrade hamgr on all hosts first", "move", "web1", "h3")
+	n.Want(t, 4, "", "cannot move web1 from h1 to h3: older hosts can only move a guest to its backup host (h2)\n"+
+		"  upgrade hamgr on all hosts first", "move", "web1", "h3")
 	n.Want(t, 4, "", "cannot start web1: it is already protected on h1\n", "start", "web1")
 	n.Want(t, 3, "", "web2 is not protected", "start", "web2")
 	if n.Count("POST") > 0 {
