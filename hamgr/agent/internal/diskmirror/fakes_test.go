@@ -184,11 +184,14 @@ func failEachCommand(t *testing.T, setUp func(*testing.T) (*Mirror, *fakeQEMU), 
 
 // guestWithStalledCD returns the definition of a guest, and its XML. Its CD does not respond until the test ends.
 func guestWithStalledCD(t *testing.T) (*libvirtxml.Domain, string) {
-	path := "/stalled/" + t.Name() + ".iso"
+	path := t.TempDir() + "/cd.iso"
 	gaveUp, cancel := context.WithCancel(t.Context())
 	cancel()
-	ended := t.Context().Done()
-	_, _ = presence.Call(gaveUp, path, func() (struct{}, error) { return <-ended, nil }) // Later calls wait for it.
+	test := t.Context()
+	_, _ = presence.Call(gaveUp, path, func() (struct{}, error) { // Later calls wait for this one.
+		<-test.Done()
+		return struct{}{}, nil
+	})
 
 	xml := `<domain type='test'><name>stalled</name><memory>1024</memory><os><type>hvm</type></os><devices>
 		<disk type='file' device='cdrom'><source file='` + path + `'/><target dev='hda'/></disk></devices></domain>`
