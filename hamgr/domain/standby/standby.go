@@ -96,6 +96,16 @@ func (s *Standby) Takes(ctx context.Context, guest []apiv1.Block) error {
 // replica cannot be restored without its standby.
 func (s *Standby) Ended() <-chan struct{} { return s.stream.closed }
 
+// Preload writes the beginning of the stream that Activate completes. Discard interrupts it, and so does the end of
+// Activate's context. After an error the standby exits, because nothing can continue a partial stream.
+func (s *Standby) Preload(write func(io.Writer) error) error {
+	if err := write(s.stream.conn); err != nil {
+		s.stream.conn.Close()
+		return fmt.Errorf("preload the standby %s: %w", s.Name, err)
+	}
+	return nil
+}
+
 // Activate restores the guest from the migration stream that write produces. The taps stay muted until the caller runs
 // input.Clear, or an input.Recorder takes them over.
 //

@@ -25,11 +25,11 @@ type stream struct {
 	reply  []byte        // all that QEMU has written, for colo.Runs; valid once closed is closed
 }
 
-// listen connects a new stream to a QEMU that was started with "-incoming defer".
-func listen(ctx context.Context, monitor *qmp.Client) (*stream, error) {
+// connectStream connects a new stream to a QEMU that was started with "-incoming defer".
+func connectStream(ctx context.Context, monitor *qmp.Client) (*stream, error) {
 	conn, theirs, err := qmp.SocketPair()
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("create the socket for the guest's state: %w", err)
 	}
 	defer theirs.Close()
 	enlargeSendBuffer(conn)
@@ -60,17 +60,10 @@ func enlargeSendBuffer(conn *net.UnixConn) {
 func acceptState(ctx context.Context, monitor *qmp.Client, socket *os.File) error {
 	const name = "hamgr-standby"
 	if err := monitor.PassFile(ctx, name, socket); err != nil {
-		return err
+		return fmt.Errorf("pass the socket for the guest's state to QEMU: %w", err)
 	}
-	return monitor.Execute(ctx, "migrate-incoming", map[string]string{"uri": "fd:" + name}, nil)
-}
-
-// Preload writes the beginning of the stream that Activate completes. Discard interrupts it, and so does the end of
-// Activate's context. After an error the standby exits, because nothing can continue a partial stream.
-func (s *Standby) Preload(write func(io.Writer) error) error {
-	if err := write(s.stream.conn); err != nil {
-		s.stream.conn.Close()
-		return fmt.Errorf("preload the standby %s: %w", s.Name, err)
+	if err := monitor.Execute(ctx, "migrate-incoming", map[string]string{"uri": "fd:" + name}, nil); err != nil {
+		return fmt.Errorf("make QEMU wait for the guest's state: %w", err)
 	}
 	return nil
 }
