@@ -97,7 +97,7 @@ func (r *Reconciler) isolate(
 ) (skip bool, err error) {
 	stray, runs, err := r.host.Stray(ctx, name)
 	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
-		return true, fmt.Errorf("inspect the duplicate: %w", err)
+		return false, fmt.Errorf("inspect the duplicate: %w", err)
 	}
 
 	here.Stray = runs
@@ -109,7 +109,7 @@ func (r *Reconciler) isolate(
 	}
 
 	if err := r.host.Isolate(stray); err != nil {
-		return true, fmt.Errorf("disconnect the duplicate: %w", err)
+		return false, fmt.Errorf("disconnect the duplicate: %w", err)
 	}
 	return false, nil
 }

@@ -90,9 +90,9 @@ func (r *Reconciler) labelDefinition(
 func (r *Reconciler) recordDefinition(
 	ctx context.Context, s core.State, name string, d virt.Summary, memo *definitionMemo,
 ) error {
-	p, protected := s.Protections[name]
+	p := s.Protections[name]
 	now := protectionVersion{p.UUID, p.Generation, p.Phase}
-	if !protected || !d.Active || memo.recorded == now {
+	if !d.Active || memo.recorded == now {
 		return nil
 	}
 	if do, _ := protocol.DefinitionOf(r.node.Name, p.UUID, false, s); do != protocol.NoteIt {

@@ -31,7 +31,7 @@ func (r *Reconciler) observe(
 		here.Booted, err = r.endedWithHost(ctx, name, p.UUID)
 	}
 	if err != nil {
-		return true, err
+		return false, err
 	}
 	// libvirt may have answered so slowly that p is outdated.
 	if r.agent.State().Protections[name].Generation != p.Generation {
@@ -41,12 +41,12 @@ func (r *Reconciler) observe(
 	if here.Suspended && r.host.PauseReason(name) == virt.PausedByDiskError {
 		here.Suspended = false
 		if err := r.host.Resume(ctx, name); err != nil { // There may be free space by now.
-			return true, fmt.Errorf("resume the guest after a disk error: %w", err)
+			return false, fmt.Errorf("resume the guest after a disk error: %w", err)
 		}
 	}
 	if p.Former == r.node.Name && here.Stray {
 		if here.Marked, err = r.isBlocked(ctx, name); err != nil {
-			return true, err
+			return false, err
 		}
 	}
 	if own && p.Phase == core.Off {

@@ -15,7 +15,7 @@ import (
 func (r *Reconciler) observeOff(ctx context.Context, p core.Protection, here *protocol.Local) (skip bool, err error) {
 	info, err := r.inspect(ctx, p.Domain)
 	if err != nil {
-		return true, err
+		return false, err
 	}
 	if info.Reason == "starting up" { // If this start fails, the guest has not run, and its replica is still complete.
 		return true, nil
@@ -30,7 +30,7 @@ func (r *Reconciler) observeOff(ctx context.Context, p core.Protection, here *pr
 
 	if info.UUID == p.UUID {
 		if skip, err := r.followWrites(ctx, p, info); skip || err != nil {
-			return true, err
+			return skip, err
 		}
 	}
 	return !r.idle(p.Domain), nil
@@ -54,7 +54,7 @@ func (r *Reconciler) followWrites(ctx context.Context, p core.Protection, info v
 		return err == nil && now.IsOff()
 	}
 	if err := r.host.WatchImages(p, isOff); err != nil {
-		return true, fmt.Errorf("record the state of the guest's images: %w", err)
+		return false, fmt.Errorf("record the state of the guest's images: %w", err)
 	}
 	return false, nil
 }

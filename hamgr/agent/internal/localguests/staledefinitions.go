@@ -63,7 +63,7 @@ func (r *Reconciler) RemoveStaleDefinition(
 // false with any error.
 func (r *Reconciler) IsStaleDefinition(ctx context.Context, s core.State, name, uuid string) (bool, error) {
 	fate, err := r.fateOfDefinition(ctx, s, name, uuid)
-	if err != nil || fate != protocol.RemoveIt {
+	if fate != protocol.RemoveIt {
 		return false, err
 	}
 	return r.host.CanUndefine(ctx, name, uuid)
