@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
@@ -17,8 +18,11 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/hamgr/linktest"
 	"github.com/hamgr/hamgr/hamgr/trace"
@@ -41,6 +45,11 @@ type Agent struct {
 	work     sync.WaitGroup // it ends with ctx
 	orders   map[string]trace.Event
 
+	// These need QEMU, so tests replace them.
+	checkHost      func(context.Context, *virt.Host, apiv1.Needs) (finding.List, error)
+	tryGuest       func(context.Context, apiv1.GuestNeeds) error
+	expireEstimate func(guest string, maxAge time.Duration)
+
 	early atomic.Pointer[virt.Host] // see Connect
 
 	rehearsals jobs.Registry[apiv1.Rehearsal]
@@ -62,6 +71,7 @@ func New(n *node.Node) *Agent {
 	}
 	a.replicas = replica.New(a.node, a)
 	a.local = localguests.New(n, localguests.Agent{State: a.agreed, HasJob: a.hasJob, HasReplica: a.replicas.Has})
+	a.checkHost, a.tryGuest, a.expireEstimate = preflight.CheckHost, a.replicas.Try, image.ExpireSamples
 	a.publishJobs()
 	return a
 }

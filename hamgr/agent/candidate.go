@@ -78,7 +78,7 @@ func (a *Agent) blockers(ctx context.Context, g apiv1.GuestNeeds) finding.List {
 	if !g.Try || len(stale) > 0 { // libvirt starts no trial while a stale definition has the guest's name or UUID.
 		return nil
 	}
-	return asBlockers(finding.TrialFailed, a.replicas.Try(ctx, g))
+	return asBlockers(finding.TrialFailed, a.tryGuest(ctx, g))
 }
 
 // asBlockers returns the findings of a *finding.Error. Any other error becomes one finding with the given code.
@@ -114,7 +114,7 @@ func (a *Agent) checkName(ctx context.Context, g apiv1.GuestNeeds) (stale []name
 
 // checkRequirements compares the guest with this host's hardware, configuration and free disk space.
 func (a *Agent) checkRequirements(ctx context.Context, g apiv1.GuestNeeds) error {
-	found, err := preflight.CheckHost(ctx, a.node.Libvirt, g.Needs)
+	found, err := a.checkHost(ctx, a.node.Libvirt, g.Needs)
 	if err != nil {
 		return err
 	}

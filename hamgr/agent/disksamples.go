@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
-	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
 // The estimated usage of a network disk is renewed for a user's command, but only rarely for the leader. It asks again
@@ -18,6 +17,6 @@ const (
 // expireSamples has a guest's network disks sampled again, unless its session may need QEMU's only NBD server.
 func (a *Agent) expireSamples(name string, maxAge time.Duration) {
 	if !slices.ContainsFunc(a.jobs(), func(j *primary.Job) bool { return j.Domain() == name && j.Stats().Session }) {
-		image.ExpireSamples(name, maxAge)
+		a.expireEstimate(name, maxAge)
 	}
 }
