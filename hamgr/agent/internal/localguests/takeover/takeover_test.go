@@ -265,8 +265,16 @@ func (s *site) wantDefinition(memory uint64, path string) {
 	s.t.Helper()
 	info, err := s.node.Libvirt.Inspect(s.t.Context(), "g1")
 	check.Must(s.t, err)
-	if got := image.FilesByTarget(info.Domain); info.MemoryBytes>>20 != memory || !maps.Equal(got, map[string]string{"vda": path}) {
+	got := image.FilesByTarget(info.Domain)
+	if info.MemoryBytes>>20 != memory || !maps.Equal(got, map[string]string{"vda": path}) {
 		s.t.Errorf("got %d MiB and the disks %v, want %d MiB and %s", info.MemoryBytes>>20, got, memory, path)
+	}
+}
+
+func (s *site) wantUndefined() {
+	s.t.Helper()
+	if _, err := s.node.Libvirt.Inspect(s.t.Context(), "g1"); !errors.Is(err, virt.ErrNoDomain) {
+		s.t.Errorf("got %v, want the guest to stay undefined", err)
 	}
 }
 
@@ -349,6 +357,10 @@ func TestEditedDisksAreKept(t *testing.T) {
 	s.define(formerMemory, "/images/chosen.raw")
 	s.complete()
 	s.wantDefinition(formerMemory, "/images/chosen.raw")
+
+	s.define(formerMemory, s.formerImage) // The owner takes the edit back.
+	s.complete()
+	s.wantDefinition(currentMemory, s.replica.Path(0))
 }
 
 func TestChangesAfterARepairAreKept(t *testing.T) {
@@ -360,9 +372,7 @@ func TestChangesAfterARepairAreKept(t *testing.T) {
 
 	s.undefine()
 	s.complete()
-	if _, err := s.node.Libvirt.Inspect(t.Context(), "g1"); !errors.Is(err, virt.ErrNoDomain) {
-		t.Errorf("got %v, want the guest to stay undefined", err)
-	}
+	s.wantUndefined()
 }
 
 func TestUnreadableRecordBlocksOnlyARepair(t *testing.T) {
@@ -386,6 +396,10 @@ func TestChangesAfterACompleteTakeoverAreKept(t *testing.T) {
 			s.define(formerMemory, s.formerImage)
 			s.complete()
 			s.wantDefinition(formerMemory, s.formerImage)
+
+			s.undefine()
+			s.complete()
+			s.wantUndefined()
 		})
 	}
 }
@@ -394,7 +408,13 @@ func TestNothingIsRepairedWhileTheGuestMayBeElsewhere(t *testing.T) {
 	for name, change := range map[string]func(*site, *core.Protection){
 		"another primary":   func(_ *site, p *core.Protection) { p.Primary = "h1" },
 		"an outdated order": func(_ *site, p *core.Protection) { p.Generation-- },
-		"it runs":           func(s *site, _ *core.Protection) { check.Must(s.t, s.onDomain((*libvirt.Domain).Create)) },
+		"another guest has its name": func(s *site, _ *core.Protection) {
+			s.undefine()
+			other := strings.Replace(s.xml(formerMemory, s.formerImage), uuid, "699f9ef2-133d-48f6-abb1-be1f57c88a02", 1)
+			check.Must(s.t, s.node.Libvirt.Define(s.t.Context(), other))
+		},
+		"its disks are shared": func(_ *site, p *core.Protection) { p.Disks = false },
+		"it runs":              func(s *site, _ *core.Protection) { check.Must(s.t, s.onDomain((*libvirt.Domain).Create)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := interruptedSite(t, nil, nil)
@@ -427,7 +447,8 @@ func TestFirmwareStateAndPendingChangesFollow(t *testing.T) {
 			s := interruptedSite(t, func(s *site) {
 				s.extraXML = uefiSettings(nvram)
 			}, func(h *wire.Hello) {
-				h.NextXML = strings.Replace(h.DomainXML, fmt.Sprint(">", currentMemory, "<"), fmt.Sprint(">", editedMemory, "<"), 1)
+				current, edited := fmt.Sprint(">", currentMemory, "<"), fmt.Sprint(">", editedMemory, "<")
+				h.NextXML = strings.Replace(h.DomainXML, current, edited, 1)
 				if beside {
 					h.Disks = append(h.Disks, wire.Disk{Target: image.NVRAMTarget, Size: 4096})
 				} else {
@@ -463,6 +484,9 @@ func TestPathFromAnotherHostIsNeverDefined(t *testing.T) {
 	s := interruptedSite(t, nil, func(h *wire.Hello) { h.Disks[0].Target = "vdb" })
 	if err := Complete(t.Context(), s.node, s.guest()); err == nil || !strings.Contains(err.Error(), "disk vda is missing") {
 		t.Errorf("got %v, want an error that names the missing disk", err)
+	}
+	if got, found, _ := progressOf(s.node, s.guest()).Load(); found {
+		t.Errorf("got the progress %+v, want none", got)
 	}
 	s.wantDefinition(formerMemory, s.formerImage)
 }
@@ -551,8 +575,10 @@ func TestRepairOfAMissingDefinitionIsResumed(t *testing.T) {
 			s := firmwareSite(t, nvram)
 			if fails {
 				check.Must(t, os.WriteFile(dir, nil, 0o600))
-				if err := Complete(t.Context(), s.node, s.guest()); err == nil {
-					t.Fatal("got no error, want one, because the UEFI variables cannot be written")
+				for range 2 { // The second attempt finds the definition of the first.
+					if err := Complete(t.Context(), s.node, s.guest()); err == nil {
+						t.Fatal("got no error, want one, because the UEFI variables cannot be written")
+					}
 				}
 				check.Must(t, os.Remove(dir))
 			}
@@ -624,5 +650,58 @@ func TestRepairIsRepeatedIfItsDefinitionWasNotFlushed(t *testing.T) {
 				s.wantDefinition(formerMemory, s.formerImage)
 			}
 		})
+	}
+}
+
+func TestGuestThatNeverFailedOverNeedsNoLibvirt(t *testing.T) {
+	for name, overlay := range map[string]bool{"on its own images": false, "on an overlay": true} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, t.TempDir())
+			if overlay {
+				createFile(t, s.copyDir(4), "vda.qcow2")
+			}
+			p := s.guest()
+			p.Primary = "h2"
+			withoutLibvirt := node.New(s.node.Config, s)
+			check.Must(t, Complete(t.Context(), withoutLibvirt, p))
+		})
+	}
+}
+
+func TestWaitForAnotherRepairEndsWithItsContext(t *testing.T) {
+	s := newSite(t, t.TempDir())
+	p := s.guest()
+	p.Primary = "h2"
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	var err error
+	s.onState = func() { // The first call is under way.
+		s.onState = nil
+		cancel()
+		err = Complete(ctx, s.node, p)
+	}
+	check.Must(t, Complete(t.Context(), s.node, p))
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
+	}
+}
+
+func TestUnfinishedRepairIsRecordedAlthoughTheFlushFails(t *testing.T) {
+	s, want := newSite(t, t.TempDir()), progress{Dir: "/copy"}
+	fail := func(inject.Call) unix.Errno { return unix.EIO }
+	check.Must(t, inject.Files(libvirtDefinitions, fail, func() { recordProgress(s.node, s.guest(), want) }))
+	if got, _, err := progressOf(s.node, s.guest()).Load(); got != want {
+		t.Errorf("got %+v (%v), want %+v", got, err, want)
+	}
+}
+
+func TestFailureToRecordTheProgressIsLogged(t *testing.T) {
+	s := newSite(t, t.TempDir())
+	log := s.captureLog()
+	createFile(t, s.node.DataDir, "repairs")
+	recordProgress(s.node, s.guest(), progress{Dir: "/copy"})
+	if want := unix.ENOTDIR.Error(); !strings.Contains(log.String(), want) {
+		t.Errorf("got the log %q, want %q in it", log, want)
 	}
 }
