@@ -87,3 +87,38 @@ func TestOneCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestPrimaryReportsOnlyWhatMattersInAPhase(t *testing.T) {
+	for name, c := range map[string]struct {
+		phase     core.Phase
+		suspended bool // as far as the cluster knows
+		here      Local
+		want      core.Kind
+	}{
+		"off":                          {phase: core.Off, here: Local{UUID: "u"}},
+		"off, and undefined":           {phase: core.Off, want: core.Unprotect},
+		"off, and started":             {phase: core.Off, here: Local{UUID: "u", Stray: true}, want: core.Started},
+		"off, after a boot":            {phase: core.Off, here: Local{UUID: "u", Booted: true}, want: core.HostBooted},
+		"lost, and undefined":          {phase: core.Lost},
+		"running alone":                {phase: core.Solo, here: Local{UUID: "u", Stray: true, Booted: true}},
+		"suspended during checkpoints": {phase: core.Protected, here: Local{UUID: "u", Suspended: true}},
+		"resumed during checkpoints":   {phase: core.Protected, suspended: true, here: Local{UUID: "u"}},
+	} {
+		p := core.Protection{Order: core.Order{UUID: "u"}, Owner: core.Owner{Primary: "h1", Phase: c.phase}}
+		p.Suspended = c.suspended
+		s := core.State{Protections: map[string]core.Protection{"g1": p}}
+		if got := CareOf("h1", "g1", s, c.here).Tell; got != c.want {
+			t.Errorf("%s: got the report %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestKnownCopyIsNotReportedAgain(t *testing.T) {
+	p := core.Protection{Order: core.Order{UUID: "u"}, Owner: core.Owner{Primary: "h2", Phase: core.Protected}}
+	p.Copies = []string{"h1"}
+	s := core.State{Protections: map[string]core.Protection{"g1": p}}
+	got := CareOf("h1", "g1", s, Local{UUID: "u", Stray: true, CutOff: true, Marked: true})
+	if want := (Care{CutOff: true}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

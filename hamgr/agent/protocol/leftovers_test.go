@@ -24,6 +24,7 @@ func TestLeftoverDuty(t *testing.T) {
 		{"moved", blocked, Fence},
 		{"here", blocked, Stop},
 		{"unknown", blocked, Stop},
+		{"unknown", LeftCopy{Blocked: true}, Stop},
 		{"moved", LeftCopy{UUID: "u"}, Stop},
 		{"moved", LeftCopy{UUID: "other", Blocked: true}, Stop},
 		{"moved", LeftCopy{UUID: "u", Blocked: true, HasJob: true}, Stop},

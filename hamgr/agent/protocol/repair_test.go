@@ -20,6 +20,7 @@ func TestRepairOfAnExistingDefinition(t *testing.T) {
 		{Takeover{Unfinished: true, UsesCopy: true}, RepairDisks},
 		{Takeover{Unfinished: true, UsesCopy: true, SeenOnCopy: true}, RepairNothing},
 		{Takeover{Unfinished: true}, RepairNothing},
+		{Takeover{UsesCopy: true}, RepairNothing},
 	} {
 		c.found.Defined = true
 		if got := RepairOf(core.Protection{}, c.found); got != c.want {

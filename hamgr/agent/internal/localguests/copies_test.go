@@ -2,10 +2,12 @@ package localguests
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestOnlyDuplicatesAreIsolated(t *testing.T) {
@@ -100,6 +102,90 @@ func TestRefusalIsNoFailure(t *testing.T) {
 		w.pass(roundInterval)
 		if !w.guest("web1").disks.Replaced || w.logged() != "" {
 			w.t.Errorf("got %+v and the log %q, want neither an acknowledgement nor a warning", w.guest("web1"), w.logged())
+		}
+	})
+}
+
+func TestOtherStartsWaitForTheNextRound(t *testing.T) {
+	for name, arrange := range map[string]func(*world){
+		"a guest of this host": func(w *world) { w.protect("web1", "h1", core.Solo) },
+		"an unprotected guest": func(w *world) { w.unprotect("web1", core.Ended{Primary: "h1", Autostart: true}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.define("web1", guest{state: running})
+				arrange(w)
+				w.emit(virt.EventStarted, "web1")
+				if got := w.methods(); len(got) > 0 {
+					w.t.Errorf("got the calls %v, want none", got)
+				}
+			})
+		})
+	}
+}
+
+func TestDomainThatDisappearsAfterItsStartIsNoFailure(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.protect("web1", "h2", core.Protected)
+		w.emit(virt.EventStarted, "web1")
+		w.wantCalls("Stray web1", 1)
+		w.wantLogged("retrying", false)
+	})
+}
+
+func TestOnlyARunningGuestRunsAgain(t *testing.T) {
+	for state, want := range map[string]bool{running: true, off: false} {
+		t.Run(state, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.define("web1", guest{state: state})
+				w.unprotect("web1", core.Ended{Primary: "h1", ShutDown: time.Now()})
+				w.pass(roundInterval)
+				if got := w.told(core.RunsAgain); got != want {
+					w.t.Errorf("got a report of its start: %v, want %v", got, want)
+				}
+			})
+		})
+	}
+}
+
+func TestGuestThatIsProtectedAgainIsExaminedOnce(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.unprotect("web1", core.Ended{Primary: "h1"})
+		situations["duplicate"].arrange(w, "web1")
+		w.pass(roundInterval)
+		w.wantCalls("Stray web1", 1)
+	})
+}
+
+func TestCopyWithAJobIsNotReportedAsADuplicate(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.define("web1", guest{state: running, isolated: true, job: true})
+		w.protect("web1", "h2", core.Protected)
+		w.pass(roundInterval)
+		w.wantCalls("Propose web1", 0)
+	})
+}
+
+func TestOnlyANewDuplicateIsLogged(t *testing.T) {
+	for name, want := range map[string]bool{"duplicate": true, "duplicate has stopped": false} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				situations[name].arrange(w, "web1")
+				w.pass(2 * roundInterval)
+				w.wantLogged("isolated a duplicate", want)
+			})
+		})
+	}
+}
+
+// A stalled data_dir must not leave another host's guest with its autostart.
+func TestAutostartOfAnotherHostsGuestNeedsNoRecord(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.protect("db1", "h1", core.Protected, withAutostart)
+		w.define("web1", guest{state: off, autostart: true})
+		check.Must(w.t, w.switchAutostart(w.t.Context(), "web1", w.protect("web1", "h2", core.Protected), false))
+		if got, _ := node.ReadChanges(w.node.DataDir); len(got) > 0 {
+			w.t.Errorf("got the record %+v, want none to have been written", got)
 		}
 	})
 }

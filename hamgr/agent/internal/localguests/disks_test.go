@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -57,14 +58,34 @@ func TestLastRun(t *testing.T) {
 		Ended: map[string]core.Ended{
 			"protected": {Primary: "h2"}, "released": {Primary: "h2", Generation: 2},
 			"lost": {Primary: "h2", Lost: true}, "off": {Primary: "h2", Off: true},
+			"shut down": {Primary: "h2", ShutDown: time.Unix(1, 0)},
 		},
 	}
 	for name, want := range map[string]image.LastRun{
 		"protected": {Host: "h1", Generation: 5}, "released": {Host: "h2", Generation: 2, Released: true},
-		"lost": {Host: "h2"}, "off": {Host: "h2"},
+		"lost": {Host: "h2"}, "off": {Host: "h2"}, "shut down": {Host: "h2"},
 	} {
 		if got := lastRun(s, name); got != want {
 			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
 	}
+}
+
+func TestWarningStaysIfTheNewestDisksCannotBeRecorded(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.fail("CheckNewest web1", image.ErrNotRecorded)
+		w.define("web1", guest{state: running})
+		w.unprotect("web1", core.Ended{Primary: "h1", OlderOn: "h1", OlderDisks: "outdated"})
+		w.pass(roundInterval)
+		w.wantCalls("Propose web1", 0)
+		w.wantLogged(image.ErrNotRecorded.Error(), true)
+	})
+}
+
+func TestOnlyReplacedDisksAreAcknowledged(t *testing.T) {
+	inWorld(t, func(w *world) {
+		situations["outdated disks"].arrange(w, "web1")
+		w.pass(roundInterval)
+		w.wantCalls("AcknowledgeReplaced web1", 0)
+	})
 }

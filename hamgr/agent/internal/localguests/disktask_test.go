@@ -66,3 +66,13 @@ func TestDisksAreNotCheckedAfterASkippedRepair(t *testing.T) {
 		})
 	}
 }
+
+func TestDisksOfAGuestThatArrivesAreCheckedInTheNextRound(t *testing.T) {
+	inWorld(t, func(w *world) {
+		situations["defined here, protected elsewhere"].arrange(w, "web1")
+		w.pass(roundInterval)
+		situations["protected here"].arrange(w, "web1")
+		w.pass(roundInterval)
+		w.wantCalls("CheckNewest web1", 1)
+	})
+}

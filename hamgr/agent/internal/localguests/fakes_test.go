@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +28,7 @@ type guest struct {
 	state, reason string // as in virt.Info
 	pauseReason   string
 	autostart     bool
+	pidUnknown    bool
 
 	blocked, isolated, cut, bitmaps bool
 	labelled, recorded, repaired    bool
@@ -41,6 +43,9 @@ type world struct {
 	*Reconciler
 	t      *testing.T
 	events chan virt.Event
+
+	stop    context.CancelFunc // of Run
+	stopped atomic.Bool        // Run has returned
 
 	lock     sync.Mutex // guards the rest
 	state    core.State
@@ -77,8 +82,12 @@ func inWorld(t *testing.T, test func(w *world)) {
 		w.host = fakeHost{w}
 
 		ctx, cancel := context.WithCancel(t.Context())
+		w.stop = cancel
 		var running sync.WaitGroup
-		running.Go(func() { w.Run(ctx) })
+		running.Go(func() {
+			w.Run(ctx)
+			w.stopped.Store(true)
+		})
 		defer running.Wait()
 		defer cancel()
 		defer w.heal()
@@ -157,6 +166,30 @@ func (w *world) heal() {
 func (w *world) count(call string) (n int) {
 	w.edit(func() { n = w.calls[call] })
 	return n
+}
+
+func (w *world) wantCalls(call string, want int) {
+	w.t.Helper()
+	if got := w.count(call); got != want {
+		w.t.Errorf("%s: got %d calls, want %d", call, got, want)
+	}
+}
+
+// methods returns the sorted names of the methods that have been called for the host, or for the guest web1.
+func (w *world) methods() (names []string) {
+	w.edit(func() {
+		for _, call := range slices.Sorted(maps.Keys(w.calls)) {
+			names = append(names, strings.TrimSuffix(call, " web1"))
+		}
+	})
+	return names
+}
+
+func (w *world) wantLogged(text string, want bool) {
+	w.t.Helper()
+	if got := w.logged(); strings.Contains(got, text) != want {
+		w.t.Errorf("got the log %q, want it to contain %q: %v", got, text, want)
+	}
 }
 
 func (w *world) told(kind core.Kind) (found bool) {
@@ -252,6 +285,9 @@ func (h fakeHost) IsolatedGuests() (map[string]bool, error) {
 func (h fakeHost) Inspect(_ context.Context, name string) (info virt.Info, err error) {
 	err = h.on("Inspect", name, func(g *guest) {
 		info = virt.Info{UUID: name, State: g.state, Reason: g.reason, PID: 42, NICs: []virt.NIC{{Tap: name}}}
+		if g.pidUnknown {
+			info.PID = 0
+		}
 	})
 	return info, err
 }

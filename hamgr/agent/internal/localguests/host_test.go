@@ -3,15 +3,26 @@ package localguests
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"log/slog"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
+	"github.com/vishvananda/netlink"
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/check"
@@ -36,17 +47,31 @@ func newDriverHost(t *testing.T) *driverHost {
 	t.Cleanup(h.close)
 
 	n := node.New(node.Config{
-		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: h.libvirt.Images.Own, Log: slog.New(slog.DiscardHandler),
+		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: h.libvirt.Images.Own,
+		Log:  slog.New(slog.DiscardHandler),
 		Host: func(core.Node) hosts.Host { return hosts.Local(emptyHost{}) },
 	}, h)
 	n.Libvirt = h.libvirt
 	never := func(string) bool { return false }
 	h.Reconciler = New(n, Agent{State: h.State, HasJob: never, HasReplica: never})
 
-	check.Must(t, h.libvirt.Define(t.Context(), "<domain type='test'><name>shop</name><uuid>"+shopUUID+
-		"</uuid><title>Shop</title><memory>65536</memory><os><type>hvm</type></os></domain>"))
+	h.define("")
 	check.Must(t, definition.Record(t.Context(), h.libvirt, "shop"))
 	return h
+}
+
+func (h *driverHost) define(devices string) {
+	h.t.Helper()
+	check.Must(h.t, h.libvirt.Define(h.t.Context(), "<domain type='test'><name>shop</name><uuid>"+shopUUID+"</uuid>"+
+		"<title>Shop</title><memory>65536</memory><os><type>hvm</type></os><devices>"+devices+"</devices></domain>"))
+}
+
+// attachImage gives the guest a new image as its only disk, and returns the path.
+func (h *driverHost) attachImage() string {
+	path := filepath.Join(h.t.TempDir(), "shop.raw")
+	check.Must(h.t, os.WriteFile(path, nil, 0o600))
+	h.define("<disk type='file' device='disk'><source file='" + path + "'/><target dev='vda'/></disk>")
+	return path
 }
 
 // close removes the guest, because all connections to the test driver share their domains.
@@ -91,7 +116,8 @@ func (h *driverHost) reconcile(s core.State) string {
 }
 
 func shopProtectedOn(primary, uuid string) core.State {
-	p := core.Protection{Order: core.Order{Domain: "shop", UUID: uuid}, Owner: core.Owner{Primary: primary, Phase: core.Syncing}}
+	p := core.Protection{Order: core.Order{Domain: "shop", UUID: uuid}}
+	p.Primary, p.Phase = primary, core.Syncing
 	return core.State{Index: 7, Protections: map[string]core.Protection{"shop": p}}
 }
 
@@ -151,4 +177,176 @@ func TestDefinitionOfAGuestThatRanSinceStays(t *testing.T) {
 	if h.reconcile(shopEndedOn("h2")) == "" {
 		t.Error("got no definition of a guest that a user has started here, want it kept")
 	}
+}
+
+func TestRealHostReportsAMissingDomain(t *testing.T) {
+	h, ctx := newDriverHost(t).host, t.Context()
+	for method, err := range map[string]error{
+		"Resume":              h.Resume(ctx, "missing"),
+		"Destroy":             h.Destroy(ctx, "missing"),
+		"SetAutostart":        h.SetAutostart(ctx, "missing", true),
+		"RecordDefinition":    h.RecordDefinition(ctx, "missing"),
+		"AcknowledgeReplaced": h.AcknowledgeReplaced(ctx, "missing"),
+		"RemoveBitmaps":       h.RemoveBitmaps(ctx, "missing"),
+	} {
+		if !errors.Is(err, virt.ErrNoDomain) {
+			t.Errorf("%s: got %v, want %v", method, err, virt.ErrNoDomain)
+		}
+	}
+}
+
+func TestRealHostCleansUpAfterAnUndefinedGuest(t *testing.T) {
+	h := newDriverHost(t)
+	check.Must(t, h.libvirt.WithDomain(t.Context(), "shop", "remove", (*libvirt.Domain).Undefine))
+	check.Must(t, h.host.CleanUpDefinition(t.Context(), shopUUID))
+	if got := h.host.RecordedDefinitions(); len(got) > 0 {
+		t.Errorf("got the records %q, want none", got)
+	}
+}
+
+func TestRealHostReportsThatATakeoverCannotBeChecked(t *testing.T) {
+	h := newDriverHost(t)
+	p := shopProtectedOn("h1", shopUUID).Protections["shop"]
+	p.Disks = true
+	check.Must(t, os.WriteFile(h.node.DisksOf("shop", shopUUID), nil, 0o600))
+	if err := h.host.CompleteTakeover(t.Context(), p); !errors.Is(err, syscall.ENOTDIR) {
+		t.Errorf("got %v, want %v", err, syscall.ENOTDIR)
+	}
+}
+
+func TestRealHostPrunesDiskRecords(t *testing.T) {
+	h := newDriverHost(t)
+	h.attachImage()
+	const keepOlder = true
+	_, err := h.host.CheckNewest(t.Context(), "shop", image.LastRun{Host: "h1", UUID: shopUUID, Generation: 3}, keepOlder)
+	check.Must(t, err)
+	wantGeneration := func(want uint64) {
+		t.Helper()
+		if got, err := image.RecordedGeneration(h.node.DiskDir); got != want || err != nil {
+			t.Errorf("got a record of generation %d (%v), want %d", got, err, want)
+		}
+	}
+
+	h.host.PruneDiskRecords([]string{"shop"})
+	wantGeneration(3)
+	h.host.PruneDiskRecords(nil)
+	wantGeneration(0)
+}
+
+// noteShutdown gives the guest an empty image, and stores the note that its job writes at a shutdown.
+func (h *driverHost) noteShutdown() (imagePath, notePath string) {
+	imagePath, notePath = h.attachImage(), h.node.NoteOf("images", shopUUID)
+	var st syscall.Stat_t
+	check.Must(h.t, syscall.Stat(imagePath, &st))
+	note := fmt.Appendf(nil, `{"certain": true, "images": [{"target": "vda", "path": %q, "inode": %d, "written_ns": %d}]}`,
+		imagePath, st.Ino, st.Mtim.Nano())
+	check.Must(h.t, os.MkdirAll(filepath.Dir(notePath), 0o700))
+	check.Must(h.t, os.WriteFile(notePath, note, 0o600))
+	return imagePath, notePath
+}
+
+func TestRealHostNoticesChangedDisks(t *testing.T) {
+	for name, c := range map[string]struct{ written, exchanged, want bool }{
+		"untouched": {},
+		"written":   {written: true, want: true},
+		"exchanged": {exchanged: true, want: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newDriverHost(t)
+			path, _ := h.noteShutdown()
+			if c.written {
+				check.Must(t, os.WriteFile(path, []byte("data"), 0o600))
+			}
+			if c.exchanged {
+				h.attachImage()
+			}
+
+			info, err := h.host.Inspect(t.Context(), "shop")
+			check.Must(t, err)
+			if got := h.host.DisksChanged(shopProtectedOn("h1", shopUUID).Protections["shop"], info); got != c.want {
+				t.Errorf("got changed = %v, want %v", got, c.want)
+			}
+		})
+	}
+}
+
+func TestRealHostUsesTheNoteOfAShutdownUntilTheNextStart(t *testing.T) {
+	h, p := newDriverHost(t), shopProtectedOn("h1", shopUUID).Protections["shop"]
+	_, note := h.noteShutdown()
+
+	check.Must(t, h.host.WatchImages(p, func() bool { return true }))
+	if got, err := os.ReadFile(note); !strings.Contains(string(got), "ctimes_ns") {
+		t.Errorf("got the note %s (%v), want the images' ctimes in it", got, err)
+	}
+	h.host.TrackWrites(t.Context(), p)
+	if _, err := os.Stat(note); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v for the note after a start, want it removed", err)
+	}
+}
+
+const shopTap = "shop0"
+
+// withOwnTap runs the test in a child process whose network namespace has only shopTap. It returns true in that child.
+func withOwnTap(t *testing.T) bool {
+	const variable = "HAMGR_TEST_OWN_NETWORK"
+	check.NeedRoot(t)
+	if os.Getenv(variable) != "" {
+		tap := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: shopTap}, Mode: netlink.TUNTAP_MODE_TAP}
+		check.Must(t, netlink.LinkAdd(tap))
+		check.Must(t, netlink.LinkSetUp(tap))
+		return true
+	}
+
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+	child.Env = append(os.Environ(), variable+"=1")
+	child.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+	if output, err := child.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, output)
+	}
+	return false
+}
+
+func TestRealHostIsolatesAndReconnects(t *testing.T) {
+	if !withOwnTap(t) {
+		return
+	}
+	h := newDriverHost(t)
+	h.define("<interface type='ethernet'><target dev='" + shopTap + "'/></interface>")
+	check.Must(t, h.libvirt.StartDomain(t.Context(), "shop", libvirt.DOMAIN_NONE, nil))
+	wantUp := func(want bool) {
+		t.Helper()
+		link, err := netlink.LinkByName(shopTap)
+		check.Must(t, err)
+		if got := link.Attrs().Flags&net.FlagUp != 0; got != want {
+			t.Errorf("got a tap that is up: %v, want %v", got, want)
+		}
+	}
+
+	stray, _, err := h.host.Stray(t.Context(), "shop")
+	check.Must(t, err)
+	check.Must(t, h.host.Isolate(stray))
+	wantUp(false)
+	check.Must(t, h.host.Reconnect(shopUUID))
+	wantUp(true)
+}
+
+func TestRealHostUnblocksBothDirections(t *testing.T) {
+	if !withOwnTap(t) {
+		return
+	}
+	h, taps := realHost{}, []string{shopTap}
+	wantBlocked := func(when string, want bool) {
+		t.Helper()
+		if got, err := h.IsBlocked(taps); got != want || err != nil {
+			t.Errorf("%s: got blocked = %v (%v), want %v", when, got, err, want)
+		}
+	}
+
+	check.Must(t, h.Cut(taps))
+	wantBlocked("after the cut", true)
+	gate, err := bufferqdisc.NewGate("shop", taps, time.Time{})
+	check.Must(t, err)
+	gate.Abandon()
+	check.Must(t, h.Unblock(taps))
+	wantBlocked("after the release", false)
 }

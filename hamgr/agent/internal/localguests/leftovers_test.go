@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 func TestUnprotectedGuestIsReleasedAlthoughLibvirtFailsAtFirst(t *testing.T) {
@@ -28,10 +29,14 @@ func TestUnprotectedGuestIsReleasedAlthoughLibvirtFailsAtFirst(t *testing.T) {
 func TestLeftoversAreHandledImmediately(t *testing.T) {
 	for name, c := range map[string]struct{ before, want guest }{
 		"running":           {guest{state: running, blocked: true}, guest{state: off, blocked: true, cut: true}},
-		"asleep":            {guest{state: "suspended by the guest", blocked: true}, guest{state: off, blocked: true, cut: true}},
+		"asleep":            {guest{state: asleep, blocked: true}, guest{state: off, blocked: true, cut: true}},
 		"started by a user": {guest{state: running}, guest{state: running}},
 		"a standby":         {guest{state: "waiting", blocked: true}, guest{state: "waiting", blocked: true}},
-		"with a job":        {guest{state: running, blocked: true, job: true}, guest{state: running, blocked: true}},
+		"blocked, with an unknown PID": {
+			guest{state: running, blocked: true, pidUnknown: true}, guest{state: off, blocked: true, cut: true},
+		},
+		"open, with an unknown PID": {guest{state: running, pidUnknown: true}, guest{state: running}},
+		"with a job":                {guest{state: running, blocked: true, job: true}, guest{state: running, blocked: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -104,6 +109,18 @@ func TestInterruptedReleaseIsCompleted(t *testing.T) {
 		w.pass(roundInterval)
 		if g := w.guest("web1"); g.cut || w.HasLeftover("web1") {
 			w.t.Errorf("got %+v (pending: %v), want it released", g, w.HasLeftover("web1"))
+		}
+		w.wantLogged("could not remove the dirty bitmaps", true)
+	})
+}
+
+func TestLeftoverThatEndsByItselfIsDone(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.fail("Destroy web1", virt.ErrNoDomain)
+		situations["failed over while the daemon was down"].arrange(w, "web1")
+		w.pass(0)
+		if w.HasLeftover("web1") {
+			w.t.Error("got a pending leftover, want none")
 		}
 	})
 }

@@ -1,9 +1,13 @@
 package localguests
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestNothingIsReportedWithoutEvidence(t *testing.T) {
@@ -78,6 +82,48 @@ func TestOnlyNewOffGuestsOfThisHostAreNoted(t *testing.T) {
 		w.NoteOffGuests(before, w.State())
 		if got := w.node.Notes.List(); len(got) != 1 || got["new"].UUID != "new" {
 			w.t.Errorf("got the notes %+v, want only that of new", got)
+		}
+	})
+}
+
+func TestLibvirtIsAskedOnlyWhatMattersInAPhase(t *testing.T) {
+	for name, c := range map[string]struct {
+		primary, former string
+		phase           core.Phase
+		booted, stray   bool
+		want            []string
+	}{
+		"protected here":             {primary: "h1", phase: core.Protected, stray: true},
+		"alone here":                 {primary: "h1", phase: core.Solo, want: []string{"IsPaused", "Resume"}},
+		"lost here":                  {primary: "h1", phase: core.Lost, want: []string{"Inspect"}},
+		"lost, with a reported boot": {primary: "h1", phase: core.Lost, booted: true},
+		"alone elsewhere":            {primary: "h2", phase: core.Solo, stray: true},
+		"lost elsewhere":             {primary: "h2", phase: core.Lost},
+		"off elsewhere":              {primary: "h2", phase: core.Off},
+		"moved away":                 {primary: "h2", former: "h1", phase: core.Recovering},
+		"moved away, and still runs": {
+			primary: "h2", former: "h1", phase: core.Recovering, stray: true, want: []string{"Inspect", "IsBlocked"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.define("web1", guest{state: "paused", pauseReason: virt.PausedByDiskError})
+				p := w.protect("web1", c.primary, c.phase, func(p *core.Protection) { p.Former, p.Booted = c.former, c.booted })
+				_, err := w.observe(w.t.Context(), "web1", p, &protocol.Local{UUID: "web1", Stray: c.stray})
+				check.Must(w.t, err)
+				if got := w.methods(); !slices.Equal(got, c.want) {
+					w.t.Errorf("got the calls %v, want %v", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestAnotherGuestOfThatNameIsNoEvidenceOfABoot(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.define("web1", guest{state: off})
+		if got, err := w.endedWithHost(w.t.Context(), "web1", "other"); got || err != nil {
+			w.t.Errorf("got %v (%v), want false", got, err)
 		}
 	})
 }

@@ -2,8 +2,6 @@ package localguests
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +14,7 @@ import (
 const (
 	running = "running"
 	off     = "shut off"
+	asleep  = "suspended by the guest"
 )
 
 // situation is something that the Reconciler has to correct or report about one guest.
@@ -125,7 +124,7 @@ var situations = map[string]situation{
 			w.protect(name, "h1", core.Off, withAutostart)
 		},
 		func(w *world, g guest) bool { return g.watched && w.told(core.HostBooted) },
-		[]string{"Inspect", "WatchImages"},
+		[]string{"Inspect", "WatchImages", "Propose"},
 	},
 	"started while off": {
 		func(w *world, name string) {
@@ -219,9 +218,8 @@ func methodsOf(t *testing.T, s situation) (methods []string) {
 		if g := w.guest("web1"); !s.done(w, g) {
 			w.t.Fatalf("got %+v after two rounds, want the work done", g)
 		}
-		for _, call := range slices.Sorted(maps.Keys(w.calls)) {
-			methods = append(methods, strings.TrimSuffix(call, " web1"))
-		}
+		w.wantLogged("retrying", false)
+		methods = w.methods()
 	})
 	return methods
 }
@@ -319,4 +317,51 @@ func TestEventsStartARound(t *testing.T) {
 			w.t.Error("got autostart on after the event, want it off")
 		}
 	})
+}
+
+func TestRunWaitsForItsWork(t *testing.T) {
+	for name, call := range map[string]string{"a round": "List", "a task": "IsPaused web1"} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.hang(call)
+				situations["suspended"].arrange(w, "web1")
+				w.pass(roundInterval)
+
+				w.stop()
+				w.pass(time.Minute)
+				if w.stopped.Load() {
+					w.t.Error("got a Run that has returned during a call, want it to wait")
+				}
+				w.heal()
+				w.pass(0)
+				if !w.stopped.Load() {
+					w.t.Error("got a Run that still waits, want it to have returned")
+				}
+			})
+		})
+	}
+}
+
+func TestGuestIsIdleOnlyWithoutPendingWork(t *testing.T) {
+	for name, c := range map[string]struct {
+		arrange func(*world)
+		want    bool
+	}{
+		"nothing is pending":   {arrange: func(*world) {}, want: true},
+		"the state is unknown": {arrange: func(w *world) { w.edit(func() { w.state.Index = 0 }) }},
+		"it has a job":         {arrange: func(w *world) { w.define("web1", guest{state: running, job: true}) }},
+		"it may have a leftover": {arrange: func(w *world) {
+			w.fail("Inspect web1", errInjected)
+			w.Adopt("web1")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				c.arrange(w)
+				if got := w.idle("web1"); got != c.want {
+					w.t.Errorf("got idle = %v, want %v", got, c.want)
+				}
+			})
+		})
+	}
 }

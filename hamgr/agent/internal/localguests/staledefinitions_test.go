@@ -1,9 +1,12 @@
 package localguests
 
 import (
+	"errors"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestDefinitionOfAGuestThatWasUsedSinceIsForgotten(t *testing.T) {
@@ -12,6 +15,7 @@ func TestDefinitionOfAGuestThatWasUsedSinceIsForgotten(t *testing.T) {
 		forgotten bool
 	}{
 		"started by a user":   {guest{state: running}, true},
+		"asleep":              {guest{state: asleep}, true},
 		"shut down by a user": {guest{state: off, reason: "shut down"}, true},
 		"still blocked":       {guest{state: running, blocked: true}, false},
 		"still with a job":    {guest{state: running, job: true}, false},
@@ -79,4 +83,48 @@ func TestDefinitionOfAGuestThatHasReturnedIsKept(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDefinitionStaysIfItsGuestMayHaveDiverged(t *testing.T) {
+	diverged := func(p *core.Protection) { p.Diverged = []string{"h1"} }
+	for name, c := range map[string]struct {
+		happen   func(*world) // after the caller has read the state
+		wantGone bool
+	}{
+		"it has diverged": {happen: func(w *world) { w.protect("web1", "h2", core.Protected, diverged) }},
+		"another guest has diverged": {
+			happen: func(w *world) { w.protect("db1", "h2", core.Protected, diverged) }, wantGone: true,
+		},
+		"it was released here": {happen: func(w *world) {
+			check.Must(w.t, node.RecordRelease(w.node.DataDir, "web1"))
+			w.node.Releases = node.NewReleases(w.node.DataDir)
+			check.Must(w.t, w.node.Releases.Load())
+		}},
+		"it was started here": {happen: func(w *world) { w.define("web1", guest{state: running, recorded: true}) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.define("web1", guest{state: off, recorded: true})
+				w.protect("web1", "h2", core.Protected)
+				s := w.State()
+				c.happen(w)
+
+				if gone, err := w.RemoveStaleDefinition(w.t.Context(), s, "web1", "web1"); gone != c.wantGone || err != nil {
+					w.t.Errorf("got gone = %v (%v), want %v", gone, err, c.wantGone)
+				}
+				w.wantLogged("removed the definition", c.wantGone)
+			})
+		})
+	}
+}
+
+func TestDefinitionStaysIfItsOwnerHasLeftTheCluster(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.define("web1", guest{state: off, recorded: true})
+		w.unprotect("web1", core.Ended{Primary: "h9"})
+		stale, err := w.IsStaleDefinition(w.t.Context(), w.State(), "web1", "web1")
+		if stale || !errors.Is(err, errOwnerUnreachable) {
+			w.t.Errorf("got stale = %v (%v), want %v", stale, err, errOwnerUnreachable)
+		}
+	})
 }
