@@ -5,15 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 type noCluster struct{}
@@ -94,13 +97,63 @@ const (
 	newUUID = "699f9ef2-133d-48f6-abb1-be1f57c88a02"
 )
 
+func guestXML(name, uuid string, memoryKiB uint64, devices string) string {
+	return fmt.Sprintf(`<domain type="test"><name>%s</name><uuid>%s</uuid><memory>%d</memory>
+<os><type arch="x86_64">hvm</type></os><devices>%s</devices></domain>`, name, uuid, memoryKiB, devices)
+}
+
+// define defines the guest web1.
+func (b *bench) define(devices string) {
+	b.Helper()
+	b.must(b.a.node.Libvirt.Define(b.Context(), guestXML("web1", oldUUID, 65536, devices)))
+}
+
 // ranHere defines a guest that was protected while it ran here.
 func (b *bench) ranHere(name string) {
 	b.Helper()
 	h, ctx := b.a.node.Libvirt, b.Context()
-	b.must(h.Define(ctx, fmt.Sprintf(`<domain type="test"><name>%s</name><uuid>%s</uuid>
-<memory>65536</memory><os><type arch="x86_64">hvm</type></os></domain>`, name, oldUUID)))
+	b.must(h.Define(ctx, guestXML(name, oldUUID, 65536, "")))
 	b.must(definition.StartDefined(ctx, h, name, ""))
 	b.must(definition.Record(ctx, h, name))
 	b.must(h.Destroy(ctx, name))
+}
+
+// failingLibvirt returns a connection on which every call fails.
+func failingLibvirt(t *testing.T) *virt.Host {
+	h, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	h.Close()
+	return h
+}
+
+func captureLog(a *Agent) *strings.Builder {
+	log := &strings.Builder{}
+	a.node.Log = slog.New(slog.NewTextHandler(log, nil))
+	return log
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func TestRequestsFailUntilTheAgentHasStarted(t *testing.T) {
+	a := newAgent(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for request, err := range map[string]error{
+		"CheckMigration":   errorOf(a.CheckMigration(ctx, apiv1.Needs{})),
+		"Console":          errorOf(a.Console(ctx, "web1", "root", apiv1.ConsoleRequest{})),
+		"CPUModel":         errorOf(a.CPUModel(ctx, "kvm")),
+		"Disks":            errorOf(a.Disks(ctx, "web1", nil)),
+		"Domain":           errorOf(a.Domain(ctx, "web1", 0)),
+		"Follow":           errorOf(a.Follow(ctx, "web1", apiv1.GuestChange{})),
+		"MoveDisks":        errorOf(a.MoveDisks(ctx, "web1", apiv1.DiskMoveRequest{})),
+		"Needs":            errorOf(a.Needs(ctx, "web1", false)),
+		"Places":           errorOf(a.Places(ctx, "web1", oldUUID, nil)),
+		"ReplicaChecksums": errorOf(a.ReplicaChecksums(ctx, "web1", apiv1.ChecksumRequest{})),
+		"StalledStorage":   errorOf(a.StalledStorage(ctx, "web1", nil)),
+		"an action":        a.logAction(ctx, "web1", core.ConsoleOpened, ""),
+	} {
+		if want := a.notStarted().Error(); err == nil || err.Error() != want {
+			t.Errorf("%s: got %v, want %s", request, err, want)
+		}
+	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -132,5 +135,97 @@ func TestOnlyACompleteReplicaNeedsNoMemory(t *testing.T) {
 		if err := b.a.checkMemory(t.Context(), guest); (err == nil) != fits {
 			t.Errorf("with the replica on %s: got %v, want it to fit: %t", backup, err, fits)
 		}
+	}
+}
+
+// candidate returns a started host that meets every requirement of a guest, apart from those in found.
+func candidate(t *testing.T, found ...finding.Finding) *bench {
+	b := newBench(t)
+	close(b.a.ready)
+	b.a.node.MemoryDir, b.a.node.DiskDir = t.TempDir(), t.TempDir()
+	b.a.checkHost = func(context.Context, *virt.Host, apiv1.Needs) (finding.List, error) { return found, nil }
+	b.a.tryGuest = func(context.Context, apiv1.GuestNeeds) error { return errors.New("QEMU has exited") }
+	return b
+}
+
+func TestFirstBlockerOfAGuest(t *testing.T) {
+	const tooMuch = 1 << 55
+	type guest = apiv1.GuestNeeds
+	hugeXML := guestXML("web1", newUUID, tooMuch>>10, "")
+	withoutDiskDir := func(b *bench) {
+		b.a.node.DiskDir = filepath.Join(b.a.node.DiskDir, "file")
+		b.must(os.WriteFile(b.a.node.DiskDir, nil, 0o600))
+	}
+	for name, c := range map[string]struct {
+		found   finding.List
+		change  func(*guest)
+		prepare func(*bench)
+		want    finding.Code // empty if the host can take the guest
+	}{
+		"nothing":             {},
+		"a missing feature":   {found: finding.List{finding.Block(finding.KVMMissing, "no KVM")}, want: finding.KVMMissing},
+		"only a stale UUID":   {found: finding.List{finding.Block(finding.UUIDInUse, "it is in use")}},
+		"memory of a replica": {change: func(g *guest) { g.MemoryBytes = tooMuch }, want: finding.Memory},
+		"memory for a boot":   {change: func(g *guest) { g.Boot, g.XML = true, hugeXML }, want: finding.Memory},
+		"no boot is planned":  {change: func(g *guest) { g.XML = hugeXML }},
+		"an unreadable guest": {change: func(g *guest) { g.Boot, g.XML = true, "<" }, want: finding.CheckFailed},
+		"an older QEMU":       {change: func(g *guest) { g.QEMUVersion = "0.0.1" }, want: finding.QEMUVersion},
+		"a boot on any QEMU":  {change: func(g *guest) { g.Boot, g.QEMUVersion = true, "0.0.1" }},
+		"large disks": {
+			change: func(g *guest) { g.Disks = []apiv1.Disk{{Target: "vda", Allocated: tooMuch}} }, want: finding.DiskSpace,
+		},
+		"an unusable disk_dir": {
+			change: func(g *guest) { g.Disks = []apiv1.Disk{{Target: "vda"}} }, prepare: withoutDiskDir,
+			want: finding.CheckFailed,
+		},
+		"a failed trial": {change: func(g *guest) { g.Try = true }, want: finding.TrialFailed},
+		"no trial beside a stale definition": {change: func(g *guest) { g.Try = true }, prepare: func(b *bench) {
+			b.ranHere("web1")
+			b.a.told = endedElsewhere()
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, g := candidate(t, c.found...), guest{Domain: "web1", UUID: newUUID}
+			g.XML = guestXML("web1", newUUID, 1024, "")
+			if c.change != nil {
+				c.change(&g)
+			}
+			if c.prepare != nil {
+				c.prepare(b)
+			}
+
+			found, err := b.a.Assess(t.Context(), g)
+			check.Must(t, err)
+			var got finding.Code
+			if len(found) > 0 {
+				got = found[0].Code
+			}
+			if got != c.want {
+				t.Errorf("got %+v, want the first code %q", found, c.want)
+			}
+		})
+	}
+}
+
+func TestSuitableHostReportsItsDifferences(t *testing.T) {
+	g := apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}
+	g.XML, g.Host, g.Around = guestXML("web1", newUUID, 1024, ""), "h2", map[string]string{"filter x": "1"}
+	got, err := candidate(t).a.Differences(t.Context(), g)
+	if want := []string{"lacks the filter x of h2"}; !slices.Equal(got, want) || err != nil {
+		t.Errorf("got %q (%v), want %q", got, err, want)
+	}
+}
+
+func TestFailedComparisonIsNoApproval(t *testing.T) {
+	b := candidate(t)
+	g := apiv1.GuestNeeds{Domain: "web1", UUID: oldUUID}
+	g.XML, g.Around = guestXML("web1", oldUUID, 1024, ""), map[string]string{"filter x": "1"}
+	g.Try = true
+	b.a.tryGuest = func(context.Context, apiv1.GuestNeeds) error { // libvirt stops after the last check.
+		b.a.node.Libvirt = failingLibvirt(t)
+		return nil
+	}
+	if found, err := b.a.Assess(t.Context(), g); err == nil {
+		t.Errorf("got %+v, want an error", found)
 	}
 }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -23,5 +24,30 @@ func TestAtCheckpoint(t *testing.T) {
 		if got := a.atCheckpoint(c.i); got != c.want {
 			t.Errorf("%s, %s %s: got %v, want %v", c.i.Name, c.i.State, c.i.Reason, got, c.want)
 		}
+	}
+}
+
+func TestDisksOfAGuestThatIsOffAreDescribed(t *testing.T) {
+	const networkDisk = `<disk type="network" device="disk"><source protocol="rbd" name="pool/web1"/><target dev="vda"/></disk>`
+	for name, c := range map[string]struct {
+		disk       string
+		wantShared []string
+	}{
+		"a file":         {disk: fileDisk("/images/web1.raw")},
+		"a network disk": {disk: networkDisk, wantShared: []string{"vda (rbd)"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			close(b.a.ready)
+			b.define(c.disk)
+			d, err := b.a.Domain(t.Context(), "web1", 0)
+			b.must(err)
+			if !d.Disks {
+				t.Error("got a guest without disks, want one with a disk")
+			}
+			if !slices.Equal(d.SharedDisks, c.wantShared) {
+				t.Errorf("got the shared disks %q, want %q", d.SharedDisks, c.wantShared)
+			}
+		})
 	}
 }

@@ -1,9 +1,14 @@
 package agent
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
 func TestDefinitionIsPointedOnlyAtUsableImages(t *testing.T) {
@@ -22,5 +27,47 @@ func TestDefinitionIsPointedOnlyAtUsableImages(t *testing.T) {
 		if (err == nil) != c.usable {
 			t.Errorf("%s: got %v, want usable: %v", name, err, c.usable)
 		}
+	}
+}
+
+func fileDisk(path string) string {
+	return `<disk type="file" device="disk"><driver name="qemu" type="raw"/><source file="` + path + `"/>` +
+		`<target dev="vda"/></disk>`
+}
+
+func TestDefinitionIsCorrectedOnlyIfTheNewestDiskIsReachable(t *testing.T) {
+	for name, broken := range map[string]bool{"present": false, "unreachable": true} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			close(b.a.ready)
+			h := b.a.node.Libvirt
+			b.a.node.Cluster = &fixedCluster{state: core.State{
+				Ended: map[string]core.Ended{"web1": {UUID: oldUUID, Primary: "h1", Generation: 3}},
+			}}
+			older, newest := filepath.Join(t.TempDir(), "web1.raw"), filepath.Join(h.Images.Own, "web1."+oldUUID, "3", "vda.raw")
+			b.must(os.MkdirAll(filepath.Dir(newest), 0o700))
+			b.must(os.WriteFile(newest, nil, 0o600))
+			b.must(os.WriteFile(older, nil, 0o600))
+			b.define(fileDisk(newest))
+			b.must(definition.StartDefined(t.Context(), h, "web1", ""))
+			b.must(errorOf(b.a.Disks(t.Context(), "web1", nil)))
+			b.define(fileDisk(older))
+			b.must(h.Destroy(t.Context(), "web1"))
+			want := newest
+			if broken {
+				b.must(os.Remove(newest))
+				b.must(os.Symlink(newest, newest))
+				want = older
+			}
+
+			if _, err := b.a.Disks(t.Context(), "web1", &apiv1.DisksRequest{}); (err != nil) != broken {
+				t.Errorf("got the error %v, want one: %v", err, broken)
+			}
+			info, err := h.Inspect(t.Context(), "web1")
+			b.must(err)
+			if got := image.FilesByTarget(info.Domain)["vda"]; got != want {
+				t.Errorf("got the disk %s, want %s", got, want)
+			}
+		})
 	}
 }

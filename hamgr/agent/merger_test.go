@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -142,4 +143,50 @@ func TestLongMergeContinuesBesideTheNext(t *testing.T) {
 		f.problemAfter(3*mergeLimit, "no progress")
 		wantStarted("g1.a g3.c")
 	})
+}
+
+func TestSingleFailureAfterASuccessIsNeverReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		attempts := 0
+		f, stop := runMerger(t, map[string]string{"g1": "u"}, func(context.Context, string, func()) error {
+			if attempts++; attempts == 2 {
+				return errors.New("the disk is busy")
+			}
+			return nil
+		})
+		f.problemAfter(3*mergeEvery, "")
+		stop()
+		if len(f.problems) > 0 {
+			t.Errorf("got the reports %q, want none", f.problems)
+		}
+	})
+}
+
+func TestStoppedMergerWaitsForItsMergesAndStartsNoMore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ended atomic.Bool
+		f, stop := runMerger(t, map[string]string{"g1": "a", "g2": "b"}, func(ctx context.Context, _ string, _ func()) error {
+			<-ctx.Done()
+			time.Sleep(2 * mergeLimit) // The storage is slow to abort it.
+			ended.Store(true)
+			return ctx.Err()
+		})
+		f.problemAfter(mergeEvery, "")
+
+		stop()
+		if !ended.Load() {
+			t.Error("got a merge that still runs, want it to have ended")
+		}
+		if got := strings.Join(f.started, " "); got != "g1.a" {
+			t.Errorf("got the merges %q, want only g1.a", got)
+		}
+	})
+}
+
+func TestMergerWorksWithoutReports(t *testing.T) {
+	m := merger{blocked: map[string]bool{}}
+	m.setBlocked("g1", errMergeStalled)
+	if m.blocked["g1"] {
+		t.Error("got a problem that counts as reported, want none")
+	}
 }

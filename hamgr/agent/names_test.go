@@ -3,7 +3,6 @@ package agent
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
 // definitions describes the domains of the host, and hamgr's records of them.
@@ -20,13 +20,18 @@ func (b *bench) definitions() string {
 	return fmt.Sprint(all, definition.Recorded(b.a.node.Libvirt))
 }
 
-func TestEditedDefinitionKeepsItsName(t *testing.T) {
-	b := newBench(t)
-	b.ranHere("web1")
-	b.a.told = core.State{
+// endedElsewhere returns a state in which web1 has stayed on h2 after its protection.
+func endedElsewhere() core.State {
+	return core.State{
 		Index: 7, Nodes: map[string]core.Node{"h2": {Name: "h2"}},
 		Ended: map[string]core.Ended{"web1": {UUID: oldUUID, Primary: "h2"}},
 	}
+}
+
+func TestEditedDefinitionKeepsItsName(t *testing.T) {
+	b := newBench(t)
+	b.ranHere("web1")
+	b.a.told = endedElsewhere()
 	b.must(b.a.node.Libvirt.Define(t.Context(), `<domain type="test"><name>web1</name><uuid>`+oldUUID+
 		`</uuid><memory>131072</memory><os><type arch="x86_64">hvm</type></os></domain>`))
 
@@ -43,6 +48,11 @@ func TestEditedDefinitionKeepsItsName(t *testing.T) {
 // says how to remove it.
 func TestFormerGuest(t *testing.T) {
 	elsewhere := core.Ended{UUID: oldUUID, Primary: "h2"}
+	newGuest, renamed := apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}
+	nothing := func(*bench) {}
+	forget := func(b *bench) { b.must(definition.Forget(b.a.node.Libvirt, oldUUID)) }
+	start := func(b *bench) { b.must(definition.StartDefined(b.Context(), b.a.node.Libvirt, "web1", "")) }
+	autostart := func(b *bench) { b.must(b.a.node.Libvirt.SetAutostart(b.Context(), "web1", true)) }
 	for _, c := range []struct {
 		what    string
 		ended   core.Ended
@@ -50,25 +60,22 @@ func TestFormerGuest(t *testing.T) {
 		guest   apiv1.GuestNeeds
 		refused string // a part of the refusal; empty: the other guest can come
 	}{
-		{"it has gone on", elsewhere, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, ""},
-		{"it has got another name", elsewhere, func(*bench) {}, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}, ""},
-		{"its host is away", elsewhere, func(b *bench) { b.away = true }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "h2: no route to host"},
-		{"it has stayed", core.Ended{UUID: oldUUID, Primary: "h1"}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine --nvram " + oldUUID + " on h1"},
-		{"it was lost", core.Ended{UUID: oldUUID, Primary: "h2", Lost: true}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
-		{"nobody knows of it", core.Ended{}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
-		{"an older hamgr has left it", elsewhere, func(b *bench) { b.must(definition.Forget(b.a.node.Libvirt, oldUUID)) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
-		{"and it has got another name", elsewhere, func(b *bench) { b.must(definition.Forget(b.a.node.Libvirt, oldUUID)) }, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}, "has web2 under another name, web1"},
-		{"its user has started it here", elsewhere, func(b *bench) { b.must(definition.StartDefined(b.Context(), b.a.node.Libvirt, "web1", "")) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "that domain is running"},
-		{"its user starts it with the host", elsewhere, func(b *bench) {
-			if err := b.a.node.Libvirt.SetAutostart(b.Context(), "web1", true); err != nil {
-				b.Log(err)
-			}
-		}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		{"it has gone on", elsewhere, nothing, newGuest, ""},
+		{"it has got another name", elsewhere, nothing, renamed, ""},
+		{"its host is away", elsewhere, func(b *bench) { b.away = true }, newGuest, "h2: no route to host"},
+		{"it has stayed", core.Ended{UUID: oldUUID, Primary: "h1"}, nothing, newGuest, "undefine --nvram " + oldUUID + " on h1"},
+		{"it was lost", core.Ended{UUID: oldUUID, Primary: "h2", Lost: true}, nothing, newGuest, "virsh undefine"},
+		{"nobody knows of it", core.Ended{}, nothing, newGuest, "virsh undefine"},
+		{"an older hamgr has left it", elsewhere, forget, newGuest, "virsh undefine"},
+		{"and it has got another name", elsewhere, forget, renamed, "has web2 under another name, web1"},
+		{"its user has started it here", elsewhere, start, newGuest, "that domain is running"},
+		{"its user starts it with the host", elsewhere, autostart, newGuest, "virsh undefine"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			b := newBench(t)
 			b.ranHere("web1")
-			b.a.told = core.State{Index: 7, Nodes: map[string]core.Node{"h2": {Name: "h2"}}, Ended: map[string]core.Ended{"web1": c.ended}}
+			b.a.told = endedElsewhere()
+			b.a.told.Ended["web1"] = c.ended
 			c.prepare(b)
 			before := b.definitions()
 			_, asked := b.a.checkName(t.Context(), c.guest)
@@ -97,8 +104,8 @@ func TestFormerGuest(t *testing.T) {
 func TestFreeNameRecordsTheGuestsOwnDefinition(t *testing.T) {
 	for name, defined := range map[string]bool{"no definition": false, "a definition": true} {
 		t.Run(name, func(t *testing.T) {
-			b, log := newBench(t), &strings.Builder{}
-			b.a.node.Log = slog.New(slog.NewTextHandler(log, nil))
+			b := newBench(t)
+			log := captureLog(b.a)
 			xml := ""
 			if defined {
 				b.ranHere("web1")
@@ -140,5 +147,37 @@ func TestAgreedStateKeepsTheGuestThatIsLeftOut(t *testing.T) {
 	a.told = core.State{Index: 7, Protections: map[string]core.Protection{"web1": {}, "web2": {}}}
 	if got := a.agreedWithout("web1"); len(got.Protections) != 1 || len(a.told.Protections) != 2 {
 		t.Errorf("got %v and the agreed guests %v, want one and two", got.Protections, a.told.Protections)
+	}
+}
+
+func TestNameIsNotFreeWhileTheDomainsAreUnknown(t *testing.T) {
+	a := readyAgent(t, failingLibvirt(t))
+	if err := a.FreeName(t.Context(), "web1", newUUID, ""); err == nil {
+		t.Error("got no error, want one")
+	}
+}
+
+func TestNameIsNotFreedIfTheOwnerFailsAfterTheCheck(t *testing.T) {
+	b, asked := newBench(t), false
+	b.ranHere("web1")
+	b.a.told = endedElsewhere()
+	b.a.node.Host = func(core.Node) hosts.Host {
+		b.away, asked = asked, true
+		return hosts.Local(owner{b: b})
+	}
+
+	const want = "no route to host"
+	if err := b.a.FreeName(t.Context(), "web1", newUUID, ""); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+func TestDefinitionThatCannotBeRecordedIsOnlyLogged(t *testing.T) {
+	b := newBench(t)
+	log := captureLog(b.a)
+	b.define(fileDisk(b.a.node.Libvirt.Images.Own + "/web1." + oldUUID + "/3/vda.raw"))
+	b.must(b.a.FreeName(t.Context(), "web1", oldUUID, "<damaged"))
+	if want := "could not record"; !strings.Contains(log.String(), want) {
+		t.Errorf("got the log %q, want %q in it", log, want)
 	}
 }

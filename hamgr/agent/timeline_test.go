@@ -102,3 +102,32 @@ func TestIsolatedHostRemembersAReleaseDuringAnUpgrade(t *testing.T) {
 		}
 	}
 }
+
+// A guest that libvirt does not know runs nowhere on this host, but one that libvirt cannot be asked about may.
+func TestOnlyAnAnswerOfLibvirtShowsThatAGuestDoesNotRun(t *testing.T) {
+	for name, c := range map[string]struct{ defined, fails bool }{
+		"off":           {defined: true},
+		"undefined":     {},
+		"libvirt fails": {fails: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, s := newBench(t), protectedOn("h1", oldUUID)
+			p := s.Protections["released"]
+			b.must(b.a.node.Changes.Copied(p))
+			lines := &timelines{node: b.a.node, libvirt: b.a.node.Libvirt}
+			if c.defined {
+				b.ranHere(p.Domain)
+			}
+			if c.fails {
+				lines.libvirt = failingLibvirt(t)
+			}
+
+			if _, err := lines.runningWithoutHamgr(t.Context(), s); (err != nil) != c.fails {
+				t.Errorf("got the error %v from the search, want one: %v", err, c.fails)
+			}
+			if err := lines.stop(t.Context(), p.Domain, p); (err != nil) != c.fails {
+				t.Errorf("got the error %v from the stop, want one: %v", err, c.fails)
+			}
+		})
+	}
+}
