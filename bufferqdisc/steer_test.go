@@ -18,7 +18,9 @@ func member(t *testing.T, l *lab) {
 	t.Helper()
 	g := steer.Guest{Member: 1}
 	for _, one := range l.guests {
-		g.NICs = append(g.NICs, steer.NIC{Tap: one.name, MAC: one.mac, Members: []net.HardwareAddr{clientMAC, one.mac}, Divided: true})
+		g.NICs = append(g.NICs, steer.NIC{
+			Tap: one.name, MAC: one.mac, Members: []net.HardwareAddr{clientMAC, one.mac}, Divided: true,
+		})
 	}
 	must(t, steer.Attach(g, steer.Split{Hidden: true}))
 }
@@ -117,7 +119,8 @@ func TestCutMember(t *testing.T) {
 			copy(p[vnetHeader+6:], markerMAC)
 			_, err := unix.Write(l.marker, p)
 			must(t, err)
-			if got, err := l.await(1); err != nil || len(got) != 1 || !bytes.Equal(got[0][vnetHeader:vnetHeader+6], clientMAC) {
+			if got, err := l.await(1); err != nil || len(got) != 1 ||
+				!bytes.Equal(got[0][vnetHeader:vnetHeader+6], clientMAC) {
 				t.Errorf("the other member got %x, %v", got, err)
 			}
 

@@ -34,7 +34,10 @@ func newHost(t *testing.T) bridge.Host {
 
 func twoCards() Guest {
 	members := []net.HardwareAddr{mac(0), mac(1)}
-	return Guest{NICs: []NIC{{Tap: "g0", MAC: mac(0), Members: members, Divided: true}, {Tap: "g1", MAC: mac(0), Members: members, Divided: true}}}
+	return Guest{NICs: []NIC{
+		{Tap: "g0", MAC: mac(0), Members: members, Divided: true},
+		{Tap: "g1", MAC: mac(0), Members: members, Divided: true},
+	}}
 }
 
 // small is Attach with small tables.
@@ -61,7 +64,11 @@ func TestAttach(t *testing.T) {
 	if got, err := tables.Split(); got != split || err != nil {
 		t.Errorf("got %v, %v, want %v", got, err, split)
 	}
-	flow := Known{Flow: Flow{Proto: 6, Ends: [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:1000"), netip.MustParseAddrPort("10.1.0.1:80")}}, Slot: 3}
+	flow := Known{
+		Flow: Flow{Proto: 6,
+			Ends: [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:1000"), netip.MustParseAddrPort("10.1.0.1:80")}},
+		Slot: 3,
+	}
 	must(t, tables.Know([]Known{flow}, 0))
 	must(t, tables.Close())
 
@@ -109,7 +116,10 @@ func TestAllOrNone(t *testing.T) {
 		"at most 8":                func(g *Guest, _ *Split) { g.Member = 8 },
 		"belongs to member 9":      func(_ *Guest, s *Split) { s.Owner[7] = 9 },
 		"and member 0 has":         func(g *Guest, _ *Split) { g.NICs[1].MAC = mac(7) },
-		"not among the 1 members":  func(g *Guest, _ *Split) { g.Member = 1; g.NICs[0].Members = g.NICs[0].Members[:1] },
+		"not among the 1 members": func(g *Guest, _ *Split) {
+			g.Member = 1
+			g.NICs[0].Members = g.NICs[0].Members[:1]
+		},
 	} {
 		g, s := twoCards(), Split{}
 		change(&g, &s)
@@ -123,7 +133,8 @@ func TestAllOrNone(t *testing.T) {
 // TestVLANs checks that a bridge with VLAN filtering is rejected.
 func TestVLANs(t *testing.T) {
 	yes := true
-	if err := checkBridge(&netlink.Bridge{LinkAttrs: bridge.Named("br0"), VlanFiltering: &yes}, "g0"); err == nil || !strings.Contains(err.Error(), "br0 filters VLANs") {
+	err := checkBridge(&netlink.Bridge{LinkAttrs: bridge.Named("br0"), VlanFiltering: &yes}, "g0")
+	if err == nil || !strings.Contains(err.Error(), "br0 filters VLANs") {
 		t.Error(err)
 	}
 }

@@ -21,10 +21,14 @@ var kinds = []struct {
 	name        string
 	first, next func(client string) []byte
 }{
-	{"TCP", func(c string) []byte { return testPacket(c, server, 6, tcp(1000, 80, syn)...) }, func(c string) []byte { return testPacket(c, server, 6, tcp(1000, 80, ack)...) }},
-	{"UDP", func(c string) []byte { return testPacket(c, server, 17, udp(1000, 53)...) }, func(c string) []byte { return testPacket(c, server, 17, udp(1000, 53)...) }},
-	{"ping", func(c string) []byte { return testPacket(c, server, 1, 8, 0, 0, 0, 3, 4, 0, 1) }, func(c string) []byte { return testPacket(c, server, 1, 8, 0, 0, 0, 3, 4, 0, 2) }},
-	{"GRE", func(c string) []byte { return testPacket(c, server, 47, 1, 2, 3, 4) }, func(c string) []byte { return testPacket(c, server, 47, 1, 2, 3, 4) }},
+	{"TCP", func(c string) []byte { return testPacket(c, server, 6, tcp(1000, 80, syn)...) },
+		func(c string) []byte { return testPacket(c, server, 6, tcp(1000, 80, ack)...) }},
+	{"UDP", func(c string) []byte { return testPacket(c, server, 17, udp(1000, 53)...) },
+		func(c string) []byte { return testPacket(c, server, 17, udp(1000, 53)...) }},
+	{"ping", func(c string) []byte { return testPacket(c, server, 1, 8, 0, 0, 0, 3, 4, 0, 1) },
+		func(c string) []byte { return testPacket(c, server, 1, 8, 0, 0, 0, 3, 4, 0, 2) }},
+	{"GRE", func(c string) []byte { return testPacket(c, server, 47, 1, 2, 3, 4) },
+		func(c string) []byte { return testPacket(c, server, 47, 1, 2, 3, 4) }},
 	{"TCP over IPv6", func(c string) []byte { return testPacket("fd00::"+c, server6, 6, tcp(1000, 80, syn)...) },
 		func(c string) []byte { return testPacket("fd00::"+c, server6, 6, tcp(1000, 80, ack)...) }},
 	{"ping over IPv6", func(c string) []byte { return testPacket("fd00::"+c, server6, 58, 128, 0, 0, 0, 3, 4, 0, 1) },
@@ -43,7 +47,11 @@ func TestOldAndNew(t *testing.T) {
 			w.want("new flow", "to 1", k.first(client2))
 			w.want("its next packet", "to 1", k.next(client2))
 
-			answer := func(c string) []byte { f := back(k.next(c)); copy(f, mac(0)); return f } // on the guest's other interface
+			answer := func(c string) []byte {
+				f := back(k.next(c))
+				copy(f, mac(0))
+				return f
+			} // on the guest's other interface
 			w.want("an answer to the old flow", "stays", answer(client))
 			w.want("an answer to the new flow", "to 1", answer(client2))
 		})
@@ -86,7 +94,8 @@ func TestEveryMemberAgrees(t *testing.T) {
 				by = at
 				served[by]++
 			} else if at != by {
-				t.Errorf("port %d: a packet that came to %d is served by %d, the first one was by %d", port, entry, at, by)
+				t.Errorf("port %d: a packet that came to %d is served by %d, the first one was by %d",
+					port, entry, at, by)
 			}
 		}
 	}
@@ -248,7 +257,8 @@ func TestFragments(t *testing.T) {
 		if more {
 			offset |= 1
 		}
-		return testPacket(client, server6, 44, slices.Concat([]byte{17, 0}, binary.BigEndian.AppendUint16(nil, offset), []byte{1, 2, 3, 4}, l4)...)
+		return testPacket(client, server6, 44,
+			slices.Concat([]byte{17, 0}, binary.BigEndian.AppendUint16(nil, offset), []byte{1, 2, 3, 4}, l4)...)
 	}
 
 	w := watch(t, nil)
@@ -283,11 +293,13 @@ func TestErrors(t *testing.T) {
 		const router, router6 = "10.0.0.99", "fd00::99"
 		w.want("to the client", want, testPacket(router, client, 1, icmpError(3, ip4(c, s, 17, udp(1000, 53)))...))
 		w.want("to the server", want, testPacket(router, server, 1, icmpError(11, ip4(s, c, 17, udp(53, 1000)))...))
-		w.want("about a ping", want, testPacket(router, client, 1, icmpError(11, ip4(c, s, 1, []byte{8, 0, 0, 0, 3, 4, 0, 1}))...))
+		w.want("about a ping", want,
+			testPacket(router, client, 1, icmpError(11, ip4(c, s, 1, []byte{8, 0, 0, 0, 3, 4, 0, 1}))...))
 		w.want("about IPv6", want, testPacket(router6, server6, 58, icmpError(2, ip6(s6, c6, 17, udp(53, 1000)))...))
 	}
 	w.owner(0, 0)
-	w.want("about an unknown flow", "stays", testPacket("10.0.0.99", server, 1, icmpError(3, ip4(addr(server), addr("10.0.0.3"), 17, udp(53, 1000)))...))
+	w.want("about an unknown flow", "stays",
+		testPacket("10.0.0.99", server, 1, icmpError(3, ip4(addr(server), addr("10.0.0.3"), 17, udp(53, 1000)))...))
 	w.owner(1, 0)
 	w.want("that flow", "to 1", testPacket("10.0.0.3", server, 17, udp(1000, 53)...))
 }
@@ -300,7 +312,8 @@ func TestNotDivided(t *testing.T) {
 	w.want("an address of its own", "stays", testPacket(client, "10.1.0.77", 6, tcp(1000, 22, syn)...))
 	w.want("the same with IPv6", "stays", testPacket(client6, "fd01::77", 6, tcp(1000, 22, syn)...))
 	w.want("an error about what it has sent from there", "stays",
-		testPacket("10.0.0.99", "10.1.0.77", 1, icmpError(3, ip4(own[0], netip.MustParseAddr(client), 17, udp(1000, 53)))...))
+		testPacket("10.0.0.99", "10.1.0.77", 1,
+			icmpError(3, ip4(own[0], netip.MustParseAddr(client), 17, udp(1000, 53)))...))
 	w.want("the shared address", "to 1", testPacket(client, server, 6, tcp(1000, 22, syn)...))
 	broadcast := testPacket(client, "10.1.0.255", 17, udp(1000, 67)...)
 	copy(broadcast, net.HardwareAddr{255, 255, 255, 255, 255, 255})
@@ -330,7 +343,8 @@ func TestByClient(t *testing.T) {
 	w.from(back(testPacket(client2, server, 17, udp(2000, 53)...)))
 	list, err := w.Flows(1 << 40)
 	must(t, err)
-	if i := slices.IndexFunc(list, func(k Known) bool { return k.Slot == 2 }); len(list) != 65 || i < 0 || !list[i].ByGuest {
+	i := slices.IndexFunc(list, func(k Known) bool { return k.Slot == 2 })
+	if len(list) != 65 || i < 0 || !list[i].ByGuest {
 		t.Errorf("got %d flows, want 65, with the guest's own in slot 2: %v", len(list), list)
 	}
 }
@@ -480,7 +494,10 @@ func TestLateHost(t *testing.T) {
 func TestKnownWrongly(t *testing.T) {
 	a, b := watch(t, nil), watch(t, asMember(1))
 	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)
-	flow := Known{Flow: Flow{Proto: 6, Ends: [2]netip.AddrPort{netip.MustParseAddrPort(client + ":1000"), netip.MustParseAddrPort(server + ":80")}}}
+	flow := Known{Flow: Flow{
+		Proto: 6, Ends: [2]netip.AddrPort{netip.MustParseAddrPort(client + ":1000"),
+			netip.MustParseAddrPort(server + ":80")},
+	}}
 	must(t, a.Know([]Known{flow}, 1))
 	must(t, b.Know([]Known{flow}, 0))
 	a.want("at one", "to 1", middle)

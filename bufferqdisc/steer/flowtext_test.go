@@ -14,8 +14,10 @@ func TestKnownInJSON(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		k := Known{
 			Flow: Flow{Proto: rapid.Byte().Draw(t, "proto"), Ends: ends.Draw(t, "ends")},
-			Idle: time.Duration(rapid.IntRange(0, 1e9).Draw(t, "idle")) * time.Millisecond, Age: time.Duration(rapid.IntRange(0, 1e9).Draw(t, "age")) * time.Second,
-			Slot: rapid.Uint8Range(0, Slots-1).Draw(t, "slot"), Closed: rapid.Bool().Draw(t, "closed"), ByGuest: rapid.Bool().Draw(t, "by guest"),
+			Idle: time.Duration(rapid.IntRange(0, 1e9).Draw(t, "idle")) * time.Millisecond,
+			Age:  time.Duration(rapid.IntRange(0, 1e9).Draw(t, "age")) * time.Second,
+			Slot: rapid.Uint8Range(0, Slots-1).Draw(t, "slot"), Closed: rapid.Bool().Draw(t, "closed"),
+			ByGuest: rapid.Bool().Draw(t, "by guest"),
 		}
 		text, err := json.Marshal(k)
 		must(t, err)
@@ -34,7 +36,9 @@ func TestKnownInJSON(t *testing.T) {
 
 // TestBadKnown checks that arbitrary input from another host is either parsed or rejected.
 func TestBadKnown(t *testing.T) {
-	whole, err := Known{Flow: Flow{Proto: 6, Ends: [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:1"), netip.MustParseAddrPort("10.0.0.2:2")}}}.MarshalText()
+	whole, err := Known{Flow: Flow{Proto: 6,
+		Ends: [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:1"),
+			netip.MustParseAddrPort("10.0.0.2:2")}}}.MarshalText()
 	must(t, err)
 	for n := range whole {
 		if err := new(Known).UnmarshalText(whole[:n]); err == nil {
@@ -43,7 +47,8 @@ func TestBadKnown(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		var k Known
-		if k.UnmarshalText([]byte(rapid.StringMatching(`[A-Za-z0-9_-]{0,70}`).Draw(t, "text"))) == nil && (k.Idle < 0 || k.Age < 0 || k.Slot >= Slots) {
+		if k.UnmarshalText([]byte(rapid.StringMatching(`[A-Za-z0-9_-]{0,70}`).Draw(t, "text"))) == nil &&
+			(k.Idle < 0 || k.Age < 0 || k.Slot >= Slots) {
 			t.Fatalf("got %+v, want a valid slot and no negative times", k)
 		}
 	})

@@ -116,8 +116,9 @@ func watch(t testing.TB, change func(*attachment)) *watched {
 	must(t, err)
 	t.Cleanup(func() { m.close() })
 	w := &watched{TB: t, Tables: Tables{maps: m, taps: map[uint32]string{7: "tap"}}, at: attachment{
-		Guest: Guest{Host: 9}, NIC: NIC{MAC: mac(0), Members: []net.HardwareAddr{mac(0), mac(1), mac(2)}, Divided: true},
-		maps: m, tap: 7, bridge: bridgeIndex,
+		Guest: Guest{Host: 9},
+		NIC:   NIC{MAC: mac(0), Members: []net.HardwareAddr{mac(0), mac(1), mac(2)}, Divided: true},
+		maps:  m, tap: 7, bridge: bridgeIndex,
 	}}
 	if change != nil {
 		change(&w.at)

@@ -82,13 +82,15 @@ func TestNotHeard(t *testing.T) {
 		{"an advertisement as a router", nd(134, me, "fe80::1", "ff02::1", ""), nil},
 		{"a question for routers", nd(133, me, "fe80::1", "ff02::2", ""), nil},
 		{"a question of IPv6", nd(135, me, shared6, "ff02::1", other6), nd(135, me, mine, "ff02::1", other6)},
-		{"a question from the card's address", nd(135, me, mine, "ff02::1", other6), nd(135, me, mine, "ff02::1", other6)},
+		{"a question from the card's address", nd(135, me, mine, "ff02::1", other6),
+			nd(135, me, mine, "ff02::1", other6)},
 		{"an advertisement of its own address", nd(136, me, own6, client6, own6), nd(136, me, own6, client6, own6)},
 		{"a probe of its own IPv6 address", nd(135, me, "::", "ff02::1", own6), nd(135, me, "::", "ff02::1", own6)},
 	} {
 		w := hide(t)
 		verdict, out := run(t, w.fromGuest, c.f)
-		if c.want == nil && verdict != bpf.Drop || c.want != nil && (verdict != bpf.Continue || !bytes.Equal(out, c.want)) {
+		if c.want == nil && verdict != bpf.Drop ||
+			c.want != nil && (verdict != bpf.Continue || !bytes.Equal(out, c.want)) {
 			t.Errorf("%s: verdict %d, %x, not %x", c.what, verdict, out, c.want)
 		}
 		if c.want != nil && c.f[12] == 0x86 && !rightSum(out) {
@@ -110,7 +112,8 @@ func TestNotHeard(t *testing.T) {
 // TestClonedMAC checks that a guest with another member's MAC address does not attract that member's packets.
 func TestClonedMAC(t *testing.T) {
 	w := hide(t)
-	for from, want := range map[byte]int32{0: bpf.Drop, 1: bpf.Continue, 2: bpf.Drop, 3: bpf.Continue} { // 3 may be a machine inside the guest
+	// 3 may be a machine inside the guest
+	for from, want := range map[byte]int32{0: bpf.Drop, 1: bpf.Continue, 2: bpf.Drop, 3: bpf.Continue} {
 		if verdict, _ := run(t, w.fromGuest, ether(mac(from), someone, 0x88b5, make([]byte, 60))); verdict != want {
 			t.Errorf("from member %d: got verdict %d, want %d", from, verdict, want)
 		}
@@ -128,7 +131,8 @@ func TestHears(t *testing.T) {
 	}{
 		{"the answer", arp(2, someone, other, anyone), arp(2, someone, other, shared)},
 		{"an answer from before", arp(2, someone, "10.1.0.51", shared), arp(2, someone, "10.1.0.51", shared)},
-		{"the answer of a member's own address", arp(2, mac(0), "10.1.0.78", anyone), arp(2, mac(0), "10.1.0.78", shared)},
+		{"the answer of a member's own address", arp(2, mac(0), "10.1.0.78", anyone),
+			arp(2, mac(0), "10.1.0.78", shared)},
 		{"a question for the shared address", arp(1, someone, other, shared), nil},
 		{"a question for its own address", arp(1, someone, other, own), arp(1, someone, other, own)},
 		{"the same from a member", arp(1, mac(0), shared, own), arp(1, mac(0), shared, own)},
@@ -139,20 +143,26 @@ func TestHears(t *testing.T) {
 		{"its own announcement", arp(1, me, shared, shared), arp(1, me, shared, shared)},
 
 		{"the answer of IPv6", nd(136, someone, other6, mine, other6), nd(136, someone, other6, shared6, other6)},
-		{"an advertisement by a stranger", nd(136, someone, "fd01::51", "ff02::1", "fd01::51"), nd(136, someone, "fd01::51", "ff02::1", "fd01::51")},
+		{"an advertisement by a stranger", nd(136, someone, "fd01::51", "ff02::1", "fd01::51"),
+			nd(136, someone, "fd01::51", "ff02::1", "fd01::51")},
 		{"a conflict of IPv6", nd(136, someone, shared6, "ff02::1", shared6), nil},
 		{"a question for the shared IPv6 address", nd(135, someone, other6, "ff02::1", shared6), nil},
 		{"somebody wants the shared IPv6 address", nd(135, someone, "::", "ff02::1", shared6), nil},
-		{"a question for its own IPv6 address", nd(135, someone, other6, "ff02::1", own6), nd(135, someone, other6, "ff02::1", own6)},
+		{"a question for its own IPv6 address", nd(135, someone, other6, "ff02::1", own6),
+			nd(135, someone, other6, "ff02::1", own6)},
 		{"the other member is a router", nd(134, mac(0), "fe80::1", "ff02::1", ""), nil},
-		{"a stranger is a router", nd(134, someone, "fe80::2", "ff02::1", ""), nd(134, someone, "fe80::2", "ff02::1", "")},
+		{"a stranger is a router", nd(134, someone, "fe80::2", "ff02::1", ""),
+			nd(134, someone, "fe80::2", "ff02::1", "")},
 	} {
 		w := hide(t)
-		for _, question := range [][]byte{arp(1, me, shared, other), arp(1, me, shared, "10.1.0.78"), nd(135, me, shared6, "ff02::1", other6)} {
+		for _, question := range [][]byte{
+			arp(1, me, shared, other), arp(1, me, shared, "10.1.0.78"), nd(135, me, shared6, "ff02::1", other6),
+		} {
 			run(t, w.fromGuest, question)
 		}
 		verdict, out := run(t, w.toGuest, c.f)
-		if c.want == nil && verdict != bpf.Drop || c.want != nil && (verdict != bpf.Continue || !bytes.Equal(out, c.want)) {
+		if c.want == nil && verdict != bpf.Drop ||
+			c.want != nil && (verdict != bpf.Continue || !bytes.Equal(out, c.want)) {
 			t.Errorf("%s: verdict %d, %x, not %x", c.what, verdict, out, c.want)
 		}
 		if c.f[12] == 0x86 && !rightSum(out) {
@@ -172,7 +182,8 @@ func TestAddresses(t *testing.T) {
 	me := mac(1)
 	for _, f := range [][]byte{
 		arp(2, me, shared, other), arp(1, me, "10.1.0.3", other), arp(1, me, anyone, "10.1.0.200"),
-		nd(136, me, "fe80::1", client6, shared6), nd(135, me, netip.AddrFrom16(linkLocal(me)).String(), "ff02::1", other6), nd(134, me, "fe80::1", "ff02::1", ""),
+		nd(136, me, "fe80::1", client6, shared6),
+		nd(135, me, netip.AddrFrom16(linkLocal(me)).String(), "ff02::1", other6), nd(134, me, "fe80::1", "ff02::1", ""),
 	} {
 		run(t, w.fromGuest, f)
 	}
@@ -223,7 +234,10 @@ func TestSentToHidden(t *testing.T) {
 func TestStraightFromSwitch(t *testing.T) {
 	w := hide(t)
 	toMe := func(f []byte) []byte { copy(f, mac(1)); return f }
-	old := Known{Flow: Flow{Proto: 17, Ends: [2]netip.AddrPort{netip.MustParseAddrPort(client + ":1000"), netip.MustParseAddrPort(server + ":53")}}}
+	old := Known{Flow: Flow{
+		Proto: 17, Ends: [2]netip.AddrPort{netip.MustParseAddrPort(client + ":1000"),
+			netip.MustParseAddrPort(server + ":53")},
+	}}
 	must(t, w.Know([]Known{old}, 0))
 	s := Split{Hidden: true, Informed: true}
 	for i := range s.Owner {

@@ -26,7 +26,11 @@ var ends = rapid.Custom(func(t *rapid.T) [2]netip.AddrPort {
 func TestLists(t *testing.T) {
 	w := watch(t, nil)
 	flow := func(port uint16, change func(*Known)) Known {
-		k := Known{Flow: Flow{Proto: 6, Ends: [2]netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr(client), port), netip.MustParseAddrPort(server + ":80")}}, Slot: 1}
+		k := Known{
+			Flow: Flow{Proto: 6,
+				Ends: [2]netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr(client), port),
+					netip.MustParseAddrPort(server + ":80")}}, Slot: 1,
+		}
 		if change != nil {
 			change(&k)
 		}
@@ -92,14 +96,17 @@ func TestEnd(t *testing.T) {
 			w.from(back(testPacket(c, s, 6, tcp(port, 80, syn|ack)...)))
 			w.want(c, "stays", testPacket(c, s, 6, tcp(port, 80, ack)...))
 		}
-		ends := [2]netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr(c), 1000), netip.AddrPortFrom(netip.MustParseAddr(s), 80)}
+		ends := [2]netip.AddrPort{
+			netip.AddrPortFrom(netip.MustParseAddr(c), 1000), netip.AddrPortFrom(netip.MustParseAddr(s), 80),
+		}
 		if i%2 == 1 {
 			ends[0], ends[1] = ends[1], ends[0]
 		}
 		ended = append(ended, ends)
 	}
 
-	ended = append(ended, [2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.9:1"), netip.MustParseAddrPort("10.1.0.9:1")}) // an unknown connection
+	ended = append(ended,
+		[2]netip.AddrPort{netip.MustParseAddrPort("10.0.0.9:1"), netip.MustParseAddrPort("10.1.0.9:1")}) // an unknown connection
 	must(t, w.End(ended))
 	list, err := w.Flows(time.Hour)
 	must(t, err)

@@ -102,7 +102,8 @@ func TestAnnounce(t *testing.T) {
 
 	var na []byte
 	fmt.Sscanf(got[1], "%x", &na)
-	if na[54] != layers.ICMPv6TypeNeighborAdvertisement || !rightSum(na) || netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {
+	if na[54] != layers.ICMPv6TypeNeighborAdvertisement || !rightSum(na) ||
+		netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {
 		t.Errorf("got %x, want a valid neighbour advertisement with the member's addresses", na)
 	}
 }

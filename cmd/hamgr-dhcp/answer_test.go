@@ -83,7 +83,8 @@ func (s *site) say(m *dhcpv4.DHCPv4) *dhcpv4.DHCPv4 {
 	if answer, err = dhcpv4.FromBytes(answer.ToBytes()); err != nil {
 		s.Fatal(err)
 	}
-	if answer.TransactionID != m.TransactionID || answer.OpCode != dhcpv4.OpcodeBootReply || !answer.ServerIdentifier().Equal(net.IPv4(10, 0, 0, 53)) {
+	if answer.TransactionID != m.TransactionID || answer.OpCode != dhcpv4.OpcodeBootReply ||
+		!answer.ServerIdentifier().Equal(net.IPv4(10, 0, 0, 53)) {
 		s.Fatalf("no answer to this: %s", answer.Summary())
 	}
 	return answer
@@ -126,16 +127,20 @@ func TestTerms(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		ack := s.join(machine(1), dhcpv4.WithOption(dhcpv4.OptHostName("lap\x1btop")))
 		ones, _ := ack.SubnetMask().Size()
-		if ones != 24 || len(ack.DNS()) != 2 || ack.DomainName() != "example.org" || ack.Router()[0].String() != "10.0.0.50" || ack.IPAddressLeaseTime(0) != time.Hour {
+		if ones != 24 || len(ack.DNS()) != 2 || ack.DomainName() != "example.org" ||
+			ack.Router()[0].String() != "10.0.0.50" || ack.IPAddressLeaseTime(0) != time.Hour {
 			t.Errorf("got %s, want the configured mask, DNS servers, domain, router and lease time", ack.Summary())
 		}
-		informed := s.want(message(machine(2), dhcpv4.MessageTypeInform, dhcpv4.WithClientIP(net.IPv4(10, 0, 0, 9))), dhcpv4.MessageTypeAck, "0.0.0.0")
-		if informed.IPAddressLeaseTime(0) != 0 || len(informed.DNS()) != 2 || informed.ClientIPAddr.String() != "10.0.0.9" {
+		informed := s.want(message(machine(2), dhcpv4.MessageTypeInform, dhcpv4.WithClientIP(net.IPv4(10, 0, 0, 9))),
+			dhcpv4.MessageTypeAck, "0.0.0.0")
+		if informed.IPAddressLeaseTime(0) != 0 || len(informed.DNS()) != 2 ||
+			informed.ClientIPAddr.String() != "10.0.0.9" {
 			t.Errorf("got %s, want the configuration for 10.0.0.9 without a lease", informed.Summary())
 		}
 		var rows []Row
 		must(t, s.f.Do(func(t vnf.Turn) { rows = s.list(t) }))
-		if len(rows) != 1 || rows[0].Address.String() != ack.YourIPAddr.String() || rows[0].Host != "laptop" || !rows[0].Until.Equal(time.Now().Add(time.Hour)) {
+		if len(rows) != 1 || rows[0].Address.String() != ack.YourIPAddr.String() || rows[0].Host != "laptop" ||
+			!rows[0].Until.Equal(time.Now().Add(time.Hour)) {
 			t.Errorf("got %+v, want a one-hour lease for laptop", rows)
 		}
 	})
@@ -144,9 +149,11 @@ func TestTerms(t *testing.T) {
 // TestRelay checks that a relay selects the client's subnet, and receives its own option back.
 func TestRelay(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
-		port := dhcpv4.WithOption(dhcpv4.OptRelayAgentInfo(dhcpv4.OptGeneric(dhcpv4.AgentCircuitIDSubOption, []byte("port 7"))))
+		port := dhcpv4.WithOption(dhcpv4.OptRelayAgentInfo(dhcpv4.OptGeneric(dhcpv4.AgentCircuitIDSubOption,
+			[]byte("port 7"))))
 		ack := s.join(machine(1), dhcpv4.WithRelay(net.IPv4(10, 1, 0, 1)), port)
-		if !netip.MustParsePrefix("10.1.2.0/24").Contains(addr(ack.YourIPAddr)) || ack.GatewayIPAddr.String() != "10.1.0.1" || ack.DomainName() != "branch.example.org" {
+		if !netip.MustParsePrefix("10.1.2.0/24").Contains(addr(ack.YourIPAddr)) ||
+			ack.GatewayIPAddr.String() != "10.1.0.1" || ack.DomainName() != "branch.example.org" {
 			t.Errorf("got %s, want a lease in the relay's subnet", ack.Summary())
 		}
 		if got := ack.RelayAgentInfo(); got == nil || string(got.Get(dhcpv4.AgentCircuitIDSubOption)) != "port 7" {
@@ -175,7 +182,8 @@ func TestSame(t *testing.T) {
 		if again := s.join(machine(1)); again.YourIPAddr.String() != mine {
 			t.Errorf("it had %s, and gets %s", mine, again.YourIPAddr)
 		}
-		s.want(message(machine(1), dhcpv4.MessageTypeRequest, dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(ack.YourIPAddr))), dhcpv4.MessageTypeAck, mine)
+		s.want(message(machine(1), dhcpv4.MessageTypeRequest,
+			dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(ack.YourIPAddr))), dhcpv4.MessageTypeAck, mine)
 	})
 }
 
@@ -184,7 +192,8 @@ func TestForgotten(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		mine := message(machine(1), dhcpv4.MessageTypeRequest, dhcpv4.WithClientIP(net.IPv4(10, 0, 0, 52)))
 		s.want(mine, dhcpv4.MessageTypeAck, "10.0.0.52")
-		s.want(message(machine(2), dhcpv4.MessageTypeRequest, dhcpv4.WithClientIP(net.IPv4(10, 0, 0, 52))), dhcpv4.MessageTypeNak, "")
+		s.want(message(machine(2), dhcpv4.MessageTypeRequest, dhcpv4.WithClientIP(net.IPv4(10, 0, 0, 52))),
+			dhcpv4.MessageTypeNak, "")
 	})
 }
 
@@ -222,7 +231,8 @@ func TestRefuse(t *testing.T) {
 	inSite(t, someConfig, func(s *site) {
 		ack := s.join(machine(1))
 		wants := func(n byte, a net.IP, more ...dhcpv4.Modifier) *dhcpv4.DHCPv4 {
-			return message(machine(n), dhcpv4.MessageTypeRequest, append(more, dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(a)))...)
+			return message(machine(n), dhcpv4.MessageTypeRequest,
+				append(more, dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(a)))...)
 		}
 		ours := dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.IPv4(10, 0, 0, 53)))
 		other := dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.IPv4(10, 0, 0, 66)))
@@ -231,7 +241,8 @@ func TestRefuse(t *testing.T) {
 		s.want(wants(2, net.IPv4(192, 168, 1, 7)), dhcpv4.MessageTypeNak, "0.0.0.0")     // from another network
 		s.want(wants(1, net.IPv4(10, 0, 0, 51)), dhcpv4.MessageTypeNak, "0.0.0.0")       // not the client's own address
 		s.want(wants(3, net.IPv4(10, 0, 0, 51)), dhcpv4.MessageTypeNone, "")             // another server may know it
-		s.want(wants(3, net.IPv4(10, 0, 0, 51), other), dhcpv4.MessageTypeNone, "")      // the client has chosen that server
+		// the client has chosen that server
+		s.want(wants(3, net.IPv4(10, 0, 0, 51), other), dhcpv4.MessageTypeNone, "")
 		nak := s.say(message(machine(2), dhcpv4.MessageTypeRequest, dhcpv4.WithClientIP(ack.YourIPAddr)))
 		if nak.MessageType() != dhcpv4.MessageTypeNak || !nak.IsBroadcast() {
 			t.Errorf("a renewal of another client's lease: %s", nak.Summary())
@@ -254,7 +265,8 @@ func TestDecline(t *testing.T) {
 				t.Errorf("%s was declined, and is given again", ack.YourIPAddr)
 			}
 			got[ack.YourIPAddr.String()] = true
-			s.want(message(machine(1), dhcpv4.MessageTypeDecline, dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(ack.YourIPAddr))), dhcpv4.MessageTypeNone, "")
+			s.want(message(machine(1), dhcpv4.MessageTypeDecline,
+				dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(ack.YourIPAddr))), dhcpv4.MessageTypeNone, "")
 		}
 		s.want(message(machine(1), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeNone, "")
 		time.Sleep(conflictTime + reuseDelay + time.Second)
@@ -289,7 +301,9 @@ func TestClones(t *testing.T) {
 		start := func(n byte) string { // the client answers pings from then on
 			t.Helper()
 			offer := ask(message(machine(n), dhcpv4.MessageTypeDiscover, id))
-			ack := ask(message(machine(n), dhcpv4.MessageTypeRequest, id, dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.IPv4(10, 0, 0, 53))), dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(offer.addr.AsSlice()))))
+			ack := ask(message(machine(n), dhcpv4.MessageTypeRequest, id,
+				dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.IPv4(10, 0, 0, 53))),
+				dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(offer.addr.AsSlice()))))
 			if ack.reply != dhcpv4.MessageTypeAck || up[ack.addr.String()] {
 				t.Fatalf("machine %d: got %v, want an acknowledgement for an unused address", n, ack)
 			}
@@ -298,7 +312,8 @@ func TestClones(t *testing.T) {
 		}
 
 		reboot := func(n byte, a string) verdict {
-			return ask(message(machine(n), dhcpv4.MessageTypeRequest, id, dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(net.ParseIP(a)))))
+			return ask(message(machine(n), dhcpv4.MessageTypeRequest, id,
+				dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(net.ParseIP(a)))))
 		}
 		one := start(1)
 		delete(up, one) // it does not answer yet
@@ -337,7 +352,8 @@ func TestReserved(t *testing.T) {
 			n := s.config.Subnets[0]
 			n.reserved[client] = wanted
 			n.pool = slices.DeleteFunc(n.pool, func(a netip.Addr) bool { return a == wanted })
-			renew := message(machine(1), dhcpv4.MessageTypeRequest, append(more, dhcpv4.WithClientIP(ack.YourIPAddr))...)
+			renew := message(machine(1), dhcpv4.MessageTypeRequest,
+				append(more, dhcpv4.WithClientIP(ack.YourIPAddr))...)
 			s.want(renew, dhcpv4.MessageTypeAck, mine)
 			s.want(renewal(other), dhcpv4.MessageTypeNak, "")
 			s.want(renew, dhcpv4.MessageTypeAck, mine)

@@ -34,7 +34,8 @@ func startClient(t *testing.T, m *router.Machine, name string, command ...string
 	dir := t.TempDir()
 	c := &realClient{name: name, notes: filepath.Join(dir, "notes")}
 	must(t, os.WriteFile(filepath.Join(dir, "script"), fmt.Appendf(nil, script, c.notes), 0o700))
-	c.process = exec.Command("sh", append([]string{"-c", `touch leases && ip addr flush dev eth0 && exec "$@"`, "sh"}, command...)...)
+	c.process = exec.Command("sh",
+		append([]string{"-c", `touch leases && ip addr flush dev eth0 && exec "$@"`, "sh"}, command...)...)
 	c.process.Dir, c.process.Stdout, c.process.Stderr = dir, t.Output(), t.Output()
 	must(t, m.Do(c.process.Start))
 	t.Cleanup(func() {
@@ -70,8 +71,10 @@ func TestDebiansClients(t *testing.T) {
 	install(t, "busybox", "busybox")
 	master, backup := twoStations(t)
 	clients := map[*realClient]string{
-		startClient(t, station.NewMachine(t, 21), "dhclient", "dhclient", "-d", "-sf", "./script", "-lf", "./leases", "-pf", "./pid", "eth0"): "",
-		startClient(t, station.NewMachine(t, 22), "udhcpc", "busybox", "udhcpc", "-f", "-a", "-i", "eth0", "-s", "./script"):                  "",
+		startClient(t, station.NewMachine(t, 21), "dhclient", "dhclient", "-d", "-sf", "./script", "-lf", "./leases",
+			"-pf", "./pid", "eth0"): "",
+		startClient(t, station.NewMachine(t, 22), "udhcpc", "busybox", "udhcpc", "-f", "-a", "-i", "eth0",
+			"-s", "./script"): "",
 	}
 	for c := range clients {
 		clients[c] = c.next(t, "bound")
@@ -91,7 +94,8 @@ func install(t *testing.T, program, pack string) {
 	if _, err := exec.LookPath(program); err == nil {
 		return
 	}
-	out, err := exec.CommandContext(t.Context(), "sh", "-c", "apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends "+pack).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "sh",
+		"-c", "apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends "+pack).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v: %s", pack, err, out)
 	}

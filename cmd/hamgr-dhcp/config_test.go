@@ -21,7 +21,8 @@ func TestBadConfig(t *testing.T) {
 		{"lease: 1h", "lease: long", "line 5: `long` is not a time such as 30s or 12h"},
 		{"probe: 0s", "probe: 1m", "probe: 1m0s"},
 		{"10.0.0.50-10.0.0.55", "10.0.0.50", "line 10: \"10.0.0.50\" is not a range"},
-		{"10.0.0.50-10.0.0.55", "10.0.0.55-10.0.0.50", "line 10: the range 10.0.0.55-10.0.0.50 is not within 10.0.0.0/24"},
+		{"10.0.0.50-10.0.0.55", "10.0.0.55-10.0.0.50",
+			"line 10: the range 10.0.0.55-10.0.0.50 is not within 10.0.0.0/24"},
 		{"10.0.0.50-10.0.0.55", "10.0.0.53-10.0.0.53", ""}, // there is a reservation
 		{"10.1.2.1-10.1.2.200", "10.1.0.1-10.2.0.0", "line 15: "},
 		{"10.1.2.1-10.1.2.200", "10.1.0.0-10.1.0.0", "line 14: 10.1.0.0/16 has no addresses to lease"},
@@ -58,7 +59,8 @@ func TestPackagedConfig(t *testing.T) {
 	must(t, err)
 	all, err := loadConfig(write(t, regexp.MustCompile(`(?m)^#([a-z]+:)`).ReplaceAllString(string(text), "$1")))
 	must(t, err)
-	if all.Name != c.Name || all.Port != c.Port || all.Hamgr != c.Hamgr || all.Socket != c.Socket || all.Probe != c.Probe {
+	if all.Name != c.Name || all.Port != c.Port || all.Hamgr != c.Hamgr || all.Socket != c.Socket ||
+		all.Probe != c.Probe {
 		t.Errorf("defaults: %+v; in the comments: %+v", c, all)
 	}
 }

@@ -55,7 +55,10 @@ func TestSurvives(t *testing.T) {
 	var packets [][]byte
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 300 {
-		kinds := []dhcpv4.MessageType{dhcpv4.MessageTypeDiscover, dhcpv4.MessageTypeRequest, dhcpv4.MessageTypeRequest, dhcpv4.MessageTypeRelease, dhcpv4.MessageTypeDecline, dhcpv4.MessageTypeInform}
+		kinds := []dhcpv4.MessageType{
+			dhcpv4.MessageTypeDiscover, dhcpv4.MessageTypeRequest, dhcpv4.MessageTypeRequest, dhcpv4.MessageTypeRelease,
+			dhcpv4.MessageTypeDecline, dhcpv4.MessageTypeInform,
+		}
 		a := net.IPv4(10, 0, 0, byte(50+random.IntN(6)))
 		m := message(machine(byte(random.IntN(6))), kinds[random.IntN(len(kinds))], dhcpv4.WithClientIP(a))
 		if random.IntN(2) == 0 {

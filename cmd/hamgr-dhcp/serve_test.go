@@ -47,7 +47,9 @@ func TestHostDies(t *testing.T) {
 		t.Helper()
 		var c *nclient4.Client
 		err := station.NewMachine(t, number).Do(func() (err error) {
-			if c, err = nclient4.New("eth0", nclient4.WithHWAddr(machine(byte(number))), nclient4.WithRetry(20), nclient4.WithTimeout(time.Second)); err != nil {
+			c, err = nclient4.New("eth0", nclient4.WithHWAddr(machine(byte(number))), nclient4.WithRetry(20),
+				nclient4.WithTimeout(time.Second))
+			if err != nil {
 				return err
 			}
 			if leases[c], err = c.Request(ctx); err != nil {
@@ -84,7 +86,8 @@ func TestHostDies(t *testing.T) {
 	rows, err := fetchLeaseList(c.Socket)
 	var text strings.Builder
 	printRows(&text, rows)
-	if err != nil || len(rows) != 4 || strings.Count(text.String(), "leased") != 3 || strings.Count(text.String(), "in use") != 1 {
+	if err != nil || len(rows) != 4 || strings.Count(text.String(), "leased") != 3 ||
+		strings.Count(text.String(), "in use") != 1 {
 		t.Errorf("got %v and this list, want three leases and one address in use:\n%s", err, text.String())
 	}
 }

@@ -24,7 +24,8 @@ func TestConfig(t *testing.T) {
 	c, err := loadConfig(packaged)
 	must(t, err)
 	all, err := loadConfig(write(t, regexp.MustCompile(`(?m)^#([a-z]+:)`).ReplaceAllString(text, "$1")))
-	if err != nil || all.Name != c.Name || all.Port != c.Port || all.Mode != c.Mode || all.Hamgr != c.Hamgr || all.TUN != c.TUN {
+	if err != nil || all.Name != c.Name || all.Port != c.Port || all.Mode != c.Mode || all.Hamgr != c.Hamgr ||
+		all.TUN != c.TUN {
 		t.Errorf("%v; defaults: %+v; in the comments: %+v", err, c, all)
 	}
 
@@ -41,7 +42,8 @@ func TestConfig(t *testing.T) {
 		{"#mode: buffer", "mode: replays", "unknown mode \"replays\""},
 		{"#tun: nat0", "tun: a-very-long-name", "tun: "},
 	} {
-		if _, err := loadConfig(write(t, strings.Replace(text, c.old, c.new, 1))); err == nil || !strings.Contains(err.Error(), c.want) {
+		_, err := loadConfig(write(t, strings.Replace(text, c.old, c.new, 1)))
+		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: want %q, got %v", c.new, c.want, err)
 		}
 	}

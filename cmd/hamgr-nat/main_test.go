@@ -44,7 +44,9 @@ inside: [10.9.0.21/32]
 // forward makes a machine a router with a route to the server.
 func forward() error {
 	return errors.Join(os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0),
-		netlink.RouteAdd(&netlink.Route{Dst: &net.IPNet{IP: net.IPv4(203, 0, 113, 1), Mask: net.CIDRMask(32, 32)}, Gw: net.IPv4(10, 9, 0, 30)}))
+		netlink.RouteAdd(&netlink.Route{
+			Dst: &net.IPNet{IP: net.IPv4(203, 0, 113, 1), Mask: net.CIDRMask(32, 32)}, Gw: net.IPv4(10, 9, 0, 30),
+		}))
 }
 
 // forget flushes a machine's neighbour cache, as the new host's announcement would.

@@ -74,7 +74,8 @@ func TestHungHostLetsItsClaimsExpire(t *testing.T) {
 
 	code := make(chan int, 1)
 	go func() {
-		code <- run(ctx, []string{"--url", h.url, "backup", "--all", h.dir, "--once-per", "24h"}, io.Discard, io.Discard)
+		code <- run(ctx, []string{"--url", h.url, "backup", "--all", h.dir, "--once-per", "24h"},
+			io.Discard, io.Discard)
 	}()
 	requests := func() int {
 		h.mu.Lock()

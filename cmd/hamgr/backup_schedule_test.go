@@ -118,7 +118,9 @@ func TestPeriodStart(t *testing.T) {
 	at := func(hour, minute int) time.Time {
 		return time.Date(2030, 1, 2, hour, minute, 0, 0, time.FixedZone("", 5*3600+1800))
 	}
-	for period, want := range map[time.Duration]time.Time{day: at(0, 0), 6 * time.Hour: at(12, 0), time.Hour: at(14, 0)} {
+	for period, want := range map[time.Duration]time.Time{
+		day: at(0, 0), 6 * time.Hour: at(12, 0), time.Hour: at(14, 0),
+	} {
 		if got := periodStart(at(14, 10), period); !got.Equal(want) {
 			t.Errorf("%v: got %v, want %v", period, got, want)
 		}
@@ -140,7 +142,8 @@ func TestTimersFireWhenSummerTimeBegins(t *testing.T) {
 		text, err := os.ReadFile(name)
 		check.Must(t, err)
 		fires := false
-		for _, m := range regexp.MustCompile(`(?m)^OnCalendar=(\d\d):\d\d( UTC)?$`).FindAllStringSubmatch(string(text), -1) {
+		for _, m := range regexp.MustCompile(`(?m)^OnCalendar=(\d\d):\d\d( UTC)?$`).FindAllStringSubmatch(string(text),
+			-1) {
 			hour, _ := strconv.Atoi(m[1])
 			fires = fires || m[2] != "" || springDay(t, hour).Hour() == hour
 		}

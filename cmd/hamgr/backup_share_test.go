@@ -81,7 +81,8 @@ func TestAlarmLastsWhileAKnownShareIsNotMounted(t *testing.T) {
 	mountUnitDirs = []string{t.TempDir()}
 	share := filepath.Dir(h.dir)
 	for _, point := range []string{share, "/proc"} {
-		check.Must(t, os.WriteFile(filepath.Join(mountUnitDirs[0], unit.UnitNamePathEscape(point)+".mount"), nil, 0o600))
+		check.Must(t, os.WriteFile(filepath.Join(mountUnitDirs[0], unit.UnitNamePathEscape(point)+".mount"), nil,
+			0o600))
 	}
 	if got := missingMount("/proc/backups"); got != "" {
 		t.Errorf("got %q for a file system that is mounted", got)

@@ -29,7 +29,8 @@ func TestCommandsAgree(t *testing.T) {
 				return
 			}
 			if known, seen := shorthands[f.Name]; seen && known != f.Shorthand {
-				t.Errorf("%s --%s: got the shorthand %q, want %q as elsewhere", c.CommandPath(), f.Name, f.Shorthand, known)
+				t.Errorf("%s --%s: got the shorthand %q, want %q as elsewhere",
+					c.CommandPath(), f.Name, f.Shorthand, known)
 			}
 			shorthands[f.Name] = f.Shorthand
 			if f.Value.Type() != "duration" {
@@ -38,7 +39,8 @@ func TestCommandsAgree(t *testing.T) {
 			for _, value := range []string{"500ms", "30s", "2h", "7d", "1d12h"} {
 				code, out, errOut := n.Hamgr(t, append(path, "--"+f.Name+"="+value, "--help")...)
 				if code != 0 || strings.Contains(out, "(default 0s)") {
-					t.Errorf("%s --%s %s: got exit code %d and\n%s%s", c.CommandPath(), f.Name, value, code, out, errOut)
+					t.Errorf("%s --%s %s: got exit code %d and\n%s%s",
+						c.CommandPath(), f.Name, value, code, out, errOut)
 				}
 			}
 		})

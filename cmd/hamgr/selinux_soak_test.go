@@ -32,7 +32,8 @@ func TestSELinuxLetsGuestsFollowLinksToPools(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", selinuxScript, "sh", module)
 	cmd.Dir = t.TempDir()
 	out, err := cmd.CombinedOutput()
-	if allowed := string(out); err != nil || !strings.Contains(allowed, " read ") || strings.Contains(allowed, " write ") {
+	allowed := string(out)
+	if err != nil || !strings.Contains(allowed, " read ") || strings.Contains(allowed, " write ") {
 		t.Errorf("got %s (%v), want read access only", out, err)
 	}
 }

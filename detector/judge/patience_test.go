@@ -14,12 +14,14 @@ func TestMinimumOnEveryPath(t *testing.T) {
 		accused string
 		signal  func(r *rig)
 	}{
-		"silent":      {"h", func(*rig) {}},
-		"refusing":    {"h", func(r *rig) { r.Refused("h", r.now) }},
-		"second path": {"h", func(r *rig) { r.HeardSecond(Heartbeat{Sender: "h", Incarnation: 1, Sequence: r.seq}, r.now) }},
-		"deaf":        {"h", func(r *rig) { r.beat("h", "h") }},
-		"heard by a":  {"h", func(r *rig) { r.beat("h") }},
-		"a itself":    {"a", func(r *rig) { r.beat("h") }},
+		"silent":   {"h", func(*rig) {}},
+		"refusing": {"h", func(r *rig) { r.Refused("h", r.now) }},
+		"second path": {"h", func(r *rig) {
+			r.HeardSecond(Heartbeat{Sender: "h", Incarnation: 1, Sequence: r.seq}, r.now)
+		}},
+		"deaf":       {"h", func(r *rig) { r.beat("h", "h") }},
+		"heard by a": {"h", func(r *rig) { r.beat("h") }},
+		"a itself":   {"a", func(r *rig) { r.beat("h") }},
 	} {
 		r := newRig(t, "b", "c", "h")
 		r.SetFloor(80 * time.Millisecond)

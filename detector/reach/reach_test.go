@@ -79,7 +79,8 @@ func network(t *testing.T, v6 bool, mtu int, closed bool) (from netip.Addr, to n
 func cable(t *testing.T, a, b bridge.Host, name string, mtuA, mtuB int) {
 	t.Helper()
 	a.Enter()
-	check.Must(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named(name), PeerName: name, PeerNamespace: netlink.NsFd(b.Space)}))
+	check.Must(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named(name), PeerName: name,
+		PeerNamespace: netlink.NsFd(b.Space)}))
 	for host, mtu := range map[bridge.Host]int{a: mtuA, b: mtuB} {
 		host.Enter()
 		check.Must(t, netlink.LinkSetMTU(bridge.ByName(t, name), mtu))
@@ -135,7 +136,9 @@ func FuzzAnswer(f *testing.F) {
 		if len(a) > len(b) || Answer(a, key) != nil {
 			t.Errorf("got %d bytes for a probe of %d, want no more, and no answer to the answer", len(a), len(b))
 		}
-		if len(b) >= messageLength && (a != nil) != (string(b[:len(probeMagic)]) == probeMagic && bytes.Equal(b[:messageLength], appendMAC(bytes.Clone(b[:macOffset]), key))) {
+		if len(b) >= messageLength &&
+			(a != nil) != (string(b[:len(probeMagic)]) == probeMagic &&
+				bytes.Equal(b[:messageLength], appendMAC(bytes.Clone(b[:macOffset]), key))) {
 			t.Errorf("%x has the answer %x", b, a)
 		}
 		if Answer(b, []byte("another")) != nil && a != nil {

@@ -7,7 +7,9 @@ import (
 )
 
 func TestUntrustedTextStaysText(t *testing.T) {
-	n := Notice{Type: Problem, Host: "h2", Cause: "fan <!channel> <https://example.invalid|here> @all [here](https://example.invalid) \x1b[2J ops@example.com"}
+	n := Notice{
+		Type: Problem, Host: "h2", Cause: "fan <!channel> <https://example.invalid|here> @all [here](https://example.invalid) \x1b[2J ops@example.com",
+	}
 	s := destination{Cluster: "c", Node: "h1"}
 	for name, payload := range map[string]any{
 		"chat": chat(n, s), "discord": discord(n, s), "teams": teams(n, s), "webhook": chatText(n, s, slackEscapes),

@@ -110,7 +110,8 @@ func matches(text, words string) bool {
 
 // TestPerHost checks that a host's Vitrage alarm is cleared only when its last affected guest has recovered.
 func TestPerHost(t *testing.T) {
-	s := newSender(destination{Receiver: config.Receiver{Type: "vitrage", URL: "http://x"}}, slog.New(slog.DiscardHandler))
+	s := newSender(destination{Receiver: config.Receiver{Type: "vitrage", URL: "http://x"}},
+		slog.New(slog.DiscardHandler))
 	l := &leader{senders: []*sender{s}, active: map[string]Notice{}, aliveSince: map[string]time.Time{}}
 	s.lasting = l.lasting
 	tell := func(kind core.Kind, guest, host string) (sent []string) {
@@ -132,7 +133,8 @@ func TestPerHost(t *testing.T) {
 		want        string
 	}{
 		{core.Degraded, "web1", "h1", "[begins h1]"}, {core.Degraded, "web2", "h1", "[begins h1]"},
-		{core.FullyProtected, "web1", "h1", "[]"}, {core.Degraded, "web2", "h2", "[ends h1 begins h2]"}, {core.FullyProtected, "web2", "h2", "[ends h2]"},
+		{core.FullyProtected, "web1", "h1", "[]"}, {core.Degraded, "web2", "h2", "[ends h1 begins h2]"},
+		{core.FullyProtected, "web2", "h2", "[ends h2]"},
 	} {
 		if got := fmt.Sprint(tell(c.kind, c.guest, c.host)); got != c.want {
 			t.Errorf("step %d: %s, want %s", i, got, c.want)
@@ -161,24 +163,34 @@ func TestAnswers(t *testing.T) {
 		receiver   config.Receiver
 		asked, err string
 	}{
-		{config.Receiver{Type: "chat", URL: srv.URL + "/moved"}, "/moved  ", "the receiver responded with 301 Moved Permanently and redirects to https://chat.example.com"},
-		{config.Receiver{Type: "chat", URL: srv.URL + "/busy"}, "/busy  ", "the receiver responded with 429 Too Many Requests"},
-		{config.Receiver{Type: "webhook", URL: srv.URL + "/hooks/x/?a=b"}, "/hooks/x/?a=b  ", ""}, // a path that the user has configured is kept
+		{config.Receiver{Type: "chat", URL: srv.URL + "/moved"}, "/moved  ",
+			"the receiver responded with 301 Moved Permanently and redirects to https://chat.example.com"},
+		{config.Receiver{Type: "chat", URL: srv.URL + "/busy"}, "/busy  ",
+			"the receiver responded with 429 Too Many Requests"},
+		// a path that the user has configured is kept
+		{config.Receiver{Type: "webhook", URL: srv.URL + "/hooks/x/?a=b"}, "/hooks/x/?a=b  ", ""},
 		{config.Receiver{Type: "webhook", URL: srv.URL + "/hooks/"}, "/hooks/  ", ""},
 		{config.Receiver{Type: "alertmanager", URL: srv.URL + "/proxy/"}, "/proxy/api/v2/alerts  ", ""},
 		{config.Receiver{Type: "alertmanager", URL: srv.URL + "/proxy/api/v2/alerts"}, "/proxy/api/v2/alerts  ", ""},
-		{config.Receiver{Type: "chat", URL: "http://me:pass%2Fword@" + host + "/moved"}, "/moved me pass/word", "the receiver responded with 301"},
-		{config.Receiver{Type: "chat", URL: "http://me@" + host + "/x", TokenFile: file(t, "word\n")}, "/x me word", ""},
+		{config.Receiver{Type: "chat", URL: "http://me:pass%2Fword@" + host + "/moved"}, "/moved me pass/word",
+			"the receiver responded with 301"},
+		{config.Receiver{Type: "chat", URL: "http://me@" + host + "/x", TokenFile: file(t, "word\n")},
+			"/x me word", ""},
 	} {
 		s := newSender(destination{Receiver: c.receiver}, slog.New(slog.DiscardHandler))
 		err := s.try(t.Context(), Notice{Type: Test})
-		if got := list[len(list)-1]; got != c.asked || err == nil && c.err != "" || err != nil && (c.err == "" || !strings.HasPrefix(err.Error(), c.err)) {
+		got := list[len(list)-1]
+		if got != c.asked || err == nil && c.err != "" ||
+			err != nil && (c.err == "" || !strings.HasPrefix(err.Error(), c.err)) {
 			t.Errorf("%s: got the request %q and %v, want %q and %q", c.receiver.URL, got, err, c.asked, c.err)
 		}
-		if busy, ok := errors.AsType[retryAfterError](err); ok != strings.HasSuffix(c.receiver.URL, "busy") || ok && busy.wait != 28*time.Second {
+		busy, ok := errors.AsType[retryAfterError](err)
+		if ok != strings.HasSuffix(c.receiver.URL, "busy") || ok && busy.wait != 28*time.Second {
 			t.Errorf("%s is left alone for %v", c.receiver.URL, busy.wait)
 		}
-		if strings.Contains(s.Name()+s.key(), "me") || s.key() != (destination{Receiver: config.Receiver{Type: c.receiver.Type, URL: strings.NewReplacer("me:pass%2Fword@", "", "me@", "").Replace(c.receiver.URL)}}).key() {
+		if strings.Contains(s.Name()+s.key(), "me") ||
+			s.key() != (destination{Receiver: config.Receiver{Type: c.receiver.Type,
+				URL: strings.NewReplacer("me:pass%2Fword@", "", "me@", "").Replace(c.receiver.URL)}}).key() {
 			t.Errorf("got a key for %s that depends on its credentials, want one that does not", s.Name())
 		}
 	}
@@ -253,7 +265,9 @@ func TestRefused(t *testing.T) {
 // receiver. Neither the token nor the URL's path is logged.
 func TestSecrets(t *testing.T) {
 	var elsewhere logs
-	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { fmt.Fprint(&elsewhere, r.Header) }))
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(&elsewhere, r.Header)
+	}))
 	defer other.Close()
 	tokens := make(chan string, 100)
 	srv := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -282,8 +296,11 @@ func TestSecrets(t *testing.T) {
 		t.Errorf("got the log %q, want no secret in it", l)
 	}
 
-	s := newSender(destination{Receiver: config.Receiver{Type: "webhook", URL: srv.URL + "/secret"}}, slog.New(slog.DiscardHandler))
-	if err := s.try(t.Context(), Notice{}); err == nil || !strings.Contains(err.Error(), x509.UnknownAuthorityError{}.Error()) || strings.Contains(err.Error(), "secret") {
+	s := newSender(destination{Receiver: config.Receiver{Type: "webhook", URL: srv.URL + "/secret"}},
+		slog.New(slog.DiscardHandler))
+	if err := s.try(t.Context(), Notice{}); err == nil ||
+		!strings.Contains(err.Error(), x509.UnknownAuthorityError{}.Error()) ||
+		strings.Contains(err.Error(), "secret") {
 		t.Errorf("a certificate that nobody trusts: %v", err)
 	}
 }
@@ -310,7 +327,8 @@ func TestTooMany(t *testing.T) {
 	for _, n := range s.queue.waiting() {
 		got = append(got, n.ID+" "+string(n.Stage))
 	}
-	if fmt.Sprint(got) != "[hamgr.protection.degraded/web2 begins hamgr.protection.solo/web1 ends]" || !strings.Contains(l.String(), "dropped=1023") {
+	if fmt.Sprint(got) != "[hamgr.protection.degraded/web2 begins hamgr.protection.solo/web1 ends]" ||
+		!strings.Contains(l.String(), "dropped=1023") {
 		t.Errorf("got %v and the log %s, want the last notice of each alarm and dropped=1023", got, l)
 	}
 }
@@ -332,7 +350,8 @@ func TestFrom(t *testing.T) {
 
 	a, ok := From(event(core.GoSolo, "no heartbeat from h2"))
 	want := map[string]string{"hostname": "h1", "status": "down", "severity": "MAJOR", "monitor": "hamgr",
-		"monitor_event_id": "hamgr-7", "domain": "web1", "target": "h2", "generation": "3", "cause": "no heartbeat from h2"}
+		"monitor_event_id": "hamgr-7", "domain": "web1", "target": "h2", "generation": "3",
+		"cause": "no heartbeat from h2"}
 	if !ok || a.Type != Solo || !maps.Equal(a.Details, want) || a.Time != "2026-01-02T11:00:00.000005" {
 		t.Errorf("got %+v, want a solo alarm with the event's time and the details %v", a, want)
 	}

@@ -17,22 +17,35 @@ import (
 func TestFormats(t *testing.T) {
 	token := file(t, strict.Token+"\n")
 	for kind, want := range map[string][]string{
-		"doctor":            {"type:compute.host.down", "type:hamgr.protection.solo", "type:hamgr.protection.protected", "type:hamgr.guest.trouble"},
-		"doctor-southbound": {"type:compute.host.down", "type:hamgr.protection.solo", "type:hamgr.protection.protected", "type:hamgr.guest.trouble"},
-		"vitrage":           {"type:compute.host.down", "status:down type:hamgr.protection.solo", "status:up", "hamgr.test"},
-		"masakari":          {"event:STOPPED host_status:UNKNOWN", "event:STARTED"},
-		"alertmanager":      {"alertname:compute.host.down cluster:prod host:h1", "alertname:hamgr.protection.solo cluster:prod guest:web1 severity:major", "alertname:hamgr.protection.solo cluster:prod guest:web1 severity:major", "hamgr.guest.trouble"},
-		"cloudevents":       {"type:compute.host.down.begins", "type:hamgr.protection.solo.begins", "type:hamgr.protection.solo.ends", "type:hamgr.guest.trouble.message"},
-		"webhook":           {"id:compute.host.down/h1 text:prod: compute.host.down, web1 on h1", "id:hamgr.protection.solo/web1", "stage:ends", "type:hamgr.guest.trouble"},
-		"chat":              {"text:prod: compute.host.down, web1 on h1: no heartbeat from h1 for 253ms", "hamgr.protection.solo, web1", "solo is over, web1", "its watchdog fired"},
-		"discord":           {"content:prod: compute.host.down, web1 on h1", "parse:[]", "solo is over, web1", "its watchdog fired"},
-		"teams":             {"text:prod: compute.host.down, web1 on h1", "wrap:true", "solo is over, web1", "its watchdog fired"},
+		"doctor": {"type:compute.host.down", "type:hamgr.protection.solo", "type:hamgr.protection.protected",
+			"type:hamgr.guest.trouble"},
+		"doctor-southbound": {"type:compute.host.down", "type:hamgr.protection.solo", "type:hamgr.protection.protected",
+			"type:hamgr.guest.trouble"},
+		"vitrage": {"type:compute.host.down", "status:down type:hamgr.protection.solo",
+			"status:up", "hamgr.test"},
+		"masakari": {"event:STOPPED host_status:UNKNOWN", "event:STARTED"},
+		"alertmanager": {"alertname:compute.host.down cluster:prod host:h1",
+			"alertname:hamgr.protection.solo cluster:prod guest:web1 severity:major",
+			"alertname:hamgr.protection.solo cluster:prod guest:web1 severity:major", "hamgr.guest.trouble"},
+		"cloudevents": {"type:compute.host.down.begins", "type:hamgr.protection.solo.begins",
+			"type:hamgr.protection.solo.ends", "type:hamgr.guest.trouble.message"},
+		"webhook": {"id:compute.host.down/h1 text:prod: compute.host.down, web1 on h1",
+			"id:hamgr.protection.solo/web1", "stage:ends", "type:hamgr.guest.trouble"},
+		"chat": {"text:prod: compute.host.down, web1 on h1: no heartbeat from h1 for 253ms",
+			"hamgr.protection.solo, web1", "solo is over, web1", "its watchdog fired"},
+		"discord": {"content:prod: compute.host.down, web1 on h1", "parse:[]", "solo is over, web1",
+			"its watchdog fired"},
+		"teams": {"text:prod: compute.host.down, web1 on h1", "wrap:true", "solo is over, web1",
+			"its watchdog fired"},
 	} {
 		receiver := strict.New(kind)
 		srv := httptest.NewServer(news.Of(receiver))
 		defer srv.Close()
 		r, l := start(t, config.Receiver{Type: kind, URL: srv.URL + "/", TokenFile: token})
-		for _, e := range []core.Event{hostDown(), event(core.Protect, "not alarming"), event(core.GoSolo, "h2 is silent"), event(core.Synced, ""), event(core.Trouble, "its watchdog fired")} {
+		for _, e := range []core.Event{
+			hostDown(), event(core.Protect, "not alarming"), event(core.GoSolo, "h2 is silent"), event(core.Synced, ""),
+			event(core.Trouble, "its watchdog fired"),
+		} {
 			r.Send(e)
 		}
 		r[0].add(Notice{Type: Test, Stage: Message, Host: "h3", Time: noon}.identified())
@@ -56,7 +69,8 @@ func TestAlertEnds(t *testing.T) {
 	over, _ := Of(event(core.CopyGone, ""))
 	s := destination{Cluster: "prod"}
 	a, b := alertmanager(began, s).(alert), alertmanager(over, s).(alert)
-	if fmt.Sprint(a.Labels) != fmt.Sprint(b.Labels) || !a.EndsAt.After(time.Now()) || !b.EndsAt.Equal(noon) || !b.StartsAt.IsZero() {
+	if fmt.Sprint(a.Labels) != fmt.Sprint(b.Labels) || !a.EndsAt.After(time.Now()) || !b.EndsAt.Equal(noon) ||
+		!b.StartsAt.IsZero() {
 		t.Errorf("got %+v and %+v, want an active and a resolved alert with equal labels", a, b)
 	}
 }

@@ -40,7 +40,10 @@ func newAgreed(t *testing.T) *agreed {
 
 // protect protects a guest on h1, with its replica on h2.
 func (c *agreed) protect(domain string) {
-	p := core.Protection{Order: core.Order{Domain: domain, UUID: domain, Mode: core.Buffer}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}
+	p := core.Protection{
+		Order: core.Order{Domain: domain, UUID: domain, Mode: core.Buffer},
+		Owner: core.Owner{Primary: "h1", Backup: "h2"},
+	}
 	c.must(core.Command{Kind: core.Protect, Domain: domain, Protection: &p})
 	c.about(domain, core.Command{Kind: core.Synced})
 }
@@ -120,7 +123,9 @@ func (c *agreed) run(memoInterval time.Duration, receivers []config.Receiver, na
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, name := range names {
-		a := New(config.Config{Alarms: receivers, Node: name}, member{c, name}, func(host string) bool { return host != "h1" }, slog.New(slog.NewTextHandler(l, nil)))
+		a := New(config.Config{Alarms: receivers, Node: name}, member{c, name}, func(host string) bool {
+			return host != "h1"
+		}, slog.New(slog.NewTextHandler(l, nil)))
 		a.memoInterval, a.tune = memoInterval, hasty
 		wg.Go(func() { a.Run(ctx) })
 	}

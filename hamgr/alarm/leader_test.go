@@ -46,7 +46,8 @@ func TestNextLeader(t *testing.T) {
 	c.lead("h2")
 	away.SetAway(0)
 	news.Await(t, "the other has all", func() bool { return slices.Contains(words(away), last) })
-	if got := words(away); !slices.Contains(got, "compute.host.down/h1 begins") || slices.Index(got, "compute.host.down/h1 begins") > slices.Index(got, last) {
+	if got := words(away); !slices.Contains(got, "compute.host.down/h1 begins") ||
+		slices.Index(got, "compute.host.down/h1 begins") > slices.Index(got, last) {
 		t.Errorf("got %q, want the alarm for h1 before %q", got, last)
 	}
 
@@ -64,7 +65,8 @@ func TestRepeats(t *testing.T) {
 	srv := httptest.NewServer(news.Of(receiver))
 	defer srv.Close()
 	ctx, cancel := context.WithCancel(context.Background())
-	a := New(config.Config{Alarms: []config.Receiver{{Type: "alertmanager", URL: srv.URL}}}, member{c, "h3"}, func(string) bool { return false }, slog.New(slog.DiscardHandler))
+	a := New(config.Config{Alarms: []config.Receiver{{Type: "alertmanager", URL: srv.URL}}}, member{c, "h3"},
+		func(string) bool { return false }, slog.New(slog.DiscardHandler))
 	a.tune = func(s *sender) { s.repeatEvery = time.Millisecond }
 	var wg sync.WaitGroup
 	wg.Go(func() { a.Run(ctx) })
@@ -85,7 +87,9 @@ func TestRepeats(t *testing.T) {
 		t.Errorf("got %v, want the labels of web1's solo alarm", ended)
 	}
 	told := len(receiver.Taken())
-	news.Await(t, "its end is repeated, for an Alertmanager whose clock is behind", func() bool { return len(receiver.Taken()) > told+5 })
+	news.Await(t, "its end is repeated, for an Alertmanager whose clock is behind", func() bool {
+		return len(receiver.Taken()) > told+5
+	})
 	if again := receiver.Taken()[told+5]; fmt.Sprint(again) != fmt.Sprint(ended) {
 		t.Errorf("it has ended with %v, and then with %v", ended, again)
 	}
@@ -93,7 +97,8 @@ func TestRepeats(t *testing.T) {
 
 // queued runs a leader whose sender is never started, and returns the queued notices.
 func queued(c *agreed, alive func(string) bool) (*leader, *sender) {
-	s := newSender(destination{Receiver: config.Receiver{Type: "doctor", URL: "http://x"}}, slog.New(slog.DiscardHandler))
+	s := newSender(destination{Receiver: config.Receiver{Type: "doctor", URL: "http://x"}},
+		slog.New(slog.DiscardHandler))
 	l := newLeader(c.State(), []*sender{s}, alive, nil, slog.New(slog.DiscardHandler))
 	return l, s
 }
@@ -159,7 +164,10 @@ func TestReported(t *testing.T) {
 		texts(s)
 		say := func(typ string, over bool) {
 			kind := map[bool]core.Kind{false: core.HostReported, true: core.ReportOver}[over]
-			c.must(core.Command{Kind: kind, Report: &core.Report{Host: "h2", Type: typ, Taken: time.Now(), Time: time.Now(), Over: over}})
+			c.must(core.Command{
+				Kind: kind, Report: &core.Report{Host: "h2", Type: typ, Taken: time.Now(),
+					Time: time.Now(), Over: over},
+			})
 		}
 
 		step := func(want ...string) { t.Helper(); tells(t, c, l, s, want) }
@@ -249,7 +257,9 @@ func TestShow(t *testing.T) {
 	there, away := httptest.NewServer(strict.New("webhook")), httptest.NewServer(strict.New("webhook"))
 	defer there.Close()
 	away.Close()
-	a := New(config.Config{Node: "h3", Alarms: []config.Receiver{{Type: "webhook", URL: there.URL}, {Type: "webhook", URL: away.URL + "/secret"}}}, member{c, "h3"}, nil, slog.New(slog.DiscardHandler))
+	a := New(config.Config{Node: "h3",
+		Alarms: []config.Receiver{{Type: "webhook", URL: there.URL}, {Type: "webhook", URL: away.URL + "/secret"}}},
+		member{c, "h3"}, nil, slog.New(slog.DiscardHandler))
 	if _, ok := a.Active(); ok {
 		t.Error("it does not lead yet")
 	}
@@ -257,11 +267,13 @@ func TestShow(t *testing.T) {
 	a.leader.Store(newLeader(c.State(), nil, func(string) bool { return false }, nil, a.log))
 	list, ok := a.Active()
 	slices.SortFunc(list, func(a, b apiv1.Alarm) int { return strings.Compare(a.ID, b.ID) })
-	if !ok || len(list) != 2 || list[0].Host != "h1" || list[0].Guest != "" || list[1].Guest != "web1" || list[1].Cause != "h1 is silent" || list[1].Since.IsZero() {
+	if !ok || len(list) != 2 || list[0].Host != "h1" || list[0].Guest != "" || list[1].Guest != "web1" ||
+		list[1].Cause != "h1 is silent" || list[1].Since.IsZero() {
 		t.Errorf("got %+v, want the alarms of h1 and web1", list)
 	}
 	got := a.Test(t.Context(), "asked by alice")
-	if len(got) != 2 || got[0] != (apiv1.AlarmTest{Node: "h3", Receiver: "webhook " + there.URL}) || got[1].Receiver != "webhook "+away.URL || !strings.Contains(got[1].Problem, "refused") {
+	if len(got) != 2 || got[0] != (apiv1.AlarmTest{Node: "h3", Receiver: "webhook " + there.URL}) ||
+		got[1].Receiver != "webhook "+away.URL || !strings.Contains(got[1].Problem, "refused") {
 		t.Errorf("got %+v, want one working receiver and one refused connection", got)
 	}
 }

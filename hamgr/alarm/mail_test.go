@@ -74,7 +74,8 @@ func mailServer(t *testing.T, withTLS bool) (box mailbox, addr, authority string
 		web := httptest.NewTLSServer(nil)
 		web.Close()
 		s.TLSConfig, authority = web.TLS, filepath.Join(t.TempDir(), "ca.pem")
-		check.Must(t, os.WriteFile(authority, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw}), 0o600))
+		check.Must(t, os.WriteFile(authority,
+			pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw}), 0o600))
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	check.Must(t, err)
@@ -84,7 +85,8 @@ func mailServer(t *testing.T, withTLS bool) (box mailbox, addr, authority string
 }
 
 func TestMail(t *testing.T) {
-	n := Notice{Type: Lost, Stage: Begins, Time: time.Now(), Host: "h1", Guest: "büro\r\nBcc: other@example.org", Cause: "no heartbeat"}.identified()
+	n := Notice{Type: Lost, Stage: Begins, Time: time.Now(), Host: "h1", Guest: "büro\r\nBcc: other@example.org",
+		Cause: "no heartbeat"}.identified()
 	send := func(r config.Receiver) error {
 		r.Type = "mail"
 		return destination{Receiver: r, Cluster: "site", Node: "h2"}.deliver(t.Context(), n)
@@ -94,7 +96,9 @@ func TestMail(t *testing.T) {
 	check.Must(t, send(config.Receiver{URL: "smtp://" + addr, To: to})) // a relay with a self-signed certificate
 	m := check.Receive(t, box.got, "a mail")
 	subject, err := new(mime.WordDecoder).DecodeHeader(m.Header.Get("Subject"))
-	if all, _ := m.Header.AddressList("To"); err != nil || len(all) != 2 || m.Header.Get("Bcc") != "" || !strings.HasPrefix(subject, "[site] CRITICAL: hamgr.protection.lost, büro") {
+	all, _ := m.Header.AddressList("To")
+	if err != nil || len(all) != 2 || m.Header.Get("Bcc") != "" ||
+		!strings.HasPrefix(subject, "[site] CRITICAL: hamgr.protection.lost, büro") {
 		t.Errorf("got the subject %q, %v in %v, want a critical alarm for two recipients, without Bcc",
 			subject, err, m.Header)
 	}
@@ -106,7 +110,8 @@ func TestMail(t *testing.T) {
 	if login := check.Receive(t, box.logins, "a login"); login != "me@example.org:secret" {
 		t.Errorf("got the login %q, want me@example.org:secret", login)
 	}
-	if err := send(config.Receiver{URL: "smtp://me:wrong@" + addr, To: to, CAFile: authority}); !errors.As(err, new(retryAfterError)) {
+	if err := send(config.Receiver{URL: "smtp://me:wrong@" + addr, To: to, CAFile: authority}); !errors.As(err,
+		new(retryAfterError)) {
 		t.Errorf("a wrong password is tried again at once: %v", err)
 	}
 	if err := send(config.Receiver{URL: "smtp://" + addr, To: "nobody@example.org"}); !errors.Is(err, errRefused) {
@@ -240,7 +245,9 @@ func TestRefusedRecipients(t *testing.T) {
 	r := newRelay(t, "starttls")
 	r.refusals.Store("former@example.org", 550)
 	r.refusals.Store("full@example.org", 452)
-	a := alarmsTo(config.Receiver{URL: "smtp://" + r.addr, To: "former@example.org, full@example.org, Ops <ops@example.org>"})
+	a := alarmsTo(config.Receiver{
+		URL: "smtp://" + r.addr, To: "former@example.org, full@example.org, Ops <ops@example.org>",
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -21,7 +21,8 @@ func TestMailLogin(t *testing.T) {
 		url := strings.Replace(c.scheme, "starttls", "smtp", 1) + "://me:secret@" + r.addr
 		got := alarmsTo(config.Receiver{URL: url, To: "ops@example.org", CAFile: r.caFile}).Test(t.Context(), "")
 		if got[0].Problem != "" || len(r.delivered) != 1 {
-			t.Errorf("%s with %v: got %q and %d mails, want one mail", c.scheme, c.mechanisms, got[0].Problem, len(r.delivered))
+			t.Errorf("%s with %v: got %q and %d mails, want one mail",
+				c.scheme, c.mechanisms, got[0].Problem, len(r.delivered))
 		}
 	}
 }

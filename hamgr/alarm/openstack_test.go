@@ -17,7 +17,8 @@ import (
 func TestMasakariFenced(t *testing.T) {
 	n, _ := Of(hostDown())
 	for fenced, want := range map[bool]string{false: "host_status:UNKNOWN", true: "host_status:NORMAL"} {
-		if got := fmt.Sprint(masakari(n, destination{Receiver: config.Receiver{Fenced: fenced}})); !strings.Contains(got, want) {
+		got := fmt.Sprint(masakari(n, destination{Receiver: config.Receiver{Fenced: fenced}}))
+		if !strings.Contains(got, want) {
 			t.Errorf("fenced %t: got %s, want %q in it", fenced, got, want)
 		}
 	}
@@ -27,15 +28,19 @@ func TestMasakariFenced(t *testing.T) {
 // evacuated.
 func TestMaintenance(t *testing.T) {
 	explanation := "Notification received from host h1 of type 'COMPUTE_HOST' is duplicate."
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, explanation, http.StatusConflict) }))
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, explanation, http.StatusConflict)
+	}))
 	defer srv.Close()
-	s := newSender(destination{Receiver: config.Receiver{Type: "masakari", URL: srv.URL}}, slog.New(slog.DiscardHandler))
+	s := newSender(destination{Receiver: config.Receiver{Type: "masakari", URL: srv.URL}},
+		slog.New(slog.DiscardHandler))
 	n, _ := Of(hostDown())
 	if err := s.try(t.Context(), n); err != nil {
 		t.Errorf("it has the alarm: %v", err)
 	}
 	explanation = "Notification received from host h1 of type 'COMPUTE_HOST' is ignored as the host is already under maintenance."
-	if err := s.try(t.Context(), n); !errors.Is(err, errRefused) || !strings.Contains(err.Error(), "--on_maintenance False") {
+	if err := s.try(t.Context(), n); !errors.Is(err, errRefused) ||
+		!strings.Contains(err.Error(), "--on_maintenance False") {
 		t.Errorf("it ignores the alarm: %v", err)
 	}
 }

@@ -16,7 +16,8 @@ func TestAlarmsOfDevices(t *testing.T) {
 			s := newAgreed(t).State().Clone()
 			host := s.Protections["web1"].Primary
 			parts := []core.PartRecord{
-				{Part: core.Part{Kind: kind, Name: "a", Device: "one", Health: core.HealthStalled, Guests: []string{"web1"}}},
+				{Part: core.Part{Kind: kind, Name: "a", Device: "one", Health: core.HealthStalled,
+					Guests: []string{"web1"}}},
 				{Part: core.Part{Kind: kind, Name: "b", Device: "two", Health: core.HealthFailed}},
 			}
 			s.Parts = map[string][]core.PartRecord{host: parts}
@@ -38,7 +39,8 @@ func TestAlarmsOfDevices(t *testing.T) {
 			n := l.active[id]
 			for stage, want := range map[Stage]string{Begins: "down", Ends: "up"} {
 				n.Stage = stage
-				if got, _ := doctor(n, destination{}).(Alarm); got.Details["status"] != want || got.Details["target"] != "one" {
+				got, _ := doctor(n, destination{}).(Alarm)
+				if got.Details["status"] != want || got.Details["target"] != "one" {
 					t.Errorf("Doctor got %+v, want the status %s for the device", got, want)
 				}
 			}

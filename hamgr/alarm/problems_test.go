@@ -17,7 +17,8 @@ import (
 
 func TestBackupAlarm(t *testing.T) {
 	s := core.State{Protections: map[string]core.Protection{
-		"web1": {Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h1", Generation: 1, Phase: core.Protected}},
+		"web1": {Order: core.Order{Domain: "web1"},
+			Owner: core.Owner{Primary: "h1", Generation: 1, Phase: core.Protected}},
 	}}
 	for i, step := range []struct {
 		kind              core.Kind
@@ -61,12 +62,14 @@ func TestFailedRebootIsAProblem(t *testing.T) {
 		core.Command{Kind: core.Start},
 		core.Command{Kind: core.ShutDown, Cause: "QEMU did not start"})
 	if p := s.Protections["web1"]; len(problem.OfCluster(s, problem.Facts{Now: time.Now()})) == 0 {
-		t.Errorf("web1 is %s after a reboot (%s), but there is no problem and no active alarm", p.Phase, p.Power.Abandoned)
+		t.Errorf("web1 is %s after a reboot (%s), but there is no problem and no active alarm",
+			p.Phase, p.Power.Abandoned)
 	}
 }
 
 func TestRestartedGuestWithoutReplicaRaisesAnAlarm(t *testing.T) {
-	s := web1After(t, core.Command{Kind: core.ShutDown}, core.Command{Kind: core.Start}, core.Command{Kind: core.Restored})
+	s := web1After(t, core.Command{Kind: core.ShutDown}, core.Command{Kind: core.Start},
+		core.Command{Kind: core.Restored})
 	if len(notices(s, problem.Facts{Now: time.Now().Add(24 * time.Hour)})) == 0 {
 		t.Errorf("web1 has been %s for a day since its start, but there is no alarm", s.Protections["web1"].Phase)
 	}
@@ -141,8 +144,13 @@ func TestSolo(t *testing.T) {
 func TestHostIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		alive := map[string]bool{"h1": true}
-		l := &leader{active: map[string]Notice{}, aliveSince: map[string]time.Time{}, alive: func(host string) bool { return alive[host] }}
-		s := core.State{Nodes: map[string]core.Node{"h1": {}, "h2": {}, "h3": {Drained: true}, "h4": {Leaving: true}, "w1": {Witness: true}, "h5": {}}}
+		l := &leader{
+			active: map[string]Notice{}, aliveSince: map[string]time.Time{},
+			alive: func(host string) bool { return alive[host] },
+		}
+		s := core.State{Nodes: map[string]core.Node{
+			"h1": {}, "h2": {}, "h3": {Drained: true}, "h4": {Leaving: true}, "w1": {Witness: true}, "h5": {},
+		}}
 		down := Notice{Type: HostDown, Stage: Begins, Host: "h5"}.identified()
 		l.active[down.ID] = down
 		expect := func(after time.Duration, want ...string) {
@@ -193,9 +201,13 @@ func TestRoom(t *testing.T) {
 func TestNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAgreed(t)
-		limits := []core.Limit{{Nodes: []string{"h1"}, Guests: []string{"web1"}, Why: "0 of 1 managers would be alive"}, {Nodes: []string{"h2"}}}
+		limits := []core.Limit{
+			{Nodes: []string{"h1"}, Guests: []string{"web1"}, Why: "0 of 1 managers would be alive"},
+			{Nodes: []string{"h2"}},
+		}
 		begin := func() *leader {
-			return newLeader(c.State(), nil, func(string) bool { return true }, func(core.State) []core.Limit { return limits }, slog.New(slog.DiscardHandler))
+			return newLeader(c.State(), nil, func(string) bool { return true },
+				func(core.State) []core.Limit { return limits }, slog.New(slog.DiscardHandler))
 		}
 
 		l := begin()
@@ -205,7 +217,11 @@ func TestNeeded(t *testing.T) {
 		}{{neededAfter - time.Second, 0}, {time.Second, 1}} {
 			time.Sleep(step.after)
 			l.follow(c.State())
-			if got := l.lasting(); len(got) != step.want || step.want > 0 && (got[0].ID != "hamgr.host.needed/h1" || got[0].Cause != "web1 would not survive the failure of h1: 0 of 1 managers would be alive") {
+			got := l.lasting()
+			if len(got) != step.want ||
+				step.want > 0 &&
+					(got[0].ID != "hamgr.host.needed/h1" ||
+						got[0].Cause != "web1 would not survive the failure of h1: 0 of 1 managers would be alive") {
 				t.Errorf("got %+v, want %d alarms that web1 depends on h1", got, step.want)
 			}
 		}
@@ -254,7 +270,8 @@ func TestNetworkAlarm(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := NetworkFaults(core.State{Alarms: string(memo)}); len(got) != 1 || got[0].Node != "h1" || got[0].Why != "UDP is closed; the MTU is too large" {
+	if got := NetworkFaults(core.State{Alarms: string(memo)}); len(got) != 1 || got[0].Node != "h1" ||
+		got[0].Why != "UDP is closed; the MTU is too large" {
 		t.Errorf("the other nodes know: %+v", got)
 	}
 

@@ -50,7 +50,8 @@ func TestQuorumAlarm(t *testing.T) {
 	defer cancel()
 
 	news.Await(t, "the alarm", func() bool { return len(words(receiver)) > 0 })
-	if got := a.LastKnown(core.State{}); len(got) != 1 || got[0].Severity != "CRITICAL" || got[0].Cause != reason.Load() {
+	if got := a.LastKnown(core.State{}); len(got) != 1 || got[0].Severity != "CRITICAL" ||
+		got[0].Cause != reason.Load() {
 		t.Errorf("got the list %+v, want the quorum alarm with its reason", got)
 	}
 	reason.Store("")

@@ -23,7 +23,8 @@ func TestSyslog(t *testing.T) {
 	}
 	defer tcp.Close()
 
-	r, _ := start(t, config.Receiver{Type: "syslog", URL: "udp://" + udp.LocalAddr().String()}, config.Receiver{Type: "syslog", URL: "tcp://" + tcp.Addr().String()})
+	r, _ := start(t, config.Receiver{Type: "syslog", URL: "udp://" + udp.LocalAddr().String()},
+		config.Receiver{Type: "syslog", URL: "tcp://" + tcp.Addr().String()})
 	r.Send(hostDown())
 	packet := make([]byte, 2000)
 	udp.SetReadDeadline(time.Now().Add(patience))

@@ -11,7 +11,10 @@ import (
 
 func TestDrained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hosts := []NodeStatus{{Node: core.Node{Name: "h1"}, State: "alive", Manager: true}, {Node: core.Node{Name: "h2"}, State: "alive", Manager: true}}
+		hosts := []NodeStatus{
+			{Node: core.Node{Name: "h1"}, State: "alive", Manager: true},
+			{Node: core.Node{Name: "h2"}, State: "alive", Manager: true},
+		}
 		on := func(phase core.Phase, primary, backup, former string) Status {
 			return guests(phase, func(s *Status, p *ProtectionStatus) {
 				s.Nodes, s.Leader, p.Primary, p.Backup, p.Former = hosts, "h2", primary, backup, former
@@ -26,7 +29,8 @@ func TestDrained(t *testing.T) {
 			{on(core.Protected, "h1", "h2", ""), "web1 is waiting to move", "web1 is waiting to move"},
 			{on(core.Solo, "h1", "", ""), "web1 is solo", "web1 is solo"},
 			{on(core.Protected, "h2", "h1", ""), "replica of web1", "replica of web1"},
-			{on(core.Recovering, "h2", "", "h1"), "web1 is moving", "web1 is moving"}, // until it runs there, this node may have the only copy
+			// until it runs there, this node may have the only copy
+			{on(core.Recovering, "h2", "", "h1"), "web1 is moving", "web1 is moving"},
 			{on(core.Lost, "h2", "", "h1"), "the last copy of web1", "the last copy of web1"},
 			{on(core.Lost, "h1", "", ""), "", "a copy of web1"},
 			{on(core.Protected, "h2", "h3", ""), "", "a copy of web1"},
@@ -45,7 +49,10 @@ func TestDrained(t *testing.T) {
 			s     Status
 			stops bool
 			stuck bool
-		}{{on(core.Solo, "h1", "", ""), true, true}, {on(core.Solo, "h1", "", ""), false, false}, {on(core.Protected, "h1", "h2", ""), true, false}} {
+		}{
+			{on(core.Solo, "h1", "", ""), true, true}, {on(core.Solo, "h1", "", ""), false, false},
+			{on(core.Protected, "h1", "h2", ""), true, false},
+		} {
 			watch := WatchDrained("h1", c.stops, nil)
 			if d, _ := watch(c.s); d.Stuck {
 				t.Errorf("%+v is stuck at once", c)

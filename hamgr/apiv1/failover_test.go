@@ -13,13 +13,17 @@ import (
 func TestFailovers(t *testing.T) {
 	at := func(ms int) time.Time { return time.UnixMilli(1_000_000 + int64(ms)) }
 	events := []core.Event{
-		{Kind: core.Restored, Domain: "web1", Generation: 1, Time: at(0)}, // the start of this failover has been discarded
-		{Kind: core.FailOver, Domain: "web1", Generation: 2, Node: "h1", Target: "h2", Time: at(1000), Cause: "no heartbeat from h1 for 141ms, on its second path for 120ms; suspected by 2 of 3 managers"},
+		// the start of this failover has been discarded
+		{Kind: core.Restored, Domain: "web1", Generation: 1, Time: at(0)},
+		{Kind: core.FailOver, Domain: "web1", Generation: 2, Node: "h1", Target: "h2", Time: at(1000),
+			Cause: "no heartbeat from h1 for 141ms, on its second path for 120ms; suspected by 2 of 3 managers"},
 		{Kind: core.FailOver, Domain: "db1", Generation: 2, Time: at(1000)},
-		{Kind: core.Restored, Domain: "web1", Generation: 2, Node: "h2", Time: at(1100), Cause: "restored epoch 327 in 90 ms"},
+		{Kind: core.Restored, Domain: "web1", Generation: 2, Node: "h2", Time: at(1100),
+			Cause: "restored epoch 327 in 90 ms"},
 		{Kind: core.Move, Domain: "web1", Generation: 3, Time: at(5000), Cause: "asked by alice on h1"},
 		{Kind: core.FailOver, Domain: "web1", Generation: 4, Node: "h2", Target: "h3", Time: at(5020)},
-		{Kind: core.FailOver, Domain: "web1", Generation: 6, Node: "h3", Target: "h1", Time: at(9000), Cause: "QEMU has ended"},
+		{Kind: core.FailOver, Domain: "web1", Generation: 6, Node: "h3", Target: "h1", Time: at(9000),
+			Cause: "QEMU has ended"},
 	}
 
 	want := []string{

@@ -19,7 +19,8 @@ func TestLastHeartbeat(t *testing.T) {
 		sight.Tick(now)
 	}
 	dead, cause := sight.Suspected("h1", []string{"h3"}, now)
-	got := Failovers([]core.Event{{Kind: core.FailOver, Domain: "web1", Generation: 2, Time: now, Cause: cause}}, "web1")
+	got := Failovers([]core.Event{{Kind: core.FailOver, Domain: "web1", Generation: 2, Time: now, Cause: cause}},
+		"web1")
 	if !dead || len(got) != 1 || got[0].Moments[0] != (Moment{LastHeartbeat, time.Unix(1000, 0)}) {
 		t.Errorf("%q: got %+v, want one failover that starts with the last heartbeat", cause, got)
 	}

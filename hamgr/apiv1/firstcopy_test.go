@@ -32,7 +32,9 @@ func TestFirstCopy(t *testing.T) {
 			{guest(core.Solo, 2, ""), Copying, CopyFailed, "its tmpfs is full"},
 		} {
 			for pinned, want := range map[string]CopyState{"": c.free, "h2": c.pinned} {
-				watch := WatchFirstCopy(core.Protection{Order: core.Order{Pinned: pinned}, Owner: core.Owner{Generation: 1, Backup: "h2"}})
+				watch := WatchFirstCopy(core.Protection{
+					Order: core.Order{Pinned: pinned}, Owner: core.Owner{Generation: 1, Backup: "h2"},
+				})
 				got := watch(c.now)
 				if got.State != want || got.Cause != c.cause {
 					t.Errorf("%d, pinned to %q: %+v, want %s", i, pinned, got, want)
@@ -46,7 +48,8 @@ func TestFirstCopy(t *testing.T) {
 			}
 		}
 
-		if p := WatchFirstCopy(core.Protection{Owner: core.Owner{Generation: 1}})(guest(core.Syncing, 1, "h2")).Percent; p != 40 {
+		if p := WatchFirstCopy(core.Protection{Owner: core.Owner{Generation: 1}})(guest(core.Syncing, 1,
+			"h2")).Percent; p != 40 {
 			t.Errorf("got %v%%, want 40%%", p)
 		}
 	})

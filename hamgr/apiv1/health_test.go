@@ -38,26 +38,49 @@ func TestHealth(t *testing.T) {
 		missing int
 	}{
 		{s: guests(core.Protected, nil)},
-		{s: guests(core.Protected, host("unknown", core.Node{}, ""))}, // a host that is not a manager gets heartbeats only from the managers
+		// a host that is not a manager gets heartbeats only from the managers
+		{s: guests(core.Protected, host("unknown", core.Node{}, ""))},
 		{s: guests(core.Protected, host("silent", core.Node{}, "")), all: "h2 is unreachable", missing: 1},
 		{s: guests(core.Protected, host("silent", core.Node{Drained: true}, ""))},
-		{s: guests(core.Protected, host("silent", core.Node{Leaving: true}, "")), all: "h2 is unreachable", missing: 1}, // it was shut down, and did not come back
-		{s: guests(core.Protected, host("alive", core.Node{Leaving: true}, "")), all: "h2 is shutting down or rebooting", missing: 1},
-		{s: guests(core.Protected, host("silent", core.Node{Drained: true}, "no more may fail")), all: "no more may fail"},
-		{s: guests(core.Protected, host("alive", core.Node{}, "no more may fail"))}, // two managers are a valid configuration
-		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) { s.Leader = "" }), all: "the cluster has no leader", one: "the cluster has no leader", missing: 1},
-		{s: Status{Node: "h3", Leader: "h1"}, all: "hamgr on h3 has not loaded", one: "hamgr on h3 has not loaded", missing: 1},
-		{s: guests(core.Solo, func(_ *Status, p *ProtectionStatus) { p.Reason = "no heartbeat\nfrom h2" }), all: "web1 is solo: no heartbeat from h2", one: "web1 is solo", missing: 1},
-		{s: guests(core.Syncing, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{SyncPercent: 60} }), all: "more than 50% copied", one: "50%", missing: 1},
-		{s: guests(core.Syncing, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{SyncPercent: 100} }), all: "more than 75% copied", one: "75%", missing: 1},
-		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Degraded = "no input" }), all: "web1 is degraded: no input", one: "no input"},
-		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Suspended = true }), all: "run virsh resume web1", one: "is suspended"},
-		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{Panicked: true} }), all: "virsh reset web1", one: "kernel panic"},
-		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) { s.Unprotected = []Unprotected{{Domain: "web2", Node: "h1"}} }), all: "web2 is running unprotected on h1"},
+		{s: guests(core.Protected, host("silent", core.Node{Leaving: true}, "")), all: "h2 is unreachable",
+			missing: 1}, // it was shut down, and did not come back
+		{s: guests(core.Protected, host("alive", core.Node{Leaving: true}, "")),
+			all: "h2 is shutting down or rebooting", missing: 1},
+		{s: guests(core.Protected, host("silent", core.Node{Drained: true}, "no more may fail")),
+			all: "no more may fail"},
+		// two managers are a valid configuration
+		{s: guests(core.Protected, host("alive", core.Node{}, "no more may fail"))},
+		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) {
+			s.Leader = ""
+		}), all: "the cluster has no leader", one: "the cluster has no leader", missing: 1},
+		{s: Status{Node: "h3", Leader: "h1"}, all: "hamgr on h3 has not loaded",
+			one: "hamgr on h3 has not loaded", missing: 1},
+		{s: guests(core.Solo, func(_ *Status, p *ProtectionStatus) {
+			p.Reason = "no heartbeat\nfrom h2"
+		}), all: "web1 is solo: no heartbeat from h2", one: "web1 is solo", missing: 1},
+		{s: guests(core.Syncing, func(_ *Status, p *ProtectionStatus) {
+			p.Stats = &Stats{SyncPercent: 60}
+		}), all: "more than 50% copied", one: "50%", missing: 1},
+		{s: guests(core.Syncing, func(_ *Status, p *ProtectionStatus) {
+			p.Stats = &Stats{SyncPercent: 100}
+		}), all: "more than 75% copied", one: "75%", missing: 1},
+		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) {
+			p.Degraded = "no input"
+		}), all: "web1 is degraded: no input", one: "no input"},
+		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) {
+			p.Suspended = true
+		}), all: "run virsh resume web1", one: "is suspended"},
+		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) {
+			p.Stats = &Stats{Panicked: true}
+		}), all: "virsh reset web1", one: "kernel panic"},
+		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) {
+			s.Unprotected = []Unprotected{{Domain: "web2", Node: "h1"}}
+		}), all: "web2 is running unprotected on h1"},
 	} {
 		for domain, wrong := range map[string]string{"": c.all, "web1": c.one} {
 			h, err := c.s.Health(domain)
-			if err != nil || h.OK != (wrong == "") || !strings.Contains(h.Text, wrong) || h.OK && h.Text != "healthy; protected guests: 1" {
+			if err != nil || h.OK != (wrong == "") || !strings.Contains(h.Text, wrong) ||
+				h.OK && h.Text != "healthy; protected guests: 1" {
 				t.Errorf("%d, of %q: %+v, %v; want %q", i, domain, h, err, wrong)
 			}
 			if domain == "" && len(h.Missing) != c.missing {

@@ -31,7 +31,9 @@ func newFake() *fake {
 	f := &fake{hosts: map[string]apiv1.Chaos{}}
 	f.status = apiv1.Status{Node: "h3", Leader: "h1", Index: 7}
 	for _, n := range []string{"h1", "h2", "h3"} {
-		f.status.Nodes = append(f.status.Nodes, apiv1.NodeStatus{Node: core.Node{Name: n, RunID: "1"}, Manager: true, State: alive})
+		f.status.Nodes = append(f.status.Nodes, apiv1.NodeStatus{
+			Node: core.Node{Name: n, RunID: "1"}, Manager: true, State: alive,
+		})
 		f.hosts[n] = apiv1.Chaos{Node: n}
 		f.deaths = append(f.deaths, core.HostDeath{Node: n})
 	}
@@ -121,7 +123,8 @@ func campaign(t *testing.T, f *fake) *Campaign {
 	quick(t)
 	s := serve(t)
 	return &Campaign{Cluster: f, Say: func(text string) { t.Log(text) }, Options: Options{
-		Guests: []string{"web1"}, Probes: map[string]string{"web1": s.URL + "/"}, For: 300 * time.Millisecond, Patience: 10 * time.Second, Seed: 3, Here: "h3"}}
+		Guests: []string{"web1"}, Probes: map[string]string{"web1": s.URL + "/"}, For: 300 * time.Millisecond,
+		Patience: 10 * time.Second, Seed: 3, Here: "h3"}}
 }
 
 // TestCampaign checks that faults are injected one after another, and that the report lists them all.
@@ -180,7 +183,8 @@ func TestEndsEarly(t *testing.T) {
 	f.never = true
 	c = campaign(t, f)
 	c.Patience = 20 * time.Millisecond
-	if r, err := c.Run(t.Context()); err != nil || len(r.Failures) != 1 || !strings.Contains(r.Problem, "web1 is syncing") || r.OK() {
+	if r, err := c.Run(t.Context()); err != nil || len(r.Failures) != 1 ||
+		!strings.Contains(r.Problem, "web1 is syncing") || r.OK() {
 		t.Errorf("it does not get well: %+v, %v", r, err)
 	}
 	if _, err := campaign(t, f).Run(t.Context()); err == nil || !strings.Contains(err.Error(), "web1 is syncing") {
@@ -196,7 +200,9 @@ func TestOnTheGuestsHost(t *testing.T) {
 	c := campaign(t, newFake())
 	c.Here = "h1"
 	p, err := c.DryRun(t.Context())
-	if err != nil || !slices.ContainsFunc(p.Left, func(s Skipped) bool { return s.Host == "h1" && s.Help == "run it on a host that does not run web1" }) {
+	if err != nil || !slices.ContainsFunc(p.Left, func(s Skipped) bool {
+		return s.Host == "h1" && s.Help == "run it on a host that does not run web1"
+	}) {
 		t.Errorf("got %+v, %v, want h1 skipped, with advice to run the campaign elsewhere", p.Left, err)
 	}
 }
@@ -224,9 +230,13 @@ func TestRefusals(t *testing.T) {
 			h.Guests = append(h.Guests, "db7")
 			f.hosts["h1"] = h
 		}, "h1", "it would also affect db7", "qemu-killed"},
-		"this host":        {func(*fake) {}, "h3", "this command is running there", ""},
-		"few managers":     {func(f *fake) { f.status.Nodes[2].Manager = false }, "h2", "1 of 2 would be left", "qemu-killed"},
-		"it would be lost": {func(f *fake) { f.deaths[0].Guests[0].Survives = false }, "h1", "web1 might not survive it", ""},
+		"this host": {func(*fake) {}, "h3", "this command is running there", ""},
+		"few managers": {func(f *fake) {
+			f.status.Nodes[2].Manager = false
+		}, "h2", "1 of 2 would be left", "qemu-killed"},
+		"it would be lost": {func(f *fake) {
+			f.deaths[0].Guests[0].Survives = false
+		}, "h1", "web1 might not survive it", ""},
 		"no program": {func(f *fake) {
 			h := f.hosts["h2"]
 			h.Lacks = map[string]string{"management-network-cut": "this host has no iptables"}
@@ -241,7 +251,9 @@ func TestRefusals(t *testing.T) {
 			if err != nil || p.Unwell != "" || len(f.ordered) > 0 {
 				t.Fatalf("got %+v, %v and the faults %q, want a healthy plan and no fault", p, err, f.ordered)
 			}
-			if c.why != "" && !slices.ContainsFunc(p.Left, func(s Skipped) bool { return s.Host == c.host && strings.Contains(s.Why, c.why) }) {
+			if c.why != "" && !slices.ContainsFunc(p.Left, func(s Skipped) bool {
+				return s.Host == c.host && strings.Contains(s.Why, c.why)
+			}) {
 				t.Errorf("got %+v, want %s skipped because of %q", p.Left, c.host, c.why)
 			}
 			for _, s := range p.Steps {

@@ -12,7 +12,9 @@ import (
 func TestPage(t *testing.T) {
 	const evil = `<img src=x onerror=alert(1)>`
 	r := Report{Began: time.Now(), Ended: time.Now().Add(time.Minute), Problem: evil, Failures: []Done{
-		{Step: Step{Fault: "qemu-killed", What: "QEMU is killed", Host: "h1", Guest: evil}, Felt: []Felt{{Guest: evil, Outage: 340 * time.Millisecond, Failovers: []apiv1.Failover{{Domain: evil, From: "h1", To: "h2"}}}}},
+		{Step: Step{Fault: "qemu-killed", What: "QEMU is killed", Host: "h1", Guest: evil},
+			Felt: []Felt{{Guest: evil, Outage: 340 * time.Millisecond,
+				Failovers: []apiv1.Failover{{Domain: evil, From: "h1", To: "h2"}}}}},
 		{Step: Step{Fault: "reboot", Host: "h2"}, Missed: "no way"},
 	}, Left: []Skipped{{Step{Fault: "power-cut", Host: "h3"}, refusal{Why: evil}}}}
 	r.Guests = []Guest{r.summary(Guest{Domain: evil, Probe: "http://10.0.0.5/", Counts: Counts{Answers: 7, Lost: 1}})}
@@ -21,7 +23,10 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := b.String()
-	for _, want := range []string{"0.34 s", "1 request lost", "skipped: no way", "<svg>drawn</svg>", "width: 100%", "&lt;img src=x", "Failed", "<details open>"} {
+	for _, want := range []string{
+		"0.34 s", "1 request lost", "skipped: no way", "<svg>drawn</svg>", "width: 100%", "&lt;img src=x", "Failed",
+		"<details open>",
+	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("no %q", want)
 		}

@@ -42,7 +42,8 @@ func TestDiagnose(t *testing.T) {
 			map[string]reply{"h1": {LogStatus: apiv1.LogStatus{Managers: managers("h2")}}}, "start h2",
 		},
 		"cut off from the leader": {
-			map[string]reply{"h1": first, "h2": {LogStatus: apiv1.LogStatus{Leader: "h3"}}}, "no contact with the leader, h3",
+			map[string]reply{"h1": first, "h2": {LogStatus: apiv1.LogStatus{Leader: "h3"}}},
+			"no contact with the leader, h3",
 		},
 	} {
 		if got := diagnose("h1", newestVoters("h1", c.replies), c.replies).Reason; !strings.Contains(got, c.want) {

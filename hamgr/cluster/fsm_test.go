@@ -28,10 +28,13 @@ func TestHalfUpgraded(t *testing.T) {
 	l.tune = nil
 	l.register("h1", "h2", "h3", "h4")
 	l.protect("g1", "h1", "h2")
-	stop := core.Command{Kind: core.Change, Domain: "g1", Generation: 1, Options: &core.Options{OnLoss: core.OnLossStop}}
+	stop := core.Command{
+		Kind: core.Change, Domain: "g1", Generation: 1, Options: &core.Options{OnLoss: core.OnLossStop},
+	}
 	for _, name := range []string{"h1", "h2", "h3"} { // the leader, and the nodes that would forward to it
 		l.sees(name, "all nodes", func(s core.State) bool { return len(s.Nodes) == 4 })
-		if err := l.hosts[name].Propose(t.Context(), stop); !errors.Is(err, core.ErrOlderHost) || err.Error() != "h4 runs an older hamgr: upgrade it first" {
+		err := l.hosts[name].Propose(t.Context(), stop)
+		if !errors.Is(err, core.ErrOlderHost) || err.Error() != "h4 runs an older hamgr: upgrade it first" {
 			t.Errorf("%s: got %v, want ErrOlderHost for h4", name, err)
 		}
 	}
@@ -81,13 +84,15 @@ func TestNotUnderstood(t *testing.T) {
 	if s := m.state.Load(); s.Index != 5 || !s.Nodes["h1"].Drained {
 		t.Errorf("what is known was not applied: %+v", s)
 	}
-	if err := m.Restore(io.NopCloser(strings.NewReader(`{"index":9,"colours":["red"]}`))); err != nil || m.state.Load().Index != 9 {
+	err := m.Restore(io.NopCloser(strings.NewReader(`{"index":9,"colours":["red"]}`)))
+	if err != nil || m.state.Load().Index != 9 {
 		t.Errorf("got %v, want the snapshot restored at index 9", err)
 	}
 
 	lines := strings.Split(strings.TrimSpace(log.String()), "\n")
 	for i, want := range []string{`unknown command kind "scale"`, `unknown field "colour"`, `unknown field "colours"`} {
-		if len(lines) != 3 || !strings.Contains(strings.ReplaceAll(lines[i], `\"`, `"`), want) || !strings.Contains(lines[i], "upgrade hamgr here") {
+		if len(lines) != 3 || !strings.Contains(strings.ReplaceAll(lines[i], `\"`, `"`), want) ||
+			!strings.Contains(lines[i], "upgrade hamgr here") {
 			t.Fatalf("line %d should say %s:\n%s", i+1, want, &log)
 		}
 	}
@@ -102,7 +107,8 @@ func TestRaftIsQuiet(t *testing.T) {
 	}
 	log.Error("failed to heartbeat to", "peer", "10.0.0.3", "backoff time", time.Second)
 	log.Warn("election timeout reached")
-	if lines := strings.Split(strings.TrimSpace(out.String()), "\n"); len(lines) != 3 || !strings.Contains(lines[0], "10.0.0.2") || !strings.Contains(lines[1], "10.0.0.3") {
+	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+	if len(lines) != 3 || !strings.Contains(lines[0], "10.0.0.2") || !strings.Contains(lines[1], "10.0.0.3") {
 		t.Errorf("got %d lines, want 3 that name both nodes:\n%s", len(lines), out.String())
 	}
 	synctest.Test(t, func(t *testing.T) {

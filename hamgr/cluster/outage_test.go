@@ -60,7 +60,9 @@ func TestStartedWithoutLeader(t *testing.T) {
 	if got := h3.LastKnown().Protections["web"].Primary; got != "h1" {
 		t.Errorf("got primary %q in the last known state, want h1", got)
 	}
-	l.until("h3 learns the managers from h2", func() bool { return strings.HasSuffix(h3.QuorumLost(), "start h1 or h4") })
+	l.until("h3 learns the managers from h2", func() bool {
+		return strings.HasSuffix(h3.QuorumLost(), "start h1 or h4")
+	})
 	if h3.Stale().LastChange.IsZero() {
 		t.Error("got no time of the last change, want that of the last event")
 	}

@@ -44,10 +44,13 @@ func TestRunWithLast(t *testing.T) {
 		text string
 		says []string // parts of the expected error, or nil for success
 	}{
-		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"no key sync_mib_per_sec"}}, // there are no previous settings
+		// there are no previous settings
+		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"no key sync_mib_per_sec"}},
 		{good, nil},
-		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"line 4", "do you mean sync_mib_per_s?", "last working settings", "reload hamgr"}},
-		{strings.ReplaceAll(good, "80", "0"), []string{"line 4", "sync_mib_per_s: 0 MiB/s is out of range", "last working settings"}},
+		{strings.ReplaceAll(good, "per_s:", "per_sec:"),
+			[]string{"line 4", "do you mean sync_mib_per_s?", "last working settings", "reload hamgr"}},
+		{strings.ReplaceAll(good, "80", "0"),
+			[]string{"line 4", "sync_mib_per_s: 0 MiB/s is out of range", "last working settings"}},
 		{good + "second_addr: 10.9.9.9\n", []string{unusable.Error(), "last working settings"}},
 		{good, nil},
 	} {

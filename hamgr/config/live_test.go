@@ -45,7 +45,8 @@ func (n runningNode) reload(lines, applied, needRestart string) Changes {
 	check.Must(n, os.WriteFile(n.path, []byte(minimalFile+lines), 0o644))
 	got, err := n.Reload(func(Config) {})
 	check.Must(n, err)
-	if !slices.Equal(got.Applied, strings.Fields(applied)) || !slices.Equal(got.NeedRestart, strings.Fields(needRestart)) {
+	if !slices.Equal(got.Applied, strings.Fields(applied)) ||
+		!slices.Equal(got.NeedRestart, strings.Fields(needRestart)) {
 		n.Errorf("%q: got %+v, want %q applied and %q for a restart", lines, got, applied, needRestart)
 	}
 	return got

@@ -11,7 +11,9 @@ func TestOnlyBlockersAreErrors(t *testing.T) {
 	if err := (List{warning}).Err(); err != nil {
 		t.Errorf("got %v for a warning, want no error", err)
 	}
-	list := List{Block(KVMMissing, "it lacks KVM").Advise("load %s", "kvm_amd"), warning, Block(Memory, "%s", "100% full")}
+	list := List{
+		Block(KVMMissing, "it lacks KVM").Advise("load %s", "kvm_amd"), warning, Block(Memory, "%s", "100% full"),
+	}
 	err := list.Err()
 	if want := "it lacks KVM; load kvm_amd; 100% full"; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)

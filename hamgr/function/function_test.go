@@ -23,16 +23,24 @@ func TestWhere(t *testing.T) {
 		lost    bool
 	}{
 		{"it runs nowhere", core.Ended{}, nil, "", false},
-		{"these are guests", core.Ended{}, []addon.Found{on("h1", apiv1.DomainInfo{}), on("h2", apiv1.DomainInfo{})}, "", false},
+		{"these are guests", core.Ended{},
+			[]addon.Found{on("h1", apiv1.DomainInfo{}), on("h2", apiv1.DomainInfo{})}, "", false},
 		{"one is a guest", core.Ended{}, []addon.Found{on("h1", waits), on("h2", apiv1.DomainInfo{})}, "", false},
 		{"it is new", core.Ended{}, []addon.Found{on("h1", waits), on("h2", waits)}, "h1", false},
-		{"it serves", core.Ended{UUID: "1", Primary: "h1"}, []addon.Found{on("h1", waits), on("h2", serves)}, "h2", false},
-		{"it has served", core.Ended{UUID: "1", Primary: "h2"}, []addon.Found{on("h1", waits), on("h2", waits)}, "h2", false},
-		{"where it has served, nobody answers", core.Ended{UUID: "1", Primary: "h3"}, []addon.Found{on("h1", waits), on("h2", waits)}, "h1", true},
-		{"that host is permanently down", core.Ended{UUID: "1", Primary: "h4"}, []addon.Found{on("h1", waits)}, "h1", false},
+		{"it serves", core.Ended{UUID: "1", Primary: "h1"},
+			[]addon.Found{on("h1", waits), on("h2", serves)}, "h2", false},
+		{"it has served", core.Ended{UUID: "1", Primary: "h2"},
+			[]addon.Found{on("h1", waits), on("h2", waits)}, "h2", false},
+		{"where it has served, nobody answers", core.Ended{UUID: "1", Primary: "h3"},
+			[]addon.Found{on("h1", waits), on("h2", waits)}, "h1", true},
+		{"that host is permanently down", core.Ended{UUID: "1", Primary: "h4"},
+			[]addon.Found{on("h1", waits)}, "h1", false},
 		{"that was a guest", core.Ended{UUID: "2", Primary: "h3"}, []addon.Found{on("h1", waits)}, "h1", false},
 	} {
-		s := core.State{Nodes: map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}, "h3": {Name: "h3"}}, Ended: map[string]core.Ended{"dhcp": c.ended}}
+		s := core.State{
+			Nodes: map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}, "h3": {Name: "h3"}},
+			Ended: map[string]core.Ended{"dhcp": c.ended},
+		}
 		got := ""
 		f, err := AddOn{}.Where(s, "dhcp", c.running)
 		if f != nil {
@@ -53,7 +61,8 @@ func TestOrder(t *testing.T) {
 	if p, err := order(apiv1.ProtectRequest{Mode: core.ModeRestart}, apiv1.DomainInfo{}); err != nil || p.Function {
 		t.Errorf("got %+v, %v for a guest, want no function", p, err)
 	}
-	if p, err := order(apiv1.ProtectRequest{}, apiv1.DomainInfo{Function: true}); err != nil || !p.Function || p.OnLoss != core.OnLossRestart {
+	if p, err := order(apiv1.ProtectRequest{}, apiv1.DomainInfo{Function: true}); err != nil || !p.Function ||
+		p.OnLoss != core.OnLossRestart {
 		t.Errorf("got %+v, %v, want a function that restarts on loss", p, err)
 	}
 	for _, q := range []apiv1.ProtectRequest{{Mode: core.ModeRestart}, {CopyShared: true}} {

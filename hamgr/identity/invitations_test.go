@@ -84,7 +84,9 @@ func TestLifetimes(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		_, userErr := LoadUser(file)
 		_, caErr := a.Identity("h2", here)
-		for what, err := range map[string]error{"loading an expired user": userErr, "signing with an expired CA": caErr} {
+		for what, err := range map[string]error{
+			"loading an expired user": userErr, "signing with an expired CA": caErr,
+		} {
 			if err == nil || !strings.Contains(err.Error(), "expired on 2000-01-01") {
 				t.Errorf("%s: got %v, want the expiry date", what, err)
 			}

@@ -27,9 +27,13 @@ func TestTokenForSeveral(t *testing.T) {
 	}}
 	token, err := InviteSeveral(first, serve(t, first, func(c *tls.Conn) { gate.Welcome(c) }), 2, time.Hour)
 	must(t, err)
-	for _, try := range [][2]string{{"h1", "has a node h1"}, {AnyName, "newer hamgr"}, {"h2", ""}, {"h2", "has joined as h2"}, {"h3", ""}, {"h4", "was used before"}} {
+	for _, try := range [][2]string{
+		{"h1", "has a node h1"}, {AnyName, "newer hamgr"}, {"h2", ""}, {"h2", "has joined as h2"}, {"h3", ""},
+		{"h4", "was used before"},
+	} {
 		token.Node, token.ID = try[0], "of another host"
-		err := Join(t.Context(), filepath.Join(t.TempDir(), "identity"), token, here, dial, func(netip.Addr, []byte) error { return nil })
+		err := Join(t.Context(), filepath.Join(t.TempDir(), "identity"), token, here, dial,
+			func(netip.Addr, []byte) error { return nil })
 		if (err == nil) != (try[1] == "") || err != nil && !strings.Contains(err.Error(), try[1]) {
 			t.Errorf("as %s: %v, want %q", try[0], err, try[1])
 		}

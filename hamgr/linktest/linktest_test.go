@@ -54,7 +54,8 @@ func TestMeasure(t *testing.T) {
 			}
 
 			check.Receive(t, done, "the server has finished")
-			if math.Abs(float64(got.BytesPerSecond)-rate) > rate/50 || got.RoundTrip.Round(time.Millisecond) != l.delay {
+			if math.Abs(float64(got.BytesPerSecond)-rate) > rate/50 ||
+				got.RoundTrip.Round(time.Millisecond) != l.delay {
 				t.Errorf("got %+v, want %.0f bytes per second and %v", got, rate, l.delay)
 			}
 			if took := time.Since(began); took > maxDuration*11/10 || l.received.Load() > maxBytes+pings {

@@ -38,7 +38,8 @@ func TestTemporaryAddress(t *testing.T) {
 		}
 	}
 
-	if err := CheckAddress(temporary); err == nil || !strings.Contains(err.Error(), "temporary") || !strings.Contains(err.Error(), "fd77::2 (eth0)") {
+	if err := CheckAddress(temporary); err == nil || !strings.Contains(err.Error(), "temporary") ||
+		!strings.Contains(err.Error(), "fd77::2 (eth0)") {
 		t.Errorf("--addr %s: got %v, want an error that suggests the stable address", temporary, err)
 	}
 	stable := netip.MustParseAddr("fd77::2")

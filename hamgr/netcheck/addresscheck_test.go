@@ -24,7 +24,8 @@ func TestLease(t *testing.T) {
 	if rows := checkLease("10.0.0.1"); len(rows) != 0 {
 		t.Errorf("got %+v for a static address, want no rows", rows)
 	}
-	if rows := checkLease("10.0.0.2"); len(rows) != 1 || !rows[0].OK || !strings.Contains(rows[0].Advice, "reserve the address") {
+	if rows := checkLease("10.0.0.2"); len(rows) != 1 || !rows[0].OK ||
+		!strings.Contains(rows[0].Advice, "reserve the address") {
 		t.Errorf("got %+v for a lease, want advice to reserve the address", rows)
 	}
 	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err != nil {

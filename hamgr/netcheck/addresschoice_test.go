@@ -38,7 +38,8 @@ func TestOnlyAddress(t *testing.T) {
 	if addr, err := OnlyAddress(); addr.String() != "10.1.0.1" || err != nil {
 		t.Errorf("with a default route: %s, %v", addr, err)
 	}
-	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err == nil || !strings.Contains(err.Error(), "not an address of this host") {
+	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err == nil ||
+		!strings.Contains(err.Error(), "not an address of this host") {
 		t.Errorf("got %v, want an error that the address is not this host's", err)
 	}
 }

@@ -11,7 +11,9 @@ import (
 
 // bonded returns /sys/class/net with br0 on a VLAN on bond0, and an unrelated bond1.
 func bonded(options string) fstest.MapFS {
-	sys := fstest.MapFS{"br0/lower_vlan5": {}, "br0/lower_gone": {}, "vlan5/lower_bond0": {}, "bond1/bonding/miimon": {}}
+	sys := fstest.MapFS{
+		"br0/lower_vlan5": {}, "br0/lower_gone": {}, "vlan5/lower_bond0": {}, "bond1/bonding/miimon": {},
+	}
 	for option := range strings.FieldsSeq("miimon=0 downdelay=0 arp_interval=0 " + options) {
 		name, value, _ := strings.Cut(option, "=")
 		sys["bond0/bonding/"+name] = &fstest.MapFile{Data: []byte(value + "\n")}

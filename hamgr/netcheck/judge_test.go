@@ -13,7 +13,10 @@ import (
 
 // fine returns the reports of three hosts with working paths. change may modify a path.
 func fine(change func(from string, p *apiv1.Path)) survey {
-	s := survey{self: "h1", port: 7400, nodes: map[string]core.Node{}, heard: map[string]detector.PeerStatus{}, reports: map[string]apiv1.Paths{}, outdated: map[string]bool{}}
+	s := survey{
+		self: "h1", port: 7400, nodes: map[string]core.Node{}, heard: map[string]detector.PeerStatus{},
+		reports: map[string]apiv1.Paths{}, outdated: map[string]bool{},
+	}
 	names := []string{"h1", "h2", "h3"}
 	for _, from := range names {
 		s.nodes[from] = core.Node{Name: from}
@@ -81,7 +84,8 @@ func TestFaults(t *testing.T) {
 			} else {
 				p.MTU, p.Most = 1500, 1500
 			}
-		}), []string{"eth0 on h1 has an MTU of 9000, but eth0 on h2 has 1500: larger packets do not reach h2 | ", "but eth0 on h3 has 1500: larger packets do not reach h3 | "}},
+		}), []string{"eth0 on h1 has an MTU of 9000, but eth0 on h2 has 1500: larger packets do not reach h2 | ",
+			"but eth0 on h3 has 1500: larger packets do not reach h3 | "}},
 		"the switch takes smaller ones only": {fine(func(_ string, p *apiv1.Path) { p.Most = 1500 }), []string{
 			"eth0 on h1 has an MTU of 9000, but a switch between them seems to allow only 1500: larger packets do not reach h2 and h3 | set the same MTU on all hosts and switches of this network; as a workaround, run on h1: ip link set eth0 mtu 1500",
 			"eth0 on h2 has", "eth0 on h3 has"}},
@@ -121,7 +125,9 @@ func TestOlderHosts(t *testing.T) {
 		s.outdated[name], s.heard[name] = true, detector.PeerStatus{State: state}
 	}
 	rows := s.rows()
-	if len(rows) != 3 || rows[0].OK || !strings.Contains(rows[0].Detail, "UDP packets do not reach port 7400 of h1 from h2") || !rows[1].OK || !strings.Contains(rows[1].Detail, "hamgr on h2 is too old") {
+	if len(rows) != 3 || rows[0].OK ||
+		!strings.Contains(rows[0].Detail, "UDP packets do not reach port 7400 of h1 from h2") || !rows[1].OK ||
+		!strings.Contains(rows[1].Detail, "hamgr on h2 is too old") {
 		t.Errorf("got %+v, want the blocked UDP port, and a note that h2 is too old", rows)
 	}
 }

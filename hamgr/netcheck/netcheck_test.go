@@ -33,7 +33,10 @@ func TestCheck(t *testing.T) {
 		state.Nodes[name] = core.Node{Name: name, Addr: addr}
 		who, err := authority.Identity(name, netip.MustParseAddr(addr))
 		check.Must(t, err)
-		n := &Network{Node: name, Endpoint: &transport.Endpoint{Addr: addr, Port: port, Identity: who}, State: func() core.State { return state }}
+		n := &Network{
+			Node: name, Endpoint: &transport.Endpoint{Addr: addr, Port: port, Identity: who},
+			State: func() core.State { return state },
+		}
 		n.Heard = func() map[string]detector.PeerStatus { return nil }
 		n.Host = func(to core.Node) hosts.Host { return hosts.Local(asked{Network: all[to.Name]}) }
 		all[name] = n
@@ -77,7 +80,10 @@ func TestCheck(t *testing.T) {
 
 // listen makes a node answer probes until the test ends.
 func listen(t *testing.T, n *Network) {
-	d, err := detector.New(detector.Config{Self: n.Node, Listen: fmt.Sprint(n.Endpoint.Addr, ":", n.Endpoint.Port), Key: n.Endpoint.Identity.Heartbeats, Answers: n.Answers})
+	d, err := detector.New(detector.Config{
+		Self: n.Node, Listen: fmt.Sprint(n.Endpoint.Addr, ":", n.Endpoint.Port), Key: n.Endpoint.Identity.Heartbeats,
+		Answers: n.Answers,
+	})
 	check.Must(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

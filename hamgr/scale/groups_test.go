@@ -14,9 +14,11 @@ func TestDrainingWhenApplied(t *testing.T) {
 	for i := range after {
 		after[i] = 1
 	}
-	g := core.ScaleGroup{Name: "fw", Serve: []int{1}, Slots: after, Before: before, Announced: true, Members: []core.ScaleMember{
-		{Domain: "fw1", Node: "h1", Phase: core.MemberRuns, Draining: true, Leaving: true}, {Domain: "fw2", Node: "h2", Phase: core.MemberRuns},
-	}}
+	g := core.ScaleGroup{Name: "fw", Serve: []int{1}, Slots: after, Before: before, Announced: true,
+		Members: []core.ScaleMember{
+			{Domain: "fw1", Node: "h1", Phase: core.MemberRuns, Draining: true, Leaving: true},
+			{Domain: "fw2", Node: "h2", Phase: core.MemberRuns},
+		}}
 
 	for _, c := range []struct {
 		what     string
@@ -29,7 +31,9 @@ func TestDrainingWhenApplied(t *testing.T) {
 		{"the tables have changed", after, true, 100, ""},
 		{"the host is older, and does not say", nil, true, 100, ""},
 	} {
-		out := describe(core.State{}, g, map[string]map[string]apiv1.ScaleStats{"h1": {"fw1": {Slots: c.applied}}, "h2": {"fw2": {Slots: after}}})
+		out := describe(core.State{}, g, map[string]map[string]apiv1.ScaleStats{
+			"h1": {"fw1": {Slots: c.applied}}, "h2": {"fw2": {Slots: after}},
+		})
 		if out.Members[0].Draining != c.draining || out.Members[1].Share != c.share || out.Waits != c.waits {
 			t.Errorf("%s: got %+v, want draining %v, share %v and waits %q", c.what, out, c.draining, c.share, c.waits)
 		}

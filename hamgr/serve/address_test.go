@@ -21,7 +21,8 @@ func TestSettingsWithAnotherAddress(t *testing.T) {
 	check.Must(t, err)
 	managers := map[string]string{"h1": "10.0.0.9", "h2": "10.0.0.2"}
 	cfg := config.Config{Node: "h1", Addr: "10.0.0.9", Managers: managers}
-	if problem := useCertificateAddress(&cfg, who); !strings.Contains(problem, "10.0.0.9") || !strings.Contains(problem, "10.0.0.1,") {
+	if problem := useCertificateAddress(&cfg, who); !strings.Contains(problem, "10.0.0.9") ||
+		!strings.Contains(problem, "10.0.0.1,") {
 		t.Errorf("people are told %q", problem)
 	}
 	if cfg.Addr != "10.0.0.1" || cfg.Managers["h1"] != "10.0.0.1" || managers["h1"] != "10.0.0.9" {

@@ -83,7 +83,8 @@ func TestFailedJoinKeepsTheToken(t *testing.T) {
 	h2 := s.machine("h2")
 	own := h2.cfg.Addr
 	h2.cfg.Addr = h1.cfg.Addr
-	if err := h2.join(token); !errors.Is(err, identity.ErrRefused) || !strings.Contains(err.Error(), "address of node h1") {
+	if err := h2.join(token); !errors.Is(err, identity.ErrRefused) ||
+		!strings.Contains(err.Error(), "address of node h1") {
 		t.Errorf("join with the address of h1: got %v, want a refusal", err)
 	}
 	h2.cfg.Addr = own
@@ -99,7 +100,8 @@ func TestUntrustedCauseIsBounded(t *testing.T) {
 	for _, m := range []*testNode{h1, follower} {
 		check.Until(t, "the command is accepted", func() bool { // the leader may assign a backup host meanwhile
 			generation := h1.State().Protections["web1"].Generation
-			return m.Propose(t.Context(), core.Command{Kind: core.Trouble, Domain: "web1", Generation: generation, Cause: cause}) == nil
+			return m.Propose(t.Context(),
+				core.Command{Kind: core.Trouble, Domain: "web1", Generation: generation, Cause: cause}) == nil
 		})
 	}
 	events, err := h1.root().Events(t.Context(), 0, 0)
@@ -107,7 +109,8 @@ func TestUntrustedCauseIsBounded(t *testing.T) {
 	for _, e := range events {
 		const want = "?[2J http://xxxxx@web1/?xxxxx <<<"
 		if e.Kind == core.Trouble && (len(e.Cause) > safetext.MaxCause || !strings.HasPrefix(e.Cause, want)) {
-			t.Errorf("got %d bytes that start with %.60q, want at most %d that start with %q", len(e.Cause), e.Cause, safetext.MaxCause, want)
+			t.Errorf("got %d bytes that start with %.60q, want at most %d that start with %q",
+				len(e.Cause), e.Cause, safetext.MaxCause, want)
 		}
 	}
 }
@@ -117,7 +120,9 @@ func TestExpiringUserIsReported(t *testing.T) {
 	problem := func() string { return h1.State().Nodes["h1"].Problem }
 	s.user(h1, apiv1.User{Name: "bob", Role: apiv1.Viewer}, identity.WarnBefore+time.Hour)
 	s.user(h1, apiv1.User{Name: "ann", Role: apiv1.Viewer}, identity.WarnBefore-time.Hour)
-	check.Until(t, "ann is reported", func() bool { return strings.Contains(problem(), "certificate of ann expires on") })
+	check.Until(t, "ann is reported", func() bool {
+		return strings.Contains(problem(), "certificate of ann expires on")
+	})
 	if strings.Contains(problem(), "bob") {
 		t.Errorf("got %q, want no warning about bob", problem())
 	}

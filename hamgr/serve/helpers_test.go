@@ -132,12 +132,13 @@ func (s *site) join(inviter *testNode, name string) *testNode {
 
 func (m *testNode) join(token identity.Token) error {
 	addr := netip.MustParseAddr(m.cfg.Addr)
-	return identity.Join(m.t.Context(), m.cfg.Identity, token, addr, transport.DialPlain, func(_ netip.Addr, text []byte) error {
-		var known config.Known
-		err := json.Unmarshal(text, &known)
-		m.cfg.Managers, m.cfg.Others = known.Managers, known.Others
-		return err
-	})
+	return identity.Join(m.t.Context(), m.cfg.Identity, token, addr, transport.DialPlain,
+		func(_ netip.Addr, text []byte) error {
+			var known config.Known
+			err := json.Unmarshal(text, &known)
+			m.cfg.Managers, m.cfg.Others = known.Managers, known.Others
+			return err
+		})
 }
 
 // launch starts the daemon and waits until its API answers.

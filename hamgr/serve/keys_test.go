@@ -113,8 +113,12 @@ func TestWitnessRelaysDefinitionsWithoutReadingThem(t *testing.T) {
 
 func TestWitnessLogHasNoDefinitions(t *testing.T) {
 	s, h1, h2, w1 := withWitness(t)
-	p := core.Protection{Order: core.Order{Domain: "web1", UUID: "u", OnLoss: core.OnLossRestart}, Owner: core.Owner{Primary: "h1"}}
-	h1.do(http.MethodPost, "/v1/propose", core.Command{Kind: core.Protect, Domain: "web1", Protection: &p, Definition: secretXML})
+	p := core.Protection{
+		Order: core.Order{Domain: "web1", UUID: "u", OnLoss: core.OnLossRestart}, Owner: core.Owner{Primary: "h1"},
+	}
+	h1.do(http.MethodPost, "/v1/propose", core.Command{
+		Kind: core.Protect, Domain: "web1", Protection: &p, Definition: secretXML,
+	})
 	check.Until(t, "the witness has the entry", func() bool { return w1.State().Definitions["web1"] != "" })
 	check.Must(t, filepath.WalkDir(w1.cfg.DataDir, func(path string, d fs.DirEntry, err error) error {
 		if data, _ := os.ReadFile(path); err == nil && d.Type().IsRegular() && bytes.Contains(data, []byte("hunter2")) {

@@ -21,8 +21,9 @@ func TestHoldsLastCopy(t *testing.T) {
 		guests []apiv1.HostGuest // nil if the primary does not respond
 		want   bool
 	}{
-		"the guest runs":            {"h2", core.Buffer, core.Protected, running, false},
-		"its QEMU has died":         {"h2", core.Buffer, core.Protected, []apiv1.HostGuest{{UUID: "u"}, {Running: true}}, true},
+		"the guest runs": {"h2", core.Buffer, core.Protected, running, false},
+		"its QEMU has died": {"h2", core.Buffer, core.Protected,
+			[]apiv1.HostGuest{{UUID: "u"}, {Running: true}}, true},
 		"its host hangs":            {"h2", core.Buffer, core.Protected, nil, true},
 		"it is being restored here": {"h1", core.Buffer, core.Recovering, running, true},
 		"it is restored elsewhere":  {"h3", core.Buffer, core.Recovering, nil, false},

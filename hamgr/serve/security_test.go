@@ -112,7 +112,9 @@ func (m accessMatrix) compare(t *testing.T, at *testNode, hasLeader bool) {
 			want := cell == "yes" || cell == "without a leader" && !hasLeader
 			for description, who := range callers {
 				if cell != "yes" && cell != "no" { // a busy machine can cause an election at any time
-					check.Until(t, description+": "+route+": "+cell, func() bool { return permitted(t, who, at, route) == want })
+					check.Until(t, description+": "+route+": "+cell, func() bool {
+						return permitted(t, who, at, route) == want
+					})
 				} else if got := permitted(t, who, at, route); got != want {
 					t.Errorf("%s: %s: got permitted=%v, want %v", description, route, got, want)
 				}
@@ -139,8 +141,9 @@ func TestAccessRules(t *testing.T) {
 		return s.user(h1, apiv1.User{Name: name, Role: role}, time.Hour)
 	}
 	m := accessMatrix{callers: map[string]map[string]*identity.Identity{
-		"Revoked": {"a removed host": removed.identity(), "a replaced host": replaced.identity(), "a replaced user": user("ann", apiv1.Operator)},
-		"Viewer":  {"a viewer": user("ann", apiv1.Viewer)}, "Monitor": {"a monitor": user("zabbix", apiv1.Monitor)},
+		"Revoked": {"a removed host": removed.identity(), "a replaced host": replaced.identity(),
+			"a replaced user": user("ann", apiv1.Operator)},
+		"Viewer": {"a viewer": user("ann", apiv1.Viewer)}, "Monitor": {"a monitor": user("zabbix", apiv1.Monitor)},
 		"Operator": {"an operator": user("bob", apiv1.Operator)}, "Witness": {"a witness": w1.identity()},
 		"Host":    {"a host": successor.identity()},
 		"Unknown": {"a second certificate for h4": unknown("h4")},

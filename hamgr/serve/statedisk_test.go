@@ -60,7 +60,9 @@ func TestEveryNodeReportsItsStateDisk(t *testing.T) {
 	h2, w1 := s.join(h1, "h2").start(), s.join(h1, "w1").start()
 	for _, m := range []*testNode{h1, h2, w1} {
 		earlier := core.Part{Kind: core.StatePart, Name: "/earlier", Health: core.HealthOK}.Report(m.cfg.Node)
-		check.Until(t, "the report of an earlier data_dir", func() bool { return m.Propose(t.Context(), earlier) == nil })
+		check.Until(t, "the report of an earlier data_dir", func() bool {
+			return m.Propose(t.Context(), earlier) == nil
+		})
 		check.Until(t, m.cfg.Node+" has only its present data_dir", func() bool {
 			state, _ := w1.stateAfter(t.Context(), h1.cfg.Addr, 0)
 			parts := state.Parts[m.cfg.Node]

@@ -43,7 +43,10 @@ func TestNextManager(t *testing.T) {
 		{"the other witness was removed", []string{"h1", "h2"}, "w1"},
 		{"four decide", []string{"h1", "h2", "h3", "h4"}, "w1"},
 	} {
-		s := core.State{Nodes: map[string]core.Node{"h1": host, "h2": host, "w1": witness, "w2": witness}, Managers: map[string]string{}}
+		s := core.State{
+			Nodes:    map[string]core.Node{"h1": host, "h2": host, "w1": witness, "w2": witness},
+			Managers: map[string]string{},
+		}
 		for _, m := range c.managers {
 			s.Managers[m] = "an address"
 		}
@@ -52,7 +55,9 @@ func TestNextManager(t *testing.T) {
 		}
 	}
 
-	alone := core.State{Nodes: map[string]core.Node{"h1": host, "w1": witness}, Managers: map[string]string{"h1": "an address"}}
+	alone := core.State{
+		Nodes: map[string]core.Node{"h1": host, "w1": witness}, Managers: map[string]string{"h1": "an address"},
+	}
 	if got := nextManager(alone, "w1"); got != "" {
 		t.Errorf("there is one host, and %q is the next manager: then neither could be spared", got)
 	}
@@ -121,8 +126,12 @@ func TestAlarmsOfANode(t *testing.T) {
 		}
 	}
 
-	p := core.Protection{Order: core.Order{Domain: "web1", UUID: "u", Mode: core.Buffer}, Owner: core.Owner{Primary: "h2", Backup: "h3"}}
-	for _, c := range []core.Command{{Kind: core.Protect, Protection: &p}, {Kind: core.GoSolo, Generation: 1, Cause: "h3 is silent"}} {
+	p := core.Protection{
+		Order: core.Order{Domain: "web1", UUID: "u", Mode: core.Buffer}, Owner: core.Owner{Primary: "h2", Backup: "h3"},
+	}
+	for _, c := range []core.Command{
+		{Kind: core.Protect, Protection: &p}, {Kind: core.GoSolo, Generation: 1, Cause: "h3 is silent"},
+	} {
 		c.Domain = "web1"
 		if err := api.Propose(ctx, c); err != nil {
 			t.Fatal(err)
@@ -133,12 +142,14 @@ func TestAlarmsOfANode(t *testing.T) {
 		news.Await(t, "it is told", func() bool { return strings.Contains(fmt.Sprint(r.Taken()), "web1") })
 	}
 	var list []apiv1.Alarm
-	if err := api.Do(ctx, http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].Guest != "web1" || list[0].Since.IsZero() {
+	if err := api.Do(ctx, http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 ||
+		list[0].Guest != "web1" || list[0].Since.IsZero() {
 		t.Errorf("got %+v, %v, want one alarm for web1", list, err)
 	}
 
 	var tests []apiv1.AlarmTest
-	if err := api.Do(ctx, http.MethodPost, "/v1/alarms/test", nil, &tests); err != nil || len(tests) != 2 || tests[0].Problem+tests[1].Problem != "" {
+	if err := api.Do(ctx, http.MethodPost, "/v1/alarms/test", nil, &tests); err != nil || len(tests) != 2 ||
+		tests[0].Problem+tests[1].Problem != "" {
 		t.Errorf("got %+v, %v, want two successful tests", tests, err)
 	}
 }
@@ -153,7 +164,8 @@ func TestWitnessCannotBecomeAHost(t *testing.T) {
 	}
 	asHost := h1.State().Nodes["w1"]
 	asHost.Witness = false
-	if err := w1.calls(h1).Propose(t.Context(), core.Command{Kind: core.RegisterNode, Node: &asHost}); !errors.Is(err, core.ErrBadCommand) {
+	if err := w1.calls(h1).Propose(t.Context(), core.Command{Kind: core.RegisterNode, Node: &asHost}); !errors.Is(err,
+		core.ErrBadCommand) {
 		t.Errorf("registration as a host: got %v, want a final refusal", err)
 	}
 	admit := core.Command{Kind: core.Admit, Node: &core.Node{Name: "h9"}, Certificate: "f"}
@@ -167,7 +179,8 @@ func TestWitnessCannotBecomeAHost(t *testing.T) {
 	w2 := s.machine("w2")
 	check.Must(t, w2.join(token))
 	for _, m := range []*testNode{w1, w2} {
-		if err := Run(t.Context(), m.cfg, "test", fakeHost{}); err == nil || !strings.Contains(err.Error(), "cannot run as a host") {
+		err := Run(t.Context(), m.cfg, "test", fakeHost{})
+		if err == nil || !strings.Contains(err.Error(), "cannot run as a host") {
 			t.Errorf("%s started as a host: got %v, want a refusal", m.cfg.Node, err)
 		}
 	}

@@ -61,7 +61,10 @@ func newRealSwitch(t *testing.T, ports ...string) *realSwitch {
 	w.start("ovsdb-server", w.file("conf.db"), "--remote=punix:"+w.file("db.sock"), "--unixctl="+w.file("db.ctl"))
 	w.vsctl("ovs-vsctl", "--retry", "--no-wait", "init")
 	w.daemon = w.start("ovs-vswitchd", "unix:"+w.file("db.sock"), "--unixctl="+w.file("switch.ctl"))
-	add := []string{"add-br", "br-lan", "--", "set", "bridge", "br-lan", "datapath_type=netdev", "--", "set-controller", "br-lan", "ptcp:6653:127.0.0.1"}
+	add := []string{
+		"add-br", "br-lan", "--", "set", "bridge", "br-lan", "datapath_type=netdev", "--", "set-controller",
+		"br-lan", "ptcp:6653:127.0.0.1",
+	}
 	for _, name := range ports {
 		must(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named(name), PeerName: name + "-host"}))
 		for _, end := range []string{name, name + "-host"} {
@@ -74,7 +77,8 @@ func newRealSwitch(t *testing.T, ports ...string) *realSwitch {
 			w.sockets[name], err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 			must(t, err)
 			t.Cleanup(func() { unix.Close(w.sockets[name]) })
-			must(t, unix.Bind(w.sockets[name], &unix.SockaddrLinklayer{Protocol: 0x0300, Ifindex: l.Attrs().Index})) // ETH_P_ALL
+			// ETH_P_ALL
+			must(t, unix.Bind(w.sockets[name], &unix.SockaddrLinklayer{Protocol: 0x0300, Ifindex: l.Attrs().Index}))
 		}
 		add = append(add, "--", "add-port", "br-lan", name)
 	}
@@ -183,7 +187,8 @@ func (w *realSwitch) comes(number uint32, ports ...string) (port, mac string) {
 			if !there {
 				return ports[i], net.HardwareAddr(b[:6]).String()
 			}
-			if mac := net.HardwareAddr(b[bridge.VnetHeader:][:6]).String(); mac == guest { // otherwise a bridge has flooded it
+			mac := net.HardwareAddr(b[bridge.VnetHeader:][:6]).String()
+			if mac == guest { // otherwise a bridge has flooded it
 				return ports[i], mac
 			}
 		}
@@ -220,15 +225,20 @@ func TestOpenVSwitch(t *testing.T) {
 		port := func(a string) netip.AddrPort {
 			return netip.AddrPortFrom(netip.MustParseAddr(a), uint16(random.Uint32()))
 		}
-		return frame{from: from, to: to, source: port(a), target: port(b), proto: []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP}[random.IntN(2)]}
+		return frame{
+			from: from, to: to, source: port(a), target: port(b),
+			proto: []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP}[random.IntN(2)],
+		}
 	}
 	slot := func(f frame) uint16 { return (f.source.Port() ^ f.target.Port()) >> 1 & 15 }
 	replace := func(group string, r Rules) {
 		t.Helper()
 		must(t, sw.Replace(ctx, group, r))
-		w.vsctl("ovs-appctl", "-t", w.file("switch.ctl"), "revalidator/wait") // packets follow the previous rules for up to half a second
+		// packets follow the previous rules for up to half a second
+		w.vsctl("ovs-appctl", "-t", w.file("switch.ctl"), "revalidator/wait")
 	}
-	for name, mac := range map[string]string{"h1": all[0][0], "h2": all[0][1]} { // the switch learns where the members are
+	// the switch learns where the members are
+	for name, mac := range map[string]string{"h1": all[0][0], "h2": all[0][1]} {
 		number++
 		f := talk(mac, client, false)
 		f.number = number
@@ -286,7 +296,8 @@ func TestOpenVSwitch(t *testing.T) {
 	if got, err := sw.Rules(ctx, "others"); err != nil || !same(got, others) {
 		t.Errorf("another group has %v, %v", got, err)
 	}
-	if left := w.vsctl("ovs-ofctl", "dump-flows", "br-lan", "cookie=0x77/-1"); !strings.Contains(left, "priority=5,arp") {
+	left := w.vsctl("ovs-ofctl", "dump-flows", "br-lan", "cookie=0x77/-1")
+	if !strings.Contains(left, "priority=5,arp") {
 		t.Errorf("a flow that is not hamgr's has gone: %s", left)
 	}
 }
@@ -315,7 +326,9 @@ func TestSwitchInTrouble(t *testing.T) {
 		must(t, err)
 		rules := Group{Slots: []int{1, 1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, MACs: macs(2)}.Rules()
 		_, listed := sw.Rules(t.Context(), "fw")
-		for what, err := range map[string]error{"Check": sw.Check(t.Context(), rules), "Replace": sw.Replace(t.Context(), "fw", rules), "Rules": listed} {
+		for what, err := range map[string]error{
+			"Check": sw.Check(t.Context(), rules), "Replace": sw.Replace(t.Context(), "fw", rules), "Rules": listed,
+		} {
 			if got := strings.ReplaceAll(fmt.Sprint(err), "\n", "|"); got != "Open vSwitch "+address+": "+want {
 				t.Errorf("%s: %s, want %s", what, got, want)
 			}
@@ -326,11 +339,13 @@ func TestSwitchInTrouble(t *testing.T) {
 	ask("tcp:127.0.0.1:6654", "connecting to tcp:127.0.0.1:6654 (Connection refused)")
 	w.vsctl("ovs-vsctl", "set", "bridge", "br-lan", "protocols=OpenFlow10")
 	ask(target, "it does not support OpenFlow 1.4; add OpenFlow14 to the protocols of the bridge")
-	w.vsctl("ovs-vsctl", "clear", "bridge", "br-lan", "protocols", "--", "--id=@few", "create", "Flow_Table", "flow_limit=20", "--", "set", "bridge", "br-lan", "flow_tables:0=@few")
+	w.vsctl("ovs-vsctl", "clear", "bridge", "br-lan", "protocols", "--", "--id=@few", "create", "Flow_Table",
+		"flow_limit=20", "--", "set", "bridge", "br-lan", "flow_tables:0=@few")
 	sw, err := Config{Kind: "openvswitch", Address: target}.Open()
 	must(t, err)
 	many := Group{Slots: []int{1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, MACs: macs(2)[:1]}.Rules()
-	if got, want := fmt.Sprint(sw.Check(t.Context(), many)), "Open vSwitch "+target+": its first table is limited to 20 flows; 1 are in use, and the group needs 65"; got != want {
+	if got, want := fmt.Sprint(sw.Check(t.Context(), many)), "Open vSwitch "+target+
+		": its first table is limited to 20 flows; 1 are in use, and the group needs 65"; got != want {
 		t.Errorf("a small table: %s, want %s", got, want)
 	}
 
@@ -354,7 +369,9 @@ func TestSwitchByTLS(t *testing.T) {
 	for _, name := range []string{"switch", "host"} {
 		must(t, authority.Enroll(w.file(name), name, netip.MustParseAddr("127.0.0.1")))
 	}
-	w.vsctl("ovs-vsctl", append(append([]string{"set-ssl"}, files("switch")...), "--", "set-controller", "br-lan", "pssl:6654:127.0.0.1")...)
+	w.vsctl("ovs-vsctl",
+		append(append([]string{"set-ssl"}, files("switch")...), "--", "set-controller", "br-lan",
+			"pssl:6654:127.0.0.1")...)
 	f := files("host")
 	c := Config{Kind: "openvswitch", Address: "ssl:127.0.0.1:6654", Key: f[0], Certificate: f[1], CA: f[2]}
 	sw, err := c.Open()

@@ -13,7 +13,8 @@ func (b Bits) fit(v uint16) bool { return v&b.Mask == b.Value }
 // give returns where a switch sends a frame that is addressed to the visible member.
 func (r Rules) give(heard string, source, target, client uint16) string {
 	for _, one := range r.Rules {
-		if one.Heard == heard && one.SourcePort.fit(source) && one.TargetPort.fit(target) && one.SourceAddress.fit(client) {
+		if one.Heard == heard && one.SourcePort.fit(source) && one.TargetPort.fit(target) &&
+			one.SourceAddress.fit(client) {
 			return one.Member
 		}
 	}
@@ -53,8 +54,10 @@ func TestRulesFollowSlots(t *testing.T) {
 			}
 			for network, macs := range g.MACs {
 				ports := [][2]uint16{{a, b}, {b, a}}[network]
-				if got, want := rules.give(macs[g.Heard], ports[0], ports[1], client), macs[g.Slots[slot]]; got != want {
-					t.Fatalf("seed %d: slots %v, heard %d: ports %d and %d, client %d: %s, want %s", seed, g.Slots, g.Heard, ports[0], ports[1], client, got, want)
+				got, want := rules.give(macs[g.Heard], ports[0], ports[1], client), macs[g.Slots[slot]]
+				if got != want {
+					t.Fatalf("seed %d: slots %v, heard %d: ports %d and %d, client %d: %s, want %s",
+						seed, g.Slots, g.Heard, ports[0], ports[1], client, got, want)
 				}
 			}
 		}
@@ -112,10 +115,14 @@ func TestOpen(t *testing.T) {
 		{Config{Kind: "openvswitch", Address: "ssl:10.0.0.9:6653", Key: "/k", Certificate: "/c", CA: "/a"}, ""},
 		{Config{Kind: "cisco", Address: "tcp:10.0.0.9:6653"}, `unknown switch kind "cisco"; use openvswitch`},
 		{Config{Kind: "openvswitch"}, `address: "" is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
-		{Config{Kind: "openvswitch", Address: "tcp:10.0.0.9"}, `address: "tcp:10.0.0.9" is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
-		{Config{Kind: "openvswitch", Address: "--help"}, `address: "--help" is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
-		{Config{Kind: "openvswitch", Address: "ssl:10.0.0.9:6653", Key: "/k", CA: "/a"}, `certificate: "" is not an absolute path; ssl: needs key, certificate and ca`},
-		{Config{Kind: "openvswitch", Address: "tcp:10.0.0.9:6653", Key: "/k"}, "key, certificate and ca require an address that starts with ssl"},
+		{Config{Kind: "openvswitch",
+			Address: "tcp:10.0.0.9"}, `address: "tcp:10.0.0.9" is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
+		{Config{Kind: "openvswitch",
+			Address: "--help"}, `address: "--help" is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
+		{Config{Kind: "openvswitch", Address: "ssl:10.0.0.9:6653", Key: "/k", CA: "/a"},
+			`certificate: "" is not an absolute path; ssl: needs key, certificate and ca`},
+		{Config{Kind: "openvswitch", Address: "tcp:10.0.0.9:6653", Key: "/k"},
+			"key, certificate and ca require an address that starts with ssl"},
 	} {
 		_, err := c.config.Open()
 		if got := fmt.Sprint(err); got != c.want && (err != nil || c.want != "") {

@@ -40,7 +40,8 @@ func TestSwitchAndTaps(t *testing.T) {
 		must(t, bridge.PlugIn(br, tap))
 		must(t, bridge.PlugIn(br, host+"-host"))
 		split.Hidden = i == 1
-		must(t, steer.Attach(steer.Guest{Member: i, Host: byte(i), NICs: []steer.NIC{{Tap: tap, MAC: members[i], Members: members, Divided: true}}}, split))
+		must(t, steer.Attach(steer.Guest{Member: i, Host: byte(i),
+			NICs: []steer.NIC{{Tap: tap, MAC: members[i], Members: members, Divided: true}}}, split))
 		one, err := steer.Open([]string{tap})
 		must(t, err)
 		t.Cleanup(func() { one.Close() })
@@ -58,7 +59,9 @@ func TestSwitchAndTaps(t *testing.T) {
 	begin := func(what string, want func(slot uint16) string) {
 		t.Helper()
 		for i := range 60 {
-			f := frame{from: client, to: macs[0][0], proto: unix.IPPROTO_UDP, target: netip.MustParseAddrPort("10.1.0.1:53")}
+			f := frame{
+				from: client, to: macs[0][0], proto: unix.IPPROTO_UDP, target: netip.MustParseAddrPort("10.1.0.1:53"),
+			}
 			if i%2 == 0 {
 				f.proto, f.flags = unix.IPPROTO_TCP, 2
 			}
@@ -79,7 +82,8 @@ func TestSwitchAndTaps(t *testing.T) {
 				t.Errorf("%s: a flow of %s came to %s: %+v", what, want, at, f)
 			}
 			answer := f
-			answer.from, answer.to, answer.source, answer.target = macs[0][map[string]int{"g0": 0, "g1": 1}[want]], client, f.target, f.source
+			answer.from, answer.to, answer.source, answer.target = macs[0][map[string]int{"g0": 0,
+				"g1": 1}[want]], client, f.target, f.source
 			w.comes(sent(want, bridge.VnetHeader, answer), "clients")
 		}
 	}

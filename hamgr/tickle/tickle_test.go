@@ -14,10 +14,15 @@ import (
 )
 
 func connection(guest, peer string, port uint16) apiv1.Connection {
-	return apiv1.Connection{Guest: netip.MustParseAddrPort(guest), Peer: netip.AddrPortFrom(netip.MustParseAddr(peer), port), MAC: "52:54:00:00:00:01", Via: "52:54:00:00:00:02"}
+	return apiv1.Connection{
+		Guest: netip.MustParseAddrPort(guest), Peer: netip.AddrPortFrom(netip.MustParseAddr(peer), port),
+		MAC: "52:54:00:00:00:01", Via: "52:54:00:00:00:02",
+	}
 }
 
-var families = []apiv1.Connection{connection("10.0.0.5:80", "192.0.2.1", 40000), connection("[2001:db8::5]:80", "2001:db8::1", 40000)}
+var families = []apiv1.Connection{
+	connection("10.0.0.5:80", "192.0.2.1", 40000), connection("[2001:db8::5]:80", "2001:db8::1", 40000),
+}
 
 // TestFrame checks that an independent decoder accepts the frame and its checksums, and that the filters match it by
 // its flags.
@@ -27,7 +32,8 @@ func TestFrame(t *testing.T) {
 		check.Must(t, err)
 		p := gopacket.NewPacket(frame, layers.LayerTypeEthernet, gopacket.Default)
 		segment, _ := p.TransportLayer().(*layers.TCP)
-		if segment == nil || !segment.ACK || segment.SrcPort != 80 || p.NetworkLayer().NetworkFlow().Dst().String() != c.Peer.Addr().String() {
+		if segment == nil || !segment.ACK || segment.SrcPort != 80 ||
+			p.NetworkLayer().NetworkFlow().Dst().String() != c.Peer.Addr().String() {
 			t.Fatalf("got %v, want an ACK from port 80 to the peer", p)
 		}
 
@@ -87,7 +93,8 @@ func TestTable(t *testing.T) {
 		}
 		return len(due)
 	}
-	if first, second := round(), round(); first != probesPerRound || second != probesPerRound || len(tickled) != 2*probesPerRound {
+	first, second := round(), round()
+	if first != probesPerRound || second != probesPerRound || len(tickled) != 2*probesPerRound {
 		t.Errorf("while the guest boots: %d and %d, of %d connections", first, second, len(tickled))
 	}
 	table.Saw(Segment{Connection: nth(0), Closes: true}, now)

@@ -80,8 +80,10 @@ func (a *answers) wait(t *testing.T, n int) {
 // them only until the backup takes over.
 func TestCutOff(t *testing.T) {
 	for name, lease := range map[string]func(*host){
-		"with a lease":    func(*host) {},
-		"without a lease": func(master *host) { master.out.reset(master.Stats().Records, forever) }, // the test must detect this mistake
+		"with a lease": func(*host) {},
+		"without a lease": func(master *host) {
+			master.out.reset(master.Stats().Records, forever)
+		}, // the test must detect this mistake
 	} {
 		t.Run(name, func(t *testing.T) {
 			master, backup, sent := cutOff(t, 50*time.Millisecond, &echo{})
@@ -144,7 +146,9 @@ func TestFenced(t *testing.T) {
 	protect(t, master, backup, 3)
 	master.Handle([]byte{1})
 	state.all(t, master)
-	for _, late := range []Order{{Generation: 2, Role: Master}, {Generation: 3, Role: Master}, {Generation: 4, Role: "king"}} {
+	for _, late := range []Order{
+		{Generation: 2, Role: Master}, {Generation: 3, Role: Master}, {Generation: 4, Role: "king"},
+	} {
 		if backup.Obey(late) == nil {
 			t.Errorf("the backup accepted the outdated order %+v, want an error", late)
 		}

@@ -134,7 +134,10 @@ func TestNewRefusesWhatCannotBeKept(t *testing.T) {
 		"no table t has the types to which": func() {
 			New(&struct{ t Table[int, int] }{}, Config{Upgrades: []Upgrade{Convert("t", same[int], same[string])}})
 		},
-		"upgrade table t: a func(), which ": func() { New(&struct{ u Table[int, int] }{}, Config{Upgrades: []Upgrade{Forget[int, func()]("t")}}) },
+		"upgrade table t: a func(), which ": func() {
+			New(&struct{ u Table[int, int] }{},
+				Config{Upgrades: []Upgrade{Forget[int, func()]("t")}})
+		},
 	} {
 		if got := panics(make); !strings.Contains(got, want) {
 			t.Errorf("%q does not say %q", got, want)

@@ -23,7 +23,8 @@ func TestBadJoin(t *testing.T) {
 		{"my dhcp", Config{}, "is not a valid function name"},
 		{"../dhcp", Config{}, "is not a valid function name"},
 		{"dhcp", Config{Device: "br0"}, "but no address"},
-		{"dhcp", Config{Address: netip.MustParsePrefix("10.0.0.5/24"), Port: uint16(busy.Addr().(*net.TCPAddr).Port)}, "Config.Port"},
+		{"dhcp", Config{Address: netip.MustParsePrefix("10.0.0.5/24"), Port: uint16(busy.Addr().(*net.TCPAddr).Port)},
+			"Config.Port"},
 	} {
 		f, err := Join(c.name, new(bag), c.config)
 		if err == nil {

@@ -130,7 +130,8 @@ func powerOff(t *testing.T, mode Mode, mistake string) (seen, lost int) {
 	must(t, backup.Obey(Order{Generation: 1, Role: Backup}))
 
 	master := exec.Command(os.Args[0])
-	master.Env = append(os.Environ(), fmt.Sprintf("VNF_HOST=%s %s %s %s", mode, ln.Addr(), outside.LocalAddr(), mistake))
+	master.Env = append(os.Environ(),
+		fmt.Sprintf("VNF_HOST=%s %s %s %s", mode, ln.Addr(), outside.LocalAddr(), mistake))
 	master.Stderr = os.Stderr
 	out, err := master.StdoutPipe()
 	must(t, err)

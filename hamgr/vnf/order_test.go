@@ -21,11 +21,12 @@ func TestLogHasTheOrderOfTurns(t *testing.T) {
 		t.Run(string(mode), func(t *testing.T) {
 			var here, there counter
 			var log inOrder
-			master := newHost(t, &here, Config{Mode: mode, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
-				c, err := dialTLS(ctx, network, addr)
-				log.Conn = c
-				return &log, err
-			}})
+			master := newHost(t, &here,
+				Config{Mode: mode, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+					c, err := dialTLS(ctx, network, addr)
+					log.Conn = c
+					return &log, err
+				}})
 
 			backup := newHost(t, &there, Config{Mode: mode})
 			protect(t, master, backup, 1)

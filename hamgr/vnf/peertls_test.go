@@ -19,7 +19,9 @@ func TestStrangers(t *testing.T) {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	backup := &host{addr: tcp.Addr().String(), reports: make(chan Report, 100)}
-	backup.Function = New(new(bag), Config{Listener: there.listener(tcp), Report: func(r Report) { backup.reports <- r }})
+	backup.Function = New(new(bag), Config{
+		Listener: there.listener(tcp), Report: func(r Report) { backup.reports <- r },
+	})
 	t.Cleanup(backup.Close)
 	backup.obey(t, Order{Generation: 1, Role: Backup})
 

@@ -75,7 +75,8 @@ type lease2 struct {
 func TestVersions(t *testing.T) {
 	var here, there counter
 	there.mistake = func() {}
-	master, backup := newHost(t, &here, Config{Mode: Replay, Version: "1"}), newHost(t, &there, Config{Mode: Replay, Version: "2"})
+	master, backup := newHost(t, &here, Config{Mode: Replay, Version: "1"}), newHost(t, &there,
+		Config{Mode: Replay, Version: "2"})
 	protect(t, master, backup, 1)
 	master.Handle([]byte{7})
 	here.all(t, master)
@@ -98,7 +99,8 @@ func TestSlowCopy(t *testing.T) {
 	var state struct{ texts Table[int, []byte] }
 	master := newHost(t, &state, Config{Dial: silent})
 	master.obey(t, Order{Generation: 1, Role: Master, Backup: "somewhere"})
-	for end := time.Now().Add(limit); master.Stats().Records == 0 && time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(limit); master.Stats().Records == 0 &&
+		time.Now().Before(end); time.Sleep(time.Millisecond) {
 	}
 	for range 3 {
 		master.do(t, func(t Turn) {

@@ -14,7 +14,10 @@ func TestTables(t *testing.T) {
 	}
 	var here, there state
 	master, backup := newHost(t, &here, Config{}), newHost(t, &there, Config{})
-	want := record{"Zoë", []byte{1, 2}, netip.MustParseAddrPort("[fe80::1%eth0]:53"), true, [2]struct{ X, Y int16 }{{1, -2}, {3, 4}}}
+	want := record{
+		"Zoë", []byte{1, 2}, netip.MustParseAddrPort("[fe80::1%eth0]:53"), true,
+		[2]struct{ X, Y int16 }{{1, -2}, {3, 4}},
+	}
 	given := want
 	given.Secret = []byte{1, 2}
 	master.obey(t, Order{Generation: 1, Role: Master})
@@ -48,7 +51,8 @@ func TestTables(t *testing.T) {
 		}
 	}
 
-	if a, b := here.records.indirectBytes, there.records.indirectBytes; a != b || a != len("copied")+len("logged")+2*(len("Zoë")+2) {
+	a, b := here.records.indirectBytes, there.records.indirectBytes
+	if a != b || a != len("copied")+len("logged")+2*(len("Zoë")+2) {
 		t.Errorf("the texts have %d bytes here and %d there", a, b)
 	}
 }

@@ -33,7 +33,8 @@ func TestKeep(t *testing.T) {
 	}
 
 	own := netip.MustParseAddr("10.77.0.1")
-	peers := []netip.Addr{own, netip.MustParseAddr("10.77.0.2"), netip.MustParseAddr("10.9.0.3")} // the last one is behind a router
+	// the last one is behind a router
+	peers := []netip.Addr{own, netip.MustParseAddr("10.77.0.2"), netip.MustParseAddr("10.9.0.3")}
 	old := have("10.77.0.1/24")
 	place, ok, err := Find(own)
 	if want := (Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}); err != nil || !ok || place != want {
@@ -112,7 +113,8 @@ func TestTaken(t *testing.T) {
 		}
 	}()
 
-	if err := place.Keep(t.Context(), own, nil); !errors.Is(err, ErrTaken) || !strings.Contains(err.Error(), machine.String()) {
+	if err := place.Keep(t.Context(), own, nil); !errors.Is(err, ErrTaken) ||
+		!strings.Contains(err.Error(), machine.String()) {
 		t.Errorf("another machine has the address: %v", err)
 	}
 	link, err := netlink.LinkByName("eth0")

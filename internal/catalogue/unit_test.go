@@ -60,8 +60,10 @@ func TestGuestsNameIsNoCommand(t *testing.T) {
 	cmd.Stdin = strings.NewReader(Fault{}.Prelude(Site{Domain: bad}, "x") + `
 grep() { command grep -cE "$2"; }
 printf %s "$domain"; echo
-echo '/usr/bin/qemu-system-x86_64 -name guest=` + strings.ReplaceAll(strings.ReplaceAll(bad, "'", `'\''`), ",", ",,") + `,debug' | qemu grep
-echo '/usr/bin/qemu-system-x86_64 -name guest=` + strings.ReplaceAll(strings.ReplaceAll(strings.ReplaceAll(bad, "'", `'\''`), ",", ",,"), ".", "x") + `,debug' | qemu grep
+echo '/usr/bin/qemu-system-x86_64 -name guest=` + strings.ReplaceAll(strings.ReplaceAll(bad, "'", `'\''`), ",", ",,") +
+		`,debug' | qemu grep
+echo '/usr/bin/qemu-system-x86_64 -name guest=` + strings.ReplaceAll(strings.ReplaceAll(strings.ReplaceAll(bad,
+		"'", `'\''`), ",", ",,"), ".", "x") + `,debug' | qemu grep
 true`)
 	out, err := cmd.CombinedOutput()
 	if want := bad + "\n1\n0\n"; err != nil || string(out) != want {
@@ -103,7 +105,8 @@ esac
 	for addr, tool := range map[string]string{"10.0.0.1": "iptables", "fd00::3": "ip6tables"} {
 		got, err := run(f.Do, addr)
 		lines := strings.Split(strings.TrimSpace(got), "\n")
-		if err != nil || len(lines) != 8 || lines[0] != tool+" INPUT ! -i lo -d "+addr+" -p tcp --dport 7400 -j DROP" || lines[7] != tool+" OUTPUT ! -o lo -s "+addr+" -p udp --sport 7400 -j DROP" {
+		if err != nil || len(lines) != 8 || lines[0] != tool+" INPUT ! -i lo -d "+addr+" -p tcp --dport 7400 -j DROP" ||
+			lines[7] != tool+" OUTPUT ! -o lo -s "+addr+" -p udp --sport 7400 -j DROP" {
 			t.Errorf("got the rules %q, %v, want the port dropped in both directions", got, err)
 		}
 		if _, err := run(f.Seen, addr); err != nil {
@@ -145,7 +148,8 @@ func TestNothingIsBegun(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, f := range []Fault{clock, move} {
-		if err := f.Begin(ctx, Site{}, time.Second); err == nil || !strings.Contains(err.Error(), "is not a fault that a host can inject itself") {
+		err := f.Begin(ctx, Site{}, time.Second)
+		if err == nil || !strings.Contains(err.Error(), "is not a fault that a host can inject itself") {
 			t.Errorf("%s: got %v, want a refusal", f.Name, err)
 		}
 	}

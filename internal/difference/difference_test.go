@@ -25,7 +25,8 @@ func TestDifferencesOfAGuest(t *testing.T) {
 		connected + "<disk device='disk'><driver discard='unmap'/></disk>":         "disks discards",
 		connected + "<serial type='tcp'/><interface/>":                             "endpoints taps",
 	} {
-		if got := specificCodes(t, "<domain type='qemu'><devices>"+devices+"</devices></domain>", Guest{}); got != want {
+		got := specificCodes(t, "<domain type='qemu'><devices>"+devices+"</devices></domain>", Guest{})
+		if got != want {
 			t.Errorf("%s: got %q, want %q", devices, got, want)
 		}
 	}

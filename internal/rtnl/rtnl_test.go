@@ -58,7 +58,8 @@ func TestNobodyElseLists(t *testing.T) {
 	files := 0
 	for _, root := range []string{"bufferqdisc", "cmd", "detector", "hamgr", "internal", "qmp", "storage"} {
 		err := filepath.WalkDir("../../"+root, func(path string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "../../internal/rtnl/") {
+			if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") ||
+				strings.HasPrefix(path, "../../internal/rtnl/") {
 				return err
 			}
 			files++

@@ -8,14 +8,16 @@ import (
 // TestArg checks that a shell expands the quoted argument to the original name.
 func TestArg(t *testing.T) {
 	for name, want := range map[string]string{
-		"web1": "web1", "web.": "web.", "Büro": "Büro", "50%": "50%", "R&D": "'R&D'", "a b": "'a b'", "it's": `'it'\''s'`, `a"b\c`: `'a"b\c'`,
+		"web1": "web1", "web.": "web.", "Büro": "Büro", "50%": "50%", "R&D": "'R&D'", "a b": "'a b'",
+		"it's": `'it'\''s'`, `a"b\c`: `'a"b\c'`,
 		"#1": "'#1'", "$(id)": "'$(id)'", "~": "'~'", "*?": "'*?'", "-web": "-- -web", "--a b": "-- '--a b'", "": "''",
 	} {
 		got := Arg(name)
 		if got != want {
 			t.Errorf("%q: %s, want %s", name, got, want)
 		}
-		out, err := exec.Command("sh", "-c", `last() { [ "$1" != -- ] || shift; printf %s "$1"; }; last `+got).CombinedOutput()
+		out, err := exec.Command("sh",
+			"-c", `last() { [ "$1" != -- ] || shift; printf %s "$1"; }; last `+got).CombinedOutput()
 		if err != nil || string(out) != name {
 			t.Errorf("%q: a shell makes %q of it, %v", name, out, err)
 		}

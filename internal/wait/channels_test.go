@@ -21,7 +21,8 @@ func TestChanges(t *testing.T) {
 			changed, stopped, began := make(chan struct{}, 1), false, time.Now()
 			time.AfterFunc(time.Second, func() { wait.Notify(changed) })
 			var got []time.Duration
-			for range wait.Changes(ctx, func() (<-chan struct{}, func()) { return changed, func() { stopped = true } }, interval) {
+			for range wait.Changes(ctx,
+				func() (<-chan struct{}, func()) { return changed, func() { stopped = true } }, interval) {
 				got = append(got, time.Since(began))
 			}
 			if !slices.Equal(got, want) || !stopped {

@@ -36,7 +36,9 @@ func TestWaitsEndOnTimeAndReturnTheCause(t *testing.T) {
 			<-ctx.Done()
 			return Sleep(ctx, 0)
 		}, limit, errCause},
-		{"until", func(ctx context.Context) error { return Until(ctx, time.Second, thirdCall()) }, 2 * time.Second, nil},
+		{"until", func(ctx context.Context) error {
+			return Until(ctx, time.Second, thirdCall())
+		}, 2 * time.Second, nil},
 		{"until never", func(ctx context.Context) error { return Until(ctx, 3*time.Second, never) }, limit, errCause},
 		{"until checks once after the end", func(ctx context.Context) error {
 			<-ctx.Done()

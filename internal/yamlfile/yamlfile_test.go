@@ -100,9 +100,11 @@ func TestLimits(t *testing.T) {
 		laughs += fmt.Sprintf("  g%d: &g%[1]d {guests: {%s}}\n", i+1, repeat(9, "k%d: *g"+fmt.Sprint(i)+", "))
 	}
 	for name, c := range map[string]struct{ text, want string }{
-		"a repeated key":         {"guests:\n" + strings.Repeat("  a:\n", 5000), "only once"},
-		"an aliased list":        {"list: &l [" + repeat(50_000, "g%d,") + "]\nguests:\n" + repeat(3000, "  g%d: {list: *l}\n"), "limit of 500000 values"},
-		"an aliased text":        {"name: &t " + strings.Repeat("x", 1<<20) + "\nlist: [" + strings.Repeat("*t,", 5000) + "]", "limit of 500000 values"},
+		"a repeated key": {"guests:\n" + strings.Repeat("  a:\n", 5000), "only once"},
+		"an aliased list": {"list: &l [" + repeat(50_000, "g%d,") + "]\nguests:\n" + repeat(3000,
+			"  g%d: {list: *l}\n"), "limit of 500000 values"},
+		"an aliased text": {"name: &t " + strings.Repeat("x", 1<<20) + "\nlist: [" + strings.Repeat("*t,",
+			5000) + "]", "limit of 500000 values"},
 		"nested aliases":         {laughs, "limit of 500000 values"},
 		"300,000 names":          {"guests:\n" + repeat(300_000, "  g%d:\n"), "limit of 200000 keys"},
 		"150,000 names":          {"guests:\n" + repeat(150_000, "  g%d:\n"), "150000 entries, and the limit is 10000"},
@@ -150,7 +152,9 @@ func FuzzDecode(f *testing.F) {
 }
 
 func TestDurationsInDays(t *testing.T) {
-	for text, want := range map[string]time.Duration{"30d": 720 * time.Hour, `" 1d12h"`: 36 * time.Hour, "1.5d": 0, "d": 0, "999999d": 0} {
+	for text, want := range map[string]time.Duration{
+		"30d": 720 * time.Hour, `" 1d12h"`: 36 * time.Hour, "1.5d": 0, "d": 0, "999999d": 0,
+	} {
 		var got struct{ Every time.Duration }
 		err := Decode([]byte("every: "+text), &got)
 		explained := err != nil && strings.Contains(err.Error(), "`"+text+"` is not a time")

@@ -10,8 +10,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestRealWithoutDeprecatedCommands takes checkpoints from a QEMU that rejects everything it has deprecated. It fails as
-// soon as QEMU deprecates a command that a session needs, which is at least two releases before QEMU removes it.
+// TestRealWithoutDeprecatedCommands takes checkpoints from a QEMU that rejects everything it has deprecated. It fails
+// as soon as QEMU deprecates a command that a session needs, which is at least two releases before QEMU removes it.
 func TestRealWithoutDeprecatedCommands(t *testing.T) {
 	path, accel := emulator(t)
 	strict := filepath.Join(t.TempDir(), "qemu")

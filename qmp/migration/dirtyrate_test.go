@@ -34,7 +34,8 @@ func TestDirtyRate(t *testing.T) {
 		{name: "unsupported", wantErr: "QEMU refused query-dirty-rate"},
 		{name: "endless", answers: []string{measuring}, wantErr: "did not finish"},
 		{name: "no rate", answers: []string{old, `{"status": "measured"}`}, wantSamples: 16384, wantErr: "no pages"},
-		{name: "no sample", answers: []string{measuring, `{"status": "measured", "dirty-rate": -1}`}, wantErr: "no pages"},
+		{name: "no sample", answers: []string{measuring, `{"status": "measured", "dirty-rate": -1}`},
+			wantErr: "no pages"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -54,8 +54,10 @@ func start(t *testing.T, more ...string) machine {
 		t.Fatal(err)
 	}
 
-	p, err := qmp.StartProcess(t.Context(), append([]string{"qemu-system-x86_64", "-accel", "tcg", "-m", "16", "-nodefaults", "-no-user-config", "-display", "none", "-boot", "a",
-		"-drive", "if=floppy,format=raw,readonly=on,file=" + floppy}, more...))
+	p, err := qmp.StartProcess(t.Context(),
+		append([]string{"qemu-system-x86_64", "-accel", "tcg", "-m", "16",
+			"-nodefaults", "-no-user-config", "-display", "none", "-boot", "a",
+			"-drive", "if=floppy,format=raw,readonly=on,file=" + floppy}, more...))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +74,8 @@ func start(t *testing.T, more ...string) machine {
 func (m machine) count(t *testing.T) (n uint32) {
 	t.Helper()
 	var text string
-	if err := m.client.Execute(t.Context(), "human-monitor-command", map[string]string{"command-line": "xp /1wx 0x6000"}, &text); err != nil {
+	if err := m.client.Execute(t.Context(), "human-monitor-command",
+		map[string]string{"command-line": "xp /1wx 0x6000"}, &text); err != nil {
 		t.Fatal(err)
 	}
 	var at uint64

@@ -51,7 +51,8 @@ func TestImage(t *testing.T) {
 	}
 	check.Must(t, w.Close())
 
-	if f.entry(0) != 0 || f.entry(1) != readsAsZero || f.entry(many+9000) != 0 || string(f.bytes(f.entry(size/Cluster)&^copied, 4)) != "last" {
+	if f.entry(0) != 0 || f.entry(1) != readsAsZero || f.entry(many+9000) != 0 ||
+		string(f.bytes(f.entry(size/Cluster)&^copied, 4)) != "last" {
 		t.Error("the first or the last clusters are wrong")
 	}
 	for i := uint64(2); i < many+2; i++ {

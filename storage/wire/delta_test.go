@@ -85,8 +85,9 @@ func (l *link) receive() error {
 	}
 }
 
-// TestDeltasKeepMemoryEqual compares the whole memory after each of many random checkpoints, with caches that are smaller
-// and larger than the memory. Pages change a little, entirely or not at all, and some are sent twice in one epoch.
+// TestDeltasKeepMemoryEqual compares the whole memory after each of many random checkpoints, with caches that are
+// smaller and larger than the memory. Pages change a little, entirely or not at all, and some are sent twice in one
+// epoch.
 func TestDeltasKeepMemoryEqual(t *testing.T) {
 	const pages = 48
 	for seed := range uint64(20) {
@@ -133,7 +134,8 @@ func shipTwice(t *testing.T, l *link, between func()) (second *Checkpoint, err e
 	return l.ship(t, 2, all)
 }
 
-// TestCompactIsNegotiated checks that small changes are small on the wire, but only for a backup host that takes deltas.
+// TestCompactIsNegotiated checks that small changes are small on the wire, but only for a backup host that takes
+// deltas.
 func TestCompactIsNegotiated(t *testing.T) {
 	for _, offered := range []bool{false, true} {
 		l := newLink(t, 32, 32, Accepted{Compact: offered})

@@ -9,19 +9,23 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestStalledGuestDelaysNoOther stalls the replica of g1, and then cuts the power of the host that runs both guests. g2 has
-// its replica on the same backup host, and must fail over within the limit for a single fault.
+// TestStalledGuestDelaysNoOther stalls the replica of g1, and then cuts the power of the host that runs both guests. g2
+// has its replica on the same backup host, and must fail over within the limit for a single fault.
 func TestStalledGuestDelaysNoOther(t *testing.T) {
 	for _, fault := range []string{"standby-stopped", "replica-directory-blocked"} {
 		t.Run(fault, func(t *testing.T) {
-			o := options{hosts: string(lab.Stock), nodes: 3, count: 2, out: t.TempDir(), progress: testLog{t}, disks: true}
+			o := options{
+				hosts: string(lab.Stock), nodes: 3, count: 2, out: t.TempDir(), progress: testLog{t}, disks: true,
+			}
 			must(t, o.prepare())
 			w, err := newWorld(t.Context(), o, o.progress)
 			must(t, err)
 			defer w.Down()
 			host := w.shareHosts(t)
 
-			steps := []step{{Fault: fault}, {Fault: "power-off", On: primary, After: span{3 * time.Second}, Stays: true}}
+			steps := []step{
+				{Fault: fault}, {Fault: "power-off", On: primary, After: span{3 * time.Second}, Stays: true},
+			}
 			for i := range steps {
 				must(t, steps[i].complete(o.use, o.guests()))
 			}

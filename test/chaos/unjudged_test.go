@@ -5,7 +5,9 @@ import "testing"
 func TestSafetyUncheckedCampaignFails(t *testing.T) {
 	unchecked := &report{}
 	for range 20 {
-		unchecked.add(verdict{deaf: true, Guests: []*fate{{Guest: "g1", Unjudged: []string{"no frames were recorded"}}}})
+		unchecked.add(verdict{
+			deaf: true, Guests: []*fate{{Guest: "g1", Unjudged: []string{"no frames were recorded"}}},
+		})
 	}
 	for name, r := range map[string]*report{
 		"no frames":           unchecked,

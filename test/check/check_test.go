@@ -61,7 +61,8 @@ func endless(f *ast.FuncDecl) (all []token.Pos) {
 				inCase[c.Rhs[0]] = true
 			}
 		case *ast.SelectorExpr:
-			if of, ok := n.X.(*ast.Ident); ok && of.Name == "http" && slices.Contains([]string{"Get", "Post", "DefaultClient"}, n.Sel.Name) {
+			if of, ok := n.X.(*ast.Ident); ok && of.Name == "http" &&
+				slices.Contains([]string{"Get", "Post", "DefaultClient"}, n.Sel.Name) {
 				all = append(all, n.Pos())
 			}
 		case *ast.UnaryExpr:

@@ -48,7 +48,8 @@ func TestReport(t *testing.T) {
 	var events strings.Builder
 	say := func(name, text string) {
 		for line := range strings.Lines(text) {
-			check.Must(t, json.NewEncoder(&events).Encode(map[string]string{"Action": "output", "Package": module + name, "Output": line}))
+			check.Must(t, json.NewEncoder(&events).Encode(map[string]string{"Action": "output",
+				"Package": module + name, "Output": line}))
 		}
 	}
 	say("test/traffic", "=== RUN   TestHangs\n")

@@ -24,7 +24,8 @@ func TestFiles(t *testing.T) {
 		written = errors.Join(os.WriteFile(dir+"/a", nil, 0o600), os.WriteFile(other+"/a", nil, 0o600))
 		renamed = os.Rename(dir+"/a", dir+"/b")
 	}))
-	if got, want := fmt.Sprint(calls), "[open a rename b]"; got != want || written != nil || !errors.Is(renamed, unix.EIO) {
+	got, want := fmt.Sprint(calls), "[open a rename b]"
+	if got != want || written != nil || !errors.Is(renamed, unix.EIO) {
 		t.Errorf("got %s with the results %v and %v, want %s with nil and EIO", got, written, renamed, want)
 	}
 	check.Must(t, os.Rename(dir+"/a", dir+"/b"))

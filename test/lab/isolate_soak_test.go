@@ -13,7 +13,8 @@ func TestIsolate(t *testing.T) {
 	ping := func(seconds string, want bool) {
 		t.Helper()
 		for _, address := range []string{"10.77.0.1", "10.78.0.1"} {
-			if _, err := l.Host("client").Exec(t.Context(), "ping", "-c1", "-w"+seconds, address); (err == nil) != want {
+			_, err := l.Host("client").Exec(t.Context(), "ping", "-c1", "-w"+seconds, address)
+			if (err == nil) != want {
 				t.Errorf("ping %s: got error %v, want a reply: %v", address, err, want)
 			}
 		}

@@ -17,7 +17,8 @@ func (w *world) protect(g *guest) error {
 		w.closeStandby(g)
 		if g.protected && g.router != nil && !w.hosts[g.at].dead.Load() {
 			return w.managers.apply(core.Command{Kind: core.Protect, Domain: g.name, Protection: &core.Protection{
-				Order: core.Order{Domain: g.name, UUID: g.uuid, Mode: core.Buffer}, Owner: core.Owner{Primary: w.hosts[g.at].name}}})
+				Order: core.Order{Domain: g.name, UUID: g.uuid, Mode: core.Buffer},
+				Owner: core.Owner{Primary: w.hosts[g.at].name}}})
 		}
 		return nil
 	}

@@ -61,7 +61,10 @@ func (c *campaign) create() {
 	c.mu.Lock()
 	g := core.ScaleGroup{Name: name, ScaleOptions: core.ScaleOptions{Watch: watch}}
 	for _, one := range c.guests {
-		m := core.ScaleMember{Domain: one.name, UUID: one.uuid, Node: c.hosts[one.at].name, MACs: []string{one.mac(0).String(), one.mac(1).String()}}
+		m := core.ScaleMember{
+			Domain: one.name, UUID: one.uuid, Node: c.hosts[one.at].name,
+			MACs: []string{one.mac(0).String(), one.mac(1).String()},
+		}
 		if one.router != nil {
 			g.Members = slices.Insert(g.Members, 0, m)
 		} else {
@@ -79,7 +82,10 @@ func (c *campaign) group() (core.ScaleGroup, bool) {
 }
 
 func (c *campaign) order(replacing bool, serve ...int) error {
-	return c.managers.apply(core.Command{Kind: core.ScaleOrder, Domain: name, Cause: "ordered", Scale: &core.ScaleStep{Serve: serve, Replacing: replacing}})
+	return c.managers.apply(core.Command{
+		Kind: core.ScaleOrder, Domain: name, Cause: "ordered",
+		Scale: &core.ScaleStep{Serve: serve, Replacing: replacing},
+	})
 }
 
 // await waits until a condition holds.
@@ -107,7 +113,9 @@ func (c *campaign) rest() {
 		}
 		for i, m := range g.Members {
 			serves := slices.Contains(g.Serve, i)
-			if m.Draining || m.Leaving || m.Missing || m.Phase == core.MemberStarting || m.Phase == core.MemberStopping || serves != slices.Contains(g.Slots, i) || serves && m.Phase != core.MemberRuns {
+			if m.Draining || m.Leaving || m.Missing || m.Phase == core.MemberStarting ||
+				m.Phase == core.MemberStopping || serves != slices.Contains(g.Slots, i) ||
+				serves && m.Phase != core.MemberRuns {
 				return false
 			}
 		}

@@ -28,7 +28,8 @@ func (c *campaign) told(h *host) {
 			if !divides(g.taps[h.name], group.Slots) { // Another member's flows could still begin here.
 				return false
 			}
-			all, known := flowsAt(g.taps[h.name], (*steer.Tables).Flows), flowsAt(g.taps[p.Backup], (*steer.Tables).Flows)
+			all, known := flowsAt(g.taps[h.name], (*steer.Tables).Flows), flowsAt(g.taps[p.Backup],
+				(*steer.Tables).Flows)
 			for f, k := range all { // This host may not know yet which flows are old.
 				if _, ok := known[f]; !ok && len(group.Slots) > 0 && group.Slots[k.Slot] != number {
 					return false

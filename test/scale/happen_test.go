@@ -59,7 +59,8 @@ func (c *campaign) survives(g core.ScaleGroup, host, domain string) bool {
 	s := c.managers.State()
 	return slices.ContainsFunc(g.Members, func(m core.ScaleMember) bool {
 		p := s.Protections[m.Domain]
-		return m.Phase == core.MemberRuns && m.Domain != domain && (s.MemberNode(m) != host || p.Phase == core.Protected && p.Backup != host)
+		return m.Phase == core.MemberRuns && m.Domain != domain &&
+			(s.MemberNode(m) != host || p.Phase == core.Protected && p.Backup != host)
 	})
 }
 

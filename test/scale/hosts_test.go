@@ -35,7 +35,10 @@ func (h *host) begin() {
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	h.starts++
 	w := h.world
-	c := node.Config{Name: h.name, RunDir: w.TempDir(), Log: slog.New(slog.NewTextHandler(story{w, h.name}, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	c := node.Config{
+		Name: h.name, RunDir: w.TempDir(),
+		Log: slog.New(slog.NewTextHandler(story{w, h.name}, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	}
 	c.Host = func(at core.Node) hosts.Host { return hosts.Local(other{w: w, at: at}) }
 	c.Lease = func(core.State) time.Time {
 		if h.dead.Load() {
@@ -45,7 +48,10 @@ func (h *host) begin() {
 	}
 	h.members = members.New(node.New(c, heard{w.managers, h}))
 	h.members.Begin(h)
-	_ = w.managers.apply(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: h.name, ID: h.name, Addr: h.name, RunID: fmt.Sprintf("%d/%d", h.starts, core.Level())}})
+	_ = w.managers.apply(core.Command{
+		Kind: core.RegisterNode,
+		Node: &core.Node{Name: h.name, ID: h.name, Addr: h.name, RunID: fmt.Sprintf("%d/%d", h.starts, core.Level())},
+	})
 	ctx, m := h.ctx, h.members
 	h.work.Go(func() { m.Run(ctx) })
 }

@@ -36,7 +36,8 @@ type packet struct {
 
 // listen starts to record packets. The recording lasts as long as the process's network namespace.
 func listen() (*packets, error) {
-	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, int(binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})))
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC,
+		int(binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})))
 	if err != nil {
 		return nil, fmt.Errorf("packet socket: %w", err)
 	}
@@ -129,7 +130,8 @@ func (p *packets) of(port uint16, began time.Time) (list []string) {
 			link = &net.Interface{Name: fmt.Sprint("link ", one.link)}
 		}
 		list = append(list, fmt.Sprintf("%8.3f %4s %-12s %x > %x, protocol %d, %s > %s, flags %02x, %d bytes",
-			one.at.Sub(began).Seconds(), way, link.Name, one.src, one.dst, one.proto, one.ends[0], one.ends[1], one.flags, one.length))
+			one.at.Sub(began).Seconds(), way, link.Name, one.src, one.dst, one.proto, one.ends[0], one.ends[1],
+			one.flags, one.length))
 	}
 	return list[max(0, len(list)-most):]
 }
@@ -145,7 +147,8 @@ func (p *packets) ended(g *guest) (list [][2]netip.AddrPort) {
 	all := map[[2]netip.AddrPort]bool{}
 	for i := max(0, p.count-len(p.last)); i < p.count; i++ {
 		one := p.last[i%len(p.last)]
-		if one.proto != unix.IPPROTO_TCP || time.Since(one.at) > lately || string(one.dst[:]) != string(g.mac(0)) && string(one.dst[:]) != string(g.mac(1)) {
+		if one.proto != unix.IPPROTO_TCP || time.Since(one.at) > lately || string(one.dst[:]) != string(g.mac(0)) &&
+			string(one.dst[:]) != string(g.mac(1)) {
 			continue
 		}
 		if one.flags&syn != 0 {

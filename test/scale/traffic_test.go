@@ -66,7 +66,8 @@ func (w *world) talk(l traffic.Load) (stop func() []traffic.Counts) {
 	for i, address := range addresses {
 		ready := make(chan struct{})
 		servers.Go(func() {
-			if err := server.Do(func() error { return traffic.Serve(serving, address, func() { close(ready) }) }); err != nil {
+			err := server.Do(func() error { return traffic.Serve(serving, address, func() { close(ready) }) })
+			if err != nil {
 				w.wrong(err)
 				close(ready)
 			}
@@ -101,7 +102,8 @@ func askAnew(network int) error {
 	}
 	for _, format := range []string{"10.%d.0.1", "fd0%d::1"} {
 		ip := fmt.Sprintf(format, network)
-		_ = netlink.NeighDel(&netlink.Neigh{LinkIndex: link.Attrs().Index, IP: net.ParseIP(ip)}) // There may be no entry.
+		// There may be no entry.
+		_ = netlink.NeighDel(&netlink.Neigh{LinkIndex: link.Attrs().Index, IP: net.ParseIP(ip)})
 		c, err := net.Dial("udp", net.JoinHostPort(ip, "9"))
 		if err != nil {
 			return err

@@ -76,7 +76,10 @@ func newWorld(t *testing.T, guests int) *world {
 		t.Cleanup(h.end)
 	}
 	for i := range guests {
-		w.guests = append(w.guests, &guest{name: fmt.Sprint("fw", i+1), uuid: fmt.Sprint("uuid-", i+1), number: i, at: i, taps: map[string]*router.Taps{}})
+		w.guests = append(w.guests, &guest{
+			name: fmt.Sprint("fw", i+1), uuid: fmt.Sprint("uuid-", i+1), number: i, at: i,
+			taps: map[string]*router.Taps{},
+		})
 	}
 	return w
 }
@@ -115,7 +118,8 @@ func (w *world) tell(c core.Command, err error) {
 	more := ""
 	if c.Scale != nil {
 		g := w.managers.state.ScaleGroups[c.Domain]
-		more = fmt.Sprintf(" member %d: slots %v, before %v, serve %v, heard %d", c.Scale.Member, g.Slots, g.Before, g.Serve, g.Heard)
+		more = fmt.Sprintf(" member %d: slots %v, before %v, serve %v, heard %d",
+			c.Scale.Member, g.Slots, g.Before, g.Serve, g.Heard)
 	}
 	w.say("  %s %s: %s%s", c.Kind, c.Domain, c.Cause, more)
 }

@@ -188,10 +188,14 @@ func TestPages(t *testing.T) {
 
 // TestWrong checks that TestPages would notice mistakes that no page has today.
 func TestWrong(t *testing.T) {
-	known := map[string]string{"group hamgr": "", "group hamgr node": "", "command hamgr node": "", "command hamgr node list": "", "command hamgr drain": "",
+	known := map[string]string{"group hamgr": "", "group hamgr node": "", "command hamgr node": "",
+		"command hamgr node list": "", "command hamgr drain": "",
 		"flag hamgr drain --yes": "bool", "flag hamgr --as": "string"}
 	for call, want := range map[string]string{
-		"hamgr node list": "", "hamgr drain h2 --yes": "", "hamgr drian h2": "no command hamgr drian", "hamgr node lst": "no command hamgr node lst", "hamgr drain --no": "no flag --no", "hamgr drain h2 -- ls --no": "", "hamgr GUEST": "", "hamgr --as me drain": "", "hamgr me drain": "no command hamgr me",
+		"hamgr node list": "", "hamgr drain h2 --yes": "", "hamgr drian h2": "no command hamgr drian",
+		"hamgr node lst": "no command hamgr node lst", "hamgr drain --no": "no flag --no",
+		"hamgr drain h2 -- ls --no": "", "hamgr GUEST": "", "hamgr --as me drain": "",
+		"hamgr me drain": "no command hamgr me",
 	} {
 		if got := wrong(call, known); got != want {
 			t.Errorf("%s: got %q, want %q", call, got, want)

@@ -51,7 +51,8 @@ func until(t *testing.T, l Load, address string, enough func(Counts) bool) Count
 }
 
 func TestNothingIsLost(t *testing.T) {
-	c := until(t, Load{Flows: 20, Life: 2 * time.Second, Again: 200 * time.Millisecond, Seed: 1}, begin(t), func(c Counts) bool { return c.Made > 40 })
+	c := until(t, Load{Flows: 20, Life: 2 * time.Second, Again: 200 * time.Millisecond, Seed: 1}, begin(t),
+		func(c Counts) bool { return c.Made > 40 })
 	if c.Lost() != 0 || c.Open != 0 || c.SlowestMS == 0 {
 		t.Errorf("got the counters %+v, want no failure, no open flow and a response time", c)
 	}
@@ -77,7 +78,8 @@ func TestBrokenConnections(t *testing.T) {
 				go func() { defer c.Close(); answer(c) }()
 			}
 		}()
-		c := until(t, Load{Flows: 1, Life: time.Second, Again: 200 * time.Millisecond, Seed: 1}, l.Addr().String(), func(c Counts) bool { return c.Broken > 0 })
+		c := until(t, Load{Flows: 1, Life: time.Second, Again: 200 * time.Millisecond, Seed: 1}, l.Addr().String(),
+			func(c Counts) bool { return c.Broken > 0 })
 		if c.Why == "" {
 			t.Errorf("a server that %s: got the counters %+v, want a reason for the failure", name, c)
 		}
@@ -91,5 +93,6 @@ func TestNobodyThere(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Close()
-	until(t, Load{Flows: 3, Life: time.Second, Again: 200 * time.Millisecond, Seed: 1}, l.Addr().String(), func(c Counts) bool { return c.NotMade > 0 && c.Unanswered > 0 })
+	until(t, Load{Flows: 3, Life: time.Second, Again: 200 * time.Millisecond, Seed: 1}, l.Addr().String(),
+		func(c Counts) bool { return c.NotMade > 0 && c.Unanswered > 0 })
 }

@@ -36,9 +36,13 @@ func build(proto layers.IPProtocol, from, to netip.AddrPort, flags string) []byt
 	case layers.IPProtocolUDP:
 		l = &layers.UDP{SrcPort: layers.UDPPort(from.Port()), DstPort: layers.UDPPort(to.Port())}
 	case layers.IPProtocolICMPv4:
-		l = &layers.ICMPv4{TypeCode: layers.CreateICMPv4TypeCode(layers.ICMPv4TypeEchoRequest, 0), Id: from.Port(), Seq: 3}
+		l = &layers.ICMPv4{
+			TypeCode: layers.CreateICMPv4TypeCode(layers.ICMPv4TypeEchoRequest, 0), Id: from.Port(), Seq: 3,
+		}
 		if flags == "reply" {
-			l = &layers.ICMPv4{TypeCode: layers.CreateICMPv4TypeCode(layers.ICMPv4TypeEchoReply, 0), Id: to.Port(), Seq: 3}
+			l = &layers.ICMPv4{
+				TypeCode: layers.CreateICMPv4TypeCode(layers.ICMPv4TypeEchoReply, 0), Id: to.Port(), Seq: 3,
+			}
 		}
 	}
 	if over, ok := l.(interface {
@@ -49,7 +53,8 @@ func build(proto layers.IPProtocol, from, to netip.AddrPort, flags string) []byt
 		}
 	}
 	b := gopacket.NewSerializeBuffer()
-	if err := gopacket.SerializeLayers(b, gopacket.SerializeOptions{FixLengths: true, ComputeChecksums: true}, ip, l, gopacket.Payload("odd")); err != nil {
+	if err := gopacket.SerializeLayers(b, gopacket.SerializeOptions{FixLengths: true, ComputeChecksums: true},
+		ip, l, gopacket.Payload("odd")); err != nil {
 		panic(err)
 	}
 	return b.Bytes()
@@ -94,7 +99,10 @@ func (g *gate) port(proto layers.IPProtocol, from, to netip.AddrPort, flags stri
 
 func inGate(t *testing.T, do func(*gate)) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &gate{T: t, NAT: &NAT{Outside: [4]byte{198, 51, 100, 7}, Inside: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+		g := &gate{
+			T: t, NAT: &NAT{Outside: [4]byte{198, 51, 100, 7},
+				Inside: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}},
+		}
 		g.f = vnf.New(g.NAT, vnf.Config{Out: g})
 		defer g.f.Close()
 		must(t, g.f.Obey(vnf.Order{Generation: 1, Role: vnf.Master}))
@@ -120,7 +128,8 @@ func TestTranslate(t *testing.T) {
 		part[6] = 0x20
 		for what, p := range map[string][]byte{
 			"nobody's port": build(layers.IPProtocolUDP, web, end("198.51.100.7:99"), ""), "a part of a packet": part,
-			"GRE": build(layers.IPProtocolGRE, laptop, web, ""), "nothing": {}, "IPv6": {0x60, 0, 0}, "half a header": part[:22],
+			"GRE": build(layers.IPProtocolGRE, laptop, web, ""), "nothing": {}, "IPv6": {0x60, 0, 0},
+			"half a header": part[:22],
 		} {
 			if got := g.pass(p); got != nil {
 				t.Errorf("%s: got %x, want the packet dropped", what, got)
@@ -135,8 +144,11 @@ func TestHairpin(t *testing.T) {
 		outside := func(port uint16) netip.AddrPort { return netip.AddrPortFrom(netip.AddrFrom4(g.Outside), port) }
 		for _, proto := range []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP} {
 			server, client := outside(g.port(proto, phone, web, "")), outside(g.port(proto, laptop, web, ""))
-			for _, c := range []struct{ from, to, wantFrom, wantTo netip.AddrPort }{{laptop, server, client, phone}, {phone, client, server, laptop}} {
-				if got, want := g.pass(build(proto, c.from, c.to, "")), build(proto, c.wantFrom, c.wantTo, ""); !bytes.Equal(got, want) {
+			for _, c := range []struct{ from, to, wantFrom, wantTo netip.AddrPort }{
+				{laptop, server, client, phone}, {phone, client, server, laptop},
+			} {
+				got, want := g.pass(build(proto, c.from, c.to, "")), build(proto, c.wantFrom, c.wantTo, "")
+				if !bytes.Equal(got, want) {
 					t.Errorf("%v from %s to %s is\n%x, and should be\n%x", proto, c.from, c.to, got, want)
 				}
 			}
@@ -156,7 +168,10 @@ func TestSilence(t *testing.T) {
 		for i, c := range []struct {
 			after time.Duration
 			want  int
-		}{{0, 4}, {echoTimeout, 4}, {2 * time.Second, 3}, {closedTCPTimeout - echoTimeout, 2}, {time.Minute, 1}, {tcpTimeout - 6*time.Minute, 1}, {time.Minute, 0}} {
+		}{
+			{0, 4}, {echoTimeout, 4}, {2 * time.Second, 3}, {closedTCPTimeout - echoTimeout, 2}, {time.Minute, 1},
+			{tcpTimeout - 6*time.Minute, 1}, {time.Minute, 0},
+		} {
 			time.Sleep(c.after)
 			must(t, g.f.Do(g.Expire))
 			if got := g.f.Stats().Entries; got != 2*c.want {
@@ -194,7 +209,8 @@ func TestSurvives(t *testing.T) {
 	var packets [][]byte
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 300 {
-		proto := []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP, layers.IPProtocolICMPv4}[random.IntN(3)]
+		proto := []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP,
+			layers.IPProtocolICMPv4}[random.IntN(3)]
 		from := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(random.IntN(9))}), 5000)
 		packets = append(packets, build(proto, from, web, []string{"S", "A", "FA"}[random.IntN(3)]))
 	}

@@ -44,8 +44,10 @@ func chromium(t *testing.T) context.Context {
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), // blocks all requests to other hosts
-		chromedp.Flag("no-sandbox", os.Getuid() == 0),                              // the sandbox does not work for root
+		// blocks all requests to other hosts
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
+		// the sandbox does not work for root
+		chromedp.Flag("no-sandbox", os.Getuid() == 0),
 		chromedp.Env("TZ=UTC", "LANG=en_GB.UTF-8"))
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), options...)
 	t.Cleanup(stop)
@@ -112,13 +114,16 @@ func open(browser context.Context, t *testing.T, c *cluster, s screen, address s
 	if s.dark {
 		scheme = "dark"
 	}
-	if _, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}); err != nil {
+	if _, err := chromedp.Call(ctx, emulation.SetEmulatedMedia,
+		emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme",
+			Value: scheme}}}); err != nil {
 		t.Fatal(err)
 	}
 
-	x.do(chromedp.EmulateViewport(s.width, s.height, func(p *emulation.SetDeviceMetricsOverrideParams, _ *emulation.SetTouchEmulationEnabledParams) {
-		p.Mobile = s.width < 600
-	}), chromedp.Navigate(page.URL+"/?key="+key+address))
+	x.do(chromedp.EmulateViewport(s.width, s.height,
+		func(p *emulation.SetDeviceMetricsOverrideParams, _ *emulation.SetTouchEmulationEnabledParams) {
+			p.Mobile = s.width < 600
+		}), chromedp.Navigate(page.URL+"/?key="+key+address))
 	x.until("the cluster is shown", `document.querySelector('.view') !== null`)
 	return x
 }
@@ -175,7 +180,9 @@ func (x *tab) until(what, condition string) {
 // untilText waits until an element contains a text.
 func (x *tab) untilText(selector, text string) {
 	x.Helper()
-	x.until(fmt.Sprintf("%s says %q", selector, text), fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.replace(/\s+/g, ' ').includes(%q))`, selector, text))
+	x.until(fmt.Sprintf("%s says %q", selector, text),
+		fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.replace(/\s+/g, ' ').includes(%q))`,
+			selector, text))
 }
 
 // ask evaluates a JavaScript expression.

@@ -41,12 +41,17 @@ type cluster struct {
 const gib = 1 << 30
 
 func newCluster(hosts int) *cluster {
-	c := &cluster{name: "h1", dead: map[string]bool{}, changed: make(chan struct{}), now: time.Now().Add(-3 * time.Hour)}
+	c := &cluster{
+		name: "h1", dead: map[string]bool{}, changed: make(chan struct{}), now: time.Now().Add(-3 * time.Hour),
+	}
 	c.state.Managers = map[string]string{}
 	for i := range hosts {
 		name := "h" + strconv.Itoa(i+1)
 		c.state.Managers[name] = "10.0.0." + strconv.Itoa(i+1)
-		c.must(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: name, ID: name, Addr: "10.0.0." + strconv.Itoa(i+1), RunID: "1/2", Version: "0.1.2"}})
+		c.must(core.Command{
+			Kind: core.RegisterNode,
+			Node: &core.Node{Name: name, ID: name, Addr: "10.0.0." + strconv.Itoa(i+1), RunID: "1/2", Version: "0.1.2"},
+		})
 	}
 	return c
 }
@@ -71,7 +76,10 @@ func (c *cluster) agree(cmd core.Command) error {
 
 // protect protects a guest, with a complete replica on the given backup host.
 func (c *cluster) protect(name, host, backup string, change ...func(*core.Protection)) {
-	p := core.Protection{Order: core.Order{Domain: name, UUID: "uuid of " + name, Mode: core.Buffer, Epoch: core.DefaultEpoch, MaxPause: 10, Memory: 2 * gib, Disks: true, Input: true}}
+	p := core.Protection{Order: core.Order{
+		Domain: name, UUID: "uuid of " + name, Mode: core.Buffer, Epoch: core.DefaultEpoch, MaxPause: 10,
+		Memory: 2 * gib, Disks: true, Input: true,
+	}}
 	p.Primary, p.Backup = host, backup
 	for _, f := range change {
 		f(&p)
@@ -88,7 +96,8 @@ func (c *cluster) view() core.View {
 		return 0
 	}}
 	v.Dead = func(n string) (bool, string) {
-		return c.dead[n], fmt.Sprintf("no heartbeat from %s for 141ms, on its second path for 141ms; suspected by 2 of 3 managers", n)
+		return c.dead[n],
+			fmt.Sprintf("no heartbeat from %s for 141ms, on its second path for 141ms; suspected by 2 of 3 managers", n)
 	}
 	v.LeaseExpired = func(n string) bool { return c.dead[n] }
 	for n := range c.state.Nodes {
@@ -157,7 +166,10 @@ func (c *cluster) sorted() (list []core.Protection) {
 }
 
 func (c *cluster) status() apiv1.Status {
-	s := apiv1.Status{Node: c.name, Leader: c.leader(), Index: c.state.Index, Nodes: []apiv1.NodeStatus{}, Protections: []apiv1.ProtectionStatus{}}
+	s := apiv1.Status{
+		Node: c.name, Leader: c.leader(), Index: c.state.Index, Nodes: []apiv1.NodeStatus{},
+		Protections: []apiv1.ProtectionStatus{},
+	}
 	s.Shortages, s.Limits = core.Shortages(c.state, c.view()), core.Limits(c.state, c.view())
 	if c.stale != nil {
 		s.Stale, s.Leader, s.Limits = c.stale, "", nil
@@ -167,7 +179,10 @@ func (c *cluster) status() apiv1.Status {
 	for _, p := range c.sorted() {
 		used[p.Primary] += p.Memory
 		used[p.Backup] += p.Memory
-		x := apiv1.Stats{Epochs: 900, PauseP50: 2.6, PauseP99: 8, OutputP50: 6 + float64(len(p.Domain)), OutputP99: 24, Stood: 4.3, Rate: 3 << 20, SyncPercent: 55, Session: true}
+		x := apiv1.Stats{
+			Epochs: 900, PauseP50: 2.6, PauseP99: 8, OutputP50: 6 + float64(len(p.Domain)), OutputP99: 24,
+			Stood: 4.3, Rate: 3 << 20, SyncPercent: 55, Session: true,
+		}
 		if p.Mode == core.ModeRestart { // It is never paused, and its output waits only for disk writes.
 			x.PauseP50, x.PauseP99, x.Stood, x.OutputP50 = 0, 0, 0, 0.4
 		}
@@ -182,7 +197,10 @@ func (c *cluster) status() apiv1.Status {
 		n := apiv1.NodeStatus{Node: c.state.Nodes[name], Manager: true, State: "alive", Leader: name == s.Leader}
 		if !n.Witness {
 			total := max(64*gib, (used[name]*3/2)&^(64*gib-1))
-			n.Room = &apiv1.Room{MemoryTotal: total, MemoryFree: total - used[name] - uint64(i)*gib, DiskTotal: 1800 * gib, DiskFree: 1800 * gib / uint64(i+2)}
+			n.Room = &apiv1.Room{
+				MemoryTotal: total, MemoryFree: total - used[name] - uint64(i)*gib, DiskTotal: 1800 * gib,
+				DiskFree: 1800 * gib / uint64(i+2),
+			}
 		}
 		if c.dead[name] {
 			n.State, n.Room = "silent", nil
@@ -223,17 +241,25 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	m := http.NewServeMux()
 	for pattern, answer := range map[string]func(*http.Request) (any, error){
-		"GET /v1/status":                         func(*http.Request) (any, error) { return c.status(), nil },
-		"GET /v1/health":                         func(*http.Request) (any, error) { return c.status().Health("") },
-		"GET /v1/alarms":                         func(*http.Request) (any, error) { return c.alarms(), nil },
-		"GET /v1/guests":                         func(*http.Request) (any, error) { return c.guests(), nil },
-		"GET /v1/guests/{domain}/tuning":         func(r *http.Request) (any, error) { return tuning(r.PathValue("domain")), nil },
-		"GET /v1/if-dead":                        func(*http.Request) (any, error) { return core.IfHostsDie(c.state, c.view()), nil },
-		"GET /v1/history":                        func(*http.Request) (any, error) { return c.history(), nil },
-		"GET /v1/check":                          func(r *http.Request) (any, error) { return checked(r.URL.Query().Get("domain")), nil },
-		"GET /v1/protections/{domain}":           c.guest,
-		"GET /v1/protections/{domain}/copy":      c.firstCopy,
-		"GET /v1/protections/{domain}/explain":   func(r *http.Request) (any, error) { return core.Explain(c.state, c.view(), r.PathValue("domain")) },
+		"GET /v1/status": func(*http.Request) (any, error) { return c.status(), nil },
+		"GET /v1/health": func(*http.Request) (any, error) { return c.status().Health("") },
+		"GET /v1/alarms": func(*http.Request) (any, error) { return c.alarms(), nil },
+		"GET /v1/guests": func(*http.Request) (any, error) { return c.guests(), nil },
+		"GET /v1/guests/{domain}/tuning": func(r *http.Request) (any, error) {
+			return tuning(r.PathValue("domain")), nil
+		},
+		"GET /v1/if-dead": func(*http.Request) (any, error) {
+			return core.IfHostsDie(c.state, c.view()), nil
+		},
+		"GET /v1/history": func(*http.Request) (any, error) { return c.history(), nil },
+		"GET /v1/check": func(r *http.Request) (any, error) {
+			return checked(r.URL.Query().Get("domain")), nil
+		},
+		"GET /v1/protections/{domain}":      c.guest,
+		"GET /v1/protections/{domain}/copy": c.firstCopy,
+		"GET /v1/protections/{domain}/explain": func(r *http.Request) (any, error) {
+			return core.Explain(c.state, c.view(), r.PathValue("domain"))
+		},
 		"GET /v1/protections/{domain}/failovers": c.failovers,
 		"GET /v1/nodes/{node}/drain":             c.drained,
 		"POST /v1/plan":                          c.plan,
@@ -362,18 +388,25 @@ func (c *cluster) failovers(r *http.Request) (any, error) {
 }
 
 func checked(domain string) []apiv1.CheckResult {
-	return []apiv1.CheckResult{{Name: apiv1.GuestRow(domain), OK: true, Detail: "on h2"}, {Name: "disks", OK: true, Detail: "vda is on the disk of the host, and is copied"},
+	return []apiv1.CheckResult{{Name: apiv1.GuestRow(domain), OK: true, Detail: "on h2"},
+		{Name: "disks", OK: true, Detail: "vda is on the disk of the host, and is copied"},
 		{Name: "clock", OK: true, Detail: "its guest agent does not answer", Advice: "install qemu-guest-agent in it"}}
 }
 
 func (c *cluster) alarms() []apiv1.Alarm {
 	list := []apiv1.Alarm{}
 	for name := range c.dead {
-		list = append(list, apiv1.Alarm{ID: "compute.host.down/" + name, Type: "compute.host.down", Severity: "CRITICAL", Since: c.now, Host: name, Cause: "no heartbeat from " + name + " for 141ms"})
+		list = append(list, apiv1.Alarm{
+			ID: "compute.host.down/" + name, Type: "compute.host.down", Severity: "CRITICAL", Since: c.now,
+			Host: name, Cause: "no heartbeat from " + name + " for 141ms",
+		})
 	}
 	for _, p := range c.sorted() {
 		if p.Phase == core.Lost {
-			list = append(list, apiv1.Alarm{ID: "hamgr.protection.lost/" + p.Domain, Type: "hamgr.protection.lost", Severity: "CRITICAL", Since: p.Since, Guest: p.Domain, Host: p.Primary, Cause: p.Reason})
+			list = append(list, apiv1.Alarm{
+				ID: "hamgr.protection.lost/" + p.Domain, Type: "hamgr.protection.lost", Severity: "CRITICAL",
+				Since: p.Since, Guest: p.Domain, Host: p.Primary, Cause: p.Reason,
+			})
 		}
 	}
 	return list
@@ -385,7 +418,9 @@ func (c *cluster) guests() []apiv1.HostGuest {
 		_, list[i].Protected = c.state.Protections[list[i].Domain]
 	}
 	for _, p := range c.sorted() {
-		list = append(list, apiv1.HostGuest{Domain: p.Domain, Node: p.Primary, MemoryBytes: p.Memory, Running: p.Phase != core.Lost, Protected: true})
+		list = append(list, apiv1.HostGuest{
+			Domain: p.Domain, Node: p.Primary, MemoryBytes: p.Memory, Running: p.Phase != core.Lost, Protected: true,
+		})
 	}
 	return list
 }
@@ -428,7 +463,10 @@ func (c *cluster) protectOrder(r *http.Request) (any, error) {
 	}
 	for _, g := range c.other {
 		if g.Domain == q.Domain {
-			p := core.Protection{Order: core.Order{Domain: q.Domain, UUID: "uuid of " + q.Domain, Mode: core.Buffer, Memory: g.MemoryBytes, Pinned: q.Backup}, Owner: core.Owner{Primary: g.Node}}
+			p := core.Protection{
+				Order: core.Order{Domain: q.Domain, UUID: "uuid of " + q.Domain, Mode: core.Buffer,
+					Memory: g.MemoryBytes, Pinned: q.Backup}, Owner: core.Owner{Primary: g.Node},
+			}
 			p.Backup, _ = core.ChooseBackup(c.state, c.view(), p)
 			err := c.agree(core.Command{Kind: core.Protect, Domain: q.Domain, Protection: &p, Cause: "asked by alice"})
 			return apiv1.Protected{Protection: c.state.Protections[q.Domain]}, err

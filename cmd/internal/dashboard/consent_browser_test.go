@@ -27,7 +27,8 @@ func consentsToADrain(t *testing.T, open opener) {
 	x.click("#do")
 	x.untilText("dialog .progress", "h2 is drained")
 	c.do(func() {
-		if c.consent == nil || c.consent.For("web1") != (core.Harm{Sync: true, NoReplica: true}) || c.consent.For("other").NoReplica {
+		if c.consent == nil || c.consent.For("web1") != (core.Harm{Sync: true, NoReplica: true}) ||
+			c.consent.For("other").NoReplica {
 			t.Errorf("got the consent %+v, want only web1 to lose its replica", c.consent)
 		}
 	})

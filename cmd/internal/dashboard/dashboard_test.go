@@ -26,10 +26,12 @@ func newPage(t *testing.T) (h http.Handler, node *asked) {
 	node = &asked{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		node.list = append(node.list, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+strings.TrimPrefix(string(body), "null")))
+		node.list = append(node.list,
+			strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+strings.TrimPrefix(string(body), "null")))
 		if strings.Contains(r.URL.Path, "none") {
 			w.WriteHeader(http.StatusNotFound)
-			json.NewEncoder(w).Encode(map[string]any{"error": apiv1.Failure("from-the-future", "look elsewhere", "there is no such guest")})
+			json.NewEncoder(w).Encode(map[string]any{"error": apiv1.Failure("from-the-future", "look elsewhere",
+				"there is no such guest")})
 			return
 		}
 		io.WriteString(w, `{"node": "h1"}`)
@@ -57,15 +59,20 @@ func answer(h http.Handler, r *http.Request) *httptest.ResponseRecorder {
 func TestStrangersAreRefused(t *testing.T) {
 	h, node := newPage(t)
 	for name, change := range map[string]func(*http.Request){
-		"no cookie":                  func(r *http.Request) { r.Header.Del("Cookie") },
-		"another key":                func(r *http.Request) { r.Header.Set("Cookie", cookieName(secret)+"=guessed") },
-		"a name that points here":    func(r *http.Request) { r.Host = "rebound.example:7401" },
-		"a name like this machine's": func(r *http.Request) { own, _ := os.Hostname(); r.Host = own + ".rebound.example:7401" },
+		"no cookie":               func(r *http.Request) { r.Header.Del("Cookie") },
+		"another key":             func(r *http.Request) { r.Header.Set("Cookie", cookieName(secret)+"=guessed") },
+		"a name that points here": func(r *http.Request) { r.Host = "rebound.example:7401" },
+		"a name like this machine's": func(r *http.Request) {
+			own, _ := os.Hostname()
+			r.Host = own + ".rebound.example:7401"
+		},
 		"a page of another site":     func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "cross-site") },
 		"a page on another port":     func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "same-site") },
 		"an order of a form":         func(r *http.Request) { r.Header.Del(csrfHeader) },
 		"the secrets of the cluster": func(r *http.Request) { r.Method, r.URL.Path = "GET", "/v1/state" },
-		"a guest's definition":       func(r *http.Request) { r.Method, r.URL.Path = "GET", "/v1/agent/domains/web1/definition" },
+		"a guest's definition": func(r *http.Request) {
+			r.Method, r.URL.Path = "GET", "/v1/agent/domains/web1/definition"
+		},
 		"a command for the managers": func(r *http.Request) { r.URL.Path = "/v1/propose" },
 	} {
 		r := fromPage("POST", "/v1/protections", `{"domain":"web1"}`)
@@ -90,7 +97,8 @@ func TestKey(t *testing.T) {
 	h, _ := newPage(t)
 	w := answer(h, httptest.NewRequest("GET", "http://localhost:9000/?key="+secret, nil))
 	set := w.Header().Get("Set-Cookie")
-	if w.Code != http.StatusSeeOther || w.Header().Get("Location") != "/" || !strings.Contains(set, secret) || !strings.Contains(set, "HttpOnly") || !strings.Contains(set, "SameSite=Strict") {
+	if w.Code != http.StatusSeeOther || w.Header().Get("Location") != "/" || !strings.Contains(set, secret) ||
+		!strings.Contains(set, "HttpOnly") || !strings.Contains(set, "SameSite=Strict") {
 		t.Errorf("got %d %v, want a redirect to / with a strict, HTTP-only cookie", w.Code, w.Header())
 	}
 	w = answer(h, httptest.NewRequest("GET", "http://127.0.0.1:7401/?key=guessed", nil))
@@ -101,7 +109,10 @@ func TestKey(t *testing.T) {
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "<html") {
 		t.Errorf("got %d %s, want 200 and the page", w.Code, w.Body)
 	}
-	for name, want := range map[string]string{"Content-Security-Policy": "default-src 'self';", "X-Content-Type-Options": "nosniff", "X-Frame-Options": "DENY"} {
+	for name, want := range map[string]string{
+		"Content-Security-Policy": "default-src 'self';", "X-Content-Type-Options": "nosniff",
+		"X-Frame-Options": "DENY",
+	} {
 		if got := w.Header().Get(name); !strings.HasPrefix(got, want) || strings.Contains(got, "unsafe") {
 			t.Errorf("got %s: %q, want the prefix %q and nothing unsafe", name, got, want)
 		}
@@ -116,7 +127,8 @@ func TestPassedOn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, l := range regexp.MustCompile(`"([A-Z]+ /v1/\S+)", (?:\w+\.)?(\w+),`).FindAllStringSubmatch(string(text), -1) {
+		for _, l := range regexp.MustCompile(`"([A-Z]+ /v1/\S+)", (?:\w+\.)?(\w+),`).FindAllStringSubmatch(string(text),
+			-1) {
 			least[l[1]] = strings.ToLower(l[2])
 		}
 	}
@@ -144,7 +156,8 @@ func TestNames(t *testing.T) {
 		r := fromPage("GET", "/v1/status", "")
 		r.Host = c.host
 		r.Header.Set("Cookie", cookieName(c.cookie)+"="+c.cookie)
-		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: 7401}))
+		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey,
+			&net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: 7401}))
 		if w := answer(h, r); !strings.Contains(w.Body.String(), c.want) {
 			t.Errorf("%s: got %d %s, want %q", c.host, w.Code, w.Body, c.want)
 		}

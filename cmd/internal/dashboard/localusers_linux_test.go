@@ -48,11 +48,15 @@ func TestRestrictLocalUsers(t *testing.T) {
 		name, listen string
 		at           func(port int) unix.Sockaddr
 	}{
-		{"IPv4", "127.0.0.1:0", func(port int) unix.Sockaddr { return &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}} }},
+		{"IPv4", "127.0.0.1:0", func(port int) unix.Sockaddr {
+			return &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}
+		}},
 		{"IPv4 by a socket for IPv6", "127.0.0.1:0", func(port int) unix.Sockaddr {
 			return &unix.SockaddrInet6{Port: port, Addr: [16]byte{10: 0xff, 11: 0xff, 12: 127, 15: 1}}
 		}},
-		{"IPv6", "[::1]:0", func(port int) unix.Sockaddr { return &unix.SockaddrInet6{Port: port, Addr: [16]byte{15: 1}} }},
+		{"IPv6", "[::1]:0", func(port int) unix.Sockaddr {
+			return &unix.SockaddrInet6{Port: port, Addr: [16]byte{15: 1}}
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inner, err := net.Listen("tcp", c.listen)

@@ -106,7 +106,10 @@ func saysWhatIsWrong(_ *testing.T, open opener) {
 	x.untilText("h1", "Cluster healthy")
 	about := func(kind core.Kind, domain, cause string) {
 		c.do(func() {
-			c.must(core.Command{Kind: kind, Domain: domain, Generation: c.state.Protections[domain].Generation, Cause: cause, Backup: c.state.Protections[domain].Backup, CannotEmit: true})
+			c.must(core.Command{
+				Kind: kind, Domain: domain, Generation: c.state.Protections[domain].Generation, Cause: cause,
+				Backup: c.state.Protections[domain].Backup, CannotEmit: true,
+			})
 		})
 	}
 	about(core.ProbeFailed, "web2", "http://10.0.0.5 does not answer")
@@ -123,7 +126,8 @@ func saysWhatIsWrong(_ *testing.T, open opener) {
 
 // strange lists names that a page could mistake for markup or code.
 var strange = []string{
-	`<img src=x onerror=alert(1)>`, `</title><script>alert(2)</script>`, `"'&lt;b>&amp;`, `javascript:alert(3)`, `a#guest/b?c%2Fd%`, `__proto__`,
+	`<img src=x onerror=alert(1)>`, `</title><script>alert(2)</script>`, `"'&lt;b>&amp;`, `javascript:alert(3)`,
+	`a#guest/b?c%2Fd%`, `__proto__`,
 	"\u202eניצול\u202c", strings.Repeat("long-", 40), " leading and trailing ", "ünïcödé 机器 🖥", "h1 is degraded: no",
 }
 
@@ -132,12 +136,16 @@ func seesStrangeNames(_ *testing.T, open opener) {
 	for _, name := range strange {
 		c.protect(name, "h1", "h2")
 	}
-	c.must(core.Command{Kind: core.Trouble, Domain: strange[0], Generation: c.state.Protections[strange[0]].Generation, Cause: "<b onclick=alert(4)>bold</b><script>alert(5)</script>"})
+	c.must(core.Command{
+		Kind: core.Trouble, Domain: strange[0], Generation: c.state.Protections[strange[0]].Generation,
+		Cause: "<b onclick=alert(4)>bold</b><script>alert(5)</script>",
+	})
 	x := open(c, desk, "")
 	x.untilText(".events", "<b onclick=alert(4)>bold</b>")
 	for _, name := range strange[:7] {
 		x.do(chromedp.Evaluate[chromedp.Void](`location.hash = ''`))
-		x.until("the guests are listed", `document.querySelectorAll('.rows .name').length === `+fmt.Sprint(len(strange)))
+		x.until("the guests are listed",
+			`document.querySelectorAll('.rows .name').length === `+fmt.Sprint(len(strange)))
 		x.do(chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`[...document.querySelectorAll('.rows .name')].find((a) => a.textContent === %s).click()`, quoted(name))))
 		x.until("the guest's page is there", fmt.Sprintf(`document.getElementById('title').textContent === %s && document.querySelector('.subject') !== null`, quoted(name)))
 		x.untilText(".card", "h1: ")
@@ -160,7 +168,8 @@ func movesByKeyboard(t *testing.T, open opener) {
 	x.untilText("dialog[open] .will", "web1 will move from h1 to h2. No data or connections are lost.")
 	x.untilText("dialog[open] .progress", "web1 will get a new replica on h1.")
 	x.do(chromedp.KeyEvent(kb.Escape))
-	x.until("Escape closes it, and the focus is back", `!document.querySelector('dialog[open]') && document.activeElement.id === 'move'`)
+	x.until("Escape closes it, and the focus is back",
+		`!document.querySelector('dialog[open]') && document.activeElement.id === 'move'`)
 	if given := c.orders(); given != "" {
 		t.Errorf("ordered before anybody said so: %s", given)
 	}
@@ -185,7 +194,8 @@ func isRefused(_ *testing.T, open opener) {
 	x := open(c, desk, "#guest/db1")
 	x.expected = "403"
 	x.click("#unprotect")
-	x.untilText("dialog .will", "db1 will keep running on h1. Its replica on h3 will be deleted. It will stop if h1 fails.")
+	x.untilText("dialog .will",
+		"db1 will keep running on h1. Its replica on h3 will be deleted. It will stop if h1 fails.")
 	x.click("#do")
 	x.untilText("dialog .progress", "alice may only look ask an administrator for the role operator")
 }
@@ -232,7 +242,8 @@ func protectsAndDrains(t *testing.T, open opener) {
 	x.click("#close")
 	x.do(chromedp.Evaluate[chromedp.Void](`location.hash = 'host/h1'`))
 	x.click("#drain")
-	x.untilText("dialog .will", "2 guests will move: db1 to h3, web1 to h2. 2 replicas will leave the host: cache, new.")
+	x.untilText("dialog .will",
+		"2 guests will move: db1 to h3, web1 to h2. 2 replicas will leave the host: cache, new.")
 	x.untilText("dialog .progress", "db1 will get a new replica on h2.")
 	x.click("#do")
 	x.untilText("dialog .progress", "h1 is drained: no protected guests or replicas remain. Waiting for new replicas")
@@ -274,7 +285,8 @@ func seesMany(t *testing.T, open opener) {
 		t.Errorf("got %d elements, want at most %d", n, mostElements)
 	}
 	x.do(chromedp.Evaluate[chromedp.Void](`[...document.querySelectorAll('.rows .name')].at(-1).focus()`))
-	x.until("there is a next guest for who goes through them by keyboard", `document.activeElement.closest('li').nextElementSibling !== null`)
+	x.until("there is a next guest for who goes through them by keyboard",
+		`document.activeElement.closest('li').nextElementSibling !== null`)
 	x.do(chromedp.Evaluate[chromedp.Void](`scrollTo(0, document.body.scrollHeight)`))
 	x.untilText(".rows li", "web-495")
 	x.until("the hosts' names stay in sight", `document.querySelector('.strip').getBoundingClientRect().top === 0 && getComputedStyle(document.querySelector('.strip')).display !== 'none'`)
@@ -298,14 +310,17 @@ func losesConnection(_ *testing.T, open opener) {
 	x.untilText("#lost", "Connection lost at")
 	x.untilText("h1", "Cluster unreachable")
 	x.untilText(".headline", "Cluster healthy")
-	x.until("the old picture stays, marked as old", `document.body.classList.contains('old') && document.querySelectorAll('.rows .guest').length === 4`)
+	x.until("the old picture stays, marked as old",
+		`document.body.classList.contains('old') && document.querySelectorAll('.rows .guest').length === 4`)
 	c.do(func() { c.away = false })
-	x.until("it goes on", `document.getElementById('lost').textContent === '' && !document.body.classList.contains('old')`)
+	x.until("it goes on",
+		`document.getElementById('lost').textContent === '' && !document.body.classList.contains('old')`)
 	if _, err := chromedp.Call(x.ctx, network.ClearBrowserCookies, cdp.Empty{}); err != nil {
 		x.Fatal(err)
 	}
 	x.do(chromedp.Reload())
-	x.untilText("#lost", "Cannot load the cluster status: the access key is missing or has expired; open http://127.0.0.1:")
+	x.untilText("#lost",
+		"Cannot load the cluster status: the access key is missing or has expired; open http://127.0.0.1:")
 }
 
 // tooWide finds the elements that make a page scroll horizontally.
@@ -321,7 +336,8 @@ func readsOnPhone(t *testing.T, open opener) {
 		x := open(c, screen{width: width, height: 800}, "")
 		for _, view := range []string{"", "guest/" + c.sorted()[0].Domain, "host/h1", "events", "hour", "if-dead"} {
 			x.do(chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`location.hash = %q`, view)))
-			x.until("the view is drawn", fmt.Sprintf(`document.querySelector('.view')?.className === %q`, "view of-"+strings.Split(cmp.Or(view, "all"), "/")[0]))
+			x.until("the view is drawn", fmt.Sprintf(`document.querySelector('.view')?.className === %q`,
+				"view of-"+strings.Split(cmp.Or(view, "all"), "/")[0]))
 			if wide := ask[string](x, fmt.Sprintf(tooWide, width)); wide != "" {
 				t.Errorf("%q is wider than %d px: %s", view, width, wide)
 			}
@@ -358,7 +374,8 @@ func readsInBothColours(t *testing.T, open opener) {
 		x := open(trouble(), screen{1440, 900, dark}, "")
 		for _, view := range []string{"", "guest/web1", "host/h1", "events", "if-dead"} {
 			x.do(chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`location.hash = %q`, view)))
-			x.until("the view is drawn", fmt.Sprintf(`location.hash.slice(1) === %q && document.getElementById('title') !== null`, view))
+			x.until("the view is drawn",
+				fmt.Sprintf(`location.hash.slice(1) === %q && document.getElementById('title') !== null`, view))
 			if texts := ask[string](x, faint); texts != "" {
 				t.Errorf("dark: %v, %q: hard to read:\n%s", dark, view, texts)
 			}
@@ -370,7 +387,8 @@ func goesBack(_ *testing.T, open opener) {
 	x := open(small(), desk, "#guest/web1")
 	x.untilText("h1", "web1")
 	x.click(`.hostname a[href="#host/h2"]`)
-	x.until("the host's page has the focus", `document.activeElement.id === 'title' && document.activeElement.textContent === 'h2'`)
+	x.until("the host's page has the focus",
+		`document.activeElement.id === 'title' && document.activeElement.textContent === 'h2'`)
 	x.do(chromedp.Evaluate[chromedp.Void](`history.back()`))
 	x.until("the guest is back", `document.getElementById('title').textContent === 'web1'`)
 	x.do(chromedp.KeyEvent(kb.Tab))
@@ -379,9 +397,14 @@ func goesBack(_ *testing.T, open opener) {
 // readsLocalTimes covers hosts in another time zone, whose messages contain timestamps.
 func readsLocalTimes(_ *testing.T, open opener) {
 	c := small()
-	c.must(core.Command{Kind: core.Trouble, Domain: "web1", Generation: c.state.Protections["web1"].Generation, Cause: "its disk is full since 2026-01-02T20:30:40Z"})
+	c.must(core.Command{
+		Kind: core.Trouble, Domain: "web1", Generation: c.state.Protections["web1"].Generation,
+		Cause: "its disk is full since 2026-01-02T20:30:40Z",
+	})
 	x := open(c, desk, "#events")
-	if _, err := chromedp.Call(x.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kolkata"}); err != nil {
+	_, err := chromedp.Call(x.ctx, emulation.SetTimezoneOverride,
+		emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kolkata"})
+	if err != nil {
 		x.Fatal(err)
 	}
 	x.do(chromedp.Reload())
@@ -409,7 +432,10 @@ func readsStory(t *testing.T, open opener) {
 }
 
 // unseen lists the kinds of command that create no event.
-var unseen = []core.Kind{core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold, core.BackupClaimed, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Ready, core.Freezing, core.Thawed}
+var unseen = []core.Kind{
+	core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold,
+	core.BackupClaimed, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Ready, core.Freezing, core.Thawed,
+}
 
 // eventKinds returns the values of all constants of type core.Kind that leave an event.
 func eventKinds(t *testing.T) (kinds []string) {
@@ -452,7 +478,10 @@ func quoted(text string) string {
 
 func trouble() *cluster {
 	c := small()
-	c.other = []apiv1.HostGuest{{Domain: "build", Node: "h2", MemoryBytes: 4 * gib, Running: true}, {Domain: "old", Node: "h3", MemoryBytes: gib}}
+	c.other = []apiv1.HostGuest{
+		{Domain: "build", Node: "h2", MemoryBytes: 4 * gib, Running: true},
+		{Domain: "old", Node: "h3", MemoryBytes: gib},
+	}
 	c.dead["h1"] = true
 	for range 3 {
 		c.step()

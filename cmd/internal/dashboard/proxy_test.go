@@ -26,7 +26,8 @@ func TestRequestsArePassedOn(t *testing.T) {
 		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"h1"`) {
 			t.Errorf("%s %s: got %d %s, want 200 and the node's response", c.method, c.path, w.Code, w.Body)
 		}
-		if want := strings.TrimSpace(c.method + " " + c.path + " " + c.body); len(node.list) == 0 || node.list[len(node.list)-1] != want {
+		want := strings.TrimSpace(c.method + " " + c.path + " " + c.body)
+		if len(node.list) == 0 || node.list[len(node.list)-1] != want {
 			t.Errorf("the node was asked %q, want %q", node.list, want)
 		}
 	}
@@ -36,13 +37,15 @@ func TestRequestsArePassedOn(t *testing.T) {
 func TestFailuresArePassedOn(t *testing.T) {
 	h, _ := newPage(t)
 	w := answer(h, fromPage("GET", "/v1/protections/none", ""))
-	if w.Code != http.StatusInternalServerError || !strings.Contains(w.Body.String(), "there is no such guest") || !strings.Contains(w.Body.String(), "look elsewhere") {
+	if w.Code != http.StatusInternalServerError || !strings.Contains(w.Body.String(), "there is no such guest") ||
+		!strings.Contains(w.Body.String(), "look elsewhere") {
 		t.Errorf("got %d %s, want 500 with the node's message and advice", w.Code, w.Body)
 	}
 	if w := answer(h, fromPage("POST", "/v1/protections", "{")); w.Code != http.StatusBadRequest {
 		t.Errorf("got %d %s for malformed JSON, want 400", w.Code, w.Body)
 	}
-	if w := answer(h, fromPage("POST", "/v1/protections", `"`+strings.Repeat("x", maxRequest)+`"`)); w.Code != http.StatusBadRequest {
+	if w := answer(h,
+		fromPage("POST", "/v1/protections", `"`+strings.Repeat("x", maxRequest)+`"`)); w.Code != http.StatusBadRequest {
 		t.Errorf("got %d %s for an oversized request, want 400", w.Code, w.Body)
 	}
 }
@@ -58,7 +61,8 @@ func TestWaiting(t *testing.T) {
 	}))
 	defer s.Close()
 	ctx, leave := context.WithCancel(t.Context())
-	go answer(Handler(client.NewClient(s.URL, nil), secret), fromPage("GET", "/v1/events?since=4&wait=30s", "").WithContext(ctx))
+	go answer(Handler(client.NewClient(s.URL, nil), secret),
+		fromPage("GET", "/v1/events?since=4&wait=30s", "").WithContext(ctx))
 	check.Receive(t, asked, "the node gets the request")
 	leave()
 	check.Receive(t, left, "the node stops waiting")

@@ -11,7 +11,10 @@ func seesSiteOptions(_ *testing.T, open opener) {
 	c.protect("shop", "h1", "h2", func(p *core.Protection) { p.After, p.Prefer = []string{"db1", "cache"}, "h3" })
 	rehearse := func(kind core.Kind, cause string) {
 		c.do(func() {
-			c.must(core.Command{Kind: kind, Domain: "shop", Generation: c.state.Protections["shop"].Generation, Backup: "h2", Cause: cause})
+			c.must(core.Command{
+				Kind: kind, Domain: "shop", Generation: c.state.Protections["shop"].Generation,
+				Backup: "h2", Cause: cause,
+			})
 		})
 	}
 	x := open(c, desk, "#guest/shop")
@@ -29,5 +32,6 @@ func seesShortage(_ *testing.T, open opener) {
 	c := newCluster(3)
 	c.protect("web1", "h1", "h2")
 	c.free = map[string]uint64{"h1": 8 * gib, "h2": 8 * gib, "h3": gib}
-	open(c, desk, "").untilText("h1", "after a failure of h1, no host would have memory for a new replica of web1 (2048 MiB)")
+	open(c, desk, "").untilText("h1",
+		"after a failure of h1, no host would have memory for a new replica of web1 (2048 MiB)")
 }

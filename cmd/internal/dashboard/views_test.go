@@ -48,7 +48,9 @@ var kindCases = map[string]kindCase{
 	"starting": {text: "has not loaded the cluster state", noAlarm: "every restart of hamgr causes it",
 		cause: func(s *fixture, _ *core.Protection) { s.state.Index = 0 }},
 	"no-leader": {text: "no leader", guest: "web1", alarm: "hamgr.cluster.quorum/h1",
-		cause: func(s *fixture, _ *core.Protection) { s.stale = &apiv1.Stale{Reason: "no leader: start h2", Needed: 1} }},
+		cause: func(s *fixture, _ *core.Protection) {
+			s.stale = &apiv1.Stale{Reason: "no leader: start h2", Needed: 1}
+		}},
 	"host-down": {text: "h4 is unreachable", alarm: "hamgr.host.away/h4",
 		cause: func(s *fixture, _ *core.Protection) { s.dead["h4"] = true }},
 	"witness-down": {text: "h4 is unreachable", alarm: "hamgr.witness/h4",
@@ -101,9 +103,11 @@ var kindCases = map[string]kindCase{
 		}},
 	"solo": {text: "web1 is solo", page: "web1 has no replica", guest: "web1", alarm: "hamgr.protection.solo/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Phase, p.Backup = core.Solo, "" }},
-	"syncing": {text: "web1 is syncing", page: "web1 is being copied", guest: "web1", alarm: "hamgr.protection.solo/web1",
+	"syncing": {text: "web1 is syncing", page: "web1 is being copied", guest: "web1",
+		alarm: "hamgr.protection.solo/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Phase = core.Syncing }},
-	"recovering": {text: "web1 is recovering", page: "web1 is failing over", guest: "web1", alarm: "hamgr.protection.solo/web1",
+	"recovering": {text: "web1 is recovering", page: "web1 is failing over", guest: "web1",
+		alarm: "hamgr.protection.solo/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Phase = core.Recovering }},
 	"paused": {text: "web1 is asleep", guest: "web1", noAlarm: "users pause guests, and a panic has its own event",
 		cause: func(s *fixture, _ *core.Protection) { s.stats.Asleep = true }},
@@ -131,7 +135,8 @@ var kindCases = map[string]kindCase{
 		cause: func(_ *fixture, p *core.Protection) { p.Mismatch = "2 blocks differed" }},
 	"backup-failed": {text: "the last backup failed: no space", guest: "web1", alarm: "hamgr.guest.backup/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Backups.Failed = "no space" }},
-	"stale-share": {text: "images on shared storage are outdated", guest: "web1", alarm: "hamgr.guest.stale-share/web1", advisory: true,
+	"stale-share": {text: "images on shared storage are outdated", guest: "web1",
+		alarm: "hamgr.guest.stale-share/web1", advisory: true,
 		cause: func(_ *fixture, p *core.Protection) { p.Shared = "vda (NFS)" }},
 	"together": {text: "web2 runs on h1 too", guest: "web1", alarm: "hamgr.protection.together/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Together = "web2 runs on h1 too" }},
@@ -163,14 +168,16 @@ var kindCases = map[string]kindCase{
 func failedPart(kind core.PartKind, name, device string) func(*fixture, *core.Protection) {
 	return func(s *fixture, p *core.Protection) {
 		s.state.Parts = map[string][]core.PartRecord{p.Primary: {{Part: core.Part{
-			Kind: kind, Name: name, Device: device, Health: core.HealthFailed, Cause: "it broke", Guests: []string{p.Domain},
+			Kind: kind, Name: name, Device: device, Health: core.HealthFailed, Cause: "it broke",
+			Guests: []string{p.Domain},
 		}}}}
 	}
 }
 
 func TestNodeListShowsFaultyParts(t *testing.T) {
 	for kind, want := range map[string]string{"state-disk": "faulty state disk", "storage": "faulty storage  "} {
-		if _, got := commandLine(t, newFixture(kindCases[kind].cause).api())("node", "list"); strings.Count(got, want) != 1 {
+		_, got := commandLine(t, newFixture(kindCases[kind].cause).api())("node", "list")
+		if strings.Count(got, want) != 1 {
 			t.Errorf("got\n%s\nwant %q once", got, want)
 		}
 	}
@@ -199,7 +206,8 @@ func TestEveryViewReportsEveryKind(t *testing.T) {
 			hamgr := commandLine(t, handler)
 			views := [][]string{{"status"}, {"status", "-o", "json"}, {"status", "--check"}, {"explain"}}
 			if c.guest != "" {
-				views = append(views, []string{"status", c.guest}, []string{"status", c.guest, "--check"}, []string{"explain", c.guest})
+				views = append(views, []string{"status", c.guest}, []string{"status", c.guest, "--check"},
+					[]string{"explain", c.guest})
 			}
 
 			for _, args := range views {
@@ -210,7 +218,9 @@ func TestEveryViewReportsEveryKind(t *testing.T) {
 				}
 			}
 
-			for path, want := range map[string]string{"/v1/health": `"kind":"` + kind + `"`, "/metrics": `kind="` + kind + `"`} {
+			for path, want := range map[string]string{
+				"/v1/health": `"kind":"` + kind + `"`, "/metrics": `kind="` + kind + `"`,
+			} {
 				if got := fetch(handler, path); !strings.Contains(got, want) {
 					t.Errorf("%s: got\n%s\nwant %s", path, got, want)
 				}
@@ -247,7 +257,8 @@ func TestNoViewReportsAHealthyCluster(t *testing.T) {
 	if code, out := commandLine(t, handler)("status", "--check"); code != 0 {
 		t.Errorf("got exit code %d and %q, want 0", code, out)
 	}
-	if got := fetch(handler, "/metrics"); strings.Contains(got, "hamgr_problems") || !strings.Contains(got, "hamgr_leader 1") {
+	if got := fetch(handler, "/metrics"); strings.Contains(got, "hamgr_problems") ||
+		!strings.Contains(got, "hamgr_leader 1") {
 		t.Errorf("got the metrics\n%s\nwant no problems", got)
 	}
 }
@@ -371,7 +382,9 @@ func (s *fixture) api() http.Handler {
 func activeAlarms(t *testing.T, cause func(*fixture, *core.Protection)) (ids []string) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFixture(cause)
-		a := alarm.New(config.Config{Node: "h1"}, s, func(host string) bool { return !s.dead[host] }, slog.New(slog.DiscardHandler))
+		a := alarm.New(config.Config{Node: "h1"}, s, func(host string) bool {
+			return !s.dead[host]
+		}, slog.New(slog.DiscardHandler))
 		a.Limits = func(state core.State) []core.Limit { return core.Limits(state, s.view()) }
 		a.Shortages = func(state core.State) []core.Shortage { return core.Shortages(state, s.view()) }
 		a.Waits = func(state core.State) map[string]core.Wait { return core.Waits(state, s.view()) }

@@ -23,7 +23,8 @@ func site() (s apiv1.Status) {
 			OnLoss: core.OnLossRestart, CopyShared: true, AntiAffinity: "web", Prefer: "h1",
 			After: []string{"db1"}, AfterLimit: time.Minute,
 			Probe: core.Probe{
-				URL: "agent", Interval: time.Second, Timeout: 3 * time.Second, Failures: 5, RestartAfter: time.Hour, Restarts: 1,
+				URL: "agent", Interval: time.Second, Timeout: 3 * time.Second, Failures: 5,
+				RestartAfter: time.Hour, Restarts: 1,
 			},
 		},
 	} {

@@ -39,7 +39,8 @@ func newBundle(t *testing.T) (Bundle, *httptest.Server) {
 	t.Cleanup(daemon.Close)
 	cfg := config.Default()
 	cfg.InspectorURL = "inspector.example/SECRET7"
-	cfg.Alarms = []config.Receiver{{Type: "chat", URL: "https://chat.example/hooks/a SECRET8", TokenFile: filepath.Join(dir, "token")}}
+	cfg.Alarms = []config.Receiver{{Type: "chat", URL: "https://chat.example/hooks/a SECRET8",
+		TokenFile: filepath.Join(dir, "token")}}
 	return Bundle{Version: "1.2.3", Config: cfg, Client: client.NewClient(daemon.URL, nil), Since: time.Hour}, daemon
 }
 

@@ -29,17 +29,20 @@ func TestAnIDFindsOnlyItsOwnJob(t *testing.T) {
 		var r Registry[string]
 		spec, failure := Spec{Guest: "web1", Key: "web1"}, errors.New("disk full")
 		first := start(t, &r, spec, "first")
-		if other, err := r.Start(t.Context(), spec, "refused", untilCancelled); other != first || !errors.Is(err, ErrRunning) {
+		if other, err := r.Start(t.Context(), spec, "refused", untilCancelled); other != first ||
+			!errors.Is(err, ErrRunning) {
 			t.Errorf("got %v from a second start, want the running job and %v", err, ErrRunning)
 		}
 		first.Cancel(failure)
 		<-first.Done()
 		second := start(t, &r, spec, "second")
 
-		if state, finished, err := r.Get("web1", first.ID).Result(); state != "first" || !finished || !errors.Is(err, failure) {
+		if state, finished, err := r.Get("web1", first.ID).Result(); state != "first" || !finished ||
+			!errors.Is(err, failure) {
 			t.Errorf("got %q, %t, %v for the first job, want its own failure", state, finished, err)
 		}
-		if state, finished, err := r.Get("web1", second.ID).Wait(t.Context(), time.Second); state != "second" || finished {
+		if state, finished, err := r.Get("web1", second.ID).Wait(t.Context(), time.Second); state != "second" ||
+			finished {
 			t.Errorf("got %q, %t, %v for the second job, want its progress", state, finished, err)
 		}
 		if j := r.Get("db1", second.ID); j != nil {

@@ -8,10 +8,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestChanges: what is not known of an earlier process counts as "it may run elsewhere", and a state that has not arrived yet ends nothing.
+// TestChanges: what is not known of an earlier process counts as "it may run elsewhere", and a state that has not
+// arrived yet ends nothing.
 func TestChanges(t *testing.T) {
 	dir := t.TempDir()
-	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Autostart: true}, Owner: core.Owner{Primary: "h1", Phase: core.Solo}}
+	p := core.Protection{
+		Order: core.Order{Domain: "g1", UUID: "u", Autostart: true}, Owner: core.Owner{Primary: "h1", Phase: core.Solo},
+	}
 	s := core.State{Index: 5, Protections: map[string]core.Protection{"g1": p}}
 	follow := func(c *Changes, s core.State, copied bool) {
 		t.Helper()
@@ -19,7 +22,8 @@ func TestChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		all, err := ReadChanges(dir)
-		if want := (protocol.Change{UUID: "u", Autostart: true, Copied: copied}); err != nil || len(all) != 1 || all["g1"] != want {
+		want := (protocol.Change{UUID: "u", Autostart: true, Copied: copied})
+		if err != nil || len(all) != 1 || all["g1"] != want {
 			t.Errorf("%+v, %v; want %+v", all, err, want)
 		}
 	}

@@ -53,9 +53,11 @@ func TestMoveIsHiddenUntilThePortForwards(t *testing.T) {
 		waiting := j.Order()
 		j.Update(core.State{}, o)
 		if waiting.Moving || j.Order() != waiting {
-			t.Errorf("got the orders %+v and %+v while the port is blocked, want one that hides the move", waiting, j.Order())
+			t.Errorf("got the orders %+v and %+v while the port is blocked, want one that hides the move",
+				waiting, j.Order())
 		}
-		if status, alarm := j.Stats().BlockedPort, j.backupNetworkProblem("h2"); !strings.Contains(status, "h2") || alarm != "" {
+		status, alarm := j.Stats().BlockedPort, j.backupNetworkProblem("h2")
+		if !strings.Contains(status, "h2") || alarm != "" {
 			t.Errorf("got the status %q and the alarm %q, want only a status", status, alarm)
 		}
 
@@ -128,7 +130,8 @@ func TestOwnerIsConfirmedOnlyByNewValidLease(t *testing.T) {
 		"new":                     {length, 2 * length, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			j, began := newJob(t, &fakeCluster{}, core.Protection{Owner: core.Owner{Primary: "h1", Generation: 1}}), time.Now()
+			j, began := newJob(t, &fakeCluster{},
+				core.Protection{Owner: core.Owner{Primary: "h1", Generation: 1}}), time.Now()
 			j.node.Patience = patience
 			j.node.Lease = func(core.State) time.Time {
 				if time.Since(began) < c.arrives {

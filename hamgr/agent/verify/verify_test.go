@@ -19,8 +19,8 @@ type write struct {
 	data   []byte
 }
 
-// model is a guest with a replica. A write reaches the guest's disk first, then replication, and then the replica. With a
-// source of random numbers, the guest writes and each stage advances at random between any two operations.
+// model is a guest with a replica. A write reaches the guest's disk first, then replication, and then the replica. With
+// a source of random numbers, the guest writes and each stage advances at random between any two operations.
 type model struct {
 	random           *rand.Rand
 	hot              []uint64 // the blocks that the guest writes to
@@ -47,7 +47,9 @@ func (m *model) advance() {
 		return
 	}
 	for range m.random.IntN(3) {
-		w := write{m.hot[m.random.IntN(len(m.hot))] * BlockSize, []byte{byte(m.random.Uint32()), byte(m.random.Uint32())}}
+		w := write{
+			m.hot[m.random.IntN(len(m.hot))] * BlockSize, []byte{byte(m.random.Uint32()), byte(m.random.Uint32())},
+		}
 		copy(m.primary[w.offset:], w.data)
 		m.inFlight = append(m.inFlight, w)
 	}
@@ -169,7 +171,8 @@ func TestRepairThatDoesNotHold(t *testing.T) {
 	m.dropsRepairs = true
 	reported, repaired, err := m.run(t)
 	if !errors.Is(err, ErrNotRepaired) || repaired != 0 || !slices.Equal(reported, []uint64{5}) {
-		t.Errorf("got blocks %v, %d repaired, error %v; want block 5, none repaired, ErrNotRepaired", reported, repaired, err)
+		t.Errorf("got blocks %v, %d repaired, error %v; want block 5, none repaired, ErrNotRepaired",
+			reported, repaired, err)
 	}
 }
 
@@ -194,7 +197,8 @@ func TestFailureIsNoAnswer(t *testing.T) {
 			m.fail = map[string]error{c.method: c.err}
 			reported, _, err := m.run(t)
 			if !errors.Is(err, c.err) || m.resent != c.resends || len(reported) != c.resends {
-				t.Errorf("got error %v, %d resends, blocks %v; want %v and %d of each", err, m.resent, reported, c.err, c.resends)
+				t.Errorf("got error %v, %d resends, blocks %v; want %v and %d of each",
+					err, m.resent, reported, c.err, c.resends)
 			}
 		})
 	}

@@ -28,12 +28,16 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	r := &rig{T: t, leader: "h1", term: 7, status: map[string]detector.PeerStatus{}, now: time.Now()}
-	r.state = core.State{Nodes: map[string]core.Node{}, Managers: map[string]string{}, Protections: map[string]core.Protection{}, ManagersIndex: 1, OwnersIndex: 5}
+	r.state = core.State{
+		Nodes: map[string]core.Node{}, Managers: map[string]string{}, Protections: map[string]core.Protection{},
+		ManagersIndex: 1, OwnersIndex: 5,
+	}
 	for _, n := range []string{"h1", "h2", "h3"} {
 		r.state.Nodes[n], r.state.Managers[n] = core.Node{Name: n, RunID: "first", Started: 1}, n
 		r.hears(n, detector.Alive, 1)
 	}
-	r.Manager = New(Config{Node: "h1", LeaseWait: time.Second, ReadyWithin: 8 * time.Second, CandidateDelay: time.Second}, r)
+	r.Manager = New(Config{Node: "h1", LeaseWait: time.Second, ReadyWithin: 8 * time.Second,
+		CandidateDelay: time.Second}, r)
 	return r
 }
 
@@ -195,26 +199,37 @@ func TestYield(t *testing.T) {
 		after time.Duration
 		does  string
 	}{
-		{"only the leader misses a guest's host", []func(*rig){guest("h2", "h3"), silent, outvoted}, yieldAfter, "h3 leads"},
+		{"only the leader misses a guest's host", []func(*rig){guest("h2", "h3"), silent, outvoted},
+			yieldAfter, "h3 leads"},
 		{"only the idle one hears a dead host", []func(*rig){guest("h1", "h2"), silent}, time.Hour, ""},
 		{"both miss a live host", []func(*rig){guest("h1", "h2"), silent, outvoted, misses("h3", "h2")}, time.Hour, ""},
-		{"a guest's host misses the leader", []func(*rig){guest("h2", "h3"), misses("h2", "h1")}, yieldAfter, "h3 leads"},
+		{"a guest's host misses the leader", []func(*rig){guest("h2", "h3"), misses("h2", "h1")},
+			yieldAfter, "h3 leads"},
 		{"a guest's host is down", []func(*rig){guest("h2"), silent, misses("h3", "h2")}, time.Hour, ""},
 		{"the idle one misses a guest's host", []func(*rig){guest("h1", "h2"), misses("h3", "h2")}, time.Hour, ""},
-		{"old suspicions of a silent host", []func(*rig){guest("h2"), silent, outvoted, misses("h2", "h3")}, yieldAfter, "h3 leads"},
-		{"a guest's host was removed", []func(*rig){guest("h1", "h3", "h9"), misses("h2", "h9")}, yieldAfter, "h2 leads"},
+		{"old suspicions of a silent host", []func(*rig){guest("h2"), silent, outvoted, misses("h2", "h3")},
+			yieldAfter, "h3 leads"},
+		{"a guest's host was removed", []func(*rig){guest("h1", "h3", "h9"), misses("h2", "h9")},
+			yieldAfter, "h2 leads"},
 		{"no guest here", nil, time.Hour, ""},
 		{"a guest here", []func(*rig){guest("h1")}, yieldAfter, "h2 leads"},
 		{"not at once", []func(*rig){guest("h1")}, yieldAfter - 1, ""},
 		{"one runs a guest, too", []func(*rig){guest("h1", "h2")}, yieldAfter, "h3 leads"},
-		{"one is silent, one drained", []func(*rig){guest("h1"), func(r *rig) { r.hears("h2", detector.Silent, 1) }, node("h3", func(n *core.Node) { n.Drained = true })}, time.Hour, ""},
-		{"one was started again and has not registered", []func(*rig){guest("h1", "h3"), func(r *rig) { r.hears("h2", detector.Alive, 2) }}, time.Hour, ""},
-		{"a host is better than a witness", []func(*rig){guest("h1"), node("h2", func(n *core.Node) { n.Witness = true })}, yieldAfter, "h3 leads"},
-		{"guests on all hosts", []func(*rig){guest("h1", "h2"), node("h3", func(n *core.Node) { n.Witness = true })}, yieldAfter, "h3 leads"},
+		{"one is silent, one drained",
+			[]func(*rig){guest("h1"), func(r *rig) { r.hears("h2", detector.Silent, 1) },
+				node("h3", func(n *core.Node) { n.Drained = true })}, time.Hour, ""},
+		{"one was started again and has not registered",
+			[]func(*rig){guest("h1", "h3"), func(r *rig) { r.hears("h2", detector.Alive, 2) }}, time.Hour, ""},
+		{"a host is better than a witness",
+			[]func(*rig){guest("h1"), node("h2", func(n *core.Node) { n.Witness = true })}, yieldAfter, "h3 leads"},
+		{"guests on all hosts", []func(*rig){guest("h1", "h2"), node("h3", func(n *core.Node) { n.Witness = true })},
+			yieldAfter, "h3 leads"},
 		{"guests everywhere", []func(*rig){guest("h1", "h2", "h3")}, time.Hour, ""},
-		{"about to stop", []func(*rig){guest("h1", "h2", "h3"), node("h1", func(n *core.Node) { n.Leaving = true })}, 0, "h2 leads"},
+		{"about to stop", []func(*rig){guest("h1", "h2", "h3"), node("h1", func(n *core.Node) { n.Leaving = true })},
+			0, "h2 leads"},
 		{"drained", []func(*rig){node("h1", func(n *core.Node) { n.Drained = true })}, yieldAfter, "h2 leads"},
-		{"not registered", []func(*rig){guest("h1", "h2", "h3"), func(r *rig) { r.starting = true }}, yieldAfter, "h2 leads"},
+		{"not registered", []func(*rig){guest("h1", "h2", "h3"), func(r *rig) { r.starting = true }},
+			yieldAfter, "h2 leads"},
 	} {
 		r := newRig(t)
 		for _, change := range c.is {
@@ -235,7 +250,10 @@ func TestYield(t *testing.T) {
 // guest. Its host counts as failed after the grace period for restarts, and not before.
 func TestStartedAgainAndNotReady(t *testing.T) {
 	r := newRig(t)
-	r.state.Protections["g1"] = core.Protection{Order: core.Order{Domain: "g1", Mode: core.Buffer}, Owner: core.Owner{Primary: "h2", Backup: "h3", BackupRunID: "first", Phase: core.Protected, Generation: 1}}
+	r.state.Protections["g1"] = core.Protection{
+		Order: core.Order{Domain: "g1", Mode: core.Buffer},
+		Owner: core.Owner{Primary: "h2", Backup: "h3", BackupRunID: "first", Phase: core.Protected, Generation: 1},
+	}
 	after := func(d time.Duration, what, want string) {
 		t.Helper()
 		r.does(d)
@@ -251,7 +269,8 @@ func TestStartedAgainAndNotReady(t *testing.T) {
 	after(time.Hour, "it was started again", "")
 	r.hears("h2", detector.Alive, 3)
 	after(r.ReadyWithin-1, "and again", "")
-	after(1, "it is not ready in time", "failover g1: hamgr on h2 was started again 8s ago and is not ready yet, see its log there")
+	after(1, "it is not ready in time",
+		"failover g1: hamgr on h2 was started again 8s ago and is not ready yet, see its log there")
 	r.term++
 	after(0, "there is a new leader", "")
 	r.state.Nodes = maps.Clone(r.state.Nodes)

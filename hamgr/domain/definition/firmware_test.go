@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TestInstallFirmwareFiles checks that a booted guest gets its replicated UEFI variables, in the format that its definition
-// names, and its TPM state. Older state on this host is replaced.
+// TestInstallFirmwareFiles checks that a booted guest gets its replicated UEFI variables, in the format that its
+// definition names, and its TPM state. Older state on this host is replaced.
 func TestInstallFirmwareFiles(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }

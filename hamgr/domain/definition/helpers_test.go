@@ -99,7 +99,8 @@ func newRestoreBed(t *testing.T) *restoreBed {
 	t.Cleanup(func() { host.Close() })
 	b := &restoreBed{T: t, host: host, dir: t.TempDir()}
 	id := uuid.NewString()
-	b.from = FromBackup{Name: "vault-" + id[:8], UUID: id, Targets: []string{"vda"}, KeepDir: filepath.Join(b.dir, "keep"),
+	b.from = FromBackup{Name: "vault-" + id[:8], UUID: id, Targets: []string{"vda"},
+		KeepDir:  filepath.Join(b.dir, "keep"),
 		Firmware: wire.Firmware{Variables: []byte("Monday's variables"), TPM: []byte("Monday's key")}}
 	b.nvram, b.tpm = filepath.Join(b.dir, "nvram/VARS.fd"), filepath.Join(b.dir, id, "tpm2/tpm2-00.permall")
 	b.from.XML = b.xml(b.nvram, "")
@@ -107,7 +108,9 @@ func newRestoreBed(t *testing.T) *restoreBed {
 	check.Must(t, image.WriteStateFile(b.tpm, []byte("Friday's key")))
 	check.Must(t, host.Define(t.Context(), b.from.XML))
 	t.Cleanup(func() {
-		_ = host.WithDomain(context.Background(), b.from.Name, "undefine", func(d *libvirt.Domain) error { return d.Undefine() })
+		_ = host.WithDomain(context.Background(), b.from.Name, "undefine", func(d *libvirt.Domain) error {
+			return d.Undefine()
+		})
 	})
 	b.before = b.definition()
 	return b
@@ -118,7 +121,8 @@ func (b *restoreBed) xml(nvram, devices string) string {
 		<os><type>hvm</type><loader readonly='yes' type='pflash'>/usr/share/OVMF/CODE.fd</loader><nvram>%s</nvram></os>
 		<devices><disk type='file'><driver type='raw' discard='ignore'/>
 		<source file='/srv/old.raw'/><target dev='vda'/></disk>
-		<tpm><backend type='emulator' version='2.0'/></tpm>%s</devices></domain>`, b.from.Name, b.from.UUID, nvram, devices)
+		<tpm><backend type='emulator' version='2.0'/></tpm>%s</devices></domain>`,
+		b.from.Name, b.from.UUID, nvram, devices)
 }
 
 func (b *restoreBed) definition() string {

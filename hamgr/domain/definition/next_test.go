@@ -18,7 +18,8 @@ func domainWithDisks(elements, disks string) string {
 	text := "<domain><name>g1</name><uuid>u</uuid>" + elements + "<devices>"
 	for disk := range strings.FieldsSeq(disks) {
 		target, path, _ := strings.Cut(disk, "=")
-		text += fmt.Sprintf(`<disk type="file"><driver type="raw"/><source file=%q/><target dev=%q/></disk>`, path, target)
+		text += fmt.Sprintf(`<disk type="file"><driver type="raw"/><source file=%q/><target dev=%q/></disk>`,
+			path, target)
 	}
 	return text + "</devices></domain>"
 }
@@ -29,7 +30,8 @@ func TestInstallNext(t *testing.T) {
 	check.Must(t, err)
 	defer h.Close()
 	h.Images.Own, h.Log = t.TempDir(), slog.New(slog.DiscardHandler)
-	complete := strings.NewReplacer("<domain><name>g1</name><uuid>u", "<domain type='test'><name>next</name><uuid>"+uuid,
+	complete := strings.NewReplacer("<domain><name>g1</name><uuid>u",
+		"<domain type='test'><name>next</name><uuid>"+uuid,
 		"<devices>", "<os><type>hvm</type></os><devices>", `<source file="/overlay"/>`,
 		`<source file="/overlay"/><backingStore type="file"><format type="raw"/><source file="/base"/></backingStore>`)
 	xml := func(memory, disks string) string {
@@ -37,7 +39,9 @@ func TestInstallNext(t *testing.T) {
 	}
 
 	check.Must(t, h.Define(t.Context(), xml("1024", "vda=/overlay")))
-	hello := wire.Hello{Domain: "next", UUID: uuid, DomainXML: xml("1024", "vda=/a"), Disks: []wire.Disk{{Target: "vda"}}}
+	hello := wire.Hello{
+		Domain: "next", UUID: uuid, DomainXML: xml("1024", "vda=/a"), Disks: []wire.Disk{{Target: "vda"}},
+	}
 	if hello.NextXML = xml("invalid", "vda=/a"); InstallNext(t.Context(), h, hello) == nil {
 		t.Error("got no error for a definition that libvirt rejects")
 	}
@@ -70,7 +74,8 @@ func TestPendingDiskIsNotAnotherGuestsImage(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data.raw")
 	check.Must(t, os.WriteFile(data, []byte("a database"), 0o600))
 	xml := func(memory, disks, devices string) string {
-		return strings.NewReplacer("<domain><name>g1</name><uuid>u", "<domain type='test'><name>pending</name><uuid>"+uuid,
+		return strings.NewReplacer("<domain><name>g1</name><uuid>u",
+			"<domain type='test'><name>pending</name><uuid>"+uuid,
 			"</devices>", devices+"</devices>",
 		).Replace(domainWithDisks("<memory>"+memory+"</memory><os><type>hvm</type></os>", disks))
 	}

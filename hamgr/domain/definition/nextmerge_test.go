@@ -36,7 +36,8 @@ func TestNextDefinitionGetsTheReplicas(t *testing.T) {
 			disks = append(disks, virt.TargetDev(disk)+"="+disk.SelectElement("source").SelectAttrValue("file", ""))
 		}
 		if got := strings.Join(disks, " "); got != c.want || len(unreplicated) != c.unreplicated {
-			t.Errorf("%s: got %s with %d unreplicated, want %s with %d", name, got, len(unreplicated), c.want, c.unreplicated)
+			t.Errorf("%s: got %s with %d unreplicated, want %s with %d",
+				name, got, len(unreplicated), c.want, c.unreplicated)
 		}
 		if want := "<memory>2</memory><genid>renewed</genid><unknown/>"; !strings.Contains(next.String(), want) {
 			t.Errorf("%s: got %s, want %s in it", name, next, want)

@@ -24,7 +24,8 @@ func TestPreserveNVRAM(t *testing.T) {
 		{record{NVRAM: "it"}, false},
 	} {
 		dir := t.TempDir()
-		h, file := &virt.Host{Images: virt.Images{Own: filepath.Join(dir, "own")}, Log: slog.Default()}, filepath.Join(dir, "g1_VARS.fd")
+		h, file := &virt.Host{Images: virt.Images{Own: filepath.Join(dir, "own")},
+			Log: slog.Default()}, filepath.Join(dir, "g1_VARS.fd")
 		d := &libvirtxml.Domain{UUID: uuid, OS: &libvirtxml.DomainOS{NVRam: &libvirtxml.DomainNVRam{NVRam: file}}}
 		if c.note.NVRAM != "" {
 			c.note.NVRAM = file

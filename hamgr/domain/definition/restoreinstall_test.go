@@ -33,7 +33,8 @@ func TestRestoreKeepsThePreviousState(t *testing.T) {
 	b.wantFile(b.nvram, "Friday's variables")
 	b.wantFile(kept.TPM, "Friday's key")
 	b.wantFile(kept.Definition, b.before)
-	if disk := d.Devices.Disks[0]; disk.Driver.Discard != "ignore" || filepath.Base(disk.Source.File.File) != "new.qcow2" {
+	disk := d.Devices.Disks[0]
+	if disk.Driver.Discard != "ignore" || filepath.Base(disk.Source.File.File) != "new.qcow2" {
 		t.Errorf("got the disk %+v with %+v, want the new image with the old settings", disk.Source.File, disk.Driver)
 	}
 	check.Must(t, b.host.WithDomain(t.Context(), b.from.Name, "look at", func(d *libvirt.Domain) error {
@@ -72,7 +73,9 @@ func TestFailedRestoreChangesNothing(t *testing.T) {
 		},
 		"the guest is started meanwhile": func(b *restoreBed) *RestorePlan {
 			p := b.plan()
-			check.Must(b, b.host.WithDomain(b.Context(), b.from.Name, "start", func(d *libvirt.Domain) error { return d.Create() }))
+			check.Must(b, b.host.WithDomain(b.Context(), b.from.Name, "start", func(d *libvirt.Domain) error {
+				return d.Create()
+			}))
 			return p
 		},
 	} {
@@ -95,10 +98,14 @@ func TestRestoreWhileTheDefinitionChanges(t *testing.T) {
 		change  func(*restoreBed) error
 		refused bool
 	}{
-		"its title":  {change: func(b *restoreBed) error { return define(b, "<memory>", "<title>vault</title><memory>") }},
+		"its title": {change: func(b *restoreBed) error {
+			return define(b, "<memory>", "<title>vault</title><memory>")
+		}},
 		"its memory": {change: func(b *restoreBed) error { return define(b, ">1024<", ">2048<") }, refused: true},
 		"it is removed": {change: func(b *restoreBed) error {
-			return b.host.WithDomain(b.Context(), b.from.Name, "undefine", func(d *libvirt.Domain) error { return d.Undefine() })
+			return b.host.WithDomain(b.Context(), b.from.Name, "undefine", func(d *libvirt.Domain) error {
+				return d.Undefine()
+			})
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

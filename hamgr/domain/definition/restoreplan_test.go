@@ -92,7 +92,9 @@ func TestNewestImageIsNotAttachedTwice(t *testing.T) {
 	must(t, b.host.Define(t.Context(), b.with(diskByPath)))
 	for name, allowed := range map[string]bool{"data": false, "other": true} {
 		disk := apiv1.DiskFile{Target: "vda", Newest: filepath.Join(b.dir, name), Format: "raw", Defined: "older"}
-		err := image.UseNewest(t.Context(), b.host, apiv1.GuestDisks{Domain: b.from.Name, Disks: []apiv1.DiskFile{disk}})
+		err := image.UseNewest(t.Context(), b.host, apiv1.GuestDisks{
+			Domain: b.from.Name, Disks: []apiv1.DiskFile{disk},
+		})
 		if (err == nil) != allowed {
 			t.Errorf("%s: got %v, want success: %v", name, err, allowed)
 		}
@@ -117,7 +119,8 @@ func TestRestoreLeavesARunningGuestAlone(t *testing.T) {
 func TestRestoreDistrustsTheDefinition(t *testing.T) {
 	b := newRestoreBed(t)
 	disk := func(device, path, target string) string {
-		return fmt.Sprintf("<disk type='file' device='%s'><source file='%s'/><target dev='%s'/></disk>", device, path, target)
+		return fmt.Sprintf("<disk type='file' device='%s'><source file='%s'/><target dev='%s'/></disk>",
+			device, path, target)
 	}
 	b.from.XML = b.xml(b.nvram, disk("disk", b.tpm, "vdb")+disk("cdrom", b.nvram, "hda")+disk("disk", "/gone", "vdc"))
 	p := b.plan()

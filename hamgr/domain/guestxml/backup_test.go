@@ -33,8 +33,10 @@ func TestForBackup(t *testing.T) {
 		{"shared storage", overlay, replicated, false, false, ""},
 		{"disk added while off", replicated, withDevices("", vda+vdb), true, false, "disk vdb (/b), which"},
 		{"disk added for the next start", replicated, withDevices("", vda+vdb), false, false, "disk vdb (/b), which"},
-		{"disk exchanged", replicated, withDevices("", fileDisk("vda", "/new", "")), true, false, "disk vda (/new), which"},
-		{"read-only disk", withDevices("", vda+fileDisk("vdc", "/c", "<readonly/>")), "", false, false, "disk vdc (/c)"},
+		{"disk exchanged", replicated, withDevices("", fileDisk("vda", "/new", "")), true, false,
+			"disk vda (/new), which"},
+		{"read-only disk", withDevices("", vda+fileDisk("vdc", "/c", "<readonly/>")), "", false, false,
+			"disk vdc (/c)"},
 		{"variable store", withDevices("<os><varstore path='/v'/></os>", vda), "", false, false, "the UEFI variables"},
 		{"TPM elsewhere", withDevices("", vda+"<tpm/>"), "", false, false, "the TPM state"},
 	} {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestUnbufferedPorts checks that a port which bypasses the taps gets one warning, and that the usual guest agent and console
-// get none.
+// TestUnbufferedPorts checks that a port which bypasses the taps gets one warning, and that the usual guest agent and
+// console get none.
 func TestUnbufferedPorts(t *testing.T) {
 	const agent = `<channel type='unix'><source mode='bind' path='/run/x'/><target type='virtio' name='org.qemu.guest_agent.0'/></channel>`
 	for devices, want := range map[string]string{
@@ -18,7 +18,9 @@ func TestUnbufferedPorts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if list := Unheld(d); len(list) != min(len(want), 1) || want != "" && !strings.Contains(list[0], "to its "+want+" is not buffered") {
+		list := Unheld(d)
+		if len(list) != min(len(want), 1) ||
+			want != "" && !strings.Contains(list[0], "to its "+want+" is not buffered") {
 			t.Errorf("%s: got the warnings %q, want one for the port %q, if that is set", devices, list, want)
 		}
 	}

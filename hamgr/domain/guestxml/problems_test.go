@@ -8,7 +8,8 @@ import (
 const ownDisk = `<disk type='file' device='disk'><source file='/x/vda.qcow2'/><target dev='vda'/></disk>`
 
 func hostDevice(bus string) string {
-	return `<hostdev mode='subsystem' type='pci'><source><address domain='0x0000' bus='` + bus + `' slot='0x00' function='0x0'/></source></hostdev>`
+	return `<hostdev mode='subsystem' type='pci'><source><address domain='0x0000' bus='` + bus +
+		`' slot='0x00' function='0x0'/></source></hostdev>`
 }
 
 // TestBootProblems checks that restart mode accepts guests that cannot be checkpointed, unless hamgr can neither
@@ -24,30 +25,41 @@ func TestBootProblems(t *testing.T) {
 		{"a network card of the host", "", ownDisk + hostDevice("0x02"), "host device 0000:02:00.0 is a network card"},
 		{"no disk", "", "", "it has no writable disk"},
 		{"UEFI", `<os><type>hvm</type><loader readonly='yes' type='pflash'>/x/code.fd</loader><nvram>/x/vars.fd</nvram></os>`, ownDisk, ""},
-		{"UEFI on a device", `<os><type>hvm</type><nvram type='block'><source dev='/dev/vg/vars'/></nvram></os>`, ownDisk, "are not stored in a file"},
-		{"UEFI in one image", `<os><type>hvm</type><loader readonly='no' type='pflash'>/x/firmware.fd</loader></os>`, ownDisk, "to its own image"},
+		{"UEFI on a device", `<os><type>hvm</type><nvram type='block'><source dev='/dev/vg/vars'/></nvram></os>`,
+			ownDisk, "are not stored in a file"},
+		{"UEFI in one image", `<os><type>hvm</type><loader readonly='no' type='pflash'>/x/firmware.fd</loader></os>`,
+			ownDisk, "to its own image"},
 		{"a TPM", "", ownDisk + `<tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>`, ""},
-		{"the host's TPM", "", ownDisk + `<tpm model='tpm-tis'><backend type='passthrough'><device path='/dev/tpm0'/></backend></tpm>`, "TPM is not emulated"},
-		{"a TPM elsewhere", "", ownDisk + `<tpm model='tpm-crb'><backend type='emulator' version='2.0'><source type='dir' path='/x'/></backend></tpm>`, "at a custom location"},
-		{"a shared directory", "", ownDisk + `<filesystem type='mount'><source dir='/x'/><target dir='x'/></filesystem>`, "directories"},
+		{"the host's TPM", "",
+			ownDisk + `<tpm model='tpm-tis'><backend type='passthrough'><device path='/dev/tpm0'/></backend></tpm>`,
+			"TPM is not emulated"},
+		{"a TPM elsewhere", "",
+			ownDisk + `<tpm model='tpm-crb'><backend type='emulator' version='2.0'><source type='dir' path='/x'/></backend></tpm>`, "at a custom location"},
+		{"a shared directory", "",
+			ownDisk + `<filesystem type='mount'><source dir='/x'/><target dir='x'/></filesystem>`, "directories"},
 		{"a disk", "", ownDisk + "<disk type='file'>" + file + vdb + "</disk>", ""},
 		{"a disk", "", ownDisk + "<disk type='file' device='disk'><driver type='qcow2'/>" + file + vdb + "</disk>", ""},
 		{"a disk", "", ownDisk + "<disk type='block'><source dev='/dev/vg/g1'/>" + vdb + "</disk>", ""},
 		{"a disk", "", ownDisk + "<disk type='volume'><source pool='default' volume='g1'/>" + vdb + "</disk>", ""},
 		{"a disk", "", ownDisk + "<disk type='file' device='floppy'>" + vdb + "</disk>", ""},
 		{"a disk", "", ownDisk + "<disk type='file' device='cdrom'>" + file + vdb + "</disk>", ""},
-		{"a disk", "", ownDisk + "<disk type='network'><source protocol='rbd' name='x'/>" + vdb + "<readonly/></disk>", ""},
+		{"a disk", "", ownDisk + "<disk type='network'><source protocol='rbd' name='x'/>" + vdb + "<readonly/></disk>",
+			""},
 		{"a disk", "", ownDisk + "<disk type='network'><source protocol='rbd' name='x'/>" + vdb + "</disk>", ""},
 		{"a disk", "", ownDisk + "<disk type='file' device='floppy'>" + file + vdb + "</disk>", "floppy"},
 		{"a disk", "", ownDisk + "<disk type='block' device='lun'><source dev='/dev/sdb'/>" + vdb + "</disk>", "(lun)"},
 		{"a disk", "", ownDisk + "<disk type='file'>" + file + vdb + "<transient/></disk>", "transient"},
 		{"a disk", "", ownDisk + "<disk type='file'>" + file + vdb + "<encryption format='luks'/></disk>", "encrypted"},
-		{"a disk", "", ownDisk + "<disk type='file'><source file='/x'><encryption format='luks'/></source>" + vdb + "</disk>", "encrypted"},
-		{"a disk", "", ownDisk + "<disk type='vhostuser'><source type='unix' path='/x'/>" + vdb + "</disk>", "vhost-user"},
+		{"a disk", "", ownDisk +
+			"<disk type='file'><source file='/x'><encryption format='luks'/></source>" + vdb + "</disk>", "encrypted"},
+		{"a disk", "", ownDisk + "<disk type='vhostuser'><source type='unix' path='/x'/>" + vdb + "</disk>",
+			"vhost-user"},
 		{"a disk", "", ownDisk + "<disk type='dir'><source dir='/x'/>" + vdb + "</disk>", "not a file, a block device"},
-		{"a disk of several guests", "", strings.Replace(ownDisk, "<source", "<shareable/><source", 1), "shared with other guests"},
+		{"a disk of several guests", "", strings.Replace(ownDisk, "<source", "<shareable/><source", 1),
+			"shared with other guests"},
 	} {
-		d, err := Parse("<domain type='kvm'><name>g1</name>" + c.before + "<devices>" + c.devices + "</devices></domain>")
+		d, err := Parse("<domain type='kvm'><name>g1</name>" + c.before + "<devices>" + c.devices +
+			"</devices></domain>")
 		if err != nil {
 			t.Fatal(err)
 		}

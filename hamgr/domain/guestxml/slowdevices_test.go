@@ -15,11 +15,17 @@ func TestSlowDevices(t *testing.T) {
 		what, xml string
 		want      []string // pairs of a device's name and a part of its advice
 	}{
-		{"with the defaults", byVirtInstall, []string{serial, "ports='3'", video, "'vga'", balloon, "'none'", "random numbers", "remove <rng>"}},
-		{"as advised", change("type='virtio' heads", "type='vga' heads", "memballoon model='virtio'", "memballoon model='none'",
-			"<rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>", "", "'virtio-serial' index='0'", "'virtio-serial' index='0' ports='3'"), nil},
-		{"more ports, and another kind of balloon", change("port='2'/>\n    </channel>", "port='7'/></channel>", "<rng model='virtio'>", "<rng model='other'>",
-			"type='virtio' heads", "type='qxl' heads", "memballoon model='virtio'", "memballoon model='virtio-transitional'"), []string{serial, "ports='8'", video, "'vga'", balloon, "'none'"}},
+		{"with the defaults", byVirtInstall,
+			[]string{serial, "ports='3'", video, "'vga'", balloon, "'none'", "random numbers", "remove <rng>"}},
+		{"as advised", change("type='virtio' heads", "type='vga' heads", "memballoon model='virtio'",
+			"memballoon model='none'",
+			"<rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>", "", "'virtio-serial' index='0'",
+			"'virtio-serial' index='0' ports='3'"), nil},
+		{"more ports, and another kind of balloon",
+			change("port='2'/>\n    </channel>", "port='7'/></channel>", "<rng model='virtio'>", "<rng model='other'>",
+				"type='virtio' heads", "type='qxl' heads", "memballoon model='virtio'",
+				"memballoon model='virtio-transitional'"),
+			[]string{serial, "ports='8'", video, "'vga'", balloon, "'none'"}},
 		{"two cards", `<domain><devices><video><model type='vga'/></video><video><model type='virtio'/></video></devices></domain>`, []string{video, "remove the second <video>"}},
 		{"two controllers", `<domain><devices><controller type='virtio-serial' index='0' ports='10'/><controller type='virtio-serial' index='1' ports='31'/>
 			<channel type='pty'><target type='virtio' name='a'/><address type='virtio-serial' controller='0' port='9'/></channel>

@@ -51,25 +51,46 @@ func TestTune(t *testing.T) {
 		{"with the defaults", byVirtInstall, []string{ports, video, balloon, rng}},
 		{"Debian", ofDebian, []string{ports, video, balloon, rng, legacy}},
 		{"Debian with KVM", change(ofDebian, "'qemu'", "'kvm'"), []string{ports, video, balloon, rng, unhurried}},
-		{"another system with KVM", change(byVirtInstall, "'qemu'", "'kvm'"), []string{ports, video, balloon, rng, unhurried}},
-		{"4 processors", change(byVirtInstall, "'qemu'", "'kvm'", "<devices>", "<vcpu>4</vcpu><devices><disk type='file'><driver name='qemu' type='raw'/><source file='/x'/><target dev='vda' bus='virtio'/></disk>"),
+		{"another system with KVM", change(byVirtInstall, "'qemu'", "'kvm'"),
+			[]string{ports, video, balloon, rng, unhurried}},
+		{"4 processors",
+			change(byVirtInstall, "'qemu'", "'kvm'",
+				"<devices>", "<vcpu>4</vcpu><devices><disk type='file'><driver name='qemu' type='raw'/><source file='/x'/><target dev='vda' bus='virtio'/></disk>"),
 			[]string{ports, video, balloon, rng, unhurried, "queues: one for each disk"}},
 		{"Windows", ofSystem("http://microsoft.com/win/11"), []string{ports, balloon, rng}},
-		{"Windows, by its features", change(byVirtInstall, "<devices>", "<features><hyperv><relaxed state='on'/></hyperv></features><devices>"), []string{ports, balloon, rng}},
+		{"Windows, by its features",
+			change(byVirtInstall, "<devices>", "<features><hyperv><relaxed state='on'/></hyperv></features><devices>"),
+			[]string{ports, balloon, rng}},
 		{"UEFI", change(ofDebian, "<os>", "<os firmware='efi'>"), []string{ports, video, balloon, rng}},
-		{"a UEFI of its own", change(ofDebian, "<boot dev", "<loader type='pflash'>/x</loader><boot dev"), []string{ports, video, balloon, rng}},
+		{"a UEFI of its own", change(ofDebian, "<boot dev", "<loader type='pflash'>/x</loader><boot dev"),
+			[]string{ports, video, balloon, rng}},
 		{"an IOMMU", change(ofDebian, "<sound", "<iommu model='intel'/><sound"), []string{ports, video, balloon, rng}},
-		{"SEV", change(ofDebian, "<devices>", "<launchSecurity type='sev'><policy>1</policy></launchSecurity><devices>"), []string{ports, video, balloon, rng}},
-		{"several queues", change(ofDebian, "<model type='virtio'/>", "<model type='virtio'/><driver queues='4'/>"), []string{ports, video, balloon, rng}},
-		{"arguments of somebody's", change(ofDebian, "</devices>", "</devices><qemu:commandline xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'><qemu:arg value='-s'/></qemu:commandline>"), []string{ports, video, balloon, rng}},
-		{"all ports used", change(byVirtInstall, "port='2'/>\n    </channel>", "port='30'/></channel>"), []string{video, balloon, rng}},
-		{"two screens", change(byVirtInstall, "<watchdog", "<video><model type='virtio'/></video><watchdog"), []string{ports, balloon, rng}},
+		{"SEV", change(ofDebian, "<devices>",
+			"<launchSecurity type='sev'><policy>1</policy></launchSecurity><devices>"),
+			[]string{ports, video, balloon, rng}},
+		{"several queues", change(ofDebian, "<model type='virtio'/>", "<model type='virtio'/><driver queues='4'/>"),
+			[]string{ports, video, balloon, rng}},
+		{"arguments of somebody's",
+			change(ofDebian,
+				"</devices>", "</devices><qemu:commandline xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'><qemu:arg value='-s'/></qemu:commandline>"), []string{ports, video, balloon, rng}},
+		{"all ports used", change(byVirtInstall, "port='2'/>\n    </channel>", "port='30'/></channel>"),
+			[]string{video, balloon, rng}},
+		{"two screens", change(byVirtInstall, "<watchdog", "<video><model type='virtio'/></video><watchdog"),
+			[]string{ports, balloon, rng}},
 		{"two heads", change(byVirtInstall, "heads='1'", "heads='2'"), []string{ports, balloon, rng}},
-		{"3D", change(byVirtInstall, "primary='yes'/>", "primary='yes'><acceleration accel3d='yes'/></model>"), []string{ports, balloon, rng}},
-		{"less memory than it may have", change(byVirtInstall, "<devices>", "<memory>2048</memory><currentMemory>1024</currentMemory><devices>"), []string{ports, video, rng}},
-		{"a balloon with statistics", change(byVirtInstall, "<memballoon model='virtio'>", "<memballoon model='virtio'><stats period='5'/>"), []string{ports, video, rng}},
-		{"a balloon that deflates", change(byVirtInstall, "<memballoon model='virtio'", "<memballoon model='virtio' autodeflate='on'"), []string{ports, video, rng}},
-		{"random numbers from a device", change(byVirtInstall, "/dev/urandom", "/dev/hwrng"), []string{ports, video, balloon}},
+		{"3D", change(byVirtInstall, "primary='yes'/>", "primary='yes'><acceleration accel3d='yes'/></model>"),
+			[]string{ports, balloon, rng}},
+		{"less memory than it may have",
+			change(byVirtInstall, "<devices>", "<memory>2048</memory><currentMemory>1024</currentMemory><devices>"),
+			[]string{ports, video, rng}},
+		{"a balloon with statistics",
+			change(byVirtInstall, "<memballoon model='virtio'>", "<memballoon model='virtio'><stats period='5'/>"),
+			[]string{ports, video, rng}},
+		{"a balloon that deflates",
+			change(byVirtInstall, "<memballoon model='virtio'", "<memballoon model='virtio' autodeflate='on'"),
+			[]string{ports, video, rng}},
+		{"random numbers from a device", change(byVirtInstall, "/dev/urandom", "/dev/hwrng"),
+			[]string{ports, video, balloon}},
 		{"no devices", "<domain type='kvm'><name>none</name></domain>", nil},
 	} {
 		tuned, changes, err := TunedXML(c.xml, all)
@@ -101,14 +122,19 @@ func canonical(t *testing.T, text string) string {
 func TestUndoKeepsLaterEdits(t *testing.T) {
 	tuned, _, err := TunedXML(ofSystem(debian), all)
 	must(t, err)
-	const taken = `<address type="pci" domain="0x0000" bus="0x05" slot="0x00" function="0x0"/>` // the balloon's former address
-	edited := strings.NewReplacer(`<model type="vga" heads="1" vram="16384"`, `<model type="vga" heads="1" vram="65536"`,
+	// the balloon's former address
+	const taken = `<address type="pci" domain="0x0000" bus="0x05" slot="0x00" function="0x0"/>`
+	edited := strings.NewReplacer(`<model type="vga" heads="1" vram="16384"`,
+		`<model type="vga" heads="1" vram="65536"`,
 		"</devices>", `<rng model="virtio"><backend model="egd" type="udp"></backend></rng><watchdog model="i6300esb">`+taken+`</watchdog></devices>`).Replace(tuned)
 	back, _, left, err := UntunedXML(edited)
 	if err != nil || !slices.Equal(left, []string{"no random number device", "video: VGA instead of virtio"}) {
 		t.Errorf("got the kept changes %q (%v), want those of the two edited devices", left, err)
 	}
-	for text, times := range map[string]int{`vram="65536"`: 1, "<rng ": 1, taken: 1, `<memballoon model="virtio"/>`: 1, "ports=": 0, "-global": 0, tunedSpace: 0, "libosinfo:os": 1} {
+	for text, times := range map[string]int{
+		`vram="65536"`: 1, "<rng ": 1, taken: 1, `<memballoon model="virtio"/>`: 1, "ports=": 0, "-global": 0,
+		tunedSpace: 0, "libosinfo:os": 1,
+	} {
 		if n := strings.Count(back, text); n != times {
 			t.Errorf("got %s %d times, want %d, in %s", text, n, times, back)
 		}
@@ -124,8 +150,8 @@ func TestUndoKeepsLaterEdits(t *testing.T) {
 //go:embed testdata/virt-install.xml
 var byVirtInstall string
 
-// TestUndoOfAnEarlierRelease checks that the changes which an earlier release has recorded can be undone, in the form in
-// which libvirt has stored them.
+// TestUndoOfAnEarlierRelease checks that the changes which an earlier release has recorded can be undone, in the form
+// in which libvirt has stored them.
 func TestUndoOfAnEarlierRelease(t *testing.T) {
 	const old = `<domain type='kvm'><name>g1</name><metadata>
     <tuned xmlns="urn:hamgr:tuned:1">
@@ -148,7 +174,9 @@ func TestUndoOfAnEarlierRelease(t *testing.T) {
 	if err != nil || len(changes) != 3 || len(left) > 0 {
 		t.Fatalf("the undo reverted %q and kept %q (%v), want three reverted changes", whats(changes), left, err)
 	}
-	for part, there := range map[string]bool{`<model type="virtio"`: true, "/dev/urandom": true, "commandline": false, "metadata": false} {
+	for part, there := range map[string]bool{
+		`<model type="virtio"`: true, "/dev/urandom": true, "commandline": false, "metadata": false,
+	} {
 		if strings.Contains(back, part) != there {
 			t.Errorf("%s: got present = %v, want %v, in %s", part, !there, there, back)
 		}
@@ -160,40 +188,48 @@ func TestUndoOfAnEarlierRelease(t *testing.T) {
 func TestTuneLeavesUnknown(t *testing.T) {
 	const newer = "<quantum state='on'><qubits>8</qubits></quantum>"
 	text := strings.NewReplacer("<devices>", newer+"<devices>", "</devices>", "<flux model='virtio'/></devices>",
-		"type='virtio' heads='1'", "type='virtio' heads='1' device='virtio-vga'", "<controller type='virtio-serial' index='0'", "<controller type='virtio-serial' index='0' speed='9'").Replace(byVirtInstall)
+		"type='virtio' heads='1'", "type='virtio' heads='1' device='virtio-vga'",
+		"<controller type='virtio-serial' index='0'",
+		"<controller type='virtio-serial' index='0' speed='9'").Replace(byVirtInstall)
 	tuned, changes, err := TunedXML(text, all)
 	if err != nil || len(changes) != 4 {
 		t.Fatalf("got the changes %q (%v), want four", whats(changes), err)
 	}
 	now, err := ReadTree(tuned)
 	must(t, err)
-	for path, want := range map[string]string{"quantum/qubits": "<qubits>8</qubits>", "devices/flux": `<flux model="virtio"/>`} {
+	for path, want := range map[string]string{
+		"quantum/qubits": "<qubits>8</qubits>", "devices/flux": `<flux model="virtio"/>`,
+	} {
 		if got := Text(now.FindElement(path)); got != want {
 			t.Errorf("%s: got %q, want %q", path, got, want)
 		}
 	}
-	if c := now.Devices("controller")[1]; c.SelectAttrValue("speed", "") != "9" || c.SelectAttrValue("ports", "") != "3" {
+	c := now.Devices("controller")[1]
+	if c.SelectAttrValue("speed", "") != "9" || c.SelectAttrValue("ports", "") != "3" {
 		t.Errorf("got the controller %s, want speed=9 and ports=3", Text(c))
 	}
 	if v := now.Devices("video")[0]; v.SelectElement("model").SelectAttr("device") != nil {
 		t.Errorf("got the new card %s, want no device attribute", Text(v))
 	}
 	back, _, left, err := UntunedXML(tuned)
-	if err != nil || len(left) > 0 || !strings.Contains(back, `device="virtio-vga"`) || strings.Contains(back, "ports=") {
+	if err != nil || len(left) > 0 || !strings.Contains(back, `device="virtio-vga"`) ||
+		strings.Contains(back, "ports=") {
 		t.Errorf("the undo kept %q (%v), want the original card and controller in %s", left, err, back)
 	}
 }
 
 // TestTuneOmitsRejectedChanges checks that a change which QEMU rejects can be left out without the others.
 func TestTuneOmitsRejectedChanges(t *testing.T) {
-	text := strings.NewReplacer("'qemu'", "'kvm'", "<memballoon model='virtio'>", "<memballoon model='virtio'><stats period='5'/>").Replace(byVirtInstall)
+	text := strings.NewReplacer("'qemu'", "'kvm'",
+		"<memballoon model='virtio'>", "<memballoon model='virtio'><stats period='5'/>").Replace(byVirtInstall)
 	const refused = "queues: no ioeventfd for the memory balloon"
 	_, changes, err := TunedXML(text, all)
 	if err != nil || !slices.Contains(whats(changes), refused) {
 		t.Errorf("got the changes %q (%v), want them to include %q", whats(changes), err, refused)
 	}
 	tuned, changes, err := TunedXML(text, func(what string) bool { return what != refused })
-	if err != nil || len(changes) == 0 || slices.Contains(whats(changes), refused) || strings.Contains(tuned, "virtio-balloon-pci") || !strings.Contains(tuned, "virtio-serial-pci") {
+	if err != nil || len(changes) == 0 || slices.Contains(whats(changes), refused) ||
+		strings.Contains(tuned, "virtio-balloon-pci") || !strings.Contains(tuned, "virtio-serial-pci") {
 		t.Errorf("got the changes %q (%v), want all except the rejected one, in %s", whats(changes), err, tuned)
 	}
 }

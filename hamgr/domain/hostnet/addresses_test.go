@@ -87,7 +87,8 @@ func TestAddresses(t *testing.T) {
 
 	before := monotonicNow()
 	h.guestSends(container(1, 0))
-	if got, err := a.listAt(before + addressLifetime); err != nil || !slices.Equal(got, []apiv1.SourceAddress{container(1, 0)}) {
+	if got, err := a.listAt(before + addressLifetime); err != nil ||
+		!slices.Equal(got, []apiv1.SourceAddress{container(1, 0)}) {
 		t.Errorf("got %v (%v), want only the address that was used again", got, err)
 	}
 	h.awaitList(a, "the others stay forgotten", container(1, 0))
@@ -126,14 +127,17 @@ func (h guestHost) announced(used ...apiv1.SourceAddress) []apiv1.SourceAddress 
 	for i := range list {
 		list[i].NIC = guestNIC.MAC
 	}
-	return slices.DeleteFunc(list, func(s apiv1.SourceAddress) bool { return s.MAC != guestNIC.MAC && s.MAC[:14] != "02:00:00:00:00" })
+	return slices.DeleteFunc(list, func(s apiv1.SourceAddress) bool {
+		return s.MAC != guestNIC.MAC && s.MAC[:14] != "02:00:00:00:00"
+	})
 }
 
 func TestAnnounceAddresses(t *testing.T) {
 	h := newGuestHost(t)
 	want := []apiv1.SourceAddress{container(1, 0), container(2, 20)}
 	a := h.watch(want...)
-	if got := h.announced(append(want, apiv1.SourceAddress{NIC: "another", MAC: container(3, 0).MAC})...); !slices.Equal(got, want) {
+	got := h.announced(append(want, apiv1.SourceAddress{NIC: "another", MAC: container(3, 0).MAC})...)
+	if !slices.Equal(got, want) {
 		t.Errorf("got %v on the network, want %v", got, want)
 	}
 	h.awaitList(a, "the guest has not received its own addresses", want...)
@@ -147,7 +151,8 @@ func TestAnnouncementWaitsForThePort(t *testing.T) {
 	if err := AnnounceAddresses(cancelled, guestNIC, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want it to wait", err)
 	}
-	runScript(h.Host, "ip link set br0 type bridge forward_delay 200; ip link set vnet0 nomaster; ip link set vnet0 master br0")
+	runScript(h.Host,
+		"ip link set br0 type bridge forward_delay 200; ip link set vnet0 nomaster; ip link set vnet0 master br0")
 	want := []apiv1.SourceAddress{container(1, 0), {NIC: guestNIC.MAC, MAC: guestNIC.MAC}}
 	if got := h.announced(want[0]); !slices.Equal(got, want) {
 		t.Errorf("got %v on the network, want %v", got, want)

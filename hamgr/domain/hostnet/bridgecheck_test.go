@@ -19,7 +19,8 @@ func TestCheckBridges(t *testing.T) {
 	primary := bridge.NewHost(t)
 	primary.Bridge("br0")
 	primary.Tap("vnet0", "br0")
-	must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth1"), PeerName: "eth1", PeerNamespace: netlink.NsFd(backup.Space)}))
+	must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth1"), PeerName: "eth1",
+		PeerNamespace: netlink.NsFd(backup.Space)}))
 	must(bridge.PlugIn("br0", "eth1"))
 	backup.Enter()
 	must(netlink.LinkSetUp(named("eth1")))
@@ -34,7 +35,8 @@ func TestCheckBridges(t *testing.T) {
 	backup.Enter()
 	hears := func(what string, want int) {
 		t.Helper()
-		if deaf, err := CheckBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs, Hear: true}); err != nil || len(deaf) != want {
+		deaf, err := CheckBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs, Hear: true})
+		if err != nil || len(deaf) != want {
 			t.Errorf("%s: got the findings %q (%v), want %d", what, deaf, err, want)
 		}
 	}
@@ -47,7 +49,10 @@ func TestCheckBridges(t *testing.T) {
 	}{
 		{"the same", func() {}, ""},
 		{"a firewall", func() { forward(t, "bridge", "drop") }, "may make it unreachable: a bridge filter"},
-		{"a smaller MTU", func() { forward(t, "bridge", "accept"); must(netlink.LinkSetMTU(named("br0"), 1400)) }, "an MTU of 1400 on br0, but h1 has 1500"},
+		{"a smaller MTU", func() {
+			forward(t, "bridge", "accept")
+			must(netlink.LinkSetMTU(named("br0"), 1400))
+		}, "an MTU of 1400 on br0, but h1 has 1500"},
 		{"another network", func() {
 			must(netlink.LinkSetMTU(named("br0"), 1500))
 			must(netlink.LinkSetNoMaster(named("eth1")))
@@ -59,7 +64,8 @@ func TestCheckBridges(t *testing.T) {
 	} {
 		c.do()
 		got, err := CheckBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs})
-		if all := got.String(); err != nil || !strings.Contains(all, c.want) || (all == "") != (c.want == "") || len(got) > 1 {
+		all := got.String()
+		if err != nil || !strings.Contains(all, c.want) || (all == "") != (c.want == "") || len(got) > 1 {
 			t.Errorf("%s: got the findings %q (%v), want %q", c.what, got, err, c.want)
 		}
 	}

@@ -18,7 +18,8 @@ func TestFilters(t *testing.T) {
 	must(err)
 	try := func(what, want string) {
 		t.Helper()
-		if got, err := Filters(t.Context(), "br0"); err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
+		got, err := Filters(t.Context(), "br0")
+		if err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: got %q (%v), want %q", what, got, err, want)
 		}
 	}

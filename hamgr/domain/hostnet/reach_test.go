@@ -38,8 +38,14 @@ func TestUnreachable(t *testing.T) {
 		{"no uplink", func() { must(netlink.LinkSetNoMaster(link("eth1"))) }, "ip link set DEVICE master br0"},
 		{"the host routes", func() { must(netlink.AddrAdd(link("br0"), address)) }, ""},
 		{"the bridge is down", func() { must(netlink.LinkSetDown(link("br0"))) }, "ip link set br0 up"},
-		{"the tap is down", func() { must(netlink.LinkSetUp(link("br0"))); must(netlink.LinkSetDown(link("vnet0"))) }, "ip link set vnet0 up"},
-		{"the tap was taken out", func() { must(netlink.LinkSetUp(link("vnet0"))); must(netlink.LinkSetNoMaster(link("vnet0"))) }, "ip link set vnet0 master br0"},
+		{"the tap is down", func() {
+			must(netlink.LinkSetUp(link("br0")))
+			must(netlink.LinkSetDown(link("vnet0")))
+		}, "ip link set vnet0 up"},
+		{"the tap was taken out", func() {
+			must(netlink.LinkSetUp(link("vnet0")))
+			must(netlink.LinkSetNoMaster(link("vnet0")))
+		}, "ip link set vnet0 master br0"},
 		{"libvirt had configured its port", func() { n.Configured = true }, "restart the guest"},
 		{"the bridge is gone", func() { must(netlink.LinkDel(link("br0"))) }, "its bridge br0 no longer exists"},
 		{"libvirt does not know where it leads", func() { n.Bridge = "" }, ""},
@@ -47,7 +53,8 @@ func TestUnreachable(t *testing.T) {
 	} {
 		c.do()
 		reach := Reach{Guest: "g1", NICs: []NIC{n}}
-		if got, err := reach.Look(t.Context(), nil); err != nil || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		got, err := reach.Look(t.Context(), nil)
+		if err != nil || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: got %q (%v), want %q", c.what, got, err, c.want)
 		}
 		reach.Close()

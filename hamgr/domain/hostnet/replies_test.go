@@ -19,9 +19,13 @@ func TestIsReply(t *testing.T) {
 	vm, err := bpf.NewVM(isReply)
 	check.Must(t, err)
 	eth := func(protocol layers.EthernetType) *layers.Ethernet {
-		return &layers.Ethernet{SrcMAC: make(net.HardwareAddr, 6), DstMAC: make(net.HardwareAddr, 6), EthernetType: protocol}
+		return &layers.Ethernet{
+			SrcMAC: make(net.HardwareAddr, 6), DstMAC: make(net.HardwareAddr, 6), EthernetType: protocol,
+		}
 	}
-	ip4 := &layers.IPv4{Version: 4, TTL: 9, Protocol: layers.IPProtocolTCP, SrcIP: net.IPv4(10, 0, 0, 1), DstIP: net.IPv4(10, 0, 0, 2)}
+	ip4 := &layers.IPv4{
+		Version: 4, TTL: 9, Protocol: layers.IPProtocolTCP, SrcIP: net.IPv4(10, 0, 0, 1), DstIP: net.IPv4(10, 0, 0, 2),
+	}
 	options, udp4 := *ip4, *ip4
 	options.Options = []layers.IPv4Option{{OptionType: 7, OptionLength: 7, OptionData: make([]byte, 5)}, {}}
 	udp4.Protocol = layers.IPProtocolUDP
@@ -31,14 +35,21 @@ func TestIsReply(t *testing.T) {
 		frame []gopacket.SerializableLayer
 		want  bool
 	}{
-		"an answer":              {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), ip4, &layers.TCP{ACK: true, PSH: true}}, true},
-		"with options":           {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), &options, &layers.TCP{ACK: true}}, true},
-		"a new connection":       {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), ip4, &layers.TCP{SYN: true}}, false},
-		"one, with options":      {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), &options, &layers.TCP{SYN: true}}, false},
-		"IPv6":                   {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv6), ip6, &layers.TCP{ACK: true}}, true},
-		"IPv6, a new connection": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv6), ip6, &layers.TCP{SYN: true}}, false},
-		"UDP":                    {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), &udp4, gopacket.Payload("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")}, false},
-		"ARP":                    {[]gopacket.SerializableLayer{eth(layers.EthernetTypeARP), gopacket.Payload("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")}, false},
+		"an answer": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), ip4,
+			&layers.TCP{ACK: true, PSH: true}}, true},
+		"with options": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), &options,
+			&layers.TCP{ACK: true}}, true},
+		"a new connection": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), ip4,
+			&layers.TCP{SYN: true}}, false},
+		"one, with options": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), &options,
+			&layers.TCP{SYN: true}}, false},
+		"IPv6": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv6), ip6,
+			&layers.TCP{ACK: true}}, true},
+		"IPv6, a new connection": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv6), ip6,
+			&layers.TCP{SYN: true}}, false},
+		"UDP": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), &udp4,
+			gopacket.Payload("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")}, false},
+		"ARP": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeARP), gopacket.Payload("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")}, false},
 	} {
 		b := gopacket.NewSerializeBuffer()
 		if err := gopacket.SerializeLayers(b, gopacket.SerializeOptions{FixLengths: true}, c.frame...); err != nil {

@@ -24,7 +24,8 @@ func awaitBlocked(host bridge.Host, n NIC, want string) {
 func wantWarning(host bridge.Host, want string) (advice string) {
 	host.Helper()
 	found, err := SpanningTrees(host.Context(), NIC{Bridge: "missing"}, NIC{Bridge: "br0"}, NIC{Bridge: "br0"})
-	if got := found.String(); err != nil || len(found) > 1 || !strings.Contains(got, want) || (got == "") != (want == "") {
+	got := found.String()
+	if err != nil || len(found) > 1 || !strings.Contains(got, want) || (got == "") != (want == "") {
 		host.Fatalf("got %q (%v), want %q", found, err, want)
 	}
 	_, advice, _ = strings.Cut(found.String(), "run ")

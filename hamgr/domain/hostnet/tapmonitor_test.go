@@ -34,7 +34,8 @@ func TestPackets(t *testing.T) {
 	guest, client := net.HardwareAddr{2, 0, 0, 0, 0, 1}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
 	arrive := func() {
 		for range minDropped {
-			_, err := out.WriteTo(bridge.IPFrame(client, guest, false, unix.IPPROTO_UDP, nil, 0, false)[bridge.VnetHeader:], &packet.Addr{HardwareAddr: guest})
+			_, err := out.WriteTo(bridge.IPFrame(client, guest, false, unix.IPPROTO_UDP, nil, 0,
+				false)[bridge.VnetHeader:], &packet.Addr{HardwareAddr: guest})
 			must(err)
 		}
 	}
@@ -64,7 +65,10 @@ func TestPackets(t *testing.T) {
 		}, ""},
 		{"the firewall drops what is sent", arrive, "vnet0: the firewall drops IPv4 packets that br0 forwards"},
 		{"it does still", func() { reach.monitors[0].testedAt = time.Time{} }, "the firewall drops"},
-		{"the firewall is repaired, and there is no traffic", func() { forward(t, "ip", "accept"); reach.monitors[0].testedAt = time.Time{} }, ""},
+		{"the firewall is repaired, and there is no traffic", func() {
+			forward(t, "ip", "accept")
+			reach.monitors[0].testedAt = time.Time{}
+		}, ""},
 		{"the ports are isolated", func() {
 			for _, name := range []string{"eth1", "vnet0"} {
 				link, err := netlink.LinkByName(name)
@@ -74,7 +78,9 @@ func TestPackets(t *testing.T) {
 			reach.monitors[0].testedAt = time.Time{}
 			arrive()
 		}, "bridge link set dev eth1 isolated off"},
-		{"they are still", func() { reach.monitors[0].testedAt = time.Time{} }, "bridge link set dev eth1 isolated off"},
+		{"they are still", func() {
+			reach.monitors[0].testedAt = time.Time{}
+		}, "bridge link set dev eth1 isolated off"},
 		{"packets get through", func() {
 			link, err := netlink.LinkByName("eth1")
 			must(err)

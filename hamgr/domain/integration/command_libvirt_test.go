@@ -28,10 +28,13 @@ import (
 func TestLibvirtShutdownEnds(t *testing.T) {
 	b := newBench(t)
 	const name = "dom-kiosk"
-	b.must(b.h.Define(b.ctx, strings.Replace(firmwareGuest(t, name), "<devices>", "<on_poweroff>restart</on_poweroff><devices>", 1)))
+	b.must(b.h.Define(b.ctx,
+		strings.Replace(firmwareGuest(t, name), "<devices>", "<on_poweroff>restart</on_poweroff><devices>", 1)))
 	t.Cleanup(func() {
 		b.must(b.h.Destroy(context.Background(), name))
-		b.must(b.h.WithDomain(context.Background(), name, "undefine", func(d *libvirt.Domain) error { return d.Undefine() }))
+		b.must(b.h.WithDomain(context.Background(), name, "undefine", func(d *libvirt.Domain) error {
+			return d.Undefine()
+		}))
 	})
 	b.must(b.h.StartDomain(b.ctx, name, 0, nil))
 	for _, c := range []struct {
@@ -48,14 +51,17 @@ func TestLibvirtShutdownEnds(t *testing.T) {
 // TestLibvirtFinishSleep checks that only a guest that has requested a suspend to RAM is put to sleep.
 func TestLibvirtFinishSleep(t *testing.T) {
 	b := newBench(t)
-	guest := b.start("dom-sleeps", strings.Replace(firmwareGuest(t, "dom-sleeps"), "</os>", "</os><features><acpi/></features>", 1))
+	guest := b.start("dom-sleeps",
+		strings.Replace(firmwareGuest(t, "dom-sleeps"), "</os>", "</os><features><acpi/></features>", 1))
 	hmp := func(command string) (output string) {
-		b.must(b.h.Monitor(guest.Name).Execute(b.ctx, "human-monitor-command", map[string]string{"command-line": command}, &output))
+		b.must(b.h.Monitor(guest.Name).Execute(b.ctx, "human-monitor-command",
+			map[string]string{"command-line": command}, &output))
 		return strings.TrimSpace(output)
 	}
 	ordered := func() bool { return strings.HasSuffix(hmp("i /h 0x604"), "= 0x0400") }
 	b.must(b.h.FinishSleep(b.ctx, guest.Name))
-	for end := time.Now().Add(patience); !ordered() && time.Now().Before(end); { // The register exists once the firmware has started.
+	// The register exists once the firmware has started.
+	for end := time.Now().Add(patience); !ordered() && time.Now().Before(end); {
 		hmp("o /h 0x604 0x400")
 	}
 	if is, err := b.h.RunState(b.ctx, guest.Name); err != nil || is != "running" {
@@ -113,7 +119,8 @@ func TestLibvirtGuests(t *testing.T) {
 		b.must(err)
 		return slices.DeleteFunc(all, func(g apiv1.HostGuest) bool { return g.Domain != name })
 	}
-	if got := find("runs"); len(got) != 1 || got[0] != (apiv1.HostGuest{Domain: "runs", UUID: g.UUID, MemoryBytes: g.MemoryBytes, Running: true}) {
+	if got := find("runs"); len(got) != 1 ||
+		got[0] != (apiv1.HostGuest{Domain: "runs", UUID: g.UUID, MemoryBytes: g.MemoryBytes, Running: true}) {
 		t.Errorf("%+v, want %+v", got, g)
 	}
 	if got := find("off"); len(got) != 1 || got[0].Running || got[0].MemoryBytes == 0 {
@@ -136,7 +143,9 @@ func TestLibvirtGuestsOmitARehearsal(t *testing.T) {
 	g := b.guest("rehearsed")
 	socket := filepath.Join(b.dir, "nbd")
 	b.must(os.WriteFile(socket, nil, 0o600))
-	r, err := standby.Rehearse(b.ctx, b.h, standby.RehearsalSpec{Spec: standby.Spec{XML: g.XML}, Boot: true, Socket: socket, Dir: b.dir})
+	r, err := standby.Rehearse(b.ctx, b.h, standby.RehearsalSpec{
+		Spec: standby.Spec{XML: g.XML}, Boot: true, Socket: socket, Dir: b.dir,
+	})
 	b.must(err)
 	defer func() { b.must(r.End()) }()
 	b.must(r.Run(b.ctx))

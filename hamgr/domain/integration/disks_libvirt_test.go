@@ -52,7 +52,8 @@ func (b *bench) diskGuest(name string) virt.Info {
 		disks = append(disks, disk)
 	}
 	b.must(definition.Start(b.ctx, b.h, b.changed(firmwareGuest(b.T, name), func(d *libvirtxml.Domain) {
-		d.Devices.Disks, d.Devices.Controllers = disks, []libvirtxml.DomainController{{Type: "scsi", Model: "virtio-scsi"}}
+		d.Devices.Disks, d.Devices.Controllers = disks, []libvirtxml.DomainController{{Type: "scsi",
+			Model: "virtio-scsi"}}
 	})))
 	b.Cleanup(func() {
 		b.h.Destroy(b.ctx, name)
@@ -86,7 +87,9 @@ func TestLibvirtDisks(t *testing.T) {
 	b.jobs(before, disks[0].Node)
 
 	c := b.copyOf(before.Name)
-	b.must(b.h.WithDomain(b.ctx, before.Name, "save", func(d *libvirt.Domain) error { return d.ManagedSave(0) })) // left from an earlier run
+	b.must(b.h.WithDomain(b.ctx, before.Name, "save", func(d *libvirt.Domain) error {
+		return d.ManagedSave(0)
+	})) // left from an earlier run
 	s, err := standby.Prepare(b.ctx, b.h, standby.Spec{XML: before.XML, Disks: images})
 	b.must(err)
 	defer s.Discard()
@@ -97,7 +100,8 @@ func TestLibvirtDisks(t *testing.T) {
 	b.must(s.Activate(b.ctx, c.restore))
 	b.must(s.Settle(b.ctx))
 	b.hasDisks(s.Name, files)
-	if kept, err := filepath.Glob(filepath.Join("/var/lib/libvirt/qemu/save", s.Name+".save.*")); err != nil || len(kept) != 1 {
+	if kept, err := filepath.Glob(filepath.Join("/var/lib/libvirt/qemu/save", s.Name+".save.*")); err != nil ||
+		len(kept) != 1 {
 		t.Errorf("got the preserved memory files %q (%v), want one", kept, err)
 	} else {
 		defer os.Remove(kept[0])
@@ -112,12 +116,15 @@ func TestLibvirtDisks(t *testing.T) {
 
 	b.must(b.h.Destroy(b.ctx, s.Name))
 	b.hasDisks(s.Name, files)
-	if err := definition.StartDefined(b.ctx, b.h, s.Name, b.dir+"/newer"); err == nil || !strings.Contains(err.Error(), "virsh edit") {
+	if err := definition.StartDefined(b.ctx, b.h, s.Name, b.dir+"/newer"); err == nil ||
+		!strings.Contains(err.Error(), "virsh edit") {
 		t.Errorf("got %v for a definition with outdated disks, want the advice to use virsh edit", err)
 	}
 	b.must(definition.StartDefined(b.ctx, b.h, s.Name, b.dir))
 	b.hasDisks(s.Name, files)
-	b.must(b.h.WithDomain(b.ctx, s.Name, "save", func(d *libvirt.Domain) error { return d.ManagedSave(0) })) // libvirt-guests may do this when the host shuts down.
+	b.must(b.h.WithDomain(b.ctx, s.Name, "save", func(d *libvirt.Domain) error {
+		return d.ManagedSave(0)
+	})) // libvirt-guests may do this when the host shuts down.
 	b.goesOnWithSaved(s.Name)
 	if err := definition.StartDefined(b.ctx, b.h, s.Name, ""); !errors.Is(err, virt.ErrBusy) {
 		t.Errorf("got %v from a second start, want ErrBusy", err)
@@ -138,7 +145,8 @@ func TestLibvirtDisks(t *testing.T) {
 		t.Errorf("got in use = %v (%v) for an unrelated directory, want false", used, err)
 	}
 
-	over, err := storage.CreateDisks(b.dir+"/over", "", []wire.Disk{{Target: "vda", Size: 1 << 20, Backing: &wire.Image{File: files["vda"], Format: "raw"}}})
+	over, err := storage.CreateDisks(b.dir+"/over", "",
+		[]wire.Disk{{Target: "vda", Size: 1 << 20, Backing: &wire.Image{File: files["vda"], Format: "raw"}}})
 	b.must(err)
 	defer over.Close()
 	b.must(b.h.Define(b.ctx, b.changed(before.XML, func(d *libvirtxml.Domain) {
@@ -197,12 +205,15 @@ func (b *bench) jobs(i virt.Info, node string) {
 	b.Helper()
 	var none struct{}
 	for job, problems := range map[string]int{"copy-vda": 1, "hamgr-vda": 0} {
-		b.must(query(b.ctx, b.h, i.Name, fmt.Sprintf(`{"execute":"drive-mirror","arguments":{"job-id":%q,"device":%q,"target":%q,"format":"raw","mode":"existing","sync":"full"}}`,
-			job, node, b.image("mirror-"+job, 1<<20)), &none))
-		if p := preflight.ProtectionProblems(b.ctx, b.h, i); len(p) != problems || problems > 0 && !strings.Contains(p[0], "(job "+job+")") {
+		b.must(query(b.ctx, b.h,
+			i.Name, fmt.Sprintf(`{"execute":"drive-mirror","arguments":{"job-id":%q,"device":%q,"target":%q,"format":"raw","mode":"existing","sync":"full"}}`,
+				job, node, b.image("mirror-"+job, 1<<20)), &none))
+		p := preflight.ProtectionProblems(b.ctx, b.h, i)
+		if len(p) != problems || problems > 0 && !strings.Contains(p[0], "(job "+job+")") {
 			b.Errorf("got the problems %q with the job %s, want %d", p, job, problems)
 		}
-		b.must(query(b.ctx, b.h, i.Name, fmt.Sprintf(`{"execute":"block-job-cancel","arguments":{"device":%q,"force":true}}`, job), &none))
+		b.must(query(b.ctx, b.h, i.Name,
+			fmt.Sprintf(`{"execute":"block-job-cancel","arguments":{"device":%q,"force":true}}`, job), &none))
 	}
 	for ended := false; !ended; {
 		var left []struct{}
@@ -224,11 +235,14 @@ func TestLibvirtNVMe(t *testing.T) {
 	i := b.look(name)
 	before := preflight.ProtectionProblems(b.ctx, b.h, i)
 	var none struct{}
-	b.must(query(b.ctx, b.h, name, `{"execute":"device_add","arguments":{"driver":"nvme","id":"late","serial":"2"}}`, &none))
+	b.must(query(b.ctx, b.h, name, `{"execute":"device_add","arguments":{"driver":"nvme","id":"late","serial":"2"}}`,
+		&none))
 	after := preflight.ProtectionProblems(b.ctx, b.h, i)
 	t.Logf("%q, then %q", before, after)
 	has := func(list []string, name string) bool {
-		return slices.ContainsFunc(list, func(p string) bool { return strings.Contains(p, "controller "+name+" was hot-plugged") })
+		return slices.ContainsFunc(list, func(p string) bool {
+			return strings.Contains(p, "controller "+name+" was hot-plugged")
+		})
 	}
 	if has(before, "early") || has(after, "early") || !has(after, "late") {
 		t.Errorf("got the problems %q and then %q, want only one about the controller late", before, after)
@@ -252,7 +266,8 @@ func TestLibvirtOverlay(t *testing.T) {
 			}
 		}
 		misfits, err := preflight.CheckHost(b.ctx, b.h, needs)
-		if err != nil || overlaid != want || len(misfits) != want || want > 0 && !strings.Contains(misfits[0].String(), "is not the same file as on the guest's host") {
+		if err != nil || overlaid != want || len(misfits) != want ||
+			want > 0 && !strings.Contains(misfits[0].String(), "is not the same file as on the guest's host") {
 			t.Errorf("copy-shared %v: got %d overlays and the findings %q (%v), want %d of each",
 				copyShared, overlaid, misfits, err, want)
 		}
@@ -271,7 +286,8 @@ func TestLibvirtOverlay(t *testing.T) {
 		}
 	}
 	var said string
-	b.must(query(b.ctx, b.h, before.Name, `{"execute":"human-monitor-command","arguments":{"command-line":"qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend \"write -P 5 64k 4k\""}}`, &said))
+	b.must(query(b.ctx, b.h,
+		before.Name, `{"execute":"human-monitor-command","arguments":{"command-line":"qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend \"write -P 5 64k 4k\""}}`, &said))
 	has := func(want byte) {
 		t.Helper()
 		content, err := os.ReadFile(shared)
@@ -282,7 +298,8 @@ func TestLibvirtOverlay(t *testing.T) {
 	has(0)
 
 	for _, want := range [][]string{{overlays["vda"], overlays["sda"]}, nil} {
-		if merged, err := image.MergeOverlays(b.ctx, b.h, before.Name, before.UUID); err != nil || !slices.Equal(merged, want) {
+		merged, err := image.MergeOverlays(b.ctx, b.h, before.Name, before.UUID)
+		if err != nil || !slices.Equal(merged, want) {
 			t.Fatalf("got the merged overlays %v (%v), want %v", merged, err, want)
 		}
 	}
@@ -355,18 +372,23 @@ func TestLibvirtBeside(t *testing.T) {
 		d.Features = &libvirtxml.DomainFeatureList{ACPI: &libvirtxml.DomainFeature{}}
 		d.OS.Loader = &libvirtxml.DomainLoader{Path: b.image("firmware", 1<<20), Readonly: "yes", Type: "pflash"}
 		d.OS.NVRam = &libvirtxml.DomainNVRam{Template: b.image("template", 1<<16), NVRam: file, Format: format}
-		d.Devices.Disks = []libvirtxml.DomainDisk{{Device: "disk", Target: &libvirtxml.DomainDiskTarget{Dev: "vda", Bus: "virtio"},
+		d.Devices.Disks = []libvirtxml.DomainDisk{{Device: "disk",
+			Target: &libvirtxml.DomainDiskTarget{Dev: "vda", Bus: "virtio"},
 			Source: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: "/srv/none"}}}}
 		text, err := d.Marshal()
 		b.must(err)
 		from := filepath.Join(b.dir, "copy")
 		b.must(os.WriteFile(from, variables, 0o600))
-		_, err = standby.Boot(b.ctx, b.h, standby.Spec{XML: text, Disks: map[string]image.Image{"vda": {Path: b.image("vda", 1<<20), Format: "raw"}}, Beside: map[string]string{image.NVRAMTarget: from}})
+		_, err = standby.Boot(b.ctx, b.h, standby.Spec{
+			XML: text, Disks: map[string]image.Image{"vda": {Path: b.image("vda", 1<<20), Format: "raw"}},
+			Beside: map[string]string{image.NVRAMTarget: from},
+		})
 		b.must(err)
 		i := b.look(name)
 		list, err := image.FirmwareDisks(b.ctx, b.h, i)
 		b.must(err)
-		if len(list) != 1 || list[0].Target != image.NVRAMTarget || list[0].Size != uint64(len(variables)) || list[0].Node == "" {
+		if len(list) != 1 || list[0].Target != image.NVRAMTarget || list[0].Size != uint64(len(variables)) ||
+			list[0].Node == "" {
 			t.Errorf("%s: got the firmware disks %+v, want only the UEFI variables, with a block node", format, list)
 		}
 		want := variables
@@ -379,7 +401,9 @@ func TestLibvirtBeside(t *testing.T) {
 				format, len(got), err, len(want))
 		}
 		b.must(standby.EndBooted(b.ctx, b.h, name, d.UUID))
-		b.must(b.h.WithDomain(b.ctx, name, "undefine", func(d *libvirt.Domain) error { return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM) }))
+		b.must(b.h.WithDomain(b.ctx, name, "undefine", func(d *libvirt.Domain) error {
+			return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM)
+		}))
 	}
 }
 
@@ -389,12 +413,15 @@ func TestLibvirtStandbysNVRAM(t *testing.T) {
 	b := newBench(t)
 	b.h.Images.Own = b.dir + "/own"
 	nvram := filepath.Join(b.dir, "nvram")
-	text := strings.Replace(strings.Replace(firmwareGuest(t, "dom-nvram"), "</os>", "</os><features><acpi/></features>", 1), "</type>", fmt.Sprintf(`</type><loader readonly="yes" type="pflash">%s</loader><nvram template="%s">%s</nvram>`,
+	text := strings.Replace(strings.Replace(firmwareGuest(t, "dom-nvram"), "</os>", "</os><features><acpi/></features>",
+		1), "</type>", fmt.Sprintf(`</type><loader readonly="yes" type="pflash">%s</loader><nvram template="%s">%s</nvram>`,
 		b.image("firmware", 1<<20), b.image("template", 1<<16), nvram), 1)
 	b.must(definition.Start(b.ctx, b.h, text))
 	i := b.look("dom-nvram")
 	b.must(b.h.Destroy(b.ctx, i.Name))
-	b.must(b.h.WithDomain(b.ctx, i.Name, "undefine", func(d *libvirt.Domain) error { return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM) }))
+	b.must(b.h.WithDomain(b.ctx, i.Name, "undefine", func(d *libvirt.Domain) error {
+		return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM)
+	}))
 	s := b.standby(i.XML)
 	if _, err := os.Stat(nvram); err != nil {
 		t.Errorf("got %v, want a file with the standby's UEFI variables", err)
@@ -406,8 +433,12 @@ func TestLibvirtStandbysNVRAM(t *testing.T) {
 
 	s = b.standby(i.XML)
 	const another = "dom-nvram-new"
-	b.must(b.h.Define(b.ctx, b.changed(i.XML, func(d *libvirtxml.Domain) { d.Name, d.UUID = another, "6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e" })))
-	defer b.h.WithDomain(b.ctx, another, "undefine", func(d *libvirt.Domain) error { return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM) })
+	b.must(b.h.Define(b.ctx, b.changed(i.XML, func(d *libvirtxml.Domain) {
+		d.Name, d.UUID = another, "6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"
+	})))
+	defer b.h.WithDomain(b.ctx, another, "undefine", func(d *libvirt.Domain) error {
+		return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM)
+	})
 	b.must(s.Discard())
 	if _, err := os.Stat(nvram); err != nil {
 		t.Errorf("got %v after Discard, want the new guest's UEFI variables to be kept", err)

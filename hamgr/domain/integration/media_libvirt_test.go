@@ -10,8 +10,10 @@ import (
 )
 
 func cd(path string) libvirtxml.DomainDisk {
-	return libvirtxml.DomainDisk{Device: "cdrom", Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: "raw"}, Target: &libvirtxml.DomainDiskTarget{Dev: "hdc", Bus: "ide"},
-		ReadOnly: &libvirtxml.DomainDiskReadOnly{}, Source: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: path}}}
+	return libvirtxml.DomainDisk{Device: "cdrom", Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: "raw"},
+		Target:   &libvirtxml.DomainDiskTarget{Dev: "hdc", Bus: "ide"},
+		ReadOnly: &libvirtxml.DomainDiskReadOnly{},
+		Source:   &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: path}}}
 }
 
 // medium returns the path of the image in a drive, or "" if the drive is empty.

@@ -37,7 +37,8 @@ func TestLibvirtNewestDisks(t *testing.T) {
 		d.UUID = ""
 		d.Devices.Disks[0].Source.File.File = longAgo
 	})))
-	if g := look(false); !strings.Contains(g.Problem(), "a different disk") || !strings.Contains(g.Problem(), newest["vda"]) {
+	if g := look(false); !strings.Contains(g.Problem(), "a different disk") ||
+		!strings.Contains(g.Problem(), newest["vda"]) {
 		t.Errorf("got the problem %q after the guest was redefined, want one that names its newest disk", g.Problem())
 	}
 
@@ -56,7 +57,9 @@ func TestLibvirtNewestDisks(t *testing.T) {
 	}
 
 	b.must(b.h.Destroy(b.ctx, name))
-	b.must(b.h.Define(b.ctx, b.changed(b.look(name).XML, func(d *libvirtxml.Domain) { d.Devices.Disks[0].Source.File.File = longAgo })))
+	b.must(b.h.Define(b.ctx, b.changed(b.look(name).XML, func(d *libvirtxml.Domain) {
+		d.Devices.Disks[0].Source.File.File = longAgo
+	})))
 	if g := look(true); g.Problem() != "" || !g.Replaced || g.Disks[2].Newest != longAgo {
 		t.Errorf("its user wants it so: %+v", g)
 	}

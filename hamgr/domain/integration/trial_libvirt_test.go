@@ -33,7 +33,8 @@ func TestLibvirtAdvice(t *testing.T) {
 	for what, change := range map[string][2]string{
 		"vsock": {"</devices>", `<vsock model="virtio"><cid auto="yes"/></vsock></devices>`},
 	} {
-		text := strings.Replace(firmwareGuest(t, name), "</name>", "</name><uuid>fa634761-98f6-40c2-bc7a-8ceeb54e746e</uuid>", 1)
+		text := strings.Replace(firmwareGuest(t, name), "</name>",
+			"</name><uuid>fa634761-98f6-40c2-bc7a-8ceeb54e746e</uuid>", 1)
 		text = strings.Replace(text, change[0], change[1], 1)
 		text, problems := define(text)
 		if len(problems) == 0 {
@@ -41,7 +42,8 @@ func TestLibvirtAdvice(t *testing.T) {
 		}
 		t.Logf("%s: %q", what, problems)
 		for _, element := range named.FindAllStringSubmatch(strings.Join(problems, " "), -1) {
-			text = regexp.MustCompile(`(?s)<`+element[1]+`(\s[^>]*)?(/>|>.*?</`+element[1]+`>)`).ReplaceAllString(text, "")
+			text = regexp.MustCompile(`(?s)<`+element[1]+`(\s[^>]*)?(/>|>.*?</`+element[1]+`>)`).ReplaceAllString(text,
+				"")
 		}
 		if text, problems = define(text); len(problems) > 0 {
 			t.Errorf("%s: got the problems %q after following the advice, want none:\n%s", what, problems, text)
@@ -86,7 +88,9 @@ func TestLibvirtTry(t *testing.T) {
 		{"boot program of another size", replica, func(d *libvirtxml.Domain) {
 			d.Devices.Interfaces[0].ROM = &libvirtxml.DomainROM{Enabled: "no"}
 		}, "virtio-net-pci.rom"},
-		{"another QEMU under the same name", replica, func(*libvirtxml.Domain) { version = "99.0.2" }, "but the guest runs on 99.0.2"},
+		{"another QEMU under the same name", replica, func(*libvirtxml.Domain) {
+			version = "99.0.2"
+		}, "but the guest runs on 99.0.2"},
 		{"as it is", boot, func(*libvirtxml.Domain) {}, ""},
 		{"huge pages", boot, func(d *libvirtxml.Domain) {
 			d.MemoryBacking = &libvirtxml.DomainMemoryBacking{MemoryHugePages: &libvirtxml.DomainMemoryHugepages{}}
@@ -95,7 +99,8 @@ func TestLibvirtTry(t *testing.T) {
 		{"no directory for its console", boot, file("/srv/consoles/g1.log"), "/srv/consoles/g1.log"},
 		{"a USB device", boot, func(d *libvirtxml.Domain) {
 			d.Devices.Hostdevs = []libvirtxml.DomainHostdev{{SubsysUSB: &libvirtxml.DomainHostdevSubsysUSB{Source: &libvirtxml.DomainHostdevSubsysUSBSource{
-				Vendor: &libvirtxml.DomainHostDevProductVendorID{ID: "0x0529"}, Product: &libvirtxml.DomainHostDevProductVendorID{ID: "0x0001"},
+				Vendor:  &libvirtxml.DomainHostDevProductVendorID{ID: "0x0529"},
+				Product: &libvirtxml.DomainHostDevProductVendorID{ID: "0x0001"},
 			}}}}
 		}, "no USB device 0529:0001"},
 	} {
@@ -124,7 +129,8 @@ func TestLibvirtMisfits(t *testing.T) {
 	wrapper := filepath.Join(b.dir, "kvm-spice")
 	b.must(os.WriteFile(wrapper, []byte("#!/bin/sh\nexec "+guest.Emulator+" \"$@\"\n"), 0o755))
 	cdrom := func(source libvirtxml.DomainDiskSource) []libvirtxml.DomainDisk {
-		return []libvirtxml.DomainDisk{{Device: "cdrom", Source: &source, Target: &libvirtxml.DomainDiskTarget{Dev: "hda"}}}
+		return []libvirtxml.DomainDisk{{Device: "cdrom", Source: &source,
+			Target: &libvirtxml.DomainDiskTarget{Dev: "hda"}}}
 	}
 	missing := []libvirtxml.DomainDisk{{
 		Source: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: "/srv/none.qcow2"}}, Target: &libvirtxml.DomainDiskTarget{Dev: "vda"},
@@ -151,21 +157,36 @@ func TestLibvirtMisfits(t *testing.T) {
 	}{
 		{"as it is", func(*libvirtxml.Domain, *preflight.Needs) {}, ""},
 		{"started anew", func(_ *libvirtxml.Domain, n *preflight.Needs) { n.QEMUVersion = "" }, ""},
-		{"another QEMU", func(_ *libvirtxml.Domain, n *preflight.Needs) { n.QEMUVersion = "99.0.2" }, "but the guest runs on 99.0.2, and cannot move to an older"},
+		{"another QEMU", func(_ *libvirtxml.Domain, n *preflight.Needs) {
+			n.QEMUVersion = "99.0.2"
+		}, "but the guest runs on 99.0.2, and cannot move to an older"},
 		{"by another name", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Devices.Emulator = wrapper }, ""},
-		{"nowhere", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Devices.Emulator = "/opt/qemu" }, "the guest uses /opt/qemu, which does not work there"},
+		{"nowhere", func(d *libvirtxml.Domain, _ *preflight.Needs) {
+			d.Devices.Emulator = "/opt/qemu"
+		}, "the guest uses /opt/qemu, which does not work there"},
 		{"no KVM", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Type = "kvm" }, "it lacks KVM"},
-		{"machine type", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.OS.Type.Machine = "pc-i440fx-99.9" }, "machine type pc-i440fx-99.9"},
-		{"bridge", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Devices.Interfaces[1].Source.Bridge.Bridge = "br7" }, "there is no bridge br7"},
+		{"machine type", func(d *libvirtxml.Domain, _ *preflight.Needs) {
+			d.OS.Type.Machine = "pc-i440fx-99.9"
+		}, "machine type pc-i440fx-99.9"},
+		{"bridge", func(d *libvirtxml.Domain, _ *preflight.Needs) {
+			d.Devices.Interfaces[1].Source.Bridge.Bridge = "br7"
+		}, "there is no bridge br7"},
 		{"the same address", func(d *libvirtxml.Domain, _ *preflight.Needs) {
 			d.UUID, d.Name, d.Devices.Interfaces = "24c13edd-2668-4d66-8e6e-52e99057d2a3", "dom-two", d.Devices.Interfaces[:1]
 		}, "its domain dom-fit is running with the guest's MAC address 52:54:00:78:00:11"},
-		{"the same UUID", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Name = "dom-two" }, "its domain dom-fit has the guest's UUID"},
+		{"the same UUID", func(d *libvirtxml.Domain, _ *preflight.Needs) {
+			d.Name = "dom-two"
+		}, "its domain dom-fit has the guest's UUID"},
 		{"network", to("lan7", ""), "libvirt has no network lan7"},
 		{"a network that is not active", to("lan8", ""), "virsh net-start lan8"},
-		{"one that is", func(d *libvirtxml.Domain, n *preflight.Needs) { b.must(lan8.Create()); to("lan8", "")(d, n) }, ""},
+		{"one that is", func(d *libvirtxml.Domain, n *preflight.Needs) {
+			b.must(lan8.Create())
+			to("lan8", "")(d, n)
+		}, ""},
 		{"port group", to("lan8", "vlan7"), "has no port group vlan7"},
-		{"firmware is here", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.OS.Loader = &libvirtxml.DomainLoader{Path: firmware} }, ""},
+		{"firmware is here", func(d *libvirtxml.Domain, _ *preflight.Needs) {
+			d.OS.Loader = &libvirtxml.DomainLoader{Path: firmware}
+		}, ""},
 		{"firmware", func(d *libvirtxml.Domain, _ *preflight.Needs) {
 			d.OS.Loader = &libvirtxml.DomainLoader{Path: firmware}
 			d.OS.NVRam = &libvirtxml.DomainNVRam{Template: "/usr/share/OVMF/none.fd", NVRam: "/var/lib/libvirt/qemu/nvram/dom-fit.fd"}
@@ -177,7 +198,8 @@ func TestLibvirtMisfits(t *testing.T) {
 			n.Host, n.Files = "h1", []preflight.File{{Path: seed, Size: 11, Inode: 1, Modified: 1, Sum: "another"}}
 		}, "its " + seed + " differs from the file that the guest uses; copy it from h1 (scp -p h1:" + seed},
 		{"volume", func(d *libvirtxml.Domain, _ *preflight.Needs) {
-			d.Devices.Disks = cdrom(libvirtxml.DomainDiskSource{Volume: &libvirtxml.DomainDiskSourceVolume{Pool: "isos", Volume: "seed.iso"}})
+			d.Devices.Disks = cdrom(libvirtxml.DomainDiskSource{Volume: &libvirtxml.DomainDiskSourceVolume{Pool: "isos",
+				Volume: "seed.iso"}})
 		}, "libvirt has no storage pool isos"},
 		{"filter", func(d *libvirtxml.Domain, _ *preflight.Needs) {
 			for i := range d.Devices.Interfaces {
@@ -195,14 +217,17 @@ func TestLibvirtMisfits(t *testing.T) {
 			d.Devices.TPMs = []libvirtxml.DomainTPM{{Backend: &libvirtxml.DomainTPMBackend{Emulator: &libvirtxml.DomainTPMBackendEmulator{Version: "2.0", Encryption: secret}}}}
 		}, "lacks the secret 6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"},
 		{"writable disk", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Devices.Disks = missing }, ""},
-		{"writable disk, started anew", func(d *libvirtxml.Domain, n *preflight.Needs) { d.Devices.Disks, n.QEMUVersion = missing, "" }, "/srv/none.qcow2 is missing"},
+		{"writable disk, started anew", func(d *libvirtxml.Domain, n *preflight.Needs) {
+			d.Devices.Disks, n.QEMUVersion = missing, ""
+		}, "/srv/none.qcow2 is missing"},
 	} {
 		n := needs
 		n.XML = b.changed(guest.XML, func(d *libvirtxml.Domain) { c.change(d, &n) })
 		list, err := preflight.CheckHost(b.ctx, b.h, n)
 		b.must(err)
 		t.Logf("%s: %q", c.name, list)
-		if fits := len(list) == 0; fits != (c.want == "") || !fits && (len(list) != 1 || !strings.Contains(list[0].String(), c.want)) {
+		fits := len(list) == 0
+		if fits != (c.want == "") || !fits && (len(list) != 1 || !strings.Contains(list[0].String(), c.want)) {
 			t.Errorf("%s: %q, want %q", c.name, list, c.want)
 		}
 	}
@@ -232,7 +257,8 @@ func TestLibvirtCPU(t *testing.T) {
 		{"a definition that libvirt does not check", "qemu", kvm64("check='none'", "require", "intel-pt"), cpu, ""},
 		{"a definition that it checks", "qemu", kvm64("check='partial'", "require", "ia64"), cpu, "ia64"},
 		{"the host's own", "kvm", "<cpu mode='host-passthrough'/>", cpu, ""},
-		{"another host's", "kvm", "<cpu mode='host-passthrough'/>", "<cpu><arch>x86_64</arch><model>486</model></cpu>", "this host has a different one"},
+		{"another host's", "kvm", "<cpu mode='host-passthrough'/>", "<cpu><arch>x86_64</arch><model>486</model></cpu>",
+			"this host has a different one"},
 		{"none named", "kvm", "", cpu, ""},
 	} {
 		var d libvirtxml.Domain
@@ -240,7 +266,8 @@ func TestLibvirtCPU(t *testing.T) {
 		b.must(b.h.WithConnectionUnbounded(func(conn *libvirt.Connect) error {
 			list, err := preflight.CheckCPU(conn, &d, c.host)
 			t.Logf("%s: %q, %v", c.name, list, err)
-			if fits := len(list) == 0; err != nil || fits != (c.want == "") || !fits && !strings.Contains(list[0].String(), c.want) {
+			fits := len(list) == 0
+			if err != nil || fits != (c.want == "") || !fits && !strings.Contains(list[0].String(), c.want) {
 				t.Errorf("%s: %q, %v; want %q", c.name, list, err, c.want)
 			}
 			return nil

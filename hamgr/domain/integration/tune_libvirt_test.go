@@ -24,13 +24,15 @@ func ofDebian(name string) string {
 	return strings.NewReplacer("<name>debian</name>", "<name>"+name+`</name><memory unit='MiB'>64</memory>
     <metadata><libosinfo:libosinfo xmlns:libosinfo="http://libosinfo.org/xmlns/libvirt/domain/1.0"><libosinfo:os id="http://debian.org/debian/13"/></libosinfo:libosinfo></metadata>
     <os><type arch='x86_64' machine='pc-q35-10.0'>hvm</type><boot dev='hd'/></os>`, " id='1'", "",
-		"<graphics type='spice'", "<graphics type='vnc'", "type='spicevmc'", "type='pty'", "com.redhat.spice.0", "another").Replace(byVirtInstall)
+		"<graphics type='spice'", "<graphics type='vnc'", "type='spicevmc'", "type='pty'",
+		"com.redhat.spice.0", "another").Replace(byVirtInstall)
 }
 
 func (b *bench) defineFor(t *testing.T, name, text string) (defined func() string) {
 	b.must(b.h.Define(b.ctx, text))
 	t.Cleanup(func() {
-		if err := b.h.WithDomain(b.ctx, name, "undefine", func(d *libvirt.Domain) error { return d.Undefine() }); err != nil {
+		err := b.h.WithDomain(b.ctx, name, "undefine", func(d *libvirt.Domain) error { return d.Undefine() })
+		if err != nil {
 			t.Error(err)
 		}
 	})
@@ -54,13 +56,16 @@ func TestLibvirtTune(t *testing.T) {
 	const name = "debian"
 	defined := b.defineFor(t, name, ofDebian(name))
 	before := defined()
-	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TunePreview, standby.TryTuned); err != nil || len(got.Changes) != 6 || got.Done || defined() != before {
+	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TunePreview, standby.TryTuned); err != nil ||
+		len(got.Changes) != 6 || got.Done || defined() != before {
 		t.Fatalf("got %+v (%v) from the preview, want 6 changes and an unchanged definition", got, err)
 	}
-	if got, percent, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil || len(got.Changes) != 6 || len(got.LeftOut) > 0 || !got.Done || percent != 50 {
+	if got, percent, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil ||
+		len(got.Changes) != 6 || len(got.LeftOut) > 0 || !got.Done || percent != 50 {
 		t.Fatalf("got %+v and %d%% (%v), want 6 applied changes and 50%%", got, percent, err)
 	}
-	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil || len(got.Changes) > 0 || got.Done {
+	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil ||
+		len(got.Changes) > 0 || got.Done {
 		t.Errorf("got %+v (%v) from a second tuning, want no changes", got, err)
 	}
 	b.must(b.h.StartDomain(b.ctx, name, libvirt.DOMAIN_NONE, nil))
@@ -68,7 +73,8 @@ func TestLibvirtTune(t *testing.T) {
 		t.Errorf("got the slow devices %+v, want none", slow)
 	}
 	b.must(b.h.Destroy(b.ctx, name))
-	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneUndo, standby.TryTuned); err != nil || len(got.Changes) != 6 || len(got.Left) > 0 || !got.Done {
+	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneUndo, standby.TryTuned); err != nil ||
+		len(got.Changes) != 6 || len(got.Left) > 0 || !got.Done {
 		t.Errorf("got %+v (%v) from the undo, want 6 reverted changes", got, err)
 	}
 	if after := defined(); after != before {
@@ -87,10 +93,13 @@ func TestLibvirtTuneOtherQEMU(t *testing.T) {
 case "$*" in *disable-modern*) echo "qemu-system-x86_64: can't apply global virtio-net-pci.disable-modern=on: Property 'virtio-net-pci.disable-modern' not found" >&2; exit 1;; *max_ports*) echo "qemu-system-x86_64: Property 'virtio-serial-pci.max_ports' not found" >&2; exit 1;; esac
 exec /usr/bin/qemu-system-x86_64 "$@"
 `), 0o755))
-	defined := b.defineFor(t, name, strings.Replace(ofDebian(name), "<devices>", "<devices><emulator>"+emulator+"</emulator>", 1))
+	defined := b.defineFor(t, name,
+		strings.Replace(ofDebian(name), "<devices>", "<devices><emulator>"+emulator+"</emulator>", 1))
 	b.must(b.h.StartDomain(b.ctx, name, libvirt.DOMAIN_NONE, nil))
 	got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned)
-	if err != nil || !got.Done || len(got.Changes) != 4 || len(got.LeftOut) != 2 || !strings.Contains(got.LeftOut[0].Why, "max_ports' not found") || !strings.Contains(got.LeftOut[1].Why, "disable-modern' not found") {
+	if err != nil || !got.Done || len(got.Changes) != 4 || len(got.LeftOut) != 2 ||
+		!strings.Contains(got.LeftOut[0].Why, "max_ports' not found") ||
+		!strings.Contains(got.LeftOut[1].Why, "disable-modern' not found") {
 		t.Errorf("got %+v (%v), want 4 applied changes, without max_ports and disable-modern", got, err)
 	}
 	if strings.Contains(defined(), "disable-modern") {

@@ -95,8 +95,9 @@ func TestWithoutCodes(t *testing.T) {
 		err  error
 		want string
 	}{
-		"wrapped":    {fmt.Errorf("a: %w", busy), "a: cannot acquire lock"},
-		"joined":     {errors.Join(busy, fmt.Errorf("b: %w", errNoStorage)), "cannot acquire lock\nb: Cannot access storage file"},
+		"wrapped": {fmt.Errorf("a: %w", busy), "a: cannot acquire lock"},
+		"joined": {errors.Join(busy, fmt.Errorf("b: %w", errNoStorage)),
+			"cannot acquire lock\nb: Cannot access storage file"},
 		"no message": {libvirt.Error{}, "libvirt failed without a message"},
 	} {
 		if got := withoutCodes(tc.err).Error(); got != tc.want {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestPauseUntilStopped checks that a pause is repeated only if libvirt has ignored it, even if the user resumes the guest a
-// moment later.
+// TestPauseUntilStopped checks that a pause is repeated only if libvirt has ignored it, even if the user resumes the
+// guest a moment later.
 func TestPauseUntilStopped(t *testing.T) {
 	for ignored := range 3 {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"libvirt.org/go/libvirt"
 )
 
-// TestOneCallPerQEMU checks that a QEMU gets one call at a time, that a waiting call can be cancelled, and that other QEMUs do
-// not wait.
+// TestOneCallPerQEMU checks that a QEMU gets one call at a time, that a waiting call can be cancelled, and that other
+// QEMUs do not wait.
 func TestOneCallPerQEMU(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newPool("")

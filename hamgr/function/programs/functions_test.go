@@ -19,7 +19,9 @@ func TestCrashAlone(t *testing.T) {
 	h.start(17511)
 	h.ask(1)
 	w.until("people are told", func(s core.State) bool {
-		return slices.ContainsFunc(s.Events, func(e core.Event) bool { return e.Kind == core.Trouble && strings.Contains(e.Cause, "lost its state") })
+		return slices.ContainsFunc(s.Events, func(e core.Event) bool {
+			return e.Kind == core.Trouble && strings.Contains(e.Cause, "lost its state")
+		})
 	})
 }
 

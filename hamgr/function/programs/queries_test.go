@@ -12,7 +12,8 @@ func TestFunctionsCost(t *testing.T) {
 	stats := func(sent uint64) apiv1.Stats {
 		return apiv1.Stats{BytesSent: sent, Function: &apiv1.FunctionStats{DelayMS: 0.5}}
 	}
-	got := samplesBetween(map[string]apiv1.Stats{"dhcp": stats(1000), "nat": stats(1000)}, map[string]apiv1.Stats{"dhcp": stats(3000), "nat": stats(10), "new": stats(7)})
+	got := samplesBetween(map[string]apiv1.Stats{"dhcp": stats(1000), "nat": stats(1000)},
+		map[string]apiv1.Stats{"dhcp": stats(3000), "nat": stats(10), "new": stats(7)})
 	if len(got) != 1 || got["dhcp"] != (history.Sample{Output: 0.5, Rate: 200}) {
 		t.Errorf("got %+v, want one sample for dhcp, with output 0.5 and rate 200", got)
 	}

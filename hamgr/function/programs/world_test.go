@@ -45,7 +45,10 @@ type host struct {
 func newWorld(t *testing.T, names ...string) *world {
 	w := &world{t: t, hosts: map[string]*host{}}
 	for i, name := range names {
-		w.propose(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: name, ID: name, Addr: fmt.Sprintf("127.0.0.%d", i+1), RunID: name}})
+		w.propose(core.Command{
+			Kind: core.RegisterNode,
+			Node: &core.Node{Name: name, ID: name, Addr: fmt.Sprintf("127.0.0.%d", i+1), RunID: name},
+		})
 		h := &host{world: w, name: name, socket: filepath.Join(t.TempDir(), "s")}
 		w.hosts[name] = h
 		h.begin()
@@ -67,7 +70,9 @@ func (h *host) begin() {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &node.Node{Cluster: h.world, Config: node.Config{
-		Name: h.name, Log: slog.New(slog.DiscardHandler), Lease: func(core.State) time.Time { return time.Now().Add(time.Second) },
+		Name: h.name, Log: slog.New(slog.DiscardHandler), Lease: func(core.State) time.Time {
+			return time.Now().Add(time.Second)
+		},
 		Host: func(to core.Node) hosts.Host { return hosts.Local(h.at(to.Name)) },
 	}}
 
@@ -80,7 +85,8 @@ func (h *host) begin() {
 		if err != nil {
 			return
 		}
-		fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", talk.Upgrade)
+		fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n",
+			talk.Upgrade)
 		f.ServeFunction(filepath.Base(r.URL.Path), conn)
 		conn.Close()
 	})}
@@ -139,7 +145,8 @@ func (w *world) lead() {
 	for w.t.Context().Err() == nil {
 		w.mu.Lock()
 		s, v := w.state, core.View{
-			Now: time.Now(), HostSilence: func(string) time.Duration { return 0 }, Dead: func(string) (bool, string) { return false, "" },
+			Now: time.Now(), HostSilence: func(string) time.Duration { return 0 },
+			Dead:  func(string) (bool, string) { return false, "" },
 			Alive: slices.Sorted(maps.Keys(w.hosts)),
 		}
 		w.mu.Unlock()
@@ -178,12 +185,13 @@ func (c *counter) next(who string) (n int, err error) {
 func (h *host) start(port uint16) {
 	h.t.Helper()
 	c := &counter{news: make(chan struct{}, 1)}
-	f, err := vnf.Join("counter", c, vnf.Config{Socket: h.socket, Port: port, Log: slog.New(slog.DiscardHandler), Report: func(vnf.Report) {
-		select {
-		case c.news <- struct{}{}:
-		default:
-		}
-	}})
+	f, err := vnf.Join("counter", c,
+		vnf.Config{Socket: h.socket, Port: port, Log: slog.New(slog.DiscardHandler), Report: func(vnf.Report) {
+			select {
+			case c.news <- struct{}{}:
+			default:
+			}
+		}})
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -195,8 +203,12 @@ func (h *host) crash() { h.program.f.Close() }
 
 func (w *world) protect(primary, backup string) {
 	w.t.Helper()
-	p := core.Protection{Order: core.Order{Domain: "counter", UUID: UUID("counter"), Function: true, OnLoss: core.OnLossRestart}, Owner: core.Owner{Primary: primary, Backup: backup}}
-	if err := w.propose(core.Command{Kind: core.Protect, Domain: "counter", Protection: &p, Definition: "its program"}); err != nil {
+	p := core.Protection{
+		Order: core.Order{Domain: "counter", UUID: UUID("counter"), Function: true, OnLoss: core.OnLossRestart},
+		Owner: core.Owner{Primary: primary, Backup: backup},
+	}
+	err := w.propose(core.Command{Kind: core.Protect, Domain: "counter", Protection: &p, Definition: "its program"})
+	if err != nil {
 		w.t.Fatal(err)
 	}
 }

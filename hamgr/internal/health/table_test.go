@@ -27,7 +27,8 @@ func TestTableHasTheLastResults(t *testing.T) {
 	table.Set(cable)
 	table.Set(withHealth(disk, core.HealthFull))
 	table.Remove(core.NetworkPart, "br1")
-	if got, want := table.Parts(), []core.Part{cable, withHealth(disk, core.HealthFull)}; !reflect.DeepEqual(got, want) {
+	if got, want := table.Parts(), []core.Part{cable,
+		withHealth(disk, core.HealthFull)}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

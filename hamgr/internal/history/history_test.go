@@ -40,10 +40,12 @@ func TestHour(t *testing.T) {
 
 		time.Sleep(2*Step + time.Second)
 		got := h.Of("g", time.Now())
-		if got.End != time.Now().UTC().Truncate(Step) || got.Step != 10 || len(got.Output) != steps || len(got.Stood) != steps || len(got.Rate) != steps {
+		if got.End != time.Now().UTC().Truncate(Step) || got.Step != 10 || len(got.Output) != steps ||
+			len(got.Stood) != steps || len(got.Rate) != steps {
 			t.Errorf("got %+v, want %d steps of 10 s that end now", got, steps)
 		}
-		if a, b, c := value(got.Output, 0), value(got.Output, 1), value(got.Output, 2); a != 2.0 || b != 1.0 || c != nil {
+		a, b, c := value(got.Output, 0), value(got.Output, 1), value(got.Output, 2)
+		if a != 2.0 || b != 1.0 || c != nil {
 			t.Errorf("the last steps have %v, %v, %v", a, b, c)
 		}
 
@@ -106,7 +108,9 @@ func TestMerge(t *testing.T) {
 		}
 		got, want := Merge(now, parts), all.Of(name, now)
 		for i := 1; i < steps-2; i++ { // the first and last steps are outside the hour of a host with a different clock
-			for what, lists := range map[string][2][]*float64{"output": {got.Output, want.Output}, "stood": {got.Stood, want.Stood}, "rate": {got.Rate, want.Rate}} {
+			for what, lists := range map[string][2][]*float64{
+				"output": {got.Output, want.Output}, "stood": {got.Stood, want.Stood}, "rate": {got.Rate, want.Rate},
+			} {
 				if a, b := value(lists[0], i), value(lists[1], i); a != b {
 					t.Fatalf("seed %d: %s of %q, %d steps ago: %v, want %v", seed, what, name, i, a, b)
 				}
@@ -118,7 +122,10 @@ func TestMerge(t *testing.T) {
 // TestMergeTakesAnything checks that a malformed history causes no failure.
 func TestMergeTakesAnything(t *testing.T) {
 	x := 1.0
-	got := Merge(time.Unix(1_800_000_000, 0), []apiv1.History{{}, {End: time.Unix(math.MaxInt64, 0), Output: []*float64{&x}}, {End: time.Unix(1_800_000_000, 0), Output: []*float64{&x, nil}, Stood: []*float64{nil}}})
+	got := Merge(time.Unix(1_800_000_000, 0), []apiv1.History{
+		{}, {End: time.Unix(math.MaxInt64, 0), Output: []*float64{&x}},
+		{End: time.Unix(1_800_000_000, 0), Output: []*float64{&x, nil}, Stood: []*float64{nil}},
+	})
 	if value(got.Output, 0) != nil || value(got.Output, 1) != nil {
 		t.Errorf("got %v and %v, want no values for the last two steps", value(got.Output, 0), value(got.Output, 1))
 	}

@@ -40,7 +40,8 @@ func TestAssessAsksHostsOfAllVersions(t *testing.T) {
 			finding.List{finding.Block(finding.Memory, "a; b")}, nil},
 		"no answer": {current, down, nil, down},
 		"texts": {older, `["lacks a hook", "` + apiv1.NoESPWarning + `; load it"]`, finding.List{
-			finding.Warn(finding.SetupDiffers, "lacks a hook"), finding.Warn(finding.NoESP, apiv1.NoESPWarning).Advise("load it"),
+			finding.Warn(finding.SetupDiffers, "lacks a hook"),
+			finding.Warn(finding.NoESP, apiv1.NoESPWarning).Advise("load it"),
 		}, nil},
 		"the first release": {older, `{}`, nil, nil},
 		"an older refusal": {older, apiv1.Failure(apiv1.CodeRefused, "", "it is full"),

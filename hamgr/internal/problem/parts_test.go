@@ -15,7 +15,9 @@ func withParts(parts ...core.Part) core.State {
 		Nodes: map[string]core.Node{"h1": {}}, Protections: map[string]core.Protection{},
 		Parts: map[string][]core.PartRecord{},
 	}
-	for _, row := range [][3]string{{"web1", "h1", "h2"}, {"db1", "h2", "h1"}, {"db2", "h3", "h1"}, {"moved", "h2", "h3"}} {
+	for _, row := range [][3]string{
+		{"web1", "h1", "h2"}, {"db1", "h2", "h1"}, {"db2", "h3", "h1"}, {"moved", "h2", "h3"},
+	} {
 		var p core.Protection
 		p.Domain, p.Primary, p.Backup, p.Phase = row[0], row[1], row[2], core.Protected
 		s.Protections[p.Domain] = p
@@ -33,17 +35,21 @@ func TestEachFaultyDeviceIsOneProblem(t *testing.T) {
 		core.Part{Kind: core.NetworkPart, Name: "br1", Device: "eth1", Health: core.HealthOK, Guests: []string{"web1"}},
 		core.Part{Kind: core.NetworkPart, Name: "br2", Health: core.HealthUnknown},
 		core.Part{Kind: core.StatePart, Name: "/var", Device: "sda", Health: core.HealthFull},
-		core.Part{Kind: core.StoragePart, Name: "/a", Device: "sda", Health: core.HealthStalled, Guests: []string{"web1"}},
+		core.Part{Kind: core.StoragePart, Name: "/a", Device: "sda", Health: core.HealthStalled,
+			Guests: []string{"web1"}},
 		core.Part{Kind: core.StoragePart, Name: "/b", Device: "sda", Health: core.HealthFailed},
-		core.Part{Kind: core.StoragePart, Name: "/nas", Shared: true, Health: core.HealthStalled, Replicas: []string{"db1"}},
+		core.Part{Kind: core.StoragePart, Name: "/nas", Shared: true, Health: core.HealthStalled,
+			Replicas: []string{"db1"}},
 	)
 	want := []struct {
 		kind                 Kind
 		device, text, guests string
 	}{
-		{GuestNetwork, "eth1", "br0 on h1 (eth1) has failed: no link; it affects no protected guest now; check the cable", ""},
+		{GuestNetwork, "eth1",
+			"br0 on h1 (eth1) has failed: no link; it affects no protected guest now; check the cable", ""},
 		{StateDisk, "sda", "is full; it affects web1 and the replicas of db1, db2; free some space", "db1 db2 web1"},
-		{Storage, "sda", "/b on h1 (sda) has failed; it affects web1; the device also carries /a; check the kernel", "web1"},
+		{Storage, "sda", "/b on h1 (sda) has failed; it affects web1; the device also carries /a; check the kernel",
+			"web1"},
 		{Storage, "/nas", "is stalled; it affects the replica of db1; check the storage server", "db1"},
 	}
 
@@ -103,14 +109,16 @@ func TestStaleShare(t *testing.T) {
 		backups core.BackupHistory
 		want    bool
 	}{
-		"local disks":             {},
-		"an overlay":              {order: core.Order{Shared: "vda (NFS)"}, want: true},
-		"still on the share":      {order: core.Order{Shared: "vda (NFS)", CopyShared: true}},
-		"moved off the share":     {order: core.Order{Shared: "vda (NFS)", CopyShared: true, LeftShared: true}, want: true},
+		"local disks":        {},
+		"an overlay":         {order: core.Order{Shared: "vda (NFS)"}, want: true},
+		"still on the share": {order: core.Order{Shared: "vda (NFS)", CopyShared: true}},
+		"moved off the share": {order: core.Order{Shared: "vda (NFS)", CopyShared: true, LeftShared: true},
+			want: true},
 		"a scheduled backup":      {order: core.Order{Shared: "vda (NFS)"}, backups: scheduled},
 		"a single backup":         {core.Order{Shared: "vda (NFS)"}, core.BackupHistory{Succeeded: now}, true},
 		"no backup has succeeded": {core.Order{Shared: "vda (NFS)"}, core.BackupHistory{OverdueAfter: time.Hour}, true},
-		"an overdue backup":       {core.Order{Shared: "vda (NFS)"}, core.BackupHistory{OverdueAfter: 1, Succeeded: now.Add(-2)}, true},
+		"an overdue backup": {core.Order{Shared: "vda (NFS)"},
+			core.BackupHistory{OverdueAfter: 1, Succeeded: now.Add(-2)}, true},
 	} {
 		p := core.Protection{Order: c.order}
 		p.Backups = c.backups
@@ -124,8 +132,12 @@ func TestStaleShare(t *testing.T) {
 }
 
 func TestStaleShareAdvice(t *testing.T) {
-	for image, want := range map[string]string{"/mnt/my nas/a.qcow2": "'/mnt/my nas/hamgr-backups'", "/dev/vg/a": "DIRECTORY", "": "DIRECTORY"} {
-		p := core.Protection{Order: core.Order{Domain: "web1", Shared: "vdb (NFS), vdc (NFS)", Origins: map[string]core.Origin{"vdb": {Path: image}}}}
+	for image, want := range map[string]string{
+		"/mnt/my nas/a.qcow2": "'/mnt/my nas/hamgr-backups'", "/dev/vg/a": "DIRECTORY", "": "DIRECTORY",
+	} {
+		p := core.Protection{Order: core.Order{
+			Domain: "web1", Shared: "vdb (NFS), vdc (NFS)", Origins: map[string]core.Origin{"vdb": {Path: image}},
+		}}
 		if got := scheduleAdvice(p); !strings.Contains(got, "hamgr backup web1 "+want+" --nightly") {
 			t.Errorf("got %q for %q, want the directory %s", got, image, want)
 		}

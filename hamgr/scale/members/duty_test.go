@@ -14,14 +14,19 @@ import (
 )
 
 func group() core.ScaleGroup {
-	g := core.ScaleGroup{Name: "fw", Serve: []int{0, 1}, Slots: make([]int, core.ScaleSlots), Before: make([]int, core.ScaleSlots), Announced: true}
+	g := core.ScaleGroup{
+		Name: "fw", Serve: []int{0, 1}, Slots: make([]int, core.ScaleSlots), Before: make([]int, core.ScaleSlots),
+		Announced: true,
+	}
 	for i := range g.Slots {
 		g.Slots[i] = i / 8
 	}
 	g.Watch = 5 * time.Minute
 	g.Members = []core.ScaleMember{
-		{Domain: "fw1", UUID: "1", Node: "h1", MACs: []string{"52:54:00:00:00:01", "52:54:00:00:01:01"}, Phase: core.MemberRuns},
-		{Domain: "fw2", UUID: "2", Node: "h2", MACs: []string{"52:54:00:00:00:02", "52:54:00:00:01:02"}, Phase: core.MemberRuns, Own: []string{"192.0.2.7"}},
+		{Domain: "fw1", UUID: "1", Node: "h1", MACs: []string{"52:54:00:00:00:01", "52:54:00:00:01:01"},
+			Phase: core.MemberRuns},
+		{Domain: "fw2", UUID: "2", Node: "h2", MACs: []string{"52:54:00:00:00:02", "52:54:00:00:01:02"},
+			Phase: core.MemberRuns, Own: []string{"192.0.2.7"}},
 	}
 	return g
 }
@@ -40,9 +45,12 @@ func TestRoleOf(t *testing.T) {
 		}
 	}
 	check(map[string]role{"h1": active})
-	s.Protections = map[string]core.Protection{"fw1": {Order: core.Order{UUID: "1"}, Owner: core.Owner{Primary: "h3", Backup: "h2"}}}
+	s.Protections = map[string]core.Protection{"fw1": {Order: core.Order{UUID: "1"},
+		Owner: core.Owner{Primary: "h3", Backup: "h2"}}}
 	check(map[string]role{"h3": active, "h2": standby})
-	s.Protections["fw1"] = core.Protection{Order: core.Order{UUID: "another"}, Owner: core.Owner{Primary: "h3", Backup: "h2"}}
+	s.Protections["fw1"] = core.Protection{
+		Order: core.Order{UUID: "another"}, Owner: core.Owner{Primary: "h3", Backup: "h2"},
+	}
 	check(map[string]role{"h1": active})
 	s = core.State{Ended: map[string]core.Ended{"fw1": {UUID: "1", Primary: "h3"}}}
 	check(map[string]role{"h3": active})
@@ -61,21 +69,31 @@ func TestDuty(t *testing.T) {
 		becomes core.MemberPhase
 	}{
 		{"it is to run", core.MemberStarting, false, nil, duty{start: true}, "", ""},
-		{"it boots", core.MemberStarting, true, nil, duty{apply: true, answer: true}, core.ScaleStarted, core.MemberRuns},
+		{"it boots", core.MemberStarting, true, nil, duty{apply: true, answer: true}, core.ScaleStarted,
+			core.MemberRuns},
 		{"it has ended", core.MemberRuns, false, nil, duty{}, core.ScaleLost, core.MemberOff},
 		{"it serves", core.MemberRuns, true, nil, duty{apply: true, measure: true}, "", ""},
 		{"it is heard now", core.MemberRuns, true, func(g *core.ScaleGroup) { g.Heard, g.Announced = 1, false },
 			duty{learn: true, apply: true, announce: true}, core.ScaleAnnounced, ""},
-		{"it was announced", core.MemberRuns, true, func(g *core.ScaleGroup) { g.Heard = 1 }, duty{apply: true, measure: true}, "", ""},
+		{"it was announced", core.MemberRuns, true, func(g *core.ScaleGroup) { g.Heard = 1 },
+			duty{apply: true, measure: true}, "", ""},
 		{"it is to end", core.MemberStopping, true, nil, duty{stop: true}, "", ""},
 		{"it was shut down", core.MemberStopping, false, nil, duty{}, core.ScaleStopped, core.MemberOff},
 		{"it is off", core.MemberOff, false, nil, duty{}, "", ""},
-		{"its user has started it", core.MemberOff, true, nil, duty{apply: true}, core.ScaleMemberIs, core.MemberStarting},
-		{"and nobody wants it", core.MemberOff, true, func(g *core.ScaleGroup) { g.Serve = []int{0} }, duty{apply: true}, "", ""},
-		{"nor did anybody end it", core.MemberOff, true, func(g *core.ScaleGroup) { g.Serve, g.Replacing = []int{0}, true }, duty{apply: true}, "", ""},
+		{"its user has started it", core.MemberOff, true, nil, duty{apply: true}, core.ScaleMemberIs,
+			core.MemberStarting},
+		{"and nobody wants it", core.MemberOff, true, func(g *core.ScaleGroup) {
+			g.Serve = []int{0}
+		}, duty{apply: true}, "", ""},
+		{"nor did anybody end it", core.MemberOff, true, func(g *core.ScaleGroup) {
+			g.Serve, g.Replacing = []int{0}, true
+		}, duty{apply: true}, "", ""},
 		{"it was given up, and is off", core.MemberOff, false, missing, duty{}, core.ScaleStopped, core.MemberOff},
 		{"it was given up, and runs", core.MemberOff, true, missing, duty{apply: true}, "", ""},
-		{"it was given up, runs, and is replaced", core.MemberOff, true, func(g *core.ScaleGroup) { missing(g); g.Replacing = true },
+		{"it was given up, runs, and is replaced", core.MemberOff, true, func(g *core.ScaleGroup) {
+			missing(g)
+			g.Replacing = true
+		},
 			duty{apply: true}, core.ScaleMemberIs, core.MemberStopping},
 	} {
 		g := group()
@@ -84,7 +102,9 @@ func TestDuty(t *testing.T) {
 		}
 		got := dutyOf(g, 1, c.running)
 		said := got.report
-		if got.report = (core.Command{}); got != c.want || said.Kind != c.kind || c.kind != "" && (said.Scale.Phase != c.becomes || said.Scale.Member != 1 || said.Generation != g.Version) {
+		got.report = (core.Command{})
+		if got != c.want || said.Kind != c.kind ||
+			c.kind != "" && (said.Scale.Phase != c.becomes || said.Scale.Member != 1 || said.Generation != g.Version) {
 			t.Errorf("%s: %+v, and the managers hear %+v", c.what, got, said)
 		}
 	}
@@ -111,7 +131,8 @@ func TestReport(t *testing.T) {
 		g := group()
 		g.Version, g.Most, g.Members[1].Draining = 7, c.most, c.draining
 		got := reportOf(g, 1, c.found)
-		if got.Kind != c.want || c.want == core.ScaleMemberIs && got.Scale.Phase != core.MemberStarting || (got.Generation == 7) == (c.want == "" || c.want == core.ScaleBusy) {
+		if got.Kind != c.want || c.want == core.ScaleMemberIs && got.Scale.Phase != core.MemberStarting ||
+			(got.Generation == 7) == (c.want == "" || c.want == core.ScaleBusy) {
 			t.Errorf("%s: got %+v, want the kind %q", c.what, got, c.want)
 		}
 	}
@@ -121,21 +142,25 @@ func TestReport(t *testing.T) {
 func TestSplitAndGuest(t *testing.T) {
 	g := group()
 	s := splitFor(g, 1, active)
-	if !s.Hidden || s.Asleep || s.Owner[7] != 0 || s.Owner[8] != 1 || s.Prev[8] != 0 || splitFor(g, 0, active).Hidden || !splitFor(g, 0, standby).Asleep {
+	if !s.Hidden || s.Asleep || s.Owner[7] != 0 || s.Owner[8] != 1 || s.Prev[8] != 0 || splitFor(g, 0, active).Hidden ||
+		!splitFor(g, 0, standby).Asleep {
 		t.Errorf("got %+v, want a hidden, awake member that owns the second half of the slots", s)
 	}
 
 	nics := []virt.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
 	one, err := steerGuest(g, 1, 3, nics)
-	if err != nil || one.Member != 1 || one.Host != 3 || len(one.NICs) != 2 || one.NICs[1].MAC.String() != "52:54:00:00:01:02" || one.NICs[1].Members[0].String() != "52:54:00:00:01:01" {
+	if err != nil || one.Member != 1 || one.Host != 3 || len(one.NICs) != 2 ||
+		one.NICs[1].MAC.String() != "52:54:00:00:01:02" || one.NICs[1].Members[0].String() != "52:54:00:00:01:01" {
 		t.Errorf("got %+v, %v, want host 3 and two interfaces with the members' MAC addresses", one, err)
 	}
-	if !slices.Equal(one.NICs[0].Own, []netip.Addr{netip.MustParseAddr("192.0.2.7")}) || !one.NICs[0].Divided || !one.NICs[1].Divided || one.ByClient {
+	if !slices.Equal(one.NICs[0].Own, []netip.Addr{netip.MustParseAddr("192.0.2.7")}) || !one.NICs[0].Divided ||
+		!one.NICs[1].Divided || one.ByClient {
 		t.Errorf("got %+v, want its own address, and both networks divided by flow", one)
 	}
 
 	g.ClientSide = "lan"
-	if one, err = steerGuest(g, 1, 3, nics); err != nil || !one.ByClient || !one.NICs[0].Divided || one.NICs[1].Divided {
+	one, err = steerGuest(g, 1, 3, nics)
+	if err != nil || !one.ByClient || !one.NICs[0].Divided || one.NICs[1].Divided {
 		t.Errorf("got %+v, %v for a NAT, want only the first network divided, by client", one, err)
 	}
 	before := groupFingerprint(g)
@@ -151,10 +176,13 @@ func TestSplitAndGuest(t *testing.T) {
 // datagram flow does not.
 func TestTally(t *testing.T) {
 	flow := func(proto, slot uint8, idle time.Duration, byGuest bool) steer.Known {
-		return steer.Known{Flow: steer.Flow{Proto: proto}, Slot: slot, Idle: idle, Age: time.Hour + idle, ByGuest: byGuest}
+		return steer.Known{
+			Flow: steer.Flow{Proto: proto}, Slot: slot, Idle: idle, Age: time.Hour + idle, ByGuest: byGuest,
+		}
 	}
 	s := tally([]steer.Known{
-		flow(unix.IPPROTO_TCP, 1, 0, false), flow(unix.IPPROTO_TCP, 9, time.Hour, false), flow(unix.IPPROTO_UDP, 9, time.Minute, false),
+		flow(unix.IPPROTO_TCP, 1, 0, false), flow(unix.IPPROTO_TCP, 9, time.Hour, false),
+		flow(unix.IPPROTO_UDP, 9, time.Minute, false),
 		flow(unix.IPPROTO_UDP, 9, 6*time.Minute, false), flow(unix.IPPROTO_TCP, 9, 0, true),
 	}, group(), 0)
 	if s.Flows != 4 || s.Old != 2 || s.OldestSeconds != 7200 {

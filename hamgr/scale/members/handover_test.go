@@ -78,8 +78,13 @@ type network struct {
 }
 
 func newNetwork(t testing.TB, seed uint64) *network {
-	n := &network{Rand: rand.New(rand.NewPCG(seed, 28)), TB: t, seed: seed, now: time.Unix(1000, 0), serves: map[flow]int{}, packets: map[bool]int{}}
-	n.g = core.ScaleGroup{Name: "fw", Slots: make([]int, core.ScaleSlots), Before: make([]int, core.ScaleSlots), Version: 1}
+	n := &network{
+		Rand: rand.New(rand.NewPCG(seed, 28)), TB: t, seed: seed, now: time.Unix(1000, 0), serves: map[flow]int{},
+		packets: map[bool]int{},
+	}
+	n.g = core.ScaleGroup{
+		Name: "fw", Slots: make([]int, core.ScaleSlots), Before: make([]int, core.ScaleSlots), Version: 1,
+	}
 	for i := range 3 {
 		n.taps = append(n.taps, &tap{me: i, hidden: i != 0, known: map[flow]int{}})
 		n.apply(i)
@@ -127,7 +132,8 @@ func (n *network) talk() {
 		if first {
 			n.serves[f], n.flows = at, append(n.flows, f)
 		} else if want := n.serves[f]; at != want {
-			n.Fatalf("seed %d: a packet of %+v, slot %d, came to %d, and its state is at %d: slots %v, before %v", n.seed, f, f.slot(), at, want, n.g.Slots, n.g.Before)
+			n.Fatalf("seed %d: a packet of %+v, slot %d, came to %d, and its state is at %d: slots %v, before %v",
+				n.seed, f, f.slot(), at, want, n.g.Slots, n.g.Before)
 		}
 	}
 }

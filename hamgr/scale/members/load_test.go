@@ -17,8 +17,10 @@ func TestLoad(t *testing.T) {
 		lasts time.Duration
 		want  core.MemberLoad
 	}{
-		{95, 0, 29 * time.Second, ""}, {95, 0, 31 * time.Second, core.MemberBusy}, {60, 0, 29 * time.Second, core.MemberBusy}, {60, 0, 31 * time.Second, ""},
-		{50, 3, 31 * time.Second, core.MemberBusy}, {50, 0, 31 * time.Second, ""}, {5, 0, 4 * time.Minute, ""}, {5, 0, 6 * time.Minute, core.MemberIdle},
+		{95, 0, 29 * time.Second, ""}, {95, 0, 31 * time.Second, core.MemberBusy},
+		{60, 0, 29 * time.Second, core.MemberBusy}, {60, 0, 31 * time.Second, ""},
+		{50, 3, 31 * time.Second, core.MemberBusy}, {50, 0, 31 * time.Second, ""}, {5, 0, 4 * time.Minute, ""},
+		{5, 0, 6 * time.Minute, core.MemberIdle},
 	} {
 		before := dropped
 		dropped += c.drops

@@ -71,13 +71,16 @@ func TestRunsElsewhere(t *testing.T) {
 	for _, moved := range []bool{true, false} {
 		b := &button{info: virt.Info{Name: "fw2", UUID: "2", State: "shut off"}}
 		m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
-			Host: func(n core.Node) hosts.Host { return hosts.Local(other{runs: moved && n.Name == "h3"}) }}, agreeing{}))
+			Host: func(n core.Node) hosts.Host {
+				return hosts.Local(other{runs: moved && n.Name == "h3"})
+			}}, agreeing{}))
 		m.guests = b
 		g := group()
 		g.Members[1].Phase = core.MemberStarting
 		s := core.State{Nodes: map[string]core.Node{"h2": {Name: "h2"}, "h3": {Name: "h3"}}}
 		c := reconciler{Members: m, s: s, g: g, number: 1, role: active}
-		if err := c.reconcile(t.Context(), &member{attachedFor: groupFingerprint(g)}); err != nil || b.started == moved {
+		err := c.reconcile(t.Context(), &member{attachedFor: groupFingerprint(g)})
+		if err != nil || b.started == moved {
 			t.Errorf("moved %v: got started = %v, %v, want a start only if the member was not moved",
 				moved, b.started, err)
 		}

@@ -19,9 +19,11 @@ func TestStraight(t *testing.T) {
 		change func(*core.ScaleGroup)
 		want   int
 	}{
-		"shared":                 {func(*core.ScaleGroup) {}, 4},
-		"a NAT":                  {func(g *core.ScaleGroup) { g.ClientSide = "lan" }, 1},
-		"alone":                  {func(g *core.ScaleGroup) { g.Serve, g.Slots = []int{0}, make([]int, core.ScaleSlots) }, 0},
+		"shared": {func(*core.ScaleGroup) {}, 4},
+		"a NAT":  {func(g *core.ScaleGroup) { g.ClientSide = "lan" }, 1},
+		"alone": {func(g *core.ScaleGroup) {
+			g.Serve, g.Slots = []int{0}, make([]int, core.ScaleSlots)
+		}, 0},
 		"slots are to move":      {func(g *core.ScaleGroup) { g.Serve = []int{0} }, 0},
 		"a replacement":          {func(g *core.ScaleGroup) { g.Replacing = true }, 0},
 		"nobody has heard of it": {func(g *core.ScaleGroup) { g.Announced = false }, 0},
@@ -36,7 +38,9 @@ func TestStraight(t *testing.T) {
 		if c.want == 0 {
 			continue
 		}
-		if one := r.Rules[0]; one.Heard != "52:54:00:00:00:01" || one.Member != "52:54:00:00:00:02" || !slices.Equal(r.Own, []netip.Addr{netip.MustParseAddr("192.0.2.6")}) {
+		one := r.Rules[0]
+		if one.Heard != "52:54:00:00:00:01" || one.Member != "52:54:00:00:00:02" ||
+			!slices.Equal(r.Own, []netip.Addr{netip.MustParseAddr("192.0.2.6")}) {
 			t.Errorf("%s: got %+v, want rules from member 1 to member 2 that exempt the own address", what, r)
 		}
 	}

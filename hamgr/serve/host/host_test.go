@@ -38,7 +38,9 @@ func TestRegistrationCoversDiskDir(t *testing.T) {
 
 // TestHostImplementsEveryRequest does the compiler's job for hosts.Local, which finds methods by name.
 func TestHostImplementsEveryRequest(t *testing.T) {
-	services := []any{&programs.Functions{}, &agent.Agent{}, &members.Members{}, &netcheck.Network{}, &guestnet.Monitor{}}
+	services := []any{
+		&programs.Functions{}, &agent.Agent{}, &members.Members{}, &netcheck.Network{}, &guestnet.Monitor{},
+	}
 	hosts.Local(services...) // This panics if a method has the wrong signature.
 	for request := range reflect.TypeFor[hosts.Host]().Fields() {
 		implements := func(service any) bool { return reflect.ValueOf(service).MethodByName(request.Name).IsValid() }

@@ -25,7 +25,8 @@ func TestManualListsTheLimits(t *testing.T) {
 		if l.PlusDuration {
 			outage = "Duration + " + outage
 		}
-		wanted = append(wanted, fmt.Sprintf("| %s | %s. | %s | %s |", l.Fault, l.Response, failover[l.Recovery], outage))
+		wanted = append(wanted,
+			fmt.Sprintf("| %s | %s. | %s | %s |", l.Fault, l.Response, failover[l.Recovery], outage))
 	}
 	for _, text := range wanted {
 		if !strings.Contains(section, text) {

@@ -37,7 +37,8 @@ func TestFailPrimaryReportsErrors(t *testing.T) {
 	for name, lab := range labs {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				if _, err := lab.driver(1).FailPrimary(t.Context(), before, time.Second); !errors.Is(err, errUnreachable) {
+				_, err := lab.driver(1).FailPrimary(t.Context(), before, time.Second)
+				if !errors.Is(err, errUnreachable) {
 					t.Errorf("got error %v, want %v", err, errUnreachable)
 				}
 			})

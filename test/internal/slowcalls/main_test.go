@@ -44,7 +44,8 @@ truncate -s 1T disk && rm disk`
 	delays, err := os.ReadFile(filepath.Join(dir, "delays"))
 	check.Must(t, err)
 	const want = "allocate 0.500000, free 0.075000, delete 0.256000"
-	if got := strings.ReplaceAll(strings.TrimSpace(string(delays)), "\n", ", "); got != want || took < 831*time.Millisecond {
+	got := strings.ReplaceAll(strings.TrimSpace(string(delays)), "\n", ", ")
+	if got != want || took < 831*time.Millisecond {
 		t.Errorf("got %q within %v, want %q", got, took, want)
 	}
 }

@@ -27,22 +27,25 @@ func (w *world) check() {
 		w.checkFailure(f)
 	}
 	for _, g := range w.guests {
-		if l := g.link; g.has(seeding, syncing) && !w.fits(l) { // It may have been evicted, and notices that only later.
+		l := g.link
+		if g.has(seeding, syncing) && !w.fits(l) { // It may have been evicted, and notices that only later.
 			l.disturbed = true
 		}
 	}
 	w.before = now
 }
 
-// compare describes the first sector of got that has none of the wanted values. It returns "" if there is none. An image
-// may be longer than its disk, because an interrupted resync has grown it.
+// compare describes the first sector of got that has none of the wanted values. It returns "" if there is none. An
+// image may be longer than its disk, because an interrupted resync has grown it.
 func compare(got content, wanted ...content) string {
 	for target, first := range wanted[0] {
 		if len(got[target]) < len(first) {
 			return fmt.Sprintf("%s has %d of %d sectors", target, len(got[target]), len(first))
 		}
 		for i, value := range got[target][:len(first)] {
-			if value != first[i] && !slices.ContainsFunc(wanted, func(c content) bool { return c[target][i] == value }) {
+			if value != first[i] && !slices.ContainsFunc(wanted, func(c content) bool {
+				return c[target][i] == value
+			}) {
 				return fmt.Sprintf("sector %d of %s is %d instead of %d", i, target, value, first[i])
 			}
 		}
@@ -98,7 +101,8 @@ func (g *guest) compareWithClaim(got content, c listedCopy) string {
 	return compareExactly(got, commits[c.Info.Commit.Epoch-1:])
 }
 
-// compareExactly compares got with the first commit. If the next one was interrupted, got may also have its first writes.
+// compareExactly compares got with the first commit. If the next one was interrupted, got may also have its first
+// writes.
 func compareExactly(got content, commits []commit) string {
 	previous := commits[0].result()
 	difference := compare(got, previous)

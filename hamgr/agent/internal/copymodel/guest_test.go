@@ -135,7 +135,8 @@ type guest struct {
 func newGuest(index, disks int) *guest {
 	g := &guest{
 		name: fmt.Sprint("g", index), uuid: fmt.Sprintf("00000000-0000-0000-0000-%012d", index+1),
-		disks: content{}, commits: map[string][]commit{}, detached: map[string][]byte{}, offered: map[uint64][]wire.Disk{},
+		disks: content{}, commits: map[string][]commit{}, detached: map[string][]byte{},
+		offered: map[uint64][]wire.Disk{},
 	}
 	g.attach("vda", 4)
 	if disks > 1 {

@@ -52,10 +52,11 @@ type failure struct {
 func (w *world) connect(g *guest, why purpose, peer string) bool {
 	p := w.managers.of(g)
 	conn, buffered := w.dial(peer)
-	l := &link{guest: g, purpose: why, conn: buffered, sender: wire.NewSender(conn), unsent: g.blocks(), hello: wire.Hello{
-		Domain: g.name, UUID: g.uuid, Generation: p.Generation, RaftIndex: w.managers.State().Index,
-		Session: g.sessionIn(p.Generation), Disks: g.describe(), Seed: why == seeding,
-	}}
+	l := &link{guest: g, purpose: why, conn: buffered, sender: wire.NewSender(conn), unsent: g.blocks(),
+		hello: wire.Hello{
+			Domain: g.name, UUID: g.uuid, Generation: p.Generation, RaftIndex: w.managers.State().Index,
+			Session: g.sessionIn(p.Generation), Disks: g.describe(), Seed: why == seeding,
+		}}
 	if why != seeding {
 		l.hello.DomainXML, l.hello.Boot, l.hello.Known, l.hello.Last = g.xml(), true, g.tracked(), why == lastWrites
 		l.epoch, g.session = 1, l.hello.Session

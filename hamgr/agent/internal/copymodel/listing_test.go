@@ -60,7 +60,8 @@ func (l listing) bytes(p place) (total int64) {
 func (c listedCopy) size() int64 { return c.bytes[diskDir] + c.bytes[pool] }
 
 func (c listedCopy) String() string {
-	text := fmt.Sprintf("%s/%d (%s %s at %v, %d KiB", c.Domain, c.DirGeneration, c.State, c.Role, c.Info.Commit, c.size()>>10)
+	text := fmt.Sprintf("%s/%d (%s %s at %v, %d KiB",
+		c.Domain, c.DirGeneration, c.State, c.Role, c.Info.Commit, c.size()>>10)
 	return strings.TrimSpace(text+" "+c.Problem) + ")"
 }
 

@@ -2,8 +2,8 @@ package copymodel
 
 import "slices"
 
-// This file checks the manual's promises about the last bootable copy of a guest that has no other replica. The host gives
-// it up only for that guest's own resync, only if there is no other way, and only if the resync then fits.
+// This file checks the manual's promises about the last bootable copy of a guest that has no other replica. The host
+// gives it up only for that guest's own resync, only if there is no other way, and only if the resync then fits.
 
 // measure notes how large the file systems are while the step's fault lasts.
 func (w *world) measure() {
@@ -34,16 +34,19 @@ func (w *world) checkLoss(g *guest, now listing) {
 	w.checkNecessary(l, lost)
 	w.checkHelpful(l, lost)
 	for _, c := range now[g] {
-		kept := slices.ContainsFunc(w.before[g], func(old listedCopy) bool { return old.Dir == c.Dir && old.isUseless() })
-		inTheWay := c.bytes[diskDir] > overhead && lost.bytes[pool] == 0 || c.bytes[pool] > overhead && lost.bytes[diskDir] < overhead
+		kept := slices.ContainsFunc(w.before[g], func(old listedCopy) bool {
+			return old.Dir == c.Dir && old.isUseless()
+		})
+		inTheWay := c.bytes[diskDir] > overhead && lost.bytes[pool] == 0 ||
+			c.bytes[pool] > overhead && lost.bytes[diskDir] < overhead
 		if kept && c.DirGeneration < w.managers.of(g).Generation && inTheWay {
 			failf("%v was given up, while %v was kept", lost, c)
 		}
 	}
 }
 
-// isCramped reports whether the files on the host leave too little space for a link. Other guests' promises are a reason
-// to wait, so they count only for the last writes of a guest, which cannot wait.
+// isCramped reports whether the files on the host leave too little space for a link. Other guests' promises are a
+// reason to wait, so they count only for the last writes of a guest, which cannot wait.
 func (w *world) isCramped(l *link) bool {
 	if l.purpose == lastWrites {
 		return !w.fits(l)

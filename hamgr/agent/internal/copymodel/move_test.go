@@ -57,7 +57,8 @@ func (w *world) moveHere(g *guest, n, m int) {
 	}
 }
 
-// move makes another host the guest's primary: by a failover, by a planned move, or by one that misses its seed's last pass.
+// move makes another host the guest's primary: by a failover, by a planned move, or by one that misses its seed's last
+// pass.
 func (w *world) move(g *guest, n, _ int) {
 	planned, lastPass := n%3 > 0, n%3 == 1
 	if w.runsHere(g) {
@@ -77,7 +78,8 @@ func (w *world) failOverElsewhere(g *guest, planned bool) {
 	if planned {
 		g.track(wire.HandoverOf(g.sessionIn(w.managers.of(g).Generation)))
 	}
-	w.managers.decide(g, core.Command{Kind: core.FailOver, CannotEmit: true, KeepsDisks: planned}, core.Command{Kind: core.Restored})
+	w.managers.decide(g, core.Command{Kind: core.FailOver, CannotEmit: true, KeepsDisks: planned},
+		core.Command{Kind: core.Restored})
 }
 
 // leave moves a guest away from the host under test, and reports whether that was possible.
@@ -104,7 +106,9 @@ func (w *world) leave(g *guest, planned bool) bool {
 // checkHandover checks that the first session after a planned move needs only the blocks that were written since.
 func (w *world) checkHandover(l *link) {
 	g := l.guest
-	left := slices.ContainsFunc(w.before[g], func(c listedCopy) bool { return c.Dir == g.dir }) || g.dir == g.originalDir
+	left := slices.ContainsFunc(w.before[g], func(c listedCopy) bool {
+		return c.Dir == g.dir
+	}) || g.dir == g.originalDir
 	// The copy is deleted once the guest is protected elsewhere, and a full pool has to be left.
 	cramped := w.full || w.poolFull || g.displaced || !w.fits(l)
 	if l.purpose != syncing || !left || w.harmed || cramped {

@@ -48,7 +48,9 @@ var (
 // openings begin half of the plans with a situation that random steps rarely reach.
 var openings = []func(p *plan, n, m int){
 	func(p *plan, n, m int) { // The first guest has left hamgr's copy in a planned move.
-		p.steps = []step{{action: "sync"}, {action: "moveHere", n: n, m: m}, {action: "write", n: m, m: n}, {action: "move", n: 1}}
+		p.steps = []step{
+			{action: "sync"}, {action: "moveHere", n: n, m: m}, {action: "write", n: m, m: n}, {action: "move", n: 1},
+		}
 	},
 	func(p *plan, n, m int) { // It has left the user's images.
 		p.steps = []step{{action: "reside"}, {action: "write", n: m, m: n}, {action: "move", n: 1}}
@@ -105,14 +107,17 @@ func drawPlan(t *rapid.T) plan {
 		most = 4
 	}
 
-	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step { return drawStep(t, len(p.guests), actions, faults) }), 0, most)
+	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step {
+		return drawStep(t, len(p.guests), actions, faults)
+	}), 0, most)
 	for range 3 { // Several short lists make a long plan that can still shrink to nothing.
 		p.steps = append(p.steps, steps.Draw(t, "steps")...)
 	}
 	return p
 }
 
-// drawSubset returns about half of the names. A plan with few kinds of steps reaches situations that the others would undo.
+// drawSubset returns about half of the names. A plan with few kinds of steps reaches situations that the others would
+// undo.
 func drawSubset(t *rapid.T, names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !rapid.Bool().Draw(t, name) })
 }

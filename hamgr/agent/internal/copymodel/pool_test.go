@@ -119,7 +119,9 @@ func (w *world) checkPlaces(g *guest, c listedCopy) {
 // small temporary file, which is never read.
 func (w *world) poolRecords() (paths []string) {
 	home, pool := w.disk.Dir(), w.poolDir()
-	for _, pattern := range []string{home + "/.pool-*", home + "/..pool-*.new*", pool + "/.hamgr-pool", pool + "/..hamgr-pool.new*"} {
+	for _, pattern := range []string{
+		home + "/.pool-*", home + "/..pool-*.new*", pool + "/.hamgr-pool", pool + "/..hamgr-pool.new*",
+	} {
 		found, err := filepath.Glob(pattern)
 		must(err)
 		paths = append(paths, found...)

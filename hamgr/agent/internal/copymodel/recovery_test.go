@@ -16,8 +16,8 @@ import (
 // cleanupTime is how long the host may keep files that it does not need.
 const cleanupTime = 2 * time.Minute
 
-// checkRecovery ends all faults. Each guest must then get a replica on the host under test, which must keep nothing else.
-// Once the guests are protected elsewhere, disk_dir must become empty.
+// checkRecovery ends all faults. Each guest must then get a replica on the host under test, which must keep nothing
+// else. Once the guests are protected elsewhere, disk_dir must become empty.
 func (w *world) checkRecovery() {
 	w.full, w.poolFull = false, false
 	w.resize()
@@ -51,11 +51,12 @@ func (w *world) checkRecovery() {
 	w.checkLeftovers()
 }
 
-// attempts is how often a guest tries to get a replica. One attempt each may show that a resync of the stale replica, and a
-// new copy beside it, take more space than the host has expected.
+// attempts is how often a guest tries to get a replica. One attempt each may show that a resync of the stale replica,
+// and a new copy beside it, take more space than the host has expected.
 const attempts = 3
 
-// checkProgress checks that a tight host does not refuse a guest forever, if its disks fit in place of its older copies.
+// checkProgress checks that a tight host does not refuse a guest forever, if its disks fit in place of its older
+// copies.
 func (w *world) checkProgress() {
 	if w.capacity == roomy<<10 {
 		return
@@ -72,7 +73,8 @@ func (w *world) checkProgress() {
 		}
 		for n := 0; !g.has(protecting); n++ {
 			if n == attempts {
-				failf("%s fits in place of its older copies, but %d syncs have failed; the host has %v", g.name, n, w.before[g])
+				failf("%s fits in place of its older copies, but %d syncs have failed; the host has %v",
+					g.name, n, w.before[g])
 			}
 			w.take(step{action: "sync", guest: i})
 		}
@@ -133,7 +135,8 @@ func (w *world) checkFiles(p place, expected, kept []string) {
 		leadsTo := func(other string) bool { return strings.HasPrefix(other+"/", path+"/") }
 		isIn := func(dir string) bool { return strings.HasPrefix(path, dir+"/") }
 		harmless := p == pool && stat.Mode&unix.S_IFMT == unix.S_IFDIR // A crash can leave a guest's empty directory.
-		if !harmless && !slices.ContainsFunc(slices.Concat(expected, kept), leadsTo) && !slices.ContainsFunc(kept, isIn) {
+		if !harmless && !slices.ContainsFunc(slices.Concat(expected, kept), leadsTo) &&
+			!slices.ContainsFunc(kept, isIn) {
 			leftovers = append(leftovers, strings.TrimPrefix(path, w.fileSystem(p).Dir()))
 		}
 	}))

@@ -134,8 +134,8 @@ func (w *world) unnamed(at place) int64 {
 	return bytes
 }
 
-// fits reports whether a link is entitled to all the space that it may need. If the host has refused it, its disks could
-// have been in either place.
+// fits reports whether a link is entitled to all the space that it may need. If the host has refused it, its disks
+// could have been in either place.
 func (w *world) fits(l *link) bool {
 	if l.places == nil && !w.fitsIn(l, l.guest.fallback, w.available) {
 		return false

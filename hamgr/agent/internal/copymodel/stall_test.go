@@ -15,7 +15,8 @@ import (
 const stallLimit = 20 * time.Second
 
 // stall freezes the pool, while the guests without disks in it commit. If m is odd, disk_dir is full, so that those
-// commits need the space of the guests in the pool. If n is odd, the syncs and seeds of the latter are blocked in a write.
+// commits need the space of the guests in the pool. If n is odd, the syncs and seeds of the latter are blocked in a
+// write.
 func (w *world) stall(_ *guest, n, m int) {
 	var inside, outside []*link
 	for _, g := range w.guests {

@@ -14,7 +14,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// actions are what a step can do. Each one first takes the steps that it depends on, and does nothing if it is impossible.
+// actions are what a step can do. Each one first takes the steps that it depends on, and does nothing if it is
+// impossible.
 var actions = map[string]func(w *world, g *guest, n, m int){
 	"write":      func(w *world, g *guest, n, m int) { w.write(g, g.extentAt(n, m), g.nextValue()) },
 	"discard":    func(w *world, g *guest, n, m int) { w.write(g, g.extentAt(n, m), 0) },
@@ -56,7 +57,9 @@ func (w *world) write(g *guest, e extent, value byte) {
 		l.written += int64(e.to-e.from+2*pageSectors) * sectorSize
 	}
 	if l := g.link; g.has(seeding) {
-		l.unsent = slices.DeleteFunc(g.blocks(), func(b extent) bool { return !b.overlaps(e) && !slices.Contains(l.unsent, b) })
+		l.unsent = slices.DeleteFunc(g.blocks(), func(b extent) bool {
+			return !b.overlaps(e) && !slices.Contains(l.unsent, b)
+		})
 	} else if l != nil {
 		l.states = append(l.states, g.disks)
 		w.succeeded(l, l.send(e, true))
@@ -227,7 +230,8 @@ func (w *world) orderBoot(g *guest, c core.Command) bool {
 // restartLost boots a lost guest on the host that it ran on.
 func (w *world) restartLost(g *guest) {
 	g.bitmaps = nil
-	w.managers.decide(g, core.Command{Kind: core.Restart, Backup: w.managers.of(g).Primary}, core.Command{Kind: core.Restored})
+	w.managers.decide(g, core.Command{Kind: core.Restart, Backup: w.managers.of(g).Primary},
+		core.Command{Kind: core.Restored})
 }
 
 // shutDown stops a protected guest, sends its last writes, and starts it again.
@@ -264,7 +268,9 @@ func (w *world) changeDisks(g *guest, n, m int, change func()) {
 
 func (w *world) grow(g *guest, n, m int) {
 	target := g.extentAt(n, 0).target
-	w.changeDisks(g, n, m, func() { g.disks = g.disks.with(target, slices.Concat(g.disks[target], make([]byte, blockSectors))) })
+	w.changeDisks(g, n, m, func() {
+		g.disks = g.disks.with(target, slices.Concat(g.disks[target], make([]byte, blockSectors)))
+	})
 	if w.runsHere(g) {
 		g.left = g.disks
 		w.withoutFault(func() {
@@ -308,7 +314,8 @@ func (w *world) snapshot(g *guest, _, _ int) {
 	}
 }
 
-// wait lets time pass until the first flush, the next regular one, or the end of the retention. No link lasts that long.
+// wait lets time pass until the first flush, the next regular one, or the end of the retention. No link lasts that
+// long.
 func (w *world) wait(_ *guest, n, _ int) {
 	switch {
 	case n < 32:

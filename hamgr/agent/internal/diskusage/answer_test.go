@@ -19,7 +19,9 @@ func TestAnswer(t *testing.T) {
 			start := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			a.refresh(version{generation: generation}, func() (int, error) { return check.Receive(t, results, "a result"), nil })
+			a.refresh(version{generation: generation}, func() (int, error) {
+				return check.Receive(t, results, "a result"), nil
+			})
 			if got := a.get(ctx); got != want || time.Since(start) != delay {
 				t.Errorf("%s: got %d after %v, want %d after %v", when, got, time.Since(start), want, delay)
 			}

@@ -369,7 +369,8 @@ func TestCommitsAreMeasuredDuringASeed(t *testing.T) {
 
 func TestKnownStateIsNotReportedAgain(t *testing.T) {
 	managers := &countingManagers{}
-	s, j := &Sender{node: node.New(node.Config{RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, managers)}, new(job)
+	s, j := &Sender{node: node.New(node.Config{RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)},
+		managers)}, new(job)
 	s.job.Store(j)
 	j.state.Store(&core.SeedState{Ready: true})
 	s.report(t.Context(), core.SeedState{Host: "h3", Ready: true})

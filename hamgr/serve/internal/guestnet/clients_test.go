@@ -37,7 +37,8 @@ func segment(t testing.TB, to net.HardwareAddr, tcp layers.TCP) []byte {
 	buffer := gopacket.NewSerializeBuffer()
 	check.Must(t, gopacket.SerializeLayers(buffer, gopacket.SerializeOptions{FixLengths: true},
 		&layers.Ethernet{SrcMAC: otherMAC, DstMAC: to, EthernetType: layers.EthernetTypeIPv4},
-		&layers.IPv4{Version: 4, Protocol: layers.IPProtocolTCP, SrcIP: net.IP{192, 0, 2, 1}, DstIP: net.IP{192, 0, 2, 2}},
+		&layers.IPv4{Version: 4, Protocol: layers.IPProtocolTCP, SrcIP: net.IP{192, 0, 2, 1},
+			DstIP: net.IP{192, 0, 2, 2}},
 		&tcp, make(gopacket.Payload, 500)))
 	return buffer.Bytes()
 }

@@ -39,10 +39,11 @@ func imitateMachine(t *testing.T, release, files, offered string) (root string) 
 	for name, text := range map[string]string{
 		"etc/os-release": release,
 		"bin/apt-get":    fakeAptGet,
-		"bin/apt-cache":  "#!/bin/sh\ncase ' " + offered + ` ' in *" $2 "*) v=1.0 ;; esac; echo "  Candidate: ${v:-(none)}"`,
-		"bin/id":         "#!/bin/sh\n[ -e ROOT/not-root ] && echo 1000 || echo 0",
-		"bin/uname":      "#!/bin/sh\n[ -e ROOT/arm ] && echo aarch64 || echo x86_64",
-		"bin/dpkg-deb":   "#!/bin/sh\ntar -cC ROOT/prometheus ./usr/bin/promtool",
+		"bin/apt-cache": "#!/bin/sh\ncase ' " + offered +
+			` ' in *" $2 "*) v=1.0 ;; esac; echo "  Candidate: ${v:-(none)}"`,
+		"bin/id":       "#!/bin/sh\n[ -e ROOT/not-root ] && echo 1000 || echo 0",
+		"bin/uname":    "#!/bin/sh\n[ -e ROOT/arm ] && echo aarch64 || echo x86_64",
+		"bin/dpkg-deb": "#!/bin/sh\ntar -cC ROOT/prometheus ./usr/bin/promtool",
 
 		"prometheus/usr/bin/promtool": "",
 	} {
@@ -120,8 +121,10 @@ func TestInstallScript(t *testing.T) {
 			name: "Fedora has no lab", release: fedora, groups: "build lab",
 			wantOutput: "need Debian or Ubuntu, but this machine runs Fedora Linux 43", wantFailure: true,
 		},
-		{name: "ARM has no lab", release: debian, groups: "lab", files: "arm", wantOutput: "aarch64", wantFailure: true},
-		{name: "not root", release: debian, groups: "build", files: "not-root", wantOutput: "as root", wantFailure: true},
+		{name: "ARM has no lab", release: debian, groups: "lab", files: "arm", wantOutput: "aarch64",
+			wantFailure: true},
+		{name: "not root", release: debian, groups: "build", files: "not-root", wantOutput: "as root",
+			wantFailure: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			root := imitateMachine(t, c.release, c.files, c.offered)

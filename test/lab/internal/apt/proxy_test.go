@@ -16,11 +16,12 @@ func TestEnvironment(t *testing.T) {
 		silent  = `Acquire::http::ProxyAutoDetect "ROOT/etc/apt/silent";`
 	)
 	for name, c := range map[string]struct{ config, scheme, want string }{
-		"only the environment":      {"", "http", "http://inherited"},
-		"apt.conf":                  {general, "http", "http://user:a%40b@general:3142"},
-		"https defaults to http":    {general, "https", "http://user:a%40b@general:3142"},
-		"a proxy for https":         {secure, "https", "http://secure"},
-		"a proxy for the mirror":    {secure + `Acquire::http::Proxy::mirror.example "http://own";`, "http", "http://own"},
+		"only the environment":   {"", "http", "http://inherited"},
+		"apt.conf":               {general, "http", "http://user:a%40b@general:3142"},
+		"https defaults to http": {general, "https", "http://user:a%40b@general:3142"},
+		"a proxy for https":      {secure, "https", "http://secure"},
+		"a proxy for the mirror": {secure + `Acquire::http::Proxy::mirror.example "http://own";`,
+			"http", "http://own"},
 		"a proxy for another host":  {`Acquire::http::Proxy::other.example "http://own";`, "http", "http://inherited"},
 		"the mirror is exempt":      {general + `Acquire::http::Proxy::mirror.example "DIRECT";`, "http", ""},
 		"a program finds the proxy": {general + detect, "http", "http://detected"},
