@@ -13,6 +13,9 @@ import (
 // basePageSize is the size of an ordinary page, in bytes.
 const basePageSize = 4096
 
+// MainRAM is QEMU's name for the RAM block that holds the memory of a guest without NUMA cells.
+const MainRAM = "pc.ram"
+
 // MemoryKind says which memory of the host a part of a guest's memory must come from.
 type MemoryKind struct {
 	PageSize uint64 // of a huge page, in bytes; 0 for ordinary memory
@@ -67,8 +70,8 @@ func HugePages(d *libvirtxml.Domain, defaultHugePage uint64) (pages core.HugePag
 	return pages
 }
 
-// HasPlainMemory reports whether a guest's memory is a single block of ordinary pages that are not locked. Releases
-// before level 5 can hold a replica of such memory only.
+// HasPlainMemory reports whether a guest's memory is a single block of ordinary pages that are not locked. Older
+// releases cannot hold a replica of any other memory; see [core.Node.CheckSpecialMemory].
 func HasPlainMemory(d *libvirtxml.Domain) bool {
 	locked := valueOrZero(d.MemoryBacking).MemoryLocked != nil
 	return len(Cells(d)) == 0 && !locked && HugePages(d, core.HugePage2M).Bytes() == 0
@@ -115,20 +118,23 @@ func cellNodes(d *libvirtxml.Domain, cell uint) string {
 	return nodes
 }
 
-// MainRAM is the name of the RAM block that holds the memory of a guest without NUMA cells.
-const MainRAM = "pc.ram"
-
 // MemoryOf returns the size of a guest's memory, including its DIMMs, in bytes.
 func MemoryOf(d *libvirtxml.Domain) uint64 {
 	memory := valueOrZero(d.Memory)
 	return uint64(memory.Value) * Unit(memory.Unit)
 }
 
-// units are the units that libvirt accepts for memory sizes, apart from the default.
+// units are the units that libvirt accepts for memory sizes (see its virScaleInteger), in lower case.
 var units = map[string]uint64{
-	"b": 1, "byte": 1, "bytes": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9,
-	"m": 1 << 20, "mib": 1 << 20, "g": 1 << 30, "gib": 1 << 30, "t": 1 << 40, "tib": 1 << 40,
+	"b": 1, "byte": 1, "bytes": 1,
+	"kb": 1e3, "k": 1 << 10, "kib": 1 << 10,
+	"mb": 1e6, "m": 1 << 20, "mib": 1 << 20,
+	"gb": 1e9, "g": 1 << 30, "gib": 1 << 30,
+	"tb": 1e12, "t": 1 << 40, "tib": 1 << 40,
+	"pb": 1e15, "p": 1 << 50, "pib": 1 << 50,
+	"eb": 1e18, "e": 1 << 60, "eib": 1 << 60,
 }
 
-// Unit returns the number of bytes in a unit of memory. The default is KiB.
+// Unit returns the number of bytes in a unit of memory. An empty name means KiB. An unknown name also counts as KiB;
+// libvirt refuses to define a guest that uses one.
 func Unit(name string) uint64 { return cmp.Or(units[strings.ToLower(name)], 1<<10) }

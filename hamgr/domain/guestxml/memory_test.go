@@ -62,3 +62,19 @@ func TestMemoryByKind(t *testing.T) {
 		})
 	}
 }
+
+func TestUnit(t *testing.T) {
+	for name, want := range map[string]uint64{
+		"": 1 << 10, "b": 1, "Byte": 1, "bytes": 1,
+		"KB": 1e3, "k": 1 << 10, "KiB": 1 << 10,
+		"MB": 1e6, "M": 1 << 20, "MiB": 1 << 20,
+		"GB": 1e9, "G": 1 << 30, "GiB": 1 << 30,
+		"TB": 1e12, "T": 1 << 40, "TiB": 1 << 40,
+		"PB": 1e15, "P": 1 << 50, "PiB": 1 << 50,
+		"EB": 1e18, "E": 1 << 60, "EiB": 1 << 60,
+	} {
+		if got := Unit(name); got != want {
+			t.Errorf("Unit(%q) = %d, want %d", name, got, want)
+		}
+	}
+}

@@ -14,13 +14,14 @@ func (t Tree) CPUFollowsHost() bool {
 }
 
 // UseCPU replaces a CPU that follows the host with the model and the features of shared, which is a <cpu> element.
-// UntunedXML can undo that. It keeps the topology, the NUMA cells and the features that the user has listed.
+// It keeps the topology, the NUMA cells and the features that the user has listed. It also records the change in the
+// tree, so that UntunedXML can undo it.
 func (t Tree) UseCPU(shared string) (model string, c apiv1.Change) {
 	old, from := t.SelectElement("cpu"), parseElement(shared).NotNil()
 	cpu := parseElement(`<cpu mode="custom" match="exact" check="none"/>`)
 	for _, e := range from.ChildElements() {
 		isListed := func(own *etree.Element) bool {
-			return own.SelectAttrValue("name", "") == e.SelectAttrValue("name", "")
+			return e.Tag == "feature" && own.SelectAttrValue("name", "") == e.SelectAttrValue("name", "")
 		}
 		if !slices.ContainsFunc(old.SelectElements("feature"), isListed) {
 			cpu.AddChild(e)
@@ -31,6 +32,7 @@ func (t Tree) UseCPU(shared string) (model string, c apiv1.Change) {
 			cpu.AddChild(e.Copy())
 		}
 	}
+
 	model = cpu.SelectElement("model").NotNil().Text()
 	c = apiv1.Change{What: "the CPU model " + model + ", which all hosts support", Was: Text(old), Is: Text(cpu)}
 	replaceElement(old, cpu)
