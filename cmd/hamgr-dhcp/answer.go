@@ -47,7 +47,7 @@ func (s *Server) decide(tx vnf.Turn, r *request) verdict {
 		}
 	case dhcpv4.MessageTypeDecline:
 		if a := addr(r.RequestedIPAddress()); s.holds(tx, a, r.client) {
-			s.assign(tx, r.subnet, a, client{}, false, conflictTime)
+			s.quarantine(tx, r.subnet, a)
 			return verdict{reason: fmt.Sprintf("%s reported that %s is in use; not leasing it for %v",
 				r.client.mac, a, conflictTime)}
 		}
@@ -68,7 +68,7 @@ func (s *Server) offer(tx vnf.Turn, r *request) verdict {
 	case (otherMAC != "" || !s.holds(tx, a, r.client)) && s.needsProbe(r, a):
 		return verdict{probe: a}
 	}
-	s.assign(tx, r.subnet, a, r.client, false, offerTime)
+	s.holdForOffer(tx, r.subnet, a, r.client)
 	v := verdict{reply: dhcpv4.MessageTypeOffer, addr: a}
 	if otherMAC != "" {
 		v.reason = fmt.Sprintf("leasing to %s the address %s, which %s held under the same client identifier",
@@ -91,7 +91,7 @@ func (s *Server) recordConflict(tx vnf.Turn, r *request, a netip.Addr) string {
 		return fmt.Sprintf("%s and %s have the same client identifier and may be clones: %s stays with %[2]s",
 			r.client.mac, otherMAC, a)
 	}
-	s.assign(tx, r.subnet, a, client{}, false, conflictTime)
+	s.quarantine(tx, r.subnet, a)
 	return fmt.Sprintf("%s is in use without a lease; not leasing it for %v", a, conflictTime)
 }
 
@@ -132,7 +132,7 @@ func (s *Server) lease(tx vnf.Turn, r *request) verdict {
 		}
 		reason += fmt.Sprintf(": %s is reserved for it", reserved)
 	} else if r.subnet.mayLease(a, r.client.id) && s.available(tx, a, r.client) {
-		s.assign(tx, r.subnet, a, r.client, true, r.subnet.Lease.Value)
+		s.grant(tx, r.subnet, a, r.client)
 		return verdict{reply: dhcpv4.MessageTypeAck, addr: a}
 	}
 	if s.holds(tx, a, r.client) {

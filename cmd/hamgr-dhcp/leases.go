@@ -24,7 +24,8 @@ type clientKey struct {
 	Net    netip.Addr
 }
 
-// Lease records that an address is offered, leased, or in use by an unknown machine.
+// Lease records that an address is offered, leased, or in use by an unknown machine. The names of its fields are part
+// of the replicated table's format, so they must not change.
 type Lease struct {
 	Client string // the client identifier; empty if an unknown machine uses the address
 	MAC    string
@@ -50,6 +51,11 @@ type client struct {
 	id, mac, host string
 	cloneID       string // replaces id once another machine has turned out to use the same id
 	reserved      bool   // the client has a reservation, and is identified by its MAC address
+}
+
+// leaseUntil returns a lease for c that is not acknowledged yet.
+func (c client) leaseUntil(expiry time.Time) Lease {
+	return Lease{Client: c.id, MAC: c.mac, Host: c.host, Until: expiry.Unix()}
 }
 
 // belongsTo reports whether c holds the lease, or was the last to hold it.
@@ -94,9 +100,9 @@ func (l *Leases) find(tx vnf.Turn, n *Subnet, c client, wanted netip.Addr) (foun
 	// Each client starts its search at a position of its own, which keeps the search short.
 	hash := fnv.New32a()
 	hash.Write([]byte(c.id))
-	start, earliestExpiry := int(hash.Sum32()), int64(0)
+	var earliestExpiry int64
 	for i := range n.pool {
-		a := n.pool[(start+i)%len(n.pool)]
+		a := n.poolAddress(hash.Sum32(), i)
 		lease, used := l.addresses.Get(tx, a)
 		if !used {
 			return a, true
@@ -108,22 +114,37 @@ func (l *Leases) find(tx vnf.Turn, n *Subnet, c client, wanted netip.Addr) (foun
 	return found, ok
 }
 
-// assign gives the address to c for the duration d, as a lease if acked is set and otherwise as an offer. An offer
-// does not shorten an existing lease.
-func (l *Leases) assign(tx vnf.Turn, n *Subnet, a netip.Addr, c client, acked bool, d time.Duration) {
-	until := tx.Now().Add(d).Unix()
+// holdForOffer keeps an address for c, to which it is being offered.
+func (l *Leases) holdForOffer(tx vnf.Turn, n *Subnet, a netip.Addr, c client) {
+	l.assign(tx, n, a, c.leaseUntil(tx.Now().Add(offerTime)))
+}
+
+// grant leases an address to c for the subnet's lease time.
+func (l *Leases) grant(tx vnf.Turn, n *Subnet, a netip.Addr, c client) {
+	lease := c.leaseUntil(tx.Now().Add(n.Lease.Value))
+	lease.Told = true
+	l.assign(tx, n, a, lease)
+}
+
+// quarantine keeps an address from all clients, because an unknown machine uses it.
+func (l *Leases) quarantine(tx vnf.Turn, n *Subnet, a netip.Addr) {
+	l.assign(tx, n, a, Lease{Until: tx.Now().Add(conflictTime).Unix()})
+}
+
+// assign stores the lease of an address. An offer does not shorten the same client's existing lease.
+func (l *Leases) assign(tx vnf.Turn, n *Subnet, a netip.Addr, lease Lease) {
 	old, ok := l.addresses.Get(tx, a)
-	if ok && old.Client == c.id && !acked && old.Until > until {
+	if ok && old.Client == lease.Client && !lease.Told && old.Until > lease.Until {
 		return
 	}
 	// If the address changes hands, its previous client must no longer be directed to it.
 	previousClient := clientKey{old.Client, n.Net.Value.Addr()}
-	if last, _ := l.clients.Get(tx, previousClient); last == a && old.Client != c.id {
+	if last, _ := l.clients.Get(tx, previousClient); last == a && old.Client != lease.Client {
 		l.clients.Delete(tx, previousClient)
 	}
-	l.addresses.Put(tx, a, Lease{c.id, c.mac, c.host, acked, until})
-	if c.id != "" {
-		l.clients.Put(tx, clientKey{c.id, n.Net.Value.Addr()}, a)
+	l.addresses.Put(tx, a, lease)
+	if lease.Client != "" {
+		l.clients.Put(tx, clientKey{lease.Client, n.Net.Value.Addr()}, a)
 	}
 }
 

@@ -139,6 +139,12 @@ func broadcast(p netip.Prefix) netip.Addr {
 	return netip.AddrFrom4(a)
 }
 
+// poolAddress returns the address i places after start, wrapping around at the end of the pool. It computes with 64
+// bits, because start does not fit into the int of a 32-bit machine.
+func (n *Subnet) poolAddress(start uint32, i int) netip.Addr {
+	return n.pool[(uint64(start)+uint64(i))%uint64(len(n.pool))]
+}
+
 // mayLease reports whether the address is in the pool, or is reserved for this client.
 func (n *Subnet) mayLease(a netip.Addr, client string) bool {
 	_, inPool := slices.BinarySearchFunc(n.pool, a, netip.Addr.Compare)
