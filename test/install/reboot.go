@@ -43,8 +43,8 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 		return err
 	}
 	say("ansible-playbook hamgr.hamgr.reboot --check")
-	if changed, err := a.play(ctx, "reboot", "--check"); err != nil || changed > 0 {
-		return fmt.Errorf("--check: %d changes: %w", changed, err)
+	if err := a.changesNothing(ctx, "reboot", "--check"); err != nil {
+		return fmt.Errorf("--check: %w", err)
 	}
 	var clients []*testbed.Client
 	for i := range len(homes) {
@@ -84,8 +84,8 @@ func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err er
 	if _, err := a.play(ctx, "site", "-e", guests); err != nil {
 		return nil, err
 	}
-	if changed, err := a.play(ctx, "site", "-e", guests, "--tags", "guests"); err != nil || changed > 0 {
-		return nil, fmt.Errorf("the same guests again: %d changes: %w", changed, err)
+	if err := a.changesNothing(ctx, "site", "-e", guests, "--tags", "guests"); err != nil {
+		return nil, fmt.Errorf("the same guests again: %w", err)
 	}
 	for _, h := range a.Nodes() {
 		if _, err := (reader{ctx, a.Bed}).run(h, offerUpdates+" && touch /run/before-reboot"); err != nil {
@@ -99,8 +99,11 @@ func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err er
 // that a second run changes nothing, and that an unprotected guest stops the playbook.
 func rebooted(ctx context.Context, a *ansible, homes map[string]string) error {
 	s, err := a.Status(ctx, "h1")
-	if err != nil || len(s.Protections) != len(homes) {
-		return fmt.Errorf("%d guests are protected: %w", len(s.Protections), err)
+	if err != nil {
+		return fmt.Errorf("get the status: %w", err)
+	}
+	if len(s.Protections) != len(homes) {
+		return fmt.Errorf("%d guests are protected, want %d", len(s.Protections), len(homes))
 	}
 	for _, p := range s.Protections {
 		if p.Phase != core.Protected || p.Primary != homes[p.Domain] || p.HomeHost() != p.Primary {
@@ -116,12 +119,24 @@ func rebooted(ctx context.Context, a *ansible, homes map[string]string) error {
 		}
 	}
 	say("the same again, which finds nothing to do")
-	if changed, err := a.play(ctx, "reboot", holdQEMU...); err != nil || changed > 0 {
-		return fmt.Errorf("%d changes: %w", changed, err)
+	if err := a.changesNothing(ctx, "reboot", holdQEMU...); err != nil {
+		return fmt.Errorf("the second run: %w", err)
 	}
 	say("a guest without protection stops the playbook")
 	if _, err := a.Hamgr(ctx, "h1", "unprotect", "g1"); err != nil {
 		return err
 	}
 	return a.refuses(ctx, "reboot", []string{"a reboot would stop g1 on h1"}, "-e", "hamgr_reboot=always")
+}
+
+// changesNothing runs a playbook, and fails if any of its tasks reports a change.
+func (a *ansible) changesNothing(ctx context.Context, book string, flags ...string) error {
+	changed, err := a.play(ctx, book, flags...)
+	if err != nil {
+		return err
+	}
+	if changed > 0 {
+		return fmt.Errorf("the playbook %s made %d changes, want none", book, changed)
+	}
+	return nil
 }

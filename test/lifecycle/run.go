@@ -56,11 +56,17 @@ func run(ctx context.Context, o options) error {
 
 // replayVariables returns what make needs to create the same cluster and the same large guest again.
 func (o options) replayVariables() string {
+	var variables string
+	var flags []string
 	if o.pair {
-		return "ARGS=-pair "
+		flags = append(flags, "-pair")
 	}
-	if o.large.MemoryMiB == 0 {
-		return ""
+	if o.large.MemoryMiB > 0 {
+		variables = "LARGE=1 "
+		flags = append(flags, fmt.Sprint("-large-mib=", o.large.MemoryMiB))
 	}
-	return fmt.Sprintf("LARGE=1 ARGS=-large-mib=%d ", o.large.MemoryMiB)
+	if len(flags) > 0 {
+		variables += "ARGS='" + strings.Join(flags, " ") + "' "
+	}
+	return variables
 }

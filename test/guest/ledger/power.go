@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/vishvananda/netlink"
@@ -9,12 +10,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// awaitPowerButton returns when the guest's host asks it to shut down, as virsh shutdown does. The kernel tells of the
-// button by generic netlink (drivers/acpi/event.c).
+// awaitPowerButton returns when the guest's host asks it to shut down, as virsh shutdown does. The kernel reports the
+// button through generic netlink (drivers/acpi/event.c).
 func awaitPowerButton() error {
 	family, err := netlink.GenlFamilyGet("acpi_event")
-	if err != nil || len(family.Groups) == 0 {
-		return fmt.Errorf("the kernel does not tell of its power button: %w", err)
+	if err != nil {
+		return fmt.Errorf("find the kernel's ACPI events: %w", err)
+	}
+	if len(family.Groups) == 0 {
+		return errors.New("the kernel has no multicast group for ACPI events")
 	}
 	s, err := nl.Subscribe(unix.NETLINK_GENERIC, uint(family.Groups[0].ID))
 	if err != nil {
