@@ -26,7 +26,7 @@ const SyncStep = 25
 func (s Status) Evaluate(state core.State, now time.Time) []Problem {
 	f := problem.Facts{
 		Now: now, Managers: s.Warning, Limits: s.Limits, Shortages: s.Shortages, Network: s.Network,
-		Receivers: s.AlarmProblems, Down: map[string]string{}, Guests: map[string]problem.GuestFacts{},
+		AlarmProblems: s.AlarmProblems, Down: map[string]string{}, Guests: map[string]problem.GuestFacts{},
 	}
 	if err := s.Known(); err != nil {
 		f.Starting = err.Error()

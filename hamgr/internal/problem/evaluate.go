@@ -23,10 +23,10 @@ type Facts struct {
 	Down   map[string]string     // the nodes that have a fault, with words that complete "h2 is ..."
 	Guests map[string]GuestFacts // by name
 
-	Limits    []core.Limit
-	Shortages []core.Shortage
-	Network   []core.Unfit
-	Receivers []string // why alarms might not be delivered
+	Limits        []core.Limit
+	Shortages     []core.Shortage
+	Network       []core.Unfit
+	AlarmProblems []string // why alarms might not be delivered
 }
 
 // GuestFacts are the observations of one guest.
@@ -43,13 +43,13 @@ type GuestFacts struct {
 // minClockLoss is the smallest ClockLoss that is a problem.
 const minClockLoss = 0.5
 
-// OfCluster returns all problems, in an order that does not change between calls.
+// OfCluster returns all problems, in an order that does not change between calls. The list is never nil.
 func OfCluster(s core.State, f Facts) []Problem {
 	list := []Problem{}
 	if f.NoLeader != "" {
-		list = append(list, NoLeader.about("", "", "", f.NoLeader))
+		list = append(list, NoLeader.with(details{cause: f.NoLeader}))
 	} else if f.Starting != "" {
-		list = append(list, Starting.about("", "", "", f.Starting))
+		list = append(list, Starting.with(details{cause: f.Starting}))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
 		p := s.Protections[name]
@@ -62,31 +62,37 @@ func OfCluster(s core.State, f Facts) []Problem {
 		list = append(list, ofNode(s, name, f)...)
 		list = append(list, ofParts(s, name)...)
 	}
-	return append(list, slices.Concat(ofRedundancy(s, f), ofFormerGuests(s), ofScaleGroups(s))...) // It is never nil.
+	list = append(list, ofRedundancy(s, f)...)
+	list = append(list, ofFormerGuests(s)...)
+	return append(list, ofScaleGroups(s)...)
 }
 
 // OfGuest returns the problems of a protected guest. Being off is not a problem.
 func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 	if f.Waiting != "" {
-		list = append(list, Waiting.about(p.Domain, p.Primary, p.Domain, f.Waiting))
+		list = append(list, Waiting.with(details{
+			guest: p.Domain, host: p.Primary, headline: p.Domain, cause: f.Waiting,
+		}))
 	}
 	if kind, ok := ofPhase[p.Phase]; ok && (f.Waiting == "" || kind == Lost) {
 		cause := p.Reason
 		if kind == Syncing && f.Copied > 0 {
 			cause = fmt.Sprintf("more than %d%% copied", f.Copied)
 		}
-		list = append(list, kind.about(p.Domain, p.Primary, fmt.Sprintf("%s is %s", p.Domain, p.Phase), cause))
+		headline := fmt.Sprintf("%s is %s", p.Domain, p.Phase)
+		list = append(list, kind.with(details{guest: p.Domain, host: p.Primary, headline: headline, cause: cause}))
 	}
 
 	if state, advice := paused(p, f); state != "" {
-		list = append(list, Paused.about(p.Domain, p.Primary, p.Domain+" is "+state, "").advising(advice))
+		d := details{guest: p.Domain, host: p.Primary, headline: p.Domain + " is " + state}
+		list = append(list, Paused.with(d).advising(advice))
 	}
 	add := func(kind Kind, host, cause string) {
 		headline := p.Domain
 		if p.Phase == core.Protected && kinds[kind].degrades {
 			headline += " is degraded"
 		}
-		list = append(list, kind.about(p.Domain, host, headline, cause))
+		list = append(list, kind.with(details{guest: p.Domain, host: host, headline: headline, cause: cause}))
 	}
 
 	for _, fault := range p.Faults(now) {
@@ -102,19 +108,29 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 		add(ClockDrift, p.Primary, fmt.Sprintf("its clock loses up to %.1f s per minute", f.ClockLoss))
 	}
 
-	backedUp := p.Backups.OverdueAfter > 0 && !p.Backups.Succeeded.IsZero() && p.Backups.Problem(now) == ""
-	if p.Shared != "" && (!p.CopyShared || p.LeftShared) && !backedUp {
+	if sharedImagesOutdated(p) && !hasCurrentBackup(p, now) {
 		cause := "its images on shared storage are outdated, and so are the storage server's backups of them: " +
 			p.Shared
-		list = append(list, StaleShare.about(p.Domain, "", p.Domain, cause).advising(scheduleAdvice(p)))
+		stale := StaleShare.with(details{guest: p.Domain, headline: p.Domain, cause: cause})
+		list = append(list, stale.advising(scheduleAdvice(p)))
 	}
 	return list
 }
 
+// sharedImagesOutdated reports whether a guest has images on shared storage that no longer receive its writes.
+func sharedImagesOutdated(p core.Protection) bool {
+	return p.Shared != "" && (!p.CopyShared || p.LeftShared)
+}
+
+// hasCurrentBackup reports whether a guest is backed up regularly, and its last backup has succeeded in time.
+func hasCurrentBackup(p core.Protection, now time.Time) bool {
+	return p.Backups.OverdueAfter > 0 && !p.Backups.Succeeded.IsZero() && p.Backups.Problem(now) == ""
+}
+
 // scheduleAdvice returns the command that schedules a guest's backups to the share with its first shared image.
 func scheduleAdvice(p core.Protection) string {
-	dir := "DIRECTORY" // QEMU reaches some images over the network.
-	target, _, _ := strings.Cut(p.Shared, " ")
+	dir := "DIRECTORY"                         // QEMU reaches some images over the network.
+	target, _, _ := strings.Cut(p.Shared, " ") // p.Shared has the form "vda (NFS), vdb (SMB)".
 	if image := p.Origins[target].Path; filepath.IsAbs(image) && !strings.HasPrefix(image, "/dev/") {
 		dir = filepath.Join(filepath.Dir(image), "hamgr-backups")
 	}
@@ -136,20 +152,20 @@ func paused(p core.Protection, f GuestFacts) (state, advice string) {
 	return "", ""
 }
 
-// ofNode returns the problems of a host or witness. One that an operator has drained may be down on purpose.
+// ofNode returns the problems of a host or witness.
 func ofNode(s core.State, name string, f Facts) (list []Problem) {
 	n, down := s.Nodes[name], f.Down[name]
 	if n.Silent && down == "" {
 		down = "unreachable"
 	}
 	switch {
-	case n.Drained && !n.Reported:
+	case n.Drained && !n.Reported: // An operator has drained it, so it may be down on purpose.
 	case down != "" && n.Witness:
-		list = append(list, WitnessDown.about("", name, name+" is "+down, ""))
+		list = append(list, WitnessDown.with(details{host: name, headline: name + " is " + down}))
 	case down != "":
-		list = append(list, HostDown.about("", name, name+" is "+down, ""))
+		list = append(list, HostDown.with(details{host: name, headline: name + " is " + down}))
 	case n.Leaving:
-		list = append(list, HostStopping.about("", name, name+" is shutting down or rebooting", ""))
+		list = append(list, HostStopping.with(details{host: name, headline: name + " is shutting down or rebooting"}))
 	}
 	if r, failing := s.Failing(name, f.Now); failing || n.Reported {
 		headline, cause := "a monitor reported a failure of "+name, ""
@@ -159,12 +175,12 @@ func ofNode(s core.State, name string, f Facts) (list []Problem) {
 		if failing {
 			cause = r.Type + " from " + r.Monitor
 		}
-		reported := HostReported.about("", name, headline, cause)
+		reported := HostReported.with(details{host: name, headline: headline, cause: cause})
 		reported.Missing = n.Reported
 		list = append(list, reported)
 	}
 	if n.Problem != "" {
-		list = append(list, HostProblem.about("", name, name, n.Problem))
+		list = append(list, HostProblem.with(details{host: name, headline: name, cause: n.Problem}))
 	}
 	return list
 }
@@ -175,18 +191,18 @@ func ofRedundancy(s core.State, f Facts) []Problem {
 	managerDown := slices.ContainsFunc(s.Voters(), func(name string) bool { return f.Down[name] != "" })
 	// While all managers are up, their number is the operator's choice and not a problem.
 	if f.Managers != "" && len(f.Limits) == 0 && managerDown {
-		list = append(list, LastVote.about("", "", "", f.Managers))
+		list = append(list, LastVote.with(details{cause: f.Managers}))
 	}
 	for _, short := range f.Shortages {
 		if !quotesFault(s, short.String()) { // The remedy is the repair, and not another host.
-			list = append(list, NoCapacity.about("", short.Node, "", short.String()))
+			list = append(list, NoCapacity.with(details{host: short.Node, cause: short.String()}))
 		}
 	}
 	for _, fault := range f.Network {
-		list = append(list, Network.about("", fault.Node, "network", fault.Why))
+		list = append(list, Network.with(details{host: fault.Node, headline: "network", cause: fault.Why}))
 	}
-	for _, why := range f.Receivers {
-		list = append(list, Receiver.about("", "", "", why))
+	for _, why := range f.AlarmProblems {
+		list = append(list, Receiver.with(details{cause: why}))
 	}
 	return list
 }
@@ -199,7 +215,7 @@ func OfLimits(limits []core.Limit) (list []Problem) {
 			kind = LastVote
 		}
 		for _, host := range l.Nodes {
-			list = append(list, kind.about("", host, "", l.String()))
+			list = append(list, kind.with(details{host: host, cause: l.String()}))
 		}
 	}
 	return list
@@ -216,7 +232,9 @@ func ofFormerGuests(s core.State) (list []Problem) {
 			list = append(list, OfUnprotected(name, e.Primary, e.ShutDown))
 		}
 		if e.OlderDisks != "" {
-			list = append(list, OlderDisks.about(name, e.OlderOn, name+" on "+e.OlderOn, e.OlderDisks))
+			list = append(list, OlderDisks.with(details{
+				guest: name, host: e.OlderOn, headline: name + " on " + e.OlderOn, cause: e.OlderDisks,
+			}))
 		}
 	}
 	return list
@@ -224,8 +242,12 @@ func ofFormerGuests(s core.State) (list []Problem) {
 
 // OfUnprotected returns the problem of a guest that runs again, after a shutdown ended its protection.
 func OfUnprotected(guest, host string, shutDown time.Time) Problem {
-	return Unprotected.about(guest, host, guest+" is running unprotected on "+host,
-		"it was shut down or saved at "+shutDown.Format(time.RFC3339))
+	return Unprotected.with(details{
+		guest:    guest,
+		host:     host,
+		headline: guest + " is running unprotected on " + host,
+		cause:    "it was shut down or saved at " + shutDown.Format(time.RFC3339),
+	})
 }
 
 // ofScaleGroups returns the members that should receive flows, but are off.
@@ -234,7 +256,9 @@ func ofScaleGroups(s core.State) (list []Problem) {
 		g := s.ScaleGroups[name]
 		for _, i := range g.Serve {
 			if m := g.Members[i]; m.Phase == core.MemberOff {
-				list = append(list, MemberDown.about(name, s.MemberNode(m), "scale group "+name, m.Domain+" is off"))
+				list = append(list, MemberDown.with(details{
+					guest: name, host: s.MemberNode(m), headline: "scale group " + name, cause: m.Domain + " is off",
+				}))
 			}
 		}
 	}

@@ -9,7 +9,7 @@ func OfHolds(holds []core.Hold) (list []Problem) {
 		if h.Drain == "" {
 			headline = h.Domain + " waits to move to " + h.To
 		}
-		p := NeedsConsent.about(h.Domain, h.Drain, headline, h.Why)
+		p := NeedsConsent.with(details{guest: h.Domain, host: h.Drain, headline: headline, cause: h.Why})
 		list = append(list, p.advising("to allow that, run "+h.Command()))
 	}
 	return list

@@ -71,7 +71,7 @@ func ofDevice(s core.State, host string, parts []core.Part) Problem {
 	if len(others) > 0 {
 		text += "; the device also carries " + joinNames(others)
 	}
-	p := ofPartKind[worst.Kind].about("", host, "", text)
+	p := ofPartKind[worst.Kind].with(details{host: host, cause: text})
 	p.Device = device(worst)
 	switch {
 	case worst.Health == core.HealthFull:

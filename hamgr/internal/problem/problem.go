@@ -41,16 +41,31 @@ func (p Problem) String() string {
 	return p.Message + "; " + p.Advice
 }
 
-// about returns a problem of this kind. Its message is the headline, followed by the cause if there is one.
-func (k Kind) about(guest, host, headline, cause string) Problem {
-	t := kinds[k]
-	if headline != "" && cause != "" {
-		headline += ": "
+// details are what distinguishes one problem from others of its kind. Each is optional.
+type details struct {
+	guest, host     string
+	headline, cause string // the two parts of the message
+}
+
+// with returns a problem of this kind.
+func (k Kind) with(d details) Problem {
+	message := d.headline + d.cause
+	if d.headline != "" && d.cause != "" {
+		message = d.headline + ": " + d.cause
 	}
+	t := kinds[k]
+	names := strings.NewReplacer("GUEST", shell.Arg(d.guest), "HOST", shell.Arg(d.host))
 	return Problem{
-		Kind: k, Severity: t.severity, Guest: guest, Host: host, Message: headline + cause, Cause: cause,
-		Advice:  strings.NewReplacer("GUEST", shell.Arg(guest), "HOST", shell.Arg(host)).Replace(t.advice),
-		Missing: t.missing, Degrades: t.degrades, Advisory: k == ClockDrift || k == PortBlocked || k == StaleShare,
+		Kind:     k,
+		Severity: t.severity,
+		Guest:    d.guest,
+		Host:     d.host,
+		Message:  message,
+		Cause:    d.cause,
+		Advice:   names.Replace(t.advice),
+		Missing:  t.missing,
+		Degrades: t.degrades,
+		Advisory: t.advisory,
 	}
 }
 
