@@ -159,7 +159,8 @@ func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (definition.Fr
 	if b.Legacy() { // older releases did not record what a backup lacks
 		f := guest.Firmware
 		has := guestxml.Contents{Disks: guest.Targets, Variables: f.Variables != nil, TPM: f.TPM != nil}
-		_, r.Missing, err = guestxml.ForBackup(guest.XML, "", false, has)
+		const persistentXML, isOff = "", false // Neither was recorded.
+		_, r.Missing, err = guestxml.ForBackup(guest.XML, persistentXML, isOff, has)
 	}
 	return guest, err
 }

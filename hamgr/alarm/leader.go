@@ -108,7 +108,9 @@ func (l *leader) follow(s core.State) {
 	now := l.due(s)
 	for _, n := range sorted(l.active) {
 		if !n.lasts(s, now, l.hostIsBack) {
-			n.Stage, n.Time, n.Cause, n.Index, n.event = Ends, time.Now().UTC(), "", s.Index, core.Event{}
+			n.Stage = Ends
+			n.Time, n.Index = time.Now().UTC(), s.Index
+			n.Cause, n.event = "", core.Event{}
 			l.tell(n)
 		}
 	}

@@ -21,7 +21,9 @@ type GuestNeeds struct {
 
 // Booted returns the requirements of the same guest if it is booted from its disks instead of being resumed.
 func (g GuestNeeds) Booted() GuestNeeds {
-	g.Boot, g.QEMUVersion, g.HostCPU, g.Blocks, g.Sent = true, "", "", nil, nil
+	g.Boot = true
+	g.QEMUVersion, g.HostCPU = "", ""
+	g.Blocks, g.Sent = nil, nil
 	return g
 }
 

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/catalogue"
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // runStep injects one fault, and waits until the cluster has recovered. If ctx is done, it waits only until the fault
@@ -85,7 +84,7 @@ func (c *Campaign) switchPower(ctx context.Context, host string) error {
 func (c *Campaign) awaitRecovery(ctx context.Context, before view, d *Done) {
 	detached := context.WithoutCancel(ctx)
 	var healthySince time.Time
-	for end := d.Began.Add(c.Patience); ; _ = wait.Sleep(detached, pace.look) {
+	for end := d.Began.Add(c.Patience); ; time.Sleep(pace.look) {
 		ended, why := c.faultEnded(detached, before, d)
 		if ended && (ctx.Err() != nil || d.Problem != "") {
 			d.Interrupted = d.Problem == ""

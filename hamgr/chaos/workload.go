@@ -32,7 +32,12 @@ type Counts struct {
 }
 
 func (c Counts) minus(d Counts) Counts {
-	return Counts{c.Answers - d.Answers, c.Lost - d.Lost, c.Broken - d.Broken, c.Calm - d.Calm}
+	return Counts{
+		Answers: c.Answers - d.Answers,
+		Lost:    c.Lost - d.Lost,
+		Broken:  c.Broken - d.Broken,
+		Calm:    c.Calm - d.Calm,
+	}
 }
 
 // workload simulates the clients of a guest's service, with both persistent and new connections. It runs until stop.

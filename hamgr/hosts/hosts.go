@@ -12,8 +12,9 @@
 // the route and the remote call from the field, and "make reference" documents it. Tests fail if a request has no
 // method, or if its arguments do not survive a remote call.
 //
-// Callers use Server.host in package api, or Host in the agent. A host with an older version returns the error code
-// not-found. In tests, [Local] builds a host from the methods that a fake implements.
+// To obtain the Host for a node's name, package api calls its Server.host, and package agent has a function called
+// Host. A node whose version is too old to know a request returns the error code not-found. In tests, [Local] builds a
+// Host from the methods that a fake implements.
 package hosts
 
 import (

@@ -53,8 +53,8 @@ func (g cloneGuard) check(previous machine, hasAddress bool) error {
 		return nil
 	}
 	return fmt.Errorf("%w of %s: it has different hardware and %s. To add it as a new host, undefine the copied "+
-		"guests, empty %s and run hamgr join. If it replaces %[2]s for good, delete %[5]s",
-		ErrClone, g.node, difference, g.dataDir, g.file())
+		"guests, empty %s and run hamgr join. If it replaces %s for good, delete %s",
+		ErrClone, g.node, difference, g.dataDir, g.node, g.file())
 }
 
 // record stores the description of this machine, unless it equals the recorded one.

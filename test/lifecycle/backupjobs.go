@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/archive"
 )
 
+// backUp makes a backup, and adds it to the model. The variant of the step is "full" or "incremental".
 func (c *cluster) backUp(ctx context.Context, g *guest, variant string) error {
 	saved, err := c.expectedBackup(ctx, g)
 	if err != nil {
@@ -27,7 +28,7 @@ func (c *cluster) backUp(ctx context.Context, g *guest, variant string) error {
 func (c *cluster) runBackup(ctx context.Context, host string, g *guest, variant string) (dir string, err error) {
 	args := []string{"backup", g.name, backupDir}
 	if variant == "incremental" {
-		args = append(args, "--since last")
+		args = append(args, "--since", "last")
 	}
 	made, err := query[archive.Backup](ctx, c, host, args...)
 	c.log.Printf("%s: hamgr %s: %s (error: %v)", host, args, made.Dir, err)
@@ -39,10 +40,13 @@ func (c *cluster) runBackup(ctx context.Context, host string, g *guest, variant 
 func (c *cluster) expectedBackup(ctx context.Context, g *guest) (backup, error) {
 	saved := backup{content: g.content, data: g.data.snapshot()}
 	text, err := c.output(ctx, g.host, "virsh dominfo "+g.name+" | awk '/^Max memory/ {print $3 / 1024}'")
-	if err == nil {
-		_, err = fmt.Sscan(text, &saved.memory)
+	if err != nil {
+		return saved, fmt.Errorf("get the memory size of %s: %w", g.name, err)
 	}
-	return saved, err
+	if _, err := fmt.Sscan(text, &saved.memory); err != nil {
+		return saved, fmt.Errorf("parse the memory size %q of %s: %w", text, g.name, err)
+	}
+	return saved, nil
 }
 
 func (g *guest) bootableBackups() []backup {
@@ -59,6 +63,10 @@ func (c *cluster) needBackup(ctx context.Context, g *guest) error {
 
 // prune keeps the last count backups. It checks that they are intact, and that only their bases remain besides them.
 func (c *cluster) prune(ctx context.Context, g *guest, count string) error {
+	keep, err := strconv.Atoi(count)
+	if err != nil {
+		return fmt.Errorf("the number of backups to keep: %w", err)
+	}
 	if err := c.needBackup(ctx, g); err != nil {
 		return err
 	}
@@ -69,11 +77,12 @@ func (c *cluster) prune(ctx context.Context, g *guest, count string) error {
 	if err != nil {
 		return err
 	}
+
 	gone := func(b backup) bool {
 		return !slices.ContainsFunc(intact, func(a archive.Backup) bool { return a.Dir == b.dir })
 	}
-	keep, _ := strconv.Atoi(count)
-	if wanted := g.backups[max(0, len(g.backups)-keep):]; slices.ContainsFunc(wanted, gone) {
+	wanted := g.backups[max(0, len(g.backups)-keep):]
+	if slices.ContainsFunc(wanted, gone) {
 		return fmt.Errorf("pruning has removed one of %v", wanted)
 	}
 	g.backups = slices.DeleteFunc(g.backups, gone)

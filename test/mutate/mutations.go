@@ -55,7 +55,10 @@ func findMutations(ctx context.Context, o *options) ([]mutation, error) {
 			source := string(data)
 			visit(file, p.TypesInfo, func(n ast.Node, op operator) {
 				start := positions.Position(n.Pos())
-				m := mutation{op, name, source, start.Line, start.Offset, positions.Offset(n.End())}
+				m := mutation{
+					operator: op, file: name, source: source,
+					line: start.Line, from: start.Offset, to: positions.Offset(n.End()),
+				}
 				if changed.contains(name, m.line) && o.match.MatchString(m.String()) {
 					all = append(all, m)
 				}

@@ -67,7 +67,8 @@ type streams struct {
 
 // Connect starts a session.
 func (s *streams) Connect(o core.Protection) error {
-	if s.Stream = &s.j.session; o.Mode == core.ModeRestart {
+	s.Stream = &s.j.session
+	if o.Mode == core.ModeRestart {
 		s.Stream = &writes{session: &s.j.session}
 	}
 	return s.Stream.Connect(o)

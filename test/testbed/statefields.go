@@ -39,7 +39,8 @@ func only(v any, knows func(string) bool) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for key := range v {
-			if v[key] = only(v[key], knows); strings.ToLower(key) == key && !knows(key) {
+			v[key] = only(v[key], knows)
+			if strings.ToLower(key) == key && !knows(key) {
 				delete(v, key)
 			}
 		}

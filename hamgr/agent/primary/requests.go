@@ -20,7 +20,8 @@ func (j *Job) Snapshot(ctx context.Context, q apiv1.SnapshotRequest) (apiv1.Snap
 	return j.freezer.Snapshot(ctx, *o, q, disks.Flush)
 }
 
-// PowerPressed reports whether the job has tried to pass a stop or a reboot to the guest, and the error.
+// PowerPressed reports whether the job has tried to pass the stop or reboot request r on to the guest. The error is
+// the result of that attempt.
 func (j *Job) PowerPressed(r core.Power) (bool, error) { return j.power.Pressed(r) }
 
 // Verify starts, follows or stops a verification of the guest's replica.

@@ -44,23 +44,26 @@ func (p Port) configure(tap netlink.Link) error {
 
 // setVLANs replaces the default VLAN of a new port.
 func (p Port) setVLANs(tap netlink.Link) error {
+	const self, master = false, true // The settings are for the bridge, and not for the tap's own driver.
+	const pvid, untagged = true, true
+
 	current, err := rtnl.BridgeVlanList()
 	if err != nil {
 		return fmt.Errorf("list the VLANs: %w", err)
 	}
 	for _, v := range current[int32(tap.Attrs().Index)] {
-		if err := netlink.BridgeVlanDel(tap, v.Vid, false, false, false, true); err != nil {
+		if err := netlink.BridgeVlanDel(tap, v.Vid, !pvid, !untagged, self, master); err != nil {
 			return fmt.Errorf("remove VLAN %d: %w", v.Vid, err)
 		}
 	}
 
 	if p.VLAN != 0 {
-		if err := netlink.BridgeVlanAdd(tap, uint16(p.VLAN), true, true, false, true); err != nil {
+		if err := netlink.BridgeVlanAdd(tap, uint16(p.VLAN), pvid, untagged, self, master); err != nil {
 			return fmt.Errorf("add VLAN %d: %w", p.VLAN, err)
 		}
 	}
 	for _, id := range parseVLANs(p.Trunk) {
-		if err := netlink.BridgeVlanAdd(tap, uint16(id), id == p.VLAN, false, false, true); err != nil {
+		if err := netlink.BridgeVlanAdd(tap, uint16(id), id == p.VLAN, !untagged, self, master); err != nil {
 			return fmt.Errorf("add VLAN %d to the trunk: %w", id, err)
 		}
 	}

@@ -32,7 +32,8 @@ func (h *Host) Emulator(ctx context.Context, kvm bool) (string, error) {
 		domainType = "kvm"
 	}
 	return Query(ctx, h, "get the emulator", func(c *libvirt.Connect) (string, error) {
-		return FindEmulator(c, "", "", "", domainType)
+		const anyPath, hostArch, defaultMachine = "", "", ""
+		return FindEmulator(c, anyPath, hostArch, defaultMachine, domainType)
 	})
 }
 

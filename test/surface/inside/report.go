@@ -79,7 +79,9 @@ func describe(c *cobra.Command) Command {
 			return
 		}
 		value, usage := pflag.UnquoteUsage(f)
-		out.Flags = append(out.Flags, Flag{f.Name, f.Shorthand, value, f.DefValue, usage})
+		out.Flags = append(out.Flags, Flag{
+			Name: f.Name, Shorthand: f.Shorthand, Value: value, Default: f.DefValue, Usage: usage,
+		})
 	})
 	for _, sub := range c.Commands() {
 		if sub.IsAvailableCommand() {

@@ -60,5 +60,7 @@ func (m *Monitor) inspectGuest(ctx context.Context, libvirt Libvirt, p core.Prot
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.attached[p.Domain] = attachment{networksOf(nics), macs, p.Generation, time.Now()}
+	m.attached[p.Domain] = attachment{
+		networks: networksOf(nics), macs: macs, generation: p.Generation, readAt: time.Now(),
+	}
 }
