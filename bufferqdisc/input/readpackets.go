@@ -12,7 +12,7 @@ func readAll(from syscall.Conn, read func(fd, limit int) (more bool)) {
 	if err != nil {
 		return
 	}
-	_ = raw.Read(func(fd uintptr) bool {
+	_ = raw.Read(func(fd uintptr) bool { // Read returns only when from is closed, which is the normal end.
 		for read(int(fd), batch) {
 		}
 		return false

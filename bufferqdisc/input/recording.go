@@ -58,6 +58,7 @@ type standbyTap struct {
 // record starts reading the tunnel sockets. It first discards what is queued, which cannot belong to this session.
 func (n *recording) record() {
 	for _, s := range n.sockets {
+		// drain fails only for a closed socket, which has nothing queued.
 		_ = drain(s, func(fd, limit int) bool { return readPackets(fd, limit, n.buf, func([]byte) {}) })
 		n.readers.Go(func() { readAll(s, n.readCopies) })
 	}

@@ -41,7 +41,7 @@ func (s *Server) serveLeaseList(replication *vnf.Function, ln net.Listener) erro
 			l.Error = err.Error()
 		}
 		_ = c.SetDeadline(time.Now().Add(time.Second))
-		_ = json.NewEncoder(c).Encode(l)
+		_ = json.NewEncoder(c).Encode(l) // The client reports an incomplete list.
 		c.Close()
 	}
 }

@@ -13,6 +13,7 @@ import (
 // back, but a restarted one leaves them alone until it reaches the cluster. Stopping the daemon discards this host's
 // replicas, and one of them may be the last copy of its guest, so the function refuses if there are any.
 func (r *releaser) withDaemonStopped(ctx context.Context, daemonRunning bool, f func() error) error {
+	// systemctl also fails for an inactive unit, so only its output counts.
 	output, _ := exec.CommandContext(ctx, "systemctl", "is-active", "hamgr").Output()
 	if state := strings.TrimSpace(string(output)); state != "active" && state != "activating" {
 		if daemonRunning {

@@ -53,6 +53,6 @@ func rescueGuests(ctx context.Context, cfg config.Config, cause error) error {
 
 // modifiedGuests returns the guests that hamgr has changed on this host, and that may therefore wait for the daemon.
 func modifiedGuests(cfg config.Config) []string {
-	changes, _ := node.ReadChanges(cfg.DataDir)
+	changes, _ := node.ReadChanges(cfg.DataDir) // Without a readable record, no guest is known to wait.
 	return slices.Sorted(maps.Keys(changes))
 }

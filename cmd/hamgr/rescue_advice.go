@@ -19,7 +19,7 @@ func (a *app) adviseOnWaitingGuests() {
 	if s, err := a.Client().Status(ctx); err == nil && s.Leader != "" { // the problem was temporary
 		return
 	}
-	cfg, _ := config.Load(config.DefaultPath, "")
+	cfg, _ := config.Load(config.DefaultPath, "") // After an error, cfg still has the default data directory.
 	if names := modifiedGuests(cfg); len(names) > 0 {
 		fmt.Fprintln(a.ErrOut, "  journalctl -u hamgr shows the cause. Until it is fixed, "+agent.ReleaseAdvice(names))
 	}

@@ -110,7 +110,7 @@ func (c *Campaign) measureBaseline(ctx context.Context) map[string]time.Duration
 	for _, a := range c.workloads {
 		a.mark(false)
 	}
-	_ = wait.Sleep(ctx, pace.settle)
+	_ = wait.Sleep(ctx, pace.settle) // An interruption only shortens the measurement.
 	baseline := map[string]time.Duration{}
 	for g, a := range c.workloads {
 		_, baseline[g] = a.mark(false)
@@ -131,7 +131,7 @@ func (c *Campaign) injectAll(ctx context.Context, r *Report) {
 
 		s, ok := c.next(v, r)
 		if !ok && len(r.Failures) > 0 && v.distrustedNetwork(c.Guests) != "" { // The next cut has to wait.
-			_ = wait.Sleep(ctx, pace.settle)
+			_ = wait.Sleep(ctx, pace.settle) // An interruption only shortens the measurement.
 			continue
 		}
 		if !ok {
@@ -186,6 +186,6 @@ func (c *Campaign) awaitHealthy(ctx context.Context) (v view, err error) {
 		case time.Now().After(end):
 			return v, errors.New(cmp.Or(why, fmt.Sprint(err)))
 		}
-		_ = wait.Sleep(ctx, pace.look)
+		_ = wait.Sleep(ctx, pace.look) // The next round checks ctx.
 	}
 }

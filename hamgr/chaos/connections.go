@@ -83,7 +83,7 @@ func (w *workload) runNewClients() {
 			return nil
 		})
 	}
-	_ = clients.Wait()
+	_ = clients.Wait() // The clients record their failures, and return nil.
 }
 
 func (w *workload) requestOnce() error {

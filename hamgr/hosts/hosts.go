@@ -12,9 +12,9 @@
 // the route and the remote call from the field, and "make reference" documents it. Tests fail if a request has no
 // method, or if its arguments do not survive a remote call.
 //
-// To obtain the Host for a node's name, package api calls its Server.host, and package agent has a function called
-// Host. A node whose version is too old to know a request returns the error code not-found. In tests, [Local] builds a
-// Host from the methods that a fake implements.
+// A caller obtains the Host of a node from an [At] function, such as the Host field of the agent's node.Node. A node
+// whose version is too old to know a request returns the error code not-found. In tests, [Local] builds a Host from the
+// methods that a fake implements.
 package hosts
 
 import (

@@ -26,7 +26,7 @@ func CheckAddress(addr netip.Addr) error {
 // checkLease returns a warning if addr comes from a DHCP server. Such an address works until the server assigns it to
 // another host.
 func checkLease(addr string) (rows []apiv1.CheckResult) {
-	list, _ := localAddresses()
+	list, _ := localAddresses() // Without the list, there is nothing to warn about.
 	for _, a := range list {
 		if a.Addr().String() == addr && a.leased() {
 			rows = append(rows, apiv1.CheckResult{

@@ -99,7 +99,7 @@ var (
 func (o openVSwitch) firstNumber(ctx context.Context, command string, pattern *regexp.Regexp) (n int, err error) {
 	text, err := o.run(ctx, "", command, o.address)
 	if m := pattern.FindStringSubmatch(text); m != nil {
-		n, _ = strconv.Atoi(m[1])
+		n, _ = strconv.Atoi(m[1]) // The patterns capture only digits.
 	}
 	return n, err
 }

@@ -114,7 +114,7 @@ func (j *hostLink) connect() (io.ReadWriteCloser, error) {
 	var why struct {
 		Error struct{ Message, Advice string }
 	}
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
+	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096)) // A truncated body fails to parse below.
 	if json.Unmarshal(text, &why) != nil || why.Error.Message == "" {
 		return nil, fmt.Errorf("hamgr responded with %s; is it too old for network functions?", answer.Status)
 	}

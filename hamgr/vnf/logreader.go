@@ -28,7 +28,7 @@ func (r *recordReader) next() (kind byte, body []byte, err error) {
 	if size > maxRecord {
 		return 0, nil, fmt.Errorf("invalid log record size of %d bytes", size)
 	}
-	_, _ = r.from.Discard(recordHeaderSize)
+	_, _ = r.from.Discard(recordHeaderSize) // The header is buffered, so this cannot fail.
 	r.body = slices.Grow(r.body[:0], size)[:size]
 	_, err = io.ReadFull(r.from, r.body)
 	return kind, r.body, err

@@ -79,7 +79,7 @@ func (t *Table[K, V]) Put(turn Turn, k K, v V) {
 	s.changes = t.appendPut(s.changes, &k, &v)
 	s.ends = append(s.ends, len(s.changes))
 	if !t.flat { // store copies: the caller's slices may change, or may pin a large buffer
-		rest, _ := t.key.read(s.changes[at+2:], unsafe.Pointer(&k))
+		rest, _ := t.key.read(s.changes[at+2:], unsafe.Pointer(&k)) // Both were just encoded, so they are valid.
 		_, _ = t.value.read(rest, unsafe.Pointer(&v))
 	}
 	t.put(k, v, s.record)

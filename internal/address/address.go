@@ -55,7 +55,8 @@ func isKept(a netlink.Addr) bool {
 	return ones == bits && a.ValidLft > 0 && a.ValidLft <= lifetime
 }
 
-// HostAddresses returns the host's own addresses on the interface, as a comma-separated list for messages.
+// HostAddresses returns the host's own addresses on the interface, as a comma-separated list for messages. The
+// list is empty if they cannot be read.
 func (p Location) HostAddresses() string {
 	var text []string
 	if l, err := netlink.LinkByName(p.Interface); err == nil {

@@ -15,7 +15,7 @@ func (f Fault) CheckHost(s Site) error {
 	if f.Order != "" {
 		return nil
 	}
-	pids, _ := os.Readlink("/proc/self/ns/pid")
+	pids, _ := os.Readlink("/proc/self/ns/pid") // If it is unknown, assume a container, which is the safe side.
 	if !f.SupportsHost("container") && !f.SupportsHost("stock") && pids != initialPIDNamespace {
 		return errors.New("this host is a container, and shares its kernel with others")
 	}

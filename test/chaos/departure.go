@@ -125,7 +125,7 @@ func (w *world) uses(ctx context.Context, d departure, f catalogue.Fault) bool {
 	})
 }
 
-// awaitDepartures returns when each departure has happened or is overdue.
+// awaitDepartures returns when each departure has happened or is overdue. It does not judge overdue ones.
 func (i *injector) awaitDepartures(ctx context.Context, fault done) {
 	for _, d := range i.departures {
 		_ = i.await(ctx, time.Until(fault.From.Add(d.Within.Duration)), "", func(context.Context) bool {

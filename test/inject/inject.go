@@ -44,7 +44,7 @@ func (f *Fault) try(call func() error) error {
 		f.Failed = Called()
 	}
 	if f.DoesIt {
-		_ = call()
+		_ = call() // The injected error replaces the real result.
 	}
 	return Err
 }

@@ -102,6 +102,7 @@ func (s hostSpec) tellTime(l net.Listener) {
 		if err != nil {
 			return
 		}
+		// It fails only if the machine is gone.
 		_ = binary.Write(conn, binary.BigEndian, s.Began.Add(time.Since(s.Began)/Slow).UnixNano())
 		conn.Close()
 	}

@@ -39,7 +39,7 @@ func (c *cluster) disturbReboot(ctx context.Context, g *guest, disturbance strin
 		func() error { return c.awaitShutdown(ctx, g) },
 		func() error {
 			return c.eventually(ctx, func() error {
-				_ = c.knock(ctx, g, "x")
+				_ = c.knock(ctx, g, "x") // It fails once the shutdown has continued.
 				if c.hasBooted(ctx, g) {
 					return nil
 				}
@@ -69,7 +69,7 @@ func (c *cluster) disturbGrow(ctx context.Context, g *guest, disturbance string)
 		func() error { return c.sh(ctx, other, "%s", grow) },
 		func() error {
 			return c.soon(ctx, "the replication to be suspended", func() bool {
-				status, _ := c.api(other).Status(ctx)
+				status, _ := c.api(other).Status(ctx) // After an error, the guest is not found below.
 				p, err := status.Guest(g.name)
 				return err == nil && p.Generation != before.Generation
 			})
@@ -157,7 +157,7 @@ func (c *cluster) disturbBackup(ctx context.Context, g *guest, disturbance strin
 				case <-ended:
 					return true
 				default:
-					entries, _ := os.ReadDir(dir)
+					entries, _ := os.ReadDir(dir) // The backup may not have created it yet.
 					return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
 						return strings.HasPrefix(e.Name(), ".hamgr-partial-")
 					})

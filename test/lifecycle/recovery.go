@@ -15,7 +15,7 @@ func (c *cluster) resetModel(ctx context.Context) error {
 		g.copies.diverged = nil
 		g.copies.newTimeline()
 		g.data.forgive()
-		_ = g.expectBoot()
+		_ = g.expectBoot() // The failed step may have broken the connection.
 	}
 	if err := errors.Join(c.eachGuest(ctx, c.revive), ctx.Err()); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (c *cluster) revive(ctx context.Context, g *guest) error {
 	})
 }
 
-// recordState adds to the transcript what an operator would look at after a failure.
+// recordState adds to the transcript what an operator would look at after a failure. The commands may fail too.
 func (c *cluster) recordState(ctx context.Context) {
 	_ = c.sh(ctx, c.anyHost(), "set +e; hamgr status; hamgr node list; hamgr alarm list; hamgr events | tail -n 30")
 	for _, g := range c.guests {

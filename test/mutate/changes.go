@@ -47,7 +47,7 @@ func changedLines(ctx context.Context, since string, paths []string) (changes, e
 			lines = map[int]bool{}
 			all[strings.TrimPrefix(strings.TrimSpace(name), "b/")] = lines
 		} else if m := hunkHeader.FindStringSubmatch(line); m != nil {
-			first, _ := strconv.Atoi(m[1])
+			first, _ := strconv.Atoi(m[1]) // hunkHeader captures only digits.
 			count, _ := strconv.Atoi(cmp.Or(m[2], "1"))
 			for i := range count {
 				lines[first+i] = true

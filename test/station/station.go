@@ -97,7 +97,7 @@ func (s *Station) Replug(t *testing.T, address string) {
 func (s *Station) Kill() {
 	if s.process.ProcessState == nil {
 		_ = s.process.Process.Kill()
-		_ = s.process.Wait()
+		_ = s.process.Wait() // It reports the signal.
 		s.machine.Close()
 	}
 }

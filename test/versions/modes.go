@@ -64,7 +64,7 @@ func (s *scenario) check(ctx context.Context, hasCheckpoints bool) error {
 		s.say("hamgr check, on each host")
 		return s.Check(ctx)
 	}
-	text, _ := s.run(ctx, s.at, "hamgr check")
+	text, _ := s.run(ctx, s.at, "hamgr check") // It may fail with this QEMU; only its advice counts.
 	if !strings.Contains(text, "--mode restart") {
 		return fmt.Errorf("hamgr check does not name mode restart: %s", text)
 	}

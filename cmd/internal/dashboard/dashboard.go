@@ -59,5 +59,5 @@ func writeError(w http.ResponseWriter, e *apiv1.Error) {
 	w.Header().Set("Content-Type", "application/json")
 	// A newer node may use an error code for which this program knows no HTTP status.
 	w.WriteHeader(cmp.Or(e.Status(), http.StatusInternalServerError))
-	_ = json.NewEncoder(w).Encode(map[string]*apiv1.Error{"error": e})
+	_ = json.NewEncoder(w).Encode(map[string]*apiv1.Error{"error": e}) // It fails only if the client is gone.
 }

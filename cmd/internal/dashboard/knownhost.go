@@ -24,7 +24,7 @@ func knownHost(ctx context.Context, host, local string) bool {
 		return true
 	}
 
-	hostname, _ := os.Hostname()
+	hostname, _ := os.Hostname() // Without it, the reverse DNS names remain.
 	short, _, _ := strings.Cut(hostname, ".")
 	names := []string{hostname, short, short + ".local"}
 	matches := func(name string) bool {

@@ -51,7 +51,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, m
 
 	c := client.NewSocketClient(cfg.Socket)
 	for wait.Sleep(ctx, 100*time.Millisecond) == nil {
-		s, _ = c.Status(ctx)
+		s, _ = c.Status(ctx) // It fails until the daemon listens.
 		if s.Leader != "" && slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == s.Node }) {
 			awaitVotes(ctx, s, c.Status)
 			// After an error, hamgr check says so later.
@@ -70,7 +70,7 @@ func awaitVotes(ctx context.Context, s apiv1.Status, status func(context.Context
 	ctx, cancel := context.WithTimeout(ctx, voteTimeout)
 	defer cancel()
 	for len(s.Nodes) == 3 && len(s.Limits) > 0 && wait.Sleep(ctx, 100*time.Millisecond) == nil {
-		s, _ = status(ctx)
+		s, _ = status(ctx) // An error ends the wait, which is only a convenience.
 	}
 }
 

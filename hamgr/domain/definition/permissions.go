@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 )
 
-// isPublic reports whether every user of the host can read a file, or it does not exist.
+// isPublic reports whether every user of the host can read a file, or it does not exist. A file whose
+// permissions cannot be determined counts as private.
 func isPublic(path string) bool {
 	if !filepath.IsAbs(path) {
 		return false

@@ -146,7 +146,7 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 				header := binary.BigEndian.AppendUint16(slices.Clone(addresses), p.etherType)
 				_, _ = sender.Write(append(header, p.payload...)) // A failed write shows as a dropped packet.
 			}
-			_ = wait.Sleep(testCtx, roundInterval)
+			_ = wait.Sleep(testCtx, roundInterval) // The loop checks testCtx.
 		}
 	}()
 

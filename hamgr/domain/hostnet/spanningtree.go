@@ -49,6 +49,7 @@ func (s *segment) spanningTree(ctx context.Context) (delay time.Duration, comman
 	if !isBridge(s.bridge) { // RSTP is not reported, because it recognizes the port of a guest within 3 s.
 		out, err := vsctl(ctx, "--if-exists", "get", "Bridge", s.name(), "stp_enable", "other_config:stp-forward-delay")
 		if enabled, seconds, _ := strings.Cut(string(out), "\n"); enabled == "true" {
+			// A malformed delay is not reported.
 			delay, _ = time.ParseDuration(cmp.Or(strings.Trim(seconds, "\"\n"), "15") + "s")
 		}
 		return delay, "ovs-vsctl set Bridge " + s.name() + " stp_enable=false", err

@@ -122,6 +122,7 @@ func (m *tapMonitor) droppedProtocols() (names []string, err error) {
 func (m *tapMonitor) diagnose(ctx context.Context, protocols string) string {
 	tap, bridge := m.tap.Attrs().Name, m.bridge.Attrs().Name
 	nic := NIC{Tap: tap, Bridge: bridge, OpenVSwitch: !isBridge(m.bridge)}
+	// If the port's state is unknown, the other causes are still worth checking.
 	if blocked, _ := BlockedPort(ctx, []NIC{nic}); blocked != "" {
 		return blocked + "; run hamgr check on that host for advice"
 	}

@@ -73,7 +73,7 @@ func pinTimeZone(t guestxml.Tree, zoneFile string, utcOffset int) error {
 // readTimeZone returns a value for TZ. That is the zone's name if file is a link into the zoneinfo database, and
 // otherwise the rule on the file's last line (RFC 9636). A missing file means UTC.
 func readTimeZone(file string) (string, error) {
-	target, _ := os.Readlink(file)
+	target, _ := os.Readlink(file) // If it is not a link, it is read below.
 	if _, name, ok := strings.Cut(target, "/zoneinfo/"); ok {
 		return name, nil
 	}

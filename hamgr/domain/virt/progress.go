@@ -61,6 +61,6 @@ func memoryProgress(dir string) string {
 	if set, _ := strconv.ParseUint(fields[flags], 10, 64); set&exiting != 0 {
 		return fields[systemTime]
 	}
-	status, _ := os.ReadFile(dir + "/status")
+	status, _ := os.ReadFile(dir + "/status") // The process may have gone meanwhile.
 	return strings.Join(peakMemory.FindAllString(string(status), -1), " ")
 }

@@ -50,7 +50,8 @@ func (h *Host) connectWithRetry(ctx context.Context) (err error) {
 	return err
 }
 
-// ensureEventConn opens the event connection and registers the callbacks, unless the connection is still alive.
+// ensureEventConn opens the event connection and registers the callbacks, unless the connection is still alive. It
+// ignores errors from closing a connection, because that one is dead or has already failed.
 func (h *Host) ensureEventConn() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

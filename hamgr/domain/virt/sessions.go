@@ -19,7 +19,7 @@ func sessionOwner(root, name string) string {
 	}
 	// find returns the subdirectory of parent in which xmlDir contains the guest's XML.
 	find := func(parent, xmlDir string) string {
-		entries, _ := os.ReadDir(filepath.Join(root, parent))
+		entries, _ := os.ReadDir(filepath.Join(root, parent)) // A host without such users may lack the directory.
 		for _, entry := range entries {
 			if _, err := os.Stat(filepath.Join(root, parent, entry.Name(), xmlDir, name+".xml")); err == nil {
 				return entry.Name()

@@ -129,8 +129,9 @@ func hasCurrentBackup(p core.Protection, now time.Time) bool {
 
 // scheduleAdvice returns the command that schedules a guest's backups to the share with its first shared image.
 func scheduleAdvice(p core.Protection) string {
-	dir := "DIRECTORY"                         // QEMU reaches some images over the network.
 	target, _, _ := strings.Cut(p.Shared, " ") // p.Shared has the form "vda (NFS), vdb (SMB)".
+
+	dir := "DIRECTORY" // QEMU reaches some images over the network.
 	if image := p.Origins[target].Path; filepath.IsAbs(image) && !strings.HasPrefix(image, "/dev/") {
 		dir = filepath.Join(filepath.Dir(image), "hamgr-backups")
 	}

@@ -10,7 +10,7 @@ import (
 // lingers reports whether the kernel's command line has ledger.linger. Such a guest shuts down like one that installs
 // updates: it ends its services, and then takes as long as the test wants.
 func lingers() bool {
-	line, _ := os.ReadFile("/proc/cmdline")
+	line, _ := os.ReadFile("/proc/cmdline") // Without it, the guest shuts down normally.
 	return slices.Contains(strings.Fields(string(line)), "ledger.linger")
 }
 
@@ -25,7 +25,7 @@ func awaitRelease() error {
 		if err != nil {
 			return err
 		}
-		n, _ := c.Read(make([]byte, 1))
+		n, _ := c.Read(make([]byte, 1)) // A connection without data only checks that the guest lingers.
 		c.Close()
 		if n > 0 {
 			return nil

@@ -112,7 +112,8 @@ func readHeaders(path string) (chain []string, err error) {
 	return storage.BackingChain(path)
 }
 
-// changedWhileOff looks for changes that are too recent for the cluster to know. Nobody can write to a disk that hangs.
+// changedWhileOff looks for changes that are too recent for the cluster to know. A disk that hangs counts as
+// unchanged, because nobody can write to it.
 func changedWhileOff(ctx context.Context, n *node.Node, p core.Protection, info virt.Info) bool {
 	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
