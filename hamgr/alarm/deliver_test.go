@@ -118,7 +118,7 @@ func TestPerHost(t *testing.T) {
 		e := event(kind, "")
 		e.Domain, e.Node = guest, host
 		n, _ := Of(e)
-		l.tell(n)
+		l.dispatch(n)
 		for _, n := range s.queue.waiting() {
 			if s.queue.done(n); !s.shared(n) {
 				sent = append(sent, string(n.Stage)+" "+n.Host)

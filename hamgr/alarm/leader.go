@@ -22,7 +22,7 @@ const (
 	maxEventAge = 30 * time.Second
 )
 
-// leader derives alarms from the cluster state while this node is the leader. The callers of due, tell,
+// leader derives alarms from the cluster state while this node is the leader. The callers of due, dispatch,
 // hostIsBack and memo must hold the lock.
 type leader struct {
 	senders []*sender
@@ -100,7 +100,7 @@ func (l *leader) follow(s core.State) {
 	events, _ := s.EventsAfter(l.index)
 	for _, e := range events {
 		if n, ok := Of(e); ok {
-			l.tell(n)
+			l.dispatch(n)
 		}
 	}
 
@@ -111,7 +111,7 @@ func (l *leader) follow(s core.State) {
 			n.Stage = Ends
 			n.Time, n.Index = time.Now().UTC(), s.Index
 			n.Cause, n.event = "", core.Event{}
-			l.tell(n)
+			l.dispatch(n)
 		}
 	}
 
@@ -120,14 +120,14 @@ func (l *leader) follow(s core.State) {
 			if n.Time.IsZero() {
 				n.Time = time.Now().UTC()
 			}
-			l.tell(n)
+			l.dispatch(n)
 		}
 	}
 }
 
-// tell updates the active alarms with a notice, and queues the notice for all receivers. If the alarm has moved to
+// dispatch updates the active alarms with a notice, and queues the notice for all receivers. If the alarm has moved to
 // another host, receivers that keep their alarms by host first get a resolution for the old host.
-func (l *leader) tell(n Notice) {
+func (l *leader) dispatch(n Notice) {
 	old, known := l.active[n.ID]
 	moved := known && old.Host != n.Host
 	switch n.Stage {

@@ -28,8 +28,8 @@ type Campaign struct {
 }
 
 // pace contains the polling interval, the settling time and the timeout of API calls. Tests shorten them.
-var pace = struct{ look, settle, call time.Duration }{
-	look: 300 * time.Millisecond,
+var pace = struct{ poll, settle, call time.Duration }{
+	poll: 300 * time.Millisecond,
 	// The cluster must stay healthy for this long, because a host may take a second to announce its reboot.
 	settle: 2 * time.Second,
 	call:   3 * time.Second,
@@ -50,7 +50,7 @@ func (c *Campaign) DryRun(ctx context.Context) (Plan, error) {
 	if err := c.prepare(); err != nil {
 		return Plan{}, err
 	}
-	v, err := look(ctx, c.Cluster)
+	v, err := takeSnapshot(ctx, c.Cluster)
 	if err != nil {
 		return Plan{}, err
 	}
@@ -63,7 +63,7 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 	if err := c.prepare(); err != nil {
 		return nil, err
 	}
-	v, err := look(ctx, c.Cluster)
+	v, err := takeSnapshot(ctx, c.Cluster)
 	defer c.claim(ctx, v.Status)()
 	if err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (c *Campaign) next(v view, r *Report) (Step, bool) {
 // awaitHealthy waits until it is safe to inject a fault, or ctx is done. It fails after c.Patience.
 func (c *Campaign) awaitHealthy(ctx context.Context) (v view, err error) {
 	for end := time.Now().Add(c.Patience); ; {
-		v, err = look(ctx, c.Cluster)
+		v, err = takeSnapshot(ctx, c.Cluster)
 		why := ""
 		if err == nil {
 			why = v.unhealthy(c.Guests)
@@ -186,6 +186,6 @@ func (c *Campaign) awaitHealthy(ctx context.Context) (v view, err error) {
 		case time.Now().After(end):
 			return v, errors.New(cmp.Or(why, fmt.Sprint(err)))
 		}
-		_ = wait.Sleep(ctx, pace.look) // The next round checks ctx.
+		_ = wait.Sleep(ctx, pace.poll) // The next round checks ctx.
 	}
 }

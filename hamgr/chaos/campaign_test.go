@@ -115,7 +115,7 @@ func (f *fake) Failovers(context.Context, string) ([]apiv1.Failover, error) {
 
 func quick(t *testing.T) {
 	old := pace
-	pace.look, pace.settle = time.Millisecond, 2*time.Millisecond
+	pace.poll, pace.settle = time.Millisecond, 2*time.Millisecond
 	t.Cleanup(func() { pace = old })
 }
 

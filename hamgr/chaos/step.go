@@ -84,7 +84,7 @@ func (c *Campaign) switchPower(ctx context.Context, host string) error {
 func (c *Campaign) awaitRecovery(ctx context.Context, before view, d *Done) {
 	detached := context.WithoutCancel(ctx)
 	var healthySince time.Time
-	for end := d.Began.Add(c.Patience); ; time.Sleep(pace.look) {
+	for end := d.Began.Add(c.Patience); ; time.Sleep(pace.poll) {
 		ended, why := c.faultEnded(detached, before, d)
 		if ended && (ctx.Err() != nil || d.Problem != "") {
 			d.Interrupted = d.Problem == ""

@@ -17,12 +17,12 @@ type view struct {
 	errs   map[string]error             // why the other hosts could not be queried
 }
 
-// snapshotTimeout bounds all requests of look together.
+// snapshotTimeout bounds all requests of takeSnapshot together.
 const snapshotTimeout = 10 * time.Second
 
-// look takes a snapshot. A host that cannot be queried is recorded in the view. That is an error only if the host
-// denies access, or another campaign has claimed it.
-func look(ctx context.Context, c Cluster) (v view, err error) {
+// takeSnapshot queries the cluster. A host that cannot be queried is recorded in the view. That is an error only if the
+// host denies access, or another campaign has claimed it.
+func takeSnapshot(ctx context.Context, c Cluster) (v view, err error) {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
 	v.deaths = map[string][]core.GuestDeath{}

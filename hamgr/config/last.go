@@ -37,7 +37,7 @@ func Run(
 			if readErr != nil {
 				return readErr
 			}
-			return c.Live.works()
+			return c.Live.markStarted()
 		}
 		failure = run(c)
 		if failure == nil || started || ctx.Err() != nil {

@@ -82,8 +82,8 @@ func (l *Live) Reload(apply func(Config)) (Changes, error) {
 	return changes, nil
 }
 
-// works records that the node has started, and saves its configuration as the last working one.
-func (l *Live) works() error {
+// markStarted records that the node has started, and saves its configuration as the last working one.
+func (l *Live) markStarted() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.working = true

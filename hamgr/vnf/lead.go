@@ -78,7 +78,7 @@ func (f *Function) replicate(ctx context.Context, o Order) error {
 	if err := f.attach(l, o); err != nil {
 		f.mu.Lock()
 		if f.link == l && f.syncedAt == 0 { // the copy was never complete, so the backup cannot take over
-			f.solo()
+			f.goSolo()
 		}
 		f.mu.Unlock()
 		f.pump()

@@ -86,8 +86,8 @@ func (f *Function) requestAck() {
 	}
 }
 
-// solo lets the master run without a backup, and stops holding output. The caller holds mu.
-func (f *Function) solo() {
+// goSolo lets the master run without a backup, and stops holding output. The caller holds mu.
+func (f *Function) goSolo() {
 	f.master = master{}
 	f.out.reset(math.MaxUint64, forever)
 }

@@ -119,7 +119,7 @@ func (f *Function) applyOrder(o Order) {
 
 // serve lets turns run, without a backup so far. The caller holds mu.
 func (f *Function) serve() {
-	f.solo()
+	f.goSolo()
 	f.stopped, f.backup, f.led = nil, backup{}, true
 }
 

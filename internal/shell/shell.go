@@ -10,7 +10,7 @@ import (
 // characters that are special to the shell, and puts "--" before a name that looks like a flag.
 func Arg(name string) string {
 	out := name
-	if name == "" || strings.ContainsFunc(name, special) {
+	if name == "" || strings.ContainsFunc(name, needsQuoting) {
 		out = "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 	}
 	if strings.HasPrefix(name, "-") {
@@ -28,6 +28,6 @@ func Guest(name, uuid string) string {
 	return Arg(name)
 }
 
-func special(c rune) bool {
+func needsQuoting(c rune) bool {
 	return !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("-_.,:+=@%/", c)
 }

@@ -73,7 +73,7 @@ func callAgent[T any](ctx context.Context, h *Host, name string, slots *semaphor
 
 // reserveAgent takes the guest's lock, and then one of the slots unless slots is nil.
 func reserveAgent(ctx context.Context, name string, slots *semaphore.Weighted) (release func(), err error) {
-	unlock, err := acquire(ctx, agentLocks.of(name))
+	unlock, err := acquire(ctx, agentLocks.forDomain(name))
 	if err != nil || slots == nil {
 		return unlock, err
 	}

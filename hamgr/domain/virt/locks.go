@@ -10,7 +10,7 @@ import (
 // domainLocks has one lock for each domain name. The locks are semaphores, so that waiting for one can be cancelled.
 type domainLocks struct{ byName sync.Map }
 
-func (l *domainLocks) of(name string) *semaphore.Weighted {
+func (l *domainLocks) forDomain(name string) *semaphore.Weighted {
 	lock, _ := l.byName.LoadOrStore(name, semaphore.NewWeighted(1))
 	return lock.(*semaphore.Weighted)
 }

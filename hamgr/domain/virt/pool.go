@@ -144,7 +144,7 @@ func (p *pool) acquireStart(ctx context.Context) (release func(), err error) {
 func (p *pool) lockQEMU(ctx context.Context, name string) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	unlock, err = acquire(ctx, p.qemuLocks.of(name))
+	unlock, err = acquire(ctx, p.qemuLocks.forDomain(name))
 	if err != nil {
 		return nil, fmt.Errorf("its QEMU has not responded to an earlier command: %w", err)
 	}

@@ -36,14 +36,14 @@ func (j *job) run(ctx context.Context) {
 			return
 		}
 		j.log.Warn("the seed has failed; retrying", "to", j.host, "err", err)
-		j.become(core.SeedState{Problem: describe(err)})
+		j.setState(core.SeedState{Problem: describe(err)})
 		if wait.Sleep(ctx, backoff.Next()) != nil {
 			return
 		}
 	}
 }
 
-func (j *job) become(state core.SeedState) {
+func (j *job) setState(state core.SeedState) {
 	if old := j.state.Swap(&state); old == nil || *old != state {
 		wait.Notify(j.changed)
 	}

@@ -140,7 +140,7 @@ func (s *stream) sendPasses(follower *storage.Follower, images []string) error {
 		took := time.Since(began)
 		s.compare = false
 		s.progress.Store(&apiv1.SeedProgress{Percent: 99, RemainingSeconds: int(took.Seconds())})
-		s.become(s.pace.next(took))
+		s.setState(s.pace.next(took))
 
 		select {
 		case <-s.finish:
@@ -166,7 +166,7 @@ func (s *stream) write(w wire.DiskWrite) error {
 		s.unpaid += len(sent.Data)
 	}
 	if s.unpaid >= wire.MaxDiskWrite {
-		if err := s.pay(); err != nil {
+		if err := s.chargeBudget(); err != nil {
 			return err
 		}
 	}
@@ -211,9 +211,9 @@ func (s *stream) missing(w wire.DiskWrite) (writes []wire.DiskWrite, err error) 
 	return writes, nil
 }
 
-// pay charges the sync budget. A seed that has caught up does not wait, because a moving guest may be paused for it. It
-// sends no more than the guest writes.
-func (s *stream) pay() error {
+// chargeBudget charges the sync budget. A seed that has caught up does not wait, because a moving guest may be paused
+// for it. It sends no more than the guest writes.
+func (s *stream) chargeBudget() error {
 	bytes := s.unpaid
 	s.unpaid = 0
 	if s.pace.short > 0 {
@@ -236,7 +236,7 @@ func (s *stream) advance(bytes uint64) {
 	}
 	s.progress.Store(progress)
 	if elapsed > recoveredAfter && s.setbacks.passed(s.read) {
-		s.become(core.SeedState{})
+		s.setState(core.SeedState{})
 	}
 }
 
