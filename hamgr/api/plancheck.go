@@ -95,6 +95,8 @@ func (s *Server) checkChangeStep(ctx context.Context, st core.State, p core.Prot
 	return s.tryProbe(ctx, p.With(o))
 }
 
+// checkUnprotectStep leaves the rest of mayUnprotect to the request itself. A refusal here would also stop all other
+// steps, which hamgr apply has always carried out in those cases.
 func (s *Server) checkUnprotectStep(p core.Protection) error {
 	if dead, _ := s.View().Dead(p.Primary); p.Phase == core.Recovering || dead && p.Phase == core.Protected {
 		return apiv1.Failure(apiv1.CodeConflict, "see hamgr explain "+shell.Arg(p.Domain),

@@ -22,8 +22,9 @@ func (a *App) apply() *cobra.Command {
 are the flags of hamgr protect, and an omitted option gets its default. hamgr status -o yaml writes such a file. Pass -
 to read from standard input.
 
-The whole plan is checked against the hosts first. If any step would fail, nothing is changed. With --prune, guests are
-unprotected last, and only if all other steps have succeeded.
+The whole plan is checked against the hosts first. If any check fails, nothing is changed. With --prune, guests are
+unprotected last, and only if all other steps have succeeded. That can still be refused, as with hamgr unprotect, if a
+guest's copies have diverged or its replica may be the only usable copy.
 
   guests:
     db1: {probe: "tcp://10.0.0.5:5432", prefer: h1}

@@ -18,7 +18,10 @@ func (a *App) failover() *cobra.Command {
 this command.
 
 With --now, the backup host resumes the guest from the last checkpoint without waiting for the current host. Use it when
-that host is not responding. Without --now, this is the same as hamgr move, or as hamgr start for a lost guest.`,
+that host is not responding. For a lost guest, this command is the same as hamgr start.
+
+Without --now, the current host hands the guest over. Unlike hamgr move, this prints no plan and asks nothing, even if
+the guest is rebooted or left without a replica. It also lifts the limits of a move that is waiting for your consent.`,
 		Example: "  hamgr failover web1 --now",
 		PreRunE: func(cmd *cobra.Command, args []string) error { return a.confirmLoss(cmd, args[0], q) },
 	})
