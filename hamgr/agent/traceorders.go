@@ -13,8 +13,7 @@ func (a *Agent) traceOrders(s core.State) {
 	for name, p := range s.Protections {
 		o := trace.Event{
 			Kind: trace.Order, Domain: p.Domain, Generation: p.Generation,
-			Phase: string(p.Phase), Mode: string(p.Mode), Wanted: string(p.WantedMode), Primary: p.Primary,
-			Backup: p.Backup,
+			Phase: string(p.Phase), Mode: string(p.Mode), Wanted: string(p.WantedMode), Primary: p.Primary, Backup: p.Backup,
 		}
 		if a.orders[name] != o {
 			a.orders[name] = o

@@ -28,7 +28,7 @@ func exitProcess(log hclog.Logger) func(reason string) {
 // shutdownSockets ends all connections of this process. The kernel keeps a process and its sockets until its last disk
 // write has returned, and meanwhile a guest's disk writes would wait for this process to acknowledge them.
 func shutdownSockets() {
-	open, _ := os.ReadDir("/proc/self/fd") // After an error, the sockets close when the process exits.
+	open, _ := os.ReadDir("/proc/self/fd")
 	for _, f := range open {
 		if fd, err := strconv.Atoi(f.Name()); err == nil && fd > 2 {
 			_ = unix.Shutdown(fd, unix.SHUT_RDWR) // fails for descriptors that are not sockets

@@ -16,18 +16,9 @@ func sees(node, copy string, generation uint64, primary, backup string) GuestRep
 }
 
 func savedState() State {
-	return State{
-		Index: 40, GenerationFloor: 3,
-		Nodes: map[string]Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}, "h3": {Name: "h3"}},
-		Protections: map[string]Protection{"g1": {
-			Order: Order{
-				Domain: "g1", UUID: "u", Pinned: "h2", Mode: Buffer, Epoch: DefaultEpoch, Memory: 5, OnLoss: OnLossRestart,
-			},
-			Owner:   Owner{Primary: "h1", Backup: "h2", Phase: Protected, Generation: 7},
-			Remarks: Remarks{OutputFenced: true},
-		}},
-		Definitions: map[string]string{"g1": "<domain/>"},
-	}
+	return State{Index: 40, GenerationFloor: 3, Nodes: map[string]Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}, "h3": {Name: "h3"}},
+		Protections: map[string]Protection{"g1": {Order: Order{Domain: "g1", UUID: "u", Pinned: "h2", Mode: Buffer, Epoch: DefaultEpoch, Memory: 5, OnLoss: OnLossRestart}, Owner: Owner{Primary: "h1", Backup: "h2", Phase: Protected, Generation: 7}, Remarks: Remarks{OutputFenced: true}}},
+		Definitions: map[string]string{"g1": "<domain/>"}}
 }
 
 func TestRecall(t *testing.T) {
@@ -36,53 +27,23 @@ func TestRecall(t *testing.T) {
 		at   string // the expected host, unless the guest is skipped
 		why  string
 	}{
-		"nobody has it":    {nil, "", "is not running"},
-		"its end is known": {[]GuestReport{sees("h1", "", 7, "h1", "h2")}, "", "is not running"},
-		"another of that name": {
-			[]GuestReport{{Node: "h1", Domain: "g1", Running: true, Note: Note{UUID: "v"}}}, "", "is not running",
-		},
-		"it speaks": {[]GuestReport{sees("h3", "speaks", 0, "", "")}, "h3", ""},
-		"it speaks, and was elsewhere": {
-			[]GuestReport{sees("h3", "speaks", 0, "", ""), sees("h2", "", 9, "h2", "")}, "h3", "",
-		},
-		"held, and the backup says so": {
-			[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 7, "h1", "h2")}, "h1", "",
-		},
-		"held, and the backup is silent": {
-			[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h3", "", 0, "", "")},
-			"", "its backup host h2 cannot confirm",
-		},
-		"held, the backup knows the last": {
-			[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 5, "h1", "h2")},
-			"", "its backup host h2 cannot confirm",
-		},
-		"held, and the backup had it": {
-			[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 8, "h2", "")}, "", "h2 took it over from h1",
-		},
-		"held, the backup took it over": {
-			[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 8, "h2", "")}, "h2", "",
-		},
-		"it went on from there": {
-			[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 10, "h2", "h3"), sees("h3", "", 10, "h2", "h3")},
-			"h2", "",
-		},
-		"and further": {
-			[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h3", "", 11, "h3", "")},
-			"", "h3 took it over from h1",
-		},
-		"alone by the cluster's word": {[]GuestReport{sees("h1", "held", 8, "h1", "")}, "h1", ""},
-		"held by who knows whom":      {[]GuestReport{sees("h1", "held", 0, "", "")}, "", "may not be the current one"},
-		"a copy at the backup of all places": {
-			[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 7, "h1", "h2")},
-			"", "running on h1 and h2",
-		},
-		"two speak": {
-			[]GuestReport{sees("h1", "speaks", 8, "h1", ""), sees("h2", "speaks", 0, "", "")},
-			"", "running on h1 and h2",
-		},
-		"one speaks beside a later one": {
-			[]GuestReport{sees("h1", "speaks", 0, "", ""), sees("h2", "held", 8, "h2", "")}, "", "running on h1 and h2",
-		},
+		"nobody has it":                      {nil, "", "is not running"},
+		"its end is known":                   {[]GuestReport{sees("h1", "", 7, "h1", "h2")}, "", "is not running"},
+		"another of that name":               {[]GuestReport{{Node: "h1", Domain: "g1", Running: true, Note: Note{UUID: "v"}}}, "", "is not running"},
+		"it speaks":                          {[]GuestReport{sees("h3", "speaks", 0, "", "")}, "h3", ""},
+		"it speaks, and was elsewhere":       {[]GuestReport{sees("h3", "speaks", 0, "", ""), sees("h2", "", 9, "h2", "")}, "h3", ""},
+		"held, and the backup says so":       {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 7, "h1", "h2")}, "h1", ""},
+		"held, and the backup is silent":     {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h3", "", 0, "", "")}, "", "its backup host h2 cannot confirm"},
+		"held, the backup knows the last":    {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 5, "h1", "h2")}, "", "its backup host h2 cannot confirm"},
+		"held, and the backup had it":        {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 8, "h2", "")}, "", "h2 took it over from h1"},
+		"held, the backup took it over":      {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 8, "h2", "")}, "h2", ""},
+		"it went on from there":              {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 10, "h2", "h3"), sees("h3", "", 10, "h2", "h3")}, "h2", ""},
+		"and further":                        {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h3", "", 11, "h3", "")}, "", "h3 took it over from h1"},
+		"alone by the cluster's word":        {[]GuestReport{sees("h1", "held", 8, "h1", "")}, "h1", ""},
+		"held by who knows whom":             {[]GuestReport{sees("h1", "held", 0, "", "")}, "", "may not be the current one"},
+		"a copy at the backup of all places": {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 7, "h1", "h2")}, "", "running on h1 and h2"},
+		"two speak":                          {[]GuestReport{sees("h1", "speaks", 8, "h1", ""), sees("h2", "speaks", 0, "", "")}, "", "running on h1 and h2"},
+		"one speaks beside a later one":      {[]GuestReport{sees("h1", "speaks", 0, "", ""), sees("h2", "held", 8, "h2", "")}, "", "running on h1 and h2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := State{Index: 3, GenerationFloor: 1, Nodes: savedState().Nodes}
@@ -98,8 +59,7 @@ func TestRecall(t *testing.T) {
 			if back != (c.at != "") || now.GenerationFloor != GenerationGap || now.RestoredIndex != 4 || now.OwnersIndex != 4 {
 				t.Fatalf("got %+v, want a state restored at index 4, with g1 on %q", now, c.at)
 			}
-			if back && (p.Primary != c.at || p.Phase != Solo || p.Generation != GenerationGap || p.OutputFenced ||
-				p.Backup != "" || p.Memory != 5 ||
+			if back && (p.Primary != c.at || p.Phase != Solo || p.Generation != GenerationGap || p.OutputFenced || p.Backup != "" || p.Memory != 5 ||
 				p.Pinned == c.at || now.Definitions["g1"] == "" || !p.Since.Equal(cmd.Time)) {
 				t.Errorf("got %+v, want g1 restored on %s with its options and definition", p, c.at)
 			}
@@ -113,9 +73,7 @@ func TestNumbersDoNotGoBack(t *testing.T) {
 		saved, now State
 		seen       []GuestReport
 	}{
-		"the saved state": {
-			State{Protections: map[string]Protection{"g1": {Order: Order{Domain: "g1"}, Owner: Owner{Generation: GenerationGap}}}}, State{}, nil,
-		},
+		"the saved state":        {State{Protections: map[string]Protection{"g1": {Order: Order{Domain: "g1"}, Owner: Owner{Generation: GenerationGap}}}}, State{}, nil},
 		"what had ended in it":   {State{GenerationFloor: GenerationGap}, State{}, nil},
 		"what has ended since":   {State{}, State{GenerationFloor: GenerationGap}, nil},
 		"a host, of whichever":   {State{}, State{}, []GuestReport{{Domain: "g9", Note: Note{Generation: GenerationGap}}}},
@@ -136,25 +94,14 @@ func TestReinstateIsRefused(t *testing.T) {
 		change func(*Command)
 		want   error
 	}{
-		"a cluster that protects": {protected, func(*Command) {}, ErrAlreadyProtected},
-		"a protection meanwhile": {
-			State{Nodes: savedState().Nodes, GenerationFloor: 2}, func(*Command) {}, ErrStaleGeneration,
-		},
-		"a host that is not there": {State{}, func(*Command) {}, ErrUnknownNode},
-		"nothing":                  {State{}, func(c *Command) { c.RestorePlan = nil }, ErrBadCommand},
-		"a generation that is in use": {
-			State{GenerationFloor: GenerationGap}, func(c *Command) { c.Generation = GenerationGap }, ErrBadCommand,
-		},
-		"no definition": {
-			State{Nodes: savedState().Nodes}, func(c *Command) { c.RestorePlan.Definitions = nil }, ErrBadCommand,
-		},
-		"one guest twice": {State{Nodes: savedState().Nodes}, func(c *Command) {
-			r := c.RestorePlan
-			r.Protections = append(r.Protections, r.Protections[0])
-		}, ErrAlreadyProtected},
-		"an order that makes no sense": {
-			State{Nodes: savedState().Nodes}, func(c *Command) { c.RestorePlan.Protections[0].Mode = "x" }, ErrBadCommand,
-		},
+		"a cluster that protects":      {protected, func(*Command) {}, ErrAlreadyProtected},
+		"a protection meanwhile":       {State{Nodes: savedState().Nodes, GenerationFloor: 2}, func(*Command) {}, ErrStaleGeneration},
+		"a host that is not there":     {State{}, func(*Command) {}, ErrUnknownNode},
+		"nothing":                      {State{}, func(c *Command) { c.RestorePlan = nil }, ErrBadCommand},
+		"a generation that is in use":  {State{GenerationFloor: GenerationGap}, func(c *Command) { c.Generation = GenerationGap }, ErrBadCommand},
+		"no definition":                {State{Nodes: savedState().Nodes}, func(c *Command) { c.RestorePlan.Definitions = nil }, ErrBadCommand},
+		"one guest twice":              {State{Nodes: savedState().Nodes}, func(c *Command) { r := c.RestorePlan; r.Protections = append(r.Protections, r.Protections[0]) }, ErrAlreadyProtected},
+		"an order that makes no sense": {State{Nodes: savedState().Nodes}, func(c *Command) { c.RestorePlan.Protections[0].Mode = "x" }, ErrBadCommand},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cmd := good
@@ -166,8 +113,7 @@ func TestReinstateIsRefused(t *testing.T) {
 			if err := Apply(&c.state, 1, cmd); !errors.Is(err, c.want) || !Refused(err) {
 				t.Errorf("got %v, want the refusal %v", err, c.want)
 			}
-			if len(c.state.Protections) != len(before.Protections) || c.state.GenerationFloor != before.GenerationFloor ||
-				len(c.state.Events) > 0 {
+			if len(c.state.Protections) != len(before.Protections) || c.state.GenerationFloor != before.GenerationFloor || len(c.state.Events) > 0 {
 				t.Errorf("got %+v, want the state unchanged", c.state)
 			}
 		})

@@ -164,7 +164,7 @@ func (j *Job) Order() *core.Protection { return j.orders.Order() }
 func (j *Job) Gone() protocol.Duty { return j.orders.Gone() }
 
 // Tell proposes a command in the background until the managers respond.
-func (j *Job) Tell(c core.Command) protocol.Answer { return j.reporter.proposeThen(c, nil) }
+func (j *Job) Tell(c core.Command) protocol.Answer { return j.reporter.tellThen(c, nil) }
 
 // Pause waits between two attempts to Propose. It returns false when the job ends.
 func (j *Job) Pause() bool { return wait.Sleep(j.lifetime, node.Pause) == nil }

@@ -61,10 +61,10 @@ func (r *reporter) Propose(c core.Command) error {
 	return err
 }
 
-func (r *reporter) Report(c core.Command, done func()) { r.proposeThen(c, done) }
+func (r *reporter) Report(c core.Command, done func()) { r.tellThen(c, done) }
 
-// proposeThen proposes a command in the background until the managers respond, and then calls answered, if it is set.
-func (r *reporter) proposeThen(c core.Command, answered func()) *answer {
+// tellThen proposes a command in the background until the managers respond, and then calls answered, if it is set.
+func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 	a := &answer{}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -24,10 +24,9 @@ func gratuitousARPFrame(mac net.HardwareAddr, ip net.IP) []byte {
 
 // arpFrame returns a broadcast frame with an ARP (RFC 826) or RARP packet, padded to Ethernet's minimum of 60 bytes.
 func arpFrame(etherType, operation uint16, sender, target net.HardwareAddr, ip net.IP) []byte {
-	const minFrameLen = 60
 	b := binary.BigEndian.AppendUint16(slices.Concat[[]byte](broadcast, sender), etherType)
 	b = append(b, 0, 1, 8, 0, 6, 4) // the types and lengths of Ethernet and IPv4 addresses
 	b = binary.BigEndian.AppendUint16(b, operation)
 	b = slices.Concat[[]byte](b, sender, ip.To4(), target, ip.To4())
-	return append(b, make([]byte, minFrameLen-len(b))...)
+	return append(b, make([]byte, 60-len(b))...)
 }

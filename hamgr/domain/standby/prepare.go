@@ -126,7 +126,7 @@ func (s *Standby) listenForRestore(
 		return err
 	}
 	s.RAMPath = s.RAMFiles[guestxml.MainRAM]
-	s.stream, err = connectStream(ctx, s.host.Monitor(s.Name))
+	s.stream, err = listen(ctx, s.host.Monitor(s.Name))
 	if err != nil {
 		return err
 	}

@@ -25,8 +25,8 @@ type stream struct {
 	reply  []byte        // all that QEMU has written, for colo.Runs; valid once closed is closed
 }
 
-// connectStream connects a new stream to a QEMU that was started with "-incoming defer".
-func connectStream(ctx context.Context, monitor *qmp.Client) (*stream, error) {
+// listen connects a new stream to a QEMU that was started with "-incoming defer".
+func listen(ctx context.Context, monitor *qmp.Client) (*stream, error) {
 	conn, theirs, err := qmp.SocketPair()
 	if err != nil {
 		return nil, fmt.Errorf("create the socket for the guest's state: %w", err)
