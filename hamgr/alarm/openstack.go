@@ -50,7 +50,10 @@ func masakari(n Notice, s destination) any {
 // masakariConflict interprets the body of a 409 response. A duplicate notification is not an error. The other cause is
 // that Masakari has evacuated the host before, and ignores it until an operator ends its maintenance mode.
 func masakariConflict(answer io.Reader) error {
-	text, _ := io.ReadAll(io.LimitReader(answer, 1<<12)) // A truncated body is judged by the part that arrived.
+	text, err := io.ReadAll(io.LimitReader(answer, 1<<12))
+	if err != nil {
+		return fmt.Errorf("read the reason for Masakari's conflict: %w", err)
+	}
 	if !strings.Contains(string(text), "maintenance") {
 		return nil
 	}

@@ -3,11 +3,13 @@ package alarm
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/hamgr/hamgr/hamgr/config"
 )
@@ -42,5 +44,14 @@ func TestMaintenance(t *testing.T) {
 	if err := s.try(t.Context(), n); !errors.Is(err, errRefused) ||
 		!strings.Contains(err.Error(), "--on_maintenance False") {
 		t.Errorf("it ignores the alarm: %v", err)
+	}
+}
+
+// TestMasakariConflictThatCannotBeRead checks that a truncated response does not count as a duplicate notification,
+// which would end the retries.
+func TestMasakariConflictThatCannotBeRead(t *testing.T) {
+	body := io.MultiReader(strings.NewReader("the host is under main"), iotest.ErrReader(io.ErrUnexpectedEOF))
+	if err := masakariConflict(body); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("got %v, want %v", err, io.ErrUnexpectedEOF)
 	}
 }
