@@ -68,6 +68,9 @@ func redefine(
 	return nil
 }
 
+// preserveSavedMemory needs libvirt's own directory, so tests replace it.
+var preserveSavedMemory = definition.PreserveSavedMemory
+
 // discardSavedMemory sets aside the memory that libvirt saved during the guest's earlier stay. A start would otherwise
 // resume it, with the outdated disks.
 func discardSavedMemory(ctx context.Context, h *virt.Host, name string) error {
@@ -75,7 +78,7 @@ func discardSavedMemory(ctx context.Context, h *virt.Host, name string) error {
 		if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
 			return err
 		}
-		if err := definition.PreserveSavedMemory(h, d); err != nil {
+		if err := preserveSavedMemory(h, d); err != nil {
 			return err
 		}
 		return d.ManagedSaveRemove(0)
