@@ -128,3 +128,15 @@ func TestDefinitionStaysIfItsOwnerHasLeftTheCluster(t *testing.T) {
 		}
 	})
 }
+
+func TestDefinitionIsNotForgottenWhileItsNetworkIsUnknown(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.fail("IsBlocked web1", errInjected)
+		w.define("web1", guest{state: running, blocked: true, recorded: true})
+		w.unprotect("web1", core.Ended{Primary: "h2"})
+		if _, err := w.RemoveStaleDefinition(w.t.Context(), w.State(), "web1", "web1"); !errors.Is(err, errInjected) {
+			w.t.Errorf("got %v, want %v", err, errInjected)
+		}
+		w.wantCalls("ForgetDefinition web1", 0)
+	})
+}

@@ -94,12 +94,13 @@ func TestPreviousDefinitionChangesOnlyTheCopiedDisks(t *testing.T) {
 }
 
 func TestDamagedDescriptionIsRefused(t *testing.T) {
-	for name, text := range map[string]string{
-		"no XML":           "<domain",
-		"not a definition": "<domain><memory>much</memory></domain>",
+	for name, c := range map[string]struct{ text, want string }{
+		"no XML":           {text: "<domain", want: "unexpected EOF"},
+		"not a definition": {text: "<domain><memory>much</memory></domain>", want: "much"},
 	} {
-		if _, err := (promotedCopy{hello: &wire.Hello{DomainXML: text}}).previousDefinition(t.Context()); err == nil {
-			t.Errorf("%s: got no error, want one", name)
+		_, err := promotedCopy{hello: &wire.Hello{DomainXML: c.text}}.previousDefinition(t.Context())
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want an error with %q", name, err, c.want)
 		}
 	}
 }

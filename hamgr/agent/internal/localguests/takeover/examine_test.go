@@ -60,11 +60,12 @@ func (s *site) defineWithVolume(path string) {
 	check.Must(s.t, s.node.Libvirt.Define(s.t.Context(), text))
 }
 
-func (s *site) nodeWithFailingLibvirt() *node.Node {
+// nodeWithOwnConnection returns a node whose connection to libvirt can be closed without disturbing the site's.
+func (s *site) nodeWithOwnConnection() *node.Node {
 	h, err := virt.Open(s.t.Context(), "test:///default")
 	check.Must(s.t, err)
 	h.Images = s.node.Libvirt.Images
-	h.Close()
+	s.t.Cleanup(func() { h.Close() })
 
 	n := node.New(s.node.Config, s)
 	n.Libvirt = h
@@ -100,6 +101,9 @@ func TestExamine(t *testing.T) {
 		"with fewer disks than the copy": {
 			arrange: (*site).ranHere, moreDisks: []string{"vdb", "vdc", "vdd"}, want: protocol.Takeover{Unedited: true},
 		},
+		"the record of its disks is unreadable": {
+			arrange: func(s *site) { s.ranHere(); s.damageDiskRecord() }, described: true, wantErr: true,
+		},
 		"it may have been edited": {arrange: (*site).ranHere, libvirtFails: true, wantErr: true},
 		"an unknown volume may be a former image": {
 			arrange: func(s *site) { s.defineWithVolume(s.formerImage) }, libvirtFails: true, wantErr: true,
@@ -121,7 +125,8 @@ func TestExamine(t *testing.T) {
 
 			n := s.node
 			if c.libvirtFails {
-				n = s.nodeWithFailingLibvirt()
+				n = s.nodeWithOwnConnection()
+				n.Libvirt.Close()
 			}
 
 			got, err := examine(t.Context(), n, info, promoted, c.unfinished)
@@ -136,15 +141,19 @@ func TestExamine(t *testing.T) {
 	}
 }
 
-func TestUnreadableRecordOfTheDisksBlocksTheRepair(t *testing.T) {
-	s := interruptedSite(t, nil, nil)
+// damageDiskRecord puts a directory in place of the record of the guest's newest disks.
+func (s *site) damageDiskRecord() {
 	records, err := filepath.Glob(filepath.Join(s.node.DiskDir, "*", fmt.Sprintf("%x", sha256.Sum256([]byte("g1")))))
 	if len(records) != 1 {
-		t.Fatalf("got the records %v (%v), want one", records, err)
+		s.t.Fatalf("got the records %v (%v), want one", records, err)
 	}
-	check.Must(t, os.Remove(records[0]))
-	check.Must(t, os.Mkdir(records[0], 0o700))
+	check.Must(s.t, os.Remove(records[0]))
+	check.Must(s.t, os.Mkdir(records[0], 0o700))
+}
 
+func TestUnreadableRecordOfTheDisksBlocksTheRepair(t *testing.T) {
+	s := interruptedSite(t, nil, nil)
+	s.damageDiskRecord()
 	if err := Complete(t.Context(), s.node, s.guest()); !errors.Is(err, syscall.EISDIR) {
 		t.Errorf("got %v, want %v", err, syscall.EISDIR)
 	}

@@ -5,9 +5,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -139,5 +142,55 @@ func TestFirmwareStateOfAShutdownIsPreferred(t *testing.T) {
 			check.Must(t, s.prepareFiles(c))
 			wantVariables(t, nvram, want)
 		})
+	}
+}
+
+func TestSavedMemoryIsDiscardedOnlyAfterItWasKept(t *testing.T) {
+	for name, c := range map[string]struct {
+		saved     bool
+		fault     error // of the attempt to keep it
+		wantKept  bool
+		wantSaved bool
+	}{
+		"there is none":     {},
+		"it is kept":        {saved: true, wantKept: true},
+		"it cannot be kept": {saved: true, fault: syscall.ENOSPC, wantSaved: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, kept := newSite(t, t.TempDir()), false
+			s.define(formerMemory, s.formerImage)
+			if c.saved {
+				s.saveMemory()
+			}
+			before := preserveSavedMemory
+			t.Cleanup(func() { preserveSavedMemory = before })
+			preserveSavedMemory = func(*virt.Host, *libvirt.Domain) error {
+				kept = c.fault == nil
+				return c.fault
+			}
+
+			err := redefine(t.Context(), s.node, s.guest(), s.plainCopy("vda"), protocol.RepairDisks, true)
+			if !errors.Is(err, c.fault) {
+				t.Errorf("got %v, want %v", err, c.fault)
+			}
+			if kept != c.wantKept {
+				t.Errorf("got kept = %v, want %v", kept, c.wantKept)
+			}
+			if got := s.hasSavedMemory(); got != c.wantSaved {
+				t.Errorf("got saved memory: %v, want %v", got, c.wantSaved)
+			}
+			if c.fault != nil { // A start would resume the old memory with the new disks.
+				s.wantDefinition(formerMemory, s.formerImage)
+			}
+		})
+	}
+}
+
+func TestNoFilesArePreparedForADamagedDefinition(t *testing.T) {
+	s := newSite(t, t.TempDir())
+	tree, err := guestxml.ReadTree("<domain><memory>much</memory></domain>")
+	check.Must(t, err)
+	if err := s.describedCopy().prepareFiles(t.Context(), s.node.Libvirt, tree); !errors.Is(err, strconv.ErrSyntax) {
+		t.Errorf("got %v, want %v", err, strconv.ErrSyntax)
 	}
 }

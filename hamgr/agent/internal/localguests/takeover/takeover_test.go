@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -427,17 +428,25 @@ func TestNothingIsRepairedWhileTheGuestMayBeElsewhere(t *testing.T) {
 	}
 }
 
-func TestSavedMemoryOfTheEarlierStayIsDiscarded(t *testing.T) {
-	s := interruptedSite(t, nil, nil)
-	check.Must(t, s.onDomain(func(d *libvirt.Domain) error { return errors.Join(d.Create(), d.ManagedSave(0)) }))
-	s.complete()
-	check.Must(t, s.onDomain(func(d *libvirt.Domain) error {
-		saved, err := d.HasManagedSaveImage(0)
-		if saved {
-			t.Error("got saved memory that belongs to the former disks, want none")
-		}
+func (s *site) saveMemory() {
+	check.Must(s.t, s.onDomain(func(d *libvirt.Domain) error { return errors.Join(d.Create(), d.ManagedSave(0)) }))
+}
+
+func (s *site) hasSavedMemory() (saved bool) {
+	check.Must(s.t, s.onDomain(func(d *libvirt.Domain) (err error) {
+		saved, err = d.HasManagedSaveImage(0)
 		return err
 	}))
+	return saved
+}
+
+func TestSavedMemoryOfTheEarlierStayIsDiscarded(t *testing.T) {
+	s := interruptedSite(t, nil, nil)
+	s.saveMemory()
+	s.complete()
+	if s.hasSavedMemory() {
+		t.Error("got saved memory that belongs to the former disks, want none")
+	}
 }
 
 func TestFirmwareStateAndPendingChangesFollow(t *testing.T) {
@@ -703,5 +712,50 @@ func TestFailureToRecordTheProgressIsLogged(t *testing.T) {
 	recordProgress(s.node, s.guest(), progress{Dir: "/copy"})
 	if want := unix.ENOTDIR.Error(); !strings.Contains(log.String(), want) {
 		t.Errorf("got the log %q, want %q in it", log, want)
+	}
+}
+
+// losingContext closes a connection to libvirt before one of the calls that use it. It notices a call by its time
+// limit, because context.WithTimeout asks the parent for its deadline.
+type losingContext struct {
+	context.Context
+	libvirt *virt.Host
+	left    atomic.Int64 // time limits until the loss
+}
+
+func (c *losingContext) Deadline() (time.Time, bool) {
+	if c.left.Add(-1) == 0 {
+		c.libvirt.Close()
+	}
+	return c.Context.Deadline()
+}
+
+func TestRepairStopsAtEachFailedCallToLibvirtAndIsResumed(t *testing.T) {
+	failures := 0
+	for at, lost := int64(1), true; lost; at++ {
+		lost = false
+		t.Run(fmt.Sprint("loss ", at), func(t *testing.T) {
+			s := interruptedSite(t, nil, nil)
+			n := s.nodeWithOwnConnection()
+			ctx := &losingContext{Context: t.Context(), libvirt: n.Libvirt}
+			ctx.left.Store(at)
+
+			if err := Complete(ctx, n, s.guest()); err != nil {
+				if !errors.Is(err, virt.ErrClosed) {
+					t.Fatalf("got %v, want %v", err, virt.ErrClosed)
+				}
+				failures++
+				if more := -ctx.left.Load(); more > 1 { // A call has at most two time limits.
+					t.Errorf("got %d time limits after the loss, want no call after the failed one", more)
+				}
+				s.wantDefinition(formerMemory, s.formerImage)
+				s.complete()
+			}
+			s.wantDefinition(currentMemory, s.replica.Path(0))
+			lost = ctx.left.Load() <= 0
+		})
+	}
+	if failures == 0 {
+		t.Error("got no failed repair, want one for each call")
 	}
 }
