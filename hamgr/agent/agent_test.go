@@ -5,9 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
+	"github.com/vishvananda/netlink"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -16,6 +23,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/poolmarker"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -156,4 +166,91 @@ func TestRequestsFailUntilTheAgentHasStarted(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", request, err, want)
 		}
 	}
+}
+
+// onOwnHost runs the test in a child process that has an empty /run, and a network with only a loopback device. It
+// returns true in that child.
+func onOwnHost(t *testing.T) bool {
+	const variable = "HAMGR_TEST_OWN_HOST"
+	check.NeedRoot(t)
+	if os.Getenv(variable) != "" {
+		check.Must(t, syscall.Mount("tmpfs", "/run", "tmpfs", 0, "size=1m"))
+		loopback, err := netlink.LinkByName("lo")
+		check.Must(t, err)
+		check.Must(t, netlink.LinkSetUp(loopback))
+		return true
+	}
+
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+	child.Env = append(os.Environ(), variable+"=1")
+	// With Unshareflags, Go also makes the child's mounts private.
+	child.SysProcAttr = &syscall.SysProcAttr{
+		Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL,
+	}
+	if output, err := child.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, output)
+	}
+	return false
+}
+
+// awaitedLine is a log that only notes whether a line has contained its text.
+type awaitedLine struct {
+	text string
+	seen atomic.Bool
+}
+
+func (l *awaitedLine) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), l.text) {
+		l.seen.Store(true)
+	}
+	return len(line), nil
+}
+
+// createPool starts a storage pool in a new directory.
+func createPool(t *testing.T, h *virt.Host, dir string) {
+	check.Must(t, os.Mkdir(dir, 0o700))
+	text := `<pool type="dir"><name>fast</name><target><path>` + dir + `</path></target></pool>`
+	check.Must(t, h.WithConnection(t.Context(), "create a pool", func(c *libvirt.Connect) error {
+		pool, err := c.StoragePoolCreateXML(text, 0)
+		if err != nil {
+			return err
+		}
+		return pool.Free()
+	}))
+}
+
+func TestRunLooksAfterPoolsAndAbandonedMoves(t *testing.T) {
+	if !onOwnHost(t) { // Run removes the network devices of earlier daemons.
+		return
+	}
+	authority, err := identity.NewAuthority("test")
+	check.Must(t, err)
+	id, err := authority.Identity("h1", netip.MustParseAddr("127.0.0.1"))
+	check.Must(t, err)
+	moveFailure := &awaitedLine{text: "interrupted disk move"}
+	a := New(node.New(node.Config{
+		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: t.TempDir(),
+		Endpoint: &transport.Endpoint{Addr: "127.0.0.1", Identity: id},
+		Log:      slog.New(slog.NewTextHandler(moveFailure, nil)),
+	}, &fixedCluster{state: core.State{Index: 1}}))
+
+	h := newBench(t).a.node.Libvirt
+	check.Must(t, os.WriteFile(filepath.Join(h.Images.Own, "moves"), nil, 0o600)) // It should be a directory.
+	const pool = "/run/pool"
+	createPool(t, h, pool)
+	marker := filepath.Join(pool, poolmarker.Name)
+	check.Must(t, os.WriteFile(marker, nil, 0o600)) // An empty marker lets the host claim the pool.
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() { check.Send(t, ended, a.Run(ctx, h), "Run's result is delivered") }()
+
+	check.Until(t, "the unreadable moves are reported", moveFailure.seen.Load)
+	check.Until(t, "the pool is marked", func() bool {
+		text, _ := os.ReadFile(marker)
+		return len(text) > 0
+	})
+	cancel()
+	check.Must(t, check.Receive(t, ended, "Run returns"))
 }
