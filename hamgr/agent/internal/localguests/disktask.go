@@ -12,6 +12,9 @@ import (
 // been defined or started, and after a block job.
 const diskCheckInterval = 10 * time.Second
 
+// restoreGrace is how long the check waits for a restore to update the definition of a guest that is already running.
+const restoreGrace = 30 * time.Second
+
 var diskTask = &kind{
 	failure:  "could not check whether the guest has its newest disks; retrying",
 	interval: diskCheckInterval,
@@ -29,7 +32,8 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 	for _, name := range v.names() {
 		d, p := v.domains[name], s.Protections[name]
 		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && !d.Active && !r.agent.HasReplica(name)
-		check := protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active)
+		restoring := r.awaitsRestore(name, p)
+		check := protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active) && !restoring
 		if !repair && !check {
 			continue
 		}
@@ -49,4 +53,18 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 			return r.ReportDisks(ctx, s, name)
 		})
 	}
+}
+
+// awaitsRestore reports whether this host is still completing the restore of a guest that runs again, and has done
+// so for less than restoreGrace.
+func (r *Reconciler) awaitsRestore(name string, p core.Protection) bool {
+	if p.Primary != r.node.Name || p.Phase == core.Recovering || !r.agent.HasReplica(name) {
+		delete(r.restoringSince, name)
+		return false
+	}
+
+	if r.restoringSince[name].IsZero() {
+		r.restoringSince[name] = time.Now()
+	}
+	return time.Since(r.restoringSince[name]) < restoreGrace
 }

@@ -76,3 +76,38 @@ func TestDisksOfAGuestThatArrivesAreCheckedInTheNextRound(t *testing.T) {
 		w.wantCalls("CheckNewest web1", 1)
 	})
 }
+
+// A restored guest runs before its definition points to its new disks, which is no reason for an alarm.
+func TestDisksAreNotCheckedWhileARestoreEnds(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.define("web1", guest{state: running, replica: true})
+		w.protect("web1", "h2", core.Protected)
+		w.pass(restoreGrace)
+		w.protect("web1", "h1", core.Recovering) // Neither of these phases counts towards the time limit.
+		w.pass(restoreGrace)
+		w.protect("web1", "h1", core.Solo)
+		w.pass(diskCheckInterval)
+		w.wantCalls("CheckNewest web1", 0)
+
+		w.define("web1", guest{state: running})
+		w.pass(roundInterval)
+		w.wantCalls("CheckNewest web1", 1)
+	})
+}
+
+// If libvirt keeps refusing the new definition, the operator must learn that the next start would use older disks.
+func TestDisksAreCheckedIfARestoreDoesNotEnd(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.protect("web1", "h1", core.Solo)
+		for restore := range 2 { // Each restore gets the full time.
+			w.define("web1", guest{state: running, replica: true})
+			w.pass(restoreGrace)
+			w.wantCalls("CheckNewest web1", restore)
+			w.pass(roundInterval)
+			w.wantCalls("CheckNewest web1", restore+1)
+
+			w.define("web1", guest{state: running})
+			w.pass(roundInterval)
+		}
+	})
+}

@@ -35,9 +35,12 @@ type Reconciler struct {
 	host  host
 	tasks *scheduler
 
-	adopted     chan struct{}              // signals new leftovers
-	disksDue    atomic.Bool                // an event may have changed a guest's disks since the last round
-	definitions map[string]*definitionMemo // by name; only rounds use the map
+	adopted  chan struct{} // signals new leftovers
+	disksDue atomic.Bool   // an event may have changed a guest's disks since the last round
+
+	// Only rounds use these maps, whose keys are the guests' names.
+	definitions    map[string]*definitionMemo
+	restoringSince map[string]time.Time
 
 	recording sync.Mutex // held by recordChanges
 
@@ -49,7 +52,7 @@ type Reconciler struct {
 func New(n *node.Node, agent Agent) *Reconciler {
 	return &Reconciler{
 		node: n, agent: agent, host: realHost{n}, tasks: newScheduler(n.Log),
-		adopted: make(chan struct{}, 1), leftovers: map[string]leftover{},
+		adopted: make(chan struct{}, 1), leftovers: map[string]leftover{}, restoringSince: map[string]time.Time{},
 	}
 }
 
