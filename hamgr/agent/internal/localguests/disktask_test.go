@@ -79,20 +79,21 @@ func TestDisksOfAGuestThatArrivesAreCheckedInTheNextRound(t *testing.T) {
 
 // A restored guest runs before its definition points to its new disks, which is no reason for an alarm.
 func TestDisksAreNotCheckedWhileARestoreEnds(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.define("web1", guest{state: running, replica: true})
-		w.protect("web1", "h2", core.Protected)
-		w.pass(restoreGrace)
-		w.protect("web1", "h1", core.Recovering) // Neither of these phases counts towards the time limit.
-		w.pass(restoreGrace)
-		w.protect("web1", "h1", core.Solo)
-		w.pass(diskCheckInterval)
-		w.wantCalls("CheckNewest web1", 0)
+	// The time that the replica has spent in an earlier phase does not count towards the limit.
+	for primary, earlier := range map[string]core.Phase{"h2": core.Protected, "h1": core.Recovering} {
+		inWorld(t, func(w *world) {
+			w.define("web1", guest{state: running, replica: true})
+			w.protect("web1", primary, earlier)
+			w.pass(restoreGrace)
+			w.protect("web1", "h1", core.Solo)
+			w.pass(diskCheckInterval)
+			w.wantCalls("CheckNewest web1", 0)
 
-		w.define("web1", guest{state: running})
-		w.pass(roundInterval)
-		w.wantCalls("CheckNewest web1", 1)
-	})
+			w.define("web1", guest{state: running})
+			w.pass(roundInterval)
+			w.wantCalls("CheckNewest web1", 1)
+		})
+	}
 }
 
 // If libvirt keeps refusing the new definition, the operator must learn that the next start would use older disks.
