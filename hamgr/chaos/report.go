@@ -1,7 +1,6 @@
 package chaos
 
 import (
-	_ "embed"
 	"fmt"
 	"slices"
 	"time"

@@ -155,7 +155,7 @@ func TestWatchWaitsBetweenListings(t *testing.T) {
 		b.Cluster = &steps{stop: cancel, next: []func(*core.State){
 			func(*core.State) {},
 			func(*core.State) { listed(); time.Sleep(watchInterval - 1) },
-			func(*core.State) { listed(); time.Sleep(1) },
+			func(*core.State) { listed(); time.Sleep(time.Nanosecond) },
 			func(*core.State) { listed() },
 		}}
 
