@@ -122,7 +122,7 @@ func TestKey(t *testing.T) {
 // TestPassedOn checks that the proxy forwards no route that is undocumented or reserved for root.
 func TestPassedOn(t *testing.T) {
 	least := map[string]string{}
-	for _, table := range []string{"api/routes.go", "scale/groups.go"} {
+	for _, table := range []string{"api/routes.go", "scale/addon.go"} {
 		text, err := os.ReadFile("../../../hamgr/" + table)
 		if err != nil {
 			t.Fatal(err)
