@@ -49,3 +49,11 @@ func TestShortNetworkOutageRebootsNoGuest(t *testing.T) {
 		}
 	}
 }
+
+// With this seed, the first leader steps down before a primary reports its sync, which takes until 2.4 s.
+func TestTimedFaultsBeginAfterALostReport(t *testing.T) {
+	s := Draw(9105225)
+	if v, _ := NewWorld(nil).Run(s, NoMutant); v != nil {
+		t.Errorf("got %v, want no violation:\n%s", v, story(s, NoMutant))
+	}
+}

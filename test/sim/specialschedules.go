@@ -12,7 +12,10 @@ import (
 
 const (
 	timedEvery = 10              // one seed in this many draws a timed schedule
-	warmUp     = 2 * time.Second // until all guests of a timed schedule are protected
+	warmUp     = 2 * time.Second // until all guests are usually protected
+	// timedWarmUp must suffice for every seed. A report that is sent during the first elections can be lost, and is
+	// repeated only after tryTimeout.
+	timedWarmUp = warmUp + tryTimeout
 )
 
 // mustBeDetected lists faults that usually end before their limit. Some of them last for the time outlasting instead,
@@ -34,7 +37,7 @@ func drawTimed(seed uint64) Schedule {
 	s.drawVMs(r)
 	kind := timedKinds[r.IntN(len(timedKinds))]
 	f := Fault{Kind: kind, For: kind.drawDuration(r), Target: s.drawTarget(r), Peer: s.drawTarget(r)}
-	f.At = warmUp + time.Duration(r.IntN(200))*time.Millisecond
+	f.At = timedWarmUp + time.Duration(r.IntN(200))*time.Millisecond
 	if slices.Contains(mustBeDetected, kind) && r.IntN(3) == 0 {
 		f.For = outlasting
 	}
