@@ -34,7 +34,9 @@ func withoutCopies(st core.State, all []apiv1.HostGuest) []apiv1.HostGuest {
 	for _, g := range all {
 		p, named := st.Protections[g.Domain]
 		g.Protected = named && p.UUID == g.UUID
-		if g.Protected && p.Primary != g.Node || !g.Protected && !g.Running && runs[g.UUID] {
+		protectedElsewhere := g.Protected && p.Primary != g.Node
+		runsElsewhere := !g.Protected && !g.Running && runs[g.UUID]
+		if protectedElsewhere || runsElsewhere {
 			continue
 		}
 		list = append(list, g)

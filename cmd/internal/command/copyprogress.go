@@ -23,7 +23,8 @@ func runningCopies(s apiv1.Status, guest string) map[string]uint64 {
 	for _, p := range s.Protections {
 		migrating := p.Moving && p.Mode == core.ModeRestart && blockedPort(p) == ""
 		seeding := p.Seed.Host != "" && !p.Seed.Ready && p.Seed.Problem == ""
-		if (guest == "" || p.Domain == guest) && (p.Phase == core.Syncing || migrating || seeding) {
+		selected := guest == "" || p.Domain == guest
+		if selected && (p.Phase == core.Syncing || migrating || seeding) {
 			copies[p.Domain] = p.Generation
 		}
 	}

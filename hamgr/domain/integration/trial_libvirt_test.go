@@ -156,7 +156,7 @@ func TestLibvirtMisfits(t *testing.T) {
 		want   string // part of the only finding; empty if there is none
 	}{
 		{"as it is", func(*libvirtxml.Domain, *preflight.Needs) {}, ""},
-		{"started anew", func(_ *libvirtxml.Domain, n *preflight.Needs) { n.QEMUVersion = "" }, ""},
+		{"restarted", func(_ *libvirtxml.Domain, n *preflight.Needs) { n.QEMUVersion = "" }, ""},
 		{"another QEMU", func(_ *libvirtxml.Domain, n *preflight.Needs) {
 			n.QEMUVersion = "99.0.2"
 		}, "but the guest runs on 99.0.2, and cannot move to an older"},
@@ -217,7 +217,7 @@ func TestLibvirtMisfits(t *testing.T) {
 			d.Devices.TPMs = []libvirtxml.DomainTPM{{Backend: &libvirtxml.DomainTPMBackend{Emulator: &libvirtxml.DomainTPMBackendEmulator{Version: "2.0", Encryption: secret}}}}
 		}, "lacks the secret 6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"},
 		{"writable disk", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Devices.Disks = missing }, ""},
-		{"writable disk, started anew", func(d *libvirtxml.Domain, n *preflight.Needs) {
+		{"writable disk, restarted", func(d *libvirtxml.Domain, n *preflight.Needs) {
 			d.Devices.Disks, n.QEMUVersion = missing, ""
 		}, "/srv/none.qcow2 is missing"},
 	} {

@@ -486,7 +486,7 @@ func TestGrowthIsComputedForEachFileSystem(t *testing.T) {
 	c := s.copies[0]
 	c.Dir, c.Info.Hello = dir, &s.hello
 	if !s.hasRoomIn(c) {
-		t.Error("got no room for the resync, want enough")
+		t.Error("got too little space for the resync, want enough")
 	}
 }
 
