@@ -16,7 +16,7 @@ export GOFLAGS := $(GOFLAGS) -trimpath -tags=$(TAGS)
 .DEFAULT_GOAL := help
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: deps ## build out/bin/hamgr
 	$(GO) build -o $(OUT)/bin/hamgr ./cmd/hamgr
@@ -98,6 +98,11 @@ test-reboot: lab-deps ## test a rolling reboot of three hosts with six guests; r
 	@$(GO) build -o $(OUT)/bin/install ./test/install
 	@$(OUT)/bin/install -reboot -out $(OUT)/reboot -new $(OUT)/hamgr_0.1.2_amd64.deb
 
+test-walkthrough: lab-deps ## run the commands of docs/walkthrough.md on empty hosts; results go to out/walkthrough
+	@$(MAKE) package VERSION=0.1.2
+	@$(GO) build -o $(OUT)/bin/ ./test/internal/walkthrough
+	@$(OUT)/bin/walkthrough -package $(OUT)/hamgr_0.1.2_amd64.deb
+
 test-versions: lab-deps ## test on each supported Debian release; results go to out/versions (ONLY=13)
 	@$(MAKE) package VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/versions ./test/versions
@@ -153,4 +158,4 @@ test-deps:
 clean: ## remove out/
 	rm -rf $(OUT)
 
-.PHONY: help build package client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-versions lint deps lab-deps test-deps clean
+.PHONY: help build package client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-walkthrough test-versions lint deps lab-deps test-deps clean

@@ -75,6 +75,7 @@ func (h *Host) Exec(ctx context.Context, args ...string) (string, error) {
 }
 
 // Ready waits until libvirt answers, two minutes at most, or longer on hosts with a kernel of their own.
+// On a bare host, it waits for systemd instead.
 func (h *Host) Ready(ctx context.Context) error {
 	if h.spec.Client {
 		return nil
@@ -86,14 +87,18 @@ func (h *Host) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	_, dead := h.process()
+	service, probe := "libvirt", []string{"virsh", "-q", "version"}
+	if h.spec.Bare {
+		service, probe = "systemd", []string{"systemctl", "is-active", "multi-user.target"}
+	}
 	for {
-		if _, err := h.Exec(ctx, "virsh", "-q", "version"); err == nil {
-			h.say("libvirt answers")
+		if _, err := h.Exec(ctx, probe...); err == nil {
+			h.say(service + " answers")
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("libvirt on %s does not answer; see %s", h.Name, h.spec.LogDir)
+			return fmt.Errorf("%s on %s does not answer; see %s", service, h.Name, h.spec.LogDir)
 		case <-dead:
 			return fmt.Errorf("%s died; see %s", h.Name, h.spec.LogDir)
 		case <-time.After(100 * time.Millisecond):

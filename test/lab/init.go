@@ -26,6 +26,7 @@ type hostSpec struct {
 	Client    bool
 	Outside   bool // it has a link to the guests' second network
 	DevKVM    bool // see Spec.DevKVM
+	Bare      bool // see Spec.Bare
 	Kind      Kind
 	MemoryMiB int
 	Root      string
@@ -355,6 +356,9 @@ func (s hostSpec) network() error {
 	}
 	if s.Client {
 		return address("eth1", guest...)
+	}
+	if s.Bare {
+		return nil
 	}
 	var mac []byte
 	if s.Kind == KVM { // These hosts share a machine ID, from which udev would derive the same address for each bridge.

@@ -49,6 +49,7 @@ type Spec struct {
 	MemoryMiB int    // of a UML host; 1280 by default
 	Outside   bool   // containers and stock hosts have a second network for guests, on their bridge br1, and Server is on it
 	DevKVM    bool   // containers and stock hosts may use this machine's /dev/kvm and /dev/vhost-net
+	Bare      bool   // stock hosts have neither libvirt nor a bridge; Root is from PrepareBare
 	Services  func(host string) []Service
 	Binds     []Bind
 	Volumes   []Volume // of each stock host
@@ -182,6 +183,7 @@ func (l *Lab) add(name string, number int, client bool) error {
 		h.spec.DevKVM = l.spec.DevKVM
 		if h.spec.Kind == Stock {
 			h.spec.Disk = filepath.Join(l.spec.RunDir, name+".disk")
+			h.spec.Bare = l.spec.Bare
 			h.spec.Volumes = l.spec.Volumes
 		}
 	}

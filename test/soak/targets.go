@@ -41,7 +41,8 @@ func makeJobs(s size) []*job {
 	}
 
 	// These targets all build the packages in the same directory.
-	list = append(list, makeJob("test-install", "install", "package"), makeJob("test-reboot", "reboot", "package"))
+	list = append(list, makeJob("test-install", "install", "package"), makeJob("test-reboot", "reboot", "package"),
+		makeJob("test-walkthrough", "walkthrough", "package"))
 	for _, name := range platforms {
 		list = append(list, makeJob("test-versions ONLY="+name, "versions/"+name, "package"))
 	}
