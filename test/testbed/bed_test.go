@@ -23,8 +23,7 @@ var must = check.Must
 const hostsVariable = "HAMGR_TEST_HOSTS"
 
 // shared is the lab of three hosts that most tests use, one after another. A test that fails
-// takes it down, and the next one gets a new one. Tests run in the order of their files. A boot of g1 takes
-// half a minute, so one that ends it is best before one that starts its own.
+// takes it down, and the next one gets a new one. Tests run in the order of their files.
 var shared struct {
 	*Bed
 	user  *testing.T // the test that has it now
@@ -106,7 +105,7 @@ func use(t *testing.T) *Bed {
 		must(t, err)
 		shared.dir = dir
 		kind := cmp.Or(lab.Kind(os.Getenv(hostsVariable)), lab.Stock)
-		o := Options{Hosts: 3, Kind: kind, Out: dir, Progress: sharedLog{}, Config: hostEvents}
+		o := Options{Hosts: 3, Kind: kind, Out: dir, Progress: sharedLog{}, Config: hostEvents, RestoreGuests: true}
 		if kind == lab.Stock { // Tests with a lab of their own cover the default delay.
 			o.Config += "heartbeat: {reboot_delay: 0s}\n"
 		}

@@ -60,11 +60,25 @@ func (b *Bed) Start(ctx context.Context, host string, g image.Guest) error {
 	if _, err := h.Exec(ctx, "virsh", "-q", "define", "/opt/hamgr/guest/"+g.Name+".xml"); err != nil {
 		return err
 	}
-	if _, err := h.Exec(ctx, "virsh", "-q", "start", g.Name); err != nil {
+	if b.restores(g) {
+		ctx, cancel := context.WithTimeout(ctx, resumeLimit)
+		defer cancel()
+		return b.resume(ctx, host, g)
+	}
+	return b.boot(ctx, host, g)
+}
+
+// boot starts a defined guest, and waits until it responds.
+func (b *Bed) boot(ctx context.Context, host string, g image.Guest) error {
+	if _, err := b.Host(host).Exec(ctx, "virsh", "-q", "start", g.Name); err != nil {
 		return err
 	}
+	return b.WaitPing(ctx, addressOf(g))
+}
+
+func addressOf(g image.Guest) string {
 	addr, _, _ := strings.Cut(g.IP, "/")
-	return b.WaitPing(ctx, addr)
+	return addr
 }
 
 // makeDisks gives a host the guest's disks, which are empty.

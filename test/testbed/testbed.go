@@ -40,6 +40,8 @@ type Options struct {
 
 	Distribution *lab.Distribution // replaces the lab's usual distribution on the hosts
 
+	RestoreGuests bool // Start resumes small guests from a saved state instead of booting them; needs libvirt 11.2
+
 	Program string // the hamgr that hosts start with; empty for the current source
 
 	Tags  string                       // more build tags for hamgr, with commas
@@ -56,6 +58,9 @@ type Bed struct {
 	patience time.Duration // how many times longer than a container everything may take
 	devKVM   bool          // guests run with this machine's KVM
 	nat      bool          // the firewalls translate their clients' addresses
+
+	restoreGuests bool   // see Options
+	root          string // the hosts' root file system
 }
 
 // slow returns the factor by which the hosts' clocks are slowed.
@@ -112,7 +117,7 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 		}
 		binds = append(binds, lab.Bind{From: dir, To: "/etc/apparmor.d/abstractions/libvirt-qemu.d"})
 	}
-	b := &Bed{Out: out, kind: o.Kind, patience: 1, devKVM: devKVM}
+	b := &Bed{Out: out, kind: o.Kind, patience: 1, devKVM: devKVM, restoreGuests: o.RestoreGuests, root: p.Root}
 	switch o.Kind {
 	case lab.UML:
 		b.patience = 4

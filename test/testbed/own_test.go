@@ -1,5 +1,3 @@
-//go:build soak
-
 package testbed
 
 import (
@@ -16,6 +14,7 @@ func own(t *testing.T, o Options, nodes int) *Bed {
 		o.Kind = lab.Kind(os.Getenv(hostsVariable))
 	}
 	o.Out, o.Progress = t.TempDir(), testLog{t}
+	o.RestoreGuests = true
 	b, err := Up(t.Context(), o)
 	must(t, err)
 	t.Cleanup(func() {
