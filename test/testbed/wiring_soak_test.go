@@ -104,3 +104,13 @@ func TestBrokenCableInOtherModes(t *testing.T) {
 		})
 	}
 }
+
+// TestSilentPortWithTwoHosts checks that neither host is blamed, because two hosts cannot tell which of them is cut off.
+func TestSilentPortWithTwoHosts(t *testing.T) {
+	b, c := wiredGuest(t, 2)
+	verdict(t, c)
+	onHost(t, b, "h2", plugWrongPort)
+	awaitGuestNetwork(t, b, core.HealthUnknown, "h1", "h2")
+	onHost(t, b, "h2", plugRightPort)
+	awaitGuestNetwork(t, b, core.HealthOK, "h1", "h2")
+}
