@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // Footprint is what a process holds.
@@ -16,7 +18,7 @@ type Footprint struct {
 	Threads     int
 	Mappings    int
 	Shared      map[string]int // the shared mappings, by file, apart from caches in /usr
-	Sockets     int
+	Sockets     map[string]int // by protocol, such as TCP or NETLINK
 	Descriptors map[string]int // all others, by file or kind
 }
 
@@ -25,7 +27,7 @@ var inode = regexp.MustCompile(`:\[\d+\]$`)
 
 // Of measures the process with the given directory in /proc.
 func Of(dir string) (Footprint, error) {
-	f := Footprint{Shared: map[string]int{}, Descriptors: map[string]int{}}
+	f := Footprint{Shared: map[string]int{}, Sockets: map[string]int{}, Descriptors: map[string]int{}}
 	status, statusErr := os.ReadFile(filepath.Join(dir, "status"))
 	mappings, mapsErr := os.ReadFile(filepath.Join(dir, "maps"))
 	descriptors, fdErr := os.ReadDir(filepath.Join(dir, "fd"))
@@ -53,10 +55,11 @@ func Of(dir string) (Footprint, error) {
 		return f, fmt.Errorf("%s has exited", dir)
 	}
 	for _, d := range descriptors {
-		switch target, err := os.Readlink(filepath.Join(dir, "fd", d.Name())); {
+		path := filepath.Join(dir, "fd", d.Name())
+		switch target, err := os.Readlink(path); {
 		case err != nil: // It was closed meanwhile.
 		case strings.HasPrefix(target, "socket:"):
-			f.Sockets++
+			f.Sockets[protocolOf(path)]++
 		default:
 			f.Descriptors[inode.ReplaceAllString(target, "")]++
 		}
@@ -64,12 +67,22 @@ func Of(dir string) (Footprint, error) {
 	return f, nil
 }
 
+// protocolOf returns the kernel's name for the protocol of a socket in /proc.
+func protocolOf(path string) string {
+	name := make([]byte, 64)
+	if _, err := unix.Getxattr(path, "system.sockprotoname", name); err != nil {
+		return "unknown"
+	}
+	// Go listens with Multipath TCP if the kernel has it.
+	return strings.Replace(unix.ByteSliceToString(name), "MPTCP", "TCP", 1)
+}
+
 func (f Footprint) String() string {
-	descriptors := f.Sockets
+	descriptors := 0
 	for _, n := range f.Descriptors {
 		descriptors += n
 	}
-	return fmt.Sprintf("%d MiB, %d mappings, %d descriptors", f.MemoryKiB>>10, f.Mappings, descriptors)
+	return fmt.Sprintf("%d MiB, %d mappings, %d files, sockets %v", f.MemoryKiB>>10, f.Mappings, descriptors, f.Sockets)
 }
 
 // isShared excludes the caches that the C library maps on first use and then keeps.

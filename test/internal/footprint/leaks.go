@@ -13,10 +13,12 @@ const (
 	spareKiB          = 64 << 10 // The Go runtime keeps free memory.
 	spareMappings     = 32       // It never unmaps its heap.
 	mappingsPerThread = 4        // It keeps its threads, and each has a stack, a malloc arena and their guards.
-	// Raft pools three connections in each direction with each of two peers, and a leader adds a pipeline to each. Two
-	// more local sockets are opened on first use.
-	spareSockets = 3*2*2 + 2 + 2
 )
+
+// spareSockets lists the sockets that a daemon without guests may have added, by protocol.
+var spareSockets = map[string]int{
+	"TCP": 3 * 2 * 2, // Raft pools three connections in each direction with each of two peers.
+}
 
 // spareDescriptors lists the kinds of descriptors whose number also varies in a daemon that never had a guest.
 var spareDescriptors = map[string]int{"anon_inode:[eventfd]": 4}
@@ -31,7 +33,9 @@ func (f Footprint) Leaks(before Footprint) error {
 	}
 	grown("MiB of memory", f.MemoryKiB>>10, before.MemoryKiB>>10, spareKiB>>10)
 	grown("mappings", f.Mappings, before.Mappings, spareMappings+mappingsPerThread*max(0, f.Threads-before.Threads))
-	grown("sockets", f.Sockets, before.Sockets, spareSockets)
+	for _, protocol := range slices.Sorted(maps.Keys(f.Sockets)) {
+		grown(protocol+" sockets", f.Sockets[protocol], before.Sockets[protocol], spareSockets[protocol])
+	}
 	for _, name := range slices.Sorted(maps.Keys(f.Shared)) {
 		grown("mappings of "+name, f.Shared[name], before.Shared[name], 0)
 	}

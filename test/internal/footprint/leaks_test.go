@@ -35,3 +35,35 @@ func TestLeaks(t *testing.T) {
 		t.Errorf("got %v after everything was released, want no leak", err)
 	}
 }
+
+// Raft's connections must not hide a leaked socket of another kind.
+func TestSocketsAreCountedByProtocol(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind, count int
+		want        string
+	}{
+		"full pools":     {unix.SOCK_STREAM, 12, ""},
+		"one more":       {unix.SOCK_STREAM, 13, "TCP sockets"},
+		"other protocol": {unix.SOCK_DGRAM, 1, "UDP sockets"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			before, err := Of("/proc/self")
+			check.Must(t, err)
+			for range c.count {
+				fd, err := unix.Socket(unix.AF_INET, c.kind, 0)
+				check.Must(t, err)
+				t.Cleanup(func() { unix.Close(fd) })
+			}
+			after, err := Of("/proc/self")
+			check.Must(t, err)
+
+			got := ""
+			if err := after.Leaks(before); err != nil {
+				got, _, _ = strings.Cut(err.Error(), ":")
+			}
+			if got != c.want {
+				t.Errorf("got the leak %q, want %q", got, c.want)
+			}
+		})
+	}
+}
