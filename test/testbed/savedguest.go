@@ -41,7 +41,7 @@ rm "/tmp/$1.saved"`
 
 // restores reports whether Start resumes the guest from the cache instead of booting it.
 func (b *Bed) restores(g image.Guest) bool {
-	if !b.restoreGuests || b.devKVM || b.kind == lab.UML || b.kind == lab.KVM {
+	if !b.restoreGuests || b.devKVM || b.ownKernels() {
 		return false
 	}
 	// libvirt would give the new definition other MAC addresses than the saved guest has.

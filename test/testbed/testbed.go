@@ -71,6 +71,9 @@ func (b *Bed) slow() int {
 	return 1
 }
 
+// ownKernels reports whether the hosts run their own kernels instead of this machine's.
+func (b *Bed) ownKernels() bool { return b.kind == lab.UML || b.kind == lab.KVM }
+
 // Up builds what is needed and starts the lab.
 func Up(ctx context.Context, o Options) (*Bed, error) {
 	devKVM, err := wantsKVM(o.Kind)
