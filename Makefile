@@ -27,18 +27,22 @@ GOTESTSUM := gotest.tools/gotestsum@v1.13.0
 
 RELEASE := -trimpath -ldflags "-s -w -X main.release=$(VERSION)"
 
-package: deps ## build the .deb and .rpm packages in out/ (VERSION=1.2.3)
+package-host: deps ## build only the packages for hosts
 	@rm -rf $(OUT)/package && mkdir -p $(OUT)/package/man
 	$(GO) build $(RELEASE) -o $(OUT)/package/hamgr ./cmd/hamgr
-	CGO_ENABLED=0 $(GO) build $(RELEASE) -o $(OUT)/package/ ./cmd/hamgr-client ./cmd/hamgr-dhcp ./cmd/hamgr-nat
 	@$(OUT)/package/hamgr manual $(OUT)/package/man && gzip -9n $(OUT)/package/man/*
 	@gzip -9nc docs/reference/hamgr.yaml.5 > $(OUT)/package/hamgr.yaml.5.gz
-	@for c in hamgr hamgr-client hamgr-dhcp hamgr-nat; do \
-	  for shell in bash zsh fish; do $(OUT)/package/$$c completion $$shell > $(OUT)/package/$$c.$$shell || exit 1; done; done
+	@for shell in bash zsh fish; do $(OUT)/package/hamgr completion $$shell > $(OUT)/package/hamgr.$$shell || exit 1; done
 	@glibc=$$(objdump -T $(OUT)/package/hamgr | sed -n 's/.*GLIBC_\([0-9][0-9.]*\).*/\1/p' | sort -V | tail -n 1); \
 	test -n "$$glibc" || { echo "objdump found no version of glibc in $(OUT)/package/hamgr"; exit 1; }; \
-	for c in hamgr hamgr-client hamgr-functions; do \
-	  for kind in deb rpm; do GLIBC=$$glibc VERSION=$(VERSION) GOFLAGS= $(GO) run $(NFPM) package -f cmd/$$c/package/nfpm.yaml -p $$kind -t $(OUT) || exit 1; done; done
+	for kind in deb rpm; do GLIBC=$$glibc VERSION=$(VERSION) GOFLAGS= $(GO) run $(NFPM) package -f cmd/hamgr/package/nfpm.yaml -p $$kind -t $(OUT) || exit 1; done
+
+package: package-host ## build the .deb and .rpm packages in out/ (VERSION=1.2.3)
+	CGO_ENABLED=0 $(GO) build $(RELEASE) -o $(OUT)/package/ ./cmd/hamgr-client ./cmd/hamgr-dhcp ./cmd/hamgr-nat
+	@for c in hamgr-client hamgr-dhcp hamgr-nat; do \
+	  for shell in bash zsh fish; do $(OUT)/package/$$c completion $$shell > $(OUT)/package/$$c.$$shell || exit 1; done; done
+	@for c in hamgr-client hamgr-functions; do \
+	  for kind in deb rpm; do VERSION=$(VERSION) GOFLAGS= $(GO) run $(NFPM) package -f cmd/$$c/package/nfpm.yaml -p $$kind -t $(OUT) || exit 1; done; done
 	@for arch in amd64 arm64; do \
 	  CGO_ENABLED=0 GOARCH=$$arch $(GO) build $(RELEASE) -o $(OUT)/package/hamgr-witness ./cmd/hamgr-witness || exit 1; \
 	  for kind in deb rpm; do VERSION=$(VERSION) ARCH=$$arch GOFLAGS= $(GO) run $(NFPM) package -f cmd/hamgr-witness/package/nfpm.yaml -p $$kind -t $(OUT) || exit 1; done; done
@@ -94,17 +98,17 @@ test-install: lab-deps ## test installation, upgrade and removal with Ansible; r
 	@$(OUT)/bin/install $(if $(FROM),-old $(FROM)) -new $(OUT)/hamgr_0.1.2_amd64.deb
 
 test-reboot: lab-deps ## test a rolling reboot of three hosts with six guests; results go to out/reboot
-	@$(MAKE) package VERSION=0.1.2
+	@$(MAKE) package-host VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/install ./test/install
 	@$(OUT)/bin/install -reboot -out $(OUT)/reboot -new $(OUT)/hamgr_0.1.2_amd64.deb
 
 test-walkthrough: lab-deps ## run the commands of docs/walkthrough.md on empty hosts; results go to out/walkthrough
-	@$(MAKE) package VERSION=0.1.2
+	@$(MAKE) package-host VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/ ./test/internal/walkthrough
 	@$(OUT)/bin/walkthrough -package $(OUT)/hamgr_0.1.2_amd64.deb
 
 test-versions: lab-deps ## test on each supported Debian release; results go to out/versions (ONLY=13)
-	@$(MAKE) package VERSION=0.1.2
+	@$(MAKE) package-host VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/versions ./test/versions
 	@$(OUT)/bin/versions -package $(OUT)/hamgr_0.1.2_amd64.deb -only "$(ONLY)"
 
@@ -158,4 +162,4 @@ test-deps:
 clean: ## remove out/
 	rm -rf $(OUT)
 
-.PHONY: help build package client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-walkthrough test-versions lint deps lab-deps test-deps clean
+.PHONY: help build package package-host client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-walkthrough test-versions lint deps lab-deps test-deps clean
