@@ -14,6 +14,7 @@ func TestRestartWithOldQEMU(t *testing.T) {
 	old, err := lab.PrepareOld(t.Context(), testLog{t})
 	must(t, err)
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Binds: []lab.Bind{old}}, 3)
+	b.restoreGuests = false // The cache holds guests for the usual QEMU, which this test replaces.
 	for _, q := range []lab.OldQEMU{lab.BookwormBackports, lab.Bookworm} {
 		t.Run(string(q), func(t *testing.T) {
 			for _, name := range b.hosts { // A host runs only the QEMU that its libvirt is configured for.
