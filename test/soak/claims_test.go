@@ -54,7 +54,7 @@ func findClaims(page string) []claim {
 func claimsInText(text string, startsWithClaim bool) []claim {
 	var claims []claim
 	for i, sentence := range fullStop.Split(strings.Join(strings.Fields(text), " "), -1) {
-		c := claim{sentence: sentence, denial: denial.MatchString(sentence)}
+		c := claim{sentence: sentence, denial: onlyDenies(sentence)}
 		for _, m := range jobName.FindAllStringSubmatch(sentence, -1) {
 			c.jobs = append(c.jobs, m[1])
 		}
@@ -63,6 +63,12 @@ func claimsInText(text string, startsWithClaim bool) []claim {
 		}
 	}
 	return claims
+}
+
+// onlyDenies reports whether a sentence calls something untested, and nothing else tested.
+func onlyDenies(sentence string) bool {
+	affirms := strings.HasPrefix(sentence, "Yes") || tested.MatchString(denial.ReplaceAllString(sentence, ""))
+	return denial.MatchString(sentence) && !affirms
 }
 
 func TestFindClaims(t *testing.T) {
@@ -76,6 +82,9 @@ func TestFindClaims(t *testing.T) {
 		"A is [tested](a.md).":                                          {"claim "},
 
 		"| A | Tested |\n|-|-|\n| `TestA` | Yes |\n| b | Yes (`TestB`). Slow |": {"claim ", "claim TestB"},
+
+		"A is tested (`TestA`), but B is untested.":             {"claim TestA"},
+		"| Tested |\n|-|\n| Yes (`TestA`), but B is untested |": {"claim TestA"},
 	} {
 		var got []string
 		for _, c := range findClaims(page) {
