@@ -34,6 +34,7 @@ find_missing() {
     have mmdebstrap || want mmdebstrap
     # Without the keyring and gpgv, debootstrap cannot verify what it downloads.
     [ -e "$keyrings/debian-archive-keyring.gpg" ] || want debian-archive-keyring
+    have_current_key || want debian-archive-keyring
     have gpgv || want gpgv
     [ -e "$root/etc/ssl/certs/ca-certificates.crt" ] || want ca-certificates
     ;;
@@ -114,11 +115,15 @@ install_missing() {
 }
 
 # The test hosts run Debian 13, whose archive is signed with the keys of Debian 12 and 13.
-check_keyring() {
+have_current_key() {
   for key in "$keyrings"/debian-archive-bookworm-automatic.* "$keyrings"/debian-archive-trixie-automatic.*; do
     [ ! -e "$key" ] || return 0
   done
-  fail "This machine's debian-archive-keyring is too old to verify Debian 13." \
+  return 1
+}
+
+check_keyring() {
+  have_current_key || fail "This machine's debian-archive-keyring is too old to verify Debian 13." \
     "Install the package from https://packages.debian.org/trixie/debian-archive-keyring, and try again."
 }
 

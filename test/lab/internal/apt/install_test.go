@@ -29,7 +29,7 @@ case "$*" in
 *update) echo update >>ROOT/calls; [ ! -e ROOT/broken-source ] ;;
 *download*) echo download >>ROOT/calls; : >prometheus_1.deb ;;
 *) echo "${*}" | sed 's/.*recommends/install/' >>ROOT/calls
-   case "$*" in *keyring*) mkdir -p ROOT/usr/share/keyrings; : >ROOT/` + currentKey + ` ;; esac
+   case "$*" in *keyring*) mkdir -p ROOT/usr/share/keyrings; [ -e ROOT/old-keys ] || : >ROOT/` + currentKey + ` ;; esac
    [ ! -e ROOT/no-universe ] ;;
 esac`
 
@@ -93,8 +93,12 @@ func TestInstallScript(t *testing.T) {
 			wantCalls: "update\ninstall debian-archive-keyring", wantOutput: "universe", wantFailure: true,
 		},
 		{
-			name: "an old keyring", release: ubuntu, groups: "lab", files: labFiles + keyring,
-			wantOutput: "too old", wantFailure: true,
+			name: "an old keyring is upgraded", release: debian, groups: "lab", files: labFiles + keyring,
+			wantCalls: "update\ninstall debian-archive-keyring",
+		},
+		{
+			name: "apt has only an old keyring", release: ubuntu, groups: "lab", files: labFiles + keyring + " old-keys",
+			wantCalls: "update\ninstall debian-archive-keyring", wantOutput: "too old", wantFailure: true,
 		},
 		{
 			name: "promtool has a package", release: debian, groups: "test", offered: browsers + " promtool",
