@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -21,11 +22,16 @@ type command struct {
 
 var (
 	headingOrBlock = regexp.MustCompile("(?m)^## (.*)$|^```(.*)\n((?s).*?)^```$")
+	indentedFence  = regexp.MustCompile("(?m)^[ \t>]+```")
 	prompt         = regexp.MustCompile(`^(h[1-3])\$ (.*)`)
 )
 
 // parsePage returns the code blocks of a Markdown page.
 func parsePage(page string) ([]block, error) {
+	if indentedFence.MatchString(page) {
+		return nil, errors.New("cannot run an indented or quoted code block")
+	}
+
 	var blocks []block
 	var section string
 	for _, match := range headingOrBlock.FindAllStringSubmatch(page, -1) {

@@ -26,6 +26,7 @@ func TestParsePageRejectsWhatCannotRun(t *testing.T) {
 	for want, page := range map[string]string{
 		`"yaml"`:        "```yaml\na: b\n```",
 		"has no prompt": "```console\n$ ls\n```",
+		"indented":      "1. Run this:\n   ```sh\n   ls\n   ```",
 	} {
 		if _, err := parsePage(page); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got the error %v, want %q in it", err, want)
