@@ -2,13 +2,14 @@ package main
 
 import (
 	"fmt"
+	"net"
 	"regexp"
 	"slices"
 	"strings"
 )
 
-// number matches the numbers that differ between runs, but not the digit in a name such as h1.
-var number = regexp.MustCompile(`\b\d+(\.\d+)?( ?m?s\b)?`)
+// number matches IPv4 addresses and the numbers that differ between runs, but not the digit in a name such as h1.
+var number = regexp.MustCompile(`\b\d+(\.\d+)*( ?m?s\b)?`)
 
 // checkOutput returns an error unless the output contains the shown lines in their order. Numbers and the width of
 // columns may differ, and a word that ends in "..." stands for the rest of its line.
@@ -32,4 +33,12 @@ func matches(line, shown string) bool {
 	return slices.Equal(got, want)
 }
 
-func words(line string) []string { return strings.Fields(number.ReplaceAllString(line, "0")) }
+// words splits a line, and replaces each number with 0 unless it is an address.
+func words(line string) []string {
+	return strings.Fields(number.ReplaceAllStringFunc(line, func(text string) string {
+		if net.ParseIP(text) != nil {
+			return text
+		}
+		return "0"
+	}))
+}

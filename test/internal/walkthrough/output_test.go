@@ -3,7 +3,7 @@ package main
 import "testing"
 
 func TestCheckOutput(t *testing.T) {
-	const output = "web1   restored in 1.2s\nprogress\nhamgr join abcdef\nweb1 is protected: h1 -> h2\n"
+	const output = "web1   restored in 1.2s\nprogress\nhamgr join abcdef\nweb1 is protected: h1 -> h2\nat 10.77.0.1.\n"
 	for name, c := range map[string]struct {
 		shown []string
 		want  bool
@@ -14,6 +14,8 @@ func TestCheckOutput(t *testing.T) {
 		"other beginning":           {[]string{"hamgr leave ..."}, false},
 		"unmarked shortening":       {[]string{"web1 is protected:"}, false},
 		"other host":                {[]string{"web1 is protected: h1 -> h3"}, false},
+		"same address":              {[]string{"at 10.77.0.1."}, true},
+		"other address":             {[]string{"at 10.78.0.1."}, false},
 		"other order":               {[]string{"hamgr join ...", "progress"}, false},
 		"one line for two":          {[]string{"progress", "progress"}, false},
 	} {
