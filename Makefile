@@ -82,7 +82,7 @@ lifecycle: lab-deps ## run the manual's procedures in random order on one cluste
 	@$(OUT)/bin/lifecycle $(if $(SEED),-seed $(SEED)) -steps $(or $(STEPS),60) -guests $(or $(GUESTS),$(if $(filter 1,$(LARGE)),1,2)) -replay "$(REPLAY)" $(if $(filter 1,$(LARGE)),-large) $(ARGS)
 
 # Some jobs run make, which must not inherit the variables of this command line.
-soak: deps ## run the slow and randomized tests, the stalest first; logs go to out/soak (FOR=30m ONLY=regexp ARGS=flags; ONCE=1 runs each job once per commit)
+soak: test-deps ## run the slow and randomized tests, the stalest first; logs go to out/soak (FOR=30m ONLY=regexp ARGS=flags; ONCE=1 runs each job once per commit)
 	@$(GO) build -o $(OUT)/bin/soak ./test/soak
 	@env -u MAKEFLAGS -u ONLY -u ARGS $(OUT)/bin/soak -for $(FOR) -only '$(value ONLY)' $(if $(filter 1,$(ONCE)),-once) $(ARGS)
 

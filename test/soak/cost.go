@@ -29,6 +29,15 @@ func (c cost) limit() time.Duration {
 	return 30 * time.Minute
 }
 
+// kind gives the tests that may take hours their own share of a timed soak. One that hangs stays the stalest job, and
+// would otherwise keep all ordinary tests from running, night after night.
+func (c cost) kind() kind {
+	if c >= onEmulatedKVM {
+		return "long"
+	}
+	return "tests"
+}
+
 // slowTests declares the soak tests that cost more than an ordinary lab.
 var slowTests = map[cost][]string{
 	inSlowLab: {

@@ -34,7 +34,7 @@ type job struct {
 // kind is what jobs have in common. The time is divided among the kinds by their shares.
 type kind string
 
-var shares = map[kind]int{"tests": 6, "campaign": 4, "fuzz": 1, "race": 1}
+var shares = map[kind]int{"tests": 6, "long": 4, "campaign": 4, "fuzz": 1, "race": 1}
 
 const tags = "-tags=libvirt_dlopen"
 
@@ -125,7 +125,7 @@ func soakTest(name, pkg string, c cost, flags ...string) *job {
 		tags + ",soak", "-o=out/bin/tests/" + fileName(pkg) + ".test",
 		"-count=1", "-timeout=" + c.limit().String(), "-run=^" + name + "$", pkg,
 	}
-	j := goTest("tests", name+" "+pkg, slices.Concat(args, flags)...)
+	j := goTest(c.kind(), name+" "+pkg, slices.Concat(args, flags)...)
 	j.cost = c
 	return j
 }

@@ -18,7 +18,8 @@ import (
 type proof struct {
 	jobs   []*job
 	record record
-	// quick contains the tests of "make test". They count as passed, unless they are also soak jobs.
+	// quick contains the end-to-end tests of "make test". They count as passed, unless they are also soak jobs. The
+	// tests of other packages do not count, because some of them may be skipped.
 	quick map[string]bool
 }
 
@@ -66,7 +67,7 @@ func TestManualClaimsHaveEvidence(t *testing.T) {
 	p := proof{jobs: list, record: r, quick: map[string]bool{}}
 
 	testFunction := regexp.MustCompile(`(?m)^func (Test\w+)\(`)
-	for _, source := range readFiles(t, root, "_test.go", "out", "testdata", ".git") {
+	for _, source := range readFiles(t, root+"/test/testbed", "_test.go") {
 		if !soakTag.MatchString(source) {
 			for _, m := range testFunction.FindAllStringSubmatch(source, -1) {
 				p.quick[m[1]] = true

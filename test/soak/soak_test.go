@@ -97,3 +97,22 @@ func TestShares(t *testing.T) {
 		t.Errorf("%v", order)
 	}
 }
+
+func TestHungJobLeavesTimeForOrdinaryTests(t *testing.T) {
+	for _, hung := range []*job{kvmTest("TestA"), makeJob("a", "", "")} {
+		ordinary := soakTest("TestB", "./b", inSlowLab)
+		s := soak{jobs: []*job{hung, ordinary, campaigns[0].job(brief)}}
+		for left := 5 * time.Hour; left > 0; {
+			j, took := s.next(), 2*time.Minute
+			if j == hung {
+				took = j.cost.limit()
+			}
+			j.runs++
+			j.time += took
+			left -= took
+		}
+		if ordinary.time < time.Hour {
+			t.Errorf("got %v for ordinary tests after %s hung, want at least an hour", ordinary.time, hung.name)
+		}
+	}
+}

@@ -55,7 +55,9 @@ func makeJobs(s size) []*job {
 
 func makeJob(target, results, lock string) *job {
 	args := func(uint32) []string { return strings.Fields("make -s " + target) }
-	return &job{name: "make " + target, kind: "tests", cost: wholeSuite, args: args, results: results, lock: lock}
+	return &job{
+		name: "make " + target, kind: wholeSuite.kind(), cost: wholeSuite, args: args, results: results, lock: lock,
+	}
 }
 
 func (c campaign) job(s size) *job {
