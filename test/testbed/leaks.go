@@ -55,7 +55,7 @@ func (b *Bed) AwaitFootprints(ctx context.Context, before Footprints) (now Footp
 			return false
 		}
 		for _, host := range b.hosts {
-			if leaks := now[host].Leaks(before[host]); leaks != nil {
+			if leaks := now[host].Leaks(before[host], len(b.hosts)-1); leaks != nil {
 				err = errors.Join(err, fmt.Errorf("the daemon on %s has leaked: %w", host, leaks))
 			}
 		}

@@ -15,16 +15,19 @@ const (
 	mappingsPerThread = 4        // It keeps its threads, and each has a stack, a malloc arena and their guards.
 )
 
-// spareSockets lists the sockets that a daemon without guests may have added, by protocol.
-var spareSockets = map[string]int{
-	"TCP": 3 * 2 * 2, // Raft pools three connections in each direction with each of two peers.
+// spareSockets returns the sockets that a daemon without guests may have added, by protocol.
+func spareSockets(peers int) map[string]int {
+	return map[string]int{
+		"TCP": 3 * 2 * peers, // Raft pools three connections in each direction with each peer.
+	}
 }
 
 // spareDescriptors lists the kinds of descriptors whose number also varies in a daemon that never had a guest.
 var spareDescriptors = map[string]int{"anon_inode:[eventfd]": 4}
 
-// Leaks returns an error that lists what the process holds in addition to an earlier footprint.
-func (f Footprint) Leaks(before Footprint) error {
+// Leaks returns an error that lists what the process holds in addition to an earlier footprint. peers is the
+// number of other nodes in its cluster.
+func (f Footprint) Leaks(before Footprint, peers int) error {
 	var leaks []string
 	grown := func(what string, now, then, spare int) {
 		if now > then+spare {
@@ -34,7 +37,7 @@ func (f Footprint) Leaks(before Footprint) error {
 	grown("MiB of memory", f.MemoryKiB>>10, before.MemoryKiB>>10, spareKiB>>10)
 	grown("mappings", f.Mappings, before.Mappings, spareMappings+mappingsPerThread*max(0, f.Threads-before.Threads))
 	for _, protocol := range slices.Sorted(maps.Keys(f.Sockets)) {
-		grown(protocol+" sockets", f.Sockets[protocol], before.Sockets[protocol], spareSockets[protocol])
+		grown(protocol+" sockets", f.Sockets[protocol], before.Sockets[protocol], spareSockets(peers)[protocol])
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Shared)) {
 		grown("mappings of "+name, f.Shared[name], before.Shared[name], 0)

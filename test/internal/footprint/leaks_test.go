@@ -23,7 +23,7 @@ func TestLeaks(t *testing.T) {
 	check.Must(t, unix.Ftruncate(fd, size))
 	memory, err := unix.Mmap(fd, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
 	check.Must(t, err)
-	err = measure().Leaks(before)
+	err = measure().Leaks(before, 2)
 	for _, want := range []string{"MiB of memory", "mappings of /memfd:replica", "descriptors of /memfd:replica"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -31,7 +31,7 @@ func TestLeaks(t *testing.T) {
 	}
 	check.Must(t, unix.Munmap(memory))
 	check.Must(t, unix.Close(fd))
-	if err := measure().Leaks(before); err != nil {
+	if err := measure().Leaks(before, 2); err != nil {
 		t.Errorf("got %v after everything was released, want no leak", err)
 	}
 }
@@ -58,7 +58,7 @@ func TestSocketsAreCountedByProtocol(t *testing.T) {
 			check.Must(t, err)
 
 			got := ""
-			if err := after.Leaks(before); err != nil {
+			if err := after.Leaks(before, 2); err != nil {
 				got, _, _ = strings.Cut(err.Error(), ":")
 			}
 			if got != c.want {
