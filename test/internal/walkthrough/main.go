@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -61,8 +62,11 @@ func run(ctx context.Context, deb, out string) error {
 	defer u.logOut()
 	for i, s := range steps {
 		if err := s.run(ctx, u, blocks[i]); err != nil {
-			return fmt.Errorf("section %q: %w", s.section, err)
+			return errors.Join(u.differences, fmt.Errorf("section %q: %w", s.section, err))
 		}
+	}
+	if u.differences != nil {
+		return u.differences
 	}
 	fmt.Println("The walkthrough has run as printed.")
 	return nil

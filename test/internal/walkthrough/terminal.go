@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -19,11 +20,13 @@ var (
 	listing = regexp.MustCompile(`^hamgr (node list|events)\b`)
 )
 
-// enter fills in a command's placeholders, runs it, and compares its output with the page.
+// enter fills in a command's placeholders, runs it, and compares its output with the page. A difference does not end
+// the run, so that one run finds all of them.
 func (u *user) enter(ctx context.Context, host string, c command) (err error) {
 	script := strings.ReplaceAll(c.script, "PUBLIC_KEY", u.publicKey)
 	script = joinCommand.ReplaceAllLiteralString(script, u.join)
 
+	var difference error
 	wait.Within(ctx, settleLimit, 10*time.Second, func() bool {
 		var output string
 		if output, err = u.shell(ctx, host, script); err != nil {
@@ -32,9 +35,10 @@ func (u *user) enter(ctx context.Context, host string, c command) (err error) {
 		if u.join == "" {
 			u.join = joinCommand.FindString(output)
 		}
-		err = checkOutput(output, c.shown)
-		return err == nil || !listing.MatchString(script)
+		difference = checkOutput(output, c.shown)
+		return difference == nil || !listing.MatchString(script)
 	})
+	u.differences = errors.Join(u.differences, difference)
 	return err
 }
 

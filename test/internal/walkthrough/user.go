@@ -18,6 +18,8 @@ type user struct {
 	publicKey string
 	join      string // the command that hamgr cluster init has printed
 	session   *session
+
+	differences error // between the output and the page
 }
 
 func (u *user) copyPackage(context.Context) error {
