@@ -15,6 +15,12 @@ import (
 // guestAddress is the only address that the DHCP server offers.
 const guestAddress = "10.78.0.210"
 
+// omitDesktop keeps apt from installing recommended programs for desktops, which take most of the time.
+const omitDesktop = `printf 'Package: qemu-system-gui virt-viewer gstreamer1.0-* va-driver-all
+Pin: version *
+Pin-Priority: -1
+' > /etc/apt/preferences.d/desktop`
+
 var hosts = []string{"h1", "h2", "h3"}
 
 var dhcpServer = lab.Service{Name: "dnsmasq", Args: []string{
@@ -54,6 +60,12 @@ func startSite(ctx context.Context, logs string) (*site, error) {
 	if err := netspace.Of(s.lab.Host("client").Pid(), func() error { return s.serve(root) }); err != nil {
 		s.stop()
 		return nil, fmt.Errorf("start the website: %w", err)
+	}
+	for _, host := range hosts {
+		if _, err := s.lab.Host(host).Exec(ctx, "sh", "-c", omitDesktop); err != nil {
+			s.stop()
+			return nil, err
+		}
 	}
 	return s, nil
 }
