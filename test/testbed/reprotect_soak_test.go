@@ -137,6 +137,10 @@ func TestRebootAbandonsFullCopy(t *testing.T) {
 	p = wantResync(t, b, p.Generation, "h1", "local")
 	from := p.Primary
 
+	// At its default rate, the guest would write 60 Mbit/s, and rightly lose its replica.
+	_, err := b.Disk(t.Context(), "/disk?writes_per_s=25")
+	must(t, err)
+
 	// A full copy takes longer than the reboot, and a full disk queue takes longer than the time limit of a commit.
 	must(t, b.LimitLink(t.Context(), "h1", "40mbit"))
 	onHost(t, b, from, "systemctl reboot --no-block")
