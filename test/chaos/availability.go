@@ -48,15 +48,17 @@ func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, 
 	if limit.PlusDuration {
 		excused = append(excused, active...)
 	}
+	longest, when := silence(f.asks, period{from, f.watchedUntil}, excused)
 	outcome := availability.Outcome{
 		Mode:       mode,
-		Silence:    silence(f.asks, period{from, f.watchedUntil}, excused),
+		Silence:    longest,
 		FailedOver: failovers(f.story, from) > failovers(f.story, f.watchedUntil),
 		Rebooted:   f.bootedByFault,
 	}
 	f.SilenceMS = ms(outcome.Silence)
 	if err := limit.Check(outcome); err != nil && !f.Lost {
-		f.disturbed("%v", err)
+		f.disturbed("%v (the longest silence was from %s to %s)", err,
+			when.from.Format(time.StampMilli), when.until.Format(time.StampMilli))
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 
 // silence returns the longest time within watched for which a UDP request was pending and no client got a response,
 // not counting the excused periods. Pending TCP requests would measure the client's backoff instead of the guest. asks
-// must be sorted by the time at which they ended.
-func silence(asks []load.Exchange, watched period, excused []period) (longest time.Duration) {
+// must be sorted by the time at which they ended. when includes the excused part of that silence.
+func silence(asks []load.Exchange, watched period, excused []period) (longest time.Duration, when period) {
 	slices.SortFunc(excused, func(a, b period) int { return a.from.Compare(b.from) })
 	// oldest[i] is when the first UDP request was sent that had not ended before asks[i].
 	oldest := make([]time.Time, len(asks))
@@ -24,10 +24,12 @@ func silence(asks []load.Exchange, watched period, excused []period) (longest ti
 	answered := watched.from
 	for i, x := range asks {
 		gap := period{later(answered, oldest[i]), earlier(x.Got, watched.until)}
-		longest = max(longest, gap.without(excused))
+		if length := gap.without(excused); length > longest {
+			longest, when = length, gap
+		}
 		if x.Err == nil {
 			answered = later(answered, x.Got)
 		}
 	}
-	return longest
+	return longest, when
 }

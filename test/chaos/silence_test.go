@@ -26,7 +26,11 @@ func TestSilence(t *testing.T) {
 			excused: []period{{at(800), at(2000)}, {at(100), at(400)}, {at(200), at(300)}},
 		},
 	} {
-		if got := ms(silence(c.asks, period{at(0), at(1000)}, c.excused)); got != c.want {
+		longest, when := silence(c.asks, period{at(0), at(1000)}, c.excused)
+		if when.without(c.excused) != longest {
+			t.Errorf("%s: got the period %v, want that of the longest silence", name, when)
+		}
+		if got := ms(longest); got != c.want {
 			t.Errorf("%s: got %v ms, want %v", name, got, c.want)
 		}
 	}
