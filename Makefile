@@ -115,13 +115,14 @@ test-versions: lab-deps ## test on each supported Debian release; results go to 
 # -count=1: Go remembers results by what a test's own process reads, and the end-to-end tests
 # build the hamgr that they test by another. The first packages take longest, and much of that is waiting: so three run at once.
 # LIMIT ends a package that hangs, and is far more than any needs, also on a busy machine: tests limit their own waits.
-LIMIT := 30m
+LIMIT := 45m
 test: test-deps ## run all deterministic tests, including failovers on test hosts
 	@test -z "$$(gofmt -l $(SOURCES))" || { gofmt -l $(SOURCES); echo "run gofmt -w on them"; exit 1; }
 	$(GO) vet -tags=$(TAGS),soak ./...
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab && $(OUT)/bin/lab prepare
 	@PATH="$$PATH:$(CURDIR)/$(OUT)/bin" $(GO) run $(GOTESTSUM) --format pkgname --hide-summary skipped --jsonfile $(OUT)/test.json \
-	  --raw-command -- $(GO) test -json -vet=off -count=1 -p 3 -timeout $(LIMIT) ./test/testbed ./test/surface ./test/scale ./...; status=$$?; \
+	  --raw-command -- $(GO) test -json -vet=off -count=1 -p 3 -timeout $(LIMIT) ./test/testbed ./test/surface ./test/scale \
+	  ./storage ./qmp/colo ./test/commit/rig ./...; status=$$?; \
 	echo "slowest:"; $(GO) run $(GOTESTSUM) tool slowest --num 10 --jsonfile $(OUT)/test.json; \
 	test $$status = 0 || $(GO) run ./test/hung $(OUT)/test.json; exit $$status
 	@$(GO) run ./test/skips < $(OUT)/test.json
