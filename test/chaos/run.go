@@ -299,6 +299,7 @@ func (w *world) judge(v *verdict, why []error) error {
 	}
 	var flows [][]load.Result
 	for i, g := range w.guests {
+		v.Guests[i].stopWatching() // Once the other clients have stopped, one slow flow would look like an outage.
 		end := g.clients.Stop
 		if why[i] != nil {
 			end = g.clients.Abort

@@ -102,13 +102,18 @@ func (f *flow) overTCP(conn net.Conn) func(line string) (string, error) {
 	}
 }
 
-// overUDP sends a line until it is answered. Answers to requests before it came late.
+// maxBackoff limits the factor by which a flow lengthens Options.Again.
+const maxBackoff = 8
+
+// overUDP sends a line until it is answered. An answer to an earlier request shows that the guest is still busy with
+// repetitions, so the flow then repeats less often. Otherwise, a slow guest would fall further behind with each request.
 func (f *flow) overUDP(conn net.Conn) func(line string) (string, error) {
 	buf := make([]byte, chain.MaxLine)
 	return func(line string) (string, error) {
+		again := f.load.Again
 		for end := time.Now().Add(f.load.Patience); time.Now().Before(end); f.result.Again++ {
 			io.WriteString(conn, line+"\n") // while nobody has the address, this fails
-			conn.SetReadDeadline(time.Now().Add(f.load.Again))
+			conn.SetReadDeadline(time.Now().Add(again))
 			for {
 				n, err := conn.Read(buf)
 				if errors.Is(err, net.ErrClosed) {
@@ -122,6 +127,7 @@ func (f *flow) overUDP(conn net.Conn) func(line string) (string, error) {
 				if r, err := chain.ParseReply(answer); err != nil || r.Number >= f.number {
 					return answer, nil
 				}
+				again = min(2*again, maxBackoff*f.load.Again)
 			}
 		}
 		return "", fmt.Errorf("no answer within %v", f.load.Patience)

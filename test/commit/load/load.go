@@ -41,7 +41,7 @@ type Exchange struct {
 	Flow, Line, Answer string
 	Sent, Got          time.Time
 	Err                error
-	UDP                bool // the request was repeated at a fixed interval
+	UDP                bool // the request was repeated, without backoff unless the guest was responding
 }
 
 // Result is what became of one flow.
