@@ -10,11 +10,13 @@ import (
 )
 
 // installed makes virt-install write a definition with its defaults for a Debian guest, which boots the small guest.
-// It gets three interfaces and a CD drive for the twins' commands. Further options follow.
+// It gets three interfaces and a CD drive for the twins' commands. Only the first responds to ARP requests, because the
+// others lose their links. Further options follow.
 const installed = `virt-install --name $G --osinfo debian13 --memory 192 --vcpus 1 --import --check all=off \
 --disk $I/$G.raw --disk device=cdrom,bus=sata \
 --network bridge=br0,mac=$MAC --network bridge=br0 --network bridge=br0 \
---boot kernel=/opt/hamgr/guest/vmlinuz,initrd=/opt/hamgr/guest/initrd,kernel_args="console=ttyS0 quiet ledger.ip=$IP/24" \
+--boot kernel=/opt/hamgr/guest/vmlinuz,initrd=/opt/hamgr/guest/initrd,\
+kernel_args="console=ttyS0 quiet ledger.ip=$IP/24 sysctl.net.ipv4.conf.all.arp_ignore=1" \
 --print-xml > /root/$G.xml `
 
 // likeCockpit has the options and the metadata that Cockpit adds when it calls virt-install.

@@ -93,9 +93,11 @@ func (w *twins) compareThroughMoves() {
 
 	w.onBoth(beforeFailover, "")
 	w.awaitReplica()
-	w.on(w.protected, "kill -9 $(cat /run/libvirt/qemu/$G.pid)")
-	if w.mode == core.ModeRestart {
+	if w.mode == core.ModeRestart { // hamgr would restart a crashed QEMU on the same host.
+		w.on(w.protected, "hamgr failover $G --now --yes --timeout 2m")
 		w.reboots++
+	} else {
+		w.on(w.protected, "kill -9 $(cat /run/libvirt/qemu/$G.pid)")
 	}
 	w.awaitArrival()
 	w.compare("after a failover")
