@@ -13,7 +13,7 @@ const (
 	local cost = iota
 	inLab
 	inSlowLab  // with Debian guests or user-mode kernels
-	slowedDown // runs as if its guest had 128 GiB
+	slowedDown // runs as if its guest had 128 GiB, or boots Debian between checkpoints
 	onEmulatedKVM
 	wholeSuite // a benchmark, or a test that builds and installs the packages
 )
@@ -41,7 +41,7 @@ func (c cost) kind() kind {
 // slowTests declares the soak tests that cost more than an ordinary lab.
 var slowTests = map[cost][]string{
 	inSlowLab: {
-		"TestAllOnKernelWithPlug", "TestBondLosesLink", "TestClockOfDebianGuest", "TestDebianGuest",
+		"TestAllOnKernelWithPlug", "TestBondLosesLink", "TestClockOfDebianGuest",
 		"TestDebianOutlivesDiskAndCable", "TestEachFaultOnKernels", "TestFailoverInAVLAN", "TestFirewallReplaced",
 		"TestFirewalldReload", "TestGuestOnNFS", "TestLibvirtKnowsTheRestoredGuest", "TestLockedMemory",
 		"TestMoveDiskToLogicalVolume", "TestMutantsOfThePlug", "TestNATReplaced", "TestNFSWithRootSquash",
@@ -50,7 +50,7 @@ var slowTests = map[cost][]string{
 		"TestTwinsFromInstallers",
 		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
 	},
-	slowedDown: {"TestSlowedGuest"},
+	slowedDown: {"TestDebianGuest", "TestSlowedGuest"},
 	onEmulatedKVM: {
 		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",
 		"TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff", "TestTSCKeepsTimeWithoutAnAgent",

@@ -23,7 +23,7 @@ func TestJobsOfAPass(t *testing.T) {
 	for name, want := range map[string]cost{
 		"TestReleases ./storage":                   local,
 		"TestCPUsAndQueues ./test/testbed":         inLab,
-		"TestDebianGuest ./test/testbed":           inSlowLab,
+		"TestBondLosesLink ./test/testbed":         inSlowLab,
 		"TestHostWithKVMLosesPower ./test/testbed": onEmulatedKVM,
 		"TestDrain ./test/testbed on KVM":          onEmulatedKVM,
 	} {

@@ -56,9 +56,10 @@ func (b *Bed) StartDebian(ctx context.Context, say func(what string), first ...s
 	return b.waitSSH(ctx, "pg_isready -q")
 }
 
-// waitSSH waits until a script succeeds in the Debian guest.
+// waitSSH waits until a script succeeds in the Debian guest. Under emulation, a protected guest boots several times
+// more slowly than an unprotected one.
 func (b *Bed) waitSSH(ctx context.Context, script string) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Minute)
 	defer cancel()
 	for {
 		out, err := b.InDebian(ctx, script)
