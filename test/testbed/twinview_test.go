@@ -73,6 +73,9 @@ func (w *twins) observe(g twin) map[string]string {
 		must(w.t, doc.ReadFromString(w.on(g, "virsh dumpxml $G "+flag)))
 		flatten(seen, view, doc.Root())
 	}
+	if w.reboots > 0 && seen["live/devices/disk2/source@file"] == "" {
+		delete(seen, "live/devices/disk2/driver@type") // At each boot, libvirt forgets the format of an empty CD drive.
+	}
 	for line := range strings.Lines(w.on(g, "virsh dominfo $G")) {
 		if key, value, ok := strings.Cut(line, ":"); ok && !strings.HasPrefix(line, " ") {
 			seen["dominfo/"+key] = strings.TrimSpace(value)
