@@ -83,7 +83,8 @@ func (b *Bed) rebootDebian(ctx context.Context) error {
 }
 
 // ssh is how one logs in to the Debian guest. The client never asks whether the guest is there.
-var ssh = []string{"ssh", "-i", lab.DebianKey, "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=ERROR", "-o", "ConnectTimeout=10", "root@" + lab.DebianIP}
+// On a busy machine, an emulated guest can take long to greet.
+var ssh = []string{"ssh", "-i", lab.DebianKey, "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=ERROR", "-o", "ConnectTimeout=120", "root@" + lab.DebianIP}
 
 // InDebian runs a script in the Debian guest.
 func (b *Bed) InDebian(ctx context.Context, script string) (string, error) {
@@ -153,8 +154,7 @@ func (d *dialogue) close() error { return errors.Join(d.in.Close(), d.cmd.Wait()
 
 // login opens an SSH session that answers what it is asked.
 func (b *Bed) login(ctx context.Context) (*dialogue, error) {
-	// On a busy machine, an emulated guest can take longer than the usual timeout to greet. The first option counts.
-	return b.talk(ctx, slices.Concat(ssh[:1], []string{"-o", "ConnectTimeout=120"}, ssh[1:], []string{"cat"})...)
+	return b.talk(ctx, append(ssh, "cat")...)
 }
 
 // rows are what a client adds to the guest's database, one by one over one connection.
@@ -273,8 +273,11 @@ func Pgbench(clients, seconds int) string {
 // indexes and, while it does not run, the checksum of each page.
 func (b *Bed) checkDatabase(ctx context.Context, records int) error {
 	out, err := b.InDebian(ctx, `su postgres -c "psql -qAtc 'select count(*) >= `+fmt.Sprint(records)+` and count(*) = max(n) from record'"`)
-	if err != nil || strings.TrimSpace(out) != "t" {
-		return fmt.Errorf("the client knows of %d rows, and not all are there: %s %w", records, out, err)
+	if err != nil {
+		return fmt.Errorf("count the rows: %w", err)
+	}
+	if strings.TrimSpace(out) != "t" {
+		return fmt.Errorf("the client knows of %d rows, and not all are there: %s", records, out)
 	}
 	_, err = b.InDebian(ctx, `su postgres -c "/usr/lib/postgresql/*/bin/pg_amcheck --all --install-missing --heapallindexed" && systemctl stop 'postgresql*' &&
 su postgres -c "/usr/lib/postgresql/*/bin/pg_checksums --check -D /var/lib/postgresql/*/main" && systemctl start postgresql`)
