@@ -18,7 +18,12 @@ const (
 // spareSockets returns the sockets that a daemon without guests may have added, by protocol.
 func spareSockets(peers int) map[string]int {
 	return map[string]int{
-		"TCP": 3 * 2 * peers, // Raft pools three connections in each direction with each peer.
+		// Raft pools three connections in each direction with each peer. A node that has started an election also keeps
+		// both ends of a connection to itself.
+		"TCP": 3*2*peers + 2,
+
+		// The pool of connections to libvirt. Linux before 5.15 does not distinguish stream sockets.
+		"UNIX-STREAM": 4, "UNIX": 4,
 	}
 }
 

@@ -42,8 +42,8 @@ func TestSocketsAreCountedByProtocol(t *testing.T) {
 		kind, count int
 		want        string
 	}{
-		"full pools":     {unix.SOCK_STREAM, 12, ""},
-		"one more":       {unix.SOCK_STREAM, 13, "TCP sockets"},
+		"full pools":     {unix.SOCK_STREAM, 14, ""},
+		"one more":       {unix.SOCK_STREAM, 15, "TCP sockets"},
 		"other protocol": {unix.SOCK_DGRAM, 1, "UDP sockets"},
 	} {
 		t.Run(name, func(t *testing.T) {
