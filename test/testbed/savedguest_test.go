@@ -39,7 +39,9 @@ func TestSavedGuestIsNotReusedAfterAChange(t *testing.T) {
 	t.Setenv("HAMGR_LAB_CACHE", t.TempDir())
 	b, g := &Bed{Out: t.TempDir()}, G1(128)
 	must(t, os.Mkdir(filepath.Join(b.Out, "guest"), 0o755))
-	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(b.Out, "guest", name), []byte(text), 0o644)) }
+	write := func(name, text string) {
+		must(t, os.WriteFile(filepath.Join(b.Out, "guest", name), []byte(text), 0o644))
+	}
 	for _, name := range []string{"g1.xml", "vmlinuz", "initrd"} {
 		if _, err := b.savedPath(g); err == nil {
 			t.Errorf("got a path without %s, want an error", name)
