@@ -45,9 +45,9 @@ func medianInterval(values []float64) *Interval {
 
 // ratioInterval returns the Hodges-Lehmann interval for the ratio of two quantities. It contains each factor that the
 // Mann-Whitney U test, which benchstat uses, does not reject. The result is nil if there are too few values, or if a
-// divisor is not positive.
+// divisor is negative.
 func ratioInterval(of, to []float64) *Interval {
-	if len(of) == 0 || len(to) == 0 || slices.Min(to) <= 0 {
+	if len(of) == 0 || len(to) == 0 || slices.Min(to) < 0 {
 		return nil
 	}
 
@@ -64,9 +64,18 @@ func ratioInterval(of, to []float64) *Interval {
 	var ratios []float64
 	for _, dividend := range of {
 		for _, divisor := range to {
-			ratios = append(ratios, dividend/divisor)
+			ratios = append(ratios, finiteRatio(dividend, divisor))
 		}
 	}
 	slices.Sort(ratios)
 	return &Interval{Low: ratios[omitted], High: ratios[len(ratios)-1-omitted], Confidence: ratioConfidence}
+}
+
+// finiteRatio divides two samples. A sample of zero is a valid result, but JSON has no infinity.
+func finiteRatio(dividend, divisor float64) float64 {
+	const largest = 1e6
+	if dividend == divisor {
+		return 1
+	}
+	return min(dividend/divisor, largest)
 }

@@ -29,7 +29,9 @@ func TestRatioInterval(t *testing.T) {
 	}{
 		{name: "no divisors", of: []float64{1}},
 		{name: "four each", of: []float64{5, 6, 7, 8}, to: []float64{1, 2, 3, 4}},
-		{name: "a divisor of zero", of: []float64{5, 6, 7, 8, 9}, to: []float64{0, 1, 2, 3, 4}},
+		{name: "a negative divisor", of: []float64{5, 6, 7, 8, 9}, to: []float64{-1, 1, 2, 3, 4}},
+		{name: "one zero", of: []float64{6, 7, 8, 9, 10}, to: []float64{0, 1, 2, 3, 4}, want: "1.5 to 1000000 (99%)"},
+		{name: "only zeros", of: make([]float64, 5), to: make([]float64, 5), want: "1 to 1 (99%)"},
 		{name: "five each", of: []float64{6, 7, 8, 9, 10}, to: []float64{1, 2, 3, 4, 5}, want: "1.2 to 10 (99%)"},
 		{
 			name: "six each omit two ratios at each end",
