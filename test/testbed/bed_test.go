@@ -378,7 +378,7 @@ func awaitAlarm(t *testing.T, b *Bed, kind string) {
 	until(t, b, func() error {
 		list, err := b.Alarms()
 		if !slices.ContainsFunc(list, func(a Alarm) bool { return a.Event.Type == kind && a.Received.After(shared.began) }) {
-			return fmt.Errorf("no alarm %s: %+v, %w", kind, list, err)
+			return cmp.Or(err, fmt.Errorf("no alarm %s: %+v", kind, list))
 		}
 		return nil
 	})

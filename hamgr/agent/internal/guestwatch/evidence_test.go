@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"testing"
@@ -109,7 +110,7 @@ func TestSafetyThrottledGuestIsNotReset(t *testing.T) {
 				s.excused = Excuses{
 					Events: NewEventLog(), Unreachable: func() string { return "" },
 					Delays: func() (time.Duration, bool) { return c.delay, c.throttled },
-				}.Apply
+				}.logged(slog.New(slog.DiscardHandler))
 				s.reset = func(context.Context) error {
 					reset = true
 					return nil

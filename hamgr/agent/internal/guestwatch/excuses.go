@@ -1,6 +1,7 @@
 package guestwatch
 
 import (
+	"log/slog"
 	"slices"
 	"time"
 
@@ -22,14 +23,36 @@ type Excuses struct {
 	Delays func() (longest time.Duration, throttled bool)
 }
 
-// Apply reports whether the probe that has just failed may have failed for another reason than a fault in the guest.
-func (e Excuses) Apply(p core.Protection) bool {
+// find returns why the probe that has just failed may have failed without a fault in the guest, or "".
+func (e Excuses) find(p core.Protection) string {
 	longest, throttled := e.Delays()
-	slowed := throttled || longest >= p.Probe.Timeout/commitsPerProbe || p.Phase == core.Syncing || p.Moving
-	unreachable := !p.Probe.Agent && e.Unreachable() != ""
-	rebooting := p.Power.InProgress(time.Now()) ||
-		time.Since(e.Events.History().reset) < p.Probe.Interval+p.Probe.Timeout
 	pauses := []string{virt.PausedBySleep, virt.PausedByUser, virt.PausedByDiskError}
-	paused := p.Frozen || slices.Contains(pauses, virt.PauseReason(p.Domain))
-	return slowed || unreachable || rebooting || paused
+	switch {
+	case p.Frozen, slices.Contains(pauses, virt.PauseReason(p.Domain)):
+		return "it is paused or frozen"
+	case p.Power.InProgress(time.Now()), time.Since(e.Events.History().reset) < p.Probe.Interval+p.Probe.Timeout:
+		return "it is shutting down or rebooting"
+	case throttled, p.Phase == core.Syncing, p.Moving:
+		return "replication is slowing it down"
+	case longest >= p.Probe.Timeout/commitsPerProbe:
+		return "checkpoints take too long for the probe; increase --probe-timeout"
+	case p.Probe.Agent:
+		return ""
+	}
+	return e.Unreachable()
+}
+
+// logged returns a function that reports whether an excuse applies. It logs the excuse, and repeats the same one at
+// most once a minute.
+func (e Excuses) logged(log *slog.Logger) func(core.Protection) bool {
+	var last string
+	var lastTime time.Time
+	return func(p core.Protection) bool {
+		excuse := e.find(p)
+		if excuse != "" && (excuse != last || time.Since(lastTime) >= time.Minute) {
+			last, lastTime = excuse, time.Now()
+			log.Info("the guest's probe has failed, but its reset is postponed", "because", excuse)
+		}
+		return excuse != ""
+	}
 }

@@ -238,7 +238,7 @@ func TestPendingStopExcusesTheProbe(t *testing.T) {
 	}
 	o := core.Protection{Order: core.Order{Domain: "g1", Probe: core.Probe{Timeout: time.Second}}}
 	for _, done := range []bool{false, true} {
-		if o.Power = (core.Power{Time: time.Now(), Done: done}); e.Apply(o) == done {
+		if o.Power = (core.Power{Time: time.Now(), Done: done}); (e.find(o) != "") == done {
 			t.Errorf("%+v: got excused = %t, want %t", o.Power, done, !done)
 		}
 	}

@@ -38,7 +38,7 @@ func NewProber(n *node.Node, guest, uuid string, log *slog.Logger, excuses Excus
 	target := probeTarget{node: n, domain: guest, uuid: uuid, log: log}
 	return &Prober{
 		node: n.Name, try: target.probe, propose: n.Propose, reachedElsewhere: target.reachedElsewhere,
-		excused: excuses.Apply,
+		excused: excuses.logged(log),
 		state:   func() (core.Protection, bool) { return runsHere(n, guest) },
 		reset:   func(ctx context.Context) error { return n.Libvirt.Reset(ctx, guest) },
 	}
