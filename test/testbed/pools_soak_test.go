@@ -105,9 +105,14 @@ func TestGuestReturnsToItsPool(t *testing.T) {
 	p := wantMounts(t, b, inPools)
 	r.check(t)
 
-	onHost(t, b, p.Primary, "head -c 1M /dev/urandom >/srv/ssd/g1.hamgr/vda.LEFTOVER.raw")
-	wantText(t, "hamgr disks", tell(t, b, "h1", "disks", "g1"), "rm /srv/ssd/g1.hamgr/vda.LEFTOVER.raw")
-	awaitOn(t, b, "h1", "hamgr status | grep -q vda.LEFTOVER.raw")
+	// A host lists only the orphans whose names have its own mark, which precedes the hyphen.
+	orphan := strings.TrimSpace(saidOn(t, b, p.Primary, `set -- /srv/ssd/g1.hamgr/vda.*; echo "${1%-*}-LEFTOVER22.raw"`))
+	onHost(t, b, p.Primary, "head -c 1M /dev/urandom | tee "+orphan+" >/srv/ssd/g1.hamgr/vda.FOREIGN.raw")
+	disks := tell(t, b, "h1", "disks", "g1")
+	if !strings.Contains(disks, "rm "+orphan) || strings.Contains(disks, "FOREIGN") {
+		t.Errorf("got this from hamgr disks, want it to offer only %s for removal:\n%s", orphan, disks)
+	}
+	awaitOn(t, b, "h1", "hamgr status | grep -q LEFTOVER")
 }
 
 func TestPoolFaults(t *testing.T) {
