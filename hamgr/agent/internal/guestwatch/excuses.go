@@ -2,6 +2,7 @@ package guestwatch
 
 import (
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -35,22 +36,21 @@ func (e Excuses) find(p core.Protection) string {
 	case throttled, p.Phase == core.Syncing, p.Moving:
 		return "replication is slowing it down"
 	case longest >= p.Probe.Timeout/commitsPerProbe:
-		return "checkpoints take too long for the probe; increase --probe-timeout"
+		return "a checkpoint took too long for the probe; if this repeats, increase --probe-timeout"
 	case p.Probe.Agent:
 		return ""
 	}
 	return e.Unreachable()
 }
 
-// logged returns a function that reports whether an excuse applies. It logs the excuse, and repeats the same one at
-// most once a minute.
+// logged returns a function that reports whether an excuse applies. It logs each excuse at most once a minute.
 func (e Excuses) logged(log *slog.Logger) func(core.Protection) bool {
-	var last string
-	var lastTime time.Time
+	recent := map[string]time.Time{}
 	return func(p core.Protection) bool {
 		excuse := e.find(p)
-		if excuse != "" && (excuse != last || time.Since(lastTime) >= time.Minute) {
-			last, lastTime = excuse, time.Now()
+		maps.DeleteFunc(recent, func(_ string, at time.Time) bool { return time.Since(at) >= time.Minute })
+		if excuse != "" && recent[excuse].IsZero() {
+			recent[excuse] = time.Now()
 			log.Info("the guest's probe has failed, but its reset is postponed", "because", excuse)
 		}
 		return excuse != ""

@@ -31,6 +31,7 @@ func TestPostponedResetIsExplained(t *testing.T) {
 			{after: 59 * time.Second, delay: time.Second, want: true},
 			{after: time.Second, delay: time.Second, want: true, wantLog: "increase --probe-timeout"},
 			{problem: "its bridge is down", want: true, wantLog: "its bridge is down"},
+			{delay: time.Second, want: true},
 			{problem: "its bridge is down", agent: true},
 			{frozen: true, agent: true, want: true, wantLog: "frozen"},
 		} {

@@ -172,11 +172,6 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	ctx, cancel := c.hangs.limit()
 	defer cancel()
 
-	// The wait for a guest that neither reads nor sends packets has delayed nothing, and must not excuse its probe.
-	if e.InputQueued && c.timer.firstOutput.IsZero() {
-		c.stats.delayBegins()
-	}
-
 	unblock := c.disks.BlockHandshakes()
 	c.checkpoint.Reset(e.Number)
 	c.sender.Begin(c.checkpoint)

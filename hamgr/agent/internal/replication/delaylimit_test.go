@@ -160,34 +160,3 @@ func TestWaitForTheManagersCountsAsDelay(t *testing.T) {
 		}
 	})
 }
-
-// Each checkpoint first waits for the guest to read its packets. If that wait excused a failed probe, a hung guest
-// would never be reset.
-func TestWaitForAHungGuestIsNoDelay(t *testing.T) {
-	const waited = 250 * time.Millisecond
-	for name, c := range map[string]struct {
-		reads, sends, counts bool
-	}{
-		"hung":            {},
-		"reads slowly":    {reads: true, counts: true},
-		"has held output": {sends: true, counts: true},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFixture(t, core.Buffer)
-			f.serve(gigabit, 0)
-			if c.sends {
-				f.checkpoints.timer.firstOutput = time.Now()
-			}
-			e := &protocol.Epoch{Number: 1, Order: f.cluster.policy}
-			f.Stopping(e)
-			<-time.After(waited)
-			e.InputQueued = !c.reads
-			check.Must(t, f.Capture(e, func() error { return f.Stopped(e) }))
-			check.Must(t, f.Commit(e))
-
-			if delay, _ := f.guest.Stats.Delays(); (delay >= waited) != c.counts {
-				t.Errorf("%s: got a delay of %v, want it to include the wait: %t", name, delay, c.counts)
-			}
-		})
-	}
-}

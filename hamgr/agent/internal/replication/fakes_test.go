@@ -52,12 +52,15 @@ func (c fakeManagers) Report(cmd core.Command, done func()) {
 type fakeOutput struct {
 	Output
 	open     bool
+	waiting  bool // the guest has sent something
 	late     int
 	onLate   func()
 	released int
 }
 
 func (o *fakeOutput) Held() bool { return !o.open }
+
+func (o *fakeOutput) AwaitOutput(context.Context, time.Time) (bool, error) { return o.waiting, nil }
 
 func (o *fakeOutput) ReleaseUntil(time.Time) error {
 	if o.late == 0 {

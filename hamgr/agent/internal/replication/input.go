@@ -158,7 +158,9 @@ func (i *inputCopies) updateCounters() {
 
 // pause holds incoming packets and keys for at most the given time, because QEMU drops those that it reads while the
 // guest is paused. It reports whether a packet may be lost nevertheless. The first call also starts the copying.
-func (i *inputCopies) pause(limit time.Duration) (queued bool) {
+//
+// If the guest does not read its packets, silent is asked whether it has no output waiting either.
+func (i *inputCopies) pause(limit time.Duration, silent func() bool) (queued bool) {
 	if l := i.link; l.policy.Mode != core.ModeRestart {
 		l.node.Consoles.HoldInput(l.policy.Domain, limit)
 	}
@@ -173,7 +175,11 @@ func (i *inputCopies) pause(limit time.Duration) (queued bool) {
 		return false
 	}
 
-	err := i.mirror.Pause(limit)
+	var err error
+	i.stats.awaitGuest(func() bool {
+		err = i.mirror.Pause(limit)
+		return errors.Is(err, input.ErrQueued) && silent()
+	})
 	queued = err != nil
 	if queued {
 		i.link.log.Debug("QEMU may drop a packet", "err", err)

@@ -68,7 +68,7 @@ func (p *lastPass) holdInput() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.inputHeld = time.Now().Add(lastPassInputHold)
-	p.input.pause(lastPassInputHold)
+	p.input.pause(lastPassInputHold, func() bool { return false })
 }
 
 // end is called when the guest has been resumed, or the copy has failed. It returns the estimated pause.

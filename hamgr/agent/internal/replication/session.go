@@ -72,7 +72,17 @@ func (s *Session) Stopping(e *protocol.Epoch) {
 	s.disks.LiftLimit()
 	s.limit.enforce() // This step can wait for the link; see inputExpiry.
 	defer s.limit.cancel()
-	e.InputQueued = s.input.pause(captureTimeout)
+	e.InputQueued = s.input.pause(captureTimeout, s.silent)
+}
+
+// silent reports whether no output waits for the end of the epoch.
+func (s *Session) silent() bool {
+	if !s.guest.Output.Held() {
+		return true
+	}
+	const glance = 2 * time.Millisecond // After its deadline, AwaitOutput would not look at all.
+	sent, err := s.guest.Output.AwaitOutput(s.link.ctx, time.Now().Add(glance))
+	return !sent && err == nil
 }
 
 // Stopped closes the epoch of the disks. If a mirror has failed, the epoch must not be committed, unless the mirror

@@ -28,6 +28,7 @@ type Stats struct {
 	last     totals // at the previous call of Sample
 
 	delayed      time.Time     // the start of the delay in progress, or zero
+	awaiting     time.Time     // the start of the call of awaitGuest that is in progress, or zero
 	longestDelay time.Duration // since the previous call of Delays
 	throttled    bool          // likewise
 }
