@@ -18,7 +18,8 @@ import (
 // TestStartOrder cuts the power of all hosts. g3 starts after g2, and g2 after g1, whose host returns last. In the
 // second round, that host stays off.
 func TestStartOrder(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)
+	// The hosts are stopped one after another, which must take less than the heartbeat timeout.
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
 	for i, host := range b.hosts {
 		name, addr := fmt.Sprint("g", i+1), fmt.Sprint("10.78.0.", 201+i)
 		must(t, b.Start(t.Context(), host, image.Guest{Name: name, MemoryMiB: 128, MAC: fmt.Sprintf("52:54:00:78:00:%02x", i+1), IP: addr + "/24", Disks: []image.Disk{{}}}))
@@ -41,7 +42,7 @@ func (b *Bed) startsInOrder(t *testing.T, hosts []string, guests ...string) time
 		return !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Phase != core.Protected || !p.Autostart })
 	})
 	for _, host := range b.hosts { // No manager may see the others fail.
-		signal(t, b, host, "-STOP", agent)
+		must(t, b.Host(host).Pause())
 	}
 	for _, host := range b.hosts {
 		powerOff(t, b, host)
