@@ -86,7 +86,10 @@ func TestVerifyStartsDuringCheckpoints(t *testing.T) {
 	g := b.g1(128)
 	g.Disks = slices.Repeat([]image.Disk{{SizeMiB: 16}}, 4)
 	must(t, b.Start(t.Context(), "h1", g))
-	c := protect(t, b, "--epoch", "10ms")
+	c := startClient(t, b)
+	waitAnswers(t, c, 1) // Such short epochs leave an emulated guest too little time to finish its boot.
+	tell(t, b, "h1", "protect", "g1", "--epoch", "10ms")
+	waitAnswers(t, c, 20)
 	for i := range 60 {
 		if v := verifyGuest(t, b, "--rate", "1000"); !v.Clean() {
 			t.Fatalf("verification %d: got %+v, want a clean result", i, v)
