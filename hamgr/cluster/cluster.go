@@ -40,6 +40,8 @@ type Cluster struct {
 	lastOldEntry uint64      // the last log entry that was there before this process
 	emptyLog     bool        // there was no log before this process
 
+	sight atomic.Pointer[Sight] // nil until RunLeader starts
+
 	joined   chan struct{}         // closed once this node takes part, see join
 	waitsFor atomic.Pointer[error] // what for, until then
 	changing atomic.Bool           // a change of the managers is under way

@@ -78,6 +78,7 @@ func (c *Cluster) View(sight Sight, now time.Time) core.View {
 // RunLeader decides and proposes for as long as this node leads, and waits while it does
 // not, until ctx or the cluster ends.
 func (c *Cluster) RunLeader(ctx context.Context, sight Sight) {
+	c.sight.Store(&sight)
 	changed, stop := c.machine.watch()
 	defer stop()
 	tick := time.NewTicker(decideInterval)

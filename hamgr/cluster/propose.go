@@ -70,6 +70,11 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 	if err != nil {
 		return err
 	}
+	if sight := c.sight.Load(); sight != nil {
+		if err := c.manager.CheckFailover(*sight, cmd, time.Now()); err != nil {
+			return err
+		}
+	}
 	c.warnOfOlder(cmd)
 	if cmd.Kind == core.RegisterNode && cmd.Node != nil && !c.knowsProblems() {
 		n := *cmd.Node

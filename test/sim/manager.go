@@ -176,6 +176,10 @@ func (m *manager) propose(c core.Command, done func(outcome)) {
 		m.changeManagers(c, done)
 		return
 	}
+	if m.CheckFailover(sight{m.p}, c, m.p.clock()) != nil {
+		done(notLeader) // Nothing was proposed, and the sender tries again.
+		return
+	}
 	if c.Time.IsZero() {
 		c.Time = m.p.wallClock()
 	}

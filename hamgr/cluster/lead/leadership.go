@@ -48,3 +48,13 @@ func (m *Manager) Confirmed(term uint64) {
 	defer m.mu.Unlock()
 	m.leadership.ready = m.leadership.ready || m.leadership.term == term
 }
+
+// ledFor returns how long this node has led the current managers.
+func (m *Manager) ledFor(now time.Time) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if l := m.currentTermLocked(); l.begun {
+		return now.Sub(l.since)
+	}
+	return 0
+}
