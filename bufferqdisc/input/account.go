@@ -40,6 +40,8 @@ type account struct {
 	taken      uint64
 	takenCopy  uint64 // taken, without the packets that were not copied
 	large      uint64 // counters.large at the last update
+	read       uint64 // counters.read at the last update
+	stalled    bool   // unread packets have reached maxAge, and none has been read since
 }
 
 // point is a moment at which the packets up to a number had entered the queue, or been dropped.
@@ -51,7 +53,7 @@ type point struct {
 }
 
 func newAccount(base counters, several bool) *account {
-	return &account{base: base, several: several, large: base.large}
+	return &account{base: base, several: several, large: base.large, read: base.read}
 }
 
 // update takes the counters of now. It returns the highest number that the guest has certainly taken,
@@ -82,9 +84,13 @@ func (a *account) update(now time.Time, c counters) uint64 {
 		if (late > 0 || a.several && entered > read-a.skew) && now.Sub(p.at) < maxAge {
 			break
 		}
+		a.stalled = a.stalled || late > 0
 		a.skew -= max(late, 0)
 		a.takenCopy = max(a.takenCopy, p.number-min(p.number, p.skipped))
 		a.taken, a.points = max(a.taken, p.number), a.points[1:]
+	}
+	if c.read != a.read {
+		a.read, a.stalled = c.read, false
 	}
 	return a.taken
 }

@@ -2,6 +2,7 @@ package input
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
@@ -66,6 +67,10 @@ func (m *Mirror) Resume() {
 	defer m.mu.Unlock()
 	end := deadline{time.Now().Add(m.timeout), m.ended}
 	for _, s := range m.sources {
+		end := end
+		if s.stalled() { // If its queue is full, it will stay full.
+			end.at = time.Now().Add(takeTimeoutLeast)
+		}
 		// Packets keep their order, except those that come after the last round: there may always be more.
 		for range forwardRounds {
 			if s.forward(end, s.held()); s.held() == 0 {
@@ -75,3 +80,13 @@ func (m *Mirror) Resume() {
 		s.resume(end)
 	}
 }
+
+// Stalled reports whether the guest has left packets in a tap's queue for a second, and has read none from it since.
+// Pause no longer waits for those packets.
+func (m *Mirror) Stalled() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.ContainsFunc(m.sources, (*source).stalled)
+}
+
+func (s *source) stalled() bool { return s.account != nil && s.account.stalled }

@@ -310,3 +310,31 @@ func TestPauseWithoutCopies(t *testing.T) {
 	must(t, Clear(l.primary.taps()))
 	l.primary.WantTraces(before)
 }
+
+// A hung guest never makes room in its queue, so each checkpoint would wait for it in vain.
+func TestResumeDoesNotWaitForAStalledGuest(t *testing.T) {
+	l := newLab(t, 1, false)
+	m, _ := l.protect(RecorderConfig{})
+	g := l.primary.guests[0]
+	if m.Stalled() {
+		t.Error("got a stalled guest before its first packet")
+	}
+	l.primary.send(g, counting(0, 1100)...) // The queue has room for 1000.
+	m.timeout = time.Hour
+	must(t, m.Pause(time.Hour)) // It returns once the unread packets are written off.
+	if !m.Stalled() {
+		t.Error("got a guest that is not stalled, although it has read nothing")
+	}
+
+	l.primary.send(g, 2000)
+	m.timeout = time.Hour
+	resumed := make(chan struct{})
+	go func() { m.Resume(); close(resumed) }()
+	check.Receive(t, resumed, "the end of Resume")
+
+	g.await(t)
+	must(t, m.UpdateCounters())
+	if m.Stalled() {
+		t.Error("got a stalled guest, although it has read a packet")
+	}
+}

@@ -178,7 +178,7 @@ func (i *inputCopies) pause(limit time.Duration, silent func() bool) (queued boo
 	var err error
 	i.stats.awaitGuest(func() bool {
 		err = i.mirror.Pause(limit)
-		return errors.Is(err, input.ErrQueued) && silent()
+		return (errors.Is(err, input.ErrQueued) || i.mirror.Stalled()) && silent()
 	})
 	queued = err != nil
 	if queued {
