@@ -239,7 +239,7 @@ func (s *Server) outcome(ctx context.Context, err error) error {
 	if errors.Is(err, core.ErrOlderHost) {
 		return olderHost(err)
 	}
-	if err == nil || core.Refused(err) {
+	if err == nil || core.Refused(err) || errors.Is(err, cluster.ErrBackupAbsent) {
 		return err
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {

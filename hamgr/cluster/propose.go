@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/lead"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -18,6 +19,8 @@ var (
 	// ErrOutcomeUnknown: the command may or may not take effect later. Read the state, or
 	// propose again: its generation keeps it from happening twice.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
+	// ErrBackupAbsent means that a failover was not proposed, and may be requested again.
+	ErrBackupAbsent = lead.ErrBackupAbsent
 	// ErrClosed: this node has left the cluster.
 	ErrClosed = errors.New("cluster is closed")
 	// ErrNoMajority says that the managers have not confirmed in time that the state is the newest.

@@ -152,7 +152,7 @@ func (n *Node) Tell(ctx context.Context, c core.Command) error {
 		if err == nil || core.Refused(err) || ctx.Err() != nil {
 			return err
 		}
-		n.Log.Warn("the managers did not respond; retrying", "command", c.Kind, "domain", c.Domain, "err", err)
+		n.Log.Warn("the managers have not decided; retrying", "command", c.Kind, "domain", c.Domain, "err", err)
 		if wait.Sleep(ctx, Pause) != nil {
 			return ctx.Err()
 		}

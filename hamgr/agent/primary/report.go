@@ -56,7 +56,7 @@ func (r *reporter) Propose(c core.Command) error {
 	}
 	err := r.node.Propose(r.lifetime, r.withShutdownCause(c))
 	if err != nil && !core.Refused(err) {
-		r.log.Warn("the managers did not respond; retrying", "command", c.Kind, "err", err)
+		r.log.Warn("the managers have not decided; retrying", "command", c.Kind, "err", err)
 	}
 	return err
 }

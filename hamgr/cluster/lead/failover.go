@@ -1,31 +1,42 @@
 package lead
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// CheckFailover returns an error if c would give a guest to a backup host that may not have returned from a power
-// failure. The error is temporary, so the primary keeps asking until that host is heard or declared dead.
+// ErrBackupAbsent postpones a failover. It is not a refusal, so the primary keeps asking until the backup host is heard
+// or the managers give the replica up.
+var ErrBackupAbsent = errors.New("the guest cannot fail over while its backup host is not responding")
+
+// CheckFailover returns ErrBackupAbsent if c would give a guest to a backup host that is dead, or that may not have
+// returned from a power failure.
 //
 // A primary that has booted finds its guest gone, and asks for a failover. If the backup host is still off, nobody can
 // confirm afterwards that the guest has not run there, so the guest could not boot from its own disks either.
 func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) error {
 	p := m.raft.State().Protections[c.Domain]
-	if c.Kind != core.FailOver || c.Planned || p.Phase != core.Protected || p.Generation != c.Generation {
+	if c.Kind != core.FailOver || p.Phase != core.Protected || p.Generation != c.Generation {
 		return nil
 	}
-	if p.Backup == m.Node || sight.Status()[p.Backup].Started != 0 {
+	view := m.View(sight, now)
+	if dead, cause := view.Dead(p.Backup); dead {
+		return fmt.Errorf("%w: %s", ErrBackupAbsent, cause)
+	}
+	backup := sight.Status()[p.Backup]
+	if c.Planned || p.Backup == m.Node || backup.Started != 0 {
 		return nil
 	}
 
-	// A firewall may hide a healthy backup host from this manager alone. The wait therefore has a limit, and does not
-	// apply if the primary is dead.
-	if dead, _ := m.View(sight, now).Dead(p.Primary); dead || m.ledFor(now) >= m.ReplaceAfter {
+	// A firewall may hide a healthy backup host from this manager alone, so the wait has a limit. If the primary is
+	// dead, that limit is the heartbeat timeout.
+	primaryDead, _ := view.Dead(p.Primary)
+	if primaryDead && backup.State != detector.Alive || m.ledFor(now) >= m.ReplaceAfter {
 		return nil
 	}
-	return fmt.Errorf("%q cannot fail over yet: %s has had no heartbeat from its backup host %s since hamgr started",
-		p.Domain, m.Node, p.Backup)
+	return fmt.Errorf("%w: %s has had no heartbeat from %s since hamgr started", ErrBackupAbsent, m.Node, p.Backup)
 }
