@@ -63,6 +63,7 @@ func TestDisksStayInTheirPools(t *testing.T) { testDisksStayInTheirPools(t, with
 
 func TestDisksStayInTheirPoolsWithAppArmor(t *testing.T) {
 	b := withPools(t, lab.KVM)
+	until(t, b, func() error { return b.accepts(t, guestAddr+":7000") }) // Its kernel answers pings long before that.
 	testDisksStayInTheirPools(t, b)
 	label := saidOn(t, b, protectedNow(t, b).Primary, "cat /proc/$(cat /run/libvirt/qemu/g1.pid)/attr/current")
 	wantText(t, "QEMU's profile", label, "(enforce)")
