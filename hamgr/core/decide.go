@@ -154,6 +154,8 @@ func (d *decider) failOver(p Protection) decision {
 		return wait("both of its hosts are down; it resumes on the first one that comes back")
 	case d.view.processGone(p.Backup):
 		return waitWithoutReplica(p)
+	case d.view.silentTogether(p.Primary, p.Backup):
+		return wait("waiting for a heartbeat from %s, which may have failed together with %s", p.Backup, p.Primary)
 	case !p.buffersOutput() && !leaseExpired:
 		return wait("waiting for the lease of %s to expire, because the guest's output is not buffered", p.Primary)
 	case p.Mode == ModeRestart && d.view.delaysReboot(p.Primary):

@@ -62,6 +62,13 @@ func (v View) sinceHeartbeat(node string) time.Duration {
 	return v.Unheard(node)
 }
 
+// silentTogether reports whether another node has been silent for about as long as a dead one, and may be declared dead
+// next. After LostAfter, the other managers evidently still hear it.
+func (v View) silentTogether(dead, other string) bool {
+	silence := v.sinceHeartbeat(other)
+	return !v.forecast && silence > max(justHeard, v.sinceHeartbeat(dead)/2) && silence < LostAfter
+}
+
 // delaysReboot reports whether it is too early to give up the memory of the guests on a dead node.
 func (v View) delaysReboot(node string) bool {
 	return v.RebootIn != nil && !v.forecast && v.RebootIn(node) > 0

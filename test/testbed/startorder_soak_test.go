@@ -67,6 +67,9 @@ func (b *Bed) startsInOrder(t *testing.T, hosts []string, guests ...string) time
 	events = slices.DeleteFunc(events, func(e core.Event) bool { return e.Index <= before.Index || e.Kind != core.Restart })
 	for i, e := range events {
 		t.Logf("%s is started after %.1f s, and answers after %.1f s", e.Domain, e.Time.Sub(began).Seconds(), answers[e.Domain].Sub(began).Seconds())
+		if own := "h" + e.Domain[1:]; e.Target != own {
+			t.Fatalf("got %s booted from its replica on %s, want its own disks on %s", e.Domain, e.Target, own)
+		}
 		// The test polls less often than the hosts do, but a boot takes longer than its interval.
 		if i >= len(guests) || e.Domain != guests[i] || i > 0 && e.Time.Before(answers[guests[i-1]].Add(-4*time.Second)) {
 			t.Errorf("got the start of %s in position %d or too early, want the order %v", e.Domain, i+1, guests)

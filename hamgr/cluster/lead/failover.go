@@ -11,13 +11,14 @@ import (
 
 // ErrBackupAbsent postpones a failover. It is not a refusal, so the primary keeps asking until the backup host is heard
 // or the managers give the replica up.
-var ErrBackupAbsent = errors.New("the guest cannot fail over while its backup host is not responding")
+var ErrBackupAbsent = errors.New("the guest cannot fail over while its backup host is unavailable")
 
 // CheckFailover returns ErrBackupAbsent if c would give a guest to a backup host that is dead, or that may not have
 // returned from a power failure.
 //
 // A primary that has booted finds its guest gone, and asks for a failover. If the backup host is still off, nobody can
-// confirm afterwards that the guest has not run there, so the guest could not boot from its own disks either.
+// confirm afterwards that the guest has not run there, so the guest could not boot from its own disks either. If that
+// host is just starting, it would take its unclean replica for the disks that the guest ran from last.
 func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) error {
 	p := m.raft.State().Protections[c.Domain]
 	if c.Kind != core.FailOver || p.Phase != core.Protected || p.Generation != c.Generation {
@@ -26,6 +27,9 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 	view := m.View(sight, now)
 	if dead, cause := view.Dead(p.Backup); dead {
 		return fmt.Errorf("%w: %s", ErrBackupAbsent, cause)
+	}
+	if view.ProcessGone(p.Backup) { // Once it has registered, the state shows whether its replica has survived.
+		return fmt.Errorf("%w: hamgr on %s has stopped or is still starting", ErrBackupAbsent, p.Backup)
 	}
 	backup := sight.Status()[p.Backup]
 	if c.Planned || p.Backup == m.Node || backup.Started != 0 {

@@ -19,21 +19,23 @@ func TestCheckFailover(t *testing.T) {
 		change func(*scene)
 		waits  bool
 	}{
-		"unheard":                {func(*scene) {}, true},
-		"unheard and suspected":  {func(s *scene) { s.hears("h3", detector.Silent, 0); s.outvoted = true }, true},
-		"just within the limit":  {func(s *scene) { s.does(time.Minute - 1) }, true},
-		"a term not yet noticed": {func(s *scene) { s.does(time.Hour); s.term++ }, true},
-		"at the limit":           {func(s *scene) { s.does(time.Minute) }, false},
-		"heard":                  {func(s *scene) { s.hears("h3", detector.Alive, 1) }, false},
-		"heard earlier":          {func(s *scene) { s.hears("h3", detector.Silent, 1); s.outvoted = true }, false},
-		"heard, and now dead":    {func(s *scene) { s.hears("h3", detector.Silent, 1) }, true},
-		"dead after the limit":   {func(s *scene) { s.hears("h3", detector.Silent, 0); s.does(time.Hour) }, true},
-		"the backup host leads":  {func(s *scene) { s.Node = "h3" }, false},
-		"the primary is dead":    {func(s *scene) { s.hears("h2", detector.Silent, 1) }, true},
-		"a handover":             {func(s *scene) { s.command.Planned = true }, false},
-		"another command":        {func(s *scene) { s.command.Kind = core.GoSolo }, false},
-		"a stale generation":     {func(s *scene) { s.guest.Generation++ }, false},
-		"no replica":             {func(s *scene) { s.guest.Phase = core.Syncing }, false},
+		"unheard":                    {func(*scene) {}, true},
+		"unheard and suspected":      {func(s *scene) { s.hears("h3", detector.Silent, 0); s.outvoted = true }, true},
+		"just within the limit":      {func(s *scene) { s.does(time.Minute - 1) }, true},
+		"a term not yet noticed":     {func(s *scene) { s.does(time.Hour); s.term++ }, true},
+		"booted, but not registered": {func(s *scene) { s.hears("h3", detector.Alive, 2) }, true},
+		"the same, and it leads":     {func(s *scene) { s.Node, s.starting = "h3", true }, true},
+		"at the limit":               {func(s *scene) { s.does(time.Minute) }, false},
+		"heard":                      {func(s *scene) { s.hears("h3", detector.Alive, 1) }, false},
+		"heard earlier":              {func(s *scene) { s.hears("h3", detector.Silent, 1); s.outvoted = true }, false},
+		"heard, and now dead":        {func(s *scene) { s.hears("h3", detector.Silent, 1) }, true},
+		"dead after the limit":       {func(s *scene) { s.hears("h3", detector.Silent, 0); s.does(time.Hour) }, true},
+		"the backup host leads":      {func(s *scene) { s.Node = "h3" }, false},
+		"the primary is dead":        {func(s *scene) { s.hears("h2", detector.Silent, 1) }, true},
+		"a handover":                 {func(s *scene) { s.command.Planned = true }, false},
+		"another command":            {func(s *scene) { s.command.Kind = core.GoSolo }, false},
+		"a stale generation":         {func(s *scene) { s.guest.Generation++ }, false},
+		"no replica":                 {func(s *scene) { s.guest.Phase = core.Syncing }, false},
 		"the primary is dead, and only the leader misses the backup host": {func(s *scene) {
 			s.hears("h2", detector.Silent, 1)
 			s.status["h3"] = detector.PeerStatus{State: detector.Silent}
