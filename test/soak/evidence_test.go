@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os/exec"
 	"strings"
 	"testing"
@@ -41,7 +42,10 @@ func TestOnlyUnmodifiedCodeIsRecorded(t *testing.T) {
 		"a change that is later undone": {"echo more >>code", "git checkout -q code", false},
 		"a change during the job":       {"", "echo more >>code", false},
 		"a commit during the job":       {"", "echo more >>code && git commit -qam second", false},
-		"no repository":                 {"rm -rf .git && touch .git", "", false},
+		"the tested commit vanishes": {
+			"", "old=$(git rev-parse HEAD | sed 's,..,&/,'); git commit -q --amend -m new; rm -f .git/objects/$old", false,
+		},
+		"no repository": {"rm -rf .git && touch .git", "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tree := newRepository(t)
@@ -77,5 +81,14 @@ func TestRecordForgetsRemovedJobs(t *testing.T) {
 	check.Must(t, err)
 	if _, kept := r["removed"]; kept || len(r) != 2 {
 		t.Errorf("got %v, want only a and b", r)
+	}
+}
+
+func TestChangeDuringAJobIsNamed(t *testing.T) {
+	s := soak{tree: newRepository(t)}
+	tested := s.watchTree(t.Context())
+	shell(t, s.tree, "touch new")
+	if _, err := tested(); !errors.Is(err, errModified) || !strings.Contains(err.Error(), "new") {
+		t.Errorf("got %v, want an error that names the new file", err)
 	}
 }
