@@ -239,7 +239,10 @@ func (s *Server) outcome(ctx context.Context, err error) error {
 	if errors.Is(err, core.ErrOlderHost) {
 		return olderHost(err)
 	}
-	if err == nil || core.Refused(err) || errors.Is(err, cluster.ErrBackupAbsent) {
+	if errors.Is(err, cluster.ErrBackupAbsent) {
+		return apiv1.Failure(apiv1.CodeConflict, "try again when hamgr status shows that host as alive", "%v", err)
+	}
+	if err == nil || core.Refused(err) {
 		return err
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {

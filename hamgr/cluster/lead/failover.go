@@ -28,11 +28,16 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 	if dead, cause := view.Dead(p.Backup); dead {
 		return fmt.Errorf("%w: %s", ErrBackupAbsent, cause)
 	}
-	if view.ProcessGone(p.Backup) { // Once it has registered, the state shows whether its replica has survived.
+
+	// Once a restarted host has registered, the state shows whether its replica has survived. If its port stays closed
+	// and the other managers do not miss it, a firewall is rejecting this manager's heartbeats.
+	backup := sight.Status()[p.Backup]
+	rejected := backup.Refused && backup.State != detector.Alive && now.Sub(backup.Since) >= m.ReplaceAfter
+	if view.ProcessGone(p.Backup) && !rejected {
 		return fmt.Errorf("%w: hamgr on %s has stopped or is still starting", ErrBackupAbsent, p.Backup)
 	}
-	backup := sight.Status()[p.Backup]
-	if c.Planned || p.Backup == m.Node || backup.Started != 0 {
+	heard := backup.Started != 0 && backup.State != detector.Silent
+	if c.Planned || p.Backup == m.Node || heard {
 		return nil
 	}
 
@@ -42,5 +47,5 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 	if primaryDead && backup.State != detector.Alive || m.ledFor(now) >= m.ReplaceAfter {
 		return nil
 	}
-	return fmt.Errorf("%w: %s has had no heartbeat from %s since hamgr started", ErrBackupAbsent, m.Node, p.Backup)
+	return fmt.Errorf("%w: %s receives no heartbeats from %s", ErrBackupAbsent, m.Node, p.Backup)
 }

@@ -15,6 +15,12 @@ func TestCheckFailover(t *testing.T) {
 		guest   core.Protection
 		command core.Command
 	}
+	closedFor := func(d time.Duration) func(*scene) {
+		return func(s *scene) {
+			s.does(time.Hour)
+			s.status["h3"] = detector.PeerStatus{State: detector.ProcessDown, Refused: true, Since: s.now.Add(-d)}
+		}
+	}
 	for name, c := range map[string]struct {
 		change func(*scene)
 		waits  bool
@@ -25,9 +31,11 @@ func TestCheckFailover(t *testing.T) {
 		"a term not yet noticed":     {func(s *scene) { s.does(time.Hour); s.term++ }, true},
 		"booted, but not registered": {func(s *scene) { s.hears("h3", detector.Alive, 2) }, true},
 		"the same, and it leads":     {func(s *scene) { s.Node, s.starting = "h3", true }, true},
+		"its port is closed":         {closedFor(time.Minute - 1), true},
+		"closed only to the leader":  {closedFor(time.Minute), false},
 		"at the limit":               {func(s *scene) { s.does(time.Minute) }, false},
 		"heard":                      {func(s *scene) { s.hears("h3", detector.Alive, 1) }, false},
-		"heard earlier":              {func(s *scene) { s.hears("h3", detector.Silent, 1); s.outvoted = true }, false},
+		"heard earlier":              {func(s *scene) { s.hears("h3", detector.Silent, 1); s.outvoted = true }, true},
 		"heard, and now dead":        {func(s *scene) { s.hears("h3", detector.Silent, 1) }, true},
 		"dead after the limit":       {func(s *scene) { s.hears("h3", detector.Silent, 0); s.does(time.Hour) }, true},
 		"the backup host leads":      {func(s *scene) { s.Node = "h3" }, false},
