@@ -13,7 +13,7 @@ const (
 	local cost = iota
 	inLab
 	inSlowLab  // with Debian guests or user-mode kernels
-	slowedDown // runs as if its guest had 128 GiB, or boots Debian between checkpoints
+	slowedDown // runs as if its guest had 128 GiB, or boots Debian repeatedly
 	onEmulatedKVM
 	wholeSuite // a benchmark, or a test that builds and installs the packages
 )
@@ -45,12 +45,12 @@ var slowTests = map[cost][]string{
 		"TestDebianOutlivesDiskAndCable", "TestEachFaultOnKernels", "TestFailoverInAVLAN", "TestFirewallReplaced",
 		"TestFirewalldReload", "TestGuestOnNFS", "TestLibvirtKnowsTheRestoredGuest", "TestLockedMemory",
 		"TestMoveDiskToLogicalVolume", "TestMutantsOfThePlug", "TestNATReplaced", "TestNFSWithRootSquash",
-		"TestOnADistributionsKernel", "TestPostgresRestarted", "TestStaleCopyHasFirmwareState",
+		"TestOnADistributionsKernel", "TestStaleCopyHasFirmwareState",
 		"TestStalledNFSUnderAForgottenCD", "TestStalledNFSUnderAnOverlay", "TestSwitchIsTold",
 		"TestTwinsFromInstallers",
 		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
 	},
-	slowedDown: {"TestDebianGuest", "TestSlowedGuest"},
+	slowedDown: {"TestDebianGuest", "TestPostgresRestarted", "TestSlowedGuest"},
 	onEmulatedKVM: {
 		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",
 		"TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff", "TestTSCKeepsTimeWithoutAnAgent",
