@@ -23,7 +23,27 @@ func G1(memoryMiB uint) image.Guest {
 
 // StartGuest defines and starts g1 on a host and waits until its ledger answers.
 func (b *Bed) StartGuest(ctx context.Context, host string, memoryMiB uint) error {
-	return b.Start(ctx, host, b.g1(memoryMiB))
+	if err := b.Start(ctx, host, b.g1(memoryMiB)); err != nil || !b.ownKernels() {
+		return err
+	}
+	return b.waitLedger(ctx)
+}
+
+// waitLedger waits until g1 accepts a connection. It answers pings while it is still booting, and on slow hosts its
+// QEMU can then be too busy to respond to hamgr.
+func (b *Bed) waitLedger(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, b.patience*time.Minute)
+	defer cancel()
+	for {
+		conn, err := b.dialFromClient(ctx, "tcp", guestAddr+":7000")
+		if err == nil {
+			return conn.Close()
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("wait for the guest's ledger: %w", err)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 // g1 returns G1 with the domain type that these hosts need.
