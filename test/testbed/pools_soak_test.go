@@ -63,7 +63,9 @@ func TestDisksStayInTheirPools(t *testing.T) { testDisksStayInTheirPools(t, with
 
 func TestDisksStayInTheirPoolsWithAppArmor(t *testing.T) {
 	b := withPools(t, lab.KVM)
-	until(t, b, func() error { return b.accepts(t, guestAddr+":7000") }) // Its kernel answers pings long before that.
+	must(t, b.waitLedger(t.Context()))
+	_, err := b.Disk(t.Context(), "/disk?writes_per_s=5") // Two levels of emulation cannot sustain the usual rate.
+	must(t, err)
 	testDisksStayInTheirPools(t, b)
 	label := saidOn(t, b, protectedNow(t, b).Primary, "cat /proc/$(cat /run/libvirt/qemu/g1.pid)/attr/current")
 	wantText(t, "QEMU's profile", label, "(enforce)")

@@ -20,6 +20,7 @@ type Records struct {
 	missing time.Time   // when it acknowledged the first record that a failure has lost; zero if none was lost
 	boot    string      // the last boot ID in server.DiskState
 	booted  bool        // the guest has booted since the last call of Since
+	latest  string      // the latest request and its outcome
 }
 
 // Record begins to ask the guest at addr for records. Stop is due.
@@ -102,8 +103,16 @@ func (r *Records) Since() (booted bool, missing time.Time) {
 func (r *Records) Stop() { r.end() }
 
 func (r *Records) disk(ctx context.Context, path string) (s server.DiskState, err error) {
+	r.noteRequest(path + " is pending")
 	err = r.bed.ask(ctx, r.addr, path, &s)
+	r.noteRequest(fmt.Sprintf("%s has returned %v", path, err))
 	return s, err
+}
+
+func (r *Records) noteRequest(text string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.latest = time.Now().Format(time.TimeOnly) + " " + text
 }
 
 // IOErrors returns how many of the guest's requests have failed since it booted, or since Adopt.
@@ -125,7 +134,9 @@ func (r *Records) More(ctx context.Context, n int64) error {
 	for want := r.written() + int(n); r.written() < want; {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the guest has written %d records, want %d", r.written(), want)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return fmt.Errorf("the guest has written %d records, want %d (%s)", len(r.said), want, r.latest)
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
