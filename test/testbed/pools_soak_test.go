@@ -64,7 +64,7 @@ func TestDisksStayInTheirPools(t *testing.T) { testDisksStayInTheirPools(t, with
 func TestDisksStayInTheirPoolsWithAppArmor(t *testing.T) {
 	b := withPools(t, lab.KVM)
 	must(t, b.waitLedger(t.Context()))
-	_, err := b.Disk(t.Context(), "/disk?writes_per_s=5") // Two levels of emulation cannot sustain the usual rate.
+	_, err := b.Disk(t.Context(), "/disk?writes_per_s=5") // The usual rate stalls here; see docs/tested.md.
 	must(t, err)
 	testDisksStayInTheirPools(t, b)
 	label := saidOn(t, b, protectedNow(t, b).Primary, "cat /proc/$(cat /run/libvirt/qemu/g1.pid)/attr/current")
