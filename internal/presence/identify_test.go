@@ -75,7 +75,8 @@ func TestMountPointIsAWholeDirectory(t *testing.T) {
 func TestBlockDeviceIsNotIdentifiedByItsNode(t *testing.T) {
 	check.NeedRoot(t)
 	path := t.TempDir() + "/lv"
-	check.Must(t, unix.Mknod(path, unix.S_IFBLK|0o600, int(unix.Mkdev(4095, 1)))) // No driver has this number.
+	// This major number is reserved for local experiments. XFS cannot store one above 511.
+	check.Must(t, unix.Mknod(path, unix.S_IFBLK|0o600, int(unix.Mkdev(60, 4095))))
 	if got, want := stored(t, path), (ID{Name: path}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
