@@ -134,6 +134,9 @@ func (m *Monitor) partAt(at place, reported core.Part) *watched {
 
 	part := core.Part{Kind: core.StoragePart, Name: at.name, Device: at.device, Shared: at.shared}
 	w := newWorker(m.table, part, m.open(at))
+	if at.volume {
+		reported.Cause = withSuspect(reported.Cause, at.device)
+	}
 	w.inherit(reported)
 	m.parts[at.name] = &watched{Worker: w, at: at}
 	return m.parts[at.name]

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -39,6 +40,16 @@ func suspectCause(path, cause string) string { return fmt.Sprintf(suspectFormat+
 func suspectIn(cause string) (path string, ok bool) {
 	_, err := fmt.Sscanf(cause, suspectFormat, &path)
 	return path, err == nil
+}
+
+// withSuspect replaces the suspect in a cause, if it has one. A volume is known by its name in the guest's definition,
+// and is its own only suspect. The device file in a stored cause may belong to another volume by now.
+func withSuspect(cause, path string) string {
+	old, _ := suspectIn(cause)
+	if rest, found := strings.CutPrefix(cause, suspectCause(old, "")); found {
+		return suspectCause(path, rest)
+	}
+	return cause
 }
 
 // reread continues to read the file until ctx ends, and reports whether it is no longer suspect.
