@@ -3428,6 +3428,8 @@ components:
           type: string
         target:
           type: string
+        uncertain:
+          type: string
         written:
           format: date-time
           type: string

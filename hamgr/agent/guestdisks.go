@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -25,20 +26,28 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 		}
 		return g, nil
 	}
-	if g.Problem() == "" || g.Elsewhere != "" {
+	redefine, confirm := g.Problem() != "", slices.ContainsFunc(g.Disks, apiv1.DiskFile.Unrecognized)
+	if !redefine && !confirm || g.Elsewhere != "" {
 		return g, nil
 	}
 
 	if err := checkNewestUsable(g); err != nil {
 		return g, err
 	}
-	if err := image.UseNewest(ctx, a.node.Libvirt, g); err != nil {
-		return g, err
+	if redefine {
+		if err := image.UseNewest(ctx, a.node.Libvirt, g); err != nil {
+			return g, err
+		}
+		a.node.Log.Info("the guest's definition points to its newest disks again", "domain", name, "disks", g.Disks)
 	}
-	a.node.Log.Info("the guest's definition points to its newest disks again", "domain", name, "disks", g.Disks)
+	if confirm {
+		if err := image.ConfirmNewest(ctx, a.node.Libvirt, g); err != nil {
+			return g, err
+		}
+	}
 
 	g, err = a.local.CheckDisks(ctx, s, name, false)
-	g.Changed = true
+	g.Changed = redefine
 	return g, err
 }
 
@@ -48,7 +57,7 @@ func checkNewestUsable(g apiv1.GuestDisks) error {
 	for _, d := range g.Disks {
 		inUse := g.Running && d.Runs == ""
 		switch {
-		case d.Defined == "":
+		case d.Defined == "", d.Unrecognized():
 		case d.Gone:
 			return apiv1.Failure(apiv1.CodeConflict, "restore that file, or use --keep-older",
 				"cannot use the newest disk %s of %s: %s no longer exists", d.Target, g.Domain, d.Newest)

@@ -4,11 +4,15 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestDefinitionIsPointedOnlyAtUsableImages(t *testing.T) {
@@ -67,6 +71,39 @@ func TestDefinitionIsCorrectedOnlyIfTheNewestDiskIsReachable(t *testing.T) {
 			b.must(err)
 			if got := image.FilesByTarget(info.Domain)["vda"]; got != want {
 				t.Errorf("got the disk %s, want %s", got, want)
+			}
+		})
+	}
+}
+
+// The newest image was copied to another file system without its times.
+func TestUseNewestConfirmsAnUnrecognizedImage(t *testing.T) {
+	for name, redefined := range map[string]bool{"same definition": false, "redefined": true} {
+		t.Run(name, func(t *testing.T) {
+			check.NeedRoot(t)
+			b := newBench(t)
+			close(b.a.ready)
+			b.a.node.Cluster = &fixedCluster{state: core.State{
+				Ended: map[string]core.Ended{"web1": {UUID: oldUUID, Primary: "h1", Generation: 3}},
+			}}
+			pool := t.TempDir()
+			newest := filepath.Join(pool, "web1.raw")
+			b.must(os.WriteFile(newest, nil, 0o600))
+			b.must(os.Chtimes(newest, time.Time{}, time.Unix(1, 0)))
+			b.define(fileDisk(newest))
+			b.must(errorOf(b.a.Disks(t.Context(), "web1", nil)))
+
+			b.must(unix.Mount("none", pool, "tmpfs", 0, ""))
+			t.Cleanup(func() { b.must(unix.Unmount(pool, unix.MNT_DETACH)) })
+			b.must(os.WriteFile(newest, nil, 0o600))
+			if redefined {
+				b.define(fileDisk(filepath.Join(pool, "older.raw")))
+			}
+
+			got, err := b.a.Disks(t.Context(), "web1", &apiv1.DisksRequest{})
+			b.must(err)
+			if d := got.Disks[0]; d.Newest != newest || d.Defined+d.Error != "" || got.Changed != redefined {
+				t.Errorf("got %+v, want %s confirmed, and a changed definition: %v", got, newest, redefined)
 			}
 		})
 	}

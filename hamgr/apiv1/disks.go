@@ -43,7 +43,13 @@ type DiskFile struct {
 	Runs    string    `json:"runs,omitempty"`        // an older file that the guest is running from
 	Defined string    `json:"defined,omitempty"`     // an older file that the definition refers to
 	Error   string    `json:"error,omitempty"`       // why Newest could not be examined
+
+	// Uncertain says why hamgr cannot tell which image has the newest data. It changes nothing until the user decides.
+	Uncertain string `json:"uncertain,omitempty"`
 }
+
+// Unrecognized reports whether there is an image at Newest that may or may not be the one that the guest last ran from.
+func (d DiskFile) Unrecognized() bool { return d.Uncertain != "" && d.Error != "" }
 
 // DisksRequest points a guest's definition at its newest disks. With KeepOlder, it instead accepts the disks in the
 // definition as the newest.

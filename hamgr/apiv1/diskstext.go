@@ -2,6 +2,7 @@ package apiv1
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/shell"
@@ -20,6 +21,9 @@ func (g GuestDisks) Problem() string {
 			since = ", last written at " + d.Written.UTC().Format(time.RFC3339)
 		}
 		switch {
+		case d.awaitsChoice():
+			return fmt.Sprintf("hamgr cannot tell whether the newest data of %s is in %s, which it used before, "+
+				"or in %s, which is in its definition: %s", d.Target, d.Newest, d.Defined, d.Uncertain)
 		case d.Runs != "":
 			return fmt.Sprintf("it is running from a different disk than before: "+
 				"%s is %s, but its newest data is in %s%s", d.Target, d.Runs, d.Newest, since)
@@ -36,6 +40,8 @@ func (g GuestDisks) Problem() string {
 	return ""
 }
 
+func (d DiskFile) awaitsChoice() bool { return d.Uncertain != "" && d.Defined != "" }
+
 // Advice tells the user how to fix the Problem.
 func (g GuestDisks) Advice() string {
 	name := shell.Arg(g.Domain)
@@ -44,6 +50,9 @@ func (g GuestDisks) Advice() string {
 		return fmt.Sprintf("shut it down, and start it on %s", g.Elsewhere)
 	case g.Reverted:
 		return fmt.Sprintf("it was reverted to a snapshot, so run hamgr disks %s --keep-older to confirm that", name)
+	case slices.ContainsFunc(g.Disks, DiskFile.awaitsChoice):
+		return fmt.Sprintf("run hamgr disks %s --use-newest to return to the disks that it used before, "+
+			"or --keep-older to accept those in its definition", name)
 	case g.RunsOlder():
 		return fmt.Sprintf("if that is intended, as after a snapshot revert, run hamgr disks %s --keep-older; "+
 			"otherwise run hamgr disks %[1]s --use-newest to correct its definition, "+

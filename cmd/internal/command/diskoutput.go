@@ -27,6 +27,11 @@ func showDisks(w io.Writer, g apiv1.GuestDisks) {
 		showCopies(w, g.Copies)
 	}
 	showDetachedDisks(w, g)
+	for _, d := range g.Disks {
+		if d.Unrecognized() && d.Defined == "" {
+			fmt.Fprintf(w, "%s\nif it is a current copy, run hamgr disks %s --use-newest\n", d.Uncertain, shell.Arg(g.Domain))
+		}
+	}
 	if g.Changed {
 		fmt.Fprintf(w, "the definition of %s points to its newest disks again\n", g.Domain)
 	}

@@ -23,7 +23,8 @@ one to continue from. The other copy stays on disk until you delete it.
 
 After a failover, a guest runs from hamgr's raw copies. If a configuration tool then redefines the guest with its
 original files, the next start would use outdated data. --use-newest points the definition at the newest files again.
---keep-older accepts the files in the definition as the newest, for example after you have restored a backup.
+--keep-older accepts the files in the definition as the newest, for example after you have restored a backup. If hamgr
+cannot tell which files are newer, it changes nothing until you pass one of these two flags.
 
 --move copies such disks to new files, logical volumes or RBD images while the guest runs. Files get their original names
 and formats. A protected guest has no replica meanwhile. With --disk, it also moves your own image, which is then kept.`,

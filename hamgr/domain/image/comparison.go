@@ -1,6 +1,8 @@
 package image
 
 import (
+	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -15,8 +17,8 @@ import (
 // host therefore keeps a record of the images that a guest used last, which are called its newest images. This file
 // compares a guest's current images with that record.
 //
-// Another image becomes the newest only on evidence. If either image cannot be examined, the record stays as it is, and
-// the user decides. Each examination is limited by presence.Call.
+// Another image becomes the newest only on evidence. If either image cannot be examined, or the evidence fits an older
+// image too, the record stays as it is, and the user decides. Each examination is limited by presence.Call.
 
 // comparison has the facts from which CheckNewest decides whether a guest uses its newest images.
 type comparison struct {
@@ -41,7 +43,7 @@ func (c comparison) evaluate(report *apiv1.GuestDisks) diskRecord {
 	updated := diskRecord{
 		Disks: c.running, Run: c.run.ID, Generation: c.last.Generation, Replaced: c.record.Replaced, AllKinds: true,
 	}
-	var rolledBack map[string]string // the outdated images that the guest runs from, by target
+	rolledBack := map[string]string{} // the outdated and undecided images that the guest runs from, by target
 	switch {
 	case !report.Running && unrecorded && (c.last.Host == "" || c.last.Host == c.thisHost):
 		updated.Disks, updated.Replaced = c.defined, c.mayBeOutdated(c.defined)
@@ -49,29 +51,36 @@ func (c comparison) evaluate(report *apiv1.GuestDisks) diskRecord {
 		updated = c.recordWithLaterCopies()
 	case c.run.ID == c.record.Run, c.run.Migrated:
 		// The guest has run without interruption, so its data is in whichever images it uses now.
+		updated.Readdressed = c.record.Readdressed
 	case c.ranElsewhereSince() && !c.sharedAndCurrent:
 		report.Elsewhere = c.last.Host
 		updated = c.record
 	case unrecorded:
 		updated.Replaced = c.mayBeOutdated(c.running)
 	default: // The guest has been started since the previous check.
-		rolledBack = c.runningImages(outdated)
-		updated.Replaced = updated.Replaced || len(c.runningImages(writtenLater)) > 0 || c.anyPathLeadsElsewhere()
+		found := c.runningImages()
+		updated.Replaced = updated.Replaced || len(found[writtenLater]) > 0 || c.anyPathLeadsElsewhere()
+		maps.Copy(rolledBack, found[outdated])
+		maps.Copy(rolledBack, found[undecided])
 		if len(rolledBack) > 0 {
 			updated = c.record
-			updated.Older = slices.Compact(slices.Sorted(maps.Values(rolledBack)))
+			updated.Older, updated.Undecided = sortedPaths(found[outdated]), sortedPaths(found[undecided])
 		}
 	}
 	updated.Identities, updated.Sources = c.identitiesFor(updated), c.sourcesFor(updated)
+	c.record.Identities = updated.Identities
+	updated.Contents = c.contentsFor(updated)
+	c.record.Older = slices.Concat(c.record.Older, updated.Older)
 
 	report.Replaced = updated.Replaced
-	c.record.Identities = updated.Identities
 	for _, target := range slices.Sorted(maps.Keys(updated.Disks)) {
-		file := c.describe(target, updated.Disks[target], report)
-		file.Runs = rolledBack[target]
-		report.Disks = append(report.Disks, file)
+		report.Disks = append(report.Disks, c.describe(target, updated.Disks[target], rolledBack[target], report))
 	}
 	return updated
+}
+
+func sortedPaths(byTarget map[string]string) []string {
+	return slices.Compact(slices.Sorted(maps.Values(byTarget)))
 }
 
 // successor returns the one of images that has taken the place of a disk's newest image. Another disk's newest image
@@ -88,42 +97,66 @@ func (c comparison) successor(images map[string]Image, target string, newest Ima
 	return next, ok && (!ofOtherDisk || anyUnknown && !among(attached, newest))
 }
 
-// recordWithLaterCopies returns the record for a guest that is off. A defined image that was written after the recorded
-// one becomes the newest, because a user may have copied the disk to another place.
+// recordWithLaterCopies returns the record for a guest that is off. A defined image that continues the recorded one
+// becomes the newest, because a user may have copied the disk to another place.
 func (c comparison) recordWithLaterCopies() diskRecord {
-	updated := c.record
+	updated, doubtful := c.record, map[string]string{}
 	updated.Disks = maps.Clone(c.record.Disks)
 	for target, newest := range c.record.Disks {
+		// The record may have been restored from a backup together with the image, so other copies must be kept.
+		updated.Replaced = updated.Replaced || c.wasCopiedInPlace(newest.Path)
 		defined, ok := c.successor(c.defined, target, newest)
-		if ok && c.freshness(newest.Path, defined.Path, time.Time{}) == writtenLater {
+		if !ok {
+			continue
+		}
+		switch f := c.freshness(newest.Path, defined.Path, time.Time{}); {
+		case f == writtenLater:
 			updated.Disks[target], updated.Replaced = defined, true
+		case f == upToDate && isNetworkID(defined.Path): // The record follows the addresses of its servers.
+			updated.Disks[target] = defined
+		case f == undecided:
+			doubtful[target] = defined.Path
 		}
 	}
+	updated.Undecided = sortedPaths(doubtful)
 	return updated
 }
 
-// runningImages returns the paths of the running images that have the given freshness, by target.
-func (c comparison) runningImages(want freshness) map[string]string {
-	paths := map[string]string{}
+// runningImages returns the paths of the running images, by their freshness and their target.
+func (c comparison) runningImages() map[freshness]map[string]string {
+	paths := map[freshness]map[string]string{outdated: {}, undecided: {}, writtenLater: {}, upToDate: {}}
 	for target, newest := range c.record.Disks {
-		running, ok := c.successor(c.running, target, newest)
-		if ok && c.freshness(newest.Path, running.Path, c.run.Started) == want {
-			paths[target] = running.Path
+		if running, ok := c.successor(c.running, target, newest); ok {
+			paths[c.freshness(newest.Path, running.Path, c.run.Started)][target] = running.Path
 		}
 	}
 	return paths
 }
 
-// describe returns the report's entry for one disk. Its Defined field is set if the next start would roll the disk
-// back.
-func (c comparison) describe(target string, newest Image, report *apiv1.GuestDisks) apiv1.DiskFile {
+// readdressed returns the defined names of the running network disks that differ only in their servers.
+func (c comparison) readdressed() map[string]string {
+	names := map[string]string{}
+	for target, running := range c.running {
+		if defined := c.defined[target].Path; mayBeSameImage(running.Path, defined) {
+			names[running.Path] = defined
+		}
+	}
+	return nilIfEmpty(names)
+}
+
+// describe returns the report's entry for one disk. Its Defined field is set if the next start could roll the disk
+// back. runs is the image that the guest runs from, if that is not the newest.
+func (c comparison) describe(target string, newest Image, runs string, report *apiv1.GuestDisks) apiv1.DiskFile {
 	file := apiv1.DiskFile{
 		Target: target, Newest: newest.Path, Format: newest.Format, Own: virt.GenerationOf(c.diskDir, newest.Path) > 0,
+		Runs: runs,
 	}
 	if filepath.IsAbs(newest.Path) {
 		switch info, answer := c.examine(newest.Path); {
 		case answer.State == presence.Gone:
 			file.Gone = true
+		case errors.Is(answer.Err, errUnrecognized):
+			file.Error, file.Uncertain = answer.Err.Error(), answer.Err.Error()
 		case answer.State != presence.Present:
 			file.Error = answer.Err.Error()
 		case info.Mode().IsRegular():
@@ -134,11 +167,26 @@ func (c comparison) describe(target string, newest Image, report *apiv1.GuestDis
 	if defined, ok := c.successor(c.defined, target, newest); ok && report.Elsewhere == "" {
 		// A later copy also falls behind while the guest keeps writing to the newest image.
 		f := c.freshness(newest.Path, defined.Path, time.Time{})
-		if f == outdated || f == writtenLater && report.Running {
+		if f == outdated || f == undecided || f == writtenLater && report.Running {
 			file.Defined = defined.Path
+		}
+		if f == undecided {
+			file.Uncertain = explainUndecided(defined.Path, report.Running && runs == "")
 		}
 	}
 	return file
+}
+
+// explainUndecided says why an image cannot be judged. It returns "" if the guest is writing to another file, because
+// that settles the question.
+func explainUndecided(path string, newestInUse bool) string {
+	switch {
+	case isNetworkID(path):
+		return "they have no server in common, but the servers may only have new addresses"
+	case newestInUse:
+		return ""
+	}
+	return fmt.Sprintf("%s has a later time, but so would an old image that was copied", path)
 }
 
 // ranElsewhereSince reports whether the guest has run on another host since this host's record was written.

@@ -52,9 +52,9 @@ func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID strin
 	})
 }
 
-// hasNetworkImage reports whether one of the domains uses the network disk with this SourceID.
+// hasNetworkImage reports whether one of the domains may use the network disk with this SourceID, at any address.
 func hasNetworkImage(domains []*libvirtxml.Domain, id string) bool {
-	isImage := func(s *libvirtxml.DomainDiskSource) bool { return s.Network != nil && SameImage(SourceID(s), id) }
+	isImage := func(s *libvirtxml.DomainDiskSource) bool { return mayBeSameImage(SourceID(s), id) }
 	return slices.ContainsFunc(domains, func(d *libvirtxml.Domain) bool {
 		return slices.ContainsFunc(sourcesOf(d), isImage)
 	})

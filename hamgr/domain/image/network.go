@@ -63,12 +63,21 @@ func serverName(protocol string, host libvirtxml.DomainDiskSourceHost) string {
 // SameImage reports whether two results of SourceID are known to name one image. The servers of a network disk can
 // change over time, so one in common is enough. Without one, an image of the same name may be in another cluster.
 func SameImage(a, b string) bool {
+	return a == b || mayBeSameImage(a, b) && !onOtherServers(a, b)
+}
+
+// mayBeSameImage reports whether two network disks differ at most in their servers.
+func mayBeSameImage(a, b string) bool {
 	x, y := parseNetworkID(a), parseNetworkID(b)
-	if x.protocol == "" {
-		return a == b
-	}
+	return x.protocol != "" && x.protocol == y.protocol && x.name == y.name
+}
+
+// onOtherServers reports whether two network disks have the same protocol, but no server in common. The servers may be
+// different ones, or may have new addresses.
+func onOtherServers(a, b string) bool {
+	x, y := parseNetworkID(a), parseNetworkID(b)
 	common := slices.ContainsFunc(x.servers, func(server string) bool { return slices.Contains(y.servers, server) })
-	return common && x.protocol == y.protocol && x.name == y.name
+	return x.protocol != "" && x.protocol == y.protocol && !common
 }
 
 func isNetworkID(id string) bool { return parseNetworkID(id).protocol != "" }

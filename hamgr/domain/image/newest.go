@@ -78,6 +78,7 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 		if acceptCurrent {
 			c.record = diskRecord{
 				Disks: c.running, Run: run.ID, Generation: last.Generation, Replaced: true, AllKinds: true,
+				Readdressed: c.readdressed(),
 			}
 			if run.ID == "" {
 				c.record.Disks = c.defined
@@ -88,7 +89,8 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 		if reflect.DeepEqual(updated, stored) || len(updated.Disks) == 0 {
 			return nil
 		}
-		if err := updated.save(recordPath(h, name)); err != nil {
+		stored.Contents = updated.Contents // They can wait, so a full disk_dir does not fail the check after a shutdown.
+		if err := updated.save(recordPath(h, name)); err != nil && !reflect.DeepEqual(updated, stored) {
 			return fmt.Errorf("%w: %w", ErrNotRecorded, err)
 		}
 		return nil

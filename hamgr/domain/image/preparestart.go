@@ -34,11 +34,14 @@ func correctDefinition(ctx context.Context, h *virt.Host, report apiv1.GuestDisk
 	if err != nil {
 		return "", err
 	}
-	if report.Problem() == "" {
-		return "", checkNoNamesake(ctx, record, report.Domain)
-	}
 	if err := checkCorrectable(record, report); err != nil {
 		return "", err
+	}
+	if err := checkNoNamesake(comparison{record: record, diskDir: h.Images.Own}, report.Domain); err != nil {
+		return "", err
+	}
+	if report.Problem() == "" {
+		return "", nil
 	}
 	if err := UseNewest(ctx, h, report); err != nil {
 		return "", fmt.Errorf("%s, and that cannot be corrected: %w", report.Problem(), err)
@@ -46,16 +49,16 @@ func correctDefinition(ctx context.Context, h *virt.Host, report apiv1.GuestDisk
 	return report.Problem(), nil
 }
 
-// checkNoNamesake returns an error if a file below an empty mount point has the path of a newest image. A missing image
-// passes, because a hook of libvirt may mount it.
-func checkNoNamesake(ctx context.Context, record diskRecord, name string) error {
-	for path, id := range record.Identities {
-		if _, err := statImage(ctx, path); err != nil {
-			continue
-		}
-		if err := presence.Resolve(ctx, id).Err; errors.Is(err, presence.ErrUnmounted) {
-			return fmt.Errorf("%w, and another file has that path; mount it, or run hamgr disks %s --keep-older",
-				err, shell.Arg(name))
+// checkNoNamesake returns an error if the path of a newest image leads to an older file on other storage, or to an
+// unrecognized one below an empty mount point. A missing image passes, because a hook of libvirt may mount it.
+func checkNoNamesake(c comparison, name string) error {
+	for path := range c.record.Identities {
+		switch _, answer := c.examine(path); {
+		case errors.Is(answer.Err, errOlderNamesake):
+			return fmt.Errorf("%w; mount the right storage, or run hamgr disks %s --keep-older", answer.Err, shell.Arg(name))
+		case errors.Is(answer.Err, presence.ErrUnmounted):
+			return fmt.Errorf("%w; mount it, or run hamgr disks %s with --use-newest if that image is a current copy, "+
+				"or with --keep-older if it is an older one", answer.Err, shell.Arg(name))
 		}
 	}
 	return nil
@@ -67,6 +70,9 @@ func checkCorrectable(record diskRecord, report apiv1.GuestDisks) error {
 	for _, d := range report.Disks {
 		switch {
 		case d.Defined == "":
+		case d.Uncertain != "":
+			report.Disks = []apiv1.DiskFile{d}
+			return fmt.Errorf("%s; %s", report.Problem(), report.Advice())
 		case d.Gone || d.Error != "":
 			return fmt.Errorf("%s, which is not available (%s); make it available, or run hamgr disks %s --keep-older",
 				report.Problem(), cmp.Or(d.Error, "it no longer exists"), name)

@@ -152,8 +152,8 @@ func TestMissingImageBelowAnEmptyMountPointPreventsNoStart(t *testing.T) {
 	path := newFile(t, t.TempDir()+"/vms/a.raw")
 	c := afterRun(t, t.TempDir(), path)
 	unmount(c, path)
-	wantError(t, checkNoNamesake(t.Context(), c.record, "g1"), "another file has that path")
+	wantError(t, checkNoNamesake(c, "g1"), "which is not mounted")
 
 	must(t, os.Remove(path))
-	wantError(t, checkNoNamesake(t.Context(), c.record, "g1"), "")
+	wantError(t, checkNoNamesake(c, "g1"), "")
 }

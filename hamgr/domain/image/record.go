@@ -28,6 +28,13 @@ type diskRecord struct {
 
 	// Identities tells a deleted image from one whose storage is not mounted. Its keys are paths in Disks.
 	Identities map[string]presence.ID `json:"identities,omitempty"`
+	// Contents recognizes the regular files in Disks on any file system. Earlier releases ignore it, and drop it when
+	// they change the record.
+	Contents map[string]content `json:"contents,omitempty"`
+	// Undecided lists the images that the guest has been given since, and that may be older or newer than Disks.
+	Undecided []string `json:"undecided,omitempty"`
+	// Readdressed has the new names of network disks in Disks, which the user has confirmed during Run.
+	Readdressed map[string]string `json:"readdressed,omitempty"`
 	// Sources has a <disk> element for each image in Disks that has no path, with what QEMU needs to open the image.
 	Sources map[string]string `json:"sources,omitempty"`
 	// AllKinds is false in the records of releases that ignored network disks.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/beevik/etree"
+	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -44,6 +45,25 @@ func UseNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error
 		return err
 	}
 	return h.Redefine(ctx, report.Domain, text, t.String())
+}
+
+// ConfirmNewest records the user's word that the paths of the newest images lead to those images, wherever a report from
+// CheckNewest could not recognize them. The next check identifies them again.
+func ConfirmNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error {
+	// WithDomain serializes this with CheckNewest.
+	return h.WithDomain(ctx, report.Domain, "record the disks of", func(*libvirt.Domain) error {
+		r, err := loadRecord(recordPath(h, report.Domain))
+		if err != nil {
+			return err
+		}
+		for _, d := range report.Disks {
+			if d.Unrecognized() {
+				delete(r.Identities, d.Newest)
+				r.Replaced = true
+			}
+		}
+		return r.save(recordPath(h, report.Domain))
+	})
 }
 
 // attach changes a <disk> element to use one of the record's images.

@@ -21,7 +21,7 @@ func (c comparison) examine(path string) (fs.FileInfo, presence.Answer) {
 	info, err := statImage(ctx, path)
 	switch {
 	case err == nil:
-		if err := c.checkFileSystem(path); err != nil {
+		if err := c.recognize(path, info); err != nil {
 			return nil, presence.Answer{State: presence.Unreachable, Err: err}
 		}
 		return info, presence.Answer{State: presence.Present}
@@ -58,28 +58,38 @@ func (c comparison) explainAbsence(ctx context.Context, path string, notFound er
 	return unreachable
 }
 
-// checkFileSystem returns an error if a path no longer leads to the file system of the recorded image. An older image
-// with the same name may lie below an empty mount point.
-func (c comparison) checkFileSystem(path string) error {
+// checkStorage returns an error if a path no longer leads to the file system or the volume of the recorded image. An
+// older image with the same name may lie below an empty mount point.
+func (c comparison) checkStorage(path string) error {
 	id, known := c.record.Identities[path]
 	if !known {
 		return nil
 	}
-	err := presence.Resolve(context.Background(), id).Err
-	if errors.Is(err, presence.ErrUnmounted) || errors.Is(err, presence.ErrOtherFileSystem) {
-		return err
+	answer := presence.Resolve(context.Background(), id)
+	otherVolume := id.Label != "" && answer.State == presence.Changed
+	if otherVolume || errors.Is(answer.Err, presence.ErrUnmounted) || errors.Is(answer.Err, presence.ErrOtherFileSystem) {
+		return answer.Err
 	}
 	return nil
 }
 
-// anyPathLeadsElsewhere reports whether the guest runs from a recorded path that now leads to another file system.
+// anyPathLeadsElsewhere reports whether the guest runs from a recorded path that now leads to other storage.
 func (c comparison) anyPathLeadsElsewhere() bool {
 	for _, image := range c.running {
-		if c.checkFileSystem(image.Path) != nil {
+		if c.checkStorage(image.Path) != nil {
 			return true
 		}
 	}
 	return false
+}
+
+// wasCopiedInPlace reports whether a recorded path leads to other storage, on which the image has been recognized.
+func (c comparison) wasCopiedInPlace(path string) bool {
+	if c.checkStorage(path) == nil {
+		return false
+	}
+	_, answer := c.examine(path)
+	return answer.State == presence.Present
 }
 
 // wasRenamed reports whether other is the very image that was recorded as newest.
@@ -89,13 +99,13 @@ func (c comparison) wasRenamed(newest, other string) bool {
 	return id.Distinct() && presence.Resolve(context.Background(), id).State == presence.Present
 }
 
-// identitiesFor returns the Identities of an updated record. Each run identifies its images once, and an image that
-// cannot be examined keeps its identity.
+// identitiesFor returns the Identities of an updated record. Each run identifies its images once, and again if their
+// storage is copied afterwards. An image that cannot be examined keeps its identity.
 func (c comparison) identitiesFor(updated diskRecord) map[string]presence.ID {
 	ids := map[string]presence.ID{}
 	for _, image := range updated.Disks {
 		id, known := c.record.Identities[image.Path]
-		if !known || updated.Run != c.record.Run {
+		if !known || updated.Run != c.record.Run || c.run.ID == "" && c.wasCopiedInPlace(image.Path) {
 			if found, err := presence.Identify(context.Background(), image.Path); err == nil {
 				id, known = found, true
 			}

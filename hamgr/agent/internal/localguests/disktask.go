@@ -9,7 +9,7 @@ import (
 )
 
 // diskCheckInterval is the time between two checks of a guest's disks. They are checked sooner after any domain has
-// been defined or started, and after a block job.
+// been defined, started or shut down, and after a block job.
 const diskCheckInterval = 10 * time.Second
 
 // restoreGrace is how long the check waits for a restore to update the definition of a guest that is already running.

@@ -63,7 +63,8 @@ type host interface {
 type realHost struct{ n *node.Node }
 
 func (h realHost) Events(ctx context.Context) <-chan virt.Event {
-	return h.n.Libvirt.Events(ctx, virt.EventStarted, virt.EventReconnected, virt.EventDefined, virt.EventDiskJobDone)
+	return h.n.Libvirt.Events(ctx,
+		virt.EventStarted, virt.EventShutDown, virt.EventReconnected, virt.EventDefined, virt.EventDiskJobDone)
 }
 
 func (h realHost) List(ctx context.Context) (map[string]virt.Summary, error) {

@@ -1,0 +1,99 @@
+package image
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// A file that is copied to another disk gets a new inode and a new time of birth, but can keep its size and its
+// modification time. This file records those two for the newest images, and recognizes the images by them. No data is
+// read: a checksum of terabytes takes hours, and equal samples prove nothing.
+
+// content describes the data in a regular file.
+type content struct {
+	Size     int64 `json:"size"`
+	Modified int64 `json:"modified_ns"`
+	// Final means that the guest was not using the file. Otherwise, Modified is only a lower limit. That is all that a
+	// host knows after it has lost power.
+	Final bool `json:"final,omitempty"`
+}
+
+// contentOf describes a file that is not in use.
+func contentOf(info fs.FileInfo) content {
+	return content{Size: info.Size(), Modified: info.ModTime().UnixNano(), Final: true}
+}
+
+// timePrecisions are the units to which file systems and archives cut modification times.
+var timePrecisions = []time.Duration{time.Nanosecond, 100 * time.Nanosecond, time.Microsecond, time.Second}
+
+func (c content) hasTimeOf(info fs.FileInfo) bool {
+	return slices.ContainsFunc(timePrecisions, func(unit time.Duration) bool {
+		return info.ModTime().Equal(time.Unix(0, c.Modified).Truncate(unit))
+	})
+}
+
+// matches reports whether a file has this content.
+func (c content) matches(info fs.FileInfo) bool {
+	return c.Final && info.Size() == c.Size && c.hasTimeOf(info)
+}
+
+// isNewerThan reports whether a file was last written before this content. Devices have no useful modification time.
+func (c content) isNewerThan(info fs.FileInfo) bool {
+	return info.Mode().IsRegular() && info.ModTime().UnixNano() < c.Modified && !c.hasTimeOf(info)
+}
+
+// These errors describe a namesake, which has the path of a newest image but is on other storage.
+var (
+	errOlderNamesake = errors.New("the file there is older than the guest's last writes")
+	errUnrecognized  = errors.New("the image there may or may not have the guest's last writes")
+)
+
+// recognize returns nil if the file or device that has a recorded path is the recorded image.
+// Errors: errOlderNamesake, errUnrecognized.
+func (c comparison) recognize(path string, info fs.FileInfo) error {
+	moved, recorded := c.checkStorage(path), c.record.Contents[path]
+	switch {
+	case moved == nil, recorded.matches(info):
+		return nil
+	case recorded.isNewerThan(info):
+		return fmt.Errorf("%w; %w", moved, errOlderNamesake)
+	case c.isBesideRecord(path) && info.Size() >= recorded.Size: // An interrupted copy is shorter.
+		return nil
+	}
+	return fmt.Errorf("%w; %w", moved, errUnrecognized)
+}
+
+// isBesideRecord reports whether the data of an image is in disk_dir, so that it is copied together with its record.
+func (c comparison) isBesideRecord(path string) bool {
+	return virt.GenerationOf(c.diskDir, path) > 0 && storage.DataOf(path) == path
+}
+
+// contentsFor returns the Contents of an updated record. They change when a run begins and after it has ended, but not
+// with each write. An image that is unreachable or is not recognized keeps its entry.
+func (c comparison) contentsFor(updated diskRecord) map[string]content {
+	contents, running := map[string]content{}, slices.Collect(maps.Values(c.running))
+	for _, image := range updated.Disks {
+		inUse := slices.ContainsFunc(running, func(i Image) bool { return i.Path == image.Path })
+		entry, known := c.record.Contents[image.Path]
+		sameRun := known && inUse && updated.Run == c.record.Run
+		if !sameRun && filepath.IsAbs(image.Path) {
+			if info, answer := c.examine(image.Path); answer.State == presence.Present {
+				entry, known = contentOf(info), info.Mode().IsRegular()
+			}
+		}
+		if known {
+			entry.Final = entry.Final && !inUse
+			contents[image.Path] = entry
+		}
+	}
+	return nilIfEmpty(contents)
+}
