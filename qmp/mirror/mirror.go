@@ -8,6 +8,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -28,12 +29,18 @@ type Disk struct {
 	Top   bool   // the server has the image below, too: only what lies over it is sent
 	Rest  bool   // the server has all of it already, or gets it otherwise: only what is written from now on is sent
 
+	// Background lets the guest's writes complete before they are mirrored, until BlockWrites is called.
+	Background bool
+
 	Writable    bool   // ReadChanges also lets its caller write to the disk
 	Granularity uint64 // of its dirty bitmaps, in bytes; 0: it follows from Size
 }
 
 // Start begins to mirror a disk. serve is given the socket and returns at once: an NBD server has to
 // answer there already while Start runs. The job ends with the socket, and the guest writes on.
+//
+// If QEMU does not answer, the job may exist despite the error. The socket then stays open, and the caller closes it
+// after StopServed.
 func Start(ctx context.Context, c *qmp.Client, d Disk, serve func(*net.UnixConn)) error {
 	ours, theirs, err := qmp.SocketPair()
 	if err != nil {
@@ -48,18 +55,45 @@ func Start(ctx context.Context, c *qmp.Client, d Disk, serve func(*net.UnixConn)
 	if d.Rest {
 		sync = "none"
 	}
-	if err = c.PassFile(ctx, name, theirs); err == nil {
-		err = c.Execute(ctx, "drive-mirror", map[string]any{
-			"job-id": name, "device": d.Node, "mode": "existing", "sync": sync, "copy-mode": "write-blocking", "speed": d.Speed,
-			"buf-size": CopyBuffer,
-			"target":   fmt.Sprintf(`json:{"driver":"raw","discard":"unmap","file":{"driver":"nbd","discard":"unmap","export":%q,"server":{"type":"fd","str":%q}}}`, d.Name, name),
-		}, nil)
+	mode := writeBlocking
+	if d.Background {
+		mode = "background"
 	}
-	if err != nil {
+	if err := c.PassFile(ctx, name, theirs); err != nil {
 		ours.Close()
 		return fmt.Errorf("mirror of %s: %w", d.Name, err)
 	}
+	err = c.Execute(ctx, "drive-mirror", map[string]any{
+		"job-id": name, "device": d.Node, "mode": "existing", "sync": sync, "copy-mode": mode, "speed": d.Speed,
+		"buf-size": CopyBuffer,
+		"target":   fmt.Sprintf(`json:{"driver":"raw","discard":"unmap","file":{"driver":"nbd","discard":"unmap","export":%q,"server":{"type":"fd","str":%q}}}`, d.Name, name),
+	}, nil)
+	if _, refused := errors.AsType[*qmp.CommandError](err); refused {
+		ours.Close()
+	}
+	if err != nil {
+		return fmt.Errorf("mirror of %s: %w", d.Name, err)
+	}
 	return nil
+}
+
+const writeBlocking = "write-blocking"
+
+// CanBlockWrites reports whether QEMU supports BlockWrites, as it does since version 8.2.
+func CanBlockWrites(ctx context.Context, c *qmp.Client) (bool, error) {
+	err := BlockWrites(ctx, c, Disk{}) // There is no such job.
+	if errors.Is(err, qmp.ErrUnknownCommand) {
+		return false, nil
+	}
+	err = qmp.UnlessRefused(err)
+	return err == nil, err
+}
+
+// BlockWrites makes the guest's writes wait for a job that was started in the background. Until then, the job is never
+// in sync, but its server can die at any time without endangering QEMU; see stop.go.
+func BlockWrites(ctx context.Context, c *qmp.Client, d Disk) error {
+	change := map[string]any{"id": JobOf(d), "type": "mirror", "copy-mode": writeBlocking}
+	return c.Execute(ctx, "block-job-change", change, nil)
 }
 
 // CopyBuffer is how many bytes of the initial copy QEMU has in flight for each disk. A write of the guest can queue
@@ -71,6 +105,7 @@ type Progress struct {
 	Done, Total uint64 // bytes; Total grows while the guest writes
 	Jobs        int
 	Synced      bool // each has all of its disk, and gets each write from now on
+	Scanning    bool // one does not know yet what it has to copy, and so reports no progress
 }
 
 type job struct {
@@ -93,6 +128,7 @@ func Query(ctx context.Context, c *qmp.Client) (p Progress, err error) {
 		p.Done += j.Done
 		p.Total += j.Total
 		p.Synced = p.Synced && j.inSync()
+		p.Scanning = p.Scanning || !j.Ready && j.Done == j.Total // QEMU 7.2 adds mirrored writes to both.
 	}
 	return p, err
 }

@@ -42,6 +42,11 @@ func (*busyDisk) Zero(uint64, uint64) error { return nil }
 
 func newBusyDisk(t *testing.T, inSync bool) *busyDisk {
 	t.Helper()
+	return startBusyDisk(t, inSync, false)
+}
+
+func startBusyDisk(t *testing.T, inSync, background bool) *busyDisk {
+	t.Helper()
 	// The job's bitmaps get their own mappings, so QEMU dies as soon as it uses one that it has freed.
 	t.Setenv("MALLOC_MMAP_THRESHOLD_", "65536")
 	source := filepath.Join(t.TempDir(), "source")
@@ -54,7 +59,7 @@ func newBusyDisk(t *testing.T, inSync bool) *busyDisk {
 	d.command("drive_add 0 if=none,id=slow,node-name=vdb,driver=throttle,throttle-group=limit," +
 		"file.driver=file,file.filename=/dev/fdset/1,file.locking=off,file.auto-read-only=off")
 
-	disk := mirror.Disk{Name: "vdb", Node: "vdb", Rest: inSync, Speed: 1}
+	disk := mirror.Disk{Name: "vdb", Node: "vdb", Rest: inSync, Speed: 1, Background: background}
 	check.Must(t, mirror.Start(d.ctx, d.qemu, disk, func(conn *net.UnixConn) {
 		d.conn = conn
 		go func() { _ = Serve(conn, busyDiskSize, d) }() // The tests close the socket under it.
@@ -132,6 +137,15 @@ func TestQEMUSurvivesTheEndOfAMirror(t *testing.T) {
 		if p := d.progress(); p.Jobs != 1 || p.Synced {
 			t.Fatalf("got %+v, want one job that is still copying", p)
 		}
+		d.stop()
+	})
+
+	t.Run("its server dies during a background copy", func(t *testing.T) {
+		d := startBusyDisk(t, false, true)
+		d.startWrites()
+		check.Must(t, d.conn.Close())
+		_ = mirror.SetSpeed(d.ctx, d.qemu, 1<<30) // This wakes the job, unless it has failed already.
+		check.Until(t, "the job has failed", func() bool { return d.progress().Jobs == 0 })
 		d.stop()
 	})
 
