@@ -46,6 +46,7 @@ type blockJob struct {
 	start     func(*libvirt.Domain) error
 	progress  func(done, total uint64) // may be nil
 
+	cleanUp     func()       // may be nil; called once the job is ready
 	beforePivot func() error // may be nil; an error prevents the pivot
 }
 
@@ -60,18 +61,33 @@ func runBlockJob(ctx context.Context, h guestHost, name string, job blockJob) er
 		return h.WithDomain(ctx, name, job.operation, func(d *libvirt.Domain) error { return f(d) })
 	}
 	start := func() error { return h.WithDomain(ctx, name, job.operation, job.start) }
+	return job.run(ctx, scan, withDisks, start)
+}
+
+func (job blockJob) run(ctx context.Context, scan jobScan, withDisks func(func(blockDevices) error) error,
+	start func() error,
+) error {
 	if err := job.begin(ctx, scan, withDisks, start); err != nil {
 		return err
 	}
 
-	return wait.Poll(ctx, blockJobPoll, func() (bool, error) {
-		var pivoted bool
-		err := h.WithDomain(ctx, name, job.operation, func(d *libvirt.Domain) (err error) {
-			pivoted, err = job.pivot(d)
-			return err
+	await := func(step func(blockDevices) (bool, error)) error {
+		return wait.Poll(ctx, blockJobPoll, func() (bool, error) {
+			var done bool
+			err := withDisks(func(d blockDevices) (err error) {
+				done, err = step(d)
+				return err
+			})
+			return err == nil && done, err
 		})
-		return err == nil && pivoted, err
-	})
+	}
+	if job.cleanUp != nil { // After the pivot, no record would remind a later daemon to do this.
+		if err := await(job.caughtUp); err != nil {
+			return err
+		}
+		job.cleanUp()
+	}
+	return await(job.pivot)
 }
 
 // scanOf describes the job as QEMU sees it.
@@ -88,7 +104,7 @@ func (job blockJob) scanOf(ctx context.Context, h guestHost, name string) (jobsc
 	if !found {
 		return jobscan.Job{}, fmt.Errorf("%s has no writable disk %s", name, job.disk)
 	}
-	scan.Monitor = h.Monitor(name)
+	scan.Guest, scan.Monitor = name, h.Monitor(name)
 	return scan, nil
 }
 
@@ -144,8 +160,8 @@ func (job blockJob) begin(ctx context.Context, scan jobScan, withDisks func(func
 	return scan.Start(ctx, start)
 }
 
-// pivot completes the job if its destination has caught up with the guest's writes.
-func (job blockJob) pivot(d blockDevices) (pivoted bool, err error) {
+// caughtUp reports whether the job is ready, and its destination has all of the guest's writes.
+func (job blockJob) caughtUp(d blockDevices) (bool, error) {
 	info, err := d.GetBlockJobInfo(job.disk, 0)
 	if err != nil {
 		return false, err
@@ -153,11 +169,16 @@ func (job blockJob) pivot(d blockDevices) (pivoted bool, err error) {
 	if info.Type != job.kind {
 		return false, errBlockJobGone
 	}
-	if job.progress != nil {
+	if job.progress != nil && info.End > 1 { // libvirt reports a length of 1 during the scan.
 		job.progress(info.Cur, info.End)
 	}
-	if info.Cur < info.End {
-		return false, nil
+	return info.Cur >= info.End, nil
+}
+
+// pivot completes the job if its destination has caught up with the guest's writes.
+func (job blockJob) pivot(d blockDevices) (pivoted bool, err error) {
+	if ready, err := job.caughtUp(d); !ready {
+		return false, err
 	}
 	if job.beforePivot != nil {
 		if err := job.beforePivot(); err != nil {

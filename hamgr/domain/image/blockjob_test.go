@@ -2,14 +2,20 @@ package image
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"os"
+	"reflect"
 	"strings"
 	"testing"
 
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/qmptest"
 )
 
 // oneBlockJob answers for a single block job, because libvirt's test driver has none.
@@ -174,4 +180,84 @@ func TestUnprovenCopyTellsTheUserToStartAgain(t *testing.T) {
 	s := &jobSteps{running: libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY}
 	withDisks := func(f func(blockDevices) error) error { return f(s) }
 	wantError(t, blockJob{kind: s.running}.begin(t.Context(), s, withDisks, nil), "run the command again")
+}
+
+func TestCopyIsCleanedUpWhenItIsReadyAndBeforeThePivot(t *testing.T) {
+	const kind = libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY
+	for name, c := range map[string]struct {
+		guest jobSteps
+		steps string
+		err   error
+	}{
+		"ready":    {jobSteps{running: kind, sound: true}, "look judge look clean look pivot", nil},
+		"unproven": {jobSteps{running: kind}, "look judge", errBlockJobUnproven},
+		"failed":   {jobSteps{}, "look guard look", errBlockJobGone},
+	} {
+		s := &c.guest
+		job := blockJob{kind: kind, cleanUp: func() { s.step("clean") }}
+		err := job.run(t.Context(), s, func(f func(blockDevices) error) error { return f(s) }, func() error { return nil })
+		if got := strings.Join(s.steps, " "); got != c.steps || !errors.Is(err, c.err) {
+			t.Errorf("%s: got the steps %q and %v, want %q and %v", name, got, err, c.steps, c.err)
+		}
+	}
+}
+
+func TestScanDoesNotReplaceTheSizeOfTheDisk(t *testing.T) {
+	for end, want := range map[uint64]uint64{1: 0, 512: 512} {
+		var got uint64
+		job := blockJob{progress: func(_, total uint64) { got = total }}
+		_, err := job.caughtUp(&oneBlockJob{info: libvirt.DomainBlockJobInfo{End: end}})
+		if got != want || err != nil {
+			t.Errorf("got a total of %d and %v, want %d", got, err, want)
+		}
+	}
+}
+
+func TestEndedMoveIsCleanedUp(t *testing.T) {
+	f := newFakeMove(t, "file")
+	if err := f.run((*fakeMove).fail); !f.cleanedUp {
+		t.Errorf("got %v and no cleanup after the job, want one", err)
+	}
+
+	f = newFakeMove(t, "file")
+	wantError(t, f.run((*fakeMove).interrupt), "canceled")
+	f.now.copyTo = ""
+	if err := f.sweep(false); !f.cleanedUp {
+		t.Errorf("got %v and no cleanup by the next daemon, want one", err)
+	}
+}
+
+func TestZeroesOfAMoveAreRemovedUnlessAnImageIsStalled(t *testing.T) {
+	for _, stall := range []error{nil, errTimeout} {
+		var deleted bool
+		monitor := qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
+			deleted = deleted || command == "blockdev-del"
+			return json.RawMessage(`[{"node-name": "zero-top", "ready": true}]`), nil
+		})
+		responding := func(context.Context, *libvirtxml.Domain) error { return stall }
+		libvirtDisk{host: bareHost{monitor: qmp.New(monitor)}, responding: responding}.cleanUp(t.Context())
+		if want := stall == nil; deleted != want {
+			t.Errorf("got a deletion: %v, want %v", deleted, want)
+		}
+	}
+}
+
+func TestZeroesOfACopyAreNoBackingImage(t *testing.T) {
+	const options = `json:{"backing": {}, "driver": "qcow2", "file": {"driver": "file", "filename": "/a"}}`
+	covered, plain := imageInfo{File: options, Backing: &imageInfo{Format: "null-co"}}, imageInfo{File: "/a"}
+	for name, c := range map[string]struct{ reported, want imageInfo }{
+		"one image":      {covered, plain},
+		"a chain":        {imageInfo{File: options, Backing: &covered}, imageInfo{File: "/a", Backing: &plain}},
+		"a plain name":   {imageInfo{File: "/a", Backing: covered.Backing}, plain},
+		"without zeroes": {imageInfo{File: options, Backing: &plain}, imageInfo{File: options, Backing: &plain}},
+	} {
+		monitor := qmptest.NewMonitor(func(string, json.RawMessage, []*os.File) (any, error) {
+			return []map[string]any{{"qdev": "a", "inserted": driveInfo{Image: c.reported}}}, nil
+		})
+		drives, err := queryDrives(t.Context(), bareHost{monitor: qmp.New(monitor)}, "")
+		must(t, err)
+		if got := drives["a"].Image; !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package image
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"strings"
 
 	"libvirt.org/go/libvirt"
@@ -36,6 +37,24 @@ type imageInfo struct {
 	BackingFormat string     `json:"backing-filename-format"`
 }
 
+// hideZeroes describes the chain as it is without the zeroes that package jobscan puts below it during a copy, and
+// reports whether it had any. They would make a plain image look like an overlay. QEMU also replaces the name of each
+// image above them with its options.
+func (i *imageInfo) hideZeroes() bool {
+	switch {
+	case i.Backing == nil:
+		return false
+	case i.Backing.Format == "null-co":
+		i.Backing = nil
+	case !i.Backing.hideZeroes():
+		return false
+	}
+	var options struct{ File struct{ Filename string } }
+	_ = json.Unmarshal([]byte(strings.TrimPrefix(i.File, "json:")), &options) // Any other name is kept.
+	i.File = cmp.Or(options.File.Filename, i.File)
+	return true
+}
+
 // queryDrives returns the media in a guest's drives, by libvirt's alias of the drive. It omits empty drives.
 func queryDrives(ctx context.Context, h guestHost, name string) (map[string]*driveInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
@@ -50,6 +69,7 @@ func queryDrives(ctx context.Context, h guestHost, name string) (map[string]*dri
 	drives := map[string]*driveInfo{}
 	for _, d := range reply {
 		if d.Inserted != nil {
+			d.Inserted.Image.hideZeroes()
 			drives[deviceAlias(d.Device)] = d.Inserted
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func Relocate(
 	ctx context.Context, h *virt.Host, name string, m apiv1.MovedDisk, progress func(done, total uint64),
 ) error {
-	r := relocation{host: h, guest: name, move: m, disk: libvirtDisk{h, name, m.Target, progress}}
+	r := relocation{host: h, guest: name, move: m, disk: newLibvirtDisk(h, name, m.Target, progress)}
 	err := r.run(ctx)
 	if m.Pool != "" && !isVolume(m) { // Then libvirt's tools show the new file.
 		_ = withPool(ctx, h, m.Pool, func(p storagePool) error { return p.Refresh(0) })

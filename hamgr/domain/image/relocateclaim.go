@@ -110,7 +110,7 @@ func (c claim) leftBehind() error {
 // isMoving returns true, and copies that are still running.
 func RemoveAbandoned(ctx context.Context, h *virt.Host, isMoving func(guest string) bool) error {
 	return removeAbandoned(ctx, h, isMoving, func(c claim) guestDisk {
-		return libvirtDisk{host: h, guest: c.Guest, target: c.Target}
+		return newLibvirtDisk(h, c.Guest, c.Target, nil)
 	})
 }
 
@@ -133,11 +133,13 @@ func removeAbandoned(
 			continue
 		}
 
-		now, err := diskOf(c).state(ctx)
+		disk := diskOf(c)
+		now, err := disk.state(ctx)
 		if err != nil {
 			failures = append(failures, err)
 			continue
 		}
+		disk.cleanUp(ctx)
 		if err := c.abandon(ctx, h, now, false); !errors.Is(err, errStillCopying) {
 			failures = append(failures, err)
 		}

@@ -1,7 +1,6 @@
 package image
 
 import (
-	"context"
 	"os"
 	"testing"
 
@@ -92,10 +91,8 @@ func TestClaimWithoutARunProvesNothing(t *testing.T) {
 
 func TestClaimStaysWhileItsUsersAreUnknown(t *testing.T) {
 	f := interruptedMove(t, "file")
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	err := removeAbandoned(ctx, f.host, func(string) bool { return false }, func(claim) guestDisk { return f })
-	wantError(t, err, "is in use")
+	f.host.Close()
+	wantError(t, f.sweep(false), "is in use")
 	f.want(claimed)
 }
 

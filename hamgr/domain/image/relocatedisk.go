@@ -32,6 +32,8 @@ type guestDisk interface {
 	// copy returns after the pivot. Without a source in the image, it only continues a copy in progress.
 	copy(ctx context.Context, to newImage, format string, beforePivot func() error) error
 	abort(ctx context.Context) error
+	// cleanUp removes what a copy has added to QEMU, unless a job still needs that.
+	cleanUp(ctx context.Context)
 }
 
 // diskState describes a disk of a guest. It is zero if the guest does not exist.
@@ -58,6 +60,7 @@ func (r *relocation) run(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(failure, fmt.Errorf("cannot tell which image the guest uses, so both are kept: %w", err))
 	}
+	r.disk.cleanUp(ctx)
 	if SameImage(now.source, r.move.To) {
 		return r.allowPivot(ctx) // Somebody else may have completed the job.
 	}

@@ -31,6 +31,7 @@ type fakeMove struct {
 	beforePivot         func() error
 	stalled, cannotStop bool
 	stopDaemon          context.CancelFunc
+	cleanedUp           bool // after the end of the job
 }
 
 // moveKinds names the kinds of destination. The test driver's logical volumes have no UUID, so they stand for ZFS.
@@ -82,6 +83,8 @@ func (f *fakeMove) abort(context.Context) error {
 	f.now.copyTo = ""
 	return nil
 }
+
+func (f *fakeMove) cleanUp(context.Context) { f.cleanedUp = f.now.copyTo == "" }
 
 func (f *fakeMove) pivot() error {
 	if err := f.beforePivot(); err != nil {

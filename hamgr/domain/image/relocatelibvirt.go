@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
 )
 
 // libvirtDisk is the guestDisk of a real guest.
@@ -17,6 +18,12 @@ type libvirtDisk struct {
 	host          guestHost
 	guest, target string
 	progress      func(done, total uint64)
+	responding    func(context.Context, *libvirtxml.Domain) error // CheckResponding
+}
+
+func newLibvirtDisk(h *virt.Host, guest, target string, progress func(done, total uint64)) libvirtDisk {
+	responding := func(ctx context.Context, d *libvirtxml.Domain) error { return CheckResponding(ctx, h, d) }
+	return libvirtDisk{h, guest, target, progress, responding}
 }
 
 func (l libvirtDisk) state(ctx context.Context) (diskState, error) {
@@ -74,6 +81,7 @@ func (l libvirtDisk) copy(ctx context.Context, to newImage, format string, befor
 		disk:        l.target,
 		kind:        libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY,
 		progress:    l.progress,
+		cleanUp:     func() { l.cleanUp(ctx) },
 		beforePivot: beforePivot,
 		start: func(d *libvirt.Domain) error {
 			dest, flags, err := to.copyArguments(format)
@@ -103,5 +111,16 @@ func (i newImage) copyArguments(format string) (string, libvirt.DomainBlockCopyF
 func (l libvirtDisk) abort(ctx context.Context) error {
 	return l.host.WithDomain(ctx, l.guest, "abort the disk copy of", func(d *libvirt.Domain) error {
 		return d.BlockJobAbort(l.target, 0)
+	})
+}
+
+func (l libvirtDisk) cleanUp(ctx context.Context) {
+	// What remains after an error is harmless, and the next move or sync removes it.
+	_ = jobscan.CleanUp(ctx, l.guest, l.host.Monitor(l.guest), func() (*libvirtxml.Domain, error) {
+		i, err := l.host.Inspect(ctx, l.guest)
+		if err != nil {
+			return nil, err
+		}
+		return i.Domain, l.responding(ctx, i.Domain)
 	})
 }

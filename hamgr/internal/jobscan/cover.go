@@ -3,18 +3,48 @@ package jobscan
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 )
 
 // A qcow2 image without a backing image reads as zeroes where it is not allocated. A backing image of zeroes therefore
-// changes nothing for the guest, but the scan finds the whole disk allocated. The change exists only in QEMU's memory,
-// and does no harm if this process dies before it is undone.
+// changes nothing for the guest, but the scan finds the whole disk allocated. The change exists only in QEMU's memory.
+//
+// A job keeps a pointer to the lowest node of its source, and QEMU crashes if that node leaves the chain during the
+// scan. Only CleanUp removes the zeroes, and it decides by QEMU's list of jobs alone. A job's length proves nothing,
+// because QEMU 7.2 adds the guest's writes to it during the scan.
 
-// zeroes returns the name of the backing node. QEMU allows 31 characters.
-func (j Job) zeroes() string { return "zero-" + j.Node }
+// zeroesPrefix and the name of the disk's top node make the name of the backing node. QEMU allows 31 characters.
+const zeroesPrefix = "zero-"
+
+func (j Job) zeroes() string { return zeroesPrefix + j.Node }
+
+func isZeroes(node string) bool { return strings.HasPrefix(node, zeroesPrefix) }
+
+// lockedGuests contains the names of the guests for which lock is held.
+var lockedGuests sync.Map
+
+// lock keeps CleanUp away from zeroes whose job is about to start. It is held for a few commands, and never for a scan.
+// A command that has timed out needs no lock, because later ones queue behind it. unlock may be called repeatedly.
+func lock(ctx context.Context, guest string) (unlock func(), err error) {
+	for {
+		if _, held := lockedGuests.LoadOrStore(guest, nil); !held {
+			return sync.OnceFunc(func() { lockedGuests.Delete(guest) }), nil
+		}
+		if err := wait.Sleep(ctx, pollInterval); err != nil {
+			return nil, err
+		}
+	}
+}
 
 // cover puts zeroes below a qcow2 node.
 func (j Job) cover(ctx context.Context, image *node) error {
@@ -30,12 +60,80 @@ func (j Job) cover(ctx context.Context, image *node) error {
 	return j.setBacking(ctx, image, j.zeroes())
 }
 
-// uncover undoes cover, as far as that has succeeded. A failure does not affect the job or the guest.
-func (j Job) uncover(ctx context.Context, image *node) {
-	if image.child != nil {
-		_ = j.setBacking(ctx, image, nil)
-		_ = j.Monitor.Execute(ctx, "blockdev-del", map[string]any{"node-name": j.zeroes()}, nil)
+// CleanUp removes the zeroes that this or an earlier process has put below a guest's disks. It is safe at any time,
+// because it does nothing while any job may be scanning, even one that hamgr has not started.
+//
+// inspect returns the running guest's XML, or an error if one of its images is stalled. Unless there is something to
+// remove, CleanUp neither calls inspect nor makes QEMU examine an image.
+func CleanUp(ctx context.Context, guest string, monitor *qmp.Client, inspect func() (*libvirtxml.Domain, error)) error {
+	unlock, err := lock(ctx, guest)
+	if err != nil {
+		return err
 	}
+	defer unlock()
+
+	j := Job{Monitor: monitor}
+	var zeroes []links
+	if err := monitor.Execute(ctx, "query-blockstats", map[string]any{"query-nodes": true}, &zeroes); err != nil {
+		return err
+	}
+	if zeroes = slices.DeleteFunc(zeroes, func(l links) bool { return !isZeroes(l.Name) }); len(zeroes) == 0 {
+		return nil
+	}
+	if scanning, err := j.anyScanning(ctx); scanning || err != nil {
+		return err
+	}
+
+	domain, err := inspect()
+	if err != nil {
+		return err
+	}
+	err = j.uncover(ctx, domain)
+	for _, l := range zeroes { // QEMU refuses to delete a node that is still below an image.
+		err = errors.Join(err, qmp.UnlessRefused(monitor.Execute(ctx, "blockdev-del", map[string]any{"node-name": l.Name}, nil)))
+	}
+	return err
+}
+
+// anyScanning reports whether any job of the guest may still need the lowest node of its source. A backup job never
+// does, and never becomes ready.
+func (j Job) anyScanning(ctx context.Context) (bool, error) {
+	var all []state
+	err := j.Monitor.Execute(ctx, "query-block-jobs", nil, &all)
+	return slices.ContainsFunc(all, func(s state) bool {
+		return !s.Ready && s.Status != "concluded" && s.Type != "backup"
+	}), err
+}
+
+// uncover takes the zeroes out of the chains of a guest's disks.
+func (j Job) uncover(ctx context.Context, domain *libvirtxml.Domain) error {
+	nodes, drives, err := j.graph(ctx)
+	if err != nil {
+		return err
+	}
+	for _, disk := range guestxml.WritableDisks(domain) {
+		i := slices.IndexFunc(drives, func(l links) bool { return l.isDriveOf(disk) })
+		if i < 0 {
+			continue
+		}
+		c, err := chainOf(&drives[i], nodes)
+		if err != nil {
+			return err
+		}
+		if !c.bottom().covered {
+			continue
+		}
+
+		// A user may have started a job while the images were examined.
+		if scanning, err := j.anyScanning(ctx); scanning || err != nil {
+			return err
+		}
+		j.Driver = disk.Driver
+		if err := j.setBacking(ctx, c.bottom(), nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // setBacking reopens a qcow2 node with another backing node, or none if backing is nil. QEMU resets the options that

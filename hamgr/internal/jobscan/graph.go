@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirtxml"
 )
 
 // node is a node of QEMU's block graph, as query-named-block-nodes reports it.
@@ -19,7 +22,8 @@ type node struct {
 	} `json:"cache"`
 	Bitmaps []bitmap `json:"dirty-bitmaps"`
 
-	child *node // stores this node's data, or is what this node filters; nil for a protocol node
+	child   *node // stores this node's data, or is what this node filters; nil for a protocol node
+	covered bool  // it has zeroes below it; chainOf sets this
 }
 
 type bitmap struct {
@@ -62,6 +66,11 @@ type links struct {
 	Name    string `json:"node-name"`
 	Child   *links `json:"parent"` // QEMU calls it the parent.
 	Backing *links `json:"backing"`
+	Device  string `json:"qdev"` // libvirt's alias, or a path that contains it; only for the top node of a drive
+}
+
+func (l links) isDriveOf(disk *libvirtxml.DomainDisk) bool {
+	return disk.Alias != nil && slices.Contains(strings.Split(l.Device, "/"), disk.Alias.Name)
 }
 
 // nodes returns the nodes of all disks by name.
@@ -87,27 +96,39 @@ func (j Job) nodes(ctx context.Context) (map[string]*node, error) {
 	return nodes, nil
 }
 
-// chain returns the disk's chain, without any zeroes that an interrupted Start has left below it.
-func (j Job) chain(ctx context.Context) (chain, error) {
-	nodes, err := j.nodes(ctx)
-	if err != nil {
-		return nil, err
+// graph returns all nodes by name, and the top node of each drive.
+func (j Job) graph(ctx context.Context) (nodes map[string]*node, drives []links, err error) {
+	if nodes, err = j.nodes(ctx); err != nil {
+		return nil, nil, err
 	}
-	var drives []links
-	if err := j.Monitor.Execute(ctx, "query-blockstats", nil, &drives); err != nil {
+	err = j.Monitor.Execute(ctx, "query-blockstats", nil, &drives)
+	return nodes, drives, err
+}
+
+// chain returns the chain of the job's disk.
+func (j Job) chain(ctx context.Context) (chain, error) {
+	nodes, drives, err := j.graph(ctx)
+	if err != nil {
 		return nil, err
 	}
 	i := slices.IndexFunc(drives, func(l links) bool { return l.Name == j.Node })
 	if i < 0 {
 		return nil, fmt.Errorf("no disk uses block node %s", j.Node)
 	}
+	return chainOf(&drives[i], nodes)
+}
 
-	var c chain
-	for l := &drives[i]; l != nil && l.Name != j.zeroes(); l = l.Backing {
+// chainOf returns the chain of a drive, without any zeroes below it.
+func chainOf(drive *links, nodes map[string]*node) (c chain, err error) {
+	for l := drive; l != nil; l = l.Backing {
 		if nodes[l.Name] == nil {
 			return nil, fmt.Errorf("QEMU did not report block node %s", l.Name)
 		}
 		c = append(c, nodes[l.Name])
+		if l.Backing != nil && isZeroes(l.Backing.Name) {
+			c.bottom().covered = true
+			break
+		}
 	}
 	return c, nil
 }

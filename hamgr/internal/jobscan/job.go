@@ -6,8 +6,8 @@
 // ignores the version. It never pauses the guest, and uses the first of these methods that applies:
 //
 //   - A raw image counts as allocated everywhere, so a full copy of it needs no precaution.
-//   - For a full copy, a qcow2 image gets a backing image of zeroes during the scan, which has the same effect
-//     (cover.go).
+//   - For a full copy, a qcow2 image gets a backing image of zeroes, which has the same effect. It stays until
+//     CleanUp finds the job ready or gone (cover.go).
 //   - Otherwise, a dirty bitmap records the writes during the scan. A merge copies them itself (repair.go). Any other
 //     job fails if there were any, because QEMU lets nobody else write to its destination.
 //
@@ -58,6 +58,7 @@ const (
 
 // Job describes a block job of a running guest.
 type Job struct {
+	Guest   string // its name
 	Monitor *qmp.Client
 	Kind    Kind
 	ID      string                       // in QEMU; a hyphen and more text may follow, as in libvirt's IDs
@@ -65,9 +66,25 @@ type Job struct {
 	Driver  *libvirtxml.DomainDiskDriver // the disk's settings; may be nil
 }
 
-// Start calls start, which creates the job, and returns when the job is certain to copy every write. That takes as long
-// as the scan. After an error the job may still be running, but must not be completed.
+// Start calls start, which creates the job, and returns when the job is certain to copy every write. That can take as
+// long as the scan, which grows with the disk. After an error the job may still be running, but must not be completed.
+// Whatever the result, call CleanUp once the job is ready or has ended.
 func (j Job) Start(ctx context.Context, start func() error) error {
+	if j.Kind != FullCopy {
+		return j.startAndSeal(ctx, start)
+	}
+	unlock, err := lock(ctx, j.Guest)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return j.startAndSeal(ctx, func() error {
+		defer unlock()
+		return start()
+	})
+}
+
+func (j Job) startAndSeal(ctx context.Context, start func() error) error {
 	chain, err := j.chain(ctx)
 	if err != nil {
 		return err
@@ -116,6 +133,7 @@ func (j Job) Release(ctx context.Context) error {
 // state is an entry of query-block-jobs.
 type state struct {
 	ID     string `json:"device"`
+	Type   string `json:"type"`
 	Total  uint64 `json:"len"`
 	Ready  bool   `json:"ready"`
 	Status string `json:"status"`
@@ -134,8 +152,8 @@ func (j Job) state(ctx context.Context) (state, error) {
 	return all[i], nil
 }
 
-func cleanUp(ctx context.Context, undo func(context.Context)) {
+func undo(ctx context.Context, commands func(context.Context)) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	undo(ctx)
+	commands(ctx)
 }

@@ -22,12 +22,13 @@ type fakeQEMU struct {
 	chain   []*node
 	running bool
 	filter  node
-	polls   int    // until the scan ends, or a requested pause begins
-	status  string // of the job, once polls is 0
-	empty   bool   // the job has nothing to copy
-	writes  bool   // the guest writes during the scan
-	failAt  int    // the number of the command that finds the monitor closed, or 0
-	refuse  string // a command
+	polls   int     // until the scan ends, or a requested pause begins
+	status  string  // of the job, once polls is 0
+	empty   bool    // the job has nothing to copy
+	writes  bool    // the guest writes during the scan
+	failAt  int     // the number of the command that finds the monitor closed, or 0
+	refuse  string  // a command
+	others  []state // further jobs
 
 	commands int
 	steps    []string
@@ -132,7 +133,8 @@ func (q *fakeQEMU) links(allNodes bool) (list []*links) {
 		for _, n := range slices.Backward(q.chain) {
 			top = &links{Name: n.Name, Backing: top}
 		}
-		return []*links{{Name: "other"}, top}
+		top.Device = "/machine/peripheral/disk0/virtio-backend"
+		return []*links{{Name: "other", Device: "disk01"}, top}
 	}
 	for _, n := range q.nodes() {
 		l := &links{Name: n.Name}
@@ -146,6 +148,7 @@ func (q *fakeQEMU) links(allNodes bool) (list []*links) {
 
 func (q *fakeQEMU) jobs() []state {
 	list := []state{{ID: "job-vdaa-other", Total: 1, Ready: true, Status: "paused"}}
+	list = append(list, q.others...)
 	if !q.running {
 		return list
 	}
@@ -183,7 +186,7 @@ func (q *fakeQEMU) changeBitmap(on, name string, add bool) error {
 }
 
 const (
-	covered = "blockdev-add zero-top, reopen, start, scanned, reopen, blockdev-del zero-top, seal filter"
+	covered = "blockdev-add zero-top, reopen, start, seal filter"
 	watched = "watch top, start, scanned, unwatch top"
 	merged  = "watch top, watch second, start, scanned, unwatch top, unwatch second, seal filter"
 )
@@ -205,7 +208,7 @@ func TestEachJobGetsItsPrecaution(t *testing.T) {
 		"qcow2 with old cover": {FullCopy, []string{"qcow2/file"}, true, "blockdev-add", covered[23:], nil},
 		"qcow2 that stays as it is": {
 			FullCopy, []string{"qcow2/file"}, true, "blockdev-reopen",
-			"blockdev-add zero-top, " + watched + ", blockdev-del zero-top", ErrMissedWrites,
+			"blockdev-add zero-top, " + watched, ErrMissedWrites,
 		},
 		"idle iSCSI":     {FullCopy, []string{"raw/iscsi"}, false, "", watched + ", seal filter", nil},
 		"busy iSCSI":     {FullCopy, []string{"raw/iscsi"}, true, "", watched, ErrMissedWrites},
@@ -237,7 +240,7 @@ func TestEachJobGetsItsPrecaution(t *testing.T) {
 
 func TestFailedCommandNeverSealsAnUnsafeJob(t *testing.T) {
 	for kind, images := range map[Kind][]string{FullCopy: {"qcow2/file"}, Merge: {"qcow2/file", "raw/file"}} {
-		required := map[Kind]string{FullCopy: "reopen, start, scanned", Merge: "paused, write to second, resume"}[kind]
+		required := map[Kind]string{FullCopy: "reopen, start", Merge: "paused, write to second, resume"}[kind]
 		synctest.Test(t, func(t *testing.T) {
 			useExports(t, &memoryExport{}, &memoryExport{})
 			for failAt := 1; ; failAt++ {
@@ -290,16 +293,20 @@ func TestLeftoversOfAnotherProcessDoNotCount(t *testing.T) {
 	}
 }
 
-func TestInterruptedStartCleansUp(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	q := newFakeQEMU("qcow2/file")
-	err := q.job(FullCopy).Start(ctx, func() error {
-		cancel()
-		return q.start()
-	})
-	want := "blockdev-add zero-top, reopen, start, reopen, blockdev-del zero-top"
-	if got := strings.Join(q.steps, ", "); got != want || !errors.Is(err, context.Canceled) {
-		t.Errorf("got the steps %q and %v, want %q and a cancellation", got, err, want)
+func TestInterruptedStartRemovesOnlyWhatItsJobDoesNotUse(t *testing.T) {
+	for kind, want := range map[Kind]string{
+		FullCopy: "blockdev-add zero-top, reopen, start",
+		TopCopy:  "watch top, start, unwatch top",
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		q := newFakeQEMU("qcow2/file")
+		err := q.job(kind).Start(ctx, func() error {
+			cancel()
+			return q.start()
+		})
+		if got := strings.Join(q.steps, ", "); got != want || !errors.Is(err, context.Canceled) {
+			t.Errorf("got the steps %q and %v, want %q and a cancellation", got, err, want)
+		}
 	}
 }
 

@@ -2,18 +2,21 @@ package jobscan
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/test/blockjob"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/lab"
 )
 
 // These tests check each method against the lab's QEMU, which does not lose writes itself. TestNoBlockJobLosesAWrite in
@@ -30,20 +33,10 @@ type realQEMU struct {
 	dir string
 }
 
-func startQEMU(t *testing.T) realQEMU {
-	if testing.Short() {
-		t.Skip("starts a QEMU")
-	}
-	prepared, err := lab.Prepare(t.Context(), os.Stderr)
-	check.Must(t, err)
-	usr := prepared.Root + "/usr"
-	lib := usr + "/lib/x86_64-linux-gnu"
-	p, err := qmp.StartProcess(t.Context(), []string{
-		"env", "QEMU_MODULE_DIR=" + lib + "/qemu", lib + "/ld-linux-x86-64.so.2", "--library-path", lib,
-		usr + "/bin/qemu-system-x86_64", "-L", usr + "/share/qemu", "-L", usr + "/share/seabios",
-		"-machine", "pc", "-m", "16", "-S", "-nodefaults", "-display", "none", "-compat", "deprecated-input=reject",
-		"-object", "iothread,id=io", "-object", "secret,id=key,data=password",
-	})
+func startQEMU(t *testing.T, v blockjob.Version) realQEMU {
+	p, err := qmp.StartProcess(t.Context(), append(v.Command(t),
+		"-machine", "pc", "-m", "16", "-S", "-nodefaults", "-display", "none",
+		"-object", "iothread,id=io", "-object", "secret,id=key,data=password"))
 	check.Must(t, err)
 	t.Cleanup(p.Stop)
 	socket, err := qmp.NewSocket(t.Context(), p.Monitor)
@@ -79,7 +72,7 @@ func (q realQEMU) addDisk(backing any, encrypted bool) {
 		return q.c.Execute(q.Context(), "job-dismiss", object{"id": "create"}, nil) == nil
 	})
 	q.run("blockdev-add", open)
-	q.run("device_add", object{"driver": "virtio-blk-pci", "drive": "top", "iothread": "io", "share-rw": true})
+	q.run("device_add", object{"driver": "virtio-blk-pci", "id": "disk0", "drive": "top", "iothread": "io", "share-rw": true})
 }
 
 // io runs a command of qemu-io on a node. That bypasses a job, like the writes that some versions of QEMU miss.
@@ -134,7 +127,7 @@ func (q realQEMU) wantNoLeftovers() {
 func TestRealCopyMarksTheWholeDisk(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
-			q := startQEMU(t)
+			q := startQEMU(t, blockjob.Newest)
 			q.addDisk(nil, encrypted)
 			q.addFile("copy", realSize)
 			check.Must(t, q.job(FullCopy).Start(t.Context(), func() error {
@@ -144,6 +137,7 @@ func TestRealCopyMarksTheWholeDisk(t *testing.T) {
 			if got := q.awaitReady().Total; got != realSize {
 				t.Errorf("got a job that copies %d bytes of an empty image, want all %d", got, realSize)
 			}
+			q.cleanUp()
 			q.wantMayComplete(FullCopy, true)
 			q.end("job-complete")
 			q.wantNoLeftovers()
@@ -151,8 +145,77 @@ func TestRealCopyMarksTheWholeDisk(t *testing.T) {
 	}
 }
 
+func (q realQEMU) cleanUp() {
+	q.Helper()
+	check.Must(q, CleanUp(q.Context(), "", q.c, guestWith(nil)))
+}
+
+// heldTarget is the destination of a job. It calls hold for the zeroes with which the job clears it before the scan.
+type heldTarget struct{ hold func() }
+
+func (heldTarget) Write(uint64, []byte) error { return nil }
+
+func (h heldTarget) Zero(_, _ uint64) error {
+	h.hold()
+	return nil
+}
+
+// startAndPause starts a full copy, and pauses it just before its scan.
+func (q realQEMU) startAndPause(disk mirror.Disk) {
+	paused := make(chan error, 1)
+	target := heldTarget{sync.OnceFunc(func() {
+		paused <- q.c.Execute(q.Context(), "job-pause", object{"id": mirror.JobOf(disk)}, nil)
+	})}
+	check.Must(q, mirror.Start(q.Context(), q.c, disk, func(conn *net.UnixConn) {
+		q.Cleanup(func() { conn.Close() })
+		go func() { _ = nbd.Serve(conn, realSize, target) }() // It ends with the test.
+	}))
+	check.Must(q, check.Receive(q, paused, "the job clears its destination"))
+}
+
+func TestRealQEMUSurvivesEventsDuringAScan(t *testing.T) { testEventsDuringAScan(t, blockjob.Newest) }
+
+func testEventsDuringAScan(t *testing.T, v blockjob.Version) {
+	for name, c := range map[string]struct{ background, interrupted bool }{
+		"a move is interrupted": {background: true, interrupted: true},
+		"the session ends":      {interrupted: true},
+		"the guest writes":      {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			q := startQEMU(t, v)
+			q.addDisk(nil, false)
+			disk := mirror.Disk{Name: "vda", Node: "top", Background: c.background}
+			job := Job{Monitor: q.c, Kind: FullCopy, ID: mirror.JobOf(disk), Node: disk.Node}
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			err := job.Start(ctx, func() error {
+				q.startAndPause(disk)
+				q.io("-d /machine/peripheral/disk0/virtio-backend", "write -q 0 64k")
+				if c.interrupted {
+					stop()
+				}
+				return nil
+			})
+			if !errors.Is(err, ctx.Err()) {
+				t.Errorf("got %v, want %v", err, ctx.Err())
+			}
+			q.cleanUp()
+
+			q.run("job-resume", object{"id": job.ID})
+			check.Until(t, "the job is ready", func() bool {
+				s, err := job.state(t.Context())
+				check.Must(t, err)
+				return s.Ready
+			})
+			q.cleanUp()
+			check.Must(t, mirror.Stop(t.Context(), q.c))
+			q.wantNoLeftovers()
+		})
+	}
+}
+
 func newRealMerge(t *testing.T) (q realQEMU, start func()) {
-	q = startQEMU(t)
+	q = startQEMU(t, blockjob.Newest)
 	q.addFile("shared", realSize)
 	q.io("shared", "write -q -P 1 0 4M")
 	q.addDisk("shared", false)

@@ -35,7 +35,7 @@ func (j Job) repair(ctx context.Context, overlay, backing *node, granularity uin
 	if err := j.Monitor.Execute(ctx, "job-pause", id, nil); err != nil {
 		return false, err
 	}
-	defer cleanUp(ctx, func(ctx context.Context) {
+	defer undo(ctx, func(ctx context.Context) {
 		err = errors.Join(err, j.Monitor.Execute(ctx, "job-resume", id, nil))
 	})
 	if err := j.awaitPause(ctx); err != nil {

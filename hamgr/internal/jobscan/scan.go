@@ -11,20 +11,19 @@ import (
 	"github.com/hamgr/hamgr/qmp/mirror"
 )
 
-// scan starts the job with the precaution that suits it, and waits for the end of its scan.
+// scan starts the job with the precaution that suits it. It waits for the scan only if that has to be watched.
 func (j Job) scan(ctx context.Context, chain chain, start func() error) error {
 	if j.Kind != FullCopy {
 		return j.scanWatched(ctx, chain, start)
 	}
 	bottom := chain.bottom()
-	if bottom.allocatedEverywhere() {
+	if bottom.allocatedEverywhere() || bottom.covered {
 		return start()
 	}
 	if bottom.Driver != "qcow2" {
 		return j.scanWatched(ctx, chain, start)
 	}
 
-	defer cleanUp(ctx, func(ctx context.Context) { j.uncover(ctx, bottom) })
 	err := j.cover(ctx, bottom)
 	if _, refused := errors.AsType[*qmp.CommandError](err); refused {
 		return j.scanWatched(ctx, chain, start)
@@ -32,7 +31,7 @@ func (j Job) scan(ctx context.Context, chain chain, start func() error) error {
 	if err != nil {
 		return err
 	}
-	return j.awaitScan(ctx, start)
+	return start()
 }
 
 // scanWatched records the guest's writes during the scan.
@@ -49,8 +48,8 @@ func (j Job) scanWatched(ctx context.Context, chain chain, start func() error) e
 			_ = j.Monitor.Execute(ctx, "block-dirty-bitmap-remove", map[string]any{"node": n.Name, "name": name}, nil)
 		}
 	}
-	remove(ctx) // An earlier process may have left them.
-	defer cleanUp(ctx, remove)
+	remove(ctx)             // An earlier process may have left them.
+	defer undo(ctx, remove) // The job does not use them.
 	for _, n := range watched {
 		err := j.Monitor.Execute(ctx, "block-dirty-bitmap-add", map[string]any{"node": n.Name, "name": name}, nil)
 		if err != nil {
@@ -102,6 +101,9 @@ func (j Job) watched(chain chain) ([]*node, error) {
 func (j Job) mark() string { return "scan." + j.Node }
 
 // awaitScan starts the job and waits until its scan has ended. Only then does a job know how much it has to copy.
+//
+// QEMU 7.2 also counts the writes that it mirrors during the scan, so this can return early. Such a write is in the
+// bitmap too, so the job fails either way. Nothing that the job uses may be removed on this evidence.
 func (j Job) awaitScan(ctx context.Context, start func() error) error {
 	if err := start(); err != nil {
 		return err

@@ -33,10 +33,14 @@ const (
 // fakeQEMU has one disk, vda, which it exports over NBD. Its mirror job sends nothing, and is in sync immediately.
 type fakeQEMU struct {
 	content    blocks
-	dirty, top func(offset uint64) bool // whether a block is in the exported bitmap, and in the top image
-	before     func(command string)     // may be nil
-	failAt     int                      // the number of the command whose reply is lost
+	dirty, top func(offset uint64) bool    // whether a block is in the exported bitmap, and in the top image
+	before     func(command string)        // may be nil
+	failAt     int                         // the number of the command whose reply is lost
+	old        bool                        // it lacks block-job-change
+	progress   func() (done, total uint64) // if it is set, the job is not ready
 
+	zeroes   bool     // a full copy has left its node
+	modes    []string // the copy modes that the job has had
 	commands []string
 	job      string // the "sync" argument of the mirror job; "" if there is none
 	bitmaps  map[string]bool
@@ -64,8 +68,9 @@ func (q *fakeQEMU) count(command string) int {
 
 // arguments has those arguments of all commands that a fakeQEMU reads.
 type arguments struct {
-	Name, Sync, Fdname string
-	Actions            []struct {
+	ID, Name, Sync, Fdname string
+	Mode                   string `json:"copy-mode"`
+	Actions                []struct {
 		Type string
 		Data arguments
 	}
@@ -78,6 +83,9 @@ func (q *fakeQEMU) answer(command string, text json.RawMessage, files []*os.File
 	}
 	if len(q.commands) == q.failAt {
 		return nil, qmptest.ErrHangup
+	}
+	if q.old && command == "block-job-change" {
+		return nil, &qmptest.Error{Class: "CommandNotFound"}
 	}
 
 	var args arguments
@@ -92,7 +100,13 @@ func (q *fakeQEMU) run(command string, args arguments) any {
 	type object = map[string]any
 	switch command {
 	case "drive-mirror":
-		q.job = args.Sync
+		q.job, q.modes = args.Sync, []string{args.Mode}
+	case "block-job-change":
+		if args.ID == "hamgr-vda" {
+			q.modes = append(q.modes, args.Mode)
+		}
+	case "blockdev-del":
+		q.zeroes = false
 	case "block-job-cancel":
 		q.job = ""
 	case "block-dirty-bitmap-remove":
@@ -107,8 +121,15 @@ func (q *fakeQEMU) run(command string, args arguments) any {
 		if q.job == "" {
 			return []object{}
 		}
+		if q.progress != nil {
+			done, total := q.progress()
+			return []object{{"device": "hamgr-vda", "offset": done, "len": total}}
+		}
 		return []object{{"device": "hamgr-vda", "ready": true}}
 	case "query-blockstats":
+		if q.zeroes {
+			return []object{{"node-name": "disk"}, {"node-name": "zero-disk"}}
+		}
 		return []object{{"node-name": "disk"}, {"node-name": "filter", "parent": object{"node-name": "disk"}}}
 	case "query-named-block-nodes":
 		var bitmaps []object

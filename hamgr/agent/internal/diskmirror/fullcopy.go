@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
 	"github.com/hamgr/hamgr/qmp/mirror"
 )
@@ -21,25 +24,88 @@ func (m *Mirror) startOver() error {
 	if err := removeBitmaps(m.ctx, m.libvirt, m.monitor(), m.session.Policy.Domain); err != nil {
 		return err
 	}
+
+	// QEMU can crash if this process dies while the guest's writes wait for a job that is not parked. The jobs therefore
+	// copy as much as possible in the background.
+	background, err := mirror.CanBlockWrites(m.ctx, m.monitor())
+	if err != nil {
+		return err
+	}
 	for i, disk := range m.mirrored() {
+		disk.Background = background
 		if err := m.startCopy(i, disk); err != nil {
 			return fmt.Errorf("copy disk %s: %w", disk.Name, err)
+		}
+	}
+	if background {
+		if err := m.endBackground(); err != nil {
+			return err
 		}
 	}
 	return m.awaitCopy()
 }
 
-// startCopy starts a mirror job that also copies the disk's old data.
+// endBackground waits until the jobs gain nothing more in the background, and then makes the guest's writes wait for
+// them.
+func (m *Mirror) endBackground() error {
+	if err := m.awaitJobs(new(copyPass).isLast); err != nil {
+		return err
+	}
+	for _, disk := range m.mirrored() {
+		if err := mirror.BlockWrites(m.ctx, m.monitor(), disk); err != nil {
+			return fmt.Errorf("mirror disk %s: %w", disk.Name, err)
+		}
+	}
+	return nil
+}
+
+// copyPass is one pass of a background copy, which sends what the guest has written during the previous pass.
+type copyPass struct {
+	length uint64 // in bytes; 0 before the first pass
+	end    uint64 // the value of Progress.Done at which it is complete
+}
+
+// isLast follows the passes. It reports whether little is left, or a whole pass has failed to halve the remainder.
+func (c *copyPass) isLast(p mirror.Progress) bool {
+	left := p.Total - p.Done
+	switch {
+	case p.Scanning:
+		return false
+	case left <= mirror.CopyBuffer:
+		return true
+	case p.Done < c.end:
+		return false
+	case c.length > 0 && left > c.length/2:
+		return true
+	}
+	*c = copyPass{length: left, end: p.Total}
+	return false
+}
+
+// startCopy starts a mirror job that also copies the disk's old data. It may wait for the job's scan, so only each of
+// its commands has a time limit.
 func (m *Mirror) startCopy(i int, disk mirror.Disk) error {
-	ctx, cancel := context.WithTimeout(m.ctx, stallTimeout)
-	defer cancel()
 	defer m.queue.widen()() // QEMU waits for the guest's writes when it reopens an image.
-	return m.copyJob(disk).Start(ctx, func() error { return m.startJob(i, disk) })
+	return m.copyJob(disk).Start(m.ctx, func() error { return m.startJob(i, disk) })
+}
+
+// cleanUpCopies removes what the full copies of this or an earlier session no longer need.
+func (m *Mirror) cleanUpCopies(ctx context.Context) {
+	defer m.queue.widen()()
+	s := m.session
+	err := jobscan.CleanUp(ctx, s.Policy.Domain, m.monitor(), func() (*libvirtxml.Domain, error) {
+		return s.Info.Domain, image.CheckResponding(ctx, m.libvirt, s.Info.Domain)
+	})
+	if err != nil {
+		m.log.Info("could not remove the temporary block nodes of a disk copy; this is harmless", "err", err)
+	}
 }
 
 // copyJob describes the job of startCopy.
 func (m *Mirror) copyJob(disk mirror.Disk) jobscan.Job {
-	job := jobscan.Job{Monitor: m.monitor(), Kind: jobscan.FullCopy, ID: mirror.JobOf(disk), Node: disk.Node}
+	job := jobscan.Job{
+		Guest: m.session.Policy.Domain, Monitor: m.monitor(), Kind: jobscan.FullCopy, ID: mirror.JobOf(disk), Node: disk.Node,
+	}
 	if disk.Top {
 		job.Kind = jobscan.TopCopy
 	}

@@ -1,14 +1,20 @@
 package diskmirror
 
 import (
+	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -19,11 +25,12 @@ func TestCopyJobDescribesItsDisk(t *testing.T) {
 <disk device='disk'><driver discard='ignore'/><source file='/b'/><target dev='vdb'/></disk></devices></domain>`))
 	a, b := d.Devices.Disks[0].Driver, d.Devices.Disks[1].Driver
 	m := Mirror{monitor: func() *qmp.Client { return nil }}
-	m.session.Info.Domain = &d
+	m.session.Info.Domain, m.session.Policy.Domain = &d, "web1"
 	for disk, want := range map[mirror.Disk]jobscan.Job{
 		{Name: "vda", Node: "a"}:            {Kind: jobscan.FullCopy, ID: "hamgr-vda", Node: "a", Driver: a},
 		{Name: "vdb", Node: "b", Top: true}: {Kind: jobscan.TopCopy, ID: "hamgr-vdb", Node: "b", Driver: b},
 	} {
+		want.Guest = "web1"
 		if got := m.copyJob(disk); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
@@ -69,4 +76,96 @@ func TestStartOverReplacesTheJobByAFullCopy(t *testing.T) {
 
 func TestStartOverFailsWithAnyCommand(t *testing.T) {
 	failEachCommand(t, afterFailedRead, (*Mirror).startOver)
+}
+
+func TestFullCopyStartsInTheBackgroundIfQEMUCanLeaveIt(t *testing.T) {
+	for old, want := range map[bool][]string{false: {"background", "write-blocking"}, true: {"write-blocking"}} {
+		m, qemu := afterFailedRead(t)
+		qemu.old = old
+		if err := m.startOver(); err != nil || !slices.Equal(qemu.modes, want) {
+			t.Errorf("got the modes %q and %v, want %q", qemu.modes, err, want)
+		}
+	}
+}
+
+func TestBackgroundCopyEndsWhenItGainsNothingMore(t *testing.T) {
+	for name, polls := range map[string][][2]uint64{ // MiB done and in total; only the last poll ends it
+		"a small disk":    {{0, 4}},
+		"an idle guest":   {{0, 0}, {0, 100}, {95, 100}, {96, 100}},
+		"a slow writer":   {{0, 100}, {100, 150}, {150, 170}, {170, 171}},
+		"a fast writer":   {{0, 100}, {99, 199}, {100, 151}},
+		"a steady writer": {{10, 100}, {100, 120}, {119, 139}, {120, 140}},
+	} {
+		var pass copyPass
+		for i, p := range polls {
+			got := pass.isLast(mirror.Progress{Done: p[0] << 20, Total: p[1] << 20, Scanning: p[1] == 0})
+			if want := i == len(polls)-1; got != want {
+				t.Errorf("%s: got %v at %v, want %v", name, got, p, want)
+			}
+		}
+	}
+}
+
+func TestOnlyTheScanOfAHealthyDiskMayTakeAnyTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		done, total uint64
+		health      error
+		stalls      bool
+	}{
+		"a scan":                    {},
+		"a write under QEMU 7.2":    {done: 512, total: 512},
+		"the scan of a failed disk": {health: errors.New("stalled"), stalls: true},
+		"a copy":                    {done: 512, total: 1024, stalls: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			qemu, began := &fakeQEMU{job: "full"}, time.Now()
+			qemu.progress = func() (done, total uint64) {
+				if time.Since(began) > stallTimeout+time.Second {
+					qemu.progress = nil
+				}
+				return c.done, c.total
+			}
+			m := Mirror{ctx: t.Context(), monitor: qemu.monitor, health: fakeHealth{"": c.health}}
+			m.session = Session{Volumes: make([]image.Disk, 1), Progress: func(_, _ uint64) {}}
+			if err := m.awaitJobs(func(p mirror.Progress) bool { return p.Synced }); (err != nil) != c.stalls {
+				t.Errorf("%s: got %v, want a stall: %v", name, err, c.stalls)
+			}
+		})
+	}
+}
+
+func TestZeroesOfAnEarlierCopyAreRemoved(t *testing.T) {
+	for name, operation := range map[string]func(*testing.T, *Mirror){
+		"by a sync": func(t *testing.T, m *Mirror) {
+			replica, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: fakeSize}})
+			check.Must(t, err)
+			defer replica.Close()
+			connectReplica(t, m, replica)
+			defer m.Close(true)
+			_, err = m.Sync()
+			check.Must(t, err)
+		},
+		"at the end of a session": func(_ *testing.T, m *Mirror) { m.leaveQEMU() },
+		"at the end of the protection": func(t *testing.T, m *Mirror) {
+			check.Must(t, removeBitmaps(t.Context(), m.libvirt, m.monitor(), "test"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, qemu := mirrorOnFakeQEMU(t, nil)
+			qemu.zeroes = true
+			if operation(t, m); qemu.zeroes {
+				t.Errorf("got the commands %v, want the node deleted", qemu.commands)
+			}
+		})
+	}
+}
+
+func TestCleanupMakesSpaceForTheWritesThatQEMUAwaits(t *testing.T) {
+	m, qemu := mirrorOnFakeQEMU(t, nil)
+	var got int
+	qemu.before = func(string) { m.queue.update(func() { got = m.queue.capacity() }) }
+	m.cleanUpCopies(t.Context())
+	if want := widening * initialQueued; got != want {
+		t.Errorf("got a queue of %d bytes, want %d", got, want)
+	}
 }

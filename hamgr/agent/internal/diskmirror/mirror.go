@@ -182,6 +182,7 @@ func (m *Mirror) leaveQEMU() {
 	} else if err := image.CloseDetached(ctx, m.libvirt, m.session.Info, m.session.Volumes); err != nil {
 		m.log.Warn("could not check whether QEMU keeps a detached disk open", "err", err)
 	}
+	m.cleanUpCopies(ctx)
 }
 
 // disconnect closes the NBD connections. No write reaches the queue after it has returned.

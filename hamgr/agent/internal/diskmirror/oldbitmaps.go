@@ -5,8 +5,11 @@ import (
 	"strconv"
 	"strings"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -34,8 +37,8 @@ func momentOf(name string) (m wire.Moment, ok bool) {
 	return wire.Moment{Session: session, Epoch: n}, ok && err == nil
 }
 
-// RemoveBitmaps removes all of hamgr's dirty bitmaps from a guest's QEMU, and any mirror jobs that a dead process has
-// left.
+// RemoveBitmaps removes all of hamgr's dirty bitmaps from a guest's QEMU, and any mirror jobs and temporary nodes
+// that a dead process has left.
 func RemoveBitmaps(ctx context.Context, host *virt.Host, name string) error {
 	return removeBitmaps(ctx, host, host.Monitor(name), name)
 }
@@ -53,5 +56,10 @@ func removeBitmaps(ctx context.Context, host *virt.Host, monitor *qmp.Client, na
 	if err := image.CheckResponding(ctx, host, info.Domain); err != nil { // Unmark examines every image.
 		return err
 	}
-	return mirror.Unmark(ctx, monitor, func(string) bool { return false })
+	if err := mirror.Unmark(ctx, monitor, func(string) bool { return false }); err != nil {
+		return err
+	}
+	// Nodes that QEMU refuses to give up are harmless, and must not prevent a full copy.
+	inspect := func() (*libvirtxml.Domain, error) { return info.Domain, nil }
+	return qmp.UnlessRefused(jobscan.CleanUp(ctx, name, monitor, inspect))
 }

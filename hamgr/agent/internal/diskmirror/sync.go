@@ -54,6 +54,7 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	m.cleanUpCopies(m.ctx)
 
 	m.tpm = findTPM(s.Volumes)
 	if err := m.tpm.send(m.queue.put); err != nil {
@@ -119,6 +120,15 @@ func (m *Mirror) startJob(i int, disk mirror.Disk) error {
 
 // awaitCopy waits until all mirror jobs are in sync.
 func (m *Mirror) awaitCopy() error {
+	if err := m.awaitJobs(func(p mirror.Progress) bool { return p.Synced }); err != nil {
+		return err
+	}
+	return m.park()
+}
+
+// awaitJobs follows the mirror jobs until done returns true. A scan grows with the disk and reports no progress, so it
+// may take any time while the disk is healthy.
+func (m *Mirror) awaitJobs(done func(mirror.Progress) bool) error {
 	ctx, c := m.ctx, m.monitor()
 	var last mirror.Progress
 	var pacer mirrorPacer
@@ -129,9 +139,9 @@ func (m *Mirror) awaitCopy() error {
 			return err
 		case p.Jobs < len(m.conns):
 			return ErrStopped
-		case p.Synced:
-			return m.park()
-		case p.Done > last.Done:
+		case done(p):
+			return nil
+		case p.Done > last.Done, p.Scanning && m.CheckStorage() == nil:
 			last, moved = p, time.Now()
 		case time.Since(moved) > stallTimeout:
 			return fmt.Errorf("the initial disk sync has stalled at %d of %d MiB; "+

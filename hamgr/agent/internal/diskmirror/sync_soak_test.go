@@ -26,6 +26,7 @@ import (
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/blockjob"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/lab/labtest"
@@ -45,6 +46,16 @@ const (
 func TestMain(m *testing.M) {
 	lab.Init()
 	os.Exit(m.Run())
+}
+
+func TestSyncSurvivesEveryInterruption(t *testing.T) {
+	t.Run("qcow2", syncScenario(blockjob.Qcow2, false).AtEachStep)
+	t.Run("overlay", syncScenario(blockjob.Overlay, false).AtEachStep)
+}
+
+func TestFullCopySurvivesEveryInterruption(t *testing.T) {
+	t.Run("qcow2", syncScenario(blockjob.Qcow2, true).AtEachStep)
+	t.Run("raw", syncScenario(blockjob.Raw, true).AtEachStep)
 }
 
 // TestNoBlockJobLosesAWrite runs each kind of block job under random writes, with a QEMU that does not track writes
@@ -68,6 +79,7 @@ func TestNoBlockJobLosesAWrite(t *testing.T) {
 		{"merge", "overlay", 20, (*busyGuest).merge},
 		{"move", "qcow2", 20, (*busyGuest).move},
 		{"move of a raw image", "raw", 3, (*busyGuest).move},
+		{"interrupted move", "qcow2", 3, (*busyGuest).interruptedMove},
 		{"sync without an export", "qcow2", 3, (*busyGuest).syncWithoutExport},
 		{"merge into a blank image", "overlay", 3, (*busyGuest).mergeIntoBlank},
 		{"merge left by another process", "overlay", 3, (*busyGuest).mergeLeftover},
@@ -260,6 +272,13 @@ func (g *busyGuest) startWriting(seed uint64) {
 
 // missingIn ends the guest, and returns how many of its writes a raw image lacks. It then deletes that image.
 func (g *busyGuest) missingIn(path string) (missing int) {
+	var nodes []struct{ Drv string }
+	check.Must(g.t, g.monitor.Execute(g.t.Context(), "query-named-block-nodes", nil, &nodes))
+	for _, n := range nodes {
+		if n.Drv == "null-co" {
+			g.t.Error("the job has left its node of zeroes")
+		}
+	}
 	check.Must(g.t, g.host.Destroy(g.t.Context(), g.info.Name))
 	for _, offset := range g.written {
 		if !hasBlock(g.t, path, offset) {
@@ -314,13 +333,32 @@ func (g *busyGuest) mergeLeftover() string {
 	return g.merge()
 }
 
-func (g *busyGuest) move() string {
-	request := apiv1.DiskMoveRequest{Dir: g.t.TempDir(), Disk: "vda", Format: "raw"}
+func (g *busyGuest) move() string { return g.moveTo(g.t.TempDir()) }
+
+func (g *busyGuest) planMove(dir string) apiv1.MovedDisk {
+	request := apiv1.DiskMoveRequest{Dir: dir, Disk: "vda", Format: "raw"}
 	plan, err := image.PlanMove(g.t.Context(), g.host, g.info.Name, request, nil)
 	check.Must(g.t, err)
-	check.Must(g.t, image.Relocate(g.t.Context(), g.host, g.info.Name, plan[0], nil))
+	return plan[0]
+}
+
+func (g *busyGuest) moveTo(dir string) string {
+	move := g.planMove(dir)
+	check.Must(g.t, image.Relocate(g.t.Context(), g.host, g.info.Name, move, nil))
 	g.stopWriting()
-	return plan[0].To
+	return move.To
+}
+
+// interruptedMove stops the daemon during the copy. The next one looks for abandoned moves, and is asked to continue.
+func (g *busyGuest) interruptedMove() string {
+	dir := g.t.TempDir()
+	ctx, stop := context.WithCancel(g.t.Context())
+	defer stop()
+	if image.Relocate(ctx, g.host, g.info.Name, g.planMove(dir), func(_, _ uint64) { stop() }) == nil {
+		g.t.Fatal("the move was not interrupted")
+	}
+	check.Must(g.t, image.RemoveAbandoned(g.t.Context(), g.host, func(string) bool { return false }))
+	return g.moveTo(dir)
 }
 
 func (g *busyGuest) syncOverlay() string {
@@ -372,15 +410,6 @@ func (g *busyGuest) sync() string {
 	_, err = m.Sync()
 	check.Must(t, err)
 	g.stopWriting()
-
-	c := wire.NewCheckpoint()
-	c.Reset(1)
-	c.SetDeviceState([]byte("devices"))
-	c.DiskWrites, err = m.EndEpoch()
-	check.Must(t, err)
-	check.Must(t, m.AwaitSent(1))
-	check.Must(t, sender.Ship(ctx, c))
-	_, err = sender.WaitCommit(ctx)
-	check.Must(t, err)
+	check.Must(t, commitFirstEpoch(m))
 	return replica.Path(0)
 }
