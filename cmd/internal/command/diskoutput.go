@@ -29,7 +29,8 @@ func showDisks(w io.Writer, g apiv1.GuestDisks) {
 	showDetachedDisks(w, g)
 	for _, d := range g.Disks {
 		if d.Unrecognized() && d.Defined == "" {
-			fmt.Fprintf(w, "%s\nif it is a current copy, run hamgr disks %s --use-newest\n", d.Uncertain, shell.Arg(g.Domain))
+			fmt.Fprintf(w, "%s\nif it is a current copy, run hamgr disks %s --use-newest\n",
+				d.Uncertain, shell.Arg(g.Domain))
 		}
 	}
 	if g.Changed {

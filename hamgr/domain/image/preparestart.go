@@ -55,7 +55,8 @@ func checkNoNamesake(c comparison, name string) error {
 	for path := range c.record.Identities {
 		switch _, answer := c.examine(path); {
 		case errors.Is(answer.Err, errOlderNamesake):
-			return fmt.Errorf("%w; mount the right storage, or run hamgr disks %s --keep-older", answer.Err, shell.Arg(name))
+			return fmt.Errorf("%w; mount the right storage, or run hamgr disks %s --keep-older",
+				answer.Err, shell.Arg(name))
 		case errors.Is(answer.Err, presence.ErrUnmounted):
 			return fmt.Errorf("%w; mount it, or run hamgr disks %s with --use-newest if that image is a current copy, "+
 				"or with --keep-older if it is an older one", answer.Err, shell.Arg(name))

@@ -47,8 +47,8 @@ func UseNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error
 	return h.Redefine(ctx, report.Domain, text, t.String())
 }
 
-// ConfirmNewest records the user's word that the paths of the newest images lead to those images, wherever a report from
-// CheckNewest could not recognize them. The next check identifies them again.
+// ConfirmNewest records the user's word that the paths of the newest images lead to those images, wherever a report
+// from CheckNewest could not recognize them. The next check identifies them again.
 func ConfirmNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error {
 	// WithDomain serializes this with CheckNewest.
 	return h.WithDomain(ctx, report.Domain, "record the disks of", func(*libvirt.Domain) error {

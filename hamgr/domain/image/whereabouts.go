@@ -67,7 +67,8 @@ func (c comparison) checkStorage(path string) error {
 	}
 	answer := presence.Resolve(context.Background(), id)
 	otherVolume := id.Label != "" && answer.State == presence.Changed
-	if otherVolume || errors.Is(answer.Err, presence.ErrUnmounted) || errors.Is(answer.Err, presence.ErrOtherFileSystem) {
+	otherMount := errors.Is(answer.Err, presence.ErrUnmounted) || errors.Is(answer.Err, presence.ErrOtherFileSystem)
+	if otherVolume || otherMount {
 		return answer.Err
 	}
 	return nil
