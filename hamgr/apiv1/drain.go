@@ -20,7 +20,7 @@ type Drained struct {
 	// Stuck is set if nothing has been able to move for StuckAfter. It is only set for a request that waits for a host
 	// which is shutting down.
 	Stuck bool           `json:"stuck,omitempty"`
-	AsOf  `json:"as_of"` // changes with the other fields
+	AsOf  `json:"as_of"` // changes when the drain advances, is blocked, or ends
 }
 
 // StuckAfter is how long a host that is shutting down waits while no other host can take its guests. The wait must end,

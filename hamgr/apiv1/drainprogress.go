@@ -36,10 +36,15 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 			}
 		}
 
-		d.AsOf = digest(left, d.InService, d.Stays, d.Stopped, steps)
-		d.Stuck = blocked.atLeast(StuckAfter, stops && !d.Empty && !moves)
-		if d.Stuck {
+		isBlocked := stops && !d.Empty && !moves
+		d.Stuck = blocked.atLeast(StuckAfter, isBlocked)
+		switch {
+		case d.Stuck:
 			d.AsOf = "stuck"
+		case isBlocked: // A new stamp would end the request, and the next one would start a new stopwatch.
+			d.AsOf = digest(d.InService)
+		default: // The text of Stays contains measurements, such as a host's free memory.
+			d.AsOf = digest(left, d.InService, len(d.Stays), d.Stopped, steps)
 		}
 		return d, nil
 	}
@@ -62,7 +67,7 @@ func (s Status) leftOn(node string, stops bool) (left []string, moves bool) {
 	if stops && s.Leader == node && slices.ContainsFunc(others, func(n NodeStatus) bool { return n.Manager }) {
 		left, moves = append(left, "transferring cluster leadership"), true
 	}
-	return left, moves && len(others) > 0
+	return left, moves && len(others) > 0 && s.Leader != ""
 }
 
 // StoppedOn describes the guests that are off or lost, and that are on a node or have a replica there.

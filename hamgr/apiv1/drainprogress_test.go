@@ -64,3 +64,56 @@ func TestDrained(t *testing.T) {
 		}
 	})
 }
+
+// A request ends when its stamp changes, and the next request counts StuckAfter from zero.
+func TestBlockedShutdownKeepsItsStamp(t *testing.T) {
+	for name, c := range map[string]struct {
+		leader string
+		phase  core.Phase
+		other  NodeStatus
+	}{
+		"the other host is down":      {"h1", core.Solo, NodeStatus{State: "silent"}},
+		"the other host also stops":   {"h1", core.Recovering, NodeStatus{State: "alive", Node: core.Node{Leaving: true}}},
+		"only a witness is left":      {"h2", core.Protected, NodeStatus{State: "alive", Node: core.Node{Witness: true}}},
+		"no leader can decide a move": {"", core.Protected, NodeStatus{State: "alive"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c.other.Name = "h2"
+				watch := WatchDrained("h1", true, nil)
+				look := func() Drained {
+					d, _ := watch(guests(c.phase, func(s *Status, p *ProtectionStatus) {
+						changing := time.Now().String()
+						self := NodeStatus{Node: core.Node{Name: "h1", Leaving: true}, Stays: []string{changing}}
+						s.Nodes, s.Leader, p.Primary, p.Domain = []NodeStatus{self, c.other}, c.leader, "h1", changing
+					}))
+					return d
+				}
+				first := look()
+				time.Sleep(StuckAfter - time.Second)
+				if d := look(); d.AsOf != first.AsOf {
+					t.Errorf("got the stamp %q, want %q as before", d.AsOf, first.AsOf)
+				}
+				time.Sleep(time.Second)
+				if d := look(); !d.Stuck || d.AsOf == first.AsOf {
+					t.Errorf("got %+v, want it stuck, with a new stamp", d)
+				}
+			})
+		})
+	}
+}
+
+func TestDrainStampIgnoresTheWordingOfObstacles(t *testing.T) {
+	stamp := func(stays ...string) AsOf {
+		d, _ := WatchDrained("h1", false, nil)(guests(core.Solo, func(s *Status, p *ProtectionStatus) {
+			s.Nodes, p.Primary = []NodeStatus{{Node: core.Node{Name: "h1", Drained: true}, Stays: stays}}, "h1"
+		}))
+		return d.AsOf
+	}
+	if stamp("h2 has 100 MiB free") != stamp("h2 has 101 MiB free") {
+		t.Error("a measurement changes the stamp")
+	}
+	if stamp() == stamp("h2 is down") {
+		t.Error("a new obstacle does not change the stamp")
+	}
+}

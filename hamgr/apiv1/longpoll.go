@@ -15,7 +15,7 @@ func (a AsOf) Stamp() string { return string(a) }
 // Stamped is a response that a request can wait on.
 type Stamped interface{ Stamp() string }
 
-// digest returns a non-empty hash of the values.
+// digest returns a non-empty hash of the values. They must not contain text that changes with time.
 func digest(what ...any) AsOf {
 	h := fnv.New64a()
 	_ = json.NewEncoder(h).Encode(what)

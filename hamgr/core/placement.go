@@ -200,12 +200,12 @@ func ChooseBackup(s State, v View, p Protection) (node, why string) {
 
 // whyNot says why a node could not take the replica of p, for all that is known without asking it; empty: it could.
 func (pl *placement) whyNot(p Protection, node string) string {
-	dead, cause := pl.view.Dead(node)
+	dead, _ := pl.view.Dead(node) // The cause contains a running time, and callers compare the result.
 	switch {
 	case node == p.Primary:
 		return "runs the guest"
 	case dead:
-		return "is down: " + cause
+		return "is down"
 	case p.Pinned != "" && p.Pinned != node:
 		return "is excluded, because the backup host is pinned to " + p.Pinned
 	case slices.Contains(p.Diverged, node):

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -11,6 +12,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
+
+// shutdownRequestTimeout is how long a host that is shutting down tries to begin its drain. Tests shorten it.
+var shutdownRequestTimeout = apiv1.StuckAfter
 
 // drainResult is the output of hamgr drain.
 type drainResult struct {
@@ -66,7 +70,15 @@ limited to its plan, unless you pass --only-allowed or an --allow flag.`,
   hamgr drain --until-restart h1`,
 		ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, r, err := a.findDrained(cmd.Context(), args)
+			// A drain during shutdown runs unattended. It needs no confirmation, because the guests must leave anyway.
+			unattended := q.UntilRestart && !dryRun && !interactive(cmd) && !allowed.isSet()
+			requesting := cmd.Context()
+			if unattended { // The guests cannot shut down while this command waits for a daemon that hangs.
+				var cancel func()
+				requesting, cancel = context.WithTimeout(requesting, shutdownRequestTimeout)
+				defer cancel()
+			}
+			s, r, err := a.findDrained(requesting, args)
 			if err != nil {
 				return err
 			}
@@ -74,8 +86,6 @@ limited to its plan, unless you pass --only-allowed or an --allow flag.`,
 				return err
 			}
 
-			// A drain during shutdown runs unattended. It needs no confirmation, because the guests must leave anyway.
-			unattended := q.UntilRestart && !dryRun && !interactive(cmd) && !allowed.isSet()
 			work := apiv1.Work{
 				Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, Allowed: allowed.consent(),
 			}
@@ -91,7 +101,7 @@ limited to its plan, unless you pass --only-allowed or an --allow flag.`,
 			}
 
 			q.Consent = r.Consent
-			if err := a.Client().Drain(cmd.Context(), r.Node, q); err != nil {
+			if err := a.Client().Drain(requesting, r.Node, q); err != nil {
 				return err
 			}
 			ctx, cancel := a.withCopyTimeout(cmd.Context(), "", limit, nil)
