@@ -46,6 +46,6 @@ func (a *app) root() *cobra.Command {
 			sub.AddCommand(a.setAddress())
 		}
 	}
-	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), member.SupportBundle(a.App), a.user(), a.state(), a.config(), a.release(), a.backup(), a.restore(), a.rollback(), a.chaos(), a.manual())
+	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), member.SupportBundle(a.App), a.user(), a.state(), a.config(), a.release(), a.backup(), a.restore(), a.rollback(), a.chaos(), a.manual(), a.hostShutdown())
 	return c
 }

@@ -12,7 +12,7 @@ mkdir -p ` + DataDir + `
 mountpoint -q ` + DataDir + ` || mount -o loop=/dev/loop0 $disk ` + DataDir + `
 exec "$@"`
 
-func services(kind lab.Kind, host, managers, unit string, serve func([]string) []string) []lab.Service {
+func services(kind lab.Kind, host, managers, unit, guestsUnit string, serve func([]string) []string) []lab.Service {
 	switch host {
 	case lab.Server:
 		return nil
@@ -36,5 +36,9 @@ func services(kind lab.Kind, host, managers, unit string, serve func([]string) [
 	if kind == lab.UML {
 		args = append([]string{"/bin/sh", "-c", withDisk, "disk"}, args...)
 	}
-	return []lab.Service{{Name: "hamgr", Args: args, Unit: unit}}
+	list := []lab.Service{{Name: "hamgr", Args: args, Unit: unit}}
+	if kind == lab.Stock {
+		list = append(list, lab.Service{Name: "hamgr-guests", Args: []string{"/bin/true"}, Unit: guestsUnit})
+	}
+	return list
 }

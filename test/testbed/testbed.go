@@ -104,6 +104,10 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 	if err != nil {
 		return nil, err
 	}
+	guestsUnit, err := packaged(ctx, "hamgr-guests.service")
+	if err != nil {
+		return nil, err
+	}
 	binds := append([]lab.Bind{{From: filepath.Join(out, "bin"), To: "/opt/hamgr/bin"}, {From: filepath.Join(out, "guest"), To: "/opt/hamgr/guest"}}, o.Binds...)
 	if !o.Empty {
 		binds = append(binds, lab.Bind{From: filepath.Join(out, "bin"), To: "/usr/local/bin"}, lab.Bind{From: filepath.Join(out, "etc"), To: "/etc/hamgr"},
@@ -153,7 +157,7 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 			if o.Empty && host != "client" {
 				return nil
 			}
-			return services(o.Kind, host, strings.Join(managers[:voters], ","), unit, o.Serve)
+			return services(o.Kind, host, strings.Join(managers[:voters], ","), unit, guestsUnit, o.Serve)
 		},
 	})
 	if err != nil {

@@ -15,6 +15,7 @@ license: Apache-2.0
 contents:
   - {src: out/package/hamgr, dst: /usr/bin/hamgr, file_info: {mode: 0755}}
   - {src: cmd/hamgr/package/hamgr.service, dst: /usr/lib/systemd/system/hamgr.service, file_info: {mode: 0644}}
+  - {src: cmd/hamgr/package/hamgr-guests.service, dst: /usr/lib/systemd/system/hamgr-guests.service, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr-backup.service, dst: /usr/lib/systemd/system/hamgr-backup.service, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr-backup.timer, dst: /usr/lib/systemd/system/hamgr-backup.timer, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr-backup@.service, dst: /usr/lib/systemd/system/hamgr-backup@.service, file_info: {mode: 0644}}

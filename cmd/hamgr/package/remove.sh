@@ -10,6 +10,7 @@ case "$1" in
     release --leave || true
     if [ -d /run/systemd/system ]; then
       systemctl disable --now hamgr.service || true
+      systemctl stop hamgr-guests.service 2>/dev/null || true # The guests keep running. A witness lacks this unit.
     fi
     if ! release; then
       # A guest may run on another host. Only an operator can find out, and needs the command afterwards.
