@@ -10,6 +10,7 @@ import (
 // The exit codes that this package tests for, to recognize kinds of errors. The help text exitCodes lists all of them.
 const (
 	exitNotFound    = 3
+	exitConflict    = 4
 	exitUnreachable = 5
 )
 

@@ -14,6 +14,7 @@ type powerOptions struct {
 	action string // "stop" or "reboot"
 	force  bool
 	cancel bool
+	all    bool
 }
 
 func (a *App) stop() *cobra.Command {
@@ -24,9 +25,18 @@ func (a *App) stop() *cobra.Command {
 protection policy, and hamgr start starts it again.
 
 The request stays pending for up to an hour, even if the guest moves or fails over. Meanwhile, a failing probe does not
-reset the guest.`,
-		Example: "  hamgr stop web1\n  hamgr stop web1 --force\n  hamgr stop web1 --cancel",
+reset the guest.
+
+With --all, all protected guests of the cluster are shut down, each before the guests that it starts after (--after).
+Independent guests stop at the same time, and --timeout applies to each guest. If one fails to stop, the command
+continues with the others, and exits with 1. Members of scale groups are left to their group.`,
+		Example: `  hamgr stop web1
+  hamgr stop web1 --force
+  hamgr stop web1 --cancel
+  hamgr stop --all
+  hamgr stop --all --yes --timeout 1m -o json`,
 	})
+	addAllFlag(c, &o.all, "shut down all protected guests, in reverse start order")
 	c.Flags().BoolVar(&o.force, "force", false, "cut the guest's power; unsaved data is lost")
 	c.Flags().BoolVar(&o.wait, "wait", true, "wait until the guest is off")
 	return c
@@ -55,6 +65,8 @@ func (a *App) powerCommand(o *powerOptions, c *cobra.Command) *cobra.Command {
 	c.Flags().BoolVar(&o.cancel, "cancel", false, "withdraw a pending stop or reboot")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
+		case o.all:
+			return a.stopAll(cmd, *o)
 		case o.cancel && o.force:
 			return apiv1.Failure(apiv1.CodeBadRequest, "", "--cancel and --force exclude each other")
 		case o.cancel:

@@ -14,8 +14,9 @@ import (
 
 func (a *App) start() *cobra.Command {
 	var q apiv1.FailoverRequest
+	var all bool
 	c := a.withFailoverRequest(&q, &cobra.Command{
-		Use: "start <guest>", Args: cobra.ExactArgs(1),
+		Use: "start <guest>",
 		Short: "Start a protected guest that is off or lost",
 		Long: `Start a protected guest that is off or lost, using its most recent disks.
 
@@ -28,9 +29,16 @@ the host.
 If a guest is waiting for its --after dependencies, this command starts it without them.
 
 hamgr status reports when another host has a stale copy of the disks. Use --lose-newer-writes to boot from that copy.
-This discards all later writes, even acknowledged ones. Power off the guest's last host first.`,
-		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes",
+This discards all later writes, even acknowledged ones. Power off the guest's last host first.
+
+With --all, all protected guests that are off or lost are started, each once its --after dependencies are ready.
+--timeout then applies to each guest, and its default is 5m. A guest is left off if its host is unreachable, or if a
+dependency could not be started. The command then continues with the others, and exits with 1. It never discards writes.`,
+		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes\n  hamgr start --all",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
+			if all {
+				return nil
+			}
 			p, err := a.guestStatus(cmd.Context(), args[0])
 			switch {
 			case err != nil:
@@ -46,7 +54,15 @@ This discards all later writes, even acknowledged ones. Power off the guest's la
 				"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
 		},
 	})
+	startOne := c.RunE
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		if all {
+			return a.startAll(cmd, q)
+		}
+		return startOne(cmd, args)
+	}
 
+	addAllFlag(c, &all, "start all protected guests, in their start order")
 	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false,
 		"boot from a stale copy of the disks, discarding all later writes")
 	return c
