@@ -119,6 +119,8 @@ func (b *Bed) cycleSite(t *testing.T, gap time.Duration, order ...string) {
 	}
 	for _, host := range order {
 		must(t, b.Host(host).AwaitOff(ctx))
+		log, _ := os.ReadFile(filepath.Join(b.Out, "logs", host, "hamgr-guests.log"))
+		t.Logf("%s is off at %s\n%s", host, time.Now().Format(time.TimeOnly), log)
 	}
 	t.Logf("%v, %v apart: all are off after %v", order, gap, time.Since(began).Round(time.Second))
 	r.Stop()

@@ -18,28 +18,33 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 	var limit time.Duration
 	c.ValidArgsFunction = a.completeOneProtected
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		keep, undefined := cmd.Flags().GetBool("keep-home") // Only move has the flag, and changes the preferred host.
-		p, err := a.Client().Failover(cmd.Context(), args[0], *q, undefined == nil && !keep)
-		if err != nil {
-			return err
-		}
-		if p.Destination != "" && !cmd.Flags().Changed("timeout") { // the guest must be copied there first
-			limit += syncTimeout
-		}
-		if p.Moving && !cmd.Flags().Changed("timeout") {
-			limit += portTimeout
-		}
-		ctx, cancel := a.withCopyTimeout(cmd.Context(), p.Domain, limit, nil)
-		defer cancel()
-		if p, err = a.waitUntilRunning(ctx, p); err != nil {
-			return err
-		}
-		return a.Printf(p, "%s runs on %s (generation %d)\n", p.Domain, p.Primary, p.Generation)
+		return a.requestFailover(cmd, args[0], *q, limit)
 	}
 
 	c.Flags().DurationVar(&limit, "timeout", 30*time.Second,
 		"how long to wait for the guest to run; the default restarts while a copy runs")
 	return WithYesFlag(c)
+}
+
+// requestFailover sends the request of one of those commands, and prints where the guest then runs.
+func (a *App) requestFailover(cmd *cobra.Command, guest string, q apiv1.FailoverRequest, limit time.Duration) error {
+	keep, undefined := cmd.Flags().GetBool("keep-home") // Only move has the flag, and changes the preferred host.
+	p, err := a.Client().Failover(cmd.Context(), guest, q, undefined == nil && !keep)
+	if err != nil {
+		return err
+	}
+	if p.Destination != "" && !cmd.Flags().Changed("timeout") { // the guest must be copied there first
+		limit += syncTimeout
+	}
+	if p.Moving && !cmd.Flags().Changed("timeout") {
+		limit += portTimeout
+	}
+	ctx, cancel := a.withCopyTimeout(cmd.Context(), p.Domain, limit, nil)
+	defer cancel()
+	if p, err = a.waitUntilRunning(ctx, p); err != nil {
+		return err
+	}
+	return a.Printf(p, "%s runs on %s (generation %d)\n", p.Domain, p.Primary, p.Generation)
 }
 
 // runFailover sends a failover request, and waits until the guest is running. It keeps the guest's preferred host.

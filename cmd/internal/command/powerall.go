@@ -130,16 +130,14 @@ func (a *App) stopAll(cmd *cobra.Command, o powerOptions) error {
 	return (&powerAll{app: a, do: a.quietClient().Do, stops: true, force: o.force, timeout: o.timeout}).run(cmd.Context())
 }
 
-func (a *App) startAll(cmd *cobra.Command, q apiv1.FailoverRequest) (err error) {
+func (a *App) startAll(cmd *cobra.Command, q apiv1.FailoverRequest, limit time.Duration) error {
 	if q.LoseNewer {
 		return apiv1.Failure(apiv1.CodeBadRequest, "decide that for each guest, with hamgr start GUEST",
 			"--all cannot be combined with --lose-newer-writes")
 	}
 	r := &powerAll{app: a, do: a.quietClient().Do, timeout: allTimeout}
 	if cmd.Flags().Changed("timeout") {
-		if r.timeout, err = cmd.Flags().GetDuration("timeout"); err != nil {
-			return err
-		}
+		r.timeout = limit
 	}
 	return r.run(cmd.Context())
 }

@@ -54,12 +54,12 @@ dependency could not be started. The command then continues with the others, and
 				"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
 		},
 	})
-	startOne := c.RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {
+		limit, _ := cmd.Flags().GetDuration("timeout") // withFailoverRequest has defined it.
 		if all {
-			return a.startAll(cmd, q)
+			return a.startAll(cmd, q, limit)
 		}
-		return startOne(cmd, args)
+		return a.requestFailover(cmd, args[0], q, limit)
 	}
 
 	addAllFlag(c, &all, "start all protected guests, in their start order")
