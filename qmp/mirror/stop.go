@@ -19,6 +19,9 @@ import (
 //   - A job that is in sync waits for the guest's writes if it is cancelled without force.
 //   - A paused job still mirrors the guest's writes, but does not end when one of them fails.
 //   - Once a write has failed, the job mirrors no further ones.
+//
+// A small write to a block that the job has yet to copy never reaches the socket, and so cannot fail. A job with much
+// left to copy can therefore only be stopped safely if it runs in the background; see BlockWrites.
 
 const (
 	// pollEvery is how often QEMU is asked about a job that is to end.

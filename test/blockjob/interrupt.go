@@ -10,6 +10,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/lab"
 )
 
 // Scenario is one kind of block job.
@@ -33,6 +35,9 @@ type Scenario struct {
 	// the job's destination.
 	Run func(ctx context.Context, t *testing.T, d *Daemon) ([]byte, error)
 }
+
+// ErrNeedsServer, from Scenario.Run, asks for another run once the NBD server is free. Only QEMU 7.2 may cause it.
+var ErrNeedsServer = errors.New("the job needs QEMU's NBD server")
 
 // Daemon is what Scenario.Run works with.
 type Daemon struct {
@@ -113,12 +118,15 @@ func (s Scenario) try(t *testing.T, v Version, how, step string, seed uint64) (i
 		stop()
 	}
 	result, err := s.Run(ctx, t, d)
+	if s.ServerTaken {
+		q.run("nbd-server-stop", Object{}) // This fails if a daemon has stopped it.
+	}
+	if errors.Is(err, ErrNeedsServer) && v == Version(lab.Bookworm) {
+		result, err = s.Run(ctx, t, d)
+	}
 	if err != nil {
 		t.Errorf("the second daemon has failed: %v", err)
 		return interrupted
-	}
-	if s.ServerTaken {
-		q.run("nbd-server-stop", Object{}) // This fails if a daemon has stopped it.
 	}
 	q.wantNoLeftovers()
 	q.wantContent(result)
@@ -150,7 +158,7 @@ func (s Scenario) beFirstDaemon(t *testing.T, dir, how, step string) {
 	if how == killed {
 		d.interrupt = func() { check.Must(t, syscall.Kill(os.Getpid(), syscall.SIGKILL)) }
 	}
-	if _, err := s.Run(ctx, t, d); ctx.Err() == nil {
+	if _, err := s.Run(ctx, t, d); ctx.Err() == nil && !errors.Is(err, ErrNeedsServer) {
 		check.Must(t, err)
 	}
 }

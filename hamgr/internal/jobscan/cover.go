@@ -90,7 +90,8 @@ func CleanUp(ctx context.Context, guest string, monitor *qmp.Client, inspect fun
 	}
 	err = j.uncover(ctx, domain)
 	for _, l := range zeroes { // QEMU refuses to delete a node that is still below an image.
-		err = errors.Join(err, qmp.UnlessRefused(monitor.Execute(ctx, "blockdev-del", map[string]any{"node-name": l.Name}, nil)))
+		name := map[string]any{"node-name": l.Name}
+		err = errors.Join(err, qmp.UnlessRefused(monitor.Execute(ctx, "blockdev-del", name, nil)))
 	}
 	return err
 }

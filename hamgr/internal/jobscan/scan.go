@@ -102,8 +102,7 @@ func (j Job) mark() string { return "scan." + j.Node }
 
 // awaitScan starts the job and waits until its scan has ended. Only then does a job know how much it has to copy.
 //
-// QEMU 7.2 also counts the writes that it mirrors during the scan, so this can return early. Such a write is in the
-// bitmap too, so the job fails either way. Nothing that the job uses may be removed on this evidence.
+// That holds only for a job in the background. QEMU 7.2 also counts the writes that wait for a job during its scan.
 func (j Job) awaitScan(ctx context.Context, start func() error) error {
 	if err := start(); err != nil {
 		return err

@@ -1,7 +1,9 @@
 package diskmirror
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"libvirt.org/go/libvirtxml"
@@ -13,9 +15,18 @@ import (
 )
 
 // If the disks cannot be read from QEMU's NBD server, the mirror jobs copy them instead.
+//
+// QEMU can crash if a job fails or is cancelled while it copies old data and the guest's writes wait for it. The jobs
+// therefore copy as much as possible in the background. A QEMU that cannot leave that mode gets no full copy.
+
+var errNoFullCopy = errors.New("QEMU before 8.2 cannot copy the disks safely without its NBD server; " +
+	"if a backup tool is using that server, the sync continues after the backup")
 
 // startOver lets the mirror jobs copy the whole disks. That needs no NBD server in QEMU, but they also send every hole.
 func (m *Mirror) startOver() error {
+	if possible, err := mirror.CanBlockWrites(m.ctx, m.monitor()); !possible {
+		return cmp.Or(err, errNoFullCopy)
+	}
 	if err := m.stopJobs(m.ctx); err != nil {
 		return err
 	}
@@ -25,22 +36,14 @@ func (m *Mirror) startOver() error {
 		return err
 	}
 
-	// QEMU can crash if this process dies while the guest's writes wait for a job that is not parked. The jobs therefore
-	// copy as much as possible in the background.
-	background, err := mirror.CanBlockWrites(m.ctx, m.monitor())
-	if err != nil {
-		return err
-	}
 	for i, disk := range m.mirrored() {
-		disk.Background = background
+		disk.Background = true
 		if err := m.startCopy(i, disk); err != nil {
 			return fmt.Errorf("copy disk %s: %w", disk.Name, err)
 		}
 	}
-	if background {
-		if err := m.endBackground(); err != nil {
-			return err
-		}
+	if err := m.endBackground(); err != nil {
+		return err
 	}
 	return m.awaitCopy()
 }

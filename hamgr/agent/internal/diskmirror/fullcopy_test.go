@@ -78,13 +78,19 @@ func TestStartOverFailsWithAnyCommand(t *testing.T) {
 	failEachCommand(t, afterFailedRead, (*Mirror).startOver)
 }
 
-func TestFullCopyStartsInTheBackgroundIfQEMUCanLeaveIt(t *testing.T) {
-	for old, want := range map[bool][]string{false: {"background", "write-blocking"}, true: {"write-blocking"}} {
-		m, qemu := afterFailedRead(t)
-		qemu.old = old
-		if err := m.startOver(); err != nil || !slices.Equal(qemu.modes, want) {
-			t.Errorf("got the modes %q and %v, want %q", qemu.modes, err, want)
-		}
+func TestFullCopyStartsInTheBackground(t *testing.T) {
+	m, qemu := afterFailedRead(t)
+	want := []string{"background", "write-blocking"}
+	if err := m.startOver(); err != nil || !slices.Equal(qemu.modes, want) {
+		t.Errorf("got the modes %q and %v, want %q", qemu.modes, err, want)
+	}
+}
+
+func TestOldQEMUKeepsItsBitmapsAndGetsNoFullCopy(t *testing.T) {
+	m, qemu := afterFailedRead(t)
+	qemu.old = true
+	if err := m.startOver(); !errors.Is(err, errNoFullCopy) || qemu.job != "none" || !qemu.bitmaps[earlierBitmap] {
+		t.Errorf("got %v after the commands %v, want %q and no change", err, qemu.commands, errNoFullCopy)
 	}
 }
 

@@ -39,7 +39,9 @@ func syncScenario(layout blockjob.Layout, serverTaken bool) blockjob.Scenario {
 		defer m.Close(false)
 		defer abort(nil)
 
-		if _, err := m.Sync(); err != nil {
+		if _, err := m.Sync(); errors.Is(err, errNoFullCopy) {
+			return nil, blockjob.ErrNeedsServer
+		} else if err != nil {
 			return nil, err
 		}
 		d.Step("in sync")

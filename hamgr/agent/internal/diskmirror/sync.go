@@ -48,7 +48,7 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 
 	err = m.copy()
 	if err != nil && m.mayStartOver(err) {
-		m.log.Warn("could not read the disks from QEMU's NBD server; QEMU sends the whole disks instead", "err", err)
+		m.log.Warn("could not read the disks from QEMU's NBD server; trying a full copy instead", "err", err)
 		err = m.startOver()
 	}
 	if err != nil {
