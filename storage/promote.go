@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -52,6 +53,47 @@ func Promote(dir string) error {
 		return nil
 	}
 	return renameIfExists(dir, replicaMark, promotedMark)
+}
+
+// SealPromoted completes an interrupted Sync for the copy in dir, from which a guest may be running. An Unclean copy
+// counts as Consistent afterwards, so that needs an operator's consent.
+func SealPromoted(dir string) error {
+	if err := sealPromoted(dir); err != nil {
+		return fmt.Errorf("storage: flush the copy in %s: %w", dir, err)
+	}
+	return nil
+}
+
+func sealPromoted(dir string) error {
+	if err := Promote(dir); err != nil {
+		return err
+	}
+	info := Inspect(dir)
+	if info.State == Unknown {
+		return info.Err
+	}
+	mark, err := os.OpenFile(filepath.Join(dir, promotedMark), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer mark.Close()
+
+	for _, path := range info.Files {
+		if format := filepath.Ext(path); format != ".raw" && format != ".qcow2" {
+			continue
+		}
+		if err := syncFile(path); isReadError(err) {
+			return err
+		} else if err != nil {
+			// The kernel reports lost data only once, so another attempt must not find a copy that looks intact.
+			return errors.Join(err, note{Moment: info.Commit}.writeTo(mark))
+		}
+	}
+	info.note.Sealed = true
+	if err := info.note.writeTo(mark); err != nil {
+		return err
+	}
+	return mark.Sync()
 }
 
 // Sync flushes the images and durably promotes the replica. After Keep, the guest may already be running.

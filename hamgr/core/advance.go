@@ -39,6 +39,9 @@ func advance(s *State, c Command, step step) (Event, error) {
 		return Event{}, err
 	}
 	p.clearForeign()
+	if p.runs() && !p.HasUnflushedDisks() { // It continues on another host.
+		p.Unflushed = Unflushed{}
+	}
 	p.Home = cmp.Or(c.Home, p.Home)
 	if c.LeavesNewer {
 		p.DisksSince = p.Generation - 1 // the generation of the stale replica that is booted
@@ -251,6 +254,9 @@ const StartsAtMost = 3
 
 // Restarts reports whether hamgr boots the guest again when it is lost.
 func (p Protection) Restarts() bool {
+	if p.awaitsChoiceOfDisks() {
+		return false
+	}
 	startsWithHost := p.Autostart && p.Booted // as libvirt would, had hamgr not switched autostart off
 	bootsFromDisks := p.Mode == ModeRestart && p.Starts < StartsAtMost
 	return p.restartsAnywhere() || p.onlyOnPrimary() && (startsWithHost || bootsFromDisks)

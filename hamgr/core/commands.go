@@ -113,6 +113,8 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		}},
 
 		// Reports about a guest.
+		RunsUnflushed:     {apply: ofGuest(runsUnflushed), since: 10},
+		Flushed:           {apply: ofGuest(flushed), since: 10},
 		SpareGone:         {apply: ofGuest(spareGone), since: 2},
 		SpareFound:        {apply: ofGuest(spareFound), since: 3},
 		DisksOlder:        {apply: noteDisks, since: 4},

@@ -377,6 +377,8 @@ func (d *decider) lost(p Protection) decision {
 	switch {
 	case settled && p.Restarts():
 		return d.restart(p)
+	case p.awaitsChoiceOfDisks():
+		return wait("waiting for an operator to choose its disks")
 	case p.Former != "" && p.SpareAdvice() != "":
 		return wait("waiting for %s, which was restoring it", p.Primary)
 	case p.Former != "":

@@ -91,7 +91,8 @@ func (p Protection) DiskCopies() []DiskCopy {
 	now := Position{Generation: p.Generation}
 
 	primary := DiskCopy{Host: p.Primary, Role: RolePrimary, State: CopyUpToDate, Position: now}
-	if p.Phase == Recovering || p.Phase == Lost { // the guest may never have run there, or the disks may be gone
+	// The guest may never have run there, or the disks may be gone, or may not survive a power cut.
+	if p.Phase == Recovering || p.Phase == Lost || p.HasUnflushedDisks() {
 		primary.State = CopyUnknown
 	}
 	add(primary)

@@ -16,6 +16,10 @@ const (
 	Restored     Kind = "restored"      // recovering or lost -> solo, same generation
 	MarkLost     Kind = "lost"          // any running phase, if no replica is left -> lost, generation+1
 
+	// The guest may run from a replica that a stalled disk has not flushed, or that flush has ended; see unflushed.go.
+	RunsUnflushed Kind = "unflushed"
+	Flushed       Kind = "flushed"
+
 	// GiveBack returns the guest to its previous primary: recovering or lost -> recovering, generation+1.
 	GiveBack Kind = "given-back"
 

@@ -20,6 +20,7 @@ type Command struct {
 	//   - BootSpare, SpareGone: the host of the stale replica
 	//   - GoSolo: the backup host, if it has refused or failed
 	//   - GiveBack: the current primary, if the guest may have run there
+	//   - RunsUnflushed: the previous primary
 	Backup string `json:"backup,omitempty"`
 	Cause  string `json:"cause,omitempty"`
 	// Node is the node that registers in RegisterNode. The other commands about a node mostly use only its name.
@@ -85,7 +86,7 @@ type Command struct {
 	LiveOnly    bool `json:"live_only,omitempty"`
 	NeedsReboot bool `json:"needs_reboot,omitempty"`
 
-	DisksSince uint64 `json:"disks_since,omitempty"` // Diverged
+	DisksSince uint64 `json:"disks_since,omitempty"` // Diverged; RunsUnflushed: the replica's generation
 
 	Inventory *Inventory `json:"inventory,omitempty"` // RegisterNode: only in old logs, see inherited.go
 	SkipTo    uint64     `json:"skip_to,omitempty"`   // Assign: only in old logs; the lowest next generation

@@ -90,6 +90,7 @@ func copyChosen(_ *State, p *Protection, c Command) (Event, bool, error) {
 	default:
 		return Event{}, false, noDivergedCopy(*p, c.Backup)
 	}
+	p.acceptUnflushed(c.Backup)
 	return Event{Node: c.Backup}, true, nil
 }
 

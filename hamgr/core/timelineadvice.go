@@ -20,6 +20,11 @@ func (p Protection) Divergence() string {
 	for _, host := range append([]string{p.Primary}, p.Diverged...) {
 		choices = append(choices, fmt.Sprintf("hamgr disks %s --keep %s", shell.Arg(p.Domain), shell.Arg(host)))
 	}
+	if p.awaitsChoiceOfDisks() {
+		return fmt.Sprintf("its disks on %s are unclean and may be corrupt, because their flush after a failover never "+
+			"ended; those on %s lack all writes since that failover; choose one with %s",
+			p.Primary, p.Unflushed.Previous, strings.Join(choices, " or "))
+	}
 	return fmt.Sprintf("its disks have diverged (split brain): the copies on %s and %s may each have writes that the "+
 		"other lacks; choose one with %s", p.Primary, strings.Join(p.Diverged, " and "), strings.Join(choices, " or "))
 }

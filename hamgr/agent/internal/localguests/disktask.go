@@ -31,7 +31,8 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 	s := v.state
 	for _, name := range v.names() {
 		d, p := v.domains[name], s.Protections[name]
-		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && !d.Active && !r.agent.HasReplica(name)
+		unfinished := !d.Active || p.HasUnflushedDisks()
+		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && unfinished && !r.agent.HasReplica(name)
 		restoring := r.awaitsRestore(name, p)
 		check := protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active) && !restoring
 		if !repair && !check {

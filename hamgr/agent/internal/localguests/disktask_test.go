@@ -34,11 +34,15 @@ func TestOnlyIdleDefinitionsOfThisHostAreRepaired(t *testing.T) {
 		for _, name := range []string{"undefined", "runs", "restored"} {
 			w.protect(name, "h1", core.Lost)
 		}
+		w.define("unflushed", guest{state: running})
+		w.protect("unflushed", "h1", core.Solo, func(p *core.Protection) { p.Unflushed.Host = "h1" })
 		w.protect("starts", "h1", core.Recovering)
 		w.protect("elsewhere", "h2", core.Lost)
 		w.pass(roundInterval)
 
-		for name, want := range map[string]int{"undefined": 1, "runs": 0, "restored": 0, "starts": 0, "elsewhere": 0} {
+		for name, want := range map[string]int{
+			"undefined": 1, "unflushed": 1, "runs": 0, "restored": 0, "starts": 0, "elsewhere": 0,
+		} {
 			if got := w.count("CompleteTakeover " + name); got != want {
 				w.t.Errorf("%s: got %d repairs, want %d", name, got, want)
 			}

@@ -10,12 +10,14 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // promotedCopy is a former replica with a guest's newest disks.
 type promotedCopy struct {
 	dir      string
+	unclean  bool
 	hello    *wire.Hello            // nil if the guest's description has been removed
 	disks    map[string]image.Image // by target
 	firmware map[string]string      // the paths of the UEFI variables and the TPM state, by target
@@ -25,6 +27,7 @@ type promotedCopy struct {
 func readCopy(n *node.Node, dir string) (c promotedCopy, promoted bool) {
 	info := n.Disks().Inspect(dir)
 	c = promotedCopy{dir: dir, hello: info.Hello, disks: map[string]image.Image{}, firmware: map[string]string{}}
+	c.unclean = info.State == storage.Unclean
 	for _, path := range info.Files {
 		format := strings.TrimPrefix(filepath.Ext(path), ".")
 		target := strings.TrimSuffix(filepath.Base(path), "."+format)

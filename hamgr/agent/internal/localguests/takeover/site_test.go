@@ -75,7 +75,9 @@ func (s *site) State() core.State {
 
 func (s *site) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
-func (s *site) Propose(context.Context, core.Command) error { return nil }
+func (s *site) Propose(_ context.Context, c core.Command) error {
+	return core.Apply(&s.state, s.state.Index+1, c)
+}
 
 func (s *site) guest() core.Protection { return s.state.Protections["g1"] }
 

@@ -29,8 +29,9 @@ var libvirtDefinitions = "/etc/libvirt/qemu"
 // earlier generation.
 var completing sync.Map
 
-// Complete repairs the definition of a guest whose primary is this host, if hamgr has left it outdated. It does nothing
-// while the guest has a QEMU, and can be repeated after an error.
+// Complete repairs the definition of a guest whose primary is this host, if hamgr has left it outdated. It first
+// flushes disks that are not durable yet, and fails if they are unclean. It leaves the definition alone while the guest
+// has a QEMU, and can be repeated after an error.
 func Complete(ctx context.Context, n *node.Node, p core.Protection) error {
 	if !p.Disks || p.Primary != n.Name {
 		return nil
@@ -43,6 +44,9 @@ func Complete(ctx context.Context, n *node.Node, p core.Protection) error {
 	}
 	defer lock.Release(1)
 
+	if err := completeFlush(ctx, n, p); err != nil {
+		return err
+	}
 	if err := complete(ctx, n, p); err != nil {
 		return fmt.Errorf("update the definition after an interrupted failover or move: %w", err)
 	}
@@ -90,6 +94,9 @@ func complete(ctx context.Context, n *node.Node, p core.Protection) error {
 		return nil
 	}
 
+	if err := refuseUnclean(ctx, n, p, c); err != nil {
+		return err
+	}
 	if recordErr != nil {
 		return recordErr
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -58,6 +59,12 @@ func TestGuestStartsAfterAPowerCutAtEachStep(t *testing.T) {
 					}
 
 					s.cutPower(disk)
+					if sealed := slices.ContainsFunc(steps[:last+1], func(s step) bool { return s.name == "sync" }); !sealed {
+						if s.start() == nil {
+							t.Error("the guest was booted from an unclean copy")
+						}
+						return
+					}
 					check.Must(t, s.start())
 					s.wantDefinition(currentMemory, s.replica.Path(0))
 				})
