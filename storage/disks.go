@@ -32,6 +32,8 @@ type Disks struct {
 	fails chan struct{} // closed when broken is set
 	space atomic.Pointer[Claim]
 
+	unflushed atomic.Uint64 // see Unflushed
+
 	syncing sync.Mutex // held while files are flushed or closed; taken before mu
 	marking sync.Mutex // held while the mark is written or closed; taken after mu
 
@@ -238,6 +240,7 @@ func (d *Disks) count(payload []byte) (n uint64, err error) {
 }
 
 func (d *Disks) apply(payload []byte) error {
+	d.unflushed.Add(uint64(len(payload)))
 	return wire.ParseDisk(payload, func(w wire.DiskWrite) error {
 		if d.compare != nil {
 			d.compare.touch(w)

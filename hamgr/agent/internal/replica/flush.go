@@ -10,6 +10,9 @@ import (
 const (
 	// flushEvery bounds the age of the writes that a replica can lose in a power cut.
 	flushEvery = 30 * time.Second
+	// flushAfter is the amount of data that causes an earlier flush, so that the one in a failover stays short. The
+	// kernel starts to write each commit back immediately, but the device and the journal may keep it in their caches.
+	flushAfter = 32 << 20
 	// checkEvery is how often a replica is checked for write-back errors and deleted files, apart from the check at
 	// each commit.
 	checkEvery = time.Second
@@ -26,7 +29,8 @@ func (r *replica) flushDisks() {
 			r.disconnect()
 			return
 		case <-tick:
-			if r.disks.Check() == nil && time.Now().After(due) && r.flushOnce() {
+			needed := time.Now().After(due) || r.disks.Unflushed() >= flushAfter
+			if r.disks.Check() == nil && needed && r.flushOnce() {
 				due = time.Now().Add(flushEvery)
 			}
 		}
