@@ -96,7 +96,20 @@ func sealPromoted(dir string) error {
 	return mark.Sync()
 }
 
-// Sync flushes the images and durably promotes the replica. After Keep, the guest may already be running.
+// StartSync runs Sync in the background, and calls done with its result. A guest may run from the frozen files
+// meanwhile, because nothing else reads them any more.
+func (d *Disks) StartSync(done func(error)) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.check(); err != nil {
+		return err
+	}
+	d.follower = nil // see Follower.check
+	go func() { done(d.Sync()) }()
+	return nil
+}
+
+// Sync flushes the images, and then durably promotes the replica.
 func (d *Disks) Sync() error {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()

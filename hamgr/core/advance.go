@@ -39,6 +39,9 @@ func advance(s *State, c Command, step step) (Event, error) {
 		return Event{}, err
 	}
 	p.clearForeign()
+	if step.to != Lost { // A guest that is given up has still not run on its new primary.
+		p.Provisional = c.Provisional && c.Kind == FailOver
+	}
 	if p.runs() && !p.HasUnflushedDisks() { // It continues on another host.
 		p.Unflushed = Unflushed{}
 	}
@@ -172,6 +175,9 @@ func failOver(s State, p *Protection, c Command) (Event, error) {
 // giveBack returns a guest that could not be restored to its previous primary, which may still have its copy. The failed host must be
 // fenced: it has confirmed that no copy runs there, or the guest was to run behind a lease, and that has expired.
 func giveBack(s State, p *Protection, c Command) (Event, error) {
+	if err := p.checkRevocable(c); err != nil {
+		return Event{}, err
+	}
 	fenced := c.Stopped || c.CannotEmit && p.OnLoss == OnLossRestart
 	switch {
 	case p.Former == "":

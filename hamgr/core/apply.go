@@ -94,6 +94,9 @@ func register(s *State, c Command) (Event, bool, error) {
 	if n.Level() < commands[PartFaulty].since { // No host can update its reports while an older node is a member.
 		s.Parts = nil
 	}
+	if n.Level() < commands[FailoverConfirmed].since {
+		s.makeFailoversFinal()
+	}
 	if old.Boot != n.Boot {
 		forgetResyncSource(s, n.Name)
 	}

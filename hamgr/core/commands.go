@@ -113,6 +113,7 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		}},
 
 		// Reports about a guest.
+		FailoverConfirmed: {apply: ofGuest(confirmFailover), since: 10},
 		RunsUnflushed:     {apply: ofGuest(runsUnflushed), since: 10},
 		Flushed:           {apply: ofGuest(flushed), since: 10},
 		SpareGone:         {apply: ofGuest(spareGone), since: 2},

@@ -137,6 +137,8 @@ func (d *decider) afterFailure(p *Protection) decision {
 		return d.withoutReplica(*p)
 	case backup.dead && d.view.sinceHeartbeat(p.Primary) >= justHeard:
 		return wait("waiting for a heartbeat from %s, which may have failed together with %s", p.Primary, p.Backup)
+	case backup.dead && d.keepsOnlyGoodCopy(*p):
+		return wait("waiting for hamgr on %s, which has the only good copy of its disks", p.Backup)
 	case backup.dead:
 		return propose(*p, Command{Kind: GoSolo, Backup: p.Backup, Cause: backup.cause})
 	case replicaGone: // the command does not blame the backup, so it may be chosen again at once
@@ -154,7 +156,7 @@ func (d *decider) failOver(p Protection) decision {
 		return wait("both of its hosts are down; it resumes on the first one that comes back")
 	case d.view.processGone(p.Backup):
 		return waitWithoutReplica(p)
-	case d.view.silentTogether(p.Primary, p.Backup):
+	case !d.state.FailsOverProvisionally(p) && d.view.silentTogether(p.Primary, p.Backup):
 		return wait("waiting for a heartbeat from %s, which may have failed together with %s", p.Backup, p.Primary)
 	case !p.buffersOutput() && !leaseExpired:
 		return wait("waiting for the lease of %s to expire, because the guest's output is not buffered", p.Primary)
@@ -174,9 +176,11 @@ func (d *decider) withoutReplica(p Protection) decision {
 	fenced := p.OnLoss == OnLossRestart && !p.Function && d.view.leaseExpired(p.Primary)
 	previousLives := p.Former != "" && !d.host(p.Former).dead // the previous primary, which has kept its copy
 	switch {
+	case d.takesBack(p):
+		return propose(p, Command{Kind: GiveBack, Cause: cause, Stopped: true, Provisional: true})
 	case fenced && previousLives: // the new primary has died during a restore
-		c := Command{Kind: GiveBack, Cause: cause, CannotEmit: true}
-		if p.Disks && !within(LostAfter, p.Since, d.view.Now) { // the guest may have run there, and written newer disks
+		c := Command{Kind: GiveBack, Cause: cause, CannotEmit: true, Provisional: p.Provisional}
+		if p.Disks && !p.Provisional { // the guest may have run there, and written newer disks
 			c.Backup = p.Primary
 		}
 		return propose(p, c)

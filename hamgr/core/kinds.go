@@ -16,6 +16,9 @@ const (
 	Restored     Kind = "restored"      // recovering or lost -> solo, same generation
 	MarkLost     Kind = "lost"          // any running phase, if no replica is left -> lost, generation+1
 
+	// FailoverConfirmed makes a failover final, because the new primary's disks are durable; see provisional.go.
+	FailoverConfirmed Kind = "failover-confirmed"
+
 	// The guest may run from a replica that a stalled disk has not flushed, or that flush has ended; see unflushed.go.
 	RunsUnflushed Kind = "unflushed"
 	Flushed       Kind = "flushed"

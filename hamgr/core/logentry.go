@@ -6,8 +6,8 @@ import "time"
 type Command struct {
 	Kind Kind `json:"kind"`
 	// Time is the proposer's wall clock. Apply stores it, for example in Protection.Since, and Decide compares stored
-	// times with the leader's clock. Clock skew therefore affects backoffs, timeouts and the guess whether a failed
-	// primary has written newer disks (withoutReplica). Fencing relies on generations and leases, never on Time.
+	// times with the leader's clock. Clock skew therefore affects backoffs and timeouts.
+	// Fencing relies on generations and leases, never on Time.
 	Time   time.Time `json:"time"`
 	Domain string    `json:"domain,omitempty"`
 	// Generation is the protection's expected generation. For Unprotect, zero matches any. For RegisterNode, it is the
@@ -64,6 +64,9 @@ type Command struct {
 	HostDown bool `json:"host_down,omitempty"`
 	Planned  bool `json:"planned,omitempty"` // FailOver: this is the response to Move; Seed: a move follows
 	Stopped  bool `json:"stopped,omitempty"` // GiveBack, MarkLost: the primary confirms that no copy runs there
+	// Provisional, for FailOver, makes the new primary wait for its confirmation. For GiveBack, it means that the
+	// command is valid only until then.
+	Provisional bool `json:"provisional,omitempty"`
 	// KeepsDisks makes the previous primary the resync source after a planned FailOver.
 	KeepsDisks bool `json:"keeps_disks,omitempty"`
 	// Orderly, for GoSolo, means that the backup host is healthy and will flush its replica. It stays the resync source

@@ -14,6 +14,10 @@ func (s State) Proposal(c Command) (Command, error) {
 	switch {
 	case c.Kind == MoveCancelled:
 		return s.cancellation(c)
+	case c.Kind == FailOver:
+		c.Provisional = s.FailsOverProvisionally(s.Protections[c.Domain])
+	case c.Kind == GiveBack:
+		return c, s.Protections[c.Domain].checkRevocable(c)
 	case c.Kind == RemoveNode && c.Node != nil && !c.HostDown:
 		return c, s.CheckUnpinned(c.Node.Name)
 	}

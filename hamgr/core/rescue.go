@@ -60,6 +60,14 @@ func (d *decider) rescue(p Protection) (next decision, decided bool) {
 	return next, false
 }
 
+// keepsOnlyGoodCopy reports whether a guest whose disks have failed waits for its backup host's daemon. A replica in
+// restart mode outlives that daemon, as long as its host stays up.
+func (d *decider) keepsOnlyGoodCopy(p Protection) bool {
+	fault, diskless := d.state.FailedStorage(p, p.Primary)
+	survives := p.Mode == ModeRestart && d.state.HasSoundReplica(p) && d.view.HostSilence(p.Backup) == 0
+	return diskless && !fault.Confined && survives && !d.view.StayOnFailedParts
+}
+
 // whyGuestStays says why a protected guest does not leave a failed part now, or returns "".
 func (d *decider) whyGuestStays(p Protection, fault PartRecord) string {
 	backup := d.host(p.Backup)

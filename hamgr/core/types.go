@@ -141,7 +141,8 @@ type Remarks struct {
 
 	Terms
 
-	Unflushed Unflushed `json:"unflushed,omitzero"` // the replica from which it has run before that was durable
+	Provisional bool      `json:"provisional,omitempty"` // its new primary has not confirmed the failover, and so has not run it
+	Unflushed   Unflushed `json:"unflushed,omitzero"`    // the replica from which it has run before that was durable
 
 	Seed     SeedState `json:"seed,omitzero"`       // the copy of its disks for its next replica
 	FromSeed bool      `json:"from_seed,omitempty"` // its replica was made from a seed, and has not been verified since

@@ -14,11 +14,12 @@ type Unflushed struct {
 	Accepted   bool   `json:"accepted,omitempty"` // an operator wants the guest to boot from it, even if it is unclean
 }
 
-// runsUnflushed applies RunsUnflushed.
+// runsUnflushed applies RunsUnflushed, which also makes the failover final.
 func runsUnflushed(_ *State, p *Protection, c Command) (Event, bool, error) {
 	if c.Backup == "" || c.Backup == p.Primary {
 		return Event{}, false, fmt.Errorf("%w: %s of %q lacks the previous host", ErrBadCommand, c.Kind, c.Domain)
 	}
+	p.Provisional = false
 	known := p.HasUnflushedDisks()
 	if !known {
 		p.Unflushed = Unflushed{Host: p.Primary, Generation: c.DisksSince, Previous: c.Backup}

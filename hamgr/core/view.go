@@ -63,7 +63,8 @@ func (v View) sinceHeartbeat(node string) time.Duration {
 }
 
 // silentTogether reports whether another node has been silent for about as long as a dead one, and may be declared dead
-// next. After LostAfter, the other managers evidently still hear it.
+// next. After LostAfter, the other managers evidently still hear it. It matters only for failovers that are not
+// provisional.
 func (v View) silentTogether(dead, other string) bool {
 	silence := v.sinceHeartbeat(other)
 	return !v.forecast && silence > max(justHeard, v.sinceHeartbeat(dead)/2) && silence < LostAfter

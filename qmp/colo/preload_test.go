@@ -2,6 +2,7 @@ package colo
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"slices"
 	"testing"
@@ -47,5 +48,22 @@ func TestPreloadErrors(t *testing.T) {
 		if err == nil {
 			t.Errorf("%s: got no error, want one", name)
 		}
+	}
+}
+
+func TestRestoreWithholdsOnlyItsEnd(t *testing.T) {
+	var stream bytes.Buffer
+	r := RestoreImage{
+		Blocks: []Block{{Name: "rom", Size: PageSize}}, DeviceState: []byte("devices\x00"),
+		Pages: func(func(int, uint64, []byte) error) error { return nil }, BeforeEnd: func() error { return errFull },
+	}
+	if err := WriteRestore(&stream, r); !errors.Is(err, errFull) || !bytes.HasSuffix(stream.Bytes(), []byte("devices")) {
+		t.Errorf("got %v and %q, want the stream up to the last device", err, stream.Bytes())
+	}
+
+	r.BeforeEnd = func() error { return nil }
+	check.Must(t, WriteRestore(&stream, r))
+	if !bytes.HasSuffix(stream.Bytes(), append(r.DeviceState, noDescription...)) {
+		t.Errorf("got %q, want a complete stream", stream.Bytes())
 	}
 }

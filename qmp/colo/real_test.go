@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/check"
 	guestimage "github.com/hamgr/hamgr/test/guest/image"
 )
 
@@ -180,6 +181,7 @@ func TestRealRestore(t *testing.T) {
 		f.Close()
 	}
 	if err == nil {
+		wantNoRunWithoutTheEnd(t, file, image(m, "pc.ram", state))
 		err = WriteRestore(stream, image(m, "pc.ram", state))
 	}
 	stream.Close()
@@ -197,6 +199,25 @@ func TestRealRestore(t *testing.T) {
 	}
 	standby.waitCount(t, n)
 	secondLife(t, standby)
+}
+
+// wantNoRunWithoutTheEnd checks that QEMU waits for the end of the stream, and exits if that never comes.
+func wantNoRunWithoutTheEnd(t *testing.T, ram string, r RestoreImage) {
+	standby, stream := bootStandby(t, realContext(t), ram)
+	r.BeforeEnd = func() error {
+		standby.await(t, "inmigrate")
+		return io.ErrClosedPipe
+	}
+	if err := errors.Join(WriteRestore(stream, r), stream.Close()); !errors.Is(err, io.ErrClosedPipe) {
+		t.Fatalf("got %v, want the error of BeforeEnd", err)
+	}
+	check.Until(t, "QEMU exits", func() bool {
+		s, err := queryStatus(standby.Ctx, standby.client)
+		if err == nil && s.run == "paused" {
+			t.Fatal("QEMU has accepted a stream without its end")
+		}
+		return err != nil
+	})
 }
 
 // secondLife: who was restored is a primary like any other.

@@ -23,6 +23,9 @@ type RestoreImage struct {
 	Run bool
 	// Preloaded means that WritePreload has begun the stream. Pages then needs to yield only what has changed since.
 	Preloaded bool
+	// BeforeEnd, if set, is called when everything but the end of the stream has been written. QEMU loads the devices
+	// meanwhile, but cannot run the guest. After an error the stream stays incomplete.
+	BeforeEnd func() error
 }
 
 // restoreBuffer is the size of the writes of a restore stream.
@@ -51,11 +54,20 @@ func WriteRestore(w io.Writer, r RestoreImage) error {
 	if err := out.ramSection(secEnd); err != nil {
 		return fmt.Errorf("colo: restore: pages: %w", err)
 	}
+	state := r.DeviceState
 	if r.Run {
-		out.Write(running(r.DeviceState))
-	} else {
-		out.Write(r.DeviceState)
+		state = running(state)
 	}
+	_, _ = out.Write(state[:len(state)-1]) // Flush reports errors.
+	if r.BeforeEnd != nil {
+		if err := out.Flush(); err != nil {
+			return fmt.Errorf("colo: restore: %w", err)
+		}
+		if err := r.BeforeEnd(); err != nil {
+			return err
+		}
+	}
+	_ = out.WriteByte(secEOF)
 	out.Write(noDescription)
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("colo: restore: %w", err)

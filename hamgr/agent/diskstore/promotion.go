@@ -11,8 +11,8 @@ import (
 )
 
 // Disks that a guest has run from must never pass for a replica: they could be resynced, deleted or passed over for
-// older ones. A failover does not wait until a slow device has stored the promotion, so two other records cover that
-// time. A file in RunDir survives a crash of the daemon, and the managers' decision survives a power cut.
+// older ones. A failover does not wait until a stalled device has stored the promotion, so two other records cover that
+// time. A file in RunDir survives a crash of the daemon, and the cluster's state survives a power cut.
 
 // PromotionOf returns the record that makes the replica of a session count as a primary copy until the host reboots.
 // Store it before the guest runs, and remove it when the promotion is durable.
@@ -40,7 +40,7 @@ func (s Store) finishPromotion(c Copy, state core.State) error {
 	// The guest may have failed over before the replica's first flush, and the power cut has left no commit.
 	onTimeline := !c.Diverged && state.Protections[c.Domain].DisksSince > 0
 	hasSpare := state.Protections[c.Domain].Spare.Node == s.Host
-	if c.State == core.CopyInconsistent && onTimeline && !hasSpare && s.wasGivenTheGuest(c, state) {
+	if c.State == core.CopyInconsistent && onTimeline && !hasSpare && s.mayHaveRun(c, state) {
 		return storage.Promote(c.Dir)
 	}
 	if c.Info.Commit.Session == "" {
@@ -48,7 +48,7 @@ func (s Store) finishPromotion(c Copy, state core.State) error {
 	}
 	record := s.PromotionOf(c.Info.Commit.Session)
 	begun, _, err := record.Load()
-	if openAtPowerCut(c) && s.wasGivenTheGuest(c, state) {
+	if openAtPowerCut(c) && s.mayHaveRun(c, state) {
 		begun, err = true, record.Store(true) // This counts even if the device refuses the promotion.
 	}
 	if !begun {
@@ -66,16 +66,19 @@ func openAtPowerCut(c Copy) bool {
 	return c.Role == core.RoleReplica && wasOpen && c.Position.Generation == c.DirGeneration
 }
 
-// wasGivenTheGuest reports whether the managers have made this host the primary since it received its latest copy.
-func (s Store) wasGivenTheGuest(c Copy, state core.State) bool {
+// mayHaveRun reports whether the guest may have run from this host's latest copy. The decision of a failover alone does
+// not show that; see protocol.Confirm.
+func (s Store) mayHaveRun(c Copy, state core.State) bool {
 	p, e := state.Protections[c.Domain], state.Ended[c.Domain]
 	switch {
 	case p.UUID != c.UUID:
 		return e.UUID == c.UUID && e.Primary == s.Host && !c.Diverged
+	case p.Unflushed.Host == s.Host:
+		return p.Unflushed.Generation == c.DirGeneration
 	case leftByEarlierProtection(c.Copy, state), p.Spare.Node == s.Host && !p.Spare.Ran:
 		return false
 	case c.Diverged: // An operator may have booted older disks elsewhere while this host was down.
 		return p.Newest == s.Host
 	}
-	return p.Primary == s.Host && p.Generation > c.DirGeneration
+	return p.Primary == s.Host && p.Former == "" && p.Generation > c.DirGeneration
 }

@@ -108,5 +108,5 @@ func sameOrder(a, b *core.Protection) bool {
 		a.MoveFailedAt.Equal(b.MoveFailedAt)
 	sameMode := a.Mode == b.Mode && a.WantedMode == b.WantedMode
 	sameOptions := a.Epoch == b.Epoch && a.MaxPause == b.MaxPause && a.OnLoss == b.OnLoss && a.Probe == b.Probe
-	return sameTask && sameMode && sameOptions
+	return sameTask && sameMode && sameOptions && a.Provisional == b.Provisional
 }

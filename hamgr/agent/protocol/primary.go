@@ -220,18 +220,30 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 		return *p.Restored, true
 	}
 	g := p.Machine.State(false)
+	c, known := AfterRestore(o, g), g != Unknown
 	if g.over() && p.bootsOwnDisks(o) {
-		c, known := p.start(o)
-		if o.BootsSpare(p.Node) && c.Kind == core.Restored {
-			c.Cause = o.BootedSpare()
+		if o.Provisional { // An earlier process has sealed the disks. The boot follows with the next order.
+			return confirmation(o), true
 		}
-		return c, known
+		if c, known = p.start(o); o.BootsSpare(p.Node) {
+			if c.Kind == core.Restored {
+				c.Cause = o.BootedSpare()
+			}
+			return c, known
+		}
 	}
-	c := AfterRestore(o, g)
-	if _, refused := o.Refused[o.Former]; c.Kind == core.GiveBack && !refused && p.Machine.Ran(o) {
+	c.Provisional = c.Kind == core.GiveBack && o.Provisional
+	if c.Kind == core.GiveBack && !o.Provisional && p.hasNewestDisks(o) {
 		c.Backup = o.Primary
 	}
-	return c, g != Unknown
+	return c, known
+}
+
+// hasNewestDisks reports whether the guest may have run here since it left the former host. That is not so if that
+// host has just given it back.
+func (p *Primary) hasNewestDisks(o core.Protection) bool {
+	_, refused := o.Refused[o.Former]
+	return !refused && (o.HasUnflushedDisks() || p.Machine.Ran(o))
 }
 
 // bootsOwnDisks reports whether the guest is restored by a boot from disks that it has run from on this host.
@@ -239,7 +251,7 @@ func (p *Primary) bootsOwnDisks(o core.Protection) bool {
 	if o.BootsSpare(p.Node) {
 		return o.Spare.Ran
 	}
-	return o.Mode == core.ModeRestart && p.Machine.Ran(o)
+	return o.Mode == core.ModeRestart && p.hasNewestDisks(o)
 }
 
 // start starts a lost guest from its definition, unless it runs here after all.

@@ -13,12 +13,10 @@ import (
 // or the managers give the replica up.
 var ErrBackupAbsent = errors.New("the guest cannot fail over while its backup host is unavailable")
 
-// CheckFailover returns ErrBackupAbsent if c would give a guest to a backup host that is dead, or that may not have
-// returned from a power failure.
+// CheckFailover returns ErrBackupAbsent if c would give a guest to a backup host that has been declared dead.
 //
-// A primary that has booted finds its guest gone, and asks for a failover. If the backup host is still off, nobody can
-// confirm afterwards that the guest has not run there, so the guest could not boot from its own disks either. If that
-// host is just starting, it would take its unclean replica for the disks that the guest ran from last.
+// A failover that cannot be taken back, as during an upgrade, also waits for a host that may not have returned from a
+// power failure. An older release would mistake its unclean replica for the disks that the guest ran from last.
 func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) error {
 	p := m.raft.State().Protections[c.Domain]
 	if c.Kind != core.FailOver || p.Phase != core.Protected || p.Generation != c.Generation {
@@ -27,6 +25,9 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 	view := m.View(sight, now)
 	if dead, cause := view.Dead(p.Backup); dead {
 		return fmt.Errorf("%w: %s", ErrBackupAbsent, cause)
+	}
+	if c.Provisional {
+		return nil
 	}
 
 	// Once a restarted host has registered, the state shows whether its replica has survived. If its port stays closed

@@ -40,6 +40,8 @@ func TestCheckFailover(t *testing.T) {
 		"dead after the limit":       {func(s *scene) { s.hears("h3", detector.Silent, 0); s.does(time.Hour) }, true},
 		"the backup host leads":      {func(s *scene) { s.Node = "h3" }, false},
 		"the primary is dead":        {func(s *scene) { s.hears("h2", detector.Silent, 1) }, true},
+		"provisional":                {func(s *scene) { s.command.Provisional = true }, false},
+		"provisional, but dead":      {func(s *scene) { s.command.Provisional = true; s.hears("h3", detector.Silent, 1) }, true},
 		"a handover":                 {func(s *scene) { s.command.Planned = true }, false},
 		"another command":            {func(s *scene) { s.command.Kind = core.GoSolo }, false},
 		"a stale generation":         {func(s *scene) { s.guest.Generation++ }, false},

@@ -15,8 +15,8 @@ const verdictTimeout = 5 * time.Second
 
 // KeepReplica takes the command that reports the end of a session, and returns the one to propose. A guest on failed
 // storage fails over instead of giving up its only good copy. The session may also have ended because the backup host
-// is down, so that needs the leader's request to move the guest there. local lists this host's parts, which the cluster
-// may not know yet.
+// is down, so that needs the leader's request to move the guest there. In restart mode, the replica outlives a stopped
+// daemon, so only the leader gives it up. local lists this host's parts, which the cluster may not know yet.
 func (g Guest) KeepReplica(ctx context.Context, c core.Command, local []core.Part) core.Command {
 	if c.Kind != core.GoSolo {
 		return c
@@ -34,8 +34,9 @@ func (g Guest) KeepReplica(ctx context.Context, c core.Command, local []core.Par
 	wait.Within(ctx, verdictTimeout, node.Pause, func() bool {
 		p := g.State().Protections[g.Name]
 		possible := p.Generation == c.Generation && g.mayFailOver(fault{})
-		leaves = possible && p.Moving
-		return leaves || !possible
+		outlivesDaemon := p.Mode == core.ModeRestart && !record.Confined
+		leaves = possible && (p.Moving || outlivesDaemon)
+		return p.Moving || !possible
 	})
 	if !leaves {
 		return c

@@ -1,6 +1,7 @@
 package diskfault
 
 import (
+	"cmp"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +17,7 @@ func TestKeepReplica(t *testing.T) {
 	for name, c := range map[string]struct {
 		command         core.Command
 		local, reported core.Part
+		mode            core.Mode
 		moveAfter       time.Duration
 		stays, leaves   bool
 		took            time.Duration
@@ -23,17 +25,21 @@ func TestKeepReplica(t *testing.T) {
 		"during the move":         {command: solo, reported: dead, leaves: true},
 		"before the leader knows": {command: solo, local: dead, moveAfter: time.Second, leaves: true, took: time.Second},
 		"the backup host is down": {command: solo, local: dead, moveAfter: time.Hour, took: verdictTimeout},
-		"the setting is off":      {command: solo, local: dead, stays: true},
-		"a healthy disk":          {command: solo, local: part(core.StoragePart, core.HealthOK, "g1")},
-		"another guest's disk":    {command: solo, local: part(core.StoragePart, core.HealthFailed, "g2")},
-		"a broken cable":          {command: solo, local: part(core.NetworkPart, core.HealthFailed, "g1")},
-		"a shutdown":              {command: core.Command{Kind: core.ShutDown}, local: dead},
-		"another generation":      {command: core.Command{Kind: core.GoSolo, Generation: 9}, local: dead},
+		"its daemon is down in restart mode": {
+			command: solo, local: dead, mode: core.ModeRestart, moveAfter: time.Hour, leaves: true, took: verdictTimeout,
+		},
+		"the setting is off":   {command: solo, local: dead, stays: true},
+		"a healthy disk":       {command: solo, local: part(core.StoragePart, core.HealthOK, "g1")},
+		"another guest's disk": {command: solo, local: part(core.StoragePart, core.HealthFailed, "g2")},
+		"a broken cable":       {command: solo, local: part(core.NetworkPart, core.HealthFailed, "g1")},
+		"a shutdown":           {command: core.Command{Kind: core.ShutDown}, local: dead},
+		"another generation":   {command: core.Command{Kind: core.GoSolo, Generation: 9}, local: dead},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h, began := newHost(), time.Now()
 				h.state.Parts = map[string][]core.PartRecord{"h1": {{Part: c.reported}}}
+				h.change(func(p *core.Protection) { p.Mode = cmp.Or(c.mode, p.Mode) })
 				g := h.guest()
 				g.Stays = c.stays
 				g.State = func() core.State {

@@ -35,8 +35,11 @@ func (x *restore) startFromDisks() (from string, err error) {
 		from = "moved with its memory and resumed"
 	default:
 		x.promoted = true
-		if err := x.disks.Sync(); err != nil { // A guest that boots will only flush its own writes.
-			return "", fmt.Errorf("flush the disks: %w", err)
+		if err := x.startPromotion(nil); err != nil { // A guest that boots needs its disks anyway.
+			return "", err
+		}
+		if err := x.promotion.await(); err != nil {
+			return "", err
 		}
 		from = fmt.Sprintf("booted from its disks as of epoch %d; they were durable after %d ms, and it began to boot",
 			epoch, time.Since(start).Milliseconds())
@@ -75,6 +78,9 @@ func (x *restore) boot() (err error) {
 // resumeMigrated connects a migrated guest to the network and resumes it.
 func (x *restore) resumeMigrated(d *standby.Standby) error {
 	if err := x.promote(true); err != nil {
+		return err
+	}
+	if err := x.promotion.await(); err != nil {
 		return err
 	}
 	ctx, cancel := x.resumeContext()

@@ -22,10 +22,11 @@ func TestReplicaIsFlushedRarelyButCheckedOften(t *testing.T) {
 		defer r.disconnect()
 		go r.flushDisks()
 		time.Sleep(checkEvery * 5 / 2) // The initial copy is not flushed.
-		r.disks.Expect(1, 1)
+		epoch := uint64(1)
+		r.disks.Expect(epoch, 1)
 		wantFlushAfter := func(d time.Duration, want bool) {
 			t.Helper()
-			must(t, r.disks.Commit(1))
+			must(t, r.disks.Commit(epoch))
 			committed := time.Now()
 			time.Sleep(d)
 			if got := storage.Inspect(r.diskDir()).FlushedAt.Equal(committed); got != want {
@@ -35,6 +36,15 @@ func TestReplicaIsFlushedRarelyButCheckedOften(t *testing.T) {
 		wantFlushAfter(checkEvery, true)
 		wantFlushAfter(flushEvery/2, false)
 		wantFlushAfter(flushEvery/2+checkEvery, true)
+
+		payload := diskPayload(t, []byte(strings.Repeat("x", 1<<16)))
+		for range flushAfter >> 16 {
+			must(t, r.disks.Add(2, payload))
+		}
+		epoch++
+		r.disks.Expect(epoch, flushAfter>>16)
+		wantFlushAfter(checkEvery, true)
+		wantFlushAfter(checkEvery, false)
 
 		must(t, os.Remove(r.disks.Path(0)))
 		if time.Sleep(checkEvery); !wait.IsClosed(r.disks.Failed()) {

@@ -51,9 +51,11 @@ func (p *preload) finish() (began bool) {
 	return true
 }
 
-// writeRest writes what the standby still lacks of the last checkpoint. The memory must be frozen.
-func (p *preload) writeRest(w io.Writer, memory *storage.Replica) error {
+// writeRest writes what the standby still lacks of the last checkpoint. The memory must be frozen. The guest cannot
+// run before mayRun has returned nil.
+func (p *preload) writeRest(w io.Writer, memory *storage.Replica, mayRun func() error) error {
 	image := restoreImage(memory)
+	image.BeforeEnd = mayRun
 	if p.finish() {
 		image.Preloaded, image.Pages = true, memory.ChangedOtherPages
 	}

@@ -62,7 +62,7 @@ func TestRestoreWithoutAPreload(t *testing.T) {
 	r := &replica{trialLoad: trialLoad{pending: true}} // It has no QEMU, so a preload would panic.
 	r.startPreload(memory)
 	var stream bytes.Buffer
-	must(t, r.preload.writeRest(&stream, memory))
+	must(t, r.preload.writeRest(&stream, memory, nil))
 	wantStream(t, "the restore", &stream, "QEVM aaaa devices")
 	r.trialLoad.pending = false
 	r.startPreload(memory)
@@ -71,7 +71,7 @@ func TestRestoreWithoutAPreload(t *testing.T) {
 	}
 
 	failed := &preload{err: io.EOF}
-	if err := failed.writeRest(io.Discard, memory); !errors.Is(err, io.EOF) {
+	if err := failed.writeRest(io.Discard, memory, nil); !errors.Is(err, io.EOF) {
 		t.Errorf("got the error %v, want that of the preload", err)
 	}
 }

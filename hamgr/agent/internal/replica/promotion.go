@@ -2,71 +2,152 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
 )
 
-const (
-	// moveFlushWait is how long a guest stays paused for the flush of its disks in a planned move.
-	moveFlushWait = time.Second
-	// afterStall is the time that QEMU has to finish a restore once a stalled disk responds again.
-	afterStall = 20 * time.Second
-)
+// afterStall is the time that QEMU has to finish a restore once a stalled disk responds again.
+const afterStall = 20 * time.Second
 
-// promote hands the frozen disks to a guest that is about to resume, without waiting for a slow device.
-// completePromotion makes that durable once the guest runs.
-//
-// A planned move first tries to flush the disks, because the previous host can take the guest back if that fails.
+// promotion makes a replica's disks durable and has the failover confirmed, while QEMU loads the guest. It implements
+// protocol.Promotion.
+type promotion struct {
+	*replica
+	stalled <-chan struct{} // closed when the guest should not wait for the flush any longer; nil if it must
+
+	asking context.Context // limits the attempts to reach the managers
+	giveUp context.CancelFunc
+
+	flushed  chan struct{}
+	flushErr error // valid once flushed is closed
+
+	decided   chan struct{}
+	refusal   error // valid once decided is closed
+	unflushed bool  // likewise; the guest may run before the flush has ended
+}
+
+// promote starts the promotion of the frozen disks for a guest that is about to resume.
 func (x *restore) promote(planned bool) error {
-	if len(x.hello.Disks) == 0 {
-		return nil
-	}
 	if planned {
-		flushing, done := x.untilDone(moveFlushWait)
-		x.host.work.Go(func() {
-			defer done()
-			_, _ = x.disks.Flush() // Keep fails if data was lost.
-		})
 		seeding, cancel := context.WithTimeout(x.ctx, lastPassWait)
 		defer cancel()
 		x.seeder.Finish(seeding) // If that takes too long, the resync compares checksums.
-		<-flushing.Done()
 	}
-
-	if err := x.disks.Check(); err != nil {
-		return err
-	}
-	if err := x.node.Disks().PromotionOf(x.hello.Session).Store(true); err != nil {
-		x.log.Warn("failed to record the failover in run_dir; waiting for the disk instead", "err", err)
-		return x.disks.Sync()
-	}
-	x.node.Flushing.Store(x.hello.Domain, true)
-	return x.disks.Keep()
+	stalled := make(chan struct{})
+	time.AfterFunc(protocol.FlushPatience, func() { close(stalled) })
+	return x.startPromotion(stalled)
 }
 
-// completePromotion flushes the disks that the guest has resumed from. The guest flushes its own writes from then on.
-//
-// A failure raises an alarm and starts a new timeline, so that no host deletes its older but intact copy.
+func (x *restore) startPromotion(stalled <-chan struct{}) error {
+	p := &promotion{replica: x.replica, stalled: stalled, flushed: make(chan struct{}), decided: make(chan struct{})}
+	done := func(err error) {
+		p.flushErr = err
+		close(p.flushed)
+	}
+	if len(x.hello.Disks) == 0 {
+		done(nil)
+	} else if err := x.disks.StartSync(done); err != nil {
+		return err
+	}
+
+	x.promotion = p
+	p.asking, p.giveUp = context.WithCancel(context.WithoutCancel(x.ctx))
+	go func() {
+		defer close(p.decided)
+		defer p.giveUp()
+		// A daemon that is stopping still finishes the restore, unless the managers stay unreachable.
+		defer context.AfterFunc(x.ctx, func() { time.AfterFunc(tellTimeout, p.giveUp) })()
+		p.refusal = protocol.Confirm(x.order, idOf(x.hello), p)
+	}()
+	return nil
+}
+
+// await returns nil when the guest may run.
+func (p *promotion) await() error {
+	<-p.decided
+	return p.refusal
+}
+
+// abandon ends the promotion for a guest that does not run.
+func (p *promotion) abandon() {
+	p.giveUp()
+	<-p.decided
+	<-p.flushed
+	p.node.Flushing.Delete(p.hello.Domain)
+}
+
+// AwaitFlush waits until the flush has ended or counts as stalled.
+func (p *promotion) AwaitFlush() (durable bool, err error) {
+	select {
+	case <-p.flushed:
+	case <-p.stalled:
+	}
+	if !wait.IsClosed(p.flushed) && p.noteUnflushed() {
+		return false, nil
+	}
+
+	<-p.flushed
+	// The data is intact unless the copy is broken, so a failed rename must not cost the guest its memory.
+	if p.flushErr != nil && (p.stalled == nil || errors.Is(p.flushErr, storage.ErrBroken) || !p.noteUnflushed()) {
+		return false, fmt.Errorf("flush the disks: %w", p.flushErr)
+	}
+	return p.flushErr == nil, nil
+}
+
+// noteUnflushed makes the disks count as a primary copy although their device has not stored that. It returns false if
+// this host or the cluster cannot record it.
+func (p *promotion) noteUnflushed() bool {
+	if !p.State().Knows(core.RunsUnflushed) {
+		return false
+	}
+	if err := p.node.Disks().PromotionOf(p.hello.Session).Store(true); err != nil {
+		p.log.Warn("failed to record the failover in run_dir; waiting for the disk instead", "err", err)
+		return false
+	}
+	p.unflushed = true
+	p.node.Flushing.Store(p.hello.Domain, true)
+	return true
+}
+
+// State returns the newest state that this host knows.
+func (p *promotion) State() core.State { return p.node.Cluster.State() }
+
+// Propose asks the managers once.
+func (p *promotion) Propose(c core.Command) error { return p.node.Propose(p.asking, c) }
+
+// Pause waits between two attempts.
+func (p *promotion) Pause() bool { return wait.Sleep(p.asking, node.Pause) == nil }
+
+// completePromotion waits for a flush that the running guest has not waited for. If it fails, the cluster's record
+// stays. That keeps the older copies, and package takeover tries again or asks an operator.
 func (x *restore) completePromotion() {
-	n := x.node
-	defer n.Flushing.Delete(x.hello.Domain)
-	err := x.disks.Sync()
-	if err == nil {
-		_ = n.Disks().PromotionOf(x.hello.Session).Remove() // A leftover record is still true.
+	n, p := x.node, x.promotion
+	if !p.unflushed {
 		return
 	}
-	x.log.Error("the restored guest's disks may have lost acknowledged writes", "err", err)
+	defer n.Flushing.Delete(x.hello.Domain)
+	if <-p.flushed; p.flushErr == nil {
+		_ = n.Disks().PromotionOf(x.hello.Session).Remove() // A leftover record is still true.
+		x.reportAsPrimary("", core.Flushed)
+		return
+	}
+	x.log.Error("the restored guest's disks may have lost acknowledged writes", "err", p.flushErr)
 	x.reportAsPrimary(fmt.Sprintf("its disks on %s may have lost acknowledged writes during the failover (%v). "+
-		"Check its file systems; older copies on other hosts are kept", n.Name, err), core.DisksNewest, core.Trouble)
+		"Check its file systems; older copies on other hosts are kept", n.Name, p.flushErr), core.Trouble)
 }
 
 // resumeContext limits the time that QEMU may take to resume the guest from promoted disks.
 func (x *restore) resumeContext() (context.Context, context.CancelFunc) {
 	restoring, cancel := context.WithCancel(context.WithoutCancel(x.ctx))
 	ctx, _ := timeoutAfterStall(restoring, func() {
+		<-x.promotion.decided
 		_ = x.disks.Sync() // This only waits for the device. A failure is reported when the disks are closed.
 		x.newShareWait(restoring).run(restoring)
 	})

@@ -1,12 +1,15 @@
 package replica
 
 import (
+	"bytes"
 	"errors"
 	"os"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
@@ -19,46 +22,166 @@ func wantRole(t *testing.T, info storage.Info, want storage.Role) {
 	}
 }
 
+// failOver decides a provisional failover, and returns its restore with frozen disks.
+func (c *site) failOver(r *replica) *restore {
+	c.apply(core.Command{Kind: core.FailOver, Provisional: c.State().Knows(core.FailoverConfirmed)})
+	must(c.t, r.disks.Freeze(0))
+	return &restore{replica: r, order: c.guest()}
+}
+
+// alreadyStalled returns a channel for a promotion whose patience has ended.
+func alreadyStalled() <-chan struct{} {
+	stalled := make(chan struct{})
+	close(stalled)
+	return stalled
+}
+
+func (c *site) wantDurable(r *replica) {
+	c.t.Helper()
+	c.work.Wait()
+	if p := c.guest(); p.Provisional || p.HasUnflushedDisks() {
+		c.t.Errorf("got %+v, want a final failover with flushed disks", p.Remarks)
+	}
+	c.reboot(r)
+	if info := storage.Inspect(r.diskDir()); info.Role != storage.RolePrimary || info.State != storage.Consistent {
+		c.t.Errorf("got a %s copy that is %s, want a consistent primary copy", info.Role, info.State)
+	}
+}
+
+func TestDisksAreDurableBeforeTheGuestRuns(t *testing.T) {
+	c, r := newSite(t)
+	x := c.failOver(r)
+	must(t, x.startPromotion(make(chan struct{})))
+	must(t, x.promotion.await())
+	c.wantTold(x.completePromotion)
+	c.wantDurable(r)
+}
+
 func TestPromotionOnAStalledDisk(t *testing.T) {
 	for name, planned := range map[string]bool{"failover": false, "move": true} {
 		t.Run(name, func(t *testing.T) {
 			c, s := newSite(t)
-			c.apply(core.Command{Kind: core.FailOver})
+			x := c.failOver(s)
 			thaw := c.volume.Freeze(t)
-			done := make(chan error, 1)
-			go func() { done <- errors.Join(s.disks.Freeze(0), (&restore{replica: s}).promote(planned)) }()
-			must(t, check.Receive(t, done, "the guest may resume"))
-			if dir, err := c.node.RestoredDisks(c.guest()); dir != s.diskDir() {
-				t.Errorf("got %q (%v) as the guest's disks, want %s", dir, err, s.diskDir())
+			must(t, x.promote(planned))
+			check.Receive(t, x.promotion.decided, "the guest may resume")
+			must(t, x.promotion.await())
+			if dir, err := c.node.RestoredDisks(c.guest()); dir != s.diskDir() || !c.guest().HasUnflushedDisks() {
+				t.Errorf("got %q (%v) and %+v, want %s as the unflushed disks", dir, err, c.guest().Unflushed, s.diskDir())
 			}
 
 			_, before := c.node.Flushing.Load("g1")
 			thaw()
-			(&restore{replica: s}).completePromotion()
-			if _, after := c.node.Flushing.Load("g1"); !before || after {
-				t.Errorf("got flushing = %v and then %v, want true until the disk responds", before, after)
+			x.completePromotion()
+			_, recorded, _ := c.node.Disks().PromotionOf("a").Load()
+			if _, after := c.node.Flushing.Load("g1"); !before || after || recorded {
+				t.Errorf("got flushing = %v and then %v (%v in run_dir), want true until the disk responds", before, after, recorded)
 			}
-			c.reboot(s)
-			wantRole(t, storage.Inspect(s.diskDir()), storage.RolePrimary)
+			c.wantDurable(s)
 		})
 	}
 }
 
-func TestMoveIsRefusedIfItsFlushFails(t *testing.T) {
+func TestGuestWaitsForAStallThatCannotBeRecorded(t *testing.T) {
+	for name, arrange := range map[string]func(*site){
+		"without run_dir":    func(c *site) { c.node.RunDir = os.DevNull },
+		"with an older node": func(c *site) { c.runRelease(9) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, r := newSite(t)
+			arrange(c)
+			x := c.failOver(r)
+			must(t, x.startPromotion(alreadyStalled()))
+			if err := x.promotion.await(); err != nil || x.promotion.unflushed {
+				t.Errorf("got %v and unflushed = %t, want to wait for the disk", err, x.promotion.unflushed)
+			}
+			c.wantDurable(r)
+		})
+	}
+}
+
+func TestMoveIsRefusedIfAWriteWasLost(t *testing.T) {
 	c, s := newSite(t)
+	x := c.failOver(s)
 	c.loseWrite(s)
-	if err := (&restore{replica: s}).promote(true); !errors.Is(err, storage.ErrBroken) {
+	if err := x.promote(true); !errors.Is(err, storage.ErrBroken) {
 		t.Errorf("got %v, want ErrBroken", err)
 	}
 	wantRole(t, c.node.Disks().Inspect(s.diskDir()), storage.RoleReplica)
 }
 
-func TestPromotionWithoutRunDirIsDurable(t *testing.T) {
+func TestOnlyLostDataCostsAGuestItsMemory(t *testing.T) {
+	for name, test := range map[string]struct {
+		err     error
+		stalled <-chan struct{}
+		runs    bool
+	}{
+		"lost data":                {storage.ErrBroken, make(chan struct{}), false},
+		"a failed rename":          {syscall.ENOSPC, make(chan struct{}), true},
+		"the same before it boots": {syscall.ENOSPC, nil, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, r := protectedSite(t)
+			p := &promotion{replica: r, stalled: test.stalled, flushed: make(chan struct{}), flushErr: test.err}
+			close(p.flushed)
+			if durable, err := p.AwaitFlush(); durable || (err == nil) != test.runs {
+				t.Errorf("got durable = %t and %v, want runs = %t", durable, err, test.runs)
+			}
+		})
+	}
+}
+
+// The flush fails after a guest was restored with its memory.
+func TestDamagedPrimaryKeepsOlderCopies(t *testing.T) {
 	c, s := newSite(t)
-	c.node.RunDir = os.DevNull
-	must(t, (&restore{replica: s}).promote(false))
-	c.reboot(s)
-	wantRole(t, storage.Inspect(s.diskDir()), storage.RolePrimary)
+	x := c.failOver(s)
+	c.apply(core.Command{Kind: core.RunsUnflushed, Backup: "h1"}, core.Command{Kind: core.Restored})
+	c.loseWrite(s)
+	x.promotion = &promotion{unflushed: true, flushed: make(chan struct{}), flushErr: s.disks.Sync()}
+	close(x.promotion.flushed)
+
+	x.completePromotion()
+	c.work.Wait()
+	c.wantEvent(core.Trouble, "may have lost acknowledged writes")
+	previous := protocol.Copy{DiskCopy: core.DiskCopy{Host: "h1", Role: core.RolePrimary, State: core.CopyOutdated}}
+	if protocol.MayDelete(previous, c.guest().DiskCopies()) {
+		t.Error("the previous primary's copy may be deleted")
+	}
+}
+
+func TestAbandonedPromotionDelaysNoLaterSession(t *testing.T) {
+	c, r := newSite(t)
+	x := c.failOver(r)
+	x.slot, x.stopReplay = enlist(r), func() {}
+	x.order.Former = "" // The managers refuse its report, so only the end of the restore stops the attempts.
+	thaw := c.volume.Freeze(t)
+	must(t, x.startPromotion(alreadyStalled()))
+	flushing := func() bool { _, found := c.node.Flushing.Load("g1"); return found }
+	check.Until(t, "the stall is noted", flushing)
+
+	ended := make(chan error, 1)
+	go func() { ended <- x.End() }()
+	check.Receive(t, x.promotion.decided, "the attempts end")
+	thaw()
+	if err := check.Receive(t, ended, "the restore ends"); err != nil || flushing() {
+		t.Errorf("got %v and flushing = %t, want neither", err, flushing())
+	}
+}
+
+func TestGuestDoesNotRunAfterItsFailoverWasTakenBack(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect()
+	c.apply(core.Command{Kind: core.FailOver, Provisional: true})
+	order := c.guest()
+	c.apply(core.Command{Kind: core.GiveBack, Stopped: true, Provisional: true})
+	c.TakeOver(order)
+
+	q := c.processes()[0]
+	check.Receive(t, q.exited, "the standby is discarded")
+	c.awaitState(empty)
+	if stream := q.activated.Bytes(); !bytes.HasSuffix(stream, []byte("devices")) {
+		t.Errorf("got a stream that ends with %q, want it to stop before its end", stream[max(0, len(stream)-16):])
+	}
 }
 
 func TestPromotionIsFinishedAfterACrash(t *testing.T) {
@@ -81,7 +204,9 @@ func TestPromotionIsFinishedAfterAPowerCut(t *testing.T) {
 		want    storage.Role
 	}{
 		"backup host": {want: storage.RoleReplica},
-		"recovering":  {[]core.Kind{core.FailOver}, nil, storage.RolePrimary},
+		"recovering":  {[]core.Kind{core.FailOver}, nil, storage.RoleReplica},
+		"running unflushed": {[]core.Kind{core.FailOver},
+			func(p *core.Protection) { p.Unflushed = core.Unflushed{Host: "h2", Generation: 2} }, storage.RolePrimary},
 		"lost":        {[]core.Kind{core.FailOver, core.Restored, core.MarkLost}, nil, storage.RolePrimary},
 		"unprotected": {[]core.Kind{core.FailOver, core.Restored, core.Unprotect}, nil, storage.RolePrimary},
 		"ended on h1": {[]core.Kind{core.Unprotect}, nil, storage.RoleReplica},
@@ -131,7 +256,9 @@ func TestPromotionIsFinishedWithoutAFirstFlush(t *testing.T) {
 		must(t, s.release(nil))
 		s = c.connect("b", 1<<20)
 		c.commit(s)
-		c.apply(core.Command{Kind: kind})
+		if c.apply(core.Command{Kind: kind}); kind == core.FailOver {
+			c.apply(core.Command{Kind: core.Restored})
+		}
 		c.reboot(s)
 		c.wantStates(core.CopyOutdated, core.CopyInconsistent)
 		must(t, c.node.Disks().FinishPromotions(c.State()))

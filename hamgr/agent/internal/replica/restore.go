@@ -41,6 +41,8 @@ type restore struct {
 	replaying  sync.WaitGroup
 	delivered  time.Time // when the guest had received them; valid after replaying.Wait
 
+	promotion *promotion // nil until the disks are frozen
+
 	promoted bool // the disks were promoted for a boot
 	tried    bool // libvirt was asked to boot the guest
 	booted   bool // the boot has succeeded
@@ -82,7 +84,6 @@ func (x *restore) reportFailed(c core.Command) (reported bool) {
 	if retriable && c.Kind == core.GiveBack && knowsStale(x.node.Cluster.State()) {
 		c.Spare = x.order.NotBooted(c.Cause)
 	}
-	x.node.Flushing.Delete(x.hello.Domain)
 	x.log.Error("the guest could not be restored", "err", c.Cause)
 	x.replies.Close()
 	if x.gate != nil {
@@ -111,6 +112,9 @@ func (x *restore) Restore(core.Protection) (from string, err error) {
 func (x *restore) End() (err error) {
 	x.stopReplay()
 	x.replaying.Wait()
+	if x.promotion != nil {
+		x.promotion.abandon()
+	}
 	if x.tried {
 		ctx, cancel := virt.WhileProgressing(context.WithoutCancel(x.ctx), x.hello.Domain, restoreTimeout)
 		defer cancel()

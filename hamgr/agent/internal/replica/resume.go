@@ -10,7 +10,8 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// resume loads the last checkpoint into the standby. The gate is installed before the taps come up.
+// resume loads the last checkpoint into the standby. The disks are flushed meanwhile. The gate is installed before the
+// taps come up.
 func (x *restore) resume() (from string, err error) {
 	x.nics = x.standby.NICs
 	x.holdInput()
@@ -45,7 +46,8 @@ func (x *restore) resume() (from string, err error) {
 	}
 
 	activated := time.Now()
-	if err := x.qemu.Activate(ctx, func(w io.Writer) error { return x.preload.writeRest(w, memory) }); err != nil {
+	write := func(w io.Writer) error { return x.preload.writeRest(w, memory, x.promotion.await) }
+	if err := x.qemu.Activate(ctx, write); err != nil {
 		return "", err
 	}
 

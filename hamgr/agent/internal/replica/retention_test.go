@@ -90,20 +90,6 @@ func TestOnlyAnUnfinishedReplicaIsSupersededWithoutAsking(t *testing.T) {
 	}
 }
 
-// TestDamagedPrimaryKeepsOlderCopies loses a write after a guest was restored with its memory.
-func TestDamagedPrimaryKeepsOlderCopies(t *testing.T) {
-	c, s := newSite(t)
-	c.apply(core.Command{Kind: core.FailOver}, core.Command{Kind: core.Restored})
-	must(t, errors.Join(s.disks.Freeze(0), s.disks.Keep()))
-	c.loseWrite(s)
-	(&restore{replica: s}).completePromotion()
-	c.work.Wait()
-	c.wantEvent(core.Trouble, "may have lost acknowledged writes")
-	if !c.State().CopyDiverged("g1", "u", "h1", 1) {
-		t.Error("got the previous primary's copy on the current timeline, want it diverged and kept")
-	}
-}
-
 func TestUnreadableCopyIsKept(t *testing.T) {
 	c, s := newSite(t)
 	c.apply(core.Command{Kind: core.GoSolo})

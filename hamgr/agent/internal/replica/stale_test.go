@@ -35,18 +35,22 @@ func session(t *testing.T, b *Host, generation uint64, letter string, known ...w
 
 func write(t *testing.T, s *replica) {
 	t.Helper()
+	must(t, s.disks.Add(1, diskPayload(t, bytes.Repeat([]byte(s.hello.Session), 4096))))
+}
+
+// diskPayload returns a frame's payload that writes data to the start of the first disk.
+func diskPayload(t *testing.T, data []byte) []byte {
+	t.Helper()
 	ours, theirs := check.Pipe()
 	defer theirs.Close()
 	sender, sent := wire.NewSender(ours), make(chan error, 1)
 	defer sender.Close()
 	go func() {
-		sent <- sender.Disk(t.Context(), 1, []wire.DiskWrite{{Length: 4096, Data: bytes.Repeat([]byte(s.hello.Session), 4096)}})
+		sent <- sender.Disk(t.Context(), 1, []wire.DiskWrite{{Length: uint64(len(data)), Data: data}})
 	}()
 	f, err := wire.NewReceiver(theirs).Next()
-	if err = errors.Join(err, check.Receive(t, sent, "the disk's write is sent")); err == nil {
-		err = s.disks.Add(1, f.Payload)
-	}
-	must(t, err)
+	must(t, errors.Join(err, check.Receive(t, sent, "the disk's write is sent")))
+	return f.Payload
 }
 
 // TestOlderCopyIsBooted checks that a stale replica can still be booted after an unfinished resync, unless that resync

@@ -179,25 +179,18 @@ func command(c core.Command) func(*site) error {
 }
 
 func takeoverSteps(planned bool) []step {
-	var steps []step
-	if planned {
-		steps = append(steps, step{"decide", func(s *site) error {
+	decide := func(s *site) error {
+		if planned {
 			s.apply(core.Command{Kind: core.Move})
-			s.apply(core.Command{Kind: core.FailOver, Planned: true, KeepsDisks: true})
-			return nil
-		}}, step{"flush", func(s *site) error {
-			_, err := s.replica.Flush()
-			return err
-		}})
-	} else {
-		steps = append(steps, step{"decide", command(core.Command{Kind: core.FailOver})})
+		}
+		s.apply(core.Command{Kind: core.FailOver, Provisional: true, Planned: planned, KeepsDisks: planned})
+		return nil
 	}
-	return append(steps,
+	return append([]step{{"decide", decide}},
 		step{"freeze", func(s *site) error { return s.replica.Freeze(s.guest().Generation) }},
-		step{"note the promotion", func(s *site) error { return s.node.Disks().PromotionOf("a").Store(true) }},
-		step{"promote", func(s *site) error { return s.replica.Keep() }},
-		step{"report", command(core.Command{Kind: core.Restored})},
 		step{"sync", func(s *site) error { return s.replica.Sync() }},
+		step{"confirm", command(core.Command{Kind: core.FailoverConfirmed})},
+		step{"report", command(core.Command{Kind: core.Restored})},
 		step{"define", func(s *site) error {
 			return s.node.Libvirt.Define(s.t.Context(), s.xml(currentMemory, s.replica.Path(0)))
 		}},

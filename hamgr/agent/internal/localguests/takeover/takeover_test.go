@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -59,9 +58,10 @@ func TestGuestStartsAfterAPowerCutAtEachStep(t *testing.T) {
 					}
 
 					s.cutPower(disk)
-					if sealed := slices.ContainsFunc(steps[:last+1], func(s step) bool { return s.name == "sync" }); !sealed {
-						if s.start() == nil {
-							t.Error("the guest was booted from an unclean copy")
+					provisional := s.guest().Provisional
+					if s.settleOwner(); provisional {
+						if got := s.guest().Primary; got != "h1" {
+							t.Errorf("got the guest on %s, want it back on h1", got)
 						}
 						return
 					}

@@ -39,7 +39,7 @@ func (s *site) settleOwner() {
 		c := protocol.AfterRestore(p, protocol.Crashed)
 		dir, err := s.node.RestoredDisks(p)
 		check.Must(s.t, err)
-		if _, refused := p.Refused[p.Former]; !refused && p.Primary == "h2" && dir != "" {
+		if _, refused := p.Refused[p.Former]; !refused && !p.Provisional && p.Primary == "h2" && dir != "" {
 			c.Backup = "h2"
 		}
 		s.apply(c)
@@ -91,7 +91,8 @@ func TestRackPowerCutBootsNoUncleanDisks(t *testing.T) {
 			}
 
 			s.cutPower(disk)
-			if s.settleOwner(); s.guest().Primary == "h2" && s.start() == nil {
+			if s.settleOwner(); s.guest().Primary == "h2" {
+				check.Must(t, s.start())
 				s.wantAcknowledgedWrite()
 			}
 		})

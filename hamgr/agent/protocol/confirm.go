@@ -1,0 +1,66 @@
+package protocol
+
+import (
+	"errors"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// FlushPatience is how long a guest's memory waits for the flush of its disks before they count as stalled.
+const FlushPatience = 2 * time.Second
+
+// Promotion is a replica that is being made durable, so that its guest can run from it.
+type Promotion interface {
+	// AwaitFlush reports whether the disks are sealed and promoted. It returns false once they count as stalled, unless
+	// the guest has to boot from them. After an error the guest must not run.
+	AwaitFlush() (durable bool, err error)
+	// State returns the newest state that this host knows.
+	State() core.State
+	// Propose asks the managers once.
+	Propose(c core.Command) error
+	// Pause waits between two attempts. It returns false when this process must end.
+	Pause() bool
+}
+
+var (
+	errTakenBack   = errors.New("the managers have taken the failover back")
+	errUnconfirmed = errors.New("hamgr was stopped before the managers had confirmed the failover")
+)
+
+// Confirm returns nil when a guest may run from the replica r, as o has ordered. Either its disks are durable, or the
+// cluster has recorded that they are not. A power cut before that leaves a copy that has told no client anything.
+func Confirm(o core.Protection, r Replica, disks Promotion) error {
+	for {
+		durable, err := disks.AwaitFlush()
+		if err != nil || durable && !o.Provisional {
+			return err
+		}
+
+		// The generation may have risen, because a host that was unreachable can still restore a lost guest.
+		s := disks.State()
+		p := s.Protections[o.Domain]
+		if !TakesOver(o.Primary, p, r) {
+			return errTakenBack
+		}
+		if durable && !p.Provisional {
+			return nil
+		}
+
+		c := confirmation(p)
+		if !durable {
+			c.Kind, c.Backup, c.DisksSince = core.RunsUnflushed, o.Former, r.Generation
+			c.Cause = "its disks on " + o.Primary + " are stalled, so it resumes before they are flushed"
+		}
+		if s.Knows(c.Kind) && disks.Propose(c) == nil {
+			return nil
+		}
+		if !disks.Pause() {
+			return errUnconfirmed
+		}
+	}
+}
+
+func confirmation(p core.Protection) core.Command {
+	return core.Command{Kind: core.FailoverConfirmed, Domain: p.Domain, Generation: p.Generation}
+}
