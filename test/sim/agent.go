@@ -165,6 +165,9 @@ func (a *agent) reconcile() {
 func (a *agent) tellBooted() {
 	for i, p := range a.p.raft.state.p {
 		a.tellSpare(i)
+		if p != nil && p.Primary == a.p.name && p.Phase != core.Recovering {
+			a.p.completeFlush(i, a.p.raft.state.s.Protections[p.Domain])
+		}
 		if p != nil && p.Primary == a.p.name && a.p.endedWithHost(i) && protocol.CareOf(a.p.name, p.Domain, a.p.raft.state.s, protocol.Local{UUID: p.UUID, Booted: true}).Tell == core.HostBooted {
 			a.p.ask(core.Command{Kind: core.HostBooted, Domain: p.Domain, Generation: p.Generation}, func(outcome) {})
 		}

@@ -21,7 +21,10 @@ type backup struct {
 	listed   bool // in the agent's table
 	settled  bool // taken over or discarded: once
 	restores *task
+	promotes bool // its disks are in host.disks
 	runs     bool // the guest does, from this replica
+
+	stalledAt time.Duration // when its guest stops waiting for the flush; 0 if it never does
 
 	replica   replica
 	committed time.Time // the time of its last commit
@@ -100,6 +103,7 @@ func (b *backup) Prepare() error {
 		return errors.New("there is a replica already")
 	}
 	a.backups[b.vm], b.listed = b, true
+	a.p.disks[b.vm].promoted = false
 	b.stream.write(frame{to: 0, kind: accept})
 	return nil
 }
@@ -186,7 +190,7 @@ func (b *backup) discard() {
 		return
 	}
 	b.settled, b.replica.frozen = true, true
-	b.keepDisks()
+	b.keepDisks(false)
 	b.drop()
 	b.stream.close(1)
 	b.a.p.w.checkDoom()
@@ -217,7 +221,8 @@ func (b *backup) takeOver(o *core.Protection) {
 			}
 			t.pause(time.Millisecond, 30*time.Millisecond) // libvirt makes it an ordinary domain
 		} else {
-			b.keepDisks()
+			b.promotes = false
+			b.keepDisks(false)
 			p.propose(c, func(outcome) {})
 		}
 		b.drop()
@@ -230,8 +235,12 @@ func (b *backup) takeOver(o *core.Protection) {
 
 // Restore lets the guest run, behind the gate if it needs one.
 func (b *backup) Restore(o core.Protection) (string, error) {
+	b.startPromotion(o)
 	b.restores.pause(20*time.Millisecond, 80*time.Millisecond)
 	b.awaitDisk(o)
+	if err := b.confirm(o); err != nil {
+		return "", err
+	}
 	p, r := b.a.p, &b.replica
 	if r.epoch == 0 || p.copies[b.vm] != nil || p.full > 0 || p.unfit > 0 && o.Mode == core.ModeRestart {
 		return "", errors.New("the guest could not be restored")
@@ -244,7 +253,6 @@ func (b *backup) Restore(o core.Protection) (string, error) {
 	p.note("restores %s from checkpoint %d of generation %d", domains[b.vm], r.epoch, b.gen)
 	p.w.checkRestore(g, b, o.Generation)
 	g.restore(p.host, r)
-	p.disks[b.vm].booted = o.Generation
 	if p.w.leased(o) { // before its taps come up
 		c := p.copies[b.vm]
 		c.tap.gate = true
@@ -260,7 +268,7 @@ func (b *backup) End() error { return nil }
 func (h *host) standbysDie(p *process) {
 	for i, b := range p.agent.backups {
 		if b != nil && !b.runs {
-			b.keepDisks()
+			b.keepDisks(true)
 			b.settled = true
 			p.agent.backups[i] = nil
 		}

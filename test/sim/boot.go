@@ -13,9 +13,12 @@ import (
 // disks is what a host keeps of a guest that no longer runs there.
 type disks struct {
 	replica
-	left   bool      // the guest was shut down to be booted elsewhere
-	booted uint64    // the generation under which it was booted here
-	of     time.Time // the disks had every write at this time; zero if there are none
+	left bool      // the guest was shut down to be booted elsewhere
+	of   time.Time // the disks had every write at this time; zero if there are none
+
+	cached   bool // some writes are only in the page cache
+	unclean  bool // a power cut has lost those writes
+	promoted bool // they were a replica, from which the guest may have run since
 }
 
 // fromDisks boots the guest from the disks of a host on which it ran. Only an operator may choose older disks while the
@@ -28,15 +31,15 @@ func (g *vm) fromDisks(h *host, o core.Protection) {
 	if why := g.lacks(&d.replica); why != "" && (!o.BootsSpare(h.name) || slices.ContainsFunc(g.w.hosts, hasNewest)) {
 		g.w.harmed("I1", "%s is started on %s from disks with %s", domains[g.id], h.name, why)
 	}
-	d.left, d.booted = false, o.Generation
+	d.left = false
 	g.restore(h, &d.replica)
 }
 
 // keepDisks keeps the disks of a replica that ends.
-func (b *backup) keepDisks() {
+func (b *backup) keepDisks(cached bool) {
 	p := b.a.p
-	if o := p.w.vms[b.vm].agreed(); o != nil && o.Disks && b.replica.epoch > 0 && !b.runs {
-		p.disks[b.vm] = disks{replica: b.replica, of: b.committed}
+	if o := p.w.vms[b.vm].agreed(); o != nil && o.Disks && b.replica.epoch > 0 && !b.promotes {
+		p.disks[b.vm] = disks{replica: b.replica, of: b.committed, cached: cached}
 	}
 }
 
@@ -70,6 +73,9 @@ const reading = 5 * time.Second
 // bootSpare acts as the operator, who follows hamgr's advice when the guest's last host is off.
 func (w *World) bootSpare(g *vm) {
 	p := w.ledger.newest().s.Protections[domains[g.id]]
+	if w.schedule.Rack.planned() { // The operator waits for all hosts.
+		return
+	}
 	if p.SpareAdvice() == "" || w.hosts[hostOf(p.Primary)].up || w.now < p.Since.Sub(epoch)+reading {
 		return
 	}

@@ -26,7 +26,7 @@ func (p *process) startDetector() {
 	p.table.SetPeers(peers, p.clock())
 	p.holder = lease.NewHolder(p.name, p.incarnation)
 	p.table.SetSecondPathTimeout(detour)
-	p.table.SetMinimum(p.minimum())
+	p.table.SetMinimum(max(p.minimum(), p.w.schedule.Rack.MinTimeout))
 	if p.w.schedule.Seasoned {
 		p.table.SetFloor(patienceMin)
 		if p.inc == 1 {

@@ -27,6 +27,9 @@
 // One seed in fifty limits planned work by the operator's consent, and has guests whose moves always fail (consent.go).
 // No guest may suffer more than was accepted, and every other guest must leave a drained host.
 //
+// One seed in fifty cuts the power of all hosts at one step of a failover (rack.go), and replicas lose their
+// unflushed writes (flush.go). The guest must boot with every acknowledged write, or after a stall wait for an operator.
+//
 // # What is real
 //
 //	hamgr/core            Apply, Decide

@@ -25,6 +25,9 @@ func Draw(seed uint64) Schedule {
 	if seed%partsEvery == 7 {
 		return drawParts(seed)
 	}
+	if seed%rackEvery == 1 {
+		return drawRack(seed)
+	}
 	r := rand.New(rand.NewPCG(seed, 0x68616d6772))
 	s := Schedule{Seed: seed}
 	shape := [][2]int{{3, 3}, {3, 3}, {3, 3}, {4, 3}, {4, 3}, {5, 5}, {5, 3}}[r.IntN(7)]
@@ -84,6 +87,7 @@ func Draw(seed uint64) Schedule {
 	if r.IntN(8) == 0 {
 		s.addDegradation(r, quiet+time.Duration(r.Int64N(int64(window))))
 	}
+	s.Upgraded = r.IntN(3) > 0
 	return s
 }
 

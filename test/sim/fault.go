@@ -276,6 +276,7 @@ func (w *World) calm() {
 		w.ends(i)
 	}
 	w.undrain()
+	w.restoreRack()
 	if w.away > 0 {
 		w.hosts[w.away-1].powerOff()
 	}

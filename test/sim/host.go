@@ -167,6 +167,7 @@ func (h *host) powerOff() {
 			c.die()
 		}
 	}
+	h.loseCache()
 	h.w.checkDoom()
 }
 

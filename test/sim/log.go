@@ -68,7 +68,7 @@ func (s *state) after(o *order) *state {
 func same(a, b core.Protection) bool {
 	return a.Generation == b.Generation && a.Phase == b.Phase && a.Mode == b.Mode && a.WantedMode == b.WantedMode &&
 		a.Primary == b.Primary && a.Backup == b.Backup && a.Moving == b.Moving && a.OnLoss == b.OnLoss &&
-		a.Seed == b.Seed
+		a.Seed == b.Seed && a.Provisional == b.Provisional
 }
 
 // ledger is all that was ever committed, by whatever leader: what the checkers believe.
@@ -100,7 +100,7 @@ func (w *World) firstLog() []entry {
 		add(&order{Command: core.Command{Kind: core.ManagersAuto}})
 	}
 	for i, g := range w.schedule.VMs {
-		p := core.Protection{Order: core.Order{Domain: domains[i], UUID: domains[i], Mode: g.Mode, Disks: g.Mode == core.ModeRestart || w.schedule.Planned || w.schedule.Parts, Epoch: g.Epoch, MaxPause: g.MaxPause, Autostart: g.Auto}, Owner: core.Owner{Primary: names[g.Primary]}}
+		p := core.Protection{Order: core.Order{Domain: domains[i], UUID: domains[i], Mode: g.Mode, Disks: g.Mode == core.ModeRestart || w.schedule.allHaveDisks(), Epoch: g.Epoch, MaxPause: g.MaxPause, Autostart: g.Auto}, Owner: core.Owner{Primary: names[g.Primary]}}
 		if g.Pinned >= 0 {
 			p.Pinned = names[g.Pinned]
 		}

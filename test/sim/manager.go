@@ -176,6 +176,11 @@ func (m *manager) propose(c core.Command, done func(outcome)) {
 		m.changeManagers(c, done)
 		return
 	}
+	c, err := m.State().Proposal(c)
+	if err != nil {
+		done(refused)
+		return
+	}
 	if m.CheckFailover(sight{m.p}, c, m.p.clock()) != nil {
 		done(notLeader) // Nothing was proposed, and the sender tries again.
 		return

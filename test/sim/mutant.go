@@ -27,6 +27,9 @@ const (
 	HungSpared          Mutant = "hung-spared"    // a QEMU that hangs counts as ended
 	SleepUnheeded       Mutant = "sleep-unheeded" // a sleeping guest is checkpointed anyway
 
+	RunsUnconfirmed   Mutant = "runs-unconfirmed"   // a guest resumes while its failover is provisional
+	ConfirmsUnflushed Mutant = "confirms-unflushed" // a failover is confirmed before the disks are durable
+
 	GrantWithoutMajority Mutant = "grant-without-majority"
 	GrantsDuringTakeover Mutant = "grants-during-takeover"
 	TakeoverWhenElected  Mutant = "takeover-when-elected"
@@ -54,7 +57,7 @@ const (
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
 	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,
-	ConsentIgnored}
+	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed}
 
 // asLeaderSees returns the state on which a leader decides, or what a mutant makes of it.
 func (w *World) asLeaderSees(s core.State, now time.Time) core.State {

@@ -94,9 +94,14 @@ func (j *job) Propose(c core.Command) error {
 		_ = j.output.Open()
 	}
 	j.silence(c)
+	return j.t.ask(c)
+}
+
+// ask waits for the outcome of one attempt to propose a command.
+func (t *task) ask(c core.Command) error {
 	got, answered := unknown, false
-	j.a.p.ask(c, func(o outcome) { got, answered = o, true; j.t.wake() })
-	j.t.wait(0, func() bool { return answered })
+	t.p.ask(c, func(o outcome) { got, answered = o, true; t.wake() })
+	t.wait(0, func() bool { return answered })
 	return got.err()
 }
 
@@ -163,9 +168,9 @@ func (j *job) Alone(core.Protection) {}
 // MayStart says that this host has a lease.
 func (j *job) MayStart() bool { return j.a.p.host.moment(j.a.p.leaseEnd()) > j.a.p.w.now }
 
-// Ran concerns disks, which guests have only in restart mode.
+// Ran reports whether this host has promoted its latest replica.
 func (j *job) Ran(o core.Protection) bool {
-	return o.Mode == core.ModeRestart && j.a.p.disks[j.vm].booted == o.Generation
+	return o.Disks && j.a.p.disks[j.vm].promoted
 }
 
 // Started is the generation of the last Start.
@@ -174,7 +179,7 @@ func (j *job) Started() uint64 { return j.started }
 // Start starts the guest without its memory.
 func (j *job) Start(o core.Protection) error {
 	p := j.a.p
-	if p.full > 0 || p.unfit > 0 {
+	if p.full > 0 || p.unfit > 0 || !p.completeFlush(j.vm, o) {
 		return errors.New("it does not start")
 	}
 	g := p.w.vms[j.vm]
@@ -182,7 +187,7 @@ func (j *job) Start(o core.Protection) error {
 	j.output.Cut()
 	p.note("starts %s from its definition", o.Domain)
 	p.w.checkGiven(g, p, o.Generation)
-	if o.Mode == core.ModeRestart {
+	if o.Mode == core.ModeRestart || p.w.schedule.Rack.planned() {
 		g.fromDisks(p.host, o)
 	} else {
 		g.anew(p.host)

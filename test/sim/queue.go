@@ -10,6 +10,7 @@ const (
 	faultOn       // arg: which of the schedule
 	faultOff      // arg: likewise
 	bootHost      // the host has power again
+	cutPower
 	bootHamgr
 	guestActs // arg: copy
 	streamGot // msg: *frame; the host's kernel takes it

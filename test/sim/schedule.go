@@ -35,7 +35,13 @@ type Schedule struct {
 	Consent bool `json:"consent,omitempty"`
 	// Parts gives all guests disks, and makes the hosts report the health of their disks and cables.
 	Parts bool `json:"parts,omitempty"`
+	// Upgraded uses the current level of the state instead of the first. Planned, Parts and Rack imply it.
+	Upgraded bool `json:"upgraded,omitempty"`
+	// Rack cuts the power of all hosts during a failover. Guests then boot from their disks in every mode.
+	Rack Rack `json:"rack,omitzero"`
 }
+
+func (s Schedule) allHaveDisks() bool { return s.Planned || s.Parts || s.Rack.planned() }
 
 // Check says what is wrong with a schedule that was not drawn.
 func (s Schedule) Check() error {

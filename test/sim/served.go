@@ -78,6 +78,9 @@ func (g *vm) left(p *core.Protection) string {
 // unserved says what is wrong with a guest; "": all is well.
 func (g *vm) unserved() string {
 	p := g.agreed()
+	if p != nil && g.w.schedule.Rack.planned() { // The remarks that agents ignore matter here.
+		p = new(g.w.ledger.newest().s.Protections[p.Domain])
+	}
 	switch {
 	case p == nil && (g.gone || g.doomed != ""):
 		return ""
@@ -85,6 +88,8 @@ func (g *vm) unserved() string {
 		return fmt.Sprintf("not protected any more, and %d copies run", g.running)
 	case p == nil:
 		return g.mute()
+	case p.Phase == core.Lost && g.w.rackMustRecover(*p):
+		return "it has not started after the power cut"
 	case g.doomed != "" && p.Phase == core.Lost && g.running == 0 && !p.Restarts() && !g.startsWithHost(*p):
 		return ""
 	// Its output may still reach clients from that host.

@@ -49,6 +49,7 @@ func drawTimed(seed uint64) Schedule {
 		s.Faults[0].Target = Backup
 		s.Faults = append(s.Faults, Fault{Kind: PowerOff, At: f.At + shortest, For: f.For, Target: Primary})
 	}
+	s.Upgraded = r.IntN(3) > 0
 	return s
 }
 

@@ -38,6 +38,7 @@ type World struct {
 	plans     []core.GuestPlan        // the predictions that are still to be compared
 	undrained [maxHosts]time.Duration // when the operator may ask for that again
 	well      int                     // looks that found it so, one after the other
+	successor int                     // the host to which the guest of a Rack fails over
 	harm      *Violation
 	stats     Stats
 }
@@ -67,6 +68,7 @@ func (w *World) Run(s Schedule, m Mutant) (*Violation, Stats) {
 		w.now = e.at
 		w.stats.Events++
 		w.happen(&e)
+		w.cutRack()
 		w.checkEmitters()
 		w.checkAvailability()
 		w.checkStranded()
@@ -121,6 +123,11 @@ func (w *World) happen(e *event) {
 		w.ends(int(e.arg))
 	case bootHost:
 		h.powerOn()
+	case cutPower:
+		if h.up && w.say != nil {
+			w.tell("FAULT", "%s has no power", h.name)
+		}
+		h.powerOff()
 	case bootHamgr:
 		h.startHamgr()
 	case guestActs:
@@ -171,9 +178,9 @@ func hostOf(name string) int {
 
 func vmOf(domain string) int { return hostOf(domain) }
 
-// runID is the ID of a process. Only schedules with planned work or failing parts use the current level of the state.
+// runID is the ID of a process. It determines the level of the state.
 func (w *World) runID(id string) string {
-	if w.schedule.Planned || w.schedule.Parts {
+	if w.schedule.allHaveDisks() || w.schedule.Upgraded {
 		return core.NewRunID(id)
 	}
 	return id
