@@ -5,10 +5,12 @@ import (
 	"flag"
 	"path/filepath"
 	"time"
+
+	"github.com/hamgr/hamgr/test/guest/image"
 )
 
 // decision compares the managers' decision after a power failure, and the later steps of the failover, with the
-// release's.
+// release's. The guest writes to its disk, which the failover has to flush.
 var decision = section{name: "decision", limit: 40 * time.Minute, run: measureDecision}
 
 var powerOffs = flag.Int("power-offs", 5, "sections decision and upload: power failures in each lab")
@@ -21,7 +23,7 @@ func measureDecision(ctx context.Context, r *run) error {
 
 // failoverCosts returns the median time of each step over the power failures of one lab.
 func (r *run) failoverCosts(ctx context.Context, v variant, program string) ([]cost, error) {
-	p, err := r.labOf(ctx, program, filepath.Join(r.out, v.name), 128)
+	p, err := r.labOf(ctx, program, filepath.Join(r.out, v.name), 128, image.Disk{SizeMiB: 64})
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -31,7 +32,7 @@ func (r *run) lab(ctx context.Context, memoryMiB uint) (*guestLab, error) {
 }
 
 // labOf starts a lab with the given hamgr. An empty program is the current source.
-func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint) (*guestLab, error) {
+func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint, disks ...image.Disk) (*guestLab, error) {
 	r.say("a lab of three hosts, a guest of %d MiB", memoryMiB)
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: 3, Out: out, Program: program, Programs: []string{outageTool}, Progress: io.Discard,
@@ -40,18 +41,20 @@ func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint) (*
 		return nil, err
 	}
 	p := &guestLab{run: r, Bed: bed}
-	if err := p.startGuest(ctx, memoryMiB); err != nil {
+	if err := p.startGuest(ctx, memoryMiB, disks); err != nil {
 		bed.Down()
 		return nil, fmt.Errorf("%w; logs are in %s/logs", err, bed.Out)
 	}
 	return p, nil
 }
 
-func (p *guestLab) startGuest(ctx context.Context, memoryMiB uint) error {
+func (p *guestLab) startGuest(ctx context.Context, memoryMiB uint, disks []image.Disk) error {
 	if err := p.WaitCluster(ctx); err != nil {
 		return err
 	}
-	return p.Start(ctx, "h1", testbed.G1(memoryMiB))
+	g := testbed.G1(memoryMiB)
+	g.Disks = disks
+	return p.Start(ctx, "h1", g)
 }
 
 // protectedAgain waits until g1 is protected in a generation after the given one.
