@@ -71,6 +71,11 @@ func (i Info) withCause(err error) error {
 	return fmt.Errorf("%w: %w", err, i.Err)
 }
 
+// IsDurablePrimary reports whether the copy is a former replica that was flushed completely and promoted.
+func (i Info) IsDurablePrimary() bool {
+	return i.Role == RolePrimary && i.State == Consistent && i.note.Sealed
+}
+
 // HasOverlay reports whether the copy depends on an image on shared storage.
 func (i Info) HasOverlay() bool {
 	return slices.ContainsFunc(i.Files, func(path string) bool { return filepath.Ext(path) == ".qcow2" })

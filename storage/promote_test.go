@@ -52,8 +52,8 @@ func TestSealOfAnEarlierProcessIsCompleted(t *testing.T) {
 	f := newFaulty(t, rawDisk, mib)
 	check.Must(t, errors.Join(f.commit(2, mib, mib, 'b'), f.Freeze(2), f.Close(), SealPromoted(f.dir)))
 	f.cutPower()
-	if info := f.wantState(Consistent); info.Role != RolePrimary {
-		t.Errorf("got role %q, want primary", info.Role)
+	if info := f.wantState(Consistent); !info.IsDurablePrimary() {
+		t.Errorf("got %+v, want a durable primary copy", info)
 	}
 	f.wantAll(f.boot()[mib:2*mib], 'b')
 }

@@ -180,7 +180,7 @@ func (d *decider) withoutReplica(p Protection) decision {
 		return propose(p, Command{Kind: GiveBack, Cause: cause, Stopped: true, Provisional: true})
 	case fenced && previousLives: // the new primary has died during a restore
 		c := Command{Kind: GiveBack, Cause: cause, CannotEmit: true, Provisional: p.Provisional}
-		if p.Disks && !p.Provisional { // the guest may have run there, and written newer disks
+		if d.mayHaveNewerDisks(p) {
 			c.Backup = p.Primary
 		}
 		return propose(p, c)

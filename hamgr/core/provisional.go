@@ -46,9 +46,22 @@ func (d *decider) takesBack(p Protection) bool {
 	if !p.Provisional || d.host(p.Former).dead || !d.view.alive(p.Former) {
 		return false
 	}
-	lostDisks := func(r PartRecord) bool { return r.harm() == withoutDisk }
-	if p.Disks && slices.ContainsFunc(d.state.Parts[p.Former], lostDisks) {
+	lostDisks := func(r PartRecord) bool {
+		return r.harm() == withoutDisk && slices.Contains(r.Disrupted, p.Domain)
+	}
+	if slices.ContainsFunc(d.state.Parts[p.Former], lostDisks) {
 		return false
 	}
 	return max(d.view.sinceHeartbeat(p.Primary), d.view.HostSilence(p.Primary)) >= LostAfter
+}
+
+// mayHaveNewerDisks reports whether a guest may have run on its dead primary since it left the former one.
+func (d *decider) mayHaveNewerDisks(p Protection) bool {
+	if _, gaveBack := p.Refused[p.Former]; !p.Disks || gaveBack { // Then the former one has the newer disks.
+		return false
+	}
+	if d.state.FailsOverProvisionally(p) {
+		return !p.Provisional
+	}
+	return !within(LostAfter, p.Since, d.view.Now) // Older hosts confirm nothing, so this is a guess.
 }

@@ -46,15 +46,16 @@ func TestUnconfirmedFailoverIsTakenBack(t *testing.T) {
 		arrange func(*runningCluster)
 		want    Kind
 	}{
-		"unconfirmed":           {func(*runningCluster) {}, GiveBack},
-		"already given up":      {commit(Command{Kind: MarkLost}), GiveBack},
-		"confirmed":             {commit(Command{Kind: FailoverConfirmed}), MarkLost},
-		"unflushed":             {commit(Command{Kind: RunsUnflushed, Backup: "h1"}), MarkLost},
-		"after a downgrade":     {commit(registerAt("h2", "old/9")), MarkLost},
-		"after a restart of h1": {commit(registerAt("h1", NewRunID("again"))), GiveBack},
-		"h2 may only be busy":   {func(c *runningCluster) { c.silence(LostAfter-1, "h2") }, ""},
-		"h1 is down too":        {func(c *runningCluster) { c.silence(LostAfter, "h1", "h2") }, MarkLost},
-		"h1 has lost its disks": {func(c *runningCluster) { c.failDisksOnH1(false) }, MarkLost},
+		"unconfirmed":             {func(*runningCluster) {}, GiveBack},
+		"already given up":        {commit(Command{Kind: MarkLost}), GiveBack},
+		"confirmed":               {commit(Command{Kind: FailoverConfirmed}), MarkLost},
+		"unflushed":               {commit(Command{Kind: RunsUnflushed, Backup: "h1"}), MarkLost},
+		"after a downgrade":       {commit(registerAt("h2", "old/9")), MarkLost},
+		"after a restart of h1":   {commit(registerAt("h1", NewRunID("again"))), GiveBack},
+		"h2 may only be busy":     {func(c *runningCluster) { c.silence(LostAfter-1, "h2") }, ""},
+		"h1 is down too":          {func(c *runningCluster) { c.silence(LostAfter, "h1", "h2") }, MarkLost},
+		"another pool has failed": {commit(Part{Kind: StoragePart, Name: "/hdd", Health: HealthFailed}.Report("h1")), GiveBack},
+		"h1 has lost its disks":   {func(c *runningCluster) { c.failDisksOnH1(false) }, MarkLost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := failedOverToASilentHost(t)
@@ -83,13 +84,29 @@ func TestConfirmationOvertakesTheDecisionToTakeBack(t *testing.T) {
 }
 
 func TestRestartPolicyKeepsTheDisksOfAFinalFailover(t *testing.T) {
-	for final, want := range map[bool]string{false: "", true: "h2"} {
-		c := failedOverToASilentHost(t)
-		c.change("g1", func(p *Protection) { p.OnLoss, p.Provisional = OnLossRestart, !final })
-		c.silence(time.Second, "h2")
-		if next := c.nextForGuest(); next.Kind != GiveBack || next.Backup != want || next.Provisional == final {
-			t.Errorf("final = %t: got %+v, want the newest disks on %q", final, next, want)
-		}
+	for name, test := range map[string]struct {
+		history        []Command
+		dead, newestOn string
+	}{
+		"unconfirmed":   {nil, "h2", ""},
+		"confirmed":     {[]Command{{Kind: FailoverConfirmed}}, "h2", "h2"},
+		"an older node": {[]Command{registerAt("h3", "old/9")}, "h2", ""},
+		"offered to h1, which returns last": {
+			[]Command{{Kind: FailoverConfirmed}, {Kind: GiveBack, Stopped: true, Backup: "h2"}}, "h1", "",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := failedOverToASilentHost(t)
+			c.change("g1", func(p *Protection) { p.OnLoss = OnLossRestart })
+			for _, cmd := range test.history {
+				c.commit("g1", cmd)
+			}
+			c.silence(time.Second, test.dead)
+			next := c.nextForGuest()
+			if next.Kind != GiveBack || next.Backup != test.newestOn || next.Provisional != (test.history == nil) {
+				t.Errorf("got %+v, want the guest given back, with newer disks on %q", next, test.newestOn)
+			}
+		})
 	}
 }
 

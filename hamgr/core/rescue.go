@@ -20,6 +20,9 @@ const (
 	// migrationPatience is how long a guest in restart mode may try to leave failed storage with its memory. It is a
 	// limit on the guest's time without disks, after which a reboot is the lesser harm.
 	migrationPatience = 20 * time.Second
+	// daemonPatience is how long such a guest waits for its backup host's daemon. Its output is held meanwhile, although
+	// some of its disks may still work.
+	daemonPatience = 5 * time.Minute
 )
 
 // onFailedPart reports whether the guest or its replica depends on a failed part.
@@ -65,7 +68,8 @@ func (d *decider) rescue(p Protection) (next decision, decided bool) {
 func (d *decider) keepsOnlyGoodCopy(p Protection) bool {
 	fault, diskless := d.state.FailedStorage(p, p.Primary)
 	survives := p.Mode == ModeRestart && d.state.HasSoundReplica(p) && d.view.HostSilence(p.Backup) == 0
-	return diskless && !fault.Confined && survives && !d.view.StayOnFailedParts
+	needed := diskless && !fault.Confined && within(daemonPatience, fault.Since, d.view.Now)
+	return needed && survives && !d.view.StayOnFailedParts
 }
 
 // whyGuestStays says why a protected guest does not leave a failed part now, or returns "".

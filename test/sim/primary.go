@@ -173,6 +173,9 @@ func (j *job) Ran(o core.Protection) bool {
 	return o.Disks && j.a.p.disks[j.vm].promoted
 }
 
+// Sealed reports whether that replica is durable.
+func (j *job) Sealed(o core.Protection) bool { return j.Ran(o) && !j.a.p.disks[j.vm].cached }
+
 // Started is the generation of the last Start.
 func (j *job) Started() uint64 { return j.started }
 

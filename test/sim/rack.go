@@ -52,6 +52,9 @@ func drawRack(seed uint64) Schedule {
 	if r.IntN(5) == 0 {
 		rack.Flush = stalledFlush
 	}
+	if rack.Step == Confirmed && r.IntN(2) == 0 { // The guest serves clients, but no quorum records that it runs.
+		rack.Delay, rack.Spread = time.Second, 300*time.Microsecond
+	}
 	if rack.Step == PrimaryOff { // The others may outlive the decision.
 		detection := max(rack.MinTimeout, suspectAfter)
 		rack.Delay, rack.Spread = time.Duration(r.Int64N(int64(detection))), 2*detection
@@ -127,7 +130,8 @@ func (g *vm) reached(step Step, to *host) bool {
 func (w *World) restoreRack() {
 	for _, h := range w.hosts {
 		if w.schedule.Rack.planned() {
-			w.after(w.between(0, 3*time.Second), event{kind: bootHost, to: uint8(h.id)})
+			longest := []time.Duration{time.Second, 3 * time.Second, 2 * core.LostAfter}[w.rng.IntN(3)]
+			w.after(w.between(0, longest), event{kind: bootHost, to: uint8(h.id)})
 		}
 	}
 }

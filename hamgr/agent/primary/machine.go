@@ -20,6 +20,7 @@ import (
 	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -102,6 +103,12 @@ func (m *machine) Alone(o core.Protection) {
 func (m *machine) Ran(o core.Protection) bool {
 	dir, err := m.node.RestoredDisks(o)
 	return o.Disks && (dir != "" || err != nil)
+}
+
+// Sealed errs on the side of false, which returns a guest that has not run here to its previous host.
+func (m *machine) Sealed(o core.Protection) bool {
+	dir, _ := m.node.RestoredDisks(o)
+	return dir != "" && storage.Inspect(dir).IsDurablePrimary()
 }
 
 func (m *machine) MayStart() bool { return time.Now().Before(m.node.LeaseOf(m.domain)) }

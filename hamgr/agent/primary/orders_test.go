@@ -145,3 +145,9 @@ func TestOwnerIsConfirmedOnlyByNewValidLease(t *testing.T) {
 		})
 	}
 }
+
+func TestConfirmationIsANewOrder(t *testing.T) {
+	if sameOrder(&core.Protection{Remarks: core.Remarks{Provisional: true}}, &core.Protection{}) {
+		t.Error("a job that waits for the confirmation of its failover would not continue")
+	}
+}

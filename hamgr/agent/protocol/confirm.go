@@ -64,3 +64,19 @@ func Confirm(o core.Protection, r Replica, disks Promotion) error {
 func confirmation(p core.Protection) core.Command {
 	return core.Command{Kind: core.FailoverConfirmed, Domain: p.Domain, Generation: p.Generation}
 }
+
+// sealer is an optional part of Machine.
+type sealer interface {
+	// Sealed reports whether this host's replica is known to be durable and promoted.
+	Sealed(o core.Protection) bool
+}
+
+// afterUnconfirmed continues a failover that an earlier process has left provisional. Both hosts have every acknowledged
+// write if the copy here is sealed, and the previous one has failed. The next order then decides where the guest boots.
+func (p *Primary) afterUnconfirmed(o core.Protection, giveBack core.Command) core.Command {
+	if m, ok := p.Machine.(sealer); ok && m.Sealed(o) {
+		return confirmation(o)
+	}
+	giveBack.Provisional = true
+	return giveBack
+}

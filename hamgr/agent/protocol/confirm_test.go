@@ -81,6 +81,10 @@ type unbootable struct{ noStart }
 
 func (unbootable) Ran(core.Protection) bool { return true }
 
+type sealed struct{ ended }
+
+func (sealed) Sealed(core.Protection) bool { return true }
+
 func TestNewDaemonFindsAnInterruptedFailover(t *testing.T) {
 	final := func(o *core.Protection) { o.Provisional = false }
 	restarts := func(o *core.Protection) { o.Mode = core.ModeRestart }
@@ -90,11 +94,11 @@ func TestNewDaemonFindsAnInterruptedFailover(t *testing.T) {
 		want     core.Kind
 		newestOn string
 	}{
-		"sealed, but unconfirmed":  {ended{ran: true}, func(*core.Protection) {}, core.GiveBack, ""},
-		"the same in restart mode": {ended{ran: true}, restarts, core.FailoverConfirmed, ""},
-		"confirmed":                {ended{ran: true}, func(o *core.Protection) { final(o); restarts(o) }, core.Restored, ""},
-		"unflushed":                {ended{}, func(o *core.Protection) { final(o); o.Unflushed.Host = "h2" }, core.GiveBack, "h2"},
-		"its boot fails":           {unbootable{}, func(o *core.Protection) { final(o); restarts(o) }, core.GiveBack, "h2"},
+		"sealed, but unconfirmed": {sealed{}, func(*core.Protection) {}, core.FailoverConfirmed, ""},
+		"unsealed or unreadable":  {ended{ran: true}, restarts, core.GiveBack, ""},
+		"confirmed":               {ended{ran: true}, func(o *core.Protection) { final(o); restarts(o) }, core.Restored, ""},
+		"unflushed":               {ended{}, func(o *core.Protection) { final(o); o.Unflushed.Host = "h2" }, core.GiveBack, "h2"},
+		"its boot fails":          {unbootable{}, func(o *core.Protection) { final(o); restarts(o) }, core.GiveBack, "h2"},
 		"a stale copy fails to boot": {unbootable{}, func(o *core.Protection) {
 			o.Provisional, o.Spare = false, core.Spare{Node: "h2", Ran: true}
 		}, core.GiveBack, ""},

@@ -221,10 +221,10 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 	}
 	g := p.Machine.State(false)
 	c, known := AfterRestore(o, g), g != Unknown
+	if g.over() && o.Provisional {
+		return p.afterUnconfirmed(o, c), true
+	}
 	if g.over() && p.bootsOwnDisks(o) {
-		if o.Provisional { // An earlier process has sealed the disks. The boot follows with the next order.
-			return confirmation(o), true
-		}
 		if c, known = p.start(o); o.BootsSpare(p.Node) {
 			if c.Kind == core.Restored {
 				c.Cause = o.BootedSpare()
@@ -232,8 +232,7 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 			return c, known
 		}
 	}
-	c.Provisional = c.Kind == core.GiveBack && o.Provisional
-	if c.Kind == core.GiveBack && !o.Provisional && p.hasNewestDisks(o) {
+	if c.Kind == core.GiveBack && p.hasNewestDisks(o) {
 		c.Backup = o.Primary
 	}
 	return c, known

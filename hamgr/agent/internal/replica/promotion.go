@@ -62,8 +62,6 @@ func (x *restore) startPromotion(stalled <-chan struct{}) error {
 	go func() {
 		defer close(p.decided)
 		defer p.giveUp()
-		// A daemon that is stopping still finishes the restore, unless the managers stay unreachable.
-		defer context.AfterFunc(x.ctx, func() { time.AfterFunc(tellTimeout, p.giveUp) })()
 		p.refusal = protocol.Confirm(x.order, idOf(x.hello), p)
 	}()
 	return nil
@@ -122,11 +120,16 @@ func (p *promotion) State() core.State { return p.node.Cluster.State() }
 // Propose asks the managers once.
 func (p *promotion) Propose(c core.Command) error { return p.node.Propose(p.asking, c) }
 
-// Pause waits between two attempts.
-func (p *promotion) Pause() bool { return wait.Sleep(p.asking, node.Pause) == nil }
+// Pause waits between two attempts. A daemon that is stopping continues them only for a limited time.
+func (p *promotion) Pause() bool {
+	if p.ctx.Err() != nil {
+		time.AfterFunc(tellTimeout, p.giveUp)
+	}
+	return wait.Sleep(p.asking, node.Pause) == nil
+}
 
-// completePromotion waits for a flush that the running guest has not waited for. If it fails, the cluster's record
-// stays. That keeps the older copies, and package takeover tries again or asks an operator.
+// completePromotion waits for a flush that the running guest has not waited for. A failure starts a new timeline, so
+// that no host deletes its older but intact copy. Package takeover then tries again or asks an operator.
 func (x *restore) completePromotion() {
 	n, p := x.node, x.promotion
 	if !p.unflushed {
@@ -140,7 +143,8 @@ func (x *restore) completePromotion() {
 	}
 	x.log.Error("the restored guest's disks may have lost acknowledged writes", "err", p.flushErr)
 	x.reportAsPrimary(fmt.Sprintf("its disks on %s may have lost acknowledged writes during the failover (%v). "+
-		"Check its file systems; older copies on other hosts are kept", n.Name, p.flushErr), core.Trouble)
+		"Check its file systems; older copies on other hosts are kept", n.Name, p.flushErr),
+		core.DisksNewest, core.Trouble)
 }
 
 // resumeContext limits the time that QEMU may take to resume the guest from promoted disks.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os"
 	"syscall"
@@ -9,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
@@ -143,10 +143,24 @@ func TestDamagedPrimaryKeepsOlderCopies(t *testing.T) {
 	x.completePromotion()
 	c.work.Wait()
 	c.wantEvent(core.Trouble, "may have lost acknowledged writes")
-	previous := protocol.Copy{DiskCopy: core.DiskCopy{Host: "h1", Role: core.RolePrimary, State: core.CopyOutdated}}
-	if protocol.MayDelete(previous, c.guest().DiskCopies()) {
-		t.Error("the previous primary's copy may be deleted")
+	if !c.State().CopyDiverged("g1", "u", "h1", 1) {
+		t.Error("got the previous primary's copy on the current timeline, want it diverged and kept")
 	}
+}
+
+func TestOnlyAStoppingDaemonStopsAskingForAConfirmation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		p, began := &promotion{replica: &replica{ctx: ctx}}, time.Now()
+		p.asking, p.giveUp = context.WithTimeout(t.Context(), time.Hour)
+		for asking := true; asking; {
+			asking = p.Pause()
+		}
+		if got, want := time.Since(began).Round(time.Second), time.Minute+tellTimeout; got != want {
+			t.Errorf("got attempts for %v, want %v", got, want)
+		}
+	})
 }
 
 func TestAbandonedPromotionDelaysNoLaterSession(t *testing.T) {

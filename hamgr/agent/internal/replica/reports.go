@@ -100,14 +100,17 @@ func (r *replica) giveUp(ctx context.Context, cause string) bool {
 	})
 }
 
-// reportAsPrimary proposes a command about the restored guest in the background, as long as it runs on this host.
-func (r *replica) reportAsPrimary(cause string, kind core.Kind) {
+// reportAsPrimary proposes commands about the restored guest in the background, as long as it runs on this host.
+func (r *replica) reportAsPrimary(cause string, kinds ...core.Kind) {
 	r.host.work.Go(func() {
 		ctx, cancel := context.WithTimeout(r.host.ctx, reportTimeout)
 		defer cancel()
-		r.host.tell(ctx, guestIn(r.hello), core.Command{Kind: kind, Cause: cause}, func(p core.Protection) bool {
-			return p.Primary == r.node.Name && r.node.Cluster.State().Knows(kind)
-		})
+		for _, kind := range kinds {
+			c := core.Command{Kind: kind, Cause: cause, LeavesNewer: kind == core.DisksNewest}
+			r.host.tell(ctx, guestIn(r.hello), c, func(p core.Protection) bool {
+				return p.Primary == r.node.Name && r.node.Cluster.State().Knows(kind)
+			})
+		}
 	})
 }
 

@@ -57,12 +57,14 @@ func refuseUnclean(ctx context.Context, n *node.Node, p core.Protection, c promo
 		return nil
 	}
 	err := fmt.Errorf("its disks in %s are unclean, because %s lost power during a failover", c.dir, n.Name)
-	if s := n.Cluster.State(); s.Knows(core.RunsUnflushed) {
-		_ = n.Propose(ctx, core.Command{ // The reconciler tries again.
-			Kind: core.RunsUnflushed, Domain: p.Domain, Generation: p.Generation, Backup: previousHost(s, p, c),
-			DisksSince: virt.GenerationOf(n.DiskDir, filepath.Join(c.dir, "disk")), Cause: err.Error(),
-		})
+	s := n.Cluster.State()
+	if !s.Knows(core.RunsUnflushed) {
+		return fmt.Errorf("%w; upgrade all nodes to choose between them and the previous host's", err)
 	}
+	_ = n.Propose(ctx, core.Command{ // The reconciler tries again.
+		Kind: core.RunsUnflushed, Domain: p.Domain, Generation: p.Generation, Backup: previousHost(s, p, c),
+		DisksSince: virt.GenerationOf(n.DiskDir, filepath.Join(c.dir, "disk")), Cause: err.Error(),
+	})
 	return err
 }
 
