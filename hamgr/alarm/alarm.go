@@ -186,6 +186,7 @@ const (
 	// Action: Compare the copies with `hamgr disks GUEST`, then run `hamgr disks GUEST --use-newest`.
 	OlderDisks = "hamgr.guest.older-disks"
 	// The guest has run on two hosts (split brain), and each copy of its disks may have writes that the other lacks.
+	// The same applies if it has failed over to a stalled disk, which then lost power or failed.
 	// Action: Compare the copies with `hamgr disks GUEST`, and choose one with `hamgr disks GUEST --keep HOST`.
 	Diverged = "hamgr.guest.diverged"
 	// A protected guest was started a second time. The duplicate is isolated from the network.

@@ -45,6 +45,9 @@ func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {
 
 	return a.Print(p, func(w io.Writer) {
 		fmt.Fprintf(w, "%s continues from its copy on %s.\n", guest, host)
+		if p.Phase == core.Lost && !p.Restarts() {
+			fmt.Fprintf(w, "To boot it, run %s start %s.\n", a.name(), shell.Arg(guest))
+		}
 		if others != "" {
 			fmt.Fprintf(w, "The disks on %s are kept until you delete them. To list them, run %s disks %s.\n",
 				others, a.name(), shell.Arg(guest))
