@@ -41,6 +41,7 @@ func advance(s *State, c Command, step step) (Event, error) {
 	p.clearForeign()
 	if step.to != Lost { // A guest that is given up has still not run on its new primary.
 		p.Provisional = c.Provisional && c.Kind == FailOver
+		p.HandedOver = p.Provisional && c.Planned
 	}
 	if p.runs() && !p.HasUnflushedDisks() { // It continues on another host.
 		p.Unflushed = Unflushed{}

@@ -153,3 +153,17 @@ func TestOnlyGoodCopyIsNotGivenUp(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyAProvisionalMoveCountsAsHandedOver(t *testing.T) {
+	for _, planned := range []bool{false, true} {
+		c := newRunningCluster(t)
+		c.only(Order{Domain: "g1"})
+		c.commit("g1", Command{Kind: Move})
+		c.commit("g1", Command{Kind: FailOver, Planned: planned})
+		c.commit("g1", Command{Kind: MarkLost})
+		before := c.guest().HandedOver
+		if c.commit("g1", Command{Kind: Restored}); before != planned || c.guest().HandedOver {
+			t.Errorf("planned = %t: got %t, and %t once it runs", planned, before, c.guest().HandedOver)
+		}
+	}
+}

@@ -142,6 +142,7 @@ type Remarks struct {
 	Terms
 
 	Provisional bool      `json:"provisional,omitempty"` // its new primary has not confirmed the failover, and so has not run it
+	HandedOver  bool      `json:"handed_over,omitempty"` // that provisional failover is a planned move
 	Unflushed   Unflushed `json:"unflushed,omitzero"`    // the replica from which it has run before that was durable
 
 	Seed     SeedState `json:"seed,omitzero"`       // the copy of its disks for its next replica

@@ -72,9 +72,10 @@ type sealer interface {
 }
 
 // afterUnconfirmed continues a failover that an earlier process has left provisional. Both hosts have every acknowledged
-// write if the copy here is sealed, and the previous one has failed. The next order then decides where the guest boots.
+// write if the copy here is sealed. After a failure, this one is the safer choice. After a move, the previous host may
+// have shut the guest down cleanly since.
 func (p *Primary) afterUnconfirmed(o core.Protection, giveBack core.Command) core.Command {
-	if m, ok := p.Machine.(sealer); ok && m.Sealed(o) {
+	if m, ok := p.Machine.(sealer); ok && !o.HandedOver && m.Sealed(o) {
 		return confirmation(o)
 	}
 	giveBack.Provisional = true

@@ -95,6 +95,7 @@ func TestNewDaemonFindsAnInterruptedFailover(t *testing.T) {
 		newestOn string
 	}{
 		"sealed, but unconfirmed": {sealed{}, func(*core.Protection) {}, core.FailoverConfirmed, ""},
+		"the same after a move":   {sealed{}, func(o *core.Protection) { o.HandedOver = true }, core.GiveBack, ""},
 		"unsealed or unreadable":  {ended{ran: true}, restarts, core.GiveBack, ""},
 		"confirmed":               {ended{ran: true}, func(o *core.Protection) { final(o); restarts(o) }, core.Restored, ""},
 		"unflushed":               {ended{}, func(o *core.Protection) { final(o); o.Unflushed.Host = "h2" }, core.GiveBack, "h2"},
