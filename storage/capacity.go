@@ -1,8 +1,11 @@
 package storage
 
 import (
+	"hash/crc32"
 	"path/filepath"
+	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -13,13 +16,51 @@ const maxReserve = 1 << 30
 // statBlock is the unit of the block count that stat(2) returns, in bytes.
 const statBlock = 512
 
-// FileSystem identifies a mounted file system.
+// FileSystem identifies a supply of free space while it is mounted. All subvolumes of a Btrfs file system have the same
+// one, and so do all datasets of a ZFS pool, although each has its own device number.
 type FileSystem uint64
 
 // FileSystemOf returns the file system that contains a path, or would contain it.
 func FileSystemOf(path string) FileSystem {
 	v, _ := capacityAt(existingAncestor(path)) // Only the root directory cannot be examined then.
 	return v.id
+}
+
+// SameVolume reports whether two paths are, or would be, in the same file system, subvolume or dataset.
+func SameVolume(a, b string) bool {
+	first, _ := capacityAt(existingAncestor(a)) // See FileSystemOf.
+	second, _ := capacityAt(existingAncestor(b))
+	return first.device == second.device
+}
+
+// fileSystemAt returns the file system of an existing path with this device number. If the mount table does not help,
+// the device has an account of its own, and its writers still stop at the host's reserve.
+func fileSystemAt(path string, device uint64) FileSystem {
+	var v capacity
+	if unix.Major(device) != 0 || unix.Statfs(path, &v.Statfs_t) != nil || !v.copiesOnWrite() {
+		return FileSystem(device)
+	}
+
+	var stat unix.Statx_t
+	_ = unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MNT_ID, &stat) // The mask stays empty after an error.
+	mounts, _ := mountinfo.GetMounts(nil)
+	for _, m := range mounts {
+		if stat.Mask&unix.STATX_MNT_ID != 0 && uint64(m.ID) == stat.Mnt_id {
+			return fileSystemOfMount(m)
+		}
+	}
+	return FileSystem(device)
+}
+
+// zfsPools is the start of the range of ZFS pools. It is above all device numbers, and JSON represents it exactly.
+const zfsPools FileSystem = 1 << 48
+
+func fileSystemOfMount(m *mountinfo.Info) FileSystem {
+	if m.FSType == "zfs" {
+		pool, _, _ := strings.Cut(m.Source, "/")
+		return zfsPools + FileSystem(crc32.ChecksumIEEE([]byte(pool)))
+	}
+	return FileSystem(unix.Mkdev(uint32(m.Major), uint32(m.Minor))) // Unlike stat(2), the table ignores subvolumes.
 }
 
 func existingAncestor(path string) string {
@@ -31,7 +72,8 @@ func existingAncestor(path string) string {
 
 // capacity is the state of a file system at one moment.
 type capacity struct {
-	id FileSystem
+	id     FileSystem
+	device uint64
 	unix.Statfs_t
 }
 
@@ -40,7 +82,7 @@ func capacityAt(path string) (v capacity, err error) {
 	if err := unix.Stat(path, &stat); err != nil {
 		return v, err
 	}
-	v.id = FileSystem(stat.Dev)
+	v.id, v.device = fileSystemAt(path, stat.Dev), stat.Dev
 	err = unix.Statfs(path, &v.Statfs_t)
 	return v, err
 }

@@ -20,6 +20,7 @@ type diskFile struct {
 	overlay *layout     // nil: the image is raw
 	busy    atomic.Bool // with writing back
 	opened  os.FileInfo // its identity and its size
+	on      FileSystem  // with its data
 	pool    string      // the directory with its data; empty if that is the copy's own
 
 	// The kernel reports a write-back error once to each descriptor that was open when it occurred. Polling has its
@@ -68,6 +69,7 @@ func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 		err = fmt.Errorf("storage: the size of disk %s has changed", disk.Target)
 	}
 	if err == nil {
+		d.on = fileSystemAt(f.Name(), d.device())
 		d.poll, err = os.Open(path)
 	}
 	if err != nil {
@@ -118,7 +120,9 @@ func (f *diskFile) reserve(w wire.DiskWrite, unshare bool) error {
 }
 
 // fileSystem identifies the file system with the data.
-func (f *diskFile) fileSystem() FileSystem { return FileSystem(f.opened.Sys().(*syscall.Stat_t).Dev) }
+func (f *diskFile) fileSystem() FileSystem { return f.on }
+
+func (f *diskFile) device() uint64 { return f.opened.Sys().(*syscall.Stat_t).Dev }
 
 func (f *diskFile) capacity() (v capacity, err error) {
 	v.id = f.fileSystem()

@@ -88,7 +88,7 @@ func (i Info) Usage(on FileSystem) (bytes uint64) {
 			continue
 		}
 		var stat unix.Stat_t
-		if unix.Stat(path, &stat) == nil && FileSystem(stat.Dev) == on {
+		if unix.Stat(path, &stat) == nil && fileSystemAt(path, stat.Dev) == on {
 			bytes += uint64(stat.Blocks) * statBlock
 		}
 	}

@@ -22,7 +22,8 @@ func (d *Disks) reserve(files []*diskFile, payload []byte, staged int, toOverlay
 	return nil
 }
 
-func (f *diskFile) isBeside(other *diskFile) bool { return f.fileSystem() == other.fileSystem() }
+// isBeside compares devices, because a quota can leave one ZFS dataset less space than the others.
+func (f *diskFile) isBeside(other *diskFile) bool { return f.device() == other.device() }
 
 // reserveBeside is reserve for the writes to the file system of first. It allocates their blocks only if space is
 // scarce, because that takes longer than the writes.

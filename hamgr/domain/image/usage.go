@@ -24,7 +24,7 @@ func UsageOn(on storage.FileSystem, dir string) (bytes uint64) {
 		}
 		for _, file := range storage.Made(path) {
 			var st unix.Stat_t
-			if unix.Lstat(storage.DataOf(file), &st) == nil && (on == 0 || storage.FileSystem(st.Dev) == on) {
+			if unix.Lstat(storage.DataOf(file), &st) == nil && (on == 0 || storage.FileSystemOf(file) == on) {
 				bytes += uint64(st.Blocks) * statBlockSize
 			}
 		}

@@ -54,18 +54,17 @@ func callName(dir string) string { return "the pool in " + dir }
 // examine is the part of checkPool that may never return. It rejects the root file system, because the pool's own may
 // not be mounted.
 func examine(ctx context.Context, n *node.Node, dir string) (core.Pool, error) {
-	on := storage.FileSystemOf(dir)
-	switch on {
-	case storage.FileSystemOf(n.DiskDir):
+	switch {
+	case storage.SameVolume(dir, n.DiskDir):
 		return core.Pool{}, errSameFileSystem
-	case storage.FileSystemOf("/"):
+	case storage.SameVolume(dir, "/"):
 		return core.Pool{}, fmt.Errorf("%s is on the root file system, so its own may not be mounted", dir)
 	}
 
 	if _, err := identify(ctx, n, dir, false); err != nil {
 		return core.Pool{}, err
 	}
-	return Describe("", dir, on), nil
+	return Describe("", dir, storage.FileSystemOf(dir)), nil
 }
 
 // checkSpace applies the checks of disk_dir to a pool.

@@ -41,6 +41,7 @@ find_missing() {
   test)
     have nft || want nftables
     have mkfs.xfs || want xfsprogs
+    have mkfs.btrfs || want btrfs-progs
     have promtool || [ -x "$bin/promtool" ] || needs_promtool=yes
     have chromium-headless-shell || have chromium || needs_browser=yes
     ;;

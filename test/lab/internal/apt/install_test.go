@@ -20,7 +20,7 @@ const (
 	currentKey = "usr/share/keyrings/debian-archive-bookworm-automatic.gpg"
 	buildFiles = "bin/gcc bin/pkg-config usr/include/libvirt/libvirt.h "
 	labFiles   = "bin/gcc bin/ip bin/debootstrap bin/mmdebstrap bin/gpgv etc/ssl/certs/ca-certificates.crt "
-	testFiles  = "bin/nft bin/mkfs.xfs "
+	testFiles  = "bin/nft bin/mkfs.xfs bin/mkfs.btrfs "
 )
 
 // fakeAptGet logs each call. Installing the keyring creates a current key.
@@ -102,7 +102,7 @@ func TestInstallScript(t *testing.T) {
 		},
 		{
 			name: "promtool has a package", release: debian, groups: "test", offered: browsers + " promtool",
-			wantCalls: "update\ninstall nftables xfsprogs chromium-headless-shell promtool",
+			wantCalls: "update\ninstall nftables xfsprogs btrfs-progs chromium-headless-shell promtool",
 		},
 		{
 			name: "promtool is unpacked", release: debian, groups: "test", files: testFiles, offered: "chromium",
