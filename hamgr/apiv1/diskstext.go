@@ -51,6 +51,12 @@ func (g GuestDisks) Advice() string {
 	case g.Reverted:
 		return fmt.Sprintf("it was reverted to a snapshot, so run hamgr disks %s --keep-older to confirm that", name)
 	case slices.ContainsFunc(g.Disks, DiskFile.awaitsChoice):
+		for _, d := range g.Disks { // Either answer applies to all disks.
+			if d.Defined != "" && !d.awaitsChoice() {
+				return fmt.Sprintf("first point %s to %s with virsh edit, because --keep-older would roll it back to %s; "+
+					"then run hamgr disks %s", d.Target, d.Newest, d.Defined, name)
+			}
+		}
 		return fmt.Sprintf("run hamgr disks %s --use-newest to return to the disks that it used before, "+
 			"or --keep-older to accept those in its definition", name)
 	case g.RunsOlder():

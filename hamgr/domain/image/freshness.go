@@ -87,10 +87,11 @@ func (c comparison) compareFiles(newest, other string, started time.Time) freshn
 // compareWithRecord is compareFiles for a newest image that is not in its place.
 func (c comparison) compareWithRecord(newest, other string, otherStat fs.FileInfo, gone bool) freshness {
 	recorded := c.record.Contents[newest]
+	beforeMerge := content{Modified: recorded.Modified - int64(time.Minute)} // A merge empties the overlay last.
 	switch {
 	case c.wasRenamed(newest, other), isCopyOf(recorded, otherStat):
 		return writtenLater
-	case !gone, recorded.Final && recorded.isNewerThan(otherStat) && c.wasProtected():
+	case !gone, beforeMerge.isNewerThan(otherStat) && c.wasProtected():
 		return outdated
 	}
 	return writtenLater // The newest image was converted, or was merged into the other one.

@@ -57,6 +57,9 @@ func checkNoNamesake(c comparison, name string) error {
 		case errors.Is(answer.Err, errOlderNamesake):
 			return fmt.Errorf("%w; mount the right storage, or run hamgr disks %s --keep-older",
 				answer.Err, shell.Arg(name))
+		case errors.Is(answer.Err, errShorter):
+			return fmt.Errorf("%w; copy it again, or run hamgr disks %s --use-newest if it is complete",
+				answer.Err, shell.Arg(name))
 		case errors.Is(answer.Err, presence.ErrUnmounted):
 			return fmt.Errorf("%w; mount it, or run hamgr disks %s with --use-newest if that image is a current copy, "+
 				"or with --keep-older if it is an older one", answer.Err, shell.Arg(name))
@@ -72,8 +75,9 @@ func checkCorrectable(record diskRecord, report apiv1.GuestDisks) error {
 		switch {
 		case d.Defined == "":
 		case d.Uncertain != "":
-			report.Disks = []apiv1.DiskFile{d}
-			return fmt.Errorf("%s; %s", report.Problem(), report.Advice())
+			one := report
+			one.Disks = []apiv1.DiskFile{d}
+			return fmt.Errorf("%s; %s", one.Problem(), report.Advice())
 		case d.Gone || d.Error != "":
 			return fmt.Errorf("%s, which is not available (%s); make it available, or run hamgr disks %s --keep-older",
 				report.Problem(), cmp.Or(d.Error, "it no longer exists"), name)

@@ -55,18 +55,24 @@ func (c content) isNewerThan(info fs.FileInfo) bool {
 var (
 	errOlderNamesake = errors.New("the file there is older than the guest's last writes")
 	errUnrecognized  = errors.New("the image there may or may not have the guest's last writes")
+	errShorter       = fmt.Errorf("%w, because it is shorter", errUnrecognized)
 )
 
 // recognize returns nil if the file or device that has a recorded path is the recorded image.
 // Errors: errOlderNamesake, errUnrecognized.
 func (c comparison) recognize(path string, info fs.FileInfo) error {
 	moved, recorded := c.checkStorage(path), c.record.Contents[path]
+	born := time.Unix(0, c.record.Identities[path].File.Born)
 	switch {
-	case moved == nil, recorded.matches(info):
+	case moved == nil:
 		return nil
+	case recorded.matches(info) && (!errors.Is(moved, presence.ErrUnmounted) || createdAfter(path, born)):
+		return nil // An earlier file below a mount point is the image's source, and the record may have missed a run.
 	case recorded.isNewerThan(info):
 		return fmt.Errorf("%w; %w", moved, errOlderNamesake)
-	case c.isBesideRecord(path) && info.Size() >= recorded.Size: // An interrupted copy is shorter.
+	case info.Mode().IsRegular() && info.Size() < recorded.Size:
+		return fmt.Errorf("%w; %w", moved, errShorter)
+	case c.isBesideRecord(path):
 		return nil
 	}
 	return fmt.Errorf("%w; %w", moved, errUnrecognized)
