@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 )
 
@@ -21,6 +23,12 @@ import (
 
 var errNoFullCopy = errors.New("QEMU before 8.2 cannot copy the disks safely without its NBD server; " +
 	"if a backup tool is using that server, the sync continues after the backup")
+
+var errWritesTooFast = errors.New("the guest writes too fast for a full copy; " +
+	"the sync continues when QEMU's NBD server is free")
+
+// maxLastPass limits what is copied while the guest's writes wait, and so the time in which QEMU could crash.
+const maxLastPass = 64 << 20
 
 // startOver lets the mirror jobs copy the whole disks. That needs no NBD server in QEMU, but they also send every hole.
 func (m *Mirror) startOver() error {
@@ -51,8 +59,17 @@ func (m *Mirror) startOver() error {
 // endBackground waits until the jobs gain nothing more in the background, and then makes the guest's writes wait for
 // them.
 func (m *Mirror) endBackground() error {
-	if err := m.awaitJobs(new(copyPass).isLast); err != nil {
+	var pass copyPass
+	var left uint64
+	err := m.awaitJobs(true, func(p mirror.Progress) bool {
+		left = p.Total - p.Done
+		return pass.isLast(p)
+	})
+	if err != nil {
 		return err
+	}
+	if left > maxLastPass {
+		return errWritesTooFast
 	}
 	for _, disk := range m.mirrored() {
 		if err := mirror.BlockWrites(m.ctx, m.monitor(), disk); err != nil {
@@ -86,10 +103,13 @@ func (c *copyPass) isLast(p mirror.Progress) bool {
 }
 
 // startCopy starts a mirror job that also copies the disk's old data. It may wait for the job's scan, so only each of
-// its commands has a time limit.
+// its commands has a time limit. The wait ends if the storage fails.
 func (m *Mirror) startCopy(i int, disk mirror.Disk) error {
 	defer m.queue.widen()() // QEMU waits for the guest's writes when it reopens an image.
-	return m.copyJob(disk).Start(m.ctx, func() error { return m.startJob(i, disk) })
+	ctx, cancel := context.WithCancelCause(m.ctx)
+	defer cancel(nil)
+	go func() { cancel(wait.Poll(ctx, time.Second, func() (bool, error) { return false, m.CheckStorage() })) }()
+	return m.copyJob(disk).Start(ctx, func() error { return m.startJob(i, disk) })
 }
 
 // cleanUpCopies removes what the full copies of this or an earlier session no longer need.

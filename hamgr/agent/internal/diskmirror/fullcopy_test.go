@@ -112,15 +112,28 @@ func TestBackgroundCopyEndsWhenItGainsNothingMore(t *testing.T) {
 	}
 }
 
+func TestBusyGuestsWritesNeverWaitForALongCopy(t *testing.T) {
+	m, qemu := afterFailedRead(t)
+	var copied uint64
+	qemu.progress = func() (done, total uint64) {
+		copied += 2 * maxLastPass
+		return copied, copied + 2*maxLastPass
+	}
+	if err := m.endBackground(); !errors.Is(err, errWritesTooFast) || slices.Contains(qemu.commands, "block-job-change") {
+		t.Errorf("got %v after %v, want the job left in the background", err, qemu.commands)
+	}
+}
+
 func TestOnlyTheScanOfAHealthyDiskMayTakeAnyTime(t *testing.T) {
 	for name, c := range map[string]struct {
-		done, total uint64
-		health      error
-		stalls      bool
+		done, total    uint64
+		health         error
+		noScan, stalls bool
 	}{
 		"a scan":                    {},
 		"a write under QEMU 7.2":    {done: 512, total: 512},
 		"the scan of a failed disk": {health: errors.New("stalled"), stalls: true},
+		"a job without a scan":      {noScan: true, stalls: true},
 		"a copy":                    {done: 512, total: 1024, stalls: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -133,7 +146,7 @@ func TestOnlyTheScanOfAHealthyDiskMayTakeAnyTime(t *testing.T) {
 			}
 			m := Mirror{ctx: t.Context(), monitor: qemu.monitor, health: fakeHealth{"": c.health}}
 			m.session = Session{Volumes: make([]image.Disk, 1), Progress: func(_, _ uint64) {}}
-			if err := m.awaitJobs(func(p mirror.Progress) bool { return p.Synced }); (err != nil) != c.stalls {
+			if err := m.awaitJobs(!c.noScan, func(p mirror.Progress) bool { return p.Synced }); (err != nil) != c.stalls {
 				t.Errorf("%s: got %v, want a stall: %v", name, err, c.stalls)
 			}
 		})

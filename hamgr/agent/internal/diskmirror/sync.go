@@ -49,7 +49,10 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 	err = m.copy()
 	if err != nil && m.mayStartOver(err) {
 		m.log.Warn("could not read the disks from QEMU's NBD server; trying a full copy instead", "err", err)
-		err = m.startOver()
+		cause := err
+		if err = m.startOver(); err != nil {
+			err = fmt.Errorf("%w; a full copy failed too: %w", cause, err)
+		}
 	}
 	if err != nil {
 		return 0, err
@@ -120,7 +123,7 @@ func (m *Mirror) startJob(i int, disk mirror.Disk) error {
 
 // awaitCopy waits until all mirror jobs are in sync.
 func (m *Mirror) awaitCopy() error {
-	if err := m.awaitJobs(func(p mirror.Progress) bool { return p.Synced }); err != nil {
+	if err := m.awaitJobs(false, func(p mirror.Progress) bool { return p.Synced }); err != nil {
 		return err
 	}
 	return m.park()
@@ -128,7 +131,7 @@ func (m *Mirror) awaitCopy() error {
 
 // awaitJobs follows the mirror jobs until done returns true. A scan grows with the disk and reports no progress, so it
 // may take any time while the disk is healthy.
-func (m *Mirror) awaitJobs(done func(mirror.Progress) bool) error {
+func (m *Mirror) awaitJobs(mayScan bool, done func(mirror.Progress) bool) error {
 	ctx, c := m.ctx, m.monitor()
 	var last mirror.Progress
 	var pacer mirrorPacer
@@ -141,7 +144,7 @@ func (m *Mirror) awaitJobs(done func(mirror.Progress) bool) error {
 			return ErrStopped
 		case done(p):
 			return nil
-		case p.Done > last.Done, p.Scanning && m.CheckStorage() == nil:
+		case p.Done > last.Done, mayScan && p.Scanning && m.CheckStorage() == nil:
 			last, moved = p, time.Now()
 		case time.Since(moved) > stallTimeout:
 			return fmt.Errorf("the initial disk sync has stalled at %d of %d MiB; "+
