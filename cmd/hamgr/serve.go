@@ -42,7 +42,9 @@ func (a *app) serve() *cobra.Command {
 				if cfg.Witness {
 					return serve.Run(cmd.Context(), cfg, a.Version(), serve.Witness{})
 				}
-				return exitInTime(cmd.Context(), func() error { return host.Run(cmd.Context(), cfg, a.Version()) })
+				return exitInTime(cmd.Context(), systemIsStopping, func() error {
+					return host.Run(cmd.Context(), cfg, a.Version())
+				})
 			})
 			return rescueGuests(cmd.Context(), last, err)
 		},

@@ -38,9 +38,10 @@ const (
 	shutdownPoll   = 250 * time.Millisecond
 )
 
-// exitInTime returns the result of daemon, but waits at most exitTimeout for it once ctx has ended. The process must
+// exitInTime returns the result of daemon, but waits at most exitTimeout for it once ctx has ended, if the whole
+// host is stopping. Otherwise a restore, which has the only copy of a guest's memory, may take its time. The process must
 // exit afterwards, because daemon may still be running.
-func exitInTime(ctx context.Context, daemon func() error) error {
+func exitInTime(ctx context.Context, hostStops func() bool, daemon func() error) error {
 	result := make(chan error, 1)
 	go func() { result <- daemon() }()
 	select {
@@ -52,8 +53,19 @@ func exitInTime(ctx context.Context, daemon func() error) error {
 	case err := <-result:
 		return err
 	case <-time.After(exitTimeout):
+		if !hostStops() {
+			return <-result
+		}
 		return fmt.Errorf("the daemon did not stop within %v, so it exits without finishing its cleanup", exitTimeout)
 	}
+}
+
+// systemIsStopping reports whether systemd is known to be shutting the host down.
+func systemIsStopping() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), exitTimeout)
+	defer cancel()
+	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // It fails in that state.
+	return string(state) == "stopping\n"
 }
 
 func (a *app) hostShutdown() *cobra.Command {

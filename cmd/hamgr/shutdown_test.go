@@ -19,16 +19,18 @@ func TestDaemonExitsInTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		runs, want time.Duration
 		err        string
+		hostStops  bool
 	}{
-		"it fails by itself": {time.Minute, time.Minute, "its own result"},
-		"it cleans up":       {stopAt + time.Second, stopAt + time.Second, "its own result"},
-		"it hangs":           {2 * stopAt, stopAt + exitTimeout, "did not stop within 30s"},
+		"it fails":               {time.Minute, time.Minute, "its own result", false},
+		"it cleans up":           {stopAt + time.Second, stopAt + time.Second, "its own result", true},
+		"it hangs":               {2 * stopAt, stopAt + exitTimeout, "did not stop within 30s", true},
+		"only the service stops": {2 * stopAt, 2 * stopAt, "its own result", false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), stopAt)
 			defer cancel()
 			began := time.Now()
-			err := exitInTime(ctx, func() error {
+			err := exitInTime(ctx, func() bool { return c.hostStops }, func() error {
 				select {
 				case <-time.After(c.runs):
 				case <-t.Context().Done():

@@ -17,8 +17,10 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 			return Drained{}, err
 		}
 		left, moves := s.leftOn(node, stops)
+		terminating := 0 // Each copy that ends is progress.
 		if len(left) == 0 && stops {
 			left = copies(s)
+			terminating = len(left)
 		}
 
 		d := Drained{Node: node, Empty: len(left) == 0, Left: append([]string{}, left...)}
@@ -42,7 +44,7 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 		case d.Stuck:
 			d.AsOf = "stuck"
 		case isBlocked: // A new stamp would end the request, and the next one would start a new stopwatch.
-			d.AsOf = digest(d.InService)
+			d.AsOf = digest(d.InService, terminating)
 		default: // The text of Stays contains measurements, such as a host's free memory.
 			d.AsOf = digest(left, d.InService, len(d.Stays), d.Stopped, steps)
 		}

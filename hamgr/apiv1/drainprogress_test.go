@@ -117,3 +117,14 @@ func TestDrainStampIgnoresTheWordingOfObstacles(t *testing.T) {
 		t.Error("a new obstacle does not change the stamp")
 	}
 }
+
+func TestEachTerminatedCopyIsProgress(t *testing.T) {
+	stamp := func(copies ...string) AsOf {
+		d, _ := WatchDrained("h9", true, func(Status) []string { return copies })(
+			guests(core.Solo, func(*Status, *ProtectionStatus) {}))
+		return d.AsOf
+	}
+	if stamp("g1", "g2") == stamp("g2") {
+		t.Error("the end of a copy does not change the stamp")
+	}
+}
