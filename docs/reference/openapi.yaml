@@ -3854,6 +3854,8 @@ components:
           type: boolean
         generation:
           type: integer
+        handed_over:
+          type: boolean
         home:
           type: string
         huge_pages:
@@ -3928,6 +3930,8 @@ components:
           $ref: '#/components/schemas/core.Probe'
         probe_failed:
           type: string
+        provisional:
+          type: boolean
         ready_in:
           type: string
         reason:
@@ -3983,6 +3987,8 @@ components:
         turned_down_at:
           format: date-time
           type: string
+        unflushed:
+          $ref: '#/components/schemas/core.Unflushed'
         uuid:
           type: string
         verified:
@@ -4786,6 +4792,8 @@ components:
           type: boolean
         generation:
           type: integer
+        handed_over:
+          type: boolean
         home:
           type: string
         huge_pages:
@@ -4858,6 +4866,8 @@ components:
           $ref: '#/components/schemas/core.Probe'
         probe_failed:
           type: string
+        provisional:
+          type: boolean
         ready_in:
           type: string
         reason:
@@ -4909,6 +4919,8 @@ components:
         turned_down_at:
           format: date-time
           type: string
+        unflushed:
+          $ref: '#/components/schemas/core.Unflushed'
         uuid:
           type: string
         verified:
@@ -4996,6 +5008,8 @@ components:
           type: boolean
         generation:
           type: integer
+        handed_over:
+          type: boolean
         home:
           type: string
         huge_pages:
@@ -5070,6 +5084,8 @@ components:
           $ref: '#/components/schemas/core.Probe'
         probe_failed:
           type: string
+        provisional:
+          type: boolean
         ready_in:
           type: string
         reason:
@@ -5125,6 +5141,8 @@ components:
         turned_down_at:
           format: date-time
           type: string
+        unflushed:
+          $ref: '#/components/schemas/core.Unflushed'
         uuid:
           type: string
         verified:
@@ -5968,7 +5986,7 @@ components:
         keeps_reboot:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -6007,6 +6025,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Protection'
             - type: "null"
+        provisional:
+          type: boolean
         renews:
           type: boolean
         report:
@@ -6076,7 +6096,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -6585,6 +6605,8 @@ components:
           type: boolean
         generation:
           type: integer
+        handed_over:
+          type: boolean
         home:
           type: string
         huge_pages:
@@ -6657,6 +6679,8 @@ components:
           $ref: '#/components/schemas/core.Probe'
         probe_failed:
           type: string
+        provisional:
+          type: boolean
         ready_in:
           type: string
         reason:
@@ -6708,6 +6732,8 @@ components:
         turned_down_at:
           format: date-time
           type: string
+        unflushed:
+          $ref: '#/components/schemas/core.Unflushed'
         uuid:
           type: string
         verified:
@@ -6940,6 +6966,17 @@ components:
         node:
           type: string
         why:
+          type: string
+      type: object
+    core.Unflushed:
+      properties:
+        accepted:
+          type: boolean
+        generation:
+          type: integer
+        host:
+          type: string
+        previous:
           type: string
       type: object
     core.Verification:

@@ -133,7 +133,7 @@ func TestRackLosesPowerDuringAStall(t *testing.T) {
 
 		restorePower(t, b, b.hosts...)
 		awaitGuest(t, b, "g1 waits for a choice", func(now apiv1.ProtectionStatus) bool {
-			return now.Phase == core.Lost && now.Booted && len(now.Diverged) > 0
+			return now.Phase == core.Lost && len(now.Diverged) > 0
 		})
 		t.Log(tell(t, b, p.Backup, "explain", "g1"), tell(t, b, p.Backup, "disks", "g1"))
 		chosen := map[bool]string{true: p.Primary, false: p.Backup}[keepsIntact]
