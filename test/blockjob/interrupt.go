@@ -36,7 +36,7 @@ type Scenario struct {
 	Run func(ctx context.Context, t *testing.T, d *Daemon) ([]byte, error)
 }
 
-// ErrNeedsServer, from Scenario.Run, asks for another run once the NBD server is free. Only QEMU 7.2 may cause it.
+// ErrNeedsServer lets Scenario.Run ask for another run once the NBD server is free. Only QEMU 7.2 may cause it.
 var ErrNeedsServer = errors.New("the job needs QEMU's NBD server")
 
 // Daemon is what Scenario.Run works with.
