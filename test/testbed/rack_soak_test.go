@@ -79,7 +79,7 @@ func TestRackLosesPower(t *testing.T) {
 		p := protectedNow(t, b)
 		if cut.slow {
 			time.AfterFunc(protocol.FlushPatience*3/4, stallReplicas(t, b, p.Backup))
-			time.Sleep(100*ms) // The records of this time are only in its page cache.
+			time.Sleep(100 * ms) // The records of this time are only in its page cache.
 		}
 		losePowerInTurn(t, b, p.Primary)
 		time.Sleep(cut.gap)

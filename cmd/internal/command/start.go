@@ -16,7 +16,7 @@ func (a *App) start() *cobra.Command {
 	var q apiv1.FailoverRequest
 	var all bool
 	c := a.withFailoverRequest(&q, &cobra.Command{
-		Use: "start <guest>",
+		Use:   "start <guest>",
 		Short: "Start a protected guest that is off or lost",
 		Long: `Start a protected guest that is off or lost, using its most recent disks.
 
