@@ -167,3 +167,26 @@ func TestOnlyAProvisionalMoveCountsAsHandedOver(t *testing.T) {
 		}
 	}
 }
+
+func TestGuestWaitsForADaemonOnlyWhileThatHelps(t *testing.T) {
+	for name, test := range map[string]struct {
+		failed PartKind
+		after  time.Duration
+		stays  bool
+	}{
+		"its disks work":            {failed: NetworkPart},
+		"the daemon stays away":     {failed: StoragePart, after: daemonPatience},
+		"leave_failed_parts is off": {failed: StoragePart, stays: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRunningCluster(t)
+			c.only(Order{Domain: "g1", Mode: ModeRestart})
+			c.commit("", Part{Kind: test.failed, Name: "a", Health: HealthFailed, Guests: []string{"g1"}}.Report("h1"))
+			c.silence(0, "h2")
+			c.view.Now, c.view.StayOnFailedParts = c.view.Now.Add(test.after), test.stays
+			if got := c.nextForGuest().Kind; got != GoSolo {
+				t.Errorf("got %q, want the replica given up", got)
+			}
+		})
+	}
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -277,5 +278,32 @@ func TestPromotionIsFinishedWithoutAFirstFlush(t *testing.T) {
 		c.wantStates(core.CopyOutdated, core.CopyInconsistent)
 		must(t, c.node.Disks().FinishPromotions(c.State()))
 		wantRole(t, storage.Inspect(s.diskDir()), want)
+	}
+}
+
+func TestGuestIsNeitherBootedNorContinuedAfterItsFailoverWasTakenBack(t *testing.T) {
+	for name, start := range map[string]func(*restore) error{
+		"boot":      func(x *restore) error { _, err := x.startFromDisks(); return err },
+		"migration": func(x *restore) error { return x.resumeMigrated(nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, r := protectedSite(t)
+			x := c.failOver(r)
+			c.apply(core.Command{Kind: core.GiveBack, Stopped: true, Provisional: true})
+			err := start(x)
+			if x.promotion.abandon(); err == nil || !errors.Is(err, x.promotion.refusal) || x.tried {
+				t.Errorf("got %v and tried = %t, want the refusal and no start", err, x.tried)
+			}
+		})
+	}
+}
+
+func TestGuestWithoutDisksNeedsOnlyTheConfirmation(t *testing.T) {
+	c, r := protectedSite(t)
+	x := c.failOver(r)
+	x.replica = newReplica(c.Host, wire.Hello{Domain: "g1", UUID: "u", Generation: r.hello.Generation})
+	must(t, x.startPromotion(alreadyStalled()))
+	if err := x.promotion.await(); err != nil || x.promotion.unflushed || c.guest().Provisional {
+		t.Errorf("got %v and %+v, want a final failover", err, c.guest().Remarks)
 	}
 }
