@@ -21,6 +21,7 @@ func mirrorWithoutQEMU(t *testing.T, volumes ...image.Disk) *Mirror {
 	check.Must(t, err)
 	t.Cleanup(func() { h.Close() })
 	m := &Mirror{ctx: t.Context(), libvirt: h, exporting: new(sync.Mutex), queue: newQueue(t.Context(), func(error) {})}
+	m.health = fakeHealth{}
 	m.session.Policy.Domain, m.session.Info.Domain, m.session.Volumes = "test", &libvirtxml.Domain{}, volumes
 	m.monitor = func() *qmp.Client { return h.Monitor("test") }
 	m.log = slog.New(slog.DiscardHandler)
