@@ -7,8 +7,8 @@ import (
 )
 
 // All hosts have lost power, and the backup host stays off. The primary finds its guest gone and asks for a failover,
-// which would leave the guest waiting for that host.
-func TestNoFailoverToAHostThatHasNotReturned(t *testing.T) {
+// which must not leave the guest waiting for that host.
+func TestFailoverToAHostThatHasNotReturnedIsTakenBack(t *testing.T) {
 	l := newLab(t, noTimeouts)
 	h1 := l.ledByH1("h1", "h2", "h3")
 	l.protect("g1", "h2", "h3")
@@ -17,14 +17,11 @@ func TestNoFailoverToAHostThatHasNotReturned(t *testing.T) {
 	l.lead(s)
 	l.until("the leader grants", func() bool { return h1.Voter().Leads })
 
-	err := h1.Propose(t.Context(), core.Command{Kind: core.FailOver, Domain: "g1", Generation: 1, CannotEmit: true})
-	if err == nil || core.Refused(err) {
-		t.Fatalf("got %v, want an error after which the primary tries again", err)
-	}
+	l.must(core.Command{Kind: core.FailOver, Domain: "g1", Generation: 1, CannotEmit: true})
 
 	s.kill("h3")
-	l.sees("h2", "the guest stays on its host", func(s core.State) bool {
+	l.sees("h2", "the guest returns to its host", func(s core.State) bool {
 		p := s.Protections["g1"]
-		return p.Primary == "h2" && p.Generation > 1
+		return p.Primary == "h2" && p.Generation > 2 && p.Former == ""
 	})
 }

@@ -223,7 +223,8 @@ func TestInterruptedStopAllSendsNoMoreRequests(t *testing.T) {
 		s.after(5, cancel)
 		var out strings.Builder
 		err := (&powerAll{app: &App{Out: &out, ErrOut: &out}, do: s.do, stops: true, timeout: time.Minute}).run(ctx)
-		if !errors.Is(err, context.Canceled) || len(s.requests) != 2 || strings.Contains(out.String(), "failed") {
+		complains := strings.Contains(out.String(), "failed") || strings.Contains(out.String(), "for the cluster")
+		if !errors.Is(err, context.Canceled) || len(s.requests) != 2 || complains {
 			t.Errorf("got %v after %v, want an interruption before the turn of db\n%s", err, s.requests, &out)
 		}
 	})

@@ -118,3 +118,14 @@ func TestNewDaemonFindsAnInterruptedFailover(t *testing.T) {
 		})
 	}
 }
+
+// unresponsive is a host whose libvirt does not say whether the guest runs.
+type unresponsive struct{ ended }
+
+func (unresponsive) State(bool) Guest { return Unknown }
+
+func TestGuestThatMayBeRunningIsNotGivenBack(t *testing.T) {
+	if c, known := (&Primary{Node: "h2", Machine: unresponsive{}}).afterRestore(provisionalOrder()); known {
+		t.Errorf("got %+v, want no report yet", c)
+	}
+}
