@@ -189,6 +189,6 @@ func TestCleanUpDoesNotWaitForAScan(t *testing.T) {
 		if waited := time.Since(began); waited > 0 {
 			t.Errorf("got a wait of %v, want none", waited)
 		}
-		check.Must(t, <-done)
+		check.Must(t, check.Within(t, time.Hour, done, "the job starts"))
 	})
 }
