@@ -12,9 +12,9 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
-	"github.com/hamgr/hamgr/test/blockjob"
 )
 
 // bareHost stands in for libvirt, and sends its commands for one block job to a real QEMU.

@@ -5,7 +5,7 @@ package image
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/test/blockjob"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
 )
 
 func TestMoveSurvivesEveryInterruption(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/test/blockjob"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
 	"github.com/hamgr/hamgr/test/check"
 )
 

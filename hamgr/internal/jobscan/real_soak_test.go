@@ -5,7 +5,7 @@ package jobscan
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/test/blockjob"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
 )
 
 func TestEveryQEMUSurvivesEventsDuringAScan(t *testing.T) {

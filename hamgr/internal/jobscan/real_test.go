@@ -12,10 +12,10 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
-	"github.com/hamgr/hamgr/test/blockjob"
 	"github.com/hamgr/hamgr/test/check"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
-	"github.com/hamgr/hamgr/test/blockjob"
 	"github.com/hamgr/hamgr/test/check"
 )
 

@@ -166,7 +166,7 @@ func (s Scenario) beFirstDaemon(t *testing.T, dir, how, step string) {
 func connect(t *testing.T, dir string) *Daemon {
 	socket, err := qmp.DialSocket(t.Context(), dir+"/monitor")
 	check.Must(t, err)
-	t.Cleanup(func() { socket.Disconnect() })
+	t.Cleanup(func() { _ = socket.Disconnect() })
 	d := &Daemon{Dir: dir, StopGuest: func() {}, seen: map[string]int{}}
 	d.Monitor = qmp.New(steppingMonitor{socket, d})
 	return d
