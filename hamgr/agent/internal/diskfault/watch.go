@@ -206,6 +206,10 @@ func (w *Watch) ask() {
 	}
 	q := question{events: slices.ContainsFunc(w.drives, Drive.lacksCounters), answered: make(chan struct{})}
 	select {
+	case q = <-w.questions: // QEMU has not been asked this one yet, so its answer covers this checkpoint too.
+	default:
+	}
+	select {
 	case w.questions <- q:
 		w.asked, w.answered = true, q.answered
 	default:

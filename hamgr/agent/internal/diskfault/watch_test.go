@@ -124,6 +124,7 @@ func TestCheckpointAfterAnError(t *testing.T) {
 				h := newHost()
 				w := h.watch(t, c.drive)
 				check.Must(t, errors.Join(checkpoint(w, 1), checkpoint(w, 1)))
+				synctest.Wait()
 				h.failed[c.counter]++
 				h.events = c.events
 
@@ -287,6 +288,22 @@ func TestGuestWithoutDrivesIsNotPolled(t *testing.T) {
 		time.Sleep(2 * pollInterval)
 		if h.questions != 1 {
 			t.Errorf("got %d questions, want only the one at the start", h.questions)
+		}
+	})
+}
+
+// A checkpoint of an idle guest leaves its question in the queue, if the goroutine that asks QEMU is late.
+func TestCheckpointWaitsForAQueuedQuestion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		ctx, abort := context.WithCancelCause(t.Context())
+		w := NewWatch(ctx, abort, h.guest())
+		w.drives = []Drive{vda}
+		w.ask()
+		time.AfterFunc(time.Millisecond, func() { w.answerQuestions(h, nil) })
+
+		if err := checkpoint(w, 1); !errors.Is(err, protocol.ErrDiskFailed) {
+			t.Errorf("got %v, want a failover", err)
 		}
 	})
 }
