@@ -1,6 +1,9 @@
 package core
 
-import "cmp"
+import (
+	"cmp"
+	"time"
+)
 
 // A host can fail in part, and keep sending heartbeats. Each host therefore reports the health of its parts. This file
 // defines those reports, partrecords.go stores them, fitness.go says what they mean for a guest, and rescue.go acts on
@@ -19,17 +22,20 @@ const (
 // Health is the condition of a part.
 type Health string
 
-// The conditions of a part. Guests leave only parts that have failed.
+// The conditions of a part. Guests leave only parts that have failed, or that delay their checkpoints.
 const (
 	HealthUnknown Health = "unknown" // the part could not be examined
 	HealthOK      Health = "healthy"
 	HealthFull    Health = "full"
+	HealthSlow    Health = "slow"    // requests complete, but take seconds
 	HealthStalled Health = "stalled" // requests do not complete, but may still do so
 	HealthFailed  Health = "failed"
 )
 
 // Faulty reports whether a part in this condition is known to need attention.
-func (h Health) Faulty() bool { return h == HealthFull || h == HealthStalled || h == HealthFailed }
+func (h Health) Faulty() bool {
+	return h == HealthFull || h == HealthSlow || h == HealthStalled || h == HealthFailed
+}
 
 func (h Health) known() bool { return h == HealthOK || h.Faulty() }
 
@@ -50,6 +56,27 @@ type Part struct {
 	// Confined means that the part still works, and only some files have had errors. Guests and Replicas then list only
 	// the owners of those files.
 	Confined bool `json:"confined,omitempty"`
+
+	// Delayed lists the guests that are paused most of the time, because their checkpoints wait for this storage.
+	Delayed []string `json:"delayed,omitempty"`
+	// Harmed lists the guests that have received an I/O error from this failed part, or that it has cut off or blocked
+	// for the last RebootPatience. Only these may be rebooted to leave it. A failed probe alone harms nobody.
+	Harmed []string `json:"harmed,omitempty"`
+}
+
+// RebootPatience is how long a guest must be cut off or blocked before a reboot is the lesser harm.
+const RebootPatience = time.Minute
+
+// AtLevel returns the report without the details that a cluster of the given level cannot store.
+func (p Part) AtLevel(level int) Part {
+	if level >= Since["Part.harmed"] {
+		return p
+	}
+	p.Delayed, p.Harmed = nil, nil
+	if p.Health == HealthSlow {
+		p.Health = HealthStalled
+	}
+	return p
 }
 
 // Compare orders parts by their identity. It returns zero for two reports about the same part.

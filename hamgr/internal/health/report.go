@@ -49,10 +49,11 @@ func (t *Table) reportChanges(ctx context.Context, node string, cluster Cluster)
 	}
 
 	for _, e := range t.snapshot() {
-		if e.reported && slices.ContainsFunc(state.Parts[node], e.agreesWith) {
+		sent := entry{Part: e.AtLevel(state.Level()), removed: e.removed}
+		if e.reported && slices.ContainsFunc(state.Parts[node], sent.agreesWith) {
 			continue
 		}
-		switch err := e.report(ctx, node, cluster); {
+		switch err := sent.report(ctx, node, cluster); {
 		case core.Refused(err): // The other parts may still be accepted.
 			refusal = err
 		case err != nil:
@@ -67,7 +68,9 @@ func (t *Table) reportChanges(ctx context.Context, node string, cluster Cluster)
 func (e entry) agreesWith(r core.PartRecord) bool {
 	faultRemains := e.Health == core.HealthUnknown && r.Health.Faulty()
 	same := e.Health == r.Health && slices.Equal(e.Guests, r.Guests) && slices.Equal(e.Replicas, r.Replicas)
-	return e.Kind == r.Kind && core.CleanText(e.Name) == r.Name && (same || faultRemains)
+	sameEffect := slices.Equal(e.Delayed, r.Delayed) && slices.Equal(e.Harmed, r.Harmed)
+	samePart := e.Kind == r.Kind && core.CleanText(e.Name) == r.Name
+	return samePart && sameEffect && (same || faultRemains)
 }
 
 func (e entry) report(ctx context.Context, node string, cluster Cluster) error {
