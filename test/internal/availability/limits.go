@@ -13,6 +13,7 @@ const (
 	LinksFlap         Kind = "links-flap"
 	PlannedMove       Kind = "planned-move"
 	PrimaryDiskFails  Kind = "primary-disk-fails"
+	StorageStalls     Kind = "storage-stalls"
 	BackupFails       Kind = "backup-fails"
 	BackupDiskStalls  Kind = "backup-disk-stalls"
 	BadLink           Kind = "bad-link"
@@ -63,6 +64,11 @@ var limits = map[Kind]Limit{
 		Fault:    "The primary's disk is full, stalls or fails",
 		Response: "Waits for the disk, or fails over",
 		Silence:  15 * time.Second, PlusDuration: true, Recovery: FailOver,
+	},
+	StorageStalls: {
+		Fault:    "The disks of both hosts are slow or stall",
+		Response: "Waits for the disks",
+		Silence:  5 * time.Second, PlusDuration: true, Recovery: KeepMemory,
 	},
 	BackupFails: {
 		Fault:    "The backup host, its network or the replica fails",
