@@ -132,7 +132,7 @@ func drain(s *State, c Command) (Event, bool, error) {
 	switch {
 	case c.Kind == Undrain:
 		n.Drained, n.Reported, n.Leaving, n.NoSeed = false, false, false, false
-		s.endProbation(n.Name)
+		s.clearVerdicts(n.Name, c.Time)
 	case c.Node.Leaving:
 		n.Leaving = true
 	default:

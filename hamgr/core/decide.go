@@ -106,7 +106,7 @@ type host struct {
 	dead  bool   // its hamgr was declared dead; the host and its guests may still run
 	cause string // of its death
 
-	damaged bool // one of its parts has failed
+	damaged bool // one of its parts has failed, or delays a guest
 }
 
 func (d *decider) host(name string) *host {
@@ -115,7 +115,7 @@ func (d *decider) host(name string) *host {
 		h = &host{Node: d.state.Nodes[name]}
 		if name != "" {
 			h.dead, h.cause = d.view.Dead(name)
-			h.damaged = slices.ContainsFunc(d.state.Parts[name], func(r PartRecord) bool { return r.Health == HealthFailed })
+			h.damaged = slices.ContainsFunc(d.state.Parts[name], func(r PartRecord) bool { return r.harm() > unharmed })
 		}
 		d.nodes[name] = h
 	}
@@ -161,7 +161,7 @@ func (d *decider) failOver(p Protection) decision {
 	case !p.buffersOutput() && !leaseExpired:
 		return wait("waiting for the lease of %s to expire, because the guest's output is not buffered", p.Primary)
 	case p.Mode == ModeRestart && d.view.delaysReboot(p.Primary):
-		return waitBeforeReboot(p)
+		return d.view.waitBeforeReboot(p)
 	}
 	return propose(p, Command{Kind: FailOver, Cause: d.host(p.Primary).cause, CannotEmit: leaseExpired, HostDown: d.view.HostSilence(p.Primary) > 0})
 }
@@ -196,7 +196,10 @@ func (d *decider) withoutReplica(p Protection) decision {
 	return wait("waiting for %s, which has its only copy: %s", p.Primary, cause)
 }
 
-func waitBeforeReboot(p Protection) decision {
+func (v View) waitBeforeReboot(p Protection) decision {
+	if v.processGone(p.Primary) {
+		return wait("waiting for hamgr on %s to return; the guest is booted on another host after a minute", p.Primary)
+	}
 	return wait("waiting for %s to return; the guest is booted on another host after heartbeat.reboot_delay", p.Primary)
 }
 
@@ -210,7 +213,8 @@ func (d *decider) needsMaintenance(p *Protection) bool {
 	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
 	mayLoseReplica := p.soloOrdered(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
 	startsWithHost := p.Phase == Off && (p.Booted || p.Power.Pending())
-	mustLeave = mustLeave || p.Destination != "" || p.Seed.Host != "" || d.onFailedPart(p)
+	rescued := p.Rescue || d.onFailedPart(p)
+	mustLeave = mustLeave || p.Destination != "" || p.Seed.Host != "" || rescued
 	if needsHost || mustLeave || mayLoseReplica || startsWithHost {
 		return true
 	}
@@ -414,7 +418,7 @@ func (d *decider) restart(p Protection) decision {
 			return propose(p, c)
 		}
 	case anywhere && dead && !p.Stopped && d.view.delaysReboot(p.Primary):
-		return waitBeforeReboot(p)
+		return d.view.waitBeforeReboot(p)
 	case anywhere && fenced:
 		if host, ok := d.placement.chooseForRestart(p); ok {
 			c.Backup, c.CannotEmit = host, !p.Stopped // without a confirmed stop, the fence is the expired lease

@@ -41,7 +41,7 @@ func (d *decider) moveElsewhere(p Protection, lack string) decision {
 // otherDestination returns the best host that can take the guest's replica, and then run the guest.
 func (d *decider) otherDestination(p Protection) (string, bool) {
 	tooSmall := slices.DeleteFunc(slices.Clone(d.placement.nodes), func(host string) bool {
-		return d.placement.lacksMemoryToRun(p, host) == "" && d.state.WhyNotMoveTo(p, host) == ""
+		return d.placement.whyNotRun(p, host) == ""
 	})
 	return d.placement.best(p, tooSmall...)
 }

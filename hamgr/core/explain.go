@@ -149,6 +149,8 @@ func doing(c Command, p Protection) string {
 		return "start it on " + p.Primary + ": " + c.Cause
 	case Move:
 		return fmt.Sprintf("move it from %s to %s: %s", p.Primary, p.Backup, c.Cause)
+	case MoveFailed:
+		return "end its move to " + p.Backup + ": " + c.Cause
 	case MoveTo:
 		return "move its replica to " + c.Backup + ": " + c.Cause
 	case Seed:

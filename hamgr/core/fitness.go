@@ -13,6 +13,7 @@ type harm int
 const (
 	unharmed    harm = iota
 	endangered       // it runs, but its host's daemon could not start again
+	delayed          // it runs, but its checkpoints wait for storage
 	cutOff           // it runs, but some clients cannot reach it
 	withoutDisk      // its data is at risk
 )
@@ -28,10 +29,13 @@ func (k PartKind) harm() harm {
 }
 
 func (p Part) harm() harm {
-	if p.Health != HealthFailed {
-		return unharmed
+	switch {
+	case p.Health == HealthFailed:
+		return p.Kind.harm()
+	case len(p.Delayed) > 0:
+		return delayed
 	}
-	return p.Kind.harm()
+	return unharmed
 }
 
 // needsPart reports whether the guest or its replica depends on a part of a host, or would do so if it were placed
@@ -81,7 +85,7 @@ func (s State) record(host string, part Part) (PartRecord, bool) {
 // FailedPart returns the failed part of a host that harms the guest most, or would do so if the guest ran there.
 func (s State) FailedPart(p Protection, host string) (worst PartRecord, failed bool) {
 	for _, r := range s.Parts[host] {
-		if r.harm() > worst.harm() && s.needsPart(p, host, r.Part) {
+		if r.Health == HealthFailed && r.harm() > worst.harm() && s.needsPart(p, host, r.Part) {
 			worst, failed = r, true
 		}
 	}
@@ -108,10 +112,9 @@ func (s State) StoresLog(node string) bool {
 		func(r PartRecord) bool { return r.Kind == StatePart && r.Health.Faulty() })
 }
 
-// storageStalls reports whether requests to the guest's own disks are waiting, as they do before a disk counts as
-// failed.
+// storageStalls reports whether requests to the guest's own disks are waiting.
 func (s State) storageStalls(p Protection) bool {
 	return slices.ContainsFunc(s.Parts[p.Primary], func(r PartRecord) bool {
-		return r.Health == HealthStalled && slices.Contains(r.Guests, p.Domain)
+		return (r.Health == HealthStalled || r.Hung) && slices.Contains(r.Guests, p.Domain)
 	})
 }

@@ -17,7 +17,8 @@ import (
 var Since = map[string]int{
 	"Protection.unflushed": 10, "Unflushed.host": 10, "Unflushed.generation": 10, "Unflushed.previous": 10,
 	"Unflushed.accepted": 10, "Protection.provisional": 10, "Command.provisional": 10, "Protection.handed_over": 10,
-	"Part.delayed": 10, "Part.harmed": 10, "Health=slow": 10,
+	"Part.delayed": 10, "Part.harmed": 10, "Part.hung": 10, "Health=slow": 10,
+	"Command.rescue": 10, "Protection.rescue": 10,
 
 	"Command.part": 9, "Part.kind": 9, "Part.name": 9, "Part.device": 9, "Part.health": 9, "Part.cause": 9,
 	"Part.shared": 9, "Part.pools": 9, "Part.guests": 9, "Part.replicas": 9, "Part.confined": 9, "Spare.complete_at": 9,

@@ -84,10 +84,12 @@ type Command struct {
 	// Consent limits the work that Drain, Move, MoveTo or a planned Seed requests. That of a drain adds to what has
 	// been accepted for the same drain before. Without it, the work is not limited.
 	Consent *Consent `json:"consent,omitempty"`
-	// LiveOnly, for the Move of a drain, forbids a reboot. NeedsReboot, for MoveFailed, means that only this was in the
-	// way.
+	// LiveOnly, for the Move of a drain or a rescue, forbids a reboot. NeedsReboot, for MoveFailed, means that only
+	// this was in the way.
 	LiveOnly    bool `json:"live_only,omitempty"`
 	NeedsReboot bool `json:"needs_reboot,omitempty"`
+	// Rescue, for Move, means that the leader withdraws the move if it no longer helps.
+	Rescue bool `json:"rescue,omitempty"`
 
 	DisksSince uint64 `json:"disks_since,omitempty"` // Diverged; RunsUnflushed: the replica's generation
 

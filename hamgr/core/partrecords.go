@@ -15,6 +15,9 @@ type PartRecord struct {
 	Recovered time.Time `json:"recovered,omitzero"`  // when its last failure ended
 	Relapses  int       `json:"relapses,omitempty"`  // how many failures in a row have come soon after a recovery
 	Disrupted []string  `json:"disrupted,omitempty"` // the guests that were using it during those failures
+
+	// Cleared is when an operator last asked the host to forget its verdict and to examine the part again.
+	Cleared time.Time `json:"cleared,omitzero"`
 }
 
 // partsKept bounds the number of parts of one host. Each logical volume of a guest is a part.
@@ -53,7 +56,7 @@ func notePart(s *State, c Command) (Event, bool, error) {
 // update applies a report. A fault lasts until the part is seen to work, so an unknown condition does not end it.
 func (r *PartRecord) update(report Part, now time.Time) {
 	if report.Health == HealthUnknown && r.Health.Faulty() {
-		report.Health, report.Cause, report.Confined = r.Health, r.Cause, r.Confined
+		report.Health, report.Cause, report.Confined, report.Hung = r.Health, r.Cause, r.Confined, r.Hung
 		if r.Confined {
 			report.Guests, report.Replicas = r.Guests, r.Replicas
 		}

@@ -56,6 +56,8 @@ type Part struct {
 	// Confined means that the part still works, and only some files have had errors. Guests and Replicas then list only
 	// the owners of those files.
 	Confined bool `json:"confined,omitempty"`
+	// Hung means that the part counts as failed only because its requests do not complete.
+	Hung bool `json:"hung,omitempty"`
 
 	// Delayed lists the guests that are paused most of the time, because their checkpoints wait for this storage.
 	Delayed []string `json:"delayed,omitempty"`
@@ -72,7 +74,7 @@ func (p Part) AtLevel(level int) Part {
 	if level >= Since["Part.harmed"] {
 		return p
 	}
-	p.Delayed, p.Harmed = nil, nil
+	p.Delayed, p.Harmed, p.Hung = nil, nil, false
 	if p.Health == HealthSlow {
 		p.Health = HealthStalled
 	}

@@ -158,7 +158,7 @@ func (pl *placement) best(p Protection, except ...string) (string, bool) {
 func (pl *placement) compare(p Protection, a, b string) int {
 	nearA, _ := pl.groups.near(p, a)
 	nearB, _ := pl.groups.near(p, b)
-	healthier := cmp.Compare(pl.state.handicap(p, a, pl.view.Now), pl.state.handicap(p, b, pl.view.Now))
+	healthier := cmp.Compare(pl.handicap(p, a), pl.handicap(p, b))
 	return cmp.Or(first(p.Destination, a, b), healthier, cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Seed.Host, a, b),
 		first(p.Prefer, a, b), pl.fitDisks(p, a).compare(pl.fitDisks(p, b)), cmp.Compare(pl.replicas[a], pl.replicas[b]))
 }

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// A part that has recovered is on probation, and no guest is sent to it to escape another fault.
+// A part that has recovered is on probation. New replicas prefer other hosts, and no replica is given up for it.
+// Probation never keeps a guest on a part that is failing now.
 const (
-	// probation covers the ports of a rebooted switch, which come back one after the other.
 	probation = 15 * time.Second
 	// returnProbation applies to the guests that the failure has disrupted, so that none moves back and forth.
 	returnProbation = time.Minute
@@ -32,15 +32,19 @@ func (r PartRecord) onProbation(guest string, now time.Time) bool {
 	return within(r.ProbationEnds(guest).Sub(r.Recovered), r.Recovered, now)
 }
 
-// endProbation makes the cluster trust a host's recovered parts, because an operator has returned the host to service.
-func (s *State) endProbation(host string) {
+// clearVerdicts makes the cluster trust a host's recovered parts, and has the host examine its faulty ones again. An
+// operator has returned the host to service.
+func (s *State) clearVerdicts(host string, now time.Time) {
 	parts := slices.Clone(s.Parts[host])
 	if len(parts) == 0 {
 		return
 	}
 	for i, r := range parts {
 		if r.Health != HealthFailed {
-			parts[i] = PartRecord{Part: r.Part, Since: r.Since}
+			parts[i] = PartRecord{Part: r.Part, Since: r.Since, Cleared: r.Cleared}
+		}
+		if r.Health.Faulty() {
+			parts[i].Cleared = now
 		}
 	}
 	s.Parts = with(s.Parts, host, parts)

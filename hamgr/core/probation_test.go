@@ -30,3 +30,9 @@ func TestProbationGrowsWithRelapses(t *testing.T) {
 		}
 	}
 }
+
+func TestUndrainAsksForANewVerdict(t *testing.T) {
+	s := situationAfter(t, works(cable, "h1"), fails(ssd, "h1"), undrains("h1"), works(ssd, "h1"), undrains("h1"))
+	wantEqual(t, "the healthy cable", s.Parts["h1"][0].Cleared, time.Time{})
+	wantEqual(t, "the failed disk", s.Parts["h1"][1].Cleared, s.Now)
+}

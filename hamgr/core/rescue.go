@@ -1,58 +1,54 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
 
-// This file has the rule for partial failures: a guest or a replica leaves a failed part if another host is known to be
-// better. A guest leaves by a planned move, and fails over only if its host does not complete that move.
+// This file has the rule for partial failures: a guest or a replica leaves a faulty part if another host is known to be
+// better (fitnessrank.go). The remedy must not cost more than the fault. A move that keeps the guest's memory is cheap
+// and comes early, whereas a reboot needs a guest that is harmed now.
 
 const (
-	// commonFaultDelay is how long the failure of a network or a share is left alone. If the cause is a switch or a
-	// server, the other hosts report it within that time.
-	commonFaultDelay = 4 * time.Second
 	// handoverPatience is how long a host with a failed part has to hand a guest over. A handover is one checkpoint, so
 	// it does not take longer for a large guest.
 	handoverPatience = 5 * time.Second
 	// statePatience replaces it for a guest that still serves its clients. It outlasts the wait for a spanning tree.
 	statePatience = 2 * time.Minute
-	// migrationPatience is how long a guest in restart mode may try to leave failed storage with its memory. It is a
-	// limit on the guest's time without disks, after which a reboot is the lesser harm.
-	migrationPatience = 20 * time.Second
-	// daemonPatience is how long such a guest waits for its backup host's daemon. Its output is held meanwhile, although
-	// some of its disks may still work.
+	// daemonPatience is how long a guest in restart mode whose disks have failed waits for its backup host's daemon.
+	// Its output is held meanwhile, although some of its disks may still work.
 	daemonPatience = 5 * time.Minute
 )
 
-// onFailedPart reports whether the guest or its replica depends on a failed part.
+// onFailedPart reports whether the guest or its replica depends on a part that has failed, or that delays the guest.
 func (d *decider) onFailedPart(p *Protection) bool {
 	for _, name := range [...]string{p.Primary, p.Backup} {
-		if !d.host(name).damaged {
-			continue
-		}
-		if _, failed := d.state.FailedPart(*p, name); failed {
+		if d.host(name).damaged && len(d.state.faultsOn(*p, name)) > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// rescue decides for a guest with a backup host, if either of its hosts has a failed part. If it returns false, planned
+// rescue decides for a guest with a backup host, if either of its hosts has a faulty part. If it returns false, planned
 // work continues, and the decision has at most a reason.
 func (d *decider) rescue(p Protection) (next decision, decided bool) {
-	fault, failed := d.state.FailedPart(p, p.Primary)
-	diskless := fault.harm() == withoutDisk
+	disk, diskless := d.state.FailedStorage(p, p.Primary)
 	if diskless && p.Phase == Syncing { // A failed disk must not overwrite an older copy that is intact.
-		return propose(p, Command{Kind: GoSolo, Cause: fault.Describe(p.Primary)}), true
+		return propose(p, Command{Kind: GoSolo, Cause: disk.Describe(p.Primary)}), true
 	}
 
-	if failed && p.Phase == Protected {
-		why := d.whyGuestStays(p, fault)
+	fault, noBetter := d.placement.escape(p, p.Primary, p.Backup, d.view.Now)
+	if why := d.whyMoveEnds(p, fault, noBetter); why != "" {
+		return propose(p, Command{Kind: MoveFailed, Cause: "cancelled, because " + why}), true
+	}
+	if fault.harm() > unharmed && p.Phase == Protected {
+		why := cmp.Or(d.whyGuestStays(p, fault), noBetter)
 		if why == "" {
 			return d.leave(p, fault), true
 		}
-		next = wait("it stays on %s, although %s; %s", p.Primary, fault.Describe(p.Primary), why)
+		next = staysOn(p, fault, why)
 	}
 	if diskless { // The replica may be the only good copy, so not even a drain gives it up.
 		return next, true
@@ -62,6 +58,29 @@ func (d *decider) rescue(p Protection) (next decision, decided bool) {
 	}
 	return next, false
 }
+
+func staysOn(p Protection, fault PartRecord, why string) decision {
+	return wait("it stays on %s, although %s; %s", p.Primary, fault.Describe(p.Primary), why)
+}
+
+// whyMoveEnds says why a running move is withdrawn, or returns "". A rescue must still help, and other moves must still
+// do no harm. fault and noBetter are the results of escape.
+func (d *decider) whyMoveEnds(p Protection, fault PartRecord, noBetter string) string {
+	primary := d.host(p.Primary)
+	switch {
+	case !p.Moving || primary.Leaving:
+		return ""
+	case !p.Rescue || primary.Drained:
+		return d.state.WhyNotMoveTo(p, p.Backup)
+	case fault.harm() == unharmed:
+		return p.Primary + " has recovered"
+	case p.Mode == ModeRestart && d.state.storageStalls(p):
+		return waitsForStorage
+	}
+	return noBetter
+}
+
+const waitsForStorage = "a live migration would pause it until its storage responds"
 
 // keepsOnlyGoodCopy reports whether a guest whose disks have failed waits for its backup host's daemon. A replica in
 // restart mode outlives that daemon, as long as its host stays up.
@@ -89,7 +108,7 @@ func (d *decider) whyGuestStays(p Protection, fault PartRecord) string {
 	case d.mayBeEverywhere(fault):
 		return "the other hosts may be about to report the same fault"
 	}
-	return d.state.whyNoBetter(p, p.Backup, fault.Part, d.view.Now)
+	return ""
 }
 
 // mayBeEverywhere reports whether it is too early to tell that a fault is limited to its host.
@@ -100,30 +119,54 @@ func (d *decider) mayBeEverywhere(fault PartRecord) bool {
 // leave takes a guest to its backup host.
 func (d *decider) leave(p Protection, fault PartRecord) decision {
 	cause := fault.Describe(p.Primary)
-	justFailed := within(refusalBackoff, p.MoveFailedAt, d.view.Now)
-	// The primary is alive and keeps its lease, so only buffered output fences it (invariant I2). In restart mode, a
-	// failover costs the guest its memory, which only the loss of its disks justifies.
-	mayFailOver := p.buffersOutput() && (p.Mode != ModeRestart || fault.harm() == withoutDisk)
-
+	noLiveMove := d.whyNoLiveMove(p, fault)
 	switch {
-	case mayFailOver && (justFailed && fault.harm() > endangered || d.moveIsOverdue(p, fault)):
+	case d.failoverIsDue(p, fault):
 		return propose(p, Command{Kind: FailOver, Cause: cause})
 	case p.Moving:
 		return wait("%s is handing it over to %s, because %s", p.Primary, p.Backup, cause)
-	case justFailed:
+	case within(refusalBackoff, p.MoveFailedAt, d.view.Now):
 		return wait("its move to %s has failed, and hamgr will retry shortly, because %s", p.Backup, cause)
+	case noLiveMove == "":
+		next := d.evacuate(p, cause)
+		next.LiveOnly, next.Rescue = true, d.state.Level() >= Since["Command.rescue"]
+		return next
+	case d.state.isHarmed(p, fault, d.view.Now):
+		return d.evacuate(p, cause)
+	case !d.host(p.Primary).Usable(): // The operator may have accepted a reboot.
+		return d.leaveDrained(p, cause)
+	case p.Destination == p.Backup:
+		return d.handOver(p)
 	}
-	return d.evacuate(p, cause)
+	return staysOn(p, fault, noLiveMove+", and it is rebooted only after an I/O error, or a minute without the part")
+}
+
+// whyNoLiveMove says why a guest cannot leave a faulty part with its memory, or returns "".
+func (d *decider) whyNoLiveMove(p Protection, fault PartRecord) string {
+	switch {
+	case p.NeedsReboot != "" && !p.MoveFailedAt.Before(fault.Since): // Its devices may have changed since another fault.
+		return "it cannot be migrated live (" + p.NeedsReboot + ")"
+	case p.Mode == ModeRestart && d.state.storageStalls(p):
+		return waitsForStorage
+	}
+	return ""
+}
+
+// failoverIsDue reports whether the guest must leave without its primary's help.
+func (d *decider) failoverIsDue(p Protection, fault PartRecord) bool {
+	switch {
+	case !p.buffersOutput(): // The primary keeps its lease, so only buffered output fences it (invariant I2).
+		return false
+	case p.Mode == ModeRestart: // Without its disks, it can neither complete a migration nor shut down.
+		return fault.harm() == withoutDisk && d.state.isHarmed(p, fault, d.view.Now)
+	case fault.harm() == endangered:
+		return d.moveIsOverdue(p, fault, statePatience)
+	}
+	return within(refusalBackoff, p.MoveFailedAt, d.view.Now) || d.moveIsOverdue(p, fault, handoverPatience)
 }
 
 // moveIsOverdue reports whether the primary has had enough time for a requested move since the fault began.
-func (d *decider) moveIsOverdue(p Protection, fault PartRecord) bool {
-	patience := handoverPatience
-	if p.Mode == ModeRestart {
-		patience = migrationPatience
-	} else if fault.harm() == endangered {
-		patience = statePatience
-	}
+func (d *decider) moveIsOverdue(p Protection, fault PartRecord, patience time.Duration) bool {
 	recent := func(e Event) bool {
 		return e.Kind == Move && e.Domain == p.Domain && within(patience, e.Time, d.view.Now)
 	}
@@ -139,36 +182,44 @@ func (d *decider) rescueReplica(p Protection) (next decision, leaves bool) {
 		return decision{}, false
 	}
 
-	fault, failed := d.state.FailedPart(p, p.Backup)
-	cause := fault.Describe(p.Backup)
-	if fault.harm() == withoutDisk && !fault.Shared {
-		return propose(p, Command{Kind: GoSolo, Backup: p.Backup, Cause: cause}), true
+	if disk, failed := d.state.FailedStorage(p, p.Backup); failed && !disk.Shared {
+		return propose(p, Command{Kind: GoSolo, Backup: p.Backup, Cause: disk.Describe(p.Backup)}), true
 	}
-	own, urgent := d.state.FailedPart(p, p.Primary)
-	if urgent && !failed && p.Phase == Protected {
-		// A probation that is about to end is quicker than a sync.
-		fault, cause = own, d.state.whyNoBetter(p, p.Backup, own.Part, d.view.Now.Add(probation))
-		failed = cause != ""
-	}
-	// After a failed sync to a better host, trying again immediately would leave the guest without any replica.
-	triedInVain := p.Refusals > 0 || p.turnedDown(d.view.Now) && fault.Since.Before(p.TurnedDownAt)
-	tooEarly := d.mayBeEverywhere(fault) || d.mayBeEverywhere(own) // The guest may be about to move to its replica.
-	if !failed || triedInVain || p.Suspended || tooEarly {
+	own, other := d.state.faultsOn(p, p.Primary), d.state.faultsOn(p, p.Backup)
+	// The guest may be about to move to its replica.
+	if p.Suspended || p.Refusals > 0 || slices.ContainsFunc(slices.Concat(own, other), d.mayBeEverywhere) {
 		return decision{}, false
 	}
 
-	noBetter := slices.DeleteFunc(slices.Clone(d.placement.nodes), func(host string) bool {
-		return d.state.whyNoBetter(p, host, fault.Part, d.view.Now) == ""
-	})
-	host, found := d.placement.best(p, noBetter...)
-	if !found || d.placement.compare(p, host, p.Backup) > 0 { // The replica would come straight back.
-		return decision{}, false
+	// Waiting for a part that is about to be trusted is quicker than a sync.
+	_, cause := d.placement.escape(p, p.Primary, p.Backup, d.view.Now.Add(commonRecoveryDelay))
+	host := ""
+	if cause != "" && p.Phase == Protected {
+		host = d.betterHost(p, p.Primary)
 	}
-
+	if host == "" && len(other) > 0 {
+		host, cause = d.betterHost(p, p.Backup), other[0].Describe(p.Backup)
+	}
 	// Replicas take turns, as in a drain, unless the guest itself is waiting for a way out.
-	if !urgent && d.busy().other(p, p.Primary, host) != "" {
+	if host == "" || len(own) == 0 && d.busy().other(p, p.Primary, host) != "" {
 		return decision{}, false
 	}
 	d.placement.reserve(p, host)
 	return propose(p, Command{Kind: GoSolo, Cause: cause}), true
+}
+
+// betterHost returns the host that would get the guest's next replica, if it is better than the faulty host from.
+// Otherwise it returns "".
+func (d *decider) betterHost(p Protection, from string) string {
+	noBetter := slices.DeleteFunc(slices.Clone(d.placement.nodes), func(host string) bool {
+		fault, why := d.placement.escape(p, from, host, d.view.Now)
+		// After a failed sync to a better host, trying again immediately would leave the guest without any replica.
+		triedInVain := p.turnedDown(d.view.Now) && fault.Since.Before(p.TurnedDownAt)
+		return why == "" && !triedInVain
+	})
+	host, found := d.placement.best(p, noBetter...)
+	if !found || d.placement.compare(p, host, p.Backup) > 0 { // The replica would come straight back.
+		return ""
+	}
+	return host
 }

@@ -81,6 +81,10 @@ func TestGuestStaysUnlessAnotherHostIsBetter(t *testing.T) {
 	wantNext(t, "unreported", "not known to work on h2", withoutH3, fails(cable, "h1"), removes(cable, "h2"), confirmed)
 	wantNext(t, "setting", "leave_failed_parts is off", rescuesOff, fails(ssd, "h1"))
 	wantNext(t, "backup host unreachable", "h2 is unreachable", unreachable("h2"), fails(ssd, "h1"))
+	wantNext(t, "its daemon is gone", "h2 is unreachable", fails(ssd, "h1"), func(s *situation) {
+		s.ProcessGone = func(node string) bool { return node == "h2" }
+	})
+	wantNext(t, "bad sector", "; the network br0 on h2", fails(badSector, "h1"), fails(cable, "h2"))
 	wantNext(t, "backup host stops", "; h2 is shutting down", isLeaving("h2"), fails(ssd, "h1"))
 	wantNext(t, "backup host drained", dropsH2, withoutH3, isDrained("h2"), fails(stateDisk, "h1"))
 	wantNext(t, "suspended", "; it is suspended", userSuspends, fails(cable, "h1"), confirmed)
@@ -89,14 +93,127 @@ func TestGuestStaysUnlessAnotherHostIsBetter(t *testing.T) {
 		editG1(func(p *Protection) { p.Destination = "h2" }), fails(cable, "h2"))
 }
 
-func TestGuestDoesNotMoveBackAndForth(t *testing.T) {
-	flap := []edit{
+func TestProbationKeepsNoGuestOnAFailingPart(t *testing.T) {
+	wantNext(t, "guest", "move it from h2 to h1",
 		withoutH3, fails(cable, "h1"), applies(Command{Kind: FailOver}), applies(Command{Kind: Restored}),
-		applies(Command{Kind: Assign, Backup: "h1"}), applies(Command{Kind: Synced}), works(cable, "h1"), fails(cable, "h2"),
+		applies(Command{Kind: Assign, Backup: "h1"}), applies(Command{Kind: Synced}), works(cable, "h1"),
+		fails(cable, "h2"), confirmed)
+
+	blip := []edit{fails(cable, "h3"), works(cable, "h3"), fails(stateDisk, "h2")}
+	wantNext(t, "replica", keepsH2, blip...)
+	wantNext(t, "replica, undrained", dropsH2, append(blip, undrains("h3"))...)
+	wantNext(t, "replica, later", dropsH2, append(blip, passes(probation))...)
+}
+
+// harms has h1 report that a failed part harms g1.
+func harms(part Part) edit {
+	part.Harmed = []string{"g1"}
+	return fails(part, "h1")
+}
+
+// leaderActs applies the leader's next decisions.
+func leaderActs(s *situation) {
+	for _, c := range Decide(s.State, s.View) {
+		applies(c)(s)
 	}
-	wantNext(t, "soon", "not trusted until", append(flap, passes(returnProbation-time.Second))...)
-	wantNext(t, "undrained", "move it from h2 to h1", append(flap, confirmed, undrains("h1"))...)
-	wantNext(t, "later", "move it from h2 to h1", append(flap, passes(returnProbation))...)
+}
+
+var (
+	restarts      = inMode(ModeRestart)
+	previousLevel = editNode("h3", func(n *Node) { n.RunID = "old/9" })
+	hungDisk      = Part{Kind: StoragePart, Name: ssd.Name, Hung: true}
+	badSector     = Part{Kind: StoragePart, Name: ssd.Name, Confined: true}
+	delayingDisk  = Part{Kind: StoragePart, Name: ssd.Name, Delayed: []string{"g1"}}
+)
+
+func TestOnlyAHarmedGuestIsRebooted(t *testing.T) {
+	minute := passes(RebootPatience)
+	for name, c := range map[string]struct {
+		part    Part
+		then    []edit
+		reboots bool
+	}{
+		"lost probes":              {cable, []edit{passes(time.Hour)}, false},
+		"cut off":                  {cable, []edit{harms(cable)}, true},
+		"link is back":             {cable, []edit{harms(cable), fails(cable, "h1")}, false},
+		"bad sector, and cut off":  {cable, []edit{harms(cable), fails(badSector, "h1")}, true},
+		"failed probe":             {ssd, []edit{passes(time.Hour)}, false},
+		"I/O error":                {ssd, []edit{harms(ssd)}, true},
+		"I/O error, little memory": {ssd, []edit{backupIsTooSmall, harms(ssd)}, true},
+		"state disk":               {stateDisk, []edit{passes(time.Hour)}, false},
+		"drain":                    {badSector, []edit{isDrained("h1")}, true},
+		"drain without consent":    {badSector, []edit{isDrained("h1"), accepts("h1", Harm{Sync: true})}, false},
+		"requested move":           {badSector, []edit{movingTo("h2")}, true},
+		"older hosts":              {cable, []edit{previousLevel}, false},
+		"older hosts, later":       {cable, []edit{previousLevel, minute}, true},
+		"older hosts, bad sector":  {badSector, []edit{previousLevel, minute}, false},
+		"older hosts, state disk":  {stateDisk, []edit{previousLevel, minute}, false},
+	} {
+		refused := []edit{
+			restarts, fails(c.part, "h1"), confirmed, leaderActs,
+			applies(Command{Kind: MoveFailed, NeedsReboot: true}), passes(refusalBackoff),
+		}
+		p := healthySituation(t, slices.Concat(refused, c.then, []edit{leaderActs})...).Protections["g1"]
+		wantEqual(t, name+": reboots", p.MayReboot() || p.Phase == Recovering, c.reboots)
+		wantEqual(t, name+": tries again", p.LiveOnly, false)
+	}
+}
+
+func TestRescueSuitsTheClusterLevel(t *testing.T) {
+	s := healthySituation(t, previousLevel, fails(ssd, "h1"))
+	if got := Decide(s.State, s.View); len(got) != 1 || !got[0].LiveOnly || s.Understood(got[0]) != nil {
+		t.Errorf("got the decisions %+v, want one live move that all nodes understand", got)
+	}
+	report := Part{Kind: StoragePart, Health: HealthSlow, Hung: true, Delayed: []string{"g1"}, Harmed: []string{"g1"}}
+	wantEqual(t, "refusal of a reduced report", s.Understood(report.AtLevel(9).Report("h1")), nil)
+	wantEqual(t, "its health", report.AtLevel(9).Health, HealthStalled)
+	wantEqual(t, "the health of a full report", report.AtLevel(10).Health, HealthSlow)
+}
+
+func TestLiveMigrationMustBePossible(t *testing.T) {
+	wantNext(t, "hung disk", waitsForStorage, restarts, fails(hungDisk, "h1"), reports(ssd, HealthUnknown, "h1"))
+	wantNext(t, "hung disk, buffer mode", movesToH2, fails(hungDisk, "h1"))
+	wantNext(t, "one stalled disk", waitsForStorage, restarts, reports(ssd, HealthStalled, "h1"), fails(stateDisk, "h1"))
+	wantNext(t, "earlier refusal", movesToH2, restarts, cannotMigrate, fails(stateDisk, "h1"))
+	wantNext(t, "full host", "; h2 has 0 MiB", withoutH3, backupIsTooSmall, fails(stateDisk, "h1"))
+	wantNext(t, "its replica has the memory", movesToH2, backupIsTooSmall, inMode(Buffer), fails(stateDisk, "h1"))
+}
+
+func TestMoveEndsWhenItNoLongerHelps(t *testing.T) {
+	const ends, continues = "end its move to h2: cancelled, because ", "is handing it over"
+	rescued := func(then ...edit) []edit {
+		return append([]edit{restarts, fails(cable, "h1"), confirmed, leaderActs}, then...)
+	}
+	wantNext(t, "recovered", ends+"h1 has recovered", rescued(works(cable, "h1"))...)
+	wantNext(t, "once", "nothing to do", rescued(works(cable, "h1"), leaderActs)...)
+	wantNext(t, "both fail", ends+"the network br0 on h2", rescued(fails(cable, "h2"))...)
+	wantNext(t, "stall", ends+waitsForStorage, rescued(reports(ssd, HealthStalled, "h1"))...)
+	wantNext(t, "progress", continues, rescued(harms(cable), passes(time.Hour))...)
+	wantNext(t, "its own memory", continues, rescued(backupIsTooSmall)...)
+	wantNext(t, "drained since", continues, rescued(isDrained("h1"), works(cable, "h1"))...)
+	wantNext(t, "requested since", continues, rescued(moveRequested, works(cable, "h1"))...)
+	wantNext(t, "requested", ends+"the network br0 on h2", moveRequested, fails(cable, "h2"))
+	wantNext(t, "host stops", continues, isLeaving("h1"), moveRequested, fails(cable, "h2"))
+}
+
+func TestGuestLeavesStorageThatDelaysIt(t *testing.T) {
+	delays := reports(delayingDisk, HealthSlow, "h1")
+	wantNext(t, "delayed", movesToH2+": the storage /srv on h1 is slow", delays)
+	wantNext(t, "not delayed", "nothing to do", reports(ssd, HealthSlow, "h1"))
+	wantNext(t, "all are slow", "; the storage /srv on h2", delays, reports(ssd, HealthSlow, "h2", "h3"))
+	wantNext(t, "a third is fast", dropsH2, delays, reports(ssd, HealthSlow, "h2"))
+	wantNext(t, "no network there", "; the network br0 on h2", withoutH3, delays, fails(cable, "h2"))
+	wantNext(t, "slow beats dead", movesToH2, fails(ssd, "h1"), reports(ssd, HealthSlow, "h2"))
+}
+
+func TestNetworkThatBothHostsLackDoesNotCount(t *testing.T) {
+	second := Part{Kind: NetworkPart, Name: "admin"}
+	everywhere := fails(second, "h1", "h2", "h3")
+	wantNext(t, "never seen", movesToH2, fails(second, "h1"), fails(cable, "h1"), confirmed)
+	wantNext(t, "replica", dropsH2, everywhere, fails(cable, "h2"), confirmed)
+	wantNext(t, "drain", "because the network br0 on h2", everywhere, withoutH3, isDrained("h1"), fails(cable, "h2"))
+	wantNext(t, "one each", "; the network admin on h2",
+		withoutH3, works(second, "h1"), fails(second, "h2"), fails(cable, "h1"), confirmed)
 }
 
 func TestFailoverReplacesAMoveThatCannotFinish(t *testing.T) {
@@ -112,7 +229,8 @@ func TestFailoverReplacesAMoveThatCannotFinish(t *testing.T) {
 	wantNext(t, "unfenced", waits, inMode(Checkpoint), dies, moveRequested, passes(time.Hour))
 	wantNext(t, "unfenced and failed", "will retry shortly", inMode(Checkpoint), dies, moveRequested, moveFails)
 	wantNext(t, "migrating", waits, inMode(ModeRestart), dies, moveRequested, passes(handoverPatience))
-	wantNext(t, "migrating without disks", failsOverH2, inMode(ModeRestart), dies, moveRequested, passes(migrationPatience))
+	wantNext(t, "migrating unharmed", waits, inMode(ModeRestart), dies, moveRequested, passes(time.Hour))
+	wantNext(t, "migrating without disks", failsOverH2, inMode(ModeRestart), dies, moveRequested, harms(ssd))
 	wantNext(t, "migrating with disks", waits, inMode(ModeRestart), fails(cable, "h1"), moveRequested, passes(time.Hour))
 }
 
@@ -137,15 +255,15 @@ func TestReplicaLeavesAFailedPart(t *testing.T) {
 	wantNext(t, "disk, with the primary unreachable", keepsH2, unreachable("h1"), fails(ssd, "h2"))
 	wantNext(t, "setting, with a drain", dropsH2, rescuesOff, isDrained("h1"), breaks, confirmed)
 	wantNext(t, "primary stops", movesToH2, isLeaving("h1"), breaks, confirmed)
-	wantNext(t, "moving", "is handing it over", moveRequested, breaks, confirmed)
+	wantNext(t, "moving", "is handing it over", moveRequested, fails(cable, "h1", "h2"), confirmed)
 }
 
 func TestReplicaMakesWayForItsGuest(t *testing.T) {
 	breaks, blips := fails(cable, "h1"), []edit{fails(cable, "h2"), works(cable, "h2")}
 	wantNext(t, "unknown", dropsH2, breaks, removes(cable, "h2"), confirmed)
 	wantNext(t, "next replica", " to h3", breaks, removes(cable, "h2"), losesReplica)
-	wantNext(t, "short probation", "; the network br0 on h2 has failed recently", append(blips, breaks, confirmed)...)
-	wantNext(t, "long probation", dropsH2, slices.Concat(blips, blips, []edit{breaks, confirmed})...)
+	wantNext(t, "earlier fault", movesToH2, append(blips, passes(time.Second), breaks, confirmed)...)
+	wantNext(t, "common fault", "; the network br0 had failed on h2 too", append(blips, breaks, confirmed)...)
 }
 
 func TestReplicaStaysAfterTheBetterHostHasFailed(t *testing.T) {

@@ -112,7 +112,7 @@ func TestFailingHostDoesNotWait(t *testing.T) {
 
 func TestProbedFailureHurriesADrain(t *testing.T) {
 	c := newRunningCluster(t)
-	c.view, c.unmigratable = unfitH3(c.view), map[string]bool{"g1": true}
+	c.view = unfitH3(c.view)
 	c.drainWith(Node{Name: "h1"}, Harm{})
 	c.pass(time.Minute)
 	c.wantHosts("g1", "h1 h2")

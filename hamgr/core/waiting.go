@@ -24,7 +24,7 @@ func Waits(s State, v View) map[string]Wait {
 		} else if down && d.host(p.Backup).dead {
 			waits[name] = Wait{Why: "it is down and waits for " + p.Primary + " or " + p.Backup + " to return"}
 		} else if down && p.Mode == ModeRestart && v.delaysReboot(p.Primary) {
-			waits[name] = Wait{Why: waitBeforeReboot(p).why()}
+			waits[name] = Wait{Why: v.waitBeforeReboot(p).why()}
 		}
 	}
 	return waits

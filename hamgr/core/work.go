@@ -50,6 +50,8 @@ type Terms struct {
 	Move PendingMove `json:"move,omitzero"`
 	// LiveOnly means that the current handover must not reboot the guest; see MayReboot.
 	LiveOnly bool `json:"live_only,omitempty"`
+	// Rescue means that the only reason for the current handover is a faulty part.
+	Rescue bool `json:"rescue,omitempty"`
 	// NeedsReboot says why the last handover with LiveOnly was impossible.
 	NeedsReboot string `json:"needs_reboot,omitempty"`
 	// KeptHome is the preferred host from before a cancelled move. It takes precedence over Order.Home, which the
@@ -83,13 +85,14 @@ func (t Terms) after(c Command, was, is Protection) Terms {
 		}
 		t.Move.Limited, t.Move.Accepted = c.Consent != nil, cmp.Or(c.Consent, &Consent{}).For(is.Domain)
 		t.LiveOnly, t.NeedsReboot = c.LiveOnly || t.Move.Limited && !t.Move.Accepted.Reboot, ""
+		t.Rescue = c.Rescue
 	case c.Kind == MoveFailed && c.NeedsReboot && t.LiveOnly:
 		t.NeedsReboot = cmp.Or(c.Cause, "it cannot be migrated live")
 	case c.Kind == MoveFailed:
 		t.NeedsReboot = ""
 	}
 
-	t.LiveOnly = t.LiveOnly && is.Moving
+	t.LiveOnly, t.Rescue = t.LiveOnly && is.Moving, t.Rescue && is.Moving
 	is.Terms = t
 	if !is.movePending() {
 		t.Move = PendingMove{}

@@ -36,12 +36,21 @@ func (m *Manager) noteUnregistered(status map[string]detector.PeerStatus, now ti
 
 // overdue reports whether a node's daemon has failed to register within ReadyWithin, and returns the cause to record.
 func (m *Manager) overdue(node string, now time.Time) (bool, string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	since, ok := m.leadership.unregistered[node]
-	if !ok || m.leadership.term != m.raft.Term() || !m.raft.IsLeader() || now.Sub(since) < m.ReadyWithin {
+	waited, overdue := m.unregisteredFor(node, now)
+	if !overdue {
 		return false, ""
 	}
 	return true, fmt.Sprintf("hamgr on %s was started again %v ago and is not ready yet, see its log there",
-		node, now.Sub(since).Round(time.Second))
+		node, waited.Round(time.Second))
+}
+
+// unregisteredFor returns how long this leader has waited for a node's daemon, and whether that exceeds ReadyWithin.
+func (m *Manager) unregisteredFor(node string, now time.Time) (waited time.Duration, overdue bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	since, ok := m.leadership.unregistered[node]
+	if !ok || m.leadership.term != m.raft.Term() || !m.raft.IsLeader() {
+		return 0, false
+	}
+	return now.Sub(since), now.Sub(since) >= m.ReadyWithin
 }

@@ -339,6 +339,10 @@ type timedSight struct {
 
 func (s timedSight) SuspectedFor(string, []string) time.Duration { return s.suspected }
 
+type silentHosts struct{ Sight }
+
+func (silentHosts) HostSilence(string) time.Duration { return time.Second }
+
 func TestRebootDelay(t *testing.T) {
 	r := newRig(t)
 	r.RebootDelay = 5 * time.Minute
@@ -352,5 +356,15 @@ func TestRebootDelay(t *testing.T) {
 	r.hears("h3", detector.Alive, 2)
 	r.does(0)
 	r.does(r.ReadyWithin)
-	r.expect("a daemon that does not register", left(timedSight{r, 0}, "h3"), "0s")
+	r.expect("a daemon that does not register", left(timedSight{r, 0}, "h3"), (time.Minute - r.ReadyWithin).String())
+	r.status["h2"] = detector.PeerStatus{Suspect: true, Refused: true}
+	r.expect("a daemon that has exited", left(timedSight{r, time.Hour}, "h2"), "4m0s")
+	r.RebootDelay = time.Second
+	r.status["h2"] = detector.PeerStatus{Refused: true}
+	r.expect("with a short delay", left(timedSight{r, time.Hour}, "h2"), "1m0s")
+	for _, node := range []string{"h2", "h3"} {
+		r.expect("its host has died since", left(timedSight{silentHosts{r}, time.Hour}, node), "0s")
+	}
+	r.RebootDelay = 0
+	r.expect("without a delay", left(timedSight{r, 0}, "h2"), "0s")
 }

@@ -59,11 +59,17 @@ type suspicionTimer interface {
 
 var _ suspicionTimer = (*detector.Detector)(nil)
 
-// rebootIn returns what remains of RebootDelay for a node. The delay applies only to suspicions, which a brief network
-// outage can cause.
+// rebootIn returns how much longer a node has to return. RebootDelay covers a brief network outage. If only the daemon
+// is missing, the guests still run, and keep their memory for as long as any other guest that is cut off.
 func (m *Manager) rebootIn(sight Sight, node string, voters []string, now time.Time) time.Duration {
-	if overdue, _ := m.overdue(node, now); overdue || m.removed(node) {
+	if m.removed(node) || m.RebootDelay == 0 {
 		return 0
+	}
+	if waited, overdue := m.unregisteredFor(node, now); overdue && sight.HostSilence(node) == 0 {
+		return max(0, core.RebootPatience-waited)
+	}
+	if sight.Status()[node].Refused && sight.HostSilence(node) == 0 {
+		return max(0, max(core.RebootPatience, m.RebootDelay)-sight.SinceHeartbeat(node))
 	}
 	if timer, ok := sight.(suspicionTimer); ok {
 		return max(0, m.RebootDelay-timer.SuspectedFor(node, voters))
