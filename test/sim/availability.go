@@ -21,8 +21,8 @@ var limits = map[FaultKind]struct{ primary, backup availability.Kind }{
 	AskMove:      {primary: availability.PlannedMove},
 	AskMoveNow:   {primary: availability.PrimaryFails},
 	AskDrain:     {availability.PlannedMove, availability.BackupFails},
-	KillHamgr:    {availability.ProcessFails, availability.BackupFails},
-	StopHamgr:    {availability.ProcessFails, availability.BackupFails},
+	KillHamgr:    {availability.DaemonDown, availability.BackupFails},
+	StopHamgr:    {availability.DaemonDown, availability.BackupFails},
 	StandStill:   {availability.ProcessFails, availability.BackupFails},
 	CutOff:       {availability.PrimaryCutOff, availability.BackupFails},
 	Deaf:         {availability.PrimaryCutOff, availability.BackupFails},
@@ -40,6 +40,13 @@ var limits = map[FaultKind]struct{ primary, backup availability.Kind }{
 	LossyLink:    {availability.BadLink, availability.BadLink},
 	ReplicaStall: {availability.PrimaryDiskFails, availability.BackupDiskStalls},
 	OutOfMemory:  {availability.MemoryShort, availability.MemoryShort},
+}
+
+// partLimits does the same for failing parts, which disturb only the guests that run on them.
+var partLimits = map[FaultKind]availability.Kind{
+	BrokenCable: availability.GuestNetworkFails, LostProbes: availability.GuestNetworkFails,
+	SlowDisk: availability.PrimaryDiskFails, DeadDisk: availability.PrimaryDiskFails,
+	DeadState: availability.StateDiskFails, BadSector: availability.Routine,
 }
 
 // watch is the state of the availability check for one guest.
@@ -65,25 +72,28 @@ func (w *World) expect(f Fault, a *active) {
 			}
 			g.watch = &watch{before: *p, copies: g.copies}
 		}
-		g.watch.kinds = append(g.watch.kinds, g.limitOf(f, a))
+		g.watch.kinds = append(g.watch.kinds, g.limitOf(f, a, &g.watch.before))
 		g.watch.limit = availability.For(g.watch.before.Mode, g.watch.kinds...)
 		g.watch.over = max(g.watch.over, w.now+f.For)
 	}
 }
 
 // limitOf returns the row of the table that applies to this guest.
-func (g *vm) limitOf(f Fault, a *active) availability.Kind {
+func (g *vm) limitOf(f Fault, a *active, p *core.Protection) availability.Kind {
 	hits := func(name string) bool {
 		return hostOf(name) == a.target || f.Kind.betweenTwo() && hostOf(name) == a.peer
 	}
 	switch limit, declared := limits[f.Kind]; {
+	case partLimits[f.Kind] != "" && hits(p.Primary):
+		return partLimits[f.Kind]
+	case partLimits[f.Kind] != "":
 	case !declared:
 		return availability.Several
 	case f.Kind.aboutVM() && f.VM != g.id:
 		return availability.Unrelated
-	case f.Kind.aboutVM() || hits(g.watch.before.Primary):
+	case f.Kind.aboutVM() || hits(p.Primary):
 		return limit.primary
-	case hits(g.watch.before.Backup):
+	case hits(p.Backup):
 		return limit.backup
 	}
 	return availability.Unrelated

@@ -9,7 +9,7 @@ import (
 )
 
 // This file checks that planned work stays within the operator's consent, and that a drain moves every guest that it
-// may move, even while others keep failing. A simulated guest in restart mode can only move by a reboot.
+// may move, even while others keep failing. Its guests in restart mode can only move by a reboot.
 
 const (
 	// stuckFor is how long an attempt to move a stuck guest takes. It outlasts the leader's backoff, so that two such

@@ -33,6 +33,7 @@ func (w *World) checkDecision(before, now *state) {
 		switch now.order.Kind {
 		case core.FailOver:
 			w.stats.Failovers++
+			g.noteFailover(was, now.order.Planned)
 			w.checkTakeover(g, is)
 			w.checkTarget(g, was, is, now)
 			if now.order.Planned {

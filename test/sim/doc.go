@@ -24,6 +24,9 @@
 // One seed in fifty breaks disks and cables, makes cables flap, or reboots the switch (parts.go). A guest must leave a
 // failed part for a healthy host, and must not move otherwise (rescue.go).
 //
+// One seed in twenty-five has a fault that ends by itself, or a false symptom. In these runs and in those with a single
+// fault, no guest may be worse off than an unprotected twin (twin.go).
+//
 // One seed in fifty limits planned work by the operator's consent, and has guests whose moves always fail (consent.go).
 // No guest may suffer more than was accepted, and every other guest must leave a drained host.
 //

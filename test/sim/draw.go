@@ -25,6 +25,9 @@ func Draw(seed uint64) Schedule {
 	if seed%partsEvery == 7 {
 		return drawParts(seed)
 	}
+	if seed%briefEvery == 3 {
+		return drawBrief(seed)
+	}
 	if seed%rackEvery == 1 {
 		return drawRack(seed)
 	}

@@ -53,6 +53,10 @@ var faults = []struct {
 	{OutOfMemory, 0, 0, "HOST runs out of memory"},
 	{DeadDisk, 0, 0, "the guests' disk on HOST is dead"},
 	{BrokenCable, 0, 0, "the guests' cable of HOST is broken"},
+	{SlowDisk, 0, 0, "the guests' disk on HOST is slow"},
+	{DeadState, 0, 0, "the state disk of HOST is reported as dead"},
+	{BadSector, 0, 0, "a verification finds a bad sector on HOST"},
+	{LostProbes, 0, 0, "the probes of HOST are lost"},
 }
 
 // told is the description of a kind of fault.
@@ -133,6 +137,7 @@ func (w *World) begins(i int) {
 	}
 	w.stats.Faults[f.Kind]++
 	w.expect(f, a)
+	w.compareFrom(f, a)
 	a.on = f.For > 0
 	if w.say != nil {
 		w.tell("FAULT", "%s", f.told(a))
@@ -199,7 +204,7 @@ func (w *World) inflict(f Fault, a *active) bool {
 		h.unfit++
 	case Firewall, LinksDown, SlowLink, LossyLink, ReplicaStall:
 		w.degrade(a, f.Kind, 1)
-	case DeadDisk, BrokenCable:
+	case DeadDisk, BrokenCable, SlowDisk, DeadState, BadSector, LostProbes:
 		h.breakPart(f.Kind, 1)
 	case OutOfMemory:
 		return h.outOfMemory()
@@ -263,7 +268,7 @@ func (w *World) ends(i int) {
 		h.unfit--
 	case Firewall, LinksDown, SlowLink, LossyLink, ReplicaStall:
 		w.degrade(a, f.Kind, -1)
-	case DeadDisk, BrokenCable:
+	case DeadDisk, BrokenCable, SlowDisk, DeadState, BadSector, LostProbes:
 		h.breakPart(f.Kind, -1)
 	case AskDrain:
 		w.undrain()

@@ -30,6 +30,7 @@ type vm struct {
 	seededIn uint64         // the last generation in which a seed was ready
 	givenUp  *protocol.Copy // the replica that planned work has given up, until the guest is protected again
 	watch    *watch         // nil until the availability check begins
+	twin     *twin          // nil until the comparison begins
 }
 
 type branch struct {

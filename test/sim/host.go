@@ -34,6 +34,8 @@ type host struct {
 	guestDisk, cable condition
 	left             [maxVMs]time.Duration // when each guest last left because of one of them
 
+	diskSpeed, stateDisk, sectors, probes condition
+
 	panicked [maxVMs]bool // the guest was terminated here after a panic
 
 	proc   *process

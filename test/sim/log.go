@@ -94,13 +94,17 @@ func (w *World) firstLog() []entry {
 	add(&order{managers: 1<<w.schedule.Managers - 1})
 	for _, h := range w.hosts {
 		add(&order{Command: core.Command{Kind: core.RegisterNode, Node: &core.Node{
-			Name: h.name, ID: h.name, Addr: h.name, RunID: w.runID("1"), Started: firstIncarnation}}})
+			Name: h.name, ID: h.name, Addr: h.name, RunID: w.runID("1"), Started: firstIncarnation,
+			Witness: h.id+1 == w.schedule.Witness}}})
 	}
 	if w.schedule.Chosen {
 		add(&order{Command: core.Command{Kind: core.ManagersAuto}})
 	}
 	for i, g := range w.schedule.VMs {
 		p := core.Protection{Order: core.Order{Domain: domains[i], UUID: domains[i], Mode: g.Mode, Disks: g.Mode == core.ModeRestart || w.schedule.allHaveDisks(), Epoch: g.Epoch, MaxPause: g.MaxPause, Autostart: g.Auto}, Owner: core.Owner{Primary: names[g.Primary]}}
+		if w.schedule.Full > 0 {
+			p.Memory = 1 << 30
+		}
 		if g.Pinned >= 0 {
 			p.Pinned = names[g.Pinned]
 		}

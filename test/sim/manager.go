@@ -62,8 +62,14 @@ func (s sight) SinceHeartbeat(peer string) time.Duration {
 	return s.p.table.SinceHeartbeat(peer, s.p.clock())
 }
 func (s sight) Status() map[string]judge.PeerStatus { return s.p.table.Status() }
-func (s sight) MemoryFree() map[string]uint64       { return nil }
 func (s sight) SelfIsolated() bool                  { return s.p.table.Isolated() }
+
+func (s sight) MemoryFree() map[string]uint64 {
+	if full := s.p.w.schedule.Full; full > 0 {
+		return map[string]uint64{names[full-1]: 0}
+	}
+	return nil
+}
 
 // voter returns the manager's role in granting leases, which a mutant may alter.
 func (m *manager) voter() detector.Voter {

@@ -48,6 +48,7 @@ const (
 
 	PartsUnreported     Mutant = "parts-unreported"      // a host reports its failed parts as healthy
 	IdlePartsUnreported Mutant = "idle-parts-unreported" // only a host without guests does so
+	SymptomsHarm        Mutant = "symptoms-harm"         // a host reports every guest on a failed part as harmed
 
 	ConsentIgnored       Mutant = "consent-ignored"        // the leader drains as if no request had a consent
 	FailedMovesForgotten Mutant = "failed-moves-forgotten" // a guest whose move has failed keeps its place in the queue
@@ -57,7 +58,7 @@ const (
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
 	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,
-	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed}
+	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed, SymptomsHarm}
 
 // asLeaderSees returns the state on which a leader decides, or what a mutant makes of it.
 func (w *World) asLeaderSees(s core.State, now time.Time) core.State {

@@ -1,6 +1,10 @@
 package sim
 
-import "time"
+import (
+	"time"
+
+	"github.com/hamgr/hamgr/internal/pacing"
+)
 
 // This file models the failing parts of hosts. The leader's reaction to them is real. A dead disk is only reported
 // (partreports.go): the lab's tests cover what QEMU and the guest make of its errors.
@@ -16,10 +20,35 @@ type condition struct {
 }
 
 func (h *host) part(k FaultKind) *condition {
-	if k == DeadDisk {
+	switch k {
+	case DeadDisk:
 		return &h.guestDisk
+	case SlowDisk:
+		return &h.diskSpeed
+	case DeadState:
+		return &h.stateDisk
+	case BadSector:
+		return &h.sectors
+	case LostProbes:
+		return &h.probes
 	}
 	return &h.cable
+}
+
+const (
+	slowFlush = 2500 * time.Millisecond
+	slowAfter = 4 * time.Second // until a host reports a slow disk
+)
+
+// flush waits for the guest's disk during a checkpoint. That time does not count against the replication link.
+func (s *session) flush() error {
+	if s.c.host.diskSpeed.faults == 0 {
+		return nil
+	}
+	_, err := s.during(slowFlush, nil)
+	s.allowance = pacing.Allowance{}
+	s.deadline = s.allowance.Begin(s.j.a.p.clock())
+	return err
 }
 
 // breakPart starts a fault if by is 1, and ends it if by is -1.

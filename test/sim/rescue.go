@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,8 +14,7 @@ const Misplaced = "misplaced"
 const (
 	rescueLimit = 15 * time.Second // how long a guest may stay on a failed part beside a healthy host
 	reportDelay = 2 * time.Second  // how long the leader may act on a part's earlier condition
-	settleTime  = 10 * time.Second // how long a repaired cable must attract no guest
-	returnTime  = 50 * time.Second // the same, for a guest that has left its host
+	settleTime  = 10 * time.Second // how long a guest waits for its own port after a switch has returned
 )
 
 // onlyPartsFail reports whether failing parts are the only reason for a guest to move or to wait.
@@ -41,13 +41,18 @@ func (w *World) checkStranded() {
 	for _, g := range w.vms {
 		p := g.agreed()
 		primary := w.hosts[hostOf(p.Primary)]
-		if !primary.cable.failedFor(rescueLimit, w.now) && !primary.guestDisk.failedFor(rescueLimit, w.now) {
+		limit := rescueLimit
+		if p.Mode == core.ModeRestart {
+			limit += cmp.Or(w.schedule.VMs[g.id].Migration, core.RebootPatience)
+		}
+		if !primary.cable.failedFor(limit, w.now) && !primary.guestDisk.failedFor(rescueLimit, w.now) {
 			continue
 		}
 
 		canBeCopied := primary.guestDisk.failedAt == 0 && p.Pinned == ""
 		for _, h := range w.hosts {
-			if h.neverFailed() && (h.name == p.Backup || canBeCopied) {
+			canRun := h.id+1 != w.schedule.Full && h.id+1 != w.schedule.Witness
+			if canRun && h.neverFailed() && (h.name == p.Backup || canBeCopied) {
 				w.harmed(Misplaced, "%s stays on a failed part of %s, although %s is healthy", p.Domain,
 					p.Primary, h.name)
 			}
@@ -70,17 +75,16 @@ func (w *World) checkRescue(g *vm, was, is *core.Protection, kind core.Kind) {
 		return
 	}
 
-	doubtful := to.cable.failedWithin(settleTime, w.now) && w.now-to.cable.failedAt > reportDelay
-	switch left := to.left[g.id]; {
+	switchReturns := to.cable.fixedAt > from.cable.failedAt+reportDelay && to.left[g.id] == 0
+	doubtful := switchReturns && to.cable.failedWithin(settleTime, w.now) && w.now-to.cable.failedAt > reportDelay
+	switch {
 	case to.guestDisk.failedFor(reportDelay, w.now):
 		w.harmed(Misplaced, "%s moves to the dead disk of %s", is.Domain, to.name)
 	case from.guestDisk.failedWithin(reportDelay, w.now): // Its data matters more than any cable.
 	case !from.cable.failedWithin(reportDelay, w.now):
 		w.harmed(Misplaced, "%s leaves %s, which has no fault", is.Domain, from.name)
-	case doubtful:
+	case doubtful, to.cable.failedFor(reportDelay, w.now):
 		w.harmed(Misplaced, "%s moves to %s, whose cable is no better", is.Domain, to.name)
-	case left > 0 && w.now-left < returnTime:
-		w.harmed(Misplaced, "%s returns to %s after only %s", is.Domain, to.name, ms(w.now-left))
 	}
 	from.left[g.id] = w.now
 }

@@ -35,6 +35,10 @@ type Schedule struct {
 	Consent bool `json:"consent,omitempty"`
 	// Parts gives all guests disks, and makes the hosts report the health of their disks and cables.
 	Parts bool `json:"parts,omitempty"`
+	// Brief compares each guest with an unprotected twin, as Timed does too. It needs Parts.
+	Brief   bool `json:"brief,omitempty"`
+	Witness int  `json:"witness,omitempty"` // the host, counted from 1, that is only a witness
+	Full    int  `json:"full,omitempty"`    // the host, counted from 1, that has no free memory
 	// Upgraded uses the current level of the state instead of the first. Planned, Parts and Rack imply it.
 	Upgraded bool `json:"upgraded,omitempty"`
 	// Rack cuts the power of all hosts during a failover. Guests then boot from their disks in every mode.
@@ -90,6 +94,8 @@ type VM struct {
 
 	Accepts core.Harm `json:"accepts,omitzero"` // see Schedule.Consent
 	Stuck   bool      `json:"stuck,omitempty"`  // it ignores the request to shut down for a move
+
+	Migration time.Duration `json:"migration_ns,omitempty"` // how long it takes in restart mode; 0 if it is impossible
 }
 
 // Fault is one thing that goes wrong, or that an operator does.
@@ -158,6 +164,10 @@ const (
 
 	DeadDisk    FaultKind = "dead-disk"    // under the target's guests and replicas
 	BrokenCable FaultKind = "broken-cable" // like GuestNet, but the target reports it
+	SlowDisk    FaultKind = "slow-disk"    // each flush of the target's guests takes seconds
+	DeadState   FaultKind = "dead-state"   // the target reports that the disk with its state has failed
+	BadSector   FaultKind = "bad-sector"   // a verification fails on the target, and its guests notice nothing
+	LostProbes  FaultKind = "lost-probes"  // the target reports a broken cable, and its guests notice nothing
 )
 
 const (

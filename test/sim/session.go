@@ -168,6 +168,9 @@ func (s *session) Capture(e *protocol.Epoch, stopped func() error) error {
 		w.harmed("harm", "a checkpoint meets %s on %s, which sleeps or has panicked: QEMU ends", domains[c.vm.id], c.host.name)
 	}
 	c.pause()
+	if err := s.flush(); err != nil {
+		return err
+	}
 	if err := stopped(); err != nil {
 		return err
 	}

@@ -142,6 +142,9 @@ func drawParts(seed uint64) Schedule {
 	r := rand.New(rand.NewPCG(seed, 0x7061727473))
 	s := Schedule{Seed: seed, Parts: true, Hosts: 3 + r.IntN(2), Managers: 3, Latency: 100 * time.Microsecond}
 	s.drawVMs(r)
+	for i := range s.VMs { // These faults are too short for a reboot; drawBrief has longer ones.
+		s.VMs[i].Migration = time.Second
+	}
 	upTo := func(d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
 	add := func(k FaultKind, host Target, at, length time.Duration) {
 		s.Faults = append(s.Faults, Fault{Kind: k, Target: host, At: warmUp + at, For: length})

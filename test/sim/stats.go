@@ -13,6 +13,7 @@ type Stats struct {
 	GivenBack int64               `json:"given_back"` // guests that could not be restored, and went on where they had been
 	Outages   int64               `json:"outages"`    // after which a bare majority of the managers had a leader
 	RackCuts  int64               `json:"rack_cuts"`  // that met their step of a failover
+	Reboots   int64               `json:"reboots"`    // of guests that were compared with a twin
 	Solos     int64               `json:"solos"`
 	Plans     int64               `json:"plans"` // predictions for a guest that were compared with the outcome
 	Seeds     int64               `json:"seeds"` // of disks, that became ready
@@ -41,6 +42,7 @@ func (s *Stats) add(o Stats) {
 	s.GivenBack += o.GivenBack
 	s.Outages += o.Outages
 	s.RackCuts += o.RackCuts
+	s.Reboots += o.Reboots
 	s.Solos += o.Solos
 	s.Seeds += o.Seeds
 	s.Plans += o.Plans

@@ -72,10 +72,12 @@ func (w *World) Run(s Schedule, m Mutant) (*Violation, Stats) {
 		w.checkEmitters()
 		w.checkAvailability()
 		w.checkStranded()
+		w.followTwins()
 		if w.stable && w.settled() {
 			break
 		}
 	}
+	w.compareTwins()
 	for _, h := range w.hosts {
 		if h.proc != nil {
 			h.proc.killTasks()

@@ -33,7 +33,11 @@ func (s *writes) Run() error {
 
 // Capture collects the latest writes without pausing the guest.
 func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
-	s.leaving, e.Order.Moving = s.shutsDown(e.Order.Moving), false
+	ready := s.isReadyToLeave(e.Order.Moving)
+	if ready && s.j.a.p.w.schedule.VMs[s.j.vm].Migration > 0 { // The switchover of a live migration pauses the guest.
+		return s.session.Capture(e, stopped)
+	}
+	s.leaving, e.Order.Moving = ready, false
 	if err := stopped(); err != nil {
 		return err
 	}
@@ -80,8 +84,9 @@ type attempt struct {
 	failed bool
 }
 
-// shutsDown reports whether the guest shuts down for a requested move now. It reports an attempt that fails.
-func (s *writes) shutsDown(moving bool) bool {
+// isReadyToLeave reports whether the guest completes its migration or shuts down for a requested move now. It reports
+// an attempt that fails.
+func (s *writes) isReadyToLeave(moving bool) bool {
 	w, p := s.j.a.p.w, s.j.a.p.raft.state.s.Protections[domains[s.j.vm]]
 	if !moving {
 		s.attempt = nil
@@ -95,6 +100,10 @@ func (s *writes) shutsDown(moving bool) bool {
 	switch {
 	case s.attempt.failed || !p.Moving:
 		return false
+	case hostOf(p.Backup)+1 == w.schedule.Full:
+		failure.Cause = "its backup host has no free memory"
+	case w.schedule.VMs[s.j.vm].Migration > 0:
+		return w.now-s.attempt.began >= w.schedule.VMs[s.j.vm].Migration
 	case !p.MayReboot():
 		failure.Cause, failure.NeedsReboot = "it cannot be migrated", true
 		w.stats.Held++

@@ -44,7 +44,7 @@ func For(mode core.Mode, kinds ...Kind) Limit {
 	}
 	// A stalled disk on the backup host is no excuse for a slow failover, unless the guest has to boot from it.
 	if i := slices.Index(kinds, BackupDiskStalls); i >= 0 && len(kinds) == 2 && mode != core.ModeRestart {
-		limit := limits[kinds[1-i]]
+		limit := limits[kinds[1-i].in(mode)]
 		limit.Silence = max(limit.Silence, limits[BackupDiskStalls].Silence)
 		return limit
 	}
@@ -52,7 +52,7 @@ func For(mode core.Mode, kinds ...Kind) Limit {
 	case 0:
 		return limits[Unrelated]
 	case 1:
-		return limits[kinds[0]]
+		return limits[kinds[0].in(mode)]
 	}
 	return limits[Several]
 }

@@ -1,6 +1,10 @@
 package availability
 
-import "time"
+import (
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
 
 // Kind names a row of the table. The faults in internal/catalogue refer to these names.
 type Kind string
@@ -10,6 +14,8 @@ const (
 	PrimaryFails      Kind = "primary-fails"
 	PrimaryCutOff     Kind = "primary-cut-off"
 	ProcessFails      Kind = "process-fails"
+	DaemonDown        Kind = "daemon-down"
+	NewHostCutOff     Kind = "new-host-cut-off"
 	LinksFlap         Kind = "links-flap"
 	PlannedMove       Kind = "planned-move"
 	PrimaryDiskFails  Kind = "primary-disk-fails"
@@ -27,6 +33,14 @@ const (
 	GuestStops        Kind = "guest-stops"
 	Several           Kind = "several"
 )
+
+// in returns the row that applies to a guest in the given mode.
+func (k Kind) in(mode core.Mode) Kind {
+	if k == DaemonDown && mode != core.ModeRestart {
+		return ProcessFails
+	}
+	return k
+}
 
 // Known reports whether the table has a row for the kind.
 func (k Kind) Known() bool {
@@ -49,6 +63,16 @@ var limits = map[Kind]Limit{
 		Fault:    "On the primary, QEMU hangs, or hamgr hangs or crashes",
 		Response: "Fails over unless the process recovers in time",
 		Silence:  15 * time.Second, Recovery: FailOver,
+	},
+	DaemonDown: {
+		Fault:    "hamgr exits on the primary of a guest in `restart` mode",
+		Response: "Waits for a minute, and then fails over",
+		Silence:  65 * time.Second, Recovery: FailOver,
+	},
+	NewHostCutOff: {
+		Fault:    "A guest has moved, and its new host loses the guests' network",
+		Response: "Moves the guest again unless the network returns in time",
+		Silence:  5 * time.Second, PlusDuration: true, Recovery: FailOver,
 	},
 	LinksFlap: {
 		Fault:    "The primary loses all networks for less than 1 s",

@@ -25,7 +25,7 @@ type Exception struct {
 	Mode          core.Mode     // the only mode to which it applies; empty for all
 	Silence       time.Duration // replaces TwinAllowance
 	PlusDuration  bool          // the duration of the faults is added to Silence
-	MayReboot     bool          // the guest may be rebooted although its twin is unharmed
+	MayReboot     bool          // in restart mode, the guest may be rebooted although it is unharmed
 }
 
 // AllowedReboot is the exception that adds to the others. The guest's boot time comes on top of its Silence.
@@ -37,22 +37,31 @@ var AllowedReboot = Exception{
 // Exceptions lists all other exceptions.
 var Exceptions = []Exception{
 	{
-		Event:  "The primary loses the management network, or stands still",
-		Reason: "The other hosts cannot tell this from a dead host",
-		Kinds:  []Kind{PrimaryCutOff}, Silence: limits[PrimaryCutOff].Silence, MayReboot: true,
+		Event: "The primary loses the management network", Reason: "The other hosts cannot tell this from a dead host",
+		Kinds: []Kind{PrimaryCutOff}, Silence: limits[PrimaryCutOff].Silence, MayReboot: true,
 	},
 	{
-		Event:  "hamgr hangs or stays down on the primary, in `restart` mode",
-		Reason: "Output is held until hamgr is back, and the guest is rebooted only after a minute",
-		Kinds:  []Kind{ProcessFails}, Mode: core.ModeRestart, Silence: TwinAllowance, PlusDuration: true,
+		Event:  "hamgr exits on the primary",
+		Reason: "Output is held until hamgr is back, or until the guest is rebooted after a minute",
+		Kinds:  []Kind{DaemonDown}, Mode: core.ModeRestart, Silence: limits[DaemonDown].Silence,
 	},
 	{
-		Event: "hamgr hangs or crashes on the primary", Reason: "Output is held until hamgr is back or the guest has left",
-		Kinds: []Kind{ProcessFails}, Silence: limits[ProcessFails].Silence,
+		Event:  "hamgr hangs on the primary, or exits in another mode",
+		Reason: "Output is held, and a hung daemon looks like a dead host",
+		Kinds:  []Kind{ProcessFails, DaemonDown}, Silence: limits[ProcessFails].Silence, MayReboot: true,
+	},
+	{
+		Event:  "The host to which the guest has moved loses the guests' network",
+		Reason: "Another live migration takes time, or is impossible",
+		Kinds:  []Kind{NewHostCutOff}, Mode: core.ModeRestart, Silence: TwinAllowance, PlusDuration: true,
 	},
 	{
 		Event: "The backup host or the replica fails", Reason: "Output is held until the managers let the guest run alone",
 		Kinds: []Kind{BackupFails, MemoryShort}, Silence: limits[BackupFails].Silence,
+	},
+	{
+		Event: "The management network is slow or loses packets", Reason: "Each response waits for a commit",
+		Kinds: []Kind{BadLink}, Silence: TwinAllowance, PlusDuration: true,
 	},
 	{
 		Event:  "The primary's disk is slow or stalls",
@@ -88,7 +97,7 @@ func (c Comparison) Check() error {
 	for _, kind := range c.Faults {
 		e := exceptionFor(kind, c.Mode)
 		allowed += e.Silence
-		mayReboot = mayReboot || e.MayReboot
+		mayReboot = mayReboot || e.MayReboot && c.Mode == core.ModeRestart
 		if e.PlusDuration {
 			duration = c.Duration
 		}
