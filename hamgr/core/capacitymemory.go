@@ -35,6 +35,11 @@ func (m memory) plus(other memory, sign int) memory {
 	}
 }
 
+// promiseMigration sets aside the memory that a moving guest needs on its backup host, beyond that of its replica.
+func (pl *placement) promiseMigration(p Protection, sign int) {
+	pl.promised[p.Backup] = pl.promised[p.Backup].plus(p.memory().plus(p.replicaMemory(), -1), sign)
+}
+
 // lacksMemoryToRun says which memory a node lacks to run the guest itself, or returns "".
 func (pl *placement) lacksMemoryToRun(p Protection, node string) string {
 	return pl.lacksMemory(p, node, p.memory())

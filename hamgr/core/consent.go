@@ -76,9 +76,10 @@ const consentLevel = 9
 func (s State) KnowsConsent() bool { return s.Level() >= consentLevel }
 
 // hasNodeWithoutConsent is the opposite of KnowsConsent for Apply. It does not depend on the level of this build.
-func (s State) hasNodeWithoutConsent() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)),
-		func(n Node) bool { return n.Level() < consentLevel })
+func (s State) hasNodeWithoutConsent() bool { return s.hasNodeBelow(consentLevel) }
+
+func (s State) hasNodeBelow(level int) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)), func(n Node) bool { return n.Level() < level })
 }
 
 // MayReboot reports whether the primary may shut the guest down to move it. It must ask immediately before it does so.

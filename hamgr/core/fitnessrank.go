@@ -35,6 +35,15 @@ func (s State) faultsOn(p Protection, host string) (faults []PartRecord) {
 	return faults
 }
 
+// stake returns what the guest loses by staying on a faulty part. A bad sector that it has not met is not worth its
+// network.
+func (p Part) stake(guest string) harm {
+	if p.Confined && !slices.Contains(p.Harmed, guest) {
+		return min(p.harm(), delayed)
+	}
+	return p.harm()
+}
+
 // failsToo reports whether a network has failed on another host as well, so that it does not tell the two apart.
 func (s State) failsToo(part Part, other string) bool {
 	there, _ := s.record(other, part)
@@ -65,8 +74,8 @@ func (pl *placement) whyNotRun(p Protection, host string) string {
 func (pl *placement) escape(p Protection, from, to string, now time.Time) (fault PartRecord, why string) {
 	for _, r := range pl.state.faultsOn(p, from) {
 		objection := pl.state.whyNoBetter(p, from, to, r, now)
-		lastChance := r.harm() == withoutDisk && pl.state.isHarmed(p, r, now) // No estimate of memory rules it out.
-		if from == p.Primary && !lastChance {
+		lastChance := pl.state.Nodes[from].Leaving || r.harm() == withoutDisk && pl.state.isHarmed(p, r, now)
+		if from == p.Primary && !lastChance { // No estimate of memory rules out a last chance.
 			objection = cmp.Or(objection, pl.whyNotRun(p, to))
 		}
 		if objection == "" {
@@ -111,10 +120,7 @@ func (s State) whyNoBetter(p Protection, from, to string, fault PartRecord, now 
 		return fmt.Sprintf("the %s %s is not known to work on %s", part.Kind, part.Name, to)
 	}
 
-	atStake := fault.harm()
-	if fault.Confined && !slices.Contains(fault.Harmed, p.Domain) { // A bad sector is not worth the guest's network.
-		atStake = cutOff
-	}
+	atStake := fault.stake(p.Domain)
 	for _, r := range s.Parts[to] {
 		samePart := r.Compare(fault.Part) == 0
 		switch {
@@ -122,14 +128,20 @@ func (s State) whyNoBetter(p Protection, from, to string, fault PartRecord, now 
 		case !samePart && s.failsToo(r.Part, from):
 		case r.Health == HealthFailed, r.Health == HealthStalled, r.Health == HealthSlow && atStake < cutOff:
 			return r.Describe(to)
-		case from != p.Primary && r.onProbation(p.Domain, now):
-			return fmt.Sprintf("the %s %s on %s has failed recently", r.Kind, r.Name, to)
+		case (from != p.Primary || r.slowsDownAgain(fault, p.Domain)) && r.onProbation(p.Domain, now):
+			return fmt.Sprintf("the %s %s on %s was faulty recently", r.Kind, r.Name, to)
 		case samePart && r.recoversFirst(fault, p.Domain, now):
 			return fmt.Sprintf("the %s %s had failed on %s too, and is not trusted until %s, in case it returns everywhere",
 				r.Kind, r.Name, to, moment(r.Recovered.Add(commonRecoveryDelay)))
 		}
 	}
 	return ""
+}
+
+// slowsDownAgain reports whether a delayed guest has left this storage repeatedly. Its own load is then the likely
+// cause, and the storage only looks faster because it is idle.
+func (r PartRecord) slowsDownAgain(fault PartRecord, guest string) bool {
+	return fault.harm() == delayed && r.Kind == StoragePart && r.Relapses > 0 && slices.Contains(r.Disrupted, guest)
 }
 
 // recoversFirst reports whether the part has just recovered from a fault that another host still has. A guest that has
@@ -176,7 +188,7 @@ func (s State) doubt(p Protection, host string, now time.Time) int {
 func (s State) WhyNotMoveTo(p Protection, host string) string {
 	here, there := s.ownFault(p, p.Primary, host), s.ownFault(p, host, p.Primary)
 	switch {
-	case there.harm() > here.harm():
+	case there.harm() > here.stake(p.Domain):
 		return there.Describe(host)
 	case here.harm() == withoutDisk && host != p.Backup:
 		return here.Describe(p.Primary)

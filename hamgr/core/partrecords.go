@@ -61,17 +61,17 @@ func (r *PartRecord) update(report Part, now time.Time) {
 			report.Guests, report.Replicas = r.Guests, r.Replicas
 		}
 	}
-	before := r.Health
+	before := r.Part
 	r.Part = report
-	if before != r.Health {
+	if before.Health != r.Health || before.harm() != r.harm() {
 		r.Since = now
 	}
 
-	failed := r.Health == HealthFailed
+	hadFailed, failed := before.harm() > unharmed, r.harm() > unharmed
 	switch {
-	case before == HealthFailed && !failed:
+	case hadFailed && !failed:
 		r.Recovered = now
-	case before == HealthFailed || !failed:
+	case hadFailed || !failed:
 	case within(r.scaled(returnProbation), r.Recovered, now):
 		r.Relapses++
 	default:

@@ -63,6 +63,9 @@ func (pl *placement) tally(p Protection, sign int) {
 	if p.Phase == Syncing {
 		pl.promised[p.Backup] = pl.promised[p.Backup].plus(p.replicaMemory(), sign)
 	}
+	if p.Rescue {
+		pl.promiseMigration(p, sign)
+	}
 
 	if host := p.Seed.Host; host != "" {
 		pl.replicas[host] += sign

@@ -34,8 +34,8 @@ func (s State) cancellation(c Command) (Command, error) {
 	if err := s.understands(consentLevel); err != nil { // An older primary would continue, and might reboot the guest.
 		return c, fmt.Errorf("the handover of %q has begun, and cannot be cancelled while %w", p.Domain, err)
 	}
-	if fault, failed := s.FailedPart(p, p.Primary); failed && p.Moving {
-		return c, fmt.Errorf("%w: %q must move, because %s", ErrWrongPhase, p.Domain, fault.Describe(p.Primary))
+	if faults := s.faultsOn(p, p.Primary); len(faults) > 0 && p.Moving {
+		return c, fmt.Errorf("%w: %q must move, because %s", ErrWrongPhase, p.Domain, faults[0].Describe(p.Primary))
 	}
 	if !s.Nodes[p.Primary].Usable() {
 		return c, fmt.Errorf("%w: %q moves because %s is drained; run hamgr undrain %s first",

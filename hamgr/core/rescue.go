@@ -74,10 +74,14 @@ func (d *decider) whyMoveEnds(p Protection, fault PartRecord, noBetter string) s
 		return d.state.WhyNotMoveTo(p, p.Backup)
 	case fault.harm() == unharmed:
 		return p.Primary + " has recovered"
-	case p.Mode == ModeRestart && d.state.storageStalls(p):
+	case p.LiveOnly && d.state.migrationWouldStall(p):
 		return waitsForStorage
 	}
 	return noBetter
+}
+
+func (s State) migrationWouldStall(p Protection) bool {
+	return p.Mode == ModeRestart && s.storageStalls(p)
 }
 
 const waitsForStorage = "a live migration would pause it until its storage responds"
@@ -120,6 +124,7 @@ func (d *decider) mayBeEverywhere(fault PartRecord) bool {
 func (d *decider) leave(p Protection, fault PartRecord) decision {
 	cause := fault.Describe(p.Primary)
 	noLiveMove := d.whyNoLiveMove(p, fault)
+	stalls := d.state.migrationWouldStall(p)
 	switch {
 	case d.failoverIsDue(p, fault):
 		return propose(p, Command{Kind: FailOver, Cause: cause})
@@ -127,16 +132,16 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 		return wait("%s is handing it over to %s, because %s", p.Primary, p.Backup, cause)
 	case within(refusalBackoff, p.MoveFailedAt, d.view.Now):
 		return wait("its move to %s has failed, and hamgr will retry shortly, because %s", p.Backup, cause)
-	case noLiveMove == "":
+	case p.Destination == p.Backup && !stalls && d.moveNeeds(p) == Harm{}:
+		return d.handOver(p)
+	case noLiveMove == "" || d.state.isHarmed(p, fault, d.view.Now):
+		d.placement.promiseMigration(p, 1)
 		next := d.evacuate(p, cause)
-		next.LiveOnly, next.Rescue = true, d.state.Level() >= Since["Command.rescue"]
+		next.LiveOnly, next.Rescue = noLiveMove == "", d.state.Level() >= Since["Command.rescue"]
 		return next
-	case d.state.isHarmed(p, fault, d.view.Now):
-		return d.evacuate(p, cause)
+	case stalls && !d.host(p.Primary).Leaving:
 	case !d.host(p.Primary).Usable(): // The operator may have accepted a reboot.
 		return d.leaveDrained(p, cause)
-	case p.Destination == p.Backup:
-		return d.handOver(p)
 	}
 	return staysOn(p, fault, noLiveMove+", and it is rebooted only after an I/O error, or a minute without the part")
 }
@@ -146,7 +151,7 @@ func (d *decider) whyNoLiveMove(p Protection, fault PartRecord) string {
 	switch {
 	case p.NeedsReboot != "" && !p.MoveFailedAt.Before(fault.Since): // Its devices may have changed since another fault.
 		return "it cannot be migrated live (" + p.NeedsReboot + ")"
-	case p.Mode == ModeRestart && d.state.storageStalls(p):
+	case d.state.migrationWouldStall(p):
 		return waitsForStorage
 	}
 	return ""
@@ -154,15 +159,17 @@ func (d *decider) whyNoLiveMove(p Protection, fault PartRecord) string {
 
 // failoverIsDue reports whether the guest must leave without its primary's help.
 func (d *decider) failoverIsDue(p Protection, fault PartRecord) bool {
+	justFailed := within(refusalBackoff, p.MoveFailedAt, d.view.Now) && !p.MoveFailedAt.Before(fault.Since)
 	switch {
 	case !p.buffersOutput(): // The primary keeps its lease, so only buffered output fences it (invariant I2).
 		return false
 	case p.Mode == ModeRestart: // Without its disks, it can neither complete a migration nor shut down.
-		return fault.harm() == withoutDisk && d.state.isHarmed(p, fault, d.view.Now)
+		cannotMove := fault.harm() == withoutDisk || justFailed && p.NeedsReboot == ""
+		return cannotMove && d.state.isHarmed(p, fault, d.view.Now)
 	case fault.harm() == endangered:
 		return d.moveIsOverdue(p, fault, statePatience)
 	}
-	return within(refusalBackoff, p.MoveFailedAt, d.view.Now) || d.moveIsOverdue(p, fault, handoverPatience)
+	return justFailed && fault.harm() > delayed || d.moveIsOverdue(p, fault, handoverPatience)
 }
 
 // moveIsOverdue reports whether the primary has had enough time for a requested move since the fault began.
@@ -191,10 +198,11 @@ func (d *decider) rescueReplica(p Protection) (next decision, leaves bool) {
 		return decision{}, false
 	}
 
-	// Waiting for a part that is about to be trusted is quicker than a sync.
+	// Waiting for a part that is about to be trusted is quicker than a sync. A migration that has just failed may still
+	// hold memory on the backup host.
 	_, cause := d.placement.escape(p, p.Primary, p.Backup, d.view.Now.Add(commonRecoveryDelay))
 	host := ""
-	if cause != "" && p.Phase == Protected {
+	if cause != "" && p.Phase == Protected && !within(refusalBackoff, p.MoveFailedAt, d.view.Now) {
 		host = d.betterHost(p, p.Primary)
 	}
 	if host == "" && len(other) > 0 {

@@ -328,3 +328,111 @@ func TestReplicasLeaveAFailedPartInTurn(t *testing.T) {
 		t.Errorf("got the decisions %+v, want one replica to leave", got)
 	}
 }
+
+func seq(edits ...edit) edit {
+	return func(s *situation) {
+		for _, e := range edits {
+			e(s)
+		}
+	}
+}
+
+var needsAReboot = seq(applies(Command{Kind: MoveFailed, NeedsReboot: true}), passes(refusalBackoff))
+
+func wantReboot(t *testing.T, name string, want bool, edits ...edit) {
+	t.Run(name, func(t *testing.T) {
+		s := healthySituation(t, append(edits, leaderActs)...)
+		p := s.Protections["g1"]
+		wantEqual(t, "reboots ("+next(s.State, s.View, p)+")", p.MayReboot() || p.Phase == Recovering, want)
+	})
+}
+
+func TestRequestedMoveOutlivesAFault(t *testing.T) {
+	wantNext(t, "control", "is handing it over", restarts, movingTo("h2"), leaderActs, leaderActs)
+	wantNext(t, "fault ends", "is handing it over",
+		restarts, movingTo("h2"), fails(stateDisk, "h1"), leaderActs, works(stateDisk, "h1"), leaderActs)
+	wantReboot(t, "accepted reboot", true, restarts, movingTo("h2"), fails(stateDisk, "h1"), leaderActs, func(s *situation) {
+		if s.Protections["g1"].LiveOnly {
+			needsAReboot(s)
+		}
+	})
+}
+
+func TestWithdrawnRescueIsNoReasonForAFailover(t *testing.T) {
+	wantNext(t, "control", movesToH2, fails(stateDisk, "h1"), works(stateDisk, "h1"), fails(cable, "h1"), confirmed)
+	s := healthySituation(t, reports(delayingDisk, HealthSlow, "h1"), leaderActs, reports(ssd, HealthSlow, "h1"), leaderActs,
+		passes(time.Second), reports(delayingDisk, HealthSlow, "h1"), leaderActs)
+	wantEqual(t, "phase", s.Protections["g1"].Phase, Protected)
+}
+
+func TestRebootOrderEndsWithTheHarm(t *testing.T) {
+	ordered := seq(restarts, harms(cable), confirmed, leaderActs, needsAReboot, leaderActs)
+	wantReboot(t, "control", true, ordered)
+	wantReboot(t, "recovered", false, ordered, works(cable, "h1"))
+}
+
+func TestUnharmedGuestKeepsItsNetwork(t *testing.T) {
+	wantNext(t, "control", "it stays on h1", fails(badSector, "h1"), fails(cable, "h2"))
+	wantNext(t, "requested move", "end its move", restarts, moveRequested, fails(badSector, "h1"), fails(cable, "h2"))
+	wantNext(t, "older cluster", "end its move", previousLevel, restarts, fails(badSector, "h1"), leaderActs, fails(cable, "h2"))
+}
+
+func TestDrainWaitsForStalledStorage(t *testing.T) {
+	wantNext(t, "control", waitsForStorage, restarts, fails(hungDisk, "h1"))
+	wantNext(t, "drained", waitsForStorage, restarts, isDrained("h1"), fails(hungDisk, "h1"))
+}
+
+func TestStoppingHostIgnoresTheMemoryEstimate(t *testing.T) {
+	wantNext(t, "control", movesToH2, backupIsTooSmall, isLeaving("h1"))
+	wantNext(t, "bad sector", movesToH2, backupIsTooSmall, isLeaving("h1"), fails(badSector, "h1"))
+}
+
+func TestReplicaStaysWhileAFailedMigrationHoldsMemory(t *testing.T) {
+	failed := seq(restarts, fails(cable, "h1"), confirmed, leaderActs, applies(Command{Kind: MoveFailed}))
+	wantNext(t, "control", "will retry", failed)
+	s := healthySituation(t, failed, backupIsTooSmall, leaderActs)
+	wantEqual(t, "phase", s.Protections["g1"].Phase, Protected)
+}
+
+func TestUndrainGivesTheSameStateOnOlderNodes(t *testing.T) {
+	s := healthySituation(t, previousLevel, fails(ssd, "h1"), undrains("h1"))
+	r, _ := s.record("h1", ssd)
+	wantEqual(t, "cleared", r.Cleared, time.Time{})
+}
+
+func TestCutOffGuestLeavesAlthoughItsMigrationFails(t *testing.T) {
+	fail := seq(confirmed, leaderActs, applies(Command{Kind: MoveFailed}))
+	wantNext(t, "harmed", failsOverH2, restarts, harms(cable), fail)
+	wantNext(t, "unharmed", "will retry", restarts, fails(cable, "h1"), fail)
+	wantNext(t, "it can shut down", "will retry", restarts, harms(cable), confirmed, leaderActs,
+		applies(Command{Kind: MoveFailed, NeedsReboot: true}))
+}
+
+func TestRescuesShareTheMemoryOfTheirDestination(t *testing.T) {
+	s := healthySituation(t, withoutH3, backupIsTooSmall, fails(stateDisk, "h1"))
+	s.MemoryFree["h2"] = 3 << 29
+	twin := s.Protections["g1"]
+	twin.Domain = "g2"
+	s.Protections["g2"] = twin
+	wantEqual(t, "moves", len(Decide(s.State, s.View)), 1)
+	leaderActs(&s)
+	wantEqual(t, "moves during the first migration", len(Decide(s.State, s.View)), 0)
+}
+
+func TestDelayOfAShareMayBeEverywhere(t *testing.T) {
+	share := nas
+	share.Delayed = []string{"g1"}
+	wantNext(t, "slow for long", "about to report",
+		reports(nas, HealthSlow, "h1"), passes(time.Hour), reports(share, HealthSlow, "h1"))
+}
+
+func TestGuestThatSlowsEveryDiskDownStopsMoving(t *testing.T) {
+	flees := func(host string) edit {
+		return seq(reports(delayingDisk, HealthSlow, host), applies(Command{Kind: FailOver}), applies(Command{Kind: Restored}),
+			applies(Command{Kind: Assign, Backup: host}), applies(Command{Kind: Synced}), works(ssd, host))
+	}
+	slow := reports(delayingDisk, HealthSlow, "h2")
+	wantNext(t, "once", "move it from h2", withoutH3, flees("h1"), slow)
+	wantNext(t, "again", "was faulty recently", withoutH3, flees("h1"), flees("h2"), flees("h1"), slow)
+	wantNext(t, "dead disk", "move it from h2", withoutH3, flees("h1"), flees("h2"), flees("h1"), fails(ssd, "h2"))
+}

@@ -46,8 +46,8 @@ func (p *process) examineDisk() core.Part {
 	switch {
 	case p.guestDisk.faults > 0: // Simulated guests write all the time.
 		report.Health, report.Harmed = core.HealthFailed, report.Guests
-	case p.sectors.faults > 0:
-		report.Health, report.Confined = core.HealthFailed, true
+	case p.sectors.faults > 0: // In half of the schedules, it is the probe's sector.
+		report.Health, report.Confined = core.HealthFailed, p.w.schedule.Seed%2 == 0
 	case p.diskSpeed.failedFor(slowAfter, p.w.now):
 		report.Health = core.HealthSlow
 		report.Delayed = p.guests(func(o *core.Protection) bool { return o.Mode != core.ModeRestart })

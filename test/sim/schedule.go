@@ -166,7 +166,7 @@ const (
 	BrokenCable FaultKind = "broken-cable" // like GuestNet, but the target reports it
 	SlowDisk    FaultKind = "slow-disk"    // each flush of the target's guests takes seconds
 	DeadState   FaultKind = "dead-state"   // the target reports that the disk with its state has failed
-	BadSector   FaultKind = "bad-sector"   // a verification fails on the target, and its guests notice nothing
+	BadSector   FaultKind = "bad-sector"   // a verification or a probe fails on the target, and its guests notice nothing
 	LostProbes  FaultKind = "lost-probes"  // the target reports a broken cable, and its guests notice nothing
 )
 

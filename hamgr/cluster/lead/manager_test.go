@@ -356,7 +356,7 @@ func TestRebootDelay(t *testing.T) {
 	r.hears("h3", detector.Alive, 2)
 	r.does(0)
 	r.does(r.ReadyWithin)
-	r.expect("a daemon that does not register", left(timedSight{r, 0}, "h3"), (time.Minute - r.ReadyWithin).String())
+	r.expect("a daemon that does not register", left(timedSight{r, 0}, "h3"), (r.RebootDelay - r.ReadyWithin).String())
 	r.status["h2"] = detector.PeerStatus{Suspect: true, Refused: true}
 	r.expect("a daemon that has exited", left(timedSight{r, time.Hour}, "h2"), "4m0s")
 	r.RebootDelay = time.Second

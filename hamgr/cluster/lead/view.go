@@ -65,11 +65,12 @@ func (m *Manager) rebootIn(sight Sight, node string, voters []string, now time.T
 	if m.removed(node) || m.RebootDelay == 0 {
 		return 0
 	}
-	if waited, overdue := m.unregisteredFor(node, now); overdue && sight.HostSilence(node) == 0 {
-		return max(0, core.RebootPatience-waited)
+	patience, hostIsUp := max(core.RebootPatience, m.RebootDelay), sight.HostSilence(node) == 0
+	if waited, overdue := m.unregisteredFor(node, now); overdue && hostIsUp {
+		return max(0, patience-waited)
 	}
-	if sight.Status()[node].Refused && sight.HostSilence(node) == 0 {
-		return max(0, max(core.RebootPatience, m.RebootDelay)-sight.SinceHeartbeat(node))
+	if hostIsUp && sight.Status()[node].Refused {
+		return max(0, patience-sight.SinceHeartbeat(node))
 	}
 	if timer, ok := sight.(suspicionTimer); ok {
 		return max(0, m.RebootDelay-timer.SuspectedFor(node, voters))
