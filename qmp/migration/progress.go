@@ -31,6 +31,7 @@ const (
 
 var (
 	errStalled       = errors.New("the migration has stalled; is the backup host reachable?")
+	errStuck         = errors.New("QEMU is stuck in the migration; does the guest's storage respond?")
 	errNoConvergence = errors.New("it changes its memory faster than the network can carry; " +
 		"move it when it is less busy")
 )

@@ -49,6 +49,8 @@ func Blocked(ctx context.Context, c *qmp.Client) ([]string, error) {
 // Start begins to migrate a running guest. The caller must relay conn to the destination QEMU, in both directions. It
 // must call Recover after an error, and whenever the guest is to stay on this host.
 func Start(ctx context.Context, c *qmp.Client, o Options) (s *Source, conn *net.UnixConn, err error) {
+	ctx, cancel := limitStall(ctx)
+	defer cancel()
 	s = &Source{client: c, o: o}
 	if s.kvm, err = migrate.HasKVM(ctx, c); err != nil {
 		return nil, nil, err
@@ -100,7 +102,7 @@ func (s *Source) AwaitSwitch(ctx context.Context) error {
 
 		// With KVM, QEMU decides when to pause the guest. Without it, that is done here; see prepare.
 		if !s.kvm && !s.progress.stopped && s.progress.readyToPause(s.o.Downtime, time.Now()) {
-			if err := s.client.Typed(ctx).Stop(); err != nil {
+			if err := s.pauseGuest(ctx); err != nil {
 				return err
 			}
 			s.progress.stopped, s.progress.stoppedAt = true, time.Now()
@@ -116,9 +118,22 @@ func (s *Source) AwaitSwitch(ctx context.Context) error {
 	}
 }
 
+func (s *Source) pauseGuest(ctx context.Context) error {
+	ctx, cancel := limitStall(ctx)
+	defer cancel()
+	return s.client.Typed(ctx).Stop()
+}
+
+// limitStall bounds a step that shows no progress. QEMU answers no command while it flushes a hung disk.
+func limitStall(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, stallTimeout, errStuck)
+}
+
 // Switch sends the rest of the guest, and returns when the destination has confirmed it. The source no longer accesses
 // the disks after that. After an error, the source still owns the guest.
 func (s *Source) Switch(ctx context.Context) error {
+	ctx, cancel := limitStall(ctx)
+	defer cancel()
 	if err := s.client.Execute(ctx, "migrate-continue", map[string]string{"state": "pre-switchover"}, nil); err != nil {
 		return err
 	}
@@ -131,6 +146,8 @@ func (s *Source) Switch(ctx context.Context) error {
 // poll queries the migration, and reports whether it has reached the given status. It returns an error if the migration
 // has ended otherwise.
 func (s *Source) poll(ctx context.Context, status string) (now migrate.Info, reached bool, err error) {
+	ctx, cancel := limitStall(ctx)
+	defer cancel()
 	now, err = migrate.Look(ctx, s.client)
 	switch {
 	case err != nil || now.Status == status:
