@@ -11,7 +11,7 @@ import (
 const MaxDelay = 3500 * time.Millisecond
 
 // ErrTooSlow is wrapped by the errors that end a session at MaxDelay.
-var ErrTooSlow = errors.New("replication was too slow for the guest")
+var ErrTooSlow = errors.New("the guest could not wait any longer for its replica")
 
 // adjacent is the gap below which one request can be affected by two delays.
 const adjacent = time.Second

@@ -123,8 +123,8 @@ func (l *link) tooSlow(stall string) error {
 	if stall != "" {
 		return fmt.Errorf("%w: it had to wait %v because %s", pacing.ErrTooSlow, pacing.MaxDelay, stall)
 	}
-	return fmt.Errorf("%w: it had to wait %v for backup host %s; check that host and the link to it",
-		pacing.ErrTooSlow, pacing.MaxDelay, l.policy.Backup)
+	return fmt.Errorf("%w: no reply came within %v from backup host %s; "+
+		"check whether that host or the network is down or overloaded", pacing.ErrTooSlow, pacing.MaxDelay, l.policy.Backup)
 }
 
 func (l *link) backupHost() hosts.Host {
