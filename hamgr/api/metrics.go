@@ -50,7 +50,7 @@ var (
 	problemDesc = desc("problems", "Number of problems of one kind, as hamgr status lists them. Absent if there are none. Only the leader exports all of them.", "kind", "severity", "domain", "node")
 
 	partDesc = desc("part_info", "Always 1. The labels describe a disk or guest network of a node. The kind is storage, "+
-		"state or network, and the health is healthy, full, stalled, failed or unknown.",
+		"state or network, and the health is healthy, full, slow, stalled, failed or unknown.",
 		"node", "kind", "part", "device", "health")
 
 	mismatchDesc   = desc("protection_replica_mismatch", "1 if a verification found that the replica's disks differed, until a later one finds no difference.", "domain")

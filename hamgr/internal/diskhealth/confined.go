@@ -10,24 +10,22 @@ import (
 // While its probes pass, a part has only failed for the users of its suspect files. The other guests keep their
 // replicas, and can still be copied off a disk that is wearing out. The callers of these methods hold w.mu.
 
-// report combines the result of the probes with the suspects.
+// report combines the result of the probes with the suspects, and with what the guests have suffered.
 func (w *Worker) report() core.Part {
 	part := w.part
-	if len(w.suspects) == 0 {
-		return part
+	if damaged := w.damaged(); len(damaged) > 0 {
+		if part.Health != core.HealthFailed && part.Kind == core.StoragePart {
+			part.Confined = true
+			part.Guests, part.Replicas = w.owners(w.users.guests), w.owners(w.users.replicas)
+		}
+		part.Health, part.Cause = core.HealthFailed, w.suspects[damaged[0]].cause
 	}
-	if part.Health != core.HealthFailed && part.Kind == core.StoragePart {
-		part.Confined = true
-		part.Guests, part.Replicas = w.owners(w.users.guests), w.owners(w.users.replicas)
-	}
-	first := slices.Min(slices.Collect(maps.Keys(w.suspects)))
-	part.Health, part.Cause = core.HealthFailed, w.suspects[first].cause
-	return part
+	return w.impact.addTo(part)
 }
 
 // reportFor is the condition of the part for one path without links.
 func (w *Worker) reportFor(path string) core.Part {
-	for suspect := range w.suspects {
+	for _, suspect := range w.damaged() {
 		if within(path, suspect) {
 			return w.report()
 		}
@@ -37,8 +35,9 @@ func (w *Worker) reportFor(path string) core.Part {
 
 // owners returns the guests that have a suspect among their files, or in their directories.
 func (w *Worker) owners(paths map[string][]string) (guests []string) {
+	damaged := w.damaged()
 	for _, guest := range slices.Sorted(maps.Keys(paths)) {
-		for suspect := range w.suspects {
+		for _, suspect := range damaged {
 			overlaps := func(path string) bool { return within(path, suspect) || within(suspect, path) }
 			if slices.ContainsFunc(paths[guest], overlaps) {
 				guests = append(guests, guest)

@@ -104,8 +104,8 @@ func (m *Monitor) NoteError(path string, err error) {
 	}
 }
 
-// NoteFailure marks the part with a file as failed, until the whole file has been read without an error or is gone. For
-// a path that is not watched, it waits briefly to learn where its links lead.
+// NoteFailure marks the part with a file as failed, for as long as the file is a suspect. For a path that is not
+// watched, it waits briefly to learn where its links lead.
 func (m *Monitor) NoteFailure(path, cause string) {
 	if m == nil || !filepath.IsAbs(path) {
 		return

@@ -249,6 +249,7 @@ func TestErrorOnAPathThatIsNotWatched(t *testing.T) {
 func TestNilKnowsNothing(t *testing.T) {
 	var m *Monitor
 	m.NoteError("/a", unix.EIO)
+	m.NoteBlocked("g1")
 	(*Worker)(nil).NoteError(unix.EIO)
 	if got, err := m.Check(t.Context(), "/a").Health, m.Failed("/a"); got != core.HealthUnknown || err != nil {
 		t.Errorf("got %s and %v, want an unknown part", got, err)

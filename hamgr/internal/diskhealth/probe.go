@@ -10,6 +10,8 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/internal/problem"
 )
 
 const (
@@ -21,6 +23,8 @@ const (
 
 var (
 	errNotMounted  = errors.New("it is no longer mounted")
+	errNoAccess    = errors.New("hamgr can neither write nor read a file on it")
+	errNoInodes    = errors.New(problem.NoInodes)
 	errOnlyReserve = fmt.Errorf("%w for anybody but root", unix.ENOSPC)
 	errNoCapacity  = failure("the device has lost its capacity, so all I/O fails")
 )
@@ -66,19 +70,31 @@ func (p place) probeFileSystem(m *mountinfo.Info, paths []string, flush bool) er
 	if breaksProbe(written) && !readOnly {
 		return written
 	}
+	var read error
 	if written != nil {
-		if err := readAny(paths); err != nil {
-			return err
-		}
+		read = readAny(paths)
 	}
 
 	switch {
+	case breaksProbe(read):
+		return read
+	case isFull(written) && lacksOnlyInodes(stat):
+		return errNoInodes
 	case isFull(written):
 		return written
 	case !readOnly && stat.Blocks > 0 && stat.Bavail == 0:
 		return errOnlyReserve
+	case p.shared: // Its server has answered.
+		return nil
 	}
-	return nil
+	return read
+}
+
+// lacksOnlyInodes reports whether a file system has free space, but cannot take another file. XFS allocates inodes on
+// demand, so it also runs out of them with its last blocks.
+func lacksOnlyInodes(stat unix.Statfs_t) bool {
+	const lastBlocks = 256
+	return stat.Files > 0 && stat.Ffree == 0 && stat.Bavail > lastBlocks
 }
 
 // readOnlyOnPurpose reports whether an operator has made a mount read-only. After an error, the kernel changes only the
@@ -127,7 +143,7 @@ func readAny(paths []string) error {
 			return err
 		}
 	}
-	return nil
+	return errNoAccess
 }
 
 // probeVolume only reads, because all of a volume belongs to its guest.

@@ -2,6 +2,7 @@ package diskhealth
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -97,9 +98,11 @@ func TestRemountInAnotherNamespace(t *testing.T) {
 func TestProbeOfMountsWithoutADevice(t *testing.T) {
 	table, err := readMounts()
 	check.Must(t, err)
-	for _, dir := range []string{"/dev/shm", "/proc"} { // The latter refuses root's files, as root_squash does.
+	for dir, want := range map[string]error{"/dev/shm": nil, "/proc": errNoAccess} {
 		at := table.locate(dir, dir, nil)
-		wantError(t, dir, at.probe([]string{dir}, true), nil)
+		wantError(t, dir, at.probe([]string{dir}, true), want)
+		at.shared = true // /proc refuses root's files, as root_squash does.
+		wantError(t, dir+" as a share", at.probe([]string{dir}, true), nil)
 		wantError(t, "another file system than "+dir, at.probe([]string{"/"}, false), errNotMounted)
 	}
 }
@@ -191,6 +194,24 @@ func TestKernelName(t *testing.T) {
 	} {
 		if got := p.kernelName(); got != want {
 			t.Errorf("%+v: got %q, want %q", p, got, want)
+		}
+	}
+}
+
+func TestProbeOfADiskWithoutInodes(t *testing.T) {
+	v, probe := withImage(t)
+	var err error
+	for i := 0; err == nil; i++ {
+		err = os.WriteFile(filepath.Join(v.Dir(), fmt.Sprint(i)), nil, 0o600)
+	}
+	wantError(t, "using them up", err, unix.ENOSPC)
+	wantError(t, "the probe", probe(place{}, "rw"), errNoInodes)
+
+	for name, stat := range map[string]unix.Statfs_t{
+		"Btrfs": {Bavail: 1000}, "a full XFS": {Files: 9, Bavail: 5}, "a quota": {Files: 9, Ffree: 1, Bavail: 1000},
+	} {
+		if lacksOnlyInodes(stat) {
+			t.Errorf("%s: got a lack of inodes, want one of space", name)
 		}
 	}
 }

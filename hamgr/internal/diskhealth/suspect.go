@@ -2,9 +2,10 @@ package diskhealth
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,8 @@ const (
 	// errorHold is the least time for which a reported error counts. Reading cannot reproduce the failure of a write,
 	// and the guest needs this time to leave.
 	errorHold = 30 * time.Second
+	// errorPatience is the longest time for which a single error counts while the probes pass.
+	errorPatience = 3 * time.Minute
 	// rereadTime is the time that each probe may spend on reading suspect files.
 	rereadTime = 500 * time.Millisecond
 	// maxSuspects bounds the suspect files of one part.
@@ -23,11 +26,25 @@ const (
 
 // A suspect is a file on which somebody has met an I/O error. The disk may have a few bad sectors that no probe hits,
 // so the part stays failed until all of the file has been read, or until the file is gone.
+//
+// Reading a large file takes hours, so an error that does not recur is excused after errorPatience. The reading goes
+// on, and a sync that meets the error again keeps the older copy.
 type suspect struct {
 	path   string
 	cause  string // see suspectCause
 	noted  time.Time
 	offset int64 // everything before it has been read since; only the probe's goroutine uses it
+
+	excused bool // it does not count as a failure; Worker.mu guards this field and cause
+}
+
+// recurred ends the cause of a suspect that is never excused. See suspectFormat for why the cause carries this.
+const recurred = ", more than once"
+
+func (s *suspect) confirmed() bool { return strings.HasSuffix(s.cause, recurred) }
+
+func (s *suspect) confirm() {
+	s.cause, s.excused = strings.TrimSuffix(s.cause, recurred)+recurred, false
 }
 
 // suspectFormat is the start of the cause of a part with a suspect. The cluster stores the cause, so the next process
@@ -52,14 +69,35 @@ func withSuspect(cause, path string) string {
 	return cause
 }
 
-// reread continues to read the file until ctx ends, and reports whether it is no longer suspect.
-func (s *suspect) reread(ctx context.Context, d device) (cleared bool) {
+// reread continues to read the file until ctx ends. It returns io.EOF at the end of the file.
+func (s *suspect) reread(ctx context.Context, d device) error {
 	for time.Since(s.noted) >= errorHold && ctx.Err() == nil {
 		next, err := d.read(s.path, s.offset)
-		if err != nil { // For a directory, and under root_squash, the probe is all that can be known.
-			return errors.Is(err, io.EOF) || isAny(err, unix.ENOENT, unix.ENOTDIR, unix.EISDIR, unix.EACCES)
+		if err != nil {
+			return err
 		}
 		s.offset = next
 	}
-	return false
+	return nil
+}
+
+// recordReread applies the result of reread. For a directory, and under root_squash, the probe is all that can be
+// known. The caller holds w.mu.
+func (w *Worker) recordReread(s *suspect, err error) {
+	switch {
+	case w.suspects[s.path] != s: // A newer error on the same file is another suspect, and stays.
+	case isAny(err, io.EOF, unix.ENOENT, unix.ENOTDIR, unix.EISDIR, unix.EACCES):
+		delete(w.suspects, s.path)
+	case breaksProbe(err):
+		s.confirm()
+	default:
+		s.excused = !s.confirmed() && time.Since(s.noted) >= errorPatience
+	}
+}
+
+// damaged returns the sorted paths of the suspects that count as failures. The caller holds w.mu.
+func (w *Worker) damaged() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.suspects)), func(path string) bool {
+		return w.suspects[path].excused
+	})
 }

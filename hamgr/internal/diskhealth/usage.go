@@ -59,6 +59,11 @@ func (m *Monitor) Watch(ctx context.Context, u Usage) {
 	for name, users := range wanted {
 		m.partAt(users.at, reported[name]).watch(ctx, users)
 	}
+	for _, r := range u.Reported[m.host] {
+		if part := m.parts[r.Name]; part != nil && r.Kind == core.StoragePart {
+			part.followClearing(r)
+		}
+	}
 	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(reported)), maps.Keys(m.parts)) {
 		justFailed := m.parts[name] != nil && m.parts[name].Part().Health.Faulty() && !slices.Contains(unused, name)
 		if wanted[name] == nil && !justFailed {

@@ -2,6 +2,7 @@ package diskhealth
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -36,6 +37,11 @@ type Worker struct {
 	suspects  map[string]*suspect // by path
 	successes int                 // probes in a row since the last failure
 	nextProbe chan struct{}       // closed when a probe that has not begun yet is over
+	probing   time.Time           // when the pending probe began; zero if there is none
+	sluggish  bool                // the last probe took sluggishTime or more
+	traffic   string              // device.completed at the last probe without access
+	cleared   time.Time           // the latest core.PartRecord.Cleared that has had its effect
+	impact    impact
 }
 
 func newWorker(table *health.Table, part core.Part, d device) *Worker {
@@ -43,6 +49,7 @@ func newWorker(table *health.Table, part core.Part, d device) *Worker {
 	return &Worker{
 		device: d, wake: make(chan struct{}, 1),
 		table: table, part: part, suspects: map[string]*suspect{}, nextProbe: make(chan struct{}),
+		impact: newImpact(),
 	}
 }
 
@@ -77,11 +84,15 @@ func (w *Worker) noteFailure(path, cause string) {
 		return
 	}
 	w.update(func() {
-		if len(w.suspects) < maxSuspects {
-			w.suspects[path] = &suspect{path: path, cause: suspectCause(path, cause), noted: time.Now()}
-		} else {
+		if len(w.suspects) >= maxSuspects {
 			w.worsen(core.HealthFailed, cause)
+			return
 		}
+		s := &suspect{path: path, cause: suspectCause(path, cause), noted: time.Now()}
+		if old := w.suspects[path]; old != nil && (old.excused || old.confirmed()) {
+			s.confirm()
+		}
+		w.suspects[path] = s
 	})
 	wait.Notify(w.wake) // The probe tells whether the whole part has failed.
 }
@@ -92,11 +103,24 @@ func (w *Worker) inherit(before core.Part) {
 		return
 	}
 	if !before.Confined {
-		w.part.Health, w.part.Cause = before.Health, before.Cause
+		w.part.Health, w.part.Cause, w.part.Hung = before.Health, before.Cause, before.Hung
 	}
 	if path, ok := suspectIn(before.Cause); ok {
-		w.suspects[path] = &suspect{path: path, cause: before.Cause}
+		w.suspects[path] = &suspect{path: path, cause: before.Cause, noted: time.Now().Add(-errorHold)}
 	}
+}
+
+// followClearing forgets all evidence if the operator has cleared the fault in the cluster's record. The next probe
+// then decides alone, so a disk that is still dead never appears to work.
+func (w *Worker) followClearing(r core.PartRecord) {
+	w.update(func() {
+		if !r.Cleared.After(w.cleared) || r.Cleared.Before(r.Since) {
+			return
+		}
+		clear(w.suspects)
+		w.cleared, w.impact, w.successes, w.paths = r.Cleared, newImpact(), recoveryProbes, w.users.paths
+		wait.Notify(w.wake)
+	})
 }
 
 // update makes a change under the lock, and publishes the result.
@@ -105,8 +129,10 @@ func (w *Worker) update(change func()) {
 	defer w.mu.Unlock()
 
 	change()
+	part := w.report()
+	w.impact.forgetOthers(part)
 	if w.table != nil {
-		w.table.Set(w.report())
+		w.table.Set(part)
 	}
 }
 
@@ -139,28 +165,39 @@ func (w *Worker) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-w.wake:
-		case <-time.After(probeInterval):
+		case <-time.After(w.pause()):
 		}
 	}
+}
+
+// pause returns the time until the next probe. Storage that works in bursts could hide between regular probes.
+func (w *Worker) pause() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.sluggish {
+		return sluggishTime
+	}
+	return probeInterval
 }
 
 // probe examines the part and its suspects. It may never return.
 func (w *Worker) probe(ctx context.Context) error {
 	w.mu.Lock()
 	paths, failed, suspects := w.paths, w.part.Health == core.HealthFailed, slices.Collect(maps.Values(w.suspects))
+	w.probing = time.Now()
 	w.mu.Unlock()
 
 	err := w.device.probe(paths, failed)
-	if err != nil && !isFull(err) {
+	w.update(func() { w.sluggish, w.probing = time.Since(w.probing) >= sluggishTime, time.Time{} })
+	if err != nil && !isFull(err) && !errors.Is(err, errNoAccess) {
 		return err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, rereadTime)
 	defer cancel()
 	for _, s := range suspects {
-		if s.reread(ctx, w.device) { // A newer error on the same file is another suspect, and stays.
-			w.update(func() { maps.DeleteFunc(w.suspects, func(_ string, other *suspect) bool { return other == s }) })
-		}
+		result := s.reread(ctx, w.device)
+		w.update(func() { w.recordReread(s, result) })
 	}
 	return err
 }
@@ -191,8 +228,12 @@ func (w *Worker) await(ctx context.Context, result <-chan error) {
 
 // record applies the result of a probe. The caller holds w.mu.
 func (w *Worker) record(err error) {
+	if errors.Is(err, errNoAccess) && w.seenWorking() {
+		err = nil
+	}
 	switch {
 	case breaksProbe(err):
+		w.part.Hung = false
 		w.worsen(core.HealthFailed, causeOf(err))
 		return
 	case err != nil && !isFull(err):
@@ -206,10 +247,18 @@ func (w *Worker) record(err error) {
 	switch {
 	case w.part.Health == core.HealthFailed && w.successes < recoveryProbes:
 	case err != nil:
-		w.part.Health, w.part.Cause = core.HealthFull, causeOf(err)
+		w.part.Health, w.part.Cause, w.part.Hung = core.HealthFull, causeOf(err), false
 	default:
-		w.part.Health, w.part.Cause = core.HealthOK, ""
+		w.part.Health, w.part.Cause, w.part.Hung = core.HealthOK, "", false
 	}
+}
+
+// seenWorking reports whether a part that the probe cannot access has been judged before, or completes the requests of
+// others. The caller holds w.mu.
+func (w *Worker) seenWorking() bool {
+	before := w.traffic
+	w.traffic = w.device.completed()
+	return w.part.Health != core.HealthUnknown || before != "" && before != w.traffic
 }
 
 // recordDelay applies the time for which a probe has waited, and the time for which the part has completed no request.
@@ -217,9 +266,12 @@ func (w *Worker) record(err error) {
 func (w *Worker) recordDelay(waited, idle time.Duration) {
 	switch {
 	case idle >= deadTime && !w.part.Shared:
+		w.part.Hung = w.part.Hung || w.part.Health != core.HealthFailed
 		w.worsen(core.HealthFailed, "it has completed no I/O request for a minute")
 	case waited >= stallTime:
 		w.worsen(core.HealthStalled, "an I/O request has been waiting for more than "+stallTime.String())
+	case waited < slowProbeTime && !w.probing.IsZero(): // A single long wait is a stall, and ends with that probe.
+		w.impact.probeHasWaited()
 	}
 }
 

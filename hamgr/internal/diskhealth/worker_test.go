@@ -138,9 +138,15 @@ func TestHungProbe(t *testing.T) {
 				if d.probes != 1 {
 					t.Errorf("got %d hung probes, want 1", d.probes)
 				}
+				if got := w.Part(); got.Hung != (test.want == core.HealthFailed) {
+					t.Errorf("got %+v, want only a failed part to be hung", got)
+				}
 
 				close(d.hang)
 				wantAfter(t, w, 4, core.HealthOK, "")
+				if w.Part().Hung {
+					t.Error("got a hung part after its recovery")
+				}
 			})
 		})
 	}
@@ -185,5 +191,42 @@ func TestTooManySuspectsFailTheWholePart(t *testing.T) {
 	}
 	if got := len(w.suspects); got != maxSuspects {
 		t.Errorf("got %d suspects, want %d", got, maxSuspects)
+	}
+}
+
+func TestPartWithErrorsIsNotMerelyHung(t *testing.T) {
+	w := newWorker(nil, core.Part{}, nil)
+	w.inherit(core.Part{Health: core.HealthFailed, Hung: true})
+	w.recordDelay(deadTime, deadTime)
+	before := w.Part().Hung
+	w.record(unix.EIO)
+	w.recordDelay(deadTime, deadTime)
+	if after := w.Part().Hung; !before || after {
+		t.Errorf("got hung = %t before an error and %t after it, want true and false", before, after)
+	}
+}
+
+func TestInaccessiblePartIsJudgedByItsTraffic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &fakeDisk{err: errNoAccess}
+		w := startWorker(t, d, false)
+		wantAfter(t, w, 10, core.HealthUnknown, "neither write nor read")
+		d.with(func() { d.busy = true })
+		wantAfter(t, w, 2, core.HealthUnknown, "")
+		wantAfter(t, w, 2, core.HealthOK, "")
+		d.with(func() { d.busy = false })
+		w.NoteError(unix.EIO)
+		wantAfter(t, w, 60, core.HealthOK, "")
+	})
+}
+
+func TestDeviceReasons(t *testing.T) {
+	for text, want := range map[string]bool{
+		"Input/output error": true, "No data available": true, "Stale file handle": true,
+		"Operation canceled": false, "Permission denied": false, "Unknown error 524": false,
+	} {
+		if got := IsDeviceReason(text); got != want {
+			t.Errorf("%s: got %t, want %t", text, got, want)
+		}
 	}
 }

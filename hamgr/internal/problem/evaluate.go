@@ -56,7 +56,11 @@ func OfCluster(s core.State, f Facts) []Problem {
 		if p.Phase != core.Protected {
 			p.Reason = s.Because(p)
 		}
-		list = append(list, OfGuest(p, f.Guests[name], f.Now)...)
+		facts := f.Guests[name]
+		if waitsForStorage(s, p) { // The storage is the problem, and a guest agent would not help.
+			facts.ClockLoss = 0
+		}
+		list = append(list, OfGuest(p, facts, f.Now)...)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Nodes)) {
 		list = append(list, ofNode(s, name, f)...)

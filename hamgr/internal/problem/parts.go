@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // maxNames limits each list of guests or parts in a message. The status has the complete lists.
@@ -14,6 +15,9 @@ const maxNames = 10
 
 // usersPrefix separates the description of a fault from the guests that it affects.
 const usersPrefix = "; it affects "
+
+// NoInodes is the cause of a part that is full although it has free space.
+const NoInodes = "it has no free inodes"
 
 var ofPartKind = map[core.PartKind]Kind{
 	core.StoragePart: Storage, core.StatePart: StateDisk, core.NetworkPart: GuestNetwork,
@@ -74,12 +78,31 @@ func ofDevice(s core.State, host string, parts []core.Part) Problem {
 	p := ofPartKind[worst.Kind].with(details{host: host, cause: text})
 	p.Device = device(worst)
 	switch {
+	case worst.Cause == NoInodes:
+		return p.advising("delete files that you no longer need, however small; du --inodes shows where they are")
 	case worst.Health == core.HealthFull:
 		return p.advising("free some space on it, or enlarge it")
 	case worst.Shared:
-		return p.advising("check the storage server, and the host's connection to it")
+		return p.advising("check the storage server, and the host's connection to it" + clearingAdvice(host, worst))
+	case worst.Health == core.HealthSlow:
+		return p.advising("check the load on the disk, and whether it is wearing out or its RAID is being rebuilt")
 	}
-	return p
+	return p.advising(p.Advice + clearingAdvice(host, worst))
+}
+
+// clearingAdvice says how to end a verdict that rests on earlier errors. The other verdicts end with their cause.
+func clearingAdvice(host string, part core.Part) string {
+	if part.Kind != core.StoragePart || !part.Confined {
+		return ""
+	}
+	return "; if the storage is sound, run hamgr undrain " + shell.Arg(host)
+}
+
+// waitsForStorage reports whether a guest runs on storage that prolongs its checkpoints.
+func waitsForStorage(s core.State, p core.Protection) bool {
+	return slices.ContainsFunc(s.Parts[p.Primary], func(r core.PartRecord) bool {
+		return (r.Health == core.HealthSlow || r.Health == core.HealthStalled) && slices.Contains(r.Guests, p.Domain)
+	})
 }
 
 // uses reports whether a guest or its replica is on a part of a host now.

@@ -143,3 +143,22 @@ func TestStaleShareAdvice(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForStorage(t *testing.T) {
+	for want, c := range map[string]struct {
+		part  core.Part
+		clock bool // the guest's clock is a problem of its own
+	}{
+		"shows where they are": {core.Part{Health: core.HealthFull, Cause: NoInodes}, true},
+		"is being rebuilt":     {core.Part{Health: core.HealthSlow, Guests: []string{"web1"}}, false},
+		"replace the disk":     {core.Part{Health: core.HealthStalled, Guests: []string{"web1"}}, false},
+		"connection to it":     {core.Part{Health: core.HealthSlow, Shared: true}, true},
+		"run hamgr undrain h1": {core.Part{Health: core.HealthFailed, Confined: true, Guests: []string{"web1"}}, true},
+	} {
+		c.part.Kind = core.StoragePart
+		got := OfCluster(withParts(c.part), Facts{Guests: map[string]GuestFacts{"web1": {ClockLoss: 50}}})
+		if !strings.HasSuffix(got[len(got)-1].Advice, want) || (got[0].Kind == ClockDrift) != c.clock {
+			t.Errorf("got %v, want the advice %q, and the clock listed = %t", got, want, c.clock)
+		}
+	}
+}

@@ -158,7 +158,7 @@ groups:
           description: "Run hamgr disks {{ $labels.domain }}."
 
       - alert: HamgrDeviceFault
-        expr: max by (job, node, kind, device) (hamgr_part_info{health=~"full|stalled|failed"} and on (job, instance) hamgr:believed)
+        expr: max by (job, node, kind, device) (hamgr_part_info{health=~"full|slow|stalled|failed"} and on (job, instance) hamgr:believed)
         for: 1m
         labels: {severity: critical}
         annotations:
