@@ -34,17 +34,24 @@ func TestDeadDiskUnderAReader(t *testing.T) {
 }
 
 func TestDeadDiskInRestartMode(t *testing.T) {
-	restartsElsewhere(t, time.Minute, func(d HostDisk) (func() error, error) {
-		return func() error { return nil }, d.Die()
-	})
+	restartsElsewhere(t, "", time.Minute, killDisk)
 }
 
+// TestPausedGuestInRestartMode allows one minute for the disk to recover, and one for the restart.
+func TestPausedGuestInRestartMode(t *testing.T) {
+	restartsElsewhere(t, "error_policy='stop'", 2*time.Minute, killDisk)
+}
+
+func killDisk(d HostDisk) (undo func() error, err error) { return func() error { return nil }, d.Die() }
+
 // TestStalledDiskInRestartMode allows one minute until the disk counts as failed, and one for the restart.
-func TestStalledDiskInRestartMode(t *testing.T) { restartsElsewhere(t, 2*time.Minute, HostDisk.Stall) }
+func TestStalledDiskInRestartMode(t *testing.T) {
+	restartsElsewhere(t, "", 2*time.Minute, HostDisk.Stall)
+}
 
 // restartsElsewhere checks that a guest in restart mode leaves a faulty disk in time, with every confirmed write.
-func restartsElsewhere(t *testing.T, limit time.Duration, inject func(HostDisk) (undo func() error, err error)) {
-	b, disk := guestOnHostDisk(t, "virtio", "")
+func restartsElsewhere(t *testing.T, driver string, limit time.Duration, inject func(HostDisk) (func() error, error)) {
+	b, disk := guestOnHostDisk(t, "virtio", driver)
 	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
 	r := b.startRecorder(t)
 	r.more(t, 10)

@@ -206,7 +206,7 @@ func (j *Job) Propose(c core.Command) error {
 	if mutant.Is(mutant.SoloWithoutRaft) && c.Kind == core.GoSolo {
 		_ = j.network.Open()
 	}
-	c = diskfault.GuestOn(j.node, j.domain).KeepReplica(j.lifetime, c, j.node.Health.Parts())
+	c = diskfault.GuestOn(j.node, j.domain).KeepReplica(j.lifetime, c, j.node.Health.Parts)
 	return j.reporter.Propose(c)
 }
 

@@ -18,6 +18,7 @@ type DiskError struct {
 	Operation string `json:"operation"` // "read" or "write", which includes flushes
 	Reason    string `json:"reason"`    // the text of the system's error
 	NoSpace   bool   `json:"nospace"`
+	Action    string `json:"action"` // what the error policy has done: "report", "stop" or "ignore"
 }
 
 // OnDiskError calls report for the disk errors of a guest, until ctx is done. report must not block. QEMU may send only

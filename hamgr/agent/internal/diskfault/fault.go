@@ -8,6 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 )
 
 // fault is a failed request.
@@ -15,6 +16,7 @@ type fault struct {
 	drive    Drive          // zero if it is unknown or not replicated
 	event    virt.DiskError // zero if only a counter has shown the fault
 	readOnly bool           // the drive is not replicated, like a CD
+	counted  bool           // QEMU has counted a failed read, write or flush, or could not be asked
 }
 
 // faultOf finds the drive of an event.
@@ -39,11 +41,32 @@ func hasReason(e virt.DiskError, list ...syscall.Errno) bool {
 	})
 }
 
-// provesFailure reports whether only the storage can have caused the fault. QEMU also reports EIO for a queued SATA
-// command beyond the end of the disk.
-func (f fault) provesFailure() bool {
-	ambiguous := f.drive.lacksCounters() && hasReason(f.event, syscall.EIO)
-	return !ambiguous && !hasReason(f.event, syscall.ENOMEM)
+// hasDeviceReason reports whether a broken device returns such an error. A fault without a reason comes from a counter.
+func (f fault) hasDeviceReason() bool {
+	return f.event.Reason == "" || diskhealth.IsDeviceReason(f.event.Reason)
+}
+
+// mayBeDiscard reports whether the request may have been a discard, which a healthy device can reject. QEMU reports it
+// as a write, but does not count it. Where a failed write is not counted either, only the reason tells them apart.
+func (f fault) mayBeDiscard() bool {
+	if f.counted || f.event.Operation != "write" {
+		return false
+	}
+	wouldCount := !f.drive.lacksCounters() && !f.pausesGuest() && f.event.Action != "ignore"
+	return wouldCount || hasReason(f.event, syscall.EREMOTEIO)
+}
+
+// mayBeInvalid reports whether the guest may have caused the fault. QEMU also reports EIO for a queued SATA command
+// beyond the end of the disk.
+func (f fault) mayBeInvalid() bool { return f.drive.lacksCounters() && hasReason(f.event, syscall.EIO) }
+
+// pausesGuest reports whether QEMU keeps the error from the guest, and repeats the request when the guest resumes.
+func (f fault) pausesGuest() bool { return f.event.Action == "stop" }
+
+// harmsGuest reports whether the guest has received an I/O error, or has lost a request without being told.
+func (f fault) harmsGuest() bool {
+	failed := f.counted || f.hasDeviceReason() && !f.mayBeDiscard()
+	return failed && !f.pausesGuest() && !f.event.NoSpace
 }
 
 // ioErrorText is part of the cause of every failover after an I/O error. It identifies them in the cluster's history.

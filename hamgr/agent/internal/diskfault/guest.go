@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -18,7 +17,10 @@ const suspicionPeriod = 24 * time.Hour
 // Storage is the part of diskhealth.Monitor that judges and records errors.
 type Storage interface {
 	Check(ctx context.Context, path string) core.Part
+	Of(path string) core.Part
 	NoteFailure(path, cause string)
+	NoteGuestError(guest string)
+	NoteBlocked(guest string)
 }
 
 // Guest decides what the disk errors of one guest mean.
@@ -35,6 +37,19 @@ func GuestOn(n *node.Node, name string) Guest {
 	return Guest{Name: name, Host: n.Name, State: state, Storage: n.Storage, Stays: n.StayOnFailedParts}
 }
 
+func (g Guest) failoverReboots() bool { return g.State().Protections[g.Name].Mode == core.ModeRestart }
+
+// record notes a fault in the health of the storage, and reports whether it justifies a failover now.
+func (g Guest) record(ctx context.Context, f fault) bool {
+	if !g.blameHost(ctx, f) {
+		return false
+	}
+	if f.harmsGuest() {
+		g.Storage.NoteGuestError(g.Name)
+	}
+	return f.harmsGuest() || !g.failoverReboots()
+}
+
 // blameHost reports whether a fault lies with this host, so that another one may be better. If the fault proves that
 // the storage has failed, it records that.
 func (g Guest) blameHost(ctx context.Context, f fault) bool {
@@ -45,15 +60,15 @@ func (g Guest) blameHost(ctx context.Context, f fault) bool {
 	switch {
 	case f.event.NoSpace:
 		return true
-	case hasReason(f.event, syscall.EINVAL, syscall.ENOTSUP): // QEMU's rate limit may hide a real error behind it.
+	case !f.hasDeviceReason() || f.mayBeDiscard(): // QEMU's rate limit may hide a real error behind it.
 		return g.health(ctx, path) == core.HealthFailed
 	case g.fledHere(): // An error that follows the guest would otherwise condemn one host after another.
 		return g.health(ctx, path) == core.HealthFailed
-	case !f.provesFailure() && g.State().Protections[g.Name].Mode == core.ModeRestart: // A failover would reboot it.
+	case f.mayBeInvalid() && g.failoverReboots():
 		return g.health(ctx, path) == core.HealthFailed
 	case f.drive.Backing != nil: // The backup host reads the same shared image.
 		return g.health(ctx, path) == core.HealthFailed || !g.health(ctx, f.drive.Backing.Path).Faulty()
-	case filepath.IsAbs(path) && f.provesFailure():
+	case filepath.IsAbs(path) && !f.mayBeInvalid():
 		g.Storage.NoteFailure(path, "disk "+f.drive.Target+" of "+g.Name+" "+ioErrorText)
 	}
 	return true

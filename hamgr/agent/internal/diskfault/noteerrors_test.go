@@ -19,7 +19,7 @@ func TestNoteErrors(t *testing.T) {
 			go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, nil })
 			synctest.Wait()
 			for range 3 {
-				h.report(writeError)
+				h.failWrite()
 			}
 			synctest.Wait()
 			if len(h.noted) != want {
@@ -40,11 +40,30 @@ func TestNoteErrorsOutlastsAFailedListing(t *testing.T) {
 
 		for want, err := range []error{virt.ErrClosed, nil} {
 			check.Send(t, results, err, "the previous listing")
-			h.report(writeError)
+			h.failWrite()
 			time.Sleep(pollInterval)
 			synctest.Wait()
 			if len(h.noted) != want {
 				t.Errorf("after the result %v: got the failures %v, want %d", err, h.noted, want)
+			}
+		}
+	})
+}
+
+func TestNoteErrorsInRestartMode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, nil })
+		discard, cd := func() { h.report(writeError) }, func() { h.report(virt.DiskError{Alias: "cd"}) }
+		for i, fail := range []func(){discard, h.failWrite, discard, cd} {
+			time.Sleep(pollInterval)
+			synctest.Wait()
+			h.harmed = false
+			fail()
+			synctest.Wait()
+			if h.harmed != (i == 1) {
+				t.Errorf("error %d: got harmed = %t, want that only for the failed write", i, h.harmed)
 			}
 		}
 	})

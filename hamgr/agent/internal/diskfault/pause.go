@@ -27,6 +27,18 @@ func (w *Watch) ExplainPause() (cause string, mayBeFull bool) {
 	return last.describe(w.guest.Host), last.event.NoSpace
 }
 
+// PausedTooLong is called while disk errors have kept a guest in restart mode paused for core.RebootPatience or more.
+func (w *Watch) PausedTooLong() {
+	w.guest.Storage.NoteBlocked(w.guest.Name)
+
+	w.mu.Lock()
+	f := w.last
+	w.mu.Unlock()
+	if f != nil && !f.readOnly && w.guest.blameHost(w.ctx, *f) && w.guest.mayFailOver(*f) {
+		w.abort(failover("it has been paused for a minute, because " + f.describe(w.guest.Host)))
+	}
+}
+
 // explainByProbes is ExplainPause for a pause whose event was lost, or precedes the session.
 func (w *Watch) explainByProbes(drives []Drive) (cause string, mayBeFull bool) {
 	ctx, cancel := context.WithTimeout(w.ctx, answerTimeout)

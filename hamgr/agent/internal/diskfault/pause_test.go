@@ -42,3 +42,23 @@ func TestPauseWithoutAnEventIsCalledFullOnlyIfItIs(t *testing.T) {
 		})
 	}
 }
+
+func TestLongPauseEndsInAFailover(t *testing.T) {
+	for e, want := range map[virt.DiskError]bool{
+		writeError: true, noSpace: false, {Alias: "cd"}: false, {Alias: "disk0", Reason: "Invalid argument"}: false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+			w := h.watch(t, vda)
+			w.PausedTooLong()
+			e.Action = "stop"
+			h.report(e)
+			early := w.Err()
+			w.PausedTooLong()
+			if late := w.Err(); early != nil || (late != nil) != want || !h.blocked {
+				t.Errorf("%+v: got %v, then %v (blocked: %t), want a failover: %t", e, early, late, h.blocked, want)
+			}
+		})
+	}
+}

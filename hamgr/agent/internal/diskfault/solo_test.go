@@ -14,6 +14,8 @@ func TestKeepReplica(t *testing.T) {
 		return core.Part{Kind: kind, Name: "/ssd", Health: health, Guests: []string{guest}}
 	}
 	dead, solo := part(core.StoragePart, core.HealthFailed, "g1"), core.Command{Kind: core.GoSolo}
+	harmful, badSector := dead, dead
+	harmful.Harmed, badSector.Confined = []string{"g1"}, true
 	for name, c := range map[string]struct {
 		command         core.Command
 		local, reported core.Part
@@ -26,14 +28,20 @@ func TestKeepReplica(t *testing.T) {
 		"before the leader knows": {command: solo, local: dead, moveAfter: time.Second, leaves: true, took: time.Second},
 		"the backup host is down": {command: solo, local: dead, moveAfter: time.Hour, took: verdictTimeout},
 		"its daemon is down in restart mode": {
-			command: solo, local: dead, mode: core.ModeRestart, moveAfter: time.Hour, leaves: true, took: verdictTimeout,
+			command: solo, local: harmful, mode: core.ModeRestart, moveAfter: time.Hour, leaves: true, took: verdictTimeout,
 		},
-		"the setting is off":   {command: solo, local: dead, stays: true},
-		"a healthy disk":       {command: solo, local: part(core.StoragePart, core.HealthOK, "g1")},
-		"another guest's disk": {command: solo, local: part(core.StoragePart, core.HealthFailed, "g2")},
-		"a broken cable":       {command: solo, local: part(core.NetworkPart, core.HealthFailed, "g1")},
-		"a shutdown":           {command: core.Command{Kind: core.ShutDown}, local: dead},
-		"another generation":   {command: core.Command{Kind: core.GoSolo, Generation: 9}, local: dead},
+		"an unharmed guest on a dead disk": {
+			command: solo, local: dead, mode: core.ModeRestart, leaves: true, took: core.RebootPatience,
+		},
+		"a sector that it has not read": {command: solo, local: badSector, mode: core.ModeRestart},
+		"no fault in restart mode":      {command: solo, mode: core.ModeRestart},
+		"no way out in restart mode":    {command: solo, local: dead, mode: core.ModeRestart, stays: true},
+		"the setting is off":            {command: solo, local: dead, stays: true},
+		"a healthy disk":                {command: solo, local: part(core.StoragePart, core.HealthOK, "g1")},
+		"another guest's disk":          {command: solo, local: part(core.StoragePart, core.HealthFailed, "g2")},
+		"a broken cable":                {command: solo, local: part(core.NetworkPart, core.HealthFailed, "g1")},
+		"a shutdown":                    {command: core.Command{Kind: core.ShutDown}, local: dead},
+		"another generation":            {command: core.Command{Kind: core.GoSolo, Generation: 9}, local: dead},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -47,7 +55,11 @@ func TestKeepReplica(t *testing.T) {
 					return h.state
 				}
 
-				got, want := g.KeepReplica(t.Context(), c.command, []core.Part{c.local}), c.command.Kind
+				local := func() []core.Part { return []core.Part{c.local} }
+				got, want := g.KeepReplica(t.Context(), c.command, local), c.command.Kind
+				if h.harmed != (c.took == core.RebootPatience) {
+					t.Errorf("got harmed = %t, want that only after a minute", h.harmed)
+				}
 				if c.leaves {
 					want = core.FailOver
 				}

@@ -30,6 +30,8 @@ const (
 	pollInterval = 5 * time.Second
 	// answerTimeout is how long a commit waits for the counters. Replication must continue while libvirtd is down.
 	answerTimeout = time.Second
+	// eventDelay is how long QEMU's rate limit and libvirt may hold back the event of a counted error.
+	eventDelay = 2 * time.Second
 	// startTimeout limits the wait for the first reading of the counters.
 	startTimeout = 30 * time.Second
 )
@@ -49,14 +51,16 @@ type Watch struct {
 	guest Guest
 
 	questions chan question
+	doubts    chan question // from judge, which must not displace the question of a checkpoint
 	reported  chan struct{} // signals a new entry in pending
 	judging   sync.Mutex    // held until the faults taken from pending have had their effect
 	unknown   atomic.Bool   // the latest attempt to read the counters has failed
 
-	mu      sync.Mutex // guards the next three fields
+	mu      sync.Mutex // guards the next four fields
 	drives  []Drive
-	pending map[string]fault // by target
-	last    *fault           // of the latest event; nil if there was none
+	pending map[string]fault     // by target
+	last    *fault               // of the latest event; nil if there was none
+	grown   map[string]time.Time // when the counter was last seen to grow, by target
 
 	activity activity
 	wrote    bool            // the guest has written to its disks in the current epoch
@@ -74,8 +78,8 @@ type question struct {
 // NewWatch returns a Watch that calls abort, which must end ctx, when the guest has to fail over.
 func NewWatch(ctx context.Context, abort func(cause error), g Guest) *Watch {
 	return &Watch{
-		ctx: ctx, abort: abort, guest: g, pending: map[string]fault{},
-		questions: make(chan question, 1), reported: make(chan struct{}, 1),
+		ctx: ctx, abort: abort, guest: g, pending: map[string]fault{}, grown: map[string]time.Time{},
+		questions: make(chan question, 1), doubts: make(chan question), reported: make(chan struct{}, 1),
 	}
 }
 
@@ -112,8 +116,11 @@ func (w *Watch) onEvent(e virt.DiskError) {
 	defer w.mu.Unlock()
 
 	f := faultOf(w.drives, e)
+	f.counted = time.Since(w.grown[f.drive.Target]) < eventDelay
 	w.last = &f
-	if !f.readOnly {
+	earlier, waiting := w.pending[f.drive.Target]
+	hidesWorse := waiting && earlier.hasDeviceReason() && !f.hasDeviceReason() && !f.event.NoSpace
+	if !f.readOnly && !hidesWorse {
 		w.pending[f.drive.Target] = f
 		wait.Notify(w.reported)
 	}
@@ -151,6 +158,7 @@ func (w *Watch) nextQuestion() (q question) {
 	}
 	select {
 	case q = <-w.questions:
+	case q = <-w.doubts:
 	case <-poll:
 	case <-w.ctx.Done():
 	}
@@ -163,11 +171,11 @@ func (w *Watch) addCounted(failed []Drive) {
 	defer w.mu.Unlock()
 
 	for _, d := range failed {
-		f := fault{drive: d}
+		f := fault{drive: d, counted: true}
 		if w.last != nil && !w.last.readOnly {
 			f.event = w.last.event
 		}
-		w.pending[d.Target] = f
+		w.pending[d.Target], w.grown[d.Target] = f, time.Now()
 		wait.Notify(w.reported)
 	}
 }
@@ -177,14 +185,47 @@ func (w *Watch) judge() {
 	w.judging.Lock()
 	defer w.judging.Unlock()
 
-	w.mu.Lock()
-	faults := slices.Collect(maps.Values(w.pending))
-	clear(w.pending)
-	w.mu.Unlock()
-
+	faults := w.takePending()
+	if slices.ContainsFunc(slices.Collect(maps.Values(faults)), fault.mayBeDiscard) {
+		w.compareWithCounters(faults)
+	}
 	for _, f := range faults {
-		if w.guest.blameHost(w.ctx, f) && w.guest.mayFailOver(f) {
+		if w.guest.record(w.ctx, f) && w.guest.mayFailOver(f) {
 			w.abort(failover(f.describe(w.guest.Host)))
+		}
+	}
+}
+
+func (w *Watch) takePending() map[string]fault {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	faults := maps.Clone(w.pending)
+	clear(w.pending)
+	return faults
+}
+
+// compareWithCounters adds what QEMU has counted to the faults. If QEMU does not answer, its events are believed.
+func (w *Watch) compareWithCounters(faults map[string]fault) {
+	q := question{answered: make(chan struct{})}
+	select {
+	case w.doubts <- q:
+		w.await(q.answered)
+	case <-time.After(answerTimeout):
+	case <-w.ctx.Done():
+	}
+	unknown := w.ctx.Err() == nil && (!wait.IsClosed(q.answered) || w.unknown.Load())
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for target, f := range faults {
+		f.counted = f.counted || unknown
+		faults[target] = f
+	}
+	for target, f := range w.pending {
+		if f.counted {
+			faults[target] = f
+			delete(w.pending, target)
 		}
 	}
 }

@@ -31,6 +31,8 @@ type host struct {
 	state     core.State
 	health    map[string]core.Health
 	noted     []string
+	harmed    bool
+	blocked   bool
 	failed    map[string]uint64
 	events    []virt.DiskError
 	report    func(virt.DiskError)
@@ -66,6 +68,18 @@ func (h *host) Check(_ context.Context, path string) core.Part {
 }
 
 func (h *host) NoteFailure(path, _ string) { h.noted = append(h.noted, path) }
+
+func (h *host) Of(path string) core.Part { return core.Part{Health: h.health[path]} }
+func (h *host) NoteGuestError(string)    { h.harmed = true }
+func (h *host) NoteBlocked(string)       { h.blocked = true }
+
+// failWrite counts a failed write of vda, and sends its event.
+func (h *host) failWrite() {
+	h.mu.Lock()
+	h.failed["disk0"]++
+	h.mu.Unlock()
+	h.report(writeError)
+}
 
 func (h *host) OnDiskError(_ context.Context, _ string, report func(virt.DiskError)) {
 	h.report = report
@@ -142,7 +156,7 @@ func TestErrorWithoutACheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost()
 		w := h.watch(t, vda)
-		h.report(writeError)
+		h.failWrite()
 		check.Within(t, time.Millisecond, w.ctx.Done(), "the failover after an event")
 
 		h = newHost()
@@ -159,7 +173,8 @@ func TestErrorWithoutAReplicaIsCommitted(t *testing.T) {
 		h := newHost()
 		h.change(func(p *core.Protection) { p.Phase = core.Syncing })
 		w := h.watch(t, vda)
-		h.report(writeError)
+		h.failWrite()
+		synctest.Wait()
 		check.Must(t, errors.Join(checkpoint(w, 1), checkpoint(w, 2)))
 		if len(h.noted) != 1 {
 			t.Errorf("got the failures %v, want one", h.noted)
@@ -303,6 +318,94 @@ func TestCheckpointWaitsForAQueuedQuestion(t *testing.T) {
 		time.AfterFunc(time.Millisecond, func() { w.answerQuestions(h, nil) })
 
 		if err := checkpoint(w, 1); !errors.Is(err, protocol.ErrDiskFailed) {
+			t.Errorf("got %v, want a failover", err)
+		}
+	})
+}
+
+// wantHarmless reports an event for a guest in restart mode. Its storage passes every probe, and QEMU has counted no
+// failed read, write or flush.
+func wantHarmless(t *testing.T, drive Drive, reason string) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+		h.health = map[string]core.Health{drive.Image.Path: core.HealthOK}
+		w := h.watch(t, drive)
+		h.report(virt.DiskError{Alias: drive.alias, Operation: "write", Reason: reason})
+		synctest.Wait()
+		if err := w.Err(); err != nil {
+			t.Errorf("got a failover, which reboots the guest: %v", err)
+		}
+		if len(h.noted) > 0 {
+			t.Errorf("got %q recorded as failed storage, want nothing", h.noted)
+		}
+	})
+}
+
+// A guest resets its SATA port during a TRIM, as it does when that command times out. QEMU 7.2.22, 10.0.2 and 11.1.4
+// then send this event for a healthy disk.
+func TestCancelledTrimIsNoDiskFailure(t *testing.T) {
+	wantHarmless(t, sda, "Operation canceled")
+}
+
+// The device below a logical volume announces UNMAP, but rejects it. QEMU reports a failed discard as a write.
+func TestRejectedDiscardIsNoDiskFailure(t *testing.T) {
+	wantHarmless(t, vda, "Remote I/O error")
+	wantHarmless(t, vda, "Input/output error")
+	wantHarmless(t, sda, "Remote I/O error")
+}
+
+func TestOnlyAReceivedErrorRebootsAGuest(t *testing.T) {
+	event := func(operation, reason, action string) func(*host) {
+		return func(h *host) {
+			h.report(virt.DiskError{Alias: "disk0", Operation: operation, Reason: reason, Action: action})
+		}
+	}
+	for name, c := range map[string]struct {
+		happens func(*host)
+		want    bool
+	}{
+		"only the probe fails": {func(*host) {}, false},
+		"a write":              {(*host).failWrite, true},
+		"a read":               {event("read", writeError.Reason, "report"), true},
+		"an ignored write":     {event("write", writeError.Reason, "ignore"), true},
+		"a discard":            {event("write", writeError.Reason, "report"), false},
+		"a pause":              {event("write", writeError.Reason, "stop"), false},
+		"a cancelled request":  {event("read", "Operation canceled", "report"), false},
+		"the counters hang":    {func(h *host) { h.hangs = true; h.report(writeError) }, true},
+		"the counters fail":    {func(h *host) { h.err = virt.ErrClosed; h.report(writeError) }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHost()
+				h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+				h.health = map[string]core.Health{"/ssd/a": core.HealthFailed}
+				w := h.watch(t, vda)
+				c.happens(h)
+				time.Sleep(2 * answerTimeout)
+				if err := w.Err(); (err != nil) != c.want || h.harmed != c.want {
+					t.Errorf("got %v and harmed = %t, want a reboot = %t", err, h.harmed, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestHarmlessEventHidesNoFailure(t *testing.T) {
+	cancelled := virt.DiskError{Alias: "disk0", Reason: "Operation canceled"}
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		w := h.watch(t, vda)
+		h.failed["disk0"]++
+		h.events = []virt.DiskError{cancelled}
+		check.Must(t, checkpoint(w, 1))
+
+		time.Sleep(time.Second) // QEMU's rate limit has delayed the event of the counted error.
+		w.judging.Lock()
+		h.report(writeError)
+		h.report(cancelled)
+		w.judging.Unlock()
+		if err := w.Err(); !errors.Is(err, protocol.ErrDiskFailed) {
 			t.Errorf("got %v, want a failover", err)
 		}
 	})

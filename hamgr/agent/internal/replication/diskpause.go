@@ -13,7 +13,7 @@ import (
 // guest first waits on this host, and resumes as soon as there is free space.
 //
 // With error_policy "stop", QEMU also pauses a guest after an I/O error. If package diskfault does not fail it over, it
-// stays paused and keeps its replica.
+// stays paused and keeps its replica. In restart mode it repeats its request, and fails over only after a minute.
 
 // diskPauseError ends the session of such a guest. QEMU would abort if it took a checkpoint (migration/colo.c,
 // system/runstate.c).
@@ -57,6 +57,7 @@ type diskPauses struct {
 	cluster Cluster
 	explain func() (why string, mayBeFull bool)
 	resume  func()
+	blocked func() // called while the pauses have lasted for core.RebootPatience
 	problem *cause // receives the text for the status and the alarm
 	history fullDisk
 }
@@ -65,7 +66,8 @@ func (s *Session) diskPauses() *diskPauses {
 	l := s.link
 	return &diskPauses{
 		link: l, cluster: s.guest.Cluster, explain: s.faults.ExplainPause, problem: &s.degraded.diskPause,
-		resume: func() { _ = l.node.Libvirt.Resume(l.ctx, l.policy.Domain) }, // The next check tries again.
+		blocked: s.faults.PausedTooLong,
+		resume:  func() { _ = l.node.Libvirt.Resume(l.ctx, l.policy.Domain) }, // The next check tries again.
 	}
 }
 
@@ -86,9 +88,13 @@ func (d *diskPauses) observe(now time.Time, paused bool) {
 	}
 
 	why, full := d.explain()
+	restart := d.link.policy.Mode == core.ModeRestart
+	if restart && now.Sub(d.history.first) >= core.RebootPatience {
+		d.blocked()
+	}
 	text := "it is paused because " + why
 	policy, _ := d.cluster.Policy()
-	switch restart := d.link.policy.Mode == core.ModeRestart; {
+	switch {
 	case policy == nil || d.link.ctx.Err() != nil:
 	case restart && (!full || !tooLong):
 		d.problem.set(text + "; it resumes when you " + remedy(full))

@@ -80,3 +80,17 @@ func TestDiskPauses(t *testing.T) {
 		})
 	}
 }
+
+func TestPausedGuestIsBlockedAfterAMinute(t *testing.T) {
+	for _, mode := range []core.Mode{core.ModeRestart, core.Buffer} {
+		d, began, blocked := newFixture(t, mode).diskPauses(), time.Now(), false
+		d.explain = func() (string, bool) { return "the reason", false }
+		d.resume, d.blocked = func() {}, func() { blocked = true }
+		for _, after := range []time.Duration{0, core.RebootPatience - 1, core.RebootPatience} {
+			d.observe(began.Add(after), true)
+			if want := mode == core.ModeRestart && after == core.RebootPatience; blocked != want {
+				t.Errorf("%s mode, after %v: got blocked = %t, want %t", mode, after, blocked, want)
+			}
+		}
+	}
+}

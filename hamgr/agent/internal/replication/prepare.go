@@ -49,7 +49,7 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 		}
 	}
 
-	if err := s.faults.Start(&l.workers, g.Node.Libvirt, diskfault.Drives(l.info, volumes)); err != nil {
+	if err := s.watchDisks(diskfault.Drives(l.info, volumes)); err != nil {
 		return nil, err
 	}
 	if err := keepDetached(l, volumes); err != nil {
@@ -70,6 +70,16 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	}
 	g.QEMU.Recover(l.ctx, false)
 	return volumes, errors.Join(g.Node.Notes.Primary(o), g.Node.Changes.Copied(o))
+}
+
+// watchDisks follows the errors of the drives. Without checkpoints, their stalls need a watcher too.
+func (s *Session) watchDisks(drives []diskfault.Drive) error {
+	l, info := s.link, s.link.info
+	if l.policy.Mode == core.ModeRestart {
+		guest := diskfault.GuestOn(l.node, l.policy.Domain)
+		l.workers.Go(func() { guest.NoteBlockage(l.ctx, l.node.Libvirt.Monitor(guest.Name), info, drives) })
+	}
+	return s.faults.Start(&l.workers, l.node.Libvirt, drives)
 }
 
 // checkGuest returns an error if the guest cannot be replicated as it is now. It may have changed since it was

@@ -26,7 +26,7 @@ func (m *move) shutdownCause() error {
 
 func (w *diskWrites) shutDown() error {
 	name := w.policy.Domain
-	if err := w.disks.CheckStorage(); err != nil { // The managers answer the failed move with a failover.
+	if err := w.disks.CheckStorage(); err != nil {
 		return fmt.Errorf("it cannot shut down cleanly: %w", err)
 	}
 	if w.qemu == nil {
