@@ -44,8 +44,8 @@ type Session struct {
 	Progress func(done, total uint64) // receives the progress of Sync, in bytes
 }
 
-// Mirror replicates the disks of one session. It also works for a guest without disks. Only Flush, CheckJobs and
-// PendingWrites are safe for concurrent use.
+// Mirror replicates the disks of one session. It also works for a guest without disks. Only Flush, CheckJobs,
+// PendingWrites and PendingBytes are safe for concurrent use.
 type Mirror struct {
 	ctx       context.Context // ends with the session
 	session   Session
@@ -84,6 +84,9 @@ func (m *Mirror) Epoch() uint64 { return m.queue.open().epoch }
 
 // PendingWrites returns the number of writes in the open epoch.
 func (m *Mirror) PendingWrites() uint64 { return m.queue.open().count }
+
+// PendingBytes returns the size of those writes.
+func (m *Mirror) PendingBytes() int { return m.queue.open().bytes }
 
 // Written signals that the open epoch has received a write.
 func (m *Mirror) Written() <-chan struct{} { return m.queue.wrote }

@@ -38,8 +38,9 @@ type checkpoints struct {
 	input     *inputCopies
 	throttled *atomic.Bool // receives whether the operator should be told about flow control
 
-	source      source            // nil until the memory has been copied
-	hangs       *hangWatch        // covers the waits for source
+	source      source     // nil until the memory has been copied
+	hangs       *hangWatch // covers the waits for source
+	waits       *storageWaits
 	running     <-chan resumption // see expectResumption
 	timer       epochTimer
 	flow        flowControl
@@ -171,6 +172,7 @@ func (c *checkpoints) awaitEnd() error {
 func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	ctx, cancel := c.hangs.limit()
 	defer cancel()
+	defer c.waits.begin()()
 
 	unblock := c.disks.BlockHandshakes()
 	c.checkpoint.Reset(e.Number)

@@ -89,6 +89,7 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 		modeBase: base, input: s.input, throttled: &s.degraded.throttled, timer: epochTimer{output: g.Output},
 	}
 	c.hangs = s.newHangWatch()
+	c.waits = &storageWaits{hangs: c.hangs, note: g.Node.Storage.NoteWait, written: s.disks.PendingBytes}
 	s.mode = c
 	l.workers.Go(c.watchPanics)
 }
