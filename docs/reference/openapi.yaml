@@ -4457,6 +4457,8 @@ components:
       properties:
         address:
           $ref: '#/components/schemas/ProbeAddress'
+        guests:
+          type: string
         received:
           type: integer
         successes:

@@ -42,4 +42,7 @@ type NetworkProbeReply struct {
 	Address   ProbeAddress `json:"address"`
 	Received  uint64       `json:"received"`  // the probes that have arrived from the host that asks
 	Successes uint64       `json:"successes"` // how often the answering host has exchanged probes with any other
+
+	// Guests has the MAC addresses of the answering host's protected guests in this network, separated by spaces.
+	Guests string `json:"guests,omitempty"`
 }

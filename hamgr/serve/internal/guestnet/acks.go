@@ -4,11 +4,14 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 	"github.com/mdlayher/packet"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
@@ -20,12 +23,15 @@ const (
 	maxWatchedMACs = 250
 	// headerBytes covers the Ethernet, IP and TCP headers.
 	headerBytes = 160
+	// freshTicks is the age, in hundredths of a second, up to which a bridge's entry says something about the present.
+	freshTicks = 1000
 )
 
 // ackWatcher implements clients.
 type ackWatcher struct {
 	uplinks []*packet.Conn
 	acks    map[[2]gopacket.Flow]uint32 // the last one of each connection
+	frames  map[[4]byte]time.Time       // the last one for each address, by the bytes that the filter compares
 }
 
 // watchAcks watches the frames that arrive for some MAC addresses. uplinks is a hostnet.Uplink.Device.
@@ -45,7 +51,7 @@ func watchAcks(uplinks string, macs []net.HardwareAddr) (clients, error) {
 		return nil, fmt.Errorf("assemble the filter for clients: %w", err)
 	}
 
-	a := &ackWatcher{acks: map[[2]gopacket.Flow]uint32{}}
+	a := &ackWatcher{acks: map[[2]gopacket.Flow]uint32{}, frames: map[[4]byte]time.Time{}}
 	for name := range strings.SplitSeq(uplinks, " and ") {
 		if err := a.listen(name, filter); err != nil {
 			a.close()
@@ -74,9 +80,25 @@ func (a *ackWatcher) served() (advanced bool) {
 	}
 	for _, conn := range a.uplinks {
 		// An uplink that cannot be read is down, and serves nobody.
-		_ = readWaiting(conn, headerBytes, func(frame []byte) { advanced = a.advances(frame) || advanced })
+		_ = readWaiting(conn, headerBytes, func(frame []byte) {
+			a.frames[[4]byte(frame[2:])] = time.Now()
+			advanced = a.advances(frame) || advanced || isReply(frame)
+		})
 	}
 	return advanced
+}
+
+func (a *ackWatcher) lastFrame(to net.HardwareAddr) time.Time { return a.frames[[4]byte(to[2:])] }
+
+// isReply reports whether a frame answers a request for a neighbour's address. A guest that has only UDP or ICMP
+// traffic repeats those requests about twice a minute.
+func isReply(frame []byte) bool {
+	p := gopacket.NewPacket(frame, layers.LayerTypeEthernet, gopacket.Lazy)
+	if arp, ok := p.Layer(layers.LayerTypeARP).(*layers.ARP); ok {
+		return arp.Operation == layers.ARPReply
+	}
+	icmp, ok := p.Layer(layers.LayerTypeICMPv6).(*layers.ICMPv6)
+	return ok && icmp.TypeCode.Type() == layers.ICMPv6TypeNeighborAdvertisement
 }
 
 // advances reports whether a frame acknowledges more than the previous one of its connection.
@@ -97,4 +119,21 @@ func (a *ackWatcher) close() {
 	for _, conn := range a.uplinks {
 		conn.Close()
 	}
+}
+
+// hasLearned reports whether a Linux bridge has just received a frame from one of some addresses through its uplinks.
+// What cannot be read is no evidence.
+func hasLearned(uplinks string, vlan int, macs []string) bool {
+	learned := func(n netlink.Neigh) bool {
+		fresh := n.State == netlink.NUD_REACHABLE && n.Updated < freshTicks
+		return fresh && (vlan == 0 || n.Vlan == vlan) && slices.Contains(macs, n.HardwareAddr.String())
+	}
+	return slices.ContainsFunc(strings.Split(uplinks, " and "), func(name string) bool {
+		port, err := netlink.LinkByName(name)
+		if err != nil {
+			return false
+		}
+		entries, _ := rtnl.ForwardingEntries(port)
+		return slices.ContainsFunc(entries, learned)
+	})
 }

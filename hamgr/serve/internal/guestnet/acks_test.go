@@ -69,6 +69,9 @@ func TestAcknowledgementsAreComparedAcrossCalls(t *testing.T) {
 		return watcher.served()
 	}
 	check.Until(t, "a client is served", acknowledgeTwice)
+	if watcher.lastFrame(guestMAC).IsZero() || !watcher.lastFrame(otherMAC).IsZero() {
+		t.Error("got the frames attributed to the wrong guest")
+	}
 
 	watcher.close()
 	if acknowledgeTwice() {
@@ -94,5 +97,33 @@ func TestRefusedFilterIsAnError(t *testing.T) {
 	withoutReturn := []bpf.RawInstruction{{}}
 	if err := new(ackWatcher).listen("lo", withoutReturn); err == nil {
 		t.Error("got no error, want one")
+	}
+}
+
+func TestOnlyAnswersOfNeighboursAreReplies(t *testing.T) {
+	arp := func(operation byte) []byte { return []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, operation} }
+	icmp := func(kind byte) []byte { return []byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, 24, 58, 255, 42: kind} }
+	for want, packets := range map[bool][][]byte{true: {arp(2), icmp(136)}, false: {arp(1), icmp(135), nil}} {
+		for _, p := range packets {
+			if got := isReply(slices.Concat[[]byte](guestMAC, otherMAC, p, make([]byte, 60))); got != want {
+				t.Errorf("%x: got %t, want %t", p, got, want)
+			}
+		}
+	}
+}
+
+func TestBridgeLearnsTheGuestsOfOtherHosts(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("br0")
+	uplink, sender := host.Tap("eth1", "br0"), []string{otherMAC.String()}
+	check.Until(t, "the address is learned", func() bool {
+		_, err := unix.Write(uplink, slices.Concat[[]byte](make([]byte, bridge.VnetHeader), guestMAC, otherMAC,
+			make([]byte, frameSize)))
+		host.Must(err)
+		return hasLearned("missing and eth1", 0, sender)
+	})
+	silent := []string{guestMAC.String(), host.Link("eth1").Attrs().HardwareAddr.String()}
+	if hasLearned("eth1", 20, sender) || hasLearned("missing and eth1", 0, silent) {
+		t.Error("got an address from another VLAN, or one that has sent nothing")
 	}
 }

@@ -1,40 +1,124 @@
 package guestnet
 
-import "time"
+import (
+	"net"
+	"slices"
+	"strings"
+	"time"
 
-// If the link between two switches breaks, a host that is cut off from all others can be the only one that clients
-// reach. While its probes are lost, a host therefore watches for TCP acknowledgements to its guests. One that advances
-// proves that the uplink works in both directions, which mere traffic does not.
+	"github.com/hamgr/hamgr/hamgr/core"
+)
 
-// servedFor is how long such a proof keeps the host from failing.
-const servedFor = time.Minute
+// Real traffic counts for more than a probe. A switch may filter the probes, and if the link between two switches
+// breaks, a host that is cut off from all others can be the only one that clients reach. A host therefore watches for
+// replies to its guests. They prove that the uplink works in both directions, which mere traffic does not.
 
-// clients observes the guests' connections. It is not safe for concurrent use.
+const (
+	// servedFor is how long such a proof keeps the host from failing.
+	servedFor = time.Minute
+	// activeWithin is how shortly before the loss of the probes a guest must have had traffic, if its absence is to
+	// mean anything.
+	activeWithin = time.Minute
+)
+
+// clients observes the guests' traffic. It is not safe for concurrent use.
 type clients interface {
-	// served reports whether a client has acknowledged new data since the last call.
+	// served reports whether something that a guest sent has been answered since the last call.
 	served() bool
+	// lastFrame returns when served last found any frame for an address, or zero.
+	lastFrame(to net.HardwareAddr) time.Time
 	close()
 }
 
-// servesClients reports whether clients have recently reached the guests. Its first call starts watching them. The
-// caller holds the lock.
-func (w *worker) servesClients() bool {
-	if w.clients == nil && len(w.users.macs) > 0 {
-		var err error
-		if w.clients, err = w.watchClients(w.device, w.users.macs); err != nil {
-			w.Log.Debug("cannot watch the clients of a network", "network", w.name, "err", err)
-		}
+// observeClients reads what has arrived for the guests. The caller holds the lock, as for all methods in this file.
+func (w *worker) observeClients() {
+	if w.judge.problem != "" || w.device == "" || len(w.users.macs) == 0 {
+		w.forgetClients()
+		return
 	}
-	if w.clients != nil && w.clients.served() {
+	if watched := w.device + " " + joinMACs(w.users.macs); w.clients == nil || watched != w.watched {
+		opened, err := w.watchClients(w.device, w.users.macs)
+		if err != nil {
+			w.Log.Debug("cannot watch the clients of a network", "network", w.name, "err", err)
+			w.forgetClients()
+			return
+		}
+		if w.clients != nil {
+			w.clients.close()
+		}
+		w.clients, w.watched = opened, watched
+	}
+
+	if w.clients.served() {
 		w.servedAt = time.Now()
 	}
-	return time.Since(w.servedAt) < servedFor
+	heard := map[string]time.Time{}
+	for i, guest := range w.users.owners {
+		heard[guest] = latest(heard[guest], w.heard[guest], w.clients.lastFrame(w.users.macs[i]))
+	}
+	w.heard = heard
 }
 
-// forgetClients stops watching. The caller holds the lock.
+// forgetClients stops watching.
 func (w *worker) forgetClients() {
 	if w.clients != nil {
 		w.clients.close()
 	}
-	w.clients, w.servedAt = nil, time.Time{}
+	w.clients, w.servedAt, w.heard = nil, time.Time{}, nil
+}
+
+// overhearGuests tells the judge if frames from the guests of the surveyed hosts arrive here.
+func (w *worker) overhearGuests() {
+	var macs []string
+	for _, e := range w.exchanges {
+		macs = append(macs, strings.Fields(e.Guests)...)
+	}
+	if w.overhears(w.device, parseNetwork(w.name).vlan, macs) {
+		w.judge.overhear()
+	}
+}
+
+// noteLink records since when each guest has been without a link. Any other sample starts that time afresh.
+func (w *worker) noteLink(down bool) {
+	before := w.unlinked
+	w.unlinked = map[string]time.Time{}
+	if !down {
+		return
+	}
+	for _, guest := range w.users.guests {
+		since, known := before[guest]
+		if !known {
+			since = time.Now()
+		}
+		w.unlinked[guest] = since
+	}
+}
+
+// harmed returns the guests that a failed network has cut off for the last core.RebootPatience.
+func (w *worker) harmed() (guests []string) {
+	lastSign := w.probedAt
+	for _, at := range w.heard {
+		lastSign = latest(lastSign, at)
+	}
+	// If clients were served without probes, the probes are filtered, and the guests may simply be idle now.
+	silent := w.judge.lost > 0 && w.servedAt.IsZero() && time.Since(lastSign) >= core.RebootPatience
+
+	for _, guest := range w.users.guests {
+		since, down := w.unlinked[guest]
+		wasActive := !w.heard[guest].IsZero() && w.probedAt.Sub(w.heard[guest]) < activeWithin
+		if down && time.Since(since) >= core.RebootPatience || silent && wasActive {
+			guests = append(guests, guest)
+		}
+	}
+	return guests
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+func joinMACs(macs []net.HardwareAddr) string {
+	var list []string
+	for _, mac := range macs {
+		list = append(list, mac.String())
+	}
+	return strings.Join(list, " ")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,6 +31,7 @@ type site struct {
 	wires            map[apiv1.ProbeAddress]*fakeWire
 	tokens           uint32
 	frames, requests int
+	cleared          time.Time
 	watchers         int
 }
 
@@ -46,6 +48,8 @@ type fakeHost struct {
 	deaf, mute bool // its port drops incoming or outgoing frames
 	starved    bool // its process answers nothing
 	serving    bool // clients reach its guests
+	receiving  bool // frames arrive for its guests, but no replies
+	hearing    bool // frames arrive from the guests of other hosts
 }
 
 var (
@@ -90,10 +94,12 @@ func (s *site) do(change func()) {
 func (s *site) state() core.State {
 	state := core.State{Nodes: map[string]core.Node{}, Parts: map[string][]core.PartRecord{}}
 	s.do(func() { state.Protections = map[string]core.Protection{"g1": s.g1} })
+	var cleared time.Time
+	s.do(func() { cleared = s.cleared })
 	for _, h := range s.hosts {
 		state.Nodes[h.name] = core.Node{Name: h.name}
 		for _, part := range h.table.Parts() {
-			state.Parts[h.name] = append(state.Parts[h.name], core.PartRecord{Part: part})
+			state.Parts[h.name] = append(state.Parts[h.name], core.PartRecord{Part: part, Cleared: cleared})
 		}
 	}
 	return state
@@ -143,7 +149,7 @@ func (s *site) stays(d time.Duration, want string) {
 func (h *fakeHost) start() {
 	log := slog.New(slog.DiscardHandler)
 	m := New(Config{Node: h.name, State: h.site.state, Host: h.site.host, Health: &h.table, Log: log})
-	m.newDevices = func() devices { return devices{h.readUplink, h.openWire, h.watchClients} }
+	m.newDevices = func() devices { return devices{h.readUplink, h.openWire, h.watchClients, h.overhears} }
 	h.site.do(func() { h.monitor = m })
 
 	ctx, cancel := context.WithCancel(h.site.t.Context())
@@ -194,15 +200,29 @@ func (h *fakeHost) openWire(at hostnet.Access) (wire, error) {
 
 func (h *fakeHost) watchClients(string, []net.HardwareAddr) (clients, error) {
 	h.site.do(func() { h.site.watchers++ })
-	return fakeClients{h}, nil
+	return &fakeClients{fakeHost: h}, nil
 }
 
-type fakeClients struct{ *fakeHost }
+func (h *fakeHost) overhears(_ string, _ int, macs []string) (hears bool) {
+	h.site.do(func() { hears = h.hearing && slices.Contains(macs, guestMAC.String()) })
+	return hears
+}
 
-func (c fakeClients) close() { c.site.do(func() { c.site.watchers-- }) }
+type fakeClients struct {
+	*fakeHost
+	last time.Time
+}
 
-func (c fakeClients) served() (serving bool) {
-	c.site.do(func() { serving = c.serving })
+func (c *fakeClients) lastFrame(net.HardwareAddr) time.Time { return c.last }
+
+func (c *fakeClients) close() { c.site.do(func() { c.site.watchers-- }) }
+
+func (c *fakeClients) served() (serving bool) {
+	c.site.do(func() {
+		if serving = c.serving; serving || c.receiving {
+			c.last = time.Now()
+		}
+	})
 	return serving
 }
 
@@ -271,7 +291,7 @@ func idleWorker() (*worker, *fakeHost) {
 	h := &fakeHost{site: &site{wires: map[apiv1.ProbeAddress]*fakeWire{}}, name: "h1", uplink: plugged}
 	return &worker{
 		Config:  &Config{Node: h.name, State: h.site.state, Health: &h.table, Log: slog.New(slog.DiscardHandler)},
-		devices: devices{h.readUplink, h.openWire, h.watchClients},
+		devices: devices{h.readUplink, h.openWire, h.watchClients, h.overhears},
 		name:    "br0", bridge: "br0", device: "eth1", users: users{macs: []net.HardwareAddr{guestMAC}},
 	}, h
 }

@@ -39,8 +39,10 @@ const (
 	alone                    // no other host of the cluster is in this network
 	pending                  // another host is ready, but there is no result yet
 	lost                     // probes were lost, and either end may be at fault
+	lostByAll                // probes to several hosts were lost, and those hosts did not reach each other either
 	isolated                 // probes to several hosts were lost, while those hosts reached each other
 	connected                // probes passed in both directions
+	served                   // probes did not pass, but the guests exchange traffic with the outside
 )
 
 // judge derives the health of one network from samples of its link and from rounds of probes. It does no I/O.
@@ -54,17 +56,20 @@ type judge struct {
 	problemSince time.Time
 	linked       bool // a sample has had no problem
 
-	proven   bool // probes have passed, so the network does not filter them
-	last     outcome
-	lost     int  // rounds in a row without a connection
-	isolated int  // how many of them pointed to this host
-	outage   bool // the other hosts had no connection either
+	proven    bool // probes have passed, so the network does not filter them
+	carried   bool // real traffic has passed since the link came up
+	unreached bool // probes were lost, and nothing has shown since then that the network works
+	last      outcome
+	lost      int  // rounds in a row without a connection
+	isolated  int  // how many of them pointed to this host
+	lostByAll int  // how many of them in a row had that outcome
+	outage    bool // the other hosts had no connection either
 }
 
-// resumeJudge continues from an earlier process's report, so that a restart ends no failure.
+// resumeJudge continues from an earlier process's report, so that a restart ends no failure and no doubt.
 func resumeJudge(earlier core.Part, now time.Time) judge {
 	if earlier.Health != core.HealthFailed {
-		return judge{}
+		return judge{unreached: earlier.Cause == silentCause}
 	}
 	return judge{cause: earlier.Cause, lastBad: now, proven: earlier.Cause == silentCause}
 }
@@ -90,6 +95,7 @@ func (j *judge) sample(problem string, now time.Time) {
 	j.forgetLosses()
 	if bits.OnesCount8(j.samples) >= failedSamples {
 		j.cause = cmp.Or(j.cause, problem)
+		j.carried = false // The cable may return in another port.
 	}
 	if now.Sub(j.problemSince) >= rewordAfter {
 		j.cause = problem
@@ -103,23 +109,41 @@ func (j *judge) endFailure(now time.Time) {
 	if j.flapping {
 		stable = flappingStableAfter
 	}
-	needsProbes := j.cause == silentCause || j.proven && j.last != untested
-	if now.Sub(j.lastBad) >= stable && (j.last == connected || j.last == alone || !needsProbes) {
+	needsProbes := j.cause == silentCause || j.expectsProbes() && j.last != untested
+	works := j.last == connected || j.last == served || j.last == alone
+	if now.Sub(j.lastBad) >= stable && (works || !needsProbes) {
 		j.cause = ""
+	}
+}
+
+// expectsProbes reports whether probes passed until recently, so that their loss is news about this host's port.
+func (j *judge) expectsProbes() bool { return j.proven && !j.unreached }
+
+// overhear records that a frame from another host's guest has arrived. In a network that filters probes, that is the
+// only evidence for a host without guests. It shows just one direction, so it does not outweigh probes that can pass.
+func (j *judge) overhear() {
+	if !j.proven && j.isolated == 0 {
+		j.carried, j.unreached = true, false
 	}
 }
 
 // round records the outcome of a round of probes.
 func (j *judge) round(o outcome, now time.Time) {
 	j.last = o
+	if o != lostByAll {
+		j.lostByAll = 0
+	}
 	switch o {
-	case connected:
-		j.proven = true
+	case connected, served, alone:
+		j.proven, j.carried, j.unreached = j.proven || o == connected, j.carried || o == served, false
 		j.forgetLosses()
-	case untested, alone:
+	case untested:
 		j.forgetLosses()
 	case isolated:
 		j.isolated++
+		j.noteLoss(now)
+	case lostByAll:
+		j.lostByAll++
 		j.noteLoss(now)
 	case lost:
 		j.noteLoss(now)
@@ -136,7 +160,11 @@ func (j *judge) noteLoss(now time.Time) {
 
 	switch {
 	case !j.proven: // This host may be the only one that is in the right network.
-	case j.cause != "":
+		j.unreached = !j.carried || j.aloneCutOff()
+		return
+	case j.lostByAll >= doubtfulRounds: // A probe that fails everywhere says nothing about this host.
+		j.cause = ""
+	case j.cause == silentCause, j.cause != "" && j.expectsProbes():
 		j.lastBad = now
 		if j.lost >= doubtfulRounds {
 			j.cause = silentCause
@@ -145,6 +173,7 @@ func (j *judge) noteLoss(now time.Time) {
 		j.flapping = now.Sub(j.lastBad) < flappingWindow
 		j.cause, j.lastBad = silentCause, now
 	}
+	j.unreached = j.unreached || j.lost >= doubtfulRounds
 }
 
 func (j *judge) aloneCutOff() bool {
@@ -161,7 +190,7 @@ func (j *judge) verdict() (core.Health, string) {
 		return core.HealthFailed, j.cause
 	case !j.linked:
 		return core.HealthUnknown, j.problem
-	case j.aloneCutOff(), j.proven && j.lost >= doubtfulRounds:
+	case j.unreached:
 		return core.HealthUnknown, silentCause
 	}
 	return core.HealthOK, ""

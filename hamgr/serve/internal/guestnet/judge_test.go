@@ -11,7 +11,7 @@ import (
 // TestJudge replays histories. A dot is a good sample, and a capital letter is a sample with that problem. A lowercase
 // letter is the initial of a round's outcome.
 func TestJudge(t *testing.T) {
-	rounds := map[rune]outcome{'u': untested, 'p': pending, 'l': lost, 'i': isolated, 'c': connected}
+	rounds := map[rune]outcome{'u': untested, 'p': pending, 'l': lost, 'i': isolated, 'c': connected, 'a': lostByAll, 's': served}
 	times := strings.Repeat
 	for name, c := range map[string]struct {
 		history string
@@ -38,6 +38,12 @@ func TestJudge(t *testing.T) {
 		"the other hosts have gone":     {".ciiiu......", core.HealthFailed, silentCause},
 		"probes have only just passed":  {".ciii....lc...", core.HealthFailed, silentCause},
 		"a port falls silent again":     {".ciiic....iiic....", core.HealthFailed, silentCause},
+		"never seen working":            {".plu", core.HealthUnknown, silentCause},
+		"only traffic has passed":       {".lsllllll", core.HealthOK, ""},
+		"only the others' probes pass":  {".siii", core.HealthUnknown, silentCause},
+		"traffic ends a failure":        {".ciiis....", core.HealthOK, ""},
+		"probes fail everywhere":        {".ciiiaaaaaa", core.HealthUnknown, silentCause},
+		"they do so only briefly":       {".ciiiaaaaaia", core.HealthFailed, silentCause},
 		"a few losses":                  {".clllll", core.HealthOK, ""},
 		"many losses":                   {".cllllll", core.HealthUnknown, silentCause},
 		"late after an outage":          {".cllllll" + times("i", 14), core.HealthUnknown, silentCause},
@@ -60,10 +66,10 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestOnlyAFailureIsResumed(t *testing.T) {
+func TestRestartEndsNoDoubt(t *testing.T) {
 	j := resumeJudge(core.Part{Health: core.HealthUnknown, Cause: silentCause}, time.Now())
 	j.sample("", time.Now())
-	if got, cause := j.verdict(); got != core.HealthOK {
-		t.Errorf("got %s (%q), want %s", got, cause, core.HealthOK)
+	if got, cause := j.verdict(); got != core.HealthUnknown {
+		t.Errorf("got %s (%q), want %s", got, cause, core.HealthUnknown)
 	}
 }

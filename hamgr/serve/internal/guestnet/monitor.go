@@ -8,8 +8,8 @@
 //	worker.go   samples the link of one network, and publishes its health
 //	probes.go   exchanges frames with other hosts, to find a port that has a link but does not forward
 //	socket.go   sends and counts those frames
-//	clients.go  notices that clients still reach the guests, although probes are lost
-//	acks.go     captures the TCP acknowledgements that prove that
+//	clients.go  weighs the guests' real traffic, and decides which guests are harmed
+//	acks.go     observes that traffic in the kernel
 //	rawread.go  reads raw sockets without blocking
 //	judge.go    turns samples and probes into a health, without I/O
 //

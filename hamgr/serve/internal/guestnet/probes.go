@@ -88,10 +88,12 @@ func (w *worker) conclude(result outcome) {
 		w.wire.send(w.partner, echoRequest)
 	}
 
-	if result == connected || result == untested || result == alone || !w.judge.proven {
-		w.forgetClients()
-	} else if w.servesClients() && result == isolated {
-		result = lost
+	w.observeClients()
+	if result == connected || w.judge.last == connected { // That traffic may have preceded a fault.
+		w.servedAt, w.probedAt = time.Time{}, time.Now()
+	}
+	if time.Since(w.servedAt) < servedFor {
+		result = served
 	}
 	w.judge.round(result, time.Now())
 	w.publish()
@@ -144,7 +146,9 @@ func (w *worker) answer(request apiv1.NetworkProbe) (apiv1.NetworkProbeReply, er
 		return apiv1.NetworkProbeReply{}, err
 	}
 	w.send(request.From, request.Frames)
-	return apiv1.NetworkProbeReply{Address: w.wire.address(), Received: received, Successes: w.successes}, nil
+	return apiv1.NetworkProbeReply{
+		Address: w.wire.address(), Received: received, Successes: w.successes, Guests: joinMACs(w.users.macs),
+	}, nil
 }
 
 // finishSurvey evaluates the other hosts' answers. own is the address from which the probes were sent.
@@ -168,6 +172,9 @@ func (w *worker) finishSurvey(own apiv1.ProbeAddress, replies map[string]apiv1.N
 
 	result, partner := compare(w.exchanges, exchanges)
 	w.exchanges, w.partner = exchanges, exchanges[partner].Address
+	if result == lost || result == lostByAll {
+		w.overhearGuests()
+	}
 	w.conclude(result)
 }
 
@@ -188,6 +195,8 @@ func compare(previous, current map[string]exchange) (_ outcome, partner string) 
 	switch {
 	case unreached > 1 && othersConnected:
 		return isolated, ""
+	case unreached > 1:
+		return lostByAll, ""
 	case unreached > 0:
 		return lost, ""
 	case len(current) > 0:

@@ -61,7 +61,9 @@ func TestTwoHostsDoNotGuess(t *testing.T) {
 		})
 
 		s.hosts[0].setUplink(unplugged)
-		s.after(6*time.Second, "failed healthy")
+		s.after(6*time.Second, "failed unknown")
+		s.hosts[0].setUplink(plugged)
+		s.after(4*time.Second, "unknown unknown")
 	})
 }
 
@@ -92,6 +94,10 @@ func TestSwitchStopsForwardingAndReturnsPortByPort(t *testing.T) {
 		s.after(10*time.Second, "unknown unknown healthy healthy")
 		s.hosts[1].setSilent(false)
 		s.after(10*time.Second, "failed "+allHealthy)
+
+		s.hosts[1].setSilent(true)
+		s.hosts[2].setSilent(true)
+		s.after(time.Minute, "unknown unknown unknown unknown")
 	})
 }
 
@@ -115,11 +121,11 @@ func TestProbesThatNeverPassedCauseNoFailure(t *testing.T) {
 	}, func(s *site) { s.hosts[0].mute = true })
 
 	simulate(t, 2, func(s *site) {
-		s.stays(time.Minute, "healthy healthy")
+		s.stays(time.Minute, "unknown unknown")
 		s.hosts[0].setUplink(unplugged)
-		s.after(2*time.Second, "failed healthy")
+		s.after(2*time.Second, "failed unknown")
 		s.hosts[0].setUplink(plugged)
-		s.after(3*time.Second, "healthy healthy")
+		s.after(4*time.Second, "unknown unknown")
 	}, func(s *site) { s.hosts[0].mute = true })
 }
 
@@ -162,24 +168,6 @@ func TestLateEchoProvesNothing(t *testing.T) {
 func TestHostWithoutAnUplinkMakesNoSurvey(t *testing.T) {
 	if new(worker).surveyIsDue() {
 		t.Error("got a survey, want none")
-	}
-}
-
-func TestClientsAreWatchedOnlyWhileProbesAreMissing(t *testing.T) {
-	for _, c := range []struct {
-		proven       bool
-		result, want outcome
-		watchers     int
-	}{
-		{true, connected, connected, 0}, {true, untested, untested, 0}, {true, alone, alone, 0},
-		{true, pending, pending, 1}, {true, isolated, lost, 1}, {false, isolated, isolated, 0},
-	} {
-		w, h := idleWorker()
-		w.wire, w.judge.proven, h.serving = &stubWire{}, c.proven, true
-		w.conclude(c.result)
-		if w.judge.last != c.want || h.site.watchers != c.watchers {
-			t.Errorf("got outcome %d and %d watchers, want %+v", w.judge.last, h.site.watchers, c)
-		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 type users struct {
 	guests, replicas []string
 	macs             []net.HardwareAddr // of the guests' interfaces in this network
+	owners           []string           // the guest of each of macs
 }
 
 func (u users) none() bool { return len(u.guests)+len(u.replicas) == 0 }
@@ -48,7 +49,9 @@ func wantedNetworks(s core.State, host string, attached map[string]attachment) m
 			switch host {
 			case p.Primary:
 				u.guests = append(u.guests, guest)
-				u.macs = append(u.macs, attached[guest].macs[name]...)
+				for _, mac := range attached[guest].macs[name] {
+					u.macs, u.owners = append(u.macs, mac), append(u.owners, guest)
+				}
 			case p.Backup:
 				u.replicas = append(u.replicas, guest)
 			}
@@ -59,11 +62,11 @@ func wantedNetworks(s core.State, host string, attached map[string]attachment) m
 }
 
 // reported returns a host's last report about a network, or the zero value.
-func reported(s core.State, host, name string) core.Part {
+func reported(s core.State, host, name string) core.PartRecord {
 	for _, r := range s.Parts[host] {
 		if r.Kind == core.NetworkPart && r.Name == name {
-			return r.Part
+			return r
 		}
 	}
-	return core.Part{}
+	return core.PartRecord{}
 }

@@ -30,6 +30,7 @@ type worker struct {
 	unreadable bool // the last sample has failed
 	published  bool
 	judge      judge
+	cleared    time.Time // the last core.PartRecord.Cleared that was acted on
 	access     hostnet.Access
 	wire       wire // nil unless the link forwards
 
@@ -39,8 +40,12 @@ type worker struct {
 	unconnected int                 // rounds since probes last passed, or since the link came back
 	successes   uint64              // rounds in which probes have passed
 
-	clients  clients // nil unless probes are missing
-	servedAt time.Time
+	clients  clients              // nil without a link or without guests
+	watched  string               // the uplinks and addresses for which it was opened
+	probedAt time.Time            // the latest time at which probes may have passed
+	servedAt time.Time            // when a guest last got a reply; zero unless that was after probedAt
+	heard    map[string]time.Time // by guest: when a frame last arrived for it
+	unlinked map[string]time.Time // by guest: since when it has had no link
 }
 
 // devices is a worker's access to the kernel.
@@ -48,16 +53,20 @@ type devices struct {
 	readUplink   func(ctx context.Context, bridge string, vlan int) (hostnet.Uplink, error)
 	openWire     func(hostnet.Access) (wire, error)
 	watchClients func(uplinks string, macs []net.HardwareAddr) (clients, error)
+	overhears    func(uplinks string, vlan int, macs []string) bool
 }
 
-func kernelDevices() devices { return devices{new(hostnet.UplinkReader).Read, openSocket, watchAcks} }
+func kernelDevices() devices {
+	return devices{new(hostnet.UplinkReader).Read, openSocket, watchAcks, hasLearned}
+}
 
 // startWorker starts following a network, beginning with what this host has last reported about it.
 func startWorker(ctx context.Context, c *Config, d devices, libvirt Libvirt, name string, u users) *worker {
 	earlier := reported(c.State(), c.Node, name)
 	w := &worker{
 		Config: c, devices: d, name: name, users: u,
-		device: earlier.Device, published: earlier.Name != "", judge: resumeJudge(earlier, time.Now()),
+		device: earlier.Device, published: earlier.Name != "", judge: resumeJudge(earlier.Part, time.Now()),
+		cleared: earlier.Cleared,
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -112,7 +121,11 @@ func (w *worker) sample(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer w.publish()
+	if cleared := reported(w.State(), w.Node, w.name).Cleared; !cleared.IsZero() && !cleared.Equal(w.cleared) {
+		w.cleared, w.judge, w.unconnected = cleared, judge{}, 0
+	}
 	w.sampled, w.unreadable = true, err != nil
+	w.noteLink(err == nil && uplink.Problem != "")
 	if err != nil {
 		w.Log.Debug("cannot read the link of a network", "network", w.name, "err", err)
 		return
@@ -130,6 +143,7 @@ func (w *worker) sample(ctx context.Context) {
 		return
 	}
 	w.judge.sample(uplink.Problem, time.Now())
+	w.observeClients()
 }
 
 // connect moves the wire to another device, or closes it. The caller holds the lock.
@@ -165,6 +179,13 @@ func (w *worker) publish() {
 		Kind: core.NetworkPart, Name: w.name, Device: w.device, Guests: w.users.guests, Replicas: w.users.replicas,
 	}
 	part.Health, part.Cause = w.judge.verdict()
+	switch {
+	case part.Health == core.HealthFailed:
+		part.Harmed = w.harmed()
+	case part.Cause == silentCause && reported(w.State(), w.Node, w.name).Health.Faulty():
+		// The failure is over, but only a healthy report ends it in the cluster's record. The doubt follows.
+		part.Health, part.Cause = core.HealthOK, ""
+	}
 	if w.unreadable && part.Health == core.HealthOK {
 		part.Health, part.Cause = core.HealthUnknown, "its bridge cannot be read"
 	}

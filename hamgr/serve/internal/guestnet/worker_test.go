@@ -195,11 +195,42 @@ func TestStopWaitsForASampleAndClosesAllSockets(t *testing.T) {
 		}
 		w := startWorker(t.Context(), idle.Config, idle.devices, h, idle.name, idle.users)
 		synctest.Wait()
-		w.servesClients()
+		w.device = "eth1"
+		w.observeClients()
 
 		w.stop()
 		if open := len(h.site.wires) + h.site.watchers; open > 0 || !finished.Load() {
 			t.Errorf("got %d sockets and a finished sample: %t, want 0 and true", open, finished.Load())
 		}
+	})
+}
+
+func TestDoubtDoesNotKeepAFailureOnRecord(t *testing.T) {
+	w, h := idleWorker()
+	h.site.hosts, w.judge.unreached = []*fakeHost{h}, true
+	h.table.Set(core.Part{Kind: core.NetworkPart, Name: w.name, Health: core.HealthFailed})
+	for _, want := range []string{"healthy", "unknown"} {
+		w.sample(t.Context())
+		if got := h.site.healths(); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestOperatorClearsAVerdictOnce(t *testing.T) {
+	simulate(t, 3, func(s *site) {
+		h1 := s.hosts[0]
+		h1.setSilent(true)
+		s.after(7*time.Second, firstFailed)
+		s.do(func() { s.cleared = time.Now() })
+		s.after(10*time.Second, "unknown healthy healthy")
+
+		h1.setSilent(false)
+		s.after(4*time.Second, allHealthy)
+		h1.setSilent(true)
+		s.after(7*time.Second, firstFailed)
+		h1.stop()
+		h1.start()
+		s.stays(10*time.Second, firstFailed)
 	})
 }
