@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -35,7 +36,7 @@ func (c *Cluster) borrowStates() {
 		case <-c.store.wal.failed:
 		}
 
-		for c.LogFault() != nil || c.machine.isAheadOfLog() {
+		for c.mustBorrow() {
 			if err := c.borrowState(); err != nil && throttle.Allow("borrow") {
 				c.log.Warn("this node can neither store the Raft log nor follow the leader without it", "err", err)
 			}
@@ -46,11 +47,24 @@ func (c *Cluster) borrowStates() {
 	}
 }
 
+// mustBorrow reports whether the log cannot keep the state current. A repaired log first has to catch up.
+func (c *Cluster) mustBorrow() bool {
+	log := c.store.wal
+	return log.fault() != nil || log.waitsFor(&log.slow) || c.machine.isAheadOfLog()
+}
+
 // borrowState asks the leader once for a newer state. It does not wait for a leader that has been replaced.
+//
+// A node that knows no other leader asks all nodes, and takes the first answer. It may be rejecting the leader's
+// heartbeats because of a term that it could not store.
 func (c *Cluster) borrowState() error {
-	leader, addr := c.Leader()
-	if leader == "" || leader == c.cfg.Node || c.cfg.StateAfter == nil {
+	if c.cfg.StateAfter == nil {
 		return nil
+	}
+	leader, addr := c.Leader()
+	lenders := map[string]string{leader: addr}
+	if leader == "" || leader == c.cfg.Node {
+		lenders = c.Known()
 	}
 
 	var wg sync.WaitGroup
@@ -65,9 +79,25 @@ func (c *Cluster) borrowState() error {
 		})
 	})
 
+	results := make(chan error, len(lenders))
+	for name, addr := range lenders {
+		wg.Go(func() { results <- c.borrowFrom(ctx, name, addr) })
+	}
+	var failures error
+	for range lenders {
+		err := <-results
+		if err == nil {
+			return nil
+		}
+		failures = errors.Join(failures, err)
+	}
+	return failures
+}
+
+func (c *Cluster) borrowFrom(ctx context.Context, name, addr string) error {
 	s, err := c.cfg.StateAfter(ctx, addr, c.machine.state.Load().Index)
 	if err != nil {
-		return fmt.Errorf("get the state from %s: %w", leader, err)
+		return fmt.Errorf("get the state from %s: %w", name, err)
 	}
 	c.machine.borrow(&s)
 	return nil

@@ -80,3 +80,47 @@ func TestBorrowedStateNeverGoesBackwards(t *testing.T) {
 		t.Errorf("got the borrowed floor %d, want the state that the log has produced", got)
 	}
 }
+
+// A manager whose disk dies as it is offered the leadership raises its term only in memory, and may tell nobody.
+func TestManagerWithAnUnsavedTermStillFollows(t *testing.T) {
+	l := newLab(t, nil)
+	l.start("h1", "h2", "h3")
+	l.register("h1", "h2", "h3")
+	l.settled()
+	name, leader := l.leader()
+	follower := othersThan(name)[0]
+	broken := l.hosts[follower]
+	breakLog(t, broken.store.wal)
+	l.protect("g1", "h1", "h2")
+	l.until("the log fails", func() bool { return broken.LogFault() != nil })
+
+	// This heartbeat has the same effect, whatever the order in which an election would ask the others.
+	id, addr := raft.ServerID(follower), raft.ServerAddress(address(follower))
+	heartbeat := raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte(addr)}, Term: 1000,
+	}
+	l.until("it knows no leader", func() bool {
+		_ = leader.transport.NetworkTransport.AppendEntries(id, addr, &heartbeat, new(raft.AppendEntriesResponse))
+		known, _ := broken.Leader()
+		return known == "" && broken.raft.CurrentTerm() >= heartbeat.Term
+	})
+
+	l.answer(name, nil)
+	l.protect("g2", "h1", "h2")
+	l.sees(follower, "the next decision", has("g2", core.Syncing, 1))
+	l.answer(othersThan(name)[1], nil)
+	if broken.borrowState() == nil {
+		t.Error("got no error although no node answers, want one")
+	}
+}
+
+func TestBorrowingLastsUntilTheRepairedLogHasCaughtUp(t *testing.T) {
+	c := &Cluster{store: &store{wal: new(watchedLog)}, machine: newMachine(nil)}
+	c.machine.borrow(&core.State{Index: 5})
+	for _, logged := range []uint64{4, 5} {
+		c.machine.publish(&core.State{Index: logged})
+		if got := c.mustBorrow(); got != (logged < 5) {
+			t.Errorf("with %d of 5 entries: got borrowing: %t", logged, got)
+		}
+	}
+}

@@ -80,8 +80,7 @@ func Open(cfg Config) (_ *Cluster, err error) {
 	c.loadRoster()
 	c.manager = c.newManager()
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.wg.Go(c.watchDisk)
-	c.wg.Go(func() { c.store.wal.watchStalls(c.down, time.Tick(hangTick)) })
+	c.wg.Go(func() { c.store.wal.watchStalls(c.down) })
 	c.wg.Go(c.resumeLog)
 	c.wg.Go(c.borrowStates)
 	c.watchRaft()
@@ -285,8 +284,7 @@ type Config struct {
 	// Candidates knows which hosts can take which guests; nil: every host can take every guest.
 	Candidates *Candidates
 
-	// Indispensable reports whether this process may hold the last copy of a guest's memory. It then waits for a log
-	// that hangs, instead of exiting. It may be nil.
+	// Indispensable is ignored. The process always waits for a log that hangs.
 	Indispensable func(core.State) bool
 
 	// LeaseWait is package lease's W, the same as the detector's timeout; 250 ms if 0.

@@ -1,6 +1,10 @@
 package cluster
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
 
 // newPeers wraps a transport. Its goroutine stops when closed is closed.
 func newPeers(t *raft.NetworkTransport, log *watchedLog, floor position, closed <-chan struct{}) *peers {
@@ -30,9 +34,22 @@ func (p *peers) relay(closed <-chan struct{}) {
 		case *raft.RequestVoteRequest:
 			p.presentAsVoter(&q.RPCHeader)
 		}
+		p.deliver(rpc, closed)
+	}
+}
+
+// deliver passes a request to Raft's main loop, unless that turns out to be waiting for a stalled disk. Otherwise each
+// of the leader's attempts would keep a connection open until the disk returns.
+func (p *peers) deliver(rpc raft.RPC, closed <-chan struct{}) {
+	for {
 		select {
 		case p.incoming <- rpc:
+			return
 		case <-closed:
+			return
+		case <-time.After(stallTick):
+		}
+		if p.abstain(rpc) {
 			return
 		}
 	}

@@ -11,9 +11,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -25,7 +23,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/test/check"
 )
 
 // opened is the store in a directory.
@@ -165,43 +162,6 @@ func TestLogOutlivesACutOffIndex(t *testing.T) {
 			}
 		})
 	}
-}
-
-// TestDiskHangs: the process ends when one write lasts too long, and not when the disk is slow.
-func TestDiskHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock goes on only when the watch has dealt with a tick
-		ended := make(chan string, 1)
-		d := &watchedLog{dir: "/some/dir", exit: func(why string) { ended <- why }}
-		var lastCopy atomic.Bool
-		go d.watch(t.Context().Done(), time.Tick(hangTick), lastCopy.Load)
-		time.Sleep(hangTick / 2) // writes begin and end between two ticks
-		write := func(ticks time.Duration) {
-			_ = d.writes.During(func() error { time.Sleep(ticks * hangTick); return nil })
-		}
-		for range 3 {
-			write(hangTicks)
-			write(hangTicks)
-			time.Sleep(2 * hangTicks * hangTick) // nothing is written
-		}
-		lastCopy.Store(true)
-		go write(5 * hangTicks)
-		for i, want := range []bool{true, true, false} {
-			if time.Sleep(2 * hangTicks * hangTick); d.hangs() != want {
-				t.Errorf("look %d: got hangs: %v", i, !want)
-			}
-		}
-		lastCopy.Store(false)
-		if len(ended) > 0 {
-			t.Fatalf("a slow disk has ended the process: %s", check.Receive(t, ended, "the reason"))
-		}
-		write(hangTicks + 1)
-		if len(ended) == 0 {
-			t.Fatal("the process goes on though its disk hangs")
-		}
-		if why := check.Receive(t, ended, "the reason"); !strings.Contains(why, "/some/dir has not returned for 30s") {
-			t.Error(why)
-		}
-	})
 }
 
 // TestWritesAreWatched: all those that Raft waits for.

@@ -35,6 +35,7 @@ type logFaults struct {
 	mu          sync.Mutex // never held during I/O
 	suspension  error      // why writes are rejected
 	lastAppend  error      // the result of the last attempt to store entries
+	highestTerm uint64     // the highest term that Raft has asked to store
 	unsavedTerm uint64     // the highest term that could not be stored, or 0
 }
 
@@ -113,7 +114,8 @@ func (d *watchedLog) noteAppend(result error) {
 func (d *watchedLog) postponeTerm(term uint64) {
 	d.faults.mu.Lock()
 	defer d.faults.mu.Unlock()
-	d.faults.unsavedTerm = max(d.faults.unsavedTerm, term)
+	d.faults.highestTerm = max(d.faults.highestTerm, term)
+	d.faults.unsavedTerm = d.faults.highestTerm
 }
 
 // saveTerm stores a postponed term, if there is one.
@@ -192,10 +194,12 @@ func (d *watchedLog) Set(key, value []byte) error {
 
 // SetUint64 implements raft.StableStore.
 func (d *watchedLog) SetUint64(key []byte, value uint64) error {
-	err := d.write(func() error { return d.WAL.SetUint64(key, value) })
-	if err != nil && string(key) == termKey {
-		d.postponeTerm(value)
-		return nil
+	if string(key) != termKey {
+		return d.write(func() error { return d.WAL.SetUint64(key, value) })
 	}
-	return err
+
+	// Heartbeats store terms concurrently. One that has waited for a stalled disk must not overwrite a newer one.
+	d.postponeTerm(value)
+	_ = d.write(func() error { return nil }) // After an error, the term stays postponed.
+	return nil
 }

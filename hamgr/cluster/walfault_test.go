@@ -123,11 +123,15 @@ func TestUnreadablePageSuspendsTheLog(t *testing.T) {
 func TestStalledWriteIsAFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &watchedLog{failed: make(chan struct{}, 1)}
-		go log.watchStalls(t.Context().Done(), time.Tick(hangTick))
+		go log.watchStalls(t.Context().Done())
 		check.Must(t, log.write(func() error {
 			time.Sleep(10 * time.Second)
 			wantError(t, "a slow write", log.fault(), nil)
-			check.Receive(t, log.failed, "the stall")
+			check.Receive(t, log.failed, "the slow write")
+			if c := (&Cluster{store: &store{wal: log}, machine: newMachine(nil)}); !c.mustBorrow() {
+				t.Error("got no borrowing during a slow write, want it")
+			}
+			time.Sleep(time.Hour)
 			wantError(t, "a stalled write", log.fault(), os.ErrDeadlineExceeded)
 			return log.SetUint64([]byte(termKey), 7) // A new leader's heartbeat must not wait.
 		}))
@@ -161,4 +165,13 @@ func TestSuspendedLogRejectsOtherChanges(t *testing.T) {
 	log.setSuspension(unix.EIO)
 	wantError(t, "a deletion", log.DeleteRange(1, 1), unix.EIO)
 	wantError(t, "a vote", log.Set([]byte("LastVoteCand"), []byte("h2")), unix.EIO)
+}
+
+func TestLateTermDoesNotOverwriteANewerOne(t *testing.T) {
+	log := logWithOneEntry(t)
+	check.Must(t, log.SetUint64([]byte(termKey), 8))
+	check.Must(t, log.SetUint64([]byte(termKey), 7))
+	if got, err := log.GetUint64([]byte(termKey)); got != 8 {
+		t.Errorf("got the term %d (%v), want 8", got, err)
+	}
 }

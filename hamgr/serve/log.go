@@ -6,6 +6,9 @@ import (
 	"log/slog"
 	"os"
 	"regexp"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/coreos/go-systemd/v22/journal"
 
@@ -26,9 +29,54 @@ func Log(cfg config.Config) *slog.Logger {
 // logOutput returns standard error, with priority prefixes if it is connected to systemd's journal.
 func logOutput() io.Writer {
 	if toJournal, err := journal.StderrIsJournalStream(); err == nil && toJournal {
-		return priorityWriter{os.Stderr}
+		return priorityWriter{toJournald()}
 	}
 	return os.Stderr
+}
+
+const (
+	// logPatience is how long the author of a line waits for the journal.
+	logPatience = 20 * time.Millisecond
+	// logBacklog is the number of lines that are kept while the journal accepts none. Later ones are dropped.
+	logBacklog = 4096
+)
+
+var toJournald = sync.OnceValue(func() logQueue { return newLogQueue(os.Stderr) })
+
+// logQueue keeps a journal whose disk stalls from blocking the daemon, which systemd's watchdog would then kill.
+type logQueue chan queuedLine
+
+type queuedLine struct {
+	text    []byte
+	written chan struct{}
+}
+
+// newLogQueue starts a goroutine that runs until the queue is closed.
+func newLogQueue(to io.Writer) logQueue {
+	q := make(logQueue, logBacklog)
+	go func() {
+		for line := range q {
+			_, _ = to.Write(line.text) // There is nowhere to report an error.
+			close(line.written)
+		}
+	}()
+	return q
+}
+
+// Write waits for a journal that keeps up, so that the last line before an exit is not lost.
+func (q logQueue) Write(text []byte) (int, error) {
+	line, keepsUp := queuedLine{slices.Clone(text), make(chan struct{})}, len(q) == 0
+	select {
+	case q <- line:
+	default:
+	}
+	if keepsUp {
+		select {
+		case <-line.written:
+		case <-time.After(logPatience):
+		}
+	}
+	return len(text), nil
 }
 
 // priorityWriter prefixes each log line with its syslog priority, so that journalctl -p works (see sd-daemon(3)).

@@ -2,9 +2,12 @@ package serve
 
 import (
 	"bytes"
+	"io"
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/logs"
@@ -28,4 +31,25 @@ func TestPriorities(t *testing.T) {
 	if !strings.Contains(lines[3], `what=solo domain=web1 host=h2 target="" generation=0 cause="no heartbeat"`) {
 		t.Error(lines[3])
 	}
+}
+
+func TestStalledJournalDoesNotBlockTheDaemon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		journal, stream := io.Pipe()
+		q, began := newLogQueue(stream), time.Now()
+		defer close(q)
+		for range 2 * logBacklog {
+			q.Write([]byte("x"))
+		}
+		time.AfterFunc(time.Second, func() { stream.Close() })
+		waited := time.Since(began)
+		if kept, _ := io.ReadAll(journal); waited != 2*logPatience || len(kept) != logBacklog+1 {
+			t.Errorf("got %d lines and a wait of %v, want the backlog and two short waits", len(kept), waited)
+		}
+
+		began = time.Now()
+		if n, _ := q.Write([]byte("x")); n != 1 || time.Since(began) > 0 {
+			t.Errorf("got %d bytes after %v, want 1 at once", n, time.Since(began))
+		}
+	})
 }

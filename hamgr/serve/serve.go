@@ -80,7 +80,6 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		StayOnFailedParts: !cfg.LeaveFailedParts,
 		StateAfter:        n.stateAfter,
 		RebootDelay:       cfg.Heartbeat.RebootDelay,
-		Indispensable:     func(s core.State) bool { return holdsLastCopy(cfg.Node, s, n.Host) },
 	}
 	role.Register(&of)
 	if n.cluster, err = cluster.Open(of); err != nil {
@@ -260,6 +259,7 @@ func (n *Node) watchPeers(role Role, part Parts) (err error) {
 	part("alarms", func(ctx context.Context) error { n.alarms.Run(ctx); return nil })
 	part("leader", func(ctx context.Context) error { n.cluster.RunLeader(ctx, n.detector); return nil })
 	part("peers", n.followNodes)
+	part("known nodes", n.rememberNodes)
 	part("network", func(ctx context.Context) error {
 		n.Network.Watch(ctx, n.cluster.IsLeader, n.detector.Changed)
 		return nil
@@ -284,7 +284,6 @@ func (n network) Faults() []core.Unfit {
 func (n *Node) followNodes(ctx context.Context) error {
 	changed, stop := n.cluster.Watch()
 	defer stop()
-	var known config.Known
 	for {
 		select {
 		case <-ctx.Done():
@@ -293,6 +292,20 @@ func (n *Node) followNodes(ctx context.Context) error {
 		}
 		n.detector.SetPeers(n.peers())
 		n.Endpoint.CloseRemoved()
+	}
+}
+
+// rememberNodes saves the list of nodes. It is separate from followNodes, which must not wait for a stalled disk.
+func (n *Node) rememberNodes(ctx context.Context) error {
+	changed, stop := n.cluster.Watch()
+	defer stop()
+	var known config.Known
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
 		if now := n.known(); !now.Equal(known) {
 			known = now
 			// The node must find the cluster after a restart, whichever nodes have been replaced meanwhile.

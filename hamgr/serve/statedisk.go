@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"errors"
+	"os"
 	"syscall"
 	"time"
 
@@ -36,9 +37,9 @@ func (n *Node) watchStateDisk(ctx context.Context) error {
 	return nil
 }
 
-// withLogFault adds a fault of the Raft log to the result of the probe. Only an error of the device is a failure, which
-// moves guests; a lack of memory or file descriptors is not. The cause omits the error's file names and indexes,
-// because each new text would be another report.
+// withLogFault adds a fault of the Raft log to the result of the probe. A hung write or an error of the device is a
+// failure, which moves guests; a lack of memory or file descriptors is not. The cause omits the error's file names and
+// indexes, because each new text would be another report.
 func withLogFault(part core.Part, fault error) core.Part {
 	if fault == nil || part.Health == core.HealthFailed {
 		return part
@@ -46,6 +47,9 @@ func withLogFault(part core.Part, fault error) core.Part {
 
 	errno, known := errors.AsType[syscall.Errno](fault)
 	switch {
+	case errors.Is(fault, os.ErrDeadlineExceeded):
+		part.Health, part.Hung, part.Cause = core.HealthFailed, true, "a write to the Raft log does not complete"
+		return part
 	case diskhealth.IsDeviceError(fault):
 		part.Health = core.HealthFailed
 	case errno == syscall.ENOSPC || errno == syscall.EDQUOT:

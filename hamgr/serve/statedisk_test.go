@@ -12,6 +12,7 @@ import (
 
 func TestWithLogFault(t *testing.T) {
 	const unwritable = "the Raft log cannot be written"
+	const hung = "a write to the Raft log does not complete"
 	for name, c := range map[string]struct {
 		probed core.Health
 		fault  error
@@ -23,7 +24,7 @@ func TestWithLogFault(t *testing.T) {
 		"no space":       {core.HealthOK, syscall.ENOSPC, core.HealthFull, unwritable + " (no space left on device)"},
 		"a quota":        {core.HealthOK, syscall.EDQUOT, core.HealthFull, unwritable + " (disk quota exceeded)"},
 		"no descriptors": {core.HealthOK, syscall.EMFILE, core.HealthStalled, unwritable + " (too many open files)"},
-		"a stall":        {core.HealthOK, os.ErrDeadlineExceeded, core.HealthStalled, unwritable},
+		"a stall":        {core.HealthOK, os.ErrDeadlineExceeded, core.HealthFailed, hung},
 		"an I/O error":   {core.HealthFull, syscall.EIO, core.HealthFailed, unwritable + " (input/output error)"},
 		"another error":  {core.HealthOK, errors.New("entry 7"), core.HealthStalled, unwritable},
 		"a consequence":  {core.HealthFull, errors.New("sealed"), core.HealthFull, "probe"},

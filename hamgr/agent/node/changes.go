@@ -2,10 +2,12 @@ package node
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -15,7 +17,10 @@ import (
 // Changes records what hamgr has changed on this host for its guests. The record survives reboots, so that hamgr
 // release can undo the changes without a daemon and without the cluster.
 type Changes struct {
-	path string
+	path   string
+	writes durable.Queue
+	// settled has the entries that are in the file, and that no write in progress changes.
+	settled atomic.Pointer[map[string]protocol.Change]
 
 	mu      sync.Mutex // guards the fields below and the file
 	all     map[string]protocol.Change
@@ -39,7 +44,9 @@ func changesFile(dataDir string) string { return filepath.Join(dataDir, "guests.
 // rebuilds it.
 func openChanges(dataDir string) *Changes {
 	all, err := ReadChanges(dataDir)
-	return &Changes{path: changesFile(dataDir), all: all, unknown: err != nil}
+	c := &Changes{path: changesFile(dataDir), all: all, unknown: err != nil}
+	c.settled.Store(&all)
+	return c
 }
 
 // Follow records the changes that a cluster state requires on this host. Call it before making them.
@@ -47,6 +54,10 @@ func (c *Changes) Follow(node string, s core.State) error {
 	if s.Index == 0 { // no state has arrived yet
 		return nil
 	}
+	return c.writes.Do(func() error { return c.follow(node, s) })
+}
+
+func (c *Changes) follow(node string, s core.State) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.all
@@ -64,11 +75,21 @@ func (c *Changes) Follow(node string, s core.State) error {
 // Copied records that a guest may run on another host from now on, because that host is about to receive a copy or may
 // start the guest.
 func (c *Changes) Copied(p core.Protection) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	next := maps.Clone(c.all)
-	next[p.Domain] = protocol.Change{UUID: p.UUID, Autostart: p.Autostart, Copied: true}
-	return c.saveLocked(next)
+	change := protocol.Change{UUID: p.UUID, Autostart: p.Autostart, Copied: true}
+	if settled := c.settled.Load(); settled != nil && (*settled)[p.Domain] == change {
+		return nil // The guest can leave this host even if another guest's write has stalled.
+	}
+	err := c.writes.Do(func() error {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		next := maps.Clone(c.all)
+		next[p.Domain] = change
+		return c.saveLocked(next)
+	})
+	if errors.Is(err, durable.ErrStalled) {
+		return fmt.Errorf("write %s: %w", c.path, err)
+	}
+	return err
 }
 
 // ForgetChange removes a guest from the record after its changes were undone. The daemon must not be running.
@@ -89,10 +110,14 @@ func (c *Changes) saveLocked(next map[string]protocol.Change) error {
 	if maps.Equal(c.all, next) && !c.unknown {
 		return nil
 	}
+	kept := maps.Clone(c.all)
+	maps.DeleteFunc(kept, func(guest string, change protocol.Change) bool { return next[guest] != change })
+	c.settled.Store(&kept)
 	if err := writeChanges(c.path, next); err != nil {
 		return fmt.Errorf("record hamgr's changes to this host's guests: %w", err)
 	}
 	c.all = next
+	c.settled.Store(&next)
 	return nil
 }
 

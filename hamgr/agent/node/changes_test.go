@@ -3,6 +3,7 @@ package node
 import (
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -43,4 +44,22 @@ func TestChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	follow(openChanges(dir), s, true)
+}
+
+func TestRecordedGuestDoesNotWaitForAStalledDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var recorded, other core.Protection
+		recorded.Domain, other.Domain = "g1", "g2"
+		dir := t.TempDir()
+		first := openChanges(dir)
+		if err := first.Copied(recorded); err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range []*Changes{first, openChanges(dir)} {
+			_ = c.writes.Do(func() error { <-t.Context().Done(); return nil })
+			if known, unknown := c.Copied(recorded), c.Copied(other); known != nil || unknown == nil {
+				t.Errorf("got the errors %v and %v, want only the second", known, unknown)
+			}
+		}
+	})
 }

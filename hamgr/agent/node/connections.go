@@ -29,7 +29,8 @@ func (n *Node) PutConnections(uuid string, list []apiv1.Connection) {
 	k.list = list
 	changed := !known || !slices.Equal(list, k.stored)
 	due := time.Since(k.storedAt) > time.Duration(len(list))*writeDelayPerConnection
-	if changed && due && writeUnsynced(n.NoteOf("connections", uuid), list) == nil {
+	write := func() error { return writeUnsynced(n.NoteOf("connections", uuid), list) }
+	if changed && due && n.NoteWrites.Do(write) == nil {
 		k.stored, k.storedAt = list, time.Now()
 	}
 	n.connections.Store(uuid, k)

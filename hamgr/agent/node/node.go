@@ -26,6 +26,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -111,6 +112,9 @@ type Node struct {
 	connections sync.Map // knownConnections by UUID
 
 	rates atomic.Pointer[Rates] // nil until SetRates is called
+
+	// NoteWrites is for writes to DataDir that a guest must not wait for indefinitely.
+	NoteWrites durable.Queue
 }
 
 // copiesAtOnce first copies keep the network and libvirt busy. After a failover many guests want one, and with all

@@ -131,7 +131,7 @@ func recordProgress(n *node.Node, p core.Protection, now progress) {
 		n.Log.Warn("could not flush the guest's definition", "domain", p.Domain, "err", err)
 		return
 	}
-	if err := progressOf(n, p).Store(now); err != nil {
+	if err := n.NoteWrites.Do(func() error { return progressOf(n, p).Store(now) }); err != nil {
 		n.Log.Warn("could not record the state of the guest's takeover", "domain", p.Domain, "err", err)
 	}
 }
