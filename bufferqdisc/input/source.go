@@ -97,7 +97,7 @@ func (s *source) open(h *rtnl.Handle, tap string, ports []uint16, to netip.Addr,
 		}
 		tunnel = s.tunnel.Attrs().Index
 	}
-	hold, err := tapdev.Open(h, hook.DeviceName(mirrorPrefix, tap), holdQueue)
+	hold, err := tapdev.Open(h, HoldDevice(tap), holdQueue)
 	if err != nil {
 		return err
 	}
@@ -222,3 +222,6 @@ func (s *source) close(h *rtnl.Handle, end deadline) error {
 	s.hold.Close() // may be nil
 	return errors.Join(errs...)
 }
+
+// HoldDevice names the device in which packets for a tap wait during a pause. A capture on the tap misses them.
+func HoldDevice(tap string) string { return hook.DeviceName(mirrorPrefix, tap) }

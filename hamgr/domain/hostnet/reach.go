@@ -52,6 +52,9 @@ func (r *Reach) Look(ctx context.Context, disabled map[string]bool) (string, err
 		return "", r.startMonitors(ctx, links)
 	}
 	for _, m := range r.monitors {
+		if err := m.followHold(links); err != nil {
+			return "", err
+		}
 		problem, err := m.check(ctx)
 		if err != nil {
 			return "", err
@@ -124,7 +127,7 @@ func (r *Reach) startMonitors(ctx context.Context, links linkList) error {
 		}
 		m := &tapMonitor{tap: links.named(n.Tap), segment: s}
 		r.monitors = append(r.monitors, m)
-		if err := m.start(mac); err != nil {
+		if err := m.start(mac, links); err != nil {
 			r.Close()
 			return err
 		}

@@ -3,6 +3,7 @@ package hostnet
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 )
@@ -38,4 +39,40 @@ func replug(n NIC) error {
 		return attachToOpenVSwitch(n)
 	}
 	return n.Port.attach(tap, n.Bridge)
+}
+
+// Attachments tells a tap whose bridge was recreated from one that somebody has detached on purpose. For each tap, it
+// has the index of the bridge to which it was last seen attached.
+type Attachments map[string]int
+
+// Detached returns the interfaces whose taps are in no bridge, and remembers the bridges of the others.
+func (a Attachments) Detached(nics []NIC) (detached []NIC) {
+	for _, n := range nics {
+		bridge := indexOf(n.Bridge) // The master of a port of Open vSwitch is not its bridge.
+		switch tap, err := netlink.LinkByName(n.Tap); {
+		case err != nil, n.Bridge == "":
+		case tap.Attrs().MasterIndex == 0:
+			detached = append(detached, n)
+		default:
+			a[n.Tap] = max(bridge, tap.Attrs().MasterIndex)
+		}
+	}
+	return detached
+}
+
+// Orphans returns the detached interfaces whose bridges have been recreated. The kernel numbers devices in ascending
+// order, so a bridge that is newer than its tap is recognized even if hamgr was not running at the time.
+func (a Attachments) Orphans(nics []NIC) []NIC {
+	return slices.DeleteFunc(a.Detached(nics), func(n NIC) bool {
+		return indexOf(n.Bridge) <= max(a[n.Tap], indexOf(n.Tap))
+	})
+}
+
+// indexOf returns the index of a device, or 0 if it cannot be found.
+func indexOf(device string) int {
+	link, err := netlink.LinkByName(device)
+	if err != nil {
+		return 0
+	}
+	return link.Attrs().Index
 }

@@ -21,3 +21,22 @@ func TestReplug(t *testing.T) {
 		t.Errorf("got the bridge %q, want br0", got)
 	}
 }
+
+func TestOnlyARecreatedBridgeLeavesOrphans(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("br0")
+	host.Tap("tap0", "br0")
+	seen, nics := Attachments{}, []NIC{{Tap: "tap0", Bridge: "br0"}, {Tap: "gone", Bridge: "br0"}, {Tap: "lo"}}
+	for _, step := range []struct {
+		command           string
+		detached, orphans int
+	}{
+		{"set tap0 nomaster", 1, 0}, {"del br0", 1, 0}, {"add br0 type bridge", 1, 1},
+		{"set tap0 master br0", 0, 0}, {"set tap0 nomaster", 1, 0},
+	} {
+		runScript(host, "ip link "+step.command)
+		if d, o := seen.Detached(nics), seen.Orphans(nics); len(d) != step.detached || len(o) != step.orphans {
+			t.Errorf("got %d detached taps and %d orphans, want %+v", len(d), len(o), step)
+		}
+	}
+}

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/net/bpf"
 
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -29,6 +31,7 @@ type tapMonitor struct {
 	tap       netlink.Link
 	protocols []*protocolMonitor
 	fromGuest counter // the frames that the guest sends; nil once it has sent one
+	hold      int     // the index of the input.HoldDevice that is being counted, or 0
 
 	testedAt time.Time // when the bridge was last tested
 	filtered bool      // that test found a packet filter
@@ -36,7 +39,7 @@ type tapMonitor struct {
 }
 
 // start opens the counters for a guest with the given MAC address. After an error the caller must close them.
-func (m *tapMonitor) start(mac net.HardwareAddr) (err error) {
+func (m *tapMonitor) start(mac net.HardwareAddr, links linkList) (err error) {
 	if m.fromGuest, err = newCounter(fromMAC(mac), m.tap); err != nil {
 		return err
 	}
@@ -47,14 +50,39 @@ func (m *tapMonitor) start(mac net.HardwareAddr) (err error) {
 		}
 		p := &protocolMonitor{name: protocol.name}
 		m.protocols = append(m.protocols, p)
-		filter := toGuest(protocol.etherType, mac, m.bridge.Attrs().HardwareAddr)
-		if p.atUplinks, err = newCounter(filter, m.uplinks...); err != nil {
+		p.filter = toGuest(protocol.etherType, mac, m.bridge.Attrs().HardwareAddr)
+		if p.atUplinks, err = newCounter(p.filter, m.uplinks...); err != nil {
 			return err
 		}
-		if p.atTap, err = newCounter(filter, m.tap); err != nil {
+		if p.atTap, err = newCounter(p.filter, m.tap); err != nil {
 			return err
 		}
 	}
+	return m.followHold(links)
+}
+
+// followHold also counts the frames that are held while the guest is paused, which the bridge has forwarded too. Each
+// session has a new device for them, and losses count only from the time at which that is watched.
+func (m *tapMonitor) followHold(links linkList) error {
+	hold := links.named(input.HoldDevice(m.tap.Attrs().Name))
+	if hold == nil || hold.Attrs().Index == m.hold {
+		return nil
+	}
+	for _, p := range m.protocols {
+		if _, err := p.update(); err != nil {
+			return err
+		}
+		if p.proven() {
+			continue
+		}
+		both, err := newCounter(p.filter, m.tap, hold)
+		if err != nil {
+			return err
+		}
+		p.atTap.close()
+		p.atTap, p.dropped = both, 0
+	}
+	m.hold = hold.Attrs().Index
 	return nil
 }
 
@@ -142,6 +170,7 @@ func (m *tapMonitor) diagnose(ctx context.Context, protocols string) string {
 // reached the tap, because a firewall that passes some frames drops the others on purpose.
 type protocolMonitor struct {
 	name      string
+	filter    []bpf.Instruction
 	atUplinks counter
 	atTap     counter // nil once a frame has reached the tap
 	dropped   int     // the frames that have arrived at the uplinks so far

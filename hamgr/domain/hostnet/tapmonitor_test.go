@@ -11,8 +11,10 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // TestPackets checks that a guest counts as unreachable only once packets for it arrive at the host and are dropped.
@@ -101,4 +103,32 @@ func TestPackets(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestHeldFramesAreNotDropped(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("br0")
+	host.Must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth1"), PeerName: "switch"}))
+	host.Must(bridge.PlugIn("br0", "eth1"))
+	host.Tap("vnet0", "br0")
+	host.Up("switch")
+	guest, client := net.HardwareAddr{2, 0, 0, 0, 0, 1}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
+	reach := Reach{Guest: "g1", NICs: []NIC{{Tap: "vnet0", MAC: guest.String(), Bridge: "br0"}}}
+	defer reach.Close()
+	look := func() {
+		_, err := reach.Look(t.Context(), nil)
+		host.Must(err)
+	}
+	check.Until(t, "counting starts", func() bool { look(); return len(reach.monitors) > 0 })
+
+	hold := input.HoldDevice("vnet0")
+	host.Tap(hold, "")
+	host.Up(hold)
+	redirected := bridge.Socket(t, hold, false)
+	check.Until(t, "a held frame counts as forwarded", func() bool {
+		_, err := unix.Write(redirected, bridge.IPFrame(client, guest, false, unix.IPPROTO_UDP, nil, 0, false))
+		host.Must(err)
+		look()
+		return reach.Proven()
+	})
 }

@@ -32,8 +32,9 @@ type Ports struct {
 	log     *slog.Logger
 	inspect func(ctx context.Context, guest string) (virt.Info, error)
 
-	nics       []virt.NIC // only Run uses these two
-	generation uint64     // in which nics were listed
+	nics        []virt.NIC // only Run uses these three
+	generation  uint64     // in which nics were listed
+	attachments hostnet.Attachments
 
 	mu        sync.Mutex // guards what follows
 	addresses *hostnet.Addresses
@@ -53,7 +54,9 @@ type blockedPort struct {
 func NewPorts(n *node.Node, guest string, log *slog.Logger) *Ports {
 	inherited, _ := n.Addresses.LoadAndDelete(guest)
 	used, _ := inherited.([]apiv1.SourceAddress)
-	return &Ports{node: n, domain: guest, log: log, inspect: n.Libvirt.Inspect, used: used}
+	return &Ports{
+		node: n, domain: guest, log: log, inspect: n.Libvirt.Inspect, used: used, attachments: hostnet.Attachments{},
+	}
 }
 
 // Run checks the ports until ctx ends: often while one is blocked or unknown, and whenever the addresses change.
@@ -66,6 +69,7 @@ func (p *Ports) Run(ctx context.Context) {
 		if !runsOn(p.node.Name, o) { // A suspended guest keeps its ports.
 			continue
 		}
+		p.replug(ctx)
 		if o.Generation != p.generation {
 			p.watch(ctx, o)
 		} else if time.Now().Before(due) && slices.Equal(shared, p.list()) {
@@ -75,6 +79,27 @@ func (p *Ports) Run(ctx context.Context) {
 		if p.check(ctx, o) {
 			due = time.Now().Add(portsInterval)
 		}
+	}
+}
+
+// replug attaches the guest to bridges that have been recreated. If that keeps failing, Reachability reports it.
+func (p *Ports) replug(ctx context.Context) {
+	if len(p.attachments.Detached(p.nics)) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	info, err := p.inspect(ctx, p.domain) // The interface may have been given another bridge or VLAN.
+	if err != nil {
+		return
+	}
+
+	for _, nic := range p.attachments.Orphans(info.NICs) {
+		if err := hostnet.Replug([]virt.NIC{nic}); err != nil {
+			p.log.Debug("cannot attach the guest to its recreated bridge", "err", err)
+			continue
+		}
+		p.log.Info("attached the guest to its recreated bridge", "tap", nic.Tap, "bridge", nic.Bridge)
 	}
 }
 

@@ -219,3 +219,20 @@ func TestOwnBlockedPort(t *testing.T) {
 		t.Errorf("got %q for a guest that is off, want no problem", got)
 	}
 }
+
+func TestGuestIsPluggedIntoItsRecreatedBridge(t *testing.T) {
+	host, w := bridge.NewHost(t), newPortsWorld()
+	host.Tap("vnet0", "")
+	host.Bridge("br0")
+	host.Bridge("br1")
+	w.nics = []virt.NIC{{Tap: "vnet0", Bridge: "br0"}}
+	for _, want := range []string{"", "br1"} { // Only libvirt knows the present bridge, and at first it is down.
+		w.replug(t.Context())
+		if got := hostnet.BridgeOf("vnet0"); got != want {
+			t.Errorf("got the bridge %q, want %q", got, want)
+		}
+		w.inspect = func(context.Context, string) (virt.Info, error) {
+			return virt.Info{NICs: []virt.NIC{{Tap: "vnet0", Bridge: "br1"}}}, nil
+		}
+	}
+}
