@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -33,5 +34,14 @@ func TestReplicaIsKeptAfterADiskFailure(t *testing.T) {
 				t.Errorf("got %s, want %s", got.Kind, c.want)
 			}
 		})
+	}
+}
+
+func TestQEMUIsBlamedOnlyIfItWasSeenToDie(t *testing.T) {
+	for adopt, want := range map[bool]string{false: "died", true: "lost power"} {
+		p := Primary{Adopt: adopt, Machine: guestIn{state: Crashed}}
+		if got, _ := p.afterSession(errRestarted)(core.Protection{}); !strings.Contains(got.Cause, want) {
+			t.Errorf("got the cause %q, want one with %q", got.Cause, want)
+		}
 	}
 }

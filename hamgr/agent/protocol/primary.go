@@ -209,7 +209,12 @@ func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command,
 		if StartsHere(o, g) && p.Machine.MayStart() && p.Machine.Start(o) == nil {
 			g, why = Running, "it stopped on "+o.Primary+", and was started there again"
 		}
-		return AfterSession(o, g, why), g != Unknown
+		c := AfterSession(o, g, why)
+		if g == Crashed && p.Adopt { // Nobody saw it end, and after a reboot libvirt does not know how it did.
+			c.Cause = "it was no longer running when hamgr started on " + o.Primary +
+				"; that host may have been shut down or lost power"
+		}
+		return c, g != Unknown
 	}
 }
 

@@ -83,6 +83,10 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 		if kind == Syncing && f.Copied > 0 {
 			cause = fmt.Sprintf("more than %d%% copied", f.Copied)
 		}
+		if kind == Solo && p.Pinned != "" {
+			cause = strings.TrimPrefix(cause+"; its backup host is pinned to "+p.Pinned+
+				", so no other host can take its replica", "; ")
+		}
 		headline := fmt.Sprintf("%s is %s", p.Domain, p.Phase)
 		list = append(list, kind.with(details{guest: p.Domain, host: p.Primary, headline: headline, cause: cause}))
 	}

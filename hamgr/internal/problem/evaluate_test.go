@@ -1,7 +1,10 @@
 package problem
 
 import (
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -10,5 +13,17 @@ func TestHostThatAMonitorHasDrainedIsMissing(t *testing.T) {
 	s := core.State{Nodes: map[string]core.Node{"h1": {Name: "h1", Drained: true, Reported: true}}}
 	if got := OfCluster(s, Facts{}); len(got) != 1 || got[0].Kind != HostReported || !got[0].Missing {
 		t.Errorf("got %+v, want a problem that hamgr status --wait waits for", got)
+	}
+}
+
+func TestSoloGuestMentionsItsPin(t *testing.T) {
+	for _, phase := range []core.Phase{core.Solo, core.Lost} {
+		for _, pin := range []string{"", "h1"} {
+			p := core.Protection{Order: core.Order{Pinned: pin}, Owner: core.Owner{Phase: phase}}
+			got := fmt.Sprint(OfGuest(p, GuestFacts{}, time.Now()))
+			if want := phase == core.Solo && pin != ""; strings.Contains(got, "pinned to "+pin) != want {
+				t.Errorf("got %s, want the pin %q mentioned: %t", got, pin, want)
+			}
+		}
 	}
 }

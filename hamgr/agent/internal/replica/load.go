@@ -70,6 +70,9 @@ func (h *Host) moveStale(p core.Protection, to string) error {
 	defer dirs.Unlock()
 	h.endSnapshotsOf(p.Domain)
 	c, copies, err := h.newestBootable(p)
+	if p.Spare.Ran && errors.Is(err, diskstore.ErrNoCopy) {
+		return nil // The guest ran from the user's own images, and is started from its definition.
+	}
 	if err != nil {
 		return err
 	}

@@ -82,6 +82,15 @@ func TestOfferOfACopyThatIsGone(t *testing.T) {
 	newOfferSite(t).wantBoot(core.Spare{}, "", diskstore.ErrNoCopy)
 }
 
+func TestOfferOfTheUsersOwnImagesNeedsNoCopy(t *testing.T) {
+	c := newOfferSite(t)
+	p := c.guest()
+	p.Owner, p.Spare = core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 9}, core.Spare{Node: "h2", Ran: true}
+	if err := c.moveStale(p, c.node.Disks().CopyDir(guestOf(p), 8)); err != nil {
+		t.Errorf("got the error %v, want none", err)
+	}
+}
+
 func TestOfferIsWithdrawnIfItsCopyHasFailed(t *testing.T) {
 	c := newOfferSite(t, "a", "b")
 	offer := core.Spare{Of: c.until(1).Add(time.Second)} // Both copies may have been written within one clock tick.

@@ -42,7 +42,10 @@ func (l *inputLoss) observe(now time.Time, sent, lost uint64) {
 	}
 	if dl > 0 && dl*100 >= lossPercent*ds {
 		l.good = 0
-		l.problem = fmt.Sprintf("copies of incoming packets are not reaching the backup host: %d of %d lost in %s",
-			dl, ds, lossWindow)
+		count := fmt.Sprintf("%d of %d lost in %s", dl, ds, lossWindow)
+		if dl > ds { // The backup host reports a loss later than the packet was counted here.
+			count = fmt.Sprintf("%d lost recently", dl)
+		}
+		l.problem = "copies of incoming packets are not reaching the backup host: " + count
 	}
 }

@@ -31,6 +31,7 @@ func TestInputLoss(t *testing.T) {
 	see(time.Second, 2000, 1009, "") // nothing sent, nothing lost
 	see(time.Second, 3000, 1019, "10 of 1000 lost in 1s")
 	see(time.Second, 4000, 1010, "10 of 1000 lost in 1s") // some were only late
+	see(time.Second, 4005, 1026, ": 16 lost recently")
 	l.stop(errors.New("no VXLAN"))
 	see(time.Minute, 5000, 1010, "no VXLAN")
 }
