@@ -3,9 +3,11 @@
 # directory $dir of its own. A fault that lasts is undone on the host itself, by a shell
 # that was left there: no network is needed for that.
 #
-#   on     whose host it may be: of a guest's primary, of its backup, or another; or each of them, one after another
+#   on     whose host it may be: of a guest's primary, of its backup, or another; or each of them, one after another;
+#          or all for the same period; or in-turn, where each host recovers before the next one fails
 #   limit  how much it may disturb a guest, by the host's role for that guest. The values are rows of
-#          test/internal/availability, and the default for other hosts is "unrelated"
+#          test/internal/availability, and the default for other hosts is "unrelated". A fault on all has one limit
+#   group  selects it together with similar faults: transient, or detour, which is drawn only on request
 #   hosts  kinds it may be done to: stock, container, uml; all by default. What a
 #          container or a stock host shares with its machine (clocks, disks) is not for them.
 #   users  hamgr chaos does it to its users' hosts: too, or only, and the tests do not. There a transient unit of systemd's
@@ -16,11 +18,13 @@
 #          fault is over at once.
 #   power  the host loses its power after `do`, and gets it back before `undo`, which is
 #          repeated until it succeeds
-#   storage how the volumes with guests' disks or with hamgr's state fail: power-cut, eio, thin-full or stall; or they die,
+#   storage how the volumes with guests' disks or with hamgr's state fail: power-cut, eio, thin-full, stall or slow; or they die,
 #          and are then repaired or replaced. If that can lose data silently, every guest is then moved to its replica,
 #          and its disks are checked there
 #   port   how the host's port on the guests' switch fails: down, silent, flapping or all-down
 #   part   what fails while the host keeps running: disks, state or network
+#   management  the port is on the management switch instead
+#   symptom  the part only appears to fail, and keeps working for the guests
 #   leave  how soon the guests must have left that part. The fault continues until then, and `lasts` begins afterwards
 #   alone  a random schedule combines it with no other fault
 #   pool   it is done to the storage pool /srv/pool, in which only the first guest has its disk
@@ -384,8 +388,12 @@
   limit: {primary: "{primary}", backup: backup-fails}
   needs: [tc, iptables, ip6tables, ebtables]
   lasts: [50ms, 10s]
-  do: for hook in $hooks; do drop $hook; done
-  undo: for hook in $hooks; do pass $hook; done
+  do: |
+    test $network != management || block_detour $hooks || return 1
+    for hook in $hooks; do drop $hook; done
+  undo: |
+    test $network != management || chain_remove || return 1
+    for hook in $hooks; do pass $hook; done
   seen: for hook in $hooks; do dropped $hook || exit 1; done
 
 - name: "{network}-{trouble}"
@@ -630,6 +638,17 @@
   alone: true
   ends: [replica]
 
+- name: state-disk-hangs
+  what: the device under hamgr's state completes no writes until it counts as failed
+  hosts: [stock]
+  on: [primary]
+  part: state
+  limit: {primary: state-disk-fails, backup: backup-fails}
+  lasts: [1s, 3s]
+  storage: stall
+  leave: 85s
+  alone: true
+
 - name: cable-breaks
   what: the host loses its link to the guests' switch
   hosts: [stock, container]
@@ -670,6 +689,141 @@
   lasts: [8s, 12s]
   port: all-down
   alone: true
+
+- name: link-lost
+  what: the host loses its link to the guests' switch for a while
+  group: transient
+  hosts: [stock, container]
+  on: [primary, backup, all, in-turn]
+  limit: {primary: guest-network-fails, backup: backup-fails, all: switch-reboots}
+  lasts: [500ms, 2m]
+  alone: true
+  part: network
+  port: down
+
+- name: port-blocked
+  what: the host's port on the guests' switch forwards nothing for a while
+  group: transient
+  hosts: [stock, container]
+  on: [primary, backup, all, in-turn]
+  limit: {primary: guest-network-fails, backup: backup-fails, all: switch-reboots}
+  lasts: [500ms, 2m]
+  alone: true
+  part: network
+  port: silent
+
+- name: disk-slow
+  what: the device under the guests' disks completes its writes only every 2.5 s
+  group: transient
+  hosts: [stock]
+  on: [primary, backup, all, in-turn]
+  limit: {primary: primary-disk-fails, backup: backup-disk-stalls, all: storage-stalls}
+  lasts: [500ms, 2m]
+  alone: true
+  part: disks
+  storage: slow
+
+- name: disk-frozen
+  what: the device under the guests' disks completes no writes for a while
+  group: transient
+  hosts: [stock]
+  on: [primary, backup, all, in-turn]
+  limit: {primary: primary-disk-fails, backup: backup-disk-stalls, all: storage-stalls}
+  lasts: [500ms, 2m]
+  alone: true
+  part: disks
+  storage: stall
+
+- name: state-disk-frozen
+  what: the device under hamgr's state completes no writes for a while
+  group: transient
+  hosts: [stock]
+  on: [primary, backup, all, in-turn]
+  limit: {primary: state-disk-fails, backup: backup-fails, all: state-disk-fails}
+  lasts: [500ms, 2m]
+  alone: true
+  part: state
+  storage: stall
+
+- name: probes-dropped
+  what: a filter drops hamgr's probes of the guests' network, and nothing else
+  group: transient
+  hosts: [stock, container]
+  on: [primary, backup, all, in-turn]
+  limit: {primary: planned-move, backup: backup-fails, all: unrelated}
+  lasts: [500ms, 2m]
+  alone: true
+  part: network
+  symptom: true
+  needs: [ebtables]
+  do: probe_rules -I
+  undo: probe_rules -D
+  seen: ebtables -L INPUT | grep -qi 0x88b6
+
+- name: second-network-lost
+  what: the host's own traffic on the second network is dropped, while that of its guests passes
+  group: transient
+  hosts: [stock, container]
+  on: [primary, backup, all, in-turn]
+  limit: {primary: unrelated, backup: unrelated, all: unrelated}
+  lasts: [500ms, 2m]
+  alone: true
+  needs: [ip, iptables]
+  do: chain_add && chain -A -i $(bridge_of $guest) -j DROP && chain -A -o $(bridge_of $guest) -j DROP
+  undo: chain_remove
+  seen: chain -S | grep -q DROP
+
+- name: hamgr-hangs
+  what: hamgr is frozen for a while, unless its watchdog restarts it
+  group: transient
+  hosts: [stock, container]
+  on: [primary, backup]
+  limit: {primary: process-fails, backup: backup-fails}
+  lasts: [500ms, 2m]
+  alone: true
+  needs: [pkill]
+  ends: [replica]
+  do: pkill -STOP -f '^\S*hamgr.serve'
+  undo: pkill -CONT -f '^\S*hamgr.serve' || true
+  seen: pgrep --runstates T -f '^\S*hamgr.serve'
+
+- name: management-link-lost
+  what: the host loses its link to the management switch
+  group: detour
+  hosts: [stock, container]
+  on: [primary, backup, other, all, in-turn]
+  limit: {primary: unrelated, backup: unrelated, all: unrelated}
+  lasts: [500ms, 2m]
+  alone: true
+  management: true
+  port: down
+
+- name: management-switch-dead
+  what: the management switch keeps its links, but forwards nothing
+  group: detour
+  hosts: [stock, container]
+  on: [all]
+  limit: {primary: unrelated, backup: unrelated, all: unrelated}
+  lasts: [500ms, 2m]
+  alone: true
+  management: true
+  port: silent
+
+- name: management-lost-{way}
+  what: "the management network loses the host's packets in one direction: {way}"
+  group: detour
+  hosts: [stock, container]
+  on: [primary, backup, other, in-turn]
+  limit: {primary: unrelated, backup: unrelated}
+  lasts: [500ms, 2m]
+  alone: true
+  each:
+    - {way: in, dev: $mgmt, hook: ingress}
+    - {way: out, dev: $mgmt, hook: egress}
+  needs: [tc, iptables, ip6tables, ebtables]
+  do: drop $hook
+  undo: pass $hook
+  seen: dropped $hook
 
 - name: disk-stalled
   what: writes under the managers' log wait

@@ -16,6 +16,15 @@ const (
 	Backup  Role = "backup"
 	Other   Role = "other" // neither the primary nor the backup host
 	Each    Role = "each"  // all hosts, one after another
+
+	All    Role = "all"     // all hosts, for the same period
+	InTurn Role = "in-turn" // the primary, the backup host and then the others, each after the previous one has recovered
+)
+
+// Values of Fault.Group.
+const (
+	Transient = "transient" // faults that end by themselves, and that an unprotected guest survives
+	Detour    = "detour"    // faults of the management network that leave the second network usable
 )
 
 // Values of Fault.Then.
@@ -37,6 +46,7 @@ const (
 	StorageEIO      = "eio"       // reads and write-back fail
 	StorageThinFull = "thin-full" // write-back fails for blocks that were never written
 	StorageStall    = "stall"     // writes to the device block
+	StorageSlow     = "slow"      // writes to the device take seconds
 	StorageRepaired = "repaired"  // all I/O fails, and the disk then returns with its data
 	StorageReplaced = "replaced"  // all I/O fails, and an empty disk then takes its place
 )
@@ -97,6 +107,10 @@ type Fault struct {
 	Part  string        `yaml:"part"`  // the part that fails while the host keeps running
 	Leave time.Duration `yaml:"leave"` // how soon guests must have left that part; zero if they may stay
 	Alone bool          `yaml:"alone"` // a random schedule combines it with no other fault
+	Group string        `yaml:"group"` // a name that selects it together with similar faults
+
+	Management bool `yaml:"management"` // Port is on the management switch instead
+	Symptom    bool `yaml:"symptom"`    // Part only appears to fail, and keeps working for the guests
 
 	Limit map[Role]string `yaml:"limit"` // names the availability limit for a guest, by the host's role for it
 
@@ -106,6 +120,9 @@ type Fault struct {
 
 // External reports whether the fault is injected from outside the host: into its power, storage or switch ports.
 func (f Fault) External() bool { return f.Power || f.Storage != "" || f.Switch || f.Port != "" }
+
+// DelaysStorage reports whether the fault makes a device wait, without errors or any loss of data.
+func (f Fault) DelaysStorage() bool { return f.Storage == StorageStall || f.Storage == StorageSlow }
 
 // SupportsHost reports whether the fault can be injected into the given kind of host.
 func (f Fault) SupportsHost(kind string) bool {

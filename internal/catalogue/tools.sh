@@ -86,6 +86,20 @@ chain_hooks() { iptables -w $1 INPUT ! -i lo -j ${dir##*/} && iptables -w $1 OUT
 chain_add() { chain -N && chain_hooks -I; }
 chain_remove() { chain -F && chain_hooks -D && chain -X; }
 
+# block_detour HOOK... keeps the management network's traffic from arriving (ingress) or leaving (egress) through another
+# device, until chain_remove. The heartbeats between the second addresses still pass.
+block_detour() {
+	subnet=$(ip -4 -o addr show dev $mgmt | sed 's/.* inet //; s/ .*//; q')
+	bridge=$(bridge_of $guest)
+	chain_add || return 1
+	for side; do
+		case $side in ingress) chain -A -i $bridge -d $subnet -j DROP ;; *) chain -A -o $bridge -s $subnet -j DROP ;; esac || return 1
+	done
+}
+bridge_of() { ip -o link show dev $1 | sed 's/.* master //; s/ .*//'; }
+# probe_rules COMMAND edits the rules that drop hamgr's probes of the guests' network, which have their own EtherType.
+probe_rules() { ebtables $1 INPUT -p 0x88b6 -j DROP && ebtables $1 OUTPUT -p 0x88b6 -j DROP; }
+
 # shape RATE limits what the host sends on the management network. UDP has its own queue, as it would with fq_codel.
 shape() {
 	tc -batch - <<-END

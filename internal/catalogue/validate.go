@@ -7,12 +7,12 @@ import (
 )
 
 var storageFaults = []string{
-	"", StoragePowerCut, StorageEIO, StorageThinFull, StorageStall, StorageRepaired, StorageReplaced,
+	"", StoragePowerCut, StorageEIO, StorageThinFull, StorageStall, StorageSlow, StorageRepaired, StorageReplaced,
 }
 
 func (f Fault) check() error {
 	lasting := f.Lasts[1] > 0
-	unknownRole := func(r Role) bool { return !slices.Contains([]Role{Primary, Backup, Other, Each}, r) }
+	unknownRole := func(r Role) bool { return !slices.Contains([]Role{Primary, Backup, Other, Each, All, InTurn}, r) }
 	unknownEnd := func(e string) bool { return e != EndsGuest && e != EndsReplica && e != EndsMemory }
 	switch {
 	case f.What == "" || strings.Contains(f.Name+f.What, "{"):
@@ -37,6 +37,10 @@ func (f Fault) check() error {
 		return fmt.Errorf("unknown port fault %q", f.Port)
 	case !slices.Contains([]string{"", PartDisks, PartState, PartNetwork}, f.Part):
 		return fmt.Errorf("unknown part %q", f.Part)
+	case !slices.Contains([]string{"", Transient, Detour}, f.Group):
+		return fmt.Errorf("unknown group %q", f.Group)
+	case f.Management && f.Port != PortDown && f.Port != PortSilent:
+		return fmt.Errorf("a port on the management switch can only be down or silent")
 	case f.Leave > 0 && (f.Part == "" || !f.External()):
 		return fmt.Errorf("leave needs a part that fails from outside the host")
 	case lasting != (f.External() || f.Then == IsOff || f.Undo != ""):

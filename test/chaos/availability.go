@@ -33,20 +33,16 @@ func (f *fate) stopWatching() {
 // checkAvailability records a violation if the guest was disturbed more than the faults of the run allow.
 func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, slowdown int) {
 	f.stopWatching()
-	var kinds []availability.Kind
-	var active []period
-	for _, d := range faults {
-		// A fault whose script failed counts too, because it may have taken effect in part.
-		if d.Host != "" && (!d.fault.Guest || d.Guest == f.Guest) {
-			kinds = append(kinds, d.kindFor(f.story))
-			active = append(active, period{d.From, d.Until})
-		}
-	}
+	kinds, active := f.affectedBy(faults)
 	limit := availability.For(mode, kinds...)
 	excused := f.boots(from)
 	limit.Silence *= time.Duration(slowdown)
 	if limit.PlusDuration {
 		excused = append(excused, active...)
+	} else if mode == core.ModeRestart && slices.Contains(kinds, availability.ProcessFails) {
+		for _, p := range active { // The guest waits for the process, because it would lose its memory otherwise.
+			excused = append(excused, period{p.from, earlier(p.until, p.from.Add(core.RebootPatience))})
+		}
 	}
 	longest, when := silence(f.asks, period{from, f.watchedUntil}, excused)
 	outcome := availability.Outcome{
@@ -62,8 +58,28 @@ func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, 
 	}
 }
 
+// affectedBy returns the kinds and periods of the faults that could affect the guest. A fault on all hosts has one kind.
+func (f *fate) affectedBy(faults []done) (kinds []availability.Kind, active []period) {
+	for _, d := range faults {
+		// A fault whose script failed counts too, because it may have taken effect in part.
+		if d.Host == "" || d.fault.Guest && d.Guest != f.Guest {
+			continue
+		}
+		active = append(active, period{d.From, d.Until})
+		kind := d.kindFor(f.story)
+		once := d.On == catalogue.All || d.On == catalogue.InTurn && kind == availability.Unrelated
+		if !once || !slices.Contains(kinds, kind) {
+			kinds = append(kinds, kind)
+		}
+	}
+	return kinds, active
+}
+
 // kindFor returns the limit that the fault declares for the role that its host had in a guest's story.
 func (d done) kindFor(story []standing) availability.Kind {
+	if kind, declared := d.fault.Limit[catalogue.All]; declared && d.On == catalogue.All {
+		return availability.Kind(kind)
+	}
 	then := standingAt(story, d.From)
 	return cmp.Or(availability.Kind(d.fault.Limit[then.roleOf(d.Host)]), availability.Unrelated)
 }

@@ -13,9 +13,12 @@ import (
 
 func TestEveryFaultDeclaresItsLimits(t *testing.T) {
 	for _, f := range all(t) {
-		for _, role := range []catalogue.Role{primary, backup, other} {
+		for _, role := range []catalogue.Role{primary, backup, other, catalogue.All} {
 			// A host can have either role for the other guests, whichever role it was chosen for.
 			required := role != other && (!f.Guest || slices.Contains(f.On, role))
+			if role == catalogue.All {
+				required = slices.Contains(f.On, role)
+			}
 			if kind, declared := f.Limit[role]; (required || declared) && !availability.Kind(kind).Known() {
 				t.Errorf("%s on %s: got the limit %q, want a row of the table", f.Name, role, kind)
 			}

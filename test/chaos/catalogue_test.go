@@ -131,6 +131,35 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
+func TestSpread(t *testing.T) {
+	for on, want := range map[catalogue.Role]string{
+		catalogue.All: "1s h3, 0s h1, 0s h2", catalogue.InTurn: "1s h3, 10s h1, 10s h2",
+	} {
+		s := step{On: on, After: span{time.Second}, Lasts: span{8 * time.Second}, Which: 20}
+		var got []string
+		for _, one := range s.spread(new(fake).hosts(), standing{Primary: "h3", Backup: "h1"}) {
+			got = append(got, one.After.String()+" "+one.host)
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("%s: got %q, want %s", on, got, want)
+		}
+	}
+}
+
+func TestGroups(t *testing.T) {
+	for faults, want := range map[string]string{
+		"": "power-off link-lost", "transient": "link-lost", "detour,power-off": "power-off management-switch-dead",
+	} {
+		o := options{hosts: string(lab.Stock), nodes: 3, volumes: true, faults: faults}
+		must(t, o.prepare())
+		for _, name := range []string{"power-off", "link-lost", "management-switch-dead"} {
+			if _, err := named(o.use, name); (err == nil) != strings.Contains(want, name) {
+				t.Errorf("-faults %q: got %s chosen: %v, want only %s", faults, name, err == nil, want)
+			}
+		}
+	}
+}
+
 // fake is an executor of three hosts that answers every script alike.
 type fake struct {
 	says   string

@@ -47,6 +47,7 @@ type resident struct {
 	standing
 	name    string
 	mode    core.Mode
+	setup   setup
 	trusted []string // the hosts that are not on probation for it
 }
 
@@ -60,14 +61,20 @@ func (r resident) mustLeave(s step, host string) (d departure, required bool) {
 	if r.mode == core.ModeRestart && s.fault.Storage == catalogue.StorageStall {
 		d.Within.Duration += migrationAttempt
 	}
+	needsReboot := d.Role == primary && r.setup.unmigratable
+	if needsReboot && s.fault.Part == catalogue.PartNetwork {
+		d.Within.Duration += core.RebootPatience
+	}
 
 	switch {
 	case r.Phase != core.Protected, d.Role == other, d.Role == backup && r.name != s.Guest:
 		return d, false
-	case s.fault.Part == catalogue.PartDisks: // Even a host on probation is better than a dead disk.
+	case needsReboot && s.fault.Part == catalogue.PartState: // The guest itself is unharmed.
+		return d, false
+	case r.setup.full && (d.Role == backup || r.mode == core.ModeRestart): // Only a standby already has its memory.
+		return d, false
+	case d.Role == primary, s.fault.Part == catalogue.PartDisks: // Even a host on probation is better.
 		return d, true
-	case d.Role == primary:
-		return d, slices.Contains(r.trusted, r.Backup)
 	}
 	return d, slices.ContainsFunc(r.trusted, func(h string) bool { return r.roleOf(h) == other })
 }
@@ -82,7 +89,7 @@ func (w *world) expectDepartures(ctx context.Context, steps []step) (list []depa
 		return nil, fmt.Errorf("before the run: %w", err)
 	}
 	s := steps[0]
-	if len(steps) > 1 || s.fault.Leave == 0 {
+	if len(steps) > 1 || s.spreads() || s.fault.Leave == 0 {
 		return nil, nil
 	}
 
@@ -96,11 +103,11 @@ func (w *world) expectDepartures(ctx context.Context, steps []step) (list []depa
 	}
 
 	for _, g := range w.guests {
-		r := resident{name: g.Name, mode: g.mode()}
+		r := resident{name: g.Name, mode: g.mode(), setup: w.setup}
 		if r.standing, err = g.now(); err != nil {
 			return nil, err
 		}
-		r.trusted = slices.DeleteFunc(slices.Clone(w.hosts()), func(h string) bool {
+		r.trusted = slices.DeleteFunc(slices.Clone(w.guestHosts()), func(h string) bool {
 			return parts.onProbation(h, g.Name, time.Now())
 		})
 		if d, required := r.mustLeave(s, host); required && w.uses(ctx, d, s.fault) {

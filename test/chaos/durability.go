@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
 // offeredUntil returns the time up to which hamgr promises that the guest's stale replica has every acknowledged write.
@@ -43,7 +42,7 @@ func (w *world) mayLoseUnsynced(v *verdict) bool {
 
 // damagesStorage reports whether the fault is a storage fault that can lose data.
 func (d done) damagesStorage() bool {
-	return d.fault.Storage != "" && d.fault.Storage != catalogue.StorageStall
+	return d.fault.Storage != "" && !d.fault.DelaysStorage()
 }
 
 // hitStorage reports whether a storage fault that can lose data silently was injected in the run.

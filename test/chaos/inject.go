@@ -70,7 +70,15 @@ const (
 func (i *injector) inject(ctx context.Context, schedule []step) ([]done, error) {
 	var steps []step
 	for _, s := range schedule {
-		steps = append(steps, s.everywhere(len(i.hosts()))...)
+		if !s.spreads() {
+			steps = append(steps, s.everywhere(len(i.hosts()))...)
+			continue
+		}
+		now, err := i.standing(s.Guest)
+		if err != nil {
+			return nil, err
+		}
+		steps = append(steps, s.spread(i.hosts(), now)...)
 	}
 	out, errs := make([]done, len(steps)), make([]error, len(steps))
 	var ends sync.WaitGroup

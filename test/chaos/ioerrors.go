@@ -21,7 +21,7 @@ const (
 // excuse.
 func (f *fate) exposure(faults []done) (worst exposure) {
 	for i, d := range faults {
-		returnsErrors := d.fault.Part == catalogue.PartDisks && d.fault.Storage != catalogue.StorageStall
+		returnsErrors := d.fault.Part == catalogue.PartDisks && !d.fault.DelaysStorage()
 		if !returnsErrors || d.Missed != "" || !f.ranOn(d) {
 			continue
 		}

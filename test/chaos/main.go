@@ -5,7 +5,7 @@
 // it has called written and is what its memory knows, and that the guest answers and is protected again once the
 // faults are over. It also compares each replica's disks with the guest's, and checks that no outage, failover or
 // reboot exceeded the limits of package availability. A guest must leave a failed part of its host, and must not move
-// without a reason.
+// without a reason. Nor may it be worse off than an unprotected twin beside it.
 //
 // The command hamgr chaos does the same to a real cluster.
 package main
@@ -55,6 +55,9 @@ type options struct {
 	commit string     // of the hamgr to test; empty for the current source
 	finish bool       // the last lab is checked for leaks
 
+	twins bool // each guest is compared with an unprotected one
+	setup setup
+
 	list           bool
 	progress       io.Writer
 	names          []string
@@ -79,7 +82,11 @@ func main() {
 	flag.StringVar(&o.protect, "protect", "", `more flags for hamgr protect in the lab, as "--mode checkpoint --epoch 10ms"`)
 	flag.StringVar(&o.config, "config", "", "more lines for the hosts' hamgr.yaml")
 	flag.StringVar(&o.out, "out", "out/chaos", "directory for the report, and what is kept of failed runs")
-	flag.StringVar(&o.faults, "faults", "", "names of the faults to choose from, with commas; all that fit by default")
+	flag.StringVar(&o.faults, "faults", "",
+		"faults or groups (transient, detour) to choose from, with commas; by default all that fit, except detour")
+	flag.BoolVar(&o.twins, "twins", true,
+		"compare each guest with an unprotected twin; only on stock and container hosts, and not with -large or -small")
+	flag.Func("setup", "any of restart, unmigratable, full and witness, with commas; implies -faults transient", o.setup.parse)
 	flag.StringVar(&o.schedule, "schedule", "",
 		"files with the steps of a run as a report lists them, separated by commas; the runs use them in turn")
 	flag.DurationVar(&o.bound, "bound", 0, "until when after the faults the guests must be well again; 3m, on uml hosts 4m")
@@ -125,6 +132,8 @@ func (o *options) prepare() (err error) {
 		return fmt.Errorf("no hosts of kind %q; there are %v", o.hosts, lab.Kinds)
 	case o.nodes < 3:
 		return fmt.Errorf("%d hosts cannot lose one; take 3 or 5", o.nodes)
+	case o.setup.witness && o.nodes != 3:
+		return errors.New("a witness needs -nodes 3")
 	case o.count < 0:
 		return fmt.Errorf("%d guests", o.count)
 	case o.large.MemoryMiB > 0 && (o.hosts == string(lab.UML) || !o.disks):
@@ -139,6 +148,14 @@ func (o *options) prepare() (err error) {
 	}
 	o.disks = o.disks && o.hosts != string(lab.UML)
 	o.bound, o.count = cmp.Or(o.bound, bound), cmp.Or(o.count, count)
+	sharesKernel := o.hosts == string(lab.Stock) || o.hosts == string(lab.Container)
+	o.twins = o.twins && sharesKernel && o.large.MemoryMiB == 0 && !o.small
+	if o.setup.restart {
+		o.protect += " --mode restart"
+	}
+	if o.setup != (setup{}) && o.schedule == "" {
+		o.faults = cmp.Or(o.faults, catalogue.Transient)
+	}
 	if o.faults != "" {
 		o.names = strings.Split(o.faults, ",")
 	}
@@ -146,6 +163,9 @@ func (o *options) prepare() (err error) {
 		return err
 	}
 	o.use, err = choose(o.catalogue, o.hosts, o.names)
+	if len(o.names) == 0 && o.schedule == "" {
+		o.use = slices.DeleteFunc(o.use, func(f catalogue.Fault) bool { return f.Group == catalogue.Detour })
+	}
 	if !o.small && len(o.names) == 0 {
 		o.use = slices.DeleteFunc(o.use, func(f catalogue.Fault) bool { return f.Name == diskFull })
 	}
@@ -195,6 +215,9 @@ func (o *options) show() {
 		fmt.Fprintf(o.progress, "%-26s %s\n%-26s on %v; hosts: %s", f.Name, f.What, "", f.On, hosts)
 		if f.Lasts[1] > 0 {
 			fmt.Fprintf(o.progress, "; lasts %v to %v", f.Lasts[0], f.Lasts[1])
+		}
+		if f.Group != "" {
+			fmt.Fprintf(o.progress, "; group: %s", f.Group)
 		}
 		fmt.Fprintln(o.progress)
 	}

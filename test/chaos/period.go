@@ -1,6 +1,9 @@
 package main
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 type period struct{ from, until time.Time }
 
@@ -11,6 +14,14 @@ func (p period) without(others []period) (length time.Duration) {
 		p.from = later(p.from, o.until)
 	}
 	return length + max(0, p.until.Sub(p.from))
+}
+
+func (p period) length() time.Duration { return p.until.Sub(p.from) }
+
+// covered returns the length of the part of p that any of the others covers.
+func (p period) covered(others []period) time.Duration {
+	slices.SortFunc(others, func(a, b period) int { return a.from.Compare(b.from) })
+	return p.length() - p.without(others)
 }
 
 func earlier(a, b time.Time) time.Time {

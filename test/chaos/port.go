@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	guestNetwork = "guest"
+	guestNetwork      = "guest"
+	managementNetwork = "mgmt"
 	// portSpread is the time within which a rebooting switch takes all its ports down, or brings them up.
 	portSpread = time.Second
 	// flapUp is how long a flapping link stays up. That is enough for its host to report the first repair.
@@ -22,25 +23,30 @@ const (
 // flapDowns are the times for which a flapping link goes down, in turn. The longer one is enough to move a guest.
 var flapDowns = []time.Duration{8 * time.Second, time.Second}
 
-// failPort makes a port on the guests' switch fail until heal is called.
+// failPort makes a port on a switch fail until heal is called.
 func (w *world) failPort(ctx context.Context, d done) (heal func() error, err error) {
-	h := w.Host(d.Host)
+	h, network := w.Host(d.Host), guestNetwork
+	if d.fault.Management {
+		network = managementNetwork
+	}
 	switch d.fault.Port {
 	case catalogue.PortSilent:
-		return h.Silence(guestNetwork)
+		return h.Silence(network)
 	case catalogue.PortFlapping:
 		return flap(ctx, h)
 	case catalogue.PortsAllDown:
 		return w.rebootSwitch(d.Host)
 	}
-	return func() error { return plugIn(h) }, unplug(h)
+	return func() error { return restoreLink(h, network) }, h.Cut(network)
 }
 
 func unplug(h *lab.Host) error { return h.Cut(guestNetwork) }
 
-// plugIn restores a link. A host that another fault has powered off gets its link back when it boots.
-func plugIn(h *lab.Host) error {
-	if err := h.Heal(guestNetwork); h.State() != lab.StateOff {
+func plugIn(h *lab.Host) error { return restoreLink(h, guestNetwork) }
+
+// restoreLink restores a link. A host that another fault has powered off gets its link back when it boots.
+func restoreLink(h *lab.Host, network string) error {
+	if err := h.Heal(network); h.State() != lab.StateOff {
 		return err
 	}
 	return nil

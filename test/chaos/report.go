@@ -38,6 +38,8 @@ type report struct {
 	Failed     []verdict         `json:"failed"`  // each with its evidence
 	Notable    []verdict         `json:"notable"` // lost, or not wholly judged
 
+	Twins []twinReport `json:"twins,omitempty"` // for each run and guest
+
 	outages, recoveries []float64
 }
 
@@ -67,6 +69,9 @@ func (r *report) add(v verdict) {
 		r.Compared += f.Compared
 		r.Requests += f.Requests
 		outages[f.Guest] = f.OutageMS
+		if f.Twin != nil {
+			r.Twins = append(r.Twins, *f.Twin)
+		}
 	}
 	for _, d := range v.Faults {
 		t := r.Faults[d.Fault]
@@ -141,4 +146,5 @@ func (r *report) table(w io.Writer) {
 		r.Runs, r.Guests, r.Nodes, r.Hosts, r.Seed, r.Violations, r.Unserved, r.Lost, r.Unjudged)
 	fmt.Fprintf(t, "no answer for %.0f ms in the median, %.0f ms p99; %d failovers, %d requests\n", r.OutageMS.P50, r.OutageMS.P99, r.Failovers, r.Requests)
 	fmt.Fprintf(t, "%d runs required a guest to leave a failed part\n", r.MustMove)
+	fmt.Fprintf(t, "%d comparisons with an unprotected twin\n", len(r.Twins))
 }

@@ -59,7 +59,14 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 			return v, nil
 		}
 	}
+	defer w.removeTwins(ctx)
+	if err := w.startTwins(ctx); err != nil {
+		return v, err
+	}
 	if v.Departures, err = w.expectDepartures(ctx, steps); err != nil {
+		return v, err
+	}
+	if err := w.fillHosts(ctx); err != nil {
 		return v, err
 	}
 	v.injected = time.Now()
@@ -71,6 +78,9 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 		v.Guests[0].broken("%v", exposed)
 	}
 	if err != nil {
+		return v, err
+	}
+	if err := w.freeHosts(ctx); err != nil {
 		return v, err
 	}
 	w.undrain(ctx, v.Faults)
@@ -315,6 +325,9 @@ func (w *world) judge(v *verdict, why []error) error {
 		}
 		v.deaf = g.judge(f, v.from, events, flows[i], why[i]) || v.deaf
 		f.checkAvailability(g.mode(), v.Faults, v.injected, w.slowdown())
+		if g.twin != nil {
+			f.compareWithTwin(g.mode(), w.setup, v, g.twin.stop())
+		}
 		f.checkMoves(v.Faults, v.injected)
 		f.checkReachable(v.Departures, v.Faults)
 	}

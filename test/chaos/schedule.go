@@ -35,6 +35,7 @@ type step struct {
 	Stays bool           `yaml:"stays" json:"stays,omitempty"` // the host stays off until the guests have recovered
 
 	fault catalogue.Fault
+	host  string // set by spread
 }
 
 // span is a time that is written as in 1.5s.
@@ -70,6 +71,10 @@ const (
 	doubles = 3           // one run in so many has two faults
 	copies  = 2           // one in so many of these has the second during the copy to a new backup, if there is one
 	within  = time.Second // between the two
+
+	longestFault = 2 * time.Minute        // of those that end by themselves
+	longestTurn  = longestFault / 3       // of a random fault that hits each host in turn
+	turnPause    = 100 * time.Millisecond // times step.Which is the time between two turns
 )
 
 // draw is the schedule of one run of a seed: it depends on nothing else, whatever the runs
@@ -118,8 +123,33 @@ func drawStep(faults []catalogue.Fault, guests []string, random *rand.Rand) step
 }
 
 func stepOf(f catalogue.Fault, guest string, random *rand.Rand) step {
-	return step{Fault: f.Name, On: f.On[random.IntN(len(f.On))], Guest: guest, Which: random.IntN(60), Lasts: span{f.RandomDuration(random)}, fault: f}
+	s := step{Fault: f.Name, On: f.On[random.IntN(len(f.On))], Guest: guest, Which: random.IntN(60), fault: f}
+	if s.On == catalogue.InTurn {
+		f.Lasts[1] = min(f.Lasts[1], longestTurn)
+	}
+	s.Lasts.Duration = f.RandomDuration(random)
+	return s
 }
+
+// spread expands a step for all hosts, or for each in turn. The order follows a guest that flees from the fault.
+func (s step) spread(hosts []string, now standing) (out []step) {
+	for _, role := range []catalogue.Role{primary, backup, other} {
+		for _, s.host = range hosts {
+			if now.roleOf(s.host) != role {
+				continue
+			}
+			out = append(out, s)
+			s.Phase, s.After = "", span{}
+			if s.On == catalogue.InTurn {
+				s.After.Duration = s.Lasts.Duration + time.Duration(s.Which)*turnPause
+			}
+		}
+	}
+	return out
+}
+
+// spreads reports whether the step needs spread.
+func (s step) spreads() bool { return s.On == catalogue.All || s.On == catalogue.InTurn }
 
 // everywhere expands a step into one for each host, in an order that its number selects. One of the hosts stays off if
 // the step requires that.
@@ -192,6 +222,9 @@ func (s *step) complete(faults []catalogue.Fault, guests []string) (err error) {
 
 // in is the host of a role, as things stand.
 func (s step) in(hosts []string, now standing) (string, error) {
+	if s.host != "" {
+		return s.host, nil
+	}
 	if s.On == catalogue.Each {
 		return hosts[s.Which%len(hosts)], nil
 	}

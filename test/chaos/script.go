@@ -9,15 +9,16 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
-// choose returns the catalogue's faults for a kind of host. If names are given, it returns only those faults.
+// choose returns the catalogue's faults for a kind of host. If names are given, it returns only those faults
+// and groups.
 func choose(all []catalogue.Fault, kind string, names []string) (out []catalogue.Fault, err error) {
 	for _, f := range all {
-		if f.SupportsHost(kind) && (len(names) == 0 || slices.Contains(names, f.Name)) {
+		if f.SupportsHost(kind) && (len(names) == 0 || slices.Contains(names, f.Name) || slices.Contains(names, f.Group)) {
 			out = append(out, f)
 		}
 	}
 	for _, n := range names {
-		if _, err := named(out, n); err != nil {
+		if n == "" || !slices.ContainsFunc(out, func(f catalogue.Fault) bool { return f.Name == n || f.Group == n }) {
 			return nil, fmt.Errorf("there is no fault %q for %s hosts; chaos -list shows them", n, kind)
 		}
 	}

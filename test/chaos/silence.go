@@ -12,6 +12,16 @@ import (
 // must be sorted by the time at which they ended. when includes the excused part of that silence.
 func silence(asks []load.Exchange, watched period, excused []period) (longest time.Duration, when period) {
 	slices.SortFunc(excused, func(a, b period) int { return a.from.Compare(b.from) })
+	for _, gap := range gaps(asks, watched) {
+		if length := gap.without(excused); length > longest {
+			longest, when = length, gap
+		}
+	}
+	return longest, when
+}
+
+// gaps returns the periods that silence chooses from. Those that end with a failed request overlap the next one.
+func gaps(asks []load.Exchange, watched period) (list []period) {
 	// oldest[i] is when the first UDP request was sent that had not ended before asks[i].
 	oldest := make([]time.Time, len(asks))
 	pending := watched.until
@@ -23,13 +33,10 @@ func silence(asks []load.Exchange, watched period, excused []period) (longest ti
 	}
 	answered := watched.from
 	for i, x := range asks {
-		gap := period{later(answered, oldest[i]), earlier(x.Got, watched.until)}
-		if length := gap.without(excused); length > longest {
-			longest, when = length, gap
-		}
+		list = append(list, period{later(answered, oldest[i]), earlier(x.Got, watched.until)})
 		if x.Err == nil {
 			answered = later(answered, x.Got)
 		}
 	}
-	return longest, when
+	return list
 }

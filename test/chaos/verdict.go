@@ -52,6 +52,8 @@ type fate struct {
 	watchedUntil  time.Time // the end of the availability check
 	bootedByFault bool      // Booted at that time
 
+	Twin *twinReport `json:"twin,omitempty"` // nil if it had none
+
 	faults []done // that concern it
 	asks   []load.Exchange
 	story  []standing
@@ -230,6 +232,11 @@ func (v *verdict) line() string {
 	if ends == nil {
 		ends = []string{fmt.Sprintf("no answer for %.0f ms (%.0f ms count), %d failovers, well %.1f s after",
 			v.outage(), v.worst(func(f *fate) float64 { return f.SilenceMS }), moved, v.recovery()/1000)}
+	}
+	for _, f := range v.Guests {
+		if f.Twin != nil {
+			ends = append(ends, f.Guest+" "+f.Twin.String())
+		}
 	}
 	for _, d := range v.Departures {
 		faults = append(faults, d.String())

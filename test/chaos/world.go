@@ -32,6 +32,8 @@ type world struct {
 	volumes bool          // disk_dir and the data directory are on volumes
 	writes  int           // see options
 	large   large.Size    // see options
+	twins   bool          // see options
+	setup   setup
 
 	footprints testbed.Footprints // before the first protection; nil if the hosts have their own kernels
 }
@@ -41,6 +43,7 @@ type guest struct {
 	*rig.Guest
 	clients *load.Load
 	records *testbed.Records // on its disk; nil: it has none
+	twin    *twin            // in the current run; nil if there is none
 	history history
 	place   place // where the ledger stood after the last run
 }
@@ -48,6 +51,7 @@ type guest struct {
 // newWorld brings hosts up, with all guests protected.
 func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error) {
 	w := &world{labKind: lab.Kind(o.hosts), site: labSite, bound: o.bound, volumes: o.volumes, writes: o.writes, large: o.large}
+	w.twins, w.setup = o.twins, o.setup
 	var volumes []lab.Volume
 	if o.volumes {
 		volumes = testbed.Volumes()
@@ -71,6 +75,7 @@ func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error
 	w.Rig, err = rig.Up(ctx, rig.Options{
 		Kind: w.labKind, Out: o.out, Progress: progress, Nodes: o.nodes, Guests: len(o.guests()), Disks: o.disks, Config: config, Mutants: o.mutants, Programs: []string{"test/chaos/swapout"},
 		Volumes: volumes, Pool: pool, Program: built.Program, Large: o.large,
+		Witness: o.setup.witness, Unmigratable: o.setup.unmigratable, LongestFault: longestFault,
 	})
 	if err != nil {
 		return nil, err
@@ -130,9 +135,14 @@ func (w *world) paceDisks(ctx context.Context, g *guest) {
 		writes = w.large.WritesPerDisk(len(g.Disks))
 	}
 	if writes > 0 {
-		url := fmt.Sprintf("http://%s:7080/disk?writes_per_s=%d", g.address(), writes)
-		_, _ = w.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", url)
+		_ = w.setWrites(ctx, g.address(), writes)
 	}
+}
+
+func (w *world) setWrites(ctx context.Context, address string, perSecond int) error {
+	url := fmt.Sprintf("http://%s:7080/disk?writes_per_s=%d", address, perSecond)
+	_, err := w.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", url)
+	return err
 }
 
 func (w *world) hosts() []string { return w.Nodes() }

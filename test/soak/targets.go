@@ -13,6 +13,9 @@ type campaign struct{ target, brief, thorough string }
 const partFaults = "disk-dies-repaired,disk-dies-replaced,state-disk-dies,cable-breaks,port-silent,cable-flaps," +
 	"switch-reboots"
 
+// lightLoad gives a guest the same write rate as its twin.
+const lightLoad = "FAILURES=1 GUESTS=1 ARGS=-writes=10"
+
 var campaigns = []campaign{
 	{"sim", "SEEDS=1000", "SEEDS=50000"},
 	{"chaos", "RUNS=2 FAILURES=1", "RUNS=10 FAILURES=1"},
@@ -20,6 +23,11 @@ var campaigns = []campaign{
 	{"chaos LARGE=1", "RUNS=1 FAILURES=1", "RUNS=3 FAILURES=1"},
 	{"chaos FAULTS=pool-frozen,pool-full,pool-unmounted,power-off", "RUNS=2 FAILURES=1", "RUNS=5 FAILURES=1"},
 	{"chaos FAULTS=" + partFaults, "RUNS=2 FAILURES=1", "RUNS=10 FAILURES=1"},
+	{"chaos FAULTS=transient", "RUNS=1 " + lightLoad, "RUNS=8 " + lightLoad},
+	{"chaos SETUP=restart", "RUNS=1 " + lightLoad, "RUNS=8 " + lightLoad},
+	{"chaos SETUP=unmigratable", "RUNS=1 " + lightLoad, "RUNS=8 " + lightLoad},
+	{"chaos SETUP=restart,full", "RUNS=1 " + lightLoad, "RUNS=8 " + lightLoad},
+	{"chaos SETUP=witness", "RUNS=1 " + lightLoad, "RUNS=8 " + lightLoad},
 	{"lifecycle", "STEPS=10", "STEPS=60"},
 	{"lifecycle LARGE=1", "STEPS=2", "STEPS=8"},
 }

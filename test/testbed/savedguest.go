@@ -39,6 +39,13 @@ printf '<uuid>%s' $(virsh domuuid "$1") | dd of="/tmp/$1.saved" bs=1 seek="$offs
 virsh -q restore "/tmp/$1.saved"
 rm "/tmp/$1.saved"`
 
+// StartSaved is like Start with Options.RestoreGuests, for one guest.
+func (b *Bed) StartSaved(ctx context.Context, host string, g image.Guest) error {
+	restoring := *b
+	restoring.restoreGuests = true
+	return restoring.Start(ctx, host, g)
+}
+
 // restores reports whether Start resumes the guest from the cache instead of booting it.
 func (b *Bed) restores(g image.Guest) bool {
 	if !b.restoreGuests || b.devKVM || b.ownKernels() {

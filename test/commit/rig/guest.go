@@ -37,6 +37,33 @@ func newGuest(r *Rig, i int, host string, disk bool) *Guest {
 	return &Guest{Guest: g, First: host, rig: r}
 }
 
+// Twin describes a similar guest with addresses of its own, whose frames the checks ignore. Its disks are small, and
+// are in the same directories.
+func (g *Guest) Twin() image.Guest {
+	i := slices.Index(g.rig.Guests, g)
+	twin := image.Guest{
+		Name: fmt.Sprint("twin", i+1), MemoryMiB: 128,
+		MAC: fmt.Sprintf("52:54:00:78:%02x:ff", i), IP: fmt.Sprintf("10.78.0.%d/24", 151+i),
+	}
+	for _, d := range g.Disks {
+		if d.SizeMiB = 16; d.File != "" {
+			d.File += ".twin"
+		}
+		twin.Disks = append(twin.Disks, d)
+	}
+	return twin
+}
+
+// LoadTwin waits until the twin serves, and begins to ask it over TCP and UDP.
+func (g *Guest) LoadTwin(ctx context.Context, interval time.Duration, each func(load.Exchange)) (*load.Load, error) {
+	address := netip.MustParsePrefix(g.Twin().IP).Addr()
+	o := g.rig.load(load.Options{Addresses: []netip.Addr{address}, Interval: interval, Each: each})
+	if err := load.Ready(ctx, o, 7080); err != nil {
+		return nil, err
+	}
+	return load.Start("twin", o), nil
+}
+
 func (g *Guest) nics() []image.NIC {
 	return append([]image.NIC{{MAC: g.MAC, IP: g.IP, IP6: g.IP6}}, g.NICs...)
 }
@@ -111,6 +138,7 @@ func (g *Guest) frames(from time.Time) ([]commit.Frame, error) {
 	frames, err := g.rig.recorder.Frames(since)
 	var others []string
 	for _, o := range g.rig.Guests {
+		others = append(others, o.Twin().MAC)
 		if o != g {
 			others = append(others, o.macs()...)
 		}

@@ -23,7 +23,7 @@ func (r *Rig) Load(interval time.Duration, seed uint64) *load.Load {
 // load completes the options with what is the same for all guests.
 func (r *Rig) load(o load.Options) load.Options {
 	o.Pid, o.Device, o.Port = r.Host("client").Pid(), "eth1", 7000
-	o.Again, o.Patience, o.Refresh = again, r.Patience(), 300*time.Millisecond
+	o.Again, o.Patience, o.Refresh = again, r.Patience()+r.longestFault, 300*time.Millisecond
 	if r.kind == lab.UML {
 		o.Interval, o.Again = slower*o.Interval, slower*o.Again
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/test/commit"
@@ -34,6 +35,10 @@ type Options struct {
 
 	Program string     // the hamgr to run, if it is not this source's
 	Large   large.Size // enlarges g1, unless it is zero
+
+	Witness      bool          // the last node is a witness
+	Unmigratable bool          // QEMU cannot migrate the guests
+	LongestFault time.Duration // extends the time for which clients wait for a response
 }
 
 // Rig is a running testbed with guests, watched. What says nothing of a guest is about the first, g1.
@@ -47,6 +52,8 @@ type Rig struct {
 	faults   []commit.Fault
 	mutated  time.Time // when hamgr was last told what mistake to make, or none
 	loads    int
+
+	longestFault time.Duration // see Options
 }
 
 // Up starts the hosts, listens, and starts the guests, g1 on h1.
@@ -55,9 +62,14 @@ func Up(ctx context.Context, o Options) (*Rig, error) {
 	if o.Mutants {
 		tags = "mutant"
 	}
-	r := &Rig{kind: o.Kind, recorder: commit.NewRecorder()}
+	r := &Rig{kind: o.Kind, recorder: commit.NewRecorder(), longestFault: o.LongestFault}
+	hosts, last := nodes, fmt.Sprint("h", nodes)
+	if o.Witness {
+		hosts--
+	}
 	for i := range max(o.Guests, 1) {
-		r.Guests = append(r.Guests, newGuest(r, i, fmt.Sprintf("h%d", i%nodes+1), o.Disks))
+		r.Guests = append(r.Guests, newGuest(r, i, fmt.Sprintf("h%d", i%hosts+1), o.Disks))
+		r.Guests[i].Unmigratable = o.Unmigratable
 	}
 	if disks := r.Guests[0].Disks; o.Pool != "" && len(disks) > 0 {
 		disks[0].File = testbed.PoolDir(o.Pool) + "/g1.qcow2"
@@ -70,6 +82,9 @@ func Up(ctx context.Context, o Options) (*Rig, error) {
 		Hosts: nodes, Kind: o.Kind, Out: o.Out, Progress: o.Progress, Config: o.Config, Tags: tags, Programs: append([]string{"test/commit/listen"}, o.Programs...),
 		Volumes: o.Volumes, Program: o.Program,
 		Serve: func(args []string) []string {
+			if o.Witness && slices.Contains(args, last) {
+				return []string{args[0], "witness", "--identity", args[slices.Index(args, "--identity")+1]}
+			}
 			return mutable(append(args, "--trace", r.traceOnHost()))
 		},
 	})

@@ -43,6 +43,7 @@ type Guest struct {
 	HugePages            bool // its memory is in the host's huge pages
 	Pvpanic              bool // a device that tells QEMU when its kernel panics
 	Sleeps               bool // it can be suspended to its memory (S3)
+	Unmigratable         bool // it has a USB sound card, which QEMU cannot migrate
 	Echo                 bool // it only answers pings, at 10.78.0.N where its MAC ends in N, and boots at once: Dir has what BuildEcho has made
 }
 
@@ -108,6 +109,10 @@ func DomainXML(g Guest) (string, error) {
 	}
 	if g.HugePages {
 		d.MemoryBacking = &libvirtxml.DomainMemoryBacking{MemoryHugePages: &libvirtxml.DomainMemoryHugepages{}}
+	}
+	if g.Unmigratable {
+		d.Devices.Controllers[0].Model = "piix3-uhci"
+		d.Devices.Sounds = []libvirtxml.DomainSound{{Model: "usb"}}
 	}
 	if g.Pvpanic {
 		d.Devices.Panics = []libvirtxml.DomainPanic{{Model: "isa"}}
