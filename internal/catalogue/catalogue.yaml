@@ -231,7 +231,7 @@
   what: hamgr's settings have a mistake, and it is restarted meanwhile
   hosts: [stock]
   on: [primary, backup, other]
-  limit: {primary: process-fails, backup: backup-fails}
+  limit: {primary: daemon-down, backup: backup-fails}
   needs: [mount]
   lasts: [2s, 10s]
   ends: [replica]
@@ -305,7 +305,7 @@
 - name: "{process}-killed"
   what: "{process} is killed and restarts automatically"
   each:
-    - {process: hamgr, match: '-f ^\S*hamgr.serve', ends: replica, users: too, primary: process-fails}
+    - {process: hamgr, match: '-f ^\S*hamgr.serve', ends: replica, users: too, primary: daemon-down}
     - {process: libvirtd, match: -x libvirtd, primary: unrelated}
   on: [primary, backup, other]
   limit: {primary: "{primary}", backup: backup-fails}
@@ -786,6 +786,19 @@
   do: pkill -STOP -f '^\S*hamgr.serve'
   undo: pkill -CONT -f '^\S*hamgr.serve' || true
   seen: pgrep --runstates T -f '^\S*hamgr.serve'
+
+- name: hamgr-down
+  what: hamgr's service is stopped for a while
+  group: transient
+  hosts: [stock]
+  on: [primary, backup]
+  limit: {primary: daemon-down, backup: backup-fails}
+  lasts: [500ms, 2m]
+  alone: true
+  ends: [replica]
+  do: systemctl stop hamgr
+  undo: systemctl start hamgr
+  seen: "! systemctl -q is-active hamgr"
 
 - name: management-link-lost
   what: the host loses its link to the management switch

@@ -35,14 +35,13 @@ func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, 
 	f.stopWatching()
 	kinds, active := f.affectedBy(faults)
 	limit := availability.For(mode, kinds...)
+	if slices.Equal(kinds, []availability.Kind{availability.DaemonDown}) { // The wait ends when the daemon is back.
+		limit.Silence = min(limit.Silence, active[0].length()+availability.For(mode, availability.ProcessFails).Silence)
+	}
 	excused := f.boots(from)
 	limit.Silence *= time.Duration(slowdown)
 	if limit.PlusDuration {
 		excused = append(excused, active...)
-	} else if mode == core.ModeRestart && slices.Contains(kinds, availability.ProcessFails) {
-		for _, p := range active { // The guest waits for the process, because it would lose its memory otherwise.
-			excused = append(excused, period{p.from, earlier(p.until, p.from.Add(core.RebootPatience))})
-		}
 	}
 	longest, when := silence(f.asks, period{from, f.watchedUntil}, excused)
 	outcome := availability.Outcome{

@@ -39,6 +39,8 @@ func TestCheckAvailability(t *testing.T) {
 		{"storage-eio", "h2", core.Buffer, watched + 1000, 100, ""},
 		{"both-paths-down-300ms", "h1", core.Buffer, 200, 300, ""},
 		{"both-paths-down-300ms", "h1", core.ModeRestart, 200, 300, "rebooted"},
+		{"hamgr-down", "h1", core.ModeRestart, 0, 20_000, ""},
+		{"hamgr-down", "h1", core.ModeRestart, 0, 30_000, "no response"},
 		{"replication-slow", "h1", core.Buffer, 0, 10_000, "no response"},
 		{"guest-cut-both", "h1", core.Buffer, 0, 11_000, ""},
 		{"guest-cut-both", "h1", core.Buffer, 0, 20_000, "no response"},

@@ -66,7 +66,7 @@ type options struct {
 
 func main() {
 	lab.Init()
-	o := options{progress: os.Stdout, finish: true}
+	o := options{progress: os.Stdout}
 	flag.IntVar(&o.runs, "runs", 20, "runs, of one or two faults each")
 	flag.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano()), "of all that is random")
 	flag.StringVar(&o.hosts, "hosts", string(lab.Stock), "kind of the lab's hosts: stock, container or uml")
@@ -91,6 +91,7 @@ func main() {
 		"files with the steps of a run as a report lists them, separated by commas; the runs use them in turn")
 	flag.DurationVar(&o.bound, "bound", 0, "until when after the faults the guests must be well again; 3m, on uml hosts 4m")
 	flag.IntVar(&o.failures, "failures", 5, "failed runs after which to stop")
+	flag.BoolVar(&o.finish, "leaks", true, "check the daemons for leaks in the end, which takes up to 3 minutes")
 	flag.BoolVar(&o.list, "list", false, "show the catalogue, and stop")
 	flag.StringVar(&o.commit, "commit", "", "test the hamgr of this commit instead of the current source")
 	isLarge := flag.Bool("large", false, "make g1 a large guest, and by default the only one; not on uml hosts")

@@ -141,6 +141,9 @@ func (f *fate) compareWithTwin(mode core.Mode, s setup, v *verdict, twinAsks []l
 		Boot:        watched.covered(f.boots(watched.from)),
 		Harmed:      onRequest || f.harmed(watched),
 	}
+	if mode == core.ModeRestart && f.cutOffAfterMove(watched) {
+		c.Faults = append(c.Faults, availability.NewHostCutOff)
+	}
 	if f.lostSeveralNodes() {
 		c.Faults = append(c.Faults, availability.Several)
 	}
@@ -191,7 +194,7 @@ func (d done) killsGuest() bool {
 func (d done) blocksGuest() bool {
 	cutOff := d.fault.Part == catalogue.PartNetwork && !d.fault.Symptom
 	stalled := d.fault.Part == catalogue.PartDisks && d.fault.Storage == catalogue.StorageStall
-	return cutOff || stalled || availability.Kind(d.fault.Limit[primary]) == availability.ProcessFails
+	return cutOff || stalled || availability.Kind(d.fault.Limit[primary]) == availability.DaemonDown
 }
 
 // harmed reports whether the faults justified a reboot. It does not rely on what hamgr says about them. The guests
@@ -218,6 +221,14 @@ func (f *fate) endured(d done, watched period) time.Duration {
 		}
 	}
 	return period{d.From, d.Until}.covered(stays)
+}
+
+// cutOffAfterMove reports whether the guest lost its network on another host than its twin's.
+func (f *fate) cutOffAfterMove(watched period) bool {
+	first := standingAt(f.story, watched.from).Primary
+	return slices.ContainsFunc(f.faults, func(d done) bool {
+		return d.fault.Part == catalogue.PartNetwork && d.blocksGuest() && d.Host != first && f.ranOn(d)
+	})
 }
 
 // lostSeveralNodes reports whether two nodes were out of service together, which can cost the managers their majority.

@@ -57,18 +57,18 @@ func TestRebootNeedsHarm(t *testing.T) {
 		lasts, rebooted int // seconds
 		want            string
 	}{
-		"brief link loss":      {"link-lost", "h1", 8, 70, "rebooted"},
-		"long link loss":       {"link-lost", "h1", 90, 65, ""},
-		"too early":            {"link-lost", "h1", 90, 20, "rebooted"},
-		"another host's link":  {"link-lost", "h3", 90, 65, "rebooted"},
-		"lost probes":          {"probes-dropped", "h1", 90, 65, "rebooted"},
-		"slow disk":            {"disk-slow", "h1", 90, 65, "rebooted"},
-		"frozen disk":          {"disk-frozen", "h1", 90, 65, ""},
-		"frozen state disk":    {"state-disk-frozen", "h1", 90, 65, "rebooted"},
-		"hamgr hangs briefly":  {"hamgr-hangs", "h1", 20, 10, "rebooted"},
-		"hamgr hangs for long": {"hamgr-hangs", "h1", 90, 65, ""},
-		"I/O errors":           {"storage-eio", "h1", 2, 3, ""},
-		"power cut":            {"power-off", "h1", 2, 3, ""},
+		"brief link loss":       {"link-lost", "h1", 8, 70, "rebooted"},
+		"long link loss":        {"link-lost", "h1", 90, 65, ""},
+		"too early":             {"link-lost", "h1", 90, 20, "rebooted"},
+		"another host's link":   {"link-lost", "h3", 90, 65, "rebooted"},
+		"lost probes":           {"probes-dropped", "h1", 90, 65, "rebooted"},
+		"slow disk":             {"disk-slow", "h1", 90, 65, "rebooted"},
+		"frozen disk":           {"disk-frozen", "h1", 90, 65, ""},
+		"frozen state disk":     {"state-disk-frozen", "h1", 90, 65, "rebooted"},
+		"hamgr is down briefly": {"hamgr-down", "h1", 20, 10, "rebooted"},
+		"hamgr stays down":      {"hamgr-down", "h1", 90, 65, ""},
+		"I/O errors":            {"storage-eio", "h1", 2, 3, ""},
+		"power cut":             {"power-off", "h1", 2, 3, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := travels()

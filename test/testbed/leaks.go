@@ -40,7 +40,7 @@ func (b *Bed) daemonDir(host string) (string, error) {
 	for _, file := range files {
 		text, _ := os.ReadFile(file) // The process may have exited.
 		if args := strings.Split(string(text), "\x00"); len(args) > 1 && filepath.Base(args[0]) == "hamgr" &&
-			args[1] == "serve" {
+			(args[1] == "serve" || args[1] == "witness") {
 			return filepath.Dir(file), nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	poll "github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -39,10 +40,11 @@ printf '<uuid>%s' $(virsh domuuid "$1") | dd of="/tmp/$1.saved" bs=1 seek="$offs
 virsh -q restore "/tmp/$1.saved"
 rm "/tmp/$1.saved"`
 
-// StartSaved is like Start with Options.RestoreGuests, for one guest.
+// StartSaved is like Start with Options.RestoreGuests, for one guest. That guest has finished booting, and does not
+// write to its disks until it is asked to.
 func (b *Bed) StartSaved(ctx context.Context, host string, g image.Guest) error {
 	restoring := *b
-	restoring.restoreGuests = true
+	restoring.restoreGuests, restoring.saveIdle = true, true
 	return restoring.Start(ctx, host, g)
 }
 
@@ -99,6 +101,9 @@ func (b *Bed) resume(ctx context.Context, host string, g image.Guest) error {
 func (b *Bed) savedPath(g image.Guest) (string, error) {
 	hash := sha256.New()
 	fmt.Fprintln(hash, saveScript, b.root, g.Disks)
+	if b.saveIdle {
+		fmt.Fprintln(hash, "idle")
+	}
 	for _, name := range []string{g.Name + ".xml", "vmlinuz", "initrd"} {
 		data, err := os.ReadFile(filepath.Join(b.Out, "guest", name))
 		if err != nil {
@@ -120,6 +125,11 @@ func (b *Bed) bootAndSave(ctx context.Context, host string, g image.Guest, path 
 	if err := b.boot(ctx, host, g); err != nil {
 		return err
 	}
+	if b.saveIdle {
+		if err := b.quiesce(ctx, g); err != nil {
+			return fmt.Errorf("wait for the ledger of %s: %w", g.Name, err)
+		}
+	}
 
 	archive, err := os.CreateTemp(filepath.Dir(path), "incomplete-")
 	if err != nil {
@@ -135,6 +145,19 @@ func (b *Bed) bootAndSave(ctx context.Context, host string, g image.Guest, path 
 		return fmt.Errorf("save %s: %w: %s", g.Name, err, &messages)
 	}
 	return os.Rename(archive.Name(), path)
+}
+
+// quiesce waits for a guest's ledger, which starts long after its kernel answers pings, and stops its writes.
+func (b *Bed) quiesce(ctx context.Context, g image.Guest) (err error) {
+	path := "/state"
+	if len(g.Disks) > 0 {
+		path = "/disk?writes_per_s=0"
+	}
+	poll.Within(ctx, resumeLimit, time.Second, func() bool {
+		err = b.ask(ctx, addressOf(g), path, new(any))
+		return err == nil
+	})
+	return err
 }
 
 // removeExpired deletes old archives, because each change to the guest's program makes all of them useless.

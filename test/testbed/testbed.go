@@ -60,6 +60,7 @@ type Bed struct {
 	nat      bool          // the firewalls translate their clients' addresses
 
 	restoreGuests bool   // see Options
+	saveIdle      bool   // see StartSaved
 	root          string // the hosts' root file system
 }
 
