@@ -85,7 +85,7 @@ func TestOfferOfACopyThatIsGone(t *testing.T) {
 func TestOfferOfTheUsersOwnImagesNeedsNoCopy(t *testing.T) {
 	c := newOfferSite(t)
 	p := c.guest()
-	p.Owner, p.Spare = core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 9}, core.Spare{Node: "h2", Ran: true}
+	p.Spare = core.Spare{Node: "h2", Ran: true}
 	if err := c.moveStale(p, c.node.Disks().CopyDir(guestOf(p), 8)); err != nil {
 		t.Errorf("got the error %v, want none", err)
 	}

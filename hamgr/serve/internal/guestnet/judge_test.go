@@ -11,7 +11,9 @@ import (
 // TestJudge replays histories. A dot is a good sample, and a capital letter is a sample with that problem. A lowercase
 // letter is the initial of a round's outcome.
 func TestJudge(t *testing.T) {
-	rounds := map[rune]outcome{'u': untested, 'p': pending, 'l': lost, 'i': isolated, 'c': connected, 'a': lostByAll, 's': served}
+	rounds := map[rune]outcome{
+		'u': untested, 'p': pending, 'l': lost, 'i': isolated, 'c': connected, 'a': lostByAll, 's': served,
+	}
 	times := strings.Repeat
 	for name, c := range map[string]struct {
 		history string

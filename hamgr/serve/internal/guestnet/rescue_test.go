@@ -80,7 +80,7 @@ func TestBriefLinkLossRebootsNoGuest(t *testing.T) {
 				l, back := withLeader(s, core.ModeRestart), time.Now()
 				l.onMove = func(p core.Protection) {
 					if p.MayReboot() {
-						s.t.Errorf("got a move with permission to reboot, %v after the link had returned", time.Since(back))
+						s.t.Errorf("got permission to reboot, %v after the link had returned", time.Since(back))
 					}
 				}
 				for _, loss := range losses {
