@@ -86,7 +86,7 @@ func (c *Cluster) borrowState() error {
 	var failures error
 	for range lenders {
 		err := <-results
-		if err == nil {
+		if err == nil || errors.Is(err, context.Canceled) { // A change of the leader is no failure.
 			return nil
 		}
 		failures = errors.Join(failures, err)
