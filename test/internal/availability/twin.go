@@ -73,6 +73,10 @@ var Exceptions = []Exception{
 		Reason: "QEMU pauses the guest until its disks are flushed",
 		Kinds:  []Kind{StorageStalls}, Silence: TwinAllowance, PlusDuration: true,
 	},
+	{
+		Event: "Several nodes fail together", Reason: "Output is held while the managers have no majority",
+		Kinds: []Kind{Several}, Silence: limits[Several].Silence, PlusDuration: true,
+	},
 }
 
 // Comparison is what happened to a guest and to its twin.
