@@ -46,6 +46,24 @@ func (f fault) hasDeviceReason() bool {
 	return f.event.Reason == "" || diskhealth.IsDeviceReason(f.event.Reason)
 }
 
+// failsValidRequest reports whether another host might complete the request. That includes errors that leave the device
+// intact, such as a lack of memory or a storage server that rejects this host.
+func (f fault) failsValidRequest() bool {
+	if f.counted {
+		return !hasReason(f.event, syscall.EINVAL, syscall.ENOTSUP, syscall.ECANCELED)
+	}
+	return f.hasDeviceReason() && !f.mayBeDiscard()
+}
+
+// addTo stores the fault as the latest one of its drive. A lesser reason does not replace that of a broken device.
+func (f fault) addTo(faults map[string]fault) {
+	earlier, found := faults[f.drive.Target]
+	if found && earlier.hasDeviceReason() && !f.hasDeviceReason() && !f.event.NoSpace {
+		f.event, f.counted = earlier.event, f.counted || earlier.counted
+	}
+	faults[f.drive.Target] = f
+}
+
 // mayBeDiscard reports whether the request may have been a discard, which a healthy device can reject. QEMU reports it
 // as a write, but does not count it. Where a failed write is not counted either, only the reason tells them apart.
 func (f fault) mayBeDiscard() bool {
@@ -65,7 +83,7 @@ func (f fault) pausesGuest() bool { return f.event.Action == "stop" }
 
 // harmsGuest reports whether the guest has received an I/O error, or has lost a request without being told.
 func (f fault) harmsGuest() bool {
-	failed := f.counted || f.hasDeviceReason() && !f.mayBeDiscard()
+	failed := f.counted || f.failsValidRequest()
 	return failed && !f.pausesGuest() && !f.event.NoSpace
 }
 

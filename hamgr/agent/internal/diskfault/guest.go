@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -60,15 +61,15 @@ func (g Guest) blameHost(ctx context.Context, f fault) bool {
 	switch {
 	case f.event.NoSpace:
 		return true
-	case !f.hasDeviceReason() || f.mayBeDiscard(): // QEMU's rate limit may hide a real error behind it.
+	case !f.failsValidRequest(): // QEMU's rate limit may hide a real error behind it.
 		return g.health(ctx, path) == core.HealthFailed
 	case g.fledHere(): // An error that follows the guest would otherwise condemn one host after another.
 		return g.health(ctx, path) == core.HealthFailed
-	case f.mayBeInvalid() && g.failoverReboots():
+	case (f.mayBeInvalid() || hasReason(f.event, syscall.ENOMEM)) && g.failoverReboots():
 		return g.health(ctx, path) == core.HealthFailed
 	case f.drive.Backing != nil: // The backup host reads the same shared image.
 		return g.health(ctx, path) == core.HealthFailed || !g.health(ctx, f.drive.Backing.Path).Faulty()
-	case filepath.IsAbs(path) && !f.mayBeInvalid():
+	case filepath.IsAbs(path) && f.hasDeviceReason() && !f.mayBeInvalid():
 		g.Storage.NoteFailure(path, "disk "+f.drive.Target+" of "+g.Name+" "+ioErrorText)
 	}
 	return true

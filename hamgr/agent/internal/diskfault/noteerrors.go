@@ -36,6 +36,7 @@ func (g Guest) NoteErrors(ctx context.Context, libvirt Libvirt, drives func(cont
 			}
 			if list, err := drives(ctx); err == nil { // Otherwise the next error or a probe finds the fault.
 				f := faultOf(list, e)
+				f.counted = true // If QEMU does not answer, its event is believed.
 				if now, err := counters(); err == nil {
 					f.counted, before = now[f.drive.alias] > before[f.drive.alias], now
 				}

@@ -68,3 +68,18 @@ func TestNoteErrorsInRestartMode(t *testing.T) {
 		}
 	})
 }
+
+func TestNoteErrorsBelievesAnEventWithoutCounters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.err = virt.ErrClosed
+		h.change(func(p *core.Protection) { p.Phase = core.Solo })
+		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, nil })
+		synctest.Wait()
+		h.failWrite()
+		synctest.Wait()
+		if len(h.noted) != 1 {
+			t.Errorf("got the failures %v, want one", h.noted)
+		}
+	})
+}

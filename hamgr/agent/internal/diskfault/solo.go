@@ -72,8 +72,11 @@ func (g Guest) mayLeave(generation uint64) bool {
 	return g.State().Protections[g.Name].Generation == generation && g.mayFailOver(fault{})
 }
 
-// failedPart returns the failed storage under the guest, according to this host or else to the cluster.
+// failedPart returns the worst failed storage under the guest, according to this host or else to the cluster.
 func (g Guest) failedPart(local []core.Part) (core.Part, bool) {
+	if i := slices.IndexFunc(local, func(p core.Part) bool { return g.failedUnder(p) && !p.Confined }); i >= 0 {
+		return local[i], true
+	}
 	if i := slices.IndexFunc(local, g.failedUnder); i >= 0 {
 		return local[i], true
 	}

@@ -70,3 +70,17 @@ func TestKeepReplica(t *testing.T) {
 		})
 	}
 }
+
+func TestBadSectorHidesNoDeadDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+		dead := core.Part{Kind: core.StoragePart, Health: core.HealthFailed, Guests: []string{"g1"}}
+		badSector := dead
+		badSector.Confined = true
+		local := func() []core.Part { return []core.Part{badSector, dead, badSector} }
+		if got := h.guest().KeepReplica(t.Context(), core.Command{Kind: core.GoSolo}, local); got.Kind != core.FailOver {
+			t.Errorf("got %s, want a failover to the only good copy", got.Kind)
+		}
+	})
+}

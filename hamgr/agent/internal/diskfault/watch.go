@@ -118,10 +118,8 @@ func (w *Watch) onEvent(e virt.DiskError) {
 	f := faultOf(w.drives, e)
 	f.counted = time.Since(w.grown[f.drive.Target]) < eventDelay
 	w.last = &f
-	earlier, waiting := w.pending[f.drive.Target]
-	hidesWorse := waiting && earlier.hasDeviceReason() && !f.hasDeviceReason() && !f.event.NoSpace
-	if !f.readOnly && !hidesWorse {
-		w.pending[f.drive.Target] = f
+	if !f.readOnly {
+		f.addTo(w.pending)
 		wait.Notify(w.reported)
 	}
 }
@@ -175,7 +173,8 @@ func (w *Watch) addCounted(failed []Drive) {
 		if w.last != nil && !w.last.readOnly {
 			f.event = w.last.event
 		}
-		w.pending[d.Target], w.grown[d.Target] = f, time.Now()
+		f.addTo(w.pending)
+		w.grown[d.Target] = time.Now()
 		wait.Notify(w.reported)
 	}
 }
@@ -224,7 +223,7 @@ func (w *Watch) compareWithCounters(faults map[string]fault) {
 	}
 	for target, f := range w.pending {
 		if f.counted {
-			faults[target] = f
+			f.addTo(faults)
 			delete(w.pending, target)
 		}
 	}

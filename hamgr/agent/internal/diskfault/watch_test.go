@@ -410,3 +410,49 @@ func TestHarmlessEventHidesNoFailure(t *testing.T) {
 		}
 	})
 }
+
+func TestCountedErrorKeepsItsReason(t *testing.T) {
+	for _, counterFirst := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			w := h.watch(t, vda, sda)
+			w.judging.Lock()
+			h.failWrite()
+			h.report(virt.DiskError{Alias: "sata0", Reason: "Operation canceled"})
+			if counterFirst {
+				w.noteCounters(h, question{}, nil, h.failed)
+			}
+			w.judging.Unlock()
+			if err := checkpoint(w, 1); !errors.Is(err, protocol.ErrDiskFailed) {
+				t.Errorf("counter first = %t: got %v, want a failover", counterFirst, err)
+			}
+		})
+	}
+}
+
+func TestFailedWriteOnAWorkingDevice(t *testing.T) {
+	const blocklisted = "Cannot send after transport endpoint shutdown" // Ceph has evicted this host.
+	for _, c := range []struct {
+		mode   core.Mode
+		reason string
+		want   bool
+	}{
+		{core.Buffer, blocklisted, true},
+		{core.ModeRestart, blocklisted, true},
+		{core.Buffer, "Cannot allocate memory", true},
+		{core.ModeRestart, "Cannot allocate memory", false},
+		{core.Buffer, "Invalid argument", false},
+		{core.Buffer, "Operation not supported", false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			h.change(func(p *core.Protection) { p.Mode = c.mode })
+			w := h.watch(t, vda)
+			h.failed["disk0"]++
+			h.events = []virt.DiskError{{Alias: "disk0", Operation: "write", Reason: c.reason}}
+			if err := checkpoint(w, 1); (err != nil) != c.want || len(h.noted) > 0 {
+				t.Errorf("%+v: got %v and the failed images %v, want no failed image", c, err, h.noted)
+			}
+		})
+	}
+}
