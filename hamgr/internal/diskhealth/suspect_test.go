@@ -105,3 +105,22 @@ func TestNextProbeDecidesAfterClearing(t *testing.T) {
 		})
 	}
 }
+
+func TestOperatorClearsAPartThatCannotBeProbed(t *testing.T) {
+	onFakeHost(t, func(_ *testing.T, h *fakeHost) {
+		undrain := func() {
+			h.usage.Reported = map[string][]core.PartRecord{"h1": {{Part: h.table.Parts()[0], Cleared: time.Now()}}}
+		}
+		h.disk("/dev/sdb").fail(unix.EIO)
+		h.want("/ssd /dev/sdb failed guests=g1")
+		undrain()
+		h.want("/ssd /dev/sdb failed guests=g1")
+		h.disk("/dev/sdb").fail(errNotMounted)
+		h.want("/ssd /dev/sdb failed guests=g1") // It has failed again since.
+
+		undrain()
+		h.want()
+		h.usage.Reported = nil
+		h.want("/ssd /dev/sdb unknown guests=g1")
+	})
+}

@@ -34,10 +34,10 @@ type users struct {
 // Watch starts and stops workers to match the usage. The owner of the Monitor calls it after each change, and every few
 // seconds to follow mounts and links. The workers stop when ctx ends.
 func (m *Monitor) Watch(ctx context.Context, u Usage) {
-	reported := map[string]core.Part{}
+	reported, records := map[string]core.Part{}, map[string]core.PartRecord{}
 	for _, r := range u.Reported[m.host] {
 		if r.Kind == core.StoragePart {
-			reported[r.Name] = r.Part
+			reported[r.Name], records[r.Name] = r.Part, r
 		}
 	}
 	unused := slices.Concat(m.faulty(reported), u.sharesInUse())
@@ -59,10 +59,8 @@ func (m *Monitor) Watch(ctx context.Context, u Usage) {
 	for name, users := range wanted {
 		m.partAt(users.at, reported[name]).watch(ctx, users)
 	}
-	for _, r := range u.Reported[m.host] {
-		if part := m.parts[r.Name]; part != nil && r.Kind == core.StoragePart {
-			part.followClearing(r)
-		}
+	for name, part := range m.parts {
+		part.followClearing(records[name])
 	}
 	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(reported)), maps.Keys(m.parts)) {
 		justFailed := m.parts[name] != nil && m.parts[name].Part().Health.Faulty() && !slices.Contains(unused, name)

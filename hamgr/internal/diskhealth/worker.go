@@ -41,6 +41,7 @@ type Worker struct {
 	sluggish  bool                // the last probe took sluggishTime or more
 	traffic   string              // device.completed at the last probe without access
 	cleared   time.Time           // the latest core.PartRecord.Cleared that has had its effect
+	clearing  bool                // the cluster still has a fault that the operator has cleared
 	impact    impact
 }
 
@@ -114,6 +115,7 @@ func (w *Worker) inherit(before core.Part) {
 // then decides alone, so a disk that is still dead never appears to work.
 func (w *Worker) followClearing(r core.PartRecord) {
 	w.update(func() {
+		w.clearing = r.Health.Faulty() && r.Cleared.After(r.Since)
 		if !r.Cleared.After(w.cleared) || r.Cleared.Before(r.Since) {
 			return
 		}
@@ -131,7 +133,11 @@ func (w *Worker) update(change func()) {
 	change()
 	part := w.report()
 	w.impact.forgetOthers(part)
-	if w.table != nil {
+	switch {
+	case w.table == nil:
+	case w.clearing && part.Health == core.HealthUnknown: // That report would not end the fault in the cluster.
+		w.table.Remove(part.Kind, part.Name)
+	default:
 		w.table.Set(part)
 	}
 }
@@ -237,7 +243,7 @@ func (w *Worker) record(err error) {
 		w.worsen(core.HealthFailed, causeOf(err))
 		return
 	case err != nil && !isFull(err):
-		if !w.part.Health.Faulty() {
+		if !w.part.Health.Faulty() || w.clearing && w.successes >= recoveryProbes {
 			w.part.Health, w.part.Cause = core.HealthUnknown, causeOf(err)
 		}
 		return
