@@ -24,11 +24,9 @@ func (m *move) shutdownCause() error {
 	return errors.New(*m.reboot.Load())
 }
 
+// shutDown also tries on failed storage. If that harms the guest, package diskfault fails it over.
 func (w *diskWrites) shutDown() error {
 	name := w.policy.Domain
-	if err := w.disks.CheckStorage(); err != nil {
-		return fmt.Errorf("it cannot shut down cleanly: %w", err)
-	}
 	if w.qemu == nil {
 		return errors.New("cannot find the guest's QEMU process")
 	}

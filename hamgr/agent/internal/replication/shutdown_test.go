@@ -2,9 +2,13 @@ package replication
 
 import (
 	"errors"
+	"path/filepath"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -30,5 +34,26 @@ func TestShutDownSaysWhy(t *testing.T) {
 	m.reboot.Store(&why)
 	if err := m.shutdownCause(); err.Error() != why {
 		t.Error(err)
+	}
+}
+
+// The leader does not fail an unharmed guest over, so a refusal would make a drain repeat its request forever.
+func TestFailedStorageDoesNotPreventAShutdown(t *testing.T) {
+	f, path := newFixture(t, core.ModeRestart), filepath.Join(t.TempDir(), "g1.raw")
+	n := f.link.node
+	n.Storage = diskhealth.NewMonitor("h1", nil)
+	n.Storage.NoteFailure(path, "a verification has met a bad sector")
+	f.writes.disks = f.guest.Disks.NewMirror(f.link.ctx, diskmirror.Session{
+		Volumes: []image.Disk{{Image: image.Image{Path: path}}}, Sender: f.link.sender, Abort: f.link.abort,
+	})
+	if f.writes.disks.CheckStorage() == nil {
+		t.Fatal("got working storage, want a failure")
+	}
+	f.useTestDriver(t)
+	check.Must(t, f.guest.QEMU.watch(program(t, "qemu", "true")))
+	defer f.guest.QEMU.Close()
+	f.link.qemu = f.guest.QEMU.Process()
+	if err := f.writes.shutDown(); errors.Is(err, diskhealth.ErrFailed) {
+		t.Errorf("got %v, want an attempt to shut the guest down", err)
 	}
 }
