@@ -3,7 +3,9 @@
 package testbed
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -44,4 +46,43 @@ func TestStateDiskDies(t *testing.T) {
 		tell(t, b, p.Backup, "undrain", p.Primary)
 		await(t, b, "the full quorum", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool { return s.Warning == "" })
 	}
+}
+
+// TestStateDisksStall has two hosts and a witness. The guest keeps its connections when all state disks freeze, and
+// leaves its host if only that one's does.
+func TestStateDisksStall(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes(), Serve: func(args []string) []string {
+		if !slices.Contains(args, "h3") {
+			return args
+		}
+		return []string{args[0], "witness", "--identity", identityDir + "h3", "--data", DataDir}
+	}}, 3)
+	records := startForRestart(t, b, false)
+	tell(t, b, "h1", "protect", "g1", "--mode", string(core.ModeRestart))
+	protectedNow(t, b)
+	c := startClient(t, b)
+	freeze := func(host string) (thaw func()) {
+		disk, err := b.Host(host).Volume(DataDir)
+		must(t, err)
+		return disk.Freeze(t)
+	}
+
+	thaws := []func(){freeze("h1"), freeze("h2"), freeze("h3")}
+	time.Sleep(50 * time.Second) // This is the length of the fault.
+	waitAnswers(t, c, 20)
+	records.tell(t)
+	for _, thaw := range thaws {
+		thaw()
+	}
+	must(t, b.WaitCluster(t.Context()))
+
+	p := protectedNow(t, b)
+	thaw := freeze(p.Primary)
+	runsOn(t, b, p.Backup)
+	waitAnswers(t, c, 20)
+	thaw()
+	protectedNow(t, b)
+	verdict(t, c)
+	records.check(t)
+	t.Log(tell(t, b, p.Backup, "events"))
 }
