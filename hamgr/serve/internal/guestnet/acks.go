@@ -71,7 +71,10 @@ func (a *ackWatcher) listen(name string, filter []bpf.RawInstruction) error {
 		return err
 	}
 	a.uplinks = append(a.uplinks, conn)
-	return nil
+	// Otherwise the kernel clones each outgoing frame before the filter rejects it.
+	return control(conn, func(fd int) error {
+		return unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1)
+	})
 }
 
 func (a *ackWatcher) served() (advanced bool) {

@@ -92,6 +92,20 @@ func TestRememberedConnectionsAreLimited(t *testing.T) {
 	}
 }
 
+func TestOutgoingFramesNeverReachTheFilter(t *testing.T) {
+	bridge.NewHost(t)
+	var a ackWatcher
+	defer a.close()
+	check.Must(t, a.listen("lo", nil))
+	check.Must(t, control(a.uplinks[0], func(fd int) error {
+		ignored, err := unix.GetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING)
+		if ignored != 1 {
+			t.Errorf("got PACKET_IGNORE_OUTGOING = %d, want 1", ignored)
+		}
+		return err
+	}))
+}
+
 func TestRefusedFilterIsAnError(t *testing.T) {
 	bridge.NewHost(t)
 	withoutReturn := []bpf.RawInstruction{{}}
