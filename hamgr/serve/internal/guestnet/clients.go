@@ -1,6 +1,7 @@
 package guestnet
 
 import (
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -16,9 +17,9 @@ import (
 const (
 	// servedFor is how long such a proof keeps the host from failing.
 	servedFor = time.Minute
-	// activeWithin is how shortly before the loss of the probes a guest must have had traffic, if its absence is to
-	// mean anything.
-	activeWithin = time.Minute
+	// activeWithin is how close to the loss of the probes a guest's traffic must end, if its absence is to mean
+	// anything.
+	activeWithin = 10 * time.Second
 )
 
 // clients observes the guests' traffic. It is not safe for concurrent use.
@@ -36,7 +37,8 @@ func (w *worker) observeClients() {
 		w.forgetClients()
 		return
 	}
-	if watched := w.device + " " + joinMACs(w.users.macs); w.clients == nil || watched != w.watched {
+	// A restart of the network can recreate the devices between two samples, under the same names.
+	if watched := fmt.Sprint(w.device, w.access.Index, w.users.macs); w.clients == nil || watched != w.watched {
 		opened, err := w.watchClients(w.device, w.users.macs)
 		if err != nil {
 			w.Log.Debug("cannot watch the clients of a network", "network", w.name, "err", err)
@@ -100,8 +102,9 @@ func (w *worker) harmed() (guests []string) {
 	for _, at := range w.heard {
 		lastSign = latest(lastSign, at)
 	}
-	// If clients were served without probes, the probes are filtered, and the guests may simply be idle now.
-	silent := w.judge.lost > 0 && w.servedAt.IsZero() && time.Since(lastSign) >= core.RebootPatience
+	// If traffic has outlived the probes, they may be filtered, and the guests may simply be idle now.
+	outlived := !w.servedAt.IsZero() || lastSign.Sub(w.probedAt) >= activeWithin
+	silent := w.judge.lost > 0 && !outlived && time.Since(lastSign) >= core.RebootPatience
 
 	for _, guest := range w.users.guests {
 		since, down := w.unlinked[guest]

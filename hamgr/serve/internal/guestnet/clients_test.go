@@ -94,7 +94,7 @@ func TestLostProbesAreHarmOnlyIfTrafficEndsWithThem(t *testing.T) {
 	}{
 		"the traffic ends":       {active: true, harmed: true},
 		"there was none":         {},
-		"it ended long before":   {active: true, idleBefore: 2 * activeWithin},
+		"it ended before":        {active: true, idleBefore: 30 * time.Second},
 		"it outlives the probes": {active: true, servedAfter: 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -116,6 +116,8 @@ func TestLostProbesAreHarmOnlyIfTrafficEndsWithThem(t *testing.T) {
 				s.wantHarm(5*time.Second, c.harmed)
 				s.do(func() { h1.receiving = true })
 				s.wantHarm(sampleInterval, false)
+				s.do(func() { h1.receiving = false }) // Frames pass without probes, so the guest may just be idle.
+				s.wantHarm(2*core.RebootPatience, false)
 			})
 		})
 	}
@@ -147,5 +149,16 @@ func TestWatcherFollowsTheGuests(t *testing.T) {
 		if kept := w.clients == before; kept != (mac.String() == guestMAC.String()) || h.site.watchers != 1 {
 			t.Errorf("%s: got %d watchers, and the same one: %t", mac, h.site.watchers, kept)
 		}
+	}
+}
+
+func TestWatcherFollowsARecreatedNetwork(t *testing.T) {
+	w, h := idleWorker()
+	w.sample(t.Context())
+	before := w.clients
+	h.uplink.Access.Index++
+	w.sample(t.Context())
+	if w.clients == before {
+		t.Error("got the watcher of the deleted devices, want a new one")
 	}
 }
