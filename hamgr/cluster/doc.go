@@ -16,7 +16,7 @@
 // records how far their log reached (floor.go).
 //
 // Goroutines, all ended by Close: those of hashicorp/raft; updateServers (Raft's servers and their
-// addresses), watchDisk, watchStalls, resumeLog, borrowStates, watchRaft, watchOutage,
+// addresses), watchStalls, resumeLog, borrowStates, watchRaft, watchOutage,
 // the relay of incoming RPCs, join, the event queue,
 // and one for each Propose, change of the managers or
 // question to possible backups under way.

@@ -70,7 +70,7 @@ func imagesRecord(n *node.Node, uuid string) durable.Record[imagesNote] {
 func (note imagesNote) save(n *node.Node, uuid string) error {
 	imagesNoteMu.Lock()
 	defer imagesNoteMu.Unlock()
-	return imagesRecord(n, uuid).Store(note)
+	return n.NoteWrites.Do(func() error { return imagesRecord(n, uuid).Store(note) })
 }
 
 // ImagesChanged reports whether somebody may have written to the images of a guest that is off.
@@ -123,19 +123,28 @@ func WatchImages(n *node.Node, p core.Protection, isOff func() bool) error {
 		return nil
 	}
 	note.Certain, note.Ctimes = note.Ctimes == nil, ctimes
-	if record.Store(note) != nil && !note.Certain {
-		return record.Remove()
+	if n.NoteWrites.Do(func() error { return record.Store(note) }) != nil && !note.Certain {
+		return n.NoteWrites.Do(record.Remove)
 	}
 	return nil
 }
 
 // takeImagesNote returns the note of a guest's shutdown and durably removes it, so that it is used only once.
-func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
+func takeImagesNote(n *node.Node, uuid string) (imagesNote, bool) {
 	imagesNoteMu.Lock()
 	defer imagesNoteMu.Unlock()
-	record := imagesRecord(n, uuid)
-	note, found, _ := record.Load() // without the note the resync compares checksums
-	return note, record.Remove() == nil && found
+
+	var note imagesNote
+	var found bool
+	err := n.NoteWrites.Do(func() error { // The read is queued too, because a late write may make the note uncertain.
+		record := imagesRecord(n, uuid)
+		note, found, _ = record.Load() // without the note the resync compares checksums
+		return record.Remove()
+	})
+	if err != nil {
+		return imagesNote{}, false
+	}
+	return note, found
 }
 
 // DisksRedefined reports whether the definition of a guest that is off has a writable disk that the guest did not

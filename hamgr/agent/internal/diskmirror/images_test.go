@@ -1,10 +1,12 @@
 package diskmirror
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"libvirt.org/go/libvirtxml"
@@ -14,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/hamgr/internal/health"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -87,4 +90,27 @@ func TestLostImagesAreNotChanged(t *testing.T) {
 	want("the note is lost with the images", false, false)
 	check.Must(t, imagesRecord(n, o.UUID).Remove())
 	want("the guest has run since", true, true)
+}
+
+func TestImagesNoteDoesNotWaitForAStalledDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &node.Node{Config: node.Config{DataDir: t.TempDir()}}
+		o := core.Protection{Order: core.Order{UUID: "u"}}
+		note := imagesNote{Certain: true, Ctimes: []int64{1}}
+		check.Must(t, note.save(n, o.UUID))
+		_ = n.NoteWrites.Do(func() error { time.Sleep(time.Minute); return nil })
+
+		for _, err := range []error{note.save(n, o.UUID), WatchImages(n, o, func() bool { return true })} {
+			if !errors.Is(err, durable.ErrStalled) {
+				t.Errorf("got %v, want %v", err, durable.ErrStalled)
+			}
+		}
+		if _, ok := takeImagesNote(n, o.UUID); ok {
+			t.Error("got a note that could not be removed, want none")
+		}
+		time.Sleep(time.Minute)
+		if _, ok := takeImagesNote(n, o.UUID); !ok {
+			t.Error("got no note after the stall, want it")
+		}
+	})
 }

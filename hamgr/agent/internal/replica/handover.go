@@ -86,7 +86,7 @@ func (r *replica) demotePrevious(h *node.Handover) error {
 
 	return r.node.Disks().Release(copies[i], r.host.deletion(r.ctx, copies[i], r.hello.UUID), func() error {
 		changed := storage.CheckVersions(h.Files) // The record is removed in either case.
-		if err := errors.Join(changed, r.node.HandoverOf(r.hello.UUID).Remove()); err != nil {
+		if err := errors.Join(changed, r.node.NoteWrites.Do(r.node.HandoverOf(r.hello.UUID).Remove)); err != nil {
 			return err
 		}
 		return storage.Demote(copies[i].Dir, h.Hello, h.Time)
