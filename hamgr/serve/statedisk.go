@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/hamgr/internal/health"
+	"github.com/hamgr/hamgr/hamgr/internal/problem"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -52,6 +53,8 @@ func withLogFault(part core.Part, fault error) core.Part {
 		return part
 	case diskhealth.IsDeviceError(fault):
 		part.Health = core.HealthFailed
+	case part.Cause == problem.NoInodes: // The log's error would suggest a lack of space.
+		return part
 	case errno == syscall.ENOSPC || errno == syscall.EDQUOT:
 		part.Health = core.HealthFull
 	case part.Health.Faulty(): // The probe has found the reason.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/problem"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -34,7 +35,17 @@ func TestWithLogFault(t *testing.T) {
 			if got.Health != c.want || got.Cause != c.cause {
 				t.Errorf("got %s (%s), want %s (%s)", got.Health, got.Cause, c.want, c.cause)
 			}
+			if got.Hung != (c.cause == hung) {
+				t.Errorf("got hung: %t, want it only for a stall", got.Hung)
+			}
 		})
+	}
+}
+
+func TestLogFaultKeepsALackOfInodes(t *testing.T) {
+	got := withLogFault(core.Part{Health: core.HealthFull, Cause: problem.NoInodes}, syscall.ENOSPC)
+	if got.Health != core.HealthFull || got.Cause != problem.NoInodes {
+		t.Errorf("got %s (%s), want the result of the probe", got.Health, got.Cause)
 	}
 }
 
