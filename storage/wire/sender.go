@@ -34,6 +34,8 @@ type Hello struct {
 
 	AwaitsTrial bool `json:"awaits_trial,omitempty"` // the primary understands Committed.Unproven
 
+	Suspect bool `json:"suspect,omitempty"` // a disk may have a bad sector, so no bootable copy may be given up
+
 	Session string   `json:"session,omitempty"` // its name; no other has had it
 	Known   []Moment `json:"known,omitempty"`   // the primary knows what was written to all disks since each of these
 

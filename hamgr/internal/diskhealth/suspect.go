@@ -101,3 +101,14 @@ func (w *Worker) damaged() []string {
 		return w.suspects[path].excused
 	})
 }
+
+// Suspects reports whether a file has had an error and has not been read completely since, even if the error is excused.
+func (m *Monitor) Suspects(path string) bool {
+	w, target := m.workerOf(path)
+	if w == nil {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.suspects[target] != nil
+}

@@ -52,6 +52,9 @@ func TestOneErrorDoesNotCostHoursOfProtection(t *testing.T) {
 		if took := time.Since(began); took > 10*time.Minute {
 			t.Errorf("got %v until a sync may begin, want a few minutes", took)
 		}
+		if !h.Suspects("/dev/vg/g1") || h.Suspects("/dev/vg/other") {
+			t.Error("want only the unread volume to remain a suspect")
+		}
 		h.NoteFailure("/dev/vg/g1", "a sync had an I/O error")
 		time.Sleep(2 * errorPatience)
 		h.NoteFailure("/dev/vg/g1", "a backup had an I/O error")

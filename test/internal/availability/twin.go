@@ -73,6 +73,16 @@ var Exceptions = []Exception{
 		Reason: "QEMU pauses the guest until its disks are flushed",
 		Kinds:  []Kind{StorageStalls}, Silence: TwinAllowance, PlusDuration: true,
 	},
+	{ // No test needs this exception or the next, because the guests in the tests write steadily and little.
+		Event:  "The primary's disk is slow, and the guest writes over 16 MiB for each checkpoint",
+		Reason: "hamgr cannot tell this from a disk that the guest saturates, and does not move the guest",
+		Mode:   core.Buffer, Silence: TwinAllowance, PlusDuration: true,
+	},
+	{
+		Event:  "The disk of an idle guest has failed, and replication breaks off",
+		Reason: "Output is held to keep the only good copy complete, and the guest is rebooted after a minute",
+		Mode:   core.ModeRestart, Silence: limits[DaemonDown].Silence,
+	},
 	{
 		Event: "Several nodes fail together", Reason: "Output is held while the managers have no majority",
 		Kinds: []Kind{Several}, Silence: limits[Several].Silence, PlusDuration: true,

@@ -19,7 +19,7 @@ import (
 //  1. Continue an existing copy where it is.
 //  2. Create a new copy beside the bootable ones, in disk_dir if its pool is too small for both.
 //  3. Wait for the space that is promised to other guests, or that a deletion is about to free.
-//  4. Give up a bootable copy, by a resync in place or by deleting it.
+//  4. Give up a bootable copy, by a resync in place or by deleting it, unless the source may have a bad sector.
 //
 // The last choice has the conditions of the admission: the places of pools.Place, with the guest's older copies counted
 // as free. A host that has accepted a guest therefore does not refuse it forever. If no choice fits, the attempt is
@@ -213,6 +213,9 @@ func (p *plan) givesUp(c diskstore.Copy) bool {
 	if p.hello.Last { // The last writes are not offered again.
 		return true
 	}
+	if p.hello.Suspect {
+		return false
+	}
 
 	demands, _ := p.demands(p.hello.Disks, p.placesOf(c))
 	if slices.ContainsFunc(demands, func(d demand) bool { return d.Promised > 0 || p.freeing(d.On) }) {
@@ -225,6 +228,9 @@ func (p *plan) givesUp(c diskstore.Copy) bool {
 // toFree returns the bytes that deleting bootable copies should free for a copy in places. missing is what its claim
 // lacks. The result is empty if waiting may be enough, or if disk_dir has no space for the copy's metadata.
 func (p *plan) toFree(places storage.Pools, missing map[storage.FileSystem]uint64) map[storage.FileSystem]uint64 {
+	if p.hello.Suspect {
+		return nil
+	}
 	demands, _ := p.demands(p.hello.Disks, places)
 	wanted := map[storage.FileSystem]uint64{}
 	for _, d := range demands {

@@ -346,6 +346,7 @@ func TestHowMuchIsDeletedForANewCopy(t *testing.T) {
 	}
 	checkSketches(t, inPool, map[string]sketchCase[uint64]{
 		"nothing is missing":           {0, 20, nil, 0},
+		"the source is suspect":        {0, 15, func(s *sketch) { s.hello.Suspect = true }, 0},
 		"what is missing":              {0, 15, nil, 5},
 		"promises explain it":          {0, 15, func(s *sketch) { s.pool.Promised = 5 }, 0},
 		"promises do not explain it":   {0, 15, func(s *sketch) { s.pool.Promised = 4 }, 5},
@@ -408,6 +409,7 @@ func TestWhatIsNeverGivenUp(t *testing.T) {
 	checkSketches(t, func(s *sketch) bool { return s.givesUp(s.copies[0]) }, map[string]sketchCase[bool]{
 		"an unbootable copy":          {19, 4, func(s *sketch) { s.copies[0].State = core.CopyFailed }, false},
 		"disk_dir cannot be examined": {19, 4, func(s *sketch) { s.broken = onHome }, false},
+		"the source is suspect":       {19, 4, func(s *sketch) { s.hello.Suspect = true }, false},
 		"it does not count twice":     {19, 3, func(s *sketch) { s.hello.Last = true }, false},
 	})
 }

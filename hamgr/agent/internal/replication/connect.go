@@ -43,6 +43,9 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if len(volumes) > 0 {
 		hello.Session, hello.Known = rand.Text(), s.guest.Disks.TrackedSince(l.ctx, volumes)
 	}
+	for _, v := range volumes {
+		hello.Suspect = hello.Suspect || l.node.Storage.Suspects(v.Image.Path)
+	}
 	if l.policy.Input && !hello.Boot {
 		hello.InputNICs = len(l.info.NICs)
 	}
