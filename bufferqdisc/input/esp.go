@@ -30,7 +30,7 @@ const (
 	secretSize = spiSize + 16 + 4 // an SPI, an AES key, and the salt of RFC 4106
 
 	// espID is in all of the kernel's ESP settings that are ours.
-	espID = 0x68616d67
+	espID = rtnl.ESPRequestID
 	// espPriority comes before what an IPsec daemon sets for all that goes between two hosts.
 	espPriority = 100
 	// espWindow is by how many datagrams one may be late.

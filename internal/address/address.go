@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
@@ -100,6 +101,25 @@ func (p Location) Keep(ctx context.Context, addr netip.Addr, peers []netip.Addr)
 		}
 	}
 	return nil
+}
+
+// HoldWithoutCarrier adds or renews addr on the loopback interface if the location's interface has no carrier, and
+// reports whether it has. Network managers remove the addresses of such an interface, but connections that continue
+// over another network still need theirs. Like a kept address, this one expires unless it is renewed.
+func (p Location) HoldWithoutCarrier(addr netip.Addr) (held bool, err error) {
+	link, err := netlink.LinkByName(p.Interface)
+	if err != nil || link.Attrs().RawFlags&unix.IFF_LOWER_UP != 0 {
+		return false, err
+	}
+	loopback, err := netlink.LinkByName("lo")
+	if err != nil {
+		return false, err
+	}
+	err = netlink.AddrReplace(loopback, &netlink.Addr{
+		IPNet: netlink.NewIPNet(addr.AsSlice()), Scope: unix.RT_SCOPE_HOST, Flags: unix.IFA_F_NODAD,
+		ValidLft: lifetime, PreferedLft: lifetime,
+	})
+	return err == nil, err
 }
 
 // RouteToPeer adds or renews a point-to-point address from addr to a peer in another IP network. This connects two

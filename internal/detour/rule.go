@@ -11,6 +11,9 @@ const (
 	failAfter = 2
 	// absentAfter is the number of rounds without any answer after which the peer counts as absent.
 	absentAfter = 10
+	// giveUpAfter ends the detour to an absent peer, which may return with an older version or with detours turned off.
+	// It outlasts a restart of the peer's daemon.
+	giveUpAfter = 30 * time.Second
 
 	// StableFor is how long the first network must work before the traffic returns to it. If it fails again within
 	// maxStableFor of a return, the time is multiplied by backoff, up to that limit.
@@ -40,6 +43,7 @@ type Rule struct {
 	firstMissed, secondMissed int // rounds since that network's last answer in which the other one has answered
 	presence                  int // rounds until the peer counts as absent
 
+	answered  time.Time     // when the peer last answered on any network
 	appeared  time.Time     // when the absent peer answered again; zero once the first network has answered too
 	failed    time.Time     // when the first network was last known not to work
 	returned  time.Time     // when the last detour for a real failure ended
@@ -51,12 +55,15 @@ type Rule struct {
 func (r *Rule) Observe(round Round, now time.Time) {
 	if !round.First && !round.Second {
 		r.presence = max(r.presence-1, 0)
+		if r.Absent() && now.Sub(r.answered) >= giveUpAfter {
+			*r = Rule{}
+		}
 		return
 	}
 	if r.Absent() {
 		r.appeared, r.failed = now, now
 	}
-	r.presence, r.peerWants = absentAfter, round.PeerWants
+	r.presence, r.answered, r.peerWants = absentAfter, now, round.PeerWants
 	r.firstMissed++
 	r.secondMissed++
 	if round.First {

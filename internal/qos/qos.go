@@ -38,6 +38,16 @@ func Set(conn net.Conn, class Class) error {
 	return nil
 }
 
+// probeBuffer is large enough for the probes that wait for the link-layer addresses of many unreachable peers.
+const probeBuffer = 16 << 20
+
+// PrepareProbes prepares a UDP socket that sends probes or their replies to several peers, as far as it can. They get
+// the class of heartbeats, and those that are queued for an unreachable peer do not block the others.
+func PrepareProbes(fd int) {
+	_ = Heartbeat.apply(fd)
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, probeBuffer)
+}
+
 func (c Class) apply(fd int) error {
 	family, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
 	if family == unix.AF_INET6 {

@@ -117,6 +117,20 @@ func (h *Handle) AddrList(l netlink.Link, family int) ([]netlink.Addr, error) {
 	return query(h, func() ([]netlink.Addr, error) { return h.Handle.AddrList(l, family) })
 }
 
+// RoutesIn lists the routes in a routing table.
+func (h *Handle) RoutesIn(family, table int) ([]netlink.Route, error) {
+	return query(h, func() ([]netlink.Route, error) {
+		return h.RouteListFiltered(family, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)
+	})
+}
+
+// RulesFor lists the routing rules that lead to a table.
+func (h *Handle) RulesFor(family, table int) ([]netlink.Rule, error) {
+	return query(h, func() ([]netlink.Rule, error) {
+		return h.RuleListFiltered(family, &netlink.Rule{Table: table}, netlink.RT_FILTER_TABLE)
+	})
+}
+
 // Changes. They are never retried, because a change that timed out may have been made.
 
 func (h *Handle) LinkAdd(l netlink.Link) error   { return change(h, l, h.Handle.LinkAdd) }

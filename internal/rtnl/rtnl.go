@@ -17,6 +17,9 @@ const (
 	// Timeout bounds the wait for one answer.
 	Timeout = 2 * time.Second
 
+	// ESPRequestID marks the IPsec states and policies that encrypt hamgr's packet copies.
+	ESPRequestID = 0x68616d67
+
 	maxInterrupted = 20 // attempts that end with an interrupted dump
 	maxTimeouts    = 2  // attempts that time out; few, because a guest may be paused meanwhile
 )

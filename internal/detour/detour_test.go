@@ -1,0 +1,352 @@
+package detour
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+const testPort = 7400
+
+// node is a network namespace with a Detour, and with listeners that stand in for the rest of the daemon.
+type node struct {
+	bridge.Host
+	*Detour
+	tcp    net.Listener
+	others chan netip.AddrPort // the senders of datagrams other than probes
+	kept   int                 // calls of KeepAddress
+}
+
+// pair is two nodes with two cables. The first has jumbo frames, and both nodes have a strict rp_filter.
+type pair struct {
+	*testing.T
+	a, b *node
+	now  time.Time
+}
+
+const ipv4, ipv6 = "10.%d.0.%d/24", "fd%d::%d/64"
+
+func newPair(t *testing.T, format string) *pair {
+	p := &pair{T: t, a: &node{Host: bridge.NewHost(t)}, b: &node{Host: bridge.NewHost(t)}, now: time.Now()}
+	for _, name := range []string{"eth0", "eth1"} {
+		check.Must(t, netlink.LinkAdd(&netlink.Veth{
+			LinkAttrs: bridge.Named(name), PeerName: name, PeerNamespace: netlink.NsFd(p.a.Space),
+		}))
+	}
+	prefix := func(network, i int) netip.Prefix { return netip.MustParsePrefix(fmt.Sprintf(format, network, i+1)) }
+	for i, n := range []*node{p.a, p.b} {
+		n.sh(`cd /proc/sys/net; echo 1 >ipv4/conf/all/rp_filter
+			for d in eth0 eth1; do echo 1 >ipv4/conf/$d/rp_filter; echo 0 >ipv6/conf/$d/accept_dad
+				echo 50 | tee ipv?/neigh/$d/retrans_time_ms; done
+			ip link set lo up; ip link set eth0 up mtu 9000; ip link set eth1 up
+			ip addr add %s dev eth0 nodad; ip addr add %s dev eth1 nodad`, prefix(77, i), prefix(78, i))
+		n.start(prefix(77, i).Addr(), prefix(78, i).Addr())
+		n.SetPeers([]Peer{{Name: "peer", First: prefix(77, 1-i).Addr(), Second: prefix(78, 1-i).Addr()}})
+	}
+	return p
+}
+
+func (n *node) start(first, second netip.Addr) {
+	var err error
+	n.Detour, err = Open(Config{
+		First: first, Second: second, Port: testPort, Key: []byte("key"), Interval: 20 * time.Millisecond,
+		Log: slog.New(slog.DiscardHandler), KeepAddress: func() { n.kept++ },
+	})
+	n.Must(err)
+	at := netip.AddrPortFrom(first, testPort)
+	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(at))
+	n.Must(err)
+	n.tcp, err = net.Listen("tcp", at.String())
+	n.Must(err)
+	n.others = make(chan netip.AddrPort, 10)
+	n.Cleanup(func() {
+		udp.Close()
+		n.tcp.Close()
+		n.Must(n.Close())
+		n.wantClean()
+	})
+	go func() {
+		for b := make([]byte, 100); ; {
+			size, from, err := udp.ReadFromUDPAddrPort(b)
+			if err != nil {
+				return
+			}
+			if reply := n.Answer(b[:size], from); reply != nil {
+				udp.WriteToUDPAddrPort(reply, from)
+			} else if size != messageLength {
+				n.others <- from
+			}
+		}
+	}()
+	go func() {
+		for conn, err := n.tcp.Accept(); err == nil; conn, err = n.tcp.Accept() {
+			go func() { io.Copy(conn, conn); conn.Close() }()
+		}
+	}()
+}
+
+func (n *node) sh(format string, args ...any) string {
+	n.Helper()
+	n.Enter()
+	out, err := exec.Command("sh", "-ec", fmt.Sprintf(format, args...)).CombinedOutput()
+	if err != nil {
+		n.Fatalf("%s: %v: %s", format, err, out)
+	}
+	return string(out)
+}
+
+// drop makes the node discard the incoming packets that match an nftables expression.
+func (n *node) drop(match string) {
+	n.sh("nft 'flush ruleset; table inet t { chain c { type filter hook input priority 0; %s drop; }; }'", match)
+}
+
+func (n *node) wantClean() {
+	n.Helper()
+	if left := n.sh("ip rule; ip -6 rule; ip route show table all"); strings.Contains(left, "740007400") {
+		n.Errorf("got leftovers:\n%s", left)
+	}
+}
+
+// until runs rounds until the status of both nodes is as wanted.
+func (p *pair) until(what string, ok func(Status) bool) {
+	p.Helper()
+	check.Until(p, what, func() bool {
+		p.now = p.now.Add(500 * time.Millisecond)
+		for _, n := range []*node{p.a, p.b} {
+			n.Enter()
+			n.step(p.now)
+		}
+		return ok(p.a.Status()["peer"]) && ok(p.b.Status()["peer"])
+	})
+}
+
+func direct(s Status) bool   { return s.First && !s.Active && s.Obstacle == nil }
+func detoured(s Status) bool { return !s.First && s.Active && s.Obstacle == nil }
+
+func (p *pair) dial(network string) net.Conn {
+	p.a.Enter()
+	conn, err := net.DialTimeout(network, p.b.tcp.Addr().String(), check.Patience)
+	check.Must(p, err)
+	p.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+func (p *pair) echo(conn net.Conn) {
+	p.Helper()
+	conn.SetDeadline(time.Now().Add(check.Patience))
+	b := make([]byte, 30_000)
+	_, err := conn.Write(b)
+	check.Must(p, err)
+	_, err = io.ReadFull(conn, b)
+	check.Must(p, err)
+}
+
+func (p *pair) wantDevice(device, flow string) {
+	p.Helper()
+	if got := p.a.sh("ip route get %s %s", p.b.cfg.First, flow); !strings.Contains(got, "dev "+device) {
+		p.Errorf("%s: got the route %q, want %s", flow, got, device)
+	}
+}
+
+func TestConnectionsSurvive(t *testing.T) {
+	for name, format := range map[string]string{"IPv4": ipv4, "IPv6": ipv6} {
+		t.Run(name, func(t *testing.T) {
+			p := newPair(t, format)
+			p.until("the detour is ready", direct)
+			tcp, udp := p.dial("tcp"), p.dial("udp")
+			p.echo(tcp)
+
+			p.a.kept = 0
+			p.b.drop("iifname eth0")
+			p.until("loss in one direction starts the detour", detoured)
+			p.echo(tcp)
+			p.echo(p.dial("tcp"))
+			udp.Write([]byte("heartbeat"))
+			check.Receive(t, p.b.others, "a heartbeat on the second network")
+			if p.a.kept == 0 {
+				t.Error("the first address was not kept")
+			}
+
+			p.b.drop("iifname eth1")
+			if !p.a.Duplicate("peer", []byte("heartbeat")) {
+				t.Error("Duplicate does not report the detour")
+			}
+			check.Receive(t, p.b.others, "a heartbeat on the first network")
+			p.until("the second network's failure ends the detour", func(s Status) bool { return !s.Active })
+			p.echo(tcp)
+		})
+	}
+}
+
+func TestStartWithoutCarrier(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.b.sh("ip link set eth0 down")
+	p.until("the detour starts", detoured)
+	conn := p.dial("tcp")
+	p.b.sh("ip link set eth0 up")
+	p.until("the traffic returns", direct)
+	p.wantDevice("eth0", "ipproto tcp sport 40000 dport 7400")
+	p.echo(conn)
+}
+
+func TestQueuedSegmentsAreRetransmitted(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.until("the detour is ready", direct)
+	conn := p.dial("tcp")
+	p.b.sh("ip link set eth0 arp off")
+	p.a.sh("echo 3600000 >/proc/sys/net/ipv4/neigh/eth0/retrans_time_ms; ip neigh flush dev eth0")
+	conn.Write([]byte("waits for ARP"))
+	p.until("the detour starts", detoured)
+	p.echo(conn)
+}
+
+func TestOnlyOwnEncryptedTrafficIsDetoured(t *testing.T) {
+	p := newPair(t, ipv4)
+	const policy = "ip xfrm policy add dst 10.77.0.2 proto udp sport %d dport %[1]d dir out tmpl proto esp reqid %s"
+	p.a.sh(policy, 50000, "0x68616d67")
+	p.a.sh(policy, 50001, "1")
+	p.b.drop("iifname eth0")
+	p.until("the detour starts", detoured)
+	for flow, device := range map[string]string{
+		"udp sport 50000 dport 50000": "eth1", "udp sport 7400 dport 7400": "eth1", "udp sport 50001 dport 50001": "eth0",
+		"udp sport 50002 dport 50002": "eth0", "tcp sport 40000 dport 22": "eth0", "icmp": "eth0",
+	} {
+		p.wantDevice(device, "ipproto "+flow)
+	}
+}
+
+func TestSweepAndRepair(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.a.sh("ip rule add priority 74 ipproto tcp dport 7400 table 5; ip route add 10.9.0.1 dev eth1 table 5")
+	p.b.drop("iifname eth0")
+	p.until("the detour starts", detoured)
+	p.a.Enter()
+	check.Must(t, Sweep(p.a.cfg.First, testPort))
+	p.a.wantClean()
+	p.a.sh("ip rule del table 5; ip route del 10.9.0.1 table 5") // This fails if Sweep has removed them.
+
+	p.until("the routing is repaired", detoured)
+	p.echo(p.dial("tcp"))
+	p.a.SetPeers(nil)
+	p.a.step(p.now)
+	p.a.wantClean()
+}
+
+func TestObstacles(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(*pair)
+		want    error
+	}{
+		"firewall for TCP":                 {func(p *pair) { p.b.drop("iifname eth1 tcp dport 7400") }, ErrNoTCP},
+		"firewall for the first addresses": {func(p *pair) { p.b.drop("iifname eth1 ip saddr 10.77.0.1") }, ErrNoAnswer},
+		"router": {func(p *pair) {
+			p.a.sh("ip route add 10.78.0.2 via 10.78.0.9")
+			p.b.sh("ip route add 10.78.0.1 via 10.78.0.9")
+		}, ErrRouted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPair(t, ipv4)
+			p.until("the detour is ready", direct)
+			c.prepare(p)
+			p.until("the obstacle is found", func(s Status) bool { return s.First && errors.Is(s.Obstacle, c.want) })
+			p.b.sh("ip link set eth0 down")
+			p.until("the first network fails without a detour", func(s Status) bool { return !s.First && !s.Active })
+		})
+	}
+}
+
+func TestOpenFails(t *testing.T) {
+	cfg := newPair(t, ipv4).b.cfg
+	for want, cfg := range map[string]Config{
+		"UDP port 7401": cfg,
+		"IP versions":   {First: cfg.First, Second: netip.IPv6Loopback()},
+		"two ports":     {First: cfg.First, Second: cfg.Second, Port: 65533},
+	} {
+		if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error about %s", err, want)
+		}
+	}
+}
+
+func TestLengthOfRounds(t *testing.T) {
+	p := newPair(t, ipv4)
+	for name, c := range map[string]struct {
+		peer peer
+		want time.Duration
+	}{
+		"busy":             {peer{rule: Rule{presence: 1}}, 40},
+		"absent":           {peer{missing: true}, 120},
+		"idle":             {peer{Peer: Peer{Idle: true}, rule: Rule{presence: 1}}, 120},
+		"idle, but missed": {peer{Peer: Peer{Idle: true}, rule: Rule{presence: 1}, missing: true}, 40},
+	} {
+		c.peer.First, c.peer.Second = p.b.cfg.First, p.b.cfg.Second
+		if p.a.startRound(&c.peer, p.now); c.peer.ends.Sub(p.now) != c.want*time.Millisecond {
+			t.Errorf("%s: got %v, want %d ms", name, c.peer.ends.Sub(p.now), c.want)
+		}
+	}
+}
+
+func TestOnlyNewRepliesCount(t *testing.T) {
+	p := peer{sequence: 10}
+	for _, c := range []struct {
+		name string
+		m    message
+		want Round
+	}{
+		{"late", message{firstPath, flagReply, 8}, Round{First: true}},
+		{"duplicate", message{firstPath, flagReply, 8}, Round{}},
+		{"other path", message{secondPath, flagReply | flagWants, 8}, Round{Second: true, PeerWants: true}},
+		{"never sent", message{firstPath, flagReply, 11}, Round{}},
+		{"reflected probe", message{firstPath, 0, 10}, Round{}},
+	} {
+		p.round = Round{}
+		if p.replied(c.m, time.Time{}); p.round != c.want {
+			t.Errorf("%s: got %+v, want %+v", c.name, p.round, c.want)
+		}
+	}
+}
+
+func TestAnswer(t *testing.T) {
+	d := &Detour{cfg: Config{Port: testPort}}
+	d.status.Store(&map[string]Status{"peer": {addr: netip.MustParseAddr("10.77.0.2"), flags: flagWants}})
+	probe, reply := message{sequence: 5}, message{firstPath, flagReply | flagWants, 5}.marshal(nil)
+	for name, c := range map[string]struct {
+		from           string
+		datagram, want []byte
+	}{
+		"probe":      {"10.77.0.2:7401", probe.marshal(nil), reply},
+		"stranger":   {"10.77.0.3:7401", probe.marshal(nil), nil},
+		"wrong port": {"10.77.0.2:7402", probe.marshal(nil), nil},
+		"wrong key":  {"10.77.0.2:7401", probe.marshal([]byte("other")), nil},
+		"reply":      {"10.77.0.2:7401", reply, nil},
+		"no route":   {"10.77.0.2:7402", message{path: secondPath}.marshal(nil), nil},
+	} {
+		if got := d.Answer(c.datagram, netip.MustParseAddrPort(c.from)); !bytes.Equal(got, c.want) {
+			t.Errorf("%s: got %x, want %x", name, got, c.want)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add(message{secondPath, flagReply, 1}.marshal(nil))
+	f.Add(message{path: 2}.marshal(nil))
+	f.Add([]byte(magic))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if m, ok := parse(b, nil); ok && (m.path > secondPath || !bytes.Equal(m.marshal(nil), b)) {
+			t.Errorf("got %+v from %x, want it to be rejected", m, b)
+		}
+	})
+}
