@@ -19,6 +19,8 @@ import (
 	"github.com/hamgr/hamgr/detector/judge"
 	"github.com/hamgr/hamgr/detector/lease"
 	"github.com/hamgr/hamgr/detector/reach"
+	"github.com/hamgr/hamgr/internal/qos"
+	"github.com/hamgr/hamgr/internal/sockets"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -70,11 +72,28 @@ type Config struct {
 	// LastSeconds holds the last known Peer.Second of each node. It is used to announce Released while Peers lacks it.
 	LastSeconds map[string]string
 
+	// Detour carries the first path over the second network while the first network fails; nil: nothing does.
+	Detour Detour
+
 	Now func() time.Time // time.Now if nil
 
 	// Control may prepare the sockets that listen, see net.ListenConfig. Heartbeats can share their port with ESP.
 	Control func(network, address string, c syscall.RawConn) error
 }
+
+// Detour reroutes the first path below the detector. Its methods must not block.
+type Detour interface {
+	// Answer returns the reply to a datagram that is one of its probes, and otherwise nil.
+	Answer(datagram []byte, from netip.AddrPort) []byte
+	// Duplicate reports whether the path to a peer is rerouted. If so, it also sends the heartbeat on the usual route.
+	Duplicate(peer string, heartbeat []byte) (rerouted bool)
+}
+
+// noDetour is the Detour of a node that has none.
+type noDetour struct{}
+
+func (noDetour) Answer([]byte, netip.AddrPort) []byte { return nil }
+func (noDetour) Duplicate(string, []byte) bool        { return false }
 
 // Peer is where a node listens, each a host:port.
 type Peer struct {
@@ -140,6 +159,11 @@ func New(cfg Config) (*Detector, error) {
 	conn, err := cfg.listen(cfg.Listen)
 	if err != nil {
 		return nil, err
+	}
+	if cfg.Detour == nil {
+		cfg.Detour = noDetour{}
+	} else {
+		_ = sockets.ControlConn(conn, func(fd int) error { qos.PrepareProbes(fd); return nil }) // conn is open
 	}
 	var second *net.UDPConn
 	if cfg.Second != "" {
@@ -260,7 +284,9 @@ func (d *Detector) receive(conn *net.UDPConn, take func([]byte) (packet, bool)) 
 		if err != nil {
 			return err
 		}
-		if !reach.Is(buf[:n]) {
+		if answer := d.cfg.Detour.Answer(buf[:n], from); answer != nil {
+			_, _ = conn.WriteToUDPAddrPort(answer, from)
+		} else if !reach.Is(buf[:n]) {
 			if p, ok := take(buf[:n]); ok && replied.due(p, d.cfg.Now()) {
 				_, _ = conn.WriteToUDPAddrPort([]byte(replyMessage), from) // A lost reply is repeated.
 			}
@@ -348,10 +374,13 @@ func (d *Detector) sendLocked(due map[string]bool, now time.Time) {
 	}
 	for name := range due {
 		first := d.appendExtensions(appendEcho(b, v.Complete(name, echoes[name])), released)
-		if d.links[name].send(seal(first, d.cfg.Key), localIP(d.listen)) {
+		first = seal(first, d.cfg.Key)
+		refused := d.links[name].send(first, localIP(d.listen))
+		rerouted := d.cfg.Detour.Duplicate(name, first)
+		// ICMP is not rerouted, so only the second path can show that a rerouted peer's daemon is down.
+		if refusedSecond := d.sendSecondLocked(name, b, released); refused || rerouted && refusedSecond {
 			d.table.Refused(name, now)
 		}
-		d.sendSecondLocked(name, b, released)
 	}
 }
 

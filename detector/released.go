@@ -12,8 +12,8 @@ type releasedReport struct {
 	incarnation, sequence uint64
 }
 
-// sendSecondLocked sends heartbeat b to a peer on the second path.
-func (d *Detector) sendSecondLocked(peer string, b []byte, released []string) {
+// sendSecondLocked sends heartbeat b to a peer on the second path, and reports whether one was refused.
+func (d *Detector) sendSecondLocked(peer string, b []byte, released []string) (refused bool) {
 	second := d.seconds[peer]
 	if len(released) > 0 {
 		b = appendReleased(appendEcho(b, lease.Echo{}), released)
@@ -21,9 +21,7 @@ func (d *Detector) sendSecondLocked(peer string, b []byte, released []string) {
 			second = d.lastSeconds[peer]
 		}
 	}
-	if second != nil {
-		second.send(seal(b, d.cfg.Key), localIP(d.second))
-	}
+	return second != nil && second.send(seal(b, d.cfg.Key), localIP(d.second))
 }
 
 // noteReleasedLocked keeps the list of a heartbeat, unless a newer heartbeat has arrived before.

@@ -93,6 +93,7 @@ func (a *app) begun(cmd *cobra.Command, l member.Local, cfg config.Config, hosts
 		next = "  start it:       " + todo + "\n" + next
 	}
 	l.WarnOfFailedChecks(a.ErrOut)
+	fmt.Fprint(a.ErrOut, member.SecondAddressAdvice(cfg, cfg.Addr))
 	return a.Printf(result, "%s is the first node of cluster %s, at %s.\n%s", cfg.Node, cfg.Cluster, cfg.Addr, next)
 }
 

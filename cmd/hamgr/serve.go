@@ -54,7 +54,7 @@ func (a *app) serve() *cobra.Command {
 	f.BoolVar(&check, "check", false, "only validate the configuration file")
 	f.StringVar(&flags.Node, "node", "", "name of this node (default: the hostname)")
 	f.StringVar(&flags.Addr, "addr", "", "IP address at which the other nodes reach this node")
-	f.StringVar(&flags.Second, "second-addr", "", "this node's address on a second, independent network; failover is delayed while heartbeats still arrive there")
+	f.StringVar(&flags.Second, "second-addr", "", "this node's address on a second, independent network, which replaces the management network while that is down")
 	f.StringVar(&managers, "managers", "", "initial managers of a new cluster, as name=address,name=address; must be the same on every node")
 	f.StringVar(&flags.DataDir, "data", "", "directory for the Raft log (default /var/lib/hamgr)")
 	f.StringVar(&flags.Identity, "identity", "", "directory of the certificate and key of this node (default /var/lib/hamgr/identity)")

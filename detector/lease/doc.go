@@ -58,6 +58,10 @@
 // addition to any suspicion, and neither L nor W depends on the detector's minimum timeout
 // or on the reboot delay. Those two may therefore differ between nodes and change at any time.
 //
+// Nor does it use the route of a heartbeat. A detour over the second network (internal/detour)
+// reorders and duplicates them, but an echo stands for S(n) whenever it arrives, and a manager
+// echoes only heartbeats that have also restarted its wait in R4.
+//
 // # While the managers change
 //
 // Only the last case counts managers, and it needs a manager who is in both majorities: of

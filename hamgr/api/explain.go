@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
@@ -63,6 +64,14 @@ func (s *Server) explain(r *http.Request, p core.Protection) (core.Explanation, 
 // no host.
 func (s *Server) ifDead(*http.Request, json.RawMessage) (any, error) {
 	return core.IfHostsDie(s.Cluster.State(), s.View()), nil
+}
+
+// ifNetworkFails predicts how a failure of the management network would affect the guests.
+func (s *Server) ifNetworkFails(r *http.Request, _ json.RawMessage) (any, error) {
+	if s.NetworkImpact == nil {
+		return apiv1.NetworkImpact{Outcome: "the effect is unknown"}, nil
+	}
+	return s.NetworkImpact(r.Context()), nil
 }
 
 const (

@@ -86,6 +86,10 @@ var (
 	diskSizeDesc = desc("disk_dir_size_bytes", "Size of the file system that contains disk_dir.")
 	poolFreeDesc = desc("pool_free_bytes", "Free space in a storage pool in which this host keeps copies of disks.", "pool")
 	poolSizeDesc = desc("pool_size_bytes", "Size of the file system of such a pool.", "pool")
+
+	networkDesc = desc("node_network_up", "1 if the network (management or second) can carry cluster traffic to the node. "+
+		"It is exported for reachable nodes, if both ends use second_addr as a fallback.", "node", "network")
+	fallbackDesc = desc("node_second_path_active", "1 if cluster traffic to the node uses the second network.", "node")
 )
 
 // Describe sends nothing: which domains there are is not known beforehand.
@@ -164,6 +168,13 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			gauge(shortageDesc, float64(unplaced[n.Name]), n.Name)
 		}
 		counter(suspectedDesc, n.Suspicions, n.Name)
+	}
+	if c.s.PeerNetworks != nil {
+		for name, networks := range c.s.PeerNetworks() {
+			gauge(networkDesc, yes(networks.First), name, "management")
+			gauge(networkDesc, yes(networks.Second), name, "second")
+			gauge(fallbackDesc, yes(networks.Detoured), name)
+		}
 	}
 	waits := c.s.waits(st)
 	for name, p := range st.Protections {

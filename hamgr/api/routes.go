@@ -27,6 +27,8 @@ func (s *Server) routes() []route {
 			"[]Alarm: List the active alarms."},
 		{"GET /v1/if-dead", apiv1.Viewer, s.orStale(s.ifDead, s.noForecast),
 			"[]core.HostDeath: Predict how the failure of each host would affect its guests."},
+		{"GET /v1/if-network-fails", apiv1.Viewer, s.orStale(s.ifNetworkFails, s.noForecast),
+			"NetworkImpact: Predict how a failure of the management network would affect the guests."},
 		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(taking(s.plan)),
 			"Work -> []core.GuestPlan: Predict what a drain, a move or a balance would do to each guest. " +
 				"Nothing is changed."},

@@ -44,6 +44,9 @@ type Server struct {
 	Alarms     Alarms
 	Network    Network
 
+	NetworkImpact func(context.Context) apiv1.NetworkImpact // predicts a failure of the management network; may be nil
+	PeerNetworks  func() map[string]PeerNetworks            // by node, for /metrics; may be nil
+
 	Endpoint   *transport.Endpoint // this node's way to the API of the others
 	Epoch      time.Duration       // of a protection that asks for none; core.DefaultEpoch if 0
 	DiskDir    string              // has the disks of replicas, and may be missing; for /metrics

@@ -25,6 +25,12 @@ type NodeLiveness struct {
 	Suspicions uint64 // how often this node has begun to suspect it
 }
 
+// PeerNetworks is the condition of the two networks between this node and another one.
+type PeerNetworks struct {
+	First, Second bool // the network can carry the cluster's traffic
+	Detoured      bool // the second network carries it
+}
+
 // The states that the server knows by name.
 const (
 	alive  = "alive"

@@ -29,9 +29,12 @@ type Config struct {
 	Node string `yaml:"node"`
 	// This node's IP address on the management network, without a port. It is set when the node joins a cluster.
 	Addr string `yaml:"addr"`
-	// This node's IP address on a second network with separate switches, used for heartbeats. A host that is still
-	// reachable there gets heartbeat.second_path_timeout before it is failed over.
+	// This node's IP address on a second network with separate switches, such as the guest network. It carries
+	// heartbeats, and replaces the management network while that is down. Use one subnet for all nodes.
 	Second string `yaml:"second_addr"`
+	// Send all cluster traffic over the second network while the management network fails between two nodes. If it is
+	// false, the second network carries only heartbeats, and hamgr adds no routing rules.
+	SecondPathFallback bool `yaml:"second_path_fallback"`
 	// Names and addresses of the 1, 3 or 5 initial managers. It is set when the node joins a cluster. Use the same
 	// value on every node.
 	Managers map[string]string `yaml:"managers"`
@@ -175,6 +178,8 @@ func Default() Config {
 		VerifyInterval:   30 * 24 * time.Hour,
 		VerifyMiB:        50,
 		DeltaCacheMiB:    256,
+
+		SecondPathFallback: true,
 	}
 }
 

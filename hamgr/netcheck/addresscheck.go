@@ -28,7 +28,7 @@ func CheckAddress(addr netip.Addr) error {
 func checkLease(addr string) (rows []apiv1.CheckResult) {
 	list, _ := localAddresses() // Without the list, there is nothing to warn about.
 	for _, a := range list {
-		if a.Addr().String() == addr && a.leased() {
+		if a.Addr().String() == addr && a.leased() && a.device != "lo" { // hamgr holds it there during a detour.
 			rows = append(rows, apiv1.CheckResult{
 				Name: "network", OK: true, Detail: addr + " is assigned by DHCP, and the other hosts depend on it",
 				Advice: "reserve the address for this host on the DHCP server, or configure it statically",

@@ -14,8 +14,8 @@ import (
 )
 
 // A path is the route from one node to another. The first path is the management network. The optional second path
-// carries only heartbeats. In an apiv1.Path, TCP and Identity hold errors, and Most is the size of the largest UDP
-// probe that was answered, or 0 if none was.
+// connects the second addresses. In an apiv1.Path, TCP and Identity hold errors, and Most is the size of the largest
+// UDP probe that was answered, or 0 if none was.
 
 // smallestMTU is the smallest size that package reach tests as an MTU.
 const smallestMTU = 1280
@@ -41,6 +41,9 @@ type fault struct {
 func (s survey) faults() map[fault][]string {
 	found := map[fault][]string{}
 	add := func(f fault, other string) { found[f] = append(found[f], other) }
+	if f, ok := s.managementFault(); ok {
+		found[f] = nil
+	}
 	for _, from := range slices.Sorted(maps.Keys(s.reports)) {
 		if why := s.reports[from].Address; why != "" {
 			advice := "rejoin " + from + " with a permanent address (hamgr join --addr)"
@@ -80,7 +83,13 @@ func (s survey) judge(from string, p apiv1.Path) (f fault, wrong bool) {
 	case p.Identity != "":
 		return fault{p.To, "the certificate of " + p.To + " is rejected (" + p.Identity + ") by ",
 			"rejoin " + p.To + " with hamgr join"}, true
+	case !p.Second && s.reports[from].Fallbacks[p.To].Active: // The probes have not tested the management network.
+		return f, false
 	case p.Second && !udpWorks && s.alive(p.To) && !s.secondPathExplained(from, p.To):
+		if s.secondNetworkDown() {
+			return fault{"", "the second network (second_addr) carries no packets from ",
+				"check its switches, and on each node, " + s.firewallAdvice("TCP", "UDP")}, true
+		}
 		return fault{p.To, "no packets reach the second_addr of " + p.To + " from ",
 			"check that network, and the firewall of " + p.To + ", " + s.firewallAdvice("UDP")}, true
 	case p.Second && !udpWorks:

@@ -10,6 +10,7 @@
 //	addresscheck.go   checks that the node's address is stable
 //	addresschoice.go  chooses an address for a new node
 //	bond.go           compares the host's bonds with the heartbeat timeout
+//	detour.go         reports on the use of the second network, and predicts a failure of the first
 //
 // Package reach sends the UDP probes. Watch is the only long-lived goroutine.
 package netcheck
@@ -27,6 +28,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/detour"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -43,13 +45,18 @@ type Network struct {
 
 	Heartbeat config.Heartbeat // this node's settings
 
-	faults atomic.Pointer[[]core.Unfit] // Watch's confirmed result; nil unless this node is the leader
+	Detour   *detour.Detour // nil if this node cannot use the second network instead of the first
+	NoDetour string         // the reason for that
+
+	impact atomic.Pointer[apiv1.NetworkImpact] // from Watch's last survey; nil unless this node is the leader
+	faults atomic.Pointer[[]core.Unfit]        // Watch's confirmed result; nil unless this node is the leader
 }
 
 // Check returns the results of hamgr check for the network between this node and the others.
 func (n *Network) Check(ctx context.Context) []apiv1.CheckResult {
 	addr := n.Endpoint.Addr
-	return slices.Concat(n.survey(ctx, []string{n.Node}).rows(), checkLease(addr), CheckBonds(addr, n.Heartbeat))
+	s := n.survey(ctx, []string{n.Node})
+	return slices.Concat(s.rows(), s.impactRows(), checkLease(addr), CheckBonds(addr, n.Heartbeat))
 }
 
 // survey probes all other nodes, and asks each of them to probe the nodes in about, or all nodes if about is nil.

@@ -36,7 +36,9 @@ func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	nodes := n.State().Nodes
-	p := apiv1.Paths{From: n.Node, To: []apiv1.Path{}}
+	p := apiv1.Paths{From: n.Node, To: []apiv1.Path{}, NoFallback: n.NoDetour}
+	addresses, _ := localAddresses() // CheckAddress reports the error.
+	p.Bonded = bonded(sysNet, addresses, n.Endpoint.Addr)
 	if addr, err := netip.ParseAddr(n.Endpoint.Addr); err == nil {
 		if err := CheckAddress(addr); err != nil {
 			p.Address = err.Error()
@@ -62,6 +64,10 @@ func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 		all.Go(func() { n.probe(ctx, &p.To[i], from, at) })
 	}
 	all.Wait()
+	p.Fallbacks = map[string]apiv1.Fallback{}
+	for name, s := range n.Detour.Status() {
+		p.Fallbacks[name] = describeDetour(s)
+	}
 	return p, nil
 }
 

@@ -2,6 +2,7 @@ package netcheck
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,23 +23,19 @@ const (
 func (n *Network) Watch(ctx context.Context, isLeader func() bool, heartbeatChange func() <-chan struct{}) {
 	var last []core.Unfit // the faults of the previous survey, each with its node; nil if there was no survey
 	for pause := confirmDelay; ; {
-		heartbeats := heartbeatChange()
-		select {
-		case <-ctx.Done():
+		if n.awaitChange(ctx, pause, heartbeatChange()) != nil {
 			return
-		case <-time.After(pause):
-		case <-heartbeats:
-			if wait.Sleep(ctx, confirmDelay) != nil { // Let any failover finish before probing.
-				return
-			}
 		}
 		if !isLeader() {
 			n.faults.Store(nil)
+			n.impact.Store(nil)
 			last, pause = nil, confirmDelay
 			continue
 		}
 		found := []core.Unfit{}
-		for _, f := range n.survey(ctx, nil).sorted() {
+		s := n.survey(ctx, nil)
+		n.impact.Store(new(s.impact()))
+		for _, f := range s.sorted() {
 			found = append(found, core.Unfit{Node: f.node, Why: f.detail + "; " + f.advice})
 		}
 		pause = confirmDelay
@@ -48,6 +45,20 @@ func (n *Network) Watch(ctx context.Context, isLeader func() bool, heartbeatChan
 		}
 		last = found
 	}
+}
+
+// awaitChange waits for the pause, or until the heartbeats or the probes of the two networks show a change.
+func (n *Network) awaitChange(ctx context.Context, pause time.Duration, heartbeats <-chan struct{}) error {
+	for before := n.workingNetworks(); pause > 0 && maps.Equal(before, n.workingNetworks()); pause -= confirmDelay {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(confirmDelay):
+		case <-heartbeats:
+			return wait.Sleep(ctx, confirmDelay) // Let any failover finish before probing.
+		}
+	}
+	return nil
 }
 
 // Faults returns the latest result on which two consecutive surveys agreed. known is false until there is one, and on

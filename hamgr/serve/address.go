@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -39,6 +40,9 @@ type addressKeeper struct {
 	log   *slog.Logger
 	guard cloneGuard
 
+	detours     bool                             // the node can use the second network; see holdWithoutCarrier
+	sharedPlace atomic.Pointer[address.Location] // a copy of place, for other goroutines
+
 	kept    bool      // the host has lost the address, and this process or an earlier one has added it back
 	renewed time.Time // when this process last renewed the kept address
 
@@ -53,6 +57,8 @@ func newAddressKeeper(cfg config.Config, log *slog.Logger) *addressKeeper {
 	if err := durable.ReadYAML(a.file, &a.place); err != nil {
 		log.Warn("failed to read the last known interface of this host's address", "err", err)
 	}
+	a.detours = whyNoDetours(cfg) == nil
+	a.sharedPlace.Store(new(a.place))
 	return a
 }
 
@@ -99,6 +105,9 @@ func (a *addressKeeper) resume() (problem string) {
 	if _, present, err := address.Find(a.addr); err != nil || present || a.place.Interface == "" {
 		return ""
 	}
+	if a.holdWithoutCarrier() {
+		return ""
+	}
 	a.kept = true
 	return a.describeLoss() + keptAdvice
 }
@@ -121,9 +130,12 @@ func (a *addressKeeper) ensure(ctx context.Context, peers []netip.Addr) (problem
 				return "", errors.Join(err, saveErr)
 			}
 			a.place = place
+			a.sharedPlace.Store(&place)
 		}
 		return "", err
 	case a.place.Interface == "": // no interface ever had the address, as with 127.0.0.2
+		return "", nil
+	case !a.kept && a.holdWithoutCarrier(): // the address returns with the carrier, and netcheck reports the network
 		return "", nil
 	}
 	problem = a.describeLoss()

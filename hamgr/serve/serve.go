@@ -100,6 +100,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	endpoint.SetStanding(n.cluster.Standing)
 	n.Network = &netcheck.Network{Node: cfg.Node, Endpoint: endpoint, State: n.cluster.LastKnown, Host: n.Host, Heard: func() map[string]detector.PeerStatus { return n.detector.Status() }}
 	n.Network.Heartbeat = cfg.Heartbeat
+	defer n.openDetours(own)()
 	defer n.startWatchdog()()
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
@@ -137,6 +138,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	n.agent.Store(&a)
 	srv := &api.Server{Node: cfg.Node, Name: cfg.Cluster, Endpoint: endpoint, Epoch: cfg.Epoch, DiskDir: cfg.DiskDir, Cluster: n.cluster, Host: a, Liveness: n.liveness, View: n.view, Candidates: n.candidates, Alarms: n.alarms, Network: network{n.Network, n.State}, HostEvents: cfg.HostEvents,
 		Standing: n.cluster.Standing, CAKey: n.caKeyStatus, Log: log, Settings: n.settings(),
+		NetworkImpact: n.Network.Impact, PeerNetworks: n.peerNetworks,
 		AddOns: []addon.AddOn{scale.AddOn{}, function.AddOn{}}}
 	part("api", func(ctx context.Context) error { return n.serveAPI(ctx, srv.Handler()) })
 	<-ctx.Done()
@@ -241,6 +243,11 @@ func (n *Node) watchPeers(role Role, part Parts) (err error) {
 		Self: n.Config.Node, Listen: n.Config.HeartbeatAddr(n.Config.Addr), Second: n.Config.HeartbeatAddr(n.Config.Second), Peers: n.peers(), Cluster: n.Config.Cluster, Key: n.Endpoint.Identity.Heartbeats, Incarnation: n.started,
 		Interval: n.Config.Heartbeat.Interval, Timeout: n.Config.Heartbeat.Timeout, SecondPathTimeout: n.Config.Heartbeat.SecondPathTimeout, ProcessGrace: n.Config.Heartbeat.RestartGrace,
 		Voter: n.cluster.Voter, Answers: n.Network.Answers, MinTimeout: n.Config.Heartbeat.MinTimeout,
+	}
+	if detours := n.Network.Detour; detours != nil {
+		of.Detour = detours
+		part("detour peers", n.followDetourPeers)
+		part("detours", func(ctx context.Context) error { detours.Run(ctx); return nil })
 	}
 	role.Watch(&of, part)
 	if n.detector, err = detector.New(of); err != nil {

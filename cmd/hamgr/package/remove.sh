@@ -12,6 +12,13 @@ case "$1" in
       systemctl disable --now hamgr.service || true
       systemctl stop hamgr-guests.service 2>/dev/null || true # The guests keep running. A witness lacks this unit.
     fi
+    # A daemon that was killed has left its routing rules for the second network.
+    for family in -4 -6; do
+      for table in $(ip $family rule 2>/dev/null | sed -n 's/^74:.* lookup \(7400[0-9]\{5\}\).*/\1/p'); do
+        ip $family rule del priority 74 table "$table" || true
+        ip $family route flush table "$table" 2>/dev/null || true
+      done
+    done
     if ! release; then
       # A guest may run on another host. Only an operator can find out, and needs the command afterwards.
       cp "$(command -v hamgr)" /var/lib/hamgr/hamgr &&

@@ -2,11 +2,14 @@ package command
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 func (a *App) explain() *cobra.Command {
@@ -16,7 +19,8 @@ func (a *App) explain() *cobra.Command {
 		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest
 if each host failed.
 
-Without a guest name, list the cluster's problems, and the effect of each host's failure on all protected guests.`,
+Without a guest name, list the cluster's problems, and how the failure of each host or of the management network
+would affect the protected guests.`,
 		Example: `  hamgr explain web1
   hamgr explain
   hamgr explain web1 -o json`,
@@ -38,5 +42,23 @@ func (a *App) explainCluster(ctx context.Context) error {
 	} else {
 		a.warnf("cannot list the problems: %v", err)
 	}
-	return Show(ctx, a, "/v1/if-dead", showHostFailures)
+	return Show(ctx, a, "/v1/if-dead", func(w io.Writer, hosts []core.HostDeath) {
+		showHostFailures(w, hosts)
+		a.showNetworkImpact(ctx, w)
+	})
+}
+
+// showNetworkImpact prints what a failure of the management network would do, unless the leader is too old to say.
+func (a *App) showNetworkImpact(ctx context.Context, w io.Writer) {
+	impact, err := client.Get[apiv1.NetworkImpact](ctx, a.Client(), "/v1/if-network-fails")
+	if err != nil {
+		if apiv1.AsError(err).Code != apiv1.CodeNotFound {
+			a.warnf("cannot predict a failure of the management network: %v", err)
+		}
+		return
+	}
+	fmt.Fprintf(w, "\nIf the management network fails now:\n  %s\n", singleLine(impact.Outcome))
+	if impact.Advice != "" {
+		fmt.Fprintf(w, "  To prevent that, %s\n", singleLine(impact.Advice))
+	}
 }

@@ -11,6 +11,7 @@ var proxiedRoutes = []string{
 	"GET /v1/events",
 	"GET /v1/alarms",
 	"GET /v1/if-dead",
+	"GET /v1/if-network-fails",
 	"GET /v1/history",
 	"GET /v1/guests",
 	"GET /v1/guests/{domain}/tuning",

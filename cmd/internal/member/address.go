@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -30,4 +31,14 @@ func Address(ctx context.Context, cfg config.Config, node string) (addr netip.Ad
 			"pass --addr with a permanent address of this host that the other hosts can reach", "%v", err)
 	}
 	return addr, nil
+}
+
+// SecondAddressAdvice suggests a second_addr for a new node at addr. It is empty if one is set, or none is suitable.
+func SecondAddressAdvice(cfg config.Config, addr string) string {
+	second, device := netcheck.SuggestSecond(addr)
+	if cfg.Second != "" || second == "" {
+		return ""
+	}
+	return fmt.Sprintf("If all nodes are on the network of %s, it can replace a failed management network:\n"+
+		"  set second_addr: %s%s\n", device, second, config.InFile)
 }

@@ -60,6 +60,7 @@ A witness is a machine without guests. It provides the third vote in a cluster o
 				message = fmt.Sprintf("This machine is now witness %s of cluster %s.\n",
 					settings.Node, settings.Cluster)
 			}
+			fmt.Fprint(a.ErrOut, SecondAddressAdvice(cfg, settings.Addr))
 			switch {
 			case manualStep == "":
 				message += nextStep(status) + "\n"

@@ -6,6 +6,7 @@
 package syncbudget
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -32,11 +33,13 @@ const (
 type Budget struct {
 	limiter *rate.Limiter
 
-	mu       sync.Mutex
-	ceiling  float64   // the configured limit, in bytes per second
-	lastSent time.Time // when a sync last used the budget
-	peak     float64   // the highest throughput of the current syncs, in bytes per second
-	window   window
+	mu         sync.Mutex
+	ceiling    float64   // the lower of the next two, in bytes per second
+	configured uint64    // see SetLimit
+	linkLimit  uint64    // see SetLinkLimit
+	lastSent   time.Time // when a sync last used the budget
+	peak       float64   // the highest throughput of the current syncs, in bytes per second
+	window     window
 }
 
 // window holds the measurements since the last adjustment.
@@ -51,7 +54,10 @@ func New(bytesPerSecond uint64) *Budget {
 	if bytesPerSecond == 0 {
 		return nil
 	}
-	return &Budget{limiter: rate.NewLimiter(rate.Limit(bytesPerSecond), burst), ceiling: float64(bytesPerSecond)}
+	return &Budget{
+		limiter: rate.NewLimiter(rate.Limit(bytesPerSecond), burst),
+		ceiling: float64(bytesPerSecond), configured: bytesPerSecond,
+	}
 }
 
 // SetLimit changes the configured limit, which must not be zero. A nil Budget stays unlimited.
@@ -61,7 +67,23 @@ func (b *Budget) SetLimit(bytesPerSecond uint64) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if limit := float64(bytesPerSecond); limit != b.ceiling {
+	b.configured = bytesPerSecond
+	b.updateCeiling()
+}
+
+// SetLinkLimit sets a further limit, for a link that the syncs share with the guests. Zero removes it.
+func (b *Budget) SetLinkLimit(bytesPerSecond uint64) {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.linkLimit = bytesPerSecond
+	b.updateCeiling()
+}
+
+func (b *Budget) updateCeiling() {
+	if limit := float64(min(b.configured, cmp.Or(b.linkLimit, b.configured))); limit != b.ceiling {
 		b.ceiling = limit
 		b.limiter.SetLimit(rate.Limit(limit))
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/serve/internal/guestnet"
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/hamgr/trace"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // libvirtTimeout limits the wait for libvirt at startup.
@@ -31,6 +32,9 @@ const libvirtTimeout = 2 * time.Minute
 // joinTimeout is how long guests wait for the cluster when the daemon starts. It allows for a power failure of all
 // hosts, after which they boot at different speeds.
 const joinTimeout = 30 * time.Second
+
+// syncLimitInterval is how soon initial syncs slow down after they have moved to the second network.
+const syncLimitInterval = 250 * time.Millisecond
 
 // Run runs the daemon of a host until ctx ends.
 func Run(ctx context.Context, cfg config.Config, version string) error {
@@ -90,6 +94,13 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		localNode.SetRates(node.Rates{
 			SyncBandwidth: c.SyncMiB << 20, VerifyInterval: c.VerifyInterval, VerifyRate: c.VerifyMiB << 20,
 		})
+	})
+
+	runTask("sync limit", func(ctx context.Context) error {
+		for n.Network.Detour != nil && wait.Sleep(ctx, syncLimitInterval) == nil {
+			localNode.SyncBudget.SetLinkLimit(n.Network.SyncLimit())
+		}
+		return nil
 	})
 
 	hostAgent, scaleMembers := agent.New(localNode), members.New(localNode)

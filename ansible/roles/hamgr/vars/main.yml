@@ -51,6 +51,7 @@ hamgr_kinds:
     leader_lease: time
   run_dir: text
   second_addr: text
+  second_path_fallback: switch
   shared_storage:
     - text
   socket: text

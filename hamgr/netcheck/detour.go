@@ -1,0 +1,244 @@
+package netcheck
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/internal/detour"
+)
+
+// describeDetour returns what a node reports about its detour to a peer.
+func describeDetour(s detour.Status) apiv1.Fallback {
+	f := apiv1.Fallback{Active: s.Active, FirstDown: !s.First && s.Second}
+	if s.Obstacle != nil {
+		f.Obstacle = s.Obstacle.Error()
+		f.Filtered = errors.Is(s.Obstacle, detour.ErrNoAnswer) || errors.Is(s.Obstacle, detour.ErrNoTCP)
+	}
+	return f
+}
+
+// managementFault returns the one fault that covers all pairs of nodes which cannot use the management network. It
+// belongs to a node if all of several pairs include that node, and otherwise to none.
+func (s survey) managementFault() (f fault, found bool) {
+	pairs, count := map[[2]string]bool{}, map[string]int{}
+	for from, report := range s.reports {
+		for to, fallback := range report.Fallbacks {
+			pair := [2]string{min(from, to), max(from, to)}
+			if fallback.Active && fallback.FirstDown && !pairs[pair] {
+				pairs[pair] = true
+				count[from]++
+				count[to]++
+			}
+		}
+	}
+	const effect = ", so hamgr uses the second network"
+	for node, n := range count {
+		if n == len(pairs) && n > 1 {
+			return fault{node, node + " is cut off from the management network" + effect,
+				"check its cable, its interface and its port on the switch"}, true
+		}
+	}
+	return fault{"", "the management network is down between " + joinNames(slices.Sorted(maps.Keys(count))) + effect,
+		"check its switches and cables"}, len(pairs) > 0
+}
+
+// secondNetworkDown reports whether no node answers at its second address.
+func (s survey) secondNetworkDown() bool {
+	return !slices.ContainsFunc(slices.Collect(maps.Keys(s.nodes)), s.reachedOnSecondPath)
+}
+
+// Impact predicts what a failure of the management network would do to the guests. On the leader, it uses the last
+// survey of Watch.
+func (n *Network) Impact(ctx context.Context) apiv1.NetworkImpact {
+	if impact := n.impact.Load(); impact != nil && impact.Survives {
+		return *impact
+	}
+	return n.survey(ctx, nil).impact() // The operator may just have followed the advice.
+}
+
+func (s survey) impact() apiv1.NetworkImpact {
+	obstacle, advice := s.detourObstacle()
+	unbonded := func(r apiv1.Paths) bool { return !r.Bonded }
+	_, failed := s.managementFault()
+	switch {
+	case len(s.reports) < 2:
+		return apiv1.NetworkImpact{Outcome: "the effect is unknown, because no other node responds"}
+	case obstacle == "" && failed:
+		return apiv1.NetworkImpact{Survives: true, Outcome: "guests continue; the second network is already in use"}
+	case obstacle == "":
+		return apiv1.NetworkImpact{Survives: true, Outcome: "guests continue, because hamgr uses the second network"}
+	case !slices.ContainsFunc(slices.Collect(maps.Values(s.reports)), unbonded):
+		return apiv1.NetworkImpact{Survives: true,
+			Outcome: "guests continue if each bond has a link to another switch; there is no other path (" + obstacle + ")"}
+	}
+	return apiv1.NetworkImpact{Advice: advice,
+		Outcome: s.silenced() + " silent until it is repaired (" + obstacle + ")"}
+}
+
+// silenced names the guests that a failure would affect. If some nodes have a detour, theirs may continue.
+func (s survey) silenced() string {
+	works := func(f apiv1.Fallback) bool { return f.Obstacle == "" }
+	for _, report := range s.reports {
+		if slices.ContainsFunc(slices.Collect(maps.Values(report.Fallbacks)), works) {
+			return "protected guests may be"
+		}
+	}
+	return "all protected guests are"
+}
+
+// detourObstacle returns the first reason why two of the responding nodes could not use the second network.
+func (s survey) detourObstacle() (obstacle, advice string) {
+	names := slices.Sorted(maps.Keys(s.reports))
+	lacking := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return s.nodes[name].Second != "" })
+	if len(lacking) > 0 {
+		return "no second_addr on " + joinNames(lacking), "use a bond, or set second_addr" + config.InFile
+	}
+	for _, name := range names {
+		report := s.reports[name]
+		if report.NoFallback != "" {
+			return "on " + name + ", " + report.NoFallback, "change that" + config.InFile
+		}
+		if len(report.Fallbacks) == 0 {
+			return "hamgr on " + name + " is too old to use the second network", "upgrade it"
+		}
+	}
+	for _, from := range names {
+		for _, to := range names {
+			fallback := s.reports[from].Fallbacks[to]
+			if fallback.Obstacle == "" {
+				continue
+			}
+			advice = "connect the second addresses of all nodes to one subnet"
+			if fallback.Filtered {
+				advice = fmt.Sprintf("check the second network; its firewalls must accept TCP and UDP port %d from the "+
+					"management addresses, and firewalld with IPv6 needs IPv6_rpfilter=loose", s.port)
+			}
+			return "from " + from + " to " + to + ", " + fallback.Obstacle, advice
+		}
+	}
+	return "", ""
+}
+
+// impactRows returns the prediction for hamgr check. It is at most a warning.
+func (s survey) impactRows() []apiv1.CheckResult {
+	if len(s.reports) < 2 {
+		return nil
+	}
+	impact := s.impact()
+	return []apiv1.CheckResult{{
+		Name: "network", OK: true, Detail: "if the management network fails, " + impact.Outcome, Advice: impact.Advice,
+	}}
+}
+
+// workingNetworks returns, for each peer, whether the first and the second network work.
+func (n *Network) workingNetworks() map[string][2]bool {
+	all := map[string][2]bool{}
+	for name, s := range n.Detour.Status() {
+		all[name] = [2]bool{s.First, s.Obstacle == nil}
+	}
+	return all
+}
+
+var sysNet = os.DirFS("/sys/class/net")
+
+// withLower returns a device and all devices below it, such as the ports of a bridge and the links of a bond.
+func withLower(sys fs.FS, device string) []string {
+	all := []string{device}
+	entries, _ := fs.ReadDir(sys, device) // A device that has disappeared has nothing below it.
+	for _, e := range entries {
+		if lower, ok := strings.CutPrefix(e.Name(), "lower_"); ok {
+			all = append(all, withLower(sys, lower)...)
+		}
+	}
+	return all
+}
+
+// bonded reports whether an address is on top of a bond with several links.
+func bonded(sys fs.FS, list []address, addr string) bool {
+	redundant := func(device string) bool {
+		links, _ := fs.ReadFile(sys, path.Join(device, "bonding/slaves")) // Only bonds have this file.
+		return len(strings.Fields(string(links))) > 1
+	}
+	return slices.ContainsFunc(list, func(a address) bool {
+		return a.Addr().String() == addr && slices.ContainsFunc(withLower(sys, a.device), redundant)
+	})
+}
+
+const (
+	// assumedSpeed is the speed of a link that reports none, in Mbit/s.
+	assumedSpeed = 1000
+	// syncShare is the bandwidth of the initial syncs on the second network, in bytes per second for each Mbit/s.
+	syncShare = 1e6 / 8 / 4
+)
+
+// SyncLimit returns the bandwidth that initial syncs may use while traffic to another host is on the second network,
+// in bytes per second. That is a quarter of the link, which usually also serves the guests. Otherwise it returns 0.
+func (n *Network) SyncLimit() uint64 {
+	return syncLimit(sysNet, n.Detour.Status(), func(name string) bool { return n.State().Nodes[name].Witness })
+}
+
+func syncLimit(sys fs.FS, peers map[string]detour.Status, witness func(string) bool) uint64 {
+	for name, s := range peers {
+		if s.Active && s.Second && !witness(name) {
+			return linkSpeed(sys, s.Device) * syncShare
+		}
+	}
+	return 0
+}
+
+// linkSpeed returns the speed of the slowest physical interface below a device, in Mbit/s. A bridge's own speed is
+// useless, because it includes the nominal speed of the guests' taps.
+func linkSpeed(sys fs.FS, device string) (slowest uint64) {
+	for _, lower := range withLower(sys, device) {
+		_, virtual := fs.Stat(sys, path.Join(lower, "device"))
+		text, _ := fs.ReadFile(sys, path.Join(lower, "speed")) // An interface that is down has no speed.
+		if speed, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 32); speed > 0 && virtual == nil {
+			slowest = min(cmp.Or(slowest, speed), speed)
+		}
+	}
+	return cmp.Or(slowest, assumedSpeed)
+}
+
+// SuggestSecond returns an address of this host that suits second_addr, and its interface. Both are empty if there is
+// none, or if the addresses cannot be read.
+func SuggestSecond(first string) (addr, device string) {
+	list, _ := localAddresses()
+	own, _ := netip.ParseAddr(first)
+	return suggestSecond(sysNet, list, own)
+}
+
+// suggestSecond looks for a stable address of the same IP version in another subnet. It must share no interface with
+// the first address, which rules out another VLAN on the same cable.
+func suggestSecond(sys fs.FS, list []address, first netip.Addr) (addr, device string) {
+	own, err := findAddress(list, first)
+	if err != nil || first.IsLoopback() {
+		return "", ""
+	}
+	shared := func(device string) bool { return slices.Contains(withLower(sys, own.device), device) }
+	physical := func(device string) bool {
+		_, err := fs.Stat(sys, path.Join(device, "device"))
+		return err == nil
+	}
+	// In a container, no interface is physical. Elsewhere, the others are tunnels and the bridges of local containers.
+	contained := !slices.ContainsFunc(withLower(sys, own.device), physical)
+	for _, a := range stable(list) {
+		below := withLower(sys, a.device)
+		otherSubnet := a.Addr().Is4() == first.Is4() && !a.Overlaps(own.Prefix) && !a.IsSingleIP()
+		if otherSubnet && !slices.ContainsFunc(below, shared) && (contained || slices.ContainsFunc(below, physical)) {
+			return a.Addr().String(), a.device
+		}
+	}
+	return "", ""
+}
