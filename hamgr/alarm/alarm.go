@@ -199,7 +199,7 @@ const (
 	// Action: Check the host's hardware.
 	Reported = "hamgr.host.reported"
 	// Nodes cannot reach each other properly: the management network or the second network is down, a TCP or UDP port is
-	// unreachable, large packets are lost, or the host's address is temporary. It names no host if a whole network is down.
+	// unreachable, large packets are lost, or the host's address is temporary. A dead switch raises one alarm.
 	// Action: Run `hamgr check` on the host for the likely cause and a fix.
 	Network = "hamgr.host.network"
 	// A file system or volume with guests' disks is full, does not complete requests, or has failed. Guests and replicas

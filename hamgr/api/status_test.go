@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -347,6 +348,32 @@ func TestLimitsAreTold(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: "h3"}})
 	w.set(func() { w.live["h3"], w.dead["h3"] = silent, true })
 	wants("h1", "", "web1 would not survive the failure of h1 or h2: 1 of 3 managers would be alive (quorum 2); start h3")
+}
+
+func TestBothNetworksAreReported(t *testing.T) {
+	w := newWorld(t, "h2", "h1", "h2", "h3")
+	leader, want := w.nodes["h2"].server, apiv1.NetworkImpact{Survives: true, Outcome: "guests continue"}
+	leader.NetworkImpact = func(context.Context) apiv1.NetworkImpact { return want }
+	leader.PeerNetworks = func() map[string]PeerNetworks {
+		return map[string]PeerNetworks{"h1": {Second: true, Detoured: true}}
+	}
+	var got apiv1.NetworkImpact
+	check.Must(t, w.client("h3").Do(t.Context(), http.MethodGet, "/v1/if-network-fails", nil, &got))
+	if got != want {
+		t.Errorf("got %+v, want the leader's %+v", got, want)
+	}
+
+	metrics, registry := httptest.NewRecorder(), prometheus.NewRegistry()
+	registry.MustRegister(&collector{s: leader})
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "/", nil))
+	for _, want := range []string{
+		`hamgr_node_network_up{network="management",node="h1"} 0`, `hamgr_node_network_up{network="second",node="h1"} 1`,
+		`hamgr_node_second_path_active{node="h1"} 1`,
+	} {
+		if !strings.Contains(metrics.Body.String(), want) {
+			t.Errorf("the metrics lack %s", want)
+		}
+	}
 }
 
 func TestStatusAndMetricsListParts(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -30,7 +31,7 @@ func describeDetour(s detour.Status) apiv1.Fallback {
 }
 
 // managementFault returns the one fault that covers all pairs of nodes which cannot use the management network. It
-// belongs to a node if all of several pairs include that node, and otherwise to none.
+// belongs to the node that all of several pairs include, or else to the first one, because alarms need a host.
 func (s survey) managementFault() (f fault, found bool) {
 	pairs, count := map[[2]string]bool{}, map[string]int{}
 	for from, report := range s.reports {
@@ -43,6 +44,9 @@ func (s survey) managementFault() (f fault, found bool) {
 			}
 		}
 	}
+	if len(pairs) == 0 {
+		return f, false
+	}
 	const effect = ", so hamgr uses the second network"
 	for node, n := range count {
 		if n == len(pairs) && n > 1 {
@@ -50,8 +54,9 @@ func (s survey) managementFault() (f fault, found bool) {
 				"check its cable, its interface and its port on the switch"}, true
 		}
 	}
-	return fault{"", "the management network is down between " + joinNames(slices.Sorted(maps.Keys(count))) + effect,
-		"check its switches and cables"}, len(pairs) > 0
+	names := slices.Sorted(maps.Keys(count))
+	return fault{names[0], "the management network is down between " + joinNames(names) + effect,
+		"check its switches and cables"}, true
 }
 
 // secondNetworkDown reports whether no node answers at its second address.
@@ -59,13 +64,21 @@ func (s survey) secondNetworkDown() bool {
 	return !slices.ContainsFunc(slices.Collect(maps.Keys(s.nodes)), s.reachedOnSecondPath)
 }
 
-// Impact predicts what a failure of the management network would do to the guests. On the leader, it uses the last
-// survey of Watch.
+// Impact predicts what a failure of the management network would do to the guests. It reuses the last survey for
+// a while, because dashboards keep asking.
 func (n *Network) Impact(ctx context.Context) apiv1.NetworkImpact {
-	if impact := n.impact.Load(); impact != nil && impact.Survives {
-		return *impact
+	if impact := n.impact.Load(); impact != nil && time.Since(impact.at) < confirmDelay {
+		return impact.NetworkImpact
 	}
-	return n.survey(ctx, nil).impact() // The operator may just have followed the advice.
+	// Each report describes all detours of its node, so the other nodes need not probe each other.
+	impact := n.survey(context.WithoutCancel(ctx), []string{n.Node}).impact()
+	n.impact.Store(&recentImpact{impact, time.Now()})
+	return impact
+}
+
+type recentImpact struct {
+	apiv1.NetworkImpact
+	at time.Time
 }
 
 func (s survey) impact() apiv1.NetworkImpact {

@@ -64,6 +64,7 @@ func TestCheck(t *testing.T) {
 	for _, want := range []string{
 		fmt.Sprintf("UDP packets do not reach port %d of h2 from h1", port),
 		"hamgr on h4 is too old",
+		"if the management network fails, all protected guests are silent",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in %s", want, text)

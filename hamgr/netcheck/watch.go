@@ -28,14 +28,11 @@ func (n *Network) Watch(ctx context.Context, isLeader func() bool, heartbeatChan
 		}
 		if !isLeader() {
 			n.faults.Store(nil)
-			n.impact.Store(nil)
 			last, pause = nil, confirmDelay
 			continue
 		}
 		found := []core.Unfit{}
-		s := n.survey(ctx, nil)
-		n.impact.Store(new(s.impact()))
-		for _, f := range s.sorted() {
+		for _, f := range n.survey(ctx, nil).sorted() {
 			found = append(found, core.Unfit{Node: f.node, Why: f.detail + "; " + f.advice})
 		}
 		pause = confirmDelay

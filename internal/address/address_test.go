@@ -123,3 +123,23 @@ func TestTaken(t *testing.T) {
 		t.Errorf("it is still kept: %s, %v", listed(all), err)
 	}
 }
+
+func TestHoldWithoutCarrier(t *testing.T) {
+	for _, text := range []string{"10.77.0.1", "fd77::1"} {
+		host, own, place := bridge.NewHost(t), netip.MustParseAddr(text), Location{Interface: "eth0"}
+		host.Must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth0"), PeerName: "switch"}))
+		host.Up("lo", "eth0", "switch")
+		for _, want := range []bool{false, true, true} {
+			held, err := place.HoldWithoutCarrier(own)
+			host.Must(err)
+			listener, err := net.Listen("tcp", netip.AddrPortFrom(own, 0).String())
+			if err == nil {
+				listener.Close()
+			}
+			if _, found, _ := Find(own); held != want || (err == nil) != want || found {
+				t.Errorf("%s: got held=%v, found=%v and %v, want held=%v", own, held, found, err, want)
+			}
+			host.Must(netlink.LinkSetDown(host.Link("switch")))
+		}
+	}
+}

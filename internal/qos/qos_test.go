@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestSet(t *testing.T) {
@@ -53,5 +55,18 @@ func TestSetWithoutSocket(t *testing.T) {
 	conn, _ := net.Pipe()
 	if err := Set(conn, Bulk); err == nil {
 		t.Error("got no error for a pipe, want one")
+	}
+}
+
+func TestPrepareProbes(t *testing.T) {
+	check.NeedRoot(t)
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
+	check.Must(t, err)
+	defer unix.Close(fd)
+	PrepareProbes(fd)
+	priority, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY)
+	buffer, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF)
+	if priority != Heartbeat.Priority || buffer < probeBuffer {
+		t.Errorf("got priority %d and %d bytes, want %d and %d", priority, buffer, Heartbeat.Priority, probeBuffer)
 	}
 }

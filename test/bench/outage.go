@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // outages measures the steps of a failover separately. Two controls show how much of an outage is due to emulation: a
@@ -55,7 +58,7 @@ func minimalOutages(ctx context.Context, r *run, measured timings) error {
 var migrationHosts = [2]string{"h1", "h2"}
 
 // compareWithMigrations live-migrates an unprotected guest from h1 and back. It then protects the guest, and alternates
-// between power failures and moves.
+// between power failures and moves. Finally, the management switch fails.
 func (g watchedGuest) compareWithMigrations(ctx context.Context, measured timings) error {
 	for round := range *outageRounds {
 		gap, err := g.migrate(ctx, migrationHosts[round%2], migrationHosts[(round+1)%2])
@@ -86,5 +89,45 @@ func (g watchedGuest) compareWithMigrations(ctx context.Context, measured timing
 		}
 		measured.add(moveGap, gap)
 	}
+
+	for range min(*outageRounds, switchRounds) {
+		gap, err := g.loseSwitch(ctx)
+		if err != nil {
+			return fmt.Errorf("management switch: %w", err)
+		}
+		measured.add(switchGap, gap)
+	}
 	return nil
+}
+
+// switchRounds is small, because each failure triples the time for which the hosts avoid the management network.
+const switchRounds = 3
+
+// loseSwitch turns the management switch off for a few seconds. It returns the longest gap until the traffic has
+// returned to that switch, and fails if the guest has changed its host or lost its replica.
+func (g watchedGuest) loseSwitch(ctx context.Context) (float64, error) {
+	const deadFor = 5 * time.Second
+	if err := g.AwaitNoDetours(ctx); err != nil {
+		return 0, err
+	}
+	before, err := g.awaitLeaderElsewhere(ctx)
+	if err != nil {
+		return 0, err
+	}
+
+	var began, ended time.Time
+	samples, err := g.responses(ctx, quietTime, func() error {
+		began = time.Now()
+		defer func() { ended = time.Now() }()
+		return errors.Join(g.CutManagementSwitch(), wait.Sleep(ctx, deadFor),
+			g.HealManagementSwitch(), g.AwaitNoDetours(ctx))
+	})
+	if err != nil {
+		return 0, err
+	}
+	after, err := g.protectedAgain(ctx, "h1", 0)
+	if err == nil && (after.Generation != before.Generation || firstAfter(samples, ended).IsZero()) {
+		err = errors.New("the guest has not continued with the same replica")
+	}
+	return ms(testbed.LongestGap(samples, began, time.Now())), err
 }

@@ -15,10 +15,11 @@ var (
 	resumeAfterReturn  = timing{"resume_after_return", "like resume, 1.5 s after the third manager has returned"}
 	moveGap            = timing{"move", "the longest time without a response during hamgr move"}
 	migrationGap       = timing{"live_migration", "the same during virsh migrate of the unprotected guest"}
+	switchGap          = timing{"management_switch", "the same while the management switch dies, and is used again"}
 
 	allTimings = []timing{
 		untilDecision, untilInformed, untilResume, restoring, firstResponse, slowestTransaction, resumeAfterReturn,
-		moveGap, migrationGap,
+		moveGap, migrationGap, switchGap,
 	}
 )
 

@@ -47,6 +47,7 @@ var slowTests = map[cost][]string{
 		"TestMoveDiskToLogicalVolume", "TestMutantsOfThePlug", "TestNATReplaced", "TestNFSWithRootSquash",
 		"TestOnADistributionsKernel", "TestStaleCopyHasFirmwareState",
 		"TestStalledNFSUnderAForgottenCD", "TestStalledNFSUnderAnOverlay", "TestSwitchIsTold",
+		"TestDebianOutlivesSwitchAndHost", "TestManagementSwitchWithESP", "TestManagementSwitchWithFirewalld",
 		"TestTwinsFromInstallers",
 		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
 	},

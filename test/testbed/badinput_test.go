@@ -95,13 +95,13 @@ func (r refusals) backups() {
 // managersOutOfReach: without a majority nothing is begun.
 func (r refusals) managersOutOfReach() {
 	for _, h := range []string{"h2", "h3"} {
-		must(r.T, r.Host(h).Cut("mgmt"))
+		must(r.T, r.CutOff(r.Context(), h))
 	}
 	_, err := r.WaitStatus(r.Context(), "h1", time.Minute, "nobody leads", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool { return s.Leader == "" })
 	must(r.T, err)
 	r.host = "h1"
 	r.refused(5, "the cluster has no leader", "protect", "g1")
 	for _, h := range []string{"h2", "h3"} {
-		must(r.T, r.Host(h).Heal("mgmt"))
+		must(r.T, r.Reconnect(r.Context(), h))
 	}
 }

@@ -51,7 +51,8 @@ sleep 1`
 // TestBondLosesLink follows the advice of hamgr check on one node at a time. Link failures then cause no failover, but
 // a power failure still does.
 func TestBondLosesLink(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.UML, Serve: func(args []string) []string {
+	const onlyBond = "second_path_fallback: false\n"
+	b := own(t, Options{Hosts: 3, Kind: lab.UML, Config: onlyBond, Serve: func(args []string) []string {
 		return append([]string{"/bin/sh", "-c", withBond, "bond"}, args...)
 	}}, 3)
 	recommendation := regexp.MustCompile(`heartbeat: \{min_timeout: (\S+)\}`)

@@ -22,11 +22,11 @@ func TestRestoreFails(t *testing.T) {
 
 	p = protectedNow(t, b)
 	cannotRestore(t, b, p)
-	must(t, b.Host(p.Primary).Cut("mgmt"))
+	must(t, b.CutOff(t.Context(), p.Primary))
 	await(t, b, "given back", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Generation > p.Generation && g.Primary == p.Primary
 	})
-	must(t, b.Host(p.Primary).Heal("mgmt"))
+	must(t, b.Reconnect(t.Context(), p.Primary))
 	goesOn(t, b, c, p)
 	verdict(t, c)
 }

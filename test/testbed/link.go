@@ -2,7 +2,9 @@ package testbed
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 )
 
 // LimitLink limits what a host sends on the cluster network. The rate has tc's syntax, such as 1gbit, and an empty rate
@@ -18,6 +20,60 @@ tc filter add dev eth0 parent 1: protocol ip u32 match ip protocol 17 0xff flowi
 	}
 	if text, err := b.Run(ctx, host, script, rate); err != nil {
 		return fmt.Errorf("limit the link of %s to %q: %w: %s", host, rate, err, text)
+	}
+	return nil
+}
+
+// noDetour is a routing rule that precedes hamgr's, and keeps a host's cluster traffic on the management network.
+const noDetour = " priority 1 to 10.77.0.0/24 table main"
+
+// CutOff isolates a host from the cluster, but not from the guests' clients. Pulling its management cable is not enough,
+// because hamgr would continue on the guests' network. The host's second heartbeats still arrive.
+func (b *Bed) CutOff(ctx context.Context, host string) error {
+	if text, err := b.Run(ctx, host, "ip rule add"+noDetour); err != nil {
+		return fmt.Errorf("cut off %s: %w: %s", host, err, text)
+	}
+	return b.Host(host).Cut("mgmt")
+}
+
+// Reconnect reverts CutOff.
+func (b *Bed) Reconnect(ctx context.Context, host string) error {
+	if err := b.Host(host).Heal("mgmt"); err != nil {
+		return err
+	}
+	if text, err := b.Run(ctx, host, "ip rule del"+noDetour); err != nil {
+		return fmt.Errorf("reconnect %s: %w: %s", host, err, text)
+	}
+	return nil
+}
+
+// CutManagementSwitch takes the carrier from the management interfaces of all nodes.
+func (b *Bed) CutManagementSwitch() (err error) {
+	for _, host := range b.hosts {
+		err = errors.Join(err, b.Host(host).Cut("mgmt"))
+	}
+	return err
+}
+
+// HealManagementSwitch reverts CutManagementSwitch.
+func (b *Bed) HealManagementSwitch() (err error) {
+	for _, host := range b.hosts {
+		err = errors.Join(err, b.Host(host).Heal("mgmt"))
+	}
+	return err
+}
+
+// detourRules succeeds on a host that sends its traffic for any node over the second network.
+const detourRules = "ip rule | grep -q '^74:.* to 10.77'"
+
+// AwaitNoDetours waits until all nodes have returned to the management network.
+func (b *Bed) AwaitNoDetours(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 11*time.Minute)
+	defer cancel()
+	for _, host := range b.hosts {
+		if _, err := b.Run(ctx, host, "while "+detourRules+"; do sleep 1; done"); err != nil {
+			return fmt.Errorf("wait for %s to leave the second network: %w", host, err)
+		}
 	}
 	return nil
 }

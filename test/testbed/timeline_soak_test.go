@@ -25,7 +25,7 @@ type outage struct {
 
 func startOutage(t *testing.T, mode string) *outage {
 	t.Helper()
-	o := &outage{Bed: own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)}
+	o := &outage{Bed: own(t, Options{Hosts: 3, Kind: lab.Stock, Config: "second_path_fallback: false\n"}, 3)}
 	g := o.g1(128)
 	g.Disks = []image.Disk{{}}
 	must(t, o.Start(t.Context(), "h1", g))

@@ -7,9 +7,12 @@
 
 # --- Common settings ------------------------------------------------------------------------------------------------
 
-# This host's address on a second network with separate switches, such as the guest network. It carries heartbeats
-# only. If the host still responds there, failover is delayed by heartbeat.second_path_timeout.
+# This host's address on a second network with separate switches, such as the guest network. It carries heartbeats,
+# and replaces the management network while that is down. Use one subnet for all nodes.
 #second_addr: ""
+
+# Set this to false to use the second network for heartbeats only.
+#second_path_fallback: true
 
 # URL of an OPNFV Doctor inspector that receives alarms, such as http://10.0.0.9:12345. Use the same value on all
 # nodes.

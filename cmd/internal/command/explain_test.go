@@ -3,6 +3,7 @@ package command
 import (
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -16,4 +17,11 @@ func TestExplainCommand(t *testing.T) {
 	n.Want(t, 0, `"outcome": "lost"`, "", "explain", "web1", "-o", "json")
 	n.Answers["GET /v1/if-dead"] = []any{[]core.HostDeath{{Node: "h1", Guests: []core.GuestDeath{{Domain: "db1", Outcome: "lost"}, {Domain: "web1", Outcome: "runs on"}}}, {Node: "h2"}}}
 	n.Want(t, 0, "If a host fails now:\n  h1            db1: lost\n                web1: runs on\n  h2            no protected guests or replicas on this host\n", "", "explain")
+}
+
+func TestExplainIncludesTheManagementNetwork(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/if-dead"] = []any{[]core.HostDeath{}}
+	n.Answers["GET /v1/if-network-fails"] = []any{apiv1.NetworkImpact{Outcome: "silence", Advice: "use a bond"}}
+	n.Want(t, 0, "If the management network fails now:\n  silence\n  To prevent that, use a bond\n", "", "explain")
 }

@@ -251,6 +251,9 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		"GET /v1/if-dead": func(*http.Request) (any, error) {
 			return core.IfHostsDie(c.state, c.view()), nil
 		},
+		"GET /v1/if-network-fails": func(*http.Request) (any, error) {
+			return apiv1.NetworkImpact{Survives: true, Outcome: "guests continue, because hamgr uses the second network"}, nil
+		},
 		"GET /v1/history": func(*http.Request) (any, error) { return c.history(), nil },
 		"GET /v1/check": func(r *http.Request) (any, error) {
 			return checked(r.URL.Query().Get("domain")), nil

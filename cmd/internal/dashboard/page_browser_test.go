@@ -98,6 +98,7 @@ func seesCluster(_ *testing.T, open opener) {
 	x.untilText(".events", "web1 is protected, with its replica on h3.")
 	x.click(`a[href="#if-dead"]`)
 	x.untilText(".death", "If h2 fails")
+	x.untilText("#network-impact", "Guests continue")
 }
 
 func saysWhatIsWrong(_ *testing.T, open opener) {

@@ -107,3 +107,22 @@ func TestUnlimited(t *testing.T) {
 		t.Errorf("got a delay of %v and a rate of %d, want neither", delay, b.Rate())
 	}
 }
+
+func TestLinkLimit(t *testing.T) {
+	New(0).SetLinkLimit(1)
+	b := New(400)
+	for _, c := range []struct {
+		name        string
+		set         func(uint64)
+		limit, want uint64
+	}{
+		{"a slow link", b.SetLinkLimit, 30, 30},
+		{"a reload meanwhile", b.SetLimit, 80, 30},
+		{"the usual link", b.SetLinkLimit, 0, 80},
+		{"a fast link", b.SetLinkLimit, 300, 80},
+	} {
+		if c.set(c.limit); b.Rate() != c.want {
+			t.Errorf("%s: got %d, want %d", c.name, b.Rate(), c.want)
+		}
+	}
+}

@@ -24,6 +24,7 @@ var (
 // the run, so that one run finds all of them.
 func (u *user) enter(ctx context.Context, host string, c command) (err error) {
 	script := strings.ReplaceAll(c.script, "PUBLIC_KEY", u.publicKey)
+	script = strings.ReplaceAll(script, "SECOND_ADDRESS", "10.78.0."+strings.TrimPrefix(host, "h"))
 	script = joinCommand.ReplaceAllLiteralString(script, u.join)
 
 	var difference error

@@ -107,3 +107,16 @@ export function deathView(deaths, nodes) {
     deathCards(deaths, nodes, 'h2'),
   ];
 }
+
+// networkCard shows what a failure of the management network would do. An older leader makes no such prediction.
+export function networkCard(impact, heading) {
+  if (!impact) return null;
+  const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1) + '.';
+  return h(
+    'section',
+    {class: 'card death', id: 'network-impact', key: 'network-impact'},
+    h(heading, null, 'If the management network fails'),
+    h('p', {class: 'sum ' + (impact.survives ? 'good' : 'bad')}, h('bdi', null, sentence(impact.outcome))),
+    impact.advice && h('p', null, h('bdi', null, sentence(impact.advice))),
+  );
+}

@@ -13,7 +13,7 @@ import {h, patch, say} from './dom.js';
 import {alarmList, eventList} from './events.js';
 import {at} from './words.js';
 import {charts} from './charts.js';
-import {deathCards, deathView} from './deaths.js';
+import {deathCards, deathView, networkCard} from './deaths.js';
 import {guestQuestions, guestView} from './guest.js';
 import {here} from './routes.js';
 import {hostQuestions, hostView} from './host.js';
@@ -23,6 +23,7 @@ import {verdict} from './verdict.js';
 
 const main = document.getElementById('main');
 const allHistory = question('history', () => get('/v1/history'));
+const networkImpact = question('network', () => get('/v1/if-network-fails', 20000), {dear: true});
 
 const heading = (text) => h('h1', {id: 'title', tabindex: '-1'}, text);
 const alarms = (most) =>
@@ -31,7 +32,11 @@ const alarms = (most) =>
 const views = {
   '': {
     name: 'Cluster',
-    questions: () => [allHistory, question('deaths', () => (isSmall(known) ? get('/v1/if-dead') : null), {dear: true})],
+    questions: () => [
+      allHistory,
+      question('deaths', () => (isSmall(known) ? get('/v1/if-dead') : null), {dear: true}),
+      {...networkImpact, ask: () => (isSmall(known) ? networkImpact.ask() : null)},
+    ],
     draw: () => [
       verdict(known),
       h(
@@ -49,6 +54,7 @@ const views = {
               {class: 'below'},
               h('h2', null, 'Failure impact'),
               deathCards(known.view.deaths, known.status.nodes, 'h3'),
+              networkCard(known.view.network, 'h3'),
             ),
         ),
         h(
@@ -98,11 +104,12 @@ const views = {
   },
   'if-dead': {
     name: 'Failure impact',
-    questions: hostQuestions,
+    questions: () => [...hostQuestions(), networkImpact],
     draw: () => [
       heading('Failure impact'),
-      h('p', {class: 'lead'}, 'What would happen to the protected guests if a host failed now.'),
+      h('p', {class: 'lead'}, 'What would happen to the protected guests if a host or the network failed now.'),
       deathView(known.status.leader ? known.view.deaths : null, known.status.nodes),
+      networkCard(known.status.leader && known.view.network, 'h2'),
     ],
   },
   guest: {questions: guestQuestions, draw: guestView},

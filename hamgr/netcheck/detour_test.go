@@ -1,0 +1,152 @@
+package netcheck
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/detour"
+)
+
+var allPairs = []string{"h1-h2", "h1-h3", "h2-h3"}
+
+// withDetours returns a survey in which the given pairs have that status, and all others work.
+func withDetours(status detour.Status, pairs ...string) survey {
+	affected := func(a, b string) bool { return strings.Contains(strings.Join(pairs, " "), min(a, b)+"-"+max(a, b)) }
+	s := fine(func(from string, p *apiv1.Path) {
+		if affected(from, p.To) && status.Active && !p.Second {
+			p.Most = 1500 // The second network has no jumbo frames.
+		}
+	})
+	for from, report := range s.reports {
+		report.Fallbacks = map[string]apiv1.Fallback{}
+		for _, p := range report.To {
+			report.Fallbacks[p.To] = apiv1.Fallback{}
+			if affected(from, p.To) {
+				report.Fallbacks[p.To] = describeDetour(status)
+			}
+		}
+		s.reports[from], s.nodes[from] = report, core.Node{Second: "set"}
+	}
+	return s
+}
+
+func TestDeadNetworkIsOneFault(t *testing.T) {
+	down := detour.Status{Second: true, Active: true}
+	for name, c := range map[string]struct {
+		s          survey
+		node, want string
+	}{
+		"switch":    {withDetours(down, allPairs...), "h1", "is down between h1, h2 and h3"},
+		"cable":     {withDetours(down, "h1-h2", "h2-h3"), "h2", "h2 is cut off"},
+		"one pair":  {withDetours(down, "h1-h3"), "h1", "is down between h1 and h3"},
+		"repaired":  {s: withDetours(detour.Status{First: true, Second: true, Active: true}, allPairs...)},
+		"dead peer": {s: withDetours(detour.Status{Active: true}, "h1-h2")},
+		"second network": {fine(func(_ string, p *apiv1.Path) {
+			if p.Second {
+				p.Most = 0
+			}
+		}), "h1", "(second_addr) between h1, h2 and h3"},
+	} {
+		got := c.s.sorted()
+		if c.want == "" && len(got) == 0 {
+			continue
+		}
+		if c.want == "" || len(got) != 1 || got[0].node != c.node || !strings.Contains(got[0].detail, c.want) {
+			t.Errorf("%s: got %v, want only %q on %q", name, got, c.want, c.node)
+		}
+	}
+}
+
+func TestImpact(t *testing.T) {
+	plain := func() survey { return fine(func(string, *apiv1.Path) {}) }
+	ready := func() survey { return withDetours(detour.Status{}) }
+	with := func(s survey, report apiv1.Paths, nodes ...string) survey {
+		for _, node := range nodes {
+			s.reports[node] = report
+		}
+		return s
+	}
+	bond := apiv1.Paths{Bonded: true}
+	for name, c := range map[string]struct {
+		s               survey
+		outcome, advice string
+	}{
+		"ready":      {ready(), "because hamgr uses the second network", ""},
+		"in use":     {withDetours(detour.Status{Second: true, Active: true}, "h1-h2"), "already in use", ""},
+		"no address": {plain(), "all protected guests are silent", "set second_addr"},
+		"bonds":      {with(plain(), bond, "h1", "h2", "h3"), "each bond", ""},
+		"some bonds": {with(plain(), bond, "h1", "h2"), "no second_addr on h1, h2 and h3", "bond"},
+		"older node": {with(ready(), apiv1.Paths{}, "h2"), "h2 is too old", "upgrade"},
+		"turned off": {with(ready(), apiv1.Paths{NoFallback: "it is off"}, "h3"), "on h3, it is off", "change"},
+		"no TCP":     {withDetours(detour.Status{Obstacle: detour.ErrNoTCP}, "h2-h3"), "may be silent", "firewall"},
+		"no UDP":     {withDetours(detour.Status{Obstacle: detour.ErrNoAnswer}, "h2-h3"), "from h2 to h3", "firewall"},
+		"router":     {withDetours(detour.Status{Obstacle: detour.ErrRouted}, allPairs...), "all protected", "subnet"},
+	} {
+		row := c.s.impactRows()[0]
+		matches := strings.Contains(row.Detail, c.outcome) && strings.Contains(row.Advice, c.advice)
+		if !row.OK || !matches || c.s.impact().Survives != (c.advice == "") {
+			t.Errorf("%s: got %+v, want %q with the advice %q", name, row, c.outcome, c.advice)
+		}
+	}
+	if alone := (survey{}); alone.impactRows() != nil || alone.impact().Survives {
+		t.Errorf("got %+v without other nodes, want no prediction", alone.impact())
+	}
+}
+
+var testDevices = fstest.MapFS{
+	"eth0/device": {}, "eth0.5/lower_eth0": {}, "docker0/lower_veth0": {},
+	"eth1/device": {}, "eth1/speed": {Data: []byte("25000\n")},
+	"eth2/device": {}, "eth2/speed": {Data: []byte("-1\n")},
+	"bond0/lower_eth1": {}, "bond0/lower_eth2": {}, "bond0/bonding/slaves": {Data: []byte("eth1 eth2\n")},
+	"bond1/bonding/slaves": {Data: []byte("eth3\n")},
+	"br0/lower_bond0":      {}, "br0/lower_vnet0": {}, "vnet0/speed": {Data: []byte("10\n")},
+}
+
+func TestSyncLimit(t *testing.T) {
+	for name, c := range map[string]struct {
+		status detour.Status
+		want   uint64
+	}{
+		"bridge":        {detour.Status{Active: true, Second: true, Device: "br0"}, 781_250_000},
+		"unknown speed": {detour.Status{Active: true, Second: true, Device: "eth2"}, 31_250_000},
+		"no detour":     {status: detour.Status{Second: true}},
+		"dead peer":     {status: detour.Status{Active: true}},
+		"witness":       {status: detour.Status{Active: true, Second: true}},
+	} {
+		got := syncLimit(testDevices, map[string]detour.Status{name: c.status}, func(n string) bool { return n == "witness" })
+		if got != c.want {
+			t.Errorf("%s: got %d bytes per second, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestSuitableAddresses(t *testing.T) {
+	own := address{netip.MustParsePrefix("10.0.0.1/24"), "eth0", unix.IFA_F_PERMANENT}
+	for name, c := range map[string]struct {
+		prefix, device    string
+		suggested, bonded bool
+	}{
+		"guest network": {"10.1.0.1/24", "br0", true, true},
+		"same subnet":   {"10.0.0.2/24", "eth1", false, false},
+		"same cable":    {"10.1.0.1/24", "eth0.5", false, false},
+		"IPv6":          {"fd00::1/64", "eth1", false, false},
+		"no subnet":     {"10.1.0.1/32", "eth1", false, false},
+		"containers":    {"172.17.0.1/16", "docker0", false, false},
+		"single link":   {"10.1.0.1/32", "bond1", false, false},
+	} {
+		other := address{netip.MustParsePrefix(c.prefix), c.device, unix.IFA_F_PERMANENT}
+		list := []address{own, other}
+		if addr, _ := suggestSecond(testDevices, list, own.Addr()); (addr == other.Addr().String()) != c.suggested {
+			t.Errorf("%s: got the suggestion %q, want one: %v", name, addr, c.suggested)
+		}
+		if bonded(testDevices, list, other.Addr().String()) != c.bonded || bonded(testDevices, list, "10.0.0.1") {
+			t.Errorf("%s: want bonded=%v, for the second address only", name, c.bonded)
+		}
+	}
+}

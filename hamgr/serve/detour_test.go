@@ -1,0 +1,97 @@
+package serve
+
+import (
+	"log/slog"
+	"maps"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/hamgr/netcheck"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestDetourPeers(t *testing.T) {
+	s := core.State{
+		Nodes: map[string]core.Node{"single": {Addr: "10.0.0.9"}}, Managers: map[string]string{"m1": "a", "m2": "b"},
+		Protections: map[string]core.Protection{"g": {Primary: "primary", Backup: "backup"}},
+	}
+	for _, name := range []string{"m1", "m2", "primary", "backup", "empty"} {
+		s.Nodes[name] = core.Node{Addr: "10.0.0.1", Second: "10.1.0.1"}
+	}
+	for self, want := range map[string]map[string]bool{
+		"m1":      {"m2": false, "primary": false, "backup": false, "empty": true},
+		"primary": {"m1": false, "m2": false, "backup": false, "empty": true},
+		"backup":  {"m1": false, "m2": false, "primary": false, "empty": true},
+		"empty":   {"m1": true, "m2": true, "primary": true, "backup": true},
+	} {
+		idle := map[string]bool{}
+		for _, p := range detourPeers(self, s) {
+			idle[p.Name] = p.Idle
+		}
+		if !maps.Equal(idle, want) {
+			t.Errorf("%s: got the idle peers %v, want %v", self, idle, want)
+		}
+	}
+}
+
+// detourHost moves the test into a network namespace, and returns a configuration and a shell for it.
+func detourHost(t *testing.T) (config.Config, func(script string)) {
+	bridge.NewHost(t)
+	cfg := config.Default()
+	cfg.Addr, cfg.Second, cfg.DataDir = "10.0.0.1", "10.1.0.1", t.TempDir()
+	return cfg, func(script string) {
+		t.Helper()
+		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", script, err, out)
+		}
+	}
+}
+
+func TestLeftoverRulesAreRemovedWithAnySettings(t *testing.T) {
+	base, sh := detourHost(t)
+	for reason, change := range map[string]func(*config.Config){
+		"":            func(*config.Config) {},
+		"is not set":  func(c *config.Config) { c.Second = "" },
+		"is off":      func(c *config.Config) { c.SecondPathFallback = false },
+		"IP versions": func(c *config.Config) { c.Second = "fd00::1" },
+	} {
+		n := &Node{
+			Config: base, Log: slog.New(slog.DiscardHandler), Network: &netcheck.Network{},
+			Endpoint: &transport.Endpoint{Identity: &identity.Identity{}},
+		}
+		change(&n.Config)
+		sh("ip rule add priority 74 ipproto tcp dport 7400 protocol kernel table 740007400")
+		closeDetours := n.openDetours(newAddressKeeper(n.Config, n.Log))
+		sh("! ip rule | grep 7400")
+		closeDetours()
+		if got := n.Network.NoDetour; !strings.Contains(got, reason) || (n.Network.Detour != nil) != (reason == "") {
+			t.Errorf("got the reason %q, want %q", got, reason)
+		}
+	}
+}
+
+func TestAddressThatLeavesWithTheCarrierIsHeld(t *testing.T) {
+	cfg, sh := detourHost(t)
+	sh("ip link set lo up; ip link add eth0 up type veth peer name switch; ip addr add 10.0.0.1/24 dev eth0")
+	keeper := newAddressKeeper(cfg, Log(cfg))
+	_, err := keeper.ensure(t.Context(), nil)
+	check.Must(t, err)
+	sh("ip addr flush dev eth0")
+	if problem, err := keeper.ensure(t.Context(), nil); problem != "" || err != nil {
+		t.Errorf("got %q and %v, want no advice to change the address", problem, err)
+	}
+	check.Must(t, transport.Usable(keeper.addr))
+	if problem := newAddressKeeper(cfg, Log(cfg)).resume(); problem != "" {
+		t.Errorf("got %q after a restart, want no problem", problem)
+	}
+	cfg.SecondPathFallback = false
+	if newAddressKeeper(cfg, Log(cfg)).resume() == "" {
+		t.Error("got no problem without detours, want the lost address")
+	}
+}
