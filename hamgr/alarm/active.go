@@ -45,7 +45,7 @@ func (a *Alarms) LastKnown(s core.State) []apiv1.Alarm {
 // NetworkFaults returns the network faults of the active alarms in the last memo.
 func NetworkFaults(s core.State) (faults []core.Unfit) {
 	m, _ := readMemo(s)
-	for _, n := range m.Lasting {
+	for _, n := range append(m.Lasting, m.Unsent...) {
 		if n.Type == Network {
 			faults = append(faults, core.Unfit{Node: n.Host, Why: n.Cause})
 		}

@@ -20,6 +20,9 @@ type memo struct {
 	Behind map[string]uint64 `json:"behind,omitempty"`
 	// Lasting contains the active alarms.
 	Lasting []Notice `json:"lasting,omitempty"`
+	// Unsent contains the active network alarms that Lasting omits because a receiver has not accepted them. The other
+	// nodes still have to show these faults, which may be the very reason why the receiver is unreachable.
+	Unsent []Notice `json:"unsent,omitempty"`
 }
 
 func readMemo(s core.State) (m memo, ok bool) {
@@ -61,6 +64,11 @@ func (l *leader) memo(s core.State) memo {
 	}
 
 	m.Lasting = sorted(lasting)
+	for _, n := range sorted(l.active) {
+		if _, listed := lasting[n.ID]; !listed && n.Type == Network {
+			m.Unsent = append(m.Unsent, n)
+		}
+	}
 	return m
 }
 

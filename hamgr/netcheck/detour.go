@@ -178,8 +178,8 @@ func withLower(sys fs.FS, device string) []string {
 	return all
 }
 
-// bonded reports whether an address is on top of a bond with several links.
-func bonded(sys fs.FS, list []address, addr string) bool {
+// onBond reports whether an address is on top of a bond with several links.
+func onBond(sys fs.FS, list []address, addr string) bool {
 	redundant := func(device string) bool {
 		links, _ := fs.ReadFile(sys, path.Join(device, "bonding/slaves")) // Only bonds have this file.
 		return len(strings.Fields(string(links))) > 1

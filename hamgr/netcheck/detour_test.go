@@ -145,7 +145,7 @@ func TestSuitableAddresses(t *testing.T) {
 		if addr, _ := suggestSecond(testDevices, list, own.Addr()); (addr == other.Addr().String()) != c.suggested {
 			t.Errorf("%s: got the suggestion %q, want one: %v", name, addr, c.suggested)
 		}
-		if bonded(testDevices, list, other.Addr().String()) != c.bonded || bonded(testDevices, list, "10.0.0.1") {
+		if onBond(testDevices, list, other.Addr().String()) != c.bonded || onBond(testDevices, list, "10.0.0.1") {
 			t.Errorf("%s: want bonded=%v, for the second address only", name, c.bonded)
 		}
 	}

@@ -38,7 +38,7 @@ func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 	nodes := n.State().Nodes
 	p := apiv1.Paths{From: n.Node, To: []apiv1.Path{}, NoFallback: n.NoDetour}
 	addresses, _ := localAddresses() // CheckAddress reports the error.
-	p.Bonded = bonded(sysNet, addresses, n.Endpoint.Addr)
+	p.Bonded = onBond(sysNet, addresses, n.Endpoint.Addr)
 	if addr, err := netip.ParseAddr(n.Endpoint.Addr); err == nil {
 		if err := CheckAddress(addr); err != nil {
 			p.Address = err.Error()
