@@ -53,3 +53,18 @@ func TestAlarmsOfDevices(t *testing.T) {
 		})
 	}
 }
+
+func TestOtherNodesSeeANetworkFaultBeforeItsDelivery(t *testing.T) {
+	c := newAgreed(t)
+	l, s := queued(c, func(string) bool { return true })
+	want := core.Unfit{Node: "h1", Why: "the management network is down"}
+	l.network = func() ([]core.Unfit, bool) { return []core.Unfit{want}, true }
+	l.follow(c.State())
+	for _, when := range []string{"before", "after"} {
+		c.note(l.memo(c.State()))
+		if got := NetworkFaults(c.State()); len(got) != 1 || got[0] != want {
+			t.Errorf("%s the delivery: got %v, want %v", when, got, want)
+		}
+		texts(s)
+	}
+}
