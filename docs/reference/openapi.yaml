@@ -1690,6 +1690,23 @@ paths:
       tags:
         - cluster
       x-required-role: viewer
+  /v1/if-network-fails:
+    get:
+      description: 'Required role: viewer.'
+      operationId: get-v1-if-network-fails
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NetworkImpact'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Predict how a failure of the management network would affect the guests
+      tags:
+        - cluster
+      x-required-role: viewer
   /v1/log-state:
     get:
       description: 'Required role: root.'
@@ -3687,6 +3704,17 @@ components:
         to:
           type: string
       type: object
+    Fallback:
+      properties:
+        active:
+          type: boolean
+        filtered:
+          type: boolean
+        first_down:
+          type: boolean
+        obstacle:
+          type: string
+      type: object
     File:
       properties:
         inode:
@@ -4444,6 +4472,15 @@ components:
         xml:
           type: string
       type: object
+    NetworkImpact:
+      properties:
+        advice:
+          type: string
+        outcome:
+          type: string
+        survives:
+          type: boolean
+      type: object
     NetworkProbe:
       properties:
         frames:
@@ -4608,7 +4645,17 @@ components:
       properties:
         address:
           type: string
+        bonded:
+          type: boolean
+        fallbacks:
+          additionalProperties:
+            $ref: '#/components/schemas/Fallback'
+          type:
+            - object
+            - "null"
         from:
+          type: string
+        no_fallback:
           type: string
         to:
           items:
@@ -6373,6 +6420,12 @@ components:
           type: string
         confined:
           type: boolean
+        delayed:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         device:
           type: string
         guests:
@@ -6381,8 +6434,14 @@ components:
           type:
             - array
             - "null"
+        harmed:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         health:
-          description: 'Known values: failed, full, healthy, stalled, unknown.'
+          description: 'Known values: failed, full, healthy, slow, stalled, unknown.'
           type: string
         kind:
           description: 'Known values: network, state, storage.'
@@ -6410,6 +6469,12 @@ components:
           type: string
         confined:
           type: boolean
+        delayed:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         device:
           type: string
         disrupted:
@@ -6424,8 +6489,14 @@ components:
           type:
             - array
             - "null"
+        harmed:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         health:
-          description: 'Known values: failed, full, healthy, stalled, unknown.'
+          description: 'Known values: failed, full, healthy, slow, stalled, unknown.'
           type: string
         kind:
           description: 'Known values: network, state, storage.'

@@ -59,9 +59,9 @@ func (s survey) managementFault() (f fault, found bool) {
 		"check its switches and cables"}, true
 }
 
-// secondNetworkDown reports whether no node answers at its second address.
+// secondNetworkDown reports whether no responding node answers at its second address.
 func (s survey) secondNetworkDown() bool {
-	return !slices.ContainsFunc(slices.Collect(maps.Keys(s.nodes)), s.reachedOnSecondPath)
+	return !slices.ContainsFunc(slices.Collect(maps.Keys(s.reports)), s.reachedOnSecondPath)
 }
 
 // Impact predicts what a failure of the management network would do to the guests. It reuses the last survey for

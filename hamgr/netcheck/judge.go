@@ -56,7 +56,7 @@ func (s survey) faults() map[fault][]string {
 			} else if first.To == p.To && first.Most == 0 && p.Most == 0 {
 				continue // One firewall probably blocks both paths, so report it once.
 			}
-			if f, ok := s.judge(from, p); ok && p.Second && s.secondNetworkDown() {
+			if f, ok := s.judge(from, p); ok && p.Second && p.Most == 0 && s.secondNetworkDown() {
 				found[f] = append(found[f], from, p.To)
 			} else if ok && f.node == from {
 				add(f, p.To)
@@ -89,7 +89,7 @@ func (s survey) judge(from string, p apiv1.Path) (f fault, wrong bool) {
 		return f, false
 	case p.Second && !udpWorks && s.alive(p.To) && !s.secondPathExplained(from, p.To):
 		if s.secondNetworkDown() {
-			return fault{slices.Sorted(maps.Keys(s.nodes))[0], "no packets cross the second network (second_addr) between ",
+			return fault{slices.Sorted(maps.Keys(s.reports))[0], "no packets cross the second network (second_addr) between ",
 				"check its switches, and on each node, " + s.firewallAdvice("TCP", "UDP")}, true
 		}
 		return fault{p.To, "no packets reach the second_addr of " + p.To + " from ",

@@ -151,7 +151,7 @@ func TestBrokenCableIsReportedOnce(t *testing.T) {
 		"a separate network":  {core.Part{Kind: core.NetworkPart, Health: core.HealthOK}, names[:1], 1},
 		"and a failed disk":   {core.Part{Kind: core.StoragePart, Health: core.HealthFailed}, names[:1], 1},
 		"the guests' network": {core.Part{Kind: core.NetworkPart, Health: core.HealthFailed}, names[:1], 0},
-		"all cables":          {core.Part{}, names, 3},
+		"all cables":          {core.Part{}, names, 1},
 	} {
 		s := survey{reports: map[string]apiv1.Paths{}, parts: map[string][]core.PartRecord{"h1": {{Part: c.part}}}}
 		for i, from := range names {

@@ -17,9 +17,11 @@ import (
 )
 
 func TestDetourPeers(t *testing.T) {
+	var guest core.Protection
+	guest.Primary, guest.Backup = "primary", "backup"
 	s := core.State{
 		Nodes: map[string]core.Node{"single": {Addr: "10.0.0.9"}}, Managers: map[string]string{"m1": "a", "m2": "b"},
-		Protections: map[string]core.Protection{"g": {Primary: "primary", Backup: "backup"}},
+		Protections: map[string]core.Protection{"g": guest},
 	}
 	for _, name := range []string{"m1", "m2", "primary", "backup", "empty"} {
 		s.Nodes[name] = core.Node{Addr: "10.0.0.1", Second: "10.1.0.1"}
