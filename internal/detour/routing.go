@@ -33,7 +33,7 @@ const (
 	maxRulePort = 65534
 )
 
-// ErrRouted means that the second addresses are not on one link. A router would forward the packets to the first network.
+// ErrRouted means that the second addresses are not on one link. A router would send packets to the first network.
 var ErrRouted = errors.New("the second addresses are not in the same subnet")
 
 // route is the way to a peer through the second network.
