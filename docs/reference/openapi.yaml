@@ -3982,6 +3982,8 @@ components:
           type: string
         replica_mismatch:
           type: string
+        rescue:
+          type: boolean
         resets:
           items:
             format: date-time
@@ -4939,6 +4941,8 @@ components:
           type: string
         replica_mismatch:
           type: string
+        rescue:
+          type: boolean
         resets:
           items:
             format: date-time
@@ -5157,6 +5161,8 @@ components:
           type: string
         replica_mismatch:
           type: string
+        rescue:
+          type: boolean
         resets:
           items:
             format: date-time
@@ -6082,6 +6088,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Report'
             - type: "null"
+        rescue:
+          type: boolean
         restore_plan:
           anyOf:
             - $ref: '#/components/schemas/core.RestorePlan'
@@ -6443,6 +6451,8 @@ components:
         health:
           description: 'Known values: failed, full, healthy, slow, stalled, unknown.'
           type: string
+        hung:
+          type: boolean
         kind:
           description: 'Known values: network, state, storage.'
           type: string
@@ -6466,6 +6476,9 @@ components:
     core.PartRecord:
       properties:
         cause:
+          type: string
+        cleared:
+          format: date-time
           type: string
         confined:
           type: boolean
@@ -6498,6 +6511,8 @@ components:
         health:
           description: 'Known values: failed, full, healthy, slow, stalled, unknown.'
           type: string
+        hung:
+          type: boolean
         kind:
           description: 'Known values: network, state, storage.'
           type: string
@@ -6776,6 +6791,8 @@ components:
           type: string
         replica_mismatch:
           type: string
+        rescue:
+          type: boolean
         resets:
           items:
             format: date-time
