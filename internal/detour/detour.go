@@ -253,7 +253,7 @@ func (d *Detour) repair(now time.Time) {
 	for _, p := range d.peers {
 		missing = missing || p.missing
 		if p.route = d.routing.find(p.Peer); p.route.err == nil {
-			p.route.active = p.rule.Active()
+			p.route.active, p.route.down = p.rule.Active(), p.rule.FirstFailed()
 			routes = append(routes, p.route)
 		}
 	}

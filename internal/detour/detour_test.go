@@ -228,6 +228,24 @@ func TestOnlyOwnEncryptedTrafficIsDetoured(t *testing.T) {
 	}
 }
 
+func TestUnencryptedCopiesAvoidTheDefaultRoute(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.a.sh(`ip link add hv1 type vxlan external dstport 50001; ip link add hv2 type vxlan external dstport 50002
+		ip link add other type vxlan external dstport 50003; ip route add default via 10.78.0.9
+		ip xfrm policy add dst 10.77.0.2 proto udp sport 50002 dport 50002 dir out tmpl proto esp reqid 0x68616d67`)
+	// A network manager removes the first address and its route, and hamgr holds the address on lo.
+	p.a.sh("ip addr add 10.77.0.1/32 dev lo scope host; ip addr del 10.77.0.1/24 dev eth0")
+	p.until("the detour starts", detoured)
+	p.a.sh("! ip route get 10.77.0.2 ipproto udp sport 50001 dport 50001")
+	p.a.sh("test $(ip rule | grep -c 'sport 5000.') = 2")
+	p.wantDevice("eth1", "ipproto udp sport 50002 dport 50002")
+	p.wantDevice("eth1", "ipproto udp sport 50003 dport 50003")
+
+	p.a.sh("ip addr add 10.77.0.1/24 dev eth0")
+	p.until("the first network answers", func(s Status) bool { return s.First })
+	p.wantDevice("eth0", "ipproto udp sport 50001 dport 50001")
+}
+
 func TestSweepAndRepair(t *testing.T) {
 	p := newPair(t, ipv4)
 	p.a.sh("ip rule add priority 74 ipproto tcp dport 7400 table 5; ip route add 10.9.0.1 dev eth1 table 5")

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -20,6 +21,9 @@ import (
 //   - during a detour, hamgr's port, except for the probes of the first network;
 //   - during a detour, the packet copies that have an ESP policy, because ESP takes the route of the packet inside it.
 //
+// Further rules discard unencrypted copies while the first network is down. A network manager may have removed its
+// route, and the default route often leads to the second network.
+//
 // Each port has a rule for both directions, which also satisfies a strict rp_filter. All rules name hamgr's ports, so
 // those that a killed daemon leaves behind affect no other traffic.
 const (
@@ -31,6 +35,8 @@ const (
 	owner = unix.RTPROT_KERNEL
 	// maxRulePort is the highest port that the kernel accepts in a rule.
 	maxRulePort = 65534
+	// tunnelPrefix begins the names of the VXLAN devices of package bufferqdisc/input.
+	tunnelPrefix = "hv"
 )
 
 // ErrRouted means that the second addresses are not on one link. A router would send packets to the first network.
@@ -42,6 +48,7 @@ type route struct {
 	link    int
 	device  string
 	active  bool
+	down    bool  // the first network does not reach the peer
 	err     error // why there is none
 }
 
@@ -50,6 +57,14 @@ type selector struct {
 	to                  netip.Addr
 	protocol            int
 	source, destination netlink.RulePortRange
+}
+
+// action returns what the rule does. Only the rules for unencrypted copies match UDP without a destination port.
+func (s selector) action() uint8 {
+	if s.protocol == unix.IPPROTO_UDP && s.destination.Start == 0 {
+		return unix.FR_ACT_UNREACHABLE
+	}
+	return unix.FR_ACT_TO_TBL
 }
 
 type routing struct {
@@ -149,14 +164,44 @@ func (r *routing) selectors(routes []route) map[selector]bool {
 	if len(active) == 0 {
 		return all
 	}
+	unencrypted := r.tunnelPorts()
+
 	policies, _ := netlink.XfrmPolicyList(family(r.own)) // A kernel without IPsec sends no encrypted copies.
 	for _, p := range policies {
 		ours := p.Dir == netlink.XFRM_DIR_OUT && len(p.Tmpls) > 0 && p.Tmpls[0].Reqid == rtnl.ESPRequestID
 		if port := uint16(p.DstPort); ours && active[hostOf(p.Dst)] && port <= maxRulePort {
 			add(hostOf(p.Dst), unix.IPPROTO_UDP, port, port, port)
 		}
+		if ours {
+			delete(unencrypted, uint16(p.DstPort))
+		}
 	}
+	discardCopies(all, routes, unencrypted)
 	return all
+}
+
+// tunnelPorts returns the source ports of this host's packet copies.
+func (r *routing) tunnelPorts() map[uint16]bool {
+	ports := map[uint16]bool{}
+	links, _ := r.handle.LinkList() // The next repair tries again.
+	for _, link := range links {
+		tunnel, ok := link.(*netlink.Vxlan)
+		if ok && strings.HasPrefix(tunnel.Name, tunnelPrefix) && tunnel.Port <= maxRulePort {
+			ports[uint16(tunnel.Port)] = true
+		}
+	}
+	return ports
+}
+
+// discardCopies adds the selectors for copies from the given ports to peers that the first network does not reach.
+func discardCopies(all map[selector]bool, routes []route, ports map[uint16]bool) {
+	for _, route := range routes {
+		for port := range ports {
+			if route.down {
+				all[selector{to: route.to, protocol: unix.IPPROTO_UDP, source: *netlink.NewRulePortRange(port, port)}] = true
+			}
+		}
+	}
 }
 
 func (r *routing) applyRules(missing map[selector]bool) error {
@@ -190,7 +235,7 @@ func (r *routing) applyRules(missing map[selector]bool) error {
 func (r *routing) ruleRequest(command int, s selector) *nl.NetlinkRequest {
 	request := nl.NewNetlinkRequest(command, unix.NLM_F_ACK)
 	request.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{
-		Family: uint8(family(r.own)), Dst_len: uint8(s.to.BitLen()), Type: unix.FR_ACT_TO_TBL,
+		Family: uint8(family(r.own)), Dst_len: uint8(s.to.BitLen()), Type: s.action(),
 	}})
 	add := func(kind int, value []byte) { request.AddData(nl.NewRtAttr(kind, value)) }
 	add(unix.FRA_TABLE, nl.Uint32Attr(uint32(r.table())))
