@@ -133,7 +133,7 @@ func (s survey) detourObstacle() (obstacle, advice string) {
 			if fallback.Obstacle == "" {
 				continue
 			}
-			advice = "connect the second addresses of all nodes to one subnet"
+			advice = "connect the second addresses of all nodes to one subnet, separate from the management network"
 			if fallback.Filtered {
 				advice = fmt.Sprintf("check the second network; its firewalls must accept TCP and UDP port %d from the "+
 					"management addresses, and firewalld with IPv6 needs IPv6_rpfilter=loose", s.port)

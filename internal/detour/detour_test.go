@@ -274,6 +274,11 @@ func TestObstacles(t *testing.T) {
 			p.a.sh("ip route add 10.78.0.2 via 10.78.0.9")
 			p.b.sh("ip route add 10.78.0.1 via 10.78.0.9")
 		}, ErrRouted},
+		"one interface": {func(p *pair) {
+			for _, n := range []*node{p.a, p.b} {
+				n.sh("ip addr del %s/24 dev eth1; ip addr add %[1]s/24 dev eth0", n.cfg.Second)
+			}
+		}, ErrSameInterface},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPair(t, ipv4)

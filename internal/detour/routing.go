@@ -42,6 +42,9 @@ const (
 // ErrRouted means that the second addresses are not on one link. A router would send packets to the first network.
 var ErrRouted = errors.New("the second addresses are not in the same subnet")
 
+// ErrSameInterface means that the two networks would fail together.
+var ErrSameInterface = errors.New("addr and second_addr use the same interface")
+
 // route is the way to a peer through the second network.
 type route struct {
 	to, via netip.Addr
@@ -102,6 +105,10 @@ func (r *routing) find(p Peer) route {
 	}
 	if len(found) == 0 || found[0].Gw != nil || p.Second.Is4() != r.own.Is4() {
 		return route{err: ErrRouted}
+	}
+	first, _ := r.handle.RouteGet(p.First.AsSlice()) // During an outage, there may be no route, or only the default one.
+	if len(first) > 0 && first[0].Gw == nil && first[0].LinkIndex == found[0].LinkIndex {
+		return route{err: ErrSameInterface}
 	}
 	link, err := r.handle.LinkByIndex(found[0].LinkIndex)
 	if err != nil {
