@@ -80,7 +80,7 @@ func (r *Rule) Observe(round Round, now time.Time) {
 		if r.wants && !r.real && now.Sub(r.appeared) >= settleTime {
 			r.countFailure(now)
 		}
-	case r.secondMissed >= failAfter, round.First && r.stable(now):
+	case r.secondMissed >= failAfter, round.First && (round.Blocked || r.stable(now)):
 		if r.real {
 			r.returned = now
 		}

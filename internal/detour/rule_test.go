@@ -30,6 +30,7 @@ func TestRule(t *testing.T) {
 		"second network fails":    {works, fails, {first, 2 * tick, false}},
 		"blocked":                 {works, {blocked, time.Minute, false}, {second, tick, true}, {blocked, time.Minute, true}},
 		"peer wants it":           {works, {Round{First: true, PeerWants: true}, tick, true}, {none, tick, true}, returns(tick)},
+		"blocked after a repair":  {works, fails, {Round{First: true, Second: true, Blocked: true}, tick, false}},
 		"fast flapping":           {works, fails, {both, 9 * time.Second, true}, fails, returns(StableFor)},
 		"first network is late":   {works, {none, 10 * tick, false}, fails, returns(13 * tick), fails, returns(StableFor)},
 		"start during the outage": {fails, {second, settleTime, true}, returns(StableFor)},
