@@ -2,6 +2,7 @@ package detour
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -288,6 +289,50 @@ func TestObstacles(t *testing.T) {
 			p.b.sh("ip link set eth0 down")
 			p.until("the first network fails without a detour", func(s Status) bool { return !s.First && !s.Active })
 		})
+	}
+}
+
+func TestKernelErrorsAreObstacles(t *testing.T) {
+	p := newPair(t, ipv4)
+	var log strings.Builder
+	p.a.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+	for _, c := range []struct{ change, want string }{
+		{"ip addr del 10.77.0.1/24 dev eth0", "add a route"},
+		{"true", "add a route"},
+		{"ip addr del 10.78.0.1/24 dev eth1", "look up the route"},
+	} {
+		p.a.sh("%s", c.change)
+		p.now = p.now.Add(repairInterval)
+		p.a.step(p.now)
+		if got := fmt.Sprint(p.a.Status()["peer"].Obstacle); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got the obstacle %q, want %q", c.change, got, c.want)
+		}
+	}
+	if got := strings.Count(log.String(), "cannot route"); got != 1 {
+		t.Errorf("got %d warnings, want 1", got)
+	}
+}
+
+func TestEarlyStepKeepsTheRound(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.a.Enter()
+	length := p.a.step(p.now)
+	if left := p.a.step(p.now.Add(length / 2)); left != length/2 {
+		t.Errorf("got %v until the next step, want %v", left, length/2)
+	}
+}
+
+func TestRunEndsWithItsContext(t *testing.T) {
+	n := newPair(t, ipv4).b
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	n.cfg.KeepAddress = cancel
+	n.Run(ctx)
+	if got := n.Status()["peer"].Device; got != "eth1" {
+		t.Errorf("got the device %q, want eth1", got)
+	}
+	if got := (*Detour)(nil).Status(); got != nil {
+		t.Errorf("got %v without a Detour, want no peers", got)
 	}
 }
 
