@@ -1,15 +1,20 @@
 package netcheck
 
 import (
+	"context"
 	"net/netip"
 	"strings"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/detour"
 )
 
@@ -149,4 +154,41 @@ func TestSuitableAddresses(t *testing.T) {
 			t.Errorf("%s: want bonded=%v, for the second address only", name, c.bonded)
 		}
 	}
+}
+
+func TestAwaitChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		changed := make(chan struct{})
+		close(changed)
+		for heartbeats, want := range map[chan struct{}]time.Duration{nil: 3 * confirmDelay, changed: confirmDelay} {
+			began := time.Now()
+			err := new(Network).awaitChange(t.Context(), 3*confirmDelay, heartbeats)
+			if got := time.Since(began); err != nil || got != want {
+				t.Errorf("got %v after %v, want no error after %v", err, got, want)
+			}
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		new(Network).Watch(ctx, func() bool {
+			t.Fatal("got another round after the context has ended")
+			return false
+		}, func() <-chan struct{} { return nil })
+	})
+}
+
+func TestImpactIsReusedForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		surveyed := false
+		n := &Network{
+			Endpoint: &transport.Endpoint{}, State: func() core.State { surveyed = true; return core.State{} },
+			Heard: func() map[string]detector.PeerStatus { return nil },
+		}
+		for i, want := range []bool{true, false, true} {
+			surveyed = false
+			if got := n.Impact(t.Context()); surveyed != want || !strings.Contains(got.Outcome, "unknown") {
+				t.Errorf("call %d: got %+v and surveyed=%v, want an unknown effect and %v", i, got, surveyed, want)
+			}
+			n.impact.Load().at = n.impact.Load().at.Add(-confirmDelay / 2)
+		}
+	})
 }
