@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -87,6 +88,7 @@ func (g *vm) limitOf(f Fault, a *active, p *core.Protection) availability.Kind {
 	case partLimits[f.Kind] != "" && hits(p.Primary):
 		return partLimits[f.Kind]
 	case partLimits[f.Kind] != "":
+	case g.w.schedule.Detour && slices.Contains(managementFaults, f.Kind):
 	case !declared:
 		return availability.Several
 	case f.Kind.aboutVM() && f.VM != g.id:

@@ -77,7 +77,7 @@ func (p *process) beat() {
 			p.refusal(h, now)
 		}
 		b := &beat{Heartbeat: hb, echo: v.Complete(h.name, p.table.Echo(h.name))}
-		p.w.send(p.id, h.id, beatGot, b)
+		p.sendBeat(h, b)
 		if p.w.schedule.Second && p.dark == 0 && h.dark == 0 && h.up {
 			p.w.after(p.w.delay(), event{kind: secondGot, to: uint8(h.id), from: uint8(p.id), msg: b})
 		}

@@ -40,6 +40,7 @@
 //	detector/judge        who is alive
 //	detector/lease        until when a host may emit what nothing holds
 //	hamgr/agent/protocol  what the two hosts of a protection do, and in which order
+//	internal/detour       when two hosts use the second network
 //	internal/pacing       when an epoch ends, and how long a commit may take
 //
 // # What is modelled

@@ -91,6 +91,14 @@ func Draw(seed uint64) Schedule {
 		s.addDegradation(r, quiet+time.Duration(r.Int64N(int64(window))))
 	}
 	s.Upgraded = r.IntN(3) > 0
+	if s.Detour = s.Second && r.IntN(2) == 0; s.Detour { // The second network fails independently of the first.
+		for range r.IntN(4) {
+			f := s.drawFault(r, quiet+time.Duration(r.Int64N(int64(window))))
+			f.Kind, f.For = GuestNet, CutOff.drawDuration(r)
+			s.Faults = append(s.Faults, f)
+		}
+		slices.SortStableFunc(s.Faults, func(a, b Fault) int { return int(a.At - b.At) })
+	}
 	return s
 }
 

@@ -30,6 +30,7 @@ type host struct {
 	unfit   int // faults that keep it from booting guests
 
 	degraded degradation
+	detoured [maxHosts]bool // its kernel routes the traffic to these hosts over the second network
 
 	guestDisk, cable condition
 	left             [maxVMs]time.Duration // when each guest last left because of one of them
@@ -60,6 +61,7 @@ type process struct {
 	sequence uint64
 	refused  [maxHosts]time.Duration // when each peer's kernel last answered for it
 
+	detours detourRules
 	raft    raft
 	manager *manager
 	agent   agent
@@ -124,6 +126,7 @@ func (h *host) startHamgr() {
 		h.w.tell(h.name, "hamgr starts")
 	}
 	p.startDetector()
+	p.startDetours()
 	p.startRaft()
 	p.agent.start(p)
 }

@@ -44,6 +44,7 @@ const (
 	OneWayHeartbeats   Mutant = "one-way-heartbeats"   // a firewall never considers heartbeats established
 	CommitWithoutLimit Mutant = "commit-without-limit" // output is held for as long as a slow link needs
 	RestoreSyncsDisk   Mutant = "restore-syncs-disk"   // a failover waits for the backup host's disk
+	NoDetour           Mutant = "no-detour"            // traffic stays on a dead management network
 	GuestKilledFirst   Mutant = "guest-killed-first"   // the OOM killer prefers a guest to a standby
 
 	PartsUnreported     Mutant = "parts-unreported"      // a host reports its failed parts as healthy
@@ -58,7 +59,7 @@ const (
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
 	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,
-	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed, SymptomsHarm}
+	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed, SymptomsHarm, NoDetour}
 
 // asLeaderSees returns the state on which a leader decides, or what a mutant makes of it.
 func (w *World) asLeaderSees(s core.State, now time.Time) core.State {

@@ -19,7 +19,7 @@ const (
 )
 
 func (w *World) reaches(from, to int) bool {
-	return w.net.cut[from][to] == 0 && w.hosts[to].up && w.hosts[from].up
+	return w.connects(from, to) && w.hosts[to].up && w.hosts[from].up
 }
 
 func (w *World) delay() time.Duration {

@@ -39,6 +39,8 @@ type Schedule struct {
 	Brief   bool `json:"brief,omitempty"`
 	Witness int  `json:"witness,omitempty"` // the host, counted from 1, that is only a witness
 	Full    int  `json:"full,omitempty"`    // the host, counted from 1, that has no free memory
+	// Detour lets two hosts use the guests' network while the management network fails between them. It needs Second.
+	Detour bool `json:"detour,omitempty"`
 	// Upgraded uses the current level of the state instead of the first. Planned, Parts and Rack imply it.
 	Upgraded bool `json:"upgraded,omitempty"`
 	// Rack cuts the power of all hosts during a failover. Guests then boot from their disks in every mode.

@@ -17,7 +17,7 @@ func (b *backup) sendSeed() {
 		return
 	}
 	to := p.w.hosts[hostOf(o.Seed.Host)]
-	cut := p.w.net.cut[p.id][to.id]+p.w.net.cut[to.id][p.id] > 0
+	cut := !p.w.connects(p.id, to.id) || !p.w.connects(to.id, p.id)
 	c := core.Command{Kind: core.SeedResumed, Domain: o.Domain, Generation: b.gen, Backup: to.name}
 	switch b.seeded++; {
 	case to.proc == nil || to.still > 0 || cut:

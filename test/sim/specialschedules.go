@@ -50,6 +50,7 @@ func drawTimed(seed uint64) Schedule {
 		s.Faults = append(s.Faults, Fault{Kind: PowerOff, At: f.At + shortest, For: f.For, Target: Primary})
 	}
 	s.Upgraded = r.IntN(3) > 0
+	s.Detour = r.IntN(2) == 0
 	return s
 }
 

@@ -26,7 +26,9 @@ const (
 	harmLasts = reportDelay + time.Second
 )
 
-var briefKinds = []FaultKind{BrokenCable, BrokenCable, SlowDisk, DeadDisk, DeadState, BadSector, LostProbes, KillHamgr}
+var briefKinds = []FaultKind{
+	BrokenCable, BrokenCable, SlowDisk, DeadDisk, DeadState, BadSector, LostProbes, KillHamgr, CutOff, Deaf,
+}
 
 // drawBrief draws a fault that ends by itself: on one host, on all at once, or on each in turn.
 func drawBrief(seed uint64) Schedule {
@@ -37,6 +39,8 @@ func drawBrief(seed uint64) Schedule {
 	s.drawBriefSite(r)
 
 	kind := briefKinds[r.IntN(len(briefKinds))]
+	s.Detour = slices.Contains(managementFaults, kind) || r.IntN(3) == 0
+	s.Second = s.Detour
 	length := time.Duration(float64(shortestBrief) * math.Pow(float64(longestBrief/shortestBrief), r.Float64()))
 	targets, step := r.Perm(s.Hosts), length+time.Duration(r.Int64N(int64(20*time.Second)))
 	switch pattern := r.IntN(3); {

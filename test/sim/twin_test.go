@@ -8,6 +8,7 @@ import (
 func TestGuestsThatAreWorseOffAreFound(t *testing.T) {
 	for mutant, want := range map[Mutant]string{
 		SymptomsHarm:    "was rebooted, although",
+		NoDetour:        "its unprotected twin for",
 		PartsUnreported: "its unprotected twin for",
 	} {
 		t.Run(string(mutant), func(t *testing.T) {

@@ -37,8 +37,9 @@ var AllowedReboot = Exception{
 // Exceptions lists all other exceptions.
 var Exceptions = []Exception{
 	{
-		Event: "The primary loses the management network", Reason: "The other hosts cannot tell this from a dead host",
-		Kinds: []Kind{PrimaryCutOff}, Silence: limits[PrimaryCutOff].Silence, MayReboot: true,
+		Event:  "The primary loses the management network, and has no detour",
+		Reason: "The other hosts cannot tell this from a dead host",
+		Kinds:  []Kind{PrimaryCutOff}, Silence: limits[PrimaryCutOff].Silence, MayReboot: true,
 	},
 	{
 		Event:  "hamgr exits on the primary",
