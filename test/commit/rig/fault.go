@@ -70,15 +70,20 @@ func flap(ctx context.Context, r *Rig, p trace.Event, random *rand.Rand) (string
 	network := []string{"guest", "mgmt"}[random.IntN(2)]
 	down := time.Duration(float64(10*time.Millisecond) * math.Pow(100, random.Float64()))
 	h := r.Host(host)
+	cut, heal := func() error { return h.Cut(network) }, func() error { return h.Heal(network) }
+	if network == "mgmt" {
+		cut = func() error { return r.CutOff(ctx, host) }
+		heal = func() error { return r.Reconnect(context.WithoutCancel(ctx), host) }
+	}
 	return "", r.during(links[network], host, func() error {
-		if err := h.Cut(network); err != nil {
+		if err := cut(); err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(down):
 		}
-		if err := h.Heal(network); err != nil {
+		if err := heal(); err != nil {
 			return fmt.Errorf("%s stays cut off: %w", host, err)
 		}
 		return nil

@@ -37,7 +37,7 @@ var AllowedReboot = Exception{
 // Exceptions lists all other exceptions.
 var Exceptions = []Exception{
 	{
-		Event:  "The primary loses the management network, and has no detour",
+		Event:  "The primary loses the management network, and has no second one",
 		Reason: "The other hosts cannot tell this from a dead host",
 		Kinds:  []Kind{PrimaryCutOff}, Silence: limits[PrimaryCutOff].Silence, MayReboot: true,
 	},
@@ -85,7 +85,7 @@ var Exceptions = []Exception{
 		Mode:   core.ModeRestart, Silence: limits[DaemonDown].Silence,
 	},
 	{
-		Event: "Several nodes fail together", Reason: "Output is held while the managers have no majority",
+		Event: "Several nodes fail together, or the only network between them", Reason: "Output is held while the managers have no majority",
 		Kinds: []Kind{Several}, Silence: limits[Several].Silence, PlusDuration: true,
 	},
 }
