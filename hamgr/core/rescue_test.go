@@ -58,6 +58,7 @@ func TestGuestLeavesAFailedPart(t *testing.T) {
 	wantNext(t, "unknown share", movesToH2, removes(nas, "h2"), fails(ssd, "h1"))
 	wantNext(t, "two hosts", movesToH2, withoutH3, fails(cable, "h1"), confirmed)
 	wantNext(t, "data before network", movesToH2, fails(cable, "h1", "h2"), fails(ssd, "h1"))
+	wantNext(t, "network before state", movesToH2, fails(stateDisk, "h2"), fails(cable, "h1"), confirmed)
 	wantNext(t, "to a disk on probation", movesToH2, fails(ssd, "h2"), works(ssd, "h2"), fails(ssd, "h1"))
 	wantNext(t, "to a drained host", movesToH2, isDrained("h2"), fails(ssd, "h1"))
 	wantNext(t, "suspended on a dead disk", movesToH2, userSuspends, fails(ssd, "h1"))
