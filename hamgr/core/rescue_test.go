@@ -213,6 +213,7 @@ func TestNetworkThatBothHostsLackDoesNotCount(t *testing.T) {
 	wantNext(t, "never seen", movesToH2, fails(second, "h1"), fails(cable, "h1"), confirmed)
 	wantNext(t, "replica", dropsH2, everywhere, fails(cable, "h2"), confirmed)
 	wantNext(t, "drain", "because the network br0 on h2", everywhere, withoutH3, isDrained("h1"), fails(cable, "h2"))
+	wantNext(t, "way out", dropsH2, everywhere, fails(cable, "h1"), removes(cable, "h2"), confirmed)
 	wantNext(t, "one each", "; the network admin on h2",
 		withoutH3, works(second, "h1"), fails(second, "h2"), fails(cable, "h1"), confirmed)
 }

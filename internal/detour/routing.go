@@ -173,7 +173,7 @@ func (r *routing) selectors(routes []route) map[selector]bool {
 	}
 	unencrypted := r.tunnelPorts()
 
-	policies, _ := netlink.XfrmPolicyList(family(r.own)) // A kernel without IPsec sends no encrypted copies.
+	policies, _ := rtnl.XfrmPolicyList(family(r.own)) // A kernel without IPsec sends no encrypted copies.
 	for _, p := range policies {
 		ours := p.Dir == netlink.XFRM_DIR_OUT && len(p.Tmpls) > 0 && p.Tmpls[0].Reqid == rtnl.ESPRequestID
 		if port := uint16(p.DstPort); ours && active[hostOf(p.Dst)] && port <= maxRulePort {

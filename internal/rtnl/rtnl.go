@@ -73,6 +73,11 @@ func NeighList(linkIndex int) ([]netlink.Neigh, error) {
 	return retryQuery(func() ([]netlink.Neigh, error) { return netlink.NeighList(linkIndex, netlink.FAMILY_ALL) })
 }
 
+// XfrmPolicyList returns the IPsec policies of one address family.
+func XfrmPolicyList(family int) ([]netlink.XfrmPolicy, error) {
+	return retryQuery(func() ([]netlink.XfrmPolicy, error) { return netlink.XfrmPolicyList(family) })
+}
+
 // LinkGetProtinfo returns the settings of a bridge port.
 func LinkGetProtinfo(l netlink.Link) (netlink.Protinfo, error) {
 	return retryQuery(func() (netlink.Protinfo, error) { return netlink.LinkGetProtinfo(l) })

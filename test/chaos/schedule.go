@@ -134,15 +134,17 @@ func stepOf(f catalogue.Fault, guest string, random *rand.Rand) step {
 // spread expands a step for all hosts, or for each in turn. The order follows a guest that flees from the fault.
 func (s step) spread(hosts []string, now standing) (out []step) {
 	for _, role := range []catalogue.Role{primary, backup, other} {
-		for _, s.host = range hosts {
-			if now.roleOf(s.host) != role {
-				continue
+		for _, host := range hosts {
+			if now.roleOf(host) == role {
+				out = append(out, s)
+				out[len(out)-1].host = host
 			}
-			out = append(out, s)
-			s.Phase, s.After = "", span{}
-			if s.On == catalogue.InTurn {
-				s.After.Duration = s.Lasts.Duration + time.Duration(s.Which)*turnPause
-			}
+		}
+	}
+	for i := 1; i < len(out); i++ {
+		out[i].Phase, out[i].After = "", span{}
+		if s.On == catalogue.InTurn {
+			out[i].After.Duration = s.Lasts.Duration + time.Duration(s.Which)*turnPause
 		}
 	}
 	return out
