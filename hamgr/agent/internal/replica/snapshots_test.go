@@ -21,7 +21,10 @@ func protectedSite(t *testing.T) (*site, *replica) {
 	r := c.connect("a", 1<<20)
 	c.commit(r)
 	enlist(r)
-	t.Cleanup(c.stop)
+	t.Cleanup(func() {
+		c.stop()
+		c.snapshots.Close() // A snapshot that closes writes to the directory, which is removed next.
+	})
 	return c, r
 }
 
