@@ -156,6 +156,19 @@ func TestSuitableAddresses(t *testing.T) {
 	}
 }
 
+func TestSuggestionWithoutAPhysicalInterface(t *testing.T) {
+	list := []address{
+		{netip.MustParsePrefix("10.0.0.1/24"), "veth1", unix.IFA_F_PERMANENT},
+		{netip.MustParsePrefix("10.1.0.1/24"), "veth2", unix.IFA_F_PERMANENT},
+		{netip.MustParsePrefix("127.0.0.1/8"), "lo", unix.IFA_F_PERMANENT},
+	}
+	for first, want := range map[string]string{"10.0.0.1": "10.1.0.1", "127.0.0.1": "", "10.9.0.1": ""} {
+		if got, _ := suggestSecond(testDevices, list, netip.MustParseAddr(first)); got != want {
+			t.Errorf("%s: got %q, want %q", first, got, want)
+		}
+	}
+}
+
 func TestAwaitChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		changed := make(chan struct{})

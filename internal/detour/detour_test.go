@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
@@ -159,6 +160,248 @@ func (p *pair) wantDevice(device, flow string) {
 	p.Helper()
 	if got := p.a.sh("ip route get %s %s", p.b.cfg.First, flow); !strings.Contains(got, "dev "+device) {
 		p.Errorf("%s: got the route %q, want %s", flow, got, device)
+	}
+}
+
+func TestPublishedStatus(t *testing.T) {
+	now, failure := time.Now(), errors.New("no rules")
+	old := now.Add(-answerLifetime)
+	for name, c := range map[string]struct {
+		change func(*Detour, *peer)
+		want   Status
+	}{
+		"healthy": {func(*Detour, *peer) {}, Status{First: true, Second: true, flags: flagReady}},
+		"just failed": {
+			func(_ *Detour, p *peer) { p.rule.firstMissed, p.rule.wants, p.route.active = failAfter, true, true },
+			Status{Second: true, Active: true, flags: flagReady | flagWants},
+		},
+		"silent": {
+			func(_ *Detour, p *peer) { p.paths[firstPath].answered, p.paths[secondPath].answered = old, old },
+			Status{Obstacle: ErrNoAnswer, flags: flagReady},
+		},
+		"own trial fails": {
+			func(_ *Detour, p *peer) { p.trial.passed = false }, Status{First: true, Second: true, Obstacle: ErrNoTCP},
+		},
+		"peer's trial fails": {
+			func(_ *Detour, p *peer) { p.ready = false },
+			Status{First: true, Second: true, Obstacle: ErrNoTCP, flags: flagReady},
+		},
+		"routing fails": {
+			func(d *Detour, _ *peer) { d.failure = failure }, Status{First: true, Second: true, Obstacle: failure},
+		},
+	} {
+		p := &peer{ready: true, trial: trial{passed: true}}
+		p.paths[firstPath].answered, p.paths[secondPath].answered = now, now
+		d := &Detour{peers: map[netip.Addr]*peer{{}: p}}
+		c.change(d, p)
+		if d.publish(now); d.Status()[""] != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, d.Status()[""], c.want)
+		}
+	}
+}
+
+func TestDetourNeedsBothTrials(t *testing.T) {
+	now := time.Now()
+	for _, own := range []bool{false, true} {
+		for _, other := range []bool{false, true} {
+			p := &peer{ready: other, trial: trial{passed: own, began: now}}
+			for range failAfter {
+				p.round.Second = true
+				new(Detour).endRound(p, now)
+			}
+			if p.rule.Active() != (own && other) || !p.missing {
+				t.Errorf("trials %v and %v: got %+v", own, other, p)
+			}
+		}
+	}
+}
+
+func TestOnlyAddressesChangeTheRouting(t *testing.T) {
+	a, b := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
+	d := &Detour{peers: map[netip.Addr]*peer{}}
+	for _, c := range []struct {
+		name  string
+		peers []Peer
+		want  bool
+	}{
+		{"new", []Peer{{First: a, Second: a}, {First: b, Second: b}}, true},
+		{"idle", []Peer{{First: a, Second: a, Idle: true}, {First: b, Second: b}}, false},
+		{"another second address", []Peer{{First: a, Second: b}, {First: b, Second: b}}, true},
+		{"removed", []Peer{{First: a, Second: b}}, true},
+	} {
+		d.SetPeers(c.peers)
+		if got := d.updatePeers(); got != c.want || len(d.peers) != len(c.peers) || d.peers[a].Peer != c.peers[0] {
+			t.Errorf("%s: got changed=%v and %d peers, want %v and %d", c.name, got, len(d.peers), c.want, len(c.peers))
+		}
+	}
+}
+
+func TestWhenRoutingIsRepaired(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.a.Enter()
+	p.a.SetPeers([]Peer{{First: p.b.cfg.First.Next(), Second: p.b.cfg.Second.Next()}}) // Nobody answers there.
+	p.a.step(p.now)
+	other := p.a.peers[p.b.cfg.First.Next()]
+	for _, c := range []struct {
+		name  string
+		after time.Duration
+		round Round
+		want  bool
+	}{
+		{"nothing changes", activeRepairInterval, Round{First: true}, false},
+		{"regularly", repairInterval, Round{First: true}, true},
+		{"a reply is missing", activeRepairInterval, Round{}, true},
+		{"it is still missing", activeRepairInterval, Round{}, false},
+		{"a detour starts", activeRepairInterval / 2, Round{First: true, PeerWants: true}, true},
+		{"soon after", activeRepairInterval / 2, Round{First: true, PeerWants: true}, false},
+		{"during the detour", activeRepairInterval / 2, Round{First: true, PeerWants: true}, true},
+	} {
+		p.now, other.round = p.now.Add(c.after), c.round
+		if p.a.step(p.now); p.a.repaired.Equal(p.now) != c.want {
+			t.Errorf("%s: got repaired=%v, want %v", c.name, !c.want, c.want)
+		}
+	}
+}
+
+func TestRepairReplacesOnlyWrongRoutes(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.a.Enter()
+	p.a.step(p.now)
+	for route, stays := range map[string]bool{
+		"10.77.0.2 via 10.78.0.2 src 10.77.0.1":                 true,
+		"10.77.0.9 via 10.78.0.2 src 10.77.0.1":                 false,
+		"10.77.0.2 via 10.78.0.9 src 10.77.0.1":                 false,
+		"10.77.0.2 via 10.78.0.2 src 10.78.0.1":                 false,
+		"10.77.0.2 via 10.78.0.2 src 10.77.0.1 dev eth0 onlink": false,
+	} {
+		p.a.sh("ip route flush table 740007400; ip route add %s mtu 1400 table 740007400", route)
+		p.a.repair(p.now)
+		if got := p.a.sh("ip route show table 740007400"); strings.Contains(got, "mtu 1400") != stays {
+			t.Errorf("%s: got %q, want it to stay: %v", route, got, stays)
+		}
+	}
+}
+
+func TestWhenATrialIsDue(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.a.Enter()
+	for name, c := range map[string]struct {
+		passed bool
+		age    time.Duration
+		want   bool
+	}{
+		"just failed": {false, trialRetry - 1, false}, "failed": {false, trialRetry, true},
+		"just passed": {true, trialInterval - 1, false}, "passed": {true, trialInterval, true},
+	} {
+		attempt := trial{passed: c.passed, began: p.now.Add(-c.age)}
+		if attempt.start(p.a.cfg, p.b.cfg.First, p.now); attempt.running != c.want {
+			t.Errorf("%s: got running=%v, want %v", name, attempt.running, c.want)
+		}
+		attempt.abort()
+	}
+}
+
+func TestTrialsShareTheirPort(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.b.drop("tcp dport 7400")
+	p.a.Enter()
+	var answered, silent trial
+	silent.start(p.a.cfg, p.b.cfg.First, p.now)
+	answered.start(p.a.cfg, p.a.cfg.First, p.now)
+	if linger, err := unix.GetsockoptLinger(silent.socket, unix.SOL_SOCKET, unix.SO_LINGER); err != nil || linger.Onoff == 0 {
+		t.Errorf("got %+v and %v, want a trial that ends with a reset", linger, err)
+	}
+	check.Until(t, "one trial ends", func() bool { answered.poll(p.now); return !answered.running })
+
+	silent.start(p.a.cfg, p.b.cfg.First, p.now.Add(trialRetry))
+	if silent.poll(p.now.Add(trialTimeout - 1)); !silent.running || !answered.passed {
+		t.Errorf("got %+v and %+v, want one trial running and one passed", silent, answered)
+	}
+	if silent.poll(p.now.Add(trialTimeout)); silent.running || silent.passed {
+		t.Errorf("got %+v after the timeout, want a failure", silent)
+	}
+}
+
+func TestSwitchDropsOnlyThePacketsForItsPeer(t *testing.T) {
+	p := newPair(t, ipv4)
+	first := netip.MustParseAddr("10.99.0.1")
+	p.a.sh(`echo 3600000 | tee /proc/sys/net/ipv4/neigh/eth?/retrans_time_ms; ip route add %s via 10.77.0.8
+		ip neigh add 10.77.0.7 dev eth0 nud incomplete; ip neigh add 10.77.0.8 dev eth0 nud incomplete
+		ip neigh add 10.77.0.6 dev eth0 lladdr 02:00:00:00:00:01`, first)
+	p.a.routing.dropQueued(first)
+	p.a.routing.dropQueued(netip.MustParseAddr("10.77.0.6"))
+	p.a.sh("ip neigh | grep 10.77.0.6; ip neigh | grep 10.77.0.7; ! ip neigh | grep 10.77.0.8")
+}
+
+func TestWhenTheSecondNetworkIsProbed(t *testing.T) {
+	p := newPair(t, ipv4)
+	for name, c := range map[string]struct {
+		peer peer
+		age  time.Duration
+		want bool
+	}{
+		"not needed":         {peer{}, secondInterval - 1, false},
+		"now and then":       {peer{}, secondInterval, true},
+		"a reply is missing": {peer{missing: true}, 1, true},
+		"during a detour":    {peer{rule: Rule{wants: true}}, 1, true},
+		"without a route":    {peer{missing: true, route: route{err: ErrRouted}}, 1, false},
+	} {
+		c.peer.First, c.peer.Second = p.b.cfg.First, p.b.cfg.Second
+		c.peer.paths[secondPath].probed = p.now.Add(-c.age)
+		p.a.startRound(&c.peer, p.now)
+		if got := c.peer.paths; !got[firstPath].probed.Equal(p.now) || got[secondPath].probed.Equal(p.now) != c.want {
+			t.Errorf("%s: got %+v, want a probe on the second network: %v", name, got, c.want)
+		}
+	}
+}
+
+func TestRepliesOfARoundAddUp(t *testing.T) {
+	for _, path := range []byte{firstPath, secondPath} {
+		p := peer{sequence: 1}
+		p.replied(message{path, flagReply | flagWants | flagReady, 1}, time.Time{})
+		wasReady := p.ready
+		p.replied(message{1 - path, flagReply, 1}, time.Time{})
+		if p.round != (Round{First: true, Second: true, PeerWants: true}) || !wasReady || p.ready {
+			t.Errorf("got %+v, want both replies, and the readiness of the last", p)
+		}
+	}
+}
+
+func TestRulesOfADetour(t *testing.T) {
+	p := newPair(t, ipv4)
+	const policy = "ip xfrm policy add dst 10.77.0.%d proto udp sport %d dport %[2]d dir %s"
+	const ours = " tmpl proto esp reqid 0x68616d67"
+	p.a.sh(policy, 2, 50000, "in"+ours)
+	p.a.sh(policy, 2, 50001, "out")
+	p.a.sh(policy, 3, 50002, "out"+ours)
+	p.a.sh(policy, 2, 65535, "out"+ours)
+	p.a.sh("ip link add hv1 type vxlan external dstport 65535; ip link add hv2 type vxlan external dstport 50003")
+	r := p.a.routing.find(Peer{First: p.b.cfg.First, Second: p.b.cfg.Second})
+	for _, c := range []struct {
+		active, down bool
+		want         int
+	}{{false, true, 4}, {true, false, 10}, {true, true, 11}, {true, true, 11}, {false, false, 4}} {
+		r.active, r.down = c.active, c.down
+		check.Must(t, p.a.routing.apply([]route{r}))
+		rules := p.a.sh("ip -d rule show priority 74")
+		if strings.Count(rules, "proto kernel") != c.want || strings.Count(rules, "iif lo") != c.want-4 {
+			t.Errorf("%+v: got the rules\n%s", c, rules)
+		}
+	}
+}
+
+func TestClosedDetourFreesItsPorts(t *testing.T) {
+	cfg := newPair(t, ipv4).b.cfg
+	cfg.Port += 100
+	for range 2 {
+		d, err := Open(cfg)
+		check.Must(t, err)
+		running := &peer{}
+		d.peers[cfg.First] = running
+		running.trial.start(cfg, cfg.First, time.Now())
+		if check.Must(t, d.Close()); running.trial.running || len(d.Status()) > 0 {
+			t.Errorf("got %+v and %v, want no trial and no peers", running.trial, d.Status())
+		}
 	}
 }
 
