@@ -438,3 +438,8 @@ func TestGuestThatSlowsEveryDiskDownStopsMoving(t *testing.T) {
 	wantNext(t, "again", "was faulty recently", withoutH3, flees("h1"), flees("h2"), flees("h1"), slow)
 	wantNext(t, "dead disk", "move it from h2", withoutH3, flees("h1"), flees("h2"), flees("h1"), fails(ssd, "h2"))
 }
+
+func TestRescueNamesTheMostUrgentFault(t *testing.T) {
+	wantNext(t, "worst", movesToH2+": the storage", fails(cable, "h1"), fails(ssd, "h1"))
+	wantNext(t, "harmful", movesToH2+": the network", harms(cable), fails(ssd, "h1"), confirmed)
+}
