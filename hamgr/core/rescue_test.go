@@ -247,6 +247,7 @@ func TestReplicaLeavesAFailedPart(t *testing.T) {
 	wantNext(t, "cable, with two hosts", keepsH2, withoutH3, breaks, confirmed)
 	wantNext(t, "share, with two hosts", keepsH2, withoutH3, fails(nas, "h2"), confirmed)
 	wantNext(t, "too early", keepsH2, breaks)
+	wantNext(t, "it would come back", "it stays on h1", movingTo("h2"), breaks, confirmed)
 	wantNext(t, "no better host", keepsH2, fails(cable, "h2", "h3"), confirmed)
 	wantNext(t, "unsuitable host", keepsH2, withUnfitH3, breaks, confirmed)
 	wantNext(t, "another sync", keepsH2, busy, breaks, confirmed)
