@@ -92,11 +92,10 @@ func TestManagerIsReplaced(t *testing.T) {
 // handOver has another than name lead.
 func (l *lab) handOver(name string) {
 	l.Helper()
-	if leader, c := l.leader(); leader == name {
-		if err := c.HandOver(l.Context(), "h2"); err != nil {
-			l.Fatal(err)
-		}
-	}
+	l.until(name+" hands over", func() bool { // Raft gives each attempt only one election timeout.
+		leader, c := l.leader()
+		return leader != name || c.HandOver(l.Context(), "h2") == nil
+	})
 	l.until("another leads", func() bool { leader, _ := l.leader(); return leader != name })
 }
 
