@@ -406,6 +406,7 @@ func TestUndrainGivesTheSameStateOnOlderNodes(t *testing.T) {
 func TestCutOffGuestLeavesAlthoughItsMigrationFails(t *testing.T) {
 	fail := seq(confirmed, leaderActs, applies(Command{Kind: MoveFailed}))
 	wantNext(t, "harmed", failsOverH2, restarts, harms(cable), fail)
+	wantNext(t, "harmed later", movesToH2, restarts, fails(cable, "h1"), fail, passes(time.Minute), harms(cable))
 	wantNext(t, "unharmed", "will retry", restarts, fails(cable, "h1"), fail)
 	wantNext(t, "it can shut down", "will retry", restarts, harms(cable), confirmed, leaderActs,
 		applies(Command{Kind: MoveFailed, NeedsReboot: true}))

@@ -64,3 +64,11 @@ func TestDriveNeedsAnAliasAndAVolume(t *testing.T) {
 		t.Errorf("got %+v, want no drive", got)
 	}
 }
+
+func TestCountedErrorHarmsTheGuestWhateverItsReason(t *testing.T) {
+	for _, counted := range []bool{false, true} {
+		if got := (fault{drive: vda, counted: counted, event: virt.DiskError{Reason: "Invalid argument"}}).harmsGuest(); got != counted {
+			t.Errorf("counted=%v: got %v, want the same", counted, got)
+		}
+	}
+}
