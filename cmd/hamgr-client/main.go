@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/command/all"
 )
 
 // release is set by the linker.
@@ -12,5 +13,5 @@ var release = ""
 
 func main() {
 	a := &command.App{ClientOnly: true, Release: release, Out: os.Stdout, ErrOut: os.Stderr}
-	a.Main(a.Root())
+	a.Main(a.Root(all.Commands))
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/command/all"
 	"github.com/hamgr/hamgr/cmd/internal/member"
 )
 
@@ -16,7 +17,7 @@ var release = ""
 
 func main() {
 	a := &command.App{Release: release, Out: os.Stdout, ErrOut: os.Stderr}
-	root := a.Root()
+	root := a.Root(all.Commands)
 	root.AddCommand(member.Join(a, true), member.Witness(a), member.SupportBundle(a))
 	config := &cobra.Command{Use: "config", Short: "Reload this node's configuration"}
 	root.AddCommand(command.Group(config, member.Reload(a)))

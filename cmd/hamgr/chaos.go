@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/command/status"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/chaos"
 )
@@ -95,7 +96,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 				return err
 			}
 			if reportFile != nil {
-				err = report.Page(reportFile, command.TimelineSVG)
+				err = report.Page(reportFile, status.TimelineSVG)
 			}
 			if err := errors.Join(a.Print(report, report.Write), err); err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	clustercmd "github.com/hamgr/hamgr/cmd/internal/command/cluster"
 	"github.com/hamgr/hamgr/cmd/internal/member"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -116,7 +117,7 @@ stopping it discards their replicas.`,
 			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/recover", q, &m); err != nil {
 				return err
 			}
-			return a.PrintManagers(m, "The cluster continues without "+strings.Join(q.Without, " and "))
+			return clustercmd.PrintManagers(a.App, m, "The cluster continues without "+strings.Join(q.Without, " and "))
 		},
 	}
 	c.Flags().StringSliceVar(&q.Without, "without", nil, "comma-separated hosts that are permanently lost")

@@ -10,7 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/cmd/hamgr/internal/backup"
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/command/all"
 	"github.com/hamgr/hamgr/cmd/internal/member"
 )
 
@@ -40,12 +42,13 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 const unreachable = 5
 
 func (a *app) root() *cobra.Command {
-	c := a.Root()
+	c := a.Root(all.Commands)
 	for _, sub := range c.Commands() {
 		if sub.Name() == "node" {
 			sub.AddCommand(a.setAddress())
 		}
 	}
-	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), member.SupportBundle(a.App), a.user(), a.state(), a.config(), a.release(), a.backup(), a.restore(), a.rollback(), a.chaos(), a.manual(), a.hostShutdown())
+	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), member.SupportBundle(a.App), a.user(), a.state(), a.config(), a.release(), a.chaos(), a.manual(), a.hostShutdown())
+	c.AddCommand(backup.Commands(a.App)...)
 	return c
 }

@@ -86,3 +86,14 @@ func (n *Node) Want(t *testing.T, code int, out, errOut string, args ...string) 
 		t.Errorf("hamgr %v: exit %d\n%s%s\nwant %d, %q, %q", args, gotCode, gotOut, gotErr, code, out, errOut)
 	}
 }
+
+// Bodies returns the bodies of the requests that changed something.
+func Bodies(asked []string) (list []string) {
+	for _, a := range asked {
+		if method, rest, _ := strings.Cut(a, " "); method == "POST" {
+			_, body, _ := strings.Cut(rest, " ")
+			list = append(list, body)
+		}
+	}
+	return list
+}

@@ -1,6 +1,8 @@
-// Package command contains the commands that use only the HTTP API, and so work on any machine. Each program adds its
-// own commands to App.Root. The package also provides what all commands share: output formats, error reporting,
-// confirmation prompts and shell completion.
+// Package command provides what all commands share. The commands themselves are in its subfolders, and package all
+// lists them.
+//
+// Start with app.go and root.go. connect.go reaches the cluster, output.go prints results, errors.go reports failures,
+// and watcher.go waits for changes. help.go, usage.go and completion.go describe the command line.
 package command
 
 import (
@@ -34,12 +36,12 @@ type App struct {
 	Preflight func(context.Context) ([]apiv1.CheckResult, error)
 
 	hosts   *client.Hosts        // the hosts of the cluster at --url
-	onStale func(warning string) // called for a response that may be out of date; nil to ignore that
+	OnStale func(warning string) // called for a response that may be out of date; nil to ignore that
 	running *cobra.Command       // nil until the command line has been parsed; errors until then are usage errors
-	url     string               // the value of --url
+	URL     string               // the value of --url
 	as      string               // the value of --as, a client certificate file
-	format  string               // the value of --output
-	wide    bool                 // tables include all columns, as scripts expect
+	Format  string               // the value of --output
+	Wide    bool                 // tables include all columns, as scripts expect
 }
 
 // Run executes a command line, prints any error, and returns the exit code. root is the result of Root, with the
@@ -61,13 +63,13 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	root.SetArgs(args)
 	root.SetOut(a.Out)
 	root.SetErr(a.ErrOut)
-	a.ErrOut = safeWriter{a.ErrOut}
+	a.ErrOut = SafeWriter{W: a.ErrOut}
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return 0
 	}
-	a.onStale = nil // Requests that only explain the error must not add a warning to it.
-	return a.fail(plainUsageError(c, err), c.CommandPath())
+	a.OnStale = nil // Requests that only explain the error must not add a warning to it.
+	return a.Fail(plainUsageError(c, err), c.CommandPath())
 }
 
 // Main runs the process's command line until it ends or is interrupted, and exits with its exit code.

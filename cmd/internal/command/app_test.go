@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
@@ -26,22 +25,4 @@ func TestErrors(t *testing.T) {
 	if code := run(t.Context(), []string{"status", "--socket", filepath.Join(t.TempDir(), "s")}, &out, &errOut); code != 5 || !strings.Contains(errOut.String(), "cannot connect") {
 		t.Errorf("got exit code %d and %q, want 5 and a connection error", code, errOut.String())
 	}
-}
-
-func FuzzParseFlags(f *testing.F) {
-	for _, seed := range []string{"2h", "7d", "2026-03-01 08:00", "10.0.0.1,https://h2", "::1", "http://["} {
-		f.Add(seed)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		_, sinceErr := parseSince(text, time.Unix(0, 0))
-		urls, urlErr := parseURLs(text)
-		for _, err := range []error{sinceErr, urlErr} {
-			if err != nil && exitCode(err) != 2 {
-				t.Errorf("got %v, want a usage error", err)
-			}
-		}
-		if urlErr == nil && len(urls) == 0 {
-			t.Error("got no URLs, want at least one")
-		}
-	})
 }

@@ -50,8 +50,8 @@ func (a *App) CompleteNodes(cmd *cobra.Command, _ []string, _ string) ([]string,
 	return a.completeNodesIf(cmd, func(apiv1.Status, apiv1.NodeStatus) bool { return true })
 }
 
-// completeManagers offers the nodes that are managers, or, if managers is false, those that are not.
-func (a *App) completeManagers(managers bool) cobra.CompletionFunc {
+// CompleteManagers offers the nodes that are managers, or, if managers is false, those that are not.
+func (a *App) CompleteManagers(managers bool) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return a.completeNodesIf(cmd, func(_ apiv1.Status, n apiv1.NodeStatus) bool { return n.Manager == managers })
 	}
@@ -59,20 +59,20 @@ func (a *App) completeManagers(managers bool) cobra.CompletionFunc {
 
 // CompleteProtected offers the protected guests, for any number of arguments.
 func (a *App) CompleteProtected(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return complete(cmd, a.Client().Status, func(s apiv1.Status) []string { return protectedNames(s.Protections) })
+	return complete(cmd, a.Client().Status, func(s apiv1.Status) []string { return ProtectedNames(s.Protections) })
 }
 
-// completeOneProtected offers the protected guests, for the first argument only.
-func (a *App) completeOneProtected(cmd *cobra.Command, args []string, s string) ([]string, cobra.ShellCompDirective) {
+// CompleteOneProtected offers the protected guests, for the first argument only.
+func (a *App) CompleteOneProtected(cmd *cobra.Command, args []string, s string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	return a.CompleteProtected(cmd, args, s)
 }
 
-// completeUnprotected offers the unprotected guests that are not on the command line yet.
-func (a *App) completeUnprotected(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return complete(cmd, a.allGuests, func(all []apiv1.HostGuest) (names []string) {
+// CompleteUnprotected offers the unprotected guests that are not on the command line yet.
+func (a *App) CompleteUnprotected(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	return complete(cmd, a.AllGuests, func(all []apiv1.HostGuest) (names []string) {
 		for _, g := range all {
 			if !g.Protected && !slices.Contains(args, g.Domain) {
 				names = append(names, g.Domain)
@@ -82,18 +82,18 @@ func (a *App) completeUnprotected(cmd *cobra.Command, args []string, _ string) (
 	})
 }
 
-// completeGuests offers all guests, whether they are protected or not, for the first argument only.
-func (a *App) completeGuests(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+// CompleteGuests offers all guests, whether they are protected or not, for the first argument only.
+func (a *App) CompleteGuests(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return complete(cmd, a.allGuests, guestNames)
+	return complete(cmd, a.AllGuests, guestNames)
 }
 
-// completeMove offers a protected guest, and then the hosts to which it can move.
-func (a *App) completeMove(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
+// CompleteMove offers a protected guest, and then the hosts to which it can move.
+func (a *App) CompleteMove(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
 	if len(args) != 1 {
-		return a.completeOneProtected(cmd, args, text)
+		return a.CompleteOneProtected(cmd, args, text)
 	}
 	return a.completeNodesIf(cmd, func(s apiv1.Status, n apiv1.NodeStatus) bool {
 		p, _ := s.Guest(args[0]) // For an unknown guest, all hosts are offered.
@@ -101,8 +101,8 @@ func (a *App) completeMove(cmd *cobra.Command, args []string, text string) ([]st
 	})
 }
 
-// completeGroups offers the anti-affinity groups that are in use.
-func (a *App) completeGroups(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+// CompleteGroups offers the anti-affinity groups that are in use.
+func (a *App) CompleteGroups(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return complete(cmd, a.Client().Status, func(s apiv1.Status) (names []string) {
 		for _, p := range s.Protections {
 			if p.AntiAffinity != "" && !slices.Contains(names, p.AntiAffinity) {

@@ -7,11 +7,12 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 func TestCompletion(t *testing.T) {
 	n := newNode(t)
-	s := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.AntiAffinity = "web" })
+	s := commandtest.Protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.AntiAffinity = "web" })
 	s.Nodes = []apiv1.NodeStatus{{Node: core.Node{Name: "h1"}, Manager: true}, {Node: core.Node{Name: "h2"}}}
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{{Domain: "web1", Running: true, Protected: true}, {Domain: "web2", Running: true}, {Domain: "web3"}}}

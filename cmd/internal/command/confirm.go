@@ -16,19 +16,19 @@ func WithYesFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// interactive reports whether the command should prompt: it runs on a terminal, and --yes was not given.
-func interactive(cmd *cobra.Command) bool {
+// Interactive reports whether the command should prompt: it runs on a terminal, and --yes was not given.
+func Interactive(cmd *cobra.Command) bool {
 	yes, _ := cmd.Flags().GetBool("yes")
-	return !yes && isTerminal(cmd.InOrStdin()) && isTerminal(cmd.ErrOrStderr())
+	return !yes && IsTerminal(cmd.InOrStdin()) && IsTerminal(cmd.ErrOrStderr())
 }
 
 // Confirm prompts before a command loses data or interrupts guests, and returns an error if the user declines. Without
 // a terminal or with --yes, it returns nil.
 func Confirm(cmd *cobra.Command, format string, args ...any) error {
-	if !interactive(cmd) {
+	if !Interactive(cmd) {
 		return nil
 	}
-	fmt.Fprintf(safeWriter{cmd.ErrOrStderr()}, format+" Continue? [y/N] ", args...)
+	fmt.Fprintf(SafeWriter{W: cmd.ErrOrStderr()}, format+" Continue? [y/N] ", args...)
 	answer := make(chan string, 1)
 	go func() { // if the command is interrupted, this goroutine blocks until the process exits
 		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
@@ -48,7 +48,7 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 // ConfirmOrYes is like Confirm, but for actions that could harm a guest. Without a terminal and without --yes, it does
 // not proceed, but returns the prompt as an error, with the given advice.
 func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error {
-	if yes, _ := cmd.Flags().GetBool("yes"); yes || interactive(cmd) {
+	if yes, _ := cmd.Flags().GetBool("yes"); yes || Interactive(cmd) {
 		return Confirm(cmd, format, args...)
 	}
 	return apiv1.Failure(apiv1.CodeRefused, advice, format, args...)

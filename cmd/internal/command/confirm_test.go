@@ -18,7 +18,7 @@ import (
 // TestConfirm checks that a user must confirm before a guest loses something, and that "no" changes nothing. Scripts
 // are not asked.
 func TestConfirm(t *testing.T) {
-	lost := protection(core.Lost, 1, nil)
+	lost := commandtest.Protection(core.Lost, 1, nil)
 	for _, c := range []struct {
 		typed string
 		code  int
@@ -42,7 +42,7 @@ func TestConfirm(t *testing.T) {
 		}
 		n := commandtest.New(t, func(ctx context.Context, args []string, out, _ io.Writer) int {
 			a := &App{Out: out, ErrOut: tty}
-			root := a.Root()
+			root := a.Root(AllCommands)
 			root.SetIn(tty)
 			return a.Run(ctx, root, args)
 		})
@@ -75,7 +75,7 @@ func TestNobodyToAsk(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer null.Close()
-	if isTerminal(null) {
+	if IsTerminal(null) {
 		t.Error("/dev/null is asked")
 	}
 }

@@ -20,7 +20,7 @@ import (
 func (a *App) Client() *client.Client {
 	var c *client.Client
 	switch {
-	case a.url != "":
+	case a.URL != "":
 		c = a.remoteClient()
 	case a.ClientOnly:
 		c = failingClient(apiv1.Failure(apiv1.CodeBadRequest,
@@ -28,9 +28,9 @@ func (a *App) Client() *client.Client {
 				"and HAMGR_AS to a certificate from hamgr user create",
 			"the address of the cluster is not set"))
 	default:
-		c = client.NewSocketClient(cmp.Or(a.Socket, configuredSocket(configPath)))
+		c = client.NewSocketClient(cmp.Or(a.Socket, configuredSocket(ConfigPath)))
 	}
-	c.User, c.OnStale = invokingUser(), a.onStale
+	c.User, c.OnStale = invokingUser(), a.OnStale
 	return c
 }
 
@@ -38,21 +38,21 @@ func (a *App) Client() *client.Client {
 // reach the leader.
 func (a *App) warnOnceIfStale() {
 	var once sync.Once
-	a.onStale = func(warning string) { once.Do(func() { a.warnf("%s", warning) }) }
+	a.OnStale = func(warning string) { once.Do(func() { a.Warnf("%s", warning) }) }
 }
 
 // Local reports whether commands go to the daemon of this host.
-func (a *App) Local() bool { return a.url == "" && a.Socket == "" && !a.ClientOnly }
+func (a *App) Local() bool { return a.URL == "" && a.Socket == "" && !a.ClientOnly }
 
 func (a *App) remoteClient() *client.Client {
 	if a.hosts == nil {
-		urls, err := parseURLs(a.url)
+		urls, err := parseURLs(a.URL)
 		if err != nil {
 			return failingClient(err)
 		}
 		a.hosts = client.NewHosts(urls, a.identity)
 		a.hosts.Add(a.cachedHosts()...)
-		a.hosts.OnSwitch = func(from, to string) { a.warnf("%s is not responding; switched to %s", from, to) }
+		a.hosts.OnSwitch = func(from, to string) { a.Warnf("%s is not responding; switched to %s", from, to) }
 		if a.running != nil && a.running.Name() != cobra.ShellCompRequestCmd { // shell completion must be quick
 			a.refreshHosts(a.running.Context())
 		}
@@ -97,11 +97,11 @@ func invokingUser() string {
 	return ""
 }
 
-// configPath is the configuration file of this host. Tests replace it.
-var configPath = config.DefaultPath
+// ConfigPath is the configuration file of this host. Tests replace it.
+var ConfigPath = config.DefaultPath
 
-// statusOfThisHost asks the host that the user has connected to, and never switches to another one.
-func (a *App) statusOfThisHost(ctx context.Context) (apiv1.Status, error) {
+// StatusOfThisHost asks the host that the user has connected to, and never switches to another one.
+func (a *App) StatusOfThisHost(ctx context.Context) (apiv1.Status, error) {
 	if a.ClientOnly {
 		return apiv1.Status{}, apiv1.Failure(apiv1.CodeBadRequest, "run hamgr node list to see the hosts",
 			"specify the host: this machine is not part of the cluster")

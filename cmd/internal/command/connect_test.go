@@ -8,6 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 func TestSocket(t *testing.T) {
@@ -26,7 +27,7 @@ func TestSocket(t *testing.T) {
 func TestRemoteClientSwitchesHosts(t *testing.T) {
 	dead, n := newNode(t), newNode(t)
 	dead.Close()
-	n.Answers["GET /v1/status"] = []any{threeHosts(core.Protected, "h1", "h2")}
+	n.Answers["GET /v1/status"] = []any{commandtest.ThreeHosts(core.Protected, "h1", "h2")}
 	hamgr := func(args ...string) (int, string) {
 		var out strings.Builder
 		code := run(t.Context(), append(args, "--url", dead.URL+","+n.URL), &out, &out)

@@ -17,11 +17,11 @@ const (
 	maxGenerations = 6
 )
 
-// runningCopies returns the generation of each guest that is in an initial sync, a seed or a live migration.
-func runningCopies(s apiv1.Status, guest string) map[string]uint64 {
+// RunningCopies returns the generation of each guest that is in an initial sync, a seed or a live migration.
+func RunningCopies(s apiv1.Status, guest string) map[string]uint64 {
 	copies := map[string]uint64{}
 	for _, p := range s.Protections {
-		migrating := p.Moving && p.Mode == core.ModeRestart && blockedPort(p) == ""
+		migrating := p.Moving && p.Mode == core.ModeRestart && BlockedPort(p) == ""
 		seeding := p.Seed.Host != "" && !p.Seed.Ready && p.Seed.Problem == ""
 		selected := guest == "" || p.Domain == guest
 		if selected && (p.Phase == core.Syncing || migrating || seeding) {
@@ -51,7 +51,7 @@ type copyFigures struct {
 
 // advancing returns the guests whose copies make progress, for whileCopying. All of a guest's copies count as one.
 func (c copyProgress) advancing(s apiv1.Status, guest string) map[string]uint64 {
-	copies := runningCopies(s, guest)
+	copies := RunningCopies(s, guest)
 	for _, p := range s.Protections {
 		if _, running := copies[p.Domain]; running && c.advances(p) {
 			copies[p.Domain] = 1
@@ -83,3 +83,6 @@ func (c copyProgress) advances(p apiv1.ProtectionStatus) bool {
 	stall := max(minStall, p.SyncTime(true)/10)
 	return time.Since(g.changed) <= stall && p.Generation < g.firstGeneration+maxGenerations
 }
+
+// BlockedPort describes the bridge port that the guest waits for, if any.
+func BlockedPort(p apiv1.ProtectionStatus) string { return cmp.Or(p.Stats, &apiv1.Stats{}).BlockedPort }

@@ -8,16 +8,20 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// SyncTimeout is how long commands wait for an initial sync by default; see WithCopyTimeout. The initial sync is the
+// first copy of a guest's memory and disks to its backup host.
+const SyncTimeout = 10 * time.Minute
+
 // Copying a large guest takes hours, so no default time limit suits all guests. A default limit therefore starts again
 // for as long as a copy makes progress.
 
 // maxCopyWait is the total limit. It is twice the time for 32 TiB at the default rate.
 const maxCopyWait = 48 * time.Hour
 
-// withCopyTimeout is context.WithTimeoutCause for a wait that includes the copy of a guest, or of any guest if guest is
+// WithCopyTimeout is context.WithTimeoutCause for a wait that includes the copy of a guest, or of any guest if guest is
 // empty. A limit that the user has chosen is never extended. After the timeout, only context.Cause tells it from a
 // cancellation.
-func (a *App) withCopyTimeout(
+func (a *App) WithCopyTimeout(
 	ctx context.Context, guest string, limit time.Duration, cause error,
 ) (context.Context, context.CancelFunc) {
 	if !a.usesDefaultTimeout() {
@@ -25,7 +29,7 @@ func (a *App) withCopyTimeout(
 	}
 	progress := copyProgress{began: time.Now(), guests: map[string]*guestProgress{}}
 	return whileCopying(ctx, limit, cause, func(ctx context.Context) map[string]uint64 {
-		ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+		ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
 		defer cancel()
 		s, _ := a.Client().Status(ctx) // Without an answer, the limit holds.
 		return progress.advancing(s, guest)

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 func TestDefaultTimeoutFollowsTheCopy(t *testing.T) {
@@ -63,21 +64,21 @@ func TestRunningCopies(t *testing.T) {
 	add("syncing", core.Buffer, core.Syncing, false)
 	add("migrating", core.ModeRestart, core.Protected, true)
 	add("handing over", core.Buffer, core.Protected, true)
-	if got := runningCopies(s, ""); !maps.Equal(got, map[string]uint64{"syncing": 3, "migrating": 3}) {
+	if got := RunningCopies(s, ""); !maps.Equal(got, map[string]uint64{"syncing": 3, "migrating": 3}) {
 		t.Errorf("got %v, want the sync and the migration", got)
 	}
-	if got := runningCopies(s, "handing over"); len(got) > 0 {
+	if got := RunningCopies(s, "handing over"); len(got) > 0 {
 		t.Errorf("got %v, want no copies of other guests", got)
 	}
 }
 
 // The seed is complete, but the guest gets no turn, or its next host has become unsuitable.
 func TestFinishedSeedDoesNotExtendTheTimeout(t *testing.T) {
-	s := largeGuest(func(p *apiv1.ProtectionStatus) { p.Seed = core.SeedState{Host: "h3", Ready: true} })
+	s := commandtest.LargeGuest(func(p *apiv1.ProtectionStatus) { p.Seed = core.SeedState{Host: "h3", Ready: true} })
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		ctx, cancel := whileCopying(t.Context(), 10*time.Minute, nil, func(context.Context) map[string]uint64 {
-			return runningCopies(s, "")
+			return RunningCopies(s, "")
 		})
 		defer cancel()
 		if <-ctx.Done(); time.Since(began) > time.Hour {
@@ -132,7 +133,7 @@ func TestOnlyProgressExtendsTheTimeout(t *testing.T) {
 			began := time.Now()
 			progress := copyProgress{began: began, guests: map[string]*guestProgress{}}
 			ctx, cancel := whileCopying(t.Context(), limit, nil, func(context.Context) map[string]uint64 {
-				return progress.advancing(largeGuest(func(p *apiv1.ProtectionStatus) { c.change(p, int(time.Since(began)/limit)) }), "")
+				return progress.advancing(commandtest.LargeGuest(func(p *apiv1.ProtectionStatus) { c.change(p, int(time.Since(began)/limit)) }), "")
 			})
 			defer cancel()
 			<-ctx.Done()
@@ -147,7 +148,7 @@ func TestOnlyARunningSeedIsACopy(t *testing.T) {
 	for seed, want := range map[core.SeedState]int{
 		{}: 0, {Host: "h3"}: 1, {Host: "h3", Ready: true}: 0, {Host: "h3", Problem: "it is full"}: 0,
 	} {
-		s := largeGuest(func(p *apiv1.ProtectionStatus) { p.Seed = seed })
+		s := commandtest.LargeGuest(func(p *apiv1.ProtectionStatus) { p.Seed = seed })
 		progress := copyProgress{guests: map[string]*guestProgress{}}
 		if got := progress.advancing(s, "web1"); len(got) != want {
 			t.Errorf("%+v: got the copies %v, want %d", seed, got, want)

@@ -27,7 +27,7 @@ current one fails.
 The printed URL contains an access key. Anyone who has the key can act with your permissions, up to the operator role.`,
 		Example: "  hamgr dashboard\n  hamgr dashboard --listen 127.0.0.1:8000 --no-browser",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			a.onStale = nil // The dashboard shows this warning itself.
+			a.OnStale = nil // The dashboard shows this warning itself.
 			if _, err := a.Client().Nodes(cmd.Context()); err != nil {
 				return err
 			}
@@ -40,7 +40,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 				notLoopback = nil
 			}
 
-			ln, err := listenLocal(listen, "127.0.0.1:7401", notLoopback)
+			ln, err := ListenLocal(listen, "127.0.0.1:7401", notLoopback)
 			if err != nil {
 				return err
 			}
@@ -64,7 +64,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			refresher.Go(func() { a.keepRefreshingHosts(ctx) })
 			defer refresher.Wait()
 			defer stop()
-			return a.serveHTTP(cmd.Context(), ln, "dashboard", dashboard.Handler(a.Client(), key))
+			return a.ServeLocal(cmd.Context(), ln, "dashboard", dashboard.Handler(a.Client(), key))
 		},
 	}
 

@@ -10,24 +10,24 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// fail prints an error on one line and its advice on the next, and returns the exit code.
-func (a *App) fail(err error, command string) int {
-	if exit, ok := errors.AsType[*exitStatus](err); ok {
-		if exit.error != nil {
-			a.fail(exit.error, command)
+// Fail prints an error on one line and its advice on the next, and returns the exit code.
+func (a *App) Fail(err error, command string) int {
+	if exit, ok := errors.AsType[*ExitStatus](err); ok {
+		if exit.Err != nil {
+			a.Fail(exit.Err, command)
 		}
-		return exit.status
+		return exit.Status
 	}
-	err = a.explainNotRunning(a.explainNotFound(err))
+	err = a.explainNotRunning(a.ExplainNotFound(err))
 	e, isAPIError := errors.AsType[*apiv1.Error](err)
 	if errors.Is(err, context.Canceled) {
-		fmt.Fprintln(a.ErrOut, a.name()+": interrupted")
+		fmt.Fprintln(a.ErrOut, a.ProgramName()+": interrupted")
 		return 1
 	}
-	fmt.Fprintln(a.ErrOut, a.name()+":", a.withProgramName(localizeTimes(oneLine(err.Error()))))
+	fmt.Fprintln(a.ErrOut, a.ProgramName()+":", a.WithProgramName(LocalizeTimes(oneLine(err.Error()))))
 	switch {
 	case isAPIError && e.Advice != "":
-		fmt.Fprintln(a.ErrOut, "  "+a.withProgramName(localizeTimes(e.Advice)))
+		fmt.Fprintln(a.ErrOut, "  "+a.WithProgramName(LocalizeTimes(e.Advice)))
 	case a.running == nil:
 		fmt.Fprintf(a.ErrOut, "  run '%s --help' for usage\n", command)
 	}
@@ -49,7 +49,8 @@ func oneLine(text string) string {
 	return strings.Join(lines, "; ")
 }
 
-// seeEvents is the advice for failures whose cause is in the event log.
-const seeEvents = "run hamgr events for details"
+// SeeEvents is the advice for failures whose cause is in the event log.
+const SeeEvents = "run hamgr events for details"
 
-func seeExplain(guest string) string { return "run hamgr explain " + shell.Arg(guest) + " for details" }
+// SeeExplain returns the advice for an error that hamgr explain can clarify.
+func SeeExplain(guest string) string { return "run hamgr explain " + shell.Arg(guest) + " for details" }

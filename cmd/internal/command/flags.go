@@ -1,15 +1,12 @@
 package command
 
-import "github.com/spf13/cobra"
+import (
+	"github.com/spf13/cobra"
+)
 
 // AliasFlag adds a hidden alias for a flag, so that its former name keeps working.
 func AliasFlag(c *cobra.Command, former, name string) {
 	f := *c.Flags().Lookup(name)
 	f.Name, f.Shorthand, f.Hidden = former, "", true
 	c.Flags().AddFlag(&f)
-}
-
-func addNoSeedFlag(c *cobra.Command, noSeed *bool) {
-	c.Flags().BoolVar(noSeed, "no-seed", false,
-		"give up the replica before copying the disks; a guest is unprotected during that copy")
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// forEachGuest calls do for each guest in turn. It continues after a failure, and the first failure determines the exit
+// ForEachGuest calls do for each guest in turn. It continues after a failure, and the first failure determines the exit
 // code. With -o json, the results of several guests are printed as one list.
-func (a *App) forEachGuest(cmd *cobra.Command, guests []string, do func(a *App, guest string) error) error {
+func (a *App) ForEachGuest(cmd *cobra.Command, guests []string, do func(a *App, guest string) error) error {
 	if len(guests) == 1 {
 		return do(a, guests[0])
 	}
@@ -25,10 +25,10 @@ func (a *App) forEachGuest(cmd *cobra.Command, guests []string, do func(a *App, 
 			return cmp.Or(err, cmd.Context().Err())
 		}
 		if err != nil {
-			status = cmp.Or(status, a.fail(err, cmd.CommandPath()))
+			status = cmp.Or(status, a.Fail(err, cmd.CommandPath()))
 		} else if result.Len() > 0 {
 			results = append(results, result.Bytes())
 		}
 	}
-	return a.finish(results, status)
+	return a.Finish(results, status)
 }

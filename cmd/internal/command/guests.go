@@ -9,12 +9,12 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
-// protectionPath returns the API path of a guest's protection. A guest's name may contain any character.
-func protectionPath(guest string) string { return "/v1/protections/" + url.PathEscape(guest) }
+// ProtectionPath returns the API path of a guest's protection. A guest's name may contain any character.
+func ProtectionPath(guest string) string { return "/v1/protections/" + url.PathEscape(guest) }
 
-// loadedStatus returns the cluster's status. It fails if the node has not loaded the cluster's state, so that an empty
+// LoadedStatus returns the cluster's status. It fails if the node has not loaded the cluster's state, so that an empty
 // status is not mistaken for an empty cluster.
-func (a *App) loadedStatus(ctx context.Context) (apiv1.Status, error) {
+func (a *App) LoadedStatus(ctx context.Context) (apiv1.Status, error) {
 	s, err := a.Client().Status(ctx)
 	if err != nil {
 		return s, err
@@ -22,8 +22,8 @@ func (a *App) loadedStatus(ctx context.Context) (apiv1.Status, error) {
 	return s, s.Known()
 }
 
-// guestStatus returns the status of one protected guest.
-func (a *App) guestStatus(ctx context.Context, name string) (apiv1.ProtectionStatus, error) {
+// GuestStatus returns the status of one protected guest.
+func (a *App) GuestStatus(ctx context.Context, name string) (apiv1.ProtectionStatus, error) {
 	s, err := a.Client().Status(ctx)
 	if err != nil {
 		return apiv1.ProtectionStatus{}, err
@@ -31,8 +31,8 @@ func (a *App) guestStatus(ctx context.Context, name string) (apiv1.ProtectionSta
 	return s.Guest(name)
 }
 
-// allGuests returns the guests of all reachable hosts, whether they are protected or not.
-func (a *App) allGuests(ctx context.Context) ([]apiv1.HostGuest, error) {
+// AllGuests returns the guests of all reachable hosts, whether they are protected or not.
+func (a *App) AllGuests(ctx context.Context) ([]apiv1.HostGuest, error) {
 	return client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
 }
 
@@ -45,8 +45,8 @@ func guestNames(guests []apiv1.HostGuest) (names []string) {
 	return slices.Compact(names)
 }
 
-// protectedNames returns the names of protected guests, in the given order.
-func protectedNames(guests []apiv1.ProtectionStatus) (names []string) {
+// ProtectedNames returns the names of protected guests, in the given order.
+func ProtectedNames(guests []apiv1.ProtectionStatus) (names []string) {
 	for _, p := range guests {
 		names = append(names, p.Domain)
 	}

@@ -13,22 +13,22 @@ import (
 // settledAfter is how long the cluster must stay healthy before a wait for it ends. Tests shorten it.
 var settledAfter = apiv1.SettledAfter
 
-// watchHealth returns a watcher for the health of one guest, or of the whole cluster if domain is empty.
-func (a *App) watchHealth(domain string) *watcher[apiv1.Health] {
-	w := &watcher[apiv1.Health]{app: a, path: "/v1/health", fromStatus: apiv1.WatchHealth(domain, settledAfter)}
+// WatchHealth returns a watcher for the health of one guest, or of the whole cluster if domain is empty.
+func (a *App) WatchHealth(domain string) *Watcher[apiv1.Health] {
+	w := &Watcher[apiv1.Health]{App: a, Path: "/v1/health", FromStatus: apiv1.WatchHealth(domain, settledAfter)}
 	if domain != "" {
-		w.query = url.Values{"domain": {domain}}
+		w.Query = url.Values{"domain": {domain}}
 	}
 	return w
 }
 
-// waitProtected waits until one guest is protected. If domain is empty, it waits until all guests are protected and
+// WaitProtected waits until one guest is protected. If domain is empty, it waits until all guests are protected and
 // no host is down. It prints what it is waiting for whenever that changes.
-func (a *App) waitProtected(ctx context.Context, domain string, limit time.Duration) error {
-	ctx, cancel := a.withCopyTimeout(ctx, domain, limit+settledAfter, nil)
+func (a *App) WaitProtected(ctx context.Context, domain string, limit time.Duration) error {
+	ctx, cancel := a.WithCopyTimeout(ctx, domain, limit+settledAfter, nil)
 	defer cancel()
-	narrate := a.newNarrator()
-	_, err := a.watchHealth(domain).until(ctx, func(last apiv1.Health) error {
+	narrate := a.NewNarrator()
+	_, err := a.WatchHealth(domain).Until(ctx, func(last apiv1.Health) error {
 		if errors.Is(context.Cause(ctx), context.Canceled) {
 			return ctx.Err()
 		}

@@ -17,7 +17,7 @@ import (
 
 // TestHelp checks that commands are grouped, and that no line is wider than the screen.
 func TestHelp(t *testing.T) {
-	root := (&App{}).Root()
+	root := (&App{}).Root(AllCommands)
 	groupByTask(root)
 	for _, c := range root.Commands() {
 		if c.GroupID == "" && c.Name() != "version" && !c.Hidden {
@@ -50,7 +50,7 @@ func TestOlder(t *testing.T) {
 
 func elsewhere(ctx context.Context, args []string, out, errOut io.Writer) int {
 	a := &App{ClientOnly: true, Out: out, ErrOut: errOut}
-	return a.Run(ctx, a.Root(), args)
+	return a.Run(ctx, a.Root(AllCommands), args)
 }
 
 // TestElsewhere checks that the remote client's help mentions neither the local socket nor the hamgr command.
@@ -64,7 +64,7 @@ func TestElsewhere(t *testing.T) {
 	n.Want(t, 0, "hamgr-client protect web1 --backup h2", "", "protect", "--help")
 	n.Want(t, 0, "hamgr-client ", "", "version")
 	n.Want(t, 2, "", "unknown flag: --socket\n  run 'hamgr-client status --help'", "status", "--socket", "/run/s")
-	for _, c := range (&App{ClientOnly: true}).Root().Commands() {
+	for _, c := range (&App{ClientOnly: true}).Root(AllCommands).Commands() {
 		if !clientCommand.MatchString("hamgr " + c.Name()) {
 			t.Errorf("texts say hamgr %s, which is hamgr-client %[1]s here: add it to the pattern", c.Name())
 		}

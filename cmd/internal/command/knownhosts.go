@@ -31,10 +31,10 @@ const (
 // cached.
 func (a *App) hostsFile() string {
 	dir, err := os.UserCacheDir()
-	if err != nil || a.url == "" || strings.Contains(a.url, "http://") {
+	if err != nil || a.URL == "" || strings.Contains(a.URL, "http://") {
 		return ""
 	}
-	key := sha256.Sum256([]byte(a.url + "\n" + a.as))
+	key := sha256.Sum256([]byte(a.URL + "\n" + a.as))
 	return filepath.Join(dir, "hamgr", fmt.Sprintf("hosts-%x.json", key[:8]))
 }
 
@@ -68,7 +68,7 @@ func (a *App) refreshHosts(ctx context.Context) {
 
 // rememberHosts adds the hosts among nodes to the remote client and to the cache.
 func (a *App) rememberHosts(nodes []apiv1.NodeStatus) {
-	given, err := parseURLs(a.url)
+	given, err := parseURLs(a.URL)
 	if err != nil {
 		return
 	}

@@ -29,12 +29,12 @@ func (a *App) reportRejected(command string) func(id int) {
 			name = u.Username
 		}
 		fmt.Fprintf(a.ErrOut, "%s: rejected a connection from local user %s, who must run their own %[1]s %[3]s\n",
-			a.name(), name, command)
+			a.ProgramName(), name, command)
 	}
 }
 
-// serveHTTP serves until ctx ends, which is the normal way to stop and not an error. Other local users are rejected.
-func (a *App) serveHTTP(ctx context.Context, ln net.Listener, command string, h http.Handler) error {
+// ServeLocal serves until ctx ends, which is the normal way to stop and not an error. Other local users are rejected.
+func (a *App) ServeLocal(ctx context.Context, ln net.Listener, command string, h http.Handler) error {
 	// The user may have several IDs: the current one, the one before sudo, and the login ID.
 	login, _ := os.ReadFile("/proc/self/loginuid")
 	users := []int{os.Getuid()}
@@ -52,9 +52,9 @@ func (a *App) serveHTTP(ctx context.Context, ln net.Listener, command string, h 
 	return nil
 }
 
-// listenLocal listens on a TCP address. If notLoopback is not nil, it is the error for an address that other machines
+// ListenLocal listens on a TCP address. If notLoopback is not nil, it is the error for an address that other machines
 // can reach. example is the address that an error message suggests.
-func listenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener, error) {
+func ListenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener, error) {
 	addr, err := net.ResolveTCPAddr("tcp", listen)
 	if err != nil {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "specify an address and a port, such as --listen "+example,

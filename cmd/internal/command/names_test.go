@@ -5,11 +5,12 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 func TestMistypedNames(t *testing.T) {
 	n := newNode(t)
-	s := threeHosts(core.Protected, "h1", "h2")
+	s := commandtest.ThreeHosts(core.Protected, "h1", "h2")
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{{Domain: "mail", Node: "h2", Running: true}}}
 	n.Answers["GET /v1/events"] = []any{[]core.Event{{Kind: core.Unprotect, Domain: "deleted"}}}

@@ -11,15 +11,16 @@ import (
 	"github.com/hamgr/hamgr/hamgr/config"
 )
 
-const createClusterAdvice = "run hamgr cluster init on the first host, and hamgr join on the others"
+// CreateClusterAdvice is the advice for a host that is not in a cluster yet.
+const CreateClusterAdvice = "run hamgr cluster init on the first host, and hamgr join on the others"
 
-// beforeCluster reports whether a request failed because this host has never created or joined a cluster. It returns
+// BeforeCluster reports whether a request failed because this host has never created or joined a cluster. It returns
 // false when in doubt, because hamgr cluster init is harmful advice for a host that is in one.
-func (a *App) beforeCluster(err error) bool {
+func (a *App) BeforeCluster(err error) bool {
 	if !a.Local() || !client.NotRunning(err) {
 		return false
 	}
-	cfg, err := config.Load(configPath, "")
+	cfg, err := config.Load(ConfigPath, "")
 	if err != nil {
 		return false
 	}
@@ -34,8 +35,8 @@ func isEmptyDir(dir string) bool {
 
 // explainNotRunning replaces the connection error of a host that is not in a cluster yet.
 func (a *App) explainNotRunning(err error) error {
-	if a.beforeCluster(err) {
-		return apiv1.Failure(apiv1.CodeUnreachable, createClusterAdvice, "this host is not in a cluster yet")
+	if a.BeforeCluster(err) {
+		return apiv1.Failure(apiv1.CodeUnreachable, CreateClusterAdvice, "this host is not in a cluster yet")
 	}
 	return err
 }

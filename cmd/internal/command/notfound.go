@@ -11,14 +11,14 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// lookupTimeout bounds the requests that only serve to improve an error message.
-const lookupTimeout = 5 * time.Second
+// LookupTimeout bounds the requests that only serve to improve an error message.
+const LookupTimeout = 5 * time.Second
 
-// explainNotFound improves a "not found" error if one of the command's arguments is a mistyped name. Without it,
+// ExplainNotFound improves a "not found" error if one of the command's arguments is a mistyped name. Without it,
 // a guest that does not exist would be reported as "not protected".
-func (a *App) explainNotFound(err error) error {
+func (a *App) ExplainNotFound(err error) error {
 	e, ok := errors.AsType[*apiv1.Error](err)
-	if !ok || e.ExitCode() != exitNotFound || a.running == nil {
+	if !ok || e.ExitCode() != ExitNotFound || a.running == nil {
 		return err
 	}
 	name, isGuest := a.nameIn(e.Message)
@@ -26,10 +26,10 @@ func (a *App) explainNotFound(err error) error {
 		return err
 	}
 
-	inv, lookupErr := a.inventory(a.running.Context())
+	inv, lookupErr := a.Inventory(a.running.Context())
 	known := inv.hosts
 	if isGuest {
-		known = inv.guests
+		known = inv.Guests
 	}
 	if lookupErr != nil || slices.Contains(known, name) {
 		return err
@@ -38,7 +38,7 @@ func (a *App) explainNotFound(err error) error {
 	// These two messages suggest that the guest exists, so they are replaced. Others only get a suggestion as advice.
 	misleading := strings.Contains(e.Message, "not protected") || strings.HasPrefix(e.Message, "no failover of")
 	if isGuest && misleading {
-		return inv.noSuchGuest(name)
+		return inv.NoSuchGuest(name)
 	}
 	return apiv1.Failure(e.Code, cmp.Or(apiv1.DidYouMean(name, known), e.Advice), "%v", err)
 }

@@ -19,11 +19,11 @@ import (
 // terminal, and its timestamps and command names are adapted to this machine.
 func (a *App) Print(v any, table func(io.Writer)) error {
 	if a.JSON() {
-		return a.printJSON(v, "  ")
+		return a.PrintJSON(v, "  ")
 	}
 	var text strings.Builder
 	table(&text)
-	_, err := io.WriteString(a.Out, safetext.Block(a.withProgramName(localizeTimes(text.String()))))
+	_, err := io.WriteString(a.Out, safetext.Block(a.WithProgramName(LocalizeTimes(text.String()))))
 	return err
 }
 
@@ -41,24 +41,24 @@ func Show[T any](ctx context.Context, a *App, path string, table func(io.Writer,
 	return a.Print(v, func(w io.Writer) { table(w, v) })
 }
 
-// printText is Print for intermediate output. It prints nothing with -o json.
-func (a *App) printText(table func(io.Writer)) {
+// PrintText is Print for intermediate output. It prints nothing with -o json.
+func (a *App) PrintText(table func(io.Writer)) {
 	if !a.JSON() {
 		_ = a.Print(nil, table) // printing the final result reports the same error
 	}
 }
 
-// finish ends a command that has already printed its steps and errors. With -o json, it prints the result. It returns
+// Finish ends a command that has already printed its steps and errors. With -o json, it prints the result. It returns
 // an error that only sets the exit code, or nil if status is 0.
-func (a *App) finish(result any, status int) error {
+func (a *App) Finish(result any, status int) error {
 	if err := a.Print(result, func(io.Writer) {}); err != nil || status == 0 {
 		return err
 	}
-	return &exitStatus{status, nil}
+	return &ExitStatus{Status: status}
 }
 
 // JSON reports whether the output format is JSON.
-func (a *App) JSON() bool { return a.format == "json" }
+func (a *App) JSON() bool { return a.Format == "json" }
 
 // Table prints rows in aligned columns, below a header whose cells are separated by tabs. An empty cell becomes a dash.
 func Table(w io.Writer, head string, rows [][]string) {
@@ -66,7 +66,7 @@ func Table(w io.Writer, head string, rows [][]string) {
 	fmt.Fprintln(t, head)
 	for _, r := range rows {
 		for i, cell := range r {
-			r[i] = singleLine(cmp.Or(cell, "-"))
+			r[i] = SingleLine(cmp.Or(cell, "-"))
 		}
 		fmt.Fprintln(t, strings.Join(r, "\t"))
 	}
@@ -81,9 +81,9 @@ func Plural(n int, noun string) string {
 	return fmt.Sprint(n, " ", noun)
 }
 
-// printJSON prints v, on one line if indent is empty. It escapes the control and formatting characters that
+// PrintJSON prints v, on one line if indent is empty. It escapes the control and formatting characters that
 // encoding/json passes through. The decoded values stay the same.
-func (a *App) printJSON(v any, indent string) error {
+func (a *App) PrintJSON(v any, indent string) error {
 	var plain, out strings.Builder
 	e := json.NewEncoder(&plain)
 	e.SetIndent("", indent)
@@ -103,7 +103,7 @@ func (a *App) printJSON(v any, indent string) error {
 	return err
 }
 
-// warnf prints a warning on standard error.
-func (a *App) warnf(format string, args ...any) {
-	fmt.Fprintln(a.ErrOut, "warning:", singleLine(a.withProgramName(localizeTimes(fmt.Sprintf(format, args...)))))
+// Warnf prints a warning on standard error.
+func (a *App) Warnf(format string, args ...any) {
+	fmt.Fprintln(a.ErrOut, "warning:", SingleLine(a.WithProgramName(LocalizeTimes(fmt.Sprintf(format, args...)))))
 }

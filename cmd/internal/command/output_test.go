@@ -6,6 +6,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 // TestMain sets a time zone other than UTC. A test cannot do that, because other goroutines may read the clock.
@@ -26,7 +27,7 @@ func TestZone(t *testing.T) {
 	n.Answers["GET /v1/protections/web1/explain"] = []any{core.Explanation{Domain: "web1", Phase: core.Solo, Since: at, Next: "nothing until 2026-12-31T18:30:00-05:00: x", Events: []core.Event{e}}}
 	n.Want(t, 0, "Next step: nothing until 2027-01-01 00:30:00 CET: x\n", "", "explain", "web1")
 	n.Want(t, 0, "\n  2027-01-01 00:30:00.000 CET  solo", "", "explain", "web1")
-	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason = e.Cause })}
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason = e.Cause })}
 	n.Want(t, 0, "until 2027-01-01 00:30:00 CET;", "", "status")
 	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeFailed, "try it after 2026-12-31T23:30:00.5Z", "closed since 2026-12-31T23:30:00Z")}
 	n.Want(t, 1, "", "hamgr: closed since 2027-01-01 00:30:00 CET\n  try it after 2027-01-01 00:30:00 CET\n", "status")

@@ -7,8 +7,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// phaseCell returns a guest's phase, with the progress of a sync.
-func phaseCell(p apiv1.ProtectionStatus) string {
+// PhaseCell returns a guest's phase, with the progress of a sync.
+func PhaseCell(p apiv1.ProtectionStatus) string {
 	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncThrottle > 0 {
 		return fmt.Sprintf("%s, guest throttled by %d%%", p.Phase, p.Stats.SyncThrottle)
 	}
@@ -21,8 +21,8 @@ func phaseCell(p apiv1.ProtectionStatus) string {
 	return string(p.Phase)
 }
 
-// marks qualifies the phase of each guest that is down, would not survive the next failure, or has another fault.
-func marks(s apiv1.Status) map[string]string {
+// Marks qualifies the phase of each guest that is down, would not survive the next failure, or has another fault.
+func Marks(s apiv1.Status) map[string]string {
 	faults, marked := map[string]string{}, map[string]string{}
 	for _, p := range s.AllProblems() {
 		if p.Degrades {
@@ -50,19 +50,19 @@ func marks(s apiv1.Status) map[string]string {
 	return marked
 }
 
-// markedPhase returns a guest's phase with its mark.
-func markedPhase(p apiv1.ProtectionStatus, m string) string {
+// MarkedPhase returns a guest's phase with its mark.
+func MarkedPhase(p apiv1.ProtectionStatus, m string) string {
 	switch {
 	case p.Waiting != "":
 		return "down (" + m + ")"
 	case m != "":
-		return phaseCell(p) + " (" + m + ")"
+		return PhaseCell(p) + " (" + m + ")"
 	}
-	return phaseCell(p)
+	return PhaseCell(p)
 }
 
-// describeReplica returns a line that says whether the guest is protected yet.
-func describeReplica(p core.Protection) string {
+// DescribeReplica returns a line that says whether the guest is protected yet.
+func DescribeReplica(p core.Protection) string {
 	if p.Phase == core.Protected {
 		return fmt.Sprintf("%s is %s: %s -> %s\n", p.Domain, p.Phase, p.Primary, p.Backup)
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// name returns the name of the program.
-func (a *App) name() string {
+// ProgramName returns the name of the program.
+func (a *App) ProgramName() string {
 	if a.ClientOnly {
 		return "hamgr-client"
 	}
@@ -20,17 +20,17 @@ var clientCommand = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|
 	`failover|drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|monitor|event|events|alarm|check|` +
 	`tune|disks|verify|dashboard|version)\b`)
 
-// withProgramName rewrites the commands in a text to use this program's name, so that they can be typed as shown.
-func (a *App) withProgramName(text string) string {
+// WithProgramName rewrites the commands in a text to use this program's name, so that they can be typed as shown.
+func (a *App) WithProgramName(text string) string {
 	if !a.ClientOnly {
 		return text
 	}
-	return clientCommand.ReplaceAllString(text, a.name()+" $1")
+	return clientCommand.ReplaceAllString(text, a.ProgramName()+" $1")
 }
 
-// adaptHelp applies withProgramName to the help of c and all its subcommands.
+// adaptHelp applies WithProgramName to the help of c and all its subcommands.
 func (a *App) adaptHelp(c *cobra.Command) {
-	c.Long, c.Example = a.withProgramName(c.Long), a.withProgramName(c.Example)
+	c.Long, c.Example = a.WithProgramName(c.Long), a.WithProgramName(c.Example)
 	for _, sub := range c.Commands() {
 		a.adaptHelp(sub)
 	}

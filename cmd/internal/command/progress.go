@@ -21,7 +21,7 @@ type Progress struct {
 // Progress starts a progress bar and returns it.
 func (a *App) Progress(text string) *Progress {
 	p := &Progress{out: a.ErrOut, text: text}
-	if !canRedraw(p.out) {
+	if !CanRedraw(p.out) {
 		fmt.Fprintln(p.out, text)
 	}
 	p.Set(0, 1)
@@ -32,7 +32,7 @@ func (a *App) Progress(text string) *Progress {
 func (p *Progress) Set(done, total uint64) {
 	percent := int(100 * min(done, total) / max(total, 1))
 	switch filled := percent * barWidth / 100; {
-	case canRedraw(p.out):
+	case CanRedraw(p.out):
 		p.open = true
 		bar := strings.Repeat("#", filled) + strings.Repeat(" ", barWidth-filled)
 		overwriteLine(p.out, fmt.Sprintf("%s [%s] %d%%", p.text, bar, percent))

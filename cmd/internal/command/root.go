@@ -8,23 +8,23 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// Root returns the program's root command, with the global flags and the commands of this package.
-func (a *App) Root() *cobra.Command {
+// Root returns the program's root command, with the global flags and the given commands.
+func (a *App) Root(commands func(*App) []*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
-		Use: a.name(), Short: "Fault tolerance and high availability for KVM guests",
+		Use: a.ProgramName(), Short: "Fault tolerance and high availability for KVM guests",
 		Long:         aboutHost + exitCodes,
 		Example:      "  hamgr check\n  hamgr protect web1\n  hamgr status --watch",
 		SilenceUsage: true, SilenceErrors: true, Version: a.Version(),
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			a.running = cmd
 			a.warnOnceIfStale()
-			a.wide = a.format == "wide" || !isTerminal(a.Out)
-			wantsYAML := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
-			if !wantsYAML && a.format != "table" && a.format != "wide" && a.format != "json" {
+			a.Wide = a.Format == "wide" || !IsTerminal(a.Out)
+			wantsYAML := a.Format == "yaml" && cmd.Annotations[WritesYAML] != ""
+			if !wantsYAML && a.Format != "table" && a.Format != "wide" && a.Format != "json" {
 				return apiv1.Failure(apiv1.CodeBadRequest, "use -o table, -o wide or -o json",
-					"unknown output format %q", a.format)
+					"unknown output format %q", a.Format)
 			}
-			if a.as != "" && a.url == "" && !a.ClientOnly {
+			if a.as != "" && a.URL == "" && !a.ClientOnly {
 				return apiv1.Failure(apiv1.CodeBadRequest,
 					"add the address of a host, such as --url https://10.0.0.1:7400",
 					"the client certificate %s can only be used with --url", a.as)
@@ -34,17 +34,14 @@ func (a *App) Root() *cobra.Command {
 	}
 
 	f := c.PersistentFlags()
-	f.StringVar(&a.url, "url", os.Getenv("HAMGR_URL"),
+	f.StringVar(&a.URL, "url", os.Getenv("HAMGR_URL"),
 		"connect to remote hosts, such as 10.0.0.1 or https://h1:7400,https://h2:7400 (or $HAMGR_URL)")
 	f.StringVar(&a.as, "as", os.Getenv("HAMGR_AS"), "client certificate file from hamgr user create (or $HAMGR_AS)")
-	f.StringVarP(&a.format, "output", "o", "table", "output format: table, wide (all columns) or json")
+	f.StringVarP(&a.Format, "output", "o", "table", "output format: table, wide (all columns) or json")
 	CompleteFlag(c, "output", "table", "wide", "json")
 	setUpHelp(c, a.Out)
-	c.AddCommand(
-		a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.verify(), a.start(), a.tune(),
-		a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(),
-		a.trace(), a.node(), a.manager(), a.events(), a.event(), a.monitor(), a.alarm(), a.check(), a.dashboard(),
-		a.stop(), a.reboot(), a.console(), a.grow(), a.version())
+	c.AddCommand(a.dashboard(), a.version())
+	c.AddCommand(commands(a)...)
 	if a.ClientOnly {
 		c.Long = aboutClient + exitCodes
 		a.adaptHelp(c)
@@ -55,8 +52,8 @@ func (a *App) Root() *cobra.Command {
 	return c
 }
 
-// writesYAML is the annotation that marks a command as supporting -o yaml.
-const writesYAML = "yaml"
+// WritesYAML is the annotation that marks a command as supporting -o yaml.
+const WritesYAML = "yaml"
 
 const (
 	aboutHost = `hamgr keeps a KVM guest running when its host fails. It continuously replicates the guest's memory and

@@ -8,18 +8,19 @@ import (
 	"golang.org/x/term"
 )
 
-// canRedraw reports whether w is a terminal that can overwrite lines and clear the screen.
-func canRedraw(w io.Writer) bool {
-	return isTerminal(w) && os.Getenv("TERM") != "dumb"
+// CanRedraw reports whether w is a terminal that can overwrite lines and clear the screen.
+func CanRedraw(w io.Writer) bool {
+	return IsTerminal(w) && os.Getenv("TERM") != "dumb"
 }
 
-func isTerminal(stream any) bool {
+// IsTerminal reports whether a reader or writer is a terminal.
+func IsTerminal(stream any) bool {
 	if w, ok := stream.(io.Writer); ok {
-		stream = unfiltered(w)
+		stream = Unfiltered(w)
 	}
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // overwriteLine replaces the current line of a terminal.
-func overwriteLine(w io.Writer, text string) { fmt.Fprint(unfiltered(w), "\r", singleLine(text)) }
+func overwriteLine(w io.Writer, text string) { fmt.Fprint(Unfiltered(w), "\r", SingleLine(text)) }

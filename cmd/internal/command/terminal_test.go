@@ -8,12 +8,13 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 func TestControlCharactersNeverReachTheTerminal(t *testing.T) {
 	const text = "a\x1b[2J\r\x07\u009b\u202eb"
 	n := newNode(t)
-	s := protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason, p.Degraded = text, text })
+	s := commandtest.Protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason, p.Degraded = text, text })
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Answers["GET /v1/events"] = []any{[]core.Event{{Domain: text, Cause: text}}}
 	n.Answers["GET /v1/protections/web1/explain"] = []any{core.Explanation{Domain: "web1", Because: text}}

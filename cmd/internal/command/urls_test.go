@@ -14,8 +14,23 @@ func TestParseURLs(t *testing.T) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 	for _, bad := range []string{"ssh://h1", "h1,", "https://", "h1:port"} {
-		if _, err := parseURLs(bad); exitCode(err) != 2 {
+		if _, err := parseURLs(bad); ExitCode(err) != 2 {
 			t.Errorf("%q: got %v, want a usage error", bad, err)
 		}
 	}
+}
+
+func FuzzParseURLs(f *testing.F) {
+	for _, seed := range []string{"10.0.0.1,https://h2", "::1", "http://["} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		urls, err := parseURLs(text)
+		if err != nil && ExitCode(err) != 2 {
+			t.Errorf("got %v, want a usage error", err)
+		}
+		if err == nil && len(urls) == 0 {
+			t.Error("got no URLs, want at least one")
+		}
+	})
 }

@@ -1,6 +1,8 @@
 package command
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestUsageErrorsArePlain(t *testing.T) {
 	n := newNode(t)
@@ -25,7 +27,7 @@ func TestUsageErrorsArePlain(t *testing.T) {
 }
 
 func TestAliases(t *testing.T) {
-	root := (&App{}).Root()
+	root := (&App{}).Root(AllCommands)
 	for alias, want := range map[string]string{"list": "status", "migrate": "move"} {
 		if c, _, err := root.Find([]string{alias}); err != nil || c.Name() != want {
 			t.Errorf("%s: got %s (%v), want %s", alias, c.Name(), err, want)

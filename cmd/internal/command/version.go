@@ -29,7 +29,7 @@ func (a *App) version() *cobra.Command {
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs, Example: "  hamgr version",
 		RunE: func(*cobra.Command, []string) error {
 			v := map[string]string{"version": a.Version(), "go": runtime.Version()}
-			return a.Printf(v, "%s %s (%s)\n", a.name(), v["version"], v["go"])
+			return a.Printf(v, "%s %s (%s)\n", a.ProgramName(), v["version"], v["go"])
 		},
 	}
 }

@@ -16,41 +16,41 @@ const (
 	// longPollWait is how long a node holds a request open while its answer is unchanged. A node reports that an
 	// operation is stuck after it has watched it for apiv1.StuckAfter, so a request must stay open longer than that.
 	longPollWait = apiv1.StuckAfter + 5*time.Second
-	// responseTimeout is how long a waiting command tolerates a daemon that does not respond.
-	responseTimeout = 5 * time.Second
+	// ResponseTimeout is how long a waiting command tolerates a daemon that does not respond.
+	ResponseTimeout = 5 * time.Second
 )
 
-// pollInterval is the pause between requests when long polling is not available. Tests shorten it.
-var pollInterval = 200 * time.Millisecond
+// PollInterval is the pause between requests when long polling is not available. Tests shorten it.
+var PollInterval = 200 * time.Millisecond
 
-// watcher follows a value of the API by long polling. An older node lacks these routes, so the watcher then polls the
+// Watcher follows a value of the API by long polling. An older node lacks these routes, so the watcher then polls the
 // node's status instead, and derives the value with the same function of package apiv1 that a newer node uses.
-type watcher[T apiv1.Stamped] struct {
-	app        *App
-	path       string
-	query      url.Values
-	fromStatus func(apiv1.Status) (T, error) // derives the value if the node lacks the route
+type Watcher[T apiv1.Stamped] struct {
+	App        *App
+	Path       string
+	Query      url.Values
+	FromStatus func(apiv1.Status) (T, error) // derives the value if the node lacks the route
 
 	stamp     string        // identifies the last answer; empty if the next request must not wait for a change
 	useStatus bool          // the node has rejected the route
 	pause     time.Duration // the delay before the next request
 }
 
-// fetch returns the current value. If wait is positive, the node waits up to that long for the value to change.
-func (w *watcher[T]) fetch(ctx context.Context, wait time.Duration) (answer T, err error) {
+// Fetch returns the current value. If wait is positive, the node waits up to that long for the value to change.
+func (w *Watcher[T]) Fetch(ctx context.Context, wait time.Duration) (answer T, err error) {
 	if !w.useStatus {
 		query := url.Values{}
-		maps.Copy(query, w.query)
+		maps.Copy(query, w.Query)
 		if wait > 0 {
 			query.Set("wait", wait.String())
 			query.Set("since", w.stamp)
 			var cancel func()
-			ctx, cancel = context.WithTimeout(ctx, wait+responseTimeout) // the node's host may have died
+			ctx, cancel = context.WithTimeout(ctx, wait+ResponseTimeout) // the node's host may have died
 			defer cancel()
 		}
-		err = w.app.Client().Do(ctx, http.MethodGet, w.path+"?"+query.Encode(), nil, &answer)
+		err = w.App.Client().Do(ctx, http.MethodGet, w.Path+"?"+query.Encode(), nil, &answer)
 		e, _ := errors.AsType[*apiv1.Error](err)
-		if e == nil || (e.ExitCode() != exitNotFound && e.Code != apiv1.CodeForbidden) {
+		if e == nil || (e.ExitCode() != ExitNotFound && e.Code != apiv1.CodeForbidden) {
 			return answer, err
 		}
 		// An older node rejects the route as not found or forbidden. If it is the guest that was not found, the status
@@ -58,17 +58,17 @@ func (w *watcher[T]) fetch(ctx context.Context, wait time.Duration) (answer T, e
 		w.useStatus = true
 	}
 
-	s, err := w.app.Client().Status(ctx)
+	s, err := w.App.Client().Status(ctx)
 	if err != nil {
 		return answer, err
 	}
-	return w.fromStatus(s)
+	return w.FromStatus(s)
 }
 
 // next returns the current value on the first call, and waits for a change on later calls. It retries for up to
-// responseTimeout while the daemon is restarting or has too many waiting requests. If ctx has ended, the result must be
+// ResponseTimeout while the daemon is restarting or has too many waiting requests. If ctx has ended, the result must be
 // ignored.
-func (w *watcher[T]) next(ctx context.Context) (answer T, err error) {
+func (w *Watcher[T]) next(ctx context.Context) (answer T, err error) {
 	var failingSince time.Time
 	for {
 		if err := wait.Sleep(ctx, w.pause); err != nil {
@@ -79,24 +79,24 @@ func (w *watcher[T]) next(ctx context.Context) (answer T, err error) {
 			limit = 0
 		}
 
-		answer, err = w.fetch(ctx, limit)
-		w.stamp, w.pause = "", pollInterval
+		answer, err = w.Fetch(ctx, limit)
+		w.stamp, w.pause = "", PollInterval
 		if err == nil && !w.useStatus {
 			w.stamp, w.pause = answer.Stamp(), 0
 		}
 		if failingSince.IsZero() {
 			failingSince = time.Now()
 		}
-		if err == nil || exitCode(err) != exitUnreachable || time.Since(failingSince) > responseTimeout {
+		if err == nil || ExitCode(err) != ExitUnreachable || time.Since(failingSince) > ResponseTimeout {
 			return answer, err
 		}
-		w.pause = 5 * pollInterval
+		w.pause = 5 * PollInterval
 	}
 }
 
-// until is the wait loop of all commands. It passes each answer to done, until that returns true or an error, and
+// Until is the wait loop of all commands. It passes each answer to done, until that returns true or an error, and
 // returns the last answer. If ctx ends first, the error is that of unfinished.
-func (w *watcher[T]) until(
+func (w *Watcher[T]) Until(
 	ctx context.Context, unfinished func(last T) error, done func(T) (bool, error),
 ) (last T, _ error) {
 	for {

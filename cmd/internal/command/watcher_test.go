@@ -6,13 +6,14 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 // TestAskedOnce checks that waiting uses one long-polling request, and does not fetch the whole status.
 func TestAskedOnce(t *testing.T) {
 	quickLooks(t)
 	guest := func(phase core.Phase, generation uint64, primary string) apiv1.ProtectionStatus {
-		return protection(phase, generation, func(p *apiv1.ProtectionStatus) {
+		return commandtest.Protection(phase, generation, func(p *apiv1.ProtectionStatus) {
 			p.Primary, p.Mode, p.Stats = primary, core.Checkpoint, &apiv1.Stats{}
 		}).Protections[0]
 	}
@@ -56,12 +57,12 @@ func TestAskedOnce(t *testing.T) {
 func TestAsksAnOlderNode(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/health"] = []any{apiv1.Failure(apiv1.CodeForbidden, "", "ann is a user with the role viewer, which may not do this")}
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, nil)}
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, nil)}
 	n.Want(t, 0, "healthy; protected guests: 1\n", "", "status", "--check")
 }
 
 func quickLooks(t *testing.T) {
-	pause, settled := pollInterval, settledAfter
-	pollInterval, settledAfter = time.Millisecond, 50*time.Millisecond
-	t.Cleanup(func() { pollInterval, settledAfter = pause, settled })
+	pause, settled := PollInterval, settledAfter
+	PollInterval, settledAfter = time.Millisecond, 50*time.Millisecond
+	t.Cleanup(func() { PollInterval, settledAfter = pause, settled })
 }

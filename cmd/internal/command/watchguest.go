@@ -7,24 +7,24 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// watchGuest returns a watcher for the state of a protected guest.
-func (a *App) watchGuest(domain string) *watcher[apiv1.Guest] {
+// WatchGuest returns a watcher for the state of a protected guest.
+func (a *App) WatchGuest(domain string) *Watcher[apiv1.Guest] {
 	fromStatus := func(s apiv1.Status) (apiv1.Guest, error) {
 		p, err := s.Guest(domain)
 		return apiv1.GuestOf(p), err
 	}
-	return &watcher[apiv1.Guest]{app: a, path: protectionPath(domain), fromStatus: fromStatus}
+	return &Watcher[apiv1.Guest]{App: a, Path: ProtectionPath(domain), FromStatus: fromStatus}
 }
 
-// awaitGuest is watcher.until for a guest. It starts with p, the response to the request that the command waits for.
-func (a *App) awaitGuest(
+// AwaitGuest is watcher.until for a guest. It starts with p, the response to the request that the command waits for.
+func (a *App) AwaitGuest(
 	ctx context.Context, p core.Protection,
 	unfinished func(core.Protection) error, done func(apiv1.ProtectionStatus) (bool, error),
 ) (core.Protection, error) {
 	if finished, err := done(apiv1.ProtectionStatus{Protection: p}); finished || err != nil {
 		return p, err
 	}
-	_, err := a.watchGuest(p.Domain).until(ctx, func(apiv1.Guest) error { return unfinished(p) },
+	_, err := a.WatchGuest(p.Domain).Until(ctx, func(apiv1.Guest) error { return unfinished(p) },
 		func(g apiv1.Guest) (bool, error) {
 			p = g.Protection
 			return done(g.ProtectionStatus)

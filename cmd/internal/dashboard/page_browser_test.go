@@ -24,6 +24,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/command/all"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -424,7 +425,7 @@ func readsStory(t *testing.T, open opener) {
 	defer api.Close()
 	var out strings.Builder
 	a := &command.App{Out: &out, ErrOut: &out}
-	if code := a.Run(t.Context(), a.Root(), []string{"trace", "web1", "--url", api.URL}); code != 0 {
+	if code := a.Run(t.Context(), a.Root(all.Commands), []string{"trace", "web1", "--url", api.URL}); code != 0 {
 		t.Fatalf("got exit code %d, want 0: %s", code, out.String())
 	}
 	if text := ask[string](x, `document.querySelector('.failover pre').textContent`); text != out.String() {

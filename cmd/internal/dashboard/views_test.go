@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/command/all"
 	"github.com/hamgr/hamgr/hamgr/alarm"
 	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -418,7 +419,7 @@ func commandLine(t *testing.T, handler http.Handler) func(args ...string) (code 
 	return func(args ...string) (int, string) {
 		var out, errOut strings.Builder
 		a := &command.App{Out: &out, ErrOut: &errOut}
-		code := a.Run(t.Context(), a.Root(), append([]string{"--socket", socket}, args...))
+		code := a.Run(t.Context(), a.Root(all.Commands), append([]string{"--socket", socket}, args...))
 		return code, out.String()
 	}
 }

@@ -1,0 +1,166 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// backupJob holds the arguments and flags of hamgr backup and its subcommands.
+type backupJob struct {
+	*app
+	guest, dir string
+	program    []string // reads the disks over NBD
+
+	// The flags for creating a backup. socket is --nbd, and escaped is --systemd-instance.
+	since, freeze, socket       string
+	freezeTimeout, overdueAfter time.Duration
+	maxChain                    int
+	verifyChain, escaped        bool
+
+	// The flags for scheduled backups.
+	all, nightly bool
+	oncePer      time.Duration
+	misplaced    error // if not nil, the backup is written, but counts as failed
+
+	// The flags for pruning.
+	policy archive.Policy
+	dryRun bool
+
+	// The flags for restoring.
+	restore                       bool
+	disks                         string
+	trustDefinition, skipFirmware bool
+	host                          *virt.Host // nil until a restore has connected to libvirt
+	rollback                      *rollback  // nil for a plain restore
+}
+
+const backupHelp = `Back up a protected guest from its replica. The backup shows the disks as of one checkpoint, for
+which the guest agent freezes the file systems. The guest stays protected. Run the command on the host that has the
+directory.
+
+Each backup is a subdirectory with qcow2 images, the guest's definition and checksums. With --since, only changed blocks
+are written, even after a failover. The new backup then depends on the earlier one, so delete old backups only with
+"hamgr backup prune" or the --keep flags. "hamgr backup verify" checks backups by reading all of their data.
+
+With --nbd, a program reads the disks from a Unix socket instead. Each disk is an export named after its target, such as
+vda, and the dirty bitmap "since" marks the changed blocks. If the program succeeds, the directory receives the
+definition and the checksums.
+
+With --all, omit the guest: all protected guests that have disks are backed up, one after another.
+
+With --once-per, several hosts can run the same command, with the same directory path. One of them backs up each guest,
+preferably the host with its earlier backups or its replica. The others wait, and take over if it fails. Periods start at midnight. Without
+--all, the host that made the period's backup can repeat it. "hamgr status GUEST" shows where the newest backup is.
+
+A failed backup raises an alarm, which the next successful backup clears.`
+
+func (a *app) backup() *cobra.Command {
+	j := &backupJob{app: a}
+	c := &cobra.Command{
+		Use:   "backup <guest> <directory> [-- <program> ...]",
+		Short: "Back up a protected guest, and list, verify, prune or restore backups",
+		Long:  backupHelp,
+		Example: `  hamgr backup web1 /srv/backups
+  hamgr backup web1 /srv/backups --since last --keep-daily 7 --keep-weekly 4
+  hamgr backup web1 /srv/backups --nightly --keep-daily 7
+  hamgr backup --all /srv/backups --since last --once-per 24h
+  hamgr backup web1 /srv/backups --nbd /run/web1.sock -- nbdcopy 'nbd+unix:///vda?socket=/run/web1.sock' web1.raw`,
+		Args:              j.checkArguments,
+		ValidArgsFunction: j.complete,
+		RunE:              j.runBackupCommand,
+	}
+	j.addFlags(c)
+	c.AddCommand(
+		j.subcommand(listCommand(), j.runList),
+		j.subcommand(verifyCommand(), j.runVerify),
+		j.subcommand(pruneCommand(), j.runPrune, "keep-last", "keep-daily", "keep-weekly", "keep-monthly", "dry-run"),
+		j.subcommand(restoreCommand("hamgr backup restore"), j.runRestore, restoreFlags...),
+	)
+	return c
+}
+
+// subcommand makes c a subcommand of hamgr backup that calls run and shows only the flags in visibleFlags.
+//
+// Earlier releases had no subcommands, so "hamgr backup list DIR" backed up a guest named list. To keep that working, a
+// subcommand with only one argument runs a backup. It therefore defines all flags, and hides the others.
+func (j *backupJob) subcommand(
+	c *cobra.Command, run func(*cobra.Command) error, visibleFlags ...string,
+) *cobra.Command {
+	j.addFlags(c)
+	if c.Name() == "prune" {
+		c.Flags().BoolVar(&j.dryRun, "dry-run", false, "show what would be removed, but remove nothing")
+	}
+	c.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
+	for _, name := range visibleFlags {
+		c.Flags().Lookup(name).Hidden = false
+	}
+
+	isPlainBackup := func(args []string) bool { return len(argsBeforeDash(c, args)) == 1 && !j.dryRun && !j.all }
+	c.ValidArgsFunction = j.complete
+	c.Args = func(_ *cobra.Command, args []string) (err error) {
+		if isPlainBackup(args) {
+			return j.checkProgram(c, args)
+		}
+		c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
+			if f.Hidden && f.Changed {
+				err = fmt.Errorf("--%s cannot be used with %s", f.Name, c.CommandPath())
+			}
+		})
+		return errors.Join(err, checkGuestAndDirectory(args))
+	}
+
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		if !isPlainBackup(args) {
+			j.guest, j.dir = args[0], args[1]
+			if c.Name() != "restore" { // restore prints its own warning.
+				j.warnIfOutdated(c.Context())
+			}
+			return run(c)
+		}
+		err := j.runBackupCommand(c, append([]string{c.Name()}, args...))
+		if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound && !j.restore {
+			advice := fmt.Sprintf("to %s backups, name the guest too: %s GUEST DIRECTORY", c.Name(), c.CommandPath())
+			return apiv1.Failure(e.Code, advice, "the guest's name is missing")
+		}
+		return err
+	}
+
+	return c
+}
+
+func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
+	if j.all {
+		j.dir = args[0]
+	} else {
+		j.guest, j.dir, j.program = args[0], args[1], args[2:]
+	}
+
+	if j.escaped {
+		j.guest = unescapeInstance(j.guest)
+	}
+	if j.restore {
+		if j.prunes(cmd) {
+			return apiv1.Failure(apiv1.CodeBadRequest, "", "the --keep flags cannot be used with --restore")
+		}
+		return j.runRestore(cmd)
+	}
+
+	if err := j.checkBackupFlags(cmd); err != nil {
+		return err
+	}
+	if j.nightly {
+		return j.runNightly(cmd)
+	}
+	if j.all || j.oncePer > 0 {
+		return j.runScheduled(cmd)
+	}
+	return j.printResult(j.createAndPrune(cmd))
+}

@@ -1,0 +1,149 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/storage/nbd"
+)
+
+// This file creates a backup from a snapshot of the guest's replica.
+
+// maxChainWhenPruning is the default length of a chain if backups are pruned. A backup can be removed only together
+// with those that depend on it, so long chains would keep far more than the policy asks for.
+const maxChainWhenPruning = 7
+
+// backupResult is the JSON output of hamgr backup.
+type backupResult struct {
+	archive.Backup
+	Node      string   `json:"node"` // the backup host
+	FrozenMS  float64  `json:"frozen_ms,omitempty"`
+	NotFrozen string   `json:"not_frozen,omitempty"` // the reason
+	Seconds   float64  `json:"seconds"`
+	Warnings  []string `json:"warnings,omitempty"`
+	Pruned    []string `json:"pruned,omitempty"` // the directories that were removed
+
+	isWindows bool // the guest runs Windows
+}
+
+// createAndPrune backs up one guest and reports the result. If only the pruning fails, it returns both values.
+func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
+	ctx := cmd.Context()
+	r, err := j.create(ctx)
+	if err != nil {
+		j.report(cmd, "", err)
+		return nil, err
+	}
+	if j.prunes(cmd) {
+		var verdicts []archive.Verdict
+		if verdicts, err = archive.Prune(ctx, j.dir, j.guest, j.policy); err != nil {
+			err = fmt.Errorf("%s was backed up, but its old backups could not be pruned: %w", j.guest, err)
+		}
+		for _, v := range verdicts {
+			if v.Removed {
+				r.Pruned = append(r.Pruned, v.Dir)
+			}
+		}
+	}
+	err = errors.Join(j.misplaced, err)
+	j.report(cmd, r.Dir, err)
+	return &r, err
+}
+
+func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
+	began := time.Now()
+	_, err = os.Stat(j.dir)
+	newDir := errors.Is(err, fs.ErrNotExist)
+	if !newDir {
+		if _, err := archive.Prepare(j.dir); err != nil { // checked now, before the guest is frozen
+			return r, j.notBackedUp(err)
+		}
+	}
+
+	parent, err := j.parent(ctx)
+	if err != nil {
+		return r, err
+	}
+	if parent != nil {
+		defer parent.Close()
+	}
+
+	source, release, err := j.snapshot(ctx)
+	if err != nil {
+		return r, err
+	}
+	defer release()
+
+	if parent != nil && parent.UUID != source.UUID {
+		reason := fmt.Errorf("%s belongs to an earlier guest with this name", parent.Name())
+		if err := j.fallBackToFull(reason); err != nil {
+			return r, err
+		}
+		parent = nil
+	}
+
+	r = backupResult{
+		Node: source.Node, FrozenMS: source.FrozenMS, NotFrozen: source.NotFrozen, Warnings: source.Warnings,
+	}
+	if newDir {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("%s did not exist and is being created; "+
+			"if it should be on a network share or another disk, check that this is mounted", j.dir))
+	}
+
+	for _, warning := range r.Warnings {
+		j.warn("%s", warning)
+	}
+	if r.Backup, err = j.write(ctx, source, parent); err != nil {
+		return r, j.notBackedUp(err)
+	}
+	if d, err := guestxml.Parse(source.XML); err == nil {
+		r.isWindows = guestxml.IsWindows(d)
+	}
+	r.Seconds = time.Since(began).Round(time.Millisecond).Seconds()
+	return r, nil
+}
+
+func (j *backupJob) notBackedUp(err error) error {
+	return fmt.Errorf("%s was not backed up, and earlier backups are unchanged: %w", j.guest, err)
+}
+
+// write stores the snapshot as a backup, or serves it to the program given with --nbd.
+func (j *backupJob) write(ctx context.Context, source archive.Source, parent *archive.Chain) (archive.Backup, error) {
+	var contents guestxml.Contents
+	for _, d := range source.Disks {
+		contents.Disks = append(contents.Disks, d.Target)
+	}
+	if f := source.Firmware; f != nil {
+		contents.Variables, contents.TPM = f.Variables != nil, f.TPM != nil
+	}
+
+	// missing lists what the guest's definition refers to but the backup will not contain.
+	xml, missing, err := guestxml.ForBackup(
+		source.XML, source.PersistentXML, source.Consistency == apiv1.WasOff, contents)
+	if err != nil {
+		return archive.Backup{}, err
+	}
+
+	source.XML = xml
+	bar := j.progress("reading its replica on %s", source.Node)
+	defer bar.End()
+	o := archive.Options{Since: parent, Missing: missing, Define: definition.WithImages, Progress: bar.Set}
+	if j.socket == "" {
+		return archive.Write(ctx, j.dir, source, o)
+	}
+
+	return archive.Export(ctx, j.dir, source, o, func(disks []nbd.Export) error {
+		bar.End()
+		return j.serveNBD(ctx, disks)
+	})
+}

@@ -1,0 +1,92 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+func pruneCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "prune <guest> <directory>",
+		Short: "Remove old backups according to a retention policy",
+		Long: `Remove the backups of a guest that none of the --keep flags selects. A backup stays as long as a
+remaining backup depends on it or another command is reading it. Days, weeks and months count only if they have a
+backup. Damaged backups do not take the place of good ones. Nothing is removed while the manifest of a backup is
+unreadable.`,
+		Example: `  hamgr backup prune web1 /srv/backups --keep-daily 7 --keep-weekly 4 --dry-run
+  hamgr backup prune web1 /srv/backups --keep-last 3`,
+	}
+}
+
+// prunes reports whether the command line contains a retention policy.
+func (j *backupJob) prunes(cmd *cobra.Command) bool {
+	return slices.ContainsFunc([]string{"keep-last", "keep-daily", "keep-weekly", "keep-monthly"}, cmd.Flags().Changed)
+}
+
+func (j *backupJob) checkPolicy() error {
+	if err := j.policy.Validate(); err != nil {
+		advice := "pass a positive number to --keep-last, --keep-daily, --keep-weekly or --keep-monthly"
+		return apiv1.Failure(apiv1.CodeBadRequest, advice, "%v", err)
+	}
+	return nil
+}
+
+func (j *backupJob) runPrune(cmd *cobra.Command) error {
+	if err := j.checkPolicy(); err != nil {
+		return err
+	}
+	if b, single, err := j.singleBackup(); single {
+		if err != nil {
+			return err
+		}
+		advice := "pass the directory that contains it, " + shell.Arg(filepath.Dir(b.Dir))
+		return apiv1.Failure(apiv1.CodeBadRequest, advice, "%s is a single backup", j.dir)
+	}
+
+	if _, err := j.backups(); err != nil {
+		return err
+	}
+	prune := archive.Prune
+	if j.dryRun {
+		prune = archive.Plan
+	}
+
+	verdicts, err := prune(cmd.Context(), j.dir, j.guest, j.policy)
+	if verdicts == nil && err != nil {
+		return fmt.Errorf("no backup was removed: %w", err)
+	}
+
+	printErr := j.Print(verdicts, func(w io.Writer) { describePrune(w, verdicts, j.dryRun) })
+	return cmp.Or(err, printErr)
+}
+
+func describePrune(w io.Writer, verdicts []archive.Verdict, dryRun bool) {
+	var rows [][]string
+	var count int
+	var bytes uint64
+	for _, v := range verdicts {
+		action := "keep"
+		if v.Removed || (dryRun && len(v.Keep) == 0) { // Keep lists the reasons for keeping the backup
+			action, count, bytes = "remove", count+1, bytes+v.Stored()
+		}
+		reasons := printable(strings.Join(v.Keep, ", "))
+		rows = append(rows, []string{printable(v.Name()), kindOf(v.Backup), action, reasons})
+	}
+	command.Table(w, "BACKUP\tTYPE\tACTION\tREASON", rows)
+	verb := "Removed"
+	if dryRun {
+		verb = "Would remove"
+	}
+	fmt.Fprintf(w, "%s %s (%d MiB).\n", verb, countBackups(count), bytes>>20)
+}

@@ -1,0 +1,161 @@
+package backup
+
+import (
+	"encoding/json"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strconv"
+	"testing"
+	"time"
+	_ "time/tzdata"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+var (
+	turnGranted = apiv1.BackupTurn{Granted: true, AgainMS: 1}
+	turnWait    = apiv1.BackupTurn{Reason: "h3 is backing it up", AgainMS: 1}
+	turnSkip    = apiv1.BackupTurn{Skip: true, Reason: "h3 backed it up"}
+)
+
+// scheduleHost is a backupHost that also answers claims. The handlers run under backupHost.mu.
+type scheduleHost struct {
+	*backupHost
+	written map[string]bool // by the guests whose claims have ended
+}
+
+// newScheduleHost gives each guest its responses in order, and repeats the last one. A guest without any is in a
+// cluster that does not know claims.
+func newScheduleHost(t *testing.T, turns map[string][]apiv1.BackupTurn) *scheduleHost {
+	h := &scheduleHost{newBackupHost(t), map[string]bool{}}
+	status := apiv1.Status{Node: "h1", Index: 1, Protections: make([]apiv1.ProtectionStatus, 1)}
+	status.Protections[0].Domain = "diskless"
+	for guest := range turns {
+		p := core.Protection{Order: core.Order{Domain: guest, Disks: true}}
+		status.Protections = append(status.Protections, apiv1.ProtectionStatus{Protection: p})
+	}
+
+	h.status = status
+	h.mux.HandleFunc("POST /v1/protections/{guest}/backup-claim", func(w http.ResponseWriter, r *http.Request) {
+		var q apiv1.BackupClaimRequest
+		json.NewDecoder(r.Body).Decode(&q)
+		guest := r.PathValue("guest")
+		if q.End {
+			h.written[guest] = q.Written
+		}
+		if len(turns[guest]) == 0 {
+			refuse(w, apiv1.Failure("older-host", "", "h3 runs an older hamgr"))
+			return
+		}
+		json.NewEncoder(w).Encode(turns[guest][0])
+		if len(turns[guest]) > 1 {
+			turns[guest] = turns[guest][1:]
+		}
+	})
+
+	h.mux.HandleFunc("POST /v1/guests/solo/snapshots", func(w http.ResponseWriter, _ *http.Request) {
+		refuse(w, apiv1.Failure(apiv1.CodeConflict, "", "solo has no complete replica"))
+	})
+	return h
+}
+
+func refuse(w http.ResponseWriter, e *apiv1.Error) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(e.Status())
+	json.NewEncoder(w).Encode(map[string]any{"error": e})
+}
+
+func (h *scheduleHost) wantWritten(want map[string]bool) {
+	h.Helper()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !reflect.DeepEqual(h.written, want) {
+		h.Errorf("the claims have ended with %v, want %v", h.written, want)
+	}
+}
+
+func TestBackupAllSharesTheWork(t *testing.T) {
+	h := newScheduleHost(t, map[string][]apiv1.BackupTurn{
+		"mine": {turnGranted}, "theirs": {turnWait, turnSkip}, "orphan": {turnWait, turnWait, turnGranted},
+		"solo": {turnGranted}, "older": nil,
+	})
+	h.want(1, "backup --all DIR --once-per 24h", "mine is backed up", "orphan is backed up", "older is backed up",
+		"theirs is skipped: h3 backed it up", "solo failed: solo has no complete replica", "failed for 1 of 5 guests")
+	h.wantWritten(map[string]bool{"mine": true, "orphan": true, "older": true, "theirs": false, "solo": false})
+	if dirs, _ := filepath.Glob(h.dir + "/*"); len(dirs) != 3 {
+		t.Errorf("got the backups %q, want three", dirs)
+	}
+	h.want(0, "backup theirs DIR --once-per 24h -o json", `"skipped": "h3 backed it up"`)
+	h.want(4, "backup solo DIR --once-per 24h", "no complete replica")
+	h.want(1, "backup --all DIR -o json", `"error": "solo has no complete replica"`, "/theirs-2020")
+	h.want(0, "backup mine DIR --once-per 24h", "mine is backed up")
+	if r := h.lastReport(); r.Node != "h1" || filepath.Dir(r.Path) != h.dir {
+		t.Errorf("got the report %+v, want the place of the backup", r)
+	}
+}
+
+func TestBackupAllNeedsTheCurrentGuests(t *testing.T) {
+	h := newBackupHost(t)
+	h.status = apiv1.Status{Node: "h1"}
+	h.want(5, "backup --all DIR", "current list of guests")
+}
+
+func TestScheduledBackupUsage(t *testing.T) {
+	h := newBackupHost(t)
+	h.want(2, "backup --all web1 DIR", "the only argument")
+	h.want(2, "backup list DIR --all", "--all cannot be used")
+	h.want(1, "backup --all DIR --restore", "cannot be used together")
+	h.want(2, "backup --all DIR --since web1-1", `must be "last"`)
+	h.want(2, "backup web1 DIR --once-per 48h", "between 1m and 24h")
+}
+
+func TestPeriodStart(t *testing.T) {
+	at := func(hour, minute int) time.Time {
+		return time.Date(2030, 1, 2, hour, minute, 0, 0, time.FixedZone("", 5*3600+1800))
+	}
+	for period, want := range map[time.Duration]time.Time{
+		day: at(0, 0), 6 * time.Hour: at(12, 0), time.Hour: at(14, 0),
+	} {
+		if got := periodStart(at(14, 10), period); !got.Equal(want) {
+			t.Errorf("%v: got %v, want %v", period, got, want)
+		}
+	}
+}
+
+// Summer time begins in Berlin on 28 March 2027.
+func springDay(t *testing.T, hour int) time.Time {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	check.Must(t, err)
+	return time.Date(2027, time.March, 28, hour, 0, 0, 0, berlin)
+}
+
+// systemd skips a local time that does not exist. To see that, run:
+//
+//	TZ=Europe/Berlin systemd-analyze calendar --base-time='2027-03-26 12:00' --iterations=3 02:00
+func TestTimersFireWhenSummerTimeBegins(t *testing.T) {
+	for _, name := range []string{"../../package/hamgr-backup.timer", "../../package/hamgr-backup@.timer"} {
+		text, err := os.ReadFile(name)
+		check.Must(t, err)
+		fires := false
+		for _, m := range regexp.MustCompile(`(?m)^OnCalendar=(\d\d):\d\d( UTC)?$`).FindAllStringSubmatch(string(text),
+			-1) {
+			hour, _ := strconv.Atoi(m[1])
+			fires = fires || m[2] != "" || springDay(t, hour).Hour() == hour
+		}
+		if !fires {
+			t.Errorf("%s does not fire on 28 March 2027 in Berlin", name)
+		}
+	}
+}
+
+func TestPeriodsFollowTheWallClock(t *testing.T) {
+	midnight, noon := springDay(t, 0), springDay(t, 12)
+	if got := periodStart(noon, 12*time.Hour); !got.After(midnight) {
+		t.Errorf("the run at %v belongs to the period of %v, so it skips every guest", noon, got)
+	}
+}

@@ -1,0 +1,212 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// restoreConnectTimeout limits the wait for a connection to libvirt.
+const restoreConnectTimeout = time.Minute
+
+// runRestore restores the guest. It needs libvirt, but neither the daemon nor a cluster, because a backup may be all
+// that is left.
+func (j *backupJob) runRestore(cmd *cobra.Command) error {
+	ctx := cmd.Context()
+	if !signal.Ignored(syscall.SIGHUP) { // clean up when an SSH connection breaks, unless the user ran nohup
+		var stop context.CancelFunc
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+		cmd.SetContext(ctx)
+	}
+
+	j.warnIfOutdated(cmd.Context())
+	b, err := j.chooseBackup()
+	if err != nil {
+		return err
+	}
+
+	r, err := j.restoreFrom(cmd, b)
+	if j.host != nil {
+		defer j.host.Close()
+	}
+	if ctx.Err() != nil && err != nil {
+		return ctx.Err()
+	}
+	if _, isAPIError := errors.AsType[*apiv1.Error](err); isAPIError {
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("%s was not restored: %w", j.guest, err)
+	}
+
+	// Tell the daemon, if it is running, that the restored disks are the current ones. Otherwise hamgr protect would
+	// ask whether the guest is meant to run from older disks.
+	requestCtx, cancel := cleanupContext(ctx)
+	defer cancel()
+	_, err = j.Client().DisksHere(requestCtx, b.Domain, &apiv1.DisksRequest{KeepOlder: true})
+	for _, warning := range r.Warnings {
+		j.warn("%s", warning)
+	}
+
+	if j.rollback != nil {
+		return j.rollback.finish(ctx, r, err)
+	}
+	return j.Print(r, func(w io.Writer) {
+		r.describe(w)
+		fmt.Fprintf(w, "Next: virsh start %[1]s, and hamgr protect %[1]s\n", shell.Arg(r.Domain))
+	})
+}
+
+func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restoreResult, err error) {
+	ctx := cmd.Context()
+	r = restoreResult{Domain: b.Domain, From: b.Dir, Time: b.Time}
+	chain, err := b.OpenChain(ctx)
+	if err != nil {
+		return r, err
+	}
+	defer chain.Close()
+
+	if err := chain.Validate(); err != nil {
+		return r, err
+	}
+	guest, err := j.readGuest(b, &r)
+	if err != nil {
+		return r, err
+	}
+
+	if j.rollback != nil {
+		guest.MayRun, guest.Autostart = true, nil // The cluster keeps the autostart setting of a protected guest.
+		err = j.rollback.checkGuest(ctx, b)
+	} else {
+		err = j.checkCluster(ctx, &guest, &r)
+	}
+	if err != nil {
+		return r, err
+	}
+
+	cfg, _ := config.Load(config.DefaultPath, "") // the defaults apply if there is no configuration
+	guest.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
+	connectCtx, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
+	defer cancel()
+	if j.host, err = virt.Open(connectCtx, cfg.LibvirtURI); err != nil {
+		return r, err
+	}
+
+	var plan *definition.RestorePlan
+	if j.rollback != nil {
+		plan, err = j.rollback.preview(ctx, guest)
+	} else {
+		plan, err = definition.PlanRestore(ctx, j.host, guest)
+	}
+	if err != nil {
+		return r, err
+	}
+	if err := j.confirm(cmd, b, plan); err != nil {
+		return r, err
+	}
+	err = j.install(ctx, chain, plan, &r)
+	return r, err
+}
+
+// chooseBackup returns the directory itself if it is a backup, and otherwise the newest backup in it.
+func (j *backupJob) chooseBackup() (archive.Backup, error) {
+	if b, single, err := j.singleBackup(); single {
+		return b, err
+	}
+	b, err := archive.Last(j.dir, j.guest, false)
+	switch {
+	case errors.Is(err, archive.ErrNone):
+		return b, j.noBackups()
+	case err != nil:
+		return b, apiv1.Failure(apiv1.CodeFailed, "choose another backup from hamgr backup list", "%v", err)
+	}
+	return b, nil
+}
+
+// readGuest reads everything but the disks from the backup, and notes what the backup lacks.
+func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (definition.FromBackup, error) {
+	guest := definition.FromBackup{Name: b.Domain, UUID: b.UUID, Autostart: b.Autostart}
+	var err error
+	guest.XML, guest.Firmware, err = b.Guest(!j.skipFirmware)
+	if errors.Is(err, archive.ErrFirmware) {
+		advice := "restore another backup, or pass --skip-firmware to restore only the disks and the definition"
+		return guest, apiv1.Failure(apiv1.CodeFailed, advice, "%s was not restored: %v", j.guest, err)
+	}
+	if err != nil {
+		return guest, err
+	}
+	for _, d := range b.Disks {
+		guest.Targets = append(guest.Targets, d.Target)
+	}
+	r.Missing = b.Missing
+	if b.Legacy() { // older releases did not record what a backup lacks
+		f := guest.Firmware
+		has := guestxml.Contents{Disks: guest.Targets, Variables: f.Variables != nil, TPM: f.TPM != nil}
+		const persistentXML, isOff = "", false // Neither was recorded.
+		_, r.Missing, err = guestxml.ForBackup(guest.XML, persistentXML, isOff, has)
+	}
+	return guest, err
+}
+
+// install copies the disks and defines the guest.
+func (j *backupJob) install(
+	ctx context.Context, chain *archive.Chain, plan *definition.RestorePlan, r *restoreResult,
+) error {
+	dir, err := filepath.Abs(j.disks)
+	if err != nil {
+		return err
+	}
+	lock, err := plan.Lock()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+
+	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
+		j.warn("%s did not exist and is being created", dir)
+	}
+	owner, err := plan.ImageOwner(ctx)
+	if err != nil {
+		return err
+	}
+
+	bar := j.progress("restoring %s", chain.Name())
+	r.Images, err = chain.ExtractFor(ctx, owner, dir, bar.Set)
+	bar.End()
+	if err != nil {
+		return err
+	}
+	if j.rollback != nil {
+		plan, err = j.rollback.prepare(ctx, plan, r.Images)
+	}
+	if err == nil {
+		r.Previous, err = plan.Install(ctx, r.Images)
+		r.Warnings = append(r.Warnings, plan.Warnings...)
+	}
+	if errors.Is(err, definition.ErrOutcomeUnknown) {
+		advice := fmt.Sprintf("the new images remain in %s; repeat the restore before you start the guest", dir)
+		return apiv1.Failure(apiv1.CodeFailed, advice, "%s may not have been restored: %v", j.guest, err)
+	}
+	if err != nil {
+		defer j.rollback.abort(ctx)
+		return errors.Join(err, archive.RemoveImages(r.Images))
+	}
+	return nil
+}

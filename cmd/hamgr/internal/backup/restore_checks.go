@@ -1,0 +1,87 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// checkCluster refuses to restore a guest that is protected or running. If the cluster cannot be asked, it only adds a
+// warning to r. It also leaves autostart off if the guest is defined on another host.
+func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBackup, r *restoreResult) error {
+	status, lookupErr := j.Client().Status(ctx)
+	for _, p := range status.Protections {
+		if p.Domain == guest.Name {
+			return apiv1.Failure(apiv1.CodeConflict,
+				"use hamgr rollback; or shut it down, and run hamgr unprotect "+shell.Arg(p.Domain),
+				"%s is still protected: it is %s on %s", p.Domain, p.Phase, p.Primary)
+		}
+	}
+
+	guests, err := client.Get[[]apiv1.HostGuest](ctx, j.Client(), "/v1/guests")
+	if lookupErr == nil {
+		lookupErr = errors.Join(status.Known(), err)
+	}
+	if lookupErr != nil {
+		r.Warnings = append(r.Warnings,
+			"the cluster could not be asked about the guest; make sure that it does not run on another host")
+	}
+	for _, g := range guests {
+		switch {
+		case g.UUID != guest.UUID:
+		case g.Running:
+			return apiv1.Failure(apiv1.CodeConflict, "shut it down first", "%s is running on %s", g.Domain, g.Node)
+		case g.Node != status.Node && guest.Autostart != nil && *guest.Autostart:
+			guest.Autostart = nil
+			r.Warnings = append(r.Warnings, fmt.Sprintf(
+				"autostart was not enabled, because the guest is also defined on %s and could start twice", g.Node))
+		}
+	}
+
+	return nil
+}
+
+// confirm asks before the restore replaces a definition or lets the guest use the host's files.
+func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *definition.RestorePlan) error {
+	if access := slices.Concat(plan.Privileges, plan.Reads); len(access) > 0 {
+		fmt.Fprintf(j.ErrOut, "The definition in the backup gives %s access to the following on this host:\n", j.guest)
+		for _, what := range access {
+			fmt.Fprintln(j.ErrOut, " ", printable(what))
+		}
+	}
+
+	if len(plan.Privileges) > 0 && !j.trustDefinition {
+		return apiv1.Failure(apiv1.CodeRefused, "if the guest is meant to have it, pass --trust-definition",
+			"%s was not restored, because a modified backup could use this access to take over the host", j.guest)
+	}
+	var questions []string
+	if j.rollback != nil {
+		questions = append(questions, j.rollback.question(b, plan))
+	}
+	if plan.Replaces && j.rollback == nil {
+		questions = append(questions, fmt.Sprintf("%s is defined on this host and would go back to %s. "+
+			"Its current images and a copy of its definition are kept.", j.guest, b.Time.Format(time.RFC3339)))
+	}
+	if plan.ReplacesTPM && j.rollback == nil {
+		questions = append(questions, "Its TPM state is replaced, and a copy is kept.")
+	}
+	if len(plan.Reads) > 0 && !j.trustDefinition {
+		questions = append(questions, j.guest+" would be able to read the files listed above.")
+	}
+	if len(questions) == 0 {
+		return nil
+	}
+	return command.ConfirmOrYes(cmd, "pass --yes to confirm", "%s", strings.Join(questions, " "))
+}

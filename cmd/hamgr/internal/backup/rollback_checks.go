@@ -1,0 +1,89 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	hostchecks "github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// checkGuest checks that the guest is the one in the backup, and that it is on this host or can be moved here.
+func (r *rollback) checkGuest(ctx context.Context, b archive.Backup) error {
+	canWrite := func() error { return unix.Faccessat(unix.AT_FDCWD, r.disks+"/.", unix.W_OK, unix.AT_EACCESS) }
+	if err := asuser.OrOwner(r.disks, canWrite); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("--disks %s: %w", r.disks, err)
+	}
+	p, here, err := r.locate(ctx)
+	switch {
+	case err != nil:
+		return err
+	case p.UUID != b.UUID:
+		return apiv1.Failure(apiv1.CodeConflict, "choose another backup from hamgr backup list",
+			"the backup is of an earlier guest named %s", r.guest)
+	case !r.Local():
+		return apiv1.Failure(apiv1.CodeBadRequest, "leave out --url", "a rollback needs the daemon of this host")
+	case p.Phase == core.Lost:
+		return apiv1.Failure(apiv1.CodeConflict, "see hamgr explain "+shell.Arg(r.guest)+
+			"; to give up its disks, use hamgr unprotect and hamgr restore", "%s is lost", r.guest)
+	case p.Primary != here && p.Phase == core.Off:
+		return apiv1.Failure(apiv1.CodeConflict, "run this command there, or start the guest first",
+			"%s is off on %s", r.guest, p.Primary)
+	case p.Primary != here:
+		r.moveTo = here
+	}
+	return nil
+}
+
+// preview plans the restore wherever the guest runs, and checks that this host has what the result needs.
+func (r *rollback) preview(ctx context.Context, from definition.FromBackup) (plan *definition.RestorePlan, err error) {
+	r.from = from
+	var xml string
+	if r.moveTo == "" {
+		plan, err = definition.PlanRestore(ctx, r.host, from)
+	} else if xml, err = r.steps().GuestDefinition(ctx, r.guest); err == nil {
+		plan, err = definition.PreviewRestore(ctx, r.host, from, xml)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if xml, err = plan.Definition(nil); err != nil {
+		return nil, err
+	}
+	found, err := hostchecks.CheckBoot(ctx, r.host, xml)
+	if err == nil && found.Err() != nil {
+		err = r.cannotStart(found.Err())
+	}
+	return plan, err
+}
+
+func (r *rollback) cannotStart(why error) error {
+	return apiv1.Failure(apiv1.CodeRefused, "the guest is unchanged; fix this, or choose another backup",
+		"%s was not rolled back, because the backup could not start on this host: %s", r.guest, printable(why.Error()))
+}
+
+// question prints what the rollback would change in the guest's definition, and returns the text to confirm.
+func (r *rollback) question(b archive.Backup, plan *definition.RestorePlan) string {
+	if differences := plan.Differences(); len(differences) > 0 {
+		fmt.Fprintf(r.ErrOut, "The rollback also changes the definition of %s:\n", r.guest)
+		for _, line := range differences {
+			fmt.Fprintln(r.ErrOut, " ", printable(line))
+		}
+	}
+	move := ""
+	if r.moveTo != "" {
+		move = "move to " + r.moveTo + ", "
+	}
+	return fmt.Sprintf("%s will %sshut down and go back to %s. Its current disks are kept.",
+		r.guest, move, b.Time.Format(time.RFC3339))
+}

@@ -1,0 +1,21 @@
+package cluster
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+)
+
+func (a *app) monitor() *cobra.Command {
+	return command.Group(&cobra.Command{
+		Use: "monitor", Short: "Receive reports about failing hosts from external monitors",
+	}, a.relayEvents())
+}
+
+// event is the earlier name of monitor. It was easily confused with events.
+func (a *app) event() *cobra.Command {
+	c := a.monitor()
+	c.Use, c.Hidden = "event", true
+	c.AddCommand(a.sendEvent())
+	return c
+}

@@ -1,0 +1,17 @@
+// Package console contains hamgr console, which connects to the serial console or the display of a guest.
+package console
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+)
+
+// app adds the commands of this package to the state that all commands share.
+type app struct{ *command.App }
+
+// Commands returns the commands of this package.
+func Commands(shared *command.App) []*cobra.Command {
+	a := &app{shared}
+	return []*cobra.Command{a.console()}
+}

@@ -1,0 +1,89 @@
+package guest
+
+import (
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/guestfile"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+func (a *app) apply() *cobra.Command {
+	var out applyResult
+	var prune bool
+	var limit time.Duration
+	c := &cobra.Command{
+		Use: "apply <file>", Short: "Protect guests as described in a YAML file",
+		Args: cobra.ExactArgs(1),
+		Long: `Compare a YAML file with the current protection policies, show the differences and apply them. The keys
+are the flags of hamgr protect, and an omitted option gets its default. hamgr status -o yaml writes such a file. Pass -
+to read from standard input.
+
+The whole plan is checked against the hosts first. If any check fails, nothing is changed. With --prune, guests are
+unprotected last, and only if all other steps have succeeded. That can still be refused, as with hamgr unprotect, if a
+guest's copies have diverged or its replica may be the only usable copy.
+
+  guests:
+    db1: {probe: "tcp://10.0.0.5:5432", prefer: h1}
+    web1: {after: [db1], anti_affinity: web}
+    mail:`,
+		Example: "  hamgr status -o yaml > guests.yaml\n  hamgr apply guests.yaml --dry-run\n  hamgr apply guests.yaml",
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if out.Steps, out.Others, err = a.planApply(cmd, args[0], prune); err != nil {
+				return err
+			}
+			a.PrintText(func(w io.Writer) { showSteps(w, out) })
+			if err := a.checkPlan(cmd.Context(), out.Steps); err != nil {
+				return err
+			}
+			status := 0
+			if len(out.Steps) > 0 && !out.DryRun {
+				if err := command.Confirm(cmd, "This changes the protection of %d guests.", len(out.Steps)); err != nil {
+					return err
+				}
+				status = a.runSteps(cmd, out.Steps, limit)
+			}
+			return a.Finish(out, status)
+		},
+	}
+
+	c.Flags().BoolVar(&out.DryRun, "dry-run", false,
+		"check the plan and show the differences, without changing anything")
+	c.Flags().BoolVar(&prune, "prune", false, "also unprotect guests that are not in the file")
+	c.Flags().DurationVar(&limit, "timeout", command.SyncTimeout,
+		"how long to wait for each guest; the default restarts while its copy runs, which continues in any case")
+	return command.WithYesFlag(c)
+}
+
+// planApply reads the file at path, or standard input for "-", and compares it with the cluster's protections. It
+// returns the steps to take, and the protected guests that are not in the file.
+func (a *app) planApply(cmd *cobra.Command, path string, prune bool) ([]guestfile.Step, []string, error) {
+	input := cmd.InOrStdin()
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, nil, apiv1.Failure(apiv1.CodeNotFound, "hamgr status -o yaml writes such a file", "%v", err)
+		}
+		defer f.Close()
+		input = f
+	}
+
+	file, err := guestfile.Read(input)
+	if err != nil {
+		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "hamgr apply --help has an example", "%s: %v", path, err)
+	}
+	s, err := a.LoadedStatus(cmd.Context())
+	if err != nil {
+		return nil, nil, err
+	}
+
+	steps, others, err := file.Plan(s, prune)
+	if err != nil {
+		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "nothing was changed", "%s: %v", path, err)
+	}
+	return steps, others, nil
+}

@@ -1,0 +1,68 @@
+package guest
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+func (a *app) grow() *cobra.Command {
+	job := soloJob{app: a, period: 2 * time.Minute}
+	c := &cobra.Command{
+		Use: "grow <guest> <disk> <size>", Args: cobra.ExactArgs(3),
+		Short: "Enlarge a disk of a running guest, wherever it runs",
+		Long: `Enlarge a disk of a running, protected guest. The size is the new total, or with + the space to add. It needs
+one of the units M, G or T, which are powers of 1024. A disk is never made smaller.
+
+The guest cannot fail over until its memory has been copied to the backup host again. The data on its disks is not sent
+again, unless it has overlays on shared storage. Afterwards, grow the partition and the file system in the guest.`,
+		Example:           "  hamgr grow web1 vda 40G\n  hamgr grow web1 vda +10G",
+		ValidArgsFunction: a.CompleteOneProtected,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			q, err := parseGrowth(args[2])
+			if err != nil {
+				return err
+			}
+			job.guest, q.Disk = args[0], args[1]
+			g, err := job.grow(cmd, q)
+			if err != nil {
+				return err
+			}
+			return a.Printf(g,
+				"%s of %s has %d MiB (before: %d); now grow its partition and file system in the guest\n",
+				g.Disk, g.Domain, g.NewBytes>>20, g.OldBytes>>20)
+		},
+	}
+
+	c.Flags().DurationVar(&job.timeout, "timeout", command.SyncTimeout,
+		"how long to wait for protection afterwards; the default restarts while a copy runs")
+	return command.WithYesFlag(c)
+}
+
+// grow checks the request first, so that a mistake does not cost the guest its replica.
+func (j *soloJob) grow(cmd *cobra.Command, q apiv1.GrowRequest) (g apiv1.Growth, err error) {
+	const ext4Limit = 16 << 40
+	ctx := cmd.Context()
+	send := func() error {
+		return j.Client().Do(ctx, http.MethodPost, command.ProtectionPath(j.guest)+"/grow", q, &g)
+	}
+	q.DryRun = true
+	if err := send(); err != nil || g.NewBytes == g.OldBytes {
+		return g, err
+	}
+	p, err := j.GuestStatus(ctx, j.guest)
+	if err == nil && g.OldBytes < ext4Limit && g.NewBytes >= ext4Limit {
+		err = command.ConfirmOrYes(cmd, "pass --yes to confirm",
+			"A backup host with ext4 cannot hold a disk of 16 TiB or more.")
+	}
+	if err != nil {
+		return g, err
+	}
+	q = apiv1.GrowRequest{Disk: q.Disk, Bytes: g.NewBytes}
+	err = j.during(ctx, p.Protection, send)
+	return g, withoutSoloStatus(err)
+}

@@ -1,0 +1,84 @@
+package guest
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+func (a *app) solo() *cobra.Command {
+	job := soloJob{app: a}
+	var force bool
+	c := &cobra.Command{
+		Use:   "solo <guest> [-- <command> ...]",
+		Short: "Run a guest without its replica for a while, to work with virsh",
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch n := cmd.ArgsLenAtDash(); {
+			case n < 0 && len(args) > 1:
+				return errors.New("put -- before the command, as in hamgr solo GUEST -- virsh list")
+			case n < 0 || n == len(args):
+				return cobra.ExactArgs(1)(cmd, args)
+			case n != 1:
+				return errors.New("expected exactly one guest before --")
+			}
+			return nil
+		},
+		Long: `Run a guest without its replica for a while. This allows operations that QEMU refuses while the guest is
+protected: backing up disks with virsh, taking snapshots, attaching and detaching devices, and resizing disks. If the
+host fails during that time, the guest is lost. hamgr first checks that the guest could get a new replica afterwards.
+
+If you pass a command, hamgr runs it once the checkpoints have stopped, and protects the guest again when it exits,
+however long it takes. The exit code is the command's, or 125 if hamgr did not run it. If the guest is off or
+unprotected, the command simply runs. hamgr refuses to run the command where it could see outdated disks of the guest,
+such as on the host that had the guest before a failover. The variable HAMGR_HOST contains the guest's current host.
+
+Without a command, replication resumes when --for expires or you run hamgr protect. A running libvirt backup job
+delays this. Usually only the blocks that were written in the meantime are copied. After you add a disk, resize a
+block device or leave an external snapshot in place, both hosts read all data to find the changes.`,
+		Example: `  hamgr solo web1 -- virsh attach-disk web1 /srv/data.raw vdb --live --config
+  hamgr solo web1 -- ssh web1 fstrim -av
+  hamgr solo web1 --for 2h`,
+		ValidArgsFunction: a.CompleteOneProtected,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if job.period < time.Second {
+				return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 30m or 1h",
+					"--for %s is too short", job.period)
+			}
+			job.guest, job.checkFirst = args[0], !force
+			if len(args) > 1 {
+				return job.run(cmd.Context(), args[1:])
+			}
+
+			p, err := job.request(cmd.Context(), job.period)
+			if err != nil {
+				return err
+			}
+			p, err = a.waitForSolo(cmd.Context(), p)
+			if err != nil {
+				return err
+			}
+
+			return a.Print(p, func(w io.Writer) {
+				fmt.Fprintf(w, "%s runs without a replica until %s; run hamgr protect %s to protect it sooner\n",
+					p.Domain, p.Alone.Local().Format(command.TimeLayout), shell.Arg(p.Domain))
+			})
+		},
+	}
+
+	f := c.Flags()
+	f.DurationVar(&job.period, "for", time.Hour,
+		"how long to suspend replication (at most 24h); with a command, a fallback in case hamgr solo is killed")
+	f.DurationVar(&job.timeout, "timeout", 10*time.Minute,
+		"how long to wait for protection after the command; the default restarts while a copy runs")
+	f.BoolVar(&force, "force", false, "give up the replica even if no host could hold a new one")
+	f.BoolVar(&job.ignoreOutdatedDisks, "ignore-outdated-disks", false,
+		"run the command even if it could see outdated disks")
+	return c
+}

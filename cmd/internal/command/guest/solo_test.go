@@ -1,0 +1,73 @@
+package guest
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
+)
+
+// TestWhileSolo checks that a command runs while checkpoints are stopped, and that its exit status and output are
+// passed on.
+func TestWhileSolo(t *testing.T) {
+	const orders = "PATCH /v1/protections/web1"
+	for _, c := range []struct {
+		what          string
+		command       []string
+		before        func(*apiv1.ProtectionStatus)
+		code          int
+		out, errOut   string
+		began, ended  int
+		isUnprotected bool
+	}{
+		{"a command that succeeds", []string{"sh", "-c", "echo done --wait 30m"}, nil, 0, "done --wait 30m\n", "web1 is protected: h1 -> h2", 1, 1, false},
+		{"one that fails", []string{"sh", "-c", "exit 7"}, nil, 7, "", "", 1, 1, false},
+		{"one that is killed", []string{"sh", "-c", "kill -9 $$"}, nil, 137, "", "", 1, 1, false},
+		{"one that is not there", []string{"no-such-program"}, nil, command.ExitNotRun, "", "no-such-program", 1, 1, false},
+		{"a guest that its user has made solo", []string{"true"}, func(p *apiv1.ProtectionStatus) { p.Alone = time.Now().Add(time.Hour) }, 0, "", "", 0, 0, false},
+		{"a guest without protection", []string{"sh", "-c", "exit 3"}, nil, 3, "", "", 0, 0, true},
+	} {
+		n := newNode(t)
+		n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, c.before)}
+		if c.isUnprotected {
+			n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h3", Leader: "h1", Index: 9}}
+		}
+		n.Answers[orders] = []any{commandtest.Protection(core.Protected, 1, nil).Protections[0].Protection}
+		n.Answers["GET /v1/protections/web1"] = []any{apiv1.Guest{ProtectionStatus: commandtest.Protection(core.Solo, 2, func(p *apiv1.ProtectionStatus) { p.Stats = &apiv1.Stats{} }).Protections[0], AsOf: "1"}}
+		n.Answers["GET /v1/health"] = []any{apiv1.Health{OK: true, Settled: true}}
+		n.Want(t, c.code, c.out, c.errOut, append([]string{"solo", "web1", "--url", n.URL, "--"}, c.command...)...)
+		if began, ended := n.Count(orders+` {"solo_s":3600`), n.Count(orders+` {"solo_s":0`); began != c.began || ended != c.ended {
+			t.Errorf("%s: begun %d times, ended %d times: %s", c.what, began, ended, strings.Join(n.Asked, "\n"))
+		}
+	}
+}
+
+func TestSoloAsksWhetherTheGuestCanBeProtectedAgain(t *testing.T) {
+	const change = "PATCH /v1/protections/web1"
+	n := newNode(t)
+	var queries []string
+	serve := n.Config.Handler
+	n.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPatch {
+			queries = append(queries, r.URL.RawQuery)
+		}
+		serve.ServeHTTP(w, r)
+	})
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, nil)}
+	n.Answers[change] = []any{apiv1.Failure(apiv1.CodeRefused, "", "web1 keeps its replica")}
+	n.Want(t, 1, "", "web1 keeps its replica", "solo", "web1")
+	n.Want(t, 1, "", "", "solo", "web1", "--force")
+	code, out, errOut := n.Hamgr(t, "solo", "web1", "--url", n.URL, "--", "echo", "ran")
+	if code != command.ExitNotRun || out != "" || strings.Contains(errOut, "not protected again") {
+		t.Errorf("got the exit code %d and %q, %q", code, out, errOut)
+	}
+	if want := []string{"keep-protectable", "", "keep-protectable"}; !slices.Equal(queries, want) {
+		t.Errorf("got the queries %q, want %q", queries, want)
+	}
+}

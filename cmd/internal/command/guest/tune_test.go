@@ -1,0 +1,52 @@
+package guest
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
+)
+
+// TestTune checks that the expected gain is shown, and that nothing changes without confirmation.
+func TestTune(t *testing.T) {
+	n := newNode(t)
+	could := apiv1.Tuning{Domain: "web1", Node: "h1", Running: true, Changes: []apiv1.Change{
+		{What: "serial controller: 3 ports instead of 31", Was: `<controller type="virtio-serial"></controller>`, Is: `<controller type="virtio-serial" ports="3"></controller>`},
+		{What: "no memory balloon"}, {What: "no random number device", Was: `<rng model="virtio"><backend>/dev/urandom</backend></rng>`}}}
+	could.Expect(10.6, 50)
+	n.Answers["GET /v1/guests/web1/tuning"] = []any{could}
+	n.Want(t, 0, `web1 pauses for 10.6 ms at each checkpoint. These changes would reduce that to about 5 ms:
+  serial controller: 3 ports instead of 31
+  no memory balloon, no random number device
+Without the balloon, virsh setmem cannot resize the running guest.
+Without the random number device, an old guest system may boot more slowly.
+To apply them, run: hamgr tune web1 --yes
+`, "", "tune", "web1")
+	n.Want(t, 0, `  - <controller type="virtio-serial"/>
+  + <controller type="virtio-serial" ports="3"/>
+  - <rng model="virtio"><backend>/dev/urandom</backend></rng>
+`, "", "tune", "web1", "--diff")
+	n.Want(t, 0, `"expected_ms": 5.3`, "", "tune", "web1", "-o", "json")
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, nil)}
+	n.Want(t, 0, "\nhamgr tune web1 would shorten its pauses from 10.6 to about 5 ms\n", "", "status", "web1")
+
+	done := could
+	done.Done = true
+	n.Answers["POST /v1/guests/web1/tuning"] = []any{done}
+	n.Want(t, 0, "Updated the definition of web1. These changes make its pauses about 50% shorter:\n", "", "tune", "web1", "--yes")
+	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/guests/web1/tuning {}` {
+		t.Errorf("got the request %s, want a tuning without options", got)
+	}
+	done.Left = []string{"video: VGA instead of virtio"}
+	n.Answers["POST /v1/guests/web1/tuning"] = []any{done}
+	n.Want(t, 0, "Not reverted, because it was edited later: video: VGA instead of virtio\n", "", "tune", "web1", "--undo")
+	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/guests/web1/tuning {"undo":true}` {
+		t.Errorf("got the request %s, want an undo", got)
+	}
+	n.Want(t, 1, "", "--undo and --yes cannot be used together", "tune", "web1", "--undo", "--yes")
+
+	n.Answers["GET /v1/guests/web1/tuning"] = []any{apiv1.Failure(apiv1.CodeNotFound, "is the other side of another version?", "there is no GET /v1/guests/web1/tuning in this API")}
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Index: 1}}
+	n.Want(t, 1, "", "hamgr on h1 is too old to tune a guest\n  upgrade hamgr on h1 first\n", "tune", "web1")
+}

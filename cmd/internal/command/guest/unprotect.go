@@ -1,0 +1,104 @@
+package guest
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+func (a *app) unprotect() *cobra.Command {
+	var force bool
+	var move apiv1.DiskMoveRequest
+	cmd := &cobra.Command{
+		Use: "unprotect <guest>", Short: "Stop protecting a guest", Args: cobra.ExactArgs(1),
+		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
+		Long: `Stop protecting a guest and delete its replica. The guest keeps running.
+
+After a failover or a move, a guest runs from raw images that it reaches through hamgr's disk_dir. Use --disks to move
+them to a storage pool or a directory while the guest is running. They get their original names and formats back.
+Existing files are never overwritten.`,
+		ValidArgsFunction: a.CompleteOneProtected,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			// The replica of a lost guest may be its last copy. The lookup is skipped if there would be no prompt.
+			if force || (command.Interactive(cmd) && a.isLost(cmd.Context(), args[0])) {
+				err := command.Confirm(cmd, "The replica of %s will be deleted. It may be the only copy.", args[0])
+				if err != nil {
+					return err
+				}
+			}
+
+			if move.Dir != "" {
+				if _, err := a.planMove(cmd.Context(), args[0], move); err != nil {
+					return err
+				}
+			}
+
+			p, err := a.Client().Unprotect(cmd.Context(), args[0], force)
+			if err != nil {
+				return err
+			}
+			p.Domain = args[0]
+			var moved apiv1.DiskMove
+			if move.Dir != "" {
+				if moved, err = a.moveDisks(cmd.Context(), p.Domain, move); err != nil {
+					return fmt.Errorf("%s is no longer protected, but its disks were not moved: %w", p.Domain, err)
+				}
+			}
+
+			return a.Print(p, func(w io.Writer) {
+				fmt.Fprintln(w, p.Domain, "is no longer protected")
+				if move.Dir != "" {
+					showMoved(w, moved)
+				} else if p.Disks {
+					a.showDisksInDiskDir(cmd.Context(), w, p.Domain)
+				}
+				if p.Autostart {
+					fmt.Fprintln(w, "hamgr is restoring its libvirt autostart, which was off during the protection. "+
+						"If you do not want that, run virsh autostart --disable once virsh dominfo shows it enabled.")
+				}
+				if p.Shared != "" && !p.CopyShared { // its writes to shared storage went to overlays
+					fmt.Fprintf(w, "Its writes to %s are being merged into the shared images. "+
+						"Keep its host running until virsh domblklist shows those images again.\n", p.Shared)
+					fmt.Fprintln(w,
+						"The merge waits while the storage is unreachable, or while another host holds a lock "+
+							"on the images. hamgr status shows a warning in that case.")
+				}
+			})
+		},
+	}
+
+	addMoveFlags(cmd, "disks", &move)
+	cmd.Flags().BoolVar(&force, "force", false,
+		"proceed even if the host is unreachable, the copies have diverged or the replica is the only usable copy")
+	return command.WithYesFlag(cmd)
+}
+
+func (a *app) isLost(ctx context.Context, name string) bool {
+	p, err := a.GuestStatus(ctx, name)
+	return err == nil && p.Phase == core.Lost
+}
+
+// showDisksInDiskDir lists the guest's disks in disk_dir. It prints nothing if the host does not respond in time.
+func (a *app) showDisksInDiskDir(ctx context.Context, w io.Writer, guest string) {
+	ctx, cancel := context.WithTimeout(ctx, command.ResponseTimeout)
+	defer cancel()
+	g, _ := a.Client().Disks(ctx, guest, nil)
+	// Keep only the raw images that hamgr has created (Own). Its other files are overlays of images on shared storage,
+	// and are merged into those images.
+	images := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" })
+	for _, d := range images {
+		fmt.Fprintf(w, "Its disk %s is %s on %s.\n", d.Target, d.Newest, g.Node)
+	}
+	if len(images) > 0 {
+		fmt.Fprintf(w, "To move its disks elsewhere in their original format, run hamgr disks %s --move POOL.\n",
+			shell.Arg(guest))
+	}
+}

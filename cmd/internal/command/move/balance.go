@@ -1,0 +1,105 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// balanceOptions apply to each move of hamgr balance.
+type balanceOptions struct {
+	limit   time.Duration
+	noSeed  bool
+	consent *core.Consent // to the plan that the user has seen
+}
+
+func (a *app) balance() *cobra.Command {
+	out := balanceResult{Moved: []string{}}
+	var options balanceOptions
+	c := &cobra.Command{
+		Use: "balance [<guest> ...]", Short: "Move guests back to their preferred hosts",
+		Long: `Move guests back to their preferred hosts, one at a time.
+
+The whole plan is checked against the hosts first. A guest stays where it is if its preferred host cannot run it or
+has too little memory. If a move fails, the command continues with the next guest and exits with an error at the
+end. It stops early only if a guest is left without a replica.
+
+The preferred host is set with hamgr protect --prefer. By default it is the host on which the guest was protected,
+or the target of its last hamgr move. Drains, reboots and failovers do not change it.`,
+		Example: `  hamgr balance --dry-run
+  hamgr balance
+  hamgr balance web1`,
+		ValidArgsFunction: a.CompleteOneProtected,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s, err := a.LoadedStatus(cmd.Context())
+			if err != nil {
+				return err
+			}
+			if out.Moves, out.Plan, err = a.planBalance(cmd.Context(), s, args, options); err != nil {
+				return err
+			}
+			a.PrintText(func(w io.Writer) { showMoves(w, out) })
+			moves := slices.DeleteFunc(slices.Clone(out.Moves), func(m core.PlannedMove) bool {
+				return m.Obstacle != ""
+			})
+			if len(moves) == 0 || out.DryRun {
+				return a.Finish(out, 0)
+			}
+
+			a.warnAboutLimits(s, nil)
+			questions := allowance{}.questions(out.Plan, core.Harm{Reboot: true, NoReplica: true})
+			err = confirmHarm(cmd, questions,
+				"Each guest is unprotected while its memory is copied, before and after its move.")
+			if err != nil {
+				return err
+			}
+			options.consent = allowance{}.consentTo(s, out.Plan)
+			status := a.runBalance(cmd, moves, options, &out)
+			return a.Finish(out, status)
+		},
+	}
+	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "only show what would move")
+	addNoSeedFlag(c, &options.noSeed)
+	c.Flags().DurationVar(&options.limit, "timeout", 2*command.SyncTimeout,
+		"how long to wait for each guest; the default restarts while a copy runs")
+	return command.WithYesFlag(c)
+}
+
+// planBalance returns a move for each of the named guests, or of all guests, that is not on its preferred host.
+func (a *app) planBalance(
+	ctx context.Context, s apiv1.Status, names []string, o balanceOptions,
+) ([]core.PlannedMove, []core.GuestPlan, error) {
+	if s.Stale != nil {
+		return nil, nil, apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader",
+			"%s", s.Stale.Reason)
+	}
+	for _, name := range names {
+		if _, err := s.Guest(name); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	plans, err := a.askForPlan(ctx, apiv1.Work{Balance: true, Guests: names, NoSeed: o.noSeed})
+	if errors.Is(err, errNoPlanner) {
+		moves, err := a.estimateBalance(ctx, s, names)
+		return moves, nil, err
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	moves := []core.PlannedMove{}
+	for _, p := range plans {
+		moves = append(moves, core.PlannedMove{
+			Domain: p.Domain, From: p.From, To: p.To, Reboots: p.Reboot != "", Obstacle: p.Stays,
+		})
+	}
+	return moves, plans, nil
+}

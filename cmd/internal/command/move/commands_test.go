@@ -1,0 +1,31 @@
+package move
+
+import (
+	"context"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/test/commandtest"
+)
+
+// newNode returns a fake node for the commands to call.
+func newNode(t *testing.T) *commandtest.Node { return commandtest.New(t, run) }
+
+func run(ctx context.Context, args []string, out, errOut io.Writer) int {
+	a := &command.App{Out: out, ErrOut: errOut}
+	return a.Run(ctx, a.Root(AllCommands), args)
+}
+
+// quickLooks shortens the pause between two requests of a waiting command.
+func quickLooks(t *testing.T) {
+	pause := command.PollInterval
+	command.PollInterval = time.Millisecond
+	t.Cleanup(func() { command.PollInterval = pause })
+}
+
+// AllCommands is all.Commands. That package imports this one, so only the external test package can set it.
+var AllCommands func(*command.App) []*cobra.Command

@@ -1,0 +1,139 @@
+package move
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// shutdownRequestTimeout is how long a host that is shutting down tries to begin its drain. Tests shorten it.
+var shutdownRequestTimeout = apiv1.StuckAfter
+
+// drainResult is the output of hamgr drain.
+type drainResult struct {
+	Node   string `json:"node"`
+	State  string `json:"state"`
+	DryRun bool   `json:"dry_run,omitempty"`
+	// Guests and Replicas are the protected guests that were running on the host, or had their replica there.
+	Guests   []string `json:"guests,omitempty"`
+	Replicas []string `json:"replicas,omitempty"`
+	// NotProtected lists those of Guests and Replicas that have no complete replica now.
+	NotProtected []string `json:"not_protected,omitempty"`
+	// Remaining lists the unprotected guests that are still running on the host.
+	Remaining []string `json:"remaining,omitempty"`
+	// Stopped describes the protected guests that are off or lost, and that stay on the host or have a replica there.
+	Stopped []string `json:"stopped,omitempty"`
+	// Exposure is the estimate, made beforehand, of each guest's time without a replica.
+	Exposure map[string]int `json:"exposure_s,omitempty"`
+	// Plan is the leader's prediction for each of Guests and Replicas.
+	Plan []core.GuestPlan `json:"plan,omitempty"`
+	// Consent is the harm that the drain may do. It is absent if the drain is not limited.
+	Consent *core.Consent `json:"consent,omitempty"`
+}
+
+func (a *app) drain() *cobra.Command {
+	var limit time.Duration
+	var q apiv1.DrainRequest
+	var dryRun, await bool
+	var allowed allowance
+	c := &cobra.Command{
+		Use: "drain [<node>]", Args: cobra.MaximumNArgs(1),
+		Short: "Move all guests and replicas off a host for maintenance",
+		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running,
+except for those in restart mode that cannot be migrated. The host receives no new guests or replicas until you run
+hamgr undrain. Unprotected guests are listed, but not moved.
+
+The command first prints what will happen to each guest, and asks on a terminal before a guest is rebooted. Each guest
+stays protected while its disks are copied (seeded) to its next backup host. The guests then take turns, and each is
+without a replica only while its memory is copied.
+
+The drain reboots a guest, or leaves it without a replica, only if the plan has announced that, or if you name the guest
+with --allow-reboot or --allow-no-replica. Otherwise that guest waits, and you can repeat the command with those flags.
+
+The command waits until the host is empty and the affected guests are protected again. It keeps waiting while a seed
+fails, or while the other hosts are unsuitable for a guest's next replica. With only two hosts, the guests run without a
+replica. If you interrupt the command, the drain continues; hamgr undrain cancels it.
+
+With --until-restart, the host returns to service as soon as its daemon restarts, and nothing waits for new
+replicas. The hamgr service uses this when the host shuts down or reboots. Without a terminal, such a drain is not
+limited to its plan, unless you pass --only-allowed or an --allow flag.`,
+		Example: `  hamgr drain h1 --dry-run
+  hamgr drain h1
+  hamgr undrain h1
+  hamgr drain --until-restart h1`,
+		ValidArgsFunction: a.CompleteNodes,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			// A drain during shutdown runs unattended. It needs no confirmation, because the guests must leave anyway.
+			unattended := q.UntilRestart && !dryRun && !command.Interactive(cmd) && !allowed.isSet()
+			requesting := cmd.Context()
+			if unattended { // The guests cannot shut down while this command waits for a daemon that hangs.
+				var cancel func()
+				requesting, cancel = context.WithTimeout(requesting, shutdownRequestTimeout)
+				defer cancel()
+			}
+			s, r, err := a.findDrained(requesting, args)
+			if err != nil {
+				return err
+			}
+			if err := allowed.check(s); err != nil {
+				return err
+			}
+
+			work := apiv1.Work{
+				Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, Allowed: allowed.consent(),
+			}
+			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended)
+			if !unattended {
+				r.Consent = allowed.consentTo(s, r.Plan)
+			}
+			if dryRun {
+				return a.printDrainPlan(cmd.Context(), r, noPlan)
+			}
+			if err := a.confirmDrain(cmd, r, s, allowed, noPlan); err != nil {
+				return err
+			}
+
+			q.Consent = r.Consent
+			if err := a.Client().Drain(requesting, r.Node, q); err != nil {
+				return err
+			}
+			ctx, cancel := a.WithCopyTimeout(cmd.Context(), "", limit, nil)
+			defer cancel()
+			if err := a.waitUntilEmpty(ctx, r.Node, q.UntilRestart); err != nil {
+				return err
+			}
+			r.State = "drained"
+			a.warnAboutRemaining(cmd.Context(), &r)
+			if !cmd.Flags().Changed("wait") {
+				await = !q.UntilRestart
+			}
+			if err := a.checkReplicas(ctx, &r, await); err != nil {
+				return err
+			}
+			return a.Print(r, func(w io.Writer) {
+				if len(r.Stopped) > 0 {
+					fmt.Fprintf(w, "%s is drained, but still holds %s. A guest moves only while it runs, "+
+						"so run hamgr start before you erase this host.\n", r.Node, strings.Join(r.Stopped, ", "))
+					return
+				}
+				fmt.Fprintln(w, r.Node, "is drained: no protected guests or replicas remain")
+			})
+		},
+	}
+	f := c.Flags()
+	f.DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait; the default restarts while a copy runs")
+	f.BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
+	f.BoolVar(&await, "wait", true, "wait until the affected guests are protected again; off with --until-restart")
+	f.BoolVar(&dryRun, "dry-run", false, "show what would be moved, without moving it")
+	addNoSeedFlag(c, &q.NoSeed)
+	allowed.addFlags(a, c)
+	return command.WithYesFlag(c)
+}

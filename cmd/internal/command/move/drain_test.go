@@ -1,0 +1,41 @@
+package move
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
+)
+
+func TestDrainCommand(t *testing.T) {
+	n := newNode(t)
+	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
+	n.Answers["GET /v1/status"] = []any{
+		commandtest.Protection(core.Protected, 1, nil),
+		commandtest.Protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Moving = true }),
+		commandtest.Protection(core.Solo, 2, func(p *apiv1.ProtectionStatus) { p.Primary, p.Backup = "h2", "" }),
+	}
+	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: web1 is moving\n", "drain", "h1")
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Primary, p.Backup = "h2", "h1" })}
+	n.Want(t, 1, "", "h1 is not empty yet: replica of web1", "drain", "h1", "--timeout", "3s")
+}
+
+// TestDrainUntilRestart covers the service's drain at shutdown. The host is emptied, and hands the leadership to
+// another manager if there is one.
+func TestDrainUntilRestart(t *testing.T) {
+	n := newNode(t)
+	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
+	status := func(leader, other string) apiv1.Status {
+		return apiv1.Status{Node: "h1", Index: 9, Leader: leader, Nodes: []apiv1.NodeStatus{
+			{Node: core.Node{Name: "h1"}, Manager: true, State: "alive"}, {Node: core.Node{Name: "h2"}, Manager: true, State: other}}}
+	}
+	n.Answers["GET /v1/status"] = []any{status("h1", "alive"), status("h1", "alive"), status("h2", "alive")}
+	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: transferring cluster leadership\n", "drain", "--until-restart")
+
+	moved := status("h2", "alive")
+	moved.Protections = []apiv1.ProtectionStatus{{Protection: core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Phase: core.Solo}}}}
+	n.Answers["GET /v1/status"] = []any{moved}
+	n.Answers["GET /v1/agent/domains/web1"] = []any{apiv1.DomainInfo{State: "paused"}, apiv1.DomainInfo{State: "shut off"}}
+	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: a copy of web1\n", "drain", "--until-restart")
+}

@@ -1,0 +1,92 @@
+package move
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// printDrainPlan is the dry run of a drain. It fails without a plan, unless the leader never makes any.
+func (a *app) printDrainPlan(ctx context.Context, r drainResult, noPlan error) error {
+	if errors.Is(noPlan, errNoPlanner) {
+		a.Warnf("%v", noPlan)
+		a.showEstimates(r)
+	} else if noPlan != nil {
+		return noPlan
+	}
+
+	r.DryRun = true
+	a.warnAboutRemaining(ctx, &r)
+	return a.Print(r, func(w io.Writer) { showDrainPlan(w, r) })
+}
+
+// confirmDrain prints the plan. On a terminal, it asks before a reboot, and before it drains a host that was not named.
+func (a *app) confirmDrain(cmd *cobra.Command, r drainResult, s apiv1.Status, allowed allowance, noPlan error) error {
+	showPlans(a.ErrOut, r.Plan)
+	questions := allowed.questions(r.Plan, core.Harm{Reboot: true})
+	if noPlan != nil {
+		a.showEstimates(r)
+		questions = allowed.unknownReboots(s, func(p core.Protection) bool {
+			return slices.Contains(r.Guests, p.Domain)
+		})
+	}
+	if noPlan != nil || len(r.Plan) > 0 {
+		a.warnAboutLimits(s, noPlan)
+	}
+
+	otherwise := ""
+	if cmd.Flags().NArg() == 0 {
+		otherwise = "All protected guests and replicas will be moved off " + r.Node + "."
+	}
+	return confirmHarm(cmd, questions, otherwise)
+}
+
+// showEstimates prints the times without a replica, for a drain without a plan.
+func (a *app) showEstimates(r drainResult) {
+	for _, guest := range slices.Sorted(maps.Keys(r.Exposure)) {
+		exposed := time.Duration(r.Exposure[guest]) * time.Second
+		fmt.Fprintf(a.ErrOut, "%s will run without a replica for about %s\n", guest, apiv1.Roughly(exposed))
+	}
+}
+
+func showDrainPlan(w io.Writer, r drainResult) {
+	fmt.Fprintf(w, "Guests to move off %s: %s\n", r.Node, cmp.Or(strings.Join(r.Guests, ", "), "none"))
+	fmt.Fprintf(w, "Replicas to rebuild elsewhere: %s\n", cmp.Or(strings.Join(r.Replicas, ", "), "none"))
+	if len(r.Stopped) > 0 {
+		fmt.Fprintf(w, "Staying, because the guest is not running: %s\n", strings.Join(r.Stopped, ", "))
+	}
+	showPlans(w, r.Plan)
+	fmt.Fprintln(w, "This was a dry run. Nothing was changed.")
+}
+
+// warnAboutRemaining warns about the unprotected guests on the host, which a drain does not move, and lists them in
+// r.Remaining.
+func (a *app) warnAboutRemaining(ctx context.Context, r *drainResult) {
+	ctx, cancel := context.WithTimeout(ctx, command.LookupTimeout)
+	defer cancel()
+	all, err := a.AllGuests(ctx)
+	if err != nil {
+		a.Warnf("cannot check for unprotected guests on %s: %v", r.Node, err)
+	}
+	for _, g := range all {
+		if g.Node == r.Node && g.Running && !g.Protected {
+			r.Remaining = append(r.Remaining, g.Domain)
+		}
+	}
+	if len(r.Remaining) > 0 {
+		a.Warnf("unprotected guests stay on %s and will stop if it shuts down: %s", r.Node,
+			strings.Join(r.Remaining, ", "))
+	}
+}

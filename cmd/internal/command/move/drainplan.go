@@ -1,0 +1,68 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// planDrain adds the leader's plan to r, or returns why there is none. With brief, it waits only a moment for the
+// leader.
+func (a *app) planDrain(ctx context.Context, r *drainResult, s apiv1.Status, w apiv1.Work, brief bool) (err error) {
+	if len(r.Guests)+len(r.Replicas) == 0 && s.Known() == nil {
+		return nil
+	}
+	if brief {
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, time.Second)
+		defer cancel()
+	}
+
+	r.Exposure = map[string]int{}
+	if r.Plan, err = a.askForPlan(ctx, w); errors.Is(err, errNoPlanner) {
+		r.Exposure = estimateDrain(s, w)
+	}
+	for _, p := range r.Plan {
+		if p.ExposedSeconds > 0 {
+			r.Exposure[p.Domain] = p.ExposedSeconds
+		}
+	}
+	return err
+}
+
+// findDrained determines the host to drain, and what it holds.
+func (a *app) findDrained(ctx context.Context, args []string) (s apiv1.Status, r drainResult, err error) {
+	status := a.Client().Status
+	if len(args) == 0 {
+		status = a.StatusOfThisHost
+	}
+	if s, err = status(ctx); err != nil {
+		return s, r, err
+	}
+	r.Node, r.State = s.Node, "in use"
+	if len(args) > 0 {
+		r.Node = args[0]
+	}
+	i := slices.IndexFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == r.Node })
+	switch {
+	case i >= 0 && s.Nodes[i].Drained:
+		r.State = "drained"
+	case i < 0 && len(s.Nodes) > 0 && s.Known() == nil: // the list of nodes is complete, and lacks this one
+		return s, r, s.NoSuchHost(r.Node)
+	}
+	r.Stopped = s.StoppedOn(r.Node)
+	for _, p := range s.Protections {
+		switch {
+		case p.Phase == core.Off || p.Phase == core.Lost:
+		case p.Primary == r.Node:
+			r.Guests = append(r.Guests, p.Domain)
+		case p.Backup == r.Node:
+			r.Replicas = append(r.Replicas, p.Domain)
+		}
+	}
+	return s, r, nil
+}

@@ -1,0 +1,49 @@
+package move
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+// This file implements hamgr failover. The commands move and start send the same request, and share the code that waits
+// for its result (failoverwait.go). A guest's primary is the host that runs it, and its backup host has its replica.
+
+func (a *app) failover() *cobra.Command {
+	var q apiv1.FailoverRequest
+	c := a.withFailoverRequest(&q, &cobra.Command{
+		Use: "failover <guest>", Args: cobra.ExactArgs(1),
+		Short: "Fail a guest over to its backup host",
+		Long: `Fail a guest over to its backup host. hamgr does this automatically when a host fails, so you rarely need
+this command.
+
+With --now, the backup host resumes the guest from the last checkpoint without waiting for the current host. Use it when
+that host is not responding. For a lost guest, this command is the same as hamgr start.
+
+Without --now, the current host hands the guest over. Unlike hamgr move, this prints no plan and asks nothing, even if
+the guest is rebooted or left without a replica. It also lifts the limits of a move that is waiting for your consent.`,
+		Example: "  hamgr failover web1 --now",
+		PreRunE: func(cmd *cobra.Command, args []string) error { return a.confirmLoss(cmd, args[0], q) },
+	})
+	c.Flags().BoolVar(&q.Now, "now", false, "resume from the last checkpoint without waiting for the current host")
+	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false, "same as for hamgr start")
+	_ = c.Flags().MarkHidden("lose-newer-writes")
+	return c
+}
+
+// confirmLoss prompts if the request makes the guest lose writes or recent work.
+func (a *app) confirmLoss(cmd *cobra.Command, guest string, q apiv1.FailoverRequest) error {
+	switch {
+	case q.LoseNewer:
+		if p, err := a.GuestStatus(cmd.Context(), guest); err == nil && p.Spare.Unclean {
+			return command.Confirm(cmd, "%s. %s will boot from that copy. Its last host must be powered off.",
+				p.Spare.Warning(), guest)
+		}
+		return command.Confirm(cmd, "%s will boot from a stale copy of its disks and lose all later writes. "+
+			"Its last host must be powered off.", guest)
+	case q.Now:
+		return command.Confirm(cmd, "%s will lose all work done since its last checkpoint.", guest)
+	}
+	return nil
+}

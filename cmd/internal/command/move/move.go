@@ -1,0 +1,78 @@
+package move
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func (a *app) move() *cobra.Command {
+	var q apiv1.FailoverRequest
+	var dryRun, cancel bool
+	var allowed core.Harm
+	c := a.withFailoverRequest(&q, &cobra.Command{
+		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, Args: cobra.RangeArgs(1, 2),
+		Short: "Live-migrate a guest to another host",
+		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or
+state are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host. The command
+first prints what will happen, and asks on a terminal before the guest is rebooted or left without a replica. If
+that becomes necessary although the plan has not announced it, the guest stays where it is, unless you pass
+--allow-reboot or --allow-no-replica.
+
+If you name a different host, hamgr first copies (seeds) the guest's disks there, while the guest stays protected. The
+guest is without a replica only while its memory is copied. Until the handover, --cancel withdraws a move.`,
+		Example: "  hamgr move web1\n  hamgr move web1 h2 --dry-run\n  hamgr move web1 --cancel",
+	})
+	move := c.RunE
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		s, err := a.Client().Status(cmd.Context())
+		if err != nil {
+			return err
+		}
+		p, err := checkMove(s, args, &q)
+		if err != nil {
+			return err
+		}
+		pending := p.Destination != "" || p.Moving || p.NeedsReboot != ""
+		if cancel || q.To == p.Primary && pending && !dryRun {
+			return a.cancelMove(cmd.Context(), p.Protection)
+		}
+
+		a.warnAboutSnapshots(cmd.Context(), p.Protection)
+		if dryRun {
+			return a.printMovePlan(cmd.Context(), s, p, q)
+		}
+		work := apiv1.Work{Move: p.Domain, To: q.To, NoSeed: q.NoSeed}
+		if q.Consent, err = a.confirmMove(cmd, s, work, allowed); err != nil {
+			return err
+		}
+		return move(cmd, args)
+	}
+	c.Flags().BoolVar(&allowed.Reboot, "allow-reboot", false, "reboot the guest if it cannot be migrated live")
+	c.Flags().BoolVar(&allowed.NoReplica, "allow-no-replica", false,
+		"move the guest even if it is left without a replica")
+	c.Flags().Bool("keep-home", false, "keep the guest's preferred host, so that hamgr balance moves it back")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen, without moving the guest")
+	c.Flags().BoolVar(&cancel, "cancel", false, "withdraw a move that has not handed the guest over yet")
+	c.MarkFlagsMutuallyExclusive("dry-run", "cancel")
+	addNoSeedFlag(c, &q.NoSeed)
+	c.ValidArgsFunction = a.CompleteMove
+	return c
+}
+
+// cancelMove withdraws the move of a guest. Its host cannot take back a shutdown for a reboot, and the cluster does not
+// know whether one has begun.
+func (a *app) cancelMove(ctx context.Context, before core.Protection) error {
+	p, err := a.Client().CancelMove(ctx, before.Domain)
+	if err != nil {
+		return err
+	}
+	if before.Moving && before.Mode == core.ModeRestart {
+		return a.Printf(p, "The move was cancelled, and %s stays on %s, unless it is already shutting down for a "+
+			"reboot. In that case, it still boots on %s.\n", p.Domain, p.Primary, p.Backup)
+	}
+	return a.Printf(p, "The move was cancelled, and %s stays on %s.\n", p.Domain, p.Primary)
+}

@@ -1,0 +1,84 @@
+package move
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// A guest is lost if nothing is left to resume it from. Spare is a stale replica of its disks, from which it can still
+// be booted.
+
+func (a *app) start() *cobra.Command {
+	var q apiv1.FailoverRequest
+	var all bool
+	c := a.withFailoverRequest(&q, &cobra.Command{
+		Use:   "start <guest>",
+		Short: "Start a protected guest that is off or lost",
+		Long: `Start a protected guest that is off or lost, using its most recent disks.
+
+A guest that is off starts on its own host. If that host is down, the guest boots on its backup host without losing any
+writes. Power off the failed host first, because hamgr cannot tell whether it is dead or only disconnected.
+
+A lost guest starts on the host that has its most recent disks. If that host is unreachable, the command fails and names
+the host.
+
+If a guest is waiting for its --after dependencies, this command starts it without them.
+
+hamgr status reports when another host has a stale copy of the disks. Use --lose-newer-writes to boot from that copy.
+This discards all later writes, even acknowledged ones. Power off the guest's last host first.
+
+With --all, all protected guests that are off or lost are started, each once its --after dependencies are ready.
+--timeout then applies to each guest, and its default is 5m. A guest is left off if its host is unreachable, or if a
+dependency could not be started. The command then continues with the others, and exits with 1. It never discards writes.`,
+		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes\n  hamgr start --all",
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			if all {
+				return nil
+			}
+			p, err := a.GuestStatus(cmd.Context(), args[0])
+			switch {
+			case err != nil:
+				return err
+			case q.LoseNewer: // allowed in any phase, as a guest counts as lost only a few seconds after a power cut
+				return a.confirmLoss(cmd, p.Domain, q)
+			case p.Waiting != "", p.Phase == core.Lost:
+				return nil
+			case p.Phase == core.Off:
+				return a.confirmBootOnBackup(cmd, p.Protection)
+			}
+			return apiv1.Failure(apiv1.CodeConflict, command.SeeExplain(p.Domain),
+				"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
+		},
+	})
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		limit, _ := cmd.Flags().GetDuration("timeout") // withFailoverRequest has defined it.
+		if all {
+			return a.startAll(cmd, q, limit)
+		}
+		return a.requestFailover(cmd, args[0], q, limit)
+	}
+
+	addAllFlag(c, &all, "start all protected guests, in their start order")
+	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false,
+		"boot from a stale copy of the disks, discarding all later writes")
+	return c
+}
+
+// confirmBootOnBackup prompts if a guest that is off would boot on its backup host because its own host is unreachable.
+// hamgr cannot tell whether that host is dead or only disconnected.
+func (a *app) confirmBootOnBackup(cmd *cobra.Command, p core.Protection) error {
+	nodes, err := a.Client().Nodes(cmd.Context())
+	unreachable := slices.ContainsFunc(nodes, func(n apiv1.NodeStatus) bool {
+		return n.Name == p.Primary && n.State == "silent"
+	})
+	if err != nil || !unreachable || !p.Spare.Complete { // without a complete replica, it cannot boot elsewhere
+		return err
+	}
+	return command.Confirm(cmd, "%s is unreachable, so %s will boot on %s. Make sure that it is not running on %[1]s.",
+		p.Primary, p.Domain, p.Spare.Node)
+}

@@ -1,0 +1,17 @@
+// Package scale contains hamgr scale, which manages scale groups.
+package scale
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+)
+
+// app adds the commands of this package to the state that all commands share.
+type app struct{ *command.App }
+
+// Commands returns the commands of this package.
+func Commands(shared *command.App) []*cobra.Command {
+	a := &app{shared}
+	return []*cobra.Command{a.scale()}
+}

@@ -1,0 +1,71 @@
+package status
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
+)
+
+func (a *app) check() *cobra.Command {
+	var options client.CheckOptions
+	c := &cobra.Command{
+		Use: "check [guest]", Args: cobra.MaximumNArgs(1),
+		Short: "Check that this host or a guest meets hamgr's requirements",
+		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In
+a cluster, it also checks the managers and the network between the hosts.
+
+With a guest name, check whether that guest can be protected. List how protection changes its behaviour, and the
+devices that slow down its checkpoints. The guest must be running, on any host of the cluster.
+
+If the guest is not protected yet, also measure how fast it changes its memory, test the link to its backup host, and
+predict the overhead. Each measurement takes about a second. One that fails is reported as unknown, and does not fail
+the check.`,
+		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.CompleteGuests,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			var results []apiv1.CheckResult
+			switch {
+			case len(args) > 0:
+				results, err = a.Client().CheckGuestWith(cmd.Context(), args[0], options)
+			case options.CopyShared:
+				err = apiv1.Failure(apiv1.CodeBadRequest, "run hamgr check GUEST --copy-shared",
+					"--copy-shared needs a guest")
+			default:
+				results, err = a.checkHost(cmd.Context())
+			}
+			if err != nil {
+				return err
+			}
+			if err := a.Print(results, func(w io.Writer) { showChecks(w, results) }); err != nil {
+				return err
+			}
+			bad := slices.DeleteFunc(slices.Clone(results), func(r apiv1.CheckResult) bool { return r.OK })
+			if len(bad) > 0 {
+				return apiv1.Failure(apiv1.CodeFailed, bad[0].Advice, "%d of %d checks failed, starting with %s: %s",
+					len(bad), len(results), bad[0].Name, bad[0].Detail)
+			}
+			return nil
+		},
+	}
+	c.Flags().BoolVar(&options.Measure, "measure", true,
+		"measure an unprotected guest and its link, and predict the overhead")
+	c.Flags().BoolVar(&options.CopyShared, "copy-shared", false, "check as for hamgr protect --copy-shared")
+	return c
+}
+
+// checkHost asks the daemon to check its host. A host that is in no cluster has no daemon, so it is checked directly.
+func (a *app) checkHost(ctx context.Context) ([]apiv1.CheckResult, error) {
+	results, err := client.Get[[]apiv1.CheckResult](ctx, a.Client(), "/v1/check")
+	if a.Preflight == nil || !a.BeforeCluster(err) {
+		return results, err
+	}
+	results, err = a.Preflight(ctx)
+	return append(results, apiv1.CheckResult{
+		Name: "cluster", OK: true, Detail: "this host is not in a cluster yet", Advice: command.CreateClusterAdvice,
+	}), err
+}

@@ -1,0 +1,17 @@
+// Package status contains the commands that only report: status, explain, events, trace and check.
+package status
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+)
+
+// app adds the commands of this package to the state that all commands share.
+type app struct{ *command.App }
+
+// Commands returns the commands of this package.
+func Commands(shared *command.App) []*cobra.Command {
+	a := &app{shared}
+	return []*cobra.Command{a.status(), a.explain(), a.trace(), a.events(), a.check()}
+}

@@ -1,0 +1,22 @@
+package status
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
+)
+
+func TestStatusShowsBackupsAndVerification(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) {
+		p.Disks, p.Mismatch = true, "2 blocks differed"
+		p.Backups = core.BackupHistory{Succeeded: time.Now(), Failed: "the disk is full"}
+	})}
+	for _, want := range []string{"last backup", "the last backup failed: the disk is full", "never", "2 blocks differed"} {
+		n.Want(t, 0, want, "", "status", "web1")
+	}
+	n.Want(t, 1, "web1 is degraded: 2 blocks differed", "", "status", "--check")
+}

@@ -1,0 +1,65 @@
+package status
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func (a *app) explain() *cobra.Command {
+	return &cobra.Command{
+		Use: "explain [<guest>]", Args: cobra.MaximumNArgs(1),
+		Short: "Explain a guest's state and what a host failure would do",
+		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest
+if each host failed.
+
+Without a guest name, list the cluster's problems, and how the failure of each host or of the management network
+would affect the protected guests.`,
+		Example: `  hamgr explain web1
+  hamgr explain
+  hamgr explain web1 -o json`,
+		ValidArgsFunction: a.CompleteOneProtected,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return a.explainCluster(cmd.Context())
+			}
+			return command.Show(cmd.Context(), a.App, command.ProtectionPath(args[0])+"/explain", showExplanation)
+		},
+	}
+}
+
+// explainCluster prints the cluster's problems, and then the forecast. The problems are shown even if there is no
+// forecast, which needs a leader.
+func (a *app) explainCluster(ctx context.Context) error {
+	if s, err := a.Client().Status(ctx); err == nil {
+		a.PrintText(func(w io.Writer) { showProblems(w, apiv1.DescribeProblems(s.AllProblems())) })
+	} else {
+		a.Warnf("cannot list the problems: %v", err)
+	}
+	return command.Show(ctx, a.App, "/v1/if-dead", func(w io.Writer, hosts []core.HostDeath) {
+		showHostFailures(w, hosts)
+		a.showNetworkImpact(ctx, w)
+	})
+}
+
+// showNetworkImpact prints what a failure of the management network would do, unless the leader is too old to say.
+func (a *app) showNetworkImpact(ctx context.Context, w io.Writer) {
+	impact, err := client.Get[apiv1.NetworkImpact](ctx, a.Client(), "/v1/if-network-fails")
+	if err != nil {
+		if apiv1.AsError(err).Code != apiv1.CodeNotFound {
+			a.Warnf("cannot predict a failure of the management network: %v", err)
+		}
+		return
+	}
+	fmt.Fprintf(w, "\nIf the management network fails now:\n  %s\n", command.SingleLine(impact.Outcome))
+	if impact.Advice != "" {
+		fmt.Fprintf(w, "  To prevent that, %s\n", command.SingleLine(impact.Advice))
+	}
+}

@@ -1,0 +1,166 @@
+package status
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// showOverview prints the cluster's warnings, the table of guests, and notes that explain the table.
+func showOverview(w io.Writer, s statusResult, wide bool) {
+	s.Problems = s.AllProblems()
+	showWarnings(w, s.Status)
+	head := "GUEST\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
+	if wide {
+		head = "GUEST\tPRIMARY\tBACKUP\tPHASE\tGEN\tEPOCH\tPAUSE\tDIRTY\tHELD\tFOR\tMODE\tWARNING"
+	}
+
+	var rows [][]string
+	notes := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
+	marked := command.Marks(s.Status)
+	for _, p := range s.Protections {
+		rows = append(rows, guestRow(p, marked[p.Domain], wide))
+		notes = append(notes, guestNotes(p)...)
+	}
+
+	for _, g := range s.Guests {
+		if !g.Protected {
+			row := make([]string, strings.Count(head, "\t")+1)
+			copy(row, []string{g.Domain, g.Node, "", "off"})
+			if g.Running {
+				row[3] = "unprotected"
+			}
+			rows = append(rows, row)
+		}
+	}
+
+	if len(rows) > 0 {
+		command.Table(w, head, rows)
+	}
+	if len(s.Protections) == 0 && s.Stale == nil {
+		hint := "To protect one of these guests, run hamgr protect GUEST."
+		if len(rows) == 0 {
+			hint = "No guests are protected. To protect one, run hamgr protect GUEST."
+		}
+		fmt.Fprintln(w, hint)
+	}
+
+	for _, n := range append(notes, clusterNotes(s.Status)...) {
+		fmt.Fprintln(w, command.SingleLine(n))
+	}
+}
+
+// concernsCluster reports whether a problem is about the cluster or a host, and not about one guest.
+func concernsCluster(p apiv1.Problem) bool { return p.Guest == "" }
+
+// showWarnings prints the problems of the cluster and its hosts. The first line says if the status may be out of date.
+func showWarnings(w io.Writer, s apiv1.Status) {
+	banner := ""
+	if s.Stale != nil {
+		banner = s.Stale.String()
+	} else if s.Leader == "" {
+		banner = "the cluster has no leader; showing the last state known to " + s.Node
+	}
+	lines := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), func(p apiv1.Problem) bool {
+		return !concernsCluster(p) || strings.HasPrefix(banner, p.Message)
+	}))
+	if banner != "" {
+		lines = slices.Insert(lines, 0, banner)
+	}
+	for _, line := range lines {
+		fmt.Fprintln(w, "warning:", command.SingleLine(line))
+	}
+	if s.Warning != "" && len(s.Limits) == 0 && !slices.Contains(lines, s.Warning) {
+		fmt.Fprintln(w, "note:", s.Warning)
+	}
+}
+
+// guestRow returns the table row of a protected guest.
+func guestRow(p apiv1.ProtectionStatus, mark string, wide bool) []string {
+	if !wide {
+		return []string{p.Domain, p.Primary, p.Backup, command.MarkedPhase(p, mark), string(p.Mode), command.Since(p.Since)}
+	}
+	pause, dirty, held := "", "", ""
+	if stats := p.Stats; stats != nil && stats.Function != nil {
+		held = fmt.Sprint(stats.Held)
+	} else if stats != nil && stats.Epochs > 0 {
+		pause, dirty, held = fmt.Sprintf("%.1fms", stats.PauseP50), fmt.Sprint(stats.DirtyP50), fmt.Sprint(stats.Held)
+	}
+	return []string{
+		p.Domain, p.Primary, p.Backup, command.PhaseCell(p), fmt.Sprint(p.Generation), epochCell(p),
+		pause, dirty, held, command.Since(p.Since), string(p.Mode), strings.ReplaceAll(mark, " ", "-"),
+	}
+}
+
+// guestNotes returns the remarks about a protected guest that are not problems.
+func guestNotes(p apiv1.ProtectionStatus) (notes []string) {
+	if p.OutdatedQEMU != "" {
+		notes = append(notes, p.Domain+" "+p.OutdatedQEMU)
+	}
+	if p.Phase == core.Off && p.Waiting == "" {
+		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
+			p.Domain, p.Primary, p.OffAdvice()))
+	}
+	return notes
+}
+
+// clusterNotes returns the remarks about the cluster that are not problems.
+func clusterNotes(s apiv1.Status) (notes []string) {
+	for _, n := range s.Nodes {
+		if n.Room != nil { // this embedded pointer holds Kept, and is nil if the host has not responded
+			for _, k := range n.Kept {
+				notes = append(notes, n.Name+" "+k.String())
+			}
+		}
+	}
+	for _, g := range s.ScaleGroups {
+		notes = append(notes, fmt.Sprintf("scale group %s: run hamgr scale status %s for details", g, shell.Arg(g)))
+	}
+	for _, n := range s.Nodes {
+		if text := hostNote(n); text != "" {
+			notes = append(notes, text)
+		}
+	}
+	return notes
+}
+
+// hostNote describes a witness, or a host that is drained or shutting down. It returns "" for any other host.
+func hostNote(n apiv1.NodeStatus) string {
+	if n.Usable() {
+		return ""
+	}
+	var states []string
+	if (n.State != "alive" && n.State != "unknown") || n.Witness {
+		states = append(states, n.Condition())
+	}
+	if n.Drained {
+		states = append(states, "drained")
+	}
+	if n.Leaving {
+		states = append(states, "shutting down or rebooting")
+	}
+	kind := "host: "
+	if n.Witness {
+		kind = "witness: "
+	}
+	return strings.Join(append([]string{kind + n.Name + " is " + strings.Join(states, " and ")}, n.Stays...), "; ")
+}
+
+// epochCell returns the length of a guest's epochs, or "auto" if checkpoints are taken on demand.
+func epochCell(p apiv1.ProtectionStatus) string {
+	switch {
+	case p.Function: // a network function has no checkpoints
+		return "none"
+	case p.Mode == core.ModeRestart:
+		return "-"
+	case p.MaxPause > 0 && p.Mode == core.Buffer:
+		return "auto"
+	}
+	return p.Epoch.String()
+}
