@@ -1,14 +1,17 @@
 package cluster
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 func (a *app) node() *cobra.Command {
@@ -41,4 +44,78 @@ hamgr manager remove.`,
 				"%s removed from the cluster\n", args[0])
 		},
 	}, a.reportNode())
+}
+
+// heardCell returns the time since a node's last heartbeat, or "" if that is unknown.
+func heardCell(n apiv1.NodeStatus) string {
+	if n.LastHeardMS == nil {
+		return ""
+	}
+	return fmt.Sprintf("%d ms ago", *n.LastHeardMS)
+}
+
+func roleCell(n apiv1.NodeStatus) string {
+	text := "agent"
+	switch {
+	case n.Witness && n.Leader:
+		text = "leader, witness"
+	case n.Witness && n.Manager:
+		text = "witness"
+	case n.Witness:
+		text = "standby witness"
+	case n.Leader:
+		text = "leader"
+	case n.Manager:
+		text = "manager"
+	}
+	if n.Drained {
+		text += ", drained"
+	}
+	if n.Reported {
+		text += " after a failure report"
+	}
+	if n.Leaving {
+		text += ", shutting down"
+	}
+	for _, kind := range n.Faulty {
+		if kind == core.StatePart {
+			kind += " disk"
+		}
+		text += ", faulty " + string(kind)
+	}
+	return text
+}
+
+// versionCell returns a node's hamgr version. It is marked as older if another node has a higher feature level, because
+// new features stay off until all nodes support them.
+func versionCell(n apiv1.NodeStatus, all []apiv1.NodeStatus) string {
+	if slices.ContainsFunc(all, func(other apiv1.NodeStatus) bool { return other.Level() > n.Level() }) {
+		return n.Version + " (older)"
+	}
+	return n.Version
+}
+
+// PrintManagers prints the message done, if there is one, followed by the table of managers and any warning.
+func PrintManagers(a *command.App, m apiv1.Managers, done string) error {
+	err := a.Print(m, func(w io.Writer) {
+		if done != "" {
+			fmt.Fprintln(w, done)
+		}
+		var rows [][]string
+		for _, n := range m.Managers {
+			rows = append(rows, []string{n.Name, n.Addr, n.State, heardCell(n), roleCell(n)})
+		}
+		command.Table(w, "MANAGER\tADDRESS\tSTATE\tHEARD\tROLE", rows)
+	})
+	if err == nil && done == "" && !a.JSON() { // not on standard output, where scripts count the rows
+		note := "Managers are selected manually. Run hamgr manager auto to let the cluster select them."
+		if m.Automatic {
+			note = "Managers are selected automatically."
+		}
+		fmt.Fprintln(a.ErrOut, a.WithProgramName(note))
+	}
+	if err == nil && m.Warning != "" {
+		fmt.Fprintln(a.ErrOut, "warning:", m.Warning)
+	}
+	return err
 }

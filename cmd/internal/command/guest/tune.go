@@ -1,11 +1,18 @@
 package guest
 
 import (
+	"context"
+	"fmt"
 	"io"
+	"regexp"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *app) tune() *cobra.Command {
@@ -51,4 +58,124 @@ can change. --cpu gives it a named model that all hosts support, and changes not
 	c.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	c.MarkFlagsMutuallyExclusive("undo", "dry-run", "cpu")
 	return c
+}
+
+// tuningCosts says what a guest loses with a change. The other changes remove only what the guest does not use.
+var tuningCosts = map[string]string{
+	"fewer unused PCIe root ports": "Fewer root ports shorten a failover, but may leave only one for hot-plugging.",
+	"no memory balloon":            "Without the balloon, virsh setmem cannot resize the running guest.",
+	"no random number device":      "Without the random number device, an old guest system may boot more slowly.",
+	"no vsock device":              "Without vsock, programs on the host can reach the guest only through its network.",
+	"video: VGA instead of virtio": "With VGA, the guest's screen no longer follows the size of the viewer's window.",
+}
+
+// showTuning prints the changes that hamgr tune suggests, has made or has reverted.
+func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
+	switch {
+	case undo && len(t.Changes) == 0:
+		fmt.Fprintf(w, "Nothing to undo for %s.\n", t.Domain)
+	case undo:
+		fmt.Fprintf(w, "Restored the previous definition of %s:\n", t.Domain)
+	case t.Waits: // the definition is tuned, but the running guest still has the old devices
+		fmt.Fprintf(w, "%s is already tuned. Shut it down and start it for the changes to take effect.\n", t.Domain)
+	case len(t.Changes) == 0:
+		fmt.Fprintf(w, "Nothing to tune for %s.\n", t.Domain)
+	case t.Done && t.SharedCPU != "":
+		fmt.Fprintf(w, "Updated the definition of %s:\n", t.Domain)
+	case t.Done:
+		fmt.Fprintf(w, "Updated the definition of %s. These changes make its pauses %s:\n", t.Domain, describeSaving(t))
+	case t.ExpectedMS > 0:
+		fmt.Fprintf(w, "%s pauses for %.1f ms at each checkpoint. These changes would reduce that to about %.0f ms:\n",
+			t.Domain, t.PauseMS, t.ExpectedMS)
+	default:
+		fmt.Fprintf(w, "These changes would make the pauses of %s %s:\n", t.Domain, describeSaving(t))
+	}
+	for _, line := range summarizeChanges(t.Changes, undo) {
+		fmt.Fprintln(w, " ", line)
+	}
+	for _, c := range t.Changes {
+		if cost := tuningCosts[c.What]; cost != "" && !undo {
+			fmt.Fprintln(w, cost)
+		}
+	}
+	if diff {
+		for _, c := range t.Changes {
+			showDiffLine(w, "-", c.Was)
+			showDiffLine(w, "+", c.Is)
+		}
+	}
+	for _, what := range t.Left {
+		fmt.Fprintf(w, "Not reverted, because it was edited later: %s\n", what)
+	}
+	for _, c := range t.LeftOut {
+		fmt.Fprintf(w, "Skipped, because QEMU on this host does not support it: %s (%s)\n", c.What, c.Why)
+	}
+	switch {
+	case t.Done && (t.Running || t.PauseMS > 0):
+		fmt.Fprintln(w, "The changes take effect after a full shutdown and start.")
+	case !t.Done && len(t.Changes) > 0:
+		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --yes\n", shell.Arg(t.Domain))
+	}
+	showCPUOffer(w, t)
+	if t.Advice != "" && !t.Done && !undo {
+		fmt.Fprintln(w, "Tip:", t.Advice)
+	}
+}
+
+func showCPUOffer(w io.Writer, t apiv1.Tuning) {
+	if t.SharedCPU != "" && !t.Done {
+		fmt.Fprintf(w, "%s uses its host's CPU model, so a microcode update can leave it without a backup host. "+
+			"To use %s, which all hosts support, run: hamgr tune %s --cpu\n", t.Domain, t.SharedCPU,
+			shell.Arg(t.Domain))
+	}
+}
+
+func describeSaving(t apiv1.Tuning) string {
+	if t.Saves == 0 {
+		return "shorter"
+	}
+	return fmt.Sprintf("about %d%% shorter", t.Saves)
+}
+
+// summarizeChanges returns one line for each change, except that all removed devices share a line.
+func summarizeChanges(changes []apiv1.Change, undo bool) (lines []string) {
+	var removed []string
+	for _, c := range changes {
+		if strings.HasPrefix(c.What, "no ") { // the description of a removed device starts with "no"
+			removed = append(removed, c.What)
+		} else {
+			lines = append(lines, c.What)
+		}
+	}
+	if len(removed) > 0 {
+		lines = append(lines, strings.Join(removed, ", "))
+	}
+	if undo {
+		for i := range lines {
+			lines[i] = "reverted: " + lines[i]
+		}
+	}
+	return lines
+}
+
+// emptyElement matches <a></a>, which the diff shortens to <a/>.
+var emptyElement = regexp.MustCompile(`(<\w[^<>]*)></[^<>]*>`)
+
+func showDiffLine(w io.Writer, sign, element string) {
+	if element != "" {
+		fmt.Fprintln(w, " ", sign, emptyElement.ReplaceAllString(element, "$1/>"))
+	}
+}
+
+// ShowTuningHint prints how much hamgr tune would shorten a guest's pauses. It prints nothing if there is no gain, or
+// if the guest's host is too old to tell.
+func ShowTuningHint(ctx context.Context, a *command.App, w io.Writer, p core.Protection) {
+	if p.Mode == core.ModeRestart || p.Function {
+		return
+	}
+	t, _ := a.Client().Tune(ctx, p.Domain, nil)
+	if t.Gain != "" {
+		fmt.Fprintln(w, t.Gain)
+	}
+	showCPUOffer(w, t)
 }

@@ -3,6 +3,9 @@ package move
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -34,4 +37,47 @@ func (a *app) askForPlan(ctx context.Context, w apiv1.Work) ([]core.GuestPlan, e
 func addNoSeedFlag(c *cobra.Command, noSeed *bool) {
 	c.Flags().BoolVar(noSeed, "no-seed", false,
 		"give up the replica before copying the disks; a guest is unprotected during that copy")
+}
+
+// describePlan returns a sentence about a guest's plan.
+func describePlan(p core.GuestPlan) string {
+	if p.Stays != "" && p.Reboot != "" {
+		return fmt.Sprintf("%s stays on %s: %s; once it can leave, it will be rebooted (%s)", p.Domain, p.From,
+			p.Stays, p.Reboot)
+	}
+	if p.Stays != "" {
+		return p.Domain + " stays on " + p.From + ": " + p.Stays
+	}
+
+	text := p.Domain + " will move to " + p.To
+	if p.Reboot != "" {
+		text = fmt.Sprintf("%s will be rebooted on %s (%s)", p.Domain, p.To, p.Reboot)
+	} else if p.To == p.From {
+		text = p.Domain + " will stay on " + p.From
+	}
+
+	if p.NoReplica != "" {
+		return text + ", and then run without a replica: " + p.NoReplica
+	}
+	text += ", and get a replica on " + p.Backup
+	if p.ExposedSeconds > 0 {
+		bound := "about"
+		if p.ExposureAtLeast {
+			bound = "at least"
+		}
+		text += "; "
+		if p.CopyBytes > 0 {
+			text += fmt.Sprintf("hamgr copies %d MiB, and ", p.CopyBytes>>20)
+		}
+		text += fmt.Sprintf("it runs without a replica for %s %s", bound,
+			apiv1.Roughly(time.Duration(p.ExposedSeconds)*time.Second))
+	}
+
+	return text
+}
+
+func showPlans(w io.Writer, plans []core.GuestPlan) {
+	for _, p := range plans {
+		fmt.Fprintln(w, command.SingleLine(command.LocalizeTimes(describePlan(p))))
+	}
 }

@@ -69,3 +69,26 @@ func (a *app) checkHost(ctx context.Context) ([]apiv1.CheckResult, error) {
 		Name: "cluster", OK: true, Detail: "this host is not in a cluster yet", Advice: command.CreateClusterAdvice,
 	}), err
 }
+
+func showChecks(w io.Writer, results []apiv1.CheckResult) {
+	var rows [][]string
+	for _, r := range results {
+		rows = append(rows, []string{r.Name, checkVerdict(r), r.Detail, r.Advice})
+	}
+	command.Table(w, "CHECK\tRESULT\tDETAIL\tDO", rows)
+}
+
+// checkVerdict returns the text for the RESULT column.
+func checkVerdict(r apiv1.CheckResult) string {
+	switch {
+	case !r.OK:
+		return "FAILED"
+	case r.Unknown:
+		return "unknown"
+	case r.Note:
+		return "note"
+	case r.Advice != "":
+		return "warning"
+	}
+	return "ok"
+}
