@@ -68,10 +68,13 @@ var (
 	// for those who use them.
 	pauseHalfDesc  = desc("checkpoint_pause_median_seconds", "Median time that the guest is paused for a checkpoint.", "domain")
 	pauseMostDesc  = desc("checkpoint_pause_p99_seconds", "99th percentile of the time that the guest is paused for a checkpoint.", "domain")
-	commitHalfDesc = desc("checkpoint_commit_median_seconds", "Median time from pausing the guest until the backup host commits the checkpoint.", "domain")
-	commitMostDesc = desc("checkpoint_commit_p99_seconds", "99th percentile of the time from pausing the guest until the backup host commits the checkpoint.", "domain")
+	commitHalfDesc = desc("checkpoint_commit_median_seconds", "Median time from saving a checkpoint until the backup host commits it.", "domain")
+	commitMostDesc = desc("checkpoint_commit_p99_seconds", "99th percentile of the time from saving a checkpoint until the backup host commits it.", "domain")
 	delayHalfDesc  = desc("output_delay_median_seconds", "Median time that outgoing packets are buffered.", "domain")
 	delayMostDesc  = desc("output_delay_p99_seconds", "99th percentile of the time that outgoing packets are buffered.", "domain")
+
+	stepDesc = desc("checkpoint_step_seconds", "Histogram of the time that each step of a checkpoint takes. The step is "+
+		"batching, stopping (which includes flushing the disks), saving or commit.", "domain", "step")
 
 	heldDesc     = desc("output_held_packets", "Outgoing packets that are waiting for their checkpoint.", "domain")
 	releasedDesc = desc("output_released_packets_total", "Outgoing packets released from the buffer.", "domain")
@@ -235,10 +238,21 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			gauge(delayHalfDesc, x.OutputP50/1000, name)
 			gauge(delayMostDesc, x.OutputP99/1000, name)
 		}
+		collectSteps(ch, name, x.Steps)
 		counter(releasedDesc, x.Released, name)
 		counter(copiedDesc, x.InputCopied, name)
 		gauge(keptDesc, float64(x.InputKept), name)
 		counter(lostDesc, x.InputDropped+x.InputMissing, name)
+	}
+}
+
+func collectSteps(ch chan<- prometheus.Metric, guest string, steps apiv1.CheckpointSteps) {
+	for name, s := range map[string]*apiv1.StepStats{
+		"batching": steps.Batching, "stopping": steps.Stopping, "saving": steps.Saving, "commit": steps.Commit,
+	} {
+		if s != nil {
+			ch <- prometheus.MustNewConstHistogram(stepDesc, s.Count, s.TotalMS/1000, s.Buckets, guest, name)
+		}
 	}
 }
 

@@ -168,7 +168,12 @@ func TestMetrics(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2")
 	protected(t, w)
 	w.nodes["h1"].agent.stats = func() map[string]apiv1.Stats {
-		return map[string]apiv1.Stats{"web1": {Epochs: 42, PauseP99: 2, BytesSent: 1000, Dropped: 3, Stood: 25, OutputP99: 20}, "web2": {ReplicaDisk: 4096}}
+		return map[string]apiv1.Stats{"web1": {Epochs: 42, PauseP99: 2, BytesSent: 1000, Dropped: 3, Stood: 25, OutputP99: 20}, "web2": {ReplicaDisk: 4096},
+			"web3": {Steps: apiv1.CheckpointSteps{
+				Batching: &apiv1.StepStats{Count: 1}, Saving: &apiv1.StepStats{Count: 2}, Commit: &apiv1.StepStats{Count: 3},
+				Stopping: &apiv1.StepStats{Count: 5, TotalMS: 30, Buckets: map[float64]uint64{.005: 4}},
+			}},
+		}
 	}
 	w.nodes["h1"].server.DiskDir = t.TempDir()
 	w.must(t, core.Command{Kind: core.Suspended, Domain: "web1", Generation: 1})
@@ -186,6 +191,11 @@ func TestMetrics(t *testing.T) {
 		`hamgr_pause_seconds{domain="web1",quantile="0.99"} 0.002`, `hamgr_output_dropped_packets_total{domain="web1"} 3`,
 		`hamgr_protection_info{backup="h2",domain="web1",phase="protected",primary="h1"} 1`, `hamgr_protection_generation{domain="web1"} 1`,
 		`hamgr_protection_suspended{domain="web1"} 1`, `hamgr_protection_other_copies{domain="web1"} 1`,
+		`hamgr_checkpoint_step_seconds_count{domain="web3",step="batching"} 1`,
+		`hamgr_checkpoint_step_seconds_count{domain="web3",step="saving"} 2`,
+		`hamgr_checkpoint_step_seconds_count{domain="web3",step="commit"} 3`,
+		`hamgr_checkpoint_step_seconds_sum{domain="web3",step="stopping"} 0.03`,
+		`hamgr_checkpoint_step_seconds_bucket{domain="web3",step="stopping",le="0.005"} 4`,
 		"hamgr_managers 2", "hamgr_managers_alive 1", `hamgr_node_drained{node="h9"} 0`, `hamgr_replica_disk_bytes{domain="web2"} 4096`,
 		`hamgr_stopped_ratio{domain="web1"} 0.25`, `hamgr_output_delay_p99_seconds{domain="web1"} 0.02`, `hamgr_checkpoint_pause_p99_seconds{domain="web1"} 0.002`,
 	} {

@@ -15,6 +15,8 @@ type Stats struct {
 	Lost      float64 `json:"lost_percent"`  // as Stood, without the guest's idle time
 	Rate      float64 `json:"bytes_per_s"`   // network traffic of the checkpoints
 
+	Steps CheckpointSteps `json:"steps,omitzero"` // where the latency goes; missing from older hosts
+
 	// The guest's clock stops while it is paused. ClockKept is set if hamgr corrects the clock through the guest agent.
 	// ClockBehind is the current lag, and ClockProblem says why the clock is not corrected.
 	ClockKept    bool    `json:"clock_kept"`
@@ -69,4 +71,28 @@ type Stats struct {
 	QEMUReplaced bool   `json:"qemu_replaced,omitempty"` // its host's QEMU was updated after that process started
 
 	Function *FunctionStats `json:"function,omitempty"` // set for a network function, which has no checkpoints
+}
+
+// CheckpointSteps splits the wait of a guest's output into consecutive steps. A step is missing until it has been
+// measured. Restart mode has only the commit.
+type CheckpointSteps struct {
+	// Batching lasts from an epoch's first packet until QEMU is asked for a checkpoint. It is only measured if the
+	// epoch ends on output, whereas the other steps count every checkpoint.
+	Batching *StepStats `json:"batching,omitempty"`
+	// Stopping lasts until QEMU has stopped the vCPUs and devices, completed their disk requests, and flushed the disks.
+	Stopping *StepStats `json:"stopping,omitempty"`
+	// Saving lasts until QEMU has delivered the device state and the changed memory.
+	Saving *StepStats `json:"saving,omitempty"`
+	// Commit lasts until the backup host has acknowledged the checkpoint.
+	Commit *StepStats `json:"commit,omitempty"`
+}
+
+// StepStats describes the durations of one step of a guest's checkpoints, in milliseconds.
+type StepStats struct {
+	P50     float64 `json:"ms_p50"`
+	P99     float64 `json:"ms_p99"`
+	Count   uint64  `json:"count"`
+	TotalMS float64 `json:"total_ms"`
+	// Buckets counts the durations up to each bound, in seconds. Only the primary has them, for its metrics.
+	Buckets map[float64]uint64 `json:"-"`
 }

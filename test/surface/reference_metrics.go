@@ -21,6 +21,8 @@ func (l *list) metricsPage() string {
 		kind := "gauge"
 		if strings.HasSuffix(metric.Name, "_total") {
 			kind = "counter"
+		} else if strings.HasPrefix(metric.Help, "Histogram") {
+			kind = "histogram"
 		}
 		labels := codeSpan(strings.Join(metric.Labels, "`, `"))
 		rows = append(rows, []string{codeSpan(metric.Name), kind, labels, escape(metric.Help)})

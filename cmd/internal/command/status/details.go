@@ -168,17 +168,31 @@ func describeMode(p apiv1.ProtectionStatus) string {
 // checkpointRows returns the statistics of a guest's checkpoints.
 func checkpointRows(stats apiv1.Stats) [][]string {
 	zeroPercent := 100 * float64(stats.ZeroPages) / float64(max(stats.Pages, 1))
-	return [][]string{
+	return slices.Concat([][]string{
 		{"epochs", fmt.Sprint(stats.Epochs)},
 		// Stood is the share of all time that the guest was paused. Lost is that share without its idle time.
 		{"pause", fmt.Sprintf("%.1f ms median, %.1f ms p99; paused %.1f%% of the time (%.1f%% while busy)",
 			stats.PauseP50, stats.PauseP99, stats.Stood, stats.Lost)},
-		{"commit", fmt.Sprintf("%.1f ms median, %.1f ms p99", stats.CommitP50, stats.CommitP99)},
+	}, stepRows(stats), [][]string{
 		{"dirty pages", fmt.Sprintf("%d per epoch, %.0f%% zero pages", stats.DirtyP50, zeroPercent)},
 		{"sent", fmt.Sprintf("%.1f MiB, %.1f MiB/s", float64(stats.BytesSent)/(1<<20), stats.Rate/(1<<20))},
 		{"output", describeOutput(stats)},
 		{"input", describeInput(stats)},
+	})
+}
+
+// stepRows splits the latency into the steps that were measured. Older hosts report only the commit.
+func stepRows(stats apiv1.Stats) (rows [][]string) {
+	add := func(name string, s *apiv1.StepStats, meaning string) {
+		if s != nil {
+			rows = append(rows, []string{name, fmt.Sprintf("%.1f ms median, %.1f ms p99 (%s)", s.P50, s.P99, meaning)})
+		}
 	}
+	add("batching", stats.Steps.Batching, "collecting output for a checkpoint")
+	add("stopping", stats.Steps.Stopping, "pausing the guest and flushing its disks")
+	add("saving", stats.Steps.Saving, "reading its devices and changed memory")
+	add("commit", &apiv1.StepStats{P50: stats.CommitP50, P99: stats.CommitP99}, "waiting for the backup host")
+	return rows
 }
 
 // describeClock says how far the guest's clock falls behind. That clock stops while the guest is paused.

@@ -48,6 +48,8 @@ type checkpoints struct {
 
 	resumed     time.Time     // when the guest started running in the latest epoch
 	stopped     time.Time     // when QEMU was asked for the latest checkpoint; zero before the first
+	flushed     time.Time     // when QEMU had stopped the guest for that checkpoint, and flushed its disks
+	saved       time.Time     // when that checkpoint had been read, and its commit began
 	staysPaused bool          // flow control keeps the guest paused until that checkpoint is committed
 	stalled     time.Duration // how long that checkpoint has waited for stalled storage
 	commitTime  time.Duration // how long the latest commit took
@@ -146,6 +148,7 @@ func (c *checkpoints) beginEpoch(resumed time.Time) {
 		return
 	}
 	paused := resumed.Sub(c.stopped)
+	c.stats.capture(c.timer.firstOutput, c.stopped, c.flushed, c.saved)
 	c.stats.epoch(paused, c.commitTime, c.timer.endedIdle, c.checkpoint)
 	slow := c.checkpoint.Pages.Bytes() >= smallCheckpoint && max(paused, c.commitTime) > c.timer.pacer.Epoch
 	c.timer.next(resumed, paused, slow || c.keptInput > maxKeptInput)
@@ -181,7 +184,7 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	c.source.SetQuiet(c.timer.firstOutput.IsZero() && c.ran() >= longEpoch)
 	boundary, suspended := c.event(trace.Boundary, e.Number), false
 	onStopped := func() error {
-		boundary.Time = time.Now()
+		c.flushed = time.Now()
 		c.noteStall()
 		err := stopped()
 		c.checkpoint.DiskWrites = e.DiskWrites
@@ -210,7 +213,7 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 
 	c.limit.throttled = c.staysPaused
 	c.timer.follow(e.Order)
-	boundary.Asked, boundary.Queued = c.stopped, e.InputQueued
+	boundary.Asked, boundary.Time, boundary.Queued = c.stopped, c.flushed, e.InputQueued
 	c.node.Trace.Write(boundary)
 	return nil
 }
@@ -220,7 +223,7 @@ func (c *checkpoints) ran() time.Duration { return c.stopped.Sub(c.resumed) }
 
 // Commit sends the rest of the checkpoint, and waits for the backup host. It then resumes a throttled guest.
 func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
-	began := time.Now()
+	c.saved = time.Now()
 	if err := c.disks.AwaitSent(e.Number); err != nil {
 		return err
 	}
@@ -237,7 +240,7 @@ func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 	}
 
 	now := time.Now()
-	c.commitTime, c.keptInput = now.Sub(began), e.Answer.Kept
+	c.commitTime, c.keptInput = now.Sub(c.saved), e.Answer.Kept
 	transfer := now.Sub(c.stopped) - c.stalled
 	c.flow.carried(uint64(c.checkpoint.Bytes()), transfer)
 	c.flow.committed(now, c.checkpoint.Pages.Bytes(), c.ran(), transfer, c.staysPaused)

@@ -17,7 +17,6 @@ type Stats struct {
 	mu       sync.Mutex // guards all fields
 	now      apiv1.Stats
 	pause    *hdrhistogram.Histogram // microseconds
-	commit   *hdrhistogram.Histogram // microseconds
 	dirty    *hdrhistogram.Histogram // pages
 	held     *hdrhistogram.Histogram // microseconds
 	lost     time.Duration           // the pauses during which the guest had work to do
@@ -26,6 +25,8 @@ type Stats struct {
 	began    time.Time // the end of the first epoch
 	all      totals
 	last     totals // at the previous call of Sample
+
+	batching, stopping, saving, commit stepTimes
 
 	delayed      time.Time     // the start of the delay in progress, or zero
 	awaiting     time.Time     // the start of the call of awaitGuest that is in progress, or zero
@@ -46,7 +47,11 @@ type totals struct {
 // NewStats returns empty statistics.
 func NewStats() *Stats {
 	h := func() *hdrhistogram.Histogram { return hdrhistogram.New(1, 60_000_000, 2) }
-	return &Stats{pause: h(), commit: h(), dirty: h(), held: h(), last: totals{at: time.Now()}}
+	return &Stats{
+		pause: h(), dirty: h(), held: h(), last: totals{at: time.Now()},
+		batching: stepTimes{quantiles: h()}, stopping: stepTimes{quantiles: h()},
+		saving: stepTimes{quantiles: h()}, commit: stepTimes{quantiles: h()},
+	}
 }
 
 // Update sets fields of the result of Snapshot that are not computed from epochs.
@@ -72,7 +77,7 @@ func (s *Stats) epoch(pause, commit time.Duration, idle bool, c *wire.Checkpoint
 	s.all.committed += commit
 	s.all.bytes += uint64(c.Bytes())
 	_ = s.pause.RecordValue(max(1, pause.Microseconds()))
-	_ = s.commit.RecordValue(max(1, commit.Microseconds()))
+	s.commit.record(commit)
 	_ = s.dirty.RecordValue(int64(max(1, c.Count())))
 }
 
@@ -122,16 +127,24 @@ func (s *Stats) Snapshot() apiv1.Stats {
 	defer s.mu.Unlock()
 	out := s.now
 	out.Epochs, out.BytesSent = s.all.epochs, s.all.bytes
-	ms := func(h *hdrhistogram.Histogram, q float64) float64 { return float64(h.ValueAtQuantile(q)) / 1000 }
-	out.PauseP50, out.PauseP99 = ms(s.pause, 50), ms(s.pause, 99)
-	out.CommitP50, out.CommitP99 = ms(s.commit, 50), ms(s.commit, 99)
-	out.OutputP50, out.OutputP99 = ms(s.held, 50), ms(s.held, 99)
+	out.PauseP50, out.PauseP99 = quantileMS(s.pause, 50), quantileMS(s.pause, 99)
+	out.CommitP50, out.CommitP99 = quantileMS(s.commit.quantiles, 50), quantileMS(s.commit.quantiles, 99)
+	out.OutputP50, out.OutputP99 = quantileMS(s.held, 50), quantileMS(s.held, 99)
+	out.Steps = apiv1.CheckpointSteps{
+		Batching: s.batching.snapshot(), Stopping: s.stopping.snapshot(),
+		Saving: s.saving.snapshot(), Commit: s.commit.snapshot(),
+	}
 	if ran := time.Since(s.began); !s.began.IsZero() {
 		out.Stood, out.Lost = 100*s.all.paused.Seconds()/ran.Seconds(), 100*s.lost.Seconds()/ran.Seconds()
 		out.Rate = float64(out.BytesSent) / ran.Seconds()
 	}
 	out.DirtyP50 = s.dirty.ValueAtQuantile(50)
 	return out
+}
+
+// quantileMS returns a percentile of a histogram of microseconds, in milliseconds.
+func quantileMS(h *hdrhistogram.Histogram, percent float64) float64 {
+	return float64(h.ValueAtQuantile(percent)) / 1000
 }
 
 // Sample returns the averages since its previous call, if an epoch was committed in that time.
