@@ -8,13 +8,6 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// QEMU's names of the virtio devices whose queues lengthen a checkpoint.
-const (
-	cardDevice   = "virtio-net-pci"
-	diskDevice   = "virtio-blk-pci"
-	serialDevice = "virtio-serial-pci"
-)
-
 // maxLegacyDevices is how many devices can use virtio 0.9. Each is behind its own PCIe port, which takes 4 KiB of the
 // 36 KiB of I/O space that a BIOS can assign.
 const maxLegacyDevices = 6
