@@ -86,7 +86,8 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 	if cmd.Time.IsZero() {
 		cmd.Time = time.Now().UTC()
 	}
-	data, err := json.Marshal(c.machine.state.Load().WithHistory(cmd))
+	state := c.machine.state.Load()
+	data, err := json.Marshal(state.WithHistory(state.WithTrigger(cmd)))
 	if err != nil {
 		return fmt.Errorf("cluster: %s: %w", cmd.Kind, err)
 	}

@@ -32,6 +32,7 @@ func Apply(s *State, index uint64, c Command) error {
 			next.OwnersIndex = index
 		}
 		event.Index, event.Time, event.Kind, event.Cause, event.HostDown = index, c.Time, c.Kind, c.Cause, c.HostDown
+		event.Trigger = c.Trigger
 		next.Events = appended(s.Events, event)
 		if c.Keep {
 			next.keep(c, event)

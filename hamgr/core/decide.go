@@ -95,7 +95,7 @@ func (d *decider) record(guest string, next decision) bool {
 		d.waitsFor = next.why
 	}
 	if next.Kind != "" {
-		d.out = append(d.out, next.Command)
+		d.out = append(d.out, d.withSilence(next.Command))
 	}
 	return next.Kind != ""
 }

@@ -15,6 +15,8 @@ type Death struct {
 	Backup  string `json:"backup,omitempty"` // the node that would get a new replica
 	// Survives means that the guest would keep serving, and would lose nothing that it has acknowledged.
 	Survives bool `json:"survives"`
+	// Unaffected means that nothing would change for the guest.
+	Unaffected bool `json:"unaffected"`
 }
 
 // HostDeath describes what would happen to all affected guests if a node lost power now.

@@ -31,6 +31,7 @@ func (f forecast) forGuest(domain string) Death {
 		d.Outcome += "; however, " + fault.Describe(after.Primary)
 		d.Survives = d.Survives && fault.harm() == endangered
 	}
+	d.Unaffected = d.Outcome == notAffected
 	if after.Backup != before.Backup {
 		d.Backup = after.Backup
 	}
@@ -54,7 +55,10 @@ func outcomeWithoutDecisions(p Protection, node string) string {
 	return keepsRunning
 }
 
-const keepsRunning = "; the guest keeps running"
+const (
+	keepsRunning = "; the guest keeps running"
+	notAffected  = "not affected"
+)
 
 func newReplicaClause(after Protection) string {
 	if after.Backup == "" {
@@ -85,7 +89,7 @@ func describeOutcome(before, after Protection, node string) string {
 	case node == before.Backup:
 		return fmt.Sprintf("keeps running on %s without a replica%s", after.Primary, reprotection)
 	}
-	return "not affected"
+	return notAffected
 }
 
 // deathWhileOff returns the effect of a node's failure on a guest that is off.

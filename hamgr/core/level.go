@@ -19,6 +19,10 @@ var Since = map[string]int{
 	"Unflushed.accepted": 10, "Protection.provisional": 10, "Command.provisional": 10, "Protection.handed_over": 10,
 	"Part.delayed": 10, "Part.harmed": 10, "Part.hung": 10, "Health=slow": 10,
 	"Command.rescue": 10, "Protection.rescue": 10,
+	"Command.trigger": 10, "Trigger.kind": 10, "Trigger.silence_ns": 10,
+	"TriggerKind=planned": 10, "TriggerKind=silence": 10, "TriggerKind=io-error": 10, "TriggerKind=other": 10,
+	"Part.evidence": 10, "Evidence.code": 10, "Evidence.file": 10, "Evidence.recurred": 10,
+	"FaultCode=io-error": 10, "FaultCode=guest-io-error": 10, "FaultCode=no-inodes": 10, "FaultCode=probes-lost": 10,
 
 	"Command.part": 9, "Part.kind": 9, "Part.name": 9, "Part.device": 9, "Part.health": 9, "Part.cause": 9,
 	"Part.shared": 9, "Part.pools": 9, "Part.guests": 9, "Part.replicas": 9, "Part.confined": 9, "Spare.complete_at": 9,

@@ -23,6 +23,8 @@ type Command struct {
 	//   - RunsUnflushed: the previous primary
 	Backup string `json:"backup,omitempty"`
 	Cause  string `json:"cause,omitempty"`
+	// Trigger is copied to the event of a command that gives a guest a new owner. See State.WithTrigger.
+	Trigger Trigger `json:"trigger,omitzero"`
 	// Node is the node that registers in RegisterNode. The other commands about a node mostly use only its name.
 	Node       *Node       `json:"node,omitempty"`
 	Protection *Protection `json:"protection,omitempty"` // Protect; Resized uses only Memory and Disks

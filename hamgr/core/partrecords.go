@@ -57,6 +57,7 @@ func notePart(s *State, c Command) (Event, bool, error) {
 func (r *PartRecord) update(report Part, now time.Time) {
 	if report.Health == HealthUnknown && r.Health.Faulty() {
 		report.Health, report.Cause, report.Confined, report.Hung = r.Health, r.Cause, r.Confined, r.Hung
+		report.Evidence = r.Evidence
 		if r.Confined {
 			report.Guests, report.Replicas = r.Guests, r.Replicas
 		}

@@ -3,6 +3,8 @@ package core
 import (
 	"cmp"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/oldtext"
 )
 
 // A host can fail in part, and keep sending heartbeats. Each host therefore reports the health of its parts. This file
@@ -48,6 +50,9 @@ type Part struct {
 	Health Health `json:"health"`
 	Cause  string `json:"cause,omitempty"` // what was observed, unless the part is healthy
 
+	// Evidence has the facts in Cause that programs need. It is absent while a node runs an older release.
+	Evidence Evidence `json:"evidence,omitzero"`
+
 	Shared   bool     `json:"shared,omitempty"`   // it is storage that other hosts reach too
 	Pools    []string `json:"pools,omitempty"`    // the storage pools on it; "" is disk_dir
 	Guests   []string `json:"guests,omitempty"`   // the protected guests of this host that use it
@@ -66,6 +71,43 @@ type Part struct {
 	Harmed []string `json:"harmed,omitempty"`
 }
 
+// Evidence describes a fault that needs its own treatment. It is zero for all others.
+type Evidence struct {
+	Code     FaultCode `json:"code"`               // io-error, guest-io-error, no-inodes or probes-lost
+	File     string    `json:"file,omitempty"`     // the file or device with the I/O error
+	Recurred bool      `json:"recurred,omitempty"` // it has had more than one
+}
+
+// FaultCode classifies Evidence.
+type FaultCode string
+
+// The codes of faults.
+const (
+	IOError      FaultCode = "io-error"       // one of hamgr's own requests has failed
+	GuestIOError FaultCode = "guest-io-error" // a guest's request has failed
+	NoInodes     FaultCode = "no-inodes"      // the part is full although it has free space
+	ProbesLost   FaultCode = "probes-lost"    // the network has a link, but probes do not pass
+)
+
+// Observed returns the part's evidence, even if only the cause was stored.
+func (p Part) Observed() Evidence {
+	if p.Evidence.Code != "" {
+		return p.Evidence
+	}
+	var e Evidence
+	switch e.File, e.Recurred = oldtext.DamagedFile(p.Cause); {
+	case oldtext.GuestIOError(p.Cause):
+		e.Code = GuestIOError
+	case e.File != "":
+		e.Code = IOError
+	case oldtext.NoInodes(p.Cause):
+		e.Code = NoInodes
+	case oldtext.ProbesLost(p.Cause):
+		e.Code = ProbesLost
+	}
+	return e
+}
+
 // RebootPatience is how long a guest must be cut off or blocked before a reboot is the lesser harm.
 const RebootPatience = time.Minute
 
@@ -74,7 +116,7 @@ func (p Part) AtLevel(level int) Part {
 	if level >= Since["Part.harmed"] {
 		return p
 	}
-	p.Delayed, p.Harmed, p.Hung = nil, nil, false
+	p.Delayed, p.Harmed, p.Hung, p.Evidence = nil, nil, false, Evidence{}
 	if p.Health == HealthSlow {
 		p.Health = HealthStalled
 	}

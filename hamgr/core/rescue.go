@@ -127,7 +127,7 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 	stalls := d.state.migrationWouldStall(p)
 	switch {
 	case d.failoverIsDue(p, fault):
-		return propose(p, Command{Kind: FailOver, Cause: cause})
+		return propose(p, Command{Kind: FailOver, Cause: cause, Trigger: fault.Trigger()})
 	case p.Moving:
 		return wait("%s is handing it over to %s, because %s", p.Primary, p.Backup, cause)
 	case within(refusalBackoff, p.MoveFailedAt, d.view.Now):

@@ -15,6 +15,8 @@ type Shortage struct {
 	// Unfit names a host that has enough memory, but lacks disk space for one of the guests or cannot run it, and says
 	// why.
 	Unfit string `json:"unfit,omitempty"`
+	// FailedPart means that the reason in Unfit is a failed part, so the remedy is a repair and not more capacity.
+	FailedPart bool `json:"failed_part,omitempty"`
 }
 
 // Shortages simulates the failure of each host, and places the new replicas as Decide would.
@@ -88,6 +90,7 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 			_, diskless := s.FailedStorage(p, node)
 			if why, _ := v.unfit(p, node); why != "" && (diskless || pl.whyNot(p, node) == "") {
 				short.Unfit = fmt.Sprintf("%s cannot run %s: %s", node, p.Domain, why)
+				_, short.FailedPart = s.FailedPart(p, node)
 			}
 		}
 	}

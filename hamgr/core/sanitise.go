@@ -28,6 +28,9 @@ func (c Command) Sanitised() Command {
 	if c.Part != nil {
 		part := *c.Part
 		part.Name, part.Device, part.Cause = CleanText(part.Name), CleanText(part.Device), CleanText(part.Cause)
+		if file := part.Evidence.File; CleanText(file) != file { // It would name another file. The cause quotes it.
+			part.Evidence = Evidence{}
+		}
 		c.Part = &part
 	}
 	return c

@@ -244,6 +244,8 @@ type Event struct {
 	Cause      string    `json:"cause,omitempty"`
 	HostDown   bool      `json:"host_down,omitempty"`   // of FailOver: the whole host is silent, not only its hamgr or the guest
 	GuestEnded bool      `json:"guest_ended,omitempty"` // of Unprotect: nobody has ordered it, the guest is gone
+
+	Trigger Trigger `json:"trigger,omitzero"` // why the guest has a new owner; absent while a node runs an older release
 }
 
 // State is all the cluster has agreed on.

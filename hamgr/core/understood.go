@@ -13,6 +13,7 @@ func (s State) Understood(c Command) error {
 	if c.Kind == RegisterNode {
 		return s.mayRegister(c.Node)
 	}
+	c.Trigger = Trigger{} // It must never prevent a failover, so WithTrigger removes it where necessary.
 	level := levelOf(reflect.ValueOf(c))
 	if c.Kind == AddUser && c.Node != nil {
 		level = max(level, levelOfUser(c.Node.Name))
