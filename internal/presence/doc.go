@@ -6,4 +6,6 @@
 //
 // A call to a dead disk or server may never return. Call runs each one in a goroutine that nobody has to wait for, and
 // starts no other call for the same name until it has returned.
+//
+// mounts.go finds the mount of a path, and lists the file systems that hosts share.
 package presence

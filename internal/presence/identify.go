@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -78,17 +77,12 @@ func labelOf(dir string) (string, error) {
 
 // mountPointOf returns the innermost mount point above a path without links. It touches no file system.
 func mountPointOf(path string) (string, error) {
-	table, err := mountinfo.GetMounts(nil)
+	table, err := ReadMounts()
 	if err != nil {
-		return "", fmt.Errorf("read the mount table: %w", err)
+		return "", err
 	}
-
-	point := "/"
-	for _, m := range table {
-		above := path == m.Mountpoint || strings.HasPrefix(path, m.Mountpoint+"/")
-		if above && len(m.Mountpoint) > len(point) {
-			point = m.Mountpoint
-		}
+	if m := MountOf(table, path); m != nil {
+		return m.Mountpoint, nil
 	}
-	return point, nil
+	return "/", nil // The root of a chroot need not be in the table.
 }

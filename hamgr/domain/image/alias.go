@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -45,14 +44,14 @@ func placeOf(ctx context.Context, path string) place {
 		}
 		return p, nil
 	})
-	p.mounts, _ = mountinfo.GetMounts(nil) // Without the table, a dead share delays the first search.
+	p.mounts, _ = presence.ReadMounts() // Without the table, a dead share delays the first search.
 	return p
 }
 
 // within reports whether the image is entry, lies below it, or is a device for which entry contains a name. LVM's
 // /dev/VG is such a directory. The result is false if entry cannot be examined.
 func (p place) within(ctx context.Context, entry string) bool {
-	if len(p.lineage) == 0 || p.isOtherShare(innermostMount(p.mounts, entry)) {
+	if len(p.lineage) == 0 || p.isOtherShare(presence.MountOf(p.mounts, entry)) {
 		return false
 	}
 
@@ -66,7 +65,7 @@ func (p place) within(ctx context.Context, entry string) bool {
 			return true, nil
 		}
 		onShare := slices.ContainsFunc(p.mounts, func(m *mountinfo.Info) bool {
-			return deviceOf(m) == node.device && isShare(m)
+			return deviceOf(m) == node.device && presence.NeedsServer(m)
 		})
 		return p.isDevice && !onShare && containsName(entry, p.lineage[0]), nil
 	})
@@ -76,26 +75,10 @@ func (p place) within(ctx context.Context, entry string) bool {
 // isOtherShare reports whether a mount depends on a server, and holds no part of the image's path. m may be nil.
 func (p place) isOtherShare(m *mountinfo.Info) bool {
 	onMount := func(i inode) bool { return i.device == deviceOf(m) }
-	return m != nil && isShare(m) && !slices.ContainsFunc(p.lineage, onMount)
-}
-
-func isShare(m *mountinfo.Info) bool {
-	kind, _, _ := strings.Cut(m.FSType, ".") // as in fuse.glusterfs
-	return slices.Contains([]string{"nfs", "nfs4", "cifs", "smb3", "ceph", "fuse", "autofs"}, kind)
+	return m != nil && presence.NeedsServer(m) && !slices.ContainsFunc(p.lineage, onMount)
 }
 
 func deviceOf(m *mountinfo.Info) uint64 { return unix.Mkdev(uint32(m.Major), uint32(m.Minor)) }
-
-// innermostMount returns the mount that a path leads to, unless it contains links. A later mount hides an earlier one.
-func innermostMount(mounts []*mountinfo.Info, path string) (found *mountinfo.Info) {
-	for _, m := range mounts {
-		above := m.Mountpoint == "/" || anyWithin([]string{path}, m.Mountpoint)
-		if above && (found == nil || len(m.Mountpoint) >= len(found.Mountpoint)) {
-			found = m
-		}
-	}
-	return found
-}
 
 // cachedInode follows links. It does not ask the server of a share for the file's current attributes.
 func cachedInode(path string) (inode, error) {

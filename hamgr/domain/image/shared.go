@@ -15,15 +15,7 @@ import (
 
 // SharedFileSystems has the names of the file systems that several hosts can mount together, by their type in
 // statfs(2).
-var SharedFileSystems = map[uint32]string{
-	unix.NFS_SUPER_MAGIC:   "NFS",
-	unix.SMB_SUPER_MAGIC:   "SMB",
-	unix.SMB2_SUPER_MAGIC:  "SMB",
-	unix.CIFS_SUPER_MAGIC:  "SMB",
-	unix.CEPH_SUPER_MAGIC:  "CephFS",
-	unix.OCFS2_SUPER_MAGIC: "OCFS2",
-	0x01161970:             "GFS2",
-}
+var SharedFileSystems = presence.SharedImageTypes
 
 // SharedOn returns the shared storage that contains path: an entry of the shared_storage setting, or the name of a file
 // system such as NFS. It returns "" for local storage.

@@ -6,28 +6,14 @@ import (
 	"strings"
 
 	"github.com/moby/sys/mountinfo"
+
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 // mounts is the kernel's mount table. Reading it touches no file system.
 type mounts []*mountinfo.Info
 
-func readMounts() (mounts, error) {
-	table, err := mountinfo.GetMounts(nil)
-	if err != nil {
-		return nil, fmt.Errorf("read the mount table: %w", err)
-	}
-	return table, nil
-}
-
-// of returns the mount that contains a path without links, or nil.
-func (t mounts) of(path string) (found *mountinfo.Info) {
-	for _, m := range t {
-		if within(path, m.Mountpoint) && (found == nil || len(m.Mountpoint) >= len(found.Mountpoint)) {
-			found = m
-		}
-	}
-	return found
-}
+func readMounts() (mounts, error) { return presence.ReadMounts() }
 
 func within(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
@@ -42,16 +28,10 @@ type place struct {
 	shared bool
 }
 
-// sharedTypes are the file systems that several hosts mount at once.
-var sharedTypes = []string{
-	"nfs", "nfs4", "cifs", "smb3", "ceph", "gfs2", "ocfs2", "lustre", "gpfs", "beegfs", "9p", "virtiofs",
-	"fuse.glusterfs", "fuse.ceph-fuse", "fuse.sshfs", "fuse.mfs",
-}
-
 // locate returns the part with a path. target is that path without links. declared are the paths that the operator has
 // configured as shared storage.
 func (t mounts) locate(path, target string, declared []string) place {
-	m := t.of(target)
+	m := presence.MountOf(t, target)
 	if m == nil {
 		return place{}
 	}
@@ -61,7 +41,7 @@ func (t mounts) locate(path, target string, declared []string) place {
 	}
 
 	p := place{name: m.Mountpoint, device: m.Source, number: numberOf(m)}
-	p.shared = slices.Contains(sharedTypes, m.FSType)
+	p.shared = presence.SharesFaults(m)
 	switch {
 	case p.shared:
 	case entry >= 0:
@@ -76,7 +56,7 @@ func (t mounts) locate(path, target string, declared []string) place {
 func (t mounts) mainMountPoint(of *mountinfo.Info) string {
 	var main *mountinfo.Info
 	for _, m := range t {
-		visible := m.Major == of.Major && m.Minor == of.Minor && t.of(m.Mountpoint) == m
+		visible := m.Major == of.Major && m.Minor == of.Minor && presence.MountOf(t, m.Mountpoint) == m
 		if visible && (main == nil || len(m.Root) < len(main.Root)) {
 			main = m
 		}

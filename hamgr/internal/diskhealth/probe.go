@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/internal/problem"
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 const (
@@ -51,7 +52,7 @@ func (p place) probe(paths []string, flush bool) error {
 	}
 
 	for i, path := range paths {
-		if m := table.of(path); m != nil && numberOf(m) == p.number {
+		if m := presence.MountOf(table, path); m != nil && numberOf(m) == p.number {
 			return p.probeFileSystem(m, paths[i:], flush)
 		}
 	}
