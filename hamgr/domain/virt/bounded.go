@@ -3,6 +3,8 @@ package virt
 import (
 	"context"
 	"fmt"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // Bounded runs a function that cannot be interrupted, such as a call into libvirt or I/O on a network file system. It
@@ -14,20 +16,12 @@ func Bounded[T any](ctx context.Context, op string, f func() (T, error)) (T, err
 }
 
 // await runs f in a goroutine and returns its result, or an error with the given message if ctx is done first.
-func await[T any](ctx context.Context, timeoutMessage string, f func() (T, error)) (zero T, _ error) {
-	var value T
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		value, err = f()
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return value, withoutCodes(err)
-	case <-ctx.Done():
-		return zero, fmt.Errorf("%s: %w", timeoutMessage, context.Cause(ctx))
+func await[T any](ctx context.Context, timeoutMessage string, f func() (T, error)) (T, error) {
+	value, returned, err := wait.Call(ctx, f)
+	if !returned {
+		return value, fmt.Errorf("%s: %w", timeoutMessage, err)
 	}
+	return value, withoutCodes(err)
 }
 
 // boundedCall is Bounded for a function without a result.
