@@ -6,10 +6,15 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // Patience is how long a call may take before its storage counts as stalled.
 const Patience = 2 * time.Second
+
+// WorkPatience replaces Patience for work that needs many requests, such as reading a file or checking a directory.
+const WorkPatience = 35 * time.Second
 
 // ErrStalled means that storage has not answered in time.
 var ErrStalled = errors.New("its storage is not responding")
@@ -53,6 +58,24 @@ func Call[T any](ctx context.Context, name string, f func() (T, error)) (T, erro
 		return none, err
 	}
 	return result, failure
+}
+
+// Once runs f, which uses storage and may never return. Unlike Call, it always starts f and waits for no other call, so
+// f may write or take long. After the limit or the deadline of ctx, it returns an error that begins with op and matches
+// ErrStalled. f may then still take effect.
+func Once[T any](ctx context.Context, limit time.Duration, op string, f func() (T, error)) (T, error) {
+	hadTime := ctx.Err() == nil // Otherwise an earlier step has used it up, and this storage is not to blame.
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
+	result, returned, err := wait.Call(ctx, f)
+	switch {
+	case returned:
+		return result, err
+	case hadTime && errors.Is(err, context.DeadlineExceeded):
+		return result, fmt.Errorf("%s: %w (%w)", op, ErrStalled, err)
+	}
+	return result, fmt.Errorf("%s: %w", op, err)
 }
 
 // begin returns the running call for a name. If there is none, it registers one, which the caller must end.

@@ -3,6 +3,8 @@ package presence
 import (
 	"context"
 	"errors"
+	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,4 +69,32 @@ func TestCallEndsWithItsContext(t *testing.T) {
 			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
 		}
 	})
+}
+
+func TestOnceBlamesOnlyStorageThatHadTime(t *testing.T) {
+	const never = time.Hour
+	for name, c := range map[string]struct {
+		takes, deadline, cancelled time.Duration
+		want                       error
+		stalled                    bool
+	}{
+		"a slow answer":         {time.Minute - 1, never, never, io.EOF, false},
+		"the limit":             {time.Minute + 1, never, never, context.DeadlineExceeded, true},
+		"the caller's deadline": {2 * time.Second, time.Second, never, context.DeadlineExceeded, true},
+		"no time left":          {time.Second, 0, never, context.DeadlineExceeded, false},
+		"an interruption":       {2 * time.Second, never, time.Second, context.Canceled, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
+			time.AfterFunc(c.cancelled, cancel)
+			_, err := Once(ctx, time.Minute, "check /nas", func() (any, error) { return <-time.After(c.takes), io.EOF })
+			if !errors.Is(err, c.want) || errors.Is(err, ErrStalled) != c.stalled {
+				t.Errorf("%s: got %v, want %v, and a stall: %t", name, err, c.want, c.stalled)
+			}
+			if named := strings.HasPrefix(err.Error(), "check /nas: "); named == errors.Is(err, io.EOF) {
+				t.Errorf("%s: got %q, want the operation only before an error of Once itself", name, err)
+			}
+			<-time.After(c.takes)
+		})
+	}
 }

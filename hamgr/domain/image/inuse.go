@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -23,33 +24,43 @@ import (
 // The persistent definition of the guest with obsoleteUUID is outdated, so its disks do not count. Their backing files
 // do count, because somebody may have created an overlay on top of one of the paths.
 func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID string) (bool, error) {
-	return virt.Bounded(ctx, fmt.Sprintf("find the users of %q", paths), func() (bool, error) {
-		var current, obsolete []*libvirtxml.Domain
-		listErr := h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
-			return virt.ForEachDomain(c, 0, func(d *libvirt.Domain) error {
-				live, persistent, err := virt.LiveAndPersistent(d)
-				if err != nil && !virt.HasCode(err, libvirt.ERR_NO_DOMAIN) { // It may have just disappeared.
-					return err
-				}
-				current = append(current, live)
-				if persistent != nil && persistent.UUID == obsoleteUUID {
-					obsolete = append(obsolete, persistent)
-				} else {
-					current = append(current, persistent)
-				}
-				return nil
-			})
-		})
-		for _, domains := range [][]*libvirtxml.Domain{current, obsolete} {
-			for i := 0; i < len(domains) && listErr == nil; i++ {
-				domains[i], listErr = Resolved(ctx, h, domains[i])
-			}
-		}
-		backing, readErr := backingChains(referencedPaths(slices.Concat(current, obsolete)...))
-		used := withLinkTargets(append(referencedPaths(current...), backing...))
-		isUsed := func(path string) bool { return anyWithin(used, path) || hasNetworkImage(current, path) }
-		return slices.ContainsFunc(withLinkTargets(paths), isUsed), errors.Join(listErr, readErr)
+	op := fmt.Sprintf("find the users of %q", paths)
+	all, listErr := virt.Bounded(ctx, op, func() (definitions, error) { return listDefinitions(ctx, h, obsoleteUUID) })
+	inUse, readErr := presence.Once(ctx, presence.WorkPatience, op, func() (bool, error) {
+		backing, err := backingChains(referencedPaths(slices.Concat(all.current, all.obsolete)...))
+		used := withLinkTargets(append(referencedPaths(all.current...), backing...))
+		isUsed := func(path string) bool { return anyWithin(used, path) || hasNetworkImage(all.current, path) }
+		return slices.ContainsFunc(withLinkTargets(paths), isUsed), err
 	})
+	return inUse, errors.Join(listErr, readErr)
+}
+
+// definitions are the live and persistent definitions of a host's domains. Entries may be nil.
+type definitions struct{ current, obsolete []*libvirtxml.Domain }
+
+// listDefinitions is the part of InUse that asks libvirt. After an error it returns the definitions so far.
+func listDefinitions(ctx context.Context, h *virt.Host, obsoleteUUID string) (all definitions, err error) {
+	err = h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
+		return virt.ForEachDomain(c, 0, func(d *libvirt.Domain) error {
+			live, persistent, err := virt.LiveAndPersistent(d)
+			if err != nil && !virt.HasCode(err, libvirt.ERR_NO_DOMAIN) { // It may have just disappeared.
+				return err
+			}
+			all.current = append(all.current, live)
+			if persistent != nil && persistent.UUID == obsoleteUUID {
+				all.obsolete = append(all.obsolete, persistent)
+			} else {
+				all.current = append(all.current, persistent)
+			}
+			return nil
+		})
+	})
+	for _, domains := range [][]*libvirtxml.Domain{all.current, all.obsolete} {
+		for i := 0; i < len(domains) && err == nil; i++ {
+			domains[i], err = Resolved(ctx, h, domains[i])
+		}
+	}
+	return all, err
 }
 
 // hasNetworkImage reports whether one of the domains may use the network disk with this SourceID, at any address.

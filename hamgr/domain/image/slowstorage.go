@@ -3,7 +3,6 @@ package image
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"time"
@@ -33,17 +32,8 @@ func readStorage[T any](ctx context.Context, path string, f func() (T, error)) (
 
 // changeStorage runs f once, and gives up if the storage of path stalls. f may then still take effect.
 func changeStorage(ctx context.Context, path string, f func() error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, storagePatience, presence.ErrStalled)
-	defer cancel()
-
-	done := make(chan error, 1)
-	go func() { done <- f() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return fmt.Errorf("%s: %w", path, context.Cause(ctx))
-	}
+	_, err := presence.Once(ctx, storagePatience, path, func() (any, error) { return nil, f() })
+	return err
 }
 
 // statImage is os.Stat for an image whose storage may not respond, or may deny access to root.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -25,7 +25,7 @@ func CheckDiskDir(ctx context.Context, dir, oldReplicas string, disks []image.Di
 	for _, d := range disks {
 		needed += d.Allocated
 	}
-	return virt.Bounded(ctx, "check "+dir, func() (finding.List, error) {
+	return presence.Once(ctx, presence.WorkPatience, "check "+dir, func() (finding.List, error) {
 		return checkDiskDir(dir, oldReplicas, needed)
 	})
 }

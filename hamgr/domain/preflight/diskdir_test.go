@@ -1,17 +1,21 @@
 package preflight
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/test/inject"
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 // TestCheckDiskDir checks that disk_dir must have enough free space, and that QEMU's user must be able to reach it.
@@ -41,6 +45,17 @@ func TestCheckDiskDir(t *testing.T) {
 	}
 	if list, err := CheckDiskDir(t.Context(), "/proc/none", "", nil); err != nil || len(list) > 0 {
 		t.Errorf("got %q (%v) for a guest without disks, want no finding", list, err)
+	}
+}
+
+func TestStalledDiskDirIsNotBlamedOnLibvirt(t *testing.T) {
+	v := volume.ForTest(t, volume.MinSize)
+	v.Freeze(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := CheckDiskDir(ctx, v.Dir(), "", []image.Disk{{}})
+	if !errors.Is(err, presence.ErrStalled) || !strings.Contains(err.Error(), v.Dir()) {
+		t.Errorf("got %v, want %v for %s", err, presence.ErrStalled, v.Dir())
 	}
 }
 

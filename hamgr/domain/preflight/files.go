@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 // The files that a guest only reads are not replicated: its firmware, its kernel, its read-only disks. Each host must
@@ -61,7 +62,7 @@ func checkFiles(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, n Needs
 			}
 			continue
 		}
-		same, err := virt.Bounded(readCtx, "read "+path, func() (bool, error) {
+		same, err := presence.Once(readCtx, presence.WorkPatience, "read "+path, func() (bool, error) {
 			return checksums.same(allowFirmwareUpdate(d, f), path)
 		})
 		if err == nil && !same {

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
@@ -34,7 +35,8 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 		return found, err
 	}
 
-	local, err := virt.Bounded(ctx, "check the disks of "+d.Name, func() (finding.List, error) { // A mount may hang.
+	op = "check the disks of " + d.Name
+	local, err := presence.Once(ctx, presence.WorkPatience, op, func() (finding.List, error) { // A mount may hang.
 		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(n.Disks),
 			pinningProblems(virt.Sysfs, d, n.PinnedCPUs)), nil
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -20,7 +21,8 @@ func MissingFiles(ctx context.Context, i virt.Info) []string { return CheckOwnFi
 // CheckOwnFiles returns a warning for each file that a guest on this host uses but that has been deleted. The guest
 // could not be started again.
 func CheckOwnFiles(ctx context.Context, i virt.Info) finding.List {
-	warnings, _ := virt.Bounded(ctx, "look for the files of "+i.Name, func() (warnings finding.List, _ error) {
+	op := "look for the files of " + i.Name
+	warnings, _ := presence.Once(ctx, presence.WorkPatience, op, func() (warnings finding.List, _ error) {
 		for _, f := range requiredFiles(i.Domain, false) {
 			if filepath.IsAbs(f.Path) && !f.Optional && !f.Template && isMissing(f.Path) {
 				warnings = append(warnings,

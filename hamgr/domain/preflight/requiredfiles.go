@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 // File describes a file that a guest reads.
@@ -83,7 +84,7 @@ func describeFiles(ctx context.Context, h *virt.Host, i virt.Info) ([]File, erro
 		if path == "" {
 			continue
 		}
-		described, err := virt.Bounded(ctx, "read "+path, func() (File, error) {
+		described, err := presence.Once(ctx, presence.WorkPatience, "read "+path, func() (File, error) {
 			return checksums.describe(f, path, true)
 		})
 		if err == nil {

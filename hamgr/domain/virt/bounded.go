@@ -7,8 +7,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// Bounded runs a function that cannot be interrupted, such as a call into libvirt or I/O on a network file system. It
-// stops waiting when ctx is done or after callTimeout; f then continues in the background until it returns.
+// Bounded runs a function that calls libvirt, and so cannot be interrupted. It stops waiting when ctx is done or after
+// callTimeout; f then continues in the background until it returns. Its error blames libvirt, so use presence.Once for
+// calls to storage.
 func Bounded[T any](ctx context.Context, op string, f func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -20,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
+	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -93,7 +94,8 @@ func findLoss(ctx context.Context, n *node.Node, info virt.Info) error {
 		if !filepath.IsAbs(path) {
 			continue
 		}
-		switch _, err := virt.Bounded(ctx, "read "+path, func() ([]string, error) { return readHeaders(path) }); {
+		_, err := presence.Once(ctx, diskTimeout, "read "+path, func() ([]string, error) { return readHeaders(path) })
+		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return fmt.Errorf("%s %w on %s", path, errMissing, n.Name)
 		case diskhealth.IsDeviceError(err):
@@ -115,9 +117,7 @@ func readHeaders(path string) (chain []string, err error) {
 // changedWhileOff looks for changes that are too recent for the cluster to know. A disk that hangs counts as
 // unchanged, because nobody can write to it.
 func changedWhileOff(ctx context.Context, n *node.Node, p core.Protection, info virt.Info) bool {
-	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
-	defer cancel()
-	changed, _ := virt.Bounded(ctx, "examine the images of "+p.Domain, func() (bool, error) {
+	changed, _ := presence.Once(ctx, diskTimeout, "examine the images of "+p.Domain, func() (bool, error) {
 		return diskmirror.ImagesChanged(n, p) || diskmirror.DisksRedefined(n, p, info), nil
 	})
 	return changed
