@@ -37,6 +37,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/scale"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/logs"
+	"github.com/hamgr/hamgr/internal/sysmon"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -128,6 +129,11 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		return nil
 	})
 	part("state disk", n.watchStateDisk)
+	wg.Go(func() {
+		if err := sysmon.Relax(ctx); err != nil {
+			log.Debug("cannot reduce the CPU time of Go's monitor thread", "err", err)
+		}
+	})
 	part("keys", n.manageKeys)
 	part("certificates", n.watchExpiry)
 	a, err := role.Start(n, part)

@@ -3,6 +3,7 @@ package hook
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"syscall"
 
 	"github.com/vishvananda/netlink/nl"
@@ -55,12 +56,18 @@ func (w *Watch) Close() {
 	}
 }
 
+// Look runs several times in each checkpoint, so it reuses its buffers.
+var eventBuffers = sync.Pool{New: func() any { return new(eventBuffer) }}
+
+type eventBuffer [64 << 10]byte
+
 // Look reads the events since its last call that are about a tap or the buffer's own devices,
 // all given by number. If events were lost, or after an error, it reports both changes.
 func (w *Watch) Look(tap int, own ...int) (c Changes, err error) {
-	buf := make([]byte, 64<<10)
+	buf := eventBuffers.Get().(*eventBuffer)
+	defer eventBuffers.Put(buf)
 	for {
-		n, _, err := unix.Recvfrom(w.fd, buf, 0)
+		n, _, err := unix.Recvfrom(w.fd, buf[:], 0)
 		switch {
 		case err == unix.EAGAIN:
 			return c, nil
