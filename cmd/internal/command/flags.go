@@ -1,7 +1,11 @@
 package command
 
 import (
+	"fmt"
+	"strings"
+
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // AliasFlag adds a hidden alias for a flag, so that its former name keeps working.
@@ -9,4 +13,40 @@ func AliasFlag(c *cobra.Command, former, name string) {
 	f := *c.Flags().Lookup(name)
 	f.Name, f.Shorthand, f.Hidden = former, "", true
 	c.Flags().AddFlag(&f)
+}
+
+// flagGroupsKey is the annotation that holds a command's groups of flags, as lines of the form "title:flag flag".
+const flagGroupsKey = "flag groups"
+
+func init() { cobra.AddTemplateFunc("flagGroups", flagGroups) }
+
+// GroupFlags lists flags under their own heading in the command's help, in the given order.
+func GroupFlags(c *cobra.Command, title string, flags ...string) {
+	if c.Annotations == nil {
+		c.Annotations = map[string]string{}
+	}
+	c.Annotations[flagGroupsKey] += title + ":" + strings.Join(flags, " ") + "\n"
+}
+
+// flagGroups returns the help for a command's own flags. Those without a group come last.
+func flagGroups(c *cobra.Command, columns int) string {
+	var help strings.Builder
+	grouped := map[string]bool{}
+	for line := range strings.Lines(c.Annotations[flagGroupsKey]) {
+		title, names, _ := strings.Cut(line, ":")
+		var group pflag.FlagSet
+		for _, name := range strings.Fields(names) {
+			group.AddFlag(c.Flag(name))
+			grouped[name] = true
+		}
+		fmt.Fprintf(&help, "%s:\n%s\n", title, group.FlagUsagesWrapped(columns))
+	}
+
+	var others pflag.FlagSet
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if !grouped[f.Name] {
+			others.AddFlag(f)
+		}
+	})
+	return help.String() + "Flags:\n" + others.FlagUsagesWrapped(columns)
 }

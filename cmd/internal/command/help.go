@@ -49,7 +49,9 @@ func setUpHelp(root *cobra.Command, out io.Writer) {
 		}
 	}
 	wrapped := fmt.Sprintf("FlagUsagesWrapped %d", columns)
-	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), "FlagUsages", wrapped))
+	grouped := fmt.Sprintf("{{flagGroups . %d", columns)
+	template := strings.NewReplacer("Flags:\n{{.LocalFlags.FlagUsages", grouped, "FlagUsages", wrapped)
+	root.SetUsageTemplate(template.Replace(root.UsageTemplate()))
 	show := root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
 		groupByTask(root)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -107,5 +108,20 @@ func TestHelpListsTasksInOrderAndOnlyWithCommands(t *testing.T) {
 	const want = "hamgr [command] Getting started: tune protect status Testing: rehearse verify Use "
 	if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestHelpGroupsFlags(t *testing.T) {
+	_, help, _ := newNode(t).Hamgr(t, "protect", "--help")
+	var got []string
+	for _, match := range regexp.MustCompile(`(?m)^([A-Z][\w ]+:)$|^  (?:-\w,|   ) --([\w-]+)`).FindAllStringSubmatch(help, -1) {
+		got = append(got, match[1]+match[2])
+	}
+	const want = "Replication: mode max-pause epoch input copy-shared Placement: backup prefer anti-affinity " +
+		"Booting: on-loss after after-timeout " +
+		"Health probe: probe probe-interval probe-timeout probe-failures on-failure restart-after max-restarts " +
+		"Flags: help lose-newer-writes timeout wait yes Global Flags:"
+	if !strings.Contains(strings.Join(got, " "), want) {
+		t.Errorf("got the headings and flags %v, want %s", got, want)
 	}
 }

@@ -31,9 +31,8 @@ name.
 The guest stays protected until you run hamgr unprotect or virsh undefine. If it is shut off, replication begins when it
 starts.
 
-Run the command again to change the options of a protected guest. You can change --epoch, --max-pause, --mode,
---on-loss, --anti-affinity, --after, --prefer, and --probe with its options. Options that you omit keep their values,
-and the replica is kept unless you change to or from restart mode.`,
+Run the command again to change the options of a protected guest. Only --backup, --input and --copy-shared cannot be
+changed. Options that you omit keep their values, and the replica is kept unless you change to or from restart mode.`,
 		Example: `  hamgr protect web1
   hamgr protect web1 db1 mail
   hamgr protect web1 --backup h2 --epoch 10ms
@@ -114,5 +113,10 @@ and the replica is kept unless you change to or from restart mode.`,
 	command.CompleteFlag(c, "mode", modes...)
 	command.CompleteFlag(c, "on-loss", string(core.OnLossStop), string(core.OnLossRestart))
 	command.CompleteFlag(c, "input", "on", "off")
+	command.GroupFlags(c, "Replication", "mode", "max-pause", "epoch", "input", "copy-shared")
+	command.GroupFlags(c, "Placement", "backup", "prefer", "anti-affinity")
+	command.GroupFlags(c, "Booting", "on-loss", "after", "after-timeout")
+	command.GroupFlags(c, "Health probe",
+		"probe", "probe-interval", "probe-timeout", "probe-failures", "on-failure", "restart-after", "max-restarts")
 	return command.WithYesFlag(c)
 }
