@@ -18,12 +18,8 @@ const assignmentTimeout = 8 * time.Second
 // releases a shutdown ended the protection, so scripts protect a guest after every start. Options in the request that
 // differ from the defaults are applied as changes.
 func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Protection) (any, error) {
-	otherInput := q.Input != nil && *q.Input != p.Input
-	// After a failover, the pinned backup host and the primary have changed places.
-	otherBackup := q.Backup != "" && q.Backup != p.Pinned && (p.Pinned == "" || q.Backup != p.Primary)
-	otherCopy := q.CopyShared && !p.CopyShared
-	if otherInput || otherBackup || otherCopy || p.Phase == core.Lost {
-		// These cannot be changed in place. policyOf returns the error for a guest that is already protected.
+	if q.Conflicts(p) || p.Phase == core.Lost {
+		// policyOf returns the error for a guest that is already protected.
 		_, err := s.policyOf(q, s.Cluster.State())
 		return nil, err
 	}
@@ -31,24 +27,17 @@ func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Pr
 		return nil, err
 	}
 
-	change := apiv1.ChangeRequest{
-		EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS,
+	// A script that repeats these options must not add an event at each start.
+	if q.Mode == p.Mode {
+		q.Mode = ""
 	}
-	if len(q.After) > 0 {
-		change.After = &q.After
+	if q.OnLoss == p.OnLoss {
+		q.OnLoss = ""
 	}
-	if q.Prefer != "" {
-		change.Prefer = &q.Prefer
+	if q.AntiAffinity == p.AntiAffinity {
+		q.AntiAffinity = ""
 	}
-	if q.Mode != p.Mode && q.Mode != core.Buffer {
-		change.Mode = q.Mode
-	}
-	if q.OnLoss != p.OnLoss && q.OnLoss != core.OnLossStop {
-		change.OnLoss = q.OnLoss
-	}
-	if q.AntiAffinity != "" && q.AntiAffinity != p.AntiAffinity {
-		change.AntiAffinity = &q.AntiAffinity
-	}
+	change := q.Change(apiv1.SelectOptions(q.Sets))
 	if !p.Alone.IsZero() {
 		change.SoloSeconds = new(0)
 	}

@@ -104,9 +104,9 @@ func (f File) checkNames(guest string, s apiv1.Status, remaining map[string]core
 
 // checkImmutable refuses changes to the options that cannot change without a new replica.
 func (s Step) checkImmutable() error {
-	for _, d := range s.Differences {
-		if s.Action == Change && slices.Contains([]string{"backup", "input", "copy_shared"}, d.Key) {
-			return fmt.Errorf("%s cannot be changed while it is protected; run hamgr unprotect %s first", d.Key,
+	for _, o := range s.changedOptions() {
+		if s.Action == Change && o.Fixed() {
+			return fmt.Errorf("%s cannot be changed while it is protected; run hamgr unprotect %s first", o.Key,
 				shell.Arg(s.Guest))
 		}
 	}

@@ -1,10 +1,9 @@
 package guestfile
 
 import (
-	"cmp"
+	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // CheckRequest returns the request that asks whether the step can be carried out.
@@ -38,31 +37,12 @@ func (s Step) ProtectRequest() apiv1.ProtectRequest {
 }
 
 // ChangeRequest returns the request for a Change step. It contains only the options that differ.
-func (s Step) ChangeRequest() (c apiv1.ChangeRequest) {
-	q := s.ProtectRequest()
-	for _, d := range s.Differences {
-		switch d.Key {
-		case "mode":
-			c.Mode = cmp.Or(q.Mode, core.Buffer)
-		case "prefer":
-			c.Prefer = &q.Prefer
-		case "anti_affinity":
-			c.AntiAffinity = &q.AntiAffinity
-		case "after":
-			c.After = new(append([]string{}, q.After...))
-		case "after_timeout":
-			c.AfterTimeoutMS = cmp.Or(q.AfterTimeoutMS, int(core.DefaultAfterLimit.Milliseconds()))
-		case "on_loss":
-			c.OnLoss = cmp.Or(q.OnLoss, core.OnLossStop)
-		case "epoch", "max_pause":
-			c.EpochMS, c.MaxPause = q.EpochMS, q.MaxPause
-			if q.EpochMS == 0 {
-				c.MaxPause = cmp.Or(q.MaxPause, apiv1.DefaultMaxPause)
-			}
-			c.Probe = cmp.Or(c.Probe, q.Probe) // its default timeout depends on the epoch
-		default: // one of the probe's options
-			c.Probe = cmp.Or(q.Probe, &apiv1.ProbeRequest{})
-		}
-	}
-	return c
+func (s Step) ChangeRequest() apiv1.ChangeRequest {
+	return s.ProtectRequest().Change(s.changedOptions())
+}
+
+func (s Step) changedOptions() []apiv1.Option {
+	return apiv1.SelectOptions(func(o apiv1.Option) bool {
+		return slices.ContainsFunc(s.Differences, func(d Difference) bool { return d.Key == o.Key })
+	})
 }

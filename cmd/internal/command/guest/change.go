@@ -5,7 +5,6 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -14,11 +13,11 @@ import (
 func (a *app) changeProtected(
 	cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions, alreadyProtected error,
 ) error {
-	for _, flag := range []string{"backup", "input", "copy-shared"} {
-		if cmd.Flags().Changed(flag) {
+	for _, option := range givenOptions(cmd, q) {
+		if option.Fixed() {
 			return apiv1.Failure(apiv1.CodeConflict,
 				"omit the flag to change the other options, or run hamgr unprotect "+shell.Arg(q.Domain)+" first",
-				"%v, so --%s cannot be changed", alreadyProtected, flag)
+				"%v, so --%s cannot be changed", alreadyProtected, option.Flag())
 		}
 	}
 	return a.changeOptions(cmd, q, o, alreadyProtected)
@@ -27,29 +26,7 @@ func (a *app) changeProtected(
 // changeOptions applies the options that were given on the command line. Without options, hamgr protect ends a solo
 // period, in which hamgr solo has suspended replication. If the guest is not in one, alreadyProtected is returned.
 func (a *app) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions, alreadyProtected error) error {
-	given := cmd.Flags().Changed
-	change := apiv1.ChangeRequest{
-		EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS,
-	}
-	if given("after") {
-		change.After = new(append([]string{}, q.After...)) // not nil, so that an empty list clears the option
-	}
-	if given("prefer") {
-		change.Prefer = &q.Prefer
-	}
-	if given("mode") {
-		change.Mode = q.Mode
-	}
-	if given("on-loss") {
-		change.OnLoss = q.OnLoss
-	}
-	if given("probe") && q.Probe == nil {
-		change.Probe = &apiv1.ProbeRequest{} // removes the probe
-	}
-	if given("anti-affinity") {
-		change.AntiAffinity = &q.AntiAffinity
-	}
-
+	change := q.Change(givenOptions(cmd, q))
 	if change == (apiv1.ChangeRequest{}) {
 		// Alone is the end of the solo period.
 		if now, err := a.GuestStatus(cmd.Context(), q.Domain); err != nil || now.Alone.IsZero() {
@@ -75,20 +52,8 @@ func (a *app) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 	return a.Printf(p, "%s: options updated\n", p.Domain)
 }
 
-// resetsOption reports whether a flag resets an option of an existing protection to its default. That needs a separate
-// request, because a protect request does not distinguish the default from an omitted option.
-func resetsOption(cmd *cobra.Command, q apiv1.ProtectRequest, p core.Protection) bool {
-	for flag, differs := range map[string]bool{
-		"mode":          q.Mode == core.Buffer && p.Mode != core.Buffer,
-		"on-loss":       q.OnLoss == core.OnLossStop && p.OnLoss == core.OnLossRestart,
-		"probe":         q.Probe == nil && p.Probe.URL != "",
-		"after":         len(q.After) == 0 && len(p.After) > 0,
-		"prefer":        q.Prefer == "" && p.Prefer != "",
-		"anti-affinity": q.AntiAffinity == "" && p.AntiAffinity != "",
-	} {
-		if differs && cmd.Flags().Changed(flag) {
-			return true
-		}
-	}
-	return false
+// givenOptions returns the options on the command line. An empty --mode or --on-loss counts as omitted.
+func givenOptions(cmd *cobra.Command, q apiv1.ProtectRequest) []apiv1.Option {
+	empty := map[string]bool{"mode": q.Mode == "", "on-loss": q.OnLoss == ""}
+	return apiv1.SelectOptions(func(o apiv1.Option) bool { return cmd.Flags().Changed(o.Flag()) && !empty[o.Flag()] })
 }

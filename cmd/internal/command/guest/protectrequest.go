@@ -32,7 +32,7 @@ func (a *app) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 	}
 	p := response.Protection
 	// For a protected guest that has been off (WasOff), the request succeeds and returns the existing protection.
-	if p.WasOff && resetsOption(cmd, q, p) {
+	if p.WasOff && q.Resets(p, givenOptions(cmd, q)) {
 		return a.changeOptions(cmd, q, o, core.ErrAlreadyProtected)
 	}
 	syncExpected := p.Phase == core.Syncing || (!p.WasOff && p.Phase != core.Off)
