@@ -18,13 +18,7 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 		return a.tuneCPU(ctx, name, true)
 	}
 
-	how := definition.TunePreview
-	if q != nil {
-		how = definition.TuneApply
-		if q.Undo {
-			how = definition.TuneUndo
-		}
-	}
+	how := tuneMode(q)
 	t, percent, err := definition.Tune(ctx, a.node.Libvirt, name, how, standby.TryTuned)
 	if err != nil {
 		return t, err
@@ -46,4 +40,16 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 		a.node.Log.Info("tuned the guest's definition, or reverted the tuning", "domain", name, "changes", t.Changes)
 	}
 	return t, nil
+}
+
+func tuneMode(q *apiv1.TuneRequest) definition.TuneMode {
+	switch {
+	case q == nil:
+		return definition.TunePreview
+	case q.Undo:
+		return definition.TuneUndo
+	case q.LegacyVirtio:
+		return definition.TuneApplyLegacy
+	}
+	return definition.TuneApply
 }

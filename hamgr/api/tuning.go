@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -17,6 +18,10 @@ func (s *Server) tuning(r *http.Request, _ json.RawMessage) (any, error) {
 
 // tune applies those changes to the guest's definition, or reverts them.
 func (s *Server) tune(r *http.Request, q apiv1.TuneRequest) (any, error) {
+	if q.LegacyVirtio && (q.CPU || q.Undo) {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "send separate requests",
+			"legacy_virtio cannot be combined with cpu or undo")
+	}
 	if q.CPU && s.Cluster.State().Level() < core.Since["Request.cpu"] { // An older host would tune the devices instead.
 		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first",
 			"older nodes cannot tune the CPU")
@@ -26,6 +31,12 @@ func (s *Server) tune(r *http.Request, q apiv1.TuneRequest) (any, error) {
 
 func (s *Server) guestTuning(r *http.Request, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
 	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.Tuning, error) {
+		if q != nil && q.LegacyVirtio {
+			preview, err := h.Tune(ctx, name, nil)
+			if err := cmp.Or(err, preview.RequireLegacyVirtio()); err != nil {
+				return apiv1.Tuning{}, err
+			}
+		}
 		return h.Tune(ctx, name, q)
 	})
 }

@@ -1,6 +1,7 @@
 package apiv1
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/hamgr/hamgr/internal/shell"
@@ -26,6 +27,17 @@ type Tuning struct {
 
 	// SharedCPU is a CPU model that all hosts support. It is set if the guest's CPU depends on its host.
 	SharedCPU string `json:"shared_cpu,omitempty"`
+
+	// LegacyVirtio is nil after an undo or a change of the CPU, and if a node is too old for TuneRequest.LegacyVirtio.
+	LegacyVirtio *LegacyVirtio `json:"legacy_virtio,omitempty"`
+}
+
+// LegacyVirtio describes the devices that Tuning.Changes does not convert to virtio 0.9.
+type LegacyVirtio struct {
+	// Offer lists the further changes that TuneRequest.LegacyVirtio would make.
+	Offer   []Change  `json:"offer,omitempty"`
+	Windows bool      `json:"windows,omitempty"` // the guest would detect the offered devices as new hardware
+	Kept    []LeftOut `json:"kept,omitempty"`    // the devices that keep virtio 1.0 in any case
 }
 
 // Change is one change to a guest's definition.
@@ -33,18 +45,58 @@ type Change struct {
 	What string `json:"what" xml:"what"`
 	Was  string `json:"was" xml:"was"` // the old XML; empty if the element is added
 	Is   string `json:"is" xml:"is"`   // the new XML; empty if the element is removed
+
+	// Code identifies the kind of change, such as "legacy_virtio". Older releases omit it.
+	Code string `json:"code,omitempty" xml:"code,omitempty"`
 }
 
-// LeftOut is a change that was skipped, because QEMU would not start with it.
+// The values of Change.Code.
+const (
+	ChangeBalloon      = "balloon"
+	ChangeCPU          = "cpu"
+	ChangeLegacyVirtio = "legacy_virtio"
+	ChangeQueues       = "queues"
+	ChangeRNG          = "rng"
+	ChangeRootPorts    = "root_ports"
+	ChangeSerialPorts  = "serial_ports"
+	ChangeVideo        = "video"
+	ChangeVSock        = "vsock"
+)
+
+// uncodedChanges has the descriptions that releases without codes have sent and stored. It never changes.
+var uncodedChanges = map[string]string{
+	"fewer unused PCIe root ports": ChangeRootPorts,
+	"no memory balloon":            ChangeBalloon,
+	"no random number device":      ChangeRNG,
+	"no vsock device":              ChangeVSock,
+	"video: VGA instead of virtio": ChangeVideo,
+}
+
+// Kind returns the change's code. For an older release's change, it is empty unless a device was removed or replaced.
+func (c Change) Kind() string { return cmp.Or(c.Code, uncodedChanges[c.What]) }
+
+// LeftOut is a change that was skipped, or a device that was not changed.
 type LeftOut struct {
 	What string `json:"what"`
-	Why  string `json:"why"` // QEMU's error message
+	Why  string `json:"why"` // the reason, such as QEMU's error message
 }
 
 // TuneRequest applies the tuning to a guest's definition.
 type TuneRequest struct {
 	Undo bool `json:"undo,omitempty"` // revert the earlier changes instead
 	CPU  bool `json:"cpu,omitempty"`  // change only the CPU, to a model that all hosts support
+
+	// LegacyVirtio selects virtio 0.9 even if the guest is not known to have the driver.
+	LegacyVirtio bool `json:"legacy_virtio,omitempty"`
+}
+
+// RequireLegacyVirtio returns an error if a preview came from, or through, a node that would ignore
+// TuneRequest.LegacyVirtio.
+func (t *Tuning) RequireLegacyVirtio() error {
+	if t.LegacyVirtio == nil {
+		return Failure(CodeConflict, "upgrade hamgr on all nodes first", "older nodes cannot select legacy virtio")
+	}
+	return nil
 }
 
 // Expect fills in the expected benefit, from the current median pause in milliseconds and the percentage that the

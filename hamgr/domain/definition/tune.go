@@ -19,9 +19,10 @@ type TuneMode int
 
 // The values of TuneMode.
 const (
-	TunePreview TuneMode = iota // only report what would be changed
-	TuneApply                   // make the changes
-	TuneUndo                    // revert earlier changes, except in elements that have been edited since
+	TunePreview     TuneMode = iota // only report what would be changed
+	TuneApply                       // make the changes
+	TuneUndo                        // revert earlier changes, except in elements that have been edited since
+	TuneApplyLegacy                 // like TuneApply, and assume that the guest supports virtio 0.9
 )
 
 // Trial starts QEMU with a definition and stops it again. It is implemented by standby.TryTuned.
@@ -51,12 +52,25 @@ func Tune(ctx context.Context, h *virt.Host, name string, mode TuneMode,
 		result.Done = len(result.Changes) > 0
 	}
 
+	if mode == TuneApplyLegacy { // The estimate must include the devices that the user has asked for.
+		if guest.current, err = withLegacyDriver(guest.current); err != nil {
+			return result, 0, err
+		}
+	}
 	pending, percent := guestxml.Better(guest.current)
 	result.Waits = pending > len(result.LeftOut) && len(result.Changes) == 0
 	if !guestxml.IsWindows(guest.current) {
 		result.Advice = guestxml.MoreInFlight
 	}
 	return result, percent, nil
+}
+
+func withLegacyDriver(d *libvirtxml.Domain) (*libvirtxml.Domain, error) {
+	text, err := guestxml.AssumeLegacyDriver(guestxml.Text(guestxml.Build("domain", d)))
+	if err != nil {
+		return nil, err
+	}
+	return guestxml.Parse(text)
 }
 
 // tunable is a guest with a persistent definition.
@@ -101,11 +115,44 @@ func planTuning(ctx context.Context, h *virt.Host, original string, mode TuneMod
 		return updated, err
 	}
 
-	updated, result.Changes, err = guestxml.TunedXML(original, func(string) bool { return true })
-	if err != nil || mode != TuneApply || len(result.Changes) == 0 {
-		return updated, err
+	base := original
+	if mode == TuneApplyLegacy {
+		if base, err = guestxml.AssumeLegacyDriver(original); err != nil {
+			return "", err
+		}
 	}
-	return dropUnsupported(ctx, h, original, result, try)
+	if updated, result.Changes, err = guestxml.TunedXML(base, everyChange); err != nil {
+		return "", err
+	}
+	if result.LegacyVirtio, err = remainingVirtio(updated); err != nil {
+		return "", err
+	}
+	if mode != TunePreview && len(result.Changes) > 0 {
+		updated, err = dropUnsupported(ctx, h, base, result, try)
+	}
+	if len(result.Changes) == 0 {
+		return original, err
+	}
+	return updated, err
+}
+
+func everyChange(string) bool { return true }
+
+// remainingVirtio describes the virtio 1.0 devices of a tuned definition.
+func remainingVirtio(tuned string) (*apiv1.LegacyVirtio, error) {
+	assumed, err := guestxml.AssumeLegacyDriver(tuned)
+	if err != nil {
+		return nil, err
+	}
+	converted, offer, err := guestxml.TunedXML(assumed, everyChange)
+	if err != nil {
+		return nil, err
+	}
+	d, err := guestxml.Parse(converted)
+	if err != nil {
+		return nil, err
+	}
+	return &apiv1.LegacyVirtio{Offer: offer, Windows: guestxml.IsWindows(d), Kept: guestxml.KeptModern(d)}, nil
 }
 
 // dropUnsupported returns the definition with those of result.Changes that this host's QEMU accepts, and moves the

@@ -30,17 +30,29 @@ func (t Tree) DoNotAwaitState() {
 	}
 }
 
+func (t Tree) arguments() []string { return values(t.FindElements("commandline/arg")) }
+
 func (t Tree) addArguments(args ...string) {
-	c := t.SelectElement("commandline")
-	if c == nil {
-		c = t.CreateElement("commandline")
-		c.CreateAttr("xmlns", qemuSpace)
-	}
 	for _, a := range args {
-		arg := c.CreateElement("arg")
-		arg.Space = c.Space
-		arg.CreateAttr("value", a)
+		addChild(t.qemuElement("commandline"), "arg").CreateAttr("value", a)
 	}
+}
+
+// qemuElement returns a top-level element of QEMU's namespace, which it creates if necessary.
+func (t Tree) qemuElement(tag string) *etree.Element {
+	e := t.SelectElement(tag)
+	if e == nil {
+		e = t.CreateElement(tag)
+		e.CreateAttr("xmlns", qemuSpace)
+	}
+	return e
+}
+
+// addChild appends an element in its parent's namespace.
+func addChild(parent *etree.Element, tag string) *etree.Element {
+	e := parent.CreateElement(tag)
+	e.Space = parent.Space
+	return e
 }
 
 func values(args []*etree.Element) (list []string) {

@@ -6,12 +6,14 @@ import (
 
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 func fewerPorts(index int, needed uint) change {
 	return change{
 		what: fmt.Sprintf("serial controller: %d ports instead of %d", needed, defaultPorts),
-		kind: "controller", index: index,
+		code: apiv1.ChangeSerialPorts, kind: "controller", index: index,
 		edit: func(c *etree.Element) *etree.Element {
 			c.CreateAttr("ports", fmt.Sprint(needed))
 			return c
@@ -29,11 +31,12 @@ func plainVideo(d *libvirtxml.Domain) []change {
 	if accelerated || configured || IsWindows(d) {
 		return nil
 	}
-	return []change{{what: "video: VGA instead of virtio", kind: "video", edit: func(e *etree.Element) *etree.Element {
+	edit := func(e *etree.Element) *etree.Element {
 		// These are libvirt's defaults. With them, libvirt stores the element unchanged.
 		Put(e, "model", Build("model", libvirtxml.DomainVideoModel{Type: "vga", VRam: 16384, Heads: 1, Primary: "yes"}))
 		return e
-	}}}
+	}
+	return []change{{what: "video: VGA instead of virtio", code: apiv1.ChangeVideo, kind: "video", edit: edit}}
 }
 
 func usesGL(g libvirtxml.DomainGraphic) bool {
@@ -49,9 +52,10 @@ func withoutBalloon(d *libvirtxml.Domain) []change {
 	if configured || current != nil && uint64(current.Value)*Unit(current.Unit) < MemoryOf(d) {
 		return nil
 	}
-	return []change{{what: "no memory balloon", kind: "memballoon", edit: func(*etree.Element) *etree.Element {
+	edit := func(*etree.Element) *etree.Element {
 		return Build("memballoon", libvirtxml.DomainMemBalloon{Model: "none"})
-	}}}
+	}
+	return []change{{what: "no memory balloon", code: apiv1.ChangeBalloon, kind: "memballoon", edit: edit}}
 }
 
 // withoutRNG removes a random number device, unless the user has configured it.
@@ -59,5 +63,5 @@ func withoutRNG(index int, r libvirtxml.DomainRNG) []change {
 	if r.Rate != nil || r.Driver != nil || valueOrZero(valueOrZero(r.Backend).Random).Device != "/dev/urandom" {
 		return nil
 	}
-	return []change{{what: "no random number device", kind: "rng", index: index}}
+	return []change{{what: "no random number device", code: apiv1.ChangeRNG, kind: "rng", index: index}}
 }

@@ -53,7 +53,8 @@ type accessWalker struct {
 func (w *accessWalker) walk(e *etree.Element, readOnly bool) {
 	namespaced := e.Space != "" || e.NamespaceURI() != ""
 	switch {
-	case namespaced && e.Tag == "commandline" && onlyGlobalProperties(e):
+	case namespaced && e.Tag == "commandline" && onlyGlobalProperties(e),
+		namespaced && e.Tag == "override" && onlyLegacyOverrides(e):
 		return
 	case namespaced, w.isPrivileged(e):
 		w.found = append(w.found, Access{What: oneLine(e)})

@@ -19,7 +19,7 @@ const fewerRootPorts = "fewer unused PCIe root ports"
 
 // removeRootPorts removes the root ports that the guest does not need, and reports whether there were any.
 func (t Tree) removeRootPorts() (c apiv1.Change, changed bool) {
-	c.What = fewerRootPorts
+	c.What, c.Code = fewerRootPorts, apiv1.ChangeRootPorts
 	for _, port := range t.surplusRootPorts() {
 		c.Was += Text(port)
 		removeLine(port)

@@ -13,6 +13,7 @@ const tunedSpace = "urn:hamgr:tuned:1"
 // change is one edit that shortens a guest's pauses. It replaces or removes a device, or adds arguments for QEMU.
 type change struct {
 	what string // describes the change to the user
+	code string // see apiv1.Change
 
 	kind  string                              // the device's element name; empty if the change adds args
 	index int                                 // the device's position among those of its kind
@@ -43,7 +44,10 @@ func TunedXML(text string, takes func(what string) bool) (string, []apiv1.Change
 			if devices[c.kind] == nil {
 				devices[c.kind] = t.Devices(c.kind)
 			}
-			list = append(list, t.apply(c, devices[c.kind]))
+			// An earlier change may have removed the only device that this one applies to.
+			if was, is := t.apply(c, devices[c.kind]); was != is {
+				list = append(list, apiv1.Change{What: c.what, Code: c.code, Was: was, Is: is})
+			}
 		}
 	}
 	if takes(fewerRootPorts) { // This comes last, because the other changes free some ports.
@@ -55,42 +59,53 @@ func TunedXML(text string, takes func(what string) bool) (string, []apiv1.Change
 	if len(list) == 0 {
 		return text, list, nil
 	}
-	t.recordChanges(append(t.recordedChanges(), list...))
+	t.recordChanges(list...)
 	return t.String(), list, nil
 }
 
 // apply makes a change, and returns the XML before and after it. devices are those of the change's kind.
-func (t Tree) apply(c change, devices []*etree.Element) apiv1.Change {
+func (t Tree) apply(c change, devices []*etree.Element) (was, is string) {
+	if c.code == apiv1.ChangeLegacyVirtio {
+		return "", t.useLegacyVirtio()
+	}
 	if c.kind == "" {
 		before := Text(t.SelectElement("commandline"))
 		t.addArguments(c.args...)
-		return apiv1.Change{What: c.what, Was: before, Is: Text(t.SelectElement("commandline"))}
+		return before, Text(t.SelectElement("commandline"))
 	}
 	old := devices[c.index]
 	if c.edit == nil {
 		removeLine(old)
-		return apiv1.Change{What: c.what, Was: Text(old)}
+		return Text(old), ""
 	}
 	replacement := c.edit(old.Copy())
 	replaceElement(old, replacement)
-	return apiv1.Change{What: c.what, Was: Text(old), Is: Text(replacement)}
+	return Text(old), Text(replacement)
 }
 
 // recordedChanges reads the changes of earlier tunings from the metadata.
 func (t Tree) recordedChanges() (list []apiv1.Change) {
 	for c := range t.Own(tunedSpace).NotNil().ChildElementsSeq() {
 		field := func(name string) string { return c.SelectElement(name).NotNil().Text() }
-		list = append(list, apiv1.Change{What: field("what"), Was: field("was"), Is: field("is")})
+		list = append(list, apiv1.Change{What: field("what"), Code: field("code"), Was: field("was"), Is: field("is")})
 	}
 	return list
 }
 
-// recordChanges replaces the changes in the metadata.
-func (t Tree) recordChanges(changes []apiv1.Change) {
-	e := etree.NewElement("tuned")
-	e.CreateAttr("xmlns", tunedSpace)
+// recordChanges adds changes to those in the metadata.
+func (t Tree) recordChanges(changes ...apiv1.Change) {
 	for _, c := range changes {
-		e.AddChild(Build("change", c))
+		t.record().AddChild(Build("change", c))
 	}
-	t.SetOwn(tunedSpace, e)
+}
+
+// record returns the metadata element with the changes, which it creates if necessary.
+func (t Tree) record() *etree.Element {
+	e := t.Own(tunedSpace)
+	if e == nil {
+		e = etree.NewElement("tuned")
+		e.CreateAttr("xmlns", tunedSpace)
+		t.SetOwn(tunedSpace, e)
+	}
+	return e
 }

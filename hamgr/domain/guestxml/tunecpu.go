@@ -34,8 +34,11 @@ func (t Tree) UseCPU(shared string) (model string, c apiv1.Change) {
 	}
 
 	model = cpu.SelectElement("model").NotNil().Text()
-	c = apiv1.Change{What: "the CPU model " + model + ", which all hosts support", Was: Text(old), Is: Text(cpu)}
+	c = apiv1.Change{
+		What: "the CPU model " + model + ", which all hosts support", Code: apiv1.ChangeCPU,
+		Was: Text(old), Is: Text(cpu),
+	}
 	replaceElement(old, cpu)
-	t.recordChanges(append(t.recordedChanges(), c))
+	t.recordChanges(c)
 	return model, c
 }

@@ -18,23 +18,31 @@ func UntunedXML(text string) (out string, undone []apiv1.Change, kept []string, 
 		return "", nil, nil, err
 	}
 	changes := t.recordedChanges()
-	if len(changes) == 0 {
+	if len(changes) == 0 && t.ownOverrides() == "" {
 		return text, undone, nil, nil
 	}
 	t.SetOwn(tunedSpace, nil)
 	for _, c := range slices.Backward(changes) {
 		if t.undo(c) {
-			undone = append(undone, apiv1.Change{What: c.What, Was: c.Is, Is: c.Was})
+			undone = append(undone, apiv1.Change{What: c.What, Code: c.Kind(), Was: c.Is, Is: c.Was})
 		} else {
 			kept = append(kept, c.What)
 		}
+	}
+	// An older release cannot undo the overrides, but discards their record.
+	if left := t.ownOverrides(); left != "" {
+		t.restoreModernVirtio(left)
+		undone = append(undone, apiv1.Change{What: legacyVirtio, Code: apiv1.ChangeLegacyVirtio, Was: left})
 	}
 	return t.String(), undone, kept, nil
 }
 
 // undo reverts one change. It returns false if the definition no longer contains the change's result.
 func (t Tree) undo(c apiv1.Change) bool {
-	if c.What == fewerRootPorts {
+	switch c.Kind() {
+	case apiv1.ChangeLegacyVirtio:
+		return t.restoreModernVirtio(c.Is)
+	case apiv1.ChangeRootPorts:
 		t.restoreRootPorts(c.Was)
 		return true
 	}

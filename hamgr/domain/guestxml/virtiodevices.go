@@ -43,7 +43,7 @@ func asTree(d *libvirtxml.Domain) Tree { return Tree{Build("domain", d).NotNil()
 
 // virtioDevices lists the virtio devices on PCI buses, in the order of the definition.
 func (t Tree) virtioDevices() (list []virtioDevice) {
-	args := values(t.FindElements("commandline/arg"))
+	args := t.arguments()
 	for e := range t.SelectElement("devices").NotNil().ChildElementsSeq() {
 		driver, virtio := virtioDriver(e)
 		if !virtio || cmp.Or(childAttribute(e, "address", "type"), "pci") != "pci" {

@@ -57,12 +57,12 @@ func TestLibvirtTune(t *testing.T) {
 	defined := b.defineFor(t, name, ofDebian(name))
 	before := defined()
 	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TunePreview, standby.TryTuned); err != nil ||
-		len(got.Changes) != 6 || got.Done || defined() != before {
-		t.Fatalf("got %+v (%v) from the preview, want 6 changes and an unchanged definition", got, err)
+		len(got.Changes) != 7 || got.Done || defined() != before {
+		t.Fatalf("got %+v (%v) from the preview, want 7 changes and an unchanged definition", got, err)
 	}
 	if got, percent, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil ||
-		len(got.Changes) != 6 || len(got.LeftOut) > 0 || !got.Done || percent != 50 {
-		t.Fatalf("got %+v and %d%% (%v), want 6 applied changes and 50%%", got, percent, err)
+		len(got.Changes) != 7 || len(got.LeftOut) > 0 || !got.Done || percent != 50 {
+		t.Fatalf("got %+v and %d%% (%v), want 7 applied changes and 50%%", got, percent, err)
 	}
 	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil ||
 		len(got.Changes) > 0 || got.Done {
@@ -74,8 +74,8 @@ func TestLibvirtTune(t *testing.T) {
 	}
 	b.must(b.h.Destroy(b.ctx, name))
 	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneUndo, standby.TryTuned); err != nil ||
-		len(got.Changes) != 6 || len(got.Left) > 0 || !got.Done {
-		t.Errorf("got %+v (%v) from the undo, want 6 reverted changes", got, err)
+		len(got.Changes) != 7 || len(got.Left) > 0 || !got.Done {
+		t.Errorf("got %+v (%v) from the undo, want 7 reverted changes", got, err)
 	}
 	if after := defined(); after != before {
 		t.Errorf("got after the undo:\n%s\nwant:\n%s", after, before)
@@ -97,10 +97,10 @@ exec /usr/bin/qemu-system-x86_64 "$@"
 		strings.Replace(ofDebian(name), "<devices>", "<devices><emulator>"+emulator+"</emulator>", 1))
 	b.must(b.h.StartDomain(b.ctx, name, libvirt.DOMAIN_NONE, nil))
 	got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned)
-	if err != nil || !got.Done || len(got.Changes) != 4 || len(got.LeftOut) != 2 ||
+	if err != nil || !got.Done || len(got.Changes) != 5 || len(got.LeftOut) != 2 ||
 		!strings.Contains(got.LeftOut[0].Why, "max_ports' not found") ||
 		!strings.Contains(got.LeftOut[1].Why, "disable-modern' not found") {
-		t.Errorf("got %+v (%v), want 4 applied changes, without max_ports and disable-modern", got, err)
+		t.Errorf("got %+v (%v), want 5 applied changes, without max_ports and disable-modern", got, err)
 	}
 	if strings.Contains(defined(), "disable-modern") {
 		t.Errorf("got %s, want no disable-modern, which this QEMU rejects", defined())

@@ -19,6 +19,9 @@ func (h *Host) Lookup(ctx context.Context, name string) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
+	if err := info.findLapsedOverrides(ctx, h.Monitor(name).Execute); err != nil {
+		return Info{}, err
+	}
 	return info, nil
 }
 
@@ -65,6 +68,9 @@ func InspectDomain(d *libvirt.Domain) (Info, error) {
 	}
 	info.XML, err = transferableXML(d, state, live)
 	if err != nil {
+		return Info{}, err
+	}
+	if err := info.omitLapsedOverrides(); err != nil {
 		return Info{}, err
 	}
 

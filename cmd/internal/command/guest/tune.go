@@ -1,22 +1,26 @@
 package guest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *app) tune() *cobra.Command {
-	var yes, undo, diff, cpu bool
+	var yes, undo, diff, cpu, legacy bool
 	c := &cobra.Command{
 		Use: "tune <guest>", Short: "Optimize a guest for shorter checkpoint pauses",
 		Args: cobra.ExactArgs(1),
@@ -26,24 +30,29 @@ them. They take effect after a full shutdown and start.
 Devices that the guest uses are kept, as are the names of its disks and network interfaces.
 No new hardware is added to Windows guests.
 
+Legacy virtio devices (virtio 0.9) usually save the most time. A guest receives them if its libosinfo metadata names a
+Linux distribution that has the driver. For another guest, add --legacy-virtio if its kernel was built with
+CONFIG_VIRTIO_PCI_LEGACY. Without the driver, the guest does not boot until you run --undo.
+
 A guest that uses its host's CPU model can only fail over to a host with the same CPU features, which a microcode update
 can change. --cpu gives it a named model that all hosts support, and changes nothing else.`,
 		Example: `  hamgr tune web1
   hamgr tune web1 --diff
   hamgr tune web1 --yes
+  hamgr tune web1 --legacy-virtio --yes
   hamgr tune web1 --cpu
   hamgr tune web1 --undo`,
 		ValidArgsFunction: a.CompleteGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var q *apiv1.TuneRequest // nil only asks for suggestions
 			if yes || undo || cpu {
-				q = &apiv1.TuneRequest{Undo: undo, CPU: cpu}
+				q = &apiv1.TuneRequest{Undo: undo, CPU: cpu, LegacyVirtio: legacy}
 			}
-			t, err := a.Client().Tune(cmd.Context(), args[0], q)
+			t, err := requestTuning(cmd.Context(), a.Client(), args[0], q, legacy)
 			if err != nil {
 				return err
 			}
-			return a.Print(t, func(w io.Writer) { showTuning(w, t, undo, diff) })
+			return a.Print(t, func(w io.Writer) { showTuning(w, t, undo, diff, legacy) })
 		},
 	}
 
@@ -53,24 +62,50 @@ can change. --cpu gives it a named model that all hosts support, and changes not
 	f.BoolVar(&undo, "undo", false,
 		"revert the changes made by --yes or --cpu, except for parts that were edited later")
 	f.BoolVar(&cpu, "cpu", false, "replace the host's CPU model with one that all hosts support")
+	f.BoolVar(&legacy, "legacy-virtio", false, "use virtio 0.9 even if the guest is not known to have the driver")
 	f.BoolVar(&diff, "diff", false, "show the changes as XML")
 	c.MarkFlagsMutuallyExclusive("yes", "undo")
 	c.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	c.MarkFlagsMutuallyExclusive("undo", "dry-run", "cpu")
+	c.MarkFlagsMutuallyExclusive("legacy-virtio", "undo")
+	c.MarkFlagsMutuallyExclusive("legacy-virtio", "cpu")
 	return c
+}
+
+// requestTuning applies q, or returns a preview if q is nil. With legacy, the preview includes the offered devices.
+func requestTuning(ctx context.Context, c *client.Client, guest string, q *apiv1.TuneRequest,
+	legacy bool,
+) (apiv1.Tuning, error) {
+	if !legacy {
+		return c.Tune(ctx, guest, q)
+	}
+	t, err := c.Tune(ctx, guest, nil)
+	if err := cmp.Or(err, t.RequireLegacyVirtio()); err != nil {
+		return t, err
+	}
+	if q != nil {
+		return c.Tune(ctx, guest, q)
+	}
+	if offer := t.LegacyVirtio.Offer; len(offer) > 0 {
+		t.Changes, t.LegacyVirtio.Offer, t.Waits = append(t.Changes, offer...), nil, false
+		t.Saves, t.ExpectedMS, t.Gain = 0, 0, "" // The estimate does not include the offer.
+	}
+	return t, nil
 }
 
 // tuningCosts says what a guest loses with a change. The other changes remove only what the guest does not use.
 var tuningCosts = map[string]string{
-	"fewer unused PCIe root ports": "Fewer root ports shorten a failover, but may leave only one for hot-plugging.",
-	"no memory balloon":            "Without the balloon, virsh setmem cannot resize the running guest.",
-	"no random number device":      "Without the random number device, an old guest system may boot more slowly.",
-	"no vsock device":              "Without vsock, programs on the host can reach the guest only through its network.",
-	"video: VGA instead of virtio": "With VGA, the guest's screen no longer follows the size of the viewer's window.",
+	apiv1.ChangeRootPorts: "Fewer root ports shorten a failover, but may leave only one for hot-plugging.",
+	apiv1.ChangeBalloon:   "Without the balloon, virsh setmem cannot resize the running guest.",
+	apiv1.ChangeRNG:       "Without the random number device, an old guest system may boot more slowly.",
+	apiv1.ChangeVSock:     "Without vsock, programs on the host can reach the guest only through its network.",
+	apiv1.ChangeVideo:     "With VGA, the guest's screen no longer follows the size of the viewer's window.",
+	apiv1.ChangeLegacyVirtio: "With virtio 0.9, the guest needs its legacy driver, and loses newer features such as " +
+		"UDP segmentation offload.\nUndo the tuning before you change the model or the bus of a virtio device.",
 }
 
 // showTuning prints the changes that hamgr tune suggests, has made or has reverted.
-func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
+func showTuning(w io.Writer, t apiv1.Tuning, undo, diff, legacy bool) {
 	switch {
 	case undo && len(t.Changes) == 0:
 		fmt.Fprintf(w, "Nothing to undo for %s.\n", t.Domain)
@@ -94,7 +129,7 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 		fmt.Fprintln(w, " ", line)
 	}
 	for _, c := range t.Changes {
-		if cost := tuningCosts[c.What]; cost != "" && !undo {
+		if cost := tuningCosts[c.Kind()]; cost != "" && !undo {
 			fmt.Fprintln(w, cost)
 		}
 	}
@@ -113,10 +148,13 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 	switch {
 	case t.Done && (t.Running || t.PauseMS > 0):
 		fmt.Fprintln(w, "The changes take effect after a full shutdown and start.")
+	case !t.Done && len(t.Changes) > 0 && legacy:
+		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --legacy-virtio --yes\n", shell.Arg(t.Domain))
 	case !t.Done && len(t.Changes) > 0:
 		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --yes\n", shell.Arg(t.Domain))
 	}
 	showCPUOffer(w, t)
+	showModernVirtio(w, t)
 	if t.Advice != "" && !t.Done && !undo {
 		fmt.Fprintln(w, "Tip:", t.Advice)
 	}
@@ -127,6 +165,26 @@ func showCPUOffer(w io.Writer, t apiv1.Tuning) {
 		fmt.Fprintf(w, "%s uses its host's CPU model, so a microcode update can leave it without a backup host. "+
 			"To use %s, which all hosts support, run: hamgr tune %s --cpu\n", t.Domain, t.SharedCPU,
 			shell.Arg(t.Domain))
+	}
+}
+
+// showModernVirtio explains which devices keep virtio 1.0, with one line for each reason.
+func showModernVirtio(w io.Writer, t apiv1.Tuning) {
+	v := t.LegacyVirtio
+	if v == nil || v.Windows {
+		return
+	}
+	if len(v.Offer) > 0 {
+		fmt.Fprintf(w, "Virtio 0.9 would shorten the pauses, but %s is not known to have the driver. If its kernel has "+
+			"CONFIG_VIRTIO_PCI_LEGACY, run: hamgr tune %s --legacy-virtio --yes\n", t.Domain, shell.Arg(t.Domain))
+		return
+	}
+	devices := map[string][]string{}
+	for _, kept := range v.Kept {
+		devices[kept.Why] = append(devices[kept.Why], kept.What)
+	}
+	for _, why := range slices.Sorted(maps.Keys(devices)) {
+		fmt.Fprintf(w, "Virtio 1.0 is kept, because %s: %s\n", why, strings.Join(devices[why], ", "))
 	}
 }
 
@@ -141,9 +199,10 @@ func describeSaving(t apiv1.Tuning) string {
 func summarizeChanges(changes []apiv1.Change, undo bool) (lines []string) {
 	var removed []string
 	for _, c := range changes {
-		if strings.HasPrefix(c.What, "no ") { // the description of a removed device starts with "no"
+		switch c.Kind() {
+		case apiv1.ChangeBalloon, apiv1.ChangeRNG, apiv1.ChangeVSock:
 			removed = append(removed, c.What)
-		} else {
+		default:
 			lines = append(lines, c.What)
 		}
 	}

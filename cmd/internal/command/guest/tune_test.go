@@ -50,3 +50,37 @@ To apply them, run: hamgr tune web1 --yes
 	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Index: 1}}
 	n.Want(t, 1, "", "hamgr on h1 is too old to tune a guest\n  upgrade hamgr on h1 first\n", "tune", "web1")
 }
+
+func TestTuneLegacyVirtio(t *testing.T) {
+	const route, flag = " /v1/guests/web1/tuning", "--legacy-virtio"
+	n := newNode(t)
+	preview := apiv1.Tuning{Domain: "web1", Waits: true, Saves: 5}
+	n.Answers["GET"+route] = []any{preview}
+	n.Want(t, 4, "", "older nodes cannot select legacy virtio", "tune", "web1", flag, "--yes")
+	for _, other := range []string{"--undo", "--cpu"} {
+		n.Want(t, 1, "", "cannot be used together", "tune", "web1", flag, other)
+	}
+
+	preview.LegacyVirtio = &apiv1.LegacyVirtio{
+		Offer: []apiv1.Change{{What: "virtio 0.9", Code: apiv1.ChangeLegacyVirtio}},
+		Kept:  []apiv1.LeftOut{{What: "disk vdb", Why: "it is full"}, {What: "disk vdc", Why: "it is full"}},
+	}
+	preview.Advice = "none"
+	n.Answers["GET"+route] = []any{preview}
+	n.Want(t, 0, "CONFIG_VIRTIO_PCI_LEGACY, run: hamgr tune web1 --legacy-virtio --yes\nTip:", "", "tune", "web1")
+	n.Want(t, 0, `These changes would make the pauses of web1 shorter:
+  virtio 0.9
+`+tuningCosts[apiv1.ChangeLegacyVirtio]+`
+To apply them, run: hamgr tune web1 --legacy-virtio --yes
+Virtio 1.0 is kept, because it is full: disk vdb, disk vdc
+`, "", "tune", "web1", flag)
+
+	preview.LegacyVirtio.Windows = true
+	n.Want(t, 0, "take effect.\nTip:", "", "tune", "web1")
+
+	n.Answers["POST"+route] = []any{apiv1.Tuning{Domain: "web1", Done: true, Changes: preview.LegacyVirtio.Offer}}
+	n.Want(t, 0, "Updated the definition", "", "tune", "web1", flag, "--yes")
+	if got := n.Asked[len(n.Asked)-1]; got != "POST"+route+` {"legacy_virtio":true}` {
+		t.Errorf("got the request %s, want one for legacy virtio", got)
+	}
+}

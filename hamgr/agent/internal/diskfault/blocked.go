@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"libvirt.org/go/libvirtxml"
@@ -78,13 +77,9 @@ func (r requests) pending(ctx context.Context, d Drive) bool {
 
 // queuesInUse returns an error unless the drive belongs to a virtio device.
 func (r requests) queuesInUse(ctx context.Context, d Drive) (bool, error) {
-	device := d.alias
-	if d.bus == "scsi" { // The drive scsi0-0-0-1 belongs to the controller scsi0.
-		device, _, _ = strings.Cut(device, "-")
-	}
 	for queue := range maxQueues {
 		var status struct{ InUse int }
-		arguments := map[string]any{"path": "/machine/peripheral/" + device + "/virtio-backend", "queue": queue}
+		arguments := map[string]any{"path": "/machine/peripheral/" + d.device + "/virtio-backend", "queue": queue}
 		err := r.execute(ctx, "x-query-virtio-queue-status", arguments, &status)
 		if _, refused := errors.AsType[*qmp.CommandError](err); refused && queue > 0 { // It has no more queues.
 			break

@@ -75,7 +75,7 @@ func TestOnlyAWaitingGuestIsBlocked(t *testing.T) {
 					h := newHost()
 					h.health = map[string]core.Health{"/ssd/a": c.health}
 					ctx, cancel := context.WithTimeout(t.Context(), lasts)
-					h.guest().noteBlockage(ctx, r, []Drive{{Disk: vda.Disk, alias: "scsi0-0-0-1", bus: "scsi"}})
+					h.guest().noteBlockage(ctx, r, []Drive{{Disk: vda.Disk, device: "scsi0"}})
 					cancel()
 					if h.blocked != want {
 						t.Errorf("after %v: got blocked = %t, want %t", lasts, h.blocked, want)
@@ -100,7 +100,7 @@ func TestQEMUReportsAPendingRequest(t *testing.T) {
 
 	r := requests{execute: qmp.New(monitor).Execute}
 	check.Until(t, "the request is pending", func() bool { return r.pending(t.Context(), vda) })
-	if inUse, err := r.queuesInUse(t.Context(), Drive{alias: "scsi0-0-0-0", bus: "scsi"}); inUse || err != nil {
+	if inUse, err := r.queuesInUse(t.Context(), Drive{device: "scsi0"}); inUse || err != nil {
 		t.Errorf("got %t and %v for an idle controller, want false", inUse, err)
 	}
 }

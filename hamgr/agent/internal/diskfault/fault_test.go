@@ -7,6 +7,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
@@ -47,7 +48,7 @@ func TestDrives(t *testing.T) {
 		var domain libvirtxml.Domain
 		check.Must(t, domain.Unmarshal(fmt.Sprintf(xml, c.model, c.packed, c.bus)))
 		got := Drives(virt.Info{Domain: &domain}, []image.Disk{vda.Disk, {Target: image.TPMTarget}})
-		want := Drive{vda.Disk, "disk0", c.bus, c.section}
+		want := Drive{vda.Disk, "disk0", c.bus, c.section, "disk0"}
 		if len(got) != 1 || got[0] != want || got[0].lacksCounters() != (c.bus == "sata") {
 			t.Errorf("%+v: got %+v, want %+v", c, got, want)
 		}
@@ -69,6 +70,25 @@ func TestCountedErrorHarmsTheGuestWhateverItsReason(t *testing.T) {
 	for _, counted := range []bool{false, true} {
 		if got := (fault{drive: vda, counted: counted, event: virt.DiskError{Reason: "Invalid argument"}}).harmsGuest(); got != counted {
 			t.Errorf("counted=%v: got %v, want the same", counted, got)
+		}
+	}
+}
+
+// Tuning gives a SCSI controller an alias that cannot be derived from those of its disks.
+func TestQueuesOfASCSIDiskBelongToItsController(t *testing.T) {
+	d, err := guestxml.Parse(`<domain><devices>
+		<controller type='sata' index='1'><alias name='sata1'/></controller>
+		<controller type='scsi' index='0'><alias name='scsi0'/></controller>
+		<controller type='scsi' index='1'><alias name='ua-hamgr-1'/></controller>
+		<disk><target bus='scsi'/><alias name='scsi1-0-0-0'/><address type='drive' controller='1'/></disk>
+		<disk><target bus='sata'/><alias name='sata1-0-0'/><address type='drive' controller='1'/></disk>
+		</devices></domain>`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []string{"ua-hamgr-1", "sata1-0-0"} {
+		if got := deviceOf(d, &d.Devices.Disks[i]); got != want {
+			t.Errorf("got the device %s, want %s", got, want)
 		}
 	}
 }

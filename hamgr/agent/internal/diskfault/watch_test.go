@@ -18,8 +18,9 @@ import (
 )
 
 var (
-	vda = Drive{image.Disk{Target: "vda", Node: "n1", Image: image.Image{Path: "/ssd/a"}}, "disk0", "virtio", blockSection}
-	sda = Drive{image.Disk{Target: "sda", Node: "n2", Image: image.Image{Path: "/ssd/b"}}, "sata0", "sata", ""}
+	vda = Drive{image.Disk{Target: "vda", Node: "n1", Image: image.Image{Path: "/ssd/a"}},
+		"disk0", "virtio", blockSection, "disk0"}
+	sda = Drive{image.Disk{Target: "sda", Node: "n2", Image: image.Image{Path: "/ssd/b"}}, "sata0", "sata", "", ""}
 
 	writeError = virt.DiskError{Alias: "disk0", Operation: "write", Reason: "Input/output error"}
 	noSpace    = virt.DiskError{Alias: "disk0", NoSpace: true}
