@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/pools"
@@ -108,7 +107,7 @@ func (a *Agent) describeRunning(ctx context.Context, i virt.Info, d *apiv1.Domai
 	d.Disks, d.Pools = len(disks) > 0, pools.Sizes(slices.DeleteFunc(slices.Clone(disks), image.Disk.TakesOverlay))
 	for _, disk := range disks {
 		if disk.Shared != "" {
-			d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target, disk.Shared))
+			d.SharedDisks = append(d.SharedDisks, core.SharedDisk{Target: disk.Target, On: disk.Shared}.String())
 			d.OnlyCopied = d.OnlyCopied || !disk.TakesOverlay()
 		}
 	}
@@ -145,7 +144,7 @@ func describeOff(ctx context.Context, h *virt.Host, i virt.Info, d *apiv1.Domain
 			return err
 		}
 		if protocol != "" {
-			d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, protocol))
+			d.SharedDisks = append(d.SharedDisks, core.SharedDisk{Target: disk.Target.Dev, On: protocol}.String())
 			d.OnlyCopied = true
 		}
 	}

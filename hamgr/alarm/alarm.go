@@ -36,6 +36,7 @@ type Notice struct {
 	Index      uint64 `json:"index,omitempty"` // of the decision that it comes from
 
 	event    core.Event // for Doctor's format, which has names of its own for events
+	fault    string     // see problem.Problem.Fault
 	repeated bool       // it was told before, and that may have been missed
 }
 

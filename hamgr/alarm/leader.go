@@ -61,6 +61,7 @@ func newLeader(
 		active: map[string]Notice{}, aliveSince: map[string]time.Time{},
 	}
 	for _, n := range m.Lasting {
+		n.fault = m.Faults[n.ID]
 		l.active[n.ID] = n
 	}
 

@@ -23,6 +23,8 @@ type memo struct {
 	// Unsent contains the active network alarms that Lasting omits because a receiver has not accepted them. The other
 	// nodes still have to show these faults, which may be the very reason why the receiver is unreachable.
 	Unsent []Notice `json:"unsent,omitempty"`
+	// Faults contains Notice.fault for the alarms in Lasting, by ID. An older leader omits it.
+	Faults map[string]string `json:"faults,omitempty"`
 }
 
 func readMemo(s core.State) (m memo, ok bool) {
@@ -63,7 +65,12 @@ func (l *leader) memo(s core.State) memo {
 		}
 	}
 
-	m.Lasting = sorted(lasting)
+	m.Lasting, m.Faults = sorted(lasting), map[string]string{}
+	for id, n := range lasting {
+		if n.fault != "" {
+			m.Faults[id] = n.fault
+		}
+	}
 	for _, n := range sorted(l.active) {
 		if _, listed := lasting[n.ID]; !listed && n.Type == Network {
 			m.Unsent = append(m.Unsent, n)

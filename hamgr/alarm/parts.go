@@ -1,6 +1,10 @@
 package alarm
 
-import "github.com/hamgr/hamgr/hamgr/internal/problem"
+import (
+	"cmp"
+
+	"github.com/hamgr/hamgr/internal/oldtext"
+)
 
 // aboutDevice reports whether the alarm is about a faulty device of a host. Its Target is that device.
 func (n Notice) aboutDevice() bool {
@@ -11,7 +15,7 @@ func (n Notice) aboutDevice() bool {
 // disk fails, but not when only the list of affected guests changes.
 func (n Notice) supersedes(old Notice) bool {
 	if n.aboutDevice() {
-		return problem.WithoutUsers(n.Cause) != problem.WithoutUsers(old.Cause)
+		return n.fault != cmp.Or(old.fault, oldtext.DeviceFault(old.Cause))
 	}
 	return n.Type == Network && n.Cause != old.Cause
 }

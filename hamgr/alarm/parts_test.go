@@ -68,3 +68,23 @@ func TestOtherNodesSeeANetworkFaultBeforeItsDelivery(t *testing.T) {
 		texts(s)
 	}
 }
+
+func TestNextLeaderDoesNotRepeatTheAlarmOfADevice(t *testing.T) {
+	for name, edit := range map[string]func(*memo){
+		"reworded":     func(m *memo) { m.Lasting[0].Cause = "reworded" },
+		"older leader": func(m *memo) { m.Lasting[0].Cause, m.Faults = m.Lasting[0].fault+"; it affects db", nil },
+	} {
+		c := newAgreed(t)
+		elect := func() *leader {
+			s, part := c.State(), core.Part{Kind: core.StoragePart, Name: "a", Health: core.HealthFailed}
+			s.Parts = map[string][]core.PartRecord{"h1": {{Part: part}}}
+			return newLeader(s, nil, func(string) bool { return true }, nil, slog.New(slog.DiscardHandler))
+		}
+		m := elect().memo(c.State())
+		edit(&m)
+		c.note(m)
+		if got, want := elect().lasting()[0].Cause, m.Lasting[0].Cause; got != want {
+			t.Errorf("%s: got the new alarm %q, want %q to stay", name, got, want)
+		}
+	}
+}

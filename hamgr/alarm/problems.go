@@ -29,7 +29,7 @@ func notices(s core.State, f problem.Facts) map[string]Notice {
 		guest := s.Protections[p.Guest]
 		n := Notice{
 			Type: typeOf[p.Kind], Stage: Begins, Host: p.Host, Guest: p.Guest, Cause: p.Cause, Index: s.Index,
-			Generation: cmp.Or(guest.Generation, s.Ended[p.Guest].Generation), Target: p.Device,
+			Generation: cmp.Or(guest.Generation, s.Ended[p.Guest].Generation), Target: p.Device, fault: p.Fault,
 		}
 		stuck := guest.WasOff && (guest.Refusals > 0 || guest.Phase == core.Solo && f.Now.Sub(guest.Since) > stuckAfter)
 		if n.Type == "" || n.Type == Solo && !guest.OutputFenced && !stuck { // it has had no replica since its start

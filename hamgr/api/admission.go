@@ -104,7 +104,7 @@ func (a *admission) describe(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	p.Shared, p.OwnNetworks = strings.Join(info.SharedDisks, ", "), strings.Join(info.OwnNetworks, ", ")
+	p.Shared, p.OwnNetworks = core.JoinSharedDisks(info.SharedDisks), strings.Join(info.OwnNetworks, ", ")
 	p.UUID, p.Memory, p.Disks = info.UUID, info.MemoryBytes, info.Disks
 	p.Home, p.HugePages = a.st.AsHome(p.Primary), a.st.AsHugePages(info.HugePages)
 	if a.st.KnowsDisks() {

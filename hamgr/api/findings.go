@@ -2,10 +2,10 @@ package api
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/oldtext"
 )
 
 // findingsOf returns the findings in a host's description of a guest. An older release sends only their texts.
@@ -27,11 +27,9 @@ func findingsOf(info apiv1.DomainInfo) (found apiv1.GuestFindings) {
 
 // fromText splits a finding that a host has sent in the form "cause; advice".
 func fromText(text string) finding.Finding {
-	f := finding.Finding{Code: finding.Unknown, Message: text}
-	if at := strings.LastIndex(text, "; "); at >= 0 {
-		f.Message, f.Advice = text[:at], text[at+2:]
-	}
-	if strings.HasPrefix(text, apiv1.NoESPWarning) {
+	f := finding.Finding{Code: finding.Unknown}
+	f.Message, f.Advice = oldtext.SplitAdvice(text)
+	if oldtext.NoESP(text) {
 		f.Code = finding.NoESP
 	}
 	return f

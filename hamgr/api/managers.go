@@ -266,7 +266,7 @@ func (s *Server) changeFailed(ctx context.Context, err error) error {
 }
 
 func unknownNode(name string) error {
-	return apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list", "no node %q", name)
+	return apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list", "no node %q", name).About(name)
 }
 
 func (s *Server) stateOf(name string) string {

@@ -47,7 +47,7 @@ func (s *Server) protection(r *http.Request) (core.Protection, error) {
 	name := r.PathValue("domain")
 	p, ok := s.Cluster.State().Protections[name]
 	if !ok {
-		return p, apiv1.Failure(apiv1.CodeNotFound, "run hamgr protect "+shell.Arg(name)+" to protect it, or hamgr status to list the protected guests", "%s is not protected", name)
+		return p, apiv1.NotProtected(name, "run hamgr protect "+shell.Arg(name)+" to protect it, or hamgr status to list the protected guests")
 	}
 	return p, nil
 }

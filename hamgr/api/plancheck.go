@@ -24,7 +24,8 @@ func (s *Server) checkPlanStep(r *http.Request, step apiv1.PlanStep) (any, error
 	p, protected := st.Protections[step.Guest]
 	switch {
 	case !protected:
-		err = apiv1.Failure(apiv1.CodeNotFound, "", "%.80q is not protected", step.Guest)
+		err = apiv1.Failure(apiv1.CodeNotFound, "", "%.80q is not protected", step.Guest).
+			WithDetail(apiv1.DetailNotProtected)
 	case step.Change != nil:
 		err = s.checkChangeStep(ctx, st, p, *step.Change)
 	default:

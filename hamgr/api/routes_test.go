@@ -115,3 +115,13 @@ func TestViewersChangeNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorsCarryTheirFacts(t *testing.T) {
+	_, err := noRoute(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/x", nil), nil)
+	if got := apiv1.AsError(err).Detail; got != apiv1.DetailUnknownRoute {
+		t.Errorf("got the detail %q for an unknown route", got)
+	}
+	if got := apiv1.AsError(unknownNode("h9")).Subject; got != "h9" {
+		t.Errorf("got the subject %q, want h9", got)
+	}
+}

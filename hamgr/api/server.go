@@ -187,7 +187,8 @@ func olderHost(err error) error {
 }
 
 func noRoute(r *http.Request, _ json.RawMessage) (any, error) {
-	return nil, apiv1.Failure(apiv1.CodeNotFound, "check that the client and the daemon run the same version", "there is no %s %s in this API", r.Method, r.URL.Path)
+	return nil, apiv1.Failure(apiv1.CodeNotFound, "check that the client and the daemon run the same version", "there is no %s %s in this API", r.Method, r.URL.Path).
+		WithDetail(apiv1.DetailUnknownRoute)
 }
 
 func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/oldtext"
 )
 
 // Error is a failure as the API reports it.
@@ -12,6 +13,12 @@ type Error struct {
 	Code    string `json:"code"`             // one of the Code constants, or a refusal by package core
 	Message string `json:"message"`          // what failed, on what, and why
 	Advice  string `json:"advice,omitempty"` // what to do about it
+
+	// Detail distinguishes errors that share a code: not-protected, no-failover, unknown-route or invalid-config. Other
+	// errors have none, and older nodes omit it.
+	Detail string `json:"detail,omitempty"`
+	// Subject is the guest or host that Message names. It is optional.
+	Subject string `json:"subject,omitempty"`
 
 	// NoResponse is set if the client created this error because the host did not respond.
 	NoResponse bool `json:"-"`
@@ -35,6 +42,47 @@ const (
 	CodeNoRoom      = "no-room"         // a host failure would leave guests without a replica
 	CodeMoving      = "moving"          // a display was closed for a move, and has not received the request's input
 )
+
+// The values of Error.Detail.
+const (
+	DetailNotProtected  = "not-protected"  // the cluster does not protect the guest, which may not even exist
+	DetailNoFailover    = "no-failover"    // no failover of the guest is on record
+	DetailUnknownRoute  = "unknown-route"  // the node does not know the request
+	DetailInvalidConfig = "invalid-config" // the node has rejected its configuration file, and keeps its settings
+)
+
+// WithDetail sets Detail, and returns e.
+func (e *Error) WithDetail(detail string) *Error {
+	e.Detail = detail
+	return e
+}
+
+// About sets Subject, and returns e.
+func (e *Error) About(subject string) *Error {
+	e.Subject = subject
+	return e
+}
+
+// DetailOf returns the Detail of the Error in err's chain, even if an older node has sent only text.
+func DetailOf(err error) string {
+	switch e, ok := errors.AsType[*Error](err); {
+	case !ok:
+	case e.Detail != "":
+		return e.Detail
+	case e.Code == CodeNotFound && oldtext.UnknownRoute(e.Message):
+		return DetailUnknownRoute
+	case errors.Is(e, core.ErrUnknownDomain), e.Code == CodeNotFound && oldtext.NotProtected(e.Message):
+		return DetailNotProtected
+	case oldtext.InvalidConfig(e.Advice):
+		return DetailInvalidConfig
+	}
+	return ""
+}
+
+// NotProtected returns the error for a guest that the cluster does not protect.
+func NotProtected(guest, advice string) *Error {
+	return Failure(CodeNotFound, advice, "%s is not protected", guest).WithDetail(DetailNotProtected).About(guest)
+}
 
 // codes maps each error code to its HTTP status and its exit code. The statuses are numbers because this package
 // must not import net/http.

@@ -31,7 +31,9 @@ func (s Status) Guest(domain string) (ProtectionStatus, error) {
 
 	for _, o := range s.OlderDisks {
 		if o.Domain == domain {
-			return ProtectionStatus{}, Failure(CodeNotFound, "", "%s is not protected, and %s", domain, o.Problem)
+			err := NotProtected(domain, "")
+			err.Message += ", and " + o.Problem
+			return ProtectionStatus{}, err
 		}
 	}
 
@@ -47,5 +49,5 @@ func (s Status) Guest(domain string) (ProtectionStatus, error) {
 	}
 	advice := "run hamgr protect " + shell.Arg(domain) + " to protect it, or hamgr status --all to list all guests"
 	advice = cmp.Or(DidYouMean(domain, names), advice)
-	return ProtectionStatus{}, Failure(CodeNotFound, advice, "%s is not protected", domain)
+	return ProtectionStatus{}, NotProtected(domain, advice)
 }

@@ -21,7 +21,7 @@ type Health struct {
 	// Settled is set once Missing has been empty for SettledAfter, so that the next host can be rebooted. Only requests
 	// that wait can observe that.
 	Settled bool           `json:"settled"`
-	AsOf    `json:"as_of"` // changes with Missing and Settled
+	AsOf    `json:"as_of"` // changes with Settled and with what is missing, but not with its wording
 
 	Stale *Stale `json:"stale,omitempty"` // as in Status
 }
@@ -54,7 +54,7 @@ func (s Status) Health(domain string) (Health, error) {
 	}
 
 	h.OK = len(h.Problems) == 0
-	h.AsOf = digest(h.Missing)
+	h.AsOf = s.digestMissing(h)
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
 	if h.OK {
 		isOff := func(p ProtectionStatus) bool { return p.Phase == core.Off }
@@ -71,6 +71,22 @@ func (s Status) Health(domain string) (Health, error) {
 		}
 	}
 	return h, nil
+}
+
+// digestMissing identifies what is missing, and how far its recovery is. It omits the messages, because the reason for
+// a wait can say how long a host has been silent.
+func (s Status) digestMissing(h Health) AsOf {
+	guests := map[string]ProtectionStatus{}
+	for _, p := range s.Protections {
+		guests[p.Domain] = p
+	}
+	facts := []any{len(h.Missing)}
+	for _, item := range h.Items {
+		if p := guests[item.Guest]; item.Missing {
+			facts = append(facts, item.Kind, item.Guest, item.Host, p.Generation, p.facts().Copied)
+		}
+	}
+	return digest(facts...)
 }
 
 // WatchHealth returns a function that evaluates successive statuses like Status.Health, and also sets Health.Settled

@@ -130,3 +130,25 @@ func TestNothingKnownYet(t *testing.T) {
 		}
 	}
 }
+
+func TestStampOfHealthIgnoresText(t *testing.T) {
+	stamp := func(edit func(*Problem, *ProtectionStatus)) AsOf {
+		s := Status{Problems: []Problem{{Guest: "web1", Missing: true}}, Protections: make([]ProtectionStatus, 1)}
+		s.Protections[0].Domain = "web1"
+		edit(&s.Problems[0], &s.Protections[0])
+		h, _ := s.Health("")
+		return h.AsOf
+	}
+	before := stamp(func(*Problem, *ProtectionStatus) {})
+	for name, edit := range map[string]func(*Problem, *ProtectionStatus){
+		"text":       func(p *Problem, _ *ProtectionStatus) { p.Message = "no heartbeat for 2s" },
+		"kind":       func(p *Problem, _ *ProtectionStatus) { p.Kind = "lost" },
+		"host":       func(p *Problem, _ *ProtectionStatus) { p.Host = "h2" },
+		"generation": func(_ *Problem, g *ProtectionStatus) { g.Generation++ },
+		"progress":   func(_ *Problem, g *ProtectionStatus) { g.Stats = &Stats{SyncPercent: SyncStep} },
+	} {
+		if got, want := stamp(edit) != before, name != "text"; got != want {
+			t.Errorf("another %s: got a new stamp: %t, want %t", name, got, want)
+		}
+	}
+}

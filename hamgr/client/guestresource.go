@@ -2,10 +2,8 @@ package client
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
@@ -28,8 +26,7 @@ func (p guestResource[Q, A]) ask(ctx context.Context, c *Client, domain, query s
 		method = http.MethodPost
 	}
 	err = c.Do(ctx, method, "/v1/guests/"+url.PathEscape(domain)+p.path+query, q, &answer)
-	e, ok := errors.AsType[*apiv1.Error](err)
-	if ok && e.Code == apiv1.CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
+	if apiv1.DetailOf(err) == apiv1.DetailUnknownRoute {
 		err = c.tooOld(ctx, p.verb)
 	}
 	return answer, err

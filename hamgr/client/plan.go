@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -15,11 +14,9 @@ var ErrCannotCheckPlan = errors.New("the cluster cannot check the plan")
 
 // CheckPlanStep returns the error with which a step would fail now, or ErrCannotCheckPlan. It changes nothing.
 func (c *Client) CheckPlanStep(ctx context.Context, step apiv1.PlanStep) (result apiv1.PlanStepResult, err error) {
-	const path = "/v1/plan-check"
-	err = c.Do(ctx, http.MethodPost, path, step, &result)
+	err = c.Do(ctx, http.MethodPost, "/v1/plan-check", step, &result)
 	e, ok := errors.AsType[*apiv1.Error](err)
-	if ok && (e.Code == apiv1.CodeForbidden ||
-		e.Code == apiv1.CodeNotFound && strings.Contains(e.Message, "POST "+path)) {
+	if ok && (e.Code == apiv1.CodeForbidden || apiv1.DetailOf(e) == apiv1.DetailUnknownRoute) {
 		return result, ErrCannotCheckPlan
 	}
 	return result, err

@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// abstention begins the error of a node that abstains. Raft's transport carries errors as text.
+// abstention begins the error of a node that abstains. Raft's transport carries errors as text, so this is a
+// code that other versions compare, and must not be reworded.
 const abstention = "the node cannot store its log"
 
 // abstain answers a request with an error while the log is unusable, and reports whether it did. Raft's own rejection

@@ -18,6 +18,9 @@ func TestFailoverToAHostThatHasNotReturnedIsTakenBack(t *testing.T) {
 	l.until("the leader grants", func() bool { return h1.Voter().Leads })
 
 	l.must(core.Command{Kind: core.FailOver, Domain: "g1", Generation: 1, CannotEmit: true})
+	if got := h1.State().Failures[0].Trigger.Kind; got != core.TriggerOther {
+		t.Errorf("got the trigger %q, want the leader to have set one", got)
+	}
 
 	s.kill("h3")
 	l.sees("h2", "the guest returns to its host", func(s core.State) bool {

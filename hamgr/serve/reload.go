@@ -33,7 +33,8 @@ func (n liveSettings) Reload() (apiv1.Reloaded, error) {
 	if err != nil {
 		n.Log.Error("the configuration was not reloaded", "err", err)
 		return apiv1.Reloaded{}, apiv1.Failure(apiv1.CodeFailed,
-			"nothing was changed; correct the file, and reload it again", "%v", err)
+			"nothing was changed; correct the file, and reload it again", "%v", err).
+			WithDetail(apiv1.DetailInvalidConfig)
 	}
 	if changes.NotSaved != nil {
 		n.Log.Warn("cannot save a copy of the working configuration", "err", changes.NotSaved)

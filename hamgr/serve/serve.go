@@ -396,7 +396,6 @@ func (n *Node) Propose(ctx context.Context, c core.Command) error {
 	if err := n.cluster.Understood(c); err != nil {
 		return err
 	}
-	c = n.State().WithTrigger(c)
 	return n.forward(ctx, c.Sanitised()) // an older leader would not, and no leader accepts more than 1 MiB
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/hamgr/internal/health"
-	"github.com/hamgr/hamgr/hamgr/internal/problem"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -50,10 +49,11 @@ func withLogFault(part core.Part, fault error) core.Part {
 	switch {
 	case errors.Is(fault, os.ErrDeadlineExceeded):
 		part.Health, part.Hung, part.Cause = core.HealthFailed, true, "a write to the Raft log does not complete"
+		part.Evidence = core.Evidence{}
 		return part
 	case diskhealth.IsDeviceError(fault):
 		part.Health = core.HealthFailed
-	case part.Cause == problem.NoInodes: // The log's error would suggest a lack of space.
+	case part.Evidence.Code == core.NoInodes: // The log's error would suggest a lack of space.
 		return part
 	case errno == syscall.ENOSPC || errno == syscall.EDQUOT:
 		part.Health = core.HealthFull
@@ -63,7 +63,7 @@ func withLogFault(part core.Part, fault error) core.Part {
 		part.Health = core.HealthStalled
 	}
 
-	part.Cause = "the Raft log cannot be written"
+	part.Cause, part.Evidence = "the Raft log cannot be written", core.Evidence{}
 	if known {
 		part.Cause += " (" + errno.Error() + ")"
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/internal/problem"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -43,8 +42,14 @@ func TestWithLogFault(t *testing.T) {
 }
 
 func TestLogFaultKeepsALackOfInodes(t *testing.T) {
-	got := withLogFault(core.Part{Health: core.HealthFull, Cause: problem.NoInodes}, syscall.ENOSPC)
-	if got.Health != core.HealthFull || got.Cause != problem.NoInodes {
+	full := core.Part{Health: core.HealthFull, Cause: "reworded", Evidence: core.Evidence{Code: core.NoInodes}}
+	for _, fault := range []error{syscall.EIO, os.ErrDeadlineExceeded} {
+		if got := withLogFault(full, fault); got.Evidence.Code != "" {
+			t.Errorf("got %+v after %v, want no evidence of the lesser fault", got, fault)
+		}
+	}
+	got := withLogFault(full, syscall.ENOSPC)
+	if got.Health != core.HealthFull || got.Cause != full.Cause {
 		t.Errorf("got %s (%s), want the result of the probe", got.Health, got.Cause)
 	}
 }

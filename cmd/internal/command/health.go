@@ -28,6 +28,7 @@ func (a *App) WaitProtected(ctx context.Context, domain string, limit time.Durat
 	ctx, cancel := a.WithCopyTimeout(ctx, domain, limit+settledAfter, nil)
 	defer cancel()
 	narrate := a.NewNarrator()
+	var shown apiv1.AsOf
 	_, err := a.WatchHealth(domain).Until(ctx, func(last apiv1.Health) error {
 		if errors.Is(context.Cause(ctx), context.Canceled) {
 			return ctx.Err()
@@ -35,7 +36,10 @@ func (a *App) WaitProtected(ctx context.Context, domain string, limit time.Durat
 		return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
 			"timed out after %s: %s", limit, strings.Join(last.Missing, "; "))
 	}, func(h apiv1.Health) (bool, error) {
-		narrate(strings.Join(h.Missing, "; "))
+		if h.AsOf != shown { // The text alone can change with time.
+			shown = h.AsOf
+			narrate(strings.Join(h.Missing, "; "))
+		}
 		return h.Settled, nil
 	})
 	return err

@@ -19,6 +19,10 @@ func TestMistypedNames(t *testing.T) {
 	for _, command := range []string{"status", "events", "move", "start", "trace", "unprotect"} {
 		n.Want(t, 3, "", "hamgr: no guest named \"wbe1\"\n  did you mean web1?\n", command, "wbe1")
 	}
+	reworded := apiv1.NotProtected("wbe1", "")
+	reworded.Message = "reworded"
+	n.Answers["DELETE /v1/protections/wbe1"] = []any{reworded}
+	n.Want(t, 3, "", "no guest named \"wbe1\"", "unprotect", "wbe1")
 	n.Want(t, 3, "", "did you mean mail?", "status", "mial")
 	n.Want(t, 3, "", "mail is not protected\n  run hamgr protect mail", "status", "mail")
 	n.Want(t, 3, "", "no host named \"hh2\"\n  did you mean h2?", "drain", "hh2")

@@ -3,12 +3,12 @@ package command
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/oldtext"
 )
 
 // LookupTimeout bounds the requests that only serve to improve an error message.
@@ -21,7 +21,7 @@ func (a *App) ExplainNotFound(err error) error {
 	if !ok || e.ExitCode() != ExitNotFound || a.running == nil {
 		return err
 	}
-	name, isGuest := a.nameIn(e.Message)
+	name, isGuest := a.subjectOf(e)
 	if name == "" {
 		return err
 	}
@@ -36,22 +36,23 @@ func (a *App) ExplainNotFound(err error) error {
 	}
 
 	// These two messages suggest that the guest exists, so they are replaced. Others only get a suggestion as advice.
-	misleading := strings.Contains(e.Message, "not protected") || strings.HasPrefix(e.Message, "no failover of")
+	detail := apiv1.DetailOf(e)
+	misleading := detail == apiv1.DetailNotProtected || detail == apiv1.DetailNoFailover
 	if isGuest && misleading {
 		return inv.NoSuchGuest(name)
 	}
 	return apiv1.Failure(e.Code, cmp.Or(apiv1.DidYouMean(name, known), e.Advice), "%v", err)
 }
 
-// nameIn returns the argument of the running command that a message mentions, and whether it stands for a guest or a
-// host. It relies on the placeholders in the command's usage line.
-func (a *App) nameIn(message string) (name string, isGuest bool) {
+// subjectOf returns the argument of the running command that an error is about, and whether it stands for a guest or
+// a host. It relies on the placeholders in the command's usage line.
+func (a *App) subjectOf(e *apiv1.Error) (name string, isGuest bool) {
 	// For "move <guest> [<host>]", the placeholders are "<guest>" and "[<host>]". The last one covers extra arguments.
 	placeholders := slices.DeleteFunc(strings.Fields(a.running.Use)[1:], func(p string) bool {
 		return strings.HasPrefix(p, "...")
 	})
 	for i, arg := range a.running.Flags().Args() {
-		mentioned := strings.Contains(" "+message+" ", " "+arg+" ") || strings.Contains(message, fmt.Sprintf("%q", arg))
+		mentioned := e.Subject == arg || e.Subject == "" && oldtext.Mentions(e.Message, arg)
 		if !mentioned || len(placeholders) == 0 {
 			continue
 		}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -65,4 +66,17 @@ func quickLooks(t *testing.T) {
 	pause, settled := PollInterval, settledAfter
 	PollInterval, settledAfter = time.Millisecond, 50*time.Millisecond
 	t.Cleanup(func() { PollInterval, settledAfter = pause, settled })
+}
+
+func TestWaitDoesNotRepeatAReasonAsTimePasses(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/health"] = []any{
+		apiv1.Health{AsOf: "a", Missing: []string{"silent for 1s"}}, apiv1.Health{AsOf: "a", Missing: []string{"silent for 9s"}},
+		apiv1.Health{AsOf: "b", Missing: []string{"syncing"}}, apiv1.Health{Settled: true},
+	}
+	var out strings.Builder
+	err := (&App{URL: n.URL, ErrOut: &out}).WaitProtected(t.Context(), "", time.Minute)
+	if want := "silent for 1s\nsyncing\n"; err != nil || out.String() != want {
+		t.Errorf("got %q and %v, want %q", &out, err, want)
+	}
 }

@@ -300,6 +300,25 @@ func TestDashboardReadsOlderHosts(t *testing.T) {
 	x.untilText(".rows li", "web1 degraded")
 }
 
+func TestDashboardPrefersFieldsToSentences(t *testing.T) {
+	x := open(chromium(t), t, small(), desk, "")
+	x.until("the page is loaded", `document.querySelector('h1') !== null`)
+	ask[bool](x, `Boolean(import('./words.js').then((words) => (window.words = words)))`)
+	x.until("the module is loaded", `window.words !== undefined`)
+	for call, want := range map[string]bool{
+		`planned({kind: 'failover', cause: 'reworded', trigger: {kind: 'planned'}})`:        true,
+		`planned({kind: 'failover', cause: 'handed over by h1', trigger: {kind: 'other'}})`: false,
+		`planned({kind: 'failover', cause: 'handed over by h1'})`:                           true,
+		`unaffected({outcome: 'reworded', unaffected: true})`:                               true,
+		`unaffected({outcome: 'not affected', unaffected: false})`:                          false,
+		`unaffected({outcome: 'not affected'})`:                                             true,
+	} {
+		if got := ask[bool](x, "words."+call); got != want {
+			t.Errorf("%s: got %t, want %t", call, got, want)
+		}
+	}
+}
+
 // fixture is a cluster as its leader h1 sees it. It implements what the API and the alarms need, and never changes.
 type fixture struct {
 	*cluster

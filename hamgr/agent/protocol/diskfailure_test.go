@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -42,6 +43,15 @@ func TestQEMUIsBlamedOnlyIfItWasSeenToDie(t *testing.T) {
 		p := Primary{Adopt: adopt, Machine: guestIn{state: Crashed}}
 		if got, _ := p.afterSession(errRestarted)(core.Protection{}); !strings.Contains(got.Cause, want) {
 			t.Errorf("got the cause %q, want one with %q", got.Cause, want)
+		}
+	}
+}
+
+func TestOnlyAnIOErrorIsATrigger(t *testing.T) {
+	for cause, want := range map[error]core.TriggerKind{errors.Join(ErrDiskFailed, ErrIO): core.TriggerIOError, ErrDiskFailed: ""} {
+		p, o := Primary{Machine: guestIn{state: Running}}, core.Protection{Owner: core.Owner{Phase: core.Protected}}
+		if got, _ := p.afterSession(cause)(o); got.Trigger.Kind != want {
+			t.Errorf("%v: got %+v, want %q", cause, got.Trigger, want)
 		}
 	}
 }

@@ -44,6 +44,9 @@ var (
 // may continue then, even if this copy still runs.
 var ErrDiskFailed = errors.New("a disk has failed")
 
+// ErrIO accompanies ErrDiskFailed unless the storage is merely full.
+var ErrIO = errors.New("I/O error")
+
 var (
 	errMoved = errors.New("the guest was handed over to its backup")
 	errOver  = errors.New("the protection has ended")

@@ -210,6 +210,9 @@ func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command,
 			g, why = Running, "it stopped on "+o.Primary+", and was started there again"
 		}
 		c := AfterSession(o, g, why)
+		if errors.Is(cause, ErrIO) {
+			c.Trigger.Kind = core.TriggerIOError
+		}
 		if g == Crashed && p.Adopt { // Nobody saw it end, and after a reboot libvirt does not know how it did.
 			c.Cause = "it was no longer running when hamgr started on " + o.Primary +
 				"; that host may have been shut down or lost power"

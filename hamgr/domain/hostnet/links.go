@@ -44,13 +44,16 @@ func (links linkList) masterOf(link netlink.Link) netlink.Link {
 	return links.find(func(a *netlink.LinkAttrs) bool { return link != nil && a.Index == link.Attrs().MasterIndex })
 }
 
+// LinkSeparator separates the names in a list of links. A name cannot contain a space.
+const LinkSeparator = " and "
+
 // String joins the names of the links for a message.
 func (links linkList) String() string {
 	var names []string
 	for _, l := range links {
 		names = append(names, l.Attrs().Name)
 	}
-	return strings.Join(names, " and ")
+	return strings.Join(names, LinkSeparator)
 }
 
 // isBridge reports whether a link exists and is a Linux bridge, as opposed to an Open vSwitch.

@@ -46,7 +46,7 @@ func (i Info) ShuttingDown() bool { return i.State == stateShuttingDown }
 func (i Info) IsOff() bool { return i.State == stateOff }
 
 // NeverRan reports whether the domain is off and has not run since libvirtd started. A failed start is not a run.
-func (i Info) NeverRan() bool { return i.IsOff() && (i.Reason == "" || i.Reason == "failed") }
+func (i Info) NeverRan() bool { return i.IsOff() && (i.Reason == "" || i.Reason == reasonFailed) }
 
 // domainState is the result of virDomainGetState. The meaning of reason depends on code.
 type domainState struct {
@@ -97,6 +97,15 @@ func (s domainState) end() End {
 	return EndCrash
 }
 
+// The values of Info.Reason on which decisions depend.
+const (
+	ReasonStartingUp = "starting up"
+	ReasonShutDown   = "shut down"
+	ReasonMigrated   = "migrated"
+	ReasonSaved      = "saved"
+	reasonFailed     = "failed"
+)
+
 // reasonNames has the names of libvirt's reasons for each state, indexed by their numbers (virDomain*Reason).
 var reasonNames = map[libvirt.DomainState][]string{
 	libvirt.DOMAIN_RUNNING: {
@@ -105,10 +114,10 @@ var reasonNames = map[libvirt.DomainState][]string{
 	},
 	libvirt.DOMAIN_PAUSED: {
 		"", "by user", "migrating", "saving", "dumping", "disk I/O error", "watchdog", "from snapshot", "shutting down",
-		"snapshot", "crashed", "starting up", "post-copy", "post-copy failed", "libvirt could not resume it",
+		"snapshot", "crashed", ReasonStartingUp, "post-copy", "post-copy failed", "libvirt could not resume it",
 	},
 	libvirt.DOMAIN_SHUTOFF: {
-		"", "shut down", "destroyed", "crashed", "migrated", "saved", "failed", "from snapshot",
+		"", ReasonShutDown, "destroyed", "crashed", ReasonMigrated, ReasonSaved, reasonFailed, "from snapshot",
 		"its host's libvirt lost it",
 	},
 }

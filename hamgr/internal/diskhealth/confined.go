@@ -18,7 +18,8 @@ func (w *Worker) report() core.Part {
 			part.Confined = true
 			part.Guests, part.Replicas = w.owners(w.users.guests), w.owners(w.users.replicas)
 		}
-		part.Health, part.Cause = core.HealthFailed, w.suspects[damaged[0]].cause
+		first := w.suspects[damaged[0]]
+		part.Health, part.Cause, part.Evidence = core.HealthFailed, first.cause, first.evidence()
 	}
 	return w.impact.addTo(part)
 }

@@ -106,7 +106,12 @@ func (m *Monitor) NoteError(path string, err error) {
 
 // NoteFailure marks the part with a file as failed, for as long as the file is a suspect. For a path that is not
 // watched, it waits briefly to learn where its links lead.
-func (m *Monitor) NoteFailure(path, cause string) {
+func (m *Monitor) NoteFailure(path, cause string) { m.noteFailure(path, core.IOError, cause) }
+
+// NoteGuestFailure is NoteFailure for an error that a guest's own request has met.
+func (m *Monitor) NoteGuestFailure(path, cause string) { m.noteFailure(path, core.GuestIOError, cause) }
+
+func (m *Monitor) noteFailure(path string, code core.FaultCode, cause string) {
 	if m == nil || !filepath.IsAbs(path) {
 		return
 	}
@@ -117,7 +122,7 @@ func (m *Monitor) NoteFailure(path, cause string) {
 	defer m.mu.Unlock()
 
 	if at, target := m.locate(path); at.name != "" {
-		m.partAt(at, core.Part{}).noteFailure(target, cause)
+		m.partAt(at, core.Part{}).noteFailure(target, code, cause)
 	}
 }
 
@@ -135,7 +140,7 @@ func (m *Monitor) partAt(at place, reported core.Part) *watched {
 	part := core.Part{Kind: core.StoragePart, Name: at.name, Device: at.device, Shared: at.shared}
 	w := newWorker(m.table, part, m.open(at))
 	if at.volume {
-		reported.Cause = withSuspect(reported.Cause, at.device)
+		reported = withSuspect(reported, at.device)
 	}
 	w.inherit(reported)
 	m.parts[at.name] = &watched{Worker: w, at: at}

@@ -11,7 +11,6 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/internal/problem"
 	"github.com/hamgr/hamgr/internal/presence"
 )
 
@@ -25,7 +24,7 @@ const (
 var (
 	errNotMounted  = errors.New("it is no longer mounted")
 	errNoAccess    = errors.New("hamgr can neither write nor read a file on it")
-	errNoInodes    = errors.New(problem.NoInodes)
+	errNoInodes    = errors.New("it has no free inodes")
 	errOnlyReserve = fmt.Errorf("%w for anybody but root", unix.ENOSPC)
 	errNoCapacity  = failure("the device has lost its capacity, so all I/O fails")
 )

@@ -46,7 +46,7 @@ func TestOnlyTheSuspectOfACauseIsReplaced(t *testing.T) {
 		`I/O error on "/dev/dm-3": bad sector`: `I/O error on "/dev/dm-4": bad sector`,
 		"input/output error":                   "input/output error",
 	} {
-		if got := withSuspect(cause, "/dev/dm-4"); got != want {
+		if got := withSuspect(core.Part{Cause: cause}, "/dev/dm-4").Cause; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

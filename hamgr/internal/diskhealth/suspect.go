@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 const (
@@ -32,41 +34,42 @@ const (
 type suspect struct {
 	path   string
 	cause  string // see suspectCause
+	code   core.FaultCode
 	noted  time.Time
 	offset int64 // everything before it has been read since; only the probe's goroutine uses it
 
-	excused bool // it does not count as a failure; Worker.mu guards this field and cause
+	// Worker.mu guards these fields and cause.
+	excused   bool // it does not count as a failure
+	confirmed bool // its error has recurred, so it is never excused
 }
 
-// recurred ends the cause of a suspect that is never excused. See suspectFormat for why the cause carries this.
+// recurred ends the cause of a confirmed suspect.
 const recurred = ", more than once"
 
-func (s *suspect) confirmed() bool { return strings.HasSuffix(s.cause, recurred) }
-
 func (s *suspect) confirm() {
-	s.cause, s.excused = strings.TrimSuffix(s.cause, recurred)+recurred, false
-}
-
-// suspectFormat is the start of the cause of a part with a suspect. The cluster stores the cause, so the next process
-// learns from it which file to read, even if this host has no working disk left.
-const suspectFormat = "I/O error on %q"
-
-func suspectCause(path, cause string) string { return fmt.Sprintf(suspectFormat+": %s", path, cause) }
-
-// suspectIn is the inverse of suspectCause.
-func suspectIn(cause string) (path string, ok bool) {
-	_, err := fmt.Sscanf(cause, suspectFormat, &path)
-	return path, err == nil
-}
-
-// withSuspect replaces the suspect in a cause, if it has one. A volume is known by its name in the guest's definition,
-// and is its own only suspect. The device file in a stored cause may belong to another volume by now.
-func withSuspect(cause, path string) string {
-	old, _ := suspectIn(cause)
-	if rest, found := strings.CutPrefix(cause, suspectCause(old, "")); found {
-		return suspectCause(path, rest)
+	if !s.confirmed {
+		s.cause += recurred
 	}
-	return cause
+	s.confirmed, s.excused = true, false
+}
+
+func suspectCause(path, cause string) string { return fmt.Sprintf("I/O error on %q: %s", path, cause) }
+
+// evidence is stored by the cluster, so the next process learns which file to read, even if this host has no working
+// disk left.
+func (s *suspect) evidence() core.Evidence {
+	return core.Evidence{Code: s.code, File: s.path, Recurred: s.confirmed}
+}
+
+// withSuspect replaces the suspect of a part, if it has one. A volume is known by its name in the guest's definition,
+// and is its own only suspect. The device file in a stored report may belong to another volume by now.
+func withSuspect(part core.Part, path string) core.Part {
+	if e := part.Observed(); e.File != "" {
+		part.Cause = strings.Replace(part.Cause, e.File, path, 1)
+		e.File = path
+		part.Evidence = e
+	}
+	return part
 }
 
 // reread continues to read the file until ctx ends. It returns io.EOF at the end of the file.
@@ -91,7 +94,7 @@ func (w *Worker) recordReread(s *suspect, err error) {
 	case breaksProbe(err):
 		s.confirm()
 	default:
-		s.excused = !s.confirmed() && time.Since(s.noted) >= errorPatience
+		s.excused = !s.confirmed && time.Since(s.noted) >= errorPatience
 	}
 }
 

@@ -12,17 +12,33 @@ import (
 	"github.com/hamgr/hamgr/hamgr/internal/health"
 )
 
-func FuzzSuspectIn(f *testing.F) {
-	f.Add(`/srv/a "b": c.raw`, "input/output error")
-	f.Add("/\xff\n", `I/O error on "`)
-	f.Fuzz(func(t *testing.T, path, cause string) {
-		if got, ok := suspectIn(suspectCause(path, cause)); !ok || got != path {
-			t.Errorf("got %q and %t, want %q", got, ok, path)
+func TestNextProcessInheritsTheEvidence(t *testing.T) {
+	onFakeHost(t, func(t *testing.T, h *fakeHost) {
+		h.NoteGuestFailure("/ssd/a", "bad")
+		report, want := h.Of("/ssd/a"), core.Evidence{Code: core.GuestIOError, File: "/ssd/a"}
+		if report.Evidence != want {
+			t.Errorf("got %+v, want %+v", report.Evidence, want)
 		}
-		if got, ok := suspectIn("another cause" + cause); ok {
-			t.Errorf("got %q from another cause, want nothing", got)
+
+		report.Cause, report.Evidence.Recurred = "reworded", true
+		next := newWorker(nil, core.Part{}, nil)
+		next.inherit(report)
+		next.recordReread(next.suspects["/ssd/a"], unix.EIO)
+		if got := next.Part(); got.Evidence != report.Evidence || got.Cause != report.Cause {
+			t.Errorf("got %+v, want the fault of %+v", got, report)
 		}
 	})
+}
+
+func TestEvidenceEndsWithItsFault(t *testing.T) {
+	for result, want := range map[error]core.FaultCode{errNoInodes: core.NoInodes, unix.ENOSPC: "", unix.EIO: "", nil: ""} {
+		w := newWorker(nil, core.Part{}, nil)
+		w.record(errNoInodes)
+		w.record(result)
+		if got := w.Part().Evidence.Code; got != want {
+			t.Errorf("after %v: got %q, want %q", result, got, want)
+		}
+	}
 }
 
 // largeVolume is a healthy volume of 1 TiB that reads 500 MiB/s.

@@ -76,11 +76,11 @@ func (w *Worker) partFor(path string) core.Part {
 // NoteError marks the part as failed if IsDeviceError(err).
 func (w *Worker) NoteError(err error) {
 	if IsDeviceError(err) {
-		w.noteFailure(pathIn(err, w.Part().Name), causeOf(err))
+		w.noteFailure(pathIn(err, w.Part().Name), core.IOError, causeOf(err))
 	}
 }
 
-func (w *Worker) noteFailure(path, cause string) {
+func (w *Worker) noteFailure(path string, code core.FaultCode, cause string) {
 	if w == nil {
 		return
 	}
@@ -89,8 +89,8 @@ func (w *Worker) noteFailure(path, cause string) {
 			w.worsen(core.HealthFailed, cause)
 			return
 		}
-		s := &suspect{path: path, cause: suspectCause(path, cause), noted: time.Now()}
-		if old := w.suspects[path]; old != nil && (old.excused || old.confirmed()) {
+		s := &suspect{path: path, code: code, cause: suspectCause(path, cause), noted: time.Now()}
+		if old := w.suspects[path]; old != nil && (old.excused || old.confirmed) {
 			s.confirm()
 		}
 		w.suspects[path] = s
@@ -103,11 +103,14 @@ func (w *Worker) inherit(before core.Part) {
 	if before.Health != core.HealthFailed {
 		return
 	}
+	e := before.Observed()
 	if !before.Confined {
-		w.part.Health, w.part.Cause, w.part.Hung = before.Health, before.Cause, before.Hung
+		w.part.Health, w.part.Cause, w.part.Hung, w.part.Evidence = before.Health, before.Cause, before.Hung, e
 	}
-	if path, ok := suspectIn(before.Cause); ok {
-		w.suspects[path] = &suspect{path: path, cause: before.Cause, noted: time.Now().Add(-errorHold)}
+	if e.File != "" {
+		w.suspects[e.File] = &suspect{
+			path: e.File, code: e.Code, cause: before.Cause, confirmed: e.Recurred, noted: time.Now().Add(-errorHold),
+		}
 	}
 }
 
@@ -244,7 +247,7 @@ func (w *Worker) record(err error) {
 		return
 	case err != nil && !isFull(err):
 		if !w.part.Health.Faulty() || w.clearing && w.successes >= recoveryProbes {
-			w.part.Health, w.part.Cause = core.HealthUnknown, causeOf(err)
+			w.setHealth(core.HealthUnknown, causeOf(err))
 		}
 		return
 	}
@@ -253,9 +256,14 @@ func (w *Worker) record(err error) {
 	switch {
 	case w.part.Health == core.HealthFailed && w.successes < recoveryProbes:
 	case err != nil:
-		w.part.Health, w.part.Cause, w.part.Hung = core.HealthFull, causeOf(err), false
+		w.setHealth(core.HealthFull, causeOf(err))
+		w.part.Hung = false
+		if errors.Is(err, errNoInodes) {
+			w.part.Evidence.Code = core.NoInodes
+		}
 	default:
-		w.part.Health, w.part.Cause, w.part.Hung = core.HealthOK, "", false
+		w.setHealth(core.HealthOK, "")
+		w.part.Hung = false
 	}
 }
 
@@ -285,6 +293,11 @@ func (w *Worker) recordDelay(waited, idle time.Duration) {
 func (w *Worker) worsen(to core.Health, cause string) {
 	w.successes = 0
 	if w.part.Health != core.HealthFailed {
-		w.part.Health, w.part.Cause = to, cause
+		w.setHealth(to, cause)
 	}
+}
+
+// setHealth replaces the verdict of the probes, and drops the evidence for the previous one.
+func (w *Worker) setHealth(to core.Health, cause string) {
+	w.part.Health, w.part.Cause, w.part.Evidence = to, cause, core.Evidence{}
 }

@@ -158,7 +158,7 @@ func TestBadSectorOutlastsGoodProbes(t *testing.T) {
 			d := &fakeDisk{readErr: unix.EIO}
 			w := startWorker(t, d, false)
 			w.NoteError(fmt.Errorf("sync: %w", &fs.PathError{Op: "read", Path: "/ssd/a", Err: unix.EIO}))
-			w.noteFailure("/ssd/b", "a later error")
+			w.noteFailure("/ssd/b", core.IOError, "a later error")
 			wantAfter(t, w, 600, core.HealthFailed, `"/ssd/a": input/output error`)
 
 			d.with(func() { d.readErr, d.err = repair, unix.ENOSPC })
@@ -184,7 +184,7 @@ func TestWriteErrorCountsForAWhile(t *testing.T) {
 func TestTooManySuspectsFailTheWholePart(t *testing.T) {
 	w := newWorker(nil, core.Part{Kind: core.StoragePart}, nil)
 	for i := range maxSuspects + 1 {
-		w.noteFailure(fmt.Sprint("/ssd/", i), "bad sector")
+		w.noteFailure(fmt.Sprint("/ssd/", i), core.IOError, "bad sector")
 		if got, want := w.Part().Confined, i < maxSuspects; got != want {
 			t.Fatalf("after %d errors: got confined = %t, want %t", i+1, got, want)
 		}

@@ -3,10 +3,10 @@ package hostcall
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/oldtext"
 )
 
 // Assess implements hosts.Host.Assess. It asks an older host for its differences instead.
@@ -29,9 +29,9 @@ func FindingsOf(differences []string, err error) (found finding.List, _ error) {
 
 	for _, text := range differences {
 		f := finding.Warn(finding.SetupDiffers, "%s", text)
-		if strings.HasPrefix(text, apiv1.NoESPWarning) {
+		if oldtext.NoESP(text) {
 			f.Code = finding.NoESP
-			f.Message, f.Advice, _ = strings.Cut(text, "; ")
+			f.Message, f.Advice = oldtext.SplitAdvice(text)
 		}
 		found = append(found, f)
 	}

@@ -137,7 +137,10 @@ func hasCurrentBackup(p core.Protection, now time.Time) bool {
 
 // scheduleAdvice returns the command that schedules a guest's backups to the share with its first shared image.
 func scheduleAdvice(p core.Protection) string {
-	target, _, _ := strings.Cut(p.Shared, " ") // p.Shared has the form "vda (NFS), vdb (SMB)".
+	var target string
+	if disks := core.ParseSharedDisks(p.Shared); len(disks) > 0 {
+		target = disks[0].Target
+	}
 
 	dir := "DIRECTORY" // QEMU reaches some images over the network.
 	if image := p.Origins[target].Path; filepath.IsAbs(image) && !strings.HasPrefix(image, "/dev/") {
@@ -203,7 +206,7 @@ func ofRedundancy(s core.State, f Facts) []Problem {
 		list = append(list, LastVote.with(details{cause: f.Managers}))
 	}
 	for _, short := range f.Shortages {
-		if !quotesFault(s, short.String()) { // The remedy is the repair, and not another host.
+		if !short.FailedPart { // The remedy is the repair, and not another host.
 			list = append(list, NoCapacity.with(details{host: short.Node, cause: short.String()}))
 		}
 	}

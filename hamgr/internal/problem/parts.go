@@ -13,12 +13,6 @@ import (
 // maxNames limits each list of guests or parts in a message. The status has the complete lists.
 const maxNames = 10
 
-// usersPrefix separates the description of a fault from the guests that it affects.
-const usersPrefix = "; it affects "
-
-// NoInodes is the cause of a part that is full although it has free space.
-const NoInodes = "it has no free inodes"
-
 var ofPartKind = map[core.PartKind]Kind{
 	core.StoragePart: Storage, core.StatePart: StateDisk, core.NetworkPart: GuestNetwork,
 }
@@ -71,14 +65,14 @@ func ofDevice(s core.State, host string, parts []core.Part) Problem {
 		}
 	}
 
-	text := worst.Describe(host) + usersPrefix + describeUsers(guests, replicas)
+	text := worst.Describe(host) + "; it affects " + describeUsers(guests, replicas)
 	if len(others) > 0 {
 		text += "; the device also carries " + joinNames(others)
 	}
 	p := ofPartKind[worst.Kind].with(details{host: host, cause: text})
-	p.Device = device(worst)
+	p.Device, p.Fault = device(worst), worst.Describe(host)
 	switch {
-	case worst.Cause == NoInodes:
+	case worst.Observed().Code == core.NoInodes:
 		return p.advising("delete files that you no longer need, however small; du --inodes shows where they are")
 	case worst.Health == core.HealthFull:
 		return p.advising("free some space on it, or enlarge it")
@@ -118,24 +112,6 @@ func Affects(p Problem, guest core.Protection, parts []core.PartRecord) bool {
 		return r.Health.Faulty() && ofPartKind[r.Kind] == p.Kind && device(r.Part) == p.Device &&
 			uses(guest, p.Host, r.Part)
 	})
-}
-
-// quotesFault reports whether a message gives a faulty part as its reason, and would therefore repeat that problem.
-func quotesFault(s core.State, message string) bool {
-	for host, parts := range s.Parts {
-		for _, r := range parts {
-			if r.Health.Faulty() && strings.Contains(message, r.Describe(host)) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// WithoutUsers returns the cause of a device's problem without the affected guests, which change as they leave it.
-func WithoutUsers(cause string) string {
-	fault, _, _ := strings.Cut(cause, usersPrefix)
-	return fault
 }
 
 func describeUsers(guests, replicas []string) string {

@@ -69,7 +69,7 @@ func TestEachFaultyDeviceIsOneProblem(t *testing.T) {
 			t.Errorf("%s: got the guests %v, want %q", p.Message, affected, w.guests)
 		}
 	}
-	if got, want := WithoutUsers(got[0].Cause), s.Parts["h1"][0].Describe("h1"); got != want {
+	if got, want := got[0].Fault, s.Parts["h1"][0].Describe("h1"); got != want {
 		t.Errorf("got the fault %q, want %q", got, want)
 	}
 }
@@ -85,19 +85,10 @@ func TestLongListsAreShortened(t *testing.T) {
 func TestShortageDoesNotRepeatAFault(t *testing.T) {
 	cable := core.Part{Kind: core.NetworkPart, Name: "br0", Health: core.HealthFailed}
 	got := OfCluster(withParts(cable), Facts{Shortages: []core.Shortage{
-		{Node: "h2", Unfit: "h1 cannot run web1: " + cable.Describe("h1")}, {Node: "h3"},
+		{Node: "h2", Unfit: "reworded", FailedPart: true}, {Node: "h3"},
 	}})
 	if len(got) != 2 || got[0].Kind != GuestNetwork || got[1].Host != "h3" {
 		t.Errorf("got %v, want the cable and the lack of memory after a failure of h3", got)
-	}
-}
-
-func TestOnlyAFaultyPartCanBeQuoted(t *testing.T) {
-	for health, want := range map[core.Health]bool{core.HealthFailed: true, core.HealthUnknown: false} {
-		cable := core.Part{Kind: core.NetworkPart, Name: "br0", Health: health}
-		if got := quotesFault(withParts(cable), cable.Describe("h1")); got != want {
-			t.Errorf("%s: got %t, want %t", health, got, want)
-		}
 	}
 }
 
@@ -149,7 +140,7 @@ func TestAdviceForStorage(t *testing.T) {
 		part  core.Part
 		clock bool // the guest's clock is a problem of its own
 	}{
-		"shows where they are": {core.Part{Health: core.HealthFull, Cause: NoInodes}, true},
+		"shows where they are": {core.Part{Health: core.HealthFull, Evidence: core.Evidence{Code: core.NoInodes}}, true},
 		"is being rebuilt":     {core.Part{Health: core.HealthSlow, Guests: []string{"web1"}}, false},
 		"replace the disk":     {core.Part{Health: core.HealthStalled, Guests: []string{"web1"}}, false},
 		"connection to it":     {core.Part{Health: core.HealthSlow, Shared: true}, true},

@@ -24,6 +24,8 @@ type Problem struct {
 
 	// Device is the faulty disk, server or network interface, if the problem is about a part of a host.
 	Device string `json:"device,omitempty"`
+	// Fault describes that device. Unlike Cause, it does not change as guests leave.
+	Fault string `json:"fault,omitempty"`
 
 	// Missing is set if a guest lacks its replica or a host is out of service, so that no other host may be stopped.
 	Missing bool `json:"missing,omitempty"`

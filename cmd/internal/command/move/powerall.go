@@ -253,7 +253,8 @@ func (r *powerAll) carryOut(ctx context.Context, t *guestTask) error {
 		return t.Result != "", err
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
-		return apiv1.Failure(apiv1.CodeFailed, advice, "%s did not %s within %v", t.Domain, verb, r.timeout)
+		return apiv1.Failure(apiv1.CodeFailed, advice, "%s did not %s within %v", t.Domain, verb, r.timeout).
+			About(t.Domain)
 	}
 	return err
 }
@@ -264,16 +265,17 @@ func (r *powerAll) stopStep(ctx context.Context, t *guestTask, p apiv1.Protectio
 	switch {
 	case p.Phase != core.Off && !v.hostIsUp(p.Primary):
 		return obstacle{apiv1.Failure(apiv1.CodeUnreachable, command.SeeExplain(p.Domain),
-			"%s may still be running, because its host %s is unreachable", p.Domain, p.Primary)}
+			"%s may still be running, because its host %s is unreachable", p.Domain, p.Primary).About(p.Domain)}
 	case p.Phase == core.Lost && t.requested && !aboutToStart:
-		return apiv1.Failure(apiv1.CodeFailed, command.SeeExplain(p.Domain), "%s is lost: %s", p.Domain, p.Reason)
+		return apiv1.Failure(apiv1.CodeFailed, command.SeeExplain(p.Domain), "%s is lost: %s", p.Domain, p.Reason).
+			About(p.Domain)
 	case isDown(p) && !v.runs(p) && (!aboutToStart || !v.hostIsUp(p.Primary)):
 		t.succeed(outcomeStopped, outcomeAlreadyStopped)
 	case isDown(p), p.Phase == core.Recovering, p.Moving:
 		r.say("%s: waiting until it has started or moved", p.Domain)
 	case t.requested && p.Power.Is(t.request) && p.Power.Abandoned != "":
 		return apiv1.Failure(apiv1.CodeFailed, command.SeeExplain(p.Domain),
-			"the stop of %s was abandoned: %s", p.Domain, p.Power.Abandoned)
+			"the stop of %s was abandoned: %s", p.Domain, p.Power.Abandoned).About(p.Domain)
 	case !t.requested:
 		r.say("%s: stopping on %s", p.Domain, p.Primary)
 		var now core.Protection
@@ -291,12 +293,12 @@ func (r *powerAll) startStep(ctx context.Context, t *guestTask, p apiv1.Protecti
 	case !v.hostIsUp(p.Primary): // Only the operator can tell that the guest is not running there.
 		return obstacle{apiv1.Failure(apiv1.CodeUnreachable,
 			"start that host and repeat the command; if it stays down, run hamgr start "+shell.Arg(p.Domain),
-			"%s was not started, because its host %s is unreachable", p.Domain, p.Primary)}
+			"%s was not started, because its host %s is unreachable", p.Domain, p.Primary).About(p.Domain)}
 	case v.isUp(p):
 		t.succeed(outcomeStarted, outcomeAlreadyRunning)
 	case t.requested && isDown(p) && p.Generation >= t.startedAs:
 		return apiv1.Failure(apiv1.CodeFailed, command.SeeExplain(p.Domain),
-			"%s is %s: %s", p.Domain, p.Phase, p.Reason)
+			"%s is %s: %s", p.Domain, p.Phase, p.Reason).About(p.Domain)
 	case t.requested:
 	case isDown(p):
 		r.say("%s: starting on %s", p.Domain, p.Primary)
@@ -334,7 +336,7 @@ func (r *powerAll) awaitDependencies(ctx context.Context, t *guestTask) error {
 			if other.Error != nil {
 				t.Result = outcomeSkipped
 				return true, apiv1.Failure(apiv1.CodeFailed, "to start it anyway, run hamgr start "+shell.Arg(t.Domain),
-					"%s starts after %s, which was not started", t.Domain, other.Domain)
+					"%s starts after %s, which was not started", t.Domain, other.Domain).About(t.Domain)
 			}
 			if !v.isReady(other.Domain) {
 				unready = append(unready, other.Domain)
@@ -407,7 +409,7 @@ func (r *powerAll) report(tasks []*guestTask) error {
 
 // describeError names the guest, which an error of the cluster or of a host may not do.
 func (o guestOutcome) describeError() string {
-	if strings.HasPrefix(o.Error.Message, o.Domain+" ") {
+	if o.Error.Subject == o.Domain {
 		return o.Error.Message
 	}
 	return o.Domain + ": " + o.Error.Message

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -23,7 +22,7 @@ func showEventRows(w io.Writer, list ...core.Event) {
 		if e.Generation > 0 {
 			generation = fmt.Sprint(e.Generation)
 		}
-		if e.Kind == core.FailOver && strings.HasPrefix(e.Cause, "handed over by ") {
+		if e.TriggeredBy().Kind == core.TriggerPlanned {
 			e.Kind = "planned-move" // The stored kind, which scripts and alarms see, is the same for both.
 		}
 		fmt.Fprintf(w, eventRowFormat, e.Time.Local().Format(command.PreciseTimeLayout),

@@ -127,3 +127,18 @@ func FuzzParseSince(f *testing.F) {
 		}
 	})
 }
+
+func TestEventsShowPlannedMoves(t *testing.T) {
+	for row, e := range map[string]core.Event{
+		"new planned-move": {Cause: "reworded", Trigger: core.Trigger{Kind: core.TriggerPlanned}},
+		"old planned-move": {Cause: "handed over by h1"},
+		"dead failover":    {Cause: "h1 is down"},
+	} {
+		var out strings.Builder
+		e.Kind, e.Domain = core.FailOver, strings.Fields(row)[0]
+		showEventRows(&out, e)
+		if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, row) {
+			t.Errorf("got %q, want %q in it", got, row)
+		}
+	}
+}

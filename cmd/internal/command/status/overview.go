@@ -68,7 +68,7 @@ func showWarnings(w io.Writer, s apiv1.Status) {
 		banner = "the cluster has no leader; showing the last state known to " + s.Node
 	}
 	lines := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), func(p apiv1.Problem) bool {
-		return !concernsCluster(p) || strings.HasPrefix(banner, p.Message)
+		return !concernsCluster(p) || banner != "" && p.Kind == "no-leader"
 	}))
 	if banner != "" {
 		lines = slices.Insert(lines, 0, banner)

@@ -52,7 +52,7 @@ column of hamgr events.`,
 func selectFailover(list []apiv1.Failover, args []string) (apiv1.Failover, error) {
 	if len(list) == 0 {
 		return apiv1.Failover{}, apiv1.Failure(apiv1.CodeNotFound, command.SeeEvents,
-			"no failover of %s is on record", args[0])
+			"no failover of %s is on record", args[0]).WithDetail(apiv1.DetailNoFailover).About(args[0])
 	}
 	if len(args) == 1 {
 		return list[len(list)-1], nil

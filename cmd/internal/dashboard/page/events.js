@@ -1,16 +1,13 @@
 // The cluster's decisions and its alarms, in whole words.
 
 import {h, say} from './dom.js';
-import {lasting, ours, shape, when} from './words.js';
+import {lasting, ours, planned, shape, when} from './words.js';
 import {toGuest, toHost} from './routes.js';
 
 const guest = (e) => toGuest(e.domain);
 const node = (e) => (e.node ? toHost(e.node) : 'a host');
 const target = (e) => (e.target ? toHost(e.target) : 'another host');
 const group = (e) => h('bdi', null, e.domain);
-
-// planned says of a failover that somebody wanted it.
-const planned = (e) => e.kind === 'failover' && /^handed over by /.test(e.cause);
 
 // told has each kind of event with its tone and its sentence.
 const told = {

@@ -2,7 +2,7 @@
 
 import {get, guestPath} from './api.js';
 import {h, say} from './dom.js';
-import {bytes, lasting, many, modes, ms, ours, percent, problems, rate, sentence, shape, when} from './words.js';
+import {bytes, lasting, many, modes, ms, ours, percent, problems, rate, sentence, shape, unaffected, when} from './words.js';
 import {charts} from './charts.js';
 import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
@@ -93,7 +93,7 @@ function options(p) {
 
 function ifDead(e) {
   const all = e.if_dead || [];
-  const matters = all.filter((d) => !['not affected', 'nothing changes'].includes(d.outcome));
+  const matters = all.filter((d) => !unaffected(d));
   const rest = all.length - matters.length;
   return h(
     'section',

@@ -27,6 +27,15 @@ export const modes = {
   restart: {label: 'restart mode: reboots', about: 'reboots from its replicated disks after a host failure'},
 };
 
+// Only the next three functions read hamgr's sentences, and only if an older host has omitted the field.
+
+// planned reports whether an event is the handover of a planned move.
+export const planned = (e) =>
+  e.trigger ? e.trigger.kind === 'planned' : e.kind === 'failover' && /^handed over by /.test(e.cause);
+
+// unaffected reports whether a host's failure would change nothing for a guest.
+export const unaffected = (death) => death.unaffected ?? ['not affected', 'nothing changes'].includes(death.outcome);
+
 // problems returns the items of a health report. Older hosts send only sentences, which start with the guest's name.
 export function problems({health, status}) {
   if (health.items) return health.items;

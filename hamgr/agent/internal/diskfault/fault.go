@@ -87,9 +87,6 @@ func (f fault) harmsGuest() bool {
 	return failed && !f.pausesGuest() && !f.event.NoSpace
 }
 
-// ioErrorText is part of the cause of every failover after an I/O error. It identifies them in the cluster's history.
-const ioErrorText = "had an I/O error"
-
 // describe returns a clause about the guest's fault on a host.
 func (f fault) describe(host string) string {
 	disk := fmt.Sprintf("its disk %s (%s)", f.drive.Target, f.drive.Image.Path)
@@ -102,7 +99,7 @@ func (f fault) describe(host string) string {
 	if f.event.NoSpace {
 		return fmt.Sprintf("the storage of %s on %s is full", disk, host)
 	}
-	text := fmt.Sprintf("%s %s on %s", disk, ioErrorText, host)
+	text := fmt.Sprintf("%s had an I/O error on %s", disk, host)
 	if f.event.Reason != "" {
 		text += fmt.Sprintf(" (%s: %s)", f.event.Operation, f.event.Reason)
 	}
@@ -110,10 +107,16 @@ func (f fault) describe(host string) string {
 }
 
 // failover ends a session so that the guest continues from its last commit on the backup host.
-type failover string
+type failover struct {
+	fault fault
+	cause string
+}
 
-func (e failover) Error() string { return string(e) }
+func (e failover) Error() string { return e.cause }
 
 func (e failover) Is(target error) bool {
+	if target == protocol.ErrIO {
+		return !e.fault.event.NoSpace
+	}
 	return target == protocol.ErrHung || target == protocol.ErrDiskFailed
 }

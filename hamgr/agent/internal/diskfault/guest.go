@@ -4,7 +4,6 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -19,7 +18,7 @@ const suspicionPeriod = 24 * time.Hour
 type Storage interface {
 	Check(ctx context.Context, path string) core.Part
 	Of(path string) core.Part
-	NoteFailure(path, cause string)
+	NoteGuestFailure(path, cause string)
 	NoteGuestError(guest string)
 	NoteBlocked(guest string)
 }
@@ -70,7 +69,7 @@ func (g Guest) blameHost(ctx context.Context, f fault) bool {
 	case f.drive.Backing != nil: // The backup host reads the same shared image.
 		return g.health(ctx, path) == core.HealthFailed || !g.health(ctx, f.drive.Backing.Path).Faulty()
 	case filepath.IsAbs(path) && f.hasDeviceReason() && !f.mayBeInvalid():
-		g.Storage.NoteFailure(path, "disk "+f.drive.Target+" of "+g.Name+" "+ioErrorText)
+		g.Storage.NoteGuestFailure(path, "disk "+f.drive.Target+" of "+g.Name+" had an I/O error")
 	}
 	return true
 }
@@ -87,7 +86,8 @@ func (g Guest) health(ctx context.Context, path string) core.Health {
 func (g Guest) fledHere() bool {
 	for _, e := range slices.Backward(g.State().History()) {
 		if e.Domain == g.Name && (e.Kind == core.FailOver || e.Kind == core.Protect) {
-			return e.Target == g.Host && strings.Contains(e.Cause, ioErrorText) && time.Since(e.Time) < suspicionPeriod
+			fled := e.TriggeredBy().Kind == core.TriggerIOError
+			return fled && e.Target == g.Host && time.Since(e.Time) < suspicionPeriod
 		}
 	}
 	return false

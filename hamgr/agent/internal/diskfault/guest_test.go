@@ -15,7 +15,9 @@ func TestBlameHost(t *testing.T) {
 	fled := func(guest, to, cause string, ago time.Duration) []core.Event {
 		return []core.Event{{Kind: core.FailOver, Domain: guest, Target: to, Cause: cause, Time: time.Now().Add(-ago)}}
 	}
-	cause := plain.describe("h3")
+	const cause = "its disk vda (/ssd/a) had an I/O error on h3" // from an older node
+	reworded := fled("g1", "h1", "reworded", 0)
+	reworded[0].Trigger.Kind = core.TriggerIOError
 	protect := core.Event{Index: 1, Kind: core.Protect, Domain: "g1"}
 
 	for name, c := range map[string]struct {
@@ -28,6 +30,7 @@ func TestBlameHost(t *testing.T) {
 		"an unknown disk":         {fault{}, nil, "", true, false},
 		"a full disk":             {fault{drive: vda, event: noSpace}, nil, "", true, false},
 		"it follows the guest":    {plain, fled("g1", "h1", cause, time.Hour), "", false, false},
+		"in other words":          {plain, reworded, "", false, false},
 		"a second dead disk":      {plain, fled("g1", "h1", cause, time.Hour), "/ssd/a", true, false},
 		"long after":              {plain, fled("g1", "h1", cause, 2*suspicionPeriod), "", true, true},
 		"another guest fled":      {plain, fled("g2", "h1", cause, 0), "", true, true},

@@ -41,7 +41,7 @@ func (g Guest) KeepReplica(ctx context.Context, c core.Command, local func() []c
 	}
 	return core.Command{
 		Kind: core.FailOver, Domain: c.Domain, Generation: c.Generation, CannotEmit: true,
-		Cause: part.Describe(g.Host),
+		Cause: part.Describe(g.Host), Trigger: part.Trigger(),
 	}
 }
 

@@ -14,6 +14,7 @@ func TestKeepReplica(t *testing.T) {
 		return core.Part{Kind: kind, Name: "/ssd", Health: health, Guests: []string{guest}}
 	}
 	dead, solo := part(core.StoragePart, core.HealthFailed, "g1"), core.Command{Kind: core.GoSolo}
+	dead.Evidence.Code = core.GuestIOError
 	harmful, badSector := dead, dead
 	harmful.Harmed, badSector.Confined = []string{"g1"}, true
 	for name, c := range map[string]struct {
@@ -59,6 +60,9 @@ func TestKeepReplica(t *testing.T) {
 				got, want := g.KeepReplica(t.Context(), c.command, local), c.command.Kind
 				if h.harmed != (c.took == core.RebootPatience) {
 					t.Errorf("got harmed = %t, want that only after a minute", h.harmed)
+				}
+				if (got.Trigger.Kind == core.TriggerIOError) != c.leaves {
+					t.Errorf("got the trigger %+v, want an I/O error only for a failover", got.Trigger)
 				}
 				if c.leaves {
 					want = core.FailOver

@@ -190,7 +190,7 @@ func (w *Watch) judge() {
 	}
 	for _, f := range faults {
 		if w.guest.record(w.ctx, f) && w.guest.mayFailOver(f) {
-			w.abort(failover(f.describe(w.guest.Host)))
+			w.abort(failover{f, f.describe(w.guest.Host)})
 		}
 	}
 }

@@ -68,7 +68,7 @@ func (h *host) Check(_ context.Context, path string) core.Part {
 	return core.Part{Health: h.health[path]}
 }
 
-func (h *host) NoteFailure(path, _ string) { h.noted = append(h.noted, path) }
+func (h *host) NoteGuestFailure(path, _ string) { h.noted = append(h.noted, path) }
 
 func (h *host) Of(path string) core.Part { return core.Part{Health: h.health[path]} }
 func (h *host) NoteGuestError(string)    { h.harmed = true }
@@ -144,6 +144,9 @@ func TestCheckpointAfterAnError(t *testing.T) {
 				h.events = c.events
 
 				err := checkpoint(w, 2)
+				if got, want := errors.Is(err, protocol.ErrIO), err != nil && !strings.Contains(err.Error(), "is full"); got != want {
+					t.Errorf("got an I/O error: %t, want %t", got, want)
+				}
 				failsOver := errors.Is(err, protocol.ErrDiskFailed) && errors.Is(err, protocol.ErrHung)
 				if failsOver != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
 					t.Errorf("got %v, want %q", err, c.want)

@@ -86,7 +86,7 @@ func (h History) Rebooting() bool {
 
 // PoweredOff reports whether the guest has ended its last run itself, as opposed to being destroyed or saved.
 func (h History) PoweredOff() bool {
-	return h.reason == string(virt.EventShutDown) || h.reason == "shut down"
+	return h.reason == string(virt.EventShutDown) || h.reason == virt.ReasonShutDown
 }
 
 // RebootFailed reports whether libvirt has terminated the guest because such a restart failed.

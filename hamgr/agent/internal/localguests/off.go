@@ -17,12 +17,13 @@ func (r *Reconciler) observeOff(ctx context.Context, p core.Protection, here *pr
 	if err != nil {
 		return false, err
 	}
-	if info.Reason == "starting up" { // If this start fails, the guest has not run, and its replica is still complete.
+	// If this start fails, the guest has not run, and its replica is still complete.
+	if info.Reason == virt.ReasonStartingUp {
 		return true, nil
 	}
 	here.UUID, here.Stray = info.UUID, info.Lives()
 
-	booted := r.node.Notes.List()[p.Domain].UUID != p.UUID && (info.NeverRan() || info.Reason == "saved")
+	booted := r.node.Notes.List()[p.Domain].UUID != p.UUID && (info.NeverRan() || info.Reason == virt.ReasonSaved)
 	here.Booted = booted && p.Autostart
 	if booted && !p.Autostart { // If autostart is enabled later, it must only take effect at the next boot.
 		r.node.Notes.Alone(p)

@@ -123,7 +123,7 @@ func (r *Reconciler) isUsed(ctx context.Context, name string) (bool, error) {
 	}
 	if !info.Running() && !info.Sleeps() {
 		// hamgr terminates its copies with destroy, so these reasons show that a user has stopped the guest.
-		return slices.Contains([]string{"shut down", "saved", "migrated"}, info.Reason), nil
+		return slices.Contains([]string{virt.ReasonShutDown, virt.ReasonSaved, virt.ReasonMigrated}, info.Reason), nil
 	}
 
 	blocked, err := r.hasBlockedTaps(info)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -52,7 +53,7 @@ func watchAcks(uplinks string, macs []net.HardwareAddr) (clients, error) {
 	}
 
 	a := &ackWatcher{acks: map[[2]gopacket.Flow]uint32{}, frames: map[[4]byte]time.Time{}}
-	for name := range strings.SplitSeq(uplinks, " and ") {
+	for name := range strings.SplitSeq(uplinks, hostnet.LinkSeparator) {
 		if err := a.listen(name, filter); err != nil {
 			a.close()
 			return nil, fmt.Errorf("listen on %s: %w", name, err)
@@ -131,7 +132,7 @@ func hasLearned(uplinks string, vlan int, macs []string) bool {
 		fresh := n.State == netlink.NUD_REACHABLE && n.Updated < freshTicks
 		return fresh && (vlan == 0 || n.Vlan == vlan) && slices.Contains(macs, n.HardwareAddr.String())
 	}
-	return slices.ContainsFunc(strings.Split(uplinks, " and "), func(name string) bool {
+	return slices.ContainsFunc(strings.Split(uplinks, hostnet.LinkSeparator), func(name string) bool {
 		port, err := netlink.LinkByName(name)
 		if err != nil {
 			return false

@@ -28,7 +28,7 @@ const (
 	lateRounds = 15
 )
 
-// silentCause is stored in the cluster's state, from which the next process learns that a link is not enough.
+// silentCause is reported with core.ProbesLost, from which the next process learns that a link is not enough.
 const silentCause = "it has a link, but probes do not pass between it and the other hosts"
 
 // outcome is the result of one round of probes.
@@ -68,10 +68,14 @@ type judge struct {
 
 // resumeJudge continues from an earlier process's report, so that a restart ends no failure and no doubt.
 func resumeJudge(earlier core.Part, now time.Time) judge {
-	if earlier.Health != core.HealthFailed {
-		return judge{unreached: earlier.Cause == silentCause}
+	silent := earlier.Observed().Code == core.ProbesLost
+	if silent {
+		earlier.Cause = silentCause // The earlier process may have had other words for it.
 	}
-	return judge{cause: earlier.Cause, lastBad: now, proven: earlier.Cause == silentCause}
+	if earlier.Health != core.HealthFailed {
+		return judge{unreached: silent}
+	}
+	return judge{cause: earlier.Cause, lastBad: now, proven: silent}
 }
 
 // sample records the link's problem, which is empty if it forwards.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/health"
 )
 
 // TestJudge replays histories. A dot is a good sample, and a capital letter is a sample with that problem. A lowercase
@@ -73,5 +74,26 @@ func TestRestartEndsNoDoubt(t *testing.T) {
 	j.sample("", time.Now())
 	if got, cause := j.verdict(); got != core.HealthUnknown {
 		t.Errorf("got %s (%q), want %s", got, cause, core.HealthUnknown)
+	}
+}
+
+func TestRestartReadsTheEvidence(t *testing.T) {
+	for code, want := range map[core.FaultCode]core.Health{core.ProbesLost: core.HealthFailed, "": core.HealthOK} {
+		j := resumeJudge(core.Part{Health: core.HealthFailed, Cause: "reworded", Evidence: core.Evidence{Code: code}}, time.Now())
+		j.sample("", time.Now().Add(time.Hour))
+		if got, _ := j.verdict(); got != want {
+			t.Errorf("%q: got %s with only a link, want %s", code, got, want)
+		}
+	}
+}
+
+func TestLostProbesAreReportedWithTheirCode(t *testing.T) {
+	for cause, want := range map[string]core.FaultCode{silentCause: core.ProbesLost, "no link": ""} {
+		c := &Config{Health: new(health.Table), State: func() core.State { return core.State{} }}
+		w := worker{Config: c, sampled: true, device: "eth0", judge: judge{cause: cause}}
+		w.publish()
+		if got := c.Health.Parts()[0].Evidence.Code; got != want {
+			t.Errorf("%s: got %q, want %q", cause, got, want)
+		}
 	}
 }

@@ -189,6 +189,9 @@ func (w *worker) publish() {
 	if w.unreadable && part.Health == core.HealthOK {
 		part.Health, part.Cause = core.HealthUnknown, "its bridge cannot be read"
 	}
+	if part.Cause == silentCause {
+		part.Evidence.Code = core.ProbesLost
+	}
 	w.Health.Set(part)
 	w.published = true
 }
