@@ -92,6 +92,7 @@ mutate: deps ## break changed lines, and list what the tests miss (SINCE=commit 
 
 test-install: lab-deps ## test installation, upgrade and removal with Ansible; results go to out/install (FROM=commit to upgrade from)
 	@$(INSTALL) ansible
+	@python3 -B ansible/tests/test_results.py
 	@$(MAKE) package VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/install ./test/install
 	@$(OUT)/bin/install -new $(OUT)/hamgr_0.1.2_amd64.deb -witness $(OUT)/hamgr-witness_0.1.2_amd64.deb

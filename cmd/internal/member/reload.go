@@ -23,7 +23,7 @@ func Reload(a *command.App) *cobra.Command {
 		Use: "reload", Short: "Apply changes to this node's configuration file", Args: cobra.NoArgs,
 		Long: `Make the daemon read its configuration file again. Guests stay where they are, and keep their replicas.
 The command lists the settings that it has applied, and those that need a restart of hamgr. If the file is invalid, the
-command fails and nothing changes.
+command fails and nothing changes. With -o json, it then prints an error whose detail is invalid-config.
 
 "systemctl reload hamgr" runs this command, and writes its output to the journal.`,
 		Example: "  hamgr config reload\n  hamgr config reload -o json",
@@ -34,6 +34,10 @@ command fails and nothing changes.
 			if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound {
 				return apiv1.Failure(apiv1.CodeRefused, "to finish the upgrade, "+restartAdvice,
 					"the running daemon is an older version, which cannot reload its configuration")
+			}
+			if detail := apiv1.DetailOf(err); detail == apiv1.DetailInvalidConfig && a.JSON() {
+				// The exit code is the same as for an older daemon, which a script would restart instead.
+				_ = a.PrintJSON(map[string]any{"error": apiv1.AsError(err).WithDetail(detail)}, "  ")
 			}
 			if err != nil {
 				return err

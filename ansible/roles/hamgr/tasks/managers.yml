@@ -7,16 +7,21 @@
   delay: 1
   changed_when: false
 
-# Keeps the number odd, because an even number tolerates no additional failure. A witness may add managers concurrently.
+# Keeps the number odd, because an even number tolerates no additional failure. A witness may add managers concurrently,
+# so a failure counts only if the host is still no manager afterwards.
 - name: Add managers
-  ansible.builtin.command: "hamgr manager add {{ item }}"
+  ansible.builtin.shell: "hamgr manager add {{ item | quote }} || { hamgr node list -o json; exit 1; }"
   loop: "{{ hamgr_others[: [hamgr_missing | int, 0] | max] }}"
   register: hamgr_added
-  until: hamgr_added.rc == 0 or 'is a manager already' in hamgr_added.stderr
+  until: >-
+    hamgr_added.rc == 0 or
+    item in hamgr_added.stdout | default('[]', true) | from_json | selectattr('manager') | map(attribute='name') | list
   retries: 10
   delay: 1
   changed_when: true
-  failed_when: hamgr_added.rc != 0 and 'is a manager already' not in hamgr_added.stderr
+  failed_when: >-
+    hamgr_added.rc != 0 and
+    item not in hamgr_added.stdout | default('[]', true) | from_json | selectattr('manager') | map(attribute='name') | list
   vars:
     hamgr_list: "{{ hamgr_nodes.stdout | from_json }}"
     hamgr_others: "{{ hamgr_list | rejectattr('manager') | selectattr('state', 'equalto', 'alive') | map(attribute='name') | list }}"

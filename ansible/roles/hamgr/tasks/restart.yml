@@ -7,13 +7,17 @@
   check_mode: false
   failed_when: hamgr_newer.rc != 0 and not ansible_check_mode
 
-# The command fails if hamgr is too old to reload its configuration. It is then restarted.
+# The command fails if hamgr is too old to reload its configuration. It is then restarted. An invalid file ends the
+# play instead. Older binaries report that only on standard error.
 - name: Reload the configuration
   ansible.builtin.command: hamgr config reload -o json
   register: hamgr_reloaded
   when: hamgr_newer.stdout_lines == ['/etc/hamgr/hamgr.yaml'] and not ansible_check_mode
   changed_when: hamgr_reloaded.rc == 0 and (hamgr_reloaded.stdout | from_json).applied | length > 0
-  failed_when: hamgr_reloaded.rc == 1 and 'nothing was changed' in hamgr_reloaded.stderr
+  failed_when: >-
+    hamgr_reloaded.rc == 1 and
+    ((hamgr_reloaded.stdout | from_json).error.detail == 'invalid-config' if hamgr_reloaded.stdout
+    else 'nothing was changed' in hamgr_reloaded.stderr)
 
 - name: Restart hamgr
   when:

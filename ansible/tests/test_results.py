@@ -1,0 +1,76 @@
+"""Runs tasks of the role against a stub of hamgr, to show that their results do not depend on its wording."""
+
+import json
+import os
+import pathlib
+import subprocess
+import tempfile
+import unittest
+
+import yaml
+
+TASKS = pathlib.Path(__file__).resolve().parents[1] / "roles/hamgr/tasks"
+STUB = """#!/bin/sh
+[ "$1" = node ] && { printf %s "$NODES"; exit; }
+printf %s "$OUT"; printf %s "$ERR" >&2; exit "$RC"
+"""
+
+
+def nodes(*managers):
+    return json.dumps([{"name": n, "state": "alive", "manager": n in managers} for n in ("h1", "h2", "h3")])
+
+
+ADD = "managers.yml", "Add managers"
+RELOAD = "restart.yml", "Reload the configuration"
+
+# Each case has a task, the stub's responses, and whether the task fails.
+CASES = {
+    "added": (ADD, {"RC": 0, "OUT": "a table"}, False),
+    "added by another": (ADD, {"RC": 4, "ERR": "reworded", "NODES": nodes("h1", "h2", "h3")}, False),
+    "not added": (ADD, {"RC": 4, "NODES": nodes("h1", "h2")}, True),
+    "no daemon": (ADD, {"RC": 5}, True),
+    "reloaded": (RELOAD, {"RC": 0, "OUT": '{"applied": [], "need_restart": []}'}, False),
+    "invalid file": (RELOAD, {"RC": 1, "ERR": "reworded", "OUT": '{"error": {"detail": "invalid-config"}}'}, True),
+    "invalid file, older binary": (RELOAD, {"RC": 1, "ERR": "nothing was changed; correct the file"}, True),
+    "older daemon": (RELOAD, {"RC": 1, "ERR": "reworded"}, False),
+    "unknown command": (RELOAD, {"RC": 2}, False),
+}
+
+
+def tasks(stub_dir):
+    for case, ((file, name), responses, fails) in CASES.items():
+        task = next(t for t in yaml.safe_load((TASKS / file).read_text()) if t["name"] == name)
+        task.update(name=case, ignore_errors=True, environment={"PATH": f"{stub_dir}:/usr/bin:/bin", **responses})
+        if "until" in task:
+            task.update(retries=1, delay=0)
+        yield task
+        result = task["register"]
+        checks = [f"{result} is not skipped", f"({result} is failed) == {fails}"]
+        yield {"ansible.builtin.assert": {"that": checks}}
+
+
+class Results(unittest.TestCase):
+    def test_tasks(self):
+        with tempfile.TemporaryDirectory() as name:
+            work = pathlib.Path(name)
+            (work / "hamgr").write_text(STUB)
+            (work / "hamgr").chmod(0o755)
+            variables = {
+                "ansible_python_interpreter": "{{ ansible_playbook_python }}",
+                "hamgr_managers": 3,
+                "hamgr_nodes": {"stdout": nodes("h1", "h2")},
+                "hamgr_newer": {"stdout_lines": ["/etc/hamgr/hamgr.yaml"]},
+            }
+            play = {"hosts": "localhost", "gather_facts": False, "vars": variables, "tasks": list(tasks(work))}
+            (work / "play.yml").write_text(json.dumps([play]))
+            run = subprocess.run(
+                ["ansible-playbook", "-i", "localhost,", "-c", "local", work / "play.yml"],
+                env={**os.environ, "ANSIBLE_HOME": name, "ANSIBLE_REMOTE_TMP": name, "LC_ALL": "C.UTF-8"},
+                stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
+            )
+        self.assertEqual(run.returncode, 0, run.stdout + run.stderr)
+        self.assertNotIn("conditional", run.stdout)  # A broken expression fails its task too.
+
+
+if __name__ == "__main__":
+    unittest.main()
