@@ -21,6 +21,7 @@ func (c *cluster) create(ctx context.Context, g *guest) error {
 	text, err := image.Guest{
 		Name: g.name, MemoryMiB: uint(g.memory), Dir: "/opt/hamgr/guest", Disks: make([]image.Disk, len(g.disks)),
 		MAC: fmt.Sprintf("52:54:00:78:00:%02x", g.number), IP: g.addr + "/24",
+		ModernVirtio: g.number == 1, // Each campaign keeps one guest with virtio 1.0.
 	}.XML()
 	var domain libvirtxml.Domain
 	if err := errors.Join(err, domain.Unmarshal(text)); err != nil {

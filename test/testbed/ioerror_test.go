@@ -38,6 +38,7 @@ func guestOnHostDisk(t *testing.T, bus, driver string) (*Bed, HostDisk) {
 	disk := poolOnHostDisks(t, b, pool)["h1"]
 
 	g := b.g1(128)
+	g.ModernVirtio = true // The other tests cover disks with virtio 0.9.
 	g.Disks = []image.Disk{{File: PoolDir(pool) + "/g1.raw", Bus: bus}}
 	must(t, b.WriteDomain(g))
 	must(t, b.makeDisks(t.Context(), "h1", g))

@@ -108,6 +108,7 @@ func rebootsAndMoves(t *testing.T, b *Bed) {
 // withDevices adds the devices of virt-install to a guest.
 func withDevices(t *testing.T, g image.Guest) string {
 	t.Helper()
+	g.ModernVirtio = true
 	xml, err := g.XML()
 	must(t, err)
 	var d, more libvirtxml.Domain

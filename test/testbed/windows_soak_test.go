@@ -60,6 +60,7 @@ const convertedDevices = `<video><model type="vga"/></video><graphics type="vnc"
 func TestConvertedGuest(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)
 	g := b.g1(128)
+	g.ModernVirtio = true
 	g.Disks = []image.Disk{{}}
 	must(t, errors.Join(b.WriteDomain(g), b.makeDisks(t.Context(), "h1", g)))
 	onHost(t, b, "h1", `tr -d '\n' </opt/hamgr/guest/g1.xml | sed 's|<cpu[ >].*</cpu>||; s|<video>.*</video>||

@@ -31,6 +31,7 @@ func newGuest(r *Rig, i int, host string, disk bool) *Guest {
 	}
 	a := nic(0)
 	g := image.Guest{Name: fmt.Sprint("g", i+1), MemoryMiB: 128, MAC: a.MAC, IP: a.IP, IP6: a.IP6, NICs: []image.NIC{nic(1)}, Pvpanic: true, Sleeps: true}
+	g.ModernVirtio = i == 0 // Each campaign keeps one guest with virtio 1.0.
 	if disk {
 		g.Disks = []image.Disk{{Format: []string{"qcow2", "raw"}[i%2]}}
 	}
@@ -42,7 +43,7 @@ func newGuest(r *Rig, i int, host string, disk bool) *Guest {
 func (g *Guest) Twin() image.Guest {
 	i := slices.Index(g.rig.Guests, g)
 	twin := image.Guest{
-		Name: fmt.Sprint("twin", i+1), MemoryMiB: 128,
+		Name: fmt.Sprint("twin", i+1), MemoryMiB: 128, ModernVirtio: g.ModernVirtio,
 		MAC: fmt.Sprintf("52:54:00:78:%02x:ff", i), IP: fmt.Sprintf("10.78.0.%d/24", 151+i),
 	}
 	for _, d := range g.Disks {

@@ -45,6 +45,10 @@ type Guest struct {
 	Sleeps               bool // it can be suspended to its memory (S3)
 	Unmigratable         bool // it has a USB sound card, which QEMU cannot migrate
 	Echo                 bool // it only answers pings, at 10.78.0.N where its MAC ends in N, and boots at once: Dir has what BuildEcho has made
+
+	// ModernVirtio gives the guest virtio 1.0, as libvirt does. By default it has virtio 0.9, whose checkpoints are
+	// much cheaper. A test of hamgr tune needs this, because the default adds arguments for QEMU.
+	ModernVirtio bool
 }
 
 // XML is DomainXML of the guest.
@@ -122,7 +126,21 @@ func DomainXML(g Guest) (string, error) {
 		sleeps = "yes"
 	}
 	d.PM = &libvirtxml.DomainPM{SuspendToMem: &libvirtxml.DomainPMPolicy{Enabled: sleeps}}
+	if !g.ModernVirtio {
+		d.QEMUCommandline = legacyVirtio()
+	}
 	return d.Marshal()
+}
+
+// legacyVirtio returns the arguments that select virtio 0.9, also for cards and disks that are attached later.
+func legacyVirtio() *libvirtxml.DomainQEMUCommandline {
+	var c libvirtxml.DomainQEMUCommandline
+	for _, device := range []string{"virtio-net-pci", "virtio-blk-pci", "virtio-scsi-pci"} {
+		for _, arg := range []string{"-global", device + ".disable-legacy=off", "-global", device + ".disable-modern=on"} {
+			c.Args = append(c.Args, libvirtxml.DomainQEMUCommandlineArg{Value: arg})
+		}
+	}
+	return &c
 }
 
 // nics is all of them, the first one first.
