@@ -53,11 +53,11 @@ func processorTime(ctx context.Context, h *lab.Host, program string) (ms float64
 	return ms, nil
 }
 
-// daemonCPU returns the CPU time of a host's daemon in milliseconds. It starts no process, which would disturb the
+// processCPU returns the CPU time of a host's process in milliseconds. It starts no process, which would disturb the
 // measurement.
-func daemonCPU(hostPID int) (total float64, err error) {
+func processCPU(hostPID int, pidFile string) (total float64, err error) {
 	root := fmt.Sprintf("/proc/%d/root", hostPID)
-	pid, err := firstNumber(root + daemonPID)
+	pid, err := firstNumber(root + pidFile)
 	if err != nil {
 		return 0, err
 	}

@@ -19,17 +19,23 @@ const (
 	workloadTool = "test/bench/workload"
 )
 
+// awaitDebian waits for the guest's boot. Polling the database slows it less than SSH logins do.
+const awaitDebian = "until ping -q -c 1 -W 2 " + lab.DebianIP + " >/dev/null && " +
+	"pg_isready -q -t 30 -U postgres -h " + lab.DebianIP + "; do sleep 2; done"
+
+// tuneAsKVM returns a command that applies tuneTool to a guest's definition.
+func tuneAsKVM(guest string) string {
+	return "virsh -q dumpxml --inactive --security-info " + guest + " | /opt/hamgr/bin/kvmtune >/tmp/tuned.xml && " +
+		"virsh -q define /tmp/tuned.xml"
+}
+
 // startTunedDebian boots the Debian guest on h1, with the tuning that hamgr tune gives a KVM guest. The scripts run on
 // h1 before the tuning.
 func (r *run) startTunedDebian(ctx context.Context, bed *testbed.Bed, scripts ...string) error {
-	const tune = "virsh -q dumpxml --inactive --security-info debian | /opt/hamgr/bin/kvmtune >/tmp/tuned.xml && " +
-		"virsh -q define /tmp/tuned.xml && virsh -q destroy debian && virsh -q start debian"
-	// Polling the database slows the boot less than SSH logins do.
-	const awaitBoot = "until pg_isready -q -t 30 -U postgres -h " + lab.DebianIP + "; do sleep 2; done"
-
+	tune := tuneAsKVM("debian") + " && virsh -q destroy debian && virsh -q start debian"
 	r.say("booting a Debian guest with the tuning for KVM")
 	say := func(what string) { r.say("%s", what) }
-	return bed.StartDebian(ctx, say, slices.Concat(scripts, []string{tune, awaitBoot})...)
+	return bed.StartDebian(ctx, say, slices.Concat(scripts, []string{tune, awaitDebian})...)
 }
 
 // startWorkload starts test/bench/workload in the Debian guest, and returns a client for it on the client host.

@@ -5,27 +5,53 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"math/rand/v2"
+	"os"
 	"path/filepath"
+	"slices"
 	"time"
-
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// overhead measures what protection costs a tuned Debian guest. In each round, the variants take turns on that one
-// guest in a shuffled order, so that changes in the machine's speed affect them alike.
+// overhead measures what protection costs a Debian guest. Each variant has its own guest, which is suspended except
+// during its turns. A turn is one workload of a few seconds, so that the machine's speed changes little between the
+// turns that are compared.
 var overhead = section{name: "overhead", limit: 2 * time.Hour, run: measureOverhead}
 
 var (
 	overheadRounds = flag.Int("rounds", 6, "section overhead: number of rounds; a verdict needs 5, and all intervals 6")
 	extraRounds    = flag.Int("extra-rounds", 6,
-		"section overhead: the most rounds with restart mode, slow links, disk writes and large TCP buffers")
-	overheadSeconds = flag.Int("seconds", 3, "section overhead: duration of each workload, except for wrk")
-	wrkSeconds      = flag.Int("wrk-seconds", 10, "section overhead: least duration of the rows nginx_8 and nginx_64")
+		"section overhead: the most rounds with slow links, disk writes and large TCP buffers")
+	overheadSeconds = flag.Int("seconds", 2,
+		"section overhead: duration of each workload after its warm-up, except for wrk")
+	wrkSeconds    = flag.Int("wrk-seconds", 3, "section overhead: least duration of the rows nginx_8 and nginx_64")
+	overheadLimit = flag.Duration("time-limit", 23*time.Minute,
+		"section overhead: repeat no row after this time, which includes the boots; 0 for no limit")
 )
 
-// turnLimit bounds one turn, including its initial sync.
-const turnLimit = 5 * time.Minute
+// mostFailures is the number of consecutive failed turns after which a variant is given up.
+const mostFailures = 3
+
+// contestants are the guests that take turns.
+type contestants interface {
+	// start creates the guests of some variants, and leaves them suspended. It returns an error or nil for each.
+	start(ctx context.Context, list []variant) []error
+	turn(ctx context.Context, v variant, w workload, round int) (sample, error)
+	remove(ctx context.Context, v variant) error
+}
+
+// overheadRun schedules the turns, and collects their results. No failure ends it.
+type overheadRun struct {
+	*run
+	guests   contestants
+	chosen   selection
+	results  results
+	started  []variant       // those that have a guest
+	strikes  map[variant]int // consecutive failures
+	failures []error
+}
+
+func newOverheadRun(r *run, guests contestants, chosen selection) *overheadRun {
+	return &overheadRun{run: r, guests: guests, chosen: chosen, results: results{}, strikes: map[variant]int{}}
+}
 
 func measureOverhead(ctx context.Context, r *run) error {
 	if *overheadRounds < 1 || *overheadSeconds < 1 {
@@ -35,115 +61,107 @@ func measureOverhead(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	l, err := newOverheadLab(ctx, r, chosen)
+	labs, err := newOverheadLabs(ctx, r, chosen)
 	if err != nil {
 		return err
 	}
-	defer l.Down()
-	if err := l.prepare(ctx); err != nil {
-		return err
-	}
-	l.warmUp(ctx)
-	for round := 1; round <= *overheadRounds && ctx.Err() == nil; round++ {
-		l.round(ctx, round, round <= *extraRounds)
-	}
-	return errors.Join(append(l.failures, ctx.Err())...)
-}
+	defer labs.down()
 
-// round gives each variant one turn, and saves the results after each. A failed turn does not end the benchmark.
-func (l *overheadLab) round(ctx context.Context, round int, extra bool) {
-	l.client.Seed = uint64(round)
-	for _, i := range rand.New(rand.NewPCG(l.client.Seed, 0)).Perm(len(variants)) {
-		v := variants[i]
-		if ctx.Err() != nil || v.extra && !extra || len(l.chosen.filter(v, allWorkloads())) == 0 {
-			continue
-		}
-		l.say("round %d of %d: %s", round, *overheadRounds, v.name)
-		l.fail(v.name, l.turn(ctx, v, extra))
-		l.fail("summarize the results", l.results.summarize(l.Report))
-		l.fail("save the results", l.Write(filepath.Dir(l.out)))
-	}
-}
-
-// turn measures one variant. A backup host runs a routine trial load soon after the initial sync.
-func (l *overheadLab) turn(ctx context.Context, v variant, extra bool) error {
-	return l.inNewCluster(ctx, v, func(ctx context.Context, trial trialLoad) error {
-		if v.mode == buffer {
-			for _, w := range l.chosen.filter(v, []workload{trialWorkload}) {
-				l.measureTrial(ctx, v, w, trial)
-			}
-			if err := trial.awaitPass(ctx); err != nil {
-				return err
-			}
-		}
-		return l.measureSteadyState(ctx, v, extra)
-	})
-}
-
-// inNewCluster calls measure while the guest runs as the variant requires.
-func (l *overheadLab) inNewCluster(
-	ctx context.Context, v variant, measure func(context.Context, trialLoad) error,
-) error {
-	ctx, cancel := context.WithTimeout(ctx, turnLimit)
-	defer cancel()
-	if err := l.resetCluster(ctx, v); err != nil {
-		return err
-	}
-	trial := l.nextTrialLoad()
-	if v.mode == unprotected {
-		return measure(ctx, trial)
-	}
-	err := l.guest().whileProtected(ctx, v.mode, func() error { return measure(ctx, trial) }, "--backup", "h2")
-	if err != nil {
-		l.abandonTurn(ctx)
-	}
+	o := newOverheadRun(r, labs, chosen)
+	err = o.measureStages(ctx)
+	fmt.Print("\n", o.results.markdown(r.Versions[released.name]))
 	return err
 }
 
-func (l *overheadLab) measureSteadyState(ctx context.Context, v variant, extra bool) error {
-	// The guest catches up after its initial sync or the trial load.
-	if err := wait.Sleep(ctx, time.Second); err != nil {
-		return err
-	}
-	l.measureAll(ctx, v, mainWorkloads)
-	if !extra {
-		return nil
-	}
-	if v.mode == buffer {
-		l.measureAll(ctx, v, linkWorkloads)
-	}
-	l.measureAll(ctx, v, ioWorkloads)
-	return nil
-}
-
-func (l *overheadLab) measureAll(ctx context.Context, v variant, workloads []workload) {
-	for _, w := range l.chosen.filter(v, workloads) {
+func (o *overheadRun) measureStages(ctx context.Context) error {
+	for i, stage := range stages {
 		if ctx.Err() != nil {
-			return
+			break
 		}
-		trial := l.nextTrialLoad()
-		overlaps := trial.running()
-		s, err := l.measure(ctx, v, w, l.client)
-		if err == nil && (overlaps || trial.running() || trial.passed()) {
-			err = errors.New("a trial load ran during a measurement of the steady state")
+		o.removeAllBut(ctx, o.variantsOf(slices.Concat(stages[i:]...)...))
+		o.startMissing(ctx, o.variantsOf(stage...))
+		o.measureStage(ctx, stage)
+	}
+	return errors.Join(append(o.failures, ctx.Err())...)
+}
+
+// variantsOf returns the variants that take part in any of the workloads, in the order of their turns.
+func (o *overheadRun) variantsOf(workloads ...workload) []variant {
+	return slices.DeleteFunc(slices.Clone(variants), func(v variant) bool {
+		return o.strikes[v] >= mostFailures || len(o.chosen.filter(v, workloads)) == 0
+	})
+}
+
+func (o *overheadRun) removeAllBut(ctx context.Context, needed []variant) {
+	var kept []variant
+	for _, v := range o.started {
+		if slices.Contains(needed, v) {
+			kept = append(kept, v)
+		} else {
+			o.fail("remove "+v.name, o.guests.remove(ctx, v))
 		}
-		l.record(w.name, v.name, s, err)
+	}
+	o.started = kept
+}
+
+func (o *overheadRun) startMissing(ctx context.Context, needed []variant) {
+	missing := slices.DeleteFunc(needed, func(v variant) bool { return slices.Contains(o.started, v) })
+	o.started = append(o.started, missing...)
+	for i, err := range o.guests.start(ctx, missing) {
+		if err != nil {
+			o.fail("start "+missing[i].name, err)
+			o.strikes[missing[i]] = mostFailures
+		}
 	}
 }
 
-func (l *overheadLab) record(workload, variant string, s sample, err error) {
-	if err != nil {
-		l.fail(workload+", "+variant, err)
-		return
+func (o *overheadRun) measureStage(ctx context.Context, stage []workload) {
+	for round := 1; round <= *overheadRounds; round++ {
+		for _, w := range stage {
+			if ctx.Err() != nil || len(o.variantsOf(w)) == 0 || w.extra && round > *extraRounds {
+				continue
+			}
+			if round > 1 && *overheadLimit > 0 && time.Since(o.began) > *overheadLimit {
+				o.say("-time-limit has passed, so round %d of %s and the later ones are left out", round, w.name)
+				return
+			}
+			o.removeAllBut(ctx, o.variantsOf(allWorkloads()...)) // A guest that was given up may still be running.
+			o.measureRow(ctx, w, round)
+			o.fail("save the results", o.save())
+		}
 	}
-	l.say("  %s: %v", workload, s)
-	l.results.add(workload, variant, s)
+}
+
+// measureRow gives each variant one turn. Every other round runs backwards, so that a drift favours none of them.
+func (o *overheadRun) measureRow(ctx context.Context, w workload, round int) {
+	o.say("%s, round %d", w.name, round)
+	order := o.variantsOf(w)
+	if round%2 == 0 {
+		slices.Reverse(order)
+	}
+	for _, v := range order {
+		s, err := o.guests.turn(ctx, v, w, round)
+		if err != nil {
+			o.fail(w.name+", "+v.name, err)
+			o.strikes[v]++
+			continue
+		}
+		o.strikes[v] = 0
+		o.say("  %s: %v", v.name, s)
+		o.results.add(w.name, v.name, round, s)
+	}
+}
+
+// save writes the results so far to overhead.json and overhead.md.
+func (o *overheadRun) save() error {
+	return errors.Join(o.results.summarize(o.Report), o.Write(filepath.Dir(o.out)),
+		os.WriteFile(o.out+".md", []byte(o.results.markdown(o.Versions[released.name])), 0o644))
 }
 
 // fail records an error, if there is one.
-func (l *overheadLab) fail(what string, err error) {
+func (o *overheadRun) fail(what string, err error) {
 	if err != nil {
-		l.say("failed: %s: %v", what, err)
-		l.failures = append(l.failures, fmt.Errorf("%s: %w", what, err))
+		o.say("failed: %s: %v", what, err)
+		o.failures = append(o.failures, fmt.Errorf("%s: %w", what, err))
 	}
 }

@@ -1,45 +1,67 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
-	"slices"
+	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/test/bench/internal/load"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// overheadLab has the Debian guest on h1, and its replica on h2.
+const (
+	daemonPID = "/run/bench-daemon.pid"
+
+	// overheadConfig has long timeouts, so that booting guests cause no failover. The heartbeats keep their interval.
+	overheadConfig = "sync_mib_per_s: 4000\n" +
+		"heartbeat: {min_timeout: 2s, timeout: 2s, second_path_timeout: 4s, restart_grace: 20s}\n"
+
+	concurrentBoots = 2
+	startLimit      = 10 * time.Minute // for each guest's boot, and again for its initial sync and trial load
+	turnLimit       = 5 * time.Minute
+
+	// mostWaitingCPU is the percentage of a core above which a guest cannot have been suspended.
+	mostWaitingCPU = 5
+)
+
+// overheadLab is the cluster of one version of hamgr. It has the guests on h1, and their replicas on h2.
 type overheadLab struct {
-	*run
 	*testbed.Bed
-	client   load.Client
-	chosen   selection
-	results  results
-	failures []error
+	creating sync.Mutex // virt-install creates storage pools, which two instances cannot do at once.
+	address  sync.Mutex // All guests have the same IP address, so the client can reach only one at a time.
+	syncing  sync.Mutex // An initial sync would postpone the trial load of another guest.
 }
 
-const daemonPID = "/run/bench-daemon.pid"
+// overheadLabs runs the guests of all variants.
+type overheadLabs struct {
+	*run
+	chosen           selection
+	current, release *overheadLab // release is nil if it was not chosen
+	guests           map[variant]*overheadGuest
+}
 
-// newOverheadLab starts hosts that have the hamgr of each chosen variant.
-func newOverheadLab(ctx context.Context, r *run, chosen selection) (*overheadLab, error) {
-	var releaseProgram string
-	if chosen.hasVariant(released.name) {
-		var err error
-		if releaseProgram, err = r.releaseProgram(ctx); err != nil {
-			return nil, err
-		}
+func newOverheadLabs(ctx context.Context, r *run, chosen selection) (l *overheadLabs, err error) {
+	l = &overheadLabs{run: r, chosen: chosen, guests: map[variant]*overheadGuest{}}
+	l.current, err = l.up(ctx, current, "")
+	if err == nil && chosen.hasVariant(released.name) {
+		err = l.upRelease(ctx)
 	}
+	if err != nil {
+		l.down()
+		return nil, err
+	}
+	return l, nil
+}
 
+// up starts a cluster. A lab that it returns with an error must also be taken down.
+func (l *overheadLabs) up(ctx context.Context, version variant, program string) (*overheadLab, error) {
+	l.say("starting the hosts for the %s version", version.name)
 	bed, err := testbed.Up(ctx, testbed.Options{
-		Hosts: 3, Debian: true, Out: r.out, Programs: []string{tuneTool, workloadTool}, Progress: io.Discard,
-		Config: "sync_mib_per_s: 4000\n",
+		Hosts: 3, Debian: true, Out: filepath.Join(l.out, version.name), Progress: io.Discard,
+		Program: program, Programs: []string{tuneTool, workloadTool}, Config: overheadConfig,
 		Serve: func(args []string) []string {
 			return append([]string{"/bin/sh", "-c", `echo $$ > ` + daemonPID + `; exec "$@"`, "sh"}, args...)
 		},
@@ -47,94 +69,85 @@ func newOverheadLab(ctx context.Context, r *run, chosen selection) (*overheadLab
 	if err != nil {
 		return nil, err
 	}
-
-	l := &overheadLab{run: r, Bed: bed, chosen: chosen, results: results{}}
-	if err := l.storeVersions(releaseProgram); err != nil {
-		bed.Down()
-		return nil, fmt.Errorf("store the versions of hamgr: %w", err)
-	}
-	return l, nil
+	return &overheadLab{Bed: bed}, errors.Join(installSlowFlush(ctx, bed), bed.WaitCluster(ctx))
 }
 
-// storeVersions puts the current source's hamgr and the release's where resetCluster finds them. An empty
-// releaseProgram is the current source.
-func (l *overheadLab) storeVersions(releaseProgram string) error {
-	built := l.program("hamgr")
-	for name, path := range map[string]string{current.name: built, released.name: cmp.Or(releaseProgram, built)} {
-		program, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		os.Remove(l.program(name)) // An earlier run may have left it as a link to another program.
-		if err := os.WriteFile(l.program(name), program, 0o755); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (l *overheadLab) program(name string) string { return filepath.Join(l.Out, "bin", name) }
-
-func (l *overheadLab) guest() guestOnHost { return guestOnHost{l.Bed, "h1", "debian"} }
-
-func (l *overheadLab) prepare(ctx context.Context) (err error) {
-	if err := l.startTunedDebian(ctx, l.Bed); err != nil {
+func (l *overheadLabs) upRelease(ctx context.Context) error {
+	program, err := l.releaseProgram(ctx)
+	if err != nil {
 		return err
 	}
-	l.say("installing the workloads")
-	if l.client, err = startWorkload(ctx, l.Bed, time.Duration(*overheadSeconds)*time.Second); err != nil {
+	if l.release, err = l.up(ctx, released, program); err != nil {
 		return err
 	}
-	if l.chosen.hasRow("pgbench") || l.chosen.hasRow("pgbench_1gbit") {
-		_, err = l.Run(ctx, "client", createDatabase)
-	}
-	return err
+	return l.useReleaseTuning(ctx, l.release.Bed)
 }
 
-const warmUpTime = time.Second
-
-// warmUp runs the workloads briefly, because the emulator translates code on its first use.
-func (l *overheadLab) warmUp(ctx context.Context) {
-	l.say("warming up")
-	brief := l.client
-	brief.Duration = warmUpTime
-	cold := slices.Concat(ioWorkloads[:1], mainWorkloads)
-	for _, w := range l.chosen.filter(current, cold) {
-		_, err := w.run(ctx, l.Bed, brief)
-		l.fail("warm up "+w.name, err)
-	}
-}
-
-// resetCluster replaces the cluster with an empty one of the variant's version, while the guest keeps running. The
-// state has to go, because a release cannot read what a newer version has stored.
-func (l *overheadLab) resetCluster(ctx context.Context, v variant) error {
-	os.Remove(l.program("hamgr")) // The hosts keep trying to restart their daemons until the program is back.
-	const stop = `pid=$(cat ` + daemonPID + `); kill -9 $pid; while kill -0 $pid; do sleep 0.02; done`
-	const wipe = `rm -rf ` + testbed.DataDir + ` ` + testbed.DiskDir
-	var errs []error
-	for _, script := range []string{stop, wipe} {
-		for _, host := range l.Nodes() {
-			_, err := l.Run(ctx, host, script)
-			errs = append(errs, err)
+func (l *overheadLabs) down() {
+	for _, lab := range []*overheadLab{l.current, l.release} {
+		if lab != nil {
+			lab.Down()
 		}
 	}
-	version := current.name
-	if v == released {
-		version = v.name
-	}
-	if err := errors.Join(append(errs, os.Link(l.program(version), l.program("hamgr")))...); err != nil {
-		return err
-	}
-	return l.WaitCluster(ctx)
 }
 
-// abandonTurn ends the protection that a failed turn may have left, unless the benchmark was interrupted.
-func (l *overheadLab) abandonTurn(ctx context.Context) {
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return
+func (l *overheadLabs) start(ctx context.Context, list []variant) []error {
+	errs := make([]error, len(list))
+	booting := make(chan struct{}, concurrentBoots)
+	var all sync.WaitGroup
+	for i, v := range list {
+		g := &overheadGuest{overheadLab: l.current, variant: v, rows: l.chosen.filter(v, allWorkloads()), say: l.say}
+		if v == released {
+			g.overheadLab = l.release
+		}
+		l.guests[v] = g
+		booting <- struct{}{}
+		all.Go(func() {
+			errs[i] = g.boot(ctx)
+			<-booting
+			if errs[i] == nil {
+				errs[i] = g.protectAndSuspend(ctx)
+			}
+		})
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
-	defer cancel()
-	_, _ = l.Tell(ctx, "h1", "unprotect", "debian") // This fails if the guest was never protected.
-	l.fail("release the guest", l.guest().awaitUnreplicated(ctx))
+	all.Wait()
+	return errs
+}
+
+func (l *overheadLabs) remove(ctx context.Context, v variant) error {
+	g := l.guests[v]
+	delete(l.guests, v)
+	return g.remove(ctx)
+}
+
+// turn runs one guest for one workload, and verifies that the others have taken no CPU time from it.
+func (l *overheadLabs) turn(ctx context.Context, v variant, w workload, round int) (sample, error) {
+	began, before := time.Now(), l.waitingCPU(v)
+	s, err := l.guests[v].turn(ctx, w, round)
+	var total float64
+	elapsed := ms(time.Since(began))
+	for other, after := range l.waitingCPU(v) {
+		percent := 100 * max(0, after-before[other]) / elapsed // The sum shrinks when a thread exits.
+		if percent > mostWaitingCPU {
+			err = errors.Join(err, fmt.Errorf("the guest %s has used %.0f%% of a core out of turn", other.name, percent),
+				other.suspend(ctx))
+		}
+		total += percent
+	}
+	if err != nil {
+		return nil, err
+	}
+	s[waitingCPU] = total
+	return s, nil
+}
+
+// waitingCPU returns the CPU time of each guest's QEMU in milliseconds, except for one variant.
+func (l *overheadLabs) waitingCPU(except variant) map[*overheadGuest]float64 {
+	times := map[*overheadGuest]float64{}
+	for v, g := range l.guests {
+		if v != except { // A guest whose QEMU is gone fails its own turn.
+			times[g], _ = processCPU(g.Host("h1").Pid(), "/run/libvirt/qemu/"+v.name+".pid")
+		}
+	}
+	return times
 }

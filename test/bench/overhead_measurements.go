@@ -7,20 +7,23 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/bench/internal/load"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/netspace"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// longer gives a measurement at least the duration of -wrk-seconds, unless it is only a warm-up.
+// longer gives a measurement at least the duration of -wrk-seconds.
 func longer(m measurement) measurement {
 	return func(ctx context.Context, bed *testbed.Bed, c load.Client) (sample, error) {
-		if c.Duration > warmUpTime {
-			c.Duration = max(c.Duration, time.Duration(*wrkSeconds)*time.Second)
-		}
+		c.Duration = max(c.Duration, time.Duration(*wrkSeconds)*time.Second)
 		return m(ctx, bed, c)
 	}
+}
+
+func noRequests(ctx context.Context, _ *testbed.Bed, c load.Client) (sample, error) {
+	return sample{}, wait.Sleep(ctx, c.Duration)
 }
 
 func requests(connections, perSecond int) measurement {

@@ -21,10 +21,21 @@ var (
 	traffic      = metric{"traffic", "MB/s", true}
 	primaryCPU   = metric{"primary_cpu", "ms per checkpoint", true}
 	backupCPU    = metric{"backup_cpu", "ms per checkpoint", true}
+	daemonsCPU   = metric{"daemons_cpu", "ms per checkpoint", true} // of the primary and the backup host
+	daemonsLoad  = metric{"daemons_load", "ms/s", true}             // of all three hosts
+	waitingCPU   = metric{"waiting_cpu", "% of a core", true}       // of the suspended guests
+
+	batching   = metric{"batching", "ms", true}
+	stopping   = metric{"stopping", "ms", true}
+	saving     = metric{"saving", "ms", true}
+	committing = metric{"commit", "ms", true}
+
+	predictedSaving = metric{"predicted_saving", "ms", true}
 
 	metrics = []metric{
 		latency, addedLatency, throughput, bandwidth, loopSpeed, trialTime,
-		latencyP90, checkpoints, pause, traffic, primaryCPU, backupCPU,
+		latencyP90, checkpoints, pause, traffic, primaryCPU, backupCPU, daemonsCPU, daemonsLoad, waitingCPU,
+		batching, stopping, saving, committing, predictedSaving,
 	}
 )
 

@@ -1,6 +1,10 @@
 package main
 
-import "errors"
+import (
+	"errors"
+	"maps"
+	"slices"
+)
 
 // series identifies the values that the rounds have in common.
 type series struct {
@@ -11,13 +15,35 @@ type series struct {
 
 func (s series) String() string { return s.workload + "." + s.metric.name + "." + s.variant }
 
-// results holds one value for each successful turn.
-type results map[series][]float64
+// of returns the same series for another variant.
+func (s series) of(v variant) series { return series{s.workload, s.metric, v.name} }
 
-func (r results) add(workload, variant string, s sample) {
+// byRound holds the value of each successful turn.
+type byRound map[int]float64
+
+func (b byRound) list() []float64 { return slices.Sorted(maps.Values(b)) }
+
+// pairedWith combines the values of each round in which both turns have succeeded.
+func (b byRound) pairedWith(other byRound, combine func(own, other float64) float64) (values []float64) {
+	for round, own := range b {
+		if value, ok := other[round]; ok {
+			values = append(values, combine(own, value))
+		}
+	}
+	return values
+}
+
+func difference(a, b float64) float64 { return a - b }
+
+type results map[series]byRound
+
+func (r results) add(workload, variant string, round int, s sample) {
 	for m, value := range s {
 		key := series{workload, m, variant}
-		r[key] = append(r[key], value)
+		if r[key] == nil {
+			r[key] = byRound{}
+		}
+		r[key][round] = value
 	}
 }
 
@@ -30,9 +56,10 @@ var compared = map[metric]direction{
 func (r results) summarize(report *Report) error {
 	figures := r.medians()
 	figures = append(figures, r.trialEffects()...)
-	for _, other := range []variant{bare, released, control} {
-		figures = append(figures, r.ratiosTo(other)...)
+	for _, other := range []variant{bare, untuned, released, control} {
+		figures = append(figures, r.ratios(current, other)...)
 	}
+	figures = append(figures, r.ratios(lean, released)...)
 
 	report.Figures = nil
 	var errs []error
@@ -64,43 +91,41 @@ func (r results) trialEffects() (figures []Figure) {
 	for _, v := range variants {
 		during, steady := series{trialWorkload.name, latency, v.name}, series{steadyWorkload.name, latency, v.name}
 		if len(r[during]) > 0 && len(r[steady]) > 0 {
-			figures = append(figures, ratioOf(during.String()+" / "+steadyWorkload.name, r[during], r[steady]))
+			name := during.String() + " / " + steadyWorkload.name
+			figures = append(figures, ratioOf(name, r[during].list(), r[steady].list()))
 		}
 	}
 	return figures
 }
 
-// ratiosTo compares the current source with another variant. The ratios to an unprotected guest have no verdict,
-// because they are the overhead itself.
-func (r results) ratiosTo(other variant) (figures []Figure) {
+// ratios compares the turns of two variants round by round. Only a comparison of versions has a verdict.
+func (r results) ratios(v, other variant) (figures []Figure) {
 	for _, w := range allWorkloads() {
 		for _, m := range metrics {
-			key := series{w.name, m, current.name}
-			of, to := r[key], r[series{w.name, m, other.name}]
+			key := series{w.name, m, v.name}
+			of, to := r[key], r[key.of(other)]
+			ratios := of.pairedWith(to, finiteRatio)
 			d, ok := compared[m]
-			if !ok || len(of) == 0 || len(to) == 0 {
+			if !ok || len(ratios) == 0 {
 				continue
 			}
 
-			name := key.String() + " / " + other.name
-			if other == bare {
-				figures = append(figures, ratioOf(name, of, to))
-			} else {
-				figures = append(figures, compareVersions(name, of, to, d))
+			f := medianOf(key.String()+" / "+other.name, "", "median of the ratios within each round", ratios)
+			f.Interval = ratioInterval(of.list(), to.list())
+			if v == current && (other == released || other == control) {
+				f.Verdict = judge(f.Interval, d)
 			}
+			figures = append(figures, f)
 		}
 	}
 	return figures
 }
 
 // values returns a series. It derives the added latency of the current source.
-func (r results) values(key series) (values []float64) {
-	without := r[series{key.workload, latency, bare.name}]
-	if key.metric != addedLatency || key.variant != current.name || len(without) == 0 {
-		return r[key]
+func (r results) values(key series) []float64 {
+	if key.metric != addedLatency || key.variant != current.name {
+		return r[key].list()
 	}
-	for _, with := range r[series{key.workload, latency, current.name}] {
-		values = append(values, with-median(without))
-	}
-	return values
+	key.metric = latency
+	return r[key].pairedWith(r[key.of(bare)], difference)
 }

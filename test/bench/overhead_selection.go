@@ -7,9 +7,10 @@ import (
 )
 
 var (
-	overheadRows = flag.String("rows", "",
-		"section overhead: rows, separated by commas (default: all): "+strings.Join(rowNames(allWorkloads()), ", "))
-	overheadVariants = flag.String("variants", "unprotected,current,release,restart",
+	overheadRows = flag.String("rows",
+		"four_disks,daemons_idle,daemons_loaded,idle,nginx_8,download,upload,pgbench,pgbench_flush",
+		"section overhead: rows, separated by commas, or empty for all: "+strings.Join(rowNames(allWorkloads()), ", "))
+	overheadVariants = flag.String("variants", "unprotected,untuned,current,lean,release,restart",
 		"section overhead: variants, separated by commas: "+strings.Join(variantNames(), ", "))
 )
 
@@ -36,7 +37,9 @@ func rowNames(workloads []workload) (names []string) {
 
 func variantNames() (names []string) {
 	for _, v := range variants {
-		names = append(names, v.name)
+		if v.name == v.column() {
+			names = append(names, v.name)
+		}
 	}
 	return names
 }
@@ -50,6 +53,6 @@ func (s selection) hasVariant(name string) bool {
 // filter returns the workloads that are measured for a variant.
 func (s selection) filter(v variant, workloads []workload) []workload {
 	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool {
-		return !s.hasRow(w.name) || !s.hasVariant(v.name)
+		return !s.hasRow(w.name) || !s.hasVariant(v.column()) || !w.includes(v)
 	})
 }

@@ -19,8 +19,17 @@ func (l *overheadLab) nextTrialLoad() trialLoad {
 	return t
 }
 
-// measureTrial runs a workload, and counts only the time during which the trial load ran.
-func (l *overheadLab) measureTrial(ctx context.Context, v variant, w workload, trial trialLoad) {
+// measureTrial protects the guest again, runs a workload, and counts only the time during which the trial load ran.
+func (g *overheadGuest) measureTrial(ctx context.Context, w workload) (sample, error) {
+	// A backup host does not repeat a trial load for the same definition.
+	if err := g.onPrimary(ctx, "hamgr unprotect $1 && virsh -q desc $1 --live $(date +%s)"); err != nil {
+		return nil, err
+	}
+	trial := g.nextTrialLoad()
+	if err := errors.Join(guestOnHost{g.Bed, "h1", g.name}.awaitUnreplicated(ctx), g.protect(ctx)); err != nil {
+		return nil, err
+	}
+
 	started, ended, followed := make(chan struct{}), make(chan struct{}), make(chan error)
 	var took time.Duration
 	go func() {
@@ -28,11 +37,12 @@ func (l *overheadLab) measureTrial(ctx context.Context, v variant, w workload, t
 		took, err = trial.follow(ctx, started, ended)
 		followed <- err
 	}()
-	client := l.client
+	client := g.client
 	client.Duration, client.Period = trialStartLimit+*trialSample, &load.Period{Started: started, Ended: ended}
-	s, err := l.measure(ctx, v, w, client)
-	if err = errors.Join(err, <-followed); err == nil {
-		s[trialTime] = took.Seconds()
+	s, err := g.measure(ctx, w, client)
+	if err = errors.Join(err, <-followed, trial.awaitPass(ctx)); err != nil {
+		return nil, err
 	}
-	l.record(w.name, v.name, s, err)
+	s[trialTime] = took.Seconds()
+	return s, nil
 }

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slowStart is the time that a TCP connection gets to open its window.
-const slowStart = 3 * time.Second
+// slowStart is the time that a TCP connection gets to open its window. CUBIC has needed 4 s with a protected guest.
+const slowStart = 5 * time.Second
 
 // Download returns the bytes per second that one connection receives from the guest.
 func (c Client) Download(ctx context.Context) (float64, error) {
