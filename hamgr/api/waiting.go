@@ -19,7 +19,7 @@ func (s *Server) waits(st core.State) map[string]core.Wait {
 // shownPhase reports a guest that waits for a dependency as recovering, although the state calls it protected until
 // its failover is decided. Programs that only look at the phase would otherwise assume that it runs.
 func shownPhase(phase core.Phase, w core.Wait) core.Phase {
-	if w.For != "" && phase == core.Protected {
+	if w.Code == core.WaitDependency && phase == core.Protected {
 		return core.Recovering
 	}
 	return phase
@@ -30,7 +30,10 @@ func (s *Server) markWaiting(st core.State, list []apiv1.ProtectionStatus) {
 	waits := s.waits(st)
 	for i := range list {
 		p, w := &list[i], waits[list[i].Domain]
-		p.Waiting = w.Why
+		p.Wait = w
+		if !w.Brief() { // Waiting counts as a problem.
+			p.Waiting = w.Why
+		}
 		if shown := shownPhase(p.Phase, w); shown != p.Phase {
 			p.Phase, p.Reason = shown, w.Why
 		}
@@ -55,5 +58,5 @@ func (s *Server) waitsForDependency(p core.Protection) bool {
 	if p.Phase != core.Protected || len(p.After) == 0 || !p.Mode.Holds() {
 		return false
 	}
-	return core.Waits(s.Cluster.State(), s.View())[p.Domain].For != ""
+	return core.Waits(s.Cluster.State(), s.View())[p.Domain].Code == core.WaitDependency
 }

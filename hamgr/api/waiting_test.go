@@ -17,10 +17,12 @@ func TestWaitingGuest(t *testing.T) {
 	w.upgrade(t)
 	protectOn(t, w, core.Order{Domain: "db", Mode: core.Buffer}, "h1", "h2")
 	protectOn(t, w, core.Order{Domain: "web", Mode: core.ModeRestart, Disks: true, After: []string{"db"}}, "h1", "h2")
+	protectOn(t, w, core.Order{Domain: "batch", Mode: core.Checkpoint}, "h1", "h2")
 	w.set(func() { w.live["h1"], w.dead["h1"] = silent, true })
 	w.nodes["h3"].server.View = func() core.View {
 		v := w.view()
 		v.HostSilence = func(string) time.Duration { return time.Minute }
+		v.LeaseExpired = nil
 		return v
 	}
 
@@ -29,8 +31,11 @@ func TestWaitingGuest(t *testing.T) {
 	check.Must(t, err)
 	web, err := status.Guest("web")
 	check.Must(t, err)
-	if web.Phase == core.Protected || !strings.Contains(web.Waiting, "waits for db") {
+	if web.Phase == core.Protected || web.Wait.Code != core.WaitDependency || web.Waiting != web.Wait.Why {
 		t.Errorf("got phase %s and %q, want a guest that waits for db", web.Phase, web.Waiting)
+	}
+	if batch, _ := status.Guest("batch"); batch.Wait.Code != core.WaitLease || batch.Waiting != "" {
+		t.Errorf("got %+v and %q, want a wait for the lease that is not a problem", batch.Wait, batch.Waiting)
 	}
 	if health, _ := status.Health("web"); len(health.Missing) == 0 {
 		t.Errorf("got %+v, want a guest that status --wait waits for", health)

@@ -51,6 +51,8 @@ type ProtectionStatus struct {
 	Stats *Stats `json:"stats,omitempty"`
 	// Waiting is set while the guest is down and cannot be started yet. It says what the guest waits for.
 	Waiting string `json:"waiting,omitempty"`
+	// Wait has the code and the facts of Waiting. It is also set during the brief waits of an ordinary failover.
+	Wait core.Wait `json:"wait,omitzero"`
 	// OutdatedQEMU is set if the guest runs an older QEMU than one that is installed. It says how to update the guest.
 	OutdatedQEMU string `json:"outdated_qemu,omitempty"`
 }

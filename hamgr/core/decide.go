@@ -36,21 +36,24 @@ type decider struct {
 	allowed   Consent          // see Planner.Allowed
 	underWay  bool             // reserveForGuestsUnderWay has run
 	out       []Command
+	delays    map[string]Delay // by guest; made on first use
 
-	explained string // the guest that Explain asks about
-	waitsFor  reason // why there is no command for that guest
+	explained string   // the guest that Explain asks about
+	waitsFor  decision // why there is no command for that guest
 }
 
 // decision is what happens next to one guest: a command, or the reason why there is none. The zero value has nothing to say.
 type decision struct {
 	Command
 	why        reason
-	separating bool // its replica will move away from its anti-affinity group next, so no alarm is raised
+	facts      *Wait // set if the reason delays a failover or a start; see waitOn
+	separating bool  // its replica will move away from its anti-affinity group next, so no alarm is raised
 }
 
 // reason is put into words only when somebody asks.
 type reason func() string
 
+// wait describes a guest that needs nothing, or work that is planned or under way.
 func wait(format string, args ...any) decision {
 	return decision{why: func() string { return fmt.Sprintf(format, args...) }}
 }
@@ -91,8 +94,14 @@ func decide(s State, v View, explained string) *decider {
 
 // record adds the command of a decision to the result, and reports whether it has one. Of the reasons, the first counts.
 func (d *decider) record(guest string, next decision) bool {
-	if guest == d.explained && d.waitsFor == nil {
-		d.waitsFor = next.why
+	if guest == d.explained && d.waitsFor.why == nil {
+		d.waitsFor = decision{why: next.why, facts: next.facts}
+	}
+	if next.facts != nil && d.delays[guest].facts == nil {
+		if d.delays == nil {
+			d.delays = map[string]Delay{}
+		}
+		d.delays[guest] = Delay{next.facts, next.why}
 	}
 	if next.Kind != "" {
 		d.out = append(d.out, d.withSilence(next.Command))
@@ -106,6 +115,7 @@ type host struct {
 	dead  bool   // its hamgr was declared dead; the host and its guests may still run
 	cause string // of its death
 
+	missed  bool // see View.Missed
 	damaged bool // one of its parts has failed, or delays a guest
 }
 
@@ -115,6 +125,7 @@ func (d *decider) host(name string) *host {
 		h = &host{Node: d.state.Nodes[name]}
 		if name != "" {
 			h.dead, h.cause = d.view.Dead(name)
+			h.missed = d.view.Missed != nil && d.view.Missed(name)
 			h.damaged = slices.ContainsFunc(d.state.Parts[name], func(r PartRecord) bool { return r.harm() > unharmed })
 		}
 		d.nodes[name] = h
@@ -136,30 +147,39 @@ func (d *decider) afterFailure(p *Protection) decision {
 	case primary.dead:
 		return d.withoutReplica(*p)
 	case backup.dead && d.view.sinceHeartbeat(p.Primary) >= justHeard:
-		return wait("waiting for a heartbeat from %s, which may have failed together with %s", p.Primary, p.Backup)
+		return waitOn(WaitHeartbeat, p.Primary,
+			"waiting for a heartbeat from %s, which may have failed together with %s", p.Primary, p.Backup)
 	case backup.dead && d.keepsOnlyGoodCopy(*p):
-		return wait("waiting for hamgr on %s, which has the only good copy of its disks", p.Backup)
+		return waitOn(WaitDaemon, p.Backup,
+			"waiting for hamgr on %s, which has the only good copy of its disks", p.Backup)
 	case backup.dead:
 		return propose(*p, Command{Kind: GoSolo, Backup: p.Backup, Cause: backup.cause})
 	case replicaGone: // the command does not blame the backup, so it may be chosen again at once
 		return propose(*p, Command{Kind: GoSolo, Cause: "hamgr on " + p.Backup + " was restarted"})
+	case primary.missed && p.Phase == Protected:
+		return waitOn(WaitNotDeclaredDead, p.Primary,
+			"%s receives no heartbeats from %s, but the managers have not declared that host dead", d.view.Self, p.Primary)
 	}
 	return decision{}
 }
 
 // failOver is for a guest with a replica whose primary is dead. That host may only be cut off, so its output must be fenced: it is
 // buffered, and no commit releases it any more; or it needs a lease, which has expired.
+//
+// The leader can still veto the command: see lead.Manager.CheckFailover and View.Veto.
 func (d *decider) failOver(p Protection) decision {
 	leaseExpired := d.view.leaseExpired(p.Primary)
 	switch {
 	case d.host(p.Backup).dead:
-		return wait("both of its hosts are down; it resumes on the first one that comes back")
+		return waitOn(WaitBothHostsDown, "", "both of its hosts are down; it resumes on the first one that comes back")
 	case d.view.processGone(p.Backup):
 		return waitWithoutReplica(p)
 	case !d.state.FailsOverProvisionally(p) && d.view.silentTogether(p.Primary, p.Backup):
-		return wait("waiting for a heartbeat from %s, which may have failed together with %s", p.Backup, p.Primary)
+		return waitOn(WaitHeartbeat, p.Backup,
+			"waiting for a heartbeat from %s, which may have failed together with %s", p.Backup, p.Primary)
 	case !p.buffersOutput() && !leaseExpired:
-		return wait("waiting for the lease of %s to expire, because the guest's output is not buffered", p.Primary)
+		return waitOn(WaitLease, p.Primary,
+			"waiting for the lease of %s to expire, because the guest's output is not buffered", p.Primary)
 	case p.Mode == ModeRestart && d.view.delaysReboot(p.Primary):
 		return d.view.waitBeforeReboot(p)
 	}
@@ -191,20 +211,24 @@ func (d *decider) withoutReplica(p Protection) decision {
 	case p.Phase == Protected:
 		return waitWithoutReplica(p)
 	case silence == 0: // its kernel still answers, so the guest may run there
-		return wait("waiting for %[1]s, where the guest may still be running: %s; start hamgr on %[1]s, or power %[1]s off", p.Primary, cause)
+		return waitOn(WaitDaemon, p.Primary,
+			"waiting for %[1]s, where the guest may still be running: %s; start hamgr on %[1]s, or power %[1]s off", p.Primary, cause)
 	}
-	return wait("waiting for %s, which has its only copy: %s", p.Primary, cause)
+	return waitOn(WaitOnlyCopy, p.Primary, "waiting for %s, which has its only copy: %s", p.Primary, cause)
 }
 
 func (v View) waitBeforeReboot(p Protection) decision {
 	if v.processGone(p.Primary) {
-		return wait("waiting for hamgr on %s to return; the guest is booted on another host after a minute", p.Primary)
+		return waitOn(WaitDaemon, p.Primary,
+			"waiting for hamgr on %s to return; the guest is booted on another host after a minute", p.Primary)
 	}
-	return wait("waiting for %s to return; the guest is booted on another host after heartbeat.reboot_delay", p.Primary)
+	return waitOn(WaitRebootDelay, p.Primary,
+		"waiting for %s to return; the guest is booted on another host after heartbeat.reboot_delay", p.Primary)
 }
 
 func waitWithoutReplica(p Protection) decision {
-	return wait("waiting for %s: the replica was lost when hamgr on %s restarted", p.Primary, p.Backup)
+	return waitOn(WaitReplicaLost, p.Backup,
+		"waiting for %s: the replica was lost when hamgr on %s restarted", p.Primary, p.Backup)
 }
 
 // needsMaintenance reports whether maintain may have a command for p. Most guests need none, and are skipped for speed.
@@ -386,11 +410,12 @@ func (d *decider) lost(p Protection) decision {
 	case settled && p.Restarts():
 		return d.restart(p)
 	case p.awaitsChoiceOfDisks():
-		return wait("waiting for an operator to choose its disks")
+		return waitOn(WaitOperator, "", "waiting for an operator to choose its disks")
 	case p.Former != "" && p.SpareAdvice() != "":
-		return wait("waiting for %s, which was restoring it", p.Primary)
+		return waitOn(WaitHost, p.Primary, "waiting for %s, which was restoring it", p.Primary)
 	case p.Former != "":
-		return wait("waiting for %[1]s, which was restoring it; the copy on %s stays isolated until then. If %[1]s is permanently down, run hamgr unprotect %[3]s to let that copy continue, without any writes made on %[1]s", p.Primary, p.Former, name)
+		return waitOn(WaitHost, p.Primary,
+			"waiting for %[1]s, which was restoring it; the copy on %s stays isolated until then. If %[1]s is permanently down, run hamgr unprotect %[3]s to let that copy continue, without any writes made on %[1]s", p.Primary, p.Former, name)
 	case primary.dead && p.Autostart && !p.NotStarted:
 		return waitForLastHost(p)
 	}
@@ -399,9 +424,11 @@ func (d *decider) lost(p Protection) decision {
 		why = fmt.Sprintf("it was restarted %d times without becoming protected", p.Starts)
 	}
 	if primary.dead {
-		return wait("waiting for an operator: %s; when its last host %s is back, run hamgr start %s", why, p.Primary, name)
+		return waitOn(WaitOperator, p.Primary,
+			"waiting for an operator: %s; when its last host %s is back, run hamgr start %s", why, p.Primary, name)
 	}
-	return wait("waiting for an operator: %s; run hamgr start %s to boot it on its last host, %s", why, name, p.Primary)
+	return waitOn(WaitOperator, p.Primary,
+		"waiting for an operator: %s; run hamgr start %s to boot it on its last host, %s", why, name, p.Primary)
 }
 
 // restart chooses the host that boots a lost guest. Its last host comes first, because the agent there knows whether the guest runs
@@ -427,15 +454,15 @@ func (d *decider) restart(p Protection) decision {
 	}
 	switch {
 	case failedThere:
-		return wait("it failed to start; hamgr will retry shortly")
+		return waitOn(WaitRetry, p.Primary, "it failed to start; hamgr will retry shortly")
 	case anywhere:
-		return wait("waiting for a host that can boot it")
+		return waitOn(WaitNoHost, "", "waiting for a host that can boot it")
 	}
 	return waitForLastHost(p)
 }
 
 func waitForLastHost(p Protection) decision {
-	return wait("waiting for its last host, %s, to boot it", p.Primary)
+	return waitOn(WaitHost, p.Primary, "waiting for its last host, %s, to boot it", p.Primary)
 }
 
 // newInspector returns a decider that answers questions about single guests. It reserves nothing and asks no host.

@@ -23,6 +23,9 @@ type Explanation struct {
 	Scale   string    `json:"scale,omitempty"`   // what it does in its scale group
 	Events  []Event   `json:"events"`            // the decisions about this domain, oldest first
 
+	// Wait has the code and the facts of Next, if a failover or a start is delayed.
+	Wait Wait `json:"wait,omitzero"`
+
 	// Problems lists what is wrong with the guest, with advice. The API adds it.
 	Problems []string `json:"problems,omitempty"`
 
@@ -51,7 +54,9 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 	if !ok {
 		return Explanation{}, fmt.Errorf("%w: %q", ErrUnknownDomain, domain)
 	}
-	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Next: next(s, v, p) + but(p.Power.describe()) + but(describeFaults(p.Faults(v.Now))), Events: []Event{}}
+	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Events: []Event{}}
+	e.Next, e.Wait = nextStep(s, v, p)
+	e.Next += but(p.Power.describe()) + but(describeFaults(p.Faults(v.Now)))
 	if g, number, ok := s.MemberOf(p.UUID); ok {
 		e.Scale = g.explain(number)
 	}
@@ -93,16 +98,22 @@ var storedReasons = map[string]string{
 	"it gets a replica of another kind": "the mode change requires a new replica",
 }
 
-// next puts the leader's decision about p into words.
-func next(s State, v View, p Protection) string {
+// nextStep puts the leader's decision about p into words, and returns what delays it.
+func nextStep(s State, v View, p Protection) (string, Wait) {
 	if v.Isolated {
-		return v.Self + " receives no heartbeats and may be isolated, so it makes no decisions until another host responds"
+		w := IsolatedWait(v.Self)
+		return w.Why, w
 	}
 	d := decide(s, v, p.Domain)
 	if i := slices.IndexFunc(d.out, func(c Command) bool { return c.Domain == p.Domain && !c.Kind.onlyReports() }); i >= 0 {
-		return doing(d.out[i], p)
+		veto := v.waitOf(p, decision{Command: d.out[i]})
+		return doing(d.out[i], p) + but(veto.Why), veto
 	}
-	return d.waitsFor()
+	w := v.waitOf(p, d.waitsFor)
+	if vetoed := d.waitsFor.facts == nil && w.Code != ""; vetoed {
+		return "a failover was requested" + but(w.Why), w
+	}
+	return d.waitsFor.why(), w
 }
 
 // onlyReports is true for the decisions that raise or clear an alarm, and change nothing.

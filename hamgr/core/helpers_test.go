@@ -165,6 +165,12 @@ func backupIsTooSmall(s *situation) {
 	s.MemoryFree = map[string]uint64{"h2": 0}
 }
 
+// next returns the sentence of nextStep.
+func next(s State, v View, p Protection) string {
+	text, _ := nextStep(s, v, p)
+	return text
+}
+
 // describeDecision returns the command with its target, or else the reason why there is none.
 func describeDecision(next decision) string {
 	switch {

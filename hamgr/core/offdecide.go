@@ -7,18 +7,20 @@ import "github.com/hamgr/hamgr/internal/shell"
 func (d *decider) off(p Protection) decision {
 	switch primary := d.host(p.Primary); {
 	case primary.dead:
-		return wait("waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
+		return waitOn(WaitOperator, p.Primary,
+			"waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
 	case (p.Power.Pending() || p.Booted) && d.state.AwaitsFinalWrites(p, d.view.Now):
-		return wait("waiting for %s to receive its last writes before it starts", p.Spare.Node)
+		return waitOn(WaitFinalWrites, p.Spare.Node,
+			"waiting for %s to receive its last writes before it starts", p.Spare.Node)
 	case p.Power.Pending() && d.view.alive(p.Primary):
 		return propose(p, d.state.StartCommand(p, "it powered off during a requested reboot"))
 	case p.Power.Pending():
-		return wait("waiting for %s to start it", p.Primary)
+		return waitOn(WaitHost, p.Primary, "waiting for %s to start it", p.Primary)
 	case !p.Booted:
 		return wait("nothing to do: it is off, and will be protected when it starts; run hamgr start %s to start it",
 			shell.Arg(p.Domain))
 	case p.refusedBy(p.Primary, d.view.Now) || !d.view.alive(p.Primary):
-		return wait("it is set to autostart; hamgr will retry shortly")
+		return waitOn(WaitRetry, p.Primary, "it is set to autostart; hamgr will retry shortly")
 	}
 	return propose(p, d.state.StartCommand(p, p.Primary+" has booted, and the guest is set to autostart"))
 }

@@ -2,7 +2,6 @@ package core
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 )
@@ -38,7 +37,7 @@ func TestOnlyRebootsAreDelayed(t *testing.T) {
 	wantDecided(t, c.State, early, "web")
 	wantDecided(t, c.State, early.without("h1"), "web", FailOver)
 	wantDecided(t, c.State, rebootingIn(0), "web", FailOver)
-	if got := Waits(c.State, early); len(got) != 1 || !strings.Contains(got["web"].Why, "reboot_delay") {
+	if got := Waits(c.State, early); len(got) != 1 || got["web"].Code != WaitRebootDelay {
 		t.Errorf("got %v, want web to wait for the delay", got)
 	}
 

@@ -44,11 +44,11 @@ func (d *decider) rescue(p Protection) (next decision, decided bool) {
 		return propose(p, Command{Kind: MoveFailed, Cause: "cancelled, because " + why}), true
 	}
 	if fault.harm() > unharmed && p.Phase == Protected {
-		why := cmp.Or(d.whyGuestStays(p, fault), noBetter)
-		if why == "" {
+		code, why := d.whyGuestStays(p, fault)
+		if why == "" && noBetter == "" {
 			return d.leave(p, fault), true
 		}
-		next = staysOn(p, fault, why)
+		next = staysOn(p, fault, cmp.Or(code, WaitNoHost), cmp.Or(why, noBetter))
 	}
 	if diskless { // The replica may be the only good copy, so not even a drain gives it up.
 		return next, true
@@ -59,8 +59,10 @@ func (d *decider) rescue(p Protection) (next decision, decided bool) {
 	return next, false
 }
 
-func staysOn(p Protection, fault PartRecord, why string) decision {
-	return wait("it stays on %s, although %s; %s", p.Primary, fault.Describe(p.Primary), why)
+func staysOn(p Protection, fault PartRecord, code WaitCode, why string) decision {
+	next := waitOn(code, p.Primary, "it stays on %s, although %s; %s", p.Primary, fault.Describe(p.Primary), why)
+	next.facts.Part = fault.Name
+	return next
 }
 
 // whyMoveEnds says why a running move is withdrawn, or returns "". A rescue must still help, and other moves must still
@@ -96,23 +98,23 @@ func (d *decider) keepsOnlyGoodCopy(p Protection) bool {
 }
 
 // whyGuestStays says why a protected guest does not leave a failed part now, or returns "".
-func (d *decider) whyGuestStays(p Protection, fault PartRecord) string {
+func (d *decider) whyGuestStays(p Protection, fault PartRecord) (code WaitCode, why string) {
 	backup := d.host(p.Backup)
 	switch {
 	case d.view.StayOnFailedParts && d.host(p.Primary).Usable():
-		return "leave_failed_parts is off"
+		return WaitRescueOff, "leave_failed_parts is off"
 	case !d.view.alive(p.Backup) || d.view.processGone(p.Backup):
-		return p.Backup + " is unreachable"
+		return WaitBackupUnreachable, p.Backup + " is unreachable"
 	case backup.Leaving:
-		return p.Backup + " is shutting down"
+		return WaitBackupDrained, p.Backup + " is shutting down"
 	case backup.Drained && fault.harm() == endangered:
-		return p.Backup + " is drained"
+		return WaitBackupDrained, p.Backup + " is drained"
 	case p.Suspended && fault.harm() != withoutDisk: // It would get no new replica until it resumes.
-		return "it is suspended"
+		return WaitSuspended, "it is suspended"
 	case d.mayBeEverywhere(fault):
-		return "the other hosts may be about to report the same fault"
+		return WaitCommonFault, "the other hosts may be about to report the same fault"
 	}
-	return ""
+	return "", ""
 }
 
 // mayBeEverywhere reports whether it is too early to tell that a fault is limited to its host.
@@ -131,7 +133,8 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 	case p.Moving:
 		return wait("%s is handing it over to %s, because %s", p.Primary, p.Backup, cause)
 	case within(refusalBackoff, p.MoveFailedAt, d.view.Now):
-		return wait("its move to %s has failed, and hamgr will retry shortly, because %s", p.Backup, cause)
+		return waitOn(WaitRetry, p.Backup,
+			"its move to %s has failed, and hamgr will retry shortly, because %s", p.Backup, cause)
 	case p.Destination == p.Backup && !stalls && d.moveNeeds(p) == Harm{}:
 		return d.handOver(p)
 	case noLiveMove == "" || d.state.isHarmed(p, fault, d.view.Now):
@@ -143,7 +146,8 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 	case !d.host(p.Primary).Usable(): // The operator may have accepted a reboot.
 		return d.leaveDrained(p, cause)
 	}
-	return staysOn(p, fault, noLiveMove+", and it is rebooted only after an I/O error, or a minute without the part")
+	return staysOn(p, fault, WaitNoLiveMove,
+		noLiveMove+", and it is rebooted only after an I/O error, or a minute without the part")
 }
 
 // whyNoLiveMove says why a guest cannot leave a faulty part with its memory, or returns "".

@@ -33,7 +33,8 @@ func (s State) afterLimit(p Protection, known map[string]time.Duration) time.Dur
 // afterDependencies returns next, a decision that starts the guest, unless the guest has to wait for a dependency.
 func (d *decider) afterDependencies(p Protection, next decision) decision {
 	if name, left := d.awaited(p, next); name != "" {
-		return wait("waiting for %s; starting anyway in %v", name, left.Round(time.Second))
+		next = wait("waiting for %s; starting anyway in %v", name, left.Round(time.Second))
+		next.facts = &Wait{Code: WaitDependency, For: name, Why: "it is down and waits for " + name + " to start first"}
 	}
 	return next
 }

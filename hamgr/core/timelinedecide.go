@@ -13,7 +13,7 @@ func (d *decider) timeline(p *Protection, primary *host) (next decision, ok bool
 	case p.Chosen == "" || p.Chosen == p.Primary || !stopped:
 		return decision{}, false
 	case !d.view.alive(p.Chosen):
-		return wait("waiting for %s, which has the chosen copy", p.Chosen), true
+		return waitOn(WaitHost, p.Chosen, "waiting for %s, which has the chosen copy", p.Chosen), true
 	}
 	cause := "the operator chose the copy on " + p.Chosen
 	return propose(*p, Command{Kind: CopySwitched, Backup: p.Chosen, Cause: cause}), true
@@ -24,7 +24,8 @@ func (d *decider) releasedOnPrimary(p Protection) (next decision, ok bool) {
 	case p.trustsReplica() && d.state.Knows(Released):
 		return propose(p, Command{Kind: Released, Cause: ReleasedCause(p.Primary)}), true
 	case p.trustsReplica() || d.view.HostSilence(p.Primary) == 0:
-		return wait("waiting for %s to rejoin the cluster: %s", p.Primary, ReleasedCause(p.Primary)), true
+		return waitOn(WaitReleased, p.Primary,
+			"waiting for %s to rejoin the cluster: %s", p.Primary, ReleasedCause(p.Primary)), true
 	}
 	return decision{}, false
 }

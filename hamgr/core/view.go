@@ -44,6 +44,12 @@ type View struct {
 	// Unfit returns the node's answer to Ask: why it cannot take the guest, or "" if it can. If it is nil, every node
 	// can.
 	Unfit func(p Protection, node string) (why string, known bool)
+	// Missed reports whether the leader itself has missed the node's heartbeats for longer than the managers normally
+	// need to agree on a failure. It only explains, and changes no decision.
+	Missed func(node string) bool
+	// Veto returns why the leader has just failed to carry out a command of this kind for the guest, or the zero value.
+	// It only explains: Decide returns the command again, so that the leader retries it.
+	Veto func(p Protection, kind Kind) Wait
 	// StayOnFailedParts means that the setting leave_failed_parts is off.
 	StayOnFailedParts bool
 
