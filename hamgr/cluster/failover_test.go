@@ -1,9 +1,13 @@
 package cluster
 
 import (
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // All hosts have lost power, and the backup host stays off. The primary finds its guest gone and asks for a failover,
@@ -27,4 +31,34 @@ func TestFailoverToAHostThatHasNotReturnedIsTakenBack(t *testing.T) {
 		p := s.Protections["g1"]
 		return p.Primary == "h2" && p.Generation > 2 && p.Former == ""
 	})
+}
+
+func TestLeaderLogsWhyAGuestDoesNotFailOver(t *testing.T) {
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	check.Must(t, err)
+	defer log.Close()
+	l := newLab(t, func(c *Config) {
+		noTimeouts(c)
+		c.Log = log
+	})
+	logs := func(code core.WaitCode) {
+		l.until("the leader logs "+string(code), func() bool {
+			text, _ := os.ReadFile(log.Name())
+			return strings.Count(string(text), "code="+string(code)) == 1
+		})
+	}
+	h1 := l.ledByH1("h1", "h2", "h3")
+	l.protect("g1", "h2", "h3")
+	l.must(core.Command{Kind: core.Synced, Domain: "g1", Generation: 1})
+
+	s := newSight("h1")
+	s.kill("h2")
+	s.kill("h3")
+	leads := &leader{Cluster: h1, ctx: t.Context(), sight: s}
+	for range 2 {
+		leads.Decide()
+		leads.propose(core.Command{Kind: core.FailOver, Domain: "g1", Generation: 9})
+	}
+	logs(core.WaitBothHostsDown)
+	logs(core.WaitRefused)
 }

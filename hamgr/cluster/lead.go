@@ -51,6 +51,7 @@ func (c *Cluster) newManager() *lead.Manager {
 	return lead.New(lead.Config{
 		Node: c.cfg.Node, LeaseWait: c.cfg.LeaseWait, ReadyWithin: c.cfg.ReadyWithin, ReplaceAfter: replaceAfter,
 		CandidateDelay: c.cfg.Heartbeat * 2 / 5, EmptyLog: c.emptyLog, RebootDelay: c.cfg.RebootDelay,
+		Logger: c.cfg.Logger,
 	}, agreement{c})
 }
 
@@ -151,13 +152,15 @@ func (l *leader) HandOver(to string) {
 func (l *leader) Decide() {
 	now, s := time.Now(), *l.machine.state.Load()
 	var wg sync.WaitGroup
-	for _, cmd := range l.ask(s, l.manager.Due(core.Decide(s, l.View(l.sight, now)), now)) {
+	commands, delays := core.DecideRound(s, l.View(l.sight, now))
+	for _, cmd := range l.ask(s, l.manager.Due(commands, now)) {
 		if lead.VoteChange(cmd) {
 			l.spawn(func() { l.changeVote(s, cmd) }) // beside the decisions about guests, which cannot wait
 			continue
 		}
 		wg.Go(func() { l.propose(cmd) })
 	}
+	l.manager.NoteDelays(&s, delays, now) // Last, so that the log delays no proposal.
 	wg.Wait()
 }
 
@@ -189,7 +192,7 @@ func (l *leader) changeVote(decided core.State, cmd core.Command) {
 		})
 	}
 	if err != nil && l.ctx.Err() == nil {
-		l.log.Warn("failed to change the managers, will retry", "change", cmd.Kind, "node", name, "err", err)
+		l.manager.NoteOutcome(cmd, err, time.Now())
 		l.manager.NotDone(cmd.Domain, true, time.Now())
 	}
 }
@@ -231,9 +234,11 @@ func (l *leader) propose(cmd core.Command) {
 		return // it was heard again since the decision, and may have got a grant
 	}
 	err := l.Propose(ctx, cmd)
+	if l.ctx.Err() == nil {
+		l.manager.NoteOutcome(cmd, err, time.Now())
+	}
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	l.log.Warn("decision not carried out", "command", cmd.Kind, "domain", cmd.Domain, "generation", cmd.Generation, "err", err)
 	l.manager.NotDone(cmd.Domain, core.Refused(err), time.Now())
 }

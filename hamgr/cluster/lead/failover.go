@@ -13,7 +13,8 @@ import (
 // or the managers give the replica up.
 var ErrBackupAbsent = errors.New("the guest cannot fail over while its backup host is unavailable")
 
-// CheckFailover returns ErrBackupAbsent if c would give a guest to a backup host that has been declared dead.
+// CheckFailover returns ErrBackupAbsent if c would give a guest to a backup host that has been declared dead. The
+// reason appears in the log and in View, whether the leader, the primary or an operator has asked for the failover.
 //
 // A failover that cannot be taken back, as during an upgrade, also waits for a host that may not have returned from a
 // power failure. An older release would mistake its unclean replica for the disks that the guest ran from last.
@@ -22,9 +23,15 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 	if c.Kind != core.FailOver || p.Phase != core.Protected || p.Generation != c.Generation {
 		return nil
 	}
+	veto := func(code core.WaitCode, cause string) error {
+		err := fmt.Errorf("%w: %s", ErrBackupAbsent, cause)
+		m.noteVeto(c, core.Wait{Code: code, Host: p.Backup, Why: err.Error()}, now)
+		return err
+	}
+
 	view := m.View(sight, now)
 	if dead, cause := view.Dead(p.Backup); dead {
-		return fmt.Errorf("%w: %s", ErrBackupAbsent, cause)
+		return veto(core.WaitBackupDead, cause)
 	}
 	if c.Provisional {
 		return nil
@@ -35,7 +42,7 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 	backup := sight.Status()[p.Backup]
 	rejected := backup.Refused && backup.State != detector.Alive && now.Sub(backup.Since) >= m.ReplaceAfter
 	if view.ProcessGone(p.Backup) && !rejected {
-		return fmt.Errorf("%w: hamgr on %s has stopped or is still starting", ErrBackupAbsent, p.Backup)
+		return veto(core.WaitBackupStarting, "hamgr on "+p.Backup+" has stopped or is still starting")
 	}
 	heard := backup.Started != 0 && backup.State != detector.Silent
 	if c.Planned || p.Backup == m.Node || heard {
@@ -48,5 +55,5 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 	if primaryDead && backup.State != detector.Alive || m.ledFor(now) >= m.ReplaceAfter {
 		return nil
 	}
-	return fmt.Errorf("%w: %s receives no heartbeats from %s", ErrBackupAbsent, m.Node, p.Backup)
+	return veto(core.WaitBackupUnheard, m.Node+" receives no heartbeats from "+p.Backup)
 }

@@ -52,7 +52,12 @@ func (m *Manager) leaseExpired(sight Sight, node string, now time.Time) bool {
 // StillExpired reports whether c may still be proposed. A command that relies on an expired lease may not, if the host
 // has sent a heartbeat since the decision and may have got a new lease. Call WithholdLease first.
 func (m *Manager) StillExpired(sight Sight, c core.Command, now time.Time) bool {
-	return !c.CannotEmit || m.leaseExpired(sight, m.raft.State().Protections[c.Domain].Primary, now)
+	primary := m.raft.State().Protections[c.Domain].Primary
+	if !c.CannotEmit || m.leaseExpired(sight, primary, now) {
+		return true
+	}
+	m.noteVeto(c, core.Wait{Code: core.WaitLease, Host: primary, Why: primary + " may have renewed its lease"}, now)
+	return false
 }
 
 // WithholdLease stops this leader from granting leases to the primary of c's guest, if c gives the guest a new owner.

@@ -1,10 +1,14 @@
 // Package lead contains a manager's logic: when it starts an election, which hosts it grants leases as the leader,
 // which decisions it proposes, and when it transfers the leadership.
 //
+// A failover that core.Decide wants can still be stopped here: by Step if the leader is isolated, by StillExpired, and
+// by CheckFailover. reasons.go logs why, together with the reasons of core.Decide.
+//
 // The package uses no clock, network or goroutine. Package cluster runs it on Raft, and test/sim in simulated time.
 package lead
 
 import (
+	"log/slog"
 	"sync"
 	"time"
 
@@ -53,6 +57,7 @@ type Config struct {
 	CandidateDelay time.Duration // the delay between two candidates; longer than an election takes
 	EmptyLog       bool          // this process started without a Raft log
 	RebootDelay    time.Duration // how long a host must have been suspected before its guests are booted elsewhere
+	Logger         *slog.Logger  // receives the reasons why the leader does not act; may be nil
 }
 
 // Manager holds the state of a node that is a voter or may become one. Only one goroutine may call Step. The other
@@ -62,6 +67,7 @@ type Manager struct {
 	raft     Raft
 	election election
 	yield    yield
+	reasons  reasons
 
 	mu         sync.Mutex // guards the fields below
 	leadership leadership
@@ -70,11 +76,12 @@ type Manager struct {
 
 // New returns a Manager.
 func New(c Config, r Raft) *Manager {
-	return &Manager{Config: c, raft: r, paused: map[string]time.Time{}}
+	return &Manager{Config: c, raft: r, paused: map[string]time.Time{}, reasons: reasons{of: map[subject]*reason{}}}
 }
 
 // Step runs one round. Call it periodically on leaders and followers alike.
 func (m *Manager) Step(sight Sight, now time.Time, do Actions) {
+	m.reasons.expire(now)
 	status := sight.Status()
 	if !m.raft.IsLeader() {
 		if m.shouldStand(sight, status, now) {
@@ -90,7 +97,11 @@ func (m *Manager) Step(sight Sight, now time.Time, do Actions) {
 	if m.leaving() { // let the next leader move this host's guests
 		m.yieldLeadership(sight, status, now, do)
 	}
-	if m.raft.IsLeader() && !sight.SelfIsolated() {
+	switch {
+	case !m.raft.IsLeader():
+	case sight.SelfIsolated():
+		m.noteIsolation(now)
+	default:
 		m.noteUnregistered(status, now)
 		do.Decide()
 		m.yieldLeadership(sight, status, now, do)

@@ -7,6 +7,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// missedAfter is longer than the managers normally need to agree that a host has failed.
+const missedAfter = time.Second
+
 // View returns the input for core.Decide as this node sees it now. The caller adds which hosts can take each guest.
 func (m *Manager) View(sight Sight, now time.Time) core.View {
 	s, status := m.raft.State(), sight.Status()
@@ -34,6 +37,11 @@ func (m *Manager) View(sight Sight, now time.Time) core.View {
 		RebootIn:     func(node string) time.Duration { return m.rebootIn(sight, node, voters, now) },
 		Alive:        []string{m.Node},
 		MemoryFree:   sight.MemoryFree(),
+		Veto:         m.reasons.veto,
+		Missed: func(node string) bool {
+			peer := status[node]
+			return (peer.Suspect || peer.Refused) && sight.SinceHeartbeat(node) >= missedAfter
+		},
 		ProcessGone: func(node string) bool {
 			s := m.raft.State()
 			if node == m.Node { // restarted, and not registered yet
