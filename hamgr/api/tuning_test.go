@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -36,5 +37,27 @@ func TestTune(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "slow", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h1"}}})
 	if got, err := w.client("h1").Tune(t.Context(), "slow", nil); err != nil || got.Node != "h2" {
 		t.Errorf("got %+v (%v), want the tuning from h2", got, err)
+	}
+}
+
+func TestLegacyVirtioIsNeverIgnored(t *testing.T) {
+	w := newWorld(t, "h1", "h1")
+	w.nodes["h1"].agent.domains = map[string]apiv1.DomainInfo{"web1": running("web1")}
+	var answer apiv1.Tuning
+	w.nodes["h1"].server.Host.Tune = func(_ context.Context, _ string, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
+		answer.Done = q != nil && q.LegacyVirtio
+		return answer, nil
+	}
+	for _, q := range []apiv1.TuneRequest{{LegacyVirtio: true, CPU: true}, {LegacyVirtio: true, Undo: true}} {
+		_, err := w.client("h1").Tune(t.Context(), "web1", &q)
+		wantError(t, err, apiv1.CodeBadRequest, 2, "cannot be combined")
+	}
+
+	q := &apiv1.TuneRequest{LegacyVirtio: true}
+	_, err := w.client("h1").Tune(t.Context(), "web1", q)
+	wantError(t, err, apiv1.CodeConflict, 4, "older nodes")
+	answer.LegacyVirtio = &apiv1.LegacyVirtio{}
+	if got, err := w.client("h1").Tune(t.Context(), "web1", q); err != nil || !got.Done {
+		t.Errorf("got %+v (%v) from a current host, want the tuning applied", got, err)
 	}
 }

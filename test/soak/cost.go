@@ -51,11 +51,11 @@ var slowTests = map[cost][]string{
 		"TestTwinsFromInstallers",
 		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
 	},
-	slowedDown: {"TestDebianGuest", "TestPostgresRestarted", "TestSlowedGuest"},
+	slowedDown: {"TestDebianGuest", "TestPostgresRestarted", "TestSlowedGuest", "TestTunedDebian"},
 	onEmulatedKVM: {
 		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",
 		"TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff", "TestTSCKeepsTimeWithoutAnAgent",
-		"TestWindowsHardware",
+		"TestTunedGuestWithKVM", "TestWindowsHardware",
 	},
 }
 
