@@ -40,7 +40,7 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 		Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State,
 		MemoryBytes: i.MemoryBytes,
 		HugePages:   preflight.HugePagesOf(i.Domain), Origins: image.Origins(a.node.Libvirt, i),
-		SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain),
+		SlowDevices: guestxml.MeasuredSlowDevices(i.Domain, settledStats(a.Stats()[name])), Cards: guestxml.Cards(i.Domain),
 		WhenResynced: &apiv1.OffProblems{
 			Problems: guestxml.Check(i.Domain, core.Buffer).Texts(),
 			ForBoot:  guestxml.Check(i.Domain, core.ModeRestart).Texts(),
@@ -72,6 +72,14 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 		err = describeOff(ctx, a.node.Libvirt, i, &d)
 	}
 	return d, err
+}
+
+// settledStats discards the statistics of a guest that has had too few checkpoints for an estimate.
+func settledStats(s apiv1.Stats) apiv1.Stats {
+	if s.Epochs < enoughEpochs {
+		return apiv1.Stats{}
+	}
+	return s
 }
 
 // describeDetails adds what libvirt or QEMU must be asked for.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -49,5 +50,13 @@ func TestDisksOfAGuestThatIsOffAreDescribed(t *testing.T) {
 				t.Errorf("got the shared disks %q, want %q", d.SharedDisks, c.wantShared)
 			}
 		})
+	}
+}
+
+func TestFirstCheckpointsGiveNoEstimate(t *testing.T) {
+	for epochs, want := range map[uint64]float64{enoughEpochs - 1: 0, enoughEpochs: 8} {
+		if got := settledStats(apiv1.Stats{Epochs: epochs, PauseP50: 8}).PauseP50; got != want {
+			t.Errorf("got a pause of %v ms after %d epochs, want %v", got, epochs, want)
+		}
 	}
 }

@@ -1,11 +1,14 @@
 package guestxml
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -14,19 +17,8 @@ import (
 const MoreInFlight = "larger TCP buffers in the guest speed up downloads from it: " +
 	"sysctl -w net.ipv4.tcp_wmem='4096 16384 33554432'"
 
-// The share of each device in the pause time of an idle guest from virt-install, in percent, as measured without KVM.
-// The shares are smaller in a guest that writes much memory.
-const (
-	serialPercent  = 7
-	videoPercent   = 25
-	balloonPercent = 5
-	rngPercent     = 5
-	modernPercent  = 8 // virtio 1.0 instead of 0.9
-)
-
-// waitsPerQueue is how often the host's kernel waits for an RCU grace period for each queue in each checkpoint, with
-// KVM. QEMU removes every queue from two of KVM's I/O buses, and adds it to them again.
-const waitsPerQueue = 4
+// manyDisks is the number of virtio 1.0 disks from which a change of their bus is worth the trouble.
+const manyDisks = 3
 
 // allQueues is the cost of any virtio device, although most of them use only one or two queues.
 const allQueues = "QEMU saves the state of 1024 queues for it"
@@ -37,28 +29,64 @@ const defaultPorts = 31
 // slowPart is a part of a definition that lengthens every pause. hamgr check reports it, and hamgr tune changes it.
 type slowPart struct {
 	core.SlowDevice
-	percent int      // its share of an idle guest's pause time
-	changes []change // empty if the guest may depend on the part
+	cost    pauseCost // what the advice saves
+	changes []change  // empty if the guest may depend on the part
 }
 
 // SlowDevices returns the devices that lengthen a guest's pauses. The result is never nil.
 func SlowDevices(d *libvirtxml.Domain) []core.SlowDevice {
-	list := []core.SlowDevice{}
-	for _, s := range findSlowParts(d) {
+	return MeasuredSlowDevices(d, apiv1.Stats{})
+}
+
+// MeasuredSlowDevices is SlowDevices with costs that are scaled to the guest's measured checkpoints, if it has any.
+func MeasuredSlowDevices(d *libvirtxml.Domain, stats apiv1.Stats) []core.SlowDevice {
+	d = cmp.Or(d, new(libvirtxml.Domain))
+	list, estimate := []core.SlowDevice{}, estimatePause(d, stats)
+	for _, s := range append(findSlowParts(d), needOtherDrivers(afterTuning(d))...) {
+		s.Cost = estimate.describe(s.cost, s.Cost)
 		list = append(list, s.SlowDevice)
 	}
 	return list
 }
 
-// Better returns how many changes TunedXML would make, and the share of the pause time that they save, in percent.
+// Better returns how many changes TunedXML would make, and the share of an idle guest's pause time that they save, in
+// percent.
 func Better(d *libvirtxml.Domain) (changes, percent int) {
 	for _, s := range findSlowParts(d) {
-		if len(s.changes) > 0 {
-			changes += len(s.changes)
-			percent += s.percent
+		changes += len(s.changes)
+	}
+	if changes == 0 {
+		return 0, 0
+	}
+	return changes, TuningSaves(d, apiv1.Stats{})
+}
+
+// needOtherDrivers lists the slow parts that only the user can replace, because the guest would see new hardware.
+func needOtherDrivers(d *libvirtxml.Domain) (list []slowPart) {
+	if cards := e1000eCards(d); cards > 0 {
+		list = append(list, slowPart{cost: pauseCost{saving: float64(cards) * e1000eCost}, SlowDevice: core.SlowDevice{
+			Name: "network card", Cost: "QEMU takes twice as long to save an e1000e card as a virtio card",
+			Better: "<model type='virtio'/> in <interface>, once the guest has the driver; it will see a new card",
+		}})
+	}
+	if disks := countModern(d, diskDevice); disks >= manyDisks {
+		saved := pauseCost{float64(disks-1) * modernCost, float64(disks-1) * diskCost}
+		list = append(list, slowPart{cost: saved, SlowDevice: core.SlowDevice{
+			Name: "virtio disks", Cost: fmt.Sprintf("each of %d disks costs as much as one controller for all", disks),
+			Better: "bus='scsi' with a virtio-scsi controller, once the guest has the driver; the disks' names change",
+		}})
+	}
+	return list
+}
+
+// countModern returns how many devices with one of QEMU's names run with virtio 1.0.
+func countModern(d *libvirtxml.Domain, drivers ...string) (n int) {
+	for _, v := range asTree(d).virtioDevices() {
+		if !v.legacy && slices.Contains(drivers, v.driver) {
+			n++
 		}
 	}
-	return changes, percent
+	return n
 }
 
 // findSlowParts lists the slow parts of a definition. The serial controller comes first, because with KVM its grace
@@ -67,20 +95,17 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 	if d == nil || d.Devices == nil {
 		return nil
 	}
-	add := func(name string, percent int, queues uint, why, advice string, changes ...change) {
-		cost := why
-		if percent > 0 {
-			cost = fmt.Sprintf("about %d%% of an idle guest's pause time: %s", percent, why)
-		}
+	add := func(name string, saving float64, queues uint, why, advice string, changes ...change) {
 		if queues > 0 && d.Type == "kvm" {
-			cost += fmt.Sprintf("; with KVM, the kernel waits %d times for it in each pause", queues*waitsPerQueue)
+			why += fmt.Sprintf("; with KVM, the kernel waits %d times for it in each pause", queues*waitsPerQueue)
 		}
-		list = append(list, slowPart{core.SlowDevice{Name: name, Cost: cost, Better: advice}, percent, changes})
+		cost := pauseCost{saving, costOfQueues(d, queues)}
+		list = append(list, slowPart{core.SlowDevice{Name: name, Cost: why, Better: advice}, cost, changes})
 	}
 
 	for i, c := range d.Devices.Controllers {
 		if needed := portsNeeded(d, c); hasDefaultPorts(c) && needed < defaultPorts {
-			add("serial controller", serialPercent, 2*(defaultPorts+1),
+			add("serial controller", 0, 2*(defaultPorts-needed),
 				fmt.Sprintf("QEMU reinitializes %d ports, of which the guest needs %d", defaultPorts, needed),
 				fmt.Sprintf("ports='%d' in <controller type='virtio-serial'>", needed), fewerPorts(i, needed))
 		}
@@ -93,21 +118,30 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 		}
 		switch card.Model.Type {
 		case "virtio":
-			add("graphics card", videoPercent, 0, "its framebuffer is part of every checkpoint",
+			add("graphics card", framebufferCost+modernCost, 0, "its framebuffer is part of every checkpoint",
 				advice, plainVideo(d)...)
 		case "qxl": // The guest's driver may depend on the card, so hamgr tune keeps it.
-			add("graphics card", 0, 0, "QXL adds its whole screen to every checkpoint, 8 MB at 1920x1080", advice)
+			add("graphics card", framebufferCost, 0,
+				"QXL adds its whole screen to every checkpoint, 8 MB at 1920x1080", advice)
 		}
 	}
 
+	// A legacy device that tuning keeps costs too little to be reported.
+	addRemovable := func(name, driver string, queues uint, advice string, changes []change) {
+		if countModern(d, driver) > 0 {
+			add(name, modernCost, queues, allQueues, advice, changes...)
+		} else if len(changes) > 0 {
+			add(name, 0, queues, "QEMU stops and restarts it", advice, changes...)
+		}
+	}
 	if b := d.Devices.MemBalloon; b != nil && isVirtio(b.Model) {
-		add("memory balloon", balloonPercent, 3, allQueues,
-			"<memballoon model='none'/>, unless you resize the guest's memory while it runs", withoutBalloon(d)...)
+		addRemovable("memory balloon", balloonDevice, 3,
+			"<memballoon model='none'/>, unless you resize the guest's memory while it runs", withoutBalloon(d))
 	}
 	for i, r := range d.Devices.RNGs {
 		if isVirtio(r.Model) {
-			add("random numbers", rngPercent, 1, allQueues,
-				"remove <rng>, if /proc/cpuinfo in the guest lists rdrand", withoutRNG(i, r)...)
+			addRemovable("random numbers", rngDevice, 1,
+				"remove <rng>, if /proc/cpuinfo in the guest lists rdrand", withoutRNG(i, r))
 		}
 	}
 
@@ -119,8 +153,9 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 
 	changes, legacy := fewerQueues(d)
 	if legacy {
-		add("virtio 1.0", modernPercent, 0,
-			"QEMU saves the state of 1024 queues for each network card, disk and serial controller",
+		n := countModern(d, cardDevice, diskDevice, scsiDevice, serialDevice, shareDevice) // The others have own rows.
+		add("virtio 1.0", float64(n)*modernCost, 0,
+			fmt.Sprintf("QEMU saves 1024 queues for each network card, disk and controller (%d in this guest)", n),
 			"virtio 0.9, as hamgr tune sets it", changes...)
 	} else if len(changes) > 0 {
 		var advice []string
