@@ -103,6 +103,13 @@ func bootGuest(t *testing.T, ctx context.Context, more ...string) *guest {
 	}
 	args := append([]string{path, "-accel", accel, "-m", strconv.Itoa(guestMemory >> 20), "-nodefaults", "-no-user-config",
 		"-display", "none", "-boot", "a", "-drive", "if=floppy,format=raw,readonly=on,file=" + floppy}, more...)
+	g.start(t, ctx, args)
+	return g
+}
+
+// start runs QEMU until the end of the test, and connects to its monitor.
+func (g *guest) start(t *testing.T, ctx context.Context, args []string) {
+	t.Helper()
 	var err error
 	if g.Process, err = qmp.StartProcess(ctx, args); err != nil {
 		t.Fatal(err)
@@ -120,7 +127,6 @@ func bootGuest(t *testing.T, ctx context.Context, more ...string) *guest {
 	}
 	t.Cleanup(func() { mon.Disconnect() })
 	g.client = qmp.New(mon)
-	return g
 }
 
 // memory is what the guest has in an address range, as QEMU tells it.

@@ -2,6 +2,7 @@ package colo
 
 import (
 	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,10 +39,16 @@ const (
 // host is one that has QEMU but no libvirtd: the lab's client. It ends with the test.
 func host(t *testing.T, binds ...lab.Bind) *lab.Host {
 	t.Helper()
+	return hostFrom(t, lab.Prepare, binds...)
+}
+
+// hostFrom is host with the programs that prepare installs.
+func hostFrom(t *testing.T, prepare func(context.Context, io.Writer) (lab.Paths, error), binds ...lab.Bind) *lab.Host {
+	t.Helper()
 	if testing.Short() {
 		t.Skip("starts a host and QEMUs")
 	}
-	p, err := lab.Prepare(t.Context(), os.Stderr) // the first time it takes as long as the network does
+	p, err := prepare(t.Context(), os.Stderr) // the first time it takes as long as the network does
 	if err != nil {
 		t.Fatal(err)
 	}

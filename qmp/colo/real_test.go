@@ -67,6 +67,32 @@ func TestRealEpochs(t *testing.T) {
 	}
 }
 
+// QEMU's STOP event precedes the flush of its disks. The stopped callback must follow it, or a slow disk would count as
+// time for saving the devices.
+func TestRealStoppedFollowsTheFlush(t *testing.T) {
+	const flush = 200 * time.Millisecond
+	disk := fmt.Sprintf("if=virtio,id=slow,driver=null-co,read-zeroes=on,latency-ns=%d", flush.Nanoseconds())
+	g := bootGuest(t, realContext(t), "-drive", disk)
+	g.waitCount(t, 10)
+	s := g.session(t, drain{})
+	check.Must(t, s.WaitRequest(g.Ctx))
+	write := map[string]string{"command-line": `qemu-io slow "write -q 0 512"`}
+	check.Must(t, g.client.Execute(g.Ctx, "human-monitor-command", write, nil))
+
+	var stopping time.Duration
+	asked := time.Now()
+	_, err := s.Capture(g.Ctx, func() error {
+		stopping = time.Since(asked)
+		return nil
+	}, drain{})
+	check.Must(t, err)
+	t.Logf("stopping took %v, and saving %v", stopping, time.Since(asked)-stopping)
+	if stopping < flush {
+		t.Errorf("got a stopped guest after %v, want it to wait for the flush of %v", stopping, flush)
+	}
+	g.disarm(t, s)
+}
+
 // TestRealKeepsItsMemory: QEMU does not grow with the number of its checkpoints. One that
 // describes its devices would by 60 KiB and more with each.
 func TestRealKeepsItsMemory(t *testing.T) {

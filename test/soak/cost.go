@@ -41,7 +41,7 @@ func (c cost) kind() kind {
 // slowTests declares the soak tests that cost more than an ordinary lab.
 var slowTests = map[cost][]string{
 	inSlowLab: {
-		"TestAllOnKernelWithPlug", "TestBondLosesLink", "TestClockOfDebianGuest",
+		"TestAllOnKernelWithPlug", "TestBondLosesLink", "TestClockOfDebianGuest", "TestDeviceCosts",
 		"TestDebianOutlivesDiskAndCable", "TestEachFaultOnKernels", "TestFailoverInAVLAN", "TestFirewallReplaced",
 		"TestFirewalldReload", "TestGuestOnNFS", "TestLibvirtKnowsTheRestoredGuest", "TestLockedMemory",
 		"TestMoveDiskToLogicalVolume", "TestMutantsOfThePlug", "TestNATReplaced", "TestNFSWithRootSquash",
