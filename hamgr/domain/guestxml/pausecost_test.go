@@ -114,26 +114,32 @@ func TestSharesOfSlowDevices(t *testing.T) {
 	legacy := func(balloon string) *libvirtxml.Domain {
 		return costDomain(t, "qemu", costArgument("virtio-balloon-pci.disable-modern=on"), balloon)
 	}
+	system := func(id string) *libvirtxml.Domain { return debianWithDisks(t, 4, debian, id) }
+	windows, unknown := system("http://microsoft.com/win/11"), system("http://example.com/linux")
 	var idle apiv1.Stats
 	for name, c := range map[string]struct {
 		d          *libvirtxml.Domain
 		stats      apiv1.Stats
 		row, wants string // an empty text means that the row is missing
 	}{
-		"unprotected":    {with(costE1000e), idle, "network card", "about 46% of an idle guest's pause time: QEMU"},
-		"protected":      {with(costE1000e), measuredAs(10, 7, 0), "network card", "about 6.0 ms, or 60% of the pause: QEMU"},
-		"slow flush":     {with(costSerial), measuredAs(30, 1.9, 0), "serial controller", "about 0.6 ms, or 2%"},
-		"quick stop":     {with(costSerial), measuredAs(3.1, 1.9, 0), "serial controller", "about 0.3 ms, or 9%"},
-		"KVM":            {costDomain(t, "kvm", "", costSerial), idle, "serial controller", "waits 232 times"},
-		"balloon":        {with(`<memballoon model='virtio'/>`), idle, "memory balloon", "about 29%"},
-		"RNG":            {with(`<rng model='virtio'/>`), idle, "random numbers", "about 29%"},
-		"legacy, unused": {legacy(`<memballoon model='virtio'/>`), idle, "memory balloon", "about 1%"},
-		"legacy, kept":   {legacy(`<memballoon model='virtio' autodeflate='on'/>`), idle, "memory balloon", ""},
-		"no share":       {with(`<vsock model='virtio'/>`), idle, "vsock", "^only restart mode"},
-		"two disks":      {with(costDisk + costDisk), idle, "virtio disks", ""},
-		"three disks":    {with(strings.Repeat(costDisk, 3)), idle, "virtio disks", "about 38%"},
-		"tunable disks":  {debianWithDisks(t, 4), idle, "virtio disks", ""},
-		"virtio 1.0":     {debianWithDisks(t, 4), idle, "virtio 1.0", "(6 in this guest)"},
+		"unprotected":     {with(costE1000e), idle, "network card", "about 46% of an idle guest's pause time: QEMU"},
+		"protected":       {with(costE1000e), measuredAs(10, 7, 0), "network card", "about 6.0 ms, or 60% of the pause: QEMU"},
+		"slow flush":      {with(costSerial), measuredAs(30, 1.9, 0), "serial controller", "about 0.6 ms, or 2%"},
+		"quick stop":      {with(costSerial), measuredAs(3.1, 1.9, 0), "serial controller", "about 0.3 ms, or 9%"},
+		"KVM":             {costDomain(t, "kvm", "", costSerial), idle, "serial controller", "waits 232 times"},
+		"balloon":         {with(`<memballoon model='virtio'/>`), idle, "memory balloon", "about 29%"},
+		"RNG":             {with(`<rng model='virtio'/>`), idle, "random numbers", "about 29%"},
+		"legacy, unused":  {legacy(`<memballoon model='virtio'/>`), idle, "memory balloon", "about 1%"},
+		"legacy, kept":    {legacy(`<memballoon model='virtio' autodeflate='on'/>`), idle, "memory balloon", ""},
+		"unknown system":  {unknown, idle, "virtio 1.0", "each device (6 in"},
+		"0.9 before SCSI": {unknown, idle, "virtio disks", ""},
+		"Windows, 0.9":    {windows, idle, "virtio 1.0", ""},
+		"Windows, SCSI":   {windows, idle, "virtio disks", "each of 4 disks"},
+		"no share":        {with(`<vsock model='virtio'/>`), idle, "vsock", "^only restart mode"},
+		"two disks":       {with(costDisk + costDisk), idle, "virtio disks", ""},
+		"three disks":     {with(strings.Repeat(costDisk, 3)), idle, "virtio disks", "about 38%"},
+		"tunable disks":   {debianWithDisks(t, 4), idle, "virtio disks", ""},
+		"virtio 1.0":      {debianWithDisks(t, 4), idle, "virtio 1.0", "(6 in this guest)"},
 	} {
 		got := ""
 		for _, s := range MeasuredSlowDevices(c.d, c.stats) {

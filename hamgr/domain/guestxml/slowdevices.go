@@ -61,12 +61,19 @@ func Better(d *libvirtxml.Domain) (changes, percent int) {
 	return changes, TuningSaves(d, apiv1.Stats{})
 }
 
-// needOtherDrivers lists the slow parts that only the user can replace, because the guest would see new hardware.
+// needOtherDrivers lists the slow parts that only the user can replace, because the guest may lack a driver.
 func needOtherDrivers(d *libvirtxml.Domain) (list []slowPart) {
 	if cards := e1000eCards(d); cards > 0 {
 		list = append(list, slowPart{cost: pauseCost{saving: float64(cards) * e1000eCost}, SlowDevice: core.SlowDevice{
 			Name: "network card", Cost: "QEMU takes twice as long to save an e1000e card as a virtio card",
 			Better: "<model type='virtio'/> in <interface>, once the guest has the driver; it will see a new card",
+		}})
+	}
+	if convert, _ := asTree(d).planLegacyVirtio(); len(convert) > 0 && !IsWindows(d) {
+		saved := pauseCost{saving: float64(len(convert)) * modernCost}
+		return append(list, slowPart{cost: saved, SlowDevice: core.SlowDevice{
+			Name: "virtio 1.0", Cost: fmt.Sprintf("QEMU saves 1024 queues for each device (%d in this guest)", len(convert)),
+			Better: "hamgr tune --legacy-virtio, if the guest's kernel has CONFIG_VIRTIO_PCI_LEGACY",
 		}})
 	}
 	if disks := countModern(d, diskDevice); disks >= manyDisks {
