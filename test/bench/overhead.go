@@ -23,7 +23,7 @@ var (
 	overheadSeconds = flag.Int("seconds", 2,
 		"section overhead: duration of each workload after its warm-up, except for wrk")
 	wrkSeconds    = flag.Int("wrk-seconds", 3, "section overhead: least duration of the rows nginx_8 and nginx_64")
-	overheadLimit = flag.Duration("time-limit", 23*time.Minute,
+	overheadLimit = flag.Duration("time-limit", 22*time.Minute,
 		"section overhead: repeat no row after this time, which includes the boots; 0 for no limit")
 )
 

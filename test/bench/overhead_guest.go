@@ -33,7 +33,7 @@ func (v variant) mac() string { return fmt.Sprintf("52:54:00:78:02:%02x", slices
 // the hosts keep their disks in memory.
 func (v variant) createScript() string {
 	script := "set -e; cd /var/lib/libvirt/images\n" +
-		"qemu-img create -q -f qcow2 -F qcow2 -b " + lab.DebianDisk + " $1.qcow2\n"
+		"qemu-img create -q -f qcow2 -F raw -b " + baseImage + " $1.qcow2\n"
 	install := "virt-install --name $1 --osinfo debian13 --memory 1024 --import --disk $PWD/$1.qcow2 " +
 		"--network bridge=br0,mac=" + v.mac() + " " + v.options
 	for i := range v.moreDisks {
@@ -70,14 +70,10 @@ func (g *overheadGuest) boot(ctx context.Context) error {
 
 	g.address.Lock()
 	defer g.address.Unlock()
-	err := g.reach(ctx, awaitDebian)
-	if err != nil {
+	if err := g.reach(ctx, awaitDebian); err != nil {
 		return err
 	}
-	g.say("%s: installing the workloads", g.name)
-	if g.client, err = startWorkload(ctx, g.Bed, time.Duration(*overheadSeconds)*time.Second); err != nil {
-		return err
-	}
+	g.client = workloadClient(g.Bed, time.Duration(*overheadSeconds)*time.Second)
 	return g.warmUp(ctx)
 }
 

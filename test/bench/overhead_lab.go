@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -9,10 +10,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
+//go:embed overhead_image.sh
+var createBaseImage string
+
 const (
+	baseImage = "/var/lib/libvirt/images/base.raw"
 	daemonPID = "/run/bench-daemon.pid"
 
 	// overheadConfig has long timeouts, so that booting guests cause no failover. The heartbeats keep their interval.
@@ -23,8 +29,9 @@ const (
 	startLimit      = 10 * time.Minute // for each guest's boot, and again for its initial sync and trial load
 	turnLimit       = 5 * time.Minute
 
-	// mostWaitingCPU is the percentage of a core above which a guest cannot have been suspended.
-	mostWaitingCPU = 5
+	// mostWaitingCPU is the percentage of a core above which a guest cannot have been suspended. The QEMU of a
+	// suspended guest has used up to 5% on a busy machine.
+	mostWaitingCPU = 15
 )
 
 // overheadLab is the cluster of one version of hamgr. It has the guests on h1, and their replicas on h2.
@@ -69,7 +76,8 @@ func (l *overheadLabs) up(ctx context.Context, version variant, program string) 
 	if err != nil {
 		return nil, err
 	}
-	return &overheadLab{Bed: bed}, errors.Join(installSlowFlush(ctx, bed), bed.WaitCluster(ctx))
+	_, err = bed.Run(ctx, "h1", createBaseImage, lab.DebianDisk, baseImage, lab.DebianIP)
+	return &overheadLab{Bed: bed}, errors.Join(err, installSlowFlush(ctx, bed), bed.WaitCluster(ctx))
 }
 
 func (l *overheadLabs) upRelease(ctx context.Context) error {
@@ -84,9 +92,9 @@ func (l *overheadLabs) upRelease(ctx context.Context) error {
 }
 
 func (l *overheadLabs) down() {
-	for _, lab := range []*overheadLab{l.current, l.release} {
-		if lab != nil {
-			lab.Down()
+	for _, cluster := range []*overheadLab{l.current, l.release} {
+		if cluster != nil {
+			cluster.Down()
 		}
 	}
 }
@@ -120,7 +128,7 @@ func (l *overheadLabs) remove(ctx context.Context, v variant) error {
 	return g.remove(ctx)
 }
 
-// turn runs one guest for one workload, and verifies that the others have taken no CPU time from it.
+// turn runs one guest for one workload, and verifies that the others have stayed suspended.
 func (l *overheadLabs) turn(ctx context.Context, v variant, w workload, round int) (sample, error) {
 	began, before := time.Now(), l.waitingCPU(v)
 	s, err := l.guests[v].turn(ctx, w, round)

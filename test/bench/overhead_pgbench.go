@@ -14,9 +14,11 @@ import (
 const pgbenchWarmUp = 3
 
 func pgbench(ctx context.Context, bed *testbed.Bed, c load.Client) (sample, error) {
-	// pgbench may exit before it reports its last second.
-	command := fmt.Sprintf("env PGSSLMODE=disable /opt/debian/pgbench -n -f /tmp/transfer.sql --random-seed %d "+
-		"-h %s -U postgres -c 8 -P 1 -T %.0f postgres", c.Seed, lab.DebianIP, pgbenchWarmUp+c.Duration.Seconds()+1)
+	// Connecting to a slow guest takes seconds, which -T would include. So head ends pgbench after enough reports.
+	const bannerLines = 2
+	command := fmt.Sprintf("env --default-signal=PIPE PGSSLMODE=disable /opt/debian/pgbench -n -f /tmp/transfer.sql "+
+		"--random-seed %d -h %s -U postgres -c 8 -P 1 -T %.0f postgres 2>&1 | head -n %.0f",
+		c.Seed, lab.DebianIP, c.Duration.Seconds()+30, bannerLines+pgbenchWarmUp+c.Duration.Seconds())
 	text, err := onClient(ctx, bed, c, command)
 	if err != nil {
 		return nil, err
@@ -28,6 +30,9 @@ func pgbench(ctx context.Context, bed *testbed.Bed, c load.Client) (sample, erro
 func steadyTransactions(text string) (sample, error) {
 	var last, seconds, transactions float64
 	for line := range strings.Lines(text) {
+		if strings.HasPrefix(line, "pgbench: error") {
+			return nil, fmt.Errorf("pgbench has failed: %s", text)
+		}
 		var at, perSecond float64
 		if _, err := fmt.Sscanf(line, "progress: %f s, %f tps", &at, &perSecond); err != nil {
 			continue

@@ -7,6 +7,9 @@ func TestSteadyTransactions(t *testing.T) {
 	if got, err := steadyTransactions(warmUp); err == nil {
 		t.Errorf("got %v from the warm-up alone, want an error", got)
 	}
+	if got, err := steadyTransactions(warmUp + "pgbench: error: aborted\nprogress: 4.0 s, 1.0 tps\n"); err == nil {
+		t.Errorf("got %v after a client has failed, want an error", got)
+	}
 	got, err := steadyTransactions(warmUp + "progress: 4.0 s, 10.0 tps, lat\nprogress: 6.0 s, 40.0 tps, lat\n")
 	if got[throughput] != 30 || err != nil {
 		t.Errorf("got %v and error %v, want 30 per second", got, err)

@@ -1,6 +1,5 @@
 // Command kvmtune gives a guest's definition the changes that hamgr tune makes for KVM, even if the guest is emulated.
-// hamgr tune itself gives an emulated guest legacy virtio devices, which shorten its pauses but which a KVM guest never
-// receives.
+// The overhead benchmark builds it from the source of a release, whose tuning may depend on the domain type.
 //
 // It reads the definition from its standard input, prints the result, and lists the changes on its standard error.
 package main

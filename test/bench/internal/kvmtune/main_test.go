@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// debian is a guest to which hamgr tune gives legacy virtio devices if its type is qemu.
+// debian is a guest from virt-install, with a placeholder for its domain type.
 const debian = `<domain type='%s'>
   <name>debian</name>
   <metadata>
