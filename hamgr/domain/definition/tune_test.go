@@ -34,7 +34,8 @@ func TestLegacyVirtioIsOnlyOfferedToAnUnknownSystem(t *testing.T) {
 			})
 		must(t, err)
 		if v := got.LegacyVirtio; len(got.Changes) != c.changes || len(v.Offer) != c.offered || len(v.Kept) != 1 {
-			t.Errorf("%s: got %+v and %+v, want %d changes, %d offered, and vdb kept", name, got, v, c.changes, c.offered)
+			t.Errorf("%s: got %+v and %+v, want %d changes, %d offered, and vdb kept",
+				name, got, v, c.changes, c.offered)
 		}
 		if updated != tried || (updated == c.xml) != (c.changes == 0) {
 			t.Errorf("%s: got the definition %s after a trial of %s", name, updated, tried)

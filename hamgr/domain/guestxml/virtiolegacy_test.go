@@ -66,7 +66,7 @@ func TestLegacyVirtioDevices(t *testing.T) {
 		"the user's alias": {devices: cardWith("virtio", `<alias name="ua-lan"/>`), converted: 1},
 		"transitional":     {devices: cardWith(transitional, ""), converted: 1},
 		"non-transitional": {devices: cardWith(nonTransitional, `<mac address="m"/>`), kept: "interface m"},
-		"packed":           {devices: cardWith("virtio", `<driver packed="on"/>`) + diskOn(1), converted: 1, kept: "packed"},
+		"packed":           {cardWith("virtio", `<driver packed="on"/>`) + diskOn(1), "", "", 1, "packed"},
 		"not packed":       {devices: cardWith("virtio", `<driver packed="off"/>`), converted: 1},
 		"teaming":          {devices: cardWith("virtio", `<teaming type="persistent"/>`), kept: "teaming"},
 		"vDPA":             {cardWith("virtio", `<source dev="/x"/>`), "bridge", "vdpa", 0, "vdpa backend"},

@@ -39,8 +39,8 @@ func TestLapsedOverridesAreOmittedForOneRun(t *testing.T) {
 	}
 
 	asked, later, restarted := run(1), run(1), run(2)
-	check.Must(t, asked.findLapsedOverrides(t.Context(), func(_ context.Context, _ string, arguments, result any) error {
-		alias := path.Base(arguments.(map[string]string)["path"])
+	check.Must(t, asked.findLapsedOverrides(t.Context(), func(_ context.Context, _ string, args, result any) error {
+		alias := path.Base(args.(map[string]string)["path"])
 		if alias == "ua-gone" {
 			return &qmp.CommandError{}
 		}

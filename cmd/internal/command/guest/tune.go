@@ -175,8 +175,8 @@ func showModernVirtio(w io.Writer, t apiv1.Tuning) {
 		return
 	}
 	if len(v.Offer) > 0 {
-		fmt.Fprintf(w, "Virtio 0.9 would shorten the pauses, but %s is not known to have the driver. If its kernel has "+
-			"CONFIG_VIRTIO_PCI_LEGACY, run: hamgr tune %s --legacy-virtio --yes\n", t.Domain, shell.Arg(t.Domain))
+		fmt.Fprintf(w, "Virtio 0.9 would shorten the pauses, but %s is not known to have the driver. If its kernel "+
+			"has CONFIG_VIRTIO_PCI_LEGACY, run: hamgr tune %s --legacy-virtio --yes\n", t.Domain, shell.Arg(t.Domain))
 		return
 	}
 	devices := map[string][]string{}
