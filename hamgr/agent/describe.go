@@ -82,6 +82,22 @@ func settledStats(s apiv1.Stats) apiv1.Stats {
 	return s
 }
 
+// measuredSaving estimates the share of a protected guest's pause that a request to tune it saves, in percent.
+func (a *Agent) measuredSaving(ctx context.Context, name string, q *apiv1.TuneRequest, s apiv1.Stats) (int, error) {
+	i, err := a.lookup(ctx, name)
+	if err == nil && q != nil && q.LegacyVirtio {
+		i.XML, err = guestxml.AssumeLegacyDriver(i.XML)
+	}
+	if err != nil {
+		return 0, err
+	}
+	d, err := guestxml.Parse(i.XML)
+	if err != nil {
+		return 0, err
+	}
+	return guestxml.TuningSaves(d, s), nil
+}
+
 // describeDetails adds what libvirt or QEMU must be asked for.
 func (a *Agent) describeDetails(ctx context.Context, i virt.Info, d *apiv1.DomainInfo) error {
 	differences, err := a.differences(ctx, i)

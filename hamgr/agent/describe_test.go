@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -57,6 +58,21 @@ func TestFirstCheckpointsGiveNoEstimate(t *testing.T) {
 	for epochs, want := range map[uint64]float64{enoughEpochs - 1: 0, enoughEpochs: 8} {
 		if got := settledStats(apiv1.Stats{Epochs: epochs, PauseP50: 8}).PauseP50; got != want {
 			t.Errorf("got a pause of %v ms after %d epochs, want %v", got, epochs, want)
+		}
+	}
+}
+
+func TestMeasuredSavingFollowsTheRequest(t *testing.T) {
+	b := newBench(t)
+	close(b.a.ready)
+	stats := apiv1.Stats{PauseP50: 100, Steps: apiv1.CheckpointSteps{Saving: &apiv1.StepStats{P50: 19}}}
+	if _, err := b.a.measuredSaving(t.Context(), "web1", nil, stats); !errors.Is(err, virt.ErrNoDomain) {
+		t.Errorf("got %v for a missing guest, want %v", err, virt.ErrNoDomain)
+	}
+	b.define(`<disk type="file"><source file="/images/web1.raw"/><target dev="vda" bus="virtio"/></disk>`)
+	for q, want := range map[*apiv1.TuneRequest]int{nil: 0, {}: 0, {LegacyVirtio: true}: 14} {
+		if got, err := b.a.measuredSaving(t.Context(), "web1", q, stats); err != nil || got != want {
+			t.Errorf("%+v: got %d%% (%v), want %d%%", q, got, err, want)
 		}
 	}
 }

@@ -33,6 +33,10 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 		pause := 0.0
 		if s := a.Stats()[name]; s.Epochs >= enoughEpochs {
 			pause = s.PauseP50
+			// After an error, the estimate for an idle guest has to do, because the changes may already be applied.
+			if measured, err := a.measuredSaving(ctx, name, q, s); err == nil {
+				percent = measured
+			}
 		}
 		t.Expect(pause, percent)
 	}

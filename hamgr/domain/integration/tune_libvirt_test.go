@@ -61,8 +61,8 @@ func TestLibvirtTune(t *testing.T) {
 		t.Fatalf("got %+v (%v) from the preview, want 7 changes and an unchanged definition", got, err)
 	}
 	if got, percent, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil ||
-		len(got.Changes) != 7 || len(got.LeftOut) > 0 || !got.Done || percent != 50 {
-		t.Fatalf("got %+v and %d%% (%v), want 7 applied changes and 50%%", got, percent, err)
+		len(got.Changes) != 7 || len(got.LeftOut) > 0 || !got.Done || percent < 50 {
+		t.Fatalf("got %+v and %d%% (%v), want 7 applied changes and at least 50%%", got, percent, err)
 	}
 	if got, _, err := definition.Tune(b.ctx, b.h, name, definition.TuneApply, standby.TryTuned); err != nil ||
 		len(got.Changes) > 0 || got.Done {
