@@ -5,7 +5,9 @@
 // it, but Linux has one: a thread's timer slack says how late its sleeps may end.
 //
 // The monitor runs neither timers nor goroutines. It only frees a processor whose goroutine is blocked in a system call
-// or has run for 10 ms. The slack therefore delays other work only while all processors are occupied.
+// or has run for 10 ms. The slack therefore delays other work only while all processors are occupied. If many
+// goroutines block at once, however, each keeps its processor for up to two of the monitor's sleeps, and a heartbeat
+// can wait behind all of them. The fewer processors a host has, the smaller the slack must be.
 package sysmon
 
 import (
@@ -15,6 +17,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"syscall"
 	"time"
@@ -23,18 +26,25 @@ import (
 )
 
 const (
-	slack = 2 * time.Millisecond
+	slackPerProcessor = 250 * time.Microsecond
+	maxSlack          = 2 * time.Millisecond
 	// checkInterval is how long a thread that the monitor has started can keep the slack that it has inherited.
 	checkInterval = time.Second
 )
 
 // Relax lets the monitor sleep longer, until ctx ends or an error occurs. It needs CAP_SYS_NICE.
-func Relax(ctx context.Context) error { return procFS("/proc").relax(ctx) }
+func Relax(ctx context.Context) error {
+	return procFS("/proc").relax(ctx, slackFor(runtime.GOMAXPROCS(0)))
+}
+
+func slackFor(processors int) time.Duration {
+	return min(time.Duration(processors)*slackPerProcessor, maxSlack)
+}
 
 // procFS is the mount point of the proc file system.
 type procFS string
 
-func (p procFS) relax(ctx context.Context) error {
+func (p procFS) relax(ctx context.Context, slack time.Duration) error {
 	tids, err := p.threads()
 	if err != nil {
 		return err

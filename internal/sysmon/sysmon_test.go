@@ -50,7 +50,7 @@ func TestOnlyTheMonitorKeepsTheSlack(t *testing.T) {
 		p, main, monitor := twoThreads(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		err := errors.New("it has not returned")
-		go func() { err = p.relax(ctx) }()
+		go func() { err = p.relax(ctx, maxSlack) }()
 		synctest.Wait()
 
 		addThread(t, p, "3", monitorSlack)
@@ -76,7 +76,7 @@ func TestAnErrorEndsTheSlack(t *testing.T) {
 		time.AfterFunc(checkInterval/2, func() { os.RemoveAll(filepath.Join(string(p), "self")) })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := p.relax(ctx); !errors.Is(err, fs.ErrNotExist) || ctx.Err() != nil {
+		if err := p.relax(ctx, maxSlack); !errors.Is(err, fs.ErrNotExist) || ctx.Err() != nil {
 			t.Errorf("got %v and %v, want an immediate error about the list of threads", err, ctx.Err())
 		}
 		wantSlack(t, p, monitor, normalSlack)
@@ -105,5 +105,14 @@ func TestTheSecondThreadIsTheMonitor(t *testing.T) {
 	out, _ := cmd.CombinedOutput()
 	if !strings.Contains(string(out), "runtime.sysmon(") {
 		t.Errorf("the second thread is not the monitor:\n%s", out)
+	}
+}
+
+// On two processors, a slack of 2 ms delayed a network event by 61 ms when 48 goroutines blocked at once.
+func TestSmallHostsGetLessSlack(t *testing.T) {
+	for processors, want := range map[int]time.Duration{2: 500 * time.Microsecond, 8: maxSlack, 64: maxSlack} {
+		if got := slackFor(processors); got != want {
+			t.Errorf("got %v for %d processors, want %v", got, processors, want)
+		}
 	}
 }
