@@ -72,3 +72,11 @@ func (i *Info) omitLapsedOverrides() error {
 	i.XML = t.String()
 	return nil
 }
+
+// Replugged reports whether a legacy device has been detached since Lookup returned i, even if it is attached again.
+// execute runs a command of the guest's QEMU.
+func (i Info) Replugged(ctx context.Context, execute func(context.Context, string, any, any) error) (bool, error) {
+	now := i
+	err := now.findLapsedOverrides(ctx, execute)
+	return now.XML != i.XML, err
+}

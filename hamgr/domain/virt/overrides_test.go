@@ -51,4 +51,15 @@ func TestLapsedOverridesAreOmittedForOneRun(t *testing.T) {
 	want(asked, "ua-legacy")
 	want(later, "ua-legacy")
 	want(restarted, all...)
+
+	for _, stillLegacy := range []bool{true, false} {
+		got, err := asked.Replugged(t.Context(), func(_ context.Context, _ string, arguments, result any) error {
+			*result.(*bool) = stillLegacy && path.Base(arguments.(map[string]string)["path"]) == "ua-legacy"
+			return nil
+		})
+		if err != nil || got == stillLegacy {
+			t.Errorf("got replugged = %t (%v), want %t", got, err, !stillLegacy)
+		}
+	}
+	want(asked, "ua-legacy")
 }

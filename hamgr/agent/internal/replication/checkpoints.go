@@ -65,6 +65,9 @@ type resumption struct {
 // Copy sends all of the guest's memory, and starts the first epoch.
 func (c *checkpoints) Copy() error {
 	defer c.endTurn()
+	if err := checkReplugging(c.link, c.node.Libvirt.Monitor(c.policy.Domain).Execute); err != nil {
+		return c.rootCause(err)
+	}
 	if err := c.copyMemory(); err != nil {
 		return c.rootCause(err)
 	}

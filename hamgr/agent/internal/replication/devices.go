@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"slices"
 )
@@ -26,4 +27,14 @@ func checkDevices(l *link) error {
 		return errDevices
 	}
 	return nil
+}
+
+// checkReplugging returns errDevices if a legacy virtio device was detached during the disk sync. If it has returned,
+// it has the same alias but virtio 1.0, so the standby could not load its state.
+func checkReplugging(l *link, execute func(context.Context, string, any, any) error) error {
+	replugged, err := l.info.Replugged(l.ctx, execute)
+	if replugged {
+		return errDevices
+	}
+	return err
 }
