@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/hamgr/hamgr/internal/oldtext"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -63,17 +64,8 @@ const (
 	ChangeVSock        = "vsock"
 )
 
-// uncodedChanges has the descriptions that releases without codes have sent and stored. It never changes.
-var uncodedChanges = map[string]string{
-	"fewer unused PCIe root ports": ChangeRootPorts,
-	"no memory balloon":            ChangeBalloon,
-	"no random number device":      ChangeRNG,
-	"no vsock device":              ChangeVSock,
-	"video: VGA instead of virtio": ChangeVideo,
-}
-
 // Kind returns the change's code. For an older release's change, it is empty unless a device was removed or replaced.
-func (c Change) Kind() string { return cmp.Or(c.Code, uncodedChanges[c.What]) }
+func (c Change) Kind() string { return cmp.Or(c.Code, oldtext.ChangeCode(c.What)) }
 
 // LeftOut is a change that was skipped, or a device that was not changed.
 type LeftOut struct {

@@ -14,3 +14,15 @@ func TestTuningFromAnOlderNode(t *testing.T) {
 		t.Errorf("got %v for the older node and %v for the newer one, want only the first error", refused, err)
 	}
 }
+
+// Package oldtext cannot import the constants.
+func TestOlderChangesHaveTheCurrentCodes(t *testing.T) {
+	for want, what := range map[string]string{
+		ChangeRootPorts: "fewer unused PCIe root ports", ChangeRNG: "no random number device",
+		ChangeVSock: "no vsock device", ChangeVideo: "video: VGA instead of virtio",
+	} {
+		if got := (Change{What: what}).Kind(); got != want {
+			t.Errorf("got the kind %q for %q, want %q", got, what, want)
+		}
+	}
+}

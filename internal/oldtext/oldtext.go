@@ -91,3 +91,15 @@ func SplitAdvice(finding string) (cause, advice string) {
 	}
 	return finding[:at], finding[at+2:]
 }
+
+var uncodedChanges = map[string]string{
+	"fewer unused PCIe root ports": "root_ports",
+	"no memory balloon":            "balloon",
+	"no random number device":      "rng",
+	"no vsock device":              "vsock",
+	"video: VGA instead of virtio": "video",
+}
+
+// ChangeCode returns the code for the description of a change with which hamgr tune has removed or replaced a device.
+// It returns "" for other changes.
+func ChangeCode(what string) string { return uncodedChanges[what] }

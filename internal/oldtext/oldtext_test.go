@@ -72,3 +72,11 @@ func FuzzCauses(f *testing.F) {
 		}
 	})
 }
+
+func TestChangeCode(t *testing.T) {
+	for what, want := range map[string]string{"no memory balloon": "balloon", "queues: virtio 0.9 instead of 1.0": ""} {
+		if got := ChangeCode(what); got != want {
+			t.Errorf("got %q for %q, want %q", got, what, want)
+		}
+	}
+}
