@@ -155,7 +155,7 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 	// virt-v2v adds a vsock to every guest that has a driver for it. One with a fixed address is probably in use.
 	if v := d.Devices.VSock; v != nil && (v.CID == nil || v.CID.Auto == "yes") {
 		add("vsock", 0, 0, "only restart mode can protect a guest that has one", "remove <vsock>",
-			change{what: "no vsock device", kind: "vsock"})
+			change{what: "no vsock device", code: apiv1.ChangeVSock, kind: "vsock"})
 	}
 
 	changes, legacy := fewerQueues(d)

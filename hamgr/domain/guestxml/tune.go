@@ -87,7 +87,12 @@ func (t Tree) apply(c change, devices []*etree.Element) (was, is string) {
 func (t Tree) recordedChanges() (list []apiv1.Change) {
 	for c := range t.Own(tunedSpace).NotNil().ChildElementsSeq() {
 		field := func(name string) string { return c.SelectElement(name).NotNil().Text() }
-		list = append(list, apiv1.Change{What: field("what"), Code: field("code"), Was: field("was"), Is: field("is")})
+		code := field("code")
+		// An older release drops all codes when it adds a change. Only the overrides consist of <device> elements.
+		if parseElement(field("is")).NotNil().Tag == "device" {
+			code = apiv1.ChangeLegacyVirtio
+		}
+		list = append(list, apiv1.Change{What: field("what"), Code: code, Was: field("was"), Is: field("is")})
 	}
 	return list
 }

@@ -10,4 +10,7 @@ func TestUseCPUKeepsModelDespiteNamelessFeature(t *testing.T) {
 	if model, _ := tree.UseCPU(`<cpu><model>Nehalem</model></cpu>`); model != "Nehalem" {
 		t.Errorf("got the model %q, want Nehalem", model)
 	}
+	if got := tree.recordedChanges(); len(got) != 1 || got[0].Code != "cpu" {
+		t.Errorf("got the record %+v, want the change of the CPU", got)
+	}
 }

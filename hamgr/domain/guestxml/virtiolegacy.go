@@ -57,7 +57,7 @@ func AssumeLegacyDriver(text string) (string, error) {
 // hasLegacyDriver reports whether the guest is known to support legacy devices.
 func hasLegacyDriver(d *libvirtxml.Domain) bool {
 	assumed := asTree(d).Own(tunedSpace).NotNil().SelectAttr(driverAssumed) != nil
-	return assumed || withLegacyDriver.MatchString(osID(d))
+	return assumed || withLegacyDriver.MatchString(osID(d)) && !IsWindows(d)
 }
 
 // KeptModern lists the devices that have a legacy form but cannot use it, with the reasons.
@@ -122,6 +122,8 @@ func (v virtioDevice) legacyObstacle() string {
 	switch kind := v.SelectAttrValue("type", ""); {
 	case modelOf(v.Element) == nonTransitional:
 		return "the model is " + nonTransitional
+	case v.driver == balloonDevice && modelOf(v.Element) == transitional: // libvirt looks it up by its device type.
+		return "libvirt would lose the statistics of a transitional balloon"
 	case slices.Contains([]string{"vhostuser", "vdpa", "vhostvdpa", "hostdev"}, kind):
 		return "a " + kind + " backend may need it"
 	case v.SelectElement("teaming") != nil:

@@ -76,6 +76,9 @@ func TestLegacyVirtioDevices(t *testing.T) {
 			`<override xmlns="` + qemuSpace + `"><device alias="ua-x"/></override><os>`, 0, "overrides"},
 		"the user's variable": {diskOn(1), "<os>",
 			`<commandline xmlns="` + qemuSpace + `"><env name="X"/></commandline><os>`, 0, "arguments"},
+		"transitional balloon": {devices: `<memballoon model="virtio-transitional"><stats period="5"/></memballoon>`,
+			kept: "statistics"},
+		"Windows with wrong metadata": {diskOn(1), "<os>", "<features><hyperv/></features><os>", 0, ""},
 
 		"BIOS":            {devices: many, converted: 11, kept: "disk vdm"},
 		"UEFI":            {many, "<os>", `<os firmware="efi">`, 6, full},
@@ -161,6 +164,14 @@ func TestUndoOfLegacyVirtioAfterChanges(t *testing.T) {
 		tuned.SetOwn(tunedSpace, nil)
 		wantUndone(t, tuned.String(), original)
 	})
+	t.Run("an older release has rewritten the record without its codes", func(t *testing.T) {
+		original := debianWith(`<controller type="virtio-serial"/>` + cardWith("virtio", `<alias name="ua-lan"/>`))
+		tuned := tunedTree(t, original)
+		for _, code := range tuned.FindElements("metadata/tuned/change/code") {
+			code.Remove()
+		}
+		wantUndone(t, tuned.String(), original)
+	})
 	t.Run("the override is gone", func(t *testing.T) {
 		tuned := tunedTree(t, original)
 		tuned.RemoveOverride("ua-hamgr-1")
@@ -189,6 +200,69 @@ func TestLegacyVirtioNeedsNoHostAccess(t *testing.T) {
 		must(t, err)
 		if got := tree.HostAccess(); len(got) != want {
 			t.Errorf("%s: got the accesses %q, want %d", property, got, want)
+		}
+	}
+}
+
+// QEMU refuses a property with the wrong type, and libvirt ignores an element in the wrong namespace.
+func TestTextOfAnOverride(t *testing.T) {
+	const properties = `<property name="disable-legacy" type="string" value="off"/>` +
+		`<property name="disable-modern" type="bool" value="true"/></frontend></device>`
+	const want = `<device alias="ua-hamgr-1"><frontend>` + properties + `<device alias="ua-hamgr-2"><frontend>` +
+		`<property name="driver" type="string" value="virtio-net-pci"/>` + properties
+	original := debianWith(diskOn(1) + cardWith(transitional, `<alias name="net0"/>`))
+	if got := Text(tunedTree(t, original).SelectElement("override")); got !=
+		`<override xmlns="`+qemuSpace+`">`+want+"</override>" {
+		t.Errorf("got %s, want an override with %s", got, want)
+	}
+
+	prefixed := tunedTree(t, strings.Replace(original, "<os>", `<qemu:override xmlns:qemu="`+qemuSpace+`"/><os>`, 1))
+	if got := prefixed.FindElements("qemu:override/qemu:device/qemu:frontend/qemu:property"); len(got) != 5 {
+		t.Errorf("got %s, want 5 properties with libvirt's prefix", prefixed)
+	}
+}
+
+func TestEveryChangeHasItsCode(t *testing.T) {
+	var ports string
+	for index := 1; index <= 2; index++ {
+		ports += fmt.Sprintf(`<controller type="pci" index="%d" model="pcie-root-port"/>`, index)
+	}
+	tuned, made, err := TunedXML(debianWith(ports+`<controller type="virtio-serial"/><vsock model="virtio"/>
+		<video><model type="virtio"/></video><memballoon model="virtio"/>
+		<rng model="virtio"><backend model="random">/dev/urandom</backend></rng>`), all)
+	must(t, err)
+	_, undone, _, err := UntunedXML(tuned)
+	must(t, err)
+	slices.Reverse(undone)
+
+	want := []string{
+		apiv1.ChangeSerialPorts, apiv1.ChangeVideo, apiv1.ChangeBalloon, apiv1.ChangeRNG, apiv1.ChangeVSock,
+		apiv1.ChangeLegacyVirtio, apiv1.ChangeQueues, apiv1.ChangeRootPorts,
+	}
+	for _, got := range [][]apiv1.Change{made, undone} {
+		if !slices.EqualFunc(got, want, func(c apiv1.Change, code string) bool { return c.Code == code }) {
+			t.Errorf("got %+v, want the codes %q", got, want)
+		}
+	}
+}
+
+func TestQueuesOfKeptDevices(t *testing.T) {
+	const twoCPUs = "<vcpu>2</vcpu>"
+	for name, c := range map[string]struct{ head, devices, want string }{
+		"a kept balloon": {"", `<memballoon model="virtio" autodeflate="on"/>`,
+			"-global virtio-balloon-pci.ioeventfd=off"},
+		"a removed balloon": {"", `<memballoon model="virtio"/>`, ""},
+		"no balloon":        {"", `<memballoon model="none" autodeflate="on"/>`, ""},
+		"a kept RNG":        {"", `<rng model="virtio"/>`, "-global virtio-rng-pci.ioeventfd=off"},
+		"one vCPU":          {"<vcpu>1</vcpu>", costDisk, ""},
+		"two vCPUs":         {twoCPUs, costDisk, "-global virtio-blk-pci.num-queues=1"},
+		"no disk":           {twoCPUs, cardWith("virtio", ""), ""},
+		"chosen queues":     {twoCPUs, `<disk><driver queues="2"/><target bus="virtio"/></disk>`, ""},
+		"another argument":  {twoCPUs + costArgument("a.b=on"), costDisk, "-global a.b=on"},
+	} {
+		tuned := tunedTree(t, asTree(costDomain(t, "kvm", c.head, c.devices)).String())
+		if got := strings.Join(tuned.arguments(), " "); got != c.want {
+			t.Errorf("%s: got the arguments %q, want %q", name, got, c.want)
 		}
 	}
 }
