@@ -30,20 +30,27 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 		t.SharedCPU = offer.SharedCPU
 	}
 	if len(t.Changes) > 0 && how != definition.TuneUndo {
-		pause := 0.0
-		if s := a.Stats()[name]; s.Epochs >= enoughEpochs {
-			pause = s.PauseP50
-			// After an error, the estimate for an idle guest has to do, because the changes may already be applied.
-			if measured, err := a.measuredSaving(ctx, name, q, s); err == nil {
-				percent = measured
-			}
-		}
-		t.Expect(pause, percent)
+		t.Expect(a.expectedSaving(ctx, name, q, a.Stats()[name], percent))
 	}
 	if t.Done {
 		a.node.Log.Info("tuned the guest's definition, or reverted the tuning", "domain", name, "changes", t.Changes)
 	}
 	return t, nil
+}
+
+// expectedSaving returns a guest's pause, or 0 if it is unknown, and the percentage that a request saves. idle is the
+// percentage for an idle guest. That also has to do after an error, because the changes may already be applied.
+func (a *Agent) expectedSaving(ctx context.Context, name string, q *apiv1.TuneRequest, s apiv1.Stats,
+	idle int,
+) (pause float64, percent int) {
+	if s.Epochs < enoughEpochs {
+		return 0, idle
+	}
+	percent, err := a.measuredSaving(ctx, name, q, s)
+	if err != nil {
+		return s.PauseP50, idle
+	}
+	return s.PauseP50, percent
 }
 
 func tuneMode(q *apiv1.TuneRequest) definition.TuneMode {

@@ -2,6 +2,7 @@ package definition
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 
@@ -50,5 +51,31 @@ func TestEstimateIncludesRequestedLegacyVirtio(t *testing.T) {
 	must(t, err)
 	if changes, percent := guestxml.Better(d); changes != 1 || percent == 0 {
 		t.Errorf("got %d changes that save %d%%, want one with a saving", changes, percent)
+	}
+}
+
+func TestTuneEstimatesLegacyVirtioOnlyOnRequest(t *testing.T) {
+	b := newRestoreBed(t)
+	refuse := func(_ context.Context, _ *virt.Host, xml string) error { // libvirt's test driver has no overrides.
+		if strings.Contains(xml, "disable-modern") {
+			return errors.New("no such property")
+		}
+		return nil
+	}
+	for mode, want := range map[TuneMode]bool{TunePreview: false, TuneApply: false, TuneApplyLegacy: true} {
+		got, percent, err := Tune(t.Context(), b.host, b.from.Name, mode, refuse)
+		if err != nil || got.Advice == "" || (percent > 0) != want || (len(got.LeftOut) == 1) != want {
+			t.Errorf("mode %d: got %+v and %d%% (%v), want a trial and a saving: %t", mode, got, percent, err, want)
+		}
+		b.wantUnchanged()
+	}
+}
+
+func TestOnlyChangesThatAreAppliedNeedATrial(t *testing.T) {
+	withBalloon := strings.Replace(unknownSystem, "<devices>", `<devices><memballoon model="virtio"/>`, 1)
+	for mode, xml := range map[TuneMode]string{TunePreview: withBalloon, TuneApply: unknownSystem} {
+		_, err := planTuning(t.Context(), nil, xml, mode, &apiv1.Tuning{},
+			func(context.Context, *virt.Host, string) error { return errors.New("got a trial, want none") })
+		must(t, err)
 	}
 }

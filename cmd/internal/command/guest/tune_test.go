@@ -83,4 +83,7 @@ Virtio 1.0 is kept, because it is full: disk vdb, disk vdc
 	if got := n.Asked[len(n.Asked)-1]; got != "POST"+route+` {"legacy_virtio":true}` {
 		t.Errorf("got the request %s, want one for legacy virtio", got)
 	}
+
+	preview.LegacyVirtio.Offer = nil
+	n.Want(t, 0, "for the changes to take effect.\nTip:", "", "tune", "web1", flag)
 }
