@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/commandtest"
@@ -60,4 +61,21 @@ func TestPowerReportsTheOutcome(t *testing.T) {
 	n.Want(t, 0, "web1 was asked to reboot on h1", "", "reboot", "web1")
 	n.Want(t, 0, "The reboot of web1 is no longer pending", "", "stop", "web1", "--cancel")
 	n.Want(t, 2, "", "exclude each other", "stop", "web1", "--cancel", "--force")
+}
+
+// The request of hamgr start would order a move of a guest that still counts as protected.
+func TestStartOrdersNothingWhileAFailoverIsImpossible(t *testing.T) {
+	for code, want := range map[core.WaitCode]int{
+		core.WaitReplicaLost: 0, core.WaitBackupUnheard: 0, core.WaitDependency: 1, core.WaitRebootDelay: 1, "": 1,
+	} {
+		n, s := newNode(t), commandtest.ThreeHosts(core.Protected, "h1", "h2")
+		s.Protections[0].Waiting, s.Protections[0].Wait.Code = "the reason", code
+		n.Answers["GET /v1/status"] = []any{s}
+		n.Answers["GET /v1/protections/web1"] = []any{apiv1.GuestOf(s.Protections[0])}
+		n.Answers["POST /v1/protections/web1/failover"] = []any{apiv1.Failure(apiv1.CodeConflict, "", "the reason")}
+		n.Want(t, command.ExitConflict, "", "the reason", "start", "web1")
+		if got := n.Count("POST /v1/protections/web1/failover"); got != want {
+			t.Errorf("%q: got %d requests, want %d", code, got, want)
+		}
+	}
 }

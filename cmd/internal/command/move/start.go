@@ -10,6 +10,12 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// startableWaits are the waits during which hamgr start leaves the decision to the leader. During the others, its
+// request would only order a move that cannot happen. Older nodes send no code.
+var startableWaits = []core.WaitCode{
+	"", core.WaitDependency, core.WaitBothHostsDown, core.WaitRebootDelay, core.WaitDaemon,
+}
+
 // A guest is lost if nothing is left to resume it from. Spare is a stale replica of its disks, from which it can still
 // be booted.
 
@@ -46,6 +52,9 @@ dependency could not be started. The command then continues with the others, and
 				return err
 			case q.LoseNewer: // allowed in any phase, as a guest counts as lost only a few seconds after a power cut
 				return a.confirmLoss(cmd, p.Domain, q)
+			case p.Waiting != "" && !slices.Contains(startableWaits, p.Wait.Code):
+				return apiv1.Failure(apiv1.CodeConflict, command.SeeExplain(p.Domain),
+					"cannot start %s: %s", p.Domain, p.Waiting)
 			case p.Waiting != "", p.Phase == core.Lost:
 				return nil
 			case p.Phase == core.Off:
