@@ -63,6 +63,11 @@ func (e *Error) About(subject string) *Error {
 	return e
 }
 
+// Names reports whether the message names a guest or host, even if the error has no Subject.
+func (e *Error) Names(name string) bool {
+	return e.Subject == name || e.Subject == "" && oldtext.Mentions(e.Message, name)
+}
+
 // DetailOf returns the Detail of the Error in err's chain, even if an older node has sent only text.
 func DetailOf(err error) string {
 	switch e, ok := errors.AsType[*Error](err); {

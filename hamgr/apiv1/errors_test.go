@@ -3,6 +3,7 @@ package apiv1
 import (
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -30,5 +31,25 @@ func TestDetailOf(t *testing.T) {
 		if got := DetailOf(c.err); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestSubjectTakesPrecedenceOverTheMessage(t *testing.T) {
+	for e, want := range map[*Error]bool{
+		{Message: "reworded", Subject: "web"}:  true,
+		{Message: "web is off"}:                true,
+		{Message: "web is off", Subject: "h1"}: false,
+		{Message: "web2 is off"}:               false,
+	} {
+		if got := e.Names("web"); got != want {
+			t.Errorf("%#v: got %t, want %t", e, got, want)
+		}
+	}
+}
+
+func TestUnprotectedGuestsErrorMentionsItsOlderDisks(t *testing.T) {
+	_, err := Status{Index: 1, OlderDisks: []OlderDisks{{Domain: "web1", Problem: "its disks are old"}}}.Guest("web1")
+	if e := AsError(err); e.Detail != DetailNotProtected || !strings.HasSuffix(e.Message, "its disks are old") {
+		t.Errorf("got %#v, want an unprotected guest with its problem", e)
 	}
 }

@@ -83,7 +83,7 @@ func (s Status) digestMissing(h Health) AsOf {
 	facts := []any{len(h.Missing)}
 	for _, item := range h.Items {
 		if p := guests[item.Guest]; item.Missing {
-			facts = append(facts, item.Kind, item.Guest, item.Host, p.Generation, p.facts().Copied)
+			facts = append(facts, item.Kind, item.Guest, item.Host, p.Generation, p.facts().Copied, p.Wait.Facts())
 		}
 	}
 	return digest(facts...)

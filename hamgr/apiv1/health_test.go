@@ -141,7 +141,8 @@ func TestStampOfHealthIgnoresText(t *testing.T) {
 	}
 	before := stamp(func(*Problem, *ProtectionStatus) {})
 	for name, edit := range map[string]func(*Problem, *ProtectionStatus){
-		"text":       func(p *Problem, _ *ProtectionStatus) { p.Message = "no heartbeat for 2s" },
+		"text":       func(p *Problem, g *ProtectionStatus) { p.Message, g.Wait.Why = "for 2s", "for 2s" },
+		"wait":       func(_ *Problem, g *ProtectionStatus) { g.Wait.Code = core.WaitReplicaLost },
 		"kind":       func(p *Problem, _ *ProtectionStatus) { p.Kind = "lost" },
 		"host":       func(p *Problem, _ *ProtectionStatus) { p.Host = "h2" },
 		"generation": func(_ *Problem, g *ProtectionStatus) { g.Generation++ },

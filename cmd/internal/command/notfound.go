@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/internal/oldtext"
 )
 
 // LookupTimeout bounds the requests that only serve to improve an error message.
@@ -52,8 +51,7 @@ func (a *App) subjectOf(e *apiv1.Error) (name string, isGuest bool) {
 		return strings.HasPrefix(p, "...")
 	})
 	for i, arg := range a.running.Flags().Args() {
-		mentioned := e.Subject == arg || e.Subject == "" && oldtext.Mentions(e.Message, arg)
-		if !mentioned || len(placeholders) == 0 {
+		if !e.Names(arg) || len(placeholders) == 0 {
 			continue
 		}
 		switch strings.Trim(placeholders[min(i, len(placeholders)-1)], "[<>].") {

@@ -4,12 +4,16 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/shell"
 )
+
+// anySize matches a measurement, such as a host's free memory. A reason is not printed again if only that has changed.
+var anySize = regexp.MustCompile(`\b[0-9.]+ [KMGT]iB\b`)
 
 // waitUntilEmpty waits for the host to become empty, and prints what is left. If the host is shutting down, it must
 // also hand over leadership, and the wait fails if no other host takes its guests: all hosts may be shutting down.
@@ -22,7 +26,7 @@ func (a *app) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool
 		func(s apiv1.Status) []string { return a.leftoverCopies(ctx, s, node) })
 	narrate := a.NewNarrator()
 	undrain := "hamgr undrain " + shell.Arg(node)
-	begun := false
+	begun, shown := false, map[string]bool{}
 	_, err := w.Until(ctx, func(last apiv1.Drained) error {
 		return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, or cancel the drain with "+undrain,
 			"%s is not empty yet: %s", node, strings.Join(last.Left, ", "))
@@ -41,7 +45,10 @@ func (a *app) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool
 		}
 		narrate(append([]string{node + ": " + left}, d.Seeds...)...)
 		for _, why := range d.Stays {
-			narrate(fmt.Sprintf("%s: %s; to cancel the drain, run %s", node, why, undrain))
+			if reason := anySize.ReplaceAllString(why, ""); !shown[reason] {
+				shown[reason] = true
+				narrate(fmt.Sprintf("%s: %s; to cancel the drain, run %s", node, why, undrain))
+			}
 		}
 		return false, nil
 	})

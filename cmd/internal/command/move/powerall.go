@@ -261,7 +261,8 @@ func (r *powerAll) carryOut(ctx context.Context, t *guestTask) error {
 
 // stopStep takes the next step towards stopping a guest. It sets t.Result when the guest is off.
 func (r *powerAll) stopStep(ctx context.Context, t *guestTask, p apiv1.ProtectionStatus, v siteView) error {
-	aboutToStart := p.Phase == core.Off && (p.Booted || p.Power.Pending()) || p.Phase == core.Lost && p.Restarts()
+	startIsDue := p.Phase == core.Off && (p.Booted || p.Power.Pending())
+	aboutToStart := startIsDue || p.Phase == core.Lost && p.Restarts()
 	switch {
 	case p.Phase != core.Off && !v.hostIsUp(p.Primary):
 		return obstacle{apiv1.Failure(apiv1.CodeUnreachable, command.SeeExplain(p.Domain),
@@ -409,7 +410,7 @@ func (r *powerAll) report(tasks []*guestTask) error {
 
 // describeError names the guest, which an error of the cluster or of a host may not do.
 func (o guestOutcome) describeError() string {
-	if o.Error.Subject == o.Domain {
+	if o.Error.Names(o.Domain) {
 		return o.Error.Message
 	}
 	return o.Domain + ": " + o.Error.Message

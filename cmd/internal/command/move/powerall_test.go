@@ -268,3 +268,16 @@ func TestShutdownDoesNotWaitForAHungDaemon(t *testing.T) {
 		t.Errorf("got exit code %d and %v, want a failure before the client's own timeout", code, ctx.Err())
 	}
 }
+
+func TestErrorNamesItsGuestOnce(t *testing.T) {
+	for want, e := range map[string]apiv1.Error{
+		"web is not running":     {Message: "web is not running"},
+		"cannot stop web: busy":  {Message: "cannot stop web: busy", Subject: "web"},
+		"web: web2 has its disk": {Message: "web2 has its disk"},
+		"web: h1 is unreachable": {Message: "h1 is unreachable", Subject: "h1"},
+	} {
+		if got := (guestOutcome{Domain: "web", Error: &e}).describeError(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
