@@ -46,7 +46,7 @@ type decider struct {
 type decision struct {
 	Command
 	why        reason
-	facts      *Wait // set if the reason delays a failover or a start; see waitOn
+	facts      *Wait // set if the reason delays a failover, a start or a new replica; see waitOn
 	separating bool  // its replica will move away from its anti-affinity group next, so no alarm is raised
 }
 
@@ -273,6 +273,7 @@ func (d *decider) maintain(p Protection) (next decision) {
 
 // solo finds a backup.
 func (d *decider) solo(p Protection) decision {
+	var facts *Wait
 	switch fault, diskless := d.state.FailedStorage(p, p.Primary); {
 	case diskless:
 		return wait("its disks cannot be copied, because %s", fault.Describe(p.Primary))
@@ -281,11 +282,16 @@ func (d *decider) solo(p Protection) decision {
 	case p.Suspended: // QEMU copies only a guest that runs
 		return wait("nothing to do: it is suspended, and will get a replica when it resumes")
 	case d.view.alive(p.Primary):
+		asked := len(d.placement.questions)
 		if backup, ok := d.placement.choose(p); ok {
 			return propose(p, Command{Kind: Assign, Backup: backup})
 		}
+		if len(d.placement.questions) == asked { // Waiting for the hosts' answers is a step of every assignment.
+			facts = &Wait{Code: WaitNoBackup}
+		}
 	}
-	return decision{why: func() string { return "waiting for a backup host; " + d.placement.whyNone(d.state, p) }}
+	why := func() string { return "waiting for a backup host; " + d.placement.whyNone(d.state, p) }
+	return decision{why: why, facts: facts}
 }
 
 // syncing abandons a full copy when the resync source is back, which needs only the changed blocks.

@@ -23,7 +23,7 @@ type Explanation struct {
 	Scale   string    `json:"scale,omitempty"`   // what it does in its scale group
 	Events  []Event   `json:"events"`            // the decisions about this domain, oldest first
 
-	// Wait has the code and the facts of Next, if a failover or a start is delayed.
+	// Wait has the code and the facts of Next, if a failover, a start or a new replica is delayed.
 	Wait Wait `json:"wait,omitzero"`
 
 	// Problems lists what is wrong with the guest, with advice. The API adds it.

@@ -93,3 +93,12 @@ func TestForecastsHaveFields(t *testing.T) {
 	s = healthySituation(t, fails(ssd, "h3"))
 	wantEqual(t, "a shortage from a failed part", Shortages(s.State, s.View)[0].FailedPart, true)
 }
+
+func TestSilenceTriggersOnlyTheFailoverOfADeadHost(t *testing.T) {
+	late := func(s *situation) { s.HostSilence = func(string) time.Duration { return time.Second } }
+	for kind, e := range map[Kind]edit{MarkLost: declaredDead("h1"), FailOver: late} {
+		s := healthySituation(t, e)
+		got := newInspector(s.State, s.View).withSilence(Command{Kind: kind, Domain: "g1"})
+		wantEqual(t, string(kind), got.Trigger, Trigger{})
+	}
+}

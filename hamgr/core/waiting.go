@@ -34,6 +34,9 @@ const (
 	WaitRetry       WaitCode = "retry" // its last start or move has failed
 )
 
+// WaitNoBackup means that a guest runs without a replica, because no host can take one.
+const WaitNoBackup WaitCode = "no-backup"
+
 // The reasons why a guest stays on a failed part. Their rules are in rescue.go.
 const (
 	WaitRescueOff         WaitCode = "rescue-off"
@@ -54,8 +57,8 @@ const (
 	WaitNotCommitted   WaitCode = "not-committed"
 )
 
-// Wait says why a guest is not failed over, started, or moved off a failed part. Its phase does not show this: a guest
-// stays Protected until its failover is decided.
+// Wait says why a guest is not failed over, started, given a replica, or moved off a failed part. Its phase may not
+// show this: a guest stays Protected until its failover is decided.
 type Wait struct {
 	For  string   `json:"for,omitempty"` // the guest that must start first; only with WaitDependency
 	Why  string   `json:"why"`           // for people; it may contain times, so never compare it

@@ -67,6 +67,9 @@ func TestLogStatusAndExplainGiveTheSameReason(t *testing.T) {
 	autostarts := seq(losesReplica, otherGuest("db", "h3", "", Recovering), func(s *situation) {
 		editG1(func(p *Protection) { p.Phase, p.Booted, p.After, p.Since = Off, true, []string{"db"}, s.Now })(s)
 	})
+	answered := func(known bool) edit {
+		return func(s *situation) { s.Unfit = func(Protection, string) (string, bool) { return "no bridge", known } }
+	}
 	on := func(code WaitCode, host string) Wait { return Wait{Code: code, Host: host} }
 	stays := func(code WaitCode, part Part) Wait { return Wait{Code: code, Host: "h1", Part: part.Name} }
 
@@ -88,6 +91,8 @@ func TestLogStatusAndExplainGiveTheSameReason(t *testing.T) {
 		"reboot delay":       {seq(dies, reboots), on(WaitRebootDelay, "h1"), true},
 		"only the daemon":    {seq(dies, reboots, exits("h1")), on(WaitDaemon, "h1"), true},
 		"no replica":         {seq(losesReplica, dies), on(WaitOnlyCopy, "h1"), false},
+		"no backup host":     {seq(losesReplica, answered(true)), on(WaitNoBackup, ""), false},
+		"hosts are asked":    {seq(losesReplica, answered(false)), Wait{}, false},
 		"released":           {seq(dies, released), on(WaitReleased, "h1"), false},
 		"dependency":         {autostarts, Wait{Code: WaitDependency, For: "db"}, true},
 		"off on a dead host": {seq(autostarts, dies), on(WaitOperator, "h1"), false},
