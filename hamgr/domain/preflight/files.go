@@ -26,8 +26,11 @@ import (
 // so a later check finds the result in the cache.
 const checksumTimeout = 2 * time.Second
 
+// statFile is replaced by tests, which cannot make a real lookup hang.
+var statFile = os.Stat
+
 func isMissing(path string) bool {
-	_, err := os.Stat(path)
+	_, err := statFile(path)
 	return path != "" && errors.Is(err, fs.ErrNotExist)
 }
 
@@ -52,7 +55,13 @@ func checkFiles(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, n Needs
 			return found, err
 		}
 		path, missing := at.Path, at.Missing
-		if missing == nil && isMissing(path) {
+		absent, err := presence.Once(ctx, presence.WorkPatience, "look for "+path, func() (bool, error) {
+			return at.Missing == nil && isMissing(path), nil
+		})
+		if err != nil {
+			return found, err
+		}
+		if absent {
 			missing = finding.List{missingFile(d, n, f, path)}
 		}
 		if len(missing) > 0 {

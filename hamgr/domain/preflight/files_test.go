@@ -1,11 +1,16 @@
 package preflight
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 func TestMissingFirmwareConfigFile(t *testing.T) {
@@ -40,4 +45,19 @@ func TestStartsFromCopies(t *testing.T) {
 			t.Errorf("got the findings %q (%v), want %d", list, err, c.want)
 		}
 	}
+}
+
+func TestFileOnStalledStorageEndsTheCheck(t *testing.T) {
+	defer func() { statFile = os.Stat }()
+	synctest.Test(t, func(t *testing.T) {
+		statFile = func(string) (os.FileInfo, error) {
+			time.Sleep(time.Hour)
+			return nil, os.ErrNotExist
+		}
+		got, err := checkFiles(t.Context(), &virt.Host{}, domainFromXML(t, ""), Needs{Files: []File{{Path: "/nas/a.iso"}}})
+		if len(got) > 0 || !errors.Is(err, presence.ErrStalled) {
+			t.Errorf("got %q and %v, want only %v", got, err, presence.ErrStalled)
+		}
+		time.Sleep(time.Hour)
+	})
 }
