@@ -47,8 +47,13 @@ func TestAdmission(t *testing.T) {
 		check.Must(t, err)
 		want("buffer", AdmissionProblems(text, d), c.buffer)
 		want("restart", BootAdmissionProblems(text, d), c.restart)
-		text, _, err = TunedXML(text, func(string) bool { return true })
+		text, changes, err := TunedXML(text, func(string) bool { return true })
 		check.Must(t, err)
+		for _, change := range changes {
+			if change.Code == "" {
+				t.Errorf("%s: the change %q has no code", name, change.What)
+			}
+		}
 		d, err = Parse(text)
 		check.Must(t, err)
 		want("tuned", AdmissionProblems(text, d), c.tuned)
