@@ -32,3 +32,59 @@ func TestProtectAfterStart(t *testing.T) {
 		t.Errorf("got %+v (%v) with consent, want the older disks to become the newest", p, err)
 	}
 }
+
+func TestProtectAgainChangesOnlyWhatDiffers(t *testing.T) {
+	for name, c := range map[string]struct {
+		has     core.Order
+		request apiv1.ProtectRequest
+	}{
+		"mode":    {core.Order{Mode: core.Checkpoint}, apiv1.ProtectRequest{Mode: core.Checkpoint}},
+		"on-loss": {core.Order{Mode: core.Buffer, OnLoss: core.OnLossRestart}, apiv1.ProtectRequest{OnLoss: core.OnLossRestart}},
+		"group":   {core.Order{Mode: core.Buffer, AntiAffinity: "web"}, apiv1.ProtectRequest{AntiAffinity: "web"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, "h1", "h1", "h2", "h3")
+			w.upgrade(t)
+			state := w.nodes["h1"].server.Cluster.State
+			for guest, order := range map[string]core.Order{"same": c.has, "differs": {Mode: core.Buffer}} {
+				q := c.request
+				q.Domain, order.Domain, order.UUID = guest, guest, guest
+				w.set(func() { w.nodes["h2"].agent.domains[guest] = running(guest) })
+				p := core.Protection{Order: order, Owner: core.Owner{Primary: "h2", Backup: "h3"}}
+				protect := core.Command{Kind: core.Protect, Protection: &p}
+				if order.OnLoss == core.OnLossRestart {
+					protect.Definition = "sealed"
+				}
+				w.must(t, protect)
+				generation := func() uint64 { return state().Protections[guest].Generation }
+				w.must(t, core.Command{Kind: core.ShutDown, Domain: guest, Generation: generation()})
+				w.must(t, core.Command{Kind: core.Started, Domain: guest, Generation: generation()})
+				w.must(t, core.Command{Kind: core.Assign, Domain: guest, Generation: generation(), Backup: "h3"})
+
+				before := state().Index
+				err := post(t, w.client("h1"), "/v1/protections", q, new(core.Protection))
+				if changed := state().Index != before; err != nil || changed != (guest == "differs") {
+					t.Errorf("%s: got %v, and a change: %t", guest, err, changed)
+				}
+				q.CopyShared = true
+				if err := post(t, w.client("h1"), "/v1/protections", q, new(core.Protection)); err == nil {
+					t.Errorf("%s: a change of a fixed option was accepted", guest)
+				}
+			}
+		})
+	}
+}
+
+func TestProtectRecordsSharedDisks(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	w.upgrade(t)
+	info := running("web1")
+	info.SharedDisks = []string{"vda (NFS)", "vdb (SMB)"}
+	w.nodes["h2"].agent.domains["web1"] = info
+
+	var p core.Protection
+	err := post(t, w.client("h1"), "/v1/protections", apiv1.ProtectRequest{Domain: "web1"}, &p)
+	if want := "vda (NFS), vdb (SMB)"; err != nil || p.Shared != want {
+		t.Errorf("got %q and %v, want %q", p.Shared, err, want)
+	}
+}

@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"os"
@@ -42,6 +44,25 @@ func TestSudoIsOnlyAdvisedWhereItHelps(t *testing.T) {
 		})
 		if _, err := c.Status(t.Context()); codeOf(err) != want {
 			t.Errorf("%s: got the code %s (%v), want %s", network, codeOf(err), err, want)
+		}
+	}
+}
+
+func TestUnknownRouteIsRecognizedByItsDetail(t *testing.T) {
+	for detail, older := range map[string]bool{apiv1.DetailUnknownRoute: true, apiv1.DetailNotProtected: false} {
+		server, _ := fakeHost(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/v1/status" {
+				w.WriteHeader(http.StatusNotFound)
+			}
+			e := apiv1.Failure(apiv1.CodeNotFound, "", "reworded").WithDetail(detail)
+			_ = json.NewEncoder(w).Encode(map[string]any{"error": e})
+		})
+		c := NewClient(server.URL, nil)
+		if _, err := c.CheckPlanStep(t.Context(), apiv1.PlanStep{}); errors.Is(err, ErrCannotCheckPlan) != older {
+			t.Errorf("%s: got %v for a plan", detail, err)
+		}
+		if _, err := guestTuning.ask(t.Context(), c, "web1", "", nil); (codeOf(err) == apiv1.CodeFailed) != older {
+			t.Errorf("%s: got %v for a guest's resource", detail, err)
 		}
 	}
 }

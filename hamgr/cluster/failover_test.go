@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -61,4 +62,8 @@ func TestLeaderLogsWhyAGuestDoesNotFailOver(t *testing.T) {
 	}
 	logs(core.WaitBothHostsDown)
 	logs(core.WaitRefused)
+
+	farAhead := core.State{Nodes: h1.State().Nodes, ManagersIndex: math.MaxUint64}
+	leads.changeVote(farAhead, core.Command{Kind: core.ManagerAdded, Node: &core.Node{Name: "h2"}})
+	logs(core.WaitNotCommitted)
 }

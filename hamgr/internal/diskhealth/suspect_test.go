@@ -143,3 +143,25 @@ func TestOperatorClearsAPartThatCannotBeProbed(t *testing.T) {
 		h.want("/ssd /dev/sdb unknown guests=g1")
 	})
 }
+
+func TestFaultWithoutAFileHasNoSuspect(t *testing.T) {
+	failed := core.Part{Health: core.HealthFailed, Cause: "reworded", Evidence: core.Evidence{Code: core.IOError}}
+	w := newWorker(nil, core.Part{}, nil)
+	w.inherit(withSuspect(failed, "/dev/dm-4"))
+	if got := w.Part(); got.Evidence != failed.Evidence || got.Cause != failed.Cause || len(w.suspects) > 0 {
+		t.Errorf("got %+v with the suspects %v, want only %+v", got, w.suspects, failed)
+	}
+}
+
+func TestAnAnswerEndsAHang(t *testing.T) {
+	for _, result := range []error{nil, unix.ENOSPC} {
+		w := newWorker(nil, core.Part{}, nil)
+		w.inherit(core.Part{Health: core.HealthFailed, Hung: true})
+		for range recoveryProbes + 1 {
+			w.record(result)
+		}
+		if got := w.Part(); got.Hung {
+			t.Errorf("after %v: got %+v, want a part that no longer hangs", result, got)
+		}
+	}
+}
