@@ -13,4 +13,15 @@
 //
 // A copy is one set of a guest's disk images in a directory. A session is one replication connection from the primary,
 // and a commit is a checkpoint that was applied to the images. The mark is the metadata file that names the last commit.
+//
+// Start with replica.go for the memory, and disks.go for the disks.
+//
+//	memory         image.go, hotpages.go, mappedfile.go, memoryreserve.go, fork.go
+//	disk images    diskfile.go, overlay*.go, table.go, pool*.go
+//	a copy's life  open.go, continue.go, flush.go, seal.go, promote.go, demote.go, remove.go
+//	metadata       info.go, inspect.go, mark.go, metadata.go, manifest.go, labels.go
+//	resyncs        checksums.go, staging.go, stagedwrite.go, merge.go
+//	readers        snapshot*.go, view.go, seed.go
+//	free space     space.go, claim.go, reserve.go, nospace.go, evict*.go
+//	failures       failure.go, healthcheck.go, stall.go, altered.go
 package storage

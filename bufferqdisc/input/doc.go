@@ -10,6 +10,15 @@
 //	              `- copy --> VXLAN ================^                             +--> standby's tap
 //	                                              bridge --> [flooded], [live] ---'
 //
+// Start with mirror.go for the primary, and recorder.go for the backup host.
+//
+//	copying      source.go, account.go, pause.go, keeptap.go
+//	the tunnel   tunnel*.go, wire.go
+//	encryption   esp*.go, xfrmsocket.go, nftables.go
+//	recording    recording.go, log.go, listen.go, readpackets.go
+//	replaying    replay.go
+//	cleaning up  clear.go
+//
 // # The copy
 //
 // A filter on the egress of the guest's tap clones each packet into a tunnel device (bpf-helpers(7),

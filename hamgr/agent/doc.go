@@ -16,6 +16,12 @@
 // leases (leases.go), one passes libvirt's events to the jobs (domainevents.go), and a few do background work, such as
 // merging overlays (overlays.go). WatchTimelines (timeline.go) runs even before the host has joined the cluster.
 //
-// Most other files implement the requests of package hosts, such as the questions of admission (describe.go,
-// candidate.go). release.go and rescue.go work without a running agent.
+// Most other files implement the requests of package hosts:
+//
+//	admission  describe.go, candidate.go, needs.go, names.go, load.go
+//	disks      guestdisks.go, diskcopies.go, relocate.go, grow.go
+//	replicas   snapshots.go, verifyreplica.go, rehearse.go
+//	guests     power.go, console.go, tune*.go
+//
+// release.go and rescue.go work without a running agent.
 package agent

@@ -13,4 +13,11 @@
 // Doctor's sample inspector (opnfv/doctor, doctor_tests/inspector/sample.py) acts on one type, compute.host.down, and never reads the
 // status; so that type is sent there for a host that is down, for nothing else, and never to say that one is back. All of its events are in
 // alarm.go (forms).
+//
+// Start with alarms.go, and then read leader.go.
+//
+//	raising alarms  alarm.go, problems.go, due.go, active.go, memo.go
+//	queues          sender*.go, deliver.go
+//	formats         formats.go, alertmanager.go, chat.go, cloudevents.go, openstack.go
+//	transports      http.go, mail*.go, smtp.go, syslog.go
 package alarm

@@ -19,4 +19,13 @@
 //
 // Readers hold a shared lock on each manifest of their chain, and Prune needs an exclusive lock to delete a backup.
 // No goroutine outlives the call that has started it. The package knows neither libvirt nor the network.
+//
+// Start with backup.go, and then read write.go.
+//
+//	the format  manifest.go, sums*.go, image.go, files.go
+//	writing     source.go, copy.go, partial.go, publish.go, export.go
+//	chains      list.go, chain.go, parent.go, extend.go, dependents.go
+//	restoring   restore.go, guest.go, diskreader.go
+//	verifying   verify.go, scan.go, scrub.go, damage*.go
+//	pruning     policy.go, plan.go, prune.go
 package archive

@@ -27,6 +27,16 @@
 // A node that cannot write there keeps running without a vote (walfault.go), and follows the leader's state in memory
 // (borrow.go).
 //
+// Start with cluster.go, and then read propose.go and lead.go.
+//
+//	the state         fsm.go, borrow.go, lastknown.go
+//	placement         candidates.go, pools.go
+//	the log on disk   store.go, wal*.go, abstain.go
+//	Raft's transport  stream.go, incoming.go, resend.go
+//	membership        join.go, floor*.go, managers.go, election.go, votes.go
+//	certificates      roster*.go, standing.go
+//	without a leader  outage.go, diagnose.go
+//
 // # Membership
 //
 // hashicorp/raft refuses to vote for a candidate that is not a voter in the local log, which can deadlock a live
@@ -36,5 +46,5 @@
 //
 // Without a leader, outage.go provides the last known state. That state is for display only and must never drive a
 // decision. roster.go tracks which certificates are valid, even without a leader. Package serve keeps the CA key on
-// voting hosts only (keys.go), and detects cloned hosts (machine.go).
+// voting hosts only (serve/keys.go), and detects cloned hosts (serve/machine.go).
 package cluster

@@ -11,6 +11,21 @@
 // decided on and changes nothing when that is no longer the current one. Of two
 // commands that race, one finds its generation gone.
 //
+// Start with types.go, and then read apply.go and decide.go.
+//
+//	commands          logentry.go, kinds.go, commands.go, proposal.go, advance.go
+//	upgrades          level.go, understood.go
+//	failovers         view.go, provisional.go, unflushed.go, trigger.go
+//	placement         placement.go, capacity*.go, affinity*.go, refusals.go, room.go
+//	planned work      move.go, drain*.go, balance.go, plan*.go, turns.go, seed*.go, consent.go, hold*.go
+//	stops and starts  off*.go, power.go, start*.go
+//	copies of disks   diskcopies.go, stale*.go, timeline*.go, inherited.go
+//	partial failures  part*.go, fitness*.go, probation.go, rescue.go
+//	explanations      explain.go, waiting.go, forecast*.go, limit*.go
+//	membership        members.go, voters.go, certificates.go
+//	saved states      restore*.go
+//	scale groups      scale*.go
+//
 // # Adding a command or a field
 //
 // During a rolling upgrade, nodes of two versions apply the same Raft log. An older node skips whatever it does not

@@ -74,4 +74,14 @@
 // Turns run in the callers' goroutines. A Function has a watchdog goroutine and, if it has a listener, one that accepts
 // connections. A master with a backup has one that manages the replication and one that reads the acknowledgements. A
 // backup has one that reads the log. Join adds two for the connection to hamgr. [Function.Close] stops them all.
+//
+// # Source files
+//
+// Start with function.go, and then read handle.go.
+//
+//	state           table.go, turn.go, layout.go, encoding.go, changes.go, upgrade.go
+//	the master      lead.go, master.go, initialsync.go, acks.go, output.go
+//	the backup      backup.go, apply.go
+//	the connection  log*.go, peertls.go
+//	roles           order.go, report.go, join.go, hostlink.go
 package vnf

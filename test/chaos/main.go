@@ -8,6 +8,14 @@
 // without a reason. Nor may it be worse off than an unprotected twin beside it.
 //
 // The command hamgr chaos does the same to a real cluster.
+//
+// Start with campaign.go, and then read run.go.
+//
+//	the lab       world.go, setup.go, large.go, swap.go
+//	faults        schedule.go, inject.go, script.go, device.go, storage.go, port.go, ending.go
+//	safety        judge.go, history.go, durability.go, ioerrors.go, replica.go, readback.go
+//	availability  availability.go, silence.go, departure*.go, moves.go, twin.go
+//	results       verdict.go, unjudged.go, report.go
 package main
 
 import (

@@ -15,4 +15,13 @@
 // All of it hangs on the process that made it: when that ends, however it ends, the
 // kernel kills the hosts' init processes, and with them every process, mount, link and
 // namespace. Only the cgroups of stock hosts need to be swept, by a process of their own (cgroup.go).
+//
+// Start with lab.go, and then read host.go.
+//
+//	root file systems  prepare.go, cache.go, distribution.go, packages.go, debian.go
+//	booting            fork.go, init.go, stock.go, kernel*.go
+//	hosts of kind KVM  machine*.go
+//	running commands   enter.go, exec*.go
+//	faults             pause.go, unplug.go, isolate.go
+//	volumes            storage.go, hotplug.go, volumeinit.go
 package lab

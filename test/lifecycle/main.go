@@ -7,6 +7,14 @@
 //
 // The seed determines the guests and the steps. Steps refer to hosts by their role for a guest, so any part of a
 // sequence can be replayed with -replay.
+//
+// Start with steps.go, and then read perform.go.
+//
+//	sequences   run.go, sequence.go, recovery.go
+//	the lab     setup.go, create.go, hardware.go, commands.go
+//	the model   cluster.go, guest.go, datadisks.go, copies.go
+//	procedures  *jobs.go, membership.go, downgrade.go
+//	checks      *checks.go, placement.go, plans.go, pools.go, finish.go
 package main
 
 import (

@@ -33,6 +33,12 @@
 // One seed in fifty cuts the power of all hosts at one step of a failover (rack.go), and replicas lose their
 // unflushed writes (flush.go). The guest must boot with every acknowledged write, or after a stall wait for an operator.
 //
+// Start with world.go, which plays a schedule. The next sections list the files of the model.
+//
+//	schedules  schedule.go, fault.go, draw.go, specialschedules.go
+//	checks     check.go, decision.go, served.go, seedcheck.go
+//	searching  search.go, shrink.go, story.go, mutant.go
+//
 // # What is real
 //
 //	hamgr/core            Apply, Decide
@@ -47,9 +53,9 @@
 //
 //	raft.go, log.go         hashicorp/raft: terms, pre-votes, votes, replication, commit, the
 //	                        leader's step-down; log, term and vote survive a crash
-//	manager.go, propose.go  hamgr/cluster lead.go, propose.go; api/forward.go: what carries out package lead
-//	voters.go               hamgr/cluster managers.go; api/managers.go
-//	agent.go                hamgr/agent agent.go
+//	manager.go, propose.go  cluster/lead.go, cluster/propose.go, api/forward.go: what carries out package lead
+//	voters.go               cluster/managers.go, api/managers.go
+//	agent.go                agent/agent.go
 //	primary.go, session.go, output.go, backup.go
 //	                        a host that carries out package protocol: libvirt, QEMU, the buffer
 //	                        and its gate, the replica. task.go runs the protocol in simulated time
@@ -58,8 +64,8 @@
 //	                        network: the kernel's, so it outlives hamgr
 //	net.go, stream.go       datagrams that are lost, late, doubled, reordered; TCP that is not
 //
-// Not modelled: disks that differ from the guest's memory but in mode restart, the guest's input, managers that lose their log (cluster
-// join.go), snapshots of Raft's log, loads of more than three guests.
+// Not modelled: disks that differ from the guest's memory but in mode restart, the guest's input, managers that lose their log
+// (cluster/join.go), snapshots of Raft's log, loads of more than three guests.
 //
 // Times are those of times.go: the defaults of hamgr, most of them doubled so that fewer
 // heartbeats are simulated; no rule depends on their size.

@@ -6,6 +6,13 @@
 //
 // With -reference, the command writes docs/reference from the same sources instead. With -apidiff, it compares the Go
 // API with that of the newest release.
+//
+// Start with list.go, which collects the surface.
+//
+//	reading sources  load.go, golist.go, lookup.go, json*.go
+//	the surface      commands.go, outputs.go, route*.go, configuration.go, ansible*.go, alarms.go, names.go
+//	comparisons      gone.go, apidiff*.go
+//	docs/reference   reference*.go, openapi*.go, markdown.go
 package main
 
 import (

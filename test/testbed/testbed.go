@@ -1,5 +1,15 @@
 // Package testbed is a lab with hamgr on each host, a guest and a checking client: what
 // the demo, the end-to-end tests and the benchmarks share.
+//
+// Start with testbed.go. The test files are mostly end-to-end tests, each named after its subject.
+//
+//	hosts         configure.go, programs.go, join.go, services.go, rootfs.go, accel.go
+//	guests        guest.go, debian.go, large*.go, crowd.go, ordered.go, savedguest.go
+//	using hamgr   command.go, status.go, wait.go, alarms.go
+//	clients       client.go, ledger.go, records.go, talkers.go, report.go
+//	faults        scenario.go, link.go, hostdisk.go, volumes.go
+//	upgrades      release.go, commit.go, everyoption.go, agreed.go, statefields.go
+//	scale groups  scale_*.go
 package testbed
 
 import (

@@ -1,3 +1,14 @@
 // Package image manages the disk images of the guests on one host. It lists and reads them, puts overlays on top of
 // shared images and merges them back, relocates disks after a failover, and records which images are a guest's newest.
+//
+// Start with disks.go, which describes a running guest's disks.
+//
+//	definitions        xml.go, guestimages.go, resolve.go, setsource.go, network.go, media.go
+//	reading            reader.go, firmware*.go, flash.go
+//	used space         allocation.go, sample.go, usage.go
+//	shared images      shared.go, overlay*.go
+//	relocation         relocate*.go, destination*.go, pool*.go, blockjob.go
+//	newest images      newest.go, record*.go, comparison.go, freshness.go, usenewest.go, preparestart.go
+//	users of an image  inuse.go, alias.go
+//	missing storage    absent.go, whereabouts.go, responding.go, slowstorage.go
 package image

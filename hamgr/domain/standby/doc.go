@@ -8,6 +8,15 @@
 // libvirt sees a standby as a paused domain and has no work to do for it. virDomainRestore would instead occupy one of
 // libvirtd's 20 workers for each standby. A virt.Mark in the domain's metadata identifies the standby.
 //
+// Start with standby.go, and then read prepare.go.
+//
+//	definitions        xml.go, memory.go, taps.go
+//	loading the state  stream.go, ramfiles.go
+//	live changes       follow.go, changes.go, hostsettings.go
+//	taking over        settle.go, boot.go, move.go
+//	test copies        *trial.go, rehearsal*.go, isolate.go
+//	leftovers          stale.go
+//
 // # Goroutines
 //
 //	owner    goroutine                            ends

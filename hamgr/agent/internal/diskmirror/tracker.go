@@ -13,6 +13,15 @@
 // A Mirror has one goroutine for each disk, one that sends the queue, and short-lived ones that rotate QEMU's dirty
 // bitmaps. With those bitmaps, a later session sends only the blocks that have changed. A Verifier compares the disks
 // with the replica through the current Mirror.
+//
+// Start with mirror.go.
+//
+//	the guest's writes  target.go, queue*.go, backpressure.go, writelimit.go, tpm.go
+//	initial sync        sync.go, resync.go, compare.go, fullcopy.go, reader.go, budget.go
+//	dirty bitmaps       tracker.go, bitmaps.go, trackwrites.go, oldbitmaps.go
+//	shutdowns           exit.go, tail.go, lastwrites.go
+//	planned moves       handover*.go
+//	verification        verif*.go
 package diskmirror
 
 import (

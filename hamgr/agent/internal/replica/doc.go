@@ -2,6 +2,14 @@
 // and runs the guest from that replica when the managers order a failover. Package protocol decides the order of the
 // steps, and this package carries them out.
 //
+// Start with slot.go, and then read replica.go. The next sections name the file of each step. These files manage the
+// copies in disk_dir:
+//
+//	choosing a copy  disks.go, plan.go, reuse.go, older.go, handover.go
+//	free space       space.go, reclaim.go, setback.go
+//	stale replicas   offers.go, withdraw.go, retryboot.go
+//	deleting         janitor.go, tidy.go, retention.go, delete.go
+//
 // # The life of a replica
 //
 // A replica is a copy of a guest's disks as of its last commit. It also has the guest's memory, inside a paused QEMU

@@ -32,4 +32,14 @@
 // pauses the guest. Both use the same link. Any goroutine can end the session by cancelling the link's context with a
 // cause: a watcher, the disk mirror, or the delayLimit, which gives up the replica if it delays the guest for too long.
 // The hangWatch ends it with a failover if QEMU or its storage hangs.
+//
+// Start with session.go, and then read checkpoints.go.
+//
+//	connecting    connect.go, prepare.go, link.go
+//	initial sync  memory*.go, lastpass.go, copylimit.go, sync*.go
+//	epochs        mode.go, colo.go, diskwrites.go, epochtimer.go, release.go
+//	other state   input*.go, definition.go, changes.go, firmware.go, flash.go
+//	delays        flowcontrol.go, delay*.go, degraded.go, storagewaits.go
+//	endings       watchers.go, hang*.go, runstate.go, shutdown.go, panic.go, move.go, recover.go
+//	measurements  stats*.go
 package replication
