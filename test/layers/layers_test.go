@@ -1,4 +1,5 @@
-// Package layers checks the import rule of ARCHITECTURE.md for the libraries and the shared components.
+// Package layers checks the import rule of ARCHITECTURE.md for the libraries and the shared components, and the maps
+// of the code in that document and in the comments of large packages.
 package layers
 
 import (
