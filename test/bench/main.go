@@ -1,6 +1,13 @@
 // Command bench measures what the README promises: sections of figures, each from real
 // runs in a lab, written to out/bench/<section>.json and shown as a table. A figure that
 // could not be measured is an error. So are lost data, and a regression against the release.
+//
+// Start with section.go. Most files begin with the name of their section, such as overhead or outage.
+//
+//	labs and guests  guestlab.go, guestonhost.go, watchedguest.go, debian.go
+//	statistics       numbers.go, interval.go
+//	comparisons      release.go, labpairs.go, regression.go, target.go
+//	results          figure.go, report.go, table.go, picture*.go
 package main
 
 import (
