@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -151,8 +152,12 @@ func (n *Node) Propose(ctx context.Context, c core.Command) error {
 // Tell asks the managers until they accept or refuse, or ctx ends. The number of attempts has no
 // limit: whoever cannot reach the managers changes nothing meanwhile.
 func (n *Node) Tell(ctx context.Context, c core.Command) error {
-	for {
+	for retry := false; ; retry = true {
 		err := n.Propose(ctx, c)
+		// Every other way out of the phase syncing raises the generation, so an unanswered attempt was committed.
+		if retry && c.Kind == core.Synced && errors.Is(err, core.ErrWrongPhase) {
+			return nil
+		}
 		if err == nil || core.Refused(err) || ctx.Err() != nil {
 			return err
 		}
