@@ -3172,6 +3172,8 @@ components:
       type: object
     Change:
       properties:
+        code:
+          type: string
         is:
           type: string
         was:
@@ -3283,6 +3285,25 @@ components:
             - type: "null"
         unknown:
           type: boolean
+      type: object
+    CheckpointSteps:
+      properties:
+        batching:
+          anyOf:
+            - $ref: '#/components/schemas/StepStats'
+            - type: "null"
+        commit:
+          anyOf:
+            - $ref: '#/components/schemas/StepStats'
+            - type: "null"
+        saving:
+          anyOf:
+            - $ref: '#/components/schemas/StepStats'
+            - type: "null"
+        stopping:
+          anyOf:
+            - $ref: '#/components/schemas/StepStats'
+            - type: "null"
       type: object
     ChecksumRequest:
       properties:
@@ -3652,7 +3673,11 @@ components:
           type: string
         code:
           type: string
+        detail:
+          type: string
         message:
+          type: string
+        subject:
           type: string
       type: object
     Estimate:
@@ -4023,6 +4048,8 @@ components:
           type: string
         verified:
           $ref: '#/components/schemas/core.Verification'
+        wait:
+          $ref: '#/components/schemas/core.Wait'
         waiting:
           type: string
         wanted_mode:
@@ -4319,6 +4346,23 @@ components:
           type: string
         why:
           type: string
+      type: object
+    LegacyVirtio:
+      properties:
+        kept:
+          items:
+            $ref: '#/components/schemas/LeftOut'
+          type:
+            - array
+            - "null"
+        offer:
+          items:
+            $ref: '#/components/schemas/Change'
+          type:
+            - array
+            - "null"
+        windows:
+          type: boolean
       type: object
     Load:
       properties:
@@ -5202,6 +5246,8 @@ components:
           type: string
         verified:
           $ref: '#/components/schemas/core.Verification'
+        wait:
+          $ref: '#/components/schemas/core.Wait'
         waiting:
           type: string
         wanted_mode:
@@ -5700,6 +5746,8 @@ components:
             - type: "null"
         session:
           type: boolean
+        steps:
+          $ref: '#/components/schemas/CheckpointSteps'
         stood_percent:
           type: number
         sync_limit_bytes_per_s:
@@ -5801,9 +5849,22 @@ components:
         warning:
           type: string
       type: object
+    StepStats:
+      properties:
+        count:
+          type: integer
+        ms_p50:
+          type: number
+        ms_p99:
+          type: number
+        total_ms:
+          type: number
+      type: object
     TuneRequest:
       properties:
         cpu:
+          type: boolean
+        legacy_virtio:
           type: boolean
         undo:
           type: boolean
@@ -5838,6 +5899,10 @@ components:
           type:
             - array
             - "null"
+        legacy_virtio:
+          anyOf:
+            - $ref: '#/components/schemas/LegacyVirtio'
+            - type: "null"
         next_start:
           type: boolean
         node:
@@ -6111,6 +6176,8 @@ components:
         time:
           format: date-time
           type: string
+        trigger:
+          $ref: '#/components/schemas/core.Trigger'
         verification:
           anyOf:
             - $ref: '#/components/schemas/core.Verification'
@@ -6137,6 +6204,8 @@ components:
           type: string
         survives:
           type: boolean
+        unaffected:
+          type: boolean
       type: object
     core.Event:
       properties:
@@ -6162,6 +6231,18 @@ components:
         time:
           format: date-time
           type: string
+        trigger:
+          $ref: '#/components/schemas/core.Trigger'
+      type: object
+    core.Evidence:
+      properties:
+        code:
+          description: 'Known values: guest-io-error, io-error, no-inodes, probes-lost.'
+          type: string
+        file:
+          type: string
+        recurred:
+          type: boolean
       type: object
     core.Explanation:
       properties:
@@ -6217,6 +6298,8 @@ components:
           type:
             - array
             - "null"
+        wait:
+          $ref: '#/components/schemas/core.Wait'
       type: object
     core.GuestDeath:
       properties:
@@ -6436,6 +6519,8 @@ components:
             - "null"
         device:
           type: string
+        evidence:
+          $ref: '#/components/schemas/core.Evidence'
         guests:
           items:
             type: string
@@ -6496,6 +6581,8 @@ components:
           type:
             - array
             - "null"
+        evidence:
+          $ref: '#/components/schemas/core.Evidence'
         guests:
           items:
             type: string
@@ -7011,6 +7098,8 @@ components:
       type: object
     core.Shortage:
       properties:
+        failed_part:
+          type: boolean
         guests:
           items:
             type: string
@@ -7051,6 +7140,16 @@ components:
         unclean:
           type: boolean
       type: object
+    core.Trigger:
+      properties:
+        kind:
+          description: 'Known values: io-error, other, planned, silence.'
+          type: string
+        silence_ns:
+          description: Nanoseconds.
+          format: int64
+          type: integer
+      type: object
     core.Unfit:
       properties:
         node:
@@ -7085,6 +7184,20 @@ components:
           format: date-time
           type: string
       type: object
+    core.Wait:
+      properties:
+        code:
+          description: 'Known values: backup-dead, backup-drained, backup-starting, backup-unheard, backup-unreachable, both-hosts-down, common-fault, daemon, dependency, final-writes, heartbeat, host, leader-isolated, lease, no-backup, no-host, no-live-move, not-committed, not-declared-dead, only-copy, operator, reboot-delay, refused, released, replica-lost, rescue-off, retry, suspended.'
+          type: string
+        for:
+          type: string
+        host:
+          type: string
+        part:
+          type: string
+        why:
+          type: string
+      type: object
     finding.Finding:
       properties:
         advice:
@@ -7109,6 +7222,8 @@ components:
         degrades:
           type: boolean
         device:
+          type: string
+        fault:
           type: string
         guest:
           type: string
