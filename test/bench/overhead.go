@@ -21,9 +21,9 @@ var (
 	extraRounds    = flag.Int("extra-rounds", 6,
 		"section overhead: the most rounds with slow links, disk writes and large TCP buffers")
 	overheadSeconds = flag.Int("seconds", 2,
-		"section overhead: duration of each workload after its warm-up, except for wrk")
+		"section overhead: duration of each workload after its warm-up, except for wrk and pgbench")
 	wrkSeconds    = flag.Int("wrk-seconds", 3, "section overhead: least duration of the rows nginx_8 and nginx_64")
-	overheadLimit = flag.Duration("time-limit", 22*time.Minute,
+	overheadLimit = flag.Duration("time-limit", 0,
 		"section overhead: repeat no row after this time, which includes the boots; 0 for no limit")
 )
 

@@ -4,16 +4,22 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/hamgr/hamgr/test/bench/internal/load"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// pgbenchWarmUp is the time in which the server starts its processes and fills their caches, in seconds.
-const pgbenchWarmUp = 3
+const (
+	// pgbenchWarmUp is the time in which the server starts its processes and fills their caches, in seconds.
+	pgbenchWarmUp = 8
+	// pgbenchLeast is the shortest measurement, because one transaction of a protected guest can take over a second.
+	pgbenchLeast = 8 * time.Second
+)
 
 func pgbench(ctx context.Context, bed *testbed.Bed, c load.Client) (sample, error) {
+	c.Duration = max(c.Duration, pgbenchLeast)
 	// Connecting to a slow guest takes seconds, which -T would include. So head ends pgbench after enough reports.
 	const bannerLines = 2
 	command := fmt.Sprintf("env --default-signal=PIPE PGSSLMODE=disable /opt/debian/pgbench -n -f /tmp/transfer.sql "+
