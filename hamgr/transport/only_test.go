@@ -24,10 +24,10 @@ var elsewhere = map[string]string{
 
 	"../../cmd/hamgr-dhcp": "it is no part of a node: it answers DHCP clients, and its own command on this host",
 
-	"../../cmd/hamgr/nbd.go": "it serves a backup program on a unix socket that only its user can open",
+	"../../cmd/hamgr/internal/backup/nbd.go": "it serves a backup program on a unix socket that only its user can open",
 
-	"../../cmd/internal/command/consolelisten.go": "it serves VNC viewers of this machine, on loopback or a unix socket",
-	"../../cmd/internal/command/localserver.go":   "it serves browsers and monitors of this machine, which have no certificate",
+	"../../cmd/internal/command/console/consolelisten.go": "it serves VNC viewers of this machine, on loopback or a unix socket",
+	"../../cmd/internal/command/localserver.go":           "it serves browsers and monitors of this machine, which have no certificate",
 }
 
 // connects are the functions and types outside this package that listen or dial.

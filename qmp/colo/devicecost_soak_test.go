@@ -125,7 +125,7 @@ func startTimedGuest(t *testing.T, args string) *timedGuest {
 	g := &timedGuest{args: args, log: filepath.Join(t.TempDir(), "log")}
 	console := g.log + ".firmware"
 	args += " -chardev file,id=console,path=" + console + " -device isa-debugcon,iobase=0x402,chardev=console"
-	g.start(t, ctx, append([]string{qemu, "-accel", accel, "-m", "128", "-nodefaults", "-no-user-config",
+	g.start(ctx, t, append([]string{qemu, "-accel", accel, "-m", "128", "-nodefaults", "-no-user-config",
 		"-display", "none", "-msg", "timestamp=on", "-D", g.log}, strings.Fields(args)...))
 	check.Must(t, wait.Until(g.Ctx, 20*time.Millisecond, func() bool {
 		text, _ := os.ReadFile(console)

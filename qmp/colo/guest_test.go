@@ -103,12 +103,12 @@ func bootGuest(t *testing.T, ctx context.Context, more ...string) *guest {
 	}
 	args := append([]string{path, "-accel", accel, "-m", strconv.Itoa(guestMemory >> 20), "-nodefaults", "-no-user-config",
 		"-display", "none", "-boot", "a", "-drive", "if=floppy,format=raw,readonly=on,file=" + floppy}, more...)
-	g.start(t, ctx, args)
+	g.start(ctx, t, args)
 	return g
 }
 
 // start runs QEMU until the end of the test, and connects to its monitor.
-func (g *guest) start(t *testing.T, ctx context.Context, args []string) {
+func (g *guest) start(ctx context.Context, t *testing.T, args []string) {
 	t.Helper()
 	var err error
 	if g.Process, err = qmp.StartProcess(ctx, args); err != nil {
