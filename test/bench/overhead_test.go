@@ -43,6 +43,8 @@ func (f *fakeGuests) turn(_ context.Context, v variant, _ workload, round int) (
 func (f *fakeGuests) remove(_ context.Context, v variant) error { return f.call("-" + v.name) }
 
 func TestScheduleOfTurns(t *testing.T) {
+	defer func(limit time.Duration) { *overheadLimit = limit }(*overheadLimit)
+	*overheadLimit = 22 * time.Minute
 	defer func(all, extra int) { *overheadRounds, *extraRounds = all, extra }(*overheadRounds, *extraRounds)
 	*overheadRounds, *extraRounds = 5, 1
 	const fiveTurns = "lean:1 lean:2 lean:3 lean:4 lean:5"
