@@ -86,6 +86,10 @@ soak: test-deps ## run the slow and randomized tests, the stalest first; logs go
 	@$(GO) build -o $(OUT)/bin/soak ./test/soak
 	@env -u MAKEFLAGS -u ONLY -u ARGS $(OUT)/bin/soak -for $(FOR) -only '$(value ONLY)' $(if $(filter 1,$(ONCE)),-once) $(ARGS)
 
+release-check: test-deps ## run the soak jobs that a release must pass, or continue with them; takes hours (ONLY=regexp SINCE=commit ARGS=flags)
+	@$(GO) build -o $(OUT)/bin/soak ./test/soak
+	@env -u MAKEFLAGS -u ONLY -u ARGS $(OUT)/bin/soak -release -only '$(value ONLY)' -since '$(SINCE)' $(ARGS)
+
 mutate: deps ## break changed lines, and list what the tests miss (SINCE=commit ONLY=paths FOR=30m RUN=tests MATCH=regexp SEED=n COUNT=30)
 	@$(GO) build -o $(OUT)/bin/mutate ./test/mutate
 	@$(OUT)/bin/mutate -for $(FOR) $(if $(SINCE),-since $(SINCE)) $(if $(SEED),-seed $(SEED)) $(if $(COUNT),-count $(COUNT)) -run '$(value RUN)' -match '$(value MATCH)' $(ONLY)
@@ -135,8 +139,9 @@ test-unit: ## run the unit tests; needs no root and installs nothing
 	  { echo 'make test-unit needs gcc, pkg-config and libvirt-dev; install them, or run "make deps" as root'; exit 1; }
 	$(GO) test -short -vet=off $(patsubst %,./%/...,$(filter-out test,$(SOURCES)))
 
-reference: ## regenerate docs/reference from the code
+reference: ## regenerate docs/reference from the code, and the results in docs/tested.md
 	$(GO) run ./test/surface -reference
+	$(GO) run ./test/soak -page
 
 # The linter ignores code that is older than BASELINE, the first release. A shallow clone fetches that commit.
 # The newest release is named in test/internal/release.
@@ -164,4 +169,4 @@ test-deps:
 clean: ## remove out/
 	rm -rf $(OUT)
 
-.PHONY: help build package package-host client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-walkthrough test-versions lint deps lab-deps test-deps clean
+.PHONY: help build package package-host client demo demo-scale lab bench sim chaos lifecycle soak release-check mutate test test-unit reference test-install test-reboot test-walkthrough test-versions lint deps lab-deps test-deps clean

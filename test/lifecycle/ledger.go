@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 	"github.com/hamgr/hamgr/test/netspace"
 )
 
@@ -75,7 +76,9 @@ func counterValue(n int) string {
 
 // load sets the guest's load again, because it may have rebooted.
 func (c *cluster) load(ctx context.Context, g *guest) error {
-	if err := c.ask(ctx, g, "/disk?writes_per_s=2", new(any)); err != nil || !g.large {
+	const writes = "/disk?writes_per_s=2"
+	runnotes.Addf("load: %s", writes)
+	if err := c.ask(ctx, g, writes, new(any)); err != nil || !g.large {
 		return err
 	}
 	return c.bed.LoadLarge(ctx, g.addr, c.large)

@@ -74,7 +74,7 @@ func TestRecordForgetsRemovedJobs(t *testing.T) {
 	a, b, removed := &job{name: "a"}, &job{name: "b"}, &job{name: "removed"}
 	s := soak{tree: newRepository(t), suite: []*job{a, b}}
 	for _, j := range []*job{a, removed, b} {
-		check.Must(t, s.recordPass(j, someCommit))
+		check.Must(t, s.recordRun(j, entry{commit: someCommit}))
 	}
 
 	r, err := readRecord(s.recordPath())

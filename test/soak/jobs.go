@@ -139,8 +139,9 @@ func kvmTest(name string) *job {
 }
 
 // raceTests tolerates skipped tests, because -short is meant to skip those that start a lab.
-func raceTests(pkg string) *job {
-	j := goTest("race", "race "+pkg, tags, "-race", "-short", "-count=1", "-timeout=15m", pkg)
+func raceTests(packages ...string) *job {
+	args := append([]string{tags, "-race", "-short", "-count=1", "-timeout=15m"}, packages...)
+	j := goTest("race", "race "+strings.Join(packages, " "), args...)
 	j.verify = somePassed
 	return j
 }

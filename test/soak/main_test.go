@@ -31,7 +31,7 @@ func TestOnceKeepsTheLatestLog(t *testing.T) {
 			t.Errorf("got the files %q, want %q", got, want)
 		}
 	}
-	check.Must(t, updateRecord(s.recordPath(), func(r record) { r["make chaos"] = pass{someCommit, "2026-01-01"} }))
+	check.Must(t, updateRecord(s.recordPath(), func(r record) { r["make chaos"] = somePass }))
 
 	for range 2 {
 		err, out := once(), printed.String()

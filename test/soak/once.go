@@ -28,6 +28,7 @@ func (s *soak) onceLog(j *job, p progress) string {
 
 // remaining returns the jobs that have not passed on the current code, the stalest first, and then the cheapest. Jobs
 // whose latest run failed come last, so that they cannot keep an often interrupted soak from reaching the others.
+// Apart from that, the release check keeps its order.
 func (s *soak) remaining(ctx context.Context, jobs []*job) ([]*job, error) {
 	staleness, err := s.staleness(ctx, jobs)
 	if err != nil {
@@ -43,11 +44,20 @@ func (s *soak) remaining(ctx context.Context, jobs []*job) ([]*job, error) {
 		}
 	}
 
+	accepted := 0
+	if s.since != "" {
+		if accepted, err = s.tree.distance(ctx, s.since); err != nil {
+			return nil, fmt.Errorf("SINCE=%s: %w", s.since, err)
+		}
+	}
 	left := slices.Clone(jobs)
 	if _, err := s.tree.commit(ctx); err == nil && !s.again {
-		left = slices.DeleteFunc(left, func(j *job) bool { return staleness[j] == 0 && state[j] != failed })
+		left = slices.DeleteFunc(left, func(j *job) bool { return staleness[j] <= accepted && state[j] != failed })
 	}
 	slices.SortStableFunc(left, func(a, b *job) int {
+		if s.release {
+			return cmp.Compare(state[a], state[b])
+		}
 		return cmp.Or(cmp.Compare(state[a], state[b]), cmp.Compare(staleness[b], staleness[a]),
 			cmp.Compare(a.cost, b.cost))
 	})
@@ -102,6 +112,7 @@ func (s *soak) runFirst(ctx context.Context, jobs []*job) (*job, progress, error
 		return j, passed, nil
 	}
 
+	fmt.Fprintf(s.to, "running %s; see %s\n", j.name, s.onceLog(j, pending))
 	result, err := s.attempt(ctx, j, s.onceLog(j, pending), s.onceLog(j, failed))
 	if err != nil || result != passed {
 		return j, result, err

@@ -13,13 +13,15 @@ import (
 
 const someCommit = "0123456789abcdef0123456789abcdef01234567"
 
+var somePass = entry{commit: someCommit, date: "2026-01-02", release: newestRelease}
+
 func TestConcurrentUpdatesAreAllKept(t *testing.T) {
 	const writers = 20
-	path := filepath.Join(t.TempDir(), "passed.txt")
+	path := filepath.Join(t.TempDir(), "results.txt")
 	var group sync.WaitGroup
 	for i := range writers {
 		group.Go(func() {
-			err := updateRecord(path, func(r record) { r[fmt.Sprint("make job ", i)] = pass{someCommit, "2026-01-02"} })
+			err := updateRecord(path, func(r record) { r[fmt.Sprint("make job ", i)] = somePass })
 			if err != nil {
 				t.Error(err)
 			}
@@ -36,11 +38,11 @@ func TestConcurrentUpdatesAreAllKept(t *testing.T) {
 
 func TestDamagedRecordIsNotOverwritten(t *testing.T) {
 	const damaged = recordHeader + "<<<<<<< HEAD\n"
-	path := filepath.Join(t.TempDir(), "passed.txt")
+	path := filepath.Join(t.TempDir(), "results.txt")
 	check.Must(t, os.WriteFile(path, []byte(damaged), 0o644))
 
 	err := updateRecord(path, func(record) {})
-	if want := "passed.txt:3"; err == nil || !strings.Contains(err.Error(), want) {
+	if want := "results.txt:3"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got error %v, want one about %s", err, want)
 	}
 	if got, _ := os.ReadFile(path); string(got) != damaged {

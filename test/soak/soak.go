@@ -14,19 +14,22 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 	"github.com/hamgr/hamgr/test/procgroup"
 )
 
 // soak is what was run so far.
 type soak struct {
-	tree   worktree
-	suite  []*job // all jobs that exist
-	jobs   []*job // the selected jobs
-	again  bool   // whether once repeats jobs that have passed on the current code
-	out    string
-	to     io.Writer
-	runs   int
-	failed []failure
+	tree    worktree
+	suite   []*job // all jobs that exist
+	jobs    []*job // the selected jobs
+	again   bool   // whether once repeats jobs that have passed on the current code
+	release bool   // whether this is the release check
+	since   string // if set, once also omits the jobs that have passed at this commit or later
+	out     string
+	to      io.Writer
+	runs    int
+	failed  []failure
 }
 
 // failure is a run that failed.
@@ -83,14 +86,14 @@ func (s *soak) next() *job {
 }
 
 // attempt runs a job with its output in log, which it renames to failedLog if the job fails. A job that is cut off by
-// the end of the soak has neither passed nor failed, even if it exits successfully. The error is set only if a pass
+// the end of the soak has neither passed nor failed, even if it exits successfully. The error is set only if a result
 // could not be written to the record.
 func (s *soak) attempt(ctx context.Context, j *job, log, failedLog string) (progress, error) {
 	s.runs++
 	args := j.args(rand.Uint32())
 	testedCommit := s.watchTree(ctx)
 	began := time.Now()
-	err := logged(ctx, j, log, args)
+	notes, err := logged(ctx, j, log, args)
 	took := time.Since(began)
 	j.runs++
 	j.time += took
@@ -105,22 +108,36 @@ func (s *soak) attempt(ctx context.Context, j *job, log, failedLog string) (prog
 		s.keep(j, failedLog)
 	}
 	fmt.Fprintf(s.to, "%s %6.0f s  %s: %s\n", began.Format(time.TimeOnly), took.Seconds(), j.name, outcome)
-	if result != passed {
+	if result == pending {
 		return result, nil
 	}
 
 	commit, err := testedCommit()
 	if err != nil {
-		fmt.Fprintln(s.to, "  this pass is not recorded:", err)
-		return passed, nil
+		fmt.Fprintln(s.to, "  this result is not recorded:", err)
+		return result, nil
 	}
-	return passed, s.recordPass(j, commit)
+	notes = append(describeRun(j, args, took), notes...)
+	return result, s.recordRun(j, entry{commit: commit, failed: result == failed, notes: notes})
 }
 
 // buildTime is added to a job's limit, so that a hung test can print its goroutines before it is terminated.
 const buildTime = 10 * time.Minute
 
-func logged(ctx context.Context, j *job, log string, args []string) error {
+// logged runs a job, and returns the notes that it has left.
+func logged(ctx context.Context, j *job, log string, args []string) ([]string, error) {
+	f, err := os.CreateTemp("", "soak-notes-")
+	if err != nil {
+		return nil, err
+	}
+	f.Close()
+	defer os.Remove(f.Name())
+	err = execute(ctx, j, log, append([]string{"env", runnotes.Variable + "=" + f.Name()}, args...))
+	notes, readErr := runnotes.Read(f.Name())
+	return notes, errors.Join(err, readErr)
+}
+
+func execute(ctx context.Context, j *job, log string, args []string) error {
 	ctx, cancel := context.WithTimeout(ctx, j.cost.limit()+buildTime)
 	defer cancel()
 	f, err := os.Create(log)
@@ -193,7 +210,7 @@ func quoted(args []string) string {
 	words := slices.Clone(args)
 	for i, w := range words {
 		if strings.ContainsAny(w, "^$ ()|") {
-			words[i] = "'" + w + "'"
+			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
 		}
 	}
 	return strings.Join(words, " ")

@@ -16,10 +16,10 @@ func TestTimedSoakStartsWithStalestJobs(t *testing.T) {
 		s.suite = append(s.suite, &job{name: name})
 	}
 	s.suite[4].cost = onEmulatedKVM
-	check.Must(t, s.recordPass(s.suite[1], someCommit))
-	check.Must(t, s.recordPass(s.suite[2], shell(t, s.tree, "git rev-parse HEAD")))
+	check.Must(t, s.recordRun(s.suite[1], entry{commit: someCommit}))
+	check.Must(t, s.recordRun(s.suite[2], entry{commit: shell(t, s.tree, "git rev-parse HEAD")}))
 	shell(t, s.tree, "echo more >>code && git commit -qam second")
-	check.Must(t, s.recordPass(s.suite[3], shell(t, s.tree, "git rev-parse HEAD")))
+	check.Must(t, s.recordRun(s.suite[3], entry{commit: shell(t, s.tree, "git rev-parse HEAD")}))
 
 	s.jobs = s.suite
 	check.Must(t, s.order(t.Context(), time.Hour))

@@ -12,14 +12,17 @@ import (
 // worktree is the top directory of the Git working tree whose code is tested.
 type worktree string
 
-// allButRecord selects every file except the record and its temporary copy, which change while the code does not.
-const allButRecord = ":(exclude)" + recordFile + "*"
+// These pathspecs omit the files that a soak writes, and their temporary copies.
+const (
+	allButRecord = ":(exclude)" + recordFile + "*"
+	allButPage   = ":(exclude)" + statusPage + "*"
+)
 
 var errModified = errors.New("the working tree is modified")
 
 // commit returns the commit that is checked out. It fails if a file was changed or added since.
 func (w worktree) commit(ctx context.Context) (string, error) {
-	changes, err := w.git(ctx, "status", "--porcelain", "--untracked-files=all", "--", allButRecord)
+	changes, err := w.git(ctx, "status", "--porcelain", "--untracked-files=all", "--", allButRecord, allButPage)
 	if err != nil {
 		return "", err
 	}
@@ -31,9 +34,9 @@ func (w worktree) commit(ctx context.Context) (string, error) {
 }
 
 // distance returns the number of commits between the given one and the one that is checked out. Commits that change
-// only the record are not counted.
+// only the record or the status page are not counted.
 func (w worktree) distance(ctx context.Context, commit string) (int, error) {
-	count, err := w.git(ctx, "rev-list", "--count", commit+"...HEAD", "--", allButRecord)
+	count, err := w.git(ctx, "rev-list", "--count", commit+"...HEAD", "--", allButRecord, allButPage)
 	if err != nil {
 		return 0, err
 	}

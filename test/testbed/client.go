@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/test/guest/client"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 	"github.com/hamgr/hamgr/test/netspace"
 )
 
@@ -32,6 +33,7 @@ func (b *Bed) StartClient(ctx context.Context, interval time.Duration, seed uint
 
 // StartClientOf is StartClient for the guest at another address.
 func (b *Bed) StartClientOf(ctx context.Context, addr string, interval time.Duration, seed uint64) *Client {
+	runnotes.Addf("load: a request every %v", interval)
 	ctx, stop := context.WithCancel(ctx)
 	c := &Client{stop: stop, done: make(chan struct{})}
 	go func() {

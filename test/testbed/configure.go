@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -24,6 +25,9 @@ func configure(dir string, o Options) error {
 		text += slowHosts
 	} else if o.Kind != lab.KVM && input.ProbeESP() != nil { // The hosts use this machine's kernel.
 		text += "encrypt_input: false\n"
+	}
+	if !o.Empty {
+		runnotes.AddTimeouts(text)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/internal/driver"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -266,6 +267,7 @@ func (b *Bed) FillDatabase(ctx context.Context) error {
 
 // Pgbench returns a command for the client host that runs pgbench with the given number of clients and seconds.
 func Pgbench(clients, seconds int) string {
+	runnotes.Addf("load: pgbench with %d clients", clients)
 	return fmt.Sprintf("/opt/debian/pgbench -n -h %s -U postgres -c %d -T %d bench 2>&1", lab.DebianIP, clients, seconds)
 }
 

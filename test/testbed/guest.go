@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -61,6 +62,7 @@ func (b *Bed) WriteDomain(g image.Guest) error {
 	if b.devKVM {
 		g.Type = "kvm"
 	}
+	runnotes.Addf("guest: %s, %d MiB, %d disks", g.Name, g.MemoryMiB, len(g.Disks))
 	xml, err := g.XML()
 	if err != nil {
 		return err

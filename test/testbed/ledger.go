@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 )
 
 const (
@@ -39,6 +41,9 @@ func (b *Bed) ask(ctx context.Context, addr, path string, out any) error {
 }
 
 func (b *Bed) askWithin(ctx context.Context, limit time.Duration, addr, path string, out any) error {
+	if strings.Contains(path, "_per_s=") {
+		runnotes.Addf("load: %s", path)
+	}
 	ctx, cancel := context.WithTimeout(ctx, b.patience*limit)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:%d%s", addr, ledgerPort, path), nil)

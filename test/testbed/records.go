@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 )
 
 // Records are what a guest writes to its disks, one after another, for a client that waits for each.
@@ -25,6 +26,7 @@ type Records struct {
 
 // Record begins to ask the guest at addr for records. Stop is due.
 func (b *Bed) Record(addr string) *Records {
+	runnotes.Addf("load: one flushed record after another")
 	ctx, cancel := context.WithCancel(context.Background())
 	r, done := &Records{bed: b, addr: addr}, make(chan struct{})
 	r.end = func() { cancel(); <-done }

@@ -13,6 +13,7 @@
 package testbed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/test/internal/driver"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 	"github.com/hamgr/hamgr/test/internal/storageserver"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -142,6 +144,8 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 	case lab.KVM:
 		b.patience = 2 * lab.Slow
 	}
+	runnotes.Addf("hosts: %d of kind %s; the factor for the test's waits is %d",
+		o.Hosts, cmp.Or(o.Kind, lab.Container), int(b.patience))
 	voters := 1
 	if o.Hosts >= 3 {
 		voters = min((o.Hosts-1)|1, 5) // an odd number

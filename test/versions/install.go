@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 )
 
 // shared is a directory that the client and all hosts share. In the testbed's directory, it is called "guest".
@@ -48,6 +49,7 @@ const inventory = `hamgr:
 // installWithAnsible runs the commands of README.md on the client, which has the same release as the hosts.
 func (s *scenario) installWithAnsible(ctx context.Context) error {
 	hasESP := input.ProbeESP() == nil // The hosts use this machine's kernel.
+	runnotes.AddTimeouts(inventory)
 	hosts := fmt.Appendf(nil, inventory, hasESP)
 	if err := os.WriteFile(filepath.Join(s.Out, "guest", "hosts.yml"), hosts, 0o644); err != nil {
 		return err
@@ -79,6 +81,7 @@ func (s *scenario) ansible(ctx context.Context, command string) (string, error) 
 
 // installByHand installs hamgr on emulated machines, where a playbook would take longer than the rest of the test.
 func (s *scenario) installByHand(ctx context.Context) error {
+	runnotes.AddTimeouts("")
 	for _, h := range s.Nodes() {
 		command := "hamgr cluster init --addr " + s.Host(h).IP
 		if h != "h1" {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -39,11 +40,13 @@ func (u *user) copyPackage(context.Context) error {
 // adaptSettings is the only action that is not on the page. The hosts share this machine's processors, and its kernel,
 // which may lack IPsec.
 func (u *user) adaptSettings(ctx context.Context) error {
-	return u.onEachHost(ctx, fmt.Sprintf(`cat >> /etc/hamgr/hamgr.yaml <<END
+	script := fmt.Sprintf(`cat >> /etc/hamgr/hamgr.yaml <<END
 heartbeat: {interval: 100ms, timeout: 1s, second_path_timeout: 4s}
 election_timeout: 1s
 encrypt_input: %v
-END`, input.ProbeESP() == nil))
+END`, input.ProbeESP() == nil)
+	runnotes.AddTimeouts(script)
+	return u.onEachHost(ctx, script)
 }
 
 func (u *user) checkHosts(ctx context.Context) error { return u.onEachHost(ctx, "hamgr check") }

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// releaseList names the jobs of the release check, the most important first.
+var releaseList = []string{
+	"make test-versions ONLY=13-kvm",
+	"TestDisk ./test/testbed on KVM",
+	"TestQEMUKilled ./test/testbed on KVM",
+	"TestAgentKilled ./test/testbed on KVM",
+	"TestDrain ./test/testbed on KVM",
+	"TestSharedDisk ./test/testbed on KVM",
+	"TestCPUsAndQueues ./test/testbed on KVM",
+	"TestDisksStayInTheirPoolsWithAppArmor ./test/testbed",
+	"make test-walkthrough",
+	"make test-versions ONLY=qemu-update",
+
+	"TestDebianOutlivesSwitchAndHost ./test/testbed", // PostgreSQL in buffer mode
+	"TestPostgresRestarted ./test/testbed",
+	"TestWindowsHardware ./test/testbed",
+	"TestUEFIVariablesAreCheckpointed ./test/testbed",
+	"TestUEFIRestarted ./test/testbed",
+	"TestOrdinaryGuest ./test/testbed",
+
+	"TestGuestOnNFS ./test/testbed",
+	"TestGuestOnCeph ./test/testbed",
+	"TestRackLosesPower ./test/testbed",
+	"TestManagementSwitchWithESP ./test/testbed",
+
+	"make chaos GUESTS=3",
+	"make lifecycle",
+	"TestUpgradeKeepsAll ./test/testbed",
+
+	"race",
+	"fuzz",
+}
+
+// releaseOnlyJobs returns the jobs that an ordinary soak omits, because it runs their parts one by one.
+func releaseOnlyJobs(ordinary []*job) []*job {
+	var folders, fuzzers []string
+	for _, j := range ordinary {
+		switch j.kind {
+		case "race":
+			folders = append(folders, strings.TrimPrefix(j.name, "race "))
+		case "fuzz":
+			fuzzers = append(fuzzers, quoted(j.args(0))+" || status=1\n")
+		}
+	}
+
+	race := raceTests(folders...)
+	race.name, race.cost = "race", wholeSuite
+	fuzz := &job{name: "fuzz", kind: "fuzz", cost: wholeSuite, verify: allPassed, args: func(uint32) []string {
+		return []string{"sh", "-c", "status=0\n" + strings.Join(fuzzers, "") + "exit $status"}
+	}}
+	chaos := campaign{target: "chaos GUESTS=3", brief: "RUNS=10 ARGS=-writes=20"}.job(brief)
+	chaos.cost = slowedDown
+	return []*job{race, fuzz, chaos}
+}
+
+// releaseJobs returns the jobs of releaseList in its order.
+func releaseJobs(suite []*job) ([]*job, error) {
+	var list []*job
+	for _, name := range releaseList {
+		i := slices.IndexFunc(suite, func(j *job) bool { return j.name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("the release check lists the job %q, which does not exist", name)
+		}
+		list = append(list, suite[i])
+	}
+	return list, nil
+}
+
+// checkRelease runs the selected jobs once. It refuses a modified working tree, on which hours of results would not be
+// recorded.
+func (s *soak) checkRelease(ctx context.Context) error {
+	if _, err := s.tree.commit(ctx); err != nil {
+		return fmt.Errorf("the release check needs committed code: %w", err)
+	}
+	return s.once(ctx)
+}
