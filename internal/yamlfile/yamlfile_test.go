@@ -86,6 +86,26 @@ func TestDecode(t *testing.T) {
 	}
 }
 
+func TestDottedKey(t *testing.T) {
+	var file struct {
+		Heartbeat struct{ Timeout int }
+		Managers  map[string]int
+		Port      int
+	}
+	for key, hint := range map[string]string{
+		"heartbeat.timeout": "; write timeout on an indented line below heartbeat",
+		"managers.h1":       "; write h1 on an indented line below managers",
+		"heartbeat.":        "; do you mean heartbeat?",
+		"port.number":       "",
+		"unknown.timeout":   "",
+	} {
+		err := Decode([]byte(key+": 1"), &file)
+		if want := "there is no key " + key + hint; err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("got %v, want an error that ends with %q", err, want)
+		}
+	}
+}
+
 func repeat(n int, format string) string {
 	var text strings.Builder
 	for i := range n {
