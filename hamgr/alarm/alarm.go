@@ -231,7 +231,7 @@ const (
 	// Action: Check the storage of both hosts, then run `hamgr verify GUEST`. A clean result ends the alarm.
 	Mismatch = "hamgr.protection.mismatch"
 	// The last `hamgr backup` of the guest failed, or none has succeeded within the time set by `--overdue-after`.
-	// Action: Check `journalctl -u hamgr-backup@GUEST` on the host that makes the backups. A successful backup ends the alarm.
+	// Action: Check `journalctl -u 'hamgr-backup*'` on the hosts that make backups. A successful backup ends the alarm.
 	Backup = "hamgr.guest.backup"
 	// The host's configuration file is invalid, the host has lost its address, or a certificate is about to expire.
 	// hamgr keeps working in the meantime.

@@ -107,9 +107,9 @@ type Config struct {
 	// copies. Disable this only on a trusted network. Use the same value on every node.
 	EncryptInput bool `yaml:"encrypt_input"`
 
-	// LeaveFailedParts moves guests and replicas away from a failed disk or guest network, if another host is known to
-	// be better. If it is false, hamgr still reports these faults, but guests see their effects until you move them. Use
-	// the same value on all nodes.
+	// Move guests and replicas away from a failed disk or guest network, if another host is known to be better. If it
+	// is false, hamgr still reports these faults, but guests see their effects until you move them. Use the same value
+	// on every node.
 	LeaveFailedParts bool `yaml:"leave_failed_parts"`
 
 	// How long a manager waits for the leader before it starts an election. A higher value tolerates slower disks.

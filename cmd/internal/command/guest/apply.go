@@ -59,7 +59,7 @@ guest's copies have diverged or its replica may be the only usable copy.
 		"check the plan and show the differences, without changing anything")
 	c.Flags().BoolVar(&prune, "prune", false, "also unprotect guests that are not in the file")
 	c.Flags().DurationVar(&limit, "timeout", command.SyncTimeout,
-		"how long to wait for each guest; the default restarts while its copy runs, which continues in any case")
+		"how long to wait for each guest; the default is extended during a sync, which a timeout does not cancel")
 	return command.WithYesFlag(c)
 }
 

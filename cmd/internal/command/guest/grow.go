@@ -39,7 +39,7 @@ again, unless it has overlays on shared storage. Afterwards, grow the partition 
 	}
 
 	c.Flags().DurationVar(&job.timeout, "timeout", command.SyncTimeout,
-		"how long to wait for protection afterwards; the default restarts while a copy runs")
+		"how long to wait for protection afterwards; the default is extended during a sync")
 	return command.WithYesFlag(c)
 }
 

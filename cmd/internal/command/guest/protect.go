@@ -107,7 +107,7 @@ changed. Options that you omit keep their values, and the replica is kept unless
 		"protect the guest even if it is running from outdated disks; the newer disks are kept on their host")
 	f.BoolVar(&o.wait, "wait", true, "wait until the guest is protected")
 	f.DurationVar(&o.timeout, "timeout", command.SyncTimeout,
-		"how long to wait; the default restarts while the copy runs, which continues in any case")
+		"how long to wait; the default is extended during a sync, which a timeout does not cancel")
 	_ = c.RegisterFlagCompletionFunc("backup", a.CompleteNodes)
 	_ = c.RegisterFlagCompletionFunc("anti-affinity", a.CompleteGroups)
 	command.CompleteFlag(c, "mode", modes...)

@@ -76,7 +76,7 @@ block device or leave an external snapshot in place, both hosts read all data to
 	f.DurationVar(&job.period, "for", time.Hour,
 		"how long to suspend replication (at most 24h); with a command, a fallback in case hamgr solo is killed")
 	f.DurationVar(&job.timeout, "timeout", 10*time.Minute,
-		"how long to wait for protection after the command; the default restarts while a copy runs")
+		"how long to wait for protection after the command; the default is extended during a sync")
 	f.BoolVar(&force, "force", false, "give up the replica even if no host could hold a new one")
 	f.BoolVar(&job.ignoreOutdatedDisks, "ignore-outdated-disks", false,
 		"run the command even if it could see outdated disks")

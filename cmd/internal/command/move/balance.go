@@ -70,7 +70,7 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "only show what would move")
 	addNoSeedFlag(c, &options.noSeed)
 	c.Flags().DurationVar(&options.limit, "timeout", 2*command.SyncTimeout,
-		"how long to wait for each guest; the default restarts while a copy runs")
+		"how long to wait for each guest; the default is extended during a sync")
 	return command.WithYesFlag(c)
 }
 

@@ -129,7 +129,7 @@ limited to its plan, unless you pass --only-allowed or an --allow flag.`,
 		},
 	}
 	f := c.Flags()
-	f.DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait; the default restarts while a copy runs")
+	f.DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait; the default is extended during a sync")
 	f.BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
 	f.BoolVar(&await, "wait", true, "wait until the affected guests are protected again; off with --until-restart")
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be moved, without moving it")

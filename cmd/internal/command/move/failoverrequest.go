@@ -23,7 +23,7 @@ func (a *app) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 	}
 
 	c.Flags().DurationVar(&limit, "timeout", 30*time.Second,
-		"how long to wait for the guest to run; the default restarts while a copy runs")
+		"how long to wait for the guest to run; the default is extended during a sync")
 	return command.WithYesFlag(c)
 }
 
