@@ -1,0 +1,1 @@
+- {fault: hamgr-removed, on: other, guest: g1, which: 24, lasts: 8.593s}

@@ -1,0 +1,2 @@
+- {fault: boots-fail, on: backup, guest: g1, which: 17, lasts: 2.115s}
+- {after: 289ms, fault: qemu-killed, on: primary, guest: g1, which: 15}

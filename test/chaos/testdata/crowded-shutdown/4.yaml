@@ -1,0 +1,2 @@
+- {fault: defined-anew, on: primary, guest: g2, which: 54, lasts: 2.015s}
+- {after: 974ms, fault: shutdown, on: primary, guest: g2, which: 35, lasts: 5.377s}

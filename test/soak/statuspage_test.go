@@ -1,0 +1,55 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestStatusPageMatchesRecord(t *testing.T) {
+	p, err := readProof("../..")
+	check.Must(t, err)
+	page, err := os.ReadFile("../../" + statusPage)
+	check.Must(t, err)
+	for row := range strings.Lines(string(page)) {
+		if !strings.HasPrefix(row, "| ") || strings.HasSuffix(row, "| Result |\n") {
+			continue
+		}
+		want, err := p.fillIn(row)
+		check.Must(t, err)
+		switch {
+		case !resultCell.MatchString(row):
+			t.Errorf("this row does not end with Passes, Fails or Untested: %s", row)
+		case row != want:
+			t.Errorf("got %q, want %q; run make reference", row, want)
+		case strings.Contains(row, "| Fails") != strings.Contains(row, "Cause:"):
+			t.Errorf(`a row must contain "Cause:" if it fails, and only then: %s`, row)
+		}
+	}
+
+	for _, name := range releaseList {
+		if name = packageInName.ReplaceAllString(name, ""); !strings.Contains(string(page), "`"+name+"`") {
+			t.Errorf("%s has no row for %s, which is part of the release check", statusPage, name)
+		}
+	}
+}
+
+func TestFillIn(t *testing.T) {
+	p := proof{
+		jobs:   []*job{{name: "new"}, {name: "old"}, {name: "bad"}, {name: "never"}},
+		record: record{"new": somePass, "old": {release: "01234567"}, "bad": {release: "01234567", failed: true}},
+	}
+	for jobs, want := range map[string]verdict{
+		"": untested, "(`new`, `make test`) ": passes, "(`old`, `new`) ": untested, "(`never`) ": untested,
+		"(`bad`, `old`, `new`) ": fails,
+	} {
+		row := func(v verdict) string { return "| Fails over | `bad` | " + v.String() + " " + jobs + "|\n" }
+		for before := range fails + 1 {
+			if got, err := p.fillIn(row(before)); err != nil || got != row(want) {
+				t.Errorf("got %q and %v, want %q", got, err, row(want))
+			}
+		}
+	}
+}
