@@ -15,6 +15,7 @@ import (
 
 // Client runs in the client host's network, and checks each response of the guest.
 type Client struct {
+	limit   time.Duration // for More
 	stop    context.CancelFunc
 	done    chan struct{} // closed once the client has stopped and result is set
 	result  client.Result
@@ -35,7 +36,7 @@ func (b *Bed) StartClient(ctx context.Context, interval time.Duration, seed uint
 func (b *Bed) StartClientOf(ctx context.Context, addr string, interval time.Duration, seed uint64) *Client {
 	runnotes.Addf("load: a request every %v", interval)
 	ctx, stop := context.WithCancel(ctx)
-	c := &Client{stop: stop, done: make(chan struct{})}
+	c := &Client{limit: time.Duration(b.slow()) * 2 * time.Minute, stop: stop, done: make(chan struct{})}
 	go func() {
 		defer close(c.done)
 		c.result = client.Run(ctx, client.Options{
@@ -64,7 +65,7 @@ func (c *Client) Samples() []client.Sample {
 
 // More waits for the given number of further responses.
 func (c *Client) More(ctx context.Context, n int) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, c.limit)
 	defer cancel()
 	for want := len(c.Samples()) + n; len(c.Samples()) < want; {
 		select {

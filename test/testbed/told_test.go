@@ -47,7 +47,7 @@ func (r *told) ask(t *testing.T, path string) (s server.DiskState) {
 func (b *Bed) askAgain(t *testing.T, path string, answer any) {
 	t.Helper()
 	for end := time.Now().Add(b.patience * 4 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(t.Context(), answerTime)
+		ctx, cancel := context.WithTimeout(t.Context(), b.patience*answerTime)
 		err := b.ask(ctx, guestAddr, path, answer)
 		cancel()
 		if err == nil {
