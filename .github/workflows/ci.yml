@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # from the release workflow
 
 permissions:
   contents: read
@@ -17,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # The upgrade test and the linter need earlier releases.
           persist-credentials: false
@@ -36,7 +37,7 @@ jobs:
         if: failure()
         run: sudo find out -type f \( -name '*.log' -o -name '*.json' \) -print0 | sudo tar -czf logs.tar.gz --null -T -
 
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: failure()
         with:
           name: logs

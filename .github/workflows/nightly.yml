@@ -13,21 +13,21 @@ concurrency:
 
 jobs:
   # Runs the stalest soak jobs on Debian. One night is too short for all of them, so the record is carried over to the
-  # next night. To cite its passes in the manual, commit passed.txt from the artifact.
+  # next night. To cite its passes in the manual, commit results.txt from the artifact.
   soak:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # Staleness is counted in commits.
           persist-credentials: false
 
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache/restore@v5
         with:
-          path: test/soak/passed.txt
-          key: soak-${{ hashFiles('test/soak/passed.txt') }}-${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: soak-${{ hashFiles('test/soak/passed.txt') }}-
+          path: test/soak/results.txt
+          key: soak-${{ hashFiles('test/soak/results.txt') }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: soak-${{ hashFiles('test/soak/results.txt') }}-
         id: record
 
       - name: Run make soak on Debian
@@ -39,22 +39,22 @@ jobs:
             golang:1.26-bookworm \
             sh -c 'git config --global --add safe.directory /src && make test-deps soak FOR=5h'
 
-      - uses: actions/cache/save@v4
+      - uses: actions/cache/save@v5
         if: ${{ !cancelled() }}
         with:
-          path: test/soak/passed.txt
+          path: test/soak/results.txt
           key: ${{ steps.record.outputs.cache-primary-key }}
 
       - name: Collect logs
         if: ${{ !cancelled() }}
         run: sudo find out -type f \( -name '*.log' -o -name '*.json' \) -print0 | sudo tar -czf logs.tar.gz --null -T -
 
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:
           name: soak
           path: |
-            test/soak/passed.txt
+            test/soak/results.txt
             logs.tar.gz
 
   # Runs the README's commands directly on Ubuntu, with the runner's KVM.
@@ -62,12 +62,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # The upgrade test needs earlier releases.
           persist-credentials: false
 
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
           cache: false
@@ -91,10 +91,10 @@ jobs:
         if: ${{ !cancelled() }}
         run: sudo find out -type f \( -name '*.log' -o -name '*.json' -o -name '*.failed' \) -print0 | sudo tar -czf logs.tar.gz --null -T -
 
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:
           name: ubuntu
           path: |
-            test/soak/passed.txt
+            test/soak/results.txt
             logs.tar.gz
