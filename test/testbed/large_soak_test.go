@@ -9,10 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/config"
+	poll "github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/internal/large"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -92,7 +94,9 @@ func exerciseLarge(t *testing.T, b *Bed, size large.Size, limits largeLimits) {
 	must(t, err)
 	g.SyncLimit += limits.extraSync
 	measure := func(name string, run func(context.Context) (Step, error)) (Step, bool) {
+		endControl := watchMachine(ctx)
 		s, err := run(ctx)
+		t.Logf("%s: the machine itself stalled for up to %v", name, endControl().Round(time.Millisecond))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			return s, false
@@ -125,6 +129,25 @@ func exerciseLarge(t *testing.T, b *Bed, size large.Size, limits largeLimits) {
 	after, err := b.AwaitFootprints(ctx, before)
 	t.Logf("the daemons held %v, and now hold %v", before, after)
 	must(t, err)
+}
+
+// watchMachine is the control for a client's waits. The function that it returns reports the longest delay of a timer
+// that does not depend on hamgr or the guest.
+func watchMachine(ctx context.Context) (end func() time.Duration) {
+	const tick = 20 * time.Millisecond
+	ctx, cancel := context.WithCancel(ctx)
+	var longest time.Duration
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for began := time.Now(); poll.Sleep(ctx, tick) == nil; began = time.Now() {
+			longest = max(longest, time.Since(began)-tick)
+		}
+	})
+	return func() time.Duration {
+		cancel()
+		watcher.Wait()
+		return longest
+	}
 }
 
 // totalDelays sums the logs of slowcalls, in seconds by kind of work.
