@@ -23,9 +23,11 @@ func (d *Driver) AwaitStatus(
 	ctx, cancel := context.WithTimeout(ctx, slowdown*limit)
 	defer cancel()
 
+	// A slow host also spends more CPU time on each request, because it has to start a process.
+	interval := slowdown * max(1, slowdown/4) * pollInterval
 	var last apiv1.Status
 	var requestErr error
-	err := wait.Until(ctx, slowdown*pollInterval, func() bool {
+	err := wait.Until(ctx, interval, func() bool {
 		var status apiv1.Status
 		status, requestErr = d.lab.Status(ctx, host)
 		if requestErr != nil {
