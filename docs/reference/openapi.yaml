@@ -4315,6 +4315,8 @@ components:
           type: integer
         path:
           type: string
+        wwid:
+          type: string
       type: object
     KeepRequest:
       properties:

@@ -76,6 +76,7 @@ type Image struct {
 	Path   string `json:"path"` // for a network image, QEMU's name for it
 	Format string `json:"format"`
 	Inode  uint64 `json:"inode,omitempty"` // if it is a file; the same on all hosts that share it
+	WWID   string `json:"wwid,omitempty"`  // if it is a block device with a WWID or a device mapper UUID
 }
 
 // TakesOverlay reports whether the disk gets a local overlay while it is protected. A network image does not: it may

@@ -37,7 +37,7 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 
 	op = "check the disks of " + d.Name
 	local, err := presence.Once(ctx, presence.WorkPatience, op, func() (finding.List, error) { // A mount may hang.
-		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(n.Disks),
+		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(ctx, n.Disks, presence.Identify),
 			pinningProblems(virt.Sysfs, d, n.PinnedCPUs)), nil
 	})
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
 // Needs is what a guest requires of a host that is to run it. Its field Around has the fingerprints of the setup on the
@@ -62,7 +63,7 @@ func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared 
 		if disks[n].Backing == nil {
 			continue
 		}
-		if err := image.FillInode(ctx, disks[n].Backing); err != nil {
+		if err := identifyShared(ctx, disks[n].Backing, presence.Identify); err != nil {
 			return nil, err
 		}
 	}

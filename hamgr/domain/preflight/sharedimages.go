@@ -1,28 +1,53 @@
 package preflight
 
 import (
+	"context"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/presence"
 )
 
-// checkSharedImages checks that this host can access the shared image below each overlay. A different file at the same
-// path would be another guest's disk, or an old copy.
-func checkSharedImages(disks []image.Disk) (found finding.List) {
+// identifyShared fills in what other hosts compare to recognize a shared image.
+func identifyShared(ctx context.Context, i *image.Image, identify presence.Lookup) error {
+	if err := image.FillInode(ctx, i); err != nil {
+		return err
+	}
+	if i.Inode != 0 || !filepath.IsAbs(i.Path) {
+		return nil
+	}
+	id, err := identify(ctx, i.Path)
+	i.WWID = id.Label
+	return err
+}
+
+// checkSharedImages checks that this host can access the shared image below each overlay. A different file or device
+// at the same path would be another guest's disk, or an old copy.
+func checkSharedImages(ctx context.Context, disks []image.Disk, identify presence.Lookup) (found finding.List) {
 	for _, d := range disks {
 		if d.Backing == nil || !filepath.IsAbs(d.Backing.Path) {
 			continue
 		}
 		var st unix.Stat_t
 		err := unix.Stat(d.Backing.Path, &st)
+		var local presence.ID
+		if err == nil && d.Backing.WWID != "" {
+			local, err = identify(ctx, d.Backing.Path)
+		}
 		switch {
 		case err != nil:
 			found = append(found, finding.Block(finding.SharedStorage,
 				"%s, the guest's disk %s, cannot be reached (%v)", d.Backing.Path, d.Target, err).
 				Advise("mount the shared storage here as on the guest's host, or protect the guest with --copy-shared"))
+		case differentDevices(d.Backing.WWID, local.Label):
+			found = append(found, finding.Block(finding.SharedStorage,
+				"%s is the device %q here, but %q on the guest's host, where it is the guest's disk %s",
+				d.Backing.Path, local.Label, d.Backing.WWID, d.Target).
+				Advise("use the disk's path in /dev/disk/by-id, or protect the guest with --copy-shared"))
 		case d.Backing.Inode != 0 && st.Ino != d.Backing.Inode:
 			found = append(found, finding.Block(finding.SharedStorage,
 				"%s is not the same file as on the guest's host, where it is the guest's disk %s",
@@ -31,4 +56,18 @@ func checkSharedImages(disks []image.Disk) (found finding.List) {
 		}
 	}
 	return found
+}
+
+// kernelNotation converts the UUID of a multipath device to the WWID of its paths, for the common kinds of WWID.
+var kernelNotation = strings.NewReplacer("mpath-3", "naa.", "mpath-2", "eui.", "mpath-eui.", "eui.")
+
+// differentDevices reports whether two hosts' identifiers prove that their devices differ. It allows for a LUN that
+// only one of the hosts reaches through multipath.
+func differentDevices(a, b string) bool {
+	if a == "" || b == "" {
+		return false
+	}
+	a, b = kernelNotation.Replace(a), kernelNotation.Replace(b)
+	sameNotation := strings.HasPrefix(a, "mpath-") == strings.HasPrefix(b, "mpath-")
+	return sameNotation && a != b
 }
