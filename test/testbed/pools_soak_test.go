@@ -32,6 +32,7 @@ func withPools(t *testing.T, kind lab.Kind) *Bed {
 		}
 	}
 	g := b.g1(128)
+	g.ModernVirtio = kind == lab.KVM
 	g.Disks = []image.Disk{{File: "/srv/ssd/a.qcow2", Format: "qcow2"}, {File: "/srv/hdd/b.raw"}}
 	must(t, b.Start(t.Context(), "h1", g))
 	onHost(t, b, "h1", "dd if=/dev/urandom of=/srv/hdd/b.raw bs=1M count=40 seek=200 conv=notrunc,fsync status=none")
@@ -64,8 +65,6 @@ func TestDisksStayInTheirPools(t *testing.T) { testDisksStayInTheirPools(t, with
 func TestDisksStayInTheirPoolsWithAppArmor(t *testing.T) {
 	b := withPools(t, lab.KVM)
 	must(t, b.waitLedger(t.Context()))
-	_, err := b.Disk(t.Context(), "/disk?writes_per_s=5") // The usual rate stalls here; see docs/tested.md.
-	must(t, err)
 	testDisksStayInTheirPools(t, b)
 	label := saidOn(t, b, protectedNow(t, b).Primary, "cat /proc/$(cat /run/libvirt/qemu/g1.pid)/attr/current")
 	wantText(t, "QEMU's profile", label, "(enforce)")
@@ -73,17 +72,24 @@ func TestDisksStayInTheirPoolsWithAppArmor(t *testing.T) {
 
 func testDisksStayInTheirPools(t *testing.T, b *Bed) {
 	wantText(t, "hamgr check", tell(t, b, "h1", "check", "g1"), "vdb is a raw file in /srv/hdd/g1.hamgr on h2")
+	r := b.startRecorder(t)
+	// The earlier stages are the controls for a guest that is slow after the failover.
+	write := func(stage string) {
+		began := time.Now()
+		r.more(t, 10)
+		t.Logf("%s, ten records took %v", stage, time.Since(began).Round(time.Millisecond))
+	}
+	write("without protection")
 	said := saidOn(t, b, "h1", "hamgr protect g1 --backup h2 2>&1")
 	wantText(t, "hamgr protect", said, "vda is a raw file in /srv/ssd/g1.hamgr on h2, so it leaves the qcow2 format")
-	r := b.startRecorder(t)
 	for range 2 {
-		r.more(t, 10)
+		write("before a move")
 		order(t, b, "h3", "move", "g1")
 		wantMounts(t, b, inPools)
 	}
 	crashGuest(t, b, protectedNow(t, b))
 	wantMounts(t, b, inPools)
-	r.more(t, 10)
+	write("after the failover")
 	r.check(t)
 	for _, host := range []string{"h1", "h2"} {
 		awaitOn(t, b, host, `[ "$(find /srv/*/g1.hamgr -type f | wc -l)" = 2 ]`)
