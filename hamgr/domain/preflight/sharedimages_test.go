@@ -15,8 +15,11 @@ import (
 func TestSharedDeviceMustBeTheSame(t *testing.T) {
 	device := func(label string) presence.Lookup {
 		return func(context.Context, string) (presence.ID, error) {
-			if label == "unreadable" {
+			switch label {
+			case "unreadable":
 				return presence.ID{}, syscall.EIO
+			case "vendor-specific":
+				return presence.ID{}, &os.PathError{Op: "read", Path: "device/wwid", Err: syscall.EINVAL}
 			}
 			return presence.ID{Label: label}, nil
 		}
@@ -29,6 +32,8 @@ func TestSharedDeviceMustBeTheSame(t *testing.T) {
 		{"mpath-1IET_01", "t10.IET 01", 0}, {"", "unreadable", 0}, {"naa.6001", "", 0},
 		{"naa.6001", "naa.6002", 1}, {"mpath-36001", "mpath-36002", 1}, {"mpath-36001", "naa.6002", 1},
 		{"LVM-a", "LVM-b", 1}, {"mpath-1IET_01", "mpath-1IET_02", 1}, {"naa.6001", "unreadable", 1},
+		{"mpath-36001", "mpath-1IET_01", 1}, {"t10.IET 01", "mpath-1IET_01", 0}, {"naa.6002", "mpath-36001", 1},
+		{"naa.6001", "vendor-specific", 0}, {"vendor-specific", "vendor-specific", 0},
 	} {
 		disks := []image.Disk{{Target: "vda", Backing: &image.Image{Path: os.DevNull}}}
 		check.Must(t, identifyShared(t.Context(), disks[0].Backing, device(c.primary)))
@@ -42,6 +47,17 @@ func TestSharedDeviceMustBeTheSame(t *testing.T) {
 	} {
 		if got := identifyShared(t.Context(), &image.Image{Path: path}, device("unreadable")); !errors.Is(got, want) {
 			t.Errorf("%s: got %v, want %v", path, got, want)
+		}
+	}
+}
+
+func TestSharedFileMustBeTheSame(t *testing.T) {
+	shared := image.Image{Path: "/proc/self/exe"}
+	check.Must(t, identifyShared(t.Context(), &shared, presence.Identify))
+	for path, want := range map[string]int{shared.Path: 0, "rbd:pool/a": 0, t.TempDir(): 1, t.TempDir() + "/a": 1} {
+		disks := []image.Disk{{}, {Backing: &image.Image{Path: path, Inode: shared.Inode}}}
+		if got := checkSharedImages(t.Context(), disks, presence.Identify); len(got) != want {
+			t.Errorf("%s: got %v, want %d findings", path, got, want)
 		}
 	}
 }
