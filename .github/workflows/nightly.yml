@@ -13,7 +13,7 @@ concurrency:
 
 jobs:
   # Runs the stalest soak jobs on Debian. One night is too short for all of them, so the record is carried over to the
-  # next night. To cite its passes in the manual, commit results.txt from the artifact.
+  # next night. To cite its passes in the manual, copy results.txt from the artifact, and run "make reference".
   soak:
     runs-on: ubuntu-24.04
     timeout-minutes: 350

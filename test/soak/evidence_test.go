@@ -2,11 +2,18 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"io"
+	"os"
 	"os/exec"
+	"os/signal"
+	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/internal/runnotes"
 )
 
 // newRepository returns a working tree with one commit, and without a record.
@@ -91,4 +98,37 @@ func TestChangeDuringAJobIsNamed(t *testing.T) {
 	if _, err := tested(); !errors.Is(err, errModified) || !strings.Contains(err.Error(), "new") {
 		t.Errorf("got %v, want an error that names the new file", err)
 	}
+}
+
+func TestRecordDescribesEachRun(t *testing.T) {
+	const note = "echo load: 5 >>$" + runnotes.Variable
+	jobs := []*job{script("campaign", "bad", note+"; false"), script("tests", "good", note)}
+	var printed strings.Builder
+	s := soak{tree: newRepository(t), out: t.TempDir(), to: &printed, suite: jobs, jobs: jobs}
+	t.Setenv("TMPDIR", t.TempDir())
+	wantError(t, s.once(t.Context()), "1 of 2 jobs")
+
+	const took = `\ttime: \w+ of at most 30m0s, on \d+ cores with a load average of [\d.]+\n`
+	start := `\n\w+ [\d-]+ ` + newestRelease
+	want := start + ` failed bad\n` + took + `\tcommand: sh -c .*\n\tload: 5` +
+		start + ` passed good\n` + took + `\tload: 5$`
+	if got := shell(t, s.tree, "cat "+recordFile); !regexp.MustCompile(want).MatchString(got) {
+		t.Errorf("got %q, want a match for %s", got, want)
+	}
+	if !strings.Contains(printed.String(), "running good; see "+s.onceLog(jobs[1], pending)) {
+		t.Errorf("got %q, want the log of the running job", printed.String())
+	}
+
+	shell(t, s.tree, "rmdir $TMPDIR") // It fails if a file for notes is left.
+	_, err := logged(t.Context(), jobs[1], s.onceLog(jobs[1], pending), []string{"true"})
+	wantError(t, err, "soak-notes-")
+}
+
+func TestInterruptedRunIsNotRecorded(t *testing.T) {
+	ctx, cancel := signal.NotifyContext(t.Context(), syscall.SIGUSR1)
+	defer cancel()
+	j := script("tests", "a", fmt.Sprintf("kill -USR1 %d; exec tail -f /dev/null", os.Getpid()))
+	s := soak{tree: newRepository(t), out: t.TempDir(), to: io.Discard, jobs: []*job{j}}
+	wantError(t, s.once(ctx), "1 of 1 jobs")
+	shell(t, s.tree, "test ! -e "+recordFile)
 }

@@ -44,11 +44,9 @@ func (s *soak) remaining(ctx context.Context, jobs []*job) ([]*job, error) {
 		}
 	}
 
-	accepted := 0
-	if s.since != "" {
-		if accepted, err = s.tree.distance(ctx, s.since); err != nil {
-			return nil, fmt.Errorf("SINCE=%s: %w", s.since, err)
-		}
+	accepted, err := s.acceptedStaleness(ctx)
+	if err != nil {
+		return nil, err
 	}
 	left := slices.Clone(jobs)
 	if _, err := s.tree.commit(ctx); err == nil && !s.again {
@@ -64,6 +62,18 @@ func (s *soak) remaining(ctx context.Context, jobs []*job) ([]*job, error) {
 	return left, nil
 }
 
+// acceptedStaleness returns the number of commits for which a pass stays valid.
+func (s *soak) acceptedStaleness(ctx context.Context) (int, error) {
+	if s.since == "" {
+		return 0, nil
+	}
+	// The distance to another branch includes that branch's commits, so it would admit older passes.
+	if _, err := s.tree.git(ctx, "merge-base", "--is-ancestor", s.since, "HEAD"); err != nil {
+		return 0, fmt.Errorf("SINCE=%s must name a commit of this branch: %w", s.since, err)
+	}
+	return s.tree.distance(ctx, s.since)
+}
+
 // once runs each selected job that has not passed on the current code, and fails unless all of them pass.
 func (s *soak) once(ctx context.Context) error {
 	if err := os.MkdirAll(filepath.Join(s.out, "once"), 0o755); err != nil {
@@ -74,7 +84,7 @@ func (s *soak) once(ctx context.Context) error {
 		return err
 	}
 	if n := len(s.jobs) - len(todo); n > 0 {
-		fmt.Fprintf(s.to, "%d of %d jobs have already passed on this code; ARGS=-again repeats them\n", n, len(s.jobs))
+		fmt.Fprintf(s.to, "%d of %d jobs have already passed; ARGS=-again repeats them\n", n, len(s.jobs))
 	}
 
 	left := len(todo)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -52,4 +53,30 @@ func TestFillIn(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestStatusPageErrors(t *testing.T) {
+	for want, prepare := range map[string]string{
+		"lock the record":        "rmdir test/soak",
+		"tested.md: no such":     "rm " + statusPage,
+		"a_test.go":              "ln -s missing a_test.go",
+		"b_test.go":              "mkdir -p test/testbed/b_test.go",
+		"want a commit":          `printf '\ta note without a job\n' >` + recordFile,
+		`there is no job "gone"`: "echo '| A | Passes (`gone`) |' >" + statusPage,
+		"is a directory":         "mkdir " + statusPage + ".tmp",
+	} {
+		tree := worktree(t.TempDir())
+		shell(t, tree, "mkdir -p docs test/soak && touch "+statusPage+" && "+prepare)
+		wantError(t, tree.updateStatusPage(), want)
+	}
+}
+
+func TestUpdatesReleaseTheLock(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A finalizer would release a forgotten lock.
+	tree := worktree(t.TempDir())
+	shell(t, tree, "mkdir -p docs test/soak && touch "+statusPage)
+	check.Must(t, tree.updateStatusPage())
+	shell(t, tree, "flock -n test/soak true")
+	check.Must(t, updateRecord(string(tree)+"/"+recordFile, func(record) {}))
+	shell(t, tree, "flock -n test/soak true")
 }

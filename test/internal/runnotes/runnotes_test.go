@@ -1,9 +1,11 @@
 package runnotes
 
 import (
+	"log"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/test/check"
@@ -23,5 +25,20 @@ func TestNotesAreReadOnce(t *testing.T) {
 	want := []string{"load: 5", "timeouts: the defaults", "timeouts: heartbeat: {interval: 1s}, election_timeout: 2s"}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q and %v, want %q", got, err, want)
+	}
+}
+
+func TestOnlyLostNotesAreLogged(t *testing.T) {
+	defer log.SetOutput(log.Writer())
+	for path, want := range map[string]string{
+		"": "", os.DevNull: "", "/dev/full": "no space left", t.TempDir() + "/missing": "no such file",
+	} {
+		var logged strings.Builder
+		log.SetOutput(&logged)
+		t.Setenv(Variable, path)
+		Addf("a note")
+		if got := logged.String(); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%q: got the log %q, want %q", path, got, want)
+		}
 	}
 }
