@@ -67,7 +67,8 @@ func nodeOf(path string) (Node, unix.Statx_t, error) {
 func labelOf(dir string) (string, error) {
 	for _, name := range []string{"dm/uuid", "wwid", "device/wwid"} {
 		label, err := os.ReadFile(filepath.Join(dir, name))
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENXIO) {
+		// The kernel returns EINVAL for a SCSI disk that has only a vendor-specific ID.
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENXIO) || errors.Is(err, unix.EINVAL) {
 			continue
 		}
 		return strings.TrimSpace(string(label)), err

@@ -28,6 +28,14 @@ func TestLabelOfABlockDevice(t *testing.T) {
 		})
 	}
 
+	t.Run("vendor-specific", func(t *testing.T) {
+		dir := t.TempDir()
+		check.Must(t, os.Symlink("/proc/self/ns/net", dir+"/wwid")) // Reading it fails with EINVAL.
+		if got, err := labelOf(dir); got != "" || err != nil {
+			t.Errorf("got %q and %v, want no label", got, err)
+		}
+	})
+
 	t.Run("unreadable", func(t *testing.T) {
 		dir := t.TempDir()
 		check.Must(t, os.Mkdir(dir+"/wwid", 0o700))

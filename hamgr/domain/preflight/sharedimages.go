@@ -2,7 +2,6 @@ package preflight
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"strings"
 
@@ -21,18 +20,9 @@ func identifyShared(ctx context.Context, i *image.Image, identify presence.Looku
 	if i.Inode != 0 || !filepath.IsAbs(i.Path) {
 		return nil
 	}
-	wwid, err := wwidOf(ctx, i.Path, identify)
-	i.WWID = wwid
+	id, err := identify(ctx, i.Path)
+	i.WWID = id.Label
 	return err
-}
-
-// wwidOf returns "" for a device that has no identifier.
-func wwidOf(ctx context.Context, path string, identify presence.Lookup) (string, error) {
-	id, err := identify(ctx, path)
-	if errors.Is(err, unix.EINVAL) { // This is the kernel's answer for a SCSI disk with only a vendor-specific ID.
-		return "", nil
-	}
-	return id.Label, err
 }
 
 // checkSharedImages checks that this host can access the shared image below each overlay. A different file or device
@@ -44,19 +34,19 @@ func checkSharedImages(ctx context.Context, disks []image.Disk, identify presenc
 		}
 		var st unix.Stat_t
 		err := unix.Stat(d.Backing.Path, &st)
-		var local string
+		var local presence.ID
 		if err == nil && d.Backing.WWID != "" {
-			local, err = wwidOf(ctx, d.Backing.Path, identify)
+			local, err = identify(ctx, d.Backing.Path)
 		}
 		switch {
 		case err != nil:
 			found = append(found, finding.Block(finding.SharedStorage,
 				"%s, the guest's disk %s, cannot be reached (%v)", d.Backing.Path, d.Target, err).
 				Advise("mount the shared storage here as on the guest's host, or protect the guest with --copy-shared"))
-		case differentDevices(d.Backing.WWID, local):
+		case differentDevices(d.Backing.WWID, local.Label):
 			found = append(found, finding.Block(finding.SharedStorage,
 				"%s is the device %q here, but %q on the guest's host, where it is the guest's disk %s",
-				d.Backing.Path, local, d.Backing.WWID, d.Target).
+				d.Backing.Path, local.Label, d.Backing.WWID, d.Target).
 				Advise("use the disk's path in /dev/disk/by-id, or protect the guest with --copy-shared"))
 		case d.Backing.Inode != 0 && st.Ino != d.Backing.Inode:
 			found = append(found, finding.Block(finding.SharedStorage,

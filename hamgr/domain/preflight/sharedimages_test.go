@@ -15,11 +15,8 @@ import (
 func TestSharedDeviceMustBeTheSame(t *testing.T) {
 	device := func(label string) presence.Lookup {
 		return func(context.Context, string) (presence.ID, error) {
-			switch label {
-			case "unreadable":
+			if label == "unreadable" {
 				return presence.ID{}, syscall.EIO
-			case "vendor-specific":
-				return presence.ID{}, &os.PathError{Op: "read", Path: "device/wwid", Err: syscall.EINVAL}
 			}
 			return presence.ID{Label: label}, nil
 		}
@@ -33,7 +30,6 @@ func TestSharedDeviceMustBeTheSame(t *testing.T) {
 		{"naa.6001", "naa.6002", 1}, {"mpath-36001", "mpath-36002", 1}, {"mpath-36001", "naa.6002", 1},
 		{"LVM-a", "LVM-b", 1}, {"mpath-1IET_01", "mpath-1IET_02", 1}, {"naa.6001", "unreadable", 1},
 		{"mpath-36001", "mpath-1IET_01", 1}, {"t10.IET 01", "mpath-1IET_01", 0}, {"naa.6002", "mpath-36001", 1},
-		{"naa.6001", "vendor-specific", 0}, {"vendor-specific", "vendor-specific", 0},
 	} {
 		disks := []image.Disk{{Target: "vda", Backing: &image.Image{Path: os.DevNull}}}
 		check.Must(t, identifyShared(t.Context(), disks[0].Backing, device(c.primary)))
