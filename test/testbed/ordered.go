@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/hamgr/hamgr/test/guest/image"
 )
@@ -23,7 +25,12 @@ func (b *Bed) ProtectEach(ctx context.Context, host string, guests []Ordered) er
 	if _, err := b.Host(host).Exec(ctx, "mkdir", "-p", SharedStorage); err != nil {
 		return err
 	}
+	help, err := b.Hamgr(ctx, host, "protect", "--help")
+	if err != nil {
+		return err
+	}
 	for _, g := range guests {
+		g.Flags = knownFlags(help, g.Flags)
 		if err := b.Start(ctx, host, g.Guest); err != nil {
 			return err
 		}
@@ -32,6 +39,17 @@ func (b *Bed) ProtectEach(ctx context.Context, host string, guests []Ordered) er
 		}
 	}
 	return nil
+}
+
+// knownFlags omits those flags that the first release lacks, and their values, unless a release's help lists them.
+func knownFlags(help string, flags []string) []string {
+	flags = slices.Clone(flags)
+	for _, name := range []string{"--after", "--after-timeout", "--prefer"} {
+		if i := slices.Index(flags, name); i >= 0 && !strings.Contains(help, name+" ") {
+			flags = slices.Delete(flags, i, i+2)
+		}
+	}
+	return flags
 }
 
 // Answer returns an error for each guest that does not respond.
