@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
 	"slices"
 	"strings"
 )
@@ -82,4 +84,13 @@ func (s *soak) checkRelease(ctx context.Context) error {
 		return fmt.Errorf("the release check needs committed code: %w", err)
 	}
 	return s.once(ctx)
+}
+
+// seed returns the seed for a campaign. The release check uses one seed per release, so that its retry repeats a
+// failure instead of drawing other faults.
+func (s *soak) seed() uint32 {
+	if s.release {
+		return crc32.ChecksumIEEE([]byte(newestRelease))
+	}
+	return rand.Uint32()
 }

@@ -123,3 +123,15 @@ func TestSinceDoesNotAcceptARecordedFailure(t *testing.T) {
 		t.Errorf("got %v and %v, want the failed job", left, err)
 	}
 }
+
+func TestOnlyTheReleaseCheckRepeatsItsSeed(t *testing.T) {
+	for _, s := range []soak{{release: true}, {}} {
+		seeds := map[uint32]bool{}
+		for range 5 {
+			seeds[s.seed()] = true
+		}
+		if repeated := len(seeds) == 1; repeated != s.release {
+			t.Errorf("release=%t: got the seeds %v", s.release, seeds)
+		}
+	}
+}

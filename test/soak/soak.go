@@ -90,7 +90,7 @@ func (s *soak) next() *job {
 // could not be written to the record.
 func (s *soak) attempt(ctx context.Context, j *job, log, failedLog string) (progress, error) {
 	s.runs++
-	args := j.args(rand.Uint32())
+	args := j.args(s.seed())
 	testedCommit := s.watchTree(ctx)
 	began := time.Now()
 	notes, err := logged(ctx, j, log, args)
