@@ -31,6 +31,9 @@ func TestCheck(t *testing.T) {
 	for i := 1; i <= 4; i++ {
 		name, addr := fmt.Sprint("h", i), fmt.Sprint("127.0.23.", i)
 		state.Nodes[name] = core.Node{Name: name, Addr: addr}
+	}
+	for name, node := range state.Nodes {
+		addr := node.Addr
 		who, err := authority.Identity(name, netip.MustParseAddr(addr))
 		check.Must(t, err)
 		n := &Network{

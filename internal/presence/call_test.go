@@ -27,6 +27,7 @@ func TestStalledNameCostsOneCallAndOneWait(t *testing.T) {
 				t.Fatalf("got %v, want %v", err, ErrStalled)
 			}
 		}
+		synctest.Wait()
 		if took := time.Since(began); took != Patience || started != 1 {
 			t.Errorf("got %d calls and a wait of %v, want one call and %v", started, took, Patience)
 		}

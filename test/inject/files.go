@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -38,7 +39,10 @@ var fileCalls = map[int32]struct {
 // calls of other goroutines are not intercepted, and do must not start a process.
 func Files(dir string, decide func(Call) unix.Errno, do func()) error {
 	listeners, failed := make(chan Listener), make(chan error)
+	var running sync.WaitGroup // Serve waits for the thread too, but the race detector does not know that.
+	running.Add(1)
 	go onOwnThread(func() {
+		defer running.Done()
 		l, err := Install(fileFilter())
 		if err != nil {
 			failed <- fmt.Errorf("install the seccomp filter: %w", err)
@@ -51,6 +55,7 @@ func Files(dir string, decide func(Call) unix.Errno, do func()) error {
 	case err := <-failed:
 		return err
 	case l := <-listeners:
+		defer running.Wait()
 		defer unix.Close(int(l))
 		return l.Serve(func(n Notification) {
 			var errno unix.Errno

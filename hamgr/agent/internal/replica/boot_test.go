@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -84,17 +85,18 @@ func TestStaleReplicaOfBufferModeIsBooted(t *testing.T) {
 	c.rewriteHello(dirs[0], func(h *wire.Hello) { h.Boot = false })
 	order := c.edit(func(p *core.Protection) { p.Primary, p.Phase, p.Generation = "h2", core.Recovering, 9 })
 	for range 2 { // The first process is killed after it has moved the copy, perhaps before that was durable.
-		flushes := 0
+		var flushes atomic.Int32
 		must(t, inject.Files(c.node.Disks().GuestDir(g1), func(call inject.Call) unix.Errno {
 			if call == (inject.Call{Name: "flush", Path: "."}) {
-				flushes++
+				flushes.Add(1)
 			}
 			return 0
 		}, func() {
 			r, err := c.loadCopy(order)
 			opened := err == nil && r.disks.Close() == nil
-			if !opened || !r.hello.Boot || r.hello.Generation != 8 || flushes != 1 {
-				t.Errorf("got %+v and %v after %d flushes, want a replica to boot in generation 8", r, err, flushes)
+			if !opened || !r.hello.Boot || r.hello.Generation != 8 || flushes.Load() != 1 {
+				t.Errorf("got %+v and %v after %d flushes, want a replica to boot in generation 8",
+					r, err, flushes.Load())
 			}
 		}))
 	}

@@ -54,6 +54,7 @@ type Host struct {
 	node         *node.Node
 	owner        Owner
 	startStandby func(context.Context, *virt.Host, standby.Spec) (*standby.Standby, qemu, error)
+	reserve      func(*storage.Replica, context.Context) error
 	history      failoverHistory
 	changed      chan struct{}
 
@@ -85,6 +86,7 @@ func New(n *node.Node, o Owner) *Host {
 	h := &Host{
 		Boot: standby.Boot, TryBoot: standby.TryBoot, Place: pools.ForNewCopy,
 		node: n, owner: o, startStandby: startQEMU, slots: map[string]*slot{}, changed: make(chan struct{}, 1),
+		reserve: (*storage.Replica).Reserve,
 		history: failoverHistory{Record: durable.Record[[]apiv1.Failover](filepath.Join(n.DataDir, "failovers.json"))},
 		trying:  semaphore.NewWeighted(1), rehearsing: semaphore.NewWeighted(1),
 	}

@@ -67,7 +67,7 @@ func (c *receiver) openMemory(layout wire.Layout) error {
 // reserveMemory allocates the memory beside the connection, which must keep reading because the guest's disk writes
 // wait for it. The guest does not count as protected until that is done.
 func (r *replica) reserveMemory(memory *storage.Replica) {
-	switch err := memory.Reserve(r.ctx); {
+	switch err := r.host.reserve(memory, r.ctx); {
 	case err == nil:
 		r.reserving.Store(false)
 	case !errors.Is(err, storage.ErrReplicaEnded) && r.ctx.Err() == nil:

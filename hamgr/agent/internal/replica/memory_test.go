@@ -5,21 +5,21 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
 // The guest's disk writes share the connection with its memory, and the primary gives up when they have waited for 4 s.
-// The cancelled context stands for a reservation that takes minutes.
 func TestReservingMemoryDoesNotBlockDiskWrites(t *testing.T) {
 	c := newCluster(t, true)
+	c.reserve = func(_ *storage.Replica, ctx context.Context) error { return wait.Sleep(ctx, time.Hour) }
 	c.dial()
 	must(t, c.sendHello())
-	stalled, cancel := context.WithCancel(t.Context())
-	cancel()
-	c.replicas()["g1"].ctx = stalled
 	must(t, c.sendLayout())
 	if answer, got := c.checkpoint(), c.processes()[0].allocated(); !answer.Unproven || got > 0 {
 		t.Errorf("got %+v with %d bytes allocated, want an unproven commit that has not waited for any", answer, got)

@@ -195,8 +195,10 @@ func TestStopWaitsForASampleAndClosesAllSockets(t *testing.T) {
 		}
 		w := startWorker(t.Context(), idle.Config, idle.devices, h, idle.name, idle.users)
 		synctest.Wait()
+		w.mu.Lock()
 		w.device = "eth1"
 		w.observeClients()
+		w.mu.Unlock()
 
 		w.stop()
 		if open := len(h.site.wires) + h.site.watchers; open > 0 || !finished.Load() {
