@@ -274,10 +274,11 @@ func TestMergeStepIsShortAndKeepsZeroesSparse(t *testing.T) {
 
 // denyReads makes the reads of an open file fail until allow is called.
 func denyReads(t *testing.T, f *diskFile) (allow func()) {
+	fd := int(f.Fd())
 	reopen := func(mode int) {
 		other, err := os.OpenFile(f.Name(), mode, 0)
 		check.Must(t, err)
-		check.Must(t, errors.Join(unix.Dup3(int(other.Fd()), int(f.Fd()), unix.O_CLOEXEC), other.Close()))
+		check.Must(t, errors.Join(unix.Dup3(int(other.Fd()), fd, unix.O_CLOEXEC), other.Close()))
 	}
 	reopen(os.O_WRONLY)
 	return func() { reopen(os.O_RDWR) }
