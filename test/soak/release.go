@@ -59,7 +59,8 @@ func releaseOnlyJobs(ordinary []*job) []*job {
 	fuzz := &job{name: "fuzz", kind: "fuzz", cost: wholeSuite, verify: allPassed, args: func(uint32) []string {
 		return []string{"sh", "-c", "status=0\n" + strings.Join(fuzzers, "") + "exit $status"}
 	}}
-	chaos := campaign{target: "chaos GUESTS=3", brief: "RUNS=10 ARGS=-writes=20"}.job(brief)
+	// Three emulated guests already saturate two cores, so there is no room for their twins.
+	chaos := campaign{target: "chaos GUESTS=3", brief: "RUNS=10 TWINS=0 ARGS=-writes=20"}.job(brief)
 	chaos.cost = slowedDown
 	return []*job{race, fuzz, chaos}
 }
