@@ -164,10 +164,10 @@ func TestLargeState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.State.Definitions = map[string]string{"big": strings.Repeat("x", 4<<20)}
+	s.State.Definitions = map[string]string{"big": strings.Repeat("x", maxRequest)}
 	file, err := saved.Encode(s)
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || len(file) <= maxRequest {
+		t.Fatalf("got %d bytes and %v, want more than %d", len(file), err, maxRequest)
 	}
 	w := newWorld(t, "h2", "h1", "h2", "h3")
 	held(w)
