@@ -59,7 +59,7 @@ func releaseOnlyJobs(ordinary []*job) []*job {
 	fuzz := &job{name: "fuzz", kind: "fuzz", cost: wholeSuite, verify: allPassed, args: func(uint32) []string {
 		return []string{"sh", "-c", "status=0\n" + strings.Join(fuzzers, "") + "exit $status"}
 	}}
-	// Three emulated guests already saturate two cores, so there is no room for their twins.
+	// Three emulated guests already saturate two cores, so no CPU time is left for their twins.
 	chaos := campaign{target: "chaos GUESTS=3", brief: "RUNS=10 TWINS=0 ARGS=-writes=20"}.job(brief)
 	chaos.cost = slowedDown
 	return []*job{race, fuzz, chaos}
