@@ -197,10 +197,27 @@ func ask[V any](x *tab, expression string) V {
 	return v
 }
 
+// aim hides every click outside an element from the page, until one click has hit that element.
+const aim = `window.clicked = false;
+	addEventListener('click', function filter(e) {
+		window.clicked = e.target.closest(%q) !== null;
+		if (window.clicked) return removeEventListener('click', filter, true);
+		e.preventDefault();
+		e.stopPropagation();
+	}, true)`
+
+// click clicks an element once with the mouse. A late answer can move the element away from the pointer, so a click
+// that has missed is repeated.
 func (x *tab) click(selector string) {
 	x.Helper()
 	x.until(selector+" is there", fmt.Sprintf(`document.querySelector(%q) !== null`, selector))
-	x.do(chromedp.Click(chromedp.CSS(selector)))
+	x.do(chromedp.Evaluate[chromedp.Void](fmt.Sprintf(aim, selector)))
+	for began := time.Now(); !ask[bool](x, "window.clicked"); {
+		if time.Since(began) > patience {
+			x.Fatalf("no click reaches %s", selector)
+		}
+		x.do(chromedp.Click(chromedp.CSS(selector)))
+	}
 }
 
 // tabTo presses the Tab key until a visible element with the given text has the focus.
@@ -216,4 +233,18 @@ func (x *tab) tabTo(text string) {
 		}
 	}
 	x.Fatalf("the key Tab does not lead to %q", text)
+}
+
+// clicksAMovingButton tests click itself: the dialog grows while the mouse button is down.
+func clicksAMovingButton(t *testing.T, open opener) {
+	c := small()
+	x := open(c, desk, "#guest/web1")
+	x.click("#unprotect")
+	x.do(chromedp.Evaluate[chromedp.Void](`addEventListener('mousedown',
+		() => { document.querySelector('dialog').style.paddingTop = '200px'; })`))
+	x.click("#do")
+	x.untilText("dialog .progress", "web1 is no longer protected.")
+	if given := c.orders(); given != "DELETE /v1/protections/web1" {
+		t.Errorf("got the commands %q, want one removal", given)
+	}
 }

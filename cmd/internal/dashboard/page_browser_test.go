@@ -55,6 +55,7 @@ func TestPage(t *testing.T) {
 		"an order by keyboard alone":     movesByKeyboard,
 		"an order that the API refuses":  isRefused,
 		"stop and reboot":                stopsAndReboots,
+		"a button moves during a click":  clicksAMovingButton,
 		"the cluster has changed":        isAskedAgain,
 		"protect, empty a host, use it":  protectsAndDrains,
 		"a drain carries its consent":    consentsToADrain,
@@ -223,6 +224,7 @@ func isAskedAgain(t *testing.T, open opener) {
 	x := open(c, desk, "#guest/web1")
 	x.click("#move")
 	x.untilText("dialog .will", "web1 will move from h1 to h2.")
+	x.untilText("dialog .progress", "web1 will get a new replica on h1.")
 	c.do(func() { c.dead["h1"] = true; c.settle() })
 	x.click("#do")
 	x.untilText("dialog", "The cluster has changed. Review")
