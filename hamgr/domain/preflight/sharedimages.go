@@ -3,6 +3,7 @@ package preflight
 import (
 	"context"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -61,18 +62,29 @@ func checkSharedImages(ctx context.Context, disks []image.Disk, identify presenc
 // kernelNotation converts the UUID of a multipath device to the WWID of its paths, for the common kinds of WWID.
 var kernelNotation = strings.NewReplacer("mpath-3", "naa.", "mpath-2", "eui.", "mpath-eui.", "eui.")
 
+// luksName matches the UUID of an open LUKS volume, which ends with a name that each host chooses.
+var luksName = regexp.MustCompile(`^(CRYPT-LUKS\d-[0-9a-f]+)-.*`)
+
 // differentDevices reports whether two hosts' identifiers prove that their devices differ. It allows for a LUN that
 // only one of the hosts reaches through multipath.
 func differentDevices(a, b string) bool {
-	if a == "" || b == "" {
+	switch {
+	case a == "" || b == "":
 		return false
+	case isMultipath(a) == isMultipath(b):
+		return luksName.ReplaceAllString(a, "$1") != luksName.ReplaceAllString(b, "$1")
+	case isMultipath(a):
+		return !mayBePathOf(a, b)
 	}
-	if !sameNotation(a, b) {
-		a, b = kernelNotation.Replace(a), kernelNotation.Replace(b)
-	}
-	return sameNotation(a, b) && a != b
+	return !mayBePathOf(b, a)
 }
 
-func sameNotation(a, b string) bool {
-	return strings.HasPrefix(a, "mpath-") == strings.HasPrefix(b, "mpath-")
+// mayBePathOf reports whether a device may be the LUN behind a multipath device. A LUN can have several IDs. Multipath
+// takes the NAA from udev, whereas the kernel prefers a longer EUI, or a name: an IQN, or a WWID in upper case.
+func mayBePathOf(multipath, device string) bool {
+	wwid := kernelNotation.Replace(multipath)
+	preferred := strings.HasPrefix(device, "iqn.") || strings.HasPrefix(device, "eui.") && len(device) > len(wwid)
+	return preferred || isMultipath(wwid) || strings.EqualFold(wwid, device)
 }
+
+func isMultipath(id string) bool { return strings.HasPrefix(id, "mpath-") }

@@ -30,6 +30,11 @@ func TestSharedDeviceMustBeTheSame(t *testing.T) {
 		{"naa.6001", "naa.6002", 1}, {"mpath-36001", "mpath-36002", 1}, {"mpath-36001", "naa.6002", 1},
 		{"LVM-a", "LVM-b", 1}, {"mpath-1IET_01", "mpath-1IET_02", 1}, {"naa.6001", "unreadable", 1},
 		{"mpath-36001", "mpath-1IET_01", 1}, {"t10.IET 01", "mpath-1IET_01", 0}, {"naa.6002", "mpath-36001", 1},
+		{"mpath-201", "eui.02", 1}, {"mpath-eui.01", "eui.01", 0}, {"mpath-eui.01", "eui.02", 1},
+		{"mpath-35001", "naa.60010001", 1}, {"mpath-36001", "LVM-a", 1}, {"LVM-a", "LVM-A", 1},
+		{"mpath-3600a", "naa.600A", 0}, {"iqn.2001-04.com.example:a,L,0x1", "mpath-36001", 0},
+		{"mpath-35001", "eui.00010001", 0}, {"naa.5001", "eui.00010001", 1},
+		{"CRYPT-LUKS2-0a-data", "CRYPT-LUKS2-0a-luks-0a", 0}, {"CRYPT-LUKS2-0a-data", "CRYPT-LUKS2-0b-data", 1},
 	} {
 		disks := []image.Disk{{Target: "vda", Backing: &image.Image{Path: os.DevNull}}}
 		check.Must(t, identifyShared(t.Context(), disks[0].Backing, device(c.primary)))
