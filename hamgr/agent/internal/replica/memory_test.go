@@ -26,6 +26,18 @@ func TestReservingMemoryDoesNotBlockDiskWrites(t *testing.T) {
 	}
 }
 
+func TestCancelledReservationIsNeitherASuccessNorAFailure(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	h := &Host{reserve: func(_ *storage.Replica, ctx context.Context) error { return ctx.Err() }}
+	r := &replica{host: h, ctx: ctx} // It has no node, so reporting a failure would panic.
+	r.reserving.Store(true)
+	r.reserveMemory(nil)
+	if !r.reserving.Load() {
+		t.Error("got memory that counts as reserved, want it to stay unreserved")
+	}
+}
+
 func TestGuestIsProtectedOnceItsMemoryIsReserved(t *testing.T) {
 	c := newCluster(t, true)
 	c.protect()
