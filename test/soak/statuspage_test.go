@@ -1,12 +1,17 @@
 package main
 
 import (
+	"errors"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestStatusPageMatchesRecord(t *testing.T) {
@@ -79,4 +84,46 @@ func TestUpdatesReleaseTheLock(t *testing.T) {
 	shell(t, tree, "flock -n test/soak true")
 	check.Must(t, updateRecord(string(tree)+"/"+recordFile, func(record) {}))
 	shell(t, tree, "flock -n test/soak true")
+}
+
+func TestFilesAreReplacedUnderAnExclusiveLock(t *testing.T) {
+	tree := worktree(t.TempDir())
+	shell(t, tree, "mkdir -p docs test/soak && touch "+statusPage)
+	other, err := os.Open(string(tree) + "/test/soak")
+	check.Must(t, err)
+	defer other.Close()
+
+	locked := 0
+	check.Must(t, inject.Files(string(tree), func(call inject.Call) unix.Errno {
+		if call.Name == "rename" && unix.Flock(int(other.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil {
+			locked++
+		}
+		_ = unix.Flock(int(other.Fd()), unix.LOCK_UN)
+		return 0
+	}, func() {
+		err = errors.Join(tree.updateStatusPage(), updateRecord(string(tree)+"/"+recordFile, func(record) {}))
+	}))
+	if locked != 2 || err != nil {
+		t.Errorf("got %d files replaced under the lock and %v, want 2", locked, err)
+	}
+}
+
+func TestFailedLockIsReportedAndLeavesNothingOpen(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A finalizer would close a forgotten directory.
+	dir, result := t.TempDir(), make(chan error, 1)
+	go func() {
+		runtime.LockOSThread() // No other goroutine gets the thread with the filter.
+		listener, err := inject.Install([]unix.SockFilter{
+			{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS},
+			{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FLOCK, Jf: 1},
+			{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOLCK)},
+			{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
+		})
+		if err == nil {
+			err = errors.Join(unix.Close(int(listener)), updateRecord(dir+"/results.txt", func(record) {}))
+		}
+		result <- err
+	}()
+	wantError(t, check.Receive(t, result, "the update"), "lock the record: no locks available")
+	shell(t, worktree(dir), `! readlink /proc/$PPID/fd/* | grep -Fx "$(pwd -P)"`)
 }

@@ -35,17 +35,22 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 		return found, err
 	}
 
-	op = "check the disks of " + d.Name
-	local, err := presence.Once(ctx, presence.WorkPatience, op, func() (finding.List, error) { // A mount may hang.
-		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(ctx, n.Disks, presence.Identify),
-			pinningProblems(virt.Sysfs, d, n.PinnedCPUs)), nil
-	})
+	local, err := checkLocal(ctx, d, n)
 	if err != nil {
 		return found, err
 	}
 
 	files, err := checkFiles(ctx, h, d, n)
 	return slices.Concat(found, local, files), err
+}
+
+// checkLocal is the part of CheckHost that examines this host's programs, storage and CPUs.
+func checkLocal(ctx context.Context, d *libvirtxml.Domain, n Needs) (finding.List, error) {
+	op := "check the disks of " + d.Name
+	return presence.Once(ctx, presence.WorkPatience, op, func() (finding.List, error) { // A mount may hang.
+		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(ctx, n.Disks, presence.Identify),
+			pinningProblems(virt.Sysfs, d, n.PinnedCPUs)), nil
+	})
 }
 
 // checkLibvirt is the part of CheckHost that asks libvirt. After an error it returns the findings so far.

@@ -55,7 +55,11 @@ func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared 
 	if err != nil {
 		return nil, err
 	}
+	return withSharedImages(ctx, disks, copyShared)
+}
 
+// withSharedImages adds the overlays that the disks will get, and identifies the image below each overlay.
+func withSharedImages(ctx context.Context, disks []image.Disk, copyShared bool) ([]image.Disk, error) {
 	for n := range disks {
 		if !copyShared {
 			disks[n] = disks[n].Overlaid()

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -59,6 +61,30 @@ func TestSharedFileMustBeTheSame(t *testing.T) {
 		disks := []image.Disk{{}, {Backing: &image.Image{Path: path, Inode: shared.Inode}}}
 		if got := checkSharedImages(t.Context(), disks, presence.Identify); len(got) != want {
 			t.Errorf("%s: got %v, want %d findings", path, got, want)
+		}
+	}
+}
+
+func TestBackupHostComparesWhatThePrimaryIdentified(t *testing.T) {
+	dir := fakeSys(t, map[string]string{"a": "", "b": ""})
+	describe := func(name string, copyShared bool) ([]image.Disk, error) {
+		disks := []image.Disk{{}, {Shared: "NFS", Image: image.Image{Path: dir + name}}}
+		return withSharedImages(t.Context(), disks, copyShared)
+	}
+	for copyShared, want := range map[bool]error{false: os.ErrNotExist, true: nil} {
+		if _, err := describe("/missing", copyShared); !errors.Is(err, want) {
+			t.Errorf("copyShared=%t: got %v, want %v", copyShared, err, want)
+		}
+	}
+
+	disks, err := describe("/a", false)
+	check.Must(t, err)
+	for name, want := range map[string]bool{"/a": false, "/b": true} {
+		disks[1].Backing.Path = dir + name
+		found, err := checkLocal(t.Context(), domainFromXML(t, ""), Needs{Disks: disks})
+		rejected := slices.ContainsFunc(found, func(f finding.Finding) bool { return f.Code == finding.SharedStorage })
+		if rejected != want || err != nil {
+			t.Errorf("%s: got %v and %v, want rejected=%t", name, found, err, want)
 		}
 	}
 }
