@@ -14,12 +14,15 @@ var machineRecipe string
 //go:embed slowclock/slowclock.c
 var slowclock string
 
+//go:embed slowclock/interrupt.c
+var interruptFix string
+
 // PrepareKVM builds the initial disk and memory of KVM hosts, unless they are cached. This takes a few minutes and 3
 // GB. The disk is a copy of the root file system inside, and the QEMU in outside emulates the machine. The returned
 // bind mount makes the files visible to hosts.
 func PrepareKVM(ctx context.Context, outside, inside Paths, progress io.Writer) (Bind, error) {
 	recipe := machineRecipe + "gcc -shared -fPIC -O2 -Wall -Werror -o \"$out/slowclock.so\" -x c - <<'SOURCE'\n" +
-		slowclock + "SOURCE\n"
+		slowclock + interruptFix + "SOURCE\n"
 	t := tree{
 		name: "machine", what: "a host with KVM, which boots once (a few minutes, 3 GB)", recipe: recipe,
 		below: inside.Root, finish: func(ctx context.Context, dir, logs string) error {
