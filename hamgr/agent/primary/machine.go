@@ -28,8 +28,6 @@ const (
 	// endTimeout bounds the wait for libvirt's account of how a QEMU that is gone ended.
 	endTimeout = 5 * time.Second
 	endPoll    = 5 * time.Millisecond
-	// startTimeout bounds libvirt's start of a lost guest, in addition to the time for allocating its memory.
-	startTimeout = 30 * time.Second
 	// FreeTimeout bounds one attempt to take a QEMU out of a session that is over.
 	FreeTimeout = replication.RecoverTimeout
 )
@@ -118,7 +116,7 @@ func (m *machine) Started() uint64 { return m.orders.started.Load() }
 // Start starts a lost guest and puts the gate before it, as it may be started elsewhere once this
 // host is not heard any more.
 func (m *machine) Start(o core.Protection) error {
-	ctx, cancel := context.WithTimeout(m.lifetime, startTimeout+wire.Hello{MemoryBytes: o.Memory}.AllocationTime())
+	ctx, cancel := context.WithTimeout(m.lifetime, virt.StartTimeout+wire.Hello{MemoryBytes: o.Memory}.AllocationTime())
 	defer cancel()
 	m.network.Cut() // what is left of its former life
 	m.network.taps = nil

@@ -14,6 +14,9 @@ import (
 const (
 	// callTimeout limits one call. It is above the 30 s for which libvirt itself waits for a busy domain.
 	callTimeout = 35 * time.Second
+	// StartTimeout limits the start of a QEMU, apart from the allocation of its memory. libvirt may have to create
+	// a TPM and to compile an AppArmor profile several times, while other starts compete for the host.
+	StartTimeout = time.Minute
 	// QueryTimeout is how long a quick query to QEMU may take.
 	QueryTimeout = 3 * time.Second
 	// PollInterval is how often the state of a QEMU is read while waiting for it to change.

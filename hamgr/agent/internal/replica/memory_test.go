@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -36,6 +38,19 @@ func TestCancelledReservationIsNeitherASuccessNorAFailure(t *testing.T) {
 	if !r.reserving.Load() {
 		t.Error("got memory that counts as reserved, want it to stay unreserved")
 	}
+}
+
+func TestStandbyMayTakeAMinuteToStart(t *testing.T) {
+	c := newCluster(t, true)
+	began := time.Now()
+	c.startStandby = func(ctx context.Context, h *virt.Host, spec standby.Spec) (*standby.Standby, qemu, error) {
+		if end, _ := ctx.Deadline(); end.Sub(began) < time.Minute {
+			return nil, nil, context.DeadlineExceeded
+		}
+		return c.startQEMU(ctx, h, spec)
+	}
+	c.dial()
+	must(t, c.sendHello())
 }
 
 func TestGuestIsProtectedOnceItsMemoryIsReserved(t *testing.T) {

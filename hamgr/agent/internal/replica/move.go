@@ -111,7 +111,7 @@ func (r *replica) prepareMove(on preflight.RunsOn) (*standby.Standby, error) {
 		return nil, err
 	}
 
-	ctx, stop := virt.WhileProgressing(r.stream, r.hello.Domain, standbyTimeout)
+	ctx, stop := virt.WhileProgressing(r.stream, r.hello.Domain, virt.StartTimeout)
 	defer stop()
 
 	d, err := standby.PrepareMove(ctx, r.node.Libvirt, specOf(r.current(), r.disks), on)

@@ -62,7 +62,7 @@ func (r *replica) olderImages(usable *node.Handover) (map[string]image.Image, er
 	if h, found, _ := r.node.HandoverOf(r.hello.UUID).Load(); found { // the definition is removed after a move
 		return h.Images, nil
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, standbyTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
 	defer cancel()
 	return image.Defined(ctx, r.node.Libvirt, r.hello.Domain, r.hello.UUID)
 }

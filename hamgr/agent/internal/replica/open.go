@@ -12,8 +12,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// standbyTimeout limits the start of a QEMU, apart from the allocation of its memory.
-const standbyTimeout = 20 * time.Second
+// lookupTimeout limits a question to libvirt, and the wait for a guest's slot.
+const lookupTimeout = 20 * time.Second
 
 func startQEMU(ctx context.Context, host *virt.Host, spec standby.Spec) (*standby.Standby, qemu, error) {
 	s, err := standby.Prepare(ctx, host, spec)
@@ -33,7 +33,7 @@ func (r *replica) open() error {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(r.ctx, standbyTimeout+h.AllocationTime())
+	ctx, cancel := context.WithTimeout(r.ctx, virt.StartTimeout+h.AllocationTime())
 	defer cancel()
 	if !h.Boot {
 		if err := r.prepareStandby(ctx); err != nil {

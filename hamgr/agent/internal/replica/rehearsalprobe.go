@@ -51,7 +51,7 @@ func (x *rehearsal) probeOnce(ctx context.Context, q core.Probe) error {
 
 // checkRunning returns an error if the copy has exited or stopped. A guest that has suspended itself to RAM is fine.
 func (x *rehearsal) checkRunning(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	state, err := x.node.Libvirt.RunState(ctx, x.instance.Name)
 	if err != nil {

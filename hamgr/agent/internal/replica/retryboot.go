@@ -7,6 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // retryEvery is the interval between two attempts to boot a guest whose boot has failed on this host.
@@ -48,7 +49,7 @@ func (h *Host) tryStale(ctx context.Context, p core.Protection) error {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, virt.StartTimeout)
 	defer cancel()
 	return h.trial(ctx, p.Domain, func(ctx context.Context, _ *replica) error { return h.startBoot(ctx, hello, c.Dir) })
 }

@@ -52,7 +52,7 @@ func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 func (h *Host) trial(ctx context.Context, name string, run func(context.Context, *replica) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return h.call(ctx, name, standbyTimeout, func(s *slot) error {
+	return h.call(ctx, name, lookupTimeout, func(s *slot) error {
 		h.mu.Lock()
 		s.cancelTrial = cancel
 		if s.order != nil && s.order.Generation != s.finished.Load() { // The failover came before this call started.

@@ -30,7 +30,7 @@ import (
 const (
 	// helloTimeout limits the wait for the backup host to accept a session, in addition to its time for
 	// allocating memory and for deleting an old copy of the disks.
-	helloTimeout = 30 * time.Second
+	helloTimeout = virt.StartTimeout + 10*time.Second
 	// exitDelay is how long the process of a QEMU that has closed its stream may still exist.
 	exitDelay = 100 * time.Millisecond
 	// confirmedFor is how long an acknowledgement proves that the backup host has not taken over. It is a little

@@ -26,7 +26,7 @@ import (
 
 const (
 	// expectTimeout bounds the wait for the backup host to start its QEMU.
-	expectTimeout = node.MergeMost + 30*time.Second
+	expectTimeout = node.MergeMost + helloTimeout
 	// downtime is how long a KVM guest may be paused while its remaining memory is sent.
 	downtime = 300 * time.Millisecond
 )
