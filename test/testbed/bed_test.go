@@ -94,6 +94,10 @@ func (l testLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// longOnKVM lists the tests that start KVM hosts with fewer heartbeats. With the defaults, an idle daemon takes a third
+// of such a host's CPU time on a busy machine. The other tests on KVM cover the defaults.
+var longOnKVM = []string{"TestDisk", "TestSharedDisk", "TestCPUsAndQueues"}
+
 // use returns the shared lab in a known state: all hosts run and hear each other, h1 to h3
 // are the managers, nothing is protected, and nothing is left of an earlier protection. The
 // guest g1 may run, on any of the hosts.
@@ -108,6 +112,9 @@ func use(t *testing.T) *Bed {
 		o := Options{Hosts: 3, Kind: kind, Out: dir, Progress: sharedLog{}, Config: hostEvents, RestoreGuests: true}
 		if kind == lab.Stock { // Tests with a lab of their own cover the default delay.
 			o.Config += "heartbeat: {reboot_delay: 0s}\n"
+		}
+		if kind == lab.KVM && slices.Contains(longOnKVM, t.Name()) {
+			o.Config += slowHosts
 		}
 		b, err := Up(context.WithoutCancel(t.Context()), o)
 		must(t, err)

@@ -25,7 +25,7 @@ cp /opt/hamgr/guest/initrd . && truncate -s %4 initrd && find modules | cpio -o 
 
 // TestWindowsHardware cuts the power under a Linux guest with the hardware that virt-install gives to Windows 11.
 func TestWindowsHardware(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.KVM, Debian: true}, 3)
+	b := own(t, Options{Hosts: 3, Kind: lab.KVM, Debian: true, Config: slowHosts}, 3)
 	kernel, err := os.ReadFile(fmt.Sprintf("/proc/%d/root/opt/machine/vmlinuz", b.Host("h1").Pid()))
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(b.Out, "guest", "host-vmlinuz"), kernel, 0o644))
