@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -259,6 +260,16 @@ func showLogs(t *testing.T, b *Bed) {
 	for _, h := range b.hosts {
 		log, _ := b.DaemonLog(h)
 		t.Logf("%s:\n%s", h, log[max(0, len(log)-12000):])
+	}
+	showConsoles(t, b)
+}
+
+// showConsoles logs what g1 has printed, such as a kernel panic. The next QEMU on a host erases that.
+func showConsoles(t *testing.T, b *Bed) {
+	for _, h := range b.hosts {
+		if log, _ := os.ReadFile(filepath.Join(b.Out, "logs", h, "g1-console.log")); len(log) > 0 {
+			t.Logf("the console of g1 on %s:\n%s", h, log[max(0, len(log)-12000):])
+		}
 	}
 }
 

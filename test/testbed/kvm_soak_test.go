@@ -24,6 +24,7 @@ func TestCPUsAndQueues(t *testing.T) {
 	b := use(t)
 	for _, cpus := range []uint{2, 4} {
 		t.Run(fmt.Sprint(cpus), func(t *testing.T) {
+			defer showConsoles(t, b)
 			b.endGuest(t)
 			g := b.g1(192)
 			g.CPUs, g.Queues = cpus, cpus
