@@ -26,7 +26,7 @@ const (
 
 	reconcileEvery = time.Second
 	dialTimeout    = 2 * time.Second
-	helloTimeout   = 6 * time.Second // a fifth
+	helloTimeout   = 6 * time.Second // about a twelfth
 	commitTimeout  = 3 * time.Second
 	catchUpTimeout = 3 * time.Second
 	settleTimeout  = 10 * time.Second

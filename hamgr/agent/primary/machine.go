@@ -113,10 +113,20 @@ func (m *machine) MayStart() bool { return time.Now().Before(m.node.LeaseOf(m.do
 
 func (m *machine) Started() uint64 { return m.orders.started.Load() }
 
+// startTimeout limits the start of a guest on its own host. A protected guest gets less time, because its failover
+// waits for the result.
+func startTimeout(o core.Protection) time.Duration {
+	limit := virt.StartTimeout
+	if o.Phase == core.Protected {
+		limit /= 2
+	}
+	return limit + wire.Hello{MemoryBytes: o.Memory}.AllocationTime()
+}
+
 // Start starts a lost guest and puts the gate before it, as it may be started elsewhere once this
 // host is not heard any more.
 func (m *machine) Start(o core.Protection) error {
-	ctx, cancel := context.WithTimeout(m.lifetime, virt.StartTimeout+wire.Hello{MemoryBytes: o.Memory}.AllocationTime())
+	ctx, cancel := context.WithTimeout(m.lifetime, startTimeout(o))
 	defer cancel()
 	m.network.Cut() // what is left of its former life
 	m.network.taps = nil

@@ -3,7 +3,9 @@ package primary
 import (
 	"errors"
 	"testing"
+	"time"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -24,6 +26,16 @@ func TestIsOver(t *testing.T) {
 	} {
 		if over := isOver(tc.info, tc.err); over != tc.over {
 			t.Errorf("%s: over %t", name, over)
+		}
+	}
+}
+
+func TestStartIsShorterWhileAFailoverWaits(t *testing.T) {
+	for phase, want := range map[core.Phase]time.Duration{core.Protected: 32 * time.Second, core.Lost: 62 * time.Second} {
+		var p core.Protection
+		p.Phase, p.Memory = phase, 2<<30
+		if got := startTimeout(p); got != want {
+			t.Errorf("%s: got %v, want %v", phase, got, want)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package virt
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -31,9 +32,9 @@ func boundedCall(ctx context.Context, op string, f func() error) error {
 	return err
 }
 
-// patientCall is boundedCall, but callTimeout starts again whenever the result of progress changes.
-func patientCall(ctx context.Context, op string, progress func() string, f func() error) error {
-	ctx, cancel := untilStalled(ctx, callTimeout, progress)
+// patientCall is boundedCall, but its limit starts again whenever the result of progress changes.
+func patientCall(ctx context.Context, op string, limit time.Duration, progress func() string, f func() error) error {
+	ctx, cancel := untilStalled(ctx, limit, progress)
 	defer cancel()
 	_, err := await(ctx, "libvirt did not respond in time ("+op+")", func() (any, error) { return nil, f() })
 	return err

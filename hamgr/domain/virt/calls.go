@@ -84,7 +84,7 @@ func (h *Host) withDomainLong(ctx context.Context, name, op string, progress fun
 	if err != nil {
 		return err
 	}
-	return patientCall(ctx, op+" "+name, progress, func() error {
+	return patientCall(ctx, op+" "+name, StartTimeout, progress, func() error {
 		defer unlock()
 		return h.pool.useDomain(name, neverRetry, f)
 	})
@@ -93,7 +93,7 @@ func (h *Host) withDomainLong(ctx context.Context, name, op string, progress fun
 // withDomainUnlocked is WithDomain for an idempotent f that does not wait for QEMU, except for its exit. It does not
 // queue behind other calls, so it also works while the QEMU hangs.
 func (h *Host) withDomainUnlocked(ctx context.Context, name, op string, f func(*libvirt.Domain) error) error {
-	return patientCall(ctx, op+" "+name, qemuProgress(name), func() error {
+	return patientCall(ctx, op+" "+name, callTimeout, qemuProgress(name), func() error {
 		return h.pool.useDomain(name, alwaysRetry, describing(op+" "+name, f))
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"libvirt.org/go/libvirt"
 )
 
 func TestUntilStalled(t *testing.T) {
@@ -22,6 +24,22 @@ func TestUntilStalled(t *testing.T) {
 		took, cause := time.Since(start), context.Cause(ctx)
 		if took != work+callTimeout || !errors.Is(cause, context.DeadlineExceeded) {
 			t.Errorf("ended after %v with %v, want a timeout after %v", took, cause, work+callTimeout)
+		}
+	})
+}
+
+func TestStartMayTakeAMinuteWithoutProgress(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	must(t, err)
+	defer h.Close()
+	synctest.Test(t, func(t *testing.T) {
+		finished := errors.New("the preparation has finished")
+		err := h.StartDomain(t.Context(), "test", 0, func(*libvirt.Domain) error {
+			time.Sleep(time.Minute - time.Second)
+			return finished
+		})
+		if !errors.Is(err, finished) {
+			t.Errorf("got %v, want %v", err, finished)
 		}
 	})
 }

@@ -11,8 +11,8 @@ import (
 const (
 	// bootCheckInterval is the interval at which the backup host is asked whether it could still boot the guest.
 	bootCheckInterval = time.Minute
-	// bootCheckTimeout limits the wait for its answer.
-	bootCheckTimeout = 20 * time.Second
+	// bootCheckTimeout limits the wait for its answer, which may need a trial start.
+	bootCheckTimeout = helloTimeout
 )
 
 // watchBootable marks the guest as degraded while the backup host could not boot it. That can change at any time,
