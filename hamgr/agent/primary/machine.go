@@ -28,6 +28,8 @@ const (
 	// endTimeout bounds the wait for libvirt's account of how a QEMU that is gone ended.
 	endTimeout = 5 * time.Second
 	endPoll    = 5 * time.Millisecond
+	// restartTimeout limits the start of a protected guest on its own host, apart from the allocation of its memory.
+	restartTimeout = 30 * time.Second
 	// FreeTimeout bounds one attempt to take a QEMU out of a session that is over.
 	FreeTimeout = replication.RecoverTimeout
 )
@@ -113,20 +115,22 @@ func (m *machine) MayStart() bool { return time.Now().Before(m.node.LeaseOf(m.do
 
 func (m *machine) Started() uint64 { return m.orders.started.Load() }
 
-// startTimeout limits the start of a guest on its own host. A protected guest gets less time, because its failover
-// waits for the result.
-func startTimeout(o core.Protection) time.Duration {
-	limit := virt.StartTimeout
-	if o.Phase == core.Protected {
-		limit /= 2
+// limitStart returns the context for the start of a guest on its own host. A protected guest gets less time, because
+// its failover waits for the result. Its memory extends that time only while QEMU is allocating it.
+func limitStart(ctx context.Context, o core.Protection) (context.Context, func()) {
+	allocation := wire.Hello{MemoryBytes: o.Memory}.AllocationTime()
+	if o.Phase != core.Protected {
+		return context.WithTimeout(ctx, virt.StartTimeout+allocation)
 	}
-	return limit + wire.Hello{MemoryBytes: o.Memory}.AllocationTime()
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout+allocation)
+	ctx, stop := virt.WhileProgressing(ctx, o.Domain, restartTimeout)
+	return ctx, func() { stop(); cancel() }
 }
 
 // Start starts a lost guest and puts the gate before it, as it may be started elsewhere once this
 // host is not heard any more.
 func (m *machine) Start(o core.Protection) error {
-	ctx, cancel := context.WithTimeout(m.lifetime, startTimeout(o))
+	ctx, cancel := limitStart(m.lifetime, o)
 	defer cancel()
 	m.network.Cut() // what is left of its former life
 	m.network.taps = nil

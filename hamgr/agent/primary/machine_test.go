@@ -3,6 +3,7 @@ package primary
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -30,12 +31,29 @@ func TestIsOver(t *testing.T) {
 	}
 }
 
-func TestStartIsShorterWhileAFailoverWaits(t *testing.T) {
-	for phase, want := range map[core.Phase]time.Duration{core.Protected: 32 * time.Second, core.Lost: 62 * time.Second} {
-		var p core.Protection
-		p.Phase, p.Memory = phase, 2<<30
-		if got := startTimeout(p); got != want {
-			t.Errorf("%s: got %v, want %v", phase, got, want)
-		}
+func TestLimitOfAHungStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		phase core.Phase
+		gib   uint64
+		want  time.Duration
+	}{
+		"a failover waits":                   {core.Protected, 2, 30 * time.Second},
+		"a failover waits for a large guest": {core.Protected, 128, 30 * time.Second},
+		"a lost guest":                       {core.Lost, 2, 62 * time.Second},
+		"a large lost guest":                 {core.Lost, 128, 188 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var p core.Protection
+				p.Domain, p.Phase, p.Memory = "without-a-qemu", c.phase, c.gib<<30
+				began := time.Now()
+				ctx, cancel := limitStart(t.Context(), p)
+				defer cancel()
+				<-ctx.Done()
+				if got := time.Since(began); got != c.want {
+					t.Errorf("the start ended after %v, want %v", got, c.want)
+				}
+			})
+		})
 	}
 }
