@@ -2,12 +2,14 @@ package testbed
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -45,17 +47,58 @@ func moveAndCompareMemory(t *testing.T, b *Bed) {
 	if len(got) != len(want) {
 		t.Fatalf("got %d bytes of memory, want %d", len(got), len(want))
 	}
-	var different []int
-	for at := 0; at < len(want); at += wire.PageSize {
-		if !bytes.Equal(got[at:at+wire.PageSize], want[at:at+wire.PageSize]) {
-			different = append(different, at)
+	allowed := 1 // An emulating QEMU occasionally misses a write to one page before the first checkpoint.
+	if strings.Contains(saidOn(t, b, moved.Primary, "virsh dumpxml g1"), "<domain type='kvm'") {
+		allowed = 0
+		if at, ok := rewrittenWallClock(want, got); ok {
+			t.Logf("KVM has rewritten the wall clock at %#x from %x to %x",
+				at, want[at:at+wallClockSize], got[at:at+wallClockSize])
+			copy(want[at:at+wallClockSize], got[at:])
 		}
 	}
+	different := differentPages(want, got)
 	t.Logf("%d of %d pages differ after %d checkpoints", len(different), len(want)/wire.PageSize, p.Stats.Epochs)
-	// An emulating QEMU occasionally misses a write to one page before the first checkpoint.
-	if len(different) > 1 {
-		t.Errorf("got %d different pages, starting at %#x, want at most one", len(different), different[0])
+	if len(different) > allowed {
+		t.Errorf("got %d different pages, want at most %d:\n%s",
+			len(different), allowed, strings.Join(different[:min(len(different), 10)], "\n"))
 	}
+}
+
+// differentPages describes the first difference in each page of two memories of the same size.
+func differentPages(want, got []byte) []string {
+	var list []string
+	for page := 0; page < len(want); page += wire.PageSize {
+		end := page + wire.PageSize
+		if bytes.Equal(want[page:end], got[page:end]) {
+			continue
+		}
+		at := page
+		for want[at] == got[at] {
+			at++
+		}
+		end = min(end, at+32)
+		list = append(list, fmt.Sprintf("%#x: got %x, want %x", at, got[at:end], want[at:end]))
+	}
+	return list
+}
+
+// wallClockSize is the size of KVM's pvclock_wall_clock, which has three 32-bit fields: a version, and the seconds and
+// nanoseconds of the guest's boot time.
+const wallClockSize = 12
+
+// rewrittenWallClock finds the record that KVM updates in a guest's memory whenever QEMU loads the guest's registers,
+// also without hamgr. Each update adds 2 to the version.
+func rewrittenWallClock(before, after []byte) (at int, found bool) {
+	isRecent := func(field []byte) bool {
+		return time.Since(time.Unix(int64(binary.LittleEndian.Uint32(field)), 0)).Abs() < 24*time.Hour
+	}
+	for ; at+wallClockSize <= len(before); at += 4 {
+		added := binary.LittleEndian.Uint32(after[at:]) - binary.LittleEndian.Uint32(before[at:])
+		if added > 0 && added%2 == 0 && isRecent(before[at+4:]) && isRecent(after[at+4:]) {
+			return at, true
+		}
+	}
+	return 0, false
 }
 
 // dumpMemory returns the physical memory of g1, which must be paused.
