@@ -46,6 +46,8 @@ type machine struct {
 	network  *network
 	sessions *sessions
 	booted   func() // is called after the guest has been started
+
+	overdue uint64 // the generation in which a protected guest's start has exceeded its limit
 }
 
 // State says what is known of the copy. A QEMU that lives is a guest that lives, whatever libvirtd
@@ -77,6 +79,8 @@ func (m *machine) look(ending bool) protocol.Guest {
 		case errors.Is(err, virt.ErrNoDomain): // it had no definition, so only the event tells
 			f := m.events.History()
 			return f.Attribute(guestwatch.HowEnded(f.LastEnd(), qemu))
+		case err == nil && info.Paused() && m.startIsOverdue(): // libvirt reports a QEMU as paused until it has started
+			return protocol.Hung
 		case err == nil && (info.Running() || qemu == nil && info.Lives()): // it was started again meanwhile
 			m.events.Restarted()
 			return protocol.Running
@@ -92,6 +96,11 @@ func (m *machine) look(ending bool) protocol.Guest {
 		return protocol.Unknown
 	}
 	return protocol.Crashed
+}
+
+func (m *machine) startIsOverdue() bool {
+	o := m.orders.Order()
+	return o != nil && o.Generation == m.overdue
 }
 
 func (m *machine) Alone(o core.Protection) {
@@ -144,17 +153,37 @@ func (m *machine) Start(o core.Protection) error {
 	}
 	m.node.Notes.Alone(o)
 	err := bootcheck.Start(ctx, m.node, o, func() error { return m.start(ctx, o) })
-	if err != nil && (o.Mode != core.ModeRestart || m.State(false) != protocol.Running) { // libvirt may have been about to start it for an earlier hamgr
+	state := protocol.Running
+	if err != nil {
+		state = m.afterFailedStart(ctx, o)
+	}
+	if state != protocol.Running && state != protocol.Hung {
 		m.log.Warn("the guest failed to start", "err", err)
 		return err
 	}
 	if err := m.network.Gate(); err != nil {
 		return errors.Join(err, m.node.Libvirt.Destroy(ctx, m.domain))
 	}
+	if state == protocol.Hung { // The closed gate isolates the guest if libvirt completes the start after all.
+		m.log.Warn("the guest's QEMU hangs during its start", "err", err)
+		return err
+	}
 	if m.booted(); o.Starting {
 		diskmirror.TrackWrites(ctx, m.node, o)
 	}
 	return nil
+}
+
+// afterFailedStart returns the state of a guest whose start has returned an error. In restart mode, it may have a QEMU
+// nevertheless, because libvirt may be starting it for an earlier hamgr process, or may not have finished in time.
+func (m *machine) afterFailedStart(start context.Context, o core.Protection) protocol.Guest {
+	if o.Mode != core.ModeRestart {
+		return protocol.Crashed
+	}
+	if o.Phase == core.Protected && start.Err() != nil {
+		m.overdue = o.Generation
+	}
+	return m.State(false)
 }
 
 // awaitOver returns when libvirt has noticed that the guest's QEMU has ended.
