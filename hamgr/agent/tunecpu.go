@@ -30,7 +30,11 @@ func (a *Agent) tuneCPU(ctx context.Context, name string, apply bool) (apiv1.Tun
 		return result, nil
 	}
 
-	if err := standby.TryTuned(ctx, host, t.String()); err != nil {
+	switch err := standby.TryTuned(ctx, host, t.String()); {
+	case err != nil && ctx.Err() != nil: // A timeout says nothing about the model.
+		return result, fmt.Errorf("the CPU model %s could not be tested; try again when the host is less busy: %w",
+			model, err)
+	case err != nil:
 		return result, fmt.Errorf("QEMU does not start with the CPU model %s: %w", model, err)
 	}
 	result.Changes, result.Done, result.Running = append(result.Changes, change), true, virt.QEMUPID(name) != 0

@@ -139,6 +139,9 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 		req.Header.Set(apiv1.Forwarded, "1")
 	}
 
+	if req.URL.Query().Has("try") {
+		c = c.withTimeout(trialTimeout)
+	}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		err = transportError(ctx, method, err)
@@ -188,6 +191,9 @@ func readBody(resp *http.Response) ([]byte, error) {
 	}
 	return body.Bytes(), err
 }
+
+// trialTimeout limits a request that test-starts a guest. It exceeds the minute that a host allows for the start.
+const trialTimeout = 90 * time.Second
 
 // withTimeout returns a copy of the client whose calls may take longer.
 func (c *Client) withTimeout(limit time.Duration) *Client {

@@ -9,6 +9,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
@@ -45,6 +47,23 @@ func TestSudoIsOnlyAdvisedWhereItHelps(t *testing.T) {
 		if _, err := c.Status(t.Context()); codeOf(err) != want {
 			t.Errorf("%s: got the code %s (%v), want %s", network, codeOf(err), err, want)
 		}
+	}
+}
+
+func TestOnlyATrialStartMayTakeAMinute(t *testing.T) {
+	for path, want := range map[string]time.Duration{
+		"/v1/agent/backup-check": apiv1.CallTimeout, "/v1/agent/backup-check?try": 90 * time.Second,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			silent, conn := net.Pipe()
+			defer silent.Close()
+			c := newClient("http://hamgr", func(context.Context, string) (net.Conn, error) { return conn, nil })
+			began := time.Now()
+			err := c.Do(t.Context(), http.MethodPost, path, nil, nil)
+			if got := time.Since(began); err == nil || got != want {
+				t.Errorf("%s: got %v after %v, want a timeout after %v", path, err, got, want)
+			}
+		})
 	}
 }
 

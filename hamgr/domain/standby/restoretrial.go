@@ -25,9 +25,7 @@ func TryRestored(ctx context.Context, h *virt.Host, xml string, images map[strin
 	if err := h.ChownToQEMU(ctx, d, slices.Collect(maps.Values(images))); err != nil {
 		return err
 	}
-	ctx, cancel := virt.WhileProgressing(ctx, d.Name, libvirtTimeout)
-	defer cancel()
-	return h.WithConnection(ctx, "test the restored definition", func(c *libvirt.Connect) error {
+	return h.WhileStarting(ctx, d.Name, "test the restored definition", func(c *libvirt.Connect) error {
 		// libvirt destroys the trial if this process is killed.
 		trial, err := c.DomainCreateXML(text, libvirt.DOMAIN_START_PAUSED|libvirt.DOMAIN_START_AUTODESTROY)
 		if err != nil {

@@ -33,13 +33,18 @@ func TestStartMayTakeAMinuteWithoutProgress(t *testing.T) {
 	must(t, err)
 	defer h.Close()
 	synctest.Test(t, func(t *testing.T) {
-		finished := errors.New("the preparation has finished")
-		err := h.StartDomain(t.Context(), "test", 0, func(*libvirt.Domain) error {
+		finished := errors.New("the work has finished")
+		work := func() error {
 			time.Sleep(time.Minute - time.Second)
 			return finished
-		})
-		if !errors.Is(err, finished) {
-			t.Errorf("got %v, want %v", err, finished)
+		}
+		for name, err := range map[string]error{
+			"a defined domain": h.StartDomain(t.Context(), "test", 0, func(*libvirt.Domain) error { return work() }),
+			"a trial":          h.WhileStarting(t.Context(), "test", "try", func(*libvirt.Connect) error { return work() }),
+		} {
+			if !errors.Is(err, finished) {
+				t.Errorf("%s: got %v, want %v", name, err, finished)
+			}
 		}
 	})
 }

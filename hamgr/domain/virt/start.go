@@ -53,6 +53,13 @@ func (h *Host) StartDomain(ctx context.Context, name string, flags libvirt.Domai
 	})
 }
 
+// WhileStarting is WithConnection for an f that starts the QEMU of the given domain, and may take as long as StartDomain.
+func (h *Host) WhileStarting(ctx context.Context, name, op string, f func(*libvirt.Connect) error) error {
+	return patientCall(ctx, op, StartTimeout, qemuProgress(name), func() error {
+		return describeBare(op, h.WithConnectionUnbounded(f))
+	})
+}
+
 // StartPrepared starts a defined domain paused, calls prepare to set up its taps, and then resumes it. The guest
 // neither sends nor receives anything before that. If prepare fails, the domain is destroyed without having run.
 // Errors: ErrNoDomain, ErrBusy.

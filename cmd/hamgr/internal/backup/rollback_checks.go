@@ -68,6 +68,10 @@ func (r *rollback) preview(ctx context.Context, from definition.FromBackup) (pla
 }
 
 func (r *rollback) cannotStart(why error) error {
+	if errors.Is(why, context.DeadlineExceeded) { // A timeout says nothing about the backup.
+		return apiv1.Failure(apiv1.CodeRefused, "the guest is unchanged; try again when the host is less busy",
+			"%s was not rolled back, because the backup could not be tested: %s", r.guest, printable(why.Error()))
+	}
 	return apiv1.Failure(apiv1.CodeRefused, "the guest is unchanged; fix this, or choose another backup",
 		"%s was not rolled back, because the backup could not start on this host: %s", r.guest, printable(why.Error()))
 }
