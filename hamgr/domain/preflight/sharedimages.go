@@ -80,11 +80,13 @@ func differentDevices(a, b string) bool {
 }
 
 // mayBePathOf reports whether a device may be the LUN behind a multipath device. A LUN can have several IDs. Multipath
-// takes the NAA from udev, whereas the kernel prefers a longer EUI, or a name: an IQN, or a WWID in upper case.
+// takes the NAA from udev, whereas the kernel prefers a longer EUI, or a name: an IQN, or a WWID in upper case. For
+// NVMe, both use the same ID.
 func mayBePathOf(multipath, device string) bool {
 	wwid := kernelNotation.Replace(multipath)
 	preferred := strings.HasPrefix(device, "iqn.") || strings.HasPrefix(device, "eui.") && len(device) > len(wwid)
-	return preferred || isMultipath(wwid) || strings.EqualFold(wwid, device)
+	isSCSI := !strings.HasPrefix(multipath, "mpath-eui.")
+	return isSCSI && preferred || isMultipath(wwid) || strings.EqualFold(wwid, device)
 }
 
 func isMultipath(id string) bool { return strings.HasPrefix(id, "mpath-") }

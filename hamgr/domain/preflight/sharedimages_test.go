@@ -35,7 +35,7 @@ func TestSharedDeviceMustBeTheSame(t *testing.T) {
 		{"mpath-201", "eui.02", 1}, {"mpath-eui.01", "eui.01", 0}, {"mpath-eui.01", "eui.02", 1},
 		{"mpath-35001", "naa.60010001", 1}, {"mpath-36001", "LVM-a", 1}, {"LVM-a", "LVM-A", 1},
 		{"mpath-3600a", "naa.600A", 0}, {"iqn.2001-04.com.example:a,L,0x1", "mpath-36001", 0},
-		{"mpath-35001", "eui.00010001", 0}, {"naa.5001", "eui.00010001", 1},
+		{"mpath-35001", "eui.00010001", 0}, {"naa.5001", "eui.00010001", 1}, {"mpath-eui.01", "eui.00010001", 1},
 		{"CRYPT-LUKS2-0a-data", "CRYPT-LUKS2-0a-luks-0a", 0}, {"CRYPT-LUKS2-0a-data", "CRYPT-LUKS2-0b-data", 1},
 	} {
 		disks := []image.Disk{{Target: "vda", Backing: &image.Image{Path: os.DevNull}}}
