@@ -3,12 +3,15 @@ package api
 import (
 	"context"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestStopAsksTheHostOfAGuestThatIsOff(t *testing.T) {
@@ -116,5 +119,33 @@ func TestImagesAreNotPresumedLost(t *testing.T) {
 		if s.lacksImages(t.Context(), core.Protection{Owner: core.Owner{Primary: "h2"}}) {
 			t.Errorf("%s: got missing images, want none", name)
 		}
+	}
+}
+
+func TestReplicaOnARemovedHostIsNotOffered(t *testing.T) {
+	for host, want := range map[string]string{"h3": "boot it on h3", "removed": "no other host has its disks"} {
+		t.Run(host, func(t *testing.T) {
+			w := worldAfter(t, core.Command{Kind: core.ShutDown})
+			p := w.agreed.Protections["web1"]
+			p.Spare = core.Spare{Node: host, Complete: true}
+			w.agreed.Protections["web1"] = p
+
+			status, err := w.client("h1").Status(t.Context())
+			check.Must(t, err)
+			explanation, err := client.Get[core.Explanation](t.Context(), w.client("h1"), "/v1/protections/web1/explain")
+			check.Must(t, err)
+			for view, got := range map[string]string{
+				"status":   status.Protections[0].OffAdvice(),
+				"explain":  explanation.IfDead[1].Outcome,
+				"forecast": core.IfHostsDie(w.agreed, w.nodes["h1"].server.View())[1].Guests[0].Outcome,
+			} {
+				if !strings.Contains(got, want) {
+					t.Errorf("%s: got %q, want %q", view, got, want)
+				}
+			}
+			if got := w.agreed.Protections["web1"].Spare.Node; got != host {
+				t.Errorf("the stored state has the replica on %q, want %q", got, host)
+			}
+		})
 	}
 }

@@ -38,7 +38,7 @@ func (s *Server) ownStatus() apiv1.Status { return s.collectStatus(true) }
 func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	leader, _ := s.Cluster.Leader()
 	index, stale := s.Cluster.State().Index, s.stale()
-	st := s.lastKnown()
+	st := s.lastKnown().WithoutRemovedReplicas()
 	out := apiv1.Status{
 		Node: s.Node, Stale: stale, EventsSince: st.EventsSince(), Parts: st.Parts,
 		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []apiv1.ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),

@@ -89,6 +89,7 @@ func applyInPlace(s *State, c Command) bool {
 // IfHostsDie forecasts, for each node, what its failure would do to the guests that run or have a replica there. If the
 // failure would keep the cluster from deciding anything, the node's entry lists all guests that are not off.
 func IfHostsDie(s State, v View) []HostDeath {
+	s = s.WithoutRemovedReplicas()
 	list := make([]HostDeath, 0, len(s.Nodes))
 	for _, n := range slices.Sorted(maps.Keys(s.Nodes)) {
 		f, host := forecastFailure(s, v, n), HostDeath{Node: n, Guests: []GuestDeath{}}

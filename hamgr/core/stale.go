@@ -34,6 +34,18 @@ func (r Spare) durable() bool { return r.Ran || !r.stale() }
 // LacksWrites reports whether a guest that is booted from the replica may go back in time.
 func (r Spare) LacksWrites() bool { return r.stale() }
 
+// WithoutRemovedReplicas returns the state without the stale replicas on hosts that have been removed, so that nothing
+// offers them to a user. The stored state keeps them, because such a host may join again with its disks.
+func (s State) WithoutRemovedReplicas() State {
+	for name, p := range s.Protections {
+		if _, member := s.Nodes[p.Spare.Node]; p.Spare.Node != "" && !member {
+			p.Spare = Spare{}
+			s.Protections = with(s.Protections, name, p)
+		}
+	}
+	return s
+}
+
 // BootsSpare reports whether node must boot the guest from its stale replica.
 func (p Protection) BootsSpare(node string) bool {
 	return p.Phase == Recovering && p.Primary == node && p.Spare.Node == node && !p.ColdStart
