@@ -38,15 +38,11 @@ func TestHungRestartFailsOver(t *testing.T) {
 	if now.Primary != p.Backup {
 		t.Fatalf("g1 is %s on %s, want it on %s:\n%s", now.Phase, now.Primary, p.Backup, tell(t, b, "h1", "events", "g1"))
 	}
-	r.tell(t)
-	r.check(t)
+	onHost(t, b, p.Primary, "! kill -0 "+hung)
 
-	until(t, b, func() error {
-		_, err := b.Run(t.Context(), p.Primary, "! kill -0 "+hung)
-		return err
-	})
 	// Opening the FIFO releases any trial start that has blocked on it since.
 	onHost(t, b, p.Primary, install+" && : <>"+fifo+" && rm "+fifo)
-	protectedNow(t, b)
+	r.tell(t)
+	r.check(t)
 	b.endDisks(t)
 }

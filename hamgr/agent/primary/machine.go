@@ -47,8 +47,11 @@ type machine struct {
 	sessions *sessions
 	booted   func() // is called after the guest has been started
 
-	overdue uint64 // the generation in which a protected guest's start has exceeded its limit
+	abortStart func(ctx context.Context, domain string) error // virt.Host.AbortStart, unless a test replaces it
 }
+
+// errHungStart means that a guest's new QEMU has exceeded its limit before it ran the guest, and has been killed.
+var errHungStart = errors.New("its new QEMU hung during the start")
 
 // State says what is known of the copy. A QEMU that lives is a guest that lives, whatever libvirtd
 // does at the moment. One that was killed did not end by request: the kernel knows that at once, as
@@ -56,8 +59,13 @@ type machine struct {
 func (m *machine) State(ending bool) protocol.Guest {
 	g := m.look(ending)
 	rebootFailed := g == protocol.Ended && m.events.History().RebootFailed()
-	if o := m.orders.Order(); rebootFailed && o != nil && m.MayStart() && m.Start(*o) == nil {
-		return protocol.Running
+	if o := m.orders.Order(); rebootFailed && o != nil && m.MayStart() {
+		switch err := m.Start(*o); {
+		case err == nil:
+			return protocol.Running
+		case errors.Is(err, errHungStart):
+			return protocol.Hung
+		}
 	}
 	return g
 }
@@ -79,8 +87,6 @@ func (m *machine) look(ending bool) protocol.Guest {
 		case errors.Is(err, virt.ErrNoDomain): // it had no definition, so only the event tells
 			f := m.events.History()
 			return f.Attribute(guestwatch.HowEnded(f.LastEnd(), qemu))
-		case err == nil && info.Paused() && m.startIsOverdue(): // libvirt reports a QEMU as paused until it has started
-			return protocol.Hung
 		case err == nil && (info.Running() || qemu == nil && info.Lives()): // it was started again meanwhile
 			m.events.Restarted()
 			return protocol.Running
@@ -96,11 +102,6 @@ func (m *machine) look(ending bool) protocol.Guest {
 		return protocol.Unknown
 	}
 	return protocol.Crashed
-}
-
-func (m *machine) startIsOverdue() bool {
-	o := m.orders.Order()
-	return o != nil && o.Generation == m.overdue
 }
 
 func (m *machine) Alone(o core.Protection) {
@@ -153,20 +154,15 @@ func (m *machine) Start(o core.Protection) error {
 	}
 	m.node.Notes.Alone(o)
 	err := bootcheck.Start(ctx, m.node, o, func() error { return m.start(ctx, o) })
-	state := protocol.Running
-	if err != nil {
-		state = m.afterFailedStart(ctx, o)
+	if err != nil && ctx.Err() != nil && m.endHungStart(o) {
+		return errHungStart
 	}
-	if state != protocol.Running && state != protocol.Hung {
+	if err != nil && (o.Mode != core.ModeRestart || m.State(false) != protocol.Running) { // libvirt may have been about to start it for an earlier hamgr
 		m.log.Warn("the guest failed to start", "err", err)
 		return err
 	}
 	if err := m.network.Gate(); err != nil {
 		return errors.Join(err, m.node.Libvirt.Destroy(ctx, m.domain))
-	}
-	if state == protocol.Hung { // The closed gate isolates the guest if libvirt completes the start after all.
-		m.log.Warn("the guest's QEMU hangs during its start", "err", err)
-		return err
 	}
 	if m.booted(); o.Starting {
 		diskmirror.TrackWrites(ctx, m.node, o)
@@ -174,16 +170,21 @@ func (m *machine) Start(o core.Protection) error {
 	return nil
 }
 
-// afterFailedStart returns the state of a guest whose start has returned an error. In restart mode, it may have a QEMU
-// nevertheless, because libvirt may be starting it for an earlier hamgr process, or may not have finished in time.
-func (m *machine) afterFailedStart(start context.Context, o core.Protection) protocol.Guest {
-	if o.Mode != core.ModeRestart {
-		return protocol.Crashed
+// endHungStart aborts a start that has timed out, if the backup host can boot the guest instead. libvirt reports a QEMU
+// that is starting as paused, so it would otherwise be mistaken for the guest, or run it after the failover.
+func (m *machine) endHungStart(o core.Protection) (aborted bool) {
+	if !protocol.StartsHere(o, protocol.Crashed) || m.lifetime.Err() != nil {
+		return false
 	}
-	if o.Phase == core.Protected && start.Err() != nil {
-		m.overdue = o.Generation
+	ctx, cancel := context.WithTimeout(m.lifetime, endTimeout)
+	defer cancel()
+	if err := m.abortStart(ctx, m.domain); err != nil {
+		m.log.Info("the start has timed out, but was not aborted", "cause", err)
+		return false
 	}
-	return m.State(false)
+	m.log.Warn("killed the guest's new QEMU, which hung before it could run the guest")
+	m.awaitOver(ctx)
+	return true
 }
 
 // awaitOver returns when libvirt has noticed that the guest's QEMU has ended.

@@ -39,49 +39,76 @@ func hangStart(t *testing.T, h *virt.Host, change func(*libvirt.Domain) error) {
 	t.Cleanup(func() { <-time.After(time.Minute) }) // Calls that have timed out continue in the background.
 }
 
+// slowStart runs test with a machine whose start of g1 does not return, and leaves the domain as change makes it.
+func slowStart(t *testing.T, p core.Protection, change func(*libvirt.Domain) error, test func(*testing.T, *machine)) {
+	h, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	h.Images.Own = t.TempDir()
+	check.Must(t, h.Define(t.Context(), testDomain))
+	check.Must(t, h.WithDomain(t.Context(), "g1", "shut down", func(d *libvirt.Domain) error {
+		return errors.Join(d.Create(), d.Shutdown())
+	}))
+
+	synctest.Test(t, func(t *testing.T) {
+		m := newJob(t, &fakeCluster{state: core.State{Protections: map[string]core.Protection{"g1": p}}}, p).machine
+		m.node.Libvirt = h
+		m.node.Lease = func(core.State) time.Time { return time.Now().Add(time.Hour) }
+		hangStart(t, h, change)
+		test(t, m)
+	})
+}
+
+func guestIn(mode core.Mode, phase core.Phase) (p core.Protection) {
+	p.Domain, p.Mode, p.Primary, p.Backup, p.Generation, p.Phase = "g1", mode, "h1", "h2", 1, phase
+	return p
+}
+
+func staysOff(*libvirt.Domain) error { return nil }
+
 func TestStartThatDoesNotReturn(t *testing.T) {
-	off := func(*libvirt.Domain) error { return nil }
-	paused := func(d *libvirt.Domain) error { return errors.Join(d.Create(), d.Suspend()) }
+	protected, notStarting := guestIn(core.ModeRestart, core.Protected), errors.New("the domain is not starting")
 	for name, c := range map[string]struct {
-		phase        core.Phase
-		domain       func(*libvirt.Domain) error
-		fails, gated bool
-		hung         bool
+		guest  core.Protection
+		domain func(*libvirt.Domain) error
+		abort  error
+		want   error
 	}{
-		"no QEMU exists":      {phase: core.Protected, domain: off, fails: true},
-		"QEMU hangs":          {phase: core.Protected, domain: paused, fails: true, gated: true, hung: true},
-		"only the reply lags": {phase: core.Protected, domain: (*libvirt.Domain).Create, gated: true},
-		"no failover waits":   {phase: core.Lost, domain: paused, gated: true},
+		"QEMU hangs":           {protected, staysOff, nil, errHungStart},
+		"no QEMU exists":       {protected, staysOff, notStarting, context.DeadlineExceeded},
+		"only the reply lags":  {protected, (*libvirt.Domain).Create, notStarting, nil},
+		"no replica exists":    {guestIn(core.ModeRestart, core.Lost), staysOff, nil, context.DeadlineExceeded},
+		"the mode never boots": {guestIn(core.Buffer, core.Protected), staysOff, nil, context.DeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, err := virt.Open(t.Context(), "test:///default")
-			check.Must(t, err)
-			defer h.Close()
-			h.Images.Own = t.TempDir()
-			check.Must(t, h.Define(t.Context(), testDomain))
+			slowStart(t, c.guest, c.domain, func(t *testing.T, m *machine) {
+				m.abortStart = func(ctx context.Context, _ string) error { return errors.Join(ctx.Err(), c.abort) }
+				if err := m.Start(c.guest); !errors.Is(err, c.want) {
+					t.Errorf("got %v, want %v", err, c.want)
+				}
+			})
+		})
+	}
+}
 
-			synctest.Test(t, func(t *testing.T) {
-				var p core.Protection
-				p.Domain, p.Mode, p.Primary, p.Generation, p.Phase = "g1", core.ModeRestart, "h1", 1, c.phase
-				m := newJob(t, &fakeCluster{}, p).machine
-				m.node.Libvirt = h
-				hangStart(t, h, c.domain)
-
-				if err := m.Start(p); (err != nil) != c.fails {
-					t.Errorf("got the error %v, want a failure: %t", err, c.fails)
-				}
-				if gated := m.network.gate != nil; gated != c.gated {
-					t.Errorf("got a gate: %t, want %t", gated, c.gated)
-				}
-				// The report is made again for as long as the managers are unreachable.
-				if got := m.State(false); (got == protocol.Hung) != c.hung {
-					t.Errorf("got the state %v, want a hung guest: %t", got, c.hung)
-				}
-				next := p
-				next.Generation++
-				m.orders.setOrder(core.State{}, &next)
-				if m.State(false) == protocol.Hung {
-					t.Error("a paused guest still counts as hung in the next generation")
+func TestStartAfterAFailedReboot(t *testing.T) {
+	notStarting := errors.New("the domain is not starting")
+	for name, c := range map[string]struct {
+		domain func(*libvirt.Domain) error
+		abort  error
+		want   protocol.Guest
+	}{
+		"hangs":    {staysOff, nil, protocol.Hung},
+		"fails":    {staysOff, notStarting, protocol.Ended},
+		"succeeds": {(*libvirt.Domain).Create, notStarting, protocol.Running},
+	} {
+		t.Run(name, func(t *testing.T) {
+			slowStart(t, guestIn(core.ModeRestart, core.Protected), c.domain, func(t *testing.T, m *machine) {
+				m.abortStart = func(context.Context, string) error { return c.abort }
+				m.events.Record(virt.Event{Kind: virt.EventReset})
+				m.events.Record(virt.Event{Kind: virt.EventShutDown, End: virt.EndByRequest})
+				if got := m.State(false); got != c.want {
+					t.Errorf("got the state %v, want %v", got, c.want)
 				}
 			})
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"libvirt.org/go/libvirt"
@@ -51,6 +52,34 @@ func (h *Host) StartDomain(ctx context.Context, name string, flags libvirt.Domai
 		}
 		return d.CreateWithFlags(flags)
 	})
+}
+
+// AbortStart kills a QEMU that libvirt is still starting, and that has therefore not run its guest. libvirt records a
+// failed start, whereas Destroy would count as a user's request. AbortStart fails if the domain is in any other state.
+func (h *Host) AbortStart(ctx context.Context, name string) error {
+	op := "abort the start of " + name
+	return killIfStarting(QEMUPID(name), func() (domainState, error) {
+		return Bounded(ctx, op, func() (domainState, error) { return runOnDomain(h, name, op, alwaysRetry, stateOf) })
+	})
+}
+
+func killIfStarting(pid int, state func() (domainState, error)) error {
+	if pid <= 0 {
+		return errors.New("the domain has no QEMU")
+	}
+	qemu, err := os.FindProcess(pid) // The handle stays with this process if its PID is reused.
+	if err != nil {
+		return err
+	}
+	defer func() { _ = qemu.Release() }()
+
+	switch s, err := state(); {
+	case err != nil:
+		return err
+	case !s.pausedFor(libvirt.DOMAIN_PAUSED_STARTING_UP):
+		return errors.New("the domain is not starting")
+	}
+	return qemu.Kill()
 }
 
 // WhileStarting is WithConnection for an f that starts the QEMU of the given domain, and may take as long as StartDomain.

@@ -33,9 +33,6 @@ var stateNames = map[libvirt.DomainState]string{
 // Running reports whether the domain is running or paused. A waiting standby is neither.
 func (i Info) Running() bool { return i.State == stateRunning || i.State == statePaused }
 
-// Paused reports whether the domain has a QEMU that does not run its guest, which includes one that is still starting.
-func (i Info) Paused() bool { return i.State == statePaused }
-
 // Sleeps reports whether the guest has suspended itself to RAM. Its QEMU still exists.
 func (i Info) Sleeps() bool { return i.State == stateAsleep }
 
