@@ -79,11 +79,14 @@ func TestCopyWhileTurnsGoOn(t *testing.T) {
 
 	var master *host
 	var pieces atomic.Int64
-	var copied atomic.Bool
+	var turning sync.Mutex // Keeps these unacknowledged turns from following the last acknowledged one.
+	copied := false
 	master = newHost(t, &here, Config{Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := dialTLS(ctx, network, addr)
 		return beforeWrite{c, func() {
-			if pieces.Add(1); !copied.Load() {
+			turning.Lock()
+			defer turning.Unlock()
+			if pieces.Add(1); !copied {
 				_ = master.runTurn(change, make(chan error, 1)) // does not wait for the pending write
 			}
 		}}, err
@@ -96,7 +99,9 @@ func TestCopyWhileTurnsGoOn(t *testing.T) {
 	}
 
 	protect(t, master, backup, 2)
-	copied.Store(true)
+	turning.Lock()
+	copied = true
+	turning.Unlock()
 	master.do(t, change)
 	backup.obey(t, Order{Generation: 3, Role: Master})
 	backup.wait(t, 3, Serving)

@@ -38,11 +38,14 @@ func small() *cluster {
 	return c
 }
 
+// TestMain selects the browser's time zone before any goroutine can read the time.
+func TestMain(m *testing.M) {
+	time.Local = time.UTC
+	m.Run()
+}
+
 // TestPage runs the dashboard's scenarios in one browser.
 func TestPage(t *testing.T) {
-	zone := time.Local
-	time.Local = time.UTC // as in the browser
-	t.Cleanup(func() { time.Local = zone })
 	browser := chromium(t)
 	if dir := os.Getenv("SHOTS"); dir != "" {
 		t.Run("pictures", func(t *testing.T) { takePictures(browser, t, dir) })
