@@ -1,7 +1,7 @@
 version: "2"
 run:
   build-tags: [libvirt_dlopen, soak]
-  timeout: 10m
+  timeout: 45m # With an empty cache, the linter first compiles every dependency.
 linters:
   default: standard
   enable: [bodyclose, errorlint, gocritic, misspell, nolintlint, revive, unconvert]
