@@ -74,6 +74,9 @@ func (p proof) verdictOf(name string) (verdict, error) {
 	if slices.Contains(targetsInCI, name) {
 		return passes, nil
 	}
+	if slices.ContainsFunc(p.jobs, func(j *job) bool { return j.name == name }) { // "race" is not "race ./qmp" too.
+		return p.record[name].verdict(), nil
+	}
 	v, found := passes, p.quick[name]
 	for _, j := range p.jobs {
 		if packageInName.ReplaceAllString(j.name, "") == name || strings.HasPrefix(j.name, name+" ONLY=") {

@@ -127,3 +127,13 @@ func TestFailedLockIsReportedAndLeavesNothingOpen(t *testing.T) {
 	wantError(t, check.Receive(t, result, "the update"), "lock the record: no locks available")
 	shell(t, worktree(dir), `! readlink /proc/$PPID/fd/* | grep -Fx "$(pwd -P)"`)
 }
+
+func TestCombinedJobDoesNotNeedItsParts(t *testing.T) {
+	p := proof{
+		jobs:   []*job{{name: "race ./a"}, {name: "race"}},
+		record: record{"race": {commit: "1", release: newestRelease}},
+	}
+	if got, err := p.verdictOf("race"); got != passes || err != nil {
+		t.Errorf("got %v and %v, want %v", got, err, passes)
+	}
+}
