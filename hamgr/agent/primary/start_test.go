@@ -114,3 +114,59 @@ func TestStartAfterAFailedReboot(t *testing.T) {
 		})
 	}
 }
+
+func TestStartIsAbortedOnlyAfterItsLimit(t *testing.T) {
+	for name, prepare := range map[string]func(*testing.T, *machine, *core.Protection){
+		"it fails immediately": func(_ *testing.T, _ *machine, p *core.Protection) { p.Domain = "undefined" },
+		"the daemon stops": func(t *testing.T, m *machine, _ *core.Protection) {
+			ctx, cancel := context.WithTimeout(m.lifetime, 10*time.Second)
+			t.Cleanup(cancel)
+			m.lifetime = ctx
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := guestIn(core.ModeRestart, core.Protected)
+			slowStart(t, p, staysOff, func(t *testing.T, m *machine) {
+				m.abortStart = func(context.Context, string) error { return nil }
+				prepare(t, m, &p)
+				if err := m.Start(p); err == nil || errors.Is(err, errHungStart) {
+					t.Errorf("got %v, want an ordinary failure", err)
+				}
+			})
+		})
+	}
+}
+
+func TestAbortedStartWaitsForLibvirt(t *testing.T) {
+	p := guestIn(core.ModeRestart, core.Protected)
+	slowStart(t, p, (*libvirt.Domain).Create, func(t *testing.T, m *machine) {
+		m.abortStart = func(ctx context.Context, name string) error {
+			time.AfterFunc(time.Second, func() { _ = m.node.Libvirt.Destroy(ctx, name) }) // Inspect shows the result.
+			return nil
+		}
+		if err := m.Start(p); !errors.Is(err, errHungStart) {
+			t.Errorf("got %v, want %v", err, errHungStart)
+		}
+		if info, err := m.node.Libvirt.Inspect(t.Context(), "g1"); !info.IsOff() {
+			t.Errorf("got the state %q and the error %v, want a domain that is off", info.State, err)
+		}
+	})
+}
+
+func TestNoStartAfterAFailedRebootWithoutPermission(t *testing.T) {
+	for name, withdraw := range map[string]func(*machine){
+		"no lease": func(m *machine) { m.node.Lease = nil },
+		"no order": func(m *machine) { m.orders.endOrder(core.State{}, core.Ended{}, false) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			slowStart(t, guestIn(core.ModeRestart, core.Protected), staysOff, func(t *testing.T, m *machine) {
+				withdraw(m)
+				m.events.Record(virt.Event{Kind: virt.EventReset})
+				m.events.Record(virt.Event{Kind: virt.EventShutDown, End: virt.EndByRequest})
+				if got := m.State(false); got != protocol.Ended || m.Started() != 0 {
+					t.Errorf("got the state %v and a start in generation %d, want no start", got, m.Started())
+				}
+			})
+		})
+	}
+}
