@@ -3,6 +3,7 @@ package virt
 import (
 	"errors"
 	"os/exec"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -37,11 +38,8 @@ func TestOnlyAStartingQEMUIsKilled(t *testing.T) {
 }
 
 func TestAbortStartWithoutAQEMU(t *testing.T) {
-	err := killIfStarting(0, func() (domainState, error) {
-		t.Error("the state was read, although the domain has no process")
-		return domainState{}, nil
-	})
-	if err == nil {
-		t.Error("got no error")
+	err := new(Host).AbortStart(t.Context(), "without-a-qemu") // This host has no libvirt to ask.
+	if err == nil || !strings.Contains(err.Error(), "no QEMU") {
+		t.Errorf("got %v, want an error about the missing QEMU", err)
 	}
 }
