@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/cmd/internal/program"
+	"github.com/hamgr/hamgr/cmd/internal/functioncmd"
 )
 
 // printRows prints the leases as a table.
@@ -32,7 +32,7 @@ func leasesCommand() *cobra.Command {
 		if format != "table" && format != "json" {
 			return fmt.Errorf("unknown output %q: use -o table or -o json", format)
 		}
-		c, err := loadConfig(program.ConfigPath(cmd))
+		c, err := loadConfig(functioncmd.ConfigPath(cmd))
 		if err != nil {
 			return err
 		}

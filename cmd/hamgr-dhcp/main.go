@@ -9,7 +9,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/hamgr/hamgr/cmd/internal/program"
+	"github.com/hamgr/hamgr/cmd/internal/functioncmd"
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/internal/sockets"
 )
@@ -18,17 +18,17 @@ import (
 var release = "development"
 
 func main() {
-	root := program.New("hamgr-dhcp", "A DHCP server whose leases survive a host failure", release, defaultConfig,
-		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.ViaDaemon(c.Name)) })
+	root := functioncmd.New("hamgr-dhcp", "A DHCP server whose leases survive a host failure", release, defaultConfig,
+		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, functioncmd.ViaDaemon(c.Name)) })
 
-	// program.New has defined the subcommands serve and check. This adds a third.
+	// functioncmd.New has defined the subcommands serve and check. This adds a third.
 	root.AddCommand(leasesCommand())
-	program.Main(root)
+	functioncmd.Main(root)
 }
 
 // run serves DHCP requests and the lease list until ctx ends or either of them fails. startReplication registers the
 // server with the local hamgr daemon, which decides whether this host is the active one.
-func run(ctx context.Context, c *Config, startReplication program.StartFunc) error {
+func run(ctx context.Context, c *Config, startReplication functioncmd.StartFunc) error {
 	dhcpSocket, err := listen(c.Device)
 	if err != nil {
 		return err

@@ -12,13 +12,13 @@ import (
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
 
-	"github.com/hamgr/hamgr/cmd/internal/program"
+	"github.com/hamgr/hamgr/cmd/internal/functioncmd"
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/test/station"
 )
 
 func TestMain(m *testing.M) {
-	station.Main(func(config string, start program.StartFunc) error {
+	station.Main(func(config string, start functioncmd.StartFunc) error {
 		c, err := loadConfig(config)
 		if err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/cmd/hamgr-nat/nat"
-	"github.com/hamgr/hamgr/cmd/internal/program"
+	"github.com/hamgr/hamgr/cmd/internal/functioncmd"
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -21,13 +21,13 @@ import (
 var release = "development"
 
 func main() {
-	program.Main(program.New("hamgr-nat", "A NAT gateway whose mappings survive a host failure", release, defaultConfig,
-		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.ViaDaemon(c.Name)) }))
+	functioncmd.Main(functioncmd.New("hamgr-nat", "A NAT gateway whose mappings survive a host failure", release, defaultConfig,
+		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, functioncmd.ViaDaemon(c.Name)) }))
 }
 
 // run translates packets until ctx ends or the TUN device fails. startReplication registers the NAT with the local
 // hamgr daemon, which decides whether this host is the active one.
-func run(ctx context.Context, c *Config, startReplication program.StartFunc) error {
+func run(ctx context.Context, c *Config, startReplication functioncmd.StartFunc) error {
 	device, err := openTUN(c.TUN)
 	if err != nil {
 		return err

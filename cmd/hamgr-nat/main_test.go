@@ -14,7 +14,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/hamgr/hamgr/cmd/internal/program"
+	"github.com/hamgr/hamgr/cmd/internal/functioncmd"
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/router"
@@ -24,7 +24,7 @@ import (
 var must = check.Must
 
 func TestMain(m *testing.M) {
-	station.Main(func(config string, start program.StartFunc) error {
+	station.Main(func(config string, start functioncmd.StartFunc) error {
 		c, err := loadConfig(config)
 		if err != nil {
 			return err

@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/difference"
+	"github.com/hamgr/hamgr/internal/guestdifferences"
 )
 
 // differences returns how protection changes the behaviour of a guest on this host, in any mode.
@@ -20,12 +20,12 @@ func (a *Agent) differences(ctx context.Context, i virt.Info) (list []apiv1.Diff
 	if err != nil {
 		return nil, err
 	}
-	g := difference.Guest{Domain: t.Element, Hooks: preflight.HasHooks()}
+	g := guestdifferences.Guest{Domain: t.Element, Hooks: preflight.HasHooks()}
 	if g.Transient, g.Autostart, err = a.node.Libvirt.StartSettings(ctx, i.Name); err != nil {
 		return nil, err
 	}
 	g.Autostart = g.Autostart || a.agreed().Protections[i.Name].Autostart
-	for _, d := range difference.Of(g) {
+	for _, d := range guestdifferences.Of(g) {
 		list = append(list, apiv1.Difference{
 			Code: d.Code, Modes: d.Modes, Effect: d.Effect, Advice: d.Advice, Warning: d.Warning,
 		})

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/serve/internal/clusteraddr"
 	"github.com/hamgr/hamgr/hamgr/transport"
-	"github.com/hamgr/hamgr/internal/address"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -35,13 +35,13 @@ const (
 // DHCP lease, the keeper adds it back for cluster traffic (see package address). Such an address is called "kept".
 type addressKeeper struct {
 	addr  netip.Addr
-	file  string           // stores place across restarts
-	place address.Location // the interface on which the host last had the address; empty if it never had it
+	file  string               // stores place across restarts
+	place clusteraddr.Location // the interface on which the host last had the address; empty if it never had it
 	log   *slog.Logger
 	guard cloneGuard
 
-	detours     bool                             // the node can use the second network; see holdWithoutCarrier
-	sharedPlace atomic.Pointer[address.Location] // a copy of place, for other goroutines
+	detours     bool                                 // the node can use the second network; see holdWithoutCarrier
+	sharedPlace atomic.Pointer[clusteraddr.Location] // a copy of place, for other goroutines
 
 	kept    bool      // the host has lost the address, and this process or an earlier one has added it back
 	renewed time.Time // when this process last renewed the kept address
@@ -102,7 +102,7 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 // marks it as kept and returns the warning that ensure will report. Unlike ensure, it does not probe the network for
 // other users of the address, so the node can register with that warning immediately.
 func (a *addressKeeper) resume() (problem string) {
-	if _, present, err := address.Find(a.addr); err != nil || present || a.place.Interface == "" {
+	if _, present, err := clusteraddr.Find(a.addr); err != nil || present || a.place.Interface == "" {
 		return ""
 	}
 	if a.holdWithoutCarrier() {
@@ -115,7 +115,7 @@ func (a *addressKeeper) resume() (problem string) {
 // ensure checks the address once. If the host has lost it, ensure adds it back and returns a warning for the user.
 // peers are the addresses of the nodes that must be able to reach it.
 func (a *addressKeeper) ensure(ctx context.Context, peers []netip.Addr) (problem string, err error) {
-	place, present, err := address.Find(a.addr)
+	place, present, err := clusteraddr.Find(a.addr)
 	switch {
 	case err != nil:
 		return "", err

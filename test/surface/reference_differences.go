@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/hamgr/hamgr/internal/difference"
+	"github.com/hamgr/hamgr/internal/guestdifferences"
 )
 
 const differencesIntroduction = "This page lists how a protected guest differs from an unprotected one. " +
@@ -12,12 +12,12 @@ const differencesIntroduction = "This page lists how a protected guest differs f
 	"Both also warn about its snapshots, host-local networks and unbuffered serial ports, and about bridges that run " +
 	"a spanning tree."
 
-// differencesPage returns the manual's page for difference.Table.
+// differencesPage returns the manual's page for guestdifferences.Table.
 func differencesPage() string {
 	m := newMarkdown("Differences from an unprotected guest")
 	m.block(differencesIntroduction)
 	var rows [][]string
-	for _, d := range difference.Table {
+	for _, d := range guestdifferences.Table {
 		rows = append(rows, []string{
 			codeSpan(d.Code), capitalized(cmp.Or(d.Guests, "all")), strings.Join(d.Modes, ", "),
 			asSentence(d.Effect), asSentence(d.Advice),

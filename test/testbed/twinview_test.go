@@ -9,7 +9,7 @@ import (
 
 	"github.com/beevik/etree"
 
-	differences "github.com/hamgr/hamgr/internal/difference"
+	differences "github.com/hamgr/hamgr/internal/guestdifferences"
 )
 
 // symptoms has the observations that each announced difference explains, as "KEY: UNPROTECTED -> PROTECTED".

@@ -10,7 +10,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // Symbolic links and bind mounts give a directory several names. This file finds out whether an image lies in a
@@ -29,7 +29,7 @@ type place struct {
 
 // placeOf returns the zero value if the image cannot be examined.
 func placeOf(ctx context.Context, path string) place {
-	p, _ := presence.Call(ctx, path, func() (p place, _ error) {
+	p, _ := storageid.Call(ctx, path, func() (p place, _ error) {
 		target, err := filepath.EvalSymlinks(path)
 		if err != nil {
 			return p, err
@@ -44,19 +44,19 @@ func placeOf(ctx context.Context, path string) place {
 		}
 		return p, nil
 	})
-	p.mounts, _ = presence.ReadMounts() // Without the table, a dead share delays the first search.
+	p.mounts, _ = storageid.ReadMounts() // Without the table, a dead share delays the first search.
 	return p
 }
 
 // within reports whether the image is entry, lies below it, or is a device for which entry contains a name. LVM's
 // /dev/VG is such a directory. The result is false if entry cannot be examined.
 func (p place) within(ctx context.Context, entry string) bool {
-	if len(p.lineage) == 0 || p.isOtherShare(presence.MountOf(p.mounts, entry)) {
+	if len(p.lineage) == 0 || p.isOtherShare(storageid.MountOf(p.mounts, entry)) {
 		return false
 	}
 
 	// The name differs from that of other calls for the directory, because they may wait for its server.
-	found, _ := presence.Call(ctx, "the cached inode of "+entry, func() (bool, error) {
+	found, _ := storageid.Call(ctx, "the cached inode of "+entry, func() (bool, error) {
 		node, err := cachedInode(entry)
 		if err != nil {
 			return false, err
@@ -65,7 +65,7 @@ func (p place) within(ctx context.Context, entry string) bool {
 			return true, nil
 		}
 		onShare := slices.ContainsFunc(p.mounts, func(m *mountinfo.Info) bool {
-			return deviceOf(m) == node.device && presence.NeedsServer(m)
+			return deviceOf(m) == node.device && storageid.NeedsServer(m)
 		})
 		return p.isDevice && !onShare && containsName(entry, p.lineage[0]), nil
 	})
@@ -75,7 +75,7 @@ func (p place) within(ctx context.Context, entry string) bool {
 // isOtherShare reports whether a mount depends on a server, and holds no part of the image's path. m may be nil.
 func (p place) isOtherShare(m *mountinfo.Info) bool {
 	onMount := func(i inode) bool { return i.device == deviceOf(m) }
-	return m != nil && presence.NeedsServer(m) && !slices.ContainsFunc(p.lineage, onMount)
+	return m != nil && storageid.NeedsServer(m) && !slices.ContainsFunc(p.lineage, onMount)
 }
 
 func deviceOf(m *mountinfo.Info) uint64 { return unix.Mkdev(uint32(m.Major), uint32(m.Minor)) }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/inject"
 )
@@ -52,7 +52,7 @@ func TestUnusedDeadShareLeavesNoCallBehind(t *testing.T) {
 	if got, err := SharedOn(t.Context(), h, path); got != link || err != nil {
 		t.Errorf("got %q and %v, want %s", got, err, link)
 	}
-	if _, err := presence.Call(t.Context(), "the cached inode of "+dead, func() (int, error) { return 0, nil }); err != nil {
+	if _, err := storageid.Call(t.Context(), "the cached inode of "+dead, func() (int, error) { return 0, nil }); err != nil {
 		t.Errorf("a call still waits for the share: %v", err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/asuser"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -82,7 +82,7 @@ func isDevice(path string) bool { return strings.HasPrefix(path, "/dev/") }
 
 // estimateAllocated estimates how many bytes of a file or device are not zero, to within a few percent of its size.
 func estimateAllocated(ctx context.Context, path string) (uint64, error) {
-	return presence.Once(ctx, presence.WorkPatience, "read "+path, func() (uint64, error) {
+	return storageid.Once(ctx, storageid.WorkPatience, "read "+path, func() (uint64, error) {
 		var f *os.File
 		err := asuser.OrOwner(path, func() (err error) {
 			f, err = os.Open(path)

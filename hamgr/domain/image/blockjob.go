@@ -11,7 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -21,11 +21,11 @@ const blockJobPoll = 200 * time.Millisecond
 // errBlockJobGone means that a block job ended before the guest was switched to its destination.
 var errBlockJobGone = errors.New("the block job failed or was cancelled; check that the destination has free space")
 
-// errBlockJobUnproven means that a copy was started without the precautions of package jobscan, or interrupted in them.
+// errBlockJobUnproven means that a copy was started without the precautions of package blockjob, or interrupted in them.
 var errBlockJobUnproven = errors.New("the copy that was in progress may lack some of the guest's writes, " +
 	"so it cannot be completed; run the command again to start a new one")
 
-// jobScan is the interface of jobscan.Job.
+// jobScan is the interface of blockjob.Job.
 type jobScan interface {
 	Start(ctx context.Context, start func() error) error
 	MayComplete(ctx context.Context) (bool, error)
@@ -91,27 +91,27 @@ func (job blockJob) run(ctx context.Context, scan jobScan, withDisks func(func(b
 }
 
 // scanOf describes the job as QEMU sees it.
-func (job blockJob) scanOf(ctx context.Context, h guestHost, name string) (jobscan.Job, error) {
+func (job blockJob) scanOf(ctx context.Context, h guestHost, name string) (blockjob.Job, error) {
 	i, err := h.Inspect(ctx, name)
 	if err != nil {
-		return jobscan.Job{}, err
+		return blockjob.Job{}, err
 	}
 	drives, err := queryDrives(ctx, h, name)
 	if err != nil {
-		return jobscan.Job{}, err
+		return blockjob.Job{}, err
 	}
 	scan, found := job.describe(i.Domain, drives)
 	if !found {
-		return jobscan.Job{}, fmt.Errorf("%s has no writable disk %s", name, job.disk)
+		return blockjob.Job{}, fmt.Errorf("%s has no writable disk %s", name, job.disk)
 	}
 	scan.Guest, scan.Monitor = name, h.Monitor(name)
 	return scan, nil
 }
 
-func (job blockJob) describe(d *libvirtxml.Domain, drives map[string]*driveInfo) (scan jobscan.Job, found bool) {
-	scan = jobscan.Job{Kind: jobscan.FullCopy, ID: "copy-" + job.disk} // libvirt appends the name of a node.
+func (job blockJob) describe(d *libvirtxml.Domain, drives map[string]*driveInfo) (scan blockjob.Job, found bool) {
+	scan = blockjob.Job{Kind: blockjob.FullCopy, ID: "copy-" + job.disk} // libvirt appends the name of a node.
 	if job.kind == libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT {
-		scan = jobscan.Job{Kind: jobscan.Merge, ID: "commit-" + job.disk}
+		scan = blockjob.Job{Kind: blockjob.Merge, ID: "commit-" + job.disk}
 	}
 	for _, disk := range guestxml.WritableDisks(d) {
 		if disk.Target.Dev == job.disk && disk.Alias != nil && drives[disk.Alias.Name] != nil {
@@ -119,7 +119,7 @@ func (job blockJob) describe(d *libvirtxml.Domain, drives map[string]*driveInfo)
 			return scan, true
 		}
 	}
-	return jobscan.Job{}, false
+	return blockjob.Job{}, false
 }
 
 // begin returns when a job is running that is certain to copy every write. If it finds a merge for which that is not
@@ -147,7 +147,7 @@ func (job blockJob) begin(ctx context.Context, scan jobScan, withDisks func(func
 		if job.kind != libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT {
 			return errBlockJobUnproven
 		}
-	} else if err := scan.Start(ctx, start); !errors.Is(err, jobscan.ErrStartAgain) {
+	} else if err := scan.Start(ctx, start); !errors.Is(err, blockjob.ErrStartAgain) {
 		return err
 	}
 

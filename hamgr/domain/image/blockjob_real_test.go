@@ -12,7 +12,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob/blockjobtest"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 )
@@ -30,17 +30,17 @@ type bareHost struct {
 func (h bareHost) Monitor(string) *qmp.Client { return h.monitor }
 
 func (h bareHost) Inspect(context.Context, string) (virt.Info, error) {
-	return virt.Info{Domain: blockjob.Domain()}, nil
+	return virt.Info{Domain: blockjobtest.Domain()}, nil
 }
 
 func (h bareHost) withDisks(f func(blockDevices) error) error { return f(h) }
 
 func (h bareHost) start() error {
-	args := blockjob.Object{"job-id": h.jobID, "device": blockjob.Top}
+	args := blockjobtest.Object{"job-id": h.jobID, "device": blockjobtest.Top}
 	if h.kind == libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT {
 		return h.monitor.Execute(h.ctx, "block-commit", args, nil)
 	}
-	args["target"], args["sync"] = blockjob.Other, "full"
+	args["target"], args["sync"] = blockjobtest.Other, "full"
 	return h.monitor.Execute(h.ctx, "blockdev-mirror", args, nil)
 }
 
@@ -59,9 +59,9 @@ func (h bareHost) GetBlockJobInfo(string, libvirt.DomainBlockJobInfoFlags) (*lib
 
 // BlockJobAbort notes the request in a file first, because libvirt finishes it even if its caller dies.
 func (h bareHost) BlockJobAbort(_ string, flags libvirt.DomainBlockJobAbortFlags) error {
-	command, args := "block-job-cancel", blockjob.Object{"device": h.jobID}
+	command, args := "block-job-cancel", blockjobtest.Object{"device": h.jobID}
 	if flags == libvirt.DOMAIN_BLOCK_JOB_ABORT_PIVOT {
-		command, args = "job-complete", blockjob.Object{"id": h.jobID}
+		command, args = "job-complete", blockjobtest.Object{"id": h.jobID}
 	}
 	if err := h.ctx.Err(); err != nil {
 		return err
@@ -98,7 +98,7 @@ func (h bareHost) switchDisk() error {
 		job.cleanUp = func() { disk.cleanUp(h.ctx) }
 	}
 	scan, err := job.scanOf(h.ctx, h, "")
-	if err != nil || scan.Node == blockjob.Other {
+	if err != nil || scan.Node == blockjobtest.Other {
 		return err
 	}
 
@@ -114,26 +114,26 @@ func (h bareHost) switchDisk() error {
 }
 
 // pivotScenario merges an overlay, or moves any other disk.
-func pivotScenario(layout blockjob.Layout) blockjob.Scenario {
-	run := func(ctx context.Context, _ *testing.T, d *blockjob.Daemon) ([]byte, error) {
+func pivotScenario(layout blockjobtest.Layout) blockjobtest.Scenario {
+	run := func(ctx context.Context, _ *testing.T, d *blockjobtest.Daemon) ([]byte, error) {
 		h := bareHost{ctx: ctx, monitor: d.Monitor, ending: filepath.Join(d.Dir, "ending")}
 		h.kind, h.jobID = libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY, "copy-vda-top"
-		if layout == blockjob.Overlay || layout == blockjob.BlankOverlay {
+		if layout == blockjobtest.Overlay || layout == blockjobtest.BlankOverlay {
 			h.kind, h.jobID = libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT, "commit-vda-top"
 		}
 		if err := h.switchDisk(); err != nil {
 			return nil, err
 		}
 		d.StopGuest()
-		return os.ReadFile(filepath.Join(d.Dir, blockjob.Other))
+		return os.ReadFile(filepath.Join(d.Dir, blockjobtest.Other))
 	}
-	return blockjob.Scenario{Layout: layout, Run: run}
+	return blockjobtest.Scenario{Layout: layout, Run: run}
 }
 
 func TestRealMoveSurvivesAnInterruptedStart(t *testing.T) {
-	pivotScenario(blockjob.Qcow2).At(t, "blockdev-mirror")
+	pivotScenario(blockjobtest.Qcow2).At(t, "blockdev-mirror")
 }
 
 func TestRealMergeSurvivesAnInterruptedStart(t *testing.T) {
-	pivotScenario(blockjob.Overlay).At(t, "block-commit")
+	pivotScenario(blockjobtest.Overlay).At(t, "block-commit")
 }

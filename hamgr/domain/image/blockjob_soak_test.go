@@ -5,15 +5,15 @@ package image
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob/blockjobtest"
 )
 
 func TestMoveSurvivesEveryInterruption(t *testing.T) {
-	t.Run("qcow2", pivotScenario(blockjob.Qcow2).AtEachStep)
-	t.Run("raw", pivotScenario(blockjob.Raw).AtEachStep)
+	t.Run("qcow2", pivotScenario(blockjobtest.Qcow2).AtEachStep)
+	t.Run("raw", pivotScenario(blockjobtest.Raw).AtEachStep)
 }
 
 func TestMergeSurvivesEveryInterruption(t *testing.T) {
-	t.Run("used", pivotScenario(blockjob.Overlay).AtEachStep)
-	t.Run("blank", pivotScenario(blockjob.BlankOverlay).AtEachStep)
+	t.Run("used", pivotScenario(blockjobtest.Overlay).AtEachStep)
+	t.Run("blank", pivotScenario(blockjobtest.BlankOverlay).AtEachStep)
 }

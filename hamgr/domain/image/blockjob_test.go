@@ -13,7 +13,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/qmptest"
 )
@@ -97,7 +97,7 @@ func (s *jobSteps) Start(_ context.Context, start func() error) error {
 	}
 	if s.blank {
 		s.blank = false
-		return errors.Join(start(), jobscan.ErrStartAgain)
+		return errors.Join(start(), blockjob.ErrStartAgain)
 	}
 	return start()
 }
@@ -148,15 +148,15 @@ func TestBlockJobIsDescribedAsQEMUSeesIt(t *testing.T) {
 	drives := map[string]*driveInfo{"a": {Node: "node-a"}, "b": {Node: "node-b"}}
 	for _, c := range []struct {
 		job  blockJob
-		want jobscan.Job
+		want blockjob.Job
 	}{
 		{
 			blockJob{disk: "vda", kind: libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT},
-			jobscan.Job{Kind: jobscan.Merge, ID: "commit-vda", Node: "node-a"},
+			blockjob.Job{Kind: blockjob.Merge, ID: "commit-vda", Node: "node-a"},
 		},
 		{
 			blockJob{disk: "vdb", kind: libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY},
-			jobscan.Job{Kind: jobscan.FullCopy, ID: "copy-vdb", Node: "node-b", Driver: d.Devices.Disks[1].Driver},
+			blockjob.Job{Kind: blockjob.FullCopy, ID: "copy-vdb", Node: "node-b", Driver: d.Devices.Disks[1].Driver},
 		},
 		{job: blockJob{disk: "vdc"}},
 		{job: blockJob{disk: "vdd"}},

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // After a failover, a guest runs from copies of its disks, and starting it from its older images would lose data. Each
@@ -18,7 +18,7 @@ import (
 // compares a guest's current images with that record.
 //
 // Another image becomes the newest only on evidence. If either image cannot be examined, or the evidence fits an older
-// image too, the record stays as it is, and the user decides. Each examination is limited by presence.Call.
+// image too, the record stays as it is, and the user decides. Each examination is limited by storageid.Call.
 
 // comparison has the facts from which CheckNewest decides whether a guest uses its newest images.
 type comparison struct {
@@ -153,11 +153,11 @@ func (c comparison) describe(target string, newest Image, runs string, report *a
 	}
 	if filepath.IsAbs(newest.Path) {
 		switch info, answer := c.examine(newest.Path); {
-		case answer.State == presence.Gone:
+		case answer.State == storageid.Gone:
 			file.Gone = true
 		case errors.Is(answer.Err, errUnrecognized):
 			file.Error, file.Uncertain = answer.Err.Error(), answer.Err.Error()
-		case answer.State != presence.Present:
+		case answer.State != storageid.Present:
 			file.Error = answer.Err.Error()
 		case info.Mode().IsRegular():
 			file.Written = info.ModTime()

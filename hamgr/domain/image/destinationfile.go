@@ -15,7 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // fileStore is the imageStore for directories.
@@ -36,7 +36,7 @@ func (s fileStore) create(ctx context.Context, m apiv1.MovedDisk, guest *libvirt
 		return newImage{}, err
 	}
 
-	image.id, err = patiently(ctx, func() (presence.ID, error) { return presence.Identify(ctx, m.To) })
+	image.id, err = patiently(ctx, func() (storageid.ID, error) { return storageid.Identify(ctx, m.To) })
 	return image, err
 }
 
@@ -74,15 +74,15 @@ func reserveFile(path string, qemu asuser.User) error {
 	})
 }
 
-func (fileStore) resolve(ctx context.Context, id presence.ID) presence.Answer {
-	answer, _ := patiently(ctx, func() (presence.Answer, error) {
-		answer := presence.Resolve(ctx, id)
+func (fileStore) resolve(ctx context.Context, id storageid.ID) storageid.Answer {
+	answer, _ := patiently(ctx, func() (storageid.Answer, error) {
+		answer := storageid.Resolve(ctx, id)
 		return answer, answer.Err
 	})
 	return answer
 }
 
-func (fileStore) remove(ctx context.Context, id presence.ID) error {
+func (fileStore) remove(ctx context.Context, id storageid.ID) error {
 	return changeStorage(ctx, id.Name, func() error {
 		return asuser.OrOwner(id.Name, func() error { return durable.Remove(id.Name) })
 	})

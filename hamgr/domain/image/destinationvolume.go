@@ -11,7 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // volumeStore is the imageStore for a pool of logical volumes, ZFS volumes or RBD images.
@@ -86,27 +86,27 @@ func rbdSource(pool *libvirtxml.StoragePoolSource, image string) *libvirtxml.Dom
 
 // identifyVolume labels a volume with its key. That is the UUID of a logical volume, or the name of an RBD image, which
 // uniqueImageName has chosen. The key of a ZFS volume is only its path, and proves nothing.
-func identifyVolume(volume *libvirt.StorageVol, name string) (presence.ID, error) {
+func identifyVolume(volume *libvirt.StorageVol, name string) (storageid.ID, error) {
 	key, err := volume.GetKey()
 	if err != nil {
-		return presence.ID{Name: name}, err
+		return storageid.ID{Name: name}, err
 	}
 	if key == name {
 		key = ""
 	}
-	return presence.ID{Name: name, Label: key}, nil
+	return storageid.ID{Name: name, Label: key}, nil
 }
 
-func (s volumeStore) resolve(ctx context.Context, id presence.ID) presence.Answer {
-	return presence.ResolveWith(ctx, id, s.lookup)
+func (s volumeStore) resolve(ctx context.Context, id storageid.ID) storageid.Answer {
+	return storageid.ResolveWith(ctx, id, s.lookup)
 }
 
-// lookup is a presence.Lookup.
-func (s volumeStore) lookup(ctx context.Context, name string) (presence.ID, error) {
-	return queryPool(ctx, s.host, s.pool, func(pool storagePool) (presence.ID, error) { return findVolume(pool, name) })
+// lookup is a storageid.Lookup.
+func (s volumeStore) lookup(ctx context.Context, name string) (storageid.ID, error) {
+	return queryPool(ctx, s.host, s.pool, func(pool storagePool) (storageid.ID, error) { return findVolume(pool, name) })
 }
 
-func findVolume(pool storagePool, name string) (none presence.ID, _ error) {
+func findVolume(pool storagePool, name string) (none storageid.ID, _ error) {
 	if err := pool.Refresh(0); err != nil { // libvirt does not notice the changes of other programs.
 		return none, err
 	}
@@ -121,7 +121,7 @@ func findVolume(pool storagePool, name string) (none presence.ID, _ error) {
 	return identifyVolume(volume, name)
 }
 
-func (s volumeStore) remove(ctx context.Context, id presence.ID) error {
+func (s volumeStore) remove(ctx context.Context, id storageid.ID) error {
 	return withPool(ctx, s.host, s.pool, func(pool storagePool) error {
 		volume, err := pool.LookupStorageVolByName(filepath.Base(id.Name))
 		if err != nil {

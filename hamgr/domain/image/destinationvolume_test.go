@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 func TestNewVolumes(t *testing.T) {
@@ -49,18 +49,18 @@ func TestNewVolumes(t *testing.T) {
 				t.Errorf("got %v for the distinctness of %+v, want %v", got, image.id, want)
 			}
 
-			wantState := func(id presence.ID, want presence.State) {
+			wantState := func(id storageid.ID, want storageid.State) {
 				t.Helper()
 				if got := store.resolve(t.Context(), id); got.State != want {
 					t.Errorf("got %v, want %v", got, want)
 				}
 			}
-			wantState(image.id, presence.Present)
-			wantState(presence.ID{Name: c.move.To, Label: "an earlier volume"}, presence.Changed)
+			wantState(image.id, storageid.Present)
+			wantState(storageid.ID{Name: c.move.To, Label: "an earlier volume"}, storageid.Changed)
 			must(t, store.remove(t.Context(), image.id))
-			wantState(image.id, presence.Gone)
+			wantState(image.id, storageid.Gone)
 			must(t, pool.Destroy())
-			wantState(image.id, presence.Unreachable)
+			wantState(image.id, storageid.Unreachable)
 		})
 	}
 }
@@ -99,7 +99,7 @@ func TestVolumeErrorsNameTheirCause(t *testing.T) {
 	h := moveHost(t)
 	startPool(t, h, logicalPool)
 	store, move := volumeStore{h, "vg"}, apiv1.MovedDisk{To: "/dev/vg/a", Total: 512}
-	wantError(t, store.remove(t.Context(), presence.ID{Name: move.To}), "no storage vol with matching name")
+	wantError(t, store.remove(t.Context(), storageid.ID{Name: move.To}), "no storage vol with matching name")
 
 	createVolume(t, h, "vg", "a")
 	_, err := store.create(t.Context(), move, nil)

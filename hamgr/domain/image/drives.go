@@ -37,7 +37,7 @@ type imageInfo struct {
 	BackingFormat string     `json:"backing-filename-format"`
 }
 
-// hideZeroes describes the chain as it is without the zeroes that package jobscan puts below it during a copy, and
+// hideZeroes describes the chain as it is without the zeroes that package blockjob puts below it during a copy, and
 // reports whether it had any. They would make a plain image look like an overlay. QEMU also replaces the name of each
 // image above them with its options.
 func (i *imageInfo) hideZeroes() bool {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -52,7 +52,7 @@ func (c comparison) wasGivenUp(path string) bool {
 	if virt.GenerationOf(c.diskDir, path) == 0 {
 		return false
 	}
-	if _, answer := c.examine(path); answer.State == presence.Gone {
+	if _, answer := c.examine(path); answer.State == storageid.Gone {
 		return true
 	}
 	detached, _ := storage.Detached(filepath.Dir(path)) // An error proves nothing.
@@ -68,8 +68,8 @@ func (c comparison) compareFiles(newest, other string, started time.Time) freshn
 
 	newestStat, answer := c.examine(newest)
 	switch {
-	case answer.State != presence.Present:
-		return c.compareWithRecord(newest, other, otherStat, answer.State == presence.Gone)
+	case answer.State != storageid.Present:
+		return c.compareWithRecord(newest, other, otherStat, answer.State == storageid.Gone)
 	case os.SameFile(newestStat, otherStat):
 		return upToDate
 	case !otherStat.Mode().IsRegular() && c.wasRenamed(newest, other): // It is a second path to one volume.
@@ -129,13 +129,13 @@ func (c comparison) expectsOtherImage(path string, lastWrite time.Time) bool {
 		return false
 	}
 	// A new guest has taken the name, unless a tool has only changed the UUID, and the whole pool has been copied.
-	dir, err := presence.Identify(context.Background(), filepath.Dir(path))
+	dir, err := storageid.Identify(context.Background(), filepath.Dir(path))
 	return err == nil && dir.File.Born <= lastWrite.UnixNano()
 }
 
 // isOverlayOn reports whether base is known to be a backing file of an image, as after an external snapshot.
 func isOverlayOn(path, base string) bool {
-	found, _ := presence.Call(context.Background(), "the backing files of "+path, func() (bool, error) {
+	found, _ := storageid.Call(context.Background(), "the backing files of "+path, func() (bool, error) {
 		chain, err := backingChains([]string{path})
 		return slices.Contains(chain, base) || slices.Contains(chain, storage.DataOf(base)), err
 	})
@@ -144,7 +144,7 @@ func isOverlayOn(path, base string) bool {
 
 // createdAfter reports whether path is a regular file whose creation time is known and is later than t.
 func createdAfter(path string, t time.Time) bool {
-	st, err := presence.Call(context.Background(), path, func() (st unix.Statx_t, err error) {
+	st, err := storageid.Call(context.Background(), path, func() (st unix.Statx_t, err error) {
 		err = asuser.OrOwner(path, func() error {
 			return unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME|unix.STATX_TYPE, &st)
 		})

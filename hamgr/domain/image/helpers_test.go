@@ -7,7 +7,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 func domainFromXML(t *testing.T, inner string) *libvirtxml.Domain {
@@ -41,7 +41,7 @@ func stalledImage(t *testing.T) (context.Context, string) {
 	path := t.TempDir() + "/stalled.raw"
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := presence.Call(ctx, path, func() (any, error) {
+	_, err := storageid.Call(ctx, path, func() (any, error) {
 		<-t.Context().Done()
 		return nil, nil
 	})

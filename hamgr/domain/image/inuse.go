@@ -13,7 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -26,7 +26,7 @@ import (
 func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID string) (bool, error) {
 	op := fmt.Sprintf("find the users of %q", paths)
 	all, listErr := virt.Bounded(ctx, op, func() (definitions, error) { return listDefinitions(ctx, h, obsoleteUUID) })
-	inUse, readErr := presence.Once(ctx, presence.WorkPatience, op, func() (bool, error) {
+	inUse, readErr := storageid.Once(ctx, storageid.WorkPatience, op, func() (bool, error) {
 		backing, err := backingChains(referencedPaths(slices.Concat(all.current, all.obsolete)...))
 		used := withLinkTargets(append(referencedPaths(all.current...), backing...))
 		isUsed := func(path string) bool { return anyWithin(used, path) || hasNetworkImage(all.current, path) }

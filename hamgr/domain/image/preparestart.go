@@ -8,8 +8,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // PrepareStart makes the definition of a guest that is off use its newest images. If it had to change the definition,
@@ -60,7 +60,7 @@ func checkNoNamesake(c comparison, name string) error {
 		case errors.Is(answer.Err, errShorter):
 			return fmt.Errorf("%w; copy it again, or run hamgr disks %s --use-newest if it is complete",
 				answer.Err, shell.Arg(name))
-		case errors.Is(answer.Err, presence.ErrUnmounted):
+		case errors.Is(answer.Err, storageid.ErrUnmounted):
 			return fmt.Errorf("%w; mount it, or run hamgr disks %s with --use-newest if that image is a current copy, "+
 				"or with --keep-older if it is an older one", answer.Err, shell.Arg(name))
 		}

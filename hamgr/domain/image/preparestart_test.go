@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 func TestStartUsesTheNewestImage(t *testing.T) {
@@ -85,7 +85,7 @@ func TestNoStartFromANamesakeBelowAnEmptyMountPoint(t *testing.T) {
 			c := afterRun(t, g.h.Images.Own, path)
 			if unmounted {
 				id := c.record.Identities[path]
-				id.Mount, id.File = filepath.Dir(path), presence.Node{Inode: id.File.Inode + 1}
+				id.Mount, id.File = filepath.Dir(path), storageid.Node{Inode: id.File.Inode + 1}
 				c.record.Identities[path] = id
 			}
 			must(t, c.record.save(recordPath(g.h, "g1")))

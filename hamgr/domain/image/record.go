@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // diskRecord is the stored record of one guest's newest images. Records are keyed by the guest's name, because a tool
@@ -27,7 +27,7 @@ type diskRecord struct {
 	Replaced bool `json:"replaced,omitempty"`
 
 	// Identities tells a deleted image from one whose storage is not mounted. Its keys are paths in Disks.
-	Identities map[string]presence.ID `json:"identities,omitempty"`
+	Identities map[string]storageid.ID `json:"identities,omitempty"`
 	// Contents recognizes the regular files in Disks on any file system. Earlier releases ignore it, and drop it when
 	// they change the record.
 	Contents map[string]content `json:"contents,omitempty"`

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -66,7 +66,7 @@ func (c comparison) recognize(path string, info fs.FileInfo) error {
 	switch {
 	case moved == nil:
 		return nil
-	case recorded.matches(info) && (!errors.Is(moved, presence.ErrUnmounted) || createdAfter(path, born)):
+	case recorded.matches(info) && (!errors.Is(moved, storageid.ErrUnmounted) || createdAfter(path, born)):
 		return nil // An earlier file below a mount point is the image's source, and the record may have missed a run.
 	case recorded.isNewerThan(info):
 		return fmt.Errorf("%w; %w", moved, errOlderNamesake)
@@ -92,7 +92,7 @@ func (c comparison) contentsFor(updated diskRecord) map[string]content {
 		entry, known := c.record.Contents[image.Path]
 		sameRun := known && inUse && updated.Run == c.record.Run
 		if !sameRun && filepath.IsAbs(image.Path) {
-			if info, answer := c.examine(image.Path); answer.State == presence.Present {
+			if info, answer := c.examine(image.Path); answer.State == storageid.Present {
 				entry, known = contentOf(info), info.Mode().IsRegular()
 			}
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -102,22 +102,22 @@ func (g stoppedGuest) wantQuestion(answer, newest, defined string) {
 
 // previousRecord is diskRecord as the release 6a5a3e44 reads and writes it.
 type previousRecord struct {
-	Disks      map[string]Image       `json:"disks"`
-	Older      []string               `json:"older,omitempty"`
-	Run        string                 `json:"run"`
-	Generation uint64                 `json:"generation"`
-	Replaced   bool                   `json:"replaced,omitempty"`
-	Identities map[string]presence.ID `json:"identities,omitempty"`
-	Sources    map[string]string      `json:"sources,omitempty"`
-	AllKinds   bool                   `json:"all_kinds,omitempty"`
+	Disks      map[string]Image        `json:"disks"`
+	Older      []string                `json:"older,omitempty"`
+	Run        string                  `json:"run"`
+	Generation uint64                  `json:"generation"`
+	Replaced   bool                    `json:"replaced,omitempty"`
+	Identities map[string]storageid.ID `json:"identities,omitempty"`
+	Sources    map[string]string       `json:"sources,omitempty"`
+	AllKinds   bool                    `json:"all_kinds,omitempty"`
 }
 
 func (g stoppedGuest) storePreviousRecord(path string) previousRecord {
 	g.t.Helper()
-	id, err := presence.Identify(g.t.Context(), path)
+	id, err := storageid.Identify(g.t.Context(), path)
 	must(g.t, err)
 	r := previousRecord{
-		Disks: onVDA(path), Run: "first", Generation: 4, Identities: map[string]presence.ID{path: id}, AllKinds: true,
+		Disks: onVDA(path), Run: "first", Generation: 4, Identities: map[string]storageid.ID{path: id}, AllKinds: true,
 	}
 	must(g.t, durable.Record[previousRecord](recordPath(g.h, "g1")).Store(r))
 	return r
@@ -258,7 +258,7 @@ func TestNamesakeIsJudgedByItsContent(t *testing.T) {
 
 func TestDeviceNameOfAnotherVolumeIsNotRecognized(t *testing.T) {
 	c := afterShutdown(t, "/own", "/dev/null")
-	c.record.Identities["/dev/null"] = presence.ID{Name: "/dev/null", Label: "naa.1"}
+	c.record.Identities["/dev/null"] = storageid.ID{Name: "/dev/null", Label: "naa.1"}
 	if _, got := c.examine("/dev/null"); !errors.Is(got.Err, errUnrecognized) || c.record.Contents != nil {
 		t.Errorf("got %+v and %+v, want %v and no content", got, c.record.Contents, errUnrecognized)
 	}

@@ -14,34 +14,34 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // imageStore is a place for the new images of moves.
 type imageStore interface {
 	// create fails if the image exists.
 	create(ctx context.Context, m apiv1.MovedDisk, guest *libvirtxml.Domain) (newImage, error)
-	resolve(ctx context.Context, id presence.ID) presence.Answer
-	remove(ctx context.Context, id presence.ID) error
+	resolve(ctx context.Context, id storageid.ID) storageid.Answer
+	remove(ctx context.Context, id storageid.ID) error
 }
 
 // newImage is the destination of a block copy.
 type newImage struct {
 	source    *libvirtxml.DomainDiskSource
-	id        presence.ID // zero if libvirt has to create the image
-	formatted bool        // libvirt must use the image as it is
+	id        storageid.ID // zero if libvirt has to create the image
+	formatted bool         // libvirt must use the image as it is
 }
 
 // claim says that hamgr has created an image for a move, and that the guest has not been switched to it. It is stored
 // until just before that switch, so that a later daemon can delete the image of a move that has failed.
 type claim struct {
-	Guest  string      `json:"guest"`
-	Run    string      `json:"run"` // the virt.Run that copies
-	Target string      `json:"target"`
-	From   string      `json:"from"` // the SourceID of the disk's image in that run
-	To     string      `json:"to"`
-	Pool   string      `json:"pool,omitempty"` // only for a volume
-	ID     presence.ID `json:"id,omitzero"`    // zero unless hamgr has created To
+	Guest  string       `json:"guest"`
+	Run    string       `json:"run"` // the virt.Run that copies
+	Target string       `json:"target"`
+	From   string       `json:"from"` // the SourceID of the disk's image in that run
+	To     string       `json:"to"`
+	Pool   string       `json:"pool,omitempty"` // only for a volume
+	ID     storageid.ID `json:"id,omitzero"`    // zero unless hamgr has created To
 }
 
 func claimDir(h *virt.Host) string { return filepath.Join(h.Images.Own, "moves") }
@@ -68,7 +68,7 @@ func (c claim) abandon(ctx context.Context, h *virt.Host, now diskState, watched
 	if SameImage(now.copyTo, c.To) {
 		return errStillCopying
 	}
-	if c.ID == (presence.ID{}) {
+	if c.ID == (storageid.ID{}) {
 		return errors.Join(c.leftBehind(), c.record(h).Remove())
 	}
 
@@ -81,9 +81,9 @@ func (c claim) abandon(ctx context.Context, h *virt.Host, now diskState, watched
 	}
 
 	switch answer := c.store(h).resolve(ctx, c.ID); {
-	case answer.State == presence.Unreachable:
+	case answer.State == storageid.Unreachable:
 		return fmt.Errorf("%s will be deleted later: %w", c.To, answer.Err)
-	case answer.State != presence.Present:
+	case answer.State != storageid.Present:
 		return c.record(h).Remove()
 	case !watched && !c.provesUnused(now):
 		return errors.Join(c.leftBehind(), c.record(h).Remove())

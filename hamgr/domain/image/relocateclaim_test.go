@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/test/inject"
 )
 
@@ -82,7 +82,7 @@ func TestRemoveAbandonedReportsOnlyUnreadableClaims(t *testing.T) {
 
 func TestClaimWithoutARunProvesNothing(t *testing.T) {
 	for run, want := range map[string]bool{"first": true, "": false} {
-		c := claim{Run: run, From: "/old.raw", ID: presence.ID{Name: "rbd://m/vms/a", Label: "vms/a"}}
+		c := claim{Run: run, From: "/old.raw", ID: storageid.ID{Name: "rbd://m/vms/a", Label: "vms/a"}}
 		if got := c.provesUnused(diskState{run: run, source: "/old.raw"}); got != want {
 			t.Errorf("the run %q: got %v, want %v", run, got, want)
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // relocation moves one disk: it creates the new image, copies to it, and deletes it again if the copy fails.
@@ -131,7 +131,7 @@ func (r *relocation) checkNewImage(ctx context.Context) error {
 	switch {
 	case isVolume(r.move): // It cannot be deleted while QEMU has it open.
 		return nil
-	case r.claim.ID == presence.ID{}:
+	case r.claim.ID == storageid.ID{}:
 		_, err := readStorage(ctx, r.move.To, func() (any, error) { return nil, lookFor(r.move.To) })
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob"
 )
 
 // libvirtDisk is the guestDisk of a real guest.
@@ -116,7 +116,7 @@ func (l libvirtDisk) abort(ctx context.Context) error {
 
 func (l libvirtDisk) cleanUp(ctx context.Context) {
 	// What remains after an error is harmless, and the next move or sync removes it.
-	_ = jobscan.CleanUp(ctx, l.guest, l.host.Monitor(l.guest), func() (*libvirtxml.Domain, error) {
+	_ = blockjob.CleanUp(ctx, l.guest, l.host.Monitor(l.guest), func() (*libvirtxml.Domain, error) {
 		i, err := l.host.Inspect(ctx, l.guest)
 		if err != nil {
 			return nil, err

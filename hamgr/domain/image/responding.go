@@ -9,12 +9,12 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // CheckResponding returns an error if the file system of one of a guest's images is stalled. It must precede the
 // commands for which QEMU examines all images, such as query-block. QEMU would stop the whole guest until the storage
-// responds, even for a CD that the guest never reads. Errors: presence.ErrStalled.
+// responds, even for a CD that the guest never reads. Errors: storageid.ErrStalled.
 func CheckResponding(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) error {
 	d, _ = Resolved(ctx, h, d) // QEMU can use a volume whose pool is inactive.
 	return checkResponding(ctx, d, func(path string) {
@@ -28,7 +28,7 @@ func checkResponding(ctx context.Context, d *libvirtxml.Domain, touch func(path 
 		if !filepath.IsAbs(path) {
 			continue
 		}
-		_, err := presence.Call(ctx, path, func() (struct{}, error) {
+		_, err := storageid.Call(ctx, path, func() (struct{}, error) {
 			touch(path)
 			return struct{}{}, nil
 		})

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -27,7 +27,7 @@ func TestStalledCDIsFoundBeforeQEMUExaminesIt(t *testing.T) {
 				<-t.Context().Done()
 			}
 		})
-		if !errors.Is(err, presence.ErrStalled) || !strings.Contains(err.Error(), "/missing/cd") {
+		if !errors.Is(err, storageid.ErrStalled) || !strings.Contains(err.Error(), "/missing/cd") {
 			t.Errorf("got %v, want a stall of /missing/cd", err)
 		}
 	})

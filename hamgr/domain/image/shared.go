@@ -10,12 +10,12 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // SharedFileSystems has the names of the file systems that several hosts can mount together, by their type in
 // statfs(2).
-var SharedFileSystems = presence.SharedImageTypes
+var SharedFileSystems = storageid.SharedImageTypes
 
 // SharedOn returns the shared storage that contains path: an entry of the shared_storage setting, or the name of a file
 // system such as NFS. It returns "" for local storage.
@@ -31,7 +31,7 @@ func SharedOn(ctx context.Context, h *virt.Host, path string) (string, error) {
 	if entry := sharedByAlias(ctx, h, path); entry != "" {
 		return entry, nil
 	}
-	stat, err := presence.Call(ctx, path, func() (stat unix.Statfs_t, err error) {
+	stat, err := storageid.Call(ctx, path, func() (stat unix.Statfs_t, err error) {
 		err = asuser.OrOwner(path, func() error { return unix.Statfs(path, &stat) })
 		return stat, err
 	})

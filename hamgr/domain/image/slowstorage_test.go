@@ -6,11 +6,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 func TestSlowStorageIsAwaitedButStalledStorageIsNot(t *testing.T) {
-	for delay, want := range map[time.Duration]error{3 * presence.Patience: nil, 2 * storagePatience: presence.ErrStalled} {
+	for delay, want := range map[time.Duration]error{3 * storageid.Patience: nil, 2 * storagePatience: storageid.ErrStalled} {
 		synctest.Test(t, func(t *testing.T) {
 			_, err := readStorage(t.Context(), "/nas", slowCall(delay))
 			if !errors.Is(err, want) {

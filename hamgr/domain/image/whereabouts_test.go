@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // afterRun returns the comparison for a guest that has run from an image, and is off now.
@@ -23,7 +23,7 @@ func afterRun(t *testing.T, diskDir, path string) comparison {
 // unmount makes the record say that an image was on a file system of its own, whose mount point is now bare.
 func unmount(c comparison, path string) {
 	id := c.record.Identities[path]
-	id.Mount, id.File = filepath.Dir(path), presence.Node{Inode: id.File.Inode + 1}
+	id.Mount, id.File = filepath.Dir(path), storageid.Node{Inode: id.File.Inode + 1}
 	c.record.Identities[path] = id
 }
 
@@ -125,7 +125,7 @@ func TestImageThatCannotBeExaminedIsUnreachable(t *testing.T) {
 	must(t, os.Symlink(path, path))
 
 	_, got := c.examine(path)
-	if _, want := os.Stat(path); got.State != presence.Unreachable || got.Err.Error() != want.Error() {
+	if _, want := os.Stat(path); got.State != storageid.Unreachable || got.Err.Error() != want.Error() {
 		t.Errorf("got %+v, want an unreachable image with the error %v", got, want)
 	}
 }
@@ -135,10 +135,10 @@ func TestEachRunIdentifiesItsImagesOnce(t *testing.T) {
 	c := afterRun(t, t.TempDir(), path)
 	old := c.record.Identities[path]
 	must(t, os.Rename(newFile(t, path+".new"), path))
-	replaced, err := presence.Identify(t.Context(), path)
+	replaced, err := storageid.Identify(t.Context(), path)
 	must(t, err)
 
-	wantID := func(run string, want presence.ID) {
+	wantID := func(run string, want storageid.ID) {
 		t.Helper()
 		if got := c.identitiesFor(diskRecord{Disks: onVDA(path), Run: run})[path]; got != want {
 			t.Errorf("the %s run: got %+v, want %+v", run, got, want)
@@ -167,8 +167,8 @@ func TestNamesakeOnAnotherFileSystemIsUnreachable(t *testing.T) {
 	id.FileSystem.Inode++
 	c.record.Identities[path] = id
 
-	if _, got := c.examine(path); !errors.Is(got.Err, presence.ErrOtherFileSystem) {
-		t.Errorf("got %+v, want the error %v", got, presence.ErrOtherFileSystem)
+	if _, got := c.examine(path); !errors.Is(got.Err, storageid.ErrOtherFileSystem) {
+		t.Errorf("got %+v, want the error %v", got, storageid.ErrOtherFileSystem)
 	}
 }
 
@@ -180,7 +180,7 @@ func TestImageThatIsMissingFromAnotherFileSystemIsUnreachable(t *testing.T) {
 	c.record.Identities[path] = id
 	must(t, os.Remove(path))
 
-	if _, got := c.examine(path); got.State != presence.Unreachable {
+	if _, got := c.examine(path); got.State != storageid.Unreachable {
 		t.Errorf("got %+v, want an unreachable image", got)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -25,7 +25,7 @@ func CheckDiskDir(ctx context.Context, dir, oldReplicas string, disks []image.Di
 	for _, d := range disks {
 		needed += d.Allocated
 	}
-	return presence.Once(ctx, presence.WorkPatience, "check "+dir, func() (finding.List, error) {
+	return storageid.Once(ctx, storageid.WorkPatience, "check "+dir, func() (finding.List, error) {
 		return checkDiskDir(dir, oldReplicas, needed)
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/test/inject"
 	"github.com/hamgr/hamgr/test/volume"
 )
@@ -54,8 +54,8 @@ func TestStalledDiskDirIsNotBlamedOnLibvirt(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	_, err := CheckDiskDir(ctx, v.Dir(), "", []image.Disk{{}})
-	if !errors.Is(err, presence.ErrStalled) || !strings.Contains(err.Error(), v.Dir()) {
-		t.Errorf("got %v, want %v for %s", err, presence.ErrStalled, v.Dir())
+	if !errors.Is(err, storageid.ErrStalled) || !strings.Contains(err.Error(), v.Dir()) {
+		t.Errorf("got %v, want %v for %s", err, storageid.ErrStalled, v.Dir())
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // The files that a guest only reads are not replicated: its firmware, its kernel, its read-only disks. Each host must
@@ -55,7 +55,7 @@ func checkFiles(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, n Needs
 			return found, err
 		}
 		path, missing := at.Path, at.Missing
-		absent, err := presence.Once(ctx, presence.WorkPatience, "look for "+path, func() (bool, error) {
+		absent, err := storageid.Once(ctx, storageid.WorkPatience, "look for "+path, func() (bool, error) {
 			return at.Missing == nil && isMissing(path), nil
 		})
 		if err != nil {
@@ -71,7 +71,7 @@ func checkFiles(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, n Needs
 			}
 			continue
 		}
-		same, err := presence.Once(readCtx, presence.WorkPatience, "read "+path, func() (bool, error) {
+		same, err := storageid.Once(readCtx, storageid.WorkPatience, "read "+path, func() (bool, error) {
 			return checksums.same(allowFirmwareUpdate(d, f), path)
 		})
 		if err == nil && !same {

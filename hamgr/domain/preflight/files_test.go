@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 func TestMissingFirmwareConfigFile(t *testing.T) {
@@ -55,8 +55,8 @@ func TestFileOnStalledStorageEndsTheCheck(t *testing.T) {
 			return nil, os.ErrNotExist
 		}
 		got, err := checkFiles(t.Context(), &virt.Host{}, domainFromXML(t, ""), Needs{Files: []File{{Path: "/nas/a.iso"}}})
-		if len(got) > 0 || !errors.Is(err, presence.ErrStalled) {
-			t.Errorf("got %q and %v, want only %v", got, err, presence.ErrStalled)
+		if len(got) > 0 || !errors.Is(err, storageid.ErrStalled) {
+			t.Errorf("got %q and %v, want only %v", got, err, storageid.ErrStalled)
 		}
 		time.Sleep(time.Hour)
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // libvirtCheck compares one aspect of a guest's XML with what libvirt on this host offers.
@@ -47,8 +47,8 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 // checkLocal is the part of CheckHost that examines this host's programs, storage and CPUs.
 func checkLocal(ctx context.Context, d *libvirtxml.Domain, n Needs) (finding.List, error) {
 	op := "check the disks of " + d.Name
-	return presence.Once(ctx, presence.WorkPatience, op, func() (finding.List, error) { // A mount may hang.
-		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(ctx, n.Disks, presence.Identify),
+	return storageid.Once(ctx, storageid.WorkPatience, op, func() (finding.List, error) { // A mount may hang.
+		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(ctx, n.Disks, storageid.Identify),
 			pinningProblems(virt.Sysfs, d, n.PinnedCPUs)), nil
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // Needs is what a guest requires of a host that is to run it. Its field Around has the fingerprints of the setup on the
@@ -67,7 +67,7 @@ func withSharedImages(ctx context.Context, disks []image.Disk, copyShared bool) 
 		if disks[n].Backing == nil {
 			continue
 		}
-		if err := identifyShared(ctx, disks[n].Backing, presence.Identify); err != nil {
+		if err := identifyShared(ctx, disks[n].Backing, storageid.Identify); err != nil {
 			return nil, err
 		}
 	}

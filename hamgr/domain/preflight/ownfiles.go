@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // MissingFiles returns the result of CheckOwnFiles as texts.
@@ -22,7 +22,7 @@ func MissingFiles(ctx context.Context, i virt.Info) []string { return CheckOwnFi
 // could not be started again.
 func CheckOwnFiles(ctx context.Context, i virt.Info) finding.List {
 	op := "look for the files of " + i.Name
-	warnings, _ := presence.Once(ctx, presence.WorkPatience, op, func() (warnings finding.List, _ error) {
+	warnings, _ := storageid.Once(ctx, storageid.WorkPatience, op, func() (warnings finding.List, _ error) {
 		for _, f := range requiredFiles(i.Domain, false) {
 			if filepath.IsAbs(f.Path) && !f.Optional && !f.Template && isMissing(f.Path) {
 				warnings = append(warnings,

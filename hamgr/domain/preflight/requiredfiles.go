@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // File describes a file that a guest reads.
@@ -84,7 +84,7 @@ func describeFiles(ctx context.Context, h *virt.Host, i virt.Info) ([]File, erro
 		if path == "" {
 			continue
 		}
-		described, err := presence.Once(ctx, presence.WorkPatience, "read "+path, func() (File, error) {
+		described, err := storageid.Once(ctx, storageid.WorkPatience, "read "+path, func() (File, error) {
 			return checksums.describe(f, path, true)
 		})
 		if err == nil {

@@ -10,11 +10,11 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // identifyShared fills in what other hosts compare to recognize a shared image.
-func identifyShared(ctx context.Context, i *image.Image, identify presence.Lookup) error {
+func identifyShared(ctx context.Context, i *image.Image, identify storageid.Lookup) error {
 	if err := image.FillInode(ctx, i); err != nil {
 		return err
 	}
@@ -28,14 +28,14 @@ func identifyShared(ctx context.Context, i *image.Image, identify presence.Looku
 
 // checkSharedImages checks that this host can access the shared image below each overlay. A different file or device
 // at the same path would be another guest's disk, or an old copy.
-func checkSharedImages(ctx context.Context, disks []image.Disk, identify presence.Lookup) (found finding.List) {
+func checkSharedImages(ctx context.Context, disks []image.Disk, identify storageid.Lookup) (found finding.List) {
 	for _, d := range disks {
 		if d.Backing == nil || !filepath.IsAbs(d.Backing.Path) {
 			continue
 		}
 		var st unix.Stat_t
 		err := unix.Stat(d.Backing.Path, &st)
-		var local presence.ID
+		var local storageid.ID
 		if err == nil && d.Backing.WWID != "" {
 			local, err = identify(ctx, d.Backing.Path)
 		}

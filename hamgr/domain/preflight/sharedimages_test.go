@@ -10,17 +10,17 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestSharedDeviceMustBeTheSame(t *testing.T) {
-	device := func(label string) presence.Lookup {
-		return func(context.Context, string) (presence.ID, error) {
+	device := func(label string) storageid.Lookup {
+		return func(context.Context, string) (storageid.ID, error) {
 			if label == "unreadable" {
-				return presence.ID{}, syscall.EIO
+				return storageid.ID{}, syscall.EIO
 			}
-			return presence.ID{Label: label}, nil
+			return storageid.ID{Label: label}, nil
 		}
 	}
 	for _, c := range []struct {
@@ -56,10 +56,10 @@ func TestSharedDeviceMustBeTheSame(t *testing.T) {
 
 func TestSharedFileMustBeTheSame(t *testing.T) {
 	shared := image.Image{Path: "/proc/self/exe"}
-	check.Must(t, identifyShared(t.Context(), &shared, presence.Identify))
+	check.Must(t, identifyShared(t.Context(), &shared, storageid.Identify))
 	for path, want := range map[string]int{shared.Path: 0, "rbd:pool/a": 0, t.TempDir(): 1, t.TempDir() + "/a": 1} {
 		disks := []image.Disk{{}, {Backing: &image.Image{Path: path, Inode: shared.Inode}}}
-		if got := checkSharedImages(t.Context(), disks, presence.Identify); len(got) != want {
+		if got := checkSharedImages(t.Context(), disks, storageid.Identify); len(got) != want {
 			t.Errorf("%s: got %v, want %d findings", path, got, want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // Bounded runs a function that calls libvirt, and so cannot be interrupted. It stops waiting when ctx is done or after
-// callTimeout; f then continues in the background until it returns. Its error blames libvirt, so use presence.Once for
+// callTimeout; f then continues in the background until it returns. Its error blames libvirt, so use storageid.Once for
 // calls to storage.
 func Bounded[T any](ctx context.Context, op string, f func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

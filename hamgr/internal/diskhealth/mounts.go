@@ -7,13 +7,13 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // mounts is the kernel's mount table. Reading it touches no file system.
 type mounts []*mountinfo.Info
 
-func readMounts() (mounts, error) { return presence.ReadMounts() }
+func readMounts() (mounts, error) { return storageid.ReadMounts() }
 
 func within(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
@@ -31,7 +31,7 @@ type place struct {
 // locate returns the part with a path. target is that path without links. declared are the paths that the operator has
 // configured as shared storage.
 func (t mounts) locate(path, target string, declared []string) place {
-	m := presence.MountOf(t, target)
+	m := storageid.MountOf(t, target)
 	if m == nil {
 		return place{}
 	}
@@ -41,7 +41,7 @@ func (t mounts) locate(path, target string, declared []string) place {
 	}
 
 	p := place{name: m.Mountpoint, device: m.Source, number: numberOf(m)}
-	p.shared = presence.SharesFaults(m)
+	p.shared = storageid.SharesFaults(m)
 	switch {
 	case p.shared:
 	case entry >= 0:
@@ -56,7 +56,7 @@ func (t mounts) locate(path, target string, declared []string) place {
 func (t mounts) mainMountPoint(of *mountinfo.Info) string {
 	var main *mountinfo.Info
 	for _, m := range t {
-		visible := m.Major == of.Major && m.Minor == of.Minor && presence.MountOf(t, m.Mountpoint) == m
+		visible := m.Major == of.Major && m.Minor == of.Minor && storageid.MountOf(t, m.Mountpoint) == m
 		if visible && (main == nil || len(m.Root) < len(main.Root)) {
 			main = m
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 const (
@@ -51,7 +51,7 @@ func (p place) probe(paths []string, flush bool) error {
 	}
 
 	for i, path := range paths {
-		if m := presence.MountOf(table, path); m != nil && numberOf(m) == p.number {
+		if m := storageid.MountOf(table, path); m != nil && numberOf(m) == p.number {
 			return p.probeFileSystem(m, paths[i:], flush)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -28,7 +28,7 @@ func (m *Monitor) Stalled(ctx context.Context, paths ...string) map[string]core.
 	defer cancel()
 	names := slices.Collect(maps.Keys(devices))
 	answered, _ := wait.All(names, func(name string) (struct{}, error) {
-		return presence.Call(probing, "the storage "+name, func() (struct{}, error) {
+		return storageid.Call(probing, "the storage "+name, func() (struct{}, error) {
 			_ = devices[name].probe(targets[name], false) // An error is an answer too.
 			return struct{}{}, nil
 		})

@@ -20,7 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -94,7 +94,7 @@ func findLoss(ctx context.Context, n *node.Node, info virt.Info) error {
 		if !filepath.IsAbs(path) {
 			continue
 		}
-		_, err := presence.Once(ctx, diskTimeout, "read "+path, func() ([]string, error) { return readHeaders(path) })
+		_, err := storageid.Once(ctx, diskTimeout, "read "+path, func() ([]string, error) { return readHeaders(path) })
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return fmt.Errorf("%s %w on %s", path, errMissing, n.Name)
@@ -117,7 +117,7 @@ func readHeaders(path string) (chain []string, err error) {
 // changedWhileOff looks for changes that are too recent for the cluster to know. A disk that hangs counts as
 // unchanged, because nobody can write to it.
 func changedWhileOff(ctx context.Context, n *node.Node, p core.Protection, info virt.Info) bool {
-	changed, _ := presence.Once(ctx, diskTimeout, "examine the images of "+p.Domain, func() (bool, error) {
+	changed, _ := storageid.Once(ctx, diskTimeout, "examine the images of "+p.Domain, func() (bool, error) {
 		return diskmirror.ImagesChanged(n, p) || diskmirror.DisksRedefined(n, p, info), nil
 	})
 	return changed

@@ -13,7 +13,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob/blockjobtest"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/lab"
@@ -88,7 +88,7 @@ func TestOnlyAWaitingGuestIsBlocked(t *testing.T) {
 
 // The firmware reads its boot sector from a disk that takes an hour.
 func TestQEMUReportsAPendingRequest(t *testing.T) {
-	p, err := qmp.StartProcess(t.Context(), append(blockjob.Newest.Command(t),
+	p, err := qmp.StartProcess(t.Context(), append(blockjobtest.Newest.Command(t),
 		"-accel", "tcg", "-m", "16", "-nodefaults", "-no-user-config", "-display", "none",
 		"-blockdev", "null-co,node-name=hung,latency-ns=3600000000000", "-device", "virtio-scsi-pci,id=scsi0",
 		"-device", "virtio-blk-pci,id=disk0,drive=hung,bootindex=1,cyls=16,heads=16,secs=63"))

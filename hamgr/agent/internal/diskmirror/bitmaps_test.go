@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/qmp/qmptest"
@@ -197,8 +197,8 @@ func TestBitmapsAreNotListedWhileAnImageIsStalled(t *testing.T) {
 		b := m.newBitmaps()
 		defer b.cancel()
 
-		if err := b.rotate(t.Context()); !errors.Is(err, presence.ErrStalled) {
-			t.Errorf("got %v, want %v", err, presence.ErrStalled)
+		if err := b.rotate(t.Context()); !errors.Is(err, storageid.ErrStalled) {
+			t.Errorf("got %v, want %v", err, storageid.ErrStalled)
 		}
 		if len(qemu.commands) > 0 {
 			t.Errorf("got the commands %v, want none", qemu.commands)

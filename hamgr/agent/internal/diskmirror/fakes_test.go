@@ -15,7 +15,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/qmp/qmptest"
@@ -209,7 +209,7 @@ func guestWithStalledCD(t *testing.T) (*libvirtxml.Domain, string) {
 	gaveUp, cancel := context.WithCancel(t.Context())
 	cancel()
 	test := t.Context()
-	_, _ = presence.Call(gaveUp, path, func() (struct{}, error) { // Later calls wait for this one.
+	_, _ = storageid.Call(gaveUp, path, func() (struct{}, error) { // Later calls wait for this one.
 		<-test.Done()
 		return struct{}{}, nil
 	})

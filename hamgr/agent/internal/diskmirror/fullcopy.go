@@ -11,7 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 )
@@ -116,7 +116,7 @@ func (m *Mirror) startCopy(i int, disk mirror.Disk) error {
 func (m *Mirror) cleanUpCopies(ctx context.Context) {
 	defer m.queue.widen()()
 	s := m.session
-	err := jobscan.CleanUp(ctx, s.Policy.Domain, m.monitor(), func() (*libvirtxml.Domain, error) {
+	err := blockjob.CleanUp(ctx, s.Policy.Domain, m.monitor(), func() (*libvirtxml.Domain, error) {
 		return s.Info.Domain, image.CheckResponding(ctx, m.libvirt, s.Info.Domain)
 	})
 	if err != nil {
@@ -125,12 +125,12 @@ func (m *Mirror) cleanUpCopies(ctx context.Context) {
 }
 
 // copyJob describes the job of startCopy.
-func (m *Mirror) copyJob(disk mirror.Disk) jobscan.Job {
-	job := jobscan.Job{
-		Guest: m.session.Policy.Domain, Monitor: m.monitor(), Kind: jobscan.FullCopy, ID: mirror.JobOf(disk), Node: disk.Node,
+func (m *Mirror) copyJob(disk mirror.Disk) blockjob.Job {
+	job := blockjob.Job{
+		Guest: m.session.Policy.Domain, Monitor: m.monitor(), Kind: blockjob.FullCopy, ID: mirror.JobOf(disk), Node: disk.Node,
 	}
 	if disk.Top {
-		job.Kind = jobscan.TopCopy
+		job.Kind = blockjob.TopCopy
 	}
 	for _, defined := range guestxml.WritableDisks(m.session.Info.Domain) {
 		if defined.Target.Dev == disk.Name {

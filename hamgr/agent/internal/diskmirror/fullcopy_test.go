@@ -10,7 +10,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
@@ -26,9 +26,9 @@ func TestCopyJobDescribesItsDisk(t *testing.T) {
 	a, b := d.Devices.Disks[0].Driver, d.Devices.Disks[1].Driver
 	m := Mirror{monitor: func() *qmp.Client { return nil }}
 	m.session.Info.Domain, m.session.Policy.Domain = &d, "web1"
-	for disk, want := range map[mirror.Disk]jobscan.Job{
-		{Name: "vda", Node: "a"}:            {Kind: jobscan.FullCopy, ID: "hamgr-vda", Node: "a", Driver: a},
-		{Name: "vdb", Node: "b", Top: true}: {Kind: jobscan.TopCopy, ID: "hamgr-vdb", Node: "b", Driver: b},
+	for disk, want := range map[mirror.Disk]blockjob.Job{
+		{Name: "vda", Node: "a"}:            {Kind: blockjob.FullCopy, ID: "hamgr-vda", Node: "a", Driver: a},
+		{Name: "vdb", Node: "b", Top: true}: {Kind: blockjob.TopCopy, ID: "hamgr-vdb", Node: "b", Driver: b},
 	} {
 		want.Guest = "web1"
 		if got := m.copyJob(disk); got != want {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob/blockjobtest"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -18,29 +18,29 @@ import (
 )
 
 // syncScenario runs a session up to its first commit, and closes it. If the server is taken, it has to start over.
-func syncScenario(layout blockjob.Layout, serverTaken bool) blockjob.Scenario {
-	run := func(ctx context.Context, t *testing.T, d *blockjob.Daemon) ([]byte, error) {
-		replica, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: blockjob.Size}})
+func syncScenario(layout blockjobtest.Layout, serverTaken bool) blockjobtest.Scenario {
+	run := func(ctx context.Context, t *testing.T, d *blockjobtest.Daemon) ([]byte, error) {
+		replica, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: blockjobtest.Size}})
 		check.Must(t, err)
 		defer replica.Close()
-		disk := image.Disk{Target: "vda", Node: blockjob.Top, Size: blockjob.Size, Cluster: blockjob.Cluster}
-		if layout == blockjob.Overlay { // The backup host has the shared image too.
+		disk := image.Disk{Target: "vda", Node: blockjobtest.Top, Size: blockjobtest.Size, Cluster: blockjobtest.Cluster}
+		if layout == blockjobtest.Overlay { // The backup host has the shared image too.
 			disk.Backing = &image.Image{}
-			shared, err := os.ReadFile(filepath.Join(d.Dir, blockjob.Other))
+			shared, err := os.ReadFile(filepath.Join(d.Dir, blockjobtest.Other))
 			check.Must(t, errors.Join(err, os.WriteFile(replica.Path(0), shared, 0o600)))
 		}
 
 		ctx, abort := context.WithCancelCause(ctx)
 		m := mirrorWithoutQEMU(t, disk)
 		m.ctx, m.queue, m.monitor = ctx, newQueue(ctx, abort), func() *qmp.Client { return d.Monitor }
-		m.session.Info.Domain, m.session.Abort = blockjob.Domain(), abort
+		m.session.Info.Domain, m.session.Abort = blockjobtest.Domain(), abort
 		m.session.Progress = func(_, _ uint64) { d.Step("progress") }
 		connectReplica(t, m, replica)
 		defer m.Close(false)
 		defer abort(nil)
 
 		if _, err := m.Sync(); errors.Is(err, errNoFullCopy) {
-			return nil, blockjob.ErrNeedsServer
+			return nil, blockjobtest.ErrNeedsServer
 		} else if err != nil {
 			return nil, err
 		}
@@ -51,7 +51,7 @@ func syncScenario(layout blockjob.Layout, serverTaken bool) blockjob.Scenario {
 		}
 		return os.ReadFile(replica.Path(0))
 	}
-	return blockjob.Scenario{Layout: layout, ServerTaken: serverTaken, Run: run}
+	return blockjobtest.Scenario{Layout: layout, ServerTaken: serverTaken, Run: run}
 }
 
 // connectReplica gives a mirror a backup host, and whatever else Sync needs.
@@ -81,9 +81,9 @@ func commitFirstEpoch(m *Mirror) (err error) {
 }
 
 func TestRealSyncSurvivesAnInterruptedExport(t *testing.T) {
-	syncScenario(blockjob.Overlay, false).At(t, "block-export-add")
+	syncScenario(blockjobtest.Overlay, false).At(t, "block-export-add")
 }
 
 func TestRealFullCopySurvivesAnInterruptedStart(t *testing.T) {
-	syncScenario(blockjob.Qcow2, true).At(t, "block-dirty-bitmap-add") // That is the seal of its job.
+	syncScenario(blockjobtest.Qcow2, true).At(t, "block-dirty-bitmap-add") // That is the seal of its job.
 }

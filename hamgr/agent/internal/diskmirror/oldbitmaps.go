@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -61,5 +61,5 @@ func removeBitmaps(ctx context.Context, host *virt.Host, monitor *qmp.Client, na
 	}
 	// Nodes that QEMU refuses to give up are harmless, and must not prevent a full copy.
 	inspect := func() (*libvirtxml.Domain, error) { return info.Domain, nil }
-	return qmp.UnlessRefused(jobscan.CleanUp(ctx, name, monitor, inspect))
+	return qmp.UnlessRefused(blockjob.CleanUp(ctx, name, monitor, inspect))
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -15,7 +15,7 @@ func TestBitmapsAreRemovedOnlyIfAllImagesRespond(t *testing.T) {
 		guest string
 		want  error
 	}{
-		{guest: "stalled", want: presence.ErrStalled},
+		{guest: "stalled", want: storageid.ErrStalled},
 		{guest: "unknown", want: virt.ErrNoDomain},
 	} {
 		t.Run(c.guest, func(t *testing.T) {

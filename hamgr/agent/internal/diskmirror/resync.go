@@ -53,7 +53,7 @@ func (o *overlayRanges) add(from *reader) error {
 }
 
 // copyUsed fills an empty replica. Of the overlays, it sends only tops. A mirror job could do that too, but some
-// versions of QEMU would miss the writes from the start of that job; see package jobscan.
+// versions of QEMU would miss the writes from the start of that job; see package blockjob.
 func (m *Mirror) copyUsed(disks []*reader, tops overlayRanges) error {
 	var done, total uint64
 	for _, r := range tops {

@@ -23,7 +23,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/internal/jobscan/blockjob"
+	"github.com/hamgr/hamgr/hamgr/internal/blockjob/blockjobtest"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -49,13 +49,13 @@ func TestMain(m *testing.M) {
 }
 
 func TestSyncSurvivesEveryInterruption(t *testing.T) {
-	t.Run("qcow2", syncScenario(blockjob.Qcow2, false).AtEachStep)
-	t.Run("overlay", syncScenario(blockjob.Overlay, false).AtEachStep)
+	t.Run("qcow2", syncScenario(blockjobtest.Qcow2, false).AtEachStep)
+	t.Run("overlay", syncScenario(blockjobtest.Overlay, false).AtEachStep)
 }
 
 func TestFullCopySurvivesEveryInterruption(t *testing.T) {
-	t.Run("qcow2", syncScenario(blockjob.Qcow2, true).AtEachStep)
-	t.Run("raw", syncScenario(blockjob.Raw, true).AtEachStep)
+	t.Run("qcow2", syncScenario(blockjobtest.Qcow2, true).AtEachStep)
+	t.Run("raw", syncScenario(blockjobtest.Raw, true).AtEachStep)
 }
 
 // TestNoBlockJobLosesAWrite runs each kind of block job under random writes, with a QEMU that does not track writes

@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 type emptyCluster struct{ node.Cluster }
@@ -31,8 +31,8 @@ func TestVerificationDoesNotStartWhileAnImageIsStalled(t *testing.T) {
 		v := &Verifier{lifetime: t.Context(), node: &node.Node{}}
 		v.node.Cluster, v.node.Host = emptyCluster{}, func(core.Node) hosts.Host { return backup }
 
-		if err := v.compare(t.Context(), &verification{mirror: m}); !errors.Is(err, presence.ErrStalled) {
-			t.Errorf("got %v, want %v", err, presence.ErrStalled)
+		if err := v.compare(t.Context(), &verification{mirror: m}); !errors.Is(err, storageid.ErrStalled) {
+			t.Errorf("got %v, want %v", err, storageid.ErrStalled)
 		}
 		if len(qemu.commands) > 0 {
 			t.Errorf("got the commands %v, want none", qemu.commands)

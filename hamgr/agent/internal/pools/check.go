@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/finding"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -43,12 +43,12 @@ func checkPool(ctx context.Context, n *node.Node, p image.Pool) (core.Pool, erro
 
 	// examine can write a marker after the call has failed. It does so under the pool's lock, so the marker is still
 	// right.
-	return presence.Call(ctx, callName(p.Dir), func() (core.Pool, error) {
+	return storageid.Call(ctx, callName(p.Dir), func() (core.Pool, error) {
 		return examine(context.WithoutCancel(ctx), n, p.Dir)
 	})
 }
 
-// callName names a pool for presence.Call. It differs from the path, which presence.Identify uses inside such a call.
+// callName names a pool for storageid.Call. It differs from the path, which storageid.Identify uses inside such a call.
 func callName(dir string) string { return "the pool in " + dir }
 
 // examine is the part of checkPool that may never return. It rejects the root file system, because the pool's own may
@@ -70,11 +70,11 @@ func examine(ctx context.Context, n *node.Node, dir string) (core.Pool, error) {
 // checkSpace applies the checks of disk_dir to a pool.
 func checkSpace(ctx context.Context, dir, oldCopies string, disks []image.Disk) error {
 	// The check writes to the pool, so it hangs on a frozen one that can still be read.
-	found, err := presence.Call(ctx, "the space in "+dir, func() (finding.List, error) {
+	found, err := storageid.Call(ctx, "the space in "+dir, func() (finding.List, error) {
 		return preflight.CheckDiskDir(context.WithoutCancel(ctx), dir, oldCopies, disks)
 	})
 	switch {
-	case ctx.Err() != nil, errors.Is(err, presence.ErrStalled):
+	case ctx.Err() != nil, errors.Is(err, storageid.ErrStalled):
 		return fmt.Errorf("%s does not respond", dir)
 	case len(found) > 0:
 		return errors.New(found[0].Message) // Its advice is about disk_dir.

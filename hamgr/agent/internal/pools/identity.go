@@ -15,8 +15,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/poolmarker"
-	"github.com/hamgr/hamgr/internal/presence"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // This file decides whether a directory is this host's pool. It compares the pool's marker with the host's record.
@@ -162,20 +162,20 @@ func (s *survey) checkUnmarked(ctx context.Context) error {
 	if point := unmountedAbove(s.dir); point != "" {
 		return s.refuse(fmt.Errorf("%s is listed in %s, but is not mounted", point, fstab), condition)
 	}
-	answer := presence.Answer{State: presence.Changed}
+	answer := storageid.Answer{State: storageid.Changed}
 	if s.known.Dir.Mount != "" {
-		answer = presence.Resolve(ctx, s.known.Dir)
+		answer = storageid.Resolve(ctx, s.known.Dir)
 	}
-	if errors.Is(answer.Err, presence.ErrUnmounted) {
+	if errors.Is(answer.Err, storageid.ErrUnmounted) {
 		return s.refuse(answer.Err, condition)
 	}
-	if answer.State == presence.Unreachable {
+	if answer.State == storageid.Unreachable {
 		return answer.Err
 	}
 
 	// Two new file systems can look the same, so only the marker counts while there are copies to lose.
 	hasCopies := len(s.missing) > 0
-	if !hasCopies && (s.known.ID == "" || answer.State == presence.Present) {
+	if !hasCopies && (s.known.ID == "" || answer.State == storageid.Present) {
 		return nil
 	}
 	empty, err := isEmpty(s.dir)
@@ -238,7 +238,7 @@ func (s *survey) newMarker() (m poolmarker.Marker) {
 // remember updates the record of a pool that was recognized.
 func (s *survey) remember(ctx context.Context, id string) {
 	now := record{ID: id, Dir: s.known.Dir}
-	if dir, err := presence.Identify(ctx, s.dir); err == nil {
+	if dir, err := storageid.Identify(ctx, s.dir); err == nil {
 		now.Dir = dir
 	}
 	// The marker of a dead disk can still be in the page cache, so only a probe shows that it has recovered.

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -22,7 +22,7 @@ import (
 func Orphans(n *node.Node, pools []core.Pool) (orphans []apiv1.KeptDisks) {
 	ctx := context.Background()
 	for _, pool := range pools {
-		found, _ := presence.Call(ctx, callName(pool.Dir), func() ([]apiv1.KeptDisks, error) {
+		found, _ := storageid.Call(ctx, callName(pool.Dir), func() ([]apiv1.KeptDisks, error) {
 			return ownImages(ctx, n, pool.Dir)
 		})
 		orphans = append(orphans, found...) // A pool that cannot be examined has none.

@@ -12,15 +12,15 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/presence"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // record is what a host remembers about the directory of a pool. It is stored in disk_dir, beside the links into the
 // pool.
 type record struct {
-	ID     string      `json:"id,omitempty"` // of the marker; empty until the pool has one
-	Dir    presence.ID `json:"dir"`
-	Failed bool        `json:"failed,omitempty"` // its disk has failed, and has not been seen to recover
+	ID     string       `json:"id,omitempty"` // of the marker; empty until the pool has one
+	Dir    storageid.ID `json:"dir"`
+	Failed bool         `json:"failed,omitempty"` // its disk has failed, and has not been seen to recover
 }
 
 func recordPath(n *node.Node, dir string) string {
@@ -48,7 +48,7 @@ func (r record) store(n *node.Node, dir string) {
 // noteFailure records that the disk of a known pool has failed, so that an empty one may replace it. It does not touch
 // the pool.
 func noteFailure(ctx context.Context, n *node.Node, dir string) {
-	_, _ = presence.Call(ctx, recordPath(n, dir), func() (struct{}, error) { // The next listing tries again.
+	_, _ = storageid.Call(ctx, recordPath(n, dir), func() (struct{}, error) { // The next listing tries again.
 		r, err := loadRecord(n, dir)
 		if r.Dir.Mount != "" && !r.Failed {
 			r.Failed = true

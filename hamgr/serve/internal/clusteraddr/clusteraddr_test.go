@@ -1,0 +1,145 @@
+package clusteraddr
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/ethernet"
+	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/mdlayher/packet"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// TestKeep checks that a host that has lost its address stays reachable for the other nodes until the address returns.
+// Other traffic keeps its routes.
+func TestKeep(t *testing.T) {
+	host := bridge.NewHost(t)
+	must := host.Must
+	must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth0"), PeerName: "switch"}))
+	host.Up("eth0", "switch")
+	link, err := netlink.LinkByName("eth0")
+	must(err)
+	have := func(text string) *netlink.Addr {
+		a, err := netlink.ParseAddr(text)
+		must(err)
+		must(netlink.AddrAdd(link, a))
+		return a
+	}
+
+	own := netip.MustParseAddr("10.77.0.1")
+	// the last one is behind a router
+	peers := []netip.Addr{own, netip.MustParseAddr("10.77.0.2"), netip.MustParseAddr("10.9.0.3")}
+	old := have("10.77.0.1/24")
+	place, ok, err := Find(own)
+	if want := (Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}); err != nil || !ok || place != want {
+		t.Fatalf("the host has its address: %v, %v, %v", place, ok, err)
+	}
+
+	must(netlink.AddrDel(link, old))
+	have("192.168.7.1/24")
+	must(place.Keep(t.Context(), own, peers))
+	must(place.Keep(t.Context(), own, peers)) // repeatedly
+	if _, ok, err := Find(own); ok || err != nil {
+		t.Errorf("an address that is kept counts as the host's own: %v", err)
+	}
+	if others := place.HostAddresses(); others != "192.168.7.1" {
+		t.Errorf("the host has %q now", others)
+	}
+
+	way := func(to string) string {
+		routes, err := netlink.RouteGet(netip.MustParseAddr(to).AsSlice())
+		if err != nil {
+			return ""
+		}
+		return routes[0].Src.String()
+	}
+
+	if got := way("10.77.0.2"); got != "10.77.0.1" {
+		t.Errorf("to the other node packets come from %q", got)
+	}
+	for _, to := range []string{"10.77.0.9", "10.9.0.3"} {
+		if got := way(to); got != "" {
+			t.Errorf("packets to %s take another way than before, from %s", to, got)
+		}
+	}
+
+	have("10.77.0.1/24") // DHCP answers again
+	if _, ok, err := Find(own); !ok || err != nil {
+		t.Errorf("the address is back, and not found: %v", err)
+	}
+	must(place.Drop(own))
+	if all, err := rtnl.AddrList(link); err != nil || strings.Count(listed(all), "10.77.0.1") != 1 {
+		t.Errorf("got %s, %v, want 10.77.0.1 exactly once", listed(all), err)
+	}
+}
+
+func listed(all []netlink.Addr) string {
+	var text []string
+	for _, a := range all {
+		text = append(text, a.IPNet.String())
+	}
+	return strings.Join(text, " ")
+}
+
+// TestTaken checks that an address that another machine uses is given up.
+func TestTaken(t *testing.T) {
+	host := bridge.NewHost(t)
+	must := host.Must
+	must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth0"), PeerName: "switch"}))
+	host.Up("eth0", "switch")
+	own, place := netip.MustParseAddr("10.77.0.1"), Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}
+	must(place.Keep(t.Context(), own, nil))
+	other, err := rtnl.Interface("switch")
+	must(err)
+	c, err := packet.Listen(other, packet.Raw, unix.ETH_P_ARP, nil)
+	must(err)
+	defer c.Close()
+
+	must(c.SetDeadline(time.Now().Add(time.Minute)))
+	machine := net.HardwareAddr{2, 0, 0, 0, 0, 9}
+	go func() { // it ends with the connection
+		for b := make([]byte, 1<<11); ; {
+			if _, _, err := c.ReadFrom(b); err != nil {
+				return
+			}
+			answer, _ := ethernet.ARPRequest(machine, own, own)
+			_, _ = c.WriteTo(answer, &packet.Addr{HardwareAddr: answer[:6]})
+		}
+	}()
+
+	if err := place.Keep(t.Context(), own, nil); !errors.Is(err, ErrTaken) ||
+		!strings.Contains(err.Error(), machine.String()) {
+		t.Errorf("another machine has the address: %v", err)
+	}
+	link, err := netlink.LinkByName("eth0")
+	must(err)
+	if all, err := rtnl.AddrList(link); err != nil || strings.Contains(listed(all), "10.77.0.1") {
+		t.Errorf("it is still kept: %s, %v", listed(all), err)
+	}
+}
+
+func TestHoldWithoutCarrier(t *testing.T) {
+	for _, text := range []string{"10.77.0.1", "fd77::1"} {
+		host, own, place := bridge.NewHost(t), netip.MustParseAddr(text), Location{Interface: "eth0"}
+		host.Must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth0"), PeerName: "switch"}))
+		host.Up("lo", "eth0", "switch")
+		for _, want := range []bool{false, true, true} {
+			held, err := place.HoldWithoutCarrier(own)
+			host.Must(err)
+			listener, err := net.Listen("tcp", netip.AddrPortFrom(own, 0).String())
+			if err == nil {
+				listener.Close()
+			}
+			if _, found, _ := Find(own); held != want || (err == nil) != want || found {
+				t.Errorf("%s: got held=%v, found=%v and %v, want held=%v", own, held, found, err, want)
+			}
+			host.Must(netlink.LinkSetDown(host.Link("switch")))
+		}
+	}
+}

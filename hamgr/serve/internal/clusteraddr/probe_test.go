@@ -1,0 +1,34 @@
+package clusteraddr
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// failingConn accepts all writes, and fails all reads.
+type failingConn struct {
+	net.PacketConn
+	readErr error
+}
+
+func (failingConn) WriteTo(b []byte, _ net.Addr) (int, error) { return len(b), nil }
+func (failingConn) SetReadDeadline(time.Time) error           { return nil }
+func (c failingConn) ReadFrom([]byte) (int, net.Addr, error) {
+	return 0, nil, &net.OpError{Op: "read", Err: c.readErr}
+}
+
+func TestOnlyATimeoutMeansThatAnAddressIsFree(t *testing.T) {
+	mac, addr := net.HardwareAddr{2, 0, 0, 0, 0, 1}, netip.MustParseAddr("192.0.2.1")
+	for _, c := range []struct{ read, want error }{{os.ErrDeadlineExceeded, nil}, {unix.ENETDOWN, unix.ENETDOWN}} {
+		owner, err := probe(t.Context(), failingConn{readErr: c.read}, mac, addr, nil)
+		if owner != "" || !errors.Is(err, c.want) {
+			t.Errorf("read fails with %v: got %q, %v; want no owner, %v", c.read, owner, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,34 @@
+package guestdifferences
+
+import (
+	"slices"
+
+	"github.com/beevik/etree"
+)
+
+// has returns a condition that holds if the guest's XML has an element at one of the paths.
+func has(paths ...string) func(Guest) bool {
+	return func(g Guest) bool {
+		return slices.ContainsFunc(paths, func(path string) bool { return g.Domain.FindElement(path) != nil })
+	}
+}
+
+// lacksAgent reports whether the guest has no channel for the guest agent, or has not opened it. A guest that is off
+// gets the benefit of the doubt, because its channel has no state.
+func lacksAgent(g Guest) bool {
+	channel := g.Domain.FindElement("devices/channel/target[@name='org.qemu.guest_agent.0']")
+	return channel == nil || channel.SelectAttrValue("state", "") == "disconnected"
+}
+
+func hasWritableDisk(g Guest) bool {
+	return slices.ContainsFunc(g.Domain.FindElements("devices/disk[@device='disk']"), func(disk *etree.Element) bool {
+		return disk.SelectElement("readonly") == nil
+	})
+}
+
+func usesKVM(g Guest) bool { return g.Domain.SelectAttrValue("type", "") == "kvm" }
+
+// hasFixedEndpoint reports whether the owner has chosen a port, a socket or a device of the host for a display or a
+// character device. The sockets of channels are not counted, because libvirt's own also have a path.
+var hasFixedEndpoint = has("devices/graphics[@autoport='no']", "devices/*[@type='tcp']", "devices/*[@type='udp']",
+	"devices/*[@type='dev']", "devices/*[@type='pipe']", "devices/serial[@type='unix']")

@@ -1,0 +1,66 @@
+package guestdifferences
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/beevik/etree"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestDifferencesOfAGuest(t *testing.T) {
+	agent := func(state string) string {
+		return "<channel type='unix'><target name='org.qemu.guest_agent.0' " + state + "/></channel>"
+	}
+	connected := agent("state='connected'")
+	for devices, want := range map[string]string{
+		"":                            "clock",
+		agent("state='disconnected'"): "clock",
+		agent(""):                     "",
+		connected + "<graphics type='vnc' autoport='yes'/>":                        "display",
+		connected + "<graphics type='spice' autoport='no'/><sound/>":               "display spice sound endpoints",
+		connected + "<disk device='cdrom'/><disk device='disk'><readonly/></disk>": "",
+		connected + "<disk device='disk'><driver discard='unmap'/></disk>":         "disks discards",
+		connected + "<serial type='tcp'/><interface/>":                             "endpoints taps",
+	} {
+		got := specificCodes(t, "<domain type='qemu'><devices>"+devices+"</devices></domain>", Guest{})
+		if got != want {
+			t.Errorf("%s: got %q, want %q", devices, got, want)
+		}
+	}
+	xml := "<domain type='kvm'><clock offset='localtime'/><devices>" + connected + "</devices></domain>"
+	const want = "hooks lockups timezone autostart transient"
+	if got := specificCodes(t, xml, Guest{Hooks: true, Autostart: true, Transient: true}); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// specificCodes returns the codes of a guest's differences, without those that every guest has.
+func specificCodes(t *testing.T, xml string, g Guest) string {
+	doc := etree.NewDocument()
+	check.Must(t, doc.ReadFromString(xml))
+	g.Domain = doc.Root()
+	var codes []string
+	for _, d := range Of(g) {
+		if d.Guests != "" {
+			codes = append(codes, d.Code)
+		}
+	}
+	return strings.Join(codes, " ")
+}
+
+func TestTableIsComplete(t *testing.T) {
+	for i, d := range Table {
+		if slices.IndexFunc(Table, func(other Difference) bool { return other.Code == d.Code }) != i {
+			t.Errorf("%s is listed twice", d.Code)
+		}
+		if (d.Guests == "") != (d.applies == nil) {
+			t.Errorf("%s must have both a condition and its description, or neither", d.Code)
+		}
+		if len(d.Modes) == 0 || d.Effect == "" || d.Warning && d.Advice == "" {
+			t.Errorf("%s lacks its modes, its effect or its advice", d.Code)
+		}
+	}
+}

@@ -1,0 +1,82 @@
+package guestdifferences
+
+// Table lists all known differences. test/testbed/twins_test.go fails if it observes one that is missing here.
+var Table = []Difference{
+	{
+		Code: "clock", Modes: checkpointed, Guests: "without a running guest agent", applies: lacksAgent, Warning: true,
+		Effect: "the guest's clock stops during each checkpoint, and can lose several seconds every minute",
+		Advice: "install qemu-guest-agent in the guest, so that hamgr can correct the clock",
+	}, {
+		Code: "display", Modes: checkpointed, Guests: "with a display", applies: has("devices/graphics"), Warning: true,
+		Effect: "viewers that connect directly to QEMU, such as Cockpit and virt-manager, lose keystrokes and clicks",
+		Advice: "use hamgr console --vnc, SSH or RDP",
+	}, {
+		Code: "spice", Modes: checkpointed, Guests: "with SPICE", applies: has("devices/graphics[@type='spice']"),
+		Warning: true,
+		Effect:  "a SPICE viewer that stops responding pauses the guest until hamgr disconnects that viewer",
+		Advice:  "use VNC instead of SPICE",
+	}, {
+		Code: "hooks", Modes: allModes, Guests: "on a host with libvirt hooks", Warning: true,
+		applies: func(g Guest) bool { return g.Hooks },
+		Effect:  "other hosts run their libvirt hooks for replicas and test starts, and not again when a replica takes over",
+		Advice:  `a hook can recognize these copies by state="waiting" in the XML on its standard input`,
+	}, {
+		Code: "latency", Modes: []string{"buffer", "restart"},
+		Effect: "outgoing packets wait for replication, which adds latency and reduces throughput",
+	}, {
+		Code: "pauses", Modes: checkpointed,
+		Effect: "libvirt reports each checkpoint as a pause, so virsh suspend, shutdown and domfsfreeze sometimes fail",
+		Advice: "repeat the command, or run it with hamgr solo",
+	}, {
+		Code: "commands", Modes: allModes,
+		Effect: "virsh cannot migrate, save or snapshot the guest, and must not resize its disks or attach devices",
+		Advice: "use hamgr move, hamgr backup, hamgr grow or hamgr solo",
+	}, {
+		Code: "list", Modes: allModes,
+		Effect: "libvirt on other hosts can list a paused or stopped copy of the guest, whose title starts with [hamgr",
+		Advice: "do not start or change those copies",
+	}, {
+		Code: "move", Modes: allModes,
+		Effect: "a move or a failover closes consoles and displays, resets libvirt's counters, and leaves log files behind",
+	}, {
+		Code: "definition", Modes: allModes,
+		Effect: "until its next start, a guest that has moved has hamgr's metadata, memory backing, QEMU arguments and " +
+			"log settings in its live XML, and libvirt calls it tainted",
+	}, {
+		Code: "disks", Modes: allModes, Guests: "with a writable disk", applies: hasWritableDisk,
+		Effect: "after a move or a failover, the disks are raw files with direct I/O, in their pools or in " +
+			"disk_dir, and the original images are outdated",
+		Advice: "hamgr disks shows the current files",
+	}, {
+		Code: "discards", Modes: allModes, Guests: "with discard='unmap'",
+		applies: has("devices/disk/driver[@discard='unmap']"),
+		Effect:  "fstrim in the guest frees no space on the host",
+		Advice:  "run it with hamgr solo",
+	}, {
+		Code: "lockups", Modes: checkpointed, Guests: "with KVM", applies: usesKVM,
+		Effect: "a Linux guest no longer detects soft lockups, hung tasks and RCU stalls",
+		Advice: "add a watchdog device, or use hamgr protect --probe",
+	}, {
+		Code: "sound", Modes: checkpointed, Guests: "with a sound card", applies: has("devices/sound"),
+		Effect: "each checkpoint interrupts sound, and a recording to a file ends with a move or a failover",
+	}, {
+		Code: "endpoints", Modes: allModes, Guests: "with a fixed port, socket or host device for a display or a console",
+		applies: hasFixedEndpoint,
+		Effect:  "replicas and test starts open the guest's fixed ports, sockets and serial devices on their own host",
+		Advice:  "keep them free on all hosts",
+	}, {
+		Code: "taps", Modes: allModes, Guests: "with a network interface", applies: has("devices/interface"),
+		Effect: "on another host, a tap device gets a generated name, unless you have named it and that name is free there",
+	}, {
+		Code: "timezone", Modes: allModes, Guests: "with a clock in local time",
+		applies: has("clock[@offset='localtime']", "clock[@basis='localtime']"),
+		Effect:  "the guest's clock keeps this host's time zone on other hosts",
+	}, {
+		Code: "autostart", Modes: allModes, Guests: "with autostart", applies: func(g Guest) bool { return g.Autostart },
+		Effect: "hamgr starts the guest instead of libvirt, so virsh shows autostart as disabled and cannot turn it off",
+	}, {
+		Code: "transient", Modes: allModes, Guests: "without a persistent definition",
+		applies: func(g Guest) bool { return g.Transient },
+		Effect:  "the guest becomes persistent with its first move or failover",
+	},
+}
