@@ -10,7 +10,7 @@ import (
 // link-local address that is derived from the guest's MAC, which no other member can have.
 func (t *Tables) Addresses() (map[string][]netip.Addr, error) {
 	all := map[string][]netip.Addr{}
-	var k message
+	var k tapAddress
 	var v uint32
 	i := t.maps.said.Iterate()
 	for i.Next(&k, &v) {
@@ -34,7 +34,7 @@ func (t *Tables) Say(tap string, addrs []netip.Addr) error {
 			continue
 		}
 		for _, a := range addrs {
-			if err := t.maps.said.Put(message{Addr: bytesOf(a), Tap: index}, uint32(0)); err != nil {
+			if err := t.maps.said.Put(tapAddress{Addr: bytesOf(a), Tap: index}, uint32(0)); err != nil {
 				return fmt.Errorf("record an address of the guest: %w", err)
 			}
 		}

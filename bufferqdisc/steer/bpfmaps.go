@@ -11,8 +11,8 @@ import (
 
 // These types mirror the C structs in steer.c, which documents their fields.
 type (
-	// name is the key of a flow.
-	name struct {
+	// flowKey identifies a flow.
+	flowKey struct {
 		Addr  [2][16]uint8
 		Port  [2][2]uint8
 		Proto uint8
@@ -24,8 +24,8 @@ type (
 		Began                   uint32
 		Owner, Flags, Slot, Pad uint8
 	}
-	// message is an address that a guest has claimed or asked for on a tap.
-	message struct {
+	// tapAddress is an address that a guest has claimed or asked for on a tap.
+	tapAddress struct {
 		Addr     [16]uint8
 		Tap, Pad uint32
 	}
@@ -63,7 +63,7 @@ const (
 
 // bpfMaps are the BPF maps of a guest, which the programs of all its taps share.
 type bpfMaps struct {
-	seen  *ebpf.Map // established flows, from name to record
+	seen  *ebpf.Map // established flows, from flowKey to record
 	young *ebpf.Map // like seen, for flows that have had only one packet, or only SYNs
 	frags *ebpf.Map // the ports of fragmented packets, by addresses and IP identification
 	said  *ebpf.Map // addresses that the guest has claimed

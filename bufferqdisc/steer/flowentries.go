@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This file converts between flows and the entries of the BPF maps, whose key is a name and whose value is a record.
+// This file converts between flows and the entries of the BPF maps, whose key is a flowKey and whose value is a record.
 
 func (k Known) flags() (f uint8) {
 	if k.Closed {
@@ -32,8 +32,8 @@ func ordered(ends [2]netip.AddrPort) [2]netip.AddrPort {
 	return ends
 }
 
-// name returns the flow's key in the BPF maps.
-func (f Flow) name() (n name) {
+// key returns the flow's key in the BPF maps.
+func (f Flow) key() (n flowKey) {
 	n.Proto = f.Proto
 	for i, e := range f.Ends {
 		n.Addr[i] = bytesOf(e.Addr())
@@ -42,7 +42,7 @@ func (f Flow) name() (n name) {
 	return n
 }
 
-func (n name) flow() Flow {
+func (n flowKey) flow() Flow {
 	f := Flow{Proto: n.Proto}
 	for i := range f.Ends {
 		f.Ends[i] = netip.AddrPortFrom(addrOf(n.Addr[i]), binary.BigEndian.Uint16(n.Port[i][:]))
@@ -51,7 +51,7 @@ func (n name) flow() Flow {
 }
 
 // known converts a map entry to a Known. now is a reading of coarseNow.
-func (r record) known(n name, now uint64) Known {
+func (r record) known(n flowKey, now uint64) Known {
 	return Known{
 		Flow: n.flow(), Slot: r.Slot, Closed: r.Flags&closed != 0, ByGuest: r.Flags&byGuest != 0,
 		Idle: r.idle(now), Age: time.Duration(max(0, int32(uint32(now/1e9)-r.Began))) * time.Second,

@@ -92,7 +92,7 @@ func (t *Tables) Flows(idle time.Duration) ([]Known, error) { return t.flowsOf(t
 
 func (t *Tables) flowsOf(member int, idle time.Duration) (list []Known, err error) {
 	at := coarseNow()
-	err = t.eachFlow(member, idle, at, func(n name, r record) { list = append(list, r.known(n, at)) })
+	err = t.eachFlow(member, idle, at, func(n flowKey, r record) { list = append(list, r.known(n, at)) })
 	return list, err
 }
 
@@ -111,7 +111,7 @@ func (t *Tables) Old(idle time.Duration) (list []Known, err error) {
 
 // Counts returns the number of flows that Flows would list.
 func (t *Tables) Counts(idle time.Duration) (flows int, err error) {
-	err = t.eachFlow(t.member, idle, coarseNow(), func(name, record) { flows++ })
+	err = t.eachFlow(t.member, idle, coarseNow(), func(flowKey, record) { flows++ })
 	return flows, err
 }
 
@@ -119,8 +119,8 @@ const batchSize = 4096
 
 // eachFlow calls do for each flow of a member that had a packet within the duration idle. It skips this member's TCP
 // connections that the guest has never answered: they were lost with another member, and a client may retry for hours.
-func (t *Tables) eachFlow(member int, idle time.Duration, now uint64, do func(name, record)) error {
-	return t.records(func(n name, r record, young bool) {
+func (t *Tables) eachFlow(member int, idle time.Duration, now uint64, do func(flowKey, record)) error {
+	return t.records(func(n flowKey, r record, young bool) {
 		limit := idle
 		young = young && n.Proto == unix.IPPROTO_TCP
 		if young || r.Flags&closed != 0 {
@@ -137,8 +137,8 @@ func (t *Tables) eachFlow(member int, idle time.Duration, now uint64, do func(na
 
 // records calls do for each entry of both flow maps. A flow that moves between the maps meanwhile may be visited twice
 // or not at all.
-func (t *Tables) records(do func(n name, r record, young bool)) error {
-	keys, values := make([]name, batchSize), make([]record, batchSize)
+func (t *Tables) records(do func(n flowKey, r record, young bool)) error {
+	keys, values := make([]flowKey, batchSize), make([]record, batchSize)
 	for _, m := range []*ebpf.Map{t.maps.young, t.maps.seen} {
 		var cursor ebpf.MapBatchCursor
 		for {
@@ -162,7 +162,7 @@ func (t *Tables) records(do func(n name, r record, young bool)) error {
 func (t *Tables) Answers(within time.Duration) (taken, refused int, err error) {
 	const minAge = 2 // seconds
 	at := coarseNow()
-	err = t.records(func(_ name, r record, _ bool) {
+	err = t.records(func(_ flowKey, r record, _ bool) {
 		age := int64(at/1e9) - int64(r.Began)
 		if int(r.Owner) != t.member || r.Flags&begun != 0 || age < minAge || age > int64(within/time.Second) {
 			return
@@ -180,9 +180,9 @@ func (t *Tables) Answers(within time.Duration) (taken, refused int, err error) {
 func (t *Tables) Know(flows []Known, member int) error {
 	at := coarseNow()
 	for some := range slices.Chunk(flows, batchSize) {
-		keys, values := make([]name, len(some)), make([]record, len(some))
+		keys, values := make([]flowKey, len(some)), make([]record, len(some))
 		for i, k := range some {
-			keys[i], values[i] = k.name(), k.record(member, at)
+			keys[i], values[i] = k.key(), k.record(member, at)
 			values[i].Flags |= answered // on the host that reported it
 		}
 		if _, err := t.maps.seen.BatchUpdate(keys, values, nil); err != nil {
@@ -195,7 +195,7 @@ func (t *Tables) Know(flows []Known, member int) error {
 // End marks TCP connections as closed whose FIN or RST this host has not seen. It ignores unknown connections.
 func (t *Tables) End(connections [][2]netip.AddrPort) error {
 	for _, ends := range connections {
-		n := Flow{Proto: unix.IPPROTO_TCP, Ends: ordered(ends)}.name()
+		n := Flow{Proto: unix.IPPROTO_TCP, Ends: ordered(ends)}.key()
 		for _, m := range []*ebpf.Map{t.maps.seen, t.maps.young} {
 			var r record
 			err := m.Lookup(n, &r)
@@ -221,7 +221,7 @@ func (t *Tables) ForgetMember(member int) error {
 func (t *Tables) Forget(flows []Known) error {
 	for _, k := range flows {
 		for _, m := range []*ebpf.Map{t.maps.seen, t.maps.young} {
-			if err := m.Delete(k.name()); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
+			if err := m.Delete(k.key()); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
 				return fmt.Errorf("forget %s: %w", k, err)
 			}
 		}

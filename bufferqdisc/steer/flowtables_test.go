@@ -18,8 +18,8 @@ func TestAnswers(t *testing.T) {
 	if taken, refused, err := w.Answers(time.Minute); taken+refused != 0 || err != nil {
 		t.Errorf("got %d taken and %d refused flows, %v, want none yet", taken, refused, err)
 	}
-	flows := map[name]record{}
-	must(t, w.records(func(n name, r record, _ bool) {
+	flows := map[flowKey]record{}
+	must(t, w.records(func(n flowKey, r record, _ bool) {
 		r.Began -= 5
 		flows[n] = r
 	}))

@@ -25,8 +25,8 @@ func TestKnownInJSON(t *testing.T) {
 		if err := json.Unmarshal(text, &got); err != nil || got != k {
 			t.Fatalf("decoding %s: got %v, %v, want %v", text, got, err, k)
 		}
-		if k.Flow.name().flow() != k.Flow {
-			t.Fatalf("%v became %v in the tables", k.Flow, k.Flow.name().flow())
+		if k.Flow.key().flow() != k.Flow {
+			t.Fatalf("%v became %v in the tables", k.Flow, k.Flow.key().flow())
 		}
 		if most := map[bool]int{true: 38, false: 70}[k.Ends[0].Addr().Is4()]; len(text) > most {
 			t.Fatalf("got %d bytes, want at most %d", len(text), most)

@@ -7,18 +7,18 @@ import "slices"
 // common reports whether the part is a host's access to something that the other hosts use too.
 func (p Part) common() bool { return p.Kind == NetworkPart || p.Shared }
 
-// harm ranks what the failure of a part does to a guest that runs on it.
-type harm int
+// faultSeverity ranks what the failure of a part does to a guest that runs on it.
+type faultSeverity int
 
 const (
-	unharmed    harm = iota
-	endangered       // it runs, but its host's daemon could not start again
-	delayed          // it runs, but its checkpoints wait for storage
-	cutOff           // it runs, but some clients cannot reach it
-	withoutDisk      // its data is at risk
+	unharmed    faultSeverity = iota
+	endangered                // it runs, but its host's daemon could not start again
+	delayed                   // it runs, but its checkpoints wait for storage
+	cutOff                    // it runs, but some clients cannot reach it
+	withoutDisk               // its data is at risk
 )
 
-func (k PartKind) harm() harm {
+func (k PartKind) harm() faultSeverity {
 	switch k {
 	case StoragePart:
 		return withoutDisk
@@ -28,7 +28,7 @@ func (k PartKind) harm() harm {
 	return endangered
 }
 
-func (p Part) harm() harm {
+func (p Part) harm() faultSeverity {
 	switch {
 	case p.Health == HealthFailed:
 		return p.Kind.harm()

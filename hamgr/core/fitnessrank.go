@@ -25,7 +25,7 @@ func (s State) faultsOn(p Protection, host string) (faults []PartRecord) {
 			faults = append(faults, r)
 		}
 	}
-	rank := func(r PartRecord) harm {
+	rank := func(r PartRecord) faultSeverity {
 		if slices.Contains(r.Harmed, p.Domain) {
 			return withoutDisk + r.harm()
 		}
@@ -37,7 +37,7 @@ func (s State) faultsOn(p Protection, host string) (faults []PartRecord) {
 
 // stake returns what the guest loses by staying on a faulty part. A bad sector that it has not met is not worth its
 // network.
-func (p Part) stake(guest string) harm {
+func (p Part) stake(guest string) faultSeverity {
 	if p.Confined && !slices.Contains(p.Harmed, guest) {
 		return min(p.harm(), delayed)
 	}

@@ -80,7 +80,7 @@ func backUp(t *testing.T, b *Bed) (made archive.Backup) {
 }
 
 // quiet stops the random writes of a guest that has booted, so that it writes only records.
-func (r *told) quiet(t *testing.T) {
+func (r *recordClient) quiet(t *testing.T) {
 	t.Helper()
 	r.ask(t, "/disk?writes_per_s=0")
 }

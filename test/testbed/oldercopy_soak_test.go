@@ -71,7 +71,7 @@ func TestOlderCopy(t *testing.T) {
 }
 
 // writeMuch has the guest write more than can be replicated in a few seconds, followed by some records.
-func (r *told) writeMuch(t *testing.T) {
+func (r *recordClient) writeMuch(t *testing.T) {
 	t.Helper()
 	r.ask(t, "/disk?writes_per_s=200")
 	until(t, r.Bed, func() error {
@@ -88,7 +88,7 @@ func (r *told) writeMuch(t *testing.T) {
 }
 
 // bootOlder boots g1 from an older copy while its last host is down, and checks that the copy has enough records.
-func (r *told) bootOlder(t *testing.T, last, on string, there int) {
+func (r *recordClient) bootOlder(t *testing.T, last, on string, there int) {
 	t.Helper()
 	await(t, r.Bed, "g1 lost", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Lost && g.Primary == last

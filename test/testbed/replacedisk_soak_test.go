@@ -13,12 +13,12 @@ import (
 )
 
 // idleGuestIn protects an idle g1 that has written a record to its image in dir. It can only use h1 and h2.
-func idleGuestIn(t *testing.T, b *Bed, dir string) *told {
+func idleGuestIn(t *testing.T, b *Bed, dir string) *recordClient {
 	t.Helper()
 	g := b.g1(128)
 	g.Disks = []image.Disk{{File: dir + "/g1-vda.raw"}}
 	must(t, b.Start(t.Context(), "h1", g))
-	r := &told{Bed: b}
+	r := &recordClient{Bed: b}
 	r.quiet(t)
 	tell(t, b, "h1", "protect", "g1", "--backup", "h2")
 	r.tell(t)
@@ -33,7 +33,7 @@ func awaitStorage(t *testing.T, b *Bed, host, dir string, want core.Health) {
 }
 
 // startsOn starts g1, which must run on host with all its records, and has it write another.
-func (r *told) startsOn(t *testing.T, host string) {
+func (r *recordClient) startsOn(t *testing.T, host string) {
 	t.Helper()
 	wantText(t, "hamgr start", tell(t, r.Bed, "h3", "start", "g1", "--timeout", "2m"), "g1 runs on "+host)
 	r.quiet(t)

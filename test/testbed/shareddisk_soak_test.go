@@ -60,7 +60,7 @@ func TestSharedDisk(t *testing.T) {
 // host.
 func TestSharedDiskRestarted(t *testing.T) {
 	b := useShared(t)
-	r := &told{Bed: b}
+	r := &recordClient{Bed: b}
 	r.ask(t, "/disk?writes_per_s=0")
 	for range 5 {
 		r.tell(t)

@@ -13,7 +13,7 @@ import (
 // TestSnapshotRevertIsKept reverts a guest to a snapshot of the images that it had before it moved away and back.
 func TestSnapshotRevertIsKept(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)
-	g, r := b.g1(128), &told{Bed: b}
+	g, r := b.g1(128), &recordClient{Bed: b}
 	g.Disks = []image.Disk{{Format: "qcow2"}}
 	must(t, b.Start(t.Context(), "h1", g))
 	r.tell(t)

@@ -43,13 +43,13 @@ func iscsiDisk(t *testing.T, b *Bed, lun int) image.Disk {
 }
 
 // startOn starts g1 on h1 with one disk, to which it writes only records.
-func startOn(t *testing.T, b *Bed, disk image.Disk) *told {
+func startOn(t *testing.T, b *Bed, disk image.Disk) *recordClient {
 	t.Helper()
 	g := b.g1(128)
 	g.Disks = []image.Disk{disk}
 	must(t, b.Start(t.Context(), "h1", g))
 
-	r := &told{Bed: b}
+	r := &recordClient{Bed: b}
 	r.ask(t, "/disk?writes_per_s=0")
 	r.tell(t)
 	return r
@@ -98,7 +98,7 @@ func TestGuestOnNFS(t *testing.T) {
 }
 
 // failOverAndBackUp protects g1, cuts the power of its host, and writes a backup once it is protected again.
-func failOverAndBackUp(t *testing.T, r *told, backups string, flags ...string) apiv1.ProtectionStatus {
+func failOverAndBackUp(t *testing.T, r *recordClient, backups string, flags ...string) apiv1.ProtectionStatus {
 	t.Helper()
 	b := r.Bed
 	c := protect(t, b, flags...)
@@ -119,7 +119,7 @@ func failOverAndBackUp(t *testing.T, r *told, backups string, flags ...string) a
 
 // wantReturned checks a guest that has just returned to a server. hamgr starts it from there, and so does libvirt once
 // it is unprotected.
-func wantReturned(t *testing.T, r *told, source string) {
+func wantReturned(t *testing.T, r *recordClient, source string) {
 	t.Helper()
 	b := r.Bed
 	p := protectedNow(t, b)
@@ -138,7 +138,7 @@ func wantReturned(t *testing.T, r *told, source string) {
 }
 
 // wantBootFrom waits until the unprotected g1 runs from an image, and checks its records after a new start.
-func wantBootFrom(t *testing.T, r *told, host, source string) {
+func wantBootFrom(t *testing.T, r *recordClient, host, source string) {
 	t.Helper()
 	awaitOn(t, r.Bed, host, "virsh domblklist g1 | grep -qF "+source)
 	r.tell(t)

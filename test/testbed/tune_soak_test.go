@@ -37,7 +37,7 @@ func wantUndo(t *testing.T, b *Bed, host, guest string) {
 
 // startTuned starts g1 on h1, as a tuned q35 machine with two disks and a network card with two queues. The script
 // runs between the tuning and the start.
-func startTuned(t *testing.T, b *Bed, script string) *told {
+func startTuned(t *testing.T, b *Bed, script string) *recordClient {
 	t.Helper()
 	g := b.g1(160)
 	g.Dir, g.CPUs, g.Queues, g.Disks = "/opt/hamgr/guest", 2, 2, []image.Disk{{Format: "qcow2"}, {}}
@@ -45,7 +45,7 @@ func startTuned(t *testing.T, b *Bed, script string) *told {
 	must(t, os.WriteFile(filepath.Join(b.Out, "guest", "g1.xml"), []byte(withDevices(t, g)), 0o644))
 	t.Log(saidOn(t, b, "h1", "virsh -q define /opt/hamgr/guest/g1.xml && hamgr tune g1 --legacy-virtio --yes"))
 	onHost(t, b, "h1", script+" && virsh -q start g1")
-	r := &told{Bed: b}
+	r := &recordClient{Bed: b}
 	r.ask(t, "/disk?writes_per_s=0")
 	r.tell(t)
 	return r

@@ -36,7 +36,7 @@ func TestWindowsHardware(t *testing.T) {
 --disk /var/lib/libvirt/images/u1.img,format=raw --disk size=0.02 --network bridge=br0 --serial pty,log.file=/var/log/lab/g1-console.log`)
 	wantText(t, "the hardware", saidOn(t, b, "h1", "virsh dumpxml g1"),
 		"domain type='kvm'", "pflash", "<tpm", "bus='sata'", "e1000e", "<hyperv")
-	r := &told{Bed: b}
+	r := &recordClient{Bed: b}
 	r.tell(t)
 	t.Log(tell(t, b, "h1", "tune", "g1"))
 	c := protect(t, b)

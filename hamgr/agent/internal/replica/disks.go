@@ -48,7 +48,7 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 	claim := storage.NewClaim(priority, func(on storage.FileSystem, p storage.Priority) bool {
 		return h.deleteUnbootable(on, p, guest, open)
 	})
-	p, err := h.planFor(hello, claim, h.takeSetback(hello.UUID))
+	p, err := h.planFor(hello, claim, h.takeFailedAttempt(hello.UUID))
 	if err != nil {
 		claim.Release()
 		return nil, "", err

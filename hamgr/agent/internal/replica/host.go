@@ -67,12 +67,12 @@ type Host struct {
 	known  core.State // as of the last Update
 	closed bool
 
-	janitors  sync.Map // the *janitor of each diskstore.Guest
-	dirs      sync.Map // see dirsOf
-	setbacks  sync.Map // the setback of each guest's last attempt, by UUID
-	reclaims  reclaims
-	snapshots jobs.Registry[*diskread.Reader]
-	views     jobs.Registry[*diskread.Reader] // of verifications
+	janitors       sync.Map // the *janitor of each diskstore.Guest
+	dirs           sync.Map // see dirsOf
+	failedAttempts sync.Map // the failedAttempt of each guest's last attempt, by UUID
+	reclaims       reclaims
+	snapshots      jobs.Registry[*diskread.Reader]
+	views          jobs.Registry[*diskread.Reader] // of verifications
 
 	trying      *semaphore.Weighted // for the trial directory that all guests share
 	rehearsing  *semaphore.Weighted // for the domain name and the directories that all rehearsals share

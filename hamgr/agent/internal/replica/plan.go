@@ -34,7 +34,7 @@ type plan struct {
 	dir       string               // of the copy that is written
 	copies    []diskstore.Copy     // of the guest, except those in a failed pool
 	known     []core.DiskCopy      // the cluster's view of all copies
-	last      setback              // of the previous attempt
+	last      failedAttempt        // of the previous attempt
 	preferred func() storage.Pools // the places that the admission has counted on
 	space     func(dir string) (storage.Space, error)
 	usage     func(storage.Info, storage.FileSystem) uint64
@@ -42,7 +42,7 @@ type plan struct {
 }
 
 // planFor lists the guest's copies. The plan does not notice later changes of that list.
-func (h *Host) planFor(hello wire.Hello, claim *storage.Claim, last setback) (*plan, error) {
+func (h *Host) planFor(hello wire.Hello, claim *storage.Claim, last failedAttempt) (*plan, error) {
 	g := guestIn(hello)
 	copies, err := h.copiesOf(g)
 	if err != nil {

@@ -166,8 +166,8 @@ func TestCopyThatCannotBeStagedIsKeptAndThenReplaced(t *testing.T) {
 	}
 
 	must(t, newReplica(c.Host, c.nextHello()).stageResync(func(func()) error { return nil }))
-	if got := c.takeSetback("u"); got != (setback{}) {
-		t.Errorf("got %+v after a success, want no setback", got)
+	if got := c.takeFailedAttempt("u"); got != (failedAttempt{}) {
+		t.Errorf("got %+v after a success, want no failedAttempt", got)
 	}
 }
 
@@ -271,7 +271,7 @@ func checkSketches[T comparable](t *testing.T, decide func(*sketch) T, cases map
 
 func TestWhichCopyIsReused(t *testing.T) {
 	ranOut := func(had int64, reused bool) func(*sketch) {
-		return func(s *sketch) { s.last = setback{on: onPool, had: had, reused: reused} }
+		return func(s *sketch) { s.last = failedAttempt{on: onPool, had: had, reused: reused} }
 	}
 	unfinished := func(bytes int) func(*sketch) {
 		return func(s *sketch) { s.copies = nil; s.add("/pool/unfinished", core.CopyInconsistent, bytes) }
@@ -311,7 +311,7 @@ func TestWhereANewCopyGoes(t *testing.T) {
 		"a failed copy makes space":        {20, 19, func(s *sketch) { s.add("/pool/failed", core.CopyFailed, 1) }, "vda"},
 		"an unknown copy makes none":       {20, 19, func(s *sketch) { s.add("/pool/unknown", core.CopyUnknown, 1) }, ""},
 		"the pool cannot be examined":      {20, 20, func(s *sketch) { s.broken = onPool }, ""},
-		"the pool was too small":           {20, 20, func(s *sketch) { s.last = setback{on: onPool, had: 20} }, ""},
+		"the pool was too small":           {20, 20, func(s *sketch) { s.last = failedAttempt{on: onPool, had: 20} }, ""},
 		"one of two disks fits":            {20, 39, twoDisks, "vda"},
 		"two disks fit nowhere":            {39, 19, twoDisks, "vda vdb"},
 	})
@@ -352,24 +352,24 @@ func TestHowMuchIsDeletedForANewCopy(t *testing.T) {
 		"promises do not explain it":   {0, 15, func(s *sketch) { s.pool.Promised = 4 }, 5},
 		"a deletion is under way":      {0, 15, func(s *sketch) { s.deleting = onPool }, 0},
 		"disk_dir is full":             {0, 15, func(s *sketch) { s.home.Free-- }, 0},
-		"the size was understated":     {0, 20, func(s *sketch) { s.last = setback{on: onPool, had: 20} }, 1},
-		"the last attempt had less":    {0, 20, func(s *sketch) { s.last = setback{on: onPool, had: 19} }, 0},
-		"the last attempt was smaller": {0, 22, func(s *sketch) { s.last = setback{on: onPool, had: 20} }, 0},
+		"the size was understated":     {0, 20, func(s *sketch) { s.last = failedAttempt{on: onPool, had: 20} }, 1},
+		"the last attempt had less":    {0, 20, func(s *sketch) { s.last = failedAttempt{on: onPool, had: 19} }, 0},
+		"the last attempt was smaller": {0, 22, func(s *sketch) { s.last = failedAttempt{on: onPool, had: 20} }, 0},
 	})
 }
 
 func TestWhatAFailedAttemptLearns(t *testing.T) {
 	writing := func(s *sketch) { s.dir = "/pool/stale" }
-	checkSketches(t, func(s *sketch) setback { return s.shortfall(onPool, true) }, map[string]sketchCase[setback]{
-		"its copy and the rest":    {0, 3, writing, setback{on: onPool, had: 19, reused: true}},
-		"the reserve is in use":    {0, -2, writing, setback{on: onPool, had: 16, reused: true}},
-		"it has written elsewhere": {0, 3, nil, setback{}},
-		"the space is unknown":     {0, 3, func(s *sketch) { writing(s); s.broken = onPool }, setback{}},
+	checkSketches(t, func(s *sketch) failedAttempt { return s.shortfall(onPool, true) }, map[string]sketchCase[failedAttempt]{
+		"its copy and the rest":    {0, 3, writing, failedAttempt{on: onPool, had: 19, reused: true}},
+		"the reserve is in use":    {0, -2, writing, failedAttempt{on: onPool, had: 16, reused: true}},
+		"it has written elsewhere": {0, 3, nil, failedAttempt{}},
+		"the space is unknown":     {0, 3, func(s *sketch) { writing(s); s.broken = onPool }, failedAttempt{}},
 	})
 }
 
-func TestSetbackAppliesOnlyToTheSameKindOfAttempt(t *testing.T) {
-	for last, want := range map[setback]bool{
+func TestFailedAttemptAppliesOnlyToTheSameKindOfAttempt(t *testing.T) {
+	for last, want := range map[failedAttempt]bool{
 		{on: onPool, had: 16}: true, {on: onPool}: false,
 		{on: onHome, had: 16}: false, {on: onPool, had: 16, reused: true}: false,
 	} {
@@ -379,13 +379,13 @@ func TestSetbackAppliesOnlyToTheSameKindOfAttempt(t *testing.T) {
 	}
 }
 
-func TestOnlyAnUnfinishedCountOutlivesItsSetback(t *testing.T) {
+func TestOnlyAnUnfinishedCountOutlivesItsFailedAttempt(t *testing.T) {
 	for unstaged, want := range map[int]bool{0: false, maxUnstaged - 1: true, maxUnstaged: false} {
 		var h Host
-		last := setback{had: 1, unstaged: unstaged}
-		h.setbacks.Store("u", last)
-		got := h.takeSetback("u")
-		if rest, kept := h.setbacks.Load("u"); got != last || kept != want || kept && rest != (setback{unstaged: unstaged}) {
+		last := failedAttempt{had: 1, unstaged: unstaged}
+		h.failedAttempts.Store("u", last)
+		got := h.takeFailedAttempt("u")
+		if rest, kept := h.failedAttempts.Load("u"); got != last || kept != want || kept && rest != (failedAttempt{unstaged: unstaged}) {
 			t.Errorf("got %+v and then %+v, want %+v and then only the count: %t", got, rest, last, want)
 		}
 	}
@@ -430,7 +430,7 @@ func TestDeletionMayMakeSpaceForTheMetadata(t *testing.T) {
 	inHome := func(s *sketch) uint64 { return s.toFree(nil, map[storage.FileSystem]uint64{onHome: 5})[onHome] }
 	checkSketches(t, inHome, map[string]sketchCase[uint64]{
 		"disk_dir is full":             {0, 0, func(s *sketch) { s.home.Free = 0 }, 5},
-		"the last attempt has run out": {0, 0, func(s *sketch) { s.last = setback{on: onHome, had: 20} }, 5},
+		"the last attempt has run out": {0, 0, func(s *sketch) { s.last = failedAttempt{on: onHome, had: 20} }, 5},
 	})
 }
 
@@ -449,7 +449,7 @@ func TestPlanOmitsCopiesInAFailedPool(t *testing.T) {
 				c.node.Storage.NoteFailure(pool, "worn out")
 			}
 
-			p, err := c.planFor(c.nextHello(), new(storage.Claim), setback{})
+			p, err := c.planFor(c.nextHello(), new(storage.Claim), failedAttempt{})
 			must(t, err)
 			if got := len(p.copies); got != test.wantCopies {
 				t.Errorf("got %d copies, want %d", got, test.wantCopies)
@@ -463,7 +463,7 @@ func TestNothingIsDecidedWithoutAListOfTheCopies(t *testing.T) {
 	dir, hello := c.node.Disks().GuestDir(g1), c.nextHello()
 	must(t, os.Symlink(dir, dir))
 
-	if _, err := c.planFor(hello, new(storage.Claim), setback{}); !errors.Is(err, unix.ELOOP) {
+	if _, err := c.planFor(hello, new(storage.Claim), failedAttempt{}); !errors.Is(err, unix.ELOOP) {
 		t.Errorf("got %v, want %v", err, unix.ELOOP)
 	}
 	if c.ranShort(hello, new(storage.Claim), storage.FileSystemOf(c.node.DiskDir), true) {

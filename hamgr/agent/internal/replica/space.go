@@ -25,16 +25,16 @@ func (h *Host) placeNewCopy(p *plan) storage.Pools {
 }
 
 // ranShort is called when a copy lacks space before its first commit. It reports whether a stale replica under that
-// copy is to be overwritten, and otherwise leaves a setback for the next attempt.
+// copy is to be overwritten, and otherwise leaves a failedAttempt for the next attempt.
 func (h *Host) ranShort(hello wire.Hello, claim *storage.Claim, on storage.FileSystem, reused bool) (givesUp bool) {
-	p, err := h.planFor(hello, claim, setback{})
+	p, err := h.planFor(hello, claim, failedAttempt{})
 	if err != nil {
 		return false
 	}
 	if p.givesUp(p.current()) {
 		return true
 	}
-	h.setbacks.Store(hello.UUID, p.shortfall(on, reused))
+	h.failedAttempts.Store(hello.UUID, p.shortfall(on, reused))
 	return false
 }
 

@@ -41,15 +41,15 @@ func (r *replica) stageResync(keepOlder func(gone func()) error) error {
 		err := keepOlder(func() { lost("there is not enough space for its stale replica beside the resync") })
 		switch {
 		case err == nil:
-			r.host.setbacks.Delete(r.hello.UUID)
+			r.host.failedAttempts.Delete(r.hello.UUID)
 			return nil
 		case needsResyncInPlace(err, r.hello):
 			lost(err.Error())
 			return nil
-		case errors.Is(err, unix.ENOSPC): // ranShort has left the setback.
+		case errors.Is(err, unix.ENOSPC): // ranShort has left the failedAttempt.
 			return err
 		case !errors.Is(err, storage.ErrMerging):
-			r.host.setbacks.Store(r.hello.UUID, setback{unstaged: r.host.takeSetback(r.hello.UUID).unstaged + 1})
+			r.host.failedAttempts.Store(r.hello.UUID, failedAttempt{unstaged: r.host.takeFailedAttempt(r.hello.UUID).unstaged + 1})
 			return fmt.Errorf("stage the resync: %w", err)
 		case time.Now().After(deadline) || r.obsolete(r.node.Cluster.State()) || wait.Sleep(r.ctx, node.Pause) != nil:
 			return fmt.Errorf("%s is still merging the previous resync", r.node.Name)

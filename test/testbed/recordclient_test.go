@@ -13,14 +13,14 @@ import (
 
 // startForRestart starts g1 on h1 with two disks. The guest writes only records to them, because a later write would
 // commit the last record as a side effect. If cell is set, its memory is in a NUMA cell.
-func startForRestart(t *testing.T, b *Bed, cell bool) *told {
+func startForRestart(t *testing.T, b *Bed, cell bool) *recordClient {
 	t.Helper()
 	g := b.g1(128)
 	g.Cell = cell
 	return startToTell(t, b, g)
 }
 
-func startToTell(t *testing.T, b *Bed, g image.Guest) *told {
+func startToTell(t *testing.T, b *Bed, g image.Guest) *recordClient {
 	t.Helper()
 	b.endGuest(t)
 	g.Disks, g.Pvpanic = []image.Disk{{Format: "qcow2"}, {}}, true
@@ -28,16 +28,16 @@ func startToTell(t *testing.T, b *Bed, g image.Guest) *told {
 	if _, err := b.Disk(t.Context(), "/disk?writes_per_s=0"); err != nil {
 		t.Fatal(err)
 	}
-	return &told{Bed: b}
+	return &recordClient{Bed: b}
 }
 
-// told is a client that has g1 write records one at a time, and counts the acknowledged ones.
-type told struct {
+// recordClient has g1 write records one at a time, and counts the acknowledged ones.
+type recordClient struct {
 	*Bed
 	records int
 }
 
-func (r *told) ask(t *testing.T, path string) (s server.DiskState) {
+func (r *recordClient) ask(t *testing.T, path string) (s server.DiskState) {
 	t.Helper()
 	r.askAgain(t, path, &s)
 	return s
@@ -60,14 +60,14 @@ func (b *Bed) askAgain(t *testing.T, path string, answer any) {
 }
 
 // tell returns when the guest has acknowledged one more record.
-func (r *told) tell(t *testing.T) {
+func (r *recordClient) tell(t *testing.T) {
 	t.Helper()
 	r.ask(t, fmt.Sprint("/disk/record?n=", r.records+1))
 	r.records++
 }
 
 // losesHost cuts the power of the guest's host, and checks that the guest boots on its backup host with all records.
-func (r *told) losesHost(t *testing.T, p apiv1.ProtectionStatus) {
+func (r *recordClient) losesHost(t *testing.T, p apiv1.ProtectionStatus) {
 	t.Helper()
 	powerOff(t, r.Bed, p.Primary)
 	off := time.Now()
@@ -77,7 +77,7 @@ func (r *told) losesHost(t *testing.T, p apiv1.ProtectionStatus) {
 	r.check(t)
 }
 
-func (r *told) check(t *testing.T) {
+func (r *recordClient) check(t *testing.T) {
 	t.Helper()
 	if s := r.ask(t, "/disk/records"); s.Records < r.records {
 		t.Errorf("got %d records on the disks, want the %d acknowledged ones", s.Records, r.records)

@@ -6,8 +6,8 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// setback is what a guest's failed attempt has learned for the next one. A hello does not tell how large a resync is.
-type setback struct {
+// failedAttempt is what a guest's failed attempt has learned for the next one. A hello does not tell how large a resync is.
+type failedAttempt struct {
 	on     storage.FileSystem // where the attempt has run out of space
 	had    int64              // the bytes there that were not enough for its copy; 0 if it has not run out
 	reused bool               // it has continued an existing copy
@@ -18,12 +18,12 @@ type setback struct {
 // maxUnstaged is the number of such attempts after which a copy is no longer reused. It may have a bad sector.
 const maxUnstaged = 2
 
-// takeSetback returns the setback of a guest's last attempt. It forgets all but a count that has not reached its limit.
-func (h *Host) takeSetback(uuid string) setback {
-	value, _ := h.setbacks.LoadAndDelete(uuid)
-	last, _ := value.(setback)
+// takeFailedAttempt returns the failedAttempt of a guest's last attempt. It forgets all but a count that has not reached its limit.
+func (h *Host) takeFailedAttempt(uuid string) failedAttempt {
+	value, _ := h.failedAttempts.LoadAndDelete(uuid)
+	last, _ := value.(failedAttempt)
 	if last.unstaged > 0 && last.unstaged < maxUnstaged {
-		h.setbacks.Store(uuid, setback{unstaged: last.unstaged})
+		h.failedAttempts.Store(uuid, failedAttempt{unstaged: last.unstaged})
 	}
 	return last
 }
@@ -34,13 +34,13 @@ func (p *plan) tooSmall(on storage.FileSystem, bytes int64, reused bool) bool {
 	return p.last.had > 0 && p.last.on == on && p.last.reused == reused && bytes <= p.last.had+p.last.had/16
 }
 
-// shortfall returns the setback of an attempt that has run out of space on a file system.
-func (p *plan) shortfall(on storage.FileSystem, reused bool) setback {
+// shortfall returns the failedAttempt of an attempt that has run out of space on a file system.
+func (p *plan) shortfall(on storage.FileSystem, reused bool) failedAttempt {
 	c := p.current()
 	demands, _ := p.demands(p.hello.Disks, p.placesOf(c))
 	i := slices.IndexFunc(demands, func(d demand) bool { return d.On == on })
 	if i < 0 {
-		return setback{}
+		return failedAttempt{}
 	}
-	return setback{on: on, had: int64(p.usage(c.Info, on)) + max(demands[i].Available, 0), reused: reused}
+	return failedAttempt{on: on, had: int64(p.usage(c.Info, on)) + max(demands[i].Available, 0), reused: reused}
 }
