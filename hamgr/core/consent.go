@@ -69,7 +69,7 @@ func ConsentTo(plans []GuestPlan) Consent {
 	return c
 }
 
-// consentLevel is the level of all fields that this file and work.go add to the state.
+// consentLevel is the level of all fields that this file and moveterms.go add to the state.
 const consentLevel = 9
 
 // KnowsConsent reports whether all nodes understand Command.Consent. It must be left out otherwise.

@@ -10,5 +10,5 @@
 //	relocation         relocate*.go, destination*.go, pool*.go, blockjob.go
 //	newest images      newest.go, record*.go, comparison.go, freshness.go, usenewest.go, preparestart.go
 //	users of an image  inuse.go, alias.go
-//	missing storage    absent.go, whereabouts.go, responding.go, slowstorage.go
+//	missing storage    absent.go, recordlookup.go, responding.go, slowstorage.go
 package image

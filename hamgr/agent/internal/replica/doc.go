@@ -5,7 +5,7 @@
 // Start with slot.go, and then read replica.go. The next sections name the file of each step. These files manage the
 // copies in disk_dir:
 //
-//	choosing a copy  disks.go, plan.go, reuse.go, older.go, handover.go
+//	choosing a copy  disks.go, plan.go, reuse.go, resyncsource.go, handover.go
 //	free space       space.go, reclaim.go, failedattempt.go
 //	stale replicas   offers.go, withdraw.go, retryboot.go
 //	deleting         janitor.go, tidy.go, retention.go, delete.go
