@@ -27,7 +27,7 @@ func (s *Server) guestDisks(r *http.Request, q *apiv1.DisksRequest) (apiv1.Guest
 }
 
 func (s *Server) moveDisks(r *http.Request, q apiv1.DiskMoveRequest) (any, error) {
-	if q.Disk+q.Format != "" && s.Cluster.State().Level() < core.Since["Request.only_disk"] {
+	if q.Disk+q.Format != "" && !s.Cluster.State().Supports(core.FeatureSingleDiskMoves) {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first",
 			"older nodes would ignore the disk and the format")
 	}

@@ -12,7 +12,7 @@ import (
 func (s *Server) disksOf(
 	ctx context.Context, st core.State, node string, info apiv1.DomainInfo,
 ) (apiv1.GuestDisks, error) {
-	if !info.Disks || info.Function || st.Nodes[node].Level() < core.Since["Protection.disks_since"] {
+	if !info.Disks || info.Function || !st.Nodes[node].Supports(core.FeatureDiskHistory) {
 		return apiv1.GuestDisks{}, nil
 	}
 	return s.host(node).Disks(ctx, info.Name, nil)

@@ -22,7 +22,7 @@ func (s *Server) tune(r *http.Request, q apiv1.TuneRequest) (any, error) {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "send separate requests",
 			"legacy_virtio cannot be combined with cpu or undo")
 	}
-	if q.CPU && s.Cluster.State().Level() < core.Since["Request.cpu"] { // An older host would tune the devices instead.
+	if q.CPU && !s.Cluster.State().Supports(core.FeatureCPUTuning) { // An older host would tune the devices instead.
 		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all nodes first",
 			"older nodes cannot tune the CPU")
 	}

@@ -22,7 +22,7 @@ type FailoverRequest struct {
 
 // EnforcesConsent reports whether all nodes are new enough for requests with a core.Consent.
 func (s Status) EnforcesConsent() bool {
-	older := func(n NodeStatus) bool { return n.Level() < core.Since["Request.consent"] }
+	older := func(n NodeStatus) bool { return !n.Supports(core.FeatureConsent) }
 	return len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, older)
 }
 

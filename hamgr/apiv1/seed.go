@@ -43,5 +43,5 @@ func (p ProtectionStatus) seedStep() int {
 
 // Seeds reports whether all nodes are new enough to seed disks.
 func (s Status) Seeds() bool {
-	return !slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.Level() < core.Since["Protection.seed"] })
+	return !slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return !n.Supports(core.FeatureSeeds) })
 }

@@ -299,4 +299,4 @@ func (c *Cluster) node() core.Node {
 }
 
 // knowsProblems is false if a node is known not to understand core.Node.Problem.
-func (c *Cluster) knowsProblems() bool { return c.State().Level() >= core.Since["Node.problem"] }
+func (c *Cluster) knowsProblems() bool { return c.State().Supports(core.FeatureNodeProblems) }

@@ -9,7 +9,7 @@ import (
 const RevokedKept = 1024
 
 // TracksCertificates reports whether all nodes understand Command.Revokes and Command.Expires.
-func (s State) TracksCertificates() bool { return s.Level() >= Since["Command.revokes"] }
+func (s State) TracksCertificates() bool { return s.Supports(FeatureRevocation) }
 
 // WithRevocation prepares a command that removes or replaces a node's certificate, so that Apply records the old
 // fingerprint. It drops the expiry date of a user's certificate if an older node would not understand it.

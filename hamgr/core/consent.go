@@ -70,10 +70,10 @@ func ConsentTo(plans []GuestPlan) Consent {
 }
 
 // consentLevel is the level of all fields that this file and moveterms.go add to the state.
-const consentLevel = 9
+const consentLevel = int(FeatureConsent)
 
 // KnowsConsent reports whether all nodes understand Command.Consent. It must be left out otherwise.
-func (s State) KnowsConsent() bool { return s.Level() >= consentLevel }
+func (s State) KnowsConsent() bool { return s.Supports(FeatureConsent) }
 
 // hasNodeWithoutConsent is the opposite of KnowsConsent for Apply. It does not depend on the level of this build.
 func (s State) hasNodeWithoutConsent() bool { return s.hasNodeBelow(consentLevel) }

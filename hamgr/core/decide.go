@@ -346,7 +346,7 @@ func (d *decider) protected(p Protection) decision {
 		return next
 	}
 	if cause := d.replicaMustGo(p); cause != "" {
-		return propose(p, Command{Kind: GoSolo, Cause: cause, Orderly: d.state.Level() >= Since["Command.orderly"]})
+		return propose(p, Command{Kind: GoSolo, Cause: cause, Orderly: d.state.Supports(FeatureOrderlySolo)})
 	}
 	primary := d.host(p.Primary)
 	canMove := d.view.alive(p.Backup) && !within(refusalBackoff, p.MoveFailedAt, d.view.Now)

@@ -17,7 +17,7 @@ func (s State) DisksSince(domain, uuid string, same bool) uint64 {
 }
 
 // KnowsDisks reports whether all nodes understand DisksSince, DisksOlder and the related fields.
-func (s State) KnowsDisks() bool { return s.Level() >= Since["Protection.disks_since"] }
+func (s State) KnowsDisks() bool { return s.Supports(FeatureDiskHistory) }
 
 // noteDisks applies DisksOlder and DisksNewest. It records that a guest has been rolled back, or will be at its next
 // start. With LeavesNewer the guest has already started, so its existing copies are protected from deletion. The

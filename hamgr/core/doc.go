@@ -14,7 +14,7 @@
 // Start with types.go, and then read apply.go and decide.go.
 //
 //	commands          logentry.go, kinds.go, commands.go, proposal.go, advance.go
-//	upgrades          level.go, understood.go
+//	upgrades          level.go, feature.go, understood.go
 //	failovers         view.go, provisional.go, unflushed.go, trigger.go
 //	placement         placement.go, capacity*.go, affinity*.go, refusals.go, room.go
 //	planned work      move.go, drain*.go, balance.go, plan*.go, turns.go, seed*.go, consent.go, hold*.go
@@ -39,7 +39,7 @@
 //     storedReasons in explain.go).
 //  3. Until all nodes are upgraded, a user request that needs the new level is rejected with a list of the older nodes.
 //     Automatic actions must never be rejected for this reason. This covers the commands from Decide and the agents,
-//     and the data that "hamgr protect" records for every guest. Omit the addition until [State.Level] allows it.
+//     and the data that "hamgr protect" records for every guest. Omit the addition until [State.Supports] allows it.
 //
 // Untrusted text is sanitized when a command is proposed ([Command.Sanitised]), never in Apply.
 package core

@@ -90,7 +90,7 @@ func (pl *placement) escape(p Protection, from, to string, now time.Time) (fault
 
 // isHarmed reports whether a fault justifies a reboot of the guest. Older hosts report only the part's health.
 func (s State) isHarmed(p Protection, fault PartRecord, now time.Time) bool {
-	if s.Level() >= Since["Part.harmed"] {
+	if s.Supports(FeatureHarmReports) {
 		return slices.Contains(fault.Harmed, p.Domain)
 	}
 	return fault.harm() >= cutOff && !fault.Confined && now.Sub(fault.Since) >= RebootPatience

@@ -15,7 +15,7 @@ const (
 // StartCommand returns the command that starts a guest that is off.
 func (s State) StartCommand(p Protection, cause string) Command {
 	c := Command{Kind: Start, Domain: p.Domain, Generation: p.Generation, Cause: cause}
-	if s.Level() >= Since["Spare.complete_at"] {
+	if s.Supports(FeatureCompletionTime) {
 		c.Spare = &Spare{CompleteAt: p.Generation + 1}
 	}
 	return c

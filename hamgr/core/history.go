@@ -16,7 +16,7 @@ var historyKinds = []Kind{FailOver, GiveBack, MarkLost, Restart, BootSpare, Rese
 // WithHistory sets Command.Keep if the command's event belongs in the long-term history. It never does so while a node
 // runs an older release, because that node would ignore the flag and compute a different state.
 func (s State) WithHistory(c Command) Command {
-	c.Keep = slices.Contains(historyKinds, c.Kind) && s.Level() >= Since["Command.keep"]
+	c.Keep = slices.Contains(historyKinds, c.Kind) && s.Supports(FeatureKeptEvents)
 	return c
 }
 

@@ -10,7 +10,7 @@ func (p Protection) HomeHost() string { return cmp.Or(p.Prefer, p.KeptHome, p.Ho
 
 // AsHome returns host as the value for Order.Home or Command.Home, or "" while any node is too old for these fields.
 func (s State) AsHome(host string) string {
-	if s.Level() < Since["Command.home"] {
+	if !s.Supports(FeatureHomeHosts) {
 		return ""
 	}
 	return host

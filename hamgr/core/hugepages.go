@@ -20,7 +20,7 @@ func (h HugePages) Bytes() uint64 { return h.Size2M*HugePage2M + h.Size1G*HugePa
 
 // AsHugePages returns the value to record for a guest with these pages: none while a node would not understand them.
 func (s State) AsHugePages(h HugePages) HugePages {
-	if s.Level() < Since["Protection.huge_pages"] {
+	if !s.Supports(FeatureHugePages) {
 		return HugePages{}
 	}
 	return h
@@ -30,7 +30,7 @@ func (s State) AsHugePages(h HugePages) HugePages {
 // pages or locked memory. An older version would fail with an obscure message, or restore the guest with ordinary
 // pages.
 func (n Node) CheckSpecialMemory() error {
-	if n.Level() < Since["Protection.huge_pages"] {
+	if !n.Supports(FeatureHugePages) {
 		return errors.New("its hamgr is too old for a guest with NUMA cells, DIMMs, huge pages or locked memory; " +
 			"upgrade hamgr there, or use mode restart")
 	}

@@ -143,6 +143,6 @@ func (s State) HasWitness() bool { return len(s.Hosts()) < len(s.Nodes) }
 // SealsDefinitions reports whether guest definitions must be encrypted before a witness sees them. That requires a
 // witness, and hosts that can all decrypt. The witness's own version does not matter: it only passes the text on.
 func (s State) SealsDefinitions() bool {
-	older := func(host string) bool { return s.Nodes[host].Level() < Since["Command.revokes"] }
+	older := func(host string) bool { return !s.Nodes[host].Supports(FeatureRevocation) }
 	return s.HasWitness() && !slices.ContainsFunc(s.Hosts(), older)
 }

@@ -113,7 +113,7 @@ const RebootPatience = time.Minute
 
 // AtLevel returns the report without the details that a cluster of the given level cannot store.
 func (p Part) AtLevel(level int) Part {
-	if level >= Since["Part.harmed"] {
+	if level >= int(FeatureHarmReports) {
 		return p
 	}
 	p.Delayed, p.Harmed, p.Hung, p.Evidence = nil, nil, false, Evidence{}

@@ -13,4 +13,4 @@ type Pool struct {
 }
 
 // KnowsPools reports whether all nodes understand Order.Pools and Order.LeftShared.
-func (s State) KnowsPools() bool { return s.Level() >= Since["Protection.pools"] }
+func (s State) KnowsPools() bool { return s.Supports(FeaturePools) }

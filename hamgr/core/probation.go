@@ -43,7 +43,7 @@ func (s *State) clearVerdicts(host string, now time.Time) {
 		if r.Health != HealthFailed {
 			parts[i] = PartRecord{Part: r.Part, Since: r.Since, Cleared: r.Cleared}
 		}
-		if r.Health.Faulty() && !s.hasNodeBelow(Since["Part.harmed"]) { // An older node would lose the field.
+		if r.Health.Faulty() && !s.hasNodeBelow(int(FeatureHarmReports)) { // An older node would lose the field.
 			parts[i].Cleared = now
 		}
 	}

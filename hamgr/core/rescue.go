@@ -140,7 +140,7 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 	case noLiveMove == "" || d.state.isHarmed(p, fault, d.view.Now):
 		d.placement.promiseMigration(p, 1)
 		next := d.evacuate(p, cause)
-		next.LiveOnly, next.Rescue = noLiveMove == "", d.state.Level() >= Since["Command.rescue"]
+		next.LiveOnly, next.Rescue = noLiveMove == "", d.state.Supports(FeatureRescues)
 		return next
 	case stalls && !d.host(p.Primary).Leaving:
 	case !d.host(p.Primary).Usable(): // The operator may have accepted a reboot.

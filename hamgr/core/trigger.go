@@ -28,7 +28,7 @@ const (
 // an older release, because that node would compute a different state.
 func (s State) WithTrigger(c Command) Command {
 	switch {
-	case !c.Kind.NewOwner() || s.Level() < Since["Command.trigger"]:
+	case !c.Kind.NewOwner() || !s.Supports(FeatureTriggers):
 		c.Trigger = Trigger{}
 	case c.Planned:
 		c.Trigger = Trigger{Kind: TriggerPlanned}

@@ -86,6 +86,8 @@ type Order struct {
 	Prefer     string        `json:"prefer,omitempty"`         // its home, whatever Home says
 	Home       string        `json:"home,omitempty"`           // where it was protected, or where an operator has moved it last
 
+	Unbuffered []string `json:"unbuffered,omitempty"` // the traffic that leaves without waiting for a checkpoint, see unbuffered.go
+
 	// What the guest was like when it was protected.
 	Memory      uint64 `json:"memory_bytes"`
 	Disks       bool   `json:"disks,omitempty"`        // it has writable disks: what is newest of them is on its primary alone

@@ -24,7 +24,7 @@ func (s State) Understood(c Command) error {
 // levelOfUser returns the level that a user's role requires. The first release would give a monitor full read access.
 func levelOfUser(name string) int {
 	if strings.HasPrefix(name, "monitor/") {
-		return Since["Kind=host-reported"]
+		return int(FeatureMonitorRole)
 	}
 	return 1
 }
@@ -67,18 +67,18 @@ func (s State) mayRegister(n *Node) error {
 	old, known := s.Nodes[n.Name]
 	if n.Witness && !old.Witness {
 		s.Nodes = with(s.Nodes, n.Name, *n)
-		return s.understands(Since["Node.witness"])
+		return s.understands(int(FeatureWitnesses))
 	}
 
 	needs := s.Needs()
 	if s.AutoManagers {
-		needs = max(needs, Since["Kind=managers-auto"])
+		needs = max(needs, int(FeatureAutoManagers))
 	}
 	if s.HasWitness() {
-		needs = max(needs, Since["Node.witness"])
+		needs = max(needs, int(FeatureWitnesses))
 	}
 	if len(s.Inherited) > 0 { // The log may contain assignments that skip their generations.
-		needs = max(needs, Since["Command.inventory"])
+		needs = max(needs, int(FeatureInheritedDisks))
 	}
 	if known || n.Level() >= needs {
 		return nil

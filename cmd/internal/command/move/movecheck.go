@@ -20,7 +20,7 @@ func checkMove(s apiv1.Status, args []string, q *apiv1.FailoverRequest) (apiv1.P
 	}
 	isTarget := func(n apiv1.NodeStatus) bool { return n.Name == q.To }
 	// An older node would ignore the target, and move the guest to its backup host.
-	ignoresTarget := func(n apiv1.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }
+	ignoresTarget := func(n apiv1.NodeStatus) bool { return !n.Supports(core.FeatureMoveTarget) }
 	switch start := "run hamgr start " + shell.Arg(args[0]) + " to start it"; {
 	case err != nil:
 	case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, isTarget):

@@ -12,7 +12,7 @@ import (
 )
 
 // knowsStale reports whether all nodes understand the commands about stale replicas.
-func knowsStale(s core.State) bool { return s.Level() >= core.Since["Kind="+string(core.SpareFound)] }
+func knowsStale(s core.State) bool { return s.Knows(core.SpareFound) }
 
 // offerStale tells the cluster if a lost guest could be booted from this host's disks. The cluster may have forgotten
 // that when the hosts lost power. It also retries a guest that failed to boot here after a failover.
@@ -30,7 +30,7 @@ func (j *janitor) offerStale(ctx context.Context, known core.State, p core.Prote
 		c = j.retryStale(ctx, p)
 	} else if found := j.findStale(ctx, known, p); found.Node != "" {
 		c = core.Command{Kind: core.SpareFound, Spare: &found, Cause: found.Warning()}
-		if known.Level() < core.Since["Spare.unclean"] { // During an upgrade, only the event carries the warning.
+		if !known.Supports(core.FeatureUncleanReplicas) { // During an upgrade, only the event carries the warning.
 			found.Unclean = false
 		}
 	}

@@ -115,7 +115,7 @@ func (w *definitionWatcher) update() error {
 
 	w.sent = change
 	w.modified.Store(&modified)
-	follows := l.node.Cluster.State().Level() >= core.Since["Request.next_xml"] // An older host ignores NextXML.
+	follows := l.node.Cluster.State().Supports(core.FeatureNextDefinition) // An older host ignores NextXML.
 	if follows && change.NextXML != w.recorded && w.problem.get() == "" {
 		definition.RecordReplicated(l.node.Libvirt, l.info.UUID, change.NextXML)
 		w.recorded = change.NextXML

@@ -142,7 +142,7 @@ func (s *Session) HandOver(c core.Command) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.link.ctx), timeout)
 	defer cancel()
 	n := s.guest.Node
-	c.KeepsDisks = s.disks.Reusable() && n.Cluster.State().Level() >= core.Since["Command.keeps_disks"]
+	c.KeepsDisks = s.disks.Reusable() && n.Cluster.State().Supports(core.FeatureReusedDisks)
 	err := n.Tell(ctx, c)
 	if err != nil {
 		s.guest.Log.Warn("handover failed; the guest keeps running here", "err", err)
