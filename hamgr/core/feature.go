@@ -8,7 +8,7 @@ type Feature int
 const (
 	FeatureWitnesses       Feature = 2  // Node.witness
 	FeatureMonitorRole     Feature = 2  // Kind=host-reported
-	FeatureAutoManagers    Feature = 2  // Kind=managers-auto
+	FeatureAutoManagers    Feature = 4  // Kind=managers-auto
 	FeatureMoveTarget      Feature = 4  // Request.to
 	FeatureDiskHistory     Feature = 4  // Protection.disks_since
 	FeatureNodeProblems    Feature = 4  // Node.problem
