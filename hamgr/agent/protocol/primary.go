@@ -221,46 +221,6 @@ func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command,
 	}
 }
 
-// afterRestore knows of a guest that ran here and ended before the cluster had heard of it: its newest disks are here. A
-// former host that has refused the guest has no copy that could go on.
-func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
-	if p.justRestored(o) {
-		return *p.Restored, true
-	}
-	g := p.Machine.State(false)
-	c, known := AfterRestore(o, g), g != Unknown
-	if g.over() && o.Provisional {
-		return p.afterUnconfirmed(o, c), true
-	}
-	if g.over() && p.bootsOwnDisks(o) {
-		if c, known = p.start(o); o.BootsSpare(p.Node) {
-			if c.Kind == core.Restored {
-				c.Cause = o.BootedSpare()
-			}
-			return c, known
-		}
-	}
-	if c.Kind == core.GiveBack && p.hasNewestDisks(o) {
-		c.Backup = o.Primary
-	}
-	return c, known
-}
-
-// hasNewestDisks reports whether the guest may have run here since it left the former host. That is not so if that
-// host has just given it back.
-func (p *Primary) hasNewestDisks(o core.Protection) bool {
-	_, refused := o.Refused[o.Former]
-	return !refused && (o.HasUnflushedDisks() || p.Machine.Ran(o))
-}
-
-// bootsOwnDisks reports whether the guest is restored by a boot from disks that it has run from on this host.
-func (p *Primary) bootsOwnDisks(o core.Protection) bool {
-	if o.BootsSpare(p.Node) {
-		return o.Spare.Ran
-	}
-	return o.Mode == core.ModeRestart && p.hasNewestDisks(o)
-}
-
 // start starts a lost guest from its definition, unless it runs here after all.
 func (p *Primary) start(o core.Protection) (core.Command, bool) {
 	c := core.Command{Kind: core.Restored, Domain: o.Domain, Generation: o.Generation, Cause: "restarted; its memory was lost, unless libvirt had saved it"}
