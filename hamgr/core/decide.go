@@ -396,12 +396,12 @@ func (d *decider) protectedReason(p Protection) reason {
 
 // recovering leaves the guest to its new primary.
 func recovering(p Protection) decision {
-	switch {
-	case p.Starting:
+	switch r := p.Recovery(); {
+	case r == RecoveryStart:
 		return wait("%s is starting it", p.Primary)
-	case p.Mode == ModeRestart:
+	case r.BootsReplica(), p.Mode == ModeRestart:
 		return wait("%s is booting it from its disks", p.Primary)
-	case p.ColdStart:
+	case r == RecoveryRestart:
 		return wait("%s is restarting it from a cold boot", p.Primary)
 	}
 	return wait("%s is restoring it", p.Primary)

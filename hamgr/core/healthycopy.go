@@ -23,7 +23,7 @@ func (s State) StartCommand(p Protection, cause string) Command {
 
 // StartsBesideCompleteReplica reports whether the guest is being started, and its replica lacks nothing until it runs.
 func (p Protection) StartsBesideCompleteReplica() bool {
-	return p.Starting && p.Spare.CompleteAt == p.Generation
+	return p.Recovery() == RecoveryStart && p.Spare.CompleteAt == p.Generation
 }
 
 // HealthyCopy returns another host that has all of the guest's writes, on storage that is not known to have failed. It

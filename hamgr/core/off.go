@@ -30,7 +30,7 @@ func (s State) AfterShutDown(c Command) Command {
 // writes; see noteFinalWrites.
 func shutDown(s State, p *Protection, c Command) (Event, error) {
 	switch was := s.Protections[p.Domain]; {
-	case was.Phase == Recovering && !was.Starting:
+	case was.Phase == Recovering && was.Recovery() != RecoveryStart:
 		return Event{}, fmt.Errorf("%w: %q is being restored", ErrWrongPhase, p.Domain)
 	case was.Phase == Recovering: // The start has failed, so the guest has written nothing.
 		p.Spare.Complete = was.StartsBesideCompleteReplica()

@@ -34,3 +34,11 @@ func TestRecoveryFollowsTheCommands(t *testing.T) {
 		})
 	}
 }
+
+func TestBootFromAStaleReplicaIsNotMistakenForARestore(t *testing.T) {
+	c := newRescueCluster(t, Order{Mode: Buffer})
+	c.commit("g1", Command{Kind: ShutDown})
+	c.commit("g1", Command{Kind: BootSpare, Backup: "h2"})
+	wantEqual(t, "it continues with its memory", newInspector(c.State, c.view).beingRestored(c.guest()), false)
+	wantEqual(t, "the explanation", next(c.State, c.view, c.guest()), "h2 is booting it from its disks")
+}

@@ -48,7 +48,7 @@ func (s State) WithoutRemovedReplicas() State {
 
 // BootsSpare reports whether node must boot the guest from its stale replica.
 func (p Protection) BootsSpare(node string) bool {
-	return p.Phase == Recovering && p.Primary == node && p.Spare.Node == node && !p.ColdStart
+	return p.Primary == node && p.Recovery() == RecoveryBootStaleReplica
 }
 
 // LacksSpare reports whether a stale replica that a host has found should be recorded. That is so if the lost guest has
@@ -83,13 +83,11 @@ func (s State) Left(p Protection, host string) time.Time {
 // NotBooted returns the Spare that remains on the primary after the guest has failed to boot there. It returns nil
 // unless the boot was from a replica with all acknowledged writes.
 func (p Protection) NotBooted(why string) *Spare {
-	fromReplica := p.Mode == ModeRestart && p.Phase == Recovering && !p.ColdStart || p.BootsSpare(p.Primary)
-	if stale := p.BootsSpare(p.Primary) && p.Spare.stale(); !fromReplica || stale {
-		return nil
+	switch r := p.Recovery(); {
+	case r == RecoveryBootReplica:
+		return &Spare{Node: p.Primary, Of: p.Since, NotBooted: why}
+	case r == RecoveryBootStaleReplica && !p.Spare.stale():
+		return &Spare{Node: p.Primary, Of: p.Spare.Of, NotBooted: why}
 	}
-	of := p.Since
-	if p.BootsSpare(p.Primary) {
-		of = p.Spare.Of
-	}
-	return &Spare{Node: p.Primary, Of: of, NotBooted: why}
+	return nil
 }

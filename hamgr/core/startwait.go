@@ -81,5 +81,5 @@ func (d *decider) notReady(p Protection) bool {
 // beingRestored reports whether a dependency is about to continue with its memory.
 func (d *decider) beingRestored(p Protection) bool {
 	failsOver := p.Phase == Protected && d.host(p.Primary).dead
-	return p.Mode != ModeRestart && (failsOver || p.Phase == Recovering && !p.ColdStart)
+	return failsOver && p.Mode != ModeRestart || p.Recovery() == RecoveryResume
 }

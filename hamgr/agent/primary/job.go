@@ -115,7 +115,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 // gate, which may be nil, and is not copied again at once.
 func (j *Job) Restored(gate *bufferqdisc.Gate, c core.Command) {
 	j.restored = &c
-	if o := j.Order(); o.Mode == core.ModeRestart || o.BootsSpare(o.Primary) {
+	if o := j.Order(); o.Mode == core.ModeRestart || o.Recovery().BootsReplica() {
 		j.connections.Booted()
 		if o.Power.Pending() && virt.JustBooted(j.domain) { // It may have been migrated instead.
 			j.power.Booted()

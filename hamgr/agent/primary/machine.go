@@ -164,7 +164,7 @@ func (m *machine) Start(o core.Protection) error {
 	if err := m.network.Gate(); err != nil {
 		return errors.Join(err, m.node.Libvirt.Destroy(ctx, m.domain))
 	}
-	if m.booted(); o.Starting {
+	if m.booted(); o.Recovery() == core.RecoveryStart {
 		diskmirror.TrackWrites(ctx, m.node, o)
 	}
 	return nil
@@ -198,7 +198,7 @@ func (m *machine) awaitOver(ctx context.Context) {
 // start takes a guest with disks from the definition that its host has: that names the disks which it
 // had last. The cluster keeps a definition only of guests that may be started on any host.
 func (m *machine) start(ctx context.Context, o core.Protection) error {
-	if o.Disks || o.Starting || o.OnLoss != core.OnLossRestart {
+	if o.Disks || o.Recovery() == core.RecoveryStart || o.OnLoss != core.OnLossRestart {
 		if err := takeover.Complete(ctx, m.node, o); err != nil {
 			return err
 		}

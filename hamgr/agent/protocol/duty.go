@@ -59,7 +59,7 @@ func DutyOf(node string, o core.Protection, adopting bool, g Guest) Duty {
 	case core.Off:
 		return Release
 	case core.Recovering:
-		if o.ColdStart {
+		if o.Recovery().BootsDefinition() {
 			return Start
 		}
 		return Finish
@@ -180,7 +180,7 @@ func NotRestored(o core.Protection, cause string, stopped bool) core.Command {
 	switch {
 	case o.Former != "" && stopped:
 		c.Kind = core.GiveBack
-	case o.Starting && stopped:
+	case o.Recovery() == core.RecoveryStart && stopped:
 		c.Kind, c.Stopped = core.ShutDown, false
 	}
 	return c

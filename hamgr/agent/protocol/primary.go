@@ -224,7 +224,7 @@ func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command,
 // start starts a lost guest from its definition, unless it runs here after all.
 func (p *Primary) start(o core.Protection) (core.Command, bool) {
 	c := core.Command{Kind: core.Restored, Domain: o.Domain, Generation: o.Generation, Cause: "restarted; its memory was lost, unless libvirt had saved it"}
-	if o.Starting {
+	if o.Recovery() == core.RecoveryStart {
 		c.Cause = "it was started"
 	}
 	if !p.Machine.MayStart() {

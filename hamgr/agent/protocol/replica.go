@@ -47,7 +47,7 @@ func TakesOver(node string, p core.Protection, r Replica) bool {
 	case r.Generation + 2:
 		return p.Phase == core.Lost
 	case r.Generation + 3: // it is to be started without its memory
-		return p.Phase == core.Recovering && p.ColdStart && !p.NotStarted
+		return p.Recovery().BootsDefinition() && !p.NotStarted
 	}
 	return false
 }

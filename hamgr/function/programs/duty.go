@@ -63,7 +63,8 @@ func duty(node string, s core.State, name string, x program) (h talk.Host, c cor
 	case p.Phase == core.Protected:
 		c = reportProtected(p, x, c)
 	case p.Phase == core.Recovering:
-		h.Empty, h.Heir = p.ColdStart, !p.ColdStart
+		h.Empty = p.Recovery().BootsDefinition()
+		h.Heir = !h.Empty
 		c = reportRecovering(p, x, c)
 		if c.Kind == core.GiveBack || c.Kind == core.MarkLost {
 			h = talk.Host{} // it must not start serving without its state

@@ -18,7 +18,7 @@ func (a *app) waitUntilRunning(ctx context.Context, p core.Protection) (core.Pro
 	var seedFailure string
 	narrate := a.NewNarrator()
 	from, to := p.Primary, p.Destination
-	if p.ColdStart { // The guest may start on the host where it last ran.
+	if p.Recovery().BootsDefinition() { // The guest may start on the host where it last ran.
 		from = ""
 	} else if to == "" && !p.Moving { // The failover is already decided, so p.Primary is the new host.
 		from = p.Former

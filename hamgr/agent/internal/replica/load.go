@@ -20,8 +20,7 @@ import (
 
 // bootsFromCopy reports whether a host is to boot a guest from a copy in disk_dir if it has no open replica.
 func bootsFromCopy(p core.Protection, host string) bool {
-	ordered := p.Primary == host && p.Phase == core.Recovering && !p.ColdStart && p.Generation > 0
-	return ordered && (p.Mode == core.ModeRestart || p.BootsSpare(host))
+	return p.Primary == host && p.Recovery().BootsReplica() && p.Generation > 0
 }
 
 // loadCopy opens the copy from which a guest is to be booted, and returns nil if there is none. Unless it is a stale
