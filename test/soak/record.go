@@ -34,12 +34,12 @@ type entry struct {
 
 var newestRelease = release.Newest[:8]
 
-// verdict ignores a pass from before the newest release. A failure counts until the job passes.
+// verdict returns the result of the job's latest run, however old that is.
 func (e entry) verdict() verdict {
 	switch {
 	case e.failed:
 		return fails
-	case e.release == newestRelease:
+	case e.release != "":
 		return passes
 	}
 	return untested

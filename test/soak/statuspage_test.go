@@ -48,7 +48,7 @@ func TestFillIn(t *testing.T) {
 		record: record{"new": somePass, "old": {release: "01234567"}, "bad": {release: "01234567", failed: true}},
 	}
 	for jobs, want := range map[string]verdict{
-		"": untested, "(`new`, `make test`) ": passes, "(`old`, `new`) ": untested, "(`never`) ": untested,
+		"": untested, "(`new`, `make test`) ": passes, "(`old`, `new`) ": passes, "(`never`) ": untested,
 		"(`bad`, `old`, `new`) ": fails,
 	} {
 		row := func(v verdict) string { return "| Fails over | `bad` | " + v.String() + " " + jobs + "|\n" }

@@ -2,4 +2,4 @@
 package release
 
 // Newest is the commit of the newest release. "Making a release" in CONTRIBUTING.md describes how to advance it.
-const Newest = "6a5a3e44b1eed9718451fe48d4878f5eb1c0c39d"
+const Newest = "e08ce2baf171ab145fb729b37f98d44a434a146d"

@@ -14,13 +14,19 @@ func TestManualNamesTheNewestRelease(t *testing.T) {
 		t.Fatalf("got %q as the first release in the changelog's table, want the commit %s", row, Newest)
 	}
 
-	version, commit := row[1], row[2]
+	version := row[1]
 	if !strings.Contains(changelog, "\n## "+version+" (") {
 		t.Errorf("the changelog has no section for %s", version)
 	}
-	commands := "git checkout " + commit + "\nmake package VERSION=" + version + "\n"
-	if !strings.Contains(readPage(t, "README.md"), commands) {
-		t.Errorf("the README lacks the commands %q", commands)
+	if heading := "## Changes since " + version + "\n"; !strings.Contains(changelog, heading) {
+		t.Errorf("the changelog lacks the heading %q", heading)
+	}
+}
+
+func TestREADMEInstallsTheCodeThatItDescribes(t *testing.T) {
+	readme := readPage(t, "README.md")
+	if strings.Contains(readme, "git checkout") || !strings.Contains(readme, "\nmake package\n") {
+		t.Error("the README must build the packages from main")
 	}
 }
 
