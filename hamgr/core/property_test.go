@@ -12,54 +12,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-var kinds = []Kind{Protect, Unprotect, Assign, Synced, GoSolo, FailOver, Restored, MarkLost, Restart, GiveBack, RegisterNode, WantMode, SetMode, Move, MoveFailed, Degraded, FullyProtected, Drain, Undrain, Together, Apart, ProbeFailed, ProbePassed,
-	Change, Suspended, Resumed, AutostartNoted, AutostartRestored, RunsAgain, EndedAgain, HostBooted, CopyFound, CopyGone, RemoveNode, BootSpare, BootSpare, SpareGone, DisksOlder, DisksNewest, HostReported, HostReported, ReportOver, ManagersAuto, ManagersByHand}
-
-func drawCommand(t *rapid.T, s State, tick int) Command {
-	nodes := []string{"h1", "h2", "h3", "h4", ""}
-	c := Command{
-		Kind:   rapid.SampledFrom(kinds).Draw(t, "kind"),
-		Domain: rapid.SampledFrom([]string{"g1", "g2", "g3"}).Draw(t, "domain"),
-		Backup: rapid.SampledFrom(nodes).Draw(t, "backup"),
-		Cause:  "because",
-		Time:   time.Unix(int64(tick), 0),
-
-		Mode:       rapid.SampledFrom([]Mode{Buffer, Checkpoint, ModeRestart}).Draw(t, "mode"),
-		CannotEmit: rapid.Bool().Draw(t, "silenced"),
-		Planned:    rapid.Bool().Draw(t, "planned"),
-		Stopped:    rapid.Bool().Draw(t, "stopped"),
-
-		LeavesNewer: rapid.Bool().Draw(t, "leaves newer"),
-	}
-	// Mostly the current generation or the one before, else nothing would ever move.
-	c.Generation = s.Protections[c.Domain].Generation - uint64(rapid.SampledFrom([]int{0, 0, 0, 1, -1}).Draw(t, "behind"))
-	switch c.Kind {
-	case Protect:
-		c.Protection = &Protection{Order: Order{Domain: c.Domain, UUID: "u" + c.Domain, Pinned: rapid.SampledFrom([]string{"", "", "h3"}).Draw(t, "pinned"), OnLoss: rapid.SampledFrom([]LossPolicy{"", OnLossRestart}).Draw(t, "policy"), Disks: rapid.Bool().Draw(t, "disks")}, Owner: Owner{Backup: c.Backup, Primary: rapid.SampledFrom(nodes).Draw(t, "primary")}}
-		c.Definition = "<domain/>"
-	case Change:
-		c.Options, c.Definition = &Options{OnLoss: rapid.SampledFrom([]LossPolicy{"", OnLossStop, OnLossRestart}).Draw(t, "policy")}, "<domain/>"
-	case Drain, Undrain, CopyFound, CopyGone, RemoveNode:
-		c.Node = &Node{Name: rapid.SampledFrom([]string{"h1", "h2", "h9"}).Draw(t, "drained"), Leaving: rapid.Bool().Draw(t, "leaving")}
-	case HostReported, ReportOver:
-		over := c.Kind == ReportOver
-		c.Report = &Report{Host: rapid.SampledFrom([]string{"h1", "h2", "h9", ""}).Draw(t, "reported"), Type: rapid.SampledFrom([]string{"fan", "disk"}).Draw(t, "trouble"), Time: c.Time, Taken: c.Time, Over: over, Drains: !over && rapid.Bool().Draw(t, "drains")}
-	case RegisterNode:
-		n := rapid.SampledFrom([]string{"h1", "h2", "h3"}).Draw(t, "node")
-		c.Generation = uint64(rapid.IntRange(0, 20).Draw(t, "noted"))
-		c.Node = &Node{Name: n, ID: "id-" + n, Addr: n + rapid.SampledFrom([]string{"", "x"}).Draw(t, "addr"),
-			RunID: rapid.SampledFrom([]string{"1", "1", "1", "2"}).Draw(t, "boot")}
-	}
-	return c
-}
-
 // history is the dumb oracle beside Apply: it only counts.
 type history struct {
 	highest map[string]uint64 // generation ever seen, by domain
 	winners map[string]int    // accepted commands that raised domain/generation
+	frozen  State             // a deep copy of the state after the previous command
 }
 
-func (h *history) check(t *rapid.T, before, after State, c Command) {
+func (h *history) check(t *walk, before, after State, c Command) {
 	old, had := before.Protections[c.Domain]
 	now, has := after.Protections[c.Domain]
 	if has && now.Generation < h.highest[c.Domain] {
@@ -75,7 +35,7 @@ func (h *history) check(t *rapid.T, before, after State, c Command) {
 	if c.Kind == FailOver && old.Mode != ModeRestart && before.Nodes[old.Backup].RunID != old.BackupRunID {
 		t.Fatalf("%s was given to %s, where hamgr was restarted: %+v", c.Domain, old.Backup, old)
 	}
-	if c.Kind == MarkLost && !c.CannotEmit && old.Phase == Protected && before.Nodes[old.Backup].RunID == old.BackupRunID {
+	if c.Kind == MarkLost && !c.CannotEmit && old.Phase == Protected && before.Nodes[old.Backup].replicaID(old.Mode) == old.BackupRunID {
 		t.Fatalf("%s was given up, and has a replica: %+v", c.Domain, old)
 	}
 	if c.Kind == FailOver && !c.CannotEmit && (old.Mode != Buffer && old.Mode != ModeRestart || old.WantedMode != "") {
@@ -112,83 +72,29 @@ func (h *history) check(t *rapid.T, before, after State, c Command) {
 	}
 }
 
-func checkState(t *rapid.T, s State) {
-	for name, p := range s.Protections {
-		hasBackup := p.Phase == Syncing || p.Phase == Protected
-		switch {
-		case name != p.Domain:
-			t.Fatalf("%q is kept under %q", p.Domain, name)
-		case p.Primary == "" || p.Primary == p.Backup:
-			t.Fatalf("%s: primary %q, backup %q", name, p.Primary, p.Backup)
-		case hasBackup != (p.Backup != ""):
-			t.Fatalf("%s is %s with backup %q", name, p.Phase, p.Backup)
-		case p.Pinned != "" && p.Backup != "" && p.Backup != p.Pinned:
-			t.Fatalf("%s is pinned to %s, its backup is %s", name, p.Pinned, p.Backup)
-		case p.WantedMode != "" && !hasBackup || p.WantedMode == p.Mode:
-			t.Fatalf("%s is %s in mode %q, to be %q", name, p.Phase, p.Mode, p.WantedMode)
-		case p.Former != "" && (p.Former == p.Primary || p.Phase != Recovering && p.Phase != Lost):
-			t.Fatalf("%s is %s on %s, and %s keeps a copy", name, p.Phase, p.Primary, p.Former)
-		case p.NotStarted && !p.ColdStart && p.Phase != Lost:
-			t.Fatalf("%s is %s on %s, which would take it for an old copy", name, p.Phase, p.Primary)
-		case p.Spare.Node != "" && (p.Mode != ModeRestart || p.Phase == Protected):
-			t.Fatalf("%s is %s in mode %s, and has an older copy on %s", name, p.Phase, p.Mode, p.Spare.Node)
-		case p.Moving && p.Phase != Protected:
-			t.Fatalf("%s is %s and to move", name, p.Phase)
-		case p.Generation == 0:
-			t.Fatalf("%s has generation 0", name)
-		}
-	}
-	reported := 0
-	for name, n := range s.Nodes {
-		if drains := slices.ContainsFunc(s.Reports, func(r Report) bool { return r.Host == name && r.Drains }); n.Reported != drains || drains && !n.Drained {
-			t.Fatalf("%+v is drained for %+v", n, s.Reports)
-		}
-		if n.Reported {
-			reported++
-		}
-	}
-	if reported > 1 {
-		t.Fatalf("%d hosts are drained as monitors have reported them", reported)
-	}
-	if len(s.Events) > eventsKept {
-		t.Fatalf("%d events kept", len(s.Events))
-	}
-}
-
-func encode(t *rapid.T, s State) string {
-	b, err := json.Marshal(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}
-
 func TestGenerationsHaveOneWinner(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var s State
-		h := &history{highest: map[string]uint64{}, winners: map[string]int{}}
-		for i := range rapid.IntRange(1, 150).Draw(t, "length") {
-			before, frozen := s, encode(t, s)
-			c := drawCommand(t, s, i)
-			err := Apply(&s, uint64(i+1), c)
-			if encode(t, before) != frozen {
-				t.Fatalf("%s wrote into a snapshot", c.Kind)
-			}
-			if err != nil {
-				if !Refused(err) {
-					t.Fatalf("%v is no refusal", err)
-				}
-				if before.Index = s.Index; encode(t, before) != encode(t, s) {
-					t.Fatalf("%v, yet the state changed", err)
-				}
-			}
-			if s.Index != uint64(i+1) {
-				t.Fatalf("index %d after command %d", s.Index, i+1)
-			}
-			checkState(t, s)
-			if err == nil {
-				h.check(t, before, s, c)
-			}
+	histories := map[*walk]*history{}
+	forEachStep(t, func(w *walk, before State, c Command, err error) {
+		if histories[w] == nil {
+			clear(histories)
+			histories[w] = &history{highest: map[string]uint64{}, winners: map[string]int{}, frozen: before.Clone()}
+		}
+		h := histories[w]
+		h.frozen.Events = h.frozen.Events[len(h.frozen.Events)-len(before.Events):]
+		if !reflect.DeepEqual(before.Clone(), h.frozen) {
+			w.Fatalf("%s wrote into a snapshot", c.Kind)
+		}
+		h.frozen = w.Clone()
+
+		switch before.Index++; {
+		case w.Index != before.Index:
+			w.Fatalf("index %d after command %d", w.Index, before.Index)
+		case err == nil:
+			h.check(w, before, w.State, c)
+		case !Refused(err):
+			w.Fatalf("%v is no refusal", err)
+		case !reflect.DeepEqual(before, w.State):
+			w.Fatalf("%v, yet the state changed", err)
 		}
 	})
 }
@@ -196,40 +102,33 @@ func TestGenerationsHaveOneWinner(t *testing.T) {
 // TestDecisionsAreAccepted holds Decide against Apply: whatever the leader proposes on
 // its own state is accepted, whoever is dead, and is never about a healthy primary.
 func TestDecisionsAreAccepted(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var s State
-		for i := range rapid.IntRange(10, 80).Draw(t, "length") {
-			_ = Apply(&s, uint64(i+1), drawCommand(t, s, i))
+	forEachStep(t, func(w *walk, _ State, _ Command, err error) {
+		if err != nil {
+			return
 		}
-		dead := map[string]bool{}
-		for _, n := range []string{"h1", "h2", "h3"} {
-			dead[n] = rapid.Bool().Draw(t, n+" dead")
-		}
-		lapsed := rapid.Bool().Draw(t, "lapsed")
-		silence := time.Duration(rapid.SampledFrom([]int{0, 1, 20}).Draw(t, "silence")) * time.Second
+		dead := map[string]bool{"h1": w.oneIn(3), "h2": w.oneIn(3), "h3": w.oneIn(3)}
+		lapsed, silence := w.oneIn(2), oneOf(w, 0, time.Second, 20*time.Second)
 		v := View{Now: time.Unix(1000, 0), Dead: func(n string) (bool, string) { return dead[n], "dead" },
 			HostSilence:  func(string) time.Duration { return silence },
 			LeaseExpired: func(n string) bool { return dead[n] && lapsed }}
-		for n := range s.Nodes {
-			if !dead[n] {
-				v.Alive = append(v.Alive, n)
+		v.Alive = slices.DeleteFunc(w.Hosts(), func(n string) bool { return dead[n] })
+
+		branch := *w
+		for _, c := range Decide(w.State, v) {
+			before := branch.Protections[c.Domain]
+			if err := branch.apply(c); err != nil {
+				w.Fatalf("decided %s, refused: %v", c.Kind, err)
 			}
-		}
-		for _, c := range Decide(s, v) {
-			before := s.Protections[c.Domain]
-			if err := Apply(&s, s.Index+1, c); err != nil {
-				t.Fatalf("decided %+v, refused: %v", c, err)
-			}
-			after := s.Protections[c.Domain]
-			if after.Primary != before.Primary && (!dead[before.Primary] || dead[after.Primary]) {
-				t.Fatalf("moved %s from %s to %s, dead: %v", c.Domain, before.Primary, after.Primary, dead)
+			after := branch.Protections[c.Domain]
+			mayLeave := dead[before.Primary] || len(w.faultsOn(before, before.Primary)) > 0 || before.Chosen == after.Primary
+			if after.Primary != before.Primary && (!mayLeave || dead[after.Primary]) {
+				w.Fatalf("%s moved %s from %s to %s, dead: %v", c.Kind, c.Domain, before.Primary, after.Primary, dead)
 			}
 			// What is only said of a guest may be said of one whose hosts are both dead.
 			lost := after.Phase == Lost && before.Phase != Lost
 			if lost && !dead[before.Primary] || after.Backup != before.Backup && dead[after.Backup] {
-				t.Fatalf("decided %+v with dead %v", c, dead)
+				w.Fatalf("decided %s for %s with dead %v", c.Kind, c.Domain, dead)
 			}
-			checkState(t, s)
 		}
 	})
 }
@@ -249,8 +148,10 @@ func TestLimits(t *testing.T) {
 			apply(Command{Kind: Protect, Domain: g, Protection: &p})
 			apply(Command{Kind: Synced, Domain: g, Generation: s.Protections[g].Generation})
 		}
-		for i := range rapid.IntRange(0, 5).Draw(t, "length") {
-			apply(drawCommand(t, s, i))
+		w := newWalk(nil, rapid.Uint64().Draw(t, "seed"))
+		for range rapid.IntRange(0, 5).Draw(t, "length") {
+			w.State = s
+			apply(w.command())
 		}
 		v := View{Now: time.Unix(1000, 0), HostSilence: func(string) time.Duration { return 0 }}
 		dead := map[string]bool{}

@@ -37,7 +37,7 @@ func play(t *testing.T, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &world{dead: map[string]string{}, silence: map[string]time.Duration{}, free: map[string]uint64{}, lapsed: map[string]bool{}, gone: map[string]bool{}}
+	w := &world{t: t, dead: map[string]string{}, silence: map[string]time.Duration{}, free: map[string]uint64{}, lapsed: map[string]bool{}, gone: map[string]bool{}}
 	var rewritten []string
 	for _, block := range strings.Split(strings.TrimSpace(string(text)), "\n\n") {
 		head, want, ok := strings.Cut(block, "\n----")
@@ -63,6 +63,7 @@ func lastLine(s string) string { return s[strings.LastIndex(s, "\n")+1:] }
 
 // world is a state, a clock and who is seen dead.
 type world struct {
+	t       *testing.T
 	s       State
 	now     time.Duration
 	dead    map[string]string
@@ -342,6 +343,9 @@ func (w *world) apply(c Command) string {
 	}
 	if err := Apply(&w.s, w.s.Index+1, c); err != nil {
 		return "error: " + err.Error()
+	}
+	if err := w.s.CheckInvariants(); err != nil {
+		w.t.Errorf("after %s: %v", c.Kind, err)
 	}
 	if c.Domain != "" && !slices.Contains([]Kind{Unprotect, AutostartRestored, RunsAgain, EndedAgain}, c.Kind) {
 		return line(w.s.Protections[c.Domain])
