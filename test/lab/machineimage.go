@@ -23,6 +23,7 @@ var interruptFix string
 func PrepareKVM(ctx context.Context, outside, inside Paths, progress io.Writer) (Bind, error) {
 	recipe := machineRecipe + "gcc -shared -fPIC -O2 -Wall -Werror -o \"$out/slowclock.so\" -x c - <<'SOURCE'\n" +
 		slowclock + interruptFix + "SOURCE\n"
+	recipe += "# " + machineCPU + "\n" // The saved memory depends on the CPU, and the cache is keyed by the recipe.
 	t := tree{
 		name: "machine", what: "a host with KVM, which boots once (a few minutes, 3 GB)", recipe: recipe,
 		below: inside.Root, finish: func(ctx context.Context, dir, logs string) error {

@@ -10,6 +10,11 @@ import (
 // machineDisk is the host's own disk, which survives a power failure.
 const machineDisk = "/var/log/lab/machine.qcow2"
 
+// machineCPU has an invariant TSC, as servers do. The emulator offers that only when it is forced to offer every
+// requested feature, so those that it really lacks are turned off.
+const machineCPU = "EPYC,invtsc=on,x-force-features=on," +
+	"fxsr-opt=off,misalignsse=off,osvw=off,topoext=off,nrip-save=off,xsavec=off"
+
 // machineCommand returns the QEMU that emulates the host. If first is set, it boots the initial disk. Otherwise, it
 // resumes the saved machine on a new disk, or boots from the host's own disk if that exists.
 func (s hostSpec) machineCommand(first bool) (*exec.Cmd, error) {
@@ -18,7 +23,7 @@ func (s hostSpec) machineCommand(first bool) (*exec.Cmd, error) {
 		return nil, err
 	}
 	args := []string{
-		"-name", s.Name, "-machine", "pc,usb=off", "-accel", "tcg,thread=multi,tb-size=512", "-cpu", "EPYC",
+		"-name", s.Name, "-machine", "pc,usb=off", "-accel", "tcg,thread=multi,tb-size=512", "-cpu", machineCPU,
 		"-m", fmt.Sprint(machineMemory),
 		"-nodefaults", "-display", "none", "-monitor", "stdio",
 		"-chardev", "file,id=console,path=/var/log/lab/console.log,append=on", "-serial", "chardev:console",
