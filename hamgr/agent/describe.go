@@ -60,6 +60,7 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 	}
 
 	f := d.Findings
+	f.Warnings = append(f.Warnings, a.checkTuning(ctx, name)...)
 	if snapshots := a.node.Libvirt.CountSnapshots(ctx, name); snapshots > 0 {
 		g := apiv1.HostGuest{Domain: name, Node: a.node.Name, Snapshots: snapshots}
 		f.Warnings = append(f.Warnings, finding.Warn(finding.Snapshots, "%s", g.SnapshotWarning()))

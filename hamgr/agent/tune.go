@@ -6,6 +6,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // Tune lists the changes that would suit the definition of a guest on this host. With q, it applies or reverts them.
@@ -18,8 +20,12 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 		return a.tuneCPU(ctx, name, true)
 	}
 
-	how := tuneMode(q)
-	t, percent, err := definition.Tune(ctx, a.node.Libvirt, name, how, standby.TryTuned)
+	how, timeout := tuneMode(q), tscTimeout
+	if q == nil {
+		timeout = tscPreviewTimeout
+	}
+	hosts := func(ctx context.Context) (map[string]apiv1.TSC, error) { return a.hostTSCs(ctx, timeout) }
+	t, percent, err := definition.TuneInCluster(ctx, a.node.Libvirt, name, how, standby.TryTuned, hosts)
 	if err != nil {
 		return t, err
 	}
@@ -29,7 +35,7 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 		offer, _ := a.tuneCPU(ctx, name, false) // Without an answer from every host, there is no offer.
 		t.SharedCPU = offer.SharedCPU
 	}
-	if len(t.Changes) > 0 && how != definition.TuneUndo {
+	if t.ShortensPauses() && how != definition.TuneUndo {
 		t.Expect(a.expectedSaving(ctx, name, q, a.Stats()[name], percent))
 	}
 	if t.Done {
@@ -51,6 +57,19 @@ func (a *Agent) expectedSaving(ctx context.Context, name string, q *apiv1.TuneRe
 		return s.PauseP50, idle
 	}
 	return s.PauseP50, percent
+}
+
+// checkTuning warns of a tuning with which virsh could not start the guest on this host.
+func (a *Agent) checkTuning(ctx context.Context, name string) (found finding.List) {
+	_, t, err := a.node.Libvirt.ReadDefinition(ctx, name)
+	if err != nil { // A missing warning must not prevent a protection.
+		return nil
+	}
+	for _, c := range a.node.Libvirt.FitTuning(ctx, t) {
+		found = append(found, finding.Warn(finding.Tuning, "its tuning needs a repair (%s), or virsh start may fail", c.What).
+			Advise("run hamgr tune %s --yes", shell.Arg(name)))
+	}
+	return found
 }
 
 func tuneMode(q *apiv1.TuneRequest) definition.TuneMode {

@@ -3,6 +3,7 @@ package apiv1
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/hamgr/hamgr/internal/oldtext"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -25,6 +26,9 @@ type Tuning struct {
 	ExpectedMS float64 `json:"expected_ms,omitempty"`   // the median pause after the changes; 0 if unknown
 	Gain       string  `json:"gain,omitempty"`          // the benefit as a sentence; empty if there is none
 	Advice     string  `json:"advice,omitempty"`        // what else can be done inside the guest
+
+	// SlowTimers says why the guest receives no clock that keeps running during checkpoints.
+	SlowTimers string `json:"slow_timers,omitempty"`
 
 	// SharedCPU is a CPU model that all hosts support. It is set if the guest's CPU depends on its host.
 	SharedCPU string `json:"shared_cpu,omitempty"`
@@ -54,9 +58,11 @@ type Change struct {
 // The values of Change.Code.
 const (
 	ChangeBalloon      = "balloon"
+	ChangeClock        = "clock"
 	ChangeCPU          = "cpu"
 	ChangeLegacyVirtio = "legacy_virtio"
 	ChangeQueues       = "queues"
+	ChangeRepair       = "repair" // adapts an earlier change that no longer fits
 	ChangeRNG          = "rng"
 	ChangeRootPorts    = "root_ports"
 	ChangeSerialPorts  = "serial_ports"
@@ -89,6 +95,11 @@ func (t *Tuning) RequireLegacyVirtio() error {
 		return Failure(CodeConflict, "upgrade hamgr on all nodes first", "older nodes cannot select legacy virtio")
 	}
 	return nil
+}
+
+// ShortensPauses reports whether any change concerns the length of the pauses.
+func (t *Tuning) ShortensPauses() bool {
+	return slices.ContainsFunc(t.Changes, func(c Change) bool { return c.Code != ChangeClock && c.Code != ChangeRepair })
 }
 
 // Expect fills in the expected benefit, from the current median pause in milliseconds and the percentage that the

@@ -10,6 +10,7 @@ const (
 	QEMUVersion  Code = "qemu-version"  // this host's QEMU cannot load the state of the guest's QEMU
 	MachineType  Code = "machine-type"  // QEMU does not support the guest's machine type
 	CPUModel     Code = "cpu-model"     // this host's CPU cannot run the guest's CPU model
+	Tuning       Code = "tuning"        // a change of hamgr tune no longer fits its device or this host
 	Pinning      Code = "pinning"       // the guest is pinned to CPUs or NUMA nodes that this host lacks
 	HostSetting  Code = "host-setting"  // a setting of libvirt or the kernel is unsuitable for protected guests
 	SetupDiffers Code = "setup-differs" // a hook, network filter or similar differs from that on the guest's host

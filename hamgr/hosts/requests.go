@@ -134,6 +134,9 @@ type Host struct {
 	// CPUModel returns a <cpu> element with all that this host offers to guests of a libvirt domain type, such as kvm.
 	CPUModel func(ctx context.Context, domainType string) (string, error) `route:"GET /v1/agent/cpu?type"`
 
+	// TSC returns the invariant time stamp counter that this host offers to guests.
+	TSC func(ctx context.Context) (apiv1.TSC, error) `route:"GET /v1/agent/tsc"`
+
 	// Paths tests the network from this node to the others. If "to" lists nodes, only those are tested.
 	Paths func(ctx context.Context, to []string) (apiv1.Paths, error) `route:"GET /v1/agent/paths?to" witness:"allowed"`
 

@@ -97,6 +97,9 @@ func planRestore(
 	// The path in the backup is never used. Without a path, libvirt creates new variables in its own directory.
 	p.tree.SetNVRAMPath(currentVariables)
 	p.detachAbsent(ctx)
+	for _, c := range h.FitTuning(ctx, p.tree) {
+		p.warn("the guest's tuning is adapted (%s)", c.What)
+	}
 	return p, p.review(ctx, granted)
 }
 

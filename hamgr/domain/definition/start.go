@@ -25,6 +25,7 @@ func Start(ctx context.Context, h *virt.Host, xml string) error {
 	if err := h.Define(ctx, xml); err != nil {
 		return err
 	}
+	h.RepairTuning(ctx, def.Name)
 	return withoutMissingMedia(ctx, h, def.Name, func() error { return ColdBoot(ctx, h, def.Name) })
 }
 
@@ -49,6 +50,7 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 	if err := h.CheckNameFree(ctx, info.Domain); err != nil {
 		return err
 	}
+	h.RepairTuning(ctx, name)
 	return withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
 }
 

@@ -34,6 +34,13 @@ type Trial func(ctx context.Context, h *virt.Host, xml string) error
 func Tune(ctx context.Context, h *virt.Host, name string, mode TuneMode,
 	try Trial,
 ) (result apiv1.Tuning, percent int, err error) {
+	return TuneInCluster(ctx, h, name, mode, try, nil)
+}
+
+// TuneInCluster is Tune, and also gives the guest a clock that keeps running on all hosts, unless hosts is nil.
+func TuneInCluster(ctx context.Context, h *virt.Host, name string, mode TuneMode, try Trial,
+	hosts HostTSCs,
+) (result apiv1.Tuning, percent int, err error) {
 	result.Domain = name
 	guest, err := readTunable(ctx, h, name)
 	if err != nil {
@@ -42,6 +49,14 @@ func Tune(ctx context.Context, h *virt.Host, name string, mode TuneMode,
 	result.Running = guest.running
 
 	updated, err := planTuning(ctx, h, guest.definition, mode, &result, try)
+	if err == nil && mode != TuneUndo && hosts != nil {
+		updated, err = planClock(ctx, updated, hosts, &result, func(xml string) error {
+			if mode == TunePreview {
+				return nil
+			}
+			return try(ctx, h, xml)
+		})
+	}
 	if err != nil {
 		return result, 0, err
 	}
@@ -58,6 +73,10 @@ func Tune(ctx context.Context, h *virt.Host, name string, mode TuneMode,
 		}
 	}
 	pending, percent := guestxml.Better(guest.current)
+	next, err := guestxml.Parse(updated)
+	if err == nil && guestxml.TSCFrequency(next) != guestxml.TSCFrequency(guest.current) {
+		pending++
+	}
 	result.Waits = pending > len(result.LeftOut) && len(result.Changes) == 0
 	if !guestxml.IsWindows(guest.current) {
 		result.Advice = guestxml.MoreInFlight
@@ -115,9 +134,17 @@ func planTuning(ctx context.Context, h *virt.Host, original string, mode TuneMod
 		return updated, err
 	}
 
-	base := original
+	t, err := guestxml.ReadTree(original)
+	if err != nil {
+		return "", err
+	}
+	if err := h.NotePassthrough(ctx, t); err != nil {
+		return "", err
+	}
+	repairs := h.FitTuning(ctx, t) // These come first, because no trial would start without them.
+	base := t.String()
 	if mode == TuneApplyLegacy {
-		if base, err = guestxml.AssumeLegacyDriver(original); err != nil {
+		if base, err = guestxml.AssumeLegacyDriver(base); err != nil {
 			return "", err
 		}
 	}
@@ -130,6 +157,7 @@ func planTuning(ctx context.Context, h *virt.Host, original string, mode TuneMod
 	if mode != TunePreview && len(result.Changes) > 0 {
 		updated, err = dropUnsupported(ctx, h, base, result, try)
 	}
+	result.Changes = slices.Insert(result.Changes, 0, repairs...)
 	if len(result.Changes) == 0 {
 		return original, err
 	}

@@ -54,6 +54,11 @@ func parseElement(text string) *etree.Element {
 	return t.Element
 }
 
+// parseElements parses a sequence of elements.
+func parseElements(text string) []*etree.Element {
+	return parseElement("<list>" + text + "</list>").NotNil().ChildElements()
+}
+
 // Text returns an element as XML, or "" if e is nil.
 func Text(e *etree.Element) string {
 	if e == nil {

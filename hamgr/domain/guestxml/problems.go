@@ -79,11 +79,8 @@ func checkMemory(c *checker) {
 
 func checkCPU(c *checker) {
 	cpu := valueOrZero(c.d.CPU)
-	invariantTSC := slices.ContainsFunc(cpu.Features, func(f libvirtxml.DomainCPUFeature) bool {
-		return f.Name == "invtsc" && f.Policy != "disable" && f.Policy != "forbid"
-	})
 	c.refuse(cpu.Migratable == "off", finding.Platform, "its CPU is not migratable", "remove migratable='off'")
-	c.refuse(invariantTSC && !hasTSCFrequency(c.d), finding.Platform,
+	c.refuse(HasInvariantTSC(c.d) && !hasTSCFrequency(c.d), finding.Platform,
 		"its CPU has invtsc, which does not survive a move to another host",
 		"disable the feature, or set a frequency for the tsc timer")
 }

@@ -23,12 +23,13 @@ type change struct {
 }
 
 // TunedXML returns a definition with the changes that shorten the guest's pauses, and lists them. It makes only the
-// changes for whose description takes returns true.
+// changes for whose description takes returns true, and repairs the overrides that no longer fit.
 func TunedXML(text string, takes func(what string) bool) (string, []apiv1.Change, error) {
 	t, err := ReadTree(text)
 	if err != nil {
 		return "", nil, err
 	}
+	repairs := t.RepairOverrides()
 	d, err := t.Domain()
 	if err != nil {
 		return "", nil, err
@@ -56,11 +57,11 @@ func TunedXML(text string, takes func(what string) bool) (string, []apiv1.Change
 		}
 	}
 
-	if len(list) == 0 {
+	if len(repairs)+len(list) == 0 {
 		return text, list, nil
 	}
 	t.recordChanges(list...)
-	return t.String(), list, nil
+	return t.String(), append(repairs, list...), nil
 }
 
 // apply makes a change, and returns the XML before and after it. devices are those of the change's kind.
@@ -88,9 +89,12 @@ func (t Tree) recordedChanges() (list []apiv1.Change) {
 	for c := range t.Own(tunedSpace).NotNil().ChildElementsSeq() {
 		field := func(name string) string { return c.SelectElement(name).NotNil().Text() }
 		code := field("code")
-		// An older release drops all codes when it adds a change. Only the overrides consist of <device> elements.
-		if parseElement(field("is")).NotNil().Tag == "device" {
+		// An older release drops all codes when it adds a change.
+		switch parseElement(field("is")).NotNil().Tag {
+		case "device":
 			code = apiv1.ChangeLegacyVirtio
+		case "timer":
+			code = apiv1.ChangeClock
 		}
 		list = append(list, apiv1.Change{What: field("what"), Code: code, Was: field("was"), Is: field("is")})
 	}

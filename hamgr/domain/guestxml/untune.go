@@ -42,6 +42,8 @@ func (t Tree) undo(c apiv1.Change) bool {
 	switch c.Kind() {
 	case apiv1.ChangeLegacyVirtio:
 		return t.restoreModernVirtio(c.Is)
+	case apiv1.ChangeClock:
+		return t.undoTSC(c.Is)
 	case apiv1.ChangeRootPorts:
 		t.restoreRootPorts(c.Was)
 		return true

@@ -46,7 +46,7 @@ func (t Tree) virtioDevices() (list []virtioDevice) {
 	args := t.arguments()
 	for e := range t.SelectElement("devices").NotNil().ChildElementsSeq() {
 		driver, virtio := virtioDriver(e)
-		if !virtio || cmp.Or(childAttribute(e, "address", "type"), "pci") != "pci" {
+		if !virtio || t.isPassedThrough(e) || cmp.Or(childAttribute(e, "address", "type"), "pci") != "pci" {
 			continue
 		}
 		generic := modelOf(e) != transitional && modelOf(e) != nonTransitional

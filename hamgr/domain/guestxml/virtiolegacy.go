@@ -34,6 +34,8 @@ const (
 	biosWindows  = 14
 	uefiWindows  = 9
 	spareWindows = 3 // for devices that the user adds later, such as an e1000e card
+
+	tooFewPorts = "the guest has too few I/O ports"
 )
 
 // withLegacyDriver matches libosinfo's identifiers of the systems whose kernels have CONFIG_VIRTIO_PCI_LEGACY. The
@@ -68,28 +70,22 @@ func KeptModern(d *libvirtxml.Domain) []apiv1.LeftOut {
 
 // planLegacyVirtio divides the virtio 1.0 devices that have a legacy form into those that can use it and the others.
 func (t Tree) planLegacyVirtio() (convert []virtioDevice, kept []apiv1.LeftOut) {
-	limit := biosWindows - spareWindows
-	if childAttribute(t.Element, "os", "firmware") == "efi" || t.FindElement("os/loader") != nil {
-		limit = uefiWindows - spareWindows
-	}
 	obstacle, windows := t.legacyObstacle(), t.ioWindows()
+	if obstacle == "" && t.hasUserArguments() {
+		obstacle = "the definition has its own arguments or overrides for QEMU"
+	}
 
 	for _, v := range t.virtioDevices() {
 		if v.legacy || v.driver == "" {
 			continue
 		}
 		why := cmp.Or(obstacle, v.legacyObstacle())
-		bus := busOf(v.Element)
-		needsWindow := bus != 0 && !windows[bus]
-		if why == "" && needsWindow && len(windows) >= limit {
-			why = "the guest has too few I/O ports"
+		if why == "" && !claimWindow(windows, v.Element, t.maxWindows()-spareWindows) {
+			why = tooFewPorts
 		}
 		if why != "" {
 			kept = append(kept, apiv1.LeftOut{What: v.name(), Why: why})
 			continue
-		}
-		if needsWindow {
-			windows[bus] = true
 		}
 		convert = append(convert, v)
 	}
@@ -106,28 +102,15 @@ func (t Tree) legacyObstacle() string {
 		return "the guest's memory is encrypted"
 	case len(t.Devices("iommu")) > 0:
 		return "the guest has an IOMMU"
-	case t.hasUserArguments():
-		return "the definition has its own arguments or overrides for QEMU"
 	}
 	return ""
 }
 
-// legacyObstacle returns why a device needs virtio 1.0, or "". Virtio 0.9 has only the first 32 feature bits.
-func (v virtioDevice) legacyObstacle() string {
-	for _, feature := range []string{"iommu", "ats", "packed", "page_per_vq", "rss", "rss_hash_report"} {
-		if childAttribute(v.Element, "driver", feature) == "on" {
-			return feature + "='on' needs it"
-		}
-	}
-	switch kind := v.SelectAttrValue("type", ""); {
-	case modelOf(v.Element) == nonTransitional:
-		return "the model is " + nonTransitional
-	case v.driver == balloonDevice && modelOf(v.Element) == transitional: // libvirt looks it up by its device type.
-		return "libvirt would lose the statistics of a transitional balloon"
-	case slices.Contains([]string{"vhostuser", "vdpa", "vhostvdpa", "hostdev"}, kind):
-		return "a " + kind + " backend may need it"
-	case v.SelectElement("teaming") != nil:
-		return "teaming needs it"
+// driverOverride returns the device type that an override must select, if any. A transitional device lacks the
+// properties that select virtio 0.9.
+func (v virtioDevice) driverOverride() string {
+	if modelOf(v.Element) == transitional {
+		return v.driver
 	}
 	return ""
 }
@@ -160,6 +143,22 @@ func (t Tree) ioWindows() map[uint64]bool {
 	return windows
 }
 
+func (t Tree) maxWindows() int {
+	if childAttribute(t.Element, "os", "firmware") == "efi" || t.FindElement("os/loader") != nil {
+		return uefiWindows
+	}
+	return biosWindows
+}
+
+// claimWindow adds the I/O window that a legacy device needs. It returns false if that would exceed the limit.
+func claimWindow(windows map[uint64]bool, device *etree.Element, limit int) bool {
+	bus := busOf(device)
+	if bus != 0 && len(windows) < limit {
+		windows[bus] = true
+	}
+	return bus == 0 || windows[bus]
+}
+
 func busOf(device *etree.Element) uint64 { return numberIn(device.SelectElement("address"), "bus") }
 
 // useLegacyVirtio converts as many devices as possible, and returns the overrides that it has added.
@@ -178,8 +177,8 @@ func (t Tree) useLegacyVirtio() (added string) {
 			p.CreateAttr("type", kind)
 			p.CreateAttr("value", value)
 		}
-		if modelOf(v.Element) == transitional { // That device type lacks the two properties.
-			set("driver", "string", v.driver)
+		if driver := v.driverOverride(); driver != "" {
+			set("driver", "string", driver)
 		}
 		set("disable-legacy", "string", "off")
 		set("disable-modern", "bool", "true")
@@ -247,7 +246,7 @@ func (t Tree) RemoveOverride(alias string) {
 // alias alone, because a disk's source differs on each host. It returns false if the user has edited an override.
 func (t Tree) restoreModernVirtio(added string) (complete bool) {
 	complete = true
-	for _, e := range parseElement("<added>" + added + "</added>").NotNil().ChildElements() {
+	for _, e := range parseElements(added) {
 		alias := e.SelectAttrValue("alias", "")
 		if current := t.overrideOf(alias); current != nil && !isLegacyOverride(current) {
 			complete = false

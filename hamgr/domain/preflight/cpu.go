@@ -79,9 +79,9 @@ func compareCPU(c *libvirt.Connect, d *libvirtxml.Domain, cpu libvirtxml.DomainC
 
 // comparableCPU removes the requirements that libvirt's model of a suitable host need not meet. QEMU derives ht and
 // cmp_legacy from the guest's topology, and offers topoext only on request. Features that the guest does not use are
-// irrelevant, even if it forbids them.
+// irrelevant, even if it forbids them. checkTSC covers invtsc.
 func comparableCPU(cpu libvirtxml.DomainCPU, physical *libvirtxml.CapsHostCPU) libvirtxml.DomainCPU {
-	ignored := []string{"ht", "cmp_legacy"}
+	ignored := []string{"ht", "cmp_legacy", "invtsc"}
 	if physical != nil && slices.Contains(physical.FeatureFlags, libvirtxml.CapsHostCPUFeatureFlag{Name: "topoext"}) {
 		ignored = append(ignored, "topoext")
 	}

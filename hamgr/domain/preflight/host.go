@@ -66,7 +66,10 @@ func checkLibvirt(c *libvirt.Connect, d *libvirtxml.Domain, n Needs) (finding.Li
 		}
 	}
 
-	for _, check := range []libvirtCheck{checkInterfaces, checkOtherDomains, checkTPMSecret} {
+	tsc := func(c *libvirt.Connect, d *libvirtxml.Domain) (finding.List, error) {
+		return checkTSC(c, d, n.QEMUVersion == "")
+	}
+	for _, check := range []libvirtCheck{tsc, checkInterfaces, checkOtherDomains, checkTPMSecret} {
 		more, err := check(c, d)
 		found = append(found, more...)
 		if err != nil {
@@ -113,6 +116,12 @@ func CheckLiveMigration(ctx context.Context, h *virt.Host, xml string, on RunsOn
 				return nil, err
 			}
 		}
+
+		tsc, err := checkTSC(c, d, false)
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, tsc...)
 
 		installed, err := c.GetVersion()
 		if err != nil {

@@ -98,7 +98,7 @@ func installFirmware(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, sp
 }
 
 // bootTree returns the user's definition of a guest, with the replica's disks and without the media that this host
-// lacks.
+// lacks. Its tuning is adapted to this host.
 func bootTree(ctx context.Context, h *virt.Host, spec Spec) (guestxml.Tree, error) {
 	text, err := virt.UserXML(spec.XML)
 	if err != nil {
@@ -110,6 +110,7 @@ func bootTree(ctx context.Context, h *virt.Host, spec Spec) (guestxml.Tree, erro
 	}
 	t.RemoveAttr("id")
 	image.EjectAbsent(ctx, h, t)
+	h.FitTuning(ctx, t)
 	return t, useReplicas(ctx, t, spec)
 }
 

@@ -34,6 +34,9 @@ Legacy virtio devices (virtio 0.9) usually save the most time. A guest receives 
 Linux distribution that has the driver. For another guest, add --legacy-virtio if its kernel was built with
 CONFIG_VIRTIO_PCI_LEGACY. Without the driver, the guest does not boot until you run --undo.
 
+A Linux guest on KVM also receives an invariant TSC if all hosts offer one, so that its timers keep running during
+checkpoints. Earlier changes that no longer fit their device or the hosts are repaired.
+
 A guest that uses its host's CPU model can only fail over to a host with the same CPU features, which a microcode update
 can change. --cpu gives it a named model that all hosts support, and changes nothing else.`,
 		Example: `  hamgr tune web1
@@ -101,7 +104,9 @@ var tuningCosts = map[string]string{
 	apiv1.ChangeVSock:     "Without vsock, programs on the host can reach the guest only through its network.",
 	apiv1.ChangeVideo:     "With VGA, the guest's screen no longer follows the size of the viewer's window.",
 	apiv1.ChangeLegacyVirtio: "With virtio 0.9, the guest needs its legacy driver, and loses newer features such as " +
-		"UDP segmentation offload.\nUndo the tuning before you change the model or the bus of a virtio device.",
+		"UDP segmentation offload.\nRun hamgr tune again after you edit a virtio device.",
+	apiv1.ChangeClock: "With the invariant TSC, Linux keeps its timers running during checkpoints. A new host must " +
+		"offer the same frequency.",
 }
 
 // showTuning prints the changes that hamgr tune suggests, has made or has reverted.
@@ -115,10 +120,12 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff, legacy bool) {
 		fmt.Fprintf(w, "%s is already tuned. Shut it down and start it for the changes to take effect.\n", t.Domain)
 	case len(t.Changes) == 0:
 		fmt.Fprintf(w, "Nothing to tune for %s.\n", t.Domain)
-	case t.Done && t.SharedCPU != "":
+	case t.Done && (t.SharedCPU != "" || !t.ShortensPauses()):
 		fmt.Fprintf(w, "Updated the definition of %s:\n", t.Domain)
 	case t.Done:
 		fmt.Fprintf(w, "Updated the definition of %s. These changes make its pauses %s:\n", t.Domain, describeSaving(t))
+	case !t.ShortensPauses():
+		fmt.Fprintf(w, "These changes are suggested for %s:\n", t.Domain)
 	case t.ExpectedMS > 0:
 		fmt.Fprintf(w, "%s pauses for %.1f ms at each checkpoint. These changes would reduce that to about %.0f ms:\n",
 			t.Domain, t.PauseMS, t.ExpectedMS)
@@ -155,6 +162,9 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff, legacy bool) {
 	}
 	showCPUOffer(w, t)
 	showModernVirtio(w, t)
+	if t.SlowTimers != "" {
+		fmt.Fprintf(w, "Timers still stop during checkpoints, because %s.\n", t.SlowTimers)
+	}
 	if t.Advice != "" && !t.Done && !undo {
 		fmt.Fprintln(w, "Tip:", t.Advice)
 	}

@@ -87,3 +87,17 @@ Virtio 1.0 is kept, because it is full: disk vdb, disk vdc
 	preview.LegacyVirtio.Offer = nil
 	n.Want(t, 0, "for the changes to take effect.\nTip:", "", "tune", "web1", flag)
 }
+
+func TestTuneExplainsTheClock(t *testing.T) {
+	n := newNode(t)
+	clock := []apiv1.Change{{What: "clock", Code: apiv1.ChangeClock}}
+	for want, tuning := range map[string]apiv1.Tuning{
+		"suggested for web1:\n  clock\nWith the invariant TSC":       {Changes: clock},
+		"Updated the definition of web1:\n":                          {Changes: clock, Done: true},
+		"Timers still stop during checkpoints, because h2 has none.": {SlowTimers: "h2 has none"},
+	} {
+		tuning.Domain = "web1"
+		n.Answers["GET /v1/guests/web1/tuning"] = []any{tuning}
+		n.Want(t, 0, want, "", "tune", "web1")
+	}
+}

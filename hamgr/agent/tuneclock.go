@@ -1,0 +1,42 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+// These limit the question to one host. A preview must be quick, because hamgr status asks for one.
+const (
+	tscTimeout        = 15 * time.Second
+	tscPreviewTimeout = 2 * time.Second
+)
+
+// TSC returns the invariant time stamp counter that this host offers to guests.
+func (a *Agent) TSC(ctx context.Context) (apiv1.TSC, error) {
+	if err := a.up(ctx); err != nil {
+		return apiv1.TSC{}, err
+	}
+	return a.node.Libvirt.TSC(ctx)
+}
+
+// hostTSCs fails unless every host responds, because a missing one may be unable to run the tuned guest.
+func (a *Agent) hostTSCs(ctx context.Context, timeout time.Duration) (map[string]apiv1.TSC, error) {
+	s, all := a.node.Cluster.State(), map[string]apiv1.TSC{}
+	for _, name := range s.Hosts() {
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		tsc, err := a.node.Host(s.Nodes[name]).TSC(limited)
+		cancel()
+		if errors.Is(err, apiv1.ErrNoDomain) {
+			return nil, fmt.Errorf("the TSC of %s is unknown until you upgrade hamgr there", name)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the TSC of %s is unknown: %w", name, err)
+		}
+		all[name] = tsc
+	}
+	return all, nil
+}

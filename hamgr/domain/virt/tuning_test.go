@@ -1,0 +1,71 @@
+package virt
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestTSCFromCapabilities(t *testing.T) {
+	for scaling, want := range map[string]apiv1.TSC{"yes": {Hz: 2e9, Scaling: true}, "no": {Hz: 2e9}} {
+		cpu := libvirtxml.CapsHostCPU{Counter: &libvirtxml.CapsHostCPUCounter{Frequency: 2e9, Scaling: scaling}}
+		if got := tscOf(&cpu); got != want {
+			t.Errorf("got %#v, want %#v", got, want)
+		}
+	}
+}
+
+func TestTuningIsFittedOnlyToWhatLibvirtReports(t *testing.T) {
+	c, err := libvirt.NewConnect("test:///default")
+	check.Must(t, err)
+	defer c.Close()
+	network, err := c.NetworkDefineXML(`<network><name>vfs</name><forward mode="hostdev"><pf dev="x"/></forward></network>`)
+	check.Must(t, err)
+	defer func() { check.Must(t, network.Undefine()) }()
+
+	text := `<domain type="kvm"><os><type arch="x86_64"/></os><devices>`
+	for _, name := range []string{"default", "missing", "vfs"} {
+		text += `<interface type="network"><source network="` + name + `"/><model type="virtio"/></interface>`
+	}
+	text, err = guestxml.AssumeLegacyDriver(text + "</devices></domain>")
+	check.Must(t, err)
+	text, _, err = guestxml.TunedXML(text, func(string) bool { return true })
+	check.Must(t, err)
+
+	h, err := Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	for _, want := range []string{"2 [ua-hamgr-1 ua-hamgr-2] 0", "0 [ua-hamgr-1 ua-hamgr-2 ua-hamgr-3] 2000000000"} {
+		tree, err := guestxml.ReadTree(text)
+		check.Must(t, err)
+		tree.UseTSC(2e9)
+		repairs := h.FitTuning(t.Context(), tree)
+		if got := fmt.Sprint(len(repairs), tree.TunedAliases(), tree.TunedTSC()); got != want {
+			t.Errorf("got the repairs, overrides and frequency %s, want %s", got, want)
+		}
+		h.Close() // libvirt does not answer in the second round.
+	}
+}
+
+func TestRepairOfATuningIsStored(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	tree, err := guestxml.ReadTree(`<domain type="test"><name>tuned</name><memory>1024</memory><os><type>hvm</type></os></domain>`)
+	check.Must(t, err)
+	tree.UseTSC(2e9)
+	h.RepairTuning(t.Context(), "tuned") // A missing guest is left to the start.
+	check.Must(t, h.Define(t.Context(), tree.String()))
+	defer func() { check.Must(t, h.WithDomain(t.Context(), "tuned", "undefine", (*libvirt.Domain).Undefine)) }()
+
+	h.RepairTuning(t.Context(), "tuned")
+	if got, err := h.PersistentDefinition(t.Context(), "tuned"); err != nil || strings.Contains(got, "tsc") {
+		t.Errorf("got %s (%v), want no TSC", got, err)
+	}
+}
