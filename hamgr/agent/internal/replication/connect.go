@@ -38,6 +38,11 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if err != nil {
 		return l.rootCause(err)
 	}
+	if delay := missingHeadStart(l.info, processAge(l.info.PID)); delay > 0 && l.policy.Mode != core.ModeRestart {
+		if err := wait.Sleep(l.ctx, delay); err != nil {
+			return l.rootCause(err)
+		}
+	}
 
 	hello := wire.Hello{Disks: node.WireDisks(volumes), Boot: l.policy.Mode == core.ModeRestart, AwaitsTrial: true}
 	if len(volumes) > 0 {
