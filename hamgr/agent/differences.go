@@ -21,6 +21,7 @@ func (a *Agent) differences(ctx context.Context, i virt.Info) (list []apiv1.Diff
 		return nil, err
 	}
 	g := guestdifferences.Guest{Domain: t.Element, Hooks: preflight.HasHooks()}
+	g.SteadyClock = guestxml.OffersSteadyClock(i.Domain)
 	if g.Transient, g.Autostart, err = a.node.Libvirt.StartSettings(ctx, i.Name); err != nil {
 		return nil, err
 	}

@@ -57,6 +57,9 @@ func (p ProtectionStatus) facts() problem.GuestFacts {
 	f.Asleep, f.Panicked = p.Stats.Asleep, p.Stats.Panicked
 	f.Copied = min(p.Stats.SyncPercent, 99) / SyncStep * SyncStep
 	f.ClockLoss, f.BlockedPort = p.Stats.ClockLoss, p.Stats.BlockedPort
+	if p.Stats.ClockKept { // Otherwise ClockLoss reports the same pauses.
+		f.TimerLoss, f.TimerAdvice = p.Stats.TimerLoss, p.Stats.TimerAdvice
+	}
 	if p.Stats.Function != nil {
 		f.Unreachable = p.Stats.Function.Problem
 	} else if p.Phase != core.Protected { // otherwise the cluster state already records it

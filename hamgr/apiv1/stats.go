@@ -24,6 +24,12 @@ type Stats struct {
 	ClockProblem string  `json:"clock_problem,omitempty"`
 	// ClockLoss is the most that an uncorrected clock has recently lost, in seconds per minute.
 	ClockLoss float64 `json:"clock_loss_s_per_min,omitempty"`
+	// InvariantTSC is set if the guest has a clock that runs during checkpoints, and has not been seen to ignore it.
+	InvariantTSC bool `json:"invariant_tsc,omitempty"`
+	// TimerLoss is the most by which the guest's timers have recently run slow. The guest agent cannot correct them.
+	TimerLoss float64 `json:"timer_loss_percent,omitempty"`
+	// TimerAdvice is the remedy for slow timers. It is missing with InvariantTSC, and from older hosts.
+	TimerAdvice string `json:"timer_advice,omitempty"`
 
 	Pages       uint64 `json:"pages"`
 	ZeroPages   uint64 `json:"zero_pages"`

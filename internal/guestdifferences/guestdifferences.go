@@ -14,6 +14,8 @@ type Guest struct {
 	Hooks     bool           // the guest's host has libvirt hooks for QEMU
 	Autostart bool
 	Transient bool
+
+	SteadyClock bool // it has a clock that keeps running during checkpoints
 }
 
 var (

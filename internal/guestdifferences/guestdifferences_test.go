@@ -26,14 +26,20 @@ func TestDifferencesOfAGuest(t *testing.T) {
 		connected + "<serial type='tcp'/><interface/>":                             "endpoints taps",
 	} {
 		got := specificCodes(t, "<domain type='qemu'><devices>"+devices+"</devices></domain>", Guest{})
-		if got != want {
+		if got = strings.Join(strings.Fields(strings.Replace(got, "timers", "", 1)), " "); got != want {
 			t.Errorf("%s: got %q, want %q", devices, got, want)
 		}
 	}
 	xml := "<domain type='kvm'><clock offset='localtime'/><devices>" + connected + "</devices></domain>"
-	const want = "hooks lockups timezone autostart transient"
+	const want = "timers hooks lockups timezone autostart transient"
 	if got := specificCodes(t, xml, Guest{Hooks: true, Autostart: true, Transient: true}); got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestSteadyClockIsNoDifference(t *testing.T) {
+	if got := specificCodes(t, "<domain/>", Guest{SteadyClock: true}); got != "" {
+		t.Errorf("got %q, want neither clock nor timers", got)
 	}
 }
 

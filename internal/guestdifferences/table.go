@@ -3,9 +3,15 @@ package guestdifferences
 // Table lists all known differences. test/testbed/twins_test.go fails if it observes one that is missing here.
 var Table = []Difference{
 	{
-		Code: "clock", Modes: checkpointed, Guests: "without a running guest agent", applies: lacksAgent, Warning: true,
-		Effect: "the guest's clock stops during each checkpoint, and can lose several seconds every minute",
-		Advice: "install qemu-guest-agent in the guest, so that hamgr can correct the clock",
+		Code: "clock", Modes: checkpointed, Guests: "without a running guest agent or an invariant TSC", Warning: true,
+		applies: func(g Guest) bool { return lacksAgent(g) && !g.SteadyClock },
+		Effect:  "the guest's clock stops during each checkpoint, and can lose several seconds every minute",
+		Advice:  "install qemu-guest-agent in the guest, so that hamgr can correct the clock",
+	}, {
+		Code: "timers", Modes: checkpointed, Guests: "without an invariant TSC",
+		applies: func(g Guest) bool { return !g.SteadyClock },
+		Effect:  "the guest's timers stop during each checkpoint, so audio, keepalives and leases run slow under steady traffic",
+		Advice:  "hamgr tune gives Linux on KVM a clock that keeps running; other guests need restart mode for that",
 	}, {
 		Code: "display", Modes: checkpointed, Guests: "with a display", applies: has("devices/graphics"), Warning: true,
 		Effect: "viewers that connect directly to QEMU, such as Cockpit and virt-manager, lose keystrokes and clicks",

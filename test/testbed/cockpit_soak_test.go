@@ -69,7 +69,9 @@ func TestCockpit(t *testing.T) {
 	awaitOn(t, b, p.Backup, portStates+" | grep forwarding")
 	await(t, b, "the replica's port forwards", func(s apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		// The guest has no agent, so its clock does drift.
-		others := slices.DeleteFunc(s.Problems, func(p apiv1.Problem) bool { return p.Kind == "clock-drift" })
+		others := slices.DeleteFunc(s.Problems, func(p apiv1.Problem) bool {
+			return p.Kind == "clock-drift" || p.Kind == "slow-timers"
+		})
 		return g.Stats != nil && g.Stats.BlockedPort == "" && len(others) == 0
 	})
 	failed := time.Now()

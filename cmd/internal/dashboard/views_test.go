@@ -144,6 +144,11 @@ var kindCases = map[string]kindCase{
 	"clock-drift": {text: "web1: its clock loses up to 2.5 s per minute", guest: "web1", advisory: true,
 		noAlarm: "the guest may keep its time without an agent",
 		cause:   func(s *fixture, _ *core.Protection) { s.stats.ClockLoss = 2.5 }},
+	"slow-timers": {text: "web1: its timers run up to 22% slow", guest: "web1", advisory: true,
+		noAlarm: "most services tolerate slow timers",
+		cause: func(s *fixture, _ *core.Protection) {
+			s.stats.ClockKept, s.stats.TimerLoss, s.stats.TimerAdvice = true, 22, "use restart mode"
+		}},
 	"port-blocked": {text: "web1: the spanning tree blocks its port", guest: "web1", advisory: true,
 		noAlarm: "every new port is blocked for a while",
 		cause:   func(s *fixture, _ *core.Protection) { s.stats.BlockedPort = "the spanning tree blocks its port" }},

@@ -37,11 +37,16 @@ type GuestFacts struct {
 	Unreachable      string // why clients cannot reach it, unless the cluster state records that
 	BlockedPort      string // why a bridge port of it or of its replica does not forward
 
-	ClockLoss float64 // the most that its clock loses, in seconds per minute
+	ClockLoss   float64 // the most that its clock loses, in seconds per minute
+	TimerLoss   float64 // the most by which its timers run slow, in percent
+	TimerAdvice string
 }
 
 // minClockLoss is the smallest ClockLoss that is a problem.
 const minClockLoss = 0.5
+
+// minTimerLoss is the smallest TimerLoss that is a problem.
+const minTimerLoss = 5
 
 // OfCluster returns all problems, in an order that does not change between calls. The list is never nil.
 func OfCluster(s core.State, f Facts) []Problem {
@@ -58,7 +63,7 @@ func OfCluster(s core.State, f Facts) []Problem {
 		}
 		facts := f.Guests[name]
 		if waitsForStorage(s, p) { // The storage is the problem, and a guest agent would not help.
-			facts.ClockLoss = 0
+			facts.ClockLoss, facts.TimerLoss = 0, 0
 		}
 		list = append(list, OfGuest(p, facts, f.Now)...)
 	}
@@ -114,6 +119,11 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 	}
 	if f.ClockLoss >= minClockLoss {
 		add(ClockDrift, p.Primary, fmt.Sprintf("its clock loses up to %.1f s per minute", f.ClockLoss))
+	}
+	if f.TimerLoss >= minTimerLoss {
+		cause := fmt.Sprintf("its timers run up to %.0f%% slow", f.TimerLoss)
+		d := details{guest: p.Domain, host: p.Primary, headline: p.Domain, cause: cause}
+		list = append(list, SlowTimers.with(d).advising(f.TimerAdvice))
 	}
 
 	if sharedImagesOutdated(p) && !hasCurrentBackup(p, now) {

@@ -55,6 +55,7 @@ const (
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
 	PortBlocked  Kind = "port-blocked"  // a spanning tree blocks its bridge port, or that of its replica
 	ClockDrift   Kind = "clock-drift"   // its clock loses time, and no guest agent corrects that
+	SlowTimers   Kind = "slow-timers"   // its date is corrected, but its timers stop during checkpoints
 	StaleShare   Kind = "stale-share"   // its images on shared storage lack its writes, and so do its backups
 )
 
@@ -119,6 +120,7 @@ var kinds = map[Kind]traits{
 	Unreachable:  {severity: major, degrades: true},
 	PortBlocked:  {severity: warning, advisory: true, advice: "wait for the port, or see hamgr check on that host"},
 	ClockDrift:   {severity: warning, advisory: true, advice: "install and start qemu-guest-agent in the guest"},
+	SlowTimers:   {severity: warning, advisory: true},
 	StaleShare:   {severity: minor, advisory: true},
 }
 

@@ -25,8 +25,8 @@ func describeCheckpoints(p apiv1.ProtectionStatus) string {
 		return "disks only, reboots after a host failure"
 	}
 	if p.MaxPause > 0 && p.Mode == core.Buffer {
-		return fmt.Sprintf("checkpoints on demand (paused at most %d%% of the time, started within %s)",
-			p.MaxPause, core.LongWait*p.Epoch)
+		return fmt.Sprintf("checkpoints on demand (started within %s, pause budget %d%% while busy)",
+			core.LongWait*p.Epoch, p.MaxPause)
 	}
 	return "a checkpoint every " + p.Epoch.String()
 }
@@ -77,6 +77,9 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 	default:
 		rows = append(rows, checkpointRows(*stats)...)
 		rows = append(rows, []string{"clock", describeClock(*stats)})
+		if p.Mode != core.ModeRestart {
+			rows = append(rows, []string{"timers", describeTimers(*stats)})
+		}
 		if stats.ReplicaDisk > 0 {
 			rows = append(rows, []string{"disks", fmt.Sprintf("%d MiB on %s", stats.ReplicaDisk>>20, p.Backup)})
 		}
@@ -202,9 +205,24 @@ func describeClock(stats apiv1.Stats) string {
 		return fmt.Sprintf("corrected through the guest agent, %.0f ms behind", stats.ClockBehind)
 	case stats.ClockProblem == "":
 		return "not measured yet"
+	case stats.InvariantTSC:
+		return "not corrected after a move or a failover: " + stats.ClockProblem
 	}
 	loss := cmp.Or(stats.ClockLoss, 60*stats.Stood/100) // The average of all pauses is known sooner.
 	return fmt.Sprintf("loses up to %.1f s per minute: %s", loss, stats.ClockProblem)
+}
+
+// describeTimers says how slow the guest's timers may run. Correcting its clock does not help them.
+func describeTimers(stats apiv1.Stats) string {
+	switch {
+	case stats.InvariantTSC:
+		return "keep running during checkpoints, provided that the guest uses its invariant TSC"
+	case stats.TimerAdvice == "": // An older host reports only the average of all pauses.
+		return fmt.Sprintf("run up to %.1f%% slow", stats.Stood)
+	case stats.TimerLoss < 0.1:
+		return "no recent loss measured"
+	}
+	return fmt.Sprintf("run up to %.1f%% slow; %s", stats.TimerLoss, stats.TimerAdvice)
 }
 
 // describeOutput says what happens to the guest's outgoing packets. Either a backend holds them until the next

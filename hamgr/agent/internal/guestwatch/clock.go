@@ -56,6 +56,8 @@ type Clock struct {
 	read   func(context.Context) (virt.ClockOffset, error)
 	set    func(ctx context.Context, ahead time.Duration) error
 
+	inspect func(context.Context) (virt.Info, error)
+
 	began       time.Time
 	counted     time.Duration // the part of paused that has been added to pending
 	sessions    uint64
@@ -67,6 +69,7 @@ type Clock struct {
 	known    bool          // ahead has been measured
 	ahead    time.Duration // how far the guest's clock should be ahead of the host's
 	pending  time.Duration // total pauses since the last comparison
+	recent   time.Duration // the part of pending that checkpoints have added
 	slack    time.Duration // additional tolerance for the next comparison
 	compared time.Time
 	resumed  time.Time // when the guest resumed after a failover or a move
@@ -76,6 +79,7 @@ type Clock struct {
 	window       time.Time     // the start of the current lossWindow; zero while the clock is corrected
 	windowPaused time.Duration // counted at that time
 	loss         float64       // in seconds per minute, during the previous window
+	timers       timers
 }
 
 // NewClock returns the Clock of a guest. paused returns the total time for which replication has paused the guest, and
@@ -87,7 +91,8 @@ func NewClock(n *node.Node, guest string, log *slog.Logger, paused func() (time.
 			_, runs := runsHere(n, guest)
 			return runs
 		},
-		read: func(ctx context.Context) (virt.ClockOffset, error) { return n.Libvirt.GuestClock(ctx, guest) },
+		inspect: func(ctx context.Context) (virt.Info, error) { return n.Libvirt.Inspect(ctx, guest) },
+		read:    func(ctx context.Context) (virt.ClockOffset, error) { return n.Libvirt.GuestClock(ctx, guest) },
 		set: func(ctx context.Context, ahead time.Duration) error {
 			return n.Libvirt.SetGuestClock(ctx, guest, ahead)
 		},
@@ -114,6 +119,7 @@ func (c *Clock) Run(ctx context.Context) {
 	c.began = time.Now()
 	for wait.Sleep(ctx, clockTick) == nil {
 		if c.runs() {
+			c.readDefinition(ctx)
 			c.round(ctx)
 		}
 	}
@@ -173,8 +179,9 @@ func (c *Clock) due(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pending += paused - c.counted
+	c.recent += paused - c.counted
 	if !c.known && now.Sub(c.began) > failoverCorrectionWindow {
-		c.pending = 0
+		c.pending, c.recent = 0, 0
 	}
 	if sessions != c.sessions {
 		c.slack = startSlack
@@ -182,6 +189,7 @@ func (c *Clock) due(now time.Time) bool {
 
 	c.counted, c.sessions = paused, sessions
 	c.measureLoss(now)
+	c.timers.measure(now, paused)
 	if c.postponed { // The offset was measured immediately, before the guest could correct it itself.
 		return now.Sub(c.resumed) >= catchUpTime
 	}
@@ -195,7 +203,7 @@ func (c *Clock) due(now time.Time) bool {
 // measureLoss updates the rate at which an uncorrected clock falls behind. The caller must hold the lock.
 func (c *Clock) measureLoss(now time.Time) {
 	elapsed := now.Sub(c.window)
-	if c.problem == "" || c.keepsTime || elapsed < lossWindow {
+	if c.problem == "" || c.keepsTime || c.timers.onTSC() || elapsed < lossWindow {
 		return
 	}
 	if !c.window.IsZero() {
@@ -211,11 +219,14 @@ func (c *Clock) compare(measured virt.ClockOffset) (behind, ahead time.Duration)
 	defer c.mu.Unlock()
 
 	if !c.known {
-		c.known, c.ahead = true, measured.From+c.pending
+		c.known, c.ahead = true, measured.From+c.expectedLag()
 	}
 	behind = max(0, c.ahead-measured.To)
 	pending, maxExplained := c.pending, c.pending+c.pending/4+c.slack+clockSlack
-	c.pending, c.slack, c.compared = 0, 0, time.Now()
+	if c.recent >= minClockStep && behind <= maxExplained {
+		c.timers.stop = behind >= pending-c.recent/2
+	}
+	c.pending, c.recent, c.slack, c.compared = 0, 0, 0, time.Now()
 	c.keepsTime = (c.ahead - measured.From).Abs() < pending/20
 
 	switch {
@@ -229,12 +240,21 @@ func (c *Clock) compare(measured virt.ClockOffset) (behind, ahead time.Duration)
 	return behind, c.ahead
 }
 
+// expectedLag is how far the guest's clock is probably behind. The caller must hold the lock.
+func (c *Clock) expectedLag() time.Duration {
+	if c.timers.onTSC() || c.keepsTime {
+		return c.pending - c.recent
+	}
+	return c.pending
+}
+
 // Describe adds the state of the clock to the guest's statistics.
 func (c *Clock) Describe(x *apiv1.Stats) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x.ClockKept, x.ClockProblem, x.ClockLoss = c.known && c.problem == "", c.problem, c.loss
 	if x.ClockKept {
-		x.ClockBehind = float64(c.pending.Microseconds()) / 1000
+		x.ClockBehind = float64(c.expectedLag().Microseconds()) / 1000
 	}
+	c.describeTimers(x)
 }
