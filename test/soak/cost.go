@@ -55,7 +55,7 @@ var slowTests = map[cost][]string{
 	onEmulatedKVM: {
 		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",
 		"TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff", "TestTSCKeepsTimeWithoutAnAgent",
-		"TestTunedGuestWithKVM", "TestWindowsHardware",
+		"TestTunedGuestKeepsTime", "TestTunedGuestWithKVM", "TestWindowsHardware",
 	},
 }
 

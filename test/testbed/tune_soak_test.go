@@ -192,3 +192,21 @@ func TestTunedDebian(t *testing.T) {
 		})
 	}
 }
+
+// TestTunedGuestStartsAfterAnEdit changes the model of a tuned card, which keeps its alias and thereby its override.
+func TestTunedGuestStartsAfterAnEdit(t *testing.T) {
+	b := own(t, Options{Hosts: 2, Kind: lab.Stock, Config: slowHosts}, 2)
+	g := b.g1(128)
+	g.ModernVirtio, g.NICs = true, []image.NIC{{MAC: "52:54:00:78:09:09"}}
+	must(t, b.WriteDomain(g))
+	onHost(t, b, "h1", `virsh -q define /opt/hamgr/guest/g1.xml && hamgr tune g1 --legacy-virtio --yes &&
+virsh dumpxml g1 | sed "/78:09:09/,/<\/interface>/s/'virtio'/'e1000'/" >/tmp/g1.xml && virsh -q define /tmp/g1.xml`)
+	wantText(t, "QEMU's refusal", wantFailure(t, b, "h1", "virsh -q start g1"), "e1000.disable-")
+	wantText(t, "the check", saidOn(t, b, "h1", "hamgr check g1 || true"), "its tuning needs a repair")
+	wantText(t, "the preview", saidOn(t, b, "h1", "hamgr tune g1"), "78:09:09: no virtio 0.9")
+
+	tell(t, b, "h1", "protect", "g1")
+	tell(t, b, "h1", "start", "g1")
+	protectedNow(t, b)
+	wantLegacyDevices(t, b, "h1", "g1", 1)
+}
