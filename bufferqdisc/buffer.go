@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cilium/ebpf"
+
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
@@ -41,6 +43,8 @@ type port interface {
 	Notice() int
 	// Packets returns a counter that grows with each packet that the guest sends while the port holds. It is cheap.
 	Packets() uint64
+	// AddBypass lets the packets pass that the memory of a Bypass selects. After an error it may be called again.
+	AddBypass(shared map[string]*ebpf.Map) error
 	// Stats has all but Backend and Holding.
 	Stats() (Stats, error)
 }
@@ -62,6 +66,7 @@ type buffer struct {
 	output  *output
 	kernel  *rtnl.Handle // the ports use it
 	backend string
+	bypass  Bypass
 
 	// sending is held by every method that lets packets go or changes the state, and taken before
 	// mu. EndEpoch and Stats do not take it.
@@ -87,6 +92,7 @@ const (
 // newBuffer makes an open buffer, or changes nothing. The kernel is its own from now on.
 func newBuffer(h *rtnl.Handle, backend string, taps []string, newPort func(tap string) (port, error)) (*buffer, error) {
 	b := &buffer{kernel: h, backend: backend, epoch: 1}
+	b.bypass.buffer = b
 	for _, t := range taps {
 		p, err := newPort(t)
 		if err != nil {
@@ -235,6 +241,7 @@ func (b *buffer) teardownLocked() error {
 }
 
 func (b *buffer) Abandon() error {
+	b.bypass.setDeadline(0)
 	for _, p := range b.ports {
 		p.Stop()
 	}
@@ -315,6 +322,7 @@ func (b *buffer) breakLocked(reason error) error {
 
 func (b *buffer) finishLocked(s state) {
 	b.state = s
+	b.bypass.close()
 	b.output.epoll.Close()
 	b.kernel.Close()
 }

@@ -6,9 +6,10 @@
 //
 //	guest sends --> tap --> held --EndEpoch--> held, epoch ended --Release--> bridge --> network
 //
-// Gate is for a guest whose output is not held. It closes when this host's lease ends.
+// Gate is for a guest whose output is not held. It closes when this host's lease ends. Bypass exempts
+// selected packets from a buffer, under the same lease.
 //
-// Both are fences (invariant I2). Held packets leave by Release, Open or Teardown, and by nothing
+// All are fences (invariant I2). Held packets leave by Release, Open or Teardown, and by nothing
 // else. After an error, or when a device is lost, the tap lets nothing pass.
 //
 // When this process dies:

@@ -124,15 +124,9 @@ func newGate(h *rtnl.Handle, taps []string, until time.Time) (_ *Gate, err error
 // closes it at once. All taps follow in the same moment. ErrWallClock refuses a time without a
 // monotonic reading.
 func (g *Gate) Extend(until time.Time) error {
-	var deadline uint64
-	if !until.IsZero() {
-		if until == until.Round(0) {
-			return ErrWallClock
-		}
-		deadline = bpf.Deadline(until)
-		if mutant.Is(mutant.LeaseWithoutFencing) && time.Until(until) > 0 {
-			deadline = math.MaxUint64
-		}
+	deadline, err := leaseDeadline(until)
+	if err != nil {
+		return err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -140,6 +134,19 @@ func (g *Gate) Extend(until time.Time) error {
 		g.shared.Get().deadline.Store(deadline)
 	}
 	return g.end
+}
+
+// leaseDeadline converts the end of a lease for the kernel.
+func leaseDeadline(until time.Time) (uint64, error) {
+	switch {
+	case until.IsZero():
+		return 0, nil
+	case until == until.Round(0): //nolint:staticcheck // Unlike Equal, this notices the monotonic reading.
+		return 0, ErrWallClock
+	case mutant.Is(mutant.LeaseWithoutFencing) && time.Until(until) > 0:
+		return math.MaxUint64, nil
+	}
+	return bpf.Deadline(until), nil
 }
 
 // Stats may be called at any time.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -46,8 +47,11 @@ func (p *fakePort) Cut() error            { return p.call("Cut") }
 func (p *fakePort) Leave() error          { return p.call("Leave") }
 func (p *fakePort) Stats() (Stats, error) { return Stats{}, nil }
 func (p *fakePort) Packets() uint64       { return 0 }
-func (p *fakePort) Notice() int           { return p.notice }
-func (p *fakePort) Stop()                 { close(p.stopped) }
+
+func (p *fakePort) AddBypass(map[string]*ebpf.Map) error { return nil }
+
+func (p *fakePort) Notice() int { return p.notice }
+func (p *fakePort) Stop()       { close(p.stopped) }
 
 func (p *fakePort) Release(time.Time) error {
 	err := p.call("Release")

@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
@@ -34,7 +35,8 @@ type Port struct {
 	watch  *hook.Watch
 	notice int // a packet socket, see newNotice; -1: none
 
-	packets uint64 // see Packets
+	packets uint64        // see Packets
+	bypass  *ebpf.Program // nil without AddBypass
 }
 
 // New makes an open buffer for a tap, which holds at most so many bytes. After an error there
@@ -103,6 +105,7 @@ func (p *Port) Notice() int { return p.notice }
 
 func (p *Port) close() {
 	p.watch.Close()
+	p.bypass.Close()
 	if p.notice >= 0 {
 		unix.Close(p.notice)
 		p.notice = -1
@@ -164,7 +167,7 @@ func (p *Port) repair() error {
 	if e == nil && to != p.ifb.index {
 		e = p.tap.AttachRedirect(p.ifb.index)
 	}
-	return errors.Join(err, e)
+	return errors.Join(err, e, p.attachBypass())
 }
 
 func (p *Port) Remove() error {

@@ -56,6 +56,7 @@ type Port struct {
 	watch   *hook.Watch
 	marker  *marker
 	memory  *bpf.Memory[shared]
+	config  bpf.Config
 	program programs
 	drop    *ebpf.Program // lets nothing pass
 
@@ -102,8 +103,8 @@ func New(h hook.Kernel, tap string, limitBytes int) (_ *Port, err error) {
 	}
 	// The mark tells released packets from new ones. It is random, so that nobody else's packets
 	// pass. The guest cannot set it: a mark is beside a packet, not in it.
-	told := bpf.Config{Mark: bpf.NewMark(), Hold: uint32(p.hold.Index), Target: uint32(p.tap.Index)}
-	if err = bpf.Load(&p.program, told, p.memory.Shared()); err != nil {
+	p.config = bpf.Config{Mark: bpf.NewMark(), Hold: uint32(p.hold.Index), Target: uint32(p.tap.Index)}
+	if err = bpf.Load(&p.program, p.config, p.memory.Shared()); err != nil {
 		return nil, err
 	}
 	if p.drop, err = bpf.Always(bpf.Drop); err != nil {

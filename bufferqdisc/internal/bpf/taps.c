@@ -6,7 +6,10 @@
 #include <linux/bpf.h>
 #include <linux/if_ether.h>
 #include <linux/in.h>
+#include <linux/ip.h>
+#include <linux/ipv6.h>
 #include <linux/pkt_cls.h>
+#include <linux/udp.h>
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 
@@ -30,6 +33,14 @@ struct gate {
 	__u64 deadline, dropped, dropped_bytes;
 };
 SHARED(gate);
+
+enum { RANGES = 32 };
+struct bypass {
+	__u64 deadline;
+	__u32 bfd, vrrp;
+	__u32 ports[RANGES]; // the first port in the upper half and the last in the lower, so that one write changes both; 0 ends the list
+};
+SHARED(bypass);
 
 struct count {
 	__u64 packets, bytes;
@@ -63,9 +74,89 @@ SEC("tc") int gate_tap(struct __sk_buff *skb)
 	return DROP;
 }
 
-// relay_tap is for the guest's tap. It redirects a packet without the mark to the hold TAP and counts it, or drops it over a limit.
+enum { PROTOCOL_VRRP = 112, FRAGMENT_BITS = 0x3fff, VLAN_TAG = 4, FIRST_EPHEMERAL_PORT = 32768 };
+enum { BFD_CONTROL = 3784, BFD_ECHO = 3785, BFD_MULTIHOP = 4784, BFD_ON_LAG = 6784 };
+
+// ip_protocol returns the protocol of an IP packet, and sets the offset of its payload. It returns -1 for other frames and for IPv4
+// fragments. It does not skip IPv6 extension headers, which include those of fragments.
+static __always_inline int ip_protocol(struct __sk_buff *skb, __u32 *payload)
+{
+	__u32 at = ETH_HLEN;
+	__be16 type = 0;
+
+	for (int tags = 0; tags <= 2; tags++, at += VLAN_TAG) {
+		if (bpf_skb_load_bytes(skb, at - sizeof(type), &type, sizeof(type)))
+			return -1;
+		if (type != bpf_htons(ETH_P_8021Q) && type != bpf_htons(ETH_P_8021AD))
+			break;
+	}
+	if (type == bpf_htons(ETH_P_IP)) {
+		struct iphdr ip = {};
+
+		if (bpf_skb_load_bytes(skb, at, &ip, sizeof(ip)) || ip.version != 4 || ip.ihl < 5 || ip.frag_off & bpf_htons(FRAGMENT_BITS))
+			return -1;
+		*payload = at + ip.ihl * 4;
+		return ip.protocol;
+	}
+	if (type == bpf_htons(ETH_P_IPV6)) {
+		struct ipv6hdr ip = {};
+
+		if (bpf_skb_load_bytes(skb, at, &ip, sizeof(ip)) || ip.version != 6)
+			return -1;
+		*payload = at + sizeof(ip);
+		return ip.nexthdr;
+	}
+	return -1;
+}
+
+// is_bfd also checks the source port, to exclude a server's reply to a client that happens to use one of BFD's ports.
+static __always_inline int is_bfd(__u16 from, __u16 to)
+{
+	return (to == BFD_CONTROL || to == BFD_ECHO || to == BFD_MULTIHOP || to == BFD_ON_LAG) && (from >= FIRST_EPHEMERAL_PORT || from == to);
+}
+
+// bypasses reports whether a packet may leave without waiting for a checkpoint.
+static __always_inline int bypasses(struct __sk_buff *skb)
+{
+	struct udphdr udp = {};
+	__u32 payload = 0;
+
+	if (bpf_ktime_get_boot_ns() >= bypass.deadline)
+		return 0;
+	int protocol = ip_protocol(skb, &payload);
+	if (protocol == PROTOCOL_VRRP)
+		return bypass.vrrp;
+	if (protocol != IPPROTO_UDP || bpf_skb_load_bytes(skb, payload, &udp, sizeof(udp)))
+		return 0;
+	__u16 from = bpf_ntohs(udp.source);
+	if (bypass.bfd && is_bfd(from, bpf_ntohs(udp.dest)))
+		return 1;
+	for (int i = 0; i < RANGES; i++) {
+		__u32 range = bypass.ports[i];
+
+		if (!range)
+			break;
+		if (from >= range >> 16 && from <= (range & 0xffff))
+			return 1;
+	}
+	return 0;
+}
+
+// plug_bypass is for the guest's tap, before the redirect to the plug.
+SEC("tc") int plug_bypass(struct __sk_buff *skb)
+{
+	return bypasses(skb) ? ACCEPT : PASS;
+}
+
+// plug_notice is for the plug's packet socket. It keeps one byte of each packet that is held.
+SEC("socket") int plug_notice(struct __sk_buff *skb)
+{
+	return !bypasses(skb);
+}
+
+// relay_hold is for the guest's tap. It redirects a packet without the mark to the hold TAP and counts it, or drops it over a limit.
 // A packet with the mark passes, and loses the mark, which could mean something to the host's own rules.
-SEC("tc") int relay_tap(struct __sk_buff *skb)
+static __always_inline int relay_hold(struct __sk_buff *skb)
 {
 	__u64 bytes = skb->len;
 
@@ -81,6 +172,17 @@ SEC("tc") int relay_tap(struct __sk_buff *skb)
 	ADD(relay.in.packets, 1);
 	ADD(relay.in.bytes, bytes);
 	return bpf_redirect(config.hold, 0);
+}
+
+SEC("tc") int relay_tap(struct __sk_buff *skb)
+{
+	return relay_hold(skb);
+}
+
+// relay_bypass replaces relay_tap for a guest with unbuffered traffic.
+SEC("tc") int relay_bypass(struct __sk_buff *skb)
+{
+	return skb->mark != config.mark && bypasses(skb) ? ACCEPT : relay_hold(skb);
 }
 
 // relay_release is for the release TAP. It marks each packet and hands it to the guest's tap, as if that had received it. After the
