@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"strings"
+
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/trace"
 )
@@ -14,6 +16,7 @@ func (a *Agent) traceOrders(s core.State) {
 		o := trace.Event{
 			Kind: trace.Order, Domain: p.Domain, Generation: p.Generation,
 			Phase: string(p.Phase), Mode: string(p.Mode), Wanted: string(p.WantedMode), Primary: p.Primary, Backup: p.Backup,
+			Unbuffered: strings.Join(p.Unbuffered, ","),
 		}
 		if a.orders[name] != o {
 			a.orders[name] = o

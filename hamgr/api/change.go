@@ -68,6 +68,7 @@ func (s *Server) mayChangeMode(ctx context.Context, p core.Protection, mode core
 // options returns the options of a request, after validating them together with those that stay.
 func (s *Server) options(p core.Protection, q apiv1.ChangeRequest) (o core.Options, err error) {
 	o = core.Options{OnLoss: q.OnLoss, AntiAffinity: q.AntiAffinity, After: q.After, AfterLimit: milliseconds(q.AfterTimeoutMS), Prefer: q.Prefer}
+	o.Unbuffered = q.Unbuffered
 	if q.EpochMS != 0 || q.MaxPause != 0 {
 		o.Epoch, o.MaxPause = s.epochs(q.EpochMS, q.MaxPause)
 	}
@@ -150,6 +151,9 @@ func inWords(o core.Options) string {
 	}
 	if o.After != nil {
 		list = append(list, "after "+cmp.Or(strings.Join(*o.After, " and "), "none"))
+	}
+	if o.Unbuffered != nil {
+		list = append(list, "unbuffered "+cmp.Or(strings.Join(*o.Unbuffered, " and "), "none"))
 	}
 	if o.AfterLimit != 0 {
 		list = append(list, "after-timeout "+o.AfterLimit.String())

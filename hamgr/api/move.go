@@ -52,7 +52,8 @@ func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRe
 	p, err := s.ordered(r, c)
 	if errors.Is(err, core.ErrUnfenced) {
 		return nil, apiv1.Failure("unfenced", "omit --now, so that the primary host hands the guest over",
-			"cannot force %s off %s: output is not buffered in checkpoint mode, so both copies would be on the network",
+			"cannot force %s off %s: output is not buffered in checkpoint mode or with --unbuffered, "+
+				"so both copies would be on the network",
 			p.Domain, p.Primary)
 	}
 	return p, err

@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/unbuffered"
 )
 
 // This file turns the options of a request into a protection policy, and validates them. It asks no host.
@@ -27,7 +28,7 @@ const (
 func (s *Server) policyOf(q apiv1.ProtectRequest, st core.State) (core.Protection, error) {
 	p := core.Protection{Order: core.Order{
 		Domain: q.Domain, Pinned: q.Backup, Mode: cmp.Or(q.Mode, core.Buffer), OnLoss: q.OnLoss,
-		CopyShared: q.CopyShared, AntiAffinity: q.AntiAffinity,
+		CopyShared: q.CopyShared, AntiAffinity: q.AntiAffinity, Unbuffered: append([]string(nil), q.Unbuffered...),
 		After: q.After, AfterLimit: milliseconds(q.AfterTimeoutMS), Prefer: q.Prefer,
 	}}
 	p.Input = q.Input == nil || *q.Input
@@ -95,6 +96,12 @@ func checkOptions(p core.Protection) error {
 		return apiv1.Failure(apiv1.CodeBadRequest, "use a short name such as web",
 			"invalid anti-affinity group %.80q: use at most %d letters, digits and punctuation marks", p.AntiAffinity,
 			maxGroup)
+	case p.Function && len(p.Unbuffered) > 0:
+		return apiv1.Failure(apiv1.CodeBadRequest, "omit --unbuffered",
+			"%s is a network function, which replicates its own state", p.Domain)
+	}
+	if _, err := unbuffered.Parse(p.Unbuffered); err != nil {
+		return apiv1.Failure(apiv1.CodeBadRequest, "an example is udp:10000-20000,bfd", "invalid unbuffered traffic: %v", err)
 	}
 	return checkAfterLimit(p.AfterLimit)
 }

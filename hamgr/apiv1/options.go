@@ -81,6 +81,12 @@ var options = []Option{
 			c.AfterTimeoutMS = cmp.Or(q.AfterTimeoutMS, int(core.DefaultAfterLimit.Milliseconds()))
 		},
 	},
+	{
+		Key:       "unbuffered",
+		requested: func(q ProtectRequest) bool { return len(q.Unbuffered) > 0 },
+		inForce:   func(p core.Protection) bool { return len(p.Unbuffered) > 0 },
+		change:    func(c *ChangeRequest, q ProtectRequest) { c.Unbuffered = new(append([]string{}, q.Unbuffered...)) },
+	},
 	{Key: "epoch", requested: func(q ProtectRequest) bool { return q.EpochMS != 0 }, change: changePacing},
 	{Key: "max_pause", requested: func(q ProtectRequest) bool { return q.MaxPause != 0 }, change: changePacing},
 

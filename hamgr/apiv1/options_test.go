@@ -24,6 +24,8 @@ func TestChangeRequestsOfOptions(t *testing.T) {
 			`{"anti_affinity":"web"}`, `{"anti_affinity":""}`},
 		"after": {ProtectRequest{After: []string{"db1"}}, core.Order{Mode: core.Buffer, After: []string{"db1"}},
 			`{"after":["db1"]}`, `{"after":[]}`},
+		"unbuffered": {ProtectRequest{Unbuffered: []string{"bfd"}}, core.Order{Mode: core.Buffer, Unbuffered: []string{"bfd"}},
+			`{"unbuffered":["bfd"]}`, `{"unbuffered":[]}`},
 		"probe": {ProtectRequest{Probe: probe}, core.Order{Mode: core.Buffer, Probe: core.Probe{URL: "agent"}},
 			`{"probe":{"url":"agent"}}`, `{"probe":{"url":""}}`},
 		"after-timeout": {request: ProtectRequest{AfterTimeoutMS: 2000},

@@ -29,6 +29,10 @@ type ProtectRequest struct {
 	// Prefer is the preferred host. The default is the host where the guest was protected, or was last moved to.
 	Prefer string `json:"prefer,omitempty"`
 
+	// Unbuffered lists the traffic that leaves without waiting for a checkpoint: udp:PORT or udp:FIRST-LAST for the
+	// guest's own ports, bfd and vrrp.
+	Unbuffered []string `json:"unbuffered,omitempty"`
+
 	LoseNewer bool `json:"lose_newer_writes,omitempty"` // accept a guest that runs from outdated disks
 }
 
@@ -88,4 +92,6 @@ type ChangeRequest struct {
 	After          *[]string `json:"after,omitempty"` // an empty list removes the dependencies
 	AfterTimeoutMS int       `json:"after_timeout_ms,omitempty"`
 	Prefer         *string   `json:"prefer,omitempty"` // an empty string removes the preference
+
+	Unbuffered *[]string `json:"unbuffered,omitempty"` // an empty list buffers all traffic again
 }

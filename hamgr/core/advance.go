@@ -61,7 +61,7 @@ var owned = []struct {
 	clear func(p *Protection)
 }{
 	{[]Phase{Solo, Syncing, Off, Recovering}, func(p *Protection) { p.Keeper, p.MovedFrom = "", "" }},
-	{[]Phase{Syncing, Protected}, func(p *Protection) { p.Backup, p.BackupRunID = "", "" }},
+	{[]Phase{Syncing, Protected}, func(p *Protection) { p.Backup, p.BackupRunID, p.Bypass = "", "", Bypass{} }},
 	{[]Phase{Solo, Syncing, Protected}, func(p *Protection) { p.Destination, p.ReadyIn = "", "" }},
 	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded, p.Seed = false, "", SeedState{} }},
 	{[]Phase{Recovering}, func(p *Protection) { p.ColdStart, p.Starting = false, false }},
@@ -154,8 +154,10 @@ func goSolo(s State, p *Protection, c Command) (Event, error) {
 func failOver(s State, p *Protection, c Command) (Event, error) {
 	was := s.Protections[p.Domain]
 	switch {
-	case !was.buffersOutput() && !c.CannotEmit:
+	case !was.modeBuffers() && !c.CannotEmit:
 		return Event{}, fmt.Errorf("%w: %q is in %s mode, so a failover must wait for the primary's lease to expire", ErrUnfenced, p.Domain, Checkpoint)
+	case !was.buffersOutput() && !c.CannotEmit:
+		return Event{}, fmt.Errorf("%w: %q has unbuffered traffic, so a failover must wait for the primary's lease to expire", ErrUnfenced, p.Domain)
 	case c.Planned && !was.Moving:
 		return Event{}, fmt.Errorf("%w: the move of %q was cancelled", ErrStaleGeneration, p.Domain)
 	case s.replicaGone(*p):

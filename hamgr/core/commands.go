@@ -53,6 +53,10 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		SetMode:      {apply: ofGuest(changeMode)},
 		Change:       {apply: ofGuest(changeOptions)},
 
+		// Unbuffered traffic.
+		BypassRevoked: {apply: ofGuest(revokeBypass), urgency: 1, since: 11},
+		BypassClosed:  {apply: ofGuest(bypassClosed), since: 11},
+
 		// Stops and reboots.
 		StopRequested:   {apply: ofGuest(requestPower), since: 6},
 		RebootRequested: {apply: ofGuest(requestPower), since: 6},

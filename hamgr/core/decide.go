@@ -186,10 +186,6 @@ func (d *decider) failOver(p Protection) decision {
 	return propose(p, Command{Kind: FailOver, Cause: d.host(p.Primary).cause, CannotEmit: leaseExpired, HostDown: d.view.HostSilence(p.Primary) > 0})
 }
 
-// buffersOutput reports whether the primary can send nothing without a commit (invariant I2). That is not so in mode checkpoint, nor
-// while the mode changes.
-func (p Protection) buffersOutput() bool { return p.Mode.Holds() && p.WantedMode == "" }
-
 // withoutReplica is for a guest without a replica whose primary is dead.
 func (d *decider) withoutReplica(p Protection) decision {
 	cause, silence := d.host(p.Primary).cause, d.view.HostSilence(p.Primary)

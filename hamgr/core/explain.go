@@ -149,6 +149,8 @@ func doing(c Command, p Protection) string {
 	switch c.Kind {
 	case FailOver:
 		return fmt.Sprintf("fail over from %s to %s: %s", p.Primary, p.Backup, c.Cause)
+	case BypassRevoked:
+		return "buffer all of its traffic, so that it can fail over: " + c.Cause
 	case GiveBack:
 		return fmt.Sprintf("resume its copy on %s: %s", p.Former, c.Cause)
 	case GoSolo:

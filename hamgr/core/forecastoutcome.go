@@ -41,7 +41,7 @@ func (f forecast) forGuest(domain string) Death {
 // outcomeWithoutDecisions returns a clause for what happens to a guest if node fails and the cluster cannot decide.
 // That depends on whether the guest's output needs commits from the backup host, a lease, or neither.
 func outcomeWithoutDecisions(p Protection, node string) string {
-	buffered := p.Phase == Protected && p.buffersOutput()
+	buffered := p.Phase == Protected && p.modeBuffers()
 	gated := p.OnLoss == OnLossRestart || p.Mode == Checkpoint && p.Phase != Solo
 	leased := gated && !buffered && !p.Function
 	switch {
@@ -82,6 +82,9 @@ func describeOutcome(before, after Protection, node string) string {
 			"rolled back%s", after.Primary, reprotection)
 	case after.Primary != before.Primary && before.Mode == ModeRestart:
 		return fmt.Sprintf("reboots on %s from its disks, with all acknowledged writes%s", after.Primary, reprotection)
+	case after.Primary != before.Primary && before.MayBypass():
+		return fmt.Sprintf("continues on %s with no data loss, but may repeat its last unbuffered packets%s",
+			after.Primary, reprotection)
 	case after.Primary != before.Primary:
 		return fmt.Sprintf("continues on %s with no data loss%s", after.Primary, reprotection)
 	case node == before.Primary:

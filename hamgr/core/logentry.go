@@ -56,6 +56,9 @@ type Command struct {
 	// BootSpare, it is set if the replica is on the previous primary.
 	Spare *Spare `json:"spare,omitempty"`
 
+	// Closes, for BypassClosed, is the Bypass.Closing that the primary confirms.
+	Closes uint64 `json:"closes,omitempty"`
+
 	// RestorePlan is for RestoreState, whose Generation is the State.GenerationFloor that the plan was made for.
 	RestorePlan *RestorePlan `json:"restore_plan,omitempty"`
 	// CannotEmit, for FailOver, Restart and MarkLost, means that the primary cannot send even unbuffered output,

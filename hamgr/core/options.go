@@ -21,6 +21,8 @@ type Options struct {
 	After      *[]string     `json:"after,omitempty"` // empty: none any more
 	AfterLimit time.Duration `json:"after_limit_ns,omitempty"`
 	Prefer     *string       `json:"prefer,omitempty"` // empty: none any more
+
+	Unbuffered *[]string `json:"unbuffered,omitempty"` // an empty list buffers all traffic again
 }
 
 // With is the protection with other options.
@@ -30,6 +32,9 @@ func (p Protection) With(o Options) Protection {
 	}
 	if o.After != nil {
 		p.After = append([]string(nil), *o.After...)
+	}
+	if o.Unbuffered != nil {
+		p.Unbuffered = append([]string(nil), *o.Unbuffered...)
 	}
 	p.AfterLimit = cmp.Or(o.AfterLimit, p.AfterLimit)
 	p.OnLoss = cmp.Or(o.OnLoss, p.OnLoss)
@@ -59,6 +64,9 @@ func changeOptions(s *State, p *Protection, c Command) (Event, bool, error) {
 	}
 	restarted := p.OnLoss == OnLossRestart
 	*p = p.With(*c.Options)
+	if c.Options.Unbuffered != nil {
+		p.changeBypass(*s)
+	}
 	err := cmp.Or(checkOptions(*p), checkStartOrder(*s, *p))
 	if err == nil && restarted != (p.OnLoss == OnLossRestart) {
 		err = changeOnLoss(s, p, c.Definition)

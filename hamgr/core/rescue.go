@@ -129,7 +129,7 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 	stalls := d.state.migrationWouldStall(p)
 	switch {
 	case d.failoverIsDue(p, fault):
-		return propose(p, Command{Kind: FailOver, Cause: cause, Trigger: fault.Trigger()})
+		return withoutBypass(p, Command{Kind: FailOver, Cause: cause, Trigger: fault.Trigger()})
 	case p.Moving:
 		return wait("%s is handing it over to %s, because %s", p.Primary, p.Backup, cause)
 	case within(refusalBackoff, p.MoveFailedAt, d.view.Now):
@@ -165,7 +165,7 @@ func (d *decider) whyNoLiveMove(p Protection, fault PartRecord) string {
 func (d *decider) failoverIsDue(p Protection, fault PartRecord) bool {
 	justFailed := within(refusalBackoff, p.MoveFailedAt, d.view.Now) && !p.MoveFailedAt.Before(fault.Since)
 	switch {
-	case !p.buffersOutput(): // The primary keeps its lease, so only buffered output fences it (invariant I2).
+	case !p.modeBuffers(): // The primary keeps its lease, so only buffered output fences it (invariant I2).
 		return false
 	case p.Mode == ModeRestart: // Without its disks, it can neither complete a migration nor shut down.
 		cannotMove := fault.harm() == withoutDisk || justFailed && p.NeedsReboot == ""

@@ -147,6 +147,8 @@ type Remarks struct {
 	HandedOver  bool      `json:"handed_over,omitempty"` // that provisional failover is a planned move
 	Unflushed   Unflushed `json:"unflushed,omitzero"`    // the replica from which it has run before that was durable
 
+	Bypass Bypass `json:"bypass,omitzero"` // how its unbuffered traffic is being withdrawn
+
 	Seed     SeedState `json:"seed,omitzero"`       // the copy of its disks for its next replica
 	FromSeed bool      `json:"from_seed,omitempty"` // its replica was made from a seed, and has not been verified since
 

@@ -57,6 +57,8 @@ type Event struct {
 	Wanted  string `json:"wanted_mode,omitempty"` // requested, but not yet in effect
 	Primary string `json:"primary,omitempty"`
 	Backup  string `json:"backup,omitempty"`
+
+	Unbuffered string `json:"unbuffered,omitempty"` // the exempt traffic, separated by commas
 }
 
 // maxLine is far larger than any event.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/hamgr/hamgr/internal/unbuffered"
 )
 
 // The limits of one guest's entry. Package yamlfile has those of the whole file.
@@ -61,6 +63,9 @@ func (o Options) check() error {
 		if d < 0 || d%time.Millisecond != 0 {
 			return fmt.Errorf("%v is not a positive duration in whole milliseconds", d)
 		}
+	}
+	if _, err := unbuffered.Parse(o.Unbuffered); err != nil {
+		return fmt.Errorf("unbuffered: %w", err)
 	}
 	tunesProbe := o.ProbeInterval+o.ProbeTimeout != 0 || o.ProbeFailures != 0
 	tunesRestart := o.RestartAfter != 0 || o.MaxRestarts != 0

@@ -26,6 +26,7 @@ type File struct {
 // Options correspond to the flags of hamgr protect. An omitted option has its default value.
 type Options struct {
 	Mode          core.Mode       `yaml:"mode,omitempty"`
+	Unbuffered    Names           `yaml:"unbuffered,omitempty,flow"`
 	Backup        string          `yaml:"backup,omitempty"`
 	Prefer        string          `yaml:"prefer,omitempty"`
 	AntiAffinity  string          `yaml:"anti_affinity,omitempty"`
@@ -45,7 +46,7 @@ type Options struct {
 	MaxRestarts   int             `yaml:"max_restarts,omitempty"`
 }
 
-// Names is a list of guests. In the file, a single name may stand in place of a list.
+// Names is a list of guests or of kinds of traffic. In the file, a single name may stand in place of a list.
 type Names []string
 
 // UnmarshalYAML implements yaml.Unmarshaler.

@@ -22,6 +22,8 @@ var files = []struct{ text, want string }{
 	{"guests: {db1: {prefer: h9}}", `there is no host "h9"`},
 	{"guests:\n  db1:\n    anti-affinity: db\n", "line 3: there is no key anti-affinity; do you mean anti_affinity?"},
 	{"guests:\n  db1: {mode: fast}\n", `line 2: "db1": mode: unknown value "fast"`},
+	{"guests: {db1: {unbuffered: [udp:5004, bfd]}}", `change db1 {"unbuffered":["udp:5004","bfd"]}`},
+	{"guests: {db1: {unbuffered: tcp:179}}", "TCP is always buffered"},
 	{"guests: {db1: {on_failure: restart}}", "no probe"},
 	{"guests:\n  db1:\n  db1:\n", "already defined"},
 	{`guests: {db1: {max_pause: "20"}}`, `change db1 {"max_pause_percent":20}`},

@@ -23,7 +23,7 @@ func FromStatus(s apiv1.Status) File {
 func optionsOf(p core.Protection) Options {
 	o := Options{
 		Mode: cmp.Or(p.WantedMode, p.Mode), Backup: p.Pinned, Prefer: p.Prefer, AntiAffinity: p.AntiAffinity,
-		After: p.After, AfterTimeout: p.AfterLimit, OnLoss: p.OnLoss,
+		After: p.After, AfterTimeout: p.AfterLimit, OnLoss: p.OnLoss, Unbuffered: p.Unbuffered,
 		Epoch: p.Epoch, MaxPause: p.MaxPause, Input: &p.Input, CopyShared: p.CopyShared,
 		Probe: p.Probe.URL, ProbeInterval: p.Probe.Interval, ProbeTimeout: p.Probe.Timeout,
 		ProbeFailures: p.Probe.Failures, RestartAfter: p.Probe.RestartAfter, MaxRestarts: p.Probe.Restarts,

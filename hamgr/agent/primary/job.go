@@ -134,7 +134,7 @@ func (j *Job) booted() {
 // Start gives the job its goroutine. It ends with ctx.
 func (j *Job) Start(ctx context.Context) {
 	unlink := context.AfterFunc(ctx, j.reporter.endJob)
-	output := &protocol.Output{Network: j.network, Cluster: j}
+	output := &protocol.Output{Network: j.network, Bypass: j.network, Cluster: j}
 	p := protocol.Primary{
 		Node: j.node.Name, Adopt: j.adopt, Cluster: j, Machine: j.machine, Stream: j.sessions,
 		Output: output, Restored: j.restored, Parts: []protocol.Part{output, j.sessions},
@@ -146,6 +146,7 @@ func (j *Job) Start(ctx context.Context) {
 		for _, run := range []func(context.Context){
 			j.freezer.Run, j.verifier.Run, j.connections.Run, j.prober.Run, j.clock.Run, j.reach.Run, j.power.Run,
 			j.ports.Run, j.approveMoves, j.noteDiskErrors,
+			func(ctx context.Context) { j.network.confirmClosedBypass(ctx, j.Tell) },
 		} {
 			observers.Go(func() { run(j.lifetime) })
 		}

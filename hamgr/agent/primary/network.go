@@ -32,6 +32,8 @@ type network struct {
 	held  bool
 	ended bufferqdisc.Epoch // of the buffer, for the checkpoint under way
 
+	exempt []string // the traffic that bypasses the buffer
+
 	extending sync.Mutex // held while the gate is given a new end
 
 	mu     sync.Mutex         // guards changes of what follows
@@ -111,6 +113,7 @@ func (n *network) Buffer() error {
 	b, err := bufferqdisc.Setup(bufferqdisc.Config{Taps: taps, Name: n.domain})
 	if err == nil {
 		n.set(b, n.gate)
+		n.exempt = nil
 	}
 	return err
 }
@@ -148,11 +151,12 @@ func (n *network) silence(generation uint64) {
 	n.extend(time.Time{})
 }
 
-// extend reports whether there is a gate.
+// extend reports whether there is a gate or a bypass.
 func (n *network) extend(until time.Time) (gated bool) {
+	bypassed := n.extendBypass(until)
 	_, gate := n.both()
 	if gate == nil {
-		return false
+		return bypassed
 	}
 	if err := gate.Extend(until); err != nil && !errors.Is(err, bufferqdisc.ErrCut) && !errors.Is(err, bufferqdisc.ErrClosed) {
 		n.log.Error("could not renew the lease; the guest's output will be blocked", "err", err)

@@ -2,6 +2,7 @@ package primary
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -67,11 +68,17 @@ func (r *orders) setOrder(known core.State, o *core.Protection) {
 		return
 	}
 	r.pending = nil
-	if o != nil && o.Moving && o.Primary == r.node.Name && o.Mode != core.ModeRestart {
+	if o != nil && o.Moving && o.Primary == r.node.Name && o.Mode != core.ModeRestart && !r.hasApproved(*o) {
 		r.pending, o = o, new(*o)
 		o.Moving = false
 	}
 	r.publish(o)
+}
+
+// hasApproved reports whether the order already contains this request to move. Hiding it again would reopen unbuffered
+// output while a handover may be under way. The caller holds orderMu.
+func (r *orders) hasApproved(request core.Protection) bool {
+	return r.order != nil && sameTask(*r.order, request)
 }
 
 // publish replaces the order. The caller holds orderMu.
@@ -104,9 +111,12 @@ func sameOrder(a, b *core.Protection) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	sameTask := a.Generation == b.Generation && a.Phase == b.Phase && a.Moving == b.Moving &&
-		a.MoveFailedAt.Equal(b.MoveFailedAt)
 	sameMode := a.Mode == b.Mode && a.WantedMode == b.WantedMode
 	sameOptions := a.Epoch == b.Epoch && a.MaxPause == b.MaxPause && a.OnLoss == b.OnLoss && a.Probe == b.Probe
-	return sameTask && sameMode && sameOptions && a.Provisional == b.Provisional
+	sameBypass := slices.Equal(a.Unbuffered, b.Unbuffered) && a.Bypass == b.Bypass
+	return sameTask(*a, *b) && sameMode && sameOptions && sameBypass && a.Provisional == b.Provisional
+}
+
+func sameTask(a, b core.Protection) bool {
+	return a.Generation == b.Generation && a.Phase == b.Phase && a.Moving == b.Moving && a.MoveFailedAt.Equal(b.MoveFailedAt)
 }

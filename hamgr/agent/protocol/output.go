@@ -38,6 +38,7 @@ type Output struct {
 	NoPart // at the end of a session, output stays buffered until the cluster has decided
 	Network
 	Cluster Cluster
+	Bypass  Bypass    // if it is nil, all traffic is buffered
 	told    core.Mode // the mode of which the cluster was told last
 }
 
@@ -47,10 +48,13 @@ func (o *Output) Ready(order core.Protection) (err error) {
 	if Leased(order) {
 		err = o.Gate()
 	}
-	if err == nil && order.Mode.Holds() {
-		err = o.Buffer()
+	if err != nil || !order.Mode.Holds() {
+		return err
 	}
-	return err
+	if err := o.Buffer(); err != nil {
+		return err
+	}
+	return o.exempt(order)
 }
 
 // Stopped ends the epoch of the buffered output. Buffering begins with the first checkpoint, and begins or ends with a change of mode.
@@ -66,10 +70,13 @@ func (o *Output) Stopped(e *Epoch) (err error) {
 			err = o.Open()
 		}
 	}
-	if err == nil && o.Held() {
-		err = o.EndEpoch(e)
+	if err != nil || !o.Held() {
+		return err
 	}
-	return err
+	if err := o.exempt(e.Order); err != nil {
+		return err
+	}
+	return o.EndEpoch(e)
 }
 
 // Committed releases the epoch, and follows the operator's wish for another mode.

@@ -44,6 +44,7 @@ guest's copies have diverged or its replica may be the only usable copy.
 			if err := a.checkPlan(cmd.Context(), out.Steps); err != nil {
 				return err
 			}
+			warnOfUnbufferedSteps(a.ErrOut, out.Steps)
 			status := 0
 			if len(out.Steps) > 0 && !out.DryRun {
 				if err := command.Confirm(cmd, "This changes the protection of %d guests.", len(out.Steps)); err != nil {

@@ -49,6 +49,7 @@ func (a *app) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 	if err != nil {
 		return err
 	}
+	warnOfUnbuffered(a.ErrOut, q.Domain, q.Unbuffered)
 	return a.Printf(p, "%s: options updated\n", p.Domain)
 }
 

@@ -54,6 +54,7 @@ var optionCases = map[string]optionCase{
 	"prefer":         {"", "h2", "--prefer=", `"prefer":"h2"`},
 	"anti_affinity":  {"", "web", "--anti-affinity=", `"anti_affinity":"web"`},
 	"after":          {"", "db1", "--after=", `"after":["db1"]`},
+	"unbuffered":     {"", "udp:10000-20000", "--unbuffered=", `"unbuffered":["udp:10000-20000"]`},
 	"after_timeout":  {"", "7s", "--after-timeout=5m", `"after_limit_ns":7000000000`},
 	"epoch":          {"", "40ms", "--max-pause=50", `"epoch_ns":40000000`},
 	"max_pause":      {"", "20", "--max-pause=50", `"max_pause_percent":20`},

@@ -38,6 +38,7 @@ changed. Options that you omit keep their values, and the replica is kept unless
   hamgr protect web1 --backup h2 --epoch 10ms
   hamgr protect web2 --anti-affinity web
   hamgr protect web1 --after db1 --prefer h1
+  hamgr protect pbx --unbuffered udp:10000-20000
   hamgr protect web1 --probe http://10.0.0.5/ready
   hamgr protect web1 --probe agent --on-failure restart
   hamgr protect web1 --wait=false
@@ -86,6 +87,9 @@ changed. Options that you omit keep their values, and the replica is kept unless
 		"a checkpoint still starts within 100ms of outgoing packets (default 50)")
 	f.StringVar(&mode, "mode", string(core.Buffer), "protection mode: buffer (no data loss), checkpoint (lower "+
 		"latency, but a failover can roll back recent work) or restart (disks only, reboots after a failure)")
+	f.StringSliceVar(&q.Unbuffered, "unbuffered", nil, "real-time traffic to send without waiting for a checkpoint: "+
+		"udp:PORT or udp:FIRST-LAST (the guest's own ports), bfd, vrrp, or '' for none; a failover can repeat it, "+
+		"which is unsafe for encrypted protocols")
 	f.StringVar(&input, "input", "on",
 		"copy incoming packets to the backup host for replay after a failover: on or off")
 	f.StringVar(&loss, "on-loss", string(core.OnLossStop), "what to do if all copies of the guest's memory are lost: "+
@@ -112,8 +116,9 @@ changed. Options that you omit keep their values, and the replica is kept unless
 	_ = c.RegisterFlagCompletionFunc("anti-affinity", a.CompleteGroups)
 	command.CompleteFlag(c, "mode", modes...)
 	command.CompleteFlag(c, "on-loss", string(core.OnLossStop), string(core.OnLossRestart))
+	command.CompleteFlag(c, "unbuffered", "udp:10000-20000", "bfd", "vrrp")
 	command.CompleteFlag(c, "input", "on", "off")
-	command.GroupFlags(c, "Replication", "mode", "max-pause", "epoch", "input", "copy-shared")
+	command.GroupFlags(c, "Replication", "mode", "unbuffered", "max-pause", "epoch", "input", "copy-shared")
 	command.GroupFlags(c, "Placement", "backup", "prefer", "anti-affinity")
 	command.GroupFlags(c, "Booting", "on-loss", "after", "after-timeout")
 	command.GroupFlags(c, "Health probe",

@@ -35,6 +35,7 @@ func (a *app) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 	if p.WasOff && q.Resets(p, givenOptions(cmd, q)) {
 		return a.changeOptions(cmd, q, o, core.ErrAlreadyProtected)
 	}
+	warnOfUnbuffered(a.ErrOut, q.Domain, q.Unbuffered)
 	syncExpected := p.Phase == core.Syncing || (!p.WasOff && p.Phase != core.Off)
 	if o.wait && syncExpected {
 		p.Pinned = cmp.Or(p.Pinned, q.Backup)

@@ -45,6 +45,7 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 			[]string{"memory", fmt.Sprintf("%d MiB", p.Memory>>20)})
 	}
 	for _, row := range [][]string{
+		{"unbuffered", describeUnbuffered(p, s)},
 		{"pinned backup", p.Pinned},
 		{"probe", describeProbe(p)},
 		{"anti-affinity", describeAntiAffinity(p)},
