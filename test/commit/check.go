@@ -151,6 +151,9 @@ func (c *checker) host(name string) {
 	c.order(m)
 	for _, s := range m.emitted {
 		c.emission(o, s)
+		if s.bypassed() && !s.Time.Before(c.From) {
+			c.report.Bypassed++
+		}
 	}
 	c.report.add(m, o)
 }

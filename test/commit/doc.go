@@ -11,7 +11,7 @@
 // the primary. The frame reaches the network at N, the host's port at the switch. Where
 // output is to be held, N must not be before C of its epoch, or of a later one, or the
 // cluster's leave to run without a backup. No word of the buffer's enters into this,
-// and nothing depends on what kind of frame it is.
+// and nothing depends on what kind of frame it is, unless the owner has exempted it (unbuffered.go).
 //
 // Output is to be held from the time the primary says that it holds, or a node learns
 // that the protection is in force, whichever is first; until the cluster has said

@@ -37,6 +37,9 @@ func (c *checker) ledger() {
 			s.asked(w.line)
 			continue
 		}
+		if w.udp && c.timeline.hosts[w.host].exempts(c.Port, w.at) {
+			continue // A failover may take it back.
+		}
 		if err := s.told(w.line); err != nil {
 			c.contradiction(w.host, w, err)
 		}

@@ -13,6 +13,9 @@ type sighting struct {
 	seen    time.Time // on the network; zero: never
 	alike   bool      // there are others like it
 	accused bool      // of having left early
+
+	exempt    bool      // from buffering
+	committed time.Time // when an exempt frame could have left otherwise
 }
 
 // matched is what became of one host's frames.
@@ -39,7 +42,7 @@ func match(o *output, inside, outside []packet, clocks time.Duration, announced 
 	m := matched{clocks: clocks, announced: announced}
 	alike := map[string][]*sighting{}
 	for _, p := range inside {
-		s := &sighting{packet: p, right: o.right(p.Time)}
+		s := o.sight(p)
 		m.emitted = append(m.emitted, s)
 		s.alike = len(alike[p.key]) > 0
 		for _, other := range alike[p.key] {

@@ -43,6 +43,7 @@ type Report struct {
 	Emitted          int            `json:"frames_emitted"`     // by the guest
 	Seen             int            `json:"frames_seen"`        // of these, on the network
 	Held             int            `json:"frames_held"`        // of these, while output was to be held
+	Bypassed         int            `json:"frames_bypassed"`    // exempt frames that left before their commit
 	Protocols        map[string]int `json:"protocols_held"`     // Held, by protocol
 	Announcements    int            `json:"announcements"`      // by hamgr, of a restored guest
 	Restores         int            `json:"restores"`           // failovers

@@ -35,7 +35,7 @@ func (c *checker) restored(e trace.Event, host string, i int) {
 	for _, s := range c.matched[host].emitted {
 		switch {
 		case s.seen.IsZero() || s.accused || s.instance != b.instance || !s.Time.After(b.at):
-		case c.timeline.holds(e.Generation):
+		case c.timeline.holds(e.Generation) && !s.exempt:
 			c.report.violation(NotRestored, host, e.Time, "%s; emitted %v after the end of epoch %d of generation %d, from which %s was restored on %s",
 				&s.packet, s.Time.Sub(b.at), b.epoch, b.generation, c.Domain, e.Node)
 		default:

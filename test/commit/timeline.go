@@ -41,6 +41,7 @@ type boundary struct {
 type output struct {
 	stretches  []stretch
 	boundaries []boundary
+	exemptions []exemption
 }
 
 // timeline is the story of one guest, out of all nodes' traces.
@@ -135,6 +136,7 @@ func (t *timeline) tell(host string) *output {
 		}
 	}
 	o.explain()
+	o.followExemptions(host, t.events)
 	return o
 }
 

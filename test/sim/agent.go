@@ -205,19 +205,26 @@ func (a *agent) extendLeases() {
 	a.gated = false
 	until := a.p.host.moment(a.p.leaseEnd())
 	for i, j := range a.jobs {
-		if j == nil || !j.output.gate {
+		if j == nil {
+			continue
+		}
+		if j.extendBypass(); !j.output.gate {
 			continue
 		}
 		a.gates()
 		c := a.p.copies[i]
 		switch {
 		case c == nil || !c.tap.gate:
-		case protocol.MayExtend(a.p.name, j.order) && protocol.MayKeep(*j.order, j.started) && j.silenced != j.order.Generation:
+		case j.hasLease():
 			c.setGate(until)
 		default:
 			c.setGate(0)
 		}
 	}
+}
+
+func (j *job) hasLease() bool {
+	return protocol.MayExtend(j.a.p.name, j.order) && protocol.MayKeep(*j.order, j.started) && j.silenced != j.order.Generation
 }
 
 // setGate is the gate's Extend; the time of a lease that never was is long past.

@@ -31,6 +31,9 @@ func Draw(seed uint64) Schedule {
 	if seed%rackEvery == 1 {
 		return drawRack(seed)
 	}
+	if seed%unbufferedEvery == 4 {
+		return drawUnbuffered(seed)
+	}
 	r := rand.New(rand.NewPCG(seed, 0x68616d6772))
 	s := Schedule{Seed: seed}
 	shape := [][2]int{{3, 3}, {3, 3}, {3, 3}, {4, 3}, {4, 3}, {5, 5}, {5, 3}}[r.IntN(7)]

@@ -44,6 +44,7 @@ var faults = []struct {
 	{AskBegin, 5, 0, "operator at HOST: protect GUEST"},
 	{AskManager, 5, 0, "operator: HOST is to be a manager"},
 	{AskDismiss, 5, 0, "operator: HOST is to be no manager"},
+	{AskUnbuffered, 0, 0, "operator at HOST: unbuffered traffic of GUEST on or off"},
 	{AskLoss, 0, 0, "operator at HOST: another policy for a loss of GUEST"},
 	{Firewall, 0, 2 * time.Second, "the firewall of HOST passes only established flows"},
 	{LinksDown, 0, 900 * time.Millisecond, "HOST loses both networks"},
@@ -345,6 +346,9 @@ func (w *World) asks(f Fault, h *host) bool {
 		case now.Mode != core.Buffer:
 			c.Mode = core.Buffer
 		}
+	case AskUnbuffered:
+		p.toggleUnbuffered(*now)
+		return true
 	case AskLoss:
 		c.Kind, c.Options, c.Definition = core.Change, &core.Options{OnLoss: core.OnLossRestart}, "<domain/>"
 		if now.OnLoss == core.OnLossRestart {

@@ -70,6 +70,8 @@ type tap struct {
 	epoch uint64
 	held  []packet
 
+	bypass bypass
+
 	gate  bool
 	until time.Duration // the gate is open until then
 	stays bool          // mutant LeaseUnfenced: the gate waits for its process to close it
@@ -129,6 +131,8 @@ func (h *host) guestActs(id uint32) {
 func (c *copy) emit(p packet) {
 	switch t := &c.tap; {
 	case t.cut, !c.gateOpen(): // it is dropped
+	case c.host.w.mutant == bypassForAll && c.bypassOpen():
+		c.leaves(p)
 	case t.hold:
 		t.held = append(t.held, p)
 		c.wakeHamgr()
@@ -149,7 +153,8 @@ func (c *copy) gateOpen() bool {
 
 // emits says that what the guest sends now would be seen.
 func (c *copy) emits() bool {
-	return c.running && !c.paused && c.hung == 0 && !c.tap.hold && !c.tap.cut && c.gateOpen()
+	passes := !c.tap.hold && !c.tap.cut || c.bypassOpen() // The bypass outlives a process that is killed.
+	return c.running && !c.paused && c.hung == 0 && passes && c.gateOpen()
 }
 
 // leaves is a packet on its way to the network.
@@ -193,7 +198,7 @@ func (c *copy) open() {
 
 func (c *copy) abandon() {
 	c.tap.cut, c.tap.hold, c.tap.held = true, false, nil
-	c.tap.until, c.tap.stays = 0, false
+	c.tap.until, c.tap.stays, c.tap.bypass = 0, false, bypass{}
 }
 
 func (c *copy) clear() { c.tap = tap{epoch: c.tap.epoch} }

@@ -68,6 +68,7 @@ func (s *state) after(o *order) *state {
 func same(a, b core.Protection) bool {
 	return a.Generation == b.Generation && a.Phase == b.Phase && a.Mode == b.Mode && a.WantedMode == b.WantedMode &&
 		a.Primary == b.Primary && a.Backup == b.Backup && a.Moving == b.Moving && a.OnLoss == b.OnLoss &&
+		a.MayBypass() == b.MayBypass() && a.Bypass == b.Bypass &&
 		a.Seed == b.Seed && a.Provisional == b.Provisional
 }
 

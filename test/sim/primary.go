@@ -31,7 +31,7 @@ func newJob(a *agent, vm int, o *core.Protection, adopt bool, restored *core.Com
 	}
 	a.p.run(func(t *task) {
 		j.t = t
-		output := &protocol.Output{Network: &j.output, Cluster: j}
+		output := &protocol.Output{Network: &j.output, Bypass: &j.output, Cluster: j}
 		p := protocol.Primary{
 			Node: a.p.name, Adopt: adopt, Cluster: j, Machine: j, Stream: &streams{&j.session, j},
 			Output: output, Parts: []protocol.Part{output}, Restored: restored,
@@ -52,6 +52,7 @@ func (j *job) update(o *core.Protection) {
 	if j.order = o; o != nil && o.Primary == j.a.p.name {
 		j.gen = o.Generation
 	}
+	j.confirmClosedBypass()
 	j.t.wake()
 }
 
@@ -81,6 +82,7 @@ func (j *job) silence(c core.Command) {
 		return
 	}
 	j.silenced = c.Generation
+	j.extendBypass()
 	if c := j.copy(); c != nil && c.tap.gate {
 		c.setGate(0)
 	}
