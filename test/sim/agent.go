@@ -37,6 +37,10 @@ func (a *agent) start(p *process) {
 // recover frees the guests that an earlier process left in the middle of a checkpoint; that
 // takes no leave of anybody, it opens no output. Then the cluster is told.
 func (a *agent) recover() {
+	if a.p.hangs(Registered) {
+		a.p.timer(reconcileEvery, a.recover)
+		return
+	}
 	for _, c := range a.p.copies {
 		if c != nil {
 			c.resume()
@@ -165,6 +169,7 @@ func (a *agent) reconcile() {
 func (a *agent) tellBooted() {
 	for i, p := range a.p.raft.state.p {
 		a.tellSpare(i)
+		a.p.reportRelease(i)
 		if p != nil && p.Primary == a.p.name && p.Phase != core.Recovering {
 			a.p.completeFlush(i, a.p.raft.state.s.Protections[p.Domain])
 		}

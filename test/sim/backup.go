@@ -235,10 +235,14 @@ func (b *backup) takeOver(o *core.Protection) {
 
 // Restore lets the guest run, behind the gate if it needs one.
 func (b *backup) Restore(o core.Protection) (string, error) {
+	b.restores.reach(Flushing)
 	b.startPromotion(o)
 	b.restores.pause(20*time.Millisecond, 80*time.Millisecond)
 	b.awaitDisk(o)
 	if err := b.confirm(o); err != nil {
+		return "", err
+	}
+	if err := b.restores.reachWithin(Resumed, restoreTimeout); err != nil {
 		return "", err
 	}
 	p, r := b.a.p, &b.replica

@@ -14,6 +14,9 @@ func (w *World) checkDecision(before, now *state) {
 	if now.err != nil {
 		return
 	}
+	if now.order.Kind != "" {
+		w.stats.Commands[now.order.Kind]++
+	}
 	for i, g := range w.vms {
 		was, is := before.p[i], now.p[i]
 		if was == is {
@@ -64,15 +67,18 @@ func (w *World) checkTakeover(g *vm, is *core.Protection) {
 	}
 }
 
-// givenBack: the guest goes on as the copy that its former host has kept. If it had run on the other
-// host, and died before the cluster heard of it, what was seen of it there is undone: the only other
-// way is to lose all of it.
+// givenBack continues the guest as the copy that its former host has kept, which must have every acknowledged write
+// (I5). A guest without disks has no writes, and this copy is all that is left of it.
 func (g *vm) givenBack(c *copy) {
 	g.w.stats.GivenBack++
-	if c != nil && c.branch != g.line {
-		g.w.stats.Rollbacks++
-		g.line = c.branch
+	if c == nil || c.branch == g.line {
+		return
 	}
+	if why := g.lacks(&replica{branch: c.branch, count: c.count}); why != "" && g.agreed().Disks {
+		g.w.harmed("I5", "%s returns to %s, whose copy has %s", domains[g.id], c.host.name, why)
+	}
+	g.w.stats.Rollbacks++
+	g.line = c.branch
 }
 
 // checkEnds: hamgr ends copies that are another's, or nobody's, by what it knows, and not the

@@ -33,6 +33,9 @@
 // One seed in fifty cuts the power of all hosts at one step of a failover (rack.go), and replicas lose their
 // unflushed writes (flush.go). The guest must boot with every acknowledged write, or after a stall wait for an operator.
 //
+// One seed in a hundred lets a step of a failover, a move or a start hang on a live host (progress.go), also after the
+// guest was stopped or released (power.go). The guest must run again while the hang lasts.
+//
 // Start with world.go, which plays a schedule. The next sections list the files of the model.
 //
 //	schedules  schedule.go, fault.go, draw.go, specialschedules.go

@@ -28,6 +28,9 @@ func Draw(seed uint64) Schedule {
 	if seed%briefEvery == 3 {
 		return drawBrief(seed)
 	}
+	if seed%hangEvery == 4 {
+		return drawHang(seed)
+	}
 	if seed%rackEvery == 1 {
 		return drawRack(seed)
 	}

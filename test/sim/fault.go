@@ -67,8 +67,11 @@ func (k FaultKind) told() string {
 			return f.told
 		}
 	}
-	return ""
+	return scripted[k]
 }
+
+// scripted describes the kinds of faults that only hangCases uses.
+var scripted = map[FaultKind]string{ShutDown: "GUEST is off", Release: "operator: releases GUEST on HOST"}
 
 // aboutVM reports whether a fault of this kind applies to a guest.
 func (k FaultKind) aboutVM() bool { return strings.Contains(k.told(), "GUEST") }
@@ -207,6 +210,10 @@ func (w *World) inflict(f Fault, a *active) bool {
 		w.degrade(a, f.Kind, 1)
 	case DeadDisk, BrokenCable, SlowDisk, DeadState, BadSector, LostProbes:
 		h.breakPart(f.Kind, 1)
+	case ShutDown:
+		return w.vms[f.VM].shutDown()
+	case Release:
+		return h.release(f.VM)
 	case OutOfMemory:
 		return h.outOfMemory()
 	default:
@@ -245,7 +252,9 @@ func (w *World) ends(i int) {
 	}
 	h := w.hosts[a.target]
 	switch f.Kind {
-	case KillHamgr, StopHamgr:
+	case ShutDown:
+		w.vms[f.VM].start()
+	case KillHamgr, StopHamgr, Release:
 		h.startHamgr()
 	case PowerOff:
 		h.powerOn()
@@ -278,6 +287,9 @@ func (w *World) ends(i int) {
 
 // calm ends all faults: from here on all is to become well.
 func (w *World) calm() {
+	if w.stable { // A hang has ended early.
+		return
+	}
 	for i := range w.active {
 		w.ends(i)
 	}

@@ -16,6 +16,7 @@ func (p *process) flush(vm int) {
 	flushed := d.replica
 	p.run(func(t *task) {
 		t.wait(cmp.Or(p.w.schedule.Rack.Flush, 5*time.Millisecond), nil)
+		t.reach(Sealed)
 		for p.degraded.stalled > 0 {
 			t.wait(shortest, nil)
 		}
@@ -72,7 +73,10 @@ func (b *backup) AwaitFlush() (durable bool, err error) {
 func (b *backup) State() core.State { return b.a.p.raft.state.s }
 
 // Propose asks the managers once.
-func (b *backup) Propose(c core.Command) error { return b.restores.ask(c) }
+func (b *backup) Propose(c core.Command) error {
+	b.restores.reach(Confirmed)
+	return b.restores.ask(c)
+}
 
 // Pause waits between two attempts.
 func (b *backup) Pause() bool {

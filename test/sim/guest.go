@@ -95,6 +95,7 @@ func (g *vm) run(h *host, branch int, count uint64, mem [pages]uint64) *copy {
 	g.copies++
 	g.running++
 	h.copies[g.id], h.ran[g.id], h.panicked[g.id] = c, h.boots, false
+	h.shutDown[g.id] = false
 	first := g.w.between(0, actEvery)
 	if p := g.agreed(); p != nil && p.Mode == core.ModeRestart {
 		first += booting

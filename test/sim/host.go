@@ -38,6 +38,8 @@ type host struct {
 	diskSpeed, stateDisk, sectors, probes condition
 
 	panicked [maxVMs]bool // the guest was terminated here after a panic
+	shutDown [maxVMs]bool // it was powered off here on request
+	released [maxVMs]bool // it was released here, and the managers do not know that yet
 
 	proc   *process
 	inc    uint32  // processes so far

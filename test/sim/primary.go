@@ -95,6 +95,9 @@ func (j *job) Propose(c core.Command) error {
 	if j.a.p.w.mutant == SoloWithoutRaft && c.Kind == core.GoSolo {
 		_ = j.output.Open()
 	}
+	if c.Kind == core.Restored {
+		j.t.reach(Reported)
+	}
 	j.silence(c)
 	return j.t.ask(c)
 }
@@ -142,6 +145,8 @@ func (a *answer) Refused() error {
 func (j *job) State(bool) protocol.Guest {
 	c := j.copy()
 	switch {
+	case c == nil && j.a.p.shutDown[j.vm]:
+		return protocol.Ended
 	case c == nil && j.a.p.disks[j.vm].left:
 		return protocol.Left
 	case c == nil || c.hung > 0 && j.a.p.w.mutant == HungSpared:
@@ -184,6 +189,9 @@ func (j *job) Started() uint64 { return j.started }
 // Start starts the guest without its memory.
 func (j *job) Start(o core.Protection) error {
 	p := j.a.p
+	if err := j.t.reachWithin(Launched, startTimeout); err != nil {
+		return err
+	}
 	if p.full > 0 || p.unfit > 0 || !p.completeFlush(j.vm, o) {
 		return errors.New("it does not start")
 	}
@@ -192,7 +200,7 @@ func (j *job) Start(o core.Protection) error {
 	j.output.Cut()
 	p.note("starts %s from its definition", o.Domain)
 	p.w.checkGiven(g, p, o.Generation)
-	if o.Mode == core.ModeRestart || p.w.schedule.Rack.planned() {
+	if o.Mode == core.ModeRestart || p.w.schedule.bootsFromDisks() {
 		g.fromDisks(p.host, o)
 	} else {
 		g.anew(p.host)

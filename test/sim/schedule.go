@@ -45,9 +45,13 @@ type Schedule struct {
 	Upgraded bool `json:"upgraded,omitempty"`
 	// Rack cuts the power of all hosts during a failover. Guests then boot from their disks in every mode.
 	Rack Rack `json:"rack,omitzero"`
+	// Hang enables the progress check for the first guest. Like Rack, it gives all guests disks to boot from.
+	Hang Hang `json:"hang,omitzero"`
 }
 
-func (s Schedule) allHaveDisks() bool { return s.Planned || s.Parts || s.Rack.planned() }
+func (s Schedule) allHaveDisks() bool { return s.Planned || s.Parts || s.bootsFromDisks() }
+
+func (s Schedule) bootsFromDisks() bool { return s.Rack.planned() || s.Hang.planned() }
 
 // Check says what is wrong with a schedule that was not drawn.
 func (s Schedule) Check() error {
@@ -156,6 +160,9 @@ const (
 	AskBegin   FaultKind = "ask-protect"
 	AskManager FaultKind = "ask-manager-add"
 	AskDismiss FaultKind = "ask-manager-remove"
+
+	ShutDown FaultKind = "shut-down" // a guest is powered off, and is started when the fault ends
+	Release  FaultKind = "release"   // hamgr release on the target, whose daemon returns when the fault ends
 
 	Firewall     FaultKind = "firewall"      // the target passes only established flows
 	LinksDown    FaultKind = "links-down"    // the target loses both networks for less than a second

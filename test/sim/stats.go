@@ -1,6 +1,10 @@
 package sim
 
-import "time"
+import (
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
 
 // Stats counts what happened in one run, or in all of a search.
 type Stats struct {
@@ -28,6 +32,9 @@ type Stats struct {
 	Slowest    time.Duration `json:"slowest_ns"`
 	Violations int64         `json:"violations"`
 	Unserved   int64         `json:"unserved"`
+
+	Hangs    int64               `json:"hangs"`    // that met their step
+	Commands map[core.Kind]int64 `json:"commands"` // that were applied
 }
 
 func (s *Stats) add(o Stats) {
@@ -37,6 +44,13 @@ func (s *Stats) add(o Stats) {
 	for k, n := range o.Faults {
 		s.Faults[k] += n
 	}
+	if s.Commands == nil {
+		s.Commands = map[core.Kind]int64{}
+	}
+	for k, n := range o.Commands {
+		s.Commands[k] += n
+	}
+	s.Hangs += o.Hangs
 	s.Moves += o.Moves
 	s.Failovers += o.Failovers
 	s.GivenBack += o.GivenBack

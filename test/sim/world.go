@@ -39,6 +39,7 @@ type World struct {
 	undrained [maxHosts]time.Duration // when the operator may ask for that again
 	well      int                     // looks that found it so, one after the other
 	successor int                     // the host to which the guest of a Rack fails over
+	hungAt    time.Duration           // when Schedule.Hang first took effect
 	harm      *Violation
 	stats     Stats
 }
@@ -72,6 +73,7 @@ func (w *World) Run(s Schedule, m Mutant) (*Violation, Stats) {
 		w.checkEmitters()
 		w.checkAvailability()
 		w.checkStranded()
+		w.checkProgress()
 		w.followTwins()
 		if w.stable && w.settled() {
 			break
@@ -153,6 +155,7 @@ func (w *World) begin(s Schedule, m Mutant) {
 	w.pcg.Seed(s.Seed, s.Salt)
 	w.net.latency, w.net.jitter, w.net.loss = s.Latency, s.Jitter, s.Loss
 	w.stats.Faults = map[FaultKind]int64{}
+	w.stats.Commands = map[core.Kind]int64{}
 	w.active = make([]active, len(s.Faults))
 	for i := range s.Hosts {
 		w.hosts = append(w.hosts, newHost(w, i))

@@ -1,0 +1,56 @@
+package protocol
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// h2 confirms a failover, runs the guest, and loses power before Restored is committed. It returns, and reports that
+// it has the newest disks. h1 was only cut off, or has handed the guest over, so its isolated copy is still alive.
+func TestDisksOfAConfirmedFailoverAreKept(t *testing.T) {
+	for name, h1 := range map[string]Machine{"the old copy is alive": &oneHost{}, "control: it has ended": ended{}} {
+		t.Run(name, func(t *testing.T) {
+			var s core.State
+			guest := func() core.Protection { return s.Protections["g1"] }
+			apply := func(commands ...core.Command) {
+				for _, c := range commands {
+					c.Domain, c.Generation = "g1", guest().Generation
+					c, err := s.Proposal(c)
+					check.Must(t, err)
+					check.Must(t, core.Apply(&s, s.Index+1, c))
+				}
+			}
+			for _, h := range []string{"h1", "h2", "h3"} {
+				node := core.Node{Name: h, ID: h, Addr: h, RunID: core.NewRunID(h)}
+				apply(core.Command{Kind: core.RegisterNode, Node: &node})
+			}
+			apply(core.Command{Kind: core.Protect, Protection: &core.Protection{
+				Order: core.Order{Domain: "g1", UUID: "u", Mode: core.Buffer, Disks: true},
+				Owner: core.Owner{Primary: "h1", Backup: "h2"},
+			}}, core.Command{Kind: core.Synced})
+			newest := Copy{Domain: "g1", UUID: "u", DirGeneration: guest().Generation}
+			apply(core.Command{Kind: core.FailOver}, core.Command{Kind: core.FailoverConfirmed})
+
+			machines := map[string]Machine{"h1": h1, "h2": ended{ran: true}}
+			for p := guest(); p.Phase == core.Recovering; p = guest() {
+				c, _ := (&Primary{Node: p.Primary, Machine: machines[p.Primary]}).afterRestore(p)
+				apply(c)
+			}
+			if guest().Phase != core.Solo || guest().Primary == "h2" {
+				return
+			}
+
+			apply(core.Command{Kind: core.Assign, Backup: "h3"}, core.Command{Kind: core.Synced})
+			newest.DiskCopy = core.DiskCopy{
+				Host: "h2", Role: core.RolePrimary, State: core.CopyOutdated,
+				Position: core.Position{Generation: newest.DirGeneration + 1},
+				Diverged: s.CopyDiverged("g1", "u", "h2", newest.DirGeneration),
+			}
+			if stay := DisksStay(newest, s); stay != Always {
+				t.Errorf("got g1 continued from its older disks, and the newer ones deleted after %v", stay)
+			}
+		})
+	}
+}
