@@ -17,8 +17,8 @@ const (
 	justHeard = 50 * time.Millisecond
 )
 
-// In the commands below, Command.Backup is the host that the command is about: the new backup (Assign), the backup to blame (GoSolo), the
-// host with newer disks (GiveBack), or the host that boots the guest (Restart). CannotEmit says that the old primary is fenced.
+// In the commands below, Command.Backup is the host that the command is about: the new backup (Assign), the backup to blame (GoSolo), or the
+// host that boots the guest (Restart). CannotEmit says that the old primary is fenced.
 
 // Decide returns what the leader should propose, the most urgent command first. The same input gives the same answer. Each command
 // is right on its own, so it is safe to propose only some of them. Two kinds are not for Apply: Ask is a question to a host, whose
@@ -139,6 +139,11 @@ func (d *decider) afterFailure(p *Protection) decision {
 	if next, ok := d.timeline(p, primary); ok {
 		return next
 	}
+	if p.Provisional {
+		if next, due := d.unconfirmed(*p); due {
+			return next
+		}
+	}
 	replicaGone := p.Backup != "" && p.BackupRunID != backup.replicaID(p.Mode) // State.replicaGone, without a second lookup
 	switch {
 	case p.Phase == Off: // nothing runs
@@ -159,6 +164,9 @@ func (d *decider) afterFailure(p *Protection) decision {
 	case primary.missed && p.Phase == Protected:
 		return waitOn(WaitNotDeclaredDead, p.Primary,
 			"%s receives no heartbeats from %s, but the managers have not declared that host dead", d.view.Self, p.Primary)
+	case p.Provisional && d.view.unconfirmedFor(*p) >= slowConfirmation:
+		return waitOn(WaitConfirmation, p.Primary,
+			"waiting for %s to flush its disks and take it over; otherwise it returns to %s, if that host is healthy", p.Primary, p.Former)
 	}
 	return decision{}
 }
@@ -192,14 +200,8 @@ func (d *decider) withoutReplica(p Protection) decision {
 	fenced := p.OnLoss == OnLossRestart && !p.Function && d.view.leaseExpired(p.Primary)
 	previousLives := p.Former != "" && !d.host(p.Former).dead // the previous primary, which has kept its copy
 	switch {
-	case d.takesBack(p):
-		return propose(p, Command{Kind: GiveBack, Cause: cause, Stopped: true, Provisional: true})
-	case fenced && previousLives: // the new primary has died during a restore
-		c := Command{Kind: GiveBack, Cause: cause, CannotEmit: true, Provisional: p.Provisional}
-		if d.mayHaveNewerDisks(p) {
-			c.Backup = p.Primary
-		}
-		return propose(p, c)
+	case fenced && previousLives && !d.mayHaveNewerDisks(p): // the new primary has died during a restore
+		return propose(p, Command{Kind: GiveBack, Cause: cause, CannotEmit: true, Provisional: p.Provisional})
 	case p.Phase == Lost:
 		return decision{}
 	case silence >= LostAfter:

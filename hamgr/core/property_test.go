@@ -121,6 +121,7 @@ func TestDecisionsAreAccepted(t *testing.T) {
 			}
 			after := branch.Protections[c.Domain]
 			mayLeave := dead[before.Primary] || len(w.faultsOn(before, before.Primary)) > 0 || before.Chosen == after.Primary
+			mayLeave = mayLeave || before.Provisional && after.Primary == before.Former
 			if after.Primary != before.Primary && (!mayLeave || dead[after.Primary]) {
 				w.Fatalf("%s moved %s from %s to %s, dead: %v", c.Kind, c.Domain, before.Primary, after.Primary, dead)
 			}

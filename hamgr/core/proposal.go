@@ -17,7 +17,7 @@ func (s State) Proposal(c Command) (Command, error) {
 	case c.Kind == FailOver:
 		c.Provisional = s.FailsOverProvisionally(s.Protections[c.Domain])
 	case c.Kind == GiveBack:
-		return c, s.Protections[c.Domain].checkRevocable(c)
+		return s.Protections[c.Domain].proposedReturn(c)
 	case c.Kind == RemoveNode && c.Node != nil && !c.HostDown:
 		return c, s.CheckUnpinned(c.Node.Name)
 	}

@@ -85,26 +85,29 @@ func TestConfirmationOvertakesTheDecisionToTakeBack(t *testing.T) {
 
 func TestRestartPolicyKeepsTheDisksOfAFinalFailover(t *testing.T) {
 	for name, test := range map[string]struct {
-		history        []Command
-		dead, newestOn string
+		history []Command
+		dead    string
+		want    Kind
 	}{
-		"unconfirmed":   {nil, "h2", ""},
-		"confirmed":     {[]Command{{Kind: FailoverConfirmed}}, "h2", "h2"},
-		"an older node": {[]Command{registerAt("h3", "old/9")}, "h2", ""},
-		"offered to h1, which returns last": {
-			[]Command{{Kind: FailoverConfirmed}, {Kind: GiveBack, Stopped: true, Backup: "h2"}}, "h1", "",
+		"unconfirmed":   {nil, "h2", GiveBack},
+		"confirmed":     {[]Command{{Kind: FailoverConfirmed}}, "h2", ""},
+		"an older node": {[]Command{registerAt("h3", "old/9")}, "h2", GiveBack},
+		"an older leader has offered it to h1, which returns last": {
+			[]Command{{Kind: FailoverConfirmed}, {Kind: GiveBack, Stopped: true, Backup: "h2"}}, "h1", GiveBack,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := failedOverToASilentHost(t)
 			c.change("g1", func(p *Protection) { p.OnLoss = OnLossRestart })
 			for _, cmd := range test.history {
-				c.commit("g1", cmd)
+				if err := Apply(&c.State, c.Index+1, propose(c.guest(), cmd).Command); err != nil {
+					t.Fatal(err)
+				}
 			}
 			c.silence(time.Second, test.dead)
 			next := c.nextForGuest()
-			if next.Kind != GiveBack || next.Backup != test.newestOn || next.Provisional != (test.history == nil) {
-				t.Errorf("got %+v, want the guest given back, with newer disks on %q", next, test.newestOn)
+			if next.Kind != test.want || next.Backup != "" || next.Provisional != (test.history == nil) {
+				t.Errorf("got %+v, want %q", next, test.want)
 			}
 		})
 	}
@@ -183,6 +186,7 @@ func TestGuestWaitsForADaemonOnlyWhileThatHelps(t *testing.T) {
 			c.only(Order{Domain: "g1", Mode: ModeRestart})
 			c.commit("", Part{Kind: test.failed, Name: "a", Health: HealthFailed, Guests: []string{"g1"}}.Report("h1"))
 			c.silence(0, "h2")
+			c.view.Absent = func(string) time.Duration { return test.after }
 			c.view.Now, c.view.StayOnFailedParts = c.view.Now.Add(test.after), test.stays
 			if got := c.nextForGuest().Kind; got != GoSolo {
 				t.Errorf("got %q, want the replica given up", got)

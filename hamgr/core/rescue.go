@@ -93,7 +93,7 @@ const waitsForStorage = "a live migration would pause it until its storage respo
 func (d *decider) keepsOnlyGoodCopy(p Protection) bool {
 	fault, diskless := d.state.FailedStorage(p, p.Primary)
 	survives := p.Mode == ModeRestart && d.state.HasSoundReplica(p) && d.view.HostSilence(p.Backup) == 0
-	needed := diskless && !fault.Confined && within(daemonPatience, fault.Since, d.view.Now)
+	needed := diskless && !fault.Confined && d.view.absentFor(p.Backup) < daemonPatience
 	return needed && survives && !d.view.StayOnFailedParts
 }
 

@@ -1,6 +1,8 @@
 package core
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"time"
 )
@@ -36,5 +38,168 @@ func TestOnlyGoodCopyOutlastsALaterRestartOfItsDaemon(t *testing.T) {
 			c.pass(time.Hour)
 			c.wantHosts("g1", "h1 h2")
 		})
+	}
+}
+
+// unconfirmedOnH2 returns a cluster whose guest has just left h1, by a move or a failover.
+func unconfirmedOnH2(t *testing.T, planned bool) *runningCluster {
+	c := newRunningCluster(t)
+	c.only(Order{Domain: "g1"})
+	c.change("g1", func(p *Protection) { p.Memory = 0 })
+	c.commit("g1", Command{Kind: Move})
+	c.commit("g1", Command{Kind: FailOver, Planned: planned})
+	return c
+}
+
+// declaresDead makes a host count as dead, although the leader hears it.
+func declaresDead(host string) func(*runningCluster) {
+	return func(c *runningCluster) {
+		c.view.Dead = func(h string) (bool, string) { return h == host, "its daemon is not ready" }
+	}
+}
+
+func reportsPart(host string, kind PartKind, health Health, guest string) func(*runningCluster) {
+	return func(c *runningCluster) {
+		c.commit("", Part{Kind: kind, Name: "a", Health: health, Guests: []string{guest}}.Report(host))
+	}
+}
+
+func TestDeadlineOfAnUnconfirmedFailover(t *testing.T) {
+	const s = time.Second
+	returned := func(times int, kind Kind, guest, from string, ago time.Duration) func(*runningCluster) {
+		return func(c *runningCluster) {
+			for range times {
+				c.Failures = append(c.Failures, Event{Kind: kind, Domain: guest, Node: from, Time: c.view.Now.Add(-ago)})
+			}
+		}
+	}
+	large := func(c *runningCluster) { c.change("g1", func(p *Protection) { p.Memory = 128 << 30 }) }
+	stalledReplica := func(c *runningCluster) {
+		c.commit("", Part{Kind: StoragePart, Name: "a", Health: HealthStalled, Replicas: []string{"g1"}}.Report("h2"))
+	}
+	for name, test := range map[string]struct {
+		planned bool
+		arrange func(*runningCluster)
+		want    time.Duration
+	}{
+		"a failover":                 {false, func(*runningCluster) {}, 30 * s},
+		"a move":                     {true, func(*runningCluster) {}, 10 * s},
+		"a large guest":              {true, large, 138 * s},
+		"a daemon that is not ready": {false, declaresDead("h2"), 10 * s},
+		"a stalled disk":             {false, stalledReplica, 10 * s},
+		"a slow disk":                {false, reportsPart("h2", StoragePart, HealthSlow, "g1"), 30 * s},
+		"another guest's disk":       {false, reportsPart("h2", StoragePart, HealthStalled, "g2"), 30 * s},
+		"the third attempt":          {true, returned(2, GiveBack, "g1", "h2", 0), 40 * s},
+		"the hundredth attempt":      {true, returned(99, GiveBack, "g1", "h2", 0), 160 * s},
+		"an old return":              {true, returned(1, GiveBack, "g1", "h2", time.Hour), 10 * s},
+		"another guest's return":     {true, returned(1, GiveBack, "g2", "h2", 0), 10 * s},
+		"a return from another host": {true, returned(1, GiveBack, "g1", "h3", 0), 10 * s},
+		"an earlier failover":        {true, returned(1, FailOver, "g1", "h2", 0), 10 * s},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := unconfirmedOnH2(t, test.planned)
+			test.arrange(c)
+			for waited, want := range map[time.Duration]Kind{test.want - 1: "", test.want: GiveBack} {
+				c.view.Unconfirmed = func(Protection) time.Duration { return waited }
+				got := c.nextForGuest()
+				if got.Kind != want {
+					t.Errorf("got %q after %v, want %q", got.Kind, waited, want)
+				}
+				if dead, cause := c.view.Dead("h2"); want != "" && (got.Cause == cause) != dead {
+					t.Errorf("got the cause %q for a host with dead = %t", got.Cause, dead)
+				}
+			}
+		})
+	}
+}
+
+func TestGuestReturnsOnlyToAHealthyHost(t *testing.T) {
+	stalls := reportsPart("h1", StoragePart, HealthStalled, "g1")
+	for name, test := range map[string]struct {
+		arrange              func(*runningCluster)
+		returns, awaitsFlush bool
+	}{
+		"healthy":                  {reportsPart("h1", StoragePart, HealthOK, "g1"), true, true},
+		"another guest's disk":     {reportsPart("h1", StoragePart, HealthFailed, "g2"), true, true},
+		"without a network":        {reportsPart("h1", NetworkPart, HealthFailed, "g1"), true, false},
+		"stalled, and h2 is dead":  {func(c *runningCluster) { stalls(c); declaresDead("h2")(c) }, true, true},
+		"stalled":                  {arrange: stalls},
+		"heard, but declared dead": {arrange: declaresDead("h1")},
+		"unheard":                  {arrange: func(c *runningCluster) { c.view.Alive = []string{"h2", "h3"} }},
+		"still starting": {arrange: func(c *runningCluster) {
+			c.view.ProcessGone = func(host string) bool { return host == "h1" }
+		}},
+		"shutting down": {arrange: func(c *runningCluster) {
+			c.commit("", Command{Kind: Drain, Node: &Node{Name: "h1", Leaving: true}})
+		}},
+		"too late": {arrange: func(c *runningCluster) { c.commit("g1", Command{Kind: FailoverConfirmed}) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, planned := range []bool{false, true} {
+				c := unconfirmedOnH2(t, planned)
+				test.arrange(c)
+				c.view.Now = c.view.Now.Add(time.Hour)
+				returns, awaits := c.nextForGuest().Kind == GiveBack, MoveAwaitsFlush(c.State, c.view, c.guest())
+				if returns != test.returns || awaits != (planned && test.awaitsFlush) {
+					t.Errorf("planned = %t: got returns = %t and awaitsFlush = %t", planned, returns, awaits)
+				}
+			}
+		})
+	}
+}
+
+func TestSlowConfirmationHasAWaitCode(t *testing.T) {
+	for waited, want := range map[time.Duration]bool{time.Second: false, slowConfirmation: true} {
+		c := unconfirmedOnH2(t, false)
+		c.view.Now = c.view.Now.Add(waited)
+		_, delays := DecideRound(c.State, c.view)
+		if d, got := delays["g1"]; got != want || got && d.Facts() != (Wait{Code: WaitConfirmation, Host: "h2"}) {
+			t.Errorf("got %+v after %v, want a delay = %t", d.facts, waited, want)
+		}
+	}
+}
+
+func TestGuestThatMayHaveRunStaysWithItsDisks(t *testing.T) {
+	for name, test := range map[string]struct {
+		disks       bool
+		ranOn, want string
+	}{
+		"it may have run":        {true, "h2", "h2"},
+		"its restore has failed": {true, "", "h1"},
+		"it has no disks":        {false, "h2", "h1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := unconfirmedOnH2(t, false)
+			c.change("g1", func(p *Protection) { p.Disks = test.disks })
+			c.commit("g1", Command{Kind: FailoverConfirmed})
+			_, err := c.Proposal(Command{Kind: GiveBack, Domain: "g1", Backup: test.ranOn, CannotEmit: true})
+			if errors.Is(err, ErrWrongPhase) != (test.want == "h2") {
+				t.Errorf("got %v for a return from a silent host", err)
+			}
+			c.commit("g1", Command{Kind: GiveBack, Stopped: true, Backup: test.ranOn, Cause: "br0 is missing"})
+			if p := c.guest(); p.Primary != test.want || !strings.Contains(p.Reason, "br0") {
+				t.Errorf("got g1 on %s (%s), want it on %s, with the cause", p.Primary, p.Reason, test.want)
+			}
+		})
+	}
+}
+
+func TestFailoverIsConfirmed(t *testing.T) {
+	for name, change := range map[string]func(*Protection){
+		"":                   func(*Protection) {},
+		"provisional":        func(p *Protection) { p.Provisional = true },
+		"no disks":           func(p *Protection) { p.Disks = false },
+		"no former host":     func(p *Protection) { p.Former = "" },
+		"a network function": func(p *Protection) { p.Function = true },
+		"a stale replica":    func(p *Protection) { p.Spare.Node = "h2" },
+		"given back":         func(p *Protection) { p.Refused = map[string]string{"h1": "it was down"} },
+	} {
+		c := unconfirmedOnH2(t, false)
+		c.commit("g1", Command{Kind: FailoverConfirmed})
+		p := c.guest()
+		change(&p)
+		if got := c.FailoverIsConfirmed(p); got != (name == "") {
+			t.Errorf("%q: got %t, want true only for the unchanged guest", name, got)
+		}
 	}
 }

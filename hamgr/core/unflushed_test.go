@@ -68,3 +68,16 @@ func TestUnflushedDisksNeedAPreviousHost(t *testing.T) {
 		}
 	}
 }
+
+// The start on h1 can still fail, and the operator may then choose the unclean disks after all.
+func TestUnflushedDisksAreRememberedUntilTheGuestRunsElsewhere(t *testing.T) {
+	c := runsUnflushedOnH2(t)
+	c.commit("g1", Command{Kind: MarkLost, Stopped: true})
+	report, _ := c.guest().ReportUnclean()
+	c.commit("g1", report)
+	c.commit("g1", Command{Kind: CopyChosen, Backup: "h1"})
+	c.commit("g1", Command{Kind: CopySwitched, Backup: "h1"})
+	if got := c.guest().Unflushed; got.Host != "h2" {
+		t.Errorf("got %+v, want the disks on h2 still recorded as unflushed", got)
+	}
+}

@@ -21,6 +21,11 @@ type View struct {
 	HostSilence func(node string) time.Duration
 	// Unheard returns the time since the node's last heartbeat. If it is nil, all heartbeats are on time.
 	Unheard func(node string) time.Duration
+	// Absent returns how long a dead node's daemon has been missing or unregistered. If it is nil, Unheard is used.
+	Absent func(node string) time.Duration
+	// Unconfirmed returns how long this leader has waited for the confirmation of a guest's failover. Time without a
+	// leader does not count, because no host can confirm anything then. If it is nil, Protection.Since is used.
+	Unconfirmed func(p Protection) time.Duration
 	// LeaseExpired reports whether the node has no lease and will not get one, so that its unbuffered output has
 	// stopped (package lease, rule R4).
 	LeaseExpired func(node string) bool
@@ -66,6 +71,20 @@ func (v View) sinceHeartbeat(node string) time.Duration {
 		return 0
 	}
 	return v.Unheard(node)
+}
+
+func (v View) absentFor(node string) time.Duration {
+	if v.Absent == nil {
+		return v.sinceHeartbeat(node)
+	}
+	return v.Absent(node)
+}
+
+func (v View) unconfirmedFor(p Protection) time.Duration {
+	if v.Unconfirmed == nil {
+		return v.Now.Sub(p.Since)
+	}
+	return v.Unconfirmed(p)
 }
 
 // silentTogether reports whether another node has been silent for about as long as a dead one, and may be declared dead

@@ -23,6 +23,7 @@ const (
 	WaitOnlyCopy        WaitCode = "only-copy" // no other host has a usable copy
 	WaitReleased        WaitCode = "released"  // the guest has run outside the cluster's control
 	WaitDependency      WaitCode = "dependency"
+	WaitConfirmation    WaitCode = "confirmation" // the new primary is not ready to run the guest; see return.go
 )
 
 // The reasons why a guest that is lost or off is not started.

@@ -12,6 +12,7 @@ type agent struct {
 	p        *process
 	jobs     [maxVMs]*job
 	backups  [maxVMs]*backup
+	failed   [maxVMs]protocol.Replica // whose restores have failed before the guest ran
 	accepted []*stream
 	runs     bool   // it has begun
 	seen     *state // the last state that reconcile went through

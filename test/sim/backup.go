@@ -221,7 +221,8 @@ func (b *backup) takeOver(o *core.Protection) {
 			}
 			t.pause(time.Millisecond, 30*time.Millisecond) // libvirt makes it an ordinary domain
 		} else {
-			b.promotes = false
+			b.a.failed[b.vm] = b.brings()
+			b.promotes = b.promotes && !o.Recovery().BootsReplica() // Only a failed boot demotes the disks.
 			b.keepDisks(false)
 			p.propose(c, func(outcome) {})
 		}

@@ -147,7 +147,7 @@ func (m *manager) Decide() {
 	now := m.p.clock()
 	m.rounds, m.open, m.until = m.rounds+1, 0, now.Add(tryTimeout)
 	v := m.View(sight{m.p}, now)
-	v.Now = m.p.wallClock()
+	v.Now, v.Released = m.p.wallClock(), m.p.w.announcesRelease
 	for _, c := range m.Due(core.Decide(m.p.w.asLeaderSees(*m.State(), v.Now), v), now) {
 		m.decided(c, m.rounds)
 	}
@@ -195,7 +195,7 @@ func (m *manager) propose(c core.Command, done func(outcome)) {
 		c.Time = m.p.wallClock()
 	}
 	settle := m.WithholdLease(c)
-	m.p.raft.submit(&order{Command: c}, func(o outcome) {
+	m.p.raft.submit(&order{Command: m.State().WithHistory(c)}, func(o outcome) {
 		settle(o != unknown)
 		done(o)
 	})

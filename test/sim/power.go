@@ -34,6 +34,12 @@ func (h *host) release(vm int) bool {
 	return true
 }
 
+// announcesRelease reports whether a host's heartbeats say that it has released a guest.
+func (w *World) announcesRelease(node, uuid string) bool {
+	h := w.hosts[hostOf(node)]
+	return h.proc != nil && h.released[vmOf(uuid)]
+}
+
 // reportRelease mirrors agent/timelinereport.go.
 func (p *process) reportRelease(vm int) {
 	if o := p.raft.state.p[vm]; o != nil && p.released[vm] {

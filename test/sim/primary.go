@@ -183,6 +183,14 @@ func (j *job) Ran(o core.Protection) bool {
 // Sealed reports whether that replica is durable.
 func (j *job) Sealed(o core.Protection) bool { return j.Ran(o) && !j.a.p.disks[j.vm].cached }
 
+// NeverResumed reports whether this process has seen the restore fail.
+func (j *job) NeverResumed(o core.Protection) bool {
+	return protocol.TakesOver(j.a.p.name, o, j.a.failed[j.vm])
+}
+
+// Confirmed reports whether the guest was allowed to run from its replica here.
+func (j *job) Confirmed(o core.Protection) bool { return j.a.p.raft.state.s.FailoverIsConfirmed(o) }
+
 // Started is the generation of the last Start.
 func (j *job) Started() uint64 { return j.started }
 
@@ -200,7 +208,7 @@ func (j *job) Start(o core.Protection) error {
 	j.output.Cut()
 	p.note("starts %s from its definition", o.Domain)
 	p.w.checkGiven(g, p, o.Generation)
-	if o.Mode == core.ModeRestart || p.w.schedule.bootsFromDisks() {
+	if o.Mode == core.ModeRestart || p.w.schedule.bootsFromDisks() || o.Disks && o.Former != "" && o.Mode.Holds() {
 		g.fromDisks(p.host, o)
 	} else {
 		g.anew(p.host)

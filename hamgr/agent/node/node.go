@@ -101,6 +101,9 @@ type Node struct {
 	// Flushing has the names of the guests that were restored here, and whose disks have not been flushed since.
 	Flushing sync.Map
 
+	// FailedRestores has, by guest, the protocol.Replica whose restore has failed here before the guest could run.
+	FailedRestores sync.Map
+
 	// Consoles has the open consoles, whose input must wait while their guest is paused.
 	Consoles console.Sessions
 

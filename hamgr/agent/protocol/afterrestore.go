@@ -13,6 +13,10 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 	if g.over() && o.Provisional {
 		return p.afterUnconfirmed(o, c), true
 	}
+	history, hasHistory := p.Machine.(restoreHistory)
+	if hasHistory && history.NeverResumed(o) {
+		return c, known
+	}
 	if g.over() && p.bootsOwnDisks(o) {
 		if c, known = p.start(o); o.BootsSpare(p.Node) {
 			if c.Kind == core.Restored {
@@ -21,10 +25,23 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 			return c, known
 		}
 	}
-	if c.Kind == core.GiveBack && p.hasNewestDisks(o) {
+	switch {
+	case c.Kind != core.GiveBack:
+	case p.hasNewestDisks(o): // The leader keeps the guest here; see core.State.Proposal.
 		c.Backup = o.Primary
+	case hasHistory && history.Confirmed(o): // The disks may only be unmounted, so this host keeps looking for them.
+		c.Kind, c.Cause = core.MarkLost, "it may have run on "+o.Primary+", which cannot find its newest disks"
+		return c, known && o.Phase != core.Lost
 	}
 	return c, known
+}
+
+// restoreHistory is an optional part of Machine. It knows more about a failover to this host than the disks show.
+type restoreHistory interface {
+	// NeverResumed reports whether this process has seen the restore fail before the guest could run.
+	NeverResumed(o core.Protection) bool
+	// Confirmed is core.State.FailoverIsConfirmed.
+	Confirmed(o core.Protection) bool
 }
 
 // hasNewestDisks reports whether the guest may have run here since it left the former host. That is not so if that
@@ -39,5 +56,5 @@ func (p *Primary) bootsOwnDisks(o core.Protection) bool {
 	if o.BootsSpare(p.Node) {
 		return o.Spare.Ran
 	}
-	return o.Mode == core.ModeRestart && p.hasNewestDisks(o)
+	return (o.Disks || o.Mode == core.ModeRestart) && p.hasNewestDisks(o)
 }

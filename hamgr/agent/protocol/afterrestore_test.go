@@ -54,3 +54,35 @@ func TestDisksOfAConfirmedFailoverAreKept(t *testing.T) {
 		})
 	}
 }
+
+// remembering is a host that knows what has become of a failover.
+type remembering struct {
+	ended
+	neverResumed, confirmed bool
+}
+
+func (r remembering) NeverResumed(core.Protection) bool { return r.neverResumed }
+func (r remembering) Confirmed(core.Protection) bool    { return r.confirmed }
+
+func TestGuestReturnsOnlyIfItCannotHaveRun(t *testing.T) {
+	for name, test := range map[string]struct {
+		machine remembering
+		phase   core.Phase
+		want    core.Kind
+	}{
+		"it boots from the disks here": {remembering{ended{ran: true}, false, true}, core.Recovering, core.Restored},
+		"its restore has failed":       {remembering{ended{ran: true}, true, true}, core.Recovering, core.GiveBack},
+		"its disks are missing":        {remembering{confirmed: true}, core.Recovering, core.MarkLost},
+		"they are still missing":       {remembering{confirmed: true}, core.Lost, ""},
+		"older nodes confirm nothing":  {remembering{}, core.Recovering, core.GiveBack},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := provisionalOrder()
+			o.Provisional, o.Disks, o.Mode, o.Phase = false, true, core.Buffer, test.phase
+			c, known := (&Primary{Node: "h2", Machine: test.machine}).afterRestore(o)
+			if known != (test.want != "") || known && c.Kind != test.want || c.Backup != "" {
+				t.Errorf("got %+v and known = %t, want %q", c, known, test.want)
+			}
+		})
+	}
+}

@@ -18,8 +18,13 @@ var ErrBackupAbsent = errors.New("the guest cannot fail over while its backup ho
 //
 // A failover that cannot be taken back, as during an upgrade, also waits for a host that may not have returned from a
 // power failure. An older release would mistake its unclean replica for the disks that the guest ran from last.
+//
+// It also refuses to complete a planned move with unflushed disks; see core.MoveAwaitsFlush.
 func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) error {
 	p := m.raft.State().Protections[c.Domain]
+	if c.Kind == core.RunsUnflushed {
+		return m.checkUnflushed(sight, p, now)
+	}
 	if c.Kind != core.FailOver || p.Phase != core.Protected || p.Generation != c.Generation {
 		return nil
 	}

@@ -13,7 +13,8 @@ type leadership struct {
 	pending       map[string]int  // by node, the proposed failovers whose outcome is unknown
 	withheld      map[string]bool // the nodes with pending failovers, which get no lease
 
-	unregistered map[string]time.Time // see noteUnregistered
+	unregistered map[string]time.Time   // see noteUnregistered
+	unconfirmed  map[failover]time.Time // see noteUnconfirmed
 }
 
 // currentTermLocked returns the state for the current term, and resets it if the term has changed. Commands can be

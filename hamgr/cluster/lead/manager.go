@@ -103,6 +103,7 @@ func (m *Manager) Step(sight Sight, now time.Time, do Actions) {
 		m.noteIsolation(now)
 	default:
 		m.noteUnregistered(status, now)
+		m.noteUnconfirmed(now)
 		do.Decide()
 		m.yieldLeadership(sight, status, now, do)
 	}

@@ -55,3 +55,53 @@ func TestGuestDoesNotWaitForADaemonThatNeverRegisters(t *testing.T) {
 		})
 	}
 }
+
+// movingRig returns a leader whose guest has just been handed from h2 to h3.
+func movingRig(t *testing.T) *rig {
+	r := newRig(t)
+	r.state.Protections["g1"] = core.Protection{
+		Order:   core.Order{Domain: "g1"},
+		Owner:   core.Owner{Primary: "h3", Phase: core.Recovering, Generation: 2},
+		Remarks: core.Remarks{Former: "h2", Provisional: true, HandedOver: true},
+	}
+	return r
+}
+
+func TestEachLeaderWaitsForAConfirmationAfresh(t *testing.T) {
+	r := movingRig(t)
+	for range 2 {
+		r.term++
+		r.does(time.Hour)
+		r.does(time.Second)
+		if got := r.View(r, r.now).Unconfirmed(r.state.Protections["g1"]); got != time.Second {
+			t.Errorf("got a wait of %v in term %d, want 1s", got, r.term)
+		}
+	}
+}
+
+func TestMoveRunsUnflushedOnlyIfItsSourceFails(t *testing.T) {
+	for source, refused := range map[detector.State]bool{detector.Alive: true, detector.Silent: false} {
+		r := movingRig(t)
+		r.hears("h2", source, 1)
+		err := r.CheckFailover(r, core.Command{Kind: core.RunsUnflushed, Domain: "g1", Generation: 2}, r.now)
+		if core.Refused(err) != refused {
+			t.Errorf("got %v for a source that is %v, want refused = %t", err, source, refused)
+		}
+	}
+}
+
+// suspectedForAnHour is a view of hosts that the majority suspects, whether or not this manager hears them.
+type suspectedForAnHour struct{ *rig }
+
+func (suspectedForAnHour) SuspectedFor(string, []string) time.Duration { return time.Hour }
+
+func TestAbsenceOfADaemon(t *testing.T) {
+	r := newRig(t)
+	r.hears("h2", detector.Silent, 1)
+	r.hears("h3", detector.Alive, 2)
+	r.does(0)
+	r.does(time.Second)
+	r.expect("silent", r.View(r, r.now).Absent("h2").String(), "1m0s")
+	r.expect("unregistered", r.View(r, r.now).Absent("h3").String(), "1s")
+	r.expect("suspected", r.View(suspectedForAnHour{r}, r.now).Absent("h3").String(), "1h0m0s")
+}

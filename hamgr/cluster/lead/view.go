@@ -32,6 +32,8 @@ func (m *Manager) View(sight Sight, now time.Time) core.View {
 			return sight.HostSilence(node)
 		},
 		Unheard:      func(node string) time.Duration { return m.sinceHeartbeat(sight, node) },
+		Absent:       func(node string) time.Duration { return m.absentFor(sight, node, voters, now) },
+		Unconfirmed:  func(p core.Protection) time.Duration { return m.unconfirmedFor(p, now) },
 		Gone:         func(node string) bool { return m.sinceHeartbeat(sight, node) >= m.ReplaceAfter },
 		LeaseExpired: func(node string) bool { return m.leaseExpired(sight, node, now) },
 		RebootIn:     func(node string) time.Duration { return m.rebootIn(sight, node, voters, now) },
@@ -84,6 +86,15 @@ func (m *Manager) rebootIn(sight Sight, node string, voters []string, now time.T
 		return max(0, m.RebootDelay-timer.SuspectedFor(node, voters))
 	}
 	return max(0, m.RebootDelay-sight.SinceHeartbeat(node))
+}
+
+// absentFor implements core.View.Absent.
+func (m *Manager) absentFor(sight Sight, node string, voters []string, now time.Time) time.Duration {
+	absent, _ := m.unregisteredFor(node, now)
+	if timer, ok := sight.(suspicionTimer); ok {
+		absent = max(absent, timer.SuspectedFor(node, voters))
+	}
+	return max(absent, m.sinceHeartbeat(sight, node))
 }
 
 // removed reports whether a node is no longer in the cluster. The state can still assign guests to such a node, after

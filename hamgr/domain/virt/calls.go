@@ -17,11 +17,28 @@ const (
 	// StartTimeout limits the start of a QEMU, apart from the allocation of its memory. libvirt may have to create
 	// a TPM and to compile an AppArmor profile several times, while other starts compete for the host.
 	StartTimeout = time.Minute
+	// SlowStartTimeout replaces it when a start is tried again. libvirt may be waiting for a name server or a directory,
+	// and would miss the same limit every time.
+	SlowStartTimeout = 5 * time.Minute
 	// QueryTimeout is how long a quick query to QEMU may take.
 	QueryTimeout = 3 * time.Second
 	// PollInterval is how often the state of a QEMU is read while waiting for it to change.
 	PollInterval = 5 * time.Millisecond
 )
+
+type startTimeoutKey struct{}
+
+// WithStartTimeout returns a context in which limit replaces StartTimeout for the start of a defined domain.
+func WithStartTimeout(ctx context.Context, limit time.Duration) context.Context {
+	return context.WithValue(ctx, startTimeoutKey{}, limit)
+}
+
+func startTimeout(ctx context.Context) time.Duration {
+	if limit, set := ctx.Value(startTimeoutKey{}).(time.Duration); set {
+		return limit
+	}
+	return StartTimeout
+}
 
 // WithConnection runs f with a connection to libvirt. f must not wait for a QEMU, and must be idempotent, because it
 // runs again if libvirtd restarts during the call.
@@ -84,7 +101,7 @@ func (h *Host) withDomainLong(ctx context.Context, name, op string, progress fun
 	if err != nil {
 		return err
 	}
-	return patientCall(ctx, op+" "+name, StartTimeout, progress, func() error {
+	return patientCall(ctx, op+" "+name, startTimeout(ctx), progress, func() error {
 		defer unlock()
 		return h.pool.useDomain(name, neverRetry, f)
 	})

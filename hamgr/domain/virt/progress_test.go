@@ -76,3 +76,10 @@ func TestMemoryProgress(t *testing.T) {
 		t.Errorf("got %q for this process, want its peak memory", got)
 	}
 }
+
+func TestCallerMayGiveAStartMoreTime(t *testing.T) {
+	usual, longer := startTimeout(t.Context()), startTimeout(WithStartTimeout(t.Context(), time.Hour))
+	if usual != StartTimeout || longer != time.Hour {
+		t.Errorf("got the limits %v and %v, want %v and an hour", usual, longer, StartTimeout)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
@@ -56,8 +57,10 @@ func (x *restore) startFromDisks() (from string, err error) {
 
 // boot starts the guest. The gate is up before its firmware has finished, and it has no connections to replay.
 func (x *restore) boot() (err error) {
-	ctx, cancel := x.untilDone(restoreTimeout + x.hello.AllocationTime())
+	limit := bootTimeout(x.order)
+	ctx, cancel := x.untilDone(limit + x.hello.AllocationTime())
 	defer cancel()
+	ctx = virt.WithStartTimeout(ctx, limit)
 	spec := specOf(x.current(), x.disks)
 	spec.RollsBack = rollsBack(x.order, x.node.Name)
 	x.nics, err = x.host.Boot(ctx, x.node.Libvirt, spec)
@@ -73,6 +76,18 @@ func (x *restore) boot() (err error) {
 	}
 	x.host.owner.Restoring(x.order, x.nics, nil)
 	return nil
+}
+
+// bootTimeout limits a boot, apart from the allocation of memory. The less likely another host is to run the guest, the
+// longer a slow libvirt is worth waiting for.
+func bootTimeout(o core.Protection) time.Duration {
+	switch {
+	case o.HandedOver:
+		return virt.StartTimeout
+	case o.Recovery() == core.RecoveryBootStaleReplica: // This includes each retry.
+		return virt.SlowStartTimeout
+	}
+	return 2 * virt.StartTimeout
 }
 
 // resumeMigrated connects a migrated guest to the network and resumes it.

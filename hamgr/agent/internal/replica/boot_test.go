@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
@@ -194,4 +195,68 @@ func TestFailoverDoesNotBootTheCopyBeforeALostResync(t *testing.T) {
 		booted.disks.Close()
 		t.Errorf("got a boot from session %q, want none without an operator's order", booted.hello.Session)
 	}
+}
+
+func TestFailedRestoreReturnsOnlyAGuestThatHasNotRun(t *testing.T) {
+	for name, test := range map[string]struct {
+		arrange           func(*restore)
+		stopped, neverRan bool
+		want              core.Kind
+	}{
+		"its boot was refused":  {func(x *restore) { x.tried = true }, true, true, core.GiveBack},
+		"its standby survives":  {func(*restore) {}, false, true, core.MarkLost},
+		"its boot may continue": {func(x *restore) { x.tried = true }, false, false, core.MarkLost},
+		"it has booted":         {func(x *restore) { x.booted = true }, true, false, core.MarkLost},
+		"it has booted stale disks": {
+			func(x *restore) { x.booted, x.order.Spare.Node = true, "h2" }, true, true, core.GiveBack,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, r := protectedSite(t)
+			x := c.failOver(r)
+			test.arrange(x)
+			c.wantTold(func() { x.reportFailed(protocol.NotRestored(x.order, "it failed", test.stopped)) }, test.want)
+			if _, got := c.node.FailedRestores.Load("g1"); got != test.neverRan {
+				t.Errorf("got a record = %t, want %t", got, test.neverRan)
+			}
+		})
+	}
+}
+
+// libvirt waits for dead name servers before each start.
+func TestSlowBootGetsMoreTimeUnlessTheGuestCanReturn(t *testing.T) {
+	for want, change := range map[time.Duration]func(*core.Protection){
+		time.Minute:     func(p *core.Protection) { p.HandedOver = true },
+		2 * time.Minute: func(*core.Protection) {},
+		5 * time.Minute: func(p *core.Protection) { p.Spare = core.Spare{Node: "h2", NotBooted: "it was slow"} },
+	} {
+		c, r := protectedSite(t)
+		x := c.failOver(r)
+		change(&x.order)
+		c.Boot = func(ctx context.Context, _ *virt.Host, _ standby.Spec) ([]virt.NIC, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			err := x.boot()
+			if got := time.Since(began) - x.hello.AllocationTime(); err == nil || got != want {
+				t.Errorf("got %v after %v, want a timeout after %v", err, got, want)
+			}
+		})
+	}
+}
+
+func TestTrialBeforeARetryOutlastsASlowStart(t *testing.T) {
+	c, dirs := staleSite(t, "a")
+	t.Cleanup(c.close)
+	c.rewriteHello(dirs[0], func(h *wire.Hello) { h.DomainXML = guestXML })
+	started := time.Now().Add(3 * time.Minute)
+	c.TryBoot = func(ctx context.Context, _ *virt.Host, _ standby.Spec) error {
+		if deadline, _ := ctx.Deadline(); deadline.Before(started) {
+			return context.DeadlineExceeded
+		}
+		return nil
+	}
+	must(t, c.tryStale(t.Context(), c.guest()))
 }

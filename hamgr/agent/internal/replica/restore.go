@@ -54,6 +54,7 @@ func (x *restore) run() (reported bool) {
 	o, received := x.order, time.Now()
 	x.disconnect() // The previous primary checks its connection before it releases late output.
 	x.node.Notes.Alone(o)
+	x.node.FailedRestores.Delete(o.Domain)
 	x.running = make(chan struct{})
 	x.replay, x.stopReplay = context.WithCancel(context.WithoutCancel(x.ctx))
 	defer x.stopReplay()
@@ -80,6 +81,12 @@ func (x *restore) run() (reported bool) {
 }
 
 func (x *restore) reportFailed(c core.Command) (reported bool) {
+	switch {
+	case x.booted && !x.order.BootsSpare(x.node.Name):
+		c.Kind = core.MarkLost // It may have answered a client, so its job boots it from the disks here.
+	case c.Stopped || !x.tried:
+		x.node.FailedRestores.Store(x.hello.Domain, idOf(x.hello))
+	}
 	retriable := x.hello.Boot && !x.booted && x.disks.Check() == nil // The disks still have every acknowledged write.
 	if retriable && c.Kind == core.GiveBack && knowsStale(x.node.Cluster.State()) {
 		c.Spare = x.order.NotBooted(c.Cause)
