@@ -127,6 +127,11 @@ var guestRules = []rule[*Protection]{
 		return p.Chosen == "" || p.Chosen == p.Primary || slices.Contains(p.Diverged, p.Chosen)
 	}},
 
+	// Unbuffered traffic.
+	{"only a replicated guest waits for its bypass to close", func(p *Protection) bool {
+		return p.Bypass == Bypass{} || p.in(Syncing, Protected) && !p.MayBypass()
+	}},
+
 	// Requests.
 	{"only a replicated guest waits for another mode", func(p *Protection) bool {
 		return p.WantedMode == "" || p.WantedMode != p.Mode && p.in(Syncing, Protected)

@@ -368,6 +368,7 @@ func (s State) Clone() State {
 		p.Refused, p.Copies, p.Resets, p.Origins = maps.Clone(p.Refused), slices.Clone(p.Copies), slices.Clone(p.Resets), maps.Clone(p.Origins)
 		p.Pools = maps.Clone(p.Pools)
 		p.After, p.Diverged, p.BackupDirs = slices.Clone(p.After), slices.Clone(p.Diverged), slices.Clone(p.BackupDirs)
+		p.Unbuffered = slices.Clone(p.Unbuffered)
 		s.Protections[name] = p
 	}
 	s.Certificates = maps.Clone(s.Certificates)
