@@ -23,6 +23,8 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 		prepare = lab.PrepareCockpit
 	case o.LVM:
 		prepare = lab.PrepareLVM
+	case o.Appliance:
+		prepare = lab.PrepareAppliance
 	case o.Empty:
 		prepare = lab.PrepareManaged
 	}

@@ -46,6 +46,8 @@ type Options struct {
 	Binds    []lab.Bind // more of them
 	Config   string     // lines of hamgr.yaml
 
+	Appliance bool // the hosts have baresip, BIRD and Samba
+
 	Volumes []lab.Volume // for each stock host; see Volumes
 
 	Storage []storageserver.Kind // servers to start on the client

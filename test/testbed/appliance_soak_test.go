@@ -1,0 +1,46 @@
+//go:build soak
+
+package testbed
+
+import (
+	_ "embed"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/internal/driver"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+//go:embed testdata/appliance.sh
+var assembleAppliance string
+
+// startAppliance starts a lab with the given configuration. Its guest g1 is on h1, and runs a script that starts one of
+// Debian's servers.
+func startAppliance(t *testing.T, config, script string) *Bed {
+	t.Helper()
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Appliance: true, Config: config}, 3)
+	b.restoreGuests = false // Only the ledger's guest can be saved.
+
+	disk := &libvirtxml.DomainDiskSourceFile{File: "/var/lib/libvirt/images/appliance.raw"}
+	g := G1(192)
+	g.InitrdPath = "/opt/hamgr/guest/appliance.initrd"
+	g.Disks = []image.Disk{{Idle: true, Source: &libvirtxml.DomainDiskSource{File: disk}}}
+	_, err := b.Run(t.Context(), "h1", assembleAppliance, g.IP, script)
+	must(t, err)
+	onHost(t, b, "h1", "mv /var/log/lab/appliance.raw "+disk.File)
+	must(t, os.Rename(filepath.Join(b.Out, "logs/h1/appliance.initrd"), filepath.Join(b.Out, "guest/appliance.initrd")))
+	must(t, b.Start(t.Context(), "h1", g))
+	return b
+}
+
+// failAppliance cuts the power of the guest's host, and waits until the guest is protected on another one.
+func failAppliance(t *testing.T, b *Bed) {
+	t.Helper()
+	before := protectedNow(t, b)
+	_, err := b.FailPrimary(t.Context(), before, awaitLimit, driver.NotOn(before.Primary))
+	must(t, err)
+}
