@@ -49,11 +49,14 @@ func startWorkload(ctx context.Context, bed *testbed.Bed, each time.Duration) (l
 	}
 	_, err := bed.InDebian(ctx, fmt.Sprintf("systemctl start nginx && systemd-run /root/workload && "+
 		"timeout 60 sh -c 'until ss -ltn | grep -q :%s; do sleep 0.5; done'", load.Port))
-	return workloadClient(bed, each), err
+	return workloadClient(bed, lab.DebianIP, each), err
 }
 
-func workloadClient(bed *testbed.Bed, each time.Duration) load.Client {
-	return load.Client{Duration: each, Dial: func(ctx context.Context, port string) (net.Conn, error) {
-		return netspace.Dial(ctx, bed.Host("client").Pid(), "tcp", net.JoinHostPort(lab.DebianIP, port))
-	}}
+func workloadClient(bed *testbed.Bed, address string, each time.Duration) load.Client {
+	dialer := func(network string) func(context.Context, string) (net.Conn, error) {
+		return func(ctx context.Context, port string) (net.Conn, error) {
+			return netspace.Dial(ctx, bed.Host("client").Pid(), network, net.JoinHostPort(address, port))
+		}
+	}
+	return load.Client{Duration: each, Dial: dialer("tcp"), DialUDP: dialer("udp")}
 }

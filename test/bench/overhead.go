@@ -19,9 +19,9 @@ var overhead = section{name: "overhead", limit: 2 * time.Hour, run: measureOverh
 var (
 	overheadRounds = flag.Int("rounds", 6, "section overhead: number of rounds; a verdict needs 5, and all intervals 6")
 	extraRounds    = flag.Int("extra-rounds", 6,
-		"section overhead: the most rounds with slow links, disk writes and large TCP buffers")
+		"section overhead: the most rounds with voice, two guests, slow links, disk writes and large TCP buffers")
 	overheadSeconds = flag.Int("seconds", 2,
-		"section overhead: duration of each workload after its warm-up, except for wrk and pgbench")
+		"section overhead: duration of each workload after its warm-up, except for wrk, pgbench and voice")
 	wrkSeconds    = flag.Int("wrk-seconds", 3, "section overhead: least duration of the rows nginx_8 and nginx_64")
 	overheadLimit = flag.Duration("time-limit", 0,
 		"section overhead: repeat no row after this time, which includes the boots; 0 for no limit")
@@ -78,8 +78,8 @@ func (o *overheadRun) measureStages(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
-		o.removeAllBut(ctx, o.variantsOf(slices.Concat(stages[i:]...)...))
-		o.startMissing(ctx, o.variantsOf(stage...))
+		o.removeAllBut(ctx, o.guestsOf(slices.Concat(stages[i:]...)...))
+		o.startMissing(ctx, o.guestsOf(stage...))
 		o.measureStage(ctx, stage)
 	}
 	return errors.Join(append(o.failures, ctx.Err())...)
@@ -90,6 +90,17 @@ func (o *overheadRun) variantsOf(workloads ...workload) []variant {
 	return slices.DeleteFunc(slices.Clone(variants), func(v variant) bool {
 		return o.strikes[v] >= mostFailures || len(o.chosen.filter(v, workloads)) == 0
 	})
+}
+
+// guestsOf adds the applications that the workloads need to variantsOf.
+func (o *overheadRun) guestsOf(workloads ...workload) []variant {
+	guests := o.variantsOf(workloads...)
+	if slices.Contains(rowNames(workloads), pairWorkload.name) {
+		for _, v := range o.variantsOf(pairWorkload) {
+			guests = append(guests, v.application())
+		}
+	}
+	return slices.DeleteFunc(guests, func(v variant) bool { return o.strikes[v] >= mostFailures })
 }
 
 func (o *overheadRun) removeAllBut(ctx context.Context, needed []variant) {
@@ -125,7 +136,7 @@ func (o *overheadRun) measureStage(ctx context.Context, stage []workload) {
 				o.say("-time-limit has passed, so round %d of %s and the later ones are left out", round, w.name)
 				return
 			}
-			o.removeAllBut(ctx, o.variantsOf(allWorkloads()...)) // A guest that was given up may still be running.
+			o.removeAllBut(ctx, o.guestsOf(allWorkloads()...)) // A guest that was given up may still be running.
 			o.measureRow(ctx, w, round)
 			o.fail("save the results", o.save())
 		}
@@ -140,6 +151,9 @@ func (o *overheadRun) measureRow(ctx context.Context, w workload, round int) {
 		slices.Reverse(order)
 	}
 	for _, v := range order {
+		if w.name == pairWorkload.name && o.strikes[v.application()] >= mostFailures {
+			continue // The variant can still take part in the other rows.
+		}
 		s, err := o.guests.turn(ctx, v, w, round)
 		if err != nil {
 			o.fail(w.name+", "+v.name, err)

@@ -18,6 +18,11 @@ const leanOptions = "--machine pc --graphics vnc --sound none --controller usb,m
 
 const warmUpTime = time.Second
 
+const (
+	applicationIP    = "10.78.0.203"
+	awaitApplication = "until timeout 5 bash -c ': </dev/tcp/" + applicationIP + "/" + load.Port + "'; do sleep 1; done"
+)
+
 // overheadGuest is the Debian guest of one variant, and has its name.
 type overheadGuest struct {
 	*overheadLab
@@ -27,7 +32,21 @@ type overheadGuest struct {
 	say    func(format string, args ...any)
 }
 
-func (v variant) mac() string { return fmt.Sprintf("52:54:00:78:02:%02x", slices.Index(variants, v)) }
+// mac tells overhead_image.sh whether the guest is an application, and which guest is its partner.
+func (v variant) mac() string {
+	index := slices.IndexFunc(variants, func(other variant) bool { return other.name == cmp.Or(v.database, v.name) })
+	if v.database != "" {
+		return fmt.Sprintf("52:54:00:78:03:%02x", index)
+	}
+	return fmt.Sprintf("52:54:00:78:02:%02x", index)
+}
+
+func (v variant) ip() string {
+	if v.database != "" {
+		return applicationIP
+	}
+	return lab.DebianIP
+}
 
 // createScript returns the commands that define, tune and start the guest $1. All guests share one base image, because
 // the hosts keep their disks in memory.
@@ -56,7 +75,7 @@ func (g *overheadGuest) onPrimary(ctx context.Context, script string) error {
 // reach directs the client's packets to this guest, and then runs a script on the client.
 func (g *overheadGuest) reach(ctx context.Context, script string) error {
 	_, err := g.Run(ctx, "client",
-		"ip neigh replace "+lab.DebianIP+" lladdr $1 nud permanent dev eth1 && "+script, g.mac())
+		"ip neigh replace "+g.ip()+" lladdr $1 nud permanent dev eth1 && "+script, g.mac())
 	return err
 }
 
@@ -70,10 +89,13 @@ func (g *overheadGuest) boot(ctx context.Context) error {
 
 	g.address.Lock()
 	defer g.address.Unlock()
+	g.client = workloadClient(g.Bed, g.ip(), time.Duration(*overheadSeconds)*time.Second)
+	if g.database != "" {
+		return g.reach(ctx, awaitApplication)
+	}
 	if err := g.reach(ctx, awaitDebian); err != nil {
 		return err
 	}
-	g.client = workloadClient(g.Bed, time.Duration(*overheadSeconds)*time.Second)
 	return g.warmUp(ctx)
 }
 
@@ -137,7 +159,7 @@ done`)
 func (g *overheadGuest) resume(ctx context.Context) error {
 	// A guest whose last suspend has failed is running already.
 	err := g.onPrimary(ctx, "virsh -q resume $1")
-	if silent := g.reach(ctx, "ping -q -c 5 -i 0.1 -w 20 "+lab.DebianIP); silent != nil {
+	if silent := g.reach(ctx, "ping -q -c 5 -i 0.1 -w 20 "+g.ip()); silent != nil {
 		return errors.Join(err, silent)
 	}
 	return nil

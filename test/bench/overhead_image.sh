@@ -1,5 +1,6 @@
 # Copies the Debian disk $1 to the raw image $2, in which a script starts the servers at the address $3. Under emulation,
-# systemd and SSH logins would take most of each boot.
+# systemd and SSH logins would take most of each boot. A guest whose MAC address marks it as an application has the
+# address $4, and runs only the workload.
 set -eu
 cd "$(mktemp -d)"
 
@@ -13,10 +14,18 @@ card=$(basename /sys/class/net/e*)
 ip link set lo up
 ip link set $card addrgenmode none
 ip link set $card up
+read mac < /sys/class/net/$card/address
+case $mac in
+*:03:??) address=$application partner="$database lladdr ${mac%:*:*}:02:${mac##*:}" ;;
+*) address=$database partner="$application lladdr ${mac%:*:*}:03:${mac##*:}" ;;
+esac
 ip address add $address/24 dev $card
+ip neighbour add $partner dev $card # ARP could find a guest of another variant.
+echo $database database >> /etc/hosts
 
 port=$(grep -l guest_agent /sys/class/virtio-ports/*/name | cut -d / -f 5)
 qemu-ga --path /dev/$port &
+[ $address = $database ] || exec /root/workload
 /root/workload &
 nginx
 setpriv --reuid postgres --regid postgres --init-groups /usr/lib/postgresql/*/bin/postgres -D /etc/postgresql/*/main &
@@ -25,7 +34,7 @@ END
 chmod +x init
 
 cat > grub.cfg <<END
-linux /vmlinuz root=LABEL=debian ro console=tty0 console=ttyS0 mitigations=off quiet init=/root/init address=$3
+linux /vmlinuz root=LABEL=debian ro console=tty0 console=ttyS0 mitigations=off quiet init=/root/init database=$3 application=$4
 initrd /initrd.img
 boot
 END

@@ -76,7 +76,7 @@ func (l *overheadLabs) up(ctx context.Context, version variant, program string) 
 	if err != nil {
 		return nil, err
 	}
-	_, err = bed.Run(ctx, "h1", createBaseImage, lab.DebianDisk, baseImage, lab.DebianIP)
+	_, err = bed.Run(ctx, "h1", createBaseImage, lab.DebianDisk, baseImage, lab.DebianIP, applicationIP)
 	return &overheadLab{Bed: bed}, errors.Join(err, installSlowFlush(ctx, bed), bed.WaitCluster(ctx))
 }
 
@@ -130,6 +130,9 @@ func (l *overheadLabs) remove(ctx context.Context, v variant) error {
 
 // turn runs one guest for one workload, and verifies that the others have stayed suspended.
 func (l *overheadLabs) turn(ctx context.Context, v variant, w workload, round int) (sample, error) {
+	if w.name == pairWorkload.name {
+		w = l.inApplication(v, w, round)
+	}
 	began, before := time.Now(), l.waitingCPU(v)
 	s, err := l.guests[v].turn(ctx, w, round)
 	var total float64
@@ -153,7 +156,7 @@ func (l *overheadLabs) turn(ctx context.Context, v variant, w workload, round in
 func (l *overheadLabs) waitingCPU(except variant) map[*overheadGuest]float64 {
 	times := map[*overheadGuest]float64{}
 	for v, g := range l.guests {
-		if v != except { // A guest whose QEMU is gone fails its own turn.
+		if v != except && v != except.application() { // A guest whose QEMU is gone fails its own turn.
 			times[g], _ = processCPU(g.Host("h1").Pid(), "/run/libvirt/qemu/"+v.name+".pid")
 		}
 	}

@@ -36,7 +36,7 @@ var tableRows = []tableRow{
 const tableHeading = "| | Unprotected | Untuned | Tuned | Lean | `restart` mode | Release " +
 	"| Tuned ÷ release | Lean ÷ release | Rounds |\n|---|---|---|---|---|---|---|---|---|---|\n"
 
-// markdown returns the table for the manual, followed by the targets.
+// markdown returns the tables for the manual, each followed by its targets.
 func (r results) markdown(release string) string {
 	var table, targets strings.Builder
 	for _, row := range tableRows {
@@ -49,7 +49,7 @@ func (r results) markdown(release string) string {
 	for _, p := range predictions {
 		targets.WriteString(r.predictionLine(p))
 	}
-	return tableHeading + table.String() + "\n" + targets.String()
+	return tableHeading + table.String() + "\n" + targets.String() + r.realTimeMarkdown()
 }
 
 // tableLine returns nothing for a row that was not measured.

@@ -15,6 +15,8 @@ var (
 	bandwidth    = metric{"bandwidth", "MB/s", false}
 	loopSpeed    = metric{"loop", "/s", false}
 	trialTime    = metric{"sampled", "s", false}
+	audio        = metric{"audio", "%", false}
+	latencyP99   = metric{"latency_p99", "ms", false}
 	latencyP90   = metric{"latency_p90", "ms", true}
 	checkpoints  = metric{"checkpoints", "/s", true}
 	pause        = metric{"pause", "ms", true}
@@ -33,7 +35,7 @@ var (
 	predictedSaving = metric{"predicted_saving", "ms", true}
 
 	metrics = []metric{
-		latency, addedLatency, throughput, bandwidth, loopSpeed, trialTime,
+		latency, addedLatency, throughput, bandwidth, loopSpeed, trialTime, audio, latencyP99,
 		latencyP90, checkpoints, pause, traffic, primaryCPU, backupCPU, daemonsCPU, daemonsLoad, waitingCPU,
 		batching, stopping, saving, committing, predictedSaving,
 	}

@@ -8,7 +8,8 @@ import (
 
 var (
 	overheadRows = flag.String("rows",
-		"four_disks,daemons_idle,daemons_loaded,idle,nginx_8,download,upload,pgbench,pgbench_flush",
+		"four_disks,daemons_idle,daemons_loaded,idle,nginx_8,download,upload,pgbench,pgbench_flush,"+
+			"voice,voice_unbuffered,announcement,announcement_unbuffered,queries,queries_pair",
 		"section overhead: rows, separated by commas, or empty for all: "+strings.Join(rowNames(allWorkloads()), ", "))
 	overheadVariants = flag.String("variants", "unprotected,untuned,current,lean,release,restart",
 		"section overhead: variants, separated by commas: "+strings.Join(variantNames(), ", "))

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +24,7 @@ type fakeGuests struct {
 
 func (f *fakeGuests) call(name string) error {
 	f.calls = append(f.calls, name)
-	if strings.Contains(f.failing, name) {
+	if slices.Contains(strings.Fields(f.failing), name) {
 		return errors.New("broken")
 	}
 	return nil
@@ -63,6 +64,11 @@ func TestScheduleOfTurns(t *testing.T) {
 		"scattered failures and extra rows": {
 			rows: "idle,random_writes", variants: "lean", failing: "lean:1 lean:2 lean:4",
 			want: "+lean " + fiveTurns + " lean:1 -lean",
+		},
+		"an application exists only for its row": {
+			rows: "queries_pair,idle", variants: "current,unprotected,lean", failing: "+unprotected-app", elapsed: time.Hour,
+			want: "+current +unprotected +current-app +unprotected-app -unprotected-app current:1 -current-app " +
+				"+lean lean:1 current:1 unprotected:1 -current -unprotected -lean",
 		},
 		"each row has one round after the time limit": {
 			rows: "four_disks,daemons_idle,idle", variants: "current,lean", elapsed: time.Hour,

@@ -51,11 +51,17 @@ var stages = [][]workload{
 		newRow("daemons_idle", "one guest without requests", noRequests, current, released),
 		newRow("daemons_loaded", idleWorkload.how, idleWorkload.run, current, released),
 	},
-	// hamgr tune predicts from all pauses so far, so no heavier load may precede this row.
+	// The applications are also removed before most other guests start.
+	{pairWorkload},
+	// hamgr tune predicts from all pauses so far, so the untuned guest may have no heavier load before this row.
 	{idleWorkload},
 	{
 		newRow("one_busy", "nginx, 20 requests/s over one connection, one busy vCPU", busy(1, requests(1, sparseRate))),
 		newRow("all_busy", idleWorkload.how+", two busy vCPUs", busy(2, idleWorkload.run)),
+		voiceWorkload, unbuffered(voiceWorkload),
+		announcementWorkload, unbuffered(announcementWorkload),
+		newRow("queries", "SQL queries in a row", queries),
+		newRow("queries_busy", "SQL queries in a row, one busy vCPU", busy(1, queries), buffered...),
 		steadyWorkload,
 		newRow("nginx_8", "wrk, 8 clients", longer(wrk(8))),
 		newRow("nginx_64", "wrk, 64 clients", longer(wrk(64))),

@@ -22,6 +22,7 @@ type variant struct {
 	options   string // for virt-install
 	tune      string // a script that changes the definition of the guest $1
 	moreDisks int
+	database  string // for an application, the name of the variant to which it sends queries
 }
 
 const (
@@ -47,6 +48,12 @@ var (
 
 func (v variant) withFourDisks() variant {
 	v.name, v.moreDisks = v.name+fourDisksSuffix, 3
+	return v
+}
+
+// application returns the second guest of a variant, for pairWorkload.
+func (v variant) application() variant {
+	v.name, v.database = v.name+"-app", v.name
 	return v
 }
 

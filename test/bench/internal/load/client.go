@@ -19,6 +19,7 @@ const (
 // Client measures one guest.
 type Client struct {
 	Dial     func(ctx context.Context, port string) (net.Conn, error)
+	DialUDP  func(ctx context.Context, port string) (net.Conn, error)
 	Duration time.Duration // of each measurement
 	Seed     uint64        // of the arrival times
 	Period   *Period       // if set, it replaces the warm-up of Latencies, and Duration is only an upper limit

@@ -20,6 +20,11 @@ const (
 	taskBuffers = "buffers" // The number is passed to LimitBuffers.
 	taskSend    = "send"
 	taskReceive = "receive"
+	taskQuery   = "query"
+
+	// The number is a UDP port.
+	taskEcho     = "echo"
+	taskAnnounce = "announce"
 )
 
 // taskLimit ends a task whose client has disappeared.
@@ -62,6 +67,12 @@ func runTask(conn net.Conn) error {
 		return stream(conn, net.Conn.Write)
 	case taskReceive:
 		return stream(conn, net.Conn.Read)
+	case taskQuery:
+		return queryDatabase(conn)
+	case taskEcho:
+		return answerCall(conn, n, echo)
+	case taskAnnounce:
+		return answerCall(conn, n, announce)
 	}
 	return fmt.Errorf("unknown task %q", task)
 }

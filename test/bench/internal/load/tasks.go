@@ -17,6 +17,15 @@ func (c Client) start(ctx context.Context, task string, argument int) (connectio
 	return conn, err
 }
 
+// startConfirmed also waits until the guest has prepared the task.
+func (c Client) startConfirmed(ctx context.Context, task string, argument int) (connection, error) {
+	conn, err := c.start(ctx, task, argument)
+	if err == nil {
+		_, err = conn.count()
+	}
+	return conn, err
+}
+
 // count returns how many steps a task has completed.
 func (c connection) count() (float64, error) {
 	if _, err := c.Write([]byte{0}); err != nil {
@@ -59,10 +68,6 @@ func (c Client) Writes(ctx context.Context) (float64, error) {
 func (c Client) LimitBuffers(ctx context.Context, bytes int) error {
 	ctx, cancel := c.bound(ctx)
 	defer cancel()
-	conn, err := c.start(ctx, taskBuffers, bytes)
-	if err != nil {
-		return err
-	}
-	_, err = conn.count() // The response confirms the change.
+	_, err := c.startConfirmed(ctx, taskBuffers, bytes)
 	return err
 }
