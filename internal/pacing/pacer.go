@@ -21,6 +21,10 @@ const (
 	sparsePauses = 2
 	// sparseQuiet divides the time for which sparse output waits for further packets, which is otherwise one pause.
 	sparseQuiet = 8
+	// futileWaits is the number of epochs in a row in which no packet must have followed the first one, before output
+	// waits as briefly as sparse output. A lone client causes that, because it sends its next request only after the
+	// response. One in as many epochs still waits in full, because a brief wait could miss further clients forever.
+	futileWaits = 16
 	// afterOutput is the length of an epoch without output that follows one with output.
 	afterOutput = 200 * time.Millisecond
 	// busyPauses is how long a guest that sends nothing may be busy, in typical pauses. It keeps the first checkpoint
@@ -29,8 +33,8 @@ const (
 )
 
 // Pacer decides when an epoch ends. When output is waiting, the epoch ends once the guest is idle, the output has been
-// quiet for one pause, or it has waited for six. Sparse output hardly waits. Epochs without output grow longer for as
-// long as they are cheap.
+// quiet for one pause, or it has waited for six. Sparse output hardly waits, and neither does that for a lone client.
+// Epochs without output grow longer for as long as they are cheap.
 //
 // The exported fields may be changed before each call of Next.
 type Pacer struct {
@@ -49,6 +53,7 @@ type Pacer struct {
 	firstOutput, lastOutput time.Time        // in the current epoch; both zero without output
 	pauses                  [7]time.Duration // the latest ones, newest first
 	pause                   time.Duration    // their median, which ignores a single stall of the host
+	futile                  int              // epochs with output since the last one in which further output followed
 }
 
 // Start starts the first epoch.
@@ -97,7 +102,8 @@ func (p *Pacer) busyLength() time.Duration {
 func (p *Pacer) batchLength() time.Duration {
 	first, last := p.firstOutput.Sub(p.began), p.lastOutput.Sub(p.began)
 	quiet := p.pause
-	if first >= sparsePauses*p.pause {
+	loneClient := p.futile > futileWaits && p.futile%futileWaits != 0 && last == first
+	if loneClient || first >= sparsePauses*p.pause {
 		quiet /= sparseQuiet
 	}
 	return min(last+quiet, first+batchPauses*p.pause, LongWait*p.Epoch)
@@ -106,6 +112,7 @@ func (p *Pacer) batchLength() time.Duration {
 // Next starts the next epoch after a pause. costly means that the checkpoint was slow because of its size.
 func (p *Pacer) Next(now time.Time, paused time.Duration, costly bool) {
 	p.recordPause(paused)
+	p.recordBatch()
 	p.length = p.nextLength(now, costly)
 	p.began = now
 	p.firstOutput, p.lastOutput = time.Time{}, time.Time{}
@@ -118,6 +125,16 @@ func (p *Pacer) recordPause(paused time.Duration) {
 	sorted := p.pauses
 	slices.Sort(sorted[:])
 	p.pause = sorted[len(sorted)/2]
+}
+
+// recordBatch notes whether the output of the current epoch has gained anything by waiting.
+func (p *Pacer) recordBatch() {
+	switch {
+	case p.lastOutput.After(p.firstOutput):
+		p.futile = 0
+	case !p.firstOutput.IsZero():
+		p.futile++
+	}
 }
 
 // nextLength returns the length of the epoch that starts now, for the case that it has no output. The length doubles

@@ -72,6 +72,57 @@ func TestEndOfEpoch(t *testing.T) {
 	}
 }
 
+// serve runs an epoch of a busy guest with pauses of 8 ms. The first client's response is ready after 10 ms, and the
+// others follow at intervals. serve returns how many share the checkpoint, and for how long the last one has waited.
+func serve(p *Pacer, clients int, interval time.Duration) (responses int, waited time.Duration) {
+	for at := p.began.Add(10 * ms); responses < clients && at.Before(p.End(false)); at = at.Add(interval) {
+		p.Output(at)
+		responses, waited = responses+1, p.End(false).Sub(at)
+	}
+	p.Next(p.End(false), 8*ms, false)
+	return responses, waited
+}
+
+func TestLoneClientHardlyWaits(t *testing.T) {
+	p := settled(50, 8*ms)
+	for epoch := range 50 {
+		want := ms
+		if epoch <= 16 || epoch == 32 || epoch == 48 {
+			want = 8 * ms
+		}
+		if _, got := serve(p, 1, 0); got != want {
+			t.Errorf("response %d has waited for %v, want %v", epoch, got, want)
+		}
+		serve(p, 0, 0) // An epoch without output says nothing about the clients.
+	}
+	p.MaxPause = 20
+	if _, got := serve(p, 1, 0); got != 22*ms {
+		t.Errorf("got a wait of %v, want the 22 ms that MaxPause requires", got)
+	}
+	p.MaxPause = 50
+	if _, got := serve(p, 2, ms/2); got != 8*ms {
+		t.Errorf("got a wait of %v after a second packet, want a whole pause", got)
+	}
+}
+
+func TestConcurrentClientsRegainTheirBatches(t *testing.T) {
+	for alone := range 4 * futileWaits {
+		p := settled(50, 8*ms)
+		for range alone {
+			serve(p, 1, 0)
+		}
+		for range futileWaits {
+			serve(p, 8, 4*ms)
+		}
+		for range futileWaits {
+			if got, _ := serve(p, 8, 4*ms); got != 8 {
+				t.Fatalf("got a batch of %d responses after %d epochs with one client, want 8", got, alone)
+			}
+			serve(p, 1, 0)
+		}
+	}
+}
+
 func TestEpochsWithoutOutput(t *testing.T) {
 	p := settled(50, ms)
 	p.Output(start)
