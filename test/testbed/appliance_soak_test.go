@@ -18,6 +18,10 @@ import (
 //go:embed testdata/appliance.sh
 var assembleAppliance string
 
+// patientHosts has the timeouts of slowHosts. Its heartbeats keep their interval, because they renew the lease that
+// unbuffered traffic needs.
+const patientHosts = "heartbeat: {timeout: 1s, second_path_timeout: 4s, restart_grace: 20s}\nelection_timeout: 1s\n"
+
 // startAppliance starts a lab with the given configuration. Its guest g1 is on h1, and runs a script that starts one of
 // Debian's servers.
 func startAppliance(t *testing.T, config, script string) *Bed {

@@ -17,9 +17,9 @@ const (
 	bfdInterval   = 300 * time.Millisecond
 )
 
-// TestBGPSurvivesPowerFailure gives BFD enough time for a failover with the timeouts of slowHosts.
+// TestBGPSurvivesPowerFailure gives BFD enough time for a failover with the timeouts of patientHosts.
 func TestBGPSurvivesPowerFailure(t *testing.T) {
-	s := startPeering(t, slowHosts, 30, "--unbuffered", "bfd")
+	s := startPeering(t, patientHosts, 30, "--unbuffered", "bfd")
 	failAppliance(t, s.Bed)
 	s.checkUnbroken(t, "the failover")
 	s.checkNoticesSilence(t)

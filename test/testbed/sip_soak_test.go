@@ -40,7 +40,7 @@ baresip -f /tmp`
 // TestSIPCallSurvivesPowerFailure calls baresip in a guest whose voice is not buffered. The signalling is buffered, so
 // the guest still knows the call after a failover.
 func TestSIPCallSurvivesPowerFailure(t *testing.T) {
-	b := startAppliance(t, slowHosts, answeringMachine)
+	b := startAppliance(t, patientHosts, answeringMachine)
 	awaitOn(t, b, "h1", "grep -q 'baresip is ready' /var/log/lab/g1-console.log")
 	tell(t, b, "h1", "protect", "g1", "--unbuffered", "udp:"+voicePorts)
 

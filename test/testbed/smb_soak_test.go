@@ -40,7 +40,7 @@ const smbclient = "smbclient -E -N -t 120 //" + guestAddr + "/share -c "
 // and its open file must survive.
 func TestSMBUploadSurvivesPowerFailure(t *testing.T) {
 	runnotes.Addf("load: one upload over SMB")
-	b := startAppliance(t, slowHosts, fileServer)
+	b := startAppliance(t, patientHosts, fileServer)
 	awaitOn(t, b, "client", smbclient+"ls")
 	tell(t, b, "h1", "protect", "g1")
 
