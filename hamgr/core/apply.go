@@ -88,6 +88,7 @@ func register(s *State, c Command) (Event, bool, error) {
 	old, known := s.Nodes[n.Name]
 	n.Drained, n.Reported, n.Leaving, n.Silent = old.Drained, old.Reported, old.Leaving && old.RunID == n.RunID, old.Silent && n.Witness
 	n.NoSeed, n.Failing, n.Stopping = old.NoSeed, old.Failing, old.Stopping
+	n.Restarting = old.Restarting && old.RunID == n.RunID
 	if known && old == n {
 		return Event{}, false, nil
 	}

@@ -45,6 +45,8 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		RemoveUser:     {apply: changeUser},
 		AlarmsTold:     {apply: noteAlarms, since: 2},
 
+		DaemonRestarting: {apply: noteRestarting, since: 11},
+
 		// An operator's requests for a guest.
 		Protect:      {apply: always(protect)},
 		Unprotect:    {apply: always(unprotect)},

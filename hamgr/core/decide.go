@@ -167,6 +167,8 @@ func (d *decider) afterFailure(p *Protection) decision {
 	case p.Provisional && d.view.unconfirmedFor(*p) >= slowConfirmation:
 		return waitOn(WaitConfirmation, p.Primary,
 			"waiting for %s to flush its disks and take it over; otherwise it returns to %s, if that host is healthy", p.Primary, p.Former)
+	case primary.Restarting || backup.Restarting:
+		return d.pauseForRestart(*p)
 	}
 	return decision{}
 }
@@ -279,6 +281,10 @@ func (d *decider) solo(p Protection) decision {
 		return wait("nothing to do until %s: replication is paused on request; run hamgr protect %s to resume it", moment(p.Alone), shell.Arg(p.Domain))
 	case p.Suspended: // QEMU copies only a guest that runs
 		return wait("nothing to do: it is suspended, and will get a replica when it resumes")
+	case d.host(p.Primary).Restarting:
+		return wait("waiting for hamgr on %s to restart", p.Primary)
+	case d.awaitsResyncSource(p):
+		return wait("waiting for %s to become ready, because it has the guest's disks and needs only the changes", p.Keeper)
 	case d.view.alive(p.Primary):
 		asked := len(d.placement.questions)
 		if backup, ok := d.placement.choose(p); ok {

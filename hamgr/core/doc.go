@@ -22,6 +22,7 @@
 //	copies of disks   diskcopies.go, stale*.go, timeline*.go, inherited.go
 //	partial failures  part*.go, fitness*.go, probation.go, rescue.go
 //	explanations      explain.go, waiting.go, forecast*.go, limit*.go
+//	daemon restarts   daemonrestart.go
 //	membership        members.go, voters.go, certificates.go
 //	saved states      restore*.go
 //	scale groups      scale*.go

@@ -108,6 +108,9 @@ const (
 	Drain   Kind = "drain"
 	Undrain Kind = "undrain"
 
+	// DaemonRestarting sets Node.Restarting for the daemon with Node.RunID.
+	DaemonRestarting Kind = "daemon-restarting"
+
 	Admit      Kind = "node-joined"  // a host has received its certificate
 	RemoveNode Kind = "node-removed" // its certificate is no longer valid
 

@@ -219,6 +219,8 @@ func (pl *placement) whyNot(p Protection, node string) string {
 		return "is unreachable"
 	case !slices.Contains(pl.nodes, node):
 		return "is drained or shutting down"
+	case pl.state.Nodes[node].Restarting:
+		return "is restarting hamgr"
 	case p.refusedBy(node, pl.view.Now):
 		return "refused: " + p.Refused[node]
 	}

@@ -229,6 +229,8 @@ type Node struct {
 	Failing bool `json:"failing,omitempty"`
 	// Stopping means that the host is Leaving without anybody's consent, as it does when it shuts down.
 	Stopping bool `json:"stopping,omitempty"`
+	// Restarting means that its daemon has announced a restart, and the next one has not registered yet.
+	Restarting bool `json:"restarting,omitempty"`
 
 	Problem string `json:"problem,omitempty"` // what somebody should mend there: its settings, its address
 }
