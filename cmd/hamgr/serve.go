@@ -42,8 +42,9 @@ func (a *app) serve() *cobra.Command {
 				if cfg.Witness {
 					return serve.Run(cmd.Context(), cfg, a.Version(), serve.Witness{})
 				}
+				service := host.Service{Restarts: watchForRestart(), HostStops: systemIsStopping}
 				return exitInTime(cmd.Context(), systemIsStopping, func() error {
-					return host.Run(cmd.Context(), cfg, a.Version())
+					return service.Run(cmd.Context(), cfg, a.Version())
 				})
 			})
 			return rescueGuests(cmd.Context(), last, err)

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"os/signal"
 	"regexp"
 	"sync"
 	"time"
@@ -57,6 +58,17 @@ func exitInTime(ctx context.Context, hostStops func() bool, daemon func() error)
 			return <-result
 		}
 		return fmt.Errorf("the daemon did not stop within %v, so it exits without finishing its cleanup", exitTimeout)
+	}
+}
+
+// watchForRestart returns a function that reports whether systemd has stopped the daemon in order to restart it. The
+// unit sends SIGINT for that, which older releases treat like SIGTERM.
+func watchForRestart() (restarts func() bool) {
+	interrupts := make(chan os.Signal, 1)
+	signal.Notify(interrupts, os.Interrupt)
+	return func() bool {
+		signal.Stop(interrupts) // This waits for a signal that is being delivered.
+		return len(interrupts) > 0 && os.Getenv("NOTIFY_SOCKET") != ""
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
@@ -56,6 +57,8 @@ type Job struct {
 	adopt    bool          // an earlier process may have had the guest
 	restored *core.Command // see Restored
 	done     chan struct{}
+
+	restarting atomic.Bool // see ExpectRestart
 }
 
 // managers implements replication.Cluster.
@@ -137,7 +140,7 @@ func (j *Job) Start(ctx context.Context) {
 	output := &protocol.Output{Network: j.network, Bypass: j.network, Cluster: j}
 	p := protocol.Primary{
 		Node: j.node.Name, Adopt: j.adopt, Cluster: j, Machine: j.machine, Stream: j.sessions,
-		Output: output, Restored: j.restored, Parts: []protocol.Part{output, j.sessions},
+		Output: output, Restored: j.restored, Parts: []protocol.Part{output, j.sessions}, AwaitDecision: j.awaitDecision,
 	}
 	go func() {
 		defer close(j.done)

@@ -109,12 +109,24 @@ func (p *Primary) session(o core.Protection) error {
 	case errors.Is(err, errMoved), errors.Is(err, ErrHung) && protected: // the backup is to have it
 		p.leftPaused = true
 	case !errors.Is(err, ErrDied):
+		p.openIfAlone(o)
 		p.Stream.Leave()
 	}
 	for _, part := range p.Parts {
 		part.Over(failingOver)
 	}
 	return err
+}
+
+// openIfAlone opens the output if the managers have already given up the session's replica. The guest then does not
+// wait for the cleanup, which needs libvirt.
+func (p *Primary) openIfAlone(session core.Protection) {
+	if p.AwaitDecision != nil {
+		p.AwaitDecision(session.Generation)
+	}
+	if now := p.Cluster.Order(); now != nil && now.Phase == core.Solo && p.duty(now) == Open {
+		p.openAlone(*now)
+	}
 }
 
 // checkpoints makes the first copy, reports the guest as protected after the first proven commit, and runs epochs until one fails.

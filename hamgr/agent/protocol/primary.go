@@ -68,6 +68,8 @@ type Primary struct {
 	// Restored is what the cluster has to hear first of a guest that was restored here a moment ago;
 	// nil: it was not.
 	Restored *core.Command
+	// AwaitDecision may wait briefly for the order that follows a session of the given generation. It can be nil.
+	AwaitDecision func(generation uint64)
 
 	leftPaused bool   // the guest stays paused here, because the backup is to take it over
 	sent       uint64 // generation of the last session
@@ -210,6 +212,9 @@ func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command,
 			g, why = Running, "it stopped on "+o.Primary+", and was started there again"
 		}
 		c := AfterSession(o, g, why)
+		if errors.Is(cause, errRestarted) { // The backup host is not to blame, and has the guest's disks.
+			c.Backup = ""
+		}
 		if errors.Is(cause, ErrIO) {
 			c.Trigger.Kind = core.TriggerIOError
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"libvirt.org/go/libvirt"
@@ -45,6 +46,7 @@ type Host struct {
 	diskCallbackID *int // nil unless the callback for disk errors is registered
 
 	disconnected chan struct{} // notified when eventConn is lost
+	down         atomic.Bool   // see Disconnected
 	stop         context.CancelFunc
 	reconnecting sync.WaitGroup
 }

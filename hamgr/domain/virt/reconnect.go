@@ -26,6 +26,10 @@ func (h *Host) closeEventConnLocked() error {
 	return err
 }
 
+// Disconnected reports whether the connection to libvirt has broken, and is not restored yet. It never blocks, and h
+// may be nil.
+func (h *Host) Disconnected() bool { return h != nil && h.down.Load() }
+
 // reconnectLoop restores the event connection whenever it is lost, until ctx is done.
 func (h *Host) reconnectLoop(ctx context.Context) {
 	for {
@@ -34,9 +38,11 @@ func (h *Host) reconnectLoop(ctx context.Context) {
 			return
 		case <-h.disconnected:
 		}
+		h.down.Store(true)
 		if h.connectWithRetry(ctx) != nil {
 			return
 		}
+		h.down.Store(false)
 		h.publish(Event{Kind: EventReconnected, Detail: "events may have been missed"})
 	}
 }

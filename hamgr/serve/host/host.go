@@ -38,13 +38,17 @@ const syncLimitInterval = 250 * time.Millisecond
 
 // Run runs the daemon of a host until ctx ends.
 func Run(ctx context.Context, cfg config.Config, version string) error {
+	return run(ctx, cfg, version, make(chan stoppable, 1))
+}
+
+func run(ctx context.Context, cfg config.Config, version string, started chan<- stoppable) error {
 	log := serve.Log(cfg)
 	traceLog, err := trace.Open(cfg.Trace, cfg.Node, log)
 	if err != nil {
 		return err
 	}
 	defer traceLog.Close()
-	return serve.Run(ctx, cfg, version, &host{cfg: cfg, log: log, trace: traceLog})
+	return serve.Run(ctx, cfg, version, &host{cfg: cfg, log: log, trace: traceLog, started: started})
 }
 
 // host implements serve.Role.
@@ -55,6 +59,7 @@ type host struct {
 	memoryFree atomic.Uint64                      // see watchMemory
 	hugePages  atomic.Pointer[detector.HugePages] // see watchMemory
 	releases   *node.Releases
+	started    chan<- stoppable // receives one value from Start
 }
 
 // Register implements serve.Role. It tells the cluster the highest generation (failover number) that this host has
@@ -137,6 +142,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		return hostAgent.Run(ctx, libvirt, scaleMembers.Run, functions.Run)
 	})
 
+	h.started <- startedDaemon{hostAgent, n}
 	n.Check(hostAgent.Responds) // systemd's watchdog restarts the daemon if this call hangs
 	// Network functions come first, and pass requests about other names on to the agent.
 	return hosts.Local(functions, hostAgent, scaleMembers, n.Network, networks), nil

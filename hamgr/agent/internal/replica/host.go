@@ -160,6 +160,19 @@ func (h *Host) TakeOver(o core.Protection) bool {
 	return true
 }
 
+// Resuming lists the guests that have failed over or moved to this host with their memory, until their restores end.
+func (h *Host) Resuming() (names []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for name, s := range h.slots {
+		ordered := s.state == restoring || s.order != nil && s.state != releasing
+		if r := s.replica; ordered && r != nil && (!r.hello.Boot || r.moving.Load()) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // Changed pulses when TakeOver should be called again, although the cluster's state is the same.
 func (h *Host) Changed() <-chan struct{} { return h.changed }
 

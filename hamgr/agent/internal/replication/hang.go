@@ -124,7 +124,7 @@ func (h *hangWatch) stallOfCall() *diagnosis {
 
 // limit returns the context of a checkpoint. It ends after captureTimeout, but not while follow is in charge.
 func (h *hangWatch) limit() (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(h.link.ctx)
+	ctx, cancel := captureContext(h.link.ctx, h.link.node.Libvirt.Disconnected())
 	timer := time.AfterFunc(captureTimeout, func() {
 		if wait.Until(ctx, watchdogTick, func() bool { return !h.following.Load() }) == nil {
 			cancel(context.DeadlineExceeded)
@@ -134,4 +134,25 @@ func (h *hangWatch) limit() (context.Context, func()) {
 		timer.Stop()
 		cancel(nil)
 	}
+}
+
+// captureGrace is how long a checkpoint may outlast its session while libvirt is down.
+const captureGrace = 500 * time.Millisecond
+
+// captureContext returns the context of one checkpoint. An interrupted checkpoint leaves the guest paused, and only
+// libvirt can resume it then.
+func captureContext(session context.Context, libvirtIsDown bool) (context.Context, context.CancelCauseFunc) {
+	if !libvirtIsDown || session.Err() != nil {
+		return context.WithCancelCause(session)
+	}
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(session))
+	go func() {
+		select {
+		case <-ctx.Done():
+		case <-session.Done():
+			_ = wait.Sleep(ctx, captureGrace)
+			cancel(context.Cause(session))
+		}
+	}()
+	return ctx, cancel
 }

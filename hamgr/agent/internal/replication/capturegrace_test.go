@@ -1,0 +1,27 @@
+package replication
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestCheckpointOutlastsItsSessionOnlyWithoutLibvirt(t *testing.T) {
+	for _, c := range []struct {
+		libvirtIsDown bool
+		session, want time.Duration
+	}{{false, time.Second, time.Second}, {true, time.Second, time.Second + captureGrace}, {true, 0, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			session, end := context.WithTimeout(t.Context(), c.session)
+			defer end()
+			ctx, cancel := captureContext(session, c.libvirtIsDown)
+			defer cancel(nil)
+			<-ctx.Done()
+			if got := time.Since(began); got != c.want {
+				t.Errorf("%+v: the checkpoint was interrupted after %v", c, got)
+			}
+		})
+	}
+}

@@ -1,0 +1,74 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// stoppingDaemon records the steps of its stop.
+type stoppingDaemon struct {
+	restarts, hostStops, starting, guests, noLibvirt, lastCopy bool
+
+	steps []string
+}
+
+func (d *stoppingDaemon) step(ctx context.Context, name string) error {
+	if ctx.Err() == nil {
+		d.steps = append(d.steps, name)
+	}
+	return errors.New(name + " failed")
+}
+
+func (d *stoppingDaemon) PrepareRestart(ctx context.Context) error { return d.step(ctx, "prepare") }
+func (d *stoppingDaemon) Resign(ctx context.Context) error         { return d.step(ctx, "resign") }
+func (d *stoppingDaemon) RunsGuests() bool                         { return d.guests }
+func (d *stoppingDaemon) LostLibvirt() bool                        { return d.noLibvirt }
+func (d *stoppingDaemon) HoldsLastCopy() bool                      { return d.lastCopy }
+
+func TestStoppingDaemonDoesNotKeepGuestsWaiting(t *testing.T) {
+	const cleanup = time.Minute
+	for name, c := range map[string]struct {
+		daemon stoppingDaemon
+		want   time.Duration
+		steps  string
+	}{
+		"no guests":       {stoppingDaemon{}, cleanup, ""},
+		"silent guests":   {stoppingDaemon{guests: true}, cleanupTimeout, ""},
+		"libvirt is down": {stoppingDaemon{noLibvirt: true}, cleanupPollInterval, ""},
+		"a restart":       {stoppingDaemon{restarts: true}, cleanupTimeout, "prepare resign"},
+		"an early stop":   {stoppingDaemon{restarts: true, starting: true}, cleanup, ""},
+		"a restore":       {stoppingDaemon{guests: true, noLibvirt: true, lastCopy: true}, cleanup, ""},
+		"a host shutdown": {stoppingDaemon{guests: true, hostStops: true}, cleanup, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d, started := &c.daemon, make(chan stoppable, 1)
+			if !d.starting {
+				started <- d
+			}
+			s := Service{Restarts: func() bool { return d.restarts }, HostStops: func() bool { return d.hostStops }}
+			ctx, cancel := context.WithCancel(t.Context())
+			cancel()
+
+			var log strings.Builder
+			began := time.Now()
+			err := s.supervise(ctx, slog.New(slog.NewTextHandler(&log, nil)), started, func(ctx context.Context) error {
+				<-ctx.Done()
+				time.Sleep(cleanup)
+				return errors.New("its own result")
+			})
+			took, steps := time.Since(began), strings.Join(d.steps, " ")
+			if took != c.want || steps != c.steps || (err != nil) != (took == cleanup) {
+				t.Errorf("%s: got %v after %v and the steps %q, want %v and %q", name, err, took, steps, c.want, c.steps)
+			}
+			if text := log.String(); strings.Count(text, "failed") != len(d.steps) || strings.Contains(text, "cleanup") != (err == nil) {
+				t.Errorf("%s: got the log %q, want each failed step and any abandoned cleanup", name, text)
+			}
+			time.Sleep(cleanup)
+		})
+	}
+}
