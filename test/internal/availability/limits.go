@@ -15,6 +15,7 @@ const (
 	PrimaryCutOff     Kind = "primary-cut-off"
 	ProcessFails      Kind = "process-fails"
 	DaemonDown        Kind = "daemon-down"
+	DaemonRestarts    Kind = "daemon-restarts"
 	NewHostCutOff     Kind = "new-host-cut-off"
 	LinksFlap         Kind = "links-flap"
 	PlannedMove       Kind = "planned-move"
@@ -68,6 +69,11 @@ var limits = map[Kind]Limit{
 		Fault:    "hamgr exits on the primary of a guest in `restart` mode",
 		Response: "Waits for a minute, and then fails over",
 		Silence:  65 * time.Second, Recovery: FailOver,
+	},
+	DaemonRestarts: {
+		Fault:    "hamgr is restarted with `systemctl restart`, alone or with libvirt",
+		Response: "Runs the guest alone until hamgr is back",
+		Silence:  3 * time.Second, Recovery: Stay,
 	},
 	NewHostCutOff: {
 		Fault:    "A guest has moved, and its new host loses the guests' network",
