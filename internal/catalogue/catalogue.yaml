@@ -800,6 +800,21 @@
   undo: systemctl start hamgr
   seen: "! systemctl -q is-active hamgr"
 
+- name: "{name}-restarted"
+  what: an administrator runs systemctl restart {units}
+  each:
+    - {name: hamgr, units: hamgr}
+    - {name: libvirt-and-hamgr, units: libvirtd hamgr}
+    - {name: hamgr-and-libvirt, units: hamgr libvirtd}
+  group: transient
+  hosts: [stock]
+  on: [primary, backup, other]
+  limit: {primary: daemon-restarts, backup: daemon-restarts}
+  alone: true
+  ends: [replica]
+  do: systemctl restart $units
+  seen: systemctl show -p InvocationID hamgr
+
 - name: management-link-lost
   what: the host loses its link to the management switch
   group: detour
