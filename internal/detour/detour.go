@@ -6,8 +6,11 @@
 //
 //	rule.go     decides when a detour starts and ends, without a clock or I/O
 //	probe.go    tests both networks, regardless of which one is in use
+//	trial.go    tests whether a network carries TCP with full-size packets
+//	defect.go   finds the faults of a first network that still answers probes
+//	size.go     notices when the first network's MTU shrinks
 //	routing.go  maintains the kernel's routes and routing rules
-//	detour.go   connects the three
+//	detour.go   connects them
 //
 // With the default heartbeat interval, a detour starts 120 to 160 ms after the failure. That is before TCP retransmits,
 // a lease ends, or a peer that is heard on the second network is suspected.
@@ -16,8 +19,10 @@
 package detour
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -43,8 +48,9 @@ const (
 
 // The reasons why a detour that has a route would not work.
 var (
-	ErrNoAnswer = errors.New("probes that are routed through the second network get no reply")
-	ErrNoTCP    = errors.New("TCP connections that are routed through the second network fail")
+	ErrNoAnswer  = errors.New("probes that are routed through the second network get no reply")
+	ErrNoTCP     = errors.New("TCP connections that are routed through the second network fail, or lose their full-size packets")
+	ErrMisrouted = errors.New("probes for the second network take another network")
 )
 
 // Config describes this node.
@@ -67,13 +73,16 @@ type Peer struct {
 
 // Status describes the paths to one peer.
 type Status struct {
-	First, Second bool   // the peer answers on that network
+	First, Second bool   // the peer answers on that network, and the first has no defect
 	Active        bool   // traffic uses the second network
 	Device        string // the interface of the second network; empty if there is no route
 	Obstacle      error  // why a detour would not work; nil if it has been tried successfully
+	Defect        Defect // of the first network
+	PeerDetouring bool   // the peer uses the second network for some node
 
-	addr  netip.Addr
-	flags byte // for replies to this peer
+	addr, secondAddr netip.Addr
+	heartbeats       *heartbeatCount
+	flags            byte // for replies to this peer
 }
 
 // Detour manages the detours of one node. Its methods are safe for concurrent use.
@@ -84,10 +93,11 @@ type Detour struct {
 	status  atomic.Pointer[map[string]Status]
 
 	// Only Run uses the remaining fields.
-	routing  *routing
-	peers    map[netip.Addr]*peer
-	repaired time.Time
-	failure  error // of the last repair
+	routing   *routing
+	peers     map[netip.Addr]*peer
+	repaired  time.Time
+	failure   error  // of the last repair
+	overruled string // see routing.overruled
 }
 
 // peer is the state of the paths to a Peer.
@@ -95,16 +105,25 @@ type peer struct {
 	Peer
 	rule    Rule
 	route   route
-	trial   trial
+	trial   trial     // of the second network
 	round   Round     // the replies of the current round
 	ends    time.Time // of the current round
 	missing bool      // the last round had no reply on the first network
-	ready   bool      // the peer's own trial has succeeded
+	silent  bool      // nor on the second
+
+	ready, checks, detouring bool // the flags of the peer's last reply
+
+	tcp        tcpCheck
+	size       sizeCheck
+	loss       lossCount
+	heartbeats *heartbeatCount
 
 	sequence uint64 // of the current round
 	paths    [2]struct {
 		sequence         uint64 // of the newest reply
 		probed, answered time.Time
+		heard            time.Time // when the last reply arrived, through any network
+		strayed          bool      // that was the wrong one
 	}
 }
 
@@ -122,6 +141,7 @@ func Open(cfg Config) (*Detour, error) {
 		s.close()
 		return nil, err
 	}
+	r.second = cfg.Second
 	d := &Detour{cfg: cfg, sockets: s, routing: r, peers: map[netip.Addr]*peer{}}
 	d.SetPeers(nil)
 	d.status.Store(&map[string]Status{})
@@ -132,6 +152,7 @@ func Open(cfg Config) (*Detour, error) {
 func (d *Detour) Close() error {
 	for _, p := range d.peers {
 		p.trial.abort()
+		p.tcp.abort()
 	}
 	d.sockets.close()
 	return d.routing.close()
@@ -168,12 +189,13 @@ func (d *Detour) step(now time.Time) time.Duration {
 			continue
 		}
 		due = append(due, p)
-		wasActive, wasMissing := p.rule.Active(), p.missing
+		wasActive, wasFailed, wasMissing, wasSilent := p.rule.Active(), p.rule.FirstFailed(), p.missing, p.silent
 		d.endRound(p, now)
 		if p.rule.Active() != wasActive {
 			switched = append(switched, p)
 		}
-		changed = changed || p.missing && !wasMissing
+		lostReply := p.missing && !wasMissing || wasActive && p.silent && !wasSilent // Routing may be the cause.
+		changed = changed || lostReply || p.rule.FirstFailed() != wasFailed
 	}
 
 	if changed || len(switched) > 0 || now.Sub(d.repaired) >= interval {
@@ -183,7 +205,7 @@ func (d *Detour) step(now time.Time) time.Duration {
 		if p.rule.Active() {
 			d.routing.dropQueued(p.First)
 			d.cfg.Log.Warn("using the second network, because the management network does not reach the node",
-				"peer", p.Name)
+				"peer", p.Name, "cause", p.cause())
 		} else {
 			d.routing.dropQueued(p.Second)
 			d.cfg.Log.Info("no longer using the second network", "peer", p.Name)
@@ -208,6 +230,7 @@ func (d *Detour) updatePeers() (changed bool) {
 		p := d.peers[wanted.First]
 		if p == nil {
 			p = &peer{sequence: rand.Uint64() >> 1} // Recorded replies do not match a random sequence.
+			p.heartbeats = new(heartbeatCount)
 			p.paths[firstPath].sequence, p.paths[secondPath].sequence = p.sequence, p.sequence
 			d.peers[wanted.First] = p
 		}
@@ -217,26 +240,42 @@ func (d *Detour) updatePeers() (changed bool) {
 	}
 	for addr, p := range gone {
 		p.trial.abort()
+		p.tcp.abort()
 		delete(d.peers, addr)
 	}
 	return changed || len(gone) > 0
 }
 
 func (d *Detour) endRound(p *peer, now time.Time) {
-	if p.round.Second {
-		p.trial.start(d.cfg, p.First, now)
+	for i, path := range p.paths {
+		p.paths[i].strayed = path.strayed && now.Sub(path.heard) < answerLifetime
 	}
-	p.trial.poll(now)
+	p.tryFirst(d.cfg, now)
+	if p.round.Second && (p.trial.due(now) || p.trial.began.Before(p.tcp.since)) {
+		p.trial.start(d.cfg, secondPath, p.First, now)
+	}
+	p.trial.poll(now, trialTimeout)
+	p.round.Defective = p.defect() != ""
 	p.round.Blocked = !p.trial.passed || !p.ready
 	p.rule.Observe(p.round, now)
-	p.missing, p.round = !p.round.First, Round{}
+	p.missing, p.silent, p.round = !p.round.First, !p.round.First && !p.round.Second, Round{}
+}
+
+// cause says for the log why the detour has started.
+func (p *peer) cause() string {
+	if !p.rule.Wants() {
+		return "requested by the peer"
+	}
+	return cmp.Or(string(p.defect()), "no reply")
 }
 
 func (d *Detour) startRound(p *peer, now time.Time) {
 	p.sequence++
+	d.probeSize(p, now)
 	d.probe(p, firstPath, now)
 	needed := p.missing || p.rule.Active()
-	if p.route.err == nil && (needed || now.Sub(p.paths[secondPath].probed) >= secondInterval) {
+	doubted := p.loss.gaps > 0 || p.tcp.failures > 0 || p.defect() != ""
+	if p.route.err == nil && (needed || doubted || now.Sub(p.paths[secondPath].probed) >= secondInterval) {
 		d.probe(p, secondPath, now)
 	}
 	length := RoundBeats * d.cfg.Interval
@@ -264,32 +303,44 @@ func (d *Detour) repair(now time.Time) {
 	if err != nil && d.failure == nil {
 		d.cfg.Log.Warn("cannot route traffic through the second network", "err", err)
 	}
-	d.repaired, d.failure = now, err
+	d.repaired, d.failure, d.overruled = now, err, d.routing.overruled
 }
 
 func (d *Detour) publish(now time.Time) {
 	all := make(map[string]Status, len(d.peers))
+	var flags byte
+	for _, p := range d.peers {
+		if p.route.active {
+			flags = flagDetouring
+		}
+	}
 	for _, p := range d.peers {
 		lifetime := max(answerLifetime, absentAfter*RoundBeats*d.cfg.Interval)
 		s := Status{
-			First:  now.Sub(p.paths[firstPath].answered) < lifetime && !p.rule.FirstFailed(),
+			First:  now.Sub(p.paths[firstPath].answered) < lifetime && !p.rule.FirstFailed() && p.defect() == "",
 			Second: now.Sub(p.paths[secondPath].answered) < lifetime,
-			Active: p.route.active, Device: p.route.device, addr: p.First,
+			Active: p.route.active, Device: p.route.device, Defect: p.defect(), PeerDetouring: p.detouring,
+			addr: p.First, secondAddr: p.Second, heartbeats: p.heartbeats, flags: flags,
 		}
 		switch {
 		case p.route.err != nil:
 			s.Obstacle = p.route.err
 		case d.failure != nil:
 			s.Obstacle = d.failure
+		case p.paths[secondPath].strayed:
+			s.Obstacle = ErrMisrouted
 		case !s.Second:
 			s.Obstacle = ErrNoAnswer
 		case !p.trial.passed || !p.ready:
 			s.Obstacle = ErrNoTCP
 		}
+		if s.Obstacle != nil && d.overruled != "" {
+			s.Obstacle = fmt.Errorf("%w; %w (%s)", s.Obstacle, ErrOverruled, d.overruled)
+		}
 		if p.rule.Wants() {
 			s.flags |= flagWants
 		}
-		if p.trial.passed && d.failure == nil {
+		if p.trial.passed && d.failure == nil && !p.paths[secondPath].strayed {
 			s.flags |= flagReady
 		}
 		all[p.Name] = s

@@ -88,7 +88,7 @@ func (n *node) start(first, second netip.Addr) {
 			}
 			if reply := n.Answer(b[:size], from); reply != nil {
 				udp.WriteToUDPAddrPort(reply, from)
-			} else if size != messageLength {
+			} else if size < messageLength {
 				n.others <- from
 			}
 		}
@@ -173,7 +173,7 @@ func TestPublishedStatus(t *testing.T) {
 		"healthy": {func(*Detour, *peer) {}, Status{First: true, Second: true, flags: flagReady}},
 		"just failed": {
 			func(_ *Detour, p *peer) { p.rule.firstMissed, p.rule.wants, p.route.active = failAfter, true, true },
-			Status{Second: true, Active: true, flags: flagReady | flagWants},
+			Status{Second: true, Active: true, flags: flagReady | flagWants | flagDetouring},
 		},
 		"silent": {
 			func(_ *Detour, p *peer) { p.paths[firstPath].answered, p.paths[secondPath].answered = old, old },
@@ -255,6 +255,10 @@ func TestWhenRoutingIsRepaired(t *testing.T) {
 		{"a detour starts", activeRepairInterval / 2, Round{First: true, PeerWants: true}, true},
 		{"soon after", activeRepairInterval / 2, Round{First: true, PeerWants: true}, false},
 		{"during the detour", activeRepairInterval / 2, Round{First: true, PeerWants: true}, true},
+		{"the first network misses a reply", activeRepairInterval / 2, Round{Second: true, PeerWants: true}, true},
+		{"it fails", activeRepairInterval / 2, Round{Second: true, PeerWants: true}, true},
+		{"the second network misses a reply", activeRepairInterval / 2, Round{}, true},
+		{"it misses another", activeRepairInterval / 2, Round{}, false},
 	} {
 		p.now, other.round = p.now.Add(c.after), c.round
 		if p.a.step(p.now); p.a.repaired.Equal(p.now) != c.want {
@@ -283,8 +287,7 @@ func TestRepairReplacesOnlyWrongRoutes(t *testing.T) {
 }
 
 func TestWhenATrialIsDue(t *testing.T) {
-	p := newPair(t, ipv4)
-	p.a.Enter()
+	now := time.Now()
 	for name, c := range map[string]struct {
 		passed bool
 		age    time.Duration
@@ -293,11 +296,10 @@ func TestWhenATrialIsDue(t *testing.T) {
 		"just failed": {false, trialRetry - 1, false}, "failed": {false, trialRetry, true},
 		"just passed": {true, trialInterval - 1, false}, "passed": {true, trialInterval, true},
 	} {
-		attempt := trial{passed: c.passed, began: p.now.Add(-c.age)}
-		if attempt.start(p.a.cfg, p.b.cfg.First, p.now); attempt.running != c.want {
-			t.Errorf("%s: got running=%v, want %v", name, attempt.running, c.want)
+		attempt := trial{passed: c.passed, began: now.Add(-c.age)}
+		if got := attempt.due(now); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
-		attempt.abort()
 	}
 }
 
@@ -306,18 +308,18 @@ func TestTrialsShareTheirPort(t *testing.T) {
 	p.b.drop("tcp dport 7400")
 	p.a.Enter()
 	var answered, silent trial
-	silent.start(p.a.cfg, p.b.cfg.First, p.now)
-	answered.start(p.a.cfg, p.a.cfg.First, p.now)
+	silent.start(p.a.cfg, secondPath, p.b.cfg.First, p.now)
+	answered.start(p.a.cfg, secondPath, p.a.cfg.First, p.now)
 	if linger, err := unix.GetsockoptLinger(silent.socket, unix.SOL_SOCKET, unix.SO_LINGER); err != nil || linger.Onoff == 0 {
 		t.Errorf("got %+v and %v, want a trial that ends with a reset", linger, err)
 	}
-	check.Until(t, "one trial ends", func() bool { answered.poll(p.now); return !answered.running })
+	check.Until(t, "one trial ends", func() bool { answered.poll(p.now, trialTimeout); return !answered.running })
 
-	silent.start(p.a.cfg, p.b.cfg.First, p.now.Add(trialRetry))
-	if silent.poll(p.now.Add(trialTimeout - 1)); !silent.running || !answered.passed {
+	silent.start(p.a.cfg, secondPath, p.b.cfg.First, p.now.Add(trialRetry))
+	if silent.poll(p.now.Add(trialTimeout-1), trialTimeout); !silent.running || !answered.passed {
 		t.Errorf("got %+v and %+v, want one trial running and one passed", silent, answered)
 	}
-	if silent.poll(p.now.Add(trialTimeout)); silent.running || silent.passed {
+	if silent.poll(p.now.Add(trialTimeout), trialTimeout); silent.running || silent.passed {
 		t.Errorf("got %+v after the timeout, want a failure", silent)
 	}
 }
@@ -340,11 +342,13 @@ func TestWhenTheSecondNetworkIsProbed(t *testing.T) {
 		age  time.Duration
 		want bool
 	}{
-		"not needed":         {peer{}, secondInterval - 1, false},
-		"now and then":       {peer{}, secondInterval, true},
-		"a reply is missing": {peer{missing: true}, 1, true},
-		"during a detour":    {peer{rule: Rule{wants: true}}, 1, true},
-		"without a route":    {peer{missing: true, route: route{err: ErrRouted}}, 1, false},
+		"not needed":           {peer{}, secondInterval - 1, false},
+		"now and then":         {peer{}, secondInterval, true},
+		"a reply is missing":   {peer{missing: true}, 1, true},
+		"during a detour":      {peer{rule: Rule{wants: true}}, 1, true},
+		"after a gap":          {peer{loss: lossCount{gaps: 1}}, 1, true},
+		"after a failed trial": {peer{tcp: tcpCheck{failures: 1}}, 1, true},
+		"without a route":      {peer{missing: true, route: route{err: ErrRouted}}, 1, false},
 	} {
 		c.peer.First, c.peer.Second = p.b.cfg.First, p.b.cfg.Second
 		c.peer.paths[secondPath].probed = p.now.Add(-c.age)
@@ -357,10 +361,10 @@ func TestWhenTheSecondNetworkIsProbed(t *testing.T) {
 
 func TestRepliesOfARoundAddUp(t *testing.T) {
 	for _, path := range []byte{firstPath, secondPath} {
-		p := peer{sequence: 1}
-		p.replied(message{path, flagReply | flagWants | flagReady, 1}, time.Time{})
+		p := peer{sequence: 1, route: route{link: secondPath}}
+		p.replied(message{path, flagReply | flagWants | flagReady, 1}, int(path), time.Time{})
 		wasReady := p.ready
-		p.replied(message{1 - path, flagReply, 1}, time.Time{})
+		p.replied(message{1 - path, flagReply, 1}, int(1-path), time.Time{})
 		if p.round != (Round{First: true, Second: true, PeerWants: true}) || !wasReady || p.ready {
 			t.Errorf("got %+v, want both replies, and the readiness of the last", p)
 		}
@@ -380,7 +384,7 @@ func TestRulesOfADetour(t *testing.T) {
 	for _, c := range []struct {
 		active, down bool
 		want         int
-	}{{false, true, 4}, {true, false, 10}, {true, true, 11}, {true, true, 11}, {false, false, 4}} {
+	}{{false, true, 4}, {true, false, 12}, {true, true, 11}, {true, true, 11}, {true, false, 12}, {false, false, 4}} {
 		r.active, r.down = c.active, c.down
 		check.Must(t, p.a.routing.apply([]route{r}))
 		rules := p.a.sh("ip -d rule show priority 74")
@@ -398,8 +402,9 @@ func TestClosedDetourFreesItsPorts(t *testing.T) {
 		check.Must(t, err)
 		running := &peer{}
 		d.peers[cfg.First] = running
-		running.trial.start(cfg, cfg.First, time.Now())
-		if check.Must(t, d.Close()); running.trial.running || len(d.Status()) > 0 {
+		running.tcp.start(cfg, firstPath, cfg.First, time.Now())
+		running.trial.start(cfg, secondPath, cfg.First, time.Now())
+		if check.Must(t, d.Close()); running.trial.running || running.tcp.running || len(d.Status()) > 0 {
 			t.Errorf("got %+v and %v, want no trial and no peers", running.trial, d.Status())
 		}
 	}
@@ -514,6 +519,7 @@ func TestObstacles(t *testing.T) {
 	}{
 		"firewall for TCP":                 {func(p *pair) { p.b.drop("iifname eth1 tcp dport 7400") }, ErrNoTCP},
 		"firewall for the first addresses": {func(p *pair) { p.b.drop("iifname eth1 ip saddr 10.77.0.1") }, ErrNoAnswer},
+		"small MTU":                        {func(p *pair) { p.b.drop("iifname eth1 meta length > 1400") }, ErrNoTCP},
 		"router": {func(p *pair) {
 			p.a.sh("ip route add 10.78.0.2 via 10.78.0.9")
 			p.b.sh("ip route add 10.78.0.1 via 10.78.0.9")
@@ -611,7 +617,7 @@ func TestLengthOfRounds(t *testing.T) {
 }
 
 func TestOnlyNewRepliesCount(t *testing.T) {
-	p := peer{sequence: 10}
+	p := peer{sequence: 10, route: route{link: secondPath}}
 	for _, c := range []struct {
 		name string
 		m    message
@@ -624,7 +630,7 @@ func TestOnlyNewRepliesCount(t *testing.T) {
 		{"reflected probe", message{firstPath, 0, 10}, Round{}},
 	} {
 		p.round = Round{}
-		if p.replied(c.m, time.Time{}); p.round != c.want {
+		if p.replied(c.m, int(c.m.path), time.Time{}); p.round != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, p.round, c.want)
 		}
 	}
@@ -632,8 +638,10 @@ func TestOnlyNewRepliesCount(t *testing.T) {
 
 func TestAnswer(t *testing.T) {
 	d := &Detour{cfg: Config{Port: testPort}}
-	d.status.Store(&map[string]Status{"peer": {addr: netip.MustParseAddr("10.77.0.2"), flags: flagWants}})
-	probe, reply := message{sequence: 5}, message{firstPath, flagReply | flagWants, 5}.marshal(nil)
+	d.status.Store(&map[string]Status{
+		"peer": {addr: netip.MustParseAddr("10.77.0.2"), flags: flagWants, heartbeats: new(heartbeatCount)},
+	})
+	probe, reply := message{sequence: 5}, message{firstPath, flagReply | flagWants | flagChecks, 5}.marshal(nil)
 	for name, c := range map[string]struct {
 		from           string
 		datagram, want []byte

@@ -1,6 +1,7 @@
 package detour
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
@@ -34,16 +35,17 @@ const (
 	flagReply = 1
 	flagWants = 2 // see Rule.Wants
 	flagReady = 4 // the sender's trial has succeeded
+	// flagChecks means that the sender answers padded probes, and never detours the first network's trials.
+	flagChecks    = 8
+	flagDetouring = 16 // the sender uses the second network for some node
+	flagPadded    = 32 // the probe is followed by zeros; its reply is not
 )
 
-const (
-	// maxReplies limits the datagrams that one step reads from a socket.
-	maxReplies = 1024
+// heartbeatMagic begins the heartbeats of package detector.
+const heartbeatMagic = "\x00\x00\x00\x00hHB"
 
-	trialTimeout  = 2500 * time.Millisecond // allows for one lost SYN
-	trialInterval = 10 * time.Second
-	trialRetry    = 500 * time.Millisecond
-)
+// maxReplies limits the datagrams that one step reads from a socket.
+const maxReplies = 1024
 
 type message struct {
 	path, flags byte
@@ -70,18 +72,37 @@ func probePort(port uint16, path byte) uint16 { return port + 1 + uint16(path) }
 
 // Answer returns the reply to a datagram from the heartbeat socket, or nil if it is not a peer's probe.
 func (d *Detour) Answer(datagram []byte, from netip.AddrPort) []byte {
-	m, ok := parse(datagram, d.cfg.Key)
+	if bytes.HasPrefix(datagram, []byte(heartbeatMagic)) {
+		d.countHeartbeat(from.Addr().Unmap())
+		return nil
+	}
+	m, ok := parse(datagram[:min(len(datagram), messageLength)], d.cfg.Key)
 	if !ok || m.flags&flagReply != 0 || from.Port() != probePort(d.cfg.Port, m.path) {
 		return nil
 	}
 	for _, s := range d.Status() {
 		// Without a route, the reply would take the first network, and prove nothing about the second.
 		if s.addr == from.Addr().Unmap() && (m.path == firstPath || s.Device != "") {
-			m.flags = s.flags | flagReply
+			if m.path == firstPath {
+				s.heartbeats.probes.Add(1)
+			}
+			m.flags = m.flags&flagPadded | s.flags | flagReply | flagChecks
 			return m.marshal(d.cfg.Key)
 		}
 	}
 	return nil
+}
+
+func (d *Detour) countHeartbeat(from netip.Addr) {
+	for _, s := range d.Status() {
+		switch from {
+		case s.addr:
+			s.heartbeats.probes.Store(0)
+			s.heartbeats.second.Store(0)
+		case s.secondAddr:
+			s.heartbeats.second.Add(1)
+		}
+	}
 }
 
 // Duplicate reports whether traffic to a peer uses the second network. If so, it also sends the heartbeat on the first
@@ -112,31 +133,57 @@ func (d *Detour) send(socket byte, b []byte, to netip.Addr) {
 // readReplies adds the waiting replies to their peers' rounds. It reads the first network last, so that a stall of this
 // process cannot make that network look slower.
 func (d *Detour) readReplies(now time.Time) {
-	b := make([]byte, messageLength+1)
+	b, control := make([]byte, messageLength+1), make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))
 	for _, path := range []byte{secondPath, firstPath} {
 		for range maxReplies {
-			n, from, err := unix.Recvfrom(d.sockets[path], b, 0)
+			n, controlLength, _, from, err := unix.Recvmsg(d.sockets[path], b, control, 0)
 			if err != nil {
 				break
 			}
 			if m, ok := parse(b[:n], d.cfg.Key); ok && d.peers[addrOf(from)] != nil {
-				d.peers[addrOf(from)].replied(m, now)
+				d.peers[addrOf(from)].replied(m, arrivalLink(control[:controlLength]), now)
 			}
 		}
 	}
 }
 
-// replied takes in a reply. One that is late counts for the current round, so a long round trip is not a failure.
-func (p *peer) replied(m message, now time.Time) {
+// arrivalLink returns the index of the interface in a datagram's control message, or -1.
+func arrivalLink(control []byte) int {
+	messages, _ := unix.ParseSocketControlMessage(control) // The kernel has written it.
+	for _, m := range messages {
+		switch len(m.Data) {
+		case unix.SizeofInet4Pktinfo:
+			return int(binary.NativeEndian.Uint32(m.Data))
+		case unix.SizeofInet6Pktinfo:
+			return int(binary.NativeEndian.Uint32(m.Data[16:]))
+		}
+	}
+	return -1
+}
+
+// replied takes in a reply that has arrived on a link. One that is late counts for the current round, so a long round
+// trip is not a failure. One from the wrong network does not count. The peer checks the other direction in the same way.
+func (p *peer) replied(m message, link int, now time.Time) {
+	if m.flags&(flagReply|flagPadded) == flagReply|flagPadded {
+		p.size.replied(m.sequence)
+		return
+	}
 	path := &p.paths[m.path]
 	if m.flags&flagReply == 0 || m.sequence <= path.sequence || m.sequence > p.sequence {
 		return
 	}
+	path.heard = now
+	if path.strayed = (link == p.route.link) != (m.path == secondPath); path.strayed {
+		return
+	}
+	p.loss.replied(m.path, m.sequence > path.sequence+1)
 	path.sequence, path.answered = m.sequence, now
 	p.round.First = p.round.First || m.path == firstPath
 	p.round.Second = p.round.Second || m.path == secondPath
 	p.round.PeerWants = p.round.PeerWants || m.flags&flagWants != 0
 	p.ready = m.flags&flagReady != 0
+	p.checks = m.flags&flagChecks != 0
+	p.detouring = m.flags&flagDetouring != 0
 }
 
 // sockets holds a UDP socket for each path, followed by the resolver. They are polled once per step, and therefore
@@ -178,9 +225,16 @@ func bind(kind int, at netip.AddrPort) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if kind == unix.SOCK_STREAM { // All trials share one port, and end with a reset so that they can be repeated.
+	switch {
+	case kind == unix.SOCK_STREAM: // All trials share one port, and end with a reset so that they can be repeated.
 		err = errors.Join(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
 			unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}))
+	case at.Addr().Is4():
+		err = errors.Join(unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_PKTINFO, 1),
+			unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE))
+	default:
+		err = errors.Join(unix.SetsockoptInt(fd, unix.SOL_IPV6, unix.IPV6_RECVPKTINFO, 1),
+			unix.SetsockoptInt(fd, unix.SOL_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE))
 	}
 	err = errors.Join(err, unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_FREEBIND, 1),
 		unix.Bind(fd, sockaddr(at.Addr(), at.Port())))
@@ -212,46 +266,4 @@ func addrOf(s unix.Sockaddr) (a netip.Addr) {
 		a = netip.AddrFrom16(s.Addr)
 	}
 	return a
-}
-
-// trial repeatedly opens a TCP connection through the second network. Behind a firewall that passes only UDP, a detour
-// would make a host look healthy although it can neither replicate nor follow the leader.
-type trial struct {
-	passed  bool // the result of the last complete attempt
-	running bool
-	socket  int
-	began   time.Time
-}
-
-// start begins an attempt if one is due.
-func (t *trial) start(cfg Config, to netip.Addr, now time.Time) {
-	if age := now.Sub(t.began); t.running || age < trialRetry || t.passed && age < trialInterval {
-		return
-	}
-	fd, err := bind(unix.SOCK_STREAM, netip.AddrPortFrom(cfg.First, probePort(cfg.Port, secondPath)))
-	if err != nil {
-		return // This says nothing about the network.
-	}
-	t.socket, t.running, t.began = fd, true, now
-	_ = unix.Connect(fd, sockaddr(to, cfg.Port)) // poll finds the result.
-}
-
-func (t *trial) poll(now time.Time) {
-	if !t.running {
-		return
-	}
-	info, err := unix.GetsockoptTCPInfo(t.socket, unix.IPPROTO_TCP, unix.TCP_INFO)
-	if err == nil && info.State == unix.BPF_TCP_SYN_SENT && now.Sub(t.began) < trialTimeout {
-		return
-	}
-	_, err = unix.Getpeername(t.socket)
-	t.passed = err == nil
-	t.abort()
-}
-
-func (t *trial) abort() {
-	if t.running {
-		unix.Close(t.socket)
-	}
-	t.running = false
 }

@@ -18,7 +18,7 @@ import (
 // One routing table leads to each peer's first address through its second address. Routing rules decide what uses it:
 //
 //   - always, the probes and trials of the second network;
-//   - during a detour, hamgr's port, except for the probes of the first network;
+//   - during a detour, hamgr's port, except for the probes and trials of the first network;
 //   - during a detour, the packet copies that have an ESP policy, because ESP takes the route of the packet inside it.
 //
 // Further rules discard unencrypted copies while the first network is down. A network manager may have removed its
@@ -29,7 +29,7 @@ import (
 const (
 	// tableBase plus hamgr's port is the number of the table. The package's removal script also knows it.
 	tableBase = 7400_00000
-	// rulePriority precedes the main table, and the rules that administrators and VPN clients usually add.
+	// rulePriority is the priority of the rules, unless another rule would precede them.
 	rulePriority = 74
 	// owner is the protocol of the routes and rules. systemd-networkd deletes foreign ones with any other protocol.
 	owner = unix.RTPROT_KERNEL
@@ -44,6 +44,9 @@ var ErrRouted = errors.New("the second addresses are not in the same subnet")
 
 // ErrSameInterface means that the two networks would fail together.
 var ErrSameInterface = errors.New("addr and second_addr use the same interface")
+
+// ErrOverruled accompanies another obstacle that it may explain.
+var ErrOverruled = errors.New("a routing rule precedes those of hamgr")
 
 // route is the way to a peer through the second network.
 type route struct {
@@ -73,12 +76,15 @@ func (s selector) action() uint8 {
 type routing struct {
 	handle *rtnl.Handle
 	own    netip.Addr
+	second netip.Addr
 	port   uint16
+
+	overruled string // describes a rule that the last apply could not precede
 }
 
 func openRouting(own netip.Addr, port uint16) (*routing, error) {
 	h, err := rtnl.Open()
-	return &routing{h, own, port}, err
+	return &routing{handle: h, own: own, port: port}, err
 }
 
 // Sweep removes the routes and rules that a killed daemon with this address and port has left behind.
@@ -99,22 +105,43 @@ func (r *routing) table() int { return tableBase + int(r.port) }
 
 // find returns the route to a peer, without installing it.
 func (r *routing) find(p Peer) route {
-	found, err := r.handle.RouteGet(p.Second.AsSlice())
+	addresses, err := r.handle.AddrList(nil, family(r.own))
 	if err != nil {
-		return route{err: fmt.Errorf("look up the route to the second network: %w", err)}
+		return route{err: fmt.Errorf("list addresses: %w", err)}
 	}
-	if len(found) == 0 || found[0].Gw != nil || p.Second.Is4() != r.own.Is4() {
-		return route{err: ErrRouted}
+	index, err := r.linkTo(p.Second, addresses)
+	if err != nil {
+		return route{err: err}
 	}
-	first, _ := r.handle.RouteGet(p.First.AsSlice()) // During an outage, there may be no route, or only the default one.
-	if len(first) > 0 && first[0].Gw == nil && first[0].LinkIndex == found[0].LinkIndex {
+	if slices.ContainsFunc(addresses, func(a netlink.Addr) bool { return a.LinkIndex == index && hostOf(a.IPNet) == r.own }) {
 		return route{err: ErrSameInterface}
 	}
-	link, err := r.handle.LinkByIndex(found[0].LinkIndex)
+	link, err := r.handle.LinkByIndex(index)
 	if err != nil {
 		return route{err: fmt.Errorf("look up the interface of the second network: %w", err)}
 	}
 	return route{to: p.First, via: p.Second, link: link.Attrs().Index, device: link.Attrs().Name}
+}
+
+// linkTo returns the index of the interface that leads to a peer's second address. If routing leads away from the
+// subnet that both second addresses share, for example into a VPN, the interface of that subnet is used regardless.
+func (r *routing) linkTo(second netip.Addr, addresses []netlink.Addr) (int, error) {
+	var attached []int
+	for _, a := range addresses {
+		if hostOf(a.IPNet) == r.second && a.Contains(second.AsSlice()) {
+			attached = append(attached, a.LinkIndex)
+		}
+	}
+	found, err := r.handle.RouteGet(second.AsSlice())
+	switch {
+	case len(attached) > 0 && (len(found) == 0 || !slices.Contains(attached, found[0].LinkIndex)):
+		return attached[0], nil
+	case err != nil:
+		return 0, fmt.Errorf("look up the route to the second network: %w", err)
+	case len(found) == 0 || found[0].Gw != nil || second.Is4() != r.own.Is4():
+		return 0, ErrRouted
+	}
+	return found[0].LinkIndex, nil
 }
 
 // apply installs the routes and their rules, and removes all others of its table.
@@ -141,7 +168,7 @@ func (r *routing) applyRoutes(routes []route) error {
 	for _, want := range missing {
 		if failure := r.handle.RouteReplace(&netlink.Route{
 			Dst: netlink.NewIPNet(want.to.AsSlice()), Gw: want.via.AsSlice(), Src: r.own.AsSlice(),
-			LinkIndex: want.link, Table: r.table(), Protocol: owner,
+			LinkIndex: want.link, Table: r.table(), Protocol: owner, Flags: int(netlink.FLAG_ONLINK),
 		}); failure != nil {
 			err = fmt.Errorf("add a route: %w", failure)
 		}
@@ -163,9 +190,14 @@ func (r *routing) selectors(routes []route) map[selector]bool {
 		add(netip.Addr{}, unix.IPPROTO_UDP, r.port, routed, routed)
 		if route.active {
 			active[route.to] = true
-			add(route.to, unix.IPPROTO_TCP, r.port, 0, 0)
 			add(route.to, unix.IPPROTO_UDP, r.port, 1, direct-1)
 			add(route.to, unix.IPPROTO_UDP, r.port, direct+1, maxRulePort)
+			if route.down { // There are no trials to exempt, and a range would miss the sockets that have no port yet.
+				add(route.to, unix.IPPROTO_TCP, r.port, 0, 0)
+			} else {
+				add(route.to, unix.IPPROTO_TCP, r.port, 1, direct-1)
+				add(route.to, unix.IPPROTO_TCP, r.port, direct+1, maxRulePort)
+			}
 		}
 	}
 	if len(active) == 0 {
@@ -211,42 +243,76 @@ func discardCopies(all map[selector]bool, routes []route, ports map[uint16]bool)
 	}
 }
 
+// applyRules adds rules before it removes any, so that a change never interrupts a detour.
 func (r *routing) applyRules(missing map[selector]bool) error {
-	installed, err := r.handle.RulesFor(family(r.own), r.table())
+	installed, err := r.handle.Rules(family(r.own))
 	if err != nil {
 		return fmt.Errorf("list routing rules: %w", err)
 	}
+	var priority int
+	priority, r.overruled = choosePriority(installed)
+
+	var stale []netlink.Rule
 	for _, have := range installed {
-		s := selector{to: hostOf(have.Dst), protocol: have.IPProto}
-		if have.Sport != nil {
-			s.source = *have.Sport
-		}
-		if have.Dport != nil {
-			s.destination = *have.Dport
-		}
-		if missing[s] {
+		switch s := selectorOf(have); {
+		case have.Table != r.table():
+		case missing[s] && have.Priority == priority:
 			delete(missing, s)
-		} else if failure := r.handle.Execute(r.ruleRequest(unix.RTM_DELRULE, s)); failure != nil {
-			err = fmt.Errorf("remove a routing rule: %w", failure)
+		default:
+			stale = append(stale, have)
 		}
 	}
 	for s := range missing {
-		if failure := r.handle.Execute(r.ruleRequest(unix.RTM_NEWRULE, s)); failure != nil {
+		if failure := r.handle.Execute(r.ruleRequest(unix.RTM_NEWRULE, s, priority)); failure != nil {
 			err = fmt.Errorf("add a routing rule: %w", failure)
+		}
+	}
+	for _, have := range stale {
+		if failure := r.handle.Execute(r.ruleRequest(unix.RTM_DELRULE, selectorOf(have), have.Priority)); failure != nil {
+			err = fmt.Errorf("remove a routing rule: %w", failure)
 		}
 	}
 	return err
 }
 
+func selectorOf(rule netlink.Rule) selector {
+	s := selector{to: hostOf(rule.Dst), protocol: rule.IPProto}
+	if rule.Sport != nil {
+		s.source = *rule.Sport
+	}
+	if rule.Dport != nil {
+		s.destination = *rule.Dport
+	}
+	return s
+}
+
+// choosePriority returns a priority that precedes the rules of other programs, and describes a rule that cannot be
+// preceded. Linux puts a new rule without a priority just ahead of all others. Always using 0 would prevent that, but
+// also reverse the order of such rules, on which VPN clients rely.
+func choosePriority(installed []netlink.Rule) (priority int, overruled string) {
+	priority = rulePriority
+	for _, rule := range installed {
+		ofHamgr := rule.Table > tableBase && rule.Table <= tableBase+maxRulePort
+		if ofHamgr || rule.Table == unix.RT_TABLE_LOCAL {
+			continue
+		}
+		priority = min(priority, max(rule.Priority-1, 0))
+		if rule.Priority == 0 {
+			overruled = fmt.Sprintf("priority 0, table %d", rule.Table)
+		}
+	}
+	return priority, overruled
+}
+
 // ruleRequest builds the request itself, because package netlink writes four bytes for the one-byte IP protocol.
-func (r *routing) ruleRequest(command int, s selector) *nl.NetlinkRequest {
+func (r *routing) ruleRequest(command int, s selector, priority int) *nl.NetlinkRequest {
 	request := nl.NewNetlinkRequest(command, unix.NLM_F_ACK)
 	request.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{
 		Family: uint8(family(r.own)), Dst_len: uint8(s.to.BitLen()), Type: s.action(),
 	}})
 	add := func(kind int, value []byte) { request.AddData(nl.NewRtAttr(kind, value)) }
 	add(unix.FRA_TABLE, nl.Uint32Attr(uint32(r.table())))
-	add(unix.FRA_PRIORITY, nl.Uint32Attr(rulePriority))
+	add(unix.FRA_PRIORITY, nl.Uint32Attr(uint32(priority)))
 	add(unix.FRA_PROTOCOL, []byte{owner})
 	add(unix.FRA_IP_PROTO, []byte{byte(s.protocol)})
 	if s.to.IsValid() {

@@ -33,6 +33,7 @@ type Round struct {
 	First, Second bool // a reply has arrived on that network
 	PeerWants     bool // the peer's Rule.Wants, according to those replies
 	Blocked       bool // the second network is not known to carry connections, so no detour may start
+	Defective     bool // the first network answers, but does not carry all traffic
 }
 
 // Rule decides which network a node uses for one peer. It has no clock and does no I/O. The zero value uses the first
@@ -74,7 +75,7 @@ func (r *Rule) Observe(round Round, now time.Time) {
 	}
 
 	switch {
-	case r.FirstFailed():
+	case r.FirstFailed(), round.Defective && round.Second && !round.Blocked:
 		r.failed = now
 		r.wants = r.wants || !round.Blocked
 		if r.wants && !r.real && now.Sub(r.appeared) >= settleTime {

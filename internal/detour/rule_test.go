@@ -11,6 +11,7 @@ func TestRule(t *testing.T) {
 		both, none    = Round{First: true, Second: true}, Round{}
 		first, second = Round{First: true}, Round{Second: true}
 		blocked       = Round{Second: true, Blocked: true}
+		defective     = Round{First: true, Second: true, Defective: true}
 	)
 	// A step repeats a round. The detour must keep its state until the last of them, and then be as given.
 	type step struct {
@@ -34,6 +35,12 @@ func TestRule(t *testing.T) {
 		"fast flapping":           {works, fails, {both, 9 * time.Second, true}, fails, returns(StableFor)},
 		"first network is late":   {works, {none, 10 * tick, false}, fails, returns(13 * tick), fails, returns(StableFor)},
 		"start during the outage": {fails, {second, settleTime, true}, returns(StableFor)},
+		"defect":                  {works, {defective, tick, true}, {defective, time.Hour, true}, returns(StableFor)},
+		"defect is better than nothing": {
+			works, {defective, tick, true}, {Round{First: true, Defective: true}, 2 * tick, false},
+			{Round{First: true, Defective: true}, time.Minute, false}, {defective, tick, true},
+			{Round{First: true, Second: true, Defective: true, Blocked: true}, tick, false},
+		},
 		"slow flapping": {
 			works, fails, returns(StableFor), fails, returns(30 * time.Second), fails, returns(90 * time.Second),
 			fails, returns(270 * time.Second), fails, returns(maxStableFor),

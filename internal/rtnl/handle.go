@@ -124,12 +124,8 @@ func (h *Handle) RoutesIn(family, table int) ([]netlink.Route, error) {
 	})
 }
 
-// RulesFor lists the routing rules that lead to a table.
-func (h *Handle) RulesFor(family, table int) ([]netlink.Rule, error) {
-	return query(h, func() ([]netlink.Rule, error) {
-		return h.RuleListFiltered(family, &netlink.Rule{Table: table}, netlink.RT_FILTER_TABLE)
-	})
-}
+// Rules lists the routing rules.
+func (h *Handle) Rules(family int) ([]netlink.Rule, error) { return queryFor(h, family, h.RuleList) }
 
 // Changes. They are never retried, because a change that timed out may have been made.
 

@@ -64,7 +64,7 @@ func (b *Bed) HealManagementSwitch() (err error) {
 }
 
 // detourRules succeeds on a host that sends its traffic for any node over the second network.
-const detourRules = "ip rule | grep -q '^74:.* to 10.77'"
+const detourRules = "ip rule | grep -q ' to 10.77.* lookup 7400'"
 
 // AwaitNoDetours waits until all nodes have returned to the management network.
 func (b *Bed) AwaitNoDetours(ctx context.Context) error {

@@ -14,8 +14,8 @@ case "$1" in
     fi
     # A daemon that was killed has left its routing rules for the second network.
     for family in -4 -6; do
-      for table in $(ip $family rule 2>/dev/null | sed -n 's/^74:.* lookup \(7400[0-9]\{5\}\).*/\1/p'); do
-        ip $family rule del priority 74 table "$table" || true
+      for table in $(ip $family rule 2>/dev/null | sed -n 's/.* lookup \(7400[0-9]\{5\}\).*/\1/p'); do
+        ip $family rule del table "$table" || true
         ip $family route flush table "$table" 2>/dev/null || true
       done
     done
