@@ -15,9 +15,12 @@ type Paths struct {
 // Fallback describes whether the second network can replace the management network between two nodes.
 type Fallback struct {
 	Active    bool   `json:"active,omitempty"`     // it does so now
-	FirstDown bool   `json:"first_down,omitempty"` // the other node answers on the second network only
+	FirstDown bool   `json:"first_down,omitempty"` // only the second network works
 	Obstacle  string `json:"obstacle,omitempty"`   // why it cannot; empty if the path has been tried successfully
 	Filtered  bool   `json:"filtered,omitempty"`   // the obstacle may be a firewall
+	Misrouted bool   `json:"misrouted,omitempty"`  // the obstacle is the routing of one of the two hosts
+	// Defect says what is wrong with a management network that is not simply down: tcp, mtu, loss, heartbeats or route.
+	Defect string `json:"defect,omitempty"`
 }
 
 // NetworkImpact predicts what a failure of the management network would do to the protected guests.

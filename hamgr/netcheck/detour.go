@@ -22,41 +22,91 @@ import (
 
 // describeDetour returns what a node reports about its detour to a peer.
 func describeDetour(s detour.Status) apiv1.Fallback {
-	f := apiv1.Fallback{Active: s.Active, FirstDown: !s.First && s.Second}
+	f := apiv1.Fallback{Active: s.Active, FirstDown: !s.First && s.Second, Defect: string(s.Defect)}
 	if s.Obstacle != nil {
 		f.Obstacle = s.Obstacle.Error()
 		f.Filtered = errors.Is(s.Obstacle, detour.ErrNoAnswer) || errors.Is(s.Obstacle, detour.ErrNoTCP)
+		f.Misrouted = errors.Is(s.Obstacle, detour.ErrMisrouted) || errors.Is(s.Obstacle, detour.ErrOverruled)
 	}
 	return f
 }
 
-// managementFault returns the one fault that covers all pairs of nodes which cannot use the management network. It
-// belongs to the node that all of several pairs include, or else to the first one, because alarms need a host.
-func (s survey) managementFault() (f fault, found bool) {
+// pairs returns how many pairs of nodes have a fallback that matches, and to how many of them each node belongs.
+func (s survey) pairs(match func(apiv1.Fallback) bool) (total int, count map[string]int) {
 	pairs, count := map[[2]string]bool{}, map[string]int{}
 	for from, report := range s.reports {
 		for to, fallback := range report.Fallbacks {
 			pair := [2]string{min(from, to), max(from, to)}
-			if fallback.Active && fallback.FirstDown && !pairs[pair] {
+			if fallback.Active && match(fallback) && !pairs[pair] {
 				pairs[pair] = true
 				count[from]++
 				count[to]++
 			}
 		}
 	}
-	if len(pairs) == 0 {
+	return len(pairs), count
+}
+
+// managementFault returns the one fault that covers all pairs of nodes which cannot use the management network. It
+// belongs to the node that all of several pairs include, or else to the first one, because alarms need a host.
+func (s survey) managementFault() (f fault, found bool) {
+	total, count := s.pairs(func(f apiv1.Fallback) bool { return f.FirstDown })
+	if total == 0 {
 		return f, false
 	}
 	const effect = ", so hamgr uses the second network"
+	names := slices.Sorted(maps.Keys(count))
+	condition, advice, down := s.managementDefect()
+	f = fault{names[0], "the management network " + condition + " between " + joinNames(names) + effect, advice}
 	for node, n := range count {
-		if n == len(pairs) && n > 1 {
-			return fault{node, node + " is cut off from the management network" + effect,
-				"check its cable, its interface and its port on the switch"}, true
+		switch {
+		case n < total || n == 1:
+		case down:
+			f = fault{node, node + " is cut off from the management network" + effect,
+				"check its cable, its interface and its port on the switch"}
+		default:
+			f = fault{node, "the management network " + condition + " at " + node + effect, advice}
 		}
 	}
+	return f, true
+}
+
+// managementDefect describes what is wrong with the management network. Each defect can cause those after it.
+func (s survey) managementDefect() (condition, advice string, down bool) {
+	for _, d := range []struct {
+		defect            detour.Defect
+		condition, advice string
+	}{
+		{detour.Misrouted, "is bypassed", "check ip route and ip rule on the hosts; " +
+			"if both networks share a VLAN, set net.ipv4.conf.all.arp_ignore=1"},
+		{detour.Lossy, "loses packets", "check it for congestion, and for faulty cables and ports"},
+		{detour.NoTCP, "blocks TCP connections", s.firewallAdvice("TCP")},
+		{detour.NoLarge, "drops full-size packets", "set the same MTU on all hosts and switches of this network"},
+		{detour.NoHeartbeats, "drops heartbeats", "check the links of its bonds, and " + s.firewallAdvice("UDP")},
+	} {
+		if n, _ := s.pairs(func(f apiv1.Fallback) bool { return f.Defect == string(d.defect) }); n > 0 {
+			return d.condition, d.advice, false
+		}
+	}
+	return "is down", "check its switches and cables", true
+}
+
+// pendingReturn reports the nodes that still use the second network, if the management network has no fault.
+func (s survey) pendingReturn() (f fault, found bool) {
+	total, count := s.pairs(func(f apiv1.Fallback) bool { return f.Obstacle == "" }) // A dead peer has an obstacle.
+	if _, failed := s.managementFault(); failed || total == 0 {
+		return f, false
+	}
 	names := slices.Sorted(maps.Keys(count))
-	return fault{names[0], "the management network is down between " + joinNames(names) + effect,
-		"check its switches and cables"}, true
+	return fault{names[0], "the management network has recently failed between " + joinNames(names) +
+		", so hamgr uses the second network", "it returns once the management network is stable, within 10 minutes"}, true
+}
+
+// usesSecondNetwork reports whether any two nodes communicate through the second network.
+func (s survey) usesSecondNetwork() bool {
+	_, failed := s.managementFault()
+	_, pending := s.pendingReturn()
+	return failed || pending
 }
 
 // secondNetworkDown reports whether no responding node answers at its second address.
@@ -84,11 +134,10 @@ type recentImpact struct {
 func (s survey) impact() apiv1.NetworkImpact {
 	obstacle, advice := s.detourObstacle()
 	unbonded := func(r apiv1.Paths) bool { return !r.Bonded }
-	_, failed := s.managementFault()
 	switch {
 	case len(s.reports) < 2:
 		return apiv1.NetworkImpact{Outcome: "the effect is unknown, because no other node responds"}
-	case obstacle == "" && failed:
+	case obstacle == "" && s.usesSecondNetwork():
 		return apiv1.NetworkImpact{Survives: true, Outcome: "guests continue; the second network is already in use"}
 	case obstacle == "":
 		return apiv1.NetworkImpact{Survives: true, Outcome: "guests continue, because hamgr uses the second network"}
@@ -127,15 +176,21 @@ func (s survey) detourObstacle() (obstacle, advice string) {
 			return "hamgr on " + name + " is too old to use the second network", "upgrade it"
 		}
 	}
+	// If one node knows the cause, the other one only sees that its probes fail.
+	symptom := func(f apiv1.Fallback) bool { return f.Filtered && !f.Misrouted }
+	cause := func(f apiv1.Fallback) bool { return f.Obstacle != "" && !symptom(f) }
 	for _, from := range names {
 		for _, to := range names {
 			fallback := s.reports[from].Fallbacks[to]
-			if fallback.Obstacle == "" {
+			if fallback.Obstacle == "" || symptom(fallback) && cause(s.reports[to].Fallbacks[from]) {
 				continue
 			}
 			advice = "connect the second addresses of all nodes to one subnet, separate from the management network"
-			if fallback.Filtered {
-				advice = fmt.Sprintf("check the second network; its firewalls must accept TCP and UDP port %d from the "+
+			if fallback.Misrouted {
+				advice = "check ip rule on both hosts, and give your own rules a priority above 74; " +
+					"each network also needs its own VLAN"
+			} else if fallback.Filtered {
+				advice = fmt.Sprintf("check the second network and its MTU; its firewalls must accept TCP and UDP port %d from the "+
 					"management addresses, and firewalld with IPv6 needs IPv6_rpfilter=loose", s.port)
 			}
 			return "from " + from + " to " + to + ", " + fallback.Obstacle, advice
@@ -155,11 +210,12 @@ func (s survey) impactRows() []apiv1.CheckResult {
 	}}
 }
 
-// workingNetworks returns, for each peer, whether the first and the second network work.
-func (n *Network) workingNetworks() map[string][2]bool {
-	all := map[string][2]bool{}
+// workingNetworks returns, for each peer, whether the first and the second network work, and whether
+// this node and the peer use the second one.
+func (n *Network) workingNetworks() map[string][4]bool {
+	all := map[string][4]bool{}
 	for name, s := range n.Detour.Status() {
-		all[name] = [2]bool{s.First, s.Obstacle == nil}
+		all[name] = [4]bool{s.First, s.Obstacle == nil, s.Active, s.PeerDetouring}
 	}
 	return all
 }

@@ -43,6 +43,7 @@ func withDetours(status detour.Status, pairs ...string) survey {
 
 func TestDeadNetworkIsOneFault(t *testing.T) {
 	down := detour.Status{Second: true, Active: true}
+	defective := func(d detour.Defect) detour.Status { return detour.Status{Second: true, Active: true, Defect: d} }
 	for name, c := range map[string]struct {
 		s          survey
 		node, want string
@@ -50,6 +51,8 @@ func TestDeadNetworkIsOneFault(t *testing.T) {
 		"switch":    {withDetours(down, allPairs...), "h1", "is down between h1, h2 and h3"},
 		"cable":     {withDetours(down, "h1-h2", "h2-h3"), "h2", "h2 is cut off"},
 		"one pair":  {withDetours(down, "h1-h3"), "h1", "is down between h1 and h3"},
+		"firewall":  {withDetours(defective(detour.NoTCP), "h1-h2", "h2-h3"), "h2", "blocks TCP connections at h2"},
+		"MTU":       {withDetours(defective(detour.NoLarge), allPairs...), "h1", "drops full-size packets between h1, h2 and h3"},
 		"repaired":  {s: withDetours(detour.Status{First: true, Second: true, Active: true}, allPairs...)},
 		"dead peer": {s: withDetours(detour.Status{Active: true}, "h1-h2")},
 		"second network": {fine(func(_ string, p *apiv1.Path) {
@@ -77,6 +80,9 @@ func TestImpact(t *testing.T) {
 		}
 		return s
 	}
+	misrouted := apiv1.Paths{Fallbacks: map[string]apiv1.Fallback{
+		"h1": describeDetour(detour.Status{Obstacle: detour.ErrMisrouted}),
+	}}
 	bond := apiv1.Paths{Bonded: true}
 	for name, c := range map[string]struct {
 		s               survey
@@ -91,6 +97,8 @@ func TestImpact(t *testing.T) {
 		"turned off": {with(ready(), apiv1.Paths{NoFallback: "it is off"}, "h3"), "on h3, it is off", "change"},
 		"no TCP":     {withDetours(detour.Status{Obstacle: detour.ErrNoTCP}, "h2-h3"), "may be silent", "firewall"},
 		"no UDP":     {withDetours(detour.Status{Obstacle: detour.ErrNoAnswer}, "h2-h3"), "from h2 to h3", "firewall"},
+		"returning":  {withDetours(detour.Status{First: true, Active: true}, "h1-h2"), "already in use", ""},
+		"rule":       {with(withDetours(detour.Status{Obstacle: detour.ErrNoTCP}, "h1-h2"), misrouted, "h2"), "another network", "ip rule"},
 		"router":     {withDetours(detour.Status{Obstacle: detour.ErrRouted}, allPairs...), "all protected", "subnet"},
 	} {
 		row := c.s.impactRows()[0]
@@ -204,4 +212,34 @@ func TestImpactIsReusedForAWhile(t *testing.T) {
 			n.impact.Load().at = n.impact.Load().at.Add(-confirmDelay / 2)
 		}
 	})
+}
+
+func TestStatusShowsEveryUseOfTheSecondNetwork(t *testing.T) {
+	healthy := withDetours(detour.Status{})
+	down := withDetours(detour.Status{Second: true, Active: true}, "h1-h2")
+	down.reports["h3"] = apiv1.Paths{Address: "a fault that needs confirmation"}
+	returning := withDetours(detour.Status{First: true, Second: true, Active: true}, "h1-h2")
+	var n Network
+	var last surveyResult
+	for i, c := range []struct {
+		s      survey
+		faults int
+		first  string
+		pause  time.Duration
+	}{
+		{healthy, 0, "", confirmDelay}, {healthy, 0, "", watchInterval},
+		{down, 1, "is down", confirmDelay}, {down, 2, "is down", confirmDelay},
+		{returning, 2, "is down", confirmDelay}, {returning, 1, "recently failed", confirmDelay},
+		{withDetours(detour.Status{Active: true, Obstacle: detour.ErrNoAnswer}, "h1-h2"), 0, "", confirmDelay},
+		{returning, 1, "recently failed", confirmDelay},
+	} {
+		pause := n.publish(c.s, &last)
+		got, known := n.Faults()
+		if pause != c.pause || known != (i > 0) || len(got) != c.faults || c.faults > 0 && !strings.Contains(got[0].Why, c.first) {
+			t.Errorf("survey %d: got %v and a pause of %v, want %d faults, %q and %v", i, got, pause, c.faults, c.first, c.pause)
+		}
+	}
+	if rows := returning.rows(); len(rows) != 1 || !rows[0].OK || !strings.Contains(rows[0].Detail, "recently failed") {
+		t.Errorf("got %+v, want one warning", rows)
+	}
 }

@@ -15,6 +15,9 @@ func (s survey) rows() (rows []apiv1.CheckResult) {
 	for _, f := range s.sorted() {
 		add(false, f.detail, f.advice)
 	}
+	if f, ok := s.pendingReturn(); ok {
+		add(true, f.detail, f.advice)
+	}
 
 	var reachable []string
 	mtu := 0

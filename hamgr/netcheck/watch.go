@@ -21,27 +21,51 @@ const (
 // Watch surveys the whole network periodically while this node is the leader, and sooner if the heartbeats show a
 // change. It returns when ctx is cancelled.
 func (n *Network) Watch(ctx context.Context, isLeader func() bool, heartbeatChange func() <-chan struct{}) {
-	var last []core.Unfit // the faults of the previous survey, each with its node; nil if there was no survey
+	var last surveyResult
 	for pause := confirmDelay; ; {
 		if n.awaitChange(ctx, pause, heartbeatChange()) != nil {
 			return
 		}
 		if !isLeader() {
 			n.faults.Store(nil)
-			last, pause = nil, confirmDelay
+			last, pause = surveyResult{}, confirmDelay
 			continue
 		}
-		found := []core.Unfit{}
-		for _, f := range n.survey(ctx, nil).sorted() {
-			found = append(found, core.Unfit{Node: f.node, Why: f.detail + "; " + f.advice})
-		}
-		pause = confirmDelay
-		if slices.Equal(found, last) && last != nil {
-			n.faults.Store(&found)
-			pause = watchInterval
-		}
-		last = found
+		pause = n.publish(n.survey(ctx, nil), &last)
 	}
+}
+
+// surveyResult is what Watch remembers of a survey.
+type surveyResult struct {
+	faults []core.Unfit // nil if there was no survey
+	detour bool         // the second network was in use
+}
+
+// publish stores the faults of a survey if the last one agrees, and returns the time until the next. The start and the
+// end of a detour are facts that need no confirmation, and an unsteady network may never give the same result twice.
+func (n *Network) publish(s survey, last *surveyResult) (pause time.Duration) {
+	all, next := s.sorted(), surveyResult{[]core.Unfit{}, s.usesSecondNetwork()}
+	detour, _ := s.managementFault()
+	if f, ok := s.pendingReturn(); ok {
+		detour, all = f, append(all, f)
+	}
+	certain := []core.Unfit{}
+	for _, f := range all {
+		found := core.Unfit{Node: f.node, Why: f.detail + "; " + f.advice}
+		next.faults = append(next.faults, found)
+		if f == detour || slices.Contains(last.faults, found) {
+			certain = append(certain, found)
+		}
+	}
+
+	confirmed := last.faults != nil && slices.Equal(next.faults, last.faults)
+	if confirmed || next.detour != last.detour {
+		n.faults.Store(&certain)
+	}
+	if *last = next; confirmed && !next.detour {
+		return watchInterval
+	}
+	return confirmDelay
 }
 
 // awaitChange waits for the pause, or until the heartbeats or the probes of the two networks show a change.
@@ -58,7 +82,7 @@ func (n *Network) awaitChange(ctx context.Context, pause time.Duration, heartbea
 	return nil
 }
 
-// Faults returns the latest result on which two consecutive surveys agreed. known is false until there is one, and on
+// Faults returns the latest result that publish has accepted. known is false until there is one, and on
 // nodes other than the leader.
 func (n *Network) Faults() (list []core.Unfit, known bool) {
 	f := n.faults.Load()
