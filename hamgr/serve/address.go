@@ -42,6 +42,7 @@ type addressKeeper struct {
 
 	detours     bool                                 // the node can use the second network; see holdWithoutCarrier
 	sharedPlace atomic.Pointer[clusteraddr.Location] // a copy of place, for other goroutines
+	lossHandled atomic.Bool                          // ensure has tried to keep the address since the host lost it
 
 	kept    bool      // the host has lost the address, and this process or an earlier one has added it back
 	renewed time.Time // when this process last renewed the kept address
@@ -125,6 +126,7 @@ func (a *addressKeeper) ensure(ctx context.Context, peers []netip.Addr) (problem
 			err = a.place.Drop(a.addr)
 		}
 		a.kept, a.renewed = false, time.Time{}
+		a.lossHandled.Store(false)
 		if place != a.place {
 			if saveErr := durable.ReplaceYAML(a.file, place); saveErr != nil {
 				return "", errors.Join(err, saveErr)
@@ -138,6 +140,7 @@ func (a *addressKeeper) ensure(ctx context.Context, peers []netip.Addr) (problem
 	case !a.kept && a.holdWithoutCarrier(): // the address returns with the carrier, and netcheck reports the network
 		return "", nil
 	}
+	defer a.lossHandled.Store(true)
 	problem = a.describeLoss()
 	if time.Since(a.renewed) >= renewInterval {
 		if err := a.place.Keep(ctx, a.addr, peers); err != nil {

@@ -44,7 +44,7 @@ func (n *Node) openDetours(own *addressKeeper) (closeDetours func()) {
 		second, _ := netip.ParseAddr(cfg.Second) // The configuration has been validated.
 		n.Network.Detour, err = detour.Open(detour.Config{
 			First: own.addr, Second: second, Port: uint16(cfg.Port), Key: n.Endpoint.Identity.Heartbeats,
-			Interval: cfg.Heartbeat.Interval, Log: n.Log, KeepAddress: func() { own.holdWithoutCarrier() },
+			Interval: cfg.Heartbeat.Interval, Log: n.Log, KeepAddress: own.holdForDetour,
 		})
 	}
 	if err != nil {
@@ -102,11 +102,21 @@ func detourPeers(self string, s core.State) (peers []detour.Peer) {
 func (n *Node) peerNetworks() map[string]api.PeerNetworks {
 	all := map[string]api.PeerNetworks{}
 	for name, s := range n.Network.Detour.Status() {
-		if s.First || s.Second { // Otherwise the peer is down or does not answer probes, and the networks are unknown.
+		if s.First || s.Second || s.Defect != "" { // Otherwise the peer is down or does not answer probes, and the networks are unknown.
 			all[name] = api.PeerNetworks{First: s.First, Second: s.Obstacle == nil, Detoured: s.Active}
 		}
 	}
 	return all
+}
+
+// holdForDetour keeps the node's address usable, however the host may have lost it. Any goroutine may call it.
+func (a *addressKeeper) holdForDetour() {
+	if a.holdWithoutCarrier() {
+		return
+	}
+	if err := a.sharedPlace.Load().HoldLost(a.addr, !a.lossHandled.Load()); err != nil {
+		a.log.Debug("cannot keep the address for the second network", "addr", a.addr, "err", err)
+	}
 }
 
 // holdWithoutCarrier keeps the node's address usable for detours while its interface has no carrier, and reports

@@ -97,3 +97,22 @@ func TestAddressThatLeavesWithTheCarrierIsHeld(t *testing.T) {
 		t.Error("got no problem without detours, want the lost address")
 	}
 }
+
+func TestRemovedAddressIsHeldUntilItIsKept(t *testing.T) {
+	cfg, sh := detourHost(t)
+	sh("ip link set lo up; ip link add eth0 up type veth peer name switch; ip link set switch up")
+	keeper := newAddressKeeper(cfg, Log(cfg))
+	for range 2 {
+		sh("ip addr add 10.0.0.1/24 dev eth0")
+		_, err := keeper.ensure(t.Context(), nil)
+		check.Must(t, err)
+		sh("ip addr flush dev eth0")
+		keeper.holdForDetour()
+		sh("ip addr del 10.0.0.1/32 dev lo")
+
+		_, err = keeper.ensure(t.Context(), nil)
+		check.Must(t, err)
+		keeper.holdForDetour()
+		sh("! ip addr show dev lo | grep 10.0.0.1")
+	}
+}

@@ -23,6 +23,9 @@ import (
 // lifetime is how many seconds a kept address stays valid. Every call of Keep renews it.
 const lifetime = 30
 
+// briefLifetime is the lifetime for HoldLost. It outlasts the time until Keep has added the address.
+const briefLifetime = 6
+
 // ErrTaken means that another machine is using the address.
 var ErrTaken = errors.New("another machine is using it")
 
@@ -111,15 +114,31 @@ func (p Location) HoldWithoutCarrier(addr netip.Addr) (held bool, err error) {
 	if err != nil || link.Attrs().RawFlags&unix.IFF_LOWER_UP != 0 {
 		return false, err
 	}
+	err = hold(addr, lifetime)
+	return err == nil, err
+}
+
+// HoldLost puts addr on the loopback interface for a few seconds if the host has lost it. Unless the loss is recent, it
+// does so only where Keep cannot take over. Otherwise the host could keep answering ARP for another machine's address.
+func (p Location) HoldLost(addr netip.Addr, recent bool) error {
+	if _, present, err := Find(addr); err != nil || present {
+		return err
+	}
+	if _, err := netlink.LinkByName(p.Interface); err == nil && addr.Is4() && !recent {
+		return nil
+	}
+	return hold(addr, briefLifetime)
+}
+
+func hold(addr netip.Addr, seconds int) error {
 	loopback, err := netlink.LinkByName("lo")
 	if err != nil {
-		return false, err
+		return err
 	}
-	err = netlink.AddrReplace(loopback, &netlink.Addr{
+	return netlink.AddrReplace(loopback, &netlink.Addr{
 		IPNet: netlink.NewIPNet(addr.AsSlice()), Scope: unix.RT_SCOPE_HOST, Flags: unix.IFA_F_NODAD,
-		ValidLft: lifetime, PreferedLft: lifetime,
+		ValidLft: seconds, PreferedLft: seconds,
 	})
-	return err == nil, err
 }
 
 // RouteToPeer adds or renews a point-to-point address from addr to a peer in another IP network. This connects two

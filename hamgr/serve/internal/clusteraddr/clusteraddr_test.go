@@ -143,3 +143,26 @@ func TestHoldWithoutCarrier(t *testing.T) {
 		}
 	}
 }
+
+func TestHoldLost(t *testing.T) {
+	for _, c := range []struct {
+		addr, device          string
+		present, recent, want bool
+	}{
+		{"10.77.0.1", "eth0", true, true, false}, {"10.77.0.1", "eth0", false, true, true},
+		{"10.77.0.1", "eth0", false, false, false}, {"10.77.0.1", "gone", false, false, true},
+		{"fd77::1", "eth0", false, false, true},
+	} {
+		host, own := bridge.NewHost(t), netip.MustParseAddr(c.addr)
+		host.Must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth0"), PeerName: "switch"}))
+		host.Up("lo")
+		if c.present {
+			host.Must(netlink.AddrAdd(host.Link("eth0"), &netlink.Addr{IPNet: netlink.NewIPNet(own.AsSlice())}))
+		}
+		host.Must(Location{Interface: c.device}.HoldLost(own, c.recent))
+		err := netlink.AddrDel(host.Link("lo"), &netlink.Addr{IPNet: netlink.NewIPNet(own.AsSlice())})
+		if (err == nil) != c.want {
+			t.Errorf("%+v: got %v when removing it from lo", c, err)
+		}
+	}
+}
