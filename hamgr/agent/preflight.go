@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/bufferqdisc/plug"
@@ -43,6 +44,7 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 	return slices.Concat(
 		[]apiv1.CheckResult{libvirtResult},
 		checkSettings(),
+		checkNameServices(ctx, libvirt),
 		checkKernel(kvm),
 		[]apiv1.CheckResult{a.checkQEMU(ctx, libvirt, kvm)},
 		a.checkNetwork(ctx),
@@ -91,6 +93,17 @@ func checkSettings() (list []apiv1.CheckResult) {
 		list = append(list, apiv1.CheckResult{Name: "settings", OK: true, Detail: s.Message, Advice: s.Advice})
 	}
 	return list
+}
+
+// checkNameServices omits QEMU's user if libvirt cannot name it. libvirt is nil if there is no connection.
+func checkNameServices(ctx context.Context, libvirt *virt.Host) []apiv1.CheckResult {
+	uid := -1
+	if libvirt != nil {
+		if user, known, _ := libvirt.QEMUUser(ctx, &libvirtxml.Domain{Type: "qemu"}); known {
+			uid = user.UID
+		}
+	}
+	return hostcheck.NameServices(os.DirFS("/"), uid)
 }
 
 func checkKernel(kvm bool) []apiv1.CheckResult {

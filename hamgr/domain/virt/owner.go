@@ -68,18 +68,25 @@ func qemuOwner(c *libvirt.Connect, d *libvirtxml.Domain) (string, error) {
 	return "", nil
 }
 
+// Tests replace these functions.
+var lookupUser, lookupGroup = user.Lookup, user.LookupGroup
+
 // parseOwner parses USER:GROUP like libvirt's virParseOwnershipIds. Each part is a name, or a number with an optional
-// plus sign.
+// plus sign. That sign prevents a lookup, which would miss the local files and wait for a directory server.
 func parseOwner(owner string) (uid, gid int, err error) {
 	name, group, ok := strings.Cut(owner, ":")
 	if !ok {
 		return 0, 0, errors.New("the group is missing")
 	}
-	if u, err := user.Lookup(name); err == nil {
-		name = u.Uid
+	if !strings.HasPrefix(name, "+") {
+		if u, err := lookupUser(name); err == nil {
+			name = u.Uid
+		}
 	}
-	if g, err := user.LookupGroup(group); err == nil {
-		group = g.Gid
+	if !strings.HasPrefix(group, "+") {
+		if g, err := lookupGroup(group); err == nil {
+			group = g.Gid
+		}
 	}
 	uid, userErr := strconv.Atoi(name)
 	gid, groupErr := strconv.Atoi(group)

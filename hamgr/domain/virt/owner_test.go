@@ -1,6 +1,7 @@
 package virt
 
 import (
+	"os/user"
 	"testing"
 )
 
@@ -15,5 +16,14 @@ func TestOwner(t *testing.T) {
 		if _, _, err := parseOwner(label); err == nil {
 			t.Errorf("got no error for %q, want one", label)
 		}
+	}
+}
+
+func TestNumericOwnerNeedsNoDirectory(t *testing.T) {
+	defer func() { lookupUser, lookupGroup = user.Lookup, user.LookupGroup }()
+	lookupUser = func(string) (*user.User, error) { return &user.User{Uid: "9"}, nil }
+	lookupGroup = func(string) (*user.Group, error) { return &user.Group{Gid: "9"}, nil }
+	if uid, gid, err := parseOwner("+1:+2"); uid != 1 || gid != 2 || err != nil {
+		t.Errorf("got %d:%d (%v), want 1:2 without a lookup", uid, gid, err)
 	}
 }
