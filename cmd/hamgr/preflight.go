@@ -46,5 +46,8 @@ func preflight(ctx context.Context) ([]apiv1.CheckResult, error) {
 		Name: cfg.Node, MemoryDir: cfg.MemoryDir, DiskDir: cfg.DiskDir, EncryptInput: cfg.EncryptInput,
 		Log: slog.Default(),
 	}, libvirt)
+	for _, w := range cfg.Warnings() {
+		results = append(results, apiv1.CheckResult{Name: "configuration", OK: true, Detail: w.Message, Advice: w.Advice})
+	}
 	return append(results, netcheck.CheckBonds(cfg.Addr, cfg.Heartbeat)...), nil
 }

@@ -24,6 +24,14 @@ func (s *Server) settings() config.Config {
 	return s.Settings.Current()
 }
 
+// settingWarnings returns the rows of hamgr check for settings that are probably mistakes.
+func (s *Server) settingWarnings() (rows []apiv1.CheckResult) {
+	for _, w := range s.settings().Warnings() {
+		rows = append(rows, apiv1.CheckResult{Name: "configuration", OK: true, Detail: w.Message, Advice: w.Advice})
+	}
+	return rows
+}
+
 func (s *Server) reload(*http.Request, json.RawMessage) (any, error) {
 	if s.Settings == nil {
 		return nil, apiv1.Failure(apiv1.CodeRefused, "", "%s was started without a configuration file", s.Node)

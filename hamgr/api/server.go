@@ -215,7 +215,7 @@ func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 	others.Go(func() { network = s.Network.Check(r.Context()) })
 	own := s.Host.Check(r.Context())
 	others.Wait()
-	return slices.Concat([]apiv1.CheckResult{managers}, network, own), nil
+	return slices.Concat([]apiv1.CheckResult{managers}, network, own, s.settingWarnings()), nil
 }
 
 // Network is what this node knows of the network between the nodes (package netcheck).

@@ -7,4 +7,6 @@ type Reloaded struct {
 	Applied []string `json:"applied"`
 	// NeedRestart lists the changed keys that take effect only when hamgr is restarted.
 	NeedRestart []string `json:"need_restart"`
+	// Warnings describes the settings in the file that are probably mistakes.
+	Warnings []string `json:"warnings,omitempty"`
 }

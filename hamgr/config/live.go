@@ -43,6 +43,8 @@ type Changes struct {
 	NeedRestart []string
 	// NotSaved is set if the file could not be saved as the last working configuration. It was applied regardless.
 	NotSaved error
+	// Warnings describes the settings in the file that are probably mistakes.
+	Warnings []string
 }
 
 // Current returns the settings that are in effect.
@@ -67,6 +69,7 @@ func (l *Live) Reload(apply func(Config)) (Changes, error) {
 	}
 	next := l.Current()
 	changes := next.takeReloadable(file)
+	changes.Warnings = file.Warnings().Texts()
 	if len(changes.NeedRestart) == 0 { // Otherwise, only a restart can show whether the file works.
 		next.Mistake, l.text = "", text
 		if l.working {

@@ -47,7 +47,7 @@ func (m *mistakes) addIf(wrong bool, format string, args ...any) {
 // CheckName refuses what cannot be the name of a node.
 func CheckName(node string) error {
 	if !names.MatchString(node) {
-		return fmt.Errorf("node: %q is not a valid name; use at most 63 letters, digits, - and _", node)
+		return fmt.Errorf("node: %.80q is not a valid name; use at most 63 letters, digits, - and _", node)
 	}
 	return nil
 }
@@ -71,11 +71,14 @@ func checkNode(c Config) (m mistakes) {
 // during a failover.
 func checkAddr(s string) error {
 	a, err := netip.ParseAddr(s)
+	prefix, noPrefix := netip.ParsePrefix(s)
 	switch {
 	case s == "":
 		return errors.New("empty; set the IP address at which the other nodes reach this one")
+	case noPrefix == nil:
+		return fmt.Errorf("%s has a prefix length; write %s", s, prefix.Addr())
 	case err != nil:
-		return fmt.Errorf("%q is not an IP address (no port, no host name)", s)
+		return fmt.Errorf("%.80q is not an IP address (no port, no host name)", s)
 	case a.IsUnspecified() || a.IsMulticast():
 		return fmt.Errorf("%s is not a unicast host address", s)
 	case a.String() != s:
@@ -93,7 +96,7 @@ func checkManagers(c Config) (m mistakes) {
 	owner := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(c.Managers)) {
 		addr := c.Managers[name]
-		m.addIf(!names.MatchString(name), "managers: %q is not a valid name; use at most 63 letters, digits, - and _", name)
+		m.addIf(!names.MatchString(name), "managers: %.80q is not a valid name; use at most 63 letters, digits, - and _", name)
 		err := checkAddr(addr)
 		m.addIf(err != nil, "managers: %s: %w", name, err)
 		m.addIf(owner[addr] != "", "managers: %s and %s have the same address %s", owner[addr], name, addr)
@@ -108,7 +111,7 @@ func checkManagers(c Config) (m mistakes) {
 func checkPaths(c Config) (m mistakes) {
 	absolute := func(key string, paths ...string) {
 		for _, path := range paths {
-			m.addIf(!filepath.IsAbs(path), "%s: %q is not an absolute path", key, path)
+			m.addIf(!filepath.IsAbs(path), "%s: %.200q is not an absolute path", key, path)
 		}
 	}
 	absolute("data_dir", c.DataDir)

@@ -44,5 +44,6 @@ func (n liveSettings) Reload() (apiv1.Reloaded, error) {
 		Node:        n.Config.Node,
 		Applied:     append([]string{}, changes.Applied...),
 		NeedRestart: append([]string{}, changes.NeedRestart...),
+		Warnings:    changes.Warnings,
 	}, nil
 }

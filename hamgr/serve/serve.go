@@ -47,6 +47,9 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	for _, old := range cfg.Outdated {
 		log.Warn("the configuration uses a deprecated key: " + old)
 	}
+	for _, warning := range cfg.Warnings() {
+		log.Warn("a setting is probably a mistake: " + warning.String())
+	}
 	id, err := config.NodeID(cfg.DataDir)
 	if err != nil {
 		return err

@@ -21,6 +21,8 @@ import (
 // File is the content of the file: the options of each guest, by name.
 type File struct {
 	Guests map[string]Options `yaml:"guests"`
+
+	Warnings []string `yaml:"-"` // from Read, about options that are probably mistakes
 }
 
 // Options correspond to the flags of hamgr protect. An omitted option has its default value.
@@ -76,6 +78,7 @@ func Read(from io.Reader) (f File, err error) {
 			return f, fmt.Errorf("line %d: %.80q: %w", yamlfile.Lines(text)["guests."+name], name, err)
 		}
 	}
+	f.Warnings = f.warnings(text)
 	return f, nil
 }
 

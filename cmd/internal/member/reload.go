@@ -42,6 +42,9 @@ command fails and nothing changes. With -o json, it then prints an error whose d
 			if err != nil {
 				return err
 			}
+			for _, warning := range r.Warnings {
+				fmt.Fprintln(a.ErrOut, "warning:", warning)
+			}
 			return a.Print(r, func(w io.Writer) { describeReload(w, r) })
 		},
 	}

@@ -13,12 +13,22 @@ import (
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
-// The Ansible role stops at an invalid file, but restarts a daemon that cannot reload.
-func TestReloadTellsScriptsOfAnInvalidFile(t *testing.T) {
-	n := commandtest.New(t, func(ctx context.Context, args []string, out, errOut io.Writer) int {
+func reloadingNode(t *testing.T) *commandtest.Node {
+	return commandtest.New(t, func(ctx context.Context, args []string, out, errOut io.Writer) int {
 		a := &command.App{Out: out, ErrOut: errOut}
 		return a.Run(ctx, a.Root(func(a *command.App) []*cobra.Command { return []*cobra.Command{Reload(a)} }), args)
 	})
+}
+
+func TestReloadPrintsWarnings(t *testing.T) {
+	n := reloadingNode(t)
+	n.Answers["POST /v1/config/reload"] = []any{apiv1.Reloaded{Applied: []string{"epoch"}, Warnings: []string{"too long"}}}
+	n.Want(t, 0, "epoch", "warning: too long", "reload")
+}
+
+// The Ansible role stops at an invalid file, but restarts a daemon that cannot reload.
+func TestReloadTellsScriptsOfAnInvalidFile(t *testing.T) {
+	n := reloadingNode(t)
 	for answer, want := range map[*apiv1.Error]string{
 		apiv1.Failure(apiv1.CodeFailed, "", "reworded").WithDetail(apiv1.DetailInvalidConfig): "invalid-config",
 		apiv1.Failure(apiv1.CodeFailed, "nothing was changed; correct the file", "older"):     "invalid-config",

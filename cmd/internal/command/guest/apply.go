@@ -81,6 +81,9 @@ func (a *app) planApply(cmd *cobra.Command, path string, prune bool) ([]guestfil
 	if err != nil {
 		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "hamgr apply --help has an example", "%s: %v", path, err)
 	}
+	for _, warning := range file.Warnings {
+		fmt.Fprintf(a.ErrOut, "warning: %s: %s\n", path, warning)
+	}
 	s, err := a.LoadedStatus(cmd.Context())
 	if err != nil {
 		return nil, nil, err

@@ -81,3 +81,8 @@ func TestApplyUnprotectsLast(t *testing.T) {
 	n.Want(t, 5, "web1 stays protected", "h1 is down", "apply", file, "--prune")
 	wantChanges(t, n, "PATCH")
 }
+
+func TestApplyWarnsOfIgnoredOptions(t *testing.T) {
+	n, file := applyTo(t, "guests: {db1: {max_restarts: 0}}")
+	n.Want(t, 0, "", "max_restarts: 0 is ignored", "apply", file)
+}

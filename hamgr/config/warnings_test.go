@@ -1,0 +1,58 @@
+package config
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestProbableMistakesAreValidButGetAWarning(t *testing.T) {
+	const cluster = "node: h1\naddr: 10.0.0.1\nmanagers: {h1: 10.0.0.1, h2: 10.0.0.2, h3: 10.0.0.3}\n"
+	for line, want := range map[string]string{
+		"":                           "",
+		"heartbeat: {timeout: 5s}":   "",
+		"heartbeat: {timeout: 500m}": "file, line 4: heartbeat.timeout: 8h20m0s is unusually long",
+		"heartbeat: {interval: 20s, timeout: 40s}": "heartbeat.interval: 20s",
+		"heartbeat: {second_path_timeout: 1500m}":  "second_path_timeout: 25h",
+		"heartbeat: {restart_grace: 8m}":           "the default is 8s",
+		"heartbeat: {reboot_delay: 5m}":            "the default is 5s",
+		"election_timeout: 500s":                   "lack a leader",
+		"epoch: 25m":                               "the default is 25ms",
+		"verify_interval: 1m":                      "unusually short",
+		"verify_interval: 0s":                      "",
+		"second_addr: 10.1.0.1":                    "",
+		"second_addr: 10.0.0.2":                    "the management address of h2",
+		"second_addr: 127.0.0.1":                   "loopback",
+		"second_addr: fd00::1":                     "another IP version",
+
+		"second_addr: fd00::1\nsecond_path_fallback: false": "",
+	} {
+		c := Default()
+		check.Must(t, overlay(&c, "file", []byte(cluster+line)))
+		check.Must(t, c.Validate())
+		if got := c.Warnings().String(); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: got %q, want %q", line, got, want)
+		}
+	}
+}
+
+func TestAddressErrorsNameTheirCause(t *testing.T) {
+	for text, want := range map[string]string{
+		"10.1.0.1/24": "prefix length; write 10.1.0.1", strings.Repeat("x", 5000): "not an IP address",
+	} {
+		if got := checkAddr(text).Error(); !strings.Contains(got, want) || len(got) > 200 {
+			t.Errorf("got %.300q, want a short error with %q", got, want)
+		}
+	}
+}
+
+func TestReloadWarnsOfSettingsThatNeedARestart(t *testing.T) {
+	file := Default()
+	file.Heartbeat.Timeout *= 60_000
+	l := &Live{path: t.TempDir() + "/file", load: func(string) (Config, error) { return file, nil }}
+	l.current.Store(new(Default()))
+	if got, err := l.Reload(func(Config) {}); err != nil || len(got.Warnings) != 1 {
+		t.Errorf("got %+v and %v, want one warning", got, err)
+	}
+}
