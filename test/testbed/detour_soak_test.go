@@ -4,6 +4,8 @@ package testbed
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/alarm"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/internal/release"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -36,6 +39,11 @@ func awaitNetworkProblem(t *testing.T, b *Bed, text string) {
 // responds within a second.
 func survives(t *testing.T, b *Bed, c *Client, event func()) {
 	t.Helper()
+	survivesWithin(t, b, c, time.Second, event)
+}
+
+func survivesWithin(t *testing.T, b *Bed, c *Client, limit time.Duration, event func()) {
+	t.Helper()
 	awaitFallback(t, b)
 	before, began := protectedNow(t, b), time.Now()
 	event()
@@ -43,8 +51,8 @@ func survives(t *testing.T, b *Bed, c *Client, event func()) {
 	waitAnswers(t, c, 20)
 	gap := LongestGap(c.Samples(), began, time.Now())
 	t.Log("the longest gap was", gap)
-	if after := protectedNow(t, b); after.Generation != before.Generation || gap > time.Second {
-		t.Errorf("got generation %d and a gap of %v, want %d and at most 1s", after.Generation, gap, before.Generation)
+	if after := protectedNow(t, b); after.Generation != before.Generation || gap > limit {
+		t.Errorf("got generation %d and a gap of %v, want %d and at most %v", after.Generation, gap, before.Generation, limit)
 	}
 }
 
@@ -79,6 +87,26 @@ func TestManagementCableBreaks(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)
 	onHost(t, b, "h1", useNetworkd)
 	awaitOn(t, b, "h1", "networkctl list eth0 | grep 'routable *configur'")
+	cableBreaks(t, b)
+}
+
+func TestManagementCableWithNetworkManager(t *testing.T) {
+	conf := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(conf, "lab.conf"), []byte(managementByNetworkManager), 0o644))
+	b := own(t, Options{
+		Hosts: 3, Kind: lab.Stock, Cockpit: true, Binds: []lab.Bind{{From: conf, To: "/etc/NetworkManager/conf.d"}},
+	}, 3)
+	awaitOn(t, b, "h1", "nmcli general status")
+	onHost(t, b, "h1", "nmcli connection add type ethernet ifname eth0 con-name management ipv4.method manual "+
+		"ipv4.addresses 10.77.0.1/24 ipv6.method ignore && nmcli connection up management")
+	cableBreaks(t, b)
+}
+
+// managementByNetworkManager leaves all interfaces except eth0 to the lab.
+const managementByNetworkManager = "[main]\nno-auto-default=*\n[keyfile]\nunmanaged-devices=except:interface-name:eth0\n"
+
+// cableBreaks needs a network manager on h1 that removes the address of an interface without a carrier.
+func cableBreaks(t *testing.T, b *Bed) {
 	must(t, b.StartGuest(t.Context(), "h1", 128))
 	c := protect(t, b)
 	breakCable := func() {
@@ -99,7 +127,7 @@ func TestManagementCableBreaks(t *testing.T) {
 	}
 	waitAnswers(t, c, 20)
 	verdict(t, c)
-	onHost(t, b, "h1", "systemctl stop hamgr && ! ip rule | grep ^74:")
+	onHost(t, b, "h1", "systemctl stop hamgr && ! ip rule | grep 'lookup 7400'")
 }
 
 // TestManagementLossInOneDirection runs with a strict rp_filter.
@@ -116,6 +144,71 @@ func TestManagementLossInOneDirection(t *testing.T) {
 			onHost(t, b, "h1", "iptables -D "+rule)
 		})
 	}
+	verdict(t, c)
+}
+
+// TestManagementFailsAfterRoutingRules adds rules without a priority, for source routing and as wg-quick does.
+func TestManagementFailsAfterRoutingRules(t *testing.T) {
+	b, c := ownGuest(t, Options{Hosts: 3, Kind: lab.Stock})
+	awaitFallback(t, b)
+	for _, host := range b.hosts {
+		onHost(t, b, host, "ip route add 10.77.0.0/24 dev eth0 table 100 && ip rule add table 100 from 10.77.0."+host[1:])
+	}
+	survives(t, b, c, func() {
+		switchDies(t, b)
+		must(t, b.HealManagementSwitch())
+	})
+	survives(t, b, c, func() {
+		for _, host := range b.hosts {
+			onHost(t, b, host, "ip rule add table main suppress_prefixlength 0")
+		}
+		must(t, b.Host("h1").Cut("mgmt"))
+		awaitNetworkProblem(t, b, "h1 is cut off from the management network")
+		must(t, b.Host("h1").Heal("mgmt"))
+		awaitNetworkProblem(t, b, "has recently failed")
+	})
+	verdict(t, c)
+}
+
+// TestManagementDefects breaks the management network in ways that leave its link up.
+func TestManagementDefects(t *testing.T) {
+	b, c := ownGuest(t, Options{Hosts: 3, Kind: lab.Stock})
+	for _, defect := range []struct{ rule, problem string }{
+		{"-p tcp", "blocks TCP connections"},
+		{"-m length --length 1400:", "drops full-size packets"},
+	} {
+		survivesWithin(t, b, c, 2*time.Second, func() {
+			onHost(t, b, "h1", "iptables -A OUTPUT -o eth0 -j DROP "+defect.rule)
+			awaitNetworkProblem(t, b, defect.problem)
+			onHost(t, b, "h1", "iptables -D OUTPUT -o eth0 -j DROP "+defect.rule)
+		})
+	}
+	survives(t, b, c, func() {
+		onHost(t, b, "h1", "ip -4 addr flush dev eth0")
+		awaitOn(t, b, "h1", "ip addr show eth0 | grep 'inet 10.77.0.1 peer'")
+		onHost(t, b, "h1", "ip addr add 10.77.0.1/24 dev eth0")
+	})
+	verdict(t, c)
+}
+
+// TestManagementSwitchBesideTheNewestRelease upgrades only the guest's host, and uses a strict rp_filter.
+func TestManagementSwitchBesideTheNewestRelease(t *testing.T) {
+	old, err := Released(t.Context(), release.Newest)
+	must(t, err)
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Program: old.Program}, 3)
+	installNext(t, b)
+	kill(t, b, "h1", agent)
+	await(t, b, "h1 is upgraded", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool { return upgraded(s, "h1") })
+	for _, host := range b.hosts {
+		onHost(t, b, host, "echo 1 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
+	}
+	must(t, b.StartGuest(t.Context(), "h1", 128))
+	c := protect(t, b)
+	survives(t, b, c, func() {
+		onHost(t, b, "h1", "ip rule add table main suppress_prefixlength 0")
+		switchDies(t, b)
+		must(t, b.HealManagementSwitch())
+	})
 	verdict(t, c)
 }
 
