@@ -4,8 +4,6 @@ package testbed
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -91,19 +89,23 @@ func TestManagementCableBreaks(t *testing.T) {
 }
 
 func TestManagementCableWithNetworkManager(t *testing.T) {
-	conf := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(conf, "lab.conf"), []byte(managementByNetworkManager), 0o644))
-	b := own(t, Options{
-		Hosts: 3, Kind: lab.Stock, Cockpit: true, Binds: []lab.Bind{{From: conf, To: "/etc/NetworkManager/conf.d"}},
-	}, 3)
-	awaitOn(t, b, "h1", "nmcli general status")
-	onHost(t, b, "h1", "nmcli connection add type ethernet ifname eth0 con-name management ipv4.method manual "+
-		"ipv4.addresses 10.77.0.1/24 ipv6.method ignore && nmcli connection up management")
+	files, err := lab.PrepareNetworkManager(t.Context(), testLog{t})
+	must(t, err)
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Binds: []lab.Bind{{From: files, To: "/opt/nm"}}}, 3)
+	onHost(t, b, "h1", useNetworkManager)
 	cableBreaks(t, b)
 }
 
-// managementByNetworkManager leaves all interfaces except eth0 to the lab.
-const managementByNetworkManager = "[main]\nno-auto-default=*\n[keyfile]\nunmanaged-devices=except:interface-name:eth0\n"
+// useNetworkManager lets NetworkManager manage h1's address, and leaves the other interfaces to the lab.
+const useNetworkManager = `set -e
+cp -a --remove-destination /opt/nm/usr /
+mkdir -p /etc/NetworkManager/system-connections
+printf '[main]\nno-auto-default=*\n[keyfile]\nunmanaged-devices=except:interface-name:eth0\n' > /etc/NetworkManager/NetworkManager.conf
+systemctl daemon-reload
+systemctl reload dbus
+systemctl start NetworkManager
+nmcli connection add type ethernet ifname eth0 con-name mgmt ipv4.method manual ipv4.addresses 10.77.0.1/24 ipv6.method ignore
+nmcli connection up mgmt`
 
 // cableBreaks needs a network manager on h1 that removes the address of an interface without a carrier.
 func cableBreaks(t *testing.T, b *Bed) {
