@@ -23,7 +23,7 @@ func (p *peer) defect() Defect {
 	switch {
 	case p.paths[firstPath].strayed:
 		return Misrouted
-	case p.rule.FirstFailed():
+	case p.rule.FirstFailed(), p.rule.Absent():
 		return ""
 	case p.loss.gaps >= lossyAfter:
 		return Lossy

@@ -255,8 +255,8 @@ func (d *Detour) endRound(p *peer, now time.Time) {
 		p.trial.start(d.cfg, secondPath, p.First, now)
 	}
 	p.trial.poll(now, trialTimeout)
-	p.round.Defective = p.defect() != ""
-	p.round.Blocked = !p.trial.passed || !p.ready
+	p.round.Defective = p.defect() != "" && p.trial.passed
+	p.round.Blocked = !p.trial.connects() || !p.ready
 	p.rule.Observe(p.round, now)
 	p.missing, p.silent, p.round = !p.round.First, !p.round.First && !p.round.Second, Round{}
 }
@@ -340,7 +340,7 @@ func (d *Detour) publish(now time.Time) {
 		if p.rule.Wants() {
 			s.flags |= flagWants
 		}
-		if p.trial.passed && d.failure == nil && !p.paths[secondPath].strayed {
+		if p.trial.connects() && d.failure == nil && !p.paths[secondPath].strayed {
 			s.flags |= flagReady
 		}
 		all[p.Name] = s

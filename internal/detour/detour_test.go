@@ -519,7 +519,6 @@ func TestObstacles(t *testing.T) {
 	}{
 		"firewall for TCP":                 {func(p *pair) { p.b.drop("iifname eth1 tcp dport 7400") }, ErrNoTCP},
 		"firewall for the first addresses": {func(p *pair) { p.b.drop("iifname eth1 ip saddr 10.77.0.1") }, ErrNoAnswer},
-		"small MTU":                        {func(p *pair) { p.b.drop("iifname eth1 meta length > 1400") }, ErrNoTCP},
 		"router": {func(p *pair) {
 			p.a.sh("ip route add 10.78.0.2 via 10.78.0.9")
 			p.b.sh("ip route add 10.78.0.1 via 10.78.0.9")

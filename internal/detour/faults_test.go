@@ -96,6 +96,17 @@ func TestSizeThatNeverPassedIsLeftToTheTrials(t *testing.T) {
 	}
 }
 
+func TestSecondNetworkWithoutLargePacketsIsBetterThanNone(t *testing.T) {
+	p := newPair(t, ipv4)
+	for _, n := range []*node{p.a, p.b} {
+		n.drop("iifname eth1 meta length > 1400")
+	}
+	p.b.sh("ip link set eth0 down")
+	p.until("a detour starts despite the obstacle", func(s Status) bool {
+		return s.Active && errors.Is(s.Obstacle, ErrNoTCP)
+	})
+}
+
 func TestHeartbeatsAloneAreLost(t *testing.T) {
 	p := newPair(t, ipv4)
 	p.until("the detour is ready", direct)
@@ -277,7 +288,7 @@ func TestLossIsComparedWithTheSecondNetwork(t *testing.T) {
 		first, second int // the replies between two gaps
 		want          Defect
 	}{"first": {20, 1000, Lossy}, "both": {20, 30, ""}, "rare": {cleanAfter + 1, 1000, ""}} {
-		var p peer
+		p := peer{rule: Rule{presence: 1}}
 		for i := 1; i < 1000; i++ {
 			p.loss.replied(secondPath, i%c.second == 0)
 			p.loss.replied(firstPath, i%c.first == 0)

@@ -19,8 +19,9 @@ var trialData = [16000]byte{0x16, 3, 1, 0x40, 0}
 // trial repeatedly opens a TCP connection through one network, and sends a full-size segment. Probes also cross a
 // firewall that passes only UDP, and a switch that drops large frames, but replication does not.
 type trial struct {
-	passed   bool      // the result of the last complete attempt
-	verified time.Time // when the last successful attempt began
+	passed    bool      // the result of the last complete attempt
+	smallOnly bool      // that attempt has connected, but lost its segment
+	verified  time.Time // when the last successful attempt began
 
 	running  bool
 	socket   int
@@ -35,6 +36,10 @@ func extraHeader(info *unix.TCPInfo) int {
 	const hasTimestamps = 1 // TCPI_OPT_TIMESTAMPS
 	return 12 + 12*int(info.Options&hasTimestamps)
 }
+
+// connects reports whether the network is better than none. Raft and the API use small segments, so the guests can at
+// least continue without their replicas.
+func (t *trial) connects() bool { return t.passed || t.smallOnly }
 
 // due reports whether the second network needs another attempt.
 func (t *trial) due(now time.Time) bool {
@@ -71,9 +76,9 @@ func (t *trial) poll(now time.Time, timeout time.Duration) (ended bool) {
 		_ = unix.Send(t.socket, trialData[:t.sent], unix.MSG_NOSIGNAL) // A failure counts as packet loss.
 		return false
 	case info.Bytes_acked > uint64(t.sent): // The SYN counts, and suffices if the peer has stopped waiting.
-		t.passed, t.verified = true, t.began
+		t.passed, t.smallOnly, t.verified = true, false, t.began
 	case now.Sub(t.advanced) >= timeout:
-		t.passed = false
+		t.passed, t.smallOnly = false, t.sent > 0
 	default:
 		return false
 	}
