@@ -117,10 +117,15 @@ func TestHeartbeatsAloneAreLost(t *testing.T) {
 	p.untilDefect(NoHeartbeats)
 	beat(p.b.cfg.First)
 	p.until("the traffic returns", p.returned)
+}
 
-	p.a.drop("udp dport 7400")
-	beat(p.b.cfg.First)
-	if got := p.other().heartbeats; got.second.Load() != 0 || got.probes.Load() >= missingAfter {
+func TestHeartbeatResetsTheCounts(t *testing.T) {
+	var d Detour
+	s := Status{addr: netip.MustParseAddr("10.77.0.2"), heartbeats: new(heartbeatCount)}
+	d.status.Store(&map[string]Status{"peer": s})
+	s.heartbeats.probes.Store(1)
+	s.heartbeats.second.Store(1)
+	if d.countHeartbeat(s.addr); s.heartbeats.probes.Load()+s.heartbeats.second.Load() != 0 {
 		t.Error("got the old counts after a heartbeat")
 	}
 }
