@@ -5,6 +5,7 @@ package testbed
 import (
 	"testing"
 
+	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -12,7 +13,9 @@ import (
 // follows must not send any.
 func TestFailoverWithoutDNS(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)
-	must(t, b.StartGuest(t.Context(), "h1", 128))
+	g := b.g1(128)
+	g.Disks = []image.Disk{{Format: "qcow2", Idle: true}}
+	must(t, b.Start(t.Context(), "h1", g))
 	tell(t, b, "h1", "protect", "g1", "--mode", "restart", "--backup", "h2")
 	onHost(t, b, "client", "iptables -A INPUT -p udp --dport 53 -j DROP")
 	const noQueries = `iptables -vS INPUT | grep 'dport 53 -c 0 0'`
