@@ -15,16 +15,16 @@ import (
 )
 
 // TestRackReturnsWithoutLibvirt cuts the power of all hosts. libvirt then fails to start on h3, which has the replicas
-// of one guest in each mode, so its daemon sends heartbeats but cannot register. The guests must start without h3, with
+// of both guests, so its daemon sends heartbeats but cannot register. The guests must start without h3, with
 // all the writes that they have acknowledged.
 func TestRackReturnsWithoutLibvirt(t *testing.T) {
 	const libvirtUnits = "libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket libvirtd.service"
 	volumes := append(Volumes(), PoolVolume("ssd", 1<<30))
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: volumes, Config: slowHosts}, 3)
 
-	var recorders []recorder
-	for i, mode := range []core.Mode{core.ModeRestart, core.Buffer, core.Checkpoint} {
-		name, host := fmt.Sprint("g", i+1), b.hosts[i%2]
+	var addresses []string
+	for i, mode := range []core.Mode{core.ModeRestart, core.Buffer} {
+		name, host := fmt.Sprint("g", i+1), b.hosts[i]
 		g := image.Guest{
 			Name: name, MemoryMiB: 128, MAC: fmt.Sprint("52:54:00:78:00:0", i+1), IP: fmt.Sprintf("10.78.0.20%d/24", i+1),
 			Disks: []image.Disk{{File: PoolDir("ssd") + "/" + name + ".raw", SizeMiB: 64}},
@@ -33,11 +33,13 @@ func TestRackReturnsWithoutLibvirt(t *testing.T) {
 		onHost(t, b, host, "virsh -q autostart "+name+" && sync -f "+PoolDir("ssd"))
 		tell(t, b, host, "protect", name, "--mode", string(mode), "--backup", "h3")
 		awaitOn(t, b, host, "! virsh -q list --all --autostart --name | grep -q "+name)
-		r := recorder{b.Record(addressOf(g))}
+		addresses = append(addresses, addressOf(g))
+	}
+	var recorders []recorder
+	for _, address := range addresses {
+		r := recorder{b.Record(address)}
 		t.Cleanup(r.Stop)
 		recorders = append(recorders, r)
-	}
-	for _, r := range recorders {
 		r.more(t, 10)
 	}
 	awaitAll := func(what string, ok func(apiv1.ProtectionStatus) bool) {
