@@ -17,7 +17,8 @@ import (
 //
 // That state is committed, so it is one that the log would have produced, and leases depend only on its index (package
 // lease, R3). Raft never sees it: nothing is acknowledged, and snapshots contain only what the log has produced. A
-// restart forgets it, but a new process acts on no state that is older than its own registration.
+// restart forgets it, but a new process acts on no state that is older than its own registration. Only Recover
+// stores it (adopt.go).
 
 const (
 	// borrowTimeout bounds one request for the leader's state.

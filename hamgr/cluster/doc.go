@@ -29,7 +29,7 @@
 //
 // Start with cluster.go, and then read propose.go and lead.go.
 //
-//	the state         fsm.go, borrow.go, lastknown.go
+//	the state         fsm.go, borrow.go, adopt.go, lastknown.go
 //	placement         candidates.go, pools.go
 //	the log on disk   store.go, wal*.go, abstain.go
 //	Raft's transport  stream.go, incoming.go, resend.go

@@ -203,6 +203,7 @@ func (c *Cluster) Recover(ctx context.Context, gone []string, cause string) erro
 	if found < len(a.names) || a.names[raft.ServerID(c.cfg.Node)] {
 		return fmt.Errorf("%w: %d of %v are other nodes of the cluster", core.ErrUnknownNode, found, gone)
 	}
+	c.borrowFromSurvivors(ctx, a.living)
 	if !c.transport.absent.CompareAndSwap(nil, a) {
 		return ErrChanging
 	}
@@ -229,6 +230,9 @@ func (c *Cluster) Recover(ctx context.Context, gone []string, cause string) erro
 // earlier attempt is not done again.
 func (c *Cluster) remove(ctx context.Context, gone []string, cause string) error {
 	if _, err := c.LatestState(ctx); err != nil {
+		return err
+	}
+	if err := c.adoptBorrowed(ctx); err != nil {
 		return err
 	}
 	for _, name := range gone {

@@ -66,7 +66,7 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 	if err := c.Understood(cmd); err != nil {
 		return err
 	}
-	if !c.IsLeader() {
+	if !c.IsLeader() || c.machine.isAheadOfLog() { // The command would be applied to an older state; see adopt.go.
 		return c.notLeader()
 	}
 	cmd, err := c.machine.state.Load().Proposal(cmd)
