@@ -34,7 +34,11 @@ func (s *Server) checkConsent(ctx context.Context, p core.Protection, to string,
 // checkDestination refuses a move that cannot work. A host without the replica is asked before that replica is given
 // up.
 func (s *Server) checkDestination(ctx context.Context, p core.Protection, to string, now bool) error {
-	if why := s.Cluster.State().WhyNotMoveTo(p, to); why != "" {
+	whyNot := core.State.WhyNotMoveTo
+	if now { // Like an automatic failover, it does not wait for a stalled disk.
+		whyNot = core.State.WhyNotFailOverTo
+	}
+	if why := whyNot(s.Cluster.State(), p, to); why != "" {
 		return apiv1.Failure(apiv1.CodeRefused, "repair it, or choose another host",
 			"%s cannot move to %s: %s", p.Domain, to, why)
 	}

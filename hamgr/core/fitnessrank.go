@@ -183,9 +183,27 @@ func (s State) doubt(p Protection, host string, now time.Time) int {
 	return 0
 }
 
-// WhyNotMoveTo names the failed part that rules out a planned move to a host, or returns "". Either the guest would be
-// worse off there, or the move would replace its replica by a copy of a failed disk.
+// WhyNotMoveTo names the faulty part that rules out a planned move to a host, or returns "".
 func (s State) WhyNotMoveTo(p Protection, host string) string {
+	return cmp.Or(s.WhyNotFailOverTo(p, host), s.stallAhead(p, host))
+}
+
+// stallAhead names the stalled storage for which the guest would give up working disks, or returns "".
+func (s State) stallAhead(p Protection, host string) string {
+	if s.storageStalls(p) || s.ownFault(p, p.Primary, host).stake(p.Domain) == withoutDisk {
+		return ""
+	}
+	for _, r := range s.Parts[host] {
+		if r.Kind == StoragePart && r.Health == HealthStalled && s.needsPart(p, host, r.Part) {
+			return r.Describe(host)
+		}
+	}
+	return ""
+}
+
+// WhyNotFailOverTo names the failed part that rules out a host even for a failover that an operator requests, or returns
+// "". Either the guest would be worse off there, or its replica would be replaced by a copy of a failed disk.
+func (s State) WhyNotFailOverTo(p Protection, host string) string {
 	here, there := s.ownFault(p, p.Primary, host), s.ownFault(p, host, p.Primary)
 	switch {
 	case there.harm() > here.stake(p.Domain):
