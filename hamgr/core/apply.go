@@ -22,12 +22,15 @@ const DefaultEpoch = 25 * time.Millisecond
 func Apply(s *State, index uint64, c Command) error {
 	next := *s
 	s.Index, next.Index = index, index
+	if s.isObsolete(c) {
+		return nil
+	}
 	event, changed, err := apply(&next, c)
 	if err != nil {
 		return err
 	}
 	next.trackWork(*s, c)
-	if changed {
+	if changed && !s.repeatsEvent(c) {
 		if c.Kind.NewOwner() {
 			next.OwnersIndex = index
 		}

@@ -13,7 +13,8 @@
 //
 // Start with types.go, and then read apply.go and decide.go.
 //
-//	commands          logentry.go, kinds.go, commands.go, proposal.go, advance.go
+//	commands          logentry.go, kinds.go, commands.go, proposal.go, advance.go, repeats.go
+//	legal states      invariants.go
 //	upgrades          level.go, feature.go, understood.go
 //	failovers         view.go, recovery.go, provisional.go, unflushed.go, unbuffered.go, trigger.go
 //	placement         placement.go, capacity*.go, affinity*.go, refusals.go, room.go
@@ -41,6 +42,8 @@
 //  3. Until all nodes are upgraded, a user request that needs the new level is rejected with a list of the older nodes.
 //     Automatic actions must never be rejected for this reason. This covers the commands from Decide and the agents,
 //     and the data that "hamgr protect" records for every guest. Omit the addition until [State.Supports] allows it.
+//  4. Add the constraints on a new field to invariants.go. The property tests draw a new command automatically, and
+//     fail if it is never accepted, or if its repetition changes the state.
 //
 // Untrusted text is sanitized when a command is proposed ([Command.Sanitised]), never in Apply.
 package core

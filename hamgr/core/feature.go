@@ -30,6 +30,7 @@ const (
 	FeatureHarmReports     Feature = 10 // Part.harmed
 	FeatureRescues         Feature = 10 // Command.rescue
 	FeatureTriggers        Feature = 10 // Command.trigger
+	FeatureRepeatedReports Feature = 11 // Command.once
 	FeatureUnbuffered      Feature = 11 // Protection.unbuffered
 )
 

@@ -17,7 +17,7 @@ import (
 var Since = map[string]int{
 	"Protection.unbuffered": 11, "Options.unbuffered": 11, "Request.unbuffered": 11,
 	"Protection.bypass": 11, "Bypass.revoked": 11, "Bypass.closing": 11, "Command.closes": 11,
-	"Node.restarting": 11,
+	"Node.restarting": 11, "Command.once": 11,
 
 	"Protection.unflushed": 10, "Unflushed.host": 10, "Unflushed.generation": 10, "Unflushed.previous": 10,
 	"Unflushed.accepted": 10, "Protection.provisional": 10, "Command.provisional": 10, "Protection.handed_over": 10,

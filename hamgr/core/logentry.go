@@ -82,6 +82,9 @@ type Command struct {
 	// KeepsReboot, for ShutDown, means that the guest has powered itself off during a requested reboot.
 	KeepsReboot bool `json:"keeps_reboot,omitempty"`
 
+	// Once makes Apply ignore a repetition of this report; see repeats.go.
+	Once bool `json:"once,omitempty"`
+
 	Keep bool `json:"keep,omitempty"` // keep the event in the long-term history; see history.go
 
 	Home string `json:"home,omitempty"` // Move, MoveTo, Seed: the new Order.Home; empty leaves it unchanged

@@ -86,7 +86,7 @@ func (t Terms) after(c Command, was, is Protection) Terms {
 		t.Move.Limited, t.Move.Accepted = c.Consent != nil, cmp.Or(c.Consent, &Consent{}).For(is.Domain)
 		t.LiveOnly, t.NeedsReboot = c.LiveOnly || t.Move.Limited && !t.Move.Accepted.Reboot, ""
 		t.Rescue = c.Rescue
-	case c.Kind == MoveFailed && c.NeedsReboot && t.LiveOnly:
+	case c.Kind == MoveFailed && c.NeedsReboot && (t.LiveOnly || c.Once && t.Rescue): // A repetition may be late.
 		t.NeedsReboot = cmp.Or(c.Cause, "it cannot be migrated live")
 	case c.Kind == MoveFailed:
 		t.NeedsReboot = ""

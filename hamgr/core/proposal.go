@@ -11,6 +11,7 @@ import (
 // Proposal returns the command that the leader puts into the log for c, or the reason why it refuses c. These rules
 // are not part of Apply, because nodes of all versions must accept and refuse the same log entries.
 func (s State) Proposal(c Command) (Command, error) {
+	c.Once = s.appliesOnce(c.Kind)
 	switch {
 	case c.Kind == MoveCancelled:
 		return s.cancellation(c)
