@@ -45,7 +45,7 @@ func (s *Server) awaitSpare(ctx context.Context, p core.Protection) core.Protect
 		if !dead || p.SpareAdvice() != "" || wait.Sleep(ctx, 100*time.Millisecond) != nil {
 			return p
 		}
-		p = s.Cluster.State().Protections[p.Domain]
+		p = s.Cluster.State().WithoutRemovedReplicas().Protections[p.Domain]
 	}
 }
 

@@ -46,6 +46,9 @@ func (s *Server) start(r *http.Request, p core.Protection, q apiv1.FailoverReque
 
 // awaitFinalWrites returns the guest's protection once its replica is as complete as it will get.
 func (s *Server) awaitFinalWrites(ctx context.Context, p core.Protection) core.Protection {
+	if p.Spare.Node == "" { // The state may still list a replica on a removed host.
+		return p
+	}
 	_ = wait.Until(ctx, leaderPoll, func() bool { // The next step fails if ctx has ended.
 		st := s.Cluster.State()
 		if now := st.Protections[p.Domain]; now.Generation == p.Generation {

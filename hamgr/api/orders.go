@@ -45,7 +45,7 @@ func (s *Server) ordered(r *http.Request, c core.Command) (core.Protection, erro
 
 func (s *Server) protection(r *http.Request) (core.Protection, error) {
 	name := r.PathValue("domain")
-	p, ok := s.Cluster.State().Protections[name]
+	p, ok := s.Cluster.State().WithoutRemovedReplicas().Protections[name]
 	if !ok {
 		return p, apiv1.NotProtected(name, "run hamgr protect "+shell.Arg(name)+" to protect it, or hamgr status to list the protected guests")
 	}

@@ -57,7 +57,11 @@ func Start(ctx context.Context, n *node.Node, p core.Protection, boot func() err
 		boot = func() error { return bootErr }
 	}
 
-	switch host := n.Cluster.State().HealthyCopy(p); {
+	state := n.Cluster.State()
+	if _, member := state.Nodes[p.Spare.Node]; !member { // A removed host's replica cannot be booted.
+		p.Spare = core.Spare{}
+	}
+	switch host := state.HealthyCopy(p); {
 	case host == "": // No host has a healthy copy.
 	case !p.StartsBesideCompleteReplica(): // The failure of this start makes the cluster turn to that copy.
 		return fmt.Errorf("%w; %s has a healthy copy", loss, host)

@@ -114,6 +114,7 @@ func TestStartOnFailedStorage(t *testing.T) {
 		"a complete replica": {func(*site) {}, passedOn, "bad sector; it starts on h2"},
 		"a stale replica":    {func(s *site) { s.guest.Spare.CompleteAt = 0 }, boots, "--lose-newer-writes"},
 		"no replica":         {func(s *site) { s.guest.Spare = core.Spare{} }, boots, "restore a backup"},
+		"a removed host":     {func(s *site) { s.guest.Spare.Node = "h9" }, boots, "no other host has its disks"},
 		"a changed image":    {func(s *site) { os.Truncate(s.image, 1) }, boots, "--lose-newer-writes"},
 		"a running guest":    {func(s *site) { check.Must(s, s.domain.Create()) }, boots, "QEMU"},
 		"another guest":      {func(s *site) { s.guest.UUID = "other" }, boots, "QEMU"},
