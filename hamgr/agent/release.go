@@ -66,8 +66,8 @@ func unblock(ctx context.Context, host *virt.Host, info virt.Info) error {
 }
 
 // ReleaseSure releases the guests that have no copy on another host, and so cannot be running elsewhere. It is for a
-// host whose daemon cannot start or cannot reach the cluster. It returns the other guests, which only an operator can
-// release.
+// host whose daemon cannot start or cannot reach the cluster. It returns the other guests that are waiting, which only
+// an operator can release.
 func ReleaseSure(ctx context.Context, host *virt.Host, dataDir string, log *slog.Logger) (waiting []string) {
 	changes, err := node.ReadChanges(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -76,10 +76,24 @@ func ReleaseSure(ctx context.Context, host *virt.Host, dataDir string, log *slog
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		c := changes[name]
 		if c.Copied {
-			waiting = append(waiting, name)
+			if info, _ := host.Inspect(ctx, name); WaitsForRelease(info, c, false) {
+				waiting = append(waiting, name)
+			}
 		} else if err := Release(ctx, host, name, c, false); err != nil && !errors.Is(err, virt.ErrNoDomain) {
 			log.Warn("a guest on this host may still depend on hamgr", "domain", name, "err", err)
 		}
 	}
 	return waiting
+}
+
+// WaitsForRelease reports whether a guest may be down or blocked because hamgr is unavailable. That is not so if its
+// user has stopped it. info is zero if libvirt has not answered, and wasOff means that its last known phase is off.
+func WaitsForRelease(info virt.Info, c protocol.Change, wasOff bool) bool {
+	switch {
+	case info.State == "":
+		return !wasOff || c.Autostart
+	case !info.IsOff(), c.Autostart && info.NeverRan():
+		return true
+	}
+	return !wasOff && info.Reason != virt.ReasonShutDown
 }
