@@ -31,6 +31,7 @@ const (
 	FeatureRescues         Feature = 10 // Command.rescue
 	FeatureTriggers        Feature = 10 // Command.trigger
 	FeatureRepeatedReports Feature = 11 // Command.once
+	FeatureLastingEvidence Feature = 11 // Part.suspects
 	FeatureUnbuffered      Feature = 11 // Protection.unbuffered
 )
 

@@ -19,6 +19,8 @@ var Since = map[string]int{
 	"Protection.bypass": 11, "Bypass.revoked": 11, "Bypass.closing": 11, "Command.closes": 11,
 	"Node.restarting": 11, "Command.once": 11,
 
+	"Part.suspects": 11, "Part.interrupted": 11, "Suspect.evidence": 11, "Suspect.excused": 11,
+
 	"Protection.unflushed": 10, "Unflushed.host": 10, "Unflushed.generation": 10, "Unflushed.previous": 10,
 	"Unflushed.accepted": 10, "Protection.provisional": 10, "Command.provisional": 10, "Protection.handed_over": 10,
 	"Part.delayed": 10, "Part.harmed": 10, "Part.hung": 10, "Health=slow": 10,

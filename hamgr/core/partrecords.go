@@ -101,6 +101,7 @@ func cloneParts(byHost map[string][]PartRecord) map[string][]PartRecord {
 			r.Pools, r.Guests = slices.Clone(r.Pools), slices.Clone(r.Guests)
 			r.Replicas, r.Disrupted = slices.Clone(r.Replicas), slices.Clone(r.Disrupted)
 			r.Delayed, r.Harmed = slices.Clone(r.Delayed), slices.Clone(r.Harmed)
+			r.Interrupted, r.Suspects = slices.Clone(r.Interrupted), slices.Clone(r.Suspects)
 		}
 		byHost[host] = parts
 	}

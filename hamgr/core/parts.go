@@ -69,6 +69,12 @@ type Part struct {
 	// Harmed lists the guests that have received an I/O error from this failed part, or that it has cut off or blocked
 	// for the last RebootPatience. Only these may be rebooted to leave it. A failed probe alone harms nobody.
 	Harmed []string `json:"harmed,omitempty"`
+
+	// Interrupted lists the guests that have received an I/O error from this failed part, or whose traffic ended when it
+	// failed. The host could not observe that again after a restart of hamgr.
+	Interrupted []string `json:"interrupted,omitempty"`
+	// Suspects lists the files that have had an I/O error, and have not been read completely since.
+	Suspects []Suspect `json:"suspects,omitempty"`
 }
 
 // Evidence describes a fault that needs its own treatment. It is zero for all others.
@@ -76,6 +82,12 @@ type Evidence struct {
 	Code     FaultCode `json:"code"`               // io-error, guest-io-error, no-inodes or probes-lost
 	File     string    `json:"file,omitempty"`     // the file or device with the I/O error
 	Recurred bool      `json:"recurred,omitempty"` // it has had more than one
+}
+
+// Suspect is a file that may have bad sectors.
+type Suspect struct {
+	Evidence Evidence `json:"evidence"`
+	Excused  bool     `json:"excused,omitempty"` // its error has not recurred, and no longer counts as a failure
 }
 
 // FaultCode classifies Evidence.
@@ -113,6 +125,9 @@ const RebootPatience = time.Minute
 
 // AtLevel returns the report without the details that a cluster of the given level cannot store.
 func (p Part) AtLevel(level int) Part {
+	if level < int(FeatureLastingEvidence) {
+		p.Interrupted, p.Suspects = nil, nil
+	}
 	if level >= int(FeatureHarmReports) {
 		return p
 	}

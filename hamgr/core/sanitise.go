@@ -1,6 +1,10 @@
 package core
 
-import "github.com/hamgr/hamgr/internal/safetext"
+import (
+	"slices"
+
+	"github.com/hamgr/hamgr/internal/safetext"
+)
 
 // CleanText returns text in the form in which the cluster stores it: one printable line of bounded length, without
 // the credentials of URLs. Code that compares its own text with the stored text must compare this form.
@@ -31,6 +35,9 @@ func (c Command) Sanitised() Command {
 		if file := part.Evidence.File; CleanText(file) != file { // It would name another file. The cause quotes it.
 			part.Evidence = Evidence{}
 		}
+		part.Suspects = slices.DeleteFunc(slices.Clone(part.Suspects), func(s Suspect) bool {
+			return CleanText(s.Evidence.File) != s.Evidence.File
+		})
 		c.Part = &part
 	}
 	return c

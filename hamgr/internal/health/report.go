@@ -66,12 +66,16 @@ func (t *Table) reportChanges(ctx context.Context, node string, cluster Cluster)
 }
 
 func (e entry) agreesWith(r core.PartRecord) bool {
+	if e.Kind != r.Kind || core.CleanText(e.Name) != r.Name {
+		return false
+	}
 	faultRemains := e.Health == core.HealthUnknown && r.Health.Faulty()
 	same := e.Health == r.Health && slices.Equal(e.Guests, r.Guests) && slices.Equal(e.Replicas, r.Replicas)
 	same = same && e.Hung == r.Hung && e.Confined == r.Confined
 	sameEffect := slices.Equal(e.Delayed, r.Delayed) && slices.Equal(e.Harmed, r.Harmed)
-	samePart := e.Kind == r.Kind && core.CleanText(e.Name) == r.Name
-	return samePart && sameEffect && (same || faultRemains)
+	stored := core.Command{Part: &e.Part}.Sanitised().Part
+	sameEvidence := slices.Equal(e.Interrupted, r.Interrupted) && slices.Equal(stored.Suspects, r.Suspects)
+	return sameEffect && sameEvidence && (same || faultRemains)
 }
 
 func (e entry) report(ctx context.Context, node string, cluster Cluster) error {

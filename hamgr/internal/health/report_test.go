@@ -144,7 +144,10 @@ func TestOnlyFailedReportsAreLogged(t *testing.T) {
 
 func TestRecordWithOtherDetailsIsOutdated(t *testing.T) {
 	g1 := []string{"g1"}
-	for _, part := range []core.Part{{Confined: true}, {Hung: true}, {Delayed: g1}, {Harmed: g1}, {Guests: g1}, {Replicas: g1}} {
+	for _, part := range []core.Part{
+		{Confined: true}, {Hung: true}, {Delayed: g1}, {Harmed: g1}, {Guests: g1}, {Replicas: g1},
+		{Interrupted: g1}, {Suspects: []core.Suspect{{Excused: true}}},
+	} {
 		if e := (entry{Part: part}); e.agreesWith(core.PartRecord{}) || !e.agreesWith(core.PartRecord{Part: part}) {
 			t.Errorf("want %+v to agree only with its own record", part)
 		}
