@@ -104,3 +104,21 @@ func TestQEMUReportsAPendingRequest(t *testing.T) {
 		t.Errorf("got %t and %v for an idle controller, want false", inUse, err)
 	}
 }
+
+// badSector is storage that works, apart from one file.
+type badSector struct{ *host }
+
+func (badSector) Of(string) core.Part { return core.Part{Health: core.HealthFailed, Confined: true} }
+
+func TestBusyGuestIsNotBlockedByABadSector(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*core.RebootPatience)
+		defer cancel()
+		busy := requests{execute: queuedQEMU{inUse: []int{1}}.execute}
+		Guest{Storage: badSector{h}}.noteBlockage(ctx, busy, []Drive{{Disk: vda.Disk, device: "scsi0"}})
+		if h.blocked {
+			t.Error("got a blocked guest on storage that completes its requests")
+		}
+	})
+}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 )
 
 // fault is a failed request.
@@ -21,7 +20,8 @@ type fault struct {
 
 // faultOf finds the drive of an event.
 func faultOf(drives []Drive, e virt.DiskError) fault {
-	e.NoSpace = e.NoSpace || hasReason(e, syscall.EDQUOT, syscall.EFBIG)
+	// QEMU sets NoSpace only if the error policy can pause the guest.
+	e.NoSpace = e.NoSpace || hasReason(e, syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG)
 	i := slices.IndexFunc(drives, func(d Drive) bool { return d.alias == e.Alias || d.Node == e.Node })
 	// An old QEMU names only the node that a mirror job has inserted, under a generated name.
 	mirrored := e.Alias == "" && strings.HasPrefix(e.Node, "#")
@@ -39,39 +39,6 @@ func hasReason(e virt.DiskError, list ...syscall.Errno) bool {
 	return slices.ContainsFunc(list, func(errno syscall.Errno) bool {
 		return strings.EqualFold(e.Reason, errno.Error())
 	})
-}
-
-// hasDeviceReason reports whether a broken device returns such an error. A fault without a reason comes from a counter.
-func (f fault) hasDeviceReason() bool {
-	return f.event.Reason == "" || diskhealth.IsDeviceReason(f.event.Reason)
-}
-
-// failsValidRequest reports whether another host might complete the request. That includes errors that leave the device
-// intact, such as a lack of memory or a storage server that rejects this host.
-func (f fault) failsValidRequest() bool {
-	if f.counted {
-		return !hasReason(f.event, syscall.EINVAL, syscall.ENOTSUP, syscall.ECANCELED)
-	}
-	return f.hasDeviceReason() && !f.mayBeDiscard()
-}
-
-// addTo stores the fault as the latest one of its drive. A lesser reason does not replace that of a broken device.
-func (f fault) addTo(faults map[string]fault) {
-	earlier, found := faults[f.drive.Target]
-	if found && earlier.hasDeviceReason() && !f.hasDeviceReason() && !f.event.NoSpace {
-		f.event, f.counted = earlier.event, f.counted || earlier.counted
-	}
-	faults[f.drive.Target] = f
-}
-
-// mayBeDiscard reports whether the request may have been a discard, which a healthy device can reject. QEMU reports it
-// as a write, but does not count it. Where a failed write is not counted either, only the reason tells them apart.
-func (f fault) mayBeDiscard() bool {
-	if f.counted || f.event.Operation != "write" {
-		return false
-	}
-	wouldCount := !f.drive.lacksCounters() && !f.pausesGuest() && f.event.Action != "ignore"
-	return wouldCount || hasReason(f.event, syscall.EREMOTEIO)
 }
 
 // mayBeInvalid reports whether the guest may have caused the fault. QEMU also reports EIO for a queued SATA command

@@ -2,6 +2,8 @@ package diskfault
 
 import (
 	"context"
+	"slices"
+	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -11,12 +13,16 @@ import (
 // NoteErrors records the errors of a guest that has no backup host in the health of its storage, until ctx ends. In
 // restart mode it records all errors, because KeepReplica waits for one after the session has ended.
 func (g Guest) NoteErrors(ctx context.Context, libvirt Libvirt, drives func(context.Context) ([]Drive, error)) {
-	events := make(chan virt.DiskError, 1)
+	var mu sync.Mutex
+	var waiting []virt.DiskError // without repetitions, which bounds it
+	reported := make(chan struct{}, 1)
 	libvirt.OnDiskError(ctx, g.Name, func(e virt.DiskError) {
-		select {
-		case events <- e:
-		default:
+		mu.Lock()
+		defer mu.Unlock()
+		if !slices.Contains(waiting, e) {
+			waiting = append(waiting, e)
 		}
+		wait.Notify(reported)
 	})
 
 	counters := func() (map[string]uint64, error) {
@@ -30,21 +36,38 @@ func (g Guest) NoteErrors(ctx context.Context, libvirt Libvirt, drives func(cont
 		select {
 		case <-ctx.Done():
 			return
-		case e := <-events:
+		case <-reported:
+			mu.Lock()
+			events := waiting
+			waiting = nil
+			mu.Unlock()
 			if g.State().Protections[g.Name].Phase != core.Solo && !g.failoverReboots() {
 				continue
 			}
 			if list, err := drives(ctx); err == nil { // Otherwise the next error or a probe finds the fault.
-				f := faultOf(list, e)
-				f.counted = true // If QEMU does not answer, its event is believed.
-				if now, err := counters(); err == nil {
-					f.counted, before = now[f.drive.alias] > before[f.drive.alias], now
-				}
-				if !f.readOnly {
-					g.record(ctx, f)
+				now, err := counters()
+				g.recordEvents(ctx, events, list, func(d Drive) bool {
+					return err != nil || now[d.alias] > before[d.alias] // If QEMU does not answer, its event is believed.
+				})
+				if err == nil {
+					before = now
 				}
 			}
 			_ = wait.Sleep(ctx, pollInterval)
 		}
+	}
+}
+
+// recordEvents records the most serious fault of each drive.
+func (g Guest) recordEvents(ctx context.Context, events []virt.DiskError, drives []Drive, counted func(Drive) bool) {
+	faults := map[string]fault{}
+	for _, e := range events {
+		if f := faultOf(drives, e); !f.readOnly {
+			f.counted = counted(f.drive)
+			f.addTo(faults)
+		}
+	}
+	for _, f := range faults {
+		g.record(ctx, f)
 	}
 }

@@ -2,6 +2,7 @@ package diskfault
 
 import (
 	"context"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -19,7 +20,7 @@ func (w *Watch) ExplainPause() (cause string, mayBeFull bool) {
 	w.judge()
 
 	w.mu.Lock()
-	last, drives := w.last, w.drives
+	last, drives := w.pauseFault(), w.drives
 	w.mu.Unlock()
 	if last == nil {
 		return w.explainByProbes(drives)
@@ -32,7 +33,7 @@ func (w *Watch) PausedTooLong() {
 	w.guest.Storage.NoteBlocked(w.guest.Name)
 
 	w.mu.Lock()
-	f := w.last
+	f := w.pauseFault()
 	w.mu.Unlock()
 	if f != nil && !f.readOnly && w.guest.blameHost(w.ctx, *f) && w.guest.mayFailOver(*f) {
 		w.abort(failover{*f, "it has been paused for a minute, because " + f.describe(w.guest.Host)})
@@ -51,4 +52,12 @@ func (w *Watch) explainByProbes(drives []Drive) (cause string, mayBeFull bool) {
 		}
 	}
 	return "a request to one of its disks has failed on " + w.guest.Host + ", and QEMU's reason is not known", true
+}
+
+// pauseFault returns the latest fault that has paused the guest, or else a recent one, or nil. The caller holds w.mu.
+func (w *Watch) pauseFault() *fault {
+	if w.last != nil && !w.last.pausesGuest() && time.Since(w.lastAt) >= eventDelay {
+		return nil
+	}
+	return w.last
 }

@@ -53,13 +53,16 @@ type Watch struct {
 	questions chan question
 	doubts    chan question // from judge, which must not displace the question of a checkpoint
 	reported  chan struct{} // signals a new entry in pending
+	recount   chan struct{} // asks for a reading of the counters while an event can still explain them
 	judging   sync.Mutex    // held until the faults taken from pending have had their effect
 	unknown   atomic.Bool   // the latest attempt to read the counters has failed
 
-	mu      sync.Mutex // guards the next four fields
+	mu      sync.Mutex // guards the next six fields
 	drives  []Drive
-	pending map[string]fault     // by target
-	last    *fault               // of the latest event; nil if there was none
+	pending map[string]fault // by target
+	last    *fault           // see pauseFault
+	lastAt  time.Time
+	reasons reasons
 	grown   map[string]time.Time // when the counter was last seen to grow, by target
 
 	activity activity
@@ -80,6 +83,7 @@ func NewWatch(ctx context.Context, abort func(cause error), g Guest) *Watch {
 	return &Watch{
 		ctx: ctx, abort: abort, guest: g, pending: map[string]fault{}, grown: map[string]time.Time{},
 		questions: make(chan question, 1), doubts: make(chan question), reported: make(chan struct{}, 1),
+		recount: make(chan struct{}, 1), reasons: reasons{},
 	}
 }
 
@@ -117,9 +121,15 @@ func (w *Watch) onEvent(e virt.DiskError) {
 
 	f := faultOf(w.drives, e)
 	f.counted = time.Since(w.grown[f.drive.Target]) < eventDelay
-	w.last = &f
+	if w.last == nil || f.pausesGuest() || !w.last.pausesGuest() {
+		w.last, w.lastAt = &f, time.Now()
+	}
 	if !f.readOnly {
 		f.addTo(w.pending)
+		w.reasons.add(f)
+		if !f.needsCounter() { // Otherwise judge asks.
+			wait.Notify(w.recount)
+		}
 		wait.Notify(w.reported)
 	}
 }
@@ -128,11 +138,15 @@ func (w *Watch) onEvent(e virt.DiskError) {
 // session, which no failover could hide any more.
 func (w *Watch) answerQuestions(libvirt Libvirt, before map[string]uint64) {
 	for q := w.nextQuestion(); w.ctx.Err() == nil; q = w.nextQuestion() {
+		began := time.Now()
 		now, err := libvirt.FailedRequests(w.ctx, w.guest.Name)
 		w.unknown.Store(err != nil)
 		if err == nil {
 			w.noteCounters(libvirt, q, before, now)
 			before = now
+			w.mu.Lock()
+			w.reasons.noteReading(began)
+			w.mu.Unlock()
 		}
 		if q.answered != nil {
 			close(q.answered)
@@ -157,24 +171,25 @@ func (w *Watch) nextQuestion() (q question) {
 	select {
 	case q = <-w.questions:
 	case q = <-w.doubts:
+	case <-w.recount:
 	case <-poll:
 	case <-w.ctx.Done():
 	}
 	return q
 }
 
-// addCounted adds a fault for each drive whose counter has grown. The latest event tells a full disk from a broken one.
+// addCounted adds a fault for each drive whose counter has grown. A recent event tells a full disk from a broken one.
 func (w *Watch) addCounted(failed []Drive) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	for _, d := range failed {
-		f := fault{drive: d, counted: true}
-		if w.last != nil && !w.last.readOnly {
-			f.event = w.last.event
-		}
+		f := fault{drive: d, event: w.reasons.of(d), counted: true}
 		f.addTo(w.pending)
 		w.grown[d.Target] = time.Now()
+		if w.last != nil && w.last.event == f.event { // The counter confirms the cause of a pause.
+			w.last = &f
+		}
 		wait.Notify(w.reported)
 	}
 }
@@ -185,7 +200,7 @@ func (w *Watch) judge() {
 	defer w.judging.Unlock()
 
 	faults := w.takePending()
-	if slices.ContainsFunc(slices.Collect(maps.Values(faults)), fault.mayBeDiscard) {
+	if slices.ContainsFunc(slices.Collect(maps.Values(faults)), fault.needsCounter) {
 		w.compareWithCounters(faults)
 	}
 	for _, f := range faults {

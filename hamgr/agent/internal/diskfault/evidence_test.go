@@ -1,0 +1,234 @@
+package diskfault
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// rejections are the errors with which working storage refuses one host. The control is a broken device.
+var rejections = map[string]string{
+	"control":              "Input/output error",
+	"Ceph's blocklist":     "Cannot send after transport endpoint shutdown",
+	"a SCSI reservation":   "Invalid exchange",
+	"a revoked NFS export": "Permission denied",
+}
+
+// QEMU does not count the failures of queued SATA commands, so only the event shows that the guest has lost a write.
+func TestRejectedSATAWriteIsNotCommitted(t *testing.T) {
+	for name, reason := range rejections {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHost()
+				w := h.watch(t, sda)
+				h.events = []virt.DiskError{{Alias: sda.alias, Operation: "write", Reason: reason, Action: "report"}}
+				if checkpoint(w, 1) == nil {
+					t.Error("got a commit after a failed write, want a failover")
+				}
+			})
+		})
+	}
+}
+
+// With error_policy='stop', QEMU pauses the guest, and does not count the request of a virtio disk.
+func TestRejectedGuestDoesNotStayPaused(t *testing.T) {
+	for _, mode := range []core.Mode{core.Buffer, core.ModeRestart} {
+		for name, reason := range rejections {
+			t.Run(string(mode)+"/"+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					h := newHost()
+					h.change(func(p *core.Protection) { p.Mode = mode })
+					w := h.watch(t, vda)
+					h.report(virt.DiskError{Alias: vda.alias, Operation: "read", Reason: reason, Action: "stop"})
+					time.Sleep(time.Hour)
+					w.ExplainPause()
+					if mode == core.ModeRestart {
+						w.PausedTooLong()
+					}
+					if w.Err() == nil {
+						t.Error("got a guest that is still paused after an hour, want a failover to its sound replica")
+					}
+				})
+			})
+		}
+	}
+}
+
+// A write fails while libvirtd restarts, so only the counter shows it. A day earlier, a TRIM of another disk was
+// cancelled.
+func TestOldEventDoesNotExcuseANewError(t *testing.T) {
+	for name, trimmed := range map[string]bool{"control": false, "an old event": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHost()
+				w := h.watch(t, vda, sda)
+				if trimmed {
+					h.report(virt.DiskError{Alias: sda.alias, Operation: "write", Reason: "Operation canceled"})
+				}
+				time.Sleep(24 * time.Hour)
+				check.Must(t, checkpoint(w, 1))
+
+				h.mu.Lock()
+				h.failed[vda.alias]++
+				h.mu.Unlock()
+				if checkpoint(w, 2) == nil {
+					t.Error("got a commit after a failed write, want a failover")
+				}
+			})
+		})
+	}
+}
+
+// A device rejects a discard. An hour later the guest meets a bad sector, and that event is late or lost.
+func TestOldEventDoesNotExcuseACountedError(t *testing.T) {
+	for name, rejects := range map[string]bool{"after a rejected discard": true, "control: no earlier event": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHost()
+				w := h.watch(t, vda)
+				if rejects {
+					h.report(virt.DiskError{Alias: "disk0", Operation: "write", Reason: "Invalid argument"})
+				}
+				time.Sleep(time.Hour)
+				check.Must(t, checkpoint(w, 1))
+				synctest.Wait()
+
+				h.failed["disk0"]++
+				if err := checkpoint(w, 2); !errors.Is(err, protocol.ErrDiskFailed) {
+					t.Errorf("got %v for the checkpoint after an I/O error, want a failover", err)
+				}
+			})
+		})
+	}
+}
+
+// locked changes the host while a Watch may be reading its counters.
+func (h *host) locked(change func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	change()
+}
+
+func TestOnlyARecentEventOfItsDriveExplainsACounter(t *testing.T) {
+	for name, c := range map[string]struct {
+		alias   string
+		age     time.Duration
+		libvirt error
+		excused bool
+	}{
+		"a recent event":       {vda.alias, time.Second, nil, true},
+		"an expired event":     {vda.alias, eventDelay, nil, false},
+		"another drive":        {sda.alias, 0, nil, false},
+		"an unnamed drive":     {"", time.Second, nil, true},
+		"libvirt is slow":      {vda.alias, 12 * time.Second, virt.ErrClosed, true},
+		"libvirt is very slow": {vda.alias, unreadLimit + time.Second, virt.ErrClosed, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHost()
+				w := h.watch(t, vda, sda)
+				h.err = c.libvirt
+				h.report(virt.DiskError{Alias: c.alias, Node: "#block1", Operation: "read", Reason: "Invalid argument"})
+				time.Sleep(c.age)
+				h.locked(func() { h.err = nil; h.failed[vda.alias]++ })
+				if err := checkpoint(w, 1); (err == nil) != c.excused {
+					t.Errorf("got %v, want a commit: %t", err, c.excused)
+				}
+			})
+		})
+	}
+}
+
+func TestEarlierReadingDoesNotExpireAnEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := reasons{}
+		r.add(fault{drive: vda, event: noSpace})
+		r.noteReading(time.Now().Add(-time.Millisecond))
+		time.Sleep(eventDelay)
+		if got := r.of(vda); got != noSpace {
+			t.Errorf("got %+v, want %+v", got, noSpace)
+		}
+	})
+}
+
+func sataWrite(reason string) virt.DiskError {
+	return virt.DiskError{Alias: sda.alias, Operation: "write", Reason: reason}
+}
+
+func TestLesserFaultReplacesNoGreaterOne(t *testing.T) {
+	rising := []string{"Operation canceled", "Remote I/O error", "Permission denied", "Input/output error"}
+	for i, first := range rising {
+		for j, second := range rising {
+			faults := map[string]fault{}
+			fault{drive: sda, event: sataWrite(first)}.addTo(faults)
+			fault{drive: sda, event: sataWrite(second)}.addTo(faults)
+			if got, want := faults["sda"].event.Reason, rising[max(i, j)]; got != want {
+				t.Errorf("got %q from %q and %q, want %q", got, first, second, want)
+			}
+		}
+	}
+}
+
+func TestHarmlessEventsHideNoErrorOutsideASession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.change(func(p *core.Protection) { p.Phase = core.Solo })
+		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{sda}, nil })
+		for _, reason := range []string{"Operation canceled", "Operation canceled", "Permission denied", "Invalid argument"} {
+			synctest.Wait()
+			h.report(sataWrite(reason))
+		}
+		time.Sleep(pollInterval)
+		synctest.Wait()
+		if !h.harmed {
+			t.Error("got no harm from a rejected write")
+		}
+	})
+}
+
+func TestUnrelatedEventDoesNotExplainAPause(t *testing.T) {
+	cancelled := sataWrite("Operation canceled")
+	full := virt.DiskError{Alias: sda.alias, NoSpace: true, Action: "stop"}
+	for want, events := range map[string][]virt.DiskError{
+		"is not known": {cancelled},
+		"is full":      {cancelled, full, cancelled},
+		"read-only":    {full, {Alias: "cd", Action: "stop"}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			h.stays = true
+			w := h.watch(t, sda)
+			for _, e := range events {
+				h.report(e)
+			}
+			time.Sleep(time.Minute)
+			if got, _ := w.ExplainPause(); !strings.Contains(got, want) {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+// QEMU counts the failed writes of a SCSI disk even if they pause the guest.
+func TestCounterTellsAPausedWriteFromADiscard(t *testing.T) {
+	event := virt.DiskError{Operation: "write", Reason: "Remote I/O error", Action: "stop"}
+	for counted, want := range map[uint64]bool{0: false, 1: true} {
+		if got, _ := (observation{event, counted}).replay(t, "scsi", core.ModeRestart); got != want {
+			t.Errorf("with %d counted requests: got a failover: %t, want %t", counted, got, want)
+		}
+	}
+}
+
+func TestFullDiskIsRecognizedWithoutItsFlag(t *testing.T) {
+	if f := faultOf([]Drive{sda}, sataWrite("No space left on device")); !f.event.NoSpace {
+		t.Errorf("got %+v, want a full disk", f.event)
+	}
+}
