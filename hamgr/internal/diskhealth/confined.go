@@ -21,6 +21,10 @@ func (w *Worker) report() core.Part {
 		first := w.suspects[damaged[0]]
 		part.Health, part.Cause, part.Evidence = core.HealthFailed, first.cause, first.evidence()
 	}
+	for _, path := range slices.Sorted(maps.Keys(w.suspects)) {
+		s := w.suspects[path]
+		part.Suspects = append(part.Suspects, core.Suspect{Evidence: s.evidence(), Excused: s.excused})
+	}
 	return w.impact.addTo(part)
 }
 

@@ -51,14 +51,16 @@ func (v verdicts) among(guests []string) (found []string) {
 
 // impact is the evidence about one part. Worker.mu guards it.
 type impact struct {
-	probeWaits      tally
-	guestWaits      map[string]tally
-	slowUntil       time.Time
-	delayed, harmed verdicts
+	probeWaits       tally
+	guestWaits       map[string]tally
+	slowUntil        time.Time
+	delayed, blocked verdicts
+	interrupted      verdicts  // by an I/O error
+	inherited        time.Time // when a failure was taken over from an earlier worker
 }
 
 func newImpact() impact {
-	return impact{guestWaits: map[string]tally{}, delayed: verdicts{}, harmed: verdicts{}}
+	return impact{guestWaits: map[string]tally{}, delayed: verdicts{}, blocked: verdicts{}, interrupted: verdicts{}}
 }
 
 // addTo completes a report. The disk with hamgr's state is never slow, because that would cost its node the vote.
@@ -68,7 +70,10 @@ func (i *impact) addTo(part core.Part) core.Part {
 	}
 	switch part.Health {
 	case core.HealthFailed:
-		part.Harmed = i.harmed.among(part.Guests)
+		part.Interrupted = i.interrupted.among(part.Guests)
+		part.Harmed = slices.Concat(part.Interrupted, i.blocked.among(part.Guests))
+		slices.Sort(part.Harmed)
+		part.Harmed = slices.Compact(part.Harmed)
 	case core.HealthSlow, core.HealthStalled:
 		part.Delayed = i.delayed.among(part.Guests)
 	}
@@ -77,7 +82,11 @@ func (i *impact) addTo(part core.Part) core.Part {
 
 // forgetOthers drops what the latest report no longer lists, so that it does not count in the next fault.
 func (i *impact) forgetOthers(part core.Part) {
-	maps.DeleteFunc(i.harmed, func(guest string, _ time.Time) bool { return !slices.Contains(part.Harmed, guest) })
+	unharmed := func(guest string, _ time.Time) bool { return !slices.Contains(part.Harmed, guest) }
+	if part.Health != core.HealthFailed || time.Since(i.inherited) >= inheritGrace {
+		maps.DeleteFunc(i.interrupted, unharmed)
+	}
+	maps.DeleteFunc(i.blocked, unharmed)
 	maps.DeleteFunc(i.delayed, func(guest string, _ time.Time) bool { return !slices.Contains(part.Delayed, guest) })
 	maps.DeleteFunc(i.guestWaits, func(guest string, _ tally) bool { return !slices.Contains(part.Guests, guest) })
 }
@@ -113,18 +122,14 @@ func (m *Monitor) NoteWait(guest string) (blamed []core.Part) {
 }
 
 // NoteGuestError records that a guest has received an I/O error from its failed storage.
-func (m *Monitor) NoteGuestError(guest string) { m.noteHarm(guest, ioErrorHold) }
+func (m *Monitor) NoteGuestError(guest string) {
+	m.updatePartsOf(guest, func(w *Worker) { w.impact.interrupted[guest] = time.Now().Add(ioErrorHold) })
+}
 
 // NoteBlocked records that failed storage has blocked a guest for core.RebootPatience. The caller must repeat that
 // while it lasts.
-func (m *Monitor) NoteBlocked(guest string) { m.noteHarm(guest, blockedHold) }
-
-func (m *Monitor) noteHarm(guest string, hold time.Duration) {
-	m.updatePartsOf(guest, func(w *Worker) {
-		if until := time.Now().Add(hold); until.After(w.impact.harmed[guest]) {
-			w.impact.harmed[guest] = until
-		}
-	})
+func (m *Monitor) NoteBlocked(guest string) {
+	m.updatePartsOf(guest, func(w *Worker) { w.impact.blocked[guest] = time.Now().Add(blockedHold) })
 }
 
 // updatePartsOf changes the workers of the parts with a guest's images.

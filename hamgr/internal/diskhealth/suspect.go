@@ -6,7 +6,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -59,17 +58,6 @@ func suspectCause(path, cause string) string { return fmt.Sprintf("I/O error on 
 // disk left.
 func (s *suspect) evidence() core.Evidence {
 	return core.Evidence{Code: s.code, File: s.path, Recurred: s.confirmed}
-}
-
-// withSuspect replaces the suspect of a part, if it has one. A volume is known by its name in the guest's definition,
-// and is its own only suspect. The device file in a stored report may belong to another volume by now.
-func withSuspect(part core.Part, path string) core.Part {
-	if e := part.Observed(); e.File != "" {
-		part.Cause = strings.Replace(part.Cause, e.File, path, 1)
-		e.File = path
-		part.Evidence = e
-	}
-	return part
 }
 
 // reread continues to read the file until ctx ends. It returns io.EOF at the end of the file.

@@ -90,6 +90,7 @@ func (u Usage) sharesInUse() (names []string) {
 }
 
 // faulty returns the names of the parts that are watched until they work again or are gone, even if nothing uses them.
+// That includes those with an excused suspect, whose guest a new process may not have found yet.
 func (m *Monitor) faulty(reported map[string]core.Part) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -100,7 +101,7 @@ func (m *Monitor) faulty(reported map[string]core.Part) []string {
 			parts[name] = part.Part()
 		}
 	}
-	maps.DeleteFunc(parts, func(_ string, part core.Part) bool { return !part.Health.Faulty() })
+	maps.DeleteFunc(parts, func(_ string, part core.Part) bool { return !part.Health.Faulty() && len(part.Suspects) == 0 })
 	return slices.Collect(maps.Keys(parts))
 }
 

@@ -98,22 +98,6 @@ func (w *Worker) noteFailure(path string, code core.FaultCode, cause string) {
 	wait.Notify(w.wake) // The probe tells whether the whole part has failed.
 }
 
-// inherit continues a failure that an earlier worker or process has reported. It must precede run.
-func (w *Worker) inherit(before core.Part) {
-	if before.Health != core.HealthFailed {
-		return
-	}
-	e := before.Observed()
-	if !before.Confined {
-		w.part.Health, w.part.Cause, w.part.Hung, w.part.Evidence = before.Health, before.Cause, before.Hung, e
-	}
-	if e.File != "" {
-		w.suspects[e.File] = &suspect{
-			path: e.File, code: e.Code, cause: before.Cause, confirmed: e.Recurred, noted: time.Now().Add(-errorHold),
-		}
-	}
-}
-
 // followClearing forgets all evidence if the operator has cleared the fault in the cluster's record. The next probe
 // then decides alone, so a disk that is still dead never appears to work.
 func (w *Worker) followClearing(r core.PartRecord) {
