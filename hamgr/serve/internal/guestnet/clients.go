@@ -2,6 +2,7 @@ package guestnet
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -33,6 +34,7 @@ type clients interface {
 
 // observeClients reads what has arrived for the guests. The caller holds the lock, as for all methods in this file.
 func (w *worker) observeClients() {
+	maps.DeleteFunc(w.heard, func(guest string, _ time.Time) bool { return !slices.Contains(w.users.guests, guest) })
 	if w.judge.problem != "" || w.device == "" || len(w.users.macs) == 0 {
 		w.forgetClients()
 		return
@@ -54,19 +56,17 @@ func (w *worker) observeClients() {
 	if w.clients.served() {
 		w.servedAt = time.Now()
 	}
-	heard := map[string]time.Time{}
 	for i, guest := range w.users.owners {
-		heard[guest] = latest(heard[guest], w.heard[guest], w.clients.lastFrame(w.users.macs[i]))
+		w.heard[guest] = latest(w.heard[guest], w.clients.lastFrame(w.users.macs[i]))
 	}
-	w.heard = heard
 }
 
-// forgetClients stops watching.
+// forgetClients stops watching. It keeps the times of the last frames, because the link may return on a dead port.
 func (w *worker) forgetClients() {
 	if w.clients != nil {
 		w.clients.close()
 	}
-	w.clients, w.servedAt, w.heard = nil, time.Time{}, nil
+	w.clients, w.servedAt = nil, time.Time{}
 }
 
 // overhearGuests tells the judge if frames from the guests of the surveyed hosts arrive here.
@@ -96,24 +96,51 @@ func (w *worker) noteLink(down bool) {
 	}
 }
 
-// harmed returns the guests that a failed network has cut off for the last core.RebootPatience.
-func (w *worker) harmed() (guests []string) {
-	lastSign := w.probedAt
-	for _, at := range w.heard {
-		lastSign = latest(lastSign, at)
-	}
-	// If traffic has outlived the probes, they may be filtered, and the guests may simply be idle now.
-	outlived := !w.servedAt.IsZero() || lastSign.Sub(w.probedAt) >= activeWithin
-	silent := w.judge.lost > 0 && !outlived && time.Since(lastSign) >= core.RebootPatience
+// lastSign returns when a probe or a frame for a guest last arrived.
+func (w *worker) lastSign() time.Time {
+	return latest(append(slices.Collect(maps.Values(w.heard)), w.probedAt)...)
+}
 
+// interrupted returns the guests whose traffic has ended together with the probes.
+func (w *worker) interrupted() (guests []string) {
+	// If traffic has outlived the probes, they may be filtered, and the guests may simply be idle now.
+	if !w.servedAt.IsZero() || w.lastSign().Sub(w.probedAt) >= activeWithin {
+		return nil
+	}
 	for _, guest := range w.users.guests {
-		since, down := w.unlinked[guest]
-		wasActive := !w.heard[guest].IsZero() && w.probedAt.Sub(w.heard[guest]) < activeWithin
-		if down && time.Since(since) >= core.RebootPatience || silent && wasActive {
+		if !w.heard[guest].IsZero() && w.probedAt.Sub(w.heard[guest]) < activeWithin {
 			guests = append(guests, guest)
 		}
 	}
 	return guests
+}
+
+// harmed returns the guests that a failed network has cut off for the last core.RebootPatience.
+func (w *worker) harmed() (guests []string) {
+	silent := w.judge.lost > 0 && w.clients != nil && time.Since(latest(w.lastSign(), w.resumedAt)) >= core.RebootPatience
+	interrupted := w.interrupted()
+	for _, guest := range w.users.guests {
+		since, down := w.unlinked[guest]
+		if down && time.Since(since) >= core.RebootPatience || silent && slices.Contains(interrupted, guest) {
+			guests = append(guests, guest)
+		}
+	}
+	return guests
+}
+
+// resumeHarm continues from an earlier process's report. A minute that was not complete begins again.
+func (w *worker) resumeHarm(earlier core.Part) {
+	w.heard, w.unlinked = map[string]time.Time{}, map[string]time.Time{}
+	cutOff := time.Now().Add(-core.RebootPatience) // Any frame from now on has outlived the probes.
+	for _, guest := range earlier.Interrupted {
+		w.probedAt, w.heard[guest] = cutOff, cutOff
+	}
+	for _, guest := range earlier.Harmed {
+		w.unlinked[guest] = cutOff
+	}
+	if len(earlier.Harmed) == 0 {
+		w.resumedAt = time.Now()
+	}
 }
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -75,7 +75,8 @@ func resumeJudge(earlier core.Part, now time.Time) judge {
 	if earlier.Health != core.HealthFailed {
 		return judge{unreached: silent}
 	}
-	return judge{cause: earlier.Cause, lastBad: now, proven: silent}
+	probesPassed := silent || len(earlier.Interrupted) > 0
+	return judge{cause: earlier.Cause, lastBad: now, proven: probesPassed}
 }
 
 // sample records the link's problem, which is empty if it forwards.

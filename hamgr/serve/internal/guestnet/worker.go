@@ -46,6 +46,8 @@ type worker struct {
 	servedAt time.Time            // when a guest last got a reply; zero unless that was after probedAt
 	heard    map[string]time.Time // by guest: when a frame last arrived for it
 	unlinked map[string]time.Time // by guest: since when it has had no link
+
+	resumedAt time.Time // silence before this time does not count; see resumeHarm
 }
 
 // devices is a worker's access to the kernel.
@@ -68,6 +70,7 @@ func startWorker(ctx context.Context, c *Config, d devices, libvirt Libvirt, nam
 		device: earlier.Device, published: earlier.Name != "", judge: resumeJudge(earlier.Part, time.Now()),
 		cleared: earlier.Cleared,
 	}
+	w.resumeHarm(earlier.Part)
 
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -181,7 +184,7 @@ func (w *worker) publish() {
 	part.Health, part.Cause = w.judge.verdict()
 	switch {
 	case part.Health == core.HealthFailed:
-		part.Harmed = w.harmed()
+		part.Harmed, part.Interrupted = w.harmed(), w.interrupted()
 	case part.Cause == silentCause && reported(w.State(), w.Node, w.name).Health.Faulty():
 		// The failure is over, but only a healthy report ends it in the cluster's record. The doubt follows.
 		part.Health, part.Cause = core.HealthOK, ""
