@@ -47,7 +47,11 @@ type machine struct {
 	sessions *sessions
 	booted   func() // is called after the guest has been started
 
-	abortStart func(ctx context.Context, domain string) error // virt.Host.AbortStart, unless a test replaces it
+	abortStart   func(ctx context.Context, domain string) error // virt.Host.AbortStart, unless a test replaces it
+	abandonStart func(domain string)                            // likewise virt.Host.AbandonStart
+
+	// startOverdue means that a start has timed out, and that its guest has not been seen to run or to stop since.
+	startOverdue bool
 }
 
 // errHungStart means that a guest's new QEMU has exceeded its limit before it ran the guest, and has been killed.
@@ -83,7 +87,12 @@ func (m *machine) look(ending bool) protocol.Guest {
 			return protocol.Running
 		}
 		info, err := m.node.Libvirt.Inspect(ctx, m.domain) // QEMU may hang
+		if err == nil && !info.Paused() {
+			m.startOverdue = false
+		}
 		switch {
+		case err == nil && m.startOverdue: // A QEMU that waits for a hung disk even survives its kill.
+			return protocol.Hung
 		case errors.Is(err, virt.ErrNoDomain): // it had no definition, so only the event tells
 			f := m.events.History()
 			return f.Attribute(guestwatch.HowEnded(f.LastEnd(), qemu))
@@ -154,13 +163,23 @@ func (m *machine) Start(o core.Protection) error {
 	}
 	m.node.Notes.Alone(o)
 	err := bootcheck.Start(ctx, m.node, o, func() error { return m.start(ctx, o) })
-	if err != nil && ctx.Err() != nil && m.endHungStart(o) {
-		return errHungStart
+	if errors.Is(err, virt.ErrBusy) && o.Mode == core.ModeRestart {
+		m.awaitOtherStart(ctx)
+	}
+	if timedOut := err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)); timedOut {
+		m.startOverdue = true
+		if m.endHungStart(o) {
+			return errHungStart
+		}
+		if !o.Starting && m.lifetime.Err() == nil { // A guest that was off may start late, as if by virsh start.
+			m.abandonStart(m.domain)
+		}
 	}
 	if err != nil && (o.Mode != core.ModeRestart || m.State(false) != protocol.Running) { // libvirt may have been about to start it for an earlier hamgr
 		m.log.Warn("the guest failed to start", "err", err)
 		return err
 	}
+	m.startOverdue = false
 	if err := m.network.Gate(); err != nil {
 		return errors.Join(err, m.node.Libvirt.Destroy(ctx, m.domain))
 	}
@@ -185,6 +204,14 @@ func (m *machine) endHungStart(o core.Protection) (aborted bool) {
 	m.log.Warn("killed the guest's new QEMU, which hung before it could run the guest")
 	m.awaitOver(ctx)
 	return true
+}
+
+// awaitOtherStart waits for the result of a start that somebody else has requested, such as an earlier process.
+func (m *machine) awaitOtherStart(ctx context.Context) {
+	_ = wait.Until(ctx, node.Pause, func() bool { // Start notices the end of ctx.
+		info, err := m.node.Libvirt.Inspect(ctx, m.domain)
+		return errors.Is(err, virt.ErrNoDomain) || err == nil && !info.Paused()
+	})
 }
 
 // awaitOver returns when libvirt has noticed that the guest's QEMU has ended.

@@ -6,8 +6,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // TestIsOver: what is over is left alone, and what may run, or may come to run, is ended.
@@ -56,4 +60,27 @@ func TestLimitOfAHungStart(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOnlyAFlushedCopyIsSealed(t *testing.T) {
+	p := guestIn(core.ModeRestart, core.Recovering)
+	p.UUID, p.Disks = "fa634761-98f6-40c2-bc7a-8ceeb54e746e", true
+	m := newJob(t, &fakeCluster{}, p).machine
+	m.node.DiskDir = t.TempDir()
+	want := func(ran, sealed bool) {
+		t.Helper()
+		if m.Ran(p) != ran || m.Sealed(p) != sealed {
+			t.Errorf("got ran = %t and sealed = %t, want %t and %t", m.Ran(p), m.Sealed(p), ran, sealed)
+		}
+	}
+	want(false, false)
+
+	dir := m.node.Disks().CopyDir(diskstore.Guest{Name: p.Domain, UUID: p.UUID}, p.Generation)
+	disks, err := storage.CreateDisks(dir, "a", []wire.Disk{{Target: "vda", Size: 1 << 20}})
+	check.Must(t, err)
+	disks.Expect(1, 0)
+	check.Must(t, errors.Join(disks.Commit(1), disks.Freeze(1), disks.Keep(), disks.Close()))
+	want(true, false)
+	check.Must(t, storage.SealPromoted(dir))
+	want(true, true)
 }

@@ -39,6 +39,8 @@ type pool struct {
 	quickCalls *semaphore.Weighted
 	starts     *semaphore.Weighted
 	qemuLocks  domainLocks // held during a call that may wait for the domain's QEMU
+
+	pendingStarts sync.Map // maps a domain's name to a channel that is closed when libvirt has answered StartDomain
 }
 
 func newPool(uri string) pool {

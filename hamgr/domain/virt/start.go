@@ -9,6 +9,8 @@ import (
 
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // This file starts domains. The number of concurrent starts is limited; see maxStarts. A Mark is hamgr's element in a
@@ -36,6 +38,8 @@ func (h *Host) CheckNameFree(ctx context.Context, def *libvirtxml.Domain) error 
 
 // StartDomain starts a defined domain. If before is not nil, it runs immediately before the start, and an error from it
 // prevents the start. The error is only the cause, because callers report which guest failed to start, and where.
+//
+// Once StartDomain has returned, it no longer asks libvirt for the start. If it has asked already, see AbandonStart.
 func (h *Host) StartDomain(ctx context.Context, name string, flags libvirt.DomainCreateFlags,
 	before func(*libvirt.Domain) error,
 ) error {
@@ -44,14 +48,46 @@ func (h *Host) StartDomain(ctx context.Context, name string, flags libvirt.Domai
 		return err
 	}
 	defer release()
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
 	return h.withDomainLong(ctx, name, "start", qemuProgress(name), func(d *libvirt.Domain) error {
+		over := make(chan struct{})
+		h.pool.pendingStarts.Store(name, over)
+		defer close(over)
+		defer h.pool.pendingStarts.Delete(name)
+
 		if before != nil {
 			if err := before(d); err != nil {
 				return err
 			}
 		}
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
 		return d.CreateWithFlags(flags)
 	})
+}
+
+// abandonInterval is how often AbandonStart looks for a QEMU. libvirt needs longer to set one up.
+const abandonInterval = 20 * time.Millisecond
+
+// AbandonStart keeps a StartDomain that has timed out from running its guest later. libvirt cannot cancel a start, so
+// a goroutine waits for the QEMU and calls AbortStart. It ends with libvirt's call, and never kills a running guest.
+//
+// Starting every guest paused would need no such goroutine, but the guest would stay paused if this process died.
+func (h *Host) AbandonStart(name string) { h.abandonStart(name, h.AbortStart) }
+
+func (h *Host) abandonStart(name string, abort func(context.Context, string) error) {
+	pending, _ := h.pool.pendingStarts.LoadAndDelete(name)
+	over, found := pending.(chan struct{})
+	if !found {
+		return
+	}
+	go func() {
+		for !wait.IsClosed(over) && abort(context.Background(), name) != nil {
+			time.Sleep(abandonInterval)
+		}
+	}()
 }
 
 // AbortStart kills a QEMU that libvirt is still starting, and that has therefore not run its guest. libvirt records a

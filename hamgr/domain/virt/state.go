@@ -33,6 +33,9 @@ var stateNames = map[libvirt.DomainState]string{
 // Running reports whether the domain is running or paused. A waiting standby is neither.
 func (i Info) Running() bool { return i.State == stateRunning || i.State == statePaused }
 
+// Paused reports whether the domain is paused, as it also is while libvirt starts it.
+func (i Info) Paused() bool { return i.State == statePaused }
+
 // Sleeps reports whether the guest has suspended itself to RAM. Its QEMU still exists.
 func (i Info) Sleeps() bool { return i.State == stateAsleep }
 
