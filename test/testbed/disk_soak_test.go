@@ -57,6 +57,29 @@ func TestBackupWhileSolo(t *testing.T) {
 	outliveHost(t, b, c, r, p.Primary)
 }
 
+// TestSyncWaitsForABackupTool lets the period of hamgr solo end while a backup tool is reading the disks.
+func TestSyncWaitsForABackupTool(t *testing.T) {
+	b, c, r := protectedDisks(t)
+	tell(t, b, "h1", "undrain", "h3")
+	p := protectedNow(t, b)
+	tell(t, b, "h3", "solo", "g1", "--for", "30m")
+	onHost(t, b, p.Primary, `echo "<domainbackup mode='pull'><server transport='unix' socket='/tmp/pull'/></domainbackup>" |
+		virsh backup-begin g1 /dev/stdin`)
+	tell(t, b, "h3", "solo", "g1", "--for", "1s")
+	until(t, b, func() error {
+		_, err := b.Run(t.Context(), p.Primary, "hamgr events g1 | grep 'no replica until the backup job'")
+		return err
+	})
+	r.more(t, 10)
+
+	onHost(t, b, p.Primary, "virsh domjobabort g1")
+	after := protectedAfter(t, b, p.Generation)
+	if s := after.Stats; after.Backup != p.Backup || s.DiskCopied > unused<<20/2 {
+		t.Errorf("got %d bytes copied to %s, want only the changes copied to %s", s.DiskCopied, after.Backup, p.Backup)
+	}
+	outliveHost(t, b, c, r, p.Primary)
+}
+
 // outliveHost: after the loss of the guest's host, its disks are what its memory knows. It ends the test.
 func outliveHost(t *testing.T, b *Bed, c *Client, r recorder, host string) {
 	t.Helper()

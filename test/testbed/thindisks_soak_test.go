@@ -82,7 +82,6 @@ func TestSixteenThinDisks(t *testing.T) {
 			onHost(t, b, "h3", "timeout 120 hamgr rollback g1 /var/tmp/backups --yes")
 			must(t, b.WaitPing(t.Context(), guestAddr))
 			r.check(t)
-			onHost(t, b, "h1", "! grep 'trying a full copy instead' /var/log/lab/hamgr.log")
 		})
 	}
 }

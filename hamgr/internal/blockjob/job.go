@@ -52,7 +52,6 @@ type Kind int
 // The kinds of jobs.
 const (
 	FullCopy Kind = iota // the whole disk, to another image
-	TopCopy              // only the top image, to another image
 	Merge                // the top image, into its backing image
 )
 

@@ -210,10 +210,9 @@ func TestEachJobGetsItsPrecaution(t *testing.T) {
 			FullCopy, []string{"qcow2/file"}, true, "blockdev-reopen",
 			"blockdev-add zero-top, " + watched, ErrMissedWrites,
 		},
-		"idle iSCSI":     {FullCopy, []string{"raw/iscsi"}, false, "", watched + ", seal filter", nil},
-		"busy iSCSI":     {FullCopy, []string{"raw/iscsi"}, true, "", watched, ErrMissedWrites},
-		"busy top image": {TopCopy, overlay, true, "", watched, ErrMissedWrites},
-		"idle merge":     {Merge, overlay, false, "", merged, nil},
+		"idle iSCSI": {FullCopy, []string{"raw/iscsi"}, false, "", watched + ", seal filter", nil},
+		"busy iSCSI": {FullCopy, []string{"raw/iscsi"}, true, "", watched, ErrMissedWrites},
+		"idle merge": {Merge, overlay, false, "", merged, nil},
 		"merge with filter": {
 			Merge, []string{"copy-on-read", "qcow2/file", "file"}, false, "",
 			strings.NewReplacer("top", "second", "second", "third").Replace(merged), nil,
@@ -294,13 +293,13 @@ func TestLeftoversOfAnotherProcessDoNotCount(t *testing.T) {
 }
 
 func TestInterruptedStartRemovesOnlyWhatItsJobDoesNotUse(t *testing.T) {
-	for kind, want := range map[Kind]string{
-		FullCopy: "blockdev-add zero-top, reopen, start",
-		TopCopy:  "watch top, start, unwatch top",
+	for image, want := range map[string]string{
+		"qcow2/file": "blockdev-add zero-top, reopen, start",
+		"raw/iscsi":  "watch top, start, unwatch top",
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		q := newFakeQEMU("qcow2/file")
-		err := q.job(kind).Start(ctx, func() error {
+		q := newFakeQEMU(image)
+		err := q.job(FullCopy).Start(ctx, func() error {
 			cancel()
 			return q.start()
 		})

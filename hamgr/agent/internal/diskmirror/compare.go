@@ -34,12 +34,6 @@ func (m *Mirror) copyDifferent(unchanged *wire.Moment) error {
 func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64)) (err error) {
 	sender := m.session.Sender
 	var asked []wire.Sums // the backup host compares while the next checksums are computed
-	defer func() {
-		for range asked { // the session may continue with a full copy, which does not expect these answers
-			_, unanswered := sender.Differ(m.ctx)
-			err = errors.Join(err, unanswered)
-		}
-	}()
 
 	settle := func(keep int) error {
 		for len(asked) > keep {

@@ -36,11 +36,9 @@ type fakeQEMU struct {
 	dirty, top func(offset uint64) bool    // whether a block is in the exported bitmap, and in the top image
 	before     func(command string)        // may be nil
 	failAt     int                         // the number of the command whose reply is lost
-	old        bool                        // it lacks block-job-change
 	progress   func() (done, total uint64) // if it is set, the job is not ready
 
-	zeroes   bool     // a full copy has left its node
-	modes    []string // the copy modes that the job has had
+	zeroes   bool // an earlier copy has left its node
 	commands []string
 	job      string // the "sync" argument of the mirror job; "" if there is none
 	bitmaps  map[string]bool
@@ -69,7 +67,6 @@ func (q *fakeQEMU) count(command string) int {
 // arguments has those arguments of all commands that a fakeQEMU reads.
 type arguments struct {
 	ID, Name, Sync, Fdname string
-	Mode                   string `json:"copy-mode"`
 	Actions                []struct {
 		Type string
 		Data arguments
@@ -84,9 +81,6 @@ func (q *fakeQEMU) answer(command string, text json.RawMessage, files []*os.File
 	if len(q.commands) == q.failAt {
 		return nil, qmptest.ErrHangup
 	}
-	if q.old && command == "block-job-change" {
-		return nil, &qmptest.Error{Class: "CommandNotFound"}
-	}
 
 	var args arguments
 	_ = json.Unmarshal(text, &args) // Some commands have no arguments.
@@ -100,11 +94,7 @@ func (q *fakeQEMU) run(command string, args arguments) any {
 	type object = map[string]any
 	switch command {
 	case "drive-mirror":
-		q.job, q.modes = args.Sync, []string{args.Mode}
-	case "block-job-change":
-		if args.ID == "hamgr-vda" {
-			q.modes = append(q.modes, args.Mode)
-		}
+		q.job = args.Sync
 	case "blockdev-del":
 		q.zeroes = false
 	case "block-job-cancel":

@@ -44,9 +44,3 @@ func (m *Mirror) checkRead(disk int, err error) error {
 	}
 	return fmt.Errorf("I/O error on disk %s (%s): %w", v.Target, v.Image.Path, err)
 }
-
-// mayStartOver reports whether QEMU's own copy of the disks could succeed after this error.
-func (m *Mirror) mayStartOver(err error) bool {
-	hopeless := errors.Is(err, errExportStays) || errors.Is(err, syscall.EIO)
-	return !hopeless && m.ctx.Err() == nil && m.CheckStorage() == nil
-}

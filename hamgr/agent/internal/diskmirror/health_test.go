@@ -18,23 +18,21 @@ func (h fakeHealth) NoteFailure(path, cause string) { h[path] = errors.New(cause
 func TestReadErrors(t *testing.T) {
 	local := image.Disk{Image: image.Image{Path: "/ssd/a"}}
 	for name, c := range map[string]struct {
-		disk               image.Disk
-		err                error
-		failed, startsOver bool
+		disk   image.Disk
+		err    error
+		failed bool
 	}{
-		"an I/O error":       {local, syscall.EIO, true, false},
-		"a lost connection":  {local, io.EOF, false, true},
-		"a remaining export": {local, errExportStays, false, false},
-		"an overlay":         {image.Disk{Image: local.Image, Backing: &image.Image{}}, syscall.EIO, false, false},
-		"a network disk":     {image.Disk{Image: image.Image{Path: "rbd:a"}}, syscall.EIO, false, false},
+		"an I/O error":      {local, syscall.EIO, true},
+		"a lost connection": {local, io.EOF, false},
+		"an overlay":        {image.Disk{Image: local.Image, Backing: &image.Image{}}, syscall.EIO, false},
+		"a network disk":    {image.Disk{Image: image.Image{Path: "rbd:a"}}, syscall.EIO, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := &Mirror{ctx: t.Context(), health: fakeHealth{}, session: Session{Volumes: []image.Disk{c.disk}}}
-			err := m.checkRead(0, c.err)
-			if got := m.mayStartOver(err); !errors.Is(err, c.err) || got != c.startsOver {
-				t.Errorf("got %v and start over %v, want %v and %v", err, got, c.err, c.startsOver)
+			if err := m.checkRead(0, c.err); !errors.Is(err, c.err) {
+				t.Errorf("got %v, want %v", err, c.err)
 			}
-			if err := m.checkRead(0, nil); (err != nil) != c.failed || m.mayStartOver(err) == c.failed {
+			if err := m.checkRead(0, nil); (err != nil) != c.failed {
 				t.Errorf("got %v for a later read that succeeds, want it to end the sync: %v", err, c.failed)
 			}
 		})

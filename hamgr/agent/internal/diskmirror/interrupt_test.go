@@ -17,7 +17,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// syncScenario runs a session up to its first commit, and closes it. If the server is taken, it has to start over.
+// syncScenario runs a session up to its first commit, and closes it. If the server is taken, it fails until that is free.
 func syncScenario(layout blockjobtest.Layout, serverTaken bool) blockjobtest.Scenario {
 	run := func(ctx context.Context, t *testing.T, d *blockjobtest.Daemon) ([]byte, error) {
 		replica, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: blockjobtest.Size}})
@@ -39,7 +39,7 @@ func syncScenario(layout blockjobtest.Layout, serverTaken bool) blockjobtest.Sce
 		defer m.Close(false)
 		defer abort(nil)
 
-		if _, err := m.Sync(); errors.Is(err, errNoFullCopy) {
+		if _, err := m.Sync(); errors.Is(err, errForeignJob) {
 			return nil, blockjobtest.ErrNeedsServer
 		} else if err != nil {
 			return nil, err
@@ -84,6 +84,6 @@ func TestRealSyncSurvivesAnInterruptedExport(t *testing.T) {
 	syncScenario(blockjobtest.Overlay, false).At(t, "block-export-add")
 }
 
-func TestRealFullCopySurvivesAnInterruptedStart(t *testing.T) {
-	syncScenario(blockjobtest.Qcow2, true).At(t, "block-dirty-bitmap-add") // That is the seal of its job.
+func TestRealSyncLeavesAnotherProgramsServerAlone(t *testing.T) {
+	syncScenario(blockjobtest.Qcow2, true).At(t, "job-pause")
 }

@@ -59,7 +59,19 @@ func removeBitmaps(ctx context.Context, host *virt.Host, monitor *qmp.Client, na
 	if err := mirror.Unmark(ctx, monitor, func(string) bool { return false }); err != nil {
 		return err
 	}
-	// Nodes that QEMU refuses to give up are harmless, and must not prevent a full copy.
+	// Nodes that QEMU refuses to give up are harmless.
 	inspect := func() (*libvirtxml.Domain, error) { return info.Domain, nil }
 	return qmp.UnlessRefused(blockjob.CleanUp(ctx, name, monitor, inspect))
+}
+
+// cleanUpCopies removes the temporary nodes that a disk's move, or the sync of an earlier release, has left.
+func (m *Mirror) cleanUpCopies(ctx context.Context) {
+	defer m.queue.widen()()
+	s := m.session
+	err := blockjob.CleanUp(ctx, s.Policy.Domain, m.monitor(), func() (*libvirtxml.Domain, error) {
+		return s.Info.Domain, image.CheckResponding(ctx, m.libvirt, s.Info.Domain)
+	})
+	if err != nil {
+		m.log.Info("could not remove the temporary block nodes of a disk copy; this is harmless", "err", err)
+	}
 }

@@ -102,21 +102,11 @@ func (r *reader) Read(b []byte, offset uint64) error {
 var errCopyStall = errors.New("the disk sync has stalled; " +
 	"check that the backup host is reachable and that its disk is fast enough")
 
-// errExportStays means that the disks were read, so another way to read them would not help.
-var errExportStays = errors.New("QEMU did not stop exporting the disks")
-
 // openExport is a function such as nbd.Open.
 type openExport func(conn net.Conn, export, bitmap string) (*nbd.Client, error)
 
 // read makes QEMU export the disks together with a dirty bitmap, and passes them to use.
-func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error) (err error) {
-	complete := false
-	defer func() {
-		if err != nil && complete {
-			err = fmt.Errorf("%w: %w", errExportStays, err)
-		}
-	}()
-
+func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error) error {
 	m.exporting.Lock()
 	defer m.exporting.Unlock()
 
@@ -133,9 +123,7 @@ func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error)
 			}
 			disks = append(disks, &reader{export: client, stall: stall, mirror: m, disk: i, size: s.Volumes[i].Size})
 		}
-		err := use(disks)
-		complete = err == nil
-		return err
+		return use(disks)
 	})
 }
 

@@ -2,7 +2,6 @@ package diskmirror
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
 )
@@ -46,16 +44,8 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 		go m.cache.run(m.ctx, s.Volumes, startWriteback)
 	}
 
-	err = m.copy()
-	if err != nil && m.mayStartOver(err) {
-		m.log.Warn("could not read the disks from QEMU's NBD server; trying a full copy instead", "err", err)
-		cause := err
-		if err = m.startOver(); err != nil {
-			err = fmt.Errorf("%w; a full copy failed too: %w", cause, err)
-		}
-	}
-	if err != nil {
-		return 0, err
+	if err := m.copy(); err != nil {
+		return 0, m.blameForeignJob(err)
 	}
 	m.cleanUpCopies(m.ctx)
 
@@ -121,20 +111,10 @@ func (m *Mirror) startJob(i int, disk mirror.Disk) error {
 	})
 }
 
-// awaitCopy waits until all mirror jobs are in sync.
+// awaitCopy waits until all mirror jobs are in sync, and parks them.
 func (m *Mirror) awaitCopy() error {
-	if err := m.awaitJobs(false, func(p mirror.Progress) bool { return p.Synced }); err != nil {
-		return err
-	}
-	return m.park()
-}
-
-// awaitJobs follows the mirror jobs until done returns true. A scan grows with the disk and reports no progress, so it
-// may take any time while the disk is healthy.
-func (m *Mirror) awaitJobs(mayScan bool, done func(mirror.Progress) bool) error {
 	ctx, c := m.ctx, m.monitor()
 	var last mirror.Progress
-	var pacer mirrorPacer
 	for moved := time.Now(); ; {
 		p, err := mirror.Query(ctx, c)
 		switch {
@@ -142,19 +122,13 @@ func (m *Mirror) awaitJobs(mayScan bool, done func(mirror.Progress) bool) error 
 			return err
 		case p.Jobs < len(m.conns):
 			return ErrStopped
-		case done(p):
-			return nil
-		case p.Done > last.Done, mayScan && p.Scanning && m.CheckStorage() == nil:
+		case p.Synced:
+			return m.park()
+		case p.Done > last.Done:
 			last, moved = p, time.Now()
 		case time.Since(moved) > stallTimeout:
 			return fmt.Errorf("the initial disk sync has stalled at %d of %d MiB; "+
 				"check that the backup host is reachable and that its disk is fast enough", p.Done>>20, p.Total>>20)
-		}
-
-		if err := pacer.update(m, c); errors.Is(err, qmp.ErrUnknownCommand) {
-			return err
-		} else if err != nil {
-			m.log.Debug("could not adjust the speed of the disk sync", "err", err)
 		}
 
 		m.session.Progress(p.Done, p.Total)

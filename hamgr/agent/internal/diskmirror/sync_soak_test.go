@@ -53,11 +53,6 @@ func TestSyncSurvivesEveryInterruption(t *testing.T) {
 	t.Run("overlay", syncScenario(blockjobtest.Overlay, false).AtEachStep)
 }
 
-func TestFullCopySurvivesEveryInterruption(t *testing.T) {
-	t.Run("qcow2", syncScenario(blockjobtest.Qcow2, true).AtEachStep)
-	t.Run("raw", syncScenario(blockjobtest.Raw, true).AtEachStep)
-}
-
 // TestNoBlockJobLosesAWrite runs each kind of block job under random writes, with a QEMU that does not track writes
 // while a job scans its source. The guest has no operating system; QEMU writes on its behalf.
 func TestNoBlockJobLosesAWrite(t *testing.T) {
@@ -80,7 +75,6 @@ func TestNoBlockJobLosesAWrite(t *testing.T) {
 		{"move", "qcow2", 20, (*busyGuest).move},
 		{"move of a raw image", "raw", 3, (*busyGuest).move},
 		{"interrupted move", "qcow2", 3, (*busyGuest).interruptedMove},
-		{"sync without an export", "qcow2", 3, (*busyGuest).syncWithoutExport},
 		{"merge into a blank image", "overlay", 3, (*busyGuest).mergeIntoBlank},
 		{"merge left by another process", "overlay", 3, (*busyGuest).mergeLeftover},
 	} {
@@ -367,17 +361,6 @@ func (g *busyGuest) syncOverlay() string {
 		g.t.Error("got data of the shared image in the replica, want only the overlay")
 	}
 	return replica
-}
-
-// syncWithoutExport occupies QEMU's only NBD server, so that the mirror job has to copy the whole disk.
-func (g *busyGuest) syncWithoutExport() string {
-	address := map[string]any{"type": "unix", "data": map[string]any{"path": filepath.Join(g.t.TempDir(), "n")}}
-	check.Must(g.t, g.monitor.Execute(g.t.Context(), "nbd-server-start", map[string]any{"addr": address}, nil))
-	volumes, err := image.Disks(g.t.Context(), g.host, g.info)
-	check.Must(g.t, err)
-	export := map[string]any{"type": "nbd", "id": "other", "node-name": volumes[0].Node}
-	check.Must(g.t, g.monitor.Execute(g.t.Context(), "block-export-add", export, nil))
-	return g.sync()
 }
 
 // sync runs a session up to its first commit, and returns the replica.

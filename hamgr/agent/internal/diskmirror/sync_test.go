@@ -5,12 +5,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -41,11 +44,6 @@ func TestJobThatCannotStartEndsTheCopy(t *testing.T) {
 	m := mirrorWithoutQEMU(t, image.Disk{Target: "vda", Node: "a", Size: 512})
 	if err := m.copy(); err == nil || !strings.Contains(err.Error(), "mirror disk vda") {
 		t.Errorf("got %v, want an error that names the disk", err)
-	}
-
-	m = mirrorWithoutQEMU(t, m.session.Volumes...)
-	if err := m.startCopy(0, m.mirrored()[0]); err == nil || len(m.conns) > 0 {
-		t.Errorf("got %v and %d connections, want an error and none", err, len(m.conns))
 	}
 }
 
@@ -99,5 +97,62 @@ func TestCopySendsWhatTheBackupHostLacks(t *testing.T) {
 			}
 		})
 		t.Run(c.name+" with a failure", func(t *testing.T) { failEachCommand(t, setUp, (*Mirror).copy) })
+	}
+}
+
+func TestZeroesOfAnEarlierCopyAreRemoved(t *testing.T) {
+	for name, operation := range map[string]func(*testing.T, *Mirror){
+		"by a sync": func(t *testing.T, m *Mirror) {
+			replica, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: fakeSize}})
+			check.Must(t, err)
+			defer replica.Close()
+			connectReplica(t, m, replica)
+			defer m.Close(true)
+			_, err = m.Sync()
+			check.Must(t, err)
+		},
+		"at the end of a session": func(_ *testing.T, m *Mirror) { m.leaveQEMU() },
+		"at the end of the protection": func(t *testing.T, m *Mirror) {
+			check.Must(t, removeBitmaps(t.Context(), m.libvirt, m.monitor(), "test"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, qemu := mirrorOnFakeQEMU(t, nil)
+			qemu.zeroes = true
+			if operation(t, m); qemu.zeroes {
+				t.Errorf("got the commands %v, want the node deleted", qemu.commands)
+			}
+		})
+	}
+}
+
+func TestCleanupMakesSpaceForTheWritesThatQEMUAwaits(t *testing.T) {
+	m, qemu := mirrorOnFakeQEMU(t, nil)
+	var got int
+	qemu.before = func(string) { m.queue.update(func() { got = m.queue.capacity() }) }
+	m.cleanUpCopies(t.Context())
+	if want := widening * initialQueued; got != want {
+		t.Errorf("got a queue of %d bytes, want %d", got, want)
+	}
+}
+
+func TestJobMustMakeProgressUntilItIsParked(t *testing.T) {
+	for step, stalls := range map[uint64]bool{0: true, 512: false} {
+		synctest.Test(t, func(t *testing.T) {
+			qemu, began, copied := &fakeQEMU{job: "none"}, time.Now(), uint64(0)
+			qemu.progress = func() (done, total uint64) {
+				if time.Since(began) > stallTimeout+time.Second {
+					qemu.progress = nil
+				}
+				copied += step
+				return copied, copied + 512
+			}
+			m := Mirror{ctx: t.Context(), monitor: qemu.monitor, queue: newQueue(t.Context(), func(error) {})}
+			m.session.Progress = func(_, _ uint64) {}
+			err := m.awaitCopy()
+			if parked := qemu.count("job-pause") > 0; (err != nil) != stalls || parked == stalls {
+				t.Errorf("got %v and parked = %t, want a stall: %t", err, parked, stalls)
+			}
+		})
 	}
 }

@@ -17,7 +17,7 @@
 // Start with mirror.go.
 //
 //	the guest's writes  target.go, queue*.go, backpressure.go, writelimit.go, tpm.go
-//	initial sync        sync.go, resync.go, compare.go, fullcopy.go, reader.go, budget.go
+//	initial sync        sync.go, resync.go, compare.go, foreignjob.go, reader.go, budget.go
 //	dirty bitmaps       tracker.go, bitmaps.go, trackwrites.go, oldbitmaps.go
 //	shutdowns           exit.go, tail.go, lastwrites.go
 //	planned moves       handover*.go
@@ -61,7 +61,7 @@ func (t *Tracker) NewMirror(ctx context.Context, s Session) *Mirror {
 	}
 	t.last = &Mirror{
 		ctx: ctx, session: s, libvirt: t.node.Libvirt, log: t.log, synced: &t.synced, exporting: &t.exporting,
-		budget: budgetShare{t.node.SyncBudget, t.node.Rates().SyncBandwidth, t.node.Copies},
+		budget: budgetShare{t.node.SyncBudget, t.node.Rates().SyncBandwidth},
 		queue:  newQueue(ctx, s.Abort), health: t.node.Storage,
 		monitor: func() *qmp.Client { return t.node.Libvirt.Monitor(s.Policy.Domain) },
 	}

@@ -19,6 +19,9 @@ import (
 // prepareGuest checks the guest, starts watching its QEMU, and returns the volumes to replicate.
 func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	g, l, o := s.guest, s.link, s.link.policy
+	if err := awaitForeignJob(l, g.Cluster, l.foreignJob); err != nil {
+		return nil, err
+	}
 	if l.info, err = g.Node.Libvirt.Lookup(l.ctx, o.Domain); err != nil {
 		return nil, err
 	}

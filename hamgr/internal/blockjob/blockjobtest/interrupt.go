@@ -23,7 +23,6 @@ import (
 
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/lab"
 )
 
 // Scenario is one kind of block job.
@@ -36,7 +35,7 @@ type Scenario struct {
 	Run func(ctx context.Context, t *testing.T, d *Daemon) ([]byte, error)
 }
 
-// ErrNeedsServer lets Scenario.Run ask for another run once the NBD server is free. Only QEMU 7.2 may cause it.
+// ErrNeedsServer lets Scenario.Run ask for another run once the NBD server is free.
 var ErrNeedsServer = errors.New("the job needs QEMU's NBD server")
 
 // Daemon is what Scenario.Run works with.
@@ -121,7 +120,7 @@ func (s Scenario) try(t *testing.T, v Version, how, step string, seed uint64) (i
 	if s.ServerTaken {
 		q.run("nbd-server-stop", Object{}) // This fails if a daemon has stopped it.
 	}
-	if errors.Is(err, ErrNeedsServer) && v == Version(lab.Bookworm) {
+	if errors.Is(err, ErrNeedsServer) {
 		result, err = s.Run(ctx, t, d)
 	}
 	if err != nil {
