@@ -139,7 +139,11 @@ func (m *machine) Started() uint64 { return m.orders.started.Load() }
 func limitStart(ctx context.Context, o core.Protection) (context.Context, func()) {
 	allocation := wire.Hello{MemoryBytes: o.Memory}.AllocationTime()
 	if o.Phase != core.Protected {
-		return context.WithTimeout(ctx, virt.StartTimeout+allocation)
+		limit := virt.StartTimeout
+		if _, failedHere := o.Refused[o.Primary]; failedHere { // The last attempt may only have been slow.
+			limit = virt.SlowStartTimeout
+		}
+		return context.WithTimeout(virt.WithStartTimeout(ctx, limit), limit+allocation)
 	}
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout+allocation)
 	ctx, stop := virt.WhileProgressing(ctx, o.Domain, restartTimeout)

@@ -84,3 +84,15 @@ func TestOnlyAFlushedCopyIsSealed(t *testing.T) {
 	check.Must(t, storage.SealPromoted(dir))
 	want(true, true)
 }
+
+func TestRepeatedStartGetsMoreTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := guestIn(core.ModeRestart, core.Lost)
+		p.Memory, p.Refused = 2<<30, map[string]string{p.Primary: "its start timed out"}
+		ctx, cancel := limitStart(t.Context(), p)
+		defer cancel()
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) != 302*time.Second {
+			t.Errorf("got a limit of %v, want 302 s", time.Until(deadline))
+		}
+	})
+}
