@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -75,6 +76,7 @@ func (a *app) checkSettings(path, identityDir string) error {
 	if err != nil {
 		return err
 	}
+	warnings := cfg.Warnings().Texts()
 	if !identity.Exists(cfg.Identity) && cfg.Addr == "" && len(cfg.Managers) == 0 {
 		cfg.Addr = "192.0.2.1"
 		cfg.Managers = map[string]string{cfg.Node: cfg.Addr}
@@ -82,7 +84,14 @@ func (a *app) checkSettings(path, identityDir string) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	return a.Printf(map[string]any{"file": path, "valid": true}, "The configuration in %s is valid.\n", path)
+	result := map[string]any{"file": path, "valid": true}
+	if len(warnings) > 0 {
+		result["warnings"] = warnings
+	}
+	for _, warning := range warnings {
+		fmt.Fprintln(a.ErrOut, "warning:", warning)
+	}
+	return a.Printf(result, "The configuration in %s is valid.\n", path)
 }
 
 // configuration is the file with what was given on the command line over it.
