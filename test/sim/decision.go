@@ -15,7 +15,7 @@ func (w *World) checkDecision(before, now *state) {
 		return
 	}
 	if now.order.Kind != "" {
-		w.stats.Commands[now.order.Kind]++
+		w.checkState(now)
 	}
 	for i, g := range w.vms {
 		was, is := before.p[i], now.p[i]

@@ -39,7 +39,7 @@
 // Start with world.go, which plays a schedule. The next sections list the files of the model.
 //
 //	schedules  schedule.go, fault.go, draw.go, specialschedules.go
-//	checks     check.go, decision.go, served.go, seedcheck.go
+//	checks     check.go, decision.go, served.go, seedcheck.go, states.go
 //	searching  search.go, shrink.go, story.go, mutant.go
 //
 // # What is real

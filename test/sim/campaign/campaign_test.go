@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/sim"
 )
 
@@ -33,6 +35,9 @@ func TestReport(t *testing.T) {
 	if r.Seed != 7 || r.Schedules != 300 || r.Violations+r.Unserved != 0 || len(r.Faults) < 15 || r.Failovers == 0 ||
 		r.Seconds <= 0 || r.Machine.Cores == 0 || len(r.Failures) > 0 {
 		t.Errorf("%+v", r)
+	}
+	if slices.Contains(r.NeverApplied, core.FailOver) || !slices.Contains(r.NeverApplied, core.AddUser) {
+		t.Errorf("got %v as never applied, want the commands about users, and no failover", r.NeverApplied)
 	}
 }
 

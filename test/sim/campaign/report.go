@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/machine"
 	"github.com/hamgr/hamgr/test/sim"
 )
@@ -29,6 +30,8 @@ type report struct {
 	Commit  string          `json:"commit"`
 	sim.Stats
 	Failures []failure `json:"failures,omitempty"` // the first few
+
+	NeverApplied []core.Kind `json:"never_applied"`
 
 	out    string
 	stop   bool
@@ -96,6 +99,7 @@ func (r *report) progress(done uint64) string {
 
 func (r *report) write(sum sim.Stats) error {
 	r.Stats, r.Seconds = sum, time.Since(r.start).Seconds()
+	r.NeverApplied = sum.Unreached()
 	if err := os.MkdirAll(r.out, 0o755); err != nil {
 		return err
 	}
@@ -117,6 +121,8 @@ func (r *report) table(w io.Writer) {
 		r.Seed+uint64(r.Schedules)-1, r.Seconds, r.Simulated.Hours(), faults)
 	fmt.Fprintf(w, "%d failovers, %d of them planned, %d times solo, %d rollbacks in mode checkpoint\n", r.Failovers, r.Moves, r.Solos, r.Rollbacks)
 	fmt.Fprintf(w, "%d guests lost with their memory, %d of them given to a backup that lost it at that moment\n", r.Lost, r.Forsaken)
+	fmt.Fprintf(w, "%d steps hung, and %d guests returned to their former hosts\n", r.Hangs, r.GivenBack)
+	fmt.Fprintf(w, "%d kinds of commands were applied, and these never: %v\n", len(r.Commands), r.NeverApplied)
 
 	fmt.Fprintf(w, "all was well again at the latest %.1f s after the last fault\n", r.Slowest.Seconds())
 	fmt.Fprintf(w, "%d violations, %d unserved\n", r.Violations, r.Unserved)
