@@ -1,0 +1,58 @@
+//go:build soak
+
+package testbed
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// TestMoveReturnsFromAStalledDisk moves a guest before its backup host has noticed that its disk is stalled.
+func TestMoveReturnsFromAStalledDisk(t *testing.T) {
+	b := rack(t)
+	r := b.startRecorder(t)
+	r.more(t, 30)
+	p := protectedNow(t, b)
+	resume := stallReplicas(t, b, p.Backup)
+	text, err := b.Tell(t.Context(), p.Primary, "move", "g1")
+	if t.Log(text, err); err == nil {
+		t.Fatal("got a move to a stalled disk, want an error")
+	}
+	r.more(t, 10)
+	resume()
+
+	now, returned := protectedAfter(t, b, p.Generation), false
+	for _, e := range b.since(t) {
+		returned = returned || e.Kind == core.GiveBack
+	}
+	if now.Primary != p.Primary || !returned {
+		t.Errorf("got g1 on %s and returned = %t, want it given back to %s", now.Primary, returned, p.Primary)
+	}
+	r.check(t)
+}
+
+// TestConfirmedFailoverIsNotUndone resets the new primary between its confirmation and its report that the guest runs.
+// A stopped standby holds that window open. The former host still has its isolated copy, which must not continue.
+func TestConfirmedFailoverIsNotUndone(t *testing.T) {
+	b := rack(t)
+	r := b.startRecorder(t)
+	r.more(t, 30)
+	r.Stop()
+	p := protectedNow(t, b)
+	onHost(t, b, p.Backup, "kill -STOP $(cat /run/libvirt/qemu/g1.pid)")
+	t.Log(b.Tell(t.Context(), p.Primary, "failover", "g1", "--now", "--yes", "--timeout", "3s"))
+	awaitGuest(t, b, "the confirmation", func(now apiv1.ProtectionStatus) bool {
+		return now.Former == p.Primary && !now.Provisional && !now.HasUnflushedDisks()
+	})
+	losePowerInTurn(t, b, p.Backup)
+	must(t, b.Host(p.Backup).Start())
+	must(t, b.Host(p.Backup).Ready(t.Context()))
+
+	if now := protectedAfter(t, b, p.Generation); now.Primary != p.Backup {
+		t.Errorf("got g1 on %s, want it on %s, which has its newest disks", now.Primary, p.Backup)
+	}
+	must(t, b.WaitPing(t.Context(), guestAddr))
+	r.check(t)
+}
