@@ -136,6 +136,7 @@ func (h *Host) StartPrepared(ctx context.Context, name string, prepare func(Info
 	if err := h.CheckNameFree(ctx, info.Domain); err != nil {
 		return err
 	}
+	h.RepairTuning(ctx, name)
 	if err := h.StartDomain(ctx, name, libvirt.DOMAIN_START_PAUSED, nil); err != nil {
 		return err
 	}
