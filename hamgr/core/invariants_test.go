@@ -20,6 +20,7 @@ func TestEachRuleRejectsAnIllegalState(t *testing.T) {
 		`"move":{"limited":true}`, `"moving":true,"needs_reboot":"x"`, `"seed":{"host":"h2"}`,
 		`"seed":{"host":"h3","ready":true,"problem":"x"}`, `"keeper":"h3"`, `"spare":{"node":"h3"}`,
 		solo + `"spare":{"complete":true}`, solo + `"spare":{"not_booted":"x"}`, `"diverged":["h2"]`, `"chosen":"h3"`,
+		solo + `"bypass":{"closing":7}`, `"unbuffered":["bfd"],"bypass":{"closing":7}`,
 		`"wanted_mode":"buffer"`, `"wanted_mode":"restart"`, `"power":{"done":true,"abandoned":"x"}`,
 		off + `"output_fenced":false,"power":{"time":"2020-01-01T00:00:00Z"}`, `"domain":"g2"`, `"on_loss":"restart"`,
 	}

@@ -188,7 +188,7 @@ func (w *walk) command() Command {
 func (w *walk) addPayload(c *Command, p Protection) {
 	order := Order{
 		Domain: c.Domain, UUID: "u" + c.Domain, Mode: c.Mode, Disks: !w.oneIn(4), Probe: Probe{Restarts: 2},
-		OnLoss: oneOf(w, "", OnLossStop, OnLossRestart),
+		OnLoss: oneOf(w, "", OnLossStop, OnLossRestart), Unbuffered: oneOf(w, nil, nil, nil, []string{"bfd"}),
 	}
 	switch c.Kind {
 	case Protect, Resized:
@@ -201,7 +201,9 @@ func (w *walk) addPayload(c *Command, p Protection) {
 			Protections: []Protection{{Order: order, Owner: Owner{Primary: w.host()}}},
 		}
 	case Change:
-		c.Options = &Options{OnLoss: order.OnLoss}
+		c.Options = &Options{OnLoss: order.OnLoss, Unbuffered: oneOf(w, nil, &order.Unbuffered)}
+	case BypassClosed:
+		c.Closes = oneOf(w, 1, p.Bypass.Closing)
 	case SetMode:
 		c.Mode = oneOf(w, c.Mode, p.WantedMode, p.WantedMode)
 	case FailOver:
