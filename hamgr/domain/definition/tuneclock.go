@@ -1,6 +1,7 @@
 package definition
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -27,27 +28,31 @@ func planClock(ctx context.Context, text string, ask HostTSCs, result *apiv1.Tun
 	if err != nil {
 		return "", err
 	}
-	unchanged := func(why string) (string, error) {
+	explain := func(why string) {
 		if !guestxml.OffersSteadyClock(d) {
-			result.SlowTimers = why
+			result.SlowTimers = cmp.Or(result.SlowTimers, why)
 		}
+	}
+	unchanged := func(why string) (string, error) {
+		explain(why)
 		return text, nil
 	}
-	if why := guestxml.TSCObstacle(d); why != "" {
-		return unchanged(why)
+	current, obstacle := t.TunedTSC(), guestxml.TSCObstacle(d)
+	explain(obstacle)
+	if obstacle != "" && current == 0 { // An earlier tuning must still fit all hosts.
+		return text, nil
 	}
 	hosts, err := ask(ctx)
 	if err != nil {
 		return unchanged(err.Error())
 	}
 
-	current := t.TunedTSC()
 	hz, why := sharedFrequency(hosts, current)
 	switch {
 	case hz == 0 && current > 0:
 		result.Changes = append(result.Changes, t.DropTSC(why))
 		return t.String(), nil
-	case hz == 0, hz == current && guestxml.HasInvariantTSC(d):
+	case hz == 0, hz == current && (guestxml.HasInvariantTSC(d) || obstacle != ""):
 		return unchanged(why)
 	}
 

@@ -111,3 +111,18 @@ func TestUnfitTuningIsRepaired(t *testing.T) {
 		})
 	}
 }
+
+func TestClockIsRepairedAfterTheGuestHasGrown(t *testing.T) {
+	for before, want := range map[uint64]uint64{0: 0, 3e9: 2e9} {
+		tree := treeOf(t, strings.Replace(onKVM, "<cpu", "<vcpu>8</vcpu><cpu", 1))
+		if before > 0 {
+			tree.UseTSC(before)
+		}
+		var got apiv1.Tuning
+		text, err := planClock(t.Context(), tree.String(), oneHost, &got, func(string) error { return nil })
+		must(t, err)
+		if hz := treeOf(t, text).TunedTSC(); hz != want || !strings.Contains(got.SlowTimers, "sockets") {
+			t.Errorf("got %d Hz and the reason %q, want %d Hz and too many sockets", hz, got.SlowTimers, want)
+		}
+	}
+}
