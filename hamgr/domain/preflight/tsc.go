@@ -1,6 +1,8 @@
 package preflight
 
 import (
+	"slices"
+
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
@@ -28,7 +30,7 @@ func checkTSC(c *libvirt.Connect, d *libvirtxml.Domain, willBoot bool) (finding.
 func compareTSC(d *libvirtxml.Domain, host apiv1.TSC, tuned bool) finding.List {
 	var f finding.Finding
 	switch hz := guestxml.TSCFrequency(d); {
-	case host.Hz == 0 && guestxml.HasInvariantTSC(d):
+	case host.Hz == 0 && d.CPU != nil && slices.ContainsFunc(d.CPU.Features, requiresInvariantTSC):
 		f = finding.Block(finding.CPUModel, "the guest uses an invariant TSC, and this host has none")
 	case host.Hz > 0 && hz > 0 && !host.Offers(hz):
 		f = finding.Block(finding.CPUModel, "it has %v, and cannot scale that to the guest's %.3f MHz",
@@ -40,4 +42,9 @@ func compareTSC(d *libvirtxml.Domain, host apiv1.TSC, tuned bool) finding.List {
 		return finding.List{f.Advise("run hamgr tune GUEST --yes, then shut the guest down and start it")}
 	}
 	return finding.List{f.Advise("remove invtsc and the tsc timer from the guest's definition")}
+}
+
+// requiresInvariantTSC is false for the policies force and optional, with which a guest starts on any host.
+func requiresInvariantTSC(f libvirtxml.DomainCPUFeature) bool {
+	return f.Name == "invtsc" && (f.Policy == "require" || f.Policy == "")
 }
