@@ -21,3 +21,10 @@ func osID(d *libvirtxml.Domain) string {
 func IsWindows(d *libvirtxml.Domain) bool {
 	return strings.Contains(osID(d), "microsoft.com") || d.Features != nil && d.Features.HyperV != nil
 }
+
+var otherSystems = regexp.MustCompile(`bsd|solaris|macosx|netware|freedos|haiku`)
+
+// mayBeLinux is true unless the definition shows that the guest runs another system.
+func mayBeLinux(d *libvirtxml.Domain) bool {
+	return !IsWindows(d) && !otherSystems.MatchString(osID(d))
+}

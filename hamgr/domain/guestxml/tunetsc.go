@@ -28,7 +28,7 @@ func HasInvariantTSC(d *libvirtxml.Domain) bool { return hasFeature(d, "invtsc")
 
 // OffersSteadyClock reports whether a current Linux in the guest chooses a clock that runs during checkpoints.
 func OffersSteadyClock(d *libvirtxml.Domain) bool {
-	return d.Type == "kvm" && !IsWindows(d) && HasInvariantTSC(d) && sockets(d) <= maxTrustedSockets
+	return d.Type == "kvm" && mayBeLinux(d) && HasInvariantTSC(d) && sockets(d) <= maxTrustedSockets
 }
 
 func hasFeature(d *libvirtxml.Domain, name string) bool {
@@ -61,6 +61,8 @@ func TSCObstacle(d *libvirtxml.Domain) string {
 		return "the guest is emulated"
 	case IsWindows(d):
 		return "Windows uses the hypervisor's clock"
+	case !mayBeLinux(d):
+		return "only Linux is known to keep time with an invariant TSC"
 	case !t.CPUFollowsHost() && t.FindElement("cpu/model") == nil:
 		return "the definition has no CPU model"
 	case slices.ContainsFunc(tscFeatures, disabled), t.FindElement(tscTimer) != nil && t.TunedTSC() == 0:

@@ -23,6 +23,7 @@ func TestTSCObstacles(t *testing.T) {
 		{"", "", "", true},
 		{"kvm", "qemu", "emulated", false},
 		{"<vcpu>", "<features><hyperv/></features><vcpu>", "Windows", false},
+		{"<metadata>", `<metadata><os id="http://freebsd.org/freebsd/14.0"/>`, "only Linux", false},
 		{"host-model", "custom", "no CPU model", true},
 		{`host-model">`, `custom"><model>EPYC</model>`, "", true},
 		{"require", "disable", "own settings", false},
