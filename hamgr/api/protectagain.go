@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -36,6 +37,9 @@ func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Pr
 	}
 	if q.AntiAffinity == p.AntiAffinity {
 		q.AntiAffinity = ""
+	}
+	if p.MayBypass() && slices.Equal(q.Unbuffered, p.Unbuffered) {
+		q.Unbuffered = nil
 	}
 	change := q.Change(apiv1.SelectOptions(q.Sets))
 	if !p.Alone.IsZero() {

@@ -40,6 +40,7 @@ func TestProtectAgainChangesOnlyWhatDiffers(t *testing.T) {
 	}{
 		"mode":    {core.Order{Mode: core.Checkpoint}, apiv1.ProtectRequest{Mode: core.Checkpoint}},
 		"on-loss": {core.Order{Mode: core.Buffer, OnLoss: core.OnLossRestart}, apiv1.ProtectRequest{OnLoss: core.OnLossRestart}},
+		"traffic": {core.Order{Mode: core.Buffer, Unbuffered: []string{"bfd"}}, apiv1.ProtectRequest{Unbuffered: []string{"bfd"}}},
 		"group":   {core.Order{Mode: core.Buffer, AntiAffinity: "web"}, apiv1.ProtectRequest{AntiAffinity: "web"}},
 	} {
 		t.Run(name, func(t *testing.T) {
