@@ -64,7 +64,7 @@ func TestRepairOfATuningIsStored(t *testing.T) {
 	check.Must(t, h.Define(t.Context(), tree.String()))
 	defer func() { check.Must(t, h.WithDomain(t.Context(), "tuned", "undefine", (*libvirt.Domain).Undefine)) }()
 
-	h.RepairTuning(t.Context(), "tuned")
+	_ = h.StartPrepared(t.Context(), "tuned", nil) // The test driver cannot start a paused guest.
 	if got, err := h.PersistentDefinition(t.Context(), "tuned"); err != nil || strings.Contains(got, "tsc") {
 		t.Errorf("got %s (%v), want no TSC", got, err)
 	}
