@@ -1,11 +1,14 @@
 package cluster
 
 import (
+	"errors"
 	"math"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -66,4 +69,37 @@ func TestLeaderLogsWhyAGuestDoesNotFailOver(t *testing.T) {
 	farAhead := core.State{Nodes: h1.State().Nodes, ManagersIndex: math.MaxUint64}
 	leads.changeVote(farAhead, core.Command{Kind: core.ManagerAdded, Node: &core.Node{Name: "h2"}})
 	logs(core.WaitNotCommitted)
+}
+
+// fadingSight stops hearing h2 without suspecting it, so that the leader proposes no failover of its own.
+type fadingSight struct {
+	*sight
+	silent atomic.Bool
+}
+
+func (s *fadingSight) SinceHeartbeat(peer string) time.Duration {
+	if peer == "h2" && s.silent.Load() {
+		return time.Hour
+	}
+	return 0
+}
+
+// hamgr start asks for this failover when a guest waits for its dependencies.
+func TestOperatorFailsAnUnbufferedGuestOverAfterTheLease(t *testing.T) {
+	l := newLab(t, noTimeouts)
+	h1 := l.ledByH1("h1", "h2", "h3")
+	l.protect("g1", "h2", "h3")
+	l.must(core.Command{Kind: core.Synced, Domain: "g1", Generation: 1})
+	l.must(core.Command{Kind: core.Change, Domain: "g1", Generation: 1, Options: &core.Options{Unbuffered: &[]string{"bfd"}}})
+	s := &fadingSight{sight: newSight("h1", "h2", "h3")}
+	l.lead(s)
+	l.until("the leader grants", func() bool { return h1.Voter().Leads })
+
+	failover := core.Command{Kind: core.FailOver, Domain: "g1", Generation: 1}
+	if err := l.propose(failover); !errors.Is(err, core.ErrUnfenced) {
+		t.Fatalf("got %v while the primary has a lease, want a refusal", err)
+	}
+	s.silent.Store(true)
+	l.until("the lease expires", func() bool { return h1.manager.View(s, time.Now()).LeaseExpired("h2") })
+	l.must(failover)
 }

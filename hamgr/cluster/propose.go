@@ -86,12 +86,19 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 	if cmd.Time.IsZero() {
 		cmd.Time = time.Now().UTC()
 	}
+	settle := c.manager.WithholdLease(cmd)
 	state := c.machine.state.Load()
+	p := state.Protections[cmd.Domain]
+	bypasses := p.MayBypass() || p.Bypass.Closing != 0
+	if sight := c.sight.Load(); sight != nil && cmd.Kind == core.FailOver && bypasses && !cmd.CannotEmit {
+		// An operator cannot know that the lease has expired. It is withheld by now, so the answer stays true.
+		cmd.CannotEmit = c.manager.View(*sight, time.Now()).LeaseExpired(p.Primary)
+	}
 	data, err := json.Marshal(state.WithHistory(state.WithTrigger(cmd)))
 	if err != nil {
+		settle(true)
 		return fmt.Errorf("cluster: %s: %w", cmd.Kind, err)
 	}
-	settle := c.manager.WithholdLease(cmd)
 	err = c.await(ctx, func() error {
 		err := c.apply(data)
 		settle(err == nil || core.Refused(err) || errors.Is(err, ErrNotLeader))
