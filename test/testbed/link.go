@@ -25,12 +25,17 @@ tc filter add dev eth0 parent 1: protocol ip u32 match ip protocol 17 0xff flowi
 }
 
 // noDetour is a routing rule that precedes hamgr's, and keeps a host's cluster traffic on the management network.
-const noDetour = " priority 1 to 10.77.0.0/24 table main"
+// hamgr would move its own rules ahead of any other priority.
+const noDetour = " priority 0 to 10.77.0.0/24 table main"
+
+// dropEarlierRules deletes the rules that hamgr may still have at that priority after a Reconnect. It adds them again,
+// behind noDetour.
+const dropEarlierRules = "while ip rule del priority 0 table 740007400 2>/dev/null; do :; done"
 
 // CutOff isolates a host from the cluster, but not from the guests' clients. Pulling its management cable is not enough,
 // because hamgr would continue on the guests' network. The host's second heartbeats still arrive.
 func (b *Bed) CutOff(ctx context.Context, host string) error {
-	if text, err := b.Run(ctx, host, "ip rule add"+noDetour); err != nil {
+	if text, err := b.Run(ctx, host, "ip rule add"+noDetour+" && "+dropEarlierRules); err != nil {
 		return fmt.Errorf("cut off %s: %w: %s", host, err, text)
 	}
 	return b.Host(host).Cut("mgmt")
