@@ -120,8 +120,8 @@ func (p *peer) checkDue(failures int, age time.Duration) bool {
 	return undecided || age >= trialInterval || !p.Idle && age >= checkInterval
 }
 
-// record takes in the attempt that has ended. second is when the last successful one on the second network began.
-func (c *tcpCheck) record(second, now time.Time) {
+// record takes in the attempt that has ended. second is the last successful one on the second network.
+func (c *tcpCheck) record(second period, now time.Time) {
 	if c.passed {
 		c.failures, c.defect = 0, ""
 		return
@@ -130,7 +130,7 @@ func (c *tcpCheck) record(second, now time.Time) {
 		c.since = now
 	}
 	// The peer must have accepted a connection on the second network between two of the failures.
-	if c.failures < checkAttempts || second.Before(c.since) || second.After(c.began) {
+	if c.failures < checkAttempts || second.began.Before(c.since) || second.ended.After(c.began) {
 		return
 	}
 	c.defect = NoTCP

@@ -211,6 +211,23 @@ func TestClosedPortIsNoDefect(t *testing.T) {
 	}
 }
 
+// TestEndOfAFirewallReloadIsNoDefect lets the second network's repeated SYN pass just after the reload, while the last
+// attempt on the first network still waits for the reply to a SYN that was dropped.
+func TestEndOfAFirewallReloadIsNoDefect(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.until("the detour is ready", direct)
+	o := p.other()
+	o.trial.abort()
+	o.tcp.abort()
+	o.tcp = tcpCheck{failures: checkAttempts, since: p.now, trial: trial{began: p.now.Add(900 * time.Millisecond)}}
+	p.a.Enter()
+	o.trial.start(p.a.cfg, secondPath, o.First, p.now)
+	check.Until(t, "the trial passes", func() bool { return o.trial.poll(p.now.Add(time.Second), trialTimeout) })
+	if o.tcp.record(o.trial.verified, o.tcp.began.Add(tcpTimeout)); o.tcp.defect != "" {
+		t.Errorf("got the defect %q, although both networks were blocked equally", o.tcp.defect)
+	}
+}
+
 func TestTrialOutlastsThePeersPatience(t *testing.T) {
 	p := newPair(t, ipv4)
 	cfg := p.b.cfg
@@ -280,7 +297,7 @@ func TestVerdictOfTrials(t *testing.T) {
 		var got tcpCheck
 		for i := range c.attempts {
 			got.trial = trial{passed: c.passed, sent: c.sent, began: at(i)}
-			got.record(at(c.second), at(i+1))
+			got.record(period{at(c.second), at(c.second)}, at(i+1))
 		}
 		if got.defect != c.want {
 			t.Errorf("%s: got %q, want %q", name, got.defect, c.want)

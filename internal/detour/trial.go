@@ -19,9 +19,9 @@ var trialData = [16000]byte{0x16, 3, 1, 0x40, 0}
 // trial repeatedly opens a TCP connection through one network, and sends a full-size segment. Probes also cross a
 // firewall that passes only UDP, and a switch that drops large frames, but replication does not.
 type trial struct {
-	passed    bool      // the result of the last complete attempt
-	smallOnly bool      // that attempt has connected, but lost its segment
-	verified  time.Time // when the last successful attempt began
+	passed    bool   // the result of the last complete attempt
+	smallOnly bool   // that attempt has connected, but lost its segment
+	verified  period // of the last successful attempt
 
 	running  bool
 	socket   int
@@ -30,6 +30,9 @@ type trial struct {
 	sent     int       // the payload of that segment; zero until the connection is established
 	datagram int       // the payload of a UDP packet as large as the last segment
 }
+
+// period is the time from the start of an attempt to its end.
+type period struct{ began, ended time.Time }
 
 // extraHeader returns by how much a connection's TCP header is longer than a UDP header.
 func extraHeader(info *unix.TCPInfo) int {
@@ -76,7 +79,7 @@ func (t *trial) poll(now time.Time, timeout time.Duration) (ended bool) {
 		_ = unix.Send(t.socket, trialData[:t.sent], unix.MSG_NOSIGNAL) // A failure counts as packet loss.
 		return false
 	case info.Bytes_acked > uint64(t.sent): // The SYN counts, and suffices if the peer has stopped waiting.
-		t.passed, t.smallOnly, t.verified = true, false, t.began
+		t.passed, t.smallOnly, t.verified = true, false, period{t.began, now}
 	case now.Sub(t.advanced) >= timeout:
 		t.passed, t.smallOnly = false, t.sent > 0
 	default:
