@@ -44,6 +44,9 @@ type Server struct {
 	Alarms     Alarms
 	Network    Network
 
+	// PendingReturn supplies Status.PendingReturn. It may be nil.
+	PendingReturn func() string
+
 	NetworkImpact func(context.Context) apiv1.NetworkImpact // predicts a failure of the management network; may be nil
 	PeerNetworks  func() map[string]PeerNetworks            // by node, for /metrics; may be nil
 

@@ -44,6 +44,9 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []apiv1.ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
 		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(),
 	}
+	if s.PendingReturn != nil {
+		out.PendingReturn = s.PendingReturn()
+	}
 	if s.seesAll() { // Only a manager knows which hosts are alive, and so which failures would be too much.
 		out.Limits, out.Shortages = core.Limits(st, s.View()), core.Shortages(st, s.View())
 	}

@@ -26,6 +26,7 @@ const SyncStep = 25
 func (s Status) Evaluate(state core.State, now time.Time) []Problem {
 	f := problem.Facts{
 		Now: now, Managers: s.Warning, Limits: s.Limits, Shortages: s.Shortages, Network: s.Network,
+		PendingReturn: s.PendingReturn,
 		AlarmProblems: s.AlarmProblems, Down: map[string]string{}, Guests: map[string]problem.GuestFacts{},
 	}
 	if err := s.Known(); err != nil {

@@ -66,7 +66,10 @@ type Status struct {
 	Protections []ProtectionStatus `json:"protections"`
 	Unprotected []Unprotected      `json:"unprotected,omitempty"`
 	// OlderDisks lists the unprotected guests that use outdated disks.
-	OlderDisks  []OlderDisks `json:"older_disks,omitempty"`
+	OlderDisks []OlderDisks `json:"older_disks,omitempty"`
+	// PendingReturn says which nodes still use the second network, although the first works again.
+	PendingReturn string `json:"pending_return,omitempty"`
+
 	ScaleGroups []string     `json:"scale_groups,omitempty"` // the names of the scale groups
 	Warning     string       `json:"warning,omitempty"`      // as in Managers
 	Network     []core.Unfit `json:"network,omitempty"`      // network faults between nodes, with remedies

@@ -80,7 +80,7 @@ func (s survey) managementDefect() (condition, advice string, down bool) {
 		{detour.Misrouted, "is bypassed", "check ip route and ip rule on the hosts; " +
 			"if both networks share a VLAN, set net.ipv4.conf.all.arp_ignore=1"},
 		{detour.Lossy, "loses packets", "check it for congestion, and for faulty cables and ports"},
-		{detour.NoTCP, "blocks TCP connections", s.firewallAdvice("TCP")},
+		{detour.NoTCP, "blocks TCP connections", "unless it is congested, " + s.firewallAdvice("TCP")},
 		{detour.NoLarge, "drops full-size packets", "set the same MTU on all hosts and switches of this network"},
 		{detour.NoHeartbeats, "drops heartbeats", "check the links of its bonds, and " + s.firewallAdvice("UDP")},
 	} {

@@ -229,11 +229,14 @@ func TestStatusShowsEveryUseOfTheSecondNetwork(t *testing.T) {
 	}{
 		{healthy, 0, "", confirmDelay}, {healthy, 0, "", watchInterval},
 		{down, 1, "is down", confirmDelay}, {down, 2, "is down", confirmDelay},
-		{returning, 2, "is down", confirmDelay}, {returning, 1, "recently failed", confirmDelay},
-		{withDetours(detour.Status{Active: true, Obstacle: detour.ErrNoAnswer}, "h1-h2"), 0, "", confirmDelay},
-		{returning, 1, "recently failed", confirmDelay},
+		{returning, 0, "recently failed", confirmDelay}, {returning, 0, "recently failed", confirmDelay},
+		{withDetours(detour.Status{Active: true, Obstacle: detour.ErrNoAnswer}, "h1-h2"), 0, "", watchInterval},
+		{returning, 0, "recently failed", confirmDelay},
 	} {
 		pause := n.publish(c.s, &last)
+		if pending := n.PendingReturn(); (pending != "") != (c.first == "recently failed") {
+			t.Errorf("survey %d: got the pending return %q", i, pending)
+		}
 		got, known := n.Faults()
 		if pause != c.pause || known != (i > 0) || len(got) != c.faults || c.faults > 0 && !strings.Contains(got[0].Why, c.first) {
 			t.Errorf("survey %d: got %v and a pause of %v, want %d faults, %q and %v", i, got, pause, c.faults, c.first, c.pause)

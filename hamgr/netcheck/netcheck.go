@@ -48,8 +48,9 @@ type Network struct {
 	Detour   *detour.Detour // nil if this node cannot use the second network instead of the first
 	NoDetour string         // the reason for that
 
-	impact atomic.Pointer[recentImpact] // the last result of Impact
-	faults atomic.Pointer[[]core.Unfit] // Watch's confirmed result; nil unless this node is the leader
+	impact        atomic.Pointer[recentImpact] // the last result of Impact
+	faults        atomic.Pointer[[]core.Unfit] // Watch's confirmed result; nil unless this node is the leader
+	pendingReturn atomic.Value                 // a string; see PendingReturn
 }
 
 // Check returns the results of hamgr check for the network between this node and the others.

@@ -28,6 +28,7 @@ func (n *Network) Watch(ctx context.Context, isLeader func() bool, heartbeatChan
 		}
 		if !isLeader() {
 			n.faults.Store(nil)
+			n.pendingReturn.Store("")
 			last, pause = surveyResult{}, confirmDelay
 			continue
 		}
@@ -38,19 +39,17 @@ func (n *Network) Watch(ctx context.Context, isLeader func() bool, heartbeatChan
 // surveyResult is what Watch remembers of a survey.
 type surveyResult struct {
 	faults []core.Unfit // nil if there was no survey
-	detour bool         // the second network was in use
+	detour bool         // the second network replaced a faulty first one
 }
 
 // publish stores the faults of a survey if the last one agrees, and returns the time until the next. The start and the
 // end of a detour are facts that need no confirmation, and an unsteady network may never give the same result twice.
 func (n *Network) publish(s survey, last *surveyResult) (pause time.Duration) {
-	all, next := s.sorted(), surveyResult{[]core.Unfit{}, s.usesSecondNetwork()}
-	detour, _ := s.managementFault()
-	if f, ok := s.pendingReturn(); ok {
-		detour, all = f, append(all, f)
-	}
-	certain := []core.Unfit{}
-	for _, f := range all {
+	pending, _ := s.pendingReturn()
+	n.pendingReturn.Store(pending.detail)
+	detour, failed := s.managementFault()
+	next, certain := surveyResult{[]core.Unfit{}, failed}, []core.Unfit{}
+	for _, f := range s.sorted() {
 		found := core.Unfit{Node: f.node, Why: f.detail + "; " + f.advice}
 		next.faults = append(next.faults, found)
 		if f == detour || slices.Contains(last.faults, found) {
@@ -59,10 +58,10 @@ func (n *Network) publish(s survey, last *surveyResult) (pause time.Duration) {
 	}
 
 	confirmed := last.faults != nil && slices.Equal(next.faults, last.faults)
-	if confirmed || next.detour != last.detour {
+	if confirmed || last.faults != nil && next.detour != last.detour { // A first survey would clear other alarms.
 		n.faults.Store(&certain)
 	}
-	if *last = next; confirmed && !next.detour {
+	if *last = next; confirmed && !s.usesSecondNetwork() {
 		return watchInterval
 	}
 	return confirmDelay
@@ -80,6 +79,13 @@ func (n *Network) awaitChange(ctx context.Context, pause time.Duration, heartbea
 		}
 	}
 	return nil
+}
+
+// PendingReturn describes the nodes that still use the second network although the first works again, or returns "".
+// That is not a fault. Only the leader knows of it.
+func (n *Network) PendingReturn() string {
+	text, _ := n.pendingReturn.Load().(string)
+	return text
 }
 
 // Faults returns the latest result that publish has accepted. known is false until there is one, and on

@@ -145,7 +145,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	}
 	a = api.UnsealingHost(a, who)
 	n.agent.Store(&a)
-	srv := &api.Server{Node: cfg.Node, Name: cfg.Cluster, Endpoint: endpoint, Epoch: cfg.Epoch, DiskDir: cfg.DiskDir, Cluster: n.cluster, Host: a, Liveness: n.liveness, View: n.view, Candidates: n.candidates, Alarms: n.alarms, Network: network{n.Network, n.State}, HostEvents: cfg.HostEvents,
+	srv := &api.Server{Node: cfg.Node, Name: cfg.Cluster, Endpoint: endpoint, Epoch: cfg.Epoch, DiskDir: cfg.DiskDir, Cluster: n.cluster, Host: a, Liveness: n.liveness, PendingReturn: n.Network.PendingReturn, View: n.view, Candidates: n.candidates, Alarms: n.alarms, Network: network{n.Network, n.State}, HostEvents: cfg.HostEvents,
 		Standing: n.cluster.Standing, CAKey: n.caKeyStatus, Log: log, Settings: n.settings(),
 		NetworkImpact: n.Network.Impact, PeerNetworks: n.peerNetworks,
 		AddOns: []addon.AddOn{scale.AddOn{}, function.AddOn{}}}

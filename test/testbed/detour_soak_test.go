@@ -167,7 +167,7 @@ func TestManagementFailsAfterRoutingRules(t *testing.T) {
 		must(t, b.Host("h1").Cut("mgmt"))
 		awaitNetworkProblem(t, b, "h1 is cut off from the management network")
 		must(t, b.Host("h1").Heal("mgmt"))
-		awaitNetworkProblem(t, b, "has recently failed")
+		awaitOn(t, b, "h2", "hamgr status | grep 'has recently failed'")
 	})
 	verdict(t, c)
 }

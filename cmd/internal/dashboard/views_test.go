@@ -76,6 +76,8 @@ var kindCases = map[string]kindCase{
 		cause: func(s *fixture, _ *core.Protection) {
 			s.faults = []core.Unfit{{Node: "h4", Why: "large packets are lost"}}
 		}},
+	"detour": {text: "hamgr uses the second network", advisory: true, noAlarm: "the fault has ended",
+		cause: func(s *fixture, _ *core.Protection) { s.pendingReturn = "hamgr uses the second network" }},
 	"receiver": {text: "cannot deliver alarms to pager", noAlarm: "it could not be delivered",
 		cause: func(s *fixture, _ *core.Protection) {
 			s.receivers = []apiv1.AlarmReceiver{{Name: "pager", Problem: "refused"}}
@@ -332,6 +334,8 @@ type fixture struct {
 	stats     apiv1.Stats // of web1
 	faults    []core.Unfit
 	receivers []apiv1.AlarmReceiver
+
+	pendingReturn string
 }
 
 func newFixture(cause func(*fixture, *core.Protection)) *fixture {
@@ -390,8 +394,9 @@ func (s *fixture) api() http.Handler {
 	view.Unfit = func(core.Protection, string) (string, bool) { return "", true }
 	server := api.Server{
 		Node: "h1", Cluster: s, Host: host, Network: s, Alarms: fixtureAlarms{receivers: s.receivers},
-		View:       func() core.View { return view },
-		Candidates: managers.NewCandidates(willingHosts{}),
+		PendingReturn: func() string { return s.pendingReturn },
+		View:          func() core.View { return view },
+		Candidates:    managers.NewCandidates(willingHosts{}),
 		Liveness: func() map[string]api.NodeLiveness {
 			live := map[string]api.NodeLiveness{}
 			for name := range s.dead {

@@ -26,6 +26,7 @@ type Facts struct {
 	Limits        []core.Limit
 	Shortages     []core.Shortage
 	Network       []core.Unfit
+	PendingReturn string   // which nodes still use the second network
 	AlarmProblems []string // why alarms might not be delivered
 }
 
@@ -222,6 +223,9 @@ func ofRedundancy(s core.State, f Facts) []Problem {
 	}
 	for _, fault := range f.Network {
 		list = append(list, Network.with(details{host: fault.Node, headline: "network", cause: fault.Why}))
+	}
+	if f.PendingReturn != "" {
+		list = append(list, Detour.with(details{headline: "network", cause: f.PendingReturn}))
 	}
 	for _, why := range f.AlarmProblems {
 		list = append(list, Receiver.with(details{cause: why}))

@@ -23,6 +23,7 @@ const (
 	LastVote     Kind = "last-vote"     // one more failure would break the quorum
 	NoCapacity   Kind = "no-capacity"   // the cluster lacks N+1 capacity
 	Network      Kind = "network"       // nodes cannot reach each other properly
+	Detour       Kind = "detour"        // nodes use the second network until the first has proved stable
 	Receiver     Kind = "receiver"      // alarms might not be delivered
 	MemberDown   Kind = "member-down"   // an active member of a scale group is off
 	Storage      Kind = "storage"       // storage for guests' disks is full, stalled or failed
@@ -90,6 +91,7 @@ var kinds = map[Kind]traits{
 	LastVote:     {severity: minor},
 	NoCapacity:   {severity: minor, advice: "add capacity or another host"},
 	Network:      {severity: major},
+	Detour:       {severity: warning, advisory: true, advice: "wait; they return within 10 minutes"},
 	Receiver:     {severity: major},
 	MemberDown:   {severity: major, advice: "run hamgr scale status GUEST for details"},
 	Storage:      {severity: major, advice: "check the kernel log of HOST, and repair or replace the disk"},

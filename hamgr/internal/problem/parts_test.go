@@ -153,3 +153,9 @@ func TestAdviceForStorage(t *testing.T) {
 		}
 	}
 }
+
+func TestPendingReturnFromTheSecondNetworkIsAdvisory(t *testing.T) {
+	if got := OfCluster(withParts(), Facts{PendingReturn: "h1 and h2"}); len(got) != 1 || !got[0].Advisory {
+		t.Errorf("got %v, want one advisory problem", got)
+	}
+}
