@@ -1227,6 +1227,23 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/tsc:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-tsc
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/TSC'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Returns the invariant time stamp counter that this host offers to guests
+      tags:
+        - internal
+      x-required-role: root
   /v1/alarms:
     get:
       description: 'Required role: viewer.'
@@ -3219,6 +3236,14 @@ components:
           anyOf:
             - type: integer
             - type: "null"
+        unbuffered:
+          anyOf:
+            - items:
+                type: string
+              type:
+                - array
+                - "null"
+            - type: "null"
       type: object
     Chaos:
       properties:
@@ -3733,9 +3758,13 @@ components:
       properties:
         active:
           type: boolean
+        defect:
+          type: string
         filtered:
           type: boolean
         first_down:
+          type: boolean
+        misrouted:
           type: boolean
         obstacle:
           type: string
@@ -3865,6 +3894,8 @@ components:
           $ref: '#/components/schemas/core.BackupHistory'
         booted:
           type: boolean
+        bypass:
+          $ref: '#/components/schemas/core.Bypass'
         chosen:
           type: string
         cold_start:
@@ -4042,6 +4073,12 @@ components:
         turned_down_at:
           format: date-time
           type: string
+        unbuffered:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         unflushed:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
@@ -4610,6 +4647,8 @@ components:
           type: string
         reported:
           type: boolean
+        restarting:
+          type: boolean
         run_id:
           type: string
         second_addr:
@@ -4807,6 +4846,12 @@ components:
           anyOf:
             - $ref: '#/components/schemas/ProbeRequest'
             - type: "null"
+        unbuffered:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
       type: object
     Protected:
       properties:
@@ -4841,6 +4886,8 @@ components:
           $ref: '#/components/schemas/core.BackupHistory'
         booted:
           type: boolean
+        bypass:
+          $ref: '#/components/schemas/core.Bypass'
         chosen:
           type: string
         cold_start:
@@ -5018,6 +5065,12 @@ components:
         turned_down_at:
           format: date-time
           type: string
+        unbuffered:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         unflushed:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
@@ -5065,6 +5118,8 @@ components:
           $ref: '#/components/schemas/core.BackupHistory'
         booted:
           type: boolean
+        bypass:
+          $ref: '#/components/schemas/core.Bypass'
         chosen:
           type: string
         cold_start:
@@ -5242,6 +5297,12 @@ components:
         turned_down_at:
           format: date-time
           type: string
+        unbuffered:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         unflushed:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
@@ -5314,6 +5375,12 @@ components:
             - "null"
         node:
           type: string
+        warnings:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
       type: object
     RestoreRequest:
       properties:
@@ -5716,6 +5783,8 @@ components:
           type: string
         input_replayed:
           type: integer
+        invariant_tsc:
+          type: boolean
         leased:
           type: boolean
         lost_percent:
@@ -5758,6 +5827,10 @@ components:
           type: integer
         sync_throttle_percent:
           type: integer
+        timer_advice:
+          type: string
+        timer_loss_percent:
+          type: number
         unreachable:
           type: string
         zero_pages:
@@ -5814,6 +5887,8 @@ components:
           type:
             - object
             - "null"
+        pending_return:
+          type: string
         problems:
           items:
             $ref: '#/components/schemas/problem.Problem'
@@ -5861,6 +5936,13 @@ components:
           type: number
         total_ms:
           type: number
+      type: object
+    TSC:
+      properties:
+        hz:
+          type: integer
+        scaling:
+          type: boolean
       type: object
     TuneRequest:
       properties:
@@ -5916,6 +5998,8 @@ components:
         saves_percent:
           type: integer
         shared_cpu:
+          type: string
+        slow_timers:
           type: string
       type: object
     Unprotected:
@@ -6052,6 +6136,13 @@ components:
         path:
           type: string
       type: object
+    core.Bypass:
+      properties:
+        closing:
+          type: integer
+        revoked:
+          type: boolean
+      type: object
     core.Command:
       properties:
         alarms:
@@ -6070,6 +6161,8 @@ components:
           type: string
         certificate:
           type: string
+        closes:
+          type: integer
         consent:
           anyOf:
             - $ref: '#/components/schemas/core.Consent'
@@ -6108,7 +6201,7 @@ components:
         keeps_reboot:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-revoked, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -6123,6 +6216,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Node'
             - type: "null"
+        once:
+          type: boolean
         options:
           anyOf:
             - $ref: '#/components/schemas/core.Options'
@@ -6224,7 +6319,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-revoked, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -6433,6 +6528,8 @@ components:
           type: string
         reported:
           type: boolean
+        restarting:
+          type: boolean
         run_id:
           type: string
         second_addr:
@@ -6499,6 +6596,14 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Probe'
             - type: "null"
+        unbuffered:
+          anyOf:
+            - items:
+                type: string
+              type:
+                - array
+                - "null"
+            - type: "null"
       type: object
     core.Origin:
       properties:
@@ -6540,6 +6645,12 @@ components:
           type: string
         hung:
           type: boolean
+        interrupted:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         kind:
           description: 'Known values: network, state, storage.'
           type: string
@@ -6559,6 +6670,12 @@ components:
             - "null"
         shared:
           type: boolean
+        suspects:
+          items:
+            $ref: '#/components/schemas/core.Suspect'
+          type:
+            - array
+            - "null"
       type: object
     core.PartRecord:
       properties:
@@ -6602,6 +6719,12 @@ components:
           type: string
         hung:
           type: boolean
+        interrupted:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         kind:
           description: 'Known values: network, state, storage.'
           type: string
@@ -6629,6 +6752,12 @@ components:
         since:
           format: date-time
           type: string
+        suspects:
+          items:
+            $ref: '#/components/schemas/core.Suspect'
+          type:
+            - array
+            - "null"
       type: object
     core.PendingMove:
       properties:
@@ -6740,6 +6869,8 @@ components:
           $ref: '#/components/schemas/core.BackupHistory'
         booted:
           type: boolean
+        bypass:
+          $ref: '#/components/schemas/core.Bypass'
         chosen:
           type: string
         cold_start:
@@ -6911,6 +7042,12 @@ components:
         turned_down_at:
           format: date-time
           type: string
+        unbuffered:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         unflushed:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
@@ -7142,6 +7279,13 @@ components:
         unclean:
           type: boolean
       type: object
+    core.Suspect:
+      properties:
+        evidence:
+          $ref: '#/components/schemas/core.Evidence'
+        excused:
+          type: boolean
+      type: object
     core.Trigger:
       properties:
         kind:
@@ -7189,7 +7333,7 @@ components:
     core.Wait:
       properties:
         code:
-          description: 'Known values: backup-dead, backup-drained, backup-starting, backup-unheard, backup-unreachable, both-hosts-down, common-fault, daemon, dependency, final-writes, heartbeat, host, leader-isolated, lease, no-backup, no-host, no-live-move, not-committed, not-declared-dead, only-copy, operator, reboot-delay, refused, released, replica-lost, rescue-off, retry, suspended.'
+          description: 'Known values: backup-dead, backup-drained, backup-starting, backup-unheard, backup-unreachable, both-hosts-down, common-fault, confirmation, daemon, dependency, final-writes, heartbeat, host, leader-isolated, lease, no-backup, no-host, no-live-move, not-committed, not-declared-dead, only-copy, operator, reboot-delay, refused, released, replica-lost, rescue-off, retry, suspended.'
           type: string
         for:
           type: string
@@ -7205,7 +7349,7 @@ components:
         advice:
           type: string
         code:
-          description: 'Known values: bridge-filters, bridge-mtu, bridge-spanning-tree, bridge-unreachable, check-failed, cpu-model, device, device-in-use, device-missing, disk, disk-dir, disk-space, file-differs, file-missing, firmware, guest-state, host-setting, huge-pages, image-format, interface, kvm-missing, mac-in-use, machine-type, memory, name-in-use, network-missing, no-esp, pinning, platform, qemu-missing, qemu-version, setup-differs, shared-storage, snapshots, tpm, trial-failed, unknown, uuid-in-use.'
+          description: 'Known values: bridge-filters, bridge-mtu, bridge-spanning-tree, bridge-unreachable, check-failed, cpu-model, device, device-in-use, device-missing, disk, disk-dir, disk-space, file-differs, file-missing, firmware, guest-state, host-setting, huge-pages, image-format, interface, kvm-missing, mac-in-use, machine-type, memory, name-in-use, network-missing, no-esp, pinning, platform, qemu-missing, qemu-version, setup-differs, shared-storage, snapshots, tpm, trial-failed, tuning, unknown, uuid-in-use.'
           type: string
         message:
           type: string
@@ -7232,7 +7376,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, needs-consent, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, detour, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, needs-consent, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, slow-timers, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string
