@@ -118,10 +118,11 @@ func (m *machine) Alone(o core.Protection) {
 	m.node.Notes.Alone(o)
 }
 
-// Ran errs on the side of true, which keeps the guest from going back to older disks.
+// Ran errs on the side of true, which keeps the guest from going back to older disks. A confirmation does that too,
+// so unreadable disks then count as missing, and the former host keeps its copy.
 func (m *machine) Ran(o core.Protection) bool {
 	dir, err := m.node.RestoredDisks(o)
-	return o.Disks && (dir != "" || err != nil)
+	return o.Disks && (dir != "" || err != nil && !m.Confirmed(o))
 }
 
 // Sealed errs on the side of false, which returns a guest that has not run here to its previous host.
