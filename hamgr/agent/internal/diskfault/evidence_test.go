@@ -227,8 +227,13 @@ func TestCounterTellsAPausedWriteFromADiscard(t *testing.T) {
 	}
 }
 
-func TestFullDiskIsRecognizedWithoutItsFlag(t *testing.T) {
-	if f := faultOf([]Drive{sda}, sataWrite("No space left on device")); !f.event.NoSpace {
-		t.Errorf("got %+v, want a full disk", f.event)
+// Only a paused guest can wait for free space. With the policy "report", it has already received the error.
+func TestGuestThatLosesAWriteToAFullDiskReboots(t *testing.T) {
+	event := virt.DiskError{Operation: "write", Reason: "No space left on device", Action: "report"}
+	for counted, want := range map[uint64]bool{0: false, 1: true} { // A discard is not counted.
+		if got, marked := (observation{event, counted}).replay(t, "virtio", core.ModeRestart); got != want || marked {
+			t.Errorf("with %d counted requests: got a failover: %t and failed storage: %t, want %t and false",
+				counted, got, marked, want)
+		}
 	}
 }

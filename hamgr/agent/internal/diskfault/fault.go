@@ -20,8 +20,8 @@ type fault struct {
 
 // faultOf finds the drive of an event.
 func faultOf(drives []Drive, e virt.DiskError) fault {
-	// QEMU sets NoSpace only if the error policy can pause the guest.
-	e.NoSpace = e.NoSpace || hasReason(e, syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG)
+	// QEMU sets NoSpace only if the error policy can pause the guest. Otherwise ENOSPC is an error like any other.
+	e.NoSpace = e.NoSpace || hasReason(e, syscall.EDQUOT, syscall.EFBIG)
 	i := slices.IndexFunc(drives, func(d Drive) bool { return d.alias == e.Alias || d.Node == e.Node })
 	// An old QEMU names only the node that a mirror job has inserted, under a generated name.
 	mirrored := e.Alias == "" && strings.HasPrefix(e.Node, "#")

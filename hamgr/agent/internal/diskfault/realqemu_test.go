@@ -29,13 +29,14 @@ const (
 	withoutCounter // SATA, and any policy but "report"
 	whereCounted   // virtio with the policy "report", and SCSI with any policy
 	exceptSATA
+	unlessPaused
 )
 
 func (w when) includes(bus, policy string) bool {
 	counter := bus != "sata" && policy == "report"
 	return map[when]bool{
 		always: true, withoutCounter: !counter, whereCounted: counter || bus == "scsi",
-		exceptSATA: bus != "sata",
+		exceptSATA: bus != "sata", unlessPaused: policy != "stop",
 	}[w]
 }
 
@@ -57,7 +58,7 @@ var consequences = []struct {
 	{"write", syscall.EBADE, always, always, never},
 	{"write", syscall.EACCES, always, always, never},
 	{"write", syscall.ENOMEM, always, never, never},
-	{"write", syscall.ENOSPC, always, never, never},
+	{"write", syscall.ENOSPC, always, unlessPaused, never},
 	{"write", syscall.EDQUOT, always, never, never},
 	{"read", syscall.EINVAL, never, never, never},
 	{"write", syscall.ENOTSUP, never, never, never},
