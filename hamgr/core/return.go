@@ -66,7 +66,18 @@ func (d *decider) canReturn(p Protection) bool {
 		return false
 	}
 	inDoubt := former.Leaving || d.view.processGone(p.Former) || d.state.storageBlocks(p, p.Former)
-	return !inDoubt || d.host(p.Primary).dead
+	return d.host(p.Primary).dead || !inDoubt && !d.state.leftAfterIOError(p)
+}
+
+// leftAfterIOError reports whether an I/O error has caused the guest's latest failover. No part shows that if the
+// storage works, but rejects the former host.
+func (s State) leftAfterIOError(p Protection) bool {
+	for _, e := range slices.Backward(s.History()) {
+		if e.Kind == FailOver && e.Domain == p.Domain {
+			return e.TriggeredBy().Kind == TriggerIOError
+		}
+	}
+	return false
 }
 
 // leftFaultyPart reports whether a part that the guest used on its former host is still at least this faulty.

@@ -203,3 +203,23 @@ func TestFailoverIsConfirmed(t *testing.T) {
 		}
 	}
 }
+
+// Storage that rejects a host is not marked as failed, so only the trigger shows that the guest cannot work on h1.
+func TestGuestDoesNotReturnToItsIOError(t *testing.T) {
+	for name, test := range map[string]struct {
+		trigger TriggerKind
+		dead    string
+		want    Kind
+	}{
+		"h2 is slow":      {TriggerIOError, "h3", ""},
+		"h2 is dead":      {TriggerIOError, "h2", GiveBack},
+		"another trigger": {TriggerOther, "h3", GiveBack},
+	} {
+		c := newRunningCluster(t)
+		c.only(Order{Domain: "g1", Mode: ModeRestart})
+		c.commit("g1", Command{Kind: FailOver, CannotEmit: true, Trigger: Trigger{Kind: test.trigger}})
+		declaresDead(test.dead)(c)
+		c.view.Now = c.view.Now.Add(time.Hour)
+		wantEqual(t, name, c.nextForGuest().Kind, test.want)
+	}
+}
