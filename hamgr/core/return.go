@@ -43,11 +43,15 @@ func (d *decider) unconfirmed(p Protection) (next decision, due bool) {
 // confirmDeadline returns how long the new primary has for its confirmation. A host that may merely be slow gets more
 // time for a larger guest and for each further attempt, so that the guest is not sent back and forth.
 func (d *decider) confirmDeadline(p Protection) time.Duration {
-	if d.host(p.Primary).dead || d.state.storageBlocks(p, p.Primary) {
+	if d.host(p.Primary).dead {
 		return LostAfter
 	}
 	deadline, returns := confirmTimeout, 0
 	if p.HandedOver {
+		deadline = LostAfter
+	}
+	deadline += time.Duration(p.Memory>>30) * confirmTimePerGiB
+	if d.state.storageBlocks(p, p.Primary) { // The flush itself may cause a stall, so this doubles too.
 		deadline = LostAfter
 	}
 	for _, e := range d.state.Failures {
@@ -56,7 +60,7 @@ func (d *decider) confirmDeadline(p Protection) time.Duration {
 			returns++
 		}
 	}
-	return (deadline + time.Duration(p.Memory>>30)*confirmTimePerGiB) << min(returns, maxBackoffDoublings)
+	return deadline << min(returns, maxBackoffDoublings)
 }
 
 // canReturn reports whether the former host is a better place for the guest than a new primary that is late.

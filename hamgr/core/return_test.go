@@ -223,3 +223,18 @@ func TestGuestDoesNotReturnToItsIOError(t *testing.T) {
 		wantEqual(t, name, c.nextForGuest().Kind, test.want)
 	}
 }
+
+// The flush of a move keeps the disk of h2 busy for 15 seconds, so its probe stalls during each attempt.
+func TestRepeatedMoveOutlastsTheStallOfItsOwnFlush(t *testing.T) {
+	for returns, want := range []Kind{GiveBack, ""} {
+		c := unconfirmedOnH2(t, true)
+		reportsPart("h2", StoragePart, HealthStalled, "g1")(c)
+		for range returns {
+			c.Failures = append(c.Failures, Event{Kind: GiveBack, Domain: "g1", Node: "h2", Time: c.view.Now})
+		}
+		c.view.Now = c.view.Now.Add(15 * time.Second)
+		if got := c.nextForGuest().Kind; got != want {
+			t.Errorf("got %q after %d returns, want %q", got, returns, want)
+		}
+	}
+}
