@@ -16,7 +16,7 @@
 //	commands          logentry.go, kinds.go, commands.go, proposal.go, advance.go, repeats.go
 //	legal states      invariants.go
 //	upgrades          level.go, feature.go, understood.go
-//	failovers         view.go, recovery.go, provisional.go, unflushed.go, unbuffered.go, trigger.go
+//	failovers         view.go, recovery.go, provisional.go, return.go, unflushed.go, unbuffered.go, trigger.go
 //	placement         placement.go, capacity*.go, affinity*.go, refusals.go, room.go
 //	planned work      move.go, drain*.go, balance.go, plan*.go, turns.go, seed*.go, consent.go, hold*.go
 //	stops and starts  off*.go, power.go, start*.go
