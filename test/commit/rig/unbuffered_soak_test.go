@@ -4,6 +4,7 @@ package rig
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 // and nothing may leave a host that has lost the guest. The last step removes the kernel's deadline, which must be noticed.
 func TestUnbuffered(t *testing.T) {
 	r, l := up(t, Options{Mutants: true}, askEvery)
+	t.Cleanup(func() { l.Abort() })
 	ctx := t.Context()
 	exempt := func(traffic string) func(string) error {
 		return func(primary string) error {
@@ -50,6 +52,13 @@ func TestUnbuffered(t *testing.T) {
 		must(t, err)
 		from := time.Now()
 		must(t, do(p.Primary))
+		// A failover may roll the exempt flows back, so they start again. The TCP connections must have survived.
+		for _, f := range l.Stop() {
+			if f.Error != "" && (!f.RolledBack || !strings.Contains(f.Flow, "udp")) {
+				t.Errorf("%s: %s: %s", name, f.Flow, f.Error)
+			}
+		}
+		l = r.Load(askEvery, 1)
 		_, err = r.well(ctx, l, 0, 5*some)
 		must(t, err)
 		report, err := r.Check(from)
