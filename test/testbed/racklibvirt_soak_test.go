@@ -68,7 +68,7 @@ func TestRackReturnsWithoutLibvirt(t *testing.T) {
 	began := time.Now()
 	must(t, b.Host("h1").Start())
 	must(t, b.Host("h2").Start())
-	awaitAll("all guests restarted", func(p apiv1.ProtectionStatus) bool { return p.Starts > 0 && p.Primary != "h3" })
+	awaitAll("all guests restarted", func(p apiv1.ProtectionStatus) bool { return p.Phase == core.Solo && p.Primary != "h3" })
 	t.Logf("all guests were started %v after the power returned", time.Since(began).Round(time.Second))
 	for _, r := range recorders {
 		must(t, b.WaitPing(t.Context(), r.addr))

@@ -3,6 +3,7 @@
 package testbed
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -14,13 +15,16 @@ func TestMoveReturnsFromAStalledDisk(t *testing.T) {
 	b := rack(t)
 	r := b.startRecorder(t)
 	r.more(t, 30)
+	r.Stop()
 	p := protectedNow(t, b)
+	// Until its first flush, a stall would already stop the replica's commits, and the move would not begin.
+	awaitOn(t, b, p.Backup, fmt.Sprintf("[ -s %s/g1.%s/%d/flushed ]", DiskDir, p.UUID, p.Generation))
 	resume := stallReplicas(t, b, p.Backup)
 	text, err := b.Tell(t.Context(), p.Primary, "move", "g1")
 	if t.Log(text, err); err == nil {
 		t.Fatal("got a move to a stalled disk, want an error")
 	}
-	r.more(t, 10)
+	must(t, b.WaitPing(t.Context(), guestAddr))
 	resume()
 
 	now, returned := protectedAfter(t, b, p.Generation), false
@@ -46,7 +50,7 @@ func TestConfirmedFailoverIsNotUndone(t *testing.T) {
 	awaitGuest(t, b, "the confirmation", func(now apiv1.ProtectionStatus) bool {
 		return now.Former == p.Primary && !now.Provisional && !now.HasUnflushedDisks()
 	})
-	losePowerInTurn(t, b, p.Backup)
+	powerOff(t, b, p.Backup)
 	must(t, b.Host(p.Backup).Start())
 	must(t, b.Host(p.Backup).Ready(t.Context()))
 
@@ -54,5 +58,9 @@ func TestConfirmedFailoverIsNotUndone(t *testing.T) {
 		t.Errorf("got g1 on %s, want it on %s, which has its newest disks", now.Primary, p.Backup)
 	}
 	must(t, b.WaitPing(t.Context(), guestAddr))
+	until(t, b, func() error { // The guest answers pings before its program listens.
+		_, err := r.IOErrors(t.Context())
+		return err
+	})
 	r.check(t)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
 	"github.com/hamgr/hamgr/test/lab"
@@ -156,7 +157,8 @@ virsh -q define /tmp/g1.xml`)
 	waitAnswers(t, c, 20)
 
 	t.Log("a failover")
-	powerOff(t, b, p.Primary)
+	kill(t, b, p.Primary, qemuG1) // Two hosts without a witness could not decide on a power failure.
+	awaitGuest(t, b, "the failover", func(now apiv1.ProtectionStatus) bool { return now.Primary == p.Backup })
 	waitAnswers(t, c, 20)
 	wantSteadyTimers(t, b)
 	verdict(t, c)
