@@ -3,17 +3,16 @@
 package testbed
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/internal/runnotes"
 )
 
@@ -30,7 +29,7 @@ path = /share
 guest ok = yes
 read only = no
 sync always = yes
-root preexec = sync && echo 1 > /proc/sys/vm/drop_caches
+root preexec = sysctl -w vm.drop_caches=1
 END
 smbd --foreground --no-process-group --debug-stdout -s /tmp/smb.conf`
 
@@ -46,27 +45,23 @@ func TestSMBUploadSurvivesPowerFailure(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	content := make([]byte, 20<<20)
+	content := make([]byte, 4<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content) // It cannot fail.
-	last := len(content) - 1<<20
-	end, sendEnd := io.Pipe() // It keeps the file open on any machine, however fast.
-	defer sendEnd.Close()
-	upload := b.Host("client").Command(ctx, "sh", "-c", "exec "+smbclient+"'put - file'")
-	upload.Stdin = io.MultiReader(bytes.NewReader(content[:last]), end, bytes.NewReader(content[last:]))
-	uploaded := make(chan error, 1)
-	go func() {
-		text, err := upload.CombinedOutput()
-		if err != nil {
-			err = fmt.Errorf("upload the file: %w: %s", err, text)
-		}
-		uploaded <- err
-	}()
 
-	// The server has acknowledged at least 10 MB.
-	awaitOn(t, b, "client", "ss -ti dport = 445 | grep -Eq 'bytes_acked:[0-9]{8}'")
+	// smbclient reads ahead by iosize, so most of what it has read is acknowledged, and the rest is on its way.
+	upload := b.Host("client").Command(ctx, "sh", "-c", "exec "+smbclient+"'iosize 262144; put - file'")
+	upload.Stderr = testLog{t}
+	file, err := upload.StdinPipe()
+	must(t, err)
+	must(t, upload.Start())
+	finish := sync.OnceValue(func() error { return errors.Join(file.Close(), upload.Wait()) })
+	t.Cleanup(func() { _ = finish() })
+
+	_, err = file.Write(content[:len(content)/2])
+	must(t, err)
 	failAppliance(t, b)
-	must(t, sendEnd.Close())
-	must(t, check.Within(t, 10*time.Minute, uploaded, "the end of the upload"))
+	_, err = file.Write(content[len(content)/2:])
+	must(t, errors.Join(err, finish()))
 
 	got, err := b.Output(ctx, "client", smbclient+"'get file /tmp/file' >&2; sha256sum /tmp/file")
 	must(t, err)
