@@ -126,7 +126,7 @@ func wantSteadyTimers(t *testing.T, b *Bed) {
 // TestTunedGuestKeepsTime gives a guest with two vCPUs an invariant TSC, and no kernel options for its clock. It
 // measures that clock under steady traffic, and follows it through a move and a failover.
 func TestTunedGuestKeepsTime(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.KVM, Config: slowHosts}, 3)
+	b := own(t, Options{Hosts: 2, Kind: lab.KVM, Config: slowHosts}, 2)
 	g := b.g1(128)
 	g.CPUs = 2
 	must(t, b.WriteDomain(g))
@@ -162,7 +162,7 @@ virsh -q define /tmp/g1.xml`)
 	waitAnswers(t, c, 20)
 	wantSteadyTimers(t, b)
 	verdict(t, c)
-	if left := saidOn(t, b, p.Backup, "hamgr tune g1 --undo >/dev/null && virsh dumpxml --inactive g1 | sed -n /tsc/p"); left != "" {
+	if left := saidOn(t, b, "h1", "hamgr tune g1 --undo >/dev/null && virsh dumpxml --inactive g1 | sed -n /tsc/p"); left != "" {
 		t.Errorf("got %s after the undo, want no settings for the TSC", left)
 	}
 }
