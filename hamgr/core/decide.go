@@ -421,6 +421,11 @@ func (d *decider) lost(p Protection) decision {
 		return d.restart(p)
 	case p.awaitsChoiceOfDisks():
 		return waitOn(WaitOperator, "", "waiting for an operator to choose its disks")
+	case !primary.dead && d.view.alive(p.Primary) && d.state.FailoverIsConfirmed(p):
+		return waitOn(WaitHost, p.Primary,
+			"waiting for %[1]s to start it from its newest disks; the copy on %[2]s stays isolated until then. "+
+				"Repair %[1]s, or run hamgr unprotect %[3]s to let that copy continue, without any writes made on %[1]s",
+			p.Primary, p.Former, name)
 	case p.Former != "" && p.SpareAdvice() != "":
 		return waitOn(WaitHost, p.Primary, "waiting for %s, which was restoring it", p.Primary)
 	case p.Former != "":

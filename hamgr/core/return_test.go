@@ -238,3 +238,20 @@ func TestRepeatedMoveOutlastsTheStallOfItsOwnFlush(t *testing.T) {
 		}
 	}
 }
+
+func TestGuestThatCannotStartFromItsNewestDisksHasAWayOut(t *testing.T) {
+	c := unconfirmedOnH2(t, false)
+	c.change("g1", func(p *Protection) { p.Disks = true })
+	c.commit("g1", Command{Kind: FailoverConfirmed})
+	c.commit("g1", Command{Kind: MarkLost, Cause: "br0 is missing"})
+	c.view.Now = c.view.Now.Add(time.Hour)
+	wantEqual(t, "the next command", c.nextForGuest().Kind, "")
+	wantEqual(t, "the host that keeps its copy", c.guest().Former, "h1")
+
+	d := &decider{state: c.State, view: c.view, nodes: map[string]*host{}}
+	if got := d.lost(c.guest()).why(); !strings.Contains(got, "Repair h2, or run hamgr unprotect g1") {
+		t.Errorf("got %q, want both ways out", got)
+	}
+	c.commit("g1", Command{Kind: Unprotect})
+	wantEqual(t, "the host whose copy continues", c.Ended["g1"].Primary, "h1")
+}

@@ -1,6 +1,13 @@
 package protocol
 
-import "github.com/hamgr/hamgr/hamgr/core"
+import (
+	"slices"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// pausesBetweenStarts spaces the attempts to boot a guest from its newest disks by about ten seconds.
+const pausesBetweenStarts = 200
 
 // afterRestore knows of a guest that ran here and ended before the cluster had heard of it: its newest disks are here. A
 // former host that has refused the guest has no copy that could go on.
@@ -24,6 +31,9 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 			}
 			return c, known
 		}
+		if c.Kind == core.GiveBack && hasHistory && history.Confirmed(o) && !mayNeedChoice(o) {
+			return p.retryStart(o, c)
+		}
 	}
 	switch {
 	case c.Kind != core.GiveBack:
@@ -34,6 +44,27 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 		return c, known && o.Phase != core.Lost
 	}
 	return c, known
+}
+
+// mayNeedChoice reports whether an operator may have to choose between the disks of both hosts. That is possible only
+// after the failover has ended.
+func mayNeedChoice(o core.Protection) bool {
+	return o.HasUnflushedDisks() || slices.Contains(o.Diverged, o.Former)
+}
+
+// retryStart follows a failed boot from the newest disks. The guest is reported as lost once, so that the former host
+// keeps its copy. Later failures only delay the next attempt.
+func (p *Primary) retryStart(o core.Protection, failure core.Command) (core.Command, bool) {
+	failure.Kind, failure.Stopped = core.MarkLost, false // The next attempt may run the guest.
+	if o.Phase != core.Lost {
+		return failure, true
+	}
+	for range pausesBetweenStarts {
+		if now := p.Cluster.Order(); now == nil || now.Generation != o.Generation || !p.Cluster.Pause() {
+			break
+		}
+	}
+	return failure, false
 }
 
 // restoreHistory is an optional part of Machine. It knows more about a failover to this host than the disks show.

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -84,5 +85,38 @@ func TestGuestReturnsOnlyIfItCannotHaveRun(t *testing.T) {
 				t.Errorf("got %+v and known = %t, want %q", c, known, test.want)
 			}
 		})
+	}
+}
+
+// withoutBridge is a host that has the newest disks, and fails to start the guest a number of times.
+type withoutBridge struct {
+	remembering
+	order            core.Protection
+	failures, pauses int
+}
+
+func (h *withoutBridge) Order() *core.Protection { return &h.order }
+func (h *withoutBridge) Pause() bool             { h.pauses++; return true }
+
+func (h *withoutBridge) Start(core.Protection) error {
+	if h.failures--; h.failures >= 0 {
+		return errors.New("br0 is missing")
+	}
+	return nil
+}
+
+func TestFailedStartKeepsTheFormerCopyAndIsRetried(t *testing.T) {
+	h := &withoutBridge{remembering: remembering{ended{ran: true}, false, true}, order: provisionalOrder(), failures: 2}
+	h.order.Provisional, h.order.Disks = false, true
+	p := &Primary{Node: "h2", Machine: h, Cluster: h}
+	if c, known := p.afterRestore(h.order); !known || c.Kind != core.MarkLost || c.Stopped {
+		t.Fatalf("got %s (known: %t, stopped: %t), want a lost guest that may still start", c.Kind, known, c.Stopped)
+	}
+	h.order.Phase = core.Lost
+	if c, known := p.afterRestore(h.order); known || h.pauses != pausesBetweenStarts {
+		t.Fatalf("got %s (known: %t) after %d pauses, want a wait and no report", c.Kind, known, h.pauses)
+	}
+	if c, known := p.afterRestore(h.order); !known || c.Kind != core.Restored {
+		t.Errorf("got %s (known: %t) after the repair, want a restored guest", c.Kind, known)
 	}
 }
