@@ -40,6 +40,15 @@ func (w *Watch) PausedTooLong() {
 	}
 }
 
+// PauseEnded is called when the guest has run for a while after a pause, whose cause must not explain a later one.
+func (w *Watch) PauseEnded() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if time.Since(w.lastAt) >= eventDelay { // A newer event may belong to the next pause.
+		w.last = nil
+	}
+}
+
 // explainByProbes is ExplainPause for a pause whose event was lost, or precedes the session.
 func (w *Watch) explainByProbes(drives []Drive) (cause string, mayBeFull bool) {
 	ctx, cancel := context.WithTimeout(w.ctx, answerTimeout)

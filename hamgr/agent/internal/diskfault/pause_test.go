@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -58,6 +59,21 @@ func TestLongPauseEndsInAFailover(t *testing.T) {
 			w.PausedTooLong()
 			if late := w.Err(); early != nil || (late != nil) != want || !h.blocked {
 				t.Errorf("%+v: got %v, then %v (blocked: %t), want a failover: %t", e, early, late, h.blocked, want)
+			}
+		})
+	}
+}
+
+func TestCauseOfAnEndedPauseDoesNotExplainTheNext(t *testing.T) {
+	for age, want := range map[time.Duration]string{0: "is full", time.Minute: "is not known"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			w := h.watch(t, vda)
+			h.report(virt.DiskError{Alias: vda.alias, NoSpace: true, Action: "stop"})
+			time.Sleep(age)
+			w.PauseEnded()
+			if got, _ := w.ExplainPause(); !strings.Contains(got, want) {
+				t.Errorf("got %q after %v, want %q", got, age, want)
 			}
 		})
 	}

@@ -58,6 +58,7 @@ type diskPauses struct {
 	explain func() (why string, mayBeFull bool)
 	resume  func()
 	blocked func() // called while the pauses have lasted for core.RebootPatience
+	ended   func() // called once when the pauses are over
 	problem *cause // receives the text for the status and the alarm
 	history fullDisk
 }
@@ -67,6 +68,7 @@ func (s *Session) diskPauses() *diskPauses {
 	return &diskPauses{
 		link: l, cluster: s.guest.Cluster, explain: s.faults.ExplainPause, problem: &s.degraded.diskPause,
 		blocked: s.faults.PausedTooLong,
+		ended:   s.faults.PauseEnded,
 		resume:  func() { _ = l.node.Libvirt.Resume(l.ctx, l.policy.Domain) }, // The next check tries again.
 	}
 }
@@ -79,7 +81,11 @@ func (d *diskPauses) watch() {
 
 // observe ends the session when the guest's disk is full. In restart mode, it does so only if the disk stays full.
 func (d *diskPauses) observe(now time.Time, paused bool) {
+	waited := !d.history.first.IsZero()
 	waits, tooLong := d.history.waits(now, paused)
+	if waited && !waits {
+		d.ended()
+	}
 	if !waits {
 		d.problem.set("")
 	}

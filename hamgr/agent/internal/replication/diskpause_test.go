@@ -73,7 +73,13 @@ func TestDiskPauses(t *testing.T) {
 				t.Errorf("got the problem %q, want advice about space only for a full disk", text)
 			}
 
+			ends := 0
+			d.ended = func() { ends++ }
 			d.observe(now.Add(time.Hour), false)
+			d.observe(now.Add(2*time.Hour), false)
+			if ends != 1 {
+				t.Errorf("got %d ends of the pause, want 1", ends)
+			}
 			if got := d.problem.get(); got != "" {
 				t.Errorf("got the problem %q for a running guest, want none", got)
 			}
