@@ -176,7 +176,8 @@ func (m *machine) Start(o core.Protection) error {
 		if m.endHungStart(o) {
 			return errHungStart
 		}
-		if !o.Starting && m.lifetime.Err() == nil { // A guest that was off may start late, as if by virsh start.
+		// A guest that was off may start late, as if by virsh start.
+		if o.Recovery() != core.RecoveryStart && m.lifetime.Err() == nil {
 			m.abandonStart(m.domain)
 		}
 	}
