@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"libvirt.org/go/libvirt"
+
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -66,6 +68,10 @@ func (x *restore) boot() (err error) {
 	x.nics, err = x.host.Boot(ctx, x.node.Libvirt, spec)
 	x.tried, x.booted = !errors.Is(err, virt.ErrBusy), err == nil
 	if err != nil {
+		// If the name was busy from the beginning, that domain does not use these disks.
+		if (x.tried || virt.HasCode(err, libvirt.ERR_OPERATION_INVALID)) && x.runsAnyway() {
+			x.tried, x.booted = true, true
+		}
 		return err
 	}
 	if protocol.Leased(x.order) && x.nics == nil {
@@ -76,6 +82,14 @@ func (x *restore) boot() (err error) {
 	}
 	x.host.owner.Restoring(x.order, x.nics, nil)
 	return nil
+}
+
+// runsAnyway reports whether libvirt shows the guest running after a failed boot, so that it may have answered a client.
+func (x *restore) runsAnyway() bool {
+	ctx, cancel := x.untilDone(tellTimeout)
+	defer cancel()
+	info, err := x.node.Libvirt.Inspect(ctx, x.order.Domain)
+	return err == nil && info.UUID == x.order.UUID && info.Running() && !info.Paused()
 }
 
 // bootTimeout limits a boot, apart from the allocation of memory. The less likely another host is to run the guest, the

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -259,4 +260,31 @@ func TestTrialBeforeARetryOutlastsASlowStart(t *testing.T) {
 		return nil
 	}
 	must(t, c.tryStale(t.Context(), c.guest()))
+}
+
+func TestFailedBootCountsIfTheGuestRunsAnyway(t *testing.T) {
+	raced := errors.Join(virt.ErrBusy, libvirt.Error{Code: libvirt.ERR_OPERATION_INVALID})
+	for name, test := range map[string]struct {
+		err        error
+		runs, want bool
+	}{
+		"it starts as the time runs out": {context.DeadlineExceeded, true, true},
+		"it has not started in time":     {context.DeadlineExceeded, false, false},
+		"somebody else has started it":   {raced, true, true},
+		"it runs from other disks":       {virt.ErrBusy, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, r := protectedSite(t)
+			x := c.failOver(r)
+			if test.runs {
+				info, err := c.node.Libvirt.Inspect(t.Context(), "test") // libvirt's test driver runs this domain.
+				must(t, err)
+				x.order.Domain, x.order.UUID = info.Name, info.UUID
+			}
+			c.Boot = func(context.Context, *virt.Host, standby.Spec) ([]virt.NIC, error) { return nil, test.err }
+			if err := x.boot(); err == nil || x.booted != test.want {
+				t.Errorf("got %v and booted = %t, want an error and %t", err, x.booted, test.want)
+			}
+		})
+	}
 }
