@@ -3,24 +3,21 @@
 package testbed
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestMoveReturnsFromAStalledDisk moves a guest before its backup host has noticed that its disk is stalled.
+// TestMoveReturnsFromAStalledDisk uses hamgr failover, because hamgr move refuses a disk that is known to be stalled.
 func TestMoveReturnsFromAStalledDisk(t *testing.T) {
 	b := rack(t)
-	r := b.startRecorder(t)
-	r.more(t, 30)
-	r.Stop()
+	r := &recordClient{Bed: b}
+	r.quiet(t) // Writes to the stalled disk would cost the replica before the move begins.
+	r.tell(t)
 	p := protectedNow(t, b)
-	// Until its first flush, a stall would already stop the replica's commits, and the move would not begin.
-	awaitOn(t, b, p.Backup, fmt.Sprintf("[ -s %s/g1.%s/%d/flushed ]", DiskDir, p.UUID, p.Generation))
 	resume := stallReplicas(t, b, p.Backup)
-	text, err := b.Tell(t.Context(), p.Primary, "move", "g1")
+	text, err := b.Tell(t.Context(), p.Primary, "failover", "g1", "--yes")
 	if t.Log(text, err); err == nil {
 		t.Fatal("got a move to a stalled disk, want an error")
 	}
