@@ -141,7 +141,7 @@ func limitStart(ctx context.Context, o core.Protection) (context.Context, func()
 	allocation := wire.Hello{MemoryBytes: o.Memory}.AllocationTime()
 	if o.Phase != core.Protected {
 		limit := virt.StartTimeout
-		if _, failedHere := o.Refused[o.Primary]; failedHere { // The last attempt may only have been slow.
+		if _, failedHere := o.Refused[o.Primary]; failedHere || o.Phase == core.Lost && o.Former != "" { // The last attempt may only have been slow.
 			limit = virt.SlowStartTimeout
 		}
 		return context.WithTimeout(virt.WithStartTimeout(ctx, limit), limit+allocation)

@@ -94,5 +94,12 @@ func TestRepeatedStartGetsMoreTime(t *testing.T) {
 		if deadline, _ := ctx.Deadline(); time.Until(deadline) != 302*time.Second {
 			t.Errorf("got a limit of %v, want 302 s", time.Until(deadline))
 		}
+
+		p.Refused, p.Former = nil, "h3"
+		ctx, cancel = limitStart(t.Context(), p)
+		defer cancel()
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) != 302*time.Second {
+			t.Errorf("got a limit of %v after a failover, want 302 s", time.Until(deadline))
+		}
 	})
 }

@@ -24,6 +24,11 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 	if hasHistory && history.NeverResumed(o) {
 		return c, known
 	}
+	retries := hasHistory && history.Confirmed(o) && !mayNeedChoice(o)
+	if g == Hung && retries {
+		c.Cause = "its start hangs on " + o.Primary
+		return p.retryStart(o, c)
+	}
 	if g.over() && p.bootsOwnDisks(o) {
 		if c, known = p.start(o); o.BootsSpare(p.Node) {
 			if c.Kind == core.Restored {
@@ -31,7 +36,7 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 			}
 			return c, known
 		}
-		if c.Kind == core.GiveBack && hasHistory && history.Confirmed(o) && !mayNeedChoice(o) {
+		if c.Kind == core.GiveBack && retries {
 			return p.retryStart(o, c)
 		}
 	}

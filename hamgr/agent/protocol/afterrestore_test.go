@@ -120,3 +120,21 @@ func TestFailedStartKeepsTheFormerCopyAndIsRetried(t *testing.T) {
 		t.Errorf("got %s (known: %t) after the repair, want a restored guest", c.Kind, known)
 	}
 }
+
+// hungStart is a host whose new QEMU neither runs the guest nor exits.
+type hungStart struct{ withoutBridge }
+
+func (*hungStart) State(bool) Guest { return Hung }
+
+func TestHungStartKeepsTheFormerCopy(t *testing.T) {
+	h := &hungStart{withoutBridge{remembering: remembering{ended{ran: true}, false, true}, order: provisionalOrder()}}
+	h.order.Provisional, h.order.Disks = false, true
+	p := &Primary{Node: "h2", Machine: h, Cluster: h}
+	if c, known := p.afterRestore(h.order); !known || c.Kind != core.MarkLost || c.Stopped {
+		t.Errorf("got %s (known: %t, stopped: %t), want a lost guest that may still start", c.Kind, known, c.Stopped)
+	}
+	h.order.Phase = core.Lost
+	if _, known := p.afterRestore(h.order); known || p.duty(&h.order) != Finish {
+		t.Error("the host does not keep waiting for its next attempt")
+	}
+}

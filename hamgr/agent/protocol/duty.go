@@ -67,7 +67,7 @@ func DutyOf(node string, o core.Protection, adopting bool, g Guest) Duty {
 		switch {
 		case g == Running && o.NotStarted:
 			return Fence
-		case g == Running, o.Former != "" && g.over(): // the host was only out of reach
+		case g == Running, o.Former != "" && (g.over() || g == Hung): // the host was only out of reach
 			return Finish
 		}
 	}
