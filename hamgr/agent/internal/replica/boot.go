@@ -84,12 +84,15 @@ func (x *restore) boot() (err error) {
 	return nil
 }
 
-// runsAnyway reports whether libvirt shows the guest running after a failed boot, so that it may have answered a client.
+// runsAnyway reports whether the guest may be running after a failed boot, and so may have answered a client.
 func (x *restore) runsAnyway() bool {
 	ctx, cancel := x.untilDone(tellTimeout)
 	defer cancel()
 	info, err := x.node.Libvirt.Inspect(ctx, x.order.Domain)
-	return err == nil && info.UUID == x.order.UUID && info.Running() && !info.Paused()
+	if err != nil {
+		return !errors.Is(err, virt.ErrNoDomain)
+	}
+	return info.UUID == x.order.UUID && info.Running() && !info.Paused()
 }
 
 // bootTimeout limits a boot, apart from the allocation of memory. The less likely another host is to run the guest, the

@@ -288,3 +288,12 @@ func TestFailedBootCountsIfTheGuestRunsAnyway(t *testing.T) {
 		})
 	}
 }
+
+func TestFailedBootCountsIfLibvirtCannotTell(t *testing.T) {
+	c, r := protectedSite(t)
+	x := c.failOver(r)
+	must(t, c.node.Libvirt.Close())
+	if !x.runsAnyway() {
+		t.Error("an error of libvirt counts as proof that the guest has never run")
+	}
+}
