@@ -19,7 +19,7 @@ const tscHeadStart = 5 * time.Second
 
 // missingHeadStart returns how long a guest whose QEMU has the given age must still run before its standby starts.
 func missingHeadStart(i virt.Info, age time.Duration) time.Duration {
-	if i.Domain == nil || !guestxml.OffersSteadyClock(i.Domain) {
+	if i.Domain == nil || i.Domain.Type != "kvm" || !guestxml.HasInvariantTSC(i.Domain) {
 		return 0
 	}
 	return max(0, tscHeadStart-age)
