@@ -246,3 +246,16 @@ func TestStatusShowsEveryUseOfTheSecondNetwork(t *testing.T) {
 		t.Errorf("got %+v, want one warning", rows)
 	}
 }
+
+func TestNewLeaderReportsADetourOnAnUnsteadyNetwork(t *testing.T) {
+	var n Network
+	var last surveyResult
+	for want, other := range []string{"one fault", "another fault"} {
+		s := withDetours(detour.Status{Second: true, Active: true}, "h1-h2")
+		s.reports["h3"] = apiv1.Paths{Address: other}
+		n.publish(s, &last)
+		if got, _ := n.Faults(); len(got) != want {
+			t.Errorf("got %v, want %d faults", got, want)
+		}
+	}
+}

@@ -48,7 +48,8 @@ func (n *Network) publish(s survey, last *surveyResult) (pause time.Duration) {
 	pending, _ := s.pendingReturn()
 	n.pendingReturn.Store(pending.detail)
 	detour, failed := s.managementFault()
-	next, certain := surveyResult{[]core.Unfit{}, failed}, []core.Unfit{}
+	// A new leader publishes a detour with its second survey, because the first would clear other alarms.
+	next, certain := surveyResult{[]core.Unfit{}, failed && last.faults != nil}, []core.Unfit{}
 	for _, f := range s.sorted() {
 		found := core.Unfit{Node: f.node, Why: f.detail + "; " + f.advice}
 		next.faults = append(next.faults, found)
@@ -58,7 +59,7 @@ func (n *Network) publish(s survey, last *surveyResult) (pause time.Duration) {
 	}
 
 	confirmed := last.faults != nil && slices.Equal(next.faults, last.faults)
-	if confirmed || last.faults != nil && next.detour != last.detour { // A first survey would clear other alarms.
+	if confirmed || next.detour != last.detour {
 		n.faults.Store(&certain)
 	}
 	if *last = next; confirmed && !s.usesSecondNetwork() {
