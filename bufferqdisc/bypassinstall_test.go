@@ -38,3 +38,28 @@ func TestBypassIsInstalledOnceAndRetriedAfterAnError(t *testing.T) {
 		}
 	})
 }
+
+// watchedPort calls a function before it stops.
+type watchedPort struct {
+	port
+	onStop func()
+}
+
+func (p watchedPort) Stop() {
+	p.onStop()
+	p.port.Stop()
+}
+
+// Cutting the ports may have to wait for a lock or for the kernel.
+func TestAbandonClosesTheBypassFirst(t *testing.T) {
+	eachHeld(t, 1, 0, func(t *testing.T, _ *lab, b Buffer) {
+		bypass, closed := openBypass(t, b), false
+		bypass.buffer.ports[0] = watchedPort{bypass.buffer.ports[0], func() {
+			m := bypass.shared.Get()
+			closed = m == nil || m.deadline.Load() == 0
+		}}
+		if err := b.Abandon(); err != nil || !closed {
+			t.Errorf("got %v and closed = %t when the port stopped, want a closed bypass", err, closed)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package guestxml
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -41,5 +42,15 @@ func TestNetworksAreNotedOnlyIfTheyPassDevicesThrough(t *testing.T) {
 	before := tree.String()
 	if tree.NotePassthrough(nil); tree.String() != before {
 		t.Errorf("got %s, want no change", tree)
+	}
+}
+
+func TestDroppedTSCKeepsTheRecordsOfOtherChanges(t *testing.T) {
+	tree := tunedTree(t, debianWith(diskOn(1)))
+	want := tree.recordedChanges()
+	tree.UseTSC(2e9)
+	tree.DropTSC("the host has none")
+	if got := tree.recordedChanges(); len(got) == 0 || !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
