@@ -50,7 +50,7 @@ func waitingGuests(ctx context.Context, cfg config.Config, last apiv1.Status) []
 		}
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(changes)), func(name string) bool {
-		p, _ := last.Guest(name)
-		return !agent.WaitsForRelease(domains[name], changes[name], p.Phase == core.Off)
+		isOff := func(p apiv1.ProtectionStatus) bool { return p.Domain == name && p.Phase == core.Off }
+		return !agent.WaitsForRelease(domains[name], changes[name], slices.ContainsFunc(last.Protections, isOff))
 	})
 }
