@@ -38,6 +38,7 @@ const told = {
   ],
   restored: ['good', (e) => say`${guest(e)} is running on ${node(e)}.`],
   'failover-confirmed': ['', (e) => say`The failover of ${guest(e)} is final.`],
+  'bypass-revoked': ['warn', (e) => say`All traffic of ${guest(e)} is buffered, so that it can fail over.`],
   unflushed: ['warn', (e) => say`The disks of ${guest(e)} on ${node(e)} are not flushed after its failover.`],
   flushed: ['good', (e) => say`The disks of ${guest(e)} on ${node(e)} are flushed.`],
   lost: ['bad', (e) => say`${guest(e)} was lost on ${node(e)}.`],
