@@ -1,7 +1,10 @@
 package diskfault
 
 import (
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -17,4 +20,18 @@ func TestCounterAppliesToTheEarlierFaultOfItsDrive(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestRecentEventExplainsAPauseAfterAnOldOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.stays = true
+		w := h.watch(t, sda)
+		h.report(sataWrite("Operation canceled"))
+		time.Sleep(time.Minute)
+		h.report(virt.DiskError{Alias: sda.alias, NoSpace: true})
+		if got, _ := w.ExplainPause(); !strings.Contains(got, "is full") {
+			t.Errorf("got %q, want a full disk", got)
+		}
+	})
 }
