@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // stoppingDaemon records the steps of its stop.
@@ -48,7 +50,7 @@ func TestStoppingDaemonDoesNotKeepGuestsWaiting(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			d, started := &c.daemon, make(chan stoppable, 1)
 			if !d.starting {
-				started <- d
+				check.Send(t, started, stoppable(d), "the daemon starts")
 			}
 			s := Service{Restarts: func() bool { return d.restarts }, HostStops: func() bool { return d.hostStops }}
 			ctx, cancel := context.WithCancel(t.Context())
