@@ -22,7 +22,7 @@ func IsWindows(d *libvirtxml.Domain) bool {
 	return strings.Contains(osID(d), "microsoft.com") || d.Features != nil && d.Features.HyperV != nil
 }
 
-var otherSystems = regexp.MustCompile(`bsd|solaris|macosx|netware|freedos|haiku`)
+var otherSystems = regexp.MustCompile(`bsd|solaris|macosx|netware|freedos|haiku`) //nolint:misspell // It is a name.
 
 // mayBeLinux is true unless the definition shows that the guest runs another system.
 func mayBeLinux(d *libvirtxml.Domain) bool {
