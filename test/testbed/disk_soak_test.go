@@ -67,7 +67,7 @@ func TestSyncWaitsForABackupTool(t *testing.T) {
 		virsh backup-begin g1 /dev/stdin`)
 	tell(t, b, "h3", "solo", "g1", "--for", "1s")
 	until(t, b, func() error {
-		_, err := b.Run(t.Context(), p.Primary, "hamgr events g1 | grep 'no replica until the backup job'")
+		_, err := b.Run(t.Context(), p.Primary, "hamgr explain g1 | grep 'job backup-vda'")
 		return err
 	})
 	r.more(t, 10)
