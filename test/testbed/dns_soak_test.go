@@ -21,10 +21,11 @@ func TestFailoverWithoutDNS(t *testing.T) {
 	const noQueries = `iptables -vS INPUT | grep 'dport 53 -c 0 0'`
 	onHost(t, b, "h2", `set -e; echo 127.0.0.1 localhost > /etc/hosts
 printf 'nameserver 10.77.0.100\noptions timeout:1 attempts:1\n' > /etc/resolv.conf; virsh hostname`)
-	onHost(t, b, "client", "! "+noQueries+" && iptables -Z")
+	onHost(t, b, "client", "! "+noQueries)
 
 	onHost(t, b, "h2", `set -e; fix=$(hamgr check | grep -o "echo .* >> /etc/hosts"); eval "$fix"
 ! hamgr check | grep /etc/hosts`)
+	onHost(t, b, "client", "iptables -Z")
 	powerOff(t, b, "h1")
 	awaitOn(t, b, "h2", "hamgr events g1 | grep 'began to boot'")
 	must(t, b.WaitPing(t.Context(), guestAddr))

@@ -10,8 +10,10 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/internal/shell"
 )
+
+// addHostEntry lists the fully qualified name first. Without it, the entry would change that name for all programs.
+const addHostEntry = `run echo "127.0.1.1 $(hostname -f) $(hostname)" >> /etc/hosts`
 
 // NameServices returns warnings about the lookups that libvirt makes whenever it starts QEMU, if they need a server.
 // That server may be down during a failover, or be the very guest that has to start. qemuUID is negative if unknown.
@@ -29,8 +31,7 @@ func NameServices(root fs.FS, qemuUID int) (rows []apiv1.CheckResult) {
 
 	host := strings.TrimSpace(n.read("proc/sys/kernel/hostname"))
 	if !strings.Contains(host, ".") && !strings.HasPrefix(host, "localhost") { // libvirt uses those as they are.
-		source, advice := n.serverFor("hosts", n.listsHost(host),
-			"run echo "+shell.Arg("127.0.1.1 "+host)+" >> /etc/hosts")
+		source, advice := n.serverFor("hosts", n.listsHost(host), addHostEntry)
 		add("host name", "this host's name", source, advice)
 	}
 	if qemuUID >= 0 {

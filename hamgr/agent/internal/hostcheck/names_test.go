@@ -25,7 +25,7 @@ func hostWith(changes texts) fstest.MapFS {
 }
 
 func TestNameServices(t *testing.T) {
-	const sssd, addHost = "etc/sssd/sssd.conf", "run echo '127.0.1.1 h1' >> /etc/hosts"
+	const sssd, addHost = "etc/sssd/sssd.conf", `run echo "127.0.1.1 $(hostname -f) $(hostname)" >> /etc/hosts`
 	const resolved = "hosts: resolve [!UNAVAIL=return] dns"
 	for name, c := range map[string]struct {
 		files  texts
