@@ -107,6 +107,34 @@ func TestSecondNetworkWithoutLargePacketsIsBetterThanNone(t *testing.T) {
 	})
 }
 
+func TestReturnFromASecondNetworkWithoutLargePackets(t *testing.T) {
+	for name, c := range map[string]struct {
+		second trial
+		gaps   int
+		stays  bool
+	}{
+		"large packets pass":     {trial{passed: true}, 0, true},
+		"large packets are lost": {trial{smallOnly: true}, 0, false},
+		"both have a defect":     {trial{smallOnly: true}, lossyAfter, true},
+	} {
+		p, now := &peer{ready: true, trial: c.second, loss: lossCount{gaps: c.gaps}}, time.Now()
+		rounds := func(first bool) {
+			for range 2 * failAfter {
+				now = now.Add(40 * time.Millisecond)
+				p.round, p.trial.began = Round{First: first, Second: true}, now
+				new(Detour).endRound(p, now)
+			}
+		}
+		rounds(true)
+		if rounds(false); !p.rule.Active() {
+			t.Fatalf("%s: got no detour while the first network is down", name)
+		}
+		if rounds(true); p.rule.Active() != c.stays {
+			t.Errorf("%s: got active=%v just after the repair, want %v", name, p.rule.Active(), c.stays)
+		}
+	}
+}
+
 func TestHeartbeatsAloneAreLost(t *testing.T) {
 	p := newPair(t, ipv4)
 	p.until("the detour is ready", direct)
