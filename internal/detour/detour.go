@@ -256,7 +256,9 @@ func (d *Detour) endRound(p *peer, now time.Time) {
 	}
 	p.trial.poll(now, trialTimeout)
 	p.round.Defective = p.defect() != "" && p.trial.passed
-	p.round.Blocked = !p.trial.connects() || !p.ready
+	// A second network that loses full-size packets stalls replication, so it only replaces a faulty first one.
+	firstWorks := p.round.First && !p.rule.FirstFailed() && p.defect() == ""
+	p.round.Blocked = !p.trial.connects() || !p.ready || firstWorks && !p.trial.passed
 	p.rule.Observe(p.round, now)
 	p.missing, p.silent, p.round = !p.round.First, !p.round.First && !p.round.Second, Round{}
 }
