@@ -2,6 +2,7 @@ package core
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -64,5 +65,26 @@ func TestForecastMentionsUnbufferedTraffic(t *testing.T) {
 		before := Protection{Order: Order{Mode: Buffer, Unbuffered: traffic}, Owner: Owner{Primary: "h1"}}
 		outcome := describeOutcome(before, Protection{Owner: Owner{Primary: "h2"}}, "h1")
 		wantEqual(t, outcome, strings.Contains(outcome, "may repeat"), traffic != nil)
+	}
+}
+
+func TestBypassReopensIfTheGuestStays(t *testing.T) {
+	for name, c := range map[string]struct {
+		then    []edit
+		reopens bool
+	}{
+		"the fault clears":               {[]edit{works(cable, "h1")}, true},
+		"the backup host is unreachable": {[]edit{unreachable("h2")}, true},
+		"the fault lasts":                {nil, false},
+		"the option is removed":          {[]edit{works(cable, "h1"), applies(exempting())}, false},
+	} {
+		revoked := []edit{
+			applies(exempting("bfd")), fails(cable, "h1"), confirmed, leaderActs, passes(handoverPatience), leaderActs,
+		}
+		wantEqual(t, "revoked", healthySituation(t, revoked...).Protections["g1"].Bypass.Revoked, true)
+
+		p := healthySituation(t, slices.Concat(revoked, c.then, []edit{leaderActs, leaderActs})...).Protections["g1"]
+		wantEqual(t, name+": reopens", p.MayBypass(), c.reopens)
+		wantEqual(t, name+": a failover needs no lease", p.buffersOutput(), false)
 	}
 }
