@@ -56,8 +56,9 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		Change:       {apply: ofGuest(changeOptions)},
 
 		// Unbuffered traffic.
-		BypassRevoked: {apply: ofGuest(revokeBypass), urgency: 1, since: 11},
-		BypassClosed:  {apply: ofGuest(bypassClosed), since: 11},
+		BypassRevoked:  {apply: ofGuest(revokeBypass), urgency: 1, since: 11},
+		BypassRestored: {apply: ofGuest(restoreBypass), urgency: 11, since: 11},
+		BypassClosed:   {apply: ofGuest(bypassClosed), since: 11},
 
 		// Stops and reboots.
 		StopRequested:   {apply: ofGuest(requestPower), since: 6},

@@ -237,7 +237,7 @@ func (d *decider) needsMaintenance(p *Protection) bool {
 	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
 	mayLoseReplica := p.soloOrdered(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
 	startsWithHost := p.Phase == Off && (p.Booted || p.Power.Pending())
-	rescued := p.Moving || d.onFailedPart(p)
+	rescued := p.Moving || p.Bypass.Revoked || d.onFailedPart(p)
 	mustLeave = mustLeave || p.Destination != "" || p.Seed.Host != "" || rescued
 	if needsHost || mustLeave || mayLoseReplica || startsWithHost {
 		return true

@@ -151,6 +151,8 @@ func doing(c Command, p Protection) string {
 		return fmt.Sprintf("fail over from %s to %s: %s", p.Primary, p.Backup, c.Cause)
 	case BypassRevoked:
 		return "buffer all of its traffic, so that it can fail over: " + c.Cause
+	case BypassRestored:
+		return "stop buffering its exempt traffic, because it stays on " + p.Primary
 	case GiveBack:
 		return fmt.Sprintf("resume its copy on %s: %s", p.Former, c.Cause)
 	case GoSolo:

@@ -157,8 +157,9 @@ const (
 	Change Kind = "changed" // the operator changes Options, which take effect immediately
 
 	// Unbuffered traffic; see unbuffered.go.
-	BypassRevoked Kind = "bypass-revoked" // the leader has all traffic buffered, to fail the guest over from a living host
-	BypassClosed  Kind = "bypass-closed"  // the primary's confirmation that it buffers all traffic
+	BypassRevoked  Kind = "bypass-revoked"  // the leader has all traffic buffered, to fail the guest over from a living host
+	BypassRestored Kind = "bypass-restored" // the leader ends a revocation, because the guest stays on its host
+	BypassClosed   Kind = "bypass-closed"   // the primary's confirmation that it buffers all traffic
 
 	// Scale groups; see scale.go. The operator creates and removes groups, and chooses the active members. The leader
 	// redistributes new flows, and the members' hosts report their progress.

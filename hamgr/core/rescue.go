@@ -50,6 +50,9 @@ func (d *decider) rescue(p Protection) (next decision, decided bool) {
 		}
 		next = staysOn(p, fault, cmp.Or(code, WaitNoHost), cmp.Or(why, noBetter))
 	}
+	if p.Bypass.Revoked && d.state.Knows(BypassRestored) {
+		return propose(p, Command{Kind: BypassRestored}), true
+	}
 	if diskless { // The replica may be the only good copy, so not even a drain gives it up.
 		return next, true
 	}

@@ -45,6 +45,15 @@ func revokeBypass(s *State, p *Protection, _ Command) (Event, bool, error) {
 	return Event{Node: p.Primary}, true, nil
 }
 
+// restoreBypass ends a revocation. If the owner has removed the option since, the primary must still confirm that.
+func restoreBypass(_ *State, p *Protection, _ Command) (Event, bool, error) {
+	p.Bypass.Revoked = false
+	if p.MayBypass() {
+		p.Bypass.Closing = 0
+	}
+	return Event{}, false, nil
+}
+
 // bypassClosed ignores a late confirmation of an earlier withdrawal, because the bypass may have been open since.
 func bypassClosed(_ *State, p *Protection, c Command) (Event, bool, error) {
 	if c.Closes == p.Bypass.Closing {

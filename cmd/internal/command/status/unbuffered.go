@@ -14,7 +14,7 @@ func describeUnbuffered(p apiv1.ProtectionStatus, s apiv1.Status) string {
 		return ""
 	}
 	if p.Bypass.Revoked {
-		return traffic + " (buffered to prepare a failover; set the option again to undo that)"
+		return traffic + " (buffered to prepare a failover)"
 	}
 	for _, n := range s.Nodes {
 		if !n.Supports(core.FeatureUnbuffered) {

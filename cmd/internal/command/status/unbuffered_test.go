@@ -22,5 +22,5 @@ func TestStatusSaysWhetherTrafficIsUnbuffered(t *testing.T) {
 	want("a/11", "bfd, vrrp")
 	want("a/10", "bfd, vrrp (buffered until h3 is upgraded)")
 	p.Bypass.Revoked = true
-	want("a/11", "bfd, vrrp (buffered to prepare a failover")
+	want("a/11", "bfd, vrrp (buffered to prepare a failover)")
 }
