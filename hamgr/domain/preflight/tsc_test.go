@@ -56,3 +56,19 @@ func TestTunedTSCPreventsNoBoot(t *testing.T) {
 		t.Errorf("got %v (%v) for the user's own TSC, want a blocker", got, err)
 	}
 }
+
+// A boot removes only what tuning has added.
+func TestOwnInvariantTSCPreventsABootAfterTuning(t *testing.T) {
+	c, err := libvirt.NewConnect("test:///default")
+	check.Must(t, err)
+	defer c.Close()
+	tree, err := guestxml.ReadTree(
+		`<domain type="kvm"><cpu mode="host-model"><feature policy="require" name="invtsc"/></cpu></domain>`)
+	check.Must(t, err)
+	tree.UseTSC(2e9)
+	d, err := tree.Domain()
+	check.Must(t, err)
+	if got, err := checkTSC(c, d, true); err != nil || len(got) != 1 {
+		t.Errorf("got %v (%v) on a host without an invariant TSC, want a blocker", got, err)
+	}
+}
