@@ -15,14 +15,22 @@ import (
 // checkTSC checks that this host offers the guest's time stamp counter. If the guest will be booted, a TSC from
 // hamgr tune does not count, because the boot adapts it.
 func checkTSC(c *libvirt.Connect, d *libvirtxml.Domain, willBoot bool) (finding.List, error) {
-	tuned := guestxml.Tree{Element: guestxml.Build("domain", d)}.TunedTSC() > 0
+	tree := guestxml.Tree{Element: guestxml.Build("domain", d)}
+	tuned := tree.TunedTSC() > 0
 	fixed := guestxml.HasInvariantTSC(d) || guestxml.TSCFrequency(d) > 0
-	if d.Type != "kvm" || !fixed || willBoot && tuned {
+	if d.Type != "kvm" || !fixed {
 		return nil, nil
 	}
 	host, err := virt.HostTSC(c)
 	if err != nil {
 		return nil, err
+	}
+	if willBoot && tuned {
+		tree.RepairTSC(host)
+		if d, err = tree.Domain(); err != nil {
+			return nil, err
+		}
+		tuned = false // What remains is the user's own.
 	}
 	return compareTSC(d, host, tuned), nil
 }
