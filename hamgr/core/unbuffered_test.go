@@ -88,3 +88,11 @@ func TestBypassReopensIfTheGuestStays(t *testing.T) {
 		wantEqual(t, name+": a failover needs no lease", p.buffersOutput(), false)
 	}
 }
+
+func TestBypassReopensIfTheRebootIsNoLongerDue(t *testing.T) {
+	edits := []edit{restarts, applies(exempting("bfd")), harms(hungDisk), leaderActs}
+	wantNext(t, "harmed", "waiting for h1 to stop sending", edits...)
+	edits = append(edits, fails(hungDisk, "h1"))
+	wantNext(t, "no longer harmed", "stop buffering its exempt traffic", edits...)
+	wantNext(t, "reopened", "it stays on h1", append(edits, leaderActs)...)
+}
