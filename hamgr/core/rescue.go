@@ -50,7 +50,7 @@ func (d *decider) rescue(p Protection) (next decision, decided bool) {
 		}
 		next = staysOn(p, fault, cmp.Or(code, WaitNoHost), cmp.Or(why, noBetter))
 	}
-	if p.Bypass.Revoked && d.state.Knows(BypassRestored) {
+	if d.mayRestoreBypass(p) {
 		return propose(p, Command{Kind: BypassRestored}), true
 	}
 	if diskless { // The replica may be the only good copy, so not even a drain gives it up.
@@ -148,6 +148,9 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 	case stalls && !d.host(p.Primary).Leaving:
 	case !d.host(p.Primary).Usable(): // The operator may have accepted a reboot.
 		return d.leaveDrained(p, cause)
+	}
+	if d.mayRestoreBypass(p) {
+		return propose(p, Command{Kind: BypassRestored})
 	}
 	return staysOn(p, fault, WaitNoLiveMove,
 		noLiveMove+", and it is rebooted only after an I/O error, or a minute without the part")
