@@ -111,7 +111,7 @@ type peer struct {
 	missing bool      // the last round had no reply on the first network
 	silent  bool      // nor on the second
 
-	ready, checks, detouring bool // the flags of the peer's last reply
+	ready, smallOnly, checks, detouring bool // the flags of the peer's last reply
 
 	tcp        tcpCheck
 	size       sizeCheck
@@ -255,13 +255,16 @@ func (d *Detour) endRound(p *peer, now time.Time) {
 		p.trial.start(d.cfg, secondPath, p.First, now)
 	}
 	p.trial.poll(now, trialTimeout)
-	p.round.Defective = p.defect() != "" && p.trial.passed
+	p.round.Defective = p.defect() != "" && p.secondCarriesLarge()
 	// A second network that loses full-size packets stalls replication, so it only replaces a faulty first one.
 	firstWorks := p.round.First && !p.rule.FirstFailed() && p.defect() == ""
-	p.round.Blocked = !p.trial.connects() || !p.ready || firstWorks && !p.trial.passed
+	p.round.Blocked = !p.trial.connects() || !p.ready || firstWorks && !p.secondCarriesLarge()
 	p.rule.Observe(p.round, now)
 	p.missing, p.silent, p.round = !p.round.First, !p.round.First && !p.round.Second, Round{}
 }
+
+// secondCarriesLarge reports whether full-size packets cross the second network in both directions.
+func (p *peer) secondCarriesLarge() bool { return p.trial.passed && !p.smallOnly }
 
 // cause says for the log why the detour has started.
 func (p *peer) cause() string {
@@ -333,7 +336,7 @@ func (d *Detour) publish(now time.Time) {
 			s.Obstacle = ErrMisrouted
 		case !s.Second:
 			s.Obstacle = ErrNoAnswer
-		case !p.trial.passed || !p.ready:
+		case !p.secondCarriesLarge() || !p.ready:
 			s.Obstacle = ErrNoTCP
 		}
 		if s.Obstacle != nil && d.overruled != "" {
@@ -344,6 +347,9 @@ func (d *Detour) publish(now time.Time) {
 		}
 		if p.trial.connects() && d.failure == nil && !p.paths[secondPath].strayed {
 			s.flags |= flagReady
+		}
+		if p.trial.smallOnly {
+			s.flags |= flagSmallOnly
 		}
 		all[p.Name] = s
 	}

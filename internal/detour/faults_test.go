@@ -2,6 +2,7 @@ package detour
 
 import (
 	"errors"
+	"math"
 	"net"
 	"net/netip"
 	"strings"
@@ -133,6 +134,19 @@ func TestReturnFromASecondNetworkWithoutLargePackets(t *testing.T) {
 			t.Errorf("%s: got active=%v just after the repair, want %v", name, p.rule.Active(), c.stays)
 		}
 	}
+}
+
+func TestReturnIfLargePacketsAreLostInOneDirection(t *testing.T) {
+	p := newPair(t, ipv4)
+	p.until("the detour is ready", direct)
+	p.b.drop("iifname eth0")
+	p.until("the detour starts", detoured)
+	for _, o := range []*peer{p.other(), p.b.peers[p.a.cfg.First]} {
+		o.rule.wants, o.rule.real, o.rule.stableFor = true, true, math.MaxInt64
+	}
+	p.b.drop("iifname eth1 meta length > 1400") // This replaces the first rule.
+	p.until("the traffic returns", func(s Status) bool { return !s.Active })
+	p.until("both nodes report the obstacle", func(s Status) bool { return errors.Is(s.Obstacle, ErrNoTCP) })
 }
 
 func TestHeartbeatsAloneAreLost(t *testing.T) {

@@ -39,6 +39,7 @@ const (
 	flagChecks    = 8
 	flagDetouring = 16 // the sender uses the second network for some node
 	flagPadded    = 32 // the probe is followed by zeros; its reply is not
+	flagSmallOnly = 64 // the sender's trial has lost its full-size segment
 )
 
 // heartbeatMagic begins the heartbeats of package detector.
@@ -182,6 +183,7 @@ func (p *peer) replied(m message, link int, now time.Time) {
 	p.round.Second = p.round.Second || m.path == secondPath
 	p.round.PeerWants = p.round.PeerWants || m.flags&flagWants != 0
 	p.ready = m.flags&flagReady != 0
+	p.smallOnly = m.flags&flagSmallOnly != 0
 	p.checks = m.flags&flagChecks != 0
 	p.detouring = m.flags&flagDetouring != 0
 }
