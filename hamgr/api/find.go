@@ -11,6 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -45,7 +46,7 @@ func (s *Server) find(ctx context.Context, st core.State, name string) (string, 
 			running = append(running, f)
 		case f.Err == nil:
 			off = append(off, fmt.Sprintf("%s (%s)", f.Node, f.Info.State))
-			advice = "run " + apiv1.Wake(name, f.Info.State) + " on that host"
+			advice = afterTuningRepair(f.Info, "run "+apiv1.Wake(name, f.Info.State)+" on that host")
 		case isCode(f.Err, apiv1.CodeNotFound):
 			without = append(without, f.Node)
 			if e := apiv1.AsError(f.Err); e.Advice != "" { // The guest is in a user's private session there.
@@ -95,10 +96,21 @@ func (s *Server) findProtected(ctx context.Context, p core.Protection, reachable
 	}
 	info, err = s.host(p.Primary).Domain(ctx, p.Domain, 0)
 	if err == nil && !info.Running {
-		err = apiv1.Failure(apiv1.CodeConflict, advice, "%s is %s, and libvirt on %s reports it as %s",
-			p.Domain, p.Phase, p.Primary, info.State)
+		err = apiv1.Failure(apiv1.CodeConflict, afterTuningRepair(info, advice),
+			"%s is %s, and libvirt on %s reports it as %s", p.Domain, p.Phase, p.Primary, info.State)
 	}
 	return info, err
+}
+
+// afterTuningRepair begins the advice about a guest that is not running with the repair of its tuning, if it needs one.
+// hamgr check lists no findings for such a guest, although the tuning may be the reason why it does not start.
+func afterTuningRepair(info apiv1.DomainInfo, advice string) string {
+	for _, f := range findingsOf(info).Warnings {
+		if f.Code == finding.Tuning {
+			return f.String() + ", and then " + advice
+		}
+	}
+	return advice
 }
 
 // hostOf finds a guest that runs, or the only definition of one that is off.

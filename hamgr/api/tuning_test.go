@@ -6,6 +6,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
 // TestTune checks that any node can tune a guest on another host, also one that is off.
@@ -38,6 +39,24 @@ func TestTune(t *testing.T) {
 	if got, err := w.client("h1").Tune(t.Context(), "slow", nil); err != nil || got.Node != "h2" {
 		t.Errorf("got %+v (%v), want the tuning from h2", got, err)
 	}
+}
+
+func TestCheckOfAStoppedGuestReportsItsBrokenTuning(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.nodes["h1"].agent.domains = map[string]apiv1.DomainInfo{"g1": {State: "shut off", Findings: &apiv1.GuestFindings{
+		Warnings: finding.List{
+			finding.Warn(finding.Snapshots, "it has snapshots"),
+			finding.Warn(finding.Tuning, "its tuning needs a repair").Advise("run hamgr tune g1 --yes"),
+		},
+	}}}
+	_, err := w.client("h2").CheckGuest(t.Context(), "g1")
+	wantError(t, err, apiv1.CodeConflict, 4, "its tuning needs a repair", "--yes, and then run virsh start g1")
+
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
+		Order: core.Order{Domain: "g1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"},
+	}})
+	_, err = w.client("h2").CheckGuest(t.Context(), "g1")
+	wantError(t, err, apiv1.CodeConflict, 4, "its tuning needs a repair", "--yes, and then run hamgr explain g1")
 }
 
 func TestLegacyVirtioIsNeverIgnored(t *testing.T) {
