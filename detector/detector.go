@@ -378,7 +378,8 @@ func (d *Detector) sendLocked(due map[string]bool, now time.Time) {
 		refused := d.links[name].send(first, localIP(d.listen))
 		rerouted := d.cfg.Detour.Duplicate(name, first)
 		// ICMP is not rerouted, so only the second path can show that a rerouted peer's daemon is down.
-		if refusedSecond := d.sendSecondLocked(name, b, released); refused || rerouted && refusedSecond {
+		refusedSecond := d.sendSecondLocked(name, b, released)
+		if reset := d.knockLocked(name, rerouted, now); refused || rerouted && refusedSecond || reset {
 			d.table.Refused(name, now)
 		}
 	}

@@ -12,7 +12,7 @@
 // ECONNREFUSED (udp(7)). A kernel limits how many it sends (one a second for each
 // destination, icmp_ratelimit in icmp(7)), hence refusalFresh, and refusalPause for one that
 // is killed again right after its restart. The kernel closes the listening socket of a killed
-// process first, see openHigh.
+// process first, see openHigh. If an ICMP error is overdue, a TCP reset replaces it (knock.go).
 //
 // How long a peer may be silent follows from how regular it was: four times the widest
 // recent gap between its heartbeats, within Floor and Timeout (judge.Table.SetFloor). A machine that is so

@@ -16,6 +16,8 @@ type link struct {
 	conn net.Conn
 	idle bool      // see Peer.Idle
 	sent time.Time // the last heartbeat on the first path
+
+	knock knock
 }
 
 // send says whether the peer's kernel has refused an earlier heartbeat. Linux reports
@@ -59,6 +61,7 @@ func relink(links map[string]*link, addrs map[string]string) {
 }
 
 func (l *link) close() {
+	l.knock.close()
 	if l.conn != nil {
 		l.conn.Close()
 		l.conn = nil

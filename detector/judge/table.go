@@ -234,6 +234,12 @@ func (t *Table) Refused(name string, now time.Time) {
 	peer.refused, peer.HostSeen, peer.PeerStatus.Refused = now, now, true
 }
 
+// RefusalOverdue reports whether a peer counts as ProcessDown, but its kernel should have refused another heartbeat by now.
+func (t *Table) RefusalOverdue(name string, now time.Time) bool {
+	p := t.peers[name]
+	return p != nil && p.State == ProcessDown && now.Sub(p.refused) >= refusalPause
+}
+
 // Tick judges every peer and says whether anything changed. Time in which this process
 // itself stood still is not held against the peers: their heartbeats wait in our socket.
 func (t *Table) Tick(now time.Time) bool {
