@@ -96,3 +96,12 @@ func TestBypassReopensIfTheRebootIsNoLongerDue(t *testing.T) {
 	wantNext(t, "no longer harmed", "stop buffering its exempt traffic", edits...)
 	wantNext(t, "reopened", "it stays on h1", append(edits, leaderActs)...)
 }
+
+func TestBypassReopensWhileADrainAwaitsConsent(t *testing.T) {
+	edits := []edit{
+		restarts, applies(exempting("bfd")), harms(hungDisk), leaderActs,
+		fails(hungDisk, "h1"), isLeaving("h1"), accepts("h1", Harm{}),
+	}
+	wantNext(t, "no longer harmed", "stop buffering its exempt traffic", edits...)
+	wantNext(t, "reopened", "until an operator accepts", append(edits, leaderActs)...)
+}
