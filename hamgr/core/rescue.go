@@ -146,6 +146,7 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 		next.LiveOnly, next.Rescue = noLiveMove == "", d.state.Supports(FeatureRescues)
 		return next
 	case stalls && !d.host(p.Primary).Leaving:
+	case d.mayRestoreBypass(p): // A drain may wait for the operator indefinitely.
 	case !d.host(p.Primary).Usable(): // The operator may have accepted a reboot.
 		return d.leaveDrained(p, cause)
 	}
