@@ -145,13 +145,11 @@ func (d *decider) leave(p Protection, fault PartRecord) decision {
 		next := d.evacuate(p, cause)
 		next.LiveOnly, next.Rescue = noLiveMove == "", d.state.Supports(FeatureRescues)
 		return next
+	case d.mayRestoreBypass(p): // In the remaining cases, the guest may stay indefinitely.
+		return propose(p, Command{Kind: BypassRestored})
 	case stalls && !d.host(p.Primary).Leaving:
-	case d.mayRestoreBypass(p): // A drain may wait for the operator indefinitely.
 	case !d.host(p.Primary).Usable(): // The operator may have accepted a reboot.
 		return d.leaveDrained(p, cause)
-	}
-	if d.mayRestoreBypass(p) {
-		return propose(p, Command{Kind: BypassRestored})
 	}
 	return staysOn(p, fault, WaitNoLiveMove,
 		noLiveMove+", and it is rebooted only after an I/O error, or a minute without the part")
