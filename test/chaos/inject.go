@@ -63,6 +63,8 @@ const (
 	// extra is how long a host may take to do or undo something.
 	extra = 20 * time.Second
 	look  = 50 * time.Millisecond
+	// libvirtShutdown is how long libvirtd occasionally needs to exit, also on a host without hamgr.
+	libvirtShutdown = 30 * time.Second
 )
 
 // inject does a schedule. What could not be done is in the answer; an error says that
@@ -157,7 +159,7 @@ func (i *injector) start(ctx context.Context, d *done, id string) error {
 		return i.failDevice(ctx, d)
 	}
 	if d.fault.Do != "" {
-		ctx, cancel := context.WithTimeout(ctx, extra+i.allowance)
+		ctx, cancel := context.WithTimeout(ctx, extra+libvirtShutdown+i.allowance)
 		defer cancel()
 		if _, err := i.run(ctx, d.Host, script(d.fault, prelude(d.fault, i.site, d.Guest, id), d.Lasts.Duration)); err != nil {
 			return err
