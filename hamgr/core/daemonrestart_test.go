@@ -85,6 +85,7 @@ func TestReplicaWaitsForTheHostWithItsDisks(t *testing.T) {
 	wantCommandsAfter(t, "the primary restarts", waits, announcesRestart("h1"), paused)
 	wantCommandsAfter(t, "it restarts", waits, restarts, paused)
 	wantCommandsAfter(t, "it restarts slowly", waits, restarts, paused, daemonIsDead("h2"))
+	wantCommandsAfter(t, "a forecast", fullCopy, restarts, paused, func(s *situation) { s.forecast = true })
 	wantCommandsAfter(t, "it is back", resync, restarts, paused, returns)
 	wantCommandsAfter(t, "it does not return", fullCopy, restarts, paused, passes(resyncSourceTimeout))
 	wantCommandsAfter(t, "its host fails", fullCopy, restarts, paused, down)

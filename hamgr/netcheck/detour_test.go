@@ -2,6 +2,7 @@ package netcheck
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"strings"
 	"testing"
@@ -83,6 +84,9 @@ func TestImpact(t *testing.T) {
 	misrouted := apiv1.Paths{Fallbacks: map[string]apiv1.Fallback{
 		"h1": describeDetour(detour.Status{Obstacle: detour.ErrMisrouted}),
 	}}
+	overruled := apiv1.Paths{Fallbacks: map[string]apiv1.Fallback{
+		"h1": describeDetour(detour.Status{Obstacle: errors.Join(detour.ErrNoAnswer, detour.ErrOverruled)}),
+	}}
 	bond := apiv1.Paths{Bonded: true}
 	for name, c := range map[string]struct {
 		s               survey
@@ -99,6 +103,7 @@ func TestImpact(t *testing.T) {
 		"no UDP":     {withDetours(detour.Status{Obstacle: detour.ErrNoAnswer}, "h2-h3"), "from h2 to h3", "firewall"},
 		"returning":  {withDetours(detour.Status{First: true, Active: true}, "h1-h2"), "already in use", ""},
 		"rule":       {with(withDetours(detour.Status{Obstacle: detour.ErrNoTCP}, "h1-h2"), misrouted, "h2"), "another network", "ip rule"},
+		"priority 0": {with(withDetours(detour.Status{Obstacle: detour.ErrNoTCP}, "h1-h2"), overruled, "h2"), "from h2 to h1", "ip rule"},
 		"router":     {withDetours(detour.Status{Obstacle: detour.ErrRouted}, allPairs...), "all protected", "subnet"},
 	} {
 		row := c.s.impactRows()[0]

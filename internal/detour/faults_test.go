@@ -301,6 +301,7 @@ func TestWhenTheFirstNetworkIsTried(t *testing.T) {
 		"early":      {func(*peer) {}, checkInterval - 1, false},
 		"suspicious": {func(o *peer) { o.tcp.failures = 1 }, 1, true},
 		"idle":       {func(o *peer) { o.Idle = true }, trialInterval - 1, false},
+		"idle, due":  {func(o *peer) { o.Idle = true }, trialInterval, true},
 		"no reply":   {func(o *peer) { o.round.First = false }, time.Hour, false},
 		"older peer": {func(o *peer) { o.checks, o.tcp.defect = false, NoTCP }, time.Hour, false},
 		"absent":     {func(o *peer) { o.rule, o.tcp.defect = Rule{}, NoTCP }, time.Hour, false},

@@ -1,11 +1,13 @@
 package host
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent"
@@ -33,6 +35,13 @@ func TestRegistrationCoversDiskDir(t *testing.T) {
 		if c.Noted != want {
 			t.Errorf("got generation %d, want %d", c.Noted, want)
 		}
+	}
+}
+
+func TestRunReportsAFailedStart(t *testing.T) {
+	cfg := config.Config{Trace: filepath.Join(os.DevNull, "trace")}
+	if err := Run(t.Context(), cfg, "test"); !errors.Is(err, syscall.ENOTDIR) {
+		t.Errorf("got %v, want the error of the trace file", err)
 	}
 }
 

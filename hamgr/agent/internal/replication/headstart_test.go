@@ -12,10 +12,13 @@ import (
 
 func TestOnlyAYoungGuestWithATSCDelaysItsStandby(t *testing.T) {
 	for _, c := range []struct {
-		feature   string
-		age, want time.Duration
-	}{{"invtsc", time.Second, tscHeadStart - time.Second}, {"invtsc", time.Hour, 0}, {"pcid", time.Second, 0}} {
-		d, err := guestxml.Parse(`<domain type="kvm"><cpu><feature name="` + c.feature + `"/></cpu></domain>`)
+		kind, feature string
+		age, want     time.Duration
+	}{
+		{"kvm", "invtsc", time.Second, tscHeadStart - time.Second}, {"kvm", "invtsc", time.Hour, 0},
+		{"kvm", "pcid", time.Second, 0}, {"qemu", "invtsc", time.Second, 0},
+	} {
+		d, err := guestxml.Parse(`<domain type="` + c.kind + `"><cpu><feature name="` + c.feature + `"/></cpu></domain>`)
 		check.Must(t, err)
 		if got := missingHeadStart(virt.Info{Domain: d}, c.age); got != c.want {
 			t.Errorf("got %v, want %+v", got, c)

@@ -6,11 +6,11 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hamgr/hamgr/internal/ethernet"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -87,6 +87,49 @@ func listed(all []netlink.Addr) string {
 	return strings.Join(text, " ")
 }
 
+// answerARP plays another machine on the interface "switch", which claims addr in response to every ARP packet.
+func answerARP(t *testing.T, addr netip.Addr) (machine net.HardwareAddr) {
+	t.Helper()
+	other, err := rtnl.Interface("switch")
+	check.Must(t, err)
+	c, err := packet.Listen(other, packet.Raw, unix.ETH_P_ARP, nil)
+	check.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+
+	machine = net.HardwareAddr{2, 0, 0, 0, 0, 9}
+	go func() { // It ends with the connection.
+		for b := make([]byte, 1<<11); ; {
+			if _, _, err := c.ReadFrom(b); err != nil {
+				return
+			}
+			answer, _ := ethernet.ARPRequest(machine, addr, addr)
+			_, _ = c.WriteTo(answer, &packet.Addr{HardwareAddr: answer[:6]})
+		}
+	}()
+	return machine
+}
+
+func TestOnlyAPeerOnTheLinkGetsARoute(t *testing.T) {
+	for _, c := range []struct {
+		own, peer, answers string
+		want               bool
+	}{
+		{"10.77.0.1", "10.9.0.3", "10.9.0.3", true}, {"10.77.0.1", "10.9.0.3", "10.9.0.4", false},
+		{"10.77.0.1", "10.77.0.2", "10.77.0.2", false}, {"fd77::1", "10.9.0.3", "10.9.0.3", false},
+		{"10.77.0.1", "fd77::2", "10.9.0.3", false},
+	} {
+		host, peer := bridge.NewHost(t), netip.MustParseAddr(c.peer)
+		host.Must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth0"), PeerName: "switch"}))
+		host.Up("eth0", "switch")
+		answerARP(t, netip.MustParseAddr(c.answers))
+		place := Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}
+		onLink, err := place.RouteToPeer(t.Context(), netip.MustParseAddr(c.own), peer)
+		if _, noRoute := netlink.RouteGet(peer.AsSlice()); err != nil || onLink != c.want || (noRoute == nil) != c.want {
+			t.Errorf("%+v: got %v (%v), and %v for the route", c, onLink, err, noRoute)
+		}
+	}
+}
+
 // TestTaken checks that an address that another machine uses is given up.
 func TestTaken(t *testing.T) {
 	host := bridge.NewHost(t)
@@ -95,24 +138,7 @@ func TestTaken(t *testing.T) {
 	host.Up("eth0", "switch")
 	own, place := netip.MustParseAddr("10.77.0.1"), Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}
 	must(place.Keep(t.Context(), own, nil))
-	other, err := rtnl.Interface("switch")
-	must(err)
-	c, err := packet.Listen(other, packet.Raw, unix.ETH_P_ARP, nil)
-	must(err)
-	defer c.Close()
-
-	must(c.SetDeadline(time.Now().Add(time.Minute)))
-	machine := net.HardwareAddr{2, 0, 0, 0, 0, 9}
-	go func() { // it ends with the connection
-		for b := make([]byte, 1<<11); ; {
-			if _, _, err := c.ReadFrom(b); err != nil {
-				return
-			}
-			answer, _ := ethernet.ARPRequest(machine, own, own)
-			_, _ = c.WriteTo(answer, &packet.Addr{HardwareAddr: answer[:6]})
-		}
-	}()
-
+	machine := answerARP(t, own)
 	if err := place.Keep(t.Context(), own, nil); !errors.Is(err, ErrTaken) ||
 		!strings.Contains(err.Error(), machine.String()) {
 		t.Errorf("another machine has the address: %v", err)
