@@ -1,6 +1,8 @@
 package detector
 
 import (
+	"errors"
+	"io"
 	"net"
 	"testing"
 	"time"
@@ -62,5 +64,30 @@ func TestHostStaysUpWithoutICMPErrors(t *testing.T) {
 		if run(3 * time.Second); d.HostSilence("b") == 0 || d.links["b"].knock.started {
 			t.Errorf("rerouted=%v: got %+v without any refusal, want a silent host and no attempt", rerouted, d.Status())
 		}
+	}
+}
+
+func TestKnockUsesTheHeartbeatsAddresses(t *testing.T) {
+	for _, c := range []struct{ from, to string }{{"127.0.74.1", "127.0.74.2:0"}, {"::1", "[::1]:0"}} {
+		listener, err := net.Listen("tcp", c.to)
+		check.Must(t, err)
+		l := &link{addr: listener.Addr().String()}
+		if l.knock.refused(l.conn) || l.knock.started {
+			t.Error("got an attempt before the first heartbeat")
+		}
+		l.send(nil, net.ParseIP(c.from))
+		l.knock.refused(l.conn)
+		conn, err := listener.Accept()
+		check.Must(t, err)
+		if got := conn.RemoteAddr().(*net.TCPAddr).IP.String(); got != c.from || l.knock.refused(l.conn) {
+			t.Errorf("got a connection from %s, want one from %s that is no refusal", got, c.from)
+		}
+
+		l.close()
+		check.Must(t, conn.SetDeadline(time.Now().Add(check.Patience)))
+		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+			t.Errorf("got %v after the link was closed, want the end of the connection", err)
+		}
+		check.Must(t, errors.Join(conn.Close(), listener.Close()))
 	}
 }

@@ -252,6 +252,10 @@ func TestGuestThatCannotStartFromItsNewestDisksHasAWayOut(t *testing.T) {
 	if got := d.lost(c.guest()).why(); !strings.Contains(got, "Repair h2, or run hamgr unprotect g1") {
 		t.Errorf("got %q, want both ways out", got)
 	}
+	d.view.Alive = []string{"h1", "h3"}
+	if got := d.lost(c.guest()).why(); !strings.Contains(got, "h2, which was restoring it") {
+		t.Errorf("got %q while h2 is unreachable, want a wait for that host", got)
+	}
 	c.commit("g1", Command{Kind: Unprotect})
 	wantEqual(t, "the host whose copy continues", c.Ended["g1"].Primary, "h1")
 }
