@@ -1,17 +1,25 @@
 package serve
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"maps"
+	"net"
+	"net/netip"
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
 
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/detour"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -114,5 +122,106 @@ func TestRemovedAddressIsHeldUntilItIsKept(t *testing.T) {
 		check.Must(t, err)
 		keeper.holdForDetour()
 		sh("! ip addr show dev lo | grep 10.0.0.1")
+	}
+}
+
+func TestAddressWithoutCarrierIsHeldAfterItsLossWasHandled(t *testing.T) {
+	cfg, sh := detourHost(t)
+	sh("ip link set lo up; ip link add eth0 up type veth peer name switch; ip addr add 10.0.0.1/24 dev eth0")
+	keeper := newAddressKeeper(cfg, Log(cfg))
+	_, err := keeper.ensure(t.Context(), nil)
+	check.Must(t, err)
+	sh("ip addr flush dev eth0")
+	keeper.lossHandled.Store(true)
+	keeper.holdForDetour()
+	sh("ip addr del 10.0.0.1/32 dev lo")
+}
+
+func TestOnlyAFailureToHoldTheAddressIsLogged(t *testing.T) {
+	cfg, sh := detourHost(t)
+	sh("ip link add eth0 up type veth peer name switch; ip link set switch up; ip addr add 10.0.0.1/24 dev eth0")
+	var log strings.Builder
+	keeper := newAddressKeeper(cfg, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	_, err := keeper.ensure(t.Context(), nil)
+	check.Must(t, err)
+	for want, change := range []string{"ip addr flush dev eth0", "ip link set lo name renamed"} {
+		sh(change)
+		keeper.holdForDetour()
+		if strings.Count(log.String(), "cannot keep the address") != want {
+			t.Errorf("%s: got the log %q, want %d failures", change, log.String(), want)
+		}
+	}
+}
+
+// answeringDetour opens a Detour for host number i of two, and answers the probes of the other host.
+func answeringDetour(host bridge.Host, i int) *detour.Detour {
+	host.Enter()
+	host.Up("lo", "eth0", "eth1")
+	addr := func(network, i int) netip.Addr { return netip.AddrFrom4([4]byte{10, byte(network), 0, byte(i + 1)}) }
+	for network, name := range []string{"eth0", "eth1"} {
+		a, err := netlink.ParseAddr(addr(network, i).String() + "/24")
+		host.Must(err)
+		host.Must(netlink.AddrAdd(host.Link(name), a))
+	}
+	const port = 7400
+	d, err := detour.Open(detour.Config{
+		First: addr(0, i), Second: addr(1, i), Port: port, Key: []byte("key"), Interval: 20 * time.Millisecond,
+		Log: slog.New(slog.DiscardHandler), KeepAddress: func() {},
+	})
+	host.Must(err)
+	d.SetPeers([]detour.Peer{{Name: "peer", First: addr(0, 1-i), Second: addr(1, 1-i)}})
+	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(addr(0, i), port)))
+	host.Must(err)
+	host.Cleanup(func() {
+		udp.Close()
+		host.Must(d.Close())
+	})
+	go func() { // It ends with the socket.
+		for b := make([]byte, 1<<11); ; {
+			size, from, err := udp.ReadFromUDPAddrPort(b)
+			if err != nil {
+				return
+			}
+			if reply := d.Answer(b[:size], from); reply != nil {
+				_, _ = udp.WriteToUDPAddrPort(reply, from)
+			}
+		}
+	}()
+	return d
+}
+
+func TestPeerIsListedOnceItAnswersOnEitherNetwork(t *testing.T) {
+	oneStep, cancel := context.WithCancel(t.Context())
+	cancel()
+	for working := range 2 {
+		a, b := bridge.NewHost(t), bridge.NewHost(t)
+		cable, unplugged := fmt.Sprint("eth", working), fmt.Sprint("eth", 1-working)
+		b.Must(netlink.LinkAdd(&netlink.Veth{
+			LinkAttrs: bridge.Named(cable), PeerName: cable, PeerNamespace: netlink.NsFd(a.Space),
+		}))
+		for _, host := range []bridge.Host{a, b} {
+			host.Enter()
+			host.Must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named(unplugged), PeerName: "switch"}))
+			host.Up("switch")
+		}
+		own, other := answeringDetour(a, 0), answeringDetour(b, 1)
+		n := &Node{Network: &netcheck.Network{Detour: own}}
+
+		a.Enter()
+		own.Run(oneStep)
+		if got := n.peerNetworks(); len(got) != 0 {
+			t.Errorf("%s: got %v before any answer, want no peers", cable, got)
+		}
+		check.Until(t, "the peer answers on "+cable, func() bool {
+			b.Enter()
+			other.Run(oneStep)
+			a.Enter()
+			own.Run(oneStep)
+			got, listed := n.peerNetworks()["peer"]
+			return listed && got.First == (working == 0)
+		})
+		if got := n.peerNetworks()["peer"]; working == 0 && (got.Second || got.Detoured) {
+			t.Errorf("got %+v, want an unusable second network", got)
+		}
 	}
 }

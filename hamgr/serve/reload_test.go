@@ -3,7 +3,9 @@ package serve
 import (
 	"log/slog"
 	"os"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -26,5 +28,45 @@ func TestRejectedReloadHasItsDetail(t *testing.T) {
 	_, err := liveSettings{&n}.Reload()
 	if got := apiv1.AsError(err); got.Detail != apiv1.DetailInvalidConfig {
 		t.Errorf("got %#v, want the detail %s", got, apiv1.DetailInvalidConfig)
+	}
+}
+
+func TestSuspiciousSettingIsLoggedAtStart(t *testing.T) {
+	dir := t.TempDir()
+	cfg := config.Default()
+	cfg.DataDir, cfg.Identity, cfg.Heartbeat.Timeout = dir, dir, time.Hour
+	log, err := os.Create(dir + "/log")
+	check.Must(t, err)
+	defer log.Close()
+	stderr := os.Stderr
+	defer func() { os.Stderr = stderr }()
+	os.Stderr = log
+	t.Setenv("JOURNAL_STREAM", "")
+
+	if Run(t.Context(), cfg, "test", fakeHost{}) == nil {
+		t.Error("got no error, want one about the missing identity")
+	}
+	text, err := os.ReadFile(log.Name())
+	if err != nil || !strings.Contains(string(text), "probably a mistake") {
+		t.Errorf("got the log %q and %v, want a warning", text, err)
+	}
+}
+
+func TestReloadReturnsItsWarnings(t *testing.T) {
+	s, h1 := newSite(t)
+	h2 := s.join(h1, "h2")
+	file, path := h2.cfg, h2.cfg.DataDir+"/hamgr.yaml"
+	check.Must(t, os.WriteFile(path, nil, 0o600))
+	load := func(string) (config.Config, error) { return file, nil }
+	check.Must(t, config.Run(t.Context(), path, file.DataDir, load, func(c config.Config) error {
+		h2.cfg = c
+		return nil
+	}))
+	h2.start()
+
+	file.Heartbeat.RestartGrace = time.Hour
+	got, err := h2.settings().Reload()
+	if err != nil || !strings.Contains(strings.Join(got.Warnings, " "), "heartbeat.restart_grace") {
+		t.Errorf("got %+v and %v, want a warning about the setting", got, err)
 	}
 }

@@ -1,6 +1,8 @@
 package serve
 
 import (
+	"context"
+	"errors"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -20,4 +22,19 @@ func TestLeaderResignsToAManagerThatStays(t *testing.T) {
 	check.Until(t, "h3 leads", func() bool {
 		return h1.Resign(t.Context()) == nil && h2.Resign(t.Context()) == nil && h3.leader() == "h3"
 	})
+}
+
+func TestOnlyTheLeaderWaitsBeforeItResigns(t *testing.T) {
+	s, h1 := newSite(t)
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	check.Until(t, "the leader's wait is interrupted", func() bool {
+		return errors.Is(h1.Resign(canceled), context.Canceled)
+	})
+	check.Until(t, "the only manager remains the leader", func() bool {
+		return h1.Resign(t.Context()) == nil && h1.leader() == "h1"
+	})
+	if err := s.join(h1, "h2").start().Resign(canceled); err != nil {
+		t.Errorf("got %v, want a follower to return immediately", err)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -56,5 +57,13 @@ func TestHostImplementsEveryRequest(t *testing.T) {
 		if !slices.ContainsFunc(services, implements) {
 			t.Errorf("got no method for the request %s, want one on the agent or an add-on", request.Name)
 		}
+	}
+}
+
+func TestServiceReportsAMissingIdentity(t *testing.T) {
+	cfg := config.Config{DataDir: t.TempDir(), Identity: t.TempDir()}
+	err := Service{}.Run(t.Context(), cfg, "test")
+	if err == nil || !strings.Contains(err.Error(), "hamgr join") {
+		t.Errorf("got %v, want the advice to join a cluster", err)
 	}
 }

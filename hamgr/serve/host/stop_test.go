@@ -74,3 +74,55 @@ func TestStoppingDaemonDoesNotKeepGuestsWaiting(t *testing.T) {
 		})
 	}
 }
+
+func TestDaemonThatFailsIsCanceledWithoutAStopRequest(t *testing.T) {
+	failure := errors.New("the daemon failed")
+	var running context.Context
+	err := Service{}.supervise(t.Context(), slog.New(slog.DiscardHandler), nil, func(ctx context.Context) error {
+		running = ctx
+		return failure
+	})
+	if !errors.Is(err, failure) || running.Err() == nil {
+		t.Errorf("got %v and the context error %v, want the failure and a canceled context", err, running.Err())
+	}
+}
+
+// preparedDaemon is a stoppingDaemon whose steps succeed.
+type preparedDaemon struct{ stoppingDaemon }
+
+func (*preparedDaemon) PrepareRestart(context.Context) error { return nil }
+func (*preparedDaemon) Resign(context.Context) error         { return nil }
+
+func TestStopAsksAboutAHostShutdownOnlyWhenItMatters(t *testing.T) {
+	for name, c := range map[string]struct {
+		daemon stoppingDaemon
+		want   int
+	}{
+		"a restart":       {stoppingDaemon{restarts: true}, 0},
+		"no guests":       {stoppingDaemon{}, 0},
+		"a host shutdown": {stoppingDaemon{guests: true}, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			started, asked := make(chan stoppable, 1), 0
+			check.Send(t, started, stoppable(&preparedDaemon{c.daemon}), "the daemon starts")
+			s := Service{
+				Restarts:  func() bool { return c.daemon.restarts },
+				HostStops: func() bool { asked++; return true },
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			cancel()
+			cleanup, finish := context.WithTimeout(t.Context(), 2*cleanupTimeout)
+			defer finish()
+
+			var text strings.Builder
+			log := slog.New(slog.NewTextHandler(&text, nil))
+			check.Must(t, s.supervise(ctx, log, started, func(context.Context) error {
+				<-cleanup.Done()
+				return nil
+			}))
+			if asked != c.want || strings.Contains(text.String(), "err=") {
+				t.Errorf("%s: got %d calls and the log %q, want %d and no error", name, asked, text.String(), c.want)
+			}
+		})
+	}
+}

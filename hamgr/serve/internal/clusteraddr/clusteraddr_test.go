@@ -1,6 +1,7 @@
 package clusteraddr
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -189,6 +190,132 @@ func TestHoldLost(t *testing.T) {
 		err := netlink.AddrDel(host.Link("lo"), &netlink.Addr{IPNet: netlink.NewIPNet(own.AsSlice())})
 		if (err == nil) != c.want {
 			t.Errorf("%+v: got %v when removing it from lo", c, err)
+		}
+	}
+}
+
+// newCabledHost returns a host whose interface eth0 is connected to "switch", and the location of eth0.
+func newCabledHost(t *testing.T) (bridge.Host, Location) {
+	t.Helper()
+	host := bridge.NewHost(t)
+	host.Must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth0"), PeerName: "switch"}))
+	host.Up("eth0", "switch")
+	return host, Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}
+}
+
+func TestOnlyShortLivedHostAddressesCountAsKept(t *testing.T) {
+	for _, c := range []struct {
+		prefix, seconds int
+		want            bool
+	}{{32, 1, true}, {32, lifetime, true}, {32, lifetime + 1, false}, {32, 0, false}, {24, lifetime, false}} {
+		a := netlink.Addr{IPNet: &net.IPNet{Mask: net.CIDRMask(c.prefix, 32)}, ValidLft: c.seconds}
+		if got := isKept(a); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestMissingInterfaceIsReported(t *testing.T) {
+	bridge.NewHost(t)
+	own, place := netip.MustParseAddr("10.77.0.1"), Location{Interface: "gone"}
+	held, holdErr := place.HoldWithoutCarrier(own)
+	onLink, routeErr := place.RouteToPeer(t.Context(), own, netip.MustParseAddr("10.9.0.3"))
+	for name, err := range map[string]error{
+		"Keep": place.Keep(t.Context(), own, nil), "Drop": place.Drop(own),
+		"HoldWithoutCarrier": holdErr, "RouteToPeer": routeErr,
+	} {
+		if !errors.As(err, new(netlink.LinkNotFoundError)) {
+			t.Errorf("%s: got %v, want a missing link", name, err)
+		}
+	}
+	if held || onLink {
+		t.Errorf("got held=%v and onLink=%v, want neither", held, onLink)
+	}
+}
+
+func TestHoldReportsAMissingLoopbackInterface(t *testing.T) {
+	host, place := newCabledHost(t)
+	own := netip.MustParseAddr("10.77.0.1")
+	host.Must(netlink.LinkSetDown(host.Link("eth0")))
+	host.Must(netlink.LinkSetName(host.Link("lo"), "renamed"))
+	if held, err := place.HoldWithoutCarrier(own); held || !errors.As(err, new(netlink.LinkNotFoundError)) {
+		t.Errorf("HoldWithoutCarrier: got %v and %v, want a missing link", held, err)
+	}
+	if err := place.HoldLost(own, true); !errors.As(err, new(netlink.LinkNotFoundError)) {
+		t.Errorf("HoldLost: got %v, want a missing link", err)
+	}
+}
+
+func TestKeepRejectsIPv6(t *testing.T) {
+	_, place := newCabledHost(t)
+	err := place.Keep(t.Context(), netip.MustParseAddr("fd77::1"), nil)
+	if err == nil || !strings.Contains(err.Error(), "only an IPv4 address can be kept") {
+		t.Errorf("got %v, want a rejection of the IP version", err)
+	}
+}
+
+func TestCanceledProbeAddsNoAddress(t *testing.T) {
+	host, place := newCabledHost(t)
+	own := netip.MustParseAddr("10.77.0.1")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := place.Keep(ctx, own, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("Keep: got %v, want the cancellation", err)
+	}
+	onLink, err := place.RouteToPeer(ctx, own, netip.MustParseAddr("10.9.0.3"))
+	if onLink || !errors.Is(err, context.Canceled) {
+		t.Errorf("RouteToPeer: got %v and %v, want the cancellation", onLink, err)
+	}
+	if all, err := rtnl.AddrList(host.Link("eth0")); err != nil || strings.Contains(listed(all), "10.77.0.1") {
+		t.Errorf("got %s and %v, want no 10.77.0.1", listed(all), err)
+	}
+}
+
+func TestKeepAddsOneAddressWithOrWithoutAPeer(t *testing.T) {
+	own := netip.MustParseAddr("10.77.0.1")
+	for _, peer := range []string{"10.77.0.2", "10.9.0.3"} {
+		host, place := newCabledHost(t)
+		host.Must(place.Keep(t.Context(), own, []netip.Addr{own, netip.MustParseAddr(peer)}))
+		all, err := rtnl.AddrList(host.Link("eth0"))
+		if err != nil || strings.Count(listed(all), "10.77.0.1") != 1 {
+			t.Errorf("%s: got %s and %v, want 10.77.0.1 exactly once", peer, listed(all), err)
+		}
+	}
+}
+
+func TestAddressOnARemovedInterfaceIsReported(t *testing.T) {
+	host, _ := newCabledHost(t)
+	link := host.Link("eth0")
+	host.Must(netlink.LinkDel(link))
+	err := addPointToPoint(link, netip.MustParseAddr("10.77.0.1"), netip.MustParseAddr("10.77.0.2"))
+	if !errors.Is(err, unix.ENODEV) {
+		t.Errorf("got %v, want a missing device", err)
+	}
+}
+
+func TestDropLeavesOtherKeptAddresses(t *testing.T) {
+	host, place := newCabledHost(t)
+	own, other := netip.MustParseAddr("10.77.0.1"), netip.MustParseAddr("10.77.0.5")
+	for _, addr := range []netip.Addr{own, other} {
+		host.Must(addPointToPoint(host.Link("eth0"), addr, addr))
+	}
+	host.Must(place.Drop(own))
+	all, err := rtnl.AddrList(host.Link("eth0"))
+	if got := listed(all); err != nil || strings.Contains(got, "10.77.0.1") || !strings.Contains(got, "10.77.0.5") {
+		t.Errorf("got %s and %v, want only 10.77.0.5", got, err)
+	}
+}
+
+func TestHostAddressesAreTheGlobalOnesOfTheInterface(t *testing.T) {
+	host, place := newCabledHost(t)
+	for _, text := range []string{"10.77.0.1/24", "169.254.0.1/16", "10.78.0.1/24"} {
+		a, err := netlink.ParseAddr(text)
+		host.Must(err)
+		host.Must(netlink.AddrAdd(host.Link("eth0"), a))
+	}
+	for p, want := range map[Location]string{place: "10.77.0.1, 10.78.0.1", {Interface: "gone"}: ""} {
+		if got := p.HostAddresses(); got != want {
+			t.Errorf("%s: got %q, want %q", p.Interface, got, want)
 		}
 	}
 }
