@@ -3,6 +3,7 @@ package config
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -54,5 +55,47 @@ func TestReloadWarnsOfSettingsThatNeedARestart(t *testing.T) {
 	l.current.Store(new(Default()))
 	if got, err := l.Reload(func(Config) {}); err != nil || len(got.Warnings) != 1 {
 		t.Errorf("got %+v and %v, want one warning", got, err)
+	}
+}
+
+func TestSecondAddressIsComparedWithTheOtherAddresses(t *testing.T) {
+	for name, c := range map[string]struct{ addr, second, want string }{
+		"both are loopback addresses": {"127.0.0.1", "127.0.0.2", ""},
+		"addr is not set yet":         {"", "10.1.0.1", ""},
+		"both use IPv6":               {"fd00::1", "fd01::1", ""},
+		"only addr uses IPv6":         {"fd00::1", "10.1.0.1", "another IP version"},
+		"a host that is no manager":   {"10.0.0.1", "10.0.0.4", "the management address of h4"},
+	} {
+		cfg := Default()
+		cfg.Addr, cfg.Second, cfg.Others = c.addr, c.second, map[string]string{"h4": "10.0.0.4"}
+		if got := cfg.Warnings().String(); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestVerifyIntervalGetsAWarningBelowAnHour(t *testing.T) {
+	for interval, want := range map[time.Duration]int{time.Hour - time.Second: 1, time.Hour: 0} {
+		c := Default()
+		c.VerifyInterval = interval
+		if got := c.Warnings(); len(got) != want {
+			t.Errorf("%v: got %q, want %d warnings", interval, got.Texts(), want)
+		}
+	}
+}
+
+func TestErrorsShortenLongValues(t *testing.T) {
+	long := strings.Repeat("x", 5000)
+	for key, change := range map[string]func(*Config){
+		"node":     func(c *Config) { c.Node = long },
+		"managers": func(c *Config) { c.Managers = map[string]string{long: "10.0.0.2"} },
+		"data_dir": func(c *Config) { c.DataDir = long },
+	} {
+		c := Default()
+		change(&c)
+		err := c.Validate()
+		if err == nil || !strings.Contains(err.Error(), key+`: "xxx`) || strings.Contains(err.Error(), long) {
+			t.Errorf("%s: got %.500v, want an error with a shortened value", key, err)
+		}
 	}
 }

@@ -3,6 +3,9 @@ package guestfile
 import (
 	"strings"
 	"testing"
+
+	"github.com/hamgr/hamgr/internal/yamlfile"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestProbableMistakesGetAWarning(t *testing.T) {
@@ -18,6 +21,28 @@ func TestProbableMistakesGetAWarning(t *testing.T) {
 		f, err := Read(strings.NewReader("guests:\n  a: " + options))
 		if got := strings.Join(f.Warnings, "\n"); err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: got %q and %v, want %q", options, got, err, want)
+		}
+	}
+}
+
+func TestWarningsBeginAtZeroAndAboveTheLimit(t *testing.T) {
+	for _, c := range []struct{ key, usual, long string }{
+		{"max_restarts", "2", ""}, {"max_pause", "50", ""}, {"probe_failures", "2", ""},
+		{"after_timeout", "3h", "181m"}, {"restart_after", "3h", "181m"},
+		{"probe_interval", "1h", "61m"}, {"probe_timeout", "1h", "61m"}, {"epoch", "10s", "11s"},
+	} {
+		zero, values := "0", map[string]string{c.usual: ""}
+		if c.long != "" {
+			zero, values[c.long] = "0s", "is unusually long"
+		}
+		values[zero] = c.key + ": 0 is ignored"
+		for value, want := range values {
+			var f File
+			text := []byte("guests:\n  a: {" + c.key + ": " + value + "}")
+			check.Must(t, yamlfile.Decode(text, &f))
+			if got := strings.Join(f.warnings(text), "\n"); !strings.Contains(got, want) || (got == "") != (want == "") {
+				t.Errorf("%s: %s: got %q, want %q", c.key, value, got, want)
+			}
 		}
 	}
 }

@@ -103,3 +103,18 @@ func TestRepeatedStartGetsMoreTime(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstStartGetsTheUsualTime(t *testing.T) {
+	refusedElsewhere, failingOver := guestIn(core.ModeRestart, core.Lost), guestIn(core.ModeRestart, core.Recovering)
+	refusedElsewhere.Refused, failingOver.Former = map[string]string{"h3": "its start timed out"}, "h3"
+	for name, p := range map[string]core.Protection{"refused elsewhere": refusedElsewhere, "failing over": failingOver} {
+		synctest.Test(t, func(t *testing.T) {
+			p.Memory = 2 << 30
+			ctx, cancel := limitStart(t.Context(), p)
+			defer cancel()
+			if deadline, _ := ctx.Deadline(); time.Until(deadline) != 62*time.Second {
+				t.Errorf("%s: got a limit of %v, want 62 s", name, time.Until(deadline))
+			}
+		})
+	}
+}

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestAnotherStartIsAwaitedOnlyWhileTheGuestIsPaused(t *testing.T) {
@@ -46,4 +49,30 @@ func TestStoppingDaemonDoesNotAbandonAStart(t *testing.T) {
 			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
 		}
 	})
+}
+
+func TestOnlyRestartModeWaitsForAnotherStart(t *testing.T) {
+	h, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	h.Images.Own = t.TempDir()
+	check.Must(t, h.Define(t.Context(), testDomain))
+	check.Must(t, h.WithDomain(t.Context(), "g1", "start", staysPaused))
+
+	for mode, want := range map[core.Mode]bool{core.ModeRestart: true, core.Buffer: false} {
+		synctest.Test(t, func(t *testing.T) {
+			p, abandoned := guestIn(mode, core.Lost), false
+			m := newJob(t, &fakeCluster{}, p).machine
+			m.node.Libvirt, m.abandonStart = h, func(string) { abandoned = true }
+			began := time.Now()
+			err := m.Start(p)
+			waited := time.Since(began) >= virt.StartTimeout
+			if !errors.Is(err, virt.ErrBusy) || waited != want || abandoned != want {
+				t.Errorf("%v: got %v, waited = %t and abandoned = %t, want %t", mode, err, waited, abandoned, want)
+			}
+		})
+	}
+	check.Must(t, h.WithDomain(t.Context(), "g1", "remove", func(d *libvirt.Domain) error {
+		return errors.Join(d.Destroy(), d.Undefine())
+	}))
 }

@@ -76,3 +76,39 @@ func FuzzNameServices(f *testing.F) {
 		}
 	})
 }
+
+func TestWhichLookupsNeedAServer(t *testing.T) {
+	const hostname, sssd, sssFirst = "proc/sys/kernel/hostname", "etc/sssd/sssd.conf", "passwd: sss files"
+	for name, c := range map[string]struct {
+		files texts
+		uid   int
+		want  string
+	}{
+		"localhost":        {texts{hostname: "localhost4"}, 107, ""},
+		"unlisted host":    {texts{hostname: "h2"}, 107, "host name: libvirt looks up this host's name in DNS "},
+		"root in LDAP":     {texts{nsswitch: "passwd: ldap"}, 0, "qemu user: libvirt looks up QEMU's user in LDAP "},
+		"vendor's user":    {texts{nsswitch: "passwd: files ldap", "usr/lib/passwd": "q:x:108:108:::"}, 108, ""},
+		"another user":     {texts{nsswitch: "passwd: files ldap"}, 108, "QEMU's user in LDAP"},
+		"SSSD's socket":    {texts{nsswitch: sssFirst, "var/lib/sss/pipes/nss": ""}, 107, "QEMU's user in SSS"},
+		"root's SSSD":      {texts{nsswitch: "group: sss", sssd: ""}, 0, ""},
+		"root's LDAP":      {texts{nsswitch: "group: ldap"}, 0, "the groups of QEMU's user in LDAP"},
+		"second directory": {texts{nsswitch: "group: sss nis", sssd: "filter_users = qemu"}, 107, "user in NIS"},
+		"indented line":    {texts{nsswitch: " passwd : ldap"}, 107, "QEMU's user in LDAP"},
+		"comment":          {texts{nsswitch: "passwd: systemd # ldap"}, 107, ""},
+	} {
+		got := ""
+		for _, row := range NameServices(hostWith(c.files), c.uid) {
+			got += row.Name + ": " + row.Detail
+		}
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestListedHostNeedsOnlyTheOrderChanged(t *testing.T) {
+	const want = "put files first in the hosts line of /etc/nsswitch.conf"
+	if got := NameServices(hostWith(texts{nsswitch: "hosts: dns files"}), 107); len(got) != 1 || got[0].Advice != want {
+		t.Errorf("got %+v, want the advice %q", got, want)
+	}
+}

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,4 +25,18 @@ func TestCheckpointOutlastsItsSessionOnlyWithoutLibvirt(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCheckpointWithoutLibvirtReportsWhyItsSessionEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cause := errors.New("the backup host has closed the connection")
+		session, end := context.WithCancelCause(t.Context())
+		ctx, cancel := captureContext(session, true)
+		defer cancel(nil)
+		end(cause)
+		<-ctx.Done()
+		if got := context.Cause(ctx); !errors.Is(got, cause) {
+			t.Errorf("got %v, want %v", got, cause)
+		}
+	})
 }
