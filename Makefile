@@ -27,7 +27,12 @@ GOTESTSUM := gotest.tools/gotestsum@v1.13.0
 
 RELEASE := -trimpath -ldflags "-s -w -X main.release=$(VERSION)"
 
-package-host: deps ## build only the packages for hosts
+# The default version counts the commits, so a shallow clone would build one that is older than every release.
+full-history:
+	@test "$(origin VERSION)" != file || test "$$(git rev-parse --is-shallow-repository 2>/dev/null)" != true || \
+	  { echo 'this clone is shallow, so the version would be wrong; run "git fetch --unshallow", or set VERSION'; exit 1; }
+
+package-host: full-history deps ## build only the packages for hosts
 	@rm -rf $(OUT)/package && mkdir -p $(OUT)/package/man
 	$(GO) build $(RELEASE) -o $(OUT)/package/hamgr ./cmd/hamgr
 	@$(OUT)/package/hamgr manual $(OUT)/package/man && gzip -9n $(OUT)/package/man/*
@@ -169,4 +174,4 @@ test-deps:
 clean: ## remove out/
 	rm -rf $(OUT)
 
-.PHONY: help build package package-host client demo demo-scale lab bench sim chaos lifecycle soak release-check mutate test test-unit reference test-install test-reboot test-walkthrough test-versions lint deps lab-deps test-deps clean
+.PHONY: help build full-history package package-host client demo demo-scale lab bench sim chaos lifecycle soak release-check mutate test test-unit reference test-install test-reboot test-walkthrough test-versions lint deps lab-deps test-deps clean
