@@ -184,7 +184,8 @@ const (
 	Restart = "hamgr.protection.restart"
 	// The guest runs from outdated disks, or will at its next start, because its definition does not point to its
 	// newest disks.
-	// Action: Compare the copies with `hamgr disks GUEST`, then run `hamgr disks GUEST --use-newest`.
+	// Action: Compare the copies with `hamgr disks GUEST`, then run `hamgr disks GUEST --use-newest`. If you have
+	// converted or copied the newest image into the definition yourself, pass `--keep-older` instead.
 	OlderDisks = "hamgr.guest.older-disks"
 	// The guest has run on two hosts (split brain), and each copy of its disks may have writes that the other lacks.
 	// The same applies if it has failed over to a stalled disk, which then lost power or failed.

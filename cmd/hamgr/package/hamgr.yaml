@@ -3,7 +3,8 @@
 # To apply a change, run "hamgr config reload" or "systemctl reload hamgr". If that reports settings that need a
 # restart, run this on one host at a time:
 #   hamgr drain --until-restart && systemctl restart hamgr
-# To change port or heartbeat, stop hamgr on all nodes, edit every file, and start hamgr again.
+# That includes heartbeat.min_timeout and heartbeat.reboot_delay. To change port or another heartbeat key, stop hamgr on
+# all nodes, edit every file, and start hamgr again. Protected guests are unreachable meanwhile.
 
 # --- Common settings ------------------------------------------------------------------------------------------------
 
