@@ -8,54 +8,86 @@ import (
 // The rule that delays a failover or a start also gives the reason, as a Wait. This file only collects those reasons
 // for the leader's log (DecideRound), and for status and alarms (Waits). To find a rule, search for its code.
 
-// WaitCode identifies a reason for waiting. Unlike the sentence beside it, it is never reworded.
+// WaitCode identifies a reason for waiting. Unlike the sentence beside it, it is never reworded. The comments on its
+// values are copied into docs/reference/waiting.md.
 type WaitCode string
 
 // The reasons after a host's failure. Most of their rules are in decide.go.
 const (
-	WaitNotDeclaredDead WaitCode = "not-declared-dead" // the leader misses the primary, which is not enough
-	WaitBothHostsDown   WaitCode = "both-hosts-down"
-	WaitHeartbeat       WaitCode = "heartbeat" // the guest's other host may have failed too
-	WaitLease           WaitCode = "lease"     // the primary may still send unbuffered output
-	WaitRebootDelay     WaitCode = "reboot-delay"
-	WaitDaemon          WaitCode = "daemon" // hamgr has stopped on a host that is still up
-	WaitReplicaLost     WaitCode = "replica-lost"
-	WaitOnlyCopy        WaitCode = "only-copy" // no other host has a usable copy
-	WaitReleased        WaitCode = "released"  // the guest has run outside the cluster's control
-	WaitDependency      WaitCode = "dependency"
-	WaitConfirmation    WaitCode = "confirmation" // the new primary is not ready to run the guest; see return.go
+	// The leader misses the primary's heartbeats, but a majority of the managers has not declared it dead.
+	WaitNotDeclaredDead WaitCode = "not-declared-dead"
+	// The primary and the backup host are both down.
+	WaitBothHostsDown WaitCode = "both-hosts-down"
+	// The guest's other host may have failed too, so the leader waits for its next heartbeat.
+	WaitHeartbeat WaitCode = "heartbeat"
+	// The primary may still send unbuffered output.
+	WaitLease WaitCode = "lease"
+	// The host has until the end of `heartbeat.reboot_delay` to return.
+	WaitRebootDelay WaitCode = "reboot-delay"
+	// hamgr has stopped on a host that is still up.
+	WaitDaemon WaitCode = "daemon"
+	// The backup host no longer has the replica.
+	WaitReplicaLost WaitCode = "replica-lost"
+	// No other host has a usable copy of the guest.
+	WaitOnlyCopy WaitCode = "only-copy"
+	// The guest has run outside the cluster's control.
+	WaitReleased WaitCode = "released"
+	// Another guest must start first.
+	WaitDependency WaitCode = "dependency"
+	// The new primary is not ready to run the guest.
+	WaitConfirmation WaitCode = "confirmation"
 )
 
 // The reasons why a guest that is lost or off is not started.
 const (
-	WaitOperator    WaitCode = "operator"
-	WaitHost        WaitCode = "host"    // only Wait.Host can start it
-	WaitNoHost      WaitCode = "no-host" // no host can take it, or none is better than its own
+	// An operator must start the guest, or make a choice.
+	WaitOperator WaitCode = "operator"
+	// Only one host can start the guest, and that host has not done so.
+	WaitHost WaitCode = "host"
+	// No host can take the guest, or none is better than its own.
+	WaitNoHost WaitCode = "no-host"
+	// The guest's final writes have not reached the backup host yet.
 	WaitFinalWrites WaitCode = "final-writes"
-	WaitRetry       WaitCode = "retry" // its last start or move has failed
+	// The last start or move has failed, and will be repeated.
+	WaitRetry WaitCode = "retry"
 )
 
-// WaitNoBackup means that a guest runs without a replica, because no host can take one.
-const WaitNoBackup WaitCode = "no-backup"
+// The reasons why a running guest has no replica.
+const (
+	// The guest runs without a replica, because no host can take one.
+	WaitNoBackup WaitCode = "no-backup"
+)
 
 // The reasons why a guest stays on a failed part. Their rules are in rescue.go.
 const (
-	WaitRescueOff         WaitCode = "rescue-off"
+	// The guest stays on a failed part, because `leave_failed_parts` is off.
+	WaitRescueOff WaitCode = "rescue-off"
+	// The guest stays on a failed part, because its backup host is unreachable.
 	WaitBackupUnreachable WaitCode = "backup-unreachable"
-	WaitBackupDrained     WaitCode = "backup-drained" // or it is shutting down
-	WaitSuspended         WaitCode = "suspended"
-	WaitCommonFault       WaitCode = "common-fault"
-	WaitNoLiveMove        WaitCode = "no-live-move"
+	// The guest stays on a failed part, because its backup host is drained or shutting down.
+	WaitBackupDrained WaitCode = "backup-drained"
+	// The guest stays on a failed part, because it is suspended.
+	WaitSuspended WaitCode = "suspended"
+	// The other hosts may be about to report the same fault.
+	WaitCommonFault WaitCode = "common-fault"
+	// The guest cannot be migrated live, and is not harmed enough to be rebooted.
+	WaitNoLiveMove WaitCode = "no-live-move"
 )
 
 // The reasons why the leader does not carry out a command. Their rules are in package lead; see View.Veto.
 const (
+	// The leader hears no other node.
 	WaitLeaderIsolated WaitCode = "leader-isolated"
-	WaitBackupDead     WaitCode = "backup-dead"
+	// The failover is postponed, because the backup host is down.
+	WaitBackupDead WaitCode = "backup-dead"
+	// The failover is postponed, because hamgr has stopped or is still starting on the backup host.
 	WaitBackupStarting WaitCode = "backup-starting"
-	WaitBackupUnheard  WaitCode = "backup-unheard"
-	WaitRefused        WaitCode = "refused"
-	WaitNotCommitted   WaitCode = "not-committed"
+	// The failover is postponed, because the leader has no recent heartbeat from the backup host.
+	WaitBackupUnheard WaitCode = "backup-unheard"
+	// The leader's decision was rejected.
+	WaitRefused WaitCode = "refused"
+	// The leader could not commit its decision.
+	WaitNotCommitted WaitCode = "not-committed"
 )
 
 // Wait says why a guest is not failed over, started, given a replica, or moved off a failed part. Its phase may not

@@ -16,16 +16,18 @@ const (
 func (l *list) reference() (map[string]string, error) {
 	settings, settingsErr := l.settings()
 	alarms, alarmsErr := l.alarmsPage()
+	waiting, waitingErr := l.waitingPage()
 	api, apiErr := l.openAPI()
 	return map[string]string{
 		"alarms.md":        alarms,
+		"waiting.md":       waiting,
 		"commands.md":      l.commandsPage(),
 		"configuration.md": configurationPage(settings),
 		"differences.md":   differencesPage(),
 		"hamgr.yaml.5":     configurationManPage(settings),
 		"metrics.md":       l.metricsPage(),
 		"openapi.yaml":     api,
-	}, errors.Join(settingsErr, alarmsErr, apiErr)
+	}, errors.Join(settingsErr, alarmsErr, waitingErr, apiErr)
 }
 
 func (l *list) writeReference() error {
