@@ -99,7 +99,7 @@ func TestLeanGuestFollowsTheManual(t *testing.T) {
 	if script := lean.createScript(); !strings.Contains(script, leanOptions) {
 		t.Errorf("got %s, want the options %s", script, leanOptions)
 	}
-	for _, page := range []string{"recipes.md", "walkthrough.md"} {
+	for _, page := range []string{"tuning.md", "walkthrough.md"} {
 		text, err := os.ReadFile("../../docs/" + page)
 		must(t, err)
 		if !strings.Contains(string(text), "\\\n  "+leanOptions+" \\\n") {
