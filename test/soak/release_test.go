@@ -21,17 +21,16 @@ func wantError(t *testing.T, err error, want string) {
 // releaseTree enters a working tree that has all jobs of the release check. Its targets append to out/ran.
 func releaseTree(t *testing.T) *soak {
 	s, _ := soakWithMakefile(t, "true")
-	source := "//go:build soak\n\npackage testbed\n"
+	files := map[string]string{
+		"Makefile": "chaos lifecycle test-walkthrough:\n\techo $@$(RUNS)$(STEPS) >>out/ran\n",
+		statusPage: "| Chaos | Untested (`make chaos GUESTS=3`) |\n",
+	}
 	for _, name := range releaseList {
-		if test, ok := strings.CutSuffix(name, " ./test/testbed"); ok {
-			source += "func " + test + "() {}\n"
+		if test, pkg, ok := strings.Cut(name, " ./"); ok && !strings.HasSuffix(pkg, " on KVM") {
+			files[pkg+"/"+test+"_test.go"] = "//go:build soak\n\npackage a\nfunc " + test + "() {}\n"
 		}
 	}
-	for path, text := range map[string]string{
-		"test/testbed/a_test.go": source,
-		"Makefile":               "chaos lifecycle test-walkthrough:\n\techo $@$(RUNS)$(STEPS) >>out/ran\n",
-		statusPage:               "| Chaos | Untested (`make chaos GUESTS=3`) |\n",
-	} {
+	for path, text := range files {
 		check.Must(t, os.MkdirAll(filepath.Dir(path), 0o755))
 		check.Must(t, os.WriteFile(path, []byte(text), 0o644))
 	}
