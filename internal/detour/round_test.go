@@ -89,7 +89,7 @@ func TestSilenceWithoutADetourNeedsNoRepair(t *testing.T) {
 	var log strings.Builder
 	p.a.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 	p.a.Enter()
-	p.a.SetPeers([]Peer{{First: p.b.cfg.First.Next(), Second: p.b.cfg.Second.Next()}}) // Nobody answers there.
+	p.a.SetPeers([]Peer{{First: p.b.cfg.First.Next(), Second: p.b.cfg.Second.Next()}}) // No host has these addresses.
 	p.a.step(p.now)
 	step := func(round Round) {
 		p.now, p.a.peers[p.b.cfg.First.Next()].round = p.now.Add(activeRepairInterval), round
