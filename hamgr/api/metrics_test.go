@@ -23,6 +23,11 @@ func TestMonitoringNamesMetrics(t *testing.T) {
 	for _, found := range regexp.MustCompile(`desc\("([a-z0-9_]+)"`).FindAllStringSubmatch(read("metrics.go"), -1) {
 		there = append(there, "hamgr_"+found[1])
 	}
+	for _, series := range []string{"bucket", "count", "sum"} {
+		if histogram := "hamgr_checkpoint_step_seconds"; slices.Contains(there, histogram) {
+			there = append(there, histogram+"_"+series)
+		}
+	}
 	dashboard := read(monitoring + "dashboard.json")
 	if !json.Valid([]byte(dashboard)) {
 		t.Error("the dashboard is not JSON")
