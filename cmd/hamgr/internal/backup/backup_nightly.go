@@ -14,10 +14,14 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // unitDir has the administrator's systemd units. Tests replace it.
 var unitDir = "/etc/systemd/system"
+
+// readMounts returns the mount table. Tests replace it.
+var readMounts = storageid.ReadMounts
 
 // runNightly backs up the guest, and then enables the package's timer for it on this host.
 func (j *backupJob) runNightly(cmd *cobra.Command) (err error) {
@@ -53,11 +57,21 @@ func (j *backupJob) enableTimer(cmd *cobra.Command) error {
 	name := "hamgr-backup@" + strings.ReplaceAll(unit.UnitNameEscape(j.guest), `\x2d`, "-")
 	text := "[Service]\n" + assign("DIRECTORY", j.dir) + assign("OPTIONS", strings.Join(options, " "))
 	if err := j.installTimer(cmd.Context(), name, text); err != nil {
-
 		return fmt.Errorf("%s was backed up, but %s.timer could not be enabled: %w", j.guest, name, err)
 	}
 	fmt.Fprintf(j.ErrOut, "%s is backed up every night by %s.timer on this host\n", j.guest, name)
+	j.warnIfLocal()
 	return nil
+}
+
+// warnIfLocal warns unless the directory is known to be on a network file system.
+func (j *backupJob) warnIfLocal() {
+	dir, err := filepath.EvalSymlinks(j.dir)
+	mounts, _ := readMounts() // After an error, no mount is found.
+	if m := storageid.MountOf(mounts, dir); err == nil && m != nil && storageid.SharesFaults(m) {
+		return
+	}
+	j.warn("the backups can be lost with this host; copy them outside the cluster, because %s seems to be local", j.dir)
 }
 
 // installTimer stores text as a drop-in for the service with the given name, and enables the timer of that name.
