@@ -38,11 +38,11 @@ var newestRelease = release.Newest[:8]
 func (e entry) verdict() verdict {
 	switch {
 	case e.failed:
-		return fails
+		return verdict{fails, e.date}
 	case e.release != "":
-		return passes
+		return verdict{passes, e.date}
 	}
-	return untested
+	return verdict{outcome: untested}
 }
 
 var recordLine = regexp.MustCompile(`^([0-9a-f]{40,64}) (\d{4}-\d\d-\d\d) ([0-9a-f]{8}) (passed|failed) (\S.*)$`)

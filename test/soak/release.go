@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -47,7 +48,7 @@ var releaseList = []string{
 	"TestRackLosesPower ./test/testbed",
 	"TestManagementSwitchWithESP ./test/testbed",
 
-	"make chaos GUESTS=3",
+	"make chaos TWINS=1",
 	"make lifecycle",
 	"TestUpgradeKeepsAll ./test/testbed",
 
@@ -72,10 +73,16 @@ func releaseOnlyJobs(ordinary []*job) []*job {
 	fuzz := &job{name: "fuzz", kind: "fuzz", cost: wholeSuite, verify: allPassed, args: func(uint32) []string {
 		return []string{"sh", "-c", "status=0\n" + strings.Join(fuzzers, "") + "exit $status"}
 	}}
-	// Three emulated guests already saturate two cores, so no CPU time is left for their twins.
-	chaos := campaign{target: "chaos GUESTS=3", brief: "RUNS=10 TWINS=0 ARGS=-writes=20"}.job(brief)
-	chaos.cost = slowedDown
-	return []*job{race, fuzz, chaos}
+	return []*job{race, fuzz, chaosWithTwins(runtime.NumCPU())}
+}
+
+// chaosWithTwins returns a campaign with as many guests as the cores can carry, up to one for each of its three hosts.
+// An emulated guest, its replication and its twin need two cores. The record has the command, and so the number.
+func chaosWithTwins(cores int) *job {
+	variables := fmt.Sprintf("GUESTS=%d RUNS=10 ARGS=-writes=20", min(max(cores/2, 1), 3))
+	j := campaign{target: "chaos TWINS=1", brief: variables}.job(brief)
+	j.cost = slowedDown
+	return j
 }
 
 // releaseJobs returns the jobs of releaseList in its order.

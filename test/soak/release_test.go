@@ -23,7 +23,8 @@ func releaseTree(t *testing.T) *soak {
 	s, _ := soakWithMakefile(t, "true")
 	files := map[string]string{
 		"Makefile": "chaos lifecycle test-walkthrough:\n\techo $@$(RUNS)$(STEPS) >>out/ran\n",
-		statusPage: "| Chaos | Untested (`make chaos GUESTS=3`) |\n",
+		statusPage: "| Chaos | | Never tested |\n",
+		jobsPage:   jobsHeader + "| Chaos | `make chaos TWINS=1` |\n",
 	}
 	for _, name := range releaseList {
 		if test, pkg, ok := strings.Cut(name, " ./"); ok && !strings.HasSuffix(pkg, " on KVM") {
@@ -50,7 +51,7 @@ func TestReleaseCheck(t *testing.T) {
 		{"nor is their commit", "git add . && git commit -qm results", "-release", ""},
 		{"a pass at SINCE", commit, "-release -since=HEAD~2", ""},
 		{"a pass after SINCE", "", "-release -since=HEAD~3", ""},
-		{"only the page", "sed -i s/Passes/Fails/ " + statusPage, "-release -page", ""},
+		{"only the page", "sed -i s/Passed/Failed/ " + statusPage, "-release -page", ""},
 		{"a pass before SINCE", commit, "-release -since=HEAD~1", all},
 		{
 			"a failed job comes last", "touch out/soak/once/make-test-walkthrough.failed", "-release -again",
@@ -59,11 +60,11 @@ func TestReleaseCheck(t *testing.T) {
 		{"an ordinary soak has other jobs", commit, "-once", "lifecycle10 test-walkthrough"},
 	} {
 		shell(t, tree, ": >out/ran; "+step.prepare)
-		os.Args = strings.Fields("soak -for=0 -only=GUESTS=3|lifecycle$|walkthrough " + step.flags)
+		os.Args = strings.Fields("soak -for=0 -only=TWINS=1|lifecycle$|walkthrough " + step.flags)
 		flag.CommandLine = flag.NewFlagSet("soak", flag.PanicOnError)
 		main()
 		got, page := shell(t, tree, "xargs <out/ran"), shell(t, tree, "cat "+statusPage)
-		if got != step.want || !strings.Contains(page, "Passes") {
+		if got != step.want || !strings.Contains(page, "Passed on") {
 			t.Fatalf("%s: got the jobs %q and the page %q, want %q and a pass", step.name, got, page, step.want)
 		}
 	}
@@ -111,6 +112,16 @@ func TestCombinedJobs(t *testing.T) {
 	wantError(t, execute(t.Context(), fuzz, log, fuzz.args(0)), "exit status 1")
 	if got, _ := os.ReadFile(log); string(got) != "a  b\n--- PASS: c\n" {
 		t.Errorf("got %q, want the output of both fuzz targets", got)
+	}
+}
+
+func TestChaosFitsTheCores(t *testing.T) {
+	for cores, guests := range map[int]string{1: "1", 2: "1", 3: "1", 4: "2", 6: "3", 64: "3"} {
+		j := chaosWithTwins(cores)
+		notes := strings.Join(describeRun(j, j.args(0), 0), "\n")
+		if want := "TWINS=1 GUESTS=" + guests + " "; !strings.Contains(notes, want) {
+			t.Errorf("%d cores: got the record %q, want %q in it", cores, notes, want)
+		}
 	}
 }
 

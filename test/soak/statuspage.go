@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,19 +12,41 @@ import (
 	"strings"
 )
 
-// statusPage is written by hand, except for the first word of each row's last cell.
-const statusPage = "docs/tested.md"
+const (
+	// statusPage is written by hand, except for the last cell of each row.
+	statusPage = "docs/tested.md"
+	// jobsPage has a table that starts with jobsHeader, and names the jobs for each row of statusPage.
+	jobsPage   = "test/README.md"
+	jobsHeader = "| Row | Jobs |\n"
+)
 
-// verdict is what the manual says about some jobs. The highest verdict of a row's jobs applies to the row.
-type verdict int
+// outcome ranks results from the best to the worst.
+type outcome int
 
 const (
-	passes verdict = iota
+	passesInCI outcome = iota // on every commit, and therefore without a date
+	passes
 	untested
 	fails
 )
 
-func (v verdict) String() string { return [...]string{"Passes", "Untested", "Fails"}[v] }
+// verdict is what the manual says about some jobs.
+type verdict struct {
+	outcome outcome
+	date    string
+}
+
+func (v verdict) String() string {
+	return [...]string{"Passes in CI", "Passed on ", "Never tested", "Failed on "}[v.outcome] + v.date
+}
+
+// and returns the verdict on two sets of jobs together, which is the worse one, or else the older one.
+func (v verdict) and(other verdict) verdict {
+	if other.outcome > v.outcome || other.outcome == v.outcome && other.date < v.date {
+		return other
+	}
+	return v
+}
 
 // proof holds the results that the manual may cite.
 type proof struct {
@@ -41,7 +64,8 @@ var (
 	packageInName = regexp.MustCompile(` \./\S+`)
 	testFunction  = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 	codeSpan      = regexp.MustCompile("`([^`]+)`")
-	resultCell    = regexp.MustCompile(`(?m)\| (?:Passes|Untested|Fails)( [^|\n]*\|)$`)
+	// statusRow captures a row up to its result, and the row's subject.
+	statusRow = regexp.MustCompile(`(?m)^(\| ([^|\n]+) \|.*\| )(?:(?:Passed|Failed) on \S+|Never tested) \|$`)
 )
 
 func readProof(root string) (proof, error) {
@@ -72,37 +96,78 @@ func readProof(root string) (proof, error) {
 // without ONLY stands for all of its parts.
 func (p proof) verdictOf(name string) (verdict, error) {
 	if slices.Contains(targetsInCI, name) {
-		return passes, nil
+		return verdict{outcome: passesInCI}, nil
 	}
 	if slices.ContainsFunc(p.jobs, func(j *job) bool { return j.name == name }) { // "race" is not "race ./qmp" too.
 		return p.record[name].verdict(), nil
 	}
-	v, found := passes, p.quick[name]
+	v, found := verdict{outcome: passesInCI}, p.quick[name]
 	for _, j := range p.jobs {
 		if packageInName.ReplaceAllString(j.name, "") == name || strings.HasPrefix(j.name, name+" ONLY=") {
-			v, found = max(v, p.record[j.name].verdict()), true
+			v, found = v.and(p.record[j.name].verdict()), true
 		}
 	}
 	if !found {
-		return untested, fmt.Errorf("there is no job %q", name)
+		return verdict{outcome: untested}, fmt.Errorf("there is no job %q", name)
 	}
 	return v, nil
 }
 
-// fillIn returns the page with each row's verdict set from the jobs that its last cell names.
-func (p proof) fillIn(page string) (string, error) {
+// rowJobs maps the subject of each row of the status page to the names of its jobs.
+type rowJobs map[string][]string
+
+func readRowJobs(root string) (rowJobs, error) {
+	page, err := os.ReadFile(filepath.Join(root, jobsPage))
+	if err != nil {
+		return nil, err
+	}
+	_, table, _ := strings.Cut(string(page), jobsHeader)
+	table, _, _ = strings.Cut(table, "\n\n")
+
+	rows := rowJobs{}
+	for line := range strings.Lines(table) {
+		subject, cell, _ := strings.Cut(strings.TrimPrefix(line, "| "), " | ")
+		for _, m := range codeSpan.FindAllStringSubmatch(cell, -1) {
+			rows[subject] = append(rows[subject], m[1])
+		}
+	}
+	return rows, nil
+}
+
+// verdictOfAll judges the jobs of one row.
+func (p proof) verdictOfAll(names []string) (all verdict, err error) {
+	if len(names) == 0 {
+		return verdict{outcome: untested}, nil
+	}
+	for _, name := range names {
+		v, err := p.verdictOf(name)
+		if err != nil {
+			return v, err
+		}
+		all = all.and(v)
+	}
+	if all.outcome == passesInCI {
+		return all, fmt.Errorf("the row with %s needs a soak job, which gives it a date", names[0])
+	}
+	return all, nil
+}
+
+// fillIn returns the page with each row's verdict set from its jobs. Jobs without a row are an error, so that a row
+// cannot lose its evidence by being renamed.
+func (p proof) fillIn(page string, rows rowJobs) (string, error) {
 	var errs []error
-	page = resultCell.ReplaceAllStringFunc(page, func(cell string) string {
-		names, row := codeSpan.FindAllStringSubmatch(cell, -1), passes
-		if len(names) == 0 {
-			row = untested
-		}
-		for _, m := range names {
-			v, err := p.verdictOf(m[1])
-			row, errs = max(row, v), append(errs, err)
-		}
-		return resultCell.ReplaceAllString(cell, "| "+row.String()+"$1")
+	unused := maps.Clone(rows)
+	page = statusRow.ReplaceAllStringFunc(page, func(row string) string {
+		m := statusRow.FindStringSubmatch(row)
+		start, subject := m[1], m[2]
+		delete(unused, subject)
+		v, err := p.verdictOfAll(rows[subject])
+		errs = append(errs, err)
+		return start + v.String() + " |"
 	})
+	for subject := range unused {
+		errs = append(errs, fmt.Errorf("%s lists jobs for the row %q, which does not exist", jobsPage, subject))
+	}
 	return page, errors.Join(errs...)
 }
 
@@ -123,7 +188,11 @@ func (w worktree) updateStatusPage() error {
 	if err != nil {
 		return err
 	}
-	page, err := p.fillIn(string(old))
+	rows, err := readRowJobs(string(w))
+	if err != nil {
+		return err
+	}
+	page, err := p.fillIn(string(old), rows)
 	if err != nil {
 		return fmt.Errorf("%s: %w", statusPage, err)
 	}

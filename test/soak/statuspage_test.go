@@ -2,9 +2,11 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,45 +21,65 @@ func TestStatusPageMatchesRecord(t *testing.T) {
 	check.Must(t, err)
 	page, err := os.ReadFile("../../" + statusPage)
 	check.Must(t, err)
+	rows, err := readRowJobs("../..")
+	check.Must(t, err)
+	want, err := p.fillIn(string(page), rows)
+	check.Must(t, err)
 	for row := range strings.Lines(string(page)) {
-		if !strings.HasPrefix(row, "| ") || strings.HasSuffix(row, "| Result |\n") {
-			continue
-		}
-		want, err := p.fillIn(row)
-		check.Must(t, err)
 		switch {
-		case !resultCell.MatchString(row):
-			t.Errorf("this row does not end with Passes, Fails or Untested: %s", row)
-		case row != want:
-			t.Errorf("got %q, want %q; run make reference", row, want)
-		case strings.Contains(row, "| Fails") != strings.Contains(row, "Cause:"):
+		case !strings.HasPrefix(row, "| ") || strings.HasSuffix(row, "| Result |\n"):
+		case !statusRow.MatchString(row):
+			t.Errorf(`this row has no result; end it with "Never tested", and run make reference: %s`, row)
+		case !strings.Contains(want, row):
+			t.Errorf("this row is outdated; run make reference: %s", row)
+		case strings.Contains(row, "| Failed on") != strings.Contains(row, "Cause:"):
 			t.Errorf(`a row must contain "Cause:" if it fails, and only then: %s`, row)
 		}
 	}
 
-	for _, name := range releaseList {
-		if name = packageInName.ReplaceAllString(name, ""); !strings.Contains(string(page), "`"+name+"`") {
-			t.Errorf("%s has no row for %s, which is part of the release check", statusPage, name)
+	// Users do not choose by the race detector or by fuzzing, so those need a row only if they fail.
+	listed := slices.Concat(slices.Collect(maps.Values(rows))...)
+	for _, j := range p.jobs {
+		needsRow := slices.Contains(releaseList, j.name) && j.kind != "race" && j.kind != "fuzz"
+		name := packageInName.ReplaceAllString(j.name, "")
+		if (needsRow || p.record[j.name].failed) && !slices.Contains(listed, name) {
+			t.Errorf("%s has no row for %s, which has failed or is part of the release check", jobsPage, name)
 		}
 	}
 }
 
 func TestFillIn(t *testing.T) {
 	p := proof{
-		jobs:   []*job{{name: "new"}, {name: "old"}, {name: "bad"}, {name: "never"}},
-		record: record{"new": somePass, "old": {release: "01234567"}, "bad": {release: "01234567", failed: true}},
+		jobs: []*job{{name: "new"}, {name: "old"}, {name: "bad"}, {name: "never"}},
+		record: record{
+			"new": somePass, "old": {release: "01234567", date: "2025-05-06"},
+			"bad": {release: "01234567", date: "2025-07-08", failed: true},
+		},
+		quick: map[string]bool{"quick": true},
 	}
-	for jobs, want := range map[string]verdict{
-		"": untested, "(`new`, `make test`) ": passes, "(`old`, `new`) ": passes, "(`never`) ": untested,
-		"(`bad`, `old`, `new`) ": fails,
+	row := func(result string) string { return "| A `flag` | Never tested | " + result + " |\n" }
+	for jobs, want := range map[string]string{
+		"":                  "Never tested",
+		"new never old":     "Never tested",
+		"quick new quick":   "Passed on 2026-01-02",
+		"new old new":       "Passed on 2025-05-06",
+		"old bad never new": "Failed on 2025-07-08",
 	} {
-		row := func(v verdict) string { return "| Fails over | `bad` | " + v.String() + " " + jobs + "|\n" }
-		for before := range fails + 1 {
-			if got, err := p.fillIn(row(before)); err != nil || got != row(want) {
-				t.Errorf("got %q and %v, want %q", got, err, row(want))
+		for _, before := range []string{"Never tested", "Passed on 2020-01-01", "Failed on 2020-01-01"} {
+			got, err := p.fillIn(row(before), rowJobs{"A `flag`": strings.Fields(jobs)})
+			if err != nil || got != row(want) {
+				t.Errorf("%s: got %q and %v, want %q", jobs, got, err, row(want))
 			}
 		}
 	}
+}
+
+// emptyPages is a script that creates the files which an update of the status page reads.
+const emptyPages = "mkdir -p docs test/soak && touch " + statusPage + " " + jobsPage
+
+// rowA returns a script that gives the status page the row A, and writes one row of jobs.
+func rowA(jobs string) string {
+	return "echo '| A | | Never tested |' >" + statusPage + " && echo '" + jobsHeader + jobs + "' >" + jobsPage
 }
 
 func TestStatusPageErrors(t *testing.T) {
@@ -67,11 +89,14 @@ func TestStatusPageErrors(t *testing.T) {
 		"a_test.go":              "ln -s missing a_test.go",
 		"b_test.go":              "mkdir -p test/testbed/b_test.go",
 		"want a commit":          `printf '\ta note without a job\n' >` + recordFile,
-		`there is no job "gone"`: "echo '| A | Passes (`gone`) |' >" + statusPage,
+		`there is no job "gone"`: rowA("| A | `gone` |"),
+		"needs a soak job":       rowA("| A | `make test` |"),
+		`jobs for the row "B"`:   rowA("| B | `make sim` |"),
+		"README.md: no such":     "rm " + jobsPage,
 		"is a directory":         "mkdir " + statusPage + ".tmp",
 	} {
 		tree := worktree(t.TempDir())
-		shell(t, tree, "mkdir -p docs test/soak && touch "+statusPage+" && "+prepare)
+		shell(t, tree, emptyPages+" && "+prepare)
 		wantError(t, tree.updateStatusPage(), want)
 	}
 }
@@ -79,7 +104,7 @@ func TestStatusPageErrors(t *testing.T) {
 func TestUpdatesReleaseTheLock(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A finalizer would release a forgotten lock.
 	tree := worktree(t.TempDir())
-	shell(t, tree, "mkdir -p docs test/soak && touch "+statusPage)
+	shell(t, tree, emptyPages)
 	check.Must(t, tree.updateStatusPage())
 	shell(t, tree, "flock -n test/soak true")
 	check.Must(t, updateRecord(string(tree)+"/"+recordFile, func(record) {}))
@@ -88,7 +113,7 @@ func TestUpdatesReleaseTheLock(t *testing.T) {
 
 func TestFilesAreReplacedUnderAnExclusiveLock(t *testing.T) {
 	tree := worktree(t.TempDir())
-	shell(t, tree, "mkdir -p docs test/soak && touch "+statusPage)
+	shell(t, tree, emptyPages)
 	other, err := os.Open(string(tree) + "/test/soak")
 	check.Must(t, err)
 	defer other.Close()
@@ -133,7 +158,7 @@ func TestCombinedJobDoesNotNeedItsParts(t *testing.T) {
 		jobs:   []*job{{name: "race ./a"}, {name: "race"}},
 		record: record{"race": {commit: "1", release: newestRelease}},
 	}
-	if got, err := p.verdictOf("race"); got != passes || err != nil {
-		t.Errorf("got %v and %v, want %v", got, err, passes)
+	if got, err := p.verdictOf("race"); got.outcome != passes || err != nil {
+		t.Errorf("got %v and %v, want a pass", got, err)
 	}
 }

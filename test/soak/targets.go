@@ -16,9 +16,13 @@ const partFaults = "disk-dies-repaired,disk-dies-replaced,state-disk-dies,cable-
 // lightLoad gives a guest the same write rate as its twin.
 const lightLoad = "FAILURES=1 GUESTS=1 ARGS=-writes=10"
 
+// crowded leaves out the twins, because three emulated guests already saturate two cores.
+const crowded = "RUNS=10 TWINS=0 ARGS=-writes=20"
+
 var campaigns = []campaign{
 	{"sim", "SEEDS=1000", "SEEDS=50000"},
 	{"chaos", "RUNS=2 FAILURES=1", "RUNS=10 FAILURES=1"},
+	{"chaos GUESTS=3", crowded, crowded},
 	{"chaos HOSTS=uml", "RUNS=1 FAILURES=1", "RUNS=5 FAILURES=1"},
 	{"chaos LARGE=1", "RUNS=1 FAILURES=1", "RUNS=3 FAILURES=1"},
 	{"chaos FAULTS=pool-frozen,pool-full,pool-unmounted,power-off", "RUNS=2 FAILURES=1", "RUNS=5 FAILURES=1"},
