@@ -1,5 +1,5 @@
 // Package availability defines how much each kind of fault may disturb a guest. test/chaos and test/sim enforce these
-// limits, and docs/outage-limits.md publishes them.
+// limits, and docs/failures.md publishes them.
 package availability
 
 import (
@@ -26,12 +26,12 @@ const (
 // failover and the start of QEMU, but not the guest's own boot time.
 var RebootAllowance = config.Default().Heartbeat.RebootDelay + 2*time.Second
 
-// Limit is one row of the manual's table.
+// Limit is how much one kind of fault may disturb a guest.
 type Limit struct {
-	Fault, Response string        // the manual's descriptions
-	Silence         time.Duration // the longest time for which clients may get no response
-	PlusDuration    bool          // silence does not count while the fault is active
-	Recovery        Recovery
+	Fault        string        // describes the fault in errors and in the manual
+	Silence      time.Duration // the longest time for which clients may get no response
+	PlusDuration bool          // silence does not count while the fault is active
+	Recovery     Recovery
 }
 
 // For returns the limit for a guest that was hit by faults of the given kinds.

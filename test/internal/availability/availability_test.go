@@ -11,30 +11,69 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func TestManualListsTheLimits(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/outage-limits.md")
-	check.Must(t, err)
-	_, section, _ := strings.Cut(string(manual), "# Outage limits\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	failover := map[Recovery]string{
-		Stay: "No", KeepMemory: "Not in `restart` mode", FailOver: "Yes", Reboot: "Yes, or a reboot",
+// events lists the manual's rows for the kinds that it splits or words differently. Any other kind has one row, which is
+// named after its Fault.
+var events = map[Kind][]string{
+	DaemonDown:    {"hamgr exits on the primary"},
+	ProcessFails:  {"hamgr or QEMU hangs on the primary"},
+	PrimaryCutOff: {"The primary loses the management network, and nothing replaces it"},
+	Unrelated:     {limits[Unrelated].Fault, "The management network fails, and a second network replaces it"},
+	Several:       {limits[Several].Fault, "The only network between the hosts fails"},
+	PrimaryDiskFails: {
+		"The primary's disk dies", "The primary's disk is full", "The primary's disk is slow", "The primary's disk hangs",
+	},
+}
+
+// cells returns the last two cells of the kind's rows in the manual.
+func (k Kind) cells() string {
+	recovery := map[Recovery]string{
+		Stay: "No", KeepMemory: "Not in `restart` mode", FailOver: "Yes", Reboot: "Yes, or reboot",
 	}
-	wanted := []string{fmt.Sprintf("A reboot adds up to %g s", RebootAllowance.Seconds())}
-	for _, l := range limits {
-		outage := fmt.Sprintf("%g s", l.Silence.Seconds())
+	outage := func(l Limit) string {
 		if l.PlusDuration {
-			outage = "Duration + " + outage
+			return fmt.Sprintf("Duration + %g s", l.Silence.Seconds())
 		}
-		wanted = append(wanted,
-			fmt.Sprintf("| %s | %s. | %s | %s |", l.Fault, l.Response, failover[l.Recovery], outage))
+		return fmt.Sprintf("%g s", l.Silence.Seconds())
 	}
-	for _, text := range wanted {
-		if !strings.Contains(section, text) {
-			t.Errorf("docs/outage-limits.md lacks this text:\n%s", text)
+	cell := func(buffer, restart string) string {
+		if buffer == restart {
+			return buffer
+		}
+		return buffer + "; " + restart + " in `restart` mode"
+	}
+
+	buffer, restart := For(core.Buffer, k), For(core.ModeRestart, k)
+	return fmt.Sprintf("| %s | %s |",
+		cell(recovery[buffer.Recovery], recovery[restart.Recovery]), cell(outage(buffer), outage(restart)))
+}
+
+func TestManualListsTheLimits(t *testing.T) {
+	manual, err := os.ReadFile("../../../docs/failures.md")
+	check.Must(t, err)
+	_, section, _ := strings.Cut(string(manual), "\n## Outage limits\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+
+	reboot := fmt.Sprintf("A reboot adds up to %g s", RebootAllowance.Seconds())
+	if !strings.Contains(strings.ReplaceAll(section, "\n", " "), reboot) {
+		t.Errorf("docs/failures.md lacks the text %q", reboot)
+	}
+
+	wantRows := 0
+	for kind, limit := range limits {
+		names := events[kind]
+		if len(names) == 0 {
+			names = []string{limit.Fault}
+		}
+		wantRows += len(names)
+		for _, name := range names {
+			_, rest, _ := strings.Cut(section, "\n| "+name+" |")
+			if row, _, _ := strings.Cut(rest, "\n"); !strings.HasSuffix(row, kind.cells()) {
+				t.Errorf("docs/failures.md needs a row for %q that ends with %q", name, kind.cells())
+			}
 		}
 	}
-	if rows := strings.Count(section, "\n| ") - 1; rows != len(limits) {
-		t.Errorf("got %d rows in docs/outage-limits.md, want %d", rows, len(limits))
+	if rows := strings.Count(section, "\n| ") - 1; rows != wantRows {
+		t.Errorf("got %d rows in docs/failures.md, want %d", rows, wantRows)
 	}
 }
 

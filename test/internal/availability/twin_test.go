@@ -30,14 +30,14 @@ func (e Exception) row() string {
 }
 
 func TestManualListsTheExceptions(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/outage-limits.md")
+	manual, err := os.ReadFile("../../../docs/contributing/failures.md")
 	check.Must(t, err)
 	var want strings.Builder
 	for _, e := range append(slices.Clone(Exceptions), AllowedReboot) {
 		want.WriteString(e.row())
 	}
 	if !strings.HasSuffix(string(manual), "---|\n"+want.String()) {
-		t.Errorf("docs/outage-limits.md must end with these rows:\n%s", &want)
+		t.Errorf("docs/contributing/failures.md must end with these rows:\n%s", &want)
 	}
 }
 
