@@ -8,6 +8,10 @@ import (
 
 // Switch is a network switch that can match a packet's ports with a bit mask. It is safe for concurrent use. Each call
 // returns when its context ends, or after a timeout of a few seconds.
+//
+// To support another switch, implement this interface and add its kind to Config.Open. Replaced rules must stop matching
+// within half a second, and errors must name the switch. Rules and SentOn say which frames must stay unchanged.
+// TestOpenVSwitch shows how to check a driver with real frames.
 type Switch interface {
 	// Check returns an error if the switch cannot hold these rules in addition to its current ones. It changes nothing.
 	Check(ctx context.Context, r Rules) error
