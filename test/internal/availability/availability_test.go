@@ -15,7 +15,7 @@ import (
 // named after its Fault.
 var events = map[Kind][]string{
 	DaemonDown:    {"hamgr exits on the primary"},
-	ProcessFails:  {"hamgr or QEMU hangs on the primary"},
+	ProcessFails:  {"hamgr hangs on the primary", "QEMU hangs on the primary"},
 	PrimaryCutOff: {"The primary loses the management network, and nothing replaces it"},
 	Unrelated:     {limits[Unrelated].Fault, "The management network fails, and a second network replaces it"},
 	Several:       {limits[Several].Fault, "The only network between the hosts fails"},
