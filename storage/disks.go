@@ -283,6 +283,9 @@ func (d *Disks) commit(epoch uint64) error {
 	if epoch <= d.committed || !e.ended || e.writes != e.expected || d.hasBefore(epoch) {
 		return fmt.Errorf("%w: epoch %d after %d has %d of %d disk writes", ErrIncomplete, epoch, d.committed, e.writes, e.expected)
 	}
+	if err := d.restoreStagedHello(); err != nil {
+		return d.failWrite(err)
+	}
 	if err := d.beforeChange(); err != nil {
 		return err
 	}

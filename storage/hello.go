@@ -43,9 +43,24 @@ func (d *Disks) RemoveHello() error {
 	return errors.Join(helloIn(d.dir, stagingSuffix).Remove(), helloIn(d.dir, "").Remove())
 }
 
+// lacksStagedHello reports whether the description of a resync was written, but is not staged any more.
+func (d *Disks) lacksStagedHello() bool {
+	_, err := os.Stat(string(helloIn(d.dir, stagingSuffix)))
+	return d.described && errors.Is(err, fs.ErrNotExist)
+}
+
+// restoreStagedHello writes a deleted description again before the first commit of a staged resync. That commit
+// replaces the old copy in the mark, so a crash would otherwise leave neither copy bootable.
+func (d *Disks) restoreStagedHello() error {
+	if d.staging == nil || d.staging.phase != collecting || !d.lacksStagedHello() {
+		return nil
+	}
+	return helloIn(d.dir, stagingSuffix).Store(d.hello)
+}
+
 // adoptHello replaces the description of the old copy by that of the resync, even if somebody has deleted the latter.
 func (d *Disks) adoptHello() error {
-	if _, err := os.Stat(string(helloIn(d.dir, stagingSuffix))); d.described && errors.Is(err, fs.ErrNotExist) {
+	if d.lacksStagedHello() {
 		return helloIn(d.dir, "").Store(d.hello)
 	}
 	return renameIfExists(d.dir, helloName+stagingSuffix, helloName)

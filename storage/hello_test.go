@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -12,4 +14,24 @@ func TestHelloReplacesThatOfAnAbandonedResync(t *testing.T) {
 	l := newLife(t, (*life).protect)
 	check.Must(t, errors.Join(helloIn(l.dir, stagingSuffix).Store(wire.Hello{Session: "b"}), l.describe()))
 	l.wantExists(false, helloName+stagingSuffix)
+}
+
+func TestResyncWithADeletedHelloStaysBootable(t *testing.T) {
+	for _, errno := range []unix.Errno{0, unix.EIO, unix.ENOSPC} {
+		l := newLife(t, (*life).begin)
+		want := Inspect(l.dir).Commit.Session
+		check.Must(t, helloIn(l.dir, stagingSuffix).Remove())
+
+		l.syncing.Lock() // The merge would write the hello too.
+		err := l.failing("rename hello.later", errno, func() error { return l.commit(1) })
+		info := Inspect(l.dir)
+		l.syncing.Unlock()
+
+		if errno == 0 {
+			want = l.session
+		}
+		if (err == nil) != (errno == 0) || info.State != Consistent || info.Commit.Session != want {
+			t.Errorf("%v: got %v and the copy %+v, want a consistent one of session %s", errno, err, info, want)
+		}
+	}
 }

@@ -173,6 +173,14 @@ var regressions = map[string]plan{
 		{"sync", 0, 0, 0, fault{}},
 		{"snapshot", 0, 0, 0, fault{"kill", 2, false, 0}},
 	}},
+	"a resync whose hello is deleted survives a kill": {672, []int{1, 1}, nil, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"moveHere", 0, 0, 0, fault{}},
+		{"write", 0, 0, 0, fault{}},
+		{"move", 0, 1, 0, fault{}},
+		{"resync", 0, 50, 0, fault{"delete", 0, false, 2}},
+		{"sync", 0, 44, 55, fault{"kill", 18, false, 50}},
+	}},
 }
 
 // TestRegressions also lets the fault of each plan's last step happen at every earlier system call, so that the plan
