@@ -140,6 +140,12 @@ func (job blockJob) begin(ctx context.Context, scan jobScan, withDisks func(func
 		return err
 	}
 
+	cancel := func() error {
+		if err := scan.Release(ctx); err != nil {
+			return err
+		}
+		return withDisks(func(d blockDevices) error { return d.BlockJobAbort(job.disk, 0) })
+	}
 	if running {
 		if sound, err := scan.MayComplete(ctx); sound || err != nil {
 			return err
@@ -147,14 +153,15 @@ func (job blockJob) begin(ctx context.Context, scan jobScan, withDisks func(func
 		if job.kind != libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT {
 			return errBlockJobUnproven
 		}
-	} else if err := scan.Start(ctx, start); !errors.Is(err, blockjob.ErrStartAgain) {
-		return err
+		if err := cancel(); err != nil {
+			return err
+		}
 	}
 
-	if err := scan.Release(ctx); err != nil {
+	if err := scan.Start(ctx, start); !errors.Is(err, blockjob.ErrStartAgain) {
 		return err
 	}
-	if err := withDisks(func(d blockDevices) error { return d.BlockJobAbort(job.disk, 0) }); err != nil {
+	if err := cancel(); err != nil {
 		return err
 	}
 	return scan.Start(ctx, start)

@@ -124,6 +124,13 @@ func TestBlockJobContinuesOnlyWhatIsProven(t *testing.T) {
 		"a blank image":     {merging, jobSteps{blank: true}, "look guard start release cancel guard start", nil},
 		"no verdict":        {merging, jobSteps{running: merging, failing: "judge"}, "look judge", errStepFailed},
 		"no release":        {merging, jobSteps{running: merging, failing: "release"}, "look judge release", errStepFailed},
+		"an unproven merge into a blank image": {
+			merging, jobSteps{running: merging, blank: true},
+			"look judge release cancel guard start release cancel guard start", nil,
+		},
+		"no release of a blank image": {
+			merging, jobSteps{blank: true, failing: "release"}, "look guard start release", errStepFailed,
+		},
 		"no cancellation": {
 			merging, jobSteps{running: merging, failing: "cancel"}, "look judge release cancel", errStepFailed,
 		},
