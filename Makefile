@@ -52,7 +52,7 @@ package: package-host ## build the .deb and .rpm packages in out/ (VERSION=1.2.3
 	  CGO_ENABLED=0 GOARCH=$$arch $(GO) build $(RELEASE) -o $(OUT)/package/hamgr-witness ./cmd/hamgr-witness || exit 1; \
 	  for kind in deb rpm; do VERSION=$(VERSION) ARCH=$$arch GOFLAGS= $(GO) run $(NFPM) package -f cmd/hamgr-witness/package/nfpm.yaml -p $$kind -t $(OUT) || exit 1; done; done
 
-client: ## build hamgr-client for Linux, macOS and Windows in out/ (VERSION=1.2.3)
+client: full-history ## build hamgr-client for Linux, macOS and Windows in out/ (VERSION=1.2.3)
 	@for t in linux-amd64 linux-arm64 darwin-arm64 windows-amd64.exe; do to=$${t%.exe}; echo $(OUT)/hamgr-client-$$t; \
 	  CGO_ENABLED=0 GOOS=$${to%-*} GOARCH=$${to#*-} $(GO) build $(RELEASE) -o $(OUT)/hamgr-client-$$t ./cmd/hamgr-client || exit 1; done
 
