@@ -54,13 +54,17 @@ func eachFault(t *testing.T, kind lab.Kind) {
 	if testing.Short() {
 		t.Skip("makes a lab")
 	}
-	bed, err := testbed.Up(t.Context(), testbed.Options{Hosts: 1, Kind: kind, Out: t.TempDir(), Progress: testLog{t}})
+	bed, err := testbed.Up(t.Context(), testbed.Options{
+		Hosts: 1, Kind: kind, Out: t.TempDir(), Progress: testLog{t}, Programs: []string{"test/chaos/swapout"},
+	})
 	must(t, err)
 	t.Cleanup(bed.Down)
 	b := bench{bed, kind}
 	g := testbed.G1(128)
 	g.Pvpanic, g.Sleeps = true, true
 	must(t, b.Start(t.Context(), "h1", g))
+	_, err = b.run(t.Context(), "h1", "mkdir -p /srv/pool && mount -t tmpfs -o size=8m pool /srv/pool")
+	must(t, err)
 	faults, err := choose(all(t), string(kind), nil)
 	must(t, err)
 	if kind == lab.UML { // those that containers do not show
@@ -101,6 +105,10 @@ func (b bench) tryOut(t *testing.T, f catalogue.Fault) {
 	ctx := t.Context()
 	if err := b.Host("h1").Ready(ctx); err != nil { // it may have been booted a moment ago
 		t.Fatal(err)
+	}
+	if slices.Contains(f.Needs, "ledgerclient") { // The guest may be booting after its last panic.
+		_, err := b.run(ctx, "h1", f.Prelude(labSite, "boot")+"for try in $(seq 12); do ask state 10s && exit; sleep 1; done; exit 1")
+		must(t, err)
 	}
 	lasts := 1500 * time.Millisecond
 	if b.labKind == lab.UML {
