@@ -40,7 +40,7 @@ func TestGracePeriods(t *testing.T) {
 	g.Type, g.Dir = "kvm", "/opt/hamgr/guest"
 	g.CPUs, g.Disks = 2, []image.Disk{{SizeMiB: 16}} // A disk has a queue for each CPU.
 	xml := withDevices(t, g)
-	b := own(t, Options{Hosts: 2, Kind: lab.KVM}, 2)
+	b := own(t, Options{Hosts: 2, Kind: lab.KVM, Config: slowHosts}, 2)
 	must(t, b.makeDisks(t.Context(), "h1", g))
 	must(t, os.WriteFile(filepath.Join(b.Out, "guest", "g1.xml"), []byte(xml), 0o644))
 	count := func(change string) cost {

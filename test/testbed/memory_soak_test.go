@@ -138,7 +138,7 @@ func TestMemoryBlocks(t *testing.T) {
 
 // TestMemoryBlocksPowerOff is the shortest path through TestMemoryBlocks, on hosts that have KVM on any machine.
 func TestMemoryBlocksPowerOff(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.KVM}, 3)
+	b := own(t, Options{Hosts: 3, Kind: lab.KVM, Config: slowHosts}, 3)
 	giveHugePages(t, b, 64)
 	g := b.g1(384)
 	g.CPUs = 2

@@ -53,7 +53,7 @@ func startTuned(t *testing.T, b *Bed, script string) *recordClient {
 
 // TestTunedGuestWithKVM takes a tuned guest through a move, a failover and a reboot, and then undoes its tuning.
 func TestTunedGuestWithKVM(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.KVM}, 3)
+	b := own(t, Options{Hosts: 3, Kind: lab.KVM, Config: slowHosts}, 3)
 	r := startTuned(t, b, "true")
 	c := protect(t, b)
 	p := protectedNow(t, b)
