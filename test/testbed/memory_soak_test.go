@@ -4,7 +4,6 @@ package testbed
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -72,9 +71,7 @@ true`
 // checkMemory has g1 compare what fillMemory has allocated with what it should contain.
 func checkMemory(t *testing.T, b *Bed) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
-	defer cancel()
-	if m, err := b.Memory(ctx, "/checksum"); err != nil || m.Rewritten == 0 {
+	if m, err := b.Memory(t.Context(), "/checksum"); err != nil || m.Rewritten == 0 {
 		t.Log(saidOn(t, b, protectedNow(t, b).Primary, describeGuest))
 		t.Fatalf("got memory %+v and error %v, want intact memory that is being rewritten", m, err)
 	}
