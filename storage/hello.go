@@ -43,25 +43,29 @@ func (d *Disks) RemoveHello() error {
 	return errors.Join(helloIn(d.dir, stagingSuffix).Remove(), helloIn(d.dir, "").Remove())
 }
 
-// lacksStagedHello reports whether the description of a resync was written, but is not staged any more.
+// lacksStagedHello reports whether the description of a resync was written, but its file is now missing or empty.
 func (d *Disks) lacksStagedHello() bool {
-	_, err := os.Stat(string(helloIn(d.dir, stagingSuffix)))
-	return d.described && errors.Is(err, fs.ErrNotExist)
+	stat, err := os.Stat(string(helloIn(d.dir, stagingSuffix)))
+	return d.described && (errors.Is(err, fs.ErrNotExist) || err == nil && stat.Size() == 0)
 }
 
-// restoreStagedHello writes a deleted description again before the first commit of a staged resync. That commit
-// replaces the old copy in the mark, so a crash would otherwise leave neither copy bootable.
+// restoreStagedHello writes a lost description again before a commit of a staged resync. The first commit replaces the
+// old copy in the mark, so a crash would otherwise leave neither copy bootable.
 func (d *Disks) restoreStagedHello() error {
-	if d.staging == nil || d.staging.phase != collecting || !d.lacksStagedHello() {
+	if !d.baseUnchanged() || !d.lacksStagedHello() {
 		return nil
 	}
-	return helloIn(d.dir, stagingSuffix).Store(d.hello)
+	err := helloIn(d.dir, stagingSuffix).Store(d.hello)
+	if d.staging.phase == committed { // An error must not fail the only copy. The next commit and the merge try again.
+		return nil
+	}
+	return err
 }
 
 // adoptHello replaces the description of the old copy by that of the resync, even if somebody has deleted the latter.
 func (d *Disks) adoptHello() error {
 	if d.lacksStagedHello() {
-		return helloIn(d.dir, "").Store(d.hello)
+		return replaceHello(d.dir, d.hello)
 	}
 	return renameIfExists(d.dir, helloName+stagingSuffix, helloName)
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"os"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -32,6 +33,19 @@ func TestResyncWithADeletedHelloStaysBootable(t *testing.T) {
 		}
 		if (err == nil) != (errno == 0) || info.State != Consistent || info.Commit.Session != want {
 			t.Errorf("%v: got %v and the copy %+v, want a consistent one of session %s", errno, err, info, want)
+		}
+	}
+}
+
+func TestHelloThatIsLostAfterACommitIsRestored(t *testing.T) {
+	truncate := func(path string) error { return os.Truncate(path, 0) }
+	for _, lose := range []func(string) error{os.Remove, truncate} {
+		for _, next := range []func(*life) error{(*life).mergeOnce, func(l *life) error { return l.commit(3) }} {
+			l := newLife(t, (*life).stage)
+			check.Must(t, lose(string(helloIn(l.dir, stagingSuffix))))
+			check.Must(t, l.failing("rename hello.later", unix.ENOSPC, func() error { return l.commit(2) }))
+			check.Must(t, next(l))
+			l.wantState(Consistent)
 		}
 	}
 }
