@@ -392,7 +392,7 @@
     test $network != management || block_detour $hooks || return 1
     for hook in $hooks; do drop $hook; done
   undo: |
-    test $network != management || chain_remove || return 1
+    test $network != management || unblock_detour $hooks || return 1
     for hook in $hooks; do pass $hook; done
   seen: for hook in $hooks; do dropped $hook || exit 1; done
 

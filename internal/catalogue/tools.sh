@@ -87,14 +87,28 @@ chain_add() { chain -N && chain_hooks -I; }
 chain_remove() { chain -F && chain_hooks -D && chain -X; }
 
 # block_detour HOOK... keeps the management network's traffic from arriving (ingress) or leaving (egress) through another
-# device, until chain_remove. The heartbeats between the second addresses still pass.
+# device, until unblock_detour HOOK... The heartbeats between the second addresses still pass.
 block_detour() {
 	subnet=$(ip -4 -o addr show dev $mgmt | sed 's/.* inet //; s/ .*//; q')
 	bridge=$(bridge_of $guest)
-	chain_add || return 1
+	chain_add || { block_detour_by_tc "$@"; return; }
 	for side; do
 		case $side in ingress) chain -A -i $bridge -d $subnet -j DROP ;; *) chain -A -o $bridge -s $subnet -j DROP ;; esac || return 1
 	done
+}
+# block_detour_by_tc is for user-mode kernels, which have no tables for IPv4.
+block_detour_by_tc() {
+	modprobe -qa sch_ingress cls_u32 act_gact
+	tc qdisc replace dev $guest clsact && touch $dir/detour || return 1
+	for side; do
+		case $side in ingress) end=dst ;; *) end=src ;; esac
+		tc filter add dev $guest $side pref 8 protocol ip u32 match ip $end $subnet action drop || return 1
+	done
+}
+unblock_detour() {
+	test -e $dir/detour || { chain_remove; return; }
+	for side; do tc filter del dev $guest $side pref 8 || return 1; done
+	rm $dir/detour
 }
 bridge_of() { ip -o link show dev $1 | sed 's/.* master //; s/ .*//'; }
 # probe_rules COMMAND edits the rules that drop hamgr's probes of the guests' network, which have their own EtherType.
