@@ -101,8 +101,8 @@ func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
 	if i.Role != RoleReplica || !i.note.fits() {
 		return nil, fmt.Errorf("a %s copy that is %s cannot be resumed", i.Role, i.State)
 	}
-	if i.note.Sealed && slices.ContainsFunc(i.flushed.Images, changedSince) {
-		return nil, errors.New("an image has changed in its pool since the copy was closed")
+	if i.mayHaveChanged() {
+		return nil, errors.New("an image may have changed in its pool since the copy was closed")
 	}
 
 	var since *wire.Moment

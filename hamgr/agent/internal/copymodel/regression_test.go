@@ -181,6 +181,11 @@ var regressions = map[string]plan{
 		{"resync", 0, 50, 0, fault{"delete", 0, false, 2}},
 		{"sync", 0, 44, 55, fault{"kill", 18, false, 50}},
 	}},
+	"a seed that was replaced in its pool is compared by checksums": {1048576, []int{2, 1}, []int{2, 0}, []step{
+		{"seed", 0, 0, 0, fault{"restart", 0, false, 0}},
+		{"sync", 0, 53, 55, fault{"unmount", 4, false, 53}},
+		{"commit", 0, 24, 42, fault{"replace", 30, false, 6}},
+	}},
 }
 
 // TestRegressions also lets the fault of each plan's last step happen at every earlier system call, so that the plan
