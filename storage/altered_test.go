@@ -152,3 +152,18 @@ func TestPartialCopyIsResumedOnlyIfItsPoolIsUnchanged(t *testing.T) {
 		}
 	}
 }
+
+func TestSeedThatWasRolledBackToItsRecordIsNotResumed(t *testing.T) {
+	first, second := wire.Moment{Session: "a", Epoch: 1}, wire.Moment{Session: "b", Epoch: 1}
+	l := newLife(t)
+	check.Must(t, errors.Join(l.create(nil), l.Reached(first), l.Close()))
+	snapshot, err := os.Stat(l.Path(0))
+	check.Must(t, errors.Join(err, l.resume(), l.fill(1, 'b'), l.Reached(second)))
+	check.Must(t, l.failing("rename flushed", unix.EIO, l.Close))
+	check.Must(t, os.Chtimes(l.Path(0), time.Time{}, snapshot.ModTime()))
+
+	resume := &Resume{Known: []wire.Moment{second}, Dir: l.at("5")}
+	if l.adopt(Open(l.dir, OpenOptions{Session: "c", Disks: l.layout, Resume: resume})) == nil {
+		t.Error("got a bitmap resync since a commit that the image lacks, want an error")
+	}
+}

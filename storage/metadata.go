@@ -58,6 +58,8 @@ type flushRecord struct {
 	Tables  bool      `json:"tables,omitempty"` // the flushedTable of each overlay is current
 
 	Images []FileVersion `json:"images,omitempty"` // those in pools; see poolversion.go
+	// Partial is the commit of the partial copy that Images describes. The other fields are then older, or empty.
+	Partial wire.Moment `json:"partial,omitzero"`
 }
 
 func flushRecordIn(dir string) durable.Record[flushRecord] {

@@ -48,13 +48,16 @@ func (d *Disks) recordPartial() error {
 	if err != nil {
 		return err
 	}
-	record.Images = d.poolVersions()
+	if record.Images, err = VersionsOf(d.imagesInPools()); err != nil {
+		return err
+	}
+	record.Partial = d.noted.Moment
 	return flushRecordIn(d.dir).Store(record)
 }
 
 // mayHaveChanged reports whether a sealed or partial copy has images in pools that may differ from when it was closed.
 func (i Info) mayHaveChanged() bool {
-	if i.note.Partial && len(i.flushed.Images) == 0 {
+	if i.note.Partial && i.flushed.Partial != i.note.Moment {
 		return slices.ContainsFunc(i.Files, func(path string) bool { return DataOf(path) != path })
 	}
 	return (i.note.Sealed || i.note.Partial) && slices.ContainsFunc(i.flushed.Images, changedSince)
