@@ -186,6 +186,15 @@ var regressions = map[string]plan{
 		{"sync", 0, 53, 55, fault{"unmount", 4, false, 53}},
 		{"commit", 0, 24, 42, fault{"replace", 30, false, 6}},
 	}},
+	"a copy that lacks space only for its metadata replaces the old one": {448, []int{2, 1}, []int{1, 0}, []step{
+		{"sync", 1, 0, 0, fault{}},
+		{"seed", 0, 0, 0, fault{}},
+		{"disconnect", 0, 0, 0, fault{}},
+		{"stall", 0, 0, 0, fault{}},
+		{"resync", 1, 16, 61, fault{"kill", 61, true, 24}},
+		{"sync", 0, 17, 29, fault{}},
+		{"move", 0, 16, 38, fault{}},
+	}},
 }
 
 // TestRegressions also lets the fault of each plan's last step happen at every earlier system call, so that the plan

@@ -42,5 +42,9 @@ func (p *plan) shortfall(on storage.FileSystem, reused bool) failedAttempt {
 	if i < 0 {
 		return failedAttempt{}
 	}
-	return failedAttempt{on: on, had: int64(p.usage(c.Info, on)) + max(demands[i].Available, 0), reused: reused}
+	had := int64(p.usage(c.Info, on)) + max(demands[i].Available, 0)
+	if home, err := p.space(p.dir); err == nil && home.On == on && !reused && had >= demands[i].bytes {
+		had += metadataSpace // The images alone would have fitted. The next attempt finds this space free again.
+	}
+	return failedAttempt{on: on, had: had, reused: reused}
 }
