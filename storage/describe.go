@@ -36,7 +36,6 @@ func (m *metadata) describeReplica(info *Info) {
 		info.State, info.Err = Failed, cmp.Or(m.failure, errors.New("the replica was marked as unusable"))
 	case n.Partial || overwritten:
 		info.State, info.Err = Inconsistent, errors.New("a resync has not finished")
-		info.flushed.Images, info.flushed.Partial = m.flushed.Images, m.flushed.Partial // They need no session.
 	case n.fits():
 		info.State, info.Until = Consistent, latest(written, info.FlushedAt)
 	case !info.FlushedAt.IsZero():

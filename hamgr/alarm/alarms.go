@@ -110,10 +110,11 @@ func (a *Alarms) lead(ctx context.Context) {
 	defer a.leader.Store(nil)
 
 	for range wait.Changes(ctx, a.cluster.Watch, a.pollInterval) {
+		// The state is read first, so that no later event comes from a former leader or goes to the old receivers.
+		state := a.cluster.State()
 		if !a.cluster.IsLeader() {
 			return
 		}
-		state := a.cluster.State() // It is read first, so that no later event goes to the old receivers.
 		if group.update(l.lasting, l.markDirty) {
 			l.setSenders(group.senders)
 			group.start(ctx)

@@ -35,11 +35,13 @@ func TestNextLeader(t *testing.T) {
 	c.about("web1", core.Command{Kind: core.Assign, Backup: "h3"})
 	c.about("web1", core.Command{Kind: core.Synced})
 	c.about("web1", core.Command{Kind: core.Trouble, Cause: "its watchdog fired"})
+	events := c.State().Events
+	lastIndex := events[len(events)-1].Index // It varies, because memos take indexes too.
 	last := "hamgr.guest.trouble/web1 message"
 	news.Await(t, "one receiver has all", func() bool { return slices.Contains(words(there), last) })
 	news.Await(t, "the next leader could know that", func() bool {
 		m, _ := readMemo(c.State())
-		return len(m.Behind) == 1 && m.Index >= 10
+		return len(m.Behind) == 1 && m.Index >= lastIndex
 	})
 
 	told := len(there.Taken())
