@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // After a host failure, two other guests begin their initial syncs. Each fits alone, and neither has written anything.
@@ -366,6 +368,29 @@ func TestWhatAFailedAttemptLearns(t *testing.T) {
 		"it has written elsewhere": {0, 3, nil, failedAttempt{}},
 		"the space is unknown":     {0, 3, func(s *sketch) { writing(s); s.broken = onPool }, failedAttempt{}},
 	})
+}
+
+func TestFailedAttemptCountsMetadataIfItsImagesHaveFitted(t *testing.T) {
+	for name, c := range map[string]struct {
+		on         storage.FileSystem
+		reused     bool
+		free, want int64
+	}{
+		"the images fit exactly": {on: onHome, free: 20, want: 20 + metadataSpace},
+		"the images do not fit":  {on: onHome, free: 19, want: 19},
+		"a resync":               {on: onHome, reused: true, free: 20, want: 20},
+		"a pool has no metadata": {on: onPool, free: 20, want: 20},
+	} {
+		s := newSketch(c.free, c.free)
+		if c.on == onPool {
+			s.dir = t.TempDir()
+			s.add(s.dir, core.CopyInconsistent, 0)
+			check.Must(t, os.Symlink("/pool/web1"+storage.PoolSuffix+"/vda.raw", filepath.Join(s.dir, "vda.raw")))
+		}
+		if got := s.shortfall(c.on, c.reused).had; got != c.want {
+			t.Errorf("%s: got %d bytes as too few, want %d", name, got, c.want)
+		}
+	}
 }
 
 func TestFailedAttemptAppliesOnlyToTheSameKindOfAttempt(t *testing.T) {
