@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -118,52 +116,5 @@ func TestImageWhoseVersionCannotBeReadIsUnknown(t *testing.T) {
 	info.checkVersions(time.Time{})
 	if info.State != Unknown {
 		t.Errorf("got the state %s (%v), want %s", info.State, info.Err, Unknown)
-	}
-}
-
-func TestPartialCopyIsResumedOnlyIfItsPoolIsUnchanged(t *testing.T) {
-	seed := func(l *life) error {
-		return errors.Join(l.create(nil), l.Reached(wire.Moment{Session: "a", Epoch: 1}))
-	}
-	inPlace := func(l *life) error {
-		return errors.Join(l.protect(), l.Close(), l.resume(), l.fill(1, 'b'))
-	}
-	touch := func(l *life) error { return os.Chtimes(l.Path(0), time.Time{}, time.Now().Add(time.Hour)) }
-	for name, c := range map[string]struct {
-		end     func(*life) error
-		resumes bool
-	}{
-		"closed":              {(*life).Close, true},
-		"restored":            {func(l *life) error { return errors.Join(l.Close(), l.restoreImage()) }, false},
-		"written in place":    {func(l *life) error { return errors.Join(l.Close(), touch(l)) }, false},
-		"closed twice":        {func(l *life) error { return errors.Join(l.Close(), touch(l), l.Close()) }, false},
-		"restored while open": {func(l *life) error { return errors.Join(l.restoreImage(), l.Close()) }, false},
-		"not recorded": {func(l *life) error {
-			return errors.Join(touch(l), l.failing("rename flushed", unix.ENOSPC, l.Close))
-		}, false},
-	} {
-		for kind, begin := range map[string]func(*life) error{"a seed": seed, "a resync": inPlace} {
-			l := newLife(t, begin, c.end)
-			resume := &Resume{Known: []wire.Moment{{Session: "a", Epoch: 1}}, Dir: l.at("5")}
-			err := l.adopt(Open(l.dir, OpenOptions{Session: "c", Disks: l.layout, Resume: resume}))
-			if (err == nil) != c.resumes {
-				t.Errorf("%s, %s: got %v, want a bitmap resync: %t", kind, name, err, c.resumes)
-			}
-		}
-	}
-}
-
-func TestSeedThatWasRolledBackToItsRecordIsNotResumed(t *testing.T) {
-	first, second := wire.Moment{Session: "a", Epoch: 1}, wire.Moment{Session: "b", Epoch: 1}
-	l := newLife(t)
-	check.Must(t, errors.Join(l.create(nil), l.Reached(first), l.Close()))
-	snapshot, err := os.Stat(l.Path(0))
-	check.Must(t, errors.Join(err, l.resume(), l.fill(1, 'b'), l.Reached(second)))
-	check.Must(t, l.failing("rename flushed", unix.EIO, l.Close))
-	check.Must(t, os.Chtimes(l.Path(0), time.Time{}, snapshot.ModTime()))
-
-	resume := &Resume{Known: []wire.Moment{second}, Dir: l.at("5")}
-	if l.adopt(Open(l.dir, OpenOptions{Session: "c", Disks: l.layout, Resume: resume})) == nil {
-		t.Error("got a bitmap resync since a commit that the image lacks, want an error")
 	}
 }

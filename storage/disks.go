@@ -368,7 +368,7 @@ func (d *Disks) Close() error {
 	}
 	_ = d.pin() // An interrupted resync may have left the images as they were. The copy is intact in any case.
 
-	_ = d.recordPartial() // Without the record, the next resync compares checksums.
+	_ = d.restamp() // After an error, the next resync compares checksums.
 	return d.close()
 }
 

@@ -37,13 +37,14 @@ func (d *Disks) noteCommit(epoch uint64) error {
 // device, so it holds no lock that a failover needs.
 func (d *Disks) catchUpMark() error {
 	d.mu.Lock()
-	mark, n := d.mark, d.noted
+	mark := d.mark
 	due := d.markBehind && mark != nil && !d.ended
 	d.markBehind = false
 	if !due {
 		d.mu.Unlock()
 		return nil
 	}
+	n := d.stamped(d.noted)
 	d.marking.Lock()
 	d.mu.Unlock()
 	err := n.writeTo(mark)
@@ -70,7 +71,7 @@ func (d *Disks) writeMark(n note) error {
 	}
 	d.marking.Lock()
 	defer d.marking.Unlock()
-	if err := n.writeTo(d.mark); err != nil {
+	if err := d.stamped(n).writeTo(d.mark); err != nil {
 		return err
 	}
 	d.whole, d.noted = true, n

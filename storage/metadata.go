@@ -44,6 +44,10 @@ type note struct {
 	Unpinned bool `json:"unpinned,omitempty"`
 	// Partial means that a resync is changing the images in place. It can be resumed, but they cannot be booted.
 	Partial bool `json:"partial,omitempty"`
+	// Stamp identifies the versions of the files in pools; see poolstamp.go. It is always 0 in Disks.noted.
+	Stamp uint64 `json:"stamp,omitempty"`
+	// Changed means that those files may have been restored before this note was written.
+	Changed bool `json:"changed,omitempty"`
 	// Base describes the images without the staging overlays, as long as the merge has not changed them.
 	Base *note `json:"base,omitempty"`
 }
@@ -58,8 +62,6 @@ type flushRecord struct {
 	Tables  bool      `json:"tables,omitempty"` // the flushedTable of each overlay is current
 
 	Images []FileVersion `json:"images,omitempty"` // those in pools; see poolversion.go
-	// Partial is the commit of the partial copy that Images describes. The other fields are then older, or empty.
-	Partial wire.Moment `json:"partial,omitzero"`
 }
 
 func flushRecordIn(dir string) durable.Record[flushRecord] {

@@ -139,6 +139,7 @@ func (i Info) bootable(o OpenOptions) error {
 // open opens the files of the copy that info describes. With resume, it also grows the images and moves the copy.
 func (d *Disks) open(info Info, resume *Resume) error {
 	d.noted, d.until = info.note, info.Until
+	d.noted.Stamp, d.noted.Changed = 0, info.mayHaveChanged()
 	d.kept = info.Role == RolePrimary
 	for i, disk := range d.disks { // this checks the sizes before anything is changed
 		f, err := openDiskFile(d.Path(i), storedDisk(d.Path(i), disk, info.Hello, resume != nil))

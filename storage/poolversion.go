@@ -38,31 +38,6 @@ func changedSince(then FileVersion) bool {
 	return err != nil || !now[0].SameWrites(then)
 }
 
-// recordPartial records the versions of a seed, or of a resync in place, when it is closed. Such a copy is never flushed,
-// but a bitmap resync relies on its content. The caller holds d.mu.
-func (d *Disks) recordPartial() error {
-	if d.mark == nil || !d.noted.Partial || d.broken != nil || len(d.imagesInPools()) == 0 {
-		return nil
-	}
-	record, _, err := flushRecordIn(d.dir).Load()
-	if err != nil {
-		return err
-	}
-	if record.Images, err = VersionsOf(d.imagesInPools()); err != nil {
-		return err
-	}
-	record.Partial = d.noted.Moment
-	return flushRecordIn(d.dir).Store(record)
-}
-
-// mayHaveChanged reports whether a sealed or partial copy has images in pools that may differ from when it was closed.
-func (i Info) mayHaveChanged() bool {
-	if i.note.Partial && i.flushed.Partial != i.note.Moment {
-		return slices.ContainsFunc(i.Files, func(path string) bool { return DataOf(path) != path })
-	}
-	return (i.note.Sealed || i.note.Partial) && slices.ContainsFunc(i.flushed.Images, changedSince)
-}
-
 // pin makes the recorded versions of a sealed replica binding, if its images still have them. The caller holds d.mu,
 // and nothing may touch the images any more. The mark is not flushed, because the unpinned one is still valid.
 func (d *Disks) pin() error {

@@ -152,8 +152,7 @@ func TestFailedCallsOfASeed(t *testing.T) {
 	sweep(t, prepare,
 		step{
 			name: "continue", run: func(l *life) error { return l.adopt(ContinueDisks(l.dir, l.at("3"), "b", l.layout)) },
-			changes: "remove flushed, flush guest/1, " +
-				"flush replica, flush guest/1, remove vdb.raw, flush guest/1, rename guest/3, flush guest",
+			changes: "flush replica, flush guest/1, remove vdb.raw, flush guest/1, rename guest/3, flush guest",
 		},
 		step{name: "compare", run: func(l *life) error { _, err := l.Differ(sumsOf(filledBlocks('a', 0))); return err }},
 		step{name: "reach", run: func(l *life) error { return l.Reached(wire.Moment{Session: "b", Epoch: 1}) }},
