@@ -110,7 +110,13 @@ func (b *Bed) makeDisks(ctx context.Context, host string, g image.Guest) error {
 		return err
 	}
 	for i, file := range made {
-		if _, err := b.Host(host).Exec(ctx, "cp", "--sparse=always", "/opt/hamgr/guest/"+file, wanted[i]); err != nil {
+		command := []string{"cp", "--sparse=always", "/opt/hamgr/guest/" + file, wanted[i]}
+		// An old file's attributes may say that libvirt uses it. They outlive a power cut of a container, which has no
+		// boot time of its own, and libvirt then refuses the owner that the archive gives the file.
+		if b.restores(g) {
+			command = append(command, "--remove-destination")
+		}
+		if _, err := b.Host(host).Exec(ctx, command...); err != nil {
 			return err
 		}
 	}
