@@ -19,6 +19,7 @@ func (i *Info) checkVersions(markTime time.Time) {
 	// Older releases do not unpin a copy. If they were interrupted after a seal, the record is that of an earlier
 	// commit.
 	pinned := i.note.Sealed && !i.note.Unpinned && markTime.Sub(i.flushed.Until) <= time.Microsecond
+	rolledBack := i.note.Boot+i.note.Later == BootID() && i.olderThanStamp() // A power cut can revert a time too.
 
 	for _, path := range i.Files {
 		data := DataOf(path)
@@ -33,7 +34,9 @@ func (i *Info) checkVersions(markTime time.Time) {
 			i.Err = &fs.PathError{Op: "stat", Path: data, Err: err}
 			return
 		}
-		if !isAltered(i.flushed.Images[index], now, pinned) {
+		then := i.flushed.Images[index]
+		sinceFlush := timeOf(now.Mtime).UnixNano() >= then.Modified // Only the stamp shows such a short rollback.
+		if altered := isAltered(then, now, pinned) || rolledBack && sinceFlush; !altered {
 			continue
 		}
 

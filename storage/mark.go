@@ -37,17 +37,17 @@ func (d *Disks) noteCommit(epoch uint64) error {
 // device, so it holds no lock that a failover needs.
 func (d *Disks) catchUpMark() error {
 	d.mu.Lock()
-	mark := d.mark
+	mark, n := d.mark, d.noted
 	due := d.markBehind && mark != nil && !d.ended
 	d.markBehind = false
 	if !due {
 		d.mu.Unlock()
 		return nil
 	}
-	n := d.stamped(d.noted)
+	files := d.filesToStamp(n)
 	d.marking.Lock()
 	d.mu.Unlock()
-	err := n.writeTo(mark)
+	err := n.stamped(files).writeTo(mark)
 	d.marking.Unlock()
 	if err != nil {
 		return d.Fail(err)
@@ -71,7 +71,7 @@ func (d *Disks) writeMark(n note) error {
 	}
 	d.marking.Lock()
 	defer d.marking.Unlock()
-	if err := d.stamped(n).writeTo(d.mark); err != nil {
+	if err := n.stamped(d.filesToStamp(n)).writeTo(d.mark); err != nil {
 		return err
 	}
 	d.whole, d.noted = true, n

@@ -44,8 +44,8 @@ type note struct {
 	Unpinned bool `json:"unpinned,omitempty"`
 	// Partial means that a resync is changing the images in place. It can be resumed, but they cannot be booted.
 	Partial bool `json:"partial,omitempty"`
-	// Stamp identifies the versions of the files in pools; see poolstamp.go. It is always 0 in Disks.noted.
-	Stamp uint64 `json:"stamp,omitempty"`
+	// Stamp identifies the versions of the files in pools; see poolstamp.go. It is zero in Base and Disks.noted.
+	Stamp stamp `json:"stamp,omitzero"`
 	// Changed means that those files may have been restored before this note was written.
 	Changed bool `json:"changed,omitempty"`
 	// Base describes the images without the staging overlays, as long as the merge has not changed them.

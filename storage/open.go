@@ -139,7 +139,8 @@ func (i Info) bootable(o OpenOptions) error {
 // open opens the files of the copy that info describes. With resume, it also grows the images and moves the copy.
 func (d *Disks) open(info Info, resume *Resume) error {
 	d.noted, d.until = info.note, info.Until
-	d.noted.Stamp, d.noted.Changed = 0, info.mayHaveChanged()
+	d.noted.Stamp, d.noted.Changed = stamp{}, info.mayHaveChanged()
+	d.foundInPools = info.inPools(".raw")
 	d.kept = info.Role == RolePrimary
 	for i, disk := range d.disks { // this checks the sizes before anything is changed
 		f, err := openDiskFile(d.Path(i), storedDisk(d.Path(i), disk, info.Hello, resume != nil))
@@ -171,7 +172,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	}
 
 	if err := Move(d.dir, resume.Dir); err != nil {
-		return err
+		return errors.Join(err, d.restamp()) // The images may have grown.
 	}
 	d.dir = resume.Dir
 	return nil

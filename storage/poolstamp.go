@@ -1,68 +1,86 @@
 package storage
 
 import (
-	"fmt"
-	"hash/fnv"
-	"os"
 	"slices"
 	"strings"
-	"syscall"
 )
 
 // A bitmap resync trusts every block that the guest has not written since the commit in the mark, so it needs proof that
-// no pool was restored meanwhile. A sealed copy has that proof in its flush record. The mark of any other copy has a
-// stamp: the sum of a hash for each of its files in pools. If hamgr dies between a write and the next mark, the stamp
-// does not match, and the resync compares checksums.
+// no pool was restored meanwhile. The flush record may be older than that commit, so each mark has a stamp of the files
+// in pools. If hamgr dies between a write and the next mark, the stamp does not match, and the resync compares checksums.
 
-func stampOf(file os.FileInfo) uint64 {
-	hash := fnv.New64a()
-	_, _ = fmt.Fprint(hash, file.Sys().(*syscall.Stat_t).Ino, file.ModTime().UnixNano())
-	return hash.Sum64()
+// stamp summarizes the modification times of some files. A write raises it, and a rollback lowers it.
+type stamp struct {
+	Files int   `json:"files"`
+	Sum   int64 `json:"sum"` // in nanoseconds; it may overflow
 }
 
-// stamped returns a copy of n with the stamp of the open files. The caller holds d.mu.
-func (d *Disks) stamped(n note) note {
-	files := d.files
-	if n.Later != "" {
-		files = d.allFiles()
-	}
-	for _, f := range files {
-		if f.pool == "" {
-			continue
-		}
-		if stat, err := f.Stat(); err == nil { // Otherwise the stamp will not match.
-			n.Stamp += stampOf(stat)
+// stampOf omits the files whose versions are unknown.
+func stampOf(files []string) (s stamp) {
+	for _, file := range files {
+		if v, err := VersionsOf([]string{file}); err == nil {
+			s = stamp{s.Files + 1, s.Sum + v[0].Modified}
 		}
 	}
+	return s
+}
+
+func (s stamp) before(other stamp) bool { return s.Files == other.Files && s.Sum-other.Sum < 0 }
+
+// stamped returns a copy of n with the current stamp of the files.
+func (n note) stamped(files []string) note {
+	n.Stamp = stampOf(files)
 	return n
 }
 
-// restamp accounts for hamgr's own writes since the last mark, before a copy is closed. It needs no flush, because an
-// unsealed mark is void after a reboot. The caller holds d.mu.
+// filesToStamp returns the files in pools that hold the commit of n. The caller holds d.mu.
+func (d *Disks) filesToStamp(n note) []string {
+	open, files := d.files, slices.Clone(d.foundInPools)
+	if n.Later != "" {
+		open = d.allFiles()
+	}
+	for _, f := range open {
+		if f.pool != "" && !slices.Contains(files, f.Name()) {
+			files = append(files, f.Name())
+		}
+	}
+	return files
+}
+
+// restamp accounts for hamgr's own writes since the last mark. It needs no flush, because an unsealed mark is void after
+// a reboot. The caller holds d.mu.
 func (d *Disks) restamp() error {
-	if !d.whole || d.noted.Sealed || d.kept || d.broken != nil || d.stamped(d.noted) == d.noted {
+	if !d.whole || d.noted.Sealed || d.kept || d.broken != nil || len(d.filesToStamp(d.noted)) == 0 {
 		return nil
 	}
 	return d.rewriteMark(d.noted)
 }
 
+// inPools returns the data of the copy's files in pools whose names have a suffix.
+func (i Info) inPools(suffix string) (files []string) {
+	for _, path := range i.Files {
+		if strings.HasSuffix(path, suffix) && poolOf(path) != "" {
+			files = append(files, DataOf(path))
+		}
+	}
+	return files
+}
+
+// stampedFiles is filesToStamp for a copy that is not open.
+func (i Info) stampedFiles() []string {
+	if i.note.Later == "" {
+		return i.inPools(".raw")
+	}
+	return append(i.inPools(".raw"), i.inPools(stagingSuffix)...)
+}
+
+func (i Info) olderThanStamp() bool { return stampOf(i.stampedFiles()).before(i.note.Stamp) }
+
 // mayHaveChanged reports whether the files in pools may differ from those that the mark describes.
 func (i Info) mayHaveChanged() bool {
 	if i.note.Changed || i.note.Sealed {
-		return i.note.Changed || slices.ContainsFunc(i.flushed.Images, changedSince)
+		return i.note.Changed || i.olderThanStamp() || slices.ContainsFunc(i.flushed.Images, changedSince)
 	}
-
-	var stamp uint64
-	for _, path := range i.Files {
-		hasCommits := strings.HasSuffix(path, ".raw") || IsStagingOverlay(path) && i.note.Later != ""
-		if !hasCommits || poolOf(path) == "" {
-			continue
-		}
-		stat, err := os.Stat(path)
-		if err != nil {
-			return true
-		}
-		stamp += stampOf(stat)
-	}
-	return stamp != i.note.Stamp
+	files := i.stampedFiles()
+	return i.note.Stamp.Files != len(files) || i.note.Stamp != stampOf(files)
 }

@@ -2,9 +2,12 @@ package storage
 
 import (
 	"errors"
+	"math"
 	"os"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -66,16 +69,64 @@ func TestUnsealedCopyIsResumedOnlyIfItsPoolIsUnchanged(t *testing.T) {
 	}
 }
 
-func TestReplicaThatWasRolledBackToItsLastFlushIsNotResumed(t *testing.T) {
-	for _, rolledBack := range []bool{false, true} {
-		l := newLife(t, (*life).protect, (*life).touchImage)
-		l.Expect(2, 0)
-		check.Must(t, errors.Join(l.Commit(2), l.crash()))
-		if rolledBack {
+func TestRollbackToTheLastFlushIsNoticed(t *testing.T) {
+	for name, end := range map[string]func(*life) error{
+		"a crash": (*life).crash, "a crash during the seal": func(l *life) error { return errors.Join(l.seal(), l.crash()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).protect, (*life).touchImage)
+			l.Expect(2, 0)
+			check.Must(t, errors.Join(l.Commit(2), end(l)))
+			l.wantState(Consistent)
+
 			check.Must(t, shiftTime(l.Path(0), -time.Hour))
-		}
-		l.wantBitmapResync(t, !rolledBack)
+			l.wantState(Unclean)
+			l.wantBitmapResync(t, false)
+		})
 	}
+}
+
+func TestTimeThatARebootHasRevertedCostsOnlyTheBitmapResync(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).sealUnpinned, (*life).touchImage)
+	n := l.noted
+	n.Boot = "an earlier boot"
+	check.Must(t, errors.Join(l.syncMark(n), l.crash(), shiftTime(l.Path(0), -time.Hour)))
+	l.wantState(Consistent)
+	l.wantBitmapResync(t, false)
+}
+
+func TestOrderOfStamps(t *testing.T) {
+	for pair, want := range map[[2]stamp]bool{
+		{{1, 5}, {1, 6}}: true, {{1, 5}, {1, 5}}: false, {{1, 6}, {1, 5}}: false, {{1, 5}, {2, 10}}: false,
+		{{6, math.MaxInt64}, {6, math.MinInt64}}: true,
+	} {
+		if got := pair[0].before(pair[1]); got != want {
+			t.Errorf("%v before %v: got %t, want %t", pair[0], pair[1], got, want)
+		}
+	}
+}
+
+func TestDetachedDiskKeepsTheStampValid(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	l.layout = l.layout[1:]
+	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe(), l.Close()))
+	l.wantBitmapResync(t, true)
+}
+
+func TestGrownCopyIsResumedAfterItsMoveHasFailed(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).touchImage, (*life).Close)
+	l.layout[0].Size += Block
+	if err := l.failing("rename guest/3", unix.ENOSPC, l.resume); !errors.Is(err, unix.ENOSPC) {
+		t.Fatalf("got %v, want %v", err, unix.ENOSPC)
+	}
+	l.wantBitmapResync(t, true)
+}
+
+func TestUnsealedMarkOfAnOlderReleaseBootsButNeedsChecksums(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	check.Must(t, errors.Join(l.noted.writeTo(l.mark), l.crash()))
+	l.wantState(Consistent)
+	l.wantBitmapResync(t, false)
 }
 
 func TestChangedStagingOverlayCountsOnceItHasACommit(t *testing.T) {
