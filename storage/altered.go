@@ -19,7 +19,7 @@ func (i *Info) checkVersions(markTime time.Time) {
 	// Older releases do not unpin a copy. If they were interrupted after a seal, the record is that of an earlier
 	// commit.
 	pinned := i.note.Sealed && !i.note.Unpinned && markTime.Sub(i.flushed.Until) <= time.Microsecond
-	rolledBack := i.note.Boot+i.note.Later == BootID() && i.olderThanStamp() // A power cut can revert a time too.
+	sinceFlush := len(i.flushed.Images) > 0 // No image is older than the last flush.
 
 	for _, path := range i.Files {
 		data := DataOf(path)
@@ -35,8 +35,8 @@ func (i *Info) checkVersions(markTime time.Time) {
 			return
 		}
 		then := i.flushed.Images[index]
-		sinceFlush := timeOf(now.Mtime).UnixNano() >= then.Modified // Only the stamp shows such a short rollback.
-		if altered := isAltered(then, now, pinned) || rolledBack && sinceFlush; !altered {
+		sinceFlush = sinceFlush && timeOf(now.Mtime).UnixNano() >= then.Modified
+		if !isAltered(then, now, pinned) {
 			continue
 		}
 
@@ -44,6 +44,12 @@ func (i *Info) checkVersions(markTime time.Time) {
 		i.Err = fmt.Errorf("%s %w", data, errAltered)
 		i.FlushedAt = slices.MinFunc([]time.Time{i.FlushedAt, timeOf(now.Mtime)}, time.Time.Compare)
 		i.Until = i.FlushedAt
+	}
+
+	// Only the stamp shows a rollback of the commits since that flush. A power cut can lower a stamp too.
+	if !i.Altered && sinceFlush && i.note.Boot+i.note.Later == BootID() && i.olderThanStamp() {
+		i.State, i.Altered, i.Until = Unclean, true, i.FlushedAt
+		i.Err = fmt.Errorf("an image in a pool %w", errAltered)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 // A bitmap resync trusts every block that the guest has not written since the commit in the mark, so it needs proof that
 // no pool was restored meanwhile. The flush record may be older than that commit, so each mark has a stamp of the files
 // in pools. If hamgr dies between a write and the next mark, the stamp does not match, and the resync compares checksums.
+// Files that are older than their stamp also make the copy Unclean; see checkVersions.
 
 // stamp summarizes the modification times of some files. A write raises it, and a rollback lowers it.
 type stamp struct {

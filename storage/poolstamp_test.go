@@ -80,7 +80,9 @@ func TestRollbackToTheLastFlushIsNoticed(t *testing.T) {
 			l.wantState(Consistent)
 
 			check.Must(t, shiftTime(l.Path(0), -time.Hour))
-			l.wantState(Unclean)
+			if info := l.wantState(Unclean); !info.Until.Equal(info.flushed.Until) || !errors.Is(info.Err, errAltered) {
+				t.Errorf("got %v with the data until %v, want an altered copy as of its flush", info.Err, info.Until)
+			}
 			l.wantBitmapResync(t, false)
 		})
 	}
