@@ -87,10 +87,10 @@ type largeLimits struct {
 // end.
 func exerciseLarge(t *testing.T, b *Bed, size large.Size, limits largeLimits) {
 	ctx := t.Context()
-	before, err := b.Footprints()
-	must(t, err)
 	t.Log(size)
 	g, err := b.StartLarge(ctx, size)
+	must(t, err)
+	before, err := b.Footprints() // A daemon that has only just started may not have its sockets for each peer yet.
 	must(t, err)
 	g.SyncLimit += limits.extraSync
 	measure := func(name string, run func(context.Context) (Step, error)) (Step, bool) {
