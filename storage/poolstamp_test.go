@@ -97,6 +97,12 @@ func TestTimeThatARebootHasRevertedCostsOnlyTheBitmapResync(t *testing.T) {
 	l.wantBitmapResync(t, false)
 }
 
+func TestCloseKeepsTheStampOfASealedCopy(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).touchImage, (*life).seal)
+	check.Must(t, errors.Join(shiftTime(l.Path(0), -time.Minute), l.Close()))
+	l.wantState(Unclean)
+}
+
 func TestOrderOfStamps(t *testing.T) {
 	for pair, want := range map[[2]stamp]bool{
 		{{1, 5}, {1, 6}}: true, {{1, 5}, {1, 5}}: false, {{1, 6}, {1, 5}}: false, {{1, 5}, {2, 10}}: false,
