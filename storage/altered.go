@@ -19,7 +19,7 @@ func (i *Info) checkVersions(markTime time.Time) {
 	// Older releases do not unpin a copy. If they were interrupted after a seal, the record is that of an earlier
 	// commit.
 	pinned := i.note.Sealed && !i.note.Unpinned && markTime.Sub(i.flushed.Until) <= time.Microsecond
-	sinceFlush := len(i.flushed.Images) > 0 // No image is older than the last flush.
+	current := stampOf(i.stampedFiles())
 
 	for _, path := range i.Files {
 		data := DataOf(path)
@@ -35,7 +35,7 @@ func (i *Info) checkVersions(markTime time.Time) {
 			return
 		}
 		then := i.flushed.Images[index]
-		sinceFlush = sinceFlush && timeOf(now.Mtime).UnixNano() >= then.Modified
+		current.Sum += max(then.Modified-timeOf(now.Mtime).UnixNano(), 0) // isAltered judges a time before the flush.
 		if !isAltered(then, now, pinned) {
 			continue
 		}
@@ -46,8 +46,8 @@ func (i *Info) checkVersions(markTime time.Time) {
 		i.Until = i.FlushedAt
 	}
 
-	// Only the stamp shows a rollback of the commits since that flush. A power cut can lower a stamp too.
-	if !i.Altered && sinceFlush && i.note.Boot+i.note.Later == BootID() && i.olderThanStamp() {
+	// Only the stamp shows a rollback of the commits since the flush. A power cut can lower a stamp too.
+	if !i.Altered && len(i.flushed.Images) > 0 && i.note.Boot+i.note.Later == BootID() && current.before(i.note.Stamp) {
 		i.State, i.Altered, i.Until = Unclean, true, i.FlushedAt
 		i.Err = fmt.Errorf("an image in a pool %w", errAltered)
 	}

@@ -75,13 +75,11 @@ func (i Info) stampedFiles() []string {
 	return append(i.inPools(".raw"), i.inPools(stagingSuffix)...)
 }
 
-func (i Info) olderThanStamp() bool { return stampOf(i.stampedFiles()).before(i.note.Stamp) }
-
 // mayHaveChanged reports whether the files in pools may differ from those that the mark describes.
 func (i Info) mayHaveChanged() bool {
-	if i.note.Changed || i.note.Sealed {
-		return i.note.Changed || i.olderThanStamp() || slices.ContainsFunc(i.flushed.Images, changedSince)
-	}
 	files := i.stampedFiles()
+	if i.note.Changed || i.note.Sealed {
+		return i.note.Changed || stampOf(files).before(i.note.Stamp) || slices.ContainsFunc(i.flushed.Images, changedSince)
+	}
 	return i.note.Stamp.Files != len(files) || i.note.Stamp != stampOf(files)
 }

@@ -103,6 +103,20 @@ func TestCloseKeepsTheStampOfASealedCopy(t *testing.T) {
 	l.wantState(Unclean)
 }
 
+func TestWholeSecondsOfOneImageNeitherCauseNorHideARollback(t *testing.T) {
+	for rollback, want := range map[time.Duration]State{0: Consistent, time.Hour: Unclean} {
+		l := newLife(t)
+		l.layout = []wire.Disk{{Target: "vda", Size: 2 * Block}, {Target: "vdb", Size: 2 * Block}}
+		pool := l.root + "/pool/guest" + PoolSuffix
+		check.Must(t, l.adopt(CreateDisksIn(l.at("1"), "a", l.layout, Pools{"vda": pool, "vdb": pool})))
+		check.Must(t, errors.Join(l.describe(), l.fill(1, 'a'), l.commit(1),
+			os.Chtimes(l.Path(1), time.Time{}, time.Unix(9, 5)), l.flush(), l.touchImage(), l.Close()))
+
+		check.Must(t, errors.Join(shiftTime(l.Path(1), -5*time.Nanosecond), shiftTime(l.Path(0), -rollback)))
+		l.wantState(want)
+	}
+}
+
 func TestOrderOfStamps(t *testing.T) {
 	for pair, want := range map[[2]stamp]bool{
 		{{1, 5}, {1, 6}}: true, {{1, 5}, {1, 5}}: false, {{1, 6}, {1, 5}}: false, {{1, 5}, {2, 10}}: false,
