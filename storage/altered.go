@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -47,10 +48,23 @@ func (i *Info) checkVersions(markTime time.Time) {
 	}
 
 	// Only the stamp shows a rollback of the commits since the flush. A power cut can lower a stamp too.
-	if !i.Altered && len(i.flushed.Images) > 0 && i.note.Boot+i.note.Later == BootID() && current.before(i.note.Stamp) {
+	if !i.Altered && i.note.Boot+i.note.Later == BootID() && current.before(i.note.Stamp) {
+		if i.FlushedAt.IsZero() {
+			i.FlushedAt = oldestWrite(i.stampedFiles(), markTime)
+		}
 		i.State, i.Altered, i.Until = Unclean, true, i.FlushedAt
 		i.Err = fmt.Errorf("an image in a pool %w", errAltered)
 	}
+}
+
+// oldestWrite returns the earliest of limit and the modification times of files.
+func oldestWrite(files []string, limit time.Time) time.Time {
+	for _, file := range files {
+		if stat, err := os.Stat(file); err == nil && stat.ModTime().Before(limit) {
+			limit = stat.ModTime()
+		}
+	}
+	return limit
 }
 
 // isAltered reports whether hamgr's own writes cannot explain the difference between a file and its recorded version.

@@ -28,6 +28,9 @@ type diskFile struct {
 	poll *os.File
 
 	table *flushedTable // nil unless this is the overlay of a shared disk in a replica
+
+	lastReading atomic.Pointer[timeReading] // see rollback.go
+	rolledBack  atomic.Bool
 }
 
 // newDiskFile makes an empty file. One that is there is removed, not emptied: a QEMU may have it open.
@@ -76,6 +79,7 @@ func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 		f.Close()
 		return nil, err
 	}
+	watchTimes(d)
 	return d, nil
 }
 

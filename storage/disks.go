@@ -242,6 +242,8 @@ func (d *Disks) count(payload []byte) (n uint64, err error) {
 
 func (d *Disks) apply(payload []byte) error {
 	d.unflushed.Add(uint64(len(payload)))
+	watchTimes(d.allFiles()...)
+	defer watchTimes(d.allFiles()...)
 	return wire.ParseDisk(payload, func(w wire.DiskWrite) error {
 		if d.compare != nil {
 			d.compare.touch(w)

@@ -9,7 +9,7 @@ import (
 )
 
 // Check returns a *FailedError if a write or flush has failed, including a write-back that the kernel did in the
-// background, or if a file was deleted, replaced or truncated. It does not wait for the device.
+// background, or if a file was deleted, replaced, truncated or rolled back. It does not wait for the device.
 func (d *Disks) Check() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -29,6 +29,9 @@ func (d *Disks) check() error {
 			path, fail = path+stagingSuffix, d.failWrite
 		}
 		if err := f.writeBackError(); err != nil {
+			return fail(err)
+		}
+		if err := f.checkRollback(); err != nil && !d.kept {
 			return fail(err)
 		}
 		if err := checkPath(path, f.opened); errors.Is(err, errUnmounted) {

@@ -162,6 +162,7 @@ func (d *Disks) moveBatch(s *staging) error {
 
 		next, n := s.next, 0
 		d.mu.Lock()
+		watchTimes(from, to)
 		err := d.unlessEvicted(s.disk, func() (err error) {
 			next, n, err = from.copyTo(to, size, s.next)
 			return err
@@ -197,6 +198,7 @@ func (d *Disks) moveBatch(s *staging) error {
 
 // free durably removes merged ranges from a staging overlay's tables, and then frees their blocks.
 func (d *Disks) free(staged *diskFile, moved []extent) error {
+	watchTimes(staged)
 	uncover := func(here, sectors uint64) uint64 { return here &^ sectors }
 	for _, e := range moved {
 		d.mu.Lock()
@@ -210,6 +212,7 @@ func (d *Disks) free(staged *diskFile, moved []extent) error {
 	if err := staged.sync(); err != nil { // a hole that is still covered would read as zeroes
 		return err
 	}
+	watchTimes(staged)
 	for _, e := range moved {
 		if err := staged.punch(staged.place(e.offset), int64(e.length)); err != nil {
 			return err

@@ -184,7 +184,7 @@ func (d *Disks) openReplica(info Info) (err error) {
 		return err
 	}
 	if info.Altered {
-		if err := d.markUnclean(); err != nil {
+		if err := d.markUnclean(info); err != nil {
 			return err
 		}
 	}

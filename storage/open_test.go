@@ -65,7 +65,7 @@ func TestSessionIsRefusedUntilThePreviousResyncIsRecorded(t *testing.T) {
 // Until a copy is sealed, its images are expected to change after a flush.
 func TestPooledCopyIsResumedAfterItsOwnWrites(t *testing.T) {
 	l := newLife(t, (*life).protect)
-	check.Must(t, errors.Join(l.fill(2, 'b'), l.commit(2), os.Chtimes(l.Path(0), time.Time{}, time.Unix(1, 1)), l.Close()))
+	check.Must(t, errors.Join(l.fill(2, 'b'), l.commit(2), l.touchImage(), l.Close()))
 	check.Must(t, l.resume())
 }
 

@@ -110,7 +110,7 @@ func TestWholeSecondsOfOneImageNeitherCauseNorHideARollback(t *testing.T) {
 		pool := l.root + "/pool/guest" + PoolSuffix
 		check.Must(t, l.adopt(CreateDisksIn(l.at("1"), "a", l.layout, Pools{"vda": pool, "vdb": pool})))
 		check.Must(t, errors.Join(l.describe(), l.fill(1, 'a'), l.commit(1),
-			os.Chtimes(l.Path(1), time.Time{}, time.Unix(9, 5)), l.flush(), l.touchImage(), l.Close()))
+			os.Chtimes(l.Path(1), time.Time{}, time.Unix(time.Now().Unix()+9, 5)), l.flush(), l.touchImage(), l.Close()))
 
 		check.Must(t, errors.Join(shiftTime(l.Path(1), -5*time.Nanosecond), shiftTime(l.Path(0), -rollback)))
 		l.wantState(want)

@@ -61,8 +61,14 @@ func (d *Disks) withUnpinned(n note) note {
 }
 
 // markUnclean durably records that an altered copy is Unclean, because the next flush will record its new versions.
-func (d *Disks) markUnclean() error {
+func (d *Disks) markUnclean(info Info) error {
 	n := d.noted
+	// Without a flush record, the copy could not be booted again. A staged resync gets one from its merge.
+	if info.flushed.Session == "" && n.Later == "" {
+		if err := flushRecordIn(d.dir).Store(flushRecord{Session: n.Session, Until: info.Until}); err != nil {
+			return err
+		}
+	}
 	n.Sealed, n.Unpinned, n.Boot = false, false, noBoot
 	return d.syncMark(n)
 }

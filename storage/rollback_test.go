@@ -1,0 +1,108 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// A restore in place keeps the inode and the size, and hamgr's next write replaces the old time.
+func TestRollbackOfAnOpenImageFailsTheCopy(t *testing.T) {
+	written := func(l *life) error { return errors.Join(l.protect(), l.fill(2, 'b')) }
+	created := func(l *life) error { return l.create(nil) }
+	continued := func(l *life) error {
+		return errors.Join(l.create(nil), l.fill(0, 'a'), l.Reached(wire.Moment{Session: "a", Epoch: 1}), l.Close(),
+			l.adopt(ContinueDisks(l.dir, l.at("3"), "b", l.layout)))
+	}
+	merging := func(l *life) error { return errors.Join(l.stage(), l.mergeOnce()) }
+	for name, c := range map[string]struct {
+		before, after func(*life) error
+		disk          int
+		suffix        string
+	}{
+		"idle":                {before: (*life).protect, after: (*life).Check},
+		"outside a pool":      {before: (*life).protect, after: (*life).Check, disk: 1},
+		"before a close":      {before: (*life).protect, after: (*life).Close},
+		"before a write":      {before: (*life).protect, after: func(l *life) error { return l.fill(2, 'b') }},
+		"before a commit":     {before: written, after: func(l *life) error { return l.commit(2) }},
+		"in the initial copy": {before: created, after: func(l *life) error { return l.fill(1, 'a') }},
+		"in a checksum resync": {before: continued, after: func(l *life) error {
+			_, err := l.Differ(sumsOf(filledBlocks('a', 0)))
+			return err
+		}},
+		"an overlay in a resync": {
+			before: (*life).begin, after: func(l *life) error { return l.fill(1, 'b') }, suffix: stagingSuffix,
+		},
+		"in a merge":            {before: merging, after: (*life).mergeOnce},
+		"an overlay in a merge": {before: merging, after: (*life).mergeOnce, suffix: stagingSuffix},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, c.before)
+			check.Must(t, shiftTime(l.Path(c.disk)+c.suffix, -24*time.Hour))
+			if err := errors.Join(c.after(l), l.Check()); !errors.Is(err, ErrBroken) || !errors.Is(err, errAltered) {
+				t.Errorf("got %v, want a copy that has failed because it was changed", err)
+			}
+			// The stale replica under a resync is untouched.
+			if boots, _ := l.end(); boots != (name == "an overlay in a resync") {
+				t.Errorf("got bootable = %t", boots)
+			}
+		})
+	}
+}
+
+func TestRollbackOfOnlyTheLastWriteIsNoticed(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	rollBack := func() error { return os.Chtimes(l.Path(1), time.Time{}, time.Unix(9, 5)) }
+	check.Must(t, errors.Join(rollBack(), l.reopen(), l.apply(payload(t, data(1, 0, 'b', sector))), rollBack()))
+	if err := l.Check(); !errors.Is(err, errAltered) {
+		t.Errorf("got %v, want %v", err, errAltered)
+	}
+}
+
+func TestTimesOfAPromotedCopyAreNotChecked(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Sync)
+	check.Must(t, errors.Join(shiftTime(l.Path(0), -24*time.Hour), l.Check()))
+}
+
+func TestRollbackBeforeTheFirstFlushNeedsConsent(t *testing.T) {
+	for suffix, prepare := range map[string]func(*life) error{
+		"":            func(l *life) error { return errors.Join(l.create(nil), l.describe(), l.fill(1, 'a'), l.commit(1)) },
+		stagingSuffix: (*life).stage,
+	} {
+		l := newLife(t, prepare, (*life).Close)
+		l.wantState(Consistent)
+		backup := time.Unix(9, 5)
+		check.Must(t, os.Chtimes(l.Path(0)+suffix, time.Time{}, backup))
+		if info := l.wantState(Unclean); !info.Until.Equal(backup) || !info.FlushedAt.Equal(backup) {
+			t.Errorf("got the data until %v and %v, want %v", info.Until, info.FlushedAt, backup)
+		}
+
+		check.Must(t, l.adopt(Open(l.dir, OpenOptions{Session: l.session, Disks: l.layout, Stale: true})))
+		check.Must(t, errors.Join(l.Freeze(2), l.Close()))
+		l.wantState(Unclean) // The boot can be repeated.
+	}
+}
+
+func TestWhichTimesAreARollback(t *testing.T) {
+	now := time.Unix(1e9, 5e8)
+	for name, c := range map[string]struct {
+		last, modified time.Duration // relative to now
+		want           bool
+	}{
+		"no write":                      {-time.Hour, -time.Hour, false},
+		"a write":                       {-time.Hour, 0, false},
+		"whole seconds":                 {-time.Hour, -time.Hour - time.Second/2, false},
+		"the previous second":           {-time.Hour, -time.Hour - time.Second, true},
+		"a clock that was set back":     {time.Hour, -time.Minute - 2*time.Second, false},
+		"a rollback after a clock step": {time.Hour, -time.Minute - 3*time.Second, true},
+	} {
+		last := timeReading{modified: now.Add(c.last), read: now.Add(-time.Minute)}
+		if got := last.rolledBackTo(now.Add(c.modified), now); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
+	}
+}
