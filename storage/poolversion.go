@@ -69,6 +69,14 @@ func (d *Disks) markUnclean(info Info) error {
 			return err
 		}
 	}
+	return d.syncMark(n.unclean())
+}
+
+// unclean returns a copy of n that never fits, and whose base does not either.
+func (n note) unclean() note {
 	n.Sealed, n.Unpinned, n.Boot = false, false, noBoot
-	return d.syncMark(n)
+	if n.Base != nil {
+		n.Base = new(n.Base.unclean())
+	}
+	return n
 }

@@ -18,7 +18,8 @@ type timeReading struct{ modified, read time.Time }
 // comes from the monotonic clock, so a clock that was set back does not look like a rollback.
 func (r timeReading) rolledBackTo(modified, now time.Time) bool {
 	earliestWrite := now.Round(0).Add(-now.Sub(r.read) - timeSlack)
-	return modified.Before(r.modified.Truncate(time.Second)) && modified.Before(earliestWrite)
+	older := modified.Before(r.modified) && !modified.Equal(r.modified.Truncate(time.Second)) // See isAltered.
+	return older && modified.Before(earliestWrite)
 }
 
 // watchTimes reads the modification times of files, and remembers a rollback for checkRollback. It needs no lock.

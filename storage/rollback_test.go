@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -96,7 +98,7 @@ func TestWhichTimesAreARollback(t *testing.T) {
 		"no write":                      {-time.Hour, -time.Hour, false},
 		"a write":                       {-time.Hour, 0, false},
 		"whole seconds":                 {-time.Hour, -time.Hour - time.Second/2, false},
-		"the previous second":           {-time.Hour, -time.Hour - time.Second, true},
+		"the same second":               {-time.Hour, -time.Hour - time.Millisecond, true},
 		"a clock that was set back":     {time.Hour, -time.Minute - 2*time.Second, false},
 		"a rollback after a clock step": {time.Hour, -time.Minute - 3*time.Second, true},
 	} {
@@ -105,4 +107,31 @@ func TestWhichTimesAreARollback(t *testing.T) {
 			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
 	}
+}
+
+func TestRolledBackDataReachesNoSeedOrBackup(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).takeSnapshot)
+	defer l.snapshot.closeFiles()
+	defer l.snapshot.Close()
+	follower, err := l.Follow()
+	check.Must(t, errors.Join(err, shiftTime(l.Path(0), -24*time.Hour)))
+	if err := l.readSnapshot(); !errors.Is(err, errAltered) {
+		t.Errorf("got %v from the snapshot, want %v", err, errAltered)
+	}
+	_, err = follower.Pass(func(wire.DiskWrite) error { return errors.New("a block was sent") })
+	if !errors.Is(err, errAltered) {
+		t.Errorf("got %v from the follower, want %v", err, errAltered)
+	}
+}
+
+func TestFailedBootOfAnAlteredResyncLeavesItsBaseUnclean(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).touchImage, (*life).Close, (*life).resume)
+	check.Must(t, errors.Join(l.KeepOlder(nil), l.describe(), l.commitUnmerged(), l.Close(), shiftTime(l.Path(0), -time.Hour)))
+	l.wantState(Unclean)
+
+	check.Must(t, l.failing("open .flushed.new", unix.ENOSPC, func() error {
+		l.Disks = newDisks(l.dir, "b", l.layout)
+		return errors.Join(l.openIfSuitable(OpenOptions{Session: "b", Stale: true}), l.Close())
+	}))
+	l.wantState(Unclean)
 }

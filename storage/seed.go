@@ -123,5 +123,5 @@ func (f *Follower) check() error {
 	if f.d.follower != f {
 		return ErrReplicaEnded
 	}
-	return f.d.broken
+	return f.d.check()
 }

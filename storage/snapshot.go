@@ -118,6 +118,9 @@ func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.Reade
 
 	// The block is looked up after the read. If it is still not saved, the read has seen its old content.
 	data, has, readErr := s.readLive(buf, disk, block)
+	if err := s.live[disk].checkRollback(); err != nil {
+		return nil, err
+	}
 	before, saved, err := s.lookUp(disk, block)
 	if err != nil {
 		return nil, err
