@@ -66,6 +66,9 @@ func (s *Snapshot) dataIn(disk int, under io.ReaderAt) func(from uint64) (uint64
 		// A block is saved before it changes, so the live file must be searched first.
 		start = nextBlock(s.live[disk].File, s.of.disks[disk], from)
 		start = min(start, sparse.InFile(s.saved[disk], 0, Block, from))
+		if err := s.watched[disk].checkRollback(); err != nil {
+			return 0, 0, err
+		}
 		_, _, err = s.lookUp(disk, from) // Blocks are no longer saved once the snapshot has ended.
 		return start, start, err
 	}

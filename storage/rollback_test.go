@@ -114,7 +114,10 @@ func TestRolledBackDataReachesNoSeedOrBackup(t *testing.T) {
 	defer l.snapshot.closeFiles()
 	defer l.snapshot.Close()
 	follower, err := l.Follow()
-	check.Must(t, errors.Join(err, shiftTime(l.Path(0), -24*time.Hour)))
+	check.Must(t, errors.Join(err, shiftTime(l.Path(0), -24*time.Hour), l.fill(2, 'b')))
+	if _, err := l.snapshot.NextData(0, 0, nil); !errors.Is(err, errAltered) {
+		t.Errorf("got %v from the search for data, want %v", err, errAltered)
+	}
 	if err := l.readSnapshot(); !errors.Is(err, errAltered) {
 		t.Errorf("got %v from the snapshot, want %v", err, errAltered)
 	}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -98,7 +99,7 @@ func (f *Follower) sendRange(disk int, at, end uint64, send func(wire.DiskWrite)
 			length = uint64(len(data))
 			_, err = file.ReadAt(data, int64(at))
 		}
-		if err := f.check(); err != nil {
+		if err := cmp.Or(f.check(), file.checkRollback()); err != nil {
 			return err
 		}
 		if err != nil {
@@ -123,5 +124,5 @@ func (f *Follower) check() error {
 	if f.d.follower != f {
 		return ErrReplicaEnded
 	}
-	return f.d.check()
+	return f.d.broken
 }

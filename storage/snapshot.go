@@ -33,6 +33,8 @@ type Snapshot struct {
 	live  []*diskFile // the replica's files, opened again
 	saved []*os.File  // the saved blocks of each disk; unlinked, so that a crash leaves nothing behind
 	space *Claim
+
+	watched []*diskFile // from Begin on the replica's own files, which remember a rollback that a write has hidden
 	freed sync.Once
 
 	mu    sync.Mutex           // guards what follows
@@ -66,6 +68,7 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 			return nil, err
 		}
 		s.live, s.has = append(s.live, live), append(s.has, map[uint64]sectors{})
+		s.watched = s.live
 		saved, err := createUnlinked(live.Name())
 		if err != nil {
 			s.closeFiles()
@@ -94,6 +97,7 @@ func (s *Snapshot) Begin() error {
 		s.end(ErrReplicaEnded)
 		return ErrReplicaEnded
 	}
+	s.watched = d.files
 	s.Epoch, d.snapshots = d.committed, append(d.snapshots, s)
 	return nil
 }
@@ -118,7 +122,7 @@ func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.Reade
 
 	// The block is looked up after the read. If it is still not saved, the read has seen its old content.
 	data, has, readErr := s.readLive(buf, disk, block)
-	if err := s.live[disk].checkRollback(); err != nil {
+	if err := s.watched[disk].checkRollback(); err != nil {
 		return nil, err
 	}
 	before, saved, err := s.lookUp(disk, block)
