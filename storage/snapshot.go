@@ -35,7 +35,7 @@ type Snapshot struct {
 	space *Claim
 
 	watched []*diskFile // from Begin on the replica's own files, which remember a rollback that a write has hidden
-	freed sync.Once
+	freed   sync.Once
 
 	mu    sync.Mutex           // guards what follows
 	has   []map[uint64]sectors // for each disk, the blocks that were saved
