@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -86,6 +87,20 @@ func TestRollbackBeforeTheFirstFlushNeedsConsent(t *testing.T) {
 		check.Must(t, l.adopt(Open(l.dir, OpenOptions{Session: l.session, Disks: l.layout, Stale: true})))
 		check.Must(t, errors.Join(l.Freeze(2), l.Close()))
 		l.wantState(Unclean) // The boot can be repeated.
+	}
+}
+
+func TestRollbackIsDatedByTheOldestImage(t *testing.T) {
+	var images []string
+	for _, second := range []int64{20, 10, 30} {
+		image := filepath.Join(t.TempDir(), "image")
+		check.Must(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Chtimes(image, time.Time{}, time.Unix(second, 0))))
+		images = append(images, image)
+	}
+	for limit, want := range map[int64]int64{40: 10, 5: 5} {
+		if got := oldestWrite(images, time.Unix(limit, 0)).Unix(); got != want {
+			t.Errorf("got second %d with the limit %d, want %d", got, limit, want)
+		}
 	}
 }
 
