@@ -93,7 +93,8 @@ func must(err error) {
 
 // run returns the first violation of a plan.
 func (m machine) run(t *testing.T, p plan, log slog.Handler) (err error) {
-	synctest.Test(t, func(*testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		go m.runFileClock(t.Context())
 		w := &world{machine: m, log: slog.New(log), managers: newManagers(), capacity: int64(p.capacity) << 10}
 		w.verified = map[string]bool{}
 		position := "the start"
@@ -117,6 +118,20 @@ func (m machine) run(t *testing.T, p plan, log slog.Handler) (err error) {
 		w.checkRecovery()
 	})
 	return err
+}
+
+// runFileClock advances the clock of the file systems while the daemon waits. A write whose modification time lags by
+// several seconds would look like a rollback.
+func (m machine) runFileClock(ctx context.Context) {
+	ticks := time.Tick(time.Second + time.Microsecond) // The daemon's timers fire at whole milliseconds.
+	for {
+		select {
+		case now := <-ticks:
+			m.disk.SetClock(now)
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func (w *world) start(p plan) {
