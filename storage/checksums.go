@@ -120,6 +120,10 @@ func (d *Disks) differ(q wire.Sums) ([]bool, error) {
 		return nil, err
 	}
 	r.file.writeBack()
+	// This request may be the last, and the first commit needs the reserve for its metadata.
+	if v, err := r.file.capacity(); err == nil && d.space.Load().available(v) < 0 {
+		return nil, errReserved(r.file)
+	}
 	return r.missing, nil
 }
 
