@@ -120,8 +120,8 @@ func (d *Disks) differ(q wire.Sums) ([]bool, error) {
 		return nil, err
 	}
 	r.file.writeBack()
-	// This request may be the last, and the first commit needs the reserve for its metadata.
-	if v, err := r.file.capacity(); err == nil && d.space.Load().available(v) < 0 {
+	// The last request may end within the reserve, but has to leave a part of it for the first commit's metadata.
+	if v, err := r.file.capacity(); err == nil && v.room() < -v.reserve()/2 {
 		return nil, errReserved(r.file)
 	}
 	return r.missing, nil

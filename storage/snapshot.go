@@ -34,7 +34,8 @@ type Snapshot struct {
 	saved []*os.File  // the saved blocks of each disk; unlinked, so that a crash leaves nothing behind
 	space *Claim
 
-	watched []*diskFile // from Begin on the replica's own files, which remember a rollback that a write has hidden
+	// watched is checked for rollbacks. Begin sets it to the replica's own files, which remember one after a later write.
+	watched []*diskFile
 	freed   sync.Once
 
 	mu    sync.Mutex           // guards what follows

@@ -115,7 +115,7 @@ var regressions = map[string]plan{
 		{"resync", 0, 25, 12, fault{"kill", 32, true, 40}},
 		{"failover", 0, 20, 17, fault{"powerCut", 0, true, 36}},
 	}},
-	"a guest that fits in place of its old copy is protected again": {512, []int{1, 1}, nil, []step{
+	"a resync that fills the disk exactly is not repeated forever": {512, []int{1, 1}, nil, []step{
 		{"sync", 0, 11, 18, fault{"full", 24, true, 56}},
 		{"shutDown", 0, 47, 12, fault{"unmount", 21, true, 32}},
 		{"sync", 0, 32, 57, fault{"kill", 58, true, 35}},
