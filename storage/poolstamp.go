@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -44,14 +45,17 @@ func (d *Disks) filesToStamp(n note) []string {
 		if f.pool != "" && !slices.Contains(files, f.Name()) {
 			files = append(files, f.Name())
 		}
+		if i := slices.Index(files, f.Name()); i >= 0 && IsUnmounted(d.broken) { // Only the descriptor reaches the file.
+			files[i] = fmt.Sprintf("/proc/self/fd/%d", f.Fd())
+		}
 	}
 	return files
 }
 
 // restamp accounts for hamgr's own writes since the last mark. It needs no flush, because an unsealed mark is void after
-// a reboot. The caller holds d.mu.
+// a reboot. The caller holds d.mu, and knows that the files have lost no write.
 func (d *Disks) restamp() error {
-	if !d.whole || d.noted.Sealed || d.kept || d.broken != nil || len(d.filesToStamp(d.noted)) == 0 {
+	if !d.whole || d.noted.Sealed || d.kept || len(d.filesToStamp(d.noted)) == 0 {
 		return nil
 	}
 	return d.rewriteMark(d.noted)

@@ -153,3 +153,28 @@ func TestFailedBootOfAnAlteredResyncLeavesItsBaseUnclean(t *testing.T) {
 	}))
 	l.wantState(Unclean)
 }
+
+func TestUnmountedPoolKeepsItsStamp(t *testing.T) {
+	for name, c := range map[string]struct {
+		beforeClose, afterClose time.Duration // how far the image is rolled back
+		want                    State
+	}{
+		"unchanged":              {want: Consistent},
+		"rolled back while open": {beforeClose: 2 * time.Hour, want: Failed},
+		"rolled back afterwards": {afterClose: time.Minute, want: Unclean},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).protect, (*life).touchImage)
+			pool := l.Pools()["vda"]
+			image := filepath.Join(pool+".away", filepath.Base(DataOf(l.Path(0))))
+			check.Must(t, errors.Join(l.fill(2, 'b'), os.Rename(pool, pool+".away")))
+			if err := l.commit(2); !IsUnmounted(err) {
+				t.Fatalf("got %v, want %v", err, errUnmounted)
+			}
+			check.Must(t, errors.Join(shiftTime(image, -c.beforeClose), l.Close(), shiftTime(image, -c.afterClose)))
+			check.Must(t, os.Rename(pool+".away", pool))
+			l.wantState(c.want)
+			l.wantBitmapResync(t, c.want == Consistent)
+		})
+	}
+}
