@@ -364,23 +364,12 @@ func (d *Disks) end() {
 func (d *Disks) Close() error {
 	defer d.lockBoth()()
 	// This is the last chance to record a write-back error. Check reports it.
-	err := d.check()
-	if errors.Is(err, errUnmounted) {
-		err = syncAll(d.allFiles())
-		for _, f := range d.allFiles() {
-			if err == nil && !d.kept {
-				err = f.checkRollback()
-			}
-		}
-		if err != nil {
-			d.markFailed(err)
-		}
+	if errors.Is(d.check(), errUnmounted) {
+		d.flushUnmounted()
 	}
 	_ = d.pin() // An interrupted resync may have left the images as they were. The copy is intact in any case.
 
-	if err == nil {
-		_ = d.restamp() // After an error, the next resync compares checksums.
-	}
+	_ = d.restamp() // After an error, the next resync compares checksums.
 	return d.close()
 }
 

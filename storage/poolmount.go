@@ -49,3 +49,26 @@ func unmountedError(path string) error {
 
 // IsUnmounted reports whether a copy cannot be read because one of its pools is not mounted.
 func IsUnmounted(err error) bool { return errors.Is(err, errUnmounted) }
+
+// flushUnmounted flushes a copy whose pool is unmounted, and fails it if its commit is damaged. The caller holds both
+// locks.
+func (d *Disks) flushUnmounted() {
+	files := d.allFiles()
+	if d.staging != nil && d.staging.phase == collecting {
+		files = d.files
+	}
+	err := syncAll(files)
+	for _, f := range files {
+		if err == nil && !d.kept {
+			err = f.checkRollback()
+		}
+	}
+	if err != nil {
+		d.failUnmounted(err)
+	}
+}
+
+// failUnmounted records that a copy whose pool is unmounted is no longer intact. The caller holds d.mu.
+func (d *Disks) failUnmounted(cause error) {
+	d.broken = &FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)}
+}

@@ -53,9 +53,14 @@ func (d *Disks) filesToStamp(n note) []string {
 }
 
 // restamp accounts for hamgr's own writes since the last mark. It needs no flush, because an unsealed mark is void after
-// a reboot. The caller holds d.mu, and knows that the files have lost no write.
+// a reboot. The caller holds d.mu.
 func (d *Disks) restamp() error {
-	if !d.whole || d.noted.Sealed || d.kept || len(d.filesToStamp(d.noted)) == 0 {
+	files := d.filesToStamp(d.noted)
+	if !d.whole || d.noted.Sealed || d.kept || len(files) == 0 {
+		return nil
+	}
+	// The image of a detached disk is not open, so it cannot be examined in an unmounted pool.
+	if d.broken != nil && (!IsUnmounted(d.broken) || stampOf(files).Files < len(files)) {
 		return nil
 	}
 	return d.rewriteMark(d.noted)

@@ -178,3 +178,56 @@ func TestUnmountedPoolKeepsItsStamp(t *testing.T) {
 		})
 	}
 }
+
+// closeUnmounted unmounts the pool, calls meanwhile with its new path, closes the copy and mounts the pool again.
+func (l *life) closeUnmounted(meanwhile func(pool string)) {
+	l.t.Helper()
+	pool := l.Pools()["vda"]
+	check.Must(l.t, os.Rename(pool, pool+".away"))
+	if err := l.Check(); !IsUnmounted(err) {
+		l.t.Fatalf("got %v, want %v", err, errUnmounted)
+	}
+	meanwhile(pool + ".away")
+	check.Must(l.t, errors.Join(l.Close(), os.Rename(pool+".away", pool)))
+}
+
+func TestErrorsAfterAnUnmount(t *testing.T) {
+	for cause, want := range map[error]State{
+		&os.PathError{Op: "flush", Err: unix.EIO}:     Failed,
+		&os.PathError{Op: "read", Err: unix.EIO}:      Consistent,
+		&os.PathError{Op: "remove", Err: unix.ENOENT}: Consistent,
+		errUnmounted: Consistent,
+	} {
+		t.Run(cause.Error(), func(t *testing.T) {
+			l := newLife(t, (*life).protect)
+			l.closeUnmounted(func(string) { _ = l.Fail(cause) })
+			l.wantState(want)
+			if marked := Inspect(l.dir).note.fits(); marked != (want == Consistent) {
+				t.Errorf("got a valid mark: %t, for a copy that is %s", marked, want)
+			}
+		})
+	}
+}
+
+func TestUnmountedOverlayCannotFailTheStaleReplica(t *testing.T) {
+	l := newLife(t, (*life).begin)
+	check.Must(t, l.fill(1, 'b'))
+	overlay := filepath.Base(DataOf(l.Path(0) + stagingSuffix))
+	l.closeUnmounted(func(pool string) { check.Must(t, shiftTime(filepath.Join(pool, overlay), -time.Hour)) })
+	l.wantState(Consistent)
+}
+
+func TestUnmountedImageOfADetachedDiskStaysInTheStamp(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	pool := l.Pools()["vda"]
+	check.Must(t, l.Discard())
+	check.Must(t, l.adopt(CreateDisksIn(l.dir, "a", l.layout, Pools{"vda": pool, "vdb": pool})))
+	check.Must(t, errors.Join(l.describe(), l.fill(1, 'a'), l.commit(1), l.flush(), l.touchImage(), l.Close()))
+	l.layout = l.layout[:1]
+	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe()))
+
+	l.closeUnmounted(func(string) {})
+	l.wantState(Consistent)
+	check.Must(t, shiftTime(l.Path(0), -time.Minute))
+	l.wantState(Unclean)
+}

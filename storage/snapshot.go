@@ -34,7 +34,8 @@ type Snapshot struct {
 	saved []*os.File  // the saved blocks of each disk; unlinked, so that a crash leaves nothing behind
 	space *Claim
 
-	// watched is checked for rollbacks. Begin sets it to the replica's own files, which remember one after a later write.
+	// watched is checked for rollbacks. Begin sets it to the replica's own files, which remember a rollback even if
+	// a later write hides it.
 	watched []*diskFile
 	freed   sync.Once
 
