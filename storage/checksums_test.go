@@ -133,3 +133,22 @@ func TestFailedComparisonFailsTheCopy(t *testing.T) {
 		t.Errorf("got %v, want ErrBroken", err)
 	}
 }
+
+func TestRequestLeavesHalfOfTheReserve(t *testing.T) {
+	source := t.TempDir() + "/older"
+	check.Must(t, os.WriteFile(source, bytes.Repeat([]byte{'a'}, 2*mib), 0o600))
+	sum := wire.SumOf(bytes.Repeat([]byte{'a'}, Block))
+	for size, want := range map[int]error{mib: nil, mib + 2*Block: unix.ENOSPC} {
+		dir, other := smallDisk(t, "40m", 2*mib) // The reserve is 2 MiB.
+		d, err := CreateDisks(dir+"/new", "s2", other.disks)
+		check.Must(t, err)
+		older, err := os.Open(source)
+		check.Must(t, err)
+		d.TakeFrom([]Older{older})
+		leaveRoom(t, dir, Block)
+		if _, err := d.Differ(wire.Sums{Sums: slices.Repeat([]wire.Sum{sum}, size/Block)}); !errors.Is(err, want) {
+			t.Errorf("got %v for %d bytes, want %v", err, size, want)
+		}
+		check.Must(t, errors.Join(d.Close(), other.Close()))
+	}
+}
