@@ -217,6 +217,19 @@ func TestUnmountedOverlayCannotFailTheStaleReplica(t *testing.T) {
 	l.wantState(Consistent)
 }
 
+func TestUnmountedOverlayCountsOnceItHasACommit(t *testing.T) {
+	l := newLife(t, (*life).stage)
+	overlay := filepath.Base(DataOf(l.Path(0) + stagingSuffix))
+	l.closeUnmounted(func(pool string) { check.Must(t, shiftTime(filepath.Join(pool, overlay), -time.Hour)) })
+	l.wantState(Failed)
+}
+
+func TestClosedFileIsNoRollback(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	file := l.files[0]
+	check.Must(t, errors.Join(l.Close(), file.checkRollback()))
+}
+
 func TestUnmountedImageOfADetachedDiskStaysInTheStamp(t *testing.T) {
 	l := newLife(t, (*life).protect)
 	pool := l.Pools()["vda"]
