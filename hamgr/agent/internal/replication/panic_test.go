@@ -3,11 +3,22 @@ package replication
 import (
 	"testing"
 
+	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
+
+// undefineGuest removes g1 from the test driver, whose domains can outlive a closed connection.
+func undefineGuest(c *libvirt.Connect) error {
+	d, err := c.LookupDomainByName("g1")
+	if err != nil {
+		return err
+	}
+	defer d.Free()
+	return d.Undefine()
+}
 
 func TestPanicFollowsTheLatestKnownCrashAction(t *testing.T) {
 	for _, c := range []struct {
@@ -32,6 +43,7 @@ func TestPanicFollowsTheLatestKnownCrashAction(t *testing.T) {
 			if c.actually != "" {
 				check.Must(t, host.Define(t.Context(), `<domain type='test'><name>g1</name><memory>1024</memory>
 					<os><type>hvm</type></os><on_crash>`+c.actually+`</on_crash></domain>`))
+				t.Cleanup(func() { check.Must(t, host.WithConnectionUnbounded(undefineGuest)) })
 			}
 			if c.libvirtDown {
 				check.Must(t, host.Close())
