@@ -244,3 +244,50 @@ func TestUnmountedImageOfADetachedDiskStaysInTheStamp(t *testing.T) {
 	check.Must(t, shiftTime(l.Path(0), -time.Minute))
 	l.wantState(Unclean)
 }
+
+func TestLateFlushErrorChangesNoClosedOrFailedCopy(t *testing.T) {
+	late := &os.PathError{Op: "flush", Err: unix.EIO}
+	l := newLife(t, (*life).protect)
+	l.closeUnmounted(func(string) {})
+	if err := l.Fail(late); !IsUnmounted(err) {
+		t.Errorf("got %v, want %v", err, errUnmounted)
+	}
+	l.wantState(Consistent)
+
+	l = newLife(t, (*life).protect)
+	first := l.Fail(unix.EROFS)
+	if err := l.Fail(late); !errors.Is(err, first) {
+		t.Errorf("got %v, want %v", err, first)
+	}
+}
+
+func TestAlteredCopyIsNotOpenedUnlessItIsMarked(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).touchImage, (*life).Close)
+	check.Must(t, shiftTime(l.Path(0), -time.Minute))
+	err := l.failing("flush replica", unix.EIO, func() error {
+		return l.adopt(Open(l.dir, OpenOptions{Session: "a", Disks: l.layout, Stale: true}))
+	})
+	if !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+}
+
+func TestOnlyAnIntactCopyInAPoolIsRestamped(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(*life) error
+		want    error
+	}{
+		"intact":   {(*life).Check, unix.EIO},
+		"sealed":   {(*life).seal, nil},
+		"promoted": {func(l *life) error { return errors.Join(l.Freeze(2), l.Keep()) }, nil},
+		"failed":   {func(l *life) error { _ = l.Fail(unix.EROFS); return nil }, nil},
+		"no pool": {func(l *life) error {
+			return errors.Join(l.Discard(), l.adopt(CreateDisks(l.dir, "a", l.layout)), l.fill(1, 'a'), l.commit(1))
+		}, nil},
+	} {
+		l := newLife(t, (*life).protect, c.prepare)
+		if err := l.failing("write replica.*", unix.EIO, l.restamp); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
