@@ -52,16 +52,15 @@ func (d *Disks) fail(cause error) error {
 		d.setBroken(&FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)})
 	case isReadError(d.broken) && !isReadError(cause) && d.mark != nil: // A flush that was under way has lost data.
 		d.markFailed(cause)
-	case IsUnmounted(d.broken) && isWriteError(cause) && d.mark != nil:
+	case IsUnmounted(d.broken) && isDamage(cause) && d.mark != nil:
 		d.failUnmounted(cause)
 	}
 	return d.broken
 }
 
-// isWriteError reports whether a file that exists could not be changed or flushed.
-func isWriteError(err error) bool {
-	_, ok := errors.AsType[*fs.PathError](err)
-	return ok && !isReadError(err) && !errors.Is(err, fs.ErrNotExist)
+// isDamage reports whether an error means more than that a file could not be reached or read.
+func isDamage(err error) bool {
+	return !IsUnmounted(err) && !isReadError(err) && !errors.Is(err, fs.ErrNotExist)
 }
 
 // isReadError reports whether a file that exists could not be opened or read.

@@ -73,7 +73,12 @@ func (d *Disks) removeDetached() {
 		name := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(path), stagingSuffix), tableSuffix)
 		attached := func(disk wire.Disk) bool { return strings.HasPrefix(name, disk.Target+".") }
 		if !kept && legacyImageName.MatchString(name) && !slices.ContainsFunc(d.disks, attached) {
-			_ = RemoveImage(path) // The next flush tries again.
+			data := DataOf(path)
+			if RemoveImage(path) == nil { // Otherwise the next flush tries again.
+				d.mu.Lock()
+				d.foundInPools = slices.DeleteFunc(d.foundInPools, func(file string) bool { return file == data })
+				d.mu.Unlock()
+			}
 		}
 	}
 }

@@ -196,7 +196,8 @@ func TestErrorsAfterAnUnmount(t *testing.T) {
 		&os.PathError{Op: "flush", Err: unix.EIO}:     Failed,
 		&os.PathError{Op: "read", Err: unix.EIO}:      Consistent,
 		&os.PathError{Op: "remove", Err: unix.ENOENT}: Consistent,
-		errUnmounted: Consistent,
+		errors.New("a repair was lost"):               Failed,
+		errUnmounted:                                  Consistent,
 	} {
 		t.Run(cause.Error(), func(t *testing.T) {
 			l := newLife(t, (*life).protect)
@@ -230,7 +231,8 @@ func TestClosedFileIsNoRollback(t *testing.T) {
 	check.Must(t, errors.Join(l.Close(), file.checkRollback()))
 }
 
-func TestUnmountedImageOfADetachedDiskStaysInTheStamp(t *testing.T) {
+// resumedWithoutADisk returns a resync that has lost one of its two disks in a pool.
+func resumedWithoutADisk(t *testing.T) *life {
 	l := newLife(t, (*life).protect)
 	pool := l.Pools()["vda"]
 	check.Must(t, l.Discard())
@@ -238,7 +240,18 @@ func TestUnmountedImageOfADetachedDiskStaysInTheStamp(t *testing.T) {
 	check.Must(t, errors.Join(l.describe(), l.fill(1, 'a'), l.commit(1), l.flush(), l.touchImage(), l.Close()))
 	l.layout = l.layout[:1]
 	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe()))
+	return l
+}
 
+func TestRemovedImageLeavesTheStampOfAnUnmountedPool(t *testing.T) {
+	l := resumedWithoutADisk(t)
+	check.Must(t, errors.Join(l.commit(1), l.Freeze(2), l.flush(), l.touchImage()))
+	l.closeUnmounted(func(string) {})
+	l.wantBitmapResync(t, true)
+}
+
+func TestUnmountedImageOfADetachedDiskStaysInTheStamp(t *testing.T) {
+	l := resumedWithoutADisk(t)
 	l.closeUnmounted(func(string) {})
 	l.wantState(Consistent)
 	check.Must(t, shiftTime(l.Path(0), -time.Minute))
