@@ -252,6 +252,12 @@ static void await_thaw(void)
 
 static long execute(int call, const long *arg)
 {
+	struct timespec now[] = {clock_time, clock_time};
+	if (call == SYS_utimensat) { // It is trapped only for the clock.
+		long times = arg[2] == 0 && clock_time.tv_sec != 0 ? (long)now : arg[2];
+		return syscall(call, arg[0], arg[1], times, arg[3]) < 0 ? -errno : 0;
+	}
+
 	struct stat st;
 	int kind = kind_of(call, arg);
 	if (frozen && kind & (WRITES | FLUSHES) && mount_of(call, arg, &st) == frozen)
@@ -274,9 +280,13 @@ static long execute(int call, const long *arg)
 	long result = syscall(call, arg[0], arg[1], arg[2], arg[3], arg[4]);
 	if (call == SYS_symlinkat && ours && result == 0)
 		record_link((const char *)arg[0], (const char *)arg[2]);
-	if (call == SYS_pwrite64 && result > 0 && clock_time.tv_sec != 0)
-		futimens(arg[0], (struct timespec[]){clock_time, clock_time});
-	return result < 0 ? -errno : result;
+	if (result < 0)
+		result = -errno;
+	// A call that finds no space can still set the time.
+	bool modifies = call == SYS_pwrite64 || call == SYS_fallocate || call == SYS_ftruncate;
+	if (modifies && (result >= 0 || result == -ENOSPC) && clock_time.tv_sec != 0)
+		futimens(arg[0], now);
+	return result;
 }
 
 static void handle(int signal, siginfo_t *info, void *context)
@@ -318,7 +328,7 @@ int faultfs_start(void)
 	// read and write are missing, because the Go runtime uses them while signals are blocked.
 	static const int trapped[] = {
 		SYS_openat, SYS_pread64, SYS_pwrite64, SYS_fallocate, SYS_ftruncate, SYS_fsync, SYS_fdatasync,
-		SYS_sync_file_range, SYS_mkdirat, SYS_unlinkat, SYS_renameat, SYS_renameat2, SYS_symlinkat,
+		SYS_sync_file_range, SYS_mkdirat, SYS_unlinkat, SYS_renameat, SYS_renameat2, SYS_symlinkat, SYS_utimensat,
 	};
 	enum { COUNT = sizeof trapped / sizeof *trapped, FIRST = 8 };
 	struct sock_filter filter[FIRST + COUNT + 5] = {
