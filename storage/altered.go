@@ -20,7 +20,7 @@ func (i *Info) checkVersions(markTime time.Time) {
 	// Older releases do not unpin a copy. If they were interrupted after a seal, the record is that of an earlier
 	// commit.
 	pinned := i.note.Sealed && !i.note.Unpinned && markTime.Sub(i.flushed.Until) <= time.Microsecond
-	current := stampOf(i.stampedFiles())
+	current := timesOf(i.stampedFiles())
 
 	for _, path := range i.Files {
 		data := DataOf(path)
@@ -36,7 +36,9 @@ func (i *Info) checkVersions(markTime time.Time) {
 			return
 		}
 		then := i.flushed.Images[index]
-		current.Sum += max(then.Modified-timeOf(now.Mtime).UnixNano(), 0) // isAltered judges a time before the flush.
+		if modified, stamped := current[data]; stamped {
+			current[data] = max(modified, then.Modified) // isAltered judges a time before the flush.
+		}
 		if !isAltered(then, now, pinned) {
 			continue
 		}
@@ -48,7 +50,7 @@ func (i *Info) checkVersions(markTime time.Time) {
 	}
 
 	// Only the stamp shows a rollback of the commits since the flush. A power cut can lower a stamp too.
-	if !i.Altered && i.note.Boot+i.note.Later == BootID() && current.before(i.note.Stamp) {
+	if !i.Altered && i.note.Boot+i.note.Later == BootID() && current.stamp().before(i.note.Stamp) {
 		if i.FlushedAt.IsZero() {
 			i.FlushedAt = oldestWrite(i.stampedFiles(), markTime)
 		}

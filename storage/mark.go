@@ -44,10 +44,10 @@ func (d *Disks) catchUpMark() error {
 		d.mu.Unlock()
 		return nil
 	}
-	files := d.filesToStamp(n)
+	found, open := d.filesToStamp(n)
 	d.marking.Lock()
 	d.mu.Unlock()
-	err := n.stamped(files).writeTo(mark)
+	err := n.stamped(found, open).writeTo(mark)
 	d.marking.Unlock()
 	if err != nil {
 		return d.Fail(err)
@@ -59,6 +59,10 @@ func (n note) writeTo(mark *os.File) error {
 	text, err := json.Marshal(n)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", mark.Name(), err)
+	}
+	if len(text) > markSize && n.Stamp.Each != "" {
+		n.Stamp.Each = ""
+		return n.writeTo(mark)
 	}
 	padding := bytes.Repeat([]byte{' '}, max(0, markSize-len(text)))
 	_, err = mark.WriteAt(append(text, padding...), 0)

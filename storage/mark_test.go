@@ -10,7 +10,7 @@ import (
 func TestSealIsWithdrawnBeforeAChange(t *testing.T) {
 	l := newLife(t, (*life).protect, (*life).Seal, (*life).Close, (*life).reopen)
 	check.Must(t, l.beforeChange())
-	want := note{Moment: wire.Moment{Session: "a", Epoch: 1}, Boot: BootID()}.stamped(l.imagesInPools())
+	want := note{Moment: wire.Moment{Session: "a", Epoch: 1}, Boot: BootID(), Stamp: timesOf(l.imagesInPools()).stamp()}
 	if got := Inspect(l.dir).note; got != want {
 		t.Errorf("got the mark %+v, want %+v", got, want)
 	}

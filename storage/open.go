@@ -140,7 +140,7 @@ func (i Info) bootable(o OpenOptions) error {
 func (d *Disks) open(info Info, resume *Resume) error {
 	d.noted, d.until = info.note, info.Until
 	d.noted.Stamp, d.noted.Changed = stamp{}, info.mayHaveChanged()
-	d.foundInPools = info.inPools(".raw")
+	d.foundInPools = timesOf(info.inPools(".raw"))
 	d.kept = info.Role == RolePrimary
 	for i, disk := range d.disks { // this checks the sizes before anything is changed
 		f, err := openDiskFile(d.Path(i), storedDisk(d.Path(i), disk, info.Hello, resume != nil))

@@ -1,9 +1,12 @@
 package storage
 
 import (
-	"fmt"
+	"encoding/base64"
+	"encoding/binary"
+	"maps"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A bitmap resync trusts every block that the guest has not written since the commit in the mark, so it needs proof that
@@ -15,52 +18,88 @@ import (
 type stamp struct {
 	Files int   `json:"files"`
 	Sum   int64 `json:"sum"` // in nanoseconds; it may overflow
+	// Each shows a rollback that a write to another file hides in Sum. It has a varint for each file, in base64: the
+	// milliseconds between the previous file's time and its own. It is omitted if the mark has no room for it.
+	Each string `json:"each,omitempty"`
 }
 
-// stampOf omits the files whose versions are unknown.
-func stampOf(files []string) (s stamp) {
+// fileTimes maps paths to modification times in nanoseconds.
+type fileTimes map[string]int64
+
+// timesOf omits the files whose versions are unknown.
+func timesOf(files []string) fileTimes {
+	times := fileTimes{}
 	for _, file := range files {
 		if v, err := VersionsOf([]string{file}); err == nil {
-			s = stamp{s.Files + 1, s.Sum + v[0].Modified}
+			times[file] = v[0].Modified
 		}
 	}
-	return s
+	return times
 }
 
-func (s stamp) before(other stamp) bool { return s.Files == other.Files && s.Sum-other.Sum < 0 }
+func (t fileTimes) stamp() stamp {
+	var sum, previous int64
+	var each []byte
+	for _, file := range slices.Sorted(maps.Keys(t)) {
+		sum += t[file]
+		millis := time.Duration(t[file]).Milliseconds()
+		each, previous = binary.AppendVarint(each, millis-previous), millis
+	}
+	return stamp{Files: len(t), Sum: sum, Each: base64.RawStdEncoding.EncodeToString(each)}
+}
 
-// stamped returns a copy of n with the current stamp of the files.
-func (n note) stamped(files []string) note {
-	n.Stamp = stampOf(files)
+// milliseconds decodes Each, up to its first error.
+func (s stamp) milliseconds() (times []int64) {
+	each, _ := base64.RawStdEncoding.DecodeString(s.Each)
+	var millis int64
+	for step, n := binary.Varint(each); n > 0; step, n = binary.Varint(each) {
+		millis += step
+		times, each = append(times, millis), each[n:]
+	}
+	return times
+}
+
+// before reports whether a file is older in s than in another stamp of the same files.
+func (s stamp) before(other stamp) bool {
+	now, then := s.milliseconds(), other.milliseconds()
+	older := s.Sum-other.Sum < 0
+	for i := range min(len(now), len(then)) {
+		older = older || now[i] < then[i]
+	}
+	return older && s.Files == other.Files
+}
+
+// stamped returns a copy of n with the stamp of the files that filesToStamp has returned. It reads their descriptors,
+// which still work after an unmount. A file that cannot be examined keeps its last known time.
+func (n note) stamped(times fileTimes, open []*diskFile) note {
+	for _, f := range open {
+		if stat, err := f.Stat(); err == nil {
+			times[f.Name()] = stat.ModTime().UnixNano()
+		} else if last := f.lastReading.Load(); last != nil {
+			times[f.Name()] = last.modified.UnixNano()
+		}
+	}
+	n.Stamp = times.stamp()
 	return n
 }
 
-// filesToStamp returns the files in pools that hold the commit of n. The caller holds d.mu.
-func (d *Disks) filesToStamp(n note) []string {
-	open, files := d.files, slices.Clone(d.foundInPools)
+// filesToStamp returns the files in pools that hold the commit of n: those that Open has found, and those that are
+// open. The caller holds d.mu.
+func (d *Disks) filesToStamp(n note) (found fileTimes, open []*diskFile) {
+	found, open = fileTimes{}, d.files
+	maps.Copy(found, d.foundInPools)
 	if n.Later != "" {
 		open = d.allFiles()
 	}
-	for _, f := range open {
-		if f.pool != "" && !slices.Contains(files, f.Name()) {
-			files = append(files, f.Name())
-		}
-		if i := slices.Index(files, f.Name()); i >= 0 && IsUnmounted(d.broken) { // Only the descriptor reaches the file.
-			files[i] = fmt.Sprintf("/proc/self/fd/%d", f.Fd())
-		}
-	}
-	return files
+	return found, slices.DeleteFunc(slices.Clone(open), func(f *diskFile) bool { return f.pool == "" })
 }
 
 // restamp accounts for hamgr's own writes since the last mark. It needs no flush, because an unsealed mark is void after
 // a reboot. The caller holds d.mu.
 func (d *Disks) restamp() error {
-	files := d.filesToStamp(d.noted)
-	if !d.whole || d.noted.Sealed || d.kept || len(files) == 0 {
-		return nil
-	}
-	// The image of a detached disk is not open, so it cannot be examined in an unmounted pool.
-	if d.broken != nil && (!IsUnmounted(d.broken) || stampOf(files).Files < len(files)) {
+	found, open := d.filesToStamp(d.noted)
+	intact := d.broken == nil || IsUnmounted(d.broken)
+	if !d.whole || d.noted.Sealed || d.kept || !intact || len(found)+len(open) == 0 {
 		return nil
 	}
 	return d.rewriteMark(d.noted)
@@ -87,8 +126,9 @@ func (i Info) stampedFiles() []string {
 // mayHaveChanged reports whether the files in pools may differ from those that the mark describes.
 func (i Info) mayHaveChanged() bool {
 	files := i.stampedFiles()
+	now, then := timesOf(files).stamp(), i.note.Stamp
 	if i.note.Changed || i.note.Sealed {
-		return i.note.Changed || stampOf(files).before(i.note.Stamp) || slices.ContainsFunc(i.flushed.Images, changedSince)
+		return i.note.Changed || now.before(then) || slices.ContainsFunc(i.flushed.Images, changedSince)
 	}
-	return i.note.Stamp.Files != len(files) || i.note.Stamp != stampOf(files)
+	return then.Files != len(files) || now.Files != then.Files || now.Sum != then.Sum
 }

@@ -1,9 +1,13 @@
 package storage
 
 import (
+	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"math"
 	"os"
+	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -118,13 +122,64 @@ func TestWholeSecondsOfOneImageNeitherCauseNorHideARollback(t *testing.T) {
 }
 
 func TestOrderOfStamps(t *testing.T) {
-	for pair, want := range map[[2]stamp]bool{
-		{{1, 5}, {1, 6}}: true, {{1, 5}, {1, 5}}: false, {{1, 6}, {1, 5}}: false, {{1, 5}, {2, 10}}: false,
-		{{6, math.MaxInt64}, {6, math.MinInt64}}: true,
+	for _, c := range []struct {
+		now, then fileTimes
+		want      bool
+	}{
+		{fileTimes{"a": 5}, fileTimes{"a": 6}, true},
+		{fileTimes{"a": 5}, fileTimes{"a": 5}, false},
+		{fileTimes{"a": 6}, fileTimes{"a": 5}, false},
+		{fileTimes{"a": 5}, fileTimes{"a": 5, "b": 5}, false},
+		{fileTimes{"a": math.MaxInt64, "b": 0}, fileTimes{"a": math.MaxInt64, "b": 1}, true},
+		{fileTimes{"a": 9e6, "b": 1e6}, fileTimes{"a": 3e6, "b": 2e6}, true},
+		{fileTimes{"a": 9e6, "b": 2e6}, fileTimes{"a": 3e6, "b": 2e6}, false},
 	} {
-		if got := pair[0].before(pair[1]); got != want {
-			t.Errorf("%v before %v: got %t, want %t", pair[0], pair[1], got, want)
+		if got := c.now.stamp().before(c.then.stamp()); got != c.want {
+			t.Errorf("%v before %v: got %t, want %t", c.now, c.then, got, c.want)
 		}
+	}
+}
+
+func FuzzStamp(f *testing.F) {
+	f.Add("/////////////w", int64(9e18), int64(-5e6))
+	f.Fuzz(func(t *testing.T, each string, a, b int64) {
+		if s := (stamp{Each: each}); s.before(s) {
+			t.Errorf("%q is before itself", each)
+		}
+		got, want := fileTimes{"a": a, "b": b}.stamp().milliseconds(), []int64{a / 1e6, b / 1e6}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
+}
+
+func TestMarkKeepsItsSizeWithManyDisks(t *testing.T) {
+	for disks, wantTimes := range map[int]int{16: 32, 64: 0} {
+		times := fileTimes{}
+		for i := range disks {
+			image := strconv.Itoa(i) + ".raw"
+			times[image], times[image+stagingSuffix] = 2e18, 2e18+int64(24*time.Hour)
+		}
+		commit := wire.Moment{Session: rand.Text(), Epoch: 1e9}
+		base := note{Moment: commit, Boot: BootID(), Sealed: true, Unpinned: true}
+		l := newLife(t, (*life).protect)
+		check.Must(t, note{Moment: commit, Later: BootID(), Base: &base, Stamp: times.stamp()}.writeTo(l.mark))
+
+		var stored note
+		text, err := os.ReadFile(l.mark.Name())
+		check.Must(t, errors.Join(err, json.Unmarshal(text, &stored)))
+		if got := len(stored.Stamp.milliseconds()); len(text) != markSize || got != wantTimes {
+			t.Errorf("%d disks: got %d bytes with %d times, want %d with %d", disks, len(text), got, markSize, wantTimes)
+		}
+	}
+}
+
+func TestFileThatCannotBeExaminedStaysInTheStamp(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	found, open := l.filesToStamp(l.noted)
+	check.Must(t, l.Close())
+	if got, want := l.noted.stamped(found, open).Stamp, timesOf(l.imagesInPools()).stamp(); got != want {
+		t.Errorf("got the stamp %+v, want %+v", got, want)
 	}
 }
 

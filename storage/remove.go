@@ -76,7 +76,7 @@ func (d *Disks) removeDetached() {
 			data := DataOf(path)
 			if RemoveImage(path) == nil { // Otherwise the next flush tries again.
 				d.mu.Lock()
-				d.foundInPools = slices.DeleteFunc(d.foundInPools, func(file string) bool { return file == data })
+				delete(d.foundInPools, data)
 				d.mu.Unlock()
 			}
 		}

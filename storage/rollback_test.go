@@ -231,13 +231,20 @@ func TestClosedFileIsNoRollback(t *testing.T) {
 	check.Must(t, errors.Join(l.Close(), file.checkRollback()))
 }
 
-// resumedWithoutADisk returns a resync that has lost one of its two disks in a pool.
-func resumedWithoutADisk(t *testing.T) *life {
+// protectedInOnePool returns a flushed replica with two disks in a pool.
+func protectedInOnePool(t *testing.T) *life {
 	l := newLife(t, (*life).protect)
 	pool := l.Pools()["vda"]
 	check.Must(t, l.Discard())
 	check.Must(t, l.adopt(CreateDisksIn(l.dir, "a", l.layout, Pools{"vda": pool, "vdb": pool})))
-	check.Must(t, errors.Join(l.describe(), l.fill(1, 'a'), l.commit(1), l.flush(), l.touchImage(), l.Close()))
+	check.Must(t, errors.Join(l.describe(), l.fill(1, 'a'), l.commit(1), l.flush()))
+	return l
+}
+
+// resumedWithoutADisk returns a resync that has lost one of its two disks in a pool.
+func resumedWithoutADisk(t *testing.T) *life {
+	l := protectedInOnePool(t)
+	check.Must(t, errors.Join(l.touchImage(), l.Close()))
 	l.layout = l.layout[:1]
 	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe()))
 	return l
@@ -303,4 +310,42 @@ func TestOnlyAnIntactCopyInAPoolIsRestamped(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}
+}
+
+// The reservation for an idle disk advances its time by more than the rollback takes from the other disk.
+func TestWriteAfterTheLastMarkHidesNoRollback(t *testing.T) {
+	for rollback, want := range map[time.Duration]State{0: Consistent, time.Millisecond: Unclean} {
+		for disk := range 2 {
+			l := protectedInOnePool(t)
+			check.Must(t, errors.Join(shiftTime(l.Path(disk), time.Minute), l.commit(2), l.crash()))
+			check.Must(t, errors.Join(shiftTime(l.Path(1-disk), time.Hour), shiftTime(l.Path(disk), -rollback)))
+			l.wantState(want)
+		}
+	}
+}
+
+func TestMarkOfAnUnmountedPoolHidesNoRollback(t *testing.T) {
+	for name, prepare := range map[string]func() *life{
+		"attached disks":  func() *life { return protectedInOnePool(t) },
+		"a detached disk": func() *life { return resumedWithoutADisk(t) },
+	} {
+		t.Log(name)
+		l := prepare()
+		pool := l.Pools()["vda"]
+		l.markBehind = true
+		check.Must(t, errors.Join(l.touchImage(), os.Rename(pool, pool+".away"), l.catchUpMark(), l.crash()))
+		check.Must(t, os.Rename(pool+".away", pool))
+		l.wantState(Consistent)
+		check.Must(t, shiftTime(l.Path(0), -time.Minute))
+		l.wantState(Unclean)
+	}
+}
+
+func TestRollbackOfADetachedImageDuringAResyncIsNoticed(t *testing.T) {
+	l := protectedInOnePool(t)
+	detached := DataOf(l.Path(1))
+	check.Must(t, errors.Join(shiftTime(detached, time.Hour), l.Close()))
+	l.layout = l.layout[:1]
+	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe(), shiftTime(detached, -time.Minute), l.Close()))
+	l.wantState(Unclean)
 }
