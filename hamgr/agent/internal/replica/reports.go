@@ -40,15 +40,14 @@ func (r *replica) startFailureReport() bool {
 	if !ok {
 		return false
 	}
+	if failed.Unrecorded { // It can follow an unmount that has already been reported.
+		if err := r.node.Disks().RememberFailure(r.hello.Session, failed.Cause); err != nil {
+			r.log.Error("failed to record the replica's failure; delete its directory", "dir", r.diskDir(), "err", err)
+		}
+	}
 	r.reported.Do(func() {
 		r.log.Error("the replica has failed", "dir", r.diskDir(), "err", failed.Cause)
 		r.node.Storage.NoteError(r.onlyPlace(), failed.Cause)
-		if failed.Unrecorded {
-			if err := r.node.Disks().RememberFailure(r.hello.Session, failed.Cause); err != nil {
-				r.log.Error("failed to record the replica's failure; delete its directory",
-					"dir", r.diskDir(), "err", err)
-			}
-		}
 		r.host.work.Go(func() { r.reportFailure(failureCause(r.node.Name, failed.Cause)) })
 	})
 	return true

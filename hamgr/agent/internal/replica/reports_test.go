@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 // A merge continues after the connection has ended, and can still fail.
@@ -90,6 +91,25 @@ func TestFailureSurvivesARemount(t *testing.T) {
 	if s = c.connect("b", 1<<20, wire.Moment{Session: "a", Epoch: 1}); s.resync != protocol.ResyncChecksum {
 		t.Errorf("got a %s resync, want checksums", s.resync)
 	}
+}
+
+func TestFailureAfterAnUnmountSurvivesARemount(t *testing.T) {
+	v, pool := volume.ForTest(t, 64<<20), t.TempDir()
+	c := emptySite(t, core.ModeRestart, v.Dir())
+	c.Place = placeIn(pool)
+	r := c.protectWith(4)
+	c.flush(r)
+	must(t, errors.Join(v.Sync(), os.Rename(pool, pool+".away")))
+	if !r.startFailureReport() {
+		t.Fatal("got no report of the unmount")
+	}
+	c.work.Wait()
+
+	must(t, v.CutPower())
+	_ = r.disks.Fail(unix.EIO)
+	must(t, r.release(nil))
+	must(t, errors.Join(v.PowerOn(), os.Rename(pool+".away", pool)))
+	c.wantStates(core.CopyFailed)
 }
 
 func TestFailureAfterTheStreamIsReported(t *testing.T) {
