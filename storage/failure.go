@@ -51,11 +51,16 @@ func (d *Disks) fail(cause error) error {
 	case d.broken == nil:
 		d.setBroken(&FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)})
 	case isReadError(d.broken) && !isReadError(cause) && d.mark != nil: // A flush that was under way has lost data.
-		d.markFailed(cause)
+		d.failAgain(cause)
 	case IsUnmounted(d.broken) && isDamage(cause) && d.mark != nil:
-		d.failUnmounted(cause)
+		d.failAgain(cause)
 	}
 	return d.broken
+}
+
+// failAgain records damage to a copy that a read error or an unmount had left intact. The caller holds d.mu.
+func (d *Disks) failAgain(cause error) {
+	d.broken = &FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)}
 }
 
 // isDamage reports whether an error means more than that a file could not be reached or read.

@@ -252,6 +252,15 @@ func TestReadErrorIsFinalExceptDuringAStagedResync(t *testing.T) {
 	}
 }
 
+func TestUnrecordedFlushErrorAfterAReadErrorIsReported(t *testing.T) {
+	l := newLife(t, (*life).stage)
+	_ = l.Fail(&fs.PathError{Op: "read", Path: "vda.raw", Err: unix.EIO})
+	err := l.failing(".*", unix.EROFS, func() error { return l.Fail(unix.EIO) })
+	if failed, ok := errors.AsType[*FailedError](err); !ok || !failed.Unrecorded {
+		t.Errorf("got %#v, want an unrecorded failure", err)
+	}
+}
+
 func TestIsReadError(t *testing.T) {
 	for name, c := range map[string]struct {
 		err  error

@@ -64,11 +64,6 @@ func (d *Disks) flushUnmounted() {
 		}
 	}
 	if err != nil {
-		d.failUnmounted(err)
+		d.failAgain(err)
 	}
-}
-
-// failUnmounted records that a copy whose pool is unmounted is no longer intact. The caller holds d.mu.
-func (d *Disks) failUnmounted(cause error) {
-	d.broken = &FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -19,19 +20,19 @@ type stamp struct {
 	Files int   `json:"files"`
 	Sum   int64 `json:"sum"` // in nanoseconds; it may overflow
 	// Each shows a rollback that a write to another file hides in Sum. It has a varint for each file, in base64: the
-	// milliseconds between the previous file's time and its own. It is omitted if the mark has no room for it.
+	// milliseconds between the previous file's time and its own. It is omitted if it does not fit into the mark.
 	Each string `json:"each,omitempty"`
 }
 
 // fileTimes maps paths to modification times in nanoseconds.
 type fileTimes map[string]int64
 
-// timesOf omits the files whose versions are unknown.
+// timesOf omits the files that cannot be examined.
 func timesOf(files []string) fileTimes {
 	times := fileTimes{}
 	for _, file := range files {
-		if v, err := VersionsOf([]string{file}); err == nil {
-			times[file] = v[0].Modified
+		if stat, err := os.Stat(file); err == nil {
+			times[file] = stat.ModTime().UnixNano()
 		}
 	}
 	return times
@@ -59,7 +60,7 @@ func (s stamp) milliseconds() (times []int64) {
 	return times
 }
 
-// before reports whether a file is older in s than in another stamp of the same files.
+// before reports whether a file is older in s than in other. Stamps of different numbers of files prove nothing.
 func (s stamp) before(other stamp) bool {
 	now, then := s.milliseconds(), other.milliseconds()
 	older := s.Sum-other.Sum < 0
@@ -69,7 +70,7 @@ func (s stamp) before(other stamp) bool {
 	return older && s.Files == other.Files
 }
 
-// stamped returns a copy of n with the stamp of the files that filesToStamp has returned. It reads their descriptors,
+// stamped returns a copy of n with the stamp of times, to which it adds the open files. It reads their descriptors,
 // which still work after an unmount. A file that cannot be examined keeps its last known time.
 func (n note) stamped(times fileTimes, open []*diskFile) note {
 	for _, f := range open {
@@ -130,5 +131,6 @@ func (i Info) mayHaveChanged() bool {
 	if i.note.Changed || i.note.Sealed {
 		return i.note.Changed || now.before(then) || slices.ContainsFunc(i.flushed.Images, changedSince)
 	}
-	return then.Files != len(files) || now.Files != then.Files || now.Sum != then.Sum
+	_, err := VersionsOf(files) // Whole seconds can hide a write.
+	return err != nil || now.Files != then.Files || now.Sum != then.Sum
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -73,13 +74,15 @@ func (d *Disks) removeDetached() {
 		name := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(path), stagingSuffix), tableSuffix)
 		attached := func(disk wire.Disk) bool { return strings.HasPrefix(name, disk.Target+".") }
 		if !kept && legacyImageName.MatchString(name) && !slices.ContainsFunc(d.disks, attached) {
-			data := DataOf(path)
-			if RemoveImage(path) == nil { // Otherwise the next flush tries again.
-				d.mu.Lock()
-				delete(d.foundInPools, data)
-				d.mu.Unlock()
-			}
+			_ = RemoveImage(path) // The next flush tries again.
 		}
+	}
+
+	if c, err := readContents(d.dir); err == nil { // The stamp must cover the same files that Inspect will find.
+		left := Info{Files: c.made}.inPools(".raw")
+		d.mu.Lock()
+		maps.DeleteFunc(d.foundInPools, func(file string, _ int64) bool { return !slices.Contains(left, file) })
+		d.mu.Unlock()
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 // A restore in place keeps the inode and the size, and hamgr's next write replaces the old time.
@@ -348,4 +349,34 @@ func TestRollbackOfADetachedImageDuringAResyncIsNoticed(t *testing.T) {
 	l.layout = l.layout[:1]
 	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe(), shiftTime(detached, -time.Minute), l.Close()))
 	l.wantState(Unclean)
+}
+
+func TestDeletedImageOfADetachedDiskHidesNoRollback(t *testing.T) {
+	l := resumedWithoutADisk(t)
+	check.Must(t, errors.Join(l.commit(1), l.Freeze(2), RemoveImage(filepath.Join(l.dir, "vdb.raw"))))
+	check.Must(t, errors.Join(l.flush(), l.touchImage(), l.Close(), shiftTime(l.Path(0), -time.Minute)))
+	l.wantState(Unclean)
+}
+
+func TestImageThatCannotBeRemovedStaysInTheStamp(t *testing.T) {
+	l := resumedWithoutADisk(t)
+	check.Must(t, errors.Join(l.commit(1), l.Freeze(2), l.failing("remove .*vdb.*", unix.EIO, l.flush), l.Close()))
+	l.wantExists(true, "vdb.raw")
+	l.wantBitmapResync(t, true)
+}
+
+func TestPoolWithWholeSecondsCostsOnlyTheBitmapResync(t *testing.T) {
+	for disk := range 2 {
+		coarse := volume.WholeSecondsDir(t) + "/guest" + PoolSuffix
+		l := newLife(t)
+		l.layout = []wire.Disk{{Target: "vda", Size: Block}, {Target: "vdb", Size: Block}}
+		pools := Pools{"vda": l.root + "/pool/guest" + PoolSuffix, "vdb": coarse}
+		check.Must(t, l.adopt(CreateDisksIn(l.at("1"), "a", l.layout, pools)))
+		check.Must(t, errors.Join(l.describe(), l.commit(1), l.flush(), shiftTime(l.Path(disk), time.Hour), l.Close()))
+		if !l.wantState(Consistent).mayHaveChanged() {
+			t.Error("got a bitmap resync, want checksums")
+		}
+		check.Must(t, shiftTime(l.Path(disk), -time.Minute))
+		l.wantState(Unclean)
+	}
 }

@@ -26,6 +26,12 @@ func XFSDir(t Test) string {
 	return forTest(t, "xfs", func() (*Volume, error) { return newVolume("xfs", smallest) }).Dir()
 }
 
+// WholeSecondsDir is like XFSDir for a small ext4 file system whose timestamps have only whole seconds.
+func WholeSecondsDir(t Test) string {
+	t.Helper()
+	return forTest(t, "ext4", func() (*Volume, error) { return newVolume("ext4", MinSize, "-I", "128") }).Dir()
+}
+
 func forTest(t Test, fsType string, create func() (*Volume, error)) *Volume {
 	t.Helper()
 	if _, err := os.Stat("/dev/loop-control"); err != nil || os.Geteuid() != 0 {

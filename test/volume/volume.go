@@ -36,6 +36,7 @@ const (
 // Volume is an ext4 file system with injectable faults. It is safe for concurrent use.
 type Volume struct {
 	fsType   string
+	options  []string // for mkfs, in addition to formatOptions
 	size     int64
 	metadata int64 // length of the journal and the tables, which are at the start of the device
 	dir      string
@@ -56,8 +57,8 @@ func New(size int64) (*Volume, error) {
 	return newVolume("ext4", size)
 }
 
-func newVolume(fsType string, size int64) (*Volume, error) {
-	v := &Volume{fsType: fsType, size: size / blockSize * blockSize}
+func newVolume(fsType string, size int64, options ...string) (*Volume, error) {
+	v := &Volume{fsType: fsType, options: options, size: size / blockSize * blockSize}
 	if err := v.create(); err != nil {
 		return nil, errors.Join(fmt.Errorf("create volume: %w", err), v.Close())
 	}
@@ -111,6 +112,7 @@ var formatOptions = map[string][]string{
 
 func (v *Volume) format() error {
 	mkfs := exec.Command("mkfs."+v.fsType, formatOptions[v.fsType]...)
+	mkfs.Args = append(mkfs.Args, v.options...)
 	mkfs.Args = append(mkfs.Args, "-q", v.device.path)
 	if out, err := mkfs.CombinedOutput(); err != nil {
 		return fmt.Errorf("mkfs.%s: %w: %s", v.fsType, err, out)
