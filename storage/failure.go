@@ -50,8 +50,8 @@ func (d *Disks) fail(cause error) error {
 		d.setBroken(&FailedError{Cause: cause})
 	case d.broken == nil:
 		d.setBroken(&FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)})
-	case isReadError(d.broken) && !isReadError(cause) && d.mark != nil: // A flush that was under way has lost data.
-		d.failAgain(cause)
+	case isReadError(d.broken) && !isReadError(cause) && !IsUnmounted(cause) && d.mark != nil:
+		d.failAgain(cause) // A flush that was under way has lost data.
 	case IsUnmounted(d.broken) && isDamage(cause) && d.mark != nil:
 		d.failAgain(cause)
 	}

@@ -255,6 +255,9 @@ func TestReadErrorIsFinalExceptDuringAStagedResync(t *testing.T) {
 func TestUnrecordedFlushErrorAfterAReadErrorIsReported(t *testing.T) {
 	l := newLife(t, (*life).stage)
 	_ = l.Fail(&fs.PathError{Op: "read", Path: "vda.raw", Err: unix.EIO})
+	_ = l.Fail(errUnmounted)
+	l.wantState(Consistent)
+
 	err := l.failing(".*", unix.EROFS, func() error { return l.Fail(unix.EIO) })
 	if failed, ok := errors.AsType[*FailedError](err); !ok || !failed.Unrecorded {
 		t.Errorf("got %#v, want an unrecorded failure", err)

@@ -5,9 +5,12 @@ import (
 	"encoding/binary"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // A bitmap resync trusts every block that the guest has not written since the commit in the mark, so it needs proof that
@@ -41,7 +44,8 @@ func timesOf(files []string) fileTimes {
 func (t fileTimes) stamp() stamp {
 	var sum, previous int64
 	var each []byte
-	for _, file := range slices.Sorted(maps.Keys(t)) {
+	byName := func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) } // A pool can move.
+	for _, file := range slices.SortedFunc(maps.Keys(t), byName) {
 		sum += t[file]
 		millis := time.Duration(t[file]).Milliseconds()
 		each, previous = binary.AppendVarint(each, millis-previous), millis
@@ -88,7 +92,9 @@ func (n note) stamped(times fileTimes, open []*diskFile) note {
 // open. The caller holds d.mu.
 func (d *Disks) filesToStamp(n note) (found fileTimes, open []*diskFile) {
 	found, open = fileTimes{}, d.files
-	maps.Copy(found, d.foundInPools)
+	if n.Session != d.session { // That session may have had more disks.
+		maps.Copy(found, d.foundInPools)
+	}
 	if n.Later != "" {
 		open = d.allFiles()
 	}
@@ -106,14 +112,20 @@ func (d *Disks) restamp() error {
 	return d.rewriteMark(d.noted)
 }
 
-// inPools returns the data of the copy's files in pools whose names have a suffix.
+// inPools returns the data of the commit's files in pools whose names have a suffix.
 func (i Info) inPools(suffix string) (files []string) {
 	for _, path := range i.Files {
-		if strings.HasSuffix(path, suffix) && poolOf(path) != "" {
+		if strings.HasSuffix(path, suffix) && poolOf(path) != "" && !i.isObsolete(path) {
 			files = append(files, DataOf(path))
 		}
 	}
 	return files
+}
+
+// isObsolete reports whether a file is known to belong to a disk that was detached before the commit in the mark.
+func (i Info) isObsolete(path string) bool {
+	attached := func(disk wire.Disk) bool { return strings.HasPrefix(filepath.Base(path), disk.Target+".") }
+	return i.Hello != nil && i.Hello.Session == i.note.Session && !slices.ContainsFunc(i.Hello.Disks, attached)
 }
 
 // stampedFiles is filesToStamp for a copy that is not open.

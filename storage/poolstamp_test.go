@@ -132,6 +132,7 @@ func TestOrderOfStamps(t *testing.T) {
 		{fileTimes{"a": 5}, fileTimes{"a": 5, "b": 5}, false},
 		{fileTimes{"a": math.MaxInt64, "b": 0}, fileTimes{"a": math.MaxInt64, "b": 1}, true},
 		{fileTimes{"a": 9e6, "b": 1e6}, fileTimes{"a": 3e6, "b": 2e6}, true},
+		{fileTimes{"3/a": 9e6, "2/b": 1e6}, fileTimes{"1/a": 9e6, "2/b": 1e6}, false},
 		{fileTimes{"a": 9e6, "b": 2e6}, fileTimes{"a": 3e6, "b": 2e6}, false},
 	} {
 		if got := c.now.stamp().before(c.then.stamp()); got != c.want {

@@ -2,7 +2,6 @@ package storage
 
 import (
 	"errors"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -76,13 +75,6 @@ func (d *Disks) removeDetached() {
 		if !kept && legacyImageName.MatchString(name) && !slices.ContainsFunc(d.disks, attached) {
 			_ = RemoveImage(path) // The next flush tries again.
 		}
-	}
-
-	if c, err := readContents(d.dir); err == nil { // The stamp must cover the same files that Inspect will find.
-		left := Info{Files: c.made}.inPools(".raw")
-		d.mu.Lock()
-		maps.DeleteFunc(d.foundInPools, func(file string, _ int64) bool { return !slices.Contains(left, file) })
-		d.mu.Unlock()
 	}
 }
 

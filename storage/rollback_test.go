@@ -351,14 +351,25 @@ func TestRollbackOfADetachedImageDuringAResyncIsNoticed(t *testing.T) {
 	l.wantState(Unclean)
 }
 
-func TestDeletedImageOfADetachedDiskHidesNoRollback(t *testing.T) {
-	l := resumedWithoutADisk(t)
-	check.Must(t, errors.Join(l.commit(1), l.Freeze(2), RemoveImage(filepath.Join(l.dir, "vdb.raw"))))
-	check.Must(t, errors.Join(l.flush(), l.touchImage(), l.Close(), shiftTime(l.Path(0), -time.Minute)))
-	l.wantState(Unclean)
+func TestObsoleteImageNeitherCausesNorHidesARollback(t *testing.T) {
+	for name, change := range map[string]func(string) error{
+		"deleted":     RemoveImage,
+		"rolled back": func(path string) error { return shiftTime(path, -time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := resumedWithoutADisk(t)
+			obsolete := filepath.Join(l.dir, "vdb.raw")
+			check.Must(t, errors.Join(l.commit(1), l.Freeze(2), l.touchImage(), l.Close(), change(obsolete)))
+			if l.wantState(Consistent).mayHaveChanged() {
+				t.Error("got a checksum resync, want a bitmap")
+			}
+			check.Must(t, shiftTime(l.Path(0), -time.Minute))
+			l.wantState(Unclean)
+		})
+	}
 }
 
-func TestImageThatCannotBeRemovedStaysInTheStamp(t *testing.T) {
+func TestImageThatCannotBeRemovedCostsNoBitmapResync(t *testing.T) {
 	l := resumedWithoutADisk(t)
 	check.Must(t, errors.Join(l.commit(1), l.Freeze(2), l.failing("remove .*vdb.*", unix.EIO, l.flush), l.Close()))
 	l.wantExists(true, "vdb.raw")

@@ -40,7 +40,7 @@ func (r *replica) startFailureReport() bool {
 	if !ok {
 		return false
 	}
-	if failed.Unrecorded { // It can follow an unmount that has already been reported.
+	if failed.Unrecorded { // This failure can follow an unmount or a read error that was already reported.
 		if err := r.node.Disks().RememberFailure(r.hello.Session, failed.Cause); err != nil {
 			r.log.Error("failed to record the replica's failure; delete its directory", "dir", r.diskDir(), "err", err)
 		}
