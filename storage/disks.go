@@ -58,7 +58,7 @@ type Disks struct {
 
 	described      bool       // WriteHello has succeeded
 	hello          wire.Hello // its argument
-	foundInPools   fileTimes  // the images in pools that Open has found, including those of detached disks
+	foundInPools   fileTimes  // the images in pools that belong to the commit that Open has found
 	markBehind     bool       // see catchUpMark
 	hasData        bool       // a part of the initial copy is in the files
 	keepUnfinished bool       // see KeepUnfinished

@@ -143,6 +143,9 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	d.foundInPools = timesOf(info.inPools(".raw"))
 	d.kept = info.Role == RolePrimary
 	for i, disk := range d.disks { // this checks the sizes before anything is changed
+		if resume != nil && info.isObsolete(d.Path(i)) {
+			return fmt.Errorf("disk %s is not part of its last commit", disk.Target)
+		}
 		f, err := openDiskFile(d.Path(i), storedDisk(d.Path(i), disk, info.Hello, resume != nil))
 		if err != nil {
 			return err

@@ -391,3 +391,12 @@ func TestPoolWithWholeSecondsCostsOnlyTheBitmapResync(t *testing.T) {
 		l.wantState(Unclean)
 	}
 }
+
+func TestObsoleteImageIsNotResumed(t *testing.T) {
+	l := resumedWithoutADisk(t)
+	both := Inspect(l.dir).Hello.Disks
+	check.Must(t, errors.Join(l.commit(1), l.Freeze(2), l.Close()))
+	l.layout = both
+	l.wantBitmapResync(t, false)
+	l.wantState(Consistent)
+}
