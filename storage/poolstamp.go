@@ -125,7 +125,8 @@ func (i Info) inPools(suffix string) (files []string) {
 // isObsolete reports whether a file is known to belong to a disk that was detached before the commit in the mark.
 func (i Info) isObsolete(path string) bool {
 	attached := func(disk wire.Disk) bool { return strings.HasPrefix(filepath.Base(path), disk.Target+".") }
-	return i.Hello != nil && i.Hello.Session == i.note.Session && !slices.ContainsFunc(i.Hello.Disks, attached)
+	known := i.Hello != nil && i.Hello.Session == i.note.Session && len(i.Hello.Disks) > 0
+	return known && !slices.ContainsFunc(i.Hello.Disks, attached)
 }
 
 // stampedFiles is filesToStamp for a copy that is not open.
