@@ -15,8 +15,23 @@ const (
 	resignTimeout = time.Second
 )
 
-// Resign passes the leadership on before a restart, if this node has it. Otherwise the other hosts' leases would expire
-// during the election.
+// awaitStop waits until request or running ends, and returns the cause of request. A witness resigns in between. A host
+// has done that already, together with the preparation of its guests.
+func (n *Node) awaitStop(running, request context.Context) error {
+	select {
+	case <-running.Done():
+	case <-request.Done():
+		if n.witness {
+			if err := n.Resign(running); err != nil {
+				n.Log.Info("the other managers will have to elect a leader", "err", err)
+			}
+		}
+	}
+	return context.Cause(request)
+}
+
+// Resign passes the leadership on before the daemon stops, if this node has it. Otherwise the other hosts' leases would
+// expire during the election.
 func (n *Node) Resign(ctx context.Context) error {
 	if !n.cluster.IsLeader() {
 		return nil

@@ -106,7 +106,8 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	n.Network.Heartbeat = cfg.Heartbeat
 	defer n.openDetours(own)()
 	defer n.startWatchdog()()
-	ctx, cancel := context.WithCancelCause(ctx)
+	stopRequest := ctx
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel(nil)
@@ -120,6 +121,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	if err := n.watchPeers(role, part); err != nil {
 		return err
 	}
+	wg.Go(func() { cancel(n.awaitStop(ctx, stopRequest)) })
 	part("address", func(ctx context.Context) error {
 		own.run(ctx, n.addresses, func(problem string) { n.report("address", problem) })
 		return nil

@@ -73,9 +73,9 @@ func (s Service) supervise(ctx context.Context, log *slog.Logger, started <-chan
 		if err := d.PrepareRestart(running); err != nil {
 			log.Warn("guests may be silent until hamgr has restarted", "err", err)
 		}
-		if err := d.Resign(running); err != nil {
-			log.Info("the other managers will have to elect a leader", "err", err)
-		}
+	}
+	if err := d.Resign(running); err != nil {
+		log.Info("the other managers will have to elect a leader", "err", err)
 	}
 	guestsWait := restarts || d.RunsGuests()
 	stop()

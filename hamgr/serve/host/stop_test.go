@@ -39,13 +39,13 @@ func TestStoppingDaemonDoesNotKeepGuestsWaiting(t *testing.T) {
 		want   time.Duration
 		steps  string
 	}{
-		"no guests":       {stoppingDaemon{}, cleanup, ""},
-		"silent guests":   {stoppingDaemon{guests: true}, cleanupTimeout, ""},
-		"libvirt is down": {stoppingDaemon{noLibvirt: true}, cleanupPollInterval, ""},
+		"no guests":       {stoppingDaemon{}, cleanup, "resign"},
+		"silent guests":   {stoppingDaemon{guests: true}, cleanupTimeout, "resign"},
+		"libvirt is down": {stoppingDaemon{noLibvirt: true}, cleanupPollInterval, "resign"},
 		"a restart":       {stoppingDaemon{restarts: true}, cleanupTimeout, "prepare resign"},
 		"an early stop":   {stoppingDaemon{restarts: true, starting: true}, cleanup, ""},
-		"a restore":       {stoppingDaemon{guests: true, noLibvirt: true, lastCopy: true}, cleanup, ""},
-		"a host shutdown": {stoppingDaemon{guests: true, hostStops: true}, cleanup, ""},
+		"a restore":       {stoppingDaemon{guests: true, noLibvirt: true, lastCopy: true}, cleanup, "resign"},
+		"a host shutdown": {stoppingDaemon{guests: true, hostStops: true}, cleanup, "resign"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d, started := &c.daemon, make(chan stoppable, 1)
