@@ -59,42 +59,25 @@ func (c *Cluster) notLeader() error {
 // the leader. A zero cmd.Time becomes now. Errors: *NotLeaderError, those of core.Apply
 // (core.Refused: final), core.ErrOlderHost, ErrOutcomeUnknown, also when ctx ends first.
 func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
-	cmd = c.machine.state.Load().WithRevocation(cmd.Sanitised())
-	if err := cmd.CheckSize(); err != nil {
-		return err
-	}
-	if err := c.Understood(cmd); err != nil {
-		return err
-	}
-	if !c.IsLeader() || c.machine.isAheadOfLog() { // The command would be applied to an older state; see adopt.go.
+	leads := c.IsLeader() && !c.machine.isAheadOfLog() // Otherwise it would be applied to an older state; see adopt.go.
+	cmd, err := c.machine.state.Load().LogEntry(cmd, time.Now())
+	// A follower reports these errors itself, because an older leader would not.
+	if !leads && !errors.Is(err, core.ErrOlderHost) && !errors.Is(err, core.ErrBadCommand) {
 		return c.notLeader()
 	}
-	cmd, err := c.machine.state.Load().Proposal(cmd)
 	if err != nil {
 		return err
 	}
-	if sight := c.sight.Load(); sight != nil {
-		if err := c.manager.CheckFailover(*sight, cmd, time.Now()); err != nil {
-			return err
-		}
+	var sight lead.Sight
+	if s := c.sight.Load(); s != nil {
+		sight = *s
+	}
+	cmd, settle, err := c.manager.Admit(sight, cmd, time.Now())
+	if err != nil {
+		return err
 	}
 	c.warnOfOlder(cmd)
-	if cmd.Kind == core.RegisterNode && cmd.Node != nil && !c.knowsProblems() {
-		n := *cmd.Node
-		n.Problem, cmd.Node = "", &n
-	}
-	if cmd.Time.IsZero() {
-		cmd.Time = time.Now().UTC()
-	}
-	settle := c.manager.WithholdLease(cmd)
-	state := c.machine.state.Load()
-	p := state.Protections[cmd.Domain]
-	bypasses := p.MayBypass() || p.Bypass.Closing != 0
-	if sight := c.sight.Load(); sight != nil && cmd.Kind == core.FailOver && bypasses && !cmd.CannotEmit {
-		// An operator cannot know that the lease has expired. It is withheld by now, so the answer stays true.
-		cmd.CannotEmit = c.manager.View(*sight, time.Now()).LeaseExpired(p.Primary)
-	}
-	data, err := json.Marshal(state.WithHistory(state.WithTrigger(cmd)))
+	data, err := json.Marshal(cmd)
 	if err != nil {
 		settle(true)
 		return fmt.Errorf("cluster: %s: %w", cmd.Kind, err)

@@ -4,12 +4,37 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// Proposal returns the command that the leader puts into the log for c, or the reason why it refuses c. These rules
-// are not part of Apply, because nodes of all versions must accept and refuse the same log entries.
+// LogEntry returns the command that the leader puts into the log for c, or the reason why it refuses c. It takes all
+// steps that need only the state; lead.Manager.Admit takes the others. A zero c.Time becomes now.
+func (s State) LogEntry(c Command, now time.Time) (Command, error) {
+	c = s.WithRevocation(c.Sanitised())
+	if err := c.CheckSize(); err != nil {
+		return c, err
+	}
+	if err := s.Understood(c); err != nil {
+		return c, err
+	}
+	c, err := s.Proposal(c)
+	if err != nil {
+		return c, err
+	}
+	if c.Kind == RegisterNode && c.Node != nil && !s.Supports(FeatureNodeProblems) {
+		n := *c.Node
+		n.Problem, c.Node = "", &n
+	}
+	if c.Time.IsZero() {
+		c.Time = now.UTC()
+	}
+	return s.WithHistory(s.WithTrigger(c)), nil
+}
+
+// Proposal is the step of LogEntry that rewrites or refuses particular kinds of commands. These rules are not part of
+// Apply, because nodes of all versions must accept and refuse the same log entries.
 func (s State) Proposal(c Command) (Command, error) {
 	c.Once = s.appliesOnce(c.Kind)
 	switch {

@@ -91,3 +91,44 @@ func TestProposalsThatNeedNoRefusal(t *testing.T) {
 		}
 	}
 }
+
+func TestLogEntryIsCompleted(t *testing.T) {
+	c := newRunningCluster(t)
+	now := time.Unix(2000, 0)
+	failover := Command{Kind: FailOver, Domain: "g1", Cause: "h1 is down\x1b"}
+	entry, err := c.LogEntry(failover, now)
+	wantEqual(t, "the error", err, nil)
+	wantEqual(t, "the cause", entry.Cause, CleanText(failover.Cause))
+	wantEqual(t, "the time", entry.Time, now.UTC())
+	wantEqual(t, "the trigger", entry.Trigger.Kind, TriggerOther)
+	wantEqual(t, "it is provisional, and kept in the history", entry.Provisional && entry.Keep, true)
+
+	entry, _ = c.LogEntry(entry, now.Add(time.Hour))
+	wantEqual(t, "the sender's time", entry.Time, now.UTC())
+}
+
+func TestLogEntryIsRefused(t *testing.T) {
+	c := newRunningCluster(t)
+	c.change("g1", func(p *Protection) { p.Pinned = "h2" })
+	c.Nodes = with(c.Nodes, "h3", Node{Name: "h3", RunID: "old"})
+	for want, command := range map[error]Command{
+		ErrBadCommand: exempting(make([]string, maxEntries+1)...),
+		ErrOlderHost:  exempting("bfd"),
+		ErrNodeBusy:   {Kind: RemoveNode, Node: &Node{Name: "h2"}},
+	} {
+		if _, err := c.LogEntry(command, time.Time{}); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+}
+
+func TestLogEntryHasNoProblemThatAnOlderNodeWouldDrop(t *testing.T) {
+	for runID, want := range map[string]string{NewRunID("new"): "libvirt is down", "old": ""} {
+		c := newRunningCluster(t)
+		c.Nodes = with(c.Nodes, "h3", Node{Name: "h3", RunID: runID})
+		node := Node{Name: "h2", Problem: "libvirt is down"}
+		entry, _ := c.LogEntry(Command{Kind: RegisterNode, Node: &node}, time.Time{})
+		wantEqual(t, "the problem in the log", entry.Node.Problem, want)
+		wantEqual(t, "the sender's problem", node.Problem, "libvirt is down")
+	}
+}

@@ -44,7 +44,7 @@
 //
 // # What is real
 //
-//	hamgr/core            Apply, Decide
+//	hamgr/core            Apply, Decide, State.LogEntry
 //	hamgr/cluster/lead    when a manager stands for election, grants leases, proposes, lets another one lead
 //	detector/judge        who is alive
 //	detector/lease        until when a host may emit what nothing holds

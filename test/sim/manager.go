@@ -176,26 +176,26 @@ func (m *manager) decided(c core.Command, round uint32) {
 	})
 }
 
-// propose mirrors Cluster.Propose.
+// propose takes a command through the same two functions as Cluster.Propose.
 func (m *manager) propose(c core.Command, done func(outcome)) {
 	if c.Kind == core.ManagerAdded || c.Kind == core.ManagerRemoved {
 		m.changeManagers(c, done)
 		return
 	}
-	c, err := m.State().Proposal(c)
-	if err != nil {
+	var settle func(known bool)
+	c, err := m.State().LogEntry(c, m.p.wallClock())
+	if err == nil {
+		c, settle, err = m.Admit(sight{m.p}, c, m.p.clock())
+	}
+	switch {
+	case core.Refused(err):
 		done(refused)
 		return
-	}
-	if m.CheckFailover(sight{m.p}, c, m.p.clock()) != nil {
+	case err != nil:
 		done(notLeader) // Nothing was proposed, and the sender tries again.
 		return
 	}
-	if c.Time.IsZero() {
-		c.Time = m.p.wallClock()
-	}
-	settle := m.WithholdLease(c)
-	m.p.raft.submit(&order{Command: m.State().WithHistory(c)}, func(o outcome) {
+	m.p.raft.submit(&order{Command: c}, func(o outcome) {
 		settle(o != unknown)
 		done(o)
 	})

@@ -25,7 +25,7 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 	if c.Kind == core.RunsUnflushed {
 		return m.checkUnflushed(sight, p, now)
 	}
-	if c.Kind != core.FailOver || p.Phase != core.Protected || p.Generation != c.Generation {
+	if !failsOver(c, p) {
 		return nil
 	}
 	veto := func(code core.WaitCode, cause string) error {
@@ -61,4 +61,9 @@ func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) erro
 		return nil
 	}
 	return veto(core.WaitBackupUnheard, m.Node+" receives no heartbeats from "+p.Backup)
+}
+
+// failsOver reports whether c is a failover that applies to the guest's present state.
+func failsOver(c core.Command, p core.Protection) bool {
+	return c.Kind == core.FailOver && p.Phase == core.Protected && p.Generation == c.Generation
 }

@@ -2,7 +2,7 @@
 // which decisions it proposes, and when it transfers the leadership.
 //
 // A failover that core.Decide wants can still be stopped here: by Step if the leader is isolated, by StillExpired, and
-// by CheckFailover. reasons.go logs why, together with the reasons of core.Decide.
+// by Admit. reasons.go logs why, together with the reasons of core.Decide.
 //
 // The package uses no clock, network or goroutine. Package cluster runs it on Raft, and test/sim in simulated time.
 package lead

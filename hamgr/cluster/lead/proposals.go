@@ -1,6 +1,7 @@
 package lead
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -16,6 +17,31 @@ const (
 	// refusedPause is how long no decision is proposed for a guest after one was rejected.
 	refusedPause = time.Second
 )
+
+// Admit takes the leader's last steps for a result of core.State.LogEntry, and returns the command for Raft. Unless it
+// returns an error, call settle as described at WithholdLease. sight is nil until this node watches the others.
+func (m *Manager) Admit(sight Sight, c core.Command, now time.Time) (_ core.Command, settle func(known bool), err error) {
+	if sight != nil {
+		if err := m.CheckFailover(sight, c, now); err != nil {
+			return c, nil, err
+		}
+	}
+	settle = m.WithholdLease(c)
+	p := m.raft.State().Protections[c.Domain]
+	bypasses := p.MayBypass() || p.Bypass.Closing != 0
+	if !failsOver(c, p) || !bypasses || c.CannotEmit {
+		return c, settle, nil
+	}
+
+	// An operator cannot know that the lease has expired. It is withheld by now, so the answer stays true.
+	if c.CannotEmit = sight != nil && m.leaseExpired(sight, p.Primary, now); c.CannotEmit {
+		return c, settle, nil
+	}
+	// Apply would refuse it too, but a release without unbuffered traffic would accept it when it replays the log.
+	settle(true)
+	return c, nil, fmt.Errorf("%w: %q has unbuffered traffic, so a failover must wait for the primary's lease to expire",
+		core.ErrUnfenced, p.Domain)
+}
 
 // Due filters commands in place, and returns those to propose in this round. It keeps all core.Ask commands, which are
 // queries and are never proposed.

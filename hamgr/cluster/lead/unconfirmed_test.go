@@ -10,9 +10,13 @@ import (
 
 // commit takes the steps of Cluster.Propose. A refused command changes nothing.
 func (r *rig) commit(c core.Command) {
-	c.Time = r.now
-	if c, err := r.state.Proposal(c); err == nil && r.CheckFailover(r, c, r.now) == nil {
+	c, err := r.state.LogEntry(c, r.now)
+	if err != nil {
+		return
+	}
+	if c, settle, err := r.Admit(r, c, r.now); err == nil {
 		_ = core.Apply(&r.state, r.state.Index+1, c)
+		settle(true)
 	}
 }
 
@@ -76,6 +80,11 @@ func TestEachLeaderWaitsForAConfirmationAfresh(t *testing.T) {
 		if got := r.View(r, r.now).Unconfirmed(r.state.Protections["g1"]); got != time.Second {
 			t.Errorf("got a wait of %v in term %d, want 1s", got, r.term)
 		}
+	}
+
+	r.term++ // A request can ask for the view before the first step of a term.
+	if got := r.View(r, r.now).Unconfirmed(r.state.Protections["g1"]); got != 0 {
+		t.Errorf("got a wait of %v from the previous term, want none", got)
 	}
 }
 
