@@ -163,18 +163,25 @@ func sataWrite(reason string) virt.DiskError {
 	return virt.DiskError{Alias: sda.alias, Operation: "write", Reason: reason}
 }
 
-func TestLesserFaultReplacesNoGreaterOne(t *testing.T) {
-	rising := []string{"Operation canceled", "Remote I/O error", "Permission denied", "Input/output error"}
-	for i, first := range rising {
-		for j, second := range rising {
-			faults := map[string]fault{}
-			fault{drive: sda, event: sataWrite(first)}.addTo(faults)
-			fault{drive: sda, event: sataWrite(second)}.addTo(faults)
-			if got, want := faults["sda"].event.Reason, rising[max(i, j)]; got != want {
-				t.Errorf("got %q from %q and %q, want %q", got, first, second, want)
-			}
+// ZFS returns both errors. The pause does not undo the write that the guest has lost just before.
+func TestLaterEventHidesNoLostWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+		w := h.watch(t, sda)
+		w.judging.Lock()
+		for range 3 {
+			h.report(sataWrite("Disk quota exceeded"))
+			h.report(virt.DiskError{Alias: sda.alias, NoSpace: true, Action: "stop"})
 		}
-	}
+		if len(w.pending) != 2 {
+			t.Errorf("got %d pending faults, want each only once", len(w.pending))
+		}
+		w.judging.Unlock()
+		if w.Err() == nil {
+			t.Error("got a guest that waits for free space, want a failover")
+		}
+	})
 }
 
 func TestHarmlessEventsHideNoErrorOutsideASession(t *testing.T) {
@@ -217,23 +224,65 @@ func TestUnrelatedEventDoesNotExplainAPause(t *testing.T) {
 	}
 }
 
-// QEMU counts the failed writes of a SCSI disk even if they pause the guest.
-func TestCounterTellsAPausedWriteFromADiscard(t *testing.T) {
-	event := virt.DiskError{Operation: "write", Reason: "Remote I/O error", Action: "stop"}
-	for counted, want := range map[uint64]bool{0: false, 1: true} {
-		if got, _ := (observation{event, counted}).replay(t, "scsi", core.ModeRestart); got != want {
-			t.Errorf("with %d counted requests: got a failover: %t, want %t", counted, got, want)
+func TestOnlyAnUnmirroredWriteMayBeADiscard(t *testing.T) {
+	const remote, denied = "Remote I/O error", "Permission denied"
+	for name, c := range map[string]struct {
+		drive                           Drive
+		node, operation, reason, action string
+		counted, discard                bool
+	}{
+		"not counted":             {vda, vda.Node, "write", denied, "report", false, true},
+		"counted":                 {vda, vda.Node, "write", remote, "report", true, false},
+		"a read":                  {vda, vda.Node, "read", remote, "report", false, false},
+		"mirrored":                {vda, "#block1", "write", remote, "report", false, false},
+		"no counter in a pause":   {vda, vda.Node, "write", denied, "stop", false, false},
+		"no counter on SATA":      {sda, sda.Node, "write", denied, "report", false, false},
+		"a SCSI target's refusal": {sda, sda.Node, "write", remote, "report", false, true},
+	} {
+		e := virt.DiskError{Node: c.node, Operation: c.operation, Reason: c.reason, Action: c.action}
+		if got := (fault{drive: c.drive, event: e, counted: c.counted}).mayBeDiscard(); got != c.discard {
+			t.Errorf("%s: got a discard: %t, want %t", name, got, c.discard)
 		}
 	}
 }
 
-// Only a paused guest can wait for free space. With the policy "report", it has already received the error.
+// Only a paused guest can wait for free space. QEMU's flag for a full disk follows the error policy, not the action.
 func TestGuestThatLosesAWriteToAFullDiskReboots(t *testing.T) {
-	event := virt.DiskError{Operation: "write", Reason: "No space left on device", Action: "report"}
-	for counted, want := range map[uint64]bool{0: false, 1: true} { // A discard is not counted.
-		if got, marked := (observation{event, counted}).replay(t, "virtio", core.ModeRestart); got != want || marked {
-			t.Errorf("with %d counted requests: got a failover: %t and failed storage: %t, want %t and false",
-				counted, got, marked, want)
+	for _, reason := range []string{"No space left on device", "Disk quota exceeded", "File too large"} {
+		for action, want := range map[string]bool{"report": true, "ignore": true, "stop": false} {
+			for _, flag := range []bool{false, true} {
+				e := virt.DiskError{Node: "#block1", Operation: "write", Reason: reason, Action: action, NoSpace: flag}
+				if got, marked := (observation{event: e}).replay(t, "virtio", core.ModeRestart); got != want || marked {
+					t.Errorf("%+v: got a failover: %t and failed storage: %t, want %t and false", e, got, marked, want)
+				}
+			}
 		}
+	}
+}
+
+// All hosts may have the same quota. A failover in buffer mode costs the guest nothing, but a reboot does.
+func TestQuotaRebootsAGuestOnlyOnce(t *testing.T) {
+	quota := virt.DiskError{Alias: vda.alias, Operation: "write", Reason: "Disk quota exceeded", Action: "report"}
+	for mode, reboots := range map[core.Mode]bool{core.Buffer: false, core.ModeRestart: true} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost()
+			h.change(func(p *core.Protection) { p.Mode = mode })
+			w := h.watch(t, vda)
+			h.report(quota)
+			if err := w.Err(); err == nil || errors.Is(err, protocol.ErrIO) != reboots {
+				t.Errorf("%s: got %v, want a failover that counts as an I/O error: %t", mode, err, reboots)
+			}
+
+			synctest.Wait()
+			h.state.Failures = []core.Event{{
+				Kind: core.FailOver, Domain: "g1", Target: "h1", Time: time.Now(),
+				Trigger: core.Trigger{Kind: core.TriggerIOError},
+			}}
+			w = h.watch(t, vda)
+			h.report(quota)
+			if err := w.Err(); (err == nil) != reboots {
+				t.Errorf("%s: got %v on the next host, want the guest to stay: %t", mode, err, reboots)
+			}
+		})
 	}
 }

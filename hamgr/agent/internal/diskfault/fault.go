@@ -20,8 +20,8 @@ type fault struct {
 
 // faultOf finds the drive of an event.
 func faultOf(drives []Drive, e virt.DiskError) fault {
-	// QEMU sets NoSpace only if the error policy can pause the guest. Otherwise ENOSPC is an error like any other.
-	e.NoSpace = e.NoSpace || hasReason(e, syscall.EDQUOT, syscall.EFBIG)
+	// QEMU sets NoSpace only for ENOSPC, and only with some error policies. It says nothing about a pause.
+	e.NoSpace = e.NoSpace || hasReason(e, syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG)
 	i := slices.IndexFunc(drives, func(d Drive) bool { return d.alias == e.Alias || d.Node == e.Node })
 	// An old QEMU names only the node that a mirror job has inserted, under a generated name.
 	mirrored := e.Alias == "" && strings.HasPrefix(e.Node, "#")
@@ -39,19 +39,6 @@ func hasReason(e virt.DiskError, list ...syscall.Errno) bool {
 	return slices.ContainsFunc(list, func(errno syscall.Errno) bool {
 		return strings.EqualFold(e.Reason, errno.Error())
 	})
-}
-
-// mayBeInvalid reports whether the guest may have caused the fault. QEMU also reports EIO for a queued SATA command
-// beyond the end of the disk.
-func (f fault) mayBeInvalid() bool { return f.drive.lacksCounters() && hasReason(f.event, syscall.EIO) }
-
-// pausesGuest reports whether QEMU keeps the error from the guest, and repeats the request when the guest resumes.
-func (f fault) pausesGuest() bool { return f.event.Action == "stop" }
-
-// harmsGuest reports whether the guest has received an I/O error, or has lost a request without being told.
-func (f fault) harmsGuest() bool {
-	failed := f.counted || f.failsValidRequest()
-	return failed && !f.pausesGuest() && !f.event.NoSpace
 }
 
 // describe returns a clause about the guest's fault on a host.
@@ -75,15 +62,15 @@ func (f fault) describe(host string) string {
 
 // failover ends a session so that the guest continues from its last commit on the backup host.
 type failover struct {
-	fault fault
-	cause string
+	cause   string
+	ioError bool // see Guest.fledHere
 }
 
 func (e failover) Error() string { return e.cause }
 
 func (e failover) Is(target error) bool {
 	if target == protocol.ErrIO {
-		return !e.fault.event.NoSpace
+		return e.ioError
 	}
 	return target == protocol.ErrHung || target == protocol.ErrDiskFailed
 }

@@ -39,6 +39,12 @@ func GuestOn(n *node.Node, name string) Guest {
 
 func (g Guest) failoverReboots() bool { return g.State().Protections[g.Name].Mode == core.ModeRestart }
 
+// onlyLacksSpace reports whether a full disk is all that is wrong, because the guest is paused or a failover hides the
+// error. A guest that needs a reboot has had an I/O error like any other, which may recur on the next host.
+func (g Guest) onlyLacksSpace(f fault) bool {
+	return f.event.NoSpace && (f.pausesGuest() || !g.failoverReboots())
+}
+
 // record notes a fault in the health of the storage, and reports whether it justifies a failover now.
 func (g Guest) record(ctx context.Context, f fault) bool {
 	if !g.blameHost(ctx, f) {
@@ -58,7 +64,7 @@ func (g Guest) blameHost(ctx context.Context, f fault) bool {
 
 	path := f.drive.Image.Path
 	switch {
-	case f.event.NoSpace:
+	case g.onlyLacksSpace(f):
 		return true
 	case !f.failsValidRequest(): // QEMU's rate limit may hide a real error behind it.
 		return g.health(ctx, path) == core.HealthFailed
@@ -94,11 +100,11 @@ func (g Guest) fledHere() bool {
 }
 
 // mayFailOver reports whether the guest is better off on its replica. In restart mode a failover costs the guest its
-// memory, so it first waits for free space.
+// memory, so a paused guest first waits for free space.
 func (g Guest) mayFailOver(f fault) bool {
 	state := g.State()
 	p := state.Protections[g.Name]
-	if g.Stays || f.event.NoSpace && p.Mode == core.ModeRestart {
+	if g.Stays || g.onlyLacksSpace(f) && p.Mode == core.ModeRestart {
 		return false
 	}
 	stalled := slices.ContainsFunc(state.Parts[p.Backup], func(r core.PartRecord) bool {

@@ -73,7 +73,7 @@ func TestOnlyDeviceErrorsCondemnStorage(t *testing.T) {
 		{"disk0", "Operation not supported", false, false},
 		{"disk0", "Disk quota exceeded", true, false},
 		{"disk0", "File too large", true, false},
-		{"disk0", "Cannot allocate memory", false, false},
+		{"disk0", "Cannot allocate memory", true, false},
 		{"sata0", "Input/output error", true, false},
 		{"sata0", "Read-only file system", true, true},
 	} {

@@ -58,16 +58,12 @@ func (g Guest) NoteErrors(ctx context.Context, libvirt Libvirt, drives func(cont
 	}
 }
 
-// recordEvents records the most serious fault of each drive.
+// recordEvents records the faults of the replicated drives.
 func (g Guest) recordEvents(ctx context.Context, events []virt.DiskError, drives []Drive, counted func(Drive) bool) {
-	faults := map[string]fault{}
 	for _, e := range events {
 		if f := faultOf(drives, e); !f.readOnly {
 			f.counted = counted(f.drive)
-			f.addTo(faults)
+			g.record(ctx, f)
 		}
-	}
-	for _, f := range faults {
-		g.record(ctx, f)
 	}
 }

@@ -55,7 +55,7 @@ func TestNoteErrorsInRestartMode(t *testing.T) {
 		h := newHost()
 		h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
 		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, nil })
-		discard, cd := func() { h.report(writeError) }, func() { h.report(virt.DiskError{Alias: "cd"}) }
+		discard, cd := func() { h.report(discardError) }, func() { h.report(virt.DiskError{Alias: "cd"}) }
 		for i, fail := range []func(){discard, h.failWrite, discard, cd} {
 			time.Sleep(pollInterval)
 			synctest.Wait()
@@ -76,7 +76,7 @@ func TestNoteErrorsBelievesAnEventWithoutCounters(t *testing.T) {
 		h.change(func(p *core.Protection) { p.Phase = core.Solo })
 		go h.guest().NoteErrors(t.Context(), h, func(context.Context) ([]Drive, error) { return []Drive{vda}, nil })
 		synctest.Wait()
-		h.failWrite()
+		h.report(discardError)
 		synctest.Wait()
 		if len(h.noted) != 1 {
 			t.Errorf("got the failures %v, want one", h.noted)

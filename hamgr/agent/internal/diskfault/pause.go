@@ -36,7 +36,7 @@ func (w *Watch) PausedTooLong() {
 	f := w.pauseFault()
 	w.mu.Unlock()
 	if f != nil && !f.readOnly && w.guest.blameHost(w.ctx, *f) && w.guest.mayFailOver(*f) {
-		w.abort(failover{*f, "it has been paused for a minute, because " + f.describe(w.guest.Host)})
+		w.abort(failover{"it has been paused for a minute, because " + f.describe(w.guest.Host), true})
 	}
 }
 

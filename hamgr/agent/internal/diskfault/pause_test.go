@@ -1,11 +1,13 @@
 package diskfault
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -57,7 +59,7 @@ func TestLongPauseEndsInAFailover(t *testing.T) {
 			h.report(e)
 			early := w.Err()
 			w.PausedTooLong()
-			if late := w.Err(); early != nil || (late != nil) != want || !h.blocked {
+			if late := w.Err(); early != nil || errors.Is(late, protocol.ErrIO) != want || (late != nil) != want || !h.blocked {
 				t.Errorf("%+v: got %v, then %v (blocked: %t), want a failover: %t", e, early, late, h.blocked, want)
 			}
 		})
@@ -77,4 +79,18 @@ func TestCauseOfAnEndedPauseDoesNotExplainTheNext(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRecentEventExplainsAPauseAfterAnOldOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.stays = true
+		w := h.watch(t, sda)
+		h.report(sataWrite("Operation canceled"))
+		time.Sleep(time.Minute)
+		h.report(virt.DiskError{Alias: sda.alias, NoSpace: true})
+		if got, _ := w.ExplainPause(); !strings.Contains(got, "is full") {
+			t.Errorf("got %q, want a full disk", got)
+		}
+	})
 }

@@ -20,23 +20,27 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
+// defaultPolicy is what QEMU uses for a disk without error_policy. It pauses the guest for ENOSPC and nothing else.
+const defaultPolicy = "auto"
+
 // when selects buses and error policies.
 type when int
 
 const (
 	never when = iota
 	always
-	withoutCounter // SATA, and any policy but "report"
-	whereCounted   // virtio with the policy "report", and SCSI with any policy
+	withoutCounter // SATA, and the policies "stop" and "ignore"
+	whereCounted   // virtio with other policies, and SCSI with any
 	exceptSATA
-	unlessPaused
+	unlessStop        // any policy but "stop"
+	unlessStopForFull // neither "stop" nor the default
 )
 
 func (w when) includes(bus, policy string) bool {
-	counter := bus != "sata" && policy == "report"
+	counter := bus != "sata" && (policy == "report" || policy == defaultPolicy)
 	return map[when]bool{
-		always: true, withoutCounter: !counter, whereCounted: counter || bus == "scsi",
-		exceptSATA: bus != "sata", unlessPaused: policy != "stop",
+		always: true, withoutCounter: !counter, whereCounted: counter || bus == "scsi", exceptSATA: bus != "sata",
+		unlessStop: policy != "stop", unlessStopForFull: policy != "stop" && policy != defaultPolicy,
 	}[w]
 }
 
@@ -44,7 +48,7 @@ func (w when) includes(bus, policy string) bool {
 var consequences = []struct {
 	operation string
 	errno     syscall.Errno
-	failsOver when // in buffer mode
+	failsOver when // in buffer mode, without a mirror; a mirror leaves no doubt, and drops discards
 	reboots   when // in restart mode, provided that it would fail over
 	marks     when // the storage as failed, with the same proviso
 }{
@@ -52,14 +56,14 @@ var consequences = []struct {
 	{"write", syscall.EIO, always, exceptSATA, exceptSATA},
 	{"write", syscall.ESTALE, always, always, always},
 	{"read", syscall.EREMOTEIO, always, always, always},
-	{"write", syscall.EREMOTEIO, whereCounted, always, always},
+	{"write", syscall.EREMOTEIO, whereCounted, always, always}, // a LUN that its array has made read-only
 	{"read", syscall.ESHUTDOWN, always, always, never},
 	{"write", syscall.ESHUTDOWN, always, always, never},
 	{"write", syscall.EBADE, always, always, never},
 	{"write", syscall.EACCES, always, always, never},
 	{"write", syscall.ENOMEM, always, never, never},
-	{"write", syscall.ENOSPC, always, unlessPaused, never},
-	{"write", syscall.EDQUOT, always, never, never},
+	{"write", syscall.ENOSPC, always, unlessStopForFull, never},
+	{"write", syscall.EDQUOT, always, unlessStop, never},
 	{"read", syscall.EINVAL, never, never, never},
 	{"write", syscall.ENOTSUP, never, never, never},
 	{"write", syscall.ECANCELED, never, never, never},
@@ -70,27 +74,42 @@ var consequences = []struct {
 
 // observation is what QEMU reports about one failed request.
 type observation struct {
-	event   virt.DiskError
+	event   virt.DiskError // zero if the request has succeeded
 	counted uint64
 }
 
 func TestEachErrorOfARealQEMU(t *testing.T) {
 	qemu := blockjobtest.Newest.Command(t)
 	for _, bus := range []string{"virtio", "scsi", "sata"} {
-		for _, policy := range []string{"report", "stop", "ignore"} {
-			t.Run(bus+"/"+policy, func(t *testing.T) {
-				for i, seen := range provokeErrors(t, qemu, bus, policy) {
-					c := consequences[i]
-					for mode, acts := range map[core.Mode]when{core.Buffer: always, core.ModeRestart: c.reboots} {
-						want := c.failsOver.includes(bus, policy) && acts.includes(bus, policy)
-						wantMark := want && c.marks.includes(bus, policy)
-						if got, marked := seen.replay(t, bus, mode); got != want || marked != wantMark {
-							t.Errorf("%s mode, %s, %+v: got a failover: %t and failed storage: %t, want %t and %t",
-								mode, c.operation, seen, got, marked, want, wantMark)
-						}
-					}
-				}
-			})
+		for _, policy := range []string{defaultPolicy, "report", "stop", "ignore"} {
+			for name, mirrored := range map[string]bool{"mirrored": true, "solo": false} {
+				t.Run(bus+"/"+policy+"/"+name, func(t *testing.T) { checkConsequences(t, qemu, bus, policy, mirrored) })
+			}
+		}
+	}
+}
+
+func checkConsequences(t *testing.T, qemu []string, bus, policy string, mirrored bool) {
+	for i, seen := range provokeErrors(t, qemu, bus, policy, mirrored) {
+		c := consequences[i]
+		dropped := mirrored && c.operation == "discard"
+		if succeeded := seen == (observation{}); succeeded != dropped {
+			t.Errorf("%s, %v: got %+v, want an error unless a mirror drops a discard", c.operation, c.errno, seen)
+		}
+		if dropped {
+			continue
+		}
+		if mirrored && c.failsOver != never {
+			c.failsOver = always
+		}
+		for mode, acts := range map[core.Mode]when{core.Buffer: always, core.ModeRestart: c.reboots} {
+			want := c.failsOver.includes(bus, policy) && acts.includes(bus, policy)
+			wantMark := want && c.marks.includes(bus, policy)
+			want = want && mirrored // Otherwise the guest has no replica.
+			if got, marked := seen.replay(t, bus, mode); got != want || marked != wantMark {
+				t.Errorf("%s mode, %s, %+v: got a failover: %t and failed storage: %t, want %t and %t",
+					mode, c.operation, seen, got, marked, want, wantMark)
+			}
 		}
 	}
 }
@@ -100,6 +119,10 @@ func (o observation) replay(t *testing.T, bus string, mode core.Mode) (failedOve
 	synctest.Test(t, func(t *testing.T) {
 		h, drive := newHost(), vda
 		drive.bus, o.event.Alias = bus, drive.alias
+		if !strings.HasPrefix(o.event.Node, "#") {
+			o.event.Node = drive.Node
+			h.change(func(p *core.Protection) { p.Phase = core.Syncing })
+		}
 		h.change(func(p *core.Protection) { p.Mode = mode })
 		w := h.watch(t, drive)
 		h.failed[drive.alias] += o.counted
@@ -116,7 +139,7 @@ func (o observation) replay(t *testing.T, bus string, mode core.Mode) (failedOve
 
 // provokeErrors makes one request fail for each of the consequences. Each has its own disk and controller, because QEMU
 // limits the rate of a disk's events.
-func provokeErrors(t *testing.T, qemu []string, bus, policy string) (seen []observation) {
+func provokeErrors(t *testing.T, qemu []string, bus, policy string, mirrored bool) (seen []observation) {
 	dir, err := os.MkdirTemp("", "diskfault") // The path of t.TempDir is too long for a socket.
 	check.Must(t, err)
 	defer os.RemoveAll(dir)
@@ -139,35 +162,44 @@ func provokeErrors(t *testing.T, qemu []string, bus, policy string) (seen []obse
 	defer socket.Disconnect()
 	events, err := socket.Events(p.Ctx)
 	check.Must(t, err)
-	await := func(name string) map[string]any {
-		for {
-			e := check.Receive(t, events, fmt.Sprint(name, " after ", len(seen), " errors"))
-			if e.Event == "" {
-				t.Fatal("QEMU has exited")
-			}
-			if e.Event == name {
-				return e.Data
-			}
-		}
-	}
 	conn, err := net.Dial("unix", dir+"/qtest")
 	check.Must(t, err)
 	defer conn.Close()
 
 	monitor, before := qmp.New(socket), uint64(0)
 	for i, c := range consequences {
-		driver{t, conn, bufio.NewReader(conn), firstSlot + i}.submit(bus, c.operation)
+		slot, job := firstSlot+i, fmt.Sprint("mirror", i)
+		if mirrored {
+			check.Must(t, monitor.Execute(p.Ctx, "drive-mirror", map[string]any{
+				"job-id": job, "device": fmt.Sprint("n", slot), "target": "null-co://",
+				"format": "raw", "mode": "existing", "sync": "none", "copy-mode": "write-blocking",
+			}, nil))
+		}
+		driver{t, conn, bufio.NewReader(conn), slot}.submit(bus, c.operation)
+
+		// A pause completes the request, so its event precedes RESUME.
+		check.Must(t, monitor.Execute(p.Ctx, "stop", nil, nil))
+		check.Must(t, monitor.Execute(p.Ctx, "cont", nil, nil))
 		var o observation
-		text, err := json.Marshal(await("BLOCK_IO_ERROR"))
-		check.Must(t, err)
-		check.Must(t, json.Unmarshal(text, &o.event))
+		for resumed := false; !resumed; {
+			switch e := check.Receive(t, events, fmt.Sprint("an event of request ", i)); e.Event {
+			case "":
+				p.Stop()
+				t.Fatal(p.Says(fmt.Errorf("QEMU has exited during request %d", i)))
+			case "RESUME":
+				resumed = true
+			case "BLOCK_IO_ERROR":
+				text, err := json.Marshal(e.Data)
+				check.Must(t, err)
+				check.Must(t, json.Unmarshal(text, &o.event))
+			}
+		}
+		if mirrored { // The events of all jobs together would overflow the channel.
+			check.Must(t, monitor.Execute(p.Ctx, "job-cancel", map[string]any{"id": job}, nil))
+		}
 		now := countFailures(t, monitor)
 		o.counted, before = now-before, now
 		seen = append(seen, o)
-		if o.event.Action == "stop" {
-			await("STOP")
-			check.Must(t, monitor.Execute(p.Ctx, "cont", nil, nil))
-		}
 	}
 	return seen
 }

@@ -14,7 +14,6 @@ package diskfault
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -51,19 +50,17 @@ type Watch struct {
 	guest Guest
 
 	questions chan question
-	doubts    chan question // from judge, which must not displace the question of a checkpoint
 	reported  chan struct{} // signals a new entry in pending
 	recount   chan struct{} // asks for a reading of the counters while an event can still explain them
 	judging   sync.Mutex    // held until the faults taken from pending have had their effect
 	unknown   atomic.Bool   // the latest attempt to read the counters has failed
 
-	mu      sync.Mutex // guards the next six fields
+	mu      sync.Mutex // guards the next five fields
 	drives  []Drive
-	pending map[string]fault // by target
-	last    *fault           // see pauseFault
+	pending []fault // without repetitions, which bounds it
+	last    *fault  // see pauseFault
 	lastAt  time.Time
 	reasons reasons
-	grown   map[string]time.Time // when the counter was last seen to grow, by target
 
 	activity activity
 	wrote    bool            // the guest has written to its disks in the current epoch
@@ -81,9 +78,8 @@ type question struct {
 // NewWatch returns a Watch that calls abort, which must end ctx, when the guest has to fail over.
 func NewWatch(ctx context.Context, abort func(cause error), g Guest) *Watch {
 	return &Watch{
-		ctx: ctx, abort: abort, guest: g, pending: map[string]fault{}, grown: map[string]time.Time{},
-		questions: make(chan question, 1), doubts: make(chan question), reported: make(chan struct{}, 1),
-		recount: make(chan struct{}, 1), reasons: reasons{},
+		ctx: ctx, abort: abort, guest: g, reasons: reasons{},
+		questions: make(chan question, 1), reported: make(chan struct{}, 1), recount: make(chan struct{}, 1),
 	}
 }
 
@@ -120,17 +116,13 @@ func (w *Watch) onEvent(e virt.DiskError) {
 	defer w.mu.Unlock()
 
 	f := faultOf(w.drives, e)
-	f.counted = time.Since(w.grown[f.drive.Target]) < eventDelay
 	if w.last == nil || f.pausesGuest() || !w.last.pausesGuest() {
 		w.last, w.lastAt = &f, time.Now()
 	}
 	if !f.readOnly {
-		f.addTo(w.pending)
 		w.reasons.add(f)
-		if !f.needsCounter() { // Otherwise judge asks.
-			wait.Notify(w.recount)
-		}
-		wait.Notify(w.reported)
+		w.addLocked(f)
+		wait.Notify(w.recount)
 	}
 }
 
@@ -170,7 +162,6 @@ func (w *Watch) nextQuestion() (q question) {
 	}
 	select {
 	case q = <-w.questions:
-	case q = <-w.doubts:
 	case <-w.recount:
 	case <-poll:
 	case <-w.ctx.Done():
@@ -184,14 +175,16 @@ func (w *Watch) addCounted(failed []Drive) {
 	defer w.mu.Unlock()
 
 	for _, d := range failed {
-		f := fault{drive: d, event: w.reasons.of(d), counted: true}
-		f.addTo(w.pending)
-		w.grown[d.Target] = time.Now()
-		if w.last != nil && w.last.event == f.event { // The counter confirms the cause of a pause.
-			w.last = &f
-		}
-		wait.Notify(w.reported)
+		w.addLocked(fault{drive: d, event: w.reasons.of(d), counted: true})
 	}
+}
+
+// addLocked passes a fault to judge. The caller holds w.mu.
+func (w *Watch) addLocked(f fault) {
+	if !slices.Contains(w.pending, f) {
+		w.pending = append(w.pending, f)
+	}
+	wait.Notify(w.reported)
 }
 
 // judge acts on the pending faults. When it returns, the session has ended if any earlier fault calls for that.
@@ -199,47 +192,14 @@ func (w *Watch) judge() {
 	w.judging.Lock()
 	defer w.judging.Unlock()
 
-	faults := w.takePending()
-	if slices.ContainsFunc(slices.Collect(maps.Values(faults)), fault.needsCounter) {
-		w.compareWithCounters(faults)
-	}
+	w.mu.Lock()
+	faults := w.pending
+	w.pending = nil
+	w.mu.Unlock()
+
 	for _, f := range faults {
 		if w.guest.record(w.ctx, f) && w.guest.mayFailOver(f) {
-			w.abort(failover{f, f.describe(w.guest.Host)})
-		}
-	}
-}
-
-func (w *Watch) takePending() map[string]fault {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
-	faults := maps.Clone(w.pending)
-	clear(w.pending)
-	return faults
-}
-
-// compareWithCounters adds what QEMU has counted to the faults. If QEMU does not answer, its events are believed.
-func (w *Watch) compareWithCounters(faults map[string]fault) {
-	q := question{answered: make(chan struct{})}
-	select {
-	case w.doubts <- q:
-		w.await(q.answered)
-	case <-time.After(answerTimeout):
-	case <-w.ctx.Done():
-	}
-	unknown := w.ctx.Err() == nil && (!wait.IsClosed(q.answered) || w.unknown.Load())
-
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for target, f := range faults {
-		f.counted = f.counted || unknown
-		faults[target] = f
-	}
-	for target, f := range w.pending {
-		if f.counted {
-			f.addTo(faults)
-			delete(w.pending, target)
+			w.abort(failover{f.describe(w.guest.Host), !w.guest.onlyLacksSpace(f)})
 		}
 	}
 }

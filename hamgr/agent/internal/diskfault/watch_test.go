@@ -22,8 +22,12 @@ var (
 		"disk0", "virtio", blockSection, "disk0"}
 	sda = Drive{image.Disk{Target: "sda", Node: "n2", Image: image.Image{Path: "/ssd/b"}}, "sata0", "sata", "", ""}
 
-	writeError = virt.DiskError{Alias: "disk0", Operation: "write", Reason: "Input/output error"}
-	noSpace    = virt.DiskError{Alias: "disk0", NoSpace: true}
+	writeError = virt.DiskError{Alias: "disk0", Operation: "write", Reason: "Input/output error", Action: "report"}
+	noSpace    = virt.DiskError{Alias: "disk0", NoSpace: true, Action: "stop"}
+	// discardError is the same as writeError, but names the drive's own node. It has no mirror job.
+	discardError = virt.DiskError{
+		Alias: "disk0", Node: "n1", Operation: "write", Reason: "Input/output error", Action: "report",
+	}
 )
 
 // host is the libvirt, the storage and the cluster of a protected guest. Its events arrive only when they are flushed.
@@ -180,8 +184,8 @@ func TestErrorWithoutAReplicaIsCommitted(t *testing.T) {
 		h.failWrite()
 		synctest.Wait()
 		check.Must(t, errors.Join(checkpoint(w, 1), checkpoint(w, 2)))
-		if len(h.noted) != 1 {
-			t.Errorf("got the failures %v, want one", h.noted)
+		if len(h.noted) == 0 {
+			t.Error("got no record of the failed storage")
 		}
 	})
 }
@@ -327,15 +331,15 @@ func TestCheckpointWaitsForAQueuedQuestion(t *testing.T) {
 	})
 }
 
-// wantHarmless reports an event for a guest in restart mode. Its storage passes every probe, and QEMU has counted no
-// failed read, write or flush.
+// wantHarmless reports an event for a guest in restart mode whose mirror has not started yet. Its storage passes every
+// probe, and QEMU has counted no failed read, write or flush.
 func wantHarmless(t *testing.T, drive Drive, reason string) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost()
 		h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
 		h.health = map[string]core.Health{drive.Image.Path: core.HealthOK}
 		w := h.watch(t, drive)
-		h.report(virt.DiskError{Alias: drive.alias, Operation: "write", Reason: reason})
+		h.report(virt.DiskError{Alias: drive.alias, Node: drive.Node, Operation: "write", Reason: reason, Action: "report"})
 		synctest.Wait()
 		if err := w.Err(); err != nil {
 			t.Errorf("got a failover, which reboots the guest: %v", err)
@@ -373,7 +377,8 @@ func TestOnlyAReceivedErrorRebootsAGuest(t *testing.T) {
 		"a write":              {(*host).failWrite, true},
 		"a read":               {event("read", writeError.Reason, "report"), true},
 		"an ignored write":     {event("write", writeError.Reason, "ignore"), true},
-		"a discard":            {event("write", writeError.Reason, "report"), false},
+		"a discard":            {func(h *host) { h.report(discardError) }, false},
+		"an uncounted write":   {event("write", writeError.Reason, "report"), true},
 		"a pause":              {event("write", writeError.Reason, "stop"), false},
 		"a cancelled request":  {event("read", "Operation canceled", "report"), false},
 		"the counters hang":    {func(h *host) { h.hangs = true; h.report(writeError) }, true},
