@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"slices"
 	"time"
 
@@ -80,11 +81,23 @@ func (t *timelines) runningWithoutHamgr(ctx context.Context, s core.State) (uuid
 		if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 			return nil, err
 		}
-		if open {
+		if open && !t.mayHaveOpened(s, name) {
 			uuids = append(uuids, change.UUID)
 		}
 	}
 	return uuids, nil
+}
+
+// mayHaveOpened reports whether hamgr may itself have removed a guest's buffer since the state s. The agent acts only
+// on a state that this host has, so call it after looking at the taps. A guest that another host owns by now still
+// counts as released, because the next pass would have a lease and not look again.
+func (t *timelines) mayHaveOpened(s core.State, name string) bool {
+	now := t.node.Cluster.State()
+	p, protected := now.Protections[name]
+	if !protected {
+		return now.Ended[name].Primary == t.node.Name
+	}
+	return p.Primary == t.node.Name && (p.Phase != core.Protected || p.Generation != s.Protections[name].Generation)
 }
 
 func (t *timelines) runsUnbuffered(ctx context.Context, name, uuid string) (bool, error) {
@@ -96,9 +109,18 @@ func (t *timelines) runsUnbuffered(ctx context.Context, name, uuid string) (bool
 	if err != nil || len(info.NICs) == 0 { // without a network interface it has no buffer in any case
 		return false, err
 	}
-	buffered, err := bufferqdisc.Left(node.Taps(info.NICs))
+	taps := node.Taps(info.NICs)
+	buffered, err := bufferqdisc.Left(taps)
 	if err != nil {
 		return false, fmt.Errorf("inspect the network of %s: %w", name, err)
 	}
-	return !buffered, nil
+	if buffered {
+		return false, nil
+	}
+	// A guest that has just ended, for example after a move, has taken its taps and their buffers with it.
+	devices, err := net.Interfaces()
+	if err != nil {
+		return false, fmt.Errorf("list the network devices: %w", err)
+	}
+	return slices.ContainsFunc(devices, func(d net.Interface) bool { return slices.Contains(taps, d.Name) }), nil
 }

@@ -18,6 +18,9 @@ func (t *timelines) stop(ctx context.Context, name string, p core.Protection) er
 	if !runs || guest.UUID != p.UUID {
 		return nil
 	}
+	if !t.node.Cluster.State().Protections[name].MustStopOn(t.node.Name) { // p may be as old as the pass.
+		return nil
+	}
 
 	t.node.Log.Warn("stopping the guest because the operator chose another copy", "domain", name, "host", p.Chosen)
 	if err := t.libvirt.Destroy(ctx, name); err != nil && !errors.Is(err, virt.ErrNoDomain) {
