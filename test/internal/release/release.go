@@ -2,4 +2,4 @@
 package release
 
 // Newest is the commit of the newest release. "Making a release" in CONTRIBUTING.md describes how to advance it.
-const Newest = "e08ce2baf171ab145fb729b37f98d44a434a146d"
+const Newest = "7b00f26a434e3ddbb4021fd5035749e167a09a4e"
