@@ -87,7 +87,7 @@ func Probe() error {
 		return errors.Join(errors.New("cannot create a VXLAN device"), err)
 	}
 	var c copier
-	if err = c.load(tunnel.Index, tunnel.Index, netip.IPv4Unspecified()); err == nil {
+	if err = c.load(tunnel.Index, tunnel.Index, netip.IPv4Unspecified(), nil); err == nil {
 		err = hook.On(h, tunnel).AttachInput(c.programs.Number)
 	}
 	return errors.Join(err, c.close(), h.LinkDel(tunnel))

@@ -12,7 +12,7 @@
 //
 // Start with mirror.go for the primary, and recorder.go for the backup host.
 //
-//	copying      source.go, account.go, pause.go, keeptap.go
+//	copying      source.go, account.go, budget.go, pause.go, keeptap.go
 //	the tunnel   tunnel*.go, wire.go
 //	encryption   esp*.go, xfrmsocket.go, nftables.go
 //	recording    recording.go, log.go, listen.go, readpackets.go
@@ -74,6 +74,8 @@
 //
 // An answer over UDP is lost if the guest took longer than an epoch for it, and the host dies after the
 // commit and before the release. Over TCP the guest sends it again.
+//
+// Packets beyond the budget of the guest or the host are counted, but not copied; see budget.go.
 //
 // There are limits in packets and bytes: over them the oldest copies are dropped and counted. The tunnel is
 // UDP: what the management network loses is counted, and not sent again. Packets are lost that were still in

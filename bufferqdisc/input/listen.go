@@ -1,15 +1,17 @@
 package input
 
 import (
-	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 
+	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/net/bpf"
+	classic "golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
 	"github.com/hamgr/hamgr/bufferqdisc/internal/tapdev"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
@@ -42,16 +44,21 @@ func (n *recording) listen(h *rtnl.Handle, t Tap) error {
 	if err != nil {
 		return err
 	}
+	var program struct {
+		Listen *ebpf.Program `ebpf:"input_listen"`
+	}
+	if err := bpf.Load(&program, bpf.Config{MAC: [8]byte(append(mac, 0, 0))}, n.budget.sharedWith(nil)); err != nil {
+		return err
+	}
+	defer program.Listen.Close()
 	for _, port := range links {
 		if _, isTap := port.(*netlink.Tuntap); isTap || port.Attrs().MasterIndex != tap.Attrs().MasterIndex {
 			continue
 		}
-		fd, err := tapdev.Socket(port.Attrs().Index, forGuest(mac), tapdev.Option{unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1},
-			tapdev.Option{unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1}, tapdev.Option{unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, listenBuffer})
+		l, err := openListener(port, program.Listen)
 		if err != nil {
 			return fmt.Errorf("%s: %w", port.Attrs().Name, err)
 		}
-		l := os.NewFile(uintptr(fd), port.Attrs().Name)
 		n.listeners = append(n.listeners, l)
 		n.readers.Go(func() { readAll(l, n.readFlooded) })
 		n.teachBridge = func() error { return teachBridge(h, tap, mac) }
@@ -77,26 +84,20 @@ func mayListen(h *rtnl.Handle, tap netlink.Link) (bool, error) {
 
 func knowsVLANs(b *netlink.Bridge) bool { return b.VlanFiltering != nil && *b.VlanFiltering }
 
-// forGuest accepts packets to the guest's address and multicast, but none that the guest has sent, and
-// none with a VLAN tag, which the socket would not show.
-func forGuest(mac net.HardwareAddr) []bpf.Instruction {
-	high, low := binary.BigEndian.Uint32(mac), uint32(binary.BigEndian.Uint16(mac[4:]))
-	return []bpf.Instruction{
-		bpf.LoadExtension{Num: bpf.ExtVLANTagPresent},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: 0, SkipTrue: 11},
-		bpf.LoadAbsolute{Off: 6, Size: 4}, // source address
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: high, SkipTrue: 2},
-		bpf.LoadAbsolute{Off: 10, Size: 2},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: low, SkipTrue: 7},
-		bpf.LoadAbsolute{Off: 0, Size: 1}, // destination address
-		bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: 1, SkipTrue: 4},
-		bpf.LoadAbsolute{Off: 0, Size: 4},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: high, SkipTrue: 3},
-		bpf.LoadAbsolute{Off: 4, Size: 2},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: low, SkipTrue: 1},
-		bpf.RetConstant{Val: maxFrame + 64},
-		bpf.RetConstant{Val: 0},
+// openListener opens a packet socket at a port of a bridge, which receives what filter accepts.
+func openListener(port netlink.Link, filter *ebpf.Program) (*os.File, error) {
+	nothing := []classic.Instruction{classic.RetConstant{}}
+	fd, err := tapdev.Socket(port.Attrs().Index, nothing,
+		tapdev.Option{unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1},
+		tapdev.Option{unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1},
+		tapdev.Option{unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, listenBuffer})
+	if err != nil {
+		return nil, err
 	}
+	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ATTACH_BPF, filter.FD()); err != nil {
+		return nil, errors.Join(err, unix.Close(fd))
+	}
+	return os.NewFile(uintptr(fd), port.Attrs().Name), nil
 }
 
 // teachBridge tells the bridge of a tap that the guest is there now. The bridge would learn it from the

@@ -24,6 +24,10 @@ type MirrorConfig struct {
 	PID   int             // of the guest's process, which has the taps open, see KeepTaps; 0: not known
 	Ended <-chan struct{} // closed when that process has ended, and nobody reads the taps; nil: not known
 
+	// LinkSpeed is that of the link to the backup host, in Mbit/s. It sets the budget of the copies, and defaults to
+	// 10 Gbit/s.
+	LinkSpeed uint64
+
 	dial rtnl.Opener // by tests
 }
 
@@ -37,6 +41,7 @@ type Mirror struct {
 	pid     int
 	ended   <-chan struct{}
 	out     *encryption   // nil: copies go in the clear
+	budget  *budget       // nil if nothing is copied
 	sources []*source     // none when it is closed
 	timeout time.Duration // of the next Pause, see takeTimeout
 	last    MirrorStats   // when it was closed
@@ -46,6 +51,11 @@ type Mirror struct {
 type MirrorStats struct {
 	Copied uint64 `json:"copied_packets"` // handed to the tunnel
 	Failed uint64 `json:"failed_packets"` // not copied, for want of memory or of the tunnel
+
+	// OverBudget and FloodOverBudget count the packets that were not copied because the guest or the host had used up
+	// its budget. The latter counts broadcasts, multicast and other frames that a bridge has flooded.
+	OverBudget      uint64 `json:"over_budget_packets"`
+	FloodOverBudget uint64 `json:"flood_over_budget_packets"`
 }
 
 // NewMirror makes the tunnels. Nothing is copied yet, and nothing is changed on the taps.
@@ -67,6 +77,11 @@ func newMirror(c MirrorConfig) (_ *Mirror, err error) {
 		return nil, err
 	}
 	to, ports := c.To.Unmap(), c.Ports
+	if ports != nil {
+		if m.budget, err = newBudget(copyRates(c.LinkSpeed)); err != nil {
+			return nil, errors.Join(err, m.Close())
+		}
+	}
 	if len(c.ESP.Secret) > 0 {
 		if m.out, err = encrypt(m.kernel, netlink.XFRM_DIR_OUT, c.From.Unmap(), to, c.ESP, ports); err != nil {
 			return nil, errors.Join(err, m.Close())
@@ -80,7 +95,7 @@ func newMirror(c MirrorConfig) (_ *Mirror, err error) {
 		}
 		s := &source{send: -1, tapFile: -1, buf: make([]byte, vnetSize+maxFrame)}
 		m.sources = append(m.sources, s)
-		if err := s.open(m.kernel, name, own, to, m.out != nil); err != nil {
+		if err := s.open(m.kernel, name, own, to, m.out != nil, m.budget); err != nil {
 			return nil, errors.Join(err, m.Close())
 		}
 	}
@@ -209,6 +224,8 @@ func (m *Mirror) Stats() MirrorStats {
 
 func (m *Mirror) statsLocked() MirrorStats {
 	sum := m.last
+	sum.OverBudget += m.budget.refused(direct)
+	sum.FloodOverBudget += m.budget.refused(flooded)
 	for _, s := range m.sources {
 		if c := s.memory.Get(); c != nil {
 			sum.Copied += c.numbered.Load()
@@ -231,7 +248,7 @@ func (m *Mirror) Close() error {
 		}
 		errs = append(errs, s.close(m.kernel, deadline{time.Now().Add(takeTimeout), m.ended}))
 	}
-	errs = append(errs, m.out.close(m.kernel))
+	errs = append(errs, m.out.close(m.kernel), m.budget.close())
 	m.sources = nil
 	m.kernel.Close()
 	return errors.Join(errs...)

@@ -42,6 +42,8 @@ type Recorder struct {
 	esp  ESP
 	in   *encryption
 
+	budget *budget // of the multicast that is recorded at the bridge
+
 	working sync.Mutex // held by PrepareTaps, HoldTaps, Replay, ReplayLate and Close; guards kernel and closed
 	kernel  *rtnl.Handle
 	closed  bool
@@ -72,8 +74,11 @@ func NewRecorder(c RecorderConfig) (*Recorder, error) {
 		return nil, err
 	}
 	r := &Recorder{name: c.Name, kernel: h}
+	if r.budget, err = newBudget(map[traffic]rates{heard: floodRates}); err != nil {
+		return nil, errors.Join(fmt.Errorf("input handler of %s: %w", c.Name, err), r.Close())
+	}
 	for range c.NICs {
-		n := &recording{buf: make([]byte, vnetSize+maxFrame+64), standbyTap: standbyTap{send: -1, filtered: -1}}
+		n := &recording{budget: r.budget, buf: make([]byte, vnetSize+maxFrame+64), standbyTap: standbyTap{send: -1, filtered: -1}}
 		for _, log := range []**packetLog{&n.copies, &n.flooded, &n.live} {
 			*log = newLog(c.LimitPackets/c.NICs, c.LimitBytes/c.NICs)
 		}
@@ -233,5 +238,5 @@ func (r *Recorder) Close() error {
 		errs = append(errs, n.close())
 	}
 	r.kernel.Close()
-	return errors.Join(errs...)
+	return errors.Join(append(errs, r.budget.close())...)
 }

@@ -28,6 +28,7 @@ const (
 type recording struct {
 	sockets   []*net.UDPConn // receive the primary's copies through the tunnel
 	listeners []*os.File     // receive frames that the standby's bridge floods
+	budget    *budget        // limits the multicast that the listeners receive
 	standbyTap
 	readers sync.WaitGroup
 

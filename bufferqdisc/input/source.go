@@ -56,7 +56,7 @@ type copier struct {
 type shared struct {
 	// Written by the programs.
 	numbered atomic.Uint64 // packets that were copied; the last one's number
-	skipped  atomic.Uint64 // packets that were not to be copied; they have no number
+	skipped  atomic.Uint64 // packets that were not to be copied, or exceeded the budget; they have no number
 	failed   atomic.Uint64 // packets that could not be copied
 	large    atomic.Uint64 // large (GSO) ones of numbered and skipped
 	held     atomic.Uint64 // packets that were redirected to the hold TAP, or will be in a moment
@@ -67,12 +67,12 @@ type shared struct {
 }
 
 // load has packets copied to a tunnel device and on to the backup. During a pause they are redirected to the hold TAP.
-func (c *copier) load(tunnel, holdTAP int, to netip.Addr) (err error) {
+func (c *copier) load(tunnel, holdTAP int, to netip.Addr, b *budget) (err error) {
 	if c.memory, err = bpf.NewMemory[shared]("input"); err != nil {
 		return err
 	}
 	told := bpf.Config{Mark: bpf.NewMark(), Hold: uint32(holdTAP), Target: uint32(tunnel), Backup: to.As16()}
-	return bpf.Load(&c.programs, told, c.memory.Shared())
+	return bpf.Load(&c.programs, told, b.sharedWith(c.memory.Shared()))
 }
 
 func (c *copier) close() error {
@@ -80,7 +80,7 @@ func (c *copier) close() error {
 }
 
 // open prepares a tap. Without ports there is no tunnel. After an error, close removes what there is.
-func (s *source) open(h *rtnl.Handle, tap string, ports []uint16, to netip.Addr, encrypted bool) (err error) {
+func (s *source) open(h *rtnl.Handle, tap string, ports []uint16, to netip.Addr, encrypted bool, b *budget) (err error) {
 	if s.tap, err = hook.Lookup(h, tap); err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (s *source) open(h *rtnl.Handle, tap string, ports []uint16, to netip.Addr,
 	if s.send, err = sendSocket(s.tap.Index, pastFilters); err != nil {
 		return fmt.Errorf("%s: %w", tap, err)
 	}
-	if err := s.load(tunnel, hold.Index, to); err != nil || s.tunnel == nil {
+	if err := s.load(tunnel, hold.Index, to, b); err != nil || s.tunnel == nil {
 		return err
 	}
 	return hook.On(h, s.tunnel).AttachInput(s.programs.Number)

@@ -80,7 +80,7 @@ var (
 	releasedDesc = desc("output_released_packets_total", "Outgoing packets released from the buffer.", "domain")
 	copiedDesc   = desc("input_copied_packets_total", "Incoming packets copied to the backup host.", "domain")
 	keptDesc     = desc("input_kept_packets", "Incoming packets on the backup host that no checkpoint includes yet.", "domain")
-	lostDesc     = desc("input_lost_copies_total", "Copies of incoming packets that were lost in transit or did not fit in the backup host's buffer.", "domain")
+	lostDesc     = desc("input_lost_copies_total", "Copies of incoming packets that exceeded their budget, were lost in transit, or did not fit in the backup host's buffer.", "domain")
 
 	droppedDesc = desc("output_dropped_packets_total", "Outgoing packets dropped because the output buffer was full.", "domain")
 
@@ -242,7 +242,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		counter(releasedDesc, x.Released, name)
 		counter(copiedDesc, x.InputCopied, name)
 		gauge(keptDesc, float64(x.InputKept), name)
-		counter(lostDesc, x.InputDropped+x.InputMissing, name)
+		counter(lostDesc, x.InputDropped+x.InputMissing+x.InputOverBudget, name)
 	}
 }
 

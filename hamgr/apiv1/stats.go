@@ -66,6 +66,8 @@ type Stats struct {
 	InputReplayed uint64 `json:"input_replayed"`          // delivered when the guest was restored on this host
 	InputHeard    uint64 `json:"input_heard"`             // of those, received after the old host failed
 	InputProblem  string `json:"input_problem,omitempty"` // why copies are currently missing
+	// InputOverBudget counts the packets that were not copied, because the guest or its host had used up its budget.
+	InputOverBudget uint64 `json:"input_over_budget,omitempty"`
 	// InputLapse explains why packets would not be copied between a crash of QEMU, on a host that stays up, and the
 	// guest's restore.
 	InputLapse string `json:"input_lapse,omitempty"`

@@ -269,7 +269,27 @@ func syncLimit(sys fs.FS, peers map[string]detour.Status, witness func(string) b
 
 // linkSpeed returns the speed of the slowest physical interface below a device, in Mbit/s. A bridge's own speed is
 // useless, because it includes the nominal speed of the guests' taps.
-func linkSpeed(sys fs.FS, device string) (slowest uint64) {
+func linkSpeed(sys fs.FS, device string) uint64 {
+	return cmp.Or(reportedSpeed(sys, device), assumedSpeed)
+}
+
+// LinkSpeed returns the speed of the slowest physical interface that carries a local address, in Mbit/s, or 0 if it is
+// unknown.
+func LinkSpeed(addr netip.Addr) uint64 {
+	list, _ := localAddresses() // An address that is missing from the list has an unknown speed.
+	return speedOf(sysNet, list, addr)
+}
+
+func speedOf(sys fs.FS, list []address, addr netip.Addr) uint64 {
+	own, err := findAddress(list, addr)
+	if err != nil {
+		return 0
+	}
+	return reportedSpeed(sys, own.device)
+}
+
+// reportedSpeed is linkSpeed, but returns 0 if no interface reports a speed.
+func reportedSpeed(sys fs.FS, device string) (slowest uint64) {
 	for _, lower := range withLower(sys, device) {
 		_, virtual := fs.Stat(sys, path.Join(lower, "device"))
 		text, _ := fs.ReadFile(sys, path.Join(lower, "speed")) // An interface that is down has no speed.
@@ -277,7 +297,7 @@ func linkSpeed(sys fs.FS, device string) (slowest uint64) {
 			slowest = min(cmp.Or(slowest, speed), speed)
 		}
 	}
-	return cmp.Or(slowest, assumedSpeed)
+	return slowest
 }
 
 // SuggestSecond returns an address of this host that suits second_addr, and its interface. Both are empty if there is

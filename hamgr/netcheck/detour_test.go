@@ -144,6 +144,18 @@ func TestSyncLimit(t *testing.T) {
 	}
 }
 
+func TestSpeedOfAnAddress(t *testing.T) {
+	list := []address{
+		{Prefix: netip.MustParsePrefix("10.0.0.1/24"), device: "br0"},
+		{Prefix: netip.MustParsePrefix("10.1.0.1/24"), device: "eth2"},
+	}
+	for addr, want := range map[string]uint64{"10.0.0.1": 25000, "10.1.0.1": 0, "10.2.0.1": 0} {
+		if got := speedOf(testDevices, list, netip.MustParseAddr(addr)); got != want {
+			t.Errorf("%s: got %d Mbit/s, want %d", addr, got, want)
+		}
+	}
+}
+
 func TestSuitableAddresses(t *testing.T) {
 	own := address{netip.MustParsePrefix("10.0.0.1/24"), "eth0", unix.IFA_F_PERMANENT}
 	for name, c := range map[string]struct {

@@ -29,6 +29,8 @@ var taps []byte
 type Config struct {
 	Mark, Hold, Target uint32
 	Backup             [16]byte
+	_                  uint32
+	MAC                [8]byte
 }
 
 const needs = "load a BPF program (needs CAP_BPF, Linux 5.12 and cls_bpf): %w"

@@ -24,6 +24,8 @@ const volatile struct {
 	__u32 hold;       // the device that keeps packets until the process reads them
 	__u32 target;     // where other packets go: the guest's tap, or the tunnel
 	__be32 backup[4]; // its address: IPv6, or IPv4 mapped to it
+	__u32 padding;
+	__u64 mac;        // the bytes of the guest's address, followed by zeros
 } config = {};
 
 // The programs of each kind share one of these with the process, where a type in Go has the same fields. Times are those of Deadline.
@@ -61,6 +63,27 @@ struct input {
 	__u32 omit_bulk;
 };
 SHARED(input);
+
+// bufferqdisc/input/budget.go describes the budgets and their kinds of traffic.
+enum { DIRECT, FLOODED, HEARD, KINDS };
+struct meter {
+	__u64 price;      // the time that 1024 bytes take at the permitted rate; the process writes it
+	__u64 paid_until; // the time at which the packets so far would have ended at that rate
+};
+struct guest_budget {
+	struct meter limit[KINDS], modest[KINDS];
+	__u64 refused[KINDS];
+};
+SHARED(guest_budget);
+
+enum { CPU_SLOTS = 128 };
+struct host_budget {
+	struct meter limit[KINDS];
+	struct last_frame {
+		__u64 hash, tap;
+	} last[CPU_SLOTS];
+};
+SHARED(host_budget);
 
 #define ADD(counter, n) __sync_fetch_and_add(&(counter), n)
 
@@ -213,6 +236,62 @@ static __always_inline int is_bulk(struct __sk_buff *skb)
 	return protocol == IPPROTO_TCP;
 }
 
+enum {
+	BURST = 250000000, // how far traffic may be ahead of its rate, in nanoseconds
+	PACKET_COST = 128, // the bytes that the tunnel adds to a packet, rounded up
+};
+
+static __always_inline void charge(volatile struct meter *m, __u64 now, __u64 bytes)
+{
+	if (m->paid_until < now) // A race can only forgive the packets that other CPUs are handling at this moment.
+		m->paid_until = now;
+	ADD(m->paid_until, bytes * m->price >> 10);
+}
+
+// within_budget charges a packet to the guest and the host, or counts it as refused. Modest traffic may take the host twice
+// as far ahead of its rate, so it still passes when other guests have used up the host's budget.
+static __always_inline int within_budget(struct __sk_buff *skb, const int kind)
+{
+	__u64 now = bpf_ktime_get_boot_ns(), bytes = skb->len + PACKET_COST;
+	int modest = guest_budget.modest[kind].paid_until <= now + BURST;
+
+	if (guest_budget.limit[kind].paid_until > now + BURST || host_budget.limit[kind].paid_until > now + (modest ? 2 * BURST : BURST)) {
+		ADD(guest_budget.refused[kind], 1);
+		return 0;
+	}
+	if (modest)
+		charge(&guest_budget.modest[kind], now, bytes);
+	charge(&guest_budget.limit[kind], now, bytes);
+	charge(&host_budget.limit[kind], now, bytes);
+	return 1;
+}
+
+// is_flooded reports whether a frame is multicast, or has just been given to another tap. A bridge floods a frame for an
+// unknown address to one port after another, on one CPU.
+static __always_inline int is_flooded(struct __sk_buff *skb)
+{
+	volatile struct last_frame *last = &host_budget.last[bpf_get_smp_processor_id() % CPU_SLOTS];
+	__u64 head[8] = {}, hash = skb->len;
+
+	if (bpf_skb_load_bytes(skb, 0, head, sizeof(head)))
+		bpf_skb_load_bytes(skb, 0, head, ETH_HLEN);
+	if (head[0] & 1)
+		return 1;
+	for (int i = 0; i < 8; i++)
+		hash = (hash ^ hash >> 32 ^ head[i]) * 0x9e3779b97f4a7c15;
+	int repeated = last->hash == hash && last->tap != skb->ifindex;
+	last->hash = hash;
+	last->tap = skb->ifindex;
+	return repeated;
+}
+
+static __always_inline int may_copy(struct __sk_buff *skb)
+{
+	if (!input.copying || input.omit_bulk && is_bulk(skb))
+		return 0;
+	return is_flooded(skb) ? within_budget(skb, FLOODED) : within_budget(skb, DIRECT);
+}
+
 // input_copy is for the egress of the guest's tap. It clones each packet to the tunnel device, and the packet goes on to the guest.
 // It only counts a packet that is not to be copied. During a pause it redirects the packet to the hold TAP,
 // and counts it before. When that device is gone, and with it the process that would send the packet on, the packet passes, so that no
@@ -226,7 +305,7 @@ SEC("tc") int input_copy(struct __sk_buff *skb)
 
 	if (skb->mark == config.mark)
 		return PASS;
-	if (!input.copying || input.omit_bulk && is_bulk(skb)) {
+	if (!may_copy(skb)) {
 		ADD(input.skipped, 1);
 		if (skb->gso_size)
 			ADD(input.large, 1);
@@ -265,6 +344,17 @@ SEC("tc") int input_number(struct __sk_buff *skb)
 	skb->mark = config.mark;
 	// Older kernels know the key up to tunnel_label.
 	return bpf_skb_set_tunnel_key(skb, &key, offsetof(struct bpf_tunnel_key, local_ipv4), flags) ? DROP : PASS;
+}
+
+// input_listen is for a packet socket at a port of the standby's bridge. It accepts packets to the guest's address, and
+// multicast within the budget. It accepts none that the guest has sent, and none with a VLAN tag, which the socket would not show.
+SEC("socket") int input_listen(struct __sk_buff *skb)
+{
+	__u64 to = 0, from = 0, guest = config.mac;
+
+	if (skb->vlan_present || bpf_skb_load_bytes(skb, 0, &to, ETH_ALEN) || bpf_skb_load_bytes(skb, ETH_ALEN, &from, ETH_ALEN) || from == guest)
+		return 0;
+	return to == guest || to & 1 && within_budget(skb, HEARD) ? skb->len : 0;
 }
 
 // input_hold redirects each packet to the hold TAP, or lets it pass when that is gone, as input_copy does.

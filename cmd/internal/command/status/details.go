@@ -253,6 +253,9 @@ func describeInput(stats apiv1.Stats) string {
 	}
 	text := fmt.Sprintf("%d packets copied to the backup host, %d stored, %d lost",
 		stats.InputCopied, stats.InputKept, stats.InputDropped+stats.InputMissing)
+	if stats.InputOverBudget > 0 {
+		text += fmt.Sprintf("; %d not copied because they exceeded the budget", stats.InputOverBudget)
+	}
 	if stats.InputLapse != "" {
 		text += "; packets that arrive after a QEMU crash cannot be copied: " + stats.InputLapse
 	}

@@ -50,6 +50,10 @@ func TestStatus(t *testing.T) {
 	})}
 
 	n.Want(t, 0, "0 lost; packets that arrive after a QEMU crash cannot be copied: libvirt takes vnet0 out", "", "status", "web1")
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 4, func(p *apiv1.ProtectionStatus) {
+		p.Stats = &apiv1.Stats{InputCopied: 9, InputOverBudget: 7}
+	})}
+	n.Want(t, 0, "0 lost; 7 not copied because they exceeded the budget", "", "status", "web1")
 	n.Want(t, 3, "", "web2 is not protected\n  did you mean web1?", "status", "web2")
 	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Solo, 5, func(p *apiv1.ProtectionStatus) { p.Backup, p.Reason = "", "no heartbeat from h2" })}
 	n.Want(t, 0, "web1 is solo: no heartbeat from h2; if this persists, run hamgr explain web1\n", "", "status")

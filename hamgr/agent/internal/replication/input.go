@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/internal/pacing"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -37,6 +39,7 @@ type inputCopies struct {
 	counted time.Time     // see updateCounters
 	expiry  inputExpiry
 	loss    inputLoss
+	budget  inputBudget
 	answer  wire.Committed // the latest commit, which has the backup host's counters
 	late    func()         // stops the copies that continue after the session; nil if there are none
 }
@@ -64,7 +67,7 @@ func (i *inputCopies) open() {
 			Name: o.Domain, Taps: node.Taps(l.info.NICs),
 			From: node.IP(l.conn.LocalAddr()), To: node.IP(l.conn.RemoteAddr()), Ports: a.InputPorts,
 			ESP: input.ESP{Port: l.node.Port, Secret: a.InputSecret},
-			PID: l.info.PID, Ended: guestwatch.Exited(l.qemu),
+			PID: l.info.PID, Ended: guestwatch.Exited(l.qemu), LinkSpeed: netcheck.LinkSpeed(node.IP(l.conn.LocalAddr())),
 		})
 	}
 	if err != nil {
@@ -214,12 +217,17 @@ func (i *inputCopies) committed(e *protocol.Epoch) error {
 	copied := i.mirror.Stats()
 	i.answer = e.Answer
 	i.loss.observe(time.Now(), copied.Copied+copied.Failed, copied.Failed+i.answer.Missing+i.answer.Dropped)
-	i.stats.input(copied, i.answer, i.loss.problem)
+	i.budget.observe(time.Now(), copied)
+	i.stats.input(copied, i.answer, cmp.Or(i.problem(), i.budget.flooded.problem))
 	if e.Order.Moving { // This host stays up, so all replies will leave it.
 		return i.forget(i.taken)
 	}
 	return i.expiry.committed(i.taken, i.forget)
 }
+
+// problem returns why the guest is degraded, or "". A flood does not count, because any machine on the guest's network
+// could then raise an alarm for every guest.
+func (i *inputCopies) problem() string { return cmp.Or(i.loss.problem, i.budget.direct.problem) }
 
 // forget tells the backup host to drop the copies up to taken. An error ends the session.
 func (i *inputCopies) forget(taken []uint64) error {

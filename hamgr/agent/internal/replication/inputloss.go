@@ -3,6 +3,8 @@ package replication
 import (
 	"fmt"
 	"time"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 )
 
 const (
@@ -31,6 +33,11 @@ func (l *inputLoss) stop(err error) {
 
 // observe takes the number of packets so far, and how many of their copies were not made, lost or dropped.
 func (l *inputLoss) observe(now time.Time, sent, lost uint64) {
+	l.judge(now, sent, lost, "copies of incoming packets are not reaching the backup host")
+}
+
+// judge is observe for any cause of the loss.
+func (l *inputLoss) judge(now time.Time, sent, lost uint64, cause string) {
 	if l.stopped || now.Sub(l.since) < lossWindow {
 		return
 	}
@@ -46,6 +53,16 @@ func (l *inputLoss) observe(now time.Time, sent, lost uint64) {
 		if dl > ds { // The backup host reports a loss later than the packet was counted here.
 			count = fmt.Sprintf("%d lost recently", dl)
 		}
-		l.problem = "copies of incoming packets are not reaching the backup host: " + count
+		l.problem = cause + ": " + count
 	}
+}
+
+// inputBudget decides from counters whether the guest loses copies because it or its host exceeds a budget.
+type inputBudget struct{ direct, flooded inputLoss }
+
+func (b *inputBudget) observe(now time.Time, s input.MirrorStats) {
+	b.direct.judge(now, s.Copied+s.OverBudget, s.OverBudget,
+		"copies of incoming packets exceed their budget on the link to the backup host")
+	b.flooded.judge(now, s.Copied+s.FloodOverBudget, s.FloodOverBudget,
+		"copies of broadcasts and multicast exceed their budget")
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 )
 
 // TestInputLoss checks that a blocked tunnel is reported until ten seconds have passed without loss, and that an
@@ -34,4 +36,27 @@ func TestInputLoss(t *testing.T) {
 	see(time.Second, 4005, 1026, ": 16 lost recently")
 	l.stop(errors.New("no VXLAN"))
 	see(time.Minute, 5000, 1010, "no VXLAN")
+}
+
+func TestOnlyTheGuestsOwnTrafficOverBudgetDegradesIt(t *testing.T) {
+	for _, c := range []struct {
+		stats             input.MirrorStats
+		degraded, flooded string
+	}{
+		{input.MirrorStats{Copied: 1000, OverBudget: 1, FloodOverBudget: 1}, "", ""},
+		{input.MirrorStats{Copied: 10, FloodOverBudget: 90}, "",
+			"copies of broadcasts and multicast exceed their budget: 90 of 100 lost in 1s"},
+		{input.MirrorStats{Copied: 10, OverBudget: 30},
+			"copies of incoming packets exceed their budget on the link to the backup host: 30 of 40 lost in 1s", ""},
+	} {
+		i, stats := inputCopies{}, NewStats()
+		i.budget.observe(time.Now(), c.stats)
+		if i.problem() != c.degraded || i.budget.flooded.problem != c.flooded {
+			t.Errorf("%+v: got %q and %q", c, i.problem(), i.budget.flooded.problem)
+		}
+		stats.input(c.stats, i.answer, "")
+		if got := stats.Snapshot().InputOverBudget; got != c.stats.OverBudget+c.stats.FloodOverBudget {
+			t.Errorf("%+v: got %d packets over budget in the status", c, got)
+		}
+	}
 }

@@ -127,7 +127,7 @@ func (s *Session) Committed(e *protocol.Epoch) error {
 	if err := s.input.committed(e); err != nil {
 		return s.link.rootCause(err)
 	}
-	s.degraded.report(e.Order, s.input.loss.problem)
+	s.degraded.report(e.Order, s.input.problem())
 	return nil
 }
 

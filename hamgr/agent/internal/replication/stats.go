@@ -118,6 +118,7 @@ func (s *Stats) input(m input.MirrorStats, c wire.Committed, problem string) {
 	s.Update(func(now *apiv1.Stats) {
 		now.InputCopied, now.InputKept, now.InputDropped = m.Copied, c.Kept, c.Dropped
 		now.InputMissing, now.InputProblem = c.Missing+m.Failed, problem
+		now.InputOverBudget = m.OverBudget + m.FloodOverBudget
 	})
 }
 
