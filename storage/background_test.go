@@ -105,19 +105,3 @@ func TestGentleWorkLeavesTheCPUToABusyGuest(t *testing.T) {
 		})
 	}
 }
-
-func TestLargeStageIsFreed(t *testing.T) {
-	const burst = 4096
-	r := openInMemory(t, tmpfsFile(t, 1), burst*wire.PageSize)
-	commitFills(t, r, burst, 1)
-	commitFills(t, r, burst, 2)
-	if got := len(r.stage.pages); got != burst {
-		t.Errorf("got %d buffers during the burst, want all %d reused", got, burst)
-	}
-	for range 10 {
-		commitFills(t, r, 1, 3)
-	}
-	if got := cap(r.stage.pages); got > 2*minStageBuffers {
-		t.Errorf("got %d buffers after the burst, want about %d", got, minStageBuffers)
-	}
-}

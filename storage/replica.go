@@ -97,6 +97,7 @@ func OpenReplica(dir string, id Identity, layout wire.Layout, shared map[string]
 	}
 	r := &Replica{id: id, dir: dir, layout: layout, shared: shared, frozen: id.Generation}
 	for i, b := range layout.Blocks {
+		r.stage.share += b.Size / stageShare
 		f, err := openImage(cmp.Or(shared[b.Name], r.path(i)), b.Size)
 		if err != nil {
 			return nil, errors.Join(r.noMemory(b, err), r.Discard())
@@ -239,9 +240,10 @@ func (r *Replica) OtherPages(yield func(block int, offset uint64, data []byte) e
 // Discard closes the images and removes their files, except those that belong to the standby's QEMU.
 func (r *Replica) Discard() error {
 	r.mu.Lock()
-	images := r.images
+	images, staged := r.images, r.stage
 	r.frozen, r.images, r.stage = ^uint64(0), nil, stage{}
 	r.mu.Unlock()
+	staged.keep(0)
 	for _, f := range images { // The last close frees the memory, which takes seconds for a large guest.
 		f.Close()
 	}
@@ -300,37 +302,6 @@ func (r *Replica) commitDisks(epoch uint64) error {
 	return nil
 }
 
-// stage is a checkpoint on its way in; the memory of one is used for the next.
-type stage struct {
-	epoch  uint64 // 0: none under way
-	pages  [][]byte
-	used   int
-	count  uint64
-	device []byte
-}
-
-func (s *stage) reset(epoch uint64) {
-	s.epoch, s.used, s.count, s.device = epoch, 0, 0, nil
-}
-
-// minStageBuffers is the number of buffers that a stage keeps in any case.
-const minStageBuffers = 128
-
-// shrink frees half of the buffers if the staged checkpoint needs far fewer.
-func (s *stage) shrink() {
-	if s.used < len(s.pages)/4 && len(s.pages) > minStageBuffers {
-		s.pages = slices.Clone(s.pages[:len(s.pages)/2])
-	}
-}
-
-// buffer returns empty memory for the next payload. It counts as staged once it is stored in pages[used], and used is raised.
-func (s *stage) buffer() []byte {
-	if s.used == len(s.pages) {
-		s.pages = append(s.pages, nil)
-	}
-	return s.pages[s.used][:0]
-}
-
 // Begin starts staging an epoch. Errors: ErrStale when the generation is not served any
 // more, ErrIncomplete when the epoch is not the next one.
 func (r *Replica) Begin(generation, epoch uint64) error {
@@ -353,7 +324,8 @@ func (r *Replica) serves(generation uint64) error {
 	return r.broken
 }
 
-// AddPages stages a PAGES payload, every record of it checked. Deltas are staged as whole pages.
+// AddPages stages a PAGES payload, every record of it checked. Deltas are staged as whole pages. It returns
+// ErrTooLarge if the host cannot spare the memory; see BorrowFrom.
 func (r *Replica) AddPages(payload []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -365,12 +337,14 @@ func (r *Replica) AddPages(payload []byte) error {
 	if err == nil {
 		err = wire.ParsePages(pages, r.check)
 	}
+	if err == nil {
+		err = s.add(pages)
+	}
 	if err != nil {
+		s.shrink()
 		s.reset(0) // The epoch can no longer be committed, whatever follows.
 		return err
 	}
-	s.pages[s.used] = pages
-	s.used++
 	s.count += records
 	return nil
 }
@@ -416,7 +390,7 @@ func (r *Replica) commit(generation, epoch, pages uint64) error {
 	if err := r.commitDisks(epoch); err != nil {
 		return err
 	}
-	for _, p := range s.pages[:s.used] {
+	for _, p := range s.chunks[:s.used] {
 		if err := r.apply(p); err != nil {
 			r.broken = err
 			return fmt.Errorf("%w: %w", ErrBroken, err)

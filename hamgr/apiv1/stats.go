@@ -39,6 +39,9 @@ type Stats struct {
 	Panicked    bool   `json:"panicked,omitempty"` // on_crash paused the guest after a panic
 	SyncPercent int    `json:"sync_percent"`
 
+	// Throttled is set while the guest is regularly kept paused, so that its checkpoints stay within what the link and
+	// the backup host's memory allow.
+	Throttled bool `json:"throttled,omitempty"`
 	// SyncThrottle is the share of the guest's CPU time that is withheld so that its initial sync can catch up.
 	SyncThrottle int `json:"sync_throttle_percent,omitempty"`
 

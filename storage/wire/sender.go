@@ -78,6 +78,7 @@ const (
 	CodeNoMemory = "no-memory"
 	CodeVersion  = "version"
 	CodeStandby  = "standby-failed"
+	CodeTooLarge = "too-large" // the backup host lacks the memory to stage a checkpoint
 )
 
 // RefusedError is a backup's no.

@@ -37,6 +37,32 @@ func (c *receiver) takeMemory(f wire.Frame) error {
 	return nil
 }
 
+// diskShare is how many bytes of disk writes may wait for their commit regardless of the host's free memory.
+const diskShare = 16 << 20
+
+// stageDisk handles a frame of disk writes. Beyond diskShare, they borrow memory by the same rule as pages
+// (storage.Replica.BorrowFrom).
+func (c *receiver) stageDisk(f wire.Frame) error {
+	if c.staging {
+		c.stagedDisk += uint64(len(f.Payload))
+	}
+	if c.stagedDisk > diskShare {
+		if free, err := c.host.freeMemory(); err == nil && c.stagedDisk-diskShare > free {
+			return storage.ErrTooLarge
+		}
+	}
+	return c.replica.disks.Add(f.Epoch, f.Payload)
+}
+
+// refuseTooLarge tells the primary, which gives up the replica. Until then, the last commit can be restored.
+func (c *receiver) refuseTooLarge() {
+	c.wire.RefuseRest(&wire.RefusedError{
+		Code: wire.CodeTooLarge,
+		Text: "the guest's checkpoint exceeds its memory budget on " + c.host.node.Name +
+			"; free memory on that host, or reduce the guest's load",
+	})
+}
+
 // openMemory adds the guest's memory to the replica. It tells the primary if that fails.
 func (c *receiver) openMemory(layout wire.Layout) error {
 	r := c.replica
@@ -58,6 +84,7 @@ func (c *receiver) openMemory(layout wire.Layout) error {
 		return err
 	}
 
+	memory.BorrowFrom(c.host.freeMemory)
 	r.memory.Store(memory)
 	r.reserving.Store(true)
 	r.users.Go(func() { r.reserveMemory(memory) })

@@ -32,6 +32,7 @@ type receiver struct {
 	staging       bool   // the first copy is over, so pages are staged instead of written directly
 	records       uint64 // the number of page records in the checkpoint that has arrived
 	staged        uint64 // the bytes that have arrived since the last commit
+	stagedDisk    uint64 // the part of them that are disk writes, and wait for the next commit
 	warnedOfDrops bool
 }
 
@@ -65,7 +66,7 @@ func (c *receiver) Receive() (epoch uint64, err error) {
 		c.staged += uint64(len(f.Payload))
 		switch f.Type {
 		case wire.TypeDisk:
-			err = c.replica.disks.Add(f.Epoch, f.Payload)
+			err = c.stageDisk(f)
 		case wire.TypeSums:
 			err = seed.AnswerSums(c.wire, c.replica.disks, f.Sums)
 		case wire.TypeEnd:
@@ -78,6 +79,9 @@ func (c *receiver) Receive() (epoch uint64, err error) {
 
 		if (f.Type == wire.TypeDisk || f.Type == wire.TypeSums) && errors.Is(err, unix.ENOSPC) {
 			c.reportFullDisk()
+		}
+		if errors.Is(err, storage.ErrTooLarge) {
+			c.refuseTooLarge()
 		}
 		if err != nil {
 			return 0, err
@@ -114,7 +118,7 @@ func (c *receiver) Commit(epoch uint64) error {
 
 	c.replica.trace(trace.Committed, epoch)
 	c.replica.seeder.Committed(time.Since(began), c.staged)
-	c.staged = 0
+	c.staged, c.stagedDisk = 0, 0
 	return nil
 }
 

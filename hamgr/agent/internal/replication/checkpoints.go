@@ -9,6 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
@@ -157,7 +158,8 @@ func (c *checkpoints) beginEpoch(resumed time.Time) {
 	c.timer.next(resumed, paused, slow || c.keptInput > maxKeptInput)
 }
 
-// awaitEnd waits until the next checkpoint is due. A new policy or a large amount of disk writes ends the epoch early.
+// awaitEnd waits until the next checkpoint is due. A new policy, a large amount of disk writes or the checkpoint's budget
+// ends the epoch early.
 func (c *checkpoints) awaitEnd() error {
 	policy, changed := c.cluster.Policy()
 	if policy != c.seen {
@@ -165,6 +167,9 @@ func (c *checkpoints) awaitEnd() error {
 	}
 	ctx, cancel := wait.WithEvents(c.ctx, changed, c.disks.CommitDue())
 	defer cancel()
+	if c.flow.longest > 0 {
+		defer time.AfterFunc(time.Until(c.resumed.Add(c.flow.longest)), cancel).Stop()
+	}
 	if c.flow.slice > 0 { // The guest is throttled, and may run only for its time slice.
 		_ = wait.Sleep(ctx, time.Until(c.resumed.Add(c.flow.slice)))
 	} else if err := c.timer.await(ctx); err != nil {
@@ -247,7 +252,9 @@ func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 	transfer := now.Sub(c.stopped) - c.stalled
 	c.flow.carried(uint64(c.checkpoint.Bytes()), transfer)
 	c.flow.committed(now, c.checkpoint.Pages.Bytes(), c.ran(), transfer, c.staysPaused)
-	c.throttled.Store(c.flow.lasting(now))
+	throttled := c.flow.lasting(now)
+	c.throttled.Store(throttled)
+	c.stats.Update(func(s *apiv1.Stats) { s.Throttled = throttled })
 	if c.staysPaused {
 		return c.resume(c.suspension.byUser())
 	}

@@ -14,6 +14,10 @@ import (
 // A checkpoint cannot be made smaller once it is taken, and one that exceeds pacing.MaxDelay costs the replica. So the
 // guest must never run for long enough to produce one, neither during a commit nor in an epoch without output. These
 // two limits assume that the next pages will not compress.
+//
+// A checkpoint also has to fit into the memory that the backup host has counted for it. Epochs are shortened to keep it
+// within that budget, and the guest stays paused if a commit alone would let it exceed that. The first checkpoints of a
+// burst borrow the host's free memory (storage.Replica.BorrowFrom).
 
 const (
 	// transferTarget is the transfer time that flow control aims at. Output waits for about that long.
@@ -36,16 +40,40 @@ const (
 	assumedRate = 110 << 20
 	// throttledAfter is how long throttling has to last before it is reported, and to have stopped before it is over.
 	throttledAfter = 5 * time.Second
+	// minBudget is the smallest budget for a checkpoint, in bytes. An eighth of a small guest's memory would throttle its
+	// ordinary work.
+	minBudget = 32 << 20
 )
 
 // flowControl decides when a guest is throttled.
 type flowControl struct {
+	budget  int           // the size that checkpoints should stay below, in bytes; 0 if there is none
+	longest time.Duration // the longest epoch that the budget allows; 0 if the guest is far below it
+
 	rate     float64       // bytes of pages per second, before encoding; 0 until measured
 	peak     float64       // the most bytes per second that the link has carried, after encoding
 	previous int           // the size of the last checkpoint that did not follow a slice, before encoding
 	slice    time.Duration // how long the guest may run in this epoch; 0 if it is not throttled
 	since    time.Time     // when the present period of throttling began
 	last     time.Time     // when the guest was last throttled
+}
+
+// checkpointBudget returns the budget of a guest with so much memory. Admission counts an eighth (node.FreeMemory).
+func checkpointBudget(memory uint64) int { return int(max(memory/8, minBudget)) }
+
+// affordable returns how long the guest may run for its next checkpoint to take half of the budget, which leaves room
+// for its rate to vary. It returns 0 if the last checkpoint was too small to matter.
+func (f *flowControl) affordable(bytes int, ran time.Duration) time.Duration {
+	if f.budget == 0 || bytes < f.budget/8 {
+		return 0
+	}
+	return max(time.Duration(float64(ran)*float64(f.budget/2)/float64(bytes)), minSlice)
+}
+
+// outgrowsBudget reports whether the guest would run for longer than it can afford during a transfer.
+func (f *flowControl) outgrowsBudget(bytes int, ran, transfer time.Duration) bool {
+	longest := f.affordable(bytes, ran)
+	return longest > 0 && transfer > longest
 }
 
 // transferTime estimates how long pages take to reach the backup host.
@@ -68,7 +96,8 @@ func (f *flowControl) holds(bytes int, ran time.Duration) bool {
 	}
 	// Once it has begun, throttling continues until the link keeps up with the guest.
 	transfer := f.transferTime(bytes)
-	return transfer > ran && (f.slice > 0 || transfer > throttleAbove) || f.backlog(bytes, ran) > 1
+	return transfer > ran && (f.slice > 0 || transfer > throttleAbove) || f.backlog(bytes, ran) > 1 ||
+		f.outgrowsBudget(bytes, ran, transfer)
 }
 
 // backlog returns the share of maxBacklog that a checkpoint and the next one may need, if the guest runs during the
@@ -115,7 +144,7 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	}
 
 	sliced := f.slice > 0
-	f.slice = 0
+	f.slice, f.longest = 0, f.affordable(bytes, ran)
 	if held {
 		f.slice = f.nextSlice(bytes, ran, transfer)
 	}
@@ -124,7 +153,7 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	}
 
 	// A single short pause is only a precaution, which the operator need not hear of.
-	long := transfer > throttleAbove || sliced && transfer > transferTarget/2
+	long := transfer > throttleAbove || sliced && (transfer > transferTarget/2 || f.outgrowsBudget(bytes, ran, transfer))
 	if held && long && transfer > ran {
 		if now.Sub(f.last) > throttledAfter+transfer {
 			f.since = now

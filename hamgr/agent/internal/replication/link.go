@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -103,6 +104,9 @@ func (l *link) awaitCommit(c *wire.Checkpoint, epoch uint64) (wire.Committed, er
 	got, err := l.sender.WaitCommit(l.ctx)
 	if mutant.Is(mutant.IgnoreFailedCommit) {
 		return got, nil
+	}
+	if refused, ok := errors.AsType[*wire.RefusedError](err); ok && refused.Code == wire.CodeTooLarge {
+		l.abort(refused)
 	}
 	if err != nil {
 		return got, fmt.Errorf("backup host %s did not commit epoch %d: %w", l.policy.Backup, epoch, err)

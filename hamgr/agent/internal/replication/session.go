@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/internal/pacing"
 	"github.com/hamgr/hamgr/internal/qos"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // handOverTimeout limits how long a paused guest waits for the managers to approve its move. After a slow commit, it
@@ -190,5 +191,10 @@ func (s *Session) Close() {
 	s.guest.Stats.session(false)
 }
 
-// TooSlow reports whether the session was ended because it delayed the guest for too long.
-func (s *Session) TooSlow() bool { return errors.Is(context.Cause(s.link.ctx), pacing.ErrTooSlow) }
+// TooSlow reports whether the session was ended because it delayed the guest for too long, or because a checkpoint
+// was too large for the backup host. An immediate new session would probably end in the same way.
+func (s *Session) TooSlow() bool {
+	cause := context.Cause(s.link.ctx)
+	refused, ok := errors.AsType[*wire.RefusedError](cause)
+	return errors.Is(cause, pacing.ErrTooSlow) || ok && refused.Code == wire.CodeTooLarge
+}

@@ -1,0 +1,98 @@
+package replication
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestBudgetIsWhatAdmissionCounts(t *testing.T) {
+	if small, large := checkpointBudget(128<<20), checkpointBudget(8<<30); small != minBudget || large != 1<<30 {
+		t.Errorf("got budgets of %d and %d bytes, want %d and an eighth", small, large, minBudget)
+	}
+}
+
+// The link is so fast that only the budget limits the checkpoints.
+func TestCheckpointsStayWithinTheirBudget(t *testing.T) {
+	const link, budget = 1000e6, 64 << 20
+	for dirty, throttled := range map[float64]bool{10e6: false, 900e6: false, 1300e6: true, 3000e6: true} {
+		f, now := flowControl{budget: budget, rate: link, peak: link}, time.Unix(1e9, 0)
+		ran := 200 * time.Millisecond
+		for epoch := range 1000 {
+			bytes := int(dirty * ran.Seconds())
+			if bytes > budget && epoch > 0 {
+				t.Fatalf("%.0f MB/s: got %d bytes in epoch %d, want at most %d", dirty/1e6, bytes, epoch, budget)
+			}
+			held, transfer := f.holds(bytes, ran), timeFor(bytes, link)
+			now = now.Add(ran + transfer)
+			f.committed(now, bytes, ran, transfer, held)
+			if ran = 200 * time.Millisecond; held {
+				ran = f.slice
+			}
+			if f.longest > 0 {
+				ran = min(ran, f.longest)
+			}
+			if !held {
+				ran = max(ran, transfer)
+			}
+		}
+		if f.lasting(now) != throttled || dirty == 10e6 && f.longest != 0 {
+			t.Errorf("%.0f MB/s: got throttled = %t and epochs of %v", dirty/1e6, f.lasting(now), f.longest)
+		}
+	}
+}
+
+func TestBudgetEndsALongEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Buffer)
+		c := f.checkpoints
+		f.serve(100*gigabit, 0)
+		f.source.bytes = minBudget / 4
+		check.Must(t, f.epoch()) // It has lasted 10 ms.
+
+		c.timer.pacer.Epoch, c.timer.pacer.MaxPause, c.flow.slice = time.Hour, 0, 0
+		c.resumed = time.Now()
+		c.timer.pacer.Start(c.resumed)
+		check.Must(t, c.awaitEnd())
+		if got := time.Since(c.resumed); got.Round(time.Millisecond) != 20*time.Millisecond {
+			t.Errorf("got an epoch of %v, want the 20 ms that fill half of the budget", got)
+		}
+	})
+}
+
+func TestStatusSaysThatTheGuestIsThrottled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Buffer)
+		f.serve(gigabit/40, 0)
+		f.source.bytes = 2 << 20
+		for range 15 {
+			check.Must(t, f.epoch())
+		}
+		during := f.guest.Stats.Snapshot().Throttled
+		f.guest.Stats.session(false)
+		if after := f.guest.Stats.Snapshot().Throttled; !during || after {
+			t.Errorf("got throttled = %t during the session and %t after it", during, after)
+		}
+	})
+}
+
+func TestTooLargeCheckpointDelaysTheNextSession(t *testing.T) {
+	for code, want := range map[string]bool{wire.CodeTooLarge: true, wire.CodeStandby: false} {
+		f := newFixture(t, core.Buffer)
+		f.link.workers.Go(func() {
+			r := wire.NewReceiver(f.backup)
+			for frame, err := r.Next(); err == nil && frame.Type != wire.TypeEnd; {
+				frame, err = r.Next()
+			}
+			_ = r.Refuse(&wire.RefusedError{Code: code, Text: "the cause"})
+		})
+		if err := f.epoch(); err == nil || !strings.Contains(err.Error(), "the cause") || f.TooSlow() != want {
+			t.Errorf("%s: got %v and a delay: %t, want the cause and %t", code, err, f.TooSlow(), want)
+		}
+	}
+}
