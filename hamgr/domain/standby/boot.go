@@ -15,27 +15,18 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// ErrNotDefined means that Boot has failed before it asked libvirt to start the guest.
+var ErrNotDefined = errors.New("failed to define the guest")
+
 // Boot defines another host's guest with the replica's disks, and boots it. It returns the guest's interfaces, or nil
 // if libvirt does not report them in time. The guest is never started paused, because it would stay so if the daemon
 // died.
 //
-// After any error except virt.ErrBusy, the caller must call EndBooted.
+// After any error except virt.ErrBusy and ErrNotDefined, the caller must call EndBooted.
 func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
-	d, text, err := render(bootTree(ctx, h, spec))
+	d, isNew, err := defineForBoot(ctx, h, spec)
 	if err != nil {
-		return nil, err
-	}
-	if err := prepareDisks(ctx, h, d, spec); err != nil {
-		return nil, err
-	}
-
-	_, err = h.Inspect(ctx, d.Name)
-	isNew := errors.Is(err, virt.ErrNoDomain)
-	if err != nil && !isNew {
-		return nil, err
-	}
-	if err := defineWithFirmware(ctx, h, d, text, spec, isNew); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", ErrNotDefined, err)
 	}
 
 	err = definition.ColdBoot(ctx, h, d.Name)
@@ -61,6 +52,24 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 		return nil, nil
 	}
 	return append([]virt.NIC{}, info.NICs...), nil // not nil even without interfaces, because nil means unknown
+}
+
+// defineForBoot prepares the replica's disks and defines the guest. isNew means that libvirt did not know it before.
+func defineForBoot(ctx context.Context, h *virt.Host, spec Spec) (d *libvirtxml.Domain, isNew bool, err error) {
+	d, text, err := render(bootTree(ctx, h, spec))
+	if err != nil {
+		return nil, false, err
+	}
+	if err := prepareDisks(ctx, h, d, spec); err != nil {
+		return nil, false, err
+	}
+
+	_, err = h.Inspect(ctx, d.Name)
+	isNew = errors.Is(err, virt.ErrNoDomain)
+	if err != nil && !isNew {
+		return nil, false, err
+	}
+	return d, isNew, defineWithFirmware(ctx, h, d, text, spec, isNew)
 }
 
 // defineWithFirmware stores a guest's definition and its firmware state, in an order that lets the agent notice a power

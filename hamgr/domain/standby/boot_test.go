@@ -92,6 +92,9 @@ func TestBootReplacesADefinitionOnlyAfterItsFirmwareState(t *testing.T) {
 			if errors.Is(err, syscall.ENOTDIR) != c.unwritable { // The test driver always refuses the start itself.
 				t.Fatalf("got the error %v, want one about the UEFI variables: %v", err, c.unwritable)
 			}
+			if errors.Is(err, ErrNotDefined) != c.unwritable {
+				t.Errorf("got the error %v, want ErrNotDefined only before the start", err)
+			}
 
 			info, err := h.Inspect(t.Context(), "g1")
 			must(t, err)

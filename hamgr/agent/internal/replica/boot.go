@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // startFromDisks resumes a guest that has arrived by live migration, and otherwise boots it.
@@ -37,6 +38,9 @@ func (x *restore) startFromDisks() (from string, err error) {
 		}
 		from = "moved with its memory and resumed"
 	default:
+		if err := x.awaitLibvirt(); err != nil {
+			return "", err
+		}
 		x.promoted = true
 		if err := x.startPromotion(nil); err != nil { // A guest that boots needs its disks anyway.
 			return "", err
@@ -57,6 +61,26 @@ func (x *restore) startFromDisks() (from string, err error) {
 	return fmt.Sprintf("%s after %d ms", from, time.Since(start).Milliseconds()), nil
 }
 
+// awaitLibvirt precedes the confirmation of a boot. A replica needs no libvirt, so a host may have lost it unnoticed.
+// While this waits, the managers can still return the guest to its previous host.
+func (x *restore) awaitLibvirt() error {
+	ctx, cancel := x.untilDone(bootTimeout(x.order))
+	defer cancel()
+	for {
+		_, err := x.node.Libvirt.Inspect(ctx, x.order.Domain)
+		if err == nil || errors.Is(err, virt.ErrNoDomain) {
+			return nil
+		}
+		wanted := protocol.TakesOver(x.node.Name, x.node.Cluster.State().Protections[x.order.Domain], idOf(x.hello))
+		if !wanted || x.ctx.Err() != nil || wait.Sleep(ctx, libvirtRetry) != nil {
+			return fmt.Errorf("libvirt on %s does not respond: %w", x.node.Name, err)
+		}
+	}
+}
+
+// libvirtRetry is the pause between two attempts to reach libvirt.
+const libvirtRetry = 250 * time.Millisecond
+
 // boot starts the guest. The gate is up before its firmware has finished, and it has no connections to replay.
 func (x *restore) boot() (err error) {
 	limit := bootTimeout(x.order)
@@ -66,7 +90,7 @@ func (x *restore) boot() (err error) {
 	spec := specOf(x.current(), x.disks)
 	spec.RollsBack = rollsBack(x.order, x.node.Name)
 	x.nics, err = x.host.Boot(ctx, x.node.Libvirt, spec)
-	x.tried, x.booted = !errors.Is(err, virt.ErrBusy), err == nil
+	x.tried, x.booted = !errors.Is(err, virt.ErrBusy) && !errors.Is(err, standby.ErrNotDefined), err == nil
 	if err != nil {
 		// If the name was busy from the beginning, that domain does not use these disks.
 		if (x.tried || virt.HasCode(err, libvirt.ERR_OPERATION_INVALID)) && x.runsAnyway() {

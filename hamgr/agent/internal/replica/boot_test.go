@@ -271,6 +271,7 @@ func TestFailedBootCountsIfTheGuestRunsAnyway(t *testing.T) {
 		"it starts as the time runs out": {context.DeadlineExceeded, true, true},
 		"it has not started in time":     {context.DeadlineExceeded, false, false},
 		"somebody else has started it":   {raced, true, true},
+		"it was never started":           {standby.ErrNotDefined, true, false},
 		"it runs from other disks":       {virt.ErrBusy, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
