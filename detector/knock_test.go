@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -64,6 +66,29 @@ func TestHostStaysUpWithoutICMPErrors(t *testing.T) {
 		if run(3 * time.Second); d.HostSilence("b") == 0 || d.links["b"].knock.started {
 			t.Errorf("rerouted=%v: got %+v without any refusal, want a silent host and no attempt", rerouted, d.Status())
 		}
+	}
+}
+
+// Other errors, such as an unreachable host, do not prove that its kernel runs. A loopback test can only cause this one.
+func TestKnockIgnoresOtherErrors(t *testing.T) {
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 74, 2)})
+	check.Must(t, err)
+	defer listener.Close()
+	l := &link{addr: listener.Addr().String()}
+	defer l.close()
+	l.send(nil, net.ParseIP("127.0.74.1"))
+	l.knock.refused(l.conn)
+
+	conn, err := listener.AcceptTCP()
+	check.Must(t, err)
+	check.Must(t, errors.Join(conn.SetLinger(0), conn.Close()))
+	check.Until(t, "the attempt has an error", func() bool {
+		socket := []unix.PollFd{{Fd: int32(l.knock.socket)}}
+		_, _ = unix.Poll(socket, 0)
+		return socket[0].Revents&unix.POLLERR != 0
+	})
+	if l.knock.refused(l.conn) {
+		t.Error("got a refusal, want none for another error")
 	}
 }
 
