@@ -122,6 +122,8 @@ type Detector struct {
 	listen      *net.UDPConn
 	second      *net.UDPConn // nil: there is no second path
 
+	firstSources, secondSources *sourceFilter // of listen and second
+
 	mu       sync.Mutex // guards what follows
 	table    *judge.Table
 	links    map[string]*link
@@ -160,12 +162,8 @@ func New(cfg Config) (*Detector, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Detour == nil {
-		cfg.Detour = noDetour{}
-	} else {
-		_ = sockets.ControlConn(conn, func(fd int) error { qos.PrepareProbes(fd); return nil }) // conn is open
-	}
 	var second *net.UDPConn
+	secondSources := &sourceFilter{}
 	if cfg.Second != "" {
 		also := cfg
 		also.Control = beforeItsAddress(cfg.Control)
@@ -173,10 +171,20 @@ func New(cfg Config) (*Detector, error) {
 			conn.Close()
 			return nil, fmt.Errorf("%w (the second path)", err)
 		}
+		secondSources = also.newSourceFilter(second)
+	}
+	firstSources := cfg.newSourceFilter(conn)
+	if cfg.Detour == nil {
+		cfg.Detour = noDetour{}
+	} else {
+		for _, c := range []*net.UDPConn{conn, cmp.Or(firstSources.strangers, conn)} {
+			_ = sockets.ControlConn(c, func(fd int) error { qos.PrepareProbes(fd); return nil }) // c is open
+		}
 	}
 	cfg.Incarnation = cmp.Or(cfg.Incarnation, uint64(cfg.Now().UnixNano()))
 	d := &Detector{
 		cfg: cfg, cluster: clusterHash(cfg.Cluster), incarnation: cfg.Incarnation, listen: conn, second: second,
+		firstSources: firstSources, secondSources: secondSources,
 		holder: lease.NewHolder(cfg.Self, cfg.Incarnation),
 		table:  judge.New(cfg.Self, cfg.Timeout, cfg.ProcessGrace), links: map[string]*link{}, seconds: map[string]*link{}, changed: make(chan struct{}),
 	}
@@ -230,6 +238,8 @@ func (d *Detector) SetPeers(peers map[string]Peer) {
 	}
 	relink(d.links, first)
 	relink(d.seconds, second)
+	d.firstSources.setPeers(first)
+	d.secondSources.setPeers(second)
 	for name, l := range d.links {
 		l.idle = peers[name].Idle
 	}
@@ -251,6 +261,12 @@ func (d *Detector) Run(ctx context.Context) error {
 		for wait.Sleep(beating, d.tick()) == nil {
 		}
 	})
+	if d.firstSources.strangers != nil {
+		wg.Go(func() { d.receiveStrangers(d.firstSources, d.heard) })
+	}
+	if d.secondSources.strangers != nil {
+		wg.Go(func() { d.receiveStrangers(d.secondSources, d.heardSecond) })
+	}
 	if d.second != nil {
 		wg.Go(func() { _ = d.receive(d.second, d.heardSecond) }) // a path less is what the first is for
 	}
@@ -261,9 +277,10 @@ func (d *Detector) Run(ctx context.Context) error {
 }
 
 func (d *Detector) closeListeners() {
-	d.listen.Close()
-	if d.second != nil {
-		d.second.Close()
+	for _, conn := range []*net.UDPConn{d.listen, d.second, d.firstSources.strangers, d.secondSources.strangers} {
+		if conn != nil {
+			conn.Close()
+		}
 	}
 }
 
@@ -284,16 +301,30 @@ func (d *Detector) receive(conn *net.UDPConn, take func([]byte) (packet, bool)) 
 		if err != nil {
 			return err
 		}
-		if answer := d.cfg.Detour.Answer(buf[:n], from); answer != nil {
-			_, _ = conn.WriteToUDPAddrPort(answer, from)
-		} else if !reach.Is(buf[:n]) {
-			if p, ok := take(buf[:n]); ok && replied.due(p, d.cfg.Now()) {
-				_, _ = conn.WriteToUDPAddrPort([]byte(replyMessage), from) // A lost reply is repeated.
-			}
-		} else if answer := reach.Answer(buf[:n], d.cfg.Key); answer != nil && d.cfg.Answers != nil && d.cfg.Answers(from.Addr().Unmap()) {
-			_, _ = conn.WriteToUDPAddrPort(answer, from)
+		if answer, _, _ := d.handle(buf[:n], from, take, replied); answer != nil {
+			_, _ = conn.WriteToUDPAddrPort(answer, from) // A lost reply is repeated.
 		}
 	}
+}
+
+// handle takes in a datagram, and returns the reply if one is due. sender is set for a heartbeat. A datagram is useful
+// if it is an authentic heartbeat, or a probe that is answered.
+func (d *Detector) handle(b []byte, from netip.AddrPort, take func([]byte) (packet, bool), replied replies,
+) (answer []byte, sender string, useful bool) {
+	if answer := d.cfg.Detour.Answer(b, from); answer != nil {
+		return answer, "", true
+	}
+	if reach.Is(b) {
+		if answer := reach.Answer(b, d.cfg.Key); answer != nil && d.cfg.Answers != nil && d.cfg.Answers(from.Addr().Unmap()) {
+			return answer, "", true
+		}
+		return nil, "", false
+	}
+	p, authentic := take(b)
+	if authentic && replied.due(p, d.cfg.Now()) {
+		answer = []byte(replyMessage)
+	}
+	return answer, p.Sender, authentic
 }
 
 func (d *Detector) heard(b []byte) (packet, bool) {

@@ -19,7 +19,8 @@
 // busy that gaps of more than half the Timeout are usual has up to four times the Timeout. A vote that
 // changes is sent at once. No peer is suspected before Config.MinTimeout.
 //
-// Heartbeats get an occasional reply, so that they pass a firewall that is reloading (reply.go).
+// Heartbeats get an occasional reply, so that they pass a firewall that is reloading (reply.go). Datagrams from
+// other addresses than the peers' have a socket of their own, so that they cannot displace heartbeats (strangers.go).
 //
 // A node that does not hear another may itself be the one that is cut off. So no node acts on its
 // own suspicion: Suspected asks for a majority of the voters. A node that hears nobody suspects
@@ -27,7 +28,7 @@
 // The packet is laid out in packet.go. It is authenticated with the cluster's
 // key, and not encrypted.
 //
-// Goroutines: Run owns two, the reader of the listening socket and the ticker that
-// sends and judges; both have ended when Run returns. A Process owns one, which ends
+// Goroutines: Run owns a reader for each listening socket, and the ticker that
+// sends and judges; all have ended when Run returns. A Process owns one, which ends
 // with the process or with Close.
 package detector
