@@ -78,6 +78,9 @@ type Stats struct {
 	Unreachable string `json:"unreachable,omitempty"`  // why other hosts cannot reach the guest, and the remedy
 	BlockedPort string `json:"blocked_port,omitempty"` // a bridge port of the guest or its replica that does not forward yet
 
+	// EventsOverBudget counts the guest's watchdog alarms and kernel panics that were too frequent to be reported.
+	EventsOverBudget uint64 `json:"events_over_budget,omitempty"`
+
 	QEMUVersion  string `json:"qemu_version,omitempty"`  // the version that the guest is running on
 	QEMUReplaced bool   `json:"qemu_replaced,omitempty"` // its host's QEMU was updated after that process started
 

@@ -23,6 +23,7 @@ func (j *Job) Stats() apiv1.Stats {
 	why := virt.PauseReason(j.domain)
 	s.Asleep = why == virt.PausedBySleep
 	s.Panicked = why == virt.PausedByPanic || why == virt.PausedByUser && j.events.History().Panicked()
+	s.EventsOverBudget = j.events.Unreported()
 	j.clock.Describe(&s)
 	s.Unreachable = j.reach.Problem()
 	s.BlockedPort = cmp.Or(j.ports.OwnProblem(), j.ports.ReplicaProblem(0))

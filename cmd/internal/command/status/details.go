@@ -172,6 +172,10 @@ func describeMode(p apiv1.ProtectionStatus) string {
 // checkpointRows returns the statistics of a guest's checkpoints.
 func checkpointRows(stats apiv1.Stats) [][]string {
 	zeroPercent := 100 * float64(stats.ZeroPages) / float64(max(stats.Pages, 1))
+	var events [][]string
+	if n := stats.EventsOverBudget; n > 0 {
+		events = [][]string{{"events", fmt.Sprintf("%d watchdog alarms or panics were too frequent to be reported", n)}}
+	}
 	return slices.Concat([][]string{
 		{"epochs", fmt.Sprint(stats.Epochs)},
 		// Stood is the share of all time that the guest was paused. Lost is that share without its idle time.
@@ -182,7 +186,7 @@ func checkpointRows(stats apiv1.Stats) [][]string {
 		{"sent", fmt.Sprintf("%.1f MiB, %.1f MiB/s", float64(stats.BytesSent)/(1<<20), stats.Rate/(1<<20))},
 		{"output", describeOutput(stats)},
 		{"input", describeInput(stats)},
-	})
+	}, events)
 }
 
 // stepRows splits the latency into the steps that were measured. Older hosts report only the commit.

@@ -51,8 +51,9 @@ func TestStatus(t *testing.T) {
 
 	n.Want(t, 0, "0 lost; packets that arrive after a QEMU crash cannot be copied: libvirt takes vnet0 out", "", "status", "web1")
 	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 4, func(p *apiv1.ProtectionStatus) {
-		p.Stats = &apiv1.Stats{InputCopied: 9, InputOverBudget: 7}
+		p.Stats = &apiv1.Stats{InputCopied: 9, InputOverBudget: 7, EventsOverBudget: 3}
 	})}
+	n.Want(t, 0, "3 watchdog alarms or panics were too frequent", "", "status", "web1")
 	n.Want(t, 0, "0 lost; 7 not copied because they exceeded the budget", "", "status", "web1")
 	n.Want(t, 3, "", "web2 is not protected\n  did you mean web1?", "status", "web2")
 	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Solo, 5, func(p *apiv1.ProtectionStatus) { p.Backup, p.Reason = "", "no heartbeat from h2" })}

@@ -3,7 +3,10 @@ package guestwatch
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -25,16 +28,36 @@ type History struct {
 	stopping bool // an operator's stop is pending, which takes precedence over a move
 }
 
+// A guest can fire its watchdog, or panic and reset, in a loop. Each report of that is a Raft entry, an alarm and a line
+// in every node's log, so they have a budget: a burst, and then one in each interval.
+const (
+	guestReportBurst, guestReportInterval = 5, time.Minute
+	hostReportBurst, hostReportInterval   = 100, time.Second
+)
+
+var hostReports = rate.NewLimiter(rate.Every(hostReportInterval), hostReportBurst)
+
 // EventLog holds a History, and is safe for concurrent use.
 type EventLog struct {
 	panics chan struct{} // notifies a waiting session that the guest's kernel has panicked
+
+	guestReports, hostReports *rate.Limiter
+	unreported                atomic.Uint64
 
 	mu      sync.Mutex // guards history
 	history History
 }
 
 // NewEventLog returns an empty log.
-func NewEventLog() *EventLog { return &EventLog{panics: make(chan struct{})} }
+func NewEventLog() *EventLog {
+	return &EventLog{
+		panics: make(chan struct{}), hostReports: hostReports,
+		guestReports: rate.NewLimiter(rate.Every(guestReportInterval), guestReportBurst),
+	}
+}
+
+// Unreported returns the number of watchdog alarms and resets after a panic that have exceeded their budget.
+func (l *EventLog) Unreported() uint64 { return l.unreported.Load() }
 
 // Panics signals a kernel panic to a goroutine that is already waiting. Earlier panics are not queued.
 func (l *EventLog) Panics() <-chan struct{} { return l.panics }
@@ -61,7 +84,8 @@ func (l *EventLog) update(change func(*History)) {
 	change(&l.history)
 }
 
-// Record stores a libvirt event. It returns the event, with details from earlier events added.
+// Record stores a libvirt event. It returns the event, with details from earlier events added. A watchdog alarm or
+// a reset is only worth a report if it has a Detail, and loses that if it exceeds the budget.
 func (l *EventLog) Record(e virt.Event) virt.Event {
 	switch {
 	case e.Kind == virt.EventPanicked:
@@ -76,6 +100,11 @@ func (l *EventLog) Record(e virt.Event) virt.Event {
 		})
 	case e.End != virt.EndNone:
 		l.update(func(h *History) { h.end, h.reason = e.End, string(e.Kind) })
+	}
+	reported := e.Detail != "" && (e.Kind == virt.EventWatchdog || e.Kind == virt.EventReset)
+	if reported && (!l.guestReports.Allow() || !l.hostReports.Allow()) {
+		l.unreported.Add(1)
+		e.Detail = ""
 	}
 	return e
 }
