@@ -21,7 +21,7 @@ import (
 
 var (
 	largeMiB    = large.MemoryFlag()
-	largeCommit = flag.String("commit", "", "run the large and the slowed guest with the hamgr of this commit")
+	largeCommit = flag.String("commit", "", "run the large guests and the tests of budgets with the hamgr of this commit")
 	slowedShare = flag.Float64("slowed-share", 1, "the share of 128 GiB and of full disks that the slowed guest stands for")
 )
 

@@ -1,6 +1,7 @@
 // A guest that boots at once, needs next to no processor time and answers ARP and ping: for tests with dozens of
 // guests on one machine. It runs on the bare PC that QEMU's -kernel starts (Multiboot 0.6.96), with an e1000
 // (Intel 8254x manual, chapters 3 and 13). Its address is 10.78.0.N, where N is the last octet of its MAC address.
+// A ping with 1001 bytes of data makes it flood its network with broadcasts for 20 s, at 50 Mbit/s.
 
 typedef unsigned char u8;
 typedef unsigned short u16;
@@ -122,20 +123,36 @@ static void start_timer(void) {
 #endif
 }
 
+// transmit sends a packet. QEMU has sent it when the write to the register returns.
+static void transmit(const u8 *p, u32 n) {
+	static u8 room[Ring][Room];
+	static u32 out;
+	copy(room[out], p, n);
+	sent[out].address = (u32)room[out], sent[out].length = n;
+	sent[out].command = 1 << 0 | 1 << 1; // end of packet, insert CRC
+	sent[out].status = 0;
+	out = (out + 1) % Ring;
+	card[Tdt / 4] = out;
+}
+
+enum { FloodRequest = 14 + 20 + 8 + 1001, FloodTicks = 364, FloodPerTick = 250 };
+
+static void flood(void) {
+	static u8 frame[1400] = {0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, [12] = 0x88, 0xB6}; // an experimental type
+	copy(frame + 6, mac, 6);
+	for (u32 i = 0; i < FloodPerTick; i++) transmit(frame, sizeof frame);
+}
+
 __attribute__((used, noreturn)) static void run(void) {
 	start_timer();
 	start_card();
-	for (u32 in = 0, out = 0;;) {
+	for (u32 in = 0, flooding = 0;;) {
 		__asm__ volatile("sti\n hlt\n cli" ::: "memory"); // the card writes, too
+		if (flooding) flooding--, flood();
 		for (; received[in].status & 1; in = (in + 1) % Ring) {
 			if (answer(packets[in], received[in].length)) {
-				static u8 room[Ring][Room];
-				copy(room[out], packets[in], received[in].length);
-				sent[out].address = (u32)room[out], sent[out].length = received[in].length;
-				sent[out].command = 1 << 0 | 1 << 1; // end of packet, insert CRC
-				sent[out].status = 0;
-				out = (out + 1) % Ring;
-				card[Tdt / 4] = out;
+				transmit(packets[in], received[in].length);
+				if (received[in].length == FloodRequest) flooding = FloodTicks;
 			}
 			received[in].status = 0;
 			card[Rdt / 4] = in;
