@@ -1,88 +1,154 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
 )
+
+// This file compares the images in pools with the versions that the mark of a closed replica records; see
+// imageversion.go. An altered copy is Unclean rather than Failed: an operator can still boot it, and a checksum resync
+// can use its blocks. An unexpected time without further evidence only rules out a bitmap resync.
 
 var errAltered = errors.New("was changed by another program, and may have been restored from a backup")
 
-// checkVersions makes a Consistent replica Unclean if another program has changed an image in a pool. markTime is the
-// modification time of its mark.
-func (i *Info) checkVersions(markTime time.Time) {
-	// Older releases do not unpin a copy. If they were interrupted after a seal, the record is that of an earlier
-	// commit.
-	pinned := i.note.Sealed && !i.note.Unpinned && markTime.Sub(i.flushed.Until) <= time.Microsecond
-	current := timesOf(i.stampedFiles())
+// noBoot matches no boot ID, so note.fits rejects an unsealed note that contains it.
+const noBoot = "none"
 
+// checkVersions sets touched and versions, and makes a Consistent replica Unclean if it has been altered.
+func (i *Info) checkVersions(mark note) {
+	i.touched, i.versions = i.note.Changed, map[string]imageVersion{}
+	var times stamp
 	for _, path := range i.Files {
-		data := DataOf(path)
-		same := func(v FileVersion) bool { return filepath.Base(v.Path) == filepath.Base(data) }
-		index := slices.IndexFunc(i.flushed.Images, same)
-		if index < 0 {
+		ofCommit := filepath.Ext(path) == ".raw" || IsStagingOverlay(path) && i.note.Later != ""
+		if !ofCommit || poolOf(path) == "" || i.isObsolete(path) {
 			continue
 		}
-		var now unix.Statx_t
-		if err := unix.Statx(unix.AT_FDCWD, data, 0, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &now); err != nil {
-			i.State, i.Until = Unknown, time.Time{}
-			i.Err = &fs.PathError{Op: "stat", Path: data, Err: err}
+		modified, err := i.checkVersion(path, mark.Versioned)
+		if errors.Is(err, fs.ErrNotExist) { // A move or a merge has intervened, or checkImages reports the loss.
+			i.touched = true
+		} else if err != nil {
+			i.State, i.Err, i.Until = Unknown, err, time.Time{}
 			return
 		}
-		then := i.flushed.Images[index]
-		if modified, stamped := current[data]; stamped {
-			current[data] = max(modified, then.Modified) // isAltered judges a time before the flush.
-		}
-		if !isAltered(then, now, pinned) {
-			continue
-		}
-
-		i.State, i.Altered = Unclean, true
-		i.Err = fmt.Errorf("%s %w", data, errAltered)
-		i.FlushedAt = slices.MinFunc([]time.Time{i.FlushedAt, timeOf(now.Mtime)}, time.Time.Compare)
-		i.Until = i.FlushedAt
+		times.Files, times.Sum = times.Files+1, times.Sum+modified
 	}
 
-	// Only the stamp shows a rollback of the commits since the flush. A power cut can lower a stamp too.
-	if !i.Altered && i.note.Boot+i.note.Later == BootID() && current.stamp().before(i.note.Stamp) {
-		if i.FlushedAt.IsZero() {
-			i.FlushedAt = oldestWrite(i.stampedFiles(), markTime)
-		}
-		i.State, i.Altered, i.Until = Unclean, true, i.FlushedAt
-		i.Err = fmt.Errorf("an image in a pool %w", errAltered)
+	if !mark.Versioned && !i.note.Sealed { // The flush record is older than the commit.
+		i.touched = i.note.Changed || times != i.note.Stamp
 	}
 }
 
-// oldestWrite returns the earliest of limit and the modification times of files.
-func oldestWrite(files []string, limit time.Time) time.Time {
-	for _, file := range files {
-		if stat, err := os.Stat(file); err == nil && stat.ModTime().Before(limit) {
-			limit = stat.ModTime()
+// checkVersion is checkVersions for one image. It returns the image's modification time.
+func (i *Info) checkVersion(path string, versioned bool) (modified int64, err error) {
+	then, found := i.flushed.versionOf(path)
+	if versioned { // It is read first, because the count of an open copy keeps rising.
+		if then, found, err = readVersion(path); err != nil {
+			return 0, err
 		}
 	}
-	return limit
-}
+	image, err := os.Open(DataOf(path))
+	if err != nil {
+		return 0, err
+	}
+	defer image.Close()
+	now, err := versionOf(image)
+	if err != nil || !found {
+		i.touched = i.touched || versioned
+		return now.Modified, err
+	}
 
-// isAltered reports whether hamgr's own writes cannot explain the difference between a file and its recorded version.
-// A file that was copied with its modification time counts as the same, even if the tool has kept only whole seconds.
-func isAltered(then FileVersion, now unix.Statx_t, pinned bool) bool {
-	recorded, modified := time.Unix(0, then.Modified), timeOf(now.Mtime)
+	altered, err := isAltered(image, then, now, i.note.Sealed)
+	i.touched = i.touched || altered || !SameTime(then.Modified, now.Modified)
 	switch {
-	case modified.Equal(recorded), modified.Equal(recorded.Truncate(time.Second)):
-		return false
-	case now.Ino != then.Inode:
-		return true
-	case pinned && now.Size == uint64(then.Size): // Otherwise a resync may have grown it.
-		return true
+	case altered && !i.Until.IsZero():
+		i.FlushedAt = slices.MinFunc([]time.Time{cmp.Or(i.FlushedAt, i.Until), time.Unix(0, now.Modified)}, time.Time.Compare)
+		i.State, i.Altered, i.Until = Unclean, true, i.FlushedAt
+		i.Err = fmt.Errorf("%s %w", image.Name(), errAltered)
+	case !altered && now.Count <= then.Count:
+		i.versions[filepath.Base(path)] = then
 	}
-	// No backup of a file is older than the file. Such a time comes from a clock that was set back.
-	return modified.Before(recorded) && !modified.Before(timeOf(now.Btime))
+	return now.Modified, err
 }
 
-func timeOf(t unix.StatxTimestamp) time.Time { return time.Unix(t.Sec, int64(t.Nsec)) }
+// versionOf returns all that a file itself says about its version, so there are no samples.
+func versionOf(image *os.File) (v imageVersion, err error) {
+	var stat unix.Stat_t
+	if err := control(image, "stat", func(fd int) error { return unix.Fstat(fd, &stat) }); err != nil {
+		return v, err
+	}
+	v.Count, err = readCount(image)
+	return v.withStat(stat), err
+}
+
+// isAltered reports whether there is proof that an image does not have its recorded version, or a later one.
+func isAltered(image *os.File, then, now imageVersion, sealed bool) (bool, error) {
+	if now.Count != 0 && now.Count != then.Count {
+		return now.Count < then.Count, nil
+	}
+	// No program can set a ctime, so only a rollback of the file system takes it back.
+	replaced := now.Count == 0 && (then.Count != 0 || now.Inode != then.Inode || now.Changed < then.Changed)
+	switch {
+	case now.Modified == then.Modified:
+		return false, nil
+	case then.Samples == samples{}:
+		return replaced && !SameTime(then.Modified, now.Modified), nil
+	case now.Modified > then.Modified && !sealed && !replaced: // A guest may run from it before its promotion is stored.
+		return false, nil
+	}
+
+	differs, err := then.Samples.differFrom(image)
+	if !differs {
+		return false, err
+	}
+	count, err := readCount(image)
+	return count == now.Count && err == nil, err // The copy may be open, and may have been written meanwhile.
+}
+
+// versionOf returns the version that an older release has recorded for the image at path.
+func (r flushRecord) versionOf(path string) (imageVersion, bool) {
+	for _, v := range r.Images {
+		if filepath.Base(v.Path) == filepath.Base(DataOf(path)) { // A pool can move.
+			return imageVersion{Inode: v.Inode, Modified: v.Modified, Changed: v.Changed}, true
+		}
+	}
+	return imageVersion{}, false
+}
+
+// isObsolete reports whether a file is known to belong to a disk that was detached before the commit in the mark.
+func (i Info) isObsolete(path string) bool {
+	attached := func(disk wire.Disk) bool { return strings.HasPrefix(filepath.Base(path), disk.Target+".") }
+	known := i.Hello != nil && i.Hello.Session == i.note.Session && len(i.Hello.Disks) > 0
+	return known && !slices.ContainsFunc(i.Hello.Disks, attached)
+}
+
+// markUnclean durably records that an altered copy is Unclean, because a later mark would record its new versions.
+func (d *Disks) markUnclean(info Info) error {
+	n := d.noted
+	// Without a flush record, the copy could not be booted again. A staged resync gets one from its merge.
+	if info.flushed.Session == "" && n.Later == "" {
+		if err := flushRecordIn(d.dir).Store(flushRecord{Session: n.Session, Until: info.Until}); err != nil {
+			return err
+		}
+	}
+	return d.syncMark(n.unclean())
+}
+
+// unclean returns a copy of n that never fits, and whose base does not either.
+func (n note) unclean() note {
+	n.Sealed, n.Boot = false, noBoot
+	if n.Base != nil {
+		n.Base = new(n.Base.unclean())
+	}
+	return n
+}

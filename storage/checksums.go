@@ -114,7 +114,8 @@ func (d *Disks) differ(q wire.Sums) ([]bool, error) {
 	if v, err := d.files[q.Disk].capacity(); err == nil && d.space.Load().available(v) <= 0 {
 		return nil, errReserved(d.files[q.Disk])
 	}
-	watchTimes(d.files[q.Disk])
+	d.files[q.Disk].beginChange() // It changes no block that has a sample; see comparison.touch.
+	defer endChange(d.files[q.Disk])
 	r := &sumRequest{q: q, comparison: d.compare, file: d.files[q.Disk], size: d.disks[q.Disk].Size}
 	if err := d.afterInitialWrite(d.unlessEvicted(q.Disk, r.answer)); err != nil {
 		return nil, err

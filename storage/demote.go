@@ -15,7 +15,7 @@ import (
 // caller guarantees that the images are flushed, that they are exactly epoch 1 of h.Session, and that nothing uses
 // them. They contain every write that was acknowledged before until.
 //
-// Demote does not change the images. If it is interrupted, the copy is either still a primary copy or a replica.
+// Demote does not change the images' data. If it is interrupted, the copy is either still a primary copy or a replica.
 func Demote(dir string, h wire.Hello, until time.Time) error {
 	d := newDisks(dir, h.Session, h.Disks)
 	d.until, d.kept = until, true
@@ -38,6 +38,9 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 		}
 	}
 
+	if err := d.countGuestsWrites(); err != nil {
+		return err
+	}
 	if err := upgradeManifest(d.dir); err != nil {
 		return err
 	}
@@ -55,6 +58,19 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 		return err
 	}
 	return d.setKept(false)
+}
+
+// countGuestsWrites opens the images, and durably raises their counts, because the guest has not done that.
+func (d *Disks) countGuestsWrites() error {
+	for i, disk := range d.disks {
+		f, err := openDiskFile(d.Path(i), disk)
+		if err != nil {
+			return err
+		}
+		d.files = append(d.files, f)
+		f.advance(samples{})
+	}
+	return syncAll(d.files)
 }
 
 // checkReusable returns an error unless a disk is a raw image that hamgr has created and may overwrite.

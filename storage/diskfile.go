@@ -29,8 +29,13 @@ type diskFile struct {
 
 	table *flushedTable // nil unless this is the overlay of a shared disk in a replica
 
-	lastReading atomic.Pointer[timeReading] // see rollback.go
-	rolledBack  atomic.Bool
+	// These fields belong to rollback.go.
+	name       string                       // in the copy's directory
+	version    atomic.Pointer[imageVersion] // as of the beginning or the end of the last change
+	rolledBack atomic.Bool
+	changing   bool         // guarded by Disks.mu
+	samples    samples      // guarded by Disks.mu
+	recorded   imageVersion // in the mark; guarded by Disks.marking
 }
 
 // newDiskFile makes an empty file. One that is there is removed, not emptied: a QEMU may have it open.
@@ -63,13 +68,18 @@ func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &diskFile{File: f, pool: poolOf(path)}
+	d := &diskFile{File: f, pool: poolOf(path), name: filepath.Base(path)}
 	if disk.Backing != nil {
 		d.overlay = new(layoutOf(disk.Size))
 	}
 	d.opened, err = f.Stat()
 	if err == nil && d.opened.Size() != int64(fileSize(disk)) {
 		err = fmt.Errorf("storage: the size of disk %s has changed", disk.Target)
+	}
+	if err == nil {
+		var v imageVersion
+		v, err = versionOf(f)
+		d.version.Store(&v)
 	}
 	if err == nil {
 		d.on = fileSystemAt(f.Name(), d.device())
@@ -79,7 +89,6 @@ func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 		f.Close()
 		return nil, err
 	}
-	watchTimes(d)
 	return d, nil
 }
 
@@ -158,11 +167,13 @@ func (f *diskFile) write(w wire.DiskWrite) error {
 
 // writeData writes without updating an overlay's table.
 func (f *diskFile) writeData(w wire.DiskWrite) error {
-	if w.Data == nil {
-		return f.punch(f.place(w.Offset), int64(w.Length))
-	}
-	_, err := f.WriteAt(w.Data, f.place(w.Offset))
-	return err
+	return f.change(w, func() error {
+		if w.Data == nil {
+			return f.punch(f.place(w.Offset), int64(w.Length))
+		}
+		_, err := f.WriteAt(w.Data, f.place(w.Offset))
+		return err
+	})
 }
 
 func (f *diskFile) punch(at, length int64) error {
@@ -213,7 +224,7 @@ func (f *diskFile) syncData() error {
 		return nil
 	}
 	flush := unix.Fdatasync
-	if f.pool != "" { // Its modification time is recorded, and must survive a power cut too.
+	if f.pool != "" { // Its version is recorded, and must survive a power cut too.
 		flush = unix.Fsync
 	}
 	err := f.control("flush", flush)

@@ -58,7 +58,6 @@ type Disks struct {
 
 	described      bool       // WriteHello has succeeded
 	hello          wire.Hello // its argument
-	foundInPools   fileTimes  // the images in pools that belong to the commit that Open has found
 	markBehind     bool       // see catchUpMark
 	hasData        bool       // a part of the initial copy is in the files
 	keepUnfinished bool       // see KeepUnfinished
@@ -212,6 +211,7 @@ func (d *Disks) applyAtOnce(payload []byte) error {
 	if err := d.beforeChange(); err != nil {
 		return err
 	}
+	defer endChange(d.allFiles()...)
 	return d.afterInitialWrite(d.apply(payload))
 }
 
@@ -242,8 +242,6 @@ func (d *Disks) count(payload []byte) (n uint64, err error) {
 
 func (d *Disks) apply(payload []byte) error {
 	d.unflushed.Add(uint64(len(payload)))
-	watchTimes(d.allFiles()...)
-	defer watchTimes(d.allFiles()...)
 	return wire.ParseDisk(payload, func(w wire.DiskWrite) error {
 		if d.compare != nil {
 			d.compare.touch(w)
@@ -305,6 +303,7 @@ func (d *Disks) commit(epoch uint64) error {
 		}
 		d.staged -= len(p)
 	}
+	endChange(d.allFiles()...)
 	delete(d.epochs, epoch)
 	d.committed = epoch
 	if err := d.noteCommit(epoch); err != nil {
@@ -367,9 +366,7 @@ func (d *Disks) Close() error {
 	if errors.Is(d.check(), errUnmounted) {
 		d.flushUnmounted()
 	}
-	_ = d.pin() // An interrupted resync may have left the images as they were. The copy is intact in any case.
-
-	_ = d.restamp() // After an error, the next resync compares checksums.
+	_ = d.recordTimes() // After an error, the next resync compares checksums.
 	return d.close()
 }
 

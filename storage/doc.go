@@ -23,5 +23,6 @@
 //	resyncs        checksums.go, staging.go, stagedwrite.go, merge.go
 //	readers        snapshot*.go, view.go, seed.go
 //	free space     space.go, claim.go, reserve.go, nospace.go, evict*.go
-//	failures       failure.go, healthcheck.go, stall.go, altered.go
+//	failures       failure.go, healthcheck.go, stall.go
+//	rollbacks      imageversion.go, rollback.go, altered.go
 package storage

@@ -44,7 +44,7 @@ func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 }
 
 func (d *Disks) recordFlush(session string, until time.Time) error {
-	record := flushRecord{Session: session, Until: until, Tables: true, Images: d.poolVersions()}
+	record := flushRecord{Session: session, Until: until, Tables: true}
 	return flushRecordIn(d.dir).Store(record)
 }
 

@@ -61,6 +61,9 @@ type Info struct {
 
 	note    note        // the part of the mark that applies
 	flushed flushRecord // of the session of Commit
+
+	touched  bool                    // another program may have written to an image in a pool
+	versions map[string]imageVersion // of the images in pools that still have them, by name
 }
 
 // withCause adds the reason for the copy's state to an error, if there is one.

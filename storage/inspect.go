@@ -35,8 +35,8 @@ func Inspect(dir string) Info {
 	if info.Hello != nil && !info.Until.IsZero() {
 		info.checkImages(dir)
 	}
-	if info.Role == RoleReplica && info.State == Consistent {
-		info.checkVersions(m.markTime)
+	if info.Role == RoleReplica && info.note.fits() && (info.State == Consistent || info.State == Inconsistent) {
+		info.checkVersions(*m.mark)
 	}
 	return info
 }

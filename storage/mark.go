@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -37,17 +38,17 @@ func (d *Disks) noteCommit(epoch uint64) error {
 // device, so it holds no lock that a failover needs.
 func (d *Disks) catchUpMark() error {
 	d.mu.Lock()
-	mark, n := d.mark, d.noted
+	mark, n := d.mark, d.dated(d.noted)
 	due := d.markBehind && mark != nil && !d.ended
 	d.markBehind = false
 	if !due {
 		d.mu.Unlock()
 		return nil
 	}
-	found, open := d.filesToStamp(n)
+	files := d.allFiles()
 	d.marking.Lock()
 	d.mu.Unlock()
-	err := n.stamped(found, open).writeTo(mark)
+	err := n.writeWithVersions(mark, files)
 	d.marking.Unlock()
 	if err != nil {
 		return d.Fail(err)
@@ -55,14 +56,40 @@ func (d *Disks) catchUpMark() error {
 	return nil
 }
 
+// dated returns n with the time of the last commit. The caller holds d.mu.
+func (d *Disks) dated(n note) note {
+	if !d.until.IsZero() {
+		n.Until = d.until.UnixNano()
+	}
+	return n
+}
+
+// writeWithVersions records the versions of the files, and then the note. An unclean copy keeps its old versions, which
+// still show the change if a power cut loses the note. The caller holds Disks.marking.
+func (n note) writeWithVersions(mark *os.File, files []*diskFile) error {
+	n.Versioned = n.fits()
+	for i := 0; i < len(files) && n.Versioned; i++ {
+		if err := files[i].recordVersion(mark); err != nil {
+			return err
+		}
+	}
+	return n.writeTo(mark)
+}
+
+// recordTimes accounts for the times that hamgr has given the images in pools since the last mark, for example by
+// reserving space. It needs no flush, because a wrong time costs only the bitmap resync. The caller holds d.mu.
+func (d *Disks) recordTimes() error {
+	intact := d.broken == nil || IsUnmounted(d.broken)
+	if !d.whole || d.kept || !intact || !slices.ContainsFunc(d.files, func(f *diskFile) bool { return f.pool != "" }) {
+		return nil
+	}
+	return d.rewriteMark(d.noted)
+}
+
 func (n note) writeTo(mark *os.File) error {
 	text, err := json.Marshal(n)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", mark.Name(), err)
-	}
-	if len(text) > markSize && n.Stamp.Each != "" {
-		n.Stamp.Each = ""
-		return n.writeTo(mark)
 	}
 	padding := bytes.Repeat([]byte{' '}, max(0, markSize-len(text)))
 	_, err = mark.WriteAt(append(text, padding...), 0)
@@ -75,7 +102,7 @@ func (d *Disks) writeMark(n note) error {
 	}
 	d.marking.Lock()
 	defer d.marking.Unlock()
-	if err := n.stamped(d.filesToStamp(n)).writeTo(d.mark); err != nil {
+	if err := d.dated(n).writeWithVersions(d.mark, d.allFiles()); err != nil {
 		return err
 	}
 	d.whole, d.noted = true, n
@@ -90,7 +117,7 @@ func (d *Disks) syncMark(n note) error {
 	return d.mark.Sync()
 }
 
-// rewriteMark changes the mark. It preserves the modification time, which tells how recent the copy is.
+// rewriteMark changes the mark. It preserves the modification time, from which older releases date the copy.
 func (d *Disks) rewriteMark(n note) error {
 	if err := d.writeMark(n); err != nil || d.mark == nil {
 		return err
@@ -114,7 +141,7 @@ func (d *Disks) beforeChange() error {
 		return nil
 	}
 	if n.Sealed {
-		n.Sealed, n.Unpinned, n.Boot = false, false, BootID()
+		n.Sealed, n.Boot = false, BootID()
 	}
 	n.Partial = partial
 	if err := d.syncMark(n); err != nil {

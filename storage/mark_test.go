@@ -10,7 +10,7 @@ import (
 func TestSealIsWithdrawnBeforeAChange(t *testing.T) {
 	l := newLife(t, (*life).protect, (*life).Seal, (*life).Close, (*life).reopen)
 	check.Must(t, l.beforeChange())
-	want := note{Moment: wire.Moment{Session: "a", Epoch: 1}, Boot: BootID(), Stamp: timesOf(l.imagesInPools()).stamp()}
+	want := note{Moment: wire.Moment{Session: "a", Epoch: 1}, Boot: BootID(), Until: l.until.UnixNano(), Versioned: true}
 	if got := Inspect(l.dir).note; got != want {
 		t.Errorf("got the mark %+v, want %+v", got, want)
 	}

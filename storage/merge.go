@@ -162,11 +162,11 @@ func (d *Disks) moveBatch(s *staging) error {
 
 		next, n := s.next, 0
 		d.mu.Lock()
-		watchTimes(from, to)
 		err := d.unlessEvicted(s.disk, func() (err error) {
 			next, n, err = from.copyTo(to, size, s.next)
 			return err
 		})
+		endChange(to)
 		d.mu.Unlock()
 		if n > 0 {
 			moved = append(moved, extent{s.next * cluster, (next - s.next) * cluster})
@@ -198,11 +198,12 @@ func (d *Disks) moveBatch(s *staging) error {
 
 // free durably removes merged ranges from a staging overlay's tables, and then frees their blocks.
 func (d *Disks) free(staged *diskFile, moved []extent) error {
-	watchTimes(staged)
 	uncover := func(here, sectors uint64) uint64 { return here &^ sectors }
 	for _, e := range moved {
 		d.mu.Lock()
+		staged.beginChange()
 		err := staged.overlay.change(staged.File, e.offset, e.length, uncover)
+		endChange(staged)
 		d.mu.Unlock()
 		if err != nil {
 			return err
@@ -212,7 +213,6 @@ func (d *Disks) free(staged *diskFile, moved []extent) error {
 	if err := staged.sync(); err != nil { // a hole that is still covered would read as zeroes
 		return err
 	}
-	watchTimes(staged)
 	for _, e := range moved {
 		if err := staged.punch(staged.place(e.offset), int64(e.length)); err != nil {
 			return err

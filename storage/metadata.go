@@ -40,16 +40,26 @@ type note struct {
 	Later string `json:"later,omitempty"`
 	// Sealed means that the images were flushed and have not been written since.
 	Sealed bool `json:"sealed,omitempty"`
-	// Unpinned means that hamgr may have touched the sealed images in pools since their versions were recorded.
-	Unpinned bool `json:"unpinned,omitempty"`
 	// Partial means that a resync is changing the images in place. It can be resumed, but they cannot be booted.
 	Partial bool `json:"partial,omitempty"`
-	// Stamp identifies the versions of the files in pools; see poolstamp.go. It is zero in Base and Disks.noted.
+	// Until is the time of the commit in nanoseconds. Older releases use the modification time of the mark instead. It
+	// is zero in Base and Disks.noted.
+	Until int64 `json:"until_ns,omitempty"`
+	// Versioned means that the attributes of the mark have the versions of the files in pools; see imageversion.go. An
+	// older release does not update them, and drops this field. It is false in Base and Disks.noted.
+	Versioned bool `json:"versioned,omitempty"`
+	// Stamp is what release 7b00f26a has recorded instead. It is only read.
 	Stamp stamp `json:"stamp,omitzero"`
 	// Changed means that those files may have been restored before this note was written.
 	Changed bool `json:"changed,omitempty"`
 	// Base describes the images without the staging overlays, as long as the merge has not changed them.
 	Base *note `json:"base,omitempty"`
+}
+
+// stamp is the number of a copy's files in pools, and the sum of their modification times in nanoseconds.
+type stamp struct {
+	Files int   `json:"files"`
+	Sum   int64 `json:"sum"`
 }
 
 // fits reports whether the note is still true: the host has not rebooted since, or had nothing to lose.
@@ -61,7 +71,7 @@ type flushRecord struct {
 	Until   time.Time `json:"until"`
 	Tables  bool      `json:"tables,omitempty"` // the flushedTable of each overlay is current
 
-	Images []FileVersion `json:"images,omitempty"` // those in pools; see poolversion.go
+	Images []FileVersion `json:"images,omitempty"` // those in pools, as older releases have recorded them
 }
 
 func flushRecordIn(dir string) durable.Record[flushRecord] {

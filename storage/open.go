@@ -101,7 +101,7 @@ func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
 	if i.Role != RoleReplica || !i.note.fits() {
 		return nil, fmt.Errorf("a %s copy that is %s cannot be resumed", i.Role, i.State)
 	}
-	if i.mayHaveChanged() {
+	if i.touched {
 		return nil, errors.New("an image may have changed in its pool since the copy was closed")
 	}
 
@@ -139,8 +139,7 @@ func (i Info) bootable(o OpenOptions) error {
 // open opens the files of the copy that info describes. With resume, it also grows the images and moves the copy.
 func (d *Disks) open(info Info, resume *Resume) error {
 	d.noted, d.until = info.note, info.Until
-	d.noted.Stamp, d.noted.Changed = stamp{}, info.mayHaveChanged()
-	d.foundInPools = timesOf(info.inPools(".raw"))
+	d.noted.Stamp, d.noted.Until, d.noted.Versioned, d.noted.Changed = stamp{}, 0, false, info.touched
 	d.kept = info.Role == RolePrimary
 	for i, disk := range d.disks { // this checks the sizes before anything is changed
 		if resume != nil && info.isObsolete(d.Path(i)) {
@@ -150,6 +149,8 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		if err != nil {
 			return err
 		}
+		f.samples = info.versions[f.name].Samples
+		f.version.Load().Samples = f.samples
 		d.files = append(d.files, f)
 	}
 
@@ -167,7 +168,6 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		return errMergePaused
 	}
 
-	d.noted = d.withUnpinned(d.noted) // KeepOlder stores it before the first write.
 	for i, f := range d.files {
 		if err := f.growTo(d.disks[i].Size); err != nil {
 			return fmt.Errorf("grow disk %s: %w", d.disks[i].Target, err)
@@ -175,7 +175,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	}
 
 	if err := Move(d.dir, resume.Dir); err != nil {
-		return errors.Join(err, d.restamp()) // The images may have grown.
+		return errors.Join(err, d.recordTimes()) // The images may have grown.
 	}
 	d.dir = resume.Dir
 	return nil

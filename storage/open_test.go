@@ -65,7 +65,7 @@ func TestSessionIsRefusedUntilThePreviousResyncIsRecorded(t *testing.T) {
 // Until a copy is sealed, its images are expected to change after a flush.
 func TestPooledCopyIsResumedAfterItsOwnWrites(t *testing.T) {
 	l := newLife(t, (*life).protect)
-	check.Must(t, errors.Join(l.fill(2, 'b'), l.commit(2), l.touchImage(), l.Close()))
+	check.Must(t, errors.Join(l.fill(2, 'b'), l.commit(2), shiftTime(l.Path(0), time.Hour), l.Close()))
 	check.Must(t, l.resume())
 }
 
@@ -178,9 +178,10 @@ func TestForgetSeedLeavesOtherCopiesAlone(t *testing.T) {
 	}
 }
 
-// The next flush would record the restored image as hamgr's own.
+// A later mark would record the restored image as hamgr's own.
 func TestAlteredCopyIsNotOpenedUntilItIsMarkedUnclean(t *testing.T) {
-	l := newLife(t, (*life).protect, (*life).Close, (*life).restoreImage)
+	l := newLife(t, (*life).protect, (*life).Close)
+	check.Must(t, lowerCount(l.Path(0)))
 	err := l.failing("write "+replicaMark, unix.EIO, func() error {
 		return l.adopt(Open(l.dir, OpenOptions{Session: "a", Disks: l.layout, Stale: true}))
 	})

@@ -105,6 +105,9 @@ func (m *metadata) readMark(path string) error {
 		damaged = json.NewDecoder(bytes.NewReader(text)).Decode(&n)
 		if damaged == nil {
 			m.mark, m.markTime = &n, stat.ModTime()
+			if n.Until != 0 { // Any program can change the time of the file.
+				m.markTime = time.Unix(0, n.Until)
+			}
 			return nil
 		}
 	}

@@ -22,16 +22,19 @@ var releaseDisks = []wire.Disk{
 // release is testdata/release, built against the storage package of a released commit.
 type release string
 
-func buildRelease(t *testing.T, commit string) release {
+func buildRelease(t *testing.T, commit string) release { return buildProgram(t, commit, "release") }
+
+// buildProgram builds a program in testdata.
+func buildProgram(t *testing.T, commit, program string) release {
 	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
 		t.Skipf("this clone does not have commit %s", commit)
 	}
 	dir := t.TempDir()
 	const script = `set -e
 git -C .. archive "$1" go.mod go.sum storage internal | tar x -C "$2"
-cp -r testdata/release "$2/main"
+cp -r "testdata/$3" "$2/main"
 go build -C "$2" -o release ./main`
-	if out, err := exec.CommandContext(t.Context(), "sh", "-c", script, "sh", commit, dir).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "sh", "-c", script, "sh", commit, dir, program).CombinedOutput(); err != nil {
 		t.Fatalf("build release %s: %v\n%s", commit, err, out)
 	}
 	return release(filepath.Join(dir, "release"))
@@ -138,5 +141,25 @@ func TestReleaseResumesPooledCopy(t *testing.T) {
 	wantReleaseContent(t, dir+"0")
 	if name, err := PoolName(dir+"0", "vda"); name != "ssd" {
 		t.Errorf("got the pool %q (%v), want ssd", name, err)
+	}
+}
+
+// The two versions take turns with a copy in a pool. Release 7b00f26a records times in the mark instead of versions.
+func TestReleaseWithStampsSharesPooledCopies(t *testing.T) {
+	r := buildProgram(t, "7b00f26a", "pooled")
+	for _, ending := range []string{"seal", "close", "crash"} {
+		t.Run(ending, func(t *testing.T) {
+			l := newLife(t)
+			l.layout = []wire.Disk{{Target: "vda", Size: 1 << 20}, {Target: "vdb", Size: 1 << 20}}
+			r.run(t, ending, l.at("1"))
+			check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe(), l.write(1, data(0, 0, 'b', Block))))
+			check.Must(t, errors.Join(l.commit(1), l.Freeze(2), endings["a "+ending](l)))
+
+			if got := r.run(t, ending, l.dir); got != "b" {
+				t.Errorf("got %q from the release, want it to read b", got)
+			}
+			l.wantState(Consistent)
+			l.wantBitmapResync(t, true)
+		})
 	}
 }

@@ -2,44 +2,92 @@ package storage
 
 import (
 	"fmt"
-	"time"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file detects that an open image was restored in place, or that its file system was rolled back. Both set its
-// modification time back. The next write replaces that time, so hamgr reads it before it writes.
+// This file maintains the version of an open image, and detects that the image has returned to an older one.
+// imageversion.go describes the evidence.
 
-// timeSlack is how far the modification time of a write may lag behind the clock.
-const timeSlack = 2 * time.Second
-
-// timeReading is the modification time of a file, and when it was read.
-type timeReading struct{ modified, read time.Time }
-
-// rolledBackTo reports whether a modification time is older than this one, and too old for a write since. The interval
-// comes from the monotonic clock, so a clock that was set back does not look like a rollback.
-func (r timeReading) rolledBackTo(modified, now time.Time) bool {
-	earliestWrite := now.Round(0).Add(-now.Sub(r.read) - timeSlack)
-	older := modified.Before(r.modified) && !modified.Equal(r.modified.Truncate(time.Second)) // See isAltered.
-	return older && modified.Before(earliestWrite)
+// currentVersion returns the version with the times that the file has now, if it can be examined.
+func (f *diskFile) currentVersion() imageVersion {
+	v := *f.version.Load()
+	var stat unix.Stat_t
+	if f.control("stat", func(fd int) error { return unix.Fstat(fd, &stat) }) != nil {
+		return v
+	}
+	return v.withStat(stat)
 }
 
-// watchTimes reads the modification times of files, and remembers a rollback for checkRollback. It needs no lock.
-func watchTimes(files ...*diskFile) {
+// advance raises the count, and publishes it with the samples that are true until the next call.
+func (f *diskFile) advance(s samples) {
+	noticeRollback(f) // The new count would hide it.
+	v := f.currentVersion()
+	next := strconv.AppendUint(nil, v.Count+1, 10)
+	if f.control("count a change of", func(fd int) error { return unix.Fsetxattr(fd, countAttribute, next, 0) }) == nil {
+		v.Count++ // A write does not depend on the attribute.
+	}
+	v.Samples = s
+	f.version.Store(&v)
+}
+
+// beginChange precedes each write. The caller holds Disks.mu, and calls endChange before it releases that.
+func (f *diskFile) beginChange() {
+	if !f.changing {
+		f.changing = true
+		f.advance(samples{})
+	}
+}
+
+// endChange completes the changes that have begun.
+func endChange(files ...*diskFile) {
 	for _, f := range files {
-		last, began := f.lastReading.Load(), time.Now()
-		stat, err := f.Stat()
-		if err != nil { // A file that cannot be examined proves nothing.
-			continue
+		if f.changing {
+			f.changing = false
+			f.advance(f.samples)
 		}
-		if last != nil && last.rolledBackTo(stat.ModTime(), time.Now()) {
+	}
+}
+
+// change runs a write, and keeps the samples true. An overlay has none, because a merge frees its blocks.
+func (f *diskFile) change(w wire.DiskWrite, write func() error) error {
+	f.beginChange()
+	f.samples = f.samples.without(w)
+	err := write()
+	if err == nil && f.overlay == nil {
+		f.samples = f.samples.with(w)
+	}
+	return err
+}
+
+// noticeRollback remembers a rollback for checkRollback. Call it before anything that sets the modification time. It
+// needs no lock. A file that cannot be examined proves nothing.
+func noticeRollback(files ...*diskFile) {
+	for _, f := range files {
+		v := f.version.Load()
+		count, err := readCount(f.File)
+		if err == nil && count < v.Count || f.lacksSamples(v) {
 			f.rolledBack.Store(true)
 		}
-		f.lastReading.Store(&timeReading{stat.ModTime(), began})
 	}
+}
+
+// lacksSamples reads the samples of v if the modification time has gone back, once for each such time.
+func (f *diskFile) lacksSamples(v *imageVersion) bool {
+	now := f.currentVersion()
+	if now.Modified >= v.Modified {
+		return false
+	}
+	differs, err := v.Samples.differFrom(f)
+	return err == nil && f.version.CompareAndSwap(v, &now) && differs // A concurrent write voids the comparison.
 }
 
 // checkRollback returns an error if the file has been rolled back since it was opened.
 func (f *diskFile) checkRollback() error {
-	if watchTimes(f); f.rolledBack.Load() {
+	if noticeRollback(f); f.rolledBack.Load() {
 		return fmt.Errorf("%s %w", f.Name(), errAltered)
 	}
 	return nil

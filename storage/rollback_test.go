@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 	"time"
 
@@ -11,117 +12,142 @@ import (
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/volume"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
-// A restore in place keeps the inode and the size, and hamgr's next write replaces the old time.
+// shiftTime changes the modification time of a file, and nothing else.
+func shiftTime(path string, by time.Duration) error {
+	stat, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	return os.Chtimes(path, time.Time{}, stat.ModTime().Add(by))
+}
+
+// lowerCount undoes the last change of an image's count, as the smallest possible rollback does.
+func lowerCount(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	count, err := readCount(f)
+	return errors.Join(err, unix.Setxattr(path, countAttribute, strconv.AppendUint(nil, count-1, 10), 0))
+}
+
+// crash closes the files as the death of the process would.
+func (l *life) crash() error {
+	defer l.lockBoth()()
+	return l.close()
+}
+
+func (l *life) wantBitmapResync(t *testing.T, want bool) {
+	t.Helper()
+	resume := &Resume{Known: []wire.Moment{Inspect(l.dir).Commit}, Dir: l.at("5")}
+	err := l.adopt(Open(l.dir, OpenOptions{Session: "c", Disks: l.layout, Resume: resume}))
+	if (err == nil) != want {
+		t.Errorf("got the error %v, want a bitmap resync: %t", err, want)
+	}
+}
+
+// Each kind of write is counted, and none hides an earlier rollback.
 func TestRollbackOfAnOpenImageFailsTheCopy(t *testing.T) {
 	written := func(l *life) error { return errors.Join(l.protect(), l.fill(2, 'b')) }
-	created := func(l *life) error { return l.create(nil) }
-	continued := func(l *life) error {
-		return errors.Join(l.create(nil), l.fill(0, 'a'), l.Reached(wire.Moment{Session: "a", Epoch: 1}), l.Close(),
-			l.adopt(ContinueDisks(l.dir, l.at("3"), "b", l.layout)))
+	commit := func(l *life) error { return l.commit(2) }
+	created := func(l *life) error { return errors.Join(l.create(nil), l.fill(0, 'a')) }
+	compare := func(l *life) error {
+		_, err := l.Differ(sumsOf(filledBlocks('a', 0)))
+		return err
 	}
+	compared := func(l *life) error {
+		return errors.Join(l.create(nil), l.Reached(wire.Moment{Session: "a", Epoch: 1}), l.Close(),
+			l.adopt(ContinueDisks(l.dir, l.at("3"), "b", l.layout)), compare(l))
+	}
+	staged := func(l *life) error { return errors.Join(l.begin(), l.fill(1, 'b')) }
 	merging := func(l *life) error { return errors.Join(l.stage(), l.mergeOnce()) }
 	for name, c := range map[string]struct {
-		before, after func(*life) error
+		before, write func(*life) error
 		disk          int
 		suffix        string
 	}{
-		"idle":                {before: (*life).protect, after: (*life).Check},
-		"outside a pool":      {before: (*life).protect, after: (*life).Check, disk: 1},
-		"before a close":      {before: (*life).protect, after: (*life).Close},
-		"before a write":      {before: (*life).protect, after: func(l *life) error { return l.fill(2, 'b') }},
-		"before a commit":     {before: written, after: func(l *life) error { return l.commit(2) }},
-		"in the initial copy": {before: created, after: func(l *life) error { return l.fill(1, 'a') }},
-		"in a checksum resync": {before: continued, after: func(l *life) error {
-			_, err := l.Differ(sumsOf(filledBlocks('a', 0)))
-			return err
-		}},
-		"an overlay in a resync": {
-			before: (*life).begin, after: func(l *life) error { return l.fill(1, 'b') }, suffix: stagingSuffix,
-		},
-		"in a merge":            {before: merging, after: (*life).mergeOnce},
-		"an overlay in a merge": {before: merging, after: (*life).mergeOnce, suffix: stagingSuffix},
+		"a commit":               {before: written, write: commit},
+		"outside a pool":         {before: written, write: commit, disk: 1},
+		"the initial copy":       {before: created, write: func(l *life) error { return l.fill(1, 'a') }},
+		"a checksum resync":      {before: compared, write: compare},
+		"an overlay in a resync": {before: staged, write: func(l *life) error { return l.fill(1, 'c') }, suffix: stagingSuffix},
+		"a merge":                {before: merging, write: (*life).mergeOnce},
+		"an overlay in a merge":  {before: merging, write: (*life).mergeOnce, suffix: stagingSuffix},
+	} {
+		for when, early := range map[string]bool{"before ": true, "of ": false} {
+			t.Run(when+name, func(t *testing.T) {
+				l := newLife(t, c.before)
+				path := l.Path(c.disk) + c.suffix
+				if early {
+					check.Must(t, lowerCount(path))
+					_ = c.write(l) // Check reports the error.
+				} else {
+					before := backUp(t, path)
+					check.Must(t, c.write(l))
+					if got := backUp(t, path).count; got != before.count+2 {
+						t.Errorf("got the count %d after %d, want it raised before and after the write", got, before.count)
+					}
+					before.restore(t, rollback)
+				}
+				if err := l.Check(); !errors.Is(err, ErrBroken) || !errors.Is(err, errAltered) {
+					t.Errorf("got %v, want a copy that has failed because it was changed", err)
+				}
+				// The stale replica under a resync is untouched.
+				if boots, _ := l.end(); boots != (name == "an overlay in a resync") {
+					t.Errorf("got bootable = %t", boots)
+				}
+			})
+		}
+	}
+}
+
+// A restore without attributes keeps the inode, the size and the count, and hamgr's next write replaces the old time.
+func TestRestoreOfAnOpenImageFailsTheCopy(t *testing.T) {
+	written := func(l *life) error { return l.fill(3, 'c') }
+	for name, c := range map[string]struct{ before, after func(*life) error }{
+		"idle":                 {(*life).Check, (*life).Check},
+		"before a close":       {(*life).Check, (*life).Close},
+		"before a reservation": {(*life).Check, written},
+		"before a commit":      {written, func(l *life) error { return l.commit(3) }},
+		"after it is reopened": {func(l *life) error { return errors.Join(l.Close(), l.reopen()) }, (*life).Check},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newLife(t, c.before)
-			check.Must(t, shiftTime(l.Path(c.disk)+c.suffix, -24*time.Hour))
-			if err := errors.Join(c.after(l), l.Check()); !errors.Is(err, ErrBroken) || !errors.Is(err, errAltered) {
-				t.Errorf("got %v, want a copy that has failed because it was changed", err)
+			l, old := newLifeWithBackup(t)
+			check.Must(t, c.before(l))
+			old.restore(t, inPlaceWithTimes)
+			if err := errors.Join(c.after(l), l.Check()); !errors.Is(err, errAltered) {
+				t.Errorf("got %v, want %v", err, errAltered)
 			}
-			// The stale replica under a resync is untouched.
-			if boots, _ := l.end(); boots != (name == "an overlay in a resync") {
-				t.Errorf("got bootable = %t", boots)
-			}
+			l.wantState(Failed)
 		})
 	}
 }
 
-func TestRollbackOfOnlyTheLastWriteIsNoticed(t *testing.T) {
-	l := newLife(t, (*life).protect, (*life).Close)
-	rollBack := func() error { return os.Chtimes(l.Path(1), time.Time{}, time.Unix(9, 5)) }
-	check.Must(t, errors.Join(rollBack(), l.reopen(), l.apply(payload(t, data(1, 0, 'b', sector))), rollBack()))
-	if err := l.Check(); !errors.Is(err, errAltered) {
-		t.Errorf("got %v, want %v", err, errAltered)
-	}
-}
-
-func TestTimesOfAPromotedCopyAreNotChecked(t *testing.T) {
+func TestImageOfAPromotedCopyIsNotChecked(t *testing.T) {
 	l := newLife(t, (*life).protect, (*life).Sync)
-	check.Must(t, errors.Join(shiftTime(l.Path(0), -24*time.Hour), l.Check()))
+	check.Must(t, errors.Join(lowerCount(l.Path(0)), l.Check()))
 }
 
-func TestRollbackBeforeTheFirstFlushNeedsConsent(t *testing.T) {
-	for suffix, prepare := range map[string]func(*life) error{
-		"":            func(l *life) error { return errors.Join(l.create(nil), l.describe(), l.fill(1, 'a'), l.commit(1)) },
-		stagingSuffix: (*life).stage,
-	} {
-		l := newLife(t, prepare, (*life).Close)
-		l.wantState(Consistent)
-		backup := time.Unix(9, 5)
-		check.Must(t, os.Chtimes(l.Path(0)+suffix, time.Time{}, backup))
-		if info := l.wantState(Unclean); !info.Until.Equal(backup) || !info.FlushedAt.Equal(backup) {
-			t.Errorf("got the data until %v and %v, want %v", info.Until, info.FlushedAt, backup)
-		}
-
-		check.Must(t, l.adopt(Open(l.dir, OpenOptions{Session: l.session, Disks: l.layout, Stale: true})))
-		check.Must(t, errors.Join(l.Freeze(2), l.Close()))
-		l.wantState(Unclean) // The boot can be repeated.
+func TestSamplesAreReadOnceForEachEarlierTime(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	reads := func() (n int) {
+		check.Must(t, inject.Files(l.root, func(c inject.Call) unix.Errno {
+			if c.Name == "read" {
+				n++
+			}
+			return 0
+		}, func() { check.Must(t, l.Check()) }))
+		return n
 	}
-}
-
-func TestRollbackIsDatedByTheOldestImage(t *testing.T) {
-	var images []string
-	for _, second := range []int64{20, 10, 30} {
-		image := filepath.Join(t.TempDir(), "image")
-		check.Must(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Chtimes(image, time.Time{}, time.Unix(second, 0))))
-		images = append(images, image)
-	}
-	for limit, want := range map[int64]int64{40: 10, 5: 5} {
-		if got := oldestWrite(images, time.Unix(limit, 0)).Unix(); got != want {
-			t.Errorf("got second %d with the limit %d, want %d", got, limit, want)
-		}
-	}
-}
-
-func TestWhichTimesAreARollback(t *testing.T) {
-	now := time.Unix(1e9, 5e8)
-	for name, c := range map[string]struct {
-		last, modified time.Duration // relative to now
-		want           bool
-	}{
-		"no write":                      {-time.Hour, -time.Hour, false},
-		"a write":                       {-time.Hour, 0, false},
-		"whole seconds":                 {-time.Hour, -time.Hour - time.Second/2, false},
-		"the same second":               {-time.Hour, -time.Hour - time.Millisecond, true},
-		"a clock that was set back":     {time.Hour, -time.Minute - 2*time.Second, false},
-		"a rollback after a clock step": {time.Hour, -time.Minute - 3*time.Second, true},
-	} {
-		last := timeReading{modified: now.Add(c.last), read: now.Add(-time.Minute)}
-		if got := last.rolledBackTo(now.Add(c.modified), now); got != c.want {
-			t.Errorf("%s: got %t, want %t", name, got, c.want)
-		}
+	untouched := reads()
+	check.Must(t, shiftTime(l.Path(0), -time.Hour))
+	check.Must(t, l.failing("read .*", unix.EIO, l.Check))
+	if first, second := reads(), reads(); untouched != 0 || first == 0 || second != 0 {
+		t.Errorf("got %d, %d and %d reads, want some only in the second check", untouched, first, second)
 	}
 }
 
@@ -130,7 +156,7 @@ func TestRolledBackDataReachesNoSeedOrBackup(t *testing.T) {
 	defer l.snapshot.closeFiles()
 	defer l.snapshot.Close()
 	follower, err := l.Follow()
-	check.Must(t, errors.Join(err, shiftTime(l.Path(0), -24*time.Hour), l.fill(2, 'b')))
+	check.Must(t, errors.Join(err, lowerCount(l.Path(0)), l.fill(2, 'b')))
 	if _, err := l.snapshot.NextData(0, 0, nil); !errors.Is(err, errAltered) {
 		t.Errorf("got %v from the search for data, want %v", err, errAltered)
 	}
@@ -140,43 +166,6 @@ func TestRolledBackDataReachesNoSeedOrBackup(t *testing.T) {
 	_, err = follower.Pass(func(wire.DiskWrite) error { return errors.New("a block was sent") })
 	if !errors.Is(err, errAltered) {
 		t.Errorf("got %v from the follower, want %v", err, errAltered)
-	}
-}
-
-func TestFailedBootOfAnAlteredResyncLeavesItsBaseUnclean(t *testing.T) {
-	l := newLife(t, (*life).protect, (*life).touchImage, (*life).Close, (*life).resume)
-	check.Must(t, errors.Join(l.KeepOlder(nil), l.describe(), l.commitUnmerged(), l.Close(), shiftTime(l.Path(0), -time.Hour)))
-	l.wantState(Unclean)
-
-	check.Must(t, l.failing("open .flushed.new", unix.ENOSPC, func() error {
-		l.Disks = newDisks(l.dir, "b", l.layout)
-		return errors.Join(l.openIfSuitable(OpenOptions{Session: "b", Stale: true}), l.Close())
-	}))
-	l.wantState(Unclean)
-}
-
-func TestUnmountedPoolKeepsItsStamp(t *testing.T) {
-	for name, c := range map[string]struct {
-		beforeClose, afterClose time.Duration // how far the image is rolled back
-		want                    State
-	}{
-		"unchanged":              {want: Consistent},
-		"rolled back while open": {beforeClose: 2 * time.Hour, want: Failed},
-		"rolled back afterwards": {afterClose: time.Minute, want: Unclean},
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := newLife(t, (*life).protect, (*life).touchImage)
-			pool := l.Pools()["vda"]
-			image := filepath.Join(pool+".away", filepath.Base(DataOf(l.Path(0))))
-			check.Must(t, errors.Join(l.fill(2, 'b'), os.Rename(pool, pool+".away")))
-			if err := l.commit(2); !IsUnmounted(err) {
-				t.Fatalf("got %v, want %v", err, errUnmounted)
-			}
-			check.Must(t, errors.Join(shiftTime(image, -c.beforeClose), l.Close(), shiftTime(image, -c.afterClose)))
-			check.Must(t, os.Rename(pool+".away", pool))
-			l.wantState(c.want)
-			l.wantBitmapResync(t, c.want == Consistent)
-		})
 	}
 }
 
@@ -215,14 +204,14 @@ func TestUnmountedOverlayCannotFailTheStaleReplica(t *testing.T) {
 	l := newLife(t, (*life).begin)
 	check.Must(t, l.fill(1, 'b'))
 	overlay := filepath.Base(DataOf(l.Path(0) + stagingSuffix))
-	l.closeUnmounted(func(pool string) { check.Must(t, shiftTime(filepath.Join(pool, overlay), -time.Hour)) })
+	l.closeUnmounted(func(pool string) { check.Must(t, lowerCount(filepath.Join(pool, overlay))) })
 	l.wantState(Consistent)
 }
 
 func TestUnmountedOverlayCountsOnceItHasACommit(t *testing.T) {
 	l := newLife(t, (*life).stage)
 	overlay := filepath.Base(DataOf(l.Path(0) + stagingSuffix))
-	l.closeUnmounted(func(pool string) { check.Must(t, shiftTime(filepath.Join(pool, overlay), -time.Hour)) })
+	l.closeUnmounted(func(pool string) { check.Must(t, lowerCount(filepath.Join(pool, overlay))) })
 	l.wantState(Failed)
 }
 
@@ -245,25 +234,10 @@ func protectedInOnePool(t *testing.T) *life {
 // resumedWithoutADisk returns a resync that has lost one of its two disks in a pool.
 func resumedWithoutADisk(t *testing.T) *life {
 	l := protectedInOnePool(t)
-	check.Must(t, errors.Join(l.touchImage(), l.Close()))
+	check.Must(t, l.Close())
 	l.layout = l.layout[:1]
 	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe()))
 	return l
-}
-
-func TestRemovedImageLeavesTheStampOfAnUnmountedPool(t *testing.T) {
-	l := resumedWithoutADisk(t)
-	check.Must(t, errors.Join(l.commit(1), l.Freeze(2), l.flush(), l.touchImage()))
-	l.closeUnmounted(func(string) {})
-	l.wantBitmapResync(t, true)
-}
-
-func TestUnmountedImageOfADetachedDiskStaysInTheStamp(t *testing.T) {
-	l := resumedWithoutADisk(t)
-	l.closeUnmounted(func(string) {})
-	l.wantState(Consistent)
-	check.Must(t, shiftTime(l.Path(0), -time.Minute))
-	l.wantState(Unclean)
 }
 
 func TestLateFlushErrorChangesNoClosedOrFailedCopy(t *testing.T) {
@@ -282,114 +256,11 @@ func TestLateFlushErrorChangesNoClosedOrFailedCopy(t *testing.T) {
 	}
 }
 
-func TestAlteredCopyIsNotOpenedUnlessItIsMarked(t *testing.T) {
-	l := newLife(t, (*life).protect, (*life).touchImage, (*life).Close)
-	check.Must(t, shiftTime(l.Path(0), -time.Minute))
-	err := l.failing("flush replica", unix.EIO, func() error {
-		return l.adopt(Open(l.dir, OpenOptions{Session: "a", Disks: l.layout, Stale: true}))
-	})
-	if !errors.Is(err, unix.EIO) {
-		t.Errorf("got %v, want EIO", err)
-	}
-}
-
-func TestOnlyAnIntactCopyInAPoolIsRestamped(t *testing.T) {
-	for name, c := range map[string]struct {
-		prepare func(*life) error
-		want    error
-	}{
-		"intact":   {(*life).Check, unix.EIO},
-		"sealed":   {(*life).seal, nil},
-		"promoted": {func(l *life) error { return errors.Join(l.Freeze(2), l.Keep()) }, nil},
-		"failed":   {func(l *life) error { _ = l.Fail(unix.EROFS); return nil }, nil},
-		"no pool": {func(l *life) error {
-			return errors.Join(l.Discard(), l.adopt(CreateDisks(l.dir, "a", l.layout)), l.fill(1, 'a'), l.commit(1))
-		}, nil},
-	} {
-		l := newLife(t, (*life).protect, c.prepare)
-		if err := l.failing("write replica.*", unix.EIO, l.restamp); !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", name, err, c.want)
-		}
-	}
-}
-
-// The reservation for an idle disk advances its time by more than the rollback takes from the other disk.
-func TestWriteAfterTheLastMarkHidesNoRollback(t *testing.T) {
-	for rollback, want := range map[time.Duration]State{0: Consistent, time.Millisecond: Unclean} {
-		for disk := range 2 {
-			l := protectedInOnePool(t)
-			check.Must(t, errors.Join(shiftTime(l.Path(disk), time.Minute), l.commit(2), l.crash()))
-			check.Must(t, errors.Join(shiftTime(l.Path(1-disk), time.Hour), shiftTime(l.Path(disk), -rollback)))
-			l.wantState(want)
-		}
-	}
-}
-
-func TestMarkOfAnUnmountedPoolHidesNoRollback(t *testing.T) {
-	for name, prepare := range map[string]func() *life{
-		"attached disks":  func() *life { return protectedInOnePool(t) },
-		"a detached disk": func() *life { return resumedWithoutADisk(t) },
-	} {
-		t.Log(name)
-		l := prepare()
-		pool := l.Pools()["vda"]
-		l.markBehind = true
-		check.Must(t, errors.Join(l.touchImage(), os.Rename(pool, pool+".away"), l.catchUpMark(), l.crash()))
-		check.Must(t, os.Rename(pool+".away", pool))
-		l.wantState(Consistent)
-		check.Must(t, shiftTime(l.Path(0), -time.Minute))
-		l.wantState(Unclean)
-	}
-}
-
-func TestRollbackOfADetachedImageDuringAResyncIsNoticed(t *testing.T) {
-	l := protectedInOnePool(t)
-	detached := DataOf(l.Path(1))
-	check.Must(t, errors.Join(shiftTime(detached, time.Hour), l.Close()))
-	l.layout = l.layout[:1]
-	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.describe(), shiftTime(detached, -time.Minute), l.Close()))
-	l.wantState(Unclean)
-}
-
-func TestObsoleteImageNeitherCausesNorHidesARollback(t *testing.T) {
-	for name, change := range map[string]func(string) error{
-		"deleted":     RemoveImage,
-		"rolled back": func(path string) error { return shiftTime(path, -time.Minute) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := resumedWithoutADisk(t)
-			obsolete := filepath.Join(l.dir, "vdb.raw")
-			check.Must(t, errors.Join(l.commit(1), l.Freeze(2), l.touchImage(), l.Close(), change(obsolete)))
-			if l.wantState(Consistent).mayHaveChanged() {
-				t.Error("got a checksum resync, want a bitmap")
-			}
-			check.Must(t, shiftTime(l.Path(0), -time.Minute))
-			l.wantState(Unclean)
-		})
-	}
-}
-
 func TestImageThatCannotBeRemovedCostsNoBitmapResync(t *testing.T) {
 	l := resumedWithoutADisk(t)
 	check.Must(t, errors.Join(l.commit(1), l.Freeze(2), l.failing("remove .*vdb.*", unix.EIO, l.flush), l.Close()))
 	l.wantExists(true, "vdb.raw")
 	l.wantBitmapResync(t, true)
-}
-
-func TestPoolWithWholeSecondsCostsOnlyTheBitmapResync(t *testing.T) {
-	for disk := range 2 {
-		coarse := volume.WholeSecondsDir(t) + "/guest" + PoolSuffix
-		l := newLife(t)
-		l.layout = []wire.Disk{{Target: "vda", Size: Block}, {Target: "vdb", Size: Block}}
-		pools := Pools{"vda": l.root + "/pool/guest" + PoolSuffix, "vdb": coarse}
-		check.Must(t, l.adopt(CreateDisksIn(l.at("1"), "a", l.layout, pools)))
-		check.Must(t, errors.Join(l.describe(), l.commit(1), l.flush(), shiftTime(l.Path(disk), time.Hour), l.Close()))
-		if !l.wantState(Consistent).mayHaveChanged() {
-			t.Error("got a bitmap resync, want checksums")
-		}
-		check.Must(t, shiftTime(l.Path(disk), -time.Minute))
-		l.wantState(Unclean)
-	}
 }
 
 func TestObsoleteImageIsNotResumed(t *testing.T) {
@@ -399,4 +270,31 @@ func TestObsoleteImageIsNotResumed(t *testing.T) {
 	l.layout = both
 	l.wantBitmapResync(t, false)
 	l.wantState(Consistent)
+}
+
+func TestRollbackOfAnUnmountedPoolIsNoticed(t *testing.T) {
+	for name, c := range map[string]struct {
+		beforeClose, afterClose bool
+		want                    State
+	}{
+		"unchanged":              {want: Consistent},
+		"rolled back while open": {beforeClose: true, want: Failed},
+		"rolled back afterwards": {afterClose: true, want: Unclean},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).protect)
+			image := filepath.Base(DataOf(l.Path(0)))
+			check.Must(t, l.fill(2, 'b')) // The reservation changes the time of the image.
+			l.closeUnmounted(func(pool string) {
+				if c.beforeClose {
+					check.Must(t, lowerCount(filepath.Join(pool, image)))
+				}
+			})
+			if c.afterClose {
+				check.Must(t, lowerCount(l.Path(0)))
+			}
+			l.wantState(c.want)
+			l.wantBitmapResync(t, c.want == Consistent)
+		})
+	}
 }

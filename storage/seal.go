@@ -7,15 +7,10 @@ func (d *Disks) Seal() error {
 		return err
 	}
 	done, err := d.flushWith(d.seal)
-	if err != nil {
-		return err
-	}
-	if !done {
+	if err == nil && !done {
 		return ErrIncomplete
 	}
-
-	defer d.lockBoth()()
-	return d.pin()
+	return err
 }
 
 // seal records that the images were flushed completely. An Unclean copy stays Unclean.
@@ -27,5 +22,5 @@ func (d *Disks) seal() error {
 		return nil
 	}
 	n.Sealed = true
-	return d.syncMark(d.withUnpinned(n)) // The versions of its images are recorded only afterwards.
+	return d.syncMark(n)
 }

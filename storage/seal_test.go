@@ -5,9 +5,6 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestSealSaysWhyItHasFailed(t *testing.T) {
@@ -24,22 +21,5 @@ func TestSealSaysWhyItHasFailed(t *testing.T) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
 		})
-	}
-}
-
-func TestSealPinsTheCopyWhileItIsLocked(t *testing.T) {
-	l := newLife(t, (*life).protect)
-	var err error
-	check.Must(t, inject.Files(l.dir, func(c inject.Call) unix.Errno {
-		if c == (inject.Call{Name: "write", Path: replicaMark}) && l.mu.TryLock() {
-			l.mu.Unlock()
-			t.Error("got a write to the mark while others could change the copy, want none")
-		}
-		return 0
-	}, func() { err = l.Seal() }))
-	check.Must(t, err)
-
-	if got := Inspect(l.dir).note; !got.Sealed || got.Unpinned {
-		t.Errorf("got the mark %+v before the copy is closed, want a sealed and pinned one", got)
 	}
 }

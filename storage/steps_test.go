@@ -131,7 +131,8 @@ func TestFailedCallsOfAClosedCopy(t *testing.T) {
 		step{name: "promote", run: func(l *life) error { return Promote(l.dir) }, changes: "rename replica.promoted, flush guest/1"},
 		step{
 			name: "demote", run: func(l *life) error { return Demote(l.dir, wire.Hello{Session: "x", Disks: l.layout}, time.Now()) },
-			changes: "rename hello, flush guest/1, rename flushed, flush guest/1, flush replica.promoted, rename replica, flush guest/1",
+			changes: `flush vda.raw, flush vdb.raw, rename hello, flush guest/1, rename flushed, flush guest/1,
+				flush replica.promoted, rename replica, flush guest/1`,
 		},
 		step{name: "label", run: func(l *life) error { return SetCluster(l.dir, "c") }, changes: "rename made-by-hamgr, flush guest/1"},
 		step{name: "move in place", run: func(l *life) error { return Move(l.dir, l.dir) }, changes: "flush guest"},

@@ -23,7 +23,7 @@ type Calls int
 // The kinds of system calls.
 const (
 	Reads      Calls = C.READS       // pread, and opening an existing file
-	Writes     Calls = C.WRITES      // pwrite, and every change of a directory, a file's size or its allocation
+	Writes     Calls = C.WRITES      // pwrite, and every change of a directory, a file's size, allocation or attributes
 	Flushes    Calls = C.FLUSHES     // fsync and fdatasync
 	WriteBacks Calls = C.WRITE_BACKS // the calls of sync_file_range that report errors
 )

@@ -329,6 +329,7 @@ int faultfs_start(void)
 	static const int trapped[] = {
 		SYS_openat, SYS_pread64, SYS_pwrite64, SYS_fallocate, SYS_ftruncate, SYS_fsync, SYS_fdatasync,
 		SYS_sync_file_range, SYS_mkdirat, SYS_unlinkat, SYS_renameat, SYS_renameat2, SYS_symlinkat, SYS_utimensat,
+		SYS_fsetxattr, SYS_fremovexattr,
 	};
 	enum { COUNT = sizeof trapped / sizeof *trapped, FIRST = 8 };
 	struct sock_filter filter[FIRST + COUNT + 5] = {

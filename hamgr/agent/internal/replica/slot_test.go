@@ -184,7 +184,8 @@ func TestFailoverWaitsForThePool(t *testing.T) {
 func TestFailoverDoesNotWaitForARestoredCopy(t *testing.T) {
 	c, _ := pooledSite(t)
 	r := c.protectWith(1)
-	must(t, errors.Join(r.release(nil), os.Chtimes(r.disks.Path(0), time.Time{}, time.Unix(1, 1))))
+	must(t, r.release(nil))
+	restoreOldDisk(t, r.disks.Path(0))
 	c.apply(core.Command{Kind: core.FailOver})
 	order, s := c.guest(), &slot{host: c.Host, name: "g1", cancelTrial: func() {}}
 	c.slots[s.name] = s

@@ -256,8 +256,19 @@ func restoredReplica(t *testing.T) (*site, *janitor) {
 	if got := c.guest().Spare; !got.Complete {
 		t.Fatalf("got %+v for an intact replica, want it to stay complete", got)
 	}
-	must(t, os.Chtimes(r.disks.Path(0), time.Time{}, time.Now().Add(-time.Hour)))
+	restoreOldDisk(t, r.disks.Path(0))
 	return c, j
+}
+
+// restoreOldDisk replaces an image in a pool by an empty one from an hour ago.
+func restoreOldDisk(t *testing.T, path string) {
+	data := storage.DataOf(path)
+	stat, err := os.Stat(data)
+	must(t, err)
+	must(t, os.WriteFile(data+".new", nil, 0o600))
+	must(t, os.Truncate(data+".new", stat.Size()))
+	must(t, os.Chtimes(data+".new", time.Time{}, time.Now().Add(-time.Hour)))
+	must(t, os.Rename(data+".new", data))
 }
 
 func TestRestoredReplicaIsNoLongerComplete(t *testing.T) {

@@ -1,0 +1,161 @@
+package storage
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// An image can return to an older state without its metadata, when its file system is rolled back or a backup is
+// restored. Its times cannot prove that, because backup programs set them too. There are two kinds of proof:
+//
+//   - Each image counts hamgr's changes in an extended attribute, which a snapshot or a complete backup takes along.
+//   - A restore that ignores attributes shows in the checksums of the last writes. An unexpected time only says when to
+//     read them.
+//
+// rollback.go applies these rules to an open image, and altered.go to a closed one in a pool.
+
+const (
+	// countAttribute of an image holds imageVersion.Count as a decimal number.
+	countAttribute = "user.hamgr.changes"
+	// versionAttribute, followed by the name of an image in a pool, is the attribute of the mark with its imageVersion.
+	// The mark itself has to fit into a sector.
+	versionAttribute = "user.hamgr."
+	// maxSample limits the bytes of a write that its sample covers.
+	maxSample = 64 << 10
+)
+
+// imageVersion describes an image as hamgr has left it. Its binary encoding is stored, so fields can only be appended.
+type imageVersion struct {
+	// Count rises before and after each change, so Samples are true as long as the image has this count. It is zero if
+	// an older release wrote the image, or if its file system has no extended attributes.
+	Count             uint64
+	Inode             uint64
+	Modified, Changed int64
+	Samples           samples
+}
+
+// samples describe the last writes that nothing has overwritten, the newest first. Unused entries are zero.
+type samples [4]sample
+
+// sample is the checksum of a range of a raw image.
+type sample struct {
+	Offset      uint64
+	Length, Sum uint32
+}
+
+// without returns the samples that a write leaves true.
+func (s samples) without(w wire.DiskWrite) (rest samples) {
+	kept := rest[:0]
+	for _, old := range s {
+		if old.Offset+uint64(old.Length) <= w.Offset || old.Offset >= w.Offset+w.Length {
+			kept = append(kept, old)
+		}
+	}
+	return rest
+}
+
+// with adds the sample of a completed write. Zeroes are left out, because an older image is likely to have them too.
+func (s samples) with(w wire.DiskWrite) samples {
+	if data := w.Data[:min(len(w.Data), maxSample)]; !wire.IsZero(data) {
+		copy(s[1:], s[:])
+		s[0] = sample{w.Offset, uint32(len(data)), crc32.ChecksumIEEE(data)}
+	}
+	return s
+}
+
+// differFrom reports whether an image lacks one of the writes.
+func (s samples) differFrom(image io.ReaderAt) (bool, error) {
+	for _, want := range s {
+		sum := crc32.NewIEEE()
+		if _, err := io.Copy(sum, io.NewSectionReader(image, int64(want.Offset), int64(want.Length))); err != nil {
+			return false, err
+		}
+		if sum.Sum32() != want.Sum {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// withStat returns v with the inode and the times of a file.
+func (v imageVersion) withStat(stat unix.Stat_t) imageVersion {
+	v.Inode, v.Modified, v.Changed = stat.Ino, stat.Mtim.Nano(), stat.Ctim.Nano()
+	return v
+}
+
+// SameTime reports whether a file still has a recorded modification time, both in nanoseconds. Programs that copy a
+// file, or that restore its times after reading it, may keep only microseconds or whole seconds.
+func SameTime(recorded, now int64) bool {
+	cut := func(unit time.Duration) int64 { return recorded - recorded%int64(unit) }
+	return now == recorded || now == cut(time.Microsecond) || now == cut(time.Second)
+}
+
+// isAbsent reports whether an error means that a file has no such extended attribute.
+func isAbsent(err error) bool {
+	return errors.Is(err, unix.ENODATA) || errors.Is(err, errors.ErrUnsupported)
+}
+
+// readCount returns the count of an image, or zero if it has none.
+func readCount(image *os.File) (count uint64, err error) {
+	err = control(image, "read", func(fd int) error {
+		var text [20]byte
+		n, err := unix.Fgetxattr(fd, countAttribute, text[:])
+		if err == nil {
+			count, _ = strconv.ParseUint(string(text[:n]), 10, 64) // Any other text is no count.
+		}
+		return err
+	})
+	if isAbsent(err) {
+		return 0, nil
+	}
+	return count, err
+}
+
+// readVersion returns the version that a replica's mark has for the image at path.
+func readVersion(path string) (v imageVersion, found bool, err error) {
+	dir, name := filepath.Split(path)
+	value := make([]byte, 256)
+	if _, err := unix.Getxattr(dir+replicaMark, versionAttribute+name, value); err != nil {
+		if isAbsent(err) {
+			return v, false, nil
+		}
+		return v, false, &os.PathError{Op: "read", Path: dir + replicaMark, Err: err}
+	}
+	_, err = binary.Decode(value, be, &v)
+	return v, true, err
+}
+
+// recordVersion stores the version of an image in a pool in the attributes of the mark. If they have no space for it,
+// it removes the previous one, and the next resync compares checksums. The caller holds Disks.marking.
+func (f *diskFile) recordVersion(mark *os.File) error {
+	if f.pool == "" {
+		return nil
+	}
+	v := f.currentVersion()
+	if v == f.recorded {
+		return nil
+	}
+	value, _ := binary.Append(nil, be, v) // Its size is fixed.
+	err := control(mark, "record a version in", func(fd int) error {
+		if unix.Fsetxattr(fd, versionAttribute+f.name, bytes.TrimRight(value, "\x00"), 0) != nil {
+			return unix.Fremovexattr(fd, versionAttribute+f.name)
+		}
+		f.recorded = v
+		return nil
+	})
+	if isAbsent(err) {
+		return nil
+	}
+	return err
+}
