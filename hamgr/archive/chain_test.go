@@ -34,6 +34,10 @@ func TestChain(t *testing.T) {
 		}
 		wantEntries(t, next.Dir, len(next.Files)+1)
 
+		wholeSeconds := time.Unix(0, full.Disks[0].Modified).Truncate(time.Second) // as cpio -a leaves it
+		check.Must(t, os.Chtimes(full.path("vda.qcow2"), time.Time{}, wholeSeconds))
+		check.Must(t, chainOf(t, next).CanExtend(dir, MaxChain))
+
 		check.Must(t, os.Chtimes(full.path("vda.qcow2"), time.Time{}, time.Unix(1, 0))) // somebody has booted it
 		wantError(t, "extend", chainOf(t, next).CanExtend(dir, MaxChain), "was changed")
 		if _, err := Last(dir, "web", false); !errors.Is(err, ErrNone) {

@@ -3,6 +3,8 @@ package archive
 import (
 	"fmt"
 	"path/filepath"
+
+	"github.com/hamgr/hamgr/storage"
 )
 
 const (
@@ -60,7 +62,7 @@ func (b Backup) checkUnmodified() error {
 		if err != nil {
 			return err
 		}
-		if st.ModTime().UnixNano() != d.Modified {
+		if !storage.SameTime(d.Modified, st.ModTime().UnixNano()) {
 			return fmt.Errorf("%s was changed after the backup", b.path(d.imageName()))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // QEMU's dirty bitmaps do not survive a shutdown. However, if the images have not changed while the guest was off, the
@@ -46,6 +47,14 @@ func imageAt(target, path string) imageStat {
 		return imageStat{Target: target, Path: path}
 	}
 	return imageStat{target, path, st.Ino, st.Size, st.Mtim.Nano()}
+}
+
+// matches reports whether now is the same image. A backup program may have cut its time to whole seconds.
+func (i imageStat) matches(now imageStat) bool {
+	if storage.SameTime(i.Written, now.Written) {
+		now.Written = i.Written
+	}
+	return now == i
 }
 
 // imagesNote describes a guest's images as they were at its shutdown. This host stores one such note, as a file in the
@@ -80,7 +89,7 @@ func ImagesChanged(n *node.Node, p core.Protection) bool {
 		return !lostWithImages(n, p, err)
 	}
 	return slices.ContainsFunc(note.Images, func(i imageStat) bool {
-		return imageAt(i.Target, i.Path) != i && !isLost(i.Path)
+		return !i.matches(imageAt(i.Target, i.Path)) && !isLost(i.Path)
 	})
 }
 

@@ -60,6 +60,20 @@ func TestImageChangedBehindItsModificationTime(t *testing.T) {
 	}
 }
 
+func TestBackupProgramThatCutsTheTimeChangesNoImage(t *testing.T) {
+	n, o := &node.Node{Config: node.Config{DataDir: t.TempDir()}}, core.Protection{Order: core.Order{UUID: "u"}}
+	path, written := filepath.Join(t.TempDir(), "vda.raw"), time.Unix(1000, 5)
+	check.Must(t, os.WriteFile(path, nil, 0o600))
+	check.Must(t, os.Chtimes(path, written, written))
+	check.Must(t, imagesNote{Images: []imageStat{imageAt("vda", path)}}.save(n, o.UUID))
+	for second, want := range map[int64]bool{1000: false, 1001: true} {
+		check.Must(t, os.Chtimes(path, written, time.Unix(second, 0)))
+		if got := ImagesChanged(n, o); got != want {
+			t.Errorf("got changed = %t for second %d, want %t", got, second, want)
+		}
+	}
+}
+
 func TestLostImagesAreNotChanged(t *testing.T) {
 	n := &node.Node{Config: node.Config{DataDir: t.TempDir()}, Storage: diskhealth.NewMonitor("h1", new(health.Table))}
 	o := core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}}
