@@ -157,6 +157,38 @@ func TestPoolFaults(t *testing.T) {
 	r.check(t)
 }
 
+// A program reads the files of the backup host while g1 writes, and then restores their times in whole seconds, as
+// cpio -a does.
+func TestFileBackupOfAHostKeepsItsReplica(t *testing.T) {
+	b := withPools(t, lab.Stock)
+	tell(t, b, "h1", "protect", "g1", "--backup", "h2")
+	r := b.startRecorder(t)
+	r.more(t, 10)
+	before := protectedNow(t, b)
+
+	onHost(t, b, "h2", "find /srv/*/g1.hamgr "+DiskDir+"/g1.* -type f -printf '%Ts %p\\n' >/tmp/times && grep -q /srv/ssd /tmp/times")
+	onHost(t, b, "h2", "cat /srv/*/g1.hamgr/* >/dev/null")
+	awaitOn(t, b, "h2", `[ $(date +%s) -gt $(($(sort -n /tmp/times | tail -1 | cut -d' ' -f1) + 4)) ]`)
+	for range 5 { // A write of the guest can replace a time before hamgr has seen it.
+		r.more(t, 2)
+		onHost(t, b, "h2", `while read -r time file; do touch -c -d @$time "$file"; done </tmp/times`)
+	}
+	r.more(t, 10)
+	if p := protectedNow(t, b); p.Generation != before.Generation || p.Backup != "h2" {
+		t.Fatalf("got generation %d with the replica on %s, want %d on h2:\n%s",
+			p.Generation, p.Backup, before.Generation, tell(t, b, "h3", "events", "g1"))
+	}
+
+	_, err := b.Host("h1").PowerOff()
+	must(t, err)
+	await(t, b, "g1 runs on h2", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g != nil && g.Primary == "h2" && g.Phase != core.Recovering
+	})
+	wantMounts(t, b, inPools)
+	r.more(t, 10)
+	r.check(t)
+}
+
 func TestStaleShareWarns(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
 	onHost(t, b, "h1", "mkdir -p "+SharedStorage+" && chmod 777 "+SharedStorage)

@@ -117,6 +117,9 @@ func (w *world) endFault(g *guest) {
 	case "delete", "replace":
 		w.struck = w.damage(g)
 		w.pass(reportTime)
+	case "rollBack":
+		w.struck = w.rollBack(g)
+		w.pass(reportTime)
 	default:
 		if !w.struck {
 			return

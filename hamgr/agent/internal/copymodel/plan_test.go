@@ -38,9 +38,9 @@ const roomy = 1 << 20
 // Names that are repeated are drawn more often.
 var (
 	actionNames = strings.Fields(`commit commit write discard sync resync seed seed seed disconnect failover failover
-		move move moveHere stall grow attach detach snapshot wait bootStale shutDown`)
+		move move moveHere stall grow attach detach snapshot wait bootStale shutDown backUpHost backUpHost`)
 	faultNames = strings.Fields(`restart powerCut powerCut full full readError writeError flushError delete replace
-		poolFull unmount`)
+		poolFull unmount rollBack`)
 	// longActions make many system calls, and so get most of the faults.
 	longActions = strings.Fields(`commit sync resync seed failover moveHere bootStale shutDown`)
 )

@@ -35,6 +35,7 @@ var actions = map[string]func(w *world, g *guest, n, m int){
 	"attach":     (*world).attach,
 	"detach":     (*world).detach,
 	"snapshot":   (*world).snapshot,
+	"backUpHost": (*world).backUpHost,
 	"wait":       (*world).wait,
 }
 

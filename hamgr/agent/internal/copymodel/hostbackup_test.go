@@ -1,0 +1,60 @@
+package copymodel
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// countAttribute is the extended attribute that a snapshot takes along with an image.
+const countAttribute = "user.hamgr.changes"
+
+// backUpHost is a backup program that reads every file during a commit, and then restores the times that it had seen
+// before, or even earlier ones. It is no fault, so it excuses nothing.
+func (w *world) backUpHost(g *guest, n, m int) {
+	seen := map[string]time.Time{}
+	w.withoutFault(func() {
+		for p := range places {
+			must(w.walk(p, func(path string, stat unix.Stat_t) {
+				if stat.Mode&unix.S_IFMT == unix.S_IFREG {
+					seen[path] = time.Unix(stat.Mtim.Sec, 0).Add(-time.Duration(n%4) * time.Minute)
+				}
+			}))
+		}
+	})
+	w.writeAndCommit(g, n, m)
+	w.withoutFault(func() {
+		for path, modified := range seen {
+			if err := os.Chtimes(path, modified, modified); !errors.Is(err, fs.ErrNotExist) {
+				must(err)
+			}
+		}
+	})
+}
+
+// rollBack returns an image in the pool to a snapshot from before its first write.
+func (w *world) rollBack(g *guest) bool {
+	for _, c := range w.list()[g] {
+		for _, path := range c.images() {
+			_, err := unix.Getxattr(path, countAttribute, nil)
+			if c.Role != core.RoleReplica || w.placeOf(path) != pool || err != nil {
+				continue
+			}
+			w.log.Info("ROLL BACK " + path)
+			image, err := os.OpenFile(storage.DataOf(path), os.O_WRONLY, 0)
+			must(err)
+			fd := int(image.Fd())
+			must(errors.Join(unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 1<<30),
+				unix.Fsetxattr(fd, countAttribute, []byte("1"), 0), image.Sync(), image.Close()))
+			g.damaged = true
+			return true
+		}
+	}
+	return false
+}
