@@ -42,6 +42,7 @@ func advance(s *State, c Command, step step) (Event, error) {
 	if step.to != Lost { // A guest that is given up has still not run on its new primary.
 		p.Provisional = c.Provisional && c.Kind == FailOver
 		p.HandedOver = p.Provisional && c.Planned
+		p.FormerPaused = p.HandedOver && c.Paused
 	}
 	if p.runs() && !p.HasUnflushedDisks() { // It continues on another host.
 		p.Unflushed = Unflushed{}
@@ -61,6 +62,7 @@ var owned = []struct {
 	clear func(p *Protection)
 }{
 	{[]Phase{Solo, Syncing, Off, Recovering}, func(p *Protection) { p.Keeper, p.MovedFrom = "", "" }},
+	{[]Phase{Solo, Syncing}, func(p *Protection) { p.Unfinished = "" }},
 	{[]Phase{Syncing, Protected}, func(p *Protection) { p.Backup, p.BackupRunID, p.Bypass = "", "", Bypass{} }},
 	{[]Phase{Solo, Syncing, Protected}, func(p *Protection) { p.Destination, p.ReadyIn = "", "" }},
 	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded, p.Seed = false, "", SeedState{} }},
@@ -141,6 +143,11 @@ func goSolo(s State, p *Protection, c Command) (Event, error) {
 	case blamed && p.Keeper == p.Backup: // the resync from its disks has failed
 		p.Keeper = ""
 	}
+	if c.KeepsCopy {
+		p.Unfinished = p.Backup
+	} else if p.Unfinished == p.Backup {
+		p.Unfinished = ""
+	}
 	if blamed || !s.Nodes[p.Backup].Usable() || p.movesToSeed() {
 		p.switchToSeed()
 	}
@@ -200,6 +207,9 @@ func giveBack(s State, p *Protection, c Command) (Event, error) {
 	}
 	if c.Spare != nil {
 		p.Spare = *c.Spare
+	}
+	if c.KeepsCopy {
+		p.Keeper, p.MovedFrom = failed, ""
 	}
 	// In mode restart the copy may have been shut down for a move. Only its disks count then.
 	p.ColdStart, p.NotStarted, p.Booted = p.Mode == ModeRestart && p.Former == "", false, false

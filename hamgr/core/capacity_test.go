@@ -113,7 +113,7 @@ func TestEstimateOfDiskSpaceBlocksNoRescue(t *testing.T) {
 		"the primary is reported":      {reported("h1"), "h2 h3"},
 		"the backup host is reported":  {reported("h2"), "h1 h3"},
 		"the backup host shuts down":   {command("", Command{Kind: Drain, Node: &Node{Name: "h2", Leaving: true}}), "h1 h3"},
-		"the replica is lost":          {command("a", Command{Kind: GoSolo, Backup: "h2"}), "h1 h3"},
+		"the replica is lost":          {func(c *runningCluster) { c.silence(time.Hour, "h2") }, "h1 h3"},
 		"a disk of the primary fails":  {failed("h1", Part{Kind: StoragePart, Health: HealthFailed, Pools: []string{""}, Guests: []string{"a"}}), "h2 h3"},
 		"the backup host's state disk": {failed("h2", Part{Kind: StatePart, Health: HealthFailed}), "h1 h3"},
 	} {
@@ -151,6 +151,7 @@ func TestRescuePrefersAHostWithSpace(t *testing.T) {
 		c.view.Alive = c.Hosts()
 		c.view.Pools = func(host string) []Pool { return []Pool{{Free: map[string]uint64{roomy: 500 << 30}[host]}} }
 		c.commit("a", Command{Kind: GoSolo, Backup: "h2"})
+		declaresDead("h2")(c)
 		c.pass(time.Second)
 		c.wantHosts("a", "h1 "+roomy)
 	}
@@ -165,6 +166,7 @@ func TestFailureTakesTheMemoryThatASeedHasReserved(t *testing.T) {
 		t.Error("planned work may take the memory that is reserved for another guest")
 	}
 	c.commit("b", Command{Kind: GoSolo, Backup: "h2"})
+	c.change("b", func(p *Protection) { p.Keeper = "" })
 	c.wantDecisions(c.view, "assign-backup b")
 }
 

@@ -71,36 +71,3 @@ func TestReplicationPausesForARestart(t *testing.T) {
 		wantEqual(t, "a pause on a disk that has "+string(health), s.PausesForRestart(s.Protections["g1"]), false)
 	}
 }
-
-func TestReplicaWaitsForTheHostWithItsDisks(t *testing.T) {
-	const waits, resync, fullCopy = "", "assign-backup h2", "assign-backup h3"
-	paused, blamed := applies(Command{Kind: GoSolo}), applies(Command{Kind: GoSolo, Backup: "h2"})
-	restarts, returns := announcesRestart("h2"), daemonRegisters("h2", "next")
-	unfit := func(s *situation) {
-		s.Unfit = func(_ Protection, n string) (string, bool) { return map[string]string{"h2": "busy"}[n], true }
-	}
-	down := func(s *situation) { s.HostSilence = func(string) time.Duration { return time.Second } }
-	diskDir := Part{Kind: StoragePart, Name: "/disks", Pools: []string{""}}
-
-	wantCommandsAfter(t, "the primary restarts", waits, announcesRestart("h1"), paused)
-	wantCommandsAfter(t, "it restarts", waits, restarts, paused)
-	wantCommandsAfter(t, "it restarts slowly", waits, restarts, paused, daemonIsDead("h2"))
-	wantCommandsAfter(t, "a forecast", fullCopy, restarts, paused, func(s *situation) { s.forecast = true })
-	wantCommandsAfter(t, "it is back", resync, restarts, paused, returns)
-	wantCommandsAfter(t, "it does not return", fullCopy, restarts, paused, passes(resyncSourceTimeout))
-	wantCommandsAfter(t, "its host fails", fullCopy, restarts, paused, down)
-	wantCommandsAfter(t, "its disk fails", fullCopy, restarts, paused, fails(diskDir, "h2"))
-	wantCommandsAfter(t, "it is drained", fullCopy, restarts, paused, isDrained("h2"))
-	wantCommandsAfter(t, "the primary shuts down", fullCopy, restarts, paused, isLeaving("h1"))
-	wantCommandsAfter(t, "the guest moves", fullCopy, restarts, paused, movingTo("h3"))
-	wantCommandsAfter(t, "there are no disks", fullCopy, editG1(func(p *Protection) { p.Disks = false }), restarts, paused)
-
-	wantCommandsAfter(t, "it has crashed", waits, blamed, daemonHasExited("h2"))
-	wantCommandsAfter(t, "it stays stopped", fullCopy, blamed, daemonHasExited("h2"), daemonIsDead("h2"))
-	wantCommandsAfter(t, "it is still blamed", waits, blamed, returns)
-	wantCommandsAfter(t, "it is no longer blamed", resync, blamed, returns, passes(refusalBackoff))
-	wantCommandsAfter(t, "it fails later", fullCopy, returns, passes(restartNoticeTime), blamed)
-	wantCommandsAfter(t, "it is not ready", waits, paused, returns, unfit)
-	wantCommandsAfter(t, "it still frees the replica", waits, paused, daemonRegisters("h1", "next"), unfit)
-	wantCommandsAfter(t, "it stays unfit", fullCopy, paused, returns, unfit, passes(warmUpTime))
-}

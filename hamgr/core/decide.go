@@ -274,6 +274,7 @@ func (d *decider) maintain(p Protection) (next decision) {
 // solo finds a backup.
 func (d *decider) solo(p Protection) decision {
 	var facts *Wait
+	awaited := d.awaitedHost(p)
 	switch fault, diskless := d.state.FailedStorage(p, p.Primary); {
 	case diskless:
 		return wait("its disks cannot be copied, because %s", fault.Describe(p.Primary))
@@ -283,8 +284,8 @@ func (d *decider) solo(p Protection) decision {
 		return wait("nothing to do: it is suspended, and will get a replica when it resumes")
 	case d.host(p.Primary).Restarting:
 		return wait("waiting for hamgr on %s to restart", p.Primary)
-	case d.awaitsResyncSource(p):
-		return wait("waiting for %s to become ready, because it has the guest's disks and needs only the changes", p.Keeper)
+	case awaited != "":
+		return wait("waiting for %s to become ready, because it has the guest's disks and needs only the changes", awaited)
 	case d.view.alive(p.Primary):
 		asked := len(d.placement.questions)
 		if backup, ok := d.placement.choose(p); ok {
@@ -368,6 +369,8 @@ func (d *decider) protected(p Protection) decision {
 		return d.handOver(p)
 	case !d.onFailedPart(&p) && d.shouldSeparate(p):
 		return d.separate(p)
+	case primary.Drained && d.restsAfterReturn(p) != "":
+		return wait("it stays on %s for now, because %s", p.Primary, d.restsAfterReturn(p))
 	case !primary.Usable() && canMove:
 		return d.leaveDrained(p, p.Primary+" is drained")
 	case p.moveNeedsReboot():

@@ -31,11 +31,22 @@ func (d *decider) whyStays(p Protection, host string) string {
 		return p.Domain + " stays protected, but " + p.Seed.Failure()
 	}
 
-	why := d.whyNoHost(p, host)
+	why := cmp.Or(d.whyNoHost(p, host), d.whyNoHandover(p, host))
 	if h, held := d.hold(p); held {
 		return cmp.Or(why, p.Domain+" stays, because "+h.Why) + "; to continue anyway, run " + h.Command()
 	}
 	return why
+}
+
+// whyNoHandover says why a guest on a drained host is not handed over to its backup host now, or returns "".
+func (d *decider) whyNoHandover(p Protection, host string) string {
+	if p.Phase != Protected || p.Primary != host {
+		return ""
+	}
+	if why := cmp.Or(d.state.WhyNotMoveTo(p, p.Backup), d.restsAfterReturn(p)); why != "" {
+		return p.Domain + " stays for now, because " + why
+	}
+	return ""
 }
 
 // whyNoHost says why no other host can take what a drained host has of a guest, or returns "".

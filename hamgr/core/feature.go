@@ -33,6 +33,8 @@ const (
 	FeatureRepeatedReports Feature = 11 // Command.once
 	FeatureLastingEvidence Feature = 11 // Part.suspects
 	FeatureUnbuffered      Feature = 11 // Protection.unbuffered
+	FeaturePausedMoves     Feature = 12 // Command.paused
+	FeatureKeptCopies      Feature = 12 // Command.keeps_copy
 )
 
 // Supports reports whether the node's daemon has a feature.

@@ -11,7 +11,7 @@ import (
 //
 // These combinations look wrong, but are legal, and readers must expect them:
 //
-//   - Keeper is the primary after a move was given back. Placement never chooses the primary.
+//   - Keeper is the primary after a failed restore has given a move back. Placement never chooses the primary.
 //   - Stopped survives a GiveBack, although it describes the other host. It counts only while the guest is lost, and
 //     MarkLost sets it again.
 //   - A seed is on a host that has diverged. Assign refuses that host.
@@ -76,6 +76,9 @@ var guestRules = []rule[*Protection]{
 	{"a provisional failover has a host to return to", func(p *Protection) bool {
 		return !p.Provisional && !p.HandedOver || p.Former != ""
 	}},
+	{"only a guest that was handed over waits on its former host", func(p *Protection) bool {
+		return !p.FormerPaused || p.HandedOver
+	}},
 	{"unflushed disks name another host with the previous ones", func(p *Protection) bool {
 		return p.Unflushed == Unflushed{} || p.Unflushed.Previous != "" && p.Unflushed.Previous != p.Unflushed.Host
 	}},
@@ -110,6 +113,9 @@ var guestRules = []rule[*Protection]{
 	// Other copies of the disks.
 	{"a protected or lost guest has no resync source", func(p *Protection) bool {
 		return p.Keeper == "" && p.MovedFrom == "" || !p.in(Protected, Lost)
+	}},
+	{"an unfinished copy counts only until the guest has a replica", func(p *Protection) bool {
+		return p.Unfinished == "" || p.in(Solo, Syncing)
 	}},
 	{"a protected guest has no stale replica", func(p *Protection) bool {
 		return p.Phase != Protected || p.Spare == Spare{}

@@ -15,6 +15,8 @@ import (
 // A node that skipped a command or one of its fields would diverge from the others. A command is therefore proposed
 // only if all nodes understand it (State.Understood). How a command is applied never depends on levels.
 var Since = map[string]int{
+	"Command.paused": 12, "Protection.former_paused": 12, "Command.keeps_copy": 12, "Protection.unfinished": 12,
+
 	"Protection.unbuffered": 11, "Options.unbuffered": 11, "Request.unbuffered": 11,
 	"Protection.bypass": 11, "Bypass.revoked": 11, "Bypass.closing": 11, "Command.closes": 11,
 	"Node.restarting": 11, "Command.once": 11,

@@ -67,13 +67,19 @@ type Command struct {
 	// HostDown is copied to the event of a FailOver. For RemoveNode, it means that the host is permanently gone, and is
 	// removed regardless of its guests.
 	HostDown bool `json:"host_down,omitempty"`
-	Planned  bool `json:"planned,omitempty"` // FailOver: this is the response to Move; Seed: a move follows
-	Stopped  bool `json:"stopped,omitempty"` // GiveBack, MarkLost: the primary confirms that no copy runs there
+	// Planned, for FailOver, means that this is the response to Move, and for Seed that a move follows. For
+	// RunsUnflushed, it means that the disks were known to be slow before the handover, so they need not be stalled.
+	Planned bool `json:"planned,omitempty"`
+	// Paused, for a planned FailOver, means that the guest waits in the memory of its primary, and was not shut down.
+	Paused  bool `json:"paused,omitempty"`
+	Stopped bool `json:"stopped,omitempty"` // GiveBack, MarkLost: the primary confirms that no copy runs there
 	// Provisional, for FailOver, makes the new primary wait for its confirmation. For GiveBack, it means that the
 	// command is valid only until then.
 	Provisional bool `json:"provisional,omitempty"`
 	// KeepsDisks makes the previous primary the resync source after a planned FailOver.
 	KeepsDisks bool `json:"keeps_disks,omitempty"`
+	// KeepsCopy, for GoSolo and GiveBack, records that the host which loses its role has a copy worth continuing.
+	KeepsCopy bool `json:"keeps_copy,omitempty"`
 	// Orderly, for GoSolo, means that the backup host is healthy and will flush its replica. It stays the resync source
 	// across a reboot. If the flush did not happen after all, the resync compares checksums.
 	Orderly bool `json:"orderly,omitempty"`

@@ -29,3 +29,8 @@ func (s State) MoveCommand(p Protection, to string, noSeed bool) Command {
 	}
 	return propose(p, Command{Kind: MoveTo, Backup: to}).Command
 }
+
+// MoveIsUrgent reports whether a guest must leave its host without waiting until its replica is flushed.
+func (s State) MoveIsUrgent(p Protection) bool {
+	return s.Nodes[p.Primary].urgent() || len(s.faultsOn(p, p.Primary)) > 0
+}

@@ -163,7 +163,7 @@ func (pl *placement) compare(p Protection, a, b string) int {
 	nearB, _ := pl.groups.near(p, b)
 	healthier := cmp.Compare(pl.handicap(p, a), pl.handicap(p, b))
 	return cmp.Or(first(p.Destination, a, b), healthier, cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Seed.Host, a, b),
-		first(p.Prefer, a, b), pl.fitDisks(p, a).compare(pl.fitDisks(p, b)), cmp.Compare(pl.replicas[a], pl.replicas[b]))
+		first(p.Unfinished, a, b), first(p.Prefer, a, b), pl.fitDisks(p, a).compare(pl.fitDisks(p, b)), cmp.Compare(pl.replicas[a], pl.replicas[b]))
 }
 
 // first orders two nodes so that the preferred one comes before any other.

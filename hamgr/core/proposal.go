@@ -13,6 +13,10 @@ import (
 // steps that need only the state; lead.Manager.Admit takes the others. A zero c.Time becomes now.
 func (s State) LogEntry(c Command, now time.Time) (Command, error) {
 	c = s.WithRevocation(c.Sanitised())
+	c.Paused = c.Paused && s.Supports(FeaturePausedMoves)
+	if c.Time.IsZero() {
+		c.Time = now.UTC()
+	}
 	if err := c.CheckSize(); err != nil {
 		return c, err
 	}
@@ -27,22 +31,22 @@ func (s State) LogEntry(c Command, now time.Time) (Command, error) {
 		n := *c.Node
 		n.Problem, c.Node = "", &n
 	}
-	if c.Time.IsZero() {
-		c.Time = now.UTC()
-	}
 	return s.WithHistory(s.WithTrigger(c)), nil
 }
 
 // Proposal is the step of LogEntry that rewrites or refuses particular kinds of commands. These rules are not part of
 // Apply, because nodes of all versions must accept and refuse the same log entries.
 func (s State) Proposal(c Command) (Command, error) {
-	c.Once = s.appliesOnce(c.Kind)
+	c.Once, c.KeepsCopy = s.appliesOnce(c.Kind), false
 	switch {
 	case c.Kind == MoveCancelled:
 		return s.cancellation(c)
 	case c.Kind == FailOver:
 		c.Provisional = s.FailsOverProvisionally(s.Protections[c.Domain])
+	case c.Kind == GoSolo:
+		c.KeepsCopy = s.leavesUnfinishedCopy(c)
 	case c.Kind == GiveBack:
+		c.KeepsCopy = s.leavesCompleteCopy(c)
 		return s.Protections[c.Domain].proposedReturn(c)
 	case c.Kind == RemoveNode && c.Node != nil && !c.HostDown:
 		return c, s.CheckUnpinned(c.Node.Name)

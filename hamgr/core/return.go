@@ -13,14 +13,20 @@ import (
 //  2. Once the guest may have answered a client, older disks never win without an operator (proposedReturn).
 
 const (
-	// confirmTimeout is the deadline for a failover. It is longer than that for a move, because the former host has had
+	// pausedTimeout is the deadline for a move whose guest is paused meanwhile. Nothing that grows with the guest is left
+	// to do then. It exceeds protocol.FlushPatience, and leaves time to resume the guest within the outage limit of 5 s.
+	pausedTimeout = 3500 * time.Millisecond
+	// returnBackoff is how long a drain waits after such a return, once the guest is protected again.
+	returnBackoff = 15 * time.Second
+	// confirmTimeout is the deadline for a failover. It is longer than that for a move by reboot, because the former host has had
 	// a fault, and may no longer have the guest's memory.
 	confirmTimeout = 30 * time.Second
-	// confirmTimePerGiB extends both deadlines for each GiB of the guest's memory.
+	// confirmTimePerGiB extends the deadlines of a failover and of a move by reboot for each GiB of the guest's memory.
 	confirmTimePerGiB = time.Second
 	// slowConfirmation is when the wait for a confirmation becomes worth a line in the log.
 	slowConfirmation = 3 * time.Second
-	// Each return from the same host within returnsCountFor doubles the deadlines, up to maxBackoffDoublings times.
+	// Each return from the same host within returnsCountFor doubles those deadlines and returnBackoff, up to
+	// maxBackoffDoublings times.
 	returnsCountFor = time.Hour
 )
 
@@ -40,13 +46,17 @@ func (d *decider) unconfirmed(p Protection) (next decision, due bool) {
 	return propose(p, Command{Kind: GiveBack, Cause: cause, Stopped: true, Provisional: true}), true
 }
 
-// confirmDeadline returns how long the new primary has for its confirmation. A host that may merely be slow gets more
-// time for a larger guest and for each further attempt, so that the guest is not sent back and forth.
+// confirmDeadline returns how long the new primary has for its confirmation. Unless a healthy guest is paused meanwhile,
+// a host that may merely be slow gets more time for a larger guest and for each further attempt, so that the guest is
+// not booted back and forth.
 func (d *decider) confirmDeadline(p Protection) time.Duration {
-	if d.host(p.Primary).dead {
+	switch {
+	case p.FormerPaused, p.HandedOver && p.Mode != ModeRestart: // Older hosts do not set FormerPaused.
+		return pausedTimeout
+	case d.host(p.Primary).dead:
 		return LostAfter
 	}
-	deadline, returns := confirmTimeout, 0
+	deadline := confirmTimeout
 	if p.HandedOver {
 		deadline = LostAfter
 	}
@@ -54,13 +64,32 @@ func (d *decider) confirmDeadline(p Protection) time.Duration {
 	if d.state.storageBlocks(p, p.Primary) { // The flush itself may cause a stall, so this doubles too.
 		deadline = LostAfter
 	}
+	returns, _ := d.returnsFrom(p, p.Primary)
+	return deadline << min(returns, maxBackoffDoublings)
+}
+
+// returnsFrom counts how often a host has recently failed to take the guest over, and returns the latest cause.
+func (d *decider) returnsFrom(p Protection, host string) (count int, cause string) {
 	for _, e := range d.state.Failures {
-		same := e.Kind == GiveBack && e.Domain == p.Domain && e.Node == p.Primary
+		same := e.Kind == GiveBack && e.Domain == p.Domain && e.Node == host
 		if same && within(returnsCountFor, e.Time, d.view.Now) {
-			returns++
+			count, cause = count+1, e.Cause
 		}
 	}
-	return deadline << min(returns, maxBackoffDoublings)
+	return count, cause
+}
+
+// restsAfterReturn says why a drain does not move a protected guest to its backup host again yet, or returns "". Each
+// attempt that ends with a return has interrupted the guest.
+func (d *decider) restsAfterReturn(p Protection) string {
+	if d.host(p.Primary).urgent() || !within(returnBackoff<<maxBackoffDoublings, p.Since, d.view.Now) {
+		return ""
+	}
+	returns, cause := d.returnsFrom(p, p.Backup)
+	if returns == 0 || !within(returnBackoff<<min(returns-1, maxBackoffDoublings), p.Since, d.view.Now) {
+		return ""
+	}
+	return "its last move was taken back (" + cause + "); hamgr will try again later"
 }
 
 // canReturn reports whether the former host is a better place for the guest than a new primary that is late.
@@ -102,7 +131,8 @@ func (s State) storageBlocks(p Protection, host string) bool {
 }
 
 // MoveAwaitsFlush reports whether a guest must not run from unflushed disks, because it is being moved from a healthy
-// host. If the flush does not end in time, the guest returns there.
+// host. If the flush does not end in time, the guest returns there. Disks that are known to be merely slow are exempt;
+// see Command.Planned.
 func MoveAwaitsFlush(s State, v View, p Protection) bool {
 	d := &decider{state: s, view: v, nodes: map[string]*host{}}
 	return p.Provisional && p.HandedOver && d.canReturn(p) && !s.leftFaultyPart(p, delayed)

@@ -74,6 +74,12 @@ func TestDeadlineOfAnUnconfirmedFailover(t *testing.T) {
 		}
 	}
 	large := func(c *runningCluster) { c.change("g1", func(p *Protection) { p.Memory = 128 << 30 }) }
+	paused := func(change func(*runningCluster)) func(*runningCluster) {
+		return func(c *runningCluster) {
+			change(c)
+			c.change("g1", func(p *Protection) { p.Mode = Buffer })
+		}
+	}
 	stalledReplica := func(c *runningCluster) {
 		c.commit("", Part{Kind: StoragePart, Name: "a", Health: HealthStalled, Replicas: []string{"g1"}}.Report("h2"))
 	}
@@ -83,7 +89,10 @@ func TestDeadlineOfAnUnconfirmedFailover(t *testing.T) {
 		want    time.Duration
 	}{
 		"a failover":                 {false, func(*runningCluster) {}, 30 * s},
-		"a move":                     {true, func(*runningCluster) {}, 10 * s},
+		"a paused guest":             {true, paused(large), pausedTimeout},
+		"its third attempt":          {true, paused(returned(2, GiveBack, "g1", "h2", 0)), pausedTimeout},
+		"its destination is dead":    {true, paused(declaresDead("h2")), pausedTimeout},
+		"a move by reboot":           {true, func(*runningCluster) {}, 10 * s},
 		"a large guest":              {true, large, 138 * s},
 		"a daemon that is not ready": {false, declaresDead("h2"), 10 * s},
 		"a stalled disk":             {false, stalledReplica, 10 * s},
@@ -98,6 +107,7 @@ func TestDeadlineOfAnUnconfirmedFailover(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := unconfirmedOnH2(t, test.planned)
+			c.change("g1", func(p *Protection) { p.Mode = ModeRestart })
 			test.arrange(c)
 			for waited, want := range map[time.Duration]Kind{test.want - 1: "", test.want: GiveBack} {
 				c.view.Unconfirmed = func(Protection) time.Duration { return waited }
@@ -224,10 +234,11 @@ func TestGuestDoesNotReturnToItsIOError(t *testing.T) {
 	}
 }
 
-// The flush of a move keeps the disk of h2 busy for 15 seconds, so its probe stalls during each attempt.
+// The flush of a move by reboot keeps the disk of h2 busy for 15 seconds, so its probe stalls during each attempt.
 func TestRepeatedMoveOutlastsTheStallOfItsOwnFlush(t *testing.T) {
 	for returns, want := range []Kind{GiveBack, ""} {
 		c := unconfirmedOnH2(t, true)
+		c.change("g1", func(p *Protection) { p.Mode = ModeRestart })
 		reportsPart("h2", StoragePart, HealthStalled, "g1")(c)
 		for range returns {
 			c.Failures = append(c.Failures, Event{Kind: GiveBack, Domain: "g1", Node: "h2", Time: c.view.Now})
@@ -258,4 +269,87 @@ func TestGuestThatCannotStartFromItsNewestDisksHasAWayOut(t *testing.T) {
 	}
 	c.commit("g1", Command{Kind: Unprotect})
 	wantEqual(t, "the host whose copy continues", c.Ended["g1"].Primary, "h1")
+}
+
+// The flush of a move is slow, or the destination is merely late. The guest is paused while the leader waits.
+func TestMoveDoesNotPauseAHealthyGuestForMinutes(t *testing.T) {
+	for name, test := range map[string]struct {
+		memory  uint64
+		returns int
+	}{"64 GiB": {64 << 30, 0}, "64 GiB, third attempt": {64 << 30, 2}, "control: a small guest": {0, 0}} {
+		t.Run(name, func(t *testing.T) {
+			c := unconfirmedOnH2(t, true)
+			c.change("g1", func(p *Protection) { p.Memory = test.memory })
+			for range test.returns {
+				c.Failures = append(c.Failures, Event{Kind: GiveBack, Domain: "g1", Node: "h2", Time: c.view.Now})
+			}
+			paused := time.Duration(0)
+			c.view.Unconfirmed = func(Protection) time.Duration { return paused }
+			for MoveAwaitsFlush(c.State, c.view, c.guest()) && c.nextForGuest().Kind != GiveBack {
+				paused += time.Second
+			}
+			if paused >= 5*time.Second {
+				t.Errorf("got a pause of %v in which the guest may neither resume nor return, want less than 5s", paused)
+			}
+		})
+	}
+}
+
+func TestMigratedGuestReturnsAsQuicklyAsACheckpointedOne(t *testing.T) {
+	for paused, want := range map[bool]Kind{true: GiveBack, false: ""} {
+		c := newRunningCluster(t)
+		c.only(Order{Domain: "g1", Mode: ModeRestart})
+		c.commit("g1", Command{Kind: Move})
+		c.commit("g1", Command{Kind: FailOver, Planned: true, Paused: paused})
+		c.view.Unconfirmed = func(Protection) time.Duration { return pausedTimeout }
+		wantEqual(t, "the command", c.nextForGuest().Kind, want)
+	}
+}
+
+func TestTimeBetweenTheAttemptsOfADrainGrows(t *testing.T) {
+	const s = time.Second
+	for returns, want := range map[int]time.Duration{0: 0, 1: 15 * s, 2: 30 * s, 99: 240 * s} {
+		for _, leaving := range []bool{false, true} {
+			c := newRunningCluster(t)
+			delete(c.Nodes, "h3")
+			c.only(Order{Domain: "g1"})
+			since := c.guest().Since
+			for range returns {
+				c.Failures = append(c.Failures, Event{Kind: GiveBack, Domain: "g1", Node: "h2", Time: since, Cause: "late"})
+			}
+			c.commit("", Command{Kind: Drain, Node: &Node{Name: "h1", Leaving: leaving}})
+			for waited, rests := range map[time.Duration]bool{want - 1: want > 0 && !leaving, want: false} {
+				c.view.Now = since.Add(waited)
+				got, why := c.nextForGuest().Kind, strings.Join(Stays(c.State, c.view, "h1"), "")
+				if (got != Move) != rests || strings.Contains(why, "taken back (late)") != rests {
+					t.Errorf("got %q and %q, %v after %d returns with leaving = %t", got, why, waited, returns, leaving)
+				}
+			}
+		}
+	}
+}
+
+func TestDrainSaysThatItsDestinationIsStalled(t *testing.T) {
+	c := newRunningCluster(t)
+	c.only(Order{Domain: "g1"})
+	c.commit("", Part{Kind: StoragePart, Name: "/slow", Health: HealthStalled, Replicas: []string{"g1"}}.Report("h2"))
+	for host, want := range map[string]bool{"h1": true, "h2": false} {
+		if got := strings.Join(Stays(c.State, c.view, host), ""); strings.Contains(got, "stays for now") != want {
+			t.Errorf("got %q for a drain of %s", got, host)
+		}
+	}
+}
+
+func TestMoveIsUrgentOnlyIfItsHostIsGoingAway(t *testing.T) {
+	drains := func(leaving bool) func(*runningCluster) {
+		return func(c *runningCluster) { c.commit("", Command{Kind: Drain, Node: &Node{Name: "h1", Leaving: leaving}}) }
+	}
+	for name, arrange := range map[string]func(*runningCluster){
+		"a drain": drains(false), "a shutdown": drains(true), "a fault": reportsPart("h1", StoragePart, HealthFailed, "g1"),
+	} {
+		c := newRunningCluster(t)
+		c.only(Order{Domain: "g1"})
+		arrange(c)
+		wantEqual(t, name, c.MoveIsUrgent(c.guest()), name != "a drain")
+	}
 }

@@ -147,6 +147,11 @@ type Remarks struct {
 	HandedOver  bool      `json:"handed_over,omitempty"` // that provisional failover is a planned move
 	Unflushed   Unflushed `json:"unflushed,omitzero"`    // the replica from which it has run before that was durable
 
+	// FormerPaused means that the guest was handed over with its memory, and stays paused on Former meanwhile.
+	FormerPaused bool `json:"former_paused,omitempty"`
+	// Unfinished is the host with the partial copy of the disks that an interrupted sync has left.
+	Unfinished string `json:"unfinished,omitempty"`
+
 	Bypass Bypass `json:"bypass,omitzero"` // how its unbuffered traffic is being withdrawn
 
 	Seed     SeedState `json:"seed,omitzero"`       // the copy of its disks for its next replica

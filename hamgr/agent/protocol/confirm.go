@@ -10,6 +10,22 @@ import (
 // FlushPatience is how long a guest's memory waits for the flush of its disks before they count as stalled.
 const FlushPatience = 2 * time.Second
 
+// QuickFlush is the duration below which a flush suggests that the next one ends well within FlushPatience.
+const QuickFlush = FlushPatience / 2
+
+// FlushAhead empties the caches before a step that flushes while the guest is paused. It calls flush, which returns its
+// own duration, until that is quick. It also stops when flushes no longer get quicker, because the disk is then merely
+// slow, and waiting would not help. It returns the last duration.
+func FlushAhead(flush func() (time.Duration, error)) (time.Duration, error) {
+	for previous := time.Duration(0); ; {
+		took, err := flush()
+		if err != nil || took < QuickFlush || previous > 0 && took > previous*3/4 {
+			return took, err
+		}
+		previous = took
+	}
+}
+
 // Promotion is a replica that is being made durable, so that its guest can run from it.
 type Promotion interface {
 	// AwaitFlush reports whether the disks are sealed and promoted. It returns false once they count as stalled, unless
@@ -21,6 +37,12 @@ type Promotion interface {
 	Propose(c core.Command) error
 	// Pause waits between two attempts. It returns false when this process must end.
 	Pause() bool
+}
+
+// timedPromotion is an optional part of Promotion.
+type timedPromotion interface {
+	// FlushesSlowly reports whether the replica's last complete flush took QuickFlush or longer.
+	FlushesSlowly() bool
 }
 
 var (
@@ -51,6 +73,9 @@ func Confirm(o core.Protection, r Replica, disks Promotion) error {
 		if !durable {
 			c.Kind, c.Backup, c.DisksSince = core.RunsUnflushed, o.Former, r.Generation
 			c.Cause = "its disks on " + o.Primary + " are stalled, so it resumes before they are flushed"
+			if timed, ok := disks.(timedPromotion); ok && timed.FlushesSlowly() {
+				c.Planned, c.Cause = true, "its disks on "+o.Primary+" are slow, so it resumes before they are flushed"
+			}
 		}
 		if s.Knows(c.Kind) && disks.Propose(c) == nil {
 			return nil

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -73,6 +74,42 @@ func TestConfirm(t *testing.T) {
 				t.Errorf("got %+v, want both copies and a cause", c)
 			}
 		})
+	}
+}
+
+type timedFlushing struct {
+	*flushing
+	slow bool
+}
+
+func (f timedFlushing) FlushesSlowly() bool { return f.slow }
+
+func TestOnlyADiskThatWasSlowBeforeCountsAsMerelySlow(t *testing.T) {
+	for _, slow := range []bool{false, true} {
+		f := timedFlushing{&flushing{guest: provisionalOrder(), stalls: 9}, slow}
+		if err := Confirm(provisionalOrder(), Replica{Domain: "g1", Generation: 2}, f); err != nil || f.last.Planned != slow {
+			t.Errorf("got %+v and %v, want Planned = %t", f.last, err, slow)
+		}
+	}
+}
+
+func TestFlushAheadEndsWhenWaitingNoLongerHelps(t *testing.T) {
+	const s = time.Second
+	for name, flushes := range map[string][]time.Duration{
+		"a quick disk": {QuickFlush - 1}, "a backlog": {25 * s, 7 * s, QuickFlush, 0}, "a slow disk": {25 * s, 7 * s, 6 * s},
+		"an error": {-1},
+	} {
+		left := flushes
+		last, err := FlushAhead(func() (time.Duration, error) {
+			took := left[0]
+			if left = left[1:]; took < 0 {
+				return time.Hour, io.EOF
+			}
+			return took, nil
+		})
+		if want := flushes[len(flushes)-1]; len(left) > 0 || (err != nil) != (want < 0) || err == nil && last != want {
+			t.Errorf("%s: got %v and %v before the flushes %v", name, last, err, left)
+		}
 	}
 }
 

@@ -201,7 +201,8 @@ func (p *Primary) epoch(e *Epoch) error {
 func (p *Primary) handOver(e *Epoch) error {
 	o := e.Order
 	err := p.Stream.HandOver(core.Command{
-		Kind: core.FailOver, Domain: o.Domain, Generation: o.Generation, Planned: true, CannotEmit: true, Cause: "handed over by " + o.Primary,
+		Kind: core.FailOver, Domain: o.Domain, Generation: o.Generation, Planned: true, Paused: true, CannotEmit: true,
+		Cause: "handed over by " + o.Primary,
 	})
 	if err == nil {
 		return errMoved

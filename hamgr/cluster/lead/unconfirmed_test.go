@@ -114,3 +114,12 @@ func TestAbsenceOfADaemon(t *testing.T) {
 	r.expect("unregistered", r.View(r, r.now).Absent("h3").String(), "1s")
 	r.expect("suspected", r.View(suspectedForAnHour{r}, r.now).Absent("h3").String(), "1h0m0s")
 }
+
+func TestMoveRunsUnflushedOnADiskThatIsKnownToBeSlow(t *testing.T) {
+	r := movingRig(t)
+	r.hears("h2", detector.Alive, 1)
+	c := core.Command{Kind: core.RunsUnflushed, Domain: "g1", Generation: 2, Planned: true}
+	if err := r.CheckFailover(r, c, r.now); err != nil {
+		t.Errorf("got %v, want the move to succeed", err)
+	}
+}

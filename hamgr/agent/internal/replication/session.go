@@ -144,6 +144,7 @@ func (s *Session) HandOver(c core.Command) error {
 	defer cancel()
 	n := s.guest.Node
 	c.KeepsDisks = s.disks.Reusable() && n.Cluster.State().Supports(core.FeatureReusedDisks)
+	c.Paused = c.Paused && n.Cluster.State().Supports(core.FeaturePausedMoves)
 	err := n.Tell(ctx, c)
 	if err != nil {
 		s.guest.Log.Warn("handover failed; the guest keeps running here", "err", err)
