@@ -16,18 +16,18 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/internal/clustertest"
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
 
 const limit = 20 * time.Second // generous, because the machine may be busy
 
-// world is a cluster in this process. Its managers are core.Apply and core.Decide behind a mutex.
+// world is a cluster in this process, whose leader decides every few milliseconds.
 type world struct {
+	*clustertest.Cluster
 	t     *testing.T
-	mu    sync.Mutex // guards what follows
-	state core.State
-	watch []chan struct{}
+	mu    sync.Mutex // guards each host's agent
 	hosts map[string]*host
 }
 
@@ -43,12 +43,8 @@ type host struct {
 }
 
 func newWorld(t *testing.T, names ...string) *world {
-	w := &world{t: t, hosts: map[string]*host{}}
-	for i, name := range names {
-		w.propose(core.Command{
-			Kind: core.RegisterNode,
-			Node: &core.Node{Name: name, ID: name, Addr: fmt.Sprintf("127.0.0.%d", i+1), RunID: name},
-		})
+	w := &world{Cluster: clustertest.New(t, names...), t: t, hosts: map[string]*host{}}
+	for _, name := range names {
 		h := &host{world: w, name: name, socket: filepath.Join(t.TempDir(), "s")}
 		w.hosts[name] = h
 		h.begin()
@@ -110,46 +106,16 @@ func (w *world) at(name string) *Functions {
 	return w.hosts[name].agent
 }
 
-// State returns the managers' state. Watch and Propose also use it.
-func (w *world) State() core.State {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.state
-}
-
-func (w *world) Watch() (<-chan struct{}, func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	c := make(chan struct{}, 1)
-	w.watch = append(w.watch, c)
-	return c, func() {}
-}
-
-func (w *world) Propose(_ context.Context, c core.Command) error { return w.propose(c) }
-
-func (w *world) propose(c core.Command) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	err := core.Apply(&w.state, w.state.Index+1, c)
-	for _, c := range w.watch {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
-	}
-	return err
-}
+func (w *world) propose(c core.Command) error { return w.Propose(w.t.Context(), c) }
 
 // lead makes the leader's decisions until the test ends.
 func (w *world) lead() {
 	for w.t.Context().Err() == nil {
-		w.mu.Lock()
-		s, v := w.state, core.View{
+		s, v := w.State(), core.View{
 			Now: time.Now(), HostSilence: func(string) time.Duration { return 0 },
 			Dead:  func(string) (bool, string) { return false, "" },
 			Alive: slices.Sorted(maps.Keys(w.hosts)),
 		}
-		w.mu.Unlock()
 		v.Unfit = func(p core.Protection, n string) (string, bool) {
 			if err := w.at(n).checkProgram(p.Domain, talk.Function{}); err != nil {
 				return err.Error(), true

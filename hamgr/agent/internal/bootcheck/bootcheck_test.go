@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
@@ -18,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/internal/clustertest"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/volume"
@@ -28,41 +30,27 @@ const uuid = "699f9ef2-133d-48f6-abb1-be1f57c88a77"
 // site is h1, which is about to start g1. h2 has a complete replica.
 type site struct {
 	*testing.T
+	*clustertest.Cluster
 	node   *node.Node
 	domain *libvirt.Domain
 	image  string
-	guest  core.Protection
 
-	replica          core.DiskCopy
-	listErr, refusal error
-	booted           bool
+	replica core.DiskCopy
+	listErr error
+	booted  bool
 }
 
-func (s *site) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+func (s *site) guest() core.Protection { return s.Guest("g1") }
 
-func (s *site) State() core.State {
-	return core.State{
-		Nodes:       map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}},
-		Protections: map[string]core.Protection{"g1": s.guest},
-	}
-}
-
-func (s *site) Propose(_ context.Context, c core.Command) error {
-	if s.refusal != nil {
-		return s.refusal
-	}
-	state := s.State()
-	err := core.Apply(&state, 1, c)
-	s.guest = state.Protections["g1"]
-	return err
-}
+func (s *site) setSpare(spare core.Spare) { s.Edit("g1", func(p *core.Protection) { p.Spare = spare }) }
 
 func newSite(t *testing.T, dir string) *site {
-	s := &site{T: t, image: filepath.Join(dir, "vda.raw")}
+	s := &site{T: t, Cluster: clustertest.New(t, "h1", "h2"), image: filepath.Join(dir, "vda.raw")}
 	s.replica = core.DiskCopy{Role: core.RoleReplica, State: core.CopyOutdated}
-	s.guest.Order = core.Order{Domain: "g1", UUID: uuid, Disks: true}
-	s.guest.Primary, s.guest.Phase, s.guest.Generation = "h1", core.Recovering, 3
-	s.guest.ColdStart, s.guest.Starting, s.guest.Spare = true, true, core.Spare{Node: "h2", CompleteAt: 3}
+	s.Protect(core.Order{Domain: "g1", UUID: uuid, Disks: true}, "h1", "h2")
+	s.Do("g1", core.Command{Kind: core.ShutDown},
+		core.Command{Kind: core.SpareFound, Spare: &core.Spare{Node: "h2", Of: time.Now(), Complete: true}})
+	s.Do("g1", s.State().StartCommand(s.guest(), "asked by operator"))
 	h2 := hosts.Host{DiskCopies: func(context.Context, string) ([]apiv1.DiskCopy, error) {
 		return []apiv1.DiskCopy{{DiskCopy: s.replica}}, s.listErr
 	}}
@@ -97,7 +85,7 @@ func newSite(t *testing.T, dir string) *site {
 }
 
 func (s *site) start(bootErr error) error {
-	return Start(s.Context(), s.node, s.guest, func() error {
+	return Start(s.Context(), s.node, s.guest(), func() error {
 		s.booted = true
 		return bootErr
 	})
@@ -107,26 +95,27 @@ func (s *site) failStorage() { s.node.Storage.NoteFailure(s.image, "bad sector")
 
 func TestStartOnFailedStorage(t *testing.T) {
 	const boots, refused, passedOn = "it boots here", "it stays off", "it boots on h2"
+	edit := func(change func(*core.Protection)) func(*site) { return func(s *site) { s.Edit("g1", change) } }
 	for name, test := range map[string]struct {
 		change     func(*site)
 		want, text string
 	}{
 		"a complete replica": {func(*site) {}, passedOn, "bad sector; it starts on h2"},
-		"a stale replica":    {func(s *site) { s.guest.Spare.CompleteAt = 0 }, boots, "--lose-newer-writes"},
-		"no replica":         {func(s *site) { s.guest.Spare = core.Spare{} }, boots, "restore a backup"},
-		"a removed host":     {func(s *site) { s.guest.Spare.Node = "h9" }, boots, "no other host has its disks"},
+		"a stale replica":    {edit(func(p *core.Protection) { p.Spare.CompleteAt = 0 }), boots, "--lose-newer-writes"},
+		"no replica":         {func(s *site) { s.setSpare(core.Spare{}) }, boots, "restore a backup"},
+		"a removed host":     {edit(func(p *core.Protection) { p.Spare.Node = "h9" }), boots, "no other host has its disks"},
 		"a changed image":    {func(s *site) { os.Truncate(s.image, 1) }, boots, "--lose-newer-writes"},
 		"a running guest":    {func(s *site) { check.Must(s, s.domain.Create()) }, boots, "QEMU"},
-		"another guest":      {func(s *site) { s.guest.UUID = "other" }, boots, "QEMU"},
-		"shared disks":       {func(s *site) { s.guest.Disks = false }, boots, "QEMU"},
+		"another guest":      {edit(func(p *core.Protection) { p.UUID = "other" }), boots, "QEMU"},
+		"shared disks":       {edit(func(p *core.Protection) { p.Disks = false }), boots, "QEMU"},
 		"a current replica":  {func(s *site) { s.replica.State = core.CopyUpToDate }, passedOn, "it starts on h2"},
 		"h2 is down":         {func(s *site) { s.listErr = errors.New("no route") }, refused, "no route"},
 		"a failed replica":   {func(s *site) { s.replica.State = core.CopyFailed }, refused, "h2 cannot read"},
 		"a diverged replica": {func(s *site) { s.replica.Diverged = true }, refused, "h2 cannot read"},
 		"only old images":    {func(s *site) { s.replica.Role = core.RolePrimary }, refused, "h2 cannot read"},
-		"a newer decision":   {func(s *site) { s.refusal = core.ErrStaleGeneration }, refused, "pass the start on"},
+		"a newer decision":   {func(s *site) { s.Cluster.Fail(core.ErrStaleGeneration) }, refused, "pass the start on"},
 		"a restart after a crash": {func(s *site) {
-			s.guest.Phase, s.guest.Starting, s.guest.Backup = core.Protected, false, "h2"
+			s.Do("g1", core.Command{Kind: core.Restored}, core.Command{Kind: core.Assign, Backup: "h2"}, core.Command{Kind: core.Synced})
 		}, refused, "h2 has a healthy copy"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -138,7 +127,7 @@ func TestStartOnFailedStorage(t *testing.T) {
 			got := refused
 			if s.booted {
 				got = boots
-			} else if s.guest.BootsSpare("h2") {
+			} else if s.guest().BootsSpare("h2") {
 				got = passedOn
 			}
 			if got != test.want || !strings.Contains(fmt.Sprint(err), test.text) {
@@ -154,7 +143,8 @@ func TestGuestBootsOnItsBestDisks(t *testing.T) {
 		t.Errorf("on healthy storage: got %v and booted = %t, want a boot", err, s.booted)
 	}
 	s.failStorage()
-	s.guest.Spare, s.booted = core.Spare{}, false
+	s.setSpare(core.Spare{})
+	s.booted = false
 	if err := s.start(nil); err != nil || !s.booted {
 		t.Errorf("from its only copy: got %v and booted = %t, want a boot", err, s.booted)
 	}
@@ -165,24 +155,24 @@ func TestMissingImageMayReturn(t *testing.T) {
 	check.Must(t, os.Remove(s.image))
 	wantHere := func(when string, got, want error) {
 		t.Helper()
-		if !errors.Is(got, want) || s.guest.Primary != "h1" {
-			t.Fatalf("%s: got %v on %s, want %v on h1", when, got, s.guest.Primary, want)
+		if !errors.Is(got, want) || s.guest().Primary != "h1" {
+			t.Fatalf("%s: got %v on %s, want %v on h1", when, got, s.guest().Primary, want)
 		}
 	}
 	failed := errors.New("no such file")
 	wantHere("a hook mounts it", s.start(nil), nil)
-	wantHere("libvirt answers late", Start(t.Context(), s.node, s.guest, func() error {
+	wantHere("libvirt answers late", Start(t.Context(), s.node, s.guest(), func() error {
 		check.Must(t, s.domain.Create())
 		return failed
 	}), failed)
 	check.Must(t, s.domain.Destroy())
-	s.guest.Booted = true
+	s.Edit("g1", func(p *core.Protection) { p.Booted = true })
 	wantHere("the first autostart", s.start(failed), failed)
 
-	s.guest.Refusals = autostartAttempts
+	s.Edit("g1", func(p *core.Protection) { p.Refusals = autostartAttempts })
 	err := s.start(failed)
-	if !s.guest.BootsSpare("h2") || s.guest.DisksSince != 3 {
-		t.Errorf("got %+v and %v, want a boot on h2 that begins a new timeline", s.guest.Owner, err)
+	if !s.guest().BootsSpare("h2") || s.guest().DisksSince != 3 {
+		t.Errorf("got %+v and %v, want a boot on h2 that begins a new timeline", s.guest().Owner, err)
 	}
 }
 
@@ -192,8 +182,8 @@ func TestStartFindsAnUnreadableImage(t *testing.T) {
 	check.Must(t, v.Sync())
 	check.Must(t, volume.Evict(s.image))
 	check.Must(t, v.Die())
-	if err := s.start(nil); !s.guest.BootsSpare("h2") {
-		t.Errorf("got %+v and %v, want a boot on h2", s.guest.Owner, err)
+	if err := s.start(nil); !s.guest().BootsSpare("h2") {
+		t.Errorf("got %+v and %v, want a boot on h2", s.guest().Owner, err)
 	}
 	if got := s.node.Storage.Of(s.image).Health; got != core.HealthFailed {
 		t.Errorf("got %s storage, want it failed", got)
@@ -206,18 +196,18 @@ func TestManualStartTriesAMissingImageOnce(t *testing.T) {
 			s := newSite(t, t.TempDir())
 			check.Must(t, os.Remove(s.image))
 			if !hasReplica {
-				s.guest.Spare = core.Spare{}
+				s.setSpare(core.Spare{})
 			}
 
 			attempts := 0
-			err := Start(t.Context(), s.node, s.guest, func() error {
+			err := Start(t.Context(), s.node, s.guest(), func() error {
 				attempts++
 				return errors.New("no such file")
 			})
 			if attempts != 1 || !errors.Is(err, errMissing) {
 				t.Errorf("got %d attempts and %v, want one attempt and a missing image", attempts, err)
 			}
-			if got := s.guest.BootsSpare("h2"); got != hasReplica {
+			if got := s.guest().BootsSpare("h2"); got != hasReplica {
 				t.Errorf("got a boot on h2: %t, want %t", got, hasReplica)
 			}
 		})

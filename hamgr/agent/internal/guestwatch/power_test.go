@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -12,49 +11,24 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/clustertest"
 	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/test/check"
 )
 
 // powerBench runs a Power on h1 against real state transitions. The guest starts as protected on h2.
 type powerBench struct {
 	*Power
-	t       *testing.T
-	changed chan struct{}
+	t        *testing.T
+	managers *clustertest.Cluster
 
 	presses, staysOn atomic.Int32
 	committed        atomic.Uint64
 	failing, hanging atomic.Bool // libvirt
-	cutOff           atomic.Bool // from the managers
-
-	mu    sync.Mutex
-	state core.State
-}
-
-func (b *powerBench) State() core.State {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.state
-}
-
-func (b *powerBench) Watch() (<-chan struct{}, func()) { return b.changed, func() {} }
-
-func (b *powerBench) Propose(_ context.Context, c core.Command) error {
-	if b.cutOff.Load() {
-		return errors.New("no leader")
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	defer wait.Notify(b.changed)
-	return core.Apply(&b.state, b.state.Index+1, c)
 }
 
 func (b *powerBench) do(commands ...core.Command) {
 	b.t.Helper()
-	for _, c := range commands {
-		c.Domain, c.Generation = "g1", b.State().Protections["g1"].Generation
-		check.Must(b.t, b.Propose(b.t.Context(), c))
-	}
+	b.managers.Do("g1", commands...)
 	time.Sleep(time.Second)
 }
 
@@ -69,7 +43,7 @@ func (b *powerBench) arrive() {
 		core.Command{Kind: core.Assign, Backup: "h2"}, core.Command{Kind: core.Synced})
 }
 
-func (b *powerBench) outcome() core.Power { return b.State().Protections["g1"].Power }
+func (b *powerBench) outcome() core.Power { return b.managers.Guest("g1").Power }
 
 func (b *powerBench) wantPresses(want int32) {
 	b.t.Helper()
@@ -80,15 +54,12 @@ func (b *powerBench) wantPresses(want int32) {
 
 func withPower(t *testing.T, test func(*testing.T, *powerBench)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &powerBench{t: t, changed: make(chan struct{}, 1)}
-		b.state.Nodes = map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}}
-		b.state.Protections = map[string]core.Protection{"g1": {
-			Order: core.Order{Domain: "g1", Mode: core.Buffer},
-			Owner: core.Owner{Primary: "h2", Backup: "h1", Phase: core.Protected, Generation: 1},
-		}}
+		b := &powerBench{t: t, managers: clustertest.New(t, "h1", "h2")}
+		b.managers.Protect(core.Order{Domain: "g1", UUID: "u", Mode: core.Buffer}, "h2", "h1")
 		b.Power = &Power{
-			cluster: b, host: "h1", guest: "g1", events: NewEventLog(), epochs: b.committed.Load, propose: b.Propose,
-			stayOn: func(context.Context) error { b.staysOn.Add(1); return nil },
+			cluster: b.managers, host: "h1", guest: "g1", events: NewEventLog(), epochs: b.committed.Load,
+			propose: b.managers.Propose,
+			stayOn:  func(context.Context) error { b.staysOn.Add(1); return nil },
 			press: func(ctx context.Context, r core.Power) error {
 				b.presses.Add(1)
 				if b.hanging.Load() && !r.Force {
@@ -119,10 +90,10 @@ func TestRebootFollowsTheGuest(t *testing.T) {
 			t.Fatal("the reboot counts as done although the replica is still shutting down")
 		}
 
-		b.cutOff.Store(true)
+		b.managers.Fail(errors.New("no leader"))
 		b.committed.Add(3)
 		time.Sleep(time.Minute)
-		b.cutOff.Store(false)
+		b.managers.Fail(nil)
 		if time.Sleep(2 * time.Second); !b.outcome().Done {
 			t.Errorf("got %+v, want the reboot done", b.outcome())
 		}

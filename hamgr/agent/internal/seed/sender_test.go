@@ -22,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/hamgr/internal/clustertest"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
@@ -32,8 +33,9 @@ import (
 
 const mib = 1 << 20
 
-// site has the replica of g1 on h2, the host h3 that receives its seed, and managers that run core.Apply.
+// site has the replica of g1 on h2, the host h3 that receives its seed, and their managers.
 type site struct {
+	*clustertest.Cluster
 	t       *testing.T
 	hello   wire.Hello
 	replica *storage.Disks
@@ -44,41 +46,21 @@ type site struct {
 
 	received atomic.Int64                // the bytes that h3 has read
 	onRead   atomic.Pointer[func() bool] // called after each read; false breaks the connection
-
-	mu    sync.Mutex
-	state core.State
-}
-
-func (s *site) Watch() (<-chan struct{}, func()) { return nil, func() {} }
-
-func (s *site) State() core.State {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.state
-}
-
-func (s *site) Propose(_ context.Context, c core.Command) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return core.Apply(&s.state, s.state.Index+1, c)
 }
 
 // newSite returns a site whose replica has 24 MiB of data. dir is the disk_dir of h3.
 func newSite(t *testing.T, dir string) *site {
-	s := &site{t: t, random: rand.NewChaCha8([32]byte{})}
+	s := &site{Cluster: clustertest.New(t, "h1"), t: t, random: rand.NewChaCha8([32]byte{})}
 	s.hello = wire.Hello{
 		Domain: "g1", UUID: "u", Primary: "h1", Generation: 1, Session: "a",
 		Disks: []wire.Disk{{Target: "vda", Size: 32*mib + 512}},
 	}
-	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Disks: true}}
-	p.Owner = core.Owner{Primary: "h1", Backup: "h2", Phase: core.Protected, Generation: 1, DisksSince: 1}
-	s.state = core.State{Index: 1, Nodes: map[string]core.Node{}, Protections: map[string]core.Protection{"g1": p}}
 	authority, err := identity.NewAuthority("test")
 	check.Must(t, err)
 	host := func(name, addr, dir string) *node.Node {
 		id, err := authority.Identity(name, netip.MustParseAddr(addr))
 		check.Must(t, err)
-		s.state.Nodes[name] = core.Node{Name: name, Addr: addr}
+		s.Register(name, addr)
 		return node.New(node.Config{
 			Name: name, DiskDir: dir, RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
 			Endpoint: &transport.Endpoint{Addr: addr, Port: 20000 + os.Getpid()%10000, Identity: id},
@@ -86,6 +68,7 @@ func newSite(t *testing.T, dir string) *site {
 	}
 	h2 := host("h2", "127.0.24.2", t.TempDir())
 	s.h3 = host("h3", "127.0.24.3", dir)
+	s.Protect(core.Order{Domain: "g1", UUID: "u", Disks: true}, "h1", "h2")
 	s.replica, err = storage.CreateDisks(h2.DiskDir, "a", s.hello.Disks)
 	check.Must(t, err)
 
