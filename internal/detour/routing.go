@@ -31,6 +31,8 @@ const (
 	tableBase = 7400_00000
 	// rulePriority is the priority of the rules, unless another rule would precede them.
 	rulePriority = 74
+	// priorityFloor is the priority from which the rules move no further ahead.
+	priorityFloor = 32
 	// owner is the protocol of the routes and rules. systemd-networkd deletes foreign ones with any other protocol.
 	owner = unix.RTPROT_KERNEL
 	// maxRulePort is the highest port that the kernel accepts in a rule.
@@ -286,20 +288,25 @@ func selectorOf(rule netlink.Rule) selector {
 	return s
 }
 
-// choosePriority returns a priority that precedes the rules of other programs, and describes a rule that cannot be
-// preceded. Linux puts a new rule without a priority just ahead of all others. Always using 0 would prevent that, but
-// also reverse the order of such rules, on which VPN clients rely.
+// choosePriority returns a priority that precedes the rules of other programs, and describes a rule that it does not
+// precede. Linux puts a new rule without a priority just ahead of all others, so each restart of a VPN client lowers
+// the result. At 0 the client's rules would be reversed, and local traffic would enter its tunnel. The rules therefore
+// stay where they are once they have reached priorityFloor.
 func choosePriority(installed []netlink.Rule) (priority int, overruled string) {
-	priority = rulePriority
+	current, first := rulePriority, netlink.Rule{Priority: rulePriority + 1}
 	for _, rule := range installed {
-		ofHamgr := rule.Table > tableBase && rule.Table <= tableBase+maxRulePort
-		if ofHamgr || rule.Table == unix.RT_TABLE_LOCAL {
-			continue
+		if rule.Table > tableBase && rule.Table <= tableBase+maxRulePort {
+			current = min(current, rule.Priority)
+		} else if rule.Table != unix.RT_TABLE_LOCAL && rule.Priority < first.Priority {
+			first = rule
 		}
-		priority = min(priority, max(rule.Priority-1, 0))
-		if rule.Priority == 0 {
-			overruled = fmt.Sprintf("priority 0, table %d", rule.Table)
-		}
+	}
+	priority = max(first.Priority-1, 0)
+	if current <= priorityFloor {
+		priority = max(priority, current)
+	}
+	if first.Priority <= priority {
+		overruled = fmt.Sprintf("priority %d, table %d", first.Priority, first.Table)
 	}
 	return priority, overruled
 }

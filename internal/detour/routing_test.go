@@ -98,3 +98,53 @@ func TestTCPRulesExemptTrialsUnlessTheFirstNetworkIsDown(t *testing.T) {
 		p.wantDevice(ofTrials, "ipproto tcp sport 7401 dport 7400")
 	}
 }
+
+func TestRulesMoveNoFurtherAheadFromTheFloor(t *testing.T) {
+	for name, c := range map[string]struct {
+		own, foreign, want int
+		overruled          string
+	}{
+		"above the floor":   {33, 32, 31, ""},
+		"at the floor":      {32, 31, 32, "priority 31, table 100"},
+		"below the floor":   {4, 3, 4, "priority 3, table 100"},
+		"the rule has gone": {32, 1000, rulePriority, ""},
+	} {
+		got, overruled := choosePriority([]netlink.Rule{
+			{Table: 100, Priority: c.foreign}, {Table: tableBase + 7400, Priority: c.own},
+		})
+		if got != c.want || overruled != c.overruled {
+			t.Errorf("%s: got %d and %q, want %d and %q", name, got, overruled, c.want, c.overruled)
+		}
+	}
+}
+
+// A VPN client adds two rules without a priority, and relies on the second preceding the first, so that the local
+// networks bypass the tunnel. Each restart of the client ends before the next repair.
+func TestRestartsOfAVPNKeepTheOrderOfItsRules(t *testing.T) {
+	for name, restarts := range map[string]int{"30 restarts": 30, "control: 3 restarts": 3} {
+		t.Run(name, func(t *testing.T) {
+			p := newPair(t, ipv4)
+			const rules = "ip rule %[1]s not fwmark 51820 table 51820; ip rule %[1]s table main suppress_prefixlength 0"
+			p.a.sh("ip link add vpn0 up type veth peer name vpn1; ip link set vpn1 up; ip route add default dev vpn0 table 51820")
+			repair := func() {
+				p.a.Enter()
+				r := p.a.routing.find(Peer{First: p.b.cfg.First, Second: p.b.cfg.Second})
+				check.Must(t, p.a.routing.apply([]route{r}))
+			}
+			repair()
+			p.a.sh(rules, "add")
+			for range restarts {
+				repair()
+				p.a.sh(rules, "del")
+				p.a.sh(rules, "add")
+			}
+			repair()
+			if got := p.a.sh("ip route get 10.77.0.9"); !strings.Contains(got, "dev eth0") {
+				t.Errorf("got the route %q to a neighbour, want eth0:\n%s", got, p.a.sh("ip rule"))
+			}
+			if got := p.a.routing.overruled; (got != "") != (restarts == 30) {
+				t.Errorf("got %q as the rule that precedes hamgr's, want one only after many restarts", got)
+			}
+		})
+	}
+}
