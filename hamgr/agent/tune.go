@@ -24,7 +24,10 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 	if q == nil {
 		timeout = tscPreviewTimeout
 	}
-	hosts := func(ctx context.Context) (map[string]apiv1.TSC, error) { return a.hostTSCs(ctx, timeout) }
+	var hosts definition.HostTSCs
+	if a.tunesClock(ctx, name) {
+		hosts = func(ctx context.Context) (map[string]apiv1.TSC, error) { return a.hostTSCs(ctx, timeout) }
+	}
 	t, percent, err := definition.TuneInCluster(ctx, a.node.Libvirt, name, how, standby.TryTuned, hosts)
 	if err != nil {
 		return t, err

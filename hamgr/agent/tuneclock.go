@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // These limit the question to one host. A preview must be quick, because hamgr status asks for one.
@@ -21,6 +22,16 @@ func (a *Agent) TSC(ctx context.Context) (apiv1.TSC, error) {
 		return apiv1.TSC{}, err
 	}
 	return a.node.Libvirt.TSC(ctx)
+}
+
+// tunesClock reports whether tuning looks at a guest's clock. Restart mode has no checkpoints, so a TSC would only
+// restrict the guest's hosts. One from an earlier tuning must still fit them all.
+func (a *Agent) tunesClock(ctx context.Context, name string) bool {
+	if a.node.Cluster.State().Protections[name].Mode != core.ModeRestart {
+		return true
+	}
+	_, t, err := a.node.Libvirt.ReadDefinition(ctx, name)
+	return err == nil && t.TunedTSC() > 0 // The tuning itself reports the error.
 }
 
 // hostTSCs fails unless every host responds, because a missing one may be unable to run the tuned guest.

@@ -51,3 +51,28 @@ func TestCheckReportsATuningThatNoLongerFits(t *testing.T) {
 		t.Errorf("got %+v (%v), want a repair that promises no shorter pauses", got, err)
 	}
 }
+
+// libvirt's test driver has no KVM, so a tuning that looks at the clock explains why the guest receives no TSC.
+func TestRestartModeIsOfferedNoTSC(t *testing.T) {
+	b := newBench(t)
+	close(b.a.ready)
+	inMode := func(mode core.Mode) {
+		p := core.Protection{Order: core.Order{Domain: "web1", Mode: mode}}
+		b.a.node.Cluster = &fixedCluster{state: core.State{Protections: map[string]core.Protection{"web1": p}}}
+	}
+	b.define("")
+	for mode, want := range map[core.Mode]bool{"": true, core.Buffer: true, core.ModeRestart: false} {
+		inMode(mode)
+		if got, err := b.a.Tune(t.Context(), "web1", nil); err != nil || (got.SlowTimers != "") != want {
+			t.Errorf("mode %q: got %+v (%v), want a result for the clock: %t", mode, got, err, want)
+		}
+	}
+
+	tree, err := guestxml.ReadTree(guestXML("web1", oldUUID, 65536, ""))
+	b.must(err)
+	tree.UseTSC(2e9)
+	b.must(b.a.node.Libvirt.Define(t.Context(), tree.String()))
+	if inMode(core.ModeRestart); !b.a.tunesClock(t.Context(), "web1") {
+		t.Error("got no check of an earlier tuning's TSC")
+	}
+}

@@ -13,7 +13,8 @@ import (
 // A tuning can stop fitting when the user edits a device, or when the guest boots on another host. The repairs in this
 // file let such a guest start. They are not recorded, because nobody wants to undo them.
 
-// RepairTSC adapts the invariant TSC that tuning has added to the host on which the guest will boot.
+// RepairTSC removes the invariant TSC that tuning has added, unless the host on which the guest will boot offers it.
+// With that host's own frequency, the guest might find no backup host.
 func (t Tree) RepairTSC(host apiv1.TSC) []apiv1.Change {
 	switch hz := t.TunedTSC(); {
 	case hz == 0:
@@ -22,9 +23,7 @@ func (t Tree) RepairTSC(host apiv1.TSC) []apiv1.Change {
 	case host.Hz == 0:
 		return []apiv1.Change{t.DropTSC("the host has none")}
 	case !host.Offers(hz):
-		c := t.UseTSC(host.Hz)
-		c.What, c.Code = c.What+", because the host cannot scale its own", apiv1.ChangeRepair
-		return []apiv1.Change{c}
+		return []apiv1.Change{t.DropTSC("the host cannot scale its own to the guest's frequency")}
 	}
 	return nil
 }

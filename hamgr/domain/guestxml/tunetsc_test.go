@@ -40,8 +40,8 @@ func TestTSCObstacles(t *testing.T) {
 	}
 }
 
-func TestTSCIsAdaptedToTheHost(t *testing.T) {
-	for host, want := range map[apiv1.TSC]uint64{{Hz: 2e9 + 1000}: 2e9, {Hz: 3e9, Scaling: true}: 2e9, {Hz: 3e9}: 3e9, {}: 0} {
+func TestTSCIsDroppedOnAHostThatDoesNotOfferIt(t *testing.T) {
+	for host, want := range map[apiv1.TSC]uint64{{Hz: 2e9 + 1000}: 2e9, {Hz: 3e9, Scaling: true}: 2e9, {Hz: 3e9}: 0, {}: 0} {
 		tree := withTSC(withHostModel)
 		tree.UseCPU(`<cpu><model>EPYC</model></cpu>`)
 		repairs := tree.RepairTSC(host)
@@ -51,7 +51,7 @@ func TestTSCIsAdaptedToTheHost(t *testing.T) {
 			t.Errorf("%v: got %s, want %d Hz", host, tree, want)
 		}
 		if (len(repairs) == 0) != (want == 2e9) || len(tree.RepairTSC(host)) > 0 {
-			t.Errorf("%v: got the repairs %q, want at most one, and only for a new frequency", host, whats(repairs))
+			t.Errorf("%v: got the repairs %q, want at most one, and only on a host that does not fit", host, whats(repairs))
 		}
 		for _, c := range repairs {
 			if c.Code != apiv1.ChangeRepair || !strings.Contains(c.Was, "2000000000") {

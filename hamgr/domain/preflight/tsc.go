@@ -52,7 +52,8 @@ func compareTSC(d *libvirtxml.Domain, host apiv1.TSC, tuned bool) finding.List {
 	return finding.List{f.Advise("remove invtsc and the tsc timer from the guest's definition")}
 }
 
-// requiresInvariantTSC is false for the policies force and optional, with which a guest starts on any host.
+// requiresInvariantTSC includes the policy force, because libvirt checks this feature in the started QEMU
+// (qemuProcessVerifyCPUFeatures).
 func requiresInvariantTSC(f libvirtxml.DomainCPUFeature) bool {
-	return f.Name == "invtsc" && (f.Policy == "require" || f.Policy == "")
+	return f.Name == "invtsc" && (f.Policy == "require" || f.Policy == "force" || f.Policy == "")
 }

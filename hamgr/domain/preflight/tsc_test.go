@@ -23,7 +23,7 @@ func TestHostMustOfferTheGuestsTSC(t *testing.T) {
 		{invariant + timer, apiv1.TSC{Hz: 3e9, Scaling: true}, ""},
 		{invariant + timer, apiv1.TSC{Hz: 3e9}, "cannot scale that to the guest's 2000.000 MHz"},
 		{invariant + timer, apiv1.TSC{}, "this host has none"},
-		{`<cpu><feature policy="force" name="invtsc"/></cpu>` + timer, apiv1.TSC{}, ""},
+		{`<cpu><feature policy="force" name="invtsc"/></cpu>` + timer, apiv1.TSC{}, "this host has none"},
 		{`<cpu><feature policy="optional" name="invtsc"/></cpu>`, apiv1.TSC{}, ""},
 		{invariant, apiv1.TSC{Hz: 3e9}, ""},
 		{timer, apiv1.TSC{}, ""}, // The host's frequency is unknown.

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"slices"
+	"strings"
 
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -14,7 +17,11 @@ import (
 
 // This file adapts the result of hamgr tune to this host, so that it never keeps a guest from starting.
 
-// HostTSC returns the invariant TSC that the host offers.
+// clockSourcesFile lists the clocks that Linux is willing to use.
+const clockSourcesFile = "/sys/devices/system/clocksource/clocksource0/available_clocksource"
+
+// HostTSC returns the invariant TSC with which the host can run a guest. Unlike Host.TSC, it includes an unstable one,
+// because a replica on such a host is better than none.
 func HostTSC(c *libvirt.Connect) (apiv1.TSC, error) {
 	caps, err := Capabilities(c)
 	return tscOf(caps.Host.CPU), err
@@ -28,9 +35,28 @@ func tscOf(cpu *libvirtxml.CapsHostCPU) apiv1.TSC {
 	return apiv1.TSC{Hz: uint64(cpu.Counter.Frequency), Scaling: cpu.Counter.Scaling == "yes"}
 }
 
-// TSC returns the invariant TSC that this host offers.
+// TSC returns the invariant TSC that this host offers for tuning.
 func (h *Host) TSC(ctx context.Context) (apiv1.TSC, error) {
-	return Query(ctx, h, "get the host's TSC frequency", HostTSC)
+	tsc, err := Query(ctx, h, "get the host's TSC frequency", HostTSC)
+	if err != nil {
+		return tsc, err
+	}
+	return unlessUnstable(tsc, clockSourcesFile)
+}
+
+// unlessUnstable returns no TSC if Linux has marked it as unstable. libvirt only looks at the CPU's flags.
+func unlessUnstable(tsc apiv1.TSC, sourcesFile string) (apiv1.TSC, error) {
+	if tsc.Hz == 0 {
+		return tsc, nil
+	}
+	sources, err := os.ReadFile(sourcesFile)
+	if err != nil {
+		return apiv1.TSC{}, fmt.Errorf("read the host's clock sources: %w", err)
+	}
+	if !slices.Contains(strings.Fields(string(sources)), "tsc") {
+		return apiv1.TSC{}, nil
+	}
+	return tsc, nil
 }
 
 // FitTuning repairs the parts of a definition's tuning that no longer fit their device or this host, and lists the

@@ -2,6 +2,8 @@ package virt
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -18,6 +20,24 @@ func TestTSCFromCapabilities(t *testing.T) {
 		cpu := libvirtxml.CapsHostCPU{Counter: &libvirtxml.CapsHostCPUCounter{Frequency: 2e9, Scaling: scaling}}
 		if got := tscOf(&cpu); got != want {
 			t.Errorf("got %#v, want %#v", got, want)
+		}
+	}
+}
+
+func TestUnstableTSCIsNotOffered(t *testing.T) {
+	tsc, file := apiv1.TSC{Hz: 2e9, Scaling: true}, filepath.Join(t.TempDir(), "sources")
+	if _, err := unlessUnstable(tsc, file); err == nil {
+		t.Error("got an answer without the list of clock sources, want an error")
+	}
+	if _, err := unlessUnstable(apiv1.TSC{}, file); err != nil {
+		t.Errorf("got %v for a host without an invariant TSC, want no need for the list", err)
+	}
+	for sources, want := range map[string]apiv1.TSC{
+		"tsc hpet acpi_pm \n": tsc, "kvm-clock tsc \n": tsc, "hpet acpi_pm \n": {}, "hyperv_clocksource_tsc_page \n": {},
+	} {
+		check.Must(t, os.WriteFile(file, []byte(sources), 0o600))
+		if got, err := unlessUnstable(tsc, file); err != nil || got != want {
+			t.Errorf("%q: got %v (%v), want %v", sources, got, err, want)
 		}
 	}
 }

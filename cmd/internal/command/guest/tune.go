@@ -35,7 +35,7 @@ Linux distribution that has the driver. For another guest, add --legacy-virtio i
 CONFIG_VIRTIO_PCI_LEGACY. Without the driver, the guest does not boot until you run --undo.
 
 A Linux guest on KVM also receives an invariant TSC if all hosts offer one, so that its timers keep running during
-checkpoints. Earlier changes that no longer fit their device or the hosts are repaired.
+checkpoints. Restart mode does not need that. Earlier changes that no longer fit their device or the hosts are repaired.
 
 A guest that uses its host's CPU model can only fail over to a host with the same CPU features, which a microcode update
 can change. --cpu gives it a named model that all hosts support, and changes nothing else.`,
@@ -106,7 +106,8 @@ var tuningCosts = map[string]string{
 	apiv1.ChangeLegacyVirtio: "With virtio 0.9, the guest needs its legacy driver, and loses newer features such as " +
 		"UDP segmentation offload.\nRun hamgr tune again after you edit a virtio device.",
 	apiv1.ChangeClock: "With the invariant TSC, Linux keeps its timers running during checkpoints. A new host must " +
-		"offer the same frequency.",
+		"offer the same frequency.\nThe timers also count long pauses, such as virsh suspend, after which the " +
+		"guest's watchdogs can expire.",
 }
 
 // showTuning prints the changes that hamgr tune suggests, has made or has reverted.

@@ -93,6 +93,7 @@ func TestTuneExplainsTheClock(t *testing.T) {
 	clock := []apiv1.Change{{What: "clock", Code: apiv1.ChangeClock}}
 	for want, tuning := range map[string]apiv1.Tuning{
 		"suggested for web1:\n  clock\nWith the invariant TSC":       {Changes: clock},
+		"watchdogs can expire":                                       {Changes: clock},
 		"Updated the definition of web1:\n":                          {Changes: clock, Done: true},
 		"Timers still stop during checkpoints, because h2 has none.": {SlowTimers: "h2 has none"},
 	} {
