@@ -221,6 +221,24 @@ func TestCheckKnowsTheGuestsPolicy(t *testing.T) {
 	}
 }
 
+func TestCheckWarnsOfUnbufferedTraffic(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.upgrade(t)
+	g := running("g")
+	w.nodes["h1"].agent.domains = map[string]apiv1.DomainInfo{"g": g}
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
+		Order: core.Order{Domain: "g", UUID: g.UUID, Mode: core.Buffer, Unbuffered: []string{"udp:1194"}},
+		Owner: core.Owner{Primary: "h1", Backup: "h2"},
+	}})
+	rows, err := w.client("h2").CheckGuest(t.Context(), "g")
+	warns := func(r apiv1.CheckResult) bool {
+		return r.Name == "unbuffered" && r.OK && r.Advice != "" && strings.Contains(r.Detail, "OpenVPN")
+	}
+	if err != nil || !slices.ContainsFunc(rows, warns) {
+		t.Errorf("got %+v (%v), want a warning that names OpenVPN", rows, err)
+	}
+}
+
 func TestCheckRefusesAnInvalidPolicy(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2")
 	w.nodes["h1"].agent.domains["web1"] = running("web1")

@@ -8,6 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/unbuffered"
 )
 
 // rows returns one result for each finding, each difference and each device that slows the checkpoints down.
@@ -40,6 +41,9 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 
 	for _, f := range a.warnings() {
 		add("protection", true, f.Message, cmp.Or(f.Advice, "see hamgr protect --help"))
+	}
+	for _, w := range unbuffered.Warnings(a.p.Unbuffered) {
+		add("unbuffered", true, w.Text, w.Advice)
 	}
 	for _, d := range a.differences(ctx) {
 		rows = append(rows, apiv1.CheckResult{

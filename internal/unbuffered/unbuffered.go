@@ -1,4 +1,5 @@
-// Package unbuffered parses the list of traffic that a guest may send without waiting for a checkpoint.
+// Package unbuffered parses the list of traffic that a guest may send without waiting for a checkpoint, and
+// says what its owner gives up for that.
 package unbuffered
 
 import (

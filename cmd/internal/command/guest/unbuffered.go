@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/cmd/internal/guestfile"
+	"github.com/hamgr/hamgr/internal/unbuffered"
 )
 
 // warnOfUnbuffered says what the owner of a guest gives up for unbuffered traffic.
@@ -13,11 +14,10 @@ func warnOfUnbuffered(w io.Writer, guest string, traffic []string) {
 	if len(traffic) == 0 {
 		return
 	}
-	fmt.Fprintf(w, `warning: %s sends %s without waiting for its replica.
-  After a failover, it may repeat or contradict its last packets, so keep signalling such as SIP buffered.
-  Encrypted protocols (SRTP, WireGuard, QUIC) can then reuse a key stream, which can expose their contents.
-  A failover also waits for the failed host's lease.
-`, guest, strings.Join(traffic, ", "))
+	fmt.Fprintf(w, "warning: %s sends %s without waiting for its replica:\n", guest, strings.Join(traffic, ", "))
+	for _, warning := range unbuffered.Warnings(traffic) {
+		fmt.Fprintf(w, "  - %s; %s\n", warning.Text, warning.Advice)
+	}
 }
 
 // warnOfUnbufferedSteps warns for the guests whose unbuffered traffic a file changes.

@@ -12,12 +12,13 @@ func TestOwnerIsWarnedOfUnbufferedTraffic(t *testing.T) {
 		t.Helper()
 		var stderr strings.Builder
 		code := run(t.Context(), append(strings.Fields(line), "--url", n.url), io.Discard, &stderr)
-		if code != 0 || strings.Contains(stderr.String(), "reuse a key stream") != want {
+		has := func(text string) bool { return strings.Contains(stderr.String(), text) }
+		if code != 0 || has("without waiting for its replica") != want || has("ephemeral ports") != want {
 			t.Errorf("hamgr %s: got exit code %d and %q, want a warning: %v", line, code, &stderr, want)
 		}
 	}
-	warns("protect web1 --wait=false --unbuffered=bfd", true)
-	warns("protect web1 --unbuffered=bfd,vrrp", true)
+	warns("protect web1 --wait=false --unbuffered=udp:30000-40000", true)
+	warns("protect web1 --unbuffered=udp:30000-40000,vrrp", true)
 	file := n.export()
 	warns("protect web1 --prefer=h2", false)
 	warns("apply -y "+file, false)
