@@ -35,6 +35,17 @@ func (m *Manager) unconfirmedFor(p core.Protection, now time.Time) time.Duration
 	return now.Sub(cmp.Or(m.currentTermLocked().unconfirmed[failover{p.Domain, p.Generation}], now))
 }
 
+// timesHandover reports whether a guest may soon have to return from a move. Another leader would start that deadline
+// again, and a move is just what makes another manager the better leader. A host that is shutting down cannot wait.
+func (m *Manager) timesHandover(now time.Time) bool {
+	for _, p := range m.raft.State().Protections {
+		if p.Provisional && p.HandedOver && m.unconfirmedFor(p, now) < core.LostAfter {
+			return !m.leaving()
+		}
+	}
+	return false
+}
+
 // checkUnflushed refuses to end a healthy copy for one on a stalled disk. The new primary keeps asking, so the guest
 // still resumes there if its former host fails meanwhile.
 func (m *Manager) checkUnflushed(sight Sight, p core.Protection, now time.Time) error {

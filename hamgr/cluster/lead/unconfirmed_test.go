@@ -88,6 +88,35 @@ func TestEachLeaderWaitsForAConfirmationAfresh(t *testing.T) {
 	}
 }
 
+// The guest has been moved to the leader, which makes h2 the better one.
+func TestLeaderStaysWhileAGuestMayReturnFromAMove(t *testing.T) {
+	for name, test := range map[string]struct {
+		change func(*rig, *core.Protection)
+		after  time.Duration
+	}{
+		"it is unconfirmed":     {func(*rig, *core.Protection) {}, core.LostAfter},
+		"it is confirmed":       {func(_ *rig, p *core.Protection) { p.Provisional = false }, yieldAfter},
+		"it has failed over":    {func(_ *rig, p *core.Protection) { p.HandedOver = false }, yieldAfter},
+		"the leader shuts down": {func(r *rig, _ *core.Protection) { r.state.Nodes["h1"] = core.Node{Leaving: true} }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := movingRig(t)
+			p := r.state.Protections["g1"]
+			p.Primary = "h1"
+			test.change(r, &p)
+			r.state.Protections["g1"] = p
+
+			began := r.now
+			for did := r.does(0); did == "" && r.now.Sub(began) < time.Minute; {
+				did = r.does(time.Second)
+			}
+			if got := r.now.Sub(began); got != test.after {
+				t.Errorf("got a new leader after %v, want %v", got, test.after)
+			}
+		})
+	}
+}
+
 func TestMoveRunsUnflushedOnlyIfItsSourceFails(t *testing.T) {
 	for source, refused := range map[detector.State]bool{detector.Alive: true, detector.Silent: false} {
 		r := movingRig(t)

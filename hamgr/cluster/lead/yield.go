@@ -33,7 +33,7 @@ func (m *Manager) yieldLeadership(sight Sight, status map[string]detector.PeerSt
 	case y.betterSince.IsZero():
 		y.betterSince = now
 	}
-	if now.Sub(y.betterSince) < yieldAfter || now.Before(y.notBefore) || m.raft.Changing() {
+	if now.Sub(y.betterSince) < yieldAfter || now.Before(y.notBefore) || m.raft.Changing() || m.timesHandover(now) {
 		return
 	}
 	y.betterSince, y.notBefore = time.Time{}, now.Add(yieldPause)
