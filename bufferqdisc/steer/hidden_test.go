@@ -61,6 +61,8 @@ func hide(t *testing.T) *watched {
 // address.
 func TestNotHeard(t *testing.T) {
 	me := mac(1)
+	rarp := ether(me, me, 0x8035, make([]byte, 28))
+	copy(rarp, "\xff\xff\xff\xff\xff\xff")
 	mine := netip.AddrFrom16(linkLocal(me)).String()
 	for _, c := range []struct {
 		what string
@@ -76,6 +78,7 @@ func TestNotHeard(t *testing.T) {
 		{"an announcement of its own address", arp(1, me, own, own), arp(1, me, own, own)},
 		{"a probe of its own address", arp(1, me, anyone, own), arp(1, me, anyone, own)},
 		{"RARP", ether(me, me, 0x8035, make([]byte, 28)), nil},
+		{"the announcement of its card", rarp, rarp},
 
 		{"an advertisement", nd(136, me, shared6, client6, shared6), nil},
 		{"a probe of IPv6", nd(135, me, "::", "ff02::1", shared6), nil},

@@ -2,13 +2,14 @@ package steer
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"time"
 
 	"github.com/mdlayher/packet"
 
-	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -22,25 +23,17 @@ const (
 )
 
 // Announce tells a tap's network, by ARP and neighbour discovery, that addrs now belong to mac. Call it when a member
-// stops being hidden. The frames are sent through the tap's bridge, because the guest's own output may be buffered.
+// stops being hidden. The frames enter at the tap, so they pass the guest's output buffer and the rules of its port.
 func Announce(tap string, mac net.HardwareAddr, addrs []netip.Addr) error {
 	if len(mac) != 6 {
 		return fmt.Errorf("announce %s: no Ethernet address: %q", tap, mac)
 	}
-	h, err := rtnl.Open()
-	if err != nil {
-		return err
+	asGuest, err := input.Inject(tap)
+	if err == nil {
+		defer asGuest.Close()
+		err = announce(asGuest, mac, addrs)
 	}
-	defer h.Close()
-	t, err := hook.Lookup(h, tap)
 	if err != nil {
-		return err
-	}
-	bridge, err := bridgeOf(h, t)
-	if err != nil {
-		return fmt.Errorf("at %s: %w", tap, err)
-	}
-	if err := AnnounceAt(bridge, mac, addrs); err != nil {
 		return fmt.Errorf("at %s: %w", tap, err)
 	}
 	return nil
@@ -48,11 +41,20 @@ func Announce(tap string, mac net.HardwareAddr, addrs []netip.Addr) error {
 
 // AnnounceAt is like Announce, but sends the frames through the network interface with the index link.
 func AnnounceAt(link int, mac net.HardwareAddr, addrs []netip.Addr) error {
+	device, err := openLink(link)
+	if err != nil {
+		return fmt.Errorf("announce: %w", err)
+	}
+	defer device.Close()
+	return announce(device, mac, addrs)
+}
+
+func announce(w io.Writer, mac net.HardwareAddr, addrs []netip.Addr) error {
 	for i := range announceCount {
 		if i > 0 {
 			time.Sleep(announceInterval)
 		}
-		err := sendEach(link, addrs, func(a netip.Addr) ([]byte, error) { return announcement(mac, a) })
+		err := sendEach(w, addrs, func(a netip.Addr) ([]byte, error) { return announcement(mac, a) })
 		if err != nil {
 			return fmt.Errorf("announce: %w", err)
 		}
@@ -71,25 +73,40 @@ func Ask(tap string, addrs []netip.Addr, probe bool) error {
 	if err != nil {
 		return fmt.Errorf("ask at %s: %w", tap, err)
 	}
-	if err := sendEach(link.Index, addrs, func(a netip.Addr) ([]byte, error) { return query(a, probe) }); err != nil {
+	device, err := openLink(link.Index)
+	if err == nil {
+		defer device.Close()
+		err = sendEach(device, addrs, func(a netip.Addr) ([]byte, error) { return query(a, probe) })
+	}
+	if err != nil {
 		return fmt.Errorf("ask at %s: %w", tap, err)
 	}
 	return nil
 }
 
-// sendEach builds one frame for each address, and sends it through the network interface with the index link.
-func sendEach(link int, addrs []netip.Addr, build func(netip.Addr) ([]byte, error)) error {
-	conn, err := packet.Listen(&net.Interface{Index: link}, packet.Raw, 0, nil) // protocol 0 receives nothing
+// linkWriter sends frames out of a network interface.
+type linkWriter struct{ *packet.Conn }
+
+func openLink(index int) (linkWriter, error) {
+	conn, err := packet.Listen(&net.Interface{Index: index}, packet.Raw, 0, nil) // protocol 0 receives nothing
 	if err != nil {
-		return fmt.Errorf("open a packet socket (needs CAP_NET_RAW): %w", err)
+		return linkWriter{}, fmt.Errorf("open a packet socket (needs CAP_NET_RAW): %w", err)
 	}
-	defer conn.Close()
+	return linkWriter{conn}, nil
+}
+
+func (w linkWriter) Write(frame []byte) (int, error) {
+	return w.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
+}
+
+// sendEach builds one frame for each address, and writes it to w.
+func sendEach(w io.Writer, addrs []netip.Addr, build func(netip.Addr) ([]byte, error)) error {
 	for _, a := range addrs {
 		frame, err := build(a.Unmap())
 		if err != nil {
 			return fmt.Errorf("build a frame for %s: %w", a, err)
 		}
-		if _, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil {
+		if _, err := w.Write(frame); err != nil {
 			return fmt.Errorf("send a frame for %s: %w", a, err)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
 	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // built returns a frame whose construction cannot fail.
@@ -142,6 +143,39 @@ func TestAsk(t *testing.T) {
 		must(t, backup.Say("tap", said["tap"]))
 		if again, err := backup.Addresses(); err != nil || !slices.Equal(again["tap"], said["tap"]) {
 			t.Errorf("got %v, %v on the backup host, want %v", again, err, said)
+		}
+	}
+}
+
+func TestAnnouncementObeysTheRulesOfTheGuestsPort(t *testing.T) {
+	for _, isolated := range []bool{false, true} {
+		h := bridge.NewHost(t)
+		h.Bridge("br0")
+		h.Tap("g0", "br0")
+		neighbour := h.Tap("g1", "br0")
+		hears := func(want []byte) bool {
+			for frame := make([]byte, 2000); ; {
+				n, err := unix.Read(neighbour, frame)
+				if err != nil || string(frame[bridge.VnetHeader:n]) == string(want) {
+					return err == nil
+				}
+			}
+		}
+		addrs := []netip.Addr{netip.MustParseAddr(shared)}
+		check.Until(t, "the port forwards", func() bool {
+			must(t, AnnounceAt(h.Link("br0").Attrs().Index, mac(2), addrs))
+			return hears(arp(1, mac(2), shared, shared))
+		})
+		must(t, netlink.LinkSetIsolated(h.Link("g0"), isolated))
+		must(t, netlink.LinkSetIsolated(h.Link("g1"), isolated))
+		before := h.Traces()
+		must(t, Announce("g0", mac(3), addrs))
+		if heard := hears(arp(1, mac(3), shared, shared)); heard == isolated {
+			t.Errorf("isolated ports: %t; the announcement passes: %t", isolated, heard)
+		}
+		h.WantTraces(before)
+		if Announce("gone", mac(3), addrs) == nil {
+			t.Error("got no error for a missing tap")
 		}
 	}
 }

@@ -541,7 +541,8 @@ inline int steer(struct __sk_buff *skb, bool to_guest)
 	} else if (f.eth.h_proto == bpf_htons(ETH_P_ARP)) {
 		return arp(skb, &f, s, to_guest);
 	} else if (f.eth.h_proto == bpf_htons(ETH_P_RARP)) {
-		return !to_guest && s->hidden ? drop() : PASS;
+		// A broadcast from the member's own MAC tells the switches where it is, and names no shared address.
+		return !to_guest && s->hidden && !(same_mac(f.eth.h_source, mac) && f.eth.h_dest[0] & 1) ? drop() : PASS;
 	}
 	if (!t->divided || !v6 && f.eth.h_proto != bpf_htons(ETH_P_IP))
 		return PASS;

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
@@ -25,6 +26,15 @@ func Frame(header layers.Ethernet, payload ...gopacket.SerializableLayer) ([]byt
 		return nil, fmt.Errorf("build Ethernet header: %w", err)
 	}
 	return buf.Bytes()[:size], nil
+}
+
+// InVLAN returns a copy of a frame with an IEEE 802.1Q tag, or the frame itself if vlan is 0.
+func InVLAN(frame []byte, vlan int) []byte {
+	if vlan == 0 {
+		return frame
+	}
+	const at = headerSize - 2
+	return slices.Concat(frame[:at], []byte{0x81, 0, byte(vlan >> 8), byte(vlan)}, frame[at:])
 }
 
 // ARPRequest returns a broadcast frame in which the sender, with the given MAC and IPv4 address, asks for target.
