@@ -1,6 +1,7 @@
 package tickle
 
 import (
+	"bytes"
 	"errors"
 	"net"
 
@@ -10,6 +11,15 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/ethernet"
 )
+
+// Window is the receive window in a tickle ACK.
+const Window = 1024
+
+// isTickle reports whether a captured frame is a tickle ACK, which shows nothing about the guest.
+func isTickle(s Segment, frame []byte) bool {
+	own, err := Frame(s.Connection)
+	return err == nil && bytes.HasPrefix(frame, own)
+}
 
 // Frame returns the tickle ACK for a connection: a segment from the guest to its peer whose sequence and
 // acknowledgement numbers are zero.
@@ -39,7 +49,7 @@ func Frame(c apiv1.Connection) ([]byte, error) {
 	}
 
 	tcp := &layers.TCP{
-		SrcPort: layers.TCPPort(c.Guest.Port()), DstPort: layers.TCPPort(c.Peer.Port()), ACK: true, Window: 1024,
+		SrcPort: layers.TCPPort(c.Guest.Port()), DstPort: layers.TCPPort(c.Peer.Port()), ACK: true, Window: Window,
 	}
 	_ = tcp.SetNetworkLayerForChecksum(ip) // fails only for layers other than IPv4 and IPv6
 	return ethernet.Frame(header, ip, tcp)

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 
 	"github.com/mdlayher/packet"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/internal/claims"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -28,20 +30,24 @@ type Port struct {
 	samples *packet.Conn
 	// events captures the segments that open or close a connection.
 	events *packet.Conn
-	// bridge is the interface index of the tap's bridge, or zero if it has none.
-	bridge int
+	tap    *net.Interface
+	bridge string
+
+	// sender and taken exist only while connections are being tickled.
+	sender *claims.Port
+	taken  map[netip.Addr]bool // whether a peer has an address; it has no entry before the peers were asked
+	busy   bool                // the sender was used since the last Read
+	sent   bool                // the sockets may capture tickle ACKs
 }
 
-// Open starts watching a tap. Tickle ACKs are sent through its bridge. If bridge is empty, none are sent.
+// Open starts watching a tap. Tickle ACKs enter at that tap, as if the guest had sent them. If bridge is empty, none
+// are sent. If it names the tap itself, that device is no bridge port, and they are sent out of it.
 func Open(tap, bridge string) (*Port, error) {
 	link, err := rtnl.Interface(tap)
 	if err != nil {
 		return nil, fmt.Errorf("tickle: look up %s: %w", tap, err)
 	}
-	p := &Port{}
-	if master, err := rtnl.Interface(bridge); err == nil {
-		p.bridge = master.Index
-	}
+	p := &Port{tap: link, bridge: bridge}
 	if p.samples, err = listen(link, ack, sampleBuffer); err != nil {
 		return nil, fmt.Errorf("tickle: listen on %s: %w", tap, err)
 	}
@@ -93,6 +99,11 @@ func withFD(conn *packet.Conn, f func(fd int) error) error {
 // Read calls handle for each segment that was captured since the previous call. It does not block. An error means that
 // the tap is gone or down.
 func (p *Port) Read(handle func(Segment)) error {
+	if !p.busy {
+		p.closeSender()
+	}
+	p.busy = false
+
 	frame := make([]byte, snapLength)
 	drain := func(fd int) error {
 		for range maxReads {
@@ -103,7 +114,7 @@ func (p *Port) Read(handle func(Segment)) error {
 			if err != nil {
 				return fmt.Errorf("tickle: read captured segments: %w", err)
 			}
-			if s, ok := parse(frame[:n]); ok {
+			if s, ok := parse(frame[:n]); ok && (!p.sent || !isTickle(s, frame[:n])) {
 				handle(s)
 			}
 		}
@@ -116,19 +127,66 @@ func (p *Port) Read(handle func(Segment)) error {
 	return cmp.Or(samplesErr, eventsErr)
 }
 
-// Tickle sends the tickle ACK for a connection. It does not block.
+// Tickle sends the tickle ACK for a connection.
 func (p *Port) Tickle(c apiv1.Connection) error {
 	frame, err := Frame(c)
-	if err != nil || p.bridge == 0 {
+	if err != nil || p.bridge == "" {
 		return err
 	}
-	return withFD(p.events, func(fd int) error {
-		return unix.Sendto(fd, frame, 0, &unix.SockaddrLinklayer{Ifindex: p.bridge})
-	})
+	if p.bridge == p.tap.Name {
+		_, err = p.events.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
+		return err
+	}
+	if err := p.openSender(c.MAC); err != nil {
+		return err
+	}
+	p.sent = true
+	_, err = p.sender.Write(frame)
+	return err
+}
+
+// TickleUnlessTaken is like Tickle, but does not send from an address that a peer has taken over. The first call for
+// an address only asks the peers.
+func (p *Port) TickleUnlessTaken(c apiv1.Connection) error {
+	if err := p.openSender(c.MAC); err != nil {
+		return err
+	}
+	for _, claim := range p.sender.Read() {
+		if _, asked := p.taken[claim.IP]; asked && claim.VLAN == 0 {
+			p.taken[claim.IP] = !claim.ByGuest
+		}
+	}
+
+	address := c.Guest.Addr()
+	switch taken, asked := p.taken[address]; {
+	case !asked:
+		p.taken[address] = false
+		return p.sender.AskPeers(claims.Address{IP: address})
+	case taken:
+		return nil
+	}
+	return p.Tickle(c)
+}
+
+func (p *Port) openSender(card string) (err error) {
+	p.busy = true
+	if p.sender == nil {
+		p.taken = map[netip.Addr]bool{}
+		p.sender, err = claims.Open(p.tap.Name, card)
+	}
+	return err
+}
+
+func (p *Port) closeSender() {
+	if p.sender != nil {
+		p.sender.Close()
+	}
+	p.sender, p.taken = nil, nil
 }
 
 // Close closes the port's sockets.
 func (p *Port) Close() {
+	p.closeSender()
 	p.samples.Close()
 	p.events.Close()
 }

@@ -71,11 +71,14 @@ func (m *matched) assign(p packet, alike []*sighting) {
 			best = s
 		}
 	}
+	announced := m.announced(p) // the very octets of what QEMU sends for the guest, perhaps
+	if announced {
+		m.announces++
+	}
 	switch {
 	case best != nil:
 		best.seen = p.Time
-	case m.announced(p): // the very octets of what QEMU sends for the guest, perhaps
-		m.announces++
+	case announced:
 	case cause != nil:
 		cause.seen, cause.accused = p.Time, true
 		m.early = append(m.early, early{p, cause})

@@ -54,9 +54,10 @@ type Job struct {
 	ports       *guestwatch.Ports
 	changes     *replication.Changes
 
-	adopt    bool          // an earlier process may have had the guest
-	restored *core.Command // see Restored
-	done     chan struct{}
+	adopt     bool          // an earlier process may have had the guest
+	restored  *core.Command // see Restored
+	done      chan struct{}
+	observers sync.WaitGroup
 
 	restarting atomic.Bool // see ExpectRestart
 }
@@ -92,6 +93,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	process := replication.NewQEMU(n.Libvirt, name, log, adopt)
 	j.network = &network{lifetime: ctx, node: n, domain: name, log: log, orders: j.orders}
 	j.network.release = func(e *protocol.Epoch) error { return j.sessions.Release(e) }
+	j.network.resumes = j.arbitrate
 	j.reporter = &reporter{
 		lifetime: ctx, endJob: cancel, node: n, log: log, events: j.events, order: j.Order, silence: j.network.silence,
 	}
@@ -132,7 +134,14 @@ func (j *Job) Restored(gate *bufferqdisc.Gate, c core.Command) {
 // booted records that the guest has been started or reset.
 func (j *Job) booted() {
 	j.connections.Booted()
+	j.ports.Booted()
 	j.power.Booted()
+}
+
+// arbitrate is called before a guest that was silent for some time is heard again. A peer may have replaced it.
+func (j *Job) arbitrate() {
+	arbiters := j.ports.WatchClaims()
+	j.observers.Go(func() { arbiters.Run(j.lifetime, j.network.log) })
 }
 
 // Start gives the job its goroutine. It ends with ctx.
@@ -146,19 +155,18 @@ func (j *Job) Start(ctx context.Context) {
 	go func() {
 		defer close(j.done)
 		defer unlink()
-		var observers sync.WaitGroup
 		for _, run := range []func(context.Context){
 			j.freezer.Run, j.verifier.Run, j.connections.Run, j.prober.Run, j.clock.Run, j.reach.Run, j.power.Run,
 			j.ports.Run, j.approveMoves, j.noteDiskErrors,
 			func(ctx context.Context) { j.network.confirmClosedBypass(ctx, j.Tell) },
 		} {
-			observers.Go(func() { run(j.lifetime) })
+			j.observers.Go(func() { run(j.lifetime) })
 		}
 		p.Run()
 		j.disks.Finish(j.lifetime, j.Order())
 		j.machine.close()
 		j.reporter.stopReporting()
-		observers.Wait()
+		j.observers.Wait()
 	}()
 }
 

@@ -116,6 +116,9 @@ func (m *machine) look(ending bool) protocol.Guest {
 func (m *machine) Alone(o core.Protection) {
 	m.sessions.StopLateCopies()
 	m.node.Notes.Alone(o)
+	if m.network.held {
+		m.network.resumes()
+	}
 }
 
 // Ran errs on the side of true, which keeps the guest from going back to older disks. A confirmation does that too,

@@ -26,6 +26,7 @@ type network struct {
 	log      *slog.Logger
 	orders   *orders
 	release  func(*protocol.Epoch) error
+	resumes  func() // is called before a guest that was silent is heard again
 
 	taps  []string // of the guest in a session, as libvirt must not be waited for in a pause; nil: ask it
 	links []string // what those of the last session were: libvirt gives a new tap the name of one that is gone

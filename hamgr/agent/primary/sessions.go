@@ -36,6 +36,9 @@ func (s *sessions) Leave() {
 	if mutant.Is(mutant.ReleaseOnError) && s.network.Held() {
 		_ = s.network.Open()
 	}
+	if o := s.network.orders.Order(); o != nil && (o.Moving || o.Phase == core.Recovering) { // It was paused for a move.
+		s.network.resumes()
+	}
 	s.Session.Leave()
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -60,31 +61,39 @@ func announceNIC(ctx context.Context, n NIC, arrived time.Time) error {
 }
 
 // AnnounceAddresses complements AnnounceAll. It announces the other addresses that the guest has used, as soon as its
-// bridge port forwards. If that takes time, it also repeats what the port has dropped of AnnounceAll.
+// bridge port forwards. If that takes time, it also repeats what the port has dropped of AnnounceAll. It leaves out the
+// addresses that a peer takes over meanwhile.
 //
 // The frames enter at the tap. Frames from the bridge would reach the guest too, whose own bridge would then look for
 // its containers outside. They pass the guest's output buffer and gate, so they are safe to send at any time.
 func AnnounceAddresses(ctx context.Context, n NIC, used []apiv1.SourceAddress) error {
 	ctx, cancel := context.WithTimeout(ctx, MaxBlocked)
 	defer cancel()
-	wasBlocked := false
+	began, wasBlocked := time.Now(), false
+	owned := func() []apiv1.SourceAddress {
+		used = StillOwned([]NIC{n}, used, began)
+		return used
+	}
 	err := wait.Until(ctx, PortInterval, func() bool {
 		blocked, _ := BlockedPort(ctx, []NIC{n}) // When in doubt, an announcement does no harm.
-		wasBlocked = wasBlocked || blocked != ""
+		if blocked != "" {
+			wasBlocked = true
+			owned() // A spanning tree makes the bridge forget a peer's frame within seconds.
+		}
 		return blocked == ""
 	})
 	if err != nil {
 		return err
 	}
 	if !wasBlocked {
-		return announceSources(ctx, n, used, nil)
+		return announceSources(ctx, n, owned, nil)
 	}
 
 	own, err := net.ParseMAC(n.MAC)
 	if err != nil {
 		return err
 	}
-	return errors.Join(announceSources(ctx, n, used, n.Port.inEachVLAN(rarpFrame(own))), greetGuest(n))
+	return errors.Join(announceSources(ctx, n, owned, n.Port.inEachVLAN(rarpFrame(own))), greetGuest(n))
 }
 
 // greetGuest tells a guest about its gateway on this host, and asks it for its multicast groups.
@@ -104,16 +113,16 @@ func greetGuest(n NIC) error {
 	return errors.Join(sendFrames(bridge, gatewayFrames(device)), sendFrames(n.Tap, n.Port.inEachVLAN(queries...)))
 }
 
-// announceSources sends frames, and an announcement of each used address, as if they came from the guest.
-func announceSources(ctx context.Context, n NIC, used []apiv1.SourceAddress, frames [][]byte) error {
-	for mac, vlan := range sourcesOf(n, used) {
-		frame := rarpFrame(mac)
-		if vlan != 0 {
-			frame = withTag(frame, vlan)
+// announceSources sends frames, and an announcement of each owned address, as if they came from the guest.
+func announceSources(ctx context.Context, n NIC, owned func() []apiv1.SourceAddress, frames [][]byte) error {
+	all := func() [][]byte {
+		list := slices.Clone(frames)
+		for mac, vlan := range sourcesOf(n, owned()) {
+			list = append(list, withTag(rarpFrame(mac), vlan))
 		}
-		frames = append(frames, frame)
+		return list
 	}
-	if len(frames) == 0 {
+	if len(all()) == 0 {
 		return nil
 	}
 	asGuest, err := input.Inject(n.Tap)
@@ -121,12 +130,12 @@ func announceSources(ctx context.Context, n NIC, used []apiv1.SourceAddress, fra
 		return err
 	}
 	defer asGuest.Close()
-	return repeatAnnouncement(ctx, time.Now(), func() error { return writeFrames(asGuest, frames) })
+	return repeatAnnouncement(ctx, time.Now(), func() error { return writeFrames(asGuest, all()) })
 }
 
 // Announce tells the switches that a guest is now on this host. It broadcasts four RARP requests (RFC 903) from the
 // guest's MAC address within half a second, as QEMU does after a migration. dev is a bridge or the guest's tap. For a
-// tap, the requests are sent through its bridge, and the bridge's own forwarding table is updated too.
+// tap, the requests pass its bridge port like the guest's own frames, and the bridge's forwarding table is updated too.
 func Announce(ctx context.Context, dev, mac string, arrived time.Time) error {
 	if err := announce(ctx, NIC{Tap: dev, MAC: mac}, arrived); err != nil {
 		return fmt.Errorf("announce %s on %s: %w", mac, dev, err)
@@ -167,11 +176,13 @@ func announce(ctx context.Context, n NIC, arrived time.Time) error {
 	}
 	defer asHost.Close()
 	asGuest := asHost
-	if n.OpenVSwitch || attached && !isPlain(bridge) {
+	if n.OpenVSwitch || attached {
+		began := time.Now()
 		if asGuest, err = input.Inject(n.Tap); err != nil {
 			return err
 		}
 		defer asGuest.Close()
+		arrived = arrived.Add(time.Since(began)) // On a busy host, the new device could take the whole window.
 	}
 
 	requests, gateways := n.Port.inEachVLAN(rarpFrame(guest)), gatewayFrames(device)
@@ -208,9 +219,8 @@ func repeatAnnouncement(ctx context.Context, arrived time.Time, send func() erro
 	return nil
 }
 
-// updateBridge tells the tap's bridge that the guest is behind the tap, unless learning is disabled on that port. A
-// bridge learns nothing from frames that the host sends on it. Until the guest itself sent something, the bridge would
-// drop the frames for it that arrive from the port where the guest used to be.
+// updateBridge tells the tap's bridge that the guest is behind the tap, unless learning is disabled on that port. Until
+// the first announcement has passed, the bridge would drop the frames for the guest that arrive from its former port.
 func updateBridge(tap string, guest net.HardwareAddr) error {
 	link, err := netlink.LinkByName(tap)
 	if err != nil {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/hamgr/hamgr/internal/ethernet"
 )
 
 // Port is how libvirt configures the bridge port of a tap. The settings come from the guest's definition, its libvirt
@@ -40,10 +42,8 @@ func (p Port) inEachVLAN(frames ...[]byte) [][]byte {
 	return all
 }
 
-// withTag inserts an IEEE 802.1Q tag into a copy of a frame.
-func withTag(frame []byte, vlan int) []byte {
-	return slices.Concat(frame[:etherTypeOffset], []byte{0x81, 0, byte(vlan >> 8), byte(vlan)}, frame[etherTypeOffset:])
-}
+// withTag inserts an IEEE 802.1Q tag into a copy of a frame, unless vlan is 0.
+func withTag(frame []byte, vlan int) []byte { return ethernet.InVLAN(frame, vlan) }
 
 // VLANs returns the VLANs that the port is in. It returns only 0 for a port without VLANs.
 func (p Port) VLANs() []int {

@@ -65,7 +65,15 @@ var fromGuest = []bpf.Instruction{
 }
 
 // isReply is a BPF filter that accepts TCP segments with the ACK flag. A restored guest also sends announcements and
-// requests, but no client is waiting for those.
-var isReply = tickle.Filter(tcpACK)
+// requests, but no client is waiting for those. It ignores tickle ACKs, which enter at the tap too.
+var isReply = func() []bpf.Instruction {
+	const tcp, ackNumber, window = etherTypeOffset + 2, 8, 14 // offsets; the filter has the IP header's length in X
+	acks := tickle.Filter(tcpACK)
+	accept, drop := acks[len(acks)-2], acks[len(acks)-1]
+	return append(acks[:len(acks)-2], bpf.Jump{Skip: 1}, drop,
+		bpf.LoadIndirect{Off: tcp + ackNumber, Size: 4}, bpf.JumpIf{Val: 0, SkipFalse: 2},
+		bpf.LoadIndirect{Off: tcp + window, Size: 2}, bpf.JumpIf{Val: tickle.Window, SkipTrue: 1},
+		accept, drop)
+}()
 
 const tcpACK = 0x10

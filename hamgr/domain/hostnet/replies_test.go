@@ -37,6 +37,10 @@ func TestIsReply(t *testing.T) {
 	}{
 		"an answer": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), ip4,
 			&layers.TCP{ACK: true, PSH: true}}, true},
+		"a tickle ACK": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), ip4,
+			&layers.TCP{ACK: true, Window: 1024}}, false},
+		"a small window": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), ip4,
+			&layers.TCP{ACK: true, Ack: 7, Window: 1024}}, true},
 		"with options": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), &options,
 			&layers.TCP{ACK: true}}, true},
 		"a new connection": {[]gopacket.SerializableLayer{eth(layers.EthernetTypeIPv4), ip4,

@@ -16,12 +16,40 @@ func (p *Ports) watch(ctx context.Context, o core.Protection) {
 	if err != nil {
 		return
 	}
+	if p.qemu != 0 && info.PID != p.qemu { // A user may stop and start the guest before the cluster notices.
+		p.forget()
+	}
+	p.qemu = info.PID
+	if p.outdated {
+		p.outdated = hostnet.ForgetLearned(info.NICs) != nil
+	}
 	addresses, err := hostnet.WatchAddresses(info.NICs, p.list())
 	if err != nil {
 		p.log.Warn("the guest's additional MAC addresses may not be announced after a move or a failover", "err", err)
 	}
 	p.setAddresses(addresses)
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.nics, p.generation = info.NICs, o.Generation
+}
+
+// Booted records that the guest has only the addresses of its cards again. Any goroutine may call it.
+func (p *Ports) Booted() { p.booted.Store(true) }
+
+// forget drops the addresses from before a boot, and makes Run start a new recording.
+func (p *Ports) forget() {
+	cards := hostnet.CardAddresses(p.list())
+	p.setAddresses(nil)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.used, p.generation, p.outdated = cards, 0, true
+}
+
+// WatchClaims is for a guest that is about to continue here after an interruption. Any goroutine may call it.
+func (p *Ports) WatchClaims() hostnet.Arbiters {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return hostnet.WatchClaims(p.nics, p.used)
 }
 
 func (p *Ports) setAddresses(a *hostnet.Addresses) {

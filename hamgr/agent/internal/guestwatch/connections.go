@@ -70,7 +70,7 @@ func (c *Connections) Run(ctx context.Context) {
 		}
 		for _, due := range c.table.Due(time.Now()) {
 			if port := c.ports[due.MAC]; port != nil && c.node.Leased(c.node.Cluster.State()) {
-				_ = port.Tickle(due) // Without the tickle, the client just notices the reboot later.
+				_ = port.TickleUnlessTaken(due) // Without the tickle, the client just notices the reboot later.
 			}
 		}
 		c.share(ctx, o)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -32,11 +33,15 @@ type Ports struct {
 	log     *slog.Logger
 	inspect func(ctx context.Context, guest string) (virt.Info, error)
 
-	nics        []virt.NIC // only Run uses these three
-	generation  uint64     // in which nics were listed
+	booted atomic.Bool // the guest has booted since Run last checked
+
+	generation  uint64 // in which nics were listed; only Run uses these four
+	qemu        int    // the process that had those interfaces
+	outdated    bool   // the bridges may know addresses from before a boot
 	attachments hostnet.Attachments
 
 	mu        sync.Mutex // guards what follows
+	nics      []virt.NIC // only Run changes them
 	addresses *hostnet.Addresses
 	used      []apiv1.SourceAddress // the last complete list
 	own       string                // why the guest's port is blocked
@@ -64,6 +69,9 @@ func (p *Ports) Run(ctx context.Context) {
 	defer p.setAddresses(nil)
 	var shared []apiv1.SourceAddress
 	for due := (time.Time{}); wait.Sleep(ctx, hostnet.PortInterval) == nil; {
+		if p.booted.Swap(false) {
+			p.forget()
+		}
 		o := p.node.Cluster.State().Protections[p.domain]
 		o.Suspended = false
 		if !runsOn(p.node.Name, o) { // A suspended guest keeps its ports.

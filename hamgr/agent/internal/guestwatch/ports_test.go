@@ -197,6 +197,39 @@ func TestAddressesReachTheBackupHost(t *testing.T) {
 	})
 }
 
+func TestBootedGuestHasOnlyTheAddressesOfItsCards(t *testing.T) {
+	const nic = "52:54:00:00:00:01"
+	card, container := apiv1.SourceAddress{NIC: nic, MAC: nic, VLAN: 7}, apiv1.SourceAddress{NIC: nic, MAC: "02:00:00:00:00:02"}
+	host := bridge.NewHost(t)
+	host.Bridge("br0")
+	qemu := host.Tap("vnet0", "br0")
+	synctest.Test(t, func(t *testing.T) {
+		w, pid := newPortsWorld(card), 100
+		w.inspect = func(context.Context, string) (virt.Info, error) {
+			w.lock.Lock()
+			defer w.lock.Unlock()
+			return virt.Info{PID: pid, NICs: []virt.NIC{{Tap: "vnet0", MAC: nic}}}, nil
+		}
+		want := func(what string, change func(), addresses ...apiv1.SourceAddress) {
+			if w.pass(time.Second, func() { w.received = nil; change() }); !slices.Equal(w.received, addresses) {
+				t.Errorf("%s: the backup host got %v, want %v", what, w.received, addresses)
+			}
+		}
+		send := func() {
+			_, err := unix.Write(qemu, bridge.Frame([]byte{2, 0, 0, 0, 0, 2}, []byte{2, 0, 0, 0, 0, 9}, 0x88b5, 0, 60))
+			check.Must(t, err)
+		}
+		go netspace.In(host.Space, func() error { w.Run(t.Context()); return nil })
+		want("at first", func() {}, card)
+		for what, boot := range map[string]func(){"a reset": w.Booted, "a new QEMU": func() { pid++; w.guest.Generation++ }} {
+			want("before "+what, send, container, card)
+			want("another replica", func() { w.guest.Generation++ }, container, card)
+			want(what, boot, card)
+			want("another replica after "+what, func() { w.guest.Generation++ }, card)
+		}
+	})
+}
+
 func TestOwnBlockedPort(t *testing.T) {
 	host := bridge.NewHost(t)
 	host.Bridge("br0")

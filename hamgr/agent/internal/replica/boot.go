@@ -150,6 +150,7 @@ func (x *restore) resumeMigrated(d *standby.Standby) error {
 	if err := input.Clear(node.Taps(x.nics)); err != nil {
 		return fmt.Errorf("let packets reach the guest: %w", err)
 	}
+	x.watchAddresses()
 	if err := d.Continue(ctx); err != nil || !x.order.Suspended {
 		return err
 	}

@@ -29,11 +29,13 @@ type restore struct {
 	slot  *slot
 	order core.Protection
 
-	nics    []virt.NIC
-	gate    *bufferqdisc.Gate // nil if the guest's output needs no lease
-	replies hostnet.Replies
-	guest   qemu      // the QEMU that has resumed the guest; nil if the guest was booted
-	loaded  time.Time // when that QEMU had loaded the guest's state
+	nics     []virt.NIC
+	gate     *bufferqdisc.Gate // nil if the guest's output needs no lease
+	replies  hostnet.Replies
+	arbiters hostnet.Arbiters
+	began    time.Time
+	guest    qemu      // the QEMU that has resumed the guest; nil if the guest was booted
+	loaded   time.Time // when that QEMU had loaded the guest's state
 
 	running    chan struct{}   // closed when the guest runs
 	replay     context.Context // of the delivery of its incoming packets
@@ -52,6 +54,7 @@ type restore struct {
 // It returns false if the restore has failed and the managers could not be told.
 func (x *restore) run() (reported bool) {
 	o, received := x.order, time.Now()
+	x.began = received
 	x.disconnect() // The previous primary checks its connection before it releases late output.
 	x.node.Notes.Alone(o)
 	x.node.FailedRestores.Delete(o.Domain)
@@ -70,6 +73,7 @@ func (x *restore) run() (reported bool) {
 	close(x.running)
 	defer time.AfterFunc(restoreTimeout, x.stopReplay).Stop()
 
+	x.dropTakenAddresses()
 	x.node.Addresses.Store(x.hello.Domain, x.usedAddresses())
 	x.host.owner.Restored(o, x.gate, c)
 	x.log.Info(c.Cause, "generation", o.Generation)
@@ -93,6 +97,7 @@ func (x *restore) reportFailed(c core.Command) (reported bool) {
 	}
 	x.log.Error("the guest could not be restored", "err", c.Cause)
 	x.replies.Close()
+	x.arbiters.Close()
 	if x.gate != nil {
 		x.gate.Abandon()
 	}

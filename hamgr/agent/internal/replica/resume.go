@@ -45,6 +45,7 @@ func (x *restore) resume() (from string, err error) {
 		}
 	}
 
+	x.watchAddresses()
 	activated := time.Now()
 	write := func(w io.Writer) error { return x.preload.writeRest(w, memory, x.promotion.await) }
 	if err := x.qemu.Activate(ctx, write); err != nil {
