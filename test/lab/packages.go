@@ -20,12 +20,12 @@ func PrepareLVM(ctx context.Context, progress io.Writer) (Paths, error) {
 		"lvm2 libvirt-daemon-driver-storage-logical")
 }
 
-// PrepareAppliance is Prepare for hosts that also have a SIP phone, a router and a file server, from which a test can
+// PrepareAppliance is Prepare for hosts that also have a SIP phone, two routers and a file server, from which a test can
 // assemble a guest. The hosts do not start these programs.
 func PrepareAppliance(ctx context.Context, progress io.Writer) (Paths, error) {
-	return prepareWith(ctx, progress, "appliance", "hosts with baresip, BIRD and Samba, once (about a minute)",
-		`baresip-core bird2 samba smbclient busybox-static
-for unit in bird smbd nmbd samba; do rm -f "$ram/host"/etc/systemd/system/*.wants/$unit*; done`)
+	return prepareWith(ctx, progress, "appliance", "hosts with baresip, BIRD, keepalived and Samba, once (about a minute)",
+		`baresip-core bird2 keepalived samba smbclient busybox-static
+for unit in bird keepalived smbd nmbd samba; do rm -f "$ram/host"/etc/systemd/system/*.wants/$unit*; done`)
 }
 
 func prepareWith(ctx context.Context, progress io.Writer, name, what, packages string) (Paths, error) {

@@ -36,6 +36,7 @@ var releaseList = []string{
 	"TestSIPCallSurvivesPowerFailure ./test/testbed",
 	"TestBGPSurvivesPowerFailure ./test/testbed",
 	"TestBGPSurvivesDaemonRestarts ./test/testbed",
+	"TestRouterPairKeepsItsAddresses ./test/testbed",
 	"TestSMBUploadSurvivesPowerFailure ./test/testbed",
 
 	"TestSiteStopsAndStarts ./test/testbed",

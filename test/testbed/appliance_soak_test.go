@@ -28,17 +28,21 @@ func startAppliance(t *testing.T, config, script string) *Bed {
 	t.Helper()
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Appliance: true, Config: config}, 3)
 	b.restoreGuests = false // Only the ledger's guest can be saved.
+	addAppliance(t, b, "h1", G1(192), script)
+	return b
+}
 
+// addAppliance assembles and starts a guest that runs a script. A host can have only one.
+func addAppliance(t *testing.T, b *Bed, host string, g image.Guest, script string) {
+	t.Helper()
 	disk := &libvirtxml.DomainDiskSourceFile{File: "/var/lib/libvirt/images/appliance.raw"}
-	g := G1(192)
 	g.InitrdPath = "/opt/hamgr/guest/appliance.initrd"
 	g.Disks = []image.Disk{{Idle: true, Source: &libvirtxml.DomainDiskSource{File: disk}}}
-	_, err := b.Run(t.Context(), "h1", assembleAppliance, g.IP, script)
+	_, err := b.Run(t.Context(), host, assembleAppliance, g.IP, script)
 	must(t, err)
-	onHost(t, b, "h1", "mv /var/log/lab/appliance.raw "+disk.File)
-	must(t, os.Rename(filepath.Join(b.Out, "logs/h1/appliance.initrd"), filepath.Join(b.Out, "guest/appliance.initrd")))
-	must(t, b.Start(t.Context(), "h1", g))
-	return b
+	onHost(t, b, host, "mv /var/log/lab/appliance.raw "+disk.File)
+	must(t, os.Rename(filepath.Join(b.Out, "logs", host, "appliance.initrd"), filepath.Join(b.Out, "guest/appliance.initrd")))
+	must(t, b.Start(t.Context(), host, g))
 }
 
 // failAppliance cuts the power of the guest's host, and waits until the guest is protected on another one.

@@ -46,7 +46,7 @@ type Options struct {
 	Binds    []lab.Bind // more of them
 	Config   string     // lines of hamgr.yaml
 
-	Appliance bool // the hosts have baresip, BIRD and Samba
+	Appliance bool // the hosts have baresip, BIRD, keepalived and Samba
 
 	Volumes []lab.Volume // for each stock host; see Volumes
 

@@ -1,12 +1,12 @@
-# Assembles a guest with the address $1 from this host's baresip, BIRD and Samba. The guest runs the script $2 when it has
-# booted. It has only these programs and their libraries, so that it boots and syncs in seconds. The results are
-# appliance.initrd and appliance.raw in /var/log/lab.
+# Assembles a guest with the address $1 from this host's baresip, BIRD, keepalived and Samba. The guest runs the script $2
+# when it has booted. It has only these programs and their libraries, so that it boots and syncs in seconds. The results
+# are appliance.initrd and appliance.raw in /var/log/lab.
 set -eu
 cd "$(mktemp -d)"
 mkdir -p initrd/dev initrd/root root/usr/bin root/usr/lib root/usr/lib64
 
 cp /usr/bin/busybox initrd/
-modules="failover net_failover virtio_net virtio_blk"
+modules="failover net_failover virtio_net virtio_blk macvlan"
 for module in $modules; do
   busybox xzcat "$(find /opt/kernel -name $module.ko.xz)" > initrd/$module.ko
 done
@@ -23,10 +23,10 @@ chmod +x initrd/init
 cd root
 ln -s usr/bin usr/lib usr/lib64 .
 mkdir -p dev proc run tmp var/lib/samba/private var/log/samba var/cache/samba
-programs="/usr/bin/baresip /usr/sbin/bird /usr/sbin/smbd"
+programs="/usr/bin/baresip /usr/sbin/bird /usr/sbin/keepalived /usr/sbin/smbd"
 for module in account aufile g711 menu; do programs="$programs /usr/lib/baresip/modules/$module.so"; done
 libraries=$(ldd $programs | grep -o '/[^ ]* (' | tr -d ' (' | sed 's,^/lib,/usr/lib,' | sort -u)
-cp -L --parents $programs $libraries /usr/bin/busybox /etc/passwd /etc/group .
+cp -L --parents $programs $libraries /usr/bin/busybox /etc/passwd /etc/group /etc/keepalived/*.config-opts .
 chroot . /usr/bin/busybox --install -s /usr/bin
 echo 127.0.0.1 localhost > etc/hosts
 
