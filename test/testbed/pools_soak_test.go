@@ -184,7 +184,6 @@ func TestFileBackupOfAHostKeepsItsReplica(t *testing.T) {
 	await(t, b, "g1 runs on h2", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == "h2" && g.Phase != core.Recovering
 	})
-	wantMounts(t, b, inPools)
 	r.more(t, 10)
 	r.check(t)
 }

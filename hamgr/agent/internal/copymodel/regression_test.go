@@ -8,6 +8,18 @@ import (
 
 // regressions are plans that have failed. Each is named after the behaviour that it requires.
 var regressions = map[string]plan{
+	"a stale replica that was rolled back is not booted": {roomy, []int{1}, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"commit", 0, 5, 5, fault{}},
+		{"disconnect", 0, 0, 0, fault{"rollBack", 0, false, 0}},
+	}},
+	"a backup of the host harms neither an open nor a stale replica": {roomy, []int{2}, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"backUpHost", 0, 5, 5, fault{}},
+		{"disconnect", 0, 0, 0, fault{}},
+		{"backUpHost", 0, 5, 5, fault{}},
+		{"bootStale", 0, 0, 0, fault{}},
+	}},
 	"a refusal reaches the primary": {608, []int{1, 1}, nil, []step{
 		{"seed", 0, 36, 34, fault{"full", 10, true, 7}},
 		{"sync", 0, 47, 27, fault{}},
