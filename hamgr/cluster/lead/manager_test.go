@@ -362,6 +362,15 @@ func TestRebootDelay(t *testing.T) {
 	r.RebootDelay = time.Second
 	r.status["h2"] = detector.PeerStatus{Refused: true}
 	r.expect("with a short delay", left(timedSight{r, time.Hour}, "h2"), "1m0s")
+	r.status["h2"] = detector.PeerStatus{State: detector.Alive, Started: 2, Since: r.now}
+	r.expect("only this manager knows that its daemon is back", left(timedSight{r, 20 * time.Second}, "h2"), "40s")
+	r.now = r.now.Add(missedAfter)
+	r.expect("the others still do not hear it", left(timedSight{r, 20 * time.Second}, "h2"), "0s")
+	r.status["h2"] = detector.PeerStatus{State: detector.Alive, Since: r.now}
+	r.expect("this manager has just started", left(timedSight{r, 20 * time.Second}, "h2"), "0s")
+	r.status["h2"] = detector.PeerStatus{State: detector.Silent, Started: 2, Since: r.now}
+	r.expect("this manager has just lost it too", left(timedSight{r, 20 * time.Second}, "h2"), "0s")
+	r.status["h2"] = detector.PeerStatus{Refused: true}
 	for _, node := range []string{"h2", "h3"} {
 		r.expect("its host has died since", left(timedSight{silentHosts{r}, time.Hour}, node), "0s")
 	}

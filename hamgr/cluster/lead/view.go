@@ -79,11 +79,15 @@ func (m *Manager) rebootIn(sight Sight, node string, voters []string, now time.T
 	if waited, overdue := m.unregisteredFor(node, now); overdue && hostIsUp {
 		return max(0, patience-waited)
 	}
-	if hostIsUp && sight.Status()[node].Refused {
+	peer, delay := sight.Status()[node], m.RebootDelay
+	if hostIsUp && peer.Refused {
 		return max(0, patience-sight.SinceHeartbeat(node))
 	}
+	if peer.State == detector.Alive && peer.Started != 0 && now.Sub(peer.Since) < missedAfter {
+		delay = patience // Its daemon is back, and the other managers have not said so yet.
+	}
 	if timer, ok := sight.(suspicionTimer); ok {
-		return max(0, m.RebootDelay-timer.SuspectedFor(node, voters))
+		return max(0, delay-timer.SuspectedFor(node, voters))
 	}
 	return max(0, m.RebootDelay-sight.SinceHeartbeat(node))
 }
